@@ -38,6 +38,8 @@ type Config struct {
 	Code func(ctx context.Context, digest string) (*os.File, error)
 	// Runtimes lists the available runtimes other than "go". See [runtimes.Detect].
 	Runtimes []runtimes.Runtime
+	// JavaTrust is [runtimes.Config.JavaTrust].
+	JavaTrust func(store []byte) []byte
 	// Host serves host calls from functions. If nil, they are all refused.
 	Host func(ctx context.Context, caller Guest, call *plugins.HostCall) (*plugins.HostReply, error)
 	// Unseal returns what an instance starts with. It may block. Optional.
@@ -148,7 +150,7 @@ func (k Key) String() string {
 }
 
 // Spec describes how to run a version on this node. Queue, Max and Min are this node's
-// shares and may differ between calls, as may Network, SDK and Revision; the other fields are fixed for a
+// shares and may differ between calls, as may Network, Base, SDK and Revision; the other fields are fixed for a
 // version. A Spec must not be modified after it is passed to the executor.
 type Spec struct {
 	Key
@@ -165,6 +167,8 @@ type Spec struct {
 	// layers Layers identifies, lowest first.
 	Image  bool
 	Layers []string
+	// Base is the managed runtime, if there is one. The executor gracefully replaces instances that have another.
+	Base runtimes.Base
 	// SDK identifies the archive of AWS's SDKs that new instances get. It may be empty.
 	SDK string
 

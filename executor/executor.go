@@ -88,7 +88,8 @@ func New(cfg Config) (*Executor, error) {
 	}
 	var e *Executor
 	pool, err := runtimes.New(runtimes.Config{
-		DataDir: cfg.DataDir, Sandbox: cfg.Sandbox, Code: cfg.Code, Runtimes: cfg.Runtimes, MaxCode: cfg.MaxCode, Logger: cfg.Logger,
+		JavaTrust: cfg.JavaTrust,
+		DataDir:   cfg.DataDir, Sandbox: cfg.Sandbox, Code: cfg.Code, Runtimes: cfg.Runtimes, MaxCode: cfg.MaxCode, Logger: cfg.Logger,
 		Charge: func(p *sandbox.Process) { e.chargeHelper(p) },
 	})
 	if err != nil {
@@ -335,15 +336,11 @@ func (e *Executor) Reconcile(specs []Spec) {
 	if phase(e.phase.Load()) != phaseRunning {
 		return
 	}
-	wanted, prewarm := make(map[Key]bool, len(specs)), map[string]bool{}
+	wanted, prewarm := make(map[Key]bool, len(specs)), make([]runtimes.Function, 0, len(specs))
 	for _, s := range specs {
 		spec := &s
 		wanted[spec.Key] = true
-		if spec.Image {
-			prewarm[runtimes.ForImage(spec.Runtime)] = true
-		} else {
-			prewarm[spec.Runtime] = true
-		}
+		prewarm = append(prewarm, spec.function())
 		known := (*e.pools.Load())[spec.Key] != nil
 		if spec.Min == 0 && !known {
 			continue // the first call creates the pool
@@ -383,6 +380,11 @@ func (e *Executor) Prepare(ctx context.Context, spec *Spec) error {
 		return err
 	}
 	return code.Close()
+}
+
+// CheckBase is [runtimes.Pool.CheckBase].
+func (e *Executor) CheckBase(ctx context.Context, base runtimes.Base) (version string, _ error) {
+	return e.hosts.CheckBase(ctx, base)
 }
 
 // PrepareSDK fetches, unpacks and compiles the archive that Spec.SDK will name.

@@ -22,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/container"
@@ -74,7 +75,10 @@ func (l *processLauncher) compile(ctx context.Context, spec *Spec) error {
 
 // function describes the version to package runtimes.
 func (s *Spec) function() runtimes.Function {
-	return runtimes.Function{App: s.App, Runtime: s.Runtime, Digest: s.Digest, Handler: s.Handler, Image: s.Image, Layers: s.Layers, SDK: s.SDK, Memory: s.Memory, Scratch: s.Scratch}
+	return runtimes.Function{
+		App: s.App, Runtime: s.Runtime, Digest: s.Digest, Handler: s.Handler, Image: s.Image, Layers: s.Layers,
+		Base: s.Base, SDK: s.SDK, Memory: s.Memory, Scratch: s.Scratch,
+	}
 }
 
 // launch has go-plugin start the instance's process and negotiate its protocol. From
@@ -254,7 +258,7 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 		env = withHeapFlags(env, map[string]string{"NODE_OPTIONS": stdio.NodeHeapFlag(spec.Memory)})
 	}
 	if spec.Runtime == plugins.RuntimeHTTP && !spec.Image {
-		env = withHeapFlags(env, youngGeneration(l.nodejs, spec.Memory))
+		env = withHeapFlags(env, youngGeneration(l.nodeVersion(spec), spec.Memory))
 	}
 	for _, pair := range env {
 		name, value, _ := strings.Cut(pair, "=")
@@ -277,6 +281,17 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 		setup.Env = append(setup.Env, frame.Attribute{Name: frame.EnvProvidedDir, Value: h.SDK})
 	}
 	return &spawned{process: h.Process, conn: h.Conn, setup: setup, release: h.Release, fetch: h.Fetched, spawn: h.Spawned}, nil
+}
+
+// nodeVersion returns the major version of the Node.js that a function would find, or "".
+func (l *processLauncher) nodeVersion(spec *Spec) string {
+	if spec.Base.Name == "" {
+		return l.nodejs
+	}
+	if base, _ := language.Parse(spec.Base.Name); base.Name == "nodejs" {
+		return base.Version
+	}
+	return ""
 }
 
 // smallestNodeHeap is the heap that Node.js plans even if it sees a lower limit.

@@ -79,9 +79,9 @@ func (p *pool) adopt(spec *Spec) {
 	if spec.Live && !old.Live {
 		p.endWarm()
 	}
-	if spec.Revision > old.Revision {
+	if spec.Revision > old.Revision || spec.Base.Digest != old.Base.Digest {
 		p.mu.Lock()
-		p.failing.succeed() // the new secrets may fix the start
+		p.failing.succeed() // the change may fix the start
 		p.mu.Unlock()
 	}
 }
@@ -266,7 +266,7 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	p.inFlight--
 	p.changedLocked()
 	if took > 0 {
-		if in.secrets.Revision >= p.spec.Load().Revision { // old secrets prove nothing about a start
+		if in.outdated() == "" { // otherwise it proves nothing about a start
 			p.failing.succeed()
 		}
 		p.meanRun = average(p.meanRun, took)

@@ -51,7 +51,7 @@ func (l *processLauncher) stageSecrets(in *instance) (mounts []sandbox.Mount, re
 	return []sandbox.Mount{mount}, release, err
 }
 
-// replaceStale replaces up to a quarter of the instances that have old secrets. Each keeps
+// replaceStale replaces up to a quarter of the instances that are outdated. Each keeps
 // serving until its replacement is ready, so a value that breaks the start causes no outage. If
 // there is no room for another instance, the old one goes first.
 func (p *pool) replaceStale(now time.Time) {
@@ -77,7 +77,18 @@ func (p *pool) replaceStale(now time.Time) {
 }
 
 func (p *pool) staleLocked(in *instance) bool {
-	return in.state == StateReady && in.secrets.Revision < p.spec.Load().Revision
+	return in.state == StateReady && in.outdated() != ""
+}
+
+// outdated says how a new instance would differ from this one, or returns "".
+func (in *instance) outdated() string {
+	switch spec := in.p.spec.Load(); {
+	case in.secrets.Revision < spec.Revision:
+		return "its secrets have changed"
+	case in.spec.Base.Digest != spec.Base.Digest:
+		return "its runtime has been patched"
+	}
+	return ""
 }
 
 // dropStaleLocked takes the least busy stale instance out of service. It stops after its last call.
@@ -89,6 +100,6 @@ func (p *pool) dropStaleLocked() {
 		}
 	}
 	if least != nil { // a job gets its whole timeout
-		least.stopLocked(stop{afterCalls, "its secrets have changed", max(maxRetirement, least.spec.Timeout+least.spec.Extension)})
+		least.stopLocked(stop{afterCalls, least.outdated(), max(maxRetirement, least.spec.Timeout+least.spec.Extension)})
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -370,7 +371,7 @@ func (n *Node) openScheduler(context.Context) error {
 func (n *Node) openExecutor(context.Context) error {
 	cfg := executor.DefaultConfig()
 	cfg.DataDir, cfg.Node, cfg.Sandbox = n.cfg.DataDir, string(n.cluster.ID()), n.sandbox
-	cfg.Code, cfg.Runtimes = n.blobs.OpenCode, n.runtimes.Runtimes
+	cfg.Code, cfg.Runtimes, cfg.JavaTrust = n.blobs.OpenCode, n.runtimes.Runtimes, n.services.authority.AddToJKS
 	cfg.Host, cfg.OnWarm, cfg.Meter = n.hostCall, n.announceWarm, n.metered
 	cfg.Share, cfg.Budget, cfg.Attach = n.lease.Share, n.budget, n.services.interceptor.Attach
 	cfg.Unseal, cfg.Scratch = n.keys.instances.Unseal, n.quotas.Scratch
@@ -547,6 +548,7 @@ func (n *Node) openRuntimes(ctx context.Context) error {
 		return err
 	}
 	n.runtimes, err = runtimes.Detect(ctx, runtimes.DetectConfig{
+		Bases:   len(n.cfg.Runtimes) == 0 || slices.Contains(n.cfg.Runtimes, runtimes.BaseSupport),
 		DataDir: n.cfg.DataDir, Sandbox: n.sandbox, Program: program, Sources: sources, UserPath: n.cfg.Dev, Logger: n.log,
 	})
 	if err != nil {

@@ -1,6 +1,7 @@
 package image
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -180,7 +181,32 @@ func (f *fixture) compareTag(tag, config string, layers []string) error {
 			return errors.Join(err1, err2, unix.Unmount(ours, 0))
 		}()
 	}()
-	return <-result
+	return errors.Join(<-result, f.compareMerged(theirs, config, layers))
+}
+
+// compareMerged reports how the merged image differs from a tree. It keeps no pipes, and only the permissions of directories.
+func (f *fixture) compareMerged(tree, config string, layers []string) error {
+	img, err := f.AcquireMerged(f.t.Context(), config, layers, func(context.Context, string, *Image) error { return nil })
+	if err != nil {
+		return err
+	}
+	defer img.Release()
+	want, err1 := f.describe(tree)
+	got, err2 := f.describe(f.path(img.Dirs[0]))
+	for _, files := range []map[string]file{want, got} {
+		for name, entry := range files {
+			switch entry.Mode.Type() {
+			case fs.ModeDir:
+				files[name] = file{Mode: fs.ModeDir | entry.Mode.Perm()}
+			case fs.ModeNamedPipe:
+				delete(files, name)
+			}
+		}
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		return fmt.Errorf("-umoci +merged:\n%s", diff)
+	}
+	return errors.Join(err1, err2)
 }
 
 type file struct {

@@ -161,10 +161,19 @@ func (s *Store) path(name string) string { return filepath.Join(s.cfg.Dir, name)
 // Concurrent callers share one unpacking, which continues if they cancel. The error wraps
 // [ErrInvalid] if the image is at fault.
 func (s *Store) Acquire(ctx context.Context, app, config string, layers []string) (*Image, error) {
+	return s.acquire(ctx, app, config, layers, nil)
+}
+
+// acquire merges the image, unless finish is nil.
+func (s *Store) acquire(ctx context.Context, app, config string, layers []string, finish Finisher) (*Image, error) {
 	if len(layers) > maxLayers {
 		return nil, fmt.Errorf("%w: it has %d layers, and the limit is %d; merge some build steps", ErrInvalid, len(layers), maxLayers)
 	}
-	key := config + " " + strings.Join(layers, " ")
+	stacked := layers
+	if finish != nil {
+		stacked = append(slices.Clip(layers), "merged "+config)
+	}
+	key := config + " " + strings.Join(stacked, " ")
 	s.mu.Lock()
 	if s.ctx.Err() != nil {
 		s.mu.Unlock()
@@ -173,11 +182,14 @@ func (s *Store) Acquire(ctx context.Context, app, config string, layers []string
 	e := s.images[key]
 	if e == nil {
 		// The unpacking holds its own reference, because callers may cancel.
-		e = &entry{names: layerNames(layers), ready: make(chan struct{}), refs: 1}
+		e = &entry{names: layerNames(stacked), ready: make(chan struct{}), refs: 1}
 		s.images[key] = e
 		layers := slices.Clone(layers)
 		s.work.Go(func() {
 			e.image, e.err = s.fill(app, config, layers, e.names)
+			if e.err == nil && finish != nil {
+				e.err = s.merge(s.ctx, &e.image, e.names[len(layers)], finish)
+			}
 			if e.err != nil && !errors.Is(e.err, ErrInvalid) { // remembering a bomb saves unpacking it again
 				s.mu.Lock()
 				delete(s.images, key)
@@ -228,7 +240,7 @@ func (s *Store) fill(app, config string, digests, names []string) (Image, error)
 	}
 	var below stack
 	for i, digest := range digests {
-		l, err := s.layer(ctx, app, names[i], digest, below)
+		l, err := s.layer(app, names[i], func(l *layer, dir string) error { return s.unpack(ctx, l, dir, digest, below) })
 		if err == nil && l.DiffID != diffIDs[i] {
 			err = fmt.Errorf("%w: the layer's content has the digest %s, but the config expects %.80q", ErrInvalid, l.DiffID, diffIDs[i])
 		}
@@ -244,8 +256,8 @@ func (s *Store) fill(app, config string, digests, names []string) (Image, error)
 	return img, nil
 }
 
-// layer returns the named layer. It unpacks the blob, unless another image has or does.
-func (s *Store) layer(ctx context.Context, app, name, digest string, below stack) (*layer, error) {
+// layer returns the named layer. It calls fill with an empty directory, unless another image has or does.
+func (s *Store) layer(app, name string, fill func(l *layer, dir string) error) (*layer, error) {
 	s.mu.Lock()
 	l, found := s.layers[name]
 	if !found {
@@ -254,7 +266,7 @@ func (s *Store) layer(ctx context.Context, app, name, digest string, below stack
 	}
 	s.mu.Unlock()
 	if !found {
-		if l.err = s.create(ctx, l, name, digest, below); l.err != nil {
+		if l.err = s.create(l, name, fill); l.err != nil {
 			s.mu.Lock()
 			delete(s.layers, name)
 			s.mu.Unlock()
@@ -265,8 +277,8 @@ func (s *Store) layer(ctx context.Context, app, name, digest string, below stack
 	return l, l.err
 }
 
-// create unpacks a blob. The directory gets its name only when it is complete.
-func (s *Store) create(ctx context.Context, l *layer, name, digest string, below stack) error {
+// unpack extracts a blob into dir, when it is the turn of the layer's app.
+func (s *Store) unpack(ctx context.Context, l *layer, dir, digest string, below stack) error {
 	blob, err := s.cfg.Blob(ctx, digest)
 	if err != nil {
 		return err
@@ -283,14 +295,19 @@ func (s *Store) create(ctx context.Context, l *layer, name, digest string, below
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+	u := &unpacker{store: s, dir: dir, below: below, layer: l}
+	return u.unpack(ctx, blob, digest)
+}
+
+// create makes a layer's directory, which gets its name only when it is complete.
+func (s *Store) create(l *layer, name string, fill func(l *layer, dir string) error) error {
 	start := time.Now()
 	partial, err := os.MkdirTemp(s.cfg.Dir, "partial-")
 	if err != nil {
 		return err
 	}
 	defer s.remove(partial)
-	u := &unpacker{store: s, dir: partial, below: below, layer: l}
-	if err := u.unpack(ctx, blob, digest); err != nil {
+	if err := fill(l, partial); err != nil {
 		return err
 	}
 	record, err := json.Marshal(l)
@@ -303,7 +320,7 @@ func (s *Store) create(ctx context.Context, l *layer, name, digest string, below
 	if err := os.WriteFile(s.path(name+".json"), record, 0o600); err != nil {
 		return err
 	}
-	s.cfg.Logger.Debug().Str("digest", digest).Int64("bytes", l.Bytes).Int64("took_ms", time.Since(start).Milliseconds()).Msg("layer unpacked")
+	s.cfg.Logger.Debug().Str("layer", name).Int64("bytes", l.Bytes).Int64("took_ms", time.Since(start).Milliseconds()).Msg("layer unpacked")
 	return os.Rename(partial, s.path(name))
 }
 

@@ -175,7 +175,7 @@ func (u *unpacker) lookupBelow(d *directory, name string) (found, error) {
 			merged.attrs = fileAttrs(info)
 		}
 		merged.lowers = append(merged.lowers, lower)
-		if _, err := unix.Lgetxattr(file, u.opaqueAttr(), nil); err == nil {
+		if u.store.opaque(file) {
 			break
 		}
 	}
@@ -186,8 +186,14 @@ func (u *unpacker) lookupBelow(d *directory, name string) (found, error) {
 	return found{dir: child}, err
 }
 
-func (u *unpacker) opaqueAttr() string {
-	if u.store.privileged {
+// opaque reports whether a directory hides those of lower layers.
+func (s *Store) opaque(dir string) bool {
+	_, err := unix.Lgetxattr(dir, s.opaqueAttr(), nil)
+	return err == nil
+}
+
+func (s *Store) opaqueAttr() string {
+	if s.privileged {
 		return "trusted.overlay.opaque"
 	}
 	return "user.overlay.opaque"
@@ -323,8 +329,8 @@ func (u *unpacker) finish(d *directory) error {
 		}
 	}
 	if d.opaque && d.parent != nil {
-		if err := unix.Lsetxattr(filepath.Join(u.dir, d.path), u.opaqueAttr(), []byte("y"), 0); err != nil {
-			return fmt.Errorf("set the extended attribute %s in %s: %w", u.opaqueAttr(), u.store.Dir(), err)
+		if err := unix.Lsetxattr(filepath.Join(u.dir, d.path), u.store.opaqueAttr(), []byte("y"), 0); err != nil {
+			return fmt.Errorf("set the extended attribute %s in %s: %w", u.store.opaqueAttr(), u.store.Dir(), err)
 		}
 	}
 	return u.setAttrs(d.path, tar.TypeDir, d.attrs)

@@ -85,11 +85,13 @@ type DetectConfig struct {
 	// Program is the open covey binary. If nil, the built-in runtimes are omitted.
 	Program *os.File
 	Sources []Source
+	// Bases allows managed runtimes.
+	Bases bool
 	// UserPath prefers the interpreters on the daemon's PATH to the system's.
 	UserPath bool
 	Logger   zerolog.Logger
 
-	tools userTools
+	tools toolchain
 }
 
 const (
@@ -103,15 +105,17 @@ const (
 type Detected struct {
 	// Runtimes lists the runtimes that started, in the order of DetectConfig.Sources.
 	Runtimes []Runtime
-	// Missing says, by name, why each of the others cannot be used. It may include "go"
-	// and ImageSupport.
+	// Missing says, by name, why each of the others cannot be used. It may include "go",
+	// BaseSupport and ImageSupport.
 	Missing map[string]error
 }
 
 // Names returns the sorted runtime names that a node advertises.
 func (d Detected) Names() (names []string) {
-	if d.Missing["go"] == nil {
-		names = append(names, "go")
+	for _, name := range []string{"go", BaseSupport} {
+		if d.Missing[name] == nil {
+			names = append(names, name)
+		}
 	}
 	for _, rt := range d.Runtimes {
 		if rt.inImage {
@@ -180,6 +184,9 @@ func Detect(ctx context.Context, cfg DetectConfig) (Detected, error) {
 	} else {
 		d.Runtimes = append(d.Runtimes, images...)
 	}
+	if err := cfg.detectBases(); err != nil {
+		d.Missing[BaseSupport] = err
+	}
 	return d, ctx.Err()
 }
 
@@ -194,7 +201,7 @@ func (c *DetectConfig) find(ctx context.Context, src Source) (*Runtime, error) {
 		}
 		return &Runtime{Name: src.Name, Program: c.Program, Args: src.Arguments, Prepares: src.Prepares, Compiles: src.Compiles, Native: src.Native, Images: src.Images}, nil
 	}
-	dir := filesDir(c.Sandbox.CodeDir(c.DataDir), src.Name)
+	dir := c.filesOf(src)
 	if err := writeFiles(dir, src.Files); err != nil {
 		return nil, fmt.Errorf("write its files: %w", err)
 	}
@@ -203,14 +210,45 @@ func (c *DetectConfig) find(ctx context.Context, src Source) (*Runtime, error) {
 		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 			continue
 		}
-		version, err := run(ctx, c.Sandbox, c.tools, src.Probe(path))
+		rt, err := c.interpret(ctx, src, path, dir)
 		if err == nil {
-			c.compile(ctx, src, path, dir)
-			return &Runtime{Name: src.Name, Path: path, Args: src.Command(path, dir), Files: dir, Prepares: src.Prepares, HeapFlag: src.HeapFlag, Version: version}, nil
+			return rt, nil
 		}
 		failure = fmt.Errorf("%s is not supported: %w", path, err)
 	}
 	return nil, failure
+}
+
+func (c *DetectConfig) filesOf(src Source) string {
+	return filesDir(c.Sandbox.CodeDir(c.DataDir), src.Name)
+}
+
+// interpret returns the runtime in which the interpreter at path runs the files in dir.
+func (c *DetectConfig) interpret(ctx context.Context, src Source, path, dir string) (*Runtime, error) {
+	version, err := run(ctx, c.Sandbox, c.tools, src.Probe(path))
+	if err != nil {
+		return nil, err
+	}
+	c.compile(ctx, src, path, dir)
+	return &Runtime{
+		Name: src.Name, Path: path, Args: src.Command(path, dir), Files: dir, Prepares: src.Prepares, HeapFlag: src.HeapFlag,
+		Version: version, tools: c.tools,
+	}, nil
+}
+
+// detectBases reports why this machine cannot run managed runtimes. It writes the files that they share.
+func (c *DetectConfig) detectBases() error {
+	if !c.Bases || !c.Sandbox.CanUseBase() {
+		return fmt.Errorf("%w: managed runtimes need mount namespaces", ErrNotInstalled)
+	}
+	for _, src := range Sources() {
+		if src.Link != "" && !isDir(c.filesOf(src)) {
+			if err := writeFiles(c.filesOf(src), src.Files); err != nil {
+				return err
+			}
+		}
+	}
+	return sandbox.CheckExecutable(c.DataDir)
 }
 
 // try starts a runtime as an instance would, without giving it a function.
@@ -248,18 +286,21 @@ func (c *DetectConfig) compile(ctx context.Context, src Source, path, dir string
 }
 
 // run runs a command with write access to dirs and returns its first line of output.
-func run(ctx context.Context, box *sandbox.Sandbox, tools userTools, args []string, dirs ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+func run(ctx context.Context, box *sandbox.Sandbox, tools toolchain, args []string, dirs ...string) (string, error) {
+	return runFor(ctx, probeTimeout, box, tools, args, dirs...)
+}
+
+func runFor(ctx context.Context, limit time.Duration, box *sandbox.Sandbox, tools toolchain, args []string, dirs ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	out, theirs, err := os.Pipe()
 	if err != nil {
 		return "", fmt.Errorf("open pipe: %w", err)
 	}
 	defer out.Close()
-	p, err := box.Start(ctx, sandbox.Spec{
-		Instance: "probe", Path: args[0], Args: args, Stdout: theirs, Stderr: theirs, Env: []string{"LANG=C.UTF-8"},
-		ReadPaths: tools.readable, WritePaths: dirs,
-	})
+	spec := sandbox.Spec{Instance: "probe", Path: args[0], Args: args, Stdout: theirs, Stderr: theirs, WritePaths: dirs}
+	tools.apply(&spec)
+	p, err := box.Start(ctx, spec)
 	_ = theirs.Close() // the process has its own copy
 	if err != nil {
 		return "", err
@@ -274,7 +315,7 @@ func run(ctx context.Context, box *sandbox.Sandbox, tools userTools, args []stri
 	text, _ := io.ReadAll(io.LimitReader(out, versionMax)) // partial output is still useful
 	line, _, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
 	if st := p.State(); st.Code != 0 {
-		return "", fmt.Errorf("exited with code %d: %s", st.Code, line)
+		return "", fmt.Errorf("%w with code %d: %s", errExit, st.Code, line)
 	}
 	return line, nil
 }
@@ -324,9 +365,12 @@ type Runtime struct {
 	// Version is the interpreter's version, for display.
 	Version string
 
-	tools   userTools
+	tools   toolchain
 	inImage bool // this is the copy of a runtime that ForImage names
 }
+
+// cacheName tells apart the runtimes that cannot share prepared code.
+func (rt *Runtime) cacheName() string { return rt.Name + rt.tools.base }
 
 var (
 	// ErrRuntime means that this node lacks the runtime. The cluster routes such calls
@@ -338,11 +382,13 @@ var (
 	ErrCode = errors.New("code cannot be unpacked")
 	// ErrClosed is returned after Run has stopped.
 	ErrClosed = errors.New("runtime pool is closed")
+
+	errExit = errors.New("exited")
 )
 
 // Select returns the [Sources] with the given names, or all of them if names is empty.
 func Select(names []string) (selected []Source, err error) {
-	known := []string{"go"}
+	known := []string{"go", BaseSupport}
 	for _, src := range Sources() {
 		if known = append(known, src.Name); len(names) == 0 || slices.Contains(names, src.Name) {
 			selected = append(selected, src)
@@ -357,7 +403,7 @@ func Select(names []string) (selected []Source, err error) {
 }
 
 // Sources returns the supported runtimes other than "go". The covey binary itself runs
-// the ones without an interpreter (`covey runtime NAME`).
+// the ones without an interpreter (`covey host-runtime NAME`).
 func Sources() []Source {
 	return []Source{
 		{
@@ -368,10 +414,10 @@ func Sources() []Source {
 			Name: "nodejs", Prepares: true, Files: nodejs.Files(), Link: nodejs.Link, Interpreters: nodejs.Interpreters(),
 			Command: nodejs.Command, Probe: nodejs.Probe, Locate: nodejs.Locate(), HeapFlag: stdio.NodeHeapFlag,
 		},
-		{Name: "exec", Native: true, Images: true, Arguments: []string{"covey", "runtime", "exec"}},
-		{Name: "http", Prepares: true, Native: true, Images: true, Arguments: []string{"covey", "runtime", "http"}},
-		{Name: "lambda", Prepares: true, Native: true, Images: true, Arguments: []string{"covey", "runtime", "lambda"}},
-		{Name: "plugin", Native: true, Arguments: []string{"covey", "runtime", "plugin"}},
-		{Name: "wasm", Prepares: true, Compiles: true, Arguments: []string{"covey", "runtime", "wasm"}},
+		{Name: "exec", Native: true, Images: true, Arguments: []string{"covey", "host-runtime", "exec"}},
+		{Name: "http", Prepares: true, Native: true, Images: true, Arguments: []string{"covey", "host-runtime", "http"}},
+		{Name: "lambda", Prepares: true, Native: true, Images: true, Arguments: []string{"covey", "host-runtime", "lambda"}},
+		{Name: "plugin", Native: true, Arguments: []string{"covey", "host-runtime", "plugin"}},
+		{Name: "wasm", Prepares: true, Compiles: true, Arguments: []string{"covey", "host-runtime", "wasm"}},
 	}
 }

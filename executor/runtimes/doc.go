@@ -12,5 +12,6 @@
 // separate process, and the result is mounted alongside the code.
 //
 // [Detect] finds the runtimes that a machine supports by probing interpreters inside
-// the sandbox.
+// the sandbox. A function with a [Base] gets the interpreter and libraries of an image instead, and
+// prewarmed processes of that image.
 package runtimes

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,6 +33,8 @@ type Config struct {
 	Charge func(*sandbox.Process)
 	// Runtimes lists the available runtimes. See Detect.
 	Runtimes []Runtime
+	// JavaTrust, if set, returns a Java key store with the node's own authority added.
+	JavaTrust func(store []byte) []byte
 	// MaxCode limits the unpacked size of a function, in bytes. 0 means archive.MaxBytes.
 	MaxCode int64
 	Logger  zerolog.Logger
@@ -58,7 +61,11 @@ type Pool struct {
 	images    *image.Store
 	warmPools map[string]*warmPool // by runtime; immutable after New
 	serial    atomic.Uint64
-	work      sync.WaitGroup // processes being discarded
+	work      sync.WaitGroup // loaded bases, and processes being discarded
+
+	mu     sync.Mutex
+	bases  map[string]*loadedBase // by Base.ID
+	wanted map[string][]string    // the runtimes to prewarm, by Base.ID
 
 	ctx    context.Context // parent of preparations; cancelled when Run stops
 	cancel context.CancelFunc
@@ -70,16 +77,10 @@ func New(cfg Config) (*Pool, error) {
 		return nil, fmt.Errorf("runtimes configuration: %w", err)
 	}
 	p := &Pool{
-		cfg: cfg, log: cfg.Logger.With().Str("component", "hosts").Logger(), warmPools: map[string]*warmPool{},
+		cfg: cfg, log: cfg.Logger.With().Str("component", "hosts").Logger(), bases: map[string]*loadedBase{},
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	for i := range cfg.Runtimes {
-		rt := &cfg.Runtimes[i]
-		p.warmPools[rt.Name] = &warmPool{pool: p, rt: rt, wake: make(chan struct{}, 1), sizes: []int64{0}}
-		if rt.HeapFlag != nil {
-			p.warmPools[rt.Name].sizes[0] = usualMemory
-		}
-	}
+	p.warmPools = p.newWarmPools(cfg.Runtimes)
 	var err error
 	if p.images, err = image.Open(image.Config{Dir: filepath.Join(cfg.DataDir, "layers"), Blob: cfg.Code, Logger: p.log}); err != nil {
 		return nil, err
@@ -91,27 +92,52 @@ func New(cfg Config) (*Pool, error) {
 	return p, nil
 }
 
+func (p *Pool) newWarmPools(runtimes []Runtime) map[string]*warmPool {
+	pools := map[string]*warmPool{}
+	for _, rt := range runtimes {
+		pools[rt.Name] = &warmPool{pool: p, rt: &rt, wake: make(chan struct{}, 1), sizes: []int64{0}}
+		if rt.HeapFlag != nil {
+			pools[rt.Name].sizes[0] = usualMemory
+		}
+	}
+	return pools
+}
+
 // Run prewarms the wanted runtimes and evicts layers until ctx is done, then kills the unused processes.
 // Hosts returned by Take belong to the caller.
 func (p *Pool) Run(ctx context.Context) {
-	var keepers sync.WaitGroup
-	if p.cfg.Sandbox.CanMount() { // otherwise the code must be known when a process starts
-		for _, s := range p.warmPools {
-			keepers.Go(func() { s.maintain(ctx) })
-		}
-	}
+	p.work.Go(func() { p.maintain(ctx, p.warmPools) })
 	p.images.Run(ctx)
-	keepers.Wait()
+	p.mu.Lock() // no base is loaded after this
 	p.cancel()
+	p.mu.Unlock()
 	p.work.Wait()
 	p.codeCache.work.Wait()
 	p.images.Close()
 }
 
-// Want sets which runtimes to prewarm.
-func (p *Pool) Want(runtimes map[string]bool) {
-	for name, s := range p.warmPools {
-		s.want(runtimes[name])
+// Want sets the functions to prewarm for. It loads no base, and unloads the others once they are unused.
+func (p *Pool) Want(functions []Function) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.wanted = map[string][]string{}
+	for _, f := range functions {
+		if f.Image {
+			f.Runtime = ForImage(f.Runtime)
+		}
+		p.wanted[f.Base.ID()] = append(p.wanted[f.Base.ID()], f.Runtime)
+	}
+	p.prewarmLocked("", p.warmPools)
+	for id, b := range p.bases {
+		b.unwanted = p.wanted[id] == nil
+		p.prewarmLocked(id, b.warmPools)
+	}
+	p.unloadBasesLocked()
+}
+
+func (p *Pool) prewarmLocked(base string, pools map[string]*warmPool) {
+	for name, s := range pools {
+		s.want(slices.Contains(p.wanted[base], name))
 	}
 }
 
@@ -151,6 +177,8 @@ type Function struct {
 	// they are archives to unpack together with the code.
 	Image  bool
 	Layers []string
+	// Base is its managed runtime, if it has one.
+	Base Base
 	// SDK is the digest of the archive with AWS's SDKs, or "".
 	SDK string
 	// Memory is the limit in bytes.
@@ -168,17 +196,19 @@ func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 	if f.Image {
 		return p.takeImage(ctx, f)
 	}
-	s := p.warmPools[f.Runtime]
-	if s == nil {
-		return nil, fmt.Errorf("%w: %q", ErrRuntime, f.Runtime)
-	}
 	begun := time.Now()
-	t, err := p.codeCache.acquire(ctx, f.Digest, f.Layers...)
+	s, releaseBase, err := p.warmPoolOf(ctx, f)
 	if err != nil {
 		return nil, err
 	}
+	t, err := p.codeCache.acquire(ctx, f.Digest, f.Layers...)
+	if err != nil {
+		releaseBase()
+		return nil, err
+	}
 	held := []*codeDir{t}
-	h := &Host{Code: t.path, Env: s.rt.environment(), release: func() {
+	h := &Host{Code: t.path, Env: s.rt.tools.environment(), release: func() {
+		releaseBase()
 		for _, dir := range held {
 			p.codeCache.release(dir)
 		}
@@ -213,7 +243,7 @@ func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 		if h.Code = sandbox.TaskDir; h.SDK != "" {
 			h.SDK = sandbox.RuntimeDir
 		}
-		if cache := p.codeCache.cache(t, f.Runtime); cache != "" {
+		if cache := p.codeCache.cache(t, s.rt.cacheName()); cache != "" {
 			h.Cache, mounts = sandbox.CacheDir, append(mounts, sandbox.Mount{Source: cache, Target: sandbox.CacheDir})
 		}
 	}

@@ -164,7 +164,7 @@ func TestIntegrationWantedRuntimeIsPrewarmed(t *testing.T) {
 		testenv.Missing(t, "mount namespaces")
 	}
 	s := p.warmPools["test"]
-	p.Want(map[string]bool{"test": true})
+	p.Want([]Function{{Runtime: "test"}})
 	full := func() error {
 		if n := s.waiting(); n != warmPoolSize {
 			return fmt.Errorf("%d warm wait, want %d", n, warmPoolSize)
@@ -197,7 +197,7 @@ func TestTakeSkipsDeadProcesses(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, hello())
 	s := p.warmPools["test"]
-	p.Want(map[string]bool{"test": true})
+	p.Want([]Function{{Runtime: "test"}})
 	if p.cfg.Sandbox.CanMount() {
 		testenv.Poll(t, func() error {
 			if s.waiting() != warmPoolSize {

@@ -43,10 +43,11 @@ func (p *Pool) Prepare(ctx context.Context, f Function) error {
 		}
 		return err
 	}
-	s := p.warmPools[f.Runtime]
-	if s == nil {
-		return fmt.Errorf("%w: %q", ErrRuntime, f.Runtime)
+	s, releaseBase, err := p.warmPoolOf(ctx, f)
+	if err != nil {
+		return err
 	}
+	defer releaseBase()
 	t, err := p.codeCache.acquire(ctx, f.Digest, f.Layers...)
 	if err != nil {
 		return err
@@ -65,8 +66,13 @@ func (p *Pool) Unpack(ctx context.Context, digest string, dependencies ...string
 }
 
 // Compile calls Prepare if that may take longer than a start is allowed to: for an image, a
-// runtime with Compiles set, or a Lambda client that must be compiled.
+// runtime with Compiles set, or a Lambda client that must be compiled. It also loads the base.
 func (p *Pool) Compile(ctx context.Context, f Function) error {
+	if f.Base.Name != "" {
+		if _, err := p.CheckBase(ctx, f.Base); err != nil {
+			return err
+		}
+	}
 	if s := p.warmPools[f.Runtime]; s == nil || !f.Image && !s.rt.mustPrepare(f.Handler) {
 		return nil
 	}
@@ -91,7 +97,7 @@ func (p *Pool) ensurePrepared(ctx context.Context, rt *Runtime, t *codeDir, hand
 	if !rt.Prepares || !p.cfg.Sandbox.CanMount() {
 		return nil
 	}
-	mine, done := p.codeCache.beginPrepare(t, rt.Name)
+	mine, done := p.codeCache.beginPrepare(t, rt.cacheName())
 	if mine {
 		p.codeCache.work.Go(func() { p.prepare(rt, t, handler) })
 	}
@@ -112,7 +118,7 @@ func (p *Pool) prepare(rt *Runtime, t *codeDir, handler string) {
 		event = p.log.Warn().Err(err)
 	}
 	event.Str("runtime", rt.Name).Str("digest", t.digest).Float64("took_ms", time.Since(begun).Seconds()*1e3).Msg("code prepared")
-	p.codeCache.finishPrepare(t, rt.Name, path, errors.Is(err, errPressure))
+	p.codeCache.finishPrepare(t, rt.cacheName(), path, errors.Is(err, errPressure))
 }
 
 // compute runs a process that fills a new cache directory, and returns the directory.

@@ -92,11 +92,7 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, spec s
 		if rt.Files != "" {
 			spec.ReadPaths = append(spec.ReadPaths, rt.Files)
 		}
-		spec.ReadPaths = append(spec.ReadPaths, rt.tools.readable...)
-		spec.Env = append(spec.Env, "LANG=C.UTF-8")
-		for name, value := range rt.environment() {
-			spec.Env = append(spec.Env, name+"="+value)
-		}
+		rt.tools.apply(&spec)
 	}
 	b.process, err = box.Start(ctx, spec)
 	if err != nil {
@@ -115,13 +111,6 @@ func DefaultEnvironment() map[string]string {
 			break
 		}
 	}
-	return env
-}
-
-// environment is DefaultEnvironment for the runtime's processes.
-func (rt *Runtime) environment() map[string]string {
-	env := DefaultEnvironment()
-	env["PATH"] = rt.tools.path()
 	return env
 }
 

@@ -37,9 +37,15 @@ func visibleDirs() []string {
 		found, _ := filepath.Glob(pattern)
 		settings = append(settings, found...)
 	}
-	return append(settings, "/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/nix/store", "/etc/alternatives",
-		"/etc/ssl", "/etc/pki", "/etc/ca-certificates", "/etc/crypto-policies", "/var/lib/ca-certificates", "/var/lib/gems")
+	return slices.Concat(settings, systemDirs, trustDirs, []string{"/nix/store", "/etc/alternatives", "/var/lib/gems"})
 }
+
+var (
+	// systemDirs hold the programs and libraries of a machine, or of a Spec.Base.
+	systemDirs = []string{"/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32"}
+	// trustDirs hold a machine's certificate authorities.
+	trustDirs = []string{"/etc/ssl", "/etc/pki", "/etc/ca-certificates", "/etc/crypto-policies", "/var/lib/ca-certificates"}
+)
 
 // Other host paths visible to instances, if they exist.
 var (
@@ -54,7 +60,7 @@ var (
 // includes an empty runDir in which to mount the private directory.
 func hostLayout(runDir string, links [][2]string) rootLayout {
 	l := rootLayout{proc: hostProcMasks()}
-	l.mkdir("/proc", "/sys", "/tmp", identityDir, sharedMemory, TaskDir, CacheDir, OptDir, RuntimeDir, SecretsDir)
+	l.mkdir("/proc", "/sys", "/tmp", identityDir, sharedMemory, TaskDir, CacheDir, OptDir, RuntimeDir, SecretsDir, BaseDir, stagingDir)
 	if !inTmp(runDir) {
 		l.mkdir(runDir)
 	}
@@ -241,6 +247,11 @@ func (s *script) pivot(root string) {
 	s.sys("change root", unix.SYS_PIVOT_ROOT, s.str("."), s.str("."))
 	s.sys("drop old root", unix.SYS_UMOUNT2, s.str("."), unix.MNT_DETACH)
 	s.sys("enter new root", unix.SYS_CHDIR, s.str("/"))
+}
+
+// protectRoot makes the root read-only, but not the mounts in it.
+func (s *script) protectRoot() {
+	s.sys("protect root", unix.SYS_MOUNT_SETATTR, atCWD, s.str("/"), 0, s.words(unix.MOUNT_ATTR_RDONLY, 0, 0, 0), 32)
 }
 
 // bind adds the steps that bind-mount source at target, creating a file target if its

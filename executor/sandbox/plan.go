@@ -182,6 +182,9 @@ func (p *plan) namespaces() error {
 		p.enterImage()
 	}
 	s.sys("set host name", unix.SYS_SETHOSTNAME, s.str(hostname), uintptr(len(hostname)))
+	if p.spec.Base != "" {
+		return p.enterBase()
+	}
 	return nil
 }
 

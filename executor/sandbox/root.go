@@ -115,7 +115,7 @@ func (p *plan) buildRoot() error {
 		s.bind(p.spec.Image.Dir, p.root+layersDir, unix.MOUNT_ATTR_RDONLY)
 	}
 	s.pivot(p.root)
-	s.sys("protect root", unix.SYS_MOUNT_SETATTR, atCWD, s.str("/"), 0, s.words(unix.MOUNT_ATTR_RDONLY, 0, 0, 0), 32)
+	s.protectRoot()
 	return nil
 }
 

@@ -297,6 +297,9 @@ func (s *Sandbox) start(spec *Spec, probe bool) (*Process, error) {
 	}
 	defer s.running.Done()
 	setDefaults(spec)
+	if spec.Base != "" {
+		spec.Mounts = append(slices.Clip(spec.Mounts), Mount{Source: spec.Base, Target: BaseDir})
+	}
 	if s.mode.uids {
 		shareOutput(spec)
 	}
@@ -395,6 +398,9 @@ func (s *Sandbox) enter() error {
 // check returns all errors in spec, joined.
 func (s *Sandbox) check(spec *Spec) error {
 	errs := []error{s.checkImage(spec)}
+	if spec.Base != "" && (!s.CanUseBase() || spec.container()) {
+		errs = append(errs, errors.New("a base needs a mount namespace, and excludes an image"))
+	}
 	if spec.Instance == "" || strings.Trim(spec.Instance, instanceLetters) != "" {
 		errs = append(errs, fmt.Errorf("instance name %q must be letters, digits, '-' and '_'", spec.Instance))
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"syscall"
 	"time"
 
@@ -23,7 +24,18 @@ const (
 	RuntimeDir = "/var/runtime"
 	// SecretsDir is for the mount that StageSecrets returns.
 	SecretsDir = "/run/secrets"
+	// BaseDir has the whole of Spec.Base.
+	BaseDir = "/var/base"
 )
+
+// InBase returns where an instance sees a path of its Spec.Base. Images also install software in /opt,
+// where functions have their layers, and AWS's do so in /var/lang. Other text stays as it is.
+func InBase(path string) string {
+	if strings.HasPrefix(path, OptDir+"/") || strings.HasPrefix(path, "/var/lang/") {
+		return BaseDir + path
+	}
+	return path
+}
 
 // DefaultNoFile is how many descriptors a process may have open, unless the daemon's own limit
 // is lower. That is six for each call at the highest concurrency.
@@ -75,6 +87,9 @@ type Spec struct {
 	// Path is the program's absolute path inside the instance.
 	Path string
 
+	// Base, if set, is a host directory with the root of another system. Its programs, libraries and
+	// /etc replace the host's, read-only. It requires CanUseBase.
+	Base string
 	// Image, if set, is the instance's root in place of the host's directories. It is
 	// writable, within TmpSize, and the program runs as root of a user namespace.
 	Image *Image

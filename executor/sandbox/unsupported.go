@@ -60,6 +60,9 @@ func (*Sandbox) TempDir() string { return "" }
 // CodeDir returns dataDir.
 func (*Sandbox) CodeDir(dataDir string) string { return dataDir }
 
+// CanUseBase returns false.
+func (*Sandbox) CanUseBase() bool { return false }
+
 // CanMount returns false.
 func (*Sandbox) CanMount() bool { return false }
 

@@ -20,7 +20,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	_ "github.com/covey-dev/covey/cmd/covey/hosted" // a node runs this binary as `covey runtime NAME`
+	_ "github.com/covey-dev/covey/cmd/covey/hosted" // a node runs this binary as `covey host-runtime NAME`
 	"github.com/covey-dev/covey/node"
 )
 

@@ -67,7 +67,7 @@ func TestOtherSystemsAreToldToUseACluster(t *testing.T) {
 func TestHostedRuntimesStartEarly(t *testing.T) {
 	t.Parallel()
 	const maxBytes = 2 << 20
-	cmd := exec.CommandContext(t.Context(), "covey", "runtime", "exec")
+	cmd := exec.CommandContext(t.Context(), "covey", "host-runtime", "exec")
 	cmd.Env = append(os.Environ(), "GODEBUG=inittrace=1")
 	out, _ := cmd.CombinedOutput() // it fails without a node
 	if !strings.Contains(string(out), "a node starts it") {

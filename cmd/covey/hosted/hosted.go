@@ -1,4 +1,4 @@
-// Package hosted makes `covey runtime NAME` run a built-in runtime. A node starts each
+// Package hosted makes `covey host-runtime NAME` run a built-in runtime. A node starts each
 // instance of these runtimes that way; see executor/runtimes.
 //
 // The runtime takes over while packages are still being initialized, so that an instance does
@@ -17,7 +17,7 @@ import (
 )
 
 func init() {
-	if len(os.Args) != 3 || os.Args[1] != "runtime" {
+	if len(os.Args) != 3 || os.Args[1] != "host-runtime" {
 		return
 	}
 	run, ok := map[string]func(){

@@ -54,6 +54,22 @@ func Compile(interpreter, dir string) []string {
 	return []string{interpreter, "-I", "-S", "-X", "utf8", "-c", script, dir}
 }
 
+// CompileLibrary returns a command line that compiles the modules of the standard library that lack
+// bytecode. It writes each file below dir, at the path where Python will look for it.
+func CompileLibrary(interpreter, dir string) []string {
+	const script = `
+import importlib.util, os, py_compile, sys
+unused = {"site-packages", "test", "tests", "idlelib", "tkinter", "turtledemo", "lib2to3", "pydoc_data"}
+for folder, folders, files in os.walk(os.path.realpath(os.path.dirname(os.__file__))):
+    folders[:] = set(folders) - unused
+    for source in (os.path.join(folder, name) for name in files if name.endswith(".py")):
+        cached = importlib.util.cache_from_source(source)
+        if os.path.isfile(source) and not os.path.exists(cached):
+            py_compile.compile(source, sys.argv[1] + cached, quiet=2)
+`
+	return append(flags(interpreter), "-c", script, dir)
+}
+
 // Probe returns a command line that prints the interpreter's version and succeeds if it
 // is supported.
 func Probe(interpreter string) []string {

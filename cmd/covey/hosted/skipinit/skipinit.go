@@ -18,7 +18,7 @@ var jsonschemaState uint32
 
 func init() {
 	const done = 2
-	if len(os.Args) == 3 && os.Args[1] == "runtime" { // package hosted then never returns
+	if len(os.Args) == 3 && os.Args[1] == "host-runtime" { // package hosted then never returns
 		jsonschemaState = done
 	}
 }

@@ -70,7 +70,7 @@ func (a *Authority) TLS() *tls.Config {
 func (a *Authority) TrustStores(bundle string) map[string][]byte {
 	stores := map[string][]byte{}
 	for path, add := range map[string]func([]byte) []byte{
-		bundle: a.addToPEM, "/etc/ssl/certs/java/cacerts": a.addToJKS, "/etc/pki/java/cacerts": a.addToJKS,
+		bundle: a.addToPEM, "/etc/ssl/certs/java/cacerts": a.AddToJKS, "/etc/pki/java/cacerts": a.AddToJKS,
 	} {
 		path, _ = filepath.EvalSymlinks(path)
 		if content, err := os.ReadFile(path); err == nil {
@@ -84,8 +84,8 @@ func (a *Authority) addToPEM(bundle []byte) []byte {
 	return append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.root.Raw}), bundle...)
 }
 
-// addToJKS appends an entry to a Java key store: a header, a count, entries and a checksum.
-func (a *Authority) addToJKS(store []byte) []byte {
+// AddToJKS appends an entry to a Java key store: a header, a count, entries and a checksum.
+func (a *Authority) AddToJKS(store []byte) []byte {
 	const header = "\xfe\xed\xfe\xed\x00\x00\x00\x02"
 	if !bytes.HasPrefix(store, []byte(header)) || len(store) < len(header)+4+sha1.Size {
 		return store

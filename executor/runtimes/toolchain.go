@@ -1,42 +1,68 @@
 package runtimes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/covey-dev/covey/executor/sandbox"
 )
 
 // systemPath is the PATH of functions, unless the node uses a developer's interpreters.
 const systemPath = "/usr/local/bin:/usr/bin:/bin"
 
-// userTools holds the directories of the interpreters that were found on a developer's PATH, outside
-// the system's. Every runtime gets them, because web apps and Lambda packages start interpreters too.
-type userTools struct {
+// toolchain says where a runtime finds interpreters, if not only in the node's system. Every runtime
+// has one, because web apps and Lambda packages start interpreters too.
+type toolchain struct {
+	// bin and readable are the directories of those that were found on a developer's PATH.
 	bin, readable []string
+	// base is the directory of a managed runtime, and env holds the variables of its image.
+	base string
+	env  map[string]string
 }
 
 // path returns the PATH of functions.
-func (u userTools) path() string {
-	return strings.Join(append(slices.Clip(u.bin), systemPath), ":")
+func (t toolchain) path() string {
+	return strings.Join(append(slices.Clip(t.bin), cmp.Or(t.env["PATH"], systemPath)), ":")
+}
+
+// environment is DefaultEnvironment for the processes that use the toolchain.
+func (t toolchain) environment() map[string]string {
+	env := map[string]string{}
+	maps.Copy(env, t.env)
+	maps.Copy(env, DefaultEnvironment())
+	env["PATH"] = t.path()
+	return env
+}
+
+// apply gives a process the toolchain.
+func (t toolchain) apply(spec *sandbox.Spec) {
+	spec.Base, spec.ReadPaths = t.base, append(spec.ReadPaths, t.readable...)
+	spec.Env = append(spec.Env, "LANG=C.UTF-8")
+	for name, value := range t.environment() {
+		spec.Env = append(spec.Env, name+"="+value)
+	}
 }
 
 // with adds an interpreter's directory and its libraries. It leaves out the rest of their parent,
 // which may be a home directory.
-func (u userTools) with(interpreter string) userTools {
+func (t toolchain) with(interpreter string) toolchain {
 	bin := filepath.Dir(interpreter)
-	if slices.Contains(filepath.SplitList(u.path()), bin) {
-		return u
+	if slices.Contains(filepath.SplitList(t.path()), bin) {
+		return t
 	}
 	dirs := []string{bin, filepath.Join(bin, "../lib"), filepath.Join(bin, "../lib64")}
 	if homebrew, _, ok := strings.Cut(bin, "/Cellar/"); ok { // its packages link to each other
 		dirs = []string{homebrew}
 	}
 	dirs = slices.DeleteFunc(dirs, func(dir string) bool { return !isDir(dir) })
-	return userTools{bin: append(slices.Clip(u.bin), bin), readable: slices.Concat(u.readable, dirs)}
+	return toolchain{bin: append(slices.Clip(t.bin), bin), readable: slices.Concat(t.readable, dirs)}
 }
 
 // preferUserPath puts each interpreter on the daemon's PATH before the system's, if it works in the sandbox.

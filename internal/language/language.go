@@ -1,0 +1,79 @@
+// Package language names the versions of languages, such as python3.13, and holds the table of their
+// official images. The command line, the state machine and the executor all read names with it.
+package language
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// Language describes an interpreter or a virtual machine.
+type Language struct {
+	// Name starts the names of its runtimes.
+	Name string
+	// Probe is a command whose first line of output has the full version. Its first word is the interpreter.
+	Probe []string
+	// Current lists the versions that their makers support, oldest first.
+	Current []string
+
+	image string // takes the version
+}
+
+// All returns the table of languages. Java and .NET need their compilers, for Covey's Lambda client.
+func All() []Language {
+	return []Language{
+		{"python", []string{"python3", "--version"}, []string{"3.11", "3.12", "3.13", "3.14"}, "python:%s-slim"},
+		{"nodejs", []string{"node", "--version"}, []string{"22", "24", "26"}, "node:%s-slim"},
+		{"java", []string{"java", "-Xmx32m", "--version"}, []string{"11", "17", "21", "25"}, "eclipse-temurin:%s-jdk"},
+		{"dotnet", []string{"dotnet", "--list-runtimes"}, []string{"8", "10"}, "mcr.microsoft.com/dotnet/sdk:%s.0"},
+		{"ruby", []string{"ruby", "--version"}, []string{"3.3", "3.4", "4.0"}, "ruby:%s-slim"},
+	}
+}
+
+var (
+	nameSyntax    = regexp.MustCompile(`^([a-z]+)([1-9]\d{0,2}(?:\.\d{1,3})?)(?:-([a-z0-9][a-z0-9-]{0,30}))?$`)
+	versionSyntax = regexp.MustCompile(`\d+(\.\d+)*`)
+)
+
+// Runtime is a version of a language.
+type Runtime struct {
+	Language
+	// Version is the part that native packages depend on: 3.13 for Python, and 22 for Node.js.
+	Version string
+	// Variant tells apart images with the same version, as in python3.13-ffmpeg. It may be empty.
+	Variant string
+}
+
+// Parse reads the name of a runtime. It also accepts versions that are not Current.
+func Parse(name string) (Runtime, error) {
+	if parts := nameSyntax.FindStringSubmatch(name); parts != nil {
+		for _, l := range All() {
+			if l.Name == parts[1] && strings.Count(parts[2], ".") == l.dots() {
+				return Runtime{l, parts[2], parts[3]}, nil
+			}
+		}
+	}
+	return Runtime{}, fmt.Errorf("%.64q is not a language with its version, such as python3.13, nodejs22, java21, dotnet8, ruby3.4 or python3.13-ffmpeg", name)
+}
+
+// String returns the name that Parse reads.
+func (r Runtime) String() string { return strings.TrimSuffix(r.Name+r.Version+"-"+r.Variant, "-") }
+
+// Image returns the reference of the official image, or "" for a variant.
+func (r Runtime) Image() string {
+	if r.Variant != "" {
+		return ""
+	}
+	return fmt.Sprintf(r.image, r.Version)
+}
+
+// VersionIn finds the version in the output of Probe. It returns it whole, and as a [Runtime.Version].
+// Both are empty if there is none.
+func (l Language) VersionIn(output string) (full, short string) {
+	full = versionSyntax.FindString(output)
+	parts := strings.Split(full, ".")
+	return full, strings.Join(parts[:min(len(parts), l.dots()+1)], ".")
+}
+
+func (l Language) dots() int { return strings.Count(l.Current[0], ".") }
