@@ -83,7 +83,8 @@ func (p *pool) check(ctx context.Context, memoryWait time.Duration) error {
 	p.mu.Lock()
 	if err == nil {
 		g.slot.in.calls-- // it has run none
-	} else if p.spec.Load().Provisional {
+	}
+	if p.spec.Load().Provisional && (err != nil || spec.Disposable) {
 		p.discardLocked()
 	}
 	p.mu.Unlock()

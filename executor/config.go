@@ -199,7 +199,9 @@ type Spec struct {
 	// Provisional means that the version is not committed, so another may still take its Key. Its
 	// instances get no calls until a spec with the same Key and Nonce is not provisional.
 	Provisional bool
-	Nonce       uint64
+	// Disposable ends a provisional version as soon as its check has passed.
+	Disposable bool
+	Nonce      uint64
 	// trial is set for the instance that Check starts.
 	trial bool
 

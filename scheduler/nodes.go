@@ -166,9 +166,9 @@ func (s *Scheduler) SetLink(id state.NodeID, up bool) { s.registry.intern(id).li
 // modified.
 func (t *table) eligible(cfg *clusterpb.VersionConfig) bits {
 	var key strings.Builder
-	fmt.Fprintf(&key, "%s|%t|%d|%t", cfg.GetRuntime(), state.IsImage(cfg), cfg.GetMinSandbox(), cfg.GetNetworkRestricted())
+	fmt.Fprintf(&key, "%s|%s|%t|%d|%t", cfg.GetRuntime(), cfg.GetBase(), state.IsImage(cfg), cfg.GetMinSandbox(), cfg.GetNetworkRestricted())
 	for _, a := range cfg.GetArtifacts() {
-		fmt.Fprintf(&key, "|%s/%s", a.GetOs(), a.GetArch())
+		fmt.Fprintf(&key, "|%s/%s/%s", a.GetOs(), a.GetArch(), a.GetInterpreter())
 	}
 	for _, name := range slices.Sorted(maps.Keys(cfg.GetNodeSelector())) {
 		fmt.Fprintf(&key, "|%s=%s", name, cfg.GetNodeSelector()[name])

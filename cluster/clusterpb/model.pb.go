@@ -544,6 +544,8 @@ type Artifact struct {
 	// Digest of the code in the blob store. For an image, that of its OCI configuration.
 	Digest string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	Size   uint64 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
+	// The nodes' own interpreter that the code was built for, such as python3.11. Empty means any.
+	Interpreter string `protobuf:"bytes,5,opt,name=interpreter,proto3" json:"interpreter,omitempty"`
 	// Set if the code is a container image.
 	Image *Image `protobuf:"bytes,170,opt,name=image,proto3" json:"image,omitempty"`
 	// A second archive that is unpacked together with the code, and changes less often.
@@ -610,6 +612,13 @@ func (x *Artifact) GetSize() uint64 {
 		return x.Size
 	}
 	return 0
+}
+
+func (x *Artifact) GetInterpreter() string {
+	if x != nil {
+		return x.Interpreter
+	}
+	return ""
 }
 
 func (x *Artifact) GetImage() *Image {
@@ -753,11 +762,13 @@ func (x *Layer) GetUnpackedSize() uint64 {
 // VersionConfig is a version's immutable configuration. The proposer fills in defaults
 // (state.WithDefaults), so that replicas cannot diverge when a release changes one.
 type VersionConfig struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Runtime     string                 `protobuf:"bytes,1,opt,name=runtime,proto3" json:"runtime,omitempty"`
-	Handler     string                 `protobuf:"bytes,2,opt,name=handler,proto3" json:"handler,omitempty"`
-	MemoryBytes uint64                 `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	TimeoutMs   uint64                 `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Runtime string                 `protobuf:"bytes,1,opt,name=runtime,proto3" json:"runtime,omitempty"`
+	// The name of its managed runtime, or empty for the node's own system.
+	Base        string `protobuf:"bytes,22,opt,name=base,proto3" json:"base,omitempty"`
+	Handler     string `protobuf:"bytes,2,opt,name=handler,proto3" json:"handler,omitempty"`
+	MemoryBytes uint64 `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	TimeoutMs   uint64 `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	// Concurrent invocations per instance; 0 means automatic.
 	Concurrency uint32 `protobuf:"varint,5,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
 	// Limit on queued invocations: cluster-wide if max is set, otherwise per node. Absent
@@ -862,6 +873,13 @@ func (*VersionConfig) Descriptor() ([]byte, []int) {
 func (x *VersionConfig) GetRuntime() string {
 	if x != nil {
 		return x.Runtime
+	}
+	return ""
+}
+
+func (x *VersionConfig) GetBase() string {
+	if x != nil {
+		return x.Base
 	}
 	return ""
 }
@@ -3056,12 +3074,13 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\fNetworkRules\x12\x18\n" +
 	"\adefault\x18\x01 \x03(\tR\adefault\x12\x18\n" +
 	"\aceiling\x18\x02 \x03(\tR\aceiling\x12\x18\n" +
-	"\aprivate\x18\x03 \x03(\tR\aprivate\"\xee\x01\n" +
+	"\aprivate\x18\x03 \x03(\tR\aprivate\"\x90\x02\n" +
 	"\bArtifact\x12\x0e\n" +
 	"\x02os\x18\x01 \x01(\tR\x02os\x12\x12\n" +
 	"\x04arch\x18\x02 \x01(\tR\x04arch\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x12\n" +
-	"\x04size\x18\x04 \x01(\x04R\x04size\x12.\n" +
+	"\x04size\x18\x04 \x01(\x04R\x04size\x12 \n" +
+	"\vinterpreter\x18\x05 \x01(\tR\vinterpreter\x12.\n" +
 	"\x05image\x18\xaa\x01 \x01(\v2\x17.covey.cluster.v1.ImageR\x05image\x12<\n" +
 	"\fdependencies\x18\xa2\x02 \x01(\v2\x17.covey.cluster.v1.LayerR\fdependencies\x12$\n" +
 	"\runpacked_size\x18\xb8\x03 \x01(\x04R\funpackedSize\"V\n" +
@@ -3071,9 +3090,10 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x05Layer\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12#\n" +
-	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\x8a\r\n" +
+	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\x9e\r\n" +
 	"\rVersionConfig\x12\x18\n" +
-	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x18\n" +
+	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x12\n" +
+	"\x04base\x18\x16 \x01(\tR\x04base\x12\x18\n" +
 	"\ahandler\x18\x02 \x01(\tR\ahandler\x12!\n" +
 	"\fmemory_bytes\x18\x03 \x01(\x04R\vmemoryBytes\x12\x1d\n" +
 	"\n" +

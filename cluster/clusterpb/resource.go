@@ -12,3 +12,6 @@ func (*Backups) GetApp() string { return "" }
 
 // GetName returns "", because there is only one row.
 func (*Backups) GetName() string { return "" }
+
+// GetApp returns "", because a runtime belongs to the cluster.
+func (*Runtime) GetApp() string { return "" }

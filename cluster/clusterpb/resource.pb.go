@@ -38,6 +38,7 @@ type Resource struct {
 	//	*Resource_Sealed
 	//	*Resource_Backups
 	//	*Resource_Release
+	//	*Resource_Runtime
 	Kind          isResource_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -161,6 +162,15 @@ func (x *Resource) GetRelease() *Release {
 	return nil
 }
 
+func (x *Resource) GetRuntime() *Runtime {
+	if x != nil {
+		if x, ok := x.Kind.(*Resource_Runtime); ok {
+			return x.Runtime
+		}
+	}
+	return nil
+}
+
 type isResource_Kind interface {
 	isResource_Kind()
 }
@@ -201,6 +211,10 @@ type Resource_Release struct {
 	Release *Release `protobuf:"bytes,9,opt,name=release,proto3,oneof"`
 }
 
+type Resource_Runtime struct {
+	Runtime *Runtime `protobuf:"bytes,10,opt,name=runtime,proto3,oneof"`
+}
+
 func (*Resource_Trigger) isResource_Kind() {}
 
 func (*Resource_Source) isResource_Kind() {}
@@ -219,6 +233,141 @@ func (*Resource_Backups) isResource_Kind() {}
 
 func (*Resource_Release) isResource_Kind() {}
 
+func (*Resource_Runtime) isResource_Kind() {}
+
+// Runtime is a managed runtime, such as python3.13. It belongs to no app.
+type Runtime struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Revision uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Current  *RuntimeImage          `protobuf:"bytes,3,opt,name=current,proto3" json:"current,omitempty"`
+	// The image that a rollback brings back, if any.
+	Previous      *RuntimeImage `protobuf:"bytes,4,opt,name=previous,proto3" json:"previous,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Runtime) Reset() {
+	*x = Runtime{}
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Runtime) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Runtime) ProtoMessage() {}
+
+func (x *Runtime) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Runtime.ProtoReflect.Descriptor instead.
+func (*Runtime) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Runtime) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Runtime) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Runtime) GetCurrent() *RuntimeImage {
+	if x != nil {
+		return x.Current
+	}
+	return nil
+}
+
+func (x *Runtime) GetPrevious() *RuntimeImage {
+	if x != nil {
+		return x.Previous
+	}
+	return nil
+}
+
+// RuntimeImage is one installation of a runtime.
+type RuntimeImage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A container image for each platform.
+	Artifacts []*Artifact `protobuf:"bytes,1,rep,name=artifacts,proto3" json:"artifacts,omitempty"`
+	// What its interpreter reports, such as 3.13.5.
+	Version         string `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	InstalledUnixMs int64  `protobuf:"varint,3,opt,name=installed_unix_ms,json=installedUnixMs,proto3" json:"installed_unix_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *RuntimeImage) Reset() {
+	*x = RuntimeImage{}
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RuntimeImage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RuntimeImage) ProtoMessage() {}
+
+func (x *RuntimeImage) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RuntimeImage.ProtoReflect.Descriptor instead.
+func (*RuntimeImage) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RuntimeImage) GetArtifacts() []*Artifact {
+	if x != nil {
+		return x.Artifacts
+	}
+	return nil
+}
+
+func (x *RuntimeImage) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *RuntimeImage) GetInstalledUnixMs() int64 {
+	if x != nil {
+		return x.InstalledUnixMs
+	}
+	return 0
+}
+
 // Sealed is a named value that is encrypted with the key-encryption key.
 type Sealed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -230,7 +379,7 @@ type Sealed struct {
 
 func (x *Sealed) Reset() {
 	*x = Sealed{}
-	mi := &file_cluster_clusterpb_resource_proto_msgTypes[1]
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -242,7 +391,7 @@ func (x *Sealed) String() string {
 func (*Sealed) ProtoMessage() {}
 
 func (x *Sealed) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_resource_proto_msgTypes[1]
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -255,7 +404,7 @@ func (x *Sealed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sealed.ProtoReflect.Descriptor instead.
 func (*Sealed) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{1}
+	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Sealed) GetName() string {
@@ -311,7 +460,7 @@ type Release struct {
 
 func (x *Release) Reset() {
 	*x = Release{}
-	mi := &file_cluster_clusterpb_resource_proto_msgTypes[2]
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -323,7 +472,7 @@ func (x *Release) String() string {
 func (*Release) ProtoMessage() {}
 
 func (x *Release) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_resource_proto_msgTypes[2]
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -336,7 +485,7 @@ func (x *Release) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Release.ProtoReflect.Descriptor instead.
 func (*Release) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{2}
+	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Release) GetApp() string {
@@ -479,7 +628,7 @@ type EndedTrigger struct {
 
 func (x *EndedTrigger) Reset() {
 	*x = EndedTrigger{}
-	mi := &file_cluster_clusterpb_resource_proto_msgTypes[3]
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -491,7 +640,7 @@ func (x *EndedTrigger) String() string {
 func (*EndedTrigger) ProtoMessage() {}
 
 func (x *EndedTrigger) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_resource_proto_msgTypes[3]
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -504,7 +653,7 @@ func (x *EndedTrigger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedTrigger.ProtoReflect.Descriptor instead.
 func (*EndedTrigger) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{3}
+	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *EndedTrigger) GetName() string {
@@ -547,7 +696,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_cluster_clusterpb_resource_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -559,7 +708,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_resource_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -572,7 +721,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{4}
+	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Origin) GetProject() string {
@@ -605,7 +754,7 @@ type LiveVersion struct {
 
 func (x *LiveVersion) Reset() {
 	*x = LiveVersion{}
-	mi := &file_cluster_clusterpb_resource_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -617,7 +766,7 @@ func (x *LiveVersion) String() string {
 func (*LiveVersion) ProtoMessage() {}
 
 func (x *LiveVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_resource_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_resource_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -630,7 +779,7 @@ func (x *LiveVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LiveVersion.ProtoReflect.Descriptor instead.
 func (*LiveVersion) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{5}
+	return file_cluster_clusterpb_resource_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *LiveVersion) GetFunction() string {
@@ -672,7 +821,7 @@ var File_cluster_clusterpb_resource_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_resource_proto_rawDesc = "" +
 	"\n" +
-	" cluster/clusterpb/resource.proto\x12\x10covey.cluster.v1\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/backup.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xf8\x03\n" +
+	" cluster/clusterpb/resource.proto\x12\x10covey.cluster.v1\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1ecluster/clusterpb/backup.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xaf\x04\n" +
 	"\bResource\x125\n" +
 	"\atrigger\x18\x01 \x01(\v2\x19.covey.cluster.v1.TriggerH\x00R\atrigger\x122\n" +
 	"\x06source\x18\x02 \x01(\v2\x18.covey.cluster.v1.SourceH\x00R\x06source\x12>\n" +
@@ -684,8 +833,19 @@ const file_cluster_clusterpb_resource_proto_rawDesc = "" +
 	"\x05grant\x18\x06 \x01(\v2\x17.covey.cluster.v1.GrantH\x00R\x05grant\x122\n" +
 	"\x06sealed\x18\a \x01(\v2\x18.covey.cluster.v1.SealedH\x00R\x06sealed\x125\n" +
 	"\abackups\x18\b \x01(\v2\x19.covey.cluster.v1.BackupsH\x00R\abackups\x125\n" +
-	"\arelease\x18\t \x01(\v2\x19.covey.cluster.v1.ReleaseH\x00R\areleaseB\x06\n" +
-	"\x04kind\"2\n" +
+	"\arelease\x18\t \x01(\v2\x19.covey.cluster.v1.ReleaseH\x00R\arelease\x125\n" +
+	"\aruntime\x18\n" +
+	" \x01(\v2\x19.covey.cluster.v1.RuntimeH\x00R\aruntimeB\x06\n" +
+	"\x04kind\"\xaf\x01\n" +
+	"\aRuntime\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x128\n" +
+	"\acurrent\x18\x03 \x01(\v2\x1e.covey.cluster.v1.RuntimeImageR\acurrent\x12:\n" +
+	"\bprevious\x18\x04 \x01(\v2\x1e.covey.cluster.v1.RuntimeImageR\bprevious\"\x8e\x01\n" +
+	"\fRuntimeImage\x128\n" +
+	"\tartifacts\x18\x01 \x03(\v2\x1a.covey.cluster.v1.ArtifactR\tartifacts\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\tR\aversion\x12*\n" +
+	"\x11installed_unix_ms\x18\x03 \x01(\x03R\x0finstalledUnixMs\"2\n" +
 	"\x06Sealed\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\"\xb6\x06\n" +
@@ -741,50 +901,57 @@ func file_cluster_clusterpb_resource_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_resource_proto_rawDescData
 }
 
-var file_cluster_clusterpb_resource_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_cluster_clusterpb_resource_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_cluster_clusterpb_resource_proto_goTypes = []any{
 	(*Resource)(nil),     // 0: covey.cluster.v1.Resource
-	(*Sealed)(nil),       // 1: covey.cluster.v1.Sealed
-	(*Release)(nil),      // 2: covey.cluster.v1.Release
-	(*EndedTrigger)(nil), // 3: covey.cluster.v1.EndedTrigger
-	(*Origin)(nil),       // 4: covey.cluster.v1.Origin
-	(*LiveVersion)(nil),  // 5: covey.cluster.v1.LiveVersion
-	nil,                  // 6: covey.cluster.v1.Release.OriginsEntry
-	(*Trigger)(nil),      // 7: covey.cluster.v1.Trigger
-	(*Source)(nil),       // 8: covey.cluster.v1.Source
-	(*Connection)(nil),   // 9: covey.cluster.v1.Connection
-	(*Domain)(nil),       // 10: covey.cluster.v1.Domain
-	(*Secret)(nil),       // 11: covey.cluster.v1.Secret
-	(*Grant)(nil),        // 12: covey.cluster.v1.Grant
-	(*Backups)(nil),      // 13: covey.cluster.v1.Backups
-	(*Actor)(nil),        // 14: covey.cluster.v1.Actor
-	(*Alias)(nil),        // 15: covey.cluster.v1.Alias
+	(*Runtime)(nil),      // 1: covey.cluster.v1.Runtime
+	(*RuntimeImage)(nil), // 2: covey.cluster.v1.RuntimeImage
+	(*Sealed)(nil),       // 3: covey.cluster.v1.Sealed
+	(*Release)(nil),      // 4: covey.cluster.v1.Release
+	(*EndedTrigger)(nil), // 5: covey.cluster.v1.EndedTrigger
+	(*Origin)(nil),       // 6: covey.cluster.v1.Origin
+	(*LiveVersion)(nil),  // 7: covey.cluster.v1.LiveVersion
+	nil,                  // 8: covey.cluster.v1.Release.OriginsEntry
+	(*Trigger)(nil),      // 9: covey.cluster.v1.Trigger
+	(*Source)(nil),       // 10: covey.cluster.v1.Source
+	(*Connection)(nil),   // 11: covey.cluster.v1.Connection
+	(*Domain)(nil),       // 12: covey.cluster.v1.Domain
+	(*Secret)(nil),       // 13: covey.cluster.v1.Secret
+	(*Grant)(nil),        // 14: covey.cluster.v1.Grant
+	(*Backups)(nil),      // 15: covey.cluster.v1.Backups
+	(*Artifact)(nil),     // 16: covey.cluster.v1.Artifact
+	(*Actor)(nil),        // 17: covey.cluster.v1.Actor
+	(*Alias)(nil),        // 18: covey.cluster.v1.Alias
 }
 var file_cluster_clusterpb_resource_proto_depIdxs = []int32{
-	7,  // 0: covey.cluster.v1.Resource.trigger:type_name -> covey.cluster.v1.Trigger
-	8,  // 1: covey.cluster.v1.Resource.source:type_name -> covey.cluster.v1.Source
-	9,  // 2: covey.cluster.v1.Resource.connection:type_name -> covey.cluster.v1.Connection
-	10, // 3: covey.cluster.v1.Resource.domain:type_name -> covey.cluster.v1.Domain
-	11, // 4: covey.cluster.v1.Resource.secret:type_name -> covey.cluster.v1.Secret
-	12, // 5: covey.cluster.v1.Resource.grant:type_name -> covey.cluster.v1.Grant
-	1,  // 6: covey.cluster.v1.Resource.sealed:type_name -> covey.cluster.v1.Sealed
-	13, // 7: covey.cluster.v1.Resource.backups:type_name -> covey.cluster.v1.Backups
-	2,  // 8: covey.cluster.v1.Resource.release:type_name -> covey.cluster.v1.Release
-	14, // 9: covey.cluster.v1.Release.actor:type_name -> covey.cluster.v1.Actor
-	5,  // 10: covey.cluster.v1.Release.versions:type_name -> covey.cluster.v1.LiveVersion
-	7,  // 11: covey.cluster.v1.Release.triggers:type_name -> covey.cluster.v1.Trigger
-	9,  // 12: covey.cluster.v1.Release.connections:type_name -> covey.cluster.v1.Connection
-	8,  // 13: covey.cluster.v1.Release.sources:type_name -> covey.cluster.v1.Source
-	5,  // 14: covey.cluster.v1.Release.withdrawn:type_name -> covey.cluster.v1.LiveVersion
-	3,  // 15: covey.cluster.v1.Release.ended:type_name -> covey.cluster.v1.EndedTrigger
-	6,  // 16: covey.cluster.v1.Release.origins:type_name -> covey.cluster.v1.Release.OriginsEntry
-	15, // 17: covey.cluster.v1.LiveVersion.aliases:type_name -> covey.cluster.v1.Alias
-	4,  // 18: covey.cluster.v1.Release.OriginsEntry.value:type_name -> covey.cluster.v1.Origin
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	9,  // 0: covey.cluster.v1.Resource.trigger:type_name -> covey.cluster.v1.Trigger
+	10, // 1: covey.cluster.v1.Resource.source:type_name -> covey.cluster.v1.Source
+	11, // 2: covey.cluster.v1.Resource.connection:type_name -> covey.cluster.v1.Connection
+	12, // 3: covey.cluster.v1.Resource.domain:type_name -> covey.cluster.v1.Domain
+	13, // 4: covey.cluster.v1.Resource.secret:type_name -> covey.cluster.v1.Secret
+	14, // 5: covey.cluster.v1.Resource.grant:type_name -> covey.cluster.v1.Grant
+	3,  // 6: covey.cluster.v1.Resource.sealed:type_name -> covey.cluster.v1.Sealed
+	15, // 7: covey.cluster.v1.Resource.backups:type_name -> covey.cluster.v1.Backups
+	4,  // 8: covey.cluster.v1.Resource.release:type_name -> covey.cluster.v1.Release
+	1,  // 9: covey.cluster.v1.Resource.runtime:type_name -> covey.cluster.v1.Runtime
+	2,  // 10: covey.cluster.v1.Runtime.current:type_name -> covey.cluster.v1.RuntimeImage
+	2,  // 11: covey.cluster.v1.Runtime.previous:type_name -> covey.cluster.v1.RuntimeImage
+	16, // 12: covey.cluster.v1.RuntimeImage.artifacts:type_name -> covey.cluster.v1.Artifact
+	17, // 13: covey.cluster.v1.Release.actor:type_name -> covey.cluster.v1.Actor
+	7,  // 14: covey.cluster.v1.Release.versions:type_name -> covey.cluster.v1.LiveVersion
+	9,  // 15: covey.cluster.v1.Release.triggers:type_name -> covey.cluster.v1.Trigger
+	11, // 16: covey.cluster.v1.Release.connections:type_name -> covey.cluster.v1.Connection
+	10, // 17: covey.cluster.v1.Release.sources:type_name -> covey.cluster.v1.Source
+	7,  // 18: covey.cluster.v1.Release.withdrawn:type_name -> covey.cluster.v1.LiveVersion
+	5,  // 19: covey.cluster.v1.Release.ended:type_name -> covey.cluster.v1.EndedTrigger
+	8,  // 20: covey.cluster.v1.Release.origins:type_name -> covey.cluster.v1.Release.OriginsEntry
+	18, // 21: covey.cluster.v1.LiveVersion.aliases:type_name -> covey.cluster.v1.Alias
+	6,  // 22: covey.cluster.v1.Release.OriginsEntry.value:type_name -> covey.cluster.v1.Origin
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_resource_proto_init() }
@@ -806,6 +973,7 @@ func file_cluster_clusterpb_resource_proto_init() {
 		(*Resource_Sealed)(nil),
 		(*Resource_Backups)(nil),
 		(*Resource_Release)(nil),
+		(*Resource_Runtime)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -813,7 +981,7 @@ func file_cluster_clusterpb_resource_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_resource_proto_rawDesc), len(file_cluster_clusterpb_resource_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -125,6 +125,8 @@ func (tx txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f 
 	case limits.GetTimeoutMs() > 0 && cfg.GetTimeoutMs() > limits.GetTimeoutMs():
 		return refuse(limit, "--timeout is %gs and app %s allows %gs; see `covey app limits %[2]s --max-timeout`",
 			float64(cfg.GetTimeoutMs())/1000, f.App, float64(limits.GetTimeoutMs())/1000)
+	case cfg.GetBase() != "" && tx.Runtime(cfg.GetBase()) == nil:
+		return invalid("the cluster has no runtime %s; an admin can add it with `covey runtime install %[1]s`", cfg.GetBase())
 	case tx.members.Len() > 0 && !tx.runnable(cfg):
 		labels := ""
 		if len(cfg.GetNodeSelector()) > 0 {

@@ -64,12 +64,13 @@ type Tombstone struct {
 	Removed time.Time
 }
 
-// Eligible reports whether the node has the runtime, sandbox level, network, labels and
+// Eligible reports whether the node has the runtime, interpreter, sandbox level, network, labels and
 // platform that cfg requires. It ignores draining and reachability.
 func (m *Member) Eligible(cfg *clusterpb.VersionConfig) bool {
-	return slices.Contains(m.Runtimes, cfg.GetRuntime()) && (!IsImage(cfg) || slices.Contains(m.Runtimes, ImageRuntime)) &&
-		m.SandboxLevel >= int(cfg.GetMinSandbox()) && m.ServesNetwork(cfg) &&
-		m.Artifact(cfg) != nil && m.matchesSelector(cfg)
+	code := m.Artifact(cfg)
+	runs := m.hasRuntime(cfg) && code != nil && m.Interpreter(code.GetInterpreter()) == code.GetInterpreter()
+	confines := m.SandboxLevel >= int(cfg.GetMinSandbox()) && m.ServesNetwork(cfg)
+	return runs && confines && m.matchesSelector(cfg)
 }
 
 // matchesSelector reports whether the node matches cfg's node selector.
@@ -82,14 +83,17 @@ func (m *Member) matchesSelector(cfg *clusterpb.VersionConfig) bool {
 	return true
 }
 
+// Code is what has artifacts: the configuration of a version, or the image of a runtime.
+type Code interface{ GetArtifacts() []*clusterpb.Artifact }
+
 // Artifact returns the code that this node would run, or nil. See SelectArtifact.
-func (m *Member) Artifact(cfg *clusterpb.VersionConfig) *clusterpb.Artifact {
+func (m *Member) Artifact(cfg Code) *clusterpb.Artifact {
 	return SelectArtifact(cfg, m.OS, m.Arch)
 }
 
 // SelectArtifact returns a version's code for a platform, or nil. The most specific
 // match wins.
-func SelectArtifact(cfg *clusterpb.VersionConfig, os, arch string) *clusterpb.Artifact {
+func SelectArtifact(cfg Code, os, arch string) *clusterpb.Artifact {
 	var best *clusterpb.Artifact
 	score := -1
 	for _, a := range cfg.GetArtifacts() {

@@ -35,7 +35,7 @@ const (
 // sealedTable holds the ACME client's accounts, and at most one challenge per domain.
 func sealedTable() table[*clusterpb.Sealed] {
 	return table[*clusterpb.Sealed]{
-		max: 2 * maxDomains, maxBytes: 16 << 10, internal: true, maintained: true,
+		max: 2 * maxDomains, maxBytes: 16 << 10, global: true, internal: true, maintained: true,
 		sealed: func(s *clusterpb.Sealed) (string, *[]byte) { return s.GetName(), &s.Value },
 	}
 }

@@ -56,7 +56,9 @@ type table[T Resource] struct {
 
 	// maintained means that the cluster writes rows by itself, and must be able to on a full disk.
 	maintained bool
-	// internal means that the rows belong to no app, and that the audit log omits them.
+	// global means that the rows belong to no app.
+	global bool
+	// internal means that the audit log omits the rows.
 	internal bool
 	// history means that the rows record other changes; see checkAccount.
 	history bool
@@ -144,7 +146,7 @@ func (t table[T]) check(row T) error {
 	if t.checkName != nil {
 		checkName = t.checkName
 	}
-	if !t.internal {
+	if !t.global {
 		p.add(errors.Join(checkApp(row.GetApp()), checkName(row.GetName())))
 	}
 	p.check(t.maxBytes == 0 || proto.Size(row) <= t.maxBytes, "the %s is larger than %d bytes", t.nounOf(row), t.maxBytes)
@@ -163,7 +165,7 @@ func (t table[T]) checkRevision(old T, want uint64) *clusterpb.Refusal {
 
 // charge adds a row to its app's account, or with a sign of -1 takes it out.
 func (t table[T]) charge(tx txn, row T, sign int64) {
-	if !exists(row) || t.internal {
+	if !exists(row) || t.global {
 		return
 	}
 	bytes := weigh(row.ProtoReflect())
@@ -241,7 +243,7 @@ func (t table[T]) describe(before *View, r Resource, deleted bool) description {
 }
 
 func (t table[T]) belongsTo(r Resource, app AppName) bool {
-	return !t.internal && (r.GetApp() == string(app) || t.sharedWith != nil && t.sharedWith(r.(T)) == string(app))
+	return !t.global && (r.GetApp() == string(app) || t.sharedWith != nil && t.sharedWith(r.(T)) == string(app))
 }
 
 func (t table[T]) isMaintained() bool { return t.maintained }

@@ -154,6 +154,7 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.labels(cfg.GetLabels())
 	p.artifacts(cfg.GetArtifacts())
 	p.images(cfg)
+	p.base(cfg)
 	return p.err()
 }
 

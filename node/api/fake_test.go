@@ -133,8 +133,16 @@ func (n *fakeNode) Access(context.Context, state.FunctionKey) map[state.NodeID]a
 	return nil
 }
 
-func (n *fakeNode) CheckStart(context.Context, *state.View, *state.Version, []*state.Member) error {
-	return nil
+func (n *fakeNode) UnpackRuntime(context.Context, *state.View, *clusterpb.Runtime) (string, []string, error) {
+	return "3.13.1", nil, nil
+}
+
+func (n *fakeNode) TryRuntime(context.Context, *state.View, *clusterpb.Runtime) ([]string, error) {
+	return nil, nil
+}
+
+func (n *fakeNode) CheckStart(context.Context, *state.View, *state.Version, []*state.Member) ([]string, error) {
+	return nil, nil
 }
 
 func (n *fakeNode) Release(context.Context, state.NodeID, bool) error { return nil }

@@ -2818,6 +2818,77 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Lists the HTTP requests among each node's last 4,096 calls
       tags: [telemetry]
+  /v1/runtimes:
+    get:
+      operationId: runtimes
+      parameters: [{$ref: '#/components/parameters/consistent'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Runtime'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the managed runtimes
+      tags: [runtimes]
+  /v1/runtimes/{runtime}:
+    delete:
+      operationId: deleteRuntime
+      parameters: [{in: path, name: runtime, required: true, schema: {type: string}}]
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes a managed runtime that no version uses
+      tags: [runtimes]
+    put:
+      description: Upload its layers to the app covey-runtimes first.
+      operationId: installRuntime
+      parameters: [{in: path, name: runtime, required: true, schema: {type: string}}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/InstallRequest'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Runtime'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Installs or patches a managed runtime, once its interpreter and its functions have started
+      tags: [runtimes]
+  /v1/runtimes/{runtime}/rollback:
+    post:
+      operationId: rollbackRuntime
+      parameters: [{in: path, name: runtime, required: true, schema: {type: string}}]
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Runtime'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns a managed runtime to its previous image, and forgets the current one
+      tags: [runtimes]
   /v1/sealing-key/rotate:
     post:
       description: Every voter must be reachable. It is safe to repeat after an error.
@@ -3514,6 +3585,9 @@ components:
           description: '`artifacts` holds the code, at most one artifact per platform.'
           items: {$ref: '#/components/schemas/Artifact'}
           type: array
+        base:
+          description: Managed runtime that provides the interpreter and system libraries, such as python3.13.
+          type: string
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         concurrency:
           description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1.
@@ -3722,6 +3796,9 @@ components:
         image:
           $ref: '#/components/schemas/Image'
           description: '`image` is set for a container image. `digest` is then that of its OCI configuration.'
+        interpreter:
+          description: '`interpreter` limits the code to the nodes whose own interpreter has this version, such as python3.11.'
+          type: string
         os: {description: '`os` and `arch` are Go''s names; empty means any.', type: string}
         size: {minimum: 0, type: integer}
       required: [digest, size]
@@ -4089,6 +4166,9 @@ components:
           description: '`artifacts` holds the code, at most one artifact per platform.'
           items: {$ref: '#/components/schemas/Artifact'}
           type: array
+        base:
+          description: Managed runtime that provides the interpreter and system libraries, such as python3.13.
+          type: string
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         concurrency:
           description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1.
@@ -4409,6 +4489,9 @@ components:
           description: '`artifacts` holds the code, at most one artifact per platform.'
           items: {$ref: '#/components/schemas/Artifact'}
           type: array
+        base:
+          description: Managed runtime that provides the interpreter and system libraries, such as python3.13.
+          type: string
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         concurrency:
           description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1.
@@ -4570,6 +4653,18 @@ components:
           type: array
         reference: {description: '`reference` says where it came from, as NAME:TAG@DIGEST.', type: string}
       required: [reference, layers]
+      type: object
+    InstallRequest:
+      description: InstallRequest is the body of a PUT on a runtime.
+      properties:
+        artifacts:
+          description: '`artifacts` has an image for each platform.'
+          items: {$ref: '#/components/schemas/Artifact'}
+          type: array
+        no_check:
+          description: '`no_check` does not start the runtime''s functions first. The interpreter must still run.'
+          type: boolean
+      required: [artifacts]
       type: object
     Invocation:
       description: Invocation is the status of an asynchronous call. It is retained for a day after the call finishes.
@@ -5282,6 +5377,34 @@ components:
       properties:
         resealed: {description: '`resealed` counts the values that were sealed with the new key.', type: integer}
       required: [resealed]
+      type: object
+    Runtime:
+      description: 'Runtime is a managed runtime: an image whose interpreter and libraries replace those of the nodes.'
+      properties:
+        current: {$ref: '#/components/schemas/RuntimeImage'}
+        name:
+          description: '`name` is a language with its version, such as python3.13 or python3.13-ffmpeg.'
+          type: string
+        previous:
+          $ref: '#/components/schemas/RuntimeImage'
+          description: '`previous` is the image to which a rollback returns.'
+        users:
+          description: '`users` lists, as APP/NAME, the functions whose live versions use it, as far as the caller may see them.'
+          items: {type: string}
+          type: array
+        warnings:
+          description: '`warnings` names the nodes and functions that an installation could not try.'
+          items: {type: string}
+          type: array
+      required: [name, current, users]
+      type: object
+    RuntimeImage:
+      description: RuntimeImage is one installation of a runtime.
+      properties:
+        artifacts: {items: {$ref: '#/components/schemas/Artifact'}, type: array}
+        installed: {format: date-time, type: string}
+        version: {description: '`version` is what the interpreter reports, such as 3.13.5.', type: string}
+      required: [version, installed, artifacts]
       type: object
     SavedBackup:
       description: SavedBackup reports that a client has stored a backup that skipped nothing.

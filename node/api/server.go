@@ -150,6 +150,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 			Instances: cfg.Instances, Health: cfg.Inspector, Activity: cfg.Inspector, Deployer: deployer, Executions: executions,
 			Scanner: cfg.Scanner, Secrets: cfg.Secrets, MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
+		management.Runtimes{Control: cfg.Control, Code: cfg.Code, Checker: cfg.Instances, Clock: cfg.Clock},
 		&management.Secrets{Store: cfg.Secrets, Executions: executions, RotateKey: cfg.RotateKey},
 		management.Connections{Connector: cfg.Connector, Notifier: cfg.Notifier, Clock: cfg.Clock},
 		triggers,

@@ -31,19 +31,26 @@ func ConfigOf(spec *wire.FunctionSpec) (*clusterpb.VersionConfig, error) {
 		}
 		cfg.Provisioned = append(cfg.Provisioned, provisionOf(p))
 	}
-	for _, a := range spec.Artifacts {
-		out := &clusterpb.Artifact{Os: a.OS, Arch: a.Arch, Digest: a.Digest, Size: a.Size, Image: imageOf(a.Image)}
-		if cfg.Artifacts = append(cfg.Artifacts, out); a.Dependencies != nil {
+	cfg.Artifacts = ArtifactsOf(spec.Artifacts)
+	return cfg, err
+}
+
+// ArtifactsOf converts artifacts to their stored form.
+func ArtifactsOf(artifacts []wire.Artifact) (all []*clusterpb.Artifact) {
+	for _, a := range artifacts {
+		out := &clusterpb.Artifact{Os: a.OS, Arch: a.Arch, Interpreter: a.Interpreter, Digest: a.Digest, Size: a.Size, Image: imageOf(a.Image)}
+		if a.Dependencies != nil {
 			out.Dependencies = &clusterpb.Layer{Digest: a.Dependencies.Digest, Size: a.Dependencies.Size}
 		}
+		all = append(all, out)
 	}
-	return cfg, err
+	return all
 }
 
 // SpecOf converts a configuration to its API form, without the values of environment
 // variables. The result shares its lists and maps with cfg.
 func SpecOf(cfg *clusterpb.VersionConfig) wire.FunctionSpec {
-	spec := wire.FunctionSpec{Artifacts: []wire.Artifact{}}
+	spec := wire.FunctionSpec{Artifacts: ArtifactViews(cfg.GetArtifacts())}
 	Function(cfg).CopyTo(&spec)
 	if p := cfg.GetPermissions(); p != nil {
 		spec.Permissions = new(append([]string{}, p.GetRules()...))
@@ -57,14 +64,20 @@ func SpecOf(cfg *clusterpb.VersionConfig) wire.FunctionSpec {
 	for _, p := range cfg.GetProvisioned() {
 		spec.Provisioned = append(spec.Provisioned, provisionView(p))
 	}
-	for _, a := range cfg.GetArtifacts() {
-		out := wire.Artifact{OS: a.GetOs(), Arch: a.GetArch(), Digest: a.GetDigest(), Size: a.GetSize(), Image: imageView(a.GetImage())}
+	return spec
+}
+
+// ArtifactViews is the inverse of ArtifactsOf. The result is never nil.
+func ArtifactViews(artifacts []*clusterpb.Artifact) []wire.Artifact {
+	all := []wire.Artifact{}
+	for _, a := range artifacts {
+		out := wire.Artifact{OS: a.GetOs(), Arch: a.GetArch(), Interpreter: a.GetInterpreter(), Digest: a.GetDigest(), Size: a.GetSize(), Image: imageView(a.GetImage())}
 		if d := a.GetDependencies(); d != nil {
 			out.Dependencies = &wire.Layer{Digest: d.GetDigest(), Size: d.GetSize()}
 		}
-		spec.Artifacts = append(spec.Artifacts, out)
+		all = append(all, out)
 	}
-	return spec
+	return all
 }
 
 func imageOf(image *wire.Image) *clusterpb.Image {

@@ -29,6 +29,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		{Name: "description", Value: &c.Description, Help: "free-form description"},
 		{Name: "labels", Value: &c.Labels, Help: "labels for your own use"},
 		{Name: "runtime", Value: &c.Runtime, Help: "runtime of the function"},
+		{Name: "base", Value: &c.Base, Help: "managed runtime that provides the interpreter and system libraries, such as python3.13"},
 		{Name: "handler", Value: &c.Handler, Help: "entry point: module.function for python and lambda, file.export for nodejs"},
 		{Name: "entrypoint", Value: &c.Entrypoint, Help: "program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments"},
 		{

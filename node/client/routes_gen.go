@@ -376,6 +376,31 @@ func (c *Client) RollbackApp(ctx context.Context, app string, in wire.AppRollbac
 	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/rollback", in, &out, true)
 }
 
+// Runtimes lists the managed runtimes.
+func (c *Client) Runtimes(ctx context.Context) ([]wire.Runtime, error) {
+	var out wire.List[wire.Runtime]
+	err := c.fetch(ctx, "GET", "/v1/runtimes", nil, &out, true)
+	return out.Items, err
+}
+
+// InstallRuntime installs or patches a managed runtime, once its interpreter and its functions have started.
+// Upload its layers to the app covey-runtimes first.
+func (c *Client) InstallRuntime(ctx context.Context, runtime string, in wire.InstallRequest) (*wire.Runtime, error) {
+	var out wire.Runtime
+	return &out, c.fetch(ctx, "PUT", "/v1/runtimes/"+url.PathEscape(runtime), in, &out, true)
+}
+
+// RollbackRuntime returns a managed runtime to its previous image, and forgets the current one.
+func (c *Client) RollbackRuntime(ctx context.Context, runtime string) (*wire.Runtime, error) {
+	var out wire.Runtime
+	return &out, c.fetch(ctx, "POST", "/v1/runtimes/"+url.PathEscape(runtime)+"/rollback", nil, &out, true)
+}
+
+// DeleteRuntime deletes a managed runtime that no version uses.
+func (c *Client) DeleteRuntime(ctx context.Context, runtime string) error {
+	return c.fetch(ctx, "DELETE", "/v1/runtimes/"+url.PathEscape(runtime), nil, nil, true)
+}
+
 // Secrets lists an app's secrets, without their values.
 func (c *Client) Secrets(ctx context.Context, app string) ([]wire.Secret, error) {
 	var out wire.List[wire.Secret]

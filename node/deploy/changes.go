@@ -117,7 +117,12 @@ func connectionChanges(before, after *clusterpb.Connection) []wire.Change {
 func codeOf(cfg *clusterpb.VersionConfig) string {
 	var all []string
 	for _, a := range cfg.GetArtifacts() {
-		all = append(all, strings.TrimSuffix(fmt.Sprintf("%.16s/%.16s", strings.TrimPrefix(a.GetDigest(), "sha256:"), strings.TrimPrefix(a.GetDependencies().GetDigest(), "sha256:")), "/"))
+		digests := fmt.Sprintf("%.16s/%.16s", strings.TrimPrefix(a.GetDigest(), "sha256:"), strings.TrimPrefix(a.GetDependencies().GetDigest(), "sha256:"))
+		text := strings.TrimSuffix(digests, "/")
+		if a.GetInterpreter() != "" {
+			text += " for " + a.GetInterpreter()
+		}
+		all = append(all, text)
 	}
 	slices.Sort(all)
 	return strings.Join(all, "+")

@@ -38,7 +38,7 @@ type Scanner interface {
 
 // Starter starts versions ahead of their calls. [Instances] implements and documents it.
 type Starter interface {
-	CheckStart(ctx context.Context, view *state.View, version *state.Version, able []*state.Member) error
+	CheckStart(ctx context.Context, view *state.View, version *state.Version, able []*state.Member) (warnings []string, err error)
 	Warm(ctx context.Context, view *state.View, move Move)
 }
 
@@ -104,7 +104,7 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 		}
 		able, err := nodesFor(view, cfg)
 		if err == nil && !in.NoCheck {
-			err = d.Instances.CheckStart(ctx, next, version, able)
+			out.Warnings, err = d.Instances.CheckStart(ctx, next, version, able)
 		}
 		if goesLive := !in.Op.GetStaged() && !in.Op.GetKeepLive(); err == nil && goesLive && !in.NoCheck {
 			d.Instances.Warm(ctx, next, ToLive(view, version))
@@ -123,8 +123,8 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 	if now := d.View(); !proto.Equal(now.Advisories(), view.Advisories()) { // their rescan may have missed this version
 		out.Scan = d.Scanner.Scan(ctx, now, state.VersionKey{App: key.App, Function: key.Name}, cfg)
 	}
-	out.Number, out.Scan.Version, out.Warnings = result.GetVersion(), result.GetVersion(), d.runnableWarnings(cfg)
-	out.Warnings = append(out.Warnings, databaseWarnings(cfg)...)
+	out.Number, out.Scan.Version = result.GetVersion(), result.GetVersion()
+	out.Warnings = slices.Concat(out.Warnings, d.runnableWarnings(cfg), databaseWarnings(cfg))
 	if cfg.GetRuntime() == "exec" && cfg.GetMin() > 0 && !cfg.GetJob() {
 		out.Warnings = append(out.Warnings, "min keeps sandboxes ready, but the program runs only when it is called; "+
 			"run a worker as a job (job: true), from a schedule or a queue trigger")
@@ -147,7 +147,7 @@ func (r *Request) setNonce() error {
 func (d *Deployer) Recheck(ctx context.Context, view *state.View, v *state.Version, start bool) error {
 	able, err := nodesFor(view, v.Config)
 	if err = cmp.Or(err, CheckCode(ctx, d.Missing, v.Config)); err == nil && start {
-		err = d.Instances.CheckStart(ctx, view, v, able)
+		_, err = d.Instances.CheckStart(ctx, view, v, able)
 	}
 	return err
 }
@@ -179,6 +179,9 @@ func nodesFor(view *state.View, cfg *clusterpb.VersionConfig) (able []*state.Mem
 		if most = max(most, m.MemoryBytes); m.MemoryBytes >= cfg.GetMemoryBytes() {
 			able = append(able, m)
 		}
+	}
+	if reasons, eligible, _ := groupByReason(view.Members(), cfg); len(eligible) == 0 {
+		return nil, rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode, "no node can run it; "+reasons)
 	}
 	if len(able) == 0 {
 		return nil, rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode, fmt.Sprintf(

@@ -10,6 +10,8 @@ import (
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/executor/runtimes"
+	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/scheduler"
 )
 
@@ -26,9 +28,10 @@ type Config struct {
 // Instances prepares versions ahead of their calls, on any node. It is safe for concurrent use.
 type Instances struct {
 	Config
-	check *query.Query[startRequest, string]
-	warm  *query.Query[startRequest, bool]
-	need  *query.Query[needRequest, int]
+	check  *query.Query[startRequest, string]
+	warm   *query.Query[startRequest, bool]
+	need   *query.Query[needRequest, int]
+	unpack *query.Query[runtimes.Base, baseReply]
 }
 
 // NewInstances returns Instances that also serve other nodes. Call it before the cluster runs.
@@ -37,6 +40,7 @@ func NewInstances(cfg Config) *Instances {
 	s.check = query.New(cfg.Cluster, "CheckStart", query.Voter, time.Hour, s.checkHere) // CheckStart sets a shorter limit
 	s.warm = query.New(cfg.Cluster, "Warm", query.Voter, askTimeout, s.warmHere)
 	s.need = query.New(cfg.Cluster, "InstancesInUse", query.Voter, askTimeout, s.needHere)
+	s.unpack = query.New(cfg.Cluster, "UnpackRuntime", query.Voter, unpackTimeout, s.unpackHere)
 	return s
 }
 
@@ -75,17 +79,17 @@ func (s *Instances) prefetch(ctx context.Context, view *state.View, have map[str
 	for _, f := range view.Functions("") {
 		for _, ver := range f.Versions {
 			// Images are large, so only the start of an instance fetches them.
-			if !f.Aliased(ver.Key.Number) || !self.Eligible(ver.Config) || state.IsImage(ver.Config) {
+			if !f.Aliased(ver.Key.Number) || state.IsImage(ver.Config) {
 				continue
 			}
 			artifact := self.Artifact(ver.Config)
 			size := artifact.GetSize() + artifact.GetDependencies().GetSize()
-			if artifact == nil || size > budget {
+			spec, able := invoke.BaseSpec(view, self.ID, ver)
+			if !able || size > budget {
 				continue
 			}
 			budget -= size
-			spec := executor.Spec{Runtime: ver.Config.GetRuntime(), Digest: artifact.GetDigest(), Layers: state.LayerDigests(artifact), Handler: ver.Config.GetHandler()}
-			id := spec.Runtime + " " + spec.Digest + artifact.GetDependencies().GetDigest()
+			id := spec.Runtime + " " + spec.Base.ID() + spec.Digest + artifact.GetDependencies().GetDigest()
 			if have[id] || ctx.Err() != nil {
 				continue
 			}

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,6 +14,12 @@ import (
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
+)
+
+const (
+	noManagedRuntimes = "cannot run managed runtimes, which need a sandbox with namespaces (see `covey doctor`)"
+	// maxStranded is how many functions the status names.
+	maxStranded = 20
 )
 
 // remedies tells operators how to install the runtimes that are not built in.
@@ -65,7 +72,7 @@ func groupByReason(members []*state.Member, cfg *clusterpb.VersionConfig) (reaso
 			able = append(able, m.Name)
 			continue
 		}
-		runtime = runtime || !slices.Contains(m.Runtimes, cfg.GetRuntime())
+		runtime = runtime || lacksRuntime(m, cfg)
 		if who[why] == nil {
 			order = append(order, why)
 		}
@@ -80,10 +87,13 @@ func groupByReason(members []*state.Member, cfg *clusterpb.VersionConfig) (reaso
 // ineligibleReason returns why a node cannot run a version, or "". It mirrors
 // state.Member.Eligible.
 func ineligibleReason(m *state.Member, cfg *clusterpb.VersionConfig) string {
+	builtFor := m.Artifact(cfg).GetInterpreter()
 	switch {
 	case m.Eligible(cfg):
 		return ""
-	case !slices.Contains(m.Runtimes, cfg.GetRuntime()):
+	case cfg.GetBase() != "" && !slices.Contains(m.Runtimes, state.ManagedRuntime):
+		return noManagedRuntimes
+	case lacksRuntime(m, cfg):
 		has := "no runtime at all"
 		if len(m.Runtimes) > 0 {
 			has = "only " + strings.Join(m.Runtimes, ", ")
@@ -97,6 +107,8 @@ func ineligibleReason(m *state.Member, cfg *clusterpb.VersionConfig) string {
 			machines = append(machines, a.GetOs()+"/"+a.GetArch())
 		}
 		return fmt.Sprintf("%s/%s, and the code is for %s", m.OS, m.Arch, strings.Join(machines, ", "))
+	case m.Interpreter(builtFor) != builtFor:
+		return fmt.Sprintf("%s, and the code was built for %s", cmp.Or(m.Interpreter(builtFor), "no interpreter"), builtFor)
 	case m.SandboxLevel < int(cfg.GetMinSandbox()):
 		return fmt.Sprintf("sandbox level %s, and the function wants %s", sandbox.Level(m.SandboxLevel), sandbox.Level(cfg.GetMinSandbox()))
 	case !m.ServesNetwork(cfg) && cfg.GetNetworkRestricted():
@@ -106,6 +118,44 @@ func ineligibleReason(m *state.Member, cfg *clusterpb.VersionConfig) string {
 	default:
 		return labelMismatch(m, cfg)
 	}
+}
+
+func lacksRuntime(m *state.Member, cfg *clusterpb.VersionConfig) bool {
+	return !slices.Contains(m.Runtimes, cfg.GetRuntime()) && !strings.HasPrefix(cfg.GetBase(), cfg.GetRuntime())
+}
+
+// Stranded warns of the live versions that no node can run, and of the nodes for which their runtimes have no image.
+func Stranded(view *state.View) (alerts []wire.Alert) {
+	members, bases := view.Members(), map[string]bool{}
+	for _, f := range view.Functions("") {
+		for _, ver := range f.Versions {
+			if !f.Aliased(ver.Key.Number) {
+				continue
+			}
+			bases[ver.Config.GetBase()] = true
+			if slices.ContainsFunc(members, func(m *state.Member) bool { return m.Eligible(ver.Config) }) {
+				continue
+			}
+			reasons, _, _ := groupByReason(members, ver.Config)
+			alerts = append(alerts, wire.Alert{
+				Severity: wire.Warning, Text: fmt.Sprintf("no node can run function %s (%s)", ver.Key, reasons),
+				Remedy: "deploy it again, or add a node that fits; with `covey runtime install`, it does not depend on the nodes' interpreters",
+			})
+		}
+	}
+	if more := len(alerts) - maxStranded; more > 0 {
+		alerts = append(alerts[:maxStranded], wire.Alert{Severity: wire.Warning, Text: fmt.Sprintf("no node can run %d more functions", more), Remedy: alerts[0].Remedy})
+	}
+	for _, r := range view.Runtimes() {
+		i := slices.IndexFunc(members, func(m *state.Member) bool { return m.Artifact(r.GetCurrent()) == nil })
+		if i >= 0 && bases[r.GetName()] {
+			alerts = append(alerts, wire.Alert{
+				Severity: wire.Warning, Text: fmt.Sprintf("runtime %s has no image for %s, so %s cannot run its functions", r.GetName(), members[i].Arch, members[i].Name),
+				Remedy: "run `covey runtime install " + r.GetName() + "` again, with an image for that architecture too",
+			})
+		}
+	}
+	return alerts
 }
 
 // labelMismatch describes the selected labels that a node lacks.

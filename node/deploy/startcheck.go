@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
@@ -22,8 +23,11 @@ import (
 )
 
 const (
-	// checkNodes is how many nodes a start check tries if they are full or unreachable.
+	// checkNodes is how many nodes a start check tries.
 	checkNodes = 5
+	// checkPatience ends the search for a node after a failed start. What a machine lacks shows quickly, while
+	// a program that hangs would take its whole start timeout on each.
+	checkPatience = 30 * time.Second
 	// checkMemoryWait is how long it then waits for memory on the first of them.
 	checkMemoryWait = 30 * time.Second
 	// checkOverhead is its time for fetching and compiling the code.
@@ -36,6 +40,8 @@ type startRequest struct {
 	Nonce uint64
 	// Config is an encoded VersionConfig.
 	Config []byte
+	// Base, if set, replaces the version's managed runtime in a check, whose instance then stops.
+	Base *runtimes.Base
 	// MemoryWait is how long a check may wait for memory.
 	MemoryWait time.Duration
 	// Instances is how many a warm-up wants.
@@ -49,8 +55,34 @@ func newStartRequest(ver *state.Version) startRequest {
 
 // CheckStart starts an instance of a version on one of the able nodes, of which there is at least
 // one. It prefers the node that will get the first call. view must contain the version, which need
-// not be committed. The error is meant for the client.
-func (s *Instances) CheckStart(ctx context.Context, view *state.View, ver *state.Version, able []*state.Member) (err error) {
+// not be committed. The error, and the warning about a node on which it failed, are meant for the client.
+func (s *Instances) CheckStart(ctx context.Context, view *state.View, ver *state.Version, able []*state.Member) (warnings []string, _ error) {
+	switch result := s.startOnAny(ctx, view, ver, able, nil); {
+	case result.broken():
+		return nil, rest.Error(http.StatusUnprocessableEntity, wire.CodeCheckFailed, "nothing was deployed, because the new version "+result.failure)
+	case result.failure != "":
+		return []string{"it started on another node, but " + result.failure}, nil
+	case result.started:
+		return nil, nil
+	case s.Cluster.Stopping(s.Cluster.ID()):
+		return nil, plugins.ErrDraining // the client tries another node
+	default:
+		return nil, rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode,
+			fmt.Sprintf("no node can start the new version now (%s); --no-check deploys it anyway", result.obstacle))
+	}
+}
+
+// startResult is the outcome of a search for a node on which a version starts.
+type startResult struct {
+	started  bool
+	failure  string // describes the first start that failed, if one did
+	obstacle string // says why the last node could not try
+}
+
+func (r startResult) broken() bool { return !r.started && r.failure != "" }
+
+// startOnAny tries one node after another. patched, if not nil, replaces the version's managed runtime.
+func (s *Instances) startOnAny(ctx context.Context, view *state.View, ver *state.Version, able []*state.Member, patched *clusterpb.Runtime) (result startResult) {
 	ctx, cancel := context.WithTimeout(ctx, checkOverhead+executor.LongestStart(time.Duration(ver.Config.GetStartTimeoutMs())*time.Millisecond))
 	defer cancel()
 	runners := s.runners(view, ver)
@@ -63,25 +95,32 @@ func (s *Instances) CheckStart(ctx context.Context, view *state.View, ver *state
 	}
 	able = slices.SortedStableFunc(slices.Values(able), func(a, b *state.Member) int { return cmp.Compare(rank(a), rank(b)) })
 	able = able[:min(len(able), checkNodes)]
+	begun := time.Now()
 	for i, m := range append(able, able[0]) {
-		req := newStartRequest(ver)
-		if i == len(able) {
+		req, again := newStartRequest(ver), i == len(able)
+		if result.broken() && (again || time.Since(begun) > checkPatience) {
+			break
+		} else if again {
 			req.MemoryWait = checkMemoryWait
 		}
+		if base, fits := invoke.BaseOn(m, patched); fits {
+			req.Base = &base
+		} else if patched != nil {
+			result.obstacle = m.Name + ": the image is not for " + m.Arch
+			continue
+		}
 		defer s.Lend(m.ID, ver)()
-		var failure string
-		if failure, err = s.check.Ask(ctx, m.ID, req); failure != "" {
-			return rest.Error(http.StatusUnprocessableEntity, wire.CodeCheckFailed,
-				fmt.Sprintf("nothing was deployed, because the new version failed to start on %s: %s", m.Name, failure))
-		} else if err == nil {
-			return nil
+		switch failure, err := s.check.Ask(ctx, m.ID, req); {
+		case failure != "":
+			result.failure = cmp.Or(result.failure, fmt.Sprintf("failed to start on %s: %s", m.Name, failure))
+		case err != nil:
+			result.obstacle = m.Name + ": " + status.Convert(err).Message()
+		default:
+			result.started = true
+			return result
 		}
 	}
-	if s.Cluster.Stopping(s.Cluster.ID()) {
-		return plugins.ErrDraining // the client tries another node
-	}
-	return rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode,
-		fmt.Sprintf("no node can start the new version now (%s: %s); --no-check deploys it anyway", able[0].Name, status.Convert(err).Message()))
+	return result
 }
 
 // runners returns the nodes that may get a version's calls. Until gossip reports an instance, every
@@ -100,6 +139,9 @@ func (s *Instances) checkHere(ctx context.Context, req startRequest) (failure st
 	spec, err := s.specOf(view, req)
 	if err != nil {
 		return "", err
+	}
+	if req.Base != nil {
+		spec.Base, spec.Disposable = *req.Base, true
 	}
 	err = s.Executor.Check(ctx, spec, min(req.MemoryWait, checkMemoryWait))
 	if failed, ok := errors.AsType[*executor.StartError](err); ok {

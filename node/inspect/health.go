@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/node/backup"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/deploy"
 )
 
 // maxPortChecks limits how many peers each node contacts, since a full mesh grows quadratically.
@@ -117,7 +118,7 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 			f.silent = append(f.silent, string(r.Member.ID))
 		}
 	}
-	f.reported.include("functions", failing...)
+	f.reported.include("functions", append(deploy.Stranded(f.view), failing...)...)
 	f.reported.include("connections", connections...)
 	f.reported.include("triggers", pausedTriggers(f.view)...)
 	f.reported.include("executions", stalled...)

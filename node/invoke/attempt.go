@@ -62,7 +62,9 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 			number++
 		case refused:
 		}
-		last = err
+		if !startFailed(last) { // its output tells the caller more than a later refusal
+			last = err
+		}
 		if (r.call.Session != 0 || d.Reason == scheduler.ReasonSession) && errors.Is(err, executor.ErrQueueFull) {
 			return nil, r.noNodeError(err) // another instance would lose the session
 		}
@@ -156,18 +158,14 @@ const (
 
 // retryVerdict is the only place that decides whether a call may be retried.
 func (r *run) retryVerdict(ctx context.Context, err error) verdict {
-	start, notUp := errors.AsType[*executor.StartError](err)
-	_, crashing := errors.AsType[*executor.CrashLoopError](err)
 	switch {
 	case err == nil:
 		return answered
 	case r.abandoned(ctx), errors.Is(err, plugins.ErrTimeout):
 		return final
-	case notUp && isInit(start), crashing:
-		return final // it would fail in the same way elsewhere
 	case tooLarge(err):
 		return final
-	case errors.Is(err, plugins.ErrNotStarted):
+	case errors.Is(err, plugins.ErrNotStarted), startFailed(err): // machines differ
 		return refused
 	default:
 		return unknown
@@ -203,15 +201,13 @@ func tooLarge(err error) bool {
 	return errors.Is(err, frame.ErrTooLarge) && errors.Is(err, plugins.ErrNotStarted)
 }
 
-func isInit(err error) bool {
-	_, ok := errors.AsType[*plugins.InitError](err)
-	return ok
-}
-
 // noNodeError returns the error for a call with no node left to try.
 func (r *run) noNodeError(last error) error {
 	if start, ok := errors.AsType[*executor.StartError](last); ok {
 		return start
+	}
+	if loop, ok := errors.AsType[*executor.CrashLoopError](last); ok {
+		return loop
 	}
 	reason := "no live node may run it"
 	if last != nil {

@@ -372,16 +372,13 @@ func TestFunctionErrorIsAnAnswer(t *testing.T) {
 
 func TestFinalErrorsAreNotRepeated(t *testing.T) {
 	t.Parallel()
-	key := executor.Key{App: "default", Function: "f", Version: 1}
 	for _, c := range []struct {
 		name string
 		err  error
 		is   func(error) bool
 	}{
 		{"timeout", plugins.ErrTimeout, func(err error) bool { return errors.Is(err, plugins.ErrTimeout) }},
-		{"init", &executor.StartError{Key: key, Reason: "bad config", Log: "traceback", Err: &plugins.InitError{}}, isStart("traceback")},
 		{"too large", fmt.Errorf("%w: %w", frame.ErrTooLarge, plugins.ErrNotStarted), func(err error) bool { return errors.Is(err, frame.ErrTooLarge) }},
-		{"crash loop", &executor.CrashLoopError{Key: key, Reason: "segfault"}, isStart("segfault")},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -393,6 +390,30 @@ func TestFinalErrorsAreNotRepeated(t *testing.T) {
 				t.Errorf("got %v after asking %v", err, w.asked)
 			}
 		})
+	}
+}
+
+func TestFailedStartIsTriedOnAnotherNode(t *testing.T) {
+	t.Parallel()
+	key := executor.Key{App: "default", Function: "f", Version: 1}
+	for text, failure := range map[string]error{
+		"traceback": &executor.StartError{Key: key, Reason: "bad config", Log: "traceback", Err: &plugins.InitError{}},
+		"segfault":  &executor.CrashLoopError{Key: key, Reason: "segfault"},
+	} {
+		for _, elsewhere := range []error{nil, failure, executor.ErrDraining} {
+			w := newFixture(t, nil)
+			w.load = capacity.Load{Instances: 1, Free: 1}
+			w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, failure }
+			w.remote = func(state.NodeID, *plugins.Call) (*plugins.Result, error) { return new(plugins.Result), elsewhere }
+			_, err := w.invoke(&plugins.Call{})
+			right := err == nil
+			if elsewhere != nil {
+				right = isStart(text)(err)
+			}
+			if !right || len(w.asked) < 2 {
+				t.Errorf("%s, and %v elsewhere: got %v after asking %v", text, elsewhere, err, w.asked)
+			}
+		}
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -142,6 +143,10 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 	if member == nil || !member.Eligible(c) {
 		return executor.Spec{}, false
 	}
+	base, fits := BaseOn(member, view.Runtime(c.GetBase()))
+	if c.GetBase() != "" && !fits {
+		return executor.Spec{}, false
+	}
 	artifact := member.Artifact(c)
 	return executor.Spec{
 		Key:          KeyOf(ver.Key),
@@ -150,6 +155,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		Digest:       artifact.GetDigest(),
 		Image:        artifact.GetImage() != nil,
 		Layers:       state.LayerDigests(artifact),
+		Base:         base,
 		SDK:          view.AWSSDK().GetDigest(),
 		Memory:       int64(c.GetMemoryBytes()),
 		Timeout:      ver.Timeout(),
@@ -170,6 +176,12 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		Network:      view.NetworkPolicy(ver.Key.App, c),
 		MinLevel:     sandbox.Level(c.GetMinSandbox()),
 	}, true
+}
+
+// BaseOn returns the image that a node uses for a managed runtime, and whether there is one. r may be nil.
+func BaseOn(m *state.Member, r *clusterpb.Runtime) (runtimes.Base, bool) {
+	image := m.Artifact(r.GetCurrent())
+	return runtimes.Base{Name: r.GetName(), Digest: image.GetDigest(), Layers: state.LayerDigests(image)}, image != nil
 }
 
 // extension returns a version's executor.Spec.Extension.

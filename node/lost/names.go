@@ -104,6 +104,10 @@ func inState(view *state.View, digests []blob.Digest) (found []entry) {
 		}
 	}
 	add(entry{LostData: wire.LostData{Kind: "AWS SDK", Remedy: "run `covey aws-sdk install`"}}, view.AWSSDK().GetDigest(), view.AWSSDK().GetInventory())
+	for _, r := range view.Runtimes() {
+		lost := wire.LostData{Kind: "runtime", Name: r.GetName(), Remedy: "run `covey runtime install " + r.GetName() + "`"}
+		add(entry{LostData: lost}, slices.Concat(state.CodeDigests(r.GetCurrent()), state.CodeDigests(r.GetPrevious()))...)
+	}
 	for _, index := range slices.Concat(view.Advisories().GetCurrent(), view.Advisories().GetRescanned()) {
 		add(entry{LostData: wire.LostData{Kind: "advisories", Remedy: "run `covey advisories update`"}}, index.GetDigest())
 	}

@@ -244,10 +244,13 @@ func (s *Store) referenced(ctx context.Context) (iter.Seq[blob.Digest], error) {
 	}, nil
 }
 
-// inUse yields the code of the versions that have an alias.
+// inUse yields the runtimes, and the code of the versions that have an alias.
 func (s *Store) inUse() iter.Seq[blob.Digest] {
 	view := s.cluster.View()
 	digests := []string{view.AWSSDK().GetDigest()}
+	for _, r := range view.Runtimes() {
+		digests = append(digests, state.CodeDigests(r.GetCurrent())...)
+	}
 	for _, f := range view.StoredFunctions("") {
 		for _, ver := range f.Versions {
 			for _, a := range ver.Config.GetArtifacts() {

@@ -105,7 +105,7 @@ needs neither.
 	add("functions", invocationCommands{sess}.commands()...)
 	add("functions", executionCommands{sess}.command())
 	add("functions", functionCommands{sess}.command(), aliasCommands{sess}.command(), releaseCommand(sess), rollbackCommand(sess), appCommands{sess}.command())
-	add("functions", domainCommands{sess}.command(), networkCommand(sess), permissionCommands{sess}.command(), awsSDKCommand(sess))
+	add("functions", domainCommands{sess}.command(), networkCommand(sess), permissionCommands{sess}.command(), runtimeCommand(sess), awsSDKCommand(sess))
 	add("functions", secretCommands{sess}.command(), advisoryCommands{sess}.command(), sbomCommand(sess))
 	add("events", connectionCommand(sess))
 	add("events", triggerCommands{sess}.commands()...)

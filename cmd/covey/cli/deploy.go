@@ -103,8 +103,7 @@ the traffic moves, it starts as many as the current version is using, where memo
 	cmd.Flags().BoolVar(&d.force, "redeploy", false, "create new versions even of unchanged functions")
 	cmd.Flags().BoolVar(&d.prune, "prune", false, "delete the function's triggers that are not in covey.yaml")
 	cmd.Flags().StringSliceVar(&d.platforms, "platform", nil, "OS/ARCH targets to build for (default those of the nodes)")
-	cmd.Flags().StringVar(&d.registry.CAFile, "registry-ca", "", "PEM file with the CA of the image's registry, in addition to the system's and Docker's")
-	cmd.Flags().BoolVar(&d.registry.Insecure, "insecure-registry", false, "pull the image over plain HTTP, or without verifying the registry's certificate")
+	registryFlags(cmd, &d.registry)
 	return cmd
 }
 

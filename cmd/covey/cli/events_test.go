@@ -81,8 +81,8 @@ func (noInstances) PrepareSDK(context.Context, string) error { return nil }
 
 func (noInstances) Warm(context.Context, *state.View, deployment.Move) {}
 
-func (noInstances) CheckStart(context.Context, *state.View, *state.Version, []*state.Member) error {
-	return nil
+func (noInstances) CheckStart(context.Context, *state.View, *state.Version, []*state.Member) ([]string, error) {
+	return nil, nil
 }
 
 // eventCluster gives a script a real API, state machine and single-node broker.

@@ -9,11 +9,19 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/spf13/cobra"
+
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/cmd/covey/cli/pull"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
+
+// registryFlags adds the flags for reaching a registry.
+func registryFlags(cmd *cobra.Command, opts *pull.Options) {
+	cmd.Flags().StringVar(&opts.CAFile, "registry-ca", "", "PEM file with the CA of the image's registry, in addition to the system's and Docker's")
+	cmd.Flags().BoolVar(&opts.Insecure, "insecure-registry", false, "pull the image over plain HTTP, or without verifying the registry's certificate")
+}
 
 // uploadImage copies the blobs that the app lacks to the cluster.
 func uploadImage(ctx context.Context, sess *session, c *client.Client, app string, image *pull.Image) error {
@@ -83,7 +91,7 @@ func uploadLayer(ctx context.Context, sess *session, c *client.Client, app strin
 		return withProgress(sess, source, what, int64(layer.Size)), nil
 	})
 	if _, answered := errors.AsType[*client.Error](err); err != nil && !answered && source != nil && source.err.Load() != nil {
-		return fmt.Errorf("read the image: %w; deploy again to resume with this layer", *source.err.Load())
+		return fmt.Errorf("read the image: %w; run the command again to resume with this layer", *source.err.Load())
 	}
 	return err
 }

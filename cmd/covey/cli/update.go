@@ -61,7 +61,9 @@ func specField(s setting.Setting) string {
 // updatable returns the settings that can change while the code stays the same.
 func updatable(m *manifest.Manifest) setting.List {
 	fields := setting.StructOf(new(wire.FunctionSpec))
-	return slices.DeleteFunc(m.Settings(), func(s setting.Setting) bool { return s.Name == "runtime" || !fields[specField(s)].IsValid() })
+	return slices.DeleteFunc(m.Settings(), func(s setting.Setting) bool {
+		return s.Name == "runtime" || s.Name == "base" || !fields[specField(s)].IsValid()
+	})
 }
 
 // patch returns the flags as a JSON merge patch.

@@ -50,6 +50,7 @@ type Code interface {
 // Instances prepares versions ahead of their calls. Package deploy implements and documents it.
 type Instances interface {
 	deploy.Starter
+	RuntimeChecker
 	PrepareSDK(ctx context.Context, digest string) error
 }
 

@@ -13,6 +13,8 @@ type FunctionSpec struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	// Runtime of the function.
 	Runtime string `json:"runtime,omitempty"`
+	// Managed runtime that provides the interpreter and system libraries, such as python3.13.
+	Base string `json:"base,omitempty"`
 	// Entry point: module.function for python and lambda, file.export for nodejs.
 	Handler string `json:"handler,omitempty"`
 	// Program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments.

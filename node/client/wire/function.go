@@ -13,6 +13,8 @@ type Artifact struct {
 	// OS and Arch are Go's names; empty means any.
 	OS   string `json:"os,omitempty"`
 	Arch string `json:"arch,omitempty"`
+	// Interpreter limits the code to the nodes whose own interpreter has this version, such as python3.11.
+	Interpreter string `json:"interpreter,omitempty"`
 	// Digest is "sha256:" and the hexadecimal digest, as the upload returned it.
 	Digest string `json:"digest"`
 	Size   uint64 `json:"size"`
