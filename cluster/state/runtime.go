@@ -75,8 +75,7 @@ func (m *Member) Interpreter(wanted string) string {
 }
 
 func (p *problems) runtime(r *clusterpb.Runtime) {
-	_, err := language.Parse(r.GetName())
-	p.add(err)
+	p.add(language.Check(r.GetName()))
 	asVersion := &clusterpb.VersionConfig{Runtime: "exec", Artifacts: r.GetCurrent().GetArtifacts()}
 	p.check(IsImage(asVersion), "a runtime must be a container image")
 	p.artifacts(asVersion.GetArtifacts())
@@ -88,8 +87,7 @@ func (p *problems) base(cfg *clusterpb.VersionConfig) {
 	p.check(cfg.GetRuntime() != ManagedRuntime, "runtime is %q; name one, such as python3.13", ManagedRuntime)
 	for i, a := range cfg.GetArtifacts() {
 		if a.GetInterpreter() != "" {
-			_, err := language.Parse(a.GetInterpreter())
-			p.add(err)
+			p.add(language.Check(a.GetInterpreter()))
 			p.check(cfg.GetBase() == "", "artifacts[%d] was built for the nodes' own interpreter, so it cannot have a base; deploy the code again", i)
 		}
 	}

@@ -14,7 +14,7 @@ type Language struct {
 	Name string
 	// Probe is a command whose first line of output has the full version. Its first word is the interpreter.
 	Probe []string
-	// Current lists the versions that their makers support, oldest first.
+	// Current lists the versions in common use, oldest first.
 	Current []string
 
 	image string // takes the version
@@ -23,7 +23,7 @@ type Language struct {
 // All returns the table of languages. Java and .NET need their compilers, for Covey's Lambda client.
 func All() []Language {
 	return []Language{
-		{"python", []string{"python3", "--version"}, []string{"3.11", "3.12", "3.13", "3.14"}, "python:%s-slim"},
+		{"python", []string{"python3", "--version"}, []string{"3.11", "3.12", "3.13", "3.14", "3.15"}, "python:%s-slim"},
 		{"nodejs", []string{"node", "--version"}, []string{"22", "24", "26"}, "node:%s-slim"},
 		{"java", []string{"java", "-Xmx32m", "--version"}, []string{"11", "17", "21", "25"}, "eclipse-temurin:%s-jdk"},
 		{"dotnet", []string{"dotnet", "--list-runtimes"}, []string{"8", "10"}, "mcr.microsoft.com/dotnet/sdk:%s.0"},
@@ -31,8 +31,21 @@ func All() []Language {
 	}
 }
 
+// Named returns the language with a name, or the zero value.
+func Named(name string) Language {
+	for _, l := range All() {
+		if l.Name == name {
+			return l
+		}
+	}
+	return Language{}
+}
+
+// Syntax is a regular expression that all names of runtimes match.
+const Syntax = `^([a-z]+)([1-9]\d{0,2}(?:\.\d{1,3})?)(?:-([a-z0-9][a-z0-9-]{0,30}))?$`
+
 var (
-	nameSyntax    = regexp.MustCompile(`^([a-z]+)([1-9]\d{0,2}(?:\.\d{1,3})?)(?:-([a-z0-9][a-z0-9-]{0,30}))?$`)
+	nameSyntax    = regexp.MustCompile(Syntax)
 	versionSyntax = regexp.MustCompile(`\d+(\.\d+)*`)
 )
 
@@ -48,13 +61,17 @@ type Runtime struct {
 // Parse reads the name of a runtime. It also accepts versions that are not Current.
 func Parse(name string) (Runtime, error) {
 	if parts := nameSyntax.FindStringSubmatch(name); parts != nil {
-		for _, l := range All() {
-			if l.Name == parts[1] && strings.Count(parts[2], ".") == l.dots() {
-				return Runtime{l, parts[2], parts[3]}, nil
-			}
+		if l := Named(parts[1]); l.Name != "" && strings.Count(parts[2], ".") == l.dots() {
+			return Runtime{l, parts[2], parts[3]}, nil
 		}
 	}
 	return Runtime{}, fmt.Errorf("%.64q is not a language with its version, such as python3.13, nodejs22, java21, dotnet8, ruby3.4 or python3.13-ffmpeg", name)
+}
+
+// Check returns the error of Parse.
+func Check(name string) error {
+	_, err := Parse(name)
+	return err
 }
 
 // String returns the name that Parse reads.

@@ -3586,7 +3586,7 @@ components:
           items: {$ref: '#/components/schemas/Artifact'}
           type: array
         base:
-          description: Managed runtime that provides the interpreter and system libraries, such as python3.13.
+          description: Language and version that the function runs on, such as python3.13 (default from the project's files).
           type: string
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         concurrency:
@@ -4167,7 +4167,7 @@ components:
           items: {$ref: '#/components/schemas/Artifact'}
           type: array
         base:
-          description: Managed runtime that provides the interpreter and system libraries, such as python3.13.
+          description: Language and version that the function runs on, such as python3.13 (default from the project's files).
           type: string
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         concurrency:
@@ -4490,7 +4490,7 @@ components:
           items: {$ref: '#/components/schemas/Artifact'}
           type: array
         base:
-          description: Managed runtime that provides the interpreter and system libraries, such as python3.13.
+          description: Language and version that the function runs on, such as python3.13 (default from the project's files).
           type: string
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         concurrency:
@@ -5035,6 +5035,7 @@ components:
       description: Platform is a kind of node that code is built for.
       properties:
         arch: {type: string}
+        managed: {description: '`managed` is true if they can run managed runtimes.', type: boolean}
         nodes: {description: '`nodes` is the number of such nodes.', type: integer}
         os: {type: string}
         versions:

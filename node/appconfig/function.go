@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/internal/setting"
 )
@@ -29,7 +30,10 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		{Name: "description", Value: &c.Description, Help: "free-form description"},
 		{Name: "labels", Value: &c.Labels, Help: "labels for your own use"},
 		{Name: "runtime", Value: &c.Runtime, Help: "runtime of the function"},
-		{Name: "base", Value: &c.Base, Help: "managed runtime that provides the interpreter and system libraries, such as python3.13"},
+		{
+			Name: "base", Value: &c.Base, Validate: language.Check, Keywords: setting.Schema{"pattern": language.Syntax},
+			Help: "language and version that the function runs on, such as python3.13 (default from the project's files)",
+		},
 		{Name: "handler", Value: &c.Handler, Help: "entry point: module.function for python and lambda, file.export for nodejs"},
 		{Name: "entrypoint", Value: &c.Entrypoint, Help: "program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments"},
 		{

@@ -116,7 +116,7 @@ func checkNode(cfg *Config, f nodeFacts) checks {
 		c.add("sandbox", wire.Warning, text, f.sandbox.Remedy)
 	}
 	c.pass("sandbox", "level "+f.sandbox.Level.String())
-	c.pass("runtimes", strings.Join(cfg.Runtimes.Names(), ", "))
+	c.pass("runtimes", strings.Join(withVersions(cfg.Runtimes.Names(), cfg.Runtimes.Versions()), ", "))
 	for _, name := range slices.Sorted(maps.Keys(cfg.Runtimes.Missing)) {
 		err := cfg.Runtimes.Missing[name]
 		if !errors.Is(err, runtimes.ErrNotInstalled) {

@@ -49,7 +49,7 @@ func memberStatus(m *state.Member) wire.NodeStatus {
 	return wire.NodeStatus{
 		ID: string(m.ID), Name: m.Name, Role: roleName(m.Role), NeverVote: m.NeverVote, Draining: m.Draining, Leaving: m.Leaving,
 		API: m.APIAddress, Peer: m.PeerAddress, Gossip: m.GossipAddress, OS: m.OS, Arch: m.Arch, CPUs: m.CPUs,
-		Runtimes: m.Runtimes, Sandbox: sandbox.Level(m.SandboxLevel).String(), MemoryBytes: int64(m.MemoryBytes), Joined: m.Joined,
+		Runtimes: withVersions(m.Runtimes, m.Versions), Sandbox: sandbox.Level(m.SandboxLevel).String(), MemoryBytes: int64(m.MemoryBytes), Joined: m.Joined,
 		Labels: m.Labels, Network: strings.ToLower(strings.TrimPrefix(m.Network.String(), "NETWORK_MODE_")),
 	}
 }
@@ -155,4 +155,12 @@ func (in *Inspector) sumBlobStore(nodes []query.Result[nodeStatus]) *wire.BlobSt
 		}
 	}
 	return sum
+}
+
+// withVersions adds the versions of a node's interpreters to the names of its runtimes.
+func withVersions(runtimes []string, versions map[string]string) (names []string) {
+	for _, name := range runtimes {
+		names = append(names, name+versions[name])
+	}
+	return names
 }

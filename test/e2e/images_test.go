@@ -30,7 +30,7 @@ type registry struct {
 	stop      func()
 }
 
-func startRegistry(t *testing.T) registry {
+func startRegistry(t *testing.T, layout string) registry {
 	r := registry{addr: loopback.Address(t)}
 	r.dir = folder(t, "htpasswd", "ann:$2b$04$KOBZ57iTQKxQFM.72rKwwu2opidWDCcj2XKnxKG6g18L5InE.dDNW", // the password is quail
 		"registry.yml", "{version: 0.1, log: {level: error}, storage: {filesystem: {rootdirectory: storage}}, "+
@@ -49,7 +49,7 @@ func startRegistry(t *testing.T) registry {
 	t.Cleanup(r.stop)
 	testenv.Poll(t, func() error { return get("http://" + r.addr) })
 	shell(t, `cd "$1"; skopeo login --tls-verify=false --authfile config.json -u ann -p quail "$2"; cp -r "$3" layout`,
-		r.dir, r.addr, testenv.Dependency(t, "images"))
+		r.dir, r.addr, testenv.Dependency(t, layout))
 	return r
 }
 
@@ -73,7 +73,7 @@ func TestIntegrationImagesFromARegistry(t *testing.T) {
 	testenv.Root(t)
 	testenv.Program(t, "umoci")
 	testenv.Program(t, "skopeo")
-	r := startRegistry(t)
+	r := startRegistry(t, "images")
 	c := newClusterWith(t, 3, imageNodeFlags)
 	r.push(t, "nginx", "")
 	r.push(t, "lambda-python", "")

@@ -35,6 +35,21 @@ func TestVMOneServer(t *testing.T) {
 		systemctl is-active covey || sudo ls /var/lib/covey/admin.token`), "inactive\n/var/lib/covey/admin.token")
 }
 
+func TestVMManagedRuntime(t *testing.T) {
+	g := newGuests(t, 1, realTime)[0]
+	g.powerOn()
+	g.awaitLogin()
+	g.run("sudo sh -c '" + installCommand(t) + "'; echo 'runtimes: [managed]' | sudo tee -a /etc/covey/node.yaml")
+	g.run(fromGuide(t, "Run it as a service", "systemctl enable"))
+	l := logIn(g)
+	l.covey("runtime", "install", "python3.12", "--from", os.Getenv("COVEY_VM_RUNTIMES")+":python3.12")
+	l.deploy("old", folder(t, "main.py", "import sys\ndef handler(event, context): return sys.version[:4]\n", ".python-version", "3.12"))
+	expect(t, "a function runs on a Python that the machine lacks", l.invoke("old", "{}"), "3.12")
+	g.run("sudo systemctl restart covey")
+	l.awaitHealthy(g)
+	expect(t, "it does after a restart", l.invoke("old", "{}"), "3.12")
+}
+
 // startByHand starts a node in each of the ways that do without the packaged unit.
 func startByHand(g *guest) {
 	t := g.t

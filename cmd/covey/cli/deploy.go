@@ -142,7 +142,7 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 
 // deploy runs the steps of a release, as far as the flags allow, and prints the result.
 func (r *release) deploy(ctx context.Context) error {
-	if err := r.build(ctx); err != nil {
+	if err := r.buildWithRuntimes(ctx); err != nil {
 		return err
 	}
 	if r.spec.Environment, r.spec.Migration = *r.environment, r.file.Migration; len(r.sources) > 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/internal/setting"
 )
 
@@ -39,6 +40,8 @@ func addSettings(cmd *cobra.Command, settings setting.List) settingFlags {
 		}
 		if s.Choices != nil {
 			completeFlag(cmd, f.Name, s.Choices...)
+		} else if s.Name == "runtime" { // it also takes versions
+			completeFlag(cmd, f.Name, manifest.Runtimes()...)
 		}
 	}
 	return flags

@@ -36,8 +36,9 @@ type release struct {
 	file    *manifest.App
 	sources []*build.Source
 
-	spec wire.AppSpec
-	plan *wire.Plan
+	runtimes []wire.Runtime
+	spec     wire.AppSpec
+	plan     *wire.Plan
 	// steps is the whole plan, even with --keep-live.
 	steps []wire.PlanStep
 	code  map[string]*packaged // by function
@@ -120,6 +121,9 @@ func (r *release) build(ctx context.Context) (err error) {
 	} else if r.dir, err = os.MkdirTemp("", "covey-deploy-"); err != nil {
 		return fmt.Errorf("build: %w", err)
 	}
+	if r.runtimes, err = r.c.Runtimes(ctx); err != nil {
+		return err
+	}
 	r.spec.Prune, r.spec.Force, r.spec.FailOn = r.prune, r.force, r.failOn
 	r.code, r.staged = map[string]*packaged{}, map[string]*wire.Deployed{}
 	sources, platforms := map[string]*build.Source{}, map[string][]wire.Platform{}
@@ -154,7 +158,7 @@ func (r *release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 	if err != nil {
 		return err
 	}
-	opts := build.Options{Nodes: nodes, Platforms: r.platforms, Output: sess.env.Stderr, Dir: dir}
+	opts := build.Options{Nodes: nodes, Runtimes: r.runtimes, Platforms: r.platforms, Output: sess.env.Stderr, Dir: dir}
 	if src.Manifest.Image != "" {
 		// The image is read during the upload, when this step's context has ended.
 		if code.image, err = src.Image(context.WithoutCancel(ctx), opts, r.registry); err != nil {
@@ -166,10 +170,11 @@ func (r *release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 		if err != nil {
 			return err
 		}
-		spec.Runtime, spec.Handler, spec.Artifacts, code.files = made.Runtime, made.Handler, nil, made.Artifacts
+		spec.Runtime, spec.Base, spec.Handler = made.Runtime, made.Base, made.Handler
+		spec.Artifacts, code.files = nil, made.Artifacts
 		for _, file := range made.Artifacts {
 			own, err := hashFile(file.Path)
-			artifact := wire.Artifact{OS: file.OS, Arch: file.Arch, Digest: own.Digest, Size: own.Size}
+			artifact := wire.Artifact{OS: file.OS, Arch: file.Arch, Interpreter: file.Interpreter, Digest: own.Digest, Size: own.Size}
 			if err == nil && file.Dependencies != "" {
 				own, err = hashFile(file.Dependencies)
 				artifact.Dependencies = &own

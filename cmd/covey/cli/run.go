@@ -244,7 +244,10 @@ func (f *localFunction) update(ctx context.Context) (err error) {
 		m.NodeSelector, m.Provisioned, m.Min, m.MaxConcurrency, m.Domains = nil, nil, 0, 0, nil // they describe the real cluster
 		f.follow(m.Name)
 	}
-	if err := r.build(ctx); err != nil {
+	err = r.build(ctx)
+	if missing, ok := errors.AsType[*build.MissingRuntimeError](err); ok {
+		return usagef("%s; `covey run` uses the interpreters on your PATH, so add %s there, or choose another version with --base", missing.Reason, missing.Name)
+	} else if err != nil {
 		return err
 	}
 	f.localize(&r.spec)

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/cmd/covey/cli/build"
 	"github.com/covey-dev/covey/cmd/covey/cli/pull"
 	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/node/client"
@@ -148,6 +150,29 @@ func (in runtimeInstall) run(ctx context.Context, sess *session, c *client.Clien
 	}
 	reportRuntime(sess, r)
 	return r, nil
+}
+
+// buildWithRuntimes is build, and offers an admin to install each runtime that the cluster lacks.
+func (r *release) buildWithRuntimes(ctx context.Context) error {
+	for offered := map[string]bool{}; ; {
+		err := r.build(ctx)
+		missing, ok := errors.AsType[*build.MissingRuntimeError](err)
+		if !ok || r.dryRun || offered[missing.Name] {
+			return err
+		}
+		offered[missing.Name] = true
+		name, _ := language.Parse(missing.Name)                                // package build has parsed it
+		if _, denied := r.c.Tokens(ctx); denied != nil || name.Image() == "" { // only an admin may list tokens
+			return err
+		}
+		if r.confirm("install %s from the image %s, because %s", name, name.Image(), missing.Reason) != nil {
+			return err
+		}
+		if _, err := (runtimeInstall{registry: r.registry}).run(ctx, r.session, r.c, missing.Name); err != nil {
+			return fmt.Errorf("%s; install %s: %w", missing.Reason, name, err)
+		}
+		r.close()
+	}
 }
 
 func reportRuntime(sess *session, r *wire.Runtime) {

@@ -419,6 +419,7 @@ func (s *Functions) listPlatforms(c *rest.Request) error {
 			i, all = len(all), append(all, wire.Platform{OS: m.OS, Arch: m.Arch, Versions: m.Versions})
 		}
 		all[i].Nodes++
+		all[i].Managed = all[i].Managed || slices.Contains(m.Runtimes, state.ManagedRuntime)
 	}
 	slices.SortStableFunc(all, func(a, b wire.Platform) int { return b.Nodes - a.Nodes })
 	return c.Reply(http.StatusOK, wire.List[wire.Platform]{Items: all})

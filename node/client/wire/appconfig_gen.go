@@ -13,7 +13,7 @@ type FunctionSpec struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	// Runtime of the function.
 	Runtime string `json:"runtime,omitempty"`
-	// Managed runtime that provides the interpreter and system libraries, such as python3.13.
+	// Language and version that the function runs on, such as python3.13 (default from the project's files).
 	Base string `json:"base,omitempty"`
 	// Entry point: module.function for python and lambda, file.export for nodejs.
 	Handler string `json:"handler,omitempty"`

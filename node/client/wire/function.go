@@ -59,6 +59,8 @@ type Platform struct {
 	// Versions holds the interpreters' versions by runtime, such as "3.11" for "python" and
 	// "20" for "nodejs".
 	Versions map[string]string `json:"versions,omitempty"`
+	// Managed is true if they can run managed runtimes.
+	Managed bool `json:"managed,omitempty"`
 	// Nodes is the number of such nodes.
 	Nodes int `json:"nodes"`
 }

@@ -81,7 +81,7 @@ func find(code, handler, searchPath string) (*executable, error) {
 	}
 	switch {
 	case err != nil && bare:
-		return nil, covey.Errorf("NoProgram", "%q is neither in the code nor on PATH (%s); package it, or install it on the nodes", words[0], searchPath)
+		return nil, covey.Errorf("NoProgram", "%q is neither in the code nor on PATH (%s); package it, or install it on the nodes; for an interpreter, see `covey runtime install --help`", words[0], searchPath)
 	case err != nil:
 		return nil, covey.Errorf("NoProgram", "handler %q: %v; %s", handler, err, listing(code))
 	case info.IsDir() || info.Mode()&0o111 == 0:
@@ -138,7 +138,7 @@ func withInterpreter(e *executable, searchPath string) (*executable, error) {
 	major, _, _ := strings.Cut(name, ".") // python3 for python3.12
 	found := cmp.Or(lookPath(e.dir, name, searchPath), lookPath(e.dir, major, searchPath))
 	if found == "" {
-		return nil, covey.Errorf("NoProgram", "%s needs the interpreter %s; package it, or install it on the nodes", e.path, words[0])
+		return nil, covey.Errorf("NoProgram", "%s needs the interpreter %s; package it, or install it on the nodes; for an interpreter, see `covey runtime install --help`", e.path, words[0])
 	}
 	return &executable{path: found, args: slices.Concat([]string{found}, words[1:], []string{e.path}, e.args[1:]), dir: e.dir}, nil
 }

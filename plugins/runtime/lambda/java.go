@@ -130,7 +130,7 @@ func chooseJDK(all []jdk, needed, declared int) (jdk, error) {
 		return all[i], nil
 	}
 	if newest == 0 {
-		return jdk{}, invalidPackage("this node has no Java, which the package needs: install a JDK under /usr, such as default-jdk-headless")
+		return jdk{}, invalidPackage("this node has no Java, which the package needs: install a JDK under /usr, or run `covey runtime install java21`")
 	}
 	return jdk{}, invalidPackage("the package needs Java %d, but this node has %d: install a newer JDK in /usr/lib/jvm, "+
 		"or compile with --release %[2]d", needed, newest)

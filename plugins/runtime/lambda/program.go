@@ -240,7 +240,7 @@ func interpreter(names ...string) (string, error) {
 			return path, nil
 		}
 	}
-	return "", invalidPackage("this node has no %s, which the package needs: install it under /usr", names[len(names)-1])
+	return "", invalidPackage("this node has no %s, which the package needs: install it under /usr, or see `covey runtime install --help`", names[len(names)-1])
 }
 
 func (p *program) python(s *covey.Setup) error {

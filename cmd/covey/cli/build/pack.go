@@ -92,9 +92,6 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 	if own.OS, own.Arch, err = t.platform(); err != nil || t.kind == zipped && len(t.layers) == 0 {
 		return []Artifact{own}, err
 	}
-	for _, d := range deps {
-		warnAboutVersions(opts, d.language)
-	}
 	for _, p := range opts.targets(own.Arch) {
 		a := Artifact{Path: filepath.Join(opts.Dir, p.Arch+".zip"), OS: own.OS, Arch: own.Arch}
 		native, err := t.pack(ctx, &a, deps, p, opts.Output)
@@ -188,18 +185,6 @@ func packageOf(name string) string {
 		name = name[:end]
 	}
 	return strings.ToLower(name)
-}
-
-// warnAboutVersions warns if one package must serve several versions of an interpreter.
-func warnAboutVersions(opts Options, language string) {
-	for _, chosen := range opts.targets("") {
-		for _, p := range opts.Nodes {
-			if v := p.Versions[language]; p.Arch == chosen.Arch && v != "" && v != chosen.Versions[language] {
-				sayf(opts.Output, "warning: dependencies are installed for %s %s, but some nodes have %s, where native code may fail; choose nodes with --node-selector",
-					language, chosen.Versions[language], v)
-			}
-		}
-	}
 }
 
 // maxKeyFile is the size up to which a file is searched for a private key.

@@ -158,9 +158,10 @@ func (p *pythonProject) addLocal(path string) error {
 type pyproject struct {
 	BuildSystem map[string]any `toml:"build-system"`
 	Project     struct {
-		Name, Version string
-		Dependencies  []string
-		Scripts       map[string]string
+		Name, Version  string
+		RequiresPython string `toml:"requires-python"`
+		Dependencies   []string
+		Scripts        map[string]string
 	}
 	Tool struct {
 		UV struct {

@@ -121,6 +121,8 @@ type Options struct {
 	// Nodes lists the platforms of the cluster's nodes, the most common first. The default
 	// is Linux on this machine's architecture.
 	Nodes []wire.Platform
+	// Runtimes lists the cluster's managed runtimes.
+	Runtimes []wire.Runtime
 	// Platforms lists OS/ARCH targets to build for instead of the nodes'.
 	Platforms []string
 	// Output receives the build's output. It is required.
@@ -131,8 +133,8 @@ type Options struct {
 
 // Code is a function ready to be uploaded.
 type Code struct {
-	Runtime, Handler string
-	Artifacts        []Artifact
+	Runtime, Base, Handler string
+	Artifacts              []Artifact
 	// Static means that SiteDir is a site that needs a route. With SinglePage, its index.html handles all other paths.
 	Static, SinglePage bool
 }
@@ -144,6 +146,8 @@ type Artifact struct {
 	Dependencies string
 	// OS and Arch use Go's names. Empty means any.
 	OS, Arch string
+	// Interpreter is [wire.Artifact.Interpreter].
+	Interpreter string
 }
 
 // Make builds and packages the function. User errors, other than a failed build, are of
@@ -160,7 +164,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	if err := s.build(ctx, opts.Output); err != nil {
 		return nil, err
 	}
-	s, err := s.recognize(ctx, opts)
+	s, err := s.withBase().recognize(ctx, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -169,9 +173,6 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		return nil, err
 	}
 	defer func() { t.close() }()
-	if err := s.addLayers(ctx, t, opts); err != nil {
-		return nil, err
-	}
 	code := &Code{Runtime: s.Manifest.Runtime, Handler: s.Manifest.Handler}
 	if code.Runtime+code.Handler == "" && (s.builtSite != "" || t.isSite()) {
 		return s.site(ctx, t, opts)
@@ -179,6 +180,15 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		if code.Runtime, err = t.detectRuntime(ctx, s.Manifest, opts.Output); err != nil {
 			return nil, err
 		}
+	}
+	chosen, err := s.chooseInterpreter(t, code, opts)
+	if err != nil {
+		return nil, err
+	}
+	sayf(opts.Output, "runtime %s%s", code.Runtime, chosen.text)
+	opts.Nodes = chosen.nodes
+	if err := s.addLayers(ctx, t, opts); err != nil {
+		return nil, err
 	}
 	runsCommand := code.Runtime == manifest.HTTP || code.Runtime == manifest.Exec
 	if runsCommand {
@@ -217,6 +227,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	if code.Runtime == manifest.Wasm {
 		code.Artifacts[0].OS, code.Artifacts[0].Arch = "", ""
 	}
+	chosen.bind(code)
 	return code, nil
 }
 

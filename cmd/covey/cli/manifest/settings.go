@@ -10,6 +10,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/appconfig"
@@ -22,7 +23,10 @@ import (
 func (m *Manifest) Settings() setting.List {
 	stored := appconfig.Function(new(clusterpb.VersionConfig)).Bind(&m.FunctionSpec)
 	// The API also takes other runtimes, and then says that no node has them.
-	stored[slices.IndexFunc(stored, func(s setting.Setting) bool { return s.Name == "runtime" })].Choices = Runtimes()
+	runtime := &stored[slices.IndexFunc(stored, func(s setting.Setting) bool { return s.Name == "runtime" })]
+	runtime.Validate = checkRuntime
+	runtime.Help += ": " + strings.Join(Runtimes(), ", ") + ", or a language with its version, such as python3.13"
+	runtime.Keywords = setting.Schema{"anyOf": []setting.Schema{{"enum": Runtimes()}, {"pattern": language.Syntax}}}
 	const hostName = `^([a-z0-9][a-z0-9-]*\.)+[a-z][a-z0-9-]*$`
 	return slices.Concat(setting.List{
 		{
@@ -171,6 +175,16 @@ func checkApp(s string) error { return state.CheckAppName(state.AppName(s)) }
 func checkPath(s string) error {
 	if path.IsAbs(s) || slices.Contains(strings.Split(s, "/"), "..") {
 		return fmt.Errorf("%q is outside the function's directory", s)
+	}
+	return nil
+}
+
+func checkRuntime(name string) error {
+	if strings.ContainsAny(name, "0123456789") {
+		return language.Check(name)
+	}
+	if !slices.Contains(Runtimes(), name) {
+		return fmt.Errorf("unknown value %q%s", name, setting.Suggest(name, Runtimes()))
 	}
 	return nil
 }

@@ -1,0 +1,343 @@
+package build
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"deps.dev/util/semver"
+	"github.com/tidwall/gjson"
+
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// This file chooses a function's interpreter: a managed runtime, or the nodes' own.
+
+// MissingRuntimeError means that the cluster has no interpreter that fits a project.
+type MissingRuntimeError struct {
+	// Name is a managed runtime that would fit.
+	Name string
+	// Reason says what the project asks for, and what there is.
+	Reason string
+}
+
+// Error adds the remedy to the reason.
+func (e *MissingRuntimeError) Error() string {
+	return fmt.Sprintf("%s; an admin can add it with `covey runtime install %s`, or choose another version with --base", e.Reason, e.Name)
+}
+
+// requirement is what a project says about its interpreter. Without a version or a range, any will do.
+type requirement struct {
+	language.Runtime
+	allowed *semver.Constraint
+	// origin names the file or the setting, if there is one.
+	origin string
+}
+
+// interpreter is the result of the choice. At most one of base and own is set.
+type interpreter struct {
+	// base is a managed runtime, and own the nodes' interpreter, such as python3.11.
+	base, own string
+	// strict means that even code without native parts must run only on own.
+	strict bool
+	// nodes lists the platforms that have it, with its version in place of theirs.
+	nodes []wire.Platform
+	// partial means that the base lacks an image for some nodes.
+	partial bool
+	// text describes the choice, if there was one.
+	text string
+}
+
+// withBase returns s with a runtime such as python3.13 moved to the base. The files then say how it runs.
+func (s *Source) withBase() *Source {
+	if _, err := language.Parse(s.Manifest.Runtime); err != nil {
+		return s
+	}
+	own, m := *s, *s.Manifest
+	own.Manifest, m.Base, m.Runtime = &m, cmp.Or(m.Base, m.Runtime), ""
+	return &own
+}
+
+// chooseInterpreter prefers a managed runtime if the project names a version, and the nodes' own if not.
+func (s *Source) chooseInterpreter(t *target, code *Code, opts Options) (interpreter, error) {
+	want, err := s.requirement(t, code)
+	if err != nil || want.Name == "" {
+		return interpreter{nodes: opts.Nodes}, err
+	}
+	found := []interpreter{want.installed(opts), want.onNodes(opts.Nodes)}
+	if want.origin == "" {
+		slices.Reverse(found)
+	}
+	for _, choice := range found {
+		if choice.text != "" {
+			return choice, nil
+		}
+	}
+	// Nodes report only the interpreters for handlers, and with --runtimes perhaps not even those.
+	known := want.HasHandlers() && slices.ContainsFunc(opts.Nodes, func(p wire.Platform) bool { return p.Managed || p.Versions[want.Name] != "" })
+	if known || s.Manifest.Base != "" {
+		return interpreter{}, &InputError{want.missing(opts)}
+	}
+	if want.origin != "" {
+		sayf(opts.Output, "warning: %s, but the nodes do not report their version; to be sure of it, see `covey runtime install --help`", want.describe())
+	}
+	return interpreter{nodes: opts.Nodes}, nil
+}
+
+// bind records the choice in the code.
+func (i interpreter) bind(code *Code) {
+	code.Base = i.base
+	if i.partial && code.Artifacts[0].Arch == "" {
+		anywhere := code.Artifacts[0]
+		code.Artifacts = nil
+		for _, p := range (Options{Nodes: i.nodes}).targets("") {
+			anywhere.OS, anywhere.Arch = p.OS, p.Arch
+			code.Artifacts = append(code.Artifacts, anywhere)
+		}
+	}
+	for k, a := range code.Artifacts {
+		if native := a.Arch != ""; native || i.strict {
+			code.Artifacts[k].Interpreter = i.own
+		}
+	}
+}
+
+// installed returns the newest managed runtime that fits.
+func (r requirement) installed(opts Options) interpreter {
+	var best wire.Runtime
+	var version string
+	for _, candidate := range opts.Runtimes {
+		name, _ := language.Parse(candidate.Name) // a newer cluster may know more languages
+		fits := name.Name == r.Name && name.Variant == r.Variant && r.allows(name.Version)
+		if fits && (version == "" || semver.PyPI.Compare(name.Version, version) > 0) {
+			best, version = candidate, name.Version
+		}
+	}
+	if version == "" {
+		return interpreter{}
+	}
+	choice := interpreter{base: best.Name, text: fmt.Sprintf(" on the managed %s (%s)%s", best.Name, best.Current.Version, r.because())}
+	for _, p := range opts.Nodes {
+		if slices.ContainsFunc(best.Current.Artifacts, func(a wire.Artifact) bool { return a.Arch == p.Arch }) {
+			p.Versions = map[string]string{r.Name: version}
+			choice.nodes = append(choice.nodes, p)
+		}
+	}
+	choice.partial = len(choice.nodes) < len(opts.Nodes)
+	return choice
+}
+
+// onNodes returns the most common interpreter of the nodes that fits.
+func (r requirement) onNodes(nodes []wire.Platform) interpreter {
+	fits := func(p wire.Platform) bool { return p.Versions[r.Name] != "" && r.allows(p.Versions[r.Name]) }
+	first := slices.IndexFunc(nodes, fits)
+	if first < 0 || r.Variant != "" {
+		return interpreter{}
+	}
+	version := nodes[first].Versions[r.Name]
+	choice := interpreter{own: r.Name + version, strict: r.Version != "", text: " on the nodes' " + r.Name + version + r.because()}
+	for _, p := range nodes {
+		if p.Versions[r.Name] == version {
+			choice.nodes = append(choice.nodes, p)
+		} else if p.Versions[r.Name] != "" && !fits(p) {
+			choice.strict = true
+		}
+	}
+	return choice
+}
+
+// allows reports whether some release of a version such as 3.13 or 22 meets the requirement.
+func (r requirement) allows(version string) bool {
+	if r.allowed == nil {
+		return r.Version == "" || r.Version == version
+	}
+	latest := version + strings.Repeat(".999", 2-strings.Count(version, "."))
+	return r.allowed.Match(latest) || r.lowest() == version
+}
+
+// lowest returns the first version that the range allows, or "".
+func (r requirement) lowest() string {
+	lowest, err := r.allowed.CalculateMinVersion()
+	if err != nil {
+		return ""
+	}
+	_, short := r.VersionIn(lowest.String())
+	return short
+}
+
+// missing proposes the oldest current version that fits, for which pinned packages most likely have builds.
+func (r requirement) missing(opts Options) error {
+	have := map[string]bool{}
+	for _, p := range opts.Nodes {
+		have[r.Name+p.Versions[r.Name]] = true
+	}
+	for _, installed := range opts.Runtimes {
+		have[installed.Name] = true
+	}
+	maps.DeleteFunc(have, func(name string, _ bool) bool { return name == r.Name || !strings.HasPrefix(name, r.Name) })
+	reason := fmt.Sprintf("%s, and the cluster has %s", r.describe(), cmp.Or(strings.Join(slices.Sorted(maps.Keys(have)), ", "), "none"))
+	if i := slices.IndexFunc(r.Current, r.allows); i >= 0 {
+		r.Version = r.Current[i]
+	} else if r.allowed != nil {
+		r.Version = r.lowest()
+	}
+	if _, err := language.Parse(r.String()); err != nil {
+		return fmt.Errorf("%s; choose a version with --base, such as %s%s", reason, r.Name, r.Current[0])
+	}
+	return &MissingRuntimeError{Name: r.String(), Reason: reason}
+}
+
+func (r requirement) describe() string {
+	switch {
+	case r.origin == "":
+		return "the function needs " + r.Name
+	case r.allowed != nil:
+		return fmt.Sprintf("%s asks for %s %s", r.origin, r.Name, r.allowed)
+	}
+	return r.origin + " asks for " + r.String()
+}
+
+func (r requirement) because() string {
+	if r.origin == "" {
+		return ""
+	}
+	return ", because " + r.describe()
+}
+
+// requirement reads the settings first, and then the files of the function's language. Its Name is empty
+// if the function needs no interpreter.
+func (s *Source) requirement(t *target, code *Code) (requirement, error) {
+	if s.Manifest.Base != "" {
+		named, err := language.Parse(s.Manifest.Base)
+		return requirement{Runtime: named, origin: "the function"}, err
+	}
+	for _, variable := range []string{"COVEY_LAMBDA_RUNTIME", "AWS_EXECUTION_ENV"} {
+		name := strings.TrimSuffix(strings.TrimPrefix(s.Manifest.Env[variable], "AWS_Lambda_"), ".x")
+		if named, err := language.Parse(name); err == nil && code.Runtime == manifest.Lambda {
+			return requirement{Runtime: named, origin: variable}, nil
+		}
+	}
+	want := requirement{Runtime: language.Runtime{Language: language.Named(s.languageOf(t, code))}}
+	if t.kind != directory {
+		return want, nil
+	}
+	dirs := []string{t.dir, s.Dir, pythonRoot(realPath(t.dir))}
+	if project, err := findNodeProject(realPath(t.dir)); err == nil {
+		dirs = append(dirs, project.root)
+	}
+	for _, read := range []func(dir string) error{want.readVersion, want.readRange} {
+		for _, dir := range dirs {
+			if err := read(dir); err != nil || want.origin != "" {
+				return want, err
+			}
+		}
+	}
+	return want, nil
+}
+
+// readVersion reads the files of version managers. A value without a version, such as "lts/*" or "system", asks for none.
+func (r *requirement) readVersion(dir string) error {
+	files := map[string][]string{manifest.Python: {".python-version", "runtime.txt"}, manifest.NodeJS: {".nvmrc", ".node-version"}, "ruby": {".ruby-version"}}
+	codenames := strings.NewReplacer("lts/gallium", "16", "lts/hydrogen", "18", "lts/iron", "20", "lts/jod", "22", "lts/krypton", "24", "lts/-", "#")
+	for _, name := range files[r.Name] {
+		text, err := readText(dir, name)
+		if err != nil {
+			return err
+		}
+		for line := range strings.Lines(codenames.Replace(strings.ToLower(text))) {
+			line, _, _ = strings.Cut(line, "#")
+			_, version := r.VersionIn(line)
+			if named, err := language.Parse(r.Name + version); err == nil {
+				r.Runtime, r.origin = named, name
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+// readRange reads requires-python or engines.
+func (r *requirement) readRange(dir string) (err error) {
+	var text, origin string
+	syntax := semver.NPM
+	switch r.Name {
+	case manifest.Python:
+		file, _ := readPyproject(dir) // the installation reports a broken one
+		text, origin, syntax = file.Project.RequiresPython, "requires-python", semver.PyPI
+		if poetry, _ := file.Tool.Poetry.Dependencies["python"].(string); text == "" && poetry != "" {
+			text, origin = poetry, "pyproject.toml"
+			if _, err := syntax.ParseConstraint(text); err != nil { // Poetry also has npm's ^ and ~
+				text, syntax = strings.ReplaceAll(text, ",", " "), semver.NPM
+			}
+		}
+	case manifest.NodeJS:
+		file, _ := readPackageJSON(dir) // likewise
+		text, origin = gjson.Get(file.text, "engines.node").String(), "engines in package.json"
+	}
+	if text == "" {
+		return nil
+	}
+	if r.allowed, err = syntax.ParseConstraint(text); err != nil {
+		return inputf("%s has %.100q, which is no range of versions; fix it, or choose a version with --base", origin, text)
+	}
+	r.origin = origin
+	return nil
+}
+
+// languageOf returns the language whose interpreter runs a function, or "".
+func (s *Source) languageOf(t *target, code *Code) string {
+	program, _, _ := strings.Cut(code.Handler, " ")
+	goPackage, _ := t.goProgram(code.Runtime, s.Manifest)
+	switch {
+	case language.Named(code.Runtime).HasHandlers():
+		return code.Runtime
+	case code.Runtime == manifest.Go, code.Runtime == manifest.Wasm, goPackage != "", t.has(bootstrap), t.isELF(program):
+		return ""
+	case code.Runtime == manifest.Lambda:
+		return t.lambdaLanguage(code.Handler)
+	}
+	programs := map[string]string{
+		"python": manifest.Python, "python3": manifest.Python, "node": manifest.NodeJS, "npm": manifest.NodeJS, "npx": manifest.NodeJS,
+		"java": "java", "dotnet": "dotnet", "ruby": "ruby", "bundle": "ruby",
+	}
+	switch {
+	case programs[program] != "":
+		return programs[program]
+	case t.has("requirements.txt", "pyproject.toml", ".python-version"):
+		return manifest.Python
+	case t.has("Gemfile"):
+		return "ruby"
+	case t.has("package.json") && !t.has("composer.json"): // last, because other projects have one for their assets
+		return manifest.NodeJS
+	}
+	return ""
+}
+
+// lambdaLanguage goes by the extension of the handler's file.
+func (t *target) lambdaLanguage(handler string) string {
+	extensions := map[string]string{
+		".py": manifest.Python, ".js": manifest.NodeJS, ".mjs": manifest.NodeJS, ".cjs": manifest.NodeJS, ".ts": manifest.NodeJS,
+		".rb": "ruby", ".class": "java", ".dll": "dotnet",
+	}
+	handlers := []string{handler}
+	if handler == "" {
+		handlers = []string{"lambda_function", "index"}
+	}
+	dotted := strings.NewReplacer("/", ".", "::", ".").Replace
+	for _, handler := range handlers {
+		files := t.matching(func(f archive.File) bool {
+			ext := path.Ext(f.Name)
+			return extensions[ext] != "" && strings.HasPrefix(dotted(handler)+".", dotted(strings.TrimSuffix(f.Name, ext))+".")
+		})
+		if len(files) > 0 {
+			return extensions[path.Ext(files[0])]
+		}
+	}
+	return ""
+}
