@@ -9,17 +9,23 @@ const maxBuffered = 64 << 10;
 
 // handlerFor returns a handler that calls the module's fetch. Its `background` property
 // holds the pending promises of waitUntil.
-function handlerFor(module) {
+function handlerFor(module, code) {
 	globalThis.crypto ??= require('node:crypto').webcrypto; // for Node 18
 	globalThis.self ??= globalThis;
-	const env = { ...process.env };
+	const config = JSON.parse(process.env.COVEY_NODEJS_WORKER ?? '{}'); // from Wrangler's file
+	const env = { ...config.vars, ...process.env };
+	const assets = config.assets?.directory ? require('./assets.js').open(code, config.assets) : null;
+	if (assets && config.assets.binding) {
+		env[config.assets.binding] = assets.binding;
+	}
 	const background = new Set();
 	const waitUntil = (promise) => {
 		const settled = Promise.resolve(promise).catch((err) => console.error(err)).then(() => background.delete(settled));
 		background.add(settled);
 	};
 	const handler = async (_, context) => {
-		const response = await module.fetch(requestOf(context), env, { waitUntil, passThroughOnException() {}, props: {} });
+		const request = requestOf(context);
+		const response = assets?.before(request) ?? await module.fetch(request, env, { waitUntil, passThroughOnException() {}, props: {} });
 		if (!(response instanceof Response)) {
 			throw new TypeError(`fetch must return a Response, not ${typeof response}`);
 		}
