@@ -23,21 +23,22 @@ func TestIntegrationRecognizedProjectsAnswer(t *testing.T) {
 		name, settings, path string
 		files                []string
 	}{
-		{name: "site", path: "/birds/", files: []string{"index.html", "home", "birds/index.html", "quail"}},
-		{name: "spa", path: "/any/route", files: []string{
+		{name: "site", settings: "runtime: static", path: "/birds/", files: []string{"index.html", "home", "birds/index.html", "quail"}},
+		{name: "spa", settings: "runtime: static\ncode: dist", path: "/any/route", files: []string{
 			"index.html", "source", "package.json", `{"scripts": {"start": "vite", "build": "mkdir dist; echo quail >dist/index.html"}}`,
 		}},
 		{name: "built", settings: "command: node out.js", files: []string{
 			"source.js", server, "out.js", "throw 'stale'", "package.json", `{"scripts": {"build": "cp source.js out.js"}}`,
 		}},
+		{name: "npm", files: []string{"a.js", server, "package.json", `{"scripts": {"prestart": "cp a.js /tmp/b.js", "start": "node /tmp/b.js"}}`}},
 		{name: "procfile", files: []string{"Procfile", "web: python setup.py && python -m http.server $PORT -d /tmp", "setup.py", "print('quail', file=open('/tmp/index.html', 'w'))"}},
-		{name: "entry", settings: "command: uv run birds", files: []string{
+		{name: "entry", settings: "command: birds", files: []string{
 			"pyproject.toml", "[build-system]\nrequires = []\n[project]\nname = 'birds'\nversion = '1'\n[project.scripts]\nbirds = 'birds.web:main'", "index.html", "quail",
 			"src/birds/web.py", "import http.server as h, os, importlib.metadata as m\nm.version('birds')\ndef main(): h.test(h.SimpleHTTPRequestHandler, port=os.environ['PORT'])",
 		}},
 		{name: "heroku", files: []string{"go.mod", "module birds\ngo 1.22", "Procfile", "web: bin/server -v", "cmd/server/main.go", goServer}},
 		{name: "run", settings: "command: go run .", files: []string{"go.mod", "module birds\ngo 1.22", "main.go", goServer}},
-		{name: "go", files: []string{"go.mod", "module birds\ngo 1.22", "main.go", goServer}},
+		{name: "go", settings: "runtime: http", files: []string{"go.mod", "module birds\ngo 1.22", "main.go", goServer}},
 	} {
 		t.Run(p.name, func(t *testing.T) {
 			host := p.name + ".example.com"

@@ -17,6 +17,7 @@ import (
 	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cmd/covey/cli/build"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/cmd/covey/cli/pull"
@@ -64,7 +65,8 @@ For one function, it only lists the function's other triggers; --prune deletes t
 PATH is a directory or a single file: an executable, a .wasm module, a .py, .js or .ts
 file, or an AWS Lambda zip. Covey detects the runtime, compiles Go and TypeScript, and
 installs what requirements.txt, pyproject.toml or package.json lists, for the nodes'
-platform. It leaves out the files in .coveyignore. PATH defaults to the current directory.
+platform. It leaves out the files in .coveyignore. PATH defaults to the current directory,
+and NAME to the name in covey.yaml or else that of PATH.
 
 With --image, the code is a container image, from a registry, a docker save archive or an
 OCI layout. This command pulls it with Docker's credentials and uploads the layers that the
@@ -174,7 +176,11 @@ func (r *release) deploy(ctx context.Context) error {
 			return err
 		}
 	}
-	return r.print(ctx)
+	if err := r.print(ctx); err != nil {
+		return err
+	}
+	r.showCalls(ctx)
+	return nil
 }
 
 // print prints the version of a single function, the versions that --keep-live has created, or the release.
@@ -264,10 +270,22 @@ func nameOf(sess *session, cmd *cobra.Command, args []string, file *manifest.App
 	case len(args) > 1:
 		file.Functions[0].Name = args[0]
 	case file.Functions[0].Name == "":
-		return "", usagef("%s: the function has no name: pass one before the path, or set name in %s", path, manifest.FileName)
+		if file.Functions[0].Name = nameOfPath(path); file.Functions[0].Name == "" {
+			return "", usagef("%s: the function has no name: pass one before the path, or set name in %s", path, manifest.FileName)
+		}
 	}
 	app, file.Functions[0].Name, err = sess.parseName(file.Functions[0].Name)
 	return app, err
+}
+
+// nameOfPath returns the name of a folder or a file up to its first dot, or "" if a function cannot have that name.
+func nameOfPath(path string) string {
+	absolute, _ := filepath.Abs(path) // it was just read
+	name, _, _ := strings.Cut(filepath.Base(absolute), ".")
+	if state.CheckFunctionName(state.FunctionName(name)) != nil {
+		return ""
+	}
+	return name
 }
 
 // functionFlags override a function's covey.yaml, in `covey deploy` and `covey run`.

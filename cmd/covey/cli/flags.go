@@ -41,7 +41,7 @@ func addSettings(cmd *cobra.Command, settings setting.List) settingFlags {
 		if s.Choices != nil {
 			completeFlag(cmd, f.Name, s.Choices...)
 		} else if s.Name == "runtime" { // it also takes versions
-			completeFlag(cmd, f.Name, manifest.Runtimes()...)
+			completeFlag(cmd, f.Name, manifest.RuntimeChoices()...)
 		}
 	}
 	return flags

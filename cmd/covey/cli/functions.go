@@ -182,6 +182,9 @@ func (g functionCommands) deleteCommand() *cobra.Command {
 		var stops string
 		if qualifier == "" {
 			stops = alsoStops(cmd.Context(), c, app, name)
+			// The route that a deploy has added by itself goes with its function.
+			own, _ := c.Triggers(cmd.Context(), app, name) // without the list, the cluster refuses and names them
+			triggers = triggers || len(own) == 1 && own[0].Name == manifest.DefaultRoute(name)
 		}
 		if err := confirm("delete function %s%s", args[0], stops); err != nil {
 			return err

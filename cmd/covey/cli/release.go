@@ -52,6 +52,8 @@ type release struct {
 type packaged struct {
 	files []build.Artifact
 	image *pull.Image
+	// runtime is the stated or the detected one.
+	runtime string
 }
 
 func (r *release) close() {
@@ -171,7 +173,7 @@ func (r *release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 			return err
 		}
 		spec.Runtime, spec.Base, spec.Handler = made.Runtime, made.Base, made.Handler
-		spec.Artifacts, code.files = nil, made.Artifacts
+		spec.Env, spec.Artifacts, code.files = made.Env, nil, made.Artifacts
 		for _, file := range made.Artifacts {
 			own, err := hashFile(file.Path)
 			artifact := wire.Artifact{OS: file.OS, Arch: file.Arch, Interpreter: file.Interpreter, Digest: own.Digest, Size: own.Size}
@@ -187,6 +189,7 @@ func (r *release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 			r.serveFiles(src.Manifest, made.SinglePage)
 		}
 	}
+	code.runtime = spec.Runtime
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.spec.Functions[src.Manifest.Name], r.code[src.Manifest.Name] = wire.AppFunction{FunctionSpec: spec}, code

@@ -170,17 +170,12 @@ func (l *runFlags) functions(sess *session, cmd *cobra.Command, paths []string) 
 		if err != nil {
 			return nil, err
 		}
-		absolute, _ := filepath.Abs(path) // it was just read
-		name, _, _ := strings.Cut(filepath.Base(absolute), ".")
-		if state.CheckFunctionName(state.FunctionName(name)) != nil {
-			name = "function"
-		}
 		w := &localFunction{session: sess, flags: flags, path: path, environment: *l.environment, once: l.once, app: sess.appName, followed: map[string]bool{}}
 		if file.Name != "" && !cmd.Flags().Changed("app") {
 			w.app = file.Name
 		}
 		if !file.Whole {
-			w.name = cmp.Or(file.Functions[0].Name, name)
+			w.name = cmp.Or(file.Functions[0].Name, nameOfPath(path), "function")
 		} else if l.once || len(paths) > 1 {
 			return nil, usagef("%s describes a whole app, which runs alone and without --once", filepath.Join(path, manifest.FileName))
 		}

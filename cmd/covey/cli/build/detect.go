@@ -1,7 +1,6 @@
 package build
 
 import (
-	"bytes"
 	"context"
 	"debug/buildinfo"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 	"io/fs"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -33,25 +31,30 @@ func (t *target) detectRuntime(ctx context.Context, m *manifest.Manifest, output
 	runtime, err := t.detect()
 	takesModule := runtime == manifest.Python || runtime == manifest.NodeJS || runtime == manifest.Lambda && t.kind != zipped && !t.has(bootstrap) && !t.hasGo()
 	serves := runtime == manifest.Exec && (len(m.Domains) > 0 || strings.Contains(m.Handler, "$PORT"))
+	onlyScripts := err != nil || runtime == manifest.NodeJS && !t.has("package.json")
 	switch {
 	case hasCommand(m) && (err != nil || takesModule || serves || runtime == manifest.Go && t.kind == directory):
 		sayf(output, "runtime http, because it has a command; for a program that does not serve HTTP, set runtime: exec")
-	case runtime == manifest.Go && t.kind == directory && t.isGoServer(ctx):
-		sayf(output, "runtime http, because the Go program uses net/http and not Covey's SDK")
-	default:
-		return runtime, err
+		return manifest.HTTP, nil
+	case runtime == manifest.Go && t.kind == directory:
+		return t.goRuntime(ctx)
+	case m.Handler == "" && t.has("index.html") && onlyScripts:
+		return "", proposal(t.path, "index.html", "runtime: static  # publishes every file; for a function or a server, set its runtime instead")
 	}
-	return manifest.HTTP, nil
+	return runtime, err
 }
 
-// isGoServer reports whether a main package can speak HTTP, but cannot talk to the node itself.
-func (t *target) isGoServer(ctx context.Context) bool {
-	isFunction := regexp.MustCompile(regexp.QuoteMeta(coveyModule+"/plugins/sdk") + "|" + regexp.QuoteMeta(goPluginModule)).Match
-	if main, _ := fs.ReadFile(t.files, t.goMain()); isFunction(main) { // saves running Go
-		return false
-	}
+// goRuntime chooses a main package's runtime by the packages that Go would link.
+func (t *target) goRuntime(ctx context.Context) (string, error) {
 	packages, _ := tool(ctx, t.path, "go", "list", "-e", "-deps", "-buildvcs=false").Output() // the build reports an error
-	return bytes.Contains(packages, []byte("\nnet/http\n")) && !isFunction(packages)
+	links := func(prefix string) bool { return strings.Contains("\n"+string(packages), "\n"+prefix) }
+	switch {
+	case links("github.com/aws/aws-lambda-go/lambda\n"):
+		return manifest.Lambda, nil
+	case links("net/http\n") && !links(coveyModule+"/plugins/sdk") && !links(goPluginModule):
+		return "", proposal(t.path, "a Go program without Covey's SDK", "runtime: http  # or exec, if it is no web server")
+	}
+	return manifest.Go, nil
 }
 
 // detect infers the runtime from the files. It fails if several runtimes match.
@@ -98,6 +101,9 @@ func (t *target) detectFile() []choice {
 	case ".wasm":
 		return one(manifest.Wasm)
 	case ".py":
+		if name == "lambda_function.py" {
+			return one(manifest.Lambda)
+		}
 		return one(manifest.Python)
 	case ".js", ".mjs", ".cjs", ".ts", ".mts", ".cts":
 		return one(manifest.NodeJS)
@@ -140,11 +146,10 @@ func (t *target) detectDir() []choice {
 		}
 		return ""
 	}
-	if main, _ := fs.ReadFile(t.files, t.goMain()); !bytes.Contains(main, []byte(`"github.com/aws/aws-lambda-go/lambda"`)) {
-		add(manifest.Go, t.goMain())
-	} else if !t.has(bootstrap) {
-		add(manifest.Lambda, t.goMain())
+	if t.has(bootstrap, "lambda_function.py", "lambda_function.rb") {
+		return []choice{{runtime: manifest.Lambda}}
 	}
+	add(manifest.Go, t.goMain())
 	if stubs := "function_pb2_grpc.py"; t.has(stubs) {
 		add(manifest.Plugin, stubs)
 	} else {
@@ -155,9 +160,6 @@ func (t *target) detectDir() []choice {
 			add(manifest.NodeJS, name)
 			break
 		}
-	}
-	if t.has(bootstrap) {
-		add(manifest.Lambda, bootstrap)
 	}
 	add(manifest.Wasm, topmost(".wasm"))
 	if len(choices) == 0 && !t.isUnbuilt() {
@@ -175,7 +177,7 @@ func (t *target) fallback() (runtime, evidence string) {
 	programs := t.matching(func(f archive.File) bool { return f.Exec })
 	own := slices.ContainsFunc(programs, func(name string) bool { return !strings.HasPrefix(name, "vendor/") })
 	switch {
-	case t.has("lambda_function.rb"), len(packaged) > 0 && !own,
+	case len(packaged) > 0 && !own,
 		slices.ContainsFunc(packaged, func(name string) bool { return path.Ext(name) == ".dll" }):
 		return manifest.Lambda, packaged[0]
 	case len(programs) > 0:

@@ -2,6 +2,7 @@ package build
 
 import (
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -63,9 +64,6 @@ func pythonModule(handler string) (string, bool) {
 // nodeExtensions lists the module extensions in lookup order.
 var nodeExtensions = []string{".js", ".mjs", ".cjs"}
 
-// usualModules lists the files in which a handler is looked for, without their extensions.
-var usualModules = []string{"index", "worker", "dist/index", "src/index", "src/worker", "handler", "src/handler"}
-
 // nodeFile returns the path of a handler's file, without the extension. The export name
 // starts after the first dot in the base name.
 func nodeFile(handler string) (string, bool) {
@@ -79,7 +77,7 @@ func (t *target) nodeHandler(given string) (string, error) {
 	if given == "" && t.kind == single {
 		given = strings.TrimSuffix(t.names[0].Name, path.Ext(t.names[0].Name)) + ".handler"
 	}
-	for _, usual := range usualModules {
+	for _, usual := range []string{"index", "worker", "dist/index", "src/index", "src/worker", "handler", "src/handler"} {
 		if given == "" && t.hasModule(usual) {
 			given = usual + ".handler"
 		}
@@ -104,6 +102,9 @@ func (t *target) hasModule(file string) bool {
 // lambdaHandler uses the same defaults as the AWS console. A package with a bootstrap
 // needs no handler.
 func (t *target) lambdaHandler(given string) (string, error) {
+	if t.kind == directory && t.isUnbuilt() && !t.has(bootstrap) {
+		return "", inputf("%s holds source code; build the project, and deploy its jar, zip or publish directory with --handler", t.path)
+	}
 	if t.has(bootstrap) || t.layers[layerDir+bootstrap] != nil || given != "" {
 		return given, nil
 	}
@@ -126,7 +127,9 @@ func (t *target) lambdaHandler(given string) (string, error) {
 // checkProgram requires exactly one executable unless a handler is given. A given
 // handler is not checked, because it may be a program on the node.
 func (t *target) checkProgram(given string) error {
-	if given != "" {
+	if tool := regexp.MustCompile(`\b(uv|poetry|pdm|pipenv) run\b`).FindString(given); tool != "" {
+		return inputf("the command `%s` needs a virtual environment, but an instance has the packages on its path; set command in %s, without `%s`", given, manifest.FileName, tool)
+	} else if given != "" {
 		return nil
 	}
 	switch programs := t.matching(func(f archive.File) bool { return f.Exec }); len(programs) {

@@ -99,7 +99,7 @@ func readNodeProject(dir, command string) (installer, error) {
 	}
 	p, err := findNodeProject(dir)
 	if p != nil {
-		p.devTool = p.findDevTool(file.inline(command, 0))
+		p.devTool = p.findDevTool(file.withScripts(command))
 	}
 	if (p == nil || p.devTool == "") && !needsInstall(dir, file) {
 		return nil, nil
@@ -109,13 +109,24 @@ func readNodeProject(dir, command string) (installer, error) {
 	return p, p.fingerprint()
 }
 
+// withScripts appends the scripts that a command has a package manager run, directly or not.
+func (f packageJSON) withScripts(command string) string {
+	for _, m := range regexp.MustCompile(`\b(?:npm|pnpm|yarn)(?: run| run-script)? ([\w:-]+)`).FindAllStringSubmatch(command, -1) {
+		scripts := f.Scripts["pre"+m[1]] + " " + f.Scripts[m[1]]
+		f.Scripts = maps.Clone(f.Scripts)
+		maps.DeleteFunc(f.Scripts, func(name, _ string) bool { return name == m[1] || name == "pre"+m[1] }) // they may run each other
+		command += " " + f.withScripts(scripts)
+	}
+	return command
+}
+
 // findDevTool returns a development dependency that a command runs or preloads, or "".
 func (p *nodeProject) findDevTool(command string) string {
 	words := regexp.MustCompile(`[\w@./-]+`).FindAllString(regexp.MustCompile(`(\./)?node_modules/(\.bin/)?`).ReplaceAllString(command, ""), -1)
 	lock, _ := readText(p.root, "package-lock.json") // npm reports a broken one
 	own, _ := readPackageJSON(p.dir)                 // both were read before
 	top, _ := readPackageJSON(p.root)
-	if own.usesAny("ts-node") && slices.Contains(words, "ts-node") {
+	if own.uses("ts-node") && slices.Contains(words, "ts-node") {
 		return "ts-node" // wherever it is listed, it needs the packages with the types
 	}
 	for _, name := range slices.Concat(slices.Sorted(maps.Keys(own.Dev)), slices.Sorted(maps.Keys(top.Dev))) {
@@ -473,3 +484,5 @@ func (f packageJSON) names(dev bool) []string {
 	}
 	return slices.Sorted(maps.Keys(all))
 }
+
+func (f packageJSON) uses(name string) bool { return slices.Contains(f.names(true), name) }

@@ -157,7 +157,7 @@ func (t *target) pack(ctx context.Context, a *Artifact, deps []dependencies, p w
 	}
 	w := archive.NewWriter(f)
 	for _, name := range slices.Sorted(maps.Keys(t.generated)) {
-		err = cmp.Or(err, w.AddContent(archive.File{Name: name, Exec: name == bootstrap}, bytes.NewReader(t.generated[name])))
+		err = cmp.Or(err, w.AddContent(archive.File{Name: name, Exec: name == bootstrap || path.Dir(name) == "bin"}, bytes.NewReader(t.generated[name])))
 	}
 	if err := errors.Join(err, w.Add(t.files, own), w.Copy(zipped), t.packDependencies(w, a, installed), w.Close(), f.Close()); err != nil {
 		return false, fmt.Errorf("pack %s: %w", t.path, err)

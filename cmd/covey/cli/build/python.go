@@ -326,29 +326,16 @@ func findPip(ctx context.Context, version string) ([]string, error) {
 	return nil, errors.New("neither uv nor pip is installed on this machine")
 }
 
-// withoutPythonTool rewrites a command that expects the project's virtual environment. An instance has the
-// packages on its path, but neither the tool nor the project's own entry points.
-func withoutPythonTool(dir, command string, output io.Writer) string {
-	const start = `(^|&& |; |sh -c ['"]|exec )`
-	const run = `(?:uv|poetry|pdm|pipenv) run (?:--(?:frozen|locked|no-dev|no-sync)? )*`
-	plain := regexp.MustCompile(start+run+`(-m |\S+\.py\b)`).ReplaceAllString(command, "${1}python $2")
-	plain = regexp.MustCompile(start+run+`(\w)`).ReplaceAllString(plain, "$1$2")
-	file, _ := readPyproject(dir) // the installation reports a broken one
-	program, args, _ := strings.Cut(plain, " ")
-	script, _ := file.Tool.Poetry.Scripts[program].(string)
-	if m := regexp.MustCompile(`^([\w.]+):([\w.]+)$`).FindStringSubmatch(cmp.Or(file.Project.Scripts[program], script)); m != nil {
-		plain = strings.TrimSpace(fmt.Sprintf("python -c 'import sys, %s as m; sys.exit(m.%s())' %s", m[1], m[2], args))
-	}
-	if plain != command {
-		sayf(output, "the nodes run `%s`, because instances need no virtual environment", plain)
-	}
-	return plain
-}
-
-// addProjectMetadata lets a Python package look up its own version, as it can where its tool has installed it.
+// addProjectMetadata lets a Python package look up its own version and run its entry points, as it can where its tool has installed it.
 func (t *target) addProjectMetadata() {
 	file, _ := readPyproject(t.dir) // the installation reports a broken one
 	p := file.Project
+	for _, name := range regexp.MustCompile(`[\w-]+`).FindAllString(t.command, -1) {
+		poetry, _ := file.Tool.Poetry.Scripts[name].(string)
+		if module, function, ok := strings.Cut(cmp.Or(p.Scripts[name], poetry), ":"); ok && !t.has("bin/"+name) {
+			t.generated["bin/"+name] = fmt.Appendf(nil, "#!/usr/bin/env python3\nimport sys, %s as m\nif __name__ == '__main__': sys.exit(m.%s())\n", module, function)
+		}
+	}
 	p.Name, p.Version = cmp.Or(p.Name, file.Tool.Poetry.Name), cmp.Or(p.Version, file.Tool.Poetry.Version)
 	dir := regexp.MustCompile(`[-_.]+`).ReplaceAllString(strings.ToLower(p.Name), "_") + "-" + p.Version + ".dist-info"
 	if file.BuildSystem != nil && t.kind == directory && regexp.MustCompile(`^\w+-\w[\w.+]*-info$`).MatchString(dir) && !t.has(dir+"/METADATA") {

@@ -6,13 +6,26 @@ import (
 	"cmp"
 	"context"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 )
+
+// project is a folder to which the rules are applied.
+type project struct {
+	Options
+	source *Source
+	m      *manifest.Manifest
+	dir    string
+	npm    packageJSON
+	// because is the reason of the rule that has decided.
+	because string
+}
 
 // recognize looks for a project that says how it is built and started, builds it, and returns a copy
 // of s with the runtime and the command. It changes nothing that the manifest states.
@@ -30,6 +43,12 @@ func (s *Source) recognize(ctx context.Context, opts Options) (_ *Source, err er
 	}
 	web, because := m.Runtime == manifest.HTTP || m.Runtime == "" && (m.Handler == "" || hasCommand(&m)), ""
 	switch {
+	case m.Runtime == manifest.Static: // its code is the output of the build script
+		file, err := readPackageJSON(s.Dir)
+		if err != nil {
+			return nil, err
+		}
+		return s, s.runBuildScript(ctx, realPath(s.Dir), file, opts)
 	case exists(filepath.Join(at, "Cargo.toml")) && m.Build == "" && !m.NoInstall && (cargoCommand(m.Handler) != nil || m.Runtime == manifest.Lambda):
 		because, err = s.useCrate(ctx, at, opts)
 	case filepath.Ext(at) == ".jar" && web && jarAttribute(at, "Main-Class") != "":
@@ -43,15 +62,67 @@ func (s *Source) recognize(ctx context.Context, opts Options) (_ *Source, err er
 		}
 	case !exists(at + "/."):
 		s.asBootstrap(at, opts)
-	case web && aspNetAssembly(at) != "":
-		m.Runtime, m.Handler, because = manifest.HTTP, cmp.Or(m.Handler, "dotnet "+aspNetAssembly(at)), "it is an ASP.NET Core app"
-	case web:
-		because, err = s.recognizeWeb(ctx, at, opts)
+	default:
+		p := &project{Options: opts, source: s, m: &m, dir: at}
+		err = p.recognize(ctx)
+		because = p.because
 	}
 	if because != "" && err == nil {
-		sayf(opts.Output, "runtime %s, because %s", strings.TrimSuffix(m.Runtime+" with the command `"+m.Handler+"`", " with the command ``"), because)
+		sayf(opts.Output, "using `%s`, because %s", cmp.Or(m.Handler, m.Runtime), because)
 	}
 	return s, err
+}
+
+// recognize applies the rules, unless the manifest has a command. It then runs a web app's build script.
+func (p *project) recognize(ctx context.Context) (err error) {
+	if p.npm, err = readPackageJSON(p.dir); err != nil {
+		return err
+	}
+	for _, r := range rules() {
+		if p.because != "" || hasCommand(p.m) {
+			break
+		} else if err := p.apply(r); err != nil {
+			return err
+		}
+	}
+	if p.m.Runtime == manifest.HTTP || p.m.Runtime == "" && hasCommand(p.m) {
+		return p.source.runBuildScript(ctx, p.dir, p.npm, p.Options)
+	}
+	return nil
+}
+
+func (p *project) apply(r rule) error {
+	switch file := p.find(r.files); {
+	case file == "", p.m.Runtime != "" && p.m.Runtime != r.runtime:
+	case r.dependency != "" && !p.dependsOn(r.dependency):
+	case r.use != nil:
+		return r.use(p, file)
+	case r.refuse != "":
+		return inputf("%s has %s, so it is %s", p.dir, file, r.refuse)
+	case p.m.Handler == "":
+		module := strings.ReplaceAll(strings.TrimSuffix(file, ".py"), "/", ".")
+		return proposal(p.dir, cmp.Or(r.dependency, file), strings.ReplaceAll(r.propose, "MODULE", module))
+	}
+	return nil
+}
+
+// find returns the first file that matches one of the patterns, or "".
+func (p *project) find(patterns string) string {
+	for pattern := range strings.FieldsSeq(patterns) {
+		if found, _ := fs.Glob(os.DirFS(p.dir), pattern); len(found) > 0 { // the pattern is valid
+			return found[0]
+		}
+	}
+	return ""
+}
+
+// dependsOn reports whether package.json, requirements.txt or pyproject.toml lists a package.
+func (p *project) dependsOn(name string) bool {
+	requirements, _ := readText(p.dir, "requirements.txt") // the installation reports errors
+	file, _ := readPyproject(p.dir)
+	lines := slices.AppendSeq(append(file.Project.Dependencies, requirements), maps.Keys(file.Tool.Poetry.Dependencies))
+	listed := regexp.MustCompile(`(?im)^` + strings.ReplaceAll(name, "-", "[-_]") + `($|[^\w.-])`)
+	return p.npm.uses(name) || slices.ContainsFunc(lines, listed.MatchString)
 }
 
 // asBootstrap makes a program the source, under the name that Lambda expects, if it is a client of Lambda's runtime API.
@@ -98,18 +169,6 @@ func classPath(jar string) (patterns []string) {
 		}
 	}
 	return patterns
-}
-
-// aspNetAssembly returns the main file of a published ASP.NET Core app that is not made for Lambda, or "".
-func aspNetAssembly(dir string) string {
-	const suffix = ".runtimeconfig.json"
-	found, _ := fs.Glob(os.DirFS(dir), "*"+suffix) // the pattern is valid
-	for _, name := range found {
-		if text, _ := readText(dir, name); strings.Contains(text, "Microsoft.AspNetCore.App") && !exists(filepath.Join(dir, "Amazon.Lambda.Core.dll")) {
-			return strings.TrimSuffix(name, suffix) + ".dll"
-		}
-	}
-	return ""
 }
 
 // hasCommand reports whether a manifest names a program to run, rather than a handler in a module.

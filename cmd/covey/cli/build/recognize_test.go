@@ -25,23 +25,15 @@ func packaged(t *testing.T, dir string) string {
 func TestIntegrationABuiltSiteHasOnlyPublicFiles(t *testing.T) {
 	testenv.Program(t, "/usr/bin/npm")
 	isolate(t, "/usr/bin")
-	const server = "require('http').createServer(f).listen(80)"
 	for want, files := range map[string]map[string]string{
-		"exec true: public/index.html.":      {"site/draft": "", ".coveyignore": "dist/draft"},
-		": public/a public/index.html.":      {"site/a": "", "site/b": "", "c": "", "covey.yaml": "include: [a, c, index.html]"},
-		": public/b public/index.html.":      {"site/a": "", "site/b": "", "site/.coveyignore": "/a"},
-		": public/c public/index.html.":      {"site/c": "", "src/index.js": "export default new App(document.body)"},
-		": dist/index.html.":                 {"site/a": "", "site/.coveyignore": "/a", "covey.yaml": "triggers: {t: {route: 'GET /{p*}', staticDir: dist}}"},
-		"leave out all of its files":         {".coveyignore": "dist"},
-		"a server's code: dist/a.php":        {"site/a.php": ""},
-		"its command":                        {"backend/src/main.js": server},
-		"http node dist/a/server/server.mjs": {"angular.json": "", "site/a/server/server.mjs": ""},
-		"a server's code: dist/main.js":      {"site/main.js": server},
-		"a server's code: dist/id_rsa":       {"site/id_rsa": ""},
-		"nodejs index.handler":               {"index.mjs": "export default app"},
-		"set its command":                    {"server/main.ts": server},
+		"exec true: public/index.html.": {"draft": ""},
+		": public/a public/index.html.": {"site/a": "", "site/b": "", "c": "", "covey.yaml": "include: [a, c, index.html]"},
+		": public/b public/index.html.": {"site/a": "", "site/b": "", "site/.coveyignore": "/a"},
+		"a server's code: a.php":        {"site/a.php": ""},
+		"a server's code: id_rsa":       {"site/id_rsa": ""},
 	} {
-		files["index.html"], files["site/index.html"], files["package.json"] = "", "", `{"scripts": {"start": "cross-env A=1 docusaurus start", "build": "cp -r site dist"}}`
+		files["covey.yaml"] += "\nruntime: static\ncode: dist"
+		files["index.html"], files["site/index.html"], files["package.json"] = "", "", `{"scripts": {"start": "docusaurus start", "build": "cp -r site dist"}}`
 		if got := packaged(t, tree(t, files)); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
@@ -50,7 +42,7 @@ func TestIntegrationABuiltSiteHasOnlyPublicFiles(t *testing.T) {
 
 func TestASiteNamesTheFilesThatGitIgnores(t *testing.T) {
 	t.Parallel()
-	if _, said := makeFor(t, tree(t, map[string]string{"index.html": "", "drafts/a": "", ".gitignore": "drafts/\n"})); !strings.Contains(said, "such as drafts/a;") {
+	if _, said := makeFor(t, tree(t, map[string]string{"covey.yaml": "runtime: static", "index.html": "", "drafts/a": "", ".gitignore": "drafts/\n"})); !strings.Contains(said, "such as drafts/a;") {
 		t.Error(said)
 	}
 }
@@ -59,9 +51,9 @@ func TestIntegrationAProjectKeepsItsTypeScriptRunner(t *testing.T) {
 	testenv.Program(t, "/usr/bin/npm")
 	isolate(t, "/usr/bin")
 	t.Setenv("npm_config_offline", "true")
-	for dev, want := range map[string]string{`"tsx": "file:tool"`: "http tsx s.ts:", "": "http node --enable-source-maps s.cjs:"} {
+	for start, want := range map[string]string{"tsx s.ts": "http tsx s.ts:", "node s.ts": "http node --enable-source-maps s.cjs:"} {
 		if got := packaged(t, tree(t, map[string]string{
-			"package.json": `{"scripts": {"start": "tsx s.ts"}, "devDependencies": {` + dev + `}}`, "s.ts": "",
+			"package.json": `{"scripts": {"start": "` + start + `"}, "devDependencies": {"tsx": "file:tool"}}`, "s.ts": "",
 			"tool/package.json": `{"name": "tsx", "version": "1.0.0"}`,
 		})); !strings.HasPrefix(got, want) {
 			t.Errorf("got %q, want %q", got, want)
@@ -151,9 +143,9 @@ func TestPoetrysOwnTablesDescribeAProject(t *testing.T) {
 	t.Parallel()
 	got := packaged(t, tree(t, map[string]string{
 		"pyproject.toml": "build-system.requires = []\n[tool.poetry]\nname = 'my-shop'\nversion = '1.2'\nscripts.serve = 'shop:main'",
-		"Procfile":       "web: poetry run serve", "shop.py": "",
+		"Procfile":       "web: serve", "shop.py": "",
 	}))
-	if !strings.Contains(got, "shop as m; sys.exit(m.main())': Procfile my_shop-1.2.dist-info/METADATA") {
+	if !strings.Contains(got, "http serve: Procfile bin/serve my_shop-1.2.dist-info/METADATA") {
 		t.Error(got)
 	}
 }

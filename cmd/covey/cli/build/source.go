@@ -41,8 +41,6 @@ type Source struct {
 
 	// borrowed means that Path is a built file, and Manifest is that of the working directory.
 	borrowed bool
-	// builtSite is the folder in which a build script has written a static site, or "".
-	builtSite string
 }
 
 // Load reads the app or the function at path, which need not have a manifest. The sources are
@@ -135,6 +133,8 @@ type Options struct {
 type Code struct {
 	Runtime, Base, Handler string
 	Artifacts              []Artifact
+	// Env holds the manifest's variables, and those of another platform's file.
+	Env map[string]string
 	// Static means that SiteDir is a site that needs a route. With SinglePage, its index.html handles all other paths.
 	Static, SinglePage bool
 }
@@ -173,13 +173,14 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		return nil, err
 	}
 	defer func() { t.close() }()
-	code := &Code{Runtime: s.Manifest.Runtime, Handler: s.Manifest.Handler}
-	if code.Runtime+code.Handler == "" && (s.builtSite != "" || t.isSite()) {
-		return s.site(ctx, t, opts)
-	} else if code.Runtime == "" {
+	code := &Code{Runtime: s.Manifest.Runtime, Handler: s.Manifest.Handler, Env: s.Manifest.Env}
+	if code.Runtime == "" {
 		if code.Runtime, err = t.detectRuntime(ctx, s.Manifest, opts.Output); err != nil {
 			return nil, err
 		}
+	}
+	if code.Runtime == manifest.Static {
+		return s.site(ctx, t, opts)
 	}
 	chosen, err := s.chooseInterpreter(t, code, opts)
 	if err != nil {
@@ -191,9 +192,6 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		return nil, err
 	}
 	runsCommand := code.Runtime == manifest.HTTP || code.Runtime == manifest.Exec
-	if runsCommand {
-		code.Handler = withoutPythonTool(t.dir, code.Handler, opts.Output)
-	}
 	if pkg, args := t.goProgram(code.Runtime, s.Manifest); pkg != "" {
 		if code.Handler != "" {
 			sayf(opts.Output, "the command runs the Go package in %s", filepath.Join(t.path, pkg))

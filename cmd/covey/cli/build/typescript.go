@@ -57,12 +57,9 @@ func (t *target) transpile(ctx context.Context, s *Source, code *Code, opts Opti
 	if t.kind == zipped {
 		return nil
 	}
-	if m := regexp.MustCompile(`^(node|tsx|ts-node) +(\S+\.[mc]?tsx?)( .*|$)`).FindStringSubmatch(code.Handler); m != nil {
-		if m[1] != "node" && declares(s.npmProject(t), m[1]) {
-			return nil // unlike a bundle, it loads TypeScript from packages and from computed paths
-		}
-		out, err := t.bundle(ctx, s, path.Clean(m[2]), opts)
-		code.Handler = "node --enable-source-maps " + out + m[3]
+	if m := regexp.MustCompile(`^node +(\S+\.[mc]?tsx?)( .*|$)`).FindStringSubmatch(code.Handler); m != nil {
+		out, err := t.bundle(ctx, s, path.Clean(m[1]), opts)
+		code.Handler = "node --enable-source-maps " + out + m[2]
 		return err
 	}
 	stem, ok := nodeFile(code.Handler)
@@ -84,20 +81,6 @@ func (t *target) transpile(ctx context.Context, s *Source, code *Code, opts Opti
 	}
 	_, err := t.bundle(ctx, s, entry, opts)
 	return err
-}
-
-// declares reports whether the package in dir or its workspace depends on a package. dir may be empty.
-func declares(dir, name string) bool {
-	if dir == "" {
-		return false
-	}
-	p, err := findNodeProject(dir)
-	if err != nil {
-		return false // the installation reports it
-	}
-	own, _ := readPackageJSON(p.dir) // both were just read
-	top, _ := readPackageJSON(p.root)
-	return own.usesAny(name) || top.usesAny(name)
 }
 
 // hasOldNode reports whether a node runs Node.js 18 or 19.

@@ -31,8 +31,14 @@ const (
 	Plugin = "plugin"
 )
 
+// Static is the runtime of a folder whose files are served as they are. Nodes do not know it.
+const Static = "static"
+
 // Runtimes returns the runtime names in display order.
 func Runtimes() []string { return []string{Go, Python, NodeJS, Lambda, Exec, HTTP, Wasm, Plugin} }
+
+// RuntimeChoices returns the values of the setting runtime that have no version.
+func RuntimeChoices() []string { return append(Runtimes(), Static) }
 
 // Manifest is the content of a covey.yaml. A zero field selects the default. Settings
 // documents each field.
@@ -98,6 +104,21 @@ func (m *Manifest) RouteDomains(function string) error {
 
 // DefaultRoute returns the name of the route that a function gets without declaring it.
 func DefaultRoute(function string) string { return fmt.Sprintf("%.55s.default", function) }
+
+// DefaultEnv adds a variable that m lacks. It copies the map, which a copy of m may share.
+func (m *Manifest) DefaultEnv(name, value string) {
+	if !m.HasEnv(name) {
+		env := map[string]string{name: value}
+		maps.Copy(env, m.Env)
+		m.Env = env
+	}
+}
+
+// HasEnv reports whether env or secrets sets a variable.
+func (m *Manifest) HasEnv(name string) bool {
+	_, set := m.Env[name]
+	return set || slices.ContainsFunc(m.Secrets, func(secret string) bool { return strings.HasPrefix(secret+"=", name+"=") })
+}
 
 // Override replaces settings with the values in flags. Maps are merged by name.
 func (m *Manifest) Override(flags setting.Input) error {

@@ -25,8 +25,8 @@ func (m *Manifest) Settings() setting.List {
 	// The API also takes other runtimes, and then says that no node has them.
 	runtime := &stored[slices.IndexFunc(stored, func(s setting.Setting) bool { return s.Name == "runtime" })]
 	runtime.Validate = checkRuntime
-	runtime.Help += ": " + strings.Join(Runtimes(), ", ") + ", or a language with its version, such as python3.13"
-	runtime.Keywords = setting.Schema{"anyOf": []setting.Schema{{"enum": Runtimes()}, {"pattern": language.Syntax}}}
+	runtime.Help += ": " + strings.Join(RuntimeChoices(), ", ") + ", or a language with its version, such as python3.13"
+	runtime.Keywords = setting.Schema{"anyOf": []setting.Schema{{"enum": RuntimeChoices()}, {"pattern": language.Syntax}}}
 	const hostName = `^([a-z0-9][a-z0-9-]*\.)+[a-z][a-z0-9-]*$`
 	return slices.Concat(setting.List{
 		{
@@ -183,8 +183,8 @@ func checkRuntime(name string) error {
 	if strings.ContainsAny(name, "0123456789") {
 		return language.Check(name)
 	}
-	if !slices.Contains(Runtimes(), name) {
-		return fmt.Errorf("unknown value %q%s", name, setting.Suggest(name, Runtimes()))
+	if !slices.Contains(RuntimeChoices(), name) {
+		return fmt.Errorf("unknown value %q%s", name, setting.Suggest(name, RuntimeChoices()))
 	}
 	return nil
 }

@@ -1,0 +1,109 @@
+package build
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+)
+
+const (
+	samTemplate = `
+Globals: {Function: {Runtime: python3.12, Environment: {Variables: {A: shared, B: 1}}}}
+Resources:
+  Files: {Type: AWS::S3::Bucket}
+  Resize:
+    Type: AWS::Serverless::Function
+    Properties: {CodeUri: src/, Handler: app.run, Environment: {Variables: {A: own, BUCKET: !Ref Files}}}`
+	serverlessFile = `
+provider: {name: aws, runtime: nodejs22.x, environment: {STAGE: "${sls:stage}"}}
+functions:
+  one: {handler: a.one}
+  two: {handler: a.two, runtime: nodejs20.x}`
+)
+
+// recognized returns the runtime, the handler, the variables and the folder that the rules give a source, or the error.
+func recognized(t *testing.T, s *Source) string {
+	s, err := s.recognize(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard})
+	if _, input := errors.AsType[*InputError](err); input {
+		return err.Error()
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprintf("[%s] %s %v %s", s.Manifest.Runtime, s.Manifest.Handler, s.Manifest.Env, filepath.Base(s.Path))
+}
+
+func TestStandardFilesDecide(t *testing.T) {
+	t.Parallel()
+	type files = map[string]string
+	const resize = "[lambda] app.run map[A:own AWS_EXECUTION_ENV:AWS_Lambda_python3.12 B:1] src"
+	const bound, undecided = "main = 'w.js'\n[[kv_namespaces]]\nbinding = 'A'\n[triggers]\ncrons = ['* * * * *']", "[]  map[]"
+	for _, c := range []struct {
+		name, folder string
+		files        files
+		want         string
+	}{
+		{"SAM", "", files{"template.yaml": samTemplate, "src/app.py": ""}, resize},
+		{"SAM, a function's folder", "src", files{"template.yaml": samTemplate, "src/app.py": ""}, resize},
+		{"SAM, another folder", "tool", files{"template.yaml": samTemplate, "tool/main.py": ""}, undecided},
+		{"SAM, overridden", "", files{"template.yaml": samTemplate, "src/app.py": "", "covey.yaml": "env: {A: x}\nsecrets: [B]"}, "map[A:x AWS_EXECUTION_ENV:AWS_Lambda_python3.12]"},
+		{"SAM, code outside", "p", files{"p/template.yaml": strings.Replace(samTemplate, "src/", "..", 1)}, "no code in this folder for Resize"},
+		{"SAM, another runtime", "", files{"template.yaml": samTemplate, "covey.yaml": "runtime: python"}, "[python]  map[]"},
+		{"another tool's template", "", files{"template.yaml": "{{ if"}, undecided},
+		{"Serverless, by name", "", files{"serverless.yml": serverlessFile, "covey.yaml": "name: two"}, "[lambda] a.two"},
+		{"Worker", "", files{"package.json": `{"scripts": {"start": "wrangler dev"}}`, "wrangler.jsonc": `/* a */ {"main": "./src/w.ts", // it's "b"
+			"kv_namespaces": [], "vars": {"URL": "http://a/*,]", "N": 1,},}`}, `[nodejs] src/w.handler map[COVEY_NODEJS_WORKER:{"vars":{"N":1,"URL":"http://a/*,]"}} URL:http://a/*,]]`},
+		{"Worker, bindings", "", files{"wrangler.toml": bound}, "uses kv_namespaces, triggers.crons,"},
+		{"Worker, without its bindings", "", files{"wrangler.toml": bound, "covey.yaml": "runtime: nodejs"}, "[nodejs] w.handler"},
+		{"Worker among its assets", "", files{"wrangler.toml": "main = 'w.js'\nassets.directory = '.'"}, "without the Worker's code"},
+		{"Worker, only assets", "", files{"wrangler.toml": "assets.directory = 'out'"}, "runtime: static\ncode: out"},
+		{"Azure", "", files{"host.json": "", "package.json": `{"scripts": {"start": "func start"}}`, "covey.yaml": "handler: a.b"}, "Azure Functions"},
+		{"Vercel", "", files{"api/index.py": "", "covey.yaml": "handler: api/index.handler"}, "Vercel function"},
+		{"a package named api", "", files{"api/users.py": "", "main.py": ""}, undecided},
+		{"Google", "", files{"main.py": "", "requirements.txt": "Flask\nfunctions_framework==3.*"}, "functions-framework --target=NAME"},
+		{"Django", "", files{"shop/wsgi.py": "", "pyproject.toml": "project.dependencies = ['Django>5']"}, "gunicorn shop.wsgi"},
+		{"a similar name", "", files{"main.py": "", "requirements.txt": "flask-like"}, undecided},
+		{"a handler with a start script", "", files{"package.json": `{"scripts": {"start": "node a"}}`, "covey.yaml": "handler: a.b"}, "[] a.b"},
+		{"a development server", "", files{"index.html": "", "package.json": `{"scripts": {"start": "npx vite"}, "devDependencies": {"vite": "7"}}`}, "code: dist"},
+	} {
+		s, err := loadOne(filepath.Join(tree(t, c.files), c.folder))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := recognized(t, s); !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestTheProposalForSeveralFunctionsDeploysEach(t *testing.T) {
+	t.Parallel()
+	dir := tree(t, map[string]string{"serverless.yml": serverlessFile})
+	_, settings, _ := strings.Cut(packaged(t, dir), "\n\n")
+	if err := os.WriteFile(filepath.Join(dir, manifest.FileName), []byte(settings), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, sources, err := Load(dir, "")
+	if err != nil || len(sources) != 2 {
+		t.Fatalf("%d functions in %q: %v", len(sources), settings, err)
+	}
+	for i, want := range []string{"a.one map[AWS_EXECUTION_ENV:AWS_Lambda_nodejs22.x]", "a.two map[AWS_EXECUTION_ENV:AWS_Lambda_nodejs20.x]"} {
+		if got := recognized(t, sources[i]); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestProposalsAreValid(t *testing.T) {
+	t.Parallel()
+	for _, r := range rules() {
+		if _, err := manifest.ParseApp(manifest.FileName, []byte(r.propose), ""); err != nil {
+			t.Errorf("%s: %v", r.propose, err)
+		}
+	}
+}

@@ -1,0 +1,90 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/events/route"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// tokenHeader is curl's flag for a route that is not public.
+const tokenHeader = ` -H "Authorization: Bearer $COVEY_TOKEN"`
+
+// showCalls ends a deploy with a command that calls each function.
+func (r *release) showCalls(ctx context.Context) {
+	var domains []wire.Domain
+	if slices.ContainsFunc(slices.Collect(maps.Values(r.spec.Triggers)), func(t wire.TriggerSpec) bool { return len(t.Domains) > 0 }) {
+		domains, _ = r.c.Domains(ctx) // without them, the command uses the API's address
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.code)) {
+		if name != r.spec.Migration {
+			r.about(name).say("call it: %s", r.callOf(name, domains))
+		}
+	}
+}
+
+// callOf prefers a route to the function, then a web app's own path, and then `covey invoke`.
+func (r *release) callOf(function string, domains []wire.Domain) string {
+	invoke, node := "covey invoke "+r.app+"/"+function, r.c.Addresses()[0]
+	if version := r.staged[function]; r.keepLive && version != nil {
+		return fmt.Sprintf("%s:%d -d '{}'", invoke, version.Number)
+	}
+	var best wire.TriggerSpec
+	for _, name := range slices.Sorted(maps.Keys(r.spec.Triggers)) {
+		t := r.spec.Triggers[name]
+		to, _, _ := strings.Cut(t.Function, ":")
+		callable := to == function && t.Route != "" && t.Auth != "webhook"
+		if callable && (best.Route == "" || len(t.Route) < len(best.Route)) { // the front page rather than its assets
+			best = t
+		}
+	}
+	switch {
+	case best.Route != "":
+		return curlRoute(node, r.app, best, domains)
+	case r.code[function].runtime == manifest.HTTP:
+		return curlNode(tokenHeader, node+"/function/"+function+"."+r.app+"/")
+	}
+	return invoke + " -d '{}'"
+}
+
+// curlRoute returns the command that calls a route. A domain without a certificate may not be in
+// DNS yet, so the command then names it to a node. Parameters appear in upper case.
+func curlRoute(node, app string, t wire.TriggerSpec, domains []wire.Domain) string {
+	flags, path := "", strings.Replace(t.Route, route.Default, "/", 1)
+	if method, rest, found := strings.Cut(path, " "); found {
+		if path = rest; method != "GET" && method != "ANY" {
+			flags = " -X " + method
+		}
+	}
+	path = regexp.MustCompile(`\{.*?\}`).ReplaceAllStringFunc(path, func(parameter string) string {
+		if strings.HasSuffix(parameter, "*}") {
+			return ""
+		}
+		return strings.ToUpper(strings.Trim(parameter, "{+}"))
+	})
+	if t.Auth != "public" {
+		flags += tokenHeader
+	}
+	if len(t.Domains) == 0 {
+		return curlNode(flags, node+"/app/"+app+path)
+	}
+	host := strings.Replace(t.Domains[0], "*", "www", 1)
+	if slices.ContainsFunc(domains, func(d wire.Domain) bool { return d.Name == t.Domains[0] && !d.Expires.IsZero() }) {
+		return "curl" + flags + " https://" + host + path
+	}
+	return curlNode(flags+" -H 'Host: "+host+"'", node+path)
+}
+
+// curlNode returns the command for a URL on the API's port, whose certificate is usually the cluster's own.
+func curlNode(flags, url string) string {
+	if strings.HasPrefix(url, "https:") {
+		flags = " --cacert <(covey ca)" + flags
+	}
+	return "curl" + flags + " " + url
+}
