@@ -147,6 +147,7 @@ func fakeCluster() http.Handler {
 	reply("DELETE /v1/apps/default/functions/hello", 204, nil)
 	reply("POST /v1/apps/default/functions/hello/rollback", 200, wire.Alias{Name: "live", Version: 1, Revision: 4, Updated: when})
 	reply("GET /v1/apps/{app}/triggers", 200, wire.List[wire.Trigger]{})
+	reply("GET /v1/runtimes", 200, wire.List[wire.Runtime]{})
 	reply("GET /v1/platforms", 200, wire.List[wire.Platform]{})
 	reply("DELETE /v1/apps/default/functions/hello/aliases/canary", 204, nil)
 	reply("GET /v1/tokens", 200, wire.List[wire.Token]{Items: []wire.Token{{ID: "t1", Kind: "api", Scopes: []string{"admin"}, Description: "first"}}})
