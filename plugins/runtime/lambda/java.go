@@ -70,7 +70,7 @@ func (p *program) java(s *covey.Setup) error {
 		main, classpath = "CoveyLambda", append(classpath, dir)
 	}
 	p.path = filepath.Join(jdk.home, "bin", "java")
-	p.args = slices.Concat([]string{p.path}, javaOptions(s, jdk.release), []string{"-cp", strings.Join(classpath, ":"), main, p.handler})
+	p.args = slices.Concat([]string{p.path}, javaOptions(s, jdk.release), p.shareClasses(s, jdk.release, classpath, main), []string{main, p.handler})
 	return nil
 }
 

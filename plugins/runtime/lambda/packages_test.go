@@ -141,6 +141,35 @@ public class Handler implements RequestHandler<Map<String, Object>, String> {
 	}
 }
 
+func TestIntegrationJavaLoadsPreparedClassesFromAnArchive(t *testing.T) {
+	t.Parallel()
+	testenv.Program(t, "javac")
+	code := write(t, map[string]string{"only.txt": "", "both.txt": "own", "lib/both.txt": "library", "Handler.java": `class Library {}
+public class Handler {
+  Object library = new Library();
+  public String run() throws Exception {
+    return getClass().getResource("only.txt").getProtocol() + " " + new String(getClass().getResourceAsStream("both.txt").readAllBytes());
+  }
+}`})
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", "javac -J-XX:TieredStopAtLevel=1 Handler.java; mv Library.class lib; cd lib; jar cf a.jar *")
+	cmd.Dir = code
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("compile: %v\n%s", err, out)
+	}
+	setup, log := setupOf(code, "Handler::run"), filepath.Join(t.TempDir(), "log")
+	setup.Cache = prepare(t, setup)
+	setup.Env = append(setup.Env, frame.Attribute{Name: "JAVA_TOOL_OPTIONS", Value: "-Xlog:class+load:file=" + log})
+	if got, want := string(startWith(t, setup).invoke(t, "a", nil)), `"file own"`; got != want {
+		t.Errorf("resources: got %s, want %s", got, want)
+	}
+	loaded, err := os.ReadFile(log)
+	for _, class := range []string{"Handler", "Library", "CoveyLambda"} {
+		if !strings.Contains(string(loaded), " "+class+" source: shared objects file") {
+			t.Errorf("%s is not from the archive (%v)", class, err)
+		}
+	}
+}
+
 func TestIntegrationAWSClientOfAPackageIsPreferred(t *testing.T) {
 	t.Parallel()
 	testenv.Program(t, "node")
