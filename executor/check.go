@@ -25,7 +25,7 @@ func (e *Executor) Check(ctx context.Context, spec Spec, memoryWait time.Duratio
 			return fmt.Errorf("it is still unpacking the image, so deploy again in a few minutes: %w", ctx.Err())
 		}
 	} else if spec.Runtime != runtimeGo && e.hosts != nil {
-		if dir, release, err := e.hosts.Unpack(ctx, spec.Digest, spec.Layers...); err == nil {
+		if dir, release, err := e.hosts.Unpack(ctx, spec.function()); err == nil {
 			defer release()
 			for _, pattern := range []string{"*.dist-info", "vendor/*.dist-info"} {
 				found, _ := filepath.Glob(filepath.Join(dir, pattern)) // the pattern is valid

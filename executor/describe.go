@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/covey-dev/covey/executor/runtimes"
 )
 
 // InstanceInfo is a snapshot of an instance.
@@ -90,6 +92,6 @@ func (e *Executor) Failing() []Failure {
 
 // Unpack returns the directory with a package's files, which exists until release.
 // Instances share it, so the caller must not modify it.
-func (e *Executor) Unpack(ctx context.Context, digest string, dependencies ...string) (dir string, release func(), err error) {
-	return e.hosts.Unpack(ctx, digest, dependencies...)
+func (e *Executor) Unpack(ctx context.Context, app, digest string, dependencies ...string) (dir string, release func(), err error) {
+	return e.hosts.Unpack(ctx, runtimes.Function{App: app, Digest: digest, Layers: dependencies})
 }

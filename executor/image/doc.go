@@ -1,6 +1,6 @@
 // Package image unpacks the layers of container images into directories that the sandbox
 // mounts with overlayfs. It reads configs and layers from the blob store, and mounts
-// nothing itself.
+// nothing itself. The same store holds unpacked and compiled code; see [Recipe].
 //
 // The mounted layers show the tree that applying their archives in order would give, with
 // three exceptions: it has no devices, no extended attributes, and no setuid or setgid

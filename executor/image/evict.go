@@ -13,12 +13,16 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/covey-dev/covey/internal/archive"
 )
 
 const (
 	// keepFree and keepInodes are what unpacked layers leave to Raft and the blob store.
 	keepFree   = 224 << 20
 	keepInodes = 10_000
+	// smallCode is how much code the store unpacks at once, and keeps unused, even on a low disk.
+	smallCode = 8 << 20
 	// maxUnusedImages bounds the parsed configs that no instance is using.
 	maxUnusedImages = 64
 	// collectEvery is how soon the store notices that something else has filled the disk.
@@ -50,23 +54,37 @@ func (s *Store) trim(wanted int64) {
 	unused := maps.Clone(s.layers)
 	var idle []string
 	for key, e := range s.images {
-		if e.refs == 0 {
+		switch {
+		case e.refs > 0:
+			for _, name := range e.names {
+				delete(unused, name)
+			}
+		case s.layers[key] != nil: // a Dir, which has no config to remember
+			delete(s.images, key)
+		default:
 			idle = append(idle, key)
-			continue
-		}
-		for _, name := range e.names {
-			delete(unused, name)
 		}
 	}
-	var kept int64
+	var kept, code int64
 	for _, l := range unused {
-		kept += l.Bytes
+		if kept += l.Bytes; l.Height > 0 {
+			code += l.Bytes
+		}
 	}
 	allowed := min(s.limits.unusedBytes, (free+kept-keepFree-wanted)/2)
 	var trash []string
-	for _, name := range slices.SortedFunc(maps.Keys(unused), func(a, b string) int { return cmp.Compare(unused[a].used, unused[b].used) }) {
+	older := func(a, b string) int { // a restart forgets the uses
+		return cmp.Or(cmp.Compare(unused[a].used, unused[b].used), unused[b].Height-unused[a].Height)
+	}
+	for _, name := range slices.SortedFunc(maps.Keys(unused), older) {
 		if kept <= allowed && inodes >= 2*keepInodes {
 			break
+		}
+		if unused[name].Height > 0 {
+			if code <= smallCode {
+				continue
+			}
+			code -= unused[name].Bytes
 		}
 		kept, inodes = kept-unused[name].Bytes, inodes+unused[name].Entries
 		delete(s.layers, name)
@@ -86,7 +104,7 @@ func (s *Store) trim(wanted int64) {
 
 // reserve checks that a layer that has taken some bytes may take more, and evicts unused
 // layers if necessary. An app's layers together get at most half of the spare disk space, because
-// a quota can be larger than this node's disk. It must be the app's turn.
+// a quota can be larger than this node's disk. An image must have the app's turn.
 func (s *Store) reserve(l *layer, taken, more int64) error {
 	var others int64
 	fits := func() bool {
@@ -107,7 +125,7 @@ func (s *Store) reserve(l *layer, taken, more int64) error {
 	if s.trim(others + taken + 2*more); fits() {
 		return nil
 	}
-	return fmt.Errorf("%w: an app's unpacked images may take half of the spare space; delete old versions, or free some disk space for %s", syscall.ENOSPC, s.cfg.Dir)
+	return fmt.Errorf("%w: an app's unpacked images or code may take half of the spare space; delete old versions, or free some disk space for %s", syscall.ENOSPC, s.cfg.Dir)
 }
 
 // diskFree returns what is available on the file system of dir, or plenty if it is unknown.
@@ -136,7 +154,7 @@ func (s *Store) discard(name string) string {
 
 func (s *Store) remove(paths ...string) {
 	for _, path := range paths {
-		if err := os.RemoveAll(path); err != nil {
+		if err := archive.Remove(path); err != nil {
 			s.cfg.Logger.Warn().Str("path", path).Err(err).Msg("cannot remove unpacked layer")
 		}
 	}

@@ -36,12 +36,14 @@ const (
 type Config struct {
 	// Dir holds the unpacked layers. The store deletes anything else in it.
 	Dir string
+	// Public lets other users reach the directories, for instances that cannot have them mounted.
+	Public bool
 	// Blob opens a config or a layer, fetching it if necessary. The store closes the file.
 	Blob   func(ctx context.Context, digest string) (*os.File, error)
 	Logger zerolog.Logger
 }
 
-// Store is a cache of unpacked images. It is safe for concurrent use.
+// Store is a cache of unpacked images and code. It is safe for concurrent use.
 type Store struct {
 	cfg        Config
 	privileged bool   // whether the daemon is root
@@ -56,13 +58,13 @@ type Store struct {
 	released  chan struct{} // wakes collect
 
 	mu     sync.Mutex
-	images map[string]*entry        // by the digests of config and layers
+	images map[string]*entry        // by the digests of config and layers, or by the name of a Dir
 	layers map[string]*layer        // by name
 	clock  uint64                   // orders uses
 	turns  map[string]chan struct{} // by app; closed when its current unpacking ends
 }
 
-// entry is an image that is unpacked, being unpacked, or known to be invalid.
+// entry is an image or a [Dir] that is unpacked, being unpacked, or known to be invalid.
 type entry struct {
 	names []string      // of its layers, lowest first
 	ready chan struct{} // closed when image and err are set
@@ -82,6 +84,7 @@ type layer struct {
 	Bytes   int64
 	Entries int64
 	Opaque  bool // whether it hides all lower layers; overlayfs ignores that mark on a root
+	Height  int  // of a Dir, greater than that of those it was made from; 0 for images
 
 	ready chan struct{} // closed when the fields above and err are set
 	err   error
@@ -102,7 +105,11 @@ func Open(cfg Config) (s *Store, err error) {
 	if cfg.Dir, err = filepath.Abs(cfg.Dir); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(os.MkdirAll(cfg.Dir, 0o700), os.Chmod(cfg.Dir, 0o700)); err != nil {
+	mode := os.FileMode(0o700)
+	if cfg.Public {
+		mode = 0o711
+	}
+	if err := errors.Join(os.MkdirAll(cfg.Dir, mode), os.Chmod(cfg.Dir, mode)); err != nil {
 		return nil, err
 	}
 	files, err := os.ReadDir(cfg.Dir)
@@ -150,8 +157,7 @@ func (s *Store) Close() {
 	s.work.Wait()
 }
 
-// Dir returns the absolute path of the directory that holds the layers. Only the daemon's
-// user can enter it.
+// Dir returns the absolute path of the directory that holds the layers.
 func (s *Store) Dir() string { return s.cfg.Dir }
 
 func (s *Store) path(name string) string { return filepath.Join(s.cfg.Dir, name) }
@@ -173,7 +179,24 @@ func (s *Store) acquire(ctx context.Context, app, config string, layers []string
 	if finish != nil {
 		stacked = append(slices.Clip(layers), "merged "+config)
 	}
-	key := config + " " + strings.Join(stacked, " ")
+	layers = slices.Clone(layers)
+	e, err := s.share(ctx, config+" "+strings.Join(stacked, " "), layerNames(stacked), func(e *entry) (err error) {
+		e.image, err = s.fill(app, config, layers, e.names)
+		if err == nil && finish != nil {
+			err = s.merge(s.ctx, &e.image, e.names[len(layers)], finish)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	img := e.image
+	img.release = sync.OnceFunc(func() { s.release(e) })
+	return &img, nil
+}
+
+// share waits for an entry, which the caller must release. If it is new, fill runs in the background.
+func (s *Store) share(ctx context.Context, key string, names []string, fill func(*entry) error) (*entry, error) {
 	s.mu.Lock()
 	if s.ctx.Err() != nil {
 		s.mu.Unlock()
@@ -182,14 +205,10 @@ func (s *Store) acquire(ctx context.Context, app, config string, layers []string
 	e := s.images[key]
 	if e == nil {
 		// The unpacking holds its own reference, because callers may cancel.
-		e = &entry{names: layerNames(stacked), ready: make(chan struct{}), refs: 1}
+		e = &entry{names: names, ready: make(chan struct{}), refs: 1}
 		s.images[key] = e
-		layers := slices.Clone(layers)
 		s.work.Go(func() {
-			e.image, e.err = s.fill(app, config, layers, e.names)
-			if e.err == nil && finish != nil {
-				e.err = s.merge(s.ctx, &e.image, e.names[len(layers)], finish)
-			}
+			e.err = fill(e)
 			if e.err != nil && !errors.Is(e.err, ErrInvalid) { // remembering a bomb saves unpacking it again
 				s.mu.Lock()
 				delete(s.images, key)
@@ -205,15 +224,13 @@ func (s *Store) acquire(ctx context.Context, app, config string, layers []string
 	case <-e.ready:
 	case <-ctx.Done():
 		s.release(e)
-		return nil, fmt.Errorf("wait for the image to be unpacked: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("wait for the code to be unpacked: %w", context.Cause(ctx))
 	}
 	if e.err != nil {
 		s.release(e)
 		return nil, e.err
 	}
-	img := e.image
-	img.release = sync.OnceFunc(func() { s.release(e) })
-	return &img, nil
+	return e, nil
 }
 
 // layerNames returns the directory names for a stack of blobs: 100 bits of a hash of each

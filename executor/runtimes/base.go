@@ -14,6 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/image"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/runtime/python"
@@ -124,7 +125,7 @@ func (p *Pool) unloadBasesLocked() {
 func (p *Pool) hostBase(ctx context.Context, base Base, b *loadedBase) {
 	defer b.unload()
 	files := filesDir(p.cfg.Sandbox.CodeDir(p.cfg.DataDir), fmt.Sprint(base.Name, "-", p.serial.Add(1)))
-	defer func() { _ = removeAll(files) }() // otherwise removed at the next startup
+	defer func() { _ = archive.Remove(files) }() // otherwise removed at the next startup
 	var found []Runtime
 	img, err := p.unpackBase(ctx, base)
 	if err == nil {
@@ -221,7 +222,7 @@ func (p *Pool) detectIn(ctx context.Context, base Base, img *image.Image, files 
 // baseToolchain describes the merged image in dir. It takes the image's variables, with each path
 // adjusted to where instances see it.
 func baseToolchain(dir string, img *image.Image) toolchain {
-	t := toolchain{base: dir, env: map[string]string{}}
+	t := toolchain{id: dir, base: dir, env: map[string]string{}}
 	for _, pair := range img.Env {
 		name, value, _ := strings.Cut(pair, "=")
 		paths := strings.Split(value, ":")
@@ -268,7 +269,7 @@ func (p *Pool) compileLibrary(ctx context.Context, t toolchain) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = removeAll(out) }() // otherwise removed at the next startup
+	defer func() { _ = archive.Remove(out) }() // otherwise removed at the next startup
 	if _, err := runFor(ctx, prepareTimeout, p.cfg.Sandbox, t, python.CompileLibrary(interpreter, out), out); err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/plugins/runtime/nodejs"
 	"github.com/covey-dev/covey/plugins/runtime/python"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
@@ -151,12 +152,13 @@ func (d Detected) Warnings() (warnings []string) {
 
 // Detect starts each runtime once in the sandbox, to find those that work on this machine.
 func Detect(ctx context.Context, cfg DetectConfig) (Detected, error) {
-	if err := removeAll(filesDir(cfg.DataDir, "")); err != nil {
+	if err := archive.Remove(filesDir(cfg.DataDir, "")); err != nil {
 		return Detected{}, fmt.Errorf("clear runtimes directory: %w", err)
 	}
 	if cfg.UserPath {
 		cfg.preferUserPath(ctx)
 	}
+	cfg.tools.id = cfg.tools.stamp()
 	found, errs := make([]*Runtime, len(cfg.Sources)), make([]error, len(cfg.Sources))
 	var probes sync.WaitGroup
 	for i, src := range cfg.Sources {
@@ -368,9 +370,6 @@ type Runtime struct {
 	tools   toolchain
 	inImage bool // this is the copy of a runtime that ForImage names
 }
-
-// cacheName tells apart the runtimes that cannot share prepared code.
-func (rt *Runtime) cacheName() string { return rt.Name + rt.tools.base }
 
 var (
 	// ErrRuntime means that this node lacks the runtime. The cluster routes such calls

@@ -6,8 +6,8 @@
 // sandboxed processes ready. A prewarmed process has never seen user code and is used
 // for exactly one function.
 //
-// The pool also unpacks code archives into a cache owned by the daemon. The cache is
-// cleared at startup and keeps each directory at least while instances use it. If a
+// The pool also unpacks code archives into the store of package image. Functions share
+// their dependencies, and the bytecode of those, through hard links (ADR 0077). If a
 // runtime can precompile code to bytecode or machine code, [Pool.Prepare] does so in a
 // separate process, and the result is mounted alongside the code.
 //

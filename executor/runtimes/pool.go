@@ -22,8 +22,8 @@ import (
 
 // Config configures a Pool.
 type Config struct {
-	// DataDir is the node's data directory; code is unpacked in DataDir/trees, and
-	// images in DataDir/layers. Required, absolute.
+	// DataDir is the node's data directory; code and images are unpacked
+	// in DataDir/layers. Required, absolute.
 	DataDir string
 	// Sandbox starts the processes. Required.
 	Sandbox *sandbox.Sandbox
@@ -57,7 +57,6 @@ func (c *Config) Validate() error {
 type Pool struct {
 	cfg       Config
 	log       zerolog.Logger
-	codeCache *codeCache
 	images    *image.Store
 	warmPools map[string]*warmPool // by runtime; immutable after New
 	serial    atomic.Uint64
@@ -67,11 +66,11 @@ type Pool struct {
 	bases  map[string]*loadedBase // by Base.ID
 	wanted map[string][]string    // the runtimes to prewarm, by Base.ID
 
-	ctx    context.Context // parent of preparations; cancelled when Run stops
+	ctx    context.Context // cancelled when Run stops
 	cancel context.CancelFunc
 }
 
-// New validates cfg and clears the code cache. Call Run to start prewarming.
+// New validates cfg and opens the store. Call Run to start prewarming.
 func New(cfg Config) (*Pool, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("runtimes configuration: %w", err)
@@ -82,13 +81,10 @@ func New(cfg Config) (*Pool, error) {
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.warmPools = p.newWarmPools(cfg.Runtimes)
 	var err error
-	if p.images, err = image.Open(image.Config{Dir: filepath.Join(cfg.DataDir, "layers"), Blob: cfg.Code, Logger: p.log}); err != nil {
+	dir := cfg.Sandbox.CodeDir(cfg.DataDir)
+	if p.images, err = image.Open(image.Config{Dir: filepath.Join(dir, "layers"), Public: dir != cfg.DataDir, Blob: cfg.Code, Logger: p.log}); err != nil {
 		return nil, err
 	}
-	if p.codeCache, err = newCodeCache(filepath.Join(cfg.Sandbox.CodeDir(cfg.DataDir), "trees"), cfg.Code, p.log); err != nil {
-		return nil, err
-	}
-	p.codeCache.limit = cfg.MaxCode
 	return p, nil
 }
 
@@ -111,9 +107,8 @@ func (p *Pool) Run(ctx context.Context) {
 	p.mu.Lock() // no base is loaded after this
 	p.cancel()
 	p.mu.Unlock()
-	p.work.Wait()
-	p.codeCache.work.Wait()
 	p.images.Close()
+	p.work.Wait()
 }
 
 // Want sets the functions to prewarm for. It loads no base, and unloads the others once they are unused.
@@ -201,54 +196,28 @@ func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 	if err != nil {
 		return nil, err
 	}
-	t, err := p.codeCache.acquire(ctx, f.Digest, f.Layers...)
+	files, err := p.filesOf(ctx, s.rt, f, s.rt.Compiles)
 	if err != nil {
 		releaseBase()
 		return nil, err
 	}
-	held := []*codeDir{t}
-	h := &Host{Code: t.path, Env: s.rt.tools.environment(), release: func() {
-		releaseBase()
-		for _, dir := range held {
-			p.codeCache.release(dir)
-		}
-	}}
-	defer func() {
-		if err != nil {
-			h.Release()
-		}
-	}()
-	writable := p.writable(f.Runtime)
-	if writable {
+	h := &Host{Code: files.code.Path, Env: s.rt.tools.environment(), release: func() { releaseBase(); files.release() }}
+	writable, mounted := p.writable(f.Runtime), p.cfg.Sandbox.CanMount()
+	if writable || mounted {
 		h.Code = sandbox.TaskDir
 	}
-	mounts := append([]sandbox.Mount{{Source: t.path, Target: sandbox.TaskDir, Writable: writable}}, f.Mounts...)
-	if opt := filepath.Join(t.path, "opt"); isDir(opt) { // the function's layers
-		mounts = append(mounts, sandbox.Mount{Source: opt, Target: sandbox.OptDir})
-	}
-	if s.rt.Compiles {
-		if err := p.ensurePrepared(ctx, s.rt, t, f.Handler); err != nil {
-			return nil, err
-		}
-	} else if f.SDK != "" {
-		sdk, err := p.codeCache.acquire(ctx, f.SDK)
-		if err != nil {
-			return nil, fmt.Errorf("provide AWS's SDKs: %w", err)
-		}
-		p.compileSDK(sdk)
-		held, h.SDK = append(held, sdk), sdk.path
-		mounts = append(mounts, sandbox.Mount{Source: sdk.path, Target: sandbox.RuntimeDir})
-	}
-	if p.cfg.Sandbox.CanMount() {
-		if h.Code = sandbox.TaskDir; h.SDK != "" {
+	if files.sdk != nil {
+		if h.SDK = files.sdk.Path; mounted {
 			h.SDK = sandbox.RuntimeDir
 		}
-		if cache := p.codeCache.cache(t, s.rt.cacheName()); cache != "" {
-			h.Cache, mounts = sandbox.CacheDir, append(mounts, sandbox.Mount{Source: cache, Target: sandbox.CacheDir})
-		}
 	}
+	if files.cache != nil {
+		h.Cache = sandbox.CacheDir
+	}
+	mounts := append(files.mounts(writable), f.Mounts...)
 	h.Fetched = time.Since(begun)
 	if err := p.spawn(ctx, h, s, sandbox.Spec{Mounts: mounts, Memory: f.Memory, Scratch: f.Scratch}); err != nil {
+		h.Release()
 		return nil, err
 	}
 	return h, nil

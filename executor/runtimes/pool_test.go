@@ -57,24 +57,31 @@ func newPool(t *testing.T, dirs map[string]fs.FS, change ...func(*Runtime)) *Poo
 	for _, f := range change {
 		f(&rt)
 	}
-	p, err := New(Config{
+	t.Cleanup(func() {
+		if err := errors.Join(s.Close(), file.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+	p, _ := runPool(t, Config{
 		DataDir: box.DataDir, Sandbox: s, Code: packed(t, dirs), Logger: zerolog.New(zerolog.NewTestWriter(t)),
 		Runtimes: []Runtime{rt},
 	})
+	return p
+}
+
+// runPool runs a pool until stop is called or the test ends.
+func runPool(t *testing.T, cfg Config) (_ *Pool, stop func()) {
+	t.Helper()
+	p, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { p.Run(ctx) })
-	t.Cleanup(func() {
-		cancel()
-		running.Wait()
-		if err := errors.Join(s.Close(), file.Close()); err != nil {
-			t.Error(err)
-		}
-	})
-	return p
+	stop = func() { cancel(); running.Wait() }
+	t.Cleanup(stop)
+	return p, stop
 }
 
 // packed returns a source of code.
@@ -232,8 +239,8 @@ func TestTakeRefuses(t *testing.T) {
 			t.Errorf("digest %q was taken", digest)
 		}
 	}
-	if len(p.codeCache.all) != 0 {
-		t.Errorf("%d trees are left", len(p.codeCache.all))
+	if left, _ := os.ReadDir(p.images.Dir()); len(left) != 0 {
+		t.Errorf("%v is left", left)
 	}
 }
 
@@ -313,11 +320,13 @@ func TestSealKeepsOnlyRegularFiles(t *testing.T) {
 	if err := os.Symlink("/etc/passwd", filepath.Join(dir, "a/link")); err != nil {
 		t.Fatal(err)
 	}
-	if err := seal(dir); err != nil {
+	if err := errors.Join(os.WriteFile(dir+"/b", nil, 0o600), os.Link(dir+"/b", dir+"/c"), seal(dir)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := os.Lstat(filepath.Join(dir, "a/link")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the link is still there: %v", err)
+	for _, link := range []string{"a/link", "c"} {
+		if _, err := os.Lstat(filepath.Join(dir, link)); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("%s is still there: %v", link, err)
+		}
 	}
 	if info, err := os.Stat(filepath.Join(dir, "a/f")); err != nil || info.Mode().Perm() != 0o444 {
 		t.Errorf("file: %v, %v", info.Mode(), err)
@@ -388,9 +397,9 @@ func TestDeveloperGetsTheInterpreterBehindAShim(t *testing.T) {
 
 func TestFailedPreparationLeavesNoDirectory(t *testing.T) {
 	t.Parallel()
-	p, dir := newPool(t, nil), t.TempDir()
-	_, err := p.compute(&Runtime{Name: "test", Path: "/nowhere"}, &codeDir{path: filepath.Join(dir, "code")}, "")
-	if left, _ := os.ReadDir(dir); err == nil || len(left) > 0 {
-		t.Errorf("got %v, and %v is left", err, left)
+	p := newPool(t, hello(), func(rt *Runtime) { rt.Program, rt.Path = nil, "/nowhere" })
+	p.mustPrepare(t, Function{Runtime: "test", Digest: "d1"})
+	if left, _ := os.ReadDir(p.images.Dir()); len(left) != 2 {
+		t.Errorf("%v is left, want only the code and its record", left)
 	}
 }

@@ -7,12 +7,15 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
+	"github.com/covey-dev/covey/executor/image"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/plugins/runtime/python"
 )
 
 const (
@@ -28,9 +31,6 @@ const (
 	// maxStderrTail limits the output logged for a failed preparation.
 	maxStderrTail = 2 << 10
 )
-
-// errPressure is the only failure of a preparation that is not the fault of the code.
-var errPressure = errors.New("the node ran short of memory")
 
 // Prepare unpacks the code and precompiles it if the runtime supports that. It blocks
 // until done. A failure to precompile is only logged, because instances can run without
@@ -48,21 +48,25 @@ func (p *Pool) Prepare(ctx context.Context, f Function) error {
 		return err
 	}
 	defer releaseBase()
-	t, err := p.codeCache.acquire(ctx, f.Digest, f.Layers...)
+	files, err := p.filesOf(ctx, s.rt, f, true)
+	if err == nil {
+		files.release()
+	}
+	return err
+}
+
+// PrepareSDK unpacks an archive of AWS's SDKs, and blocks until it is compiled for the node's own Python.
+func (p *Pool) PrepareSDK(ctx context.Context, digest string) error {
+	var rt *Runtime
+	if s := p.warmPools["python"]; s != nil {
+		rt = s.rt
+	}
+	sdk, err := p.code(ctx, rt, Function{SDK: digest}.sdk(), true)
 	if err != nil {
 		return err
 	}
-	defer p.codeCache.release(t)
-	return p.ensurePrepared(ctx, s.rt, t, f.Handler)
-}
-
-// Unpack returns the directory with a package's files, which exists until release.
-func (p *Pool) Unpack(ctx context.Context, digest string, dependencies ...string) (dir string, release func(), err error) {
-	t, err := p.codeCache.acquire(ctx, digest, dependencies...)
-	if err != nil {
-		return "", nil, err
-	}
-	return t.path, func() { p.codeCache.release(t) }, nil
+	sdk.Release()
+	return context.Cause(ctx)
 }
 
 // Compile calls Prepare if that may take longer than a start is allowed to: for an image, a
@@ -91,102 +95,102 @@ func namesClass(handler string) bool {
 	return strings.Contains(name, "::") || name != "" && name[0] >= 'A' && name[0] <= 'Z'
 }
 
-// ensurePrepared starts preparing t for a runtime if necessary and waits for it. If ctx
-// is done first, preparation continues in the background.
-func (p *Pool) ensurePrepared(ctx context.Context, rt *Runtime, t *codeDir, handler string) error {
-	if !rt.Prepares || !p.cfg.Sandbox.CanMount() {
-		return nil
+// cache returns what a runtime prepares for a function, or nil. That may run the function's
+// code, so no other app gets the result.
+func (p *Pool) cache(ctx context.Context, rt *Runtime, f Function, in files, compile bool) *image.Dir {
+	key := fmt.Sprintf("cache %q", []string{f.App, f.Handler, rt.Name, rt.tools.id, fileStamp(rt.Program.Stat())})
+	r := image.Recipe{App: f.App, Key: key, From: []*image.Dir{in.code}}
+	setup := &plugins.Setup{Handler: f.Handler, Code: sandbox.TaskDir, Cache: sandbox.CacheDir, Memory: prepareMemory, Concurrency: 1, Preparing: true}
+	if in.sdk != nil && rt.mustPrepare(f.Handler) { // it is on Java's class path
+		r.From, setup.Env = append(r.From, in.sdk), append(setup.Env, frame.Attribute{Name: frame.EnvProvidedDir, Value: sandbox.RuntimeDir})
+	} else {
+		in.sdk = nil
 	}
-	mine, done := p.codeCache.beginPrepare(t, rt.cacheName())
-	if mine {
-		p.codeCache.work.Go(func() { p.prepare(rt, t, handler) })
+	if !compile {
+		return p.images.Find(r)
 	}
-	select {
-	case <-done:
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("wait for the code to be prepared: %w", context.Cause(ctx))
+	r.Fill = func(ctx context.Context, dir string, _ func(int64) error) error {
+		return p.prepare(ctx, rt, sandbox.Spec{}, rt.mustPrepare(f.Handler), func(ctx context.Context, b *prewarmed) error {
+			err := errors.Join(b.process.Limit(prepareMemory), b.process.Mount(in.mounts(false)...),
+				b.process.MountWritable(sandbox.Mount{Source: dir, Target: sandbox.CacheDir}))
+			if err != nil {
+				return err
+			}
+			conn := plugins.NewConn(b.conn, plugins.ConnConfig{})
+			defer conn.Close()
+			if err := conn.Setup(setup); err != nil {
+				return err
+			}
+			_, ready := conn.Ready(ctx)
+			if err := b.finish(ctx, dir); err != nil {
+				return errors.Join(err, ready)
+			}
+			return nil
+		})
 	}
+	dir, _ := p.images.Make(ctx, r) // instances can run without it
+	return dir
 }
 
-// prepare runs a preparation and records its result.
-func (p *Pool) prepare(rt *Runtime, t *codeDir, handler string) {
-	begun := time.Now()
-	path, err := p.compute(rt, t, handler)
-	event := p.log.Debug()
-	if err != nil {
-		event = p.log.Warn().Err(err)
+// bytecode returns the __pycache__ directories for the modules in source, or nil. All apps share them, so the
+// compiler sees no other files and runs none of these.
+func (p *Pool) bytecode(ctx context.Context, tools toolchain, app string, source *image.Dir, compile bool) *image.Dir {
+	r := image.Recipe{App: app, Key: "bytecode " + tools.id, From: []*image.Dir{source}}
+	if !compile {
+		return p.images.Find(r)
 	}
-	event.Str("runtime", rt.Name).Str("digest", t.digest).Float64("took_ms", time.Since(begun).Seconds()*1e3).Msg("code prepared")
-	p.codeCache.finishPrepare(t, rt.cacheName(), path, errors.Is(err, errPressure))
-}
-
-// compute runs a process that fills a new cache directory, and returns the directory.
-func (p *Pool) compute(rt *Runtime, t *codeDir, handler string) (_ string, err error) {
-	ctx, cancel := context.WithTimeout(p.ctx, headStart+prepareTimeout)
-	defer cancel()
-	path := t.path + "." + rt.Name + "-" + strconv.FormatUint(p.serial.Add(1), 10)
-	if err := os.Mkdir(path, 0o755); err != nil {
-		return "", fmt.Errorf("create cache directory: %w", err)
-	}
-	defer func() {
-		if err != nil {
-			_ = removeAll(path) // otherwise removed at the next startup
+	r.Fill = func(ctx context.Context, dir string, _ func(int64) error) error {
+		path, _, err := tools.probe(ctx, p.cfg.Sandbox, []string{"python3", "--version"})
+		if errors.Is(err, ErrCode) { // there is no Python
+			return nil
+		} else if err != nil {
+			return err
 		}
-	}()
-	b, err := p.start(ctx, rt, sandbox.Spec{})
+		rt := &Runtime{Name: "python", Path: path, Args: python.CompilePackages(path, source.Path, dir), Files: source.Path, tools: tools}
+		spec := sandbox.Spec{Memory: prepareMemory, WritePaths: []string{dir}}
+		return p.prepare(ctx, rt, spec, false, func(ctx context.Context, b *prewarmed) error { return b.finish(ctx, dir) })
+	}
+	dir, _ := p.images.Make(ctx, r) // instances can run without it
+	return dir
+}
+
+// prepare calls work with a process that has the limits of a preparation, and logs a failure.
+func (p *Pool) prepare(ctx context.Context, rt *Runtime, spec sandbox.Spec, urgent bool, work func(context.Context, *prewarmed) error) error {
+	ctx, cancel := context.WithTimeout(ctx, headStart+prepareTimeout)
+	defer cancel()
+	b, err := p.start(ctx, rt, spec)
 	if err != nil {
-		return "", err
+		return err
 	}
 	defer b.discard()
 	if p.cfg.Charge != nil {
-		p.codeCache.work.Go(func() { p.cfg.Charge(b.process) })
+		p.work.Go(func() { p.cfg.Charge(b.process) })
 	}
-	if !rt.mustPrepare(handler) {
+	if !urgent {
 		b.process.DivideWeight(backgroundDivisor)
 		defer time.AfterFunc(headStart, func() { b.process.DivideWeight(1) }).Stop()
 	}
-	for _, step := range []func() error{
-		func() error { return b.process.Limit(prepareMemory) },
-		func() error { return b.process.Mount(sandbox.Mount{Source: t.path, Target: sandbox.TaskDir}) },
-		func() error { return b.process.MountWritable(sandbox.Mount{Source: path, Target: sandbox.CacheDir}) },
-	} {
-		if err := step(); err != nil {
-			return "", err
-		}
-	}
-	if err := b.prepare(ctx, handler); err != nil {
-		return "", err
-	}
-	if err := seal(path); err != nil {
-		return "", err
-	}
-	return path, nil
-}
-
-// prepare sends a SETUP with Preparing set and waits for the process to exit.
-func (p *prewarmed) prepare(ctx context.Context, handler string) error {
-	conn := plugins.NewConn(p.conn, plugins.ConnConfig{})
-	defer conn.Close()
-	if err := conn.Setup(&plugins.Setup{
-		Handler: handler, Code: sandbox.TaskDir, Cache: sandbox.CacheDir, Memory: prepareMemory, Concurrency: 1, Preparing: true,
-	}); err != nil {
+	if err = work(ctx, b); err == nil || p.ctx.Err() != nil {
 		return err
 	}
-	_, ready := conn.Ready(ctx)
+	p.log.Warn().Str("runtime", rt.Name).Err(err).Msg("cannot prepare code")
+	if b.process.State().Pressure { // the node ran short of memory, so try again next time
+		return err
+	}
+	return errors.Join(err, image.ErrInvalid)
+}
+
+// finish waits for the process to exit, and seals the directory that it wrote.
+func (p *prewarmed) finish(ctx context.Context, dir string) error {
 	select {
 	case <-p.process.Done():
 	case <-ctx.Done():
 		return fmt.Errorf("prepare: %w", context.Cause(ctx))
 	}
-	st := p.process.State()
-	if st.Pressure {
-		return errPressure
+	if st := p.process.State(); st.Code != 0 || st.Pressure {
+		return fmt.Errorf("process exited with code %d, signal %d, output %q", st.Code, st.Signal, p.stderrTail())
 	}
-	if st.Code != 0 {
-		return fmt.Errorf("process exited with code %d, signal %d, output %q: %w", st.Code, st.Signal, p.stderrTail(), ready)
-	}
-	return nil
+	return seal(dir)
 }
 
 // stderrTail returns the last stderr output of an exited process.
@@ -211,11 +215,15 @@ func seal(dir string) error {
 		if err != nil {
 			return err
 		}
+		info, err := d.Info()
+		if err != nil {
+			return err
+		}
 		mode := fs.FileMode(0o444)
 		switch {
 		case d.IsDir():
 			mode = 0o755 // its owner must be able to delete it
-		case !d.Type().IsRegular():
+		case !d.Type().IsRegular(), info.Sys().(*syscall.Stat_t).Nlink > 1: // the store would not count a hard link
 			strays = append(strays, name)
 			return nil
 		}

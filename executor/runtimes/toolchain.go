@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -25,11 +26,30 @@ type toolchain struct {
 	// base is the directory of a managed runtime, and env holds the variables of its image.
 	base string
 	env  map[string]string
+	// id tells apart the toolchains that cannot share prepared code.
+	id string
 }
 
 // path returns the PATH of functions.
 func (t toolchain) path() string {
 	return strings.Join(append(slices.Clip(t.bin), cmp.Or(t.env["PATH"], systemPath)), ":")
+}
+
+// stamp changes when an upgrade replaces one of the node's own interpreters.
+func (t toolchain) stamp() (stamp string) {
+	for _, dir := range filepath.SplitList(t.path()) {
+		for _, name := range []string{"python3", "node", "java", "dotnet"} {
+			stamp += fileStamp(os.Stat(filepath.Join(dir, name)))
+		}
+	}
+	return stamp
+}
+
+func fileStamp(info os.FileInfo, err error) string {
+	if err != nil {
+		return ""
+	}
+	return fmt.Sprint(" ", info.Size(), info.ModTime().UnixNano())
 }
 
 // environment is DefaultEnvironment for the processes that use the toolchain.

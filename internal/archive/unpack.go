@@ -39,13 +39,26 @@ func Check(r io.ReaderAt, size int64, limits Limits) error {
 	return err
 }
 
-// Unpack extracts an archive, together with any others, into dir, which must not exist.
+// Measure is [Check] for an archive that will share a directory with others. It returns the
+// unpacked size of that archive alone.
+func Measure(r *io.SectionReader, limits Limits, others ...*io.SectionReader) (int64, error) {
+	p, err := read(r, r.Size(), limits)
+	if err == nil && len(others) > 0 {
+		_, err = read(r, r.Size(), limits, others...)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return p.bytes, nil
+}
+
+// Unpack extracts an archive into dir, which must not exist.
 // Directories and executables get mode 0755 and other files 0644, all owned by the current user.
 // Nothing is synced. On any error, including cancellation, dir is removed.
 //
 // Errors caused by the archive wrap ErrNotZip, errdefs.ErrTooLarge or ErrRefused.
-func Unpack(ctx context.Context, r io.ReaderAt, size int64, dir string, limits Limits, others ...*io.SectionReader) (err error) {
-	p, err := read(r, size, limits, others...)
+func Unpack(ctx context.Context, r io.ReaderAt, size int64, dir string, limits Limits) (err error) {
+	p, err := read(r, size, limits)
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -89,7 +90,7 @@ func (s *Instances) prefetch(ctx context.Context, view *state.View, have map[str
 				continue
 			}
 			budget -= size
-			id := spec.Runtime + " " + spec.Base.ID() + spec.Digest + artifact.GetDependencies().GetDigest()
+			id := fmt.Sprintln(spec.App, spec.Runtime, spec.Base.ID(), spec.Digest, spec.Layers, spec.SDK, spec.Handler)
 			if have[id] || ctx.Err() != nil {
 				continue
 			}

@@ -58,7 +58,7 @@ func newDiskImage(t *testing.T, end func(*node)) diskImage {
 	check(t, fs.WalkDir(os.DirFS(n.dir), ".", func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
-		case name == "run", name == "trees", name == "runtimes", strings.HasPrefix(name, "raft-backup-"):
+		case name == "run", name == "layers", name == "runtimes", strings.HasPrefix(name, "raft-backup-"):
 			return fs.SkipDir // no start reads these
 		case d.Type().IsRegular() && d.Name() != "reserve":
 			image.files[name], err = os.ReadFile(filepath.Join(n.dir, name))

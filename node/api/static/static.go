@@ -35,7 +35,7 @@ const responseMemory = 64 << 10
 type Server struct {
 	Buckets *bucket.Store
 	// Unpack returns the directory with a package's files, which exists until release.
-	Unpack func(ctx context.Context, digest string, dependencies ...string) (dir string, release func(), err error)
+	Unpack func(ctx context.Context, app, digest string, dependencies ...string) (dir string, release func(), err error)
 }
 
 // file is an open file with its metadata.
@@ -144,7 +144,7 @@ func (s *Server) open(ctx context.Context, view *state.View, t *clusterpb.Trigge
 		if previous = v; state.IsImage(v.Config) { // it has no package
 			continue
 		}
-		if f, err := s.openPackaged(ctx, v.Config.GetArtifacts()[0], files.GetDir(), name); !errors.Is(err, fs.ErrNotExist) {
+		if f, err := s.openPackaged(ctx, string(v.Key.App), v.Config.GetArtifacts()[0], files.GetDir(), name); !errors.Is(err, fs.ErrNotExist) {
 			return f, err
 		}
 	}
@@ -152,8 +152,8 @@ func (s *Server) open(ctx context.Context, view *state.View, t *clusterpb.Trigge
 }
 
 // openPackaged opens a file in a folder of a package. Links cannot lead out of the folder.
-func (s *Server) openPackaged(ctx context.Context, code *clusterpb.Artifact, folder, name string) (*file, error) {
-	dir, release, err := s.Unpack(ctx, code.GetDigest(), state.LayerDigests(code)...)
+func (s *Server) openPackaged(ctx context.Context, app string, code *clusterpb.Artifact, folder, name string) (*file, error) {
+	dir, release, err := s.Unpack(ctx, app, code.GetDigest(), state.LayerDigests(code)...)
 	if err != nil {
 		return nil, err
 	}

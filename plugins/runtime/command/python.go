@@ -81,8 +81,19 @@ func compilePython(ctx context.Context, setup *covey.Setup) error {
 	if !usesPython(setup) {
 		return nil
 	}
-	const script = "import compileall, py_compile, sys; sys.pycache_prefix = sys.argv[2]; " +
-		"compileall.compile_dir(sys.argv[1], quiet=2, invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH)"
+	const script = `
+import compileall, os, py_compile, sys
+sys.pycache_prefix = sys.argv[2]
+for folder, _, files in os.walk(sys.argv[1]):
+    for name in (name for name in files if name.endswith(".py")):
+        try:  # Dependencies come with bytecode that is always valid.
+            with open(f"{folder}/__pycache__/{name[:-3]}.{sys.implementation.cache_tag}.pyc", "rb") as file:
+                if file.read(5)[4:] == b"\1":
+                    continue
+        except OSError:
+            pass
+        compileall.compile_file(f"{folder}/{name}", quiet=2, invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH)
+`
 	err := exec.CommandContext(ctx, "python3", "-I", "-S", "-B", "-c", script, setup.Code, setup.Cache).Run()
 	if errors.Is(err, exec.ErrNotFound) {
 		return nil

@@ -11,7 +11,10 @@ def configure(code, cache):
     # sys.pycache_prefix would also hide the bytecode of the standard library.
     def get_data(self, path):
         if isinstance(path, str) and path.startswith(code + "/") and "/__pycache__/" in path:
-            path = cache + path.replace("/__pycache__/", "/")
+            try:
+                return read(self, cache + path.replace("/__pycache__/", "/"))
+            except OSError:
+                pass  # Dependencies have their bytecode beside them.
         return read(self, path)
 
     if cache:

@@ -70,6 +70,23 @@ for folder, folders, files in os.walk(os.path.realpath(os.path.dirname(os.__file
 	return append(flags(interpreter), "-c", script, dir)
 }
 
+// CompilePackages returns a command line that compiles the modules in source without running any. It writes
+// their __pycache__ directories to the same places below dir.
+func CompilePackages(interpreter, source, dir string) []string {
+	const script = `
+import importlib.util, os, py_compile, sys
+source, out = sys.argv[1:]
+for folder, folders, files in os.walk(source):
+    folders[:] = set(folders) - {"node_modules", "__pycache__"}
+    for path in (os.path.join(folder, name) for name in files if name.endswith(".py")):
+        if not os.path.islink(path):
+            name = path[len(source):]
+            py_compile.compile(path, out + importlib.util.cache_from_source(name), name, quiet=2,
+                               invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH)
+`
+	return append(flags(interpreter), "-W", "ignore", "-c", script, source, dir)
+}
+
 // Probe returns a command line that prints the interpreter's version and succeeds if it
 // is supported.
 func Probe(interpreter string) []string {

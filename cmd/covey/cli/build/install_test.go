@@ -34,16 +34,20 @@ func makeFor(t *testing.T, dir string, nodes ...wire.Platform) (*Code, string) {
 // unzip unpacks an artifact as a node would.
 func unzip(t *testing.T, a Artifact) string {
 	t.Helper()
-	var parts []*io.SectionReader
+	var parts []io.ReadSeeker
 	for _, path := range slices.DeleteFunc([]string{a.Path, a.Dependencies}, func(path string) bool { return path == "" }) {
 		content, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		parts = append(parts, io.NewSectionReader(bytes.NewReader(content), 0, int64(len(content))))
+		parts = append(parts, bytes.NewReader(content))
+	}
+	var joined bytes.Buffer
+	if err := archive.Join(&joined, parts...); err != nil {
+		t.Fatal(err)
 	}
 	dir := filepath.Join(t.TempDir(), "code")
-	if err := archive.Unpack(t.Context(), parts[0], parts[0].Size(), dir, archive.DefaultLimits(), parts[1:]...); err != nil {
+	if err := archive.Unpack(t.Context(), bytes.NewReader(joined.Bytes()), int64(joined.Len()), dir, archive.DefaultLimits()); err != nil {
 		t.Fatal(err)
 	}
 	return dir

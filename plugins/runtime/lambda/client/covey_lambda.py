@@ -408,8 +408,17 @@ def prepare(code, cache):
     for directory, dirs, files in os.walk(code):
         dirs[:] = [f for f in dirs if f not in ("__pycache__", "node_modules", ".git")]
         for name in files:
-            if name.endswith(".py"):
+            if name.endswith(".py") and not is_compiled(directory, name):
                 compile_module(os.path.join(directory, name), target)
+
+
+def is_compiled(folder, name):
+    """Returns whether a module comes with bytecode that is always valid, as dependencies do."""
+    try:
+        with open(f"{folder}/__pycache__/{name[:-3]}.{sys.implementation.cache_tag}.pyc", "rb") as file:
+            return file.read(5)[4:] == b"\1"
+    except OSError:
+        return False
 
 
 def compile_module(path, target):

@@ -42,7 +42,10 @@ def _use_cache(code, cache):
 
     def get_data(self, path):
         if isinstance(path, str) and path.startswith(code) and "/__pycache__/" in path:
-            path = cache + path.replace("/__pycache__/", "/")
+            try:
+                return read(self, cache + path.replace("/__pycache__/", "/"))
+            except OSError:
+                pass  # Dependencies have their bytecode beside them.
         return read(self, path)
 
     importlib.machinery.SourceFileLoader.get_data = get_data
@@ -124,6 +127,15 @@ def import_loop():
     return getattr(getattr(policy, "_local", None), "_loop", None)
 
 
+def _is_compiled(folder, name):
+    """Return whether a module comes with bytecode that is always valid, as dependencies do."""
+    try:
+        with open(f"{folder}/__pycache__/{name[:-3]}.{sys.implementation.cache_tag}.pyc", "rb") as file:
+            return file.read(5)[4:] == b"\1"
+    except OSError:
+        return False
+
+
 def compile_all(code, cache):
     """Compile all modules under code into cache, in the layout of sys.pycache_prefix.
 
@@ -138,7 +150,7 @@ def compile_all(code, cache):
     for parent, dirs, files in os.walk(code):
         dirs[:] = sorted(f for f in dirs if f != "__pycache__")
         for name in sorted(files):
-            if not name.endswith(".py"):
+            if not name.endswith(".py") or _is_compiled(parent, name):
                 continue
             source = os.path.join(parent, name)
             try:

@@ -1,0 +1,134 @@
+package image
+
+import (
+	"context"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+
+	"github.com/covey-dev/covey/internal/etxtbsy"
+)
+
+// Recipe describes a directory that the caller fills, such as unpacked or compiled code.
+type Recipe struct {
+	// App is charged for the directory, if it is the first to need it.
+	App string
+	// Key and From together must determine the content. The store evicts the directory before those in From.
+	Key  string
+	From []*Dir
+	// Fill writes to an empty directory, which is then renamed. It may call reserve first, to learn whether
+	// that many bytes fit. An error that wraps [ErrInvalid] is remembered for a while.
+	Fill func(ctx context.Context, dir string, reserve func(bytes int64) error) error
+}
+
+// Dir is the result of a [Recipe]. It must not be changed.
+type Dir struct {
+	Path  string
+	Empty bool
+	// Release allows the store to delete it. Further calls do nothing.
+	Release func()
+
+	names []string // of all that it was made from, and then its own
+}
+
+func (r Recipe) names() (names []string) {
+	for _, d := range r.From {
+		names = append(names, d.names...)
+	}
+	return append(names, layerNames(append(slices.Clip(names), "made "+r.Key))[len(names)])
+}
+
+// Make returns a recipe's directory, which the caller must release. Concurrent callers share
+// one filling, which continues if they cancel.
+func (s *Store) Make(ctx context.Context, r Recipe) (*Dir, error) {
+	if d := s.Find(r); d != nil {
+		return d, nil
+	}
+	names := r.names()
+	name := names[len(names)-1]
+	e, err := s.share(ctx, name, names, func(*entry) error {
+		// Code has an account of its own, so that it need not take turns with the app's images.
+		_, err := s.layer(r.App+"/code", name, func(l *layer, dir string) error {
+			l.Height = len(names)
+			return s.fillDir(r, l, dir)
+		})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer s.release(e)
+	return s.Find(r), nil
+}
+
+// Find is like [Store.Make], but returns nil unless the directory is complete. It does no I/O.
+func (s *Store) Find(r Recipe) *Dir {
+	names := r.names()
+	name := names[len(names)-1]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := s.layers[name]
+	if l == nil {
+		return nil
+	}
+	select {
+	case <-l.ready:
+	default:
+		return nil
+	}
+	e := s.images[name]
+	if e == nil {
+		e = &entry{names: names, ready: l.ready}
+		s.images[name] = e
+	}
+	e.refs++
+	return &Dir{Path: s.path(name), Empty: l.Entries == 1, Release: sync.OnceFunc(func() { s.release(e) }), names: names}
+}
+
+// Link adds the files of d to a directory that is being filled, as hard links. They replace what is in their way.
+func (s *Store) Link(ctx context.Context, d *Dir, to string) error {
+	return s.linkTree(ctx, new(layer), d.Path, to)
+}
+
+// fillDir follows a recipe, and charges l for the files that it does not share.
+func (s *Store) fillDir(r Recipe, l *layer, dir string) error {
+	ctx, cancel := context.WithTimeout(s.ctx, fillTimeout)
+	defer cancel()
+	charge := func(taken, more int64) error {
+		s.mu.Lock()
+		l.Bytes = taken + more
+		s.mu.Unlock()
+		if taken+more <= smallCode {
+			return nil
+		}
+		return s.reserve(l, taken, more)
+	}
+	if err := r.Fill(ctx, dir, func(bytes int64) error { return charge(0, bytes) }); err != nil {
+		return err
+	}
+	var taken int64
+	var programs []string
+	err := filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+		if err != nil {
+			return err
+		}
+		if l.Entries++; info.IsDir() || info.Sys().(*syscall.Stat_t).Nlink == 1 {
+			taken += max(info.Size(), blockSize)
+			if info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
+				programs = append(programs, path)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	etxtbsy.Settle(programs...)
+	if err := charge(taken, 0); err != nil {
+		return err
+	}
+	return os.Chmod(dir, 0o755)
+}

@@ -1,0 +1,149 @@
+//go:build linux && (amd64 || arm64)
+
+package runtimes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/fstest"
+
+	"github.com/covey-dev/covey/test/testenv"
+)
+
+// copies identifies the different files in the store whose names start with prefix.
+func (p *Pool) copies(t *testing.T, prefix string) map[string]bool {
+	t.Helper()
+	found := map[string]bool{}
+	err := filepath.Walk(p.images.Dir(), func(_ string, info fs.FileInfo, err error) error {
+		if err == nil && strings.HasPrefix(info.Name(), prefix) {
+			found[fmt.Sprintln(info.Name(), info.Sys().(*syscall.Stat_t).Ino, info.ModTime())] = true
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return found
+}
+
+func TestIntegrationPythonIsPreparedOnce(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	testenv.Program(t, "/usr/bin/python3")
+	const main = `from importlib.machinery import SourceFileLoader
+SourceFileLoader.source_to_code = None  # Only bytecode can be imported.
+import part
+def handler(event, context): pass
+`
+	cfg := newPool(t, map[string]fs.FS{
+		"v1": fstest.MapFS{"main.py": {Data: []byte(main)}}, "v2": fstest.MapFS{"main.py": {Data: []byte(main + "# changed")}},
+		"packages": fstest.MapFS{"vendor/part.py": {}, "vendor/broken.py": {Data: []byte("def (")}},
+		"sdk":      fstest.MapFS{"python/boto.py": {}},
+	}).cfg
+	if cfg.DataDir = t.TempDir(); !cfg.Sandbox.CanMount() {
+		testenv.Missing(t, "mount namespaces")
+	}
+	start := func() (*Pool, func()) {
+		found, err := Detect(t.Context(), DetectConfig{DataDir: cfg.DataDir, Sandbox: cfg.Sandbox, Sources: Sources()[:1]})
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg.Runtimes = found.Runtimes
+		return runPool(t, cfg)
+	}
+	p, stop := start()
+	f := Function{Runtime: "python", Digest: "v1", Layers: []string{"packages"}, SDK: "sdk", Memory: 128 << 20}
+	p.mustPrepare(t, f)
+	first := p.copies(t, "part.")
+	if sdk := p.copies(t, "boto."); len(first) != 2 || len(sdk) != 2 {
+		t.Fatalf("got %v and %v, want a source and its bytecode for each", first, sdk)
+	}
+
+	f.Digest = "v2"
+	p.mustLoad(t, f) // before its own preparation
+	if p.mustPrepare(t, f); !maps.Equal(p.copies(t, "part."), first) {
+		t.Errorf("a change turned %v into %v", first, p.copies(t, "part."))
+	}
+
+	before := p.copies(t, "")
+	stop()
+	p, stop = start()
+	if p.mustLoad(t, f).Cache == "" {
+		t.Error("a restart lost the cache")
+	}
+	if p.mustPrepare(t, f); !maps.Equal(p.copies(t, ""), before) {
+		t.Errorf("a restart turned %v into %v", before, p.copies(t, ""))
+	}
+
+	stop()
+	cfg.Runtimes[0].tools.id = "another Python"
+	p, _ = runPool(t, cfg)
+	if p.mustPrepare(t, f); len(p.copies(t, "part.")) != 3 || len(p.copies(t, "boto.")) != 3 {
+		t.Errorf("got %v and %v, want bytecode for each Python", p.copies(t, "part."), p.copies(t, "boto."))
+	}
+}
+
+func (p *Pool) mustPrepare(t *testing.T, f Function) {
+	t.Helper()
+	if err := p.Prepare(t.Context(), f); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (p *Pool) mustLoad(t *testing.T, f Function) *Host {
+	t.Helper()
+	h, err := p.Take(t.Context(), f)
+	if err != nil {
+		t.Fatal(err)
+	}
+	load(t, h)
+	return h
+}
+
+func TestIntegrationAppsDoNotShareWhatTheirCodePrepared(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	p := newPool(t, hello())
+	if !p.cfg.Sandbox.CanMount() {
+		testenv.Missing(t, "mount namespaces")
+	}
+	p.mustPrepare(t, Function{App: "shop", Runtime: "test", Digest: "d1"})
+	for app, want := range map[string]bool{"shop": true, "other": false} {
+		if h := p.mustLoad(t, Function{App: app, Runtime: "test", Digest: "d1"}); (h.Cache != "") != want {
+			t.Errorf("%s has the cache %q", app, h.Cache)
+		}
+	}
+}
+
+func TestCodeIsCheckedTogetherWithItsDependencies(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, map[string]fs.FS{
+		"packages": fstest.MapFS{"lib/up": {Mode: fs.ModeSymlink, Data: []byte("..")}},
+		"escapes":  fstest.MapFS{"out": {Mode: fs.ModeSymlink, Data: []byte("lib/up/..")}},
+		"collides": fstest.MapFS{"lib": {}},
+		"sha256:1": fstest.MapFS{"lib/own": {}},
+	})
+	for digest, want := range map[string]error{"escapes": ErrCode, "collides": ErrCode, "sha256:1": nil} {
+		dir, _, err := p.Unpack(t.Context(), Function{Digest: digest, Layers: []string{"packages"}})
+		if !errors.Is(err, want) || strings.Contains(dir, ":") { // which would split a search path
+			t.Errorf("%s: got %q and %v, want %v", digest, dir, err, want)
+		}
+	}
+}
+
+func TestInvalidArchiveReturnsErrCode(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, nil)
+	p.cfg.Code = func(context.Context, string) (*os.File, error) { return os.Open("doc.go") }
+	if _, _, err := p.Unpack(t.Context(), Function{Digest: "d1"}); !errors.Is(err, ErrCode) {
+		t.Errorf("got %v, want ErrCode", err)
+	}
+}
