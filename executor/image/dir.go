@@ -51,9 +51,9 @@ func (s *Store) Make(ctx context.Context, r Recipe) (*Dir, error) {
 	name := names[len(names)-1]
 	e, err := s.share(ctx, name, names, func(*entry) error {
 		// Code has an account of its own, so that it need not take turns with the app's images.
-		_, err := s.layer(r.App+"/code", name, func(l *layer, dir string) error {
+		_, err := s.layer(r.App+"/code", name, func(l *layer) error {
 			l.Height = len(names)
-			return s.fillDir(r, l, dir)
+			return s.create(l, name, func(dir string) error { return s.fillDir(r, l, dir) })
 		})
 		return err
 	})

@@ -23,21 +23,23 @@ func (s *Store) AcquireMerged(ctx context.Context, config string, layers []strin
 
 // merge replaces the Dirs of img with the named directory, which it makes if necessary.
 func (s *Store) merge(ctx context.Context, img *Image, name string, finish Finisher) error {
-	_, err := s.layer("", name, func(l *layer, dir string) error {
+	_, err := s.layer("", name, func(l *layer) error {
 		endTurn, err := s.awaitTurn(ctx, l.App) // which guards the layer's size
 		if err != nil {
 			return err
 		}
 		defer endTurn()
-		if err := os.Chmod(dir, 0o755); err != nil {
-			return err
-		}
-		for _, lower := range slices.Backward(img.Dirs) {
-			if err := s.linkTree(ctx, l, s.path(lower), dir); err != nil {
+		return s.create(l, name, func(dir string) error {
+			if err := os.Chmod(dir, 0o755); err != nil {
 				return err
 			}
-		}
-		return finish(ctx, dir, img)
+			for _, lower := range slices.Backward(img.Dirs) {
+				if err := s.linkTree(ctx, l, s.path(lower), dir); err != nil {
+					return err
+				}
+			}
+			return finish(ctx, dir, img)
+		})
 	})
 	img.Dirs = []string{name}
 	return err

@@ -257,7 +257,7 @@ func (s *Store) fill(app, config string, digests, names []string) (Image, error)
 	}
 	var below stack
 	for i, digest := range digests {
-		l, err := s.layer(app, names[i], func(l *layer, dir string) error { return s.unpack(ctx, l, dir, digest, below) })
+		l, err := s.layer(app, names[i], func(l *layer) error { return s.unpack(ctx, l, names[i], digest, below) })
 		if err == nil && l.DiffID != diffIDs[i] {
 			err = fmt.Errorf("%w: the layer's content has the digest %s, but the config expects %.80q", ErrInvalid, l.DiffID, diffIDs[i])
 		}
@@ -273,8 +273,8 @@ func (s *Store) fill(app, config string, digests, names []string) (Image, error)
 	return img, nil
 }
 
-// layer returns the named layer. It calls fill with an empty directory, unless another image has or does.
-func (s *Store) layer(app, name string, fill func(l *layer, dir string) error) (*layer, error) {
+// layer returns the named layer. It calls create, unless another image has or does.
+func (s *Store) layer(app, name string, create func(*layer) error) (*layer, error) {
 	s.mu.Lock()
 	l, found := s.layers[name]
 	if !found {
@@ -283,7 +283,7 @@ func (s *Store) layer(app, name string, fill func(l *layer, dir string) error) (
 	}
 	s.mu.Unlock()
 	if !found {
-		if l.err = s.create(l, name, fill); l.err != nil {
+		if l.err = create(l); l.err != nil {
 			s.mu.Lock()
 			delete(s.layers, name)
 			s.mu.Unlock()
@@ -294,8 +294,8 @@ func (s *Store) layer(app, name string, fill func(l *layer, dir string) error) (
 	return l, l.err
 }
 
-// unpack extracts a blob into dir, when it is the turn of the layer's app.
-func (s *Store) unpack(ctx context.Context, l *layer, dir, digest string, below stack) error {
+// unpack extracts a blob, when it is the turn of the layer's app.
+func (s *Store) unpack(ctx context.Context, l *layer, name, digest string, below stack) error {
 	blob, err := s.cfg.Blob(ctx, digest)
 	if err != nil {
 		return err
@@ -312,19 +312,21 @@ func (s *Store) unpack(ctx context.Context, l *layer, dir, digest string, below 
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	u := &unpacker{store: s, dir: dir, below: below, layer: l}
-	return u.unpack(ctx, blob, digest)
+	return s.create(l, name, func(dir string) error {
+		u := &unpacker{store: s, dir: dir, below: below, layer: l}
+		return u.unpack(ctx, blob, digest)
+	})
 }
 
 // create makes a layer's directory, which gets its name only when it is complete.
-func (s *Store) create(l *layer, name string, fill func(l *layer, dir string) error) error {
+func (s *Store) create(l *layer, name string, fill func(dir string) error) error {
 	start := time.Now()
 	partial, err := os.MkdirTemp(s.cfg.Dir, "partial-")
 	if err != nil {
 		return err
 	}
 	defer s.remove(partial)
-	if err := fill(l, partial); err != nil {
+	if err := fill(partial); err != nil {
 		return err
 	}
 	record, err := json.Marshal(l)
