@@ -105,9 +105,9 @@ func Open(cfg Config) (s *Store, err error) {
 	if cfg.Dir, err = filepath.Abs(cfg.Dir); err != nil {
 		return nil, err
 	}
-	mode := os.FileMode(0o700)
+	mode, limits := os.FileMode(0o700), defaultLimits()
 	if cfg.Public {
-		mode = 0o711
+		mode, limits.unusedBytes = 0o711, 2<<30 // such a directory may be in memory
 	}
 	if err := errors.Join(os.MkdirAll(cfg.Dir, mode), os.Chmod(cfg.Dir, mode)); err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func Open(cfg Config) (s *Store, err error) {
 	}
 	s = &Store{
 		cfg: cfg, privileged: os.Geteuid() == 0, boot: bootStamp(cfg.Dir),
-		limits: defaultLimits(), free: func() (int64, int64) { return diskFree(cfg.Dir) },
+		limits: limits, free: func() (int64, int64) { return diskFree(cfg.Dir) },
 		unpacking: make(chan struct{}, maxUnpacking), released: make(chan struct{}, 1),
 		images: map[string]*entry{}, layers: map[string]*layer{}, turns: map[string]chan struct{}{},
 	}
