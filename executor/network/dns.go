@@ -93,11 +93,11 @@ func (l *Link) answer(query *dns.Msg) *dns.Msg {
 		reply.Rcode = dns.RcodeRefused
 	case q.Qtype == dns.TypeA, q.Qtype == dns.TypeAAAA:
 		reply.Answer, reply.Rcode = l.resolve(ctx, q, name, refusal == nil && (owner.Local == nil || !owner.Local.HasName(name)))
-	case refusal != nil:
-		l.report("DNS query for %s refused: %v", name, refusal)
-		reply.Rcode = dns.RcodeNameError
 	default:
-		reply.Answer, reply.Rcode = forward(ctx, name, q.Qtype)
+		reply.Answer, reply.Rcode = search(ctx, machineResolver(), owner.Policy(), q)
+		if refusal != nil && len(reply.Answer) == 0 {
+			l.report("DNS query for %s refused: %v", name, refusal)
+		}
 	}
 	return reply
 }
@@ -146,7 +146,7 @@ func lookupAliases(ctx context.Context, name string, qtype uint16) func(wanted b
 	go func() { // it ends with ctx
 		var records []dns.RR
 		if strings.Contains(name, ".") { // any other comes from the hosts file or a search domain
-			records, _ = forward(ctx, name, qtype)
+			records, _ = forward(ctx, machineResolver().Servers, name, qtype)
 		}
 		found <- records
 	}()
@@ -162,13 +162,47 @@ func lookupAliases(ctx context.Context, name string, qtype uint16) func(wanted b
 	}
 }
 
-// forward asks the machine's name servers. It builds a new query, so that nothing else in
-// the function's message leaves the node.
-func forward(ctx context.Context, name string, qtype uint16) (records []dns.RR, rcode int) {
-	servers := []string{"127.0.0.1"} // libc's default
-	if cfg, err := dns.ClientConfigFromFile("/etc/resolv.conf"); err == nil && len(cfg.Servers) > 0 {
-		servers = cfg.Servers
+// machineResolver returns the machine's name servers and search domains, or libc's defaults.
+func machineResolver() *dns.ClientConfig {
+	cfg, err := dns.ClientConfigFromFile("/etc/resolv.conf")
+	if err != nil {
+		cfg = &dns.ClientConfig{Ndots: 1}
 	}
+	if len(cfg.Servers) == 0 {
+		cfg.Servers = []string{"127.0.0.1"}
+	}
+	return cfg
+}
+
+// search tries a name with each search domain, in libc's order. It asks only for the full names that
+// the policy allows. If none has records, the code is that of the name itself.
+func search(ctx context.Context, cfg *dns.ClientConfig, policy *netpolicy.Policy, q dns.Question) (_ []dns.RR, rcode int) {
+	rcode = dns.RcodeNameError
+	for _, full := range cfg.NameList(strings.TrimSuffix(q.Name, ".")) {
+		name := strings.ToLower(strings.TrimSuffix(full, "."))
+		reverse := full != q.Name && strings.HasSuffix(q.Name, ".arpa.") // such a name is always complete
+		if reverse || !netpolicy.ValidName(name) || policy.CheckLookup(name) != nil {
+			continue
+		}
+		records, code := forward(ctx, cfg.Servers, name, q.Qtype)
+		for _, r := range records {
+			if strings.EqualFold(r.Header().Name, full) { // resolvers ignore the records of other names
+				r.Header().Name = q.Name
+			}
+		}
+		if len(records) > 0 {
+			return records, code
+		}
+		if full == q.Name {
+			rcode = code
+		}
+	}
+	return nil, rcode
+}
+
+// forward asks name servers. It builds a new query, so that nothing else in
+// the function's message leaves the node.
+func forward(ctx context.Context, servers []string, name string, qtype uint16) (records []dns.RR, rcode int) {
 	query := new(dns.Msg).SetQuestion(name+".", qtype)
 	for _, server := range servers {
 		reply, err := exchange(ctx, "udp", server, query)

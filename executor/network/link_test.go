@@ -44,7 +44,7 @@ func TestIntegrationLink(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *testnet.Net){
 		"streams": testStreams, "failures": testFailures, "loopback": testLoopback, "names": testNames, "rebinding": testRebinding,
 		"UDP": testUDP, "limit": testLimit, "new policy": testNewPolicy, "reuse": testReuse, "proxy": testProxy, "stalls": testStalls,
-		"count": testCount,
+		"count": testCount, "search": testSearch,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, world) })
 	}
@@ -132,6 +132,20 @@ func testNames(t *testing.T, world *testnet.Net) {
 	}
 	if txt, err := in.resolver().LookupTXT(t.Context(), "example.net."); len(txt) != 30 {
 		t.Errorf("%d TXT records: %v", len(txt), err)
+	}
+}
+
+func testSearch(t *testing.T, world *testnet.Net) {
+	cfg := &dns.ClientConfig{Servers: []string{testnet.NameServer}, Search: []string{"closed.example", "empty.example", "open.example"}, Ndots: 1}
+	policy := newInstance(t, Config{}, "conf conf.empty.example conf.open.example").policy.Load()
+	world.SetDNS("conf.closed.example", "TXT closed")
+	world.SetDNS("conf.open.example", "TXT open")
+	records, _ := search(t.Context(), cfg, policy, dns.Question{Name: "Conf.", Qtype: dns.TypeTXT})
+	if len(records) != 1 || records[0].String() != "Conf.\t0\tIN\tTXT\t\"open\"" {
+		t.Errorf("got %v", records)
+	}
+	if world.Asked("conf.closed.example") {
+		t.Error("a query for an unlisted name left the node")
 	}
 }
 
