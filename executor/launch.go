@@ -336,7 +336,7 @@ func functionEnvironment(in *instance, defaults map[string]string, img *image.Im
 		"COVEY_FUNCTION_MEMORY_BYTES": strconv.FormatInt(spec.Memory, 10),
 	}
 	if img != nil {
-		defaults = map[string]string{"PATH": container.DefaultPath}
+		defaults = map[string]string{"PATH": container.DefaultPath, "HOSTNAME": sandbox.Hostname}
 		for _, pair := range img.Env {
 			if name, value, _ := strings.Cut(pair, "="); ours[name] == "" && name != container.Variable && !plugins.ReservedVariable(name) {
 				defaults[name] = value

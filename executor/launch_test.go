@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/executor/image"
 	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
@@ -197,6 +198,17 @@ func TestOnlyNodeVersionsThatNeedItGetALargerYoungGeneration(t *testing.T) {
 	for version, want := range map[string]string{"": "", "18": "", "20": "--max-semi-space-size=8"} {
 		if got := youngGeneration(version, 256<<20)["NODE_OPTIONS"]; got != want {
 			t.Errorf("version %q gets %q, want %q", version, got, want)
+		}
+	}
+}
+
+func TestImageGetsAHostnameUnlessItSetsOne(t *testing.T) {
+	t.Parallel()
+	for want, own := range map[string][]string{"HOSTNAME=covey": nil, "HOSTNAME=0.0.0.0": {"HOSTNAME=0.0.0.0"}} {
+		img := new(image.Image)
+		img.Env = own
+		if env := functionEnvironment(&instance{spec: testSpec()}, nil, img); !slices.Contains(env, want) {
+			t.Errorf("%s is not in %q", want, env)
 		}
 	}
 }

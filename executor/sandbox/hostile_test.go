@@ -58,7 +58,7 @@ func TestModesHideTheDaemonAndOthers(t *testing.T) {
 		if strings.Contains(r.Environs, "PASSWORD") || strings.Contains(r.Environs, "PATH=") {
 			t.Errorf("read environments of others: %q", r.Environs)
 		}
-		if s.mode.namespaces && (r.Processes != 2 || r.Pid != 2 || r.Hostname != hostname) {
+		if s.mode.namespaces && (r.Processes != 2 || r.Pid != 2 || r.Hostname != Hostname) {
 			t.Errorf("sees %d processes, is number %d on %q", r.Processes, r.Pid, r.Hostname)
 		}
 		if s.mode.uids && !withImages && (r.UID < int(s.cfg.UIDBase) || r.GID != r.UID || r.UID == int(s.slots.uid(other.jail.slot))) {

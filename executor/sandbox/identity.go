@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// hostname and username are what instances see instead of the machine's own.
-	hostname, username = "covey", "covey"
+	// username is what instances see instead of the machine's own.
+	username = "covey"
 	// identityDir holds the files of /etc that differ between instances, which share the rest.
 	identityDir = "/etc/instance"
 )
@@ -44,10 +44,10 @@ func (p *plan) identity() map[string]string {
 		"passwd": fmt.Sprintf("root:x:0:0::/:/bin/sh\n%s:x:%d:%d::%s:/bin/sh\nnobody:x:65534:65534::/:/bin/false\n", username, uid, gid, p.dir),
 		"group":  fmt.Sprintf("root:x:0:\n%s:x:%d:\nnogroup:x:65534:\n", username, gid),
 		// The gateway's resolver knows the machine's hosts file and search domains.
-		"hosts":         "127.0.0.1 localhost\n::1 localhost\n127.0.1.1 " + hostname + "\n",
+		"hosts":         "127.0.0.1 localhost\n::1 localhost\n127.0.1.1 " + Hostname + "\n",
 		"resolv.conf":   fmt.Sprintf("nameserver %s\noptions edns0 timeout:%.0f\n", network.NameServer, network.QueryTimeout.Seconds()+1),
 		"nsswitch.conf": "passwd: files\ngroup: files\nhosts: files dns\n",
-		"hostname":      hostname + "\n",
+		"hostname":      Hostname + "\n",
 		"machine-id":    fmt.Sprintf("%x\n", id),
 	}
 	if !p.mode.ownNetwork() {

@@ -58,7 +58,7 @@ var (
 
 // hostLayout inspects the host and returns the root layout for all instances. It
 // includes an empty runDir in which to mount the private directory.
-func hostLayout(runDir string, links [][2]string) rootLayout {
+func hostLayout(runDir, dataDir string, links [][2]string) rootLayout {
 	l := rootLayout{proc: hostProcMasks()}
 	l.mkdir("/proc", "/sys", "/tmp", identityDir, sharedMemory, TaskDir, CacheDir, OptDir, RuntimeDir, SecretsDir, BaseDir, stagingDir)
 	if !inTmp(runDir) {
@@ -95,7 +95,8 @@ func hostLayout(runDir string, links [][2]string) rootLayout {
 	for _, name := range identityFiles {
 		l.links = append(l.links, [2]string{identityDir + "/" + name, "/etc/" + name})
 	}
-	for _, link := range links {
+	phpSessions := [2]string{"/tmp", "/var/lib/php/sessions"} // Debian's PHP has this path built in
+	for _, link := range append(slices.Clip(links), phpSessions) {
 		l.mkdir(filepath.Dir(link[1]))
 		l.links = append(l.links, link)
 	}
@@ -103,7 +104,7 @@ func hostLayout(runDir string, links [][2]string) rootLayout {
 		[2]string{"/proc/self/fd", "/dev/fd"}, [2]string{"/proc/self/fd/0", "/dev/stdin"},
 		[2]string{"/proc/self/fd/1", "/dev/stdout"}, [2]string{"/proc/self/fd/2", "/dev/stderr"},
 		[2]string{"/proc/self/fd/2", "/dev/console"}, [2]string{"/proc/self/mounts", "/etc/mtab"})
-	if !slices.Contains(l.dirs, "/var/tmp") { // unless the data directory is there
+	if !slices.Contains(l.dirs, "/var/tmp") && !strings.HasPrefix(dataDir, "/var/tmp/") { // or it must hold mount points
 		l.links = append(l.links, [2]string{"/tmp", "/var/tmp"})
 	}
 	return l

@@ -181,7 +181,7 @@ func (p *plan) namespaces() error {
 	} else if !p.mode.uids { // otherwise see mapUsers
 		p.enterImage()
 	}
-	s.sys("set host name", unix.SYS_SETHOSTNAME, s.str(hostname), uintptr(len(hostname)))
+	s.sys("set host name", unix.SYS_SETHOSTNAME, s.str(Hostname), uintptr(len(Hostname)))
 	if p.spec.Base != "" {
 		return p.enterBase()
 	}

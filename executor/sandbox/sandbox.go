@@ -189,7 +189,7 @@ func (s *Sandbox) tryMode(m mode, shim []byte) error {
 		return err
 	}
 	s.dropSecrets()
-	s.layout = hostLayout(s.runDir, s.cfg.Links)
+	s.layout = hostLayout(s.runDir, s.cfg.DataDir, s.cfg.Links)
 	if m.ownNetwork() {
 		if err := s.layout.override(s.runDir, s.cfg.Overrides); err != nil {
 			return err

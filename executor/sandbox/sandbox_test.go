@@ -408,3 +408,15 @@ func TestIntegrationUserIDsRunOut(t *testing.T) {
 		t.Errorf("start after an end: %v", err)
 	}
 }
+
+func TestPHPSessionsGoToThePrivateTmp(t *testing.T) {
+	forEachMode(t, namespaced, func(t *testing.T, s *Sandbox) {
+		c := startChild(t, s, "shell", func(spec *Spec) {
+			spec.Image, spec.Code, spec.Path = nil, nil, "/bin/sh"
+			spec.Args = []string{"sh", "-c", "echo cart >/var/lib/php/sessions/sess_1; cat /tmp/sess_1"}
+		})
+		if got := strings.TrimSpace(c.output(t)); got != "cart" {
+			t.Errorf("got %q", got)
+		}
+	})
+}

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"weak"
@@ -174,7 +175,7 @@ func TestLocalScriptRunsInTheCaller(t *testing.T) {
 func TestPrivilegesAreDroppedInOrder(t *testing.T) {
 	t.Parallel()
 	for _, m := range []mode{modesFor(0)[0], modesFor(0)[1], modesFor(nobody)[0], modesFor(0)[3]} {
-		layout := hostLayout("/run/covey", nil)
+		layout := hostLayout("/run/covey", "/var/lib/covey", nil)
 		p := &plan{
 			mode: m, spec: &Spec{Instance: "x", Path: "/bin/true", NoFile: 10, Pids: 10}, dir: os.TempDir(), uid: 700000,
 			root: "/run/covey/.root", layout: &layout, filter: filterProgram(),
@@ -246,5 +247,14 @@ func TestLocalScriptKeepsItsDataWhileItRuns(t *testing.T) {
 	}
 	if err := <-done; err != nil {
 		t.Error(err)
+	}
+}
+
+func TestVarTmpIsALinkUnlessItHasTheDataDirectory(t *testing.T) {
+	t.Parallel()
+	for dataDir, want := range map[string]bool{"/var/lib/covey": true, "/var/tmp/covey": false} {
+		if got := slices.Contains(hostLayout("/dev/shm/covey", dataDir, nil).links, [2]string{"/tmp", "/var/tmp"}); got != want {
+			t.Errorf("with %s, it is a link: %v", dataDir, got)
+		}
 	}
 }

@@ -28,6 +28,9 @@ const (
 	BaseDir = "/var/base"
 )
 
+// Hostname is what instances with namespaces see instead of the machine's name.
+const Hostname = "covey"
+
 // InBase returns where an instance sees a path of its Spec.Base. Images also install software in /opt,
 // where functions have their layers, and AWS's do so in /var/lang. Other text stays as it is.
 func InBase(path string) string {

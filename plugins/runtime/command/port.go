@@ -30,6 +30,9 @@ const (
 	lowestPort = 80
 )
 
+// hostAddress is what $HOSTNAME resolves to in the sandbox. A server that binds it means to be public.
+func hostAddress() netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 1, 1}) }
+
 // usualPorts are the HTTP ports of images, the likeliest first.
 func usualPorts() []int { return []int{80, 8080, 8000, 3000} }
 
@@ -120,6 +123,9 @@ func (s *portSearch) wanted() (at netip.AddrPort, first error) {
 		s.scan()
 	}
 	addresses := []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()}
+	if s.image { // without waiting for a scan
+		addresses = append(addresses, hostAddress())
+	}
 	for _, l := range s.open {
 		if l.Port() == s.port && !l.Addr().IsUnspecified() { // such as the address of $HOSTNAME
 			addresses = append(addresses, l.Addr())
@@ -143,7 +149,8 @@ func (s *portSearch) wanted() (at netip.AddrPort, first error) {
 // loopback, which is how a program keeps a helper private.
 func (s *portSearch) guess() (netip.AddrPort, bool) {
 	for _, l := range s.open {
-		if !s.guesses || l.Addr().IsLoopback() || l.Port() == s.port {
+		private := l.Addr().IsLoopback() && l.Addr() != hostAddress()
+		if !s.guesses || private || l.Port() == s.port {
 			continue
 		}
 		if l.Addr().IsUnspecified() {

@@ -73,6 +73,26 @@ func TestServerIsFoundOnTheAddressThatItBinds(t *testing.T) {
 	}
 }
 
+func TestServerThatBindsItsHostnameIsGuessed(t *testing.T) {
+	t.Parallel()
+	if runtime.GOOS != "linux" {
+		t.Skip("needs all of 127.0.0.0/8")
+	}
+	l, err := net.Listen("tcp", "127.0.1.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	web := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.NotFoundHandler()}}
+	web.Start()
+	defer web.Close()
+	at := netip.MustParseAddrPort(l.Addr().String())
+	search := newPortSearch(new(covey.Setup), new(container.Config), "8080", container.Server{})
+	search.open, search.due[at] = []netip.AddrPort{at}, time.Now()
+	if got, _ := search.guess(); got != at {
+		t.Errorf("got %v, want %v", got, at)
+	}
+}
+
 func TestHealthcheckOfAnImageDecidesUnlessItIsOverridden(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
