@@ -39,7 +39,7 @@ type Config struct {
 	// Runtimes lists the available runtimes other than "go". See [runtimes.Detect].
 	Runtimes []runtimes.Runtime
 	// JavaTrust is [runtimes.Config.JavaTrust].
-	JavaTrust func(store []byte) []byte
+	JavaTrust func(bundle []byte) []byte
 	// Host serves host calls from functions. If nil, they are all refused.
 	Host func(ctx context.Context, caller Guest, call *plugins.HostCall) (*plugins.HostReply, error)
 	// Unseal returns what an instance starts with. It may block. Optional.

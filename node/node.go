@@ -371,7 +371,7 @@ func (n *Node) openScheduler(context.Context) error {
 func (n *Node) openExecutor(context.Context) error {
 	cfg := executor.DefaultConfig()
 	cfg.DataDir, cfg.Node, cfg.Sandbox = n.cfg.DataDir, string(n.cluster.ID()), n.sandbox
-	cfg.Code, cfg.Runtimes, cfg.JavaTrust = n.blobs.OpenCode, n.runtimes.Runtimes, n.services.authority.AddToJKS
+	cfg.Code, cfg.Runtimes, cfg.JavaTrust = n.blobs.OpenCode, n.runtimes.Runtimes, n.services.authority.JavaStore
 	cfg.Host, cfg.OnWarm, cfg.Meter = n.hostCall, n.announceWarm, n.metered
 	cfg.Share, cfg.Budget, cfg.Attach = n.lease.Share, n.budget, n.services.interceptor.Attach
 	cfg.Unseal, cfg.Scratch = n.keys.instances.Unseal, n.quotas.Scratch

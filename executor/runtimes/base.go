@@ -162,6 +162,9 @@ func (p *Pool) unpackBase(ctx context.Context, base Base) (*image.Image, error) 
 		return nil, ErrRuntime
 	}
 	img, err := p.images.AcquireMerged(ctx, base.Digest, base.Layers, func(ctx context.Context, dir string, img *image.Image) error {
+		if err := retargetLinks(dir); err != nil {
+			return err
+		}
 		if err := p.compileLibrary(ctx, baseToolchain(dir, img)); err != nil {
 			p.log.Warn().Str("runtime", base.Name).Err(err).Msg("cannot precompile Python's standard library")
 		}
@@ -189,7 +192,7 @@ func (p *Pool) detectIn(ctx context.Context, base Base, img *image.Image, files 
 	if short != name.Version {
 		return "", nil, plugins.WithMessage(ErrCode, fmt.Sprintf("the image does not have version %s: %s says %q", name.Version, interpreter, output))
 	}
-	if err := p.extendJavaTrust(c.tools); err != nil {
+	if err := p.replaceJavaTrust(c.tools); err != nil {
 		p.log.Warn().Str("runtime", base.Name).Err(err).Msg("Java will not trust this node's endpoints for AWS")
 	}
 	for _, rt := range p.cfg.Runtimes {
@@ -211,7 +214,9 @@ func (p *Pool) detectIn(ctx context.Context, base Base, img *image.Image, files 
 		if err == nil {
 			err = c.try(ctx, rt, nil)
 		}
-		if err != nil {
+		if errors.As(err, new(*sandbox.SetupError)) { // this node is at fault, and must not block the others' patch
+			return "", nil, err
+		} else if err != nil {
 			return "", nil, plugins.WithMessage(ErrCode, fmt.Sprintf("%s cannot run handlers: %v", interpreter, err))
 		}
 		found = append(found, *rt)
@@ -231,8 +236,13 @@ func baseToolchain(dir string, img *image.Image) toolchain {
 		}
 		t.env[name] = strings.Join(paths, ":")
 	}
+	ignored := []string{
+		"", "HOME", "TMPDIR", "LANG", "PORT",
+		"ASPNETCORE_HTTP_PORTS", "ASPNETCORE_URLS", // in .NET's images, they would keep a server off $PORT
+		"BUNDLE_APP_CONFIG", // in Ruby's, it would hide a project's .bundle/config, and so its gems
+	}
 	maps.DeleteFunc(t.env, func(name, _ string) bool {
-		return plugins.ReservedVariable(name) || slices.Contains([]string{"", "HOME", "TMPDIR", "LANG", "PORT"}, name)
+		return plugins.ReservedVariable(name) || slices.Contains(ignored, name)
 	})
 	return t
 }
@@ -240,6 +250,10 @@ func baseToolchain(dir string, img *image.Image) toolchain {
 // probe runs the first program on the base's PATH that has the name args[0]. Only the sandbox can
 // resolve the base's links, so it tries each directory there.
 func (t toolchain) probe(ctx context.Context, box *sandbox.Sandbox, args []string) (path, output string, err error) {
+	t.env = maps.Clone(t.env)
+	for _, name := range []string{"JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"} {
+		delete(t.env, name) // Java would print it before its version
+	}
 	for _, dir := range filepath.SplitList(t.path()) {
 		path = filepath.Join("/", dir, args[0])
 		output, err = run(ctx, box, t, append([]string{path}, args[1:]...))
@@ -293,9 +307,9 @@ func (p *Pool) compileLibrary(ctx context.Context, t toolchain) error {
 	})
 }
 
-// extendJavaTrust applies Config.JavaTrust to the trust store under a base's JAVA_HOME. It keeps the
-// original, because the authority changes with each start of the daemon.
-func (p *Pool) extendJavaTrust(t toolchain) error {
+// replaceJavaTrust gives the Java in a base the node's authorities, as other languages have them. Adding
+// to its own store would take a second format, because that is PKCS #12 from Java 18 on.
+func (p *Pool) replaceJavaTrust(t toolchain) error {
 	if t.env["JAVA_HOME"] == "" || p.cfg.JavaTrust == nil {
 		return nil
 	}
@@ -304,20 +318,28 @@ func (p *Pool) extendJavaTrust(t toolchain) error {
 		return err
 	}
 	defer root.Close()
-	store := t.env["JAVA_HOME"] + "/lib/security/cacerts"
-	original := baseName(store) + ".original"
-	if err := root.Link(baseName(store), original); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	const maxStore = 4 << 20
-	if info, err := root.Stat(original); err == nil && info.Size() > maxStore {
-		return fmt.Errorf("%s is larger than %d bytes", store, maxStore)
-	}
-	content, err := root.ReadFile(original)
+	bundle, err := os.ReadFile(DefaultEnvironment()["SSL_CERT_FILE"])
 	if err != nil {
-		return err
+		return fmt.Errorf("read the machine's CA certificates: %w", err)
 	}
-	return replaceFile(root, store, p.cfg.JavaTrust(content))
+	return replaceFile(root, t.env["JAVA_HOME"]+"/lib/security/cacerts", p.cfg.JavaTrust(bundle))
+}
+
+// retargetLinks makes the links in a base follow what [sandbox.InBase] moves, such as yarn in Node.js's image.
+func retargetLinks(base string) error {
+	return filepath.WalkDir(base, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.Type() != fs.ModeSymlink {
+			return err
+		}
+		target, err := os.Readlink(path)
+		if err != nil || sandbox.InBase(target) == target {
+			return err
+		}
+		if err := os.Remove(path); err != nil {
+			return err
+		}
+		return os.Symlink(sandbox.InBase(target), path)
+	})
 }
 
 // baseName turns a path that instances see into a name within their base.

@@ -33,8 +33,8 @@ type Config struct {
 	Charge func(*sandbox.Process)
 	// Runtimes lists the available runtimes. See Detect.
 	Runtimes []Runtime
-	// JavaTrust, if set, returns a Java key store with the node's own authority added.
-	JavaTrust func(store []byte) []byte
+	// JavaTrust, if set, turns a PEM bundle into a Java key store that also has the node's own authority.
+	JavaTrust func(bundle []byte) []byte
 	// MaxCode limits the unpacked size of a function, in bytes. 0 means archive.MaxBytes.
 	MaxCode int64
 	Logger  zerolog.Logger

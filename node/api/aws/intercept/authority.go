@@ -70,7 +70,7 @@ func (a *Authority) TLS() *tls.Config {
 func (a *Authority) TrustStores(bundle string) map[string][]byte {
 	stores := map[string][]byte{}
 	for path, add := range map[string]func([]byte) []byte{
-		bundle: a.addToPEM, "/etc/ssl/certs/java/cacerts": a.AddToJKS, "/etc/pki/java/cacerts": a.AddToJKS,
+		bundle: a.addToPEM, "/etc/ssl/certs/java/cacerts": a.addToJKS, "/etc/pki/java/cacerts": a.addToJKS,
 	} {
 		path, _ = filepath.EvalSymlinks(path)
 		if content, err := os.ReadFile(path); err == nil {
@@ -84,17 +84,34 @@ func (a *Authority) addToPEM(bundle []byte) []byte {
 	return append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.root.Raw}), bundle...)
 }
 
-// AddToJKS appends an entry to a Java key store: a header, a count, entries and a checksum.
-func (a *Authority) AddToJKS(store []byte) []byte {
-	const header = "\xfe\xed\xfe\xed\x00\x00\x00\x02"
-	if !bytes.HasPrefix(store, []byte(header)) || len(store) < len(header)+4+sha1.Size {
+// jksHeader starts a Java key store. A count, the entries and a checksum follow.
+const jksHeader = "\xfe\xed\xfe\xed\x00\x00\x00\x02"
+
+// JavaStore returns a key store with the authority and the certificates of a PEM bundle.
+func (a *Authority) JavaStore(bundle []byte) []byte {
+	store := append([]byte(jksHeader), make([]byte, 4+sha1.Size)...)
+	for block, rest := pem.Decode(bundle); block != nil; block, rest = pem.Decode(rest) {
+		if _, err := x509.ParseCertificate(block.Bytes); err == nil { // Java would refuse the whole store
+			store = addJKSEntry(store, fmt.Sprint("node-", len(store)), block.Bytes)
+		}
+	}
+	return a.addToJKS(store)
+}
+
+func (a *Authority) addToJKS(store []byte) []byte { return addJKSEntry(store, "covey", a.root.Raw) }
+
+// addJKSEntry appends a certificate to a Java key store. It leaves other formats unchanged.
+func addJKSEntry(store []byte, alias string, der []byte) []byte {
+	if !bytes.HasPrefix(store, []byte(jksHeader)) || len(store) < len(jksHeader)+4+sha1.Size {
 		return store
 	}
-	order, count := binary.BigEndian, store[len(header):]
+	const trustedCertificate = 2
+	order, count := binary.BigEndian, store[len(jksHeader):]
 	order.PutUint32(count, order.Uint32(count)+1)
-	store = append(store[:len(store)-sha1.Size], "\x00\x00\x00\x02\x00\x05covey"...) // a trusted certificate, and its alias
-	store = append(order.AppendUint64(store, 0), "\x00\x05X.509"...)                 // its date and type
-	store = append(order.AppendUint32(store, uint32(len(a.root.Raw))), a.root.Raw...)
+	store = order.AppendUint32(store[:len(store)-sha1.Size], trustedCertificate)
+	store = append(order.AppendUint16(store, uint16(len(alias))), alias...)
+	store = append(order.AppendUint64(store, 0), "\x00\x05X.509"...) // its date and type
+	store = append(order.AppendUint32(store, uint32(len(der))), der...)
 	// The default password in UTF-16, and the format's fixed salt.
 	sum := sha1.Sum(append([]byte("\x00c\x00h\x00a\x00n\x00g\x00e\x00i\x00tMighty Aphrodite"), store...)) //nolint:gosec // see above
 	return append(store, sum[:]...)
