@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"path"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"deps.dev/util/semver"
@@ -158,20 +160,36 @@ func (r requirement) allows(version string) bool {
 		return r.Version == "" || r.Version == version
 	}
 	latest := version + strings.Repeat(".999", 2-strings.Count(version, "."))
-	return r.allowed.Match(latest) || r.lowest() == version
+	return r.allowed.Match(latest) || slices.ContainsFunc(r.bounds(), func(release string) bool {
+		_, series := r.VersionIn(release)
+		return series == version && r.allowed.Match(release)
+	})
 }
 
-// lowest returns the first version that the range allows, or "".
-func (r requirement) lowest() string {
-	lowest, err := r.allowed.CalculateMinVersion()
-	if err != nil {
-		return ""
+// bounds returns the releases that the range names, such as 3.12.4 in ==3.12.4.
+func (r requirement) bounds() []string {
+	if r.allowed == nil {
+		return nil
 	}
-	_, short := r.VersionIn(lowest.String())
-	return short
+	return regexp.MustCompile(`\d+(\.\d+)*`).FindAllString(r.allowed.String(), -1)
 }
 
-// missing proposes the oldest current version that fits, for which pinned packages most likely have builds.
+// candidates lists the versions to propose. The oldest current one is first, because pinned packages most
+// likely have builds for it. Outdated ones follow, newest first, and then any that the range names.
+func (r requirement) candidates() []string {
+	all := slices.Clone(r.Current)
+	prefix := strings.TrimRight(all[0], "0123456789")
+	for n, _ := strconv.Atoi(all[0][len(prefix):]); n > 1; n-- {
+		all = append(all, prefix+strconv.Itoa(n-1))
+	}
+	for _, release := range r.bounds() {
+		_, series := r.VersionIn(release)
+		all = append(all, series)
+	}
+	return all
+}
+
+// missing proposes a version that fits.
 func (r requirement) missing(opts Options) error {
 	have := map[string]bool{}
 	for _, p := range opts.Nodes {
@@ -182,10 +200,9 @@ func (r requirement) missing(opts Options) error {
 	}
 	maps.DeleteFunc(have, func(name string, _ bool) bool { return name == r.Name || !strings.HasPrefix(name, r.Name) })
 	reason := fmt.Sprintf("%s, and the cluster has %s", r.describe(), cmp.Or(strings.Join(slices.Sorted(maps.Keys(have)), ", "), "none"))
-	if i := slices.IndexFunc(r.Current, r.allows); i >= 0 {
-		r.Version = r.Current[i]
-	} else if r.allowed != nil {
-		r.Version = r.lowest()
+	candidates := r.candidates()
+	if i := slices.IndexFunc(candidates, r.allows); i >= 0 {
+		r.Version = candidates[i]
 	}
 	if _, err := language.Parse(r.String()); err != nil {
 		return fmt.Errorf("%s; choose a version with --base, such as %s%s", reason, r.Name, r.Current[0])
@@ -215,6 +232,9 @@ func (r requirement) because() string {
 func (s *Source) requirement(t *target, code *Code) (requirement, error) {
 	if s.Manifest.Base != "" {
 		named, err := language.Parse(s.Manifest.Base)
+		if err == nil && language.Named(code.Runtime).HasHandlers() && named.Name != code.Runtime {
+			err = inputf("the handler is for %s, so it cannot run on %s; choose another runtime", code.Runtime, named)
+		}
 		return requirement{Runtime: named, origin: "the function"}, err
 	}
 	for _, variable := range []string{"COVEY_LAMBDA_RUNTIME", "AWS_EXECUTION_ENV"} {
@@ -244,7 +264,8 @@ func (s *Source) requirement(t *target, code *Code) (requirement, error) {
 // readVersion reads the files of version managers. A value without a version, such as "lts/*" or "system", asks for none.
 func (r *requirement) readVersion(dir string) error {
 	files := map[string][]string{manifest.Python: {".python-version", "runtime.txt"}, manifest.NodeJS: {".nvmrc", ".node-version"}, "ruby": {".ruby-version"}}
-	codenames := strings.NewReplacer("lts/gallium", "16", "lts/hydrogen", "18", "lts/iron", "20", "lts/jod", "22", "lts/krypton", "24", "lts/-", "#")
+	codenames := strings.NewReplacer("lts/dubnium", "10", "lts/erbium", "12", "lts/fermium", "14", "lts/gallium", "16",
+		"lts/hydrogen", "18", "lts/iron", "20", "lts/jod", "22", "lts/krypton", "24", "lts/-", "#")
 	for _, name := range files[r.Name] {
 		text, err := readText(dir, name)
 		if err != nil {
@@ -252,6 +273,9 @@ func (r *requirement) readVersion(dir string) error {
 		}
 		for line := range strings.Lines(codenames.Replace(strings.ToLower(text))) {
 			line, _, _ = strings.Cut(line, "#")
+			if other := regexp.MustCompile(`^(pypy|graalpy|jython|jruby|truffleruby)`).FindString(line); other != "" {
+				return inputf("%s asks for %s, which Covey does not provide; choose a runtime with --base, or deploy an image", name, other)
+			}
 			_, version := r.VersionIn(line)
 			if named, err := language.Parse(r.Name + version); err == nil {
 				r.Runtime, r.origin = named, name
