@@ -273,7 +273,7 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 		if failed || s.failsAlone() { // the handler has returned, or was disconnected
 			p.release(s, time.Now(), 0)
 		} else {
-			s.abandon(err)
+			s.abandon(ctx, err)
 		}
 		return timeout
 	case failed:
@@ -282,7 +282,7 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 		p.release(s, time.Now(), max(took, 1)) // a function error still counts as a completed call
 		return err
 	case ctx.Err() != nil:
-		s.abandon(err)
+		s.abandon(ctx, err)
 		if !started {
 			return fmt.Errorf("call %s: %w: %w", p.key, ctx.Err(), plugins.ErrNotStarted)
 		}
@@ -364,9 +364,9 @@ type settler interface {
 }
 
 // abandon holds the slot of a cancelled call until the function has finished it, so
-// that the next call cannot overlap. It retires the instance after cancelGrace. The
+// that the next call cannot overlap. It retires the instance after its grace. The
 // slot must be disarmed.
-func (s *slot) abandon(err error) {
+func (s *slot) abandon(ctx context.Context, err error) {
 	in, p := s.in, s.in.p
 	if errors.Is(err, plugins.ErrNotStarted) {
 		p.release(s, time.Now(), 0)
@@ -377,9 +377,9 @@ func (s *slot) abandon(err error) {
 		settled = c.Settled()
 	}
 	wait := func() {
-		timer := time.NewTimer(p.e.cancelGrace)
+		timer := time.NewTimer(in.graceAfter(ctx))
 		if in.forks() {
-			timer.Reset(p.e.cancelGrace + workerBackstop)
+			timer.Reset(in.graceAfter(ctx) + workerBackstop)
 		}
 		defer timer.Stop()
 		select {

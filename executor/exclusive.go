@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -21,10 +22,6 @@ func (in *instance) awaitStop(ctx context.Context, err error) {
 	} else if c, ok := errors.AsType[settler](err); ok {
 		settled = c.Settled()
 	}
-	grace := in.p.e.cancelGrace
-	if in.forks() {
-		grace += plugins.WorkerGrace // killing the worker spares the other calls
-	}
 	var kill <-chan time.Time
 	for cancelled := ctx.Done(); ; {
 		select {
@@ -38,9 +35,23 @@ func (in *instance) awaitStop(ctx context.Context, err error) {
 				return
 			}
 		case <-cancelled:
+			grace := in.graceAfter(ctx)
+			if in.forks() {
+				grace += plugins.WorkerGrace // killing the worker spares the other calls
+			}
 			cancelled, kill = nil, time.After(grace)
 		case <-kill:
 			in.stop(stop{when: killNow, reason: "the call of an ordered event or a job kept running after its cancellation"})
+			wake.Up(in.hurry) // a web server may be within its stop timeout already
 		}
 	}
+}
+
+// graceAfter returns how long a call may keep running once ctx is done. The cause plugins.ErrCanceled
+// marks a job that a user has cancelled, and that therefore cannot run elsewhere.
+func (in *instance) graceAfter(ctx context.Context) time.Duration {
+	if errors.Is(context.Cause(ctx), plugins.ErrCanceled) {
+		return max(in.spec.StopTimeout, in.p.e.cancelGrace)
+	}
+	return in.p.e.cancelGrace
 }

@@ -75,3 +75,31 @@ func TestExclusiveCallEndsOnlyOnceItsHandlerHasStopped(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyACancelledJobGetsItsStopTimeout(t *testing.T) {
+	const stopTimeout = 20 * time.Second
+	disconnect := func(ctx context.Context, _ *fakeInstance, _ *plugins.Call) (*plugins.Result, error) {
+		<-ctx.Done()
+		time.Sleep(time.Millisecond)
+		return nil, ctx.Err()
+	}
+	for runtime, h := range map[string]handler{runtimeGo: hang, plugins.RuntimeHTTP: disconnect} {
+		for cause, want := range map[error]time.Duration{plugins.ErrCanceled: stopTimeout, context.Canceled: cancelGrace} {
+			t.Run(runtime+"/"+cause.Error(), func(t *testing.T) {
+				onFakes(t, func(_ *Config, l *fakeLauncher) {
+					l.handler = h
+					l.onLaunch = func(_ context.Context, _ int, f *fakeInstance) error { f.drains = false; return nil }
+				}, func(t *testing.T, r *rig) {
+					ctx, cancel := context.WithCancelCause(t.Context())
+					time.AfterFunc(time.Second, func() { cancel(cause) })
+					cancelled, req := time.Now().Add(time.Second), request("job")
+					req.Exclusive = true
+					_, err := r.Invoke(ctx, testSpec(func(s *Spec) { s.Runtime, s.StopTimeout = runtime, stopTimeout }), req)
+					if took := time.Since(cancelled); took != want || r.l.living() != 0 {
+						t.Errorf("it ended after %v with %v and %d instances, want %v", took, err, r.l.living(), want)
+					}
+				})
+			})
+		}
+	}
+}

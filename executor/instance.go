@@ -118,6 +118,7 @@ type instance struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	dead   chan struct{} // closed when its processes are gone and its memory is free
+	hurry  chan struct{} // cuts its stop timeout short
 	exit   *Exit         // set before dead is closed; nil if the process never ran
 
 	sharing *sharing      // nil if it runs one call at a time; set before it is ready
@@ -272,6 +273,7 @@ func (in *instance) finish(how when, why string) {
 			if why == "" {
 				why = reasonDisconnected
 			}
+		case <-in.hurry:
 		case <-in.p.e.ctx.Done():
 		}
 		timer.Stop()

@@ -72,6 +72,7 @@ func (p *pool) startLocked(spec *Spec, now time.Time) {
 		lastUsed: now,
 		clock:    e.memory.clock(),
 		dead:     make(chan struct{}),
+		hurry:    make(chan struct{}, 1),
 		woken:    make(chan struct{}, 1),
 	}
 	in.ctx, in.cancel = context.WithCancel(e.ctx)

@@ -55,7 +55,7 @@ func (st *stream) Close() error {
 		st.account(st.s.timeOut())
 		return err
 	}
-	st.s.abandon(abortedStream{error: io.ErrClosedPipe, inner: st.inner})
+	st.s.abandon(st.ctx, abortedStream{error: io.ErrClosedPipe, inner: st.inner})
 	st.account(context.Canceled)
 	return err
 }

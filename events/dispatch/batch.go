@@ -410,7 +410,7 @@ func (b *batch) needsResponse() bool {
 // batchContext returns a context that is cancelled once all the given tasks are
 // revoked, or once an exclusive lease is lost.
 func (b *batch) batchContext(ctx context.Context, indexes []int) (context.Context, func()) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancelCause(ctx)
 	var left atomic.Int64
 	// The tasks of a partition share one context.
 	indexes = slices.CompactFunc(slices.Clone(indexes), func(x, y int) bool { return b.tasks[x].Revoked == b.tasks[y].Revoked })
@@ -420,7 +420,7 @@ func (b *batch) batchContext(ctx context.Context, indexes []int) (context.Contex
 		t := b.tasks[i]
 		revoked := func() {
 			if o, _ := revokedOutcome(t.Revoked); left.Add(-1) == 0 || o.kind == leaseLost && t.GetLease().GetExclusive() {
-				cancel()
+				cancel(b.stopCause(ctx, t))
 			}
 		}
 		switch {
@@ -435,7 +435,7 @@ func (b *batch) batchContext(ctx context.Context, indexes []int) (context.Contex
 		for _, stop := range stops {
 			stop()
 		}
-		cancel()
+		cancel(nil)
 	}
 }
 

@@ -1,11 +1,19 @@
 package dispatch
 
 import (
+	"context"
+	"errors"
 	"slices"
+	"time"
 
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/plugins"
 )
+
+// A revoked job runs on for up to confirmTimeout while its node finds out why. A job's lease
+// outlasts its revocation by more than this plus events.StopTime.
+const confirmTimeout, confirmInterval = 1500 * time.Millisecond, 50 * time.Millisecond
 
 // CallID returns the ID under which a queued message has a status and a result. One event can
 // start a job through several triggers, so their IDs end in "@" and the name of the queue.
@@ -29,6 +37,35 @@ func (d *Dispatcher) Jobs() (jobs []string) {
 	}
 	slices.Sort(jobs)
 	return jobs
+}
+
+// stopCause returns plugins.ErrCanceled if a revoked task is a job that will never run again, and so may
+// take its time to stop. Only its stored result proves that: the leader's notice is not durable, and
+// a cancellation that overtakes the notice looks like a lost lease.
+func (b *batch) stopCause(ctx context.Context, t *events.Task) error {
+	if !t.GetLease().GetJob() || !b.rule.Job || len(b.tasks) > 1 {
+		return context.Canceled
+	}
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	noticed := errors.Is(context.Cause(t.Revoked), events.ErrCancelled) // the result follows shortly
+	for !b.recordedAsCancelled(ctx, t) {
+		if !noticed || !backoff.Sleep(ctx, confirmInterval) {
+			return context.Canceled
+		}
+	}
+	return plugins.ErrCanceled
+}
+
+// recordedAsCancelled ignores the result of an earlier call with the same ID.
+func (b *batch) recordedAsCancelled(ctx context.Context, t *events.Task) bool {
+	m := t.GetMessage()
+	item, err := b.d.cfg.Store.Get(ctx, ResultKeyspace(b.rule.App), CallID(b.queue, m.GetId()))
+	if err != nil || item == nil {
+		return false
+	}
+	result, err := ReadResult(item)
+	return err == nil && result.Status == StatusCancelled && result.Accepted.UnixMilli() == m.GetTimeUnixMs()
 }
 
 // exitCode returns the exit code of a job, as a shell would report it. It returns nil if the

@@ -31,6 +31,7 @@ type run struct {
 	input  []byte
 	stderr *stdio.Stderr
 	output io.Writer
+	job    bool // the node decides how long it may take to stop
 }
 
 // buffers pools the buffers for copying output.
@@ -61,7 +62,11 @@ func (h *host) execute(ctx context.Context, r *run) (*syscall.Rusage, error) {
 	if err != nil {
 		return nil, h.program.startError(err)
 	}
-	stop := context.AfterFunc(ctx, p.terminate)
+	end := p.terminate
+	if r.job {
+		end = p.askToStop
+	}
+	stop := context.AfterFunc(ctx, end)
 	var readers sync.WaitGroup
 	readers.Go(func() { copyAll(r.stderr, stderr) })
 	var copyErr error

@@ -93,7 +93,7 @@ func (h *host) handle(ctx context.Context, payload []byte, w io.Writer) ([]byte,
 	if h.setup.Env.Get(envStream) != "" {
 		r.output = w
 	}
-	if i.Attributes[frame.AttributeJob] != "" {
+	if r.job = i.Attributes[frame.AttributeJob] != ""; r.job {
 		stdout := h.log.Stderr(i.RequestID)
 		defer stdout.Flush()
 		r.stderr.Live, stdout.Live, r.output = true, true, jobOutput{stdout, out}

@@ -68,6 +68,7 @@ func (p *process) wait() {
 	if p.stopping {
 		p.mu.Unlock()
 		p.awaitGroup()
+		p.processSet.leave()
 		return
 	}
 	// The pid cannot be reused before it is reaped, so this signals the right group.
@@ -83,8 +84,8 @@ func (p *process) wait() {
 	p.reapGroup()
 }
 
-// awaitGroup waits for the rest of a stopping server's group. A shell or npm exits at once,
-// while the server that it has started may still be finishing its work.
+// awaitGroup waits for the rest of a stopping program's group. A shell or npm exits at once,
+// while the program that it has started may still be finishing its work.
 func (p *process) awaitGroup() {
 	p.mu.Lock()
 	if !p.reaped {
@@ -121,7 +122,7 @@ func (p *process) reapGroup() {
 	}
 }
 
-// askToStop sends a server its stop signal. As in Docker, process 1 is the only one to get it.
+// askToStop sends a server or a job its stop signal. As in Docker, process 1 is the only one to get it.
 // The node kills the instance after its stop timeout.
 func (p *process) askToStop() {
 	p.mu.Lock()

@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -179,6 +180,27 @@ func TestCancelledProgramsEnd(t *testing.T) {
 		_ = reply.Stream.Close()
 		reply.Release()
 	}
+}
+
+func TestCancelledJobMayOutliveItsShell(t *testing.T) {
+	t.Parallel()
+	if runtime.GOOS != "linux" {
+		t.Skip("needs a subreaper")
+	}
+	dir := t.TempDir()
+	exists := func(name string) func() error {
+		return func() error { _, err := os.Stat(dir + name); return err }
+	}
+	// Saving takes longer than the grace of other calls.
+	f := shell(t, `cd `+dir+`; sh -c 'trap "sleep 1.2; : >saved; exit" TERM; : >started; while :; do sleep 0.1; done'; true`)
+	ctx, cancel := context.WithCancel(t.Context())
+	var calling sync.WaitGroup
+	defer calling.Wait()
+	defer cancel()
+	calling.Go(func() { _, _ = invoke(ctx, f, "", frame.Attribute{Name: frame.AttributeJob, Value: "true"}) })
+	testenv.Poll(t, exists("/started"))
+	cancel()
+	testenv.Poll(t, exists("/saved"))
 }
 
 func TestEndlessOutputIsKilled(t *testing.T) {
