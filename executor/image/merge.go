@@ -22,7 +22,9 @@ func (s *Store) AcquireMerged(ctx context.Context, config string, layers []strin
 }
 
 // merge replaces the Dirs of img with the named directory, which it makes if necessary.
-func (s *Store) merge(ctx context.Context, img *Image, name string, finish Finisher) error {
+func (s *Store) merge(img *Image, name string, finish Finisher) error {
+	ctx, cancel := context.WithTimeout(s.ctx, fillTimeout)
+	defer cancel()
 	_, err := s.layer("", name, func(l *layer) error {
 		endTurn, err := s.awaitTurn(ctx, l.App) // which guards the layer's size
 		if err != nil {

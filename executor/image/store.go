@@ -183,7 +183,7 @@ func (s *Store) acquire(ctx context.Context, app, config string, layers []string
 	e, err := s.share(ctx, config+" "+strings.Join(stacked, " "), layerNames(stacked), func(e *entry) (err error) {
 		e.image, err = s.fill(app, config, layers, e.names)
 		if err == nil && finish != nil {
-			err = s.merge(s.ctx, &e.image, e.names[len(layers)], finish)
+			err = s.merge(&e.image, e.names[len(layers)], finish)
 		}
 		return err
 	})

@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -96,8 +97,10 @@ func (s *Instances) prefetch(ctx context.Context, view *state.View, have map[str
 			}
 			if err := s.Executor.Prepare(ctx, &spec); err != nil {
 				s.Logger.Debug().Str("function", ver.Key.String()).Err(err).Msg("code prefetch failed")
-				all = false
-				continue
+				if !errors.Is(err, runtimes.ErrCode) { // a retry would not repair the code
+					all = false
+					continue
+				}
 			}
 			have[id] = true
 		}

@@ -209,7 +209,7 @@ func (r *run) noNodeError(last error) error {
 	if loop, ok := errors.AsType[*executor.CrashLoopError](last); ok {
 		return loop
 	}
-	reason := "no live node may run it"
+	reason := "no live node may run it; see `covey status`"
 	if last != nil {
 		reason = last.Error()
 	}
