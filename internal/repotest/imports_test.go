@@ -160,7 +160,7 @@ var homes = map[string][]string{
 	"github.com/minio/minio-go":              {"cluster/blob/s3store"},
 	"github.com/nats-io":                     {"events/connector/jetstream", "test"},
 	"github.com/jackc":                       {"events/connector/postgres", "test"},
-	"deps.dev/util/semver":                   {"node/advisory/osv"},
+	"deps.dev/util/semver":                   {"node/advisory/osv", "cmd/covey/cli/build"},
 	"github.com/pandatix/go-cvss":            {"node/advisory/osv"},
 	"github.com/twmb/franz-go":               {"events/connector/kafka", "cmd/covey-bench", "test"},
 	"go.opentelemetry.io":                    {"node/telemetry/otlp"},

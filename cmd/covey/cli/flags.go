@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/setting"
 )
 

@@ -136,7 +136,7 @@ func (g itemCommands) watchCommand() *cobra.Command {
 			p := &recordPrinter{printer: &g.printer}
 			return p.follow(cmd.Context(), c, origin{app, "table", name}, query)
 		})
-	cmd.Flags().Uint64Var(&query.From, "from", 0, "position to start reading at (default the next change)")
+	cmd.Flags().Uint64Var(&query.From, "position", 0, "position to start reading at (default the next change)")
 	sinceFlag(cmd, &query.Since)
 	return cmd
 }

@@ -179,7 +179,7 @@ func (g messageCommands) readCommand(kind string) *cobra.Command {
 		}),
 	}
 	f := cmd.Flags()
-	f.Uint64Var(&query.From, "from", 0, "position to start reading at (default the oldest)")
+	f.Uint64Var(&query.From, "position", 0, "position to start reading at (default the oldest)")
 	sinceFlag(cmd, &query.Since)
 	limitFlag(cmd, &query.Max, 100)
 	followFlag(cmd, &follow)

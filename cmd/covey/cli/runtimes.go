@@ -119,6 +119,9 @@ func (in runtimeInstall) run(ctx context.Context, sess *session, c *client.Clien
 	if ref == "" {
 		return nil, usagef("a variant has no official image; name one with --from")
 	}
+	if err := checkAdmin(ctx, c); err != nil { // before the long upload
+		return nil, err
+	}
 	platforms, err := c.Platforms(ctx, nil)
 	if err != nil {
 		return nil, err
@@ -161,8 +164,8 @@ func (r *release) buildWithRuntimes(ctx context.Context) error {
 			return err
 		}
 		offered[missing.Name] = true
-		name, _ := language.Parse(missing.Name)                                // package build has parsed it
-		if _, denied := r.c.Tokens(ctx); denied != nil || name.Image() == "" { // only an admin may list tokens
+		name, _ := language.Parse(missing.Name) // package build has parsed it
+		if name.Image() == "" || checkAdmin(ctx, r.c) != nil {
 			return err
 		}
 		if r.confirm("install %s from the image %s, because %s", name, name.Image(), missing.Reason) != nil {
@@ -173,6 +176,12 @@ func (r *release) buildWithRuntimes(ctx context.Context) error {
 		}
 		r.close()
 	}
+}
+
+// checkAdmin returns an error unless the client's token has the admin scope, which listing tokens needs too.
+func checkAdmin(ctx context.Context, c *client.Client) error {
+	_, err := c.Tokens(ctx)
+	return err
 }
 
 func reportRuntime(sess *session, r *wire.Runtime) {

@@ -201,7 +201,7 @@ func TestBuildOutputIsDeployed(t *testing.T) {
 	}
 	var output bytes.Buffer
 	code, err := s.Make(t.Context(), Options{Dir: t.TempDir(), Output: &output})
-	if err != nil || code.Runtime != "wasm" || output.String() != "built\n" {
+	if err != nil || code.Runtime != "wasm" || output.String() != "built\nruntime wasm\n" {
 		t.Fatalf("%+v, %v, %q", code, err, output.String())
 	}
 	if got := listZip(t, code.Artifacts[0].Path); !slices.Equal(got, []string{"app.wasm"}) {

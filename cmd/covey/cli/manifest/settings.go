@@ -25,7 +25,7 @@ func (m *Manifest) Settings() setting.List {
 	// The API also takes other runtimes, and then says that no node has them.
 	runtime := &stored[slices.IndexFunc(stored, func(s setting.Setting) bool { return s.Name == "runtime" })]
 	runtime.Validate = checkRuntime
-	runtime.Help += ": " + strings.Join(RuntimeChoices(), ", ") + ", or a language with its version, such as python3.13"
+	runtime.Help += " (" + strings.Join(RuntimeChoices(), ", ") + ", or a language with its version, such as python3.13)"
 	runtime.Keywords = setting.Schema{"anyOf": []setting.Schema{{"enum": RuntimeChoices()}, {"pattern": language.Syntax}}}
 	const hostName = `^([a-z0-9][a-z0-9-]*\.)+[a-z][a-z0-9-]*$`
 	return slices.Concat(setting.List{
