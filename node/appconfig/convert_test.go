@@ -19,7 +19,7 @@ func setAll(t *testing.T, settings setting.List) {
 	t.Helper()
 	for _, s := range settings {
 		text := map[string]string{"bool": "true", "int": "7", "duration": "7s", "size": "70MiB", "map": "a=b"}[s.Type()]
-		if special := map[string]string{"health": "/up", "affinity": "header:X-Id"}[s.Name]; special != "" {
+		if special := map[string]string{"health": "/up", "affinity": "header:X-Id", "base": "python3.13"}[s.Name]; special != "" {
 			text = special
 		} else if s.Choices != nil {
 			text = s.Choices[len(s.Choices)-1]
