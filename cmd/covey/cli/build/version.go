@@ -87,7 +87,7 @@ func (s *Source) chooseInterpreter(t *target, code *Code, opts Options) (interpr
 		return interpreter{}, &InputError{want.missing(opts)}
 	}
 	if want.origin != "" {
-		sayf(opts.Output, "warning: %s, but the nodes do not report their version; to be sure of it, see `covey runtime install --help`", want.describe())
+		sayf(opts.Output, "warning: %s, but the nodes do not report their version; to be sure of it, run `covey runtime install %s`", want.describe(), want.proposed())
 	}
 	return interpreter{nodes: opts.Nodes}, nil
 }
@@ -174,9 +174,9 @@ func (r requirement) bounds() []string {
 	return regexp.MustCompile(`\d+(\.\d+)*`).FindAllString(r.allowed.String(), -1)
 }
 
-// candidates lists the versions to propose. The oldest current one is first, because pinned packages most
+// proposed returns a runtime that fits. It tries the oldest current version first, because pinned packages most
 // likely have builds for it. Outdated ones follow, newest first, and then any that the range names.
-func (r requirement) candidates() []string {
+func (r requirement) proposed() string {
 	all := slices.Clone(r.Current)
 	prefix := strings.TrimRight(all[0], "0123456789")
 	for n, _ := strconv.Atoi(all[0][len(prefix):]); n > 1; n-- {
@@ -186,7 +186,10 @@ func (r requirement) candidates() []string {
 		_, series := r.VersionIn(release)
 		all = append(all, series)
 	}
-	return all
+	if i := slices.IndexFunc(all, r.allows); i >= 0 {
+		r.Version = all[i]
+	}
+	return r.String()
 }
 
 // missing proposes a version that fits.
@@ -200,14 +203,10 @@ func (r requirement) missing(opts Options) error {
 	}
 	maps.DeleteFunc(have, func(name string, _ bool) bool { return name == r.Name || !strings.HasPrefix(name, r.Name) })
 	reason := fmt.Sprintf("%s, and the cluster has %s", r.describe(), cmp.Or(strings.Join(slices.Sorted(maps.Keys(have)), ", "), "none"))
-	candidates := r.candidates()
-	if i := slices.IndexFunc(candidates, r.allows); i >= 0 {
-		r.Version = candidates[i]
-	}
-	if _, err := language.Parse(r.String()); err != nil {
+	if language.Check(r.proposed()) != nil {
 		return fmt.Errorf("%s; choose a version with --base, such as %s%s", reason, r.Name, r.Current[0])
 	}
-	return &MissingRuntimeError{Name: r.String(), Reason: reason}
+	return &MissingRuntimeError{Name: r.proposed(), Reason: reason}
 }
 
 func (r requirement) describe() string {
@@ -244,6 +243,9 @@ func (s *Source) requirement(t *target, code *Code) (requirement, error) {
 		}
 	}
 	want := requirement{Runtime: language.Runtime{Language: language.Named(s.languageOf(t, code))}}
+	if want.Name == "dotnet" {
+		want.readRuntimeConfig(t)
+	}
 	if t.kind != directory {
 		return want, nil
 	}
@@ -261,9 +263,41 @@ func (s *Source) requirement(t *target, code *Code) (requirement, error) {
 	return want, nil
 }
 
-// readVersion reads the files of version managers. A value without a version, such as "lts/*" or "system", asks for none.
+// pin asks for the series of the first version in text, and reports whether there is one.
+func (r *requirement) pin(text, origin string) bool {
+	_, version := r.VersionIn(text)
+	named, err := language.Parse(r.Name + version)
+	if err != nil {
+		return false
+	}
+	r.Runtime, r.origin = named, origin
+	return true
+}
+
+// readRuntimeConfig reads the framework for which a .NET package was published.
+func (r *requirement) readRuntimeConfig(t *target) {
+	for _, name := range t.matching(func(f archive.File) bool { return topLevel(f, ".json") }) {
+		if !strings.HasSuffix(name, ".runtimeconfig.json") {
+			continue
+		}
+		text, _ := archive.ReadText(t.files, name) // packaging reports the error
+		options := gjson.Get(text, "runtimeOptions")
+		if r.pin(cmp.Or(options.Get("framework.version").Str, options.Get("frameworks.0.version").Str), name) {
+			return
+		}
+	}
+}
+
+// readVersion reads the files that name one version. A value without a version, such as "lts/*" or "system", asks for none.
 func (r *requirement) readVersion(dir string) error {
-	files := map[string][]string{manifest.Python: {".python-version", "runtime.txt"}, manifest.NodeJS: {".nvmrc", ".node-version"}, "ruby": {".ruby-version"}}
+	files := map[string][]string{
+		manifest.Python: {".python-version", "runtime.txt", "Pipfile"},
+		manifest.NodeJS: {".nvmrc", ".node-version"},
+		"ruby":          {".ruby-version"},
+		"java":          {"system.properties"},
+	}
+	// In a file with other settings, this comes before the version. Java 8 is also called 1.8.
+	keys := map[string]string{"Pipfile": `python_(?:full_)?version\s*=`, "system.properties": `java\.runtime\.version\s*[=:]\s*(?:1\.)?`}
 	codenames := strings.NewReplacer("lts/dubnium", "10", "lts/erbium", "12", "lts/fermium", "14", "lts/gallium", "16",
 		"lts/hydrogen", "18", "lts/iron", "20", "lts/jod", "22", "lts/krypton", "24", "lts/-", "#")
 	for _, name := range files[r.Name] {
@@ -271,14 +305,13 @@ func (r *requirement) readVersion(dir string) error {
 		if err != nil {
 			return err
 		}
-		for line := range strings.Lines(codenames.Replace(strings.ToLower(text))) {
-			line, _, _ = strings.Cut(line, "#")
+		values := regexp.MustCompile(`(?m)^\s*` + keys[name] + `([^#\n]*)`)
+		for _, match := range values.FindAllStringSubmatch(codenames.Replace(strings.ToLower(text)), -1) {
+			line := match[1]
 			if other := regexp.MustCompile(`^(pypy|graalpy|jython|jruby|truffleruby)`).FindString(line); other != "" {
 				return inputf("%s asks for %s, which Covey does not provide; choose a runtime with --base, or deploy an image", name, other)
 			}
-			_, version := r.VersionIn(line)
-			if named, err := language.Parse(r.Name + version); err == nil {
-				r.Runtime, r.origin = named, name
+			if r.pin(line, name) {
 				return nil
 			}
 		}
@@ -286,7 +319,7 @@ func (r *requirement) readVersion(dir string) error {
 	return nil
 }
 
-// readRange reads requires-python or engines.
+// readRange reads requires-python, engines or a Gemfile's ruby line.
 func (r *requirement) readRange(dir string) (err error) {
 	var text, origin string
 	syntax := semver.NPM
@@ -302,7 +335,12 @@ func (r *requirement) readRange(dir string) (err error) {
 		}
 	case manifest.NodeJS:
 		file, _ := readPackageJSON(dir) // likewise
-		text, origin = gjson.Get(file.text, "engines.node").String(), "engines in package.json"
+		text, origin = excludeMajors(gjson.Get(file.text, "engines.node").String()), "engines in package.json"
+	case "ruby":
+		file, _ := readText(dir, "Gemfile") // packaging reports the error
+		line := regexp.MustCompile(`(?m)^ruby[ (]+(['"][\d.~<>=! ]+['"][, ]*)+`).FindString(file)
+		limits := regexp.MustCompile(`[~<>=!]* *\d[\d.]*`).FindAllString(line, -1)
+		text, origin, syntax = strings.Join(limits, ", "), "the Gemfile", semver.RubyGems
 	}
 	if text == "" {
 		return nil
@@ -312,6 +350,17 @@ func (r *requirement) readRange(dir string) (err error) {
 	}
 	r.origin = origin
 	return nil
+}
+
+// excludeMajors rewrites >20 as >=21, which is what npm means. Package semver would allow 20.0.1.
+func excludeMajors(text string) string {
+	return regexp.MustCompile(`>\s*v?\d[\w.*]*`).ReplaceAllStringFunc(text, func(limit string) string {
+		major, err := strconv.Atoi(strings.Trim(limit, "> v.xX*"))
+		if err != nil {
+			return limit // it names a minor version
+		}
+		return ">=" + strconv.Itoa(major+1)
+	})
 }
 
 // languageOf returns the language whose interpreter runs a function, or "".

@@ -17,7 +17,7 @@ func TestProjectChoosesItsInterpreter(t *testing.T) {
 	}
 	usual := []wire.Platform{node("amd64", "3.11")}
 	var installed []wire.Runtime
-	for _, name := range []string{"nodejs22", "nodejs24", "python3.13", "python3.14-ffmpeg", "python3.9"} {
+	for _, name := range []string{"nodejs22", "nodejs24", "python3.13", "python3.14-ffmpeg", "python3.9", "java8", "java17", "java21", "ruby3.3", "ruby3.4", "ruby4.0", "dotnet8", "dotnet10"} {
 		installed = append(installed, wire.Runtime{Name: name, Current: wire.RuntimeImage{Artifacts: []wire.Artifact{{Arch: "amd64"}}}})
 	}
 	const py, js, web = "main.py", "index.js", "runtime: http\ncommand: "
@@ -57,6 +57,17 @@ func TestProjectChoosesItsInterpreter(t *testing.T) {
 		{"another language's file", py, web + "python3 main.py", ".nvmrc", "26", "http on any", usual},
 		{"lambda's name", js, "runtime: lambda\nenv: {AWS_EXECUTION_ENV: AWS_Lambda_nodejs26.x}", "", "", "install nodejs26", usual},
 		{"lambda's handler", py, "runtime: lambda\nhandler: main.handler", ".python-version", "3.13", "lambda on python3.13", usual},
+		{"above a major version", js, "", "package.json", engines(">24"), "install nodejs26", usual},
+		{"above a minor version", js, "", "package.json", engines(">24.1"), "nodejs on nodejs24", usual},
+		{"Pipfile", py, "", "Pipfile", "[packages]\npypyodbc = '==3.9'\n[requires]\npython_version = '3.12'", "install python3.12", usual},
+		{"Gemfile", "a.rb", web + "ruby a.rb", "Gemfile", "gem 'a', '4.0'\nruby \"3.3.1\", patchlevel: '55'", "http on ruby3.3", usual},
+		{"Gemfile's range", "a.rb", web + "ruby a.rb", "Gemfile", "ruby '>= 3.2', '< 4.0'", "http on ruby3.4", usual},
+		{"Gemfile's series", "a.rb", web + "ruby a.rb", "Gemfile", "ruby '~> 3.3.0'", "http on ruby3.3", usual},
+		{"Gemfile's expression", "a.rb", web + "ruby a.rb", "Gemfile", "ruby file: '.tool-versions'", "http on ruby4.0", usual},
+		{"system.properties", "A.class", web + "java A", "system.properties", "maven.version=3.9\njava.runtime.version=17", "http on java17", usual},
+		{"Java's old name", "A.class", web + "java A", "system.properties", "java.runtime.version = 1.8", "http on java8", usual},
+		{"framework", "A.dll", "handler: A::B::C", "A.runtimeconfig.json", `{"runtimeOptions": {"framework": {"version": "8.0.0"}}}`, "lambda on dotnet8", usual},
+		{"frameworks", "A.dll", web + "dotnet A.dll", "A.runtimeconfig.json", `{"runtimeOptions": {"frameworks": [{"version": "8.0.0"}]}}`, "http on dotnet8", usual},
 		{"one architecture", py, "runtime: python3.13", "", "", "python on python3.13amd64", append(usual, node("arm64", "3.11"))},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
