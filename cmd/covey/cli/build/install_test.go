@@ -61,13 +61,13 @@ func save(t *testing.T, dir, name, content string) {
 }
 
 // writeWheel writes a native package whose module holds its version and tag.
-func writeWheel(t *testing.T, dir, version, tag string) {
+func writeWheel(t *testing.T, dir, version, tag string, metadata ...string) {
 	t.Helper()
 	info := "quail-" + version + ".dist-info/"
 	var wheel strings.Builder
 	if err := archive.Pack(&wheel, os.DirFS(tree(t, map[string]string{
 		"quail/__init__.py": version + " " + tag, "quail/fast.so": amd64, info + "RECORD": "",
-		info + "METADATA": "Metadata-Version: 2.1\nName: quail\nVersion: " + version + "\n",
+		info + "METADATA": "Metadata-Version: 2.1\nName: quail\nVersion: " + version + "\n" + strings.Join(metadata, "\n"),
 		info + "WHEEL":    "Wheel-Version: 1.0\nRoot-Is-Purelib: false\nTag: " + tag + "\n",
 	})), archive.Options{}); err != nil {
 		t.Fatal(err)
@@ -111,6 +111,22 @@ func TestIntegrationPythonPackagesFitTheNodes(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestIntegrationPipInstallsForANewerPython(t *testing.T) {
+	testenv.Program(t, "/usr/bin/python3", "-c", "import pip")
+	isolate(t, "/usr/bin")
+	wheels := t.TempDir()
+	writeWheel(t, wheels, "1.0", "py3-none-any", "Requires-Python: >=3.40")
+	writeWheel(t, wheels, "2.0", "py3-none-any", "Requires-Python: >=3.41")
+	hashed := "quail==1.0 --hash=sha256:" + sh(t, wheels, "sha256sum quail-1.0* | cut -c-64")
+	for _, requirement := range []string{"quail", hashed} {
+		dir := tree(t, map[string]string{"main.py": "", "requirements.txt": "--no-index\n--find-links " + wheels + "\n" + requirement})
+		code, said := makeFor(t, dir, wire.Platform{OS: "linux", Arch: "amd64", Versions: map[string]string{"python": "3.40"}})
+		if !exists(unzip(t, code.Artifacts[0]) + "/vendor/quail-1.0.dist-info") {
+			t.Errorf("%s did not give version 1.0:\n%s", requirement, said)
+		}
 	}
 }
 

@@ -271,20 +271,21 @@ func (p *pythonProject) installWheels(ctx context.Context, platform wire.Platfor
 		os.WriteFile(constraints, []byte(strings.Join(p.constraints, "\n")), 0o600)); err != nil {
 		return err
 	}
-	inputs, target := []string{"-r", requirements}, []string{"--target", out}
+	inputs := []string{"-r", requirements}
 	if len(p.constraints) > 0 {
 		inputs = append(inputs, "-c", constraints)
 	}
 	if p.locked {
 		inputs = append(inputs, "--no-deps")
 	}
+	var target []string
 	version := platform.Versions[manifest.Python]
 	if version != "" {
 		target = append(target, "--python-version", version)
 	}
 	machine := machineOf(platform)
 	if _, err := exec.LookPath("uv"); err == nil {
-		uv := []string{"uv", "pip", "install", "--link-mode=copy", fmt.Sprintf("--python-platform=%s-manylinux_2_%d", machine, glibcMinor)}
+		uv := []string{"uv", "pip", "install", "--link-mode=copy", "--target", out, fmt.Sprintf("--python-platform=%s-manylinux_2_%d", machine, glibcMinor)}
 		return runTool(ctx, p.dir, output, slices.Concat(uv, target, inputs)...)
 	}
 
@@ -292,18 +293,28 @@ func (p *pythonProject) installWheels(ctx context.Context, platform wire.Platfor
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(p.requirements, func(line string) bool { return strings.Contains(line, ";") }) {
-		same := fmt.Sprintf("import sys, platform; sys.exit(not (sys.version + '.').startswith(%q) or sys.platform != 'linux' or platform.machine() != %q)", version, machine)
-		if tool(ctx, p.dir, pip[0], "-c", same).Run() != nil {
-			return inputf("some requirements have conditions, which pip would evaluate for this machine instead of the nodes; install uv")
-		}
+	same := fmt.Sprintf("import sys, platform; sys.exit(not (sys.version + '.').startswith(%q) or sys.platform != 'linux' or platform.machine() != %q)", version, machine)
+	differs := tool(ctx, p.dir, pip[0], "-c", same).Run() != nil
+	if differs && slices.ContainsFunc(p.requirements, func(line string) bool { return strings.Contains(line, ";") }) {
+		return inputf("some requirements have conditions, which pip would evaluate for this machine instead of the nodes; install uv")
 	}
-	install := slices.Concat(pip, []string{"install", "--only-binary=:all:", "--no-compile", "--no-warn-conflicts", "--find-links", work}, target, inputs)
+	wanted := slices.Concat([]string{"--only-binary=:all:", "--find-links", work}, target, inputs)
 	for minor := glibcMinor; minor >= 5; minor-- {
-		install = append(install, fmt.Sprintf("--platform=manylinux_2_%d_%s", minor, machine))
+		wanted = append(wanted, fmt.Sprintf("--platform=manylinux_2_%d_%s", minor, machine))
 	}
-	install = append(install, "--platform=manylinux2014_"+machine, "--platform=linux_"+machine)
-	if err = runTool(ctx, p.dir, output, install...); err == nil {
+	wanted = append(wanted, "--platform=manylinux2014_"+machine, "--platform=linux_"+machine)
+	install := func() error {
+		command := slices.Concat(pip, []string{"install", "--no-compile", "--no-warn-conflicts", "--target", out}, wanted)
+		if differs {
+			pins, err := p.pinWheels(ctx, slices.Concat(pip, []string{"download", "-q"}, wanted), work, output)
+			if err != nil {
+				return err
+			}
+			command = append(command, "--ignore-requires-python", "-c", pins)
+		}
+		return runTool(ctx, p.dir, output, command...)
+	}
+	if install() == nil {
 		return nil
 	}
 	// For another platform, pip installs only wheels. One that is built here fits if it is
@@ -312,7 +323,27 @@ func (p *pythonProject) installWheels(ctx context.Context, platform wire.Platfor
 	if err := runTool(ctx, p.dir, output, slices.Concat(pip, []string{"wheel", "-q", "--prefer-binary", "--wheel-dir", work}, inputs)...); err != nil {
 		return err
 	}
-	return runTool(ctx, p.dir, output, install...)
+	return install()
+}
+
+// pinWheels runs `pip download`, and returns a constraints file with the versions that it chose. In pip 23, which
+// Debian 12 has, `pip install` compares a package's Requires-Python with its own interpreter despite --python-version.
+func (p *pythonProject) pinWheels(ctx context.Context, download []string, work string, output io.Writer) (string, error) {
+	dir, err := os.MkdirTemp(work, "")
+	if err != nil {
+		return "", err
+	}
+	if err := runTool(ctx, p.dir, output, append(download, "--dest", dir)...); err != nil {
+		return "", err
+	}
+	var pins []byte
+	wheels, _ := fs.Glob(os.DirFS(dir), "*-*.whl") // the pattern is valid
+	for _, name := range wheels {
+		parts := strings.Split(name, "-")
+		pins = fmt.Appendf(pins, "%s==%s\n", parts[0], parts[1])
+	}
+	path := filepath.Join(dir, "pins.txt")
+	return path, os.WriteFile(path, pins, 0o600)
 }
 
 // findPip prefers the nodes' version of Python, because pip evaluates environment markers
