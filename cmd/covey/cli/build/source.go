@@ -187,6 +187,9 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		return nil, err
 	}
 	sayf(opts.Output, "runtime %s%s", code.Runtime, chosen.text)
+	if t.has("Dockerfile") && s.Manifest.Base == "" {
+		sayf(opts.Output, "note: the Dockerfile is not used; for its versions and system packages, build it and deploy with --image")
+	}
 	opts.Nodes = chosen.nodes
 	if err := s.addLayers(ctx, t, opts); err != nil {
 		return nil, err

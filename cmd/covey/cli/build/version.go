@@ -384,6 +384,8 @@ func (s *Source) languageOf(t *target, code *Code) string {
 		return programs[program]
 	case t.has("requirements.txt", "pyproject.toml", ".python-version"):
 		return manifest.Python
+	case t.has("system.properties", "pom.xml", "gradlew"):
+		return "java"
 	case t.has("Gemfile"):
 		return "ruby"
 	case t.has("package.json") && !t.has("composer.json"): // last, because other projects have one for their assets

@@ -15,14 +15,58 @@ import (
 // useProcfile takes the command of the web process.
 func (p *project) useProcfile(file string) error {
 	text, err := readText(p.dir, file)
+	if err != nil {
+		return err
+	}
+	var web string
 	for _, line := range regexp.MustCompile(`(?m)^([\w-]+):[ \t]*(.*\S)`).FindAllStringSubmatch(text, -1) {
 		if line[1] == "web" {
-			p.serve(line[2], "the Procfile has a web process")
+			web = line[2]
 		} else {
 			sayf(p.Output, "warning: the Procfile's %s process does not run; deploy its command as a job (runtime: exec, job: true)", line[1])
 		}
 	}
-	return err
+	if web == "" || p.m.Handler != "" {
+		return nil
+	}
+	if server := regexp.MustCompile(`heroku-php-\w+`).FindString(web); server != "" {
+		return inputf("the Procfile runs %s, which only Heroku's buildpack has; deploy an image with PHP and a web server (--image), "+
+			"or run `composer install` and set a command such as `php -S 0.0.0.0:$PORT -t web` in %s", server, manifest.FileName)
+	}
+	because := "the Procfile has a web process"
+	if p.lacksStaticFiles() && !strings.Contains(web, "collectstatic") {
+		web = collectStatic + withShell(web)
+		because += ", and WhiteNoise needs Django's static files"
+	}
+	p.serve(web, because)
+	return p.checkBuilt()
+}
+
+// collectStatic precedes a Django server. It runs in the instance, which has the project's Python, packages and secrets.
+const collectStatic = "python3 manage.py collectstatic --noinput && exec "
+
+// lacksStaticFiles reports whether a Django project serves static files that Heroku would have collected. Without
+// them, the server starts and then answers 500.
+func (p *project) lacksStaticFiles() bool {
+	handled := p.find("staticfiles/staticfiles.json") != "" || p.m.HasEnv("DISABLE_COLLECTSTATIC")
+	return !handled && p.find("manage.py") != "" && p.dependsOn("whitenoise")
+}
+
+// checkBuilt proposes a build command if the project lacks what a buildpack would have made.
+func (p *project) checkBuilt() error {
+	if p.m.Build != "" || p.m.NoInstall {
+		return nil
+	}
+	for _, b := range []struct{ file, output, command string }{
+		{"pom.xml", "target", "mvn -q -DskipTests package"},
+		{"gradlew", "build", "./gradlew assemble"},
+		{"Gemfile", "vendor/bundle", "bundle config set --local path vendor/bundle && bundle install  # with the nodes' Ruby and platform"},
+	} {
+		if p.find(b.file) != "" && p.find(b.output+" */"+b.output) == "" {
+			return proposal(p.dir, b.file+" without "+b.output, "build: "+b.command)
+		}
+	}
+	return nil
 }
 
 // useStartScript takes the start script as it is. Where it can, it saves the time and the memory of npm.
@@ -66,10 +110,15 @@ func (p *project) serve(command, because string) {
 	if p.m.Handler != "" {
 		return
 	}
+	p.m.Runtime, p.m.Handler, p.because = manifest.HTTP, withShell(command), because
+}
+
+// withShell passes a command to a shell if it needs one.
+func withShell(command string) string {
 	if regexp.MustCompile("^(\\w+=|exec )|[;&|<>*$`]").MatchString(regexp.MustCompile(`\$PORT\b`).ReplaceAllString(command, "")) {
-		command = "sh -c '" + strings.ReplaceAll(command, "'", `'\''`) + "'"
+		return "sh -c '" + strings.ReplaceAll(command, "'", `'\''`) + "'"
 	}
-	p.m.Runtime, p.m.Handler, p.because = manifest.HTTP, command, because
+	return command
 }
 
 // runBuildScript runs the build scripts of a web app and of the members of its workspace that it uses, unless
