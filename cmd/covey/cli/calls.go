@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -47,7 +46,7 @@ func (r *release) callOf(function string, domains []wire.Domain) string {
 	switch {
 	case best.Route != "":
 		return curlRoute(node, r.app, best, domains)
-	case r.code[function].runtime == manifest.HTTP:
+	case r.code[function].web:
 		return curlNode(tokenHeader, node+"/function/"+function+"."+r.app+"/")
 	}
 	return invoke + " -d '{}'"

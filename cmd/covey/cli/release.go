@@ -52,8 +52,8 @@ type release struct {
 type packaged struct {
 	files []build.Artifact
 	image *pull.Image
-	// runtime is the stated or the detected one.
-	runtime string
+	// web means that it takes HTTP requests without a route.
+	web bool
 }
 
 func (r *release) close() {
@@ -188,8 +188,12 @@ func (r *release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 		if made.Static {
 			r.serveFiles(src.Manifest, made.SinglePage)
 		}
+		if err := r.serveTemplate(ctx, src.Manifest.Name, made.Routes); err != nil {
+			return err
+		}
+		code.web = made.Worker
 	}
-	code.runtime = spec.Runtime
+	code.web = code.web || spec.Runtime == manifest.HTTP
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.spec.Functions[src.Manifest.Name], r.code[src.Manifest.Name] = wire.AppFunction{FunctionSpec: spec}, code
@@ -208,6 +212,40 @@ func (r *release) serveFiles(m *manifest.Manifest, singlePage bool) {
 		t.StaticFallback = "index.html"
 	}
 	r.spec.Triggers[manifest.DefaultRoute(m.Name)] = t
+}
+
+// serveTemplate gives a single function without triggers the routes of its template, since a handler for API Gateway
+// fails on any other event. They need a token, because Covey does not apply the template's authorizers.
+func (r *release) serveTemplate(ctx context.Context, function string, routes []wire.TriggerSpec) error {
+	if len(routes) == 0 || r.file.Whole { // from here on, no other function shares r.spec
+		return nil
+	}
+	if t, ok := r.spec.Triggers[manifest.DefaultRoute(function)]; ok { // its domains have added this one
+		t.Payload = routes[0].Payload
+		r.spec.Triggers[manifest.DefaultRoute(function)] = t
+	}
+	if len(r.spec.Triggers) > 0 {
+		return nil
+	}
+	existing, err := r.c.Triggers(ctx, r.app, "")
+	if err != nil {
+		return fmt.Errorf("list triggers: %w", err)
+	}
+	for i, t := range routes {
+		name := manifest.TemplateRoute(function, i)
+		takes := func(other wire.Trigger) bool {
+			return other.Route == t.Route && other.Name != name && len(other.Domains) == 0
+		}
+		if slices.ContainsFunc(existing, takes) {
+			r.say("warning: the app %s already has the template's route %s; to serve both, deploy with another --app", r.app, t.Route)
+			continue
+		}
+		r.say("note: the template's route needs a token; to open it, add this to the triggers of %s:\n  %s: {route: %q, payload: %q, auth: public}",
+			manifest.FileName, name, t.Route, t.Payload)
+		t.Function = function
+		r.spec.Triggers[name] = t
+	}
+	return nil
 }
 
 func hashFile(path string) (wire.Layer, error) {

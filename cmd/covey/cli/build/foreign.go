@@ -21,7 +21,11 @@ func (p *project) useLambdaTemplate(string) error {
 			text, _ := readText(root, file) // it may be another user's
 			all := manifest.ParseLambdaTemplate(text)
 			if root != p.dir || p.m.Code != "" {
-				all = slices.DeleteFunc(all, func(f manifest.LambdaFunction) bool { return filepath.Join(root, f.Code) != p.dir })
+				all = slices.DeleteFunc(all, func(f manifest.LambdaFunction) bool {
+					code := filepath.Join(root, f.Code)
+					builtHere := p.m.Build != "" && f.Handler == p.m.Handler && isWithin(code, p.dir)
+					return code != p.dir && !builtHere
+				})
 			}
 			if len(all) > 0 {
 				return p.useLambdaFunction(root, file, all)
@@ -33,7 +37,7 @@ func (p *project) useLambdaTemplate(string) error {
 
 // useLambdaFunction selects a template's function by the manifest's handler and name.
 func (p *project) useLambdaFunction(root, file string, all []manifest.LambdaFunction) error {
-	p.m.Runtime, p.because = manifest.Lambda, file+" describes it; its events, memory, timeout and layers belong in "+manifest.FileName
+	p.m.Runtime, p.because = manifest.Lambda, file+" describes it; its memory, timeout, layers and events other than HTTP belong in "+manifest.FileName
 	all = slices.DeleteFunc(all, func(f manifest.LambdaFunction) bool { return p.m.Handler != "" && f.Handler != p.m.Handler })
 	if i := slices.IndexFunc(all, func(f manifest.LambdaFunction) bool { return f.Name == p.m.Name }); i >= 0 {
 		all = all[i : i+1]
@@ -43,7 +47,13 @@ func (p *project) useLambdaFunction(root, file string, all []manifest.LambdaFunc
 	} else if len(all) > 1 {
 		settings := "app: my-app\nfunctions:"
 		for _, f := range all {
-			settings += fmt.Sprintf("\n  %s: {runtime: lambda, code: %q, handler: %q}", f.Name, f.Code, f.Handler)
+			settings += fmt.Sprintf("\n  %s:\n    %s", f.Name, strings.Join(lambdaSettings(root, f), "\n    "))
+			if len(f.Routes) > 0 {
+				settings += "\n    triggers:  # callers need a token, unless you add auth: public"
+			}
+			for i, t := range f.Routes {
+				settings += fmt.Sprintf("\n      %s: {route: %q, payload: %q}", manifest.TemplateRoute(f.Name, i), t.Route, t.Payload)
+			}
 		}
 		return proposal(root, "several functions in "+file, settings)
 	}
@@ -52,10 +62,17 @@ func (p *project) useLambdaFunction(root, file string, all []manifest.LambdaFunc
 	if f.Handler == "" || !exists(code) || !isWithin(root, code) {
 		return inputf("%s names no handler and no code in this folder for %s; build it, and set image, or code and handler, in %s", file, f.Name, manifest.FileName)
 	}
+	if command, _ := lambdaBuild(root, f); command != "" && p.m.Build == "" {
+		return proposal(root, "source code in "+file, strings.Join(lambdaSettings(root, f), "\n"))
+	}
+	p.source.routes = f.Routes
 	if p.m.Handler = f.Handler; code != p.dir {
 		p.source.Path = code
 	}
 	if language := strings.TrimRight(f.Runtime, "0123456789.x"); slices.Contains([]string{"python", "nodejs", "java", "dotnet", "ruby"}, language) {
+		if !p.m.HasEnv("AWS_EXECUTION_ENV") && !p.m.HasEnv("COVEY_LAMBDA_RUNTIME") {
+			p.source.runtimeFrom = file
+		}
 		p.m.DefaultEnv("AWS_EXECUTION_ENV", "AWS_Lambda_"+f.Runtime)
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Env)) {
@@ -66,6 +83,30 @@ func (p *project) useLambdaFunction(root, file string, all []manifest.LambdaFunc
 		}
 	}
 	return nil
+}
+
+// lambdaSettings returns the lines to propose for a template's function.
+func lambdaSettings(root string, f manifest.LambdaFunction) []string {
+	command, code := lambdaBuild(root, f)
+	lines := []string{"runtime: lambda", fmt.Sprintf("code: %q", code), fmt.Sprintf("handler: %q", f.Handler)}
+	if command != "" {
+		lines = append(lines, "build: "+command)
+	}
+	return lines
+}
+
+// lambdaBuild returns the command that builds a template's function, if it needs one, and the folder to deploy.
+func lambdaBuild(root string, f manifest.LambdaFunction) (command, code string) {
+	source := project{dir: filepath.Join(root, f.Code)}
+	switch {
+	case strings.HasPrefix(f.Runtime, "java") && source.find("pom.xml") != "":
+		const goals = "compile dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=target/classes/lib"
+		return fmt.Sprintf("mvn -q -f %q %s", f.Code, goals), path.Join(f.Code, "target/classes")
+	case strings.HasPrefix(f.Runtime, "dotnet") && source.find("*.[cf]sproj") != "":
+		code = path.Join(f.Code, "bin/publish")
+		return fmt.Sprintf("dotnet publish %q -o %q", f.Code, code), code
+	}
+	return "", f.Code
 }
 
 // useWorker applies a Cloudflare Worker's main, vars and assets.
@@ -95,6 +136,7 @@ func (p *project) useWorker(file string) error {
 		sayf(p.Output, "warning: the Worker runs without the %s of %s", names, file)
 	}
 	p.m.Runtime, p.because = manifest.NodeJS, file+" describes a Worker"
+	p.source.worker = true
 	if w.Main != "" {
 		p.m.Handler = cmp.Or(p.m.Handler, strings.TrimSuffix(path.Clean(w.Main), path.Ext(w.Main))+".handler")
 	}

@@ -162,6 +162,8 @@ func (t *target) goProgram(runtime string, m *manifest.Manifest) (pkg, args stri
 	case t.has(path.Clean(program)) || path.IsAbs(program) || path.Ext(program) != "" && !installed:
 	case module != "" && program != "" && name != bootstrap && exists(filepath.Join(t.path, "cmd", name)):
 		return "cmd/" + name, args
+	case module != "" && program == "bin/"+name && t.has(name+"/main.go"): // the Serverless Framework's layout
+		return name, args
 	case t.goMain() != "" && (program == "" || name == bootstrap || installed || program == "./"+name || program == "bin/"+name):
 		return ".", args
 	}

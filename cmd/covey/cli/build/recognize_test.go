@@ -109,13 +109,13 @@ func TestAJarBringsItsClassPath(t *testing.T) {
 
 func TestCommandsSelectTheProgramToCompile(t *testing.T) {
 	t.Parallel()
-	s, _ := loadOne(tree(t, map[string]string{"go.mod": "module a.com/shop/v2\n", "main.go": "package main", "cmd/bootstrap/a.go": "", "cmd/api/a.go": ""}))
+	s, _ := loadOne(tree(t, map[string]string{"go.mod": "module a.com/shop/v2\n", "main.go": "package main", "cmd/bootstrap/a.go": "", "cmd/api/a.go": "", "hello/main.go": ""}))
 	module, err := s.target(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer module.close()
-	for command, want := range map[string]string{"bootstrap": ".|", "shop -v": ".|-v", "bin/api": "cmd/api|", "go run main.go b.go -v": ".|-v", "./gone.sh up": "|", "sh -c x": "|"} {
+	for command, want := range map[string]string{"bootstrap": ".|", "shop -v": ".|-v", "bin/api": "cmd/api|", "bin/hello": "hello|", "go run main.go b.go -v": ".|-v", "./gone.sh up": "|", "sh -c x": "|"} {
 		s.Manifest.Handler = command
 		if pkg, args := module.goProgram(manifest.HTTP, s.Manifest); pkg+"|"+args != want {
 			t.Errorf("%s: package %q, arguments %q", command, pkg, args)

@@ -23,7 +23,7 @@ Resources:
 	serverlessFile = `
 provider: {name: aws, runtime: nodejs22.x, environment: {STAGE: "${sls:stage}"}}
 functions:
-  one: {handler: a.one}
+  one: {handler: a.one, events: [http: GET one]}
   two: {handler: a.two, runtime: nodejs20.x}`
 )
 
@@ -99,9 +99,28 @@ func TestTheProposalForSeveralFunctionsDeploysEach(t *testing.T) {
 	if err != nil || len(sources) != 2 {
 		t.Fatalf("%d functions in %q: %v", len(sources), settings, err)
 	}
+	if got := sources[0].Manifest.Triggers["one.1"]; got.Route != "GET /one" || got.Payload != "1.0" {
+		t.Errorf("the route is %+v", got)
+	}
 	for i, want := range []string{"a.one map[AWS_EXECUTION_ENV:AWS_Lambda_nodejs22.x]", "a.two map[AWS_EXECUTION_ENV:AWS_Lambda_nodejs20.x]"} {
 		if got := recognized(t, sources[i]); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestTheProposalForABuildKeepsTheTemplate(t *testing.T) {
+	t.Parallel()
+	for runtime, files := range map[string][2]string{"java21": {"src/pom.xml", "src/target/classes/A.class"}, "dotnet8": {"src/A.csproj", "src/bin/publish/A.dll"}} {
+		dir := tree(t, map[string]string{"template.yaml": strings.Replace(samTemplate, "python3.12", runtime, 1), files[0]: "", files[1]: ""})
+		_, settings, _ := strings.Cut(packaged(t, dir), "\n\n")
+		save(t, dir, manifest.FileName, settings)
+		s, err := loadOne(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := recognized(t, s); s.Manifest.Code != filepath.Dir(files[1]) || !strings.Contains(got, "A:own AWS_EXECUTION_ENV:AWS_Lambda_"+runtime) {
+			t.Errorf("got %q from %q", got, settings)
 		}
 	}
 }

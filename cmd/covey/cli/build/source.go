@@ -41,6 +41,11 @@ type Source struct {
 
 	// borrowed means that Path is a built file, and Manifest is that of the working directory.
 	borrowed bool
+	// runtimeFrom names the template that has set Lambda's variable for the runtime, if one has.
+	runtimeFrom string
+	// routes and worker come from another platform's file; see Code.
+	routes []wire.TriggerSpec
+	worker bool
 }
 
 // Load reads the app or the function at path, which need not have a manifest. The sources are
@@ -135,6 +140,10 @@ type Code struct {
 	Artifacts              []Artifact
 	// Env holds the manifest's variables, and those of another platform's file.
 	Env map[string]string
+	// Routes holds the HTTP events of a Lambda function's template.
+	Routes []wire.TriggerSpec
+	// Worker means that the handler takes HTTP requests rather than events.
+	Worker bool
 	// Static means that SiteDir is a site that needs a route. With SinglePage, its index.html handles all other paths.
 	Static, SinglePage bool
 }
@@ -173,7 +182,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		return nil, err
 	}
 	defer func() { t.close() }()
-	code := &Code{Runtime: s.Manifest.Runtime, Handler: s.Manifest.Handler, Env: s.Manifest.Env}
+	code := &Code{Runtime: s.Manifest.Runtime, Handler: s.Manifest.Handler, Env: s.Manifest.Env, Routes: s.routes, Worker: s.worker}
 	if code.Runtime == "" {
 		if code.Runtime, err = t.detectRuntime(ctx, s.Manifest, opts.Output); err != nil {
 			return nil, err
