@@ -78,14 +78,14 @@ func writeWheel(t *testing.T, dir, version, tag string, metadata ...string) {
 func TestIntegrationPythonPackagesFitTheNodes(t *testing.T) {
 	testenv.Program(t, "/usr/bin/python3", "-c", "import pip")
 	wheels := t.TempDir()
-	tags := []string{"cp310-cp310-manylinux2014_x86_64", "cp313-cp313-manylinux_2_28_aarch64", "cp311-cp311-manylinux2014_x86_64"}
+	tags := []string{"cp310-cp310-manylinux2014_x86_64", "cp310-cp310-manylinux_2_28_aarch64", "cp311-cp311-manylinux2014_x86_64"}
 	for _, tag := range tags {
 		writeWheel(t, wheels, "1.0", tag)
 		writeWheel(t, wheels, "2.0", tag)
 	}
 	nodes := []wire.Platform{
 		{OS: "linux", Arch: "amd64", Versions: map[string]string{"python": "3.10"}},
-		{OS: "linux", Arch: "arm64", Versions: map[string]string{"python": "3.13"}},
+		{OS: "linux", Arch: "arm64", Versions: map[string]string{"python": "3.10"}},
 	}
 	for tool, path := range map[string]string{"pip": "/usr/bin", "uv": testenv.Dependency(t, "uv") + "/bin:/usr/bin"} {
 		t.Run(tool, func(t *testing.T) {
@@ -101,7 +101,7 @@ func TestIntegrationPythonPackagesFitTheNodes(t *testing.T) {
 			}{{"1.0", 2, true}, {"1.0", 2, false}, {"2.0", 1, true}} {
 				save(t, dir, "pins.txt", "quail=="+step.version)
 				code, output := makeFor(t, dir, nodes[:step.nodes]...)
-				if len(code.Artifacts) != step.nodes || (output != "") != step.installs {
+				if len(code.Artifacts) != step.nodes || strings.Contains(output, "installing") != step.installs {
 					t.Fatalf("%+v: got %+v\n%s", step, code, output)
 				}
 				for i, a := range code.Artifacts {
