@@ -60,6 +60,9 @@ func curlRoute(node, app string, t wire.TriggerSpec, domains []wire.Domain) stri
 		if path = rest; method != "GET" && method != "ANY" {
 			flags = " -X " + method
 		}
+		if method == "POST" {
+			flags += " -H 'Content-Type: application/json' -d '{}'"
+		}
 	}
 	path = regexp.MustCompile(`\{.*?\}`).ReplaceAllStringFunc(path, func(parameter string) string {
 		if strings.HasSuffix(parameter, "*}") {

@@ -62,6 +62,9 @@ func (p *project) useLambdaFunction(root, file string, all []manifest.LambdaFunc
 	if f.Handler == "" || !exists(code) || !isWithin(root, code) {
 		return inputf("%s names no handler and no code in this folder for %s; build it, and set image, or code and handler, in %s", file, f.Name, manifest.FileName)
 	}
+	if f.Handler == "wsgi_handler.handler" && !exists(code+"/wsgi_handler.py") {
+		return proposal(root, "a handler that the plugin serverless-wsgi generates", "runtime: http\nbase: "+f.Runtime+"\ncommand: flask run  # or another WSGI server")
+	}
 	if command, _ := lambdaBuild(root, f); command != "" && p.m.Build == "" {
 		return proposal(root, "source code in "+file, strings.Join(lambdaSettings(root, f), "\n"))
 	}

@@ -38,9 +38,9 @@ func rules() []rule {
 
 		{files: npm, dependency: "@google-cloud/functions-framework", propose: google},
 		{files: "main.py", dependency: "functions-framework", propose: google},
-		{files: "*/wsgi.py", dependency: "whitenoise", propose: server + withShell(collectStatic+"gunicorn MODULE --threads 8")},
+		{files: "*/wsgi.py", dependency: "whitenoise", propose: server + withShell(collectStatic+"gunicorn MODULE --threads 8") + "  # the project must depend on gunicorn"},
 		{files: "*/wsgi.py", dependency: "django", propose: server + "gunicorn MODULE --threads 8  # the project must depend on gunicorn"},
-		{files: python, dependency: "fastapi", propose: server + "uvicorn MODULE:app --port $PORT"},
+		{files: python, dependency: "fastapi", propose: server + "uvicorn MODULE:app --port $PORT  # the project must depend on uvicorn"},
 		{files: python, dependency: "gunicorn", propose: server + "gunicorn MODULE:app --threads 8"},
 		{files: python, dependency: "flask", propose: server + "flask --app MODULE run"},
 		{files: npm, dependency: "nuxt", propose: server + "node .output/server/index.mjs"},

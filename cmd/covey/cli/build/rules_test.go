@@ -56,6 +56,7 @@ func TestStandardFilesDecide(t *testing.T) {
 		{"SAM, another runtime", "", files{"template.yaml": samTemplate, "covey.yaml": "runtime: python"}, "[python]  map[]"},
 		{"another tool's template", "", files{"template.yaml": "{{ if"}, undecided},
 		{"Serverless, by name", "", files{"serverless.yml": serverlessFile, "covey.yaml": "name: two"}, "[lambda] a.two"},
+		{"Serverless, WSGI", "", files{"serverless.yml": "provider: {name: aws}\nfunctions: {a: {handler: wsgi_handler.handler}}"}, "\nruntime: http"},
 		{"Worker", "", files{"package.json": `{"scripts": {"start": "wrangler dev"}}`, "wrangler.jsonc": `/* a */ {"main": "./src/w.ts", // it's "b"
 			"kv_namespaces": [], "vars": {"URL": "http://a/*,]", "N": 1,},}`}, `[nodejs] src/w.handler map[COVEY_NODEJS_WORKER:{"vars":{"N":1,"URL":"http://a/*,]"}} URL:http://a/*,]]`},
 		{"Worker, bindings", "", files{"wrangler.toml": bound}, "uses kv_namespaces, triggers.crons,"},
