@@ -124,32 +124,18 @@ func BenchmarkWarm(b *testing.B) {
 	}
 }
 
-// BenchmarkHash hashes a megabyte in the module, with its checkpoints and without them.
+// BenchmarkHash hashes a megabyte in the module.
 func BenchmarkHash(b *testing.B) {
 	event := bytes.Repeat([]byte("0123456789abcdef"), 1<<16)
-	for _, name := range []string{"checked", "unchecked"} {
-		b.Run(name, func(b *testing.B) {
-			h := newHost(b)
-			handler, err := h.load(context.Background(), &covey.Setup{Code: hashCode})
-			if err != nil {
-				b.Fatal(err)
-			}
-			if name == "unchecked" {
-				binary, err := os.ReadFile(filepath.Join(hashCode, "hash.wasm"))
-				if err != nil {
-					b.Fatal(err)
-				}
-				if h.module.compiled, err = h.engine.compile(context.Background(), binary); err != nil {
-					b.Fatal(err)
-				}
-			}
-			b.SetBytes(int64(len(event)))
-			for b.Loop() {
-				if _, err := handler(b.Context(), event, nil); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
+	handler, err := newHost(b).load(b.Context(), &covey.Setup{Code: hashCode})
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.SetBytes(int64(len(event)))
+	for b.Loop() {
+		if _, err := handler(b.Context(), event, nil); err != nil {
+			b.Fatal(err)
+		}
 	}
 }
 

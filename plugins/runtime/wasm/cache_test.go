@@ -3,6 +3,7 @@ package wasm
 import (
 	"context"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -60,22 +61,23 @@ func TestPreparingFillsTheCacheForEveryUser(t *testing.T) {
 	}
 }
 
-// TestServingUsesTheCache deletes the module, leaving only the cache.
+// After a miss, wazero would write the machine code again. After an error, the engine would detach the cache.
 func TestServingUsesTheCache(t *testing.T) {
 	t.Parallel()
 	code, cache := preparedCopy(t)
 	before := files(t, cache)
-	if err := os.WriteFile(filepath.Join(code, "probe.wasm"), []byte("gone"), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	handler, err := newHost(t).load(context.Background(), &covey.Setup{Code: code, Cache: cache})
+	h := newHost(t)
+	handler, err := h.load(context.Background(), &covey.Setup{Code: code, Cache: cache})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := do(t.Context(), handler, ""); err != nil {
 		t.Error(err)
 	}
-	if after := files(t, cache); len(after) != len(before) {
+	if target, err := os.Readlink(h.engine.link); err != nil || filepath.Dir(target) != cache {
+		t.Errorf("the engine's cache is %q, %v", target, err)
+	}
+	if after := files(t, cache); !maps.EqualFunc(before, after, os.SameFile) {
 		t.Errorf("serving changed the cache from %v to %v", before, after)
 	}
 }

@@ -110,14 +110,6 @@ func (c *call) outcome(err error) error {
 	return failure
 }
 
-// check stops the module if the call has been aborted.
-func (c *call) check() {
-	if c.guest.Err() != nil {
-		// wazero treats this panic as the module exiting.
-		panic(sys.NewExitError(sys.ExitCodeContextCanceled))
-	}
-}
-
 // sleep implements the WASI sleep. Aborting the call interrupts it.
 func (c *call) sleep(ns int64) {
 	timer := time.NewTimer(time.Duration(ns))
@@ -125,7 +117,8 @@ func (c *call) sleep(ns int64) {
 	select {
 	case <-timer.C:
 	case <-c.guest.Done():
-		c.check()
+		// wazero treats this panic as the module exiting.
+		panic(sys.NewExitError(sys.ExitCodeContextCanceled))
 	}
 }
 

@@ -18,8 +18,8 @@
 // A non-zero exit status fails the call, with an error built from stderr (see
 // [stdio.Stderr.Failure]). A trap is an unhandled error with the module's stack trace.
 // Concurrent calls share the instance's memory limit, and memory.grow fails when it is
-// reached. Package checkpoint ensures that a cancelled or timed-out call can be stopped
-// at any point.
+// reached. wazero stops a cancelled or timed-out call at its next loop. If it reaches
+// none, the node kills the process.
 //
 // # Host functions
 //

@@ -41,7 +41,7 @@ func newEngine(ctx context.Context, private string) (*engine, error) {
 		return nil, fmt.Errorf("cache %s has %d directories, expected 1", dir, len(entries))
 	}
 	e := &engine{link: filepath.Join(dir, entries[0].Name()), name: entries[0].Name()}
-	config := wazero.NewRuntimeConfig().WithCompilationCache(cache)
+	config := wazero.NewRuntimeConfig().WithCompilationCache(cache).WithCloseOnContextDone(true).WithDebugInfoEnabled(false)
 	e.runtime = wazero.NewRuntimeWithConfig(ctx, config)
 	if _, err := wasi_snapshot_preview1.Instantiate(ctx, e.runtime); err != nil {
 		return nil, err

@@ -18,9 +18,6 @@ import (
 // hostModule is the import module of the host functions. See the package comment.
 const hostModule = "covey"
 
-// checkpointName is the import that package checkpoint injects.
-const checkpointName = "checkpoint"
-
 // Reply kinds of invoke, ask and http.
 const (
 	replyOutput     = 0
@@ -78,7 +75,6 @@ func exportHost(ctx context.Context, r wazero.Runtime) error {
 				stack[0] = 1
 			}
 		}},
-		{checkpointName, 0, nil, func(c *call, _ api.Module, _ []uint64) { c.check() }},
 	}
 	builder := r.NewHostModuleBuilder(hostModule)
 	for _, f := range functions {

@@ -14,7 +14,6 @@ import (
 	"github.com/tetratelabs/wazero"
 
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
-	"github.com/covey-dev/covey/plugins/runtime/wasm/checkpoint"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
@@ -65,7 +64,7 @@ func (h *host) load(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, 
 	if err := h.engine.useCache(s.Cache, s.Preparing); err != nil {
 		return nil, fmt.Errorf("use the cache %s: %w", s.Cache, err)
 	}
-	if h.module, err = h.engine.load(ctx, path, s.Cache, s.Preparing); err != nil {
+	if h.module, err = h.engine.load(ctx, path); err != nil {
 		return nil, err
 	}
 	if s.Preparing {
@@ -140,13 +139,9 @@ var warmModule []byte
 // warmUp runs a small module to page in code and grow the heap before the first call.
 // It compiles twice so that it also exercises the cache hit path.
 func (h *host) warmUp(ctx context.Context) error {
-	checked, err := checkpoint.Insert(warmModule, hostModule, checkpointName)
-	if err != nil {
-		return err
-	}
 	config := withFiles(baseConfig([]string{"warm"}), os.TempDir())
 	for range 2 {
-		compiled, err := h.engine.compile(ctx, checked)
+		compiled, err := h.engine.compile(ctx, warmModule)
 		if err != nil {
 			return err
 		}

@@ -1,20 +1,19 @@
 package wasm
 
 import (
+	"bytes"
 	"context"
-	"fmt"
 	"io/fs"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/covey-dev/covey/plugins/runtime/stdio"
-	"github.com/covey-dev/covey/plugins/runtime/wasm/checkpoint"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
 	"github.com/tetratelabs/wazero"
 	"github.com/tetratelabs/wazero/api"
+
+	"github.com/covey-dev/covey/plugins/runtime/stdio"
+	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
 // module is the function's code.
@@ -26,6 +25,8 @@ type module struct {
 }
 
 const (
+	// header is the magic number and the version with which a module starts.
+	header = "\x00asm\x01\x00\x00\x00"
 	// entry is the entry point of a WASI command.
 	entry = "_start"
 	// maxListed limits the number of files listed in an error.
@@ -75,20 +76,14 @@ func list(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// load compiles the module at path and checks that it is a WASI command. If fill is
-// set, it caches the rewritten module alongside the machine code.
-func (e *engine) load(ctx context.Context, path, cache string, fill bool) (*module, error) {
-	checked := filepath.Join(cache, fmt.Sprintf("%s.%d", url.PathEscape(path), checkpoint.Version))
-	binary, err := os.ReadFile(checked)
-	if cache == "" || fill || err != nil {
-		if binary, err = insertCheckpoints(path); err != nil {
-			return nil, err
-		}
+// load compiles the module at path and checks that it is a WASI command.
+func (e *engine) load(ctx context.Context, path string) (*module, error) {
+	binary, err := os.ReadFile(path)
+	if err != nil {
+		return nil, covey.Errorf("NoModule", "%v", err)
 	}
-	if fill {
-		if err := os.WriteFile(checked, binary, 0o644); err != nil {
-			return nil, err
-		}
+	if !bytes.HasPrefix(binary, []byte(header)) { // a component has another version
+		return nil, covey.Errorf("BadModule", "%s is not a version 1 WebAssembly module; build it for WASI preview 1", filepath.Base(path))
 	}
 	compiled, err := e.compile(ctx, binary)
 	if err != nil {
@@ -103,19 +98,6 @@ func (e *engine) load(ctx context.Context, path, cache string, fill bool) (*modu
 		}
 	}
 	return &module{compiled: compiled, pollsCancel: imports(compiled.ImportedFunctions(), "cancelled")}, nil
-}
-
-// insertCheckpoints reads a module and rewrites it to be interruptible.
-func insertCheckpoints(path string) ([]byte, error) {
-	binary, err := os.ReadFile(path)
-	if err != nil {
-		return nil, covey.Errorf("NoModule", "%v", err)
-	}
-	checked, err := checkpoint.Insert(binary, hostModule, checkpointName)
-	if err != nil {
-		return nil, covey.Errorf("BadModule", "read %s: %v", filepath.Base(path), err)
-	}
-	return checked, nil
 }
 
 func imports(functions []api.FunctionDefinition, name string) bool {

@@ -107,7 +107,7 @@ func TestModulesThatCannotServe(t *testing.T) {
 		{"quote", "testdata", "'probe.wasm", "quote"},
 		{"no command", "testdata", "library.wasm", "exports no function _start"},
 		{"unknown import", "testdata", "stranger.wasm", "elsewhere.missing"},
-		{"truncated", garbage, "", "truncated"},
+		{"truncated", garbage, "", "EOF"},
 		{"not a version 1", "testdata", "probe.c", "not a version 1"},
 	} {
 		_, err := newHost(t).load(context.Background(), &covey.Setup{Code: c.code, Handler: c.handler})
@@ -117,12 +117,12 @@ func TestModulesThatCannotServe(t *testing.T) {
 	}
 }
 
-// Cancellation must stop an infinite loop, a recursion and a sleep without killing the
-// process.
+// Cancellation must stop an infinite loop and a sleep without killing the process. Only
+// the node can stop a recursion; see TestEndlessModulesTimeOut in test/e2e.
 func TestCancellationStopsModules(t *testing.T) {
 	t.Parallel()
 	handler := mustProbe(t, "probe.wasm", nil)
-	for _, event := range []string{"l", "r", "s"} {
+	for _, event := range []string{"l", "s"} {
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(30*time.Millisecond, cancel)
 		begin := time.Now()
