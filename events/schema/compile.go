@@ -19,6 +19,8 @@ const (
 	maxPath = 1 << 10
 	// maxRegexp limits one regular expression's text, and maxPrograms the memory of all.
 	maxRegexp, maxPrograms = 4 << 10, 8 << 20
+	// subschemaMemory is what a compiled subschema takes with its guard, in bytes.
+	subschemaMemory = 2 << 10
 )
 
 // location is the schema's base URL. A relative $ref resolves to nothing under it,
@@ -43,7 +45,8 @@ func compile(text string) (_ *compiled, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("read JSON Schema: %w", err)
 	}
-	if r.parts(doc, 0) > maxParts {
+	parts := r.parts(doc, 0)
+	if parts > maxParts {
 		return nil, fmt.Errorf("the JSON Schema is too complex; the limits are about %d subschemas and numbers, %d strings, and %d bytes of nested names",
 			maxParts/4, maxParts, maxPath)
 	}
@@ -64,8 +67,12 @@ func compile(text string) (_ *compiled, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("compile JSON Schema: %.2000w", err)
 	}
-	s.memory = r.memory + patterns.memory
-	s.addGuards()
+	guards, err := s.addGuards()
+	if err != nil {
+		return nil, err
+	}
+	// The library may keep subschemas that nothing refers to, and a metaschema adds some that are not in the text.
+	s.memory = r.memory + patterns.memory + max(parts/4, guards)*subschemaMemory
 	return s, nil
 }
 

@@ -2,6 +2,7 @@ package schema
 
 import (
 	"encoding/json"
+	"errors"
 	"hash/maphash"
 	"math/big"
 	"reflect"
@@ -47,10 +48,13 @@ func (s *compiled) run(id any) *run {
 	return r.(*run)
 }
 
-func (s *compiled) addGuards() {
+func (s *compiled) addGuards() (guards int64, _ error) {
 	all := map[*jsonschema.Schema]bool{}
 	collect(reflect.ValueOf(s.root), all)
 	for shell := range all {
+		if shell.DynamicRef != nil { // only the library knows its targets, so they would run unguarded
+			return 0, errors.New("the JSON Schema uses $dynamicRef, whose cost cannot be limited; use $ref instead")
+		}
 		shell.Location = "" // the library concatenates these to describe a cycle
 		g := newGuard(s, shell)
 		for _, field := range reflect.ValueOf(shell).Elem().Fields() {
@@ -58,11 +62,10 @@ func (s *compiled) addGuards() {
 				field.SetZero()
 			}
 		}
-		shell.RecursiveAnchor, shell.DynamicAnchor = g.inner.RecursiveAnchor, g.inner.DynamicAnchor
+		shell.RecursiveAnchor = g.inner.RecursiveAnchor
 		shell.DraftVersion = 6 // for later drafts, the library copies each string
 		shell.Extensions = []jsonschema.SchemaExt{extension(g.validate)}
 		s.unevaluated = s.unevaluated || g.inner.UnevaluatedItems != nil || g.inner.UnevaluatedProperties != nil
-		s.memory += 2 << 10
 	}
 	s.entry.Bool, s.entry.Location = nil, ""
 	s.entry.Extensions = []jsonschema.SchemaExt{extension(func(ctx *jsonschema.ValidatorContext, id any) {
@@ -70,21 +73,19 @@ func (s *compiled) addGuards() {
 		r.widest = max(r.widest, s.widest)
 		ctx.AddErr(ctx.Validate(s.root, r.doc, []string{id.(string)}))
 	})}
+	return int64(len(all)), nil
 }
 
-// collect finds the subschemas below v. It uses reflection so that it misses no keyword, and
-// because the targets of $dynamicRef are in an unexported field.
+// collect finds the subschemas below v. It uses reflection so that it misses no keyword.
 func collect(v reflect.Value, all map[*jsonschema.Schema]bool) {
+	if !v.IsValid() || !v.CanInterface() {
+		return
+	}
 	switch v.Kind() {
 	case reflect.Pointer:
-		switch v.Type() {
-		case reflect.TypeFor[*jsonschema.DynamicRef]():
+		if s, _ := reflect.TypeAssert[*jsonschema.Schema](v); s != nil && !all[s] {
+			all[s] = true
 			collect(v.Elem(), all)
-		case reflect.TypeFor[*jsonschema.Schema]():
-			if s := (*jsonschema.Schema)(v.UnsafePointer()); s != nil && !all[s] {
-				all[s] = true
-				collect(v.Elem(), all)
-			}
 		}
 	case reflect.Interface:
 		collect(v.Elem(), all)
@@ -156,7 +157,7 @@ func (g *guard) validate(ctx *jsonschema.ValidatorContext, v any) {
 	steps, memory := g.cost(r, v)
 	r.spend(steps, memory+frameMemory)
 	err := ctx.Validate(&g.inner, v, nil)
-	if err != nil && (g.inner.Ref != nil || g.inner.DynamicRef != nil || g.inner.RecursiveRef != nil) {
+	if err != nil && (g.inner.Ref != nil || g.inner.RecursiveRef != nil) {
 		r.spend(8*r.nesting, 0) // the library may have described a cycle
 	}
 	r.nesting--

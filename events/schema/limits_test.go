@@ -38,8 +38,6 @@ func TestHostileInputEndsWithAReason(t *testing.T) {
 		{"exponential", start + doubling(`false`) + `}}`, `1`, "steps"},
 		{"exponential with a cycle", start + doubling(`{"$ref": "#"}`) + `}}`, `1`, "steps"},
 		{"exponential for names", `{"propertyNames": {"$ref": "#/$defs/d0"}, "$defs": {` + doubling(`false`) + `}}`, `{"a": 1}`, "steps"},
-		{"exponential behind a dynamic anchor", `{"$ref": "in", "$defs": {"a": {"$dynamicAnchor": "x", "$ref": "#/$defs/d0"},
-			"in": {"$id": "in", "$dynamicRef": "#x", "$defs": {"x": {"$dynamicAnchor": "x"}}}, ` + doubling(`false`) + `}}`, `1`, "steps"},
 		{"a deep stack", start + chain.String() + `"d600": {}}}`, `1`, "within each other"},
 		{"a slow pattern", `{"pattern": "a.{1000}.{1000}b"}`, `"` + strings.Repeat("a", 100_000) + `"`, "steps"},
 		{"a pattern in the event", `{"format": "regex"}`, `"` + strings.Repeat(`\\pL`, 2000) + `"`, "the limit is 4096"},
@@ -53,6 +51,19 @@ func TestHostileInputEndsWithAReason(t *testing.T) {
 				t.Errorf("got %.300v with %d bytes still reserved, want %q", err, b.Used(), c.want)
 			}
 		})
+	}
+}
+
+func TestDynamicReferencesAreRefused(t *testing.T) {
+	t.Parallel()
+	for _, text := range []string{
+		`{"$ref": "https://json-schema.org/draft/2020-12/schema"}`,
+		`{"$ref": "in", "$defs": {"a": {"$dynamicAnchor": "x", "$ref": "#/$defs/d0"},
+			"in": {"$id": "in", "$dynamicRef": "#x", "$defs": {"x": {"$dynamicAnchor": "x"}}}, ` + doubling(`false`) + `}}`,
+	} {
+		if err := Check(text); err == nil || !strings.Contains(err.Error(), "use $ref instead") {
+			t.Errorf("%.60s: got %v", text, err)
+		}
 	}
 }
 
@@ -152,7 +163,7 @@ func drawSchema(t *rapid.T, depth int) any {
 	if depth == 0 {
 		return json.RawMessage(rapid.SampledFrom([]string{
 			`true`, `false`, `{"type":"array"}`, `{"maxLength":1}`, `{"uniqueItems":true}`, `{"required":["bb"]}`, `{"const":1}`, `{"pattern":"^a"}`,
-			`{"items":{"$ref":"#"}}`, `{"$ref":"#"}`, `{"additionalProperties":{"$dynamicRef":"#top"}}`, `{"items":{"$recursiveRef":"#"}}`,
+			`{"items":{"$ref":"#"}}`, `{"$ref":"#"}`, `{"additionalProperties":{"$ref":"#"}}`, `{"items":{"$recursiveRef":"#"}}`,
 		}).Draw(t, "leaf"))
 	}
 	s := map[string]any{}

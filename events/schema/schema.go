@@ -1,5 +1,5 @@
 // Package schema validates events against a JSON Schema before a function is invoked.
-// It supports drafts 4 to 2020-12 and asserts formats.
+// It supports drafts 4 to 2020-12, without $dynamicRef, and asserts formats.
 //
 // Schemas must be self-contained, because nodes never fetch a $ref. Neither events nor schemas
 // are trusted, since validation runs inside the daemon. It therefore has limits on its steps
