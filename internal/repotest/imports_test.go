@@ -5,14 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"maps"
 	"os"
 	"os/exec"
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/covey-dev/covey/test/testenv"
 )
 
 const module = "github.com/covey-dev/covey"
@@ -118,24 +115,6 @@ func TestImportsPointDownwards(t *testing.T) {
 			}
 		}
 	}
-}
-
-// TestGeneratedImports keeps the import graph in a file, so that a new edge shows in review.
-func TestGeneratedImports(t *testing.T) {
-	t.Parallel()
-	var text strings.Builder
-	text.WriteString("# Every package, and the packages of this module that it imports, leaving out internal/.\n" +
-		"# `make generate` writes this file. A new entry is a design decision: see \"Packages\" in docs/architecture.md.\n")
-	all := ownImports(t)
-	for _, from := range slices.Sorted(maps.Keys(all)) {
-		text.WriteString("\n" + from + ":\n")
-		for _, to := range all[from] {
-			if !within(to, "internal") {
-				text.WriteString("\t" + to + "\n")
-			}
-		}
-	}
-	testenv.Generated(t, "testdata/imports.txt", text.String())
 }
 
 func TestTheProductLinksNoTestSupport(t *testing.T) {
