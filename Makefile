@@ -11,7 +11,7 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 export GO
 
 .DEFAULT_GOAL := help
-.PHONY: help build release examples test test-integration test-vm cover check audit releasable generate demo bench sim validate chaos soak clean
+.PHONY: help build release examples test test-integration test-vm test-all cover check audit releasable generate demo bench sim validate chaos soak clean
 
 help: ## print this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
@@ -38,6 +38,10 @@ test-integration: ## run the tests that need root or other programs (run scripts
 
 test-vm: build ## install the .deb on emulated Debian servers, reboot them and cut their power (root; ARM64=1 adds arm64)
 	@VERSION='$(VERSION)' LDFLAGS='$(LDFLAGS)' scripts/test-vm
+
+test-all: ## run the three targets above, with the race detector; a missing requirement is a failure (root, two hours)
+	scripts/install-test-deps
+	CI=true $(MAKE) -j1 --keep-going test test-integration test-vm RACE=1
 
 cover: ## run the tests of `make test`, and print their coverage per top-level folder
 	@scripts/cover

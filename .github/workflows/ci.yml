@@ -4,12 +4,14 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: 17 2 * * *
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
@@ -26,7 +28,15 @@ jobs:
       - run: make audit
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        # Each night, the parts of `make test-all` run side by side.
+        command: >-
+          ${{ fromJSON(github.event_name == 'schedule'
+          && '["make test RACE=1", "make test-integration RACE=1", "make test-vm"]'
+          || '[".ci/run"]') }}
     # The checks need root on Debian, and create namespaces, cgroups and mounts.
     container:
       image: golang:1.26-bookworm
@@ -47,4 +57,5 @@ jobs:
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
+      - run: scripts/install-test-deps
+      - run: ${{ matrix.command }}
