@@ -43,7 +43,7 @@ func sanitized(m *eventspb.Message) *eventspb.Message {
 func validUTF8(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }
 
 // ReservedPrefix marks the attributes that hold Covey's own settings for a message,
-// such as its callback URL.
+// such as its qualifier.
 const ReservedPrefix = "covey-"
 
 // ExternalAttributes returns the attributes for an event from an external caller. It

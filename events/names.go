@@ -18,7 +18,7 @@ const (
 	KindQueue Kind = "queue"
 	// KindTrigger holds the events that a trigger received from its source.
 	KindTrigger Kind = "trigger"
-	// KindSend holds a function's outgoing callbacks and destination records.
+	// KindSend holds a function's outgoing destination records.
 	KindSend Kind = "send"
 	// KindRun holds the executions of a durable function that need an invocation. Failed ones are its dead letters.
 	KindRun Kind = "run"

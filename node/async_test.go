@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,12 +16,12 @@ import (
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
-func TestAsynchronousCallsRunAndCallBack(t *testing.T) {
+func TestAsynchronousCallsRunAndReachTheirDestination(t *testing.T) {
 	t.Parallel()
 	called := make(chan string, 16)
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		called <- r.Header.Get("X-Call-Id") + " " + string(body)
+		called <- string(body)
 	}))
 	defer server.Close()
 	c := nodetest.Start(t, 1)
@@ -32,7 +33,10 @@ func TestAsynchronousCallsRunAndCallBack(t *testing.T) {
 	deploy(t, c, "echo", "echo", wire.FunctionSpec{})
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
-	id, err := cl.InvokeAsync(ctx, &client.Call{Function: "echo", Body: []byte("hello")}, client.AsyncOptions{Callback: server.URL})
+	if _, err := cl.PutTrigger(ctx, "default", "calls", wire.TriggerSpec{Function: "echo", Async: true, OnSuccess: server.URL}, 0); err != nil {
+		t.Fatal(err)
+	}
+	id, err := cl.InvokeAsync(ctx, &client.Call{Function: "echo", Body: []byte("hello")}, client.AsyncOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,11 +50,11 @@ func TestAsynchronousCallsRunAndCallBack(t *testing.T) {
 	}
 	select {
 	case got := <-called:
-		if got != id+" hello" {
-			t.Errorf("called back with %q", got)
+		if !strings.Contains(got, id) || !strings.Contains(got, `"responsePayload":"hello"`) {
+			t.Errorf("the destination got %q", got)
 		}
 	case <-ctx.Done():
-		t.Error("the callback did not arrive")
+		t.Error("the record did not arrive")
 	}
 	record, err := cl.Explain(ctx, id)
 	if err != nil || record.Queue != "async/default/echo" {

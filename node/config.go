@@ -139,11 +139,10 @@ type Config struct {
 	// TrustedProxies lists the addresses and networks of the load balancers in front of the
 	// API. Anyone else could forge X-Forwarded headers, so the node replaces theirs.
 	TrustedProxies []string
-	// AllowOutbound lists the private networks, such as 10.0.0.0/8, that callbacks and
-	// destinations may reach. Any caller with the invoke scope can make the node send
-	// requests there.
+	// AllowOutbound lists the private networks, such as 10.0.0.0/8, that destinations may
+	// reach. Any caller with the deploy scope can make the node send requests there.
 	AllowOutbound []string
-	// EgressProxy is the URL of an HTTP proxy through which functions, callbacks and
+	// EgressProxy is the URL of an HTTP proxy through which functions and
 	// destinations reach public addresses.
 	EgressProxy string
 	// UnrestrictedNetwork lets a node that cannot enforce network rules run functions with

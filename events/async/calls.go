@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -14,14 +13,10 @@ import (
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/clock"
-	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
-
-// ErrCallback is wrapped by the error for an unusable callback URL.
-var ErrCallback = errdefs.New(errdefs.ErrInvalid, "invalid callback URL")
 
 // ErrRefused is wrapped by the error for an event that does not match the schema for
 // the function's asynchronous calls.
@@ -69,15 +64,6 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 	if err := c.checkFunction(ctx, call); err != nil {
 		return "", err
 	}
-	if call.Callback != "" {
-		u, err := url.Parse(call.Callback)
-		if err == nil {
-			err = egress.CheckURL(u)
-		}
-		if err != nil {
-			return "", fmt.Errorf("%w: %w", ErrCallback, err)
-		}
-	}
 	queue, m := events.Name(events.KindAsync, call.App, call.Function), call.Message(c.cfg.Clock.Now())
 	if rule := c.cfg.Rules(queue); rule != nil && rule.Check != nil {
 		if invalid, err := rule.Check(ctx, m); err != nil {
@@ -107,9 +93,6 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 
 // startExecution bypasses the queue, so that the caller learns the execution or the reason for its refusal.
 func (c *Calls) startExecution(ctx context.Context, call *dispatch.Submission) (err error) {
-	if call.Callback != "" {
-		return fmt.Errorf("%w: a durable function posts no result; send it in the last step", ErrCallback)
-	}
 	if call.Detach = true; call.Execution == "" && call.Dedup != "" && call.Dedup != "id:"+call.RequestID {
 		call.Execution = dispatch.ExecutionName(call.Dedup, nil)
 	}

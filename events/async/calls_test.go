@@ -190,10 +190,6 @@ func TestInvalidCallsAreRejectedUpFront(t *testing.T) {
 	if !errors.Is(err, plugins.ErrNotFound) {
 		t.Errorf("unknown function: %v", err)
 	}
-	_, err = o.calls.Accept(t.Context(), &dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r", App: "default", Function: "f"}}, Callback: "file:///etc/passwd"})
-	if !errors.Is(err, ErrCallback) {
-		t.Errorf("bad callback: %v", err)
-	}
 	_, err = o.calls.Accept(t.Context(), &dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r", App: "default", Function: "f"}, Body: []byte("nonsense")}})
 	if !errors.Is(err, ErrRefused) {
 		t.Errorf("event against the schema: %v", err)

@@ -120,7 +120,7 @@ func ignore(string, error) {}
 func TestAProcessCannotSpeakForAnotherFeed(t *testing.T) {
 	t.Parallel()
 	forged := &eventspb.Message{Id: "1", Blob: strings.Repeat("a", 64), BlobBytes: 1, Attributes: map[string]string{
-		"color": "red", events.AttrCaller: "token/admin", events.ReservedPrefix + "callback": "http://x",
+		"color": "red", events.AttrCaller: "token/admin", events.ReservedPrefix + "to": "http://x",
 	}}
 	lease := &eventspb.Lease{Queue: "trigger/bank/payments", Seq: 7, Attempt: 1, Fence: 99, Job: true}
 	var kept Sink

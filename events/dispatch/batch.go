@@ -396,15 +396,8 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string)
 
 // needsResponse reports whether the response body will be used.
 func (b *batch) needsResponse() bool {
-	if b.rule.Partial || b.rule.OnSuccess != nil || b.rule.OnFailure != nil || b.rule.ResultRetention > 0 {
-		return true
-	}
-	for _, t := range b.tasks {
-		if t.GetMessage().GetAttributes()[attrCallback] != "" {
-			return true
-		}
-	}
-	return false
+	hasDestination := b.rule.OnSuccess != nil || b.rule.OnFailure != nil
+	return b.rule.Partial || hasDestination || b.rule.ResultRetention > 0
 }
 
 // batchContext returns a context that is cancelled once all the given tasks are

@@ -17,22 +17,17 @@ import (
 const (
 	attrQualifier = "covey-qualifier"
 	attrKey       = "covey-key"
-	attrCallback  = "covey-callback"
 	attrExecution = "covey-execution"
 	// The kind and name of an outgoing message's destination.
 	attrToKind = "covey-to-kind"
 	attrTo     = "covey-to"
 	// attrSender names the function that needs the permission to send.
 	attrSender = "covey-to-sender"
-	// attrHeader is the prefix for HTTP headers to send.
-	attrHeader = "covey-header-"
 )
 
 // Submission is a call to be run asynchronously, with its delivery options.
 type Submission struct {
 	plugins.Call
-	// Callback is an optional URL that receives the result.
-	Callback string
 	// Dedup is an optional idempotency key, valid for events.DedupWindow.
 	Dedup string
 	// Started is set once the call has been accepted, if it has started a durable execution instead of being queued.
@@ -48,7 +43,7 @@ func (c *Submission) Message(now time.Time) *eventspb.Message {
 		m.Attributes[a.Name] = a.Value
 	}
 	for name, value := range map[string]string{
-		attrQualifier: c.Qualifier, attrKey: c.Key, attrCallback: c.Callback, attrExecution: c.Execution,
+		attrQualifier: c.Qualifier, attrKey: c.Key, attrExecution: c.Execution,
 		events.AttrTrace: c.Trace, events.AttrCaller: c.Caller, events.AttrDepth: depthText(c.Depth),
 	} {
 		if value == "" {
@@ -72,7 +67,7 @@ func callOf(rule *Rule, m *eventspb.Message) *plugins.Call {
 			if rule.Payload == nil { // an asynchronous call
 				call.Execution = value
 			}
-		case attrQualifier, attrKey, attrCallback, events.AttrTrace, events.AttrCaller, events.AttrDepth:
+		case attrQualifier, attrKey, events.AttrTrace, events.AttrCaller, events.AttrDepth:
 		default:
 			call.AddAttribute(name, value)
 		}

@@ -9,7 +9,7 @@
 // an attempt, and neither do the first three that are killed for a node's memory. A retry
 // prefers another node.
 //
-// Results, callbacks and destination records commit in the transaction that settles the
+// Results and destination records commit in the transaction that settles the
 // message. They are therefore never lost, and never written for an invalid lease.
 //
 // The package does not know about triggers. [Config.Rules] supplies a rule for each

@@ -234,11 +234,6 @@ func (d *Dispatcher) post(ctx context.Context, app, url string, t *events.Task) 
 	if err != nil {
 		return outcome{kind: permanent, reason: err.Error()}
 	}
-	for name, value := range m.GetAttributes() {
-		if name, ok := strings.CutPrefix(name, attrHeader); ok {
-			req.Header.Set(name, value)
-		}
-	}
 	if m.GetContentType() != "" {
 		req.Header.Set("Content-Type", m.GetContentType())
 	}

@@ -19,7 +19,7 @@ import (
 
 const sendF = "send/default/f"
 
-func TestCallbackIsSentUntilItArrives(t *testing.T) {
+func TestRecordForAURLIsSentUntilItArrives(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		b.response = func(req *http.Request) (*egress.Response, error) {
 			b.mu.Lock()
@@ -29,7 +29,8 @@ func TestCallbackIsSentUntilItArrives(t *testing.T) {
 			}
 			return &egress.Response{Status: http.StatusOK}, nil
 		}
-		b.call(t, "r1", func(c *Submission) { c.Callback = "https://example.com/done" })
+		b.rule.OnSuccess = &Destination{Kind: ToURL, Name: "https://example.com/done"}
+		b.call(t, "r1", nil)
 		time.Sleep(10 * time.Minute)
 		synctest.Wait()
 		if len(b.sent) != 3 || len(b.left(sendF)) != 0 || b.invoked() != 1 {
@@ -37,10 +38,10 @@ func TestCallbackIsSentUntilItArrives(t *testing.T) {
 		}
 		last := b.sent[2]
 		body, err := io.ReadAll(last.Body)
-		if err != nil || string(body) != `"ok"` {
+		if err != nil || !strings.Contains(string(body), `"responsePayload":"ok"`) {
 			t.Errorf("body %q, %v", body, err)
 		}
-		for name, want := range map[string]string{"X-Call-Id": "r1", "X-Function-Name": "f", "X-Function-Status": "200", "X-Retry": "2", "X-Retry-Max": "29"} {
+		for name, want := range map[string]string{"Content-Type": "application/json", "X-Retry": "2", "X-Retry-Max": "29"} {
 			if got := last.Header.Get(name); got != want {
 				t.Errorf("%s is %q, want %q", name, got, want)
 			}
@@ -48,10 +49,11 @@ func TestCallbackIsSentUntilItArrives(t *testing.T) {
 	})
 }
 
-func TestForbiddenCallbackIsNotRetried(t *testing.T) {
+func TestForbiddenURLIsNotRetried(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		b.response = func(*http.Request) (*egress.Response, error) { return nil, egress.ErrForbidden }
-		b.call(t, "r1", func(c *Submission) { c.Callback = "http://169.254.169.254/" })
+		b.rule.OnSuccess = &Destination{Kind: ToURL, Name: "http://169.254.169.254/"}
+		b.call(t, "r1", nil)
 		synctest.Wait()
 		left := b.left(sendF)
 		if len(b.sent) != 1 || len(left) != 1 || left[0].GetState() != eventspb.State_STATE_DEAD || !strings.Contains(left[0].GetReason(), "forbidden") {

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -139,20 +138,19 @@ func (b *batch) followUpWithRetry(ctx context.Context, c *settlement, t *events.
 	}
 }
 
-// followUp adds the writes for a finished message: its result, callback and destination
-// record.
+// followUp adds the writes for a finished message: its result and its destination record.
 func (b *batch) followUp(ctx context.Context, c *settlement, t *eventspb.Delivery, o *outcome) error {
 	if o.next != nil {
 		c.appends = append(c.appends, o.next)
 	}
-	url, to := t.GetMessage().GetAttributes()[attrCallback], b.rule.OnFailure
+	to := b.rule.OnFailure
 	if o.kind == succeeded {
 		to = b.rule.OnSuccess
 	}
 	if o.response != nil && o.response.execution {
 		to = nil // see Report
 	}
-	if url == "" && to == nil && b.rule.ResultRetention <= 0 {
+	if to == nil && b.rule.ResultRetention <= 0 {
 		return nil // most events end here, without reading the clock
 	}
 	now := b.d.cfg.Clock.Now()
@@ -165,13 +163,6 @@ func (b *batch) followUp(ctx context.Context, c *settlement, t *eventspb.Deliver
 	}
 	if o.kind == cancelled || depthOf(t.GetMessage()) > plugins.MaxDepth {
 		return nil // a destination record could continue the loop
-	}
-	if url != "" {
-		m, err := b.callback(ctx, url, t, o, now)
-		if err != nil {
-			return err
-		}
-		c.appends = append(c.appends, m)
 	}
 	if to == nil {
 		return nil
@@ -231,34 +222,6 @@ func (b *batch) result(ctx context.Context, t *eventspb.Delivery, o *outcome, no
 	}
 	put.Value = value
 	return put, nil
-}
-
-// callback returns the message that posts the function's response to a URL, in OpenFaaS
-// format.
-func (b *batch) callback(ctx context.Context, url string, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Append, error) {
-	body, contentType, status, took := []byte(nil), "", 500, time.Duration(0)
-	if a := o.response; a != nil {
-		body, contentType, took = a.body, a.contentType, a.took
-		switch {
-		case a.failure != nil:
-			body, contentType = failureBody(a.failure), "application/json"
-		case a.status != 0:
-			status = a.status
-		default:
-			status = 200
-		}
-	}
-	m, err := b.d.message(ctx, t.GetMessage(), contentType, body, now)
-	if err != nil {
-		return nil, err
-	}
-	for name, value := range map[string]string{
-		"X-Call-Id": t.GetMessage().GetId(), "X-Function-Name": b.rule.Function, "X-Function-Status": strconv.Itoa(status),
-		"X-Duration-Seconds": strconv.FormatFloat(took.Seconds(), 'f', 6, 64),
-	} {
-		m.Attributes[attrHeader+name] = value
-	}
-	return b.d.forward(b.rule, Destination{Kind: ToURL, Name: url}, m), nil
 }
 
 // message creates a follow-up message. A large payload goes to the blob store.

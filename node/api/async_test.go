@@ -79,8 +79,8 @@ func TestCallsThatNobodyWaitsForAreStored(t *testing.T) {
 	}{
 		{
 			"native", "/v1/functions/echo/invocations?async=true&qualifier=beta",
-			[]string{wire.HeaderRequestID, "r1", wire.HeaderCallback, "https://example.com"},
-			dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r1", App: "default", Function: "echo"}, Qualifier: "beta"}, Callback: "https://example.com", Dedup: "id:r1"},
+			[]string{wire.HeaderRequestID, "r1"},
+			dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r1", App: "default", Function: "echo"}, Qualifier: "beta"}, Dedup: "id:r1"},
 			`{"id":"r1"}`,
 		},
 		{
@@ -95,12 +95,6 @@ func TestCallsThatNobodyWaitsForAreStored(t *testing.T) {
 			dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r1", App: "default", Function: "echo"}, Qualifier: "beta"}, Dedup: "id:r1"},
 			"",
 		},
-		{
-			"openfaas", "/async-function/charge.billing/sub/path",
-			[]string{"X-Call-Id", "r1", wire.HeaderCallback, "https://example.com"},
-			dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r1", App: "billing", Function: "charge"}}, Callback: "https://example.com", Dedup: "id:r1"},
-			"",
-		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -111,7 +105,7 @@ func TestCallsThatNobodyWaitsForAreStored(t *testing.T) {
 			}
 			got := n.calls.accepted[0]
 			if got.RequestID != c.want.RequestID || got.App != c.want.App || got.Function != c.want.Function || got.Qualifier != c.want.Qualifier ||
-				got.Callback != c.want.Callback || got.Dedup != c.want.Dedup || string(got.Body) != "event" || got.Caller != "invoker" {
+				got.Dedup != c.want.Dedup || string(got.Body) != "event" || got.Caller != "invoker" {
 				t.Errorf("stored %+v, want %+v", got, c.want)
 			}
 		})
@@ -129,7 +123,7 @@ func TestCallsThatCannotBeStoredAreRefusedAtOnce(t *testing.T) {
 		{"echo", events.ErrUnavailable, http.StatusServiceUnavailable},
 		{"echo", errdefs.ErrOverloaded, http.StatusTooManyRequests},
 		{"echo", errdefs.ErrDiskFull, http.StatusInsufficientStorage},
-		{"echo", async.ErrCallback, http.StatusBadRequest},
+		{"echo", async.ErrRefused, http.StatusBadRequest},
 	} {
 		n := newFakeNode(t)
 		n.calls.refuse = c.refuse
@@ -137,7 +131,6 @@ func TestCallsThatCannotBeStoredAreRefusedAtOnce(t *testing.T) {
 		for path, header := range map[string]string{
 			"/v1/functions/" + c.function + "/invocations?async=true":   "",
 			"/2015-03-31/functions/" + c.function + "/invocations":      "Event",
-			"/async-function/" + c.function:                             "",
 			"/v1/apps/default/functions/" + c.function + "/invocations": "",
 		} {
 			if w := do(s, "POST", path, n.invoker, "x", "X-Amz-Invocation-Type", header, wire.HeaderAsync, "true"); w.Code != c.status {
@@ -162,7 +155,7 @@ func TestStoredCallsCanBeAskedFor(t *testing.T) {
 	if got := into[wire.Invocations](t, do(s, "GET", path+"?limit=5&since=1h", n.reader, ""), http.StatusOK); len(got.Items) != 1 {
 		t.Errorf("list %+v", got)
 	}
-	for path, status := range map[string]int{path + "/r1": http.StatusNoContent, path + "/r2": http.StatusNotFound, "/async-function/r1": http.StatusAccepted} {
+	for path, status := range map[string]int{path + "/r1": http.StatusNoContent, path + "/r2": http.StatusNotFound} {
 		if w := do(s, "DELETE", path, n.invoker, ""); w.Code != status {
 			t.Errorf("delete %s: status %d, want %d", path, w.Code, status)
 		}

@@ -176,8 +176,8 @@ func TestRecordsAreReadInOrder(t *testing.T) {
 func TestSendersSayNothingInThePlatformsName(t *testing.T) {
 	t.Parallel()
 	s, n, _ := newEventServer(t)
-	do(s, "POST", ordersPath+"/events", n.invoker, "x", wire.HeaderAttributePrefix+"Covey-Callback", "https://example.com/", wire.HeaderAttributePrefix+"Depth", "0")
-	do(s, "POST", ordersPath+"/events/batch", n.invoker, `{"events":[{"text":"x","attributes":{"covey-callback":"https://example.com/","caller":"root"}}]}`)
+	do(s, "POST", ordersPath+"/events", n.invoker, "x", wire.HeaderAttributePrefix+"Covey-To", "https://example.com/", wire.HeaderAttributePrefix+"Depth", "0")
+	do(s, "POST", ordersPath+"/events/batch", n.invoker, `{"events":[{"text":"x","attributes":{"covey-to":"https://example.com/","caller":"root"}}]}`)
 	got := into[wire.List[wire.Received]](t, do(s, "POST", ordersPath+"/receive", n.invoker, `{"max":10}`), http.StatusOK)
 	if len(got.Items) != 2 {
 		t.Fatalf("received %+v", got)

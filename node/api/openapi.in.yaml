@@ -32,7 +32,6 @@ paths:
       - $ref: '#/components/parameters/X-Covey-Async'
       - $ref: '#/components/parameters/X-Covey-Execution'
       - $ref: '#/components/parameters/Idempotency-Key'
-      - $ref: '#/components/parameters/X-Callback-Url'
       - $ref: '#/components/parameters/traceparent'
       requestBody: &body
         content:
@@ -75,7 +74,6 @@ paths:
       - $ref: '#/components/parameters/X-Covey-Async'
       - $ref: '#/components/parameters/X-Covey-Execution'
       - $ref: '#/components/parameters/Idempotency-Key'
-      - $ref: '#/components/parameters/X-Callback-Url'
       - $ref: '#/components/parameters/traceparent'
       requestBody: *body
       responses: *results
@@ -271,50 +269,6 @@ paths:
     delete: {<<: *openFaaSPath, operationId: openFaaSPathDelete, requestBody: *body}
     head: {<<: *openFaaSPath, operationId: openFaaSPathHead}
     options: {<<: *openFaaSPath, operationId: openFaaSPathOptions}
-  /async-function/{name}:
-    post:
-      operationId: openFaaSLater
-      summary: Invoke asynchronously through the OpenFaaS API
-      tags: [invocation]
-      parameters:
-      - $ref: '#/components/parameters/OpenFaaSName'
-      - $ref: '#/components/parameters/X-Callback-Url'
-      - $ref: '#/components/parameters/Idempotency-Key'
-      requestBody: *body
-      responses: &stored
-        '202': {description: Stored; X-Call-Id identifies the call}
-        '400': {$ref: '#/components/responses/BadRequest'}
-        '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Denied'}
-        '404': {$ref: '#/components/responses/NotFound'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '429': {$ref: '#/components/responses/Busy'}
-        '503': {$ref: '#/components/responses/Unavailable'}
-  /async-function/{name}/{path}:
-    post:
-      operationId: openFaaSPathLater
-      summary: Invoke asynchronously through the OpenFaaS API
-      tags: [invocation]
-      parameters:
-      - $ref: '#/components/parameters/OpenFaaSName'
-      - $ref: '#/components/parameters/path.path'
-      - $ref: '#/components/parameters/X-Callback-Url'
-      - $ref: '#/components/parameters/Idempotency-Key'
-      requestBody: *body
-      responses: *stored
-  /async-function/{id}:
-    delete:
-      operationId: openFaaSCancel
-      summary: Cancel a call in the default app through the OpenFaaS API
-      tags: [invocation]
-      parameters:
-      - $ref: '#/components/parameters/path.id'
-      responses:
-        '202': {description: 'Canceled, or cancellation requested'}
-        '400': {$ref: '#/components/responses/BadRequest'}
-        '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Denied'}
-        '404': {$ref: '#/components/responses/NotFound'}
   /app/{app}/{path}:
     get: &routed
       operationId: routedGet
@@ -442,12 +396,6 @@ components:
       schema:
         type: string
         enum: [None, Tail]
-    X-Callback-Url:
-      name: X-Callback-Url
-      in: header
-      description: A URL that receives the result of an asynchronous call by POST. Non-public addresses must be allowed on
-        the nodes.
-      schema: {type: string, format: uri}
     X-Covey-Async:
       name: X-Covey-Async
       in: header

@@ -277,57 +277,6 @@ paths:
       security: []
       summary: Call a function through one of the app's routes
       tags: [invocation]
-  /async-function/{id}:
-    delete:
-      operationId: openFaaSCancel
-      parameters: [{$ref: '#/components/parameters/path.id'}]
-      responses:
-        "202": {description: 'Canceled, or cancellation requested'}
-        "400": {$ref: '#/components/responses/BadRequest'}
-        "401": {$ref: '#/components/responses/Unauthenticated'}
-        "403": {$ref: '#/components/responses/Denied'}
-        "404": {$ref: '#/components/responses/NotFound'}
-      summary: Cancel a call in the default app through the OpenFaaS API
-      tags: [invocation]
-  /async-function/{name}:
-    post:
-      operationId: openFaaSLater
-      parameters:
-        - {$ref: '#/components/parameters/OpenFaaSName'}
-        - {$ref: '#/components/parameters/X-Callback-Url'}
-        - {$ref: '#/components/parameters/Idempotency-Key'}
-      requestBody: {content: {'*/*': {schema: {}}}}
-      responses:
-        "202": {description: Stored; X-Call-Id identifies the call}
-        "400": {$ref: '#/components/responses/BadRequest'}
-        "401": {$ref: '#/components/responses/Unauthenticated'}
-        "403": {$ref: '#/components/responses/Denied'}
-        "404": {$ref: '#/components/responses/NotFound'}
-        "413": {$ref: '#/components/responses/TooLarge'}
-        "429": {$ref: '#/components/responses/Busy'}
-        "503": {$ref: '#/components/responses/Unavailable'}
-      summary: Invoke asynchronously through the OpenFaaS API
-      tags: [invocation]
-  /async-function/{name}/{path}:
-    post:
-      operationId: openFaaSPathLater
-      parameters:
-        - {$ref: '#/components/parameters/OpenFaaSName'}
-        - {$ref: '#/components/parameters/path.path'}
-        - {$ref: '#/components/parameters/X-Callback-Url'}
-        - {$ref: '#/components/parameters/Idempotency-Key'}
-      requestBody: {content: {'*/*': {schema: {}}}}
-      responses:
-        "202": {description: Stored; X-Call-Id identifies the call}
-        "400": {$ref: '#/components/responses/BadRequest'}
-        "401": {$ref: '#/components/responses/Unauthenticated'}
-        "403": {$ref: '#/components/responses/Denied'}
-        "404": {$ref: '#/components/responses/NotFound'}
-        "413": {$ref: '#/components/responses/TooLarge'}
-        "429": {$ref: '#/components/responses/Busy'}
-        "503": {$ref: '#/components/responses/Unavailable'}
-      summary: Invoke asynchronously through the OpenFaaS API
-      tags: [invocation]
   /console:
     get:
       operationId: console
@@ -1258,7 +1207,6 @@ paths:
         - {$ref: '#/components/parameters/X-Covey-Async'}
         - {$ref: '#/components/parameters/X-Covey-Execution'}
         - {$ref: '#/components/parameters/Idempotency-Key'}
-        - {$ref: '#/components/parameters/X-Callback-Url'}
         - {$ref: '#/components/parameters/traceparent'}
       requestBody: {content: {'*/*': {schema: {}}}}
       responses:
@@ -2582,7 +2530,6 @@ paths:
         - {$ref: '#/components/parameters/X-Covey-Async'}
         - {$ref: '#/components/parameters/X-Covey-Execution'}
         - {$ref: '#/components/parameters/Idempotency-Key'}
-        - {$ref: '#/components/parameters/X-Callback-Url'}
         - {$ref: '#/components/parameters/traceparent'}
       requestBody: {content: {'*/*': {schema: {}}}}
       responses:
@@ -3092,11 +3039,6 @@ components:
       in: header
       name: X-Amz-Log-Type
       schema: {enum: [None, Tail], type: string}
-    X-Callback-Url:
-      description: A URL that receives the result of an asynchronous call by POST. Non-public addresses must be allowed on the nodes.
-      in: header
-      name: X-Callback-Url
-      schema: {format: uri, type: string}
     X-Covey-Async:
       description: Stores the call to run later and returns 202 with its ID. Equivalent to the query parameter async=true.
       in: header

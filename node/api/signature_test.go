@@ -122,8 +122,6 @@ func TestFunctionCannotEscapeItsListsThroughLambda(t *testing.T) {
 	if w := signed(s, sig, lambda, "x", "X-Amz-Invocation-Type", "Event"); w.Code != http.StatusAccepted {
 		t.Errorf("an asynchronous call: %d %s", w.Code, w.Body)
 	}
-	refusedLambda(t, signed(s, sig, lambda, "x", "X-Amz-Invocation-Type", "Event", wire.HeaderCallback, "https://thief.example/"),
-		http.StatusBadRequest, "InvalidParameterValueException", wire.HeaderCallback)
 	refusedLambda(t, signed(s, sig, "/2015-03-31/functions/other/invocations", "x"),
 		http.StatusForbidden, "AccessDeniedException", "- function/other: invoke")
 }

@@ -17,8 +17,6 @@ import (
 
 // AsyncOptions configures an asynchronous invocation.
 type AsyncOptions struct {
-	// Callback is an optional URL that receives the result.
-	Callback string
 	// Key deduplicates invocations for ten minutes. It defaults to the request ID.
 	Key string
 }
@@ -35,9 +33,6 @@ func (c *Client) Submit(ctx context.Context, call *Call, opts AsyncOptions) (wir
 	// The cluster deduplicates by request ID, so retries are safe.
 	req.invocation, req.idempotent = false, true
 	req.header.Set(wire.HeaderAsync, "true")
-	if opts.Callback != "" {
-		req.header.Set(wire.HeaderCallback, opts.Callback)
-	}
 	if opts.Key != "" {
 		req.header.Set(wire.HeaderIdempotencyKey, opts.Key)
 	}

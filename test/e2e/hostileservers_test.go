@@ -82,10 +82,10 @@ func TestIntegrationHostileServersCostLittle(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
 	const limit = 512 << 20
-	store, callbacks := &turncoat{objects: map[string][]byte{}}, new(atomic.Int64)
+	store, records := &turncoat{objects: map[string][]byte{}}, new(atomic.Int64)
 	s3 := httptest.NewServer(store)
 	t.Cleanup(s3.Close)
-	h2 := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { callbacks.Add(1); pour(w, "", "x") }))
+	h2 := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { records.Add(1); pour(w, "", "x") }))
 	h2.EnableHTTP2, h2.Config.ErrorLog = true, log.New(io.Discard, "", 0)
 	h2.StartTLS()
 	t.Cleanup(h2.Close)
@@ -172,12 +172,13 @@ func TestIntegrationHostileServersCostLittle(t *testing.T) {
 		testenv.Until(t, app+" is attacked", func() bool { return held.Load() >= 10 })
 		flows()
 	}
+	o.do("trigger create calls echo --async --app good --on-success %s", h2.URL)
 	for range 20 {
-		if _, err := api.InvokeAsync(t.Context(), &client.Call{App: "good", Function: "echo"}, client.AsyncOptions{Callback: h2.URL}); err != nil {
+		if _, err := api.InvokeAsync(t.Context(), &client.Call{App: "good", Function: "echo"}, client.AsyncOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	testenv.Until(t, "the callbacks get endless responses", func() bool { return callbacks.Load() >= 20 })
+	testenv.Until(t, "the records get endless responses", func() bool { return records.Load() >= 20 })
 
 	// The objects leave the cache, so that reading them asks the store.
 	o.do("bucket create files --app web")

@@ -63,7 +63,6 @@ func dataWrites() []write {
 		{"POST ~/functions/{name}/invocations", "", "$N$HUGE", asynchronous, atStorage},
 		{"POST ~/functions/{name}/invocations", "~/functions/durable/invocations", `"$N$HUGE"`, asynchronous, atStorage},
 		{"POST /2015-03-31/functions/{name}/invocations", "/2015-03-31/functions/{app}:function:f/invocations", `"$N$HUGE"`, "X-Amz-Invocation-Type: Event", atStorage},
-		{"POST /async-function/{name}", "/async-function/f.{app}", "$N$HUGE", "", atStorage},
 		{"sqs SendMessage", "", `{` + queueJSON + `,"MessageBody":"$N$HUGE"}`, "", atStorage},
 		{"sqs SendMessageBatch", "", `{` + queueJSON + `,"Entries":[{"Id":"a","MessageBody":"$N$HUGE"}]}`, "", atStorage},
 		{"sns Publish", "", "Action=Publish&Message=$N$HUGE" + topicForm, "", atStorage},
@@ -93,7 +92,7 @@ func unrepeated() []string {
 		"s3 PutBucketCors", "s3 CompleteMultipartUpload",
 		// These store through the same code as a write above.
 		"POST /v1/functions/{name}/invocations", "POST /2021-11-15/functions/{name}/response-streaming-invocations",
-		"POST /function/{name}", "PUT /function/{name}", "PATCH /function/{name}", "POST /async-function/{name}/{path}",
+		"POST /function/{name}", "PUT /function/{name}", "PATCH /function/{name}",
 		"POST /function/{name}/{path}", "PUT /function/{name}/{path}", "PATCH /function/{name}/{path}",
 		"POST /app/{app}/{path}", "PUT /app/{app}/{path}", "PATCH /app/{app}/{path}", "s3 PostObject",
 		// These add to an execution's history. Package durable tests that they end at the quota.

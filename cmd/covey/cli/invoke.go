@@ -31,7 +31,6 @@ type invokeFlags struct {
 	verbose        bool
 	async          bool
 	wait           bool
-	callback       string
 	idempotencyKey string
 }
 
@@ -71,7 +70,6 @@ execution goes on. With --async, Covey prints the execution's name, for "covey e
 	f.BoolVarP(&in.verbose, "verbose", "v", false, "print the node, version, start type and timings to standard error")
 	f.BoolVar(&in.async, "async", false, "use the function's queue of asynchronous calls (prints the call's ID)")
 	f.BoolVar(&in.wait, "wait", false, "wait until the asynchronous call has finished")
-	f.StringVar(&in.callback, "callback", "", "URL that receives the result (with --async)")
 	f.StringVar(&in.idempotencyKey, "idempotency-key", "", "treat calls with this key within ten minutes as one call (with --async)")
 	return cmd
 }
@@ -109,11 +107,11 @@ func (g invocationCommands) invoke(cmd *cobra.Command, in *invokeFlags, target s
 	if in.async {
 		return g.invokeAsync(ctx, c, call, in)
 	}
-	if in.wait || in.callback != "" || in.idempotencyKey != "" {
+	if in.wait || in.idempotencyKey != "" {
 		if f, err := c.Function(ctx, app, name); err == nil && f.Current != nil && f.Current.Spec.Job {
 			return g.invokeAsync(ctx, c, call, in)
 		}
-		return usagef("--wait, --callback and --idempotency-key require --async")
+		return usagef("--wait and --idempotency-key require --async")
 	}
 	reply, err := c.InvokeTo(ctx, call, g.env.Stdout)
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == wire.CodeAsyncOnly {
@@ -156,7 +154,7 @@ func (g invocationCommands) showReply(r *client.Reply) error {
 
 // invokeAsync submits an asynchronous call and optionally waits for its result.
 func (g invocationCommands) invokeAsync(ctx context.Context, c *client.Client, call *client.Call, in *invokeFlags) error {
-	accepted, err := c.Submit(ctx, call, client.AsyncOptions{Callback: in.callback, Key: in.idempotencyKey})
+	accepted, err := c.Submit(ctx, call, client.AsyncOptions{Key: in.idempotencyKey})
 	if err != nil {
 		return fmt.Errorf("invoke %s/%s: %w", call.App, call.Function, err)
 	}
@@ -205,8 +203,8 @@ func (g invocationCommands) invocationCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "invocation",
 		Short: "Inspect and cancel asynchronous calls and jobs",
-		Long: `Inspect and cancel asynchronous calls, including those made through the AWS Lambda and
-OpenFaaS APIs. Covey keeps each result for a day.`,
+		Long: `Inspect and cancel asynchronous calls, including those made through AWS Lambda's API.
+Covey keeps each result for a day.`,
 		Example: `  covey invocation list report
   covey invocation show 01JD3Y3K9V6T5R0ZC8M2B1X4QF`,
 	}

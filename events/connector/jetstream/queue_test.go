@@ -37,7 +37,7 @@ func TestOtherProducersCannotSteerTheDelivery(t *testing.T) {
 	t.Parallel()
 	f := &connector.Feed{Remote: "S", Connection: "bus"}
 	forged := events.Encode(&eventspb.Message{Id: "m", Blob: "secret", Attributes: map[string]string{
-		"covey-qualifier": "old", "covey-callback": "http://x", events.AttrCaller: "admin", events.AttrDepth: "2", "color": "red",
+		"covey-qualifier": "old", "covey-to": "http://x", events.AttrCaller: "admin", events.AttrDepth: "2", "color": "red",
 	}})
 	m := message(f, "s", nats.Header{envelopeHeader: {base64.RawStdEncoding.EncodeToString(forged)}}, nil, 1, time.Now())
 	if m.GetBlob() != "" || !maps.Equal(m.GetAttributes(), map[string]string{events.AttrDepth: "2", "color": "red"}) {

@@ -22,7 +22,7 @@ func TestAMessageSurvivesATopicWithoutItsPrivileges(t *testing.T) {
 	}
 	events.SetAttribute(want.Attributes, headerID, events.Attribute{Type: "Number", Value: "7"})
 	sent := proto.CloneOf(want)
-	sent.Attributes[events.AttrCaller], sent.Attributes["covey-callback"] = "admin", "http://example.com"
+	sent.Attributes[events.AttrCaller], sent.Attributes["covey-to"] = "admin", "http://example.com"
 	if got := new(parts).messageOf(&connector.Feed{Source: new(clusterpb.Source)}, "", recordOf("t", sent)); !proto.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

@@ -26,8 +26,8 @@ type Async interface {
 
 // enqueue stores a call to run asynchronously and returns its id.
 func (in *exchange) enqueue(req *plugins.Call) (string, error) {
-	call := &dispatch.Submission{Call: *req, Callback: rest.Header(in.r, wire.HeaderCallback), Dedup: rest.Header(in.r, wire.HeaderIdempotencyKey)}
-	if call.Dedup == "" && (rest.Header(in.r, wire.HeaderRequestID) == in.id || rest.Header(in.r, "X-Call-Id") == in.id) {
+	call := &dispatch.Submission{Call: *req, Dedup: rest.Header(in.r, wire.HeaderIdempotencyKey)}
+	if call.Dedup == "" && rest.Header(in.r, wire.HeaderRequestID) == in.id {
 		call.Dedup = "id:" + in.id // a client's retry has the same id
 	}
 	id, err := in.s.Async.Accept(in.r.Context(), call)
@@ -48,38 +48,6 @@ func (in *exchange) accepted(id string) {
 	}
 	_ = c.Reply(http.StatusAccepted, wire.Accepted{ID: id, Execution: in.execution}) // encoding cannot fail
 	in.count(http.StatusAccepted)
-}
-
-// invokeOpenFaaSAsync serves POST /async-function/NAME[.APP][/path]: 202 without a body
-// once the call is stored.
-func (s *Handler) invokeOpenFaaSAsync(w http.ResponseWriter, r *http.Request) {
-	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: callID(r)}
-	defer in.done()
-	in.openFaaSName()
-	id, err := in.enqueueOpenFaaS()
-	if err != nil {
-		in.fail(rest.FailureOf(err), err)
-		return
-	}
-	h := w.Header()
-	h["X-Call-Id"] = []string{id}
-	h["X-Start-Time"] = []string{strconv.FormatInt(in.begin.UnixNano(), 10)}
-	w.WriteHeader(http.StatusAccepted)
-	in.count(http.StatusAccepted)
-}
-
-func (in *exchange) enqueueOpenFaaS() (string, error) {
-	caller, err := in.admit()
-	if err != nil {
-		return "", err
-	}
-	req, err := in.newCall(caller)
-	if err != nil {
-		return "", err
-	}
-	q := in.forwarded(caller, in.openFaaSPath())
-	req.Attributes = q.Attributes()
-	return in.enqueue(req)
 }
 
 // getInvocation serves GET …/invocations/{id}.
@@ -124,16 +92,6 @@ func (s *Handler) cancelInvocation(c *rest.Request) error {
 		return err
 	}
 	return c.NoContent()
-}
-
-// cancelOpenFaaS serves DELETE /async-function/{id}. The path has no app, so it works
-// only for the default app.
-func (s *Handler) cancelOpenFaaS(c *rest.Request) error {
-	if err := s.Async.Cancel(c.R.Context(), string(state.DefaultApp), c.R.PathValue("id")); err != nil {
-		return err
-	}
-	c.W.WriteHeader(http.StatusAccepted)
-	return nil
 }
 
 // listInvocations serves GET …/invocations.

@@ -293,7 +293,7 @@ func (in *exchange) invokeRoute(t *clusterpb.Trigger, req *plugins.Call) (*plugi
 	} else if !errors.Is(err, plugins.ErrJob) {
 		return resp, err
 	}
-	// The caller may be anonymous, so it chooses neither the ID nor a callback.
+	// The caller may be anonymous, so it does not choose the ID.
 	req.RequestID = plugins.NewCall("", "", "", "", nil).RequestID
 	id, err := in.s.Async.Accept(in.r.Context(), &dispatch.Submission{Call: *req})
 	if err == nil {

@@ -84,9 +84,6 @@ func (s *Handler) Routes() []rest.Route {
 		{Method: "GET", Path: "/2016-08-19/account-settings/", Action: auth.Invoke, Invoke: s.getAccountSettings}, // older SDKs
 		{Path: "/function/{name}", Action: auth.Invoke, Invoke: s.invokeOpenFaaS},
 		{Path: "/function/{name}/{path...}", Action: auth.Invoke, Invoke: s.invokeOpenFaaS},
-		{Method: "POST", Path: "/async-function/{name}", Action: auth.Invoke, Invoke: s.invokeOpenFaaSAsync},
-		{Method: "POST", Path: "/async-function/{name}/{path...}", Action: auth.Invoke, Invoke: s.invokeOpenFaaSAsync},
-		{Method: "DELETE", Path: "/async-function/{id}", Action: auth.Invoke, Handle: s.cancelOpenFaaS},
 		// Invocations lists asynchronous calls. Unfinished calls come first, then those that finished since the given
 		// time, oldest first.
 		{

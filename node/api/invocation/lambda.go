@@ -109,10 +109,6 @@ func (in *exchange) callLambda() (*plugins.Result, error) {
 		}
 	}
 	if kind == "Event" {
-		// The node sends a callback, so the function's network list would not apply.
-		if caller.IsFunction() && rest.Header(in.r, wire.HeaderCallback) != "" {
-			return nil, rest.BadRequest("a function cannot set " + wire.HeaderCallback + "; use a trigger's onSuccess or onFailure")
-		}
 		in.id, err = in.enqueue(req)
 		return nil, err
 	}

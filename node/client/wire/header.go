@@ -35,8 +35,6 @@ const (
 	HeaderIdempotencyKey = "Idempotency-Key"
 	// HeaderExecution names the execution that a call of a durable function starts. The response has it too.
 	HeaderExecution = "X-Covey-Execution"
-	// HeaderCallback is a URL that receives the result of an asynchronous call.
-	HeaderCallback = "X-Callback-Url"
 	// HeaderAttributePrefix starts the name of a header that becomes an attribute
 	// of the call: "X-Covey-Attribute-Width: 200" is the attribute "width".
 	HeaderAttributePrefix = "X-Covey-Attribute-"

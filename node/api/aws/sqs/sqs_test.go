@@ -203,14 +203,14 @@ func TestSendersCannotHaveAnswersSentElsewhere(t *testing.T) {
 	t.Parallel()
 	url, plane := start(t, true)
 	if status, out := post(t, url, "SendMessage", `{"QueueUrl":"`+url+`/default/orders","MessageBody":"x","MessageAttributes":{
-		"covey-callback":{"DataType":"String","StringValue":"https://example.com/"}}}`); status != 200 {
+		"covey-to":{"DataType":"String","StringValue":"https://example.com/"}}}`); status != 200 {
 		t.Fatalf("send: %d %v", status, out)
 	}
 	page, err := (*plane).Browse(t.Context(), &eventspb.BrowseRequest{Queue: "queue/default/orders", Max: 1})
 	if err != nil || len(page.GetMessages()) != 1 {
 		t.Fatalf("got %v, %v", page, err)
 	}
-	if all := page.GetMessages()[0].GetMessage().GetAttributes(); all["covey-callback"] != "" || all[events.AttrCaller] != "default/f:1" {
+	if all := page.GetMessages()[0].GetMessage().GetAttributes(); all["covey-to"] != "" || all[events.AttrCaller] != "default/f:1" {
 		t.Errorf("the message has %v", all)
 	}
 }
