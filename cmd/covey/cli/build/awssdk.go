@@ -2,7 +2,6 @@ package build
 
 import (
 	"archive/zip"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -104,7 +103,10 @@ func SDKPackages(file string) (packages []string, err error) {
 			(name == "aws-sdk" || path.Dir(name) == "@aws-sdk" && (strings.Contains(name, "/client-") || strings.Contains(name, "/lib-"))) {
 			var module struct{ Version string }
 			text, err := fs.ReadFile(t.files, f.Name)
-			if err = cmp.Or(err, json.Unmarshal(text, &module)); err != nil {
+			if err == nil {
+				err = json.Unmarshal(text, &module)
+			}
+			if err != nil {
 				return nil, inputf("read %s in %s: %w", f.Name, file, err)
 			}
 			packages = append(packages, name+" "+module.Version)

@@ -48,7 +48,10 @@ func (s *Source) useCrate(ctx context.Context, dir string, opts Options) (becaus
 		if len(m.Include) > 0 {
 			m.Include = append(slices.Clone(m.Include), "/target")
 		}
-		err = cmp.Or(copyProject(dir, s.Path, "/target", nodeModules), copyFile(program, filepath.Join(s.Path, name), archive.File{Exec: true}))
+		if err := copyProject(dir, s.Path, "/target", nodeModules); err != nil {
+			return "", err
+		}
+		err = copyFile(program, filepath.Join(s.Path, name), archive.File{Exec: true})
 	}
 	return "the crate does not use Lambda's runtime", err
 }

@@ -140,10 +140,15 @@ func walkProject(dir string, exclude []string, visit func(archive.File) error) e
 	// Without its lock file a tool would choose other versions, so ignoring that has no effect here.
 	settings := []string{"!.npmrc", "!/.covey/", "!package.json", "!/package-lock.json", "!/npm-shrinkwrap.json", "!/pnpm-*.yaml", "!/yarn.lock", "!/.yarnrc*"}
 	files, err := archive.List(os.DirFS(dir), archive.Options{Exclude: append(settings, exclude...), Anywhere: true})
-	for _, f := range files {
-		err = cmp.Or(err, visit(f))
+	if err != nil {
+		return err
 	}
-	return err
+	for _, f := range files {
+		if err := visit(f); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // tool returns a command that runs in dir without Covey's credentials, because it may run other people's code.

@@ -37,7 +37,10 @@ type packageJSON struct {
 // readPackageJSON returns the zero value if dir has no package.json.
 func readPackageJSON(dir string) (file packageJSON, err error) {
 	file.text, err = readText(dir, "package.json")
-	if err = cmp.Or(err, json.Unmarshal([]byte(cmp.Or(file.text, "{}")), &file)); err != nil {
+	if err == nil {
+		err = json.Unmarshal([]byte(cmp.Or(file.text, "{}")), &file)
+	}
+	if err != nil {
 		return file, inputf("read %s: %w", filepath.Join(dir, "package.json"), err)
 	}
 	return file, nil
@@ -168,8 +171,11 @@ func findNodeProject(dir string) (*nodeProject, error) {
 		}
 	}
 	top, err := readPackageJSON(p.root)
-	own, other := readPackageJSON(dir)
-	if err := cmp.Or(err, other); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	own, err := readPackageJSON(dir)
+	if err != nil {
 		return nil, err
 	}
 	for _, name := range slices.Concat(pnpm.OnlyBuilt, texts(top.text, "pnpm.onlyBuiltDependencies")) {
@@ -268,16 +274,20 @@ func (p *nodeProject) install(ctx context.Context, platform wire.Platform, out s
 	}
 	work, _ = filepath.EvalSymlinks(work) // it exists
 	mirror := func(path string) string { return filepath.Join(work, strings.TrimPrefix(path, base)) }
-	err := copyProject(p.root, mirror(p.root), "node_modules")
+	if err := copyProject(p.root, mirror(p.root), "node_modules"); err != nil {
+		return err
+	}
 	for _, path := range p.local {
 		if !isWithin(p.root, path) { // no tool installs its dependencies, so it keeps its own
-			err = cmp.Or(err, copyProject(path, mirror(path)))
+			if err := copyProject(path, mirror(path)); err != nil {
+				return err
+			}
 		}
 	}
 	clone := *p
 	clone.moves = true
 	clone.dir, clone.root = mirror(p.dir), mirror(p.root)
-	if err := cmp.Or(err, clone.dropSDK()); err != nil {
+	if err := clone.dropSDK(); err != nil {
 		return err
 	}
 	notes, err := clone.installHere(ctx, platform, p.scripted || p.devTool != "", output)
@@ -408,14 +418,17 @@ func (p *nodeProject) runLocked(ctx context.Context, args []string, output io.Wr
 		return runTool(ctx, p.root, output, args...)
 	}
 	before, err := readText(p.root, p.lock)
-	err = cmp.Or(err, runTool(ctx, p.root, output, args...))
+	if err != nil {
+		return err
+	}
+	err = runTool(ctx, p.root, output, args...)
 	after, _ := readText(p.root, p.lock) // it was just read
 	if after == before {
 		return err
 	}
 	for _, m := range regexp.MustCompile(`(?m)^  resolved "([^"#]+)`).FindAllStringSubmatch(after, -1) {
-		if !strings.Contains(before, m[1]) {
-			err = cmp.Or(err, inputf("%s does not have %s", p.lock, filepath.Base(m[1])))
+		if err == nil && !strings.Contains(before, m[1]) {
+			err = inputf("%s does not have %s", p.lock, filepath.Base(m[1]))
 		}
 	}
 	return errors.Join(err, os.WriteFile(filepath.Join(p.root, p.lock), []byte(before), 0o644))
@@ -448,8 +461,13 @@ func (p *nodeProject) command(platform wire.Platform, dev bool) ([]string, error
 	}
 	switch {
 	case p.tool == "npm":
-		args = append([]string{"npm", map[bool]string{true: "install", false: "ci"}[p.lock == ""], "--prefix", p.root, "--ignore-scripts", "--no-audit", "--no-fund"}, target...)
-		add(true, map[bool]string{true: "--include=dev", false: "--omit=dev"}[dev])
+		verb := "install"
+		if p.lock != "" {
+			verb = "ci"
+		}
+		args = append([]string{"npm", verb, "--prefix", p.root, "--ignore-scripts", "--no-audit", "--no-fund"}, target...)
+		add(dev, "--include=dev")
+		add(!dev, "--omit=dev")
 		add(member != ".", "--workspace", member, "--include-workspace-root")
 		top, _ := readPackageJSON(p.root)       // it was read before
 		for _, name := range top.names(false) { // npm would leave out those that are members, and ignores the others
@@ -479,8 +497,11 @@ func (p *nodeProject) command(platform wire.Platform, dev bool) ([]string, error
 // names returns the packages that a package may load.
 func (f packageJSON) names(dev bool) []string {
 	all := map[string]string{}
-	for _, list := range []map[string]string{f.Dependencies, f.Optional, f.Peer, map[bool]map[string]string{true: f.Dev}[dev]} {
-		maps.Copy(all, list)
+	maps.Copy(all, f.Dependencies)
+	maps.Copy(all, f.Optional)
+	maps.Copy(all, f.Peer)
+	if dev {
+		maps.Copy(all, f.Dev)
 	}
 	return slices.Sorted(maps.Keys(all))
 }

@@ -1,7 +1,6 @@
 package build
 
 import (
-	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -44,11 +43,21 @@ func copyProject(from, to string, exclude ...string) error {
 // copyFile copies a file or a link from one directory to another.
 func copyFile(from, to string, f archive.File) error {
 	path := filepath.Join(to, f.Name)
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil || f.Link != "" {
-		return cmp.Or(err, os.Symlink(f.Link, path))
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	if f.Link != "" {
+		return os.Symlink(f.Link, path)
 	}
 	content, err := os.ReadFile(filepath.Join(from, f.Name))
-	return cmp.Or(err, os.WriteFile(path, content, map[bool]fs.FileMode{true: 0o755, false: 0o644}[f.Exec]))
+	if err != nil {
+		return err
+	}
+	mode := fs.FileMode(0o644)
+	if f.Exec {
+		mode = 0o755
+	}
+	return os.WriteFile(path, content, mode)
 }
 
 // closure returns the real directories of the packages that the one in dir can load by name, each
@@ -101,7 +110,10 @@ func extract(work, root, dir, out string, dev bool) error {
 	}
 	own := filepath.Join(dir, nodeModules)
 	if !slices.ContainsFunc(needed, func(path string) bool { return !isWithin(own, path) }) {
-		return cmp.Or(os.MkdirAll(own, 0o755), os.Rename(own, out))
+		if err := os.MkdirAll(own, 0o755); err != nil {
+			return err
+		}
+		return os.Rename(own, out)
 	}
 	// Each package keeps its place relative to the others, and so finds the same dependencies.
 	inside := func(path string) string { return filepath.Join(workspaceDir, strings.TrimPrefix(path, work)) }
@@ -110,7 +122,11 @@ func extract(work, root, dir, out string, dev bool) error {
 		for _, name := range slots(filepath.Join(at, nodeModules)) {
 			link := filepath.Join(out, name)
 			target, _ := filepath.Rel(filepath.Dir(name), inside(filepath.Join(at, nodeModules, name))) // both are relative
-			if err := cmp.Or(os.MkdirAll(filepath.Dir(link), 0o755), os.Symlink(target, link)); !errors.Is(err, fs.ErrExist) {
+			err := os.MkdirAll(filepath.Dir(link), 0o755)
+			if err == nil {
+				err = os.Symlink(target, link)
+			}
+			if !errors.Is(err, fs.ErrExist) {
 				errs = append(errs, err)
 			}
 		}
@@ -127,7 +143,11 @@ func extract(work, root, dir, out string, dev bool) error {
 	slices.Sort(moved)
 	for _, path := range moved {
 		if to := filepath.Join(out, inside(path)); exists(path) { // or it has moved with its parent
-			errs = append(errs, cmp.Or(os.MkdirAll(filepath.Dir(to), 0o755), os.Rename(path, to)))
+			err := os.MkdirAll(filepath.Dir(to), 0o755)
+			if err == nil {
+				err = os.Rename(path, to)
+			}
+			errs = append(errs, err)
 		}
 	}
 	return errors.Join(errs...)
@@ -178,17 +198,24 @@ func prune(work string, needed []string) error {
 			if real, _ := filepath.EvalSymlinks(path); strings.HasPrefix(name, ".bin/") { // a dangling link has no real path
 				commands = append(commands, path)
 			} else if !keep[real] {
-				err = cmp.Or(err, os.RemoveAll(path))
+				if err := os.RemoveAll(path); err != nil {
+					return err
+				}
 			}
 		}
-		return err
+		return nil
 	})
+	if err != nil {
+		return err
+	}
 	for _, path := range commands {
 		if !exists(path) {
-			err = cmp.Or(err, os.Remove(path))
+			if err := os.Remove(path); err != nil {
+				return err
+			}
 		}
 	}
-	return err
+	return nil
 }
 
 // isShipped reports whether a node_modules lies deeper in an installed package than at its top.

@@ -3,7 +3,6 @@ package build
 import (
 	"archive/zip"
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -157,7 +156,10 @@ func (t *target) pack(ctx context.Context, a *Artifact, deps []dependencies, p w
 	}
 	w := archive.NewWriter(f)
 	for _, name := range slices.Sorted(maps.Keys(t.generated)) {
-		err = cmp.Or(err, w.AddContent(archive.File{Name: name, Exec: name == bootstrap || path.Dir(name) == "bin"}, bytes.NewReader(t.generated[name])))
+		file := archive.File{Name: name, Exec: name == bootstrap || path.Dir(name) == "bin"}
+		if err = w.AddContent(file, bytes.NewReader(t.generated[name])); err != nil {
+			break
+		}
 	}
 	if err := errors.Join(err, w.Add(t.files, own), w.Copy(zipped), t.packDependencies(w, a, installed), w.Close(), f.Close()); err != nil {
 		return false, fmt.Errorf("pack %s: %w", t.path, err)

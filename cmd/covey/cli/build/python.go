@@ -178,7 +178,10 @@ type pyproject struct {
 
 func readPyproject(dir string) (file pyproject, err error) {
 	text, err := readText(dir, "pyproject.toml")
-	if err = cmp.Or(err, toml.Unmarshal([]byte(text), &file)); err != nil {
+	if err == nil {
+		err = toml.Unmarshal([]byte(text), &file)
+	}
+	if err != nil {
 		return file, inputf("read %s: %w", filepath.Join(dir, "pyproject.toml"), err)
 	}
 	return file, nil
@@ -234,8 +237,11 @@ func (p *pythonProject) readPyproject(ctx context.Context) error {
 			text, err = tool(ctx, own, args[:len(args)-2]...).Output()
 		}
 		if err != nil {
-			return inputf("`%s` cannot read %s: %w\n%s%s", strings.Join(args[:2], " "), locks[0], err, said.String(),
-				map[bool]string{true: "Poetry needs its plugin for that: poetry self add poetry-plugin-export"}[args[0] == "poetry" && strings.Contains(said.String(), "export")])
+			hint := ""
+			if args[0] == "poetry" && strings.Contains(said.String(), "export") {
+				hint = "Poetry needs its plugin for that: poetry self add poetry-plugin-export"
+			}
+			return inputf("`%s` cannot read %s: %w\n%s%s", strings.Join(args[:2], " "), locks[0], err, said.String(), hint)
 		}
 	}
 	p.dir, p.locked = root, true // uv's paths start at the workspace

@@ -193,7 +193,11 @@ func (p *parser) app(a *App, top *yaml.Node, dir, environment string) {
 // member reads a function of an app. Its own keys override its folder's file, which overrides the defaults.
 func (p *parser) member(key, n, defaults *yaml.Node, dir, environment string) Function {
 	if folder := valueOf(n, "folder"); folder != nil {
-		if err := cmp.Or(checkString(folder), checkPath(folder.Value)); err != nil {
+		err := checkString(folder)
+		if err == nil {
+			err = checkPath(folder.Value)
+		}
+		if err != nil {
 			p.bad(folder, "function %s: folder: %v", key.Value, err)
 			return Function{}
 		}

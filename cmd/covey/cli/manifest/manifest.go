@@ -135,7 +135,13 @@ func (m *Manifest) Override(flags setting.Input) error {
 			*list = nil
 		}
 	}
-	return cmp.Or(settings.Read(flags), m.checkNodeSelector(), m.check())
+	if err := settings.Read(flags); err != nil {
+		return err
+	}
+	if err := m.checkNodeSelector(); err != nil {
+		return err
+	}
+	return m.check()
 }
 
 // check validates the rules that involve several settings.

@@ -155,7 +155,11 @@ func (p *parser) permissions(n *yaml.Node) {
 	for _, item := range n.Content {
 		p.mapping(item, "a permission, such as queue/orders: send,", func(key, value *yaml.Node) {
 			var actions []string
-			if err := cmp.Or(decodeList(&actions, value), p.m.addPermission(key.Value+": "+strings.Join(actions, ", "))); err != nil {
+			err := decodeList(&actions, value)
+			if err == nil {
+				err = p.m.addPermission(key.Value + ": " + strings.Join(actions, ", "))
+			}
+			if err != nil {
 				p.bad(key, "permissions: %v", err)
 			}
 		})
@@ -277,7 +281,11 @@ func (p *parser) section(n *yaml.Node, what string, settings setting.List, neste
 		case s.Type() == "map":
 			p.pairs(s, value)
 		default:
-			if err := cmp.Or(decode(s, value), s.Check()); err != nil {
+			err := decode(s, value)
+			if err == nil {
+				err = s.Check()
+			}
+			if err != nil {
 				p.bad(value, "%s%s: %v", prefix, key.Value, err)
 			}
 		}
