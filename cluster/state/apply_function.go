@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -37,7 +36,16 @@ func (tx txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Ref
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetName())}
 	f, fresh := tx.functionToDeploy(key)
 	cfg := tx.WithNetworkRules(key.App, op.GetConfig())
-	if refusal := cmp.Or(tx.checkNetwork(key.App, cfg), tx.checkPermissions(key.App, cfg), tx.checkSecrets(key.App, cfg), tx.checkDeploy(op, cfg, f, fresh)); refusal != nil {
+	if refusal := tx.checkNetwork(key.App, cfg); refusal != nil {
+		return refusal
+	}
+	if refusal := tx.checkPermissions(key.App, cfg); refusal != nil {
+		return refusal
+	}
+	if refusal := tx.checkSecrets(key.App, cfg); refusal != nil {
+		return refusal
+	}
+	if refusal := tx.checkDeploy(op, cfg, f, fresh); refusal != nil {
 		return refusal
 	}
 

@@ -62,8 +62,19 @@ func (tx txn) admitTrigger(old, t *clusterpb.Trigger) *clusterpb.Refusal {
 		t.BoundUnixMs = old.GetBoundUnixMs()
 	}
 	t.BoundUnixMs = cmp.Or(t.GetBoundUnixMs(), tx.timeMs) // a renamed trigger brings its own
-	return cmp.Or(tx.checkBacklog(old, t), tx.checkBinding(t), tx.checkDomains(t), tx.checkReceiver(t),
-		tx.checkEngine(AppName(t.GetApp()), from.GetConnection(), "trigger/"+t.GetName()))
+	if refusal := tx.checkBacklog(old, t); refusal != nil {
+		return refusal
+	}
+	if refusal := tx.checkBinding(t); refusal != nil {
+		return refusal
+	}
+	if refusal := tx.checkDomains(t); refusal != nil {
+		return refusal
+	}
+	if refusal := tx.checkReceiver(t); refusal != nil {
+		return refusal
+	}
+	return tx.checkEngine(AppName(t.GetApp()), from.GetConnection(), "trigger/"+t.GetName())
 }
 
 // checkBacklog refuses to share or abandon a backlog. A release first frees those of the triggers that it writes.

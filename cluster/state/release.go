@@ -95,9 +95,12 @@ func (tx txn) commitRelease(op *clusterpb.CommitRelease) *clusterpb.Refusal {
 	}
 	var refusal *clusterpb.Refusal
 	write := func(r *clusterpb.Resource, triggers bool, do func() *clusterpb.Refusal) {
+		if refusal != nil {
+			return
+		}
 		if _, row := unwrap(r); row == nil || row.GetApp() != string(app) || r.GetRelease() != nil {
-			refusal = cmp.Or(refusal, invalid("a release can change only the resources of its app"))
-		} else if refusal == nil && triggers == (r.GetTrigger() != nil) {
+			refusal = invalid("a release can change only the resources of its app")
+		} else if triggers == (r.GetTrigger() != nil) {
 			refusal = do()
 		}
 	}
@@ -154,7 +157,13 @@ func (tx txn) setLive(app AppName, to *clusterpb.LiveVersion, rollback bool) *cl
 		}
 		for _, n := range live.past() {
 			cfg := f.Version(VersionNumber(n)).Config
-			if refusal := cmp.Or(tx.checkSecrets(app, cfg), tx.checkNetwork(app, cfg), tx.checkPermissions(app, cfg)); refusal != nil {
+			if refusal := tx.checkSecrets(app, cfg); refusal != nil {
+				return refusal
+			}
+			if refusal := tx.checkNetwork(app, cfg); refusal != nil {
+				return refusal
+			}
+			if refusal := tx.checkPermissions(app, cfg); refusal != nil {
 				return refusal
 			}
 		}
