@@ -179,7 +179,10 @@ func (in *instance) start() error {
 	in.began = time.Now()
 	var err error
 	if in.launched, err = e.launch.launch(ctx, in); err != nil {
-		return cmp.Or(e.lacks(err), fmt.Errorf("launch: %w", cmp.Or(context.Cause(ctx), err)))
+		if shortage := e.lacks(err); shortage != nil {
+			return shortage
+		}
+		return fmt.Errorf("launch: %w", cmp.Or(context.Cause(ctx), err))
 	}
 	in.tellKernel(new(sampler))
 	if err = in.plane.Ready(ctx); err != nil {

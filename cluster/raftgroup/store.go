@@ -2,7 +2,6 @@ package raftgroup
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -169,7 +168,10 @@ func (s snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if err != nil {
 		// This one may just have been replaced. Only the newest must be intact.
 		_, damage := s.verifyNewest(0)
-		return nil, nil, cmp.Or(s.report(damage), err)
+		if damage = s.report(damage); damage != nil {
+			return nil, nil, damage
+		}
+		return nil, nil, err
 	}
 	if s.disk == nil || meta.Size != HeaderSize {
 		return meta, &snapshotReader{ReadCloser: r, index: Index(meta.Index), meta: meta}, nil

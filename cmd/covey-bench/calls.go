@@ -160,7 +160,10 @@ func (b *bench) compare(ctx context.Context, targets []target, callers, bytes in
 		for i, t := range targets {
 			before := t.cpu()
 			r, err := t.run(ctx, cmp.Or(t.callers, callers), bytes)
-			if err := cmp.Or(err, ctx.Err()); err != nil {
+			if err == nil {
+				err = ctx.Err()
+			}
+			if err != nil {
 				return fmt.Errorf("%s: %w", t.name, err)
 			}
 			sum := &totals[i]

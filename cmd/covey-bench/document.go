@@ -63,7 +63,10 @@ func (o options) stamp(ctx context.Context) string {
 	if git("status", "--porcelain") != "" {
 		commit += " with uncommitted changes"
 	}
-	mode := map[bool]string{true: "quick", false: "full"}[o.quick]
+	mode := "full"
+	if o.quick {
+		mode = "quick"
+	}
 	if o.shrink > 1 {
 		mode += fmt.Sprint(", with sizes divided by ", o.shrink)
 	}

@@ -65,7 +65,10 @@ func (b *bench) paths() step {
 				load.Path, load.Header = "/app/default/echo", []string{"Content-Type: application/json"}
 			}
 			if i == 0 || p.transport != selected[i-1].transport {
-				server := map[bool]string{true: "hello", false: "hello-tls"}[p.transport == plain]
+				server := "hello"
+				if p.transport != plain {
+					server = "hello-tls"
+				}
 				bare, addr, err := startServer(server, "0")
 				if err != nil {
 					return err
@@ -149,7 +152,10 @@ func (b *bench) runWrk(ctx context.Context, l loadgen.Load) (r loadgen.Result, e
 	for _, h := range l.Header {
 		args = append(args, "-H", h)
 	}
-	scheme := map[bool]string{true: "http://", false: "https://"}[l.TLS == nil]
+	scheme := "http://"
+	if l.TLS != nil {
+		scheme = "https://"
+	}
 	cmd := exec.CommandContext(ctx, "wrk", append(args, scheme+l.Addr+l.Path)...)
 	out, err := cmd.CombinedOutput()
 	if out = bytes.TrimSpace(out); err == nil {

@@ -71,8 +71,12 @@ func (b *bench) pressure(ctx context.Context) error {
 
 	failed, note := failures(outcomes)
 	succeeded := share(len(outcomes)-failed, len(outcomes))
+	daemon := "dead"
+	if on.members[0].alive() {
+		daemon = "alive"
+	}
 	x := row{Name: fmt.Sprintf("%d instances grow at once", events), Value: 100 * succeeded, Unit: "%", note: note, Cells: []cell{
-		{"daemon", map[bool]string{true: "alive", false: "dead"}[on.members[0].alive()]},
+		{"daemon", daemon},
 		{"running when they grew", count(grown)},
 		{"killed", on.killed(ctx, "default/greedy")},
 		{"other app succeeded", percent(succeeded)},

@@ -1,7 +1,6 @@
 package connector
 
 import (
-	"cmp"
 	"errors"
 	"strings"
 
@@ -106,10 +105,13 @@ type decoder struct {
 }
 
 func (d *decoder) advance(n int) {
-	if n < 0 {
-		d.rest, d.err = nil, cmp.Or(d.err, protowire.ParseError(n))
-	} else {
+	if n >= 0 {
 		d.rest = d.rest[n:]
+		return
+	}
+	d.rest = nil
+	if d.err == nil {
+		d.err = protowire.ParseError(n)
 	}
 }
 

@@ -153,9 +153,14 @@ func (s *server) ask(ctx context.Context, op string, in *envelope, refused func(
 		default:
 			err = fmt.Errorf("the node failed to %s", op)
 		}
-		if reply.Release(); err != nil || kind == frame.HostReply {
-			return out, cmp.Or(err, decodeError(out.GetError()))
-		} else if refused != nil {
+		reply.Release()
+		if err != nil {
+			return out, err
+		}
+		if kind == frame.HostReply {
+			return out, decodeError(out.GetError())
+		}
+		if refused != nil {
 			refused(n, fmt.Errorf("%d bytes of events do not fit in the node's memory (%s)", len(body), refusal.Message))
 		}
 		if !backoff.Sleep(ctx, backoff.Jitter(backoff.Exponential(10*time.Millisecond, time.Second, n))) {

@@ -270,7 +270,11 @@ func (m *Manager) exportMetrics(ctx context.Context) {
 				}
 			}
 			if app, name := s.Connection.GetApp(), s.Connection.GetName(); s.Checked {
-				o.up.WithLabelValues(app, name).Set(map[bool]float64{true: 1}[up])
+				value := 0.0
+				if up {
+					value = 1
+				}
+				o.up.WithLabelValues(app, name).Set(value)
 				o.incidents.WithLabelValues(app, name).Set(float64(incidents))
 			}
 		}

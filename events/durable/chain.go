@@ -188,7 +188,10 @@ func callable(view *state.View, key state.VersionKey) *state.Version {
 // startChild starts the execution of a chained call. At a quota or a limit, the call waits.
 func (w *worker) startChild(ctx context.Context, v *state.Version, call *plugins.Call, op *durablepb.Operation) error {
 	input, err := inputOf(call.Body)
-	if err = cmp.Or(err, w.cfg.Control.View().App(v.Key.App).CheckBody(len(input))); err != nil {
+	if err == nil {
+		err = w.cfg.Control.View().App(v.Key.App).CheckBody(len(input))
+	}
+	if err != nil {
 		return w.refused(ctx, op, &Failure{Type: "InvalidRequestContentException", Message: err.Error()})
 	}
 	child, created, err := w.start(ctx, v, &durablepb.Execution{

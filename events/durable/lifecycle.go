@@ -71,7 +71,11 @@ func (c *change) complete(lease *eventspb.Lease, requestID string, out output, f
 		return errSuperseded
 	}
 	if inv.Trial && c.head.Trial != nil {
-		if why := cmp.Or(failure, c.misfit(out)); why != nil {
+		why := failure
+		if why == nil {
+			why = c.misfit(out)
+		}
+		if why != nil {
 			c.recordInvocation(inv, why)
 			c.refuse(why)
 			return nil

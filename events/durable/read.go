@@ -48,8 +48,11 @@ func (e *Engine) Find(ctx context.Context, app, function, name string) (*durable
 	}
 	ref := Ref{App: app, Function: function}
 	item, err := e.cfg.Broker.Get(ctx, ref.keyspace(), namePrefix+name)
+	if err != nil {
+		return nil, err
+	}
 	if item == nil {
-		return nil, cmp.Or(err, ErrNotFound)
+		return nil, ErrNotFound
 	}
 	ref.ID = string(item.GetValue())
 	head, _, err := e.head(ctx, ref)
@@ -67,8 +70,11 @@ func (e *Engine) Get(ctx context.Context, ref Ref) (*durablepb.Execution, []*dur
 // token is the current one.
 func (e *Engine) State(ctx context.Context, ref Ref, token string, p Paging) (Page, error) {
 	s, err := e.load(ctx, ref)
-	if err != nil || !s.holds(token, 0) {
-		return Page{}, orUnknown(cmp.Or(err, ErrToken), ErrToken)
+	if err != nil {
+		return Page{}, orUnknown(err, ErrToken)
+	}
+	if !s.holds(token, 0) {
+		return Page{}, ErrToken
 	}
 	var from cursor
 	if _, err := fmt.Sscanf(cmp.Or(p.Marker, "0.0"), cursorFormat, &from.index, &from.seen); err != nil {
@@ -117,8 +123,11 @@ func (e *Engine) events(ctx context.Context, ref Ref, first, last uint32) (found
 	for first <= last {
 		req.Max = int32(last - first + 1)
 		page, err := e.cfg.Broker.Range(ctx, req)
+		if err != nil {
+			return nil, err
+		}
 		if len(page.GetItems()) == 0 {
-			return nil, cmp.Or(err, ErrNotFound)
+			return nil, ErrNotFound
 		}
 		for _, item := range page.GetItems() {
 			record := &durablepb.Record{}

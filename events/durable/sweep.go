@@ -1,7 +1,6 @@
 package durable
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,8 +39,10 @@ func (e *Engine) Sweep(ctx context.Context, interval time.Duration) {
 			return !slices.ContainsFunc(f.Versions, func(v *state.Version) bool { return v.Config.GetDurable() })
 		})
 		err := e.Reconcile(ctx, "")
-		for _, f := range durable {
-			err = cmp.Or(err, e.prune(ctx, view, f))
+		for _, f := range durable { // one function's failure must not hold up the others
+			if pruneErr := e.prune(ctx, view, f); err == nil {
+				err = pruneErr
+			}
 		}
 		if err != nil && !failing && ctx.Err() == nil {
 			e.log.Warn().Err(err).Msg("failed to sweep durable executions; retrying")
@@ -143,11 +144,15 @@ func (e *Engine) Reconcile(ctx context.Context, app string) error {
 			}
 		}
 	}
-	for n, f := range functions {
+	for n, f := range functions { // one function's failure must not hold up the others
+		var failure error
 		if view.StoredFunction(versionKey(f.App, f.Function, 0).FunctionKey()) == nil {
-			err = cmp.Or(err, e.drop(ctx, f, queues[n]))
+			failure = e.drop(ctx, f, queues[n])
 		} else if queues[n].GetDead() > 0 {
-			err = cmp.Or(err, e.purgeExpired(ctx, f))
+			failure = e.purgeExpired(ctx, f)
+		}
+		if err == nil {
+			err = failure
 		}
 	}
 	return err

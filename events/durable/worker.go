@@ -1,7 +1,6 @@
 package durable
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -205,7 +204,10 @@ func (w *worker) deliver(ctx context.Context, call *plugins.Call) (reply, error)
 		return reply{failure: res.FunctionError, node: node}, nil
 	}
 	body, err := res.ReadAll(w.cfg.MaxBody)
-	if err = cmp.Or(err, hold.Take(3*int64(len(body)))); err != nil {
+	if err == nil {
+		err = hold.Take(3 * int64(len(body)))
+	}
+	if err != nil {
 		return reply{failure: &plugins.UnknownOutcomeError{Function: call.Function, Err: err}}, nil
 	}
 	return reply{body: append([]byte(nil), body...)}, nil

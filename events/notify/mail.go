@@ -102,7 +102,10 @@ func (a *attempt) message() (*mail.Msg, error) {
 	if err := cmp.Or(errs...); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(msg.From(from), msg.To(to...)); err != nil {
+	if err := msg.From(from); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUndeliverable, err)
+	}
+	if err := msg.To(to...); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUndeliverable, err)
 	}
 	sender := msg.GetFrom()[0].Address

@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -17,7 +16,11 @@ import (
 // check returns the reason to refuse a transaction, or nil. A transaction that passes
 // can only fail on a disk error.
 func (w *writeTxn) check(txn *eventspb.Txn) *eventspb.Refusal {
-	if err := cmp.Or(validate(txn), w.readEnvelopes(txn)); err != nil {
+	err := validate(txn)
+	if err == nil {
+		err = w.readEnvelopes(txn)
+	}
+	if err != nil {
 		return &eventspb.Refusal{Code: eventspb.RefusalCode_REFUSAL_CODE_INVALID, Message: err.Error()}
 	}
 	for i, c := range txn.GetConditions() {

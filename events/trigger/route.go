@@ -145,7 +145,10 @@ func checkFileName(name string) error {
 
 func checkBucketPath(text string) error {
 	name, _, _ := strings.Cut(text, "/")
-	return cmp.Or(state.CheckSourceName(name), checkSubpath(text))
+	if err := state.CheckSourceName(name); err != nil {
+		return err
+	}
+	return checkSubpath(text)
 }
 
 // hostsOf returns the domains that a route matches, where "" stands for /app/APP.

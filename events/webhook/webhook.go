@@ -169,7 +169,10 @@ func (v *Verifier) verifyStripe(value string, body []byte, now time.Time) error 
 	if err != nil || len(sums) == 0 {
 		return fmt.Errorf("%w: header %s needs t=SECONDS and v1=HEX", ErrMalformed, v.header)
 	}
-	return cmp.Or(v.compare(sums, []byte(stamp+"."), body), v.checkAge(seconds, now))
+	if err := v.compare(sums, []byte(stamp+"."), body); err != nil {
+		return err
+	}
+	return v.checkAge(seconds, now)
 }
 
 func (v *Verifier) verifySlack(value, stamp string, body []byte, now time.Time) error {
@@ -179,7 +182,10 @@ func (v *Verifier) verifySlack(value, stamp string, body []byte, now time.Time) 
 	if !prefixed || !ok || err != nil {
 		return fmt.Errorf("%w: want v0=HEX in %s, and seconds in X-Slack-Request-Timestamp", ErrMalformed, v.header)
 	}
-	return cmp.Or(v.compare([][]byte{sum}, []byte("v0:"+stamp+":"), body), v.checkAge(seconds, now))
+	if err := v.compare([][]byte{sum}, []byte("v0:"+stamp+":"), body); err != nil {
+		return err
+	}
+	return v.checkAge(seconds, now)
 }
 
 func (v *Verifier) checkAge(seconds int64, now time.Time) error {

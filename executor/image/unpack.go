@@ -2,7 +2,6 @@ package image
 
 import (
 	"archive/tar"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -272,8 +271,11 @@ func (u *unpacker) link(d *directory, name, to string) error {
 // copy adds a copy of a regular file.
 func (u *unpacker) copy(source, target string) error {
 	info, err := os.Lstat(source)
-	if err != nil || !info.Mode().IsRegular() {
-		return cmp.Or(err, error(unix.EMLINK))
+	if err != nil {
+		return err
+	}
+	if !info.Mode().IsRegular() {
+		return unix.EMLINK
 	}
 	if err := u.charge(info.Size()); err != nil {
 		return err

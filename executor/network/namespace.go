@@ -3,7 +3,6 @@
 package network
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -72,7 +71,7 @@ func (g *Gateway) Sockets() []Socket {
 
 // configure prepares a namespace and the sockets in it.
 func (g *Gateway) configure(fds []int) error {
-	filter, listener := fds[filterSocket], fds[listenSocket]
+	filter := fds[filterSocket]
 	if err := request(filter, g.setup.subscribe); err != nil {
 		return fmt.Errorf("subscribe to packets (kernel module nfnetlink_log): %w", err)
 	}
@@ -86,6 +85,14 @@ func (g *Gateway) configure(fds []int) error {
 			return fmt.Errorf("add rules (kernel modules nf_tables, nft_log, nft_socket and nft_tproxy): %w", err)
 		}
 	}
+	if err := g.configureSockets(fds); err != nil {
+		return fmt.Errorf("configure sockets: %w", err)
+	}
+	return nil
+}
+
+func (g *Gateway) configureSockets(fds []int) error {
+	filter, listener := fds[filterSocket], fds[listenSocket]
 	if unix.SetsockoptInt(filter, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, packetQueue) != nil {
 		_ = unix.SetsockoptInt(filter, unix.SOL_SOCKET, unix.SO_RCVBUF, packetQueue) // capped by the kernel
 	}
@@ -93,19 +100,26 @@ func (g *Gateway) configure(fds []int) error {
 	if g.ipv6 {
 		address = &unix.SockaddrInet6{Port: listenPort}
 	}
-	err := cmp.Or(
-		unix.SetsockoptInt(filter, unix.SOL_NETLINK, unix.NETLINK_NO_ENOBUFS, 1),
-		unix.SetsockoptInt(listener, unix.SOL_IP, unix.IP_TRANSPARENT, 1),
-		// An accepted socket occupies its destination's port, which the function may want too.
-		unix.SetsockoptInt(listener, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1),
-		unix.Bind(listener, address),
-		unix.Listen(listener, 2*MaxFlows),
-	)
-	for _, raw := range fds[rawSockets:] {
-		err = cmp.Or(err, unix.SetsockoptInt(raw, unix.SOL_SOCKET, unix.SO_MARK, nodeMark))
+	if err := unix.SetsockoptInt(filter, unix.SOL_NETLINK, unix.NETLINK_NO_ENOBUFS, 1); err != nil {
+		return err
 	}
-	if err != nil {
-		return fmt.Errorf("configure sockets: %w", err)
+	if err := unix.SetsockoptInt(listener, unix.SOL_IP, unix.IP_TRANSPARENT, 1); err != nil {
+		return err
+	}
+	// An accepted socket occupies its destination's port, which the function may want too.
+	if err := unix.SetsockoptInt(listener, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
+		return err
+	}
+	if err := unix.Bind(listener, address); err != nil {
+		return err
+	}
+	if err := unix.Listen(listener, 2*MaxFlows); err != nil {
+		return err
+	}
+	for _, raw := range fds[rawSockets:] {
+		if err := unix.SetsockoptInt(raw, unix.SOL_SOCKET, unix.SO_MARK, nodeMark); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -3,7 +3,6 @@
 package sandbox
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -131,10 +130,9 @@ func (s *Sandbox) newOwnerMap(slot uint32) (*os.File, error) {
 	}()
 	dir := fmt.Sprint("/proc/", pid)
 	for file, id := range map[string]int{"uid_map": os.Geteuid(), "gid_map": os.Getegid()} {
-		err = cmp.Or(err, writeFile(filepath.Join(dir, file), fmt.Sprintf("%d %d 1\n", id, s.slots.uid(slot))))
-	}
-	if err != nil {
-		return nil, err
+		if err := writeFile(filepath.Join(dir, file), fmt.Sprintf("%d %d 1\n", id, s.slots.uid(slot))); err != nil {
+			return nil, err
+		}
 	}
 	return os.Open(dir + "/ns/user")
 }

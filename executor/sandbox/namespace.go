@@ -3,7 +3,6 @@
 package sandbox
 
 import (
-	"cmp"
 	"io/fs"
 	"maps"
 	"os"
@@ -120,7 +119,10 @@ func (l *rootLayout) override(runDir string, files map[string][]byte) error {
 			continue
 		}
 		source := filepath.Join(runDir, "override-"+strconv.Itoa(len(l.overrides)))
-		if err := cmp.Or(os.RemoveAll(source), copyPublic(source, dir, files)); err != nil {
+		if err := os.RemoveAll(source); err != nil {
+			return err
+		}
+		if err := copyPublic(source, dir, files); err != nil {
 			return err
 		}
 		l.overrides = append(l.overrides, [2]string{source, dir})
@@ -135,17 +137,26 @@ func copyPublic(to, from string, replaced map[string][]byte) error {
 		switch {
 		case info == nil: // deleted meanwhile
 		case info.IsDir() && (err != nil || info.Mode()&0o005 != 0o005):
-			return cmp.Or(os.Mkdir(target, 0o755), filepath.SkipDir)
+			if err := os.Mkdir(target, 0o755); err != nil {
+				return err
+			}
+			return filepath.SkipDir
 		case info.IsDir():
 			return os.Mkdir(target, 0o755)
 		case info.Mode()&fs.ModeSymlink != 0:
 			link, err := os.Readlink(path)
-			return cmp.Or(err, os.Symlink(link, target))
+			if err != nil {
+				return err
+			}
+			return os.Symlink(link, target)
 		case replaced[path] != nil:
 			return os.WriteFile(target, replaced[path], 0o644)
 		case info.Mode().IsRegular() && info.Mode()&0o004 != 0:
 			content, err := os.ReadFile(path)
-			return cmp.Or(err, os.WriteFile(target, content, 0o644))
+			if err != nil {
+				return err
+			}
+			return os.WriteFile(target, content, 0o644)
 		}
 		return nil
 	})

@@ -3,7 +3,6 @@
 package sandbox
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -100,7 +99,10 @@ func (s *Sandbox) execParked(p *Process, spec *Spec, probe bool) error {
 		p.link.Assign(*spec.Network)
 	}
 	p.limit.Store(spec.Memory)
-	err := cmp.Or(p.jail.cgroup.limit(spec.Memory, spec.Pids), p.growTmp(spec.Memory))
+	err := p.jail.cgroup.limit(spec.Memory, spec.Pids)
+	if err == nil {
+		err = p.growTmp(spec.Memory)
+	}
 	var script *script
 	if err == nil {
 		script, err = s.send(p, report, spec, probe)

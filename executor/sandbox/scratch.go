@@ -97,10 +97,16 @@ func mountExt4(device string) (*os.File, error) {
 		return nil, os.NewSyscallError("fsopen", err)
 	}
 	defer unix.Close(fs)
+	if err := unix.FsconfigSetString(fs, "source", device); err != nil {
+		return nil, os.NewSyscallError("fsconfig", err)
+	}
 	// The disk does not outlive a crash, so it needs no flushes.
-	err = cmp.Or(unix.FsconfigSetString(fs, "source", device), unix.FsconfigSetFlag(fs, "noinit_itable"),
-		unix.FsconfigSetFlag(fs, "nobarrier"), unix.FsconfigCreate(fs))
-	if err != nil {
+	for _, flag := range []string{"noinit_itable", "nobarrier"} {
+		if err := unix.FsconfigSetFlag(fs, flag); err != nil {
+			return nil, os.NewSyscallError("fsconfig", err)
+		}
+	}
+	if err := unix.FsconfigCreate(fs); err != nil {
 		return nil, os.NewSyscallError("fsconfig", err)
 	}
 	mount, err := unix.Fsmount(fs, unix.FSMOUNT_CLOEXEC, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)

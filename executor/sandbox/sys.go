@@ -3,7 +3,6 @@
 package sandbox
 
 import (
-	"cmp"
 	"maps"
 	"os"
 	"path/filepath"
@@ -30,12 +29,16 @@ var sysFiles = []string{
 
 // copySys fills dir with what instances see as /sys.
 func (t cgroupTree) copySys(dir string) error {
-	err := os.RemoveAll(dir)
+	if err := os.RemoveAll(dir); err != nil {
+		return err
+	}
 	for _, name := range append(slices.Collect(maps.Keys(t.dirs)), "cpuset") {
 		if t.version != 1 {
 			name = ""
 		}
-		err = cmp.Or(err, os.MkdirAll(filepath.Join(dir, "fs/cgroup", name), 0o755))
+		if err := os.MkdirAll(filepath.Join(dir, "fs/cgroup", name), 0o755); err != nil {
+			return err
+		}
 	}
 	copies := map[string]string{} // by content; most files are alike, and each would take a page
 	for _, pattern := range sysFiles {
@@ -46,13 +49,18 @@ func (t cgroupTree) copySys(dir string) error {
 				continue
 			}
 			target := dir + path[len("/sys"):]
-			err = cmp.Or(err, os.MkdirAll(filepath.Dir(target), 0o755))
+			if err := os.MkdirAll(filepath.Dir(target), 0o755); err != nil {
+				return err
+			}
 			if same := copies[string(content)]; same == "" || os.Link(same, target) != nil {
-				err, copies[string(content)] = cmp.Or(err, os.WriteFile(target, content, 0o444)), target
+				if err := os.WriteFile(target, content, 0o444); err != nil {
+					return err
+				}
+				copies[string(content)] = target
 			}
 		}
 	}
-	return err
+	return nil
 }
 
 // ShowsMemoryLimit reports whether programs can read Spec.Memory from their cgroup.

@@ -162,7 +162,9 @@ func (c *Client) Dial(ctx context.Context, address string, rules netpolicy.Polic
 	for _, d.Addr = range addrs {
 		d.Cluster = c.cfg.ClusterPort != nil && c.cfg.ClusterPort(netip.AddrPortFrom(d.Addr, d.Port))
 		if refusal := c.check(d, rules); refusal != nil {
-			err = cmp.Or(err, fmt.Errorf("%s is %w: %w", address, ErrForbidden, refusal))
+			if err == nil {
+				err = fmt.Errorf("%s is %w: %w", address, ErrForbidden, refusal)
+			}
 			continue
 		}
 		attempt, cancel := context.WithTimeout(ctx, max(dialTimeout/time.Duration(len(addrs)), 2*time.Second))

@@ -38,8 +38,11 @@ func (s *Spawner) Start(p *Program, output *os.File, timeout time.Duration) (pid
 		_, err = io.ReadFull(s.conn, reply[:])
 	}
 	pid, errno := int(binary.LittleEndian.Uint32(reply[:])), syscall.Errno(-int64(binary.LittleEndian.Uint64(reply[8:])))
-	if err != nil || errno != 0 || pid == 0 {
-		return 0, fmt.Errorf("start a process beside the server: %w", cmp.Or[error](err, cmp.Or(errno, syscall.EAGAIN)))
+	if err == nil && (errno != 0 || pid == 0) {
+		err = cmp.Or(errno, syscall.EAGAIN)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("start a process beside the server: %w", err)
 	}
 	conn, err := Conn(ends[0])
 	if err != nil {

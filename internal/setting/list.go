@@ -1,7 +1,6 @@
 package setting
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"reflect"
@@ -54,7 +53,11 @@ func (l List) Read(in Input) error {
 		if !in.Has(s) {
 			continue
 		}
-		if err := cmp.Or(in.Read(s), s.Check()); err != nil {
+		err := in.Read(s)
+		if err == nil {
+			err = s.Check()
+		}
+		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", in.Spell(s), err))
 		}
 	}

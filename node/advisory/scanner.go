@@ -105,7 +105,7 @@ func (s *Scanner) readOne(ctx context.Context, a *clusterpb.Artifact) (inv *sbom
 	}
 	inv = new(sbom.Inventory)
 	for _, digest := range append([]string{a.GetDigest()}, state.LayerDigests(a)...) {
-		err = cmp.Or(err, s.open(ctx, digest, func(f *os.File, size int64) error {
+		err = s.open(ctx, digest, func(f *os.File, size int64) error {
 			part, err := sbom.Read(ctx, f, size, s.scratch)
 			if err == nil {
 				inv.Languages = slices.Compact(slices.Sorted(slices.Values(append(inv.Languages, part.Languages...))))
@@ -113,9 +113,12 @@ func (s *Scanner) readOne(ctx context.Context, a *clusterpb.Artifact) (inv *sbom
 				inv.Add(part.Packages)
 			}
 			return err
-		}))
+		})
+		if err != nil {
+			return nil, err
+		}
 	}
-	return inv, err
+	return inv, nil
 }
 
 func (s *Scanner) openFile(ctx context.Context, digest string) (*os.File, error) {

@@ -191,8 +191,11 @@ func (v *Verifier) verifyV2(ctx context.Context, claim sigv2.Claim) (Principal, 
 	}
 	if v.ofFunction(claim.KeyID) {
 		principal, secret, err := v.Functions.find(claim.KeyID, true)
-		if err != nil || !claim.Matches(secret) {
-			return Principal{}, cmp.Or(err, mismatch)
+		if err != nil {
+			return Principal{}, err
+		}
+		if !claim.Matches(secret) {
+			return Principal{}, mismatch
 		}
 		return principal, nil
 	}
@@ -200,8 +203,10 @@ func (v *Verifier) verifyV2(ctx context.Context, claim sigv2.Claim) (Principal, 
 	if err != nil {
 		return Principal{}, err
 	}
-	if ok, err := v.MatchesV2(ctx, key, claim); err != nil || !ok {
-		return Principal{}, cmp.Or(err, mismatch)
+	if ok, err := v.MatchesV2(ctx, key, claim); err != nil {
+		return Principal{}, err
+	} else if !ok {
+		return Principal{}, mismatch
 	}
 	return v.used(ctx, PrincipalOf(key)), nil
 }

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -137,7 +136,10 @@ func (s *Scheduler) take(ctx context.Context, schedule *clusterpb.BackupSchedule
 		written := &meter{add: func(n int) error { size += int64(n); progress(); return ctx.Err() }}
 		err := s.writer.Backup(ctx, io.MultiWriter(w, written, sent, copied), schedule.GetRecipients())
 		_ = copied.Close()
-		return cmp.Or(err, verifying.Wait())
+		if verifyErr := verifying.Wait(); err == nil {
+			err = verifyErr
+		}
+		return err
 	}); err != nil {
 		return 0, nil, err
 	}

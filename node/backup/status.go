@@ -182,12 +182,18 @@ func (s *Scheduler) Metrics() prometheus.Collector {
 		gauge := func(name, help string, value float64) {
 			out <- prometheus.MustNewConstMetric(prometheus.NewDesc("covey_backup_"+name, help, nil, nil), prometheus.GaugeValue, value)
 		}
-		one := map[bool]float64{true: 1}
+		flag := func(name, help string, set bool) {
+			if set {
+				gauge(name, help, 1)
+			} else {
+				gauge(name, help, 0)
+			}
+		}
 		view, now := s.cluster.View(), s.cluster.Clock().Now()
 		_, late := overdue(own(view), now)
-		gauge("scheduled", "1 if the cluster has a backup schedule.", one[view.Backups().GetSchedule() != nil])
-		gauge("failing", "1 if the latest scheduled backup failed or skipped data, or if the schedule cannot run.", one[len(failures(view)) > 0])
-		gauge("overdue", "1 if the schedule has produced no good backup for one and a half intervals.", one[late])
+		flag("scheduled", "1 if the cluster has a backup schedule.", view.Backups().GetSchedule() != nil)
+		flag("failing", "1 if the latest scheduled backup failed or skipped data, or if the schedule cannot run.", len(failures(view)) > 0)
+		flag("overdue", "1 if the schedule has produced no good backup for one and a half intervals.", late)
 		if last := LastGood(view, now); last != nil {
 			gauge("age_seconds", "Age of the newest backup that skipped nothing, scheduled or not.", float64(last.AgeSeconds))
 		}

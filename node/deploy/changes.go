@@ -36,8 +36,12 @@ func ConfigChanges(before *clusterpb.VersionConfig, beforeEnv map[string]string,
 	all := diff(from, to)
 	for i, c := range all {
 		if strings.HasPrefix(c.Setting, "env.") {
-			redact := map[bool]string{true: wire.Redacted}
-			all[i].From, all[i].To = redact[c.From != ""], redact[c.To != ""]
+			if c.From != "" {
+				all[i].From = wire.Redacted
+			}
+			if c.To != "" {
+				all[i].To = wire.Redacted
+			}
 		}
 	}
 	return all

@@ -4,7 +4,6 @@
 package deploy
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -146,7 +145,13 @@ func (r *Request) setNonce() error {
 // Recheck verifies that an older version can still run. If start is set, it starts an instance.
 func (d *Deployer) Recheck(ctx context.Context, view *state.View, v *state.Version, start bool) error {
 	able, err := nodesFor(view, v.Config)
-	if err = cmp.Or(err, CheckCode(ctx, d.Missing, v.Config)); err == nil && start {
+	if err != nil {
+		return err
+	}
+	if err := CheckCode(ctx, d.Missing, v.Config); err != nil {
+		return err
+	}
+	if start {
 		_, err = d.Instances.CheckStart(ctx, view, v, able)
 	}
 	return err

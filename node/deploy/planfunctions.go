@@ -1,7 +1,6 @@
 package deploy
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -20,8 +19,12 @@ func (p *planner) function(name string, in wire.AppFunction, force bool) {
 		p.useVersion(&clusterpb.LiveVersion{Function: name, Version: in.Version})
 		return
 	}
+	if err := state.CheckEnv(in.Env); err != nil {
+		p.bad("function %s: %v", name, err)
+		return
+	}
 	cfg, err := appconfig.ConfigOf(&in.FunctionSpec)
-	if err := cmp.Or(state.CheckEnv(in.Env), err); err != nil {
+	if err != nil {
 		p.bad("function %s: %v", name, err)
 		return
 	}

@@ -90,8 +90,13 @@ func (s *Instances) startOnAny(ctx context.Context, view *state.View, ver *state
 		if i := slices.Index(runners, m.ID); i >= 0 {
 			return i
 		}
-		alive := s.Cluster.Alive(m.ID)
-		return len(runners) + slices.Index([]bool{alive && !s.Cluster.Draining(m.ID), alive, true}, true)
+		switch {
+		case !s.Cluster.Alive(m.ID):
+			return len(runners) + 2
+		case s.Cluster.Draining(m.ID):
+			return len(runners) + 1
+		}
+		return len(runners)
 	}
 	able = slices.SortedStableFunc(slices.Values(able), func(a, b *state.Member) int { return cmp.Compare(rank(a), rank(b)) })
 	able = able[:min(len(able), checkNodes)]

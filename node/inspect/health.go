@@ -160,17 +160,20 @@ func (in *Inspector) connectionProblems(ctx context.Context) (all []wire.Alert) 
 	for _, s := range in.cfg.Connections.Statuses(ctx, "") {
 		all = append(all, alerts(wire.Critical, "see `covey connection list`", s.Problems()...)...)
 	}
-	paused := map[bool][]string{} // by whether a restore did it
+	var restored, paused []string
 	for _, c := range state.List[*clusterpb.Connection](in.cluster.View(), "") {
-		if c.GetPaused() {
-			paused[c.GetRestored()] = append(paused[c.GetRestored()], c.GetApp()+"/"+c.GetName())
+		name := c.GetApp() + "/" + c.GetName()
+		if c.GetPaused() && c.GetRestored() {
+			restored = append(restored, name)
+		} else if c.GetPaused() {
+			paused = append(paused, name)
 		}
 	}
-	if names := paused[true]; names != nil {
-		all = append(all, backup.PausedConnections(names))
+	if restored != nil {
+		all = append(all, backup.PausedConnections(restored))
 	}
-	if names := paused[false]; names != nil {
-		text := fmt.Sprintf("connections are paused, so their events wait: %.500s", strings.Join(names, ", "))
+	if paused != nil {
+		text := fmt.Sprintf("connections are paused, so their events wait: %.500s", strings.Join(paused, ", "))
 		all = append(all, wire.Alert{Severity: wire.Warning, Text: text, Remedy: "run `covey connection resume NAME`"})
 	}
 	return all

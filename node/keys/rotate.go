@@ -2,7 +2,6 @@ package keys
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -88,9 +87,12 @@ func parseRecipients(recipients []string) ([]age.Recipient, error) {
 
 func (v *Vault) exportHere(ctx context.Context, names []string) ([]byte, error) {
 	view, err := v.cluster.Consistent(ctx) // a lagging voter could think that it has every key
+	if err != nil {
+		return nil, err
+	}
 	ring := v.completeKeyring()
-	if err != nil || ring == nil {
-		return nil, cmp.Or(err, errNoKey)
+	if ring == nil {
+		return nil, errNoKey
 	}
 	if node, restricted := v.nonVoter(ctx); restricted && !(view.WritesBackups(node) && slices.Equal(names, view.Backups().GetSchedule().GetRecipients())) {
 		return nil, fmt.Errorf("a non-voter gets the key only for the recipients of the backups that it writes: %w", cluster.ErrDenied)

@@ -144,7 +144,11 @@ func (s *Store) Test(ctx context.Context) (err error) {
 	if err := s.Put(ctx, name, strings.NewReader(name), int64(len(name)), sha256.Sum256([]byte(name))); err != nil {
 		return err
 	}
-	defer func() { err = cmp.Or(err, s.Delete(ctx, name)) }()
+	defer func() {
+		if deleteErr := s.Delete(ctx, name); err == nil {
+			err = deleteErr
+		}
+	}()
 	listed := false
 	if err := s.List(ctx, name, func(string, int64) bool { listed = true; return false }); err != nil {
 		return err

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -85,7 +84,10 @@ covey run has a cluster of its own; give it --aws-sdk.`,
 			return err
 		}
 		content, err := os.ReadFile(file)
-		return cmp.Or(err, os.WriteFile(save, content, 0o644))
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(save, content, 0o644)
 	}
 	return cmd
 }

@@ -174,7 +174,7 @@ stopped for good: otherwise the two take events from each other.`,
 			if err := change(c, cmd.Context(), one.App, one.Name); err != nil {
 				return fmt.Errorf("%s connection %s/%s: %w", verb, one.App, one.Name, err)
 			}
-			t.row(one.App+"/"+one.Name, map[bool]string{true: "yes", false: "no"}[pause])
+			t.row(one.App+"/"+one.Name, pause)
 			done = append(done, map[string]any{"app": one.App, "name": one.Name, "paused": pause})
 		}
 		return g.printTable(t, done)

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -354,9 +353,11 @@ func inputError(err error) error {
 
 // readLines returns the assignments in an env file, without "export" and enclosing quotes.
 func readLines(path string) (lines []string, err error) {
-	_, missing := os.Stat(path)
+	if _, err := os.Stat(path); err != nil {
+		return nil, fmt.Errorf("read env file: %w", err)
+	}
 	text, err := archive.ReadText(os.DirFS(filepath.Dir(path)), filepath.Base(path))
-	if err := cmp.Or(missing, err); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("read env file: %w", err)
 	}
 	quoted := regexp.MustCompile(`^(\w+=)(?:"([^"]*)"|'([^']*)')$`)

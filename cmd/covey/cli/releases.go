@@ -27,7 +27,11 @@ func releaseCommand(sess *session) *cobra.Command {
 			t := newTable("RELEASE", "CREATED", "BY", "COMMIT", "CHANGES")
 			for _, r := range all {
 				commit, dirty := strings.CutSuffix(r.Commit, "-dirty")
-				t.row(fmt.Sprint(r.App, "/", r.Number), r.Created, r.By, fmt.Sprintf("%.12s%s", commit, map[bool]string{true: "-dirty"}[dirty]), releaseSummary(r))
+				commit = fmt.Sprintf("%.12s", commit)
+				if dirty {
+					commit += "-dirty"
+				}
+				t.row(fmt.Sprint(r.App, "/", r.Number), r.Created, r.By, commit, releaseSummary(r))
 			}
 			return sess.printTable(t, all)
 		}),

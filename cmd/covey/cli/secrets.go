@@ -116,7 +116,10 @@ func readHidden(ctx context.Context, in *os.File) ([]byte, error) {
 		}
 		return line, err
 	case <-ctx.Done():
-		return nil, cmp.Or(term.Restore(int(in.Fd()), before), errDeclined)
+		if err := term.Restore(int(in.Fd()), before); err != nil {
+			return nil, err
+		}
+		return nil, errDeclined
 	}
 }
 
@@ -131,7 +134,11 @@ func drainTerminal(in *os.File) (rest []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = cmp.Or(err, term.Restore(fd, before)) }()
+	defer func() {
+		if restoreErr := term.Restore(fd, before); err == nil {
+			err = restoreErr
+		}
+	}()
 	for buf := make([]byte, 4096); len(rest) <= state.MaxSecretBytes; {
 		var ready unix.FdSet
 		ready.Set(fd)

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -283,7 +282,10 @@ func writeAddress(cfg node.Config, addr net.Addr) error {
 	if cfg.TLSCert != "" {
 		text = "https://" + text
 		target, err := filepath.Abs(cfg.TLSCert)
-		if err := cmp.Or(err, os.Symlink(target, link)); err != nil {
+		if err == nil {
+			err = os.Symlink(target, link)
+		}
+		if err != nil {
 			return fmt.Errorf("write %s: %w", certificateLink, err)
 		}
 	}

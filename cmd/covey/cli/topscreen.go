@@ -244,7 +244,11 @@ func isTitle(line string) bool {
 // lines returns the unstyled screen: the report and a footer with the error or key
 // help.
 func (s *topScreen) lines() []string {
-	foot := fmt.Sprintf("every %v, by %s%s   q quit  r reverse  sort:", s.interval, s.order.by, map[bool]string{true: " reversed"}[s.order.reverse])
+	foot := fmt.Sprintf("every %v, by %s", s.interval, s.order.by)
+	if s.order.reverse {
+		foot += " reversed"
+	}
+	foot += "   q quit  r reverse  sort:"
 	for _, o := range topSorts() {
 		foot += fmt.Sprintf(" %c %s", o.key, o.name)
 	}

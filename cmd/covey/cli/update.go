@@ -75,7 +75,10 @@ func (f *functionFlags) patch(unset []string) (map[string]any, error) {
 	}
 	var values map[string]any
 	text, err := json.Marshal(m.FunctionSpec)
-	if err := cmp.Or(err, json.Unmarshal(text, &values)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(text, &values); err != nil {
 		return nil, err
 	}
 	patch, settings := map[string]any{}, updatable(m)

@@ -103,7 +103,10 @@ func (c *client) attach(ctx context.Context, js jetstream.JetStream, f *connecto
 	if s.Config.MaxMsgSize > 0 {
 		a.maxMessage = min(a.maxMessage, int(s.Config.MaxMsgSize))
 	}
-	return a, cmp.Or(usable(f, info.Config), c.permitted(ctx, js, f))
+	if err := usable(f, info.Config); err != nil {
+		return a, err
+	}
+	return a, c.permitted(ctx, js, f)
 }
 
 // compare returns what has happened since p. If the consumer is gone, which a nil info means, it

@@ -92,7 +92,10 @@ func (s *session) survey(ctx context.Context, f *connector.Feed) (*topic, error)
 	// In this order, a consumer that keeps up is never outside its partition.
 	t.first, t.committed = s.list(ctx, t, listFirst, true), map[int32]int64{}
 	committed, err := kadm.NewClient(s.Client).FetchOffsets(ctx, t.group)
-	if err = cmp.Or(err, committed.Error()); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+	if err == nil {
+		err = committed.Error()
+	}
+	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 		return nil, err
 	}
 	for id, o := range committed[t.name] {

@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -189,7 +188,13 @@ func (c client) Lag(ctx context.Context, f *connector.Feed) (retained uint64, _ 
 		if err != nil {
 			return err
 		}
-		return cmp.Or(found.problem(), state.problem(f.Group), s.published(ctx, found, f.Group))
+		if err := found.problem(); err != nil {
+			return err
+		}
+		if err := state.problem(f.Group); err != nil {
+			return err
+		}
+		return s.published(ctx, found, f.Group)
 	})
 	return retained, err
 }

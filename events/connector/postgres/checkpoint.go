@@ -87,7 +87,11 @@ func (c *checkpoint) encode() []byte { return append([]byte(text(c)+"\n"), c.pac
 func decodeCheckpoint(value []byte) (checkpoint, error) {
 	c := checkpoint{tables: map[uint32]*table{}}
 	if head, packed, ok := bytes.Cut(value, []byte("\n")); ok {
-		if err := cmp.Or(json.Unmarshal(head, &c), json.NewDecoder(flate.NewReader(bytes.NewReader(packed))).Decode(&c.tables)); err != nil {
+		err := json.Unmarshal(head, &c)
+		if err == nil {
+			err = json.NewDecoder(flate.NewReader(bytes.NewReader(packed))).Decode(&c.tables)
+		}
+		if err != nil {
 			return c, fmt.Errorf("read the checkpoint: %w", err)
 		}
 	}

@@ -181,13 +181,19 @@ func (r *copier) stopped(ctx context.Context, cause error) error {
 	if err := r.incident(ctx, fmt.Sprintf("the server cannot send its log before %v (%s)", r.Skip, server.Message)); err != nil {
 		return err
 	}
-	return cmp.Or(r.commit(ctx), errRestart)
+	if err := r.commit(ctx); err != nil {
+		return err
+	}
+	return errRestart
 }
 
 func (r *copier) receive(ctx context.Context, m *record) error {
 	if r.replaying && (m.kind == begin && m.lsn >= r.Last.Commit || m.kind == keepalive && m.lsn > r.Last.Commit) {
 		if r.replaying = false; m.lsn != r.Last.Commit || m.micros != r.Last.Micros {
-			return cmp.Or(r.rewind(ctx), errRestart)
+			if err := r.rewind(ctx); err != nil {
+				return err
+			}
+			return errRestart
 		}
 	}
 	switch {

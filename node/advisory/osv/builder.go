@@ -149,7 +149,13 @@ func (b *Builder) Index(e sbom.Ecosystem) ([]byte, error) {
 		}
 	}
 	comment, err := json.Marshal(info)
-	if err := cmp.Or(err, zw.SetComment(string(comment)), zw.Close()); err != nil {
+	if err == nil {
+		err = zw.SetComment(string(comment))
+	}
+	if err == nil {
+		err = zw.Close()
+	}
+	if err != nil {
 		return nil, fmt.Errorf("write index: %w", err)
 	}
 	return out.Bytes(), nil

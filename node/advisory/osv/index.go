@@ -73,7 +73,10 @@ func Open(r io.ReaderAt, size int64) (*Index, error) {
 // Verify reads and decodes the whole index.
 func (x *Index) Verify(ctx context.Context) error {
 	for i := range buckets {
-		if err := cmp.Or(ctx.Err(), x.read(i, func(_, text []byte) error { return json.Unmarshal(text, new(entry)) })); err != nil {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := x.read(i, func(_, text []byte) error { return json.Unmarshal(text, new(entry)) }); err != nil {
 			return err
 		}
 	}
@@ -94,7 +97,9 @@ func (x *Index) read(bucket int, visit func(key, entry []byte) error) error {
 			key, text, _ := bytes.Cut(lines.Bytes(), []byte{'\t'})
 			err = visit(key, text)
 		}
-		err = cmp.Or(err, lines.Err())
+		if err == nil {
+			err = lines.Err()
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("read advisory index: %w", err)

@@ -2,7 +2,6 @@ package sbom
 
 import (
 	"archive/tar"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -117,8 +116,9 @@ func (t *tree) packages(h *tar.Header, name string, content io.Reader, own map[s
 			lower, _ := t.files.Get([]byte(target + "/"))
 			packages, _ = lower.([]Package)
 		}
-		if packages = slices.Clone(packages); len(packages) == 0 && t.parser(name, 0, 1) != nil {
-			t.skipped = cmp.Or(t.skipped, fmt.Errorf("%s is a hard link to a file that was not read", name))
+		packages = slices.Clone(packages)
+		if len(packages) == 0 && t.parser(name, 0, 1) != nil && t.skipped == nil {
+			t.skipped = fmt.Errorf("%s is a hard link to a file that was not read", name)
 		}
 		for i := range packages {
 			packages[i].Path = clip(name + strings.TrimPrefix(packages[i].Path, target))

@@ -35,7 +35,9 @@ func field(text, prefix string) string {
 
 func (r *reader) pythonMetadata(content io.Reader, at string) error {
 	text, err := head(content, 32<<10)
-	return cmp.Or(err, r.add(Package{Ecosystem: PyPI, Name: PythonName(field(text, "Name:")), Version: field(text, "Version:")}, at))
+	// A damaged file may still name its package.
+	addErr := r.add(Package{Ecosystem: PyPI, Name: PythonName(field(text, "Name:")), Version: field(text, "Version:")}, at)
+	return cmp.Or(err, addErr)
 }
 
 // PythonName normalizes the name of a Python package, as in PEP 503.
@@ -54,7 +56,9 @@ func isNodeModule(dir string) bool {
 
 func (r *reader) packageJSON(content io.Reader, at string) error {
 	text, err := head(content, 1<<20)
-	return cmp.Or(err, r.add(Package{Ecosystem: NPM, Name: gjson.Get(text, "name").Str, Version: gjson.Get(text, "version").Str}, at))
+	// A damaged file may still name its package.
+	addErr := r.add(Package{Ecosystem: NPM, Name: gjson.Get(text, "name").Str, Version: gjson.Get(text, "version").Str}, at)
+	return cmp.Or(err, addErr)
 }
 
 // lockFile reads the production packages in a lock file of npm 7 or later.

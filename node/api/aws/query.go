@@ -91,7 +91,7 @@ func (f *form) decode(v reflect.Value, tag []string) (err error) {
 	return err
 }
 
-func (f *form) decodeComposite(v reflect.Value, tag []string) (err error) {
+func (f *form) decodeComposite(v reflect.Value, tag []string) error {
 	switch v.Kind() {
 	case reflect.Struct:
 		for field, value := range v.Fields() {
@@ -103,19 +103,26 @@ func (f *form) decodeComposite(v reflect.Value, tag []string) (err error) {
 	case reflect.Slice:
 		for i, e := range f.elements() {
 			v.Set(reflect.Append(v, reflect.Zero(v.Type().Elem())))
-			err = cmp.Or(err, e.decode(v.Index(i), nil))
+			if err := e.decode(v.Index(i), nil); err != nil {
+				return err
+			}
 		}
 	case reflect.Map:
 		v.Set(reflect.MakeMap(v.Type()))
 		for _, e := range f.elements() {
 			key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
-			err = cmp.Or(err, e.find(tag[1]).decode(key, nil), e.find(tag[2]).decode(value, nil))
+			if err := e.find(tag[1]).decode(key, nil); err != nil {
+				return err
+			}
+			if err := e.find(tag[2]).decode(value, nil); err != nil {
+				return err
+			}
 			v.SetMapIndex(key, value)
 		}
 	default:
 		return fmt.Errorf("a form cannot hold a %s", v.Type())
 	}
-	return err
+	return nil
 }
 
 // encodeXML writes v as the elements that tag names. It omits empty values.

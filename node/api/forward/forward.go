@@ -101,9 +101,15 @@ func (f *Forwarder) Forward(w http.ResponseWriter, r *http.Request, caller auth.
 func (f *Forwarder) voters(view *state.View) (ids []string) {
 	leader := f.cluster.Leader()
 	rank := func(m *state.Member) int {
-		up := f.cluster.Alive(m.ID)
-		stays := up && !m.Draining && !m.NeverVote
-		return slices.Index([]bool{stays && m.ID == leader, stays, up, true}, true)
+		switch {
+		case !f.cluster.Alive(m.ID):
+			return 3
+		case m.Draining || m.NeverVote:
+			return 2
+		case m.ID != leader:
+			return 1
+		}
+		return 0
 	}
 	for _, m := range slices.SortedFunc(slices.Values(view.Members()), func(a, b *state.Member) int { return cmp.Compare(rank(a), rank(b)) }) {
 		if m.Role == clusterpb.Role_ROLE_VOTER && m.ID != f.cluster.ID() {

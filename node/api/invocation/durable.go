@@ -104,8 +104,11 @@ func (q *durableRequest) authorize() (malformed error) {
 	if q.caller = caller; err == nil && q.byOperator() {
 		q.denied, err = caller, caller.Allows(auth.Deploy, q.app)
 	}
-	if err != nil || malformed != nil || q.sc != nil {
-		return cmp.Or(err, malformed)
+	if err != nil {
+		return err
+	}
+	if malformed != nil || q.sc != nil {
+		return malformed
 	}
 	return q.readBody()
 }

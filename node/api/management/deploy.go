@@ -1,7 +1,6 @@
 package management
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -63,8 +62,11 @@ func (s *Functions) update(c *rest.Request) error {
 // fails if "live" has moved in the meantime.
 func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.DeployRequest, liveRevision uint64) error {
 	app, name := rest.AppOf(c.R), c.R.PathValue("name")
+	if err := state.CheckEnv(in.Env); err != nil {
+		return rest.BadRequest(err.Error())
+	}
 	cfg, err := appconfig.ConfigOf(&in.FunctionSpec)
-	if err := cmp.Or(state.CheckEnv(in.Env), err); err != nil {
+	if err != nil {
 		return rest.BadRequest(err.Error())
 	}
 	cfg = view.WithNetworkRules(app, state.WithDefaults(cfg))

@@ -1,7 +1,6 @@
 package management
 
 import (
-	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -137,10 +136,15 @@ func (s *Domains) assignFor(c *rest.Request, t *clusterpb.Trigger) error {
 		}
 	}
 	names, err := s.missingFor(c, view, t)
-	for _, name := range names {
-		err = cmp.Or(err, s.assign(c, name, t.GetApp()))
+	if err != nil {
+		return err
 	}
-	return err
+	for _, name := range names {
+		if err := s.assign(c, name, t.GetApp()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // missingFor returns the domains that a route needs and the caller may assign, which takes a

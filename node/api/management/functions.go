@@ -3,7 +3,6 @@
 package management
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -349,7 +348,10 @@ func (s *Functions) uploadCode(c *rest.Request) error {
 // uploadLayer serves PUT …/layers/{digest}, which is uploadCode for a blob of an image.
 func (s *Functions) uploadLayer(c *rest.Request) error {
 	d, err := blob.ParseDigest(c.R.PathValue("digest"))
-	if err := cmp.Or(err, state.CheckAppName(rest.AppOf(c.R))); err != nil {
+	if err != nil {
+		return rest.BadRequest(err.Error())
+	}
+	if err := state.CheckAppName(rest.AppOf(c.R)); err != nil {
 		return rest.BadRequest(err.Error())
 	}
 	return s.upload(c, state.MaxLayerBytes, func(body io.Reader) (string, int64, error) {

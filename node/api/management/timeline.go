@@ -41,9 +41,12 @@ func executionView(x *durablepb.Execution) wire.Execution {
 }
 
 func (s Executions) show(c *rest.Request) error {
-	paging, invalid := pagingOf(c)
+	paging, err := pagingOf(c)
+	if err != nil {
+		return err
+	}
 	ref, err := s.find(c)
-	if err := cmp.Or(invalid, err); err != nil {
+	if err != nil {
 		return err
 	}
 	ctx := c.R.Context()

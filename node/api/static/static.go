@@ -54,7 +54,10 @@ func (s *Server) Serve(w http.ResponseWriter, r *http.Request, view *state.View,
 		return rest.Error(http.StatusMethodNotAllowed, wire.CodeMethod, "static files support only GET and HEAD")
 	}
 	hold := budget.From(r.Context())
-	if err := cmp.Or(hold.Take(responseMemory), hold.CoverDescriptor()); err != nil {
+	if err := hold.Take(responseMemory); err != nil {
+		return err
+	}
+	if err := hold.CoverDescriptor(); err != nil {
 		return err
 	}
 	if r.ContentLength == 0 {

@@ -207,10 +207,17 @@ func (s *portSearch) scan() {
 		s.open = append(s.open, parseListeners(string(text))...)
 	}
 	rank := func(l netip.AddrPort) int {
-		port := int(l.Port())
-		return slices.Index([]bool{slices.Contains(s.exposed, port), slices.Contains(usualPorts(), port), true}, true)<<16 + port
+		switch port := int(l.Port()); {
+		case slices.Contains(s.exposed, port):
+			return 0
+		case slices.Contains(usualPorts(), port):
+			return 1
+		}
+		return 2
 	}
-	slices.SortStableFunc(s.open, func(a, b netip.AddrPort) int { return rank(a) - rank(b) })
+	slices.SortStableFunc(s.open, func(a, b netip.AddrPort) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Port(), b.Port()))
+	})
 	s.scanned = time.Now()
 }
 

@@ -87,7 +87,11 @@ func (c *Config) Enter(setup *covey.Setup) (path string, args []string, err erro
 		}
 	}
 	setup.Code = cmp.Or(c.WorkingDir, "/")
-	if err := cmp.Or(os.MkdirAll(setup.Code, 0o755), os.Chdir(setup.Code)); err != nil {
+	err = os.MkdirAll(setup.Code, 0o755)
+	if err == nil {
+		err = os.Chdir(setup.Code)
+	}
+	if err != nil {
 		return "", nil, covey.Errorf("BadImage", "enter the image's working directory: %v", err)
 	}
 	u, err := findUser(c.User, func(path string) (*os.File, error) {
@@ -95,7 +99,13 @@ func (c *Config) Enter(setup *covey.Setup) (path string, args []string, err erro
 	})
 	u.groups = slices.Compact(slices.Sorted(slices.Values(append(u.groups, u.gid))))
 	if c.user = u; err == nil {
-		err = cmp.Or(syscall.Setgroups(u.groups), syscall.Setgid(u.gid), syscall.Setuid(u.uid))
+		err = syscall.Setgroups(u.groups)
+	}
+	if err == nil {
+		err = syscall.Setgid(u.gid)
+	}
+	if err == nil {
+		err = syscall.Setuid(u.uid)
 	}
 	if err != nil {
 		return "", nil, covey.Errorf("BadImage", "become the image's user %q: %v", c.User, err)

@@ -158,7 +158,11 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 	}
 	h.Set(wire.HeaderRequestID, call.RequestID)
 	h.Set(wire.HeaderVersion, version.Key.String())
-	h.Set(wire.HeaderStart, map[bool]string{true: "cold", false: "warm"}[resp.Cold])
+	if resp.Cold {
+		h.Set(wire.HeaderStart, "cold")
+	} else {
+		h.Set(wire.HeaderStart, "warm")
+	}
 	if call.Status = int(resp.Status); call.Status < 200 || call.Status > 599 {
 		call.Status = http.StatusOK
 	}

@@ -166,7 +166,11 @@ func (l *local) parse(name string, into any) error {
 	text, err := readSmall(l.open(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return errNotImage
-	} else if err := cmp.Or(err, json.Unmarshal(text, into)); err != nil {
+	}
+	if err == nil {
+		err = json.Unmarshal(text, into)
+	}
+	if err != nil {
 		return fmt.Errorf("read %s: %w", name, err)
 	}
 	return nil

@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -175,7 +174,10 @@ func (c *call) serve() (name string, err error) {
 		}
 	}
 	hold := budget.From(c.ctx())
-	if err := cmp.Or(hold.Assign(budget.App, c.at.App), hold.Take(op.memory())); err != nil {
+	if err := hold.Assign(budget.App, c.at.App); err != nil {
+		return op.name, err
+	}
+	if err := hold.Take(op.memory()); err != nil {
 		return op.name, err
 	}
 	if err := refuseUnsupported(c.r.Header); err != nil {

@@ -52,7 +52,10 @@ func (s service) publish(ctx context.Context, r *aws.Request, in *publishInput) 
 func (s service) publishBatch(ctx context.Context, r *aws.Request, in *publishBatchInput) (*publishBatchResponse, error) {
 	entries := in.PublishBatchRequestEntries
 	key, err := r.SourceByARN(state.TopicSource, "", in.TopicARN)
-	if err := cmp.Or(err, batch.Check(len(entries), func(i int) string { return entries[i].ID })); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := batch.Check(len(entries), func(i int) string { return entries[i].ID }); err != nil {
 		return nil, err
 	}
 	var all []publish.Event

@@ -132,12 +132,13 @@ func (s service) getQueueURL(ctx context.Context, r *aws.Request, in *getQueueUR
 
 func (s service) listQueues(_ context.Context, r *aws.Request, in *listQueuesRequest) (*listQueuesResult, error) {
 	key := state.SourceKey{Kind: state.QueueSource, App: aws.App(r.Caller, "")}
-	var err error
 	if !r.Caller.IsFunction() {
-		err = r.Caller.Allows(auth.Invoke, key.App)
+		if err := r.Caller.Allows(auth.Invoke, key.App); err != nil {
+			return nil, err
+		}
 	}
 	limit := *cmp.Or(in.MaxResults, new(int64(maxQueues)))
-	if err := cmp.Or(err, within("MaxResults", limit, 1, maxQueues)); err != nil {
+	if err := within("MaxResults", limit, 1, maxQueues); err != nil {
 		return nil, err
 	}
 	out := new(listQueuesResult)
@@ -188,7 +189,10 @@ func (s service) create(ctx context.Context, r *aws.Request, key state.SourceKey
 	if err := q.mayManage(r); err != nil {
 		return err
 	}
-	if err := cmp.Or(checkTags(in.Tags), s.configure(ctx, r, q, in.Attributes)); err != nil {
+	if err := checkTags(in.Tags); err != nil {
+		return err
+	}
+	if err := s.configure(ctx, r, q, in.Attributes); err != nil {
 		return err
 	}
 	if q.GetOrdered() != strings.HasSuffix(key.Name, ".fifo") {
@@ -300,11 +304,18 @@ func (s service) untagQueue(ctx context.Context, r *aws.Request, in *untagQueueR
 
 // checkTags applies SQS's limits.
 func checkTags(tags map[string]string) error {
-	err := within("The number of tags", len(tags), 0, 50)
-	for key, value := range tags {
-		err = cmp.Or(err, within("The length of a tag's key", len(key), 1, 128), within("The length of a tag's value", len(value), 0, 256))
+	if err := within("The number of tags", len(tags), 0, 50); err != nil {
+		return err
 	}
-	return err
+	for key, value := range tags {
+		if err := within("The length of a tag's key", len(key), 1, 128); err != nil {
+			return err
+		}
+		if err := within("The length of a tag's value", len(value), 0, 256); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func within[N int | int64](what string, n, low, high N) error {

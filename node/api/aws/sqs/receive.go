@@ -28,13 +28,21 @@ const (
 
 func (s service) receiveMessage(ctx context.Context, r *aws.Request, in *receiveMessageRequest) (*receiveMessageResult, error) {
 	q, err := s.open(ctx, r, in.QueueURL)
+	if err != nil {
+		return nil, err
+	}
 	limit, wait := *cmp.Or(in.MaxNumberOfMessages, new(int64(1))), *cmp.Or(in.WaitTimeSeconds, new(q.number("ReceiveMessageWaitTimeSeconds")))
 	lease := int64(q.GetVisibilityTimeoutMs())
 	if seconds := in.VisibilityTimeout; seconds != nil {
-		err = cmp.Or(err, within("VisibilityTimeout", *seconds, 0, maxVisibility))
+		if err := within("VisibilityTimeout", *seconds, 0, maxVisibility); err != nil {
+			return nil, err
+		}
 		lease = max(*seconds*1000, 1) // 0 would mean the default
 	}
-	if err := cmp.Or(err, within("MaxNumberOfMessages", limit, 1, maxReceive), within("WaitTimeSeconds", wait, 0, maxWait)); err != nil {
+	if err := within("MaxNumberOfMessages", limit, 1, maxReceive); err != nil {
+		return nil, err
+	}
+	if err := within("WaitTimeSeconds", wait, 0, maxWait); err != nil {
 		return nil, err
 	}
 	works, err := s.broker.Lease(ctx, &eventspb.LeaseRequest{Queue: q.key.String(), Max: int32(limit), WaitMs: wait * 1000, LeaseMs: lease})
@@ -146,7 +154,10 @@ func (s service) deleteMessage(ctx context.Context, r *aws.Request, in *deleteMe
 
 func (s service) deleteMessageBatch(ctx context.Context, r *aws.Request, in *deleteMessageBatchRequest) (*deleteMessageBatchResult, error) {
 	q, err := s.open(ctx, r, in.QueueURL)
-	if err := cmp.Or(err, batch.Check(len(in.Entries), func(i int) string { return in.Entries[i].ID })); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := batch.Check(len(in.Entries), func(i int) string { return in.Entries[i].ID }); err != nil {
 		return nil, err
 	}
 	out := new(deleteMessageBatchResult)
@@ -186,7 +197,10 @@ func (s service) changeMessageVisibility(ctx context.Context, r *aws.Request, in
 
 func (s service) changeMessageVisibilityBatch(ctx context.Context, r *aws.Request, in *changeMessageVisibilityBatchRequest) (*changeMessageVisibilityBatchResult, error) {
 	q, err := s.open(ctx, r, in.QueueURL)
-	if err := cmp.Or(err, batch.Check(len(in.Entries), func(i int) string { return in.Entries[i].ID })); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := batch.Check(len(in.Entries), func(i int) string { return in.Entries[i].ID }); err != nil {
 		return nil, err
 	}
 	out := new(changeMessageVisibilityBatchResult)
@@ -205,7 +219,10 @@ func (s service) changeMessageVisibilityBatch(ctx context.Context, r *aws.Reques
 // queue, or dead-letters it if it has reached the receive limit.
 func (s service) hide(ctx context.Context, q queue, receipt string, seconds int64) error {
 	lease, err := q.leaseOf(receipt)
-	if err := cmp.Or(err, within("VisibilityTimeout", seconds, 0, maxVisibility)); err != nil || lease == nil {
+	if err != nil {
+		return err
+	}
+	if err := within("VisibilityTimeout", seconds, 0, maxVisibility); err != nil || lease == nil {
 		return err
 	}
 	if seconds > 0 {

@@ -1,7 +1,6 @@
 package sqs
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -39,7 +38,10 @@ func (s service) sendMessage(ctx context.Context, r *aws.Request, in *sendMessag
 // sendMessageBatch stores the valid entries atomically.
 func (s service) sendMessageBatch(ctx context.Context, r *aws.Request, in *sendMessageBatchRequest) (*sendMessageBatchResult, error) {
 	q, err := s.open(ctx, r, in.QueueURL)
-	if err := cmp.Or(err, batch.Check(len(in.Entries), func(i int) string { return in.Entries[i].ID })); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := batch.Check(len(in.Entries), func(i int) string { return in.Entries[i].ID }); err != nil {
 		return nil, err
 	}
 	var all []publish.Event
@@ -75,13 +77,20 @@ func (q queue) event(r *aws.Request, in sendMessageBatchRequestEntry) (publish.E
 	if strings.ContainsFunc(in.MessageBody, func(r rune) bool { return r < ' ' && !strings.ContainsRune("\t\n\r", r) || r == 0xfffe || r == 0xffff }) {
 		return e, errInvalidMessageContents.New("The message body contains a character that XML cannot carry. Encode it, for example in base64.")
 	}
-	err := within("The size of MessageBody", int64(len(e.Body)), 1, q.number("MaximumMessageSize"))
+	if err := within("The size of MessageBody", int64(len(e.Body)), 1, q.number("MaximumMessageSize")); err != nil {
+		return e, err
+	}
 	if in.DelaySeconds != nil {
-		e.Delay, err = time.Duration(*in.DelaySeconds)*time.Second, cmp.Or(err, within("DelaySeconds", *in.DelaySeconds, 0, maxDelay))
+		if err := within("DelaySeconds", *in.DelaySeconds, 0, maxDelay); err != nil {
+			return e, err
+		}
+		e.Delay = time.Duration(*in.DelaySeconds) * time.Second
 	}
 	for name, v := range in.MessageAttributes {
-		a, invalid := r.Attribute(name, v.DataType, v.StringValue, v.BinaryValue)
-		err = cmp.Or(err, invalid)
+		a, err := r.Attribute(name, v.DataType, v.StringValue, v.BinaryValue)
+		if err != nil {
+			return e, err
+		}
 		events.SetAttribute(e.Attributes, name, a)
 	}
 	if e.Dedup == "" && q.attribute("ContentBasedDeduplication") == "true" {
@@ -93,7 +102,7 @@ func (q queue) event(r *aws.Request, in sendMessageBatchRequestEntry) (publish.E
 			e.Dedup = e.Key + " " + e.Dedup
 		}
 	}
-	return e, err
+	return e, nil
 }
 
 func (s service) send(ctx context.Context, q queue, all ...publish.Event) ([]sendMessageBatchResultEntry, error) {
