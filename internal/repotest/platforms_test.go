@@ -13,6 +13,7 @@ import (
 
 // Cross-compiling a release takes minutes for each platform. Type-checking it takes seconds,
 // and finds the usual mistake: a name that exists only on some platforms.
+// The house rules that need types run here too, which saves a second pass.
 func TestReleaseTypeChecksOnOtherPlatforms(t *testing.T) {
 	t.Parallel()
 	fset, parsed := token.NewFileSet(), map[string]*ast.File{}
@@ -36,13 +37,20 @@ func TestReleaseTypeChecksOnOtherPlatforms(t *testing.T) {
 				}
 				files = append(files, parsed[path])
 			}
+			ours, info := within(p.ImportPath, module), new(types.Info)
+			if ours && system == "linux" {
+				info.Types = map[ast.Expr]types.TypeAndValue{}
+			}
 			config := types.Config{
-				IgnoreFuncBodies: !within(p.ImportPath, module),
+				IgnoreFuncBodies: !ours,
 				Sizes:            types.SizesFor("gc", arch),
 				Importer:         importer(func(path string) *types.Package { return checked[cmp.Or(p.ImportMap[path], path)] }),
 				Error:            func(err error) { t.Errorf("%s: %v", platform, err) },
 			}
-			checked[p.ImportPath], _ = config.Check(p.ImportPath, fset, files, nil)
+			checked[p.ImportPath], _ = config.Check(p.ImportPath, fset, files, info)
+			for _, pos := range falseGuards(info) {
+				t.Errorf("%s: cmp.Or makes this call even after an error: write `if err != nil`", fset.Position(pos))
+			}
 		}
 	}
 }
