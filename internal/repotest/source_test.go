@@ -20,7 +20,7 @@ const (
 	maxTestLines     = 1000
 	maxFunctionLines = 100
 	maxNodeLines     = 2500
-	maxReadmeLines   = 200
+	maxReadmeWords   = 900
 )
 
 var generated = regexp.MustCompile(`(?m)^// Code generated .* DO NOT EDIT\.$`)
@@ -263,8 +263,8 @@ func TestReadmeFitsOnAFewScreens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := strings.Count(string(text), "\n"); n >= maxReadmeLines {
-		t.Errorf("README.md has %d lines, the limit is %d", n, maxReadmeLines)
+	if n := len(strings.Fields(string(text))); n >= maxReadmeWords {
+		t.Errorf("README.md has %d words, want fewer than %d; move details to docs/", n, maxReadmeWords)
 	}
 	for _, command := range []string{"make demo", "make test"} {
 		if !strings.Contains(string(text), command) {
