@@ -240,7 +240,7 @@ func TestGeneratedReference(t *testing.T) {
 	fmt.Fprintf(&b, "\n## sources\n\n%s\n", sourcesHelp)
 	for _, k := range trigger.Kinds() {
 		if k.HasSource() {
-			section("### "+k.Name+"/NAME", "A "+k.Name+" holds "+k.Summary+".", k.SourceSettings())
+			section("### "+k.Name+"/NAME", "A "+k.Name+" source holds "+k.Summary+".", k.SourceSettings())
 		}
 	}
 	testenv.Generated(t, "../../../../docs/reference/covey-yaml.md", b.String())
