@@ -78,12 +78,17 @@ func (p *project) useLambdaFunction(root, file string, all []manifest.LambdaFunc
 		}
 		p.m.DefaultEnv("AWS_EXECUTION_ENV", "AWS_Lambda_"+f.Runtime)
 	}
+	var missing []string
 	for _, name := range slices.Sorted(maps.Keys(f.Env)) {
 		if value := f.Env[name]; value != "" {
 			p.m.DefaultEnv(name, value)
 		} else if !p.m.HasEnv(name) {
-			sayf(p.Output, "warning: %s has no plain value for the variable %s; set it in env or secrets", file, name)
+			missing = append(missing, name)
 		}
+	}
+	if len(missing) > 0 {
+		return inputf("%s has no plain value for %s, and Covey creates none of its resources; set each with --env NAME=VALUE, or in env or secrets of %s",
+			file, strings.Join(missing, ", "), manifest.FileName)
 	}
 	return nil
 }

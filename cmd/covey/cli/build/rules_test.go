@@ -19,9 +19,9 @@ Resources:
   Files: {Type: AWS::S3::Bucket}
   Resize:
     Type: AWS::Serverless::Function
-    Properties: {CodeUri: src/, Handler: app.run, Environment: {Variables: {A: own, BUCKET: !Ref Files}}}`
+    Properties: {CodeUri: src/, Handler: app.run, Environment: {Variables: {A: own}}}`
 	serverlessFile = `
-provider: {name: aws, runtime: nodejs22.x, environment: {STAGE: "${sls:stage}"}}
+provider: {name: aws, runtime: nodejs22.x}
 functions:
   one: {handler: a.one, events: [http: GET one]}
   two: {handler: a.two, runtime: nodejs20.x}`
@@ -42,6 +42,8 @@ func TestStandardFilesDecide(t *testing.T) {
 	t.Parallel()
 	type files = map[string]string
 	const resize = "[lambda] app.run map[A:own AWS_EXECUTION_ENV:AWS_Lambda_python3.12 B:1] src"
+	withRef := strings.Replace(samTemplate, "A: own", "BUCKET: !Ref Files", 1)
+	const withStage = "provider: {name: aws, environment: {STAGE: '${sls:stage}'}}\nfunctions: {a: {handler: a.b}}"
 	const bound, undecided = "main = 'w.js'\n[[kv_namespaces]]\nbinding = 'A'\n[triggers]\ncrons = ['* * * * *']", "[]  map[]"
 	for _, c := range []struct {
 		name, folder string
@@ -52,6 +54,9 @@ func TestStandardFilesDecide(t *testing.T) {
 		{"SAM, a function's folder", "src", files{"template.yaml": samTemplate, "src/app.py": ""}, resize},
 		{"SAM, another folder", "tool", files{"template.yaml": samTemplate, "tool/main.py": ""}, undecided},
 		{"SAM, overridden", "", files{"template.yaml": samTemplate, "src/app.py": "", "covey.yaml": "env: {A: x}\nsecrets: [B]"}, "map[A:x AWS_EXECUTION_ENV:AWS_Lambda_python3.12]"},
+		{"SAM, a reference", "", files{"template.yaml": withRef, "src/app.py": ""}, "no plain value for BUCKET"},
+		{"SAM, a reference that is set", "", files{"template.yaml": withRef, "src/app.py": "", "covey.yaml": "env: {BUCKET: files}"}, "BUCKET:files]"},
+		{"Serverless, a variable", "", files{"serverless.yml": withStage}, "no plain value for STAGE"},
 		{"SAM, code outside", "p", files{"p/template.yaml": strings.Replace(samTemplate, "src/", "..", 1)}, "no code in this folder for Resize"},
 		{"SAM, another runtime", "", files{"template.yaml": samTemplate, "covey.yaml": "runtime: python"}, "[python]  map[]"},
 		{"another tool's template", "", files{"template.yaml": "{{ if"}, undecided},
