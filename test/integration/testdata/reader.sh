@@ -53,6 +53,21 @@ use_dev() { eval "$(printed '^export COVEY_ADDR.*' && printed '^export COVEY_TOK
 # wheels NAME takes the place of PyPI, with a directory from scripts/install-test-deps.
 wheels() { export PIP_NO_INDEX=1 UV_OFFLINE=1 {PIP,UV}_FIND_LINKS=/usr/local/share/covey-test/$1; }
 
+# docker_hub takes the place of Python's official image, with one from scripts/build-test-runtimes that
+# has changed each time it is installed.
+docker_hub() {
+	hub=$SCRATCH/hub:python
+	skopeo copy -q oci:/usr/local/share/covey-test/runtimes:python3.13 "oci:$hub"
+	docker() { [ "$1" = save ] && skopeo copy -q "oci:$hub" "docker-archive:$4:$2"; }
+	covey() {
+		if [ "$*" = 'runtime install python3.13' ]; then
+			umoci config --image "$hub" --config.label "built=$EPOCHREALTIME"
+			set -- "$@" --from "$hub"
+		fi
+		command covey "$@"
+	}
+}
+
 # offline_modules lets `go mod tidy` do without the modules that only the tests of dependencies need.
 # The module cache has all others.
 offline_modules() { go() { if [ "$*" = "mod tidy" ]; then command go mod tidy -e; else command go "$@"; fi; }; }
