@@ -106,6 +106,40 @@ func (in *instance) sample(s *sampler) time.Duration {
 	return s.interval
 }
 
+// measureFirstCalls measures the versions whose first call has ended since their latest sample, and reports
+// whether there were any. They are still charged their whole limit, so an eviction might be needless.
+func (e *Executor) measureFirstCalls() (found bool) {
+	if !e.cfg.Overcommit {
+		return false
+	}
+	for _, p := range *e.pools.Load() {
+		if in := p.unmeasured(); in != nil {
+			peak := in.process.Usage().Peak
+			p.mu.Lock()
+			p.recordLocked(peak, 1, time.Now())
+			p.mu.Unlock()
+			in.recharge(peak)
+			found = true
+		}
+	}
+	return found
+}
+
+// unmeasured returns an idle instance that has had a call, if the version has no observation yet.
+func (p *pool) unmeasured() *instance {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.profile.observations > 0 {
+		return nil
+	}
+	for in := range p.all {
+		if in.idleLocked() && in.calls > 0 {
+			return in
+		}
+	}
+	return nil
+}
+
 // tellKernel passes on the instance's charge, for the case that growth outruns the daemon.
 func (in *instance) tellKernel(s *sampler) {
 	if charged := in.charged.Load(); in.p.e.cfg.Overcommit && (charged > s.told || charged < s.told-s.told/8) {

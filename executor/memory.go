@@ -220,6 +220,9 @@ func (e *Executor) reserve(in *instance, extra bool) error {
 		}
 		var victim *instance
 		if !taken && next {
+			if e.measureFirstCalls() {
+				continue
+			}
 			victim = e.evictOne(extra)
 		}
 		switch {

@@ -56,6 +56,25 @@ func TestInstancesAreAdmittedByUse(t *testing.T) {
 	}
 }
 
+// Each start comes before the previous function's next sample, while that is still charged its whole limit.
+func TestFirstCallsInARowEvictNothing(t *testing.T) {
+	onFakes(t, func(cfg *Config, l *fakeLauncher) {
+		cfg.Memory, l.cgroups = 400<<20, true
+		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+			f.set(func() { f.memory = 4 << 20 })
+			return echo(ctx, f, call)
+		}
+	}, func(t *testing.T, r *rig) {
+		const functions = 8
+		for i := range functions {
+			r.crowd(t, testSpec(func(s *Spec) { s.Function, s.Memory = fmt.Sprint("f", i), 256<<20 }), 1, nil)
+		}
+		if n := r.l.living(); n != functions {
+			t.Errorf("%d of %d functions are still warm", n, functions)
+		}
+	})
+}
+
 func TestPressureKillsOnlyInstancesAboveTheirEstimate(t *testing.T) {
 	onFakes(t, withCgroups, func(t *testing.T, r *rig) {
 		steady := testSpec(patient, func(s *Spec) { s.App, s.Memory = "steady", 512<<20 })
