@@ -279,7 +279,7 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 
 // errNotHere refuses a call for a version that this node does not know yet, or
 // has no share of.
-var errNotHere = fmt.Errorf("version may not run on this node: %w", plugins.ErrNotStarted)
+var errNotHere = fmt.Errorf("version may not run on this node (see `covey status`): %w", plugins.ErrNotStarted)
 
 // errOverloaded refuses a call that another node may serve sooner.
 var errOverloaded = fmt.Errorf("%w: %w", scheduler.ErrOverloaded, plugins.ErrNotStarted)
