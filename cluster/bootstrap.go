@@ -93,11 +93,7 @@ func bootstrap(cfg Config, view *state.View, ring pki.Keyring) (*InitResult, err
 		} else {
 			result.Lost = view.DescribeSealed()
 		}
-		var b bytes.Buffer
-		if err := next.Snapshot(&b); err != nil {
-			return nil, err
-		}
-		if err := integrity.WriteFile(dir.file(restoreFile), b.Bytes()); err != nil {
+		if err := integrity.WriteStream(dir.file(restoreFile), next.Snapshot); err != nil {
 			return nil, err
 		}
 	}
@@ -280,12 +276,13 @@ func (c *Cluster) commitPending(ctx context.Context) error {
 
 // installRestored installs a backup as the new cluster's initial state.
 func (c *Cluster) installRestored(ctx context.Context) error {
-	data, err := integrity.ReadFile(c.dir.file(restoreFile))
-	if errors.Is(err, fs.ErrNotExist) {
+	path := c.dir.file(restoreFile)
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+	err := integrity.ReadStream(path, func(r *io.SectionReader) error { return c.group.Install(ctx, r.Size(), r) })
 	if err != nil {
 		return fmt.Errorf("install restored state: %w", err)
 	}
-	return c.group.Install(ctx, int64(len(data)), bytes.NewReader(data))
+	return nil
 }

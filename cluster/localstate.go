@@ -125,15 +125,18 @@ func (c *localState) keepJournal(good int64, cause error) {
 }
 
 // loadSnapshot restores the snapshot, if there is one.
-func (c *localState) loadSnapshot(store *state.Store) (state.Index, error) {
-	data, err := integrity.ReadFile(c.path(copySnapshotFile))
+func (c *localState) loadSnapshot(store *state.Store) (position state.Index, err error) {
+	err = integrity.ReadStream(c.path(copySnapshotFile), func(f *io.SectionReader) (err error) {
+		position, err = c.readSnapshot(f, store)
+		return err
+	})
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
-	if err != nil {
-		return 0, err
-	}
-	f := bytes.NewReader(data)
+	return position, err
+}
+
+func (c *localState) readSnapshot(f *io.SectionReader, store *state.Store) (state.Index, error) {
 	var head [len(copyMagic) + 8]byte
 	if _, err := io.ReadFull(f, head[:]); err != nil {
 		return 0, fmt.Errorf("read header: %w", err)
@@ -239,16 +242,9 @@ func (c *localState) rewrite(index state.Index, view *state.View) {
 	if c.closed || time.Now().Before(c.retry) {
 		return
 	}
-	var b bytes.Buffer
-	b.WriteString(copyMagic)
-	b.Write(binary.LittleEndian.AppendUint64(nil, uint64(index)))
-	if err := view.Snapshot(&b); err != nil {
-		c.fail(err)
-		return
-	}
 	// A crash before the journal is emptied is safe, because replay skips commands that
 	// the snapshot covers.
-	if err := integrity.WriteFile(c.path(copySnapshotFile), b.Bytes()); err != nil {
+	if err := c.writeSnapshot(index, view); err != nil {
 		c.fail(err)
 		return
 	}
@@ -256,8 +252,26 @@ func (c *localState) rewrite(index state.Index, view *state.View) {
 		c.fail(err)
 		return
 	}
-	c.limit = max(journalMin, int64(b.Len()))
 	c.write(index, nil)
+}
+
+// writeSnapshot streams view to disk. The state may take a quarter of the node's memory, so a buffer would not fit.
+func (c *localState) writeSnapshot(index state.Index, view *state.View) error {
+	err := integrity.WriteStream(c.path(copySnapshotFile), func(w io.Writer) error {
+		if _, err := w.Write(binary.LittleEndian.AppendUint64([]byte(copyMagic), uint64(index))); err != nil {
+			return err
+		}
+		return view.Snapshot(w)
+	})
+	if err != nil {
+		return err
+	}
+	info, err := os.Stat(c.path(copySnapshotFile))
+	if err != nil {
+		return err
+	}
+	c.limit = max(journalMin, info.Size())
+	return nil
 }
 
 func (c *localState) emptyJournal() error {

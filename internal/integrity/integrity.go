@@ -1,4 +1,4 @@
-// Package integrity defines the error for damaged files, and adds checksums to small
+// Package integrity defines the error for damaged files, and adds checksums to
 // files and records. The checksums detect accidents, not tampering.
 package integrity
 
