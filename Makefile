@@ -63,7 +63,7 @@ generate: ## regenerate protobuf code, API types, OpenAPI, client methods, schem
 	$(GO) run ./node/api/aws/gen
 	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./events/trigger ./node/appconfig
 	$(GO) run ./node/api/gen
-	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./cmd/covey/cli/manifest ./cmd/covey/cli
+	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./node/build/manifest ./cmd/covey/cli
 
 demo: build ## three nodes on loopback, a photograph through each, the leader killed (KEEP=1 leaves them running)
 	@echo 'compiling the thumbnail function'

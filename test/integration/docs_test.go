@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cmd/covey/cli"
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/node/build/manifest"
 
 	"github.com/covey-dev/covey/test/testenv"
 )

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/node/build/manifest"
 )
 
 // This file chooses the app for a name without an APP/ prefix: that of --app, or else of the nearest

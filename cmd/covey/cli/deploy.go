@@ -17,11 +17,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/cmd/covey/cli/build"
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
-	"github.com/covey-dev/covey/cmd/covey/cli/pull"
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/build"
+	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/node/build/pull"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )

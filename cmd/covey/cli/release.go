@@ -15,10 +15,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/build"
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
-	"github.com/covey-dev/covey/cmd/covey/cli/pull"
 	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/node/build"
+	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/node/build/pull"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )

@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/build"
-	"github.com/covey-dev/covey/cmd/covey/cli/pull"
 	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/node/build"
+	"github.com/covey-dev/covey/node/build/pull"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/node/build/manifest"
 )
 
 // awsModules lists the modules of AWS's SDK for JavaScript v3 that functions commonly use.

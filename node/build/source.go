@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
-	"github.com/covey-dev/covey/cmd/covey/cli/pull"
+	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/node/build/pull"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/build"
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/node/build"
+	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -30,7 +30,7 @@ func fetchOffline(t *testing.T, template, dir string) (err error) {
 	case "typescript":
 		return os.Symlink(testenv.Dependency(t, "typescript")+"/node_modules", dir+"/node_modules")
 	case manifest.Plugin: // use the modules that Covey is built with
-		return exec.CommandContext(t.Context(), "sh", "-ec", `cd ../../../..; cp go.sum $0; sed -i '/ v1[.]/d' $0/go.mod; sed -n '/^require (/,/^)/p' go.mod >> $0/go.mod`, dir).Run()
+		return exec.CommandContext(t.Context(), "sh", "-ec", `cd ../../..; cp go.sum $0; sed -i '/ v1[.]/d' $0/go.mod; sed -n '/^require (/,/^)/p' go.mod >> $0/go.mod`, dir).Run()
 	}
 	return nil
 }

@@ -13,8 +13,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/node/build/manifest"
 )
 
 // A Go program that links one of these modules talks to the node itself.

@@ -13,8 +13,8 @@ import (
 	esbuild "github.com/evanw/esbuild/pkg/api"
 	"github.com/tidwall/gjson"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 

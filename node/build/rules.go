@@ -1,6 +1,6 @@
 package build
 
-import "github.com/covey-dev/covey/cmd/covey/cli/manifest"
+import "github.com/covey-dev/covey/node/build/manifest"
 
 // rule says what a standard file means. Rules read a project's configuration, and never its source code.
 type rule struct {

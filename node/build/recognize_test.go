@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/test/testenv"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/node/build/manifest"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/node/build/manifest"
 )
 
 // handler applies the default entry point and checks that its file exists, so a typo

@@ -12,9 +12,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/node/build/manifest"
 )
 
 // target gives uniform access to the code being packaged, whether it is a directory, an

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/node/build/manifest"
 )
 
 // project is a folder to which the rules are applied.

@@ -18,9 +18,9 @@ import (
 	"text/template"
 
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/cmd/covey/cli/build"
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/build"
+	"github.com/covey-dev/covey/node/build/manifest"
 )
 
 //go:embed all:templates

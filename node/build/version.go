@@ -13,9 +13,9 @@ import (
 	"deps.dev/util/semver"
 	"github.com/tidwall/gjson"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 

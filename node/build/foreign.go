@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/node/build/manifest"
 )
 
 // This file applies the configuration of other platforms.

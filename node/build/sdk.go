@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/sdk/node"
 	"github.com/covey-dev/covey/plugins/sdk/python"

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/node/build/manifest"
 )
 
 // SiteDir is the folder of the package that holds a static site. A route cannot serve a package's root.
