@@ -143,7 +143,7 @@ func (d *dataDir) identity() (identity, error) {
 		return identity{}, integrity.Damaged(d.file(identityFile), "an ID is missing")
 	}
 	if id.Format > dirFormat {
-		return identity{}, fmt.Errorf("read identity: %s has format %d, but this release supports format %d", d.file(identityFile), id.Format, dirFormat)
+		return identity{}, fmt.Errorf("read identity: %s has format %d, but this build supports format %d", d.file(identityFile), id.Format, dirFormat)
 	}
 	return id, nil
 }

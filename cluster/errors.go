@@ -68,9 +68,9 @@ var (
 	// A management request meets it if the node loses its vote while it serves the request.
 	ErrNotVoter = errdefs.New(errdefs.ErrNoLeader, "only a voter can make this change, and this node is not one now")
 
-	// ErrTooNew means that the cluster's state requires a newer release. The node
+	// ErrTooNew means that the cluster's state requires a newer build. The node
 	// serves reads from its last state until it is upgraded.
-	ErrTooNew = errors.New("cluster runs a newer release than this node")
+	ErrTooNew = errors.New("cluster runs a newer build than this node")
 )
 
 // errorCodec lists the errors that keep their identity between nodes.

@@ -89,7 +89,7 @@ func TestFSMRestoreAndReplace(t *testing.T) {
 	}
 }
 
-// A command from a newer release halts the state machine but not reads.
+// A command from a newer build halts the state machine but not reads.
 func TestUnknownCommandHaltsAndServes(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -121,7 +121,7 @@ func TestUnknownCommandHaltsAndServes(t *testing.T) {
 	}
 }
 
-// A snapshot from a newer release does the same. Returning an error would make Raft
+// A snapshot from a newer build does the same. Returning an error would make Raft
 // exit the process.
 func TestSnapshotOfANewerReleaseHaltsAndServes(t *testing.T) {
 	t.Parallel()

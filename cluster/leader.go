@@ -152,7 +152,7 @@ func (c *Cluster) reconcileEvents(ctx context.Context) {
 	}
 }
 
-// commonLevel returns the highest feature level that all members and this release
+// commonLevel returns the highest feature level that all members and this build
 // support.
 func commonLevel(view *state.View) uint32 {
 	level := state.FeatureLevel

@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/runtime/stdio"
 )
 
 // Config configures an Executor. Start from DefaultConfig.
@@ -157,16 +158,16 @@ type Spec struct {
 
 	// Runtime is "go" or the name of one of Config.Runtimes.
 	Runtime string
-	// Handler names the entry point within the code, for runtimes that need it.
+	// Handler is the version's handler or its command. The runtime knows which.
 	Handler string
 	// Entrypoint, if set, replaces the ENTRYPOINT and CMD of an image.
 	Entrypoint string
 	// Digest identifies the code for Config.Code.
 	Digest string
 	// Image is true if Digest identifies the configuration of a container image, whose
-	// layers Layers identifies, lowest first.
-	Image  bool
-	Layers []string
+	// layers are Parts, lowest first. Otherwise Parts may hold an archive of dependencies.
+	Image bool
+	Parts []string
 	// Base is the managed runtime, if there is one. The executor gracefully replaces instances that have another.
 	Base runtimes.Base
 	// SDK identifies the archive of AWS's SDKs that new instances get. It may be empty.
@@ -189,6 +190,8 @@ type Spec struct {
 	// StopTimeout is how long a stopping instance may take to exit; 0 means one second.
 	StopTimeout time.Duration
 
+	// Stdio applies to the runtimes exec and wasm.
+	Stdio stdio.Options
 	// Health and HealthHost describe a web server's health check.
 	Health, HealthHost string
 	// Sessions means that clients depend on the memory of particular instances.

@@ -93,5 +93,5 @@ func (e *Executor) Failing() []Failure {
 // Unpack returns the directory with a package's files, which exists until release.
 // Instances share it, so the caller must not modify it.
 func (e *Executor) Unpack(ctx context.Context, app, digest string, dependencies ...string) (dir string, release func(), err error) {
-	return e.hosts.Unpack(ctx, runtimes.Function{App: app, Digest: digest, Layers: dependencies})
+	return e.hosts.Unpack(ctx, runtimes.Function{App: app, Digest: digest, Parts: dependencies})
 }

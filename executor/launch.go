@@ -76,7 +76,7 @@ func (l *processLauncher) compile(ctx context.Context, spec *Spec) error {
 // function describes the version to package runtimes.
 func (s *Spec) function() runtimes.Function {
 	return runtimes.Function{
-		App: s.App, Runtime: s.Runtime, Digest: s.Digest, Handler: s.Handler, Image: s.Image, Layers: s.Layers,
+		App: s.App, Runtime: s.Runtime, Digest: s.Digest, Handler: s.Handler, Image: s.Image, Parts: s.Parts,
 		Base: s.Base, SDK: s.SDK, Memory: s.Memory, Scratch: s.Scratch,
 	}
 }
@@ -274,6 +274,7 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 		}
 		setup.Env = append(setup.Env, web.Variable())
 	}
+	setup.Env = append(setup.Env, spec.Stdio.Variables()...)
 	if spec.Extension > 0 { // the runtimes then let the node hold steps; see events/durable
 		setup.Env = append(setup.Env, frame.Attribute{Name: "COVEY_DURABLE", Value: "1"})
 	}
@@ -322,7 +323,7 @@ func withHeapFlags(env []string, flags map[string]string) []string {
 
 // limitsMemory reports whether the sandbox enforces memory limits.
 func (l *processLauncher) limitsMemory() bool {
-	return l.sandbox.Level() >= sandbox.LevelLimited
+	return l.sandbox.Level() >= sandbox.LevelFull
 }
 
 // functionEnvironment builds a function's environment. Platform variables override the

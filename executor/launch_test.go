@@ -61,7 +61,7 @@ func TestRealStartsThatFailSayWhy(t *testing.T) {
 		{"no code", func(context.Context, string) (*os.File, error) { return nil, errInjected }, nil, errInjected, "open code"},
 		{"not a program", func(context.Context, string) (*os.File, error) { return os.Open("launch_test.go") }, nil, nil, "launch"},
 		{"unknown runtime", nil, func(s *Spec) { s.Runtime = "cobol" }, runtimes.ErrRuntime, "cobol"},
-		{"higher level", nil, func(s *Spec) { s.MinLevel = sandbox.LevelLimited + 1 }, sandbox.ErrLevel, "level"},
+		{"higher level", nil, func(s *Spec) { s.MinLevel = sandbox.LevelFull + 1 }, sandbox.ErrLevel, "level"},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {

@@ -38,14 +38,14 @@ func TestIntegrationRuntimesConformance(t *testing.T) {
 		{"nodejs modules", "../plugins/runtime/nodejs/testdata/conformance/esm", hostedRuntime{Runtime: have["nodejs"]}},
 		{"nodejs CommonJS", "../plugins/runtime/nodejs/testdata/conformance/cjs", hostedRuntime{Runtime: have["nodejs"]}},
 		{"exec processes", programs + "/native", hostedRuntime{
-			Runtime: have["exec"], handler: "conformance", env: map[string]string{"COVEY_EXEC_INIT": "1"}, stream: "COVEY_EXEC_STREAM",
+			Runtime: have["exec"], handler: "conformance", env: map[string]string{"COVEY_INIT_RUN": "1"}, stream: "COVEY_STREAM_OUTPUT",
 			memory: 1 << 30, lacks: invokesOnly,
 		}},
 		{"http", programs + "/native", hostedRuntime{
 			Runtime: have["http"], handler: "conformance", lacks: append(invokesOnly, plugintest.ExplainsFailures),
 		}},
 		{"wasm", programs + "/wasm", hostedRuntime{
-			Runtime: have["wasm"], env: map[string]string{"COVEY_WASM_INIT": "1"}, stream: "COVEY_WASM_STREAM", memory: 1 << 30,
+			Runtime: have["wasm"], env: map[string]string{"COVEY_INIT_RUN": "1"}, stream: "COVEY_STREAM_OUTPUT", memory: 1 << 30,
 		}},
 		{"lambda Go", programs + "/lambda", hostedRuntime{Runtime: have["lambda"], lacks: beyondLambda, memory: 1 << 30}},
 		{"lambda Python", "../plugins/runtime/lambda/testdata/python", hostedRuntime{

@@ -71,7 +71,7 @@ func TestScheduledBackupsThroughFailuresAndARestore(t *testing.T) {
 	for key, size := range map[string]int{"kept": 100_000, "lost": 100_001} {
 		s.must(s.PutObject(ctx, "shop", "data", key, "", zeros(size), int64(size)))
 	}
-	schedule := wire.BackupSchedule{Destination: filepath.Join(n.Config.DataDir, "backups"), EverySeconds: 3600, Keep: 1}
+	schedule := wire.BackupSchedule{Destination: filepath.Join(n.Config.DataDir, "backups"), EveryMS: 3_600_000, Keep: 1}
 	set := func() error { _, err := s.PutBackupSchedule(ctx, schedule); return err }
 	s.fails(set(), "inside the data directory")
 	schedule.Destination = dir
@@ -152,7 +152,7 @@ func TestATokenInUseIsReportedBeforeItExpires(t *testing.T) {
 	c := nodetest.Start(t, 1)
 	cl, reader := c.Client(), *c
 	defer cl.Close()
-	token, err := cl.CreateToken(t.Context(), wire.TokenRequest{Scopes: []string{"read"}, Description: "prometheus", TTLSeconds: 3600})
+	token, err := cl.CreateToken(t.Context(), wire.TokenRequest{Scopes: []string{"read"}, Description: "prometheus", TTLMS: 3_600_000})
 	if err != nil {
 		t.Fatal(err)
 	}

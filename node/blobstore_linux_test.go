@@ -67,7 +67,7 @@ func TestIntegrationRestoredCopyCollectsOnlyItsOwnBlobs(t *testing.T) {
 	// A schedule in the same bucket replaces its own backups.
 	var scheduled wire.BackupFile
 	for range 2 {
-		_, err = original.Client().PutBackupSchedule(ctx, wire.BackupSchedule{Destination: url, EverySeconds: 3600, Keep: 1})
+		_, err = original.Client().PutBackupSchedule(ctx, wire.BackupSchedule{Destination: url, EveryMS: 3_600_000, Keep: 1})
 		must(err)
 		scheduled = awaitBackups(t, original.Client(), 1, scheduled.Started)[0]
 	}

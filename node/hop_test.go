@@ -50,8 +50,8 @@ func hosts(t *testing.T, c *nodetest.Cluster, function string) map[string]*clien
 func TestAnswerIsTheSameThroughEveryEntry(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)
-	deploy(t, c, "f", "conformance", wire.FunctionSpec{Max: 1, TimeoutMS: 20_000})
-	deploy(t, c, "s", "conformance", wire.FunctionSpec{Max: 1, Env: map[string]string{program.EnvStream: "1"}})
+	deploy(t, c, "f", "conformance", wire.FunctionSpec{MaxInstances: 1, TimeoutMS: 20_000})
+	deploy(t, c, "s", "conformance", wire.FunctionSpec{MaxInstances: 1, Env: map[string]string{program.EnvStream: "1"}})
 	for entry, cl := range hosts(t, c, "f") {
 		// Run sequentially, because the cases share an instance and some kill it.
 		t.Run(entry, func(t *testing.T) {
@@ -149,7 +149,7 @@ func checkAnswers(t *testing.T, cl *client.Client) {
 func TestTimeoutEndsTheInstanceBeforeTheAnswer(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)
-	deploy(t, c, "f", "conformance", wire.FunctionSpec{Max: 1, TimeoutMS: 1000})
+	deploy(t, c, "f", "conformance", wire.FunctionSpec{MaxInstances: 1, TimeoutMS: 1000})
 	for entry, cl := range hosts(t, c, "f") {
 		_, err := cl.Invoke(t.Context(), order("f", program.Input{Op: program.OpHang}))
 		answer, ok := errors.AsType[*client.Error](err)

@@ -29,7 +29,7 @@ func TestFunctionInvokesOthersOfItsApp(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)
 	deploy(t, c, "caller", "conformance", wire.FunctionSpec{Concurrency: 32})
-	deploy(t, c, "callee", "conformance", wire.FunctionSpec{Max: 1})
+	deploy(t, c, "callee", "conformance", wire.FunctionSpec{MaxInstances: 1})
 	inner := nested(t, program.Input{Op: program.OpEcho, Data: "from the callee"})
 	for _, n := range c.Nodes {
 		cl := c.Client(n)

@@ -20,7 +20,7 @@ import (
 func TestEveryNodeTellsWhatHappenedAnywhere(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)
-	deploy(t, c, "f", "conformance", wire.FunctionSpec{Max: 1})
+	deploy(t, c, "f", "conformance", wire.FunctionSpec{MaxInstances: 1})
 	entries := hosts(t, c, "f")
 	ids := map[string]string{}
 	for entry, cl := range entries {

@@ -60,7 +60,7 @@ func TestWorkFollowsTheLabelsOfNodes(t *testing.T) {
 
 	label(second, map[string]string{"disk": "ssd"})
 	awaitLabel("node-2", "ssd")
-	deploy(t, c, "picky", "echo", wire.FunctionSpec{NodeSelector: map[string]string{"disk": "ssd"}, Max: 2})
+	deploy(t, c, "picky", "echo", wire.FunctionSpec{NodeSelector: map[string]string{"disk": "ssd"}, MaxInstances: 2})
 	awaitOn(second)
 	label(second, map[string]string{"disk": "hdd"})
 	awaitLabel("node-2", "hdd")

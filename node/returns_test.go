@@ -83,7 +83,7 @@ func TestVoterThatWasReplacedReturnsWithItsID(t *testing.T) {
 func TestProvisionedInstancesMoveWithTheNodes(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)
-	deploy(t, c, "warm", "echo", wire.FunctionSpec{Min: 3})
+	deploy(t, c, "warm", "echo", wire.FunctionSpec{MinInstances: 3})
 	cl := c.Client()
 	defer cl.Close()
 	drain := func(n *nodetest.Node, on bool) {

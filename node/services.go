@@ -144,12 +144,6 @@ type uploads struct {
 
 var _ management.Code = uploads{}
 
-// Put implements management.Code.
-func (u uploads) Put(ctx context.Context, app string, r io.Reader) (digest string, size int64, err error) {
-	d, size, err := u.PutCode(ctx, app, r)
-	return d.String(), size, err
-}
-
 // Missing implements management.Code.
 func (u uploads) Missing(ctx context.Context, digests []string) []string {
 	return u.blobs.Missing(ctx, digests)

@@ -15,7 +15,7 @@ import (
 func TestTopShowsTheWholeClusterThroughAnyNode(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)
-	deploy(t, c, "f", "conformance", wire.FunctionSpec{Max: 1})
+	deploy(t, c, "f", "conformance", wire.FunctionSpec{MaxInstances: 1})
 	entries := hosts(t, c, "f")
 	for _, n := range c.Nodes {
 		cl := c.Client(n)

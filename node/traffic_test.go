@@ -48,7 +48,7 @@ func TestCheckedInstanceTakesTheFirstCallThroughAnyNode(t *testing.T) {
 	spec := deploy(t, c, "code", "conformance", steady()).Spec
 	spec.Env = map[string]string{"A": "1"}
 	limited, capped := spec, spec
-	limited.Max, capped.MaxConcurrency = 1, 1
+	limited.MaxInstances, capped.MaxConcurrency = 1, 1
 	for name, spec := range map[string]wire.FunctionSpec{"plain": spec, "limited": limited, "capped": capped} {
 		for _, entry := range c.Nodes {
 			var v *wire.Deployed
@@ -109,9 +109,9 @@ func TestTrafficMovesToAsManyInstancesAsItUses(t *testing.T) {
 		want int
 	}{
 		{"release", release, 4},
-		{"update", update(map[string]any{"min": 0}), 4},
-		{"shared", update(map[string]any{"min": 0, "concurrency": 8}), 2},
-		{"lower-max", update(map[string]any{"min": 0, "max": 1}), 1},
+		{"update", update(map[string]any{"min_instances": 0}), 4},
+		{"shared", update(map[string]any{"min_instances": 0, "concurrency": 8}), 2},
+		{"lower-max", update(map[string]any{"min_instances": 0, "max_instances": 1}), 1},
 		{"alias", alias(wire.AliasChange{Version: 2}, nil), 4},
 		{"canary", alias(wire.AliasChange{Version: 1, Other: 2, OtherWeight: 0.1}, nil), 2},
 		{"broken", alias(wire.AliasChange{Version: 2}, map[string]string{program.EnvInit: program.InitError}), 0},
@@ -119,7 +119,7 @@ func TestTrafficMovesToAsManyInstancesAsItUses(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			// Two instances on each node are busy.
 			spec := steady()
-			spec.Concurrency, spec.Min, spec.Max, spec.MaxQueued = 1, 4, 4, new(uint32(0))
+			spec.Concurrency, spec.MinInstances, spec.MaxInstances, spec.MaxQueued = 1, 4, 4, new(uint32(0))
 			v := deploy(t, c, tc.name, "conformance", spec)
 			testenv.Until(t, "the instances are ready", func() bool { return instances(v, 1) == 4 })
 			ctx, cancel := context.WithCancel(t.Context())
@@ -137,7 +137,7 @@ func TestTrafficMovesToAsManyInstancesAsItUses(t *testing.T) {
 				key := executor.Key{App: v.App, Function: v.Function, Version: 1}
 				return c.Nodes[0].Executor().Load(key).InFlight+c.Nodes[1].Executor().Load(key).InFlight == 4
 			})
-			v.Spec.Min = 0
+			v.Spec.MinInstances = 0
 			if err := tc.move(t, v); err != nil {
 				t.Fatal(err)
 			}

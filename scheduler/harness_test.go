@@ -42,7 +42,7 @@ func newTest(t testing.TB, n int) *Scheduler {
 func version(name string, max uint32) *state.Version {
 	key := state.VersionKey{App: "default", Function: state.FunctionName(name), Number: 1}
 	return &state.Version{Key: key, Hash: key.Hash(), Config: &clusterpb.VersionConfig{
-		Runtime: "go", Concurrency: 1, Max: max,
+		Runtime: "go", Concurrency: 1, MaxInstances: max,
 		Artifacts: []*clusterpb.Artifact{{Os: "linux", Arch: "amd64"}},
 	}}
 }

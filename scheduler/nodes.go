@@ -192,7 +192,7 @@ func (t *table) eligible(cfg *clusterpb.VersionConfig) bits {
 // runs only on nodes that have a share.
 func (t *table) runners(s *registry, v *state.Version, a *state.Assignment) bits {
 	eligible := t.eligible(v.Config)
-	if v.Config.GetMax() == 0 && (a == nil || a.Everywhere) {
+	if v.Config.GetMaxInstances() == 0 && (a == nil || a.Everywhere) {
 		return eligible
 	}
 	if a == nil {
@@ -201,7 +201,7 @@ func (t *table) runners(s *registry, v *state.Version, a *state.Assignment) bits
 	set := newBits(len(t.members))
 	for i := range a.Shares {
 		n := s.lookup(a.Shares[i].Node)
-		if n == nil || !eligible.has(n.index) || (v.Config.GetMax() > 0 && a.Shares[i].Max == 0) {
+		if n == nil || !eligible.has(n.index) || (v.Config.GetMaxInstances() > 0 && a.Shares[i].Max == 0) {
 			continue
 		}
 		set.set(n.index)

@@ -326,7 +326,7 @@ func TestPlaceKeepsItsRules(t *testing.T) {
 				if a != nil {
 					_, placed = a.Of(nodeID(i))
 				}
-				everywhere := v.Config.GetMax() == 0 && (a == nil || a.Everywhere)
+				everywhere := v.Config.GetMaxInstances() == 0 && (a == nil || a.Everywhere)
 				return nodes[i].Usable && (everywhere || placed) && !slices.Contains(q.Exclude, nodeID(i))
 			}
 			checkRules(r, n, &q, d, err, allowed, cut)

@@ -246,11 +246,10 @@ type Trigger struct {
 	App         string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
 	Name        string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Description string                 `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
-	// A disabled trigger's queue keeps filling. A disabled schedule or route does
-	// nothing.
-	Disabled bool `protobuf:"varint,4,opt,name=disabled,proto3" json:"disabled,omitempty"`
-	// An operator has disabled it. That is state, which outlasts any new definition.
-	Paused bool `protobuf:"varint,9,opt,name=paused,proto3" json:"paused,omitempty"`
+	// A paused trigger's queue keeps filling. A paused schedule or route does nothing.
+	Paused bool `protobuf:"varint,4,opt,name=paused,proto3" json:"paused,omitempty"`
+	// An operator has paused it, and not its definition. That is state, which outlasts any new definition.
+	PausedByHand bool `protobuf:"varint,9,opt,name=paused_by_hand,json=pausedByHand,proto3" json:"paused_by_hand,omitempty"`
 	// Empty for a route with a static response or a bucket, and if there is a receiver or a target.
 	Function string `protobuf:"bytes,5,opt,name=function,proto3" json:"function,omitempty"`
 	// Version or alias; empty means the alias "live".
@@ -358,16 +357,16 @@ func (x *Trigger) GetDescription() string {
 	return ""
 }
 
-func (x *Trigger) GetDisabled() bool {
+func (x *Trigger) GetPaused() bool {
 	if x != nil {
-		return x.Disabled
+		return x.Paused
 	}
 	return false
 }
 
-func (x *Trigger) GetPaused() bool {
+func (x *Trigger) GetPausedByHand() bool {
 	if x != nil {
-		return x.Paused
+		return x.PausedByHand
 	}
 	return false
 }
@@ -1838,14 +1837,14 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
 	"\x12SqsAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x86\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x90\n" +
 	"\n" +
 	"\aTrigger\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
-	"\vdescription\x18\x03 \x01(\tR\vdescription\x12\x1a\n" +
-	"\bdisabled\x18\x04 \x01(\bR\bdisabled\x12\x16\n" +
-	"\x06paused\x18\t \x01(\bR\x06paused\x12\x1a\n" +
+	"\vdescription\x18\x03 \x01(\tR\vdescription\x12\x16\n" +
+	"\x06paused\x18\x04 \x01(\bR\x06paused\x12$\n" +
+	"\x0epaused_by_hand\x18\t \x01(\bR\fpausedByHand\x12\x1a\n" +
 	"\bfunction\x18\x05 \x01(\tR\bfunction\x12\x1c\n" +
 	"\tqualifier\x18\x06 \x01(\tR\tqualifier\x12\x1a\n" +
 	"\breceiver\x18\a \x01(\tR\breceiver\x123\n" +

@@ -549,7 +549,7 @@ type Artifact struct {
 	// Set if the code is a container image.
 	Image *Image `protobuf:"bytes,170,opt,name=image,proto3" json:"image,omitempty"`
 	// A second archive that is unpacked together with the code, and changes less often.
-	Dependencies *Layer `protobuf:"bytes,290,opt,name=dependencies,proto3" json:"dependencies,omitempty"`
+	Dependencies *Blob `protobuf:"bytes,290,opt,name=dependencies,proto3" json:"dependencies,omitempty"`
 	// The disk space that the blob's files take, which counts toward the app's quota. 0 if it is no archive.
 	UnpackedSize  uint64 `protobuf:"varint,440,opt,name=unpacked_size,json=unpackedSize,proto3" json:"unpacked_size,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -628,7 +628,7 @@ func (x *Artifact) GetImage() *Image {
 	return nil
 }
 
-func (x *Artifact) GetDependencies() *Layer {
+func (x *Artifact) GetDependencies() *Blob {
 	if x != nil {
 		return x.Dependencies
 	}
@@ -648,7 +648,7 @@ type Image struct {
 	// Where it came from, as NAME:TAG@DIGEST. Nodes never contact the registry.
 	Reference string `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
 	// The lowest layer comes first.
-	Layers        []*Layer `protobuf:"bytes,2,rep,name=layers,proto3" json:"layers,omitempty"`
+	Layers        []*Blob `protobuf:"bytes,2,rep,name=layers,proto3" json:"layers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -690,15 +690,15 @@ func (x *Image) GetReference() string {
 	return ""
 }
 
-func (x *Image) GetLayers() []*Layer {
+func (x *Image) GetLayers() []*Blob {
 	if x != nil {
 		return x.Layers
 	}
 	return nil
 }
 
-// Layer is a tar archive in the blob store, compressed as it was in the registry.
-type Layer struct {
+// Blob is an archive in the blob store: an image's layer as it was in the registry, or a zip of dependencies.
+type Blob struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Digest string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
 	Size   uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
@@ -708,20 +708,20 @@ type Layer struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Layer) Reset() {
-	*x = Layer{}
+func (x *Blob) Reset() {
+	*x = Blob{}
 	mi := &file_cluster_clusterpb_model_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Layer) String() string {
+func (x *Blob) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Layer) ProtoMessage() {}
+func (*Blob) ProtoMessage() {}
 
-func (x *Layer) ProtoReflect() protoreflect.Message {
+func (x *Blob) ProtoReflect() protoreflect.Message {
 	mi := &file_cluster_clusterpb_model_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -733,26 +733,26 @@ func (x *Layer) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Layer.ProtoReflect.Descriptor instead.
-func (*Layer) Descriptor() ([]byte, []int) {
+// Deprecated: Use Blob.ProtoReflect.Descriptor instead.
+func (*Blob) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{4}
 }
 
-func (x *Layer) GetDigest() string {
+func (x *Blob) GetDigest() string {
 	if x != nil {
 		return x.Digest
 	}
 	return ""
 }
 
-func (x *Layer) GetSize() uint64 {
+func (x *Blob) GetSize() uint64 {
 	if x != nil {
 		return x.Size
 	}
 	return 0
 }
 
-func (x *Layer) GetUnpackedSize() uint64 {
+func (x *Blob) GetUnpackedSize() uint64 {
 	if x != nil {
 		return x.UnpackedSize
 	}
@@ -760,24 +760,30 @@ func (x *Layer) GetUnpackedSize() uint64 {
 }
 
 // VersionConfig is a version's immutable configuration. The proposer fills in defaults
-// (state.WithDefaults), so that replicas cannot diverge when a release changes one.
+// (state.WithDefaults), so that replicas cannot diverge when a new build changes one.
 type VersionConfig struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Runtime string                 `protobuf:"bytes,1,opt,name=runtime,proto3" json:"runtime,omitempty"`
 	// The name of its managed runtime, or empty for the node's own system.
-	Base        string `protobuf:"bytes,22,opt,name=base,proto3" json:"base,omitempty"`
-	Handler     string `protobuf:"bytes,2,opt,name=handler,proto3" json:"handler,omitempty"`
-	MemoryBytes uint64 `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	TimeoutMs   uint64 `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	Base string `protobuf:"bytes,22,opt,name=base,proto3" json:"base,omitempty"`
+	// A version has a handler or a command, as its runtime demands.
+	Handler string `protobuf:"bytes,2,opt,name=handler,proto3" json:"handler,omitempty"`
+	Command string `protobuf:"bytes,23,opt,name=command,proto3" json:"command,omitempty"`
+	// These three apply to the runtimes exec and wasm.
+	InitRun      bool   `protobuf:"varint,24,opt,name=init_run,json=initRun,proto3" json:"init_run,omitempty"`
+	StreamOutput bool   `protobuf:"varint,25,opt,name=stream_output,json=streamOutput,proto3" json:"stream_output,omitempty"`
+	OutputType   string `protobuf:"bytes,26,opt,name=output_type,json=outputType,proto3" json:"output_type,omitempty"`
+	MemoryBytes  uint64 `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	TimeoutMs    uint64 `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	// Concurrent invocations per instance; 0 means automatic.
 	Concurrency uint32 `protobuf:"varint,5,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
-	// Limit on queued invocations: cluster-wide if max is set, otherwise per node. Absent
+	// Limit on queued invocations: cluster-wide if max_instances is set, otherwise per node. Absent
 	// means the default; 0 disables queueing.
 	MaxQueued *uint32 `protobuf:"varint,6,opt,name=max_queued,json=maxQueued,proto3,oneof" json:"max_queued,omitempty"`
 	// Instances kept warm in the whole cluster.
-	Min uint32 `protobuf:"varint,7,opt,name=min,proto3" json:"min,omitempty"`
+	MinInstances uint32 `protobuf:"varint,7,opt,name=min_instances,json=minInstances,proto3" json:"min_instances,omitempty"`
 	// Cluster-wide instance limit; 0 means limited only by memory.
-	Max uint32 `protobuf:"varint,8,opt,name=max,proto3" json:"max,omitempty"`
+	MaxInstances uint32 `protobuf:"varint,8,opt,name=max_instances,json=maxInstances,proto3" json:"max_instances,omitempty"`
 	// How long an idle instance is kept in the absence of memory pressure.
 	IdleTtlMs uint64 `protobuf:"varint,9,opt,name=idle_ttl_ms,json=idleTtlMs,proto3" json:"idle_ttl_ms,omitempty"`
 	// The sorted names of the environment variables, and a sealed JSON object of their values.
@@ -798,7 +804,7 @@ type VersionConfig struct {
 	// Cluster-wide limit on the function's concurrent executions; 0 means unlimited. The
 	// value of the "live" version applies.
 	MaxConcurrency uint32 `protobuf:"varint,17,opt,name=max_concurrency,json=maxConcurrency,proto3" json:"max_concurrency,omitempty"`
-	// Instances kept warm on a schedule; see also min.
+	// Instances kept warm on a schedule; see also min_instances.
 	Provisioned []*Provision `protobuf:"bytes,18,rep,name=provisioned,proto3" json:"provisioned,omitempty"`
 	// Rate limit per entry node. As with max_concurrency, the value of the "live" version
 	// applies.
@@ -891,6 +897,34 @@ func (x *VersionConfig) GetHandler() string {
 	return ""
 }
 
+func (x *VersionConfig) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
+func (x *VersionConfig) GetInitRun() bool {
+	if x != nil {
+		return x.InitRun
+	}
+	return false
+}
+
+func (x *VersionConfig) GetStreamOutput() bool {
+	if x != nil {
+		return x.StreamOutput
+	}
+	return false
+}
+
+func (x *VersionConfig) GetOutputType() string {
+	if x != nil {
+		return x.OutputType
+	}
+	return ""
+}
+
 func (x *VersionConfig) GetMemoryBytes() uint64 {
 	if x != nil {
 		return x.MemoryBytes
@@ -919,16 +953,16 @@ func (x *VersionConfig) GetMaxQueued() uint32 {
 	return 0
 }
 
-func (x *VersionConfig) GetMin() uint32 {
+func (x *VersionConfig) GetMinInstances() uint32 {
 	if x != nil {
-		return x.Min
+		return x.MinInstances
 	}
 	return 0
 }
 
-func (x *VersionConfig) GetMax() uint32 {
+func (x *VersionConfig) GetMaxInstances() uint32 {
 	if x != nil {
-		return x.Max
+		return x.MaxInstances
 	}
 	return 0
 }
@@ -3074,35 +3108,40 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\fNetworkRules\x12\x18\n" +
 	"\adefault\x18\x01 \x03(\tR\adefault\x12\x18\n" +
 	"\aceiling\x18\x02 \x03(\tR\aceiling\x12\x18\n" +
-	"\aprivate\x18\x03 \x03(\tR\aprivate\"\x90\x02\n" +
+	"\aprivate\x18\x03 \x03(\tR\aprivate\"\x8f\x02\n" +
 	"\bArtifact\x12\x0e\n" +
 	"\x02os\x18\x01 \x01(\tR\x02os\x12\x12\n" +
 	"\x04arch\x18\x02 \x01(\tR\x04arch\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\x04R\x04size\x12 \n" +
 	"\vinterpreter\x18\x05 \x01(\tR\vinterpreter\x12.\n" +
-	"\x05image\x18\xaa\x01 \x01(\v2\x17.covey.cluster.v1.ImageR\x05image\x12<\n" +
-	"\fdependencies\x18\xa2\x02 \x01(\v2\x17.covey.cluster.v1.LayerR\fdependencies\x12$\n" +
-	"\runpacked_size\x18\xb8\x03 \x01(\x04R\funpackedSize\"V\n" +
+	"\x05image\x18\xaa\x01 \x01(\v2\x17.covey.cluster.v1.ImageR\x05image\x12;\n" +
+	"\fdependencies\x18\xa2\x02 \x01(\v2\x16.covey.cluster.v1.BlobR\fdependencies\x12$\n" +
+	"\runpacked_size\x18\xb8\x03 \x01(\x04R\funpackedSize\"U\n" +
 	"\x05Image\x12\x1c\n" +
-	"\treference\x18\x01 \x01(\tR\treference\x12/\n" +
-	"\x06layers\x18\x02 \x03(\v2\x17.covey.cluster.v1.LayerR\x06layers\"X\n" +
-	"\x05Layer\x12\x16\n" +
+	"\treference\x18\x01 \x01(\tR\treference\x12.\n" +
+	"\x06layers\x18\x02 \x03(\v2\x16.covey.cluster.v1.BlobR\x06layers\"W\n" +
+	"\x04Blob\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12#\n" +
-	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\x9e\r\n" +
+	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\xbf\x0e\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x12\n" +
 	"\x04base\x18\x16 \x01(\tR\x04base\x12\x18\n" +
-	"\ahandler\x18\x02 \x01(\tR\ahandler\x12!\n" +
+	"\ahandler\x18\x02 \x01(\tR\ahandler\x12\x18\n" +
+	"\acommand\x18\x17 \x01(\tR\acommand\x12\x19\n" +
+	"\binit_run\x18\x18 \x01(\bR\ainitRun\x12#\n" +
+	"\rstream_output\x18\x19 \x01(\bR\fstreamOutput\x12\x1f\n" +
+	"\voutput_type\x18\x1a \x01(\tR\n" +
+	"outputType\x12!\n" +
 	"\fmemory_bytes\x18\x03 \x01(\x04R\vmemoryBytes\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x04 \x01(\x04R\ttimeoutMs\x12 \n" +
 	"\vconcurrency\x18\x05 \x01(\rR\vconcurrency\x12\"\n" +
 	"\n" +
-	"max_queued\x18\x06 \x01(\rH\x00R\tmaxQueued\x88\x01\x01\x12\x10\n" +
-	"\x03min\x18\a \x01(\rR\x03min\x12\x10\n" +
-	"\x03max\x18\b \x01(\rR\x03max\x12\x1e\n" +
+	"max_queued\x18\x06 \x01(\rH\x00R\tmaxQueued\x88\x01\x01\x12#\n" +
+	"\rmin_instances\x18\a \x01(\rR\fminInstances\x12#\n" +
+	"\rmax_instances\x18\b \x01(\rR\fmaxInstances\x12\x1e\n" +
 	"\vidle_ttl_ms\x18\t \x01(\x04R\tidleTtlMs\x12\x1c\n" +
 	"\tenv_names\x18\x8c\x01 \x03(\tR\benvNames\x12\x1e\n" +
 	"\n" +
@@ -3359,7 +3398,7 @@ var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(*NetworkRules)(nil),   // 5: covey.cluster.v1.NetworkRules
 	(*Artifact)(nil),       // 6: covey.cluster.v1.Artifact
 	(*Image)(nil),          // 7: covey.cluster.v1.Image
-	(*Layer)(nil),          // 8: covey.cluster.v1.Layer
+	(*Blob)(nil),           // 8: covey.cluster.v1.Blob
 	(*VersionConfig)(nil),  // 9: covey.cluster.v1.VersionConfig
 	(*Permissions)(nil),    // 10: covey.cluster.v1.Permissions
 	(*Grant)(nil),          // 11: covey.cluster.v1.Grant
@@ -3396,8 +3435,8 @@ var file_cluster_clusterpb_model_proto_depIdxs = []int32{
 	34, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
 	1,  // 3: covey.cluster.v1.Member.network:type_name -> covey.cluster.v1.NetworkMode
 	7,  // 4: covey.cluster.v1.Artifact.image:type_name -> covey.cluster.v1.Image
-	8,  // 5: covey.cluster.v1.Artifact.dependencies:type_name -> covey.cluster.v1.Layer
-	8,  // 6: covey.cluster.v1.Image.layers:type_name -> covey.cluster.v1.Layer
+	8,  // 5: covey.cluster.v1.Artifact.dependencies:type_name -> covey.cluster.v1.Blob
+	8,  // 6: covey.cluster.v1.Image.layers:type_name -> covey.cluster.v1.Blob
 	35, // 7: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
 	6,  // 8: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
 	12, // 9: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision

@@ -128,7 +128,7 @@ func TestAFullAppCanPauseRollBackAndDelete(t *testing.T) {
 	l.ok(trigger)
 	l.ok(limitsOf("shop", &clusterpb.Limits{StateBytes: 1}))
 	paused := proto.CloneOf(l.view().Trigger("shop", "t"))
-	paused.Paused, paused.Disabled = true, true
+	paused.PausedByHand, paused.Paused = true, true
 	l.ok(Put(paused))
 	l.ok(putAlias("f", &clusterpb.Alias{Name: string(Live), Version: 1}, 0))
 	l.ok(deleteTrigger("t"))

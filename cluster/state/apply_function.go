@@ -162,7 +162,7 @@ func (tx txn) runnable(cfg *clusterpb.VersionConfig) bool {
 // run immediately. The leader's planner later adjusts them for liveness, which the
 // state does not know.
 func (tx txn) assignFirst(v *Version) {
-	if v.Config.GetMax() == 0 {
+	if v.Config.GetMaxInstances() == 0 {
 		return
 	}
 	if shares := Split(v, tx.eligible(v.Config), nil, 0); len(shares) > 0 {

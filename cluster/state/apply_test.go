@@ -98,7 +98,7 @@ func TestInvalidDeploysAreRefusedWithEveryProblem(t *testing.T) {
 		{"runtime", func(c *clusterpb.VersionConfig) { c.Runtime = "" }},
 		{"concurrency is 0", func(c *clusterpb.VersionConfig) { c.Runtime, c.Concurrency = "lambda", 0 }},
 		{"max_queued is missing", func(c *clusterpb.VersionConfig) { c.MaxQueued = nil }},
-		{"more than max", func(c *clusterpb.VersionConfig) { c.Max, c.Min = 2, 3 }},
+		{"more than max", func(c *clusterpb.VersionConfig) { c.MaxInstances, c.MinInstances = 2, 3 }},
 		{"artifacts: got 0", func(c *clusterpb.VersionConfig) { c.Artifacts = nil }},
 		{"not a sha256", func(c *clusterpb.VersionConfig) { c.Artifacts[0].Digest = "abc" }},
 		{"duplicate artifact for linux/amd64", func(c *clusterpb.VersionConfig) { c.Artifacts = append(c.Artifacts, c.Artifacts[0]) }},
@@ -113,9 +113,8 @@ func TestInvalidDeploysAreRefusedWithEveryProblem(t *testing.T) {
 		l.no(deploy("f", c.change), codeInvalid, c.words)
 	}
 	for words, env := range map[string]map[string]string{
-		"not a valid":   {"A": "s3cret\x00"},
-		"env has":       {"A": strings.Repeat("s3cret", maxEnvBytes)},
-		"runtime: http": {"COVEY_EXEC_MODE": "http"},
+		"not a valid": {"A": "s3cret\x00"},
+		"env has":     {"A": strings.Repeat("s3cret", maxEnvBytes)},
 	} {
 		if err := CheckEnv(env); err == nil || !strings.Contains(err.Error(), words) || strings.Contains(err.Error(), "s3cret") {
 			t.Errorf("got %v, want %q and no value", err, words)
@@ -132,15 +131,18 @@ func TestEnvNamesMayHaveDotsAndDashes(t *testing.T) {
 	}
 }
 
-func TestRuntimeSettingsMayUseTheReservedPrefix(t *testing.T) {
+func TestSettingsMustFitTheRuntime(t *testing.T) {
 	t.Parallel()
 	l := newHarness(t)
 	l.ok(member("n1"))
-	setting := func(name string) *clusterpb.Command {
-		return deploy("f", func(c *clusterpb.VersionConfig) { c.EnvNames = []string{name} })
+	for words, change := range map[string]func(*clusterpb.VersionConfig){
+		"are reserved":          func(c *clusterpb.VersionConfig) { c.EnvNames = []string{"COVEY_STREAM_OUTPUT"} },
+		"set command instead":   func(c *clusterpb.VersionConfig) { c.Runtime, c.Handler = "exec", "run" },
+		"set handler instead":   func(c *clusterpb.VersionConfig) { c.Runtime, c.Command = "python", "main.run" },
+		"need the runtime exec": func(c *clusterpb.VersionConfig) { c.StreamOutput = true },
+	} {
+		l.no(deploy("f", change), codeInvalid, words)
 	}
-	l.ok(setting("COVEY_HTTP_HEALTH"))
-	l.no(setting("COVEY_EXECUTOR"), codeInvalid, "are reserved")
 }
 
 func TestNamesFollowLambdaAndDNS(t *testing.T) {
@@ -419,7 +421,7 @@ func TestGuaranteesAreBounded(t *testing.T) {
 		return func(c *clusterpb.VersionConfig) {
 			p := &clusterpb.Provision{Count: 2, FromMinute: 480, ToMinute: 1080, Days: 0b0111110, Zone: "Europe/Berlin"}
 			change(p)
-			c.Max, c.Provisioned = 4, []*clusterpb.Provision{p}
+			c.MaxInstances, c.Provisioned = 4, []*clusterpb.Provision{p}
 		}
 	}
 	l.ok(deploy("f", window(func(*clusterpb.Provision) {})))

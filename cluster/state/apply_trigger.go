@@ -19,7 +19,7 @@ const (
 func triggerTable() table[*clusterpb.Trigger] {
 	return table[*clusterpb.Trigger]{
 		max: 50_000, maxBytes: maxTriggerBytes,
-		details:  "function receiver target disabled source route.auth route.domains",
+		details:  "function receiver target paused source route.auth route.domains",
 		validate: (*problems).trigger,
 		admit:    txn.admitTrigger,
 		index:    txn.indexTrigger,

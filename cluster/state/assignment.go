@@ -100,7 +100,7 @@ func (tx txn) checkAssignment(a *Assignment) string {
 	if v == nil {
 		return "no such version"
 	}
-	limited := v.Config.GetMax() > 0
+	limited := v.Config.GetMaxInstances() > 0
 	if limited && a.Everywhere {
 		return "a version with a max cannot run everywhere"
 	}
@@ -115,7 +115,7 @@ func (tx txn) checkAssignment(a *Assignment) string {
 		instances, queue, provisioned = instances+uint64(p.Max), queue+uint64(p.Queue), provisioned+uint64(p.Provisioned)
 	}
 	switch {
-	case instances > uint64(v.Config.GetMax()):
+	case instances > uint64(v.Config.GetMaxInstances()):
 		return "more instances than max"
 	case limited && queue > uint64(v.Config.GetMaxQueued()):
 		return "queue shares exceed max_queued"
@@ -137,9 +137,9 @@ func (tx txn) checkShare(p NodeShare, cfg *clusterpb.VersionConfig) string {
 		return "node " + string(p.Node) + " is draining"
 	case !m.Eligible(cfg):
 		return "node " + string(p.Node) + " cannot run it"
-	case (p.Max == 0) != (cfg.GetMax() == 0):
+	case (p.Max == 0) != (cfg.GetMaxInstances() == 0):
 		return "node " + string(p.Node) + " has a share that does not fit max"
-	case cfg.GetMax() > 0 && p.Provisioned > p.Max:
+	case cfg.GetMaxInstances() > 0 && p.Provisioned > p.Max:
 		return "node " + string(p.Node) + " has more provisioned than its share"
 	case p.Queue > int(cfg.GetMaxQueued()):
 		return "node " + string(p.Node) + " has a queue share above max_queued"

@@ -19,8 +19,8 @@ var (
 	// ErrUndecodable is wrapped by the HaltError for a corrupt command or snapshot.
 	ErrUndecodable = errors.New("undecodable")
 	// ErrTooNew is wrapped by the HaltError for a command or snapshot written by a
-	// newer release. Upgrade this node to fix it.
-	ErrTooNew = errors.New("written by a newer release")
+	// newer build. Upgrade this node to fix it.
+	ErrTooNew = errors.New("written by a newer build")
 	// ErrIndex is returned by Apply for an index that was already applied. The store is
 	// unchanged and does not halt.
 	ErrIndex = errors.New("index was already applied")
@@ -44,7 +44,7 @@ func (e *HaltError) Error() string {
 		what = "snapshot"
 	}
 	if e.Level > 0 {
-		return fmt.Sprintf("apply %s: %v: it needs feature level %d, this release supports %d: upgrade this node",
+		return fmt.Sprintf("apply %s: %v: it needs feature level %d, this build supports %d: upgrade this node",
 			what, e.Err, e.Level, FeatureLevel)
 	}
 	return fmt.Sprintf("apply %s: %v", what, e.Err)

@@ -101,7 +101,7 @@ func config(change ...func(*clusterpb.VersionConfig)) *clusterpb.VersionConfig {
 func digest(s string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(s))) }
 
 func limited(n, queue uint32) func(*clusterpb.VersionConfig) {
-	return func(c *clusterpb.VersionConfig) { c.Max, c.MaxQueued = n, proto.Uint32(queue) }
+	return func(c *clusterpb.VersionConfig) { c.MaxInstances, c.MaxQueued = n, proto.Uint32(queue) }
 }
 
 func member(id string, change ...func(*clusterpb.Member)) *clusterpb.Command {

@@ -162,7 +162,7 @@ func (tx txn) storeRelease(before *View, r *clusterpb.Release, actor *clusterpb.
 	for _, old := range before.Triggers(app) {
 		if t := tx.BacklogTrigger(app, BacklogOf(old)); t == nil || t != old && InputOf(t) != InputOf(old) {
 			r.Ended = append(r.Ended, &clusterpb.EndedTrigger{
-				Name: old.GetName(), Input: InputOf(old), Output: OutputOf(old), Paused: t == nil && old.GetPaused(),
+				Name: old.GetName(), Input: InputOf(old), Output: OutputOf(old), Paused: t == nil && old.GetPausedByHand(),
 			})
 		}
 	}

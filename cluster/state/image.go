@@ -35,17 +35,17 @@ func (v *Version) PlacementHash() uint64 {
 	return v.Hash
 }
 
-// Layers returns an artifact's other blobs: the layers of an image, lowest first, or the dependencies of a package.
-func Layers(a *clusterpb.Artifact) []*clusterpb.Layer {
+// Parts returns an artifact's other blobs: the layers of an image, lowest first, or the dependencies of a package.
+func Parts(a *clusterpb.Artifact) []*clusterpb.Blob {
 	if a.GetDependencies() != nil {
-		return []*clusterpb.Layer{a.GetDependencies()}
+		return []*clusterpb.Blob{a.GetDependencies()}
 	}
 	return a.GetImage().GetLayers()
 }
 
-// LayerDigests returns the digests of [Layers].
-func LayerDigests(a *clusterpb.Artifact) (digests []string) {
-	for _, l := range Layers(a) {
+// PartDigests returns the digests of [Parts].
+func PartDigests(a *clusterpb.Artifact) (digests []string) {
+	for _, l := range Parts(a) {
 		digests = append(digests, l.GetDigest())
 	}
 	return digests
@@ -67,7 +67,7 @@ func (p *problems) images(cfg *clusterpb.VersionConfig) {
 		p.check(a.GetOs() == "linux" && a.GetArch() != "", "artifacts[%d]: an image needs the os linux and an arch", i)
 		p.check(a.GetSize() <= MaxImageConfigBytes, "artifacts[%d]: the image's configuration has %d bytes, at most %d are allowed", i, a.GetSize(), MaxImageConfigBytes)
 		between(p, "the number of the image's layers", uint64(len(image.GetLayers())), 1, MaxLayers)
-		bad := slices.IndexFunc(image.GetLayers(), func(l *clusterpb.Layer) bool { return !isDigest(l.GetDigest()) })
+		bad := slices.IndexFunc(image.GetLayers(), func(l *clusterpb.Blob) bool { return !isDigest(l.GetDigest()) })
 		p.check(bad < 0, "artifacts[%d]: the digest of layers[%d] is not a sha256 in hexadecimal", i, bad)
 	}
 }

@@ -22,9 +22,9 @@ func TestImagesAreValidated(t *testing.T) {
 		"configuration has":       func(c *config, _ *clusterpb.Image) { c.Artifacts[0].Size = MaxImageConfigBytes + 1 },
 		"layers is 0":             func(_ *config, i *clusterpb.Image) { i.Layers = nil },
 		"layers is 128":           func(_ *config, i *clusterpb.Image) { i.Layers = append(i.Layers, i.Layers[0]) },
-		"the digest of layers[5]": func(_ *config, i *clusterpb.Image) { i.Layers[5] = &clusterpb.Layer{Digest: "../x"} },
+		"the digest of layers[5]": func(_ *config, i *clusterpb.Image) { i.Layers[5] = &clusterpb.Blob{Digest: "../x"} },
 	} {
-		image := &clusterpb.Image{Layers: slices.Repeat([]*clusterpb.Layer{{Digest: digest("layer")}}, MaxLayers)}
+		image := &clusterpb.Image{Layers: slices.Repeat([]*clusterpb.Blob{{Digest: digest("layer")}}, MaxLayers)}
 		cfg := &config{Runtime: "http", Artifacts: []*clusterpb.Artifact{{Os: "linux", Arch: "amd64", Digest: digest("config"), Image: image}}}
 		change(cfg, image)
 		if err := validate(WithDefaults(cfg)); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

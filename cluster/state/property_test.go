@@ -61,7 +61,7 @@ func drawCommand(t *rapid.T) *clusterpb.Command {
 		cmd = draining(node, number%2 == 0)
 	case 4, 5, 6:
 		cmd = deploy(fn, limited(small, 10), func(c *clusterpb.VersionConfig) {
-			c.Min, c.EnvNames, c.SealedEnv = small/2, []string{"A"}, []byte("1key-0001"+fn+node)
+			c.MinInstances, c.EnvNames, c.SealedEnv = small/2, []string{"A"}, []byte("1key-0001"+fn+node)
 			if number == 1 {
 				c.Affinity, c.NodeSelector = small > 3, map[string]string{"disk": fn}
 			}
@@ -303,8 +303,8 @@ func TestInvariantsHoldAfterAnyLog(t *testing.T) {
 			for _, p := range a.Shares {
 				sum += p.Max
 			}
-			if sum > int(ver.Config.GetMax()) {
-				t.Fatalf("%s has shares of %d, max is %d", a.Version, sum, ver.Config.GetMax())
+			if sum > int(ver.Config.GetMaxInstances()) {
+				t.Fatalf("%s has shares of %d, max is %d", a.Version, sum, ver.Config.GetMaxInstances())
 			}
 		}
 		checkReservations(t, v)

@@ -16,7 +16,7 @@ import (
 )
 
 // Restore replaces the state with a snapshot and clears any halt. If the snapshot is
-// corrupt, truncated or from a newer release, it returns a *HaltError. On any error the
+// corrupt, truncated or from a newer build, it returns a *HaltError. On any error the
 // state is unchanged.
 func (s *Store) Restore(r io.Reader) error {
 	v, err := ReadSnapshot(r)
@@ -189,7 +189,7 @@ func (t *recorder) ReadByte() (byte, error) {
 	return b, err
 }
 
-// unknownIn rejects fields from a newer release. Dropping them would make this replica
+// unknownIn rejects fields from a newer build. Dropping them would make this replica
 // and its next snapshot diverge.
 func unknownIn(rec *clusterpb.SnapshotRecord) error {
 	if name := unknownField(rec.ProtoReflect()); name != "" {

@@ -55,6 +55,8 @@ func (v *View) Aliased(key VersionKey) bool {
 func (m *Member) hasRuntime(cfg *clusterpb.VersionConfig) bool {
 	has := slices.Contains(m.Runtimes, cfg.GetRuntime())
 	switch {
+	case cfg.GetRuntime() == StaticRuntime:
+		return true
 	case IsImage(cfg):
 		return has && slices.Contains(m.Runtimes, ImageRuntime)
 	case cfg.GetBase() != "":

@@ -16,7 +16,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// snapshotFormat is the newest stream format that this release reads, and the
+// snapshotFormat is the newest stream format that this build reads, and the
 // one that it writes.
 const snapshotFormat = 1
 
@@ -62,7 +62,7 @@ func (v *View) Hash() string {
 	return hex.EncodeToString(sum.Sum(nil))
 }
 
-// hashedRecords yields the records without the text of refusals, which a release may reword.
+// hashedRecords yields the records without the text of refusals, which a new build may reword.
 func (v *View) hashedRecords(yield func(*clusterpb.SnapshotRecord) bool) {
 	for rec := range v.records {
 		if rec.GetOutcome().GetResult().GetRefusal() != nil {

@@ -30,7 +30,7 @@ func goldenHarness(t testing.TB) *harness {
 	l.ok(&clusterpb.Command{Op: &clusterpb.Command_SetRole{SetRole: &clusterpb.SetRole{Id: "n1", Role: clusterpb.Role_ROLE_VOTER}}})
 	l.ok(deploy("cart", limited(5, 64), func(c *clusterpb.VersionConfig) {
 		c.EnvNames, c.SealedEnv = []string{"MODE", "ZONE"}, []byte("sealed")
-		c.Min, c.Labels = 2, map[string]string{"team": "shop"}
+		c.MinInstances, c.Labels = 2, map[string]string{"team": "shop"}
 	}))
 	named := deploy("cart")
 	named.Id = "01K0GOLDEN"

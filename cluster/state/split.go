@@ -34,7 +34,7 @@ func Split(v *Version, nodes []NodeID, prev []NodeShare, provisioned int) []Node
 		shares[i].Node = n
 	}
 
-	limit := int(v.Config.GetMax())
+	limit := int(v.Config.GetMaxInstances())
 	spread(shares, limit, func(p *NodeShare) *int { return &p.Max },
 		func(p NodeShare) (int, int) { return 1, before[p.Node].Max })
 	if limit > 0 {

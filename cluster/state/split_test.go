@@ -13,7 +13,7 @@ import (
 
 func splitVersion(limit, queue, minimum uint32) *Version {
 	return newVersion(FunctionKey{"shop", "cart"}, &clusterpb.Version{Number: 1, Config: &clusterpb.VersionConfig{
-		Max: limit, MaxQueued: proto.Uint32(queue), Min: minimum,
+		MaxInstances: limit, MaxQueued: proto.Uint32(queue), MinInstances: minimum,
 	}})
 }
 
@@ -45,7 +45,7 @@ func TestSplitSpreadsFunctionsOverNodes(t *testing.T) {
 	t.Parallel()
 	used := map[NodeID]int{}
 	for i := range 300 {
-		v := newVersion(FunctionKey{"shop", FunctionName(fmt.Sprint("f", i))}, &clusterpb.Version{Number: 1, Config: &clusterpb.VersionConfig{Max: 1}})
+		v := newVersion(FunctionKey{"shop", FunctionName(fmt.Sprint("f", i))}, &clusterpb.Version{Number: 1, Config: &clusterpb.VersionConfig{MaxInstances: 1}})
 		used[Split(v, nodeIDs(10), nil, 0)[0].Node]++
 	}
 	for n, c := range used {
@@ -86,7 +86,7 @@ func TestSplitProperties(t *testing.T) {
 }
 
 func checkSplit(t *rapid.T, v *Version, nodes []NodeID, shares []NodeShare) {
-	limit, queue, minimum := int(v.Config.GetMax()), int(v.Config.GetMaxQueued()), int(v.Config.GetMin())
+	limit, queue, minimum := int(v.Config.GetMaxInstances()), int(v.Config.GetMaxQueued()), int(v.Config.GetMinInstances())
 	var sum NodeShare
 	most, fewest := 0, 1<<30
 	for i, p := range shares {

@@ -11,8 +11,8 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// FeatureLevel is the highest level of commands that this release understands. A release
-// raises it when it adds something that the previous release could not apply, and proposes
+// FeatureLevel is the highest level of commands that this build understands. A build
+// raises it when it adds something that the previous build could not apply, and proposes
 // the addition only after the cluster has reached the new level.
 const FeatureLevel uint32 = 1
 
@@ -103,7 +103,7 @@ func guard(index Index, work func()) (halt *HaltError) {
 	return nil
 }
 
-// CheckEntry returns an error if applying an entry would halt this release.
+// CheckEntry returns an error if applying an entry would halt this build.
 func CheckEntry(data []byte) error {
 	if _, halt := decode(0, data); halt != nil {
 		return halt.Err
@@ -111,7 +111,7 @@ func CheckEntry(data []byte) error {
 	return nil
 }
 
-// decode parses an entry strictly. An unknown field comes from a newer release, and
+// decode parses an entry strictly. An unknown field comes from a newer build, and
 // ignoring it would make replicas silently diverge.
 func decode(index Index, data []byte) (*clusterpb.Command, *HaltError) {
 	cmd := new(clusterpb.Command)

@@ -18,7 +18,7 @@ func TestUnreadableCommandsHaltTheStore(t *testing.T) {
 	raise := &clusterpb.Command{Level: 1, Op: &clusterpb.Command_RaiseFeatureLevel{
 		RaiseFeatureLevel: &clusterpb.RaiseFeatureLevel{FeatureLevel: FeatureLevel + 1},
 	}}
-	// A field that a later release may add, at the top and two levels down.
+	// A field that a later build may add, at the top and two levels down.
 	foreign := protowire.AppendVarint(protowire.AppendTag(nil, 2000, protowire.VarintType), 7)
 	inner := deploy("f")
 	inner.GetDeploy().GetConfig().GetArtifacts()[0].ProtoReflect().SetUnknown(foreign)
@@ -32,7 +32,7 @@ func TestUnreadableCommandsHaltTheStore(t *testing.T) {
 	}{
 		{"noise", []byte{0xff, 0x01, 0x02}, ErrUndecodable, "command 3"},
 		{"empty", nil, ErrUndecodable, "no operation"},
-		{"level", encode(t, &clusterpb.Command{Level: 9, Op: deploy("f").Op}), ErrTooNew, fmt.Sprintf("needs feature level 9, this release supports %d: upgrade", FeatureLevel)},
+		{"level", encode(t, &clusterpb.Command{Level: 9, Op: deploy("f").Op}), ErrTooNew, fmt.Sprintf("needs feature level 9, this build supports %d: upgrade", FeatureLevel)},
 		{"raise", encode(t, raise), ErrTooNew, fmt.Sprint("feature level ", FeatureLevel+1)},
 		{"inner field", encode(t, inner), ErrTooNew, "covey.cluster.v1.Artifact"},
 		{"outer field", encode(t, outer), ErrTooNew, "covey.cluster.v1.Command"},

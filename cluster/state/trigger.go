@@ -52,7 +52,7 @@ func OutputOf(t *clusterpb.Trigger) string {
 // DefinitionOf returns a copy of what a trigger's author wrote, without its pause, position and timestamps.
 func DefinitionOf(t *clusterpb.Trigger) *clusterpb.Trigger {
 	t = proto.CloneOf(t)
-	t.Disabled, t.Paused = t.GetDisabled() && !t.GetPaused(), false
+	t.Paused, t.PausedByHand = t.GetPaused() && !t.GetPausedByHand(), false
 	t.Revision, t.CreatedUnixMs, t.UpdatedUnixMs = 0, 0, 0
 	t.Backlog, t.BoundUnixMs, t.ResumeUnixMs, t.ByHand = "", 0, 0, false
 	return t
@@ -64,8 +64,8 @@ func SameDefinition(a, b *clusterpb.Trigger) bool {
 		return a == b
 	}
 	x, y := DefinitionOf(a), DefinitionOf(b)
-	if b.GetPaused() { // that hides whether its author has disabled it too
-		x.Disabled = false
+	if b.GetPausedByHand() { // that hides whether its author has paused it too
+		x.Paused = false
 	}
 	return proto.Equal(x, y)
 }
@@ -98,10 +98,10 @@ func (v *View) FunctionTriggers(fn FunctionKey) iter.Seq[*clusterpb.Trigger] {
 	return all(v.bound, boundFunction+"/"+fn.String()+"/")
 }
 
-// Schedules yields all schedule triggers, including disabled ones.
+// Schedules yields all schedule triggers, including paused ones.
 func (v *View) Schedules() iter.Seq[*clusterpb.Trigger] { return all(v.bound, boundSchedule+"/") }
 
-// Routes yields an app's route triggers, including disabled ones. An empty app matches
+// Routes yields an app's route triggers, including paused ones. An empty app matches
 // all apps.
 func (v *View) Routes(app AppName) iter.Seq[*clusterpb.Trigger] {
 	if app == "" {

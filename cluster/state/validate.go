@@ -124,7 +124,7 @@ func orDefault[T comparable](v, def T) T {
 func validate(cfg *clusterpb.VersionConfig) error {
 	p := new(problems)
 	p.check(isWord(cfg.GetRuntime(), maxName), "runtime %q is not a valid runtime name", cfg.GetRuntime())
-	p.text("handler", cfg.GetHandler())
+	p.program(cfg)
 	p.text("description", cfg.GetDescription())
 	p.check(cfg.GetMemoryBytes() >= MinMemory && cfg.GetMemoryBytes() <= maxMemory,
 		"memory is %d bytes; --memory must be between %dMiB and %dGiB, with the unit", cfg.GetMemoryBytes(), MinMemory>>20, maxMemory>>30)
@@ -137,10 +137,10 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	between(p, "concurrency", cfg.GetConcurrency(), min(DefaultConcurrency(cfg.GetRuntime()), 1), maxConcurrency)
 	p.check(cfg.MaxQueued != nil, "max_queued is missing")
 	between(p, "max_queued", cfg.GetMaxQueued(), 0, maxQueue)
-	between(p, "max", cfg.GetMax(), 0, maxInstances)
-	between(p, "min", cfg.GetMin(), 0, maxInstances)
-	p.check(cfg.GetMax() == 0 || cfg.GetMin() <= cfg.GetMax(),
-		"min is %d, more than max, which is %d", cfg.GetMin(), cfg.GetMax())
+	between(p, "maxInstances", cfg.GetMaxInstances(), 0, maxInstances)
+	between(p, "minInstances", cfg.GetMinInstances(), 0, maxInstances)
+	p.check(cfg.GetMaxInstances() == 0 || cfg.GetMinInstances() <= cfg.GetMaxInstances(),
+		"minInstances is %d, more than maxInstances, which is %d", cfg.GetMinInstances(), cfg.GetMaxInstances())
 	if ms := cfg.GetIdleTtlMs(); ms != 0 {
 		p.duration("idle-ttl", ms, maxIdleTTL)
 	}
@@ -156,6 +156,37 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.images(cfg)
 	p.base(cfg)
 	return p.err()
+}
+
+// StaticRuntime is the runtime of a site. Routes serve its files, and it never has an instance.
+const StaticRuntime = "static"
+
+// RunsCommand reports whether a runtime starts a program, rather than calling a handler.
+func RunsCommand(runtime string) bool {
+	return slices.Contains([]string{"http", "exec", "wasm", "plugin"}, runtime)
+}
+
+// CheckEntryPoint returns an error if a function sets the one of handler and command that its runtime does not use.
+func CheckEntryPoint(runtime, handler, command string) error {
+	switch {
+	case RunsCommand(runtime) && handler != "":
+		return fmt.Errorf("the runtime %s runs a program; set command instead of handler", runtime)
+	case !RunsCommand(runtime) && command != "":
+		return fmt.Errorf("the runtime %s has no command; set handler instead, or choose the runtime http or exec", clip(runtime))
+	}
+	return nil
+}
+
+// program validates what a version runs.
+func (p *problems) program(cfg *clusterpb.VersionConfig) {
+	runtime := cfg.GetRuntime()
+	p.text("handler", cfg.GetHandler())
+	p.text("command", cfg.GetCommand())
+	p.text("outputType", cfg.GetOutputType())
+	p.add(CheckEntryPoint(runtime, cfg.GetHandler(), cfg.GetCommand()))
+	if cfg.GetInitRun() || cfg.GetStreamOutput() || cfg.GetOutputType() != "" {
+		p.check(runtime == "exec" || runtime == "wasm", "initRun, streamOutput and outputType need the runtime exec or wasm")
+	}
 }
 
 // machine validates the optional settings of an instance's process and files.
@@ -224,26 +255,15 @@ func CheckEnv(env map[string]string) error {
 		switch {
 		case !isEnvName(strings.NewReplacer(".", "_", "-", "_").Replace(k)) || strings.IndexAny(k, ".-") == 0 || strings.ContainsRune(v, 0):
 			bad = max(bad, k)
-		case strings.HasPrefix(k, "COVEY_") && !isRuntimeSetting(k):
+		case strings.HasPrefix(k, "COVEY_"):
 			reserved = max(reserved, k)
 		}
 	}
 	_, empty := env[""]
 	p.check(bad == "" && !empty, "env: %q is not a valid environment variable", bad)
 	p.check(reserved == "", "env: %q: names that begin with COVEY_ are reserved", reserved)
-	p.check(env["COVEY_EXEC_MODE"] != "http", "env: COVEY_EXEC_MODE is not supported; to run a web server, remove it and set runtime: http")
 	p.check(size <= maxEnvBytes, "env has %d bytes, at most %d are allowed", size, maxEnvBytes)
 	return p.err()
-}
-
-// isRuntimeSetting reports whether name has the form COVEY_<RUNTIME>_<SETTING>.
-func isRuntimeSetting(name string) bool {
-	for _, runtime := range []string{"EXEC", "HTTP", "WASM", "LAMBDA", "PYTHON", "NODEJS"} {
-		if strings.HasPrefix(name, "COVEY_"+runtime+"_") {
-			return true
-		}
-	}
-	return false
 }
 
 // labels limits the number and size of user labels, but not their content.
@@ -296,7 +316,7 @@ func (p *problems) guarantees(cfg *clusterpb.VersionConfig) {
 	p.check(len(cfg.GetProvisioned()) <= maxProvisions,
 		"provisioned: %d, at most %d are allowed", len(cfg.GetProvisioned()), maxProvisions)
 	for _, w := range cfg.GetProvisioned() {
-		p.provision(w, cfg.GetMax())
+		p.provision(w, cfg.GetMaxInstances())
 	}
 	if r := cfg.GetRate(); r != nil {
 		between(p, "rate.per_second", r.GetPerSecond(), 1, maxRate)
@@ -308,7 +328,7 @@ func (p *problems) guarantees(cfg *clusterpb.VersionConfig) {
 // available zones vary between machines.
 func (p *problems) provision(w *clusterpb.Provision, limit uint32) {
 	between(p, "provisioned.count", w.GetCount(), 1, maxInstances)
-	p.check(limit == 0 || w.GetCount() <= limit, "provisioned.count is %d, more than max, which is %d", w.GetCount(), limit)
+	p.check(limit == 0 || w.GetCount() <= limit, "provisioned.count is %d, more than maxInstances, which is %d", w.GetCount(), limit)
 	between(p, "provisioned.from_minute", w.GetFromMinute(), 0, minutesOfDay-1)
 	between(p, "provisioned.to_minute", w.GetToMinute(), 0, minutesOfDay)
 	between(p, "provisioned.days", w.GetDays(), 0, everyDay)
@@ -332,7 +352,7 @@ func isZone(zone string) bool {
 
 // MaxProvisioned returns the peak number of instances that a version keeps warm.
 func MaxProvisioned(cfg *clusterpb.VersionConfig) int {
-	hi := cfg.GetMin()
+	hi := cfg.GetMinInstances()
 	for _, w := range cfg.GetProvisioned() {
 		hi = max(hi, w.GetCount())
 	}

@@ -120,7 +120,7 @@ func TestAssignmentsAreCheckedAgainWhenApplied(t *testing.T) {
 	l.ok(member("pi", func(m *clusterpb.Member) { m.Arch = "arm64" }))
 	l.ok(draining("n3", true))
 	l.ok(deploy("lim", limited(4, 8)))
-	l.ok(deploy("free", func(c *clusterpb.VersionConfig) { c.Min = 2 }))
+	l.ok(deploy("free", func(c *clusterpb.VersionConfig) { c.MinInstances = 2 }))
 	cases := []struct {
 		fn         string
 		everywhere bool

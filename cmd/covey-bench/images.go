@@ -40,7 +40,7 @@ func (b *bench) images(ctx context.Context) error {
 		return err
 	}
 	zips, images := names("zip", b.plan.colds+1), names("image", b.plan.colds+1)
-	spec := wire.FunctionSpec{Runtime: "http", Handler: "server hello $PORT", MemoryBytes: 64 << 20}
+	spec := wire.FunctionSpec{Runtime: "http", Command: "server hello $PORT", MemoryBytes: 64 << 20}
 	if err := b.cluster.deployAll(ctx, zips, zip, spec); err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func (b *bench) images(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	spec.Handler, spec.Artifacts = "/server hello $PORT", versions[0].Spec.Artifacts
+	spec.Command, spec.Artifacts = "/server hello $PORT", versions[0].Spec.Artifacts
 	for _, name := range images {
 		if _, err := node.Deploy(ctx, "default", name, wire.DeployRequest{FunctionSpec: spec, NoCheck: true}); err != nil {
 			return err
@@ -140,7 +140,7 @@ func (b *bench) deployImage(ctx context.Context, name string, padding int64, wor
 	if err := errors.Join(err, dir.AppendImage(img)); err != nil {
 		return "", err
 	}
-	out, err := exec.CommandContext(ctx, b.covey, "deploy", name, "--image", string(dir), "--handler", "/server hello $PORT",
+	out, err := exec.CommandContext(ctx, b.covey, "deploy", name, "--image", string(dir), "--command", "/server hello $PORT",
 		"--data-dir", b.cluster.members[0].dir).CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("deploy an image: %w: %s", err, out)

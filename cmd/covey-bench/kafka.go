@@ -100,7 +100,7 @@ func (b *bench) kafkaRate(ctx context.Context, on *nodes, address, topic string,
 	}); err != nil {
 		return row{}, err
 	}
-	if err := errors.Join(on.deploy(ctx, "consumer", b.echo, wire.FunctionSpec{Concurrency: 64, Min: 3}), consumeKafka(ctx, on, address, topic, "consumer"), writer.BeginTransaction()); err != nil {
+	if err := errors.Join(on.deploy(ctx, "consumer", b.echo, wire.FunctionSpec{Concurrency: 64, MinInstances: 3}), consumeKafka(ctx, on, address, topic, "consumer"), writer.BeginTransaction()); err != nil {
 		return row{}, err
 	}
 	written := kgo.AbortingFirstErrPromise(writer)

@@ -203,7 +203,7 @@ func (b *bench) steps() []step {
 		{name: "starts", run: b.starts},
 		{name: "cluster spread", run: b.spread},
 		b.sickNode("sick", "Fails on node-2", wire.FunctionSpec{}),
-		b.sickNode("sick-capped", "Fails on node-2, with one instance of four slots per node", wire.FunctionSpec{Min: 3, Max: 3, Concurrency: 4}),
+		b.sickNode("sick-capped", "Fails on node-2, with one instance of four slots per node", wire.FunctionSpec{MinInstances: 3, MaxInstances: 3, Concurrency: 4}),
 		{name: "calls", run: b.calls},
 		{name: "web", run: b.webApp},
 		{name: "events replicated", run: b.events},

@@ -24,7 +24,7 @@ import (
 type subject struct {
 	label   string // overrides the runtime in row names
 	runtime string
-	handler string
+	command string
 	file    string // name of the function's only file
 	code    func() ([]byte, error)
 	floor   []string
@@ -58,7 +58,7 @@ func (b *bench) subjects() []subject {
 			floor: []string{filepath.Join(b.functions, "lambda-go")},
 		},
 		{runtime: "wasm", file: "hash.wasm", code: file("plugins/examples/hash-wasm/hash.wasm"), floor: []string{"/bin/true"}},
-		{runtime: "exec", file: "note.txt", code: text("the handler is a host program\n"), handler: "/bin/cat", floor: []string{"/bin/true"}},
+		{runtime: "exec", file: "note.txt", code: text("the handler is a host program\n"), command: "/bin/cat", floor: []string{"/bin/true"}},
 		// Without the magic cookie, a stock go-plugin plugin exits at once.
 		{label: "grpc_plugin", runtime: "go", file: plugin, floor: []string{plugin}},
 	}
@@ -127,7 +127,7 @@ func (b *bench) subject(ctx context.Context, s subject) error {
 	if err != nil {
 		return err
 	}
-	here, spec := b.cluster.members[0], wire.FunctionSpec{Runtime: s.runtime, Handler: s.handler, Concurrency: 1}
+	here, spec := b.cluster.members[0], wire.FunctionSpec{Runtime: s.runtime, Command: s.command, Concurrency: 1}
 	before := family()[here.pid()]
 	if err := b.startRates(ctx, "starts_per_second_"+s.name(), path, spec); err != nil {
 		return err

@@ -43,7 +43,7 @@ func (b *bench) scan(ctx context.Context) error {
 			return err
 		}
 		started = time.Now()
-		if err := b.cluster.deploy(ctx, "packages", code, wire.FunctionSpec{Runtime: "exec", Handler: "run"}); err != nil {
+		if err := b.cluster.deploy(ctx, "packages", code, wire.FunctionSpec{Runtime: "exec", Command: "run"}); err != nil {
 			return err
 		}
 		deploys, started = append(deploys, micros(time.Since(started))/1000), time.Now()

@@ -83,7 +83,7 @@ func (b *bench) webColds(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return b.colds(ctx, coldSubject{"web", code, wire.FunctionSpec{MemoryBytes: 64 << 20, Runtime: "http", Handler: "server hello $PORT"}, webFloor})
+	return b.colds(ctx, coldSubject{"web", code, wire.FunctionSpec{MemoryBytes: 64 << 20, Runtime: "http", Command: "server hello $PORT"}, webFloor})
 }
 
 // measureColds cold-starts each function on each node, and returns the nodes' samples without the first.

@@ -41,7 +41,7 @@ func (b *bench) webApp(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := b.cluster.deploy(ctx, "web", code, wire.FunctionSpec{Runtime: "http", Handler: "server hello $PORT"}); err != nil {
+	if err := b.cluster.deploy(ctx, "web", code, wire.FunctionSpec{Runtime: "http", Command: "server hello $PORT"}); err != nil {
 		return err
 	}
 	if err := b.cluster.drainOthers(ctx, true); err != nil {

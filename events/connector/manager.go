@@ -326,7 +326,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	defer m.running.Store(false)
 	m.supervise(ctx, m.draining, func(view *state.View) []*Feed {
 		return slices.DeleteFunc(m.feeds(view, ""), func(f *Feed) bool {
-			return f.Trigger == nil || f.Trigger.GetDisabled() || !m.cfg.Consuming(view)
+			return f.Trigger == nil || f.Trigger.GetPaused() || !m.cfg.Consuming(view)
 		})
 	})
 	return nil

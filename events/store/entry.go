@@ -10,7 +10,7 @@ import (
 )
 
 // entryFormat is the format version in the first byte of each entry. Increment it for
-// any change that the previous release would misread.
+// any change that the previous build would misread.
 const entryFormat = 1
 
 // Entry is a log entry. Its transactions are applied in order.
@@ -41,7 +41,7 @@ func Decode(index uint64, data []byte) (Entry, error) {
 		return Entry{}, &HaltError{Index: index, Err: fmt.Errorf("%w: %w", ErrUndecodable, err)}
 	}
 	for _, txn := range req.GetTxns() {
-		// Skipping an operation that this release does not know would make the replicas
+		// Skipping an operation that this build does not know would make the replicas
 		// diverge.
 		if len(txn.ProtoReflect().GetUnknown()) > 0 {
 			return Entry{}, &HaltError{Index: index, Err: fmt.Errorf("%w: unknown transaction field", ErrTooNew)}
@@ -53,9 +53,9 @@ func Decode(index uint64, data []byte) (Entry, error) {
 var (
 	// ErrUndecodable is wrapped by the HaltError for a corrupt entry or file.
 	ErrUndecodable = errors.New("undecodable")
-	// ErrTooNew is wrapped by the HaltError for data written by a newer release.
+	// ErrTooNew is wrapped by the HaltError for data written by a newer build.
 	// Upgrade the node to fix it.
-	ErrTooNew = errors.New("written by a newer release")
+	ErrTooNew = errors.New("written by a newer build")
 )
 
 // HaltError reports where and why a replica had to stop applying the log. The entry

@@ -46,7 +46,7 @@ type binding struct {
 	rule   *dispatch.Rule
 	accept func(*eventspb.Message) bool // nil accepts all
 	// err is set if this node cannot compile the definition, which may come from a
-	// newer release.
+	// newer build.
 	err error
 }
 

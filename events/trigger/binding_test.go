@@ -73,13 +73,13 @@ func TestPoliciesFollowTheDefinitions(t *testing.T) {
 	if p := s.router.Policy("queue/shop/queue"); p.MaxInFlight != messagesPerNode {
 		t.Errorf("queue without a bound: %+v", p)
 	}
-	s.store.Deploy("shop", "pack", &clusterpb.VersionConfig{Max: 2, Concurrency: 3})
+	s.store.Deploy("shop", "pack", &clusterpb.VersionConfig{MaxInstances: 2, Concurrency: 3})
 	if p := s.router.Policy("queue/shop/queue"); p.MaxInFlight != 2*3*prefetch*10 {
 		t.Errorf("queue of a function with a max: %+v", p)
 	}
-	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Disabled = true })
+	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Paused = true })
 	if p := s.router.Policy("queue/shop/queue"); p.Serve || p.Unknown {
-		t.Errorf("disabled trigger: %+v", p)
+		t.Errorf("paused trigger: %+v", p)
 	}
 }
 

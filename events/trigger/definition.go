@@ -183,7 +183,7 @@ func CheckAgainst(view *state.View, t *clusterpb.Trigger) error {
 // loopOf returns the sources through which triggers would bring t's events back to it, or nil. Loops
 // through functions or servers end at plugins.MaxDepth instead.
 func loopOf(view *state.View, t *clusterpb.Trigger) []string {
-	if t.GetSource() == nil || t.GetTarget() == nil || t.GetDisabled() {
+	if t.GetSource() == nil || t.GetTarget() == nil || t.GetPaused() {
 		return nil
 	}
 	start, seen := nameOf(t.GetSource()), map[string]bool{}
@@ -197,7 +197,7 @@ func loopOf(view *state.View, t *clusterpb.Trigger) []string {
 		}
 		seen[name] = true
 		for next := range view.SourceTriggers(state.SourceKey{Kind: state.SourceKind(to.GetKind()), App: state.AppName(t.GetApp()), Name: to.GetName()}) {
-			if next.GetName() == t.GetName() || next.GetDisabled() { // t replaces it, or enabling it checks again
+			if next.GetName() == t.GetName() || next.GetPaused() { // t replaces it, or resuming it checks again
 				continue
 			} else if rest := follow(next.GetTarget()); rest != nil {
 				return append([]string{name}, rest...)

@@ -44,7 +44,7 @@ func durableRule(view *state.View, t *clusterpb.Trigger, r *dispatch.Rule) *disp
 // CheckDurable refuses the settings that would limit only the starts of executions, and not their steps.
 func CheckDurable(view *state.View, t *clusterpb.Trigger) error {
 	switch some, _ := view.Durable(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier()); {
-	case !some || t.GetDisabled():
+	case !some || t.GetPaused():
 	case t.GetSchedule().GetNoOverlap():
 		return errors.New("noOverlap cannot keep durable executions apart; remove it, and take a lock in the first step")
 	case t.GetMaxConcurrency() > 0:

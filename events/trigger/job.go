@@ -33,7 +33,7 @@ func (b *Bindings) jobPolicy(view *state.View, t *clusterpb.Trigger, p *events.P
 	}
 	p.Batch, p.Window = 1, 0
 	p.Slots = func(node string) int { return jobSlots(b.view(), v, state.NodeID(node)) }
-	if limit := int(v.Config.GetMax()); limit > 0 { // it also counts the jobs of older versions
+	if limit := int(v.Config.GetMaxInstances()); limit > 0 { // it also counts the jobs of older versions
 		p.MaxInFlight = min(p.MaxInFlight, limit)
 	}
 }

@@ -67,7 +67,7 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 	if compiled.err != nil {
 		return events.Policy{Unknown: true}
 	}
-	p.Serve, p.Accept, p.Lease, p.Ordered = !t.GetDisabled(), compiled.accept, 0, true
+	p.Serve, p.Accept, p.Lease, p.Ordered = !t.GetPaused(), compiled.accept, 0, true
 	p.Serve = p.Serve && !view.Connection(key.App, t.GetReceiver()).GetPaused()
 	p.Batch, p.Window, p.MaxInFlight = int(t.GetBatch()), millis(t.GetWindowMs()), int(t.GetMaxConcurrency())
 	p.Attempts = int(t.GetRetry().GetAttempts()) + spareAttempts
@@ -109,7 +109,7 @@ func defaultInFlight(view *state.View, t *clusterpb.Trigger) int {
 		}
 	}
 	calls := max(eligible*callsPerNode, prefetch)
-	if limit := int(v.Config.GetMax()) * int(v.Config.GetConcurrency()); limit > 0 { // 0 if either is unset
+	if limit := int(v.Config.GetMaxInstances()) * int(v.Config.GetConcurrency()); limit > 0 { // 0 if either is unset
 		calls = min(calls, limit*prefetch)
 	}
 	if limit := int(v.Config.GetMaxConcurrency()); limit > 0 {

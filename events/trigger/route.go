@@ -164,7 +164,7 @@ func checkRoute(view *state.View, t *clusterpb.Trigger) error {
 	for _, host := range hostsOf(t) {
 		routes := []route.Route{routeOf(t)}
 		for other := range view.Routes(state.AppName(t.GetApp())) {
-			if other.GetName() != t.GetName() && !other.GetDisabled() && !t.GetDisabled() && slices.Contains(hostsOf(other), host) {
+			if other.GetName() != t.GetName() && !other.GetPaused() && !t.GetPaused() && slices.Contains(hostsOf(other), host) {
 				routes = append(routes, routeOf(other))
 			}
 		}

@@ -139,7 +139,7 @@ func newSiteRoutes(view *state.View, site Site) (*siteRoutes, error) {
 	a := &siteRoutes{endpoints: map[string]*Endpoint{}}
 	var all []route.Route
 	for t := range view.Routes(site.App) {
-		if t.GetDisabled() || !slices.Contains(hostsOf(t), site.Domain) {
+		if t.GetPaused() || !slices.Contains(hostsOf(t), site.Domain) {
 			continue
 		}
 		one := routeOf(t)

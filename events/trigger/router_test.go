@@ -48,9 +48,9 @@ func TestRoutesFollowTheDefinitions(t *testing.T) {
 		t.Errorf("another app: %v", err)
 	}
 
-	store.Trigger(post("order", "/orders/{id}", func(t *clusterpb.Trigger) { t.Disabled = true }))
+	store.Trigger(post("order", "/orders/{id}", func(t *clusterpb.Trigger) { t.Paused = true }))
 	if err := lookup(&router, store, "shop", "POST"); !errors.Is(err, route.ErrNotFound) {
-		t.Errorf("a disabled route: %v", err)
+		t.Errorf("a paused route: %v", err)
 	}
 }
 

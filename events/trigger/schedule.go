@@ -49,10 +49,10 @@ func scheduleSettings(t *clusterpb.Trigger) setting.List {
 }
 
 // NextRun returns when a schedule runs next, without jitter. It returns the zero time if
-// t is not a schedule, is disabled or has no run left.
+// t is not a schedule, is paused or has no run left.
 func NextRun(t *clusterpb.Trigger, now time.Time) time.Time {
 	s, err := cron.Parse(t.GetSchedule().GetExpression(), t.GetSchedule().GetZone())
-	if err != nil || t.GetDisabled() {
+	if err != nil || t.GetPaused() {
 		return time.Time{}
 	}
 	return s.Next(now).UTC()

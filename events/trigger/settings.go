@@ -48,7 +48,7 @@ func retention(byDefault string) func(*clusterpb.Source) setting.List {
 func commonSettings(t *clusterpb.Trigger) setting.List {
 	return setting.List{
 		{Name: "schema", Value: (*setting.JSON)(&t.Schema), Validate: schema.Check, Help: "JSON Schema that each event must satisfy"},
-		{Name: "disabled", Value: &t.Disabled, Help: "create the trigger in the disabled state"},
+		{Name: "paused", Value: &t.Paused, Help: "create the trigger in the paused state"},
 		descriptionSetting(&t.Description),
 	}
 }

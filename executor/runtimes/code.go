@@ -81,13 +81,13 @@ func (f files) mounts(writable bool) []sandbox.Mount {
 }
 
 // sdk describes AWS's SDKs as the dependencies of a package without files.
-func (f Function) sdk() Function { return Function{Handler: f.Handler, Layers: []string{f.SDK}} }
+func (f Function) sdk() Function { return Function{Handler: f.Handler, Parts: []string{f.SDK}} }
 
 // code returns a directory with a function's own files and hard links to its dependencies. Those come with their
 // bytecode for rt, which may be nil. Unless compile is set, it leaves out bytecode that does not exist yet.
 func (p *Pool) code(ctx context.Context, rt *Runtime, f Function, compile bool) (*image.Dir, error) {
 	var shared []*image.Dir
-	for _, digest := range f.Layers {
+	for _, digest := range f.Parts {
 		files, err := p.code(ctx, nil, Function{App: f.App, Digest: digest}, false)
 		if err != nil {
 			return nil, err
@@ -105,7 +105,7 @@ func (p *Pool) code(ctx context.Context, rt *Runtime, f Function, compile bool) 
 		}
 	}
 	if f.Digest == "" && len(shared) == 1 {
-		return p.code(ctx, nil, Function{Digest: f.Layers[0]}, false)
+		return p.code(ctx, nil, Function{Digest: f.Parts[0]}, false)
 	}
 	fill := func(ctx context.Context, dir string, reserve func(int64) error) (err error) {
 		if f.Digest != "" || len(shared) == 0 {
@@ -130,7 +130,7 @@ func (p *Pool) code(ctx context.Context, rt *Runtime, f Function, compile bool) 
 // links that are harmless in each archive may lead out of the two.
 func (p *Pool) unzip(ctx context.Context, f Function, dir string, reserve func(int64) error) error {
 	var parts []*io.SectionReader
-	for _, digest := range append([]string{f.Digest}, f.Layers...) {
+	for _, digest := range append([]string{f.Digest}, f.Parts...) {
 		code, err := p.cfg.Code(ctx, digest)
 		if err != nil {
 			return fmt.Errorf("open code: %w", err)

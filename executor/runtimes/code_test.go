@@ -60,7 +60,7 @@ def handler(event, context): pass
 		return runPool(t, cfg)
 	}
 	p, stop := start()
-	f := Function{Runtime: "python", Digest: "v1", Layers: []string{"packages"}, SDK: "sdk", Memory: 128 << 20}
+	f := Function{Runtime: "python", Digest: "v1", Parts: []string{"packages"}, SDK: "sdk", Memory: 128 << 20}
 	p.mustPrepare(t, f)
 	first := p.copies(t, "part.")
 	if sdk := p.copies(t, "boto."); len(first) != 2 || len(sdk) != 2 {
@@ -132,7 +132,7 @@ func TestCodeIsCheckedTogetherWithItsDependencies(t *testing.T) {
 		"sha256:1": fstest.MapFS{"lib/own": {}},
 	})
 	for digest, want := range map[string]error{"escapes": ErrCode, "collides": ErrCode, "sha256:1": nil} {
-		dir, _, err := p.Unpack(t.Context(), Function{Digest: digest, Layers: []string{"packages"}})
+		dir, _, err := p.Unpack(t.Context(), Function{Digest: digest, Parts: []string{"packages"}})
 		if !errors.Is(err, want) || strings.Contains(dir, ":") { // which would split a search path
 			t.Errorf("%s: got %q and %v, want %v", digest, dir, err, want)
 		}

@@ -46,7 +46,7 @@ func (p *Pool) acquireImage(ctx context.Context, f Function) (*image.Image, erro
 	if !p.Has(ForImage(f.Runtime)) {
 		return nil, fmt.Errorf("%w: %q in an image", ErrRuntime, f.Runtime)
 	}
-	img, err := p.images.Acquire(ctx, f.App, f.Digest, f.Layers)
+	img, err := p.images.Acquire(ctx, f.App, f.Digest, f.Parts)
 	if errors.Is(err, image.ErrInvalid) {
 		err = fmt.Errorf("%w: %w", ErrCode, err)
 	}

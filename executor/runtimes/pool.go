@@ -168,10 +168,10 @@ const maxDead = 3
 // Function describes what an instance runs.
 type Function struct {
 	App, Runtime, Digest, Handler string
-	// Image is true if Digest is the configuration of a container image with these Layers. Otherwise
+	// Image is true if Digest is the configuration of a container image whose layers are Parts. Otherwise
 	// they are archives to unpack together with the code.
-	Image  bool
-	Layers []string
+	Image bool
+	Parts []string
 	// Base is its managed runtime, if it has one.
 	Base Base
 	// SDK is the digest of the archive with AWS's SDKs, or "".

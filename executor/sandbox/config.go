@@ -87,9 +87,9 @@ const (
 	// LevelIsolated adds pid, mount, ipc and uts namespaces and the seccomp filter. At
 	// this level and above, no instance process outlives the daemon.
 	LevelIsolated
-	// LevelLimited adds an empty network namespace and cgroup limits on memory and
+	// LevelFull adds an empty network namespace and cgroup limits on memory and
 	// processes.
-	LevelLimited
+	LevelFull
 )
 
 // String returns the name that ParseLevel accepts.
@@ -101,18 +101,18 @@ func (l Level) String() string {
 		return "hidden"
 	case LevelIsolated:
 		return "isolated"
-	case LevelLimited:
-		return "limited"
+	case LevelFull:
+		return "full"
 	}
 	return fmt.Sprintf("level(%d)", int(l))
 }
 
 // ParseLevel is the inverse of String.
 func ParseLevel(name string) (Level, error) {
-	for l := LevelNone; l <= LevelLimited; l++ {
+	for l := LevelNone; l <= LevelFull; l++ {
 		if l.String() == name {
 			return l, nil
 		}
 	}
-	return LevelNone, fmt.Errorf("unknown sandbox level %q (none, hidden, isolated, limited)", name)
+	return LevelNone, fmt.Errorf("unknown sandbox level %q (none, hidden, isolated, full)", name)
 }

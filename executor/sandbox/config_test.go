@@ -29,7 +29,7 @@ func TestConfigReportsAllErrors(t *testing.T) {
 
 func TestLevelsHaveNames(t *testing.T) {
 	t.Parallel()
-	for l := LevelNone; l <= LevelLimited; l++ {
+	for l := LevelNone; l <= LevelFull; l++ {
 		if got, err := ParseLevel(l.String()); got != l || err != nil {
 			t.Errorf("%v reads as %v, %v", l, got, err)
 		}

@@ -123,7 +123,7 @@ func TestIntegrationRootGetsACgroupUnderSystemd(t *testing.T) {
 					t.Fatalf("%v in %s", err, out)
 				}
 				altered = altered || r.Altered
-				if (r.Level == LevelLimited) != (tc.problem == "") || !strings.Contains(fmt.Sprint(r.Warnings), tc.problem) {
+				if (r.Level == LevelFull) != (tc.problem == "") || !strings.Contains(fmt.Sprint(r.Warnings), tc.problem) {
 					t.Errorf("level %v with warnings %q", r.Level, r.Warnings)
 				}
 				if !regexp.MustCompile(tc.cgroup).MatchString(r.Cgroup) {

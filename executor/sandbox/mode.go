@@ -63,7 +63,7 @@ func (m mode) ownNetwork() bool { return m.namespaces && !m.hostNetwork }
 func (m mode) level(network, memory bool) Level {
 	switch {
 	case m.namespaces && m.seccomp && network && memory:
-		return LevelLimited
+		return LevelFull
 	case m.namespaces && m.seccomp:
 		return LevelIsolated
 	case m.uids || m.landlock:

@@ -21,7 +21,7 @@ import (
 func TestModesAreOrderedByLevel(t *testing.T) {
 	t.Parallel()
 	for _, euid := range []int{0, nobody} {
-		last := LevelLimited
+		last := LevelFull
 		for _, m := range modesFor(euid) {
 			level := m.level(true, true)
 			if level > last {
@@ -44,7 +44,7 @@ func TestLevelNeedsEverythingItPromises(t *testing.T) {
 	for _, tc := range []struct {
 		network, memory bool
 		want            Level
-	}{{true, true, LevelLimited}, {false, true, LevelIsolated}, {true, false, LevelIsolated}} {
+	}{{true, true, LevelFull}, {false, true, LevelIsolated}, {true, false, LevelIsolated}} {
 		if got := full.level(tc.network, tc.memory); got != tc.want {
 			t.Errorf("network %v, memory %v: %v", tc.network, tc.memory, got)
 		}
@@ -61,7 +61,7 @@ func TestModesDescribeThemselves(t *testing.T) {
 		if d.Level != s.Level() || len(d.Features) != 7 {
 			t.Errorf("%+v", d)
 		}
-		if d.Level < LevelLimited && len(d.Warnings) == 0 {
+		if d.Level < LevelFull && len(d.Warnings) == 0 {
 			t.Errorf("level %v without a warning", d.Level)
 		}
 		if d.Level == LevelNone && !strings.Contains(strings.Join(d.Warnings, "\n"), "including its data directory") {

@@ -340,7 +340,7 @@ func TestStartRefusesBadSpecs(t *testing.T) {
 			t.Errorf("%s: started", name)
 		}
 	}
-	if _, err := s.Start(t.Context(), Spec{Instance: "x", Path: "/bin/true", MinLevel: LevelLimited + 1}); !errors.Is(err, ErrLevel) {
+	if _, err := s.Start(t.Context(), Spec{Instance: "x", Path: "/bin/true", MinLevel: LevelFull + 1}); !errors.Is(err, ErrLevel) {
 		t.Errorf("too high a level: %v", err)
 	}
 }

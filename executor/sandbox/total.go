@@ -23,7 +23,7 @@ type total struct {
 
 // LimitTotal limits the memory of all instances together, in bytes. At that limit the kernel
 // kills an instance, and never the daemon. A lower limit takes effect only once the usage is
-// below it, so call LimitTotal periodically. It requires LevelLimited.
+// below it, so call LimitTotal periodically. It requires LevelFull.
 func (s *Sandbox) LimitTotal(limit int64) error {
 	t := &s.total
 	t.mu.Lock()

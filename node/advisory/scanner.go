@@ -101,10 +101,10 @@ func (s *Scanner) read(ctx context.Context, code []*clusterpb.Artifact) (*sbom.I
 
 func (s *Scanner) readOne(ctx context.Context, a *clusterpb.Artifact) (inv *sbom.Inventory, err error) {
 	if a.GetImage() != nil {
-		return sbom.ReadImage(ctx, state.LayerDigests(a), func(digest string) (io.ReadCloser, error) { return s.openFile(ctx, digest) }, s.scratch)
+		return sbom.ReadImage(ctx, state.PartDigests(a), func(digest string) (io.ReadCloser, error) { return s.openFile(ctx, digest) }, s.scratch)
 	}
 	inv = new(sbom.Inventory)
-	for _, digest := range append([]string{a.GetDigest()}, state.LayerDigests(a)...) {
+	for _, digest := range append([]string{a.GetDigest()}, state.PartDigests(a)...) {
 		err = s.open(ctx, digest, func(f *os.File, size int64) error {
 			part, err := sbom.Read(ctx, f, size, s.scratch)
 			if err == nil {

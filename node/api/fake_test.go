@@ -18,7 +18,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/auth"
@@ -117,7 +116,7 @@ func (n *fakeNode) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Resu
 	return n.invoke(ctx, req)
 }
 
-func (n *fakeNode) Put(_ context.Context, _ string, r io.Reader) (string, int64, error) {
+func (n *fakeNode) PutCode(_ context.Context, _, _ string, r io.Reader) (string, int64, error) {
 	raw, err := io.ReadAll(r)
 	n.uploaded = raw
 	return "sha256:" + strings.Repeat("ab", 32), int64(len(raw)), err
@@ -371,11 +370,6 @@ func (unlimited) Usage(context.Context, string) (*wire.Storage, error)  { return
 func (unlimited) Drop(context.Context, string, func(string) bool) error { return nil }
 func (unlimited) Deploy(_ context.Context, _ auth.Principal, _ string, _ []*clusterpb.Artifact, propose func() error) error {
 	return propose()
-}
-
-func (n *fakeNode) PutLayer(ctx context.Context, app string, _ blob.Digest, r io.Reader) (int64, error) {
-	_, size, err := n.Put(ctx, app, r)
-	return size, err
 }
 
 func (*fakeNode) Missing(context.Context, []string) []string { return nil }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -160,12 +161,12 @@ func TestBodiesAreReadStrictly(t *testing.T) {
 	s := newServer(t, n)
 	for name, body := range map[string]string{
 		"unknown field":                `{"memroy_bytes":1,` + artifact() + `}`,
-		"key twice":                    `{"min":1,"min":2,` + artifact() + `}`,
+		"key twice":                    `{"min_instances":1,"min_instances":2,` + artifact() + `}`,
 		"key twice in an inner object": `{"env":{"A":"1","A":"2"},` + artifact() + `}`,
 		"two values":                   `{` + artifact() + `} {}`,
 		"not JSON":                     `{`,
-		"wrong type":                   `{"min":"many",` + artifact() + `}`,
-		"negative":                     `{"min":-1,` + artifact() + `}`,
+		"wrong type":                   `{"min_instances":"many",` + artifact() + `}`,
+		"negative":                     `{"min_instances":-1,` + artifact() + `}`,
 		"too deep":                     strings.Repeat("[", 100),
 		"refused by the state":         `{"timeout_ms":99999999,` + artifact() + `}`,
 	} {
@@ -210,7 +211,7 @@ func TestTokensAreMadeShownOnceAndRevoked(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	s := newServer(t, n)
-	made := into[wire.NewToken](t, do(s, "POST", "/v1/tokens", n.admin, `{"scopes":["invoke"],"app":"billing","description":"ci","ttl_seconds":60}`), http.StatusCreated)
+	made := into[wire.NewToken](t, do(s, "POST", "/v1/tokens", n.admin, `{"scopes":["invoke"],"app":"billing","description":"ci","ttl_ms":60000}`), http.StatusCreated)
 	if left := time.Until(made.Expires); left > time.Minute || left < 50*time.Second {
 		t.Errorf("expires in %v", left)
 	}
@@ -231,7 +232,7 @@ func TestTokensAreMadeShownOnceAndRevoked(t *testing.T) {
 	for _, body := range []string{``, `{"scopes":[]}`, `{"scopes":["root"]}`} {
 		refused(t, do(s, "POST", "/v1/tokens", n.admin, body), http.StatusBadRequest, wire.CodeBadRequest)
 	}
-	forever := into[wire.NewToken](t, do(s, "POST", "/v1/tokens", n.admin, `{"scopes":["read"],"ttl_seconds":-1}`), http.StatusCreated)
+	forever := into[wire.NewToken](t, do(s, "POST", "/v1/tokens", n.admin, `{"scopes":["read"],"ttl_ms":-1}`), http.StatusCreated)
 	if !forever.Expires.IsZero() {
 		t.Errorf("expires %v", forever.Expires)
 	}
@@ -261,7 +262,15 @@ func TestNodesAreFoundByIDOrName(t *testing.T) {
 func TestExplainHidesOtherApps(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	record := invoke.Record{RequestID: "r1", App: "default", Function: "echo", Entry: testNode, Attempts: []invoke.AttemptRecord{{Node: testNode, Reason: "warm", Steps: []plugins.Step{{Name: "run", Took: 1}}}}}
+	const took = 1500 * time.Microsecond
+	record := invoke.Record{
+		RequestID: "r1", App: "default", Function: "echo", Version: 1, Caller: "c", Queue: "q", Earlier: 2, Method: "GET", Path: "/",
+		Status: 200, Keyed: true, Entry: testNode, Start: time.Unix(3, 0).UTC(), Took: took, Outcome: "ok", Error: "e", BytesIn: 4, BytesOut: 5,
+		Usage: plugins.Usage{Billed: took, Init: took, CPU: took, MemoryLimit: 6, MemoryPeak: 7},
+		Attempts: []invoke.AttemptRecord{{
+			Node: testNode, Reason: "warm", Cold: true, Steps: []plugins.Step{{Name: "run", Took: took}}, Took: took, Error: "f", Started: true, TimedOut: true,
+		}},
+	}
 	n.explain = func(id string) (*invoke.Record, error) {
 		if id != "r1" {
 			return nil, plugins.ErrNotFound
@@ -275,7 +284,8 @@ func TestExplainHidesOtherApps(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The client's type must preserve every field.
+	// The client's type must preserve every field, and give durations in milliseconds.
+	want = bytes.ReplaceAll(want, []byte(`_ns":1500000`), []byte(`_ms":1.5`))
 	back, err := json.Marshal(got)
 	if diff := cmp.Diff(string(want), string(back)); err != nil || diff != "" {
 		t.Errorf("record differs, %v:\n%s", err, diff)

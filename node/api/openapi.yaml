@@ -1508,26 +1508,6 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Returns the function's response to an asynchronous call, or 409 if there is none
       tags: [handler]
-  /v1/apps/{app}/layers/{digest}:
-    put:
-      description: The body may have 4 GiB and must match the digest. Unless a version uses it within an hour, it expires.
-      operationId: uploadLayer
-      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.digest'}]
-      requestBody: {content: {'*/*': {schema: {}}}}
-      responses:
-        "201":
-          content: {application/json: {schema: {$ref: '#/components/schemas/Upload'}}}
-          description: The result.
-        "400": {$ref: '#/components/responses/BadRequest'}
-        "401": {$ref: '#/components/responses/Unauthenticated'}
-        "403": {$ref: '#/components/responses/Denied'}
-        "404": {$ref: '#/components/responses/NotFound'}
-        "409": {$ref: '#/components/responses/Conflict'}
-        "413": {$ref: '#/components/responses/TooLarge'}
-        "503": {$ref: '#/components/responses/Unavailable'}
-        default: {$ref: '#/components/responses/Problem'}
-      summary: Uploads a layer or the configuration of an image
-      tags: [functions]
   /v1/apps/{app}/limits:
     put:
       operationId: putLimits
@@ -1566,9 +1546,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
       summary: Read or follow the logs of an app
       tags: [telemetry]
-  /v1/apps/{app}/missing-layers:
+  /v1/apps/{app}/missing-code:
     post:
-      operationId: missingLayers
+      operationId: missingCode
       parameters: [{$ref: '#/components/parameters/path.app'}]
       requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/Digests'}}}}
       responses:
@@ -1583,7 +1563,7 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Finds the layers that an app has neither uploaded nor deployed, even if another app has them
+      summary: Finds the blobs that an app has neither uploaded nor deployed, even if another app has them
       tags: [functions]
   /v1/apps/{app}/plan:
     post:
@@ -2123,6 +2103,26 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Creates or replaces a trigger
       tags: [triggers]
+  /v1/apps/{app}/triggers/{trigger}/pause:
+    post:
+      description: Its events are queued until it is resumed, which no deploy or rollback does.
+      operationId: pauseTrigger
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: trigger, required: true, schema: {type: string}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Trigger'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Pauses a trigger
+      tags: [triggers]
   /v1/apps/{app}/triggers/{trigger}/replay:
     post:
       operationId: replay
@@ -2142,14 +2142,12 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Replays a source's retained events to a trigger
       tags: [triggers]
-  /v1/apps/{app}/triggers/{trigger}/switch:
+  /v1/apps/{app}/triggers/{trigger}/resume:
     post:
-      description: A disabled trigger loses no events. They are queued until it is enabled again, which no deploy or rollback does.
-      operationId: switchTrigger
+      operationId: resumeTrigger
       parameters:
         - {$ref: '#/components/parameters/path.app'}
         - {in: path, name: trigger, required: true, schema: {type: string}}
-      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/Switch'}}}}
       responses:
         "200":
           content: {application/json: {schema: {$ref: '#/components/schemas/Trigger'}}}
@@ -2159,10 +2157,9 @@ paths:
         "403": {$ref: '#/components/responses/Denied'}
         "404": {$ref: '#/components/responses/NotFound'}
         "409": {$ref: '#/components/responses/Conflict'}
-        "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Turns a trigger on or off
+      summary: Ends a trigger's pause
       tags: [triggers]
   /v1/audit:
     get:
@@ -2319,9 +2316,11 @@ paths:
       tags: [tokens]
   /v1/code:
     post:
-      description: A token for a prefix of apps must name the app.
+      description: A token for a prefix of apps must name the app. Each blob of an image, or of code with dependencies, needs app and digest. It may then have 4 GiB, and waits an hour for its deploy.
       operationId: upload
-      parameters: [{$ref: '#/components/parameters/app'}]
+      parameters:
+        - {$ref: '#/components/parameters/app'}
+        - {in: query, name: digest, required: false, schema: {type: string}}
       requestBody: {content: {'*/*': {schema: {}}}}
       responses:
         "201":
@@ -3531,6 +3530,7 @@ components:
           description: Language and version that the function runs on, such as python3.13 (default from the project's files).
           type: string
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
+        command: {description: 'Program and arguments to run, for http, exec, wasm and plugin.', type: string}
         concurrency:
           description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1.
           minimum: 0
@@ -3552,7 +3552,7 @@ components:
           type: string
         env: {additionalProperties: {type: string}, description: Environment variables., type: object}
         handler:
-          description: 'Entry point: module.function for python and lambda, file.export for nodejs.'
+          description: 'Function to call: module.function for python and lambda, file.export for nodejs.'
           type: string
         health:
           description: Path that returns a status below 400 once a web server is ready, or none to ignore an image's HEALTHCHECK.
@@ -3565,16 +3565,19 @@ components:
           description: How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start.
           minimum: 0
           type: integer
+        init_run:
+          description: For exec and wasm, run the program once before the first call, with COVEY_INIT_RUN=1 and no input.
+          type: boolean
         job:
           description: Run every call in the background, in an instance of its own, for up to 24 hours.
           type: boolean
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
-        max:
-          description: Maximum number of instances across the cluster (default limited by memory).
-          minimum: 0
-          type: integer
         max_concurrency:
           description: Limit on work in progress (concurrent calls across the cluster; default unlimited).
+          minimum: 0
+          type: integer
+        max_instances:
+          description: Maximum number of instances across the cluster (default limited by memory).
           minimum: 0
           type: integer
         max_queued:
@@ -3585,10 +3588,10 @@ components:
           description: Memory limit of each instance (default 256MiB; at least 16MiB).
           minimum: 0
           type: integer
-        min: {description: Number of instances to keep warm across the cluster., minimum: 0, type: integer}
+        min_instances: {description: Number of instances to keep warm across the cluster., minimum: 0, type: integer}
         min_sandbox:
-          description: Minimum sandbox level of a node that runs the function (none, hidden, isolated, limited; default none).
-          enum: [none, hidden, isolated, limited]
+          description: Minimum sandbox level of a node that runs the function (none, hidden, isolated, full; default none).
+          enum: [none, hidden, isolated, full]
           type: string
         network:
           description: 'What the function may connect to: internet, none, or names, wildcards, addresses and CIDR ranges, each with an optional port (default internet, unless an admin set another).'
@@ -3598,6 +3601,7 @@ components:
           additionalProperties: {type: string}
           description: '`labels` that a node must have to run the function.'
           type: object
+        output_type: {description: 'For exec and wasm, the content type of the output.', type: string}
         permissions:
           description: '`permissions` lists what the function may do, such as "table/carts: [get, put]". If it is absent, the function may use its own app.'
           items: {type: string}
@@ -3628,6 +3632,9 @@ components:
           description: 'Time that an instance gets to exit before it is killed: up to 5m (default 10s).'
           minimum: 0
           type: integer
+        stream_output:
+          description: For exec and wasm, send the output as the program writes it, with no limit on its size.
+          type: boolean
         timeout_ms:
           description: 'Maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h) (at most 24h).'
           minimum: 0
@@ -3730,8 +3737,8 @@ components:
       properties:
         arch: {description: '`os` and `arch` are Go''s names; empty means any.', type: string}
         dependencies:
-          $ref: '#/components/schemas/Layer'
-          description: '`dependencies` is a second zip, which nodes unpack together with the code. Upload both as layers.'
+          $ref: '#/components/schemas/Blob'
+          description: '`dependencies` is a second zip, which nodes unpack together with the code. Upload both with their digests.'
         digest:
           description: '`digest` is "sha256:" and the hexadecimal digest, as the upload returned it.'
           type: string
@@ -3757,8 +3764,8 @@ components:
           type: boolean
         steps: {items: {$ref: '#/components/schemas/Step'}, type: array}
         timed_out: {description: '`timed_out` is set if the function ran until its time was up.', type: boolean}
-        took_ns: {type: integer}
-      required: [node, reason, cold, steps, took_ns, started]
+        took_ms: {type: number}
+      required: [node, reason, cold, steps, took_ms, started]
       type: object
     AuditRecord:
       description: AuditRecord says who did or attempted what.
@@ -3814,7 +3821,7 @@ components:
     BackupFile:
       description: BackupFile describes one backup.
       properties:
-        age_seconds: {type: integer}
+        age_ms: {type: integer}
         bytes: {type: integer}
         location: {description: '`location` is a path or an s3:// URL.', type: string}
         node: {description: '`node` is the name of the node that wrote a scheduled backup.', type: string}
@@ -3823,7 +3830,7 @@ components:
           description: '`started` is when the backup began. It holds every write that was acknowledged by then.'
           format: date-time
           type: string
-      required: [location, started, age_seconds, bytes]
+      required: [location, started, age_ms, bytes]
       type: object
     BackupSchedule:
       description: BackupSchedule says where and how often the cluster backs itself up.
@@ -3831,7 +3838,7 @@ components:
         destination:
           description: '`destination` is an absolute directory on the node, or s3://BUCKET/PREFIX?endpoint=URL.'
           type: string
-        every_seconds: {description: '`every_seconds` is the time between the starts of two backups.', type: integer}
+        every_ms: {description: '`every_ms` is the time between the starts of two backups.', type: integer}
         keep:
           description: '`keep` is the number of complete backups that retention keeps, from 1 to 500.'
           type: integer
@@ -3842,7 +3849,7 @@ components:
           description: '`recipients` are the age public keys that can recover the sealing key.'
           items: {type: string}
           type: array
-      required: [destination, every_seconds, keep]
+      required: [destination, every_ms, keep]
       type: object
     Backups:
       description: Backups describes the backup schedule and its results.
@@ -3864,6 +3871,11 @@ components:
           description: '`running` is the backup in progress, if any. Otherwise `next` is when one starts.'
         schedule: {$ref: '#/components/schemas/BackupSchedule', description: '`schedule` is absent if there is none.'}
       required: [files]
+      type: object
+    Blob:
+      description: Blob identifies an uploaded archive.
+      properties: {digest: {type: string}, size: {minimum: 0, type: integer}}
+      required: [digest, size]
       type: object
     BlobStoreStatus:
       description: BlobStoreStatus describes the cluster's S3 store. The figures are sums over the nodes.
@@ -3917,9 +3929,9 @@ components:
         function: {type: string}
         last: {description: The rest describes the latest of the calls., format: date-time, type: string}
         request_id: {type: string}
-        took_ns: {type: integer}
+        took_ms: {type: number}
         version: {minimum: 0, type: integer}
-      required: [app, function, version, failed, calls, last, request_id, took_ns]
+      required: [app, function, version, failed, calls, last, request_id, took_ms]
       type: object
     CallbackAnswer:
       description: CallbackAnswer answers a callback. It has at most one of a result, an error and a heartbeat.
@@ -4052,7 +4064,6 @@ components:
     ConnectionUser:
       description: ConnectionUser is a trigger or a source that uses a connection.
       properties:
-        disabled: {description: '`disabled` means that the trigger is disabled.', type: boolean}
         error: {description: '`error` is the first of `problems`, as one line.', type: string}
         group:
           description: '`group` names its consumer group, durable consumer or replication slot.'
@@ -4066,6 +4077,7 @@ components:
           minimum: 0
           type: integer
         name: {description: '`name` is KIND/APP/NAME.', type: string}
+        paused: {description: '`paused` means that the trigger is paused.', type: boolean}
         problems:
           description: '`problems` are current. `incidents`, such as gaps, have happened and stay until they are cleared.'
           items: {$ref: '#/components/schemas/ConnectionProblem'}
@@ -4112,6 +4124,7 @@ components:
           description: Language and version that the function runs on, such as python3.13 (default from the project's files).
           type: string
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
+        command: {description: 'Program and arguments to run, for http, exec, wasm and plugin.', type: string}
         concurrency:
           description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1.
           minimum: 0
@@ -4136,7 +4149,7 @@ components:
           description: '`fail_on` is a threshold as in AdvisoryPolicy, which applies in addition to the app''s.'
           type: string
         handler:
-          description: 'Entry point: module.function for python and lambda, file.export for nodejs.'
+          description: 'Function to call: module.function for python and lambda, file.export for nodejs.'
           type: string
         health:
           description: Path that returns a status below 400 once a web server is ready, or none to ignore an image's HEALTHCHECK.
@@ -4149,17 +4162,20 @@ components:
           description: How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start.
           minimum: 0
           type: integer
+        init_run:
+          description: For exec and wasm, run the program once before the first call, with COVEY_INIT_RUN=1 and no input.
+          type: boolean
         job:
           description: Run every call in the background, in an instance of its own, for up to 24 hours.
           type: boolean
         keep_live: {description: '`keep_live` leaves the alias "live" where it is.', type: boolean}
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
-        max:
-          description: Maximum number of instances across the cluster (default limited by memory).
-          minimum: 0
-          type: integer
         max_concurrency:
           description: Limit on work in progress (concurrent calls across the cluster; default unlimited).
+          minimum: 0
+          type: integer
+        max_instances:
+          description: Maximum number of instances across the cluster (default limited by memory).
           minimum: 0
           type: integer
         max_queued:
@@ -4170,10 +4186,10 @@ components:
           description: Memory limit of each instance (default 256MiB; at least 16MiB).
           minimum: 0
           type: integer
-        min: {description: Number of instances to keep warm across the cluster., minimum: 0, type: integer}
+        min_instances: {description: Number of instances to keep warm across the cluster., minimum: 0, type: integer}
         min_sandbox:
-          description: Minimum sandbox level of a node that runs the function (none, hidden, isolated, limited; default none).
-          enum: [none, hidden, isolated, limited]
+          description: Minimum sandbox level of a node that runs the function (none, hidden, isolated, full; default none).
+          enum: [none, hidden, isolated, full]
           type: string
         network:
           description: 'What the function may connect to: internet, none, or names, wildcards, addresses and CIDR ranges, each with an optional port (default internet, unless an admin set another).'
@@ -4186,6 +4202,7 @@ components:
           additionalProperties: {type: string}
           description: '`labels` that a node must have to run the function.'
           type: object
+        output_type: {description: 'For exec and wasm, the content type of the output.', type: string}
         permissions:
           description: '`permissions` lists what the function may do, such as "table/carts: [get, put]". If it is absent, the function may use its own app.'
           items: {type: string}
@@ -4219,6 +4236,9 @@ components:
           description: 'Time that an instance gets to exit before it is killed: up to 5m (default 10s).'
           minimum: 0
           type: integer
+        stream_output:
+          description: For exec and wasm, send the output as the program writes it, with no limit on its size.
+          type: boolean
         timeout_ms:
           description: 'Maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h) (at most 24h).'
           minimum: 0
@@ -4243,7 +4263,7 @@ components:
       required: [app, function, version, created, spec]
       type: object
     Digests:
-      description: Digests is a list of layers and image configurations.
+      description: Digests is a list of blobs.
       properties: {digests: {items: {type: string}, type: array}}
       required: [digests]
       type: object
@@ -4422,7 +4442,7 @@ components:
       required: [errorType, errorMessage]
       type: object
     FunctionSpec:
-      description: FunctionSpec defines a version. A zero field selects the default, and the default `runtime` is "go". Responses show the values of `env` as "(redacted)". `max_queued` applies across the cluster if `max` is set, and otherwise per node. The `max_concurrency`, `rate` and `burst` of the "live" version apply to all versions.
+      description: FunctionSpec defines a version. A zero field selects the default, and the default `runtime` is "go". Responses show the values of `env` as "(redacted)". `max_queued` applies across the cluster if `max_instances` is set, and otherwise per node. The `max_concurrency`, `rate` and `burst` of the "live" version apply to all versions.
       properties:
         affinity:
           description: Cookie or header:NAME keeps a web app's client on one instance; key sends calls with the same key to the same node.
@@ -4435,6 +4455,7 @@ components:
           description: Language and version that the function runs on, such as python3.13 (default from the project's files).
           type: string
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
+        command: {description: 'Program and arguments to run, for http, exec, wasm and plugin.', type: string}
         concurrency:
           description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1.
           minimum: 0
@@ -4456,7 +4477,7 @@ components:
           type: string
         env: {additionalProperties: {type: string}, description: Environment variables., type: object}
         handler:
-          description: 'Entry point: module.function for python and lambda, file.export for nodejs.'
+          description: 'Function to call: module.function for python and lambda, file.export for nodejs.'
           type: string
         health:
           description: Path that returns a status below 400 once a web server is ready, or none to ignore an image's HEALTHCHECK.
@@ -4469,16 +4490,19 @@ components:
           description: How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start.
           minimum: 0
           type: integer
+        init_run:
+          description: For exec and wasm, run the program once before the first call, with COVEY_INIT_RUN=1 and no input.
+          type: boolean
         job:
           description: Run every call in the background, in an instance of its own, for up to 24 hours.
           type: boolean
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
-        max:
-          description: Maximum number of instances across the cluster (default limited by memory).
-          minimum: 0
-          type: integer
         max_concurrency:
           description: Limit on work in progress (concurrent calls across the cluster; default unlimited).
+          minimum: 0
+          type: integer
+        max_instances:
+          description: Maximum number of instances across the cluster (default limited by memory).
           minimum: 0
           type: integer
         max_queued:
@@ -4489,10 +4513,10 @@ components:
           description: Memory limit of each instance (default 256MiB; at least 16MiB).
           minimum: 0
           type: integer
-        min: {description: Number of instances to keep warm across the cluster., minimum: 0, type: integer}
+        min_instances: {description: Number of instances to keep warm across the cluster., minimum: 0, type: integer}
         min_sandbox:
-          description: Minimum sandbox level of a node that runs the function (none, hidden, isolated, limited; default none).
-          enum: [none, hidden, isolated, limited]
+          description: Minimum sandbox level of a node that runs the function (none, hidden, isolated, full; default none).
+          enum: [none, hidden, isolated, full]
           type: string
         network:
           description: 'What the function may connect to: internet, none, or names, wildcards, addresses and CIDR ranges, each with an optional port (default internet, unless an admin set another).'
@@ -4502,6 +4526,7 @@ components:
           additionalProperties: {type: string}
           description: '`labels` that a node must have to run the function.'
           type: object
+        output_type: {description: 'For exec and wasm, the content type of the output.', type: string}
         permissions:
           description: '`permissions` lists what the function may do, such as "table/carts: [get, put]". If it is absent, the function may use its own app.'
           items: {type: string}
@@ -4532,6 +4557,9 @@ components:
           description: 'Time that an instance gets to exit before it is killed: up to 5m (default 10s).'
           minimum: 0
           type: integer
+        stream_output:
+          description: For exec and wasm, send the output as the program writes it, with no limit on its size.
+          type: boolean
         timeout_ms:
           description: 'Maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h) (at most 24h).'
           minimum: 0
@@ -4580,18 +4608,18 @@ components:
         cold: {minimum: 0, type: integer}
         errors: {minimum: 0, type: integer}
         function: {type: string}
-        p50_ns: {type: integer}
-        p99_ns: {type: integer}
+        p50_ms: {type: number}
+        p99_ms: {type: number}
         start: {format: date-time, type: string}
         version: {minimum: 0, type: integer}
-      required: [app, function, version, start, calls, errors, cold, p50_ns, p99_ns]
+      required: [app, function, version, start, calls, errors, cold, p50_ms, p99_ms]
       type: object
     Image:
       description: Image is a container image for one platform.
       properties:
         layers:
-          description: '`layers` has at most 127 layers, the lowest first.'
-          items: {$ref: '#/components/schemas/Layer'}
+          description: '`layers` has at most 127 layers, the lowest first. Each is a tar archive: plain, gzip or zstd.'
+          items: {$ref: '#/components/schemas/Blob'}
           type: array
         reference: {description: '`reference` says where it came from, as NAME:TAG@DIGEST.', type: string}
       required: [reference, layers]
@@ -4635,13 +4663,13 @@ components:
           type: boolean
         next: {description: '`next` is the time of the next retry.', format: date-time, type: string}
         node:
-          description: '`node` and `took_ns` are the node and duration of the current or last attempt.'
+          description: '`node` and `took_ms` are the node and duration of the current or last attempt.'
           type: string
         reason: {description: '`reason` says why the last attempt failed.', type: string}
         status: {enum: [waiting, running, succeeded, failed, cancelled], type: string}
-        took_ns:
-          description: '`node` and `took_ns` are the node and duration of the current or last attempt.'
-          type: integer
+        took_ms:
+          description: '`node` and `took_ms` are the node and duration of the current or last attempt.'
+          type: number
         version:
           description: '`version` is the version of the last attempt, or 0 before the first.'
           minimum: 0
@@ -4684,13 +4712,8 @@ components:
     JoinTokenRequest:
       description: JoinTokenRequest asks for a token that lets machines join the cluster.
       properties:
-        ttl_seconds: {description: '`ttl_seconds` is its lifetime; default one hour.', type: integer}
+        ttl_ms: {description: '`ttl_ms` is its lifetime; default one hour.', type: integer}
         uses: {description: '`uses` is how many nodes may join with it; default one.', type: integer}
-      type: object
-    Layer:
-      description: Layer is a tar archive, either plain or compressed with gzip or zstd.
-      properties: {digest: {type: string}, size: {minimum: 0, type: integer}}
-      required: [digest, size]
       type: object
     Limits:
       description: Limits caps an app's resource use. A zero field sets no limit, except that `max_storage_bytes` has a default. Budgets apply to calendar months in UTC.
@@ -5165,7 +5188,7 @@ components:
         status:
           description: '`method`, `path` and `status` are set for an HTTP request. `path` lacks the query.'
           type: integer
-        took_ns: {type: integer}
+        took_ms: {type: number}
         usage: {$ref: '#/components/schemas/Usage'}
         version: {minimum: 0, type: integer}
       required:
@@ -5175,7 +5198,7 @@ components:
         - version
         - entry_node
         - start
-        - took_ns
+        - took_ms
         - outcome
         - bytes_in
         - bytes_out
@@ -5286,9 +5309,9 @@ components:
         request_id: {type: string}
         start: {format: date-time, type: string}
         status: {type: integer}
-        took_ns: {description: '`took_ns` is the time until the response began.', type: integer}
+        took_ms: {description: '`took_ms` is the time until the response began.', type: number}
         version: {minimum: 0, type: integer}
-      required: [request_id, app, function, version, start, method, path, status, took_ns]
+      required: [request_id, app, function, version, start, method, path, status, took_ms]
       type: object
     Requests:
       description: Requests lists HTTP requests, the newest first.
@@ -5598,8 +5621,8 @@ components:
       type: object
     Step:
       description: Step is a timed phase of an invocation.
-      properties: {name: {type: string}, took_ns: {type: integer}}
-      required: [name, took_ns]
+      properties: {name: {type: string}, took_ms: {type: number}}
+      required: [name, took_ms]
       type: object
     Storage:
       description: Storage is what an app stores, without replicas, and the quota that applies to it.
@@ -5715,11 +5738,6 @@ components:
         warnings: {items: {type: string}, type: array}
       required: [permissions]
       type: object
-    Switch:
-      description: Switch is the body of a request that turns something on or off.
-      properties: {"on": {type: boolean}}
-      required: ["on"]
-      type: object
     TimelineEntry:
       description: TimelineEntry is an operation, one attempt of a step, a failed invocation, a pause or a resumption.
       properties:
@@ -5796,8 +5814,8 @@ components:
           description: '`scopes` is required for an API token. For an access key it defaults to "invoke".'
           items: {type: string}
           type: array
-        ttl_seconds:
-          description: '`ttl_seconds` is the token''s lifetime. 0 means 90 days; a negative value means no expiry.'
+        ttl_ms:
+          description: '`ttl_ms` is the token''s lifetime. 0 means 90 days; a negative value means no expiry.'
           type: integer
       type: object
     Top:
@@ -5957,7 +5975,6 @@ components:
         cors_methods: {description: Methods allowed in cross-origin requests., items: {type: string}, type: array}
         created: {format: date-time, type: string}
         description: {description: Free-form description., type: string}
-        disabled: {description: Create the trigger in the disabled state., type: boolean}
         domains:
           description: Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.
           items: {type: string}
@@ -6008,6 +6025,7 @@ components:
           description: 'Destination for a record of each processed event: KIND/NAME or a URL.'
           type: string
         pattern: {description: EventBridge pattern that an event must match.}
+        paused: {description: Create the trigger in the paused state., type: boolean}
         payload:
           description: Version of the lambda format; handlers for API Gateway's REST APIs need 1.0 (default 2.0) (1.0, 2.0).
           enum: ["1.0", "2.0"]
@@ -6105,7 +6123,6 @@ components:
           type: integer
         cors_methods: {description: Methods allowed in cross-origin requests., items: {type: string}, type: array}
         description: {description: Free-form description., type: string}
-        disabled: {description: Create the trigger in the disabled state., type: boolean}
         domains:
           description: Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.
           items: {type: string}
@@ -6147,6 +6164,7 @@ components:
           description: 'Destination for a record of each processed event: KIND/NAME or a URL.'
           type: string
         pattern: {description: EventBridge pattern that an event must match.}
+        paused: {description: Create the trigger in the paused state., type: boolean}
         payload:
           description: Version of the lambda format; handlers for API Gateway's REST APIs need 1.0 (default 2.0) (1.0, 2.0).
           enum: ["1.0", "2.0"]
@@ -6221,12 +6239,12 @@ components:
     Usage:
       description: Usage is the metered usage of one invocation.
       properties:
-        billed_ns: {type: integer}
-        cpu_ns: {type: integer}
-        init_ns: {type: integer}
+        billed_ms: {type: number}
+        cpu_ms: {type: number}
+        init_ms: {type: number}
         memory_limit_bytes: {type: integer}
         memory_peak_bytes: {type: integer}
-      required: [billed_ns, init_ns, cpu_ns, memory_limit_bytes, memory_peak_bytes]
+      required: [billed_ms, init_ms, cpu_ms, memory_limit_bytes, memory_peak_bytes]
       type: object
     UsageReport:
       description: UsageReport combines committed usage with the uncommitted usage of live nodes.

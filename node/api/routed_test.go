@@ -28,7 +28,7 @@ func newRouteServer(t *testing.T) (*Server, *fakeNode) {
 		"hook":    `{"function":"echo","route":"POST /hook","webhook":"github","webhook_secret":["NONE","SECRET"]}`,
 		"robots":  `{"route":"/robots.txt","auth":"public","response_status":203,"response_headers":{"X-A":"b"},"response_body":"no"}`,
 		"staff":   `{"route":"/staff","response_status":200,"response_body":"for staff only"}`,
-		"off":     `{"function":"echo","route":"/off","auth":"public","disabled":true}`,
+		"off":     `{"function":"echo","route":"/off","auth":"public","paused":true}`,
 	} {
 		into[wire.Trigger](t, do(s, "PUT", "/v1/apps/default/triggers/"+name, n.deployer, spec), http.StatusOK)
 	}

@@ -68,8 +68,8 @@ func TestTriggersBindFunctionsToSources(t *testing.T) {
 	if source := into[wire.Source](t, do(s, "GET", ordersPath, n.reader, ""), http.StatusOK); len(source.Triggers) != 1 {
 		t.Errorf("the source has the triggers %v", source.Triggers)
 	}
-	off := into[wire.Trigger](t, do(s, "POST", packPath+"/switch", n.deployer, `{"on":false}`), http.StatusOK)
-	if !off.Disabled || off.Batch != 10 {
+	off := into[wire.Trigger](t, do(s, "POST", packPath+"/pause", n.deployer, ""), http.StatusOK)
+	if !off.Paused || off.Batch != 10 {
 		t.Errorf("switched off %+v", off)
 	}
 	if list := into[wire.List[wire.Trigger]](t, do(s, "GET", "/v1/triggers?function=idem", n.reader, ""), http.StatusOK); len(list.Items) != 0 {

@@ -40,7 +40,7 @@ func ArtifactsOf(artifacts []wire.Artifact) (all []*clusterpb.Artifact) {
 	for _, a := range artifacts {
 		out := &clusterpb.Artifact{Os: a.OS, Arch: a.Arch, Interpreter: a.Interpreter, Digest: a.Digest, Size: a.Size, Image: imageOf(a.Image)}
 		if a.Dependencies != nil {
-			out.Dependencies = &clusterpb.Layer{Digest: a.Dependencies.Digest, Size: a.Dependencies.Size}
+			out.Dependencies = &clusterpb.Blob{Digest: a.Dependencies.Digest, Size: a.Dependencies.Size}
 		}
 		all = append(all, out)
 	}
@@ -73,7 +73,7 @@ func ArtifactViews(artifacts []*clusterpb.Artifact) []wire.Artifact {
 	for _, a := range artifacts {
 		out := wire.Artifact{OS: a.GetOs(), Arch: a.GetArch(), Interpreter: a.GetInterpreter(), Digest: a.GetDigest(), Size: a.GetSize(), Image: imageView(a.GetImage())}
 		if d := a.GetDependencies(); d != nil {
-			out.Dependencies = &wire.Layer{Digest: d.GetDigest(), Size: d.GetSize()}
+			out.Dependencies = &wire.Blob{Digest: d.GetDigest(), Size: d.GetSize()}
 		}
 		all = append(all, out)
 	}
@@ -86,7 +86,7 @@ func imageOf(image *wire.Image) *clusterpb.Image {
 	}
 	out := &clusterpb.Image{Reference: image.Reference}
 	for _, l := range image.Layers {
-		out.Layers = append(out.Layers, &clusterpb.Layer{Digest: l.Digest, Size: l.Size})
+		out.Layers = append(out.Layers, &clusterpb.Blob{Digest: l.Digest, Size: l.Size})
 	}
 	return out
 }
@@ -97,7 +97,7 @@ func imageView(image *clusterpb.Image) *wire.Image {
 	}
 	out := &wire.Image{Reference: image.GetReference()}
 	for _, l := range image.GetLayers() {
-		out.Layers = append(out.Layers, wire.Layer{Digest: l.GetDigest(), Size: l.GetSize()})
+		out.Layers = append(out.Layers, wire.Blob{Digest: l.GetDigest(), Size: l.GetSize()})
 	}
 	return out
 }

@@ -34,7 +34,8 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 			Name: "base", Value: &c.Base, Validate: language.Check, Keywords: setting.Schema{"pattern": language.Syntax},
 			Help: "language and version that the function runs on, such as python3.13 (default from the project's files)",
 		},
-		{Name: "handler", Value: &c.Handler, Help: "entry point: module.function for python and lambda, file.export for nodejs"},
+		{Name: "handler", Value: &c.Handler, Help: "function to call: module.function for python and lambda, file.export for nodejs"},
+		{Name: "command", Value: &c.Command, Help: "program and arguments to run, for http, exec, wasm and plugin"},
 		{Name: "entrypoint", Value: &c.Entrypoint, Help: "program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments"},
 		{
 			// c holds the variables only in sealed form.
@@ -68,17 +69,20 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		},
 		{Name: "idleTTL", Value: (*setting.Millis)(&c.IdleTtlMs), Help: "how long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start"},
 		{Name: "idempotent", Value: &c.Idempotent, Help: "allow a call to be retried when its outcome is unknown"},
+		{Name: "initRun", Value: &c.InitRun, Help: "for exec and wasm, run the program once before the first call, with COVEY_INIT_RUN=1 and no input"},
+		{Name: "streamOutput", Value: &c.StreamOutput, Help: "for exec and wasm, send the output as the program writes it, with no limit on its size"},
+		{Name: "outputType", Value: &c.OutputType, Help: "for exec and wasm, the content type of the output"},
 
 		{Name: "concurrency", Value: &c.Concurrency, Min: 1, Help: "number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1"},
-		{Name: "min", Value: &c.Min, Help: "number of instances to keep warm across the cluster"},
-		{Name: "max", Value: &c.Max, Help: "maximum number of instances across the cluster (default limited by memory)"},
+		{Name: "minInstances", Value: &c.MinInstances, Help: "number of instances to keep warm across the cluster"},
+		{Name: "maxInstances", Value: &c.MaxInstances, Help: "maximum number of instances across the cluster (default limited by memory)"},
 		{Name: "maxQueued", Value: &c.MaxQueued, Default: strconv.Itoa(state.DefaultQueue), Help: "maximum number of calls waiting for an instance; 0 disables waiting"},
 		{Name: "maxConcurrency", Value: &c.MaxConcurrency, Help: "limit on work in progress (concurrent calls across the cluster; default unlimited)"},
 		{Name: "rate", Value: &rate.PerSecond, Min: 1, Help: "maximum calls per second that each node accepts"},
 		{Name: "burst", Value: &rate.Burst, Min: 1, Help: "number of calls that the rate limit admits at once"},
 
 		{
-			Name: "minSandbox", Value: sandboxLevel(&c.MinSandbox), Default: "none", Choices: []string{"none", "hidden", "isolated", "limited"},
+			Name: "minSandbox", Value: sandboxLevel(&c.MinSandbox), Default: "none", Choices: []string{"none", "hidden", "isolated", "full"},
 			Help: "minimum sandbox level of a node that runs the function",
 		},
 		{

@@ -19,7 +19,7 @@ package wire
 
 // FunctionSpec defines a version. A zero field selects the default, and the default Runtime is
 // "go". Responses show the values of Env as [Redacted]. MaxQueued applies across the cluster
-// if Max is set, and otherwise per node. The MaxConcurrency, Rate and Burst of the "live"
+// if MaxInstances is set, and otherwise per node. The MaxConcurrency, Rate and Burst of the "live"
 // version apply to all versions.
 type FunctionSpec struct {
 ` + settingtest.GoFields(Function(new(clusterpb.VersionConfig))) + `// Provisioned keeps instances warm on a schedule.

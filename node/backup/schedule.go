@@ -28,7 +28,7 @@ import (
 
 const (
 	maxKeep, maxRecipients, maxText = 500, 16, 1000
-	maxEverySeconds                 = 366 * 24 * 3600
+	maxEveryMS                      = 366 * 24 * 3600 * 1000
 	// testTimeout bounds the test of a new destination.
 	testTimeout = 20 * time.Second
 	// stallTimeout is how long a backup may make no progress. It allows for the copy of a large event store.
@@ -86,7 +86,7 @@ func (s *Scheduler) Set(ctx context.Context, in wire.BackupSchedule) error {
 	return s.update(ctx, func(row *clusterpb.Backups) error {
 		old := row.GetSchedule()
 		row.Schedule = &clusterpb.BackupSchedule{
-			Destination: in.Destination, Node: in.Node, EveryMs: in.EverySeconds * 1000, Keep: uint32(in.Keep), Recipients: in.Recipients,
+			Destination: in.Destination, Node: in.Node, EveryMs: in.EveryMS, Keep: uint32(in.Keep), Recipients: in.Recipients,
 			SinceUnixMs: old.GetSinceUnixMs(),
 		}
 		if old.GetPaused() || old.GetDestination() != in.Destination || !toS3 && old.GetNode() != in.Node {
@@ -116,7 +116,7 @@ func validate(in wire.BackupSchedule) error {
 		p.Check(filepath.IsAbs(in.Destination), "the destination must be an absolute directory on a node, or s3://BUCKET/PREFIX")
 	}
 	p.Check(len(in.Destination) <= maxText, "the destination is longer than %d bytes", maxText)
-	p.Check(in.EverySeconds >= 1 && in.EverySeconds <= maxEverySeconds, "the interval must be between a second and a year")
+	p.Check(in.EveryMS >= 1000 && in.EveryMS <= maxEveryMS, "the interval must be between a second and a year")
 	p.Check(in.Keep >= 1 && in.Keep <= maxKeep, "keep is %d, but must be between 1 and %d", in.Keep, maxKeep)
 	p.Check(len(in.Recipients) <= maxRecipients, "at most %d recipients are allowed", maxRecipients)
 	if len(in.Recipients) > 0 {

@@ -145,7 +145,7 @@ func (s *Scheduler) Describe(view *state.View) wire.Backups {
 		return out
 	}
 	out.Schedule = &wire.BackupSchedule{
-		Destination: schedule.GetDestination(), Node: nodeName(view, schedule.GetNode()), EverySeconds: schedule.GetEveryMs() / 1000,
+		Destination: schedule.GetDestination(), Node: nodeName(view, schedule.GetNode()), EveryMS: schedule.GetEveryMs(),
 		Keep: int(schedule.GetKeep()), Recipients: schedule.GetRecipients(),
 	}
 	for _, f := range row.GetFiles() {
@@ -164,7 +164,7 @@ func (s *Scheduler) Describe(view *state.View) wire.Backups {
 func fileOf(view *state.View, f *clusterpb.BackupFile, location string, now time.Time) *wire.BackupFile {
 	started := time.UnixMilli(f.GetStartedUnixMs()).UTC()
 	return &wire.BackupFile{
-		Location: location, Node: nodeName(view, f.GetNode()), Started: started, AgeSeconds: int64(max(now.Sub(started), 0).Seconds()),
+		Location: location, Node: nodeName(view, f.GetNode()), Started: started, AgeMS: max(now.Sub(started), 0).Truncate(time.Second).Milliseconds(),
 		Bytes: f.GetBytes(), Skipped: int(f.GetSkipped()),
 	}
 }
@@ -195,7 +195,7 @@ func (s *Scheduler) Metrics() prometheus.Collector {
 		flag("failing", "1 if the latest scheduled backup failed or skipped data, or if the schedule cannot run.", len(failures(view)) > 0)
 		flag("overdue", "1 if the schedule has produced no good backup for one and a half intervals.", late)
 		if last := LastGood(view, now); last != nil {
-			gauge("age_seconds", "Age of the newest backup that skipped nothing, scheduled or not.", float64(last.AgeSeconds))
+			gauge("age_seconds", "Age of the newest backup that skipped nothing, scheduled or not.", float64(last.AgeMS)/1000)
 		}
 	})
 }

@@ -36,7 +36,7 @@ func cargoCommand(command string) *cargoRun {
 // why it has chosen a runtime, or "".
 func (s *Source) useCrate(ctx context.Context, dir string, opts Options) (because string, err error) {
 	m := s.Manifest
-	run := cmp.Or(cargoCommand(m.Handler), new(cargoRun))
+	run := cmp.Or(cargoCommand(m.Command), new(cargoRun))
 	program, err := cargoBuild(ctx, dir, run.flags, opts)
 	if err != nil || s.asBootstrap(program, opts) {
 		return "", err
@@ -44,7 +44,7 @@ func (s *Source) useCrate(ctx context.Context, dir string, opts Options) (becaus
 	s.Path, m.Code, m.Runtime = program, "", cmp.Or(m.Runtime, manifest.HTTP)
 	if m.Runtime == manifest.HTTP || m.Runtime == manifest.Exec {
 		name := "target/release/" + filepath.Base(program)
-		s.Path, m.NoInstall, m.Handler, m.Exclude = filepath.Join(opts.Dir, "crate"), true, name+run.args, append(slices.Clone(m.Exclude), "!/target", "!/target/**")
+		s.Path, m.NoInstall, m.Command, m.Exclude = filepath.Join(opts.Dir, "crate"), true, name+run.args, append(slices.Clone(m.Exclude), "!/target", "!/target/**")
 		if len(m.Include) > 0 {
 			m.Include = append(slices.Clone(m.Include), "/target")
 		}

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/node/build/manifest"
 )
@@ -29,11 +30,10 @@ type choice struct{ runtime, evidence string }
 // detectRuntime chooses the runtime from the files, and from the command if there is one.
 func (t *target) detectRuntime(ctx context.Context, m *manifest.Manifest, output io.Writer) (string, error) {
 	runtime, err := t.detect()
-	takesModule := runtime == manifest.Python || runtime == manifest.NodeJS || runtime == manifest.Lambda && t.kind != zipped && !t.has(bootstrap) && !t.hasGo()
-	serves := runtime == manifest.Exec && (len(m.Domains) > 0 || strings.Contains(m.Handler, "$PORT"))
 	onlyScripts := err != nil || runtime == manifest.NodeJS && !t.has("package.json")
+	serves := runtime == manifest.Exec && (len(m.Domains) > 0 || strings.Contains(m.Command, "$PORT"))
 	switch {
-	case hasCommand(m) && (err != nil || takesModule || serves || runtime == manifest.Go && t.kind == directory):
+	case m.Command != "" && (serves || !state.RunsCommand(runtime)):
 		sayf(output, "runtime http, because it has a command; for a program that does not serve HTTP, set runtime: exec")
 		return manifest.HTTP, nil
 	case runtime == manifest.Go && t.kind == directory:

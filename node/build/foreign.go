@@ -73,7 +73,7 @@ func (p *project) useLambdaFunction(root, file string, all []manifest.LambdaFunc
 		p.source.Path = code
 	}
 	if language := strings.TrimRight(f.Runtime, "0123456789.x"); slices.Contains([]string{"python", "nodejs", "java", "dotnet", "ruby"}, language) {
-		if !p.m.HasEnv("AWS_EXECUTION_ENV") && !p.m.HasEnv("COVEY_LAMBDA_RUNTIME") {
+		if !p.m.HasEnv("AWS_EXECUTION_ENV") {
 			p.source.runtimeFrom = file
 		}
 		p.m.DefaultEnv("AWS_EXECUTION_ENV", "AWS_Lambda_"+f.Runtime)

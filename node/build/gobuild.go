@@ -2,6 +2,7 @@ package build
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -146,7 +147,7 @@ func (t *target) goProgram(runtime string, m *manifest.Manifest) (pkg, args stri
 		t.kind != directory || m.Build != "" || m.NoInstall || t.has(bootstrap) {
 		return "", ""
 	}
-	command, run := strings.CutPrefix(m.Handler, "go run ")
+	command, run := strings.CutPrefix(cmp.Or(m.Command, m.Handler), "go run ")
 	program, args, _ := strings.Cut(command, " ")
 	module, _ := readText(t.path, "go.mod") // Go reports an unreadable one
 	name := path.Base(program)

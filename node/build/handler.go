@@ -1,7 +1,9 @@
 package build
 
 import (
+	"io"
 	"path"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -10,21 +12,30 @@ import (
 	"github.com/covey-dev/covey/node/build/manifest"
 )
 
-// handler applies the default entry point and checks that its file exists, so a typo
+// completeEntryPoint applies the default handler or command and checks that its file exists, so a typo
 // fails now instead of on the first call.
-func (t *target) handler(runtime, given string) (string, error) {
-	switch runtime {
-	case manifest.Python:
-		return t.pythonHandler(given)
-	case manifest.NodeJS:
-		return t.nodeHandler(given)
-	case manifest.Lambda:
-		return t.lambdaHandler(given)
-	case manifest.Exec, manifest.HTTP, manifest.Plugin:
-		return given, t.checkProgram(given)
-	default:
-		return given, nil
+func (t *target) completeEntryPoint(code *Code, m *manifest.Manifest, output io.Writer) (err error) {
+	if pkg, args := t.goProgram(code.Runtime, m); pkg != "" {
+		entry := &code.Command
+		if code.Runtime == manifest.Lambda {
+			entry = &code.Handler
+		}
+		if *entry != "" {
+			sayf(output, "the command runs the Go package in %s", filepath.Join(t.path, pkg))
+		}
+		t.goBuild, *entry = pkg, strings.TrimSpace(bootstrap+" "+args)
 	}
+	switch code.Runtime {
+	case manifest.Python:
+		code.Handler, err = t.pythonHandler(code.Handler)
+	case manifest.NodeJS:
+		code.Handler, err = t.nodeHandler(code.Handler)
+	case manifest.Lambda:
+		code.Handler, err = t.lambdaHandler(code.Handler)
+	case manifest.Exec, manifest.HTTP, manifest.Plugin:
+		err = t.checkProgram(code.Command)
+	}
+	return err
 }
 
 // pythonHandler resolves a handler of the form module.function.
@@ -124,8 +135,8 @@ func (t *target) lambdaHandler(given string) (string, error) {
 	return "", inputf("%s has no bootstrap, lambda_function.py or index.js at its root: set --handler, as on AWS Lambda", t.path)
 }
 
-// checkProgram requires exactly one executable unless a handler is given. A given
-// handler is not checked, because it may be a program on the node.
+// checkProgram requires exactly one executable unless a command is given. A given
+// command is not checked, because it may be a program on the node.
 func (t *target) checkProgram(given string) error {
 	if tool := regexp.MustCompile(`\b(uv|poetry|pdm|pipenv) run\b`).FindString(given); tool != "" {
 		return inputf("the command `%s` needs a virtual environment, but an instance has the packages on its path; set command in %s, without `%s`", given, manifest.FileName, tool)

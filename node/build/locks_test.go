@@ -467,7 +467,7 @@ func TestWebAppsAreRecognized(t *testing.T) {
 		"http python3 app.py":                        {"covey.yaml": "command: python3 app.py", "app.py": ""},
 		"http java -Dserver.port=$PORT -jar app.jar": {"covey.yaml": "code: app.jar", "app.jar": jar.String()},
 		"lambda ":                 {"covey.yaml": "code: resize", "resize": amd64 + "AWS_LAMBDA_RUNTIME_API"},
-		"exec true":               {"covey.yaml": "runtime: static", "index.html": "", "index.js": ""},
+		"static ":                 {"covey.yaml": "runtime: static", "index.html": "", "index.js": ""},
 		"http node dist/main":     {"package.json": `{"scripts": {"start": "nest start", "start:prod": "node dist/main"}}`},
 		"http nodemon app.js":     {"package.json": `{"scripts": {"start": "nodemon app.js"}}`},
 		"http npm run start:prod": {"package.json": `{"scripts": {"prestart:prod": "migrate", "start:prod": "node a"}}`},
@@ -478,7 +478,7 @@ func TestWebAppsAreRecognized(t *testing.T) {
 		"http rackup":             {"covey.yaml": "name: f\ncommand: rackup\ndomains: [example.com]", "app.rb": ""},
 	} {
 		code, said := makeFor(t, tree(t, files))
-		if got := code.Runtime + " " + code.Handler; got != want || said == "" || code.Static != (want == "exec true") {
+		if got := code.Runtime + " " + code.Handler + code.Command; got != want || said == "" || code.Static != (want == "static ") {
 			t.Errorf("got %q, want %q: %s", got, want, said)
 		} else if strings.HasSuffix(want, ".jar") && !exists(filepath.Join(unzip(t, code.Artifacts[0]), "app.jar")) {
 			t.Error("the jar was unpacked")

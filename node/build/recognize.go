@@ -41,7 +41,10 @@ func (s *Source) recognize(ctx context.Context, opts Options) (_ *Source, err er
 	} else if at, err = filepath.Abs(at); err != nil { // a link to a file keeps its name
 		return nil, err
 	}
-	web, because := m.Runtime == manifest.HTTP || m.Runtime == "" && (m.Handler == "" || hasCommand(&m)), ""
+	var because string
+	web := m.Runtime == manifest.HTTP || m.Runtime == "" && m.Handler == ""
+	buildsCrate := exists(filepath.Join(at, "Cargo.toml")) && m.Build == "" && !m.NoInstall
+	runsCrate := m.Runtime == manifest.Lambda || m.Handler == "" && cargoCommand(m.Command) != nil
 	switch {
 	case m.Runtime == manifest.Static: // its code is the output of the build script
 		file, err := readPackageJSON(s.Dir)
@@ -49,14 +52,14 @@ func (s *Source) recognize(ctx context.Context, opts Options) (_ *Source, err er
 			return nil, err
 		}
 		return s, s.runBuildScript(ctx, realPath(s.Dir), file, opts)
-	case exists(filepath.Join(at, "Cargo.toml")) && m.Build == "" && !m.NoInstall && (cargoCommand(m.Handler) != nil || m.Runtime == manifest.Lambda):
+	case buildsCrate && runsCrate:
 		because, err = s.useCrate(ctx, at, opts)
 	case filepath.Ext(at) == ".jar" && web && jarAttribute(at, "Main-Class") != "":
 		java := "java -jar " // with $PORT in the command, no other port would be tried
 		if jarAttribute(at, "Spring-Boot-Version") != "" {
 			java = "java -Dserver.port=$PORT -jar "
 		}
-		m.Runtime, m.Handler, because = manifest.HTTP, cmp.Or(m.Handler, java+filepath.Base(at)), "the jar has a Main-Class"
+		m.Runtime, m.Command, because = manifest.HTTP, cmp.Or(m.Command, java+filepath.Base(at)), "the jar has a Main-Class"
 		if beside := classPath(at); beside != nil {
 			s.Path, m.Code, m.NoInstall, m.Include = filepath.Dir(at), "", true, append(beside, "/"+filepath.Base(at))
 		}
@@ -68,7 +71,7 @@ func (s *Source) recognize(ctx context.Context, opts Options) (_ *Source, err er
 		because = p.because
 	}
 	if because != "" && err == nil {
-		sayf(opts.Output, "using `%s`, because %s", cmp.Or(m.Handler, m.Runtime), because)
+		sayf(opts.Output, "using `%s`, because %s", cmp.Or(m.Command, m.Handler, m.Runtime), because)
 	}
 	return s, err
 }
@@ -79,13 +82,13 @@ func (p *project) recognize(ctx context.Context) (err error) {
 		return err
 	}
 	for _, r := range rules() {
-		if p.because != "" || hasCommand(p.m) {
+		if p.because != "" || p.m.Command != "" {
 			break
 		} else if err := p.apply(r); err != nil {
 			return err
 		}
 	}
-	if p.m.Runtime == manifest.HTTP || p.m.Runtime == "" && hasCommand(p.m) {
+	if p.m.Runtime == manifest.HTTP || p.m.Runtime == "" && p.m.Command != "" {
 		return p.source.runBuildScript(ctx, p.dir, p.npm, p.Options)
 	}
 	return nil
@@ -128,7 +131,8 @@ func (p *project) dependsOn(name string) bool {
 // asBootstrap makes a program the source, under the name that Lambda expects, if it is a client of Lambda's runtime API.
 func (s *Source) asBootstrap(path string, opts Options) bool {
 	m := s.Manifest
-	if m.Runtime != "" && m.Runtime != manifest.Lambda || filepath.Base(path) == bootstrap || m.Runtime == "" && m.Handler != "" || linksModule(path, coveyModule) {
+	mayBeLambda := m.Runtime == manifest.Lambda || m.Runtime == "" && m.Handler+m.Command == ""
+	if !mayBeLambda || filepath.Base(path) == bootstrap || linksModule(path, coveyModule) {
 		return false
 	} else if !(&target{files: os.DirFS(filepath.Dir(path))}).isELF(filepath.Base(path)) {
 		return false
@@ -169,9 +173,4 @@ func classPath(jar string) (patterns []string) {
 		}
 	}
 	return patterns
-}
-
-// hasCommand reports whether a manifest names a program to run, rather than a handler in a module.
-func hasCommand(m *manifest.Manifest) bool {
-	return strings.Contains(m.Handler, " ") || len(m.Domains) > 0 && regexp.MustCompile(`^(\./)?[a-z][\w/-]*(\.sh)?$`).MatchString(m.Handler)
 }

@@ -19,14 +19,14 @@ func packaged(t *testing.T, dir string) string {
 	if err != nil {
 		return err.Error()
 	}
-	return fmt.Sprintf("%s %s: %s.", code.Runtime, code.Handler, sh(t, unzip(t, code.Artifacts[0]), "find * -type f | sort | xargs"))
+	return fmt.Sprintf("%s %s: %s.", code.Runtime, code.Handler+code.Command, sh(t, unzip(t, code.Artifacts[0]), "find * -type f | sort | xargs"))
 }
 
 func TestIntegrationABuiltSiteHasOnlyPublicFiles(t *testing.T) {
 	testenv.Program(t, "/usr/bin/npm")
 	isolate(t, "/usr/bin")
 	for want, files := range map[string]map[string]string{
-		"exec true: public/index.html.": {"draft": ""},
+		"static : public/index.html.":   {"draft": ""},
 		": public/a public/index.html.": {"site/a": "", "site/b": "", "c": "", "covey.yaml": "include: [a, c, index.html]"},
 		": public/b public/index.html.": {"site/a": "", "site/b": "", "site/.coveyignore": "/a"},
 		"a server's code: a.php":        {"site/a.php": ""},
@@ -116,7 +116,7 @@ func TestCommandsSelectTheProgramToCompile(t *testing.T) {
 	}
 	defer module.close()
 	for command, want := range map[string]string{"bootstrap": ".|", "shop -v": ".|-v", "bin/api": "cmd/api|", "bin/hello": "hello|", "go run main.go b.go -v": ".|-v", "./gone.sh up": "|", "sh -c x": "|"} {
-		s.Manifest.Handler = command
+		s.Manifest.Command = command
 		if pkg, args := module.goProgram(manifest.HTTP, s.Manifest); pkg+"|"+args != want {
 			t.Errorf("%s: package %q, arguments %q", command, pkg, args)
 		}

@@ -35,7 +35,7 @@ func recognized(t *testing.T, s *Source) string {
 	} else if err != nil {
 		t.Fatal(err)
 	}
-	return fmt.Sprintf("[%s] %s %v %s", s.Manifest.Runtime, s.Manifest.Handler, s.Manifest.Env, filepath.Base(s.Path))
+	return fmt.Sprintf("[%s] %s %v %s", s.Manifest.Runtime, s.Manifest.Handler+s.Manifest.Command, s.Manifest.Env, filepath.Base(s.Path))
 }
 
 func TestStandardFilesDecide(t *testing.T) {
@@ -63,7 +63,7 @@ func TestStandardFilesDecide(t *testing.T) {
 		{"Serverless, by name", "", files{"serverless.yml": serverlessFile, "covey.yaml": "name: two"}, "[lambda] a.two"},
 		{"Serverless, WSGI", "", files{"serverless.yml": "provider: {name: aws}\nfunctions: {a: {handler: wsgi_handler.handler}}"}, "\nruntime: http"},
 		{"Worker", "", files{"package.json": `{"scripts": {"start": "wrangler dev"}}`, "wrangler.jsonc": `/* a */ {"main": "./src/w.ts", // it's "b"
-			"kv_namespaces": [], "vars": {"URL": "http://a/*,]", "N": 1,},}`}, `[nodejs] src/w.handler map[COVEY_NODEJS_WORKER:{"vars":{"N":1,"URL":"http://a/*,]"}} URL:http://a/*,]]`},
+			"kv_namespaces": [], "vars": {"URL": "http://a/*,]", "N": 1,},}`}, `[nodejs] src/w.handler map[CF_WORKER_CONFIG:{"vars":{"N":1,"URL":"http://a/*,]"}} URL:http://a/*,]]`},
 		{"Worker, bindings", "", files{"wrangler.toml": bound}, "uses kv_namespaces, triggers.crons,"},
 		{"Worker, without its bindings", "", files{"wrangler.toml": bound, "covey.yaml": "runtime: nodejs"}, "[nodejs] w.handler"},
 		{"Worker among its assets", "", files{"wrangler.toml": "main = 'w.js'\nassets.directory = '.'"}, "without the Worker's code"},

@@ -47,7 +47,7 @@ func (s *Source) site(ctx context.Context, t *target, opts Options) (_ *Code, er
 		return nil, inputf("a static site is a folder, and %s is a file", t.path)
 	}
 	sayf(opts.Output, "runtime static: serving the files of %s as they are", t.path)
-	code := &Code{Runtime: manifest.Exec, Handler: "true", Static: len(s.Manifest.Triggers) == 0}
+	code := &Code{Runtime: manifest.Static, Static: len(s.Manifest.Triggers) == 0}
 	if code.Static { // otherwise the triggers name folders as they are
 		t.warnAboutGitIgnored(opts.Output)
 		if err := t.checkPublic(); err != nil {

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/build/pull"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -67,6 +68,7 @@ func Load(path, environment string) (*manifest.App, []*Source, error) {
 			} else if m := project.Functions; !project.Whole && m[0].Image == "" {
 				// The file is all of the code, so it lies at the top of the package.
 				m[0].Code, m[0].Handler = "", strings.ReplaceAll(m[0].Handler, name, filepath.Base(path))
+				m[0].Command = strings.ReplaceAll(m[0].Command, name, filepath.Base(path))
 				return project, []*Source{{Path: path, Dir: ".", Manifest: m[0].Manifest, borrowed: true}}, nil
 			}
 		}
@@ -136,8 +138,8 @@ type Options struct {
 
 // Code is a function ready to be uploaded.
 type Code struct {
-	Runtime, Base, Handler string
-	Artifacts              []Artifact
+	Runtime, Base, Handler, Command string
+	Artifacts                       []Artifact
 	// Env holds the manifest's variables, and those of another platform's file.
 	Env map[string]string
 	// Routes holds the HTTP events of a Lambda function's template.
@@ -182,7 +184,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		return nil, err
 	}
 	defer func() { t.close() }()
-	code := &Code{Runtime: s.Manifest.Runtime, Handler: s.Manifest.Handler, Env: s.Manifest.Env, Routes: s.routes, Worker: s.worker}
+	code := &Code{Runtime: s.Manifest.Runtime, Env: s.Manifest.Env, Routes: s.routes, Worker: s.worker}
 	if code.Runtime == "" {
 		if code.Runtime, err = t.detectRuntime(ctx, s.Manifest, opts.Output); err != nil {
 			return nil, err
@@ -190,6 +192,10 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	}
 	if code.Runtime == manifest.Static {
 		return s.site(ctx, t, opts)
+	}
+	code.Handler, code.Command = s.Manifest.Handler, s.Manifest.Command
+	if err := state.CheckEntryPoint(code.Runtime, code.Handler, code.Command); err != nil {
+		return nil, &InputError{err}
 	}
 	chosen, err := s.chooseInterpreter(t, code, opts)
 	if err != nil {
@@ -203,14 +209,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	if err := s.addLayers(ctx, t, opts); err != nil {
 		return nil, err
 	}
-	runsCommand := code.Runtime == manifest.HTTP || code.Runtime == manifest.Exec
-	if pkg, args := t.goProgram(code.Runtime, s.Manifest); pkg != "" {
-		if code.Handler != "" {
-			sayf(opts.Output, "the command runs the Go package in %s", filepath.Join(t.path, pkg))
-		}
-		t.goBuild, code.Handler = pkg, strings.TrimSpace(bootstrap+" "+args)
-	}
-	if code.Handler, err = t.handler(code.Runtime, code.Handler); err != nil {
+	if err := t.completeEntryPoint(code, s.Manifest, opts.Output); err != nil {
 		return nil, err
 	}
 	if len(t.layers) > 0 && (code.Runtime == manifest.Go || code.Runtime == manifest.Wasm) {
@@ -223,8 +222,8 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	if err := t.transpile(ctx, s, code, opts); err != nil {
 		return nil, err
 	}
-	if runsCommand {
-		t.command = code.Handler
+	if code.Runtime == manifest.HTTP || code.Runtime == manifest.Exec {
+		t.command = code.Command
 		t.addProjectMetadata()
 	}
 	deps := s.dependencies(t, code.Runtime, opts.Output)

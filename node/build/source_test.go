@@ -3,6 +3,7 @@ package build
 import (
 	"archive/zip"
 	"bytes"
+	"cmp"
 	"debug/elf"
 	"errors"
 	"io"
@@ -47,8 +48,8 @@ func tree(t *testing.T, files map[string]string) string {
 
 // flags stand in for the command line, which overrides the manifest.
 type flags struct {
-	Runtime, Handler string
-	Platforms        []string
+	Runtime, Handler, Command string
+	Platforms                 []string
 }
 
 // loadAndMake loads and builds a function.
@@ -61,6 +62,7 @@ func loadAndMake(t *testing.T, path string, opts flags) (*Code, error) {
 	if opts.Runtime != "" {
 		s.Manifest.Runtime = opts.Runtime
 	}
+	s.Manifest.Command = cmp.Or(opts.Command, s.Manifest.Command)
 	if opts.Handler != "" {
 		s.Manifest.Handler = opts.Handler
 	}
@@ -114,13 +116,13 @@ func TestDetectsRuntimeHandlerAndPlatform(t *testing.T) {
 		{name: "exec", files: map[string]string{"run.sh*": "#!/bin/sh", "data.txt": ""}, want: "exec  any"},
 		{name: "exec, native", files: map[string]string{"tool*": amd64}, file: "tool", want: "exec  linux/amd64"},
 		{name: "exec, two programs", files: map[string]string{"a*": "", "b*": ""}, err: "several executable files (a, b)"},
-		{name: "exec, two programs and a handler", files: map[string]string{"a*": "", "b*": ""}, opts: flags{Handler: "a -x"}, want: "exec a -x any"},
+		{name: "exec, two programs and a command", files: map[string]string{"a*": "", "b*": ""}, opts: flags{Command: "a -x"}, want: "exec a -x any"},
 		{name: "exec, nothing to run", files: map[string]string{"a": ""}, opts: flags{Runtime: "exec"}, err: "chmod +x"},
 		{name: "unsupported architecture", files: map[string]string{"bootstrap*": native(elf.EM_SPARCV9)}, err: "EM_SPARCV9, which Covey does not support"},
 		{name: "several", files: map[string]string{"main.py": "", "index.js": "", "run*": ""}, err: "can be python (main.py) or nodejs (index.js): choose"},
 		{name: "nothing", files: map[string]string{"README": ""}, err: "no recognizable function (for a web app"},
 		{name: "a library", files: map[string]string{"lib.go": "package lib"}, err: "is it package main?"},
-		{name: "empty directory", files: map[string]string{".coveyignore": ""}, opts: flags{Runtime: "exec", Handler: "/bin/cat"}, err: "there are no files to deploy"},
+		{name: "empty directory", files: map[string]string{".coveyignore": ""}, opts: flags{Runtime: "exec", Command: "/bin/cat"}, err: "there are no files to deploy"},
 		{name: "a platform", files: map[string]string{"main.py": ""}, opts: flags{Platforms: []string{"linux/arm64"}}, err: "--platform applies only to Go"},
 		{name: "missing file", files: map[string]string{}, file: "missing", err: "missing"},
 		{name: "text file", files: map[string]string{"notes": "x"}, file: "notes", err: "no recognizable function"},
@@ -141,7 +143,7 @@ func TestDetectsRuntimeHandlerAndPlatform(t *testing.T) {
 			if a := code.Artifacts[0]; a.OS != "" {
 				machine = a.OS + "/" + a.Arch
 			}
-			if got := code.Runtime + " " + code.Handler + " " + machine; got != tc.want {
+			if got := code.Runtime + " " + code.Handler + code.Command + " " + machine; got != tc.want {
 				t.Errorf("got %q, want %q", got, tc.want)
 			}
 		})
@@ -359,7 +361,7 @@ func TestABuiltFileGetsTheManifestOfItsProject(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := s.Manifest.Name + " " + s.Manifest.Handler; got != c.want || s.Path != c.path || s.Manifest.Code != "" {
+			if got := s.Manifest.Name + " " + s.Manifest.Handler + s.Manifest.Command; got != c.want || s.Path != c.path || s.Manifest.Code != "" {
 				t.Errorf("got %q and %+v, want %q", got, s, c.want)
 			}
 		})

@@ -57,9 +57,9 @@ func (t *target) transpile(ctx context.Context, s *Source, code *Code, opts Opti
 	if t.kind == zipped {
 		return nil
 	}
-	if m := regexp.MustCompile(`^node +(\S+\.[mc]?tsx?)( .*|$)`).FindStringSubmatch(code.Handler); m != nil {
+	if m := regexp.MustCompile(`^node +(\S+\.[mc]?tsx?)( .*|$)`).FindStringSubmatch(code.Command); m != nil {
 		out, err := t.bundle(ctx, s, path.Clean(m[1]), opts)
-		code.Handler = "node --enable-source-maps " + out + m[2]
+		code.Command = "node --enable-source-maps " + out + m[2]
 		return err
 	}
 	stem, ok := nodeFile(code.Handler)

@@ -236,11 +236,10 @@ func (s *Source) requirement(t *target, code *Code) (requirement, error) {
 		}
 		return requirement{Runtime: named, origin: "the function"}, err
 	}
-	for _, variable := range []string{"COVEY_LAMBDA_RUNTIME", "AWS_EXECUTION_ENV"} {
-		name := strings.TrimSuffix(strings.TrimPrefix(s.Manifest.Env[variable], "AWS_Lambda_"), ".x")
-		if named, err := language.Parse(name); err == nil && code.Runtime == manifest.Lambda {
-			return requirement{Runtime: named, origin: cmp.Or(s.runtimeFrom, variable)}, nil
-		}
+	const variable = "AWS_EXECUTION_ENV"
+	name := strings.TrimSuffix(strings.TrimPrefix(s.Manifest.Env[variable], "AWS_Lambda_"), ".x")
+	if named, err := language.Parse(name); err == nil && code.Runtime == manifest.Lambda {
+		return requirement{Runtime: named, origin: cmp.Or(s.runtimeFrom, variable)}, nil
 	}
 	want := requirement{Runtime: language.Runtime{Language: language.Named(s.languageOf(t, code))}}
 	if want.Name == "dotnet" {
@@ -365,7 +364,7 @@ func excludeMajors(text string) string {
 
 // languageOf returns the language whose interpreter runs a function, or "".
 func (s *Source) languageOf(t *target, code *Code) string {
-	program, _, _ := strings.Cut(code.Handler, " ")
+	program, _, _ := strings.Cut(cmp.Or(code.Command, code.Handler), " ")
 	goPackage, _ := t.goProgram(code.Runtime, s.Manifest)
 	switch {
 	case language.Named(code.Runtime).HasHandlers():

@@ -110,7 +110,7 @@ func (p *project) serve(command, because string) {
 	if p.m.Handler != "" {
 		return
 	}
-	p.m.Runtime, p.m.Handler, p.because = manifest.HTTP, withShell(command), because
+	p.m.Runtime, p.m.Command, p.because = manifest.HTTP, withShell(command), because
 }
 
 // withShell passes a command to a shell if it needs one.

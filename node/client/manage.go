@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -57,31 +56,16 @@ func (c *Client) fetch(ctx context.Context, method, path string, in, out any, id
 // Upload stores code and returns its digest. open is called for each attempt
 // and must return the same content; size is its length.
 func (c *Client) Upload(ctx context.Context, open func() (io.ReadCloser, error), size int64) (*wire.Upload, error) {
-	return c.UploadFor(ctx, "", open, size)
+	return c.UploadFor(ctx, "", wire.Blob{Size: uint64(size)}, open)
 }
 
-// UploadFor is like Upload, and names the app. A token for a prefix of apps needs that.
-func (c *Client) UploadFor(ctx context.Context, app string, open func() (io.ReadCloser, error), size int64) (*wire.Upload, error) {
-	return c.upload(ctx, http.MethodPost, strings.TrimSuffix("/v1/code?app="+url.QueryEscape(app), "?app="), open, size)
-}
-
-// UploadLayer is like Upload for a layer or the configuration of an app's image.
-func (c *Client) UploadLayer(ctx context.Context, app string, layer wire.Layer, open func() (io.ReadCloser, error)) error {
-	_, err := c.upload(ctx, http.MethodPut, "/v1/apps/"+url.PathEscape(app)+"/layers/"+url.PathEscape(layer.Digest), open, int64(layer.Size))
-	return err
-}
-
-// MissingLayers returns those digests that an app must upload before it can deploy them.
-func (c *Client) MissingLayers(ctx context.Context, app string, digests []string) ([]string, error) {
-	var out wire.Digests
-	err := c.fetch(ctx, http.MethodPost, "/v1/apps/"+url.PathEscape(app)+"/missing-layers", wire.Digests{Digests: digests}, &out, true)
-	return out.Digests, err
-}
-
-func (c *Client) upload(ctx context.Context, method, path string, open func() (io.ReadCloser, error), size int64) (*wire.Upload, error) {
+// UploadFor is like Upload, and names the app. A token for a prefix of apps needs that. If the blob has a
+// digest, the cluster verifies it, and [Client.MissingCode] no longer lists it.
+func (c *Client) UploadFor(ctx context.Context, app string, blob wire.Blob, open func() (io.ReadCloser, error)) (*wire.Upload, error) {
+	path := "/v1/code?" + url.Values{"app": {app}, "digest": {blob.Digest}}.Encode()
 	var out wire.Upload
 	req := &request{
-		method: method, path: path, id: newID(), idempotent: true, size: size, header: http.Header{},
+		method: http.MethodPost, path: path, id: newID(), idempotent: true, size: int64(blob.Size), header: http.Header{},
 		// The transport closes the body of a request when it is done with it.
 		body: func() (io.Reader, error) { return open() },
 	}
@@ -93,6 +77,13 @@ func (c *Client) upload(ctx context.Context, method, path string, open func() (i
 		return json.NewDecoder(resp.Body).Decode(&out)
 	})
 	return &out, err
+}
+
+// MissingCode returns those digests that an app must upload before it can deploy them.
+func (c *Client) MissingCode(ctx context.Context, app string, digests []string) ([]string, error) {
+	var out wire.Digests
+	err := c.fetch(ctx, http.MethodPost, appPath(app, "missing-code"), wire.Digests{Digests: digests}, &out, true)
+	return out.Digests, err
 }
 
 // Platforms lists the platforms of the nodes with the given labels, the most common first.

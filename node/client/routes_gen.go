@@ -491,3 +491,15 @@ func (c *Client) PutTrigger(ctx context.Context, app, trigger string, in wire.Tr
 	var out wire.Trigger
 	return &out, c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/triggers/"+url.PathEscape(trigger), in, &out, true, ifMatch(revision)...)
 }
+
+// PauseTrigger pauses a trigger. Its events are queued until it is resumed, which no deploy or rollback does.
+func (c *Client) PauseTrigger(ctx context.Context, app, trigger string) (*wire.Trigger, error) {
+	var out wire.Trigger
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/triggers/"+url.PathEscape(trigger)+"/pause", nil, &out, true)
+}
+
+// ResumeTrigger ends a trigger's pause.
+func (c *Client) ResumeTrigger(ctx context.Context, app, trigger string) (*wire.Trigger, error) {
+	var out wire.Trigger
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/triggers/"+url.PathEscape(trigger)+"/resume", nil, &out, true)
+}

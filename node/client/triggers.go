@@ -65,12 +65,6 @@ func (c *Client) Triggers(ctx context.Context, app, function string) ([]wire.Tri
 	return list[wire.Trigger](ctx, c, withQuery(path, values))
 }
 
-// SwitchTrigger turns a trigger on or off.
-func (c *Client) SwitchTrigger(ctx context.Context, app, name string, on bool) (*wire.Trigger, error) {
-	var out wire.Trigger
-	return &out, c.fetch(ctx, http.MethodPost, appPath(app, "triggers", name, "switch"), wire.Switch{On: on}, &out, true)
-}
-
 // Replay redelivers the source's retained events to a trigger, starting at since. The
 // zero time replays everything.
 func (c *Client) Replay(ctx context.Context, app, name string, since time.Time) error {

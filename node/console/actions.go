@@ -21,11 +21,13 @@ type action struct {
 
 func actions() map[string]action {
 	const function = "functions/${app}/${name}"
-	switchTrigger := func(on bool) func(context.Context, *client.Client, url.Values) error {
-		return func(ctx context.Context, c *client.Client, p url.Values) error {
-			_, err := c.SwitchTrigger(ctx, p.Get("app"), p.Get("trigger"), on)
-			return err
-		}
+	pause := func(ctx context.Context, c *client.Client, p url.Values) error {
+		_, err := c.PauseTrigger(ctx, p.Get("app"), p.Get("trigger"))
+		return err
+	}
+	resume := func(ctx context.Context, c *client.Client, p url.Values) error {
+		_, err := c.ResumeTrigger(ctx, p.Get("app"), p.Get("trigger"))
+		return err
 	}
 	drain := func(on bool) func(context.Context, *client.Client, url.Values) error {
 		return func(ctx context.Context, c *client.Client, p url.Values) error {
@@ -92,11 +94,11 @@ func actions() map[string]action {
 		},
 		"pause": {
 			"Pause", "Pause the trigger ${trigger}?", "It stops calling ${name} until you resume it.",
-			"covey trigger disable ${app}/${trigger}", function, switchTrigger(false),
+			"covey trigger pause ${app}/${trigger}", function, pause,
 		},
 		"resume": {
 			"Resume", "Resume the trigger ${trigger}?", "It starts calling ${name} again.",
-			"covey trigger enable ${app}/${trigger}", function, switchTrigger(true),
+			"covey trigger resume ${app}/${trigger}", function, resume,
 		},
 		"drain": {
 			"Drain", "Drain the node ${node}?", "It finishes its calls and takes no new ones. The other nodes take over its functions.",

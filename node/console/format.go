@@ -45,8 +45,10 @@ func plural(n any, noun string) string {
 	return number(n) + " " + noun
 }
 
-func duration(d time.Duration) string {
-	switch ms := d.Seconds() * 1000; {
+// duration formats a time.Duration or a wire.Duration.
+func duration(took interface{ Seconds() float64 }) string {
+	d := time.Duration(took.Seconds() * float64(time.Second))
+	switch ms := took.Seconds() * 1000; {
 	case d <= 0:
 		return "–"
 	case ms < 10:

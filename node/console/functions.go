@@ -178,7 +178,7 @@ func invocation(r *request) (*page, error) {
 	load(r, &d.Nodes, r.api.Nodes)
 	r.logs(&d.Logs, wire.LogQuery{App: record.App, Function: record.Function, RequestID: record.RequestID, Tail: 200})
 	r.loading.Wait()
-	var at time.Duration
+	var at wire.Duration
 	for i, a := range record.Attempts {
 		for _, n := range d.Nodes.V {
 			if n.ID == a.Node {

@@ -80,7 +80,7 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 		if err := d.Secrets.SealEnv(ctx, key, cfg, in.Env); err != nil {
 			return err
 		}
-		for _, a := range cfg.GetArtifacts() { // it may have been uploaded as a layer
+		for _, a := range cfg.GetArtifacts() { // an upload may be as large as an image's layer
 			if a.GetSize()+a.GetDependencies().GetSize() > uint64(d.MaxCode) {
 				return &http.MaxBytesError{Limit: d.MaxCode}
 			}
@@ -124,8 +124,8 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 	}
 	out.Number, out.Scan.Version = result.GetVersion(), result.GetVersion()
 	out.Warnings = slices.Concat(out.Warnings, d.runnableWarnings(cfg), databaseWarnings(cfg))
-	if cfg.GetRuntime() == "exec" && cfg.GetMin() > 0 && !cfg.GetJob() {
-		out.Warnings = append(out.Warnings, "min keeps sandboxes ready, but the program runs only when it is called; "+
+	if cfg.GetRuntime() == "exec" && cfg.GetMinInstances() > 0 && !cfg.GetJob() {
+		out.Warnings = append(out.Warnings, "minInstances keeps sandboxes ready, but the program runs only when it is called; "+
 			"run a worker as a job (job: true), from a schedule or a queue trigger")
 	}
 	return out, nil
@@ -198,7 +198,7 @@ func nodesFor(view *state.View, cfg *clusterpb.VersionConfig) (able []*state.Mem
 // recordPackages sets the inventory of a new version. Call release after committing it.
 func (d *Deployer) recordPackages(ctx context.Context, view *state.View, key state.VersionKey, cfg *clusterpb.VersionConfig) (release func()) {
 	sameCode := func(a, b *clusterpb.Artifact) bool {
-		return a.GetDigest() == b.GetDigest() && slices.Equal(state.LayerDigests(a), state.LayerDigests(b))
+		return a.GetDigest() == b.GetDigest() && slices.Equal(state.PartDigests(a), state.PartDigests(b))
 	}
 	if live, err := view.Resolve(key.App, key.Function, "", 0); err == nil && live.Config.GetInventory() != "" &&
 		slices.EqualFunc(live.Config.GetArtifacts(), cfg.GetArtifacts(), sameCode) {

@@ -91,7 +91,7 @@ func (s *Instances) prefetch(ctx context.Context, view *state.View, have map[str
 				continue
 			}
 			budget -= size
-			id := fmt.Sprintln(spec.App, spec.Runtime, spec.Base.ID(), spec.Digest, spec.Layers, spec.SDK, spec.Handler)
+			id := fmt.Sprintln(spec.App, spec.Runtime, spec.Base.ID(), spec.Digest, spec.Parts, spec.SDK, spec.Handler)
 			if have[id] || ctx.Err() != nil {
 				continue
 			}

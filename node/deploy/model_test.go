@@ -242,7 +242,7 @@ func (m *model) process() {
 	time.Sleep(100 * time.Millisecond) // the broker feeds them
 	for _, j := range m.jobs {
 		t := m.View().Trigger("shop", j.name)
-		if t == nil || t.GetDisabled() {
+		if t == nil || t.GetPaused() {
 			continue
 		}
 		queue := events.Name(events.KindTrigger, "shop", state.BacklogOf(t))
@@ -283,7 +283,7 @@ func (m *model) check() {
 			continue
 		}
 		triggers++
-		if t := view.Trigger("shop", j.name); t == nil || j.paused != (t.GetPaused() && t.GetDisabled()) {
+		if t := view.Trigger("shop", j.name); t == nil || j.paused != (t.GetPausedByHand() && t.GetPaused()) {
 			m.t.Fatalf("trigger %s is %v, want paused %v", j.name, t, j.paused)
 		}
 	}

@@ -136,7 +136,7 @@ func (s *shop) point(function string, version, canary uint64) uint64 {
 
 func (s *shop) pause(name string, paused bool) {
 	t := proto.CloneOf(s.View().Trigger("shop", name))
-	t.Paused, t.Disabled = paused, paused
+	t.PausedByHand, t.Paused = paused, paused
 	s.commit(state.Put(t))
 }
 
@@ -266,7 +266,7 @@ func TestRollbackKeepsTheBacklogOfATriggerWhoseNameItNeeds(t *testing.T) {
 	s.deploy(appFile(1, 1, triggerSpecs{"b": bill, "a": mail}))
 	backlog := state.BacklogOf(s.View().Trigger("shop", "a"))
 	s.rollback(0)
-	if kept := s.View().BacklogTrigger("shop", backlog); kept.GetFunction() != "g" || !kept.GetDisabled() {
+	if kept := s.View().BacklogTrigger("shop", backlog); kept.GetFunction() != "g" || !kept.GetPaused() {
 		t.Errorf("the newer backlog belongs to %v", kept)
 	}
 }

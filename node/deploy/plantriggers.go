@@ -52,7 +52,7 @@ func (p *planner) deployTriggers(spec *wire.AppSpec, wanted []*clusterpb.Trigger
 			continue
 		}
 		overwrites := p.madeByHand(t)
-		if t.GetPaused() { // a new trigger may do its work
+		if t.GetPausedByHand() { // a new trigger may do its work
 			overwrites = "the pause of trigger " + t.GetName()
 		}
 		p.remove(state.Named[*clusterpb.Trigger](p.app, t.GetName()))
@@ -93,8 +93,8 @@ func (p *planner) triggers(present, wanted []*clusterpb.Trigger) (others []*clus
 
 // trigger plans that t takes the place of old, which may be nil.
 func (p *planner) trigger(old, t *clusterpb.Trigger, step wire.PlanStep) {
-	if t.GetPaused() {
-		p.warn("trigger %s stays paused until `covey trigger enable %s/%[1]s`", t.GetName(), p.app)
+	if t.GetPausedByHand() {
+		p.warn("trigger %s stays paused until `covey trigger resume %s/%[1]s`", t.GetName(), p.app)
 	}
 	if old != nil {
 		texts := func(t *clusterpb.Trigger) map[string]string {
@@ -159,7 +159,7 @@ func (p *planner) verifyTriggers(op *clusterpb.CommitRelease) {
 			p.bad("trigger %s: %v", t.GetName(), err)
 		}
 		if written {
-			if err := trigger.CheckAgainst(p.After, t); err != nil && !t.GetDisabled() {
+			if err := trigger.CheckAgainst(p.After, t); err != nil && !t.GetPaused() {
 				p.fail(rest.Error(http.StatusConflict, wire.CodeConflict, "trigger "+t.GetName()+": "+err.Error()))
 			}
 			warnings = append(warnings, trigger.Warnings(p.After, t)...)
@@ -175,7 +175,7 @@ func (p *planner) verifyTriggers(op *clusterpb.CommitRelease) {
 func CheckSchedule(old, t *clusterpb.Trigger, now time.Time) error {
 	when := t.GetSchedule().GetExpression()
 	isNew := when != "" && when != old.GetSchedule().GetExpression()
-	if isNew && !t.GetDisabled() && trigger.NextRun(t, now).IsZero() {
+	if isNew && !t.GetPaused() && trigger.NextRun(t, now).IsZero() {
 		return rest.BadRequest("schedule: " + when + " would never run; it is now " + now.UTC().Format(time.RFC3339))
 	}
 	return nil

@@ -102,7 +102,7 @@ func rolledBack(r, later *clusterpb.Release) bool {
 	})
 }
 
-// restoreTriggers brings back a release's triggers, and disables the newer ones. It returns the functions of those.
+// restoreTriggers brings back a release's triggers, and pauses the newer ones. It returns the functions of those.
 func (p *planner) restoreTriggers(to *clusterpb.Release) map[string]bool {
 	var wanted []*clusterpb.Trigger
 	stays := func(t *clusterpb.Trigger) bool { return p.deletedSince(to, t.GetFunction()) }
@@ -125,10 +125,10 @@ func (p *planner) restoreTriggers(to *clusterpb.Release) map[string]bool {
 		if needsName(t) {
 			kept.Name, kept.Backlog, kept.Revision = fmt.Sprintf("%.40s-release-%s", t.GetName(), p.last.GetName()), state.BacklogOf(t), 0
 			step.Name, step.Changes = kept.GetName(), []wire.Change{{Setting: "name", From: t.GetName(), To: kept.GetName()}}
-		} else if t.GetDisabled() || stays(t) {
+		} else if t.GetPaused() || stays(t) {
 			continue
 		}
-		kept.Disabled = true
+		kept.Paused = true
 		p.put(kept, kept.GetRevision())
 		p.step(step, "")
 	}

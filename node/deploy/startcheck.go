@@ -57,6 +57,9 @@ func newStartRequest(ver *state.Version) startRequest {
 // one. It prefers the node that will get the first call. view must contain the version, which need
 // not be committed. The error, and the warning about a node on which it failed, are meant for the client.
 func (s *Instances) CheckStart(ctx context.Context, view *state.View, ver *state.Version, able []*state.Member) (warnings []string, _ error) {
+	if ver.Config.GetRuntime() == state.StaticRuntime {
+		return nil, nil
+	}
 	switch result := s.startOnAny(ctx, view, ver, able, nil); {
 	case result.broken():
 		return nil, rest.Error(http.StatusUnprocessableEntity, wire.CodeCheckFailed, "nothing was deployed, because the new version "+result.failure)

@@ -106,8 +106,8 @@ func hasPosition(t *clusterpb.Trigger) bool { return state.InputOf(t) != "" && q
 // holds the names of the other triggers that are about to be written.
 func Inherit(view *state.View, old, t *clusterpb.Trigger, reserved map[string]bool) {
 	app := state.AppName(t.GetApp())
-	if old.GetPaused() || view.Trigger(app, t.GetName()).GetPaused() {
-		t.Paused, t.Disabled = true, true
+	if old.GetPausedByHand() || view.Trigger(app, t.GetName()).GetPausedByHand() {
+		t.PausedByHand, t.Paused = true, true
 	}
 	if old == nil {
 		for n := 0; view.BacklogTrigger(app, state.BacklogOf(t)) != nil || reserved[t.GetBacklog()]; n++ {
@@ -130,7 +130,7 @@ func (p *planner) resume(t *clusterpb.Trigger, step *wire.PlanStep) {
 		return
 	}
 	if ended.GetPaused() {
-		t.Paused, t.Disabled = true, true
+		t.PausedByHand, t.Paused = true, true
 	}
 	withFunction := t.GetFunction() != "" && state.LiveIn(r, t.GetFunction()) == nil
 	if r.GetByHand() && !withFunction && !p.rollsBack() {

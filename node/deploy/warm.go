@@ -56,7 +56,7 @@ type needRequest struct {
 // them. view must contain the version, which need not be committed. A node that is full, fails
 // or is too slow does not prevent the move, because the move may be what repairs the function.
 func (s *Instances) Warm(ctx context.Context, view *state.View, move Move) {
-	if move.From == nil {
+	if move.From == nil || move.To.Config.GetRuntime() == state.StaticRuntime {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, warmTimeout)

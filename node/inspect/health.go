@@ -130,14 +130,14 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 func pausedTriggers(view *state.View) []wire.Alert {
 	var names []string
 	for _, t := range view.Triggers("") {
-		if t.GetPaused() {
+		if t.GetPausedByHand() {
 			names = append(names, t.GetApp()+"/"+t.GetName())
 		}
 	}
 	if names == nil {
 		return nil
 	}
-	return alerts(wire.Warning, "run `covey trigger enable NAME`", fmt.Errorf("triggers are paused: %.500s", strings.Join(names, ", ")))
+	return alerts(wire.Warning, "run `covey trigger resume NAME`", fmt.Errorf("triggers are paused: %.500s", strings.Join(names, ", ")))
 }
 
 // quorums asks both leaders about their voters, and records in s what may fail.

@@ -86,7 +86,7 @@ func (in *Inspector) ownRequests(q wire.RequestQuery) (all []wire.Request) {
 	}) {
 		all = append(all, wire.Request{
 			RequestID: r.RequestID, App: r.App, Function: r.Function, Version: r.Version, Start: r.Start.UTC(),
-			Method: r.Method, Path: r.Path, Status: r.Status, Took: r.Took,
+			Method: r.Method, Path: r.Path, Status: r.Status, Took: wire.Duration(r.Took),
 		})
 	}
 	return all

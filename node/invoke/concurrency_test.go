@@ -45,7 +45,7 @@ func TestCappedFunctionRunsOnlyWhereItHasAShare(t *testing.T) {
 
 func TestInstancesAreNoMoreThanTheShareFills(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t, &clusterpb.VersionConfig{MaxConcurrency: 9, Concurrency: 2, Max: 6})
+	w := newFixture(t, &clusterpb.VersionConfig{MaxConcurrency: 9, Concurrency: 2, MaxInstances: 6})
 	spec, ok := SpecOn(w.store.View(), self, w.version())
 	if !ok || spec.Max != 2 {
 		t.Errorf("a share of 3 with 2 calls an instance has %d instances, max allows 2: %v", spec.Max, ok)

@@ -237,6 +237,9 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	if err != nil {
 		return nil, err
 	}
+	if ver.Config.GetRuntime() == state.StaticRuntime {
+		return nil, fmt.Errorf("%w: %s is a static site, so request its files through its route", plugins.ErrNotFound, ver.Key)
+	}
 	if ver.Config.GetJob() && r.call.Queue == "" {
 		return nil, fmt.Errorf("%w: start %s with `covey invoke --async` or a trigger", plugins.ErrJob, ver.Key)
 	}

@@ -65,7 +65,7 @@ func TestCallWaitsOnlyWhileAShareMoves(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			testenv.FakeTime(t, func(t *testing.T) {
-				w := newFixture(t, &clusterpb.VersionConfig{Max: 1})
+				w := newFixture(t, &clusterpb.VersionConfig{MaxInstances: 1})
 				moveTo := func(node state.NodeID) {
 					live := map[state.NodeID]assign.Liveness{node: {LastContact: time.Now()}}
 					for _, cmd := range assign.Commands(assign.Plan(w.store.View(), live, time.Now())) {

@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/runtime/stdio"
 )
 
 // target caches the data derived from one version in one view, so that a warm call
@@ -140,7 +141,7 @@ func passedOver(view *state.View, ver *state.Version) bool {
 // BaseSpec is SpecOn without the node's share, so ver need not be in the view.
 func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor.Spec, bool) {
 	member, c := view.Member(node), ver.Config
-	if member == nil || !member.Eligible(c) {
+	if member == nil || !member.Eligible(c) || c.GetRuntime() == state.StaticRuntime {
 		return executor.Spec{}, false
 	}
 	base, fits := BaseOn(member, view.Runtime(c.GetBase()))
@@ -151,10 +152,11 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 	return executor.Spec{
 		Key:          KeyOf(ver.Key),
 		Runtime:      c.GetRuntime(),
-		Handler:      c.GetHandler(),
+		Handler:      cmp.Or(c.GetCommand(), c.GetHandler()),
+		Stdio:        stdio.Options{InitRun: c.GetInitRun(), StreamOutput: c.GetStreamOutput(), OutputType: c.GetOutputType()},
 		Digest:       artifact.GetDigest(),
 		Image:        artifact.GetImage() != nil,
-		Layers:       state.LayerDigests(artifact),
+		Parts:        state.PartDigests(artifact),
 		Base:         base,
 		SDK:          view.AWSSDK().GetDigest(),
 		Memory:       int64(c.GetMemoryBytes()),
@@ -181,7 +183,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 // BaseOn returns the image that a node uses for a managed runtime, and whether there is one. r may be nil.
 func BaseOn(m *state.Member, r *clusterpb.Runtime) (runtimes.Base, bool) {
 	image := m.Artifact(r.GetCurrent())
-	return runtimes.Base{Name: r.GetName(), Digest: image.GetDigest(), Layers: state.LayerDigests(image)}, image != nil
+	return runtimes.Base{Name: r.GetName(), Digest: image.GetDigest(), Layers: state.PartDigests(image)}, image != nil
 }
 
 // extension returns a version's executor.Spec.Extension.

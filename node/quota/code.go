@@ -21,11 +21,10 @@ import (
 )
 
 const (
-	// uploadTTL is how long uploaded code waits for its deploy.
-	uploadTTL = 15 * time.Minute
-	// layerTTL is the same for the blobs of an image, which take longer to upload. An
-	// interrupted deploy can resume within this time.
-	layerTTL = time.Hour
+	// uploadTTL is how long uploaded code waits for its deploy. An interrupted deploy can resume within this time.
+	uploadTTL = time.Hour
+	// unownedTTL is the same for a blob that no app pays for.
+	unownedTTL = 15 * time.Minute
 	// measureTimeout keeps an unavailable event system from blocking an operator's deploy.
 	measureTimeout = time.Second
 )
@@ -37,7 +36,7 @@ type codeSize struct{ stored, unpacked uint64 }
 func addSizes(sizes map[string]codeSize, artifacts []*clusterpb.Artifact) {
 	for _, a := range artifacts {
 		sizes[a.GetDigest()] = codeSize{a.GetSize(), a.GetUnpackedSize()}
-		for _, l := range state.Layers(a) {
+		for _, l := range state.Parts(a) {
 			sizes[l.GetDigest()] = codeSize{l.GetSize(), l.GetUnpackedSize()}
 		}
 	}
@@ -57,42 +56,29 @@ func deployed(view *state.View, app string) map[string]codeSize {
 // uploads returns the keyspace that records an app's undeployed code.
 func uploads(app string) string { return events.Name(events.KindCode, app, "") }
 
-// PutCode stores code. If the caller is confined to an app, the upload is charged to that
-// app, and recorded as proof that it has the code and not just the digest.
-func (q *Quotas) PutCode(ctx context.Context, app string, r io.Reader) (blob.Digest, int64, error) {
-	if app == "" {
-		return q.Put(ctx, r)
+// PutCode stores code. Unless app is empty, the upload is charged to it, and recorded as proof that it has the
+// code and not just the digest. Unless want is empty, content with another digest gives [blob.ErrMismatch].
+func (q *Quotas) PutCode(ctx context.Context, app, want string, r io.Reader) (digest string, size int64, err error) {
+	if app != "" {
+		charged, write := events.BeginWrite(ctx, app)
+		defer write.End()
+		ctx = charged
 	}
-	ctx, write := events.BeginWrite(ctx, app)
-	defer write.End()
 	d, size, err := q.Put(ctx, r)
-	if err != nil {
-		return d, size, err
+	switch {
+	case err != nil:
+		return "", 0, err
+	case want != "" && d.String() != want:
+		return "", 0, fmt.Errorf("%w: the content has the digest %s", blob.ErrMismatch, d)
+	case app == "":
+		return d.String(), size, nil
 	}
-	return d, size, q.recordUpload(ctx, app, d, size, uploadTTL)
-}
-
-// PutLayer is like PutCode for a layer or the configuration of an image. It always charges
-// the app, and returns [blob.ErrMismatch] if the content does not have the digest want.
-func (q *Quotas) PutLayer(ctx context.Context, app string, want blob.Digest, r io.Reader) (int64, error) {
-	ctx, write := events.BeginWrite(ctx, app)
-	defer write.End()
-	d, size, err := q.Put(ctx, r)
-	if err != nil {
-		return 0, err
-	} else if d != want {
-		return 0, fmt.Errorf("%w: the content has the digest %s", blob.ErrMismatch, d)
-	}
-	return size, q.recordUpload(ctx, app, d, size, layerTTL)
-}
-
-func (q *Quotas) recordUpload(ctx context.Context, app string, d blob.Digest, size int64, ttl time.Duration) error {
-	_, err := q.cfg.Broker.Commit(ctx, &eventspb.Txn{Puts: []*eventspb.Put{{
+	_, err = q.cfg.Broker.Commit(ctx, &eventspb.Txn{Puts: []*eventspb.Put{{
 		Keyspace: uploads(app), Key: d.String(), Value: binary.AppendUvarint(nil, uint64(size)),
 		Blobs: []string{hex.EncodeToString(d[:])}, BlobBytes: uint64(size),
-		TtlMs: ttl.Milliseconds(),
+		TtlMs: uploadTTL.Milliseconds(),
 	}}})
-	return err
+	return d.String(), size, err
 }
 
 // Deploy runs propose if the caller may deploy the artifacts, and they fit the app's quota together
@@ -100,8 +86,8 @@ func (q *Quotas) recordUpload(ctx context.Context, app string, d blob.Digest, si
 func (q *Quotas) Deploy(ctx context.Context, caller auth.Principal, app string, artifacts []*clusterpb.Artifact, propose func() error) error {
 	sizes := map[string]codeSize{}
 	addSizes(sizes, artifacts)
-	hasLayers := slices.ContainsFunc(artifacts, func(a *clusterpb.Artifact) bool { return len(state.Layers(a)) > 0 })
-	uploaded := caller.App != "" || hasLayers // and so already charged for the blobs
+	hasParts := slices.ContainsFunc(artifacts, func(a *clusterpb.Artifact) bool { return len(state.Parts(a)) > 0 })
+	uploaded := caller.App != "" || hasParts // and so already charged for the blobs
 	var records []*eventspb.Delete
 	if uploaded {
 		var err error
@@ -115,7 +101,7 @@ func (q *Quotas) Deploy(ctx context.Context, caller auth.Principal, app string, 
 	}
 	for _, a := range artifacts {
 		a.Size, a.UnpackedSize = sizes[a.GetDigest()].stored, sizes[a.GetDigest()].unpacked
-		for _, l := range state.Layers(a) {
+		for _, l := range state.Parts(a) {
 			l.Size, l.UnpackedSize = sizes[l.GetDigest()].stored, sizes[l.GetDigest()].unpacked
 		}
 	}

@@ -319,7 +319,7 @@ func (q *Quotas) Put(ctx context.Context, r io.Reader) (blob.Digest, int64, erro
 	if w == nil { // the end is unknown
 		d, size, err := q.cfg.Blobs.PutPinned(ctx, r)
 		if err == nil {
-			time.AfterFunc(uploadTTL, func() { q.cfg.Blobs.Unpin(d) })
+			time.AfterFunc(unownedTTL, func() { q.cfg.Blobs.Unpin(d) })
 		}
 		return d, size, err
 	}

@@ -14,7 +14,7 @@ func (q *Quotas) Scratch(app string, bytes uint64) (release func(), err error) {
 	defer q.mu.Unlock()
 	a := q.accountLocked(app)
 	if a.scratch+bytes > limit {
-		return nil, fmt.Errorf("the scratch disks of app %s would take %d of %d MiB on this node; lower scratch or max, or run `covey app limits '%[1]s' --max-storage SIZE`",
+		return nil, fmt.Errorf("the scratch disks of app %s would take %d of %d MiB on this node; lower scratch or maxInstances, or run `covey app limits '%[1]s' --max-storage SIZE`",
 			app, (a.scratch+bytes)>>20, limit>>20)
 	}
 	a.scratch += bytes

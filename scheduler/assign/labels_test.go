@@ -31,7 +31,7 @@ func TestSharesFollowTheLabelsOfNodes(t *testing.T) {
 	label("n2", "hdd")
 	label("n3", "ssd")
 	cfg := state.WithDefaults(&clusterpb.VersionConfig{
-		Runtime: "go", Max: 4, Min: 2, MaxQueued: proto.Uint32(4), NodeSelector: map[string]string{"disk": "ssd"},
+		Runtime: "go", MaxInstances: 4, MinInstances: 2, MaxQueued: proto.Uint32(4), NodeSelector: map[string]string{"disk": "ssd"},
 		Artifacts: []*clusterpb.Artifact{{Digest: strings.Repeat("a", 64)}},
 	})
 	if _, err := s.do(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{App: "shop", Name: "cart", Config: cfg}}}); err != nil {

@@ -68,7 +68,7 @@ type planner struct {
 // version plans one version and reports whether anything must change.
 func (p *planner) version(v *state.Version, provisioned int) (Change, bool) {
 	old := p.view.Assignment(v.Key)
-	limited := v.Config.GetMax() > 0
+	limited := v.Config.GetMaxInstances() > 0
 	if !limited && provisioned == 0 {
 		return Change{Version: v.Key}, old != nil
 	}
@@ -130,7 +130,7 @@ func (z zones) of(name string) *time.Location {
 // provisionedAt returns how many instances to keep warm at time now: the largest of min
 // and the open windows.
 func provisionedAt(cfg *clusterpb.VersionConfig, now time.Time, z zones) int {
-	peak := cfg.GetMin()
+	peak := cfg.GetMinInstances()
 	for _, w := range cfg.GetProvisioned() {
 		if w.GetCount() > peak && open(w, now.In(z.of(w.GetZone()))) {
 			peak = w.GetCount()

@@ -140,7 +140,7 @@ func checkVersion(t *rapid.T, s *scenario, view *state.View, live map[state.Node
 			able = append(able, m.ID)
 		}
 	}
-	limit, minimum := int(v.Config.GetMax()), int(v.Config.GetMin())
+	limit, minimum := int(v.Config.GetMaxInstances()), int(v.Config.GetMinInstances())
 	if !f.Aliased(v.Key.Number) {
 		minimum = 0
 	}

@@ -155,7 +155,7 @@ func (s *scenario) deploy(name, arch string, limit, queue, minimum uint32) error
 
 func (s *scenario) deployWith(name, arch string, limit, queue, minimum, maxConcurrency uint32) error {
 	cfg := state.WithDefaults(&clusterpb.VersionConfig{
-		Runtime: "go", Max: limit, MaxQueued: proto.Uint32(queue), Min: minimum, MaxConcurrency: maxConcurrency,
+		Runtime: "go", MaxInstances: limit, MaxQueued: proto.Uint32(queue), MinInstances: minimum, MaxConcurrency: maxConcurrency,
 		Artifacts: []*clusterpb.Artifact{{Arch: arch, Digest: digestOfTests}},
 	})
 	_, err := s.do(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{App: "shop", Name: name, Config: cfg}}})

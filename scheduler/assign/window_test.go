@@ -49,7 +49,7 @@ func TestWindowsOpenAndCloseByTheClockOfTheirZone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		cfg := &clusterpb.VersionConfig{Min: 1, Provisioned: []*clusterpb.Provision{{Count: 9, FromMinute: 1, ToMinute: 2}, tc.w}}
+		cfg := &clusterpb.VersionConfig{MinInstances: 1, Provisioned: []*clusterpb.Provision{{Count: 9, FromMinute: 1, ToMinute: 2}, tc.w}}
 		if got := provisionedAt(cfg, at, zones{}); got != tc.want {
 			t.Errorf("%s: %d are warm, want %d", tc.name, got, tc.want)
 		}

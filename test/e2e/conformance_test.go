@@ -213,10 +213,10 @@ func (s *conformance) do(t *testing.T, format string, args ...any) {
 // backlog creates a source with events that wait for its trigger, and then enables that.
 func (s *conformance) backlog(t *testing.T, from source, name, flags string, all ...sample) {
 	t.Helper()
-	s.do(t, "trigger create %s conform %s %s --disabled", name, from.create(t, name, 1), flags)
+	s.do(t, "trigger create %s conform %s %s --paused", name, from.create(t, name, 1), flags)
 	t.Cleanup(func() { s.remove(t, name) })
 	from.send(t, name, all...)
-	s.do(t, "trigger enable %s", name)
+	s.do(t, "trigger resume %s", name)
 }
 
 func (s *conformance) remove(t *testing.T, trigger string) {

@@ -209,7 +209,7 @@ func (w *writer) expand(text string, n int64) string {
 		case "OBJECTS":
 			return strings.Repeat("{},", 2000) + "{}"
 		}
-		return fmt.Sprint(map[string]any{"N": n, "EITHER": 1 + n%2, "BOOL": n%2 == 0, "ARCH": runtime.GOARCH, "CODE": w.code, "UPLOAD": w.upload}[name])
+		return fmt.Sprint(map[string]any{"N": n, "EITHER": 1 + n%2, "ARCH": runtime.GOARCH, "CODE": w.code, "UPLOAD": w.upload}[name])
 	})
 }
 

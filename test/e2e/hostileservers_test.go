@@ -205,7 +205,7 @@ func TestIntegrationHostileServersCostLittle(t *testing.T) {
 				}
 			})
 		}
-		if _, err := api.PutBackupSchedule(t.Context(), wire.BackupSchedule{Destination: "s3://covey/backups" + at, EverySeconds: 3600, Keep: 1}); problem(err) == nil {
+		if _, err := api.PutBackupSchedule(t.Context(), wire.BackupSchedule{Destination: "s3://covey/backups" + at, EveryMS: 3_600_000, Keep: 1}); problem(err) == nil {
 			t.Errorf("a backup during %q: %v", attack, err)
 		}
 		requests.Wait()

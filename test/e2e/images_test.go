@@ -151,7 +151,7 @@ func testNodesDieWithImages(t *testing.T, c *cluster, layer string) {
 	stop := keepTrying(t, func(ctx context.Context) {
 		stalled, w := io.Pipe()
 		context.AfterFunc(ctx, func() { _ = w.Close() })
-		_ = cl.UploadLayer(ctx, "default", wire.Layer{Digest: "sha256:" + strings.Repeat("0", 64), Size: 2 << 20}, func() (io.ReadCloser, error) {
+		_, _ = cl.UploadFor(ctx, "default", wire.Blob{Digest: "sha256:" + strings.Repeat("0", 64), Size: 2 << 20}, func() (io.ReadCloser, error) {
 			return io.NopCloser(io.MultiReader(io.LimitReader(rand.Reader, 1<<20), stalled)), nil
 		})
 	})

@@ -214,7 +214,7 @@ func TestJobFinishesOnceThroughLeaderChanges(t *testing.T) {
 	if err := <-drained; err != nil {
 		t.Error(err)
 	}
-	if all := c.executions("long", 1); len(all) != 1 || in.Attempts != 1 || in.Version != 1 || in.ExitCode == nil || *in.ExitCode != 0 || in.Took < length {
+	if all := c.executions("long", 1); len(all) != 1 || in.Attempts != 1 || in.Version != 1 || in.ExitCode == nil || *in.ExitCode != 0 || time.Duration(in.Took) < length {
 		t.Errorf("status %+v after the executions %+v", in, all)
 	}
 	c.awaitStatus("queued", wire.InvocationCancelled)

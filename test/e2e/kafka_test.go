@@ -328,14 +328,14 @@ func (k *kafkaRig) lambdaEvent(t *testing.T) {
 		}
 		return nil
 	})
-	k.succeed(t, "trigger create orders relay --kafka k/orders --format lambda --batch 2 --window 1s --max-concurrency 2 --attempts 2 --min-backoff 10ms --disabled")
+	k.succeed(t, "trigger create orders relay --kafka k/orders --format lambda --batch 2 --window 1s --max-concurrency 2 --attempts 2 --min-backoff 10ms --paused")
 	at := time.Now().Add(time.Minute).Truncate(time.Millisecond)
 	k.produce(t,
 		&kgo.Record{Topic: "orders", Key: []byte{255}, Value: []byte("first"), Timestamp: at, Headers: []kgo.RecordHeader{{Key: "h", Value: []byte{1, 200}}, {Key: "h", Value: []byte("2")}}},
 		&kgo.Record{Topic: "orders", Key: []byte("gone"), Timestamp: at})
 	group := k.lags(t, "orders", 2)
 	k.shows(t, false, "replay is not supported", "trigger replay orders")
-	k.succeed(t, "trigger enable orders")
+	k.succeed(t, "trigger resume orders")
 	want := []lambda.KafkaRecord{
 		{Offset: 1, Key: "/w==", Value: "Zmlyc3Q=", Headers: []map[string]lambda.JSONNumberBytes{{"h": {1, 200}}, {"h": []byte("2")}}},
 		{Offset: 2, Key: "Z29uZQ==", Headers: []map[string]lambda.JSONNumberBytes{}},

@@ -82,10 +82,10 @@ func (k *kafkaRig) positions(t *testing.T) {
 	paused := func(incident string, change func() error) {
 		t.Helper()
 		k.lags(t, "clicks", 0)
-		k.succeed(t, "trigger disable clicks")
+		k.succeed(t, "trigger pause clicks")
 		k.shares(t, "mine")
 		testenv.Within(t, kafkaWait, "Kafka changes", change)
-		k.succeed(t, "trigger enable clicks")
+		k.succeed(t, "trigger resume clicks")
 		k.shows(t, true, incident, "connection list")
 	}
 	k.succeed(t, "trigger create clicks relay --kafka k/clicks --group mine")

@@ -94,7 +94,7 @@ func TestIntegrationProgramsFindTheMachineThatTheyExpect(t *testing.T) {
 	compareProbes(t, parseProbe(awaitLog("probe", "probe stop=")), want)
 
 	shell(t, makeCheckedImage, dir, runtime.GOARCH)
-	deploy("sick", "min: 1\nimage: "+dir+"/checked.tar")
+	deploy("sick", "minInstances: 1\nimage: "+dir+"/checked.tar")
 	awaitLog("sick", "unhealthy, because the image's HEALTHCHECK fails: exit status 1")
 	c.awaitOutput(t, "fails its health check", "status")
 

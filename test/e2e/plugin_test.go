@@ -108,7 +108,7 @@ func TestStockPluginRunsLocally(t *testing.T) {
 			t.Errorf("with flags %v: got %q, %v", flags, out, err)
 		}
 	}
-	if _, err := covey(append(args, "--runtime", "plugin", "--handler", "missing")...); !strings.Contains(fmt.Sprint(err), "NoProgram") {
+	if _, err := covey(append(args, "--runtime", "plugin", "--command", "missing")...); !strings.Contains(fmt.Sprint(err), "NoProgram") {
 		t.Errorf("with a wrong handler: got %v", err)
 	}
 }

@@ -116,8 +116,8 @@ func (c *cluster) awaitQuorum(n *node) {
 // there is no quorum. It must serve from its saved state.
 func TestObserverRestartedWithoutQuorumServes(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 6)                             // three voters, two standbys, one observer
-	v := c.deploy("noted", wire.FunctionSpec{Min: 6}) // one instance on each node
+	c := newCluster(t, 6)                                      // three voters, two standbys, one observer
+	v := c.deploy("noted", wire.FunctionSpec{MinInstances: 6}) // one instance on each node
 	var observer *node
 	voters := map[string]bool{}
 	await(t, formTime, "roles of six nodes", func() error {

@@ -80,7 +80,7 @@ func TestRebootOfAllNodesKeepsTheCluster(t *testing.T) {
 	}
 	c := newCluster(t, 3)
 	c.deploy("noted", wire.FunctionSpec{})
-	c.deploy("warm", wire.FunctionSpec{Min: 3})
+	c.deploy("warm", wire.FunctionSpec{MinInstances: 3})
 	c.awaitHealthy(3, formTime)
 	before := mustStatus(t, c).ClusterID
 	for round := range rounds {

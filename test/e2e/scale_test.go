@@ -26,7 +26,7 @@ func TestMaxAndQueueHoldExactly(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, nodes)
 			queue := uint32(64)
-			c.deploy("held", wire.FunctionSpec{Max: 8, Concurrency: 1, MaxQueued: &queue, IdleTTLMS: 2000, TimeoutMS: 120_000})
+			c.deploy("held", wire.FunctionSpec{MaxInstances: 8, Concurrency: 1, MaxQueued: &queue, IdleTTLMS: 2000, TimeoutMS: 120_000})
 			if nodes > 1 {
 				awaitShares(t, c)
 			}

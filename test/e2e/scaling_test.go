@@ -29,7 +29,7 @@ func TestIntegrationServerThatDoesNotReadGetsMoreInstances(t *testing.T) {
 	t.Parallel()
 	testenv.Program(t, "python3")
 	c, dir := newClusterWith(t, 1, func(int) []string { return nil }), t.TempDir()
-	const manifest = `{name: web, runtime: http, command: python3 server.py, timeout: 5m, max: 2, triggers: {all: {route: "/{path*}", auth: public}}}`
+	const manifest = `{name: web, runtime: http, command: python3 server.py, timeout: 5m, maxInstances: 2, triggers: {all: {route: "/{path*}", auth: public}}}`
 	if err := errors.Join(os.WriteFile(dir+"/server.py", []byte(oneAtATime), 0o644), os.WriteFile(dir+"/covey.yaml", []byte(manifest), 0o644)); err != nil {
 		t.Fatal(err)
 	}

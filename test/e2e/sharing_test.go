@@ -48,7 +48,7 @@ func TestIntegrationInstancesOutgrowTheNode(t *testing.T) {
 	})
 
 	nodetest.Deploy(t, c.client(), "hog/f", program, wire.FunctionSpec{
-		MemoryBytes: 64 << 20, Concurrency: 1, Min: instances, TimeoutMS: 600_000, Env: map[string]string{"GATES": "gates"},
+		MemoryBytes: 64 << 20, Concurrency: 1, MinInstances: instances, TimeoutMS: 600_000, Env: map[string]string{"GATES": "gates"},
 	})
 	c.covey("--data-dir", n.dir, "table", "create", "hog/gates")
 	open := func(gate string) {

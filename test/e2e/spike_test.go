@@ -20,7 +20,7 @@ func TestSpikeReachesTheLimitWithoutTheLeader(t *testing.T) {
 	c.awaitHealthy(3, formTime) // promotions are log writes too
 	queue := uint32(callers)
 	c.deploy("spike", wire.FunctionSpec{
-		Max: limit, Concurrency: concurrency, MaxQueued: &queue, MemoryBytes: 32 << 20, TimeoutMS: 120_000,
+		MaxInstances: limit, Concurrency: concurrency, MaxQueued: &queue, MemoryBytes: 32 << 20, TimeoutMS: 120_000,
 		StartTimeoutMS: 60_000, // they share the processors
 	})
 	awaitShares(t, c)

@@ -14,7 +14,7 @@ import (
 const staticManifest = `
 name: site
 runtime: exec
-handler: /bin/echo called
+command: /bin/echo called
 domains: [site.example]
 triggers:
   folder: {route: "/folder/{path*}", auth: public, staticDir: public}

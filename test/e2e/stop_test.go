@@ -22,7 +22,7 @@ import (
 func TestStoppingSingleNodeRunsNestedCalls(t *testing.T) {
 	t.Parallel()
 	for name, deploy := range map[string]func(*cluster){
-		"limited": func(c *cluster) { c.deploy("inner", wire.FunctionSpec{Max: 1, MaxConcurrency: 1}) },
+		"limited": func(c *cluster) { c.deploy("inner", wire.FunctionSpec{MaxInstances: 1, MaxConcurrency: 1}) },
 		"durable": func(c *cluster) { c.deployDurable("inner", wire.FunctionSpec{}) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -38,7 +38,7 @@ func TestStoppingSingleNodeRunsNestedCalls(t *testing.T) {
 func TestNestedCallReturnsToTheStoppingNode(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, 2, func(i int) []string { return []string{"--node-label", fmt.Sprint("n=", i)} })
-	c.deploy("inner", wire.FunctionSpec{Max: 1, MaxConcurrency: 1, NodeSelector: map[string]string{"n": "1"}})
+	c.deploy("inner", wire.FunctionSpec{MaxInstances: 1, MaxConcurrency: 1, NodeSelector: map[string]string{"n": "1"}})
 	c.deploy("outer", wire.FunctionSpec{TimeoutMS: 120_000, NodeSelector: map[string]string{"n": "0"}})
 	for _, n := range c.nodes {
 		testenv.Until(t, "each node reaches the callee", func() bool {
@@ -89,8 +89,8 @@ func TestRollingRestartsFailNothing(t *testing.T) {
 	c := newClusterWith(t, 3, func(int) []string { return flags })
 	c.awaitHealthy(3, formTime)
 	c.deploy("plain", wire.FunctionSpec{})
-	c.deploy("outer", wire.FunctionSpec{Max: 1, TimeoutMS: 60_000})
-	c.deploy("one", wire.FunctionSpec{Max: 1})
+	c.deploy("outer", wire.FunctionSpec{MaxInstances: 1, TimeoutMS: 60_000})
+	c.deploy("one", wire.FunctionSpec{MaxInstances: 1})
 	c.deploy("serial", wire.FunctionSpec{MaxConcurrency: 1})
 	c.deploySite(t, "site", "--max", "1")
 	admin := c.client()

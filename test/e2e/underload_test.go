@@ -25,7 +25,7 @@ func newUnderLoad(t *testing.T) *underLoad {
 	t.Helper()
 	u := &underLoad{cluster: newCluster(t, 3), ids: map[*node]string{}, functions: map[string]bool{"again": true, "once": false}}
 	for name, idempotent := range u.functions {
-		u.deploy(name, wire.FunctionSpec{Idempotent: idempotent, TimeoutMS: 10_000, Min: uint32(len(u.nodes))})
+		u.deploy(name, wire.FunctionSpec{Idempotent: idempotent, TimeoutMS: 10_000, MinInstances: uint32(len(u.nodes))})
 	}
 	u.awaitHealthy(len(u.nodes), formTime)
 	for _, n := range u.nodes {

@@ -220,7 +220,7 @@ func (c *cluster) checkTogether() {
 	}
 }
 
-// checkLevel waits until the cluster is at this release's feature level.
+// checkLevel waits until the cluster is at this build's feature level.
 func checkLevel(t *testing.T, c *cluster) {
 	t.Helper()
 	await(t, 20*time.Second, "feature level", func() error {
@@ -230,7 +230,7 @@ func checkLevel(t *testing.T, c *cluster) {
 				return err
 			}
 			if s.FeatureLevel != state.FeatureLevel {
-				return fmt.Errorf("%s is at feature level %d, this release knows %d", n.name, s.FeatureLevel, state.FeatureLevel)
+				return fmt.Errorf("%s is at feature level %d, this build knows %d", n.name, s.FeatureLevel, state.FeatureLevel)
 			}
 		}
 		return nil

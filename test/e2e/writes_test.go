@@ -40,7 +40,8 @@ func definitionWrites() []write {
 		{"PUT ~/triggers/{trigger}", "~/triggers/r$N", `{"stream":"data","function":"f","description":"$SHORT"}`, "", atState},
 		{"PUT ~/triggers/{trigger}", "~/triggers/r$N", `{"bus":"data","function":"f","pattern":{"detail":{"a$N":[$NUMBERS]}}}`, "", atState},
 		{"PUT ~/triggers/{trigger}", "~/triggers/r$N", `{"route":"/r$N","function":"f","schema":{"title":"$N","allOf":[$OBJECTS]}}`, "", atState},
-		{"POST ~/triggers/{trigger}/switch", "", `{"on":$BOOL}`, "", never},
+		{"POST ~/triggers/{trigger}/pause", "", "", "", never},
+		{"POST ~/triggers/{trigger}/resume", "", "", "", never},
 		{"PUT ~/sources/{kind}/{source}", "~/sources/queue/q$N", `{"description":"$SHORT"}`, "", atState},
 		{"PUT ~/secrets/{secret}", "~/secrets/s$N", `{"value":"$LONG"}`, "", atState},
 		{"PUT ~/grants/{to}", "~/grants/a$N", `{"permissions":["queue/data: send"]}`, "", atState},
@@ -55,7 +56,7 @@ func definitionWrites() []write {
 func dataWrites() []write {
 	return []write{
 		{"POST /v1/code", "", "$N$HUGE", "", atStorage},
-		{"PUT ~/layers/{digest}", "", "$N$HUGE", "", atStorage},
+		{"POST /v1/code", "/v1/code?app={app}&digest={digest}", "$N$HUGE", "", atStorage},
 		{"PUT ~/tables/{table}/items/{key}", "~/tables/data/items/$N", "$LONG", "", atStorage},
 		{"POST ~/sources/{kind}/{source}/events", "~/sources/queue/data/events", "$N$HUGE", "", atStorage},
 		{"POST ~/sources/{kind}/{source}/events/batch", "~/sources/stream/data/events/batch", `{"events":[{"text":"$LONG"},{"text":"$LONG"}]}`, "", atStorage},
@@ -83,7 +84,7 @@ func dataWrites() []write {
 func unrepeated() []string {
 	return []string{
 		// These store nothing.
-		"POST ~/plan", "POST ~/missing-layers", "POST ~/connections/{connection}/test", "POST ~/connections/{connection}/clear",
+		"POST ~/plan", "POST ~/missing-code", "POST ~/connections/{connection}/test", "POST ~/connections/{connection}/clear",
 		"POST ~/backlog/{waiting}/{queue}/purge", "sqs PurgeQueue", "sqs UntagQueue",
 		// These change something that already counts, within a fixed size.
 		"POST ~/sources/{kind}/{source}/receive", "POST ~/sources/{kind}/{source}/settle", "POST ~/backlog/{waiting}/{queue}/redrive",

@@ -19,6 +19,6 @@ func TestVMArm64ServesAGoFunction(t *testing.T) {
 		"-drive", "if=none,id=disk,format=raw,file="+dir+"/disk", "-device", "nvme,drive=disk,serial=disk"))
 	check(t, err)
 	expectPart(t, "the node runs on arm64", console, `"arch": "arm64"`)
-	expectPart(t, "it has the full sandbox", console, `"sandbox": "limited"`)
+	expectPart(t, "it has the full sandbox", console, `"sandbox": "full"`)
 	expectPart(t, "it serves a Go function", console, "Hello, quail!")
 }

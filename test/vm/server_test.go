@@ -24,7 +24,7 @@ func TestVMOneServer(t *testing.T) {
 	expect(t, "the node serves as soon as systemd has started it",
 		g.run("{\n"+fromGuide(t, "Run it as a service", "systemctl enable")+"} >&2; curl -so /dev/null -w '%{http_code}' localhost:7070/readyz"), "200")
 	l := logIn(g)
-	expectPart(t, "the service has the full sandbox", l.covey("nodes", "-o", "json"), `"sandbox": "limited"`)
+	expectPart(t, "the service has the full sandbox", l.covey("nodes", "-o", "json"), `"sandbox": "full"`)
 	runFunctions(g, l)
 	restartDuringCall(g, l)
 	l.survivePowerCut(g)
@@ -58,12 +58,12 @@ func startByHand(g *guest) {
 	start := func(how string) string { return g.run(string(script) + how) }
 
 	out := start("from_login")
-	expectPart(t, "`sudo covey start --init` has the full sandbox", out, `"sandbox": "limited"`)
+	expectPart(t, "`sudo covey start --init` has the full sandbox", out, `"sandbox": "full"`)
 	expectPart(t, "it leaves the login's cgroup as it was", out, "login: domain []")
 	out = start("from_wrapper")
-	expectPart(t, "a unit with a wrapper script has the full sandbox", out, `"sandbox": "limited"`)
+	expectPart(t, "a unit with a wrapper script has the full sandbox", out, `"sandbox": "full"`)
 	expectPart(t, "it stays within that unit", out, "outside the unit: []")
-	expectPart(t, "a privileged container has the full sandbox", start("from_container"), `"sandbox": "limited"`)
+	expectPart(t, "a privileged container has the full sandbox", start("from_container"), `"sandbox": "full"`)
 }
 
 func runFunctions(g *guest, l *laptop) {

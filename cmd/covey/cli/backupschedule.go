@@ -57,7 +57,7 @@ To be able to restore secrets, variables and access keys, give a --recipient.`,
 			"  covey backup schedule create 's3://backups/covey?endpoint=https://s3.example.com' --every 6h --keep 28",
 		Args: exactly(1, "DESTINATION"),
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			in.Destination, in.EverySeconds = args[0], int64(every/time.Second)
+			in.Destination, in.EveryMS = args[0], every.Milliseconds()
 			backups, err := c.PutBackupSchedule(cmd.Context(), in)
 			if err != nil {
 				return fmt.Errorf("create the backup schedule: %w", err)
@@ -80,7 +80,7 @@ func showBackups(sess *session, b *wire.Backups) error {
 	}
 	t := newTable("destination", s.Destination)
 	t.row("written by", cmp.Or(s.Node, "the leader"))
-	t.row("every", (time.Duration(s.EverySeconds) * time.Second).String())
+	t.row("every", (time.Duration(s.EveryMS) * time.Millisecond).String())
 	t.row("keep", s.Keep)
 	t.row("recipients", strings.Join(s.Recipients, " "))
 	if b.Running != nil {
@@ -102,7 +102,7 @@ func describeBackup(f *wire.BackupFile) string {
 	if f == nil {
 		return "none; see `covey backup --help`"
 	}
-	text := fmt.Sprintf("%v ago, %s, %s", time.Duration(f.AgeSeconds)*time.Second, size(f.Bytes), f.Location)
+	text := fmt.Sprintf("%v ago, %s, %s", time.Duration(f.AgeMS)*time.Millisecond, size(f.Bytes), f.Location)
 	if f.Node != "" {
 		text += " (" + f.Node + ")"
 	}

@@ -132,7 +132,7 @@ func fakeCluster() http.Handler {
 	described := function
 	described.Current = &version
 	described.Placements = []wire.Placement{{
-		Node: "n1", Name: "rack-1", Sandbox: "limited", Load: wire.Load{App: "default", Function: "hello", Version: 2, Instances: 1},
+		Node: "n1", Name: "rack-1", Sandbox: "full", Load: wire.Load{App: "default", Function: "hello", Version: 2, Instances: 1},
 	}}
 
 	mux.HandleFunc("GET /v1/endpoints", func(w http.ResponseWriter, _ *http.Request) { fail(w, 403, wire.CodeDenied) })
@@ -167,7 +167,7 @@ func fakeCluster() http.Handler {
 	reply("DELETE /v1/tokens/t1", 204, nil)
 	reply("POST /v1/nodes/rack-1/drain", 204, nil)
 	reply("GET /v1/nodes", 200, wire.List[wire.NodeStatus]{Items: []wire.NodeStatus{
-		{ID: "n1", Name: "rack-1", Role: "voter", Leader: true, Alive: true, API: "10.0.0.1:7070", Sandbox: "limited", MemoryLimitBytes: 1 << 30, MemoryUsedBytes: 64 << 20, MemoryExpectedBytes: 96 << 20, Runtimes: []string{"go", "python"}, Labels: map[string]string{"zone": "a", "disk": "ssd"}},
+		{ID: "n1", Name: "rack-1", Role: "voter", Leader: true, Alive: true, API: "10.0.0.1:7070", Sandbox: "full", MemoryLimitBytes: 1 << 30, MemoryUsedBytes: 64 << 20, MemoryExpectedBytes: 96 << 20, Runtimes: []string{"go", "python"}, Labels: map[string]string{"zone": "a", "disk": "ssd"}},
 		{ID: "n2", Error: "did not respond", Name: "rack-2", Role: "standby", API: "10.0.0.2:7070", Sandbox: "hidden", Warnings: []string{"no pid namespaces"}},
 	}})
 	reply("GET /v1/status", 200, wire.Status{ClusterID: "c1", Node: "n1", Name: "rack-1", Role: "voter", Quorum: false, Voters: 1, Alive: 1, Started: when})
@@ -180,18 +180,18 @@ func fakeCluster() http.Handler {
 		writeJSON(w, 200, busyTop(r.URL.Query().Get("interval")))
 	})
 	reply("GET /v1/explain/r1", 200, wire.Record{
-		RequestID: "r1", App: "default", Function: "hello", Version: 2, Caller: "t1", Entry: "n1", Start: when, Took: 12 * time.Millisecond,
-		Outcome: "ok", BytesIn: 3, BytesOut: 4, Usage: wire.Usage{Billed: 10 * time.Millisecond, CPU: time.Millisecond, MemoryPeak: 8 << 20, MemoryLimit: 256 << 20},
+		RequestID: "r1", App: "default", Function: "hello", Version: 2, Caller: "t1", Entry: "n1", Start: when, Took: wire.Duration(12 * time.Millisecond),
+		Outcome: "ok", BytesIn: 3, BytesOut: 4, Usage: wire.Usage{Billed: wire.Duration(10 * time.Millisecond), CPU: wire.Duration(time.Millisecond), MemoryPeak: 8 << 20, MemoryLimit: 256 << 20},
 		Attempts: []wire.AttemptRecord{
-			{Node: "n2", Reason: "kept", Took: time.Millisecond, Error: "its queue is full"},
-			{Node: "n9", Reason: "a word of a newer node", Took: time.Millisecond, Error: "connection reset", Started: true},
-			{Node: "n1", Reason: "only", Cold: true, Took: 10 * time.Millisecond, Steps: []wire.Step{
-				{Name: "place", Took: 2 * time.Millisecond},
-				{Name: "fetch", Took: 500 * time.Microsecond},
-				{Name: "spawn", Took: 700 * time.Microsecond},
-				{Name: "handshake", Took: 200 * time.Microsecond},
-				{Name: "init", Took: 100 * time.Microsecond},
-				{Name: "run", Took: 8 * time.Millisecond},
+			{Node: "n2", Reason: "kept", Took: wire.Duration(time.Millisecond), Error: "its queue is full"},
+			{Node: "n9", Reason: "a word of a newer node", Took: wire.Duration(time.Millisecond), Error: "connection reset", Started: true},
+			{Node: "n1", Reason: "only", Cold: true, Took: wire.Duration(10 * time.Millisecond), Steps: []wire.Step{
+				{Name: "place", Took: wire.Duration(2 * time.Millisecond)},
+				{Name: "fetch", Took: wire.Duration(500 * time.Microsecond)},
+				{Name: "spawn", Took: wire.Duration(700 * time.Microsecond)},
+				{Name: "handshake", Took: wire.Duration(200 * time.Microsecond)},
+				{Name: "init", Took: wire.Duration(100 * time.Microsecond)},
+				{Name: "run", Took: wire.Duration(8 * time.Millisecond)},
 			}},
 		},
 	})

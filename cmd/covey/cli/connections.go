@@ -129,8 +129,8 @@ func userStates(c wire.Connection, user wire.ConnectionUser) (lines []string) {
 	case c.State == "degraded" && user.Error != "":
 	case c.State != "ok" && c.State != "degraded":
 		lines = append(lines, cmp.Or(c.Error, c.State))
-	case user.Disabled:
-		lines = append(lines, "disabled")
+	case user.Paused:
+		lines = append(lines, "paused")
 	default:
 		lines = append(lines, "ok")
 	}

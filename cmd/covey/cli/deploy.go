@@ -88,7 +88,7 @@ the traffic moves, it starts as many as the current version is using, where memo
   covey deploy site ./site --domains www.example.com
   covey deploy legacy function.zip --handler lambda_function.lambda_handler
   covey deploy web --image nginx:1.27
-  covey deploy report --image ./report.tar --command app.handler
+  covey deploy report --image ./report.tar --handler app.handler
   covey deploy report ./report --node-selector disk=ssd
   covey deploy hello ./hello --platform linux/amd64,linux/arm64`,
 		Args: between(0, 2, "at most a NAME and a PATH"),
@@ -382,7 +382,7 @@ func upload(ctx context.Context, sess *session, c *client.Client, app string, ar
 		}
 		return withProgress(sess, f, "upload", info.Size()), nil
 	}
-	stored, err := c.UploadFor(ctx, app, open, info.Size())
+	stored, err := c.UploadFor(ctx, app, wire.Blob{Size: uint64(info.Size())}, open)
 	if err != nil {
 		return wire.Artifact{}, fmt.Errorf("upload code: %w", err)
 	}

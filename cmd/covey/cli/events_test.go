@@ -59,7 +59,7 @@ func (c *control) Propose(_ context.Context, cmd *clusterpb.Command) (*clusterpb
 }
 
 // Put discards the code, since no function runs in these tests.
-func (c *control) Put(_ context.Context, _ string, r io.Reader) (string, int64, error) {
+func (c *control) PutCode(_ context.Context, _, _ string, r io.Reader) (string, int64, error) {
 	sum := sha256.New()
 	n, err := io.Copy(sum, r)
 	return "sha256:" + hex.EncodeToString(sum.Sum(nil)), n, err

@@ -34,8 +34,8 @@ esac
 `
 
 const (
-	durableOrder = "  order: {folder: ./f, runtime: exec, handler: run, timeout: 15m, startTimeout: 1m, durable: true}\n"
-	plainOther   = "  other: {folder: ./f, runtime: exec, handler: run}\n"
+	durableOrder = "  order: {folder: ./f, runtime: exec, command: run, timeout: 15m, startTimeout: 1m, durable: true}\n"
+	plainOther   = "  other: {folder: ./f, runtime: exec, command: run}\n"
 )
 
 // shop runs commands against the app shop on a real node.

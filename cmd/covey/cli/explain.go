@@ -162,12 +162,12 @@ func showAttempt(w io.Writer, number int, at *wire.AttemptRecord, node func(stri
 	if rest := unexplained(at); rest > at.Took/50 {
 		steps = append(steps, wire.Step{Name: "other", Took: rest})
 	}
-	var longest time.Duration
+	var longest wire.Duration
 	for _, s := range steps {
 		longest = max(longest, s.Took)
 	}
 	t := &table{}
-	var begin time.Duration
+	var begin wire.Duration
 	for _, s := range steps {
 		t.row("  "+s.Name, "+"+millis(begin), millis(s.Took), stepText(s.Name, number), bar(s.Took, longest))
 		begin += s.Took
@@ -189,7 +189,7 @@ func showAttempt(w io.Writer, number int, at *wire.AttemptRecord, node func(stri
 }
 
 // coldTime returns the time that the call waited for an instance to start.
-func coldTime(steps []wire.Step) (sum time.Duration) {
+func coldTime(steps []wire.Step) (sum wire.Duration) {
 	for _, s := range steps {
 		switch s.Name {
 		case "fetch", "spawn", "handshake", "init":
@@ -201,7 +201,7 @@ func coldTime(steps []wire.Step) (sum time.Duration) {
 
 // unexplained returns the part of an attempt that no step accounts for. Placement
 // precedes the attempt, so it is excluded.
-func unexplained(at *wire.AttemptRecord) time.Duration {
+func unexplained(at *wire.AttemptRecord) wire.Duration {
 	if len(at.Steps) == 0 {
 		return 0
 	}
@@ -257,7 +257,7 @@ func stepText(name string, attempt int) string {
 }
 
 // bar draws a step's duration relative to the longest.
-func bar(d, longest time.Duration) string {
+func bar(d, longest wire.Duration) string {
 	if longest <= 0 || d <= 0 {
 		return ""
 	}

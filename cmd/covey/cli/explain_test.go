@@ -47,7 +47,7 @@ func TestPathSummary(t *testing.T) {
 
 func TestUnattributedTimeIsShown(t *testing.T) {
 	t.Parallel()
-	at := &wire.AttemptRecord{Took: 10 * time.Millisecond, Steps: []wire.Step{{Name: "place", Took: time.Second}, {Name: "run", Took: 6 * time.Millisecond}}}
+	at := &wire.AttemptRecord{Took: wire.Duration(10 * time.Millisecond), Steps: []wire.Step{{Name: "place", Took: wire.Duration(time.Second)}, {Name: "run", Took: wire.Duration(6 * time.Millisecond)}}}
 	var b strings.Builder
 	if err := showAttempt(&b, 1, at, strings.ToUpper); err != nil {
 		t.Fatal(err)

@@ -85,8 +85,8 @@ last 4,096 calls. For the failures of a whole day, see covey invocation list --f
 }
 
 // estimate rounds a duration to two digits.
-func estimate(d time.Duration) string {
-	unit := time.Microsecond
+func estimate(took wire.Duration) string {
+	d, unit := time.Duration(took), time.Microsecond
 	for d >= 100*unit {
 		unit *= 10
 	}

@@ -26,12 +26,12 @@ func registryFlags(cmd *cobra.Command, opts *pull.Options) {
 // uploadImage copies the blobs that the app lacks to the cluster.
 func uploadImage(ctx context.Context, sess *session, c *client.Client, app string, image *pull.Image) error {
 	for _, a := range image.Artifacts {
-		blobs := append(slices.Clone(a.Image.Layers), wire.Layer{Digest: a.Digest, Size: a.Size})
+		blobs := append(slices.Clone(a.Image.Layers), wire.Blob{Digest: a.Digest, Size: a.Size})
 		digests := make([]string, len(blobs))
 		for i, b := range blobs {
 			digests[i] = b.Digest
 		}
-		missing, err := c.MissingLayers(ctx, app, digests)
+		missing, err := c.MissingCode(ctx, app, digests)
 		if err != nil {
 			return fmt.Errorf("look up the image's layers: %w", err)
 		}
@@ -80,9 +80,9 @@ func describeImage(sess *session, image *pull.Image, spec *wire.FunctionSpec) {
 
 // uploadLayer streams one blob to the cluster, which verifies its digest. The client starts
 // the blob again if either connection breaks.
-func uploadLayer(ctx context.Context, sess *session, c *client.Client, app string, image *pull.Image, layer wire.Layer, what string) error {
+func uploadLayer(ctx context.Context, sess *session, c *client.Client, app string, image *pull.Image, layer wire.Blob, what string) error {
 	var source *watchedReader
-	err := c.UploadLayer(ctx, app, layer, func() (io.ReadCloser, error) {
+	_, err := c.UploadFor(ctx, app, layer, func() (io.ReadCloser, error) {
 		r, err := image.Blob(ctx, layer.Digest)
 		if err != nil {
 			return nil, err

@@ -68,7 +68,7 @@ func newImageCluster(t *testing.T) *imageCluster {
 	admin := c.Client()
 	defer admin.Close()
 	testenv.Poll(t, func() error { // the event system starts last
-		_, err := admin.MissingLayers(t.Context(), "shop", []string{"x"})
+		_, err := admin.MissingCode(t.Context(), "shop", []string{"x"})
 		return err
 	})
 	return c
@@ -214,11 +214,12 @@ func (c *imageCluster) checkOtherApp(admin *client.Client, layers []string) {
 			t.Errorf("got %v, want an error with %q", err, text)
 		}
 	}
-	refused(other.UploadLayer(ctx, "other", wire.Layer{Digest: layers[0], Size: 2}, content), "the content has the digest "+own.Digest)
-	if missing, err := other.MissingLayers(ctx, "other", layers); !slices.Equal(missing, layers) {
+	_, err = other.UploadFor(ctx, "other", wire.Blob{Digest: layers[0], Size: 2}, content)
+	refused(err, "the content has the digest "+own.Digest)
+	if missing, err := other.MissingCode(ctx, "other", layers); !slices.Equal(missing, layers) {
 		t.Errorf("another app lacks only %v: %v", missing, err)
 	}
-	_, err = other.MissingLayers(ctx, "shop", layers)
+	_, err = other.MissingCode(ctx, "shop", layers)
 	refused(err, string(wire.CodeDenied))
 	f.Current.Spec.Artifacts[0].Digest = own.Digest
 	_, err = other.Deploy(ctx, "other", "web", wire.DeployRequest{FunctionSpec: f.Current.Spec, NoCheck: true})

@@ -163,7 +163,7 @@ func nodeRole(n *wire.NodeStatus) string {
 }
 
 func nodeTable(nodes ...wire.NodeStatus) *table {
-	t := newTable("NAME", "ID", "STATE", "ROLE", "RELEASE", "API", "SANDBOX", "INSTANCES", "IN FLIGHT", "QUEUED", "MEMORY USED/EXPECTED/LIMIT", "RUNTIMES", "LABELS")
+	t := newTable("NAME", "ID", "STATE", "ROLE", "VERSION", "API", "SANDBOX", "INSTANCES", "IN FLIGHT", "QUEUED", "MEMORY USED/EXPECTED/LIMIT", "RUNTIMES", "LABELS")
 	for _, n := range nodes {
 		memory := "-"
 		if n.MemoryLimitBytes > 0 {

@@ -136,8 +136,8 @@ func size[T ~int | ~int64 | ~uint64](n T) string {
 func trimZero(s string) string { return strings.TrimSuffix(s, ".0") }
 
 // millis formats a duration in milliseconds, with fewer decimals for larger values.
-func millis(d time.Duration) string {
-	ms := float64(d) / float64(time.Millisecond)
+func millis(d wire.Duration) string {
+	ms := d.Millis()
 	switch {
 	case ms >= 100:
 		return strconv.FormatFloat(ms, 'f', 0, 64) + " ms"

@@ -153,7 +153,7 @@ func (r *release) build(ctx context.Context) (err error) {
 
 func (r *release) pack(ctx context.Context, src *build.Source, nodes []wire.Platform) error {
 	sess, spec, code := r.about(src.Manifest.Name), src.Manifest.FunctionSpec, new(packaged)
-	if spec.HealthHost == "" && spec.Health+spec.Env["COVEY_HTTP_HEALTH"] != "" {
+	if spec.HealthHost == "" && spec.Health != "" {
 		spec.HealthHost = firstDomain(r.spec.Triggers, src.Manifest.Name)
 	}
 	dir, err := os.MkdirTemp(r.dir, "")
@@ -172,7 +172,7 @@ func (r *release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 		if err != nil {
 			return err
 		}
-		spec.Runtime, spec.Base, spec.Handler = made.Runtime, made.Base, made.Handler
+		spec.Runtime, spec.Base, spec.Handler, spec.Command = made.Runtime, made.Base, made.Handler, made.Command
 		spec.Env, spec.Artifacts, code.files = made.Env, nil, made.Artifacts
 		for _, file := range made.Artifacts {
 			own, err := hashFile(file.Path)
@@ -248,15 +248,15 @@ func (r *release) serveTemplate(ctx context.Context, function string, routes []w
 	return nil
 }
 
-func hashFile(path string) (wire.Layer, error) {
+func hashFile(path string) (wire.Blob, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return wire.Layer{}, fmt.Errorf("read code: %w", err)
+		return wire.Blob{}, fmt.Errorf("read code: %w", err)
 	}
 	defer f.Close()
 	sum := sha256.New()
 	size, err := io.Copy(sum, f)
-	return wire.Layer{Digest: fmt.Sprintf("sha256:%x", sum.Sum(nil)), Size: uint64(size)}, err
+	return wire.Blob{Digest: fmt.Sprintf("sha256:%x", sum.Sum(nil)), Size: uint64(size)}, err
 }
 
 // compare gets the plan from the cluster.
@@ -383,11 +383,11 @@ func (r *release) send(ctx context.Context, sess *session, code *packaged, spec 
 
 // sendParts uploads a function's code and its dependencies, as far as the app lacks them.
 func (r *release) sendParts(ctx context.Context, sess *session, file build.Artifact, a wire.Artifact) error {
-	missing, err := r.c.MissingLayers(ctx, r.app, []string{a.Digest, a.Dependencies.Digest})
-	for i, part := range []wire.Layer{*a.Dependencies, {Digest: a.Digest, Size: a.Size}} {
+	missing, err := r.c.MissingCode(ctx, r.app, []string{a.Digest, a.Dependencies.Digest})
+	for i, part := range []wire.Blob{*a.Dependencies, {Digest: a.Digest, Size: a.Size}} {
 		if what := []string{"dependencies", "code"}[i]; err == nil && slices.Contains(missing, part.Digest) {
 			sess.say("uploading %s of %s", size(part.Size), what)
-			err = r.c.UploadLayer(ctx, r.app, part, func() (io.ReadCloser, error) {
+			_, err = r.c.UploadFor(ctx, r.app, part, func() (io.ReadCloser, error) {
 				f, err := os.Open([]string{file.Dependencies, file.Path}[i])
 				return withProgress(sess, f, what, int64(part.Size)), err
 			})

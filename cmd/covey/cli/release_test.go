@@ -41,7 +41,7 @@ func drawApp(random *rand.Rand) (file map[string]any, topics map[string]string) 
 		} else if len(targets) == 0 {
 			continue
 		}
-		triggers[name] = map[string]any{kind: source, "to": one(targets...), "disabled": random.IntN(3) == 0}
+		triggers[name] = map[string]any{kind: source, "to": one(targets...), "paused": random.IntN(3) == 0}
 		if kind == "topic" {
 			topics[name] = source
 		}

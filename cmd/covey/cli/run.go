@@ -236,7 +236,7 @@ func (f *localFunction) update(ctx context.Context) (err error) {
 	f.builds = false
 	for _, m := range r.file.Functions {
 		m.Name, f.builds, f.job = cmp.Or(f.name, m.Name), f.builds || m.Build != "", m.Job
-		m.NodeSelector, m.Provisioned, m.Min, m.MaxConcurrency, m.Domains = nil, nil, 0, 0, nil // they describe the real cluster
+		m.NodeSelector, m.Provisioned, m.MinInstances, m.MaxConcurrency, m.Domains = nil, nil, 0, 0, nil // they describe the real cluster
 		f.follow(m.Name)
 	}
 	err = r.build(ctx)
@@ -437,10 +437,10 @@ func (f *localFunction) rebuild(ctx context.Context) {
 	case err != nil:
 		f.say("%v\nstill serving version %d", err, previous[f.name])
 	case f.name == "":
-		f.say("app %s is up to date after %s", f.app, millis(time.Since(begin)))
+		f.say("app %s is up to date after %s", f.app, millis(wire.Duration(time.Since(begin))))
 	case f.versions[f.name] == previous[f.name]:
 		f.say("version %d is up to date", previous[f.name])
 	default:
-		f.say("version %d is ready after %s", f.versions[f.name], millis(time.Since(begin)))
+		f.say("version %d is ready after %s", f.versions[f.name], millis(wire.Duration(time.Since(begin))))
 	}
 }

@@ -82,7 +82,7 @@ func (out runPrinter) localCall(c localrun.Call) {
 	if out.json() {
 		response := map[string]any{
 			"time": time.Now(), "request_id": c.RequestID, "method": c.Method, "path": c.Path,
-			"status": c.Status, "bytes": c.Bytes, "cold": c.Cold, "took_ns": c.Took,
+			"status": c.Status, "bytes": c.Bytes, "cold": c.Cold, "took_ms": wire.Duration(c.Took),
 		}
 		if c.Err != nil {
 			response["problem"] = rest.FailureOf(c.Err).Problem(c.RequestID)
@@ -99,7 +99,7 @@ func (out runPrinter) localCall(c localrun.Call) {
 		start = "cold: " + stepSummary(c.Steps)
 	}
 	out.say("%s %s %s %s, %s, %s, %s", out.color(gray, time.Now().Format("15:04:05")), out.color(gray, "call "),
-		c.Method+" "+c.Path, status, size(c.Bytes), millis(c.Took), start)
+		c.Method+" "+c.Path, status, size(c.Bytes), millis(wire.Duration(c.Took)), start)
 	if c.Err == nil {
 		return
 	}
@@ -114,7 +114,7 @@ func stepSummary(steps []plugins.Step) string {
 	var parts []string
 	for _, step := range steps {
 		if step.Took > 0 {
-			parts = append(parts, step.Name+" "+millis(step.Took))
+			parts = append(parts, step.Name+" "+millis(wire.Duration(step.Took)))
 		}
 	}
 	return strings.Join(parts, ", ")

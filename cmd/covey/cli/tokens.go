@@ -107,7 +107,7 @@ func (g tokenCommands) createToken(cmd *cobra.Command, c *client.Client, in *tok
 	if cmd.Flags().Changed("app") && in.app == "" {
 		return usagef("--app does not limit a token; use --only-app")
 	}
-	seconds := int64(in.ttl / time.Second)
+	ttl := in.ttl.Milliseconds()
 	var secret string
 	var response any
 	switch in.kind {
@@ -115,7 +115,7 @@ func (g tokenCommands) createToken(cmd *cobra.Command, c *client.Client, in *tok
 		if len(in.scopes) > 0 || in.app != "" || in.forever {
 			return usagef("--scope, --only-app and --forever apply only to API tokens and access keys")
 		}
-		token, err := c.CreateJoinToken(cmd.Context(), wire.JoinTokenRequest{TTLSeconds: seconds, Uses: in.uses})
+		token, err := c.CreateJoinToken(cmd.Context(), wire.JoinTokenRequest{TTLMS: ttl, Uses: in.uses})
 		if err != nil {
 			return fmt.Errorf("create join token: %w", err)
 		}
@@ -128,10 +128,10 @@ func (g tokenCommands) createToken(cmd *cobra.Command, c *client.Client, in *tok
 			return usagef("--uses applies only to join tokens")
 		}
 		if in.forever {
-			seconds = -1
+			ttl = -1
 		}
 		token, err := c.CreateToken(cmd.Context(), wire.TokenRequest{
-			Kind: in.kind, Description: in.description, Scopes: in.scopes, App: in.app, TTLSeconds: seconds,
+			Kind: in.kind, Description: in.description, Scopes: in.scopes, App: in.app, TTLMS: ttl,
 		})
 		if err != nil {
 			return fmt.Errorf("create token: %w", err)

@@ -157,7 +157,7 @@ func millisCell(ms *float64) string {
 	case *ms < 1:
 		return fmt.Sprintf("%.2f ms", *ms)
 	default:
-		return millis(time.Duration(*ms * float64(time.Millisecond)))
+		return millis(wire.Duration(time.Duration(*ms * float64(time.Millisecond))))
 	}
 }
 

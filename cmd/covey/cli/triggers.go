@@ -30,7 +30,7 @@ func (g triggerCommands) triggerCommand() *cobra.Command {
 route. You can also declare triggers in covey.yaml, and "covey deploy" creates them.`,
 	}
 	cmd.AddCommand(g.createCommand(), g.listCommand("trigger"), g.showCommand("trigger"),
-		g.switchCommand(true), g.switchCommand(false), g.replayCommand(), g.deleteCommand("trigger"))
+		g.pauseCommand(true), g.pauseCommand(false), g.replayCommand(), g.deleteCommand("trigger"))
 	return cmd
 }
 
@@ -154,8 +154,8 @@ func triggerText(s *wire.TriggerSpec) string {
 	default:
 		text += s.Function
 	}
-	if s.Disabled {
-		text += " (disabled)"
+	if s.Paused {
+		text += " (paused)"
 	}
 	return text
 }
@@ -183,13 +183,13 @@ func (g triggerCommands) listCommand(word string) *cobra.Command {
 					found = append(found, t)
 				}
 			}
-			t := newTable("TRIGGER", "SOURCE", "FUNCTION", "ENABLED", "UPDATED", "LAST RUN", "NEXT RUN")
+			t := newTable("TRIGGER", "SOURCE", "FUNCTION", "PAUSED", "UPDATED", "LAST RUN", "NEXT RUN")
 			for _, f := range found {
 				last, next := "", ""
 				if f.Schedule != "" {
 					last, next = cell(f.Last), cell(f.Next)
 				}
-				t.row(f.App+"/"+f.Name, fromText(&f.TriggerSpec), f.Function, !f.Disabled, f.Updated, last, next)
+				t.row(f.App+"/"+f.Name, fromText(&f.TriggerSpec), f.Function, f.Paused, f.Updated, last, next)
 			}
 			return g.printTable(t, found)
 		}),
@@ -203,13 +203,13 @@ func (g triggerCommands) showCommand(word string) *cobra.Command {
 	return g.resource(word).showCommand("Show all settings of a "+word, (*client.Client).Trigger)
 }
 
-func (g triggerCommands) switchCommand(on bool) *cobra.Command {
-	word, short := "disable", "Disable a trigger; events from its source are queued"
-	if on {
-		word, short = "enable", "Enable a trigger"
+func (g triggerCommands) pauseCommand(pause bool) *cobra.Command {
+	word, short, change := "resume", "Resume a paused trigger", (*client.Client).ResumeTrigger
+	if pause {
+		word, short, change = "pause", "Pause a trigger; events from its source are queued", (*client.Client).PauseTrigger
 	}
 	return g.resource("trigger").namedCommand(word, short, func(ctx context.Context, c *client.Client, app, name string) error {
-		_, err := c.SwitchTrigger(ctx, app, name, on)
+		_, err := change(c, ctx, app, name)
 		if err == nil {
 			g.say("%sd %s/%s", word, app, name)
 		}

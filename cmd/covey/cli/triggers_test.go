@@ -12,7 +12,7 @@ func TestPauseOutlastsReleasesAndKeepsItsBacklog(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
 	s.want(ExitOK, s.deploy(fmt.Sprintf(forwarder, "old", "sale")), "")
-	s.want(ExitOK, "trigger disable old", "")
+	s.want(ExitOK, "trigger pause old", "")
 	s.want(ExitOK, s.deploy(fmt.Sprintf(forwarder, "new", "sale"))+" --yes", "trigger new stays paused")
 	s.want(ExitOK, s.deploy(fmt.Sprintf(forwarder, "new", "refund")), "trigger new stays paused")
 	s.want(ExitOK, `topic publish money -d {"kind":"refund"}`, "")
@@ -20,10 +20,10 @@ func TestPauseOutlastsReleasesAndKeepsItsBacklog(t *testing.T) {
 	s.want(ExitOK, "rollback --app shop --no-check", "trigger new stays paused")
 	s.await("status", "triggers are paused: shop/new")
 
-	s.want(ExitOK, "trigger enable new", "")
+	s.want(ExitOK, "trigger resume new", "")
 	s.await("queue peek books", "refund") // which the pattern no longer selects
 	s.want(ExitOK, "rollback --app shop --no-check --to 3", "")
-	s.want(ExitOK, "trigger list", "queue/books +yes")
+	s.want(ExitOK, "trigger list", "queue/books +no")
 }
 
 func TestBucketEventMatchesRulesForS3OnABus(t *testing.T) {

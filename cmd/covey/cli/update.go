@@ -50,19 +50,11 @@ The next covey deploy replaces all settings, so also record lasting changes in c
 	return cmd
 }
 
-// specField returns the field of wire.FunctionSpec that holds a setting.
-func specField(s setting.Setting) string {
-	if s.Name == "command" {
-		return "handler"
-	}
-	return s.Field()
-}
-
 // updatable returns the settings that can change while the code stays the same.
 func updatable(m *manifest.Manifest) setting.List {
 	fields := setting.StructOf(new(wire.FunctionSpec))
 	return slices.DeleteFunc(m.Settings(), func(s setting.Setting) bool {
-		return s.Name == "runtime" || s.Name == "base" || !fields[specField(s)].IsValid()
+		return s.Name == "runtime" || s.Name == "base" || !fields[s.Field()].IsValid()
 	})
 }
 
@@ -84,7 +76,7 @@ func (f *functionFlags) patch(unset []string) (map[string]any, error) {
 	patch, settings := map[string]any{}, updatable(m)
 	for _, s := range settings {
 		if given.Has(s) {
-			patch[specField(s)] = values[specField(s)]
+			patch[s.Field()] = values[s.Field()]
 		}
 	}
 	for _, item := range unset {
@@ -96,7 +88,7 @@ func (f *functionFlags) patch(unset []string) (map[string]any, error) {
 		if name == "rate" {
 			patch["burst"] = nil
 		}
-		field := specField(settings[i])
+		field := settings[i].Field()
 		if entries, ok := patch[field].(map[string]any); !isEntry {
 			patch[field] = nil
 		} else if ok {

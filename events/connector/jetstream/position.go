@@ -79,7 +79,7 @@ func (c *client) attach(ctx context.Context, js jetstream.JetStream, f *connecto
 	config, incidents := configOf(f), []error(nil)
 	if saved.Stream != 0 {
 		incidents = saved.compare(f, s, info, &config)
-	} else if unread == nil && info != nil && info.Delivered.Consumer == 0 { // it has waited for a disabled trigger
+	} else if unread == nil && info != nil && info.Delivered.Consumer == 0 { // it has waited for a paused trigger
 		incidents = checkpoint{Stream: s.Created.UnixNano(), Consumer: info.Created.UnixNano(), Passed: info.Delivered.Stream}.compare(f, s, info, &config)
 	}
 	for _, incident := range incidents {

@@ -144,7 +144,7 @@ func (c *client) Consume(ctx context.Context, f *connector.Feed, sink connector.
 	err = g.kafka.LeaveGroupContext(leaving) // commits, through revoked
 	abort()                                  // or Close would wait for a rebalance or a silent broker
 	g.kafka.Close()
-	_, _, _ = g.compare(leaving) // a disabled trigger's group may expire
+	_, _, _ = g.compare(leaving) // a paused trigger's group may expire
 	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {
 		err = cause
 	}

@@ -56,7 +56,7 @@ func (c *client) explain(err error) error {
 		fix = "the listener has no SASL, so remove the user and the password"
 	case inflated:
 		return connector.Explain(fmt.Errorf("partition %d waits at a batch that decompresses to over %d MiB", batch.Partition, maxInflated>>20),
-			fmt.Sprintf("disable the trigger, move its group to offset %d with kafka-consumer-groups.sh --reset-offsets, and enable it", batch.NextOffset))
+			fmt.Sprintf("pause the trigger, move its group to offset %d with kafka-consumer-groups.sh --reset-offsets, and resume it", batch.NextOffset))
 	case err == nil, answered, lost, errors.Is(err, errStore), errors.Is(err, context.Canceled):
 		return err
 	case errors.Is(err, context.DeadlineExceeded):

@@ -169,7 +169,7 @@ func (r *runState) reload(view *state.View) {
 
 func (r *runState) report(t *clusterpb.Trigger, err error) {
 	if err != nil {
-		r.Logger.Error().Err(err).Str("trigger", t.GetApp()+"/"+t.GetName()).Msg("this release cannot parse the schedule")
+		r.Logger.Error().Err(err).Str("trigger", t.GetApp()+"/"+t.GetName()).Msg("this build cannot parse the schedule")
 	}
 }
 
@@ -200,7 +200,7 @@ func (e *entry) update(t *clusterpb.Trigger) error {
 		return err
 	}
 	e.resumed = e.resumed || e.paused
-	e.trigger, e.schedule, e.paused = t, plan, t.GetDisabled()
+	e.trigger, e.schedule, e.paused = t, plan, t.GetPaused()
 	e.last, e.due = time.Time{}, time.Time{}
 	return nil
 }

@@ -138,7 +138,7 @@ func TestPausedOrChangedScheduleDoesNotCatchUp(t *testing.T) {
 		w.schedule("*/5 * * * *", nil)
 		defer w.lead()()
 		time.Sleep(6 * time.Minute)
-		w.schedule("*/5 * * * *", func(t *clusterpb.Trigger) { t.Disabled = true })
+		w.schedule("*/5 * * * *", func(t *clusterpb.Trigger) { t.Paused = true })
 		time.Sleep(16 * time.Minute)
 		w.schedule("*/5 * * * *", nil)
 		time.Sleep(time.Minute)

@@ -169,11 +169,11 @@ func (s *source) schema(e ast.Expr) object {
 		return object{"type": "string"}
 	case "bool":
 		return object{"type": "boolean"}
-	case "int", "int32", "int64", "time.Duration":
+	case "int", "int32", "int64":
 		return object{"type": "integer"}
 	case "uint32", "uint64":
 		return object{"type": "integer", "minimum": 0}
-	case "float64":
+	case "float64", "Duration":
 		return object{"type": "number"}
 	case "time.Time":
 		return object{"type": "string", "format": "date-time"}

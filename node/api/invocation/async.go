@@ -128,7 +128,7 @@ func (s *Handler) listInvocations(c *rest.Request) error {
 func invocationToWire(app state.AppName, s *async.Status) wire.Invocation {
 	return wire.Invocation{
 		ID: s.ID, App: string(app), Function: s.Function, Version: s.Version, Status: s.Status, Attempts: s.Attempts, Reason: s.Reason,
-		Accepted: s.Accepted, Next: s.Next, Finished: s.Finished, Node: s.Node, Took: s.Took,
+		Accepted: s.Accepted, Next: s.Next, Finished: s.Finished, Node: s.Node, Took: wire.Duration(s.Took),
 		HTTPStatus: s.HTTPStatus, ContentType: s.ContentType, Bytes: s.Bytes, Error: s.Error, Job: s.Job, ExitCode: s.ExitCode,
 	}
 }

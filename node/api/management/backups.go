@@ -62,7 +62,7 @@ func (s *Backups) put(c *rest.Request) error {
 	if err := s.Scheduler.Set(c.R.Context(), in); err != nil {
 		return err
 	}
-	c.AuditDetail(fmt.Sprintf("destination=%s every_seconds=%d keep=%d recipients=%d", in.Destination, in.EverySeconds, in.Keep, len(in.Recipients)))
+	c.AuditDetail(fmt.Sprintf("destination=%s every_ms=%d keep=%d recipients=%d", in.Destination, in.EveryMS, in.Keep, len(in.Recipients)))
 	return c.Reply(http.StatusOK, s.Scheduler.Describe(s.Control.View()))
 }
 

@@ -68,8 +68,8 @@ type ConnectionUser struct {
 	Lag uint64 `json:"lag"`
 	// RetainedBytes is the write-ahead log that a replication slot holds back.
 	RetainedBytes uint64 `json:"retained_bytes,omitempty"`
-	// Disabled means that the trigger is disabled.
-	Disabled bool `json:"disabled,omitempty"`
+	// Paused means that the trigger is paused.
+	Paused bool `json:"paused,omitempty"`
 	// Error is the first of Problems, as one line.
 	Error string `json:"error,omitempty"`
 	// Problems are current. Incidents, such as gaps, have happened and stay until they are cleared.
@@ -159,7 +159,7 @@ func (s Connections) viewer(c *rest.Request) func(*state.View, *clusterpb.Connec
 			out.State, out.Error = "paused", err.Error()
 		}
 		for _, f := range status.Feeds {
-			user := ConnectionUser{Name: f.Name, Group: f.ServerGroup(), Lag: f.Lag, Disabled: f.Trigger.GetDisabled()}
+			user := ConnectionUser{Name: f.Name, Group: f.ServerGroup(), Lag: f.Lag, Paused: f.Trigger.GetPaused()}
 			for _, p := range f.Problems {
 				user.Error, user.Problems = cmp.Or(user.Error, p.String()), append(user.Problems, ConnectionProblem(p))
 			}

@@ -32,12 +32,9 @@ import (
 
 // Code stores uploaded code.
 type Code interface {
-	// Put returns once the code is durably replicated. app is the app that the caller is
-	// confined to, if any.
-	Put(ctx context.Context, app string, r io.Reader) (digest string, size int64, err error)
-	// PutLayer is like Put for a blob of an app's image. It returns blob.ErrMismatch if the
-	// content does not have the digest d.
-	PutLayer(ctx context.Context, app string, d blob.Digest, r io.Reader) (size int64, err error)
+	// PutCode returns once the code is durably replicated. app, if set, pays for it. If want is set
+	// and is not the content's digest, the error is blob.ErrMismatch.
+	PutCode(ctx context.Context, app, want string, r io.Reader) (digest string, size int64, err error)
 	// Owned returns the sizes of those digests that an app has uploaded or deployed.
 	Owned(ctx context.Context, app string, digests []string) (map[string]uint64, error)
 	// Missing returns those digests that no reachable node has.
@@ -126,20 +123,15 @@ func (s *Functions) Routes() []rest.Route {
 			Method: "GET", Path: "/v1/platforms", Action: auth.Read, On: rest.OnVisible, Handle: s.listPlatforms,
 			Out: wire.List[wire.Platform]{}, Params: "label",
 		},
-		// Upload stores code durably. A token for a prefix of apps must name the app.
+		// Upload stores code durably. A token for a prefix of apps must name the app. Each blob of an image, or of
+		// code with dependencies, needs app and digest. It may then have 4 GiB, and waits an hour for its deploy.
 		{
 			Method: "POST", Path: "/v1/code", Action: auth.Deploy, On: rest.OnVisible, Unaudited: true, Handle: s.uploadCode,
-			In: rest.Media("*/*"), Out: wire.Upload{}, Status: 201, Params: "app",
+			In: rest.Media("*/*"), Out: wire.Upload{}, Status: 201, Params: "app digest",
 		},
-		// UploadLayer uploads a layer or the configuration of an image. The body may have 4 GiB and must match the digest.
-		// Unless a version uses it within an hour, it expires.
+		// MissingCode finds the blobs that an app has neither uploaded nor deployed, even if another app has them.
 		{
-			Method: "PUT", Path: "/v1/apps/{app}/layers/{digest}", Action: auth.Deploy, Unaudited: true, Handle: s.uploadLayer,
-			In: rest.Media("*/*"), Out: wire.Upload{}, Status: 201,
-		},
-		// MissingLayers finds the layers that an app has neither uploaded nor deployed, even if another app has them.
-		{
-			Method: "POST", Path: "/v1/apps/{app}/missing-layers", Action: auth.Deploy, Unaudited: true, Handle: s.missingLayers,
+			Method: "POST", Path: "/v1/apps/{app}/missing-code", Action: auth.Deploy, Unaudited: true, Handle: s.missingCode,
 			In: wire.Digests{}, Out: wire.Digests{},
 		},
 		// AWSSDK describes the SDKs that nodes provide to functions. It is empty if there are none.
@@ -334,37 +326,42 @@ func (s *Functions) deleteVersion(c *rest.Request) error {
 // uploadCode serves POST /v1/code. It stores the body as a blob and responds once that
 // is durable.
 func (s *Functions) uploadCode(c *rest.Request) error {
-	app := c.Caller.AppOr(c.R.URL.Query().Get("app")) // it pays for the upload, and only it can deploy that
-	if c.Caller.App == "" {
-		app = ""
-	} else if state.CheckAppName(state.AppName(app)) != nil {
+	query, limit := c.R.URL.Query(), s.MaxCode
+	app, want := c.Caller.AppOr(query.Get("app")), query.Get("digest") // the app pays for the upload, and only it can deploy that
+	switch err := state.CheckAppName(state.AppName(app)); {
+	case c.Caller.App == "" && want == "":
+		app = "" // the deploy charges it, so an operator can deploy while the event system is unavailable
+	case err != nil && c.Caller.App != "":
 		return fmt.Errorf("%w: it is limited to the apps %s, so name one of them with ?app=", auth.ErrDenied, c.Caller.App)
-	}
-	return s.upload(c, s.MaxCode, func(body io.Reader) (string, int64, error) {
-		return s.Code.Put(c.R.Context(), app, body)
-	})
-}
-
-// uploadLayer serves PUT …/layers/{digest}, which is uploadCode for a blob of an image.
-func (s *Functions) uploadLayer(c *rest.Request) error {
-	d, err := blob.ParseDigest(c.R.PathValue("digest"))
-	if err != nil {
+	case err != nil:
 		return rest.BadRequest(err.Error())
+	case want != "":
+		limit = state.MaxLayerBytes
 	}
-	if err := state.CheckAppName(rest.AppOf(c.R)); err != nil {
-		return rest.BadRequest(err.Error())
+	if c.R.ContentLength > limit {
+		return &http.MaxBytesError{Limit: limit}
 	}
-	return s.upload(c, state.MaxLayerBytes, func(body io.Reader) (string, int64, error) {
-		size, err := s.Code.PutLayer(c.R.Context(), string(rest.AppOf(c.R)), d, body)
-		if errors.Is(err, blob.ErrMismatch) && !errors.Is(err, blob.ErrNotDurable) {
-			err = rest.BadRequest(err.Error())
+	if c.R.ContentLength == 0 {
+		return rest.BadRequest("the body is empty")
+	}
+	body := idleio.NewReader(c.W, http.MaxBytesReader(c.W, c.R.Body, limit), s.BodyTimeout)
+	digest, size, err := s.Code.PutCode(c.R.Context(), app, want, body)
+	switch {
+	case body.Err() != nil: // report the failed upload rather than the store error that it caused
+		if _, ok := errors.AsType[*http.MaxBytesError](body.Err()); ok {
+			return body.Err()
 		}
-		return d.String(), size, err
-	})
+		return rest.BodyError(body.Err())
+	case errors.Is(err, blob.ErrMismatch) && !errors.Is(err, blob.ErrNotDurable):
+		return rest.BadRequest(err.Error())
+	case err != nil:
+		return fmt.Errorf("store code: %w", err)
+	}
+	return c.Reply(http.StatusCreated, wire.Upload{Digest: digest, Size: size})
 }
 
-// missingLayers serves POST …/missing-layers.
-func (s *Functions) missingLayers(c *rest.Request) error {
+// missingCode serves POST …/missing-code.
+func (s *Functions) missingCode(c *rest.Request) error {
 	var in wire.Digests
 	if err := c.Decode(&in); err != nil {
 		return err
@@ -378,29 +375,6 @@ func (s *Functions) missingLayers(c *rest.Request) error {
 	}
 	missing := slices.DeleteFunc(append([]string{}, in.Digests...), func(d string) bool { _, ok := owned[d]; return ok })
 	return c.Reply(http.StatusOK, wire.Digests{Digests: missing})
-}
-
-// upload passes a body of at most limit bytes to put.
-func (s *Functions) upload(c *rest.Request, limit int64, put func(io.Reader) (digest string, size int64, err error)) error {
-	if c.R.ContentLength > limit {
-		return &http.MaxBytesError{Limit: limit}
-	}
-	if c.R.ContentLength == 0 {
-		return rest.BadRequest("the body is empty")
-	}
-	body := idleio.NewReader(c.W, http.MaxBytesReader(c.W, c.R.Body, limit), s.BodyTimeout)
-	digest, size, err := put(body)
-	if body.Err() != nil {
-		// Report the failed upload rather than the store error that it caused.
-		if _, ok := errors.AsType[*http.MaxBytesError](body.Err()); ok {
-			return body.Err()
-		}
-		return rest.BodyError(body.Err())
-	}
-	if err != nil {
-		return fmt.Errorf("store code: %w", err)
-	}
-	return c.Reply(http.StatusCreated, wire.Upload{Digest: digest, Size: size})
 }
 
 // listPlatforms serves GET /v1/platforms.

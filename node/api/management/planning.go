@@ -87,7 +87,7 @@ func (s *Releases) askServers(c *rest.Request, p *deploy.Plan) error {
 		switch r := put.GetResource(); {
 		case r.GetConnection() != nil:
 			err = s.checkConnection(c, p, r.GetConnection())
-		case r.GetSource() != nil || r.GetTrigger() != nil && !r.GetTrigger().GetDisabled():
+		case r.GetSource() != nil || r.GetTrigger() != nil && !r.GetTrigger().GetPaused():
 			err = s.Triggers.checkFeed(c, p.After, r.GetTrigger(), r.GetSource())
 		}
 		if err != nil {
@@ -110,7 +110,7 @@ func (s *Releases) checkConnection(c *rest.Request, p *deploy.Plan, to *clusterp
 		}
 	}
 	for _, t := range p.Before.Triggers(app) {
-		if _, from := state.RemoteOf(t); from.GetConnection() == to.GetName() && p.After.Trigger(app, t.GetName()) == t && !t.GetDisabled() {
+		if _, from := state.RemoteOf(t); from.GetConnection() == to.GetName() && p.After.Trigger(app, t.GetName()) == t && !t.GetPaused() {
 			problems = append(problems, s.Triggers.checkFeed(c, p.After, unstamped(t), nil))
 		}
 	}

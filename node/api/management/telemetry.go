@@ -271,7 +271,31 @@ func (s *Telemetry) explain(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	return c.Reply(http.StatusOK, record)
+	return c.Reply(http.StatusOK, recordView(record))
+}
+
+func recordView(r *invoke.Record) wire.Record {
+	out := wire.Record{
+		RequestID: r.RequestID, App: r.App, Function: r.Function, Version: r.Version, Caller: r.Caller,
+		Queue: r.Queue, EarlierAttempts: r.Earlier, Method: r.Method, Path: r.Path, Status: r.Status, Keyed: r.Keyed,
+		Entry: string(r.Entry), Start: r.Start, Took: wire.Duration(r.Took), Outcome: r.Outcome, Error: r.Error,
+		BytesIn: r.BytesIn, BytesOut: r.BytesOut, Attempts: []wire.AttemptRecord{},
+		Usage: wire.Usage{
+			Billed: wire.Duration(r.Usage.Billed), Init: wire.Duration(r.Usage.Init), CPU: wire.Duration(r.Usage.CPU),
+			MemoryLimit: r.Usage.MemoryLimit, MemoryPeak: r.Usage.MemoryPeak,
+		},
+	}
+	for _, a := range r.Attempts {
+		steps := make([]wire.Step, len(a.Steps))
+		for i, s := range a.Steps {
+			steps[i] = wire.Step{Name: s.Name, Took: wire.Duration(s.Took)}
+		}
+		out.Attempts = append(out.Attempts, wire.AttemptRecord{
+			Node: string(a.Node), Reason: a.Reason, Cold: a.Cold, Steps: steps, Took: wire.Duration(a.Took),
+			Error: a.Error, Started: a.Started, TimedOut: a.TimedOut,
+		})
+	}
+	return out
 }
 
 // lineWriter writes NDJSON with keep-alive lines. It is safe for concurrent use.

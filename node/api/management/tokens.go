@@ -152,8 +152,8 @@ func (s *Tokens) createToken(c *rest.Request) error {
 	out := wire.NewToken{Secret: secret, Token: wire.Token{
 		ID: token.GetId(), Kind: in.Kind, Description: in.Description, Scopes: in.Scopes, App: in.App, Created: now,
 	}}
-	if in.TTLSeconds >= 0 {
-		ttl := time.Duration(in.TTLSeconds) * time.Second
+	if in.TTLMS >= 0 {
+		ttl := time.Duration(in.TTLMS) * time.Millisecond
 		if ttl == 0 {
 			ttl = defaultTokenTTL
 		}
@@ -211,12 +211,12 @@ func (s *Tokens) createJoinToken(c *rest.Request) error {
 	if err := c.Decode(&in); err != nil {
 		return err
 	}
-	if in.TTLSeconds < 0 || in.Uses < 0 {
-		return rest.BadRequest("ttl_seconds and uses must not be negative")
+	if in.TTLMS < 0 || in.Uses < 0 {
+		return rest.BadRequest("ttl_ms and uses must not be negative")
 	}
 	ttl := defaultJoinTTL
-	if in.TTLSeconds > 0 {
-		ttl = min(time.Duration(in.TTLSeconds)*time.Second, maxJoinTTL)
+	if in.TTLMS > 0 {
+		ttl = min(time.Duration(in.TTLMS)*time.Millisecond, maxJoinTTL)
 	}
 	token, err := s.Members.CreateJoinToken(c.R.Context(), ttl, max(in.Uses, 1))
 	if err != nil {

@@ -80,9 +80,10 @@ func (s *Triggers) Routes() []rest.Route {
 		{Method: "DELETE", Path: trigger, Action: auth.Deploy, Handle: s.deleteTrigger, Params: "If-Match"},
 		// Replay replays a source's retained events to a trigger.
 		{Method: "POST", Path: trigger + "/replay", Action: auth.Deploy, Handle: s.replay, In: wire.ReplayRequest{}},
-		// SwitchTrigger turns a trigger on or off. A disabled trigger loses no events. They are queued until it is enabled
-		// again, which no deploy or rollback does.
-		{Method: "POST", Path: trigger + "/switch", Action: auth.Deploy, Handle: s.switchTrigger, In: wire.Switch{}, Out: wire.Trigger{}},
+		// PauseTrigger pauses a trigger. Its events are queued until it is resumed, which no deploy or rollback does.
+		{Method: "POST", Path: trigger + "/pause", Action: auth.Deploy, Handle: s.pauseTrigger(true), Out: wire.Trigger{}},
+		// ResumeTrigger ends a trigger's pause.
+		{Method: "POST", Path: trigger + "/resume", Action: auth.Deploy, Handle: s.pauseTrigger(false), Out: wire.Trigger{}},
 	}
 }
 
@@ -214,19 +215,17 @@ func (s *Triggers) begin(ctx context.Context, t *clusterpb.Trigger, revision uin
 	return nil
 }
 
-// switchTrigger serves POST …/switch, which enables or disables a trigger.
-func (s *Triggers) switchTrigger(c *rest.Request) error {
-	in := wire.Switch{On: true}
-	if err := c.Decode(&in); err != nil {
-		return err
+// pauseTrigger serves POST …/pause or …/resume.
+func (s *Triggers) pauseTrigger(paused bool) func(*rest.Request) error {
+	return func(c *rest.Request) error {
+		old, err := s.trigger(c)
+		if err != nil {
+			return err
+		}
+		t := unstamped(old)
+		t.Paused, t.PausedByHand = paused, paused
+		return s.saveTrigger(c, t, old.GetRevision())
 	}
-	old, err := s.trigger(c)
-	if err != nil {
-		return err
-	}
-	t := unstamped(old)
-	t.Disabled, t.Paused = !in.On, !in.On
-	return s.saveTrigger(c, t, old.GetRevision())
 }
 
 // replay serves POST …/replay, which redelivers the source's retained events in order

@@ -156,7 +156,7 @@ func (s *Server) open(ctx context.Context, view *state.View, t *clusterpb.Trigge
 
 // openPackaged opens a file in a folder of a package. Links cannot lead out of the folder.
 func (s *Server) openPackaged(ctx context.Context, app string, code *clusterpb.Artifact, folder, name string) (*file, error) {
-	dir, release, err := s.Unpack(ctx, app, code.GetDigest(), state.LayerDigests(code)...)
+	dir, release, err := s.Unpack(ctx, app, code.GetDigest(), state.PartDigests(code)...)
 	if err != nil {
 		return nil, err
 	}

@@ -31,8 +31,8 @@ const (
 	Plugin = "plugin"
 )
 
-// Static is the runtime of a folder whose files are served as they are. Nodes do not know it.
-const Static = "static"
+// Static is the runtime of a folder whose files are served as they are.
+const Static = state.StaticRuntime
 
 // Runtimes returns the runtime names in display order.
 func Runtimes() []string { return []string{Go, Python, NodeJS, Lambda, Exec, HTTP, Wasm, Plugin} }
@@ -146,8 +146,8 @@ func (m *Manifest) Override(flags setting.Input) error {
 
 // check validates the rules that involve several settings.
 func (m *Manifest) check() error {
-	if m.Max > 0 && m.Min > m.Max {
-		return fmt.Errorf("min (%d) is greater than max (%d)", m.Min, m.Max)
+	if m.MaxInstances > 0 && m.MinInstances > m.MaxInstances {
+		return fmt.Errorf("minInstances (%d) is greater than maxInstances (%d)", m.MinInstances, m.MaxInstances)
 	}
 	if m.Image != "" && m.Runtime != "" && !slices.Contains(state.ImageRuntimes(), m.Runtime) {
 		return fmt.Errorf("an image cannot have the runtime %s; use http, lambda or exec", m.Runtime)

@@ -31,8 +31,8 @@ startTimeout: 5s
 idleTTL: 10m
 concurrency: 4
 maxQueued: 0
-min: 1
-max: 8
+minInstances: 1
+maxInstances: 8
 maxConcurrency: 12
 provisioned:
   - {count: 4, from: "08:00", to: "18:00", days: mon-fri, zone: Europe/Berlin}
@@ -82,7 +82,7 @@ func TestParse(t *testing.T) {
 		FunctionSpec: wire.FunctionSpec{
 			Description: "makes pictures small", Runtime: Python, Handler: "main.handler",
 			MemoryBytes: 512 << 20, TimeoutMS: 90_000, StartTimeoutMS: 5000, IdleTTLMS: 600_000,
-			Concurrency: 4, MaxQueued: new(uint32), Min: 1, Max: 8, MaxConcurrency: 12, Rate: 100, Burst: 200,
+			Concurrency: 4, MaxQueued: new(uint32), MinInstances: 1, MaxInstances: 8, MaxConcurrency: 12, Rate: 100, Burst: 200,
 			Provisioned: []wire.Provision{{Count: 4, From: "08:00", To: "18:00", Days: "mon-fri", Zone: "Europe/Berlin"}, {Count: 1}},
 			Idempotent:  true, MinSandbox: "isolated",
 			Env:          map[string]string{"LEVEL": "3", "DEBUG": "false", "NAME": "quail", "EMPTY": ""},
@@ -131,8 +131,8 @@ start_timeout: 5s
 timeout: 30
 memory: lots
 runtime: pyton
-max: 1
-min: -2
+maxInstances: 1
+minInstances: -2
 maxQueued: many
 idempotent: sometimes
 minSandbox: strong
@@ -153,10 +153,10 @@ covey.yaml:3: unknown key "start_timeout", did you mean "startTimeout"?
 covey.yaml:4: timeout: 30 has no unit: write 30s for seconds, or use ms, m, h or d
 covey.yaml:5: memory: "lots" is not a size such as 256MiB
 covey.yaml:6: runtime: unknown value "pyton", did you mean "python"?
-covey.yaml:8: min: must be an integer, 0 or greater
+covey.yaml:8: minInstances: must be an integer, 0 or greater
 covey.yaml:9: maxQueued: must be an integer, 0 or greater
 covey.yaml:10: idempotent: must be true or false
-covey.yaml:11: minSandbox: unknown value "strong"; choose from none, hidden, isolated, limited
+covey.yaml:11: minSandbox: unknown value "strong"; choose from none, hidden, isolated, full
 covey.yaml:14: "9" is not a valid variable name: use letters, digits, '_', '.' and '-'
 covey.yaml:15: LIST must be a string; write "" for an empty one
 covey.yaml:16: code: "../x" is outside the function's directory
@@ -180,19 +180,19 @@ covey.yaml:21: unknown key "zzz"; choose from affinity, app, base, build, burst,
 func TestParseRefusesOtherDocuments(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		"name: a\n  b: c\n":    "f:2: ",
-		"- a\n":                "f:1: the file must be a mapping",
-		"a: 1\n---\nb: 2\n":    "f: contains more than one",
-		"env: 5\n":             "f:1: env must be a mapping",
-		"min: 3\nmax: 2\n":     "f:1: min (3) is greater than max",
-		"? [a]\n: b\n":         "a key must be a non-empty",
-		"timeout: 100us\n":     "is not a duration",
-		"timeout: 0s\n":        "is 0",
-		"memory: 0\n":          "is 0",
-		"memory: 9999999999G":  "is not a size",
-		"name: \"\"\n":         "is empty",
-		"concurrency: 0\n":     "1 or greater",
-		"env: &e {A: 1}\nx: 1": "unknown key",
+		"name: a\n  b: c\n":                  "f:2: ",
+		"- a\n":                              "f:1: the file must be a mapping",
+		"a: 1\n---\nb: 2\n":                  "f: contains more than one",
+		"env: 5\n":                           "f:1: env must be a mapping",
+		"minInstances: 3\nmaxInstances: 2\n": "f:1: minInstances (3) is greater than maxInstances",
+		"? [a]\n: b\n":                       "a key must be a non-empty",
+		"timeout: 100us\n":                   "is not a duration",
+		"timeout: 0s\n":                      "is 0",
+		"memory: 0\n":                        "is 0",
+		"memory: 9999999999G":                "is not a size",
+		"name: \"\"\n":                       "is empty",
+		"concurrency: 0\n":                   "1 or greater",
+		"env: &e {A: 1}\nx: 1":               "unknown key",
 	} {
 		if _, err := Parse("f", []byte(text)); err == nil || !strings.Contains(lines(err), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)
@@ -274,7 +274,7 @@ func TestTriggersSurviveARoundTripThroughTheAPIType(t *testing.T) {
   d: {schedule: rate(5 minutes), zone: Europe/Berlin, jitter: 9ms, misfire: all, noOverlap: true, input: '{"x":1}'}
   e: {route: "GET /orders/{id}", auth: public, cors: "https://a.example", corsCredentials: true}
   f: {route: POST /hook, webhook: hmac, webhookSecret: KEY, webhookHeader: X-Sign}
-  g: {async: true, disabled: true, schema: true}
+  g: {async: true, paused: true, schema: true}
 `))
 	if err != nil {
 		t.Fatal(err)

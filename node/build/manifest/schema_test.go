@@ -69,7 +69,7 @@ func TestSchemaAndParserAgree(t *testing.T) {
 	}
 	for i, first := range keys {
 		for _, second := range keys[:i] {
-			if first == "min" && second == "max" {
+			if first == "minInstances" && second == "maxInstances" {
 				continue // a schema cannot compare two numbers
 			}
 			for _, a := range lines[first] {

@@ -43,7 +43,6 @@ func (m *Manifest) Settings() setting.List {
 			Help:     "host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one",
 		},
 
-		{Name: "command", Value: &m.Handler, Help: "command line to run for http, exec and plugin; another name for handler"},
 		{Name: "image", Value: &m.Image, Help: "container image to run: a reference in a registry, a docker save archive or an OCI layout"},
 		{Name: "build", Value: &m.Build, NoFlag: true, Max: 64 << 10, Help: "shell command to run in the directory before it is packaged"},
 		{

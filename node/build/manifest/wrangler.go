@@ -47,7 +47,7 @@ func ParseWrangler(file, text string) (*Worker, error) {
 	w := &Worker{
 		Main:   config.Get("main").Str,
 		Assets: cmp.Or(config.Get("assets.directory").Str, config.Get("pages_build_output_dir").Str),
-		Env:    map[string]string{"COVEY_NODEJS_WORKER": config.Get("{vars,assets}").Raw},
+		Env:    map[string]string{"CF_WORKER_CONFIG": config.Get("{vars,assets}").Raw},
 	}
 	for name, value := range config.Get("vars").Map() {
 		if value.Type == gjson.String {

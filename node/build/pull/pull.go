@@ -189,7 +189,7 @@ func (s *selection) add(ctx context.Context, m *v1.Manifest) error {
 		case l.Size <= 0 || l.Size > state.MaxLayerBytes:
 			return fmt.Errorf("layer %d has %d bytes, and the limit is %d GiB; split that step of its build", i+1, l.Size, state.MaxLayerBytes>>30)
 		}
-		image.Layers = append(image.Layers, wire.Layer{Digest: l.Digest.String(), Size: uint64(l.Size)})
+		image.Layers = append(image.Layers, wire.Blob{Digest: l.Digest.String(), Size: uint64(l.Size)})
 	}
 	s.chosen[config.OS+"/"+config.Architecture] = candidate{
 		Artifact: wire.Artifact{OS: config.OS, Arch: config.Architecture, Digest: m.Config.Digest.String(), Size: uint64(m.Config.Size), Image: image},

@@ -4,7 +4,7 @@ package wire
 
 // FunctionSpec defines a version. A zero field selects the default, and the default Runtime is
 // "go". Responses show the values of Env as [Redacted]. MaxQueued applies across the cluster
-// if Max is set, and otherwise per node. The MaxConcurrency, Rate and Burst of the "live"
+// if MaxInstances is set, and otherwise per node. The MaxConcurrency, Rate and Burst of the "live"
 // version apply to all versions.
 type FunctionSpec struct {
 	// Free-form description.
@@ -15,8 +15,10 @@ type FunctionSpec struct {
 	Runtime string `json:"runtime,omitempty"`
 	// Language and version that the function runs on, such as python3.13 (default from the project's files).
 	Base string `json:"base,omitempty"`
-	// Entry point: module.function for python and lambda, file.export for nodejs.
+	// Function to call: module.function for python and lambda, file.export for nodejs.
 	Handler string `json:"handler,omitempty"`
+	// Program and arguments to run, for http, exec, wasm and plugin.
+	Command string `json:"command,omitempty"`
 	// Program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments.
 	Entrypoint string `json:"entrypoint,omitempty"`
 	// Environment variables.
@@ -53,12 +55,18 @@ type FunctionSpec struct {
 	IdleTTLMS uint64 `json:"idle_ttl_ms,omitempty"`
 	// Allow a call to be retried when its outcome is unknown.
 	Idempotent bool `json:"idempotent,omitempty"`
+	// For exec and wasm, run the program once before the first call, with COVEY_INIT_RUN=1 and no input.
+	InitRun bool `json:"init_run,omitempty"`
+	// For exec and wasm, send the output as the program writes it, with no limit on its size.
+	StreamOutput bool `json:"stream_output,omitempty"`
+	// For exec and wasm, the content type of the output.
+	OutputType string `json:"output_type,omitempty"`
 	// Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1.
 	Concurrency uint32 `json:"concurrency,omitempty"`
 	// Number of instances to keep warm across the cluster.
-	Min uint32 `json:"min,omitempty"`
+	MinInstances uint32 `json:"min_instances,omitempty"`
 	// Maximum number of instances across the cluster (default limited by memory).
-	Max uint32 `json:"max,omitempty"`
+	MaxInstances uint32 `json:"max_instances,omitempty"`
 	// Maximum number of calls waiting for an instance; 0 disables waiting (default 10000).
 	MaxQueued *uint32 `json:"max_queued,omitempty"`
 	// Limit on work in progress (concurrent calls across the cluster; default unlimited).
@@ -67,8 +75,8 @@ type FunctionSpec struct {
 	Rate uint32 `json:"rate,omitempty"`
 	// Number of calls that the rate limit admits at once.
 	Burst uint32 `json:"burst,omitempty"`
-	// Minimum sandbox level of a node that runs the function (none, hidden, isolated, limited; default none).
-	MinSandbox string `json:"min_sandbox,omitempty" enum:"none,hidden,isolated,limited"`
+	// Minimum sandbox level of a node that runs the function (none, hidden, isolated, full; default none).
+	MinSandbox string `json:"min_sandbox,omitempty" enum:"none,hidden,isolated,full"`
 	// Labels that a node must have to run the function.
 	NodeSelector map[string]string `json:"node_selector,omitempty"`
 	// Cookie or header:NAME keeps a web app's client on one instance; key sends calls with the same key to the same node.

@@ -9,8 +9,8 @@ type BackupSchedule struct {
 	// Node is the name or ID of the node that writes. By default, the leader writes to an S3 store,
 	// and a directory stays on its node or, if it is new, is on the responding node.
 	Node string `json:"node,omitempty"`
-	// EverySeconds is the time between the starts of two backups.
-	EverySeconds int64 `json:"every_seconds"`
+	// EveryMS is the time between the starts of two backups.
+	EveryMS int64 `json:"every_ms"`
 	// Keep is the number of complete backups that retention keeps, from 1 to 500.
 	Keep int `json:"keep"`
 	// Recipients are the age public keys that can recover the sealing key.
@@ -37,9 +37,9 @@ type BackupFile struct {
 	// Node is the name of the node that wrote a scheduled backup.
 	Node string `json:"node,omitempty"`
 	// Started is when the backup began. It holds every write that was acknowledged by then.
-	Started    time.Time `json:"started"`
-	AgeSeconds int64     `json:"age_seconds"`
-	Bytes      int64     `json:"bytes"`
+	Started time.Time `json:"started"`
+	AgeMS   int64     `json:"age_ms"`
+	Bytes   int64     `json:"bytes"`
 	// Skipped counts the blobs that it lacks.
 	Skipped int `json:"skipped,omitempty"`
 }

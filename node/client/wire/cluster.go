@@ -228,9 +228,9 @@ type TokenRequest struct {
 	Scopes []string `json:"scopes,omitempty"`
 	// App scopes the token to one app. Empty means all apps.
 	App string `json:"app,omitempty"`
-	// TTLSeconds is the token's lifetime. 0 means 90 days; a negative value means no
+	// TTLMS is the token's lifetime. 0 means 90 days; a negative value means no
 	// expiry.
-	TTLSeconds int64 `json:"ttl_seconds,omitempty"`
+	TTLMS int64 `json:"ttl_ms,omitempty"`
 }
 
 // Token is a token's metadata. It never includes the secret.
@@ -287,8 +287,8 @@ type CARotation struct {
 
 // JoinTokenRequest asks for a token that lets machines join the cluster.
 type JoinTokenRequest struct {
-	// TTLSeconds is its lifetime; default one hour.
-	TTLSeconds int64 `json:"ttl_seconds,omitempty"`
+	// TTLMS is its lifetime; default one hour.
+	TTLMS int64 `json:"ttl_ms,omitempty"`
 	// Uses is how many nodes may join with it; default one.
 	Uses int `json:"uses,omitempty"`
 }

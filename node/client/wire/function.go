@@ -20,25 +20,25 @@ type Artifact struct {
 	Size   uint64 `json:"size"`
 	// Image is set for a container image. Digest is then that of its OCI configuration.
 	Image *Image `json:"image,omitempty"`
-	// Dependencies is a second zip, which nodes unpack together with the code. Upload both as layers.
-	Dependencies *Layer `json:"dependencies,omitempty"`
+	// Dependencies is a second zip, which nodes unpack together with the code. Upload both with their digests.
+	Dependencies *Blob `json:"dependencies,omitempty"`
 }
 
 // Image is a container image for one platform.
 type Image struct {
 	// Reference says where it came from, as NAME:TAG@DIGEST.
 	Reference string `json:"reference"`
-	// Layers has at most 127 layers, the lowest first.
-	Layers []Layer `json:"layers"`
+	// Layers has at most 127 layers, the lowest first. Each is a tar archive: plain, gzip or zstd.
+	Layers []Blob `json:"layers"`
 }
 
-// Layer is a tar archive, either plain or compressed with gzip or zstd.
-type Layer struct {
+// Blob identifies an uploaded archive.
+type Blob struct {
 	Digest string `json:"digest"`
 	Size   uint64 `json:"size"`
 }
 
-// Digests is a list of layers and image configurations.
+// Digests is a list of blobs.
 type Digests struct {
 	Digests []string `json:"digests"`
 }

@@ -28,15 +28,15 @@ type History struct {
 
 // HistoryRow is a version's traffic in one step. Percentiles are estimates.
 type HistoryRow struct {
-	App      string        `json:"app"`
-	Function string        `json:"function"`
-	Version  uint64        `json:"version"`
-	Start    time.Time     `json:"start"`
-	Calls    uint64        `json:"calls"`
-	Errors   uint64        `json:"errors"`
-	Cold     uint64        `json:"cold"`
-	P50      time.Duration `json:"p50_ns"`
-	P99      time.Duration `json:"p99_ns"`
+	App      string    `json:"app"`
+	Function string    `json:"function"`
+	Version  uint64    `json:"version"`
+	Start    time.Time `json:"start"`
+	Calls    uint64    `json:"calls"`
+	Errors   uint64    `json:"errors"`
+	Cold     uint64    `json:"cold"`
+	P50      Duration  `json:"p50_ms"`
+	P99      Duration  `json:"p99_ms"`
 }
 
 // Failing reports whether at least five of the calls, and one in ten, failed.
@@ -50,10 +50,10 @@ type CallGroup struct {
 	Failed   bool   `json:"failed"`
 	Calls    uint64 `json:"calls"`
 	// The rest describes the latest of the calls.
-	Last      time.Time     `json:"last"`
-	RequestID string        `json:"request_id"`
-	Error     string        `json:"error,omitempty"`
-	Took      time.Duration `json:"took_ns"`
+	Last      time.Time `json:"last"`
+	RequestID string    `json:"request_id"`
+	Error     string    `json:"error,omitempty"`
+	Took      Duration  `json:"took_ms"`
 }
 
 // ConsoleLink signs one browser in to the console.
@@ -90,5 +90,5 @@ type Request struct {
 	Path   string `json:"path"`
 	Status int    `json:"status"`
 	// Took is the time until the response began.
-	Took time.Duration `json:"took_ns"`
+	Took Duration `json:"took_ms"`
 }

@@ -40,8 +40,8 @@ type Invocation struct {
 	Next     time.Time `json:"next,omitzero"`
 	Finished time.Time `json:"finished,omitzero"`
 	// Node and Took are the node and duration of the current or last attempt.
-	Node string        `json:"node,omitempty"`
-	Took time.Duration `json:"took_ns,omitempty"`
+	Node string   `json:"node,omitempty"`
+	Took Duration `json:"took_ms,omitempty"`
 	// HTTPStatus, ContentType and Bytes describe the result, which is fetched
 	// separately.
 	HTTPStatus  int    `json:"http_status,omitempty"`

@@ -35,8 +35,8 @@ type ConnectionUser struct {
 	Lag uint64 `json:"lag"`
 	// RetainedBytes is the write-ahead log that a replication slot holds back.
 	RetainedBytes uint64 `json:"retained_bytes,omitempty"`
-	// Disabled means that the trigger is disabled.
-	Disabled bool `json:"disabled,omitempty"`
+	// Paused means that the trigger is paused.
+	Paused bool `json:"paused,omitempty"`
 	// Error is the first of Problems, as one line.
 	Error string `json:"error,omitempty"`
 	// Problems are current. Incidents, such as gaps, have happened and stay until they are cleared.

@@ -71,17 +71,17 @@ type UsageReport struct {
 
 // Step is a timed phase of an invocation.
 type Step struct {
-	Name string        `json:"name"`
-	Took time.Duration `json:"took_ns"`
+	Name string   `json:"name"`
+	Took Duration `json:"took_ms"`
 }
 
 // Usage is the metered usage of one invocation.
 type Usage struct {
-	Billed      time.Duration `json:"billed_ns"`
-	Init        time.Duration `json:"init_ns"`
-	CPU         time.Duration `json:"cpu_ns"`
-	MemoryLimit int64         `json:"memory_limit_bytes"`
-	MemoryPeak  int64         `json:"memory_peak_bytes"`
+	Billed      Duration `json:"billed_ms"`
+	Init        Duration `json:"init_ms"`
+	CPU         Duration `json:"cpu_ms"`
+	MemoryLimit int64    `json:"memory_limit_bytes"`
+	MemoryPeak  int64    `json:"memory_peak_bytes"`
 }
 
 // Record describes the path and outcome of one invocation.
@@ -103,7 +103,7 @@ type Record struct {
 	Keyed    bool            `json:"keyed,omitempty"`
 	Entry    string          `json:"entry_node"`
 	Start    time.Time       `json:"start"`
-	Took     time.Duration   `json:"took_ns"`
+	Took     Duration        `json:"took_ms"`
 	Outcome  string          `json:"outcome"`
 	Error    string          `json:"error,omitempty"`
 	BytesIn  int64           `json:"bytes_in"`
@@ -116,11 +116,11 @@ type Record struct {
 type AttemptRecord struct {
 	Node string `json:"node"`
 	// Reason is why the node was chosen.
-	Reason string        `json:"reason"`
-	Cold   bool          `json:"cold"`
-	Steps  []Step        `json:"steps"`
-	Took   time.Duration `json:"took_ns"`
-	Error  string        `json:"error,omitempty"`
+	Reason string   `json:"reason"`
+	Cold   bool     `json:"cold"`
+	Steps  []Step   `json:"steps"`
+	Took   Duration `json:"took_ms"`
+	Error  string   `json:"error,omitempty"`
 	// Started is set if the function may have started in a failed attempt.
 	Started bool `json:"started"`
 	// TimedOut is set if the function ran until its time was up.

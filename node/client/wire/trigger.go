@@ -36,11 +36,6 @@ type Trigger struct {
 	Next time.Time `json:"next,omitzero"`
 }
 
-// Switch is the body of a request that turns something on or off.
-type Switch struct {
-	On bool `json:"on"`
-}
-
 // ReplayRequest redelivers retained events to a trigger.
 type ReplayRequest struct {
 	// From is "all", or a time in RFC 3339.

@@ -35,8 +35,8 @@ type TriggerSpec struct {
 	OnFailure string `json:"on_failure,omitempty"`
 	// JSON Schema that each event must satisfy.
 	Schema json.RawMessage `json:"schema,omitempty"`
-	// Create the trigger in the disabled state.
-	Disabled bool `json:"disabled,omitempty"`
+	// Create the trigger in the paused state.
+	Paused bool `json:"paused,omitempty"`
 	// Free-form description.
 	Description string `json:"description,omitempty"`
 	// Name of the topic that supplies the events.

@@ -145,7 +145,7 @@ func Merge(parts []Part) wire.History {
 				sum.Calls += uint64(c.Calls)
 			}
 			if r.Start.After(sum.Last) {
-				sum.Last, sum.RequestID, sum.Error, sum.Took = r.Start.UTC(), r.RequestID, r.Error, r.Took
+				sum.Last, sum.RequestID, sum.Error, sum.Took = r.Start.UTC(), r.RequestID, r.Error, wire.Duration(r.Took)
 			}
 		}
 	}
@@ -157,7 +157,7 @@ func Merge(parts []Part) wire.History {
 		out.Rows = append(out.Rows, wire.HistoryRow{
 			App: string(r.App), Function: string(r.Function), Version: uint64(r.Number), Start: time.Unix(r.Start, 0).UTC(),
 			Calls: r.Calls, Errors: r.Errors, Cold: r.Cold,
-			P50: times.Quantile(0.4999), P99: times.Quantile(0.9899), // rounding must not select the next rank
+			P50: wire.Duration(times.Quantile(0.4999)), P99: wire.Duration(times.Quantile(0.9899)), // rounding must not select the next rank
 		})
 	}
 	for _, g := range merged {

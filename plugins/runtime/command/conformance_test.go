@@ -8,6 +8,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/plugintest"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
+	"github.com/covey-dev/covey/plugins/runtime/stdio"
 )
 
 // target runs the program under test on this runtime. The program keeps its state in
@@ -24,7 +25,7 @@ func target(t *testing.T, env frame.Attributes) plugintest.Target {
 
 func TestConformanceOfProcesses(t *testing.T) {
 	t.Parallel()
-	suite := target(t, frame.Attributes{{Name: envInit, Value: "1"}})
+	suite := target(t, frame.Attributes{{Name: stdio.EnvInitRun, Value: "1"}})
 	start := suite.Start
 	suite.Start = func(t *testing.T, o plugintest.Options) plugintest.Function {
 		return start(t, streaming(o))
@@ -35,7 +36,7 @@ func TestConformanceOfProcesses(t *testing.T) {
 // streaming asks the runtime to stream when the suite asks the program to.
 func streaming(o plugintest.Options) plugintest.Options {
 	if o.Env[program.EnvStream] != "" {
-		o.Env = map[string]string{program.EnvStream: "1", envStream: "1"}
+		o.Env = map[string]string{program.EnvStream: "1", stdio.EnvStreamOutput: "1"}
 	}
 	return o
 }

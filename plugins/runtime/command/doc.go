@@ -1,16 +1,11 @@
 // Package command implements the runtimes that run any program. With exec, each call starts
 // a process that reads the event from stdin and writes the response to stdout.
 //
-// The function's handler is a command line (see [stdio.Words]). The program is in the code
+// [stdio.Words] splits the function's command. The program is in the code
 // or on the node. The default is the only executable file in the code. The working
 // directory is the read-only code directory.
 //
-// These variables in the function's environment configure the runtime:
-//
-//	COVEY_EXEC_INIT          1 runs the program once before the first call, with this
-//	                         variable set and no input; a non-zero exit fails initialisation
-//	COVEY_EXEC_STREAM        1 streams the output, with no size limit
-//	COVEY_EXEC_CONTENT_TYPE  content type of the output
+// [stdio.Options] holds the function's settings for this runtime.
 //
 // [stdio.Environment] lists the variables that describe a call. A non-zero exit status
 // fails the call, with an error built from stderr (see [stdio.Stderr.Failure]). When a

@@ -136,7 +136,7 @@ type collector struct {
 type tooLargeError struct{ limit int64 }
 
 func (e *tooLargeError) Error() string {
-	return fmt.Sprintf("output exceeds %d bytes; set %s=1 to stream it", e.limit, envStream)
+	return fmt.Sprintf("output exceeds %d bytes; set streamOutput: true to stream it", e.limit)
 }
 
 // Write fails once the output exceeds the limit.

@@ -12,13 +12,8 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// Environment variables that configure the runtime.
-const (
-	envInit        = "COVEY_EXEC_INIT"
-	envStream      = "COVEY_EXEC_STREAM"
-	envContentType = "COVEY_EXEC_CONTENT_TYPE"
-	envAPI         = "COVEY_API"
-)
+// envAPI holds the URL for host calls.
+const envAPI = "COVEY_API"
 
 // host runs one function's program.
 type host struct {
@@ -47,11 +42,11 @@ func (h *host) load(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, 
 		return nil, err
 	}
 	h.setup = s
-	h.env = stdio.Base(os.Environ(), s, envInit, envStream, envContentType)
+	h.env = stdio.Base(os.Environ(), s)
 	if s.Preparing {
 		return nil, nil
 	}
-	if s.Env.Get(envInit) != "" {
+	if s.Env.Get(stdio.EnvInitRun) != "" {
 		if err := h.initialise(ctx); err != nil {
 			return nil, err
 		}
@@ -62,7 +57,7 @@ func (h *host) load(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, 
 // initialise runs the program once without a call.
 func (h *host) initialise(ctx context.Context) error {
 	_, err := h.execute(ctx, &run{
-		env: append(h.apiEnv(""), envInit+"=1"), stderr: h.log.Stderr(""), output: &collector{limit: maxInitOutput},
+		env: append(h.apiEnv(""), stdio.EnvInitRun+"=1"), stderr: h.log.Stderr(""), output: &collector{limit: maxInitOutput},
 	})
 	return err
 }
@@ -85,12 +80,12 @@ func (h *host) handle(ctx context.Context, payload []byte, w io.Writer) ([]byte,
 	i := covey.FromContext(ctx)
 	done := h.api.register(ctx, i.RequestID)
 	defer done()
-	if t := h.setup.Env.Get(envContentType); t != "" {
+	if t := h.setup.Env.Get(stdio.EnvOutputType); t != "" {
 		covey.SetContentType(ctx, t)
 	}
 	out := &collector{limit: covey.MaxOutput(ctx)}
 	r := &run{env: stdio.Environment(h.apiEnv(i.RequestID), i), input: payload, stderr: h.log.Stderr(i.RequestID), output: out}
-	if h.setup.Env.Get(envStream) != "" {
+	if h.setup.Env.Get(stdio.EnvStreamOutput) != "" {
 		r.output = w
 	}
 	if r.job = i.Attributes[frame.AttributeJob] != ""; r.job {

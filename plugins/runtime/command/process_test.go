@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/plugintest"
+	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -73,7 +74,7 @@ func gone(t *testing.T, pid string) {
 
 func TestInputAndOutput(t *testing.T) {
 	t.Parallel()
-	f := shell(t, `printf '%s|%s|%s|' "$1" "$COVEY_REQUEST_ID" "$PWD"; cat; echo aside >&2`, frame.Attribute{Name: envContentType, Value: "text/plain"})
+	f := shell(t, `printf '%s|%s|%s|' "$1" "$COVEY_REQUEST_ID" "$PWD"; cat; echo aside >&2`, frame.Attribute{Name: stdio.EnvOutputType, Value: "text/plain"})
 	large := strings.Repeat("0123456789", 500_000)
 	for _, event := range []string{"", "x", large} {
 		reply, err := call(t.Context(), f, event)
@@ -164,7 +165,7 @@ func TestCancelledProgramsEnd(t *testing.T) {
 		"one whose child does the work":  "sh -c 'echo $$; exec sleep 300'; true",
 		"one that cleans up when it has": "trap 'exit 0' TERM; echo $$; while :; do sleep 0.01; done",
 	} {
-		f := shell(t, script, frame.Attribute{Name: envStream, Value: "1"})
+		f := shell(t, script, frame.Attribute{Name: stdio.EnvStreamOutput, Value: "1"})
 		ctx, cancel := context.WithCancel(t.Context())
 		reply, err := f.Invoke(ctx, &plugins.Call{})
 		if err != nil {
@@ -214,8 +215,8 @@ func TestEndlessOutputIsKilled(t *testing.T) {
 
 func TestInitialisationOfPrograms(t *testing.T) {
 	t.Parallel()
-	const script = `[ -z "$COVEY_EXEC_INIT" ] || { echo once >>"$TMPDIR/init"; exit $STATUS; }; cat "$TMPDIR/init"`
-	on := frame.Attribute{Name: envInit, Value: "1"}
+	const script = `[ -z "$COVEY_INIT_RUN" ] || { echo once >>"$TMPDIR/init"; exit $STATUS; }; cat "$TMPDIR/init"`
+	on := frame.Attribute{Name: stdio.EnvInitRun, Value: "1"}
 	f := shell(t, script, on, frame.Attribute{Name: "STATUS", Value: "0"})
 	for range 2 {
 		if got, err := invoke(t.Context(), f, ""); err != nil || got != "once\n" {

@@ -56,7 +56,7 @@ func resolve(setup *covey.Setup, image *container.Config) (*executable, error) {
 func find(code, handler, searchPath string) (*executable, error) {
 	words, err := stdio.Words(handler)
 	if err != nil {
-		return nil, covey.Errorf("BadHandler", "handler %q: %v", handler, err)
+		return nil, covey.Errorf("BadHandler", "command %q: %v", handler, err)
 	}
 	if len(words) == 0 {
 		only, err := onlyExecutable(code)
@@ -68,7 +68,7 @@ func find(code, handler, searchPath string) (*executable, error) {
 	path := words[0]
 	if !filepath.IsAbs(path) {
 		if !filepath.IsLocal(path) {
-			return nil, covey.Errorf("BadHandler", "handler %q is outside the code directory", handler)
+			return nil, covey.Errorf("BadHandler", "command %q is outside the code directory", handler)
 		}
 		path = filepath.Join(code, path)
 	}
@@ -83,9 +83,9 @@ func find(code, handler, searchPath string) (*executable, error) {
 	case err != nil && bare:
 		return nil, covey.Errorf("NoProgram", "%q is neither in the code nor on PATH (%s); package it, or install it on the nodes; for an interpreter, see `covey runtime install --help`", words[0], searchPath)
 	case err != nil:
-		return nil, covey.Errorf("NoProgram", "handler %q: %v; %s", handler, err, listing(code))
+		return nil, covey.Errorf("NoProgram", "command %q: %v; %s", handler, err, listing(code))
 	case info.IsDir() || info.Mode()&0o111 == 0:
-		return nil, covey.Errorf("NoProgram", "handler %q: %s is not executable (mode %v); %s", handler, path, info.Mode(), listing(code))
+		return nil, covey.Errorf("NoProgram", "command %q: %s is not executable (mode %v); %s", handler, path, info.Mode(), listing(code))
 	}
 	return withInterpreter(&executable{path: path, args: words, dir: code}, searchPath)
 }
@@ -155,9 +155,9 @@ func onlyExecutable(code string) (string, error) {
 	case err != nil:
 		return "", covey.Errorf("NoProgram", "read the code: %v", err)
 	case len(found) == 0:
-		return "", covey.Errorf("NoProgram", "the code has no executable file and no handler is set; %s", listing(code))
+		return "", covey.Errorf("NoProgram", "the code has no executable file and no command is set; %s", listing(code))
 	case len(found) > 1:
-		return "", covey.Errorf("NoProgram", "the code has several executable files (%s); set one as the handler", list(found))
+		return "", covey.Errorf("NoProgram", "the code has several executable files (%s); set one as the command", list(found))
 	}
 	return found[0], nil
 }

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,8 +28,7 @@ import (
 const socketDirKey, dialSocket = "PLUGIN_UNIX_SOCKET_DIR", "dial.sock"
 
 const (
-	envHealth = "COVEY_HTTP_HEALTH"
-	envPort   = "PORT"
+	envPort = "PORT"
 
 	// Bounds of the readiness polling interval. It adds to cold start latency, so between them it
 	// is a twentieth of the time so far. During a long start, it grows to a hundredth.
@@ -80,7 +78,6 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	if s.web, err = container.ServerFrom(setup); err != nil {
 		return nil, err
 	}
-	s.web.Health = cmp.Or(s.web.Health, setup.Env.Get(envHealth))
 	port, err := choosePort(setup, image)
 	if err != nil {
 		return nil, fmt.Errorf("choose a port: %w", err)
@@ -108,7 +105,7 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	if s.program, err = resolve(setup, image); err != nil {
 		return nil, err
 	}
-	s.setup, s.env = setup, stdio.Base(os.Environ(), setup, envHealth)
+	s.setup, s.env = setup, stdio.Base(os.Environ(), setup)
 	s.api.register(ctx, anyCall)
 	// The handshake is done, so the server can write straight to the instance's log.
 	if err := s.start(image); err != nil {

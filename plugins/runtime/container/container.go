@@ -72,11 +72,11 @@ func (c *Config) Enter(setup *covey.Setup) (path string, args []string, err erro
 	}
 	if setup.Handler != "" {
 		if c.Cmd, err = stdio.Words(setup.Handler); err != nil {
-			return "", nil, covey.Errorf("BadHandler", "handler %q: %v", setup.Handler, err)
+			return "", nil, covey.Errorf("BadHandler", "command %q: %v", setup.Handler, err)
 		}
 	}
 	if args = slices.Concat(c.Entrypoint, c.Cmd); len(args) == 0 {
-		return "", nil, covey.Errorf("NoProgram", "the image has no ENTRYPOINT or CMD; name its program with --handler")
+		return "", nil, covey.Errorf("NoProgram", "the image has no ENTRYPOINT or CMD; name its program with --command")
 	}
 	if c.signal = parseSignal(cmp.Or(c.StopSignal, "TERM")); c.signal == 0 {
 		return "", nil, covey.Errorf("BadImage", "the image's STOPSIGNAL %q is not a signal", c.StopSignal)

@@ -18,9 +18,8 @@ import (
 )
 
 const (
-	// envRuntime holds an AWS runtime identifier such as "python3.12", "nodejs20.x",
-	// "provided.al2023" or "java21". It takes precedence over envExecution.
-	envRuntime      = "COVEY_LAMBDA_RUNTIME"
+	// envExecution holds executionPrefix and an AWS runtime identifier such as "python3.12",
+	// "nodejs20.x", "provided.al2023" or "java21".
 	envExecution    = "AWS_EXECUTION_ENV"
 	executionPrefix = "AWS_Lambda_"
 	bootstrapName   = "bootstrap"
@@ -73,10 +72,7 @@ func choose(s *covey.Setup, clients string) (*program, error) {
 	if s.Cache != "" && isDir(filepath.Join(s.Cache, clientDir)) {
 		p.clients = filepath.Join(s.Cache, clientDir)
 	}
-	p.execution = s.Env.Get(envRuntime)
-	if p.execution == "" {
-		p.execution = strings.TrimPrefix(s.Env.Get(envExecution), executionPrefix)
-	}
+	p.execution = strings.TrimPrefix(s.Env.Get(envExecution), executionPrefix)
 	var err error
 	if p.family, err = familyOf(s, p.execution); err != nil {
 		return nil, err

@@ -89,7 +89,7 @@ func TestGoLibraryMustHaveTheRuntimeAPI(t *testing.T) {
 
 func TestRuntimeIsReadFromEitherVariable(t *testing.T) {
 	t.Parallel()
-	for _, e := range []frame.Attribute{{Name: envRuntime, Value: "provided.al2"}, {Name: envExecution, Value: "AWS_Lambda_provided.al2"}} {
+	for _, e := range []frame.Attribute{{Name: envExecution, Value: "provided.al2"}, {Name: envExecution, Value: "AWS_Lambda_provided.al2"}} {
 		_, err := choose(&covey.Setup{Code: t.TempDir(), Env: frame.Attributes{e}}, t.TempDir())
 		if err == nil || !strings.Contains(err.Error(), "no program named bootstrap") {
 			t.Errorf("%s: got %v", e.Name, err)

@@ -76,7 +76,7 @@ func TestIntegrationAWorkerGetsItsVarsAndAssets(t *testing.T) {
 	t.Parallel()
 	const config = `{"vars": {"LIMITS": {"max": 3}}, "assets": {"directory": "./public", "binding": "FILES", "run_worker_first": ["/admin", "/api/*", "!/api/open"]}}`
 	i := prewarm(t, plugins.ConnConfig{})
-	i.load(t, plugins.Setup{Env: plugins.Attributes{{Name: "COVEY_NODEJS_WORKER", Value: config}}, Code: writeDir(t, map[string]string{
+	i.load(t, plugins.Setup{Env: plugins.Attributes{{Name: "CF_WORKER_CONFIG", Value: config}}, Code: writeDir(t, map[string]string{
 		"index.mjs":         "export default { fetch: async (r, env) => new Response(`worker ${env.LIMITS.max} ${await (await env.FILES.fetch(r)).text()}`) }",
 		"public/index.html": "home", "public/a b.html": "page", "public/docs/index.html": "docs", "public/.secret": "hidden",
 		"public/admin.html": "guarded", "public/api/open": "open", "public/api/closed": "closed",

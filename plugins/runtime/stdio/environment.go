@@ -76,9 +76,8 @@ func variable(name string) string {
 }
 
 // Base returns the environment shared by all calls: own without the platform's
-// variables, overridden by the function's. Function variables listed in hidden are
-// omitted.
-func Base(own []string, s *covey.Setup, hidden ...string) []string {
+// variables, overridden by the function's. It omits those that carry the [Options].
+func Base(own []string, s *covey.Setup) []string {
 	var env []string
 	for _, v := range own {
 		name, _, _ := strings.Cut(v, "=")
@@ -88,7 +87,7 @@ func Base(own []string, s *covey.Setup, hidden ...string) []string {
 		env = append(env, v)
 	}
 	for _, a := range s.Env {
-		if !slices.Contains(hidden, a.Name) {
+		if !slices.Contains([]string{EnvInitRun, EnvStreamOutput, EnvOutputType}, a.Name) {
 			env = append(env, a.Name+"="+a.Value)
 		}
 	}

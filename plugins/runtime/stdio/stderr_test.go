@@ -128,8 +128,8 @@ func TestErrorsCanBePropagated(t *testing.T) {
 func TestEnvironmentDescribesTheCall(t *testing.T) {
 	t.Parallel()
 	base := Base([]string{"PATH=/bin", "COVEY_PLUGIN=1", "PLUGIN_X=1", "HOME=/old"}, &covey.Setup{
-		Env: frame.Attributes{{Name: "HOME", Value: "/new"}, {Name: "HIDDEN", Value: "1"}, {Name: "EMPTY"}},
-	}, "HIDDEN")
+		Env: frame.Attributes{{Name: "HOME", Value: "/new"}, {Name: EnvInitRun, Value: "1"}, {Name: "EMPTY"}},
+	})
 	if want := []string{"PATH=/bin", "HOME=/new", "EMPTY="}; !slices.Equal(base, want) {
 		t.Errorf("got the base %q, want %q", base, want)
 	}

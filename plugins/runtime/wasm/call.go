@@ -136,7 +136,7 @@ func (w *stdout) Write(p []byte) (int, error) {
 		return n, err
 	}
 	if c.maxOutput > 0 && int64(len(c.output)+len(p)) > c.maxOutput {
-		err := covey.Errorf("ResponseTooLarge", "output exceeds %d bytes; set %s=1 to stream it", c.maxOutput, envStream)
+		err := covey.Errorf("ResponseTooLarge", "output exceeds %d bytes; set streamOutput: true to stream it", c.maxOutput)
 		c.abort(err)
 		return 0, err
 	}

@@ -4,16 +4,11 @@
 // process. Each call gets a fresh module instance, which takes microseconds to create.
 // Only files in /tmp persist between calls.
 //
-// The handler is the module's path followed by arguments (see [stdio.Words]). The
+// The command is the module's path followed by arguments (see [stdio.Words]). The
 // default is the only .wasm file in the code. A module gets the variables of
 // [stdio.Environment], its code mounted read-only at /, a private /tmp and no sockets.
 //
-// These variables in the function's environment configure the runtime:
-//
-//	COVEY_WASM_INIT          1 runs the module once before the first call, with this variable
-//	                         set and no input; a non-zero exit fails initialisation
-//	COVEY_WASM_STREAM        1 streams the output, with no size limit
-//	COVEY_WASM_CONTENT_TYPE  content type of the output
+// [stdio.Options] holds the function's settings for this runtime.
 //
 // A non-zero exit status fails the call, with an error built from stderr (see
 // [stdio.Stderr.Failure]). A trap is an unhandled error with the module's stack trace.

@@ -17,13 +17,6 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// Environment variables that configure the runtime.
-const (
-	envInit        = "COVEY_WASM_INIT"
-	envStream      = "COVEY_WASM_STREAM"
-	envContentType = "COVEY_WASM_CONTENT_TYPE"
-)
-
 // host runs one function's module.
 type host struct {
 	engine *engine
@@ -74,8 +67,8 @@ func (h *host) load(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, 
 	debug.SetMemoryLimit(int64(own))
 	h.setup, h.memory = s, newBudget(s.Memory, own)
 	h.config = withFiles(baseConfig(args), s.Code)
-	h.env = stdio.Base(nil, s, envInit, envStream, envContentType)
-	if s.Env.Get(envInit) != "" {
+	h.env = stdio.Base(nil, s)
+	if s.Env.Get(stdio.EnvInitRun) != "" {
 		return h.handle, h.initialise(ctx)
 	}
 	return h.handle, nil
@@ -107,7 +100,7 @@ func withEnv(config wazero.ModuleConfig, env []string) wazero.ModuleConfig {
 
 // initialise runs the module once without a call.
 func (h *host) initialise(ctx context.Context) error {
-	c := &call{host: h, ctx: ctx, env: append(slices.Clone(h.env), envInit+"=1"), stderr: h.log.Stderr(""), maxOutput: maxInitOutput}
+	c := &call{host: h, ctx: ctx, env: append(slices.Clone(h.env), stdio.EnvInitRun+"=1"), stderr: h.log.Stderr(""), maxOutput: maxInitOutput}
 	return c.run()
 }
 
@@ -117,14 +110,14 @@ const maxInitOutput = 1 << 20
 // handle runs one call in a fresh instance.
 func (h *host) handle(ctx context.Context, payload []byte, w io.Writer) ([]byte, error) {
 	i := covey.FromContext(ctx)
-	if t := h.setup.Env.Get(envContentType); t != "" {
+	if t := h.setup.Env.Get(stdio.EnvOutputType); t != "" {
 		covey.SetContentType(ctx, t)
 	}
 	c := &call{
 		host: h, ctx: ctx, env: stdio.Environment(h.env, i), input: payload, requestID: i.RequestID,
 		stderr: h.log.Stderr(i.RequestID), maxOutput: covey.MaxOutput(ctx),
 	}
-	if h.setup.Env.Get(envStream) != "" {
+	if h.setup.Env.Get(stdio.EnvStreamOutput) != "" {
 		c.stream = w
 	}
 	err := c.run()

@@ -37,11 +37,11 @@ const (
 func find(code, handler string) (path string, args []string, err error) {
 	args, err = stdio.Words(handler)
 	if err != nil {
-		return "", nil, covey.Errorf("BadHandler", "handler %q: %v", handler, err)
+		return "", nil, covey.Errorf("BadHandler", "command %q: %v", handler, err)
 	}
 	if len(args) > 0 {
 		if !filepath.IsLocal(args[0]) {
-			return "", nil, covey.Errorf("BadHandler", "handler %q is outside the code directory", handler)
+			return "", nil, covey.Errorf("BadHandler", "command %q is outside the code directory", handler)
 		}
 		return filepath.Join(code, args[0]), args, nil
 	}
@@ -61,9 +61,9 @@ func find(code, handler string) (path string, args []string, err error) {
 	case err != nil:
 		return "", nil, covey.Errorf("NoModule", "read the code: %v", err)
 	case len(modules) == 0:
-		return "", nil, covey.Errorf("NoModule", "no .wasm file found and no handler is set; the code has: %s", list(all))
+		return "", nil, covey.Errorf("NoModule", "no .wasm file found and no command is set; the code has: %s", list(all))
 	case len(modules) > 1:
-		return "", nil, covey.Errorf("NoModule", "the code has several modules (%s); set one as the handler", list(modules))
+		return "", nil, covey.Errorf("NoModule", "the code has several modules (%s); set one as the command", list(modules))
 	}
 	return filepath.Join(code, modules[0]), modules, nil
 }

@@ -51,7 +51,7 @@ type exchange struct {
 	metadataSent bool // content type, status and attributes
 }
 
-// serve runs this instance's single call, or only initialises if COVEY_WASM_INIT is
+// serve runs this instance's single call, or only initialises if COVEY_INIT_RUN is
 // set.
 func serve(run func(*call) ([]byte, error), opts []Option) {
 	var o options
@@ -62,7 +62,7 @@ func serve(run func(*call) ([]byte, error), opts []Option) {
 	for _, f := range o.init {
 		exitOn(f(c))
 	}
-	if os.Getenv("COVEY_WASM_INIT") != "" {
+	if os.Getenv("COVEY_INIT_RUN") != "" {
 		os.Exit(0)
 	}
 	var err error

@@ -12,7 +12,7 @@ const maxBuffered = 64 << 10;
 function handlerFor(module, code) {
 	globalThis.crypto ??= require('node:crypto').webcrypto; // for Node 18
 	globalThis.self ??= globalThis;
-	const config = JSON.parse(process.env.COVEY_NODEJS_WORKER ?? '{}'); // from Wrangler's file
+	const config = JSON.parse(process.env.CF_WORKER_CONFIG ?? '{}'); // from Wrangler's file
 	const env = { ...config.vars, ...process.env };
 	const assets = config.assets?.directory ? require('./assets.js').open(code, config.assets) : null;
 	if (assets && config.assets.binding) {

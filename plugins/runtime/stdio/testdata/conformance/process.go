@@ -41,7 +41,7 @@ func main() {
 // initialising reports whether this process is the init run or a server.
 func initialising() bool { return os.Getenv(envInit) != "" || os.Getenv("PORT") != "" }
 
-const envInit = "COVEY_EXEC_INIT"
+const envInit = "COVEY_INIT_RUN"
 
 // fail exits with an error.
 func fail(err error) {
