@@ -27,7 +27,7 @@ func Rejoin(ctx context.Context, cfg Config, member string) error {
 func rejoin(ctx context.Context, cfg Config, member string) error {
 	want, address, ok := strings.Cut(member, "@")
 	if !ok {
-		return errors.New("want ID@HOST[:PORT], with the ID and peer address of a running node; see `covey nodes -o json`")
+		return errors.New("want ID@HOST[:PORT], with the ID and peer address of a running node; see `covey node list -o json`")
 	}
 	address = WithPortOf(address, cfg.Peer.Bind)
 	dir, err := openDataDir(cfg.DataDir)

@@ -21,7 +21,7 @@ var (
 
 	// ErrMaxConcurrency means that this node's share of the function's concurrency limit
 	// is in use. Retry later or on another node.
-	ErrMaxConcurrency = fmt.Errorf("this node's share of the concurrency limit (--max-concurrency) is in use: %w", plugins.ErrNotStarted)
+	ErrMaxConcurrency = fmt.Errorf("this node's share of the concurrency limit (maxConcurrency) is in use: %w", plugins.ErrNotStarted)
 
 	// ErrDraining means that the node is draining and accepts no new calls.
 	ErrDraining = fmt.Errorf("executor is draining: %w", plugins.ErrNotStarted)
@@ -37,9 +37,9 @@ func overloaded(spec *Spec, format string, args ...any) error {
 
 func moreCapacity(spec *Spec) string {
 	if spec.Max > 0 {
-		return fmt.Sprintf("raise --max (this node's share is %d)", spec.Max)
+		return fmt.Sprintf("raise --max-instances (this node's share is %d)", spec.Max)
 	}
-	return "add nodes, or set --min if the load rises faster than instances start"
+	return "add nodes, or set --min-instances if the load rises faster than instances start"
 }
 
 func tooManyCalls(spec *Spec) error {
@@ -47,7 +47,7 @@ func tooManyCalls(spec *Spec) error {
 }
 
 func tooManyQueued(spec *Spec) error {
-	return overloaded(spec, "--max-queued allows %d waiting calls on this node", spec.Queue)
+	return overloaded(spec, "maxQueued allows %d waiting calls on this node", spec.Queue)
 }
 
 // noMemory returns an ErrNoCapacity with the sizes involved.
@@ -73,7 +73,7 @@ func sdkAdvice(text string) string {
 	if !strings.Contains(text, "module") && !strings.Contains(text, "package") || !missingSDK.MatchString(text) {
 		return ""
 	}
-	return "\nAWS Lambda provides this package. To provide it to all functions of this cluster, see `covey aws-sdk install --help`."
+	return "\nAWS Lambda provides this package. To provide it to all functions of this cluster, see `covey runtime aws-sdk install --help`."
 }
 
 // StartError is returned to calls that were waiting for an instance that failed to

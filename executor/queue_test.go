@@ -34,7 +34,7 @@ func TestQueueIsBoundedByTime(t *testing.T) {
 		}
 		time.Sleep(2 * standingQueue)
 		err := r.call(t.Context(), spec, "late")
-		if !errors.Is(err, ErrQueueFull) || !strings.Contains(err.Error(), "--max") || time.Since(began) != 2*standingQueue {
+		if !errors.Is(err, ErrQueueFull) || !strings.Contains(err.Error(), "--max-instances") || time.Since(began) != 2*standingQueue {
 			t.Errorf("a hopeless call got %v at %v, want an immediate refusal", err, time.Since(began))
 		}
 		wg.Wait()

@@ -84,9 +84,9 @@ func TestStartTimeoutCountsOnlyIdleTime(t *testing.T) {
 	}{
 		{name: "large code", fetch: 9 * s, idle: 9 * s, took: 18 * s},
 		{name: "busy node", busy: 30 * s, idle: 9 * s, took: 39 * s},
-		{name: "hangs after its imports", busy: 15 * s, idle: time.Hour, took: 25 * s, reason: "not ready within 10s (--start-timeout)"},
+		{name: "hangs after its imports", busy: 15 * s, idle: time.Hour, took: 25 * s, reason: "not ready within 10s (startTimeout)"},
 		{name: "start period", idle: 25 * s, period: 20 * s, took: 25 * s},
-		{name: "endless start period", idle: time.Hour, period: time.Hour, took: 40 * s, reason: "not ready within 40s (--start-timeout)"},
+		{name: "endless start period", idle: time.Hour, period: time.Hour, took: 40 * s, reason: "not ready within 40s (startTimeout)"},
 		{name: "spins", busy: time.Hour, took: 40 * s, reason: "still busy after 40s"},
 		{name: "fetch hangs", fetch: time.Hour, took: 10 * s, reason: "unpacking the code"},
 	} {

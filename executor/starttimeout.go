@@ -36,7 +36,7 @@ func (in *instance) awaitStartTimeout(ctx context.Context, sampled func(waiting 
 	select {
 	case proc = <-in.spawned:
 	case <-time.After(timeout): // unpacking goes on, while the calls try another node
-		return fmt.Errorf("not ready within %v (--start-timeout): the node is still fetching or unpacking the code", timeout)
+		return fmt.Errorf("not ready within %v (startTimeout): the node is still fetching or unpacking the code", timeout)
 	case <-ctx.Done():
 		return nil
 	}
@@ -60,7 +60,7 @@ func (in *instance) awaitStartTimeout(ctx context.Context, sampled func(waiting 
 		}
 	}
 	if idle < min(timeout, longest/2) {
-		return fmt.Errorf("not ready within %v (--start-timeout), and %w after %v", timeout, errStillBusy, longest)
+		return fmt.Errorf("not ready within %v (startTimeout), and %w after %v", timeout, errStillBusy, longest)
 	}
-	return fmt.Errorf("not ready within %v (--start-timeout)", timeout)
+	return fmt.Errorf("not ready within %v (startTimeout)", timeout)
 }

@@ -43,7 +43,7 @@ type Query struct {
 // Reason explains why a node was chosen.
 type Reason uint8
 
-// The reasons, as `covey explain` shows them.
+// The reasons, as `covey invocation show` shows them.
 const (
 	// ReasonWarm means that this node has a free warm slot.
 	ReasonWarm Reason = iota + 1

@@ -9,7 +9,7 @@ import (
 
 var (
 	// ErrNoQuorum is wrapped by the cause of a context that WhileLed canceled.
-	ErrNoQuorum   = errdefs.New(errdefs.ErrNoQuorum, "there is no quorum, because a majority of the voters is unreachable; see `covey nodes`")
+	ErrNoQuorum   = errdefs.New(errdefs.ErrNoQuorum, "there is no quorum, because a majority of the voters is unreachable; see `covey node list`")
 	errOverloaded = errdefs.New(errdefs.ErrOverloaded, "too many proposals or reads are in flight")
 
 	// ErrClosed is returned after Close, or before Run.

@@ -128,7 +128,7 @@ func (tx txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f 
 		return refuse(limit, "--memory is %g MiB and app %s allows %g MiB; see `covey app limits %[2]s --max-memory`",
 			float64(cfg.GetMemoryBytes())/(1<<20), f.App, float64(limits.GetMemoryBytes())/(1<<20))
 	case limits.GetStorageBytes() > 0 && cfg.GetScratchBytes() > limits.GetStorageBytes():
-		return refuse(limit, "--scratch is %g MiB and app %s may store %g MiB; see `covey app limits %[2]s --max-storage`",
+		return refuse(limit, "scratch is %g MiB and app %s may store %g MiB; see `covey app limits %[2]s --max-storage`",
 			float64(cfg.GetScratchBytes())/(1<<20), f.App, float64(limits.GetStorageBytes())/(1<<20))
 	case limits.GetTimeoutMs() > 0 && cfg.GetTimeoutMs() > limits.GetTimeoutMs():
 		return refuse(limit, "--timeout is %gs and app %s allows %gs; see `covey app limits %[2]s --max-timeout`",

@@ -29,6 +29,22 @@ func SourceKinds() []SourceKind {
 	return []SourceKind{QueueSource, TopicSource, BusSource, StreamSource, BucketSource, TableSource, PostgresSource}
 }
 
+// commandGroup returns the command that manages a kind of resource.
+func commandGroup(kind string) string {
+	if kind == "topic" || kind == "bus" || kind == "postgres" {
+		return "stream"
+	}
+	return kind
+}
+
+// SourceCommand returns the command line that creates or deletes a source, for the remedy of an error.
+func SourceCommand(verb, app, kind, name string) string {
+	if commandGroup(kind) != kind {
+		name = kind + "/" + name
+	}
+	return "covey " + commandGroup(kind) + " " + verb + " " + app + "/" + name
+}
+
 // SourceKey identifies a source in the cluster.
 type SourceKey struct {
 	Kind SourceKind

@@ -105,7 +105,7 @@ func (t table[T]) label(row T) string {
 
 // missing returns the refusal for a row that does not exist.
 func (t table[T]) missing(row T) *clusterpb.Refusal {
-	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no %s; see `covey %s list`", t.label(row), t.nounOf(row))
+	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no %s; see `covey %s list`", t.label(row), commandGroup(t.nounOf(row)))
 }
 
 // put takes ownership of r. A write with an expected revision does not recreate a row that

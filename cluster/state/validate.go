@@ -148,7 +148,7 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.machine(cfg)
 	p.guarantees(cfg)
 	p.nodeLabels("node_selector", cfg.GetNodeSelector())
-	p.network("--network", cfg.GetNetwork())
+	p.network("network", cfg.GetNetwork())
 	p.add(permission.List(cfg.GetPermissions().GetRules()).Validate())
 	p.variables(cfg)
 	p.labels(cfg.GetLabels())
@@ -196,7 +196,7 @@ func (p *problems) machine(cfg *clusterpb.VersionConfig) {
 	}
 	size := cfg.GetScratchBytes()
 	p.check(size == 0 || size >= minScratch && size <= maxScratch,
-		"scratch is %d bytes; --scratch must be between %dMiB and %dGiB, with the unit", size, minScratch>>20, maxScratch>>30)
+		"scratch is %d bytes; it must be between %dMiB and %dGiB, with the unit", size, minScratch>>20, maxScratch>>30)
 	p.text("entrypoint", cfg.GetEntrypoint())
 	if artifacts := cfg.GetArtifacts(); cfg.GetEntrypoint() != "" && len(artifacts) > 0 {
 		p.check(artifacts[0].GetImage() != nil, "entrypoint applies only to an image; set command instead")
@@ -211,7 +211,7 @@ func (p *problems) job(cfg *clusterpb.VersionConfig) {
 		p.check(cfg.GetConcurrency() == 1, "concurrency is %d, but each job has an instance to itself; set it to 1", cfg.GetConcurrency())
 		p.check(cfg.GetRuntime() != "http", "a web server cannot be a job; for a program that runs to completion, set runtime: exec")
 	case ms > uint64(MaxTimeout.Milliseconds()):
-		p.check(false, "--timeout is %v, but a call may take at most %v; to run for up to %v, set job: true or --job",
+		p.check(false, "--timeout is %v, but a call may take at most %v; to run for up to %v, set job: true",
 			time.Duration(ms)*time.Millisecond, MaxTimeout, MaxJobTimeout)
 	default:
 		p.duration("timeout", ms, MaxTimeout)

@@ -35,7 +35,7 @@ func (b *bench) atOnce(kind string, calls int, quickWait time.Duration) step {
 			if err := b.cluster.approveLoopback(ctx); err != nil {
 				return err
 			}
-			flags, port = append(flags, "--network", l.Addr().String()), l.Addr().(*net.TCPAddr).Port
+			flags, port = append(flags, "--set", "network="+l.Addr().String()), l.Addr().(*net.TCPAddr).Port
 		}
 		w := waiters()[kind]
 		if err := b.deployWaiter(ctx, w, flags...); err != nil {

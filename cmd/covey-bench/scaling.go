@@ -84,7 +84,7 @@ func (b *bench) addReference(ctx context.Context, r workload.Row, x *row) error 
 	best := compared[0].Reference
 	return b.perform(ctx, step{nodes: r.Nodes, run: func(ctx context.Context) error {
 		instances := best.Max * r.Nodes
-		got, err := b.play(ctx, r, "--max", fmt.Sprint(instances), "--concurrency", fmt.Sprint(best.Concurrency))
+		got, err := b.play(ctx, r, "--max-instances", fmt.Sprint(instances), "--concurrency", fmt.Sprint(best.Concurrency))
 		if err != nil {
 			return fmt.Errorf("reference: %w", err)
 		}
@@ -98,7 +98,7 @@ func (b *bench) play(ctx context.Context, r workload.Row, flags ...string) (got 
 	program := waiters()[map[workload.Kind]string{
 		workload.Goroutines: "go", workload.OneCall: "unshared", workload.Workers: "python", workload.EventLoop: "web", workload.SyncServer: "prefork",
 	}[r.Kind]]
-	flags = append(flags, "--start-timeout", "1m",
+	flags = append(flags, "--set", "startTimeout=1m",
 		"--env", fmt.Sprint("START_CPU_US=", r.StartCPU.Microseconds()), "--env", fmt.Sprint("START_MS=", r.StartWait.Milliseconds()))
 	if err := b.deployWaiter(ctx, program, flags...); err != nil {
 		return got, err

@@ -25,7 +25,7 @@ func (b *bench) scan(ctx context.Context) error {
 	if err := os.WriteFile(data, osvtest.Archive(records...), 0o644); err != nil {
 		return err
 	}
-	load := exec.CommandContext(ctx, b.covey, "advisories", "import", data, "--addr", b.cluster.members[0].api)
+	load := exec.CommandContext(ctx, b.covey, "advisories", "update", data, "--addr", b.cluster.members[0].api)
 	load.Env = append(os.Environ(), "COVEY_TOKEN="+b.cluster.token)
 	started := time.Now()
 	if out, err := load.CombinedOutput(); err != nil {

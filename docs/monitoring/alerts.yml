@@ -8,7 +8,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
-          description: Run `covey nodes`. If the node is up, check the token and the CA of the scrape job.
+          description: Run `covey node list`. If the node is up, check the token and the CA of the scrape job.
 
       - alert: CoveyNoLeader
         expr: max by (job, group) (covey_group_leads) == 0
@@ -48,7 +48,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Some code, objects or payloads are {{ $labels.state }}."
-          description: Start the nodes that are down, and run `covey lost list`.
+          description: Start the nodes that are down, and run `covey cluster lost`.
 
       - alert: CoveyDataUnderReplicated
         expr: max by (job) (covey_blob_referenced{state="under_replicated"}) > 0
@@ -90,7 +90,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.queue }} has dead letters."
-          description: Run `covey dlq list`, fix the cause, and redrive them.
+          description: Run `covey queue backlog --dead`, fix the cause, and redrive them.
 
       - alert: CoveyBacklogOld
         expr: >-
@@ -100,7 +100,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.queue }} has a backlog that is older than 15 minutes."
-          description: Run `covey events backlog`, and check that the trigger is enabled and keeps up.
+          description: Run `covey queue backlog`, and check that the trigger is enabled and keeps up.
 
       - alert: CoveyConnectionFailing
         expr: avg by (job, app, connection) (avg_over_time(covey_connection_up[5m])) < 0.5
@@ -131,7 +131,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The scheduled backup fails or skips data.
-          description: Run `covey backup schedule show`, which gives the cause and the remedy.
+          description: Run `covey backup schedule`, which gives the cause and the remedy.
 
       # Without a schedule, this expects a `covey backup` at least every two days.
       - alert: CoveyBackupOld
@@ -142,7 +142,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The last good backup is too old.
-          description: Run `covey backup schedule show`, and `covey backup FILE` to back up now.
+          description: Run `covey backup schedule`, and `covey backup create FILE` to back up now.
 
       - alert: CoveyTokenExpiring
         expr: min by (job, token) (covey_token_expiry_timestamp_seconds) - time() < 14 * 86400

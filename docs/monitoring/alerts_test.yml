@@ -14,7 +14,7 @@ tests:
           - exp_labels: {severity: warning, job: covey, instance: a}
             exp_annotations:
               summary: Prometheus cannot scrape a.
-              description: Run `covey nodes`. If the node is up, check the token and the CA of the scrape job.
+              description: Run `covey node list`. If the node is up, check the token and the CA of the scrape job.
 
   - interval: 1m
     input_series:
@@ -122,7 +122,7 @@ tests:
           - exp_labels: {severity: warning, job: covey, queue: a}
             exp_annotations:
               summary: a has dead letters.
-              description: Run `covey dlq list`, fix the cause, and redrive them.
+              description: Run `covey queue backlog --dead`, fix the cause, and redrive them.
 
   - interval: 1m
     input_series:
@@ -137,7 +137,7 @@ tests:
           - exp_labels: {severity: critical, job: covey, state: lost}
             exp_annotations:
               summary: Some code, objects or payloads are lost.
-              description: Start the nodes that are down, and run `covey lost list`.
+              description: Start the nodes that are down, and run `covey cluster lost`.
       - alertname: CoveyDataUnderReplicated
         eval_time: 35m
         exp_alerts:
@@ -159,7 +159,7 @@ tests:
           - exp_labels: {severity: warning, job: covey, queue: a}
             exp_annotations:
               summary: a has a backlog that is older than 15 minutes.
-              description: Run `covey events backlog`, and check that the trigger is enabled and keeps up.
+              description: Run `covey queue backlog`, and check that the trigger is enabled and keeps up.
 
   - interval: 1m
     input_series:
@@ -193,14 +193,14 @@ tests:
           - exp_labels: {severity: warning, job: failing}
             exp_annotations:
               summary: The scheduled backup fails or skips data.
-              description: Run `covey backup schedule show`, which gives the cause and the remedy.
+              description: Run `covey backup schedule`, which gives the cause and the remedy.
       - alertname: CoveyBackupOld
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: critical, job: overdue}
             exp_annotations: &old
               summary: The last good backup is too old.
-              description: Run `covey backup schedule show`, and `covey backup FILE` to back up now.
+              description: Run `covey backup schedule`, and `covey backup create FILE` to back up now.
           - exp_labels: {severity: critical, job: forgotten}
             exp_annotations: *old
 

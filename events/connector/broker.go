@@ -101,7 +101,7 @@ func (b Broker) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcom
 	}
 	for _, s := range txn.GetSubscribes() {
 		if s.GetReplay() && b.backing(s.GetStream()) != nil {
-			return nil, fmt.Errorf("replay is %w for %s, which has a connection; create a trigger with --start", ErrRefused, s.GetStream())
+			return nil, fmt.Errorf("replay is %w for %s, which has a connection; create a trigger with --set start=all", ErrRefused, s.GetStream())
 		}
 	}
 	if !slices.ContainsFunc(txn.GetAppends(), b.backed) {

@@ -174,7 +174,7 @@ func (f *FeedStatus) addReports(nodes []query.Result[map[string]Report]) {
 		slices.Sort(p.Nodes)
 	}
 	if absent && f.Lag > 0 && len(f.Problems) == 0 && (f.Copies || f.Trigger != nil && !f.Trigger.GetPaused()) {
-		remedy := "check in `covey nodes` that a node is up and not drained, and that the nodes can reach the server"
+		remedy := "check in `covey node list` that a node is up and not drained, and that the nodes can reach the server"
 		f.Problems = append(f.Problems, Problem{Text: "it has a backlog, but no node consumes it", Remedy: remedy})
 	}
 }

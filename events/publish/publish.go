@@ -150,7 +150,8 @@ func (p *Publisher) Source(ctx context.Context, key state.SourceKey) (*clusterpb
 	if source := view.Source(key); source != nil {
 		return source, nil
 	}
-	return nil, fmt.Errorf("%w: %.200s; create it with `covey %s create`", ErrNoSource, key, key.Kind)
+	create := state.SourceCommand("create", string(key.App), string(key.Kind), key.Name)
+	return nil, fmt.Errorf("%w: %.200s; create it with `%.200s`", ErrNoSource, key, create)
 }
 
 // check rejects an event that could not be delivered unchanged.

@@ -128,7 +128,7 @@ func ParseSource(key state.SourceKey, in setting.Input) (*clusterpb.Source, erro
 	case err != nil:
 		return nil, err
 	case key.Kind == state.PostgresSource && (s.GetConnection() == "" || len(s.GetTables()) == 0):
-		return nil, fmt.Errorf("a postgres source needs a connection and tables, as in `covey postgres create %s --connection db --tables orders`", key.Name)
+		return nil, fmt.Errorf("a postgres source needs a connection and tables, as in `covey stream create postgres/%s --connection db --tables orders`", key.Name)
 	case s.GetRemote() != "" && s.GetConnection() == "":
 		return nil, errors.New("remote names a topic or stream on a server, so it needs a connection")
 	}

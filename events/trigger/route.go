@@ -169,7 +169,7 @@ func checkRoute(view *state.View, t *clusterpb.Trigger) error {
 			}
 		}
 		if _, err := route.New(routes, nil); err != nil {
-			return fmt.Errorf("%w on %s; see `covey route list`", err, cmp.Or(host, "/app/"+t.GetApp()))
+			return fmt.Errorf("%w on %s; see `covey trigger list`", err, cmp.Or(host, "/app/"+t.GetApp()))
 		}
 	}
 	return nil

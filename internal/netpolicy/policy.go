@@ -152,7 +152,7 @@ func (p *Policy) checkCeilings(match func(entry) bool) error {
 	const format = "it is outside the %s's ceiling %v; an admin can change that with `covey %s --max-network`"
 	switch {
 	case len(p.ClusterCeiling) > 0 && !p.ClusterCeiling.has(match):
-		return fmt.Errorf(format, "cluster", p.ClusterCeiling, "network limits")
+		return fmt.Errorf(format, "cluster", p.ClusterCeiling, "cluster network")
 	case len(p.AppCeiling) > 0 && !p.AppCeiling.has(match):
 		return fmt.Errorf(format, "app", p.AppCeiling, "app limits APP")
 	}

@@ -567,7 +567,7 @@ paths:
       summary: Describes the cluster's advisory data for each ecosystem
       tags: [advisories]
     patch:
-      description: The digests name indexes that `covey advisories import` builds and uploads to /v1/code.
+      description: The digests name indexes that `covey advisories update` builds and uploads to /v1/code.
       operationId: importAdvisories
       requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/AdvisoryImport'}}}}
       responses:

@@ -40,7 +40,7 @@ func (b *Writer) openDestination(text string) (destination, error) {
 	return bucket{s}, err
 }
 
-// locate returns the path or URL of a backup, in the form that `covey restore` takes.
+// locate returns the path or URL of a backup, in the form that `covey backup restore` takes.
 func locate(destination, name string) string {
 	if !strings.HasPrefix(destination, s3store.Scheme) {
 		return filepath.Join(destination, name)
@@ -83,7 +83,7 @@ const (
 	// syncEvery is the number of bytes between syncs. One large sync would stall a Raft log on the same disk.
 	syncEvery = 4 << 20
 	// makeRoom is the remedy for a full destination.
-	makeRoom = "free some space there, or lower --keep with `covey backup schedule create`"
+	makeRoom = "free some space there, or lower --keep with `covey backup schedule`"
 )
 
 // directory may be on a file system that is not mounted, so it changes nothing without its marker.

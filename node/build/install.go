@@ -59,7 +59,7 @@ func Install(ctx context.Context, dir, language, command string, p wire.Platform
 	return cached(append(project.inputs(), label), func(out string) error {
 		sayf(output, "installing dependencies for %s", label)
 		if err := project.install(ctx, p, out, output); err != nil {
-			return fmt.Errorf("install dependencies for %s: %w; to deploy packages that you installed yourself, use --no-install", label, err)
+			return fmt.Errorf("install dependencies for %s: %w; to deploy packages that you installed yourself, use --set noInstall=true", label, err)
 		}
 		return compress(out, append([]string{".pnpm-workspace-state*"}, stateFiles...)...)
 	})
@@ -177,7 +177,7 @@ func runTool(ctx context.Context, dir string, output io.Writer, args ...string) 
 // needTool refuses a project whose own tool is missing. Another tool could install other packages.
 func needTool(name, because string) error {
 	if _, err := exec.LookPath(name); err != nil {
-		return inputf("%s needs %s, which is not on the PATH; install it, or install the packages yourself and use --no-install", because, name)
+		return inputf("%s needs %s, which is not on the PATH; install it, or install the packages yourself and use --set noInstall=true", because, name)
 	}
 	return nil
 }

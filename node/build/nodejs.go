@@ -233,7 +233,7 @@ func (p *nodeProject) chooseTool(top packageJSON) error {
 		p.tool = "pnpm"
 	}
 	if p.tool = cmp.Or(p.tool, "npm"); !slices.Contains([]string{"npm", "pnpm", "yarn"}, p.tool) {
-		return inputf("%s uses %s, and Covey runs only npm, pnpm and Yarn; install the packages yourself, and use --no-install", p.root, p.tool)
+		return inputf("%s uses %s, and Covey runs only npm, pnpm and Yarn; install the packages yourself, and use --set noInstall=true", p.root, p.tool)
 	}
 	return nil
 }
@@ -375,7 +375,7 @@ func (p *nodeProject) installHere(ctx context.Context, platform wire.Platform, d
 			commands = append([][]string{{"npm", "exec", "--prefix", dir, "-c", "node-gyp rebuild"}}, commands...)
 		}
 		if !own && file.Scripts["prepare"] != "" && slices.Contains(p.git, file.Name) {
-			notes += fmt.Sprintf("warning: skipped the prepare script of %s, which comes from Git; if it builds the package, install it yourself and use --no-install\n", file.Name)
+			notes += fmt.Sprintf("warning: skipped the prepare script of %s, which comes from Git; if it builds the package, install it yourself and use --set noInstall=true\n", file.Name)
 		}
 		switch {
 		case len(commands) == 0 || !own && !isInstalled(dir): // a linked directory is as its developer left it

@@ -31,7 +31,7 @@ type MissingRuntimeError struct {
 
 // Error adds the remedy to the reason.
 func (e *MissingRuntimeError) Error() string {
-	return fmt.Sprintf("%s; an admin can add it with `covey runtime install %s`, or choose another version with --base", e.Reason, e.Name)
+	return fmt.Sprintf("%s; an admin can add it with `covey runtime install %s`, or choose another version with --set base=NAME", e.Reason, e.Name)
 }
 
 // requirement is what a project says about its interpreter. Without a version or a range, any will do.
@@ -204,7 +204,7 @@ func (r requirement) missing(opts Options) error {
 	maps.DeleteFunc(have, func(name string, _ bool) bool { return name == r.Name || !strings.HasPrefix(name, r.Name) })
 	reason := fmt.Sprintf("%s, and the cluster has %s", r.describe(), cmp.Or(strings.Join(slices.Sorted(maps.Keys(have)), ", "), "none"))
 	if language.Check(r.proposed()) != nil {
-		return fmt.Errorf("%s; choose a version with --base, such as %s%s", reason, r.Name, r.Current[0])
+		return fmt.Errorf("%s; choose a version with --set base=NAME, such as %s%s", reason, r.Name, r.Current[0])
 	}
 	return &MissingRuntimeError{Name: r.proposed(), Reason: reason}
 }
@@ -308,7 +308,7 @@ func (r *requirement) readVersion(dir string) error {
 		for _, match := range values.FindAllStringSubmatch(codenames.Replace(strings.ToLower(text)), -1) {
 			line := match[1]
 			if other := regexp.MustCompile(`^(pypy|graalpy|jython|jruby|truffleruby)`).FindString(line); other != "" {
-				return inputf("%s asks for %s, which Covey does not provide; choose a runtime with --base, or deploy an image", name, other)
+				return inputf("%s asks for %s, which Covey does not provide; choose a runtime with --set base=NAME, or deploy an image", name, other)
 			}
 			if r.pin(line, name) {
 				return nil
@@ -345,7 +345,7 @@ func (r *requirement) readRange(dir string) (err error) {
 		return nil
 	}
 	if r.allowed, err = syntax.ParseConstraint(text); err != nil {
-		return inputf("%s has %.100q, which is no range of versions; fix it, or choose a version with --base", origin, text)
+		return inputf("%s has %.100q, which is no range of versions; fix it, or choose a version with --set base=NAME", origin, text)
 	}
 	r.origin = origin
 	return nil

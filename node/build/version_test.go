@@ -47,7 +47,7 @@ func TestProjectChoosesItsInterpreter(t *testing.T) {
 		{"another language", js, "runtime: nodejs\nbase: python3.11", "", "", "the handler is for nodejs, so it cannot run on python3.11; choose another runtime", usual},
 		{
 			"another implementation", py, "", ".python-version", "pypy3.11-7.3",
-			".python-version asks for pypy, which Covey does not provide; choose a runtime with --base, or deploy an image", usual,
+			".python-version asks for pypy, which Covey does not provide; choose a runtime with --set base=NAME, or deploy an image", usual,
 		},
 		{"poetry", py, "", "pyproject.toml", "[tool.poetry.dependencies]\npython = '^3.14'", "install python3.14", usual},
 		{"engines", js, web + "node index.js", "package.json", engines("20.x || 22.x"), "http on nodejs22", usual},

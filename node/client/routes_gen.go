@@ -30,7 +30,7 @@ func (c *Client) Advisories(ctx context.Context) ([]wire.AdvisoryData, error) {
 }
 
 // ImportAdvisories replaces the advisories of some ecosystems, and rescans aliased versions. The digests name
-// indexes that `covey advisories import` builds and uploads to /v1/code.
+// indexes that `covey advisories update` builds and uploads to /v1/code.
 func (c *Client) ImportAdvisories(ctx context.Context, in wire.AdvisoryImport) ([]wire.AdvisoryData, error) {
 	var out wire.List[wire.AdvisoryData]
 	err := c.fetch(ctx, "PATCH", "/v1/advisories", in, &out, true)

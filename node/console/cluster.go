@@ -21,7 +21,7 @@ func queues(r *request) (*page, error) {
 	for _, q := range d.V {
 		dead, waiting = dead+q.Dead, waiting+q.Ready
 	}
-	p := &page{template: "queues", Section: "Queues", Command: "covey dlq list", Data: d}
+	p := &page{template: "queues", Section: "Queues", Command: "covey queue backlog --dead", Data: d}
 	p.Title = fmt.Sprintf("%s waiting, and %s.", plural(waiting, "message"), plural(dead, "dead letter"))
 	if d.Err != nil {
 		p.Title, p.Tone = "The queues are unavailable.", "bad"
@@ -36,7 +36,7 @@ func deadLetters(r *request) (*page, error) {
 	letters, err := r.api.Browse(r.Context(), q.App, q.Kind, q.Name, client.BrowseQuery{Dead: true, Max: 20})
 	p := &page{template: "letters", Section: "Queues", Title: fmt.Sprintf("Dead letters of %s/%s", q.Kind, q.Name), Data: map[string]any{"Queue": q, "Letters": letters}}
 	if word().MatchString(q.App) && word().MatchString(q.Kind) && word().MatchString(q.Name) {
-		p.Command = fmt.Sprintf("covey dlq show %s/%s --app %s", q.Kind, q.Name, q.App)
+		p.Command = fmt.Sprintf("covey queue peek --dead %s/%s --app %s", q.Kind, q.Name, q.App)
 	}
 	return p, err
 }
@@ -74,7 +74,7 @@ func nodes(r *request) (*page, error) {
 		return cmp.Or(cmp.Compare(b.instances, a.instances), cmp.Compare(a.App, b.App), cmp.Compare(a.Name, b.Name))
 	}), 100)
 	s := d.Status.V
-	p := &page{template: "nodes", Section: "Nodes", Command: "covey nodes", Data: &d}
+	p := &page{template: "nodes", Section: "Nodes", Command: "covey node list", Data: &d}
 	p.Title = fmt.Sprintf("%d of %s up. %d more may fail.", s.Alive, plural(len(d.Nodes.V), "node"), s.FaultTolerance)
 	if s.ZoneMayFail {
 		p.Title += " Any one zone may fail."
@@ -102,7 +102,7 @@ func activity(r *request) (*page, error) {
 	if query.Before = 0; records.More {
 		query.Before = records.Items[len(records.Items)-1].Seq
 	}
-	return &page{template: "activity", Section: "Activity", Command: "covey audit", Title: "Who changed what", Data: map[string]any{"Query": query, "Records": records.Items}}, nil
+	return &page{template: "activity", Section: "Activity", Command: "covey cluster audit", Title: "Who changed what", Data: map[string]any{"Query": query, "Records": records.Items}}, nil
 }
 
 // usageRow is a function's usage this month.
@@ -142,7 +142,7 @@ func usage(r *request) (*page, error) {
 	d.Rows = slices.SortedFunc(maps.Values(byName), func(a, b *usageRow) int {
 		return cmp.Or(cmp.Compare(b.Cost, a.Cost), cmp.Compare(a.Function, b.Function))
 	})
-	p := &page{template: "usage", Section: "Usage", Command: "covey usage", Title: "Usage", Data: &d}
+	p := &page{template: "usage", Section: "Usage", Command: "covey app usage", Title: "Usage", Data: &d}
 	if d.Report.Err == nil {
 		p.Title = fmt.Sprintf("%s in %s, worth %.2f at these prices.", plural(total.Calls, "call"), now.Month(), total.Cost)
 	}

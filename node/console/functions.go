@@ -25,7 +25,7 @@ func functions(r *request) (*page, error) {
 	load(r, &d.All, func(ctx context.Context) ([]wire.Function, error) { return r.api.Functions(ctx, "") })
 	r.loading.Wait()
 	d.Functions = d.Traffic.rank(d.All.V)
-	p := &page{template: "functions", Section: "Functions", Command: "covey history", Title: plural(len(d.Functions), "function"), Data: &d}
+	p := &page{template: "functions", Section: "Functions", Command: "covey invocation stats", Title: plural(len(d.Functions), "function"), Data: &d}
 	if failing := slices.DeleteFunc(slices.Clone(d.Functions), func(f *functionRow) bool { return !f.Failing }); len(failing) > 0 {
 		p.Title, p.Tone = fmt.Sprintf("%s, %d failing", p.Title, len(failing)), "bad"
 	}
@@ -71,7 +71,7 @@ func function(r *request) (*page, error) {
 	}
 	d.Status, d.Path, d.Search = r.Form.Get("status"), r.Form.Get("path"), r.Form.Get("search")
 	load(r, &d.Requests, func(ctx context.Context) (wire.Requests, error) {
-		return value(r.api.Requests(ctx, wire.RequestQuery{App: app, Function: name, Status: d.Status, Path: d.Path, Limit: 15}))
+		return value(r.api.Requests(ctx, wire.RequestQuery{App: app, Function: name, Status: d.Status, Path: cmp.Or(d.Path, "/"), Limit: 15}))
 	})
 	r.logs(&d.Logs, wire.LogQuery{App: app, Function: name, Text: d.Search, Tail: 40, Since: r.now.Add(-24 * time.Hour)})
 	r.loading.Wait()
@@ -197,7 +197,7 @@ func invocation(r *request) (*page, error) {
 	}
 	p := &page{template: "invocation", Section: "Functions", Data: &d}
 	if word().MatchString(record.RequestID) { // the caller chose it
-		p.Command = "covey explain " + record.RequestID
+		p.Command = "covey invocation show " + record.RequestID
 	}
 	p.Title = fmt.Sprintf("A call of %s/%s took %s.", record.App, record.Function, duration(record.Took))
 	if record.Error != "" {

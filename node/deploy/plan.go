@@ -162,7 +162,8 @@ func (p *planner) removeRest(spec *wire.AppSpec, used map[string]bool) {
 	for _, s := range p.Before.Sources(p.app, "") {
 		if name := s.GetKind() + "/" + s.GetName(); !used[name] && !s.GetCreatedByFunction() {
 			needed[s.GetConnection()] = true
-			p.warn("%s stays, although covey.yaml does not declare it; add it under sources, or run `covey %s delete %s/%s`", name, s.GetKind(), p.app, s.GetName())
+			p.warn("%s stays, although covey.yaml does not declare it; add it under sources, or run `%s`",
+				name, state.SourceCommand("delete", s.GetApp(), s.GetKind(), s.GetName()))
 		}
 	}
 	for _, c := range p.last.GetConnections() {

@@ -27,9 +27,9 @@ func PlanRollback(s Situation, number uint64) (*Plan, error) {
 	switch {
 	case to == nil && number == 0:
 		return nil, rest.Error(http.StatusConflict, wire.CodeConflict,
-			fmt.Sprintf("app %s has no earlier release that has not been rolled back; see `covey release list`, and choose one with --to", p.app))
+			fmt.Sprintf("app %s has no earlier release that has not been rolled back; see `covey app releases`, and choose one with --to", p.app))
 	case to == nil:
-		return nil, rest.NotFound(fmt.Sprintf("app %s has no release %d; it keeps the last %d, which `covey release list` shows", p.app, number, state.KeepReleases))
+		return nil, rest.NotFound(fmt.Sprintf("app %s has no release %d; it keeps the last %d, which `covey app releases` shows", p.app, number, state.KeepReleases))
 	case to.GetIncomplete():
 		return nil, rest.Error(http.StatusConflict, wire.CodeConflict, "the triggers of release "+to.GetName()+" were too large to keep; deploy its files again")
 	}
@@ -109,7 +109,7 @@ func (p *planner) restoreTriggers(to *clusterpb.Release) map[string]bool {
 	for _, old := range slices.DeleteFunc(slices.Clone(to.GetTriggers()), stays) {
 		for _, name := range trigger.SourcesOf(old) {
 			if kind, short, _ := strings.Cut(name, "/"); p.Before.Source(state.SourceKey{Kind: state.SourceKind(kind), App: p.app, Name: short}) == nil {
-				p.bad("release %s needs %s, which has been deleted; run `covey %s create %s/%s`", to.GetName(), name, kind, p.app, short)
+				p.bad("release %s needs %s, which has been deleted; run `%s`", to.GetName(), name, state.SourceCommand("create", string(p.app), kind, short))
 			}
 		}
 		t := state.DefinitionOf(old)

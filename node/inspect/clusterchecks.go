@@ -34,7 +34,7 @@ func checkCluster(f clusterFacts) (c checks) {
 	if f.view.RotatingCA() {
 		began := time.UnixMilli(f.view.Authority().GetChangedUnixMs()).UTC().Format(time.DateOnly)
 		c.add("ca", wire.Warning, "the rotation of the CA that began on "+began+" is unfinished, so the old CA still works",
-			"update the clients, then run `covey ca rotate --finish`")
+			"update the clients, then run `covey cluster ca rotate --finish`")
 	}
 	c.include("tokens", tokenProblems(f.view.Tokens(), f.now)...)
 	c.include("backups", backup.Problems(f.view, f.now)...)
@@ -46,7 +46,7 @@ func (f clusterFacts) names(ids ...string) string {
 }
 
 func (c *checks) availability(f clusterFacts) {
-	restart, orRecover := "start the voters that are down", "; if they were replaced while this node was down, restart it with --rejoin; if they are gone for good, see `covey recover --help`"
+	restart, orRecover := "start the voters that are down", "; if they were replaced while this node was down, restart it with --rejoin; if they are gone for good, see `covey cluster recover --help`"
 	if len(f.down) == 0 {
 		restart, orRecover = "no node is known to be down, so run `covey doctor` and look for a broken link or disk", ""
 	}
@@ -57,7 +57,7 @@ func (c *checks) availability(f clusterFacts) {
 		if g.Leader == "" && g.Name == broker.GroupName {
 			c.add("quorum", wire.Critical, "the events group has no leader: queues, streams, buckets and tables are unavailable", restart)
 		} else if g.Healthy < g.Voters {
-			c.add("quorum", wire.Warning, fmt.Sprintf("only %d of the %s group's %d voters are healthy", g.Healthy, g.Name, g.Voters), "see `covey nodes`")
+			c.add("quorum", wire.Warning, fmt.Sprintf("only %d of the %s group's %d voters are healthy", g.Healthy, g.Name, g.Voters), "see `covey node list`")
 		}
 	}
 	c.pass("quorum", "all voters are healthy")
@@ -85,15 +85,15 @@ func (c *checks) data(f clusterFacts) {
 	n, quorums := f.census, f.status.FaultTolerance
 	if f.status.Data == nil {
 		if quorums > 0 {
-			c.add("data", wire.Warning, "the copies of blobs have not been counted yet, so no node should fail", "if this lasts, run `covey lost list` for the reason")
+			c.add("data", wire.Warning, "the copies of blobs have not been counted yet, so no node should fail", "if this lasts, run `covey cluster lost` for the reason")
 		}
 		return
 	}
 	if n.Lost > 0 {
-		c.add("data", wire.Critical, fmt.Sprintf("%d blobs are lost: no node has a copy", n.Lost), "see `covey lost list`; upload the data again, or run `covey lost delete`")
+		c.add("data", wire.Critical, fmt.Sprintf("%d blobs are lost: no node has a copy", n.Lost), "see `covey cluster lost`; upload the data again, or run `covey cluster lost --delete`")
 	}
 	if n.Unavailable > 0 {
-		c.add("data", wire.Critical, fmt.Sprintf("%d blobs are unavailable: no reachable node has a copy", n.Unavailable), "start the nodes that are down; `covey lost list` names the data")
+		c.add("data", wire.Critical, fmt.Sprintf("%d blobs are unavailable: no reachable node has a copy", n.Unavailable), "start the nodes that are down; `covey cluster lost` names the data")
 	}
 	switch short := fmt.Sprintf("%d of %d blobs have fewer than %d copies", n.Short, n.Blobs, n.Wanted); {
 	case n.Failure != "":

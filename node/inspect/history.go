@@ -34,7 +34,7 @@ func (in *Inspector) History(ctx context.Context, q wire.HistoryQuery) wire.Hist
 	return out
 }
 
-// RecordsKept is the number of invocations that a node keeps for `covey explain`. They take a
+// RecordsKept is the number of invocations that a node keeps for `covey invocation show`. They take a
 // few megabytes.
 const RecordsKept = 4096
 
@@ -67,7 +67,7 @@ func (in *Inspector) ownRecord(req recordRequest) *invoke.Record {
 	return &record
 }
 
-// Requests merges the recent HTTP requests of the nodes that respond.
+// Requests merges the recent calls of the nodes that respond.
 func (in *Inspector) Requests(ctx context.Context, q wire.RequestQuery) wire.Requests {
 	results := in.requests.Live(ctx, q)
 	all := []wire.Request{}
@@ -80,13 +80,20 @@ func (in *Inspector) Requests(ctx context.Context, q wire.RequestQuery) wire.Req
 
 func (in *Inspector) ownRequests(q wire.RequestQuery) (all []wire.Request) {
 	status, path := strings.TrimSuffix(q.Status, "xx"), "/"+strings.TrimPrefix(q.Path, "/")
-	for _, r := range in.cfg.Records.Latest(q.Limit, func(r *invoke.Record) bool {
-		return r.Method != "" && cmp.Or(q.App, r.App) == r.App && cmp.Or(q.Function, r.Function) == r.Function &&
-			!r.Start.Before(q.Since) && strings.HasPrefix(r.Path, path) && strings.HasPrefix(strconv.Itoa(r.Status), status)
-	}) {
+	matches := func(r *invoke.Record) bool {
+		named := cmp.Or(q.App, r.App) == r.App && cmp.Or(q.Function, r.Function) == r.Function
+		if !named || r.Start.Before(q.Since) {
+			return false
+		}
+		if r.Method == "" {
+			return q.Path == "" && q.Status == ""
+		}
+		return strings.HasPrefix(r.Path, path) && strings.HasPrefix(strconv.Itoa(r.Status), status)
+	}
+	for _, r := range in.cfg.Records.Latest(q.Limit, matches) {
 		all = append(all, wire.Request{
 			RequestID: r.RequestID, App: r.App, Function: r.Function, Version: r.Version, Start: r.Start.UTC(),
-			Method: r.Method, Path: r.Path, Status: r.Status, Took: wire.Duration(r.Took),
+			Outcome: r.Outcome, Method: r.Method, Path: r.Path, Status: r.Status, Took: wire.Duration(r.Took),
 		})
 	}
 	return all

@@ -68,7 +68,7 @@ func tokenProblems(tokens []*state.Token, now time.Time) (all []wire.Alert) {
 func (in *Inspector) TokenMetrics() prometheus.Collector {
 	count := prometheus.NewDesc("covey_tokens_expiring", "Tokens and access keys in use that expire within two weeks, or have just expired.", nil, nil)
 	expiry := prometheus.NewDesc("covey_token_expiry_timestamp_seconds", "When one of the tokens in covey_tokens_expiring expires.", []string{"token"}, nil)
-	rotating := prometheus.NewDesc("covey_ca_rotation_unfinished", "1 from `covey ca rotate` until `covey ca rotate --finish`.", nil, nil)
+	rotating := prometheus.NewDesc("covey_ca_rotation_unfinished", "1 from `covey cluster ca rotate` until `covey cluster ca rotate --finish`.", nil, nil)
 	return prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
 		unfinished := 0.0
 		if in.cluster.View().RotatingCA() {

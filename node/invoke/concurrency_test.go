@@ -65,7 +65,7 @@ func TestFullSharesAreRefusedAsBusy(t *testing.T) {
 	}
 	_, err := w.invoke(&plugins.Call{})
 	busy, ok := errors.AsType[*plugins.BusyError](err)
-	if !ok || busy.RetryAfter <= 0 || !strings.Contains(busy.Error(), "--max-concurrency") {
+	if !ok || busy.RetryAfter <= 0 || !strings.Contains(busy.Error(), "maxConcurrency") {
 		t.Errorf("got %v", err)
 	}
 	if len(w.asked) != 3 {

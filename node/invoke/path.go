@@ -377,7 +377,7 @@ func (r *run) callerError(ctx context.Context, err error) error {
 	}
 }
 
-// record builds the invocation's record for `covey explain`.
+// record builds the invocation's record for `covey invocation show`.
 func (r *run) record(resp *plugins.Result, err error) Record {
 	took := time.Since(r.start)
 	rec := Record{

@@ -14,7 +14,7 @@ const OutcomeStatus = "http_error"
 // maxRecordedPath limits the path in a record.
 const maxRecordedPath = 200
 
-// Record describes an invocation for `covey explain`: where it ran and why, whether it
+// Record describes an invocation for `covey invocation show`: where it ran and why, whether it
 // was cold, and how long each step took.
 type Record struct {
 	RequestID string `json:"request_id"`

@@ -264,7 +264,7 @@ func (l *limits) allow(t *target) error {
 		l.rates.Store(key, f)
 	}
 	if !f.bucket.Allow() {
-		return limitReached(t.name, "the function's rate limit", r.GetPerSecond(), "covey deploy --rate")
+		return limitReached(t.name, "the function's rate limit", r.GetPerSecond(), "rate in covey.yaml")
 	}
 	return nil
 }

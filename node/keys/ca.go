@@ -69,7 +69,7 @@ func (c *CA) finish(ctx context.Context) error {
 	case err != nil:
 		return err
 	case view.Authority() == nil:
-		return errdefs.New(errdefs.ErrConflict, "no rotation has begun; first run `covey ca rotate`")
+		return errdefs.New(errdefs.ErrConflict, "no rotation has begun; first run `covey cluster ca rotate`")
 	case !view.RotatingCA():
 		return nil
 	}

@@ -238,7 +238,7 @@ func (r *Retirer) step(ctx context.Context, node state.NodeID, force, begun bool
 		return out, err
 	}
 	if census, err := r.cfg.Blobs.Copies(ctx, clusterstore.Summary); err == nil && census.Lost+census.Unavailable > 0 {
-		out.Warnings = append(out.Warnings, "some data has no intact copy on a reachable node; see `covey lost list`")
+		out.Warnings = append(out.Warnings, "some data has no intact copy on a reachable node; see `covey cluster lost`")
 	}
 	return r.remove(ctx, node, out)
 }
@@ -260,7 +260,7 @@ func (r *Retirer) remove(ctx context.Context, node state.NodeID, out wire.Remova
 // dependents describes what only a node can do.
 func dependents(view *state.View, m *state.Member) (warnings []string) {
 	if schedule := view.Backups().GetSchedule(); schedule.GetNode() == string(m.ID) {
-		warnings = append(warnings, fmt.Sprintf("it writes the scheduled backups, to %s; copy any that are on its disk, and run `covey backup schedule create` again", schedule.GetDestination()))
+		warnings = append(warnings, fmt.Sprintf("it writes the scheduled backups, to %s; copy any that are on its disk, and run `covey backup schedule DESTINATION` again", schedule.GetDestination()))
 	}
 	members := view.Members()
 	for _, f := range view.Functions("") {
@@ -340,7 +340,7 @@ func (r *Retirer) checkLoss(ctx context.Context, view *state.View, m *state.Memb
 		return "", err
 	}
 	if len(names) > namesShown {
-		names = append(names[:namesShown], fmt.Sprintf("and %d more, which `covey lost list` shows", len(names)-namesShown))
+		names = append(names[:namesShown], fmt.Sprintf("and %d more, which `covey cluster lost` shows", len(names)-namesShown))
 	}
 	return "", errdefs.New(errdefs.ErrConflict, fmt.Sprintf("%s is down, and no reachable node has a copy of:\n  %s\nStart %s, or use --force to give up this data",
 		m.Name, strings.Join(names, "\n  "), strings.Join(view.NodeNames(census.Unreachable), " or ")))

@@ -126,7 +126,7 @@ func TestIntegrationCertificatesAreIssuedAndRenewed(t *testing.T) {
 
 	// The first node leads, so other nodes answer the challenges.
 	world.SetDNS("shop.apps.example.com", "A "+plain(1))
-	for _, command := range []string{"route create shop/hello /hello --auth public --response-body hi", "domain create tls.example.com"} {
+	for _, command := range []string{"trigger create shop/hello --route /hello --auth public --set responseBody=hi", "domain create tls.example.com"} {
 		testenv.Poll(t, func() error { _, err := cli(strings.Fields(command)...); return err })
 	}
 	awaitNew("shop.apps.example.com") // the route has created this domain

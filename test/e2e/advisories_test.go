@@ -86,42 +86,42 @@ func TestAdvisoriesWarnRefuseRescanAndSurviveABackup(t *testing.T) {
 	a.do("advisories update --mirror %s --ecosystems npm", mirror.URL)
 	warns(b, "left 1.0.0 has TEST-1 (high), fixed in 1.0.1\nnote: vulnerabilities may go unnoticed: no advisories for PyPI", deploy)
 	old := `{"id":"TEST-0","modified":"2020-01-01T00:00:00Z","affected":[{"package":{"ecosystem":"PyPI","name":"right"},"versions":["1"]}]}`
-	a.expect(true, "old", "advisories import %s", zipFile(osvtest.Archive(old)))
-	a.expect(false, "--force", "advisories import %s", zipFile(osvtest.Archive(strings.Replace(old, "2020", "2019", 1))))
-	a.expect(false, "unchanged", "advisories import %s", zipFile(osvtest.Archive(first, first[:40])))
+	a.expect(true, "old", "advisories update %s", zipFile(osvtest.Archive(old)))
+	a.expect(false, "--force", "advisories update %s", zipFile(osvtest.Archive(strings.Replace(old, "2020", "2019", 1))))
+	a.expect(false, "unchanged", "advisories update %s", zipFile(osvtest.Archive(first, first[:40])))
 	warns(b, "days old", deploy+" --fail-on critical")
-	a.expect(false, "refused by --fail-on high", "function update f --max 1 --no-check --fail-on high")
+	a.expect(false, "refused by --fail-on high", "function update f --max-instances 1 --no-check --fail-on high")
 
 	a.do("advisories policy --fail-on high")
 	soon(a, "high", "advisories policy")
 	a.do("app limits default --max-functions 5") // keeps the policy
-	b.expect(false, "TEST-1", "function update f --max 1 --no-check --fail-on critical")
+	b.expect(false, "TEST-1", "function update f --max-instances 1 --no-check --fail-on critical")
 	expired := wire.AdvisoryPolicy{FailOn: "high", Exceptions: []wire.AdvisoryException{{ID: "TEST-1", Reason: "unused", Expires: time.Now().Add(-time.Hour)}}}
 	if err := c.client(c.nodes[0]).PutLimits(t.Context(), "default", wire.Limits{Advisories: expired}, 0); err != nil {
 		t.Fatal(err)
 	}
 	b.expect(false, "the app's policy", "%s", deploy)
 	soon(a, "expired", "advisories policy")
-	a.do("advisories exception create test-1 --expires 2d --reason unused")
+	a.do("advisories except test-1 --expires 2d --reason unused")
 	b.do("%s", deploy)
 
 	// The trigger's destination shows what its function received.
 	soon(a, "until", "advisories policy")
 	a.do("advisories policy --fail-on none")
 	c.deploy("noted", wire.FunctionSpec{})
-	soon(a, "pkg:golang/stdlib@v1.", "sbom noted")
-	a.do("bus create advisories")
+	soon(a, "pkg:golang/stdlib@v1.", "function sbom noted")
+	a.do("stream create bus/advisories")
 	a.do("queue create seen")
-	a.do("trigger create alert noted --bus advisories --attempts 1 --on-success queue/seen --on-failure queue/seen")
-	b.do("advisories import %s", zipFile(osvtest.Archive(first, osvtest.Record("TEST-2", "npm", "left", "1.0.2", "CRITICAL"))))
+	a.do("trigger create alert noted --bus advisories --attempts 1 --set onSuccess=queue/seen --on-failure queue/seen")
+	b.do("advisories update %s", zipFile(osvtest.Archive(first, osvtest.Record("TEST-2", "npm", "left", "1.0.2", "CRITICAL"))))
 	soon(a, "TEST-2", "queue receive seen")
 	soon(b, "TEST-2", "advisories scan")
 	b.expect(false, "fail --fail-on critical", "advisories scan --fail-on critical")
 
 	file, restored := filepath.Join(t.TempDir(), "backup"), newNode(t, "restored")
-	a.do("backup %s", file)
-	c.covey("restore", file, "--data-dir", restored.dir, "--name", restored.name, "--peer", restored.peer, "--gossip", restored.gossip, "--advertise", "127.0.0.1")
+	a.do("backup create %s", file)
+	c.covey("backup", "restore", file, "--data-dir", restored.dir, "--name", restored.name, "--peer", restored.peer, "--gossip", restored.gossip, "--advertise", "127.0.0.1")
 	restored.start()
 	soon(operator{t, restored.dir}, "TEST-2", "advisories scan f")
-	soon(operator{t, restored.dir}, "pkg:pypi/right@2", "sbom f")
+	soon(operator{t, restored.dir}, "pkg:pypi/right@2", "function sbom f")
 }

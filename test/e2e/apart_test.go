@@ -33,7 +33,7 @@ func testCookies(t *testing.T, c *cluster) {
 // testRevocation opens requests through the second node, while the site shop runs on the first.
 func testRevocation(t *testing.T, c *cluster) {
 	o, base := operator{t, c.nodes[0].dir}, "http://"+c.nodes[1].api
-	o.do("route create shop/staff /staff web")
+	o.do("trigger create shop/staff web --route /staff")
 	bearer := func() http.Header {
 		return http.Header{"Authorization": {"Bearer " + strings.TrimSpace(o.do("token create --scope deploy --only-app shop"))}}
 	}

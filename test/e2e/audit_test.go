@@ -111,7 +111,7 @@ func TestAuditCoversEveryWayIn(t *testing.T) {
 	ci, key, weak := create(wire.KindAPI, "deploy", "ci"), create(wire.KindAWSKey, "deploy", "key"), create(wire.KindAWSKey, "read", "weak")
 	o.do("deploy shop/cart %s --env PASSWORD=hunter2", functionBin)
 	o.do("queue create bank/payments")
-	o.do("backup %s", filepath.Join(t.TempDir(), "backup"))
+	o.do("backup create %s", filepath.Join(t.TempDir(), "backup"))
 	o.do("node drain node-1")
 	c.joinToken()
 	signed := func(key *wire.NewToken, service, body string) func(*http.Request) {
@@ -158,7 +158,7 @@ func TestAuditCoversEveryWayIn(t *testing.T) {
 	}
 	read := func(flags string) (lines string) {
 		var records []wire.AuditRecord
-		text := o.do("audit --since 1d -o json %s", flags)
+		text := o.do("cluster audit --since 1d -o json %s", flags)
 		if err := json.Unmarshal([]byte(text), &records); err != nil || strings.Contains(text, "hunter2") || strings.Contains(text, ci.Secret) {
 			t.Fatalf("the log is malformed or has a secret: %v\n%s", err, text)
 		}
@@ -176,7 +176,7 @@ func TestAuditCoversEveryWayIn(t *testing.T) {
 		}
 		return nil
 	})
-	t.Log("\n" + o.do("audit"))
+	t.Log("\n" + o.do("cluster audit"))
 	for flags, count := range map[string]int{
 		"--actor ci": 5, "--actor " + weak.ID: 3, "--actor ci --outcome denied": 2, "--object queue/jobs": 4, "--object queue/job": 0, "--app bank": 4, "--limit 3": 3,
 	} {
@@ -188,5 +188,5 @@ func TestAuditCoversEveryWayIn(t *testing.T) {
 	if got, want := read(limited), read("--app shop"); got != want {
 		t.Errorf("a token for one app sees\n%swant\n%s", got, want)
 	}
-	o.expect(false, "limited to app shop", "audit --app bank %s", limited)
+	o.expect(false, "limited to app shop", "cluster audit --app bank %s", limited)
 }

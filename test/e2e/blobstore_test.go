@@ -242,9 +242,9 @@ func TestIntegrationBlobStore(t *testing.T) {
 	n := newNode(t, "restored")
 	n.bin = withKey
 	for _, args := range [][]string{
-		{"backup", at("covey/backups/first"), "--data-dir", c.nodes[0].dir},
+		{"backup", "create", at("covey/backups/first"), "--data-dir", c.nodes[0].dir},
 		{
-			"restore", at("covey/backups/first"), "--blob-store", at("covey/second"), "--blob-cache", "1MiB",
+			"backup", "restore", at("covey/backups/first"), "--blob-store", at("covey/second"), "--blob-cache", "1MiB",
 			"--data-dir", n.dir, "--peer", n.peer, "--gossip", n.gossip, "--advertise", "127.0.0.1",
 		},
 	} {

@@ -17,12 +17,12 @@ func TestCommandLineDeploysAndInvokes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	dir := c.nodes[0].dir
-	c.covey("deploy", "noted", functionBin, "--data-dir", dir, "--idempotent")
+	c.covey("deploy", "noted", functionBin, "--data-dir", dir, "--set=idempotent=true")
 	out := c.covey("invoke", "noted", "-d", `{"op":"note"}`, "--data-dir", dir)
 	if !strings.Contains(out, `"function":"noted"`) {
 		t.Errorf("invoke printed %q", out)
 	}
-	if out := c.covey("nodes", "--data-dir", dir); !strings.Contains(out, "node-1") {
+	if out := c.covey("node", "list", "--data-dir", dir); !strings.Contains(out, "node-1") {
 		t.Errorf("nodes printed %q", out)
 	}
 	if out := c.covey("logs", "noted", "--data-dir", dir); !strings.Contains(out, ledger.LinePrefix) {

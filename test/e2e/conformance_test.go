@@ -72,7 +72,9 @@ func builtinSource(c *cluster, kind string) source {
 	return source{
 		kind: kind, keys: true, cloudEvents: true,
 		create: func(t *testing.T, name string, _ int) string {
-			operator{t, c.nodes[0].dir}.do("%s create %s", kind, name)
+			if _, err := c.client().PutSource(t.Context(), "default", kind, name, wire.SourceSpec{}, 0); err != nil {
+				t.Fatal(err)
+			}
 			return fmt.Sprintf("--%s %s", kind, name)
 		},
 		send: func(t *testing.T, name string, all ...sample) {
@@ -145,8 +147,8 @@ func postgresSource(c *cluster, sql func(string) string) source {
 		create: func(t *testing.T, name string, _ int) string {
 			sql(fmt.Sprintf("SET ROLE ann; CREATE TABLE %s (tag text PRIMARY KEY, big bigint); ALTER TABLE %[1]s REPLICA IDENTITY FULL", table(name)))
 			o := operator{t, c.nodes[0].dir}
-			o.do("postgres create %s --connection db --tables %s", name, table(name))
-			t.Cleanup(func() { o.do("postgres delete %s --triggers --yes", name) }) // the server has few slots
+			o.do("stream create postgres/%s --connection db --tables %s", name, table(name))
+			t.Cleanup(func() { o.do("stream delete postgres/%s --triggers --yes", name) }) // the server has few slots
 			return "--postgres " + name
 		},
 		send: func(_ *testing.T, name string, all ...sample) {
@@ -213,7 +215,7 @@ func (s *conformance) do(t *testing.T, format string, args ...any) {
 // backlog creates a source with events that wait for its trigger, and then enables that.
 func (s *conformance) backlog(t *testing.T, from source, name, flags string, all ...sample) {
 	t.Helper()
-	s.do(t, "trigger create %s conform %s %s --paused", name, from.create(t, name, 1), flags)
+	s.do(t, "trigger create %s conform %s %s --set paused=true", name, from.create(t, name, 1), flags)
 	t.Cleanup(func() { s.remove(t, name) })
 	from.send(t, name, all...)
 	s.do(t, "trigger resume %s", name)
@@ -256,7 +258,7 @@ func conform(t *testing.T, c *cluster, sources ...source) {
 	s := &conformance{cluster: c, api: c.client(c.nodes...), release: make(chan struct{})}
 	server := httptest.NewServer(s)
 	defer func() { server.CloseClientConnections(); server.Close() }()
-	s.do(t, "deploy conform %s --runtime python --env TEST=%s --network %[2]s --max 1 --no-check",
+	s.do(t, "deploy conform %s --runtime python --env TEST=%s --set network=%[2]s --max-instances 1 --no-check",
 		folder(t, "main.py", relaySource, "covey.yaml", "{timeout: 15m, concurrency: 64}"), server.Listener.Addr())
 	var rules sync.WaitGroup
 	for _, from := range sources {
@@ -277,7 +279,7 @@ func (s *conformance) badEvent(t *testing.T, from source) {
 		for _, tag := range []string{".1", ".2", ".bad", ".4", ".5"} {
 			all = append(all, sample{tag: name + tag})
 		}
-		s.backlog(t, from, name, fmt.Sprintf("--batch 5 --window 300ms --attempts %d --min-backoff 10ms --max-backoff 10ms", attempts), all...)
+		s.backlog(t, from, name, fmt.Sprintf("--batch 5 --set window=300ms --attempts %d --set minBackoff=10ms --set maxBackoff=10ms", attempts), all...)
 		for _, good := range slices.Delete(all, 2, 3) {
 			s.with(t, good.tag)
 		}
@@ -299,7 +301,7 @@ func (s *conformance) meaning(t *testing.T, from source) {
 		if from.tombstones {
 			all = append(all, sample{tag: name + ".gone", key: name + ".gone", tombstone: true})
 		}
-		s.backlog(t, from, name, "--max-age 1ms --batch 5 --window 100ms --format "+format, all...)
+		s.backlog(t, from, name, "--set maxAge=1ms --batch 5 --set window=100ms --set format="+format, all...)
 		for _, sent := range all {
 			got := find(s.with(t, sent.tag)[0], format, sent.tag)
 			if other, taken := ids[got.ID]; taken || got.ID == "" {

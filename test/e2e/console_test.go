@@ -72,7 +72,7 @@ func TestConsoleHasTheRightsOfItsToken(t *testing.T) {
 	o.do("queue send noted-jobs -d {}")
 	o.expect(false, "", "invoke noted -d <script>")
 	o.expect(true, "default/noted:2", "invocation list --failed")
-	o.expect(true, `"errors": 1`, "history -o json")
+	o.expect(true, `"errors": 1`, "invocation stats -o json")
 	failed, err := c.client().History(t.Context(), wire.HistoryQuery{})
 	if err != nil || len(failed.Groups) != 1 {
 		t.Fatalf("got %+v, %v", failed, err)

@@ -31,7 +31,7 @@ type diskImage struct {
 }
 
 func (n *node) recoverArgs() []string {
-	return []string{"recover", "--yes", "--data-dir", n.dir, "--peer", n.peer, "--advertise", "127.0.0.1"}
+	return []string{"cluster", "recover", "--yes", "--data-dir", n.dir, "--peer", n.peer, "--advertise", "127.0.0.1"}
 }
 
 func newDiskImage(t *testing.T, end func(*node)) diskImage {
@@ -145,7 +145,7 @@ func (image diskImage) tryDamage(t *testing.T, name string, d testenv.Damage) {
 	if !named(failure) {
 		t.Fatal("the node panicked or did not name the file")
 	}
-	if !strings.Contains(failure, "covey recover") {
+	if !strings.Contains(failure, "covey cluster recover") {
 		return
 	}
 	// The remedy works. It loses data only if the damaged file had the last copy.

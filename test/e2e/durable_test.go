@@ -34,7 +34,7 @@ func (c *cluster) lambda(t testing.TB, nodes ...*node) lambdaAPI {
 	for _, n := range slices.Concat(nodes, c.others(nodes...)) {
 		l.Endpoints = append(l.Endpoints, "https://"+n.api)
 	}
-	ca, err := covey("ca", "--data-dir", c.nodes[0].dir)
+	ca, err := covey("cluster", "ca", "--data-dir", c.nodes[0].dir)
 	check(t, err)
 	roots.AppendCertsFromPEM([]byte(ca))
 	l.HTTP.Transport.(*http.Transport).TLSClientConfig = &tls.Config{RootCAs: roots}
@@ -132,9 +132,9 @@ func TestIntegrationExecutionsOutliveDeploysAndARestore(t *testing.T) {
 	file, n := filepath.Join(t.TempDir(), "covey.backup"), newNode(t, "restored")
 	identity, err := age.GenerateX25519Identity() // without the key, a version with variables could not start
 	check(t, err)
-	c.covey("backup", file, "--recipient", identity.Recipient().String(), "--data-dir", c.nodes[0].dir)
+	c.covey("backup", "create", file, "--recipient", identity.Recipient().String(), "--data-dir", c.nodes[0].dir)
 	c.nodes[0].kill()
-	c.covey("restore", file, "--identity", folder(t, "key", identity.String())+"/key",
+	c.covey("backup", "restore", file, "--identity", folder(t, "key", identity.String())+"/key",
 		"--data-dir", n.dir, "--name", n.name, "--peer", n.peer, "--gossip", n.gossip, "--advertise", "127.0.0.1")
 	n.start()
 	c = &cluster{t: t, nodes: []*node{n}, token: adminToken(t, n)}

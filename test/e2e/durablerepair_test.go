@@ -29,7 +29,7 @@ func TestIntegrationFailedOrdersFinishAfterAFix(t *testing.T) {
 			"handler: order.handler\ntriggers: {%s: {queue: %[1]s, format: raw, onFailure: queue/%[1]s-failed, onSuccess: queue/%[1]s-done}}", language))
 		shell(t, `cp testdata/durable/$1/order.* "$2"`, language, dir)
 		c.repairOrders(t, language, func(release string) {
-			o.do("deploy %s %s %s --no-check --max 3 --network %s --env %s=%s --env RELEASE=%s",
+			o.do("deploy %s %s %s --no-check --max-instances 3 --set network=%s --env %s=%s --env RELEASE=%s",
 				language, dir, flags[language], server.Listener.Addr(), durabletest.WitnessVariable, server.URL, release)
 		})
 	}
@@ -52,7 +52,7 @@ func TestIntegrationRuntimesHoldSteps(t *testing.T) {
 		for _, runtime := range []string{"lambda", language} {
 			function := language + "-" + runtime
 			deploy := func(release string) {
-				o.do("deploy %s %s %s --runtime %s --no-check --max 1 --network %s --env %s=%s --env RELEASE=%s",
+				o.do("deploy %s %s %s --runtime %s --no-check --max-instances 1 --set network=%s --env %s=%s --env RELEASE=%s",
 					function, dir, flags[language], runtime, server.Listener.Addr(), durabletest.WitnessVariable, server.URL, release)
 			}
 			deploy("bug")
@@ -127,7 +127,7 @@ func (c sdkCluster) repairOrders(t *testing.T, function string, deploy func(rele
 	testenv.Until(t, "the alert's metric counts them", func() bool {
 		return strings.Contains(c.metricsText(), fmt.Sprintf(`queue="run/default/%s",state="dead"} %d`, function, orders))
 	})
-	o.expect(true, "zip", "dlq show run/%s", function)
+	o.expect(true, "zip", "queue peek --dead run/%s", function)
 
 	deploy("misfit")
 	failed, err := c.client().Executions(t.Context(), "default", wire.ExecutionQuery{Function: function, Status: "failed"})
@@ -139,13 +139,13 @@ func (c sdkCluster) repairOrders(t *testing.T, function string, deploy func(rele
 
 	deploy("fixed")
 	o.do("execution resume %s --open --version live", function)
-	o.do(map[string]string{"nodejs": "execution resume %s --status failed", "python": "dlq redrive run/%s"}[function], function)
+	o.do(map[string]string{"nodejs": "execution resume %s --status failed", "python": "queue redrive run/%s"}[function], function)
 	for _, id := range callbacks {
 		check(t, l.Answer(l.bounded(), id, "succeed", 1))
 	}
 	l.awaitStatus(arn, "SUCCEEDED", "1")
 	c.awaitRecords(t, function+"-done")
-	if left := o.do("dlq list"); strings.Contains(left, function) {
+	if left := o.do("queue backlog --dead"); strings.Contains(left, function) {
 		t.Errorf("dead letters remain:\n%s", left)
 	}
 	for i := range orders {

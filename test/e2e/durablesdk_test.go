@@ -39,7 +39,7 @@ var durableResults = map[string]string{
 // sdkFlags returns the flags that deploy a handler with AWS's SDK, which is installed on the machine.
 func sdkFlags(t *testing.T, language string) string {
 	testenv.Root(t)
-	const flags = "--durable --runtime lambda --start-timeout 2m --timeout 10m --env "
+	const flags = "--set durable=true --runtime lambda --set startTimeout=2m --timeout 10m --env "
 	if language == "python" {
 		return flags + "PYTHONPATH=" + testenv.Dependency(t, "durable-python")
 	}
@@ -62,7 +62,7 @@ func TestIntegrationDurableSDKs(t *testing.T) {
 	deploy := func(name, language, manifest string) {
 		dir := folder(t, "covey.yaml", "handler: app.handler\n"+manifest)
 		shell(t, `cp testdata/durable/$1/app.* "$2"`, language, dir)
-		operator{t, c.nodes[0].dir}.do("deploy %s %s %s --no-check --max 3 --network %s --env %s=%s",
+		operator{t, c.nodes[0].dir}.do("deploy %s %s %s --no-check --max-instances 3 --set network=%s --env %s=%s",
 			name, dir, flags[language], server.Listener.Addr(), durabletest.WitnessVariable, server.URL)
 	}
 	nodetest.Deploy(t, c.client(), "echo", builtExample("echo"), wire.FunctionSpec{})

@@ -83,7 +83,7 @@ func TestSoakExecutionsWaitOverARestart(t *testing.T) {
 func TestSoakJavaScriptExecutionsWaitOverARestart(t *testing.T) {
 	flags := sdkFlags(t, "nodejs")
 	c := newCluster(t, 3)
-	operator{t, c.nodes[0].dir}.do("deploy sleeper testdata/durable/nodejs --handler app.sleeper --concurrency 64 --network none %s", flags)
+	operator{t, c.nodes[0].dir}.do("deploy sleeper testdata/durable/nodejs --handler app.sleeper --concurrency 64 --set network=none %s", flags)
 	c.awaitHealthy(3, formTime)
 	waitOverARestart(t, c)
 }

@@ -189,14 +189,14 @@ func (a *arrivals) await(t *testing.T, n int, texts ...string) {
 }
 
 // approveLoopback lets functions and connections reach the test's servers.
-const approveLoopback = "network limits --private-network 127.0.0.0/8"
+const approveLoopback = "cluster network --private-network 127.0.0.0/8"
 
 // deployRelay deploys a relay under a name.
 func deployRelay(o operator, name string) *arrivals {
 	a := &arrivals{seen: map[int]bool{}, latest: map[int]int{}}
 	server := httptest.NewServer(a)
 	o.t.Cleanup(server.Close)
-	o.do("deploy %s %s --runtime python --env TO=%s --network %s --timeout 1m --max 3 --no-check",
+	o.do("deploy %s %s --runtime python --env TO=%s --set network=%s --timeout 1m --max-instances 3 --no-check",
 		name, folder(o.t, "main.py", relay), server.URL, server.Listener.Addr())
 	return a
 }
@@ -228,9 +228,9 @@ func TestIntegrationJetStreamAndPostgres(t *testing.T) {
 
 	// Events flow from both servers while the connectors and the leader die, a node joins and the servers restart.
 	messages, changes := deployRelay(o, "messages"), deployRelay(o, "changes")
-	const delivery = " --batch 50 --attempts 2 --min-backoff 100ms --max-backoff 100ms"
+	const delivery = " --batch 50 --attempts 2 --set minBackoff=100ms --set maxBackoff=100ms"
 	o.do("trigger create messages messages --jetstream bus/ORDERS" + delivery)
-	o.do("postgres create counters --connection db --tables counters")
+	o.do("stream create postgres/counters --connection db --tables counters")
 	o.do("trigger create changes changes --postgres counters" + delivery)
 	leader := c.leader()
 	join, total, sent := c.joinToken(), testenv.Size(2000, 100_000), 0
@@ -327,7 +327,7 @@ func connectPostgres(o operator, db *engine, sql func(string) string) {
 	o.expect(false, "ALTER ROLE ann REPLICATION", "%s GOOD", create)
 	sql("ALTER ROLE ann REPLICATION")
 	o.do("%s GOOD", create)
-	const source = "postgres create notes --connection db --tables notes"
+	const source = "stream create postgres/notes --connection db --tables notes"
 	o.expect(false, "no table notes_old", "%s_old", source)
 	o.expect(false, "ALTER TABLE notes REPLICA IDENTITY FULL", source)
 	sql("ALTER TABLE notes REPLICA IDENTITY FULL")
@@ -393,7 +393,7 @@ func testRepeatedPublish(o operator, c *cluster, js jetstream.JetStream) {
 }
 
 func testJobFromJetStream(o operator, js jetstream.JetStream) {
-	got := deployRelay(o, "job --job")
+	got := deployRelay(o, "job --set job=true")
 	_, err := js.CreateStream(o.t.Context(), jetstream.StreamConfig{Name: "JOBS"})
 	if err == nil {
 		_, err = js.Publish(o.t.Context(), "JOBS", []byte(`{"job":true}`))
@@ -401,7 +401,7 @@ func testJobFromJetStream(o operator, js jetstream.JetStream) {
 	if err != nil {
 		o.t.Fatal(err)
 	}
-	o.do("trigger create job job --jetstream bus/JOBS --start all")
+	o.do("trigger create job job --jetstream bus/JOBS --set start=all")
 	got.await(o.t, 0, `{"job": true}`)
 	o.do("trigger delete job --yes")
 }
@@ -411,7 +411,7 @@ func testAppDeletion(o operator, db *engine, sql func(string) string) {
 	sql("SET ROLE ann; CREATE TABLE brief (); ALTER TABLE brief REPLICA IDENTITY FULL")
 	o.do("secret set brief/GOOD --from-file %s/value", folder(o.t, "value", "quail"))
 	o.do("connection create brief/db postgres://ann@%s/postgres --password-secret GOOD", db.addr)
-	o.do("postgres create brief/rows --connection db --tables brief")
+	o.do("stream create brief/postgres/rows --connection db --tables brief")
 	sql("DROP TABLE brief; CREATE TABLE brief (); ALTER TABLE brief REPLICA IDENTITY FULL")
 	testenv.Until(o.t, "the new table is reported", func() bool {
 		return strings.Contains(o.do("connection list --app brief"), "table brief was dropped")

@@ -44,7 +44,7 @@ func TestIntegrationExamplesOfEventsWorkTogether(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
-	c.covey("deploy", "thumbnail", examples+"thumbnail", "--permissions", "bucket/photos: get", "--data-dir", node.dir)
+	c.covey("deploy", "thumbnail", examples+"thumbnail", "--set", "permissions=bucket/photos: get", "--data-dir", node.dir)
 	names := []string{"invoice", "parcel", "stock", "sensor-totals", "price-alert", "nightly-report", "github-webhook", "photo-thumbnail"}
 	for _, name := range names {
 		c.covey("deploy", examples+"events/"+name, "--data-dir", node.dir)

@@ -106,7 +106,7 @@ func deployNeighbors(c *cluster) {
 	for name, program := range map[string]string{"good/echo": "echo", "bad/caller": "greedy", "bad/storer": "greedy", "bad/sleeper": "greedy"} {
 		nodetest.Deploy(c.t, c.client(), name, filepath.Join(filepath.Dir(coveyBin), program), wire.FunctionSpec{MemoryBytes: 64 << 20})
 	}
-	c.covey("--data-dir", c.nodes[0].dir, "route", "create", "good/open", "POST /open", "echo", "--auth", "public")
+	c.covey("--data-dir", c.nodes[0].dir, "trigger", "create", "good/open", "echo", "--route", "POST /open", "--auth", "public")
 	c.covey("--data-dir", c.nodes[0].dir, "bucket", "create", "bad/trash")
 	for _, kind := range []string{"bucket", "queue", "table"} {
 		c.covey("--data-dir", c.nodes[0].dir, kind, "create", "good/data")

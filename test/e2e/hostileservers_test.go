@@ -164,7 +164,7 @@ func TestIntegrationHostileServersCostLittle(t *testing.T) {
 			t.Fatal(err)
 		}
 		o.do("queue create out --app %s", app)
-		o.do("trigger create out connection/evil --queue out --max-concurrency 10000 --app %s", app)
+		o.do("trigger create out connection/evil --queue out --set maxConcurrency=10000 --app %s", app)
 		events := slices.Repeat([]wire.Publication{{Event: wire.Event{Text: "{}"}}}, testenv.Size(1500, 10_000))
 		if _, err := api.Publish(t.Context(), app, "queue", "out", events...); err != nil {
 			t.Fatal(err)
@@ -172,7 +172,7 @@ func TestIntegrationHostileServersCostLittle(t *testing.T) {
 		testenv.Until(t, app+" is attacked", func() bool { return held.Load() >= 10 })
 		flows()
 	}
-	o.do("trigger create calls echo --async --app good --on-success %s", h2.URL)
+	o.do("trigger create calls echo --async --app good --set onSuccess=%s", h2.URL)
 	for range 20 {
 		if _, err := api.InvokeAsync(t.Context(), &client.Call{App: "good", Function: "echo"}, client.AsyncOptions{}); err != nil {
 			t.Fatal(err)

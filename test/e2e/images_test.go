@@ -63,8 +63,8 @@ func (r registry) push(t *testing.T, tag, script string, args ...string) {
 // deploy deploys a repository's image through the first node, to run on nodes with the label n.
 func (r registry) deploy(c *cluster, name, repository string, n int, flags ...string) (string, error) {
 	return run("env", append([]string{
-		"DOCKER_CONFIG=" + r.dir, coveyBin, "deploy", name, "--image", r.addr + "/" + repository, "--node-selector", fmt.Sprint("n=", n),
-		"--start-timeout", "1m", "--timeout", "1m", "--data-dir", c.nodes[0].dir,
+		"DOCKER_CONFIG=" + r.dir, coveyBin, "deploy", name, "--image", r.addr + "/" + repository, "--set", "nodeSelector." + fmt.Sprint("n=", n),
+		"--set", "startTimeout=1m", "--timeout", "1m", "--data-dir", c.nodes[0].dir,
 	}, flags...)...)
 }
 
@@ -91,10 +91,10 @@ func TestIntegrationImagesFromARegistry(t *testing.T) {
 			return err
 		})
 	}
-	deploy("static", "static", 0, "--idle-ttl", "1s")
+	deploy("static", "static", 0, "--set", "idleTTL=1s")
 	deploy("nginx", "nginx", 1)
 	deploy("lambda-python", "lambda-python", 2)
-	c.covey("route", "create", "nginx", "/{path*}", "nginx", "--auth", "public", "--data-dir", c.nodes[0].dir)
+	c.covey("trigger", "create", "nginx", "nginx", "--route", "/{path*}", "--auth", "public", "--data-dir", c.nodes[0].dir)
 	for _, entry := range c.nodes {
 		c.awaitAnswer(entry, "static", "")
 		awaitNginx(t, entry)

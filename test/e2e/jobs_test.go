@@ -29,7 +29,7 @@ func TestJobRunsOnceLocally(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "run"), []byte("#!/bin/sh\necho worked\nexit $(cat)\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	args := []string{"run", dir, "--runtime", "exec", "--command", "./run", "--job", "--once", "-d"}
+	args := []string{"run", dir, "--runtime", "exec", "--command", "./run", "--set=job=true", "--once", "-d"}
 	if out, err := covey(append(args, "0")...); err != nil || !strings.Contains(out, "worked") {
 		t.Errorf("got %q, %v", out, err)
 	}
@@ -303,7 +303,7 @@ os._exit(3)`},
 
 	dir := folder(t, "run", "#!/bin/sh\necho started $COVEY_REQUEST_ID\nexec sleep 3600")
 	op.expect(false, "job: true", "deploy slow %s --runtime exec --command ./run --timeout 45m", dir)
-	op.do("deploy slow %s --runtime exec --command ./run --timeout 45m --job", dir)
+	op.do("deploy slow %s --runtime exec --command ./run --timeout 45m --set job=true", dir)
 	cl := c.client()
 	if _, err := cl.Invoke(t.Context(), &client.Call{Function: "slow"}); err == nil || problem(err).Code != wire.CodeAsyncOnly {
 		t.Errorf("a synchronous call returned %v", err)

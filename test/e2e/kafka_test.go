@@ -96,7 +96,7 @@ func TestIntegrationKafka(t *testing.T) {
 	}))
 	t.Cleanup(func() { relay.CloseClientConnections(); relay.Close() })
 	k.succeed(t, approveLoopback)
-	k.succeed(t, "deploy relay %s --runtime python --env TEST=%s --network %[2]s", folder(t, "main.py", relaySource, "covey.yaml", "{timeout: 15m, idleTTL: 5s, concurrency: 4}"), relay.Listener.Addr())
+	k.succeed(t, "deploy relay %s --runtime python --env TEST=%s --set network=%[2]s", folder(t, "main.py", relaySource, "covey.yaml", "{timeout: 15m, idleTTL: 5s, concurrency: 4}"), relay.Listener.Addr())
 	k.succeed(t, "connection create k kafka://%s", k.plain)
 	for _, step := range []struct {
 		name string
@@ -328,7 +328,7 @@ func (k *kafkaRig) lambdaEvent(t *testing.T) {
 		}
 		return nil
 	})
-	k.succeed(t, "trigger create orders relay --kafka k/orders --format lambda --batch 2 --window 1s --max-concurrency 2 --attempts 2 --min-backoff 10ms --paused")
+	k.succeed(t, "trigger create orders relay --kafka k/orders --set format=lambda --batch 2 --set window=1s --set maxConcurrency=2 --attempts 2 --set minBackoff=10ms --set paused=true")
 	at := time.Now().Add(time.Minute).Truncate(time.Millisecond)
 	k.produce(t,
 		&kgo.Record{Topic: "orders", Key: []byte{255}, Value: []byte("first"), Timestamp: at, Headers: []kgo.RecordHeader{{Key: "h", Value: []byte{1, 200}}, {Key: "h", Value: []byte("2")}}},
@@ -358,13 +358,13 @@ func (k *kafkaRig) lambdaEvent(t *testing.T) {
 	receive(want)
 	receive(want[1:])
 	k.lags(t, "orders", 0)
-	k.shows(t, true, "orders-0-2", "dlq show trigger/orders")
+	k.shows(t, true, "orders-0-2", "queue peek --dead trigger/orders")
 	fixed.Store(true)
 	for len(calls) > 0 { // repeats after a rebalance
 		<-calls
 	}
-	k.succeed(t, "trigger create orders relay --kafka k/orders --format lambda --max-concurrency 1")
-	k.succeed(t, "dlq redrive trigger/orders")
+	k.succeed(t, "trigger create orders relay --kafka k/orders --set format=lambda --set maxConcurrency=1")
+	k.succeed(t, "queue redrive trigger/orders")
 	receive(want[1:])
 
 	// Only one node fits within the limit, and it skips aborted records.
@@ -374,7 +374,7 @@ func (k *kafkaRig) lambdaEvent(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer writer.Close()
-	k.succeed(t, "trigger create orders relay --kafka k/orders --max-concurrency 1")
+	k.succeed(t, "trigger create orders relay --kafka k/orders --set maxConcurrency=1")
 	k.shares(t, group, 0, 0, 3)
 	for _, commit := range []bool{false, true} {
 		record := &kgo.Record{Topic: "orders", Partition: 2, Value: fmt.Append(nil, commit)}
@@ -418,7 +418,7 @@ func (k *kafkaRig) backedStream(t *testing.T) {
 	}
 	var seen []relayed
 	for _, stream := range []string{"builtin", "readings"} {
-		k.succeed(t, "trigger create compare relay --stream %s --start all", stream)
+		k.succeed(t, "trigger create compare relay --stream %s --set start=all", stream)
 		publish(stream, 1)
 		call := nextCall(t, calls)
 		for !strings.Contains(string(call.Event), "roof") { // a late call of the previous subtest
@@ -435,7 +435,7 @@ func (k *kafkaRig) backedStream(t *testing.T) {
 	for n := 2; n <= 5; n++ {
 		publish("readings", n)
 	}
-	k.shows(t, true, `"sum":150`, "item get sensors roof")
+	k.shows(t, true, `"sum":150`, "table get sensors:roof")
 	if ends, err := k.admin.ListEndOffsets(t.Context(), "readings"); err != nil || ends["readings"][0].Offset+ends["readings"][1].Offset+ends["readings"][2].Offset < 5 {
 		t.Errorf("the topic ends at %v, %v", ends, err)
 	}
@@ -481,7 +481,7 @@ func (k *kafkaRig) hostileRecords(t *testing.T) {
 		}
 		return nil
 	})
-	k.succeed(t, "trigger create hostile relay --kafka k/hostile --start all --attempts 20 --min-backoff 10ms --max-backoff 10ms")
+	k.succeed(t, "trigger create hostile relay --kafka k/hostile --set start=all --attempts 20 --set minBackoff=10ms --set maxBackoff=10ms")
 	nextCall(t, calls)
 	k.lags(t, "hostile", 0)
 	k.succeed(t, "trigger delete hostile --yes")
@@ -507,7 +507,7 @@ func (k *kafkaRig) stuckPartition(t *testing.T) {
 		}
 		return nil
 	})
-	k.succeed(t, "trigger create slow relay --kafka k/slow --start all --batch 10 --attempts 100 --min-backoff 1s --max-backoff 1s")
+	k.succeed(t, "trigger create slow relay --kafka k/slow --set start=all --batch 10 --attempts 100 --set minBackoff=1s --set maxBackoff=1s")
 	testenv.Within(t, kafkaWait, "the lag scales the function out", func() error {
 		if n := waiting.Load(); n < partitions {
 			return fmt.Errorf("%d calls run", n)
@@ -569,7 +569,7 @@ func (k *kafkaRig) faults(t *testing.T) {
 		}
 		return failures(ids...)
 	})
-	k.succeed(t, "trigger create numbers relay --kafka k/numbers --start all --batch %d --attempts 20 --min-backoff 10ms --max-backoff 10ms", testenv.Size(20, 100))
+	k.succeed(t, "trigger create numbers relay --kafka k/numbers --set start=all --batch %d --attempts 20 --set minBackoff=10ms --set maxBackoff=10ms", testenv.Size(20, 100))
 	group := k.lags(t, "numbers", 0)
 	k.shares(t, group, 4, 4, 4)
 	k.awaitHealthy(3, kafkaWait)

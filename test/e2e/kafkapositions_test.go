@@ -88,8 +88,8 @@ func (k *kafkaRig) positions(t *testing.T) {
 		k.succeed(t, "trigger resume clicks")
 		k.shows(t, true, incident, "connection list")
 	}
-	k.succeed(t, "trigger create clicks relay --kafka k/clicks --group mine")
-	k.shows(t, false, "trigger clicks already has the group", "trigger create second relay --kafka k/clicks --group mine")
+	k.succeed(t, "trigger create clicks relay --kafka k/clicks --set group=mine")
+	k.shows(t, false, "trigger clicks already has the group", "trigger create second relay --kafka k/clicks --set group=mine")
 	send(0, 2)
 	await(0, 2)
 	send(3, 3)

@@ -26,7 +26,7 @@ func runLambdaCases(t *testing.T, dir, build, line string, cases []lambdaCase) {
 	c := newCluster(t, 1)
 	command := func(args ...string) (string, error) { return covey(append(args, "--data-dir", c.nodes[0].dir)...) }
 	for _, x := range cases {
-		out, err := command("deploy", "f", dir+"/"+x.code, "--handler", x.handler, "--start-timeout", "50s", "--timeout", "50s")
+		out, err := command("deploy", "f", dir+"/"+x.code, "--handler", x.handler, "--set", "startTimeout=50s", "--timeout", "50s")
 		if err == nil {
 			out, err = command("invoke", "f", "-d", x.event)
 		}

@@ -20,7 +20,7 @@ func TestIntegrationLayersAppearAtOpt(t *testing.T) {
 	}
 	base := zipOf("base.zip", "python/shared.py", "WORD = 'base'", "data.txt", "seed", "bin/tool", "#!/bin/sh\necho tool",
 		"wrap", "#!/bin/sh\nWRAPPED=yes exec \"$@\"", "nodejs/node_modules/@team/shared/index.js", "exports.word = 'base'")
-	layers := " --layers " + base + " --layers " + folder(t, "python/shared.py", "WORD = 'later'")
+	layers := " --set layers=" + base + " --set layers=" + folder(t, "python/shared.py", "WORD = 'later'")
 
 	const python = `import os, shared, subprocess
 def handler(e, c): return " ".join([shared.WORD, open("/opt/data.txt").read(), subprocess.getoutput(os.getenv("TOOL", "tool")), os.getenv("WRAPPED", "no")])`
@@ -30,10 +30,10 @@ def handler(e, c): return " ".join([shared.WORD, open("/opt/data.txt").read(), s
 	o.expect(true, "later seed tool no", "invoke native -d {}")
 	o.do("deploy module %s --runtime lambda"+layers, folder(t, "index.mjs", "import {word} from '@team/shared'; export const handler = async () => word"))
 	o.expect(true, "base", "invoke module -d {}")
-	o.do("deploy extended %s --runtime lambda --layers %s", folder(t, "index.mjs", "export const handler = async () => 1"), folder(t, "extensions/telemetry", "#!/bin/sh"))
+	o.do("deploy extended %s --runtime lambda --set layers=%s", folder(t, "index.mjs", "export const handler = async () => 1"), folder(t, "extensions/telemetry", "#!/bin/sh"))
 	o.expect(true, "1", "invoke extended -d {}")
 	testenv.Until(t, "the log names the extension", func() bool { return strings.Contains(o.do("logs extended"), `"telemetry" does not run`) })
-	o.expect(false, "missing.zip", "deploy module %s --layers missing.zip", folder(t, "index.mjs", ""))
+	o.expect(false, "missing.zip", "deploy module %s --set layers=missing.zip", folder(t, "index.mjs", ""))
 }
 
 // The SDKs are installed through one node, and the other runs the functions.
@@ -54,11 +54,11 @@ func TestIntegrationClusterProvidesAWSSDKs(t *testing.T) {
 		_, err := covey("deploy", "f", python, "--no-check", "--data-dir", o.dir)
 		return err
 	})
-	const deploy = "deploy f %s --start-timeout 1m --timeout 2m --runtime %s"
-	o.expect(false, "covey aws-sdk install", deploy, python, "python")
-	o.expect(false, "covey aws-sdk install", deploy, module, "lambda")
+	const deploy = "deploy f %s --set startTimeout=1m --timeout 2m --runtime %s"
+	o.expect(false, "covey runtime aws-sdk install", deploy, python, "python")
+	o.expect(false, "covey runtime aws-sdk install", deploy, module, "lambda")
 
-	o.expect(true, "boto3", "aws-sdk install %s", sdk)
+	o.expect(true, "boto3", "runtime aws-sdk install %s", sdk)
 	for i, f := range [][3]string{
 		{python, "python", "000000000000/var/runtime/"},
 		{python, "lambda --handler main.handler", "000000000000/var/runtime/"},
@@ -70,12 +70,12 @@ func TestIntegrationClusterProvidesAWSSDKs(t *testing.T) {
 		// The second node may still think that the previous version is live.
 		operator{t, c.nodes[1].dir}.expect(true, f[2], "invoke f:%d -d {}", i+2)
 	}
-	o.do("aws-sdk install %s", sdk)
+	o.do("runtime aws-sdk install %s", sdk)
 	java := filepath.Join(t.TempDir(), "java.zip")
 	shell(t, `cd "$1"; /usr/bin/python3 -m zipfile -c "$2" java`, folder(t, "java/lib/client-1.0.jar", ""), java)
-	o.expect(false, "boto3", "aws-sdk install %s", java)
-	o.expect(true, "boto3", "aws-sdk show")
-	o.do("aws-sdk install %s --yes", java)
-	o.do("aws-sdk delete --yes")
-	o.expect(false, "covey aws-sdk install", deploy, python, "python")
+	o.expect(false, "boto3", "runtime aws-sdk install %s", java)
+	o.expect(true, "boto3", "runtime aws-sdk")
+	o.do("runtime aws-sdk install %s --yes", java)
+	o.do("runtime aws-sdk delete --yes")
+	o.expect(false, "covey runtime aws-sdk install", deploy, python, "python")
 }

@@ -64,7 +64,7 @@ func (m *managed) install(succeeds bool, text, name, tag string) {
 
 func (m *managed) add(name, dir, runtime, answer string, flags ...string) {
 	m.t.Helper()
-	m.expect(true, "on the managed "+runtime, append([]string{"deploy", name, dir, "--start-timeout", "2m", "--timeout", "1m"}, flags...)...)
+	m.expect(true, "on the managed "+runtime, append([]string{"deploy", name, dir, "--set", "startTimeout=2m", "--timeout", "1m"}, flags...)...)
 	m.answers[name] = runtime + " " + answer
 }
 
@@ -105,12 +105,12 @@ func TestIntegrationBareNodesRunManagedRuntimes(t *testing.T) {
 	m.patchUnderLoad()
 
 	backup, restored := filepath.Join(t.TempDir(), "backup"), newNode(t, "restored")
-	m.expect(true, "", "backup", backup)
+	m.expect(true, "", "backup", "create", backup)
 	m.registry.stop()
 	for _, n := range m.nodes {
 		n.kill()
 	}
-	m.covey("restore", backup, "--data-dir", restored.dir, "--name", restored.name, "--peer", restored.peer, "--gossip", restored.gossip, "--advertise", "127.0.0.1")
+	m.covey("backup", "restore", backup, "--data-dir", restored.dir, "--name", restored.name, "--peer", restored.peer, "--gossip", restored.gossip, "--advertise", "127.0.0.1")
 	restored.bin = bare
 	restored.start()
 	m.cluster = &cluster{t: t, nodes: []*node{restored}, token: adminToken(t, restored)}
@@ -142,7 +142,7 @@ func (m *managed) addNodeJS() {
 			m.t.Fatal(err)
 		}
 		m.add("js"+version, dir, runtime, "3904355907 ID=covey-test", "--runtime", runtime)
-		m.add("web"+version, dir, runtime, "3904355907 ID=covey-test", "--runtime", "http", "--command", "node index.js", "--max", "1")
+		m.add("web"+version, dir, runtime, "3904355907 ID=covey-test", "--runtime", "http", "--command", "node index.js", "--max-instances", "1")
 	}
 }
 

@@ -101,19 +101,19 @@ func TestIntegrationOutboundNetwork(t *testing.T) {
 	n := newNode(t, "node-1")
 	n.api = ":7070"
 	n.start("--init")
-	const patient = " --start-timeout 1m --timeout 1m"
+	const patient = " --set startTimeout=1m --timeout 1m"
 	python := "testdata/network/python --runtime python" + patient
-	operator{t, n.dir}.do("deploy wasm %s/fetch.wasm --network api.example.com --timeout 3m --no-check", code) // compiles meanwhile
+	operator{t, n.dir}.do("deploy wasm %s/fetch.wasm --set network=api.example.com --timeout 3m --no-check", code) // compiles meanwhile
 
 	drivers := func(o operator, runtime string) {
 		services := map[string]string{"postgres": "db.internal:5432", "redis": "127.0.0.1:6379", "https": "api.example.com:443"}
 		deploy := fmt.Sprintf("deploy %s %s/%[1]s --runtime %[1]s", runtime, code) + patient
 		o.do("app limits default --private-network db.internal:5432,localhost:6379")
-		o.do("%s --network db.internal:5432,localhost:6379,*.example.com", deploy)
+		o.do("%s --set network=db.internal:5432,localhost:6379,*.example.com", deploy)
 		for op, to := range services {
 			o.reaches(runtime, op, to)
 		}
-		o.do("%s --network none", deploy)
+		o.do("%s --set network=none", deploy)
 		for op, to := range services {
 			o.refused(runtime, op, to, "put this line in covey.yaml: network: ["+to+"]")
 		}
@@ -137,7 +137,7 @@ func TestIntegrationOutboundNetwork(t *testing.T) {
 	t.Run("cannot enforce", func(t *testing.T) { testWithoutEnforcement(t, python) })
 	t.Run("run", func(t *testing.T) {
 		o, run := operator{t, n.dir}, `run %s --once -d {"op":"connect","to":"localhost:5432"} %s`
-		o.expect(true, "quail", run, python, "--network localhost:5432")
+		o.expect(true, "quail", run, python, "--set network=localhost:5432")
 		o.expect(false, "network: [internet, 127.0.0.1:5432]", run, python, "")
 	})
 	t.Run("wasm", func(t *testing.T) {
@@ -162,7 +162,7 @@ func testDefaultNetwork(o operator, python string) {
 	o.do("deploy foreign %s --env AWS_ENDPOINT_URL=", python) // other functions find the AWS APIs there
 	o.refused("foreign", "connect", "api.example.com:7070", "the cluster's own ports")
 	var usage wire.UsageReport
-	if err := json.Unmarshal([]byte(o.do("usage -o json")), &usage); err != nil {
+	if err := json.Unmarshal([]byte(o.do("app usage -o json")), &usage); err != nil {
 		o.t.Fatal(err)
 	}
 	var in, out uint64
@@ -179,17 +179,17 @@ func testDefaultNetwork(o operator, python string) {
 func testNetworkRules(o operator, python string) {
 	token := filepath.Join(o.t.TempDir(), "token")
 	shell(o.t, `printf %s "$2" >"$1"`, token, o.do("token create --scope deploy"))
-	deploy := "deploy shop/f " + python + " --max 1 --token-file " + token + " --network "
+	deploy := "deploy shop/f " + python + " --max-instances 1 --token-file " + token + " --set network="
 	o.expect(false, "an admin must", "%s db.internal:6379", deploy)
-	o.expect(false, "covey app limits shop --private-network 8.0.0.0/5", "deploy shop/f %s --network 8.0.0.0/5", python) // as an admin
+	o.expect(false, "covey app limits shop --private-network 8.0.0.0/5", "deploy shop/f %s --set network=8.0.0.0/5", python) // as an admin
 	o.do("app limits shop --private-network 10.0.0.1")
 	o.do("%s 8.0.0.0/5,db.example.com", deploy)
 	o.do("function update shop/f --memory 300MiB") // an admin's change approves nothing
 	o.refused("shop/f", "connect", testnet.Private+":6379", "an admin must")
 	o.do("app limits shop --private-network 10.0.0.0/8")
 	o.reaches("shop/f", "connect", testnet.Private+":6379")
-	o.do("network limits --max-network internet")
-	defer o.do("network limits --max-network=")
+	o.do("cluster network --max-network internet")
+	defer o.do("cluster network --max-network=")
 	o.expect(false, "ConnectionResetError", `invoke shop/f -d {"op":"read","to":""}`)
 	o.refused("shop/f", "connect", testnet.Private+":6379", "outside the cluster's ceiling [internet]")
 	o.expect(false, "ceiling", "%s 10.0.0.1", deploy)
@@ -215,8 +215,8 @@ func testWithoutEnforcement(t *testing.T, python string) {
 		return err
 	})
 	o.reaches("f", "connect", "db.internal:5432")
-	o.expect(false, "cannot enforce", "deploy g %s --network none", python)
-	o.do("network limits --max-network internet")
+	o.expect(false, "cannot enforce", "deploy g %s --set network=none", python)
+	o.do("cluster network --max-network internet")
 	c := &cluster{t: t, nodes: []*node{n}, token: adminToken(t, n)}
 	if _, err := c.once().Invoke(t.Context(), &client.Call{Function: "f"}); !strings.Contains(fmt.Sprint(err), "no live node may run it") {
 		t.Errorf("a call under a new ceiling: %v", err)

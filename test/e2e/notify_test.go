@@ -33,17 +33,17 @@ func TestIntegrationOneEventReachesMailAndHTTP(t *testing.T) {
 	c := newCluster(t, 2) // the second node has no key, and asks the first
 	cli := func(args ...string) string { return c.covey(append(args, "--data-dir", c.nodes[0].dir)...) }
 	cli("app", "limits", "default", "--private-network", chat+","+erp+","+smtp)
-	cli("topic", "create", "paid")
+	cli("stream", "create", "topic/paid")
 	for name, flags := range map[string][]string{
 		"chat": {"http://" + chat + "/hunter2", "--body", `{"text":"Order {{data.order}}"}`},
 		"erp":  {"http://" + erp, "--header", "Authorization=hunter2"},
 		"mail": {"smtp://" + smtp, "--mail-from", "shop@example.com", "--mail-to", "{{data.to}}", "--mail-subject", "Order {{data.order}}"},
 	} {
 		cli(append([]string{"connection", "create", name}, flags...)...)
-		cli(append([]string{"trigger", "create", name, "connection/" + name, "--topic", "paid"}, testenv.Size([]string{"--min-backoff", "500ms", "--max-backoff", "5s"}, nil)...)...)
+		cli(append([]string{"trigger", "create", name, "connection/" + name, "--topic", "paid"}, testenv.Size([]string{"--set", "minBackoff=500ms", "--set", "maxBackoff=5s"}, nil)...)...)
 	}
 	const event = `{"order":17,"to":"ann@example.com"}`
-	cli("topic", "publish", "paid", "-d", event)
+	cli("stream", "publish", "topic/paid", "-d", event)
 	outage := time.After(testenv.Size(0, time.Minute))
 
 	awaitChat(`/hunter2  {"text":"Order 17"}`)
@@ -52,7 +52,7 @@ func TestIntegrationOneEventReachesMailAndHTTP(t *testing.T) {
 		return len(files) > 0 && strings.Contains(string(mustRead(t, files[0])), "Subject: Order 17")
 	})
 	testenv.Until(t, "an attempt fails", func() bool {
-		return strings.Contains(cli("events", "backlog", "trigger/erp", "-o", "json"), "connection refused")
+		return strings.Contains(cli("queue", "peek", "trigger/erp", "-o", "json"), "connection refused")
 	})
 	<-outage
 	serveHook(t, erp)("/ hunter2 " + event)
@@ -60,7 +60,7 @@ func TestIntegrationOneEventReachesMailAndHTTP(t *testing.T) {
 	if shown := cli("connection", "list", "-o", "json"); strings.Contains(shown, "hunter2") || !strings.Contains(shown, "trigger/default/erp") {
 		t.Errorf("the list shows a credential, or lacks a trigger: %s", shown)
 	}
-	if shown := cli("connection", "show", "erp") + cli("audit", "-o", "json"); strings.Contains(shown, "hunter2") || !strings.Contains(shown, "Authorization") {
+	if shown := cli("connection", "show", "erp") + cli("cluster", "audit", "-o", "json"); strings.Contains(shown, "hunter2") || !strings.Contains(shown, "Authorization") {
 		t.Errorf("the settings or the audit log show a credential, or lack the header's name: %s", shown)
 	}
 	if found, _ := exec.Command("grep", "-rl", "hunter2", filepath.Dir(c.nodes[0].dir)).Output(); len(found) > 0 {

@@ -42,7 +42,7 @@ func newPhotoShop(t *testing.T, c *cluster) photoShop {
 // deploy deploys a function of testdata/objects. Its libraries are installed on the machine.
 func (s photoShop) deploy(name, flags string) {
 	s.t.Helper()
-	s.do("deploy shop/%s testdata/objects/%[1]s --start-timeout 1m --timeout 10m %s %s", name, flags, map[string]string{
+	s.do("deploy shop/%s testdata/objects/%[1]s --set startTimeout=1m --timeout 10m %s %s", name, flags, map[string]string{
 		"boto": "--runtime lambda --handler app.handler --env PYTHONPATH=" + testenv.Dependency(s.t, "objects-python"),
 		"sdk":  "--runtime lambda --handler index.handler --env NODE_PATH=" + testenv.Dependency(s.t, "objects-node") + "/node_modules",
 	}[name])
@@ -180,8 +180,8 @@ func TestIntegrationAWSClientsFindCovey(t *testing.T) {
 		s.do("domain create %s --app shop", name)
 		s.do("domain import %s %s %s", name, cert, key)
 	}
-	s.deploy("boto", "--node-selector n=0")
-	s.deploy("sdk", "--node-selector n=0 --network none")
+	s.deploy("boto", "--set nodeSelector.n=0")
+	s.deploy("sdk", "--set nodeSelector.n=0 --set network=none")
 
 	s.call(`["photos"]`, "boto", "invoke", "send")
 	const queue = "/000000000000/jobs"
@@ -198,8 +198,8 @@ func TestIntegrationAWSClientsFindCovey(t *testing.T) {
 	s.call("the real one", "boto", "fetch", "https://datasets.s3.amazonaws.com/")
 	s.call("the real one", "boto", "fetch", "https://www.files.example.com/")
 	python, javascript := s.call("AWSAccessKeyId", "boto", "sign"), s.call("X-Amz-Signature", "sdk", "sign")
-	for _, setting := range []string{"--network internet --env AWS_ACCESS_KEY_ID=AKIA", "--network " + sqs} {
-		s.deploy("sdk", "--node-selector n=0 "+setting)
+	for _, setting := range []string{"--set network=internet --env AWS_ACCESS_KEY_ID=AKIA", "--set network=" + sqs} {
+		s.deploy("sdk", "--set nodeSelector.n=0 "+setting)
 		s.call("the real one", "sdk", "fetch", "https://"+sqs)
 	}
 

@@ -34,7 +34,7 @@ func TestRootOnAnyNodeCanAdministerTheCluster(t *testing.T) {
 	c.covey("token", "create", "--scope", "admin", "--data-dir", n.dir)
 	c.covey("node", "drain", c.nodes[1].name, "--data-dir", n.dir)
 	await(t, formTime, "the drained node is healthy", func() error {
-		if out := c.covey("nodes", "--data-dir", n.dir); !strings.Contains(out, "draining") {
+		if out := c.covey("node", "list", "--data-dir", n.dir); !strings.Contains(out, "draining") {
 			return errors.New(out)
 		}
 		_, err := covey("doctor", "--data-dir", n.dir)

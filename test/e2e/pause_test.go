@@ -60,9 +60,9 @@ func TestIntegrationRestoredClusterStartsPaused(t *testing.T) {
 	o.do("connection create db postgres://postgres@%s/postgres --password-secret GOOD", db.addr)
 	o.do("connection create bus nats+tls://ann@%s --server-ca %s/ca.pem --password-secret GOOD", bus.addr, bus.dir)
 	o.do("connection create hook %s", hook.URL)
-	o.do("postgres create notes --connection db --tables notes")
+	o.do("stream create postgres/notes --connection db --tables notes")
 	o.do("queue create backed --connection bus")
-	o.do("topic create news")
+	o.do("stream create topic/news")
 	for name, from := range map[string]string{"notes": "--postgres notes", "orders": "--jetstream bus/ORDERS", "spare": "--jetstream bus/ORDERS", "news": "--topic news"} {
 		o.do("trigger create %s connection/hook %s", name, from)
 	}
@@ -75,11 +75,11 @@ func TestIntegrationRestoredClusterStartsPaused(t *testing.T) {
 	}
 	testenv.Until(t, "the consumers exist", func() bool { return positions() == "2 1|notes" })
 	backup := filepath.Join(files, "backup")
-	o.do("backup %s --recipient %s", backup, identity.Recipient())
+	o.do("backup create %s --recipient %s", backup, identity.Recipient())
 	original.stop()
 	publish("waiting")
 
-	out, err := run("sh", "-c", `"$@" 2>&1`, "sh", coveyBin, "restore", backup, "--identity", files+"/identity", "--data-dir", restored.dir,
+	out, err := run("sh", "-c", `"$@" 2>&1`, "sh", coveyBin, "backup", "restore", backup, "--identity", files+"/identity", "--data-dir", restored.dir,
 		"--name", restored.name, "--peer", restored.peer, "--gossip", restored.gossip, "--advertise", "127.0.0.1")
 	const warning = "paused, because this cluster was restored from a backup: default/bus, default/db, default/hook"
 	if err != nil || !strings.Contains(out, warning) {
@@ -91,11 +91,11 @@ func TestIntegrationRestoredClusterStartsPaused(t *testing.T) {
 	r.expect(true, `"state": "paused"`, "connection list -o json")
 	r.expect(false, "covey connection resume default/bus", "queue send backed -d {}")
 	r.expect(false, "paused", "connection test hook -d {}")
-	r.expect(false, "paused", "postgres create more --connection db --tables more")
+	r.expect(false, "paused", "stream create postgres/more --connection db --tables more")
 	r.expect(false, "paused", "trigger create new connection/hook --jetstream bus/ORDERS")
-	r.do(`topic publish news -d {"news":"held"}`)
+	r.do(`stream publish topic/news -d {"news":"held"}`)
 	r.do("trigger delete spare --yes")
-	r.do("postgres delete notes --triggers --yes")
+	r.do("stream delete postgres/notes --triggers --yes")
 	r.do("connection create hook %s", hook.URL)
 	r.expect(true, warning, "status")
 	if got := positions(); got != "2 1|notes" || has("waiting") || has("held") {
@@ -108,7 +108,7 @@ func TestIntegrationRestoredClusterStartsPaused(t *testing.T) {
 	restored.awaitGoodStatus()
 	r.expect(true, "connections are paused, so their events wait: default/bus", "status")
 	r.do("app delete default --yes")
-	r.expect(true, "resume", "audit")
+	r.expect(true, "resume", "cluster audit")
 	if restored.stop(); positions() != "2 1|notes" {
 		t.Errorf("the servers have %s", positions())
 	}

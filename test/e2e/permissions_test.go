@@ -40,11 +40,11 @@ func TestIntegrationFunctionMayOnlyReadOneBucket(t *testing.T) {
 	testenv.Root(t)
 	c := newCluster(t, 2)
 	o := operator{t, c.nodes[0].dir}
-	for _, source := range []string{"bucket create photos", "bucket create private", "queue create jobs", "topic create news", "stream create clicks"} {
+	for _, source := range []string{"bucket create photos", "bucket create private", "queue create jobs", "stream create topic/news", "stream create clicks"} {
 		o.do("%s", source)
 	}
-	o.do("object copy testdata/reader/main.py photos:in/1")
-	o.do("deploy reader testdata/reader --permissions bucket/photos/in/:get,list --start-timeout 1m --timeout 5m --env PYTHONPATH=%s", testenv.Dependency(t, "objects-python"))
+	o.do("bucket copy testdata/reader/main.py photos:in/1")
+	o.do("deploy reader testdata/reader --set permissions=bucket/photos/in/:get,list --set startTimeout=1m --timeout 5m --env PYTHONPATH=%s", testenv.Dependency(t, "objects-python"))
 	event, _ := json.Marshal(awsOperations(t))
 	reply, err := c.once(c.nodes[0]).Invoke(t.Context(), &client.Call{Function: "reader", Body: event})
 	var results map[string]string
@@ -125,19 +125,19 @@ func TestIntegrationPermissionsFollowVersionsAndGrants(t *testing.T) {
 
 	// A destination waits for its permission.
 	o.do("deploy %s", dir)
-	o.do("trigger create shop/calls f --async --on-success queue/done")
+	o.do("trigger create shop/calls f --async --set onSuccess=queue/done")
 	o.do(own + " --async --wait")
 	o.expect(true, "\"denied\": [\n    \"queue/done: send", "permissions suggest shop/f -o json")
 	if page, err := c.client().Browse(t.Context(), "shop", "queue", "done", client.BrowseQuery{}); err != nil || len(page.Items) > 0 {
 		t.Errorf("the destination has %v, %v", page, err)
 	}
 
-	const deploy = "function update shop/f --permissions queue/payments@bank:send"
+	const deploy = "function update shop/f --set permissions=queue/payments@bank:send"
 	o.expect(false, "covey permissions grant bank --to-app shop", deploy)
 	token := filepath.Join(folder(t, "token", o.do("token create --scope deploy --only-app shop")), "token")
 	o.expect(false, "limited to app shop", "permissions grant bank --to-app shop queue/*:send --token-file %s", token)
 	o.do("permissions grant bank --to-app shop queue/pay*:send")
-	o.expect(false, "has not granted", "function update shop/f --permissions queue/*@bank:send")
+	o.expect(false, "has not granted", "function update shop/f --set permissions=queue/*@bank:send")
 	o.do(deploy)
 	o.do(foreign)
 	o.do("permissions revoke bank --to-app shop")
@@ -149,7 +149,7 @@ func TestIntegrationPermissionsFollowVersionsAndGrants(t *testing.T) {
 	o.expect(false, "- queue/jobs: send", own)
 	o.expect(false, "requires a list", "function update shop/f --memory 200MiB")
 	await(t, 5*time.Second, "the denial in the audit log", func() error {
-		if log := o.do("audit --actor shop/f --app bank --outcome denied"); !strings.Contains(log, "queue/payments") {
+		if log := o.do("cluster audit --actor shop/f --app bank --outcome denied"); !strings.Contains(log, "queue/payments") {
 			return errors.New(log)
 		}
 		return nil

@@ -88,7 +88,7 @@ func (c pluginCluster) checkScaleOutAndCrash() {
 }
 
 func (c pluginCluster) checkTimeout() {
-	mark := c.deployMarked("slow", "--timeout", "1s", "--max", "1")
+	mark := c.deployMarked("slow", "--timeout", "1s", "--max-instances", "1")
 	c.expect(c.nodes[1], "slow", "{}", "Hello, world!")
 	if len(processesWith(mark)) == 0 {
 		c.t.Fatal("the plugin's process cannot be found")

@@ -49,7 +49,7 @@ var usersPrograms = []struct{ name, tool, fetch, deploy, use, want string }{
 	{
 		name: "gradio", tool: "/usr/bin/python3",
 		fetch:  "uv pip install -q --python /usr/bin/python3 --target ../unused -r requirements.txt",
-		deploy: "covey deploy gradio/web . --min 2",
+		deploy: "covey deploy gradio/web . --min-instances 2",
 		use:    "node ../browser.js $CHROMIUM gradio", want: "served by",
 	},
 	{

@@ -38,7 +38,7 @@ func TestRecoverAfterTwoOfThreeDisksAreLost(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	flags := []string{"recover", "--data-dir", left.dir, "--name", left.name, "--peer", left.peer, "--gossip", left.gossip, "--advertise", "127.0.0.1"}
+	flags := []string{"cluster", "recover", "--data-dir", left.dir, "--name", left.name, "--peer", left.peer, "--gossip", left.gossip, "--advertise", "127.0.0.1"}
 	dry := c.covey(flags...)
 	for _, n := range lost {
 		if !strings.Contains(dry, c.id(n)) {
@@ -90,7 +90,7 @@ func TestBackupRestoresIntoANewCluster(t *testing.T) {
 	l := startLoad(c, 2, "noted")
 	file := filepath.Join(t.TempDir(), "covey.backup")
 	await(t, 20*time.Second, "load runs", func() error { return l.ranOn("", time.Time{}) })
-	c.covey("backup", file, "--data-dir", c.nodes[0].dir)
+	c.covey("backup", "create", file, "--data-dir", c.nodes[0].dir)
 	for _, e := range l.finish() {
 		if e.err != nil {
 			t.Errorf("during the backup: %v", e.err)
@@ -100,7 +100,7 @@ func TestBackupRestoresIntoANewCluster(t *testing.T) {
 	if err != nil || info.Mode().Perm()&0o077 != 0 {
 		t.Errorf("the backup, which holds secrets, has mode %v, %v", info.Mode(), err)
 	}
-	oldCluster, oldVersions := mustStatus(t, c).ClusterID, c.covey("function", "version", "list", "noted", "-o", "json", "--data-dir", c.nodes[0].dir)
+	oldCluster, oldVersions := mustStatus(t, c).ClusterID, c.covey("function", "versions", "noted", "-o", "json", "--data-dir", c.nodes[0].dir)
 	for _, n := range c.nodes {
 		n.kill()
 		if err := os.RemoveAll(n.dir); err != nil {
@@ -110,7 +110,7 @@ func TestBackupRestoresIntoANewCluster(t *testing.T) {
 
 	r := &cluster{t: t, nodes: []*node{newNode(t, "restored-1"), newNode(t, "restored-2")}}
 	first := r.nodes[0]
-	restore := exec.Command(coveyBin, "restore", file, "--data-dir", first.dir, "--name", first.name, "--peer", first.peer, "--gossip", first.gossip, "--advertise", "127.0.0.1")
+	restore := exec.Command(coveyBin, "backup", "restore", file, "--data-dir", first.dir, "--name", first.name, "--peer", first.peer, "--gossip", first.gossip, "--advertise", "127.0.0.1")
 	restore.Env = environment()
 	out, err := restore.CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "access key "+keyID+" (ci) was not restored") {
@@ -126,10 +126,10 @@ func TestBackupRestoresIntoANewCluster(t *testing.T) {
 	if nodes, err := r.list(first); err != nil || len(nodes) != 2 {
 		t.Errorf("%d nodes, %v", len(nodes), err)
 	}
-	if now := r.covey("function", "version", "list", "noted", "-o", "json", "--data-dir", first.dir); now != oldVersions {
+	if now := r.covey("function", "versions", "noted", "-o", "json", "--data-dir", first.dir); now != oldVersions {
 		t.Errorf("versions were\n%s\nand are\n%s", oldVersions, now)
 	}
-	if log := r.covey("audit", "--object", "function/noted", "--data-dir", first.dir); !strings.Contains(log, "version=1") {
+	if log := r.covey("cluster", "audit", "--object", "function/noted", "--data-dir", first.dir); !strings.Contains(log, "version=1") {
 		t.Errorf("the restored audit log is\n%s", log)
 	}
 	for _, n := range r.nodes {
@@ -148,7 +148,7 @@ func TestBackupCutShortIsRefused(t *testing.T) {
 	c := newCluster(t, 1)
 	c.deploy("noted", wire.FunctionSpec{})
 	file := filepath.Join(t.TempDir(), "covey.backup")
-	c.covey("backup", file, "--data-dir", c.nodes[0].dir)
+	c.covey("backup", "create", file, "--data-dir", c.nodes[0].dir)
 	whole, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -158,7 +158,7 @@ func TestBackupCutShortIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		dir := filepath.Join(t.TempDir(), "data")
-		if _, err := covey("restore", file, "--data-dir", dir); err == nil {
+		if _, err := covey("backup", "restore", file, "--data-dir", dir); err == nil {
 			t.Errorf("%d of %d bytes were restored", keep, len(whole))
 		}
 		if _, err := os.Stat(filepath.Join(dir, "node.json")); err == nil {

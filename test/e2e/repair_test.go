@@ -116,7 +116,7 @@ func TestDamagedVoterWaitsForAHealthyQuorum(t *testing.T) {
 	check(t, err, testenv.FlipBit(path, bytes.Index(content, []byte("value 10")), 0))
 
 	stale.start()
-	if log := damaged.refuses(); !strings.Contains(log, path) || !strings.Contains(log, "covey recover") {
+	if log := damaged.refuses(); !strings.Contains(log, path) || !strings.Contains(log, "covey cluster recover") {
 		t.Fatalf("the node names neither the file nor the remedy:\n%s", log)
 	}
 	intact.start()

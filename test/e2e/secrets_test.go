@@ -81,7 +81,7 @@ func TestIntegrationSecretsStaySealedThroughRotationAndRestore(t *testing.T) {
 	const plain, first, second = secretMarker + "-env", secretMarker + "-1", secretMarker + "-2"
 	o.expect(false, "covey secret set default/prod/db", "deploy %s", dir)
 	o.do("secret set default/prod/db --from-file %s/v", folder(t, "v", first))
-	shown := o.do("deploy %s --env PLAIN=%s --min 2 -o json", dir, plain)
+	shown := o.do("deploy %s --env PLAIN=%s --min-instances 2 -o json", dir, plain)
 	shown += o.do("function update f --env OTHER=%s -o json", plain)
 	o.expect(false, "is used by function/", "secret delete default/prod/db --yes")
 
@@ -112,7 +112,7 @@ func TestIntegrationSecretsStaySealedThroughRotationAndRestore(t *testing.T) {
 	stop()
 	callers.Wait()
 
-	for _, command := range []string{"secret list", "function show f", "function version list f", "logs f"} {
+	for _, command := range []string{"secret list", "function show f", "function versions f", "logs f"} {
 		shown += o.do("%s -o json", command)
 	}
 	status, _ := covey("status", "-o", "json", "--data-dir", o.dir) // only its text matters here
@@ -121,7 +121,7 @@ func TestIntegrationSecretsStaySealedThroughRotationAndRestore(t *testing.T) {
 	}
 	identity, _ := age.GenerateX25519Identity()
 	files := folder(t, "key", identity.String())
-	o.do("backup %s/backup --recipient %s", files, identity.Recipient())
+	o.do("backup create %s/backup --recipient %s", files, identity.Recipient())
 	if leaks([]byte(shown)) || leaks(mustRead(t, files+"/backup")) {
 		t.Errorf("a secret is in the backup or in:\n%s", shown)
 	}
@@ -135,7 +135,7 @@ func TestIntegrationSecretsStaySealedThroughRotationAndRestore(t *testing.T) {
 
 	restore := func(flags string, succeed bool, want string) *cluster {
 		n := newNode(t, "restored")
-		operator{t, n.dir}.expect(succeed, want, "restore %s/backup --name %s --peer %s --gossip %s --advertise 127.0.0.1 %s", files, n.name, n.peer, n.gossip, flags)
+		operator{t, n.dir}.expect(succeed, want, "backup restore %s/backup --name %s --peer %s --gossip %s --advertise 127.0.0.1 %s", files, n.name, n.peer, n.gossip, flags)
 		if !succeed {
 			return nil
 		}
@@ -158,7 +158,7 @@ func TestIntegrationNodeWithoutKeyStartsFunctionsWithoutVoters(t *testing.T) {
 	t.Parallel()
 	dir, c := secretReader(t), newClusterWith(t, 2, func(i int) []string { return []string{"--node-label", fmt.Sprint("n=", i)} })
 	c.setSecret("prod/db", "b")
-	operator{t, c.nodes[0].dir}.do("deploy %s --env PLAIN=a --node-selector n=1", dir)
+	operator{t, c.nodes[0].dir}.do("deploy %s --env PLAIN=a --set nodeSelector.n=1", dir)
 	if err := answers(t.Context(), c.client(), "f", "a b"); err != nil {
 		t.Fatal(err)
 	}

@@ -17,13 +17,13 @@ func TestIntegrationAWSServicesAndTheirEvents(t *testing.T) {
 	testenv.Program(t, awsPython, "-c", "import boto3")
 	packages := testenv.Dependency(t, "powertools")
 	c := newCluster(t, 1)
-	for line := range strings.Lines(`deploy app testdata/services --runtime lambda --handler app.handler --timeout 3m --start-timeout 1m --memory 512MiB --max 1
-		deploy broken testdata/services --runtime lambda --handler check.handler --timeout 3m --start-timeout 1m --no-check
+	for line := range strings.Lines(`deploy app testdata/services --runtime lambda --handler app.handler --timeout 3m --set startTimeout=1m --memory 512MiB --max-instances 1
+		deploy broken testdata/services --runtime lambda --handler check.handler --timeout 3m --set startTimeout=1m --no-check
 		queue create seen
 		queue create jobs
-		topic create news
-		topic create quiet
-		bus create sales
+		stream create topic/news
+		stream create topic/quiet
+		stream create bus/sales
 		stream create clicks
 		bucket create files
 		table create carts
@@ -33,9 +33,9 @@ func TestIntegrationAWSServicesAndTheirEvents(t *testing.T) {
 		trigger create clicks app --stream clicks --pattern {"detail":{"n":[1]}}
 		trigger create files app --bucket files
 		trigger create carts app --table carts
-		route create one /one/{id} app --auth public --payload 1.0
-		route create two /two app --auth public
-		item put carts ann {"n":1}`) {
+		trigger create one app --route /one/{id} --auth public --set payload=1.0
+		trigger create two app --route /two --auth public
+		table put carts:ann {"n":1}`) {
 		c.covey(append(strings.Fields(line), "--app", "shop", "--data-dir", c.nodes[0].dir)...)
 	}
 	id, secret := c.accessKey("--scope", "deploy", "--only-app", "shop")

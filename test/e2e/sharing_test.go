@@ -107,7 +107,7 @@ func TestIntegrationPythonModuleThatAllowsOneWorker(t *testing.T) {
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")
 	o := operator{t, newCluster(t, 1).nodes[0].dir}
-	o.do("deploy f %s --runtime python --concurrency 4 --timeout 2s --start-timeout 1m", folder(t, "main.py", `
+	o.do("deploy f %s --runtime python --concurrency 4 --timeout 2s --set startTimeout=1m", folder(t, "main.py", `
 import time
 time.sleep(2.5)
 lock = open("/tmp/lock", "x")
@@ -156,8 +156,8 @@ func TestIntegrationPythonWorkersKeepApart(t *testing.T) {
 	shell(t, `cp -r "$1"/* "$2"`, packages, code)
 	operator{t, c.nodes[0].dir}.do(approveLoopback)
 	for _, module := range []string{"queries", "draws"} {
-		operator{t, c.nodes[0].dir}.do("deploy %s %s --runtime python --handler %[1]s.handler --network %[3]s --env DATABASE=postgres://postgres:quail@%[3]s"+
-			" --concurrency 16 --start-timeout 1m --timeout 2m", module, code, db.addr)
+		operator{t, c.nodes[0].dir}.do("deploy %s %s --runtime python --handler %[1]s.handler --set network=%[3]s --env DATABASE=postgres://postgres:quail@%[3]s"+
+			" --concurrency 16 --set startTimeout=1m --timeout 2m", module, code, db.addr)
 		var callers errgroup.Group
 		callers.SetLimit(testenv.Size(10, 200))
 		var drawn sync.Map
@@ -211,7 +211,7 @@ def handler(event, context):
     time.sleep(0.02)
     return int(pathlib.Path("/tmp/caller").read_text())`},
 	} {
-		operator{t, c.nodes[0].dir}.do("deploy %s %s --max 2 --start-timeout 1m --timeout 2m", name, folder(t, file...))
+		operator{t, c.nodes[0].dir}.do("deploy %s %s --max-instances 2 --set startTimeout=1m --timeout 2m", name, folder(t, file...))
 		var callers errgroup.Group
 		callers.SetLimit(8)
 		cl := c.once()

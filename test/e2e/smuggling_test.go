@@ -30,7 +30,7 @@ func TestIntegrationNoRequestIsSmuggled(t *testing.T) {
 	testenv.Program(t, "/usr/bin/node")
 	c := newCluster(t, 1)
 	for _, app := range []string{"node", "gunicorn"} {
-		c.covey("deploy", app+"/web", "testdata/smuggling/"+app, "--data-dir", c.nodes[0].dir, "--start-timeout", "1m", "--timeout", "1m", "--max", "1",
+		c.covey("deploy", app+"/web", "testdata/smuggling/"+app, "--data-dir", c.nodes[0].dir, "--set", "startTimeout=1m", "--timeout", "1m", "--max-instances", "1",
 			"--env", "PATH="+python+"/bin:/usr/bin:/bin", "--env", "PYTHONPATH="+python)
 		t.Run(app, func(t *testing.T) { testSmuggling(t, site{c.nodes[0].api, "/app/" + app}, c.token) })
 	}

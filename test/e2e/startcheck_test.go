@@ -49,11 +49,11 @@ func TestIntegrationBrokenFunctionsFailAtDeploy(t *testing.T) {
 		return err
 	}
 	testenv.Poll(t, func() error {
-		_, err := command("deploy", "f", folder(t, "main.py", good), "-e", "A=old", "--start-timeout", "50s")
+		_, err := command("deploy", "f", folder(t, "main.py", good), "-e", "A=old", "--set", "startTimeout=50s")
 		return err
 	})
 	testenv.Poll(t, func() error { return answers("old") })
-	before, _ := command("function", "version", "list", "f", "-o", "json")
+	before, _ := command("function", "versions", "f", "-o", "json")
 	var done atomic.Bool
 	var caller sync.WaitGroup
 	stop := func() { done.Store(true); caller.Wait() }
@@ -78,7 +78,7 @@ func TestIntegrationBrokenFunctionsFailAtDeploy(t *testing.T) {
 		{"main.py", "app = 1", "--keep-live", "has no handler"},
 		{"main.py", good, "", "KeyError: 'A'"},
 		{"main.py", "exit('no database')", "", "no database"},
-		{"main.py", "import time; time.sleep(600)", "--start-timeout 200ms", "not ready within 200ms"},
+		{"main.py", "import time; time.sleep(600)", "--set startTimeout=200ms", "not ready within 200ms"},
 		{"main.py", "import time; x = b'x' * (128 << 20); time.sleep(600)", "--memory 32MiB", "memory limit of 32MiB"},
 		{"main.py", good, "--memory 10GiB --no-check", "the largest node has 2048 MiB"},
 		{"index.js", "require('nope')", "", "Cannot find module 'nope'"},
@@ -95,9 +95,9 @@ func TestIntegrationBrokenFunctionsFailAtDeploy(t *testing.T) {
 		refused(tc.want, append([]string{"deploy", "f", dir}, strings.Fields(tc.flags)...)...)
 	}
 	refused("KeyError: 'A'", "function", "update", "f", "--unset", "env.A")
-	refused("KeyError: 'A'", "deploy", "first", folder(t, "main.py", good), "--start-timeout", "50s")
+	refused("KeyError: 'A'", "deploy", "first", folder(t, "main.py", good), "--set", "startTimeout=50s")
 	stop()
-	after, _ := command("function", "version", "list", "f", "-o", "json")
+	after, _ := command("function", "versions", "f", "-o", "json")
 	triggers, err := cl.Triggers(t.Context(), "default", "")
 	if _, absent := command("function", "show", "first"); after != before || err != nil || len(triggers) > 0 || absent == nil {
 		t.Errorf("failed deploys left something behind: %s, %v, %v, %v", after, triggers, err, absent)
@@ -134,7 +134,7 @@ func TestIntegrationCodeRunsAsUnderPlainInterpreters(t *testing.T) {
 	)
 	deploy := func(t *testing.T, name string, files ...string) {
 		t.Helper()
-		if _, err := covey("deploy", name, folder(t, files...), "--start-timeout", "50s", "--memory", "128MiB", "--data-dir", c.nodes[0].dir); err != nil {
+		if _, err := covey("deploy", name, folder(t, files...), "--set", "startTimeout=50s", "--memory", "128MiB", "--data-dir", c.nodes[0].dir); err != nil {
 			t.Fatal(err)
 		}
 	}

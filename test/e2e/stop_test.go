@@ -92,7 +92,7 @@ func TestRollingRestartsFailNothing(t *testing.T) {
 	c.deploy("outer", wire.FunctionSpec{MaxInstances: 1, TimeoutMS: 60_000})
 	c.deploy("one", wire.FunctionSpec{MaxInstances: 1})
 	c.deploy("serial", wire.FunctionSpec{MaxConcurrency: 1})
-	c.deploySite(t, "site", "--max", "1")
+	c.deploySite(t, "site", "--max-instances", "1")
 	admin := c.client()
 	if _, err := admin.PutSource(t.Context(), "default", "queue", "in", wire.SourceSpec{}, 0); err != nil {
 		t.Fatal(err)

@@ -154,16 +154,16 @@ func newVictim(t *testing.T) *victim {
 		doubling += fmt.Sprintf(`,"d%d":{"anyOf":[{"$ref":"#/$defs/d%d"},{"$ref":"#/$defs/d%[2]d"}]}`, i, i+1)
 	}
 	public := func(name, route string, flags ...string) []string {
-		return append([]string{"route", "create", "shop/" + name, route, "echo", "--auth", "public"}, flags...)
+		return append([]string{"trigger", "create", "shop/" + name, "echo", "--route", route, "--auth", "public"}, flags...)
 	}
 	for _, args := range [][]string{
 		{"domain", "create", "example.com", "--app", "shop"},
 		{"domain", "import", "example.com", file, file},
 		public("site", "/site", "--domains", "example.com"),
 		public("open", "/open"),
-		public("lambda", "/lambda", "--format", "lambda"),
-		public("order", "POST /order", "--schema", `{"properties":{"items":{"items":{"type":"object"}}}}`),
-		public("doubling", "POST /doubling", "--schema", doubling+"}}"),
+		public("lambda", "/lambda", "--set", "format=lambda"),
+		public("order", "POST /order", "--set", "schema="+`{"properties":{"items":{"items":{"type":"object"}}}}`),
+		public("doubling", "POST /doubling", "--set", "schema="+doubling+"}}"),
 	} {
 		v.covey(append(args, "--data-dir", n.dir)...)
 	}

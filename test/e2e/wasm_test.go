@@ -11,7 +11,7 @@ import (
 func TestEndlessModulesTimeOut(t *testing.T) {
 	t.Parallel()
 	o := operator{t, newClusterWith(t, 1, func(int) []string { return []string{"--runtimes", "wasm"} }).nodes[0].dir}
-	o.do("deploy f ../../plugins/runtime/wasm/testdata/probe.wasm --timeout 500ms --start-timeout 50s --max 1 --concurrency 1")
+	o.do("deploy f ../../plugins/runtime/wasm/testdata/probe.wasm --timeout 500ms --set startTimeout=50s --max-instances 1 --concurrency 1")
 	const loop, recurse, nothing = "l", "r", "0"
 	answers := func() error {
 		_, err := covey("invoke", "f", "--data="+nothing, "--data-dir", o.dir)

@@ -119,7 +119,7 @@ func TestIntegrationWebApps(t *testing.T) {
 	c := newClusterWith(t, 2, func(i int) []string {
 		return []string{"--node-label", fmt.Sprint("n=", i), "--apps-domain", "apps.localhost"}
 	})
-	sites := c.deploySite(t, "shop", "--idempotent")
+	sites := c.deploySite(t, "shop", "--set=idempotent=true")
 	// The order matters: later cases replace the instance and then the version.
 	t.Run("only documented headers differ", func(t *testing.T) { testFidelity(t, sites) })
 	t.Run("1 GiB passes in constant memory", func(t *testing.T) { testHugeBody(t, c, sites[1]) })
@@ -359,7 +359,7 @@ func testLongLived(t *testing.T, c *cluster, s site) {
 		return resp.Header.Get(wire.HeaderVersion)
 	}
 	old := version()
-	c.deploySite(t, "shop", "--timeout", "1s", "--idle-ttl", "1s")
+	c.deploySite(t, "shop", "--timeout", "1s", "--set", "idleTTL=1s")
 	testenv.Until(t, "the entry node knows the new version", func() bool { return cmp.Or(version(), old) != old })
 	if err := echo(first, 1); err != nil {
 		t.Errorf("a WebSocket did not get its timeout to finish after a deploy: %v", err)

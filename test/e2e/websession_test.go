@@ -32,9 +32,9 @@ func testErrorsAreListed(t *testing.T, c *cluster, sites []site) {
 	if err != nil || len(found.Items) != len(sites) || found.Items[0].Status != 507 || found.Items[0].Path != "/cart/" {
 		t.Fatalf("got %+v, %v", found, err)
 	}
-	c.awaitOutput(t, "PUT /cart/", "requests", "shop/web", "--status", "404")
+	c.awaitOutput(t, "PUT /cart/", "invocation", "list", "shop/web", "--status", "404")
 	c.awaitOutput(t, "PUT /cart/ returned 507", "invocation", "list", "shop/web", "--failed")
-	c.awaitOutput(t, "status 507", "explain", found.Items[0].RequestID)
+	c.awaitOutput(t, "status 507", "invocation", "show", found.Items[0].RequestID)
 	v, _ := c.visit(t, c.token)
 	page := v.expect("GET", "functions/shop/web?status=507&search=ENVIRONMENT", "", 200, "asked for the environment")
 	if !strings.Contains(page, sites[0].addr+"/app/shop/</a>") || !strings.Contains(page, ">507<") || strings.Contains(page, ">404<") {
@@ -56,7 +56,7 @@ func testLambdaErrorsAreListed(t *testing.T, c *cluster) {
 			}
 			return err
 		})
-		c.awaitOutput(t, "GET "+path, "requests", "proxy/api", "--status", fmt.Sprint(want))
+		c.awaitOutput(t, "GET "+path, "invocation", "list", "proxy/api", "--status", fmt.Sprint(want))
 		if want >= http.StatusInternalServerError {
 			c.awaitOutput(t, fmt.Sprintf("GET %s returned %d", path, want), "invocation", "list", "proxy/api", "--failed")
 		}
@@ -88,7 +88,7 @@ func testSessions(t *testing.T, c *cluster) {
 	for _, by := range []struct{ affinity, sent, received string }{
 		{"cookie", "Cookie", "Set-Cookie"}, {"header:mcp-session-id", "Mcp-Session-Id", "Mcp-Session-Id"},
 	} {
-		sites = c.deploySite(t, "chat", "--affinity", by.affinity, "--concurrency", "1")
+		sites = c.deploySite(t, "chat", "--set", "affinity="+by.affinity, "--concurrency", "1")
 		testenv.Until(t, "both nodes know the affinity", func() bool {
 			h, _ := sites[1].visitWith(t, "", "")
 			return strings.Contains(h.Get(by.received), "covey")

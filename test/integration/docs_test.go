@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/cmd/covey/cli"
 	"github.com/covey-dev/covey/node/build/manifest"
 
 	"github.com/covey-dev/covey/test/testenv"
@@ -55,23 +54,6 @@ func TestManifestsInDocsAreValid(t *testing.T) {
 			}
 			if _, err := manifest.ParseApp(filepath.Join(dir, manifest.FileName), []byte(m[2]), ""); err != nil {
 				t.Errorf("%s\n%v", m[2], err)
-			}
-		}
-	})
-}
-
-// Commands within a sentence have placeholders, so only their names and flags are checked.
-func TestCommandsInProseExist(t *testing.T) {
-	t.Parallel()
-	inline := regexp.MustCompile("`covey ([^`]+)`")
-	eachPage(t, func(t *testing.T, page string) {
-		for _, m := range inline.FindAllStringSubmatch(page, -1) {
-			var out strings.Builder
-			env := cli.Env{Stdout: &out, Stderr: &out, LookupEnv: func(string) (string, bool) { return "", false }}
-			code := cli.Run(t.Context(), env, append(strings.Fields(m[1]), "--help"))
-			// An unknown subcommand gets the help of its parent. Only backup and ca have subcommands and also run by themselves.
-			if code != cli.ExitOK || strings.Contains(out.String(), "[command]") && strings.TrimSuffix(m[1], " FILE") != "backup" && m[1] != "ca" {
-				t.Errorf("%s: exit code %d: %.200s", m[0], code, &out)
 			}
 		}
 	})

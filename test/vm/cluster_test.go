@@ -25,7 +25,7 @@ func TestVMThreeServers(t *testing.T) {
 	l.awaitHealthy(guests...)
 	for _, g := range guests {
 		expectPart(t, g.name+" has Docker's bridge", g.run("ip -brief address show docker0"), "172.17.0.1")
-		expectPart(t, "it advertises its own address", l.covey("nodes", "-o", "json"), g.ip+":7071")
+		expectPart(t, "it advertises its own address", l.covey("node", "list", "-o", "json"), g.ip+":7071")
 	}
 
 	l.deploy("greeter", program(t, "plugins/examples/grpc-plugin"))
@@ -60,7 +60,7 @@ func awaitProvisioned(g *guest) {
 func callThroughEach(l *laptop, guests []*guest) {
 	for _, g := range guests {
 		expectPart(l.t, "a gRPC plugin answers through "+g.name, l.covey("invoke", "greeter", "--addr", g.api(), "-d", `{"name": "quail"}`), "Hello, quail!")
-		small, err := jpeg.Decode(strings.NewReader(l.covey("invoke", "thumbnail", "--addr", g.api(), "-f", g.image+"/photo.jpg")))
+		small, err := jpeg.Decode(strings.NewReader(l.covey("invoke", "thumbnail", "--addr", g.api(), "--file", g.image+"/photo.jpg")))
 		check(l.t, err)
 		expect(l.t, "a photograph becomes a thumbnail", small.Bounds().Size().String(), "(320,200)")
 	}

@@ -44,7 +44,7 @@ func (l *laptop) covey(args ...string) string {
 
 func (l *laptop) deploy(args ...string) {
 	l.t.Helper()
-	l.covey(append([]string{"deploy", "--start-timeout", "2m", "--timeout", "4m"}, args...)...)
+	l.covey(append([]string{"deploy", "--set", "startTimeout=2m", "--timeout", "4m"}, args...)...)
 }
 
 // invoke returns a function's response, or the error.

@@ -24,7 +24,7 @@ func TestVMOneServer(t *testing.T) {
 	expect(t, "the node serves as soon as systemd has started it",
 		g.run("{\n"+fromGuide(t, "Run it as a service", "systemctl enable")+"} >&2; curl -so /dev/null -w '%{http_code}' localhost:7070/readyz"), "200")
 	l := logIn(g)
-	expectPart(t, "the service has the full sandbox", l.covey("nodes", "-o", "json"), `"sandbox": "full"`)
+	expectPart(t, "the service has the full sandbox", l.covey("node", "list", "-o", "json"), `"sandbox": "full"`)
 	runFunctions(g, l)
 	restartDuringCall(g, l)
 	l.survivePowerCut(g)
@@ -69,9 +69,9 @@ func startByHand(g *guest) {
 func runFunctions(g *guest, l *laptop) {
 	t := g.t
 	l.covey("app", "limits", "default", "--private-network", g.ip+":22")
-	l.deploy("probe", "testdata/probe.py", "--memory", "128MiB", "--network", "_outbound:22,"+g.ip+":22")
+	l.deploy("probe", "testdata/probe.py", "--memory", "128MiB", "--set", "network=_outbound:22,"+g.ip+":22")
 	l.deploy("node", folder(t, "show", "#!/usr/bin/node\nconsole.log(process.constrainedMemory() / 2 ** 20);\n"), "--runtime", "exec", "--memory", "192MiB")
-	l.deploy("box", "--image", busyboxImage(g, "echo hello >/file && read a </file && echo $a"), "--runtime", "exec", "--scratch", "32MiB")
+	l.deploy("box", "--image", busyboxImage(g, "echo hello >/file && read a </file && echo $a"), "--runtime", "exec", "--set", "scratch=32MiB")
 
 	expect(t, "Python runs", l.invoke("probe", "{}"), "hello")
 	expect(t, "Node.js sees its memory limit", l.invoke("node", "{}"), "192")

@@ -36,8 +36,8 @@ type advisoryCommands struct{ *session }
 
 func (g advisoryCommands) command() *cobra.Command {
 	return group("advisories", "Find known vulnerabilities in the packages of functions",
-		g.updateCommand(), g.importCommand(), g.scanCommand(), g.policyCommand(),
-		group("exception", "Accept vulnerabilities for a limited time", g.exceptCommand(), g.deleteExceptionCommand()), &cobra.Command{
+		g.updateCommand(), g.scanCommand(), g.policyCommand(),
+		g.exceptCommand(), &cobra.Command{
 			Use: "status", Short: "Show the age and size of the advisory data", Example: "  covey advisories status", Args: none,
 			RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 				data, err := c.Advisories(cmd.Context())
@@ -57,44 +57,30 @@ func (g advisoryCommands) printData(data []wire.AdvisoryData) error {
 	return g.printTable(t, data)
 }
 
-func forceFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("force", false, "skip a safety check (accept data that is older or much smaller than the cluster's)")
-}
-
-func (g advisoryCommands) importCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "import ZIP...", Short: "Load advisories from files",
-		Long: `Replace the advisories of the ecosystems in the given zips of OSV records, such as
-` + osvURL + `/PyPI/all.zip. Zips for the same ecosystem
-are combined. If one is damaged, nothing changes. The token needs the admin scope.`,
-		Example: "  covey advisories import PyPI.zip npm.zip",
-		Args:    between(1, 100, "at least one ZIP"),
-	}
-	force := forceFlag(cmd)
-	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, files []string) error {
-		return g.load(cmd.Context(), c, files, *force)
-	})
-	return cmd
-}
-
 func (g advisoryCommands) updateCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "update", Short: "Download advisories from OSV and load them",
+		Use: "update [ZIP...]", Short: "Load advisories from OSV or from files",
 		Long: `Download OSV's archives to this machine and import them, after which the cluster rescans
 its functions. Nodes never download anything, so run this daily. It honors HTTPS_PROXY.
-The token needs the admin scope.`,
-		Example: "  covey advisories update\n  covey advisories update --ecosystems Go,PyPI --mirror https://mirror.example.com/osv",
-		Args:    none,
+The token needs the admin scope.
+
+Offline, name zips of OSV records, such as ` + osvURL + `/PyPI/all.zip.
+They replace the advisories of their ecosystems. If one is damaged, nothing changes.`,
+		Example: "  covey advisories update\n  covey advisories update --ecosystems Go,PyPI --mirror https://mirror.example.com/osv\n  covey advisories update PyPI.zip npm.zip",
+		Args:    between(0, 100, "at most 100 ZIPs"),
 	}
 	var known []string
 	for _, e := range sbom.Ecosystems() {
 		known = append(known, string(e))
 	}
-	force := forceFlag(cmd)
+	force := cmd.Flags().Bool("force", false, "skip a safety check (accept data that is older or much smaller than the cluster's)")
 	url := cmd.Flags().String("mirror", osvURL, "server that has ECOSYSTEM/all.zip")
 	ecosystems := cmd.Flags().StringSlice("ecosystems", known, "ecosystems to update")
 	completeFlag(cmd, "ecosystems", known...)
-	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, files []string) error {
+		if len(files) > 0 {
+			return g.load(cmd.Context(), c, files, *force)
+		}
 		if len(*ecosystems) == 0 || slices.ContainsFunc(*ecosystems, func(e string) bool { return !slices.Contains(known, e) }) {
 			return usagef("--ecosystems takes %s", strings.Join(known, ", "))
 		}
@@ -106,11 +92,10 @@ The token needs the admin scope.`,
 			return err
 		}
 		defer os.RemoveAll(dir)
-		var files []string
 		for _, e := range *ecosystems {
 			file := filepath.Join(dir, e+".zip")
 			if err := g.download(cmd.Context(), strings.TrimSuffix(*url, "/")+"/"+e+"/all.zip", file); err != nil {
-				return fmt.Errorf("download the advisories for %s (offline, use covey advisories import): %w", e, err)
+				return fmt.Errorf("download the advisories for %s (offline, name zip files instead): %w", e, err)
 			}
 			files = append(files, file)
 		}

@@ -20,13 +20,15 @@ import (
 type appCommands struct{ *session }
 
 func (g appCommands) command() *cobra.Command {
-	return group("app", "Manage apps: groups of functions with shared limits", g.limitsCommand(), g.deleteCommand(), &cobra.Command{
+	cmd := appless(group("app", "Manage apps: groups of functions that are released together", g.limitsCommand(), g.deleteCommand(), &cobra.Command{
 		Use: "list", Short: "List apps", Example: "  covey app list",
 		Args: none, RunE: g.with(g.list),
 	}, &cobra.Command{
 		Use: "show APP", Short: "Show an app, its storage and its limits", Example: "  covey app show shop",
 		Args: exactly(1, "APP"), RunE: g.with(g.show),
-	})
+	}))
+	cmd.AddCommand(releaseCommand(g.session), usageCommand(g.session))
+	return cmd
 }
 
 func (g appCommands) list(cmd *cobra.Command, c *client.Client, _ []string) error {

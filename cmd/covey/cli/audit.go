@@ -12,7 +12,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// auditCommand is `covey audit`.
+// auditCommand is `covey cluster audit`.
 func auditCommand(sess *session) *cobra.Command {
 	var query wire.AuditQuery
 	cmd := &cobra.Command{
@@ -23,10 +23,10 @@ log has every change, and a rate-limited sample of denials and of reads of backu
 
 Without --app, the command shows everything that the token may see. --limit 0 shows all
 matching records.`,
-		Example: `  covey audit --since 1d
-  covey audit --app shop --object function/cart
-  covey audit --actor ci --since 7d --limit 0 -o json
-  covey audit --outcome denied`,
+		Example: `  covey cluster audit --since 1d
+  covey cluster audit --app shop --object function/cart
+  covey cluster audit --actor ci --since 7d --limit 0 -o json
+  covey cluster audit --outcome denied`,
 		Args: none,
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			if cmd.Flags().Changed("app") { // a default app must not hide records

@@ -15,10 +15,10 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// awsSDKCommand is `covey aws-sdk`.
+// awsSDKCommand is `covey runtime aws-sdk`.
 func awsSDKCommand(sess *session) *cobra.Command {
-	show := &cobra.Command{
-		Use: "show", Short: "Show the provided packages", Example: "  covey aws-sdk show", Args: none,
+	cmd := &cobra.Command{
+		Use: "aws-sdk", Short: "Show or change the AWS SDKs that all functions get, as on Lambda", Example: "  covey runtime aws-sdk", Args: none,
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			sdk, err := c.AWSSDK(cmd.Context())
 			if err != nil {
@@ -27,7 +27,7 @@ func awsSDKCommand(sess *session) *cobra.Command {
 			return printSDK(sess, sdk)
 		}),
 	}
-	remove := &cobra.Command{Use: "delete", Short: "Stop providing AWS's SDKs", Example: "  covey aws-sdk delete", Args: none}
+	remove := &cobra.Command{Use: "delete", Short: "Stop providing AWS's SDKs", Example: "  covey runtime aws-sdk delete", Args: none}
 	confirm := sess.confirmation(remove)
 	remove.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 		if err := confirm("remove AWS's SDKs, so that functions that need them no longer start"); err != nil {
@@ -35,7 +35,8 @@ func awsSDKCommand(sess *session) *cobra.Command {
 		}
 		return c.PutAWSSDK(cmd.Context(), wire.AWSSDK{})
 	})
-	return group("aws-sdk", "Provide AWS's SDKs to all functions, as Lambda does", installSDKCommand(sess), show, remove)
+	cmd.AddCommand(installSDKCommand(sess), remove)
+	return cmd
 }
 
 func installSDKCommand(sess *session) *cobra.Command {
@@ -50,11 +51,11 @@ if that removes a package. Running instances keep what they have. The token need
 
 For an offline cluster, write a ZIP with --save on another machine, and install that.
 covey run has a cluster of its own; give it --aws-sdk.`,
-		Example: `  covey aws-sdk install
-  covey aws-sdk install --pip boto3==1.40.50 --npm @aws-sdk/client-textract
-  covey aws-sdk install --languages python,nodejs,java
-  covey aws-sdk install --save sdk.zip
-  covey aws-sdk install sdk.zip`,
+		Example: `  covey runtime aws-sdk install
+  covey runtime aws-sdk install --pip boto3==1.40.50 --npm @aws-sdk/client-textract
+  covey runtime aws-sdk install --languages python,nodejs,java
+  covey runtime aws-sdk install --save sdk.zip
+  covey runtime aws-sdk install sdk.zip`,
 		Args: between(0, 1, "an optional ZIP"),
 	}
 	f := cmd.Flags()

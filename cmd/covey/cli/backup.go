@@ -23,9 +23,13 @@ import (
 
 // backupCommand is `covey backup`.
 func backupCommand(sess *session) *cobra.Command {
+	return group("backup", "Back up and restore the cluster", createBackupCommand(sess), backupScheduleCommand(sess), verifyCommand(sess), restoreCommand(sess))
+}
+
+func createBackupCommand(sess *session) *cobra.Command {
 	var recipients []string
 	cmd := &cobra.Command{
-		Use:   "backup FILE",
+		Use:   "create FILE",
 		Short: "Back up the cluster",
 		Long: `Write a consistent backup of the cluster's state and code to FILE, or to standard output
 if FILE is -. FILE may also be s3://BUCKET/KEY?endpoint=URL, with AWS's usual credentials.
@@ -35,7 +39,7 @@ and the command lists what it skipped and exits with 1.
 
 Secrets, variables and access keys stay sealed. To be able to restore them, give a --recipient:
 the backup then carries the sealing key, encrypted to it. The rest is not encrypted.`,
-		Example: "  age-keygen -o backup.key   # prints the recipient\n  covey backup covey.backup --recipient age1...\n  covey backup - | ssh vault 'cat > covey.backup'\n  covey backup 's3://backups/monday?endpoint=https://s3.example.com'",
+		Example: "  age-keygen -o backup.key   # prints the recipient\n  covey backup create covey.backup --recipient age1...\n  covey backup create - | ssh vault 'cat > covey.backup'\n  covey backup create 's3://backups/monday?endpoint=https://s3.example.com'",
 		Args:    exactly(1, "FILE"),
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			var summary backup.Summary
@@ -70,7 +74,6 @@ the backup then carries the sealing key, encrypted to it. The rest is not encryp
 		}),
 	}
 	recipientFlag(cmd, &recipients)
-	cmd.AddCommand(verifyCommand(sess), backupScheduleCommand(sess))
 	return cmd
 }
 
@@ -198,7 +201,7 @@ func openS3(url string) (*s3store.Store, error) {
 	return s3store.New(at)
 }
 
-// restoreCommand is `covey restore`. It writes directly to a data directory, because
+// restoreCommand is `covey backup restore`. It writes directly to a data directory, because
 // the cluster does not exist yet.
 func restoreCommand(sess *session) *cobra.Command {
 	d := newDaemon()
@@ -206,7 +209,7 @@ func restoreCommand(sess *session) *cobra.Command {
 	var opts backup.RestoreOptions
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
-		Short: "Create a new cluster from a backup",
+		Short: "Restore a backup as a new cluster",
 		Long: `Initialize an empty data directory as the first node of a new cluster, with the
 functions, tokens and data from a backup. Usage is restored up to the last full hour.
 Logs and the history of calls are not restored.
@@ -217,7 +220,7 @@ The node and the cluster get new IDs. Secrets, variables and access keys need th
 of one of the backup's recipients; otherwise the command lists what is lost.
 Afterwards, run "covey start" and join the other machines. All connections start paused, so that a
 trial takes no events from the original cluster; see "covey connection resume".`,
-		Example: "  covey restore covey.backup --identity backup.key && covey start",
+		Example: "  covey backup restore covey.backup --identity backup.key && covey start",
 		Args:    exactly(1, "FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			cfg, err := d.config(sess)
@@ -256,7 +259,7 @@ trial takes no events from the original cluster; see "covey connection resume".`
 	return cmd
 }
 
-// recoverCommand is `covey recover`. It requires --yes because it discards writes that
+// recoverCommand is `covey cluster recover`. It requires --yes because it discards writes that
 // only the lost voters stored.
 func recoverCommand(sess *session) *cobra.Command {
 	d := newDaemon()
@@ -274,7 +277,7 @@ newer writes, copies the data that only they have, and lists what is lost.
 
 On a cluster's only node, it also rebuilds damaged Raft files from the readable data,
 and reports which log entries are lost.`,
-		Example: "  covey recover --data-dir /var/lib/covey\n  covey recover --yes",
+		Example: "  covey cluster recover --data-dir /var/lib/covey\n  covey cluster recover --yes",
 		Args:    none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := d.config(sess)
@@ -311,7 +314,7 @@ and reports which log entries are lost.`,
 				return err
 			}
 			if len(report.Newer) > 0 {
-				sess.say("the newest deploys and settings, which only %s stored, are discarded; `covey audit` there lists them", strings.Join(report.Newer, " and "))
+				sess.say("the newest deploys and settings, which only %s stored, are discarded; `covey cluster audit` there lists them", strings.Join(report.Newer, " and "))
 			}
 			if apply {
 				sess.say("recovered; start this node, and keep the retired ones switched off until you have wiped them")

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,36 +15,10 @@ import (
 
 // backupScheduleCommand is `covey backup schedule`.
 func backupScheduleCommand(sess *session) *cobra.Command {
-	show := &cobra.Command{
-		Use: "show", Short: "Show the schedule, its backups and its problems",
-		Example: "  covey backup schedule show\n  covey backup schedule show -o json", Args: none,
-		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			backups, err := c.BackupSchedule(cmd.Context())
-			if err != nil {
-				return fmt.Errorf("read the backup schedule: %w", err)
-			}
-			return showBackups(sess, backups)
-		}),
-	}
-	remove := &cobra.Command{
-		Use: "delete", Short: "End the schedule, and keep its backups",
-		Example: "  covey backup schedule delete", Args: none,
-		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			if err := c.DeleteBackupSchedule(cmd.Context()); err != nil {
-				return fmt.Errorf("delete the backup schedule: %w", err)
-			}
-			sess.say("deleted the backup schedule; its backups stay until you delete them")
-			return nil
-		}),
-	}
-	return group("schedule", "Back up regularly", createBackupScheduleCommand(sess), show, remove)
-}
-
-func createBackupScheduleCommand(sess *session) *cobra.Command {
 	var in wire.BackupSchedule
 	every := 24 * time.Hour
 	cmd := &cobra.Command{
-		Use: "create DESTINATION", Short: "Back up now and then regularly, to a directory or an S3 store",
+		Use: "schedule [DESTINATION]", Short: "Back up regularly to a directory or an S3 store, or show the schedule",
 		Long: `Test DESTINATION, replace the cluster's backup schedule, and start a backup. The cluster reads
 each backup back and verifies it, and only then deletes the oldest beyond --keep. It deletes only
 files that this schedule wrote.
@@ -52,20 +27,41 @@ A directory is an absolute path on one node: --node, or else the node that first
 The leader writes to s3://BUCKET/PREFIX?endpoint=URL, so every node needs AWS's usual credentials
 in its own environment, unless you choose a --node.
 
-To be able to restore secrets, variables and access keys, give a --recipient.`,
-		Example: "  covey backup schedule create /mnt/backups --node node-1 --recipient age1...\n" +
-			"  covey backup schedule create 's3://backups/covey?endpoint=https://s3.example.com' --every 6h --keep 28",
-		Args: exactly(1, "DESTINATION"),
-		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			in.Destination, in.EveryMS = args[0], every.Milliseconds()
-			backups, err := c.PutBackupSchedule(cmd.Context(), in)
-			if err != nil {
-				return fmt.Errorf("create the backup schedule: %w", err)
-			}
-			sess.say("a backup starts now; `covey backup schedule show` has the result")
-			return showBackups(sess, backups)
-		}),
+To be able to restore secrets, variables and access keys, give a --recipient.
+
+Without DESTINATION, show the schedule, its backups and its problems. --delete ends it, and keeps the backups.`,
+		Example: "  covey backup schedule /mnt/backups --node node-1 --recipient age1...\n" +
+			"  covey backup schedule 's3://backups/covey?endpoint=https://s3.example.com' --every 6h --keep 28",
+		Args: between(0, 1, "at most a DESTINATION"),
 	}
+	remove := deleteFlag(cmd)
+	cmd.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		switch {
+		case len(args) > 0 && *remove:
+			return usagef("--delete takes no DESTINATION")
+		case len(args) == 0 && slices.ContainsFunc([]string{"every", "keep", "node", "recipient"}, cmd.Flags().Changed):
+			return usagef("a new schedule replaces the old one, so give its DESTINATION too")
+		case *remove:
+			if err := c.DeleteBackupSchedule(cmd.Context()); err != nil {
+				return fmt.Errorf("delete the backup schedule: %w", err)
+			}
+			sess.say("deleted the backup schedule; its backups stay until you delete them")
+			return nil
+		case len(args) == 0:
+			backups, err := c.BackupSchedule(cmd.Context())
+			if err != nil {
+				return fmt.Errorf("read the backup schedule: %w", err)
+			}
+			return showBackups(sess, backups)
+		}
+		in.Destination, in.EveryMS = args[0], every.Milliseconds()
+		backups, err := c.PutBackupSchedule(cmd.Context(), in)
+		if err != nil {
+			return fmt.Errorf("create the backup schedule: %w", err)
+		}
+		sess.say("a backup starts now; `covey backup schedule` has the result")
+		return showBackups(sess, backups)
+	})
 	cmd.Flags().Var((*ageValue)(&every), "every", "time between two backups")
 	cmd.Flags().IntVar(&in.Keep, "keep", 7, "number of complete backups to keep")
 	cmd.Flags().StringVar(&in.Node, "node", "", "node that writes the backups")
@@ -76,7 +72,7 @@ To be able to restore secrets, variables and access keys, give a --recipient.`,
 func showBackups(sess *session, b *wire.Backups) error {
 	s := b.Schedule
 	if s == nil {
-		return sess.printTable(newTable("schedule", "none; see `covey backup schedule create --help`"), b)
+		return sess.printTable(newTable("schedule", "none; see `covey backup schedule --help`"), b)
 	}
 	t := newTable("destination", s.Destination)
 	t.row("written by", cmp.Or(s.Node, "the leader"))

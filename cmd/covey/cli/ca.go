@@ -13,7 +13,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// caCommand is `covey ca`.
+// caCommand is `covey cluster ca`.
 func caCommand(sess *session) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ca",
@@ -21,7 +21,7 @@ func caCommand(sess *session) *cobra.Command {
 		Long: `Print the certificate of the cluster's CA in PEM. Other clients need it to verify the
 API: curl as --cacert, Prometheus as ca_file, and AWS's clients as AWS_CA_BUNDLE.
 During a rotation, it prints the new CA.`,
-		Example: "  covey ca > covey-ca.pem",
+		Example: "  covey cluster ca > covey-ca.pem",
 		Args:    none,
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			ca, _, err := c.CA(cmd.Context())
@@ -47,9 +47,9 @@ func caRotateCommand(sess *session) *cobra.Command {
 Both CAs work until you repeat the command with --finish, which needs every node. No call fails.
 
 In between, update the clients. A token names the CA that its holder trusts, so the command
-lists the tokens to replace. A stored context needs "covey ca trust", and other programs
-the output of "covey ca". Both steps can be repeated, which lists the tokens again.`,
-		Example: "  covey ca rotate\n  covey ca rotate --finish",
+lists the tokens to replace. A stored context needs "covey cluster ca trust", and other programs
+the output of "covey cluster ca". Both steps can be repeated, which lists the tokens again.`,
+		Example: "  covey cluster ca rotate\n  covey cluster ca rotate --finish",
 		Args:    none,
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			r, err := c.RotateCA(cmd.Context(), in)
@@ -70,9 +70,9 @@ func (s *session) showRotation(r *wire.CARotation) error {
 	if r.Finished {
 		s.say("the rotation is finished, and the cluster rejects the old CA")
 	} else {
-		s.say("both CAs work since %s; update the clients, then run: covey ca rotate --finish", cell(r.Changed))
+		s.say("both CAs work since %s; update the clients, then run: covey cluster ca rotate --finish", cell(r.Changed))
 	}
-	s.say("to update a stored context, run: covey ca trust %s", r.Hash)
+	s.say("to update a stored context, run: covey cluster ca trust %s", r.Hash)
 	if s.json() {
 		return s.printJSON(r)
 	} else if len(r.Tokens) == 0 {
@@ -90,9 +90,9 @@ func (s *session) showRotation(r *wire.CARotation) error {
 func caTrustCommand(sess *session) *cobra.Command {
 	return &cobra.Command{
 		Use: "trust HASH", Short: "Trust the cluster's new CA in a stored context",
-		Long: `Fetch the CA with the hash that "covey ca rotate" printed, and store it in the current context
+		Long: `Fetch the CA with the hash that "covey cluster ca rotate" printed, and store it in the current context
 in place of the old one. The context keeps its token. This also works after the rotation is finished.`,
-		Example: "  covey ca trust 3f5c9a0e7b1d4c6a8e2f0b9d7c5a3e1f6b4d2c0a9e8f7d6c5b4a39281706f5e4",
+		Example: "  covey cluster ca trust 3f5c9a0e7b1d4c6a8e2f0b9d7c5a3e1f6b4d2c0a9e8f7d6c5b4a39281706f5e4",
 		Args:    exactly(1, "the hash of the new CA"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f, err := sess.readContexts()
@@ -116,7 +116,7 @@ in place of the old one. The context keeps its token. This also works after the 
 			}
 			block, _ := pem.Decode(ca) // the client has checked it
 			if fmt.Sprintf("%x", sha256.Sum256(block.Bytes)) != args[0] {
-				return usagef("the cluster's CA has another hash; copy the one that covey ca rotate prints")
+				return usagef("the cluster's CA has another hash; copy the one that covey cluster ca rotate prints")
 			} else if !inUse {
 				sess.say("context %s does not depend on the cluster's CA", name)
 				return nil

@@ -86,7 +86,7 @@ func curlRoute(node, app string, t wire.TriggerSpec, domains []wire.Domain) stri
 // curlNode returns the command for a URL on the API's port, whose certificate is usually the cluster's own.
 func curlNode(flags, url string) string {
 	if strings.HasPrefix(url, "https:") {
-		flags = " --cacert <(covey ca)" + flags
+		flags = " --cacert <(covey cluster ca)" + flags
 	}
 	return "curl" + flags + " " + url
 }

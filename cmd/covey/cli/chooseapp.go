@@ -16,14 +16,19 @@ import (
 // This file chooses the app for a name without an APP/ prefix: that of --app, or else of the nearest
 // covey.yaml, or else of the environment or the config file.
 
+const applessMark = "covey_appless"
+
+// appless marks a command, and those below it, as needing no current app.
+func appless(cmd *cobra.Command) *cobra.Command {
+	walk(cmd, func(cmd *cobra.Command) { cmd.Annotations = map[string]string{applessMark: "true"} })
+	return cmd
+}
+
 // chooseAppHere chooses the app for a command that reads no file itself.
 func (s *session) chooseAppHere(cmd *cobra.Command, args []string) error {
-	top := cmd
-	for top.HasParent() && top.Parent().HasParent() {
-		top = top.Parent()
-	}
-	aboutApps := top.GroupID != "" && top.GroupID != "cluster" && !slices.Contains([]string{"app", "console", "new", "sdk"}, top.Name())
-	if readsFile := cmd.Flags().Lookup("environment") != nil; readsFile || !aboutApps {
+	readsFile := cmd.Flags().Lookup("environment") != nil
+	onlyHelps := cmd.HasSubCommands() || cmd.Hidden || cmd.Name() == "help"
+	if readsFile || onlyHelps || cmd.Annotations[applessMark] != "" {
 		return nil
 	}
 	if err := s.chooseNearestApp(cmd, "."); !namesApp(args) { // a broken file must not stop a command that needs none
@@ -37,8 +42,9 @@ func namesApp(args []string) bool {
 	if len(args) == 0 {
 		return false
 	}
-	prefix, _, found := strings.Cut(args[0], "/")
-	return found && !trigger.Lookup(prefix).HasSource() && !slices.Contains([]string{"trigger", "async", "send", "run"}, prefix)
+	name, _, _ := strings.Cut(args[0], ":") // a key may contain slashes
+	prefix, _, found := strings.Cut(name, "/")
+	return found && !trigger.Lookup(prefix).HasSource() && !slices.Contains(queueKinds(), prefix)
 }
 
 // chooseNearestApp applies the first file that it finds above the directories. --app works anywhere.

@@ -8,7 +8,6 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
-	"strings"
 
 	"github.com/spf13/cobra"
 )
@@ -59,21 +58,9 @@ func Run(ctx context.Context, env Env, args []string) int {
 // newRoot builds the command tree. Each run gets its own, because commands hold flag values.
 func newRoot(sess *session) *cobra.Command {
 	root := &cobra.Command{
-		Use:     "covey",
-		Version: thisBuild().Version,
-		Short:   "A serverless cluster for your own machines, in one binary",
-		Long: `Covey runs serverless functions on your own machines, with one binary per machine.
-
-Flags override COVEY_... environment variables, which override the --config file.
-Select a cluster with covey login, or with COVEY_ADDR and COVEY_TOKEN. On a node, root
-needs neither.
-
-` + exitHelp,
-		Example: `  covey dev                                   # run a temporary single-node cluster
-  covey start --init                          # create a cluster
-  covey start --join TOKEN                    # join it from another machine
-  covey deploy hello ./hello                  # build a Go function and deploy it
-  covey invoke hello -d '{"name":"you"}'      # call it`,
+		Use:           "covey",
+		Version:       thisBuild().Version,
+		Short:         "Covey runs serverless functions on your own machines",
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
@@ -89,39 +76,36 @@ needs neither.
 	root.SetErr(sess.env.Stderr)
 	root.SetFlagErrorFunc(flagError)
 	sess.registerFlags(root)
-	root.AddGroup(
-		&cobra.Group{ID: "functions", Title: "Functions:"},
-		&cobra.Group{ID: "events", Title: "Events:"},
-		&cobra.Group{ID: "monitoring", Title: "Monitoring:"},
-		&cobra.Group{ID: "cluster", Title: "Cluster:"},
-	)
-	add := func(group string, commands ...*cobra.Command) {
+	add := func(title string, commands ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: title, Title: title})
 		for _, c := range commands {
-			c.GroupID = group
+			c.GroupID = title
 			root.AddCommand(c)
 		}
 	}
-	add("functions", newCommand(sess), sdkCommand(sess), runCommand(sess), deployCommand(sess))
-	add("functions", invocationCommands{sess}.commands()...)
-	add("functions", executionCommands{sess}.command())
-	add("functions", functionCommands{sess}.command(), aliasCommands{sess}.command(), releaseCommand(sess), rollbackCommand(sess), appCommands{sess}.command())
-	add("functions", domainCommands{sess}.command(), networkCommand(sess), permissionCommands{sess}.command(), runtimeCommand(sess), awsSDKCommand(sess))
-	add("functions", secretCommands{sess}.command(), advisoryCommands{sess}.command(), sbomCommand(sess))
-	add("events", connectionCommand(sess))
-	add("events", triggerCommands{sess}.commands()...)
-	add("events", sourceCommands{sess}.commands()...)
-	add("events", objectCommands{sess}.command(), itemCommands{sess}.command(), backlogCommands{sess}.dlqCommand(),
-		group("events", "Watch events and inspect backlogs", messageCommands{sess}.tailCommand(), backlogCommands{sess}.backlogCommand()))
-	add("monitoring", consoleCommand(sess), topCommand(sess), historyCommand(sess), requestsCommand(sess), logsCommand(sess), explainCommand(sess), auditCommand(sess), usageCommand(sess))
-	add("cluster", startCommand(sess), devCommand(sess))
-	add("cluster", nodeCommands{sess}.commands()...)
-	add("cluster", doctorCommand(sess), loginCommand(sess), contextCommand(sess), caCommand(sess))
-	add("cluster", tokenCommands{sess}.command(), backupCommand(sess), restoreCommand(sess), recoverCommand(sess), lostCommand(sess))
-	root.AddCommand(versionCommand(sess))
+	daily := []*cobra.Command{
+		appless(newCommand(sess)), runCommand(sess), deployCommand(sess), invocationCommands{sess}.invokeCommand(),
+		triggerCommands{sess}.command(), appless(nodeCommands{sess}.statusCommand()), logsCommand(sess),
+		invocationCommands{sess}.command(), rollbackCommand(sess),
+	}
+	root.AddCommand(daily...)
+	add("Functions", functionCommands{sess}.command(), appCommands{sess}.command(), secretCommands{sess}.command(),
+		domainCommands{sess}.command(), executionCommands{sess}.command(), appless(runtimeCommand(sess)))
+	add("Data", queueCommands{sess}.command(), streamCommand(sess), itemCommands{sess}.command(),
+		objectCommands{sess}.command(), connectionCommand(sess))
+	add("Monitoring", appless(consoleCommand(sess)), appless(topCommand(sess)), appless(doctorCommand(sess)))
+	add("Security", appless(loginCommand(sess)), appless(tokenCommands{sess}.command()),
+		permissionCommands{sess}.command(), advisoryCommands{sess}.command())
+	add("Machines", appless(startCommand(sess)), appless(devCommand(sess)), appless(nodeCommands{sess}.command()),
+		appless(backupCommand(sess)), appless(clusterCommand(sess)))
+	add("Other", appless(versionCommand(sess)), appless(completionCommand()))
+	addHelp(root, daily)
 	walk(root, func(cmd *cobra.Command) {
-		if isGroup(cmd) {
-			// cobra checks arguments only if a command is runnable.
-			cmd.Args, cmd.RunE = unknownCommand, func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+		if cmd.HasSubCommands() {
+			cmd.Args = unknownCommand
+		}
+		if !cmd.Runnable() { // cobra checks arguments only if a command is runnable
+			cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 		}
 	})
 	return root
@@ -134,9 +118,10 @@ func group(name, short string, commands ...*cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// isGroup reports whether cmd only holds subcommands. `covey backup FILE` and `covey ca` have some, but also run by themselves.
-func isGroup(cmd *cobra.Command) bool {
-	return cmd.HasSubCommands() && !strings.HasSuffix(cmd.Use, " FILE") && cmd.Name() != "ca"
+// clusterCommand is `covey cluster`.
+func clusterCommand(sess *session) *cobra.Command {
+	return group("cluster", "Manage the cluster as a whole",
+		contextCommand(sess), auditCommand(sess), caCommand(sess), networkCommand(sess), lostCommand(sess), recoverCommand(sess))
 }
 
 // walk visits cmd and every command below it, except hidden ones.
@@ -192,11 +177,7 @@ func versionCommand(sess *session) *cobra.Command {
 		Args:    none,
 		RunE: func(*cobra.Command, []string) error {
 			b := thisBuild()
-			if sess.json() {
-				return sess.printJSON(b)
-			}
-			_, err := fmt.Fprintf(sess.env.Stdout, "covey %s %s %s\n", b.Version, b.Platform, b.Go)
-			return err
+			return sess.printLine(b, "covey %s %s %s", b.Version, b.Platform, b.Go)
 		},
 	}
 }

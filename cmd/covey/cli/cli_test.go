@@ -361,7 +361,7 @@ func TestFailureSaysWhatToDo(t *testing.T) {
 		want []string
 	}{
 		{&client.UnreachableError{Addresses: []string{"http://x"}, Err: io.EOF}, []string{"http://x", "COVEY_ADDR", "covey dev"}},
-		{integrity.ErrDamaged, []string{"damaged", "covey node delete", "covey restore"}},
+		{integrity.ErrDamaged, []string{"damaged", "covey node delete", "covey backup restore"}},
 	} {
 		var out strings.Builder
 		explainFailure(&out, fmt.Errorf("start: %w", c.err))

@@ -31,7 +31,7 @@ func connectionCommand(sess *session) *cobra.Command {
 		g.deleteCommand("Delete a connection that nothing uses", "", (*client.Client).DeleteConnection))
 	cmd.Long = `A connection says how to reach a server outside the cluster. Kafka, NATS and PostgreSQL hold
 events for triggers and sources. An HTTP or SMTP server receives events: write connection/NAME in
-place of a trigger's function, or as its --on-success or --on-failure.`
+place of a trigger's function, or as its onSuccess or onFailure.`
 	return cmd
 }
 

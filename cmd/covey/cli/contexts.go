@@ -97,7 +97,7 @@ func (f *contextFile) names() []string { return slices.Sorted(maps.Keys(f.Contex
 func (f *contextFile) find(name string) (*clusterContext, error) {
 	c, ok := f.Contexts[name]
 	if !ok {
-		return nil, usagef("there is no context %q; see covey context list, or create it with covey login", name)
+		return nil, usagef("there is no context %q; see covey cluster context, or create it with covey login", name)
 	}
 	return &c, nil
 }
@@ -159,53 +159,47 @@ func (s *session) contextNames(*cobra.Command, []string, string) ([]string, cobr
 	return f.names(), cobra.ShellCompDirectiveNoFileComp
 }
 
-// contextCommand is `covey context`.
+// contextCommand is `covey cluster context`.
 func contextCommand(sess *session) *cobra.Command {
-	change := func(edit func(f *contextFile, name string), done string) runFunc {
-		return func(_ *cobra.Command, args []string) error {
-			f, err := sess.readContexts()
-			if err != nil {
-				return err
-			}
-			if _, err := f.find(args[0]); err != nil {
-				return err
-			}
-			edit(f, args[0])
-			if err := f.save(); err != nil {
-				return err
-			}
-			sess.say(done, args[0])
-			return nil
-		}
+	cmd := &cobra.Command{
+		Use: "context [NAME]", Short: "Show the clusters that you have logged in to, or switch to one",
+		Example: "  covey cluster context\n  covey cluster context production\n  covey cluster context staging --delete",
+		Args:    between(0, 1, "at most the name of a context"), ValidArgsFunction: sess.contextNames,
 	}
-	return group("context", "Manage the clusters that you have logged in to", &cobra.Command{
-		Use: "list", Short: "List contexts, without their tokens",
-		Example: "  covey context list",
-		Args:    none,
-		RunE:    func(*cobra.Command, []string) error { return sess.listContexts() },
-	}, &cobra.Command{
-		Use: "use NAME", Short: "Switch to another context",
-		Example: "  covey context use production",
-		Args:    exactly(1, "the name of a context"), ValidArgsFunction: sess.contextNames,
-		RunE:    change(func(f *contextFile, name string) { f.Current = name }, "switched to context %s"),
-		PostRun: func(*cobra.Command, []string) { sess.warnOfOverride() },
-	}, &cobra.Command{
-		Use: "delete NAME", Short: "Delete a context from this computer",
-		Example: "  covey context delete staging",
-		Args:    exactly(1, "the name of a context"), ValidArgsFunction: sess.contextNames,
-		RunE: change(func(f *contextFile, name string) {
-			if delete(f.Contexts, name); f.Current == name {
+	remove := deleteFlag(cmd)
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		f, err := sess.readContexts()
+		if err != nil {
+			return err
+		}
+		if len(args) == 0 && !*remove {
+			return sess.listContexts(f)
+		}
+		name := strings.Join(args, "")
+		if _, err := f.find(name); err != nil {
+			return err
+		}
+		done := "switched to context %s"
+		if *remove {
+			done = "deleted context %s; its token stays valid until you run covey token delete"
+			delete(f.Contexts, name)
+			if f.Current == name {
 				f.Current = ""
 			}
-		}, "deleted context %s; its token stays valid until you run covey token delete"),
-	})
+		} else {
+			f.Current = name
+			defer sess.warnOfOverride()
+		}
+		if err := f.save(); err != nil {
+			return err
+		}
+		sess.say(done, name)
+		return nil
+	}
+	return cmd
 }
 
-func (s *session) listContexts() error {
-	f, err := s.readContexts()
-	if err != nil {
-		return err
-	}
+func (s *session) listContexts(f *contextFile) error {
 	type item struct {
 		Name      string   `json:"name"`
 		Current   bool     `json:"current"`

@@ -82,21 +82,19 @@ the traffic moves, it starts as many as the current version is using, where memo
   covey deploy --environment staging --dry-run
   covey deploy ./resize                       # settings come from ./resize/covey.yaml
   covey deploy hello ./hello
-  covey deploy shop/resize ./resize --memory 512MiB --timeout 1m --max 8 --idempotent
+  covey deploy shop/resize ./resize --memory 512MiB --timeout 1m --max-instances 8 --set idempotent=true
   covey deploy hello ./hello --env GREETING=hi --env-file prod.env
   covey deploy report ./report --runtime python --handler main.handler
   covey deploy site ./site --domains www.example.com
   covey deploy legacy function.zip --handler lambda_function.lambda_handler
   covey deploy web --image nginx:1.27
   covey deploy report --image ./report.tar --handler app.handler
-  covey deploy report ./report --node-selector disk=ssd
+  covey deploy report ./report --set nodeSelector.disk=ssd
   covey deploy hello ./hello --platform linux/amd64,linux/arm64`,
 		Args: between(0, 2, "at most a NAME and a PATH"),
 		RunE: func(cmd *cobra.Command, args []string) error { return deploy(sess, cmd, d, orHere(args)) },
 	}
 	d.function.register(cmd, new(manifest.Manifest).Settings())
-	cmd.Flags().String("warm", "", "")
-	_ = cmd.Flags().MarkDeprecated("warm", "every deploy starts the instances that its traffic needs") // the flag exists
 	versionFlags(cmd, &d.keepLive, &d.noCheck)
 	failOnFlag(cmd, &d.failOn)
 	d.environment, d.confirm = environmentFlag(cmd), sess.confirmation(cmd)
@@ -244,11 +242,7 @@ func showVersion(sess *session, version *wire.Deployed) {
 }
 
 func printVersion(sess *session, version *wire.Deployed) error {
-	if sess.json() {
-		return sess.printJSON(version)
-	}
-	_, err := fmt.Fprintf(sess.env.Stdout, "%s/%s:%d\n", version.App, version.Function, version.Number)
-	return err
+	return sess.printLine(version, "%s/%s:%d", version.App, version.Function, version.Number)
 }
 
 // nameOf returns the app of a deploy with these arguments, and names a single function. An APP/
@@ -294,7 +288,8 @@ type functionFlags struct {
 }
 
 func (f *functionFlags) register(cmd *cobra.Command, settings setting.List) {
-	f.settings = addSettings(cmd, settings)
+	f.settings = addSettings(cmd, settings, "runtime", "handler", "command", "image", "env", "domains",
+		"memory", "timeout", "concurrency", "minInstances", "maxInstances")
 	cmd.Flags().StringVar(&f.envFile, "env-file", "", "file of environment variables, one NAME=VALUE per line")
 }
 
@@ -308,7 +303,7 @@ func (f *functionFlags) load(path, environment string) (*manifest.App, []*build.
 	}
 	for _, s := range new(manifest.Manifest).Settings() {
 		if f.settings.Has(s) || f.envFile != "" && s.Name == "env" {
-			return nil, nil, usagef("--%s applies to one function, but %s describes an app; set it under defaults, or in an environment", s.Flag(), manifest.FileName)
+			return nil, nil, usagef("%s applies to one function, but %s describes an app; set it under defaults, or in an environment", f.settings.Spell(s), manifest.FileName)
 		}
 	}
 	return file, sources, nil

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -97,15 +96,9 @@ func (g domainCommands) remove(cmd *cobra.Command, c *client.Client, args []stri
 
 // show prints domains as a table, or document as JSON.
 func (g domainCommands) show(document any, domains ...wire.Domain) error {
-	when := func(at time.Time) any {
-		if at.IsZero() {
-			return ""
-		}
-		return at
-	}
 	t := newTable("DOMAIN", "APP", "ROUTES", "CERTIFICATE", "EXPIRES", "NEXT ORDER")
 	for _, d := range domains {
-		t.row(d.Name, d.App, strings.Join(d.Routes, ","), d.Certificate, when(d.Expires), when(d.NextOrder))
+		t.row(d.Name, d.App, strings.Join(d.Routes, ","), d.Certificate, timeOrBlank(d.Expires), timeOrBlank(d.NextOrder))
 		if d.Problem != "" {
 			g.say("warning: %s: %s", d.Name, d.Problem)
 		}

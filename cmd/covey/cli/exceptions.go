@@ -40,15 +40,19 @@ the admin scope. It applies to every new version; deployed versions keep running
 
 func (g advisoryCommands) exceptCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "create ID", Short: "Create an exception for a vulnerability in an app",
+		Use: "except ID", Short: "Accept a vulnerability in an app for a limited time",
 		Long: `Add or replace an exception. Until it expires, the advisory causes no warning, refusal or
 event in the app. ID is any of its names. The token needs the admin scope.`,
-		Example: "  covey advisories exception create CVE-2021-23337 --app shop --expires 30d --reason unreachable",
+		Example: "  covey advisories except CVE-2021-23337 --app shop --expires 30d --reason unreachable\n  covey advisories except CVE-2021-23337 --app shop --delete",
 		Args:    exactly(1, "ID"),
 	}
 	reason := cmd.Flags().String("reason", "", "the reason to record (why the vulnerability is acceptable; required)")
 	until := cmd.Flags().String("expires", "", "expiry within a year, as days (30d) or as YYYY-MM-DD (required)")
+	remove := deleteFlag(cmd)
 	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if *remove {
+			return g.deleteException(cmd, c, args[0])
+		}
 		expires, _ := time.ParseInLocation(time.DateOnly, *until, time.Local)
 		if days, err := strconv.ParseUint(strings.TrimSuffix(*until, "d"), 10, 16); err == nil {
 			expires = time.Now().AddDate(0, 0, int(days)).Truncate(time.Second)
@@ -67,20 +71,15 @@ event in the app. ID is any of its names. The token needs the admin scope.`,
 	return cmd
 }
 
-func (g advisoryCommands) deleteExceptionCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "delete ID", Short: "Delete an exception", Example: "  covey advisories exception delete CVE-2021-23337 --app shop", Args: exactly(1, "ID"),
-		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			return g.changePolicy(cmd, c, func(p *wire.AdvisoryPolicy) error {
-				i := slices.IndexFunc(p.Exceptions, func(e wire.AdvisoryException) bool { return strings.EqualFold(e.ID, args[0]) })
-				if i < 0 {
-					return fmt.Errorf("exception %s in app %s: %w", args[0], g.appName, client.ErrNotFound)
-				}
-				p.Exceptions = slices.Delete(p.Exceptions, i, i+1)
-				return nil
-			})
-		}),
-	}
+func (g advisoryCommands) deleteException(cmd *cobra.Command, c *client.Client, id string) error {
+	return g.changePolicy(cmd, c, func(p *wire.AdvisoryPolicy) error {
+		i := slices.IndexFunc(p.Exceptions, func(e wire.AdvisoryException) bool { return strings.EqualFold(e.ID, id) })
+		if i < 0 {
+			return fmt.Errorf("exception %s in app %s: %w", id, g.appName, client.ErrNotFound)
+		}
+		p.Exceptions = slices.Delete(p.Exceptions, i, i+1)
+		return nil
+	})
 }
 
 // changePolicy edits the policy, which is one of the app's limits, and prints it.

@@ -42,14 +42,10 @@ func (g executionCommands) command() *cobra.Command {
 
 // complete offers functions, and then the latest executions of one.
 func (g executionCommands) complete(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+	if len(args) == 0 {
+		return g.functionNames()(cmd, args, prefix)
+	}
 	return g.completer(func(ctx context.Context, c *client.Client) (names []string, _ error) {
-		if len(args) == 0 {
-			all, err := c.Functions(ctx, g.appName)
-			for _, f := range all {
-				names = append(names, f.Name)
-			}
-			return names, err
-		}
 		app, function, err := g.parseName(args[0])
 		if err != nil || len(args) > 1 || cmd.Name() == "list" {
 			return nil, err
@@ -72,13 +68,8 @@ func (g executionCommands) listCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list [[APP/]FUNCTION]", Short: "List executions, newest first", Args: between(0, 1, "at most a FUNCTION"),
 		Example: "  covey execution list --open\n  covey execution list shop/order --status failed",
-		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
-			app := g.appName
-			if len(args) == 1 {
-				if app, q.Function, err = g.parseName(args[0]); err != nil {
-					return err
-				}
-			}
+		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, function string, _ []string) error {
+			q.Function = function
 			page, err := c.Executions(cmd.Context(), app, q)
 			if err != nil {
 				return fmt.Errorf("list the executions of %s: %w", app, err)
@@ -126,7 +117,7 @@ func (g executionCommands) showCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "show [APP/]FUNCTION NAME", Short: "Show an execution's timeline, and what it waits for", Args: exactly(2, "FUNCTION and NAME"),
 		Long: `Show an execution, what it waits for, and a timeline of its latest events. -o json has longer
-payloads, and the stacks of errors. The ID of an invocation works with covey logs and covey explain.`,
+payloads, and the stacks of errors. The ID of an invocation works with covey logs and covey invocation show.`,
 		Example: "  covey execution show order order-17\n  covey execution show shop/order order-17 --limit 1000 -o json",
 		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, function string, args []string) error {
 			q.Function = function

@@ -170,7 +170,7 @@ func TestExecutionShowsItsTimelineAndTakesCallbacks(t *testing.T) {
 	s.want(ExitOK, show, `pickup +succeeded .* Ada\n.*review +failed .* rude\n`)
 
 	s.must(s.request(http.DefaultClient, "POST", fmt.Sprintf("http://%s/2025-12-01/durable-executions/%s/stop", s.Nodes[0].APIAddr(), url.PathEscape(arn)), "", "StopTimestamp"))
-	s.await("audit", `stop .*execution/order/`)
+	s.await("cluster audit", `stop .*execution/order/`)
 }
 
 func TestExecutionThatMakesNoProgressIsReportedAndCanBeStopped(t *testing.T) {
@@ -194,7 +194,7 @@ func TestExecutionThatMakesNoProgressIsReportedAndCanBeStopped(t *testing.T) {
 	}
 	status("warning +execution stuck of shop/order:1 makes no progress.*`covey execution show shop/order stuck`")
 	status(`warning +an execution of shop/order has failed with "no stock"`)
-	s.want(ExitOK, "dlq show order", `(?s)no stock.*"execution":"bad"`)
+	s.want(ExitOK, "queue peek --dead order", `(?s)no stock.*"execution":"bad"`)
 	s.want(ExitUsage, "execution resume order", "either a NAME")
 	s.want(ExitConflict, "execution resume order --status failed", "1 of 1 failed.*bad stays on version 1")
 	s.want(ExitOK, "execution pause order --open --on-version 2", "no execution matches")
@@ -211,7 +211,7 @@ func TestExecutionThatMakesNoProgressIsReportedAndCanBeStopped(t *testing.T) {
 	s.want(ExitOK, "execution stop order stuck", "stopped")
 	s.want(ExitOK, "execution delete order stuck --yes", "")
 	s.want(ExitNotFound, "execution show order stuck", "has no execution stuck")
-	s.await("audit", `stop .*execution/order/stuck`)
+	s.await("cluster audit", `stop .*execution/order/stuck`)
 }
 
 func TestExecutionsAreNamedBeforeADeletionStopsThem(t *testing.T) {

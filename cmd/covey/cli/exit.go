@@ -107,12 +107,12 @@ func explainFailure(w io.Writer, err error) {
 	fmt.Fprintf(w, "covey: %v\n", err)
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		fmt.Fprintln(w, "The token was not sent. Check the address, and use a token that this cluster created, which identifies its CA.\n"+
-			"If the CA was rotated, get a new token, or update a stored context with 'covey ca trust HASH'.\n"+
+			"If the CA was rotated, get a new token, or update a stored context with 'covey cluster ca trust HASH'.\n"+
 			"Otherwise pass the authority that signed the node's certificate with --ca FILE, and a name from the certificate with --addr.")
 		return
 	}
 	if errors.Is(err, cluster.ErrRemoved) {
-		fmt.Fprintln(w, "This node was deleted with 'covey node delete' or 'covey recover', and its ID can never rejoin. The machine can be\n"+
+		fmt.Fprintln(w, "This node was deleted with 'covey node delete' or 'covey cluster recover', and its ID can never rejoin. The machine can be\n"+
 			"switched off. To use it again, move its data directory aside and start it with a new join token, and without init.")
 		return
 	}
@@ -126,13 +126,13 @@ func explainFailure(w io.Writer, err error) {
 	}
 	if errors.Is(err, raftgroup.ErrNoRepair) {
 		fmt.Fprintln(w, "If the cluster has other voters, start them and then this node, which repairs itself. If they cannot form a quorum,\n"+
-			"run 'covey recover' on an undamaged node. On a cluster's only node, 'covey recover' shows what it can salvage.\n"+
-			"To use a backup instead, move the data directory aside and run 'covey restore FILE'.")
+			"run 'covey cluster recover' on an undamaged node. On a cluster's only node, 'covey cluster recover' shows what it can salvage.\n"+
+			"To use a backup instead, move the data directory aside and run 'covey backup restore FILE'.")
 		return
 	}
 	if errors.Is(err, integrity.ErrDamaged) {
 		fmt.Fprintln(w, "Restore the missing files if you have a copy of the disk. Otherwise, if other nodes are running, run 'covey node delete',\n"+
-			"empty this node's data directory and join it again. If no other node is left, see 'covey restore --help'.")
+			"empty this node's data directory and join it again. If no other node is left, see 'covey backup restore --help'.")
 		return
 	}
 	response, ok := errors.AsType[*client.Error](err)

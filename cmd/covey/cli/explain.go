@@ -8,40 +8,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // barWidth is the width in columns of the longest step's bar.
 const barWidth = 30
-
-// explainCommand is `covey explain`.
-func explainCommand(sess *session) *cobra.Command {
-	return &cobra.Command{
-		Use:   "explain REQUEST_ID",
-		Short: "Show how a call was routed and where its time went",
-		Long: `Show which nodes a call was sent to and why, whether it had a cold start, and how long
-each step took. With -o json, print the raw record.
-
-Nodes keep records of recent calls only. You can find the request ID in the response
-header X-Covey-Request-Id or in the output of "covey invoke -v".`,
-		Example: `  covey explain 01JD3Y3K9V6T5R0ZC8M2B1X4QF
-  covey explain 01JD3Y3K9V6T5R0ZC8M2B1X4QF -o json | jq '.attempts[-1].steps'`,
-		Args: exactly(1, "REQUEST_ID"),
-		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			record, err := c.Explain(cmd.Context(), args[0])
-			if err != nil {
-				return fmt.Errorf("explain %s: %w", args[0], err)
-			}
-			if sess.json() {
-				return sess.printJSON(record)
-			}
-			return timeline(sess.env.Stdout, record, nodeNames(cmd.Context(), c))
-		}),
-	}
-}
 
 // nodeNames maps node IDs to names. If listing the nodes fails, the map is empty and
 // IDs are shown instead.

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,15 +21,22 @@ import (
 // that the values can be applied later, on top of those from covey.yaml.
 type settingFlags map[string]*settingFlag
 
-// addSettings registers a flag for each setting.
-func addSettings(cmd *cobra.Command, settings setting.List) settingFlags {
+// addSettings registers a flag for each setting. If common names some, only those get a flag, and --set takes any.
+func addSettings(cmd *cobra.Command, settings setting.List, common ...string) settingFlags {
 	flags := settingFlags{}
+	settings = slices.DeleteFunc(slices.Clone(settings), func(s setting.Setting) bool { return s.NoFlag })
+	if len(common) > 0 {
+		set := &setFlag{settings, flags}
+		cmd.Flags().Var(set, "set", "any other key of covey.yaml (repeatable; see covey help settings)")
+		_ = cmd.RegisterFlagCompletionFunc("set", set.complete) // the flag exists
+	}
 	for _, s := range settings {
-		if s.NoFlag {
+		if len(common) > 0 && !slices.Contains(common, s.Name) {
+			flags[s.Name] = new(settingFlag)
 			continue
 		}
 		flags[s.Name] = &settingFlag{typ: s.Type()}
-		f := cmd.Flags().VarPF(flags[s.Name], s.Flag(), map[string]string{"env": "e", "labels": "l"}[s.Name], s.Usage())
+		f := cmd.Flags().VarPF(flags[s.Name], s.Flag(), map[string]string{"env": "e"}[s.Name], s.Usage())
 		switch s.Type() {
 		case "bool":
 			f.NoOptDefVal, f.DefValue = "true", "false"
@@ -76,7 +85,7 @@ func (f settingFlags) Read(s setting.Setting) error {
 
 // settingFlag is a pflag.Value.
 type settingFlag struct {
-	typ   string // empty if the value came from a positional argument
+	typ   string // empty if the value came from a positional argument or --set
 	texts []string
 }
 
@@ -86,6 +95,48 @@ func (f *settingFlag) Type() string   { return f.typ }
 func (f *settingFlag) Set(text string) error {
 	f.texts = append(f.texts, text)
 	return nil
+}
+
+// setFlag is the value of --set.
+type setFlag struct {
+	settings setting.List
+	flags    settingFlags
+}
+
+func (*setFlag) String() string { return "" }
+func (*setFlag) Type() string   { return "KEY=VALUE" }
+
+func (f *setFlag) Set(text string) error {
+	path, value, assigns := strings.Cut(text, "=")
+	key, entry, isEntry := strings.Cut(path, ".")
+	s, known := f.settings.Find(key)
+	switch {
+	case !known:
+		return fmt.Errorf("unknown key %q%s", key, setting.Suggest(key, slices.Sorted(maps.Keys(f.flags))))
+	case !assigns || isEntry != (s.Type() == "map"):
+		return fmt.Errorf("write --set %s", setSyntax(s))
+	case isEntry:
+		value = entry + "=" + value
+	}
+	return f.flags[key].Set(value)
+}
+
+func (f *setFlag) complete(*cobra.Command, []string, string) (keys []string, _ cobra.ShellCompDirective) {
+	for _, s := range f.settings {
+		keys = append(keys, cobra.CompletionWithDesc(setSyntax(s)[:len(s.Name)+1], s.Help))
+	}
+	return keys, cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
+}
+
+// setSyntax shows how --set takes a setting.
+func setSyntax(s setting.Setting) string {
+	switch s.Type() {
+	case "map":
+		return s.Name + ".NAME=VALUE"
+	case "bool":
+		return s.Name + "=true"
+	}
+	return s.Name + "=VALUE"
 }
 
 // completeFlag offers fixed values to the shell.
@@ -100,6 +151,10 @@ func allAppsFlag(cmd *cobra.Command, all *bool) {
 	cmd.Flags().BoolVar(all, "all", false, "include all apps")
 }
 
+func deleteFlag(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("delete", false, "delete it")
+}
+
 func limitFlag(cmd *cobra.Command, limit *int, byDefault int) {
 	cmd.Flags().IntVar(limit, "limit", byDefault, "maximum number of results")
 }
@@ -109,7 +164,7 @@ func sinceFlag(cmd *cobra.Command, since *time.Time) {
 }
 
 func followFlag(cmd *cobra.Command, follow *bool) {
-	cmd.Flags().BoolVarP(follow, "follow", "F", false, "keep running and print new entries as they arrive")
+	cmd.Flags().BoolVarP(follow, "follow", "f", false, "keep running and print new entries as they arrive")
 }
 
 // timeValue is a flag that takes an RFC 3339 time or a duration before now.
@@ -187,7 +242,7 @@ func (in *payloadFlags) register(cmd *cobra.Command) {
 
 func (in *payloadFlags) registerBody(cmd *cobra.Command) {
 	cmd.Flags().StringVarP(&in.data, "data", "d", "", "the payload")
-	cmd.Flags().StringVarP(&in.file, "file", "f", "", "file that contains the payload, or - for standard input")
+	cmd.Flags().StringVar(&in.file, "file", "", "file that contains the payload, or - for standard input")
 }
 
 // read returns the payload and its media type.

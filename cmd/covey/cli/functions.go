@@ -22,8 +22,13 @@ import (
 type functionCommands struct{ *session }
 
 func (g functionCommands) command() *cobra.Command {
-	return group("function", "Manage deployed functions", g.listCommand(), g.showCommand(), g.updateCommand(), g.downloadCommand(), g.deleteCommand(),
-		group("version", "Inspect the versions of a function", g.versionsCommand()))
+	cmd := group("function", "Manage deployed functions", g.showCommand(), g.updateCommand(), g.downloadCommand(), g.deleteCommand(),
+		g.versionsCommand(), aliasCommands(g).command(), sbomCommand(g.session))
+	for _, sub := range cmd.Commands() {
+		sub.ValidArgsFunction = g.functionNames()
+	}
+	cmd.AddCommand(g.listCommand(), appless(sdkCommand(g.session)))
+	return cmd
 }
 
 // listCommand is `covey function list`.
@@ -34,11 +39,7 @@ func (g functionCommands) listCommand() *cobra.Command {
 		Example: "  covey function list\n  covey function list --all\n  covey function list -a shop -o json",
 		Args:    none,
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			app := g.appName
-			if all {
-				app = ""
-			}
-			functions, err := c.Functions(cmd.Context(), app)
+			functions, err := c.Functions(cmd.Context(), g.appOrAll(all))
 			if err != nil {
 				return fmt.Errorf("list functions: %w", err)
 			}
@@ -199,7 +200,7 @@ func (g functionCommands) deleteCommand() *cobra.Command {
 		default:
 			version, bad := strconv.ParseUint(qualifier, 10, 64)
 			if bad != nil {
-				return usagef("%q is not a version; to delete an alias, use covey alias delete", qualifier)
+				return usagef("%q is not a version; to delete an alias, use covey function alias --delete", qualifier)
 			}
 			err = c.DeleteVersion(cmd.Context(), app, name, version)
 		}
@@ -228,11 +229,11 @@ func (g functionCommands) showShares(shares []wire.Share) error {
 	return t.write(g.env.Stdout)
 }
 
-// versionsCommand is `covey function version list`.
+// versionsCommand is `covey function versions`.
 func (g functionCommands) versionsCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "list [APP/]NAME", Short: "List the versions of a function",
-		Example: "  covey function version list hello",
+		Use: "versions [APP/]NAME", Short: "Show the versions of a function",
+		Example: "  covey function versions hello",
 		Args:    exactly(1, "NAME"),
 		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 			versions, err := c.Versions(cmd.Context(), app, name)

@@ -164,9 +164,9 @@ func TestDeployImage(t *testing.T) {
 	served(second[1])
 	c.expect("function update shop/web --memory 512MiB --no-check", "shop/web:3")
 	c.expect("function show shop/web", c.repo+":2@sha256:", second[1])
-	c.expect("sbom shop/web", "pkg:pypi/base@1", "pkg:pypi/new@1")
+	c.expect("function sbom shop/web", "pkg:pypi/base@1", "pkg:pypi/new@1")
 	c.expect("function download shop/web -", "is a container image")
-	c.expect(deploy+":1 --job", "runtime exec, because a job")
+	c.expect(deploy+":1 --set job=true", "runtime exec, because a job")
 	c.expect(deploy+":1 --runtime python", "use http, lambda or exec")
 
 	admin := c.Client(c.Nodes[0])

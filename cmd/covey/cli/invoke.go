@@ -14,12 +14,8 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// invocationCommands call functions and manage asynchronous calls.
+// invocationCommands call functions and inspect the calls.
 type invocationCommands struct{ *session }
-
-func (g invocationCommands) commands() []*cobra.Command {
-	return []*cobra.Command{g.invokeCommand(), g.invocationCommand()}
-}
 
 type invokeFlags struct {
 	payloadFlags
@@ -52,7 +48,7 @@ it up later with "covey invocation show". A call of a job is always asynchronous
 A call of a durable function starts an execution and waits for its end. If you stop waiting, the
 execution goes on. With --async, Covey prints the execution's name, for "covey execution show".`,
 		Example: `  covey invoke hello -d '{"name":"you"}'
-  covey invoke thumbnail -f photo.jpg --attribute width=200 > thumb.jpg
+  covey invoke thumbnail --file photo.jpg --attribute width=200 > thumb.jpg
   covey invoke shop/checkout -d '{}' --key customer-17
   covey invoke shop/report -d '{}' --async --idempotency-key report-2026-12
   covey invoke shop/order -d '{}' --async --execution order-17
@@ -139,11 +135,10 @@ func (g invocationCommands) showReply(r *client.Reply) error {
 		start = "cold"
 	}
 	if g.json() {
-		err := json.NewEncoder(g.env.Stderr).Encode(map[string]any{
+		return json.NewEncoder(g.env.Stderr).Encode(map[string]any{
 			"request_id": r.RequestID, "version": r.Version, "node": r.Node, "start": start,
 			"status": r.Status, "content_type": r.ContentType, "timing": r.Timing,
 		})
-		return errors.Join(err)
 	}
 	if steps != "" {
 		steps += "ms"
@@ -164,11 +159,7 @@ func (g invocationCommands) invokeAsync(ctx context.Context, c *client.Client, c
 		g.say("see `covey execution show %s/%s %s`", call.App, call.Function, id)
 	}
 	if !in.wait {
-		if g.json() {
-			return g.printJSON(accepted)
-		}
-		_, err = fmt.Fprintln(g.env.Stdout, id)
-		return err
+		return g.printLine(accepted, "%s", id)
 	}
 	if call.Execution != "" { // a call with the same name waits for it
 		_, err := c.InvokeTo(ctx, call, g.env.Stdout)
@@ -196,157 +187,4 @@ func (g invocationCommands) showResult(ctx context.Context, c *client.Client, in
 		return fmt.Errorf("read the result of %s: %w", in.ID, err)
 	}
 	return nil
-}
-
-// invocationCommand is `covey invocation`.
-func (g invocationCommands) invocationCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "invocation",
-		Short: "Inspect and cancel asynchronous calls and jobs",
-		Long: `Inspect and cancel asynchronous calls, including those made through AWS Lambda's API.
-Covey keeps each result for a day.`,
-		Example: `  covey invocation list report
-  covey invocation show 01JD3Y3K9V6T5R0ZC8M2B1X4QF`,
-	}
-	cmd.AddCommand(g.invocationShowCommand(), g.invocationListCommand(), g.invocationCancelCommand())
-	return cmd
-}
-
-func (g invocationCommands) invocationShowCommand() *cobra.Command {
-	var result, wait bool
-	cmd := &cobra.Command{
-		Use:   "show ID",
-		Short: "Show a call's status or result",
-		Example: `  covey invocation show 01JD3Y3K9V6T5R0ZC8M2B1X4QF
-  covey invocation show 01JD3Y3K9V6T5R0ZC8M2B1X4QF --wait --result > report.pdf`,
-		Args: exactly(1, "ID"),
-		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			ask := c.Invocation
-			if wait {
-				ask = c.WaitInvocation
-			}
-			in, err := ask(cmd.Context(), g.appName, args[0])
-			if err != nil {
-				return fmt.Errorf("show %s: %w", args[0], err)
-			}
-			switch {
-			case result && !in.Done():
-				return fmt.Errorf("%s has not finished (status %s); use --wait", in.ID, in.Status)
-			case result:
-				return g.showResult(cmd.Context(), c, in)
-			case g.json():
-				return g.printJSON(in)
-			}
-			return g.showInvocation(in)
-		}),
-	}
-	cmd.Flags().BoolVar(&result, "result", false, "print only the function's response")
-	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the asynchronous call has finished")
-	return cmd
-}
-
-// showInvocation prints a call's status as a table.
-func (g invocationCommands) showInvocation(in *wire.Invocation) error {
-	t := newTable("id", in.ID)
-	function := in.App + "/" + in.Function
-	if in.Version > 0 {
-		function = fmt.Sprintf("%s:%d", function, in.Version)
-	}
-	t.row("function", function)
-	t.row("status", in.Status)
-	if in.ExitCode != nil {
-		t.row("exit code", fmt.Sprint(*in.ExitCode))
-	}
-	t.row("attempts", fmt.Sprint(in.Attempts))
-	t.row("accepted", in.Accepted)
-	if !in.Next.IsZero() {
-		t.row("next attempt", in.Next)
-	}
-	if !in.Finished.IsZero() {
-		t.row("finished", fmt.Sprintf("%s, %s after it was accepted", cell(in.Finished), in.Finished.Sub(in.Accepted).Round(time.Millisecond)))
-	}
-	if in.Node != "" {
-		t.row("node", in.Node)
-	}
-	if in.Reason != "" {
-		t.row("reason", in.Reason)
-	}
-	if in.Status == wire.InvocationSucceeded {
-		t.row("response", fmt.Sprintf("%s of %s", size(in.Bytes), cell(in.ContentType)))
-	}
-	return t.write(g.env.Stdout)
-}
-
-func (g invocationCommands) invocationListCommand() *cobra.Command {
-	var from time.Time
-	var limit int
-	var failed, slow, jobs, running bool
-	cmd := &cobra.Command{
-		Use:   "list [[APP/]NAME]",
-		Short: "List asynchronous, failed or slow calls",
-		Long: `List the asynchronous calls that are unfinished or from the last day.
-
-With --failed or --slow, list calls of any kind from the last hour, or --since up to a day ago.
-Similar calls share a row, which shows the latest. Its ID works with covey explain and covey logs.`,
-		Example: `  covey invocation list
-  covey invocation list --jobs --running
-  covey invocation list shop/report --failed --since 6h`,
-		Args: between(0, 1, "NAME"),
-		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			app, function := g.appName, ""
-			var err error
-			if len(args) == 1 {
-				if app, function, err = g.parseName(args[0]); err != nil {
-					return err
-				}
-			}
-			if failed || slow {
-				return g.listGroups(cmd.Context(), c, wire.HistoryQuery{App: app, Function: function, Since: from}, failed, slow, limit)
-			}
-			found, err := c.Invocations(cmd.Context(), wire.InvocationQuery{App: app, Function: function, Since: from, Limit: limit, Jobs: jobs, Running: running})
-			if err != nil {
-				return fmt.Errorf("list calls of %s: %w", app, err)
-			}
-			if g.json() {
-				return json.NewEncoder(g.env.Stdout).Encode(found)
-			}
-			t := newTable("ID", "FUNCTION", "STATUS", "ATTEMPTS", "ACCEPTED", "REASON")
-			for _, in := range found.Items {
-				t.row(in.ID, in.Function, in.Status, fmt.Sprint(in.Attempts), in.Accepted, in.Reason)
-			}
-			if found.More {
-				g.say("more calls exist; use --limit or --since to see them")
-			}
-			return t.write(g.env.Stdout)
-		}),
-	}
-	sinceFlag(cmd, &from)
-	limitFlag(cmd, &limit, 100)
-	cmd.Flags().BoolVar(&failed, "failed", false, "list failed calls, grouped by their error")
-	cmd.Flags().BoolVar(&slow, "slow", false, "list calls that succeeded after a second or more")
-	cmd.Flags().BoolVar(&jobs, "jobs", false, "list only jobs")
-	cmd.Flags().BoolVar(&running, "running", false, "list only calls that are running")
-	for _, history := range []string{"failed", "slow"} {
-		cmd.MarkFlagsMutuallyExclusive(history, "jobs")
-		cmd.MarkFlagsMutuallyExclusive(history, "running")
-	}
-	return cmd
-}
-
-func (g invocationCommands) invocationCancelCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:     "cancel ID...",
-		Short:   "Cancel queued or running calls",
-		Example: `  covey invocation cancel 01JD3Y3K9V6T5R0ZC8M2B1X4QF`,
-		Args:    cobra.MinimumNArgs(1),
-		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			var errs []error
-			for _, id := range args {
-				if err := c.CancelInvocation(cmd.Context(), g.appName, id); err != nil {
-					errs = append(errs, fmt.Errorf("cancel %s: %w", id, err))
-				}
-			}
-			return errors.Join(errs...)
-		}),
-	}
 }

@@ -15,63 +15,67 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// lostCommand is `covey lost`.
+// lostCommand is `covey cluster lost`.
 func lostCommand(sess *session) *cobra.Command {
-	list := &cobra.Command{
-		Use: "list", Short: "List the objects, messages and code that no reachable node has",
+	cmd := &cobra.Command{
+		Use: "lost", Short: "Find the data that no reachable node has, and give it up",
 		Long: `List the objects, messages and code that no reachable node has. While any node is down, the data
-is only unavailable. Uploading the same content again restores it.`,
-		Example: "  covey lost list\n  covey lost list -o json",
-		Args:    none,
-		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			report, err := c.Lost(cmd.Context())
-			if err != nil {
-				return fmt.Errorf("list lost data: %w", err)
-			}
-			if err := sess.showLost(report); err != nil {
-				return err
-			}
-			switch {
-			case len(report.Items) == 0:
-				sess.say("nothing is lost")
-			case len(report.Unreachable) > 0:
-				sess.say("this data is unavailable, but not lost: %s may have it", strings.Join(report.Unreachable, " or "))
-			default:
-				sess.say("no node has this data; upload it again, restore a backup, or run `covey lost delete`")
-			}
-			return nil
-		}),
-	}
-	discard := &cobra.Command{
-		Use: "delete", Short: "Delete the objects, messages and versions whose data is lost",
-		Long: `Delete the objects, messages, results and versions whose data is lost. A record stays in its stream
-without its payload. The command refuses while an unreachable node may still have the data. If it must
+is only unavailable. Uploading the same content again restores it.
+
+--delete deletes the objects, messages, results and versions whose data is lost. A record stays in its
+stream without its payload. It refuses while an unreachable node may still have the data. If it must
 keep anything, such as a version with an alias, it says what to do and the exit code is 1.`,
-		Example: "  covey lost list && covey lost delete",
+		Example: "  covey cluster lost\n  covey cluster lost --delete",
 		Args:    none,
 	}
-	confirm := sess.confirmation(discard)
-	discard.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-		if err := confirm("delete all that `covey lost list` shows"); err != nil {
+	remove, confirm := deleteFlag(cmd), sess.confirmation(cmd)
+	cmd.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		if !*remove {
+			return listLost(sess, cmd, c)
+		}
+		if err := confirm("delete all that `covey cluster lost` shows"); err != nil {
 			return err
 		}
-		for total := 0; ; {
-			report, err := c.DiscardLost(cmd.Context())
-			if err != nil {
-				return fmt.Errorf("discard lost data: %w", err)
-			}
-			total += report.Discarded
-			if sess.say("discarded %d", total); report.More && report.Discarded > 0 {
-				continue
-			}
-			report.Discarded = total
-			if err := sess.showLost(report); err != nil || len(report.Items) == 0 {
-				return err
-			}
-			return errors.New("some lost data was kept")
-		}
+		return discardLost(sess, cmd, c)
 	})
-	return group("lost", "Find lost data, and discard it", list, discard)
+	return cmd
+}
+
+func listLost(sess *session, cmd *cobra.Command, c *client.Client) error {
+	report, err := c.Lost(cmd.Context())
+	if err != nil {
+		return fmt.Errorf("list lost data: %w", err)
+	}
+	if err := sess.showLost(report); err != nil {
+		return err
+	}
+	switch {
+	case len(report.Items) == 0:
+		sess.say("nothing is lost")
+	case len(report.Unreachable) > 0:
+		sess.say("this data is unavailable, but not lost: %s may have it", strings.Join(report.Unreachable, " or "))
+	default:
+		sess.say("no node has this data; upload it again, restore a backup, or run `covey cluster lost --delete`")
+	}
+	return nil
+}
+
+func discardLost(sess *session, cmd *cobra.Command, c *client.Client) error {
+	for total := 0; ; {
+		report, err := c.DiscardLost(cmd.Context())
+		if err != nil {
+			return fmt.Errorf("discard lost data: %w", err)
+		}
+		total += report.Discarded
+		if sess.say("discarded %d", total); report.More && report.Discarded > 0 {
+			continue
+		}
+		report.Discarded = total
+		if err := sess.showLost(report); err != nil || len(report.Items) == 0 {
+			return err
+		}
+		return errors.New("some lost data was kept")
+	}
 }
 
 // showLost prints a report, unless it is empty and not JSON.
@@ -104,7 +108,7 @@ func describeRetired(report *backup.Recovered, id state.NodeID) string {
 // showRecoveryLoss prints the data that no running node has.
 func (s *session) showRecoveryLoss(report *backup.Recovered, dataDir string) error {
 	if report.LostError != "" {
-		s.say("cannot tell which data this node lacks: %s; run `covey lost list` once it has started", report.LostError)
+		s.say("cannot tell which data this node lacks: %s; run `covey cluster lost` once it has started", report.LostError)
 	}
 	if len(report.Lost.Items) == 0 {
 		return nil
@@ -113,7 +117,7 @@ func (s *session) showRecoveryLoss(report *backup.Recovered, dataDir string) err
 	if others := report.Lost.Unreachable; len(others) > 0 {
 		defer s.say("%s may still have it", strings.Join(others, " or "))
 	}
-	defer s.say("if another node's disk is readable, start that node before the recovery, or copy its blobs/objects into %s; otherwise see `covey lost --help`",
+	defer s.say("if another node's disk is readable, start that node before the recovery, or copy its blobs/objects into %s; otherwise see `covey cluster lost --help`",
 		filepath.Join(dataDir, "blobs"))
 	return s.showLost(&report.Lost)
 }

@@ -35,18 +35,18 @@ func networkSettings(r *wire.NetworkRules) setting.List {
 	}
 }
 
-// networkCommand is `covey network`.
+// networkCommand is `covey cluster network`.
 func networkCommand(sess *session) *cobra.Command {
-	set := &cobra.Command{
-		Use: "limits", Short: "Change the cluster's network rules",
+	cmd := &cobra.Command{
+		Use: "network", Short: "Show or change what functions may connect to",
 		Long: `Change the network rules for all apps and print them. Rules that you leave out stay
 unchanged. They apply at once, also to deployed functions and their open connections.
 "covey app limits" takes the same flags for one app.`,
-		Example: "  covey network limits --default-network none\n  covey network limits --max-network internet,10.0.8.0/24 --private-network 10.0.8.5:5432",
+		Example: "  covey cluster network --default-network none\n  covey cluster network --max-network internet,10.0.8.0/24 --private-network 10.0.8.5:5432",
 		Args:    none,
 	}
-	flags := addSettings(set, networkSettings(new(wire.NetworkRules)))
-	set.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+	flags := addSettings(cmd, networkSettings(new(wire.NetworkRules)))
+	cmd.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 		rules, err := c.NetworkRules(cmd.Context())
 		if err != nil {
 			return fmt.Errorf("read the network rules: %w", err)
@@ -64,9 +64,7 @@ unchanged. They apply at once, also to deployed functions and their open connect
 		limitRows(t, settings)
 		return sess.printTable(t, rules)
 	})
-	return group("network", "Manage what functions may connect to", set, &cobra.Command{
-		Use: "show", Short: "Show the cluster's network rules", Example: "  covey network show", Args: none, RunE: set.RunE,
-	})
+	return cmd
 }
 
 // proxyFlag registers --egress-proxy.

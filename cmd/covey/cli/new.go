@@ -15,8 +15,8 @@ import (
 
 // newFlags holds the flags of `covey new`.
 type newFlags struct {
-	runtime, dir string
-	list         bool
+	template, dir string
+	list          bool
 }
 
 // newCommand is `covey new`.
@@ -28,9 +28,9 @@ func newCommand(sess *session) *cobra.Command {
 		Long: `Create a directory with a working function or app: its code, a covey.yaml, a test and a short
 README. Its .covey directory holds the SDK; commit it. Existing files are never overwritten.`,
 		Example: `  covey new --list
-  covey new hello --runtime python
+  covey new hello --template python
   covey new notes --template app
-  covey new shop/resize --runtime go --dir services/resize`,
+  covey new shop/resize --template go --dir services/resize`,
 		Args: between(0, 1, "a NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if n.list {
@@ -40,23 +40,20 @@ README. Its .covey directory holds the SDK; commit it. Existing files are never 
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&n.runtime, "template", "", "what to create ("+strings.Join(scaffold.Names(), ", ")+")")
-	f.StringVar(&n.runtime, "runtime", "", "runtime of the function (another name for --template)")
-	cmd.MarkFlagsMutuallyExclusive("template", "runtime")
+	f.StringVar(&n.template, "template", "", "what to create ("+strings.Join(scaffold.Names(), ", ")+")")
 	f.StringVar(&n.dir, "dir", "", "directory to create (default NAME)")
 	f.BoolVar(&n.list, "list", false, "list the available templates")
 	completeFlag(cmd, "template", scaffold.Names()...)
-	completeFlag(cmd, "runtime", scaffold.Names()...)
 	return cmd
 }
 
-// sdkCommand is `covey sdk`.
+// sdkCommand is `covey function sdk`.
 func sdkCommand(sess *session) *cobra.Command {
 	return &cobra.Command{
 		Use: "sdk LANGUAGE [DIR]", Short: "Copy the SDK into a project, for its tests and editor",
 		Long: `Write this binary's SDK for go, python or nodejs to DIR/.covey/sdk, replacing any older
 copy. Projects from covey new already have one, and deploying needs none.`,
-		Example:   "  covey sdk go\n  covey sdk python ./hello",
+		Example:   "  covey function sdk go\n  covey function sdk python ./hello",
 		ValidArgs: []string{manifest.Go, manifest.Python, manifest.NodeJS},
 		Args:      between(1, 2, "a LANGUAGE and an optional DIR"),
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -97,10 +94,10 @@ func createFunction(sess *session, cmd *cobra.Command, n *newFlags, args []strin
 	if !strings.Contains(args[0], "/") && !cmd.Flags().Changed("app") {
 		app = "" // do not write a default or inherited app to covey.yaml
 	}
-	if n.runtime == "" {
+	if n.template == "" {
 		return usagef("--template is required: %s (see covey new --list)", strings.Join(scaffold.Names(), ", "))
 	}
-	tmpl, err := scaffold.Find(n.runtime)
+	tmpl, err := scaffold.Find(n.template)
 	if err != nil {
 		return &usageError{err}
 	}

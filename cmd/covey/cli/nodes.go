@@ -19,17 +19,15 @@ import (
 // nodeCommands inspect the cluster and manage its nodes.
 type nodeCommands struct{ *session }
 
-func (g nodeCommands) commands() []*cobra.Command {
-	nodes := g.listCommand()
-	nodes.Use, nodes.Short, nodes.Example = "nodes", `List nodes (short for "node list")`, "  covey nodes"
-	return []*cobra.Command{g.statusCommand(), nodes, group("node", "Manage nodes", g.listCommand(), g.showCommand(),
-		g.drainCommand(true), g.drainCommand(false), g.deleteCommand(), g.updateCommand(), g.votersCommand())}
+func (g nodeCommands) command() *cobra.Command {
+	return group("node", "Manage nodes", g.listCommand(), g.showCommand(),
+		g.drainCommand(true), g.drainCommand(false), g.deleteCommand(), g.updateCommand(), g.votersCommand())
 }
 
 // statusCommand is `covey status`. It fails if anything is critical, so scripts can poll it.
 func (g nodeCommands) statusCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Show the cluster's status",
+		Use: "status", Short: "Show what is wrong in the cluster, and how to fix it",
 		Long: `Show the cluster's status and its problems. The exit code is 6 without a quorum,
 and 1 if anything else is critical. Warnings do not change it.`,
 		Example: "  covey status\n  covey status -o json",
@@ -60,13 +58,9 @@ and 1 if anything else is critical. Warnings do not change it.`,
 
 // showStatus prints the status as a table.
 func (g nodeCommands) showStatus(s *wire.Status) error {
-	leader := s.Leader
-	if leader == "" {
-		leader = "none"
-	}
 	t := newTable("cluster", s.ClusterID)
 	t.row("reported by", fmt.Sprintf("%s (%s), %s, up since %s", s.Name, s.Node, s.Role, cell(s.Started)))
-	t.row("leader", leader)
+	t.row("leader", cmp.Or(s.Leader, "none"))
 	t.row("quorum", s.Quorum)
 	t.row("fault tolerance", fmt.Sprintf("%d more of the nodes may fail", s.FaultTolerance))
 	if s.ZoneMayFail {

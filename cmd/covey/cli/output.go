@@ -61,6 +61,15 @@ func (p *printer) printTable(t *table, value any) error {
 	return t.write(p.env.Stdout)
 }
 
+// printLine writes one formatted line, or value if the user asked for JSON.
+func (p *printer) printLine(value any, format string, args ...any) error {
+	if p.json() {
+		return p.printJSON(value)
+	}
+	_, err := fmt.Fprintf(p.env.Stdout, format+"\n", args...)
+	return err
+}
+
 // printJSON writes a value as indented JSON.
 func (p *printer) printJSON(value any) error {
 	e := json.NewEncoder(p.env.Stdout)
@@ -105,6 +114,14 @@ func cell(value any) string {
 	default:
 		return fmt.Sprint(v)
 	}
+}
+
+// timeOrBlank is the cell for a time whose zero does not mean "never".
+func timeOrBlank(at time.Time) any {
+	if at.IsZero() {
+		return ""
+	}
+	return at
 }
 
 func (t *table) write(w io.Writer) error {
@@ -178,15 +195,6 @@ func labelText(labels map[string]string) string {
 		items = append(items, name+"="+labels[name])
 	}
 	return strings.Join(items, ",")
-}
-
-func plural(kind string) string {
-	if kind == "postgres" {
-		return "postgres sources"
-	} else if strings.HasSuffix(kind, "s") {
-		return kind + "es"
-	}
-	return kind + "s"
 }
 
 // printEvent prints a line of metadata followed by the event's payload.

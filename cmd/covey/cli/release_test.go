@@ -80,23 +80,23 @@ func TestAnyFileConvergesAndDeletesNoDataUnconfirmed(t *testing.T) {
 		data := func() map[string]uint64 {
 			all := map[string]uint64{}
 			var sources []wire.Source
-			for _, kind := range []string{"topic", "queue", "table", "stream"} {
+			for _, kind := range []string{"queue", "table", "stream"} {
 				covey(&sources, kind, "list")
 				for _, s := range sources {
-					all[kind+"/"+s.Name] = uint64(s.RetentionMS)
+					all[s.Kind+"/"+s.Name] = uint64(s.RetentionMS)
 				}
 				sources = nil
 			}
 			testenv.Until(t, "the topic's events have reached their triggers", func() bool {
 				var b wire.Backlog
-				covey(&b, "events", "backlog")
+				covey(&b, "queue", "backlog")
 				behind := func(s wire.StreamStatus) bool {
 					return slices.ContainsFunc(slices.Collect(maps.Values(s.Triggers)), func(position uint64) bool { return position < s.Last })
 				}
 				return !slices.ContainsFunc(b.Streams, behind)
 			})
 			var b wire.Backlog
-			covey(&b, "events", "backlog")
+			covey(&b, "queue", "backlog")
 			all["triggers"] = 0
 			for _, q := range b.Queues {
 				all["triggers"] += q.Ready + q.Delayed + q.Leased + q.Dead
@@ -131,7 +131,7 @@ func TestAnyFileConvergesAndDeletesNoDataUnconfirmed(t *testing.T) {
 			}
 			for _, topic := range topics {
 				if topic == "t" {
-					covey(nil, "topic", "publish", "t", "-d", "{}")
+					covey(nil, "stream", "publish", "topic/t", "-d", "{}")
 				}
 			}
 			if before = data(); random.IntN(3) == 0 {

@@ -15,60 +15,63 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// releaseCommand is `covey release`.
+// releaseCommand is `covey app releases`.
 func releaseCommand(sess *session) *cobra.Command {
-	cmd := group("release", "List the deploys and rollbacks of an app", &cobra.Command{
-		Use: "list", Short: "List an app's last ten releases", Example: "  covey release list --app shop", Args: exactly(0, "no arguments"),
-		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			all, err := c.Releases(cmd.Context(), sess.appName)
-			if err != nil {
-				return fmt.Errorf("list the releases of %s: %w", sess.appName, err)
+	return &cobra.Command{
+		Use: "releases [APP | [APP/]NUMBER]", Short: "Show an app's last ten releases, or what one has changed",
+		Long: `Each change to a live version, a traffic split or a trigger makes a release, whichever command made it.
+A release records the app's live versions and its triggers. The last ten keep their code.`,
+		Example: "  covey app releases shop\n  covey app releases shop/12",
+		Args:    between(0, 1, "at most an APP or a release"),
+		RunE: sess.withName(func(cmd *cobra.Command, c *client.Client, app, name string, _ []string) error {
+			if _, err := strconv.Atoi(name); err == nil {
+				return showRelease(sess, cmd, c, app, name)
 			}
-			t := newTable("RELEASE", "CREATED", "BY", "COMMIT", "CHANGES")
-			for _, r := range all {
-				commit, dirty := strings.CutSuffix(r.Commit, "-dirty")
-				commit = fmt.Sprintf("%.12s", commit)
-				if dirty {
-					commit += "-dirty"
-				}
-				t.row(fmt.Sprint(r.App, "/", r.Number), r.Created, r.By, commit, releaseSummary(r))
-			}
-			return sess.printTable(t, all)
+			return listReleases(sess, cmd, c, cmp.Or(name, app))
 		}),
-	}, &cobra.Command{
-		Use: "show [APP/]RELEASE", Short: "Show who made a release, and what it changed", Example: "  covey release show shop/12", Args: exactly(1, "RELEASE"),
-		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			app, number, err := sess.parseName(args[0])
-			if err != nil {
-				return err
-			}
-			r, err := c.Release(cmd.Context(), app, number)
-			if err != nil {
-				return fmt.Errorf("show release %s/%s: %w", app, number, err)
-			}
-			var versions []string
-			for _, name := range slices.Sorted(maps.Keys(r.Versions)) {
-				versions = append(versions, name+":"+cmp.Or(r.Canaries[name], fmt.Sprint(r.Versions[name])))
-			}
-			t := newTable("release", fmt.Sprint(r.App, "/", r.Number))
-			t.row("created", r.Created)
-			t.row("by", r.By)
-			t.row("commit", r.Commit)
-			if r.Restores != 0 {
-				t.row("restores", r.Restores)
-			}
-			t.row("functions", strings.Join(versions, ", "))
-			t.row("triggers", strings.Join(r.Triggers, ", "))
-			for _, change := range r.Changes {
-				action, rest, _ := strings.Cut(change, " ")
-				t.row(action, rest)
-			}
-			return sess.printTable(t, r)
-		}),
-	})
-	cmd.Long = `Each change to a live version, a traffic split or a trigger makes a release, whichever command made it.
-A release records the app's live versions and its triggers. The last ten keep their code.`
-	return cmd
+	}
+}
+
+func listReleases(sess *session, cmd *cobra.Command, c *client.Client, app string) error {
+	all, err := c.Releases(cmd.Context(), app)
+	if err != nil {
+		return fmt.Errorf("list the releases of %s: %w", app, err)
+	}
+	t := newTable("RELEASE", "CREATED", "BY", "COMMIT", "CHANGES")
+	for _, r := range all {
+		commit, dirty := strings.CutSuffix(r.Commit, "-dirty")
+		commit = fmt.Sprintf("%.12s", commit)
+		if dirty {
+			commit += "-dirty"
+		}
+		t.row(fmt.Sprint(r.App, "/", r.Number), r.Created, r.By, commit, releaseSummary(r))
+	}
+	return sess.printTable(t, all)
+}
+
+func showRelease(sess *session, cmd *cobra.Command, c *client.Client, app, number string) error {
+	r, err := c.Release(cmd.Context(), app, number)
+	if err != nil {
+		return fmt.Errorf("show release %s/%s: %w", app, number, err)
+	}
+	var versions []string
+	for _, name := range slices.Sorted(maps.Keys(r.Versions)) {
+		versions = append(versions, name+":"+cmp.Or(r.Canaries[name], fmt.Sprint(r.Versions[name])))
+	}
+	t := newTable("release", fmt.Sprint(r.App, "/", r.Number))
+	t.row("created", r.Created)
+	t.row("by", r.By)
+	t.row("commit", r.Commit)
+	if r.Restores != 0 {
+		t.row("restores", r.Restores)
+	}
+	t.row("functions", strings.Join(versions, ", "))
+	t.row("triggers", strings.Join(r.Triggers, ", "))
+	for _, change := range r.Changes {
+		action, rest, _ := strings.Cut(change, " ")
+		t.row(action, rest)
+	}
+	return sess.printTable(t, r)
 }
 
 func releaseSummary(r wire.Release) string {
@@ -90,7 +93,7 @@ func rollbackCommand(sess *session) *cobra.Command {
 	var alias string
 	var in wire.AppRollback
 	cmd := &cobra.Command{
-		Use: "rollback [[APP/]FUNCTION]", Short: "Return an app to its previous release, or a function to its previous version",
+		Use: "rollback [[APP/]FUNCTION]", Short: "Undo the last deploy of an app or a function",
 		Long: `Without a function, return the app to its previous release: its versions, routes and other triggers.
 Covey first checks that their secrets and sources exist and that the versions start, and then changes
 all at once. It deletes no data: sources keep their settings, and newer triggers are paused.
@@ -98,7 +101,8 @@ all at once. It deletes no data: sources keep their settings, and newer triggers
 With a function, move only its alias. Its triggers stay as they are.
 
 Another rollback goes further back. Without --to, none returns to what was rolled back before.`,
-		Example: `  covey rollback --app shop
+		Example: `  covey rollback hello
+  covey rollback --app shop
   covey rollback --environment staging --to 12 --dry-run
   covey rollback hello --to 2`,
 		Args: between(0, 1, "at most a FUNCTION"),

@@ -27,7 +27,7 @@ func (g resourceCommands[T]) listCommand(short string, columns []string, rows fu
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			all, err := g.list(c, cmd.Context(), append(args, g.appName)[0])
 			if err != nil {
-				return fmt.Errorf("list %s: %w", plural(g.kind), err)
+				return fmt.Errorf("list %ss: %w", g.kind, err)
 			}
 			t := newTable(columns...)
 			for _, r := range all {

@@ -70,7 +70,7 @@ input, prints the response and exits. Exit code 8 means that the function failed
   covey run ./hello --port 8080 --env GREETING=hi
   covey run ./checkout ./invoice              # checkout calls invoice
   covey run ./hello --once -d '{"name":"you"}'
-  covey run function.zip --runtime lambda --once -f event.json`,
+  covey run function.zip --runtime lambda --once --file event.json`,
 		Args: between(0, 64, "at most 64 paths"),
 		RunE: func(cmd *cobra.Command, args []string) error { return runLocal(sess, cmd, l, orHere(args)) },
 	}
@@ -81,7 +81,7 @@ input, prints the response and exits. Exit code 8 means that the function failed
 	proxyFlag(f, &l.proxy)
 	l.environment = environmentFlag(cmd)
 	f.Uint16Var(&l.port, "port", 0, "loopback port to listen on (default any free port)")
-	f.BoolVar(&l.awsSDK, "aws-sdk", false, "provide AWS's SDKs, as covey aws-sdk install does in a cluster")
+	f.BoolVar(&l.awsSDK, "aws-sdk", false, "provide AWS's SDKs, as covey runtime aws-sdk install does in a cluster")
 	f.BoolVar(&l.debug, "debug", false, "show debug logs of the local node")
 	return cmd
 }
@@ -241,7 +241,7 @@ func (f *localFunction) update(ctx context.Context) (err error) {
 	}
 	err = r.build(ctx)
 	if missing, ok := errors.AsType[*build.MissingRuntimeError](err); ok {
-		return usagef("%s; `covey run` uses the interpreters on your PATH, so add %s there, or choose another version with --base", missing.Reason, missing.Name)
+		return usagef("%s; `covey run` uses the interpreters on your PATH, so add %s there, or choose another version with --set base=NAME", missing.Reason, missing.Name)
 	} else if err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ func runtimeCommand(sess *session) *cobra.Command {
 		}),
 	}
 	return group("runtime", "Install and patch the interpreters that functions name",
-		installRuntimeCommand(sess), list, rollback, sess.destructive(remove, "delete runtime %s"))
+		installRuntimeCommand(sess), list, rollback, awsSDKCommand(sess), sess.destructive(remove, "delete runtime %s"))
 }
 
 // runtimeInstall holds the flags of `covey runtime install`. Its zero value installs the official image.

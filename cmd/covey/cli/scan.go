@@ -75,13 +75,13 @@ func (s *session) versionOf(ctx context.Context, c *client.Client, arg string) (
 	return nil, fmt.Errorf("version or alias %w", client.ErrNotFound)
 }
 
-// sbomCommand is `covey sbom`.
+// sbomCommand is `covey function sbom`.
 func sbomCommand(sess *session) *cobra.Command {
 	return &cobra.Command{
 		Use: "sbom [APP/]NAME[:VERSION|:ALIAS]", Short: "Print a function's packages as CycloneDX",
 		Long: `Print the Go modules and the Python, npm and Maven packages of the live version, or of
-another, as CycloneDX JSON. The list includes layers and what covey aws-sdk provides.`,
-		Example: "  covey sbom hello\n  covey sbom shop/resize:3 > resize.cdx.json",
+another, as CycloneDX JSON. The list includes layers and what covey runtime aws-sdk provides.`,
+		Example: "  covey function sbom hello\n  covey function sbom shop/resize:3 > resize.cdx.json",
 		Args:    exactly(1, "NAME"), ValidArgsFunction: sess.functionNames(),
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			var doc bytes.Buffer
@@ -167,7 +167,7 @@ func (g advisoryCommands) printScans(scans []*wire.Scan) error {
 				v.Summary = "(uncertain) " + v.Summary
 			}
 			if v.Provided {
-				v.Summary = "(from covey aws-sdk) " + v.Summary
+				v.Summary = "(from covey runtime aws-sdk) " + v.Summary
 			}
 			if e := v.Exception; e != nil {
 				v.Summary = "(excepted until " + e.Expires.Local().Format(time.DateOnly) + ") " + e.Reason

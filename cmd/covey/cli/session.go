@@ -78,6 +78,22 @@ func (s *session) parseName(arg string) (app, name string, err error) {
 	return app, name, err
 }
 
+// optionalName reads [[APP/]NAME]. Without an argument, it returns the current app and no name.
+func (s *session) optionalName(args []string) (app, name string, err error) {
+	if len(args) == 0 {
+		return s.appName, "", nil
+	}
+	return s.parseName(args[0])
+}
+
+// appOrAll returns the current app, or for --all the empty name, which selects every app.
+func (s *session) appOrAll(all bool) string {
+	if all {
+		return ""
+	}
+	return s.appName
+}
+
 type runFunc = func(*cobra.Command, []string) error
 
 // with wraps a command so that it runs with a client, which is closed afterwards.
@@ -92,10 +108,10 @@ func (s *session) with(work func(cmd *cobra.Command, c *client.Client, args []st
 	}
 }
 
-// withName is like with, for commands whose first argument is [APP/]NAME.
+// withName is like with, for commands whose first argument, if they have any, is [APP/]NAME.
 func (s *session) withName(work func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error) runFunc {
 	return func(cmd *cobra.Command, args []string) error {
-		app, name, err := s.parseName(args[0])
+		app, name, err := s.optionalName(args)
 		if err != nil {
 			return err
 		}
@@ -269,12 +285,11 @@ func (s *session) completer(names func(ctx context.Context, c *client.Client) ([
 	}
 }
 
-func (s *session) sourceNames(kind string) cobra.CompletionFunc {
-	return s.completer(func(ctx context.Context, c *client.Client) ([]string, error) {
-		sources, err := c.Sources(ctx, s.appName, kind)
-		names := make([]string, len(sources))
-		for i, source := range sources {
-			names[i] = source.Name
+func (s *session) sourceNames(kinds ...string) cobra.CompletionFunc {
+	return s.completer(func(ctx context.Context, c *client.Client) (names []string, _ error) {
+		sources, err := sourceCommands{s, kinds}.sources(ctx, c, s.appName)
+		for _, source := range sources {
+			names = append(names, source.Name)
 		}
 		return names, err
 	})

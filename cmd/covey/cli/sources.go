@@ -1,96 +1,140 @@
 package cli
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// sourceCommands manage queues, topics and the other event sources.
-type sourceCommands struct{ *session }
+// origin names a source, or any kind of queue, in an app.
+type origin struct{ app, kind, name string }
 
-// commands returns one command for each kind of source.
-func (g sourceCommands) commands() []*cobra.Command {
-	messages, backlog := messageCommands(g), backlogCommands(g)
-	var all []*cobra.Command
-	for _, k := range trigger.Kinds() {
-		if !k.HasSource() {
-			continue
-		}
-		cmd := group(k.Name, "Manage "+plural(k.Name)+": "+k.Summary,
-			g.createCommand(k.Name), g.listCommand(k.Name), g.showCommand(k.Name), g.deleteCommand(k.Name))
-		switch k.Name {
-		case "queue":
-			cmd.AddCommand(messages.publishCommand(k.Name), messages.receiveCommand(), backlog.browseCommand(false), backlog.purgeCommand(false))
-		case "bucket":
-			cmd.Long = cmd.Short + `. See "covey object" for their contents.`
-		case "table":
-			cmd.Long = cmd.Short + `. See "covey item" for their contents.`
-			cmd.AddCommand(itemCommands(g).watchCommand())
-		case "postgres":
-			cmd.AddCommand(messages.readCommand(k.Name))
-		default:
-			cmd.AddCommand(messages.publishCommand(k.Name), messages.readCommand(k.Name))
-		}
-		all = append(all, cmd)
+// parseOrigin reads [APP/][KIND/]NAME. The kind is empty unless arg has one of kinds.
+func (s *session) parseOrigin(arg string, kinds []string) (o origin, err error) {
+	parts := strings.Split(arg, "/")
+	if at := len(parts) - 2; at >= 0 && slices.Contains(kinds, parts[at]) {
+		o.kind = parts[at]
+		parts = slices.Delete(parts, at, at+1)
 	}
-	return all
+	o.app, o.name, err = s.parseName(strings.Join(parts, "/"))
+	return o, err
 }
 
-func (g sourceCommands) createCommand(kind string) *cobra.Command {
-	var flags settingFlags
-	example := trigger.Lookup(kind).Example
-	cmd := &cobra.Command{
-		Use: "create [APP/]NAME", Short: "Create a " + kind + ", or replace its settings",
-		Example: "  covey " + kind + " create " + example,
-		Args:    exactly(1, "NAME"),
-		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
-			settings := trigger.Lookup(kind).SourceSettings()
-			if err := settings.Read(flags); err != nil {
-				return &usageError{err}
+// chooseKind sets the kind to the only one that was found with the name, or to fallback if none was.
+func (o origin) chooseKind(found []string, fallback string) (origin, error) {
+	if len(found) > 1 {
+		return o, usagef("%s is ambiguous; write %s/%[1]s", o.name, strings.Join(found, "/"+o.name+" or "))
+	}
+	o.kind = append(found, fallback)[0]
+	return o, nil
+}
+
+// sourceCommands builds the commands that queues, streams, tables and buckets have in common.
+type sourceCommands struct {
+	*session
+	// kinds are the kinds of sources that the commands manage. The first is the default, and names their group.
+	kinds []string
+}
+
+// resolve finds the source that an argument names.
+func (g sourceCommands) resolve(ctx context.Context, c *client.Client, arg string) (origin, error) {
+	o, err := g.parseOrigin(arg, g.kinds)
+	if err != nil || o.kind != "" {
+		return o, err
+	}
+	var found []string
+	if len(g.kinds) > 1 {
+		sources, _ := g.sources(ctx, c, o.app) // a token that may only publish cannot list them
+		for _, s := range sources {
+			if s.Name == o.name {
+				found = append(found, s.Kind)
 			}
-			var spec wire.SourceSpec
-			settings.CopyTo(&spec)
-			source, err := c.PutSource(cmd.Context(), app, kind, name, spec, 0)
+		}
+	}
+	return o.chooseKind(found, g.kinds[0])
+}
+
+// sources lists those of an app, or with "" of all apps.
+func (g sourceCommands) sources(ctx context.Context, c *client.Client, app string) ([]wire.Source, error) {
+	all, err := c.Sources(ctx, app, "")
+	if err != nil {
+		return nil, fmt.Errorf("list %ss: %w", g.kinds[0], err)
+	}
+	return slices.DeleteFunc(all, func(s wire.Source) bool { return !slices.Contains(g.kinds, s.Kind) }), nil
+}
+
+// command returns a command whose only argument is a source.
+func (g sourceCommands) command(verb, short string, work func(*cobra.Command, *client.Client, origin) error) *cobra.Command {
+	use := " [APP/]NAME"
+	if len(g.kinds) > 1 {
+		use = " [APP/][KIND/]NAME"
+	}
+	return &cobra.Command{
+		Use: verb + use, Short: short,
+		Example: "  covey " + g.kinds[0] + " " + verb + " " + trigger.Lookup(g.kinds[0]).Example,
+		Args:    exactly(1, "NAME"), ValidArgsFunction: g.sourceNames(g.kinds...),
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			o, err := g.resolve(cmd.Context(), c, args[0])
 			if err != nil {
-				return fmt.Errorf("create %s %s: %w", kind, args[0], err)
+				return err
 			}
-			if g.json() {
-				return g.printJSON(source)
-			}
-			_, err = fmt.Fprintf(g.env.Stdout, "%s %s/%s\n", kind, source.App, source.Name)
-			return err
+			return work(cmd, c, o)
 		}),
 	}
-	if kind == "postgres" {
-		cmd.Example += " --connection db --tables orders,billing.invoices"
+}
+
+func (g sourceCommands) createCommand() *cobra.Command {
+	var all setting.List
+	for _, kind := range g.kinds {
+		all = setting.Union(all, trigger.Lookup(kind).SourceSettings())
 	}
-	flags = addSettings(cmd, trigger.Lookup(kind).SourceSettings())
+	var flags settingFlags
+	cmd := g.command("create", "Create a "+g.kinds[0]+", or replace its settings", func(cmd *cobra.Command, c *client.Client, o origin) error {
+		settings := trigger.Lookup(o.kind).SourceSettings()
+		for _, s := range all {
+			if _, applies := settings.Find(s.Name); flags.Has(s) && !applies {
+				return usagef("--%s does not apply to %s/%s", s.Flag(), o.kind, o.name)
+			}
+		}
+		if err := settings.Read(flags); err != nil {
+			return &usageError{err}
+		}
+		var spec wire.SourceSpec
+		settings.CopyTo(&spec)
+		source, err := c.PutSource(cmd.Context(), o.app, o.kind, o.name, spec, 0)
+		if err != nil {
+			return fmt.Errorf("create %s %s: %w", o.kind, o.name, err)
+		}
+		return g.printLine(source, "%s %s/%s", o.kind, o.app, o.name)
+	})
+	flags = addSettings(cmd, all)
 	return cmd
 }
 
-func (g sourceCommands) listCommand(kind string) *cobra.Command {
+func (g sourceCommands) listCommand() *cobra.Command {
 	var all bool
 	cmd := &cobra.Command{
-		Use: "list", Short: "List " + plural(kind),
-		Example: "  covey " + kind + " list\n  covey " + kind + " list --all -o json",
+		Use: "list", Short: "List " + g.kinds[0] + "s",
+		Example: "  covey " + g.kinds[0] + " list --all",
 		Args:    none,
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			app := g.appName
-			if all {
-				app = ""
-			}
-			sources, err := c.Sources(cmd.Context(), app, kind)
+			sources, err := g.sources(cmd.Context(), c, g.appOrAll(all))
 			if err != nil {
-				return fmt.Errorf("list %s: %w", plural(kind), err)
+				return err
 			}
-			t := newTable(strings.ToUpper(kind), "TRIGGERS", "UPDATED", "DESCRIPTION")
+			t := newTable(strings.ToUpper(g.kinds[0]), "TRIGGERS", "UPDATED", "DESCRIPTION")
 			for _, s := range sources {
+				if s.Kind != g.kinds[0] {
+					s.Name = s.Kind + "/" + s.Name
+				}
 				t.row(s.App+"/"+s.Name, strings.Join(s.Triggers, ","), s.Updated, s.Description)
 			}
 			return g.printTable(t, sources)
@@ -100,38 +144,27 @@ func (g sourceCommands) listCommand(kind string) *cobra.Command {
 	return cmd
 }
 
-func (g sourceCommands) showCommand(kind string) *cobra.Command {
-	example := trigger.Lookup(kind).Example
-	return &cobra.Command{
-		Use: "show [APP/]NAME", Short: "Show a " + kind + "'s settings and backlog",
-		Example: "  covey " + kind + " show " + example,
-		Args:    exactly(1, "NAME"), ValidArgsFunction: g.sourceNames(kind),
-		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
-			source, err := c.Source(cmd.Context(), app, kind, name)
-			if err != nil {
-				return fmt.Errorf("show %s %s: %w", kind, args[0], err)
-			}
-			if g.json() {
-				return g.printJSON(source)
-			}
-			t := newTable(kind, source.App+"/"+source.Name)
-			sourceRows(t, source)
-			// Show the definition even if the event broker is unavailable.
-			if backlog, err := c.Backlog(cmd.Context(), app); err != nil {
-				g.say("backlog unavailable: %v", err)
-			} else {
-				backlogRows(t, backlog, kind, name)
-			}
-			return t.write(g.env.Stdout)
-		}),
-	}
-}
-
-// sourceRows shows the settings of a source.
-func sourceRows(t *table, s *wire.Source) {
-	settingRows(t, trigger.Lookup(s.Kind).SourceSettings(), &s.SourceSpec)
-	t.row("triggers", strings.Join(s.Triggers, ","))
-	t.row("updated", s.Updated)
+func (g sourceCommands) showCommand() *cobra.Command {
+	return g.command("show", "Show a "+g.kinds[0]+"'s settings and backlog", func(cmd *cobra.Command, c *client.Client, o origin) error {
+		source, err := c.Source(cmd.Context(), o.app, o.kind, o.name)
+		if err != nil {
+			return fmt.Errorf("show %s %s: %w", o.kind, o.name, err)
+		}
+		if g.json() {
+			return g.printJSON(source)
+		}
+		t := newTable(o.kind, o.app+"/"+o.name)
+		settingRows(t, trigger.Lookup(o.kind).SourceSettings(), &source.SourceSpec)
+		t.row("triggers", strings.Join(source.Triggers, ","))
+		t.row("updated", source.Updated)
+		// Show the definition even if the event broker is unavailable.
+		if backlog, err := c.Backlog(cmd.Context(), o.app); err != nil {
+			g.say("backlog unavailable: %v", err)
+		} else {
+			backlogRows(t, backlog, o.kind, o.name)
+		}
+		return t.write(g.env.Stdout)
+	})
 }
 
 // backlogRows adds rows for a source's backlog.
@@ -151,21 +184,83 @@ func backlogRows(t *table, b *wire.Backlog, kind, name string) {
 	}
 }
 
-func (g sourceCommands) deleteCommand(kind string) *cobra.Command {
+func (g sourceCommands) deleteCommand() *cobra.Command {
 	var triggers bool
-	example := trigger.Lookup(kind).Example
-	cmd := &cobra.Command{
-		Use: "delete [APP/]NAME", Short: "Delete a " + kind + " and its contents",
-		Example: "  covey " + kind + " delete " + example + "\n  covey " + kind + " delete " + example + " --triggers",
-		Args:    exactly(1, "NAME"), ValidArgsFunction: g.sourceNames(kind),
-		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
-			if err := c.DeleteSource(cmd.Context(), app, kind, name, triggers); err != nil {
-				return fmt.Errorf("delete %s %s: %w", kind, args[0], err)
-			}
-			g.say("deleted %s %s", kind, args[0])
-			return nil
-		}),
-	}
+	cmd := g.command("delete", "Delete a "+g.kinds[0]+" and its contents", func(cmd *cobra.Command, c *client.Client, o origin) error {
+		if err := c.DeleteSource(cmd.Context(), o.app, o.kind, o.name, triggers); err != nil {
+			return fmt.Errorf("delete %s %s: %w", o.kind, o.name, err)
+		}
+		g.say("deleted %s %s", o.kind, cmd.Flags().Arg(0))
+		return nil
+	})
 	cmd.Flags().BoolVar(&triggers, "triggers", false, "also delete the triggers that depend on it")
-	return g.destructive(cmd, "delete "+kind+" %s and its contents")
+	return g.destructive(cmd, "delete "+g.kinds[0]+" %s and its contents")
+}
+
+// entry names an object in a bucket, or an item in a table. Its key may be a prefix.
+type entry struct{ app, source, key string }
+
+type entryFunc = func(*cobra.Command, *client.Client, entry) error
+
+// parseEntry reads [APP/]NAME[:KEY].
+func (s *session) parseEntry(arg string) (e entry, err error) {
+	e.source, e.key, _ = strings.Cut(arg, ":")
+	e.app, e.source, err = s.parseName(e.source)
+	return e, err
+}
+
+// parseKey reads [APP/]NAME:KEY.
+func (s *session) parseKey(arg string) (entry, error) {
+	e, err := s.parseEntry(arg)
+	if err == nil && e.key == "" {
+		return e, usagef("%q has no key; write [APP/]NAME:KEY", arg)
+	}
+	return e, err
+}
+
+// listEntriesCommand is listCommand, but lists the contents of a source that is named.
+func (g sourceCommands) listEntriesCommand(contents string, list entryFunc) *cobra.Command {
+	cmd := g.listCommand()
+	cmd.Use, cmd.Short = "list [[APP/]NAME[:PREFIX]]", cmd.Short+", or the "+contents+" in one"
+	cmd.Args, cmd.ValidArgsFunction = between(0, 1, "at most NAME:PREFIX"), g.sourceNames(g.kinds...)
+	sources := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return sources(cmd, args)
+		}
+		return g.eachEntry(g.parseEntry, list)(cmd, args)
+	}
+	return cmd
+}
+
+// deleteEntriesCommand is deleteCommand, but deletes only the entries of arguments with a colon.
+// An empty key is an error, so that an unset variable in a script cannot delete the source.
+func (g sourceCommands) deleteEntriesCommand(contents string, remove entryFunc) *cobra.Command {
+	cmd := g.deleteCommand()
+	cmd.Use, cmd.Short = "delete {[APP/]NAME | [APP/]NAME:KEY...}", "Delete a whole "+g.kinds[0]+", or some of its "+contents
+	cmd.Args = cobra.MinimumNArgs(1)
+	source := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 1 && !strings.Contains(args[0], ":") && !cmd.Flags().Changed("if-revision") {
+			return source(cmd, args)
+		}
+		return g.eachEntry(g.parseKey, remove)(cmd, args)
+	}
+	return cmd
+}
+
+// eachEntry wraps a command whose arguments are all entries. It stops at the first error.
+func (s *session) eachEntry(parse func(string) (entry, error), do entryFunc) runFunc {
+	return s.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		for _, arg := range args {
+			e, err := parse(arg)
+			if err != nil {
+				return err
+			}
+			if err := do(cmd, c, e); err != nil {
+				return fmt.Errorf("%s %s: %w", cmd.Name(), arg, err)
+			}
+		}
+		return nil
+	})
 }

@@ -189,7 +189,7 @@ work at every boot.
 The API port serves TLS, with a certificate from the cluster's CA unless you pass --tls-cert.
 It serves plain HTTP too, but accepts credentials that way only from this machine.
 
-A function deployed with --node-selector runs only on nodes with matching labels. Voters hold
+A function with a nodeSelector runs only on nodes with matching labels. Voters hold
 the cluster's keys; --never-vote keeps them off a machine that you trust less. Both flags count
 when the node joins. Later, use "covey node update".`,
 		Example: `  covey start --init

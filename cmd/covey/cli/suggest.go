@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -39,51 +40,45 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 		return nil
 	}
 	message := fmt.Sprintf("unknown command %q for %q", args[0], cmd.CommandPath())
-	// A verb may belong to the things that cmd contains, as in `covey bucket cp`.
-	parents := []*cobra.Command{cmd}
-	if related := subcommand(cmd.Root(), map[string]string{"covey": "function", "bucket": "object", "table": "item"}[cmd.Name()]); related != nil {
-		parents = append(parents, related)
-	}
-	var found []string
-	for _, parent := range parents {
-		sub := subcommand(parent, standardVerb(args[0]))
-		if noun := strings.TrimSuffix(args[0], "s"); sub == nil && noun == parent.Name() {
-			sub = subcommand(parent, "list")
-		} else if sub == nil {
-			sub = subcommand(subcommand(parent, noun), "list")
-		}
-		if sub != nil {
-			found = append(found, strconv.Quote(sub.CommandPath()))
+	for _, word := range []string{args[0], standardVerb(args[0])} {
+		if found := commandsNamed(cmd, word); len(found) > 0 {
+			return usagef("%s, did you mean %s?", message, strings.Join(found, " or "))
 		}
 	}
-	if len(found) > 0 {
-		return usagef("%s, did you mean %s?", message, strings.Join(found, " or "))
-	}
+	var names []string
 	for _, sub := range cmd.Commands() {
 		if !sub.Hidden {
-			found = append(found, sub.Name())
+			names = append(names, sub.Name())
 		}
 	}
-	return usagef("%s%s", message, setting.Suggest(args[0], found))
+	return usagef("%s%s", message, setting.Suggest(args[0], names))
 }
 
-// subcommand returns nil if parent is nil or has no such command.
-func subcommand(parent *cobra.Command, name string) *cobra.Command {
-	if parent == nil {
-		return nil
-	}
-	for _, sub := range parent.Commands() {
-		if sub.Name() == name {
-			return sub
+// commandsNamed returns the quoted paths of the commands below parent that a word may stand for.
+func commandsNamed(parent *cobra.Command, word string) (found []string) {
+	singular := strings.TrimSuffix(word, "s")
+	walk(parent, func(cmd *cobra.Command) {
+		named := cmd.Name() == word || cmd.Name() == word+"s"
+		covers := slices.Contains(cmd.SuggestFor, word) || slices.Contains(cmd.SuggestFor, singular)
+		lists := cmd.Name() == "list" && cmd.Parent().Name() == singular
+		if named || covers || lists {
+			found = append(found, strconv.Quote(cmd.CommandPath()))
 		}
+	})
+	// A bare verb, as in `covey ls`, is about functions.
+	if about := strconv.Quote("covey function " + word); slices.Contains(found, about) {
+		return []string{about}
 	}
-	return nil
+	return found
 }
 
 // flagError adds a suggestion to an error about an unknown flag.
 func flagError(cmd *cobra.Command, err error) error {
-	if args := cmd.Flags().Args(); isGroup(cmd) && len(args) > 0 {
+	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
 		return unknownCommand(cmd, args) // The flag belongs to the command that was meant.
+	}
+	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok && invalid.GetFlag().Name == "set" {
+		return usagef("--set: %w", invalid.Unwrap()) // without the value, which may be a secret
 	}
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)
 	if !ok {
@@ -91,6 +86,13 @@ func flagError(cmd *cobra.Command, err error) error {
 	}
 	name := unknown.GetSpecifiedName()
 	var all, similar []string
+	if set := cmd.Flags().Lookup("set"); set != nil {
+		for _, s := range set.Value.(*setFlag).settings {
+			if s.Flag() == name {
+				return usagef("%w, did you mean %q?", err, "--set "+setSyntax(s))
+			}
+		}
+	}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		all = append(all, "--"+f.Name)
 		if strings.HasPrefix(f.Name, name) || strings.Contains(f.Name, "-"+name) && len(name) > 1 {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -25,15 +26,9 @@ available after an instance stops. With -o json, each line is a JSON object.`,
   covey logs --level error --contains timeout
   covey logs --request-id 01JD3Y3K9V6T5R0ZC8M2B1X4QF
   covey logs hello --since 10m --tail 100`,
-		Args: between(0, 1, "NAME"),
-		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			query.App = sess.appName
-			if len(args) == 1 {
-				var err error
-				if query.App, query.Function, err = sess.parseName(args[0]); err != nil {
-					return err
-				}
-			}
+		Args: between(0, 1, "NAME"), ValidArgsFunction: sess.functionNames(),
+		RunE: sess.withName(func(cmd *cobra.Command, c *client.Client, app, name string, _ []string) error {
+			query.App, query.Function = app, name
 			for line, err := range c.Logs(cmd.Context(), query) {
 				if err != nil {
 					return fmt.Errorf("read logs: %w", err)
@@ -60,21 +55,14 @@ func showLine(sess *session, line wire.LogLine) error {
 	if sess.json() {
 		return json.NewEncoder(sess.env.Stdout).Encode(line)
 	}
-	level := line.Level
-	if level == "" {
-		level = line.Stream
-	}
-	id := line.RequestID
-	if id == "" {
-		id = "-"
-	}
+	level, id := cmp.Or(line.Level, line.Stream), cmp.Or(line.RequestID, "-")
 	text := strings.ReplaceAll(line.Text, "\n", "\n  ") // indent multi-line messages such as tracebacks
 	_, err := fmt.Fprintf(sess.env.Stdout, "%s %s/%s:%d %s %s %s\n", line.Time.Local().Format("2006-01-02T15:04:05.000"),
 		line.App, line.Function, line.Version, id, level, text)
 	return err
 }
 
-// usageCommand is `covey usage`.
+// usageCommand is `covey app usage`.
 func usageCommand(sess *session) *cobra.Command {
 	var query wire.UsageQuery
 	var all, hourly bool
@@ -84,15 +72,12 @@ func usageCommand(sess *session) *cobra.Command {
 		Short: "Show resource usage and estimated cost",
 		Long: `Show the resources that each function has used, including the current hour. If you
 supply prices, Covey also estimates the cost. It warns about nodes that do not respond.`,
-		Example: `  covey usage --since 24h
-  covey usage --all -o json
-  covey usage --price-gb-second 0.0000166667 --price-million 0.20`,
+		Example: `  covey app usage --since 24h
+  covey app usage --all -o json
+  covey app usage --price-gb-second 0.0000166667 --price-million 0.20`,
 		Args: none,
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			query.App = sess.appName
-			if all {
-				query.App = ""
-			}
+			query.App = sess.appOrAll(all)
 			report, err := c.Usage(cmd.Context(), query)
 			if err != nil {
 				return fmt.Errorf("read usage: %w", err)

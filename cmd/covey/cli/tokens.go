@@ -143,9 +143,5 @@ func (g tokenCommands) createToken(cmd *cobra.Command, c *client.Client, in *tok
 	default:
 		return usagef("--kind %q must be one of api, join, aws-key", in.kind)
 	}
-	if g.json() {
-		return g.printJSON(response)
-	}
-	_, err := fmt.Fprintln(g.env.Stdout, secret)
-	return err
+	return g.printLine(response, "%s", secret)
 }

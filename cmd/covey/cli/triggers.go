@@ -18,81 +18,50 @@ import (
 // triggerCommands manage triggers, including schedules and routes.
 type triggerCommands struct{ *session }
 
-func (g triggerCommands) commands() []*cobra.Command {
-	return []*cobra.Command{g.triggerCommand(), g.scheduleCommand(), g.routeCommand()}
-}
-
-// triggerCommand is `covey trigger`.
-func (g triggerCommands) triggerCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "trigger", Short: "Manage triggers: call a function when events arrive",
-		Long: `A trigger calls a function for each event from a source, on a schedule or for an HTTP
-route. You can also declare triggers in covey.yaml, and "covey deploy" creates them.`,
-	}
-	cmd.AddCommand(g.createCommand(), g.listCommand("trigger"), g.showCommand("trigger"),
-		g.pauseCommand(true), g.pauseCommand(false), g.replayCommand(), g.deleteCommand("trigger"))
-	return cmd
-}
-
-// scheduleCommand is `covey schedule`.
-func (g triggerCommands) scheduleCommand() *cobra.Command {
-	return g.kindCommand(trigger.Lookup("schedule"), &cobra.Command{
-		Use:  "create [APP/]NAME EXPRESSION FUNCTION[:QUALIFIER]",
-		Long: "Create or replace a schedule. EXPRESSION is a cron expression, rate(5 minutes) or\nat(2026-12-24T18:00:00).",
-		Example: `  covey schedule create heartbeat 'rate(5 minutes)' ping
-  covey schedule create nightly '0 2 * * *' report --zone Europe/Berlin --no-overlap`,
-		Args: exactly(3, "NAME, EXPRESSION and FUNCTION"),
-	})
-}
-
-// routeCommand is `covey route`.
-func (g triggerCommands) routeCommand() *cobra.Command {
-	return g.kindCommand(trigger.Lookup("route"), &cobra.Command{
-		Use:  "create [APP/]NAME '[METHOD ]PATH' [FUNCTION[:QUALIFIER]]",
-		Long: "Create or replace a route. Every node serves it on its --domains, or else under /app/APP.\nA route with a static response or a bucket needs no function.",
-		Example: `  covey route create order 'GET /orders/{id}' orders --auth public
-  covey route create shop '/shop/{path*}' shop --auth public
-  covey route create docs '/{path*}' --domains docs.example.com --auth public --static-bucket docs
-  covey route create hook 'POST /github' build --webhook github --webhook-secret GITHUB_SECRET
-  covey route create robots /robots.txt --auth public --response-body 'User-agent: *'`,
-		Args: between(2, 3, "NAME, PATH and an optional FUNCTION"),
-	})
-}
-
-// kindCommand is `covey trigger` restricted to one kind. Its create command takes the
-// setting that selects the kind as the second argument.
-func (g triggerCommands) kindCommand(k trigger.Kind, create *cobra.Command) *cobra.Command {
-	flags := addSettings(create, k.Settings()[1:])
-	create.Short = "Create or replace a " + k.Name
-	create.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		flags[k.Name] = &settingFlag{texts: args[1:2]}
-		return g.putTrigger(cmd, c, flags, args[0], strings.Join(args[2:], ""))
-	})
-	cmd := &cobra.Command{Use: k.Name, Short: "Manage " + plural(k.Name) + ": " + k.Summary}
-	cmd.AddCommand(create, g.listCommand(k.Name), g.showCommand(k.Name), g.deleteCommand(k.Name))
+func (g triggerCommands) command() *cobra.Command {
+	cmd := group("trigger", "Put a function on a route, a schedule, a queue or other events",
+		g.createCommand(), g.listCommand(), g.pauseCommand(true), g.pauseCommand(false), g.replayCommand(),
+		g.resource().showCommand("Show all settings of a trigger", (*client.Client).Trigger),
+		g.resource().deleteCommand("Delete a trigger and any pending events", " and its pending events", (*client.Client).DeleteTrigger))
+	cmd.Long = `A trigger calls a function for an HTTP route, on a schedule, or for each event from a source.
+You can also declare triggers in covey.yaml, and "covey deploy" creates them.`
+	cmd.SuggestFor = []string{"route", "schedule", "cron"}
 	return cmd
 }
 
 func (g triggerCommands) createCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "create [APP/]NAME FUNCTION[:QUALIFIER]", Short: "Create or replace a trigger",
-		Long: "Create or replace a trigger. Name exactly one event source, for example with --queue.\nAny setting that you leave out gets its default. Instead of a function, the events can\ngo to queue/NAME, topic/NAME, bus/NAME or stream/NAME, or to the HTTP or SMTP server of\nconnection/NAME.",
-		Example: `  covey trigger create pack pack-order --queue orders --batch 10 --on-failure topic/lost
+		Use: "create [APP/]NAME [FUNCTION[:QUALIFIER]]", Short: "Create or replace a trigger",
+		Long: `Create or replace a trigger. Name exactly one source of events, such as --route, --schedule or
+--queue. Create a queue, a stream, a bucket or a table first. A setting that you leave out gets its default.
+
+Every node serves a route, on its --domains or else under /app/APP. It needs a token unless you
+pass --auth public. A route with a static response or a bucket needs no function.
+
+Instead of a function, events can go to queue/NAME, topic/NAME, bus/NAME or stream/NAME, or to
+the HTTP or SMTP server of connection/NAME.`,
+		Example: `  covey trigger create web hello --route 'GET /hello/{name}' --auth public
+  covey queue create orders && covey trigger create pack pack-order --queue orders
+  covey trigger create nightly report --schedule '0 2 * * *' --set zone=Europe/Berlin
+  covey trigger create hook build --route 'POST /github' --set webhook=github --set webhookSecret=KEY
+  covey trigger create docs --route '/{path*}' --domains docs.example.com --set staticBucket=docs
   covey trigger create bill invoice --bus shop --pattern '{"detail-type":["order.placed"]}'
-  covey trigger create thumbs resize --bucket photos --suffix .jpg --changes created
-  covey trigger create announce connection/chat --topic sales
-  covey trigger create to-warehouse queue/packing --topic sales
-  covey trigger create calls report --async --attempts 5`,
-		Args: exactly(2, "NAME and FUNCTION"),
+  covey trigger create thumbs resize --bucket photos --set suffix=.jpg
+  covey trigger create announce connection/chat --topic sales`,
+		Args: between(1, 2, "a NAME and a FUNCTION"),
 	}
-	flags := addSettings(cmd, trigger.AllSettings())
+	common := []string{"auth", "domains", "pattern", "batch", "attempts", "onFailure"}
+	for _, k := range trigger.Kinds() {
+		common = append(common, k.Name)
+	}
+	flags := addSettings(cmd, trigger.AllSettings(), common...)
 	for _, k := range trigger.Kinds() {
 		if k.HasSource() {
 			_ = cmd.RegisterFlagCompletionFunc(k.Name, g.sourceNames(k.Name))
 		}
 	}
 	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		return g.putTrigger(cmd, c, flags, args[0], args[1])
+		return g.putTrigger(cmd, c, flags, args[0], strings.Join(args[1:], ""))
 	})
 	return cmd
 }
@@ -160,38 +129,27 @@ func triggerText(s *wire.TriggerSpec) string {
 	return text
 }
 
-// listCommand lists all triggers, or only schedules or routes.
-func (g triggerCommands) listCommand(word string) *cobra.Command {
+func (g triggerCommands) listCommand() *cobra.Command {
 	var all bool
 	var function string
 	cmd := &cobra.Command{
-		Use: "list", Short: "List " + word + "s",
-		Example: "  covey " + word + " list\n  covey " + word + " list --function hello -o json",
+		Use: "list", Short: "List triggers",
+		Example: "  covey trigger list\n  covey trigger list --function hello -o json",
 		Args:    none,
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			app := g.appName
-			if all {
-				app = ""
-			}
-			triggers, err := c.Triggers(cmd.Context(), app, function)
+			triggers, err := c.Triggers(cmd.Context(), g.appOrAll(all), function)
 			if err != nil {
-				return fmt.Errorf("list %ss: %w", word, err)
-			}
-			found := triggers[:0]
-			for _, t := range triggers {
-				if kind, _ := eventSource(&t.TriggerSpec); word == "trigger" || word == kind.Name {
-					found = append(found, t)
-				}
+				return fmt.Errorf("list triggers: %w", err)
 			}
 			t := newTable("TRIGGER", "SOURCE", "FUNCTION", "PAUSED", "UPDATED", "LAST RUN", "NEXT RUN")
-			for _, f := range found {
+			for _, f := range triggers {
 				last, next := "", ""
 				if f.Schedule != "" {
 					last, next = cell(f.Last), cell(f.Next)
 				}
 				t.row(f.App+"/"+f.Name, fromText(&f.TriggerSpec), f.Function, f.Paused, f.Updated, last, next)
 			}
-			return g.printTable(t, found)
+			return g.printTable(t, triggers)
 		}),
 	}
 	allAppsFlag(cmd, &all)
@@ -199,16 +157,12 @@ func (g triggerCommands) listCommand(word string) *cobra.Command {
 	return cmd
 }
 
-func (g triggerCommands) showCommand(word string) *cobra.Command {
-	return g.resource(word).showCommand("Show all settings of a "+word, (*client.Client).Trigger)
-}
-
 func (g triggerCommands) pauseCommand(pause bool) *cobra.Command {
 	word, short, change := "resume", "Resume a paused trigger", (*client.Client).ResumeTrigger
 	if pause {
 		word, short, change = "pause", "Pause a trigger; events from its source are queued", (*client.Client).PauseTrigger
 	}
-	return g.resource("trigger").namedCommand(word, short, func(ctx context.Context, c *client.Client, app, name string) error {
+	return g.resource().namedCommand(word, short, func(ctx context.Context, c *client.Client, app, name string) error {
 		_, err := change(c, ctx, app, name)
 		if err == nil {
 			g.say("%sd %s/%s", word, app, name)
@@ -222,7 +176,7 @@ func (g triggerCommands) replayCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "replay [APP/]NAME", Short: "Replay retained events to a trigger",
 		Example: "  covey trigger replay bill --since 2h\n  covey trigger replay bill",
-		Args:    exactly(1, "NAME"), ValidArgsFunction: g.resource("trigger").names(),
+		Args:    exactly(1, "NAME"), ValidArgsFunction: g.resource().names(),
 		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 			if err := c.Replay(cmd.Context(), app, name, from); err != nil {
 				return fmt.Errorf("replay events to %s: %w", args[0], err)
@@ -235,14 +189,9 @@ func (g triggerCommands) replayCommand() *cobra.Command {
 	return cmd
 }
 
-func (g triggerCommands) deleteCommand(word string) *cobra.Command {
-	return g.resource(word).deleteCommand("Delete a "+word+" and any pending events", " and its pending events", (*client.Client).DeleteTrigger)
-}
-
-// resource takes the word that the command uses for a trigger.
-func (g triggerCommands) resource(word string) resourceCommands[wire.Trigger] {
+func (g triggerCommands) resource() resourceCommands[wire.Trigger] {
 	return resourceCommands[wire.Trigger]{
-		session: g.session, kind: word, example: "nightly", name: func(t wire.Trigger) string { return t.Name },
+		session: g.session, kind: "trigger", example: "nightly", name: func(t wire.Trigger) string { return t.Name },
 		list: func(c *client.Client, ctx context.Context, app string) ([]wire.Trigger, error) {
 			return c.Triggers(ctx, app, "")
 		},

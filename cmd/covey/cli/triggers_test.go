@@ -15,8 +15,8 @@ func TestPauseOutlastsReleasesAndKeepsItsBacklog(t *testing.T) {
 	s.want(ExitOK, "trigger pause old", "")
 	s.want(ExitOK, s.deploy(fmt.Sprintf(forwarder, "new", "sale"))+" --yes", "trigger new stays paused")
 	s.want(ExitOK, s.deploy(fmt.Sprintf(forwarder, "new", "refund")), "trigger new stays paused")
-	s.want(ExitOK, `topic publish money -d {"kind":"refund"}`, "")
-	s.await("events backlog", `trigger/new +1 `)
+	s.want(ExitOK, `stream publish topic/money -d {"kind":"refund"}`, "")
+	s.await("queue backlog", `trigger/new +1 `)
 	s.want(ExitOK, "rollback --app shop --no-check", "trigger new stays paused")
 	s.await("status", "triggers are paused: shop/new")
 
@@ -32,6 +32,6 @@ func TestBucketEventMatchesRulesForS3OnABus(t *testing.T) {
 	s.want(ExitOK, s.deploy(plainOther+`triggers:
   out: {bucket: photos, to: bus/all}
   rule: {bus: all, to: queue/new, pattern: {source: [aws.s3], detail-type: [Object Created]}}`), "")
-	s.want(ExitOK, "object copy "+s.dir+"/covey.yaml photos:cat", "")
+	s.want(ExitOK, "bucket copy "+s.dir+"/covey.yaml photos:cat", "")
 	s.await("queue peek new", `"key":"cat"`)
 }

@@ -81,7 +81,7 @@ func (f *functionFlags) patch(unset []string) (map[string]any, error) {
 	}
 	for _, item := range unset {
 		name, key, isEntry := strings.Cut(item, ".")
-		i := slices.IndexFunc(settings, func(s setting.Setting) bool { return s.Flag() == name || s.Name == name })
+		i := slices.IndexFunc(settings, func(s setting.Setting) bool { return s.Name == name })
 		if i < 0 || isEntry != (settings[i].Type() == "map") {
 			return nil, usagef("--unset %s: want a setting, such as timeout, or an entry, such as env.DEBUG", item)
 		}
@@ -143,9 +143,5 @@ func (g functionCommands) download(cmd *cobra.Command, c *client.Client, v *wire
 	if err := errors.Join(c.Download(cmd.Context(), v, arch, f), f.Close()); err != nil {
 		return errors.Join(err, os.Remove(path))
 	}
-	if g.json() {
-		return g.printJSON(map[string]any{"file": path, "version": v.Number})
-	}
-	_, err = fmt.Fprintln(g.env.Stdout, path)
-	return err
+	return g.printLine(map[string]any{"file": path, "version": v.Number}, "%s", path)
 }

@@ -64,7 +64,7 @@ func Open(r io.ReaderAt, size int64) (*Index, error) {
 	}
 	x := &Index{files: zr.File, buffer: make([]byte, maxLine)}
 	if json.Unmarshal([]byte(zr.Comment), &x.Info) != nil || x.Format != format || len(x.files) != buckets || !slices.Contains(sbom.Ecosystems(), x.Ecosystem) {
-		return nil, errors.New("it is not an advisory index of this build; use `covey advisories import`")
+		return nil, errors.New("it is not an advisory index of this build; use `covey advisories update`")
 	}
 	x.order = newOrder(x.Ecosystem)
 	return x, nil

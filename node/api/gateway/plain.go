@@ -33,11 +33,11 @@ func (p *Port) refuseExposed(w http.ResponseWriter, r *http.Request) bool {
 	switch header := rest.Header(r, "Authorization"); {
 	case auth.CarriesToken(header):
 		err := rest.Error(http.StatusForbidden, wire.CodeTLSRequired, "this token crossed the network unencrypted, so consider replacing it. "+
-			"Use https://; `covey ca` prints the CA certificate to trust."+otherwise)
+			"Use https://; `covey cluster ca` prints the CA certificate to trust."+otherwise)
 		rest.FailureOf(err).Write(w, rest.RequestID(r))
 	case strings.HasPrefix(header, "AWS") && strings.Contains(header, auth.KeyPrefix):
 		aws.Deny(w, r, "Covey accepts signed requests from other machines only over TLS. "+
-			"Use an https:// endpoint, and set AWS_CA_BUNDLE to a file with the output of `covey ca`."+otherwise)
+			"Use an https:// endpoint, and set AWS_CA_BUNDLE to a file with the output of `covey cluster ca`."+otherwise)
 	default:
 		return false
 	}

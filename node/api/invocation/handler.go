@@ -311,7 +311,7 @@ func (in *exchange) checkIdempotent(req *plugins.Call) error {
 		named := req.Execution != "" || rest.Header(in.r, wire.HeaderRequestID) == in.id
 		if !v.Config.GetIdempotent() && (!v.Config.GetDurable() || !named) {
 			return rest.Error(http.StatusConflict, wire.CodeNotIdempotent,
-				"the call may already have run, and the function is not deployed with --idempotent")
+				"the call may already have run, and the function is not declared idempotent")
 		}
 	}
 	return nil

@@ -42,7 +42,7 @@ func (in *exchange) runLambda(req *plugins.Call) (*plugins.Result, error) {
 		resp.Version = uint64(v.Key.Number) // for a split alias, a guess
 	}
 	if req.WantLogs {
-		resp.LogTail = []byte(resp.FunctionError.Type + "; see `covey explain " + in.id + "`\n")
+		resp.LogTail = []byte(resp.FunctionError.Type + "; see `covey invocation show " + in.id + "`\n")
 	}
 	return resp, nil
 }

@@ -24,7 +24,7 @@ func (s *Functions) advisoryRoutes() []rest.Route {
 		// Advisories describes the cluster's advisory data for each ecosystem.
 		{Method: "GET", Path: "/v1/advisories", Action: auth.Read, On: rest.OnVisible, Handle: s.getAdvisories, Out: wire.List[wire.AdvisoryData]{}},
 		// ImportAdvisories replaces the advisories of some ecosystems, and rescans aliased versions. The digests name
-		// indexes that `covey advisories import` builds and uploads to /v1/code.
+		// indexes that `covey advisories update` builds and uploads to /v1/code.
 		{
 			Method: "PATCH", Path: "/v1/advisories", Action: auth.Admin, On: rest.OnCluster, Handle: s.importAdvisories,
 			In: wire.AdvisoryImport{}, Out: wire.List[wire.AdvisoryData]{},

@@ -248,7 +248,7 @@ func (s *Triggers) replay(c *rest.Request) error {
 	}
 	txn := trigger.ReplayTxn(t, from)
 	if _, remote := state.RemoteOf(t); remote != nil {
-		return rest.BadRequest("replay is not supported for a connection; create a trigger with --start")
+		return rest.BadRequest("replay is not supported for a connection; create a trigger with --set start=all")
 	} else if txn == nil {
 		return rest.BadRequest("only topics, buses, streams, buckets and tables retain events for replay")
 	}

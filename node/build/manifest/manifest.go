@@ -130,7 +130,7 @@ func (m *Manifest) Override(flags setting.Input) error {
 	}
 	settings := m.Settings()
 	for _, s := range settings {
-		m.Durable = m.Durable || strings.HasPrefix(s.Name, "durable") && flags.Has(s) // unless --durable=false follows
+		m.Durable = m.Durable || strings.HasPrefix(s.Name, "durable") && flags.Has(s) // unless --set durable=false follows
 		if list, ok := s.Value.(*[]string); ok && flags.Has(s) {
 			*list = nil
 		}

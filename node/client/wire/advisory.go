@@ -84,7 +84,7 @@ type Vulnerability struct {
 func (v Vulnerability) String() string {
 	where, has, fix := "", "has", "no fix is known"
 	if v.Provided {
-		where = " (from covey aws-sdk)"
+		where = " (from covey runtime aws-sdk)"
 	}
 	if v.Uncertain {
 		has = "may have"

@@ -62,29 +62,30 @@ type ConsoleLink struct {
 	Expires time.Time `json:"expires"`
 }
 
-// RequestQuery selects recent HTTP requests. An empty field matches all.
+// RequestQuery selects recent calls. An empty field matches all.
 type RequestQuery struct {
 	App, Function string
-	// Status is a code such as 404, or a class such as 5xx. Path is a prefix.
+	// Status is a code such as 404, or a class such as 5xx. Path is a prefix. Either selects only HTTP requests.
 	Status, Path string
 	Since        time.Time
 	Limit        int
 }
 
-// Requests lists HTTP requests, the newest first.
+// Requests lists calls, the newest first.
 type Requests struct {
 	Items []Request `json:"items"`
 	// Missing names the nodes that did not respond. The requests that entered there are not listed.
 	Missing []string `json:"missing,omitempty"`
 }
 
-// Request is an HTTP request that a function was asked to serve.
+// Request is a recent call. Only an HTTP request has a method, a path and a status.
 type Request struct {
 	RequestID string    `json:"request_id"`
 	App       string    `json:"app"`
 	Function  string    `json:"function"`
 	Version   uint64    `json:"version"`
 	Start     time.Time `json:"start"`
+	Outcome   string    `json:"outcome"`
 	Method    string    `json:"method"`
 	// Path is what the function saw, without the query.
 	Path   string `json:"path"`

@@ -4,7 +4,7 @@
 // command.
 //
 // It computes no prices and queries no other nodes. Package node combines the committed
-// and uncommitted hours for `covey usage`.
+// and uncommitted hours for `covey app usage`.
 package usage
 
 import (

@@ -1,5 +1,5 @@
 // Package node embeds the Node.js SDK. The runtime provides it as the "covey" package,
-// so functions need not install it. `covey sdk nodejs` writes a copy for their tests.
+// so functions need not install it. `covey function sdk nodejs` writes a copy for their tests.
 package node
 
 import (

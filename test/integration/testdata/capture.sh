@@ -35,7 +35,7 @@ machine() {
 other_clients() {
 	local api=10.99.0.3:7070
 	retry run 'covey invoke hello -d "{\"name\":\"private\"}"' 'Hello, private!'
-	covey ca >ca.pem
+	covey cluster ca >ca.pem
 	retry run 'curl -sS --cacert ca.pem -H "Authorization: Bearer $TOKEN" -d "{\"name\":\"curl\"}" https://$api/v1/functions/hello/invocations' 'Hello, curl!'
 
 	machine 1

@@ -9,7 +9,7 @@ status() {
 		sleep 1
 	done
 	cat node.log
-	sudo covey nodes --data-dir $data -o json
+	sudo covey node list --data-dir $data -o json
 }
 
 # in_unit COMMAND... runs a command as the service by-hand.

@@ -1,0 +1,88 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/build/manifest"
+)
+
+const flagsHelp = `Flags override COVEY_... environment variables, which override the --config file.
+Select a cluster with covey login, or with COVEY_ADDR and COVEY_TOKEN. On a node, root
+needs neither.
+
+` + exitHelp
+
+// addHelp gives the root a help that fits a terminal of 80 by 24, and adds the topics that it mentions.
+func addHelp(root *cobra.Command, daily []*cobra.Command) {
+	flags, settings := &cobra.Command{Use: "flags", Hidden: true}, &cobra.Command{Use: "settings", Hidden: true}
+	root.AddCommand(flags, settings)
+	standard := root.HelpFunc()
+	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		switch cmd {
+		case root:
+			cmd.Print(overview(root, daily))
+		case flags:
+			cmd.Printf("Flags of every command:\n%s\n%s\n", root.PersistentFlags().FlagUsages(), flagsHelp)
+		case settings:
+			cmd.Println("These are keys of covey.yaml. On the command line, write --set KEY=VALUE, or --set KEY.NAME=VALUE for a map.")
+			printSettings(cmd, "Functions", new(manifest.Manifest).Settings())
+			printSettings(cmd, "Triggers", trigger.AllSettings())
+		default:
+			standard(cmd, args)
+		}
+	})
+}
+
+func overview(root *cobra.Command, daily []*cobra.Command) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s.\nFor a cluster to try it on, run `covey dev`.\n\n", root.Short)
+	for _, cmd := range daily {
+		fmt.Fprintf(&b, "  %-12s%s\n", cmd.Name(), cmd.Short)
+	}
+	for _, group := range root.Groups() {
+		var names []string
+		for _, cmd := range root.Commands() {
+			if cmd.GroupID == group.ID {
+				names = append(names, cmd.Name())
+			}
+		}
+		fmt.Fprintf(&b, "\n%-14s%s", group.Title+":", strings.Join(names, ", "))
+	}
+	b.WriteString("\n\n`covey COMMAND --help` has examples. `covey help settings` lists the keys of\n" +
+		"covey.yaml, and `covey help flags` the common flags and the exit codes.\n")
+	return b.String()
+}
+
+func printSettings(cmd *cobra.Command, title string, settings setting.List) {
+	cmd.Printf("\n%s:\n", title)
+	for _, s := range settings {
+		cmd.Printf("  %-18s%-10s%s\n", s.Name, s.Type(), s.Usage())
+	}
+}
+
+// completionCommand is `covey completion`.
+func completionCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "completion bash|zsh|fish|powershell", Short: "Print the completion script for a shell",
+		Example:   "  source <(covey completion bash)\n  covey completion fish > ~/.config/fish/completions/covey.fish",
+		ValidArgs: []string{"bash", "zsh", "fish", "powershell"},
+		Args:      cobra.MatchAll(exactly(1, "the name of a shell"), cobra.OnlyValidArgs),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch root, out := cmd.Root(), cmd.OutOrStdout(); args[0] {
+			case "bash":
+				return root.GenBashCompletionV2(out, true)
+			case "zsh":
+				return root.GenZshCompletion(out)
+			case "fish":
+				return root.GenFishCompletion(out, true)
+			default:
+				return root.GenPowerShellCompletionWithDesc(out)
+			}
+		},
+	}
+}

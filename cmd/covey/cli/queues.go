@@ -1,0 +1,247 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// queueCommands manage queues, with their waiting messages and dead letters.
+type queueCommands struct{ *session }
+
+func queueKinds() []string { return []string{"queue", "trigger", "async", "send", "run"} }
+
+// queueHelp documents the QUEUE argument.
+const queueHelp = `QUEUE is queue/NAME, or one that Covey keeps by itself: trigger/NAME, async/FUNCTION (asynchronous
+calls), send/FUNCTION (requests to URLs) or run/FUNCTION (failed durable executions, which a redrive
+resumes). You can leave out the kind if the name is unique.`
+
+func (g queueCommands) command() *cobra.Command {
+	own := sourceCommands{g.session, []string{"queue"}}
+	cmd := group("queue", "Manage queues, their messages and their dead letters",
+		own.createCommand(), own.listCommand(), own.showCommand(), own.deleteCommand(), own.publishCommand("send", "Send a message"),
+		g.receiveCommand(), g.backlogCommand(), g.peekCommand(), g.redriveCommand(), g.purgeCommand())
+	cmd.Long = `A queue gives each message to one consumer. To make a function the consumer, use "covey trigger create".
+
+A message that runs out of attempts or exceeds its maximum age becomes a dead letter.
+It stays with its queue until you redrive or purge it.`
+	return cmd
+}
+
+// anyQueueCommand returns a command whose only argument is a queue of any kind.
+func (g queueCommands) anyQueueCommand(verb, short string, work func(context.Context, *client.Client, origin) error) *cobra.Command {
+	return &cobra.Command{
+		Use: verb + " [APP/]QUEUE", Short: short, Long: short + ".\n\n" + queueHelp,
+		Args: exactly(1, "QUEUE"), ValidArgsFunction: g.completer(g.names),
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			q, err := g.resolve(cmd.Context(), c, args[0])
+			if err != nil {
+				return err
+			}
+			if err := work(cmd.Context(), c, q); err != nil {
+				return fmt.Errorf("%s %s: %w", verb, args[0], err)
+			}
+			return nil
+		}),
+	}
+}
+
+// resolve finds the queue that an argument names.
+func (g queueCommands) resolve(ctx context.Context, c *client.Client, arg string) (origin, error) {
+	o, err := g.parseOrigin(arg, queueKinds())
+	if err == nil && o.kind == "trigger" {
+		// A queue's trigger has no queue of its own. The caller's request reports any error.
+		if t, err := c.Trigger(ctx, o.app, o.name); err == nil && t.Queue != "" {
+			o.kind, o.name = "queue", t.Queue
+		}
+	}
+	if err != nil || o.kind != "" {
+		return o, err
+	}
+	b, err := c.Backlog(ctx, o.app)
+	if err != nil {
+		return o, fmt.Errorf("find %s: %w", arg, err)
+	}
+	var found []string
+	for _, q := range b.Queues {
+		if q.Name == o.name {
+			found = append(found, q.Kind)
+		}
+	}
+	return o.chooseKind(found, "queue")
+}
+
+func deadFlag(cmd *cobra.Command, dead *bool) {
+	cmd.Flags().BoolVar(dead, "dead", false, "select the dead letters")
+}
+
+func (g queueCommands) peekCommand() *cobra.Command {
+	var query client.BrowseQuery
+	cmd := g.anyQueueCommand("peek", "Show messages or dead letters, and why they failed", func(ctx context.Context, c *client.Client, q origin) error {
+		page, err := c.Browse(ctx, q.app, q.kind, q.name, query)
+		if err != nil {
+			return err
+		}
+		return g.showStored(page)
+	})
+	cmd.Example = "  covey queue peek orders --limit 10\n  covey queue peek trigger/pack --dead"
+	deadFlag(cmd, &query.Dead)
+	limitFlag(cmd, &query.Max, 100)
+	cmd.Flags().Uint64Var(&query.After, "after", 0, "start after this sequence number")
+	return cmd
+}
+
+// showStored prints messages with their state and failure reason.
+func (g queueCommands) showStored(page *wire.StoredEvents) error {
+	if g.json() {
+		return g.printJSON(page)
+	}
+	for i := range page.Items {
+		m := &page.Items[i]
+		more := fmt.Sprintf(" #%d %s attempt=%d", m.Seq, m.State, m.Attempt)
+		if m.Reason != "" {
+			more += " reason=" + strconv.Quote(m.Reason)
+		}
+		if err := g.printEvent(&m.Event, more); err != nil {
+			return err
+		}
+	}
+	if page.More {
+		g.say("more messages follow #%d", page.Items[len(page.Items)-1].Seq)
+	}
+	return nil
+}
+
+func (g queueCommands) redriveCommand() *cobra.Command {
+	var seqs []uint
+	cmd := g.anyQueueCommand("redrive", "Return dead letters to their queue for another try", func(ctx context.Context, c *client.Client, q origin) error {
+		n, err := c.Redrive(ctx, q.app, q.kind, q.name, numbers(seqs)...)
+		if err != nil {
+			return err
+		}
+		return g.printLine(wire.Moved{Moved: n}, "messages redriven: %d", n)
+	})
+	cmd.Example = "  covey queue redrive orders\n  covey queue redrive trigger/pack --seq 17"
+	seqFlag(cmd, &seqs)
+	return cmd
+}
+
+func (g queueCommands) purgeCommand() *cobra.Command {
+	var seqs []uint
+	var dead bool
+	cmd := g.anyQueueCommand("purge", "Delete waiting messages or dead letters", func(ctx context.Context, c *client.Client, q origin) error {
+		if !dead && q.kind != "queue" {
+			return usagef("Covey keeps this queue by itself, so you can purge only its dead letters; add --dead")
+		}
+		n, err := c.Purge(ctx, q.app, q.kind, q.name, wire.Selection{Seqs: numbers(seqs), Dead: dead})
+		if err != nil {
+			return err
+		}
+		return g.printLine(wire.Moved{Moved: n}, "messages deleted: %d", n)
+	})
+	cmd.Example = "  covey queue purge orders\n  covey queue purge trigger/pack --dead --seq 17"
+	deadFlag(cmd, &dead)
+	seqFlag(cmd, &seqs)
+	return g.destructive(cmd, "delete messages from %s")
+}
+
+func seqFlag(cmd *cobra.Command, seqs *[]uint) {
+	cmd.Flags().UintSliceVar(seqs, "seq", nil, "select only the messages with these sequence numbers")
+}
+
+func numbers(list []uint) []uint64 {
+	out := make([]uint64, len(list))
+	for i, n := range list {
+		out[i] = uint64(n)
+	}
+	return out
+}
+
+func (g queueCommands) names(ctx context.Context, c *client.Client) (names []string, _ error) {
+	b, err := c.Backlog(ctx, g.appName)
+	if err != nil {
+		return nil, err
+	}
+	for _, q := range b.Queues {
+		names = append(names, q.Kind+"/"+q.Name)
+	}
+	return names, nil
+}
+
+func (g queueCommands) backlogCommand() *cobra.Command {
+	var dead bool
+	cmd := &cobra.Command{
+		Use: "backlog", Short: "Count the waiting messages and dead letters of all queues and triggers",
+		Example: "  covey queue backlog\n  covey queue backlog --dead --app shop -o json",
+		Args:    none, SuggestFor: []string{"dlq"},
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			b, err := c.Backlog(cmd.Context(), g.appName)
+			if err != nil {
+				return fmt.Errorf("read backlog: %w", err)
+			}
+			b.Queues = slices.DeleteFunc(b.Queues, func(q wire.QueueStatus) bool { return dead && q.Dead == 0 })
+			t := newTable("QUEUE", "READY", "DELAYED", "IN FLIGHT", "DEAD", "SIZE", "OLDEST")
+			for _, q := range b.Queues {
+				t.row(q.Kind+"/"+q.Name, q.Ready, q.Delayed, q.Leased, q.Dead, size(q.Bytes), timeOrBlank(q.Oldest))
+			}
+			return g.printTable(t, b)
+		}),
+	}
+	deadFlag(cmd, &dead)
+	return cmd
+}
+
+// receiveCommand is `covey queue receive`.
+func (g queueCommands) receiveCommand() *cobra.Command {
+	in := wire.ReceiveRequest{}
+	var wait, lease time.Duration
+	var keep bool
+	var limit int
+	cmd := &cobra.Command{
+		Use: "receive [APP/]NAME", Short: "Receive and delete messages",
+		Long: `Print messages and then delete them. If printing fails, or with --no-delete, the queue
+redelivers them after the visibility timeout.`,
+		Example: "  covey queue receive orders --max-wait 20s\n  covey queue receive orders --limit 10 --no-delete -o json",
+		Args:    exactly(1, "NAME"), ValidArgsFunction: g.sourceNames("queue"),
+		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
+			in.Max = int32(min(limit, math.MaxInt32))
+			in.WaitMS, in.VisibilityTimeoutMS = max(wait.Milliseconds(), 0), max(lease.Milliseconds(), 0)
+			messages, err := c.Receive(cmd.Context(), app, name, in)
+			if err != nil {
+				return fmt.Errorf("receive from %s: %w", args[0], err)
+			}
+			if g.json() {
+				err = g.printJSON(messages)
+			} else {
+				for i := 0; i < len(messages) && err == nil; i++ {
+					err = g.printEvent(&messages[i].Event, "")
+				}
+			}
+			if err != nil || keep || len(messages) == 0 {
+				return err
+			}
+			leases := make([]wire.Settlement, len(messages))
+			for i, m := range messages {
+				leases[i] = wire.Settlement{Lease: m.Lease, Verdict: "done"}
+			}
+			if err := c.Settle(cmd.Context(), app, name, leases...); err != nil {
+				return fmt.Errorf("delete the messages (they will be redelivered): %w", err)
+			}
+			return nil
+		}),
+	}
+	f := cmd.Flags()
+	limitFlag(cmd, &limit, 1)
+	f.DurationVar(&wait, "max-wait", 0, "how long to wait for a response (if the queue is empty; at most 30s)")
+	f.DurationVar(&lease, "visibility-timeout", 0, "how long a received message stays hidden from other consumers (default the queue's setting)")
+	f.BoolVar(&keep, "no-delete", false, "leave the messages in the queue")
+	return cmd
+}
