@@ -689,7 +689,7 @@ type Origin struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty if it is unknown.
 	Project       string `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
-	Environment   string `protobuf:"bytes,2,opt,name=environment,proto3" json:"environment,omitempty"`
+	Profile       string `protobuf:"bytes,2,opt,name=profile,proto3" json:"profile,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -731,9 +731,9 @@ func (x *Origin) GetProject() string {
 	return ""
 }
 
-func (x *Origin) GetEnvironment() string {
+func (x *Origin) GetProfile() string {
 	if x != nil {
-		return x.Environment
+		return x.Profile
 	}
 	return ""
 }
@@ -878,10 +878,10 @@ const file_cluster_clusterpb_resource_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05input\x18\x02 \x01(\tR\x05input\x12\x16\n" +
 	"\x06output\x18\x03 \x01(\tR\x06output\x12\x16\n" +
-	"\x06paused\x18\x04 \x01(\bR\x06paused\"D\n" +
+	"\x06paused\x18\x04 \x01(\bR\x06paused\"<\n" +
 	"\x06Origin\x12\x18\n" +
-	"\aproject\x18\x01 \x01(\tR\aproject\x12 \n" +
-	"\venvironment\x18\x02 \x01(\tR\venvironment\"\xaf\x01\n" +
+	"\aproject\x18\x01 \x01(\tR\aproject\x12\x18\n" +
+	"\aprofile\x18\x02 \x01(\tR\aprofile\"\xaf\x01\n" +
 	"\vLiveVersion\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x121\n" +

@@ -51,8 +51,8 @@ type Source struct {
 
 // Load reads the app or the function at path, which need not have a manifest. The sources are
 // parallel to the app's functions. The path is empty for an image without files, and so may
-// environment be. A built file may get the manifest of the working directory; see isBuiltHere.
-func Load(path, environment string) (*manifest.App, []*Source, error) {
+// profile be. A built file may get the manifest of the working directory; see isBuiltHere.
+func Load(path, profile string) (*manifest.App, []*Source, error) {
 	dir, app := path, &manifest.App{Functions: []manifest.Function{{Manifest: new(manifest.Manifest)}}}
 	info, err := os.Stat(path)
 	switch {
@@ -62,7 +62,7 @@ func Load(path, environment string) (*manifest.App, []*Source, error) {
 	case !info.IsDir():
 		dir = filepath.Dir(path)
 		if name, ok := isBuiltHere(path); ok {
-			project, err := manifest.LoadApp(".", environment)
+			project, err := manifest.LoadApp(".", profile)
 			if err != nil {
 				return nil, nil, &InputError{err}
 			} else if m := project.Functions; !project.Whole && m[0].Image == "" {
@@ -73,13 +73,13 @@ func Load(path, environment string) (*manifest.App, []*Source, error) {
 			}
 		}
 	case exists(filepath.Join(path, manifest.FileName)):
-		if app, err = manifest.LoadApp(path, environment); err != nil {
+		if app, err = manifest.LoadApp(path, profile); err != nil {
 			return nil, nil, &InputError{err}
 		}
-		environment = ""
+		profile = ""
 	}
-	if environment != "" {
-		return nil, nil, inputf("--environment needs a %s, and %s has none", manifest.FileName, path)
+	if profile != "" {
+		return nil, nil, inputf("--profile needs a %s, and %s has none", manifest.FileName, path)
 	} else if !app.Whole {
 		return app, []*Source{{Path: path, Dir: dir, Manifest: app.Functions[0].Manifest}}, nil
 	}

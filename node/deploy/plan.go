@@ -125,13 +125,13 @@ func (p *planner) origin(spec *wire.AppSpec) {
 	for _, name := range slices.Sorted(maps.Keys(spec.Functions)) {
 		last = cmp.Or(last, p.last.GetOrigins()[name])
 	}
-	own := &clusterpb.Origin{Project: cmp.Or(clip(spec.Project), last.GetProject()), Environment: clip(spec.Environment)}
+	own := &clusterpb.Origin{Project: cmp.Or(clip(spec.Project), last.GetProject()), Profile: clip(spec.Profile)}
 	p.Commit.Release.Origins = map[string]*clusterpb.Origin{spec.Only: own}
 	if last == nil || len(p.Steps) == 0 {
 		return
 	}
 	texts := func(o *clusterpb.Origin) map[string]string {
-		return map[string]string{"project": cmp.Or(o.GetProject(), own.GetProject()), "environment": cmp.Or(o.GetEnvironment(), "(none)")}
+		return map[string]string{"project": cmp.Or(o.GetProject(), own.GetProject()), "profile": cmp.Or(o.GetProfile(), "(none)")}
 	}
 	if changes := diff(texts(last), texts(own)); len(changes) > 0 {
 		p.step(wire.PlanStep{

@@ -219,7 +219,7 @@ func TestDeployAsksBeforeItOverwrites(t *testing.T) {
 		}, ""},
 		"a deleted trigger": {func(s *shop, _ *wire.AppSpec) { s.deleteTrigger("bill") }, "the deletion of trigger bill"},
 		"another project":   {func(_ *shop, next *wire.AppSpec) { next.Project = "acme/blog" }, "another project"},
-		"an environment":    {func(_ *shop, next *wire.AppSpec) { next.Environment = "staging" }, "another environment"},
+		"a profile":         {func(_ *shop, next *wire.AppSpec) { next.Profile = "staging" }, "another profile"},
 	} {
 		s, first, next := newShop(t), appFile(1, 1, triggerSpecs{"bill": bill}), appFile(2, 1, triggerSpecs{"bill": bill})
 		first.Project, next.Project = "acme/shop", "acme/shop"

@@ -29,7 +29,7 @@ func TestIntegrationReleases(t *testing.T) {
 	testenv.Program(t, "/usr/bin/python3")
 	testenv.Program(t, "/usr/bin/node")
 	c := newCluster(t, 3)
-	t.Run("shop", c.sellsInTwoEnvironments)
+	t.Run("shop", c.sellsInTwoProfiles)
 	t.Run("under load", c.releasesUnderLoad)
 	c.awaitHealthy(3, formTime)
 	t.Run("previews", c.previewsStayUnderTheirPrefix)
@@ -49,11 +49,11 @@ func (n *node) request(ctx context.Context, method, path, body string) (int, str
 	return resp.StatusCode, strings.TrimSpace(string(text))
 }
 
-func (c *cluster) sellsInTwoEnvironments(t *testing.T) {
+func (c *cluster) sellsInTwoProfiles(t *testing.T) {
 	const shop = "../../plugins/examples/shop"
 	o := operator{t, c.nodes[0].dir}
 	o.expect(false, "covey secret set shop/SIGNING_KEY", "deploy %s", shop)
-	for app, env := range map[string][2]string{"shop": {"", "EUR"}, "shop-staging": {"--environment staging", "XTS"}} {
+	for app, env := range map[string][2]string{"shop": {"", "EUR"}, "shop-staging": {"--profile staging", "XTS"}} {
 		o.do("secret set %s/SIGNING_KEY --from-file %s/key", app, folder(t, "key", "quail"))
 		o.expect(true, app+": release 1 is live", "deploy %s %s", shop, env[0])
 		var order struct{ ID string }
@@ -159,16 +159,16 @@ functions: {}
 sources: {queue/copies: {}}
 connections: {bus: {url: "nats+tls://ann@`+bus.addr+`", passwordSecret: GOOD, serverCA: ca.pem}}
 triggers: {copy: {jetstream: bus/ORDERS, to: queue/copies}}
-environments:
+profiles:
   named: {triggers: {copy: {group: mine}}}
   moved: {connections: {bus: {url: "nats+tls://ann@`+bus.addr+`/"}}}
   bare: {connections: null, triggers: null}
 `)
 	shell(o.t, `cp "$1/ca.pem" "$2"`, bus.dir, dir)
 	o.do("deploy %s", dir)
-	o.expect(false, "trigger/copy has not processed", "deploy %s --environment named", dir)
-	o.expect(false, "the positions of trigger/copy", "deploy %s --environment moved", dir)
-	o.do("deploy %s --environment bare --yes", dir)
+	o.expect(false, "trigger/copy has not processed", "deploy %s --profile named", dir)
+	o.expect(false, "the positions of trigger/copy", "deploy %s --profile moved", dir)
+	o.do("deploy %s --profile bare --yes", dir)
 	o.do("rollback --app filed")
 	o.expect(true, "bus/ORDERS", "trigger list --app filed")
 	o.do("app delete filed --yes")

@@ -26,7 +26,7 @@ func appless(cmd *cobra.Command) *cobra.Command {
 
 // chooseAppHere chooses the app for a command that reads no file itself.
 func (s *session) chooseAppHere(cmd *cobra.Command, args []string) error {
-	readsFile := cmd.Flags().Lookup("environment") != nil
+	readsFile := cmd.Flags().Lookup("profile") != nil
 	onlyHelps := cmd.HasSubCommands() || cmd.Hidden || cmd.Name() == "help"
 	if readsFile || onlyHelps || cmd.Annotations[applessMark] != "" {
 		return nil
@@ -69,7 +69,7 @@ func (s *session) chooseAppOf(cmd *cobra.Command, path string, file *manifest.Ap
 	if dir := appThatLists(path); dir != "" && !file.Whole && !cmd.Flags().Changed("app") {
 		return usagef("%s lists %s as a function of its app; run `covey deploy %s`, or pass --app for a separate copy", filepath.Join(dir, manifest.FileName), path, dir)
 	}
-	if file.Whole || file.Name != "" || flagGiven(cmd, "environment") {
+	if file.Whole || file.Name != "" || flagGiven(cmd, "profile") {
 		return s.chooseApp(cmd, file)
 	} else if err := s.chooseApp(cmd, file); err != nil {
 		return err
@@ -91,13 +91,13 @@ func appThatLists(folder string) string {
 	return dir
 }
 
-// chooseAppIn chooses the app that the nearest file has in an environment, which may be empty.
-func (s *session) chooseAppIn(cmd *cobra.Command, environment string) error {
-	if environment == "" {
+// chooseAppIn chooses the app that the nearest file has in a profile, which may be empty.
+func (s *session) chooseAppIn(cmd *cobra.Command, profile string) error {
+	if profile == "" {
 		return s.chooseNearestApp(cmd, ".")
 	}
 	dir, _, _ := manifest.Nearest(".") // load reports its mistakes
-	file, _, err := new(functionFlags).load(cmp.Or(dir, "."), environment)
+	file, _, err := new(functionFlags).load(cmp.Or(dir, "."), profile)
 	if err != nil {
 		return err
 	}
@@ -120,10 +120,10 @@ func (s *session) chooseApp(cmd *cobra.Command, file *manifest.App) error {
 		for _, by := range slices.Sorted(maps.Keys(names)) {
 			parts = append(parts, by+" names app "+names[by])
 		}
-		return usagef("%s; keep one of them, or set app under environments in %s and pass --environment", strings.Join(parts, ", but "), manifest.FileName)
+		return usagef("%s; keep one of them, or set app under profiles in %s and pass --profile", strings.Join(parts, ", but "), manifest.FileName)
 	}
-	if len(names) == 0 && flagGiven(cmd, "environment") {
-		return usagef("this environment names no app; pass --app, or set app in it")
+	if len(names) == 0 && flagGiven(cmd, "profile") {
+		return usagef("this profile names no app; pass --app, or set app in it")
 	}
 	// The environment and the config file do not count, because they apply to every project.
 	if file.Whole && file.Name == "" && !cmd.Flags().Changed("app") {

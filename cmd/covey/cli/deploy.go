@@ -28,17 +28,17 @@ import (
 
 // deployFlags holds the flags of `covey deploy`.
 type deployFlags struct {
-	function    functionFlags
-	platforms   []string
-	registry    pull.Options
-	keepLive    bool
-	noCheck     bool
-	prune       bool
-	dryRun      bool
-	force       bool
-	environment *string
-	confirm     func(format string, args ...any) error
-	failOn      string
+	function  functionFlags
+	platforms []string
+	registry  pull.Options
+	keepLive  bool
+	noCheck   bool
+	prune     bool
+	dryRun    bool
+	force     bool
+	profile   *string
+	confirm   func(format string, args ...any) error
+	failOn    string
 }
 
 // deployCommand is `covey deploy`. Its flags cannot be set in the environment, because
@@ -58,7 +58,7 @@ A covey.yaml with the key "functions" describes a whole app, which its key "app"
 must name. The deploy removes the functions and triggers that the file lacks, and asks
 before it deletes any data. It never deletes a queue, a table or another source.
 It also asks before it overwrites a canary, a change made by hand, or a deploy from another
-project or environment.
+project or profile.
 For one function, it only lists the function's other triggers; --prune deletes them.
 
 PATH is a directory or a single file: an executable, a .wasm module, a .py, .js or .ts
@@ -79,7 +79,7 @@ use covey function update.
 Covey first starts one instance of a new version. If that fails, nothing is deployed. Before
 the traffic moves, it starts as many as the current version is using, where memory allows.`,
 		Example: `  covey deploy                                # the app in ./covey.yaml
-  covey deploy --environment staging --dry-run
+  covey deploy --profile staging --dry-run
   covey deploy ./resize                       # settings come from ./resize/covey.yaml
   covey deploy hello ./hello
   covey deploy shop/resize ./resize --memory 512MiB --timeout 1m --max-instances 8 --set idempotent=true
@@ -97,7 +97,7 @@ the traffic moves, it starts as many as the current version is using, where memo
 	d.function.register(cmd, new(manifest.Manifest).Settings())
 	versionFlags(cmd, &d.keepLive, &d.noCheck)
 	failOnFlag(cmd, &d.failOn)
-	d.environment, d.confirm = environmentFlag(cmd), sess.confirmation(cmd)
+	d.profile, d.confirm = profileFlag(cmd), sess.confirmation(cmd)
 	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "print the plan, and change nothing")
 	cmd.Flags().BoolVar(&d.force, "redeploy", false, "create new versions even of unchanged functions")
 	cmd.Flags().BoolVar(&d.prune, "prune", false, "delete the function's triggers that are not in covey.yaml")
@@ -114,8 +114,8 @@ func orHere(args []string) []string {
 	return args
 }
 
-func environmentFlag(cmd *cobra.Command) *string {
-	return cmd.Flags().String("environment", "", "apply the overrides under this name in the environments of covey.yaml")
+func profileFlag(cmd *cobra.Command) *string {
+	return cmd.Flags().String("profile", "", "apply the overrides under this name in the profiles of covey.yaml")
 }
 
 func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) error {
@@ -128,7 +128,7 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 	r := &release{session: sess, deployFlags: d}
 	defer r.close()
 	var err error
-	if r.file, r.sources, err = d.function.load(args[len(args)-1], *d.environment); err != nil {
+	if r.file, r.sources, err = d.function.load(args[len(args)-1], *d.profile); err != nil {
 		return err
 	} else if r.app, err = nameOf(sess, cmd, args, r.file); err != nil {
 		return err
@@ -144,7 +144,7 @@ func (r *release) deploy(ctx context.Context) error {
 	if err := r.buildWithRuntimes(ctx); err != nil {
 		return err
 	}
-	if r.spec.Environment, r.spec.Migration = *r.environment, r.file.Migration; len(r.sources) > 0 {
+	if r.spec.Profile, r.spec.Migration = *r.profile, r.file.Migration; len(r.sources) > 0 {
 		r.spec.Project = gitProject(ctx, r.sources[0].Dir)
 	}
 	if err := r.compare(ctx); err != nil {
@@ -294,8 +294,8 @@ func (f *functionFlags) register(cmd *cobra.Command, settings setting.List) {
 }
 
 // load reads the app or the function at path, and applies the flags to a function's manifest.
-func (f *functionFlags) load(path, environment string) (*manifest.App, []*build.Source, error) {
-	file, sources, err := build.Load(path, environment)
+func (f *functionFlags) load(path, profile string) (*manifest.App, []*build.Source, error) {
+	file, sources, err := build.Load(path, profile)
 	if err != nil {
 		return nil, nil, inputError(err)
 	} else if !file.Whole {
@@ -303,7 +303,7 @@ func (f *functionFlags) load(path, environment string) (*manifest.App, []*build.
 	}
 	for _, s := range new(manifest.Manifest).Settings() {
 		if f.settings.Has(s) || f.envFile != "" && s.Name == "env" {
-			return nil, nil, usagef("%s applies to one function, but %s describes an app; set it under defaults, or in an environment", f.settings.Spell(s), manifest.FileName)
+			return nil, nil, usagef("%s applies to one function, but %s describes an app; set it under defaults, or in a profile", f.settings.Spell(s), manifest.FileName)
 		}
 	}
 	return file, sources, nil

@@ -103,21 +103,21 @@ With a function, move only its alias. Its triggers stay as they are.
 Another rollback goes further back. Without --to, none returns to what was rolled back before.`,
 		Example: `  covey rollback hello
   covey rollback --app shop
-  covey rollback --environment staging --to 12 --dry-run
+  covey rollback --profile staging --to 12 --dry-run
   covey rollback hello --to 2`,
 		Args: between(0, 1, "at most a FUNCTION"),
 	}
-	environment := environmentFlag(cmd)
+	profile := profileFlag(cmd)
 	cmd.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		if err := sess.chooseAppIn(cmd, *environment); err != nil && !namesApp(args) {
+		if err := sess.chooseAppIn(cmd, *profile); err != nil && !namesApp(args) {
 			return err
 		}
 		if len(args) == 0 && alias != "" {
 			return usagef("--alias needs a function")
 		} else if len(args) == 0 {
 			return rollbackApp(sess, cmd, c, in)
-		} else if in.DryRun || in.NoCheck || *environment != "" {
-			return usagef("--dry-run, --no-check and --environment apply to an app, so leave out the function")
+		} else if in.DryRun || in.NoCheck || *profile != "" {
+			return usagef("--dry-run, --no-check and --profile apply to an app, so leave out the function")
 		}
 		app, name, err := sess.parseName(args[0])
 		if err != nil {

@@ -35,14 +35,14 @@ import (
 
 // runFlags holds the flags of `covey run`.
 type runFlags struct {
-	awsSDK      bool
-	function    functionFlags
-	event       payloadFlags
-	once        bool
-	port        uint16
-	debug       bool
-	proxy       string
-	environment *string
+	awsSDK   bool
+	function functionFlags
+	event    payloadFlags
+	once     bool
+	port     uint16
+	debug    bool
+	proxy    string
+	profile  *string
 }
 
 // runCommand is `covey run`.
@@ -79,7 +79,7 @@ input, prints the response and exits. Exit code 8 means that the function failed
 	f.BoolVar(&l.once, "once", false, "print one result and exit")
 	l.event.register(cmd)
 	proxyFlag(f, &l.proxy)
-	l.environment = environmentFlag(cmd)
+	l.profile = profileFlag(cmd)
 	f.Uint16Var(&l.port, "port", 0, "loopback port to listen on (default any free port)")
 	f.BoolVar(&l.awsSDK, "aws-sdk", false, "provide AWS's SDKs, as covey runtime aws-sdk install does in a cluster")
 	f.BoolVar(&l.debug, "debug", false, "show debug logs of the local node")
@@ -89,11 +89,11 @@ input, prints the response and exits. Exit code 8 means that the function failed
 // localFunction is a function under development, or a whole app if it has no name.
 type localFunction struct {
 	*session
-	flags             *functionFlags
-	path, environment string
-	app, name         string
-	once              bool
-	runner            *localrun.Runner
+	flags         *functionFlags
+	path, profile string
+	app, name     string
+	once          bool
+	runner        *localrun.Runner
 
 	// builds means that the function has a build command, which may write to the source
 	// directory.
@@ -166,11 +166,11 @@ func runLocal(sess *session, cmd *cobra.Command, l *runFlags, paths []string) (e
 func (l *runFlags) functions(sess *session, cmd *cobra.Command, paths []string) (all []*localFunction, err error) {
 	flags := &l.function
 	for _, path := range paths {
-		file, _, err := flags.load(path, *l.environment)
+		file, _, err := flags.load(path, *l.profile)
 		if err != nil {
 			return nil, err
 		}
-		w := &localFunction{session: sess, flags: flags, path: path, environment: *l.environment, once: l.once, app: sess.appName, followed: map[string]bool{}}
+		w := &localFunction{session: sess, flags: flags, path: path, profile: *l.profile, once: l.once, app: sess.appName, followed: map[string]bool{}}
 		if file.Name != "" && !cmd.Flags().Changed("app") {
 			w.app = file.Name
 		}
@@ -230,7 +230,7 @@ func (f *localFunction) start(ctx context.Context, watchers *errgroup.Group) err
 func (f *localFunction) update(ctx context.Context) (err error) {
 	r := &release{session: f.session, deployFlags: &deployFlags{noCheck: f.once, prune: true}, c: f.runner.Client, app: f.app}
 	defer r.close()
-	if r.file, r.sources, err = f.flags.load(f.path, f.environment); err != nil {
+	if r.file, r.sources, err = f.flags.load(f.path, f.profile); err != nil {
 		return err
 	}
 	f.builds = false

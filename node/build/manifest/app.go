@@ -22,7 +22,7 @@ import (
 // maxDepth bounds the merging of mappings, which YAML's aliases can nest endlessly.
 const maxDepth = 8
 
-// App is the content of a covey.yaml, in one environment.
+// App is the content of a covey.yaml, in one profile.
 type App struct {
 	// Name is empty if the file names no app.
 	Name string
@@ -46,31 +46,31 @@ type Function struct {
 	Dir string
 }
 
-// LoadApp reads the covey.yaml in dir, and those in its functions' folders. environment may be
+// LoadApp reads the covey.yaml in dir, and those in its functions' folders. profile may be
 // empty. For an invalid file, the error joins one *Problem per mistake.
-func LoadApp(dir, environment string) (*App, error) {
+func LoadApp(dir, profile string) (*App, error) {
 	path := filepath.Join(dir, FileName)
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("read manifest: %w", err)
 	}
-	return ParseApp(path, text, environment)
+	return ParseApp(path, text, profile)
 }
 
 // ParseApp is [LoadApp] for the text of the file at path.
-func ParseApp(path string, text []byte, environment string) (*App, error) {
+func ParseApp(path string, text []byte, profile string) (*App, error) {
 	p := &parser{file: path, files: map[*yaml.Node]string{}}
 	top, err := p.document(path, text)
 	if err != nil {
 		return nil, err
 	}
 	a, dir := new(App), filepath.Dir(path)
-	top, known := p.inEnvironment(top, environment)
-	if environment != "" && !slices.Contains(known, environment) {
-		return nil, &Problem{File: path, Text: fmt.Sprintf("there is no environment %q%s; add it under environments", environment, setting.Suggest(environment, known))}
+	top, known := p.inProfile(top, profile)
+	if profile != "" && !slices.Contains(known, profile) {
+		return nil, &Problem{File: path, Text: fmt.Sprintf("there is no profile %q%s; add it under profiles", profile, setting.Suggest(profile, known))}
 	}
 	if a.Whole = valueOf(top, "functions") != nil; a.Whole {
-		p.app(a, top, dir, environment)
+		p.app(a, top, dir, profile)
 	} else {
 		a.Functions = []Function{{p.function(top, ""), dir}}
 		a.Name = a.Functions[0].App
@@ -105,17 +105,17 @@ func Nearest(dir string) (found, app string, err error) {
 	return "", "", nil
 }
 
-// inEnvironment returns a file's top with the overrides of an environment, and the names of all.
-func (p *parser) inEnvironment(top *yaml.Node, environment string) (_ *yaml.Node, known []string) {
-	all := valueOf(top, "environments")
+// inProfile returns a file's top with the overrides of a profile, and the names of all.
+func (p *parser) inProfile(top *yaml.Node, profile string) (_ *yaml.Node, known []string) {
+	all := valueOf(top, "profiles")
 	if all == nil {
 		return top, nil
 	}
-	top = p.without(top, "environments")
-	p.mapping(all, "environments", func(key, value *yaml.Node) {
+	top = p.without(top, "profiles")
+	p.mapping(all, "profiles", func(key, value *yaml.Node) {
 		if known = append(known, key.Value); value.Kind != yaml.MappingNode {
-			p.bad(value, "environment %s must be a mapping of the values to override; write {} for none", key.Value)
-		} else if key.Value == environment {
+			p.bad(value, "profile %s must be a mapping of the values to override; write {} for none", key.Value)
+		} else if key.Value == profile {
 			if functions := valueOf(top, "functions"); functions != nil { // an override may add to a folder's file
 				top = p.merge(top, mappingOf(functions, "functions", p.withFolders(functions)), 0)
 			}
@@ -137,7 +137,7 @@ func (p *parser) withFolders(functions *yaml.Node) *yaml.Node {
 }
 
 // app reads the file of a whole app.
-func (p *parser) app(a *App, top *yaml.Node, dir, environment string) {
+func (p *parser) app(a *App, top *yaml.Node, dir, profile string) {
 	keys, _ := p.section(top, "", a.settings(), "defaults", "functions", "sources", "triggers", "connections")
 	defaults := cmp.Or(keys["defaults"], &yaml.Node{Kind: yaml.MappingNode})
 	p.mapping(defaults, "defaults", func(key, _ *yaml.Node) {
@@ -173,7 +173,7 @@ func (p *parser) app(a *App, top *yaml.Node, dir, environment string) {
 		p.mapping(p.withFolders(n), "functions", func(key, value *yaml.Node) {
 			if err := checkName(key.Value); err != nil {
 				p.bad(key, "functions: %v", err)
-			} else if f := p.member(key, value, defaults, dir, environment); f.Manifest != nil {
+			} else if f := p.member(key, value, defaults, dir, profile); f.Manifest != nil {
 				claim(f.Manifest, key, "function "+key.Value)
 				a.Functions = append(a.Functions, f)
 			}
@@ -191,7 +191,7 @@ func (p *parser) app(a *App, top *yaml.Node, dir, environment string) {
 }
 
 // member reads a function of an app. Its own keys override its folder's file, which overrides the defaults.
-func (p *parser) member(key, n, defaults *yaml.Node, dir, environment string) Function {
+func (p *parser) member(key, n, defaults *yaml.Node, dir, profile string) Function {
 	if folder := valueOf(n, "folder"); folder != nil {
 		err := checkString(folder)
 		if err == nil {
@@ -202,7 +202,7 @@ func (p *parser) member(key, n, defaults *yaml.Node, dir, environment string) Fu
 			return Function{}
 		}
 		dir, n = filepath.Join(dir, filepath.FromSlash(folder.Value)), p.without(n, "folder")
-		own, err := p.folder(dir, environment)
+		own, err := p.folder(dir, profile)
 		if problem, ok := errors.AsType[*Problem](err); ok {
 			p.problems = append(p.problems, problem)
 			return Function{}
@@ -218,7 +218,7 @@ func (p *parser) member(key, n, defaults *yaml.Node, dir, environment string) Fu
 }
 
 // folder returns the top of the file in a function's folder, which need not have one.
-func (p *parser) folder(dir, environment string) (*yaml.Node, error) {
+func (p *parser) folder(dir, profile string) (*yaml.Node, error) {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return nil, fmt.Errorf("there is no folder %s; for a single file, use code", dir)
 	}
@@ -228,7 +228,7 @@ func (p *parser) folder(dir, environment string) (*yaml.Node, error) {
 	}
 	top, err := p.document(filepath.Join(dir, FileName), text)
 	if err == nil {
-		top, _ = p.inEnvironment(top, environment)
+		top, _ = p.inProfile(top, profile)
 	}
 	return top, err
 }

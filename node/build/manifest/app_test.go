@@ -22,7 +22,7 @@ functions:
   worker: worker
 triggers:
   copy: {topic: sales, to: queue/orders}
-environments:
+profiles:
   staging:
     app: shop-staging
     domains: [staging.example.com]
@@ -38,11 +38,11 @@ func TestNearerSettingsOverrideFartherOnes(t *testing.T) {
 	if err := os.CopyFS(dir, fstest.MapFS{"worker/covey.yaml": {Data: []byte("timeout: 1m\nenv: {B: folder, C: folder}\ntriggers: {nightly: {schedule: '@daily'}}")}}); err != nil {
 		t.Fatal(err)
 	}
-	for environment, want := range map[string]string{
+	for profile, want := range map[string]string{
 		"":        "shop 128 60000 map[A:default B:folder C:folder] private [shop.example.com] 3 2",
 		"staging": "shop-staging 64 60000 map[A:default B:folder] public [staging.example.com] 2 1",
 	} {
-		app, err := ParseApp(filepath.Join(dir, FileName), []byte(appFile), environment)
+		app, err := ParseApp(filepath.Join(dir, FileName), []byte(appFile), profile)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -50,7 +50,7 @@ func TestNearerSettingsOverrideFartherOnes(t *testing.T) {
 		worker, page := spec.Functions["worker"], spec.Triggers["page"]
 		got := fmt.Sprintln(app.Name, spec.Functions["api"].MemoryBytes>>20, worker.TimeoutMS, worker.Env, page.Auth, page.Domains, len(spec.Triggers), len(spec.Connections))
 		if err != nil || strings.TrimSpace(got) != want {
-			t.Errorf("environment %q: got %s, %v; want %s", environment, got, err, want)
+			t.Errorf("profile %q: got %s, %v; want %s", profile, got, err, want)
 		}
 	}
 }
@@ -64,17 +64,17 @@ func TestSchemaAndParserAgreeOnApps(t *testing.T) {
 	}
 	for text, valid := range map[string]bool{
 		strings.Replace(appFile, "{env: {C: null}, triggers: {nightly: null}}", "null", 1): true,
-		"environments: {staging: {memory: 1GiB}}":                                          true,
-		"environments: {staging: {memroy: 1GiB}}":                                          false,
+		"profiles: {staging: {memory: 1GiB}}":                                              true,
+		"profiles: {staging: {memroy: 1GiB}}":                                              false,
 		"memory: 1GiB\nfunctions: {}":                                                      false,
 		"functions: {a: {memory: lots}}":                                                   false,
 		"functions: {a: {to: b}}":                                                          false,
 		"functions: {a: {}}\ndefaults: {folder: worker}":                                   false,
 		"functions: {}\nconnections: {db: {uri: x}}":                                       false,
-		"functions: {}\nenvironments: {staging: {functions: {a: {memroy: 1GiB}}}}":         false,
+		"functions: {}\nprofiles: {staging: {functions: {a: {memroy: 1GiB}}}}":             false,
 	} {
-		environment := map[bool]string{true: "staging"}[strings.Contains(text, "staging")]
-		_, parsed := ParseApp(filepath.Join(dir, FileName), []byte(text), environment)
+		profile := map[bool]string{true: "staging"}[strings.Contains(text, "staging")]
+		_, parsed := ParseApp(filepath.Join(dir, FileName), []byte(text), profile)
 		if checked := schema.Validate(document(t, text)); (parsed == nil) != valid || (checked == nil) != valid {
 			t.Errorf("%s\nparser: %v\nschema: %v", text, parsed, checked)
 		}

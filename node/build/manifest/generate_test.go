@@ -17,16 +17,16 @@ import (
 )
 
 const (
-	provisionedHelp  = "Instances to keep warm: a number, or a list of windows for certain times of the week."
-	durableHelp      = "Runs every call as a durable execution, which can wait for days: true, or a mapping of settings."
-	triggersHelp     = "The function's triggers, by name. `covey deploy` creates them and any missing sources that they refer to."
-	permissionsHelp  = "What the function may do, as lines of KIND/NAME: ACTIONS. Without the list, it may use all of its app."
-	sourcesHelp      = "Settings of event sources, keyed by KIND/NAME. The file of one function changes only the settings that it gives. In an app's file, the others get their defaults."
-	functionsHelp    = "The app's functions, by name. Each has the keys of a function, or is only the path of its folder."
-	appTriggersHelp  = "Triggers that name their recipient with `to`. They have the same keys as a function's."
-	connectionsHelp  = "Connections to Kafka, NATS and PostgreSQL, by name. One without a URL, written {}, must already exist."
-	environmentsHelp = "Overrides that --environment NAME selects. Mappings are merged by key, null removes a key, and all else is replaced."
-	sourceName       = "[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?$"
+	provisionedHelp = "Instances to keep warm: a number, or a list of windows for certain times of the week."
+	durableHelp     = "Runs every call as a durable execution, which can wait for days: true, or a mapping of settings."
+	triggersHelp    = "The function's triggers, by name. `covey deploy` creates them and any missing sources that they refer to."
+	permissionsHelp = "What the function may do, as lines of KIND/NAME: ACTIONS. Without the list, it may use all of its app."
+	sourcesHelp     = "Settings of event sources, keyed by KIND/NAME. The file of one function changes only the settings that it gives. In an app's file, the others get their defaults."
+	functionsHelp   = "The app's functions, by name. Each has the keys of a function, or is only the path of its folder."
+	appTriggersHelp = "Triggers that name their recipient with `to`. They have the same keys as a function's."
+	connectionsHelp = "Connections to Kafka, NATS and PostgreSQL, by name. One without a URL, written {}, must already exist."
+	profilesHelp    = "Overrides that --profile NAME selects. Mappings are merged by key, null removes a key, and all else is replaced."
+	sourceName      = "[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?$"
 )
 
 type schema = setting.Schema
@@ -50,7 +50,7 @@ func objectSchema(settings setting.List, keywords schema) schema {
 }
 
 // nullable returns a schema that also accepts null for each key of a mapping, and requires none,
-// as the overrides of an environment do.
+// as the overrides of a profile do.
 func nullable(s schema) schema {
 	out := schema{}
 	for keyword, v := range s {
@@ -114,7 +114,7 @@ func fileSchema() schema {
 		"if": schema{"type": []string{"string", "null"}}, "else": with("functionOverride", schema{"folder": folder}),
 	}}
 	top := func(name string) schema {
-		return with(name, schema{"environments": schema{"description": environmentsHelp, "type": "object", "additionalProperties": with(name+"Override", schema{})}})
+		return with(name, schema{"profiles": schema{"description": profilesHelp, "type": "object", "additionalProperties": with(name+"Override", schema{})}})
 	}
 	return schema{
 		"$schema":  "https://json-schema.org/draft/2020-12/schema",
@@ -212,7 +212,7 @@ func TestGeneratedReference(t *testing.T) {
 	section("### functions", functionsHelp+" `defaults` has the keys that they share. A function also accepts:", setting.List{folderSetting()})
 	section("### The app's triggers", appTriggersHelp, setting.List{targetSetting(new(string))})
 	section("### connections", connectionsHelp, connectionSettings(new(wire.ConnectionSpec)))
-	b.WriteString("\n## environments\n\n" + environmentsHelp + "\n")
+	b.WriteString("\n## profiles\n\n" + profilesHelp + "\n")
 	section("## Function", "These keys are at the top level of a function's file. Without `runtime`, Covey detects it from the files.", new(Manifest).Settings())
 	b.WriteString("\n## permissions\n\n" + permissionsHelp + " See [permissions](../guides/permissions.md).\n")
 	section("## durable", durableHelp+" See [durable functions](../guides/durable-functions.md).", new(Manifest).durableSettings())

@@ -22,10 +22,10 @@ type AppSpec struct {
 	FailOn string `json:"fail_on,omitempty"`
 	// Migration names a job. If the plan has a step for it, the client runs it before it stages the other functions.
 	Migration string `json:"migration,omitempty"`
-	// Project and Environment say where the description comes from. A release from other ones than the
+	// Project and Profile say where the description comes from. A release from other ones than the
 	// last needs a confirmation. An empty project is unknown, and matches any.
-	Project     string `json:"project,omitempty"`
-	Environment string `json:"environment,omitempty"`
+	Project string `json:"project,omitempty"`
+	Profile string `json:"profile,omitempty"`
 }
 
 // AppFunction is a function of an [AppSpec].

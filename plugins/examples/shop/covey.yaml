@@ -46,7 +46,7 @@ functions:
 triggers:
   bookkeeping: {topic: sales, to: stream/ledger}
 
-environments:
+profiles:
   staging:
     app: shop-staging
     sources: {stream/ledger: {retention: 24h}}
