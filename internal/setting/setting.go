@@ -93,6 +93,15 @@ func (b Bytes) String() string {
 	return strconv.FormatUint(uint64(b), 10) + unit
 }
 
+// Rounded formats b for people, with one decimal at most: 1.5 MiB.
+func (b Bytes) Rounded() string {
+	value, units := float64(b), []string{"B", "KiB", "MiB", "GiB", "TiB"}
+	for value >= 1024 && len(units) > 1 {
+		value, units = value/1024, units[1:]
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + " " + units[0]
+}
+
 // JSON is a JSON document, stored without white space.
 type JSON string
 

@@ -3701,9 +3701,6 @@ components:
           additionalProperties: {$ref: '#/components/schemas/ConnectionSpec'}
           description: '`connections` defines those to Kafka, NATS and PostgreSQL. One without a URL only has to exist.'
           type: object
-        environment:
-          description: '`project` and `environment` say where the description comes from. A release from other ones than the last needs a confirmation. An empty project is unknown, and matches any.'
-          type: string
         fail_on:
           description: '`fail_on` is a threshold as in AdvisoryPolicy, for the functions that get no new version.'
           type: string
@@ -3715,8 +3712,11 @@ components:
         only:
           description: '`only` limits the release to one function, its triggers and the sources that they use.'
           type: string
+        profile:
+          description: '`project` and `profile` say where the description comes from. A release from other ones than the last needs a confirmation. An empty project is unknown, and matches any.'
+          type: string
         project:
-          description: '`project` and `environment` say where the description comes from. A release from other ones than the last needs a confirmation. An empty project is unknown, and matches any.'
+          description: '`project` and `profile` say where the description comes from. A release from other ones than the last needs a confirmation. An empty project is unknown, and matches any.'
           type: string
         prune: {description: '`prune` removes that function''s other triggers.', type: boolean}
         secrets:
@@ -5241,9 +5241,6 @@ components:
           additionalProperties: {$ref: '#/components/schemas/ConnectionSpec'}
           description: '`connections` defines those to Kafka, NATS and PostgreSQL. One without a URL only has to exist.'
           type: object
-        environment:
-          description: '`project` and `environment` say where the description comes from. A release from other ones than the last needs a confirmation. An empty project is unknown, and matches any.'
-          type: string
         fail_on:
           description: '`fail_on` is a threshold as in AdvisoryPolicy, for the functions that get no new version.'
           type: string
@@ -5258,8 +5255,11 @@ components:
         only:
           description: '`only` limits the release to one function, its triggers and the sources that they use.'
           type: string
+        profile:
+          description: '`project` and `profile` say where the description comes from. A release from other ones than the last needs a confirmation. An empty project is unknown, and matches any.'
+          type: string
         project:
-          description: '`project` and `environment` say where the description comes from. A release from other ones than the last needs a confirmation. An empty project is unknown, and matches any.'
+          description: '`project` and `profile` say where the description comes from. A release from other ones than the last needs a confirmation. An empty project is unknown, and matches any.'
           type: string
         prune: {description: '`prune` removes that function''s other triggers.', type: boolean}
         secrets:
@@ -5300,21 +5300,22 @@ components:
       required: [from]
       type: object
     Request:
-      description: Request is an HTTP request that a function was asked to serve.
+      description: Request is a recent call. Only an HTTP request has a method, a path and a status.
       properties:
         app: {type: string}
         function: {type: string}
         method: {type: string}
+        outcome: {type: string}
         path: {description: '`path` is what the function saw, without the query.', type: string}
         request_id: {type: string}
         start: {format: date-time, type: string}
         status: {type: integer}
         took_ms: {description: '`took_ms` is the time until the response began.', type: number}
         version: {minimum: 0, type: integer}
-      required: [request_id, app, function, version, start, method, path, status, took_ms]
+      required: [request_id, app, function, version, start, outcome, method, path, status, took_ms]
       type: object
     Requests:
-      description: Requests lists HTTP requests, the newest first.
+      description: Requests lists calls, the newest first.
       properties:
         items: {items: {$ref: '#/components/schemas/Request'}, type: array}
         missing:

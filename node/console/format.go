@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client"
 )
 
@@ -65,11 +66,7 @@ func duration(took interface{ Seconds() float64 }) string {
 func size(n any) string {
 	signed, _ := n.(int64)
 	unsigned, _ := n.(uint64)
-	value, unit := float64(signed)+float64(unsigned), 0
-	for ; value >= 1024 && unit < 4; unit++ {
-		value /= 1024
-	}
-	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + " " + []string{"B", "KiB", "MiB", "GiB", "TiB"}[unit]
+	return setting.Bytes(uint64(max(signed, 0)) + unsigned).Rounded()
 }
 
 // percent is for the attributes of SVG.

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/node/advisory/osv"
@@ -104,12 +103,6 @@ They replace the advisories of their ecosystems. If one is damaged, nothing chan
 	return cmd
 }
 
-// progress returns a bar, which is visible only on a terminal.
-func (g advisoryCommands) progress(what string, total int64) *progressbar.ProgressBar {
-	return progressbar.NewOptions64(total, progressbar.OptionSetWriter(unescaped(g.env.Stderr)), progressbar.OptionSetDescription(what),
-		progressbar.OptionSetVisibility(!g.json() && terminal(g.env.Stderr)), progressbar.OptionClearOnFinish(), progressbar.OptionThrottle(100*time.Millisecond))
-}
-
 func (g advisoryCommands) download(ctx context.Context, url, file string) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -133,7 +126,7 @@ func (g advisoryCommands) download(ctx context.Context, url, file string) error 
 		return err
 	}
 	defer f.Close() // load detects a short file
-	bar := g.progress("download "+filepath.Base(file), resp.ContentLength)
+	bar := g.reporter().Bar("download "+filepath.Base(file), resp.ContentLength)
 	defer func() { _ = bar.Finish() }()
 	for total := int64(0); total < maxDownload; stalled.Reset(stallTimeout) {
 		n, err := io.CopyN(f, resp.Body, 64<<10)
@@ -154,7 +147,7 @@ func (g advisoryCommands) load(ctx context.Context, c *client.Client, files []st
 	for _, file := range files {
 		zr, err := zip.OpenReader(file)
 		if err == nil {
-			bar := g.progress("read "+filepath.Base(file), int64(len(zr.File)))
+			bar := g.reporter().Bar("read "+filepath.Base(file), int64(len(zr.File)))
 			err = b.Add(ctx, &zr.Reader, func() { _ = bar.Add(1) })
 			_, _ = bar.Finish(), zr.Close()
 		}

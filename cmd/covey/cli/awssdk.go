@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"slices"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/node/build/release"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -65,7 +65,7 @@ covey run has a cluster of its own; give it --aws-sdk.`,
 	f.StringVar(&save, "save", "", "write the packages to this file instead of a cluster")
 	confirm := sess.confirmation(cmd)
 	install := sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		sdk, err := installSDK(cmd.Context(), sess, c, opts, strings.Join(args, ""), confirm)
+		sdk, err := release.InstallSDK(cmd.Context(), sess.reporter(), c, opts, strings.Join(args, ""), confirm)
 		if err != nil {
 			return err
 		}
@@ -80,7 +80,7 @@ covey run has a cluster of its own; give it --aws-sdk.`,
 		case save == "":
 			return install(cmd, args)
 		}
-		file, err := buildSDK(cmd.Context(), sess, opts)
+		file, err := release.BuildSDK(cmd.Context(), sess.reporter(), opts)
 		if err != nil {
 			return err
 		}
@@ -91,59 +91,6 @@ covey run has a cluster of its own; give it --aws-sdk.`,
 		return os.WriteFile(save, content, 0o644)
 	}
 	return cmd
-}
-
-// buildSDK defaults to the languages that a node has, or to both.
-func buildSDK(ctx context.Context, sess *session, opts build.SDKOptions) (string, error) {
-	opts.Output = sess.env.Stderr
-	if len(opts.Languages) == 0 {
-		opts.Languages = slices.DeleteFunc([]string{manifest.Python, manifest.NodeJS}, func(language string) bool {
-			return len(opts.Nodes) > 0 && !slices.ContainsFunc(opts.Nodes, func(p wire.Platform) bool { return p.Versions[language] != "" })
-		})
-	}
-	return build.AWSSDK(ctx, opts)
-}
-
-// installSDK provides the SDKs in file, or builds them if file is empty. It calls confirm
-// before it removes a package that the cluster provides.
-func installSDK(ctx context.Context, sess *session, c *client.Client, opts build.SDKOptions, file string, confirm func(string, ...any) error) (_ *wire.AWSSDK, err error) {
-	if file == "" {
-		if opts.Nodes, err = c.Platforms(ctx, nil); err != nil {
-			return nil, err
-		}
-		if file, err = buildSDK(ctx, sess, opts); err != nil {
-			return nil, err
-		}
-	}
-	packages, err := build.SDKPackages(file)
-	if err != nil {
-		return nil, inputError(err)
-	}
-	current, err := c.AWSSDK(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("install AWS's SDKs: %w", err)
-	}
-	var lost []string
-	for _, p := range current.Packages {
-		if name, _, _ := strings.Cut(p, " "); !slices.ContainsFunc(packages, func(q string) bool { return strings.HasPrefix(q, name+" ") }) {
-			lost = append(lost, name)
-		}
-	}
-	if len(lost) > 0 {
-		if err := confirm("remove %s, so that functions that need them no longer start", strings.Join(lost, ", ")); err != nil {
-			return nil, err
-		}
-	}
-	stored, err := upload(ctx, sess, c, "", build.Artifact{Path: file})
-	if err != nil {
-		return nil, err
-	}
-	sess.say("unpacking and compiling AWS's SDKs")
-	sdk := wire.AWSSDK{Digest: stored.Digest, Packages: packages}
-	if err := c.PutAWSSDK(ctx, sdk); err != nil {
-		return nil, fmt.Errorf("install AWS's SDKs: %w", err)
-	}
-	return &sdk, nil
 }
 
 func printSDK(sess *session, sdk *wire.AWSSDK) error {

@@ -2,18 +2,14 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -22,23 +18,16 @@ import (
 	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/build/pull"
-	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/build/release"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // deployFlags holds the flags of `covey deploy`.
 type deployFlags struct {
-	function  functionFlags
-	platforms []string
-	registry  pull.Options
-	keepLive  bool
-	noCheck   bool
-	prune     bool
-	dryRun    bool
-	force     bool
-	profile   *string
-	confirm   func(format string, args ...any) error
-	failOn    string
+	release.Config
+	function functionFlags
+	dryRun   bool
+	confirm  release.Confirm
 }
 
 // deployCommand is `covey deploy`. Its flags cannot be set in the environment, because
@@ -51,33 +40,20 @@ func deployCommand(sess *session) *cobra.Command {
 		Long: `Deploy the app that a covey.yaml describes, or one function, as one release.
 
 Covey prints its plan, runs the app's migration, uploads the code that has changed, and starts
-one instance of each new version. Then it changes the versions, triggers and sources all at once. If anything
-fails before that, nothing live has changed. An identical deploy changes nothing.
-
-A covey.yaml with the key "functions" describes a whole app, which its key "app" or --app
-must name. The deploy removes the functions and triggers that the file lacks, and asks
-before it deletes any data. It never deletes a queue, a table or another source.
-It also asks before it overwrites a canary, a change made by hand, or a deploy from another
-project or profile.
-For one function, it only lists the function's other triggers; --prune deletes them.
+each new version. Then it changes the versions, triggers and sources all at once. If anything
+fails before that, nothing live has changed. It asks before it deletes data, or overwrites a
+canary or a change made by hand.
 
 PATH is a directory or a single file: an executable, a .wasm module, a .py, .js or .ts
-file, or an AWS Lambda zip. Covey detects the runtime, compiles Go and TypeScript, and
-installs what requirements.txt, pyproject.toml or package.json lists, for the nodes'
-platform. It leaves out the files in .coveyignore. PATH defaults to the current directory,
-and NAME to the name in covey.yaml or else that of PATH.
+file, or an AWS Lambda zip. Covey detects the runtime, compiles the code, and installs its
+packages for the nodes' platform. PATH defaults to the current directory, and NAME to the
+name in covey.yaml or else that of PATH. With --image, a single argument is the NAME.
 
-With --image, the code is a container image, from a registry, a docker save archive or an
-OCI layout. This command pulls it with Docker's credentials and uploads the layers that the
-app lacks, so nodes never contact the registry. A single argument is then the NAME, and no
-covey.yaml is read, unless it starts with . or /.
+A covey.yaml with the key "functions" describes a whole app. Its deploy removes the functions
+and triggers that the file lacks, but never a queue, a table or another source.
 
-Flags override the covey.yaml of one function. Anything you
-leave out gets its default, and Covey prints the settings that change. To change only some,
-use covey function update.
-
-Covey first starts one instance of a new version. If that fails, nothing is deployed. Before
-the traffic moves, it starts as many as the current version is using, where memory allows.`,
+Flags override the covey.yaml of one function. A setting that you leave out gets its default.
+To change only some, use covey function update.`,
 		Example: `  covey deploy                                # the app in ./covey.yaml
   covey deploy --profile staging --dry-run
   covey deploy ./resize                       # settings come from ./resize/covey.yaml
@@ -95,14 +71,15 @@ the traffic moves, it starts as many as the current version is using, where memo
 		RunE: func(cmd *cobra.Command, args []string) error { return deploy(sess, cmd, d, orHere(args)) },
 	}
 	d.function.register(cmd, new(manifest.Manifest).Settings())
-	versionFlags(cmd, &d.keepLive, &d.noCheck)
-	failOnFlag(cmd, &d.failOn)
-	d.profile, d.confirm = profileFlag(cmd), sess.confirmation(cmd)
+	versionFlags(cmd, &d.KeepLive, &d.NoCheck)
+	failOnFlag(cmd, &d.FailOn)
+	profileFlag(cmd, &d.Profile)
+	d.confirm = sess.confirmation(cmd)
 	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "print the plan, and change nothing")
-	cmd.Flags().BoolVar(&d.force, "redeploy", false, "create new versions even of unchanged functions")
-	cmd.Flags().BoolVar(&d.prune, "prune", false, "delete the function's triggers that are not in covey.yaml")
-	cmd.Flags().StringSliceVar(&d.platforms, "platform", nil, "OS/ARCH targets to build for (default those of the nodes)")
-	registryFlags(cmd, &d.registry)
+	cmd.Flags().BoolVar(&d.Force, "redeploy", false, "create new versions even of unchanged functions")
+	cmd.Flags().BoolVar(&d.Prune, "prune", false, "delete the function's triggers that are not in covey.yaml")
+	cmd.Flags().StringSliceVar(&d.Platforms, "platform", nil, "OS/ARCH targets to build for (default those of the nodes)")
+	registryFlags(cmd, &d.Registry)
 	return cmd
 }
 
@@ -114,8 +91,8 @@ func orHere(args []string) []string {
 	return args
 }
 
-func profileFlag(cmd *cobra.Command) *string {
-	return cmd.Flags().String("profile", "", "apply the overrides under this name in the profiles of covey.yaml")
+func profileFlag(cmd *cobra.Command, profile *string) {
+	cmd.Flags().StringVar(profile, "profile", "", "apply the overrides under this name in the profiles of covey.yaml")
 }
 
 func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) error {
@@ -125,86 +102,82 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 		}
 		args = []string{args[0], ""}
 	}
-	r := &release{session: sess, deployFlags: d}
-	defer r.close()
 	var err error
-	if r.file, r.sources, err = d.function.load(args[len(args)-1], *d.profile); err != nil {
-		return err
-	} else if r.app, err = nameOf(sess, cmd, args, r.file); err != nil {
-		return err
-	} else if r.c, err = sess.connect(cmd); err != nil {
+	if d.File, d.Sources, err = d.function.load(args[len(args)-1], d.Profile); err != nil {
 		return err
 	}
-	defer r.c.Close()
-	return r.deploy(cmd.Context())
+	if d.App, err = nameOf(sess, cmd, args, d.File); err != nil {
+		return err
+	}
+	if d.Client, err = sess.connect(cmd); err != nil {
+		return err
+	}
+	defer d.Client.Close()
+	d.Progress = sess.reporter()
+	return d.run(cmd.Context(), sess)
 }
 
-// deploy runs the steps of a release, as far as the flags allow, and prints the result.
-func (r *release) deploy(ctx context.Context) error {
-	if err := r.buildWithRuntimes(ctx); err != nil {
+// run takes the steps of a release, as far as the flags allow, and prints the result.
+func (d *deployFlags) run(ctx context.Context, sess *session) error {
+	r := &release.Release{Config: d.Config}
+	defer r.Close()
+	if d.dryRun {
+		d.confirm = func(string, ...any) error { return errDeclined }
+	}
+	if err := r.BuildWithRuntimes(ctx, d.confirm); err != nil {
 		return err
 	}
-	if r.spec.Profile, r.spec.Migration = *r.profile, r.file.Migration; len(r.sources) > 0 {
-		r.spec.Project = gitProject(ctx, r.sources[0].Dir)
-	}
-	if err := r.compare(ctx); err != nil {
+	if err := r.Compare(ctx); err != nil {
 		return err
 	}
-	if r.file.Whole && len(r.plan.Steps) > 0 {
-		r.say("plan for app %s:", r.app)
+	if r.File.Whole && len(r.Plan.Steps) > 0 {
+		sess.say("plan for app %s:", r.App)
 	}
-	risks := showPlan(r.session, r.plan)
-	if len(r.plan.Steps) == 0 {
-		r.say("nothing has changed")
+	risks := showPlan(sess, r.Plan)
+	if len(r.Plan.Steps) == 0 {
+		sess.say("nothing has changed")
 	}
-	if r.dryRun {
-		return printRelease(r.session, r.plan, "")
-	} else if len(risks) > 0 {
-		if err := r.confirm("%s", strings.Join(risks, ", and ")); err != nil {
+	if d.dryRun {
+		return printRelease(sess, r.Plan, "")
+	}
+	if len(risks) > 0 {
+		if err := d.confirm("%s", strings.Join(risks, ", and ")); err != nil {
 			return err
 		}
 	}
-	steps := []func(context.Context) error{r.stage}
-	if !r.keepLive {
-		steps = append(steps, r.commit)
+	if err := r.Stage(ctx); err != nil {
+		return err
 	}
-	for _, step := range steps {
-		if err := step(ctx); err != nil {
+	if !r.KeepLive {
+		if err := r.Commit(ctx); err != nil {
 			return err
 		}
 	}
-	if err := r.print(ctx); err != nil {
-		return err
-	}
-	r.showCalls(ctx)
-	return nil
+	defer r.ShowCalls(ctx)
+	return printDeployed(ctx, sess, r)
 }
 
-// print prints the version of a single function, the versions that --keep-live has created, or the release.
-func (r *release) print(ctx context.Context) error {
-	if !r.file.Whole {
-		version := r.staged[r.spec.Only]
-		if version == nil {
-			live, err := r.c.Version(ctx, r.app, r.spec.Only, r.plan.Versions[r.spec.Only])
-			if err != nil {
-				return err
-			}
-			version = &wire.Deployed{Version: *live}
+// printDeployed prints the version of a single function, the versions that --keep-live has created, or the release.
+func printDeployed(ctx context.Context, sess *session, r *release.Release) error {
+	switch only := r.Spec.Only; {
+	case r.Staged[only] != nil:
+		return printVersion(sess, r.Staged[only])
+	case !r.File.Whole:
+		live, err := r.Client.Version(ctx, r.App, only, r.Plan.Versions[only])
+		if err != nil {
+			return err
 		}
-		return printVersion(r.session, version)
-	} else if !r.keepLive {
-		return printRelease(r.session, r.plan, "")
+		return printVersion(sess, &wire.Deployed{Version: *live})
+	case !r.KeepLive:
+		return printRelease(sess, r.Plan, "")
 	}
-	versions := map[string]uint64{}
-	for _, name := range slices.Sorted(maps.Keys(r.staged)) {
-		if versions[name] = r.staged[name].Number; !r.json() {
-			fmt.Fprintf(r.env.Stdout, "%s/%s:%d\n", r.app, name, versions[name])
-		}
+	t := new(table)
+	r.Plan.Versions = map[string]uint64{}
+	for _, name := range slices.Sorted(maps.Keys(r.Staged)) {
+		r.Plan.Versions[name] = r.Staged[name].Number
+		t.row(fmt.Sprintf("%s/%s:%d", r.App, name, r.Staged[name].Number))
 	}
-	if r.plan.Versions = versions; r.json() {
-		return r.printJSON(r.plan)
-	}
-	return nil
+	return sess.printTable(t, r.Plan)
 }
 
 // versionFlags registers the flags of the commands that create a version.
@@ -227,18 +200,7 @@ func showChanges(sess *session, version *wire.Deployed) {
 			sess.say("changed %s: %s -> %s", c.Setting, c.From, c.To)
 		}
 	}
-	showVersion(sess, version)
-}
-
-// showVersion prints the warnings about a new version.
-func showVersion(sess *session, version *wire.Deployed) {
-	if version.Number == 1 && version.Spec.Concurrency == 0 && version.Spec.Runtime != manifest.NodeJS {
-		sess.say("concurrent calls share an instance; `concurrency: 1` in %s, or --concurrency 1, turns that off", manifest.FileName)
-	}
-	for _, warning := range version.Warnings {
-		sess.say("warning: %s", warning)
-	}
-	showScan(sess, version.Scan)
+	sess.reporter().ShowVersion(version)
 }
 
 func printVersion(sess *session, version *wire.Deployed) error {
@@ -297,7 +259,7 @@ func (f *functionFlags) register(cmd *cobra.Command, settings setting.List) {
 func (f *functionFlags) load(path, profile string) (*manifest.App, []*build.Source, error) {
 	file, sources, err := build.Load(path, profile)
 	if err != nil {
-		return nil, nil, inputError(err)
+		return nil, nil, err
 	} else if !file.Whole {
 		return file, sources, f.apply(sources[0])
 	}
@@ -338,14 +300,6 @@ func (f *functionFlags) override(m *manifest.Manifest) (settingFlags, error) {
 	return flags, nil
 }
 
-// inputError converts a build.InputError to a usage error.
-func inputError(err error) error {
-	if _, ok := errors.AsType[*build.InputError](err); ok {
-		return &usageError{err}
-	}
-	return err
-}
-
 // readLines returns the assignments in an env file, without "export" and enclosing quotes.
 func readLines(path string) (lines []string, err error) {
 	if _, err := os.Stat(path); err != nil {
@@ -364,42 +318,8 @@ func readLines(path string) (lines []string, err error) {
 	return lines, nil
 }
 
-// upload sends one artifact, with a progress bar on a terminal.
-func upload(ctx context.Context, sess *session, c *client.Client, app string, artifact build.Artifact) (wire.Artifact, error) {
-	info, err := os.Stat(artifact.Path)
-	if err != nil {
-		return wire.Artifact{}, fmt.Errorf("read code: %w", err)
-	}
-	open := func() (io.ReadCloser, error) {
-		f, err := os.Open(artifact.Path)
-		if err != nil {
-			return nil, err
-		}
-		return withProgress(sess, f, "upload", info.Size()), nil
-	}
-	stored, err := c.UploadFor(ctx, app, wire.Blob{Size: uint64(info.Size())}, open)
-	if err != nil {
-		return wire.Artifact{}, fmt.Errorf("upload code: %w", err)
-	}
-	return wire.Artifact{OS: artifact.OS, Arch: artifact.Arch, Digest: stored.Digest, Size: uint64(stored.Size)}, nil
-}
-
-// withProgress shows a progress bar on a terminal while r is read.
-func withProgress(sess *session, r io.ReadCloser, what string, size int64) io.ReadCloser {
-	if sess.json() || !terminal(sess.env.Stderr) {
-		return r
-	}
-	return &progressReader{r, progressbar.NewOptions64(size, progressbar.OptionSetWriter(unescaped(sess.env.Stderr)), progressbar.OptionShowBytes(true),
-		progressbar.OptionSetDescription(what), progressbar.OptionClearOnFinish(), progressbar.OptionThrottle(100*time.Millisecond))}
-}
-
-type progressReader struct {
-	io.ReadCloser
-	bar *progressbar.ProgressBar
-}
-
-func (m *progressReader) Read(p []byte) (int, error) {
-	n, err := m.ReadCloser.Read(p)
-	_ = m.bar.Add(n) // a display error must not fail the upload
-	return n, err
+// registryFlags adds the flags for reaching a registry.
+func registryFlags(cmd *cobra.Command, opts *pull.Options) {
+	cmd.Flags().StringVar(&opts.CAFile, "registry-ca", "", "PEM file with the CA of the image's registry, in addition to the system's and Docker's")
+	cmd.Flags().BoolVar(&opts.Insecure, "insecure-registry", false, "pull the image over plain HTTP, or without verifying the registry's certificate")
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/advertise"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/internal/integrity"
+	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -72,6 +73,9 @@ func exitCode(ctx context.Context, err error) int {
 		return ExitOK
 	}
 	if _, ok := errors.AsType[*usageError](err); ok {
+		return ExitUsage
+	}
+	if _, ok := errors.AsType[*build.InputError](err); ok {
 		return ExitUsage
 	}
 	if ctx.Err() != nil {

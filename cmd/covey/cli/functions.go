@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/appconfig"
 	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/node/build/release"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -72,7 +73,7 @@ func (g functionCommands) showCommand() *cobra.Command {
 			var addresses []string
 			for _, t := range triggers {
 				if t.Route != "" {
-					addresses = append(addresses, routeAddress(c, app, t.Route, t.Domains))
+					addresses = append(addresses, release.RouteAddress(c, app, t.Route, t.Domains))
 				}
 			}
 			return g.showFunction(f, addresses...)

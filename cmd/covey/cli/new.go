@@ -59,7 +59,7 @@ copy. Projects from covey new already have one, and deploying needs none.`,
 		RunE: func(_ *cobra.Command, args []string) error {
 			dir := filepath.Join(append(args[1:], build.SDKDir)...)
 			if err := build.WriteSDK(dir, args[0]); err != nil {
-				return inputError(err)
+				return err
 			}
 			sess.say("next, in the project: %s", map[string]string{
 				manifest.Go:     "go mod edit -replace github.com/covey-dev/covey=./.covey/sdk && go mod tidy",

@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/build/release"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -36,21 +37,12 @@ func (p *printer) say(format string, args ...any) {
 	fmt.Fprintf(p.env.Stderr, format+"\n", args...)
 }
 
-// sayIfSlow tells a terminal what the command is waiting for, unless done is called within a few seconds.
-func (p *printer) sayIfSlow(text string) (done func()) {
-	if !terminal(p.env.Stderr) {
-		return func() {}
+// reporter returns where long work reports its progress.
+func (p *printer) reporter() release.Progress {
+	if p.json() || !terminal(p.env.Stderr) {
+		return release.Progress{Log: p.env.Stderr}
 	}
-	said := make(chan struct{})
-	timer := time.AfterFunc(5*time.Second, func() {
-		defer close(said)
-		p.say("%s", text)
-	})
-	return func() {
-		if !timer.Stop() {
-			<-said
-		}
-	}
+	return release.Progress{Log: p.env.Stderr, Terminal: unescaped(p.env.Stderr)}
 }
 
 // printTable writes t, or value if the user asked for JSON.
@@ -134,23 +126,7 @@ func (t *table) write(w io.Writer) error {
 	return tw.Flush()
 }
 
-// size formats a byte count with a binary unit.
-func size[T ~int | ~int64 | ~uint64](n T) string {
-	const unit = 1024
-	value := float64(n)
-	if value < unit {
-		return strconv.FormatInt(int64(n), 10) + " B"
-	}
-	for _, suffix := range []string{"KiB", "MiB", "GiB"} {
-		value /= unit
-		if value < unit {
-			return trimZero(strconv.FormatFloat(value, 'f', 1, 64)) + " " + suffix
-		}
-	}
-	return trimZero(strconv.FormatFloat(value/unit, 'f', 1, 64)) + " TiB"
-}
-
-func trimZero(s string) string { return strings.TrimSuffix(s, ".0") }
+func size[T ~int | ~int64 | ~uint64](n T) string { return setting.Bytes(n).Rounded() }
 
 // millis formats a duration in milliseconds, with fewer decimals for larger values.
 func millis(d wire.Duration) string {

@@ -90,7 +90,7 @@ func releaseSummary(r wire.Release) string {
 
 // rollbackCommand is `covey rollback`.
 func rollbackCommand(sess *session) *cobra.Command {
-	var alias string
+	var alias, profile string
 	var in wire.AppRollback
 	cmd := &cobra.Command{
 		Use: "rollback [[APP/]FUNCTION]", Short: "Undo the last deploy of an app or a function",
@@ -107,16 +107,16 @@ Another rollback goes further back. Without --to, none returns to what was rolle
   covey rollback hello --to 2`,
 		Args: between(0, 1, "at most a FUNCTION"),
 	}
-	profile := profileFlag(cmd)
+	profileFlag(cmd, &profile)
 	cmd.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		if err := sess.chooseAppIn(cmd, *profile); err != nil && !namesApp(args) {
+		if err := sess.chooseAppIn(cmd, profile); err != nil && !namesApp(args) {
 			return err
 		}
 		if len(args) == 0 && alias != "" {
 			return usagef("--alias needs a function")
 		} else if len(args) == 0 {
 			return rollbackApp(sess, cmd, c, in)
-		} else if in.DryRun || in.NoCheck || *profile != "" {
+		} else if in.DryRun || in.NoCheck || profile != "" {
 			return usagef("--dry-run, --no-check and --profile apply to an app, so leave out the function")
 		}
 		app, name, err := sess.parseName(args[0])
@@ -174,4 +174,20 @@ func printRelease(sess *session, plan *wire.Plan, remark string) (err error) {
 		sess.say("nothing was changed; run the command without --dry-run to apply this plan")
 	}
 	return err
+}
+
+// showPlan prints a plan's steps and warnings, and returns what needs a confirmation.
+func showPlan(sess *session, plan *wire.Plan) (risks []string) {
+	for _, s := range plan.Steps {
+		if sess.say("%s", s.Text); s.Risk() != "" {
+			risks = append(risks, s.Risk())
+		}
+		if s.Overwrites != "" {
+			sess.say("  this overwrites %s", s.Overwrites)
+		}
+	}
+	for _, warning := range plan.Warnings {
+		sess.say("warning: %s", warning)
+	}
+	return risks
 }

@@ -39,8 +39,7 @@ func (out runPrinter) color(code, text string) string {
 // objects.
 func (out runPrinter) localLog() func(logs.Line) {
 	if out.json() {
-		e := json.NewEncoder(out.env.Stderr)
-		return func(line logs.Line) { _ = e.Encode(line) }
+		return func(line logs.Line) { _ = json.NewEncoder(out.env.Stderr).Encode(line) }
 	}
 	return func(line logs.Line) {
 		level := strings.ToLower(line.Level)

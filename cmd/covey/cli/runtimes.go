@@ -1,20 +1,15 @@
 package cli
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/internal/language"
-	"github.com/covey-dev/covey/node/build"
-	"github.com/covey-dev/covey/node/build/pull"
+	"github.com/covey-dev/covey/node/build/release"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -42,11 +37,14 @@ func runtimeCommand(sess *session) *cobra.Command {
 		Use: "rollback NAME", Short: "Undo the last patch of a runtime", Example: "  covey runtime rollback python3.13",
 		Args: between(1, 1, "a runtime's name"), ValidArgsFunction: installed,
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			done := sess.sayIfSlow("trying the previous image")
+			done := sess.reporter().SayIfSlow("trying the previous image")
 			r, err := c.RollbackRuntime(cmd.Context(), args[0])
 			done()
 			if err != nil {
 				return fmt.Errorf("roll back %s: %w", args[0], err)
+			}
+			for _, warning := range r.Warnings {
+				sess.say("warning: %s", warning)
 			}
 			reportRuntime(sess, r)
 			return sess.printTable(runtimeTable(*r), r)
@@ -63,15 +61,8 @@ func runtimeCommand(sess *session) *cobra.Command {
 		installRuntimeCommand(sess), list, rollback, awsSDKCommand(sess), sess.destructive(remove, "delete runtime %s"))
 }
 
-// runtimeInstall holds the flags of `covey runtime install`. Its zero value installs the official image.
-type runtimeInstall struct {
-	from     string
-	registry pull.Options
-	noCheck  bool
-}
-
 func installRuntimeCommand(sess *session) *cobra.Command {
-	var in runtimeInstall
+	var in release.RuntimeInstall
 	var names []string
 	var official strings.Builder
 	for _, l := range language.All() {
@@ -96,98 +87,21 @@ These are the current versions and their official images:
   covey runtime install python3.13-ffmpeg --from registry.example.com/python-ffmpeg:3.13`,
 		Args: between(1, 1, "a runtime's name, such as python3.13"), ValidArgsFunction: cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp),
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			r, err := in.run(cmd.Context(), sess, c, args[0])
+			r, err := in.Run(cmd.Context(), sess.reporter(), c, args[0])
 			if err != nil {
 				return fmt.Errorf("install %s: %w", args[0], err)
 			}
+			reportRuntime(sess, r)
 			return sess.printTable(runtimeTable(*r), r)
 		}),
 	}
-	cmd.Flags().StringVar(&in.from, "from", "", "image to use instead of the official one: a reference in a registry, a docker save archive or an OCI layout")
-	cmd.Flags().BoolVar(&in.noCheck, "no-check", false, "do not start the versions before they go live")
-	registryFlags(cmd, &in.registry)
+	cmd.Flags().StringVar(&in.From, "from", "", "image to use instead of the official one: a reference in a registry, a docker save archive or an OCI layout")
+	cmd.Flags().BoolVar(&in.NoCheck, "no-check", false, "do not start the versions before they go live")
+	registryFlags(cmd, &in.Registry)
 	return cmd
 }
 
-// run copies the image to the cluster and installs it. It reports its progress on stderr.
-func (in runtimeInstall) run(ctx context.Context, sess *session, c *client.Client, name string) (*wire.Runtime, error) {
-	parsed, err := language.Parse(name)
-	if err != nil {
-		return nil, usagef("%v", err)
-	}
-	ref := cmp.Or(in.from, parsed.Image())
-	if ref == "" {
-		return nil, usagef("a variant has no official image; name one with --from")
-	}
-	if err := checkAdmin(ctx, c); err != nil { // before the long upload
-		return nil, err
-	}
-	platforms, err := c.Platforms(ctx, nil)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range platforms {
-		if platform := p.OS + "/" + p.Arch; !slices.Contains(in.registry.Platforms, platform) {
-			in.registry.Platforms = append(in.registry.Platforms, platform)
-		}
-	}
-	if in.registry.Scratch, err = os.MkdirTemp("", "covey-runtime-"); err != nil {
-		return nil, err
-	}
-	defer os.RemoveAll(in.registry.Scratch)
-	sess.say("reading %s", ref)
-	image, err := pull.Open(ctx, ref, in.registry)
-	if err != nil && in.from == "" {
-		return nil, fmt.Errorf("%w; without access to the registry, save the image on another machine and run `covey runtime install %s --from FILE`", err, name)
-	} else if err != nil {
-		return nil, err
-	}
-	defer image.Close()
-	if err := uploadImage(ctx, sess, c, wire.RuntimeUploads, image); err != nil {
-		return nil, err
-	}
-	sess.say("unpacking and trying it on the nodes")
-	r, err := c.InstallRuntime(ctx, name, wire.InstallRequest{Artifacts: image.Artifacts, NoCheck: in.noCheck})
-	if err != nil {
-		return nil, err
-	}
-	reportRuntime(sess, r)
-	return r, nil
-}
-
-// buildWithRuntimes is build, and offers an admin to install each runtime that the cluster lacks.
-func (r *release) buildWithRuntimes(ctx context.Context) error {
-	for offered := map[string]bool{}; ; {
-		err := r.build(ctx)
-		missing, ok := errors.AsType[*build.MissingRuntimeError](err)
-		if !ok || r.dryRun || offered[missing.Name] {
-			return err
-		}
-		offered[missing.Name] = true
-		name, _ := language.Parse(missing.Name) // package build has parsed it
-		if name.Image() == "" || checkAdmin(ctx, r.c) != nil {
-			return err
-		}
-		if r.confirm("install %s from the image %s, because %s", name, name.Image(), missing.Reason) != nil {
-			return err
-		}
-		if _, err := (runtimeInstall{registry: r.registry}).run(ctx, r.session, r.c, missing.Name); err != nil {
-			return fmt.Errorf("%s; install %s: %w", missing.Reason, name, err)
-		}
-		r.close()
-	}
-}
-
-// checkAdmin returns an error unless the client's token has the admin scope, which listing tokens needs too.
-func checkAdmin(ctx context.Context, c *client.Client) error {
-	_, err := c.Tokens(ctx)
-	return err
-}
-
 func reportRuntime(sess *session, r *wire.Runtime) {
-	for _, warning := range r.Warnings {
-		sess.say("warning: %s", warning)
-	}
 	if len(r.Users) > 0 {
 		sess.say("new instances use this image, and replace the running ones as those finish their calls")
 	}

@@ -18,9 +18,6 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// maxWarnings limits the vulnerabilities that a deploy prints.
-const maxWarnings = 10
-
 // threshold is the value of --fail-on.
 type threshold string
 
@@ -38,23 +35,6 @@ func (t *threshold) Set(text string) error {
 func failOnFlag(cmd *cobra.Command, failOn *string) {
 	cmd.Flags().Var((*threshold)(failOn), "fail-on", "fail for vulnerabilities of this severity or worse, and for unchecked packages (critical, high, medium, low, any or none)")
 	completeFlag(cmd, "fail-on", "critical", "high", "medium", "low", "any", "none")
-}
-
-// showScan prints a new version's worst vulnerabilities, and one line about gaps in the scan.
-func showScan(sess *session, scan *wire.Scan) {
-	if scan == nil {
-		return
-	}
-	open := slices.DeleteFunc(slices.Clone(scan.Vulnerabilities), func(v wire.Vulnerability) bool { return v.Exception != nil })
-	for _, v := range open[:min(len(open), maxWarnings)] {
-		sess.say("warning: %s", v)
-	}
-	if len(open) > maxWarnings {
-		sess.say("warning: and %d more; see covey advisories scan %s/%s:%d", len(open)-maxWarnings+scan.Omitted, scan.App, scan.Function, scan.Version)
-	}
-	if gaps := slices.Concat(scan.Unchecked, scan.Old); len(gaps) > 0 {
-		sess.say("note: vulnerabilities may go unnoticed: %s", strings.Join(gaps, "; "))
-	}
 }
 
 // versionOf resolves [APP/]NAME[:VERSION|:ALIAS].

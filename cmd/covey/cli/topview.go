@@ -351,3 +351,5 @@ func shorten(lines []string, limit int) []string {
 	kept := max(limit-1, 1)
 	return append(slices.Clone(lines[:kept]), fmt.Sprintf("… %d more", len(lines)-kept))
 }
+
+func trimZero(s string) string { return strings.TrimSuffix(s, ".0") }

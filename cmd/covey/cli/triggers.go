@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/build/release"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -89,25 +89,10 @@ func (g triggerCommands) putTrigger(cmd *cobra.Command, c *client.Client, flags 
 		return g.printJSON(t)
 	}
 	if t.Route != "" {
-		g.say("serving %s", routeAddress(c, t.App, t.Route, t.Domains))
+		g.say("serving %s", release.RouteAddress(c, t.App, t.Route, t.Domains))
 	}
 	_, err = fmt.Fprintf(g.env.Stdout, "%s/%s: %s\n", t.App, t.Name, triggerText(&t.TriggerSpec))
 	return err
-}
-
-// routeAddress returns a route's address on its domains, or on the client's first node.
-// Every node serves it.
-func routeAddress(c *client.Client, app, path string, domains []string) string {
-	if method, rest, found := strings.Cut(path, " "); found {
-		return method + " " + routeAddress(c, app, rest, domains)
-	}
-	if path == route.Default {
-		path = "/"
-	}
-	if len(domains) > 0 {
-		return strings.Join(domains, path+", ") + path
-	}
-	return c.Addresses()[0] + "/app/" + app + path
 }
 
 // triggerText returns a one-line summary of a trigger.

@@ -1,4 +1,4 @@
-package cli
+package release
 
 import (
 	"context"
@@ -9,34 +9,35 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/events/route"
+	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // tokenHeader is curl's flag for a route that is not public.
 const tokenHeader = ` -H "Authorization: Bearer $COVEY_TOKEN"`
 
-// showCalls ends a deploy with a command that calls each function.
-func (r *release) showCalls(ctx context.Context) {
+// ShowCalls ends a deploy with a command that calls each function.
+func (r *Release) ShowCalls(ctx context.Context) {
 	var domains []wire.Domain
-	if slices.ContainsFunc(slices.Collect(maps.Values(r.spec.Triggers)), func(t wire.TriggerSpec) bool { return len(t.Domains) > 0 }) {
-		domains, _ = r.c.Domains(ctx) // without them, the command uses the API's address
+	if slices.ContainsFunc(slices.Collect(maps.Values(r.Spec.Triggers)), func(t wire.TriggerSpec) bool { return len(t.Domains) > 0 }) {
+		domains, _ = r.Client.Domains(ctx) // without them, the command uses the API's address
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.code)) {
-		if name != r.spec.Migration {
-			r.about(name).say("call it: %s", r.callOf(name, domains))
+		if name != r.Spec.Migration {
+			r.about(name).Say("call it: %s", r.callOf(name, domains))
 		}
 	}
 }
 
 // callOf prefers a route to the function, then a web app's own path, and then `covey invoke`.
-func (r *release) callOf(function string, domains []wire.Domain) string {
-	invoke, node := "covey invoke "+r.app+"/"+function, r.c.Addresses()[0]
-	if version := r.staged[function]; r.keepLive && version != nil {
+func (r *Release) callOf(function string, domains []wire.Domain) string {
+	invoke, node := "covey invoke "+r.App+"/"+function, r.Client.Addresses()[0]
+	if version := r.Staged[function]; r.KeepLive && version != nil {
 		return fmt.Sprintf("%s:%d -d '{}'", invoke, version.Number)
 	}
 	var best wire.TriggerSpec
-	for _, name := range slices.Sorted(maps.Keys(r.spec.Triggers)) {
-		t := r.spec.Triggers[name]
+	for _, name := range slices.Sorted(maps.Keys(r.Spec.Triggers)) {
+		t := r.Spec.Triggers[name]
 		to, _, _ := strings.Cut(t.Function, ":")
 		callable := to == function && t.Route != "" && t.Auth != "webhook"
 		if callable && (best.Route == "" || len(t.Route) < len(best.Route)) { // the front page rather than its assets
@@ -45,9 +46,9 @@ func (r *release) callOf(function string, domains []wire.Domain) string {
 	}
 	switch {
 	case best.Route != "":
-		return curlRoute(node, r.app, best, domains)
+		return curlRoute(node, r.App, best, domains)
 	case r.code[function].web:
-		return curlNode(tokenHeader, node+"/function/"+function+"."+r.app+"/")
+		return curlNode(tokenHeader, node+"/function/"+function+"."+r.App+"/")
 	}
 	return invoke + " -d '{}'"
 }
@@ -89,4 +90,19 @@ func curlNode(flags, url string) string {
 		flags = " --cacert <(covey cluster ca)" + flags
 	}
 	return "curl" + flags + " " + url
+}
+
+// RouteAddress returns a route's address on its domains, or on the client's first node.
+// Every node serves it.
+func RouteAddress(c *client.Client, app, path string, domains []string) string {
+	if method, rest, found := strings.Cut(path, " "); found {
+		return method + " " + RouteAddress(c, app, rest, domains)
+	}
+	if path == route.Default {
+		path = "/"
+	}
+	if len(domains) > 0 {
+		return strings.Join(domains, path+", ") + path
+	}
+	return c.Addresses()[0] + "/app/" + app + path
 }

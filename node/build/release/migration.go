@@ -1,4 +1,4 @@
-package cli
+package release
 
 import (
 	"cmp"
@@ -14,9 +14,9 @@ import (
 )
 
 // migrate runs the app's migration in the version that the release will have.
-func (r *release) migrate(ctx context.Context) error {
-	job := r.spec.Migration
-	isNew := slices.ContainsFunc(r.plan.Steps, func(s wire.PlanStep) bool { return s.Kind == "function" && s.Name == job && s.Action == "new" })
+func (r *Release) migrate(ctx context.Context) error {
+	job := r.Spec.Migration
+	isNew := slices.ContainsFunc(r.Plan.Steps, func(s wire.PlanStep) bool { return s.Kind == "function" && s.Name == job && s.Action == "new" })
 	if err := r.createVersions(ctx, isNew, func(name string) bool { return name == job }); err != nil {
 		return err
 	}
@@ -25,41 +25,41 @@ func (r *release) migrate(ctx context.Context) error {
 			return err
 		}
 	}
-	version := cmp.Or(r.spec.Functions[job].Version, r.plan.Versions[job])
-	call := &client.Call{App: r.app, Function: job, Qualifier: fmt.Sprint(version), Body: []byte("{}"), ContentType: "application/json"}
-	accepted, err := r.c.Submit(ctx, call, client.AsyncOptions{})
+	version := cmp.Or(r.Spec.Functions[job].Version, r.Plan.Versions[job])
+	call := &client.Call{App: r.App, Function: job, Qualifier: fmt.Sprint(version), Body: []byte("{}"), ContentType: "application/json"}
+	accepted, err := r.Client.Submit(ctx, call, client.AsyncOptions{})
 	if err == nil {
-		r.say("running migration %s:%d as %s; see `covey logs %s/%[1]s --follow`", job, version, accepted.ID, r.app)
+		r.Progress.Say("running migration %s:%d as %s; see `covey logs %s/%[1]s --follow`", job, version, accepted.ID, r.App)
 		err = r.awaitFirstAttempt(ctx, accepted.ID)
 	}
 	if err != nil {
 		return fmt.Errorf("the deploy has stopped, because migration %s:%d did not succeed: %w", job, version, err)
 	}
-	r.say("migration %s:%d has succeeded", job, version)
+	r.Progress.Say("migration %s:%d has succeeded", job, version)
 	return nil
 }
 
 // compareAgain replaces the plan with one that has no step which the user has not seen.
-func (r *release) compareAgain(ctx context.Context) error {
-	seen := r.plan.Steps
-	if err := r.compare(ctx); err != nil {
+func (r *Release) compareAgain(ctx context.Context) error {
+	seen := r.Plan.Steps
+	if err := r.Compare(ctx); err != nil {
 		return err
 	}
-	for _, s := range r.plan.Steps {
+	for _, s := range r.Plan.Steps {
 		same := func(old wire.PlanStep) bool {
 			return old.Kind+old.Name+old.Action+old.Overwrites == s.Kind+s.Name+s.Action+s.Overwrites && (old.Deletes != "" || s.Deletes == "")
 		}
 		if !slices.ContainsFunc(seen, same) {
-			return fmt.Errorf("app %s has changed since the plan, which lacked %q; deploy again", r.app, s.Text)
+			return fmt.Errorf("app %s has changed since the plan, which lacked %q; deploy again", r.App, s.Text)
 		}
 	}
 	return nil
 }
 
 // awaitFirstAttempt cancels a call once it has failed, so that no retry outlasts the deploy.
-func (r *release) awaitFirstAttempt(ctx context.Context, id string) error {
+func (r *Release) awaitFirstAttempt(ctx context.Context, id string) error {
 	for n := 0; backoff.Sleep(ctx, backoff.Exponential(50*time.Millisecond, time.Second/2, n)); n++ {
-		in, err := r.c.Invocation(ctx, r.app, id)
+		in, err := r.Client.Invocation(ctx, r.App, id)
 		switch {
 		case errors.Is(err, client.ErrUnavailable) || ctx.Err() != nil:
 		case err != nil:
@@ -69,8 +69,8 @@ func (r *release) awaitFirstAttempt(ctx context.Context, id string) error {
 		case in.Done():
 			return fmt.Errorf("%w: %s", client.ErrFunction, cmp.Or(in.Reason, in.Status))
 		case in.Status == wire.InvocationWaiting && in.Attempts > 0:
-			return errors.Join(fmt.Errorf("%w: %s", client.ErrFunction, in.Reason), r.c.CancelInvocation(ctx, r.app, id))
+			return errors.Join(fmt.Errorf("%w: %s", client.ErrFunction, in.Reason), r.Client.CancelInvocation(ctx, r.App, id))
 		}
 	}
-	return fmt.Errorf("it goes on until `covey invocation cancel %s --app %s`: %w", id, r.app, ctx.Err())
+	return fmt.Errorf("it goes on until `covey invocation cancel %s --app %s`: %w", id, r.App, ctx.Err())
 }
