@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -50,10 +51,7 @@ the HTTP or SMTP server of connection/NAME.`,
   covey trigger create announce connection/chat --topic sales`,
 		Args: between(1, 2, "a NAME and a FUNCTION"),
 	}
-	common := []string{"auth", "domains", "pattern", "batch", "attempts", "onFailure"}
-	for _, k := range trigger.Kinds() {
-		common = append(common, k.Name)
-	}
+	common := append(kindNames(), "auth", "domains", "pattern", "batch", "attempts", "onFailure")
 	flags := addSettings(cmd, trigger.AllSettings(), common...)
 	for _, k := range trigger.Kinds() {
 		if k.HasSource() {
@@ -64,6 +62,13 @@ the HTTP or SMTP server of connection/NAME.`,
 		return g.putTrigger(cmd, c, flags, args[0], strings.Join(args[1:], ""))
 	})
 	return cmd
+}
+
+func kindNames() (names []string) {
+	for _, k := range trigger.Kinds() {
+		names = append(names, k.Name)
+	}
+	return names
 }
 
 // putTrigger creates or replaces a trigger and prints the result.
@@ -118,14 +123,18 @@ func (g triggerCommands) listCommand() *cobra.Command {
 	var all bool
 	var function string
 	cmd := &cobra.Command{
-		Use: "list", Short: "List triggers",
-		Example: "  covey trigger list\n  covey trigger list --function hello -o json",
-		Args:    none,
-		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		Use: "list [KIND]", Short: "List triggers, or those of one kind",
+		Example: "  covey trigger list route\n  covey trigger list --function hello -o json",
+		Args:    cobra.MatchAll(between(0, 1, "at most a KIND"), cobra.OnlyValidArgs), ValidArgs: kindNames(),
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			triggers, err := c.Triggers(cmd.Context(), g.appOrAll(all), function)
 			if err != nil {
 				return fmt.Errorf("list triggers: %w", err)
 			}
+			triggers = slices.DeleteFunc(triggers, func(t wire.Trigger) bool {
+				kind, _ := eventSource(&t.TriggerSpec)
+				return len(args) > 0 && kind.Name != args[0]
+			})
 			t := newTable("TRIGGER", "SOURCE", "FUNCTION", "PAUSED", "UPDATED", "LAST RUN", "NEXT RUN")
 			for _, f := range triggers {
 				last, next := "", ""
