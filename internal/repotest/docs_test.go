@@ -1,16 +1,19 @@
 package repotest
 
 import (
+	"cmp"
 	"go/ast"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 	"testing"
 )
 
 func TestLinksInDocsResolve(t *testing.T) {
 	t.Parallel()
-	link := regexp.MustCompile(`\]\(([\w./-]+)[#)]`)
+	link := regexp.MustCompile(`\]\(([\w./-]*)(?:#([\w-]+))?\)`)
 	for _, pattern := range []string{"*.md", "*/*.md", "*/*/*.md"} {
 		pages, err := filepath.Glob("../../" + pattern)
 		if err != nil || len(pages) == 0 {
@@ -22,12 +25,28 @@ func TestLinksInDocsResolve(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, m := range link.FindAllStringSubmatch(string(text), -1) {
-				if _, err := os.Stat(filepath.Join(filepath.Dir(page), m[1])); err != nil {
+				target := filepath.Join(filepath.Dir(page), cmp.Or(m[1], filepath.Base(page)))
+				if _, err := os.Stat(target); err != nil {
 					t.Errorf("%s has a broken link: %v", page, err)
+				} else if m[2] != "" && !slices.Contains(anchors(t, target), m[2]) {
+					t.Errorf("%s links to %s#%s, which has no such heading", page, m[1], m[2])
 				}
 			}
 		}
 	}
+}
+
+// anchors returns the names that GitHub gives to a page's headings.
+func anchors(t *testing.T, page string) (names []string) {
+	text, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	punctuation := regexp.MustCompile(`[^\w -]`)
+	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)`).FindAllStringSubmatch(string(text), -1) {
+		names = append(names, strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-"))
+	}
+	return names
 }
 
 func TestGuaranteesNameTestsThatExist(t *testing.T) {
