@@ -19,16 +19,22 @@ func functions(r *request) (*page, error) {
 	var d struct {
 		Traffic   traffic
 		All       part[[]wire.Function]
+		Triggers  part[[]wire.Trigger]
 		Functions []*functionRow
+		Search    string
 	}
 	d.Traffic.load(r, "", "")
 	load(r, &d.All, func(ctx context.Context) ([]wire.Function, error) { return r.api.Functions(ctx, "") })
+	load(r, &d.Triggers, func(ctx context.Context) ([]wire.Trigger, error) { return r.api.Triggers(ctx, "", "") })
 	r.loading.Wait()
 	d.Functions = d.Traffic.rank(d.All.V)
+	r.addAddresses(d.Functions, d.Triggers.V)
 	p := &page{template: "functions", Section: "Functions", Command: "covey invocation stats", Title: plural(len(d.Functions), "function"), Data: &d}
 	if failing := slices.DeleteFunc(slices.Clone(d.Functions), func(f *functionRow) bool { return !f.Failing }); len(failing) > 0 {
 		p.Title, p.Tone = fmt.Sprintf("%s, %d failing", p.Title, len(failing)), "bad"
 	}
+	d.Search = r.Form.Get("search")
+	d.Functions = slices.DeleteFunc(d.Functions, func(f *functionRow) bool { return !f.matches(d.Search) })
 	return p, d.All.Err
 }
 
@@ -47,16 +53,15 @@ func function(r *request) (*page, error) {
 		return nil, err
 	}
 	var d struct {
-		Traffic   traffic
-		Function  *functionRow
-		All       part[[]wire.Version]
-		Triggers  part[[]wire.Trigger]
-		Scan      part[wire.Scan]
-		Logs      part[[]wire.LogLine]
-		Jobs      part[wire.Invocations]
-		Requests  part[wire.Requests]
-		Versions  []versionRow
-		Addresses []address
+		Traffic  traffic
+		Function *functionRow
+		All      part[[]wire.Version]
+		Triggers part[[]wire.Trigger]
+		Scan     part[wire.Scan]
+		Logs     part[[]wire.LogLine]
+		Jobs     part[wire.Invocations]
+		Requests part[wire.Requests]
+		Versions []versionRow
 		// Status, Path and Search are the reader's filters.
 		Status, Path, Search string
 	}
@@ -76,8 +81,9 @@ func function(r *request) (*page, error) {
 	r.logs(&d.Logs, wire.LogQuery{App: app, Function: name, Text: d.Search, Tail: 40, Since: r.now.Add(-24 * time.Hour)})
 	r.loading.Wait()
 
-	d.Addresses = addresses(net.JoinHostPort((&url.URL{Host: r.Host}).Hostname(), r.apiPort), d.Triggers.V)
-	d.Function = d.Traffic.rank([]wire.Function{*f})[0]
+	rows := d.Traffic.rank([]wire.Function{*f})
+	r.addAddresses(rows, d.Triggers.V)
+	d.Function = rows[0]
 	slices.SortFunc(d.All.V, func(a, b wire.Version) int { return cmp.Compare(b.Number, a.Number) })
 	for _, v := range d.All.V {
 		row := versionRow{Version: v}
@@ -106,6 +112,19 @@ func function(r *request) (*page, error) {
 // address is where a route serves a function. Link is empty unless a browser can open it as it is.
 type address struct{ Text, Link string }
 
+// addAddresses gives each function the addresses of its routes.
+func (r *request) addAddresses(functions []*functionRow, triggers []wire.Trigger) {
+	byFunction := map[string][]wire.Trigger{}
+	for _, t := range triggers {
+		name, _, _ := strings.Cut(t.App+"/"+t.Function, ":")
+		byFunction[name] = append(byFunction[name], t)
+	}
+	host := net.JoinHostPort((&url.URL{Host: r.Host}).Hostname(), r.apiPort)
+	for _, f := range functions {
+		f.Addresses = addresses(host, byFunction[f.String()])
+	}
+}
+
 // addresses lists the routes on their domains, or else on host.
 func addresses(host string, triggers []wire.Trigger) (all []address) {
 	for _, t := range triggers {
@@ -122,7 +141,8 @@ func addresses(host string, triggers []wire.Trigger) (all []address) {
 		}
 		for _, host := range hosts {
 			a := address{Text: method + host + "/" + path}
-			if t.Auth == "public" && (method == "" || method == "GET ") && !strings.ContainsAny(a.Text, "{*") {
+			takesGET := method == "" || method == "GET "
+			if t.Auth == "public" && takesGET && !strings.ContainsAny(a.Text, "{*") {
 				a.Link = "//" + host + "/" + path
 			}
 			all = append(all, a)

@@ -38,6 +38,7 @@ func overview(r *request) (*page, error) {
 	r.loading.Wait()
 
 	d.Functions = d.Traffic.rank(d.All.V)
+	r.addAddresses(d.Functions, d.Schedules.V) // it still has all triggers
 	for _, f := range d.Functions {
 		if at := slices.IndexFunc(f.Aliases, func(a wire.Alias) bool { return a.Name == "live" }); at >= 0 {
 			d.Traffic.mark(f.Aliases[at].Updated, fmt.Sprint(f.Name, ":", f.Live))

@@ -36,28 +36,32 @@ type grant struct {
 func (s *secrets) issue(token string, expires time.Time) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var counts [2]int
-	var oldest [2][sha256.Size]byte
-	for hash, g := range s.all {
-		for i, within := range [...]bool{g.token == token, true} {
-			if within {
-				if counts[i]++; counts[i] == 1 || g.expires.Before(s.all[oldest[i]].expires) {
-					oldest[i] = hash
-				}
-			}
-		}
-	}
-	switch {
-	case s.all == nil:
+	if s.all == nil {
 		s.all = map[[sha256.Size]byte]grant{}
-	case counts[0] >= maxPerToken:
-		delete(s.all, oldest[0])
-	case counts[1] >= maxSecrets:
-		delete(s.all, oldest[1])
 	}
+	s.makeRoomLocked(maxPerToken, func(g grant) bool { return g.token == token })
+	s.makeRoomLocked(maxSecrets, func(grant) bool { return true })
 	secret := rand.Text()
 	s.all[sha256.Sum256([]byte(secret))] = grant{strings.Clone(token), expires}
 	return secret
+}
+
+// makeRoomLocked deletes the oldest of the matching grants, if they have reached a limit.
+func (s *secrets) makeRoomLocked(limit int, match func(grant) bool) {
+	var oldest [sha256.Size]byte
+	count := 0
+	for hash, g := range s.all {
+		if !match(g) {
+			continue
+		}
+		if count == 0 || g.expires.Before(s.all[oldest].expires) {
+			oldest = hash
+		}
+		count++
+	}
+	if count >= limit {
+		delete(s.all, oldest)
+	}
 }
 
 // token returns what a secret stands for, or "". If last is set, the secret stops working.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/node/client/wire"
@@ -96,8 +97,10 @@ type functionRow struct {
 	wire.Function
 	Calls, Errors, Cold uint64
 	Busiest             wire.HistoryRow
-	// Error is the most frequent one.
-	Error string
+	// Addresses is set only on the pages that show it.
+	Addresses []address
+	// Failure is the most frequent of the live version's recent errors, or nil.
+	Failure *wire.CallGroup
 	// Failing means that the live version is failing, and last did so just now.
 	Failing bool
 }
@@ -109,16 +112,21 @@ func (t *traffic) rank(functions []wire.Function) []*functionRow {
 		all[i] = &functionRow{Function: f}
 		byName[[2]string{f.App, f.Name}] = all[i]
 	}
-	recent := map[*functionRow]bool{}
 	for _, g := range t.Versions.V.Groups {
-		if f := byName[[2]string{g.App, g.Function}]; f != nil && g.Failed {
-			f.Error, recent[f] = cmp.Or(f.Error, g.Error), recent[f] || g.Version == f.Live && t.now.Sub(g.Last) < 5*time.Minute
+		f := byName[[2]string{g.App, g.Function}]
+		if f == nil || f.Failure != nil {
+			continue
+		}
+		if recent := t.now.Sub(g.Last) < 5*time.Minute; recent && g.Failed && g.Version == f.Live {
+			f.Failure = &g
 		}
 	}
 	for _, r := range t.Versions.V.Rows {
 		if f := byName[[2]string{r.App, r.Function}]; f != nil {
 			f.Calls, f.Errors, f.Cold = f.Calls+r.Calls, f.Errors+r.Errors, f.Cold+r.Cold
-			f.Failing = f.Failing || r.Version == f.Live && recent[f] && r.Failing()
+			if r.Version == f.Live {
+				f.Failing = f.Failure != nil && r.Failing()
+			}
 			if r.Calls >= f.Busiest.Calls {
 				f.Busiest = r
 			}
@@ -132,3 +140,17 @@ func (t *traffic) rank(functions []wire.Function) []*functionRow {
 
 // String returns "APP/NAME".
 func (f *functionRow) String() string { return fmt.Sprint(f.App, "/", f.Name) }
+
+// matches reports whether the function's name, runtime and addresses contain every word of a search.
+func (f *functionRow) matches(search string) bool {
+	text := f.String() + " " + f.Runtime
+	for _, a := range f.Addresses {
+		text += " " + a.Text
+	}
+	for word := range strings.FieldsSeq(strings.ToLower(search)) {
+		if !strings.Contains(strings.ToLower(text), word) {
+			return false
+		}
+	}
+	return true
+}

@@ -138,6 +138,7 @@ func Stranded(view *state.View) (alerts []wire.Alert) {
 			}
 			reasons, _, _ := groupByReason(members, ver.Config)
 			alerts = append(alerts, wire.Alert{
+				Function: f.Key().String(),
 				Severity: wire.Warning, Text: fmt.Sprintf("no node can run function %s (%s)", ver.Key, reasons),
 				Remedy: "deploy it again, or add a node that fits; with `covey runtime install`, it does not depend on the nodes' interpreters",
 			})

@@ -39,6 +39,7 @@ func executionAlert(p durable.Problem) wire.Alert {
 	reason := strings.ReplaceAll(fmt.Sprintf("%.200q", p.Reason), "`", "'")
 	if x := p.Execution; x != nil {
 		return wire.Alert{
+			Function: x.App + "/" + x.Function,
 			Severity: wire.Warning, Text: fmt.Sprintf("execution %s of %s/%s:%d makes no progress: %s", x.Name, x.App, x.Function, x.Version, reason),
 			Remedy: fmt.Sprintf("see `covey execution show %s/%s %s`; if the code is at fault, deploy a fix and run `covey execution resume %[1]s/%[2]s %[3]s --version live`",
 				x.App, x.Function, x.Name),
@@ -50,6 +51,7 @@ func executionAlert(p durable.Problem) wire.Alert {
 		text = fmt.Sprintf("an execution of %s/%s has failed with %s", f.App, f.Function, reason)
 	}
 	return wire.Alert{
+		Function: fmt.Sprintf("%s/%s", f.App, f.Function),
 		Severity: wire.Warning, Text: text,
 		Remedy: fmt.Sprintf("deploy a fix and run `covey queue redrive run/%s --app %s`, or accept the failure with `covey queue purge --dead run/%[1]s --app %[2]s`", f.Function, f.App),
 	}

@@ -116,6 +116,7 @@ func (in *Inspector) failingVersions(ctx context.Context) (all []wire.Alert) {
 			continue
 		}
 		a := wire.Alert{
+			Function: f.Key().String(),
 			Severity: wire.Critical, Text: fmt.Sprintf("%s:%d failed %d of %d calls in the last five minutes", f.Key(), number, r.Errors, r.Calls),
 			Remedy: fmt.Sprintf("see `covey invocation list %s --failed`", f.Key()), Version: fmt.Sprintf("%s:%d", f.Key(), number),
 		}
@@ -143,6 +144,7 @@ func (in *Inspector) sickNodes(ctx context.Context) (all []wire.Alert, excused m
 	for _, node := range slices.Sorted(maps.Keys(functions)) {
 		names := slices.Compact(slices.Sorted(slices.Values(functions[node])))
 		all = append(all, wire.Alert{
+			Function: names[0],
 			Severity: wire.Critical,
 			Text:     fmt.Sprintf("%s fails calls of %.200s that succeed on other nodes, so it gets only probes", node, strings.Join(names, ", ")),
 			Remedy:   fmt.Sprintf("see `covey invocation list %s --failed` and check what %s can reach, or run `covey node drain %[2]s`", names[0], node),

@@ -132,7 +132,8 @@ func TestIntegrationConsoleLeadsFromAFailureToItsRepair(t *testing.T) {
 	testenv.Program(t, "/usr/bin/python3")
 	c := newCluster(t, 3)
 	c.awaitHealthy(3, formTime)
-	const manifest = "app: shop\nname: invoice\nidempotent: true\nmaxInstances: 3\nsources: {queue/orders: {}}\ntriggers:\n  bill: {queue: orders, attempts: 1}\n"
+	const manifest = "app: shop\nname: invoice\nidempotent: true\nmaxInstances: 3\nsources: {queue/orders: {}}\ntriggers:\n  bill: {queue: orders, attempts: 1}\n" +
+		"  web: {route: GET /invoices, auth: public}\n"
 	good := folder(t, "covey.yaml", manifest, "main.py", "def handler(event, context):\n    return 'billed'\n")
 	bad := folder(t, "covey.yaml", manifest, "main.py", "def handler(event, context):\n    return {}[event.get('field', 'vat_id')]\n")
 	operator{t, c.nodes[0].dir}.do("deploy %s", good)

@@ -137,6 +137,8 @@ type Alert struct {
 	Severity string `json:"severity" enum:"critical,warning"`
 	Text     string `json:"text"`
 	Remedy   string `json:"remedy"`
+	// Function is APP/NAME, if the alert is about a function.
+	Function string `json:"function,omitempty"`
 	// Version is the failing version, as APP/NAME:NUMBER, if the alert is about one.
 	Version string `json:"version,omitempty"`
 }

@@ -170,6 +170,8 @@ type Function struct {
 	Versions int       `json:"versions"`
 	Updated  time.Time `json:"updated"`
 	Aliases  []Alias   `json:"aliases,omitempty"`
+	// Runtime is that of the live version, or its managed runtime if it has one.
+	Runtime string `json:"runtime,omitempty"`
 	// Current is the version that unqualified calls run. Lists omit it.
 	Current *Version `json:"current,omitempty"`
 	// Placements are the nodes that have instances. Lists omit them.

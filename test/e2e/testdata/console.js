@@ -68,7 +68,10 @@ async function operate(page) {
 	await see('h1', 'shop/invoice:2 failed');
 	await see('a[href*="/queues/shop/"]', /^3$/);
 	await inspect(page, 'overview');
-	await click('link', /KeyError.*vat_id/);
+	await click('link', 'Open shop/invoice');
+	await see('h1', 'Version 2 of shop/invoice is failing');
+	await see('h1 + pre', /KeyError.*vat_id/);
+	await click('link', 'See that call and its log');
 	await page.waitForURL(/invocations/);
 	// This page does not refresh itself, and it leaves out the logs of a node that is late.
 	for (let i = 0; i < 20 && !await page.locator('.logs', { hasText: 'Traceback' }).count(); i++) await page.reload();
@@ -78,6 +81,13 @@ async function operate(page) {
 		assert.equal((await open(path)).status(), 200, path);
 		if (path === 'functions/shop/invoice') await see('.logs', markup);
 		await inspect(page, path.replaceAll('/', '-'));
+	}
+
+	await open('functions');
+	for (const [words, shows] of [['nodejs', /No function matches/], ['python /invoices', /shop\/invoice.*python.*\/app\/shop\/invoices/s]]) {
+		await page.getByRole('searchbox').fill(words);
+		await page.keyboard.press('Enter');
+		await see('main', shows);
 	}
 
 	await open('');

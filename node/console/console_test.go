@@ -1,0 +1,86 @@
+package console
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// browse returns a page of a cluster in which version 2 of shop/invoice is failing.
+func browse(t *testing.T, target string) string {
+	t.Helper()
+	now := time.Now()
+	invoice := wire.Function{App: "shop", Name: "invoice", Runtime: "python3.13", Live: 2, Versions: 2}
+	replies := map[string]any{
+		"/v1/functions":                   wire.List[wire.Function]{Items: []wire.Function{invoice, {App: "blog", Name: "feed", Runtime: "nodejs"}}},
+		"/v1/apps/shop/functions/invoice": invoice,
+		"/v1/triggers": wire.List[wire.Trigger]{Items: []wire.Trigger{
+			{App: "blog", TriggerSpec: wire.TriggerSpec{Function: "feed:live", Route: "GET /rss", Auth: "public"}},
+		}},
+		"/v1/status": wire.Status{Problems: []wire.Alert{
+			{Severity: wire.Critical, Text: "it fails", Remedy: "use a shell", Function: "shop/invoice", Version: "shop/invoice:2"},
+			{Severity: wire.Warning, Text: "no node can run it", Function: "blog/feed"},
+		}},
+		"/v1/history": wire.History{
+			Rows: []wire.HistoryRow{{App: "shop", Function: "invoice", Version: 2, Calls: 50, Errors: 50}},
+			Groups: []wire.CallGroup{
+				{App: "shop", Function: "invoice", Version: 1, Failed: true, Last: now, Error: "an old bug"},
+				{App: "shop", Function: "invoice", Version: 2, Failed: true, Last: now, Error: "KeyError: <vat>", RequestID: "r2"},
+			},
+		},
+	}
+	api := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _ = json.NewEncoder(w).Encode(replies[r.URL.Path]) })
+	c := New(Config{API: api, APIPort: "7070", Now: time.Now, Check: func(string) error { return nil }})
+	w, r := httptest.NewRecorder(), httptest.NewRequest("GET", Prefix+target, nil)
+	r.AddCookie(&http.Cookie{Name: cookieName(r), Value: c.sessions.issue("token", now.Add(time.Hour))})
+	c.ServeHTTP(w, r)
+	return w.Body.String()
+}
+
+func TestPagesLeadToTheFailingFunction(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		page, lacks string
+		inOrder     []string
+	}{
+		{"", "use a shell", []string{"KeyError", `functions/shop/invoice">Open`, `functions/blog/feed">Open`, "<h2>"}},
+		{"functions/shop/invoice", "<vat>", []string{"is failing", "KeyError: &lt;vat&gt;", "invocations/r2", "<h2>Traffic"}},
+		{"functions", "an old bug", []string{"shop/invoice", "python3.13", "blog/feed", `href="//example.com:7070/app/blog/rss"`}},
+		{"functions?search=PYTHON", "blog/feed", []string{"shop/invoice"}},
+		{"functions?search=feed+/rss", "shop/invoice", []string{"blog/feed"}},
+		{"functions?search=python+rss", "Deploy a function", []string{"No function matches"}},
+	} {
+		body := browse(t, tc.page)
+		if strings.Contains(body, tc.lacks) {
+			t.Errorf("page %q shows %q", tc.page, tc.lacks)
+		}
+		for _, want := range tc.inOrder {
+			_, after, found := strings.Cut(body, want)
+			if !found {
+				t.Fatalf("page %q lacks %q in:\n%s", tc.page, want, body)
+			}
+			body = after
+		}
+	}
+}
+
+func TestATokenDisplacesOnlyItsOwnSessions(t *testing.T) {
+	t.Parallel()
+	var s secrets
+	now := time.Now()
+	other, oldest := s.issue("other", now.Add(time.Second)), s.issue("busy", now.Add(time.Minute))
+	for range maxPerToken {
+		s.issue("busy", now.Add(time.Hour))
+	}
+	if s.token(oldest, now, false) != "" || s.token(other, now, false) != "other" {
+		t.Error("the wrong session was displaced")
+	}
+	if s.token(other, now.Add(time.Second), false) != "" {
+		t.Error("an expired session works")
+	}
+}
