@@ -117,6 +117,21 @@ func TestImportsPointDownwards(t *testing.T) {
 	}
 }
 
+func TestOnlyServersImportTheAPI(t *testing.T) {
+	t.Parallel()
+	for from, imports := range ownImports(t) {
+		serves := from == "node" || from == "node/localrun" || within(from, "node/api")
+		if serves || !within(from, "node") {
+			continue
+		}
+		for _, to := range imports {
+			if within(to, "node/api") {
+				t.Errorf("%s imports %s; return an error with a class, which the API maps to a status", from, to)
+			}
+		}
+	}
+}
+
 func TestTheProductLinksNoTestSupport(t *testing.T) {
 	t.Parallel()
 	for _, dep := range list(t, "./cmd/covey")[0].Deps {

@@ -14,7 +14,6 @@ import (
 	"io"
 	"iter"
 	"maps"
-	"net/http"
 	"os"
 	"slices"
 	"sync"
@@ -26,8 +25,7 @@ import (
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/store"
-	"github.com/covey-dev/covey/node/api/rest"
-	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/keys"
 )
 
@@ -108,7 +106,7 @@ func (b *Writer) Backup(ctx context.Context, w io.Writer, recipients []string) (
 		return err
 	}
 	if key != nil && view.SealingKey().GetRevision() != before {
-		return rest.Error(http.StatusConflict, wire.CodeConflict, "the sealing key was rotated during the backup; try again")
+		return errdefs.New(errdefs.ErrConflict, "the sealing key was rotated during the backup; try again")
 	}
 	pinned := map[blob.Digest]bool{} // true for those that the backup references
 	defer func() {

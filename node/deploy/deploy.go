@@ -18,7 +18,6 @@ import (
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/advisory"
-	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/keys/secrets"
@@ -135,7 +134,7 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 func (r *Request) setNonce() error {
 	content, err := proto.MarshalOptions{Deterministic: true}.Marshal(r.Op)
 	if err != nil {
-		return rest.BadRequest("a name or a value cannot be stored: " + err.Error())
+		return errdefs.New(errdefs.ErrInvalid, "a name or a value cannot be stored: "+err.Error())
 	}
 	sum := sha256.Sum256(append(content, r.ID...))
 	r.Op.Nonce = binary.BigEndian.Uint64(sum[:])
@@ -186,10 +185,10 @@ func nodesFor(view *state.View, cfg *clusterpb.VersionConfig) (able []*state.Mem
 		}
 	}
 	if reasons, eligible, _ := groupByReason(view.Members(), cfg); len(eligible) == 0 {
-		return nil, rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode, "no node can run it; "+reasons)
+		return nil, errdefs.New(ErrNoNode, "no node can run it; "+reasons)
 	}
 	if len(able) == 0 {
-		return nil, rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode, fmt.Sprintf(
+		return nil, errdefs.New(ErrNoNode, fmt.Sprintf(
 			"no node can run it; --memory is %v, and the largest node has %d MiB for functions (--node-memory)", setting.Bytes(cfg.GetMemoryBytes()), most>>20))
 	}
 	return able, nil
@@ -213,11 +212,11 @@ func (d *Deployer) recordPackages(ctx context.Context, view *state.View, key sta
 // therefore cannot loosen the policy.
 func enforce(view *state.View, scan *wire.Scan, failOn string) error {
 	if err := advisory.CheckThreshold(failOn); err != nil {
-		return rest.BadRequest("fail_on: " + err.Error())
+		return errdefs.New(errdefs.ErrInvalid, "fail_on: "+err.Error())
 	}
 	policy := view.AdvisoryPolicy(state.AppName(scan.App)).GetFailOn()
 	refuse := func(rule string, cause error) error {
-		return rest.Error(http.StatusUnprocessableEntity, wire.CodeVulnerable, fmt.Sprintf("refused by %s: %v", rule, cause))
+		return errdefs.New(ErrVulnerable, fmt.Sprintf("refused by %s: %v", rule, cause))
 	}
 	if err := advisory.Enforce(scan, policy); err != nil {
 		return refuse("the app's policy (fail on "+policy+")", err)

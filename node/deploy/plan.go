@@ -15,7 +15,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/trigger"
-	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -67,6 +67,8 @@ type planner struct {
 	history  []*clusterpb.Release // newest first
 	last     *clusterpb.Release   // nil for a new app
 	problems []error
+	// unavailable is the first failure to get a fact. It is no fault of the request, so it hides the problems.
+	unavailable error
 }
 
 // Base returns the [wire.Plan.Base] for an app, or only for one of its functions.
@@ -91,7 +93,7 @@ func PlanRelease(s Situation, spec *wire.AppSpec) (*Plan, error) {
 	_, named := spec.Functions[spec.Only]
 	alone := named && len(spec.Functions) == 1 && len(spec.Connections) == 0
 	if spec.Only != "" && !alone {
-		return nil, rest.BadRequest("a release of one function must have exactly that function, and no connections")
+		return nil, errdefs.New(errdefs.ErrInvalid, "a release of one function must have exactly that function, and no connections")
 	}
 	p := s.planner(spec.Only)
 	if spec.Only == "" {
@@ -180,6 +182,9 @@ func (p *planner) removeRest(spec *wire.AppSpec, used map[string]bool) {
 
 // verify runs the plan on a copy of the state, whose own rules find most mistakes.
 func (p *planner) verify() (*Plan, error) {
+	if p.unavailable != nil {
+		return nil, p.unavailable
+	}
 	p.Required = p.Required || len(p.Steps) > 0
 	for i, step := range p.Steps[:min(len(p.Steps), state.MaxChanges+1)] {
 		if i == state.MaxChanges {
@@ -213,7 +218,7 @@ func (p *planner) warn(format string, args ...any) {
 }
 
 func (p *planner) bad(format string, args ...any) {
-	p.fail(rest.BadRequest(fmt.Sprintf(format, args...)))
+	p.fail(errdefs.New(errdefs.ErrInvalid, fmt.Sprintf(format, args...)))
 }
 
 func (p *planner) fail(err error) {
@@ -226,14 +231,14 @@ func (p *planner) fail(err error) {
 func JoinProblems(problems []error) error {
 	var texts []string
 	for _, problem := range problems {
-		if text := rest.FailureOf(problem).Detail; !slices.Contains(texts, text) { // several functions may need one secret
+		if text := problem.Error(); !slices.Contains(texts, text) { // several functions may need one secret
 			texts = append(texts, text)
 		}
 	}
 	if len(texts) <= 1 {
 		return cmp.Or(problems...)
 	}
-	return rest.BadRequest(fmt.Sprintf("nothing was changed, because of %d problems:\n  %s", len(texts), strings.Join(texts, "\n  ")))
+	return errdefs.New(errdefs.ErrInvalid, fmt.Sprintf("nothing was changed, because of %d problems:\n  %s", len(texts), strings.Join(texts, "\n  ")))
 }
 
 // step adds a step. summary stands in for its changes if it has none.

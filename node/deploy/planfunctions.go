@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
-	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/appconfig"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -51,7 +52,7 @@ func (p *planner) function(name string, in wire.AppFunction, force bool) {
 		p.needSecrets(ref.Name)
 	}
 	p.Staged = append(p.Staged, &clusterpb.Deploy{App: string(p.app), Name: name, Config: cfg, Staged: true})
-	step.Overwrites = p.handiwork(live, step.Changes)
+	step.Overwrites = p.manualChanges(live, step.Changes)
 	p.step(step, "")
 }
 
@@ -63,7 +64,7 @@ func (p *planner) useVersion(to *clusterpb.LiveVersion) {
 	name := to.GetFunction()
 	v, live := p.Version(name, to.GetVersion()), p.live(name)
 	if v == nil {
-		p.fail(rest.NotFound(fmt.Sprintf("version %d of %s/%s has been deleted; deploy the files of that release instead", to.GetVersion(), p.app, name)))
+		p.fail(errdefs.New(errdefs.ErrNotFound, fmt.Sprintf("version %d of %s/%s has been deleted; deploy the files of that release instead", to.GetVersion(), p.app, name)))
 		return
 	}
 	if p.Versions[name] = to.GetVersion(); state.SameTraffic(live, to) {
@@ -73,7 +74,7 @@ func (p *planner) useVersion(to *clusterpb.LiveVersion) {
 	if live != nil {
 		changes := p.versionChanges(p.Version(name, live.GetVersion()), v.Config, p.facts.Env(v))
 		step.Changes = append([]wire.Change{{Setting: "version", From: state.Traffic(live), To: state.Traffic(to)}}, changes...)
-		step.Overwrites = p.handiwork(live, changes)
+		step.Overwrites = p.manualChanges(live, changes)
 	}
 	for _, ref := range state.SecretRefs(v.Config) {
 		p.needSecrets(ref.Name)
@@ -82,9 +83,9 @@ func (p *planner) useVersion(to *clusterpb.LiveVersion) {
 	p.step(step, "version "+state.Traffic(to))
 }
 
-// handiwork describes the canary, the older version that was made live again, or
+// manualChanges describes the canary, the older version that was made live again, or
 // the settings from `covey function update`, that a deploy's changes undo.
-func (p *planner) handiwork(live *clusterpb.LiveVersion, changes []wire.Change) string {
+func (p *planner) manualChanges(live *clusterpb.LiveVersion, changes []wire.Change) string {
 	if live == nil || p.rollsBack() {
 		return ""
 	} else if live.GetOther() != 0 {
@@ -131,7 +132,8 @@ func (p *planner) removeFunction(f *state.Function, deletes string) {
 // unfinished describes the calls and executions that are lost with a function, or returns "" if there are none.
 func (p *planner) unfinished(f *state.Function) string {
 	open, callers, err := p.facts.Executions(f.Key())
-	if p.fail(err); callers != "" {
+	p.unavailable = cmp.Or(p.unavailable, err)
+	if callers != "" {
 		callers = fmt.Sprintf("function %s, which the open executions of %s may call", f.Name, callers)
 	}
 	parts := []string{open, callers, p.backlog("async/"+string(f.Name), events.Name(events.KindAsync, p.App, string(f.Name)), nil)}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"net/http"
 	"reflect"
 	"slices"
 	"strings"
@@ -14,8 +13,8 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/setting"
-	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -141,7 +140,7 @@ func (p *planner) domains(t *clusterpb.Trigger) {
 	}
 	for _, name := range t.GetRoute().GetDomains() {
 		if err == nil && p.Before.Domain(name).GetApp() != string(p.app) && !slices.Contains(assigned, name) {
-			p.fail(rest.NotFound(fmt.Sprintf("app %s has no domain %s; ask an admin to run `covey domain create %[2]s --app %[1]s`", p.app, name)))
+			p.fail(errdefs.New(errdefs.ErrNotFound, fmt.Sprintf("app %s has no domain %s; ask an admin to run `covey domain create %[2]s --app %[1]s`", p.app, name)))
 		}
 	}
 }
@@ -160,7 +159,7 @@ func (p *planner) verifyTriggers(op *clusterpb.CommitRelease) {
 		}
 		if written {
 			if err := trigger.CheckAgainst(p.After, t); err != nil && !t.GetPaused() {
-				p.fail(rest.Error(http.StatusConflict, wire.CodeConflict, "trigger "+t.GetName()+": "+err.Error()))
+				p.fail(errdefs.New(errdefs.ErrConflict, "trigger "+t.GetName()+": "+err.Error()))
 			}
 			warnings = append(warnings, trigger.Warnings(p.After, t)...)
 		}
@@ -176,7 +175,7 @@ func CheckSchedule(old, t *clusterpb.Trigger, now time.Time) error {
 	when := t.GetSchedule().GetExpression()
 	isNew := when != "" && when != old.GetSchedule().GetExpression()
 	if isNew && !t.GetPaused() && trigger.NextRun(t, now).IsZero() {
-		return rest.BadRequest("schedule: " + when + " would never run; it is now " + now.UTC().Format(time.RFC3339))
+		return errdefs.New(errdefs.ErrInvalid, "schedule: "+when+" would never run; it is now "+now.UTC().Format(time.RFC3339))
 	}
 	return nil
 }
@@ -212,7 +211,7 @@ func (p *planner) leavesServer(old, t *clusterpb.Trigger) bool {
 // backlog describes the events that wait in a queue, or in the source that feeds it. It returns "" if there are none.
 func (p *planner) backlog(label, queue string, from *clusterpb.SourceRef) string {
 	found, err := p.facts.Inspect(queue)
-	p.fail(err)
+	p.unavailable = cmp.Or(p.unavailable, err)
 	var waiting, dead uint64
 	for _, q := range found.GetQueues() {
 		if q.GetQueue() == queue {
@@ -221,7 +220,7 @@ func (p *planner) backlog(label, queue string, from *clusterpb.SourceRef) string
 	}
 	if from != nil {
 		found, err := p.facts.Inspect(events.Name(events.Kind(from.GetKind()), string(p.app), from.GetName()))
-		p.fail(err)
+		p.unavailable = cmp.Or(p.unavailable, err)
 		for _, stream := range found.GetStreams() {
 			for _, cursor := range stream.GetCursors() {
 				if cursor.GetQueue() == queue { // these are about to be copied to the queue

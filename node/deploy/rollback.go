@@ -3,7 +3,6 @@ package deploy
 import (
 	"cmp"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -12,7 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/trigger"
-	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -26,12 +25,12 @@ func PlanRollback(s Situation, number uint64) (*Plan, error) {
 	}
 	switch {
 	case to == nil && number == 0:
-		return nil, rest.Error(http.StatusConflict, wire.CodeConflict,
+		return nil, errdefs.New(errdefs.ErrConflict,
 			fmt.Sprintf("app %s has no earlier release that has not been rolled back; see `covey app releases`, and choose one with --to", p.app))
 	case to == nil:
-		return nil, rest.NotFound(fmt.Sprintf("app %s has no release %d; it keeps the last %d, which `covey app releases` shows", p.app, number, state.KeepReleases))
+		return nil, errdefs.New(errdefs.ErrNotFound, fmt.Sprintf("app %s has no release %d; it keeps the last %d, which `covey app releases` shows", p.app, number, state.KeepReleases))
 	case to.GetIncomplete():
-		return nil, rest.Error(http.StatusConflict, wire.CodeConflict, "the triggers of release "+to.GetName()+" were too large to keep; deploy its files again")
+		return nil, errdefs.New(errdefs.ErrConflict, "the triggers of release "+to.GetName()+" were too large to keep; deploy its files again")
 	}
 	p.Restores = state.ReleaseNumber(to)
 	p.Required = to != p.last && p.last.GetRestores() != p.Restores // or the next rollback would come here again

@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/sandbox"
-	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -47,7 +46,7 @@ func explain(view *state.View, err error, cfg *clusterpb.VersionConfig) error {
 	if slices.ContainsFunc(members, func(m *state.Member) bool { return labelMismatch(m, cfg) != "" }) {
 		text += "; label a node with covey node update NODE --node-label NAME=VALUE"
 	}
-	return rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode, text)
+	return errdefs.New(ErrNoNode, text)
 }
 
 // runnableWarnings warns if only some nodes can run a version, since that reduces its

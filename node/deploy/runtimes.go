@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -16,8 +15,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/runtimes"
-	"github.com/covey-dev/covey/node/api/rest"
-	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/invoke"
 )
 
@@ -118,5 +116,5 @@ func standIn(view *state.View, ver *state.Version) *state.Version {
 }
 
 func notInstalled(format string, args ...any) error {
-	return rest.Error(http.StatusUnprocessableEntity, wire.CodeCheckFailed, "nothing was changed, because "+fmt.Sprintf(format, args...))
+	return errdefs.New(ErrCheckFailed, "nothing was changed, because "+fmt.Sprintf(format, args...))
 }

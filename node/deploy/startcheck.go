@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"time"
 
@@ -16,8 +15,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/executor/runtimes"
-	"github.com/covey-dev/covey/node/api/rest"
-	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -62,7 +60,7 @@ func (s *Instances) CheckStart(ctx context.Context, view *state.View, ver *state
 	}
 	switch result := s.startOnAny(ctx, view, ver, able, nil); {
 	case result.broken():
-		return nil, rest.Error(http.StatusUnprocessableEntity, wire.CodeCheckFailed, "nothing was deployed, because the new version "+result.failure)
+		return nil, errdefs.New(ErrCheckFailed, "nothing was deployed, because the new version "+result.failure)
 	case result.failure != "":
 		return []string{"it started on another node, but " + result.failure}, nil
 	case result.started:
@@ -70,7 +68,7 @@ func (s *Instances) CheckStart(ctx context.Context, view *state.View, ver *state
 	case s.Cluster.Stopping(s.Cluster.ID()):
 		return nil, plugins.ErrDraining // the client tries another node
 	default:
-		return nil, rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode,
+		return nil, errdefs.New(ErrNoNode,
 			fmt.Sprintf("no node can start the new version now (%s); --no-check deploys it anyway", result.obstacle))
 	}
 }

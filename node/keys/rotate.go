@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -17,8 +16,7 @@ import (
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/internal/errdefs"
-	"github.com/covey-dev/covey/node/api/rest"
-	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/auth"
 )
 
 const (
@@ -42,7 +40,7 @@ func (v *Vault) Rotate(ctx context.Context) (resealed int, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("ask a voter to rotate the key: %w: %w", errdefs.ErrNoQuorum, err)
 	} else if reply.Failure != "" {
-		return 0, rest.Error(http.StatusConflict, wire.CodeConflict, "the rotation is incomplete, and all values remain readable: "+reply.Failure)
+		return 0, errdefs.New(errdefs.ErrConflict, "the rotation is incomplete, and all values remain readable: "+reply.Failure)
 	}
 	return reply.Resealed, nil
 }
@@ -64,7 +62,7 @@ func (v *Vault) Export(ctx context.Context, recipients []string) ([]byte, error)
 		return nil, err
 	}
 	if c := v.cluster; !c.HasRole(c.ID(), query.Voter) && !c.View().WritesBackups(c.ID()) {
-		return nil, rest.Error(http.StatusForbidden, wire.CodeDenied, "this node is not a voter, so its root user cannot back up the sealing key; use a token (`covey login`), or a voter")
+		return nil, errdefs.New(auth.ErrDenied, "this node is not a voter, so its root user cannot back up the sealing key; use a token (`covey login`), or a voter")
 	}
 	encrypted, err := askKeyHolder(ctx, v, v.export, recipients)
 	if err != nil {
@@ -76,7 +74,7 @@ func (v *Vault) Export(ctx context.Context, recipients []string) ([]byte, error)
 // CheckRecipients refuses what Export would. Its error does not quote a recipient, which may be a private key.
 func CheckRecipients(recipients []string) error {
 	if _, err := parseRecipients(recipients); err != nil {
-		return rest.BadRequest("a recipient must be a public key from age-keygen, which starts with age1")
+		return errdefs.New(errdefs.ErrInvalid, "a recipient must be a public key from age-keygen, which starts with age1")
 	}
 	return nil
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/deploy"
 	"github.com/covey-dev/covey/node/keys/secrets"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -91,6 +92,9 @@ func FailureOf(err error) Failure {
 		{auth.ErrNoVoter, http.StatusServiceUnavailable, wire.CodeUnavailable, safe},
 		{auth.ErrDenied, http.StatusForbidden, wire.CodeDenied, no},
 		{secrets.ErrUnusable, http.StatusConflict, wire.CodeConflict, no},
+		{deploy.ErrNoNode, http.StatusUnprocessableEntity, wire.CodeNoNode, no},
+		{deploy.ErrCheckFailed, http.StatusUnprocessableEntity, wire.CodeCheckFailed, no},
+		{deploy.ErrVulnerable, http.StatusUnprocessableEntity, wire.CodeVulnerable, no},
 		{plugins.ErrNotFound, http.StatusNotFound, wire.CodeNotFound, no},
 		{plugins.ErrJob, http.StatusBadRequest, wire.CodeAsyncOnly, no},
 		{plugins.ErrTooDeep, http.StatusBadRequest, wire.CodeTooDeep, no},
