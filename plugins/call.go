@@ -35,14 +35,9 @@ type Call struct {
 	Proxied bool
 	// Upload, if set, replaces the Body of a proxied call.
 	Upload *Upload
-	// Wrapped is set if Body is an event that describes an HTTP request. It stays on the entry node.
-	Wrapped *WrappedRequest
 
 	// Qualifier is a version number, an alias or "$LATEST". Empty means the alias "live".
 	Qualifier string
-	// Routed is the *state.View in which a route chose the function, or nil. The qualifier is
-	// resolved there, so that the route and the version come from one release.
-	Routed any
 	// Key groups related calls: they get the same version of a weighted alias and, if the
 	// version asks for affinity, the same node. It is optional.
 	Key string
@@ -78,13 +73,6 @@ type Call struct {
 	Force bool
 	// Wait lets the call queue for memory on its entry node after every node has refused it.
 	Wait bool
-}
-
-// WrappedRequest is an HTTP request that a route passes to a function in Lambda's format.
-type WrappedRequest struct {
-	Method, Path string
-	// Status returns the status that the client gets for the call's result, which has no FunctionError.
-	Status func(*Result) int
 }
 
 // NewCall returns a call of app's function, generating a request ID if id is empty. It

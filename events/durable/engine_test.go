@@ -360,18 +360,6 @@ func TestDeletingAFunctionStopsItsExecutionsAndTellsTheirCallers(t *testing.T) {
 	})
 }
 
-func TestCallersOfARouteNeverShareAnExecution(t *testing.T) {
-	simulate(t, func(f *fixture) {
-		call := plugins.NewCall("", "shop", "order", "", nil)
-		call.Routed, call.Detach = f.cluster.View(), true
-		for range 2 {
-			_, err := f.Invoke(f.Context(), f.cluster.View().Function("shop", "order").Newest(), &call)
-			f.ok(err)
-			f.next(0)
-		}
-	})
-}
-
 func TestWaitingCallersLeaveMemoryToTheirExecutions(t *testing.T) {
 	simulate(t, func(f *fixture) {
 		memory, app := budget.New(100<<20), budget.Share{Kind: budget.App, Name: "shop"}

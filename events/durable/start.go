@@ -34,8 +34,6 @@ func (e *Engine) Invoke(ctx context.Context, v *state.Version, call *plugins.Cal
 	switch _, notULID := ulid.ParseStrict(name); {
 	case call.Execution == "" && call.Queue != "": // a redelivery might be batched differently
 		return nil, plugins.WithMessage(plugins.ErrNotStarted, "the function became durable while the event was being delivered")
-	case call.Execution == "" && call.Routed != nil: // a stranger chooses the request ID, and must not join another's execution
-		name = newID(time.Now().UnixMilli())
 	case call.Execution == "" && notULID != nil: // callers may reuse their own IDs
 		name = dispatch.ExecutionName("request "+call.Caller+" "+name, call.Body)
 	case !isWord(name, maxName):

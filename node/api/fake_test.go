@@ -112,7 +112,7 @@ type clearVault struct{}
 func (clearVault) Seal(_ context.Context, _ string, b []byte) ([]byte, error) { return b, nil }
 func (clearVault) Open(_ context.Context, _ string, b []byte) ([]byte, error) { return b, nil }
 
-func (n *fakeNode) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
+func (n *fakeNode) InvokeRoute(ctx context.Context, req *plugins.Call, _ invoke.Route) (*plugins.Result, error) {
 	return n.invoke(ctx, req)
 }
 

@@ -3,6 +3,7 @@ package invoke
 import (
 	"cmp"
 	"context"
+	cryptorand "crypto/rand"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/oklog/ulid/v2"
 	"golang.org/x/time/rate"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -19,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/telemetry/otlp"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -103,23 +106,18 @@ type Path struct {
 
 // NewPath returns a Path, or an error that names the missing fields.
 func NewPath(cfg Config) (*Path, error) {
-	var errs []error
-	need := func(field string, ok bool) {
-		if !ok {
-			errs = append(errs, fmt.Errorf("%s: is required", field))
-		}
-	}
-	need("Self", cfg.Self != "")
-	need("View", cfg.View != nil)
-	need("Consistent", cfg.Consistent != nil)
-	need("Placer", cfg.Placer != nil)
-	need("Local", cfg.Local != nil)
-	need("Remote", cfg.Remote != nil)
-	need("Fleet", cfg.Fleet != nil)
-	need("Closed", cfg.Closed != nil)
-	need("Records", cfg.Records != nil)
-	need("Clock", cfg.Clock != nil)
-	if err := errors.Join(errs...); err != nil {
+	var errs errdefs.Problems
+	errs.Check(cfg.Self != "", "Self: is required")
+	errs.Check(cfg.View != nil, "View: is required")
+	errs.Check(cfg.Consistent != nil, "Consistent: is required")
+	errs.Check(cfg.Placer != nil, "Placer: is required")
+	errs.Check(cfg.Local != nil, "Local: is required")
+	errs.Check(cfg.Remote != nil, "Remote: is required")
+	errs.Check(cfg.Fleet != nil, "Fleet: is required")
+	errs.Check(cfg.Closed != nil, "Closed: is required")
+	errs.Check(cfg.Records != nil, "Records: is required")
+	errs.Check(cfg.Clock != nil, "Clock: is required")
+	if err := errs.Err(); err != nil {
 		return nil, fmt.Errorf("configure invocation path: %w", err)
 	}
 	if cfg.Status == nil {
@@ -146,9 +144,25 @@ func (p *Path) Awaited() int { return int(p.awaited.Load()) }
 // finishes or ctx is done. If the function fails, the result has a FunctionError. An
 // error always comes from the platform. The caller must release the result.
 func (p *Path) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
+	return p.InvokeRoute(ctx, call, Route{})
+}
+
+// Route describes the route through which an HTTP request reached its function. The zero value means none.
+type Route struct {
+	// View is the state in which the route chose the function. The call's qualifier is resolved
+	// there, so that the route and the version come from one release.
+	View *state.View
+	// Method, Path and Status are set if the call's body describes the request in Lambda's format.
+	Method, Path string
+	// Status returns the status that the client gets for a result that has no FunctionError.
+	Status func(*plugins.Result) int
+}
+
+// InvokeRoute is Invoke for a call that may have come through a route.
+func (p *Path) InvokeRoute(ctx context.Context, call *plugins.Call, route Route) (*plugins.Result, error) {
 	p.awaited.Add(1)
 	defer p.awaited.Add(-1)
-	return p.run(ctx, &run{path: p, call: *call, start: time.Now()})
+	return p.run(ctx, &run{path: p, call: *call, route: route, start: time.Now()})
 }
 
 // Deliver is Invoke for an event. It implements [dispatch.Invoker].
@@ -207,6 +221,7 @@ func (p *Path) delayRefusal(ctx context.Context, call *plugins.Call, err error) 
 type run struct {
 	path     *Path
 	call     plugins.Call // a copy, which each attempt updates
+	route    Route
 	start    time.Time
 	target   *target
 	key      uint64   // hash of the request's key, 0 for none
@@ -299,6 +314,10 @@ func (r *run) execute(ctx context.Context, app *state.App, t *target) (*plugins.
 	if err := r.admit(app, t); err != nil {
 		return nil, err
 	}
+	if r.route.View != nil && r.call.Execution == "" {
+		// A stranger chooses the request ID, and must not join another's execution.
+		r.call.Execution = ulid.MustNew(ulid.Now(), cryptorand.Reader).String()
+	}
 	r.path.entered.Add(-1)
 	defer r.path.entered.Add(1)
 	return r.path.cfg.Durable(ctx, t.version, &r.call)
@@ -319,7 +338,7 @@ func (r *run) resolve(ctx context.Context) (*state.View, *state.Version, error) 
 		pick = pickOf(r.key)
 	}
 	view := r.path.cfg.View()
-	if routed, ok := r.call.Routed.(*state.View); ok && routed != view {
+	if routed := r.route.View; routed != nil && routed != view {
 		if then, err := routed.Resolve(app, name, r.call.Qualifier, pick); err == nil && view.Version(then.Key) != nil {
 			return view, view.Version(then.Key), nil
 		}
@@ -389,8 +408,8 @@ func (r *run) record(resp *plugins.Result, err error) Record {
 		rec.Version = uint64(r.target.version.Key.Number)
 	}
 	method, path := r.call.Attributes.Get(plugins.AttributeMethod), r.call.Attributes.Get(plugins.AttributePath)
-	if w := r.call.Wrapped; w != nil {
-		method, path = w.Method, w.Path
+	if r.route.Method != "" {
+		method, path = r.route.Method, r.route.Path
 	}
 	if method != "" {
 		path, _, _ = strings.Cut(path, "?") // a query may hold secrets
@@ -417,8 +436,8 @@ func (r *run) status(resp *plugins.Result, err error) int {
 	switch {
 	case err != nil:
 		return r.path.cfg.Status(err)
-	case resp.FunctionError == nil && r.call.Wrapped != nil:
-		return r.call.Wrapped.Status(resp)
+	case resp.FunctionError == nil && r.route.Status != nil:
+		return r.route.Status(resp)
 	case resp.FunctionError == nil:
 		return cmp.Or(int(resp.Status), http.StatusOK)
 	case r.call.Proxied:

@@ -50,8 +50,8 @@ func (s *Handler) ServeDomain(w http.ResponseWriter, r *http.Request, d *cluster
 func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request, site trigger.Site, path string) {
 	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: rest.RequestID(r), app: site.App, shared: site.Domain == "", path: path}
 	defer in.done()
-	in.routed = s.Control.View()
-	to, err := s.routes.FindRequest(in.routed, site, r, path)
+	in.route.View = s.Control.View()
+	to, err := s.routes.FindRequest(in.route.View, site, r, path)
 	if err != nil {
 		err = in.noRoute(err)
 		in.fail(rest.FailureOf(err), err)
@@ -98,7 +98,7 @@ func (in *exchange) serveFile(to *trigger.Match, path string) (err error) {
 	if err != nil {
 		return err
 	}
-	return in.s.Files.Serve(in.w, in.r, in.routed, to.Trigger, to.FileName(path))
+	return in.s.Files.Serve(in.w, in.r, in.route.View, to.Trigger, to.FileName(path))
 }
 
 // noRoute maps a routing error to an HTTP error.
@@ -195,7 +195,7 @@ func (o *lambdaOutput) parse(body []byte) (format.Response, error) {
 	return o.reply, o.err
 }
 
-// status implements [plugins.WrappedRequest.Status]. It does not wait for JSON that arrives as a stream.
+// status implements [invoke.Route.Status]. It does not wait for JSON that arrives as a stream.
 func (o *lambdaOutput) status(resp *plugins.Result) int {
 	if resp.Stream != nil || o.streamed(resp) {
 		return cmp.Or(int(resp.Status), http.StatusOK)
@@ -223,7 +223,7 @@ func redact(t *clusterpb.Trigger, o rest.Failure) rest.Failure {
 // callRoute authorizes and validates the request, then invokes the function. It returns
 // no result if it has already responded, for a web app or a job. lambda is nil for other formats.
 func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutput) (*plugins.Result, error) {
-	web := lambda == nil && in.isWebApp(in.routed, to.Trigger.GetQualifier())
+	web := lambda == nil && in.isWebApp(in.route.View, to.Trigger.GetQualifier())
 	// A signature or a schema needs the whole body.
 	in.streamBody = web && !proxy.Buffered(in.r) && to.Trigger.GetRoute().GetWebhook() == nil && to.Trigger.GetSchema() == ""
 	caller, err := in.admitRoute(to.Trigger)
@@ -240,7 +240,7 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 	if err != nil {
 		return nil, err
 	}
-	req.Qualifier, req.Routed = to.Trigger.GetQualifier(), in.routed
+	req.Qualifier = to.Trigger.GetQualifier()
 	q := in.forwarded(caller, path)
 	if web {
 		return nil, in.proxy(q, req)
@@ -254,7 +254,7 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 			header.Set("Content-Length", strconv.Itoa(len(in.body)))
 		}
 		req.ContentType = "application/json"
-		req.Wrapped = &plugins.WrappedRequest{Method: in.r.Method, Path: path, Status: lambda.status}
+		in.route.Method, in.route.Path, in.route.Status = in.r.Method, path, lambda.status
 		encode := format.HTTP
 		if v1 {
 			encode = format.REST
@@ -342,7 +342,7 @@ func (in *exchange) readPublic() error {
 
 // verify checks the signature of a webhook with the keys in the function's environment.
 func (in *exchange) verify(t *clusterpb.Trigger, w *clusterpb.Webhook) error {
-	version, err := in.routed.Resolve(in.app, in.name, t.GetQualifier(), 0)
+	version, err := in.route.View.Resolve(in.app, in.name, t.GetQualifier(), 0)
 	if err != nil {
 		return err
 	}

@@ -30,6 +30,7 @@ import (
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/node/keys/secrets"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -37,7 +38,7 @@ import (
 
 // Invoker runs functions.
 type Invoker interface {
-	Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
+	InvokeRoute(ctx context.Context, req *plugins.Call, route invoke.Route) (*plugins.Result, error)
 }
 
 // AccessKeys derives signing keys without revealing the secrets of access keys.
@@ -130,8 +131,8 @@ type exchange struct {
 	// function's part of the request's path.
 	shared bool
 	path   string
-	// routed is the state in which the route was found. It is nil without a route.
-	routed *state.View
+	// route is zero unless the request came through one of an app's routes.
+	route invoke.Route
 	// action is what a request does with durable executions. It is empty for a call.
 	action permission.Action
 	// execution is the one that an asynchronous call has started, if any.
@@ -249,7 +250,7 @@ func (in *exchange) hold() *budget.Hold { return budget.From(in.r.Context()) }
 // invoke runs the call and reserves the memory that its result occupies until the client
 // has read it.
 func (in *exchange) invoke(req *plugins.Call) (*plugins.Result, error) {
-	resp, err := in.s.Invoker.Invoke(in.r.Context(), req)
+	resp, err := in.s.Invoker.InvokeRoute(in.r.Context(), req, in.route)
 	if err != nil {
 		return resp, err
 	}

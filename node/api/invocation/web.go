@@ -58,7 +58,10 @@ func (in *exchange) confine(h http.Header) {
 func (in exchange) proxy(q proxy.Request, call *plugins.Call) error {
 	app := in.s.Control.View().App(in.app)
 	x := proxy.Exchange{
-		Request: q, Call: call, Invoke: in.s.Invoker.Invoke, Bodies: in.s.Bodies, Confine: in.confine,
+		Request: q, Call: call, Bodies: in.s.Bodies, Confine: in.confine,
+		Invoke: func(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
+			return in.s.Invoker.InvokeRoute(ctx, call, in.route)
+		},
 		Describe: func(h http.Header, resp *plugins.Result) { in.describe(h, resp, -1) },
 		CheckSize: func(size int) error {
 			if err := app.CheckBody(size); err != nil {
