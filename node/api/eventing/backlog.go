@@ -101,11 +101,7 @@ func (s *Messages) queueOf(c *rest.Request) (state.SourceKey, error) {
 }
 
 // settle serves POST …/settle on a queue.
-func (s *Messages) settle(c *rest.Request) error {
-	var in wire.SettleRequest
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Messages) settle(c *rest.Request, in wire.SettleRequest) error {
 	key, err := s.queueOf(c)
 	if err != nil {
 		return err
@@ -243,14 +239,10 @@ func (s *Messages) browse(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	req := &eventspb.BrowseRequest{Queue: queue, Dead: c.R.URL.Query().Get("dead") == "true"}
-	if req.Max, err = listMax(c); err != nil {
-		return err
-	}
-	if text := c.R.URL.Query().Get("after"); text != "" {
-		if req.After, err = strconv.ParseUint(text, 10, 64); err != nil {
-			return rest.BadRequest("after must be a sequence number")
-		}
+	q := c.Query()
+	req := &eventspb.BrowseRequest{Queue: queue, Dead: q.Bool("dead"), Max: listMax(q), After: q.Uint("after")}
+	if q.Err != nil {
+		return q.Err
 	}
 	page, err := s.Events.Browse(c.R.Context(), req)
 	if err != nil {

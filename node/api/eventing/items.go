@@ -64,15 +64,13 @@ func (s *Items) listItems(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	limit, err := listMax(c)
-	if err != nil {
-		return err
+	q := c.Query()
+	limit := listMax(q)
+	q.Check(utf8.ValidString(q.Get("prefix")+q.Get("after")), "prefix and after must be UTF-8")
+	if q.Err != nil {
+		return q.Err
 	}
-	query := c.R.URL.Query()
-	if !utf8.ValidString(query.Get("prefix") + query.Get("after")) {
-		return rest.BadRequest("prefix and after must be UTF-8")
-	}
-	items, more, err := s.Tables.List(c.R.Context(), in, query.Get("prefix"), query.Get("after"), int(limit))
+	items, more, err := s.Tables.List(c.R.Context(), in, q.Get("prefix"), q.Get("after"), int(limit))
 	if err != nil {
 		return err
 	}
@@ -125,20 +123,16 @@ func (s *Items) putItem(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	w := table.WriteOptions{TTL: ttl}
+	q := c.Query()
+	w := table.WriteOptions{TTL: q.Duration("ttl", ttl)}
+	if q.Err != nil {
+		return q.Err
+	}
 	if w.If, err = expectedItem(c); err != nil {
 		return err
 	}
-	if text := c.R.URL.Query().Get("ttl"); text != "" {
-		if w.TTL, err = time.ParseDuration(text); err != nil || w.TTL < 0 {
-			return rest.BadRequest("ttl must be a duration such as 10m, or 0 for no expiry")
-		}
-	}
 	value, err := budget.ReadAll(c.R.Context(), http.MaxBytesReader(c.W, c.R.Body, table.MaxValue))
 	if err != nil {
-		if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-			return err
-		}
 		return rest.BodyError(err)
 	}
 	revision, err := s.Tables.Put(causedBy(c), in, c.R.PathValue("key"), value, w)

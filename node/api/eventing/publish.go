@@ -4,6 +4,7 @@ package eventing
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"math"
 	"net/http"
@@ -81,7 +82,7 @@ func (s *Messages) Routes() []rest.Route {
 			In: wire.ReceiveRequest{}, Out: wire.List[wire.Received]{}, Once: true,
 		},
 		// Settle settles received messages.
-		{Method: "POST", Path: source + "/settle", Action: auth.Invoke, Handle: s.settle, In: wire.SettleRequest{}, Once: true},
+		{Method: "POST", Path: source + "/settle", Action: auth.Invoke, Handle: rest.WithBody(s.settle), In: wire.SettleRequest{}, Once: true},
 		// Backlog returns the sizes of an app's queues and streams.
 		{Method: "GET", Path: "/v1/apps/{app}/backlog", Action: auth.Read, Handle: s.backlog, Out: wire.Backlog{}},
 		// Browse lists messages in order, without receiving them.
@@ -112,9 +113,10 @@ func (s *Messages) publishOne(c *rest.Request) error {
 		return err
 	}
 	defer s.Bodies.Put(body)
-	delay, err := delayOf(c)
-	if err != nil {
-		return err
+	q := c.Query()
+	delay := q.Duration("delay", -1) // -1 selects the queue's default
+	if q.Err != nil {
+		return q.Err
 	}
 	if strings.Contains(strings.ToLower(rest.Header(c.R, "Content-Type")), "cloudevents") {
 		if err := rest.ReserveJSON(c.R.Context(), body); err != nil {
@@ -144,19 +146,6 @@ func (s *Messages) publishOne(c *rest.Request) error {
 		e.Delay = delay
 	}
 	return s.publish(c, out)
-}
-
-// delayOf parses ?delay=. Without it, the queue's default applies.
-func delayOf(c *rest.Request) (time.Duration, error) {
-	text := c.R.URL.Query().Get("delay")
-	if text == "" {
-		return -1, nil
-	}
-	d, err := time.ParseDuration(text)
-	if err != nil || d < 0 {
-		return 0, rest.BadRequest("delay must be a duration such as 30s")
-	}
-	return d, nil
 }
 
 // attributesOf extracts the event's attributes from the request headers.
@@ -232,30 +221,14 @@ func (s *Messages) readRecords(c *rest.Request) error {
 	if err := s.readable(key); err != nil {
 		return err
 	}
-	req := &eventspb.ReadRequest{Stream: key.String()}
-	values := c.R.URL.Query()
-	var err error
-	if text := values.Get("from"); text != "" {
-		if req.From, err = strconv.ParseUint(text, 10, 64); err != nil {
-			return rest.BadRequest("from must be a position in the stream")
-		}
-	}
-	if req.Max, err = listMax(c); err != nil {
-		return err
-	}
-	since, err := c.QueryTime("since")
-	if err != nil {
-		return err
-	}
-	if !since.IsZero() {
+	q := c.Query()
+	req := &eventspb.ReadRequest{Stream: key.String(), From: q.Uint("from"), Max: listMax(q)}
+	req.WaitMs = min(q.Duration("wait", 0), events.MaxWait).Milliseconds()
+	if since := q.Time("since"); !since.IsZero() {
 		req.SinceUnixMs = since.UnixMilli()
 	}
-	if text := values.Get("wait"); text != "" {
-		wait, err := time.ParseDuration(text)
-		if err != nil || wait < 0 {
-			return rest.BadRequest("wait must be a duration such as 20s")
-		}
-		req.WaitMs = min(wait, events.MaxWait).Milliseconds()
+	if q.Err != nil {
+		return q.Err
 	}
 	ctx, cancel := c.UntilDrain()
 	defer cancel()
@@ -284,16 +257,8 @@ func (s *Messages) readable(key state.SourceKey) error {
 }
 
 // listMax reads ?max=.
-func listMax(c *rest.Request) (int32, error) {
-	text := c.R.URL.Query().Get("max")
-	if text == "" {
-		return defaultListed, nil
-	}
-	n, err := strconv.ParseInt(text, 10, 32)
-	if err != nil || n < 1 {
-		return 0, rest.BadRequest("max must be a positive number")
-	}
-	return int32(min(n, maxListedMany)), nil
+func listMax(q *rest.Query) int32 {
+	return int32(min(q.Int("max", defaultListed, 1, math.MaxInt32), maxListedMany))
 }
 
 // pageBudget is the number of payload bytes allowed per event, and left in the whole
@@ -341,21 +306,15 @@ func changeText(body []byte) string {
 		OldRevision: change.GetOld().GetRevision(), Revision: change.GetNew().GetRevision(),
 	}
 	if kind, _, _, err := events.Split(change.GetKeyspace()); err == nil && kind == events.KindTable {
-		for _, side := range []struct {
-			item *eventspb.Item
-			into **wire.Item
-		}{{change.GetOld(), &out.Old}, {change.GetNew(), &out.New}} {
-			if side.item != nil {
-				item := itemOf(side.item)
-				*side.into = &item
-			}
+		if change.GetOld() != nil {
+			out.Old = new(itemOf(change.GetOld()))
+		}
+		if change.GetNew() != nil {
+			out.New = new(itemOf(change.GetNew()))
 		}
 	}
-	text, err := rest.EncodeLine(out)
-	if err != nil {
-		return ""
-	}
-	return strings.TrimSpace(string(text))
+	text, _ := json.Marshal(out) // it is empty after an error
+	return string(text)
 }
 
 func changeWord(change *eventspb.Change) string {

@@ -1,6 +1,7 @@
 package invocation
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -96,22 +97,13 @@ func (s *Handler) cancelInvocation(c *rest.Request) error {
 
 // listInvocations serves GET …/invocations.
 func (s *Handler) listInvocations(c *rest.Request) error {
-	query := c.R.URL.Query()
-	q := async.Query{Function: query.Get("function"), Since: s.Clock.Now().Add(-24 * time.Hour), Limit: 100}
-	q.Jobs, q.Running = query.Get("jobs") == "true", query.Get("running") == "true"
-	if text := query.Get("limit"); text != "" {
-		n, err := strconv.Atoi(text)
-		if err != nil || n < 1 || n > async.MaxList {
-			return rest.BadRequest("limit must be a number from 1 to " + strconv.Itoa(async.MaxList))
-		}
-		q.Limit = n
+	in := c.Query()
+	q := async.Query{
+		Function: in.Get("function"), Jobs: in.Bool("jobs"), Running: in.Bool("running"),
+		Since: cmp.Or(in.Time("since"), s.Clock.Now().Add(-24*time.Hour)), Limit: in.Int("limit", 100, 1, async.MaxList),
 	}
-	if query.Get("since") != "" {
-		at, err := c.QueryTime("since")
-		if err != nil {
-			return err
-		}
-		q.Since = at
+	if in.Err != nil {
+		return in.Err
 	}
 	app := rest.AppOf(c.R)
 	calls, more, err := s.Async.List(c.R.Context(), string(app), q)

@@ -26,7 +26,7 @@ func (s *Functions) advisoryRoutes() []rest.Route {
 		// ImportAdvisories replaces the advisories of some ecosystems, and rescans aliased versions. The digests name
 		// indexes that `covey advisories update` builds and uploads to /v1/code.
 		{
-			Method: "PATCH", Path: "/v1/advisories", Action: auth.Admin, On: rest.OnCluster, Handle: s.importAdvisories,
+			Method: "PATCH", Path: "/v1/advisories", Action: auth.Admin, On: rest.OnCluster, Handle: rest.WithBody(s.importAdvisories),
 			In: wire.AdvisoryImport{}, Out: wire.List[wire.AdvisoryData]{},
 		},
 		// SBOM lists a version's packages, as a CycloneDX 1.6 document.
@@ -45,19 +45,11 @@ type Scanner interface {
 
 // getAdvisories serves GET /v1/advisories.
 func (s *Functions) getAdvisories(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
-	return c.Reply(http.StatusOK, wire.List[wire.AdvisoryData]{Items: advisory.Status(view.Advisories().GetCurrent(), s.Clock.Now())})
+	return c.Reply(http.StatusOK, wire.List[wire.AdvisoryData]{Items: advisory.Status(c.View().Advisories().GetCurrent(), s.Clock.Now())})
 }
 
 // importAdvisories serves PATCH /v1/advisories.
-func (s *Functions) importAdvisories(c *rest.Request) error {
-	var in wire.AdvisoryImport
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Functions) importAdvisories(c *rest.Request, in wire.AdvisoryImport) error {
 	if len(in.Digests) == 0 || len(in.Digests) > len(sbom.Ecosystems()) {
 		return rest.BadRequest("give one digest for each ecosystem to replace")
 	}

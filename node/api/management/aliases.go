@@ -21,13 +21,13 @@ func (s *Functions) aliasRoutes() []rest.Route {
 		{Method: "GET", Path: function + "/aliases/{alias}", Action: auth.Read, Handle: s.getAlias, Out: wire.Alias{}, Params: "consistent"},
 		// PutAlias creates or moves an alias.
 		{
-			Method: "PUT", Path: function + "/aliases/{alias}", Action: auth.Deploy, Handle: s.putAlias,
+			Method: "PUT", Path: function + "/aliases/{alias}", Action: auth.Deploy, Handle: rest.WithBody(s.putAlias),
 			In: wire.AliasChange{}, Out: wire.Alias{}, Params: "If-Match",
 		},
 		// DeleteAlias deletes an alias.
 		{Method: "DELETE", Path: function + "/aliases/{alias}", Action: auth.Deploy, Handle: s.deleteAlias},
 		// Rollback moves an alias back to the version that it had before.
-		{Method: "POST", Path: function + "/rollback", Action: auth.Deploy, Handle: s.rollback, In: wire.RollbackRequest{}, Out: wire.Alias{}},
+		{Method: "POST", Path: function + "/rollback", Action: auth.Deploy, Handle: rest.WithBody(s.rollback), In: wire.RollbackRequest{}, Out: wire.Alias{}},
 	}
 }
 
@@ -54,11 +54,7 @@ func (s *Functions) getAlias(c *rest.Request) error {
 }
 
 // putAlias serves PUT …/aliases/{alias}. If-Match makes the change conditional.
-func (s *Functions) putAlias(c *rest.Request) error {
-	var in wire.AliasChange
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Functions) putAlias(c *rest.Request, in wire.AliasChange) error {
 	expected, err := rest.ExpectedRevision(c)
 	if err != nil {
 		return err
@@ -126,22 +122,14 @@ func (s *Functions) replyAlias(c *rest.Request, a wire.Alias) error {
 
 // deleteAlias serves DELETE …/aliases/{alias}.
 func (s *Functions) deleteAlias(c *rest.Request) error {
-	_, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_DeleteAlias{DeleteAlias: &clusterpb.DeleteAlias{
+	return c.Commit(&clusterpb.Command{Op: &clusterpb.Command_DeleteAlias{DeleteAlias: &clusterpb.DeleteAlias{
 		App: string(rest.AppOf(c.R)), Function: c.R.PathValue("name"), Name: c.R.PathValue("alias"),
 	}}})
-	if err != nil {
-		return err
-	}
-	return c.NoContent()
 }
 
 // rollback serves POST …/rollback. It moves the alias to the requested version, or else
 // to the one that had its traffic before.
-func (s *Functions) rollback(c *rest.Request) error {
-	var in wire.RollbackRequest
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Functions) rollback(c *rest.Request, in wire.RollbackRequest) error {
 	if in.Alias == "" {
 		in.Alias = string(state.Live)
 	}

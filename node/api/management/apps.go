@@ -47,11 +47,11 @@ func (s *Apps) Routes() []rest.Route {
 		// deploy token for a prefix of apps, which leaves the limits.
 		{Method: "DELETE", Path: "/v1/apps/{app}", Action: auth.Admin, On: rest.OnPreview, Handle: s.remove, Params: "executions"},
 		// PutLimits sets the limits of an app, or of all that match a pattern such as "pr-*".
-		{Method: "PUT", Path: "/v1/apps/{app}/limits", Action: auth.Admin, On: rest.OnCluster, Handle: s.putLimits, In: wire.Limits{}, Params: "If-Match"},
+		{Method: "PUT", Path: "/v1/apps/{app}/limits", Action: auth.Admin, On: rest.OnCluster, Handle: rest.WithBody(s.putLimits), In: wire.Limits{}, Params: "If-Match"},
 		// NetworkRules returns the network rules for all apps.
 		{Method: "GET", Path: "/v1/network", Action: auth.Read, On: rest.OnCluster, Handle: s.getNetwork, Out: wire.NetworkRules{}},
 		// PutNetworkRules replaces the network rules for all apps.
-		{Method: "PUT", Path: "/v1/network", Action: auth.Admin, On: rest.OnCluster, Handle: s.putNetwork, In: wire.NetworkRules{}},
+		{Method: "PUT", Path: "/v1/network", Action: auth.Admin, On: rest.OnCluster, Handle: rest.WithBody(s.putNetwork), In: wire.NetworkRules{}},
 	}
 }
 
@@ -60,10 +60,7 @@ const usageTimeout = 4 * time.Second
 
 // list serves GET /v1/apps with the apps that the caller may see.
 func (s *Apps) list(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
+	view := c.View()
 	ctx, cancel := context.WithTimeout(c.R.Context(), usageTimeout)
 	defer cancel()
 	out := wire.List[wire.App]{Items: []wire.App{}}
@@ -83,11 +80,7 @@ func (s *Apps) list(c *rest.Request) error {
 }
 
 // putLimits serves PUT /v1/apps/{app}/limits.
-func (s *Apps) putLimits(c *rest.Request) error {
-	var in wire.Limits
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Apps) putLimits(c *rest.Request, in wire.Limits) error {
 	expected, err := rest.ExpectedRevision(c)
 	if err != nil {
 		return err
@@ -97,35 +90,20 @@ func (s *Apps) putLimits(c *rest.Request) error {
 	if err := errors.Join(err, appconfig.Limits(limits).Read(setting.StructOf(&in))); err != nil {
 		return rest.BadRequest(err.Error())
 	}
-	_, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{
+	return c.Commit(&clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{
 		App: c.R.PathValue("app"), ExpectedRevision: expected, Limits: limits,
 	}}})
-	if err != nil {
-		return err
-	}
-	return c.NoContent()
 }
 
 // getNetwork serves GET /v1/network.
 func (s *Apps) getNetwork(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
-	return c.Reply(http.StatusOK, networkRulesView(view.NetworkRules()))
+	return c.Reply(http.StatusOK, networkRulesView(c.View().NetworkRules()))
 }
 
 // putNetwork serves PUT /v1/network.
-func (s *Apps) putNetwork(c *rest.Request) error {
-	var in wire.NetworkRules
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Apps) putNetwork(c *rest.Request, in wire.NetworkRules) error {
 	rules := cmp.Or(networkRulesOf(in), new(clusterpb.NetworkRules))
-	if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutNetworkRules{PutNetworkRules: rules}}); err != nil {
-		return err
-	}
-	return c.NoContent()
+	return c.Commit(&clusterpb.Command{Op: &clusterpb.Command_PutNetworkRules{PutNetworkRules: rules}})
 }
 
 // remove serves DELETE /v1/apps/{app}. It takes several steps, and repeating the request

@@ -3,8 +3,6 @@ package management
 import (
 	"cmp"
 	"net/http"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -32,14 +30,20 @@ func (s Audit) Routes() []rest.Route {
 
 // list serves GET /v1/audit, newest first.
 func (Audit) list(c *rest.Request) error {
-	q, err := auditQuery(c)
-	if err != nil {
+	in := c.Query()
+	q := wire.AuditQuery{
+		App: cmp.Or(in.Get("app"), string(c.Caller.App)), Actor: in.Get("actor"), Object: in.Get("object"),
+		Outcome: in.OneOf("outcome", state.AuditOK, state.AuditRefused, state.AuditDenied, state.AuditFailed),
+		Limit:   in.Int("limit", 100, 1, wire.MaxAuditPage), Before: in.Uint("before"),
+		Since: in.Time("since"), Until: in.Time("until"),
+	}
+	if err := c.Caller.Allows(auth.Read, state.AppName(q.App)); err != nil {
 		return err
 	}
-	view, err := c.View()
-	if err != nil {
-		return err
+	if in.Err != nil {
+		return in.Err
 	}
+	view := c.View()
 	var after uint64
 	if c.Caller.App != "" { // an earlier app of the same name may have had another owner
 		deletions := view.Audit(func(r *clusterpb.AuditRecord) bool {
@@ -73,27 +77,6 @@ func (Audit) list(c *rest.Request) error {
 		})
 	}
 	return c.Reply(http.StatusOK, out)
-}
-
-func auditQuery(c *rest.Request) (q wire.AuditQuery, err error) {
-	v := c.R.URL.Query()
-	q = wire.AuditQuery{App: cmp.Or(v.Get("app"), string(c.Caller.App)), Actor: v.Get("actor"), Object: v.Get("object"), Outcome: v.Get("outcome")}
-	if err := c.Caller.Allows(auth.Read, state.AppName(q.App)); err != nil {
-		return q, err
-	}
-	if !slices.Contains([]string{"", state.AuditOK, state.AuditRefused, state.AuditDenied, state.AuditFailed}, q.Outcome) {
-		return q, rest.BadRequest("outcome must be ok, refused, denied or failed")
-	}
-	if q.Limit, err = strconv.Atoi(cmp.Or(v.Get("limit"), "100")); err != nil || q.Limit < 1 || q.Limit > wire.MaxAuditPage {
-		return q, rest.BadRequest("limit must be between 1 and " + strconv.Itoa(wire.MaxAuditPage))
-	}
-	if q.Before, err = strconv.ParseUint(cmp.Or(v.Get("before"), "0"), 10, 64); err != nil {
-		return q, rest.BadRequest("before must be a sequence number")
-	}
-	if q.Since, err = c.QueryTime("since"); err == nil {
-		q.Until, err = c.QueryTime("until")
-	}
-	return q, err
 }
 
 func auditMatches(q *wire.AuditQuery, r *clusterpb.AuditRecord) bool {

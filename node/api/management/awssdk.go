@@ -10,20 +10,13 @@ import (
 
 // getAWSSDK serves GET /v1/aws-sdk.
 func (s *Functions) getAWSSDK(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
+	view := c.View()
 	return c.Reply(http.StatusOK, wire.AWSSDK{Digest: view.AWSSDK().GetDigest(), Packages: view.AWSSDK().GetPackages()})
 }
 
 // putAWSSDK serves PUT /v1/aws-sdk. It unpacks the archive first, because a bad one would
 // keep functions from starting.
-func (s *Functions) putAWSSDK(c *rest.Request) error {
-	var in wire.AWSSDK
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Functions) putAWSSDK(c *rest.Request, in wire.AWSSDK) error {
 	sdk := &clusterpb.AwsSdk{Digest: in.Digest, Packages: in.Packages}
 	if in.Digest != "" {
 		if err := s.Instances.PrepareSDK(c.R.Context(), in.Digest); err != nil {
@@ -34,8 +27,5 @@ func (s *Functions) putAWSSDK(c *rest.Request) error {
 		sdk.Inventory = inventory
 	}
 	op := &clusterpb.Command_PutAwsSdk{PutAwsSdk: sdk}
-	if _, err := c.Propose(&clusterpb.Command{Op: op}); err != nil {
-		return err
-	}
-	return c.NoContent()
+	return c.Commit(&clusterpb.Command{Op: op})
 }

@@ -31,27 +31,19 @@ func (s *Backups) Routes() []rest.Route {
 		// BackupSchedule describes the backup schedule and the backups that it keeps.
 		{Method: "GET", Path: "/v1/backup/schedule", Action: auth.Read, On: rest.OnCluster, Handle: s.get, Out: wire.Backups{}, Params: "consistent"},
 		// PutBackupSchedule tests the destination, replaces the schedule and starts a backup.
-		{Method: "PUT", Path: "/v1/backup/schedule", Action: auth.Admin, On: rest.OnCluster, Handle: s.put, In: wire.BackupSchedule{}, Out: wire.Backups{}},
+		{Method: "PUT", Path: "/v1/backup/schedule", Action: auth.Admin, On: rest.OnCluster, Handle: rest.WithBody(s.put), In: wire.BackupSchedule{}, Out: wire.Backups{}},
 		// DeleteBackupSchedule ends the schedule. Its backups stay.
 		{Method: "DELETE", Path: "/v1/backup/schedule", Action: auth.Admin, On: rest.OnCluster, Handle: s.delete},
 		// RecordBackup makes a backup that the caller has stored the last good one in the status.
-		{Method: "PUT", Path: "/v1/backup/saved", Action: auth.Admin, On: rest.OnCluster, Handle: s.saved, In: wire.SavedBackup{}},
+		{Method: "PUT", Path: "/v1/backup/saved", Action: auth.Admin, On: rest.OnCluster, Handle: rest.WithBody(s.saved), In: wire.SavedBackup{}},
 	}
 }
 
 func (s *Backups) get(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
-	return c.Reply(http.StatusOK, s.Scheduler.Describe(view))
+	return c.Reply(http.StatusOK, s.Scheduler.Describe(c.View()))
 }
 
-func (s *Backups) put(c *rest.Request) error {
-	var in wire.BackupSchedule
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Backups) put(c *rest.Request, in wire.BackupSchedule) error {
 	if in.Node != "" {
 		id, err := findNode(s.Control.View(), in.Node)
 		if err != nil {
@@ -74,11 +66,7 @@ func (s *Backups) delete(c *rest.Request) error {
 	return c.NoContent()
 }
 
-func (s *Backups) saved(c *rest.Request) error {
-	var in wire.SavedBackup
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Backups) saved(c *rest.Request, in wire.SavedBackup) error {
 	if err := s.Scheduler.Saved(c.R.Context(), in); err != nil {
 		return err
 	}

@@ -69,9 +69,9 @@ func (s *Cluster) Routes() []rest.Route {
 		// Drain starts or stops draining a node.
 		{Method: "POST", Path: "/v1/nodes/{node}/drain", Action: auth.Admin, On: rest.OnCluster, Handle: s.drainNode, In: wire.DrainRequest{}},
 		// UpdateNode changes a node's labels, or whether it may vote. Barring a voter returns once it has lost its votes.
-		{Method: "PATCH", Path: "/v1/nodes/{node}", Action: auth.Admin, On: rest.OnCluster, Handle: s.updateNode, In: wire.NodeUpdate{}},
+		{Method: "PATCH", Path: "/v1/nodes/{node}", Action: auth.Admin, On: rest.OnCluster, Handle: rest.WithBody(s.updateNode), In: wire.NodeUpdate{}},
 		// SetVoters chooses the number of voters in both Raft groups. The votes move in the background.
-		{Method: "PUT", Path: "/v1/voters", Action: auth.Admin, On: rest.OnCluster, Handle: s.setVoters, In: wire.VotersRequest{}},
+		{Method: "PUT", Path: "/v1/voters", Action: auth.Admin, On: rest.OnCluster, Handle: rest.WithBody(s.setVoters), In: wire.VotersRequest{}},
 		// RemoveNode drains a node, moves its blobs and votes, and permanently retires its ID. While that is under way
 		// the status is 202, and the request must be repeated. Unless force is true, it refuses if the node is down and
 		// may hold the only copy of a blob. With now, it asks nothing of the node, and waits for neither calls nor blobs.
@@ -92,15 +92,8 @@ func (s *Cluster) status(c *rest.Request) error {
 }
 
 // setVoters serves PUT /v1/voters.
-func (s *Cluster) setVoters(c *rest.Request) error {
-	var in wire.VotersRequest
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
-	if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_SetVoters{SetVoters: &clusterpb.SetVoters{Voters: in.Voters}}}); err != nil {
-		return err
-	}
-	return c.NoContent()
+func (s *Cluster) setVoters(c *rest.Request, in wire.VotersRequest) error {
+	return c.Commit(&clusterpb.Command{Op: &clusterpb.Command_SetVoters{SetVoters: &clusterpb.SetVoters{Voters: in.Voters}}})
 }
 
 // diagnose serves GET /v1/diagnosis.
@@ -110,11 +103,7 @@ func (s *Cluster) diagnose(c *rest.Request) error {
 
 // listNodes serves GET /v1/nodes.
 func (s *Cluster) listNodes(c *rest.Request) error {
-	out := wire.List[wire.NodeStatus]{Items: s.Health.Nodes(c.R.Context())}
-	if out.Items == nil {
-		out.Items = []wire.NodeStatus{}
-	}
-	return c.Reply(http.StatusOK, out)
+	return c.Reply(http.StatusOK, wire.List[wire.NodeStatus]{Items: s.Health.Nodes(c.R.Context())})
 }
 
 // Endpoint is the API of one node.
@@ -163,11 +152,7 @@ func findNode(view *state.View, text string) (state.NodeID, error) {
 }
 
 // updateNode serves PATCH /v1/nodes/{node}.
-func (s *Cluster) updateNode(c *rest.Request) error {
-	var in wire.NodeUpdate
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Cluster) updateNode(c *rest.Request, in wire.NodeUpdate) error {
 	id, err := s.node(c)
 	if err != nil {
 		return err

@@ -113,7 +113,7 @@ func (s Connections) Routes() []rest.Route {
 		// DeleteConnection deletes a connection. It fails if a trigger or a source uses it.
 		{Method: "DELETE", Path: one, Action: auth.Deploy, Handle: deleteResource[*clusterpb.Connection]},
 		// TestConnection sends one event to an HTTP or SMTP server without retries, and waits up to 30 s for the answer.
-		{Method: "POST", Path: one + "/test", Action: auth.Deploy, Handle: s.test, In: ConnectionTest{}, Out: ConnectionTestResult{}, Once: true},
+		{Method: "POST", Path: one + "/test", Action: auth.Deploy, Handle: rest.WithBody(s.test), In: ConnectionTest{}, Out: ConnectionTestResult{}, Once: true},
 		// PauseConnection makes the cluster leave a connection's server alone. Its events wait, and publishing to it fails.
 		{Method: "POST", Path: one + "/pause", Action: auth.Deploy, Handle: pauseConnection(true)},
 		// ResumeConnection ends a pause. A restored cluster starts with all its connections paused.
@@ -191,9 +191,7 @@ func (s Connections) put(c *rest.Request) error {
 	return putResource(c, func(p *clusterpb.Connection, in *wire.ConnectionSpec) error {
 		p.PasswordSecret, p.Ca, p.Certificate, p.KeySecret = in.PasswordSecret, in.CA, in.Certificate, in.KeySecret
 		secret, err := notify.Parse(p, setting.StructOf(in))
-		if view, err := c.View(); err == nil {
-			_ = warnIfPaused(c, state.CheckNotPaused(view.Connection(state.AppName(p.GetApp()), p.GetName())))
-		}
+		_ = warnIfPaused(c, state.CheckNotPaused(c.View().Connection(state.AppName(p.GetApp()), p.GetName())))
 		switch {
 		case err != nil:
 			return rest.BadRequest(err.Error())
@@ -211,11 +209,7 @@ func (s Connections) put(c *rest.Request) error {
 }
 
 // test reports a failed send in a 200 response, so that clients do not repeat it.
-func (s Connections) test(c *rest.Request) error {
-	var in ConnectionTest
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s Connections) test(c *rest.Request, in ConnectionTest) error {
 	_, p, err := findResource[*clusterpb.Connection](c)
 	if err != nil {
 		return err
@@ -229,10 +223,7 @@ func (s Connections) test(c *rest.Request) error {
 func pauseConnection(paused bool) func(*rest.Request) error {
 	return func(c *rest.Request) error {
 		op := &clusterpb.PauseConnection{App: string(rest.AppOf(c.R)), Name: c.R.PathValue("connection"), Paused: paused}
-		if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PauseConnection{PauseConnection: op}}); err != nil {
-			return err
-		}
-		return c.NoContent()
+		return c.Commit(&clusterpb.Command{Op: &clusterpb.Command_PauseConnection{PauseConnection: op}})
 	}
 }
 

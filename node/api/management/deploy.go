@@ -18,11 +18,7 @@ import (
 
 // deploy serves PUT on a function. It creates a version and, by default, points "live"
 // at it.
-func (s *Functions) deploy(c *rest.Request) error {
-	var in wire.DeployRequest
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Functions) deploy(c *rest.Request, in wire.DeployRequest) error {
 	view, err := s.Control.Consistent(c.R.Context())
 	if err != nil {
 		return err
@@ -31,11 +27,7 @@ func (s *Functions) deploy(c *rest.Request) error {
 }
 
 // update serves PATCH on a function. It deploys the live version's code with other settings.
-func (s *Functions) update(c *rest.Request) error {
-	var in wire.UpdateRequest
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Functions) update(c *rest.Request, in wire.UpdateRequest) error {
 	view, err := s.Control.Consistent(c.R.Context())
 	if err != nil {
 		return err

@@ -69,14 +69,14 @@ func (s *Domains) Routes() []rest.Route {
 		// Domains lists the domains that the caller may see, with their certificates.
 		{Method: "GET", Path: "/v1/domains", Action: auth.Read, On: rest.OnVisible, Handle: s.list, Out: wire.List[Domain]{}, Params: "consistent"},
 		// CreateDomain assigns a domain to an app. It fails if another app has it.
-		{Method: "PUT", Path: domain, Action: auth.Admin, On: rest.OnCluster, Handle: s.create, In: DomainRequest{}, Out: Domain{}},
+		{Method: "PUT", Path: domain, Action: auth.Admin, On: rest.OnCluster, Handle: rest.WithBody(s.create), In: DomainRequest{}, Out: Domain{}},
 		// DeleteDomain deletes a domain and its certificate. It fails while a route uses it.
 		{Method: "DELETE", Path: domain, Action: auth.Admin, On: rest.OnCluster, Handle: deleteResource[*clusterpb.Domain]},
 		// RenewCertificate has the leader order a certificate with ACME. It does not wait for it.
 		{Method: "POST", Path: domain + "/renew", Action: auth.Admin, On: rest.OnCluster, Handle: s.renew, Out: Domain{}},
 		// ImportCertificate replaces a domain's certificate and ends its ACME renewals.
 		{
-			Method: "PUT", Path: domain + "/certificate", Action: auth.Deploy, On: rest.OnVisible, Handle: s.importCertificate,
+			Method: "PUT", Path: domain + "/certificate", Action: auth.Deploy, On: rest.OnVisible, Handle: rest.WithBody(s.importCertificate),
 			In: CertificateRequest{}, Out: Domain{},
 		},
 	}
@@ -111,11 +111,7 @@ func (s *Domains) view(view *state.View, d *clusterpb.Domain) Domain {
 func (s *Domains) list(c *rest.Request) error { return listResources(c, s.view) }
 
 // create serves PUT on a domain, which assigns it to an app.
-func (s *Domains) create(c *rest.Request) error {
-	var in DomainRequest
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Domains) create(c *rest.Request, in DomainRequest) error {
 	if err := s.assign(c, c.R.PathValue("domain"), in.App); err != nil {
 		return err
 	}
@@ -233,11 +229,7 @@ func (s *Domains) renew(c *rest.Request) error {
 }
 
 // importCertificate serves PUT …/certificate, which also ends ACME renewals.
-func (s *Domains) importCertificate(c *rest.Request) error {
-	var in CertificateRequest
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Domains) importCertificate(c *rest.Request, in CertificateRequest) error {
 	return s.update(c, func(d *clusterpb.Domain) (err error) {
 		d.Manual, d.OrderUnixMs = true, 0
 		d.Certificate, err = s.Certificates.Seal(c.R.Context(), d.GetName(), []byte(in.Chain), []byte(in.Key))

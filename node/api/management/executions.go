@@ -5,9 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -62,35 +62,27 @@ func (s Executions) Routes() []rest.Route {
 	return routes
 }
 
-func pagingOf(c *rest.Request) (durable.Paging, error) {
-	n, err := strconv.ParseUint(cmp.Or(c.R.URL.Query().Get("max"), "0"), 10, 31)
-	if err != nil {
-		return durable.Paging{}, rest.BadRequest("max must be a positive number")
-	}
-	return durable.Paging{Marker: c.R.URL.Query().Get("marker"), Limit: int(n)}, nil
+func pagingOf(q *rest.Query) durable.Paging {
+	return durable.Paging{Marker: q.Get("marker"), Limit: q.Int("max", 0, 0, math.MaxInt32)}
 }
 
-func (s Executions) list(c *rest.Request) (err error) {
-	in := c.R.URL.Query()
-	q := durable.Query{Function: in.Get("function"), Status: strings.ToUpper(in.Get("status")), Open: in.Get("open") == "true"}
-	if q.Version, err = strconv.ParseUint(cmp.Or(in.Get("version"), "0"), 10, 64); err != nil {
-		return rest.BadRequest("the version must be a number")
+func (s Executions) list(c *rest.Request) error {
+	in := c.Query()
+	q := durable.Query{
+		Function: in.Get("function"), Version: in.Uint("version"), Paging: pagingOf(in),
+		Status: strings.ToUpper(in.Get("status")), Open: in.Bool("open"),
 	}
-	if q.Paging, err = pagingOf(c); err != nil {
-		return err
-	} else if q.Status != "" && !slices.Contains(durable.Statuses(), q.Status) {
-		return rest.BadRequest("the status must be one of " + strings.ToLower(strings.Join(durable.Statuses(), ", ")))
+	known := q.Status == "" || slices.Contains(durable.Statuses(), q.Status)
+	in.Check(known, "the status must be one of %s", strings.ToLower(strings.Join(durable.Statuses(), ", ")))
+	if in.Err != nil {
+		return in.Err
 	}
 	out, err := s.page(c, q)
 	if err != nil {
 		return err
 	}
 	if q.Open && q.Function != "" && q.Marker == "" {
-		view, err := c.View()
-		if err != nil {
-			return err
-		}
-		if out.Callers, err = s.callers(c, view, state.FunctionKey{App: rest.AppOf(c.R), Name: state.FunctionName(q.Function)}); err != nil {
+		if out.Callers, err = s.callers(c, c.View(), state.FunctionKey{App: rest.AppOf(c.R), Name: state.FunctionName(q.Function)}); err != nil {
 			return err
 		}
 	}

@@ -88,13 +88,13 @@ func (s *Functions) Routes() []rest.Route {
 		// has changed: the version failed to start (check_failed), has known vulnerabilities (vulnerable), or no node can
 		// run it (no_node).
 		{
-			Method: "PUT", Path: function, Action: auth.Deploy, Handle: s.deploy,
+			Method: "PUT", Path: function, Action: auth.Deploy, Handle: rest.WithBody(s.deploy),
 			In: wire.DeployRequest{}, Out: wire.Deployed{}, Status: 201, Params: "X-Covey-Request-Id",
 		},
 		// Update creates a version with the live version's code and changed settings. It fails like a deploy. At worst, a
 		// retry creates an identical version.
 		{
-			Method: "PATCH", Path: function, Action: auth.Deploy, Handle: s.update,
+			Method: "PATCH", Path: function, Action: auth.Deploy, Handle: rest.WithBody(s.update),
 			In: wire.UpdateRequest{}, Out: wire.Deployed{}, Status: 201, Params: "X-Covey-Request-Id",
 		},
 		// Function describes a function.
@@ -117,7 +117,7 @@ func (s *Functions) Routes() []rest.Route {
 		// Grants lists the grants that an app has given or received.
 		{Method: "GET", Path: "/v1/apps/{app}/grants", Action: auth.Read, Handle: s.listGrants, Out: wire.List[wire.Grant]{}},
 		// PutGrant replaces what an app grants another. No permissions revoke the grant.
-		{Method: "PUT", Path: "/v1/apps/{app}/grants/{to}", Action: auth.Deploy, Handle: s.putGrant, In: wire.Grant{}},
+		{Method: "PUT", Path: "/v1/apps/{app}/grants/{to}", Action: auth.Deploy, Handle: rest.WithBody(s.putGrant), In: wire.Grant{}},
 		// Platforms lists the platforms that code must be built for, the most common first.
 		{
 			Method: "GET", Path: "/v1/platforms", Action: auth.Read, On: rest.OnVisible, Handle: s.listPlatforms,
@@ -137,16 +137,13 @@ func (s *Functions) Routes() []rest.Route {
 		// AWSSDK describes the SDKs that nodes provide to functions. It is empty if there are none.
 		{Method: "GET", Path: "/v1/aws-sdk", Action: auth.Read, On: rest.OnVisible, Handle: s.getAWSSDK, Out: wire.AWSSDK{}},
 		// PutAWSSDK replaces the AWS SDKs for new instances. An empty object removes them.
-		{Method: "PUT", Path: "/v1/aws-sdk", Action: auth.Admin, On: rest.OnCluster, Handle: s.putAWSSDK, In: wire.AWSSDK{}},
+		{Method: "PUT", Path: "/v1/aws-sdk", Action: auth.Admin, On: rest.OnCluster, Handle: rest.WithBody(s.putAWSSDK), In: wire.AWSSDK{}},
 	})
 }
 
 // listFunctions serves GET /v1/functions and GET /v1/apps/{app}/functions.
 func (s *Functions) listFunctions(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
+	view := c.View()
 	out := wire.List[wire.Function]{Items: []wire.Function{}}
 	for _, f := range view.Functions(state.AppName(c.R.PathValue("app"))) {
 		if c.Caller.Sees(f.App) {
@@ -158,11 +155,7 @@ func (s *Functions) listFunctions(c *rest.Request) error {
 
 // findFunction returns the function in the request's path.
 func findFunction(c *rest.Request) (*state.Function, error) {
-	view, err := c.View()
-	if err != nil {
-		return nil, err
-	}
-	f := view.Function(rest.AppOf(c.R), state.FunctionName(c.R.PathValue("name")))
+	f := c.View().Function(rest.AppOf(c.R), state.FunctionName(c.R.PathValue("name")))
 	if f == nil {
 		return nil, rest.NotFound("there is no function " + string(rest.AppOf(c.R)) + "/" + c.R.PathValue("name"))
 	}

@@ -22,9 +22,10 @@ func (s *Functions) suggest(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	since, err := c.QueryTime("since")
-	if err != nil {
-		return err
+	q := c.Query()
+	since := q.Time("since")
+	if q.Err != nil {
+		return q.Err
 	}
 	view, live := s.Control.View(), f.Version(f.Alias(state.Live).Version).Config
 	records := s.Activity.Access(c.R.Context(), f.Key())
@@ -107,10 +108,7 @@ func suggestNetwork(out *wire.Suggestion, uses []access.Use, listed []string) {
 
 // listGrants serves GET /v1/apps/{app}/grants.
 func (s *Functions) listGrants(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
+	view := c.View()
 	out := wire.List[wire.Grant]{Items: []wire.Grant{}}
 	for _, g := range view.Grants(rest.AppOf(c.R)) {
 		out.Items = append(out.Items, wire.Grant{App: g.GetApp(), To: g.GetTo(), Permissions: g.GetRules()})
@@ -119,17 +117,10 @@ func (s *Functions) listGrants(c *rest.Request) error {
 }
 
 // putGrant serves PUT /v1/apps/{app}/grants/{to}.
-func (s *Functions) putGrant(c *rest.Request) error {
-	var in wire.Grant
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Functions) putGrant(c *rest.Request, in wire.Grant) error {
 	change := state.Put
 	if len(in.Permissions) == 0 {
 		change = state.DeleteIfExists
 	}
-	if _, err := c.Propose(change(&clusterpb.Grant{App: string(rest.AppOf(c.R)), To: c.R.PathValue("to"), Rules: in.Permissions})); err != nil {
-		return err
-	}
-	return c.NoContent()
+	return c.Commit(change(&clusterpb.Grant{App: string(rest.AppOf(c.R)), To: c.R.PathValue("to"), Rules: in.Permissions}))
 }

@@ -93,7 +93,7 @@ func (s *Releases) Routes() []rest.Route {
 		{Method: "GET", Path: app + "/releases/{release}", Action: auth.Read, Handle: s.get, Out: Release{}, Params: "consistent"},
 		// RollbackApp returns an app to the versions and triggers of an earlier release. It keeps the sources, and pauses
 		// newer triggers. Repeating it is safe if the request names the release.
-		{Method: "POST", Path: app + "/rollback", Action: auth.Deploy, Handle: s.rollback, In: AppRollback{}, Out: wire.Plan{}},
+		{Method: "POST", Path: app + "/rollback", Action: auth.Deploy, Handle: rest.WithBody(s.rollback), In: AppRollback{}, Out: wire.Plan{}},
 	}
 }
 
@@ -118,10 +118,7 @@ func releaseView(r *clusterpb.Release) Release {
 }
 
 func (s *Releases) list(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
+	view := c.View()
 	out := wire.List[Release]{Items: []Release{}}
 	for _, r := range view.Releases(rest.AppOf(c.R)) {
 		out.Items = append(out.Items, releaseView(r))
@@ -179,11 +176,7 @@ func (s *Releases) create(c *rest.Request) error {
 	return s.commit(c, p)
 }
 
-func (s *Releases) rollback(c *rest.Request) error {
-	var in AppRollback
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Releases) rollback(c *rest.Request, in AppRollback) error {
 	now, err := s.situation(c)
 	if err != nil {
 		return err

@@ -20,10 +20,7 @@ func resourceInPath[T state.Resource](c *rest.Request) T {
 
 // listResources replies with the resources of the path's app, or else of all apps that the caller may see.
 func listResources[T state.Resource, Out any](c *rest.Request, show func(*state.View, T) Out) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
+	view := c.View()
 	out := wire.List[Out]{Items: []Out{}}
 	for _, r := range state.List[T](view, state.AppName(c.R.PathValue("app"))) {
 		if c.Caller.Sees(state.AppName(r.GetApp())) {
@@ -35,9 +32,7 @@ func listResources[T state.Resource, Out any](c *rest.Request, show func(*state.
 
 // findResource returns the stored resource in the request's path.
 func findResource[T state.Resource](c *rest.Request) (view *state.View, r T, err error) {
-	if view, err = c.View(); err != nil {
-		return nil, r, err
-	}
+	view = c.View()
 	want := resourceInPath[T](c)
 	if r = state.Get[T](view, state.AppName(want.GetApp()), want.GetName()); r.GetApp() != want.GetApp() {
 		err = rest.NotFound(fmt.Sprintf("there is no %s %s/%s", state.KindOf(want), want.GetApp(), want.GetName()))
@@ -65,16 +60,10 @@ func putResource[T state.Resource, In any](c *rest.Request, fill func(T, *In) er
 	if err := fill(r, &in); err != nil {
 		return err
 	}
-	if _, err := c.Propose(state.Put(r)); err != nil {
-		return err
-	}
-	return c.NoContent()
+	return c.Commit(state.Put(r))
 }
 
 // deleteResource deletes the resource in the request's path.
 func deleteResource[T state.Resource](c *rest.Request) error {
-	if _, err := c.Propose(state.Delete(resourceInPath[T](c))); err != nil {
-		return err
-	}
-	return c.NoContent()
+	return c.Commit(state.Delete(resourceInPath[T](c)))
 }

@@ -39,7 +39,7 @@ func (s Runtimes) Routes() []rest.Route {
 		{Method: "GET", Path: "/v1/runtimes", Action: auth.Read, On: rest.OnVisible, Handle: s.list, Out: wire.List[wire.Runtime]{}, Params: "consistent"},
 		// InstallRuntime installs or patches a managed runtime, once its interpreter and its functions have started.
 		// Upload its layers to the app covey-runtimes first.
-		{Method: "PUT", Path: runtime, Action: auth.Admin, On: rest.OnCluster, Handle: s.install, In: wire.InstallRequest{}, Out: wire.Runtime{}},
+		{Method: "PUT", Path: runtime, Action: auth.Admin, On: rest.OnCluster, Handle: rest.WithBody(s.install), In: wire.InstallRequest{}, Out: wire.Runtime{}},
 		// RollbackRuntime returns a managed runtime to its previous image, and forgets the current one.
 		{Method: "POST", Path: runtime + "/rollback", Action: auth.Admin, On: rest.OnCluster, Handle: s.rollback, Out: wire.Runtime{}},
 		// DeleteRuntime deletes a managed runtime that no version uses.
@@ -48,10 +48,7 @@ func (s Runtimes) Routes() []rest.Route {
 }
 
 func (s Runtimes) list(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
+	view := c.View()
 	all := []wire.Runtime{}
 	for _, r := range view.Runtimes() {
 		all = append(all, runtimeView(c, view, r))
@@ -59,11 +56,7 @@ func (s Runtimes) list(c *rest.Request) error {
 	return c.Reply(http.StatusOK, wire.List[wire.Runtime]{Items: all})
 }
 
-func (s Runtimes) install(c *rest.Request) error {
-	var in wire.InstallRequest
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s Runtimes) install(c *rest.Request, in wire.InstallRequest) error {
 	view, err := s.Control.Consistent(c.R.Context())
 	if err != nil {
 		return err
@@ -129,10 +122,7 @@ func (s Runtimes) replace(c *rest.Request, view *state.View, next *clusterpb.Run
 }
 
 func (s Runtimes) delete(c *rest.Request) error {
-	if _, err := c.Propose(state.Delete(&clusterpb.Runtime{Name: c.R.PathValue("runtime")})); err != nil {
-		return err
-	}
-	return c.NoContent()
+	return c.Commit(state.Delete(&clusterpb.Runtime{Name: c.R.PathValue("runtime")}))
 }
 
 func runtimeView(c *rest.Request, view *state.View, r *clusterpb.Runtime) wire.Runtime {

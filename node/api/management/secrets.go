@@ -55,10 +55,7 @@ func (s *Secrets) users(c *rest.Request, view *state.View) (map[string][]string,
 }
 
 func (s *Secrets) remove(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
+	view := c.View()
 	users, err := s.users(c, view)
 	if err != nil {
 		return err
@@ -72,11 +69,7 @@ func (s *Secrets) remove(c *rest.Request) error {
 }
 
 func (s *Secrets) list(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
-	users, err := s.users(c, view)
+	users, err := s.users(c, c.View())
 	if err != nil { // the list must work without a quorum
 		c.W.Header().Set(wire.HeaderWarning, "open executions may need further secrets: "+rest.FailureOf(err).Detail)
 	}

@@ -39,10 +39,7 @@ func sourceView(view *state.View, s *clusterpb.Source) wire.Source {
 // listSources serves GET /v1/sources and GET /v1/apps/{app}/sources. ?kind= filters by
 // kind.
 func (s *Triggers) listSources(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
+	view := c.View()
 	kind := c.R.URL.Query().Get("kind")
 	out := wire.List[wire.Source]{Items: []wire.Source{}}
 	for _, source := range view.Sources(state.AppName(c.R.PathValue("app")), "") {
@@ -55,10 +52,7 @@ func (s *Triggers) listSources(c *rest.Request) error {
 
 // getSource serves GET on a source.
 func (s *Triggers) getSource(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
+	view := c.View()
 	source := view.Source(rest.SourceKey(c))
 	if source == nil {
 		return rest.NoSource(rest.SourceKey(c))
@@ -68,11 +62,7 @@ func (s *Triggers) getSource(c *rest.Request) error {
 }
 
 // putSource serves PUT on a source, which creates it or replaces its settings.
-func (s *Triggers) putSource(c *rest.Request) error {
-	var in wire.SourceSpec
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Triggers) putSource(c *rest.Request, in wire.SourceSpec) error {
 	expected, err := rest.ExpectedRevision(c)
 	if err != nil {
 		return err

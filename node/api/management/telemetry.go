@@ -3,13 +3,12 @@ package management
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
-	"fmt"
 	"iter"
+	"math"
 	"net/http"
 	"regexp"
-	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
@@ -79,18 +79,26 @@ const keepAliveInterval = 15 * time.Second
 // logs serves GET …/logs as NDJSON. With ?follow=true, it continues until the client
 // disconnects or the node drains.
 func (s *Telemetry) logs(c *rest.Request) error {
-	query, err := s.logQuery(c)
-	if err != nil {
-		return err
+	q := c.Query()
+	query := wire.LogQuery{
+		App: string(rest.AppOf(c.R)), Function: c.R.PathValue("name"), RequestID: q.Get("request"),
+		Level: q.OneOf("level", "debug", "info", "warn", "error"), Text: q.Get("contains"),
+		Since: q.Time("since"), Tail: q.Int("tail", 0, 0, math.MaxInt32), Follow: q.Bool("follow"),
+	}
+	if q.Err != nil {
+		return q.Err
+	}
+	if query.Function != "" { // following an unknown function would wait forever
+		if _, err := findFunction(c); err != nil {
+			return err
+		}
 	}
 	rest.SetReadDeadline(c.W, time.Time{})
 	ctx, cancel := context.WithCancel(c.R.Context())
 	defer cancel()
-	if query.Follow {
-		defer s.Drain.Notify(cancel)()
-	}
 	out := &lineWriter{w: c.W, flush: query.Follow}
 	if query.Follow {
+		defer s.Drain.Notify(cancel)()
 		out.start() // send the header before the first line exists
 		defer out.keepAlive(ctx, cancel)()
 	}
@@ -105,67 +113,29 @@ func (s *Telemetry) logs(c *rest.Request) error {
 			}
 			break
 		}
-		if err := out.write(line); err != nil {
+		if err := json.NewEncoder(out).Encode(line); err != nil {
 			break // the client disconnected
 		}
 	}
-	if !out.started() {
-		out.start()
-	}
+	out.start()
 	return nil
 }
 
-// logQuery parses a log request. It rejects an unknown function, because following that
-// would wait forever.
-func (s *Telemetry) logQuery(c *rest.Request) (wire.LogQuery, error) {
-	values := c.R.URL.Query()
-	query := wire.LogQuery{App: string(rest.AppOf(c.R)), Function: c.R.PathValue("name"), RequestID: values.Get("request")}
-	if query.Level, query.Text = values.Get("level"), values.Get("contains"); !slices.Contains([]string{"", "debug", "info", "warn", "error"}, query.Level) {
-		return query, rest.BadRequest("level must be debug, info, warn or error")
+// visibleApp returns the app in a query, or else the one that the caller is confined to.
+func visibleApp(c *rest.Request, q *rest.Query) string {
+	app := cmp.Or(q.Get("app"), string(c.Caller.App))
+	if !c.Caller.Sees(state.AppName(app)) {
+		q.Err = auth.ErrDenied
 	}
-	switch values.Get("follow") {
-	case "", "false":
-	case "true":
-		query.Follow = true
-	default:
-		return query, rest.BadRequest("follow must be true or false")
-	}
-	if text := values.Get("tail"); text != "" {
-		n, err := strconv.Atoi(text)
-		if err != nil || n < 0 {
-			return query, rest.BadRequest("tail must be a number of lines")
-		}
-		query.Tail = n
-	}
-	since, err := c.QueryTime("since")
-	if err != nil {
-		return query, err
-	}
-	query.Since = since
-	if query.Function != "" {
-		if _, err := findFunction(c); err != nil {
-			return query, err
-		}
-	}
-	return query, nil
+	return app
 }
 
 // usage serves GET /v1/usage. An app-scoped token sees only its app.
 func (s *Telemetry) usage(c *rest.Request) error {
-	values := c.R.URL.Query()
-	query := wire.UsageQuery{App: values.Get("app"), Function: values.Get("function")}
-	if c.Caller.App != "" && query.App == "" {
-		query.App = string(c.Caller.App)
-	}
-	if !c.Caller.Sees(state.AppName(query.App)) {
-		return auth.ErrDenied
-	}
-	var err error
-	if query.Since, err = c.QueryTime("since"); err != nil {
-		return err
-	}
-	if query.Until, err = c.QueryTime("until"); err != nil {
-		return err
+	q := c.Query()
+	query := wire.UsageQuery{App: visibleApp(c, q), Function: q.Get("function"), Since: q.Time("since"), Until: q.Time("until")}
+	if q.Err != nil {
+		return q.Err
 	}
 	report := s.Activity.Usage(c.R.Context(), query)
 	if report.Rows == nil {
@@ -175,39 +145,30 @@ func (s *Telemetry) usage(c *rest.Request) error {
 }
 
 // history serves GET /v1/history. An app-scoped token sees only its app.
-func (s *Telemetry) history(c *rest.Request) (err error) {
-	values := c.R.URL.Query()
-	query := wire.HistoryQuery{App: cmp.Or(values.Get("app"), string(c.Caller.App)), Function: values.Get("function"), Total: values.Get("total") == "true"}
-	if !c.Caller.Sees(state.AppName(query.App)) {
-		return auth.ErrDenied
+func (s *Telemetry) history(c *rest.Request) error {
+	q := c.Query()
+	query := wire.HistoryQuery{
+		App: visibleApp(c, q), Function: q.Get("function"),
+		Since: q.Time("since"), Step: q.Duration("step", 0), Total: q.Bool("total"),
 	}
-	if query.Since, err = c.QueryTime("since"); err != nil {
-		return err
-	}
-	if query.Step, err = time.ParseDuration(cmp.Or(values.Get("step"), "0")); err != nil || query.Step < 0 || query.Step%time.Minute != 0 {
-		return rest.BadRequest("step must be whole minutes, such as 5m")
+	q.Check(query.Step%time.Minute == 0, "step must be whole minutes, such as 5m")
+	if q.Err != nil {
+		return q.Err
 	}
 	return c.Reply(http.StatusOK, s.Activity.History(c.R.Context(), query))
 }
 
 // requests serves GET /v1/requests. An app-scoped token sees only its app.
-func (s *Telemetry) requests(c *rest.Request) (err error) {
-	values := c.R.URL.Query()
+func (s *Telemetry) requests(c *rest.Request) error {
+	q := c.Query()
 	query := wire.RequestQuery{
-		App: cmp.Or(values.Get("app"), string(c.Caller.App)), Function: values.Get("function"),
-		Status: strings.ToLower(values.Get("status")), Path: values.Get("path"),
+		App: visibleApp(c, q), Function: q.Get("function"), Status: strings.ToLower(q.Get("status")),
+		Path: q.Get("path"), Since: q.Time("since"), Limit: q.Int("limit", 100, 1, 1000),
 	}
-	if !c.Caller.Sees(state.AppName(query.App)) {
-		return auth.ErrDenied
-	}
-	if valid, _ := regexp.MatchString(`^([1-9](\d\d|xx))?$`, query.Status); !valid {
-		return rest.BadRequest("status must be a code such as 404, or a class such as 5xx")
-	}
-	if query.Limit, err = strconv.Atoi(cmp.Or(values.Get("limit"), "100")); err != nil || query.Limit < 1 || query.Limit > 1000 {
-		return rest.BadRequest("limit must be between 1 and 1000")
-	}
-	if query.Since, err = c.QueryTime("since"); err != nil {
-		return err
+	valid, _ := regexp.MatchString(`^([1-9](\d\d|xx))?$`, query.Status)
+	q.Check(valid, "status must be a code such as 404, or a class such as 5xx")
+	if q.Err != nil {
+		return q.Err
 	}
 	return c.Reply(http.StatusOK, s.Activity.Requests(c.R.Context(), query))
 }
@@ -222,9 +183,11 @@ const (
 // top serves GET /v1/top as NDJSON, one line per interval, until the client disconnects
 // or the node drains.
 func (s *Telemetry) top(c *rest.Request) error {
-	query, err := topQuery(c)
-	if err != nil {
-		return err
+	q := c.Query()
+	query := wire.TopQuery{Interval: q.Duration("interval", time.Second), Count: q.Int("count", 0, 0, math.MaxInt32)}
+	q.Check(minTopInterval <= query.Interval && query.Interval <= maxTopInterval, "interval must be a duration from 100ms to 1m")
+	if q.Err != nil {
+		return q.Err
 	}
 	rest.SetReadDeadline(c.W, time.Time{})
 	ctx, cancel := context.WithCancel(c.R.Context())
@@ -234,31 +197,11 @@ func (s *Telemetry) top(c *rest.Request) error {
 	out.start()
 	defer out.keepAlive(ctx, cancel)()
 	for report := range s.Activity.Top(ctx, query) {
-		if err := out.write(report); err != nil {
+		if err := json.NewEncoder(out).Encode(report); err != nil {
 			break // the client disconnected
 		}
 	}
 	return nil
-}
-
-func topQuery(c *rest.Request) (wire.TopQuery, error) {
-	values := c.R.URL.Query()
-	query := wire.TopQuery{Interval: time.Second}
-	if text := values.Get("interval"); text != "" {
-		d, err := time.ParseDuration(text)
-		if err != nil || d < minTopInterval || d > maxTopInterval {
-			return query, rest.BadRequest("interval must be a duration from 100ms to 1m")
-		}
-		query.Interval = d
-	}
-	if text := values.Get("count"); text != "" {
-		n, err := strconv.Atoi(text)
-		if err != nil || n < 0 {
-			return query, rest.BadRequest("count must be a number of reports")
-		}
-		query.Count = n
-	}
-	return query, nil
 }
 
 // explain serves GET /v1/explain/{request}. An app-scoped token gets 404 for another
@@ -304,8 +247,7 @@ type lineWriter struct {
 	flush bool
 
 	mu   sync.Mutex
-	open bool      // guarded by mu; the header was sent
-	last time.Time // guarded by mu; time of the last write
+	open bool // guarded by mu; the header was sent
 }
 
 // started reports whether the header has been sent, which rules out an error response.
@@ -315,52 +257,24 @@ func (l *lineWriter) started() bool {
 	return l.open
 }
 
-// start sends the header.
-func (l *lineWriter) start() {
+// start sends the header, unless that has happened.
+func (l *lineWriter) start() { _, _ = l.Write(nil) } // the next write fails too
+
+// Write sends complete lines, and flushes them when following.
+func (l *lineWriter) Write(lines []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.startLocked()
-	l.flushLocked()
-}
-
-func (l *lineWriter) startLocked() {
-	if l.open {
-		return
+	if !l.open {
+		l.open = true
+		l.w.Header().Set("Content-Type", "application/x-ndjson")
+		l.w.Header().Set("Cache-Control", "no-store")
+		l.w.WriteHeader(http.StatusOK)
 	}
-	l.open = true
-	l.last = time.Now()
-	h := l.w.Header()
-	h.Set("Content-Type", "application/x-ndjson")
-	h.Set("Cache-Control", "no-store")
-	l.w.WriteHeader(http.StatusOK)
-}
-
-func (l *lineWriter) flushLocked() {
+	n, err := l.w.Write(lines)
 	if f, ok := l.w.(http.Flusher); ok && l.flush {
 		f.Flush()
 	}
-}
-
-// write sends one line.
-func (l *lineWriter) write(line any) error {
-	raw, err := rest.EncodeLine(line)
-	if err != nil {
-		return fmt.Errorf("encode line: %w", err)
-	}
-	return l.send(raw)
-}
-
-// send writes a complete line, and flushes it when following.
-func (l *lineWriter) send(raw []byte) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.startLocked()
-	l.last = time.Now()
-	if _, err := l.w.Write(raw); err != nil {
-		return fmt.Errorf("write line: %w", err)
-	}
-	l.flushLocked()
-	return nil
+	return n, err
 }
 
 // keepAlive sends empty lines until the returned function is called, which waits for
@@ -368,17 +282,9 @@ func (l *lineWriter) send(raw []byte) error {
 func (l *lineWriter) keepAlive(ctx context.Context, cancel context.CancelFunc) (stop func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() { // ends with ctx
-		tick := time.NewTicker(keepAliveInterval)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
-			}
-			if l.send([]byte("\n")) != nil {
+		for backoff.Sleep(ctx, keepAliveInterval) {
+			if _, err := l.Write([]byte("\n")); err != nil {
 				cancel()
-				return
 			}
 		}
 	})

@@ -41,9 +41,10 @@ func executionView(x *durablepb.Execution) wire.Execution {
 }
 
 func (s Executions) show(c *rest.Request) error {
-	paging, err := pagingOf(c)
-	if err != nil {
-		return err
+	q := c.Query()
+	paging := pagingOf(q)
+	if q.Err != nil {
+		return q.Err
 	}
 	ref, err := s.find(c)
 	if err != nil {

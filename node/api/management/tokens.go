@@ -6,6 +6,7 @@ import (
 	"encoding/pem"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -49,14 +50,14 @@ func (s *Tokens) Routes() []rest.Route {
 		// CreateToken creates an API token or an access key. Its secret is shown only once, so a retry after an unknown
 		// outcome could leave behind a valid token whose secret was lost.
 		{
-			Method: "POST", Path: "/v1/tokens", Action: auth.Admin, On: rest.OnCluster, Handle: s.createToken,
+			Method: "POST", Path: "/v1/tokens", Action: auth.Admin, On: rest.OnCluster, Handle: rest.WithBody(s.createToken),
 			In: wire.TokenRequest{}, Out: wire.NewToken{}, Status: 201, Once: true,
 		},
 		// RevokeToken revokes a token.
 		{Method: "DELETE", Path: "/v1/tokens/{token}", Action: auth.Admin, On: rest.OnCluster, Handle: s.revokeToken},
 		// CreateJoinToken creates a token that lets machines join the cluster.
 		{
-			Method: "POST", Path: "/v1/join-tokens", Action: auth.Admin, On: rest.OnCluster, Handle: s.createJoinToken,
+			Method: "POST", Path: "/v1/join-tokens", Action: auth.Admin, On: rest.OnCluster, Handle: rest.WithBody(s.createJoinToken),
 			In: wire.JoinTokenRequest{}, Out: wire.JoinToken{}, Status: 201, Once: true,
 		},
 		// Authority returns the certificate of the cluster's CA. Its SHA-256 is the last 64 characters of an API token.
@@ -64,7 +65,7 @@ func (s *Tokens) Routes() []rest.Route {
 		// RotateCA begins to replace the cluster's CA, or finishes that. In between, both CAs work. The first step needs
 		// every voter, and the second every node. Both are safe to repeat.
 		{
-			Method: "POST", Path: "/v1/ca/rotate", Action: auth.Admin, On: rest.OnCluster, Handle: s.rotateCA,
+			Method: "POST", Path: "/v1/ca/rotate", Action: auth.Admin, On: rest.OnCluster, Handle: rest.WithBody(s.rotateCA),
 			In: wire.CARotationRequest{}, Out: wire.CARotation{},
 		},
 	}
@@ -87,20 +88,13 @@ func (s *Tokens) serveCA(w http.ResponseWriter, _ *http.Request) {
 }
 
 // rotateCA serves POST /v1/ca/rotate.
-func (s *Tokens) rotateCA(c *rest.Request) error {
-	var in wire.CARotationRequest
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Tokens) rotateCA(c *rest.Request, in wire.CARotationRequest) error {
 	rest.SetReadDeadline(c.W, time.Time{})
 	out, err := s.CA.Rotate(c.R.Context(), in.Finish)
 	if err != nil {
 		return err
 	}
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
+	view := c.View()
 	out.Tokens = []wire.Token{}
 	for _, t := range view.Tokens() {
 		usedUp := t.Uses > 0 && len(t.UsedBy) >= t.Uses
@@ -113,10 +107,7 @@ func (s *Tokens) rotateCA(c *rest.Request) error {
 
 // listTokens serves GET /v1/tokens.
 func (s *Tokens) listTokens(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
+	view := c.View()
 	out := wire.List[wire.Token]{Items: []wire.Token{}}
 	pending := s.Uses.Pending()
 	for _, t := range view.Tokens() {
@@ -131,11 +122,7 @@ func (s *Tokens) listTokens(c *rest.Request) error {
 
 // createToken serves POST /v1/tokens. Its response is the only place where the secret
 // appears.
-func (s *Tokens) createToken(c *rest.Request) error {
-	var in wire.TokenRequest
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Tokens) createToken(c *rest.Request, in wire.TokenRequest) error {
 	now := s.Clock.Now().UTC().Truncate(time.Millisecond)
 	token := &clusterpb.Token{App: in.App, Description: in.Description}
 	secret, err := s.newSecret(c, &in, token)
@@ -143,8 +130,8 @@ func (s *Tokens) createToken(c *rest.Request) error {
 		return err
 	}
 	for _, name := range in.Scopes {
-		scope, ok := scopeOf(name)
-		if !ok {
+		scope := clusterpb.Scope(clusterpb.Scope_value["SCOPE_"+strings.ToUpper(name)])
+		if scope == 0 || scopeName(scope) != name {
 			return rest.BadRequest("scopes: " + name + " must be read, invoke, deploy or admin")
 		}
 		token.Scopes = append(token.Scopes, scope)
@@ -199,18 +186,11 @@ func (s *Tokens) newSecret(c *rest.Request, in *wire.TokenRequest, token *cluste
 // revokeToken serves DELETE /v1/tokens/{token}.
 func (s *Tokens) revokeToken(c *rest.Request) error {
 	id := c.R.PathValue("token")
-	if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_RevokeToken{RevokeToken: &clusterpb.RevokeToken{Id: id}}}); err != nil {
-		return err
-	}
-	return c.NoContent()
+	return c.Commit(&clusterpb.Command{Op: &clusterpb.Command_RevokeToken{RevokeToken: &clusterpb.RevokeToken{Id: id}}})
 }
 
 // createJoinToken serves POST /v1/join-tokens.
-func (s *Tokens) createJoinToken(c *rest.Request) error {
-	in := wire.JoinTokenRequest{}
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Tokens) createJoinToken(c *rest.Request, in wire.JoinTokenRequest) error {
 	if in.TTLMS < 0 || in.Uses < 0 {
 		return rest.BadRequest("ttl_ms and uses must not be negative")
 	}
@@ -245,29 +225,7 @@ func tokenOf(t *state.Token) wire.Token {
 	return out
 }
 
-// scopeName is the inverse of scopeOf.
+// scopeName returns the API's name of a scope, such as "read".
 func scopeName(scope clusterpb.Scope) string {
-	switch scope {
-	case clusterpb.Scope_SCOPE_READ:
-		return wire.ScopeRead
-	case clusterpb.Scope_SCOPE_INVOKE:
-		return wire.ScopeInvoke
-	case clusterpb.Scope_SCOPE_DEPLOY:
-		return wire.ScopeDeploy
-	case clusterpb.Scope_SCOPE_ADMIN:
-		return wire.ScopeAdmin
-	default:
-		return "unknown"
-	}
-}
-
-func scopeOf(name string) (clusterpb.Scope, bool) {
-	for _, scope := range []clusterpb.Scope{
-		clusterpb.Scope_SCOPE_READ, clusterpb.Scope_SCOPE_INVOKE, clusterpb.Scope_SCOPE_DEPLOY, clusterpb.Scope_SCOPE_ADMIN,
-	} {
-		if scopeName(scope) == name {
-			return scope, true
-		}
-	}
-	return 0, false
+	return strings.ToLower(strings.TrimPrefix(scope.String(), "SCOPE_"))
 }

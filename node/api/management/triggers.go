@@ -59,7 +59,7 @@ func (s *Triggers) Routes() []rest.Route {
 		// Source describes a source.
 		{Method: "GET", Path: source, Action: auth.Read, Handle: s.getSource, Out: wire.Source{}, Params: "consistent"},
 		// PutSource creates a source or replaces its settings.
-		{Method: "PUT", Path: source, Action: auth.Deploy, Handle: s.putSource, In: wire.SourceSpec{}, Out: wire.Source{}, Params: "If-Match"},
+		{Method: "PUT", Path: source, Action: auth.Deploy, Handle: rest.WithBody(s.putSource), In: wire.SourceSpec{}, Out: wire.Source{}, Params: "If-Match"},
 		// DeleteSource deletes a source and its data.
 		{Method: "DELETE", Path: source, Action: auth.Deploy, Handle: s.deleteSource, Params: "triggers"},
 		// AllTriggers lists the triggers of all apps that the caller may see.
@@ -75,11 +75,11 @@ func (s *Triggers) Routes() []rest.Route {
 		// Trigger describes a trigger.
 		{Method: "GET", Path: trigger, Action: auth.Read, Handle: s.getTrigger, Out: wire.Trigger{}, Params: "consistent"},
 		// PutTrigger creates or replaces a trigger.
-		{Method: "PUT", Path: trigger, Action: auth.Deploy, Handle: s.putTrigger, In: wire.TriggerSpec{}, Out: wire.Trigger{}, Params: "If-Match"},
+		{Method: "PUT", Path: trigger, Action: auth.Deploy, Handle: rest.WithBody(s.putTrigger), In: wire.TriggerSpec{}, Out: wire.Trigger{}, Params: "If-Match"},
 		// DeleteTrigger deletes a trigger and its backlog.
 		{Method: "DELETE", Path: trigger, Action: auth.Deploy, Handle: s.deleteTrigger, Params: "If-Match"},
 		// Replay replays a source's retained events to a trigger.
-		{Method: "POST", Path: trigger + "/replay", Action: auth.Deploy, Handle: s.replay, In: wire.ReplayRequest{}},
+		{Method: "POST", Path: trigger + "/replay", Action: auth.Deploy, Handle: rest.WithBody(s.replay), In: wire.ReplayRequest{}},
 		// PauseTrigger pauses a trigger. Its events are queued until it is resumed, which no deploy or rollback does.
 		{Method: "POST", Path: trigger + "/pause", Action: auth.Deploy, Handle: s.pauseTrigger(true), Out: wire.Trigger{}},
 		// ResumeTrigger ends a trigger's pause.
@@ -100,10 +100,7 @@ func triggerView(t *clusterpb.Trigger, now time.Time) wire.Trigger {
 // listTriggers serves GET /v1/triggers and GET /v1/apps/{app}/triggers. ?function=
 // filters by function.
 func (s *Triggers) listTriggers(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
+	view := c.View()
 	function := c.R.URL.Query().Get("function")
 	ctx, cancel := context.WithTimeout(c.R.Context(), usageTimeout)
 	defer cancel()
@@ -120,23 +117,9 @@ func (s *Triggers) listTriggers(c *rest.Request) error {
 	return c.Reply(http.StatusOK, out)
 }
 
-// trigger returns the trigger in the request's path.
-func (s *Triggers) trigger(c *rest.Request) (*clusterpb.Trigger, error) {
-	view, err := c.View()
-	if err != nil {
-		return nil, err
-	}
-	app, name := rest.AppOf(c.R), c.R.PathValue("trigger")
-	t := view.Trigger(app, name)
-	if t == nil {
-		return nil, rest.NotFound("there is no trigger " + string(app) + "/" + name)
-	}
-	return t, nil
-}
-
 // getTrigger serves GET on a trigger.
 func (s *Triggers) getTrigger(c *rest.Request) error {
-	t, err := s.trigger(c)
+	_, t, err := findResource[*clusterpb.Trigger](c)
 	if err != nil {
 		return err
 	}
@@ -145,11 +128,7 @@ func (s *Triggers) getTrigger(c *rest.Request) error {
 }
 
 // putTrigger serves PUT on a trigger, which creates or replaces it.
-func (s *Triggers) putTrigger(c *rest.Request) error {
-	var in wire.TriggerSpec
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
+func (s *Triggers) putTrigger(c *rest.Request, in wire.TriggerSpec) error {
 	expected, err := rest.ExpectedRevision(c)
 	if err != nil {
 		return err
@@ -218,7 +197,7 @@ func (s *Triggers) begin(ctx context.Context, t *clusterpb.Trigger, revision uin
 // pauseTrigger serves POST …/pause or …/resume.
 func (s *Triggers) pauseTrigger(paused bool) func(*rest.Request) error {
 	return func(c *rest.Request) error {
-		old, err := s.trigger(c)
+		_, old, err := findResource[*clusterpb.Trigger](c)
 		if err != nil {
 			return err
 		}
@@ -230,12 +209,8 @@ func (s *Triggers) pauseTrigger(paused bool) func(*rest.Request) error {
 
 // replay serves POST …/replay, which redelivers the source's retained events in order
 // from a given time.
-func (s *Triggers) replay(c *rest.Request) error {
-	var in wire.ReplayRequest
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
-	t, err := s.trigger(c)
+func (s *Triggers) replay(c *rest.Request, in wire.ReplayRequest) error {
+	_, t, err := findResource[*clusterpb.Trigger](c)
 	if err != nil {
 		return err
 	}

@@ -47,8 +47,8 @@ func (c *Request) AuditRead() {
 
 // audit records a denial, and any request for a change that no command has recorded. Because
 // the router does this, a new route cannot forget it.
-func (c *Request) audit(rt Route, handled bool, err error) {
-	change := handled && rt.Action >= auth.Deploy && rt.Method != http.MethodGet && !rt.Unaudited
+func (c *Request) audit(rt Route, err error) {
+	change := c.writes && rt.Method != http.MethodGet // a route for GET also serves HEAD
 	if err == nil && !change {
 		return
 	}

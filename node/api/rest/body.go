@@ -152,9 +152,9 @@ func (b *Bodies) readGrowing(w http.ResponseWriter, r *http.Request, small []byt
 }
 
 // BodyError classifies a read error as a timeout, a truncated body or a malformed one.
-// It leaves a refusal by the budget unchanged.
+// It leaves a refusal by the budget or by a size limit unchanged.
 func BodyError(err error) error {
-	if errors.Is(err, budget.ErrExhausted) {
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge || errors.Is(err, budget.ErrExhausted) {
 		return err
 	}
 	if timeout, ok := errors.AsType[interface {

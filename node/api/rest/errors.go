@@ -241,10 +241,7 @@ func (f Failure) Write(w http.ResponseWriter, id string) {
 	h := w.Header()
 	f.writeHeaders(h, id)
 	h.Set("Content-Type", "application/problem+json")
-	body, err := json.Marshal(f.Problem(id))
-	if err != nil {
-		body = []byte(`{"code":"internal"}`)
-	}
+	body, _ := json.Marshal(f.Problem(id)) // it holds only strings and numbers
 	h.Set("Content-Length", strconv.Itoa(len(body)))
 	w.WriteHeader(f.Status)
 	_, _ = w.Write(body) // fails only if the client disconnected
@@ -284,10 +281,7 @@ func (f Failure) WriteLambda(w http.ResponseWriter, id, kind, reason string) {
 	if reason != "" {
 		document["Reason"] = reason
 	}
-	body, err := json.Marshal(document)
-	if err != nil {
-		body = []byte(`{}`)
-	}
+	body, _ := json.Marshal(document) // it holds only strings
 	h := w.Header()
 	f.writeHeaders(h, id)
 	h.Set("X-Amzn-Errortype", kind)

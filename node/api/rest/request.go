@@ -20,7 +20,6 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/budget"
-	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -64,13 +63,21 @@ const (
 // trailing data, so that typos do not go unnoticed. An empty body leaves out unchanged.
 func (c *Request) Decode(out any) error { return c.DecodeUpTo(out, MaxDocument) }
 
+// WithBody returns a handler that decodes the request's body, and passes it to handle.
+func WithBody[In any](handle func(*Request, In) error) func(*Request) error {
+	return func(c *Request) error {
+		var in In
+		if err := c.Decode(&in); err != nil {
+			return err
+		}
+		return handle(c, in)
+	}
+}
+
 // DecodeUpTo is [Request.Decode] with another size limit, in bytes.
 func (c *Request) DecodeUpTo(out any, limit int64) error {
 	raw, err := budget.ReadAll(c.R.Context(), http.MaxBytesReader(c.W, c.R.Body, limit))
 	if err != nil {
-		if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-			return err
-		}
 		return BodyError(err)
 	}
 	SetReadDeadline(c.W, time.Time{})
@@ -93,22 +100,6 @@ func (c *Request) DecodeUpTo(out any, limit int64) error {
 // ReserveJSON reserves the memory for decoding a JSON document.
 func ReserveJSON(ctx context.Context, text []byte) error {
 	return budget.From(ctx).Take(int64(objectCost*bytes.Count(text, []byte("{")) + elementCost*bytes.Count(text, []byte(","))))
-}
-
-// QueryTime parses a query parameter as an RFC 3339 time or a duration before now. A
-// missing parameter yields the zero time.
-func (c *Request) QueryTime(key string) (time.Time, error) {
-	text := c.R.URL.Query().Get(key)
-	if text == "" {
-		return time.Time{}, nil
-	}
-	if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
-		return t, nil
-	}
-	if d, err := clock.ParseAge(text); err == nil {
-		return c.router.Clock.Now().Add(-d), nil
-	}
-	return time.Time{}, BadRequest(key + " is neither an RFC 3339 time nor a duration")
 }
 
 // Reply sends body as JSON.
@@ -158,19 +149,20 @@ func (c *Request) awaitWrites() {
 	}
 }
 
-// View returns this node's latest state. With ?consistent=true, it waits for a state
-// that includes every acknowledged write.
-func (c *Request) View() (*state.View, error) {
+// View returns this node's latest state. With ?consistent=true, that includes every write that
+// was acknowledged before the request.
+func (c *Request) View() *state.View {
 	view := c.router.Control.View()
-	if c.R.URL.Query().Get("consistent") == "true" {
-		newest, err := c.router.Control.Consistent(c.R.Context())
-		if err != nil {
-			return nil, fmt.Errorf("read consistently: %w", err)
-		}
-		view = newest
-	}
 	c.W.Header().Set(wire.HeaderIndex, strconv.FormatUint(uint64(view.Index()), 10))
-	return view, nil
+	return view
+}
+
+// Commit proposes a command, and responds with 204.
+func (c *Request) Commit(cmd *clusterpb.Command) error {
+	if _, err := c.Propose(cmd); err != nil {
+		return err
+	}
+	return c.NoContent()
 }
 
 // Propose commits a command. The command's id combines the request id with a hash of
@@ -228,12 +220,6 @@ func AppOf(r *http.Request) state.AppName {
 		return state.AppName(app)
 	}
 	return state.DefaultApp
-}
-
-// EncodeLine encodes a value as one line of NDJSON.
-func EncodeLine(line any) ([]byte, error) {
-	raw, err := json.Marshal(line)
-	return append(raw, '\n'), err
 }
 
 // RequestID returns the caller's request id if it is valid, and a new one otherwise. An

@@ -235,7 +235,8 @@ func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = budget.From(r.Context()).Assign(budget.App, cmp.Or(string(c.Caller.App), r.PathValue("app")))
 	}
-	if err == nil && s.Forward != nil && (rt.NeedsVoter || r.Method != http.MethodGet && rt.Action >= auth.Deploy) {
+	changes := r.Method != http.MethodGet && rt.Action >= auth.Deploy
+	if needsVoter := changes || rt.NeedsVoter; err == nil && needsVoter && s.Forward != nil {
 		var served bool
 		auth.Track(c.R.Context(), auth.Principal{}) // the voter does, and knows when the token has deleted itself
 		served, err = s.Forward(w, c.R, c.Caller)
@@ -243,14 +244,16 @@ func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
 			return // the voter has audited and counted it
 		}
 	}
-	handled := err == nil
-	if handled {
+	if err == nil && r.URL.Query().Get("consistent") == "true" {
+		_, err = s.Control.Consistent(c.R.Context())
+	}
+	if err == nil {
 		w.Header().Set(wire.HeaderRequestID, c.ID)
-		c.writes = r.Method != http.MethodGet && (rt.Action == auth.Deploy || rt.Action == auth.Admin) && !rt.Unaudited
+		c.writes = changes && !rt.Unaudited
 		c.before = s.Control.View().Index()
 		err = rt.Handle(c)
 	}
-	c.audit(rt, handled, err) // net/http still buffers the response
+	c.audit(rt, err) // net/http still buffers the response
 	if err != nil {
 		s.fail(c, err)
 		s.requests.WithLabelValues(rt.Pattern(), strconv.Itoa(FailureOf(err).Status)).Inc()
@@ -316,16 +319,14 @@ func fromAWSClient(r *http.Request) bool {
 // unknown handles unmatched requests. It returns 405 if the path supports another
 // method, and 404 otherwise.
 func (s *Router) unknown(c *Request) error {
-	allow := ""
+	var methods []string
 	for _, method := range []string{"GET", "PUT", "PATCH", "POST", "DELETE"} {
 		probe := &http.Request{Method: method, URL: c.R.URL, Host: c.R.Host}
 		if _, pattern := s.mux.Handler(probe); pattern != "" && pattern != "/" {
-			if allow != "" {
-				allow += ", "
-			}
-			allow += method
+			methods = append(methods, method)
 		}
 	}
+	allow := strings.Join(methods, ", ")
 	if allow == "" {
 		return NotFound("no endpoint has this path")
 	}
@@ -386,13 +387,6 @@ func plainPath(u *url.URL) bool {
 
 // dotSegment reports whether p starts with a segment "." or "..".
 func dotSegment(p string) bool {
-	for i := range len(p) {
-		switch {
-		case p[i] == '/':
-			return true
-		case p[i] != '.' || i > 1:
-			return false
-		}
-	}
-	return true
+	segment, _, _ := strings.Cut(p, "/")
+	return segment == "." || segment == ".."
 }
