@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,10 +9,10 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -33,9 +34,7 @@ func (c *Client) Submit(ctx context.Context, call *Call, opts AsyncOptions) (wir
 	// The cluster deduplicates by request ID, so retries are safe.
 	req.invocation, req.idempotent = false, true
 	req.header.Set(wire.HeaderAsync, "true")
-	if opts.Key != "" {
-		req.header.Set(wire.HeaderIdempotencyKey, opts.Key)
-	}
+	setString(req.header, wire.HeaderIdempotencyKey, opts.Key)
 	var out wire.Accepted
 	err := c.do(ctx, req, func(resp *http.Response) error {
 		if resp.StatusCode != http.StatusAccepted {
@@ -48,10 +47,7 @@ func (c *Client) Submit(ctx context.Context, call *Call, opts AsyncOptions) (wir
 
 // invocationPath returns the path of an asynchronous invocation.
 func invocationPath(app, id string) string {
-	if app == "" {
-		app = "default"
-	}
-	return "/v1/apps/" + url.PathEscape(app) + "/invocations/" + url.PathEscape(id)
+	return appPath(cmp.Or(app, "default"), "invocations", id)
 }
 
 // Invocation returns the status of an asynchronous invocation.
@@ -74,17 +70,15 @@ func (c *Client) WaitInvocation(ctx context.Context, app, id string) (*wire.Invo
 		if outage := pause > minPollInterval && errors.Is(err, ErrUnavailable); !outage && (err != nil || in.Done()) {
 			return in, err
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, pause) {
 			return in, ctx.Err()
-		case <-time.After(pause):
 		}
 	}
 }
 
 // InvocationResult copies the function's response to w.
 func (c *Client) InvocationResult(ctx context.Context, app, id string, w io.Writer) error {
-	req := &request{method: http.MethodGet, path: invocationPath(app, id) + "/result", id: newID(), idempotent: true, header: http.Header{}}
+	req := &request{method: http.MethodGet, path: invocationPath(app, id) + "/result", idempotent: true, header: http.Header{}}
 	return c.do(ctx, req, func(resp *http.Response) error {
 		if resp.StatusCode != http.StatusOK {
 			return readProblem(resp, resp.Request.URL.Host)
@@ -105,15 +99,9 @@ func (c *Client) CancelInvocation(ctx context.Context, app, id string) error {
 // Invocations lists asynchronous calls.
 func (c *Client) Invocations(ctx context.Context, q wire.InvocationQuery) (*wire.Invocations, error) {
 	query := url.Values{}
-	if q.Function != "" {
-		query.Set("function", q.Function)
-	}
-	if !q.Since.IsZero() {
-		query.Set("since", q.Since.UTC().Format(time.RFC3339))
-	}
-	if q.Limit > 0 {
-		query.Set("limit", strconv.Itoa(q.Limit))
-	}
+	setString(query, "function", q.Function)
+	setTime(query, "since", q.Since)
+	setCount(query, "limit", q.Limit)
 	if q.Jobs {
 		query.Set("jobs", "true")
 	}

@@ -3,7 +3,6 @@ package client
 import (
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -19,7 +18,6 @@ type Client struct {
 
 // endpoint is one node's address and when it last failed.
 type endpoint struct {
-	base   *url.URL
 	prefix string
 	http   *http.Client
 	// failed is the time of the last connection failure in Unix nanoseconds, or 0 after
@@ -45,7 +43,7 @@ func New(cfg Config) (*Client, error) {
 		if transport == nil {
 			transport = cfg.transport(base.Hostname())
 		}
-		c.endpoints = append(c.endpoints, &endpoint{base: base, prefix: strings.TrimSuffix(base.String(), "/"), http: &http.Client{
+		c.endpoints = append(c.endpoints, &endpoint{prefix: strings.TrimSuffix(base.String(), "/"), http: &http.Client{
 			Transport: transport,
 			// Nodes never redirect, and following a redirect could leak the token.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"fmt"
@@ -95,35 +96,18 @@ func (c *Client) InvokeTo(ctx context.Context, call *Call, w io.Writer) (*Reply,
 
 // invocation builds the request for a call.
 func (c *Client) invocation(call *Call) *request {
-	app := call.App
-	if app == "" {
-		app = "default"
-	}
 	req := &request{
 		method: http.MethodPost, id: call.RequestID, invocation: true, header: http.Header{},
-		path: "/v1/apps/" + url.PathEscape(app) + "/functions/" + url.PathEscape(call.Function) + "/invocations",
+		path: functionPath(cmp.Or(call.App, "default"), call.Function, "invocations"),
 		body: func() (io.Reader, error) { return bytes.NewReader(call.Body), nil }, size: int64(len(call.Body)),
 	}
 	if call.Qualifier != "" {
 		req.path += "?qualifier=" + url.QueryEscape(call.Qualifier)
 	}
-	if req.id == "" {
-		req.id = newID()
-	}
-	contentType := call.ContentType
-	if contentType == "" {
-		contentType = "application/json"
-	}
-	req.header.Set("Content-Type", contentType)
-	if call.Trace != "" {
-		req.header.Set("Traceparent", call.Trace)
-	}
-	if call.Key != "" {
-		req.header.Set(wire.HeaderKey, call.Key)
-	}
-	if call.Execution != "" {
-		req.header.Set(wire.HeaderExecution, call.Execution)
-	}
+	req.header.Set("Content-Type", cmp.Or(call.ContentType, "application/json"))
+	setString(req.header, "Traceparent", call.Trace)
+	setString(req.header, wire.HeaderKey, call.Key)
+	setString(req.header, wire.HeaderExecution, call.Execution)
 	if call.Logs {
 		req.header.Set(wire.HeaderLog, "tail")
 	}

@@ -48,12 +48,8 @@ func (w ItemWrite) header() http.Header {
 // after. A limit of 0 means 100.
 func (c *Client) Items(ctx context.Context, app, table, prefix, after string, limit int) (*wire.Items, error) {
 	values := url.Values{}
-	if prefix != "" {
-		values.Set("prefix", prefix)
-	}
-	if after != "" {
-		values.Set("after", after)
-	}
+	setString(values, "prefix", prefix)
+	setString(values, "after", after)
 	setCount(values, "max", limit)
 	var out wire.Items
 	return &out, c.fetch(ctx, http.MethodGet, withQuery(appPath(app, "tables", table, "items"), values), nil, &out, true)
@@ -61,7 +57,7 @@ func (c *Client) Items(ctx context.Context, app, table, prefix, after string, li
 
 // Item returns an item's value and revision, or an error matching [ErrNotFound].
 func (c *Client) Item(ctx context.Context, app, table, key string) (value []byte, revision uint64, err error) {
-	req := &request{method: http.MethodGet, path: itemPath(app, table, key), id: newID(), idempotent: true, header: http.Header{}}
+	req := &request{method: http.MethodGet, path: itemPath(app, table, key), idempotent: true, header: http.Header{}}
 	err = c.do(ctx, req, func(resp *http.Response) error {
 		if resp.StatusCode/100 != 2 {
 			return readProblem(resp, resp.Request.URL.Host)
@@ -83,7 +79,7 @@ func (c *Client) PutItem(ctx context.Context, app, table, key string, value []by
 		path += "?ttl=" + w.TTL.String()
 	}
 	req := &request{
-		method: http.MethodPut, path: path, id: newID(), idempotent: w.Revision == 0 && !w.New, header: w.header(), size: int64(len(value)),
+		method: http.MethodPut, path: path, idempotent: w.Revision == 0 && !w.New, header: w.header(), size: int64(len(value)),
 		body: func() (io.Reader, error) { return bytes.NewReader(value), nil },
 	}
 	req.header.Set("Content-Type", "application/octet-stream")
@@ -95,6 +91,6 @@ func (c *Client) PutItem(ctx context.Context, app, table, key string, value []by
 // DeleteItem deletes an item, conditionally if w.Revision is set. Deleting a missing
 // item is not an error.
 func (c *Client) DeleteItem(ctx context.Context, app, table, key string, w ItemWrite) error {
-	req := &request{method: http.MethodDelete, path: itemPath(app, table, key), id: newID(), idempotent: w.Revision == 0, header: w.header()}
+	req := &request{method: http.MethodDelete, path: itemPath(app, table, key), idempotent: w.Revision == 0, header: w.header()}
 	return c.do(ctx, req, func(resp *http.Response) error { return readJSON(resp, nil) })
 }

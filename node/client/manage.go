@@ -15,20 +15,13 @@ import (
 
 // functionPath returns the path of a function or one of its subresources.
 func functionPath(app, name string, rest ...string) string {
-	path := "/v1/apps/" + url.PathEscape(app) + "/functions"
-	if name != "" {
-		path += "/" + url.PathEscape(name)
-	}
-	for _, r := range rest {
-		path += "/" + url.PathEscape(r)
-	}
-	return path
+	return appPath(app, append([]string{"functions", name}, rest...)...)
 }
 
 // fetch sends in as a JSON request and decodes the response into out. Either may be
 // nil.
 func (c *Client) fetch(ctx context.Context, method, path string, in, out any, idempotent bool, header ...string) error {
-	req := &request{method: method, path: path, id: newID(), idempotent: idempotent, header: http.Header{}}
+	req := &request{method: method, path: path, idempotent: idempotent, header: http.Header{}}
 	for i := 0; i+1 < len(header); i += 2 {
 		req.header.Set(header[i], header[i+1])
 	}
@@ -41,16 +34,7 @@ func (c *Client) fetch(ctx context.Context, method, path string, in, out any, id
 		req.size = int64(len(raw))
 		req.header.Set("Content-Type", "application/json")
 	}
-	return c.do(ctx, req, func(resp *http.Response) error {
-		if resp.StatusCode/100 != 2 {
-			return readProblem(resp, resp.Request.URL.Host)
-		}
-		if out == nil {
-			_, err := io.Copy(io.Discard, resp.Body)
-			return err
-		}
-		return json.NewDecoder(resp.Body).Decode(out)
-	})
+	return c.do(ctx, req, func(resp *http.Response) error { return readJSON(resp, out) })
 }
 
 // Upload stores code and returns its digest. open is called for each attempt
@@ -65,17 +49,12 @@ func (c *Client) UploadFor(ctx context.Context, app string, blob wire.Blob, open
 	path := "/v1/code?" + url.Values{"app": {app}, "digest": {blob.Digest}}.Encode()
 	var out wire.Upload
 	req := &request{
-		method: http.MethodPost, path: path, id: newID(), idempotent: true, size: int64(blob.Size), header: http.Header{},
+		method: http.MethodPost, path: path, idempotent: true, size: int64(blob.Size), header: http.Header{},
 		// The transport closes the body of a request when it is done with it.
 		body: func() (io.Reader, error) { return open() },
 	}
 	req.header.Set("Content-Type", "application/octet-stream")
-	err := c.do(ctx, req, func(resp *http.Response) error {
-		if resp.StatusCode/100 != 2 {
-			return readProblem(resp, resp.Request.URL.Host)
-		}
-		return json.NewDecoder(resp.Body).Decode(&out)
-	})
+	err := c.do(ctx, req, func(resp *http.Response) error { return readJSON(resp, &out) })
 	return &out, err
 }
 
@@ -113,7 +92,7 @@ func (c *Client) Functions(ctx context.Context, app string) ([]wire.Function, er
 	if app == "" {
 		return list[wire.Function](ctx, c, "/v1/functions")
 	}
-	return list[wire.Function](ctx, c, functionPath(app, ""))
+	return list[wire.Function](ctx, c, appPath(app, "functions"))
 }
 
 // DeleteFunctionWithTriggers removes a function and the triggers that run it.

@@ -56,12 +56,8 @@ func objectPath(app, bucket, key string) string {
 // slashes are grouped into folders. next comes from the previous page.
 func (c *Client) Objects(ctx context.Context, app, bucket, prefix, next string, all bool) (*ObjectPage, error) {
 	values := url.Values{"list-type": {"2"}}
-	if prefix != "" {
-		values.Set("prefix", prefix)
-	}
-	if next != "" {
-		values.Set("continuation-token", next)
-	}
+	setString(values, "prefix", prefix)
+	setString(values, "continuation-token", next)
 	if !all {
 		values.Set("delimiter", "/")
 	}
@@ -92,9 +88,7 @@ func (c *Client) PutObject(ctx context.Context, app, bucket, key, contentType st
 		// The transport closes the body of a request when it is done with it.
 		body: func() (io.Reader, error) { return open() },
 	}
-	if contentType != "" {
-		req.header.Set("Content-Type", contentType)
-	}
+	setString(req.header, "Content-Type", contentType)
 	return c.object(ctx, req, func(*http.Response) error { return nil })
 }
 
@@ -105,10 +99,6 @@ func (c *Client) DeleteObject(ctx context.Context, app, bucket, key string) erro
 
 // object sends an S3 request and converts its XML errors.
 func (c *Client) object(ctx context.Context, req *request, read func(*http.Response) error) error {
-	req.id = newID()
-	if req.header == nil {
-		req.header = http.Header{}
-	}
 	return c.do(ctx, req, func(resp *http.Response) error {
 		if resp.StatusCode/100 == 2 {
 			return read(resp)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -65,9 +67,7 @@ func (c *Client) Top(ctx context.Context, query wire.TopQuery) iter.Seq2[wire.To
 	if query.Interval > 0 {
 		values.Set("interval", query.Interval.String())
 	}
-	if query.Count > 0 {
-		values.Set("count", strconv.Itoa(query.Count))
-	}
+	setCount(values, "count", query.Count)
 	return lines[wire.Top](ctx, c, withQuery("/v1/top", values), maxTop)
 }
 
@@ -76,7 +76,7 @@ func lines[T any](ctx context.Context, c *Client, path string, limit int) iter.S
 	return func(yield func(T, error) bool) {
 		stopped := false
 		var none T
-		req := &request{method: http.MethodGet, path: path, id: newID(), idempotent: true}
+		req := &request{method: http.MethodGet, path: path, idempotent: true}
 		err := c.do(ctx, req, func(resp *http.Response) error {
 			scan := bufio.NewScanner(resp.Body)
 			scan.Buffer(nil, limit)
@@ -115,7 +115,7 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, recipients ...string) 
 
 // copyTo writes the body of a GET to w.
 func (c *Client) copyTo(ctx context.Context, w io.Writer, path string) (header http.Header, err error) {
-	req := &request{method: http.MethodGet, path: path, id: newID(), idempotent: true}
+	req := &request{method: http.MethodGet, path: path, idempotent: true}
 	err = c.do(ctx, req, func(resp *http.Response) error {
 		header = resp.Header
 		if resp.StatusCode/100 != 2 {
@@ -149,19 +149,14 @@ func (c *Client) Requests(ctx context.Context, query wire.RequestQuery) (*wire.R
 	setString(values, "status", query.Status)
 	setString(values, "path", query.Path)
 	setTime(values, "since", query.Since)
-	if query.Limit > 0 {
-		values.Set("limit", strconv.Itoa(query.Limit))
-	}
+	setCount(values, "limit", query.Limit)
 	var out wire.Requests
 	return &out, c.fetch(ctx, http.MethodGet, withQuery("/v1/requests", values), nil, &out, true)
 }
 
 // logsPath returns the path and query of a log request.
 func logsPath(query wire.LogQuery) string {
-	app := query.App
-	if app == "" {
-		app = "default"
-	}
+	app := cmp.Or(query.App, "default")
 	path := "/v1/apps/" + url.PathEscape(app) + "/logs"
 	if query.Function != "" {
 		path = functionPath(app, query.Function, "logs")
@@ -171,9 +166,7 @@ func logsPath(query wire.LogQuery) string {
 	setString(values, "level", query.Level)
 	setString(values, "contains", query.Text)
 	setTime(values, "since", query.Since)
-	if query.Tail > 0 {
-		values.Set("tail", strconv.Itoa(query.Tail))
-	}
+	setCount(values, "tail", query.Tail)
 	if query.Follow {
 		values.Set("follow", "true")
 	}
@@ -187,7 +180,7 @@ func withQuery(path string, values url.Values) string {
 	return path + "?" + values.Encode()
 }
 
-func setString(values url.Values, key, value string) {
+func setString(values interface{ Set(key, value string) }, key, value string) {
 	if value != "" {
 		values.Set(key, value)
 	}
@@ -199,8 +192,8 @@ func setTime(values url.Values, key string, t time.Time) {
 	}
 }
 
-// removalPatience is how long RemoveNode goes on after it has begun, while the cluster is unavailable.
-const removalPatience = 2 * time.Minute
+// removalOutage is how long RemoveNode goes on after it has begun, while the cluster is unavailable.
+const removalOutage = 2 * time.Minute
 
 // RemoveNode drains a node, moves its data and votes, and then deletes it. It blocks until that is
 // done, and reports each step to progress, which may be nil. It is safe to interrupt and repeat.
@@ -226,13 +219,11 @@ func (c *Client) removeNode(ctx context.Context, node, query string, progress fu
 			if out.Done {
 				return nil
 			}
-		case time.Since(answered) > removalPatience || !errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrTimeout):
+		case time.Since(answered) > removalOutage || !errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrTimeout):
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, 100*time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

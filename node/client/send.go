@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptrace"
 	"strconv"
@@ -25,7 +26,7 @@ const maxProblem = 1 << 20
 // request is one logical request, which may take several attempts.
 type request struct {
 	method, path string
-	id           string
+	id           string // generated if empty
 	header       http.Header
 	// body returns a fresh reader for each attempt, and is nil if there is no body.
 	// size is -1 if unknown.
@@ -52,6 +53,9 @@ func (e *sendError) Unwrap() error { return e.err }
 // consume reads a successful response and may be called once per attempt. Its failure
 // counts as a lost response.
 func (c *Client) do(ctx context.Context, req *request, consume func(*http.Response) error) error {
+	if req.id == "" {
+		req.id = ulid.Make().String()
+	}
 	var tried []*endpoint // in this round over all endpoints
 	var lost error        // first lost response; if set, the request may have run
 	for attempt := 1; ; attempt++ {
@@ -213,9 +217,7 @@ func (c *Client) build(ctx context.Context, ep *endpoint, req *request, repeated
 	if body != nil {
 		hreq.ContentLength = req.size
 	}
-	for k, v := range req.header {
-		hreq.Header[k] = v
-	}
+	maps.Copy(hreq.Header, req.header)
 	hreq.Header.Set(wire.HeaderRequestID, req.id)
 	if c.cfg.Token != "" {
 		hreq.Header.Set("Authorization", "Bearer "+c.cfg.Token)
@@ -315,6 +317,3 @@ type callerError struct{ err error }
 
 func (e *callerError) Error() string { return e.err.Error() }
 func (e *callerError) Unwrap() error { return e.err }
-
-// newID returns a fresh request id.
-func newID() string { return ulid.Make().String() }

@@ -24,7 +24,7 @@ const maxCA = 64 << 10
 // CA returns the certificate of the cluster's CA in PEM. It also reports whether that CA
 // certified the connection, which it does not over plain HTTP or through a TLS proxy.
 func (c *Client) CA(ctx context.Context) (certificate []byte, inUse bool, err error) {
-	err = c.do(ctx, &request{method: http.MethodGet, path: "/v1/ca", id: newID(), idempotent: true}, func(resp *http.Response) (err error) {
+	err = c.do(ctx, &request{method: http.MethodGet, path: "/v1/ca", idempotent: true}, func(resp *http.Response) (err error) {
 		if certificate, err = io.ReadAll(io.LimitReader(resp.Body, maxCA)); err != nil {
 			return err
 		}
