@@ -21,8 +21,6 @@ func describe(s operations) aws.Model {
 	}
 }
 
-var errInternal = aws.Code{Name: "InternalException", Query: "InternalException", Status: 500}
-
 type putEventsRequest struct {
 	EndpointID string                  `json:"EndpointId,omitzero"`
 	Entries    []putEventsRequestEntry `json:"Entries"`

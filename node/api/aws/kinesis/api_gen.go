@@ -27,23 +27,7 @@ var errAccessDenied = aws.Code{Name: "AccessDeniedException", Query: "AccessDeni
 
 var errDryRunOperation = aws.Code{Name: "DryRunOperationException", Query: "DryRunOperationException", Status: 400}
 
-var errInternalFailure = aws.Code{Name: "InternalFailureException", Query: "InternalFailureException", Status: 500}
-
 var errInvalidArgument = aws.Code{Name: "InvalidArgumentException", Query: "InvalidArgumentException", Status: 400}
-
-var errKMSAccessDenied = aws.Code{Name: "KMSAccessDeniedException", Query: "KMSAccessDeniedException", Status: 400}
-
-var errKMSDisabled = aws.Code{Name: "KMSDisabledException", Query: "KMSDisabledException", Status: 400}
-
-var errKMSInvalidState = aws.Code{Name: "KMSInvalidStateException", Query: "KMSInvalidStateException", Status: 400}
-
-var errKMSNotFound = aws.Code{Name: "KMSNotFoundException", Query: "KMSNotFoundException", Status: 400}
-
-var errKMSOptInRequired = aws.Code{Name: "KMSOptInRequired", Query: "KMSOptInRequired", Status: 400}
-
-var errKMSThrottling = aws.Code{Name: "KMSThrottlingException", Query: "KMSThrottlingException", Status: 400}
-
-var errProvisionedThroughputExceeded = aws.Code{Name: "ProvisionedThroughputExceededException", Query: "ProvisionedThroughputExceededException", Status: 400}
 
 var errResourceNotFound = aws.Code{Name: "ResourceNotFoundException", Query: "ResourceNotFoundException", Status: 400}
 

@@ -21,13 +21,7 @@ func describe(s operations) aws.Model {
 	}
 }
 
-var errDecryptionFailure = aws.Code{Name: "DecryptionFailure", Query: "DecryptionFailure", Status: 400}
-
-var errInternalServiceError = aws.Code{Name: "InternalServiceError", Query: "InternalServiceError", Status: 500}
-
 var errInvalidParameter = aws.Code{Name: "InvalidParameterException", Query: "InvalidParameterException", Status: 400}
-
-var errInvalidRequest = aws.Code{Name: "InvalidRequestException", Query: "InvalidRequestException", Status: 400}
 
 var errResourceNotFound = aws.Code{Name: "ResourceNotFoundException", Query: "ResourceNotFoundException", Status: 400}
 

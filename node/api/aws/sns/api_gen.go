@@ -27,41 +27,13 @@ var errAuthorizationError = aws.Code{Name: "AuthorizationErrorException", Query:
 
 var errBatchEntryIdsNotDistinct = aws.Code{Name: "BatchEntryIdsNotDistinctException", Query: "BatchEntryIdsNotDistinct", Status: 400}
 
-var errBatchRequestTooLong = aws.Code{Name: "BatchRequestTooLongException", Query: "BatchRequestTooLong", Status: 400}
-
 var errEmptyBatchRequest = aws.Code{Name: "EmptyBatchRequestException", Query: "EmptyBatchRequest", Status: 400}
-
-var errEndpointDisabled = aws.Code{Name: "EndpointDisabledException", Query: "EndpointDisabled", Status: 400}
-
-var errInternalError = aws.Code{Name: "InternalErrorException", Query: "InternalError", Status: 500}
-
-var errInvalidBatchEntryID = aws.Code{Name: "InvalidBatchEntryIdException", Query: "InvalidBatchEntryId", Status: 400}
 
 var errInvalidParameter = aws.Code{Name: "InvalidParameterException", Query: "InvalidParameter", Status: 400}
 
-var errInvalidParameterValue = aws.Code{Name: "InvalidParameterValueException", Query: "ParameterValueInvalid", Status: 400}
-
-var errInvalidSecurity = aws.Code{Name: "InvalidSecurityException", Query: "InvalidSecurity", Status: 403}
-
-var errKMSAccessDenied = aws.Code{Name: "KMSAccessDeniedException", Query: "KMSAccessDenied", Status: 400}
-
-var errKMSDisabled = aws.Code{Name: "KMSDisabledException", Query: "KMSDisabled", Status: 400}
-
-var errKMSInvalidState = aws.Code{Name: "KMSInvalidStateException", Query: "KMSInvalidState", Status: 400}
-
-var errKMSNotFound = aws.Code{Name: "KMSNotFoundException", Query: "KMSNotFound", Status: 400}
-
-var errKMSOptInRequired = aws.Code{Name: "KMSOptInRequired", Query: "KMSOptInRequired", Status: 403}
-
-var errKMSThrottling = aws.Code{Name: "KMSThrottlingException", Query: "KMSThrottling", Status: 400}
-
 var errNotFound = aws.Code{Name: "NotFoundException", Query: "NotFound", Status: 404}
 
-var errPlatformApplicationDisabled = aws.Code{Name: "PlatformApplicationDisabledException", Query: "PlatformApplicationDisabled", Status: 400}
-
 var errTooManyEntriesInBatchRequest = aws.Code{Name: "TooManyEntriesInBatchRequestException", Query: "TooManyEntriesInBatchRequest", Status: 400}
-
-var errValidation = aws.Code{Name: "ValidationException", Query: "ValidationException", Status: 400}
 
 type batchResultErrorEntry struct {
 	Code        string `json:"Code" query:"Code"`

@@ -55,45 +55,17 @@ func describe(s operations) aws.Model {
 
 var errBatchEntryIdsNotDistinct = aws.Code{Name: "BatchEntryIdsNotDistinct", Query: "AWS.SimpleQueueService.BatchEntryIdsNotDistinct", Status: 400}
 
-var errBatchRequestTooLong = aws.Code{Name: "BatchRequestTooLong", Query: "AWS.SimpleQueueService.BatchRequestTooLong", Status: 400}
-
 var errEmptyBatchRequest = aws.Code{Name: "EmptyBatchRequest", Query: "AWS.SimpleQueueService.EmptyBatchRequest", Status: 400}
-
-var errInvalidAddress = aws.Code{Name: "InvalidAddress", Query: "InvalidAddress", Status: 400}
 
 var errInvalidAttributeName = aws.Code{Name: "InvalidAttributeName", Query: "InvalidAttributeName", Status: 400}
 
 var errInvalidAttributeValue = aws.Code{Name: "InvalidAttributeValue", Query: "InvalidAttributeValue", Status: 400}
 
-var errInvalidBatchEntryID = aws.Code{Name: "InvalidBatchEntryId", Query: "AWS.SimpleQueueService.InvalidBatchEntryId", Status: 400}
-
-var errInvalidIDFormat = aws.Code{Name: "InvalidIdFormat", Query: "InvalidIdFormat", Status: 400}
-
 var errInvalidMessageContents = aws.Code{Name: "InvalidMessageContents", Query: "InvalidMessageContents", Status: 400}
-
-var errInvalidSecurity = aws.Code{Name: "InvalidSecurity", Query: "InvalidSecurity", Status: 400}
-
-var errKmsAccessDenied = aws.Code{Name: "KmsAccessDenied", Query: "KmsAccessDenied", Status: 400}
-
-var errKmsDisabled = aws.Code{Name: "KmsDisabled", Query: "KmsDisabled", Status: 400}
-
-var errKmsInvalidKeyUsage = aws.Code{Name: "KmsInvalidKeyUsage", Query: "KmsInvalidKeyUsage", Status: 400}
-
-var errKmsInvalidState = aws.Code{Name: "KmsInvalidState", Query: "KmsInvalidState", Status: 400}
-
-var errKmsNotFound = aws.Code{Name: "KmsNotFound", Query: "KmsNotFound", Status: 400}
-
-var errKmsOptInRequired = aws.Code{Name: "KmsOptInRequired", Query: "KmsOptInRequired", Status: 400}
-
-var errKmsThrottled = aws.Code{Name: "KmsThrottled", Query: "KmsThrottled", Status: 400}
 
 var errMessageNotInflight = aws.Code{Name: "MessageNotInflight", Query: "AWS.SimpleQueueService.MessageNotInflight", Status: 400}
 
 var errOverLimit = aws.Code{Name: "OverLimit", Query: "OverLimit", Status: 400}
-
-var errPurgeQueueInProgress = aws.Code{Name: "PurgeQueueInProgress", Query: "AWS.SimpleQueueService.PurgeQueueInProgress", Status: 400}
-
-var errQueueDeletedRecently = aws.Code{Name: "QueueDeletedRecently", Query: "AWS.SimpleQueueService.QueueDeletedRecently", Status: 400}
 
 var errQueueDoesNotExist = aws.Code{Name: "QueueDoesNotExist", Query: "AWS.SimpleQueueService.NonExistentQueue", Status: 400}
 
@@ -104,8 +76,6 @@ var errReceiptHandleIsInvalid = aws.Code{Name: "ReceiptHandleIsInvalid", Query: 
 var errRequestThrottled = aws.Code{Name: "RequestThrottled", Query: "RequestThrottled", Status: 400}
 
 var errTooManyEntriesInBatchRequest = aws.Code{Name: "TooManyEntriesInBatchRequest", Query: "AWS.SimpleQueueService.TooManyEntriesInBatchRequest", Status: 400}
-
-var errUnsupportedOperation = aws.Code{Name: "UnsupportedOperation", Query: "AWS.SimpleQueueService.UnsupportedOperation", Status: 400}
 
 type batchResultErrorEntry struct {
 	Code        string `json:"Code" query:"Code"`

@@ -21,13 +21,7 @@ func describe(s operations) aws.Model {
 	}
 }
 
-var errInternalServerError = aws.Code{Name: "InternalServerError", Query: "InternalServerError", Status: 500}
-
-var errInvalidKeyID = aws.Code{Name: "InvalidKeyId", Query: "InvalidKeyId", Status: 400}
-
 var errParameterNotFound = aws.Code{Name: "ParameterNotFound", Query: "ParameterNotFound", Status: 400}
-
-var errParameterVersionNotFound = aws.Code{Name: "ParameterVersionNotFound", Query: "ParameterVersionNotFound", Status: 400}
 
 type getParameterRequest struct {
 	Name           string `json:"Name"`
