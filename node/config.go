@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -14,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster"
@@ -26,6 +24,7 @@ import (
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/gateway"
 	"github.com/covey-dev/covey/node/api/proxy"
@@ -177,8 +176,6 @@ type Config struct {
 
 	// Logger is required.
 	Logger zerolog.Logger
-	// Registry receives the node's metrics. If it is nil, the node creates one.
-	Registry *prometheus.Registry
 	// Clock is the wall clock. Nil means the system clock.
 	Clock clock.Clock
 	// Exit is called when a leader's disk hangs (see cluster/raftgroup). Nil means
@@ -223,13 +220,9 @@ func defaultDataDir() string {
 
 // Validate reports every invalid field by name.
 func (c *Config) Validate() error {
-	errs := []error{c.OTLP.Validate()}
-	bad := func(field, format string, args ...any) {
-		errs = append(errs, fmt.Errorf("%s: %s", field, fmt.Sprintf(format, args...)))
-	}
-	if c.DataDir == "" {
-		bad("data-dir", "must name a directory")
-	}
+	errs := errdefs.Problems{c.OTLP.Validate()}
+	bad := func(field, format string, args ...any) { errs.Check(false, field+": "+format, args...) }
+	errs.Check(c.DataDir != "", "data-dir: must name a directory")
 	if c.Name == "" || len(c.Name) > 63 || strings.ContainsFunc(c.Name, func(r rune) bool { return r == ' ' || r == '/' || !strconv.IsPrint(r) }) {
 		bad("name", "%q must be 1 to 63 printable characters without spaces or slashes", c.Name)
 	}
@@ -262,9 +255,7 @@ func (c *Config) Validate() error {
 		bad("tls-cert", "must be given together with tls-key")
 	}
 	for _, name := range c.TLSNames {
-		if keys.CertificateName(name) == "" {
-			bad("tls-name", "%q is neither a host name nor an IP address", name)
-		}
+		errs.Check(keys.CertificateName(name) != "", "tls-name: %q is neither a host name nor an IP address", name)
 	}
 	if _, err := proxy.ParseTrusted(c.AllowPlainHTTP); err != nil {
 		bad("allow-plain-http", "%v", err)
@@ -280,15 +271,9 @@ func (c *Config) Validate() error {
 	if _, err := s3store.Parse(c.BlobStore); err != nil && c.BlobStore != "" {
 		bad("blob-store", "%v", err)
 	}
-	if c.BlobCache <= 0 {
-		bad("blob-cache", "must be positive")
-	}
-	if c.DrainTimeout <= 0 {
-		bad("drain-timeout", "must be positive")
-	}
-	if c.Memory < 0 {
-		bad("node-memory", "must not be negative")
-	}
+	errs.Check(c.BlobCache > 0, "blob-cache: must be positive")
+	errs.Check(c.DrainTimeout > 0, "drain-timeout: must be positive")
+	errs.Check(c.Memory >= 0, "node-memory: must not be negative")
 	for _, network := range c.AllowOutbound {
 		if _, err := netip.ParsePrefix(network); err != nil {
 			bad("allow-outbound", "%q is not a network such as 10.0.0.0/8", network)
@@ -309,16 +294,12 @@ func (c *Config) Validate() error {
 	if least := minBodies * c.MaxBody; c.InflightMemory != 0 && c.InflightMemory < least {
 		bad("inflight-memory", "%d bytes must be at least %d, which is %d times max-body", c.InflightMemory, least, minBodies)
 	}
-	if c.MaxConnections < 0 {
-		bad("max-connections", "must not be negative")
-	}
+	errs.Check(c.MaxConnections >= 0, "max-connections: must not be negative")
 	if c.MaxCode <= 0 || c.MaxCode > archive.MaxPacked {
 		bad("max-code", "must be positive, and at most %d GiB", archive.MaxPacked>>30)
 	}
-	if c.MaxBody <= 0 {
-		bad("max-body", "must be positive")
-	}
-	return errors.Join(errs...)
+	errs.Check(c.MaxBody > 0, "max-body: must be positive")
+	return errs.Err()
 }
 
 // forCluster returns the part of the cluster's configuration that needs no running node.

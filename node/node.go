@@ -164,7 +164,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, log: cfg.Logger.With().Str("component", "node").Logger(),
-		registry: &sweep.Registry{Registry: cfg.Registry}, records: invoke.NewRecords(inspect.RecordsKept), meter: usage.NewMeter(),
+		registry: &sweep.Registry{Registry: prometheus.NewRegistry()}, records: invoke.NewRecords(inspect.RecordsKept), meter: usage.NewMeter(),
 		changed: make(chan struct{}, 1), ready: make(chan struct{}),
 	}
 	for _, open := range []func(context.Context) error{
@@ -216,10 +216,6 @@ func (n *Node) Logs(ctx context.Context, q logs.Query) iter.Seq2[logs.Line, erro
 }
 
 func (n *Node) openMetrics(context.Context) error {
-	if n.cfg.Registry != nil {
-		return nil
-	}
-	n.registry.Registry = prometheus.NewRegistry()
 	return errors.Join(
 		n.registry.Register(collectors.NewGoCollector()),
 		n.registry.Register(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})),
@@ -357,18 +353,14 @@ func (n *Node) openPlanner(context.Context) (err error) {
 	return err
 }
 
-func (n *Node) openScheduler(context.Context) error {
+func (n *Node) openScheduler(context.Context) (err error) {
 	cfg := scheduler.DefaultConfig()
 	cfg.Self = n.cluster.ID()
-	s, err := scheduler.New(cfg)
-	if err != nil {
-		return err
-	}
-	n.sched = s
-	return nil
+	n.sched, err = scheduler.New(cfg)
+	return err
 }
 
-func (n *Node) openExecutor(context.Context) error {
+func (n *Node) openExecutor(context.Context) (err error) {
 	cfg := executor.DefaultConfig()
 	cfg.DataDir, cfg.Node, cfg.Sandbox = n.cfg.DataDir, string(n.cluster.ID()), n.sandbox
 	cfg.Code, cfg.Runtimes, cfg.JavaTrust = n.blobs.OpenCode, n.runtimes.Runtimes, n.services.authority.JavaStore
@@ -382,23 +374,15 @@ func (n *Node) openExecutor(context.Context) error {
 	cfg.Memory, cfg.Overcommit, cfg.MaxBody = n.memory(), !n.cfg.NoOvercommit, int(n.cfg.MaxBody)
 	cfg.MaxCode = n.cfg.MaxCode
 	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
-	e, err := executor.New(cfg)
-	if err != nil {
-		return err
-	}
-	n.exec = e
-	return nil
+	n.exec, err = executor.New(cfg)
+	return err
 }
 
-func (n *Node) openUsage(context.Context) error {
-	j, err := usage.Open(usage.Config{
+func (n *Node) openUsage(context.Context) (err error) {
+	n.journal, err = usage.Open(usage.Config{
 		Dir: n.cfg.DataDir, Boot: n.cluster.Boot(), Commit: n.commitUsage, Clock: n.cfg.Clock, Logger: n.log,
 	}, n.meter)
-	if err != nil {
-		return err
-	}
-	n.journal = j
-	return nil
+	return err
 }
 
 func (n *Node) openLink(context.Context) error {

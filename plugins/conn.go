@@ -46,9 +46,6 @@ type ConnConfig struct {
 	MaxBody int
 	// MaxHostCalls limits the concurrent host calls. The default is 1024.
 	MaxHostCalls int
-	// MaxBulkConns limits the extra connections for large bodies. The default is 8. If
-	// all are busy, a call uses the main connection.
-	MaxBulkConns int
 	// Pool supplies buffers and should be shared by all of a node's Conns. If nil, the
 	// Conn creates its own.
 	Pool *frame.Pool
@@ -98,7 +95,7 @@ func NewConn(c *net.UnixConn, cfg ConnConfig) *Conn {
 		cfg.Pool = new(frame.Pool)
 	}
 	conn := &Conn{cfg: cfg, ready: make(chan struct{}), pong: make(chan struct{}, 1)}
-	conn.bulkPool = frame.NewBulkPool(frame.BulkPoolConfig{Open: conn.openBulkConn, Max: cfg.MaxBulkConns})
+	conn.bulkPool = frame.NewBulkPool(frame.BulkPoolConfig{Open: conn.openBulkConn})
 	config := conn.sessionConfig()
 	config.Control = conn.control
 	conn.session = newSession(c, config)
@@ -373,9 +370,6 @@ func (c *Conn) MaxWorkers() int {
 // Serial reports whether the function was written for one call at a time. It is false until the
 // instance is ready.
 func (c *Conn) Serial() bool { return c.serial.Load() }
-
-// InFlight returns the number of calls in flight on the main connection.
-func (c *Conn) InFlight() int { return c.session.InFlight() }
 
 // Done is closed when either side closes the connection.
 func (c *Conn) Done() <-chan struct{} { return c.session.Done() }

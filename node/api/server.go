@@ -146,7 +146,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 		management.Audit{},
 		&management.Apps{Control: cfg.Control, Storage: cfg.Storage, Connector: cfg.Connector, Executions: executions},
 		&management.Functions{
-			Control: cfg.Control, Code: cfg.Code, Storage: cfg.Storage, Events: cfg.Events,
+			Control: cfg.Control, Code: cfg.Code, Events: cfg.Events,
 			Instances: cfg.Instances, Health: cfg.Inspector, Activity: cfg.Inspector, Deployer: deployer, Executions: executions,
 			Scanner: cfg.Scanner, Secrets: cfg.Secrets, MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
 		},

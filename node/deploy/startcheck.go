@@ -23,9 +23,9 @@ import (
 const (
 	// checkNodes is how many nodes a start check tries.
 	checkNodes = 5
-	// checkPatience ends the search for a node after a failed start. What a machine lacks shows quickly, while
+	// checkSearchTime ends the search for a node after a failed start. What a machine lacks shows quickly, while
 	// a program that hangs would take its whole start timeout on each.
-	checkPatience = 30 * time.Second
+	checkSearchTime = 30 * time.Second
 	// checkMemoryWait is how long it then waits for memory on the first of them.
 	checkMemoryWait = 30 * time.Second
 	// checkOverhead is its time for fetching and compiling the code.
@@ -104,7 +104,7 @@ func (s *Instances) startOnAny(ctx context.Context, view *state.View, ver *state
 	begun := time.Now()
 	for i, m := range append(able, able[0]) {
 		req, again := newStartRequest(ver), i == len(able)
-		if result.broken() && (again || time.Since(begun) > checkPatience) {
+		if result.broken() && (again || time.Since(begun) > checkSearchTime) {
 			break
 		} else if again {
 			req.MemoryWait = checkMemoryWait

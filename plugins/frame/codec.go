@@ -11,12 +11,6 @@ type Appender interface {
 	AppendTo(b []byte) []byte
 }
 
-// Raw is an already encoded head.
-type Raw []byte
-
-// AppendTo appends the bytes unchanged.
-func (r Raw) AppendTo(b []byte) []byte { return append(b, r...) }
-
 // AppendUint appends v in the form that [Decoder.Uint] reads.
 func AppendUint(b []byte, v uint64) []byte { return binary.AppendUvarint(b, v) }
 

@@ -7,3 +7,9 @@ import (
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// Raw is an already encoded head.
+type Raw []byte
+
+// AppendTo appends the bytes unchanged.
+func (r Raw) AppendTo(b []byte) []byte { return append(b, r...) }

@@ -21,14 +21,14 @@ type Socket struct {
 	raw syscall.RawConn
 
 	// The callbacks and their arguments are fields so that a system call allocates nothing.
-	readFn, writeFn   func(fd uintptr) bool
-	rp, wp            []byte
-	rn, roob, wn      int
-	rerr, werr        error
-	oob               []byte
-	mu                sync.Mutex // guards files and accepting
-	files             []*os.File
-	accepting, closed bool
+	readFn, writeFn func(fd uintptr) bool
+	rp, wp          []byte
+	rn, roob, wn    int
+	rerr, werr      error
+	oob             []byte
+	mu              sync.Mutex // guards files and closed
+	files           []*os.File
+	closed          bool
 }
 
 // NewSocket takes ownership of c. If acceptFiles is set, received descriptors are
@@ -38,7 +38,7 @@ func NewSocket(c *net.UnixConn, acceptFiles bool) (*Socket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("get socket descriptor: %w", err)
 	}
-	s := &Socket{UnixConn: c, raw: raw, accepting: acceptFiles}
+	s := &Socket{UnixConn: c, raw: raw}
 	s.readFn, s.writeFn = s.recv, s.send
 	if acceptFiles {
 		s.oob = make([]byte, syscall.CmsgSpace(4*4))

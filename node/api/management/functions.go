@@ -55,7 +55,6 @@ type Instances interface {
 type Functions struct {
 	Control     rest.Control
 	Code        Code
-	Storage     Storage
 	Scanner     Scanner
 	Secrets     *secrets.Store
 	Deployer    *deploy.Deployer

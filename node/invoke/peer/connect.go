@@ -48,8 +48,8 @@ func negotiate(head []byte) (uint32, error) {
 type conn struct {
 	*frame.Session
 	draining atomic.Bool
-	// retired is set when an idle connection is closing and takes no more calls.
-	retired atomic.Bool
+	// closing is set when an idle connection is closing and takes no more calls.
+	closing atomic.Bool
 	greeted chan struct{}
 	ended   chan error // receives the session's error
 }
@@ -169,7 +169,7 @@ func (p *peer) watch(c *conn) error {
 			continue
 		case <-tick.C:
 		}
-		if p.idle() && p.retire(c) {
+		if p.idle() && p.beginClose(c) {
 			_ = c.Close()
 			<-c.ended
 			return errIdle
@@ -191,15 +191,15 @@ func (p *peer) idle() bool {
 	return p.inFlight.Load() == 0 && time.Since(last) > p.link.cfg.IdleAfter
 }
 
-// retire stops new calls on an idle connection, and reports false if one has just
-// arrived. A call increments its counter before picking a connection. So either retire
+// beginClose stops new calls on an idle connection, and reports false if one has just
+// arrived. A call increments its counter before picking a connection. So either beginClose
 // sees the call, or the call sees the flag and waits for a new connection.
-func (p *peer) retire(c *conn) bool {
-	c.retired.Store(true)
+func (p *peer) beginClose(c *conn) bool {
+	c.closing.Store(true)
 	if p.inFlight.Load() == 0 {
 		return true
 	}
-	c.retired.Store(false)
+	c.closing.Store(false)
 	p.mu.Lock()
 	p.signalLocked()
 	p.mu.Unlock()

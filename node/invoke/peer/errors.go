@@ -35,10 +35,6 @@ var (
 	// ErrTooLarge means that a body exceeds Config.BodyMax.
 	ErrTooLarge = errors.New("body too large for the link")
 
-	// ErrUnknownVersion means that the version is missing from the peer's view. Try
-	// another node.
-	ErrUnknownVersion = fmt.Errorf("the peer does not know the version: %w", ErrNotStarted)
-
 	// ErrClosed means that this node has closed the link.
 	ErrClosed = fmt.Errorf("peer link is closed: %w", ErrNotStarted)
 )
@@ -74,10 +70,7 @@ const (
 	codeMaxConcurrency = "max_concurrency"
 	codeDraining       = frame.RefusedDraining
 	codeNotRunning     = "not_running"
-	codeUnknown        = "unknown_version"
-	codeHops           = "hops"
 	codeCrowded        = "crowded"
-	codeNowhere        = "nowhere"
 	codeStart          = "start_failed"
 	codeCrashLoop      = "crash_loop"
 	codeNotStarted     = "not_started"
@@ -112,10 +105,7 @@ var refusals = [...]struct {
 	{executor.ErrDraining, codeDraining},
 	{executor.ErrClosed, codeNotRunning},
 	{ErrDraining, codeDraining},
-	{ErrUnknownVersion, codeUnknown},
-	{scheduler.ErrHops, codeHops},
 	{scheduler.ErrOverloaded, codeCrowded},
-	{scheduler.ErrNoNode, codeNowhere},
 }
 
 // wireError is an encoded error. Exactly one of refusal and failure is set.

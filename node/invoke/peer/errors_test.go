@@ -48,9 +48,7 @@ func TestSentinelsSurviveTheWire(t *testing.T) {
 		{executor.ErrDraining, true},
 		{executor.ErrClosed, true},
 		{ErrDraining, true},
-		{ErrUnknownVersion, true},
-		{scheduler.ErrHops, true},
-		{scheduler.ErrNoNode, true},
+		{scheduler.ErrOverloaded, true},
 		{plugins.ErrTimeout, false},
 		{context.Canceled, false},
 	} {

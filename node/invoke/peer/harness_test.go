@@ -262,3 +262,11 @@ func (c *counter) wrap(h Handler) Handler {
 		return h(ctx, from, call)
 	}
 }
+
+// Up reports whether there is a link to the node right now.
+func (l *Link) Up(node state.NodeID) bool {
+	l.mu.RLock()
+	p := l.peers[node]
+	l.mu.RUnlock()
+	return p != nil && p.pick() != nil
+}

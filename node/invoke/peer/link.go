@@ -146,14 +146,6 @@ func (l *Link) call(ctx context.Context, node state.NodeID, call *plugins.Call) 
 	return reply, err
 }
 
-// Up reports whether there is a link to the node right now.
-func (l *Link) Up(node state.NodeID) bool {
-	l.mu.RLock()
-	p := l.peers[node]
-	l.mu.RUnlock()
-	return p != nil && p.pick() != nil
-}
-
 // Wake reconnects to a node immediately instead of waiting out the backoff. Call it
 // when the node is known to be back.
 func (l *Link) Wake(node state.NodeID) {

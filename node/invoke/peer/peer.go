@@ -81,7 +81,7 @@ func (p *peer) pick() *conn {
 	least := 0
 	for i := range p.slots {
 		c := p.slots[i].Load()
-		if c == nil || c.draining.Load() || c.retired.Load() || c.closed() {
+		if c == nil || c.draining.Load() || c.closing.Load() || c.closed() {
 			continue
 		}
 		if n := c.InFlight(); best == nil || n < least {
