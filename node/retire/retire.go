@@ -161,9 +161,12 @@ func (r *Retirer) Drain(ctx context.Context, node state.NodeID, on bool) error {
 // class errdefs.ErrConflict is a refusal.
 func (r *Retirer) Delete(ctx context.Context, node state.NodeID, force, begun bool) (wire.Removal, error) {
 	start := time.Now()
-	last, err := r.step(ctx, node, force, begun)
-	for err == nil && !last.Done && time.Since(start) < replyAfter && backoff.Sleep(ctx, stepEvery) {
-		next, failed := r.step(ctx, node, force, last.Begun)
+	last, err := r.advance(ctx, node, force, begun)
+	for err == nil && !last.Done {
+		if time.Since(start) >= replyAfter || !backoff.Sleep(ctx, stepEvery) {
+			break
+		}
+		next, failed := r.advance(ctx, node, force, last.Begun)
 		if failed == nil {
 			last = next
 		} else if errors.Is(failed, errdefs.ErrConflict) { // the next request retries anything else
@@ -195,8 +198,8 @@ func (r *Retirer) Expel(ctx context.Context, node state.NodeID) (wire.Removal, e
 	return r.remove(ctx, node, out)
 }
 
-// step takes a deletion as far as it can go now.
-func (r *Retirer) step(ctx context.Context, node state.NodeID, force, begun bool) (out wire.Removal, err error) {
+// advance takes a deletion as far as it can go now.
+func (r *Retirer) advance(ctx context.Context, node state.NodeID, force, begun bool) (out wire.Removal, err error) {
 	c := r.cfg.Cluster
 	if out.ID = string(node); node != c.ID() {
 		r.served.Store(new(time.Now()))
@@ -213,29 +216,27 @@ func (r *Retirer) step(ctx context.Context, node state.NodeID, force, begun bool
 	if m == nil {
 		return out, cluster.ErrUnknownNode
 	}
-	if out.Name, out.Warnings, out.Begun = m.Name, dependents(view, m), m.Leaving; begun && !m.Leaving {
-		return out, errdefs.New(errdefs.ErrConflict, "`covey node resume` has canceled the deletion")
-	}
+	out.Name, out.Warnings, out.Begun = m.Name, dependents(view, m), m.Leaving
 	busy, askErr := r.work.Ask(ctx, node, false)
-	switch {
-	case askErr != nil && c.Alive(node) && !force:
-		out.Progress = "it does not respond, but is not known to be down; --force does not wait for it"
-		return out, nil
-	case askErr != nil:
-		out.Progress, err = r.checkLoss(ctx, view, m, force)
-	}
-	if err == nil && !m.Leaving {
-		err = r.begin(ctx, m)
-		out.Progress, out.Begun = "draining", err == nil
-		return out, err
-	}
-	if err == nil && askErr == nil {
-		if out.Progress, err = r.empty(ctx, node, busy); err != nil {
-			out.Progress, err = "waiting, because "+err.Error(), nil
+	for _, next := range plan(situation{leaving: m.Leaving, responds: askErr == nil, alive: c.Alive(node), force: force, begun: begun}) {
+		switch next {
+		case refuseResumed:
+			err = errdefs.New(errdefs.ErrConflict, "`covey node resume` has canceled the deletion")
+		case awaitResponse:
+			out.Progress = "it does not respond, but is not known to be down; --force does not wait for it"
+		case checkLoss:
+			out.Progress, err = r.checkLoss(ctx, view, m, force)
+		case markLeaving:
+			err = r.begin(ctx, m)
+			out.Progress, out.Begun = "draining", err == nil
+		case awaitEmpty:
+			if out.Progress, err = r.empty(ctx, node, busy); err != nil {
+				out.Progress, err = "waiting, because "+err.Error(), nil
+			}
 		}
-	}
-	if err != nil || out.Progress != "" {
-		return out, err
+		if err != nil || out.Progress != "" {
+			return out, err
+		}
 	}
 	if census, err := r.cfg.Blobs.Copies(ctx, clusterstore.Summary); err == nil && census.Lost+census.Unavailable > 0 {
 		out.Warnings = append(out.Warnings, "some data has no intact copy on a reachable node; see `covey cluster lost`")
@@ -255,24 +256,6 @@ func (r *Retirer) remove(ctx context.Context, node state.NodeID, out wire.Remova
 		}
 	}
 	return out, err
-}
-
-// dependents describes what only a node can do.
-func dependents(view *state.View, m *state.Member) (warnings []string) {
-	if schedule := view.Backups().GetSchedule(); schedule.GetNode() == string(m.ID) {
-		warnings = append(warnings, fmt.Sprintf("it writes the scheduled backups, to %s; copy any that are on its disk, and run `covey backup schedule DESTINATION` again", schedule.GetDestination()))
-	}
-	members := view.Members()
-	for _, f := range view.Functions("") {
-		only := func(v *state.Version) bool {
-			return f.Aliased(v.Key.Number) && m.Eligible(v.Config) &&
-				!slices.ContainsFunc(members, func(other *state.Member) bool { return other != m && !other.Leaving && other.Eligible(v.Config) })
-		}
-		if len(members) > 1 && len(warnings) < namesShown && slices.ContainsFunc(f.Versions, only) {
-			warnings = append(warnings, fmt.Sprintf("no other node can run %s/%s; join one with the same runtimes and labels", f.App, f.Name))
-		}
-	}
-	return warnings
 }
 
 // Release is cluster.Cluster.Release, but gives healthy voters time to settle, and its error has a remedy.
@@ -372,7 +355,7 @@ func (r *Retirer) empty(ctx context.Context, node state.NodeID, busy work) (prog
 func (r *Retirer) moving(ctx context.Context, node state.NodeID, detail clusterstore.Detail) (progress string, _ error) {
 	census, err := r.cfg.Blobs.Copies(ctx, detail)
 	left, counted := census.Stranded[string(node)]
-	switch progress = fmt.Sprintf("moving blobs: %d left", left); {
+	switch {
 	case err != nil:
 		return "", err
 	case !counted && detail == clusterstore.Summary:
@@ -388,12 +371,8 @@ func (r *Retirer) moving(ctx context.Context, node state.NodeID, detail clusters
 			progress = "replacing damaged copies"
 		}
 		return progress, err
-	case census.Failure != "":
-		progress += "; on " + r.cfg.Cluster.View().NodeNames([]string{census.Failing})[0] + ": " + census.Failure
-	case len(census.Full) > 0:
-		progress += "; free some disk space on " + strings.Join(r.cfg.Cluster.View().NodeNames(census.Full), " and ") + ", or join another node"
 	}
-	return progress, nil
+	return describeMove(r.cfg.Cluster.View(), census, node), nil
 }
 
 // verifying has the nodes that will hold a last copy read their blobs, because a census counts damaged
