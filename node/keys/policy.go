@@ -25,8 +25,7 @@ func (v *Vault) Lend(node state.NodeID, version *state.Version) (end func()) {
 }
 
 // mayOpen reports whether a non-voter needs a value, whose content is plain. See docs/adr/0058-roles.md.
-func (v *Vault) mayOpen(ring pki.Keyring, node state.NodeID, name string, plain []byte) bool {
-	view := v.cluster.View()
+func (v *Vault) mayOpen(view *state.View, ring pki.Keyring, node state.NodeID, name string, plain []byte) bool {
 	kind, id, _ := strings.Cut(name, ":")
 	app, own, _ := strings.Cut(id, "/")
 	switch kind + ":" {
@@ -36,11 +35,11 @@ func (v *Vault) mayOpen(ring pki.Keyring, node state.NodeID, name string, plain 
 		return strings.Contains(id, "/challenge_tokens/")
 	case state.SealedSecret:
 		ofEngine := func(c *clusterpb.Connection) bool { return c.GetPasswordSecret() == own || c.GetKeySecret() == own }
-		return slices.ContainsFunc(view.Engines(state.AppName(app)), ofEngine) || v.anyVersion(node, app, func(ver *state.Version, needs secrets.Needs) bool {
+		return slices.ContainsFunc(view.Engines(state.AppName(app)), ofEngine) || v.anyVersion(view, node, app, func(ver *state.Version, needs secrets.Needs) bool {
 			return slices.ContainsFunc(state.SecretRefs(ver.Config), func(ref state.SecretRef) bool { return ref.Name == own && needs.Secret(ref) })
 		})
 	case state.SealedEnv: // all versions of a function seal under one name
-		return v.anyVersion(node, app, func(ver *state.Version, needs secrets.Needs) bool {
+		return v.anyVersion(view, node, app, func(ver *state.Version, needs secrets.Needs) bool {
 			if string(ver.Key.Function) != own || !needs.Env(ver) {
 				return false
 			}
@@ -52,13 +51,12 @@ func (v *Vault) mayOpen(ring pki.Keyring, node state.NodeID, name string, plain 
 }
 
 // anyVersion reports whether test holds for a version of an app, given what a node needs of it.
-func (v *Vault) anyVersion(node state.NodeID, app string, test func(*state.Version, secrets.Needs) bool) bool {
+func (v *Vault) anyVersion(view *state.View, node state.NodeID, app string, test func(*state.Version, secrets.Needs) bool) bool {
 	for key := range v.loans.Range {
 		if l := key.(*loan); l.node == node && string(l.version.Key.App) == app && test(l.version, secrets.Needs{All: true}) {
 			return true
 		}
 	}
-	view := v.cluster.View()
 	return app != "" && slices.ContainsFunc(view.StoredFunctions(state.AppName(app)), func(f *state.Function) bool {
 		return slices.ContainsFunc(f.Versions, func(ver *state.Version) bool { return test(ver, secrets.NeedsOf(view, node, ver)) })
 	})

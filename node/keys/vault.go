@@ -106,7 +106,7 @@ func (v *Vault) openForMember(ctx context.Context, in value) (opened, error) {
 	if errors.Is(err, pki.ErrOtherKey) {
 		return opened{Lost: true}, nil
 	}
-	if node, restricted := v.nonVoter(ctx); restricted && (err != nil || !v.mayOpen(ring, node, in.Name, secret)) {
+	if node, restricted := v.nonVoter(ctx); restricted && (err != nil || !v.mayOpen(v.cluster.View(), ring, node, in.Name, secret)) {
 		return opened{}, fmt.Errorf("the node runs nothing that needs %.300q: %w", in.Name, cluster.ErrDenied)
 	}
 	return opened{Secret: secret}, err

@@ -68,16 +68,20 @@ func New(c *cluster.Cluster, client func(*http.Request) string) (*Forwarder, err
 // Forward implements [rest.Forward]. It blocks until the voter has responded.
 func (f *Forwarder) Forward(w http.ResponseWriter, r *http.Request, caller auth.Principal) (served bool, _ error) {
 	view := f.cluster.View()
-	self, voters := view.Member(f.cluster.ID()), f.voters(view)
+	self, voters := view.Member(f.cluster.ID()), otherVoters(view.Members(), f.cluster.ID(), f.cluster.Leader(), f.cluster.Alive)
 	local, votes := caller.ID == auth.LocalID, f.cluster.HasRole(f.cluster.ID(), query.Voter)
 	// The leader lets a node finish its own deletion, whose last response no other node could deliver.
 	ownDeletion := self != nil && r.Pattern == "DELETE /v1/nodes/{node}" && slices.Contains([]string{string(self.ID), self.Name}, r.PathValue("node"))
+	noVoter := self == nil || len(voters) == 0
+	forwarded := cluster.Origin(r.Context()) != ""
+	if noVoter || forwarded || caller.IsFunction() {
+		return false, nil
+	}
+	keepsVote := votes && !self.Draining && !self.NeverVote
 	switch {
-	case self == nil || caller.IsFunction() || len(voters) == 0 || cluster.Origin(r.Context()) != "" || ownDeletion && self.Leaving:
+	case keepsVote, ownDeletion && self.Leaving:
 		return false, nil
-	case votes && (local || !self.Draining && !self.NeverVote): // it will keep its vote
-		return false, nil
-	case local && r.Method == http.MethodGet:
+	case local && (votes || r.Method == http.MethodGet):
 		return false, nil
 	case local:
 		return false, rest.Error(http.StatusForbidden, wire.CodeDenied, fmt.Sprintf(
@@ -97,12 +101,11 @@ func (f *Forwarder) Forward(w http.ResponseWriter, r *http.Request, caller auth.
 	return err == nil, err
 }
 
-// voters returns the other voters, in the order to try them.
-func (f *Forwarder) voters(view *state.View) (ids []string) {
-	leader := f.cluster.Leader()
+// otherVoters returns the voters besides self, in the order to try them.
+func otherVoters(members []*state.Member, self, leader state.NodeID, alive func(state.NodeID) bool) (ids []string) {
 	rank := func(m *state.Member) int {
 		switch {
-		case !f.cluster.Alive(m.ID):
+		case !alive(m.ID):
 			return 3
 		case m.Draining || m.NeverVote:
 			return 2
@@ -111,8 +114,8 @@ func (f *Forwarder) voters(view *state.View) (ids []string) {
 		}
 		return 0
 	}
-	for _, m := range slices.SortedFunc(slices.Values(view.Members()), func(a, b *state.Member) int { return cmp.Compare(rank(a), rank(b)) }) {
-		if m.Role == clusterpb.Role_ROLE_VOTER && m.ID != f.cluster.ID() {
+	for _, m := range slices.SortedFunc(slices.Values(members), func(a, b *state.Member) int { return cmp.Compare(rank(a), rank(b)) }) {
+		if m.Role == clusterpb.Role_ROLE_VOTER && m.ID != self {
 			ids = append(ids, string(m.ID))
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/internal/permission"
 )
@@ -131,13 +132,8 @@ func (l *Log) recordLocked(key state.FunctionKey) Record {
 
 // Run saves the records every minute, and when ctx is done.
 func (l *Log) Run(ctx context.Context) error {
-	tick := time.NewTicker(saveEvery)
-	defer tick.Stop()
-	for ctx.Err() == nil {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-		}
+	for running := true; running; {
+		running = backoff.Sleep(ctx, saveEvery)
 		if records, changed := l.prune(); changed {
 			text, _ := json.Marshal(records) // it holds only strings and times
 			if err := integrity.WriteFile(l.Path, text); err != nil {

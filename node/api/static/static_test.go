@@ -1,0 +1,54 @@
+package static
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/cluster/state/statetest"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+func TestOnlyTheVisibleFilesOfTheFolderAreServed(t *testing.T) {
+	t.Parallel()
+	c, dir := statetest.New(t), t.TempDir()
+	c.Node("a")
+	c.Deploy("shop", "site", nil)
+	for name := range strings.FieldsSeq("../secret .env .well-known/id index.html about.html docs/index.html 404.html") {
+		file := filepath.Join(dir, "public", name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(name), 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.Symlink("../secret", dir+"/public/link"); err != nil {
+		t.Fatal(err)
+	}
+	route, err := trigger.Parse("shop", "web", "site", setting.StructOf(&wire.TriggerSpec{Route: "GET /{path*}", StaticDir: "public"}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &Server{Unpack: func(context.Context, string, string, ...string) (string, func(), error) { return dir, func() {}, nil }}
+	for name, want := range map[string]string{
+		"":               "200 index.html",
+		"about":          "200 about.html",
+		"docs":           "301 ./docs/",
+		"docs/":          "200 docs/index.html",
+		".well-known/id": "200 .well-known/id",
+		".env":           "404 404.html",
+		"../secret":      "404 404.html",
+		"link":           "404 404.html",
+	} {
+		w := httptest.NewRecorder()
+		err := s.Serve(w, httptest.NewRequest("GET", "/"+name, nil), c.View(), route, name)
+		if got := fmt.Sprintf("%d %s%s", w.Code, w.Header().Get("Location"), w.Body); err != nil || got != want {
+			t.Errorf("/%s: got %q, %v, want %q", name, got, err, want)
+		}
+	}
+}
