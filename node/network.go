@@ -96,5 +96,6 @@ func (n *Node) isClusterPort(to netip.AddrPort) bool {
 	}
 	hosts, ip := ports.hosts[strconv.Itoa(int(to.Port()))], to.Addr()
 	// This machine may have gained an address since it started.
-	return hosts != nil && (ip.IsLoopback() || slices.Contains(hosts, ip.String()) || slices.Contains(interfaceAddresses(), ip))
+	known := ip.IsLoopback() || slices.Contains(hosts, ip.String())
+	return hosts != nil && (known || slices.Contains(interfaceAddresses(), ip))
 }

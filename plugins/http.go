@@ -134,7 +134,7 @@ func writeCallFields(b *bytes.Buffer, call *Call) {
 		name = http.CanonicalHeaderKey(name)
 		if !strings.HasPrefix(a.Name, "http-") {
 			others[a.Name] = a.Value
-		} else if isHeader && !HopByHop(name) && name != "Host" && !strings.HasPrefix(name, "X-Covey-") {
+		} else if reserved := HopByHop(name) || name == "Host" || strings.HasPrefix(name, "X-Covey-"); isHeader && !reserved {
 			h.Add(name, a.Value)
 		}
 	}

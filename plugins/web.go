@@ -89,7 +89,8 @@ func (c *webConn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 			return result, err
 		}
 		_ = x.Close()
-		stale := !conn.idleSince.IsZero() && x.received == 0 && ctx.Err() == nil && !errors.Is(err, os.ErrDeadlineExceeded)
+		gaveUp := ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded)
+		stale := !conn.idleSince.IsZero() && x.received == 0 && !gaveUp
 		if stale {
 			c.pool.closesSilently.Store(true)
 		}
@@ -254,9 +255,10 @@ func (x *webExchange) result(call *Call) (*Result, error) {
 		size = 0
 	}
 	// An event has no client that would see the status, and must be retried.
-	failed := !x.proxied && (response.Header.Get(headerErrorType) != "" ||
-		response.StatusCode >= http.StatusInternalServerError && call.Attributes.Get(AttributeMethod) == "")
-	if !failed && (size < 0 || x.proxied && (size > maxBufferedResponse || out.LongLived())) {
+	eventFailed := response.StatusCode >= http.StatusInternalServerError && call.Attributes.Get(AttributeMethod) == ""
+	failed := !x.proxied && (eventFailed || response.Header.Get(headerErrorType) != "")
+	relayed := x.proxied && (size > maxBufferedResponse || out.LongLived())
+	if !failed && (size < 0 || relayed) {
 		out.Stream = x
 		return out, nil
 	}
@@ -312,8 +314,11 @@ func (x *webExchange) Read(p []byte) (int, error) {
 // finish returns the connection to the pool after a complete response, if possible. Some
 // servers wrongly send a body after HEAD, which would pass for the next response.
 func (x *webExchange) finish() {
-	if !x.closed && !x.exclusive && !x.response.Close && x.response.Request.Method != http.MethodHead &&
-		x.conn.reader.Buffered() == 0 && x.stop() {
+	if x.closed || x.exclusive || x.response.Close {
+		return
+	}
+	nothingFollows := x.response.Request.Method != http.MethodHead && x.conn.reader.Buffered() == 0
+	if nothingFollows && x.stop() {
 		x.closed = true
 		x.c.sent.end(x.request)
 		x.c.pool.put(x.conn)

@@ -54,7 +54,8 @@ func (p *webPool) get(ctx context.Context, deadline time.Time, replayable bool) 
 	for s := p.pop(); s != nil; s = p.pop() {
 		s.uses++
 		worn := s.idleSince.Sub(s.opened) >= maxAge && s.uses >= minUses
-		if time.Since(s.idleSince) < maxIdle && !worn && (replayable || !p.closesSilently.Load()) && p.usable(s, replayable) {
+		fresh, safe := time.Since(s.idleSince) < maxIdle && !worn, replayable || !p.closesSilently.Load()
+		if fresh && safe && p.usable(s, replayable) {
 			return s, nil
 		}
 		s.close()

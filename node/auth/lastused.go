@@ -24,7 +24,8 @@ type Uses struct {
 // such records.
 func noteUse(from Tokens, token *state.Token, now time.Time) {
 	d, ok := from.(*Directory)
-	if !ok || token == nil || recent(token.LastUsed, now) || token.ID == LocalID {
+	replicated := token != nil && token.ID != LocalID
+	if !ok || !replicated || recent(token.LastUsed, now) {
 		return
 	}
 	u := &d.Uses

@@ -164,7 +164,8 @@ func (p Principal) IsFunction() bool { return p.Function != nil }
 
 // Sees reports whether the app's resources are visible to the caller.
 func (p Principal) Sees(app state.AppName) bool {
-	return p.App == "" || p.App == app || p.HasPrefix() && strings.HasPrefix(string(app), string(p.App[:len(p.App)-1]))
+	byPrefix := p.HasPrefix() && strings.HasPrefix(string(app), string(p.App[:len(p.App)-1]))
+	return p.App == "" || p.App == app || byPrefix
 }
 
 // HasPrefix reports whether the caller is confined to the apps whose names have a prefix.

@@ -55,6 +55,6 @@ func WellFormed(secret string) bool {
 	text, ok := strings.CutPrefix(secret, Prefix)
 	text, _, _ = strings.Cut(text, "_")
 	raw, err := encoding().DecodeString(text)
-	return ok && err == nil && len(raw) == secretBytes+checksumBytes &&
-		binary.BigEndian.Uint32(raw[secretBytes:]) == crc32.ChecksumIEEE(raw[:secretBytes])
+	decoded := ok && err == nil && len(raw) == secretBytes+checksumBytes
+	return decoded && binary.BigEndian.Uint32(raw[secretBytes:]) == crc32.ChecksumIEEE(raw[:secretBytes])
 }

@@ -72,7 +72,8 @@ func Recover(ctx context.Context, cfg cluster.Config, blobs clusterstore.Config,
 			}
 		}
 		out.LostError = ""
-		if err := out.rescue(ctx, cfg, blobs, opts.DryRun); err != nil && trial && !opts.DryRun && len(out.Running) > 0 {
+		mustSucceed := trial && !opts.DryRun
+		if err := out.rescue(ctx, cfg, blobs, opts.DryRun); err != nil && mustSucceed && len(out.Running) > 0 {
 			return nil, errdefs.WithRemedy(err, "nothing was changed; fix that, or stop the other nodes to give up their data")
 		} else if err != nil {
 			out.LostError = err.Error()

@@ -89,7 +89,8 @@ func (s *Scheduler) Set(ctx context.Context, in wire.BackupSchedule) error {
 			Destination: in.Destination, Node: in.Node, EveryMs: in.EveryMS, Keep: uint32(in.Keep), Recipients: in.Recipients,
 			SinceUnixMs: old.GetSinceUnixMs(),
 		}
-		if old.GetPaused() || old.GetDestination() != in.Destination || !toS3 && old.GetNode() != in.Node {
+		moved := old.GetDestination() != in.Destination || !toS3 && old.GetNode() != in.Node
+		if moved || old.GetPaused() {
 			row.Files, row.Schedule.SinceUnixMs = nil, s.cluster.Clock().Now().UnixMilli()
 		}
 		row.Attempt, row.Failure, row.Remedy, row.Failures = nil, "", "", 0
@@ -129,7 +130,8 @@ func validate(in wire.BackupSchedule) error {
 func (s *Scheduler) testWriters(ctx context.Context, in wire.BackupSchedule) error {
 	var tests errgroup.Group
 	for _, m := range s.cluster.View().Members() {
-		if string(m.ID) != in.Node && (in.Node != "" || m.Role != clusterpb.Role_ROLE_VOTER || !s.cluster.Alive(m.ID)) {
+		mayWrite := in.Node == "" && m.Role == clusterpb.Role_ROLE_VOTER && s.cluster.Alive(m.ID)
+		if string(m.ID) != in.Node && !mayWrite {
 			continue
 		}
 		tests.Go(func() error {

@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -119,7 +120,7 @@ func (a *ACME) ServeChallenge(w http.ResponseWriter, r *http.Request) bool {
 // ChallengeCertificate returns the response to a TLS-ALPN-01 challenge, or nil if hello
 // does not ask for one. A nil ACME has no challenges.
 func (a *ACME) ChallengeCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-	if a == nil || hello.ServerName == "" || len(hello.SupportedProtos) != 1 || hello.SupportedProtos[0] != ChallengeProtocol {
+	if a == nil || hello.ServerName == "" || !slices.Equal(hello.SupportedProtos, []string{ChallengeProtocol}) {
 		return nil, nil
 	}
 	return a.magic.GetCertificate(hello)

@@ -85,7 +85,8 @@ func parseAddress(address string) (*url.URL, error) {
 	if err != nil {
 		return nil, fmt.Errorf("parse address: %w", err)
 	}
-	if u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	if !isHTTP || u.Host == "" || strings.Trim(u.Path, "/") != "" {
 		return nil, fmt.Errorf("address %q is neither host:port nor a http(s) URL without a path", address)
 	}
 	if host := u.Hostname(); !hasScheme && (host == "localhost" || net.ParseIP(host).IsLoopback()) {

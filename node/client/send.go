@@ -86,7 +86,8 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 			return &UnknownOutcomeError{RequestID: req.id, Err: lost}
 		case final:
 		}
-		if ctx.Err() != nil || (noQuorum(err) || untrusted(err)) && attempt >= len(c.endpoints) {
+		triedAll := attempt >= len(c.endpoints)
+		if lasting := noQuorum(err) || untrusted(err); lasting && triedAll || ctx.Err() != nil {
 			again = false
 		}
 		if !again || attempt >= c.cfg.MaxAttempts || !c.waitToRetry(ctx, attempt, wait) {
@@ -187,7 +188,8 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 			Detail: fmt.Sprintf("%s answered %q, but not as a Covey node; check the address and any proxy in between", ep.prefix, resp.Status),
 		}}
 	}
-	if text := resp.Header.Get(wire.HeaderWarning); text != "" && c.cfg.Warn != nil && !req.invocation && req.method != http.MethodGet {
+	isWrite := !req.invocation && req.method != http.MethodGet
+	if text := resp.Header.Get(wire.HeaderWarning); text != "" && isWrite && c.cfg.Warn != nil {
 		c.cfg.Warn(text)
 	}
 	if err := consume(resp); err != nil {

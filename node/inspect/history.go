@@ -112,7 +112,8 @@ func (in *Inspector) failingVersions(ctx context.Context) (all []wire.Alert) {
 	slices.SortStableFunc(rows, func(a, b wire.HistoryRow) int { return cmp.Compare(b.Errors, a.Errors) })
 	for _, r := range rows {
 		f, number := in.cluster.View().Function(state.AppName(r.App), state.FunctionName(r.Function)), state.VersionNumber(r.Version)
-		if f == nil || !f.Aliased(number) || !r.Failing() || len(all) == 5 || excused[state.VersionKey{App: f.Key().App, Function: f.Key().Name, Number: number}] {
+		failing := f != nil && f.Aliased(number) && r.Failing()
+		if !failing || len(all) == 5 || excused[state.VersionKey{App: f.App, Function: f.Name, Number: number}] {
 			continue
 		}
 		a := wire.Alert{
@@ -136,7 +137,8 @@ func (in *Inspector) sickNodes(ctx context.Context) (all []wire.Alert, excused m
 	for _, r := range in.outliers.Live(ctx, struct{}{}) {
 		for _, o := range r.Reply {
 			excused[o.Version] = true
-			if m := in.cluster.View().Member(o.Node); m != nil && o.Ejected && !m.Draining && in.cluster.Alive(m.ID) {
+			m := in.cluster.View().Member(o.Node)
+			if serving := m != nil && !m.Draining && in.cluster.Alive(m.ID); serving && o.Ejected {
 				functions[m.Name] = append(functions[m.Name], o.Version.FunctionKey().String())
 			}
 		}

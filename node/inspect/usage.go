@@ -21,7 +21,8 @@ func (in *Inspector) Usage(ctx context.Context, q wire.UsageQuery) wire.UsageRep
 	}
 	sums := map[usageKey]*wire.UsageRow{}
 	add := func(row wire.UsageRow) {
-		if (q.Function != "" && row.Function != q.Function) || row.Hour.Before(q.Since) || !row.Hour.Before(until) {
+		inPeriod := !row.Hour.Before(q.Since) && row.Hour.Before(until)
+		if !inPeriod || q.Function != "" && row.Function != q.Function {
 			return
 		}
 		key := usageKey{row.App, row.Function, row.Hour.Unix()}

@@ -86,7 +86,8 @@ func (r *run) tagResponse(resp *plugins.Result) {
 	}
 	for i, a := range resp.Attributes {
 		// An ID that the client chose is echoed unchanged.
-		if a.Name == s.header && a.Value != "" && (a.Value != s.id || s.tag != "") {
+		fromClient := a.Value == s.id && s.tag == ""
+		if a.Name == s.header && a.Value != "" && !fromClient {
 			resp.Attributes[i].Value += tagStart + tag
 		}
 	}

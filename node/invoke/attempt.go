@@ -56,7 +56,8 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 			// The node may only be frozen, so the next call needs a new fencing token. A replay needs
 			// the steps that this attempt has recorded.
 			fenced := r.call.Replay || r.call.Exclusive && !errors.As(err, new(*plugins.ExitError))
-			if !r.target.idempotent || fenced || number > maxUnknown || r.call.Proxied && !r.call.Replayable() {
+			repeatable := r.target.idempotent && (!r.call.Proxied || r.call.Replayable())
+			if !repeatable || fenced || number > maxUnknown {
 				return nil, &plugins.UnknownOutcomeError{Function: r.target.name, Err: err}
 			}
 			number++

@@ -208,7 +208,7 @@ func (p *Path) run(ctx context.Context, r *run) (*plugins.Result, error) {
 func (p *Path) delayRefusal(ctx context.Context, call *plugins.Call, err error) {
 	_, busy := errors.AsType[*plugins.BusyError](err)
 	_, broken := errors.AsType[*plugins.StartError](err)
-	if !busy && !broken || call.Queue != "" || p.refusals.Allow() {
+	if refused := busy || broken; !refused || call.Queue != "" || p.refusals.Allow() {
 		return
 	}
 	select {

@@ -298,7 +298,7 @@ func newBucket(perSecond, burst uint32) *rate.Limiter {
 // enter admits one call under its app's limits. It returns a function that releases the
 // slot, or nil if none was taken.
 func (l *limits) enter(app *state.App, function string) (func(), error) {
-	if app == nil || app.Limits == nil || (app.Limits.GetInvocationsPerSecond() == 0 && app.Limits.GetMaxConcurrency() == 0) {
+	if app == nil || app.Limits.GetInvocationsPerSecond() == 0 && app.Limits.GetMaxConcurrency() == 0 {
 		return nil, nil
 	}
 	a := l.of(app)

@@ -75,8 +75,9 @@ func ignored(name string) bool {
 	case ".git", ".hg", ".svn", ".DS_Store", "__pycache__", ".venv", "venv", "node_modules", ".pytest_cache", ".mypy_cache", ".idea", "4913":
 		return true
 	}
-	return strings.HasSuffix(name, "~") || strings.HasSuffix(name, ".pyc") || strings.HasPrefix(name, ".#") ||
-		strings.HasPrefix(name, ".") && (strings.HasSuffix(name, ".swp") || strings.HasSuffix(name, ".swx"))
+	swap := strings.HasPrefix(name, ".") && (strings.HasSuffix(name, ".swp") || strings.HasSuffix(name, ".swx"))
+	ofEditor := swap || strings.HasSuffix(name, "~") || strings.HasPrefix(name, ".#")
+	return ofEditor || strings.HasSuffix(name, ".pyc")
 }
 
 // Scan takes a snapshot and starts watching any new directories.

@@ -116,7 +116,8 @@ func (s *Session) CallUntil(ctx context.Context, deadline time.Time, t Type, hea
 	s.inFlight.Add(1)
 	defer s.inFlight.Add(-1)
 	end, err := s.sendCall(ctx, c, t, head, body)
-	if err != nil && (tooLarge(err) || !s.w.Sent(end)) && s.unregister(c) {
+	unsent := err != nil && (tooLarge(err) || !s.w.Sent(end))
+	if unsent && s.unregister(c) {
 		s.cfg.Pool.putCall(c)
 		return Reply{}, notStarted(err)
 	}

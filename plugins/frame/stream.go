@@ -135,7 +135,8 @@ func (r *streamReader) Read(p []byte) (int, error) {
 	credit := 0
 	// Granting half a window at a time keeps the writer busy with few CREDIT frames.
 	// If nothing is queued, the writer may be waiting at the end of a smaller window.
-	if (r.owed >= r.s.cfg.Window/2 || r.queued == 0 && r.owed >= MinWindow) && r.err == nil {
+	mayBeWaiting := r.queued == 0 && r.owed >= MinWindow
+	if r.err == nil && (mayBeWaiting || r.owed >= r.s.cfg.Window/2) {
 		credit, r.owed = r.owed, 0
 	}
 	r.mu.Unlock()

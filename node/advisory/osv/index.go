@@ -63,7 +63,8 @@ func Open(r io.ReaderAt, size int64) (*Index, error) {
 		return nil, fmt.Errorf("open advisory index: %w", err)
 	}
 	x := &Index{files: zr.File, buffer: make([]byte, maxLine)}
-	if json.Unmarshal([]byte(zr.Comment), &x.Info) != nil || x.Format != format || len(x.files) != buckets || !slices.Contains(sbom.Ecosystems(), x.Ecosystem) {
+	known := json.Unmarshal([]byte(zr.Comment), &x.Info) == nil && x.Format == format
+	if !known || len(x.files) != buckets || !slices.Contains(sbom.Ecosystems(), x.Ecosystem) {
 		return nil, errors.New("it is not an advisory index of this build; use `covey advisories update`")
 	}
 	x.order = newOrder(x.Ecosystem)
@@ -192,7 +193,9 @@ func (x *Index) match(group []*entry, p sbom.Package) (m Match, ok bool) {
 	certain := false
 	for _, e := range group {
 		guessed := p.Ecosystem == sbom.Maven && !strings.Contains(p.Name, ":")
-		if mavenGroup, _, _ := strings.Cut(e.Name, ":"); guessed && !strings.Contains(mavenGroup, p.Vendor) || !guessed && e.Name != p.Name {
+		mavenGroup, _, _ := strings.Cut(e.Name, ":")
+		otherVendor, otherName := guessed && !strings.Contains(mavenGroup, p.Vendor), !guessed && e.Name != p.Name
+		if otherVendor || otherName {
 			continue
 		}
 		if hit, sure, fixed := x.order.affects(e, p.Version); hit {

@@ -225,7 +225,7 @@ func (r *reader) parser(name string, size uint64, depth int) parser {
 		return r.packageJSON
 	case base == "pom.properties" && strings.Contains(dir, "META-INF/maven/"):
 		return r.pomProperties
-	case ext == ".jar" || ext == ".war" || ext == ".whl" || ext == ".egg":
+	case slices.Contains([]string{".jar", ".war", ".whl", ".egg"}, ext):
 		return func(content io.Reader, at string) error { return r.nested(content, at, depth+1) }
 	case size >= minProgram && ext != ".so" && !strings.Contains(base, ".so."):
 		return r.program

@@ -90,8 +90,10 @@ func (r *Request) Attribute(name, dataType, text string, binary []byte) (events.
 		a.Value, other = base64.StdEncoding.EncodeToString(binary), len(text)
 	}
 	kind, _, _ := strings.Cut(dataType, ".")
-	known := kind == "String" || kind == "Binary" || kind == "Number" && number.MatchString(text)
-	if name == "" || !known || a.Value == "" || other > 0 {
+	isNumber := kind == "Number" && number.MatchString(text)
+	known := kind == "String" || kind == "Binary" || isNumber
+	oneValue := a.Value != "" && other == 0
+	if name == "" || !known || !oneValue {
 		return a, r.service.Invalid.New("The message attribute %.256q must have a name, the type String, Number or Binary, and a value of that type.", name)
 	}
 	return a, nil

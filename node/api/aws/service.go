@@ -203,7 +203,8 @@ func (r *Request) run(w http.ResponseWriter, p protocol, admit Admit, forward re
 // must match too, because several services can share a signing name.
 func (s *Service) find(p protocol, requested string) (string, error) {
 	name, ok := requested, p == query && s.Namespace != ""
-	if s.Target != "" && (p == json10 || p == json11 || p == cbor11 && s.CBOR) {
+	isJSON, isCBOR := p == json10 || p == json11, p == cbor11 && s.CBOR
+	if s.Target != "" && (isJSON || isCBOR) {
 		name, ok = strings.CutPrefix(requested, s.Target+".")
 	}
 	if !ok || s.Operations[name] == nil {

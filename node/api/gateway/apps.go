@@ -41,7 +41,11 @@ func (p *Port) Domain(host string) *clusterpb.Domain {
 	view := p.API.Control.View()
 	d := view.Domain(host)
 	app, below := p.Apps.App(host)
-	if !below || d != nil && len(view.DomainRoutes(d)) > 0 && (d.GetApp() == app || strings.Contains(app, ".")) {
+	if !below {
+		return d
+	}
+	listed := d != nil && len(view.DomainRoutes(d)) > 0
+	if listed && (d.GetApp() == app || strings.Contains(app, ".")) {
 		return d
 	}
 	return &clusterpb.Domain{App: cmp.Or(app, "-"), Certificate: d.GetCertificate()} // "" would match all apps

@@ -53,7 +53,8 @@ func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	d := p.Domain(r.Host)
-	if d == nil && !p.DomainsOnly && (r.TLS == nil || p.Domain(r.TLS.ServerName) == nil) {
+	forDomain := d != nil || r.TLS != nil && p.Domain(r.TLS.ServerName) != nil
+	if !forDomain && !p.DomainsOnly {
 		if h := p.API.Routed(r); h != nil {
 			h(w, r)
 		} else {
@@ -66,6 +67,7 @@ func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	// A client that forges this header only forgoes its own redirect.
 	secure := r.TLS != nil || rest.Header(r, "X-Forwarded-Proto") == "https"
+	hasHTTPS := p.HTTPS != nil && d.GetCertificate() != nil
 	switch {
 	case p.ACME.ServeChallenge(w, r): // even if this node has yet to learn of the domain
 	case p.forBuckets(r, d):
@@ -74,7 +76,7 @@ func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		// Unlike 404, this status makes a browser retry on a connection of its own.
 		err := rest.Error(http.StatusMisdirectedRequest, wire.CodeNotFound, "no app has this domain")
 		rest.FailureOf(err).Write(w, rest.RequestID(r))
-	case !secure && p.HTTPS != nil && d.GetCertificate() != nil && strings.HasPrefix(r.URL.Path, "/"):
+	case !secure && hasHTTPS && strings.HasPrefix(r.URL.Path, "/"):
 		host := state.HostName(r.Host)
 		// A client that used the default port may have come through port forwarding.
 		if _, port, _ := strings.Cut(r.Host, ":"); port != "" && port != "80" {
@@ -92,7 +94,7 @@ func unambiguous(r *http.Request) error {
 	// Routes compare methods exactly, but many frameworks ignore case. "post" would match a public
 	// catch-all here, and then reach the handler of a protected POST route.
 	for _, c := range []byte(r.Method) {
-		if (c < 'A' || c > 'Z') && c != '-' && c != '_' {
+		if upper := 'A' <= c && c <= 'Z'; !upper && c != '-' && c != '_' {
 			return rest.BadRequest("the method must be in upper case")
 		}
 	}
@@ -101,7 +103,8 @@ func unambiguous(r *http.Request) error {
 	}
 	// Many frameworks join the host and the path to a URL, so the host "a/admin?" would change the path.
 	for _, c := range []byte(r.Host) {
-		if letter := c | 0x20; (letter < 'a' || letter > 'z') && (c < '0' || c > ':') && c != '.' && strings.IndexByte("-_[]%", c) < 0 {
+		letter, digit := 'a' <= c|0x20 && c|0x20 <= 'z', '0' <= c && c <= '9'
+		if !letter && !digit && strings.IndexByte(".:-_[]%", c) < 0 {
 			return rest.BadRequest("the host must be a name or an address, with an optional port")
 		}
 	}
@@ -115,7 +118,10 @@ func (p *Port) forBuckets(r *http.Request, d *clusterpb.Domain) bool {
 		return false
 	}
 	host := (&url.URL{Host: r.Host}).Hostname()
-	return host == p.PublicHost || strings.HasSuffix(host, "."+p.PublicHost) && (d == nil || len(p.API.Control.View().DomainRoutes(d)) == 0)
+	if !strings.HasSuffix(host, "."+p.PublicHost) {
+		return host == p.PublicHost
+	}
+	return d == nil || len(p.API.Control.View().DomainRoutes(d)) == 0
 }
 
 // Fast implements [httpserver.Handler]. It accepts invocations, events and the routes of apps.
@@ -125,9 +131,9 @@ func (p *Port) Fast(r *http.Request) bool {
 		return !p.forBuckets(r, d)
 	}
 	path := r.URL.Path
-	call := strings.HasPrefix(path, "/app/") ||
-		r.Method == http.MethodPost && (strings.HasSuffix(path, "/invocations") || strings.HasSuffix(path, "/events"))
-	return call && !p.DomainsOnly && (r.Pattern != "" || p.API.Service(r) == nil)
+	native := r.Method == http.MethodPost && (strings.HasSuffix(path, "/invocations") || strings.HasSuffix(path, "/events"))
+	call := !p.DomainsOnly && (native || strings.HasPrefix(path, "/app/"))
+	return call && (r.Pattern != "" || p.API.Service(r) == nil)
 }
 
 // Share implements [httpserver.Handler].

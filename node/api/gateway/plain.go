@@ -16,7 +16,8 @@ import (
 // Exposed reports whether r crossed a network in plain HTTP that the operator has not allowed.
 func (p *Port) Exposed(r *http.Request) bool {
 	peer, exposed := httpserver.Exposed(r)
-	return exposed && !p.AllowPlain.Contains(peer) && !(p.Proxies.Contains(peer) && rest.Header(r, "X-Forwarded-Proto") == "https")
+	behindTLS := p.Proxies.Contains(peer) && rest.Header(r, "X-Forwarded-Proto") == "https"
+	return exposed && !behindTLS && !p.AllowPlain.Contains(peer)
 }
 
 // refuseExposed refuses a request whose token or access key has crossed the network in plain

@@ -61,7 +61,10 @@ type Server struct{ cfg Config }
 
 // New returns a Server.
 func New(cfg Config) (*Server, error) {
-	if cfg.Invoker == nil || cfg.Calls == nil || cfg.Publisher == nil || cfg.Tables == nil || cfg.Buckets == nil || cfg.View == nil || cfg.Guard == nil || cfg.MaxBody <= 0 {
+	calls := cfg.Invoker != nil && cfg.Calls != nil && cfg.MaxBody > 0
+	data := cfg.Publisher != nil && cfg.Tables != nil && cfg.Buckets != nil
+	checks := cfg.View != nil && cfg.Guard != nil
+	if !calls || !data || !checks {
 		return nil, errors.New("configure host calls: every field but Budget is required")
 	}
 	return &Server{cfg: cfg}, nil

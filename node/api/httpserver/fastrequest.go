@@ -62,8 +62,9 @@ func smallAndPlain(r *http.Request) bool {
 	default:
 		return false
 	}
-	if r.ProtoMajor != 1 || r.ProtoMinor != 1 || r.Close || !strings.HasPrefix(r.RequestURI, "/") ||
-		r.ContentLength < 0 || r.ContentLength > maxFastRequest || len(r.TransferEncoding) > 0 {
+	keepsAlive := r.ProtoMajor == 1 && r.ProtoMinor == 1 && !r.Close
+	smallBody := 0 <= r.ContentLength && r.ContentLength <= maxFastRequest && len(r.TransferEncoding) == 0
+	if !keepsAlive || !smallBody || !strings.HasPrefix(r.RequestURI, "/") {
 		return false
 	}
 	for name, values := range r.Header {
@@ -86,7 +87,8 @@ func plainHead(head []byte) bool {
 	hosts := 0
 	for lines := head; len(lines) > 2; {
 		end := bytes.IndexByte(lines, '\n')
-		if end < 1 || lines[end-1] != '\r' || lines[0] == ' ' || lines[0] == '\t' {
+		complete := end >= 1 && lines[end-1] == '\r'
+		if !complete || lines[0] == ' ' || lines[0] == '\t' {
 			return false
 		}
 		line := lines[:end-1]
@@ -113,5 +115,9 @@ func plainHead(head []byte) bool {
 // unusual reports whether ch is uncommon in a header name, even if the standard allows
 // it.
 func unusual(ch rune) bool {
-	return (ch < 'a' || ch > 'z') && (ch < 'A' || ch > 'Z') && (ch < '0' || ch > '9') && ch != '-' && ch != '_'
+	switch {
+	case 'a' <= ch && ch <= 'z', 'A' <= ch && ch <= 'Z', '0' <= ch && ch <= '9':
+		return false
+	}
+	return ch != '-' && ch != '_'
 }

@@ -23,7 +23,9 @@ func withHTTP(cfg *tls.Config) *tls.Config {
 
 // startsTLS reports whether the connection is new and needs a handshake.
 func (c *fastConn) startsTLS() bool {
-	return c.s.cfg.TLS != nil && c.tls == nil && c.req.http == nil && (!c.s.cfg.AlsoPlain || c.filled > 0 && c.buf[0] == tlsHandshake)
+	undecided := c.s.cfg.TLS != nil && c.tls == nil && c.req.http == nil
+	handshake := c.filled > 0 && c.buf[0] == tlsHandshake
+	return undecided && (handshake || !c.s.cfg.AlsoPlain)
 }
 
 // handshake starts TLS. It returns errSlowPath unless the client speaks HTTP/1.1. That

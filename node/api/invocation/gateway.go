@@ -225,7 +225,8 @@ func redact(t *clusterpb.Trigger, o rest.Failure) rest.Failure {
 func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutput) (*plugins.Result, error) {
 	web := lambda == nil && in.isWebApp(in.route.View, to.Trigger.GetQualifier())
 	// A signature or a schema needs the whole body.
-	in.streamBody = web && !proxy.Buffered(in.r) && to.Trigger.GetRoute().GetWebhook() == nil && to.Trigger.GetSchema() == ""
+	needsBody := to.Trigger.GetRoute().GetWebhook() != nil || to.Trigger.GetSchema() != ""
+	in.streamBody = web && !needsBody && !proxy.Buffered(in.r)
 	caller, err := in.admitRoute(to.Trigger)
 	if err != nil {
 		return nil, err

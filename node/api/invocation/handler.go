@@ -370,7 +370,10 @@ func (in *exchange) count(status int) {
 // traceparent returns the caller's W3C trace context if it looks like one.
 func traceparent(r *http.Request) string {
 	t := rest.Header(r, "Traceparent")
-	if len(t) < 55 || len(t) > 128 || t[2] != '-' || t[35] != '-' || t[52] != '-' {
+	if len(t) < 55 || len(t) > 128 {
+		return ""
+	}
+	if t[2] != '-' || t[35] != '-' || t[52] != '-' {
 		return ""
 	}
 	return t

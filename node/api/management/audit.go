@@ -81,14 +81,18 @@ func (Audit) list(c *rest.Request) error {
 
 func auditMatches(q *wire.AuditQuery, r *clusterpb.AuditRecord) bool {
 	a, at := r.GetActor(), time.UnixMilli(r.GetTimeUnixMs())
-	return (q.App == "" || q.App == r.GetApp()) && (q.Outcome == "" || q.Outcome == r.GetOutcome()) &&
-		(q.Before == 0 || r.GetSeq() < q.Before) && !at.Before(q.Since) && (q.Until.IsZero() || at.Before(q.Until)) &&
-		(within(cmp.Or(a.GetId(), wire.Anonymous), q.Actor) || a.GetDescription() == q.Actor) && within(r.GetObject(), q.Object)
+	who := within(cmp.Or(a.GetId(), wire.Anonymous), q.Actor) || a.GetDescription() == q.Actor
+	inApp, hasOutcome := q.App == "" || q.App == r.GetApp(), q.Outcome == "" || q.Outcome == r.GetOutcome()
+	what := inApp && hasOutcome && within(r.GetObject(), q.Object)
+	inPeriod := !at.Before(q.Since) && (q.Until.IsZero() || at.Before(q.Until))
+	when := inPeriod && (q.Before == 0 || r.GetSeq() < q.Before)
+	return who && what && when
 }
 
 // within reports whether name is filter or a part of it, as function/cart:3 is of function/cart
 // and of function. An empty filter matches everything.
 func within(name, filter string) bool {
 	rest, ok := strings.CutPrefix(name, filter)
-	return filter == "" || ok && (rest == "" || rest[0] == '/' || rest[0] == ':')
+	whole := rest == "" || rest[0] == '/' || rest[0] == ':'
+	return filter == "" || ok && whole
 }

@@ -147,7 +147,9 @@ func (s *Domains) assignFor(c *rest.Request, t *clusterpb.Trigger) error {
 // cluster admin. The admin may be deploying another person's covey.yaml, so a name in the API's
 // certificate needs an explicit request.
 func (s *Domains) missingFor(c *rest.Request, view *state.View, t *clusterpb.Trigger) (missing []string, _ error) {
-	if own := s.hostOf(t); own != "" && s.ACME != nil && view.Domain(own) == nil && !s.certifies(own) {
+	own := s.hostOf(t)
+	unassigned := own != "" && view.Domain(own) == nil
+	if unassigned && s.ACME != nil && !s.certifies(own) {
 		return []string{own}, s.check(c, own, t.GetApp()) // only a domain gets a certificate
 	}
 	for _, name := range t.GetRoute().GetDomains() {

@@ -98,7 +98,8 @@ func (s *Tokens) rotateCA(c *rest.Request, in wire.CARotationRequest) error {
 	out.Tokens = []wire.Token{}
 	for _, t := range view.Tokens() {
 		usedUp := t.Uses > 0 && len(t.UsedBy) >= t.Uses
-		if t.Kind != clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY && t.CAHash != out.Hash && !usedUp && !t.Expired(s.Clock.Now()) {
+		namesOldCA := t.Kind != clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY && t.CAHash != out.Hash
+		if namesOldCA && !usedUp && !t.Expired(s.Clock.Now()) {
 			out.Tokens = append(out.Tokens, tokenOf(t))
 		}
 	}

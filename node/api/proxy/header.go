@@ -190,8 +190,9 @@ func isEndToEnd(name string, values, connection []string, trusted bool) bool {
 	if strings.Contains(name, "_") { // CGI and WSGI do not distinguish underscores from hyphens.
 		like = http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))
 	}
-	forwarding := strings.HasPrefix(like, "X-Forwarded-") || like == "Forwarded" || like == "X-Real-Ip" ||
-		like == "X-Original-Url" || like == "X-Rewrite-Url" // some frameworks take the path from these
+	setsClient := like == "Forwarded" || like == "X-Real-Ip"
+	setsPath := like == "X-Original-Url" || like == "X-Rewrite-Url" // in some frameworks
+	forwarding := strings.HasPrefix(like, "X-Forwarded-") || setsClient || setsPath
 	switch {
 	case plugins.HopByHop(name), name == "Expect", name == "Host", like == "Content-Length", like == "Transfer-Encoding":
 	case strings.HasPrefix(like, "X-Covey-"), forwarding && (!trusted || like != name):

@@ -313,7 +313,8 @@ func (s *Router) fail(c *Request, err error) {
 
 // fromAWSClient also recognizes the few operations that AWS's SDKs do not sign.
 func fromAWSClient(r *http.Request) bool {
-	return sigv4.Signed(r) || Header(r, "X-Amz-Target") != "" || r.Method == http.MethodPost && Header(r, "Amz-Sdk-Invocation-Id") != ""
+	postFromSDK := r.Method == http.MethodPost && Header(r, "Amz-Sdk-Invocation-Id") != ""
+	return sigv4.Signed(r) || Header(r, "X-Amz-Target") != "" || postFromSDK
 }
 
 // unknown handles unmatched requests. It returns 405 if the path supports another

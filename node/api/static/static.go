@@ -68,7 +68,8 @@ func (s *Server) Serve(w http.ResponseWriter, r *http.Request, view *state.View,
 	const asFile, asFolder, asPage, asFallback, asMissing = 0, 1, 2, 3, 4
 	candidates := []string{asFile: name, asFolder: index, asPage: name + ".html", asFallback: files.GetFallback(), asMissing: "404.html"}
 	for i, candidate := range candidates {
-		if (i == asPage || i == asMissing) && (files.GetBucket() != "" || routesPages(view, t.GetApp())) {
+		otherPage := i == asPage || i == asMissing
+		if otherPage && (files.GetBucket() != "" || routesPages(view, t.GetApp())) {
 			continue
 		}
 		f, err := s.open(r.Context(), view, t, candidate)

@@ -74,7 +74,8 @@ func Headers(r *http.Request) http.Header {
 	header, query := r.Header.Clone(), r.URL.Query()
 	for _, parameter := range slices.Sorted(maps.Keys(query)) {
 		name := http.CanonicalHeaderKey(parameter)
-		if header[name] == nil && (strings.HasPrefix(name, "X-Amz-") || name == "Content-Type" || name == "Content-Md5") {
+		isHeader := strings.HasPrefix(name, "X-Amz-") || name == "Content-Type" || name == "Content-Md5"
+		if isHeader && header[name] == nil {
 			header[name] = query[parameter]
 		}
 	}

@@ -69,8 +69,9 @@ func Parse(r *http.Request, service string, now time.Time) (*Claim, error) {
 	}
 	auth := r.Header["Authorization"]
 	c.presigned = len(auth) == 0
+	inQuery := query.Has("X-Amz-Signature") || query.Has("X-Amz-Algorithm")
 	switch {
-	case len(auth) > 1 || len(auth) == 1 && (query.Has("X-Amz-Signature") || query.Has("X-Amz-Algorithm")):
+	case len(auth) > 1, len(auth) == 1 && inQuery:
 		return nil, incomplete("Only one way to authenticate may be used: one Authorization header or one set of query-string parameters.")
 	case len(r.Header["X-Amz-Security-Token"]) > 0 || query.Has("X-Amz-Security-Token"):
 		return nil, &Error{Code: UnrecognizedClient, Message: "The security token included in the request is invalid. " +
@@ -202,7 +203,8 @@ func unsupported(name string) error {
 func (c *Claim) credential(p parts) error {
 	fields := strings.Split(p.credential, "/")
 	strange := func(c rune) bool { return c <= ' ' || c > '~' }
-	if len(fields) != 5 || slices.Contains(fields, "") || len(p.credential) > maxScope || strings.ContainsFunc(p.credential, strange) {
+	complete := len(fields) == 5 && !slices.Contains(fields, "")
+	if !complete || len(p.credential) > maxScope || strings.ContainsFunc(p.credential, strange) {
 		return incomplete("Credential must have 5 slash-delimited elements, KEY/YYYYMMDD/REGION/SERVICE/" + terminator +
 			", got " + quote(p.credential) + ".")
 	}
@@ -225,7 +227,8 @@ func (c *Claim) credential(p parts) error {
 func (c *Claim) headers(p parts) error {
 	c.list, c.names = p.signedHeaders, strings.Split(p.signedHeaders, ";")
 	for i, name := range c.names {
-		if !isHeaderName(name) && name != ":authority" || i > 0 && c.names[i-1] >= name {
+		valid, inOrder := isHeaderName(name) || name == ":authority", i == 0 || c.names[i-1] < name
+		if !valid || !inOrder {
 			return incomplete("SignedHeaders must be lower-case names of headers in alphabetical order, separated by ';'.")
 		}
 	}

@@ -51,7 +51,8 @@ const maxRequestID = 64
 // ValidRequestID reports whether id consists of 1 to 64 letters, digits, dots,
 // underscores and hyphens. ULIDs and UUIDs qualify.
 func ValidRequestID(id string) bool {
-	if id == "" || id == "." || id == ".." || len(id) > maxRequestID { // it must work in a path
+	fitsInPath := id != "" && id != "." && id != ".."
+	if !fitsInPath || len(id) > maxRequestID {
 		return false
 	}
 	for i := range len(id) {

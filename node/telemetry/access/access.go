@@ -100,10 +100,11 @@ func (l *Log) add(key state.FunctionKey, u Use) {
 		f = &function{uses: map[permission.Request]Use{}}
 		l.functions[key] = f
 	}
+	full := len(f.uses) >= maxUses || l.counts[key.App] >= maxAppUses || l.counts[""] >= maxNodeUses
 	switch old, known := f.uses[u.Request]; {
 	case known && old.Allowed == u.Allowed && u.Last.Sub(old.Last) < saveEvery:
 		return
-	case !known && (len(f.uses) >= maxUses || l.counts[key.App] >= maxAppUses || l.counts[""] >= maxNodeUses):
+	case !known && full:
 		f.full = true
 		return
 	case !known:

@@ -63,7 +63,9 @@ func (h *History) Query(q wire.HistoryQuery) Part {
 	q.Since = q.Since.Truncate(time.Minute)
 	// from returns the start of a version's visible history, or the zero time if it has none.
 	from := func(key state.VersionKey) time.Time {
-		if q.App != "" && q.App != string(key.App) || q.Function != "" && q.Function != string(key.Function) {
+		otherApp := q.App != "" && q.App != string(key.App)
+		otherFunction := q.Function != "" && q.Function != string(key.Function)
+		if otherApp || otherFunction {
 			return time.Time{}
 		}
 		return h.cfg.Created(key.FunctionKey()).Truncate(time.Minute)

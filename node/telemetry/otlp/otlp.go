@@ -43,7 +43,9 @@ type Endpoints struct{ Traces, Logs string }
 // Validate reports URLs that the exporters would silently replace with their default.
 func (e Endpoints) Validate() error {
 	for _, endpoint := range []string{e.Traces, e.Logs} {
-		if u, err := url.Parse(endpoint); endpoint != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
+		u, err := url.Parse(endpoint)
+		isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+		if endpoint != "" && (!isHTTP || u.Host == "") {
 			return errors.New("OTEL_EXPORTER_OTLP_ENDPOINT: must be a URL such as http://localhost:4318")
 		}
 	}

@@ -79,7 +79,8 @@ func parse(payload []byte, attributes map[string]string) (request, error) {
 	if r.Quality == 0 {
 		r.Quality = 85
 	}
-	if r.Width < 0 || r.Height < 0 || r.Width > maxSide || r.Height > maxSide || r.Quality < 1 || r.Quality > 100 {
+	badSize := min(r.Width, r.Height) < 0 || max(r.Width, r.Height) > maxSide
+	if badSize || r.Quality < 1 || r.Quality > 100 {
 		return request{}, covey.Errorf("InvalidInput", "size %d×%d and quality %d are out of range", r.Width, r.Height, r.Quality)
 	}
 	return r, nil

@@ -170,7 +170,10 @@ func (s *portSearch) guess() (netip.AddrPort, bool) {
 // delay returns how long another port must be open before it is taken for the server's. An unlikely
 // one may belong to an agent, such as Java's for metrics, that listens long before the server does.
 func (s *portSearch) delay(port int) time.Duration {
-	if s.image && len(s.exposed) == 0 || s.doubtful && slices.Contains(s.exposed, port) || !s.image && slices.Contains(frameworkPorts(), port) {
+	noneExposed := s.image && len(s.exposed) == 0
+	exposed := s.doubtful && slices.Contains(s.exposed, port)
+	customary := !s.image && slices.Contains(frameworkPorts(), port)
+	if noneExposed || exposed || customary {
 		return guessDelay
 	}
 	return s.patience

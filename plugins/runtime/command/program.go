@@ -124,10 +124,12 @@ func withInterpreter(e *executable, searchPath string) (*executable, error) {
 	if !script || len(words) == 0 || !filepath.IsAbs(words[0]) {
 		return e, nil
 	}
-	viaEnv := len(words) == 2 && filepath.Base(words[0]) == "env" && !strings.ContainsAny(words[1], "=/") && words[1][0] != '-'
+	oneName := len(words) == 2 && !strings.ContainsAny(words[1], "=/") && words[1][0] != '-'
+	viaEnv := oneName && filepath.Base(words[0]) == "env"
 	_, missing := exec.LookPath(words[0])
+	endsInProgram := viaEnv || missing == nil && len(words) == 1
 	switch {
-	case strings.HasSuffix(line, "\r") && (viaEnv || missing == nil && len(words) == 1):
+	case endsInProgram && strings.HasSuffix(line, "\r"):
 		return nil, covey.Errorf("NoProgram", "%s has Windows line endings (CRLF); save it with LF", e.path)
 	case viaEnv: // look it up now, so that a missing interpreter fails the deploy
 		words = words[1:]

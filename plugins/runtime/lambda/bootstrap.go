@@ -41,7 +41,8 @@ func checkGoLibrary(info *debug.BuildInfo) error {
 	const library, firstMinor = "github.com/aws/aws-lambda-go", 18
 	for _, dep := range info.Deps {
 		var minor int
-		if _, err := fmt.Sscanf(dep.Version, "v1.%d.", &minor); err == nil && dep.Path == library && dep.Replace == nil && minor < firstMinor {
+		official := dep.Path == library && dep.Replace == nil
+		if _, err := fmt.Sscanf(dep.Version, "v1.%d.", &minor); err == nil && official && minor < firstMinor {
 			return invalidPackage("the program uses aws-lambda-go %s, which supports only the retired go1.x runtime: "+
 				"run `go get %s@latest` and build it again", dep.Version, library)
 		}
@@ -62,7 +63,8 @@ func shellArgs(path string) []string {
 	line, _, _ := bytes.Cut(head[:n], []byte("\n"))
 	command, isScript := strings.CutPrefix(string(line), "#!")
 	words := strings.Fields(strings.TrimPrefix(strings.TrimSpace(command), "/usr/bin/env "))
-	if !isScript || len(words) == 0 || filepath.Base(words[0]) != "sh" || !isFile(bash) {
+	wantsSh := isScript && len(words) > 0 && filepath.Base(words[0]) == "sh"
+	if !wantsSh || !isFile(bash) {
 		return nil
 	}
 	return slices.Concat([]string{"sh"}, words[1:], []string{path})

@@ -255,7 +255,7 @@ func newTrace() string {
 
 func isHex(s string) bool {
 	for i := range len(s) {
-		if c := s[i]; (c < '0' || c > '9') && (c < 'a' || c > 'f') {
+		if digit, letter := '0' <= s[i] && s[i] <= '9', 'a' <= s[i] && s[i] <= 'f'; !digit && !letter {
 			return false
 		}
 	}

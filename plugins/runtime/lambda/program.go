@@ -172,10 +172,12 @@ func (f family) has(code, handler string) bool {
 		return dot && anyOf(file, ".rb")
 	case dotnet:
 		assembly, _, _ := strings.Cut(handler, "::")
-		return strings.Count(handler, "::") == 2 || anyOf(assembly, ".dll") || assembly == handler && anyOf(handler, "")
+		executable := assembly == handler && anyOf(handler, "")
+		return strings.Count(handler, "::") == 2 || anyOf(assembly, ".dll") || executable
 	case java: // The class may be in any jar, even a layer's.
 		class, method, found := strings.Cut(handler, "::")
-		return found && !strings.Contains(method, ".") || anyOf(classFile(class), "") || len(glob(code, "lib/*.jar")) > 0
+		namesMethod := found && !strings.Contains(method, ".")
+		return namesMethod || anyOf(classFile(class), "") || len(glob(code, "lib/*.jar")) > 0
 	}
 	return false
 }

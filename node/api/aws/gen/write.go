@@ -165,10 +165,12 @@ func (w *writer) validation(name string, s shape) {
 	for _, member := range sorted(s.Members) {
 		m, field := w.Shapes[s.Members[member].Shape], "v."+public(member)
 		required := slices.Contains(s.Required, member)
+		nonEmptyList := m.Type == "list" && m.Min > 0
+		nilIfAbsent := m.Type == "blob" || m.Type == "integer" || nonEmptyList
 		switch {
 		case required && m.Type == "string":
 			w.line(`c.Required(%q, %s != "")`, member, field)
-		case required && (m.Type == "blob" || m.Type == "integer" || m.Type == "list" && m.Min > 0):
+		case required && nilIfAbsent:
 			w.line("c.Required(%q, %s != nil)", member, field)
 		}
 		switch {

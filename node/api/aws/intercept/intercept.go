@@ -102,7 +102,8 @@ func isService(name string) bool {
 // standsInFor reports whether Covey replaces one of AWS's hosts. Other people's buckets stay
 // reachable, because they hold many public downloads.
 func (in instance) standsInFor(name string) bool {
-	return (isService(name) || bucketHost.MatchString(name) && in.namesBucket(name)) && !in.guest.Policy().Lists(name)
+	ownBucket := bucketHost.MatchString(name) && in.namesBucket(name)
+	return (isService(name) || ownBucket) && !in.guest.Policy().Lists(name)
 }
 
 // namesBucket reports whether a host name starts with one of the app's buckets.
@@ -119,7 +120,9 @@ func (in instance) isSubdomain(name string) bool {
 // HasName implements network.Local. A host with an explicit port may have other servers too,
 // so it keeps its address.
 func (in instance) HasName(name string) bool {
-	return in.standsInFor(name) || in.isSubdomain(name) && in.namesBucket(name) || name == in.URL.Host && !in.guest.Policy().Lists(name)
+	ownBucket := in.isSubdomain(name) && in.namesBucket(name)
+	endpoint := name == in.URL.Host && !in.guest.Policy().Lists(name)
+	return in.standsInFor(name) || ownBucket || endpoint
 }
 
 // Serves implements network.Local.
@@ -132,7 +135,9 @@ func (in instance) Serves(d netpolicy.Destination) bool {
 		host = d.Names[0]
 	}
 	if port == cmp.Or(in.URL.Port(), defaultPort(in.URL)) {
-		if public := in.URL.Hostname(); host == public || d.Addr.String() == public || in.isSubdomain(host) || public == "localhost" && d.Addr.IsLoopback() {
+		public := in.URL.Hostname()
+		byAddress := d.Addr.String() == public || public == "localhost" && d.Addr.IsLoopback()
+		if host == public || in.isSubdomain(host) || byAddress {
 			return true
 		}
 	}
@@ -161,7 +166,8 @@ func defaultPort(u *url.URL) string { return map[string]string{"http": "80", "ht
 func ParseURL(text string) (*url.URL, error) {
 	text = strings.ToLower(strings.TrimSuffix(text, "/"))
 	u, err := url.Parse(text)
-	if err != nil || defaultPort(u) == "" || u.Hostname() == "" || text != u.Scheme+"://"+u.Host {
+	isHTTP := err == nil && defaultPort(u) != ""
+	if !isHTTP || u.Hostname() == "" || text != u.Scheme+"://"+u.Host {
 		return nil, fmt.Errorf("%q must be http://HOST[:PORT] or https://HOST[:PORT]", text)
 	}
 	u.Host = strings.TrimSuffix(u.Host, ":"+defaultPort(u))

@@ -99,7 +99,8 @@ func matchesAny(patterns []string, text string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
 		prefix, suffix, wildcard := strings.Cut(strings.ToLower(pattern), "*")
 		rest, ok := strings.CutPrefix(text, prefix)
-		return ok && strings.HasSuffix(rest, suffix) && (wildcard || rest == "")
+		restFits := wildcard || rest == ""
+		return ok && restFits && strings.HasSuffix(rest, suffix)
 	})
 }
 

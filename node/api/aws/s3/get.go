@@ -80,7 +80,8 @@ func (c *call) span(o *bucket.Object) (s span, partial bool, err error) {
 		return parseRange(header, o.GetBytes())
 	}
 	number, err := strconv.Atoi(c.param("partNumber"))
-	if err != nil || number < 1 || number > bucket.MaxParts || header != "" {
+	inRange := 1 <= number && number <= bucket.MaxParts
+	if err != nil || !inRange || header != "" {
 		return span{}, false, invalidArgument("partNumber must be a number from 1 to 10000 and cannot be combined with Range")
 	}
 	s, count, err := partSpan(o, number)

@@ -77,7 +77,8 @@ var _ http.Handler = (*Handler)(nil)
 
 // New returns a handler, or an error if cfg is incomplete.
 func New(cfg Config) (*Handler, error) {
-	if cfg.Objects == nil || cfg.Buckets == nil || cfg.Verifier == nil || cfg.IdleTimeout <= 0 {
+	wired := cfg.Objects != nil && cfg.Buckets != nil && cfg.Verifier != nil
+	if !wired || cfg.IdleTimeout <= 0 {
 		return nil, errors.New("configure s3: Objects, Buckets, Verifier and IdleTimeout are required")
 	}
 	h := &Handler{cfg: cfg, log: cfg.Logger.With().Str("component", "s3").Logger()}
@@ -206,7 +207,8 @@ func (c *call) authenticate() (err error) {
 	if c.query, err = url.ParseQuery(c.r.URL.RawQuery); err != nil {
 		return invalidArgument("the query string is malformed")
 	}
-	if isForm(c.r) && c.at.Name != "" && c.key == "" && len(c.query) == 0 {
+	onBucket := c.at.Name != "" && c.key == ""
+	if isForm(c.r) && onBucket && len(c.query) == 0 {
 		return c.readForm()
 	}
 	if c.principal, c.body, err = c.cfg.Verifier.Object(c.r, HostBucket(c.r.Host, c.cfg.PublicHost)); err != nil {
@@ -226,5 +228,6 @@ func (c *call) authenticate() (err error) {
 // FromBrowser reports whether r looks like an S3 request although it has no version 4
 // signature: a preflight, a form or an older kind of presigned URL.
 func FromBrowser(r *http.Request) bool {
-	return sigv2.KeyID(r) != "" || isForm(r) || r.Method == http.MethodOptions && r.Header.Get("Origin") != ""
+	preflight := r.Method == http.MethodOptions && r.Header.Get("Origin") != ""
+	return sigv2.KeyID(r) != "" || isForm(r) || preflight
 }

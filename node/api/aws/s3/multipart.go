@@ -317,7 +317,8 @@ func (c *call) listUploads() error {
 		Bucket: c.at.Name, KeyMarker: encode(key), IDMarker: id, Prefix: encode(c.param("prefix")), EncodingType: kind, MaxUploads: limit,
 	}
 	for _, u := range all {
-		if u.GetKey() < key || u.GetKey() == key && u.ID <= id || key != "" && id == "" && u.GetKey() == key {
+		upToMarker := u.ID <= id || key != "" && id == ""
+		if u.GetKey() < key || u.GetKey() == key && upToMarker {
 			continue
 		}
 		if len(out.Uploads) == limit {

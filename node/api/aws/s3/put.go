@@ -87,7 +87,8 @@ func (c *call) source() (*bucket.Object, error) {
 	path, query, _ := strings.Cut(c.r.Header.Get("X-Amz-Copy-Source"), "?")
 	path, err := url.PathUnescape(strings.TrimPrefix(path, "/"))
 	name, key, ok := strings.Cut(path, "/")
-	if err != nil || !ok || query != "" && query != "versionId=null" {
+	versioned := query != "" && query != "versionId=null"
+	if err != nil || !ok || versioned {
 		return nil, invalidArgument("Copy Source must mention the source bucket and key: sourcebucket/sourcekey")
 	}
 	if err := c.may(auth.Read, permission.Get, name, key); err != nil {

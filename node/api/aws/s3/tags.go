@@ -25,8 +25,9 @@ func tagMap(list []tag) (map[string]string, error) {
 	tags := map[string]string{}
 	for _, t := range list {
 		_, duplicate := tags[t.Key]
-		if duplicate || len(list) > maxTags || t.Key == "" || !utf8.ValidString(t.Key+" "+t.Value) ||
-			utf8.RuneCountInString(t.Key) > maxTagKey || utf8.RuneCountInString(t.Value) > maxTagValue {
+		tooLong := utf8.RuneCountInString(t.Key) > maxTagKey || utf8.RuneCountInString(t.Value) > maxTagValue
+		malformed := t.Key == "" || tooLong || !utf8.ValidString(t.Key+" "+t.Value)
+		if duplicate || malformed || len(list) > maxTags {
 			return nil, refuse(http.StatusBadRequest, "InvalidTag", fmt.Sprintf(
 				"An object may have %d tags, with distinct keys of 1 to %d characters and values of up to %d.", maxTags, maxTagKey, maxTagValue))
 		}

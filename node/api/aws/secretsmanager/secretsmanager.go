@@ -42,7 +42,9 @@ func (s service) getSecretValue(ctx context.Context, r *aws.Request, in *getSecr
 		ARN: arn.New("secretsmanager", "secret:"+name), Name: name, CreatedDate: new(float64(secret.GetUpdatedUnixMs()) / 1000),
 		VersionID: fmt.Sprintf("%032d", secret.GetRevision()), VersionStages: []string{current}, // clients require 32 characters
 	}
-	if in.VersionStage != "" && in.VersionStage != current || in.VersionID != "" && in.VersionID != out.VersionID {
+	otherStage := in.VersionStage != "" && in.VersionStage != current
+	otherVersion := in.VersionID != "" && in.VersionID != out.VersionID
+	if otherStage || otherVersion {
 		return nil, errResourceNotFound.New("Covey keeps only the current value of a secret.")
 	}
 	if utf8.Valid(value) {

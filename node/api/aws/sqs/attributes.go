@@ -125,7 +125,8 @@ func parseRedrive(text string) (p redrivePolicy, limit int64) {
 func (s service) checkRedrive(ctx context.Context, r *aws.Request, q queue, text string) (string, error) {
 	p, limit := parseRedrive(text)
 	account, name, ok := arn.Parse(p.Target, "sqs")
-	if !ok || len(p.Target) > 256 || limit < 1 || limit >= trigger.MaxReceives {
+	inRange := 1 <= limit && limit < trigger.MaxReceives
+	if !ok || len(p.Target) > 256 || !inRange {
 		return "", errInvalidAttributeValue.New("RedrivePolicy needs a deadLetterTargetArn, and a maxReceiveCount of 1 to %d.", trigger.MaxReceives-1)
 	}
 	target := state.SourceKey{Kind: state.QueueSource, App: aws.App(r.Caller, account), Name: name}
@@ -189,7 +190,8 @@ func selectAttributes[V any](all map[string]V, wanted []string) map[string]V {
 	for name, value := range all {
 		for _, want := range wanted {
 			prefix, open := strings.CutSuffix(want, "*")
-			if want == "All" || want == name || open && strings.HasPrefix(name, strings.TrimSuffix(prefix, ".")) {
+			byPrefix := open && strings.HasPrefix(name, strings.TrimSuffix(prefix, "."))
+			if want == "All" || want == name || byPrefix {
 				out[name] = value
 			}
 		}

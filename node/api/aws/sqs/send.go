@@ -74,7 +74,11 @@ func (q queue) event(r *aws.Request, in sendMessageBatchRequestEntry) (publish.E
 		Key: in.MessageGroupID, Dedup: in.MessageDeduplicationID, ContentType: "text/plain; charset=utf-8",
 		Body: []byte(in.MessageBody), Attributes: r.Attributes(), Delay: -1,
 	}
-	if strings.ContainsFunc(in.MessageBody, func(r rune) bool { return r < ' ' && !strings.ContainsRune("\t\n\r", r) || r == 0xfffe || r == 0xffff }) {
+	notXML := func(r rune) bool {
+		control := r < ' ' && !strings.ContainsRune("\t\n\r", r)
+		return control || r == 0xfffe || r == 0xffff
+	}
+	if strings.ContainsFunc(in.MessageBody, notXML) {
 		return e, errInvalidMessageContents.New("The message body contains a character that XML cannot carry. Encode it, for example in base64.")
 	}
 	if err := within("The size of MessageBody", int64(len(e.Body)), 1, q.number("MaximumMessageSize")); err != nil {
