@@ -67,7 +67,7 @@ const (
 	OptionModified = "covey-modified"
 	// OptionSize is the size of a whole object.
 	OptionSize = "covey-size"
-	// OptionTTL is an item's time to live, in milliseconds.
+	// OptionTTL is an item's time to live, in milliseconds, or 0 for no expiry. It defaults to the table's.
 	OptionTTL = "covey-ttl"
 	// OptionOffset and OptionLength select a byte range of an object.
 	OptionOffset = "covey-offset"

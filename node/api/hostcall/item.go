@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/table"
@@ -63,7 +64,8 @@ func (s *Server) putItem(ctx context.Context, r *request, name, key string) (*pl
 	if w.If, err = r.expected(); err != nil {
 		return nil, err
 	}
-	if w.TTL, err = r.millis(frame.OptionTTL, 0); err != nil {
+	itemTTL := time.Duration(s.cfg.View().Source(r.source()).GetTtlMs()) * time.Millisecond
+	if w.TTL, err = r.millis(frame.OptionTTL, itemTTL); err != nil {
 		return nil, err
 	}
 	// Copy the body: after a timeout the write may continue while another call reuses

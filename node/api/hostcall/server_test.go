@@ -265,3 +265,17 @@ func TestEveryOperationObeysPermissions(t *testing.T) {
 		}
 	}
 }
+
+func TestItemsGetTheDefaultTTLOfTheirTable(t *testing.T) {
+	t.Parallel()
+	n := open(t)
+	n.store.Source(&clusterpb.Source{App: "shop", Kind: "table", Name: "sessions", TtlMs: 3_600_000})
+	n.must(frame.OpPut, "table/sessions/default", "v")
+	n.must(frame.OpPut, "table/sessions/forever", "v", frame.OptionTTL, "0")
+	for key, expires := range map[string]bool{"default": true, "forever": false} {
+		item, err := n.cfg.Tables.Get(t.Context(), table.Table{App: "shop", Name: "sessions"}, key)
+		if err != nil || (item.GetExpiresUnixMs() != 0) != expires {
+			t.Errorf("%s: got %v, %v", key, item, err)
+		}
+	}
+}
