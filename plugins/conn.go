@@ -76,7 +76,6 @@ type Conn struct {
 	hello   Hello
 	greeted bool
 	initErr error // why initialisation failed
-	drained bool
 }
 
 var _ protocol = (*Conn)(nil)
@@ -157,8 +156,6 @@ func (c *Conn) control(h frame.Header, payload []byte) error {
 		case c.pong <- struct{}{}:
 		default:
 		}
-	case frame.Drain:
-		c.drained = true
 	case frame.ErrorReply:
 		var f frame.Failure
 		if err := f.Parse(payload[h.Head:]); err != nil {
@@ -339,13 +336,6 @@ func (c *Conn) Drain() error {
 		workers.drain()
 	}
 	return c.session.Send(frame.Drain, nil, nil)
-}
-
-// Draining reports whether the instance has sent DRAIN.
-func (c *Conn) Draining() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.drained
 }
 
 // Workers returns the most worker processes that the instance has had at once, or 0 if it runs

@@ -482,12 +482,8 @@ func TestDrainRefusesFurtherCalls(t *testing.T) {
 	if err := i.session.Send(frame.Drain, nil, nil); err != nil {
 		t.Fatal(err)
 	}
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(time.Minute); !c.Draining(); <-tick.C {
-		if time.Now().After(deadline) {
-			t.Fatal("the instance's DRAIN did not arrive")
-		}
+	if _, err := invoke(t, c, nil); !errors.As(err, new(*RefusedError)) {
+		t.Errorf("after the instance's own DRAIN, got %v", err)
 	}
 }
 
