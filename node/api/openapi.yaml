@@ -3452,6 +3452,7 @@ components:
     Alert:
       description: Alert is a problem of the cluster, and what to do about it. Commands are in backquotes.
       properties:
+        function: {description: '`function` is APP/NAME, if the alert is about a function.', type: string}
         remedy: {type: string}
         severity: {enum: [critical, warning], type: string}
         text: {type: string}
@@ -4425,6 +4426,9 @@ components:
           description: '`placements` are the nodes that have instances. Lists omit them.'
           items: {$ref: '#/components/schemas/Placement'}
           type: array
+        runtime:
+          description: '`runtime` is that of the live version, or its managed runtime if it has one.'
+          type: string
         shares:
           description: '`shares` divide the concurrency limit among nodes. Lists omit them.'
           items: {$ref: '#/components/schemas/Share'}
