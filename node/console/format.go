@@ -23,6 +23,7 @@ func formats() template.FuncMap {
 			line, _, _ := strings.Cut(strings.TrimPrefix(text, "function: "), "\n")
 			return fmt.Sprintf("%.200s", line)
 		},
+		"cause":  func(text string) string { return strings.TrimPrefix(text, "function: ") },
 		"clip":   func(text string) string { return fmt.Sprintf("%.2000s", text) },
 		"pieces": func(text string) []string { return strings.Split(text, "`") },
 		"odd":    func(i int) bool { return i%2 == 1 },
