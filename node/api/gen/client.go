@@ -62,16 +62,3 @@ func method(rt route) string {
 	}
 	return fmt.Sprintf("\n// %s\nfunc (c *Client) %s(%s) %s {\n%s\n}\n", strings.ReplaceAll(doc, "\n", "\n// "), rt.name, params, results, body)
 }
-
-// copiedTypes gives package wire the types that are declared next to their routes, so that
-// the client does not import the server.
-func (s *source) copiedTypes() ([]byte, error) {
-	var body, imports string
-	for _, name := range s.copied {
-		body += "\n" + strings.ReplaceAll(s.types[name].text, "wire.", "") + "\n"
-	}
-	if strings.Contains(body, "time.Time") || strings.Contains(body, "time.Duration") {
-		imports = "\nimport \"time\"\n"
-	}
-	return format.Source([]byte(goHeader + "package wire\n" + imports + body))
-}

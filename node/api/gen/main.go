@@ -31,9 +31,8 @@ func generate(root string) (map[string][]byte, error) {
 	}
 	files := map[string][]byte{}
 	for path, write := range map[string]func() ([]byte, error){
-		"node/api/openapi.yaml":          src.openAPI,
-		"node/client/routes_gen.go":      src.client,
-		"node/client/wire/routes_gen.go": src.copiedTypes,
+		"node/api/openapi.yaml":     src.openAPI,
+		"node/client/routes_gen.go": src.client,
 	} {
 		if files[path], err = write(); err != nil {
 			return nil, fmt.Errorf("generate %s: %w", path, err)

@@ -20,7 +20,7 @@ func TestFilesAreCurrent(t *testing.T) {
 	}
 }
 
-const widgets = `package management
+const widgetTypes = `package wire
 
 // Widget is a part of a machine.
 type Widget struct {
@@ -33,23 +33,28 @@ type Widget struct {
 // Part is a part of a [Widget].
 type Part struct{ Made time.Time 'json:"made"' }
 
+`
+
+const widgets = `package management
+
 func (s Widgets) Routes() []rest.Route {
 	const all = "/v1/apps/{app}/widgets"
 	return []rest.Route{
 		// Widgets lists widgets. It is slow.
-		{Method: "GET", Path: all, Out: wire.List[Widget]{}, Params: "color"},
+		{Method: "GET", Path: all, Out: wire.List[wire.Widget]{}, Params: "color"},
 		// PutWidget stores a widget.
-		{Method: "PUT", Path: all + "/{widget}", In: Widget{}, Params: "If-Match", Once: true},
+		{Method: "PUT", Path: all + "/{widget}", In: wire.Widget{}, Params: "If-Match", Once: true},
 	}
 }
 `
 
-func TestOneFileDeclaresARouteAndItsTypes(t *testing.T) {
+func TestARouteYieldsItsMethodAndItsSchemas(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
 	for path, text := range map[string]string{
 		"node/api/openapi.in.yaml":       "{paths: {}, components: {}}",
-		"node/api/management/widgets.go": strings.ReplaceAll(widgets, "'", "`"),
+		"node/api/management/widgets.go": widgets,
+		"node/client/wire/widget.go":     strings.ReplaceAll(widgetTypes, "'", "`"),
 	} {
 		path = filepath.Join(root, path)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -64,7 +69,6 @@ func TestOneFileDeclaresARouteAndItsTypes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for path, wants := range map[string][]string{
-		"node/client/wire/routes_gen.go": {`import "time"`, "type Widget struct", "type Part struct"},
 		"node/client/routes_gen.go": {
 			"Widgets(ctx context.Context, app string) ([]wire.Widget, error)",
 			"PutWidget(ctx context.Context, app, widget string, in wire.Widget, revision uint64) error",

@@ -22,17 +22,15 @@ type source struct {
 	fset      *token.FileSet
 	document  document // openapi.in.yaml
 	routes    []route
-	types     map[string]declaration // of package wire, and the copied ones
-	copied    []string               // the types that are declared next to their routes
+	types     map[string]declaration // of package wire
 	constants map[string]string      // of package wire
 	byHand    map[string]bool        // the client's hand-written methods
 }
 
 // declaration is a named type.
 type declaration struct {
-	doc  string
-	typ  ast.Expr
-	text string // its source, with the comment
+	doc string
+	typ ast.Expr
 }
 
 // route is a rest.Route with its comment.
@@ -63,7 +61,7 @@ func readSource(root string) (*source, error) {
 	return s, errors.Join(
 		yaml.Unmarshal(base, &s.document),
 		s.parse(root+"/node/client/wire/*.go", func(f file) error {
-			s.declarations(f, s.types)
+			s.declarations(f)
 			stringConstants(f.File, s.constants)
 			return nil
 		}),
@@ -102,12 +100,11 @@ func (s *source) parse(pattern string, visit func(file) error) error {
 	return nil
 }
 
-func (s *source) declarations(f file, into map[string]declaration) {
+func (s *source) declarations(f file) {
 	for _, d := range f.Decls {
 		if d, ok := d.(*ast.GenDecl); ok && d.Tok == token.TYPE && d.Doc != nil {
 			spec := d.Specs[0].(*ast.TypeSpec)
-			text := f.text[s.fset.Position(d.Doc.Pos()).Offset:s.fset.Position(d.End()).Offset]
-			into[spec.Name.Name] = declaration{d.Doc.Text(), spec.Type, text}
+			s.types[spec.Name.Name] = declaration{d.Doc.Text(), spec.Type}
 		}
 	}
 }
@@ -143,9 +140,8 @@ func evaluate(e ast.Expr, constants map[string]string) string {
 
 // readRoutes reads the elements of []rest.Route literals that have a comment.
 func (s *source) readRoutes(f file) error {
-	constants, local := map[string]string{}, map[string]declaration{}
+	constants := map[string]string{}
 	stringConstants(f.File, constants)
-	s.declarations(f, local)
 	above := map[int]string{} // comments, by the line that follows them
 	for _, c := range f.Comments {
 		if at := s.fset.Position(c.Pos()); strings.TrimSpace(f.text[at.Offset-at.Column+1:at.Offset]) == "" {
@@ -170,9 +166,6 @@ func (s *source) readRoutes(f file) error {
 				return fmt.Errorf("%s: a route needs a constant method and path, and a comment that starts with its name", at)
 			}
 			s.routes = append(s.routes, rt)
-			if err := errors.Join(s.adopt(rt.in, local), s.adopt(rt.out, local)); err != nil {
-				return fmt.Errorf("%s: %w", at, err)
-			}
 		}
 	}
 	return nil
@@ -205,32 +198,6 @@ func readRoute(literal *ast.CompositeLit, constants map[string]string) (rt route
 		}
 	}
 	return rt
-}
-
-// adopt marks for copying the types in e that the route's own file declares.
-func (s *source) adopt(e ast.Expr, local map[string]declaration) (err error) {
-	if e == nil {
-		return nil
-	}
-	ast.Inspect(e, func(n ast.Node) bool {
-		switch n := n.(type) {
-		case *ast.Field: // its name is not a type
-			err = errors.Join(err, s.adopt(n.Type, local))
-			return false
-		case *ast.SelectorExpr:
-			return false
-		case *ast.Ident:
-			d, ok := local[n.Name]
-			if other, taken := s.types[n.Name]; ok && !taken {
-				s.types[n.Name], s.copied = d, append(s.copied, n.Name)
-				err = errors.Join(err, s.adopt(d.typ, local))
-			} else if ok && other != d {
-				err = errors.Join(err, fmt.Errorf("the API already has a type %s", n.Name))
-			}
-		}
-		return true
-	})
-	return err
 }
 
 // typeName returns the name that a type has in package wire.

@@ -65,7 +65,7 @@ func (s *Cluster) Routes() []rest.Route {
 		{Method: "GET", Path: "/v1/nodes", Action: auth.Read, On: rest.OnCluster, Handle: s.listNodes, Out: wire.List[wire.NodeStatus]{}},
 		// Endpoints lists the URLs at which a client can reach the cluster, those of voters first. It omits nodes
 		// that may never vote, which are not trusted with tokens.
-		{Method: "GET", Path: "/v1/endpoints", Action: auth.Read, On: rest.OnVisible, Handle: s.listEndpoints, Out: wire.List[Endpoint]{}},
+		{Method: "GET", Path: "/v1/endpoints", Action: auth.Read, On: rest.OnVisible, Handle: s.listEndpoints, Out: wire.List[wire.Endpoint]{}},
 		// Drain starts or stops draining a node.
 		{Method: "POST", Path: "/v1/nodes/{node}/drain", Action: auth.Admin, On: rest.OnCluster, Handle: s.drainNode, In: wire.DrainRequest{}},
 		// UpdateNode changes a node's labels, or whether it may vote. Barring a voter returns once it has lost its votes.
@@ -106,24 +106,18 @@ func (s *Cluster) listNodes(c *rest.Request) error {
 	return c.Reply(http.StatusOK, wire.List[wire.NodeStatus]{Items: s.Health.Nodes(c.R.Context())})
 }
 
-// Endpoint is the API of one node.
-type Endpoint struct {
-	// URL has the node's advertised address, which not every client may be able to reach.
-	URL string `json:"url"`
-}
-
 // listEndpoints serves GET /v1/endpoints.
 func (s *Cluster) listEndpoints(c *rest.Request) error {
-	voters, others := []Endpoint{}, []Endpoint{}
+	voters, others := []wire.Endpoint{}, []wire.Endpoint{}
 	for _, m := range s.Control.View().Members() {
-		endpoint := Endpoint{URL: "https://" + m.APIAddress}
+		endpoint := wire.Endpoint{URL: "https://" + m.APIAddress}
 		if m.Role == clusterpb.Role_ROLE_VOTER {
 			voters = append(voters, endpoint)
 		} else if !m.NeverVote {
 			others = append(others, endpoint)
 		}
 	}
-	return c.Reply(http.StatusOK, wire.List[Endpoint]{Items: append(voters, others...)})
+	return c.Reply(http.StatusOK, wire.List[wire.Endpoint]{Items: append(voters, others...)})
 }
 
 // node resolves the id or unique name in the path to a member.

@@ -43,77 +43,20 @@ type Connections struct {
 	Clock     clock.Clock
 }
 
-// Connection is a server outside the cluster, as the answering node has last seen it.
-type Connection struct {
-	App  string `json:"app"`
-	Name string `json:"name"`
-	wire.ConnectionSpec
-	HeaderNames []string `json:"header_names,omitempty"`
-	// State is "pending" until the server has answered or failed. It is "unchecked" for HTTP and SMTP, which
-	// are contacted only to send an event, and "degraded" if the server answers, but a user has a problem.
-	// Error says why it is "failed" or "paused".
-	State   string           `json:"state" enum:"ok,degraded,failed,paused,pending,unchecked"`
-	Error   string           `json:"error,omitempty"`
-	UsedBy  []ConnectionUser `json:"used_by,omitempty"`
-	Updated time.Time        `json:"updated"`
-}
-
-// ConnectionUser is a trigger or a source that uses a connection.
-type ConnectionUser struct {
-	// Name is KIND/APP/NAME.
-	Name string `json:"name"`
-	// Group names its consumer group, durable consumer or replication slot.
-	Group string `json:"group,omitempty"`
-	// Lag counts the events on the server that are not acknowledged.
-	Lag uint64 `json:"lag"`
-	// RetainedBytes is the write-ahead log that a replication slot holds back.
-	RetainedBytes uint64 `json:"retained_bytes,omitempty"`
-	// Paused means that the trigger is paused.
-	Paused bool `json:"paused,omitempty"`
-	// Error is the first of Problems, as one line.
-	Error string `json:"error,omitempty"`
-	// Problems are current. Incidents, such as gaps, have happened and stay until they are cleared.
-	Problems  []ConnectionProblem `json:"problems,omitempty"`
-	Incidents []ConnectionProblem `json:"incidents,omitempty"`
-}
-
-// ConnectionProblem is a failure of a [ConnectionUser].
-type ConnectionProblem struct {
-	// Nodes names the nodes that report it, if it is theirs.
-	Nodes  []string `json:"nodes,omitempty"`
-	Text   string   `json:"text"`
-	Remedy string   `json:"remedy,omitempty"`
-	// Time is set for an incident.
-	Time time.Time `json:"time,omitzero"`
-}
-
-// ConnectionTest is an event to send once to an HTTP or SMTP connection.
-type ConnectionTest struct {
-	ContentType string            `json:"content_type,omitempty"`
-	Attributes  map[string]string `json:"attributes,omitempty"`
-	Data        []byte            `json:"data,omitempty"`
-}
-
-// ConnectionTestResult is the outcome of a [ConnectionTest].
-type ConnectionTestResult struct {
-	// Error is empty if the server accepted the event.
-	Error string `json:"error,omitempty"`
-}
-
 // Routes lists the routes that s serves.
 func (s Connections) Routes() []rest.Route {
 	const one = "/v1/apps/{app}/connections/{connection}"
 	return []rest.Route{
 		// Connections lists an app's connections, with their lag and errors.
-		{Method: "GET", Path: "/v1/apps/{app}/connections", Action: auth.Read, Handle: s.list, Out: wire.List[Connection]{}, Params: "consistent"},
+		{Method: "GET", Path: "/v1/apps/{app}/connections", Action: auth.Read, Handle: s.list, Out: wire.List[wire.Connection]{}, Params: "consistent"},
 		// Connection describes a connection, without its credentials.
-		{Method: "GET", Path: one, Action: auth.Read, Handle: s.get, Out: Connection{}, Params: "consistent"},
+		{Method: "GET", Path: one, Action: auth.Read, Handle: s.get, Out: wire.Connection{}, Params: "consistent"},
 		// PutConnection creates or replaces a connection. It first tests Kafka, NATS and PostgreSQL for up to 15 s.
 		{Method: "PUT", Path: one, Action: auth.Deploy, Handle: s.put, In: wire.ConnectionSpec{}},
 		// DeleteConnection deletes a connection. It fails if a trigger or a source uses it.
 		{Method: "DELETE", Path: one, Action: auth.Deploy, Handle: deleteResource[*clusterpb.Connection]},
 		// TestConnection sends one event to an HTTP or SMTP server without retries, and waits up to 30 s for the answer.
-		{Method: "POST", Path: one + "/test", Action: auth.Deploy, Handle: rest.WithBody(s.test), In: ConnectionTest{}, Out: ConnectionTestResult{}, Once: true},
+		{Method: "POST", Path: one + "/test", Action: auth.Deploy, Handle: rest.WithBody(s.test), In: wire.ConnectionTest{}, Out: wire.ConnectionTestResult{}, Once: true},
 		// PauseConnection makes the cluster leave a connection's server alone. Its events wait, and publishing to it fails.
 		{Method: "POST", Path: one + "/pause", Action: auth.Deploy, Handle: pauseConnection(true)},
 		// ResumeConnection ends a pause. A restored cluster starts with all its connections paused.
@@ -127,16 +70,16 @@ func (s Connections) list(c *rest.Request) error { return listResources(c, s.vie
 func (s Connections) get(c *rest.Request) error  { return getResource(c, s.viewer(c)) }
 
 // viewer returns a function that describes the connections of the request's app.
-func (s Connections) viewer(c *rest.Request) func(*state.View, *clusterpb.Connection) Connection {
+func (s Connections) viewer(c *rest.Request) func(*state.View, *clusterpb.Connection) wire.Connection {
 	statuses := map[string]connector.Status{}
 	if s.Connector != nil {
 		for _, status := range s.Connector.Statuses(c.R.Context(), string(rest.AppOf(c.R))) {
 			statuses[status.Connection.GetName()] = status
 		}
 	}
-	return func(view *state.View, p *clusterpb.Connection) Connection {
+	return func(view *state.View, p *clusterpb.Connection) wire.Connection {
 		status := statuses[p.GetName()]
-		out := Connection{
+		out := wire.Connection{
 			App: p.GetApp(), Name: p.GetName(), HeaderNames: p.GetHeaderNames(), State: "ok",
 			Updated: time.UnixMilli(p.GetUpdatedUnixMs()).UTC(),
 			ConnectionSpec: wire.ConnectionSpec{
@@ -148,7 +91,7 @@ func (s Connections) viewer(c *rest.Request) func(*state.View, *clusterpb.Connec
 		case state.IsReceiver(p):
 			out.State = "unchecked"
 			for _, user := range view.ConnectionUsers(p) {
-				out.UsedBy = append(out.UsedBy, ConnectionUser{Name: strings.Replace(user, "/", "/"+p.GetApp()+"/", 1)})
+				out.UsedBy = append(out.UsedBy, wire.ConnectionUser{Name: strings.Replace(user, "/", "/"+p.GetApp()+"/", 1)})
 			}
 		case !status.Checked:
 			out.State = "pending"
@@ -159,12 +102,12 @@ func (s Connections) viewer(c *rest.Request) func(*state.View, *clusterpb.Connec
 			out.State, out.Error = "paused", err.Error()
 		}
 		for _, f := range status.Feeds {
-			user := ConnectionUser{Name: f.Name, Group: f.ServerGroup(), Lag: f.Lag, Paused: f.Trigger.GetPaused()}
+			user := wire.ConnectionUser{Name: f.Name, Group: f.ServerGroup(), Lag: f.Lag, Paused: f.Trigger.GetPaused()}
 			for _, p := range f.Problems {
-				user.Error, user.Problems = cmp.Or(user.Error, p.String()), append(user.Problems, ConnectionProblem(p))
+				user.Error, user.Problems = cmp.Or(user.Error, p.String()), append(user.Problems, wire.ConnectionProblem(p))
 			}
 			for _, p := range f.Incidents {
-				user.Incidents = append(user.Incidents, ConnectionProblem(p))
+				user.Incidents = append(user.Incidents, wire.ConnectionProblem(p))
 			}
 			if user.Error != "" && out.Error == "" {
 				out.State = "degraded"
@@ -209,7 +152,7 @@ func (s Connections) put(c *rest.Request) error {
 }
 
 // test reports a failed send in a 200 response, so that clients do not repeat it.
-func (s Connections) test(c *rest.Request, in ConnectionTest) error {
+func (s Connections) test(c *rest.Request, in wire.ConnectionTest) error {
 	_, p, err := findResource[*clusterpb.Connection](c)
 	if err != nil {
 		return err
@@ -217,7 +160,7 @@ func (s Connections) test(c *rest.Request, in ConnectionTest) error {
 		return rest.BadRequest("only HTTP and SMTP connections receive events; `covey connection list` shows whether the others work")
 	}
 	event := notify.Event{ID: rest.NewID(), Time: s.Clock.Now(), Attributes: in.Attributes, ContentType: in.ContentType, Body: in.Data}
-	return c.Reply(http.StatusOK, ConnectionTestResult{Error: errorText(s.Notifier.Send(c.R.Context(), p.GetApp(), p.GetName(), event))})
+	return c.Reply(http.StatusOK, wire.ConnectionTestResult{Error: errorText(s.Notifier.Send(c.R.Context(), p.GetApp(), p.GetName(), event))})
 }
 
 func pauseConnection(paused bool) func(*rest.Request) error {

@@ -34,56 +34,28 @@ type Domains struct {
 	Clock        clock.Clock
 }
 
-// Domain is a host name that belongs to an app.
-type Domain struct {
-	Name   string   `json:"name"`
-	App    string   `json:"app"`
-	Routes []string `json:"routes,omitempty"`
-	// Certificate is "none", "pending", "acme" or "imported".
-	Certificate string    `json:"certificate" enum:"none,pending,acme,imported"`
-	Issuer      string    `json:"issuer,omitempty"`
-	Expires     time.Time `json:"expires,omitzero"`
-	// NextOrder is the time of the next ACME renewal or retry.
-	NextOrder time.Time `json:"next_order,omitzero"`
-	// Problem is set if the certificate needs attention.
-	Problem string `json:"problem,omitempty"`
-}
-
-// DomainRequest assigns a domain to an app.
-type DomainRequest struct {
-	App string `json:"app"`
-}
-
-// CertificateRequest imports a certificate chain and its private key, both in PEM.
-type CertificateRequest struct {
-	// Chain has the leaf first.
-	Chain string `json:"chain"`
-	// Key is never returned by the API.
-	Key string `json:"key"`
-}
-
 // Routes lists the endpoints that s serves.
 func (s *Domains) Routes() []rest.Route {
 	const domain = "/v1/domains/{domain}"
 	return []rest.Route{
 		// Domains lists the domains that the caller may see, with their certificates.
-		{Method: "GET", Path: "/v1/domains", Action: auth.Read, On: rest.OnVisible, Handle: s.list, Out: wire.List[Domain]{}, Params: "consistent"},
+		{Method: "GET", Path: "/v1/domains", Action: auth.Read, On: rest.OnVisible, Handle: s.list, Out: wire.List[wire.Domain]{}, Params: "consistent"},
 		// CreateDomain assigns a domain to an app. It fails if another app has it.
-		{Method: "PUT", Path: domain, Action: auth.Admin, On: rest.OnCluster, Handle: rest.WithBody(s.create), In: DomainRequest{}, Out: Domain{}},
+		{Method: "PUT", Path: domain, Action: auth.Admin, On: rest.OnCluster, Handle: rest.WithBody(s.create), In: wire.DomainRequest{}, Out: wire.Domain{}},
 		// DeleteDomain deletes a domain and its certificate. It fails while a route uses it.
 		{Method: "DELETE", Path: domain, Action: auth.Admin, On: rest.OnCluster, Handle: deleteResource[*clusterpb.Domain]},
 		// RenewCertificate has the leader order a certificate with ACME. It does not wait for it.
-		{Method: "POST", Path: domain + "/renew", Action: auth.Admin, On: rest.OnCluster, Handle: s.renew, Out: Domain{}},
+		{Method: "POST", Path: domain + "/renew", Action: auth.Admin, On: rest.OnCluster, Handle: s.renew, Out: wire.Domain{}},
 		// ImportCertificate replaces a domain's certificate and ends its ACME renewals.
 		{
 			Method: "PUT", Path: domain + "/certificate", Action: auth.Deploy, On: rest.OnVisible, Handle: rest.WithBody(s.importCertificate),
-			In: CertificateRequest{}, Out: Domain{},
+			In: wire.CertificateRequest{}, Out: wire.Domain{},
 		},
 	}
 }
 
-func (s *Domains) view(view *state.View, d *clusterpb.Domain) Domain {
-	out := Domain{
+func (s *Domains) view(view *state.View, d *clusterpb.Domain) wire.Domain {
+	out := wire.Domain{
 		Name: d.GetName(), App: d.GetApp(), Routes: view.DomainRoutes(d), Certificate: "none",
 	}
 	if err := certs.Problem(d, s.Clock.Now(), s.ACME != nil); err != nil {
@@ -111,7 +83,7 @@ func (s *Domains) view(view *state.View, d *clusterpb.Domain) Domain {
 func (s *Domains) list(c *rest.Request) error { return listResources(c, s.view) }
 
 // create serves PUT on a domain, which assigns it to an app.
-func (s *Domains) create(c *rest.Request, in DomainRequest) error {
+func (s *Domains) create(c *rest.Request, in wire.DomainRequest) error {
 	if err := s.assign(c, c.R.PathValue("domain"), in.App); err != nil {
 		return err
 	}
@@ -231,7 +203,7 @@ func (s *Domains) renew(c *rest.Request) error {
 }
 
 // importCertificate serves PUT …/certificate, which also ends ACME renewals.
-func (s *Domains) importCertificate(c *rest.Request, in CertificateRequest) error {
+func (s *Domains) importCertificate(c *rest.Request, in wire.CertificateRequest) error {
 	return s.update(c, func(d *clusterpb.Domain) (err error) {
 		d.Manual, d.OrderUnixMs = true, 0
 		d.Certificate, err = s.Certificates.Seal(c.R.Context(), d.GetName(), []byte(in.Chain), []byte(in.Key))

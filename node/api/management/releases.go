@@ -35,48 +35,6 @@ type Releases struct {
 	Executions Executions
 }
 
-// ReleaseRequest commits a plan.
-type ReleaseRequest struct {
-	wire.AppSpec
-	// Base is that of the [Plan]. The request fails with 409 if the app has changed since.
-	Base string `json:"base"`
-	// Confirmed lists, as KIND/NAME, the steps that may delete data or overwrite something.
-	Confirmed []string `json:"confirmed,omitempty"`
-	// Commit is the Git commit, for display.
-	Commit string `json:"commit,omitempty"`
-	// NoCheck moves the traffic at once, without starting instances for it first.
-	NoCheck bool `json:"no_check,omitempty"`
-}
-
-// AppRollback returns an app to an earlier release.
-type AppRollback struct {
-	// To is the release. The default is the newest earlier one that has not been rolled back.
-	To uint64 `json:"to,omitempty"`
-	// DryRun only returns the plan.
-	DryRun bool `json:"dry_run,omitempty"`
-	// Base, if set, is that of the plan.
-	Base string `json:"base,omitempty"`
-	// NoCheck skips the start of the release's versions.
-	NoCheck bool `json:"no_check,omitempty"`
-}
-
-// Release is what was live in an app after a change to its live versions or its triggers.
-type Release struct {
-	App     string    `json:"app"`
-	Number  uint64    `json:"release"`
-	Created time.Time `json:"created"`
-	// By describes the token that made it.
-	By     string `json:"by,omitempty"`
-	Commit string `json:"commit,omitempty"`
-	// Restores is the release that it returned to, if it is a rollback.
-	Restores uint64 `json:"restores,omitempty"`
-	// Canaries describes the functions whose calls were split, as in "3 (10% to 4)".
-	Canaries map[string]string `json:"canaries,omitempty"`
-	Changes  []string          `json:"changes"`
-	Versions map[string]uint64 `json:"versions,omitempty"`
-	Triggers []string          `json:"triggers,omitempty"`
-}
-
 // Routes lists the endpoints that s serves.
 func (s *Releases) Routes() []rest.Route {
 	const app = "/v1/apps/{app}"
@@ -86,19 +44,19 @@ func (s *Releases) Routes() []rest.Route {
 		{Method: "POST", Path: app + "/plan", Action: auth.Deploy, Unaudited: true, Handle: s.plan, In: wire.AppSpec{}, Out: wire.Plan{}},
 		// CreateRelease makes all changes of a plan at once, and waits until the app's sources capture events. It
 		// creates no release if nothing changes, so repeating it is safe.
-		{Method: "POST", Path: app + "/releases", Action: auth.Deploy, Handle: s.create, In: ReleaseRequest{}, Out: wire.Plan{}},
+		{Method: "POST", Path: app + "/releases", Action: auth.Deploy, Handle: s.create, In: wire.ReleaseRequest{}, Out: wire.Plan{}},
 		// Releases lists an app's last ten releases, newest first.
-		{Method: "GET", Path: app + "/releases", Action: auth.Read, Handle: s.list, Out: wire.List[Release]{}, Params: "consistent"},
+		{Method: "GET", Path: app + "/releases", Action: auth.Read, Handle: s.list, Out: wire.List[wire.Release]{}, Params: "consistent"},
 		// Release describes a release.
-		{Method: "GET", Path: app + "/releases/{release}", Action: auth.Read, Handle: s.get, Out: Release{}, Params: "consistent"},
+		{Method: "GET", Path: app + "/releases/{release}", Action: auth.Read, Handle: s.get, Out: wire.Release{}, Params: "consistent"},
 		// RollbackApp returns an app to the versions and triggers of an earlier release. It keeps the sources, and pauses
 		// newer triggers. Repeating it is safe if the request names the release.
-		{Method: "POST", Path: app + "/rollback", Action: auth.Deploy, Handle: rest.WithBody(s.rollback), In: AppRollback{}, Out: wire.Plan{}},
+		{Method: "POST", Path: app + "/rollback", Action: auth.Deploy, Handle: rest.WithBody(s.rollback), In: wire.AppRollback{}, Out: wire.Plan{}},
 	}
 }
 
-func releaseView(r *clusterpb.Release) Release {
-	out := Release{
+func releaseView(r *clusterpb.Release) wire.Release {
+	out := wire.Release{
 		App: r.GetApp(), Number: state.ReleaseNumber(r), Created: time.UnixMilli(r.GetCreatedUnixMs()).UTC(),
 		By: r.GetActor().GetDescription(), Commit: r.GetCommit(), Restores: r.GetRestores(), Changes: r.GetChanges(),
 		Versions: map[string]uint64{}, Canaries: map[string]string{},
@@ -119,7 +77,7 @@ func releaseView(r *clusterpb.Release) Release {
 
 func (s *Releases) list(c *rest.Request) error {
 	view := c.View()
-	out := wire.List[Release]{Items: []Release{}}
+	out := wire.List[wire.Release]{Items: []wire.Release{}}
 	for _, r := range view.Releases(rest.AppOf(c.R)) {
 		out.Items = append(out.Items, releaseView(r))
 	}
@@ -127,7 +85,7 @@ func (s *Releases) list(c *rest.Request) error {
 }
 
 func (s *Releases) get(c *rest.Request) error {
-	return getResource(c, func(_ *state.View, r *clusterpb.Release) Release { return releaseView(r) })
+	return getResource(c, func(_ *state.View, r *clusterpb.Release) wire.Release { return releaseView(r) })
 }
 
 func (s *Releases) plan(c *rest.Request) error {
@@ -147,7 +105,7 @@ func (s *Releases) plan(c *rest.Request) error {
 }
 
 func (s *Releases) create(c *rest.Request) error {
-	var in ReleaseRequest
+	var in wire.ReleaseRequest
 	if err := c.DecodeUpTo(&in, maxAppSpec); err != nil {
 		return err
 	}
@@ -176,7 +134,7 @@ func (s *Releases) create(c *rest.Request) error {
 	return s.commit(c, p)
 }
 
-func (s *Releases) rollback(c *rest.Request, in AppRollback) error {
+func (s *Releases) rollback(c *rest.Request, in wire.AppRollback) error {
 	now, err := s.situation(c)
 	if err != nil {
 		return err

@@ -63,7 +63,7 @@ type Route struct {
 	Public http.HandlerFunc
 
 	// In and Out are zero values of the bodies' types, or a [Media], or nil for no body. A type
-	// belongs to package wire or to the route's own file.
+	// belongs to package wire.
 	In, Out any
 	// Status is the status of a success, as a number, if it is not 200 or 204.
 	Status int

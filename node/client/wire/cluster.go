@@ -346,3 +346,9 @@ type NetworkRules struct {
 type List[T any] struct {
 	Items []T `json:"items"`
 }
+
+// Endpoint is the API of one node.
+type Endpoint struct {
+	// URL has the node's advertised address, which not every client may be able to reach.
+	URL string `json:"url"`
+}

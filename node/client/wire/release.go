@@ -1,5 +1,9 @@
 package wire
 
+import (
+	"time"
+)
+
 // AppSpec is what an app should consist of. A release removes the functions and triggers
 // that it leaves out, unless Only is set. It never removes a source.
 type AppSpec struct {
@@ -110,4 +114,46 @@ type ConnectionSpec struct {
 	MailFrom    string   `json:"mail_from,omitempty"`
 	MailTo      []string `json:"mail_to,omitempty"`
 	MailSubject string   `json:"mail_subject,omitempty"`
+}
+
+// ReleaseRequest commits a plan.
+type ReleaseRequest struct {
+	AppSpec
+	// Base is that of the [Plan]. The request fails with 409 if the app has changed since.
+	Base string `json:"base"`
+	// Confirmed lists, as KIND/NAME, the steps that may delete data or overwrite something.
+	Confirmed []string `json:"confirmed,omitempty"`
+	// Commit is the Git commit, for display.
+	Commit string `json:"commit,omitempty"`
+	// NoCheck moves the traffic at once, without starting instances for it first.
+	NoCheck bool `json:"no_check,omitempty"`
+}
+
+// Release is what was live in an app after a change to its live versions or its triggers.
+type Release struct {
+	App     string    `json:"app"`
+	Number  uint64    `json:"release"`
+	Created time.Time `json:"created"`
+	// By describes the token that made it.
+	By     string `json:"by,omitempty"`
+	Commit string `json:"commit,omitempty"`
+	// Restores is the release that it returned to, if it is a rollback.
+	Restores uint64 `json:"restores,omitempty"`
+	// Canaries describes the functions whose calls were split, as in "3 (10% to 4)".
+	Canaries map[string]string `json:"canaries,omitempty"`
+	Changes  []string          `json:"changes"`
+	Versions map[string]uint64 `json:"versions,omitempty"`
+	Triggers []string          `json:"triggers,omitempty"`
+}
+
+// AppRollback returns an app to an earlier release.
+type AppRollback struct {
+	// To is the release. The default is the newest earlier one that has not been rolled back.
+	To uint64 `json:"to,omitempty"`
+	// DryRun only returns the plan.
+	DryRun bool `json:"dry_run,omitempty"`
+	// Base, if set, is that of the plan.
+	Base string `json:"base,omitempty"`
+	// NoCheck skips the start of the release's versions.
+	NoCheck bool `json:"no_check,omitempty"`
 }
