@@ -159,7 +159,7 @@ func perSecond(n uint64, window time.Duration) float64 {
 // use the actual elapsed time.
 func (in *Inspector) Top(ctx context.Context, q wire.TopQuery) iter.Seq[wire.Top] {
 	return func(yield func(wire.Top) bool) {
-		watch := &topWatch{inspector: in, patience: topTimeout(q.Interval)}
+		watch := &topWatch{inspector: in, timeout: topTimeout(q.Interval)}
 		watch.poll(ctx)
 		tick := time.NewTicker(q.Interval)
 		defer tick.Stop()
@@ -186,7 +186,7 @@ func topTimeout(interval time.Duration) time.Duration {
 // topWatch holds the state of one `covey top` session.
 type topWatch struct {
 	inspector *Inspector
-	patience  time.Duration
+	timeout   time.Duration
 	last      time.Time // time of the last poll
 	window    time.Duration
 	nodes     map[state.NodeID]*watched
@@ -210,7 +210,7 @@ type watched struct {
 func (w *topWatch) poll(ctx context.Context) {
 	now := time.Now()
 	w.window, w.last = now.Sub(w.last), now
-	ctx, cancel := context.WithTimeout(ctx, w.patience)
+	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
 	before := w.nodes
 	w.nodes = map[state.NodeID]*watched{}

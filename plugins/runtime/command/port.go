@@ -88,10 +88,10 @@ func setFrameworkPorts(setup *covey.Setup, port string) {
 
 // portSearch finds the server among the instance's listeners.
 type portSearch struct {
-	port     uint16 // $PORT
-	image    bool
-	exposed  []int
-	patience time.Duration // see delay
+	port          uint16 // $PORT
+	image         bool
+	exposed       []int
+	unlikelyDelay time.Duration // see delay
 	// scans is set if the listeners are all the instance's own, and guesses if the server may
 	// ignore $PORT. doubtful means that $PORT is one of several exposed ports, and may be a database's.
 	scans, guesses, doubtful bool
@@ -106,7 +106,7 @@ type portSearch struct {
 func newPortSearch(setup *covey.Setup, image *container.Config, port string, web container.Server) *portSearch {
 	number, _ := strconv.ParseUint(port, 10, 16) // choosePort has checked it
 	s := &portSearch{
-		port: uint16(number), image: image != nil, scans: web.OwnNetwork || image != nil, patience: max(web.StartTimeout/2, guessDelay),
+		port: uint16(number), image: image != nil, scans: web.OwnNetwork || image != nil, unlikelyDelay: max(web.StartTimeout/2, guessDelay),
 		began: time.Now(), scanned: time.Now(), due: map[netip.AddrPort]time.Time{},
 	}
 	s.guesses = s.scans && setup.Env.Get(envPort) == "" && !strings.Contains(setup.Handler, "$PORT")
@@ -176,7 +176,7 @@ func (s *portSearch) delay(port int) time.Duration {
 	if noneExposed || exposed || customary {
 		return guessDelay
 	}
-	return s.patience
+	return s.unlikelyDelay
 }
 
 // speaksHTTP asks a listener once it has been known for a delay, and then at most once a second.

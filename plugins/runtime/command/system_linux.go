@@ -65,17 +65,10 @@ func children() (found []int) {
 
 // scanChildren is children for a kernel without CONFIG_PROC_CHILDREN.
 func scanChildren() []int {
-	dir, err := os.Open("/proc")
-	if err != nil {
-		return nil
-	}
-	defer dir.Close()
-	names, err := dir.Readdirnames(-1)
-	if err != nil {
-		return nil
-	}
+	entries, _ := os.ReadDir("/proc") // without it, no child is known
 	var found []int
-	for _, name := range names {
+	for _, entry := range entries {
+		name := entry.Name()
 		pid, err := strconv.Atoi(name)
 		if err != nil {
 			continue

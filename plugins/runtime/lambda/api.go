@@ -2,6 +2,7 @@ package lambda
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -40,13 +41,7 @@ type apiError struct {
 }
 
 func (e *apiError) body() string {
-	b, err := json.Marshal(struct {
-		Message string `json:"errorMessage"`
-		Type    string `json:"errorType"`
-	}{e.message, e.typ})
-	if err != nil {
-		return `{"errorMessage":"","errorType":"InternalServerError"}`
-	}
+	b, _ := json.Marshal(map[string]string{"errorMessage": e.message, "errorType": e.typ}) // strings always encode
 	return string(b) + "\n"
 }
 
@@ -146,10 +141,7 @@ func (h *host) serveResponse(c *conn, r *http.Request, id string) bool {
 	if streaming {
 		return h.serveStream(c, r, call)
 	}
-	limit := covey.MaxOutput(call.ctx)
-	if limit == 0 {
-		limit = defaultMaxOutput
-	}
+	limit := cmp.Or(covey.MaxOutput(call.ctx), defaultMaxOutput)
 	body, err := readBody(r, limit)
 	switch {
 	case errors.Is(err, errTooLarge):
@@ -230,21 +222,10 @@ func failureOf(typ string, body []byte) *covey.Error {
 		StackTrace json.RawMessage `json:"stackTrace"`
 		Trace      json.RawMessage `json:"trace"` // AWS's client for Node.js
 	}
-	e := &covey.Error{Type: typ}
-	if err := json.Unmarshal(body, &described); err != nil {
-		e.Message = string(body)
-	} else {
-		e.Message = described.Message
-		if described.Type != "" {
-			e.Type = described.Type
-		}
-		e.Stack = stack(described.StackTrace)
-		if e.Stack == "" {
-			e.Stack = stack(described.Trace)
-		}
-	}
-	if e.Type == "" {
-		e.Type = "Error"
+	e := &covey.Error{Type: cmp.Or(typ, "Error"), Message: string(body)}
+	if json.Unmarshal(body, &described) == nil {
+		e.Type, e.Message = cmp.Or(described.Type, e.Type), described.Message
+		e.Stack = cmp.Or(stack(described.StackTrace), stack(described.Trace))
 	}
 	e.Unhandled = e.Stack != "" || strings.HasPrefix(e.Type, "Runtime.") || strings.HasPrefix(e.Type, "Sandbox.")
 	return e

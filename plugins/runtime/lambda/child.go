@@ -170,17 +170,8 @@ func processClock(pid int) int32 {
 func readPeak(status *os.File) uint64 {
 	var buf [2048]byte
 	n, _ := status.ReadAt(buf[:], 0) // io.EOF is expected.
-	_, rest, found := bytes.Cut(buf[:n], []byte("VmHWM:"))
-	if !found {
-		return 0
-	}
-	fields := bytes.Fields(rest[:min(len(rest), 32)])
-	if len(fields) == 0 {
-		return 0
-	}
-	kilobytes, err := strconv.ParseUint(string(fields[0]), 10, 64)
-	if err != nil {
-		return 0
-	}
+	_, rest, _ := bytes.Cut(buf[:n], []byte("VmHWM:"))
+	var kilobytes uint64
+	_, _ = fmt.Fscan(bytes.NewReader(rest), &kilobytes) // 0 means unknown
 	return kilobytes << 10
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -48,7 +49,7 @@ func (i *identity) prepare() {
 }
 
 // setFunction sets the remaining fields.
-func (i *identity) setFunction(s *covey.Setup, _ *program) {
+func (i *identity) setFunction(s *covey.Setup) {
 	i.began = time.Now()
 	i.version = strconv.FormatUint(s.Version, 10)
 	i.timeout = s.Timeout
@@ -64,15 +65,6 @@ func (i *identity) takeInit() time.Duration {
 		return 0
 	}
 	return time.Duration(i.initTime.Swap(-1))
-}
-
-func region(env frame.Attributes) string {
-	for _, name := range []string{"AWS_REGION", "AWS_DEFAULT_REGION"} {
-		if v := env.Get(name); v != "" {
-			return v
-		}
-	}
-	return defaultRegion
 }
 
 // appendHeaders appends the Lambda-Runtime headers for a call.
@@ -140,9 +132,7 @@ func (i *identity) environment(s *covey.Setup, p *program, api *server) []string
 	if !p.image {
 		v.searchPaths(s.Code, s.Env.Get(frame.EnvProvidedDir))
 	}
-	for name, value := range p.env {
-		v[name] = value
-	}
+	maps.Copy(v, p.env)
 	for _, e := range s.Env {
 		switch ours := v[e.Name]; e.Name {
 		case "PATH", "PYTHONPATH", "NODE_PATH": // the node always sets PATH
@@ -155,7 +145,7 @@ func (i *identity) environment(s *covey.Setup, p *program, api *server) []string
 			v[e.Name] = e.Value
 		}
 	}
-	v["AWS_REGION"] = region(s.Env)
+	v["AWS_REGION"] = cmp.Or(s.Env.Get("AWS_REGION"), s.Env.Get("AWS_DEFAULT_REGION"), defaultRegion)
 	v["AWS_DEFAULT_REGION"] = v["AWS_REGION"]
 	if v["AWS_LAMBDA_LOG_LEVEL"] == "" && strings.EqualFold(v["AWS_LAMBDA_LOG_FORMAT"], "JSON") {
 		v["AWS_LAMBDA_LOG_LEVEL"] = "INFO"
@@ -240,7 +230,7 @@ func xrayTrace(traceparent string) string {
 	}
 	trace, parent := traceparent[3:35], traceparent[36:52]
 	flags, err := strconv.ParseUint(traceparent[53:55], 16, 8)
-	if err != nil || !isHex(trace) || !isHex(parent) {
+	if err != nil || strings.Trim(trace+parent, "0123456789abcdef") != "" {
 		return ""
 	}
 	return "Root=1-" + trace[:8] + "-" + trace[8:] + ";Parent=" + parent + ";Sampled=" + strconv.FormatUint(flags&1, 10)
@@ -251,15 +241,6 @@ func newTrace() string {
 	var id [20]byte
 	_, _ = rand.Read(id[:]) // It never fails.
 	return fmt.Sprintf("Root=1-%08x-%x;Parent=%x;Sampled=0", time.Now().Unix(), id[:12], id[12:])
-}
-
-func isHex(s string) bool {
-	for i := range len(s) {
-		if digit, letter := '0' <= s[i] && s[i] <= '9', 'a' <= s[i] && s[i] <= 'f'; !digit && !letter {
-			return false
-		}
-	}
-	return true
 }
 
 // headerJSON re-encodes JSON as one line of ASCII, because clients disagree on header

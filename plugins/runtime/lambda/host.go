@@ -99,7 +99,7 @@ func (h *host) load(_ context.Context, setup *covey.Setup) (covey.RuntimeHandler
 		runtime.GOMAXPROCS(min(runtime.NumCPU(), int(setup.Concurrency)))
 	}
 	h.setup = setup
-	h.identity.setFunction(setup, program)
+	h.identity.setFunction(setup)
 	if wrapper := setup.Env.Get("AWS_LAMBDA_EXEC_WRAPPER"); wrapper != "" && program.family != provided {
 		program.path, program.args = wrapper, append([]string{wrapper}, program.args...)
 	}
