@@ -194,8 +194,8 @@ func (r *Result) AddStep(name string, took time.Duration) {
 
 // Step is one part of an invocation's duration.
 type Step struct {
-	Name string        `json:"name"`
-	Took time.Duration `json:"took_ns"`
+	Name string
+	Took time.Duration
 }
 
 // The names of steps, in the order in which they are reported.
@@ -215,25 +215,25 @@ func (s Step) Cold() bool {
 	return s.Name == StepFetch || s.Name == StepSpawn || s.Name == StepHandshake || s.Name == StepInit
 }
 
-// Usage is what one call consumed. Its JSON form is part of an invocation's record.
+// Usage is what one call consumed.
 type Usage struct {
 	// App, Function, Failed and Cold classify the call for the meter of the node that ran it.
 	// They are not sent between nodes.
-	App, Function string `json:"-"`
-	Failed, Cold  bool   `json:"-"`
+	App, Function string
+	Failed, Cold  bool
 
 	// Billed is the run time, rounded up to a millisecond.
-	Billed time.Duration `json:"billed_ns"`
+	Billed time.Duration
 	// Init is the duration of a cold start. If several calls waited for it, only one is charged.
-	Init time.Duration `json:"init_ns"`
+	Init time.Duration
 	// CPU is the CPU time that the instance reported, capped at what the machine could
 	// supply.
-	CPU time.Duration `json:"cpu_ns"`
+	CPU time.Duration
 	// MemoryLimit and MemoryPeak are in bytes. The peak covers the instance's life so far.
-	MemoryLimit int64 `json:"memory_limit_bytes"`
-	MemoryPeak  int64 `json:"memory_peak_bytes"`
+	MemoryLimit int64
+	MemoryPeak  int64
 	// BytesIn and BytesOut are the sizes of the event and the output.
-	BytesIn, BytesOut int64 `json:"-"`
+	BytesIn, BytesOut int64
 }
 
 // HostCall is a function's request to its node. The connection identifies the function.

@@ -48,7 +48,7 @@ type fakeNode struct {
 	invoke    func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
 	logs      func(ctx context.Context, query wire.LogQuery) iter.Seq2[wire.LogLine, error]
 	top       func(ctx context.Context, query wire.TopQuery) iter.Seq[wire.Top]
-	explain   func(id string) (*invoke.Record, error)
+	explain   func(id string) (*wire.Record, error)
 	backup    func(w io.Writer) error
 	checks    []wire.Check
 	drained   map[state.NodeID]bool
@@ -85,7 +85,7 @@ func (*fakeNode) Requests(context.Context, wire.RequestQuery) wire.Requests {
 	return wire.Requests{Items: []wire.Request{}}
 }
 
-func (n *fakeNode) Explain(_ context.Context, _, id string) (*invoke.Record, error) {
+func (n *fakeNode) Explain(_ context.Context, _, id string) (*wire.Record, error) {
 	return n.explain(id)
 }
 func (n *fakeNode) Backup(_ context.Context, w io.Writer, _ []string) error { return n.backup(w) }
@@ -276,7 +276,7 @@ func newFakeNode(t testing.TB) *fakeNode {
 		return func(func(wire.LogLine, error) bool) {}
 	}
 	n.top = func(context.Context, wire.TopQuery) iter.Seq[wire.Top] { return func(func(wire.Top) bool) {} }
-	n.explain = func(string) (*invoke.Record, error) { return nil, plugins.ErrNotFound }
+	n.explain = func(string) (*wire.Record, error) { return nil, plugins.ErrNotFound }
 	n.backup = func(w io.Writer) error {
 		_, err := io.WriteString(w, "backup")
 		return err

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,7 +21,6 @@ import (
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -262,16 +260,16 @@ func TestNodesAreFoundByIDOrName(t *testing.T) {
 func TestExplainHidesOtherApps(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	const took = 1500 * time.Microsecond
-	record := invoke.Record{
-		RequestID: "r1", App: "default", Function: "echo", Version: 1, Caller: "c", Queue: "q", Earlier: 2, Method: "GET", Path: "/",
+	const took = wire.Duration(1500 * time.Microsecond)
+	record := wire.Record{
+		RequestID: "r1", App: "default", Function: "echo", Version: 1, Caller: "c", Queue: "q", EarlierAttempts: 2, Method: "GET", Path: "/",
 		Status: 200, Keyed: true, Entry: testNode, Start: time.Unix(3, 0).UTC(), Took: took, Outcome: "ok", Error: "e", BytesIn: 4, BytesOut: 5,
-		Usage: plugins.Usage{Billed: took, Init: took, CPU: took, MemoryLimit: 6, MemoryPeak: 7},
-		Attempts: []invoke.AttemptRecord{{
-			Node: testNode, Reason: "warm", Cold: true, Steps: []plugins.Step{{Name: "run", Took: took}}, Took: took, Error: "f", Started: true, TimedOut: true,
+		Usage: wire.Usage{Billed: took, Init: took, CPU: took, MemoryLimit: 6, MemoryPeak: 7},
+		Attempts: []wire.AttemptRecord{{
+			Node: testNode, Reason: "warm", Cold: true, Steps: []wire.Step{{Name: "run", Took: took}}, Took: took, Error: "f", Started: true, TimedOut: true,
 		}},
 	}
-	n.explain = func(id string) (*invoke.Record, error) {
+	n.explain = func(id string) (*wire.Record, error) {
 		if id != "r1" {
 			return nil, plugins.ErrNotFound
 		}
@@ -280,15 +278,8 @@ func TestExplainHidesOtherApps(t *testing.T) {
 	s := newServer(t, n)
 	w := do(s, "GET", "/v1/explain/r1", n.reader, "")
 	got := into[wire.Record](t, w, http.StatusOK)
-	want, err := json.Marshal(record)
-	if err != nil {
-		t.Fatal(err)
-	}
-	// The client's type must preserve every field, and give durations in milliseconds.
-	want = bytes.ReplaceAll(want, []byte(`_ns":1500000`), []byte(`_ms":1.5`))
-	back, err := json.Marshal(got)
-	if diff := cmp.Diff(string(want), string(back)); err != nil || diff != "" {
-		t.Errorf("record differs, %v:\n%s", err, diff)
+	if diff := cmp.Diff(record, got); diff != "" || !strings.Contains(w.Body.String(), `"took_ms":1.5`) {
+		t.Errorf("got %s:\n%s", w.Body, diff)
 	}
 	refused(t, do(s, "GET", "/v1/explain/r2", n.reader, ""), http.StatusNotFound, wire.CodeNotFound)
 	refused(t, do(s, "GET", "/v1/explain/r1", n.billing, ""), http.StatusNotFound, wire.CodeNotFound)

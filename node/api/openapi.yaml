@@ -5176,7 +5176,9 @@ components:
         entry_node: {type: string}
         error: {type: string}
         function: {type: string}
-        keyed: {description: '`keyed` is set if the call had a key.', type: boolean}
+        keyed:
+          description: '`keyed` is set if the call had a key. The key is not stored, because it may contain personal data.'
+          type: boolean
         method:
           description: '`method`, `path` and `status` are set for an HTTP request. `path` lacks the query.'
           type: string

@@ -14,7 +14,6 @@ import (
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/node/telemetry/history"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -43,7 +42,7 @@ type recordRequest struct{ App, RequestID string }
 
 // Explain fetches an invocation's record from its entry node, or returns [plugins.ErrNotFound].
 // An empty app means any.
-func (in *Inspector) Explain(ctx context.Context, app, requestID string) (found *invoke.Record, _ error) {
+func (in *Inspector) Explain(ctx context.Context, app, requestID string) (found *wire.Record, _ error) {
 	for _, r := range in.record.All(ctx, recordRequest{app, requestID}) {
 		// A client that retried on another node left two records. The later one has the outcome.
 		if r.Reply != nil && (found == nil || r.Reply.Start.After(found.Start)) {
@@ -57,7 +56,7 @@ func (in *Inspector) Explain(ctx context.Context, app, requestID string) (found 
 }
 
 // ownRecord returns the record of an invocation that entered here, or nil.
-func (in *Inspector) ownRecord(req recordRequest) *invoke.Record {
+func (in *Inspector) ownRecord(req recordRequest) *wire.Record {
 	record, ok := in.cfg.Records.Find(req.RequestID)
 	if !ok || req.App != "" && req.App != record.App {
 		if record, ok = in.cfg.History.Find(req.App, req.RequestID); !ok {
@@ -80,7 +79,7 @@ func (in *Inspector) Requests(ctx context.Context, q wire.RequestQuery) wire.Req
 
 func (in *Inspector) ownRequests(q wire.RequestQuery) (all []wire.Request) {
 	status, path := strings.TrimSuffix(q.Status, "xx"), "/"+strings.TrimPrefix(q.Path, "/")
-	matches := func(r *invoke.Record) bool {
+	matches := func(r *wire.Record) bool {
 		named := cmp.Or(q.App, r.App) == r.App && cmp.Or(q.Function, r.Function) == r.Function
 		if !named || r.Start.Before(q.Since) {
 			return false
@@ -93,7 +92,7 @@ func (in *Inspector) ownRequests(q wire.RequestQuery) (all []wire.Request) {
 	for _, r := range in.cfg.Records.Latest(q.Limit, matches) {
 		all = append(all, wire.Request{
 			RequestID: r.RequestID, App: r.App, Function: r.Function, Version: r.Version, Start: r.Start.UTC(),
-			Outcome: r.Outcome, Method: r.Method, Path: r.Path, Status: r.Status, Took: wire.Duration(r.Took),
+			Outcome: r.Outcome, Method: r.Method, Path: r.Path, Status: r.Status, Took: r.Took,
 		})
 	}
 	return all

@@ -77,7 +77,7 @@ type Inspector struct {
 	traffic  *query.Query[trafficRequest, traffic]
 	usage    *query.Query[string, []usage.Row]
 	history  *query.Query[wire.HistoryQuery, history.Part]
-	record   *query.Query[recordRequest, *invoke.Record]
+	record   *query.Query[recordRequest, *wire.Record]
 	requests *query.Query[wire.RequestQuery, []wire.Request]
 	access   *query.Query[state.FunctionKey, access.Record]
 	outliers *query.Query[struct{}, []scheduler.Outlier]

@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/capacity"
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/scheduler"
@@ -220,8 +221,8 @@ func (r *run) noNodeError(last error) error {
 // history is preallocated space for the record of a call with one attempt, the common
 // case.
 type history struct {
-	attempts [1]AttemptRecord
-	steps    [4]plugins.Step
+	attempts [1]wire.AttemptRecord
+	steps    [4]wire.Step
 }
 
 // send makes one attempt and records it.
@@ -246,8 +247,8 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 	}
 	took := time.Since(begun)
 	out := scheduler.Outcome{Load: load, Refused: errors.Is(err, plugins.ErrNotStarted), Health: r.health(ctx, resp, err)}
-	rec := AttemptRecord{Node: d.Node, Reason: d.Reason.String(), Took: took}
 	h := new(history)
+	rec := wire.AttemptRecord{Node: string(d.Node), Reason: d.Reason.String(), Took: wire.Duration(took), Steps: h.steps[:0]}
 	if err != nil {
 		rec.Error, rec.Started, rec.TimedOut = err.Error(), !out.Refused, errors.Is(err, plugins.ErrTimeout)
 	} else {
@@ -265,8 +266,10 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 		if !d.Local {
 			resp.AddStep(plugins.StepHop, hop)
 		}
-		// Copy the steps, because the record outlives the result.
-		rec.Cold, rec.Steps = resp.Cold, append(h.steps[:0], resp.Steps...)
+		rec.Cold = resp.Cold
+		for _, s := range resp.Steps {
+			rec.Steps = append(rec.Steps, wire.Step{Name: s.Name, Took: wire.Duration(s.Took)})
+		}
 	}
 	if placed {
 		p.cfg.Placer.Done(d, out, begun.Add(took))

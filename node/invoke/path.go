@@ -22,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/telemetry/otlp"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -34,7 +35,7 @@ import (
 const maxWait = 60 * time.Second
 
 // slowCall is the duration from which a call is notable.
-const slowCall = time.Second
+const slowCall = wire.Duration(time.Second)
 
 // A node refuses up to refusalRate calls per second immediately, in bursts of up to
 // refusalBurst. It delays further refusals.
@@ -81,7 +82,7 @@ type Config struct {
 	// Records receives a record of each invocation that entered here.
 	Records *Records
 	// Notable also receives the records of failed and slow calls. It must not block.
-	Notable func(r Record, failed bool)
+	Notable func(r wire.Record, failed bool)
 	// Logs returns the last lines of a call that ran on this node.
 	Logs  func(key state.FunctionKey, requestID string) []byte
 	Clock clock.Clock
@@ -170,7 +171,7 @@ func (p *Path) Deliver(ctx context.Context, call *plugins.Call, avoid string) (r
 	r := &run{path: p, call: *call, start: time.Now(), avoid: state.NodeID(avoid)}
 	resp, err = p.run(ctx, r)
 	if n := len(r.attempts); n > 0 {
-		node = string(r.attempts[n-1].Node)
+		node = r.attempts[n-1].Node
 	}
 	return resp, node, err
 }
@@ -191,7 +192,7 @@ func (p *Path) run(ctx context.Context, r *run) (*plugins.Result, error) {
 	r.endSpan(&rec, resp, err)
 	if r.target != nil {
 		failed := rec.Outcome != "ok" && !errors.Is(err, plugins.ErrCanceled)
-		r.target.counts.entered(r, resp, failed, rec.Took)
+		r.target.counts.entered(r, resp, failed, time.Duration(rec.Took))
 		if (failed || rec.Took >= slowCall) && p.cfg.Notable != nil {
 			p.cfg.Notable(rec, failed)
 		}
@@ -226,7 +227,7 @@ type run struct {
 	target   *target
 	key      uint64   // hash of the request's key, 0 for none
 	session  *session // nil unless a web app has affinity
-	attempts []AttemptRecord
+	attempts []wire.AttemptRecord
 	span     *otlp.Span // nil unless the call is traced
 	// avoid is the node on which an event last failed. saturated means that a node has
 	// refused the event because enough calls are waiting there.
@@ -397,12 +398,16 @@ func (r *run) callerError(ctx context.Context, err error) error {
 }
 
 // record builds the invocation's record for `covey invocation show`.
-func (r *run) record(resp *plugins.Result, err error) Record {
+func (r *run) record(resp *plugins.Result, err error) wire.Record {
 	took := time.Since(r.start)
-	rec := Record{
-		RequestID: r.call.RequestID, App: r.call.App, Function: r.call.Function, Caller: r.call.Caller, Queue: r.call.Queue, Earlier: r.call.Earlier,
-		Entry: r.path.cfg.Self, Start: r.path.cfg.Clock.Now().Add(-took), Took: took,
+	rec := wire.Record{
+		RequestID: r.call.RequestID, App: r.call.App, Function: r.call.Function, Caller: r.call.Caller,
+		Queue: r.call.Queue, EarlierAttempts: r.call.Earlier,
+		Entry: string(r.path.cfg.Self), Start: r.path.cfg.Clock.Now().Add(-took), Took: wire.Duration(took),
 		BytesIn: int64(len(r.call.Body)) + r.call.Upload.Count(), Keyed: r.call.Key != "", Attempts: r.attempts, Outcome: "ok",
+	}
+	if r.attempts == nil {
+		rec.Attempts = []wire.AttemptRecord{} // the API promises a list
 	}
 	if r.target != nil {
 		rec.Version = uint64(r.target.version.Key.Number)
@@ -426,7 +431,11 @@ func (r *run) record(resp *plugins.Result, err error) Record {
 		rec.Outcome, rec.Error = OutcomeStatus, fmt.Sprintf("%s %s returned %d %s", rec.Method, rec.Path, rec.Status, http.StatusText(rec.Status))
 	}
 	if resp != nil {
-		rec.BytesOut, rec.Usage = int64(len(resp.Body)), resp.Usage
+		rec.BytesOut = int64(len(resp.Body))
+		rec.Usage = wire.Usage{
+			Billed: wire.Duration(resp.Usage.Billed), Init: wire.Duration(resp.Usage.Init), CPU: wire.Duration(resp.Usage.CPU),
+			MemoryLimit: resp.Usage.MemoryLimit, MemoryPeak: resp.Usage.MemoryPeak,
+		}
 	}
 	return rec
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/scheduler"
@@ -277,7 +278,7 @@ func TestCallWaitsHereWhenNoNodeHasMemory(t *testing.T) {
 	}
 	rec, _ := w.path.cfg.Records.Find("r")
 	last := rec.Attempts[len(rec.Attempts)-1]
-	if last.Reason != "wait" || last.Node != self || len(rec.Attempts) < 2 {
+	if last.Reason != "wait" || last.Node != string(self) || len(rec.Attempts) < 2 {
 		t.Errorf("attempts %+v: want the others asked before this node waits", rec.Attempts)
 	}
 	w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, executor.ErrNoCapacity }
@@ -332,7 +333,7 @@ func TestAttemptsGoOnFromEarlierOnes(t *testing.T) {
 	if err != nil || resp.Attempts != 1 || w.asked[0] != "node-a/5" {
 		t.Fatalf("got %v after asking %v, want the function to see its fifth attempt", err, w.asked)
 	}
-	if rec, _ := w.path.cfg.Records.Find("r"); rec.Queue != "queue/default/q" || rec.Earlier != 4 {
+	if rec, _ := w.path.cfg.Records.Find("r"); rec.Queue != "queue/default/q" || rec.EarlierAttempts != 4 {
 		t.Errorf("record %+v", rec)
 	}
 }
@@ -521,7 +522,7 @@ func TestRecordsForgetTheOldest(t *testing.T) {
 	t.Parallel()
 	rs := NewRecords(2)
 	for _, id := range []string{"a", "b", "b", "c"} {
-		rs.Add(Record{RequestID: id})
+		rs.Add(wire.Record{RequestID: id})
 	}
 	for id, want := range map[string]bool{"a": false, "b": true, "c": true} {
 		if _, ok := rs.Find(id); ok != want {

@@ -4,22 +4,26 @@ import (
 	"cmp"
 	"errors"
 	"strconv"
+	"time"
 
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/telemetry/otlp"
 	"github.com/covey-dev/covey/plugins"
 )
 
 // endSpan finishes the invocation's span, if it has one.
-func (r *run) endSpan(rec *Record, resp *plugins.Result, err error) {
+func (r *run) endSpan(rec *wire.Record, resp *plugins.Result, err error) {
 	if r.span == nil {
 		return
 	}
-	o := otlp.Outcome{Took: rec.Took, Attempts: len(rec.Attempts), Error: rec.Error}
+	o := otlp.Outcome{Took: time.Duration(rec.Took), Attempts: len(rec.Attempts), Error: rec.Error}
 	if o.Attempts > 0 {
 		last := rec.Attempts[o.Attempts-1]
-		o.Node, o.Cold, o.Steps = string(last.Node), last.Cold, last.Steps
-		if last.Started { // a failed attempt has no steps, but the function's spans need their parent
-			o.Steps = []plugins.Step{{Name: plugins.StepPlace, Took: rec.Took - last.Took}, {Name: plugins.StepRun, Took: last.Took}}
+		o.Node, o.Cold = last.Node, last.Cold
+		if resp != nil {
+			o.Steps = resp.Steps
+		} else if took := time.Duration(last.Took); last.Started { // a failed attempt has no steps, but the function's spans need their parent
+			o.Steps = []plugins.Step{{Name: plugins.StepPlace, Took: o.Took - took}, {Name: plugins.StepRun, Took: took}}
 		}
 	}
 	switch _, busy := errors.AsType[*plugins.BusyError](err); {

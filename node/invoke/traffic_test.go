@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/capacity"
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -167,7 +168,7 @@ func TestTrafficForgetsWhatIsDeleted(t *testing.T) {
 
 // TestCountingAllocatesNothing is not parallel: it measures the whole process.
 func TestCountingAllocatesNothing(t *testing.T) {
-	r := &run{path: &Path{cfg: Config{Self: self}}, attempts: make([]AttemptRecord, 2)}
+	r := &run{path: &Path{cfg: Config{Self: self}}, attempts: make([]wire.AttemptRecord, 2)}
 	resp := &plugins.Result{Node: "node-b", Cold: true}
 	var c counters
 	if n := testing.AllocsPerRun(100, func() {

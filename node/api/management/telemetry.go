@@ -21,7 +21,6 @@ import (
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/node/telemetry/access"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -33,7 +32,7 @@ type Activity interface {
 	History(ctx context.Context, query wire.HistoryQuery) wire.History
 	Requests(ctx context.Context, query wire.RequestQuery) wire.Requests
 	Top(ctx context.Context, query wire.TopQuery) iter.Seq[wire.Top]
-	Explain(ctx context.Context, app, requestID string) (*invoke.Record, error)
+	Explain(ctx context.Context, app, requestID string) (*wire.Record, error)
 	Access(ctx context.Context, function state.FunctionKey) map[state.NodeID]access.Record
 }
 
@@ -214,31 +213,7 @@ func (s *Telemetry) explain(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	return c.Reply(http.StatusOK, recordView(record))
-}
-
-func recordView(r *invoke.Record) wire.Record {
-	out := wire.Record{
-		RequestID: r.RequestID, App: r.App, Function: r.Function, Version: r.Version, Caller: r.Caller,
-		Queue: r.Queue, EarlierAttempts: r.Earlier, Method: r.Method, Path: r.Path, Status: r.Status, Keyed: r.Keyed,
-		Entry: string(r.Entry), Start: r.Start, Took: wire.Duration(r.Took), Outcome: r.Outcome, Error: r.Error,
-		BytesIn: r.BytesIn, BytesOut: r.BytesOut, Attempts: []wire.AttemptRecord{},
-		Usage: wire.Usage{
-			Billed: wire.Duration(r.Usage.Billed), Init: wire.Duration(r.Usage.Init), CPU: wire.Duration(r.Usage.CPU),
-			MemoryLimit: r.Usage.MemoryLimit, MemoryPeak: r.Usage.MemoryPeak,
-		},
-	}
-	for _, a := range r.Attempts {
-		steps := make([]wire.Step, len(a.Steps))
-		for i, s := range a.Steps {
-			steps[i] = wire.Step{Name: s.Name, Took: wire.Duration(s.Took)}
-		}
-		out.Attempts = append(out.Attempts, wire.AttemptRecord{
-			Node: string(a.Node), Reason: a.Reason, Cold: a.Cold, Steps: steps, Took: wire.Duration(a.Took),
-			Error: a.Error, Started: a.Started, TimedOut: a.TimedOut,
-		})
-	}
-	return out
+	return c.Reply(http.StatusOK, record)
 }
 
 // lineWriter writes NDJSON with keep-alive lines. It is safe for concurrent use.

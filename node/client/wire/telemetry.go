@@ -99,7 +99,7 @@ type Record struct {
 	Method string `json:"method,omitempty"`
 	Path   string `json:"path,omitempty"`
 	Status int    `json:"status,omitempty"`
-	// Keyed is set if the call had a key.
+	// Keyed is set if the call had a key. The key is not stored, because it may contain personal data.
 	Keyed    bool            `json:"keyed,omitempty"`
 	Entry    string          `json:"entry_node"`
 	Start    time.Time       `json:"start"`

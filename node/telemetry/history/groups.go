@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 )
 
@@ -25,7 +26,7 @@ const (
 type Group struct {
 	// Shape is the error without its numbers and IDs. It is empty for slow calls.
 	Shape  string
-	Latest invoke.Record
+	Latest wire.Record
 	// Counts has the calls of each minute, in order.
 	Counts []Count
 }
@@ -73,8 +74,8 @@ func clip(text string) string {
 }
 
 // Observe implements [invoke.Config.Notable].
-func (h *History) Observe(r invoke.Record, failed bool) {
-	g := &Group{Latest: r, Counts: []Count{{uint32(r.Start.Add(r.Took).Unix() / 60), 1}}}
+func (h *History) Observe(r wire.Record, failed bool) {
+	g := &Group{Latest: r, Counts: []Count{{uint32(r.Start.Add(time.Duration(r.Took)).Unix() / 60), 1}}}
 	if r.Outcome == invoke.OutcomeStatus {
 		g.Shape = "!" + strconv.Itoa(r.Status) // visitors choose the paths
 	} else if failed {
@@ -160,7 +161,7 @@ func (gs *groups) load(from *gob.Decoder) error {
 }
 
 // Find returns a kept call of an app, or of any if app is empty.
-func (h *History) Find(app, requestID string) (invoke.Record, bool) {
+func (h *History) Find(app, requestID string) (wire.Record, bool) {
 	h.groups.mu.Lock()
 	defer h.groups.mu.Unlock()
 	for _, g := range h.groups.all {
@@ -168,5 +169,5 @@ func (h *History) Find(app, requestID string) (invoke.Record, bool) {
 			return g.Latest, true
 		}
 	}
-	return invoke.Record{}, false
+	return wire.Record{}, false
 }

@@ -52,7 +52,7 @@ func (n *node) nextMinute(t testing.TB) {
 }
 
 func (n *node) fail(function, id, text string) {
-	n.Observe(invoke.Record{App: "shop", Function: function, Version: 1, RequestID: id, Error: text, Start: n.now}, true)
+	n.Observe(wire.Record{App: "shop", Function: function, Version: 1, RequestID: id, Error: text, Start: n.now}, true)
 }
 
 func report(step time.Duration, nodes ...*node) (lines []string) {

@@ -147,7 +147,7 @@ func Merge(parts []Part) wire.History {
 				sum.Calls += uint64(c.Calls)
 			}
 			if r.Start.After(sum.Last) {
-				sum.Last, sum.RequestID, sum.Error, sum.Took = r.Start.UTC(), r.RequestID, r.Error, wire.Duration(r.Took)
+				sum.Last, sum.RequestID, sum.Error, sum.Took = r.Start.UTC(), r.RequestID, r.Error, r.Took
 			}
 		}
 	}
