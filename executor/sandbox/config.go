@@ -3,6 +3,8 @@ package sandbox
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/rs/zerolog"
 
@@ -92,27 +94,32 @@ const (
 	LevelFull
 )
 
+// LevelNames returns the names of the levels, weakest first.
+func LevelNames() []string { return []string{"none", "hidden", "isolated", "full"} }
+
 // String returns the name that ParseLevel accepts.
 func (l Level) String() string {
-	switch l {
-	case LevelNone:
-		return "none"
-	case LevelHidden:
-		return "hidden"
-	case LevelIsolated:
-		return "isolated"
-	case LevelFull:
-		return "full"
+	if l < LevelNone || l > LevelFull {
+		return fmt.Sprintf("level(%d)", int(l))
 	}
-	return fmt.Sprintf("level(%d)", int(l))
+	return LevelNames()[l]
 }
 
 // ParseLevel is the inverse of String.
 func ParseLevel(name string) (Level, error) {
-	for l := LevelNone; l <= LevelFull; l++ {
-		if l.String() == name {
-			return l, nil
-		}
+	if i := slices.Index(LevelNames(), name); i >= 0 {
+		return Level(i), nil
 	}
-	return LevelNone, fmt.Errorf("unknown sandbox level %q (none, hidden, isolated, full)", name)
+	return LevelNone, fmt.Errorf("unknown sandbox level %q (%s)", name, strings.Join(LevelNames(), ", "))
+}
+
+// Description holds what New has detected. It never changes.
+type Description struct {
+	Level Level
+	// Warnings explain missing features and their consequences to an operator.
+	Warnings []string
+	// Lacks sums up the Warnings in a few words.
+	Lacks string
+	// Remedy is the next step towards the full sandbox. It is empty without Warnings.
+	Remedy string
 }

@@ -75,7 +75,7 @@ func (p *plan) addLayer() {
 // the jail's user, who could not change them otherwise.
 func (s *Sandbox) openMount(b *jail, m Mount, attrs uint64) (*os.File, error) {
 	tree, err := openTree(m.Source, attrs)
-	if err != nil || !m.Writable || !s.mode.uids {
+	if err != nil || !m.Writable {
 		return tree, err
 	}
 	users := b.owners.Swap(nil)
@@ -97,7 +97,7 @@ func (s *Sandbox) openMount(b *jail, m Mount, attrs uint64) (*os.File, error) {
 // PrepareWritable does ahead of time the part of a Writable mount that needs a fork. It is optional,
 // and leaves it to [Process.Mount] to report a failure.
 func (p *Process) PrepareWritable() {
-	if s := p.sandbox; s.mode.uids && s.mode.template {
+	if s := p.sandbox; s.mode.template {
 		users, _ := s.newOwnerMap(p.jail.slot)
 		p.mu.Lock()
 		if !p.reaped { // otherwise release may have run already

@@ -28,7 +28,7 @@ type mode struct {
 	// hostNetwork leaves out the network namespace, where the kernel cannot connect one.
 	hostNetwork bool
 	// template copies a prepared mount namespace instead of building the root on every
-	// start.
+	// start, as a user namespace must.
 	template bool
 	// landlock restricts paths where there is no mount namespace.
 	landlock bool
@@ -36,21 +36,19 @@ type mode struct {
 	seccomp bool
 }
 
-// modesFor lists the modes to try, strongest first. The last has no requirements.
+// modesFor lists the modes to try, strongest first: one with namespaces, one for machines that deny
+// them, and one without requirements. See docs/adr/0079-sandbox-modes.md.
 func modesFor(euid int) []mode {
 	if euid == 0 {
 		return []mode{
-			{name: "root with namespaces from a template", uids: true, namespaces: true, template: true, seccomp: true},
-			{name: "root with namespaces", uids: true, namespaces: true, seccomp: true},
-			{name: "root without namespaces", uids: true, landlock: true, seccomp: true},
-			{name: "root without landlock", uids: true, seccomp: true},
+			{name: "root with namespaces", uids: true, namespaces: true, template: true, seccomp: true},
+			{name: "root without namespaces", uids: true, landlock: landlockABI() > 0, seccomp: true},
 			{name: "process group"},
 		}
 	}
 	return []mode{
 		{name: "user namespace", userns: true, namespaces: true, seccomp: true},
 		{name: "landlock", landlock: true, seccomp: true},
-		{name: "system call filter", seccomp: true},
 		{name: "process group"},
 	}
 }
@@ -61,10 +59,10 @@ func (m mode) ownNetwork() bool { return m.namespaces && !m.hostNetwork }
 // level returns the mode's level, given whether network isolation and memory limits are
 // available.
 func (m mode) level(network, memory bool) Level {
-	switch {
-	case m.namespaces && m.seccomp && network && memory:
+	switch isolated := m.namespaces && m.seccomp; {
+	case isolated && network && memory:
 		return LevelFull
-	case m.namespaces && m.seccomp:
+	case isolated:
 		return LevelIsolated
 	case m.uids || m.landlock:
 		return LevelHidden
@@ -85,51 +83,15 @@ func (m mode) limitsProcesses() bool {
 	return major > 5 || major == 5 && minor >= 14
 }
 
-// features lists the mode's mechanisms for Describe.
-func (m mode) features() []Feature {
-	euid := "needs root"
-	if os.Geteuid() == 0 {
-		euid = ""
-	}
-	return []Feature{
-		{Name: "user id per instance", OK: m.uids, Detail: euid},
-		{Name: "user namespace", OK: m.userns},
-		{Name: "pid, mount, ipc and uts namespaces", OK: m.namespaces},
-		{Name: "landlock", OK: m.landlock},
-		{Name: "system call filter", OK: m.seccomp},
-	}
-}
-
-// Feature describes the availability of one isolation mechanism.
-type Feature struct {
-	Name string
-	OK   bool
-	// Detail gives the variant, or the reason that the feature is unavailable.
-	Detail string
-}
-
-// Description holds the features that New detected. It never changes.
-type Description struct {
-	Level    Level
-	Features []Feature
-	// Warnings explain missing features and their consequences to an operator.
-	Warnings []string
-	// Lacks sums up the Warnings in a few words.
-	Lacks string
-	// Remedy is the next step towards the full sandbox. It is empty without Warnings.
-	Remedy string
-}
-
 // Level returns the level of every instance on this machine.
 func (s *Sandbox) Level() Level { return s.description.Level }
 
 // limitsMemory reports whether the kernel enforces Spec.Memory. If not, pollMemory does.
 func (s *Sandbox) limitsMemory() bool { return s.tree.version != 0 }
 
-// Describe returns a copy of the detected features.
+// Describe returns a copy of what New has detected.
 func (s *Sandbox) Describe() Description {
 	d := s.description
-	d.Features = slices.Clone(d.Features)
 	d.Warnings = slices.Clone(d.Warnings)
 	return d
 }
@@ -145,9 +107,6 @@ func (s *Sandbox) describe(failed []error) {
 	d := &s.description
 	d.Level = s.mode.level(network, memory)
 	d.Lacks = s.lacks()
-	d.Features = append(s.mode.features(),
-		Feature{Name: "network namespace", OK: network},
-		Feature{Name: "memory limit by cgroup", OK: memory, Detail: s.tree.detail()})
 	for _, err := range failed {
 		s.warn("not available: %v", err)
 	}
@@ -223,12 +182,4 @@ func userNamespaceRemedy(sysctls fs.FS) string {
 		}
 	}
 	return "run covey as root (in a container, with --privileged), or allow user namespaces in its AppArmor or seccomp profile"
-}
-
-// detail returns the cgroup version in use.
-func (t cgroupTree) detail() string {
-	if t.version == 0 {
-		return ""
-	}
-	return fmt.Sprintf("version %d", t.version)
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -58,7 +59,7 @@ func TestLevelNeedsEverythingItPromises(t *testing.T) {
 func TestModesDescribeThemselves(t *testing.T) {
 	forEachMode(t, anything, func(t *testing.T, s *Sandbox) {
 		d := s.Describe()
-		if d.Level != s.Level() || len(d.Features) != 7 {
+		if d.Level != s.Level() {
 			t.Errorf("%+v", d)
 		}
 		if d.Level < LevelFull && len(d.Warnings) == 0 {
@@ -67,8 +68,8 @@ func TestModesDescribeThemselves(t *testing.T) {
 		if d.Level == LevelNone && !strings.Contains(strings.Join(d.Warnings, "\n"), "including its data directory") {
 			t.Errorf("warnings %q", d.Warnings)
 		}
-		d.Features[0].Name = "changed"
-		if s.Describe().Features[0].Name == "changed" {
+		clear(d.Warnings)
+		if slices.Contains(s.Describe().Warnings, "") {
 			t.Error("the description can be changed from outside")
 		}
 	})

@@ -38,19 +38,13 @@ func (p *plan) attach() error {
 		s.moveMount("mount "+v.path, p.own(tree), v.path)
 	}
 	for _, m := range p.spec.Mounts {
-		if err := p.attachMount("", m); err != nil {
+		tree, err := p.openMount(m)
+		if err != nil {
 			return err
 		}
+		s.moveMount("mount "+m.Target, p.own(tree), m.Target)
 	}
 	return p.mountCgroups("")
-}
-
-func (p *plan) attachMount(root string, m Mount) error {
-	tree, err := p.openMount(m)
-	if err == nil {
-		p.script.moveMount("mount "+m.Target, p.own(tree), root+m.Target)
-	}
-	return err
 }
 
 // bindMount is a host path mounted at the same path in the instance.
@@ -73,7 +67,7 @@ func (p *plan) bindMounts() []bindMount {
 	return all
 }
 
-// buildRoot builds the root from scratch in the instance's mount namespace.
+// buildRoot builds the root from scratch, for an instance with a user namespace.
 func (p *plan) buildRoot() error {
 	s := p.script
 	layout := *p.layout
@@ -102,16 +96,12 @@ func (p *plan) buildRoot() error {
 		s.bind(v.path, p.root+v.path, v.attrs)
 	}
 	for _, m := range p.spec.Mounts {
-		if !m.Writable || !p.mode.uids {
-			s.bind(m.Source, p.root+m.Target, readOnly)
-		} else if err := p.attachMount(p.root, m); err != nil {
-			return err
-		}
+		s.bind(m.Source, p.root+m.Target, readOnly)
 	}
 	if err := p.mountCgroups(p.root); err != nil {
 		return err
 	}
-	if p.spec.Image != nil && !p.mode.uids { // otherwise see mapLayers
+	if p.spec.Image != nil {
 		s.bind(p.spec.Image.Dir, p.root+layersDir, unix.MOUNT_ATTR_RDONLY)
 	}
 	s.pivot(p.root)
@@ -126,7 +116,7 @@ func (p *plan) mountTmp(root string) {
 	s.mountTmpfs(root+"/tmp", "mode=1777,size="+strconv.FormatInt(p.spec.TmpSize, 10))
 	s.sys("mount shared memory", unix.SYS_MOUNT, s.str(root+"/tmp"), s.str(root+sharedMemory), 0, unix.MS_BIND, 0)
 	if p.disk != nil {
-		p.mountScratch(root)
+		p.mountScratch()
 	}
 	var places rootLayout
 	paths := append(slices.Clone(p.spec.ReadPaths), p.spec.WritePaths...)

@@ -3,7 +3,6 @@
 package sandbox
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,7 +27,7 @@ func (p *Process) openScratch(size int64) (*os.File, error) {
 	if err != nil {
 		mkfs, err = exec.LookPath("mkfs.ext4")
 	}
-	if _, noLoop := os.Stat("/dev/loop-control"); !s.mode.uids || !s.mode.namespaces || cmp.Or(err, noLoop) != nil {
+	if _, noLoop := os.Stat("/dev/loop-control"); !s.mode.template || err != nil || noLoop != nil {
 		return nil, errors.New("scratch needs a node that runs as root and has loop devices and mkfs.ext4; without scratch, temporary files may be as large as memory")
 	}
 	var space unix.Statfs_t
@@ -38,7 +37,7 @@ func (p *Process) openScratch(size int64) (*os.File, error) {
 	p.scratch = size + size/32 + 4<<20 // for the file system's own tables
 	others := s.scratch.Add(p.scratch) - p.scratch
 	if room := (int64(space.Bavail)*space.Bsize - others) / 2; p.scratch > room {
-		return nil, fmt.Errorf("the node has room for %d MiB more of scratch disks, which may take half of its spare disk space; lower scratch or max", max(room, 0)>>20)
+		return nil, fmt.Errorf("the node has room for %d MiB more of scratch disks, which may take half of its spare disk space; lower scratch or maxInstances", max(room, 0)>>20)
 	}
 	file, err := os.OpenFile(s.cfg.DataDir, unix.O_TMPFILE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -117,11 +116,11 @@ func mountExt4(device string) (*os.File, error) {
 }
 
 // mountScratch adds the steps that put /tmp on the scratch disk, and provide overlayDir.
-func (p *plan) mountScratch(root string) {
-	s, disk := p.script, root+overlayDir
+func (p *plan) mountScratch() {
+	s, disk := p.script, overlayDir
 	s.mkdirs("", []string{disk})
 	s.moveMount("mount scratch disk", p.add(p.disk), disk)
 	s.mkdirs(disk, []string{"/tmp"})
 	s.sys("share /tmp", unix.SYS_FCHMODAT, atCWD, s.str(disk+"/tmp"), 0o1777)
-	s.sys("mount /tmp", unix.SYS_MOUNT, s.str(disk+"/tmp"), s.str(root+"/tmp"), 0, unix.MS_BIND, 0)
+	s.sys("mount /tmp", unix.SYS_MOUNT, s.str(disk+"/tmp"), s.str("/tmp"), 0, unix.MS_BIND, 0)
 }

@@ -174,7 +174,7 @@ func TestLocalScriptRunsInTheCaller(t *testing.T) {
 // The steps must run in the order documented in doc.go.
 func TestPrivilegesAreDroppedInOrder(t *testing.T) {
 	t.Parallel()
-	for _, m := range []mode{modesFor(0)[0], modesFor(0)[1], modesFor(nobody)[0], modesFor(0)[3]} {
+	for _, m := range []mode{modesFor(0)[0], modesFor(nobody)[0], {name: "root without namespaces", uids: true, seccomp: true}} {
 		layout := hostLayout("/run/covey", "/var/lib/covey", nil)
 		p := &plan{
 			mode: m, spec: &Spec{Instance: "x", Path: "/bin/true", NoFile: 10, Pids: 10}, dir: os.TempDir(), uid: 700000,

@@ -19,22 +19,6 @@ import (
 // Sandbox starts instances.
 type Sandbox struct{}
 
-// Feature describes the availability of one isolation mechanism.
-type Feature struct {
-	Name   string
-	OK     bool
-	Detail string
-}
-
-// Description holds the features that New detected.
-type Description struct {
-	Level    Level
-	Features []Feature
-	Warnings []string
-	Lacks    string
-	Remedy   string
-}
-
 // New returns ErrUnsupported.
 func New(Config) (*Sandbox, error) {
 	return nil, errors.Join(ErrUnsupported, errors.New(runtime.GOOS+"/"+runtime.GOARCH))

@@ -82,7 +82,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		{Name: "burst", Value: &rate.Burst, Min: 1, Help: "number of calls that the rate limit admits at once"},
 
 		{
-			Name: "minSandbox", Value: sandboxLevel(&c.MinSandbox), Default: "none", Choices: []string{"none", "hidden", "isolated", "full"},
+			Name: "minSandbox", Value: sandboxLevel(&c.MinSandbox), Default: "none", Choices: sandbox.LevelNames(),
 			Help: "minimum sandbox level of a node that runs the function",
 		},
 		{
