@@ -2,8 +2,6 @@ package executor
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -19,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
@@ -113,30 +112,16 @@ func DefaultConfig() Config {
 
 // Validate returns all configuration errors, joined.
 func (c *Config) Validate() error {
-	var errs []error
-	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
-	if !filepath.IsAbs(c.DataDir) {
-		bad("DataDir %q is not an absolute path", c.DataDir)
-	}
-	if c.Node == "" {
-		bad("Node is empty")
-	}
-	if c.Sandbox == nil {
-		bad("Sandbox is nil")
-	}
-	if c.Code == nil {
-		bad("Code is nil")
-	}
-	if c.Memory <= 0 || c.CPUs <= 0 || c.StartTimeout <= 0 || c.MaxBody <= 0 {
-		bad("Memory, CPUs, StartTimeout and MaxBody must be above 0")
-	}
-	if c.LogBytes < logs.MinBytes {
-		bad("LogBytes is %d, want at least %d", c.LogBytes, int64(logs.MinBytes))
-	}
-	if c.Registerer == nil || c.Clock == nil {
-		bad("Registerer and Clock must be set")
-	}
-	return errors.Join(errs...)
+	var errs errdefs.Problems
+	errs.Check(filepath.IsAbs(c.DataDir), "DataDir %q is not an absolute path", c.DataDir)
+	errs.Check(c.Node != "", "Node is empty")
+	errs.Check(c.Sandbox != nil, "Sandbox is nil")
+	errs.Check(c.Code != nil, "Code is nil")
+	errs.Check(c.Memory > 0 && c.CPUs > 0, "Memory and CPUs must be above 0")
+	errs.Check(c.StartTimeout > 0 && c.MaxBody > 0, "StartTimeout and MaxBody must be above 0")
+	errs.Check(c.LogBytes >= logs.MinBytes, "LogBytes is %d, want at least %d", c.LogBytes, int64(logs.MinBytes))
+	errs.Check(c.Registerer != nil && c.Clock != nil, "Registerer and Clock must be set")
+	return errs.Err()
 }
 
 // Key identifies a version of a function.
@@ -238,19 +223,11 @@ type Spec struct {
 
 // Validate returns all errors in the spec, joined.
 func (s *Spec) Validate() error {
-	var errs []error
-	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
-	if s.App == "" || s.Function == "" || s.Version == 0 {
-		bad("incomplete key %s", s.Key)
-	}
-	if s.Memory <= 0 {
-		bad("Memory is %d, want bytes above 0", s.Memory)
-	}
-	if s.Timeout <= 0 || s.IdleTTL < 0 {
-		bad("Timeout %v must be above 0, and IdleTTL %v must not be negative", s.Timeout, s.IdleTTL)
-	}
-	if s.StartTimeout < 0 || s.Concurrency < 0 || s.Queue < 0 || s.Max < 0 || s.Min < 0 {
-		bad("StartTimeout, Concurrency, Queue, Max and Min must not be negative")
-	}
-	return errors.Join(errs...)
+	var errs errdefs.Problems
+	errs.Check(s.App != "" && s.Function != "" && s.Version != 0, "incomplete key %s", s.Key)
+	errs.Check(s.Memory > 0, "Memory is %d, want bytes above 0", s.Memory)
+	errs.Check(s.Timeout > 0, "Timeout %v must be above 0", s.Timeout)
+	errs.Check(s.IdleTTL >= 0 && s.StartTimeout >= 0, "IdleTTL and StartTimeout must not be negative")
+	errs.Check(min(s.Concurrency, s.Queue, s.Max, s.Min) >= 0, "Concurrency, Queue, Max and Min must not be negative")
+	return errs.Err()
 }

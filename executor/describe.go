@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -16,13 +17,10 @@ type InstanceInfo struct {
 	State State
 	// Pid is the process id, 0 while starting.
 	Pid int
-	// Asked is when the instance was requested, and LastUsed when its last call
-	// finished.
-	Asked, LastUsed time.Time
+	// LastUsed is when its last call finished.
+	LastUsed time.Time
 	// InFlight is the number of running calls.
 	InFlight int
-	// MemoryLimit and MemoryPeak are in bytes.
-	MemoryLimit, MemoryPeak int64
 }
 
 // Instances lists all instances, sorted by version and id.
@@ -32,10 +30,7 @@ func (e *Executor) Instances() []InstanceInfo {
 		out = p.describe(out)
 	}
 	slices.SortFunc(out, func(a, b InstanceInfo) int {
-		if c := byKey(a.Key, b.Key); c != 0 {
-			return c
-		}
-		return strings.Compare(a.ID, b.ID)
+		return cmp.Or(byKey(a.Key, b.Key), strings.Compare(a.ID, b.ID))
 	})
 	return out
 }
@@ -45,10 +40,7 @@ func (p *pool) describe(out []InstanceInfo) []InstanceInfo {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for in := range p.all {
-		info := InstanceInfo{
-			ID: in.id, Key: p.key, State: in.state, Asked: in.requestedAt, LastUsed: in.lastUsed,
-			InFlight: in.busy, MemoryLimit: in.spec.Memory, MemoryPeak: in.peak.Load(),
-		}
+		info := InstanceInfo{ID: in.id, Key: p.key, State: in.state, LastUsed: in.lastUsed, InFlight: in.busy}
 		if in.state == StateReady || in.state == StateDraining {
 			info.Pid = in.process.Pid()
 		}

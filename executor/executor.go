@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/wake"
@@ -412,7 +413,7 @@ func (e *Executor) Drain(ctx context.Context) error {
 		phase(e.phase.Load()) != phaseDraining {
 		return nil
 	}
-	err := poll(ctx, drainPoll, func() bool {
+	err := poll(ctx, func() bool {
 		idle := true
 		for _, p := range *e.pools.Load() {
 			if l := p.load(); l.InFlight+l.Queued > 0 {
@@ -432,7 +433,7 @@ func (e *Executor) Drain(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("drain executor: %w", err)
 	}
-	if err := poll(ctx, drainPoll, gone); err != nil {
+	if err := poll(ctx, gone); err != nil {
 		return fmt.Errorf("stop instances: %w", err)
 	}
 	return nil
@@ -443,14 +444,10 @@ func (e *Executor) Drain(ctx context.Context) error {
 const drainPoll = 5 * time.Millisecond
 
 // poll waits until done returns true or ctx is done.
-func poll(ctx context.Context, every time.Duration, done func() bool) error {
-	tick := time.NewTicker(every)
-	defer tick.Stop()
+func poll(ctx context.Context, done func() bool) error {
 	for !done() {
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, drainPoll) {
 			return ctx.Err()
-		case <-tick.C:
 		}
 	}
 	return nil

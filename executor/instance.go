@@ -266,28 +266,24 @@ func (in *instance) finish(how when, why string) {
 		grace = cmp.Or(in.spec.StopTimeout, drainGrace)
 	}
 	if grace > 0 {
-		timer := time.NewTimer(grace)
 		select {
 		case <-in.process.Done():
-		case <-timer.C:
+		case <-time.After(grace):
 			if why == "" {
 				why = reasonDisconnected
 			}
 		case <-in.hurry:
 		case <-in.p.e.ctx.Done():
 		}
-		timer.Stop()
 	}
 	// Kill even after a clean exit, in case the process left children. Kill waits until
 	// they are all gone.
 	in.plane.Kill()
 	// Let the data plane read to EOF, so that it can determine which calls had started.
-	timer := time.NewTimer(exitGrace)
 	select {
 	case <-in.plane.Done():
-	case <-timer.C:
+	case <-time.After(exitGrace):
 	}
-	timer.Stop()
 	if in.close != nil {
 		in.close()
 	}

@@ -210,12 +210,10 @@ func (e *Executor) count(p *pool, u *plugins.Usage, took time.Duration, err erro
 		p.m.timedOut.Inc()
 	case errors.Is(err, context.Canceled):
 		p.m.cancelled.Inc()
+	case errors.As(err, new(*plugins.FunctionError)):
+		p.m.failed.Inc()
 	default:
-		if _, ok := errors.AsType[*plugins.FunctionError](err); ok {
-			p.m.failed.Inc()
-		} else {
-			p.m.lost.Inc()
-		}
+		p.m.lost.Inc()
 	}
 	if u.Cold {
 		p.m.cold.Inc()

@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -353,7 +354,7 @@ func (p *pool) countRefusedLocked(n int, cause error) {
 // refuseLocked refuses the newest waiters until at most keep remain.
 func (p *pool) refuseLocked(keep int, cause error) (refused int) {
 	for ; p.queue.n > keep; refused++ {
-		p.queue.popNewest().ch <- grant{err: cause}
+		p.queue.refuse(p.queue.tail, cause)
 	}
 	return refused
 }
@@ -362,8 +363,8 @@ func (p *pool) refuseLocked(keep int, cause error) (refused int) {
 func (p *pool) refuseFailFastLocked(cause error) (refused int) {
 	for w := p.queue.head; w != nil; {
 		next := w.next
-		if !w.waitForMemory && p.queue.remove(w) {
-			w.ch <- grant{err: cause}
+		if !w.waitForMemory {
+			p.queue.refuse(w, cause)
 			refused++
 		}
 		w = next
@@ -465,8 +466,5 @@ func (p *pool) load() capacity.Load {
 
 // startTimeout returns the version's start timeout or the executor's default.
 func (p *pool) startTimeout(spec *Spec) time.Duration {
-	if spec.StartTimeout > 0 {
-		return spec.StartTimeout
-	}
-	return p.e.cfg.StartTimeout
+	return cmp.Or(spec.StartTimeout, p.e.cfg.StartTimeout)
 }

@@ -55,7 +55,7 @@ func (p *pool) shedLocked(now time.Time) {
 	q.passOver(now)
 	for q.n > q.policy.Limit() {
 		p.m.drops.Inc()
-		q.pop().ch <- grant{err: tooManyCalls(spec)}
+		q.refuse(q.head, tooManyCalls(spec))
 	}
 	awaited := 0 // calls that starting web servers will take, within their own time limit
 	if spec.Runtime == plugins.RuntimeHTTP {
@@ -63,7 +63,7 @@ func (p *pool) shedLocked(now time.Time) {
 	}
 	for p.queue.n > awaited && p.longestWaitLocked(now) > spec.queueWait() {
 		p.m.drops.Inc()
-		p.queue.pop().ch <- grant{err: overloaded(spec, "no instance became free within %v", spec.queueWait())}
+		q.refuse(q.head, overloaded(spec, "no instance became free within %v", spec.queueWait()))
 	}
 }
 
@@ -142,22 +142,10 @@ func (q *waitQueue) push(w *waiter) {
 	}
 }
 
-// pop removes and returns the oldest waiter, or nil.
-func (q *waitQueue) pop() *waiter {
-	w := q.head
-	if w != nil {
-		q.remove(w)
-	}
-	return w
-}
-
-// popNewest removes and returns the newest waiter, or nil.
-func (q *waitQueue) popNewest() *waiter {
-	w := q.tail
-	if w != nil {
-		q.remove(w)
-	}
-	return w
+// refuse removes a queued call, which gets err.
+func (q *waitQueue) refuse(w *waiter, err error) {
+	q.remove(w)
+	w.ch <- grant{err: err}
 }
 
 // remove unlinks w. It returns false if w was already dequeued, in which case its

@@ -3,6 +3,7 @@ package executor
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,8 +16,7 @@ import (
 type function struct{ app, name string }
 
 // functionLimiters holds the limiters for the concurrency limit. A limiter is created on
-// first use and never removed: it is small, and its count must outlive any call in
-// flight.
+// first use. ForgetDeleted removes it once its function and its calls are gone.
 type functionLimiters struct {
 	mu  sync.Mutex
 	all map[function]*functionLimiter // guarded by mu
@@ -42,11 +42,7 @@ func (ls *functionLimiters) of(e *Executor, key Key) *functionLimiter {
 func (ls *functionLimiters) list() []*functionLimiter {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	list := make([]*functionLimiter, 0, len(ls.all))
-	for _, g := range ls.all {
-		list = append(list, g)
-	}
-	return list
+	return slices.Collect(maps.Values(ls.all))
 }
 
 // functionLimiter limits a function's running calls to this node's share of its
@@ -119,9 +115,7 @@ func (l *functionLimiter) enter(ctx context.Context, spec *Spec, req *plugins.Ca
 func (l *functionLimiter) await(ctx context.Context, deadline time.Time, limit time.Duration, turn chan error) error {
 	var expired <-chan time.Time
 	if !deadline.IsZero() {
-		timer := time.NewTimer(time.Until(deadline))
-		defer timer.Stop()
-		expired = timer.C
+		expired = time.After(time.Until(deadline))
 	}
 	var err error
 	select {
@@ -152,7 +146,7 @@ func (l *functionLimiter) await(ctx context.Context, deadline time.Time, limit t
 }
 
 // confirm rechecks the share once an admitted call has a slot, because the share may
-// have expired during a cold start. g may be nil.
+// have expired during a cold start. l may be nil.
 func (l *functionLimiter) confirm() error {
 	if l == nil {
 		return nil
@@ -171,7 +165,7 @@ func (l *functionLimiter) confirm() error {
 	return err
 }
 
-// leave releases an admitted call. g may be nil.
+// leave releases an admitted call. l may be nil.
 func (l *functionLimiter) leave() {
 	if l == nil {
 		return

@@ -17,15 +17,13 @@ type startLimiter struct {
 
 	mu      sync.Mutex
 	running int                   // guarded by mu; slots in use
-	queued  int                   // guarded by mu; waiting starts
-	queues  []*startQueue         // guarded by mu; one per waiting version, in arrival order
+	queue   []waitingStart        // guarded by mu; in arrival order
 	shares  fairshare.Shares[Key] // guarded by mu; recent slot usage
 }
 
-// startQueue holds the waiting starts of one version.
-type startQueue struct {
+type waitingStart struct {
 	key     Key
-	waiters []chan struct{} // each is closed when granted a slot
+	granted chan struct{} // closed when it has a slot
 }
 
 // enter waits for a start slot. The caller must release it with leave.
@@ -33,26 +31,23 @@ func (sl *startLimiter) enter(ctx context.Context, key Key) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	now := time.Now()
+	w := waitingStart{key, make(chan struct{})}
 	sl.mu.Lock()
-	if sl.queued == 0 && sl.running < sl.limit {
-		sl.takeLocked(key, now)
-		sl.mu.Unlock()
-		return nil
-	}
-	turn := make(chan struct{})
-	sl.queueLocked(key, turn)
-	sl.serveLocked(now)
+	sl.queue = append(sl.queue, w)
+	sl.serveLocked(time.Now())
 	sl.mu.Unlock()
 	select {
-	case <-turn:
+	case <-w.granted:
 		return nil
 	case <-ctx.Done():
 	}
 	sl.mu.Lock()
-	left := sl.dequeueLocked(key, turn)
+	at := slices.Index(sl.queue, w)
+	if at >= 0 {
+		sl.queue = slices.Delete(sl.queue, at, at+1)
+	}
 	sl.mu.Unlock()
-	if !left {
+	if at < 0 {
 		sl.leave(key) // the grant raced with the cancellation
 	}
 	return ctx.Err()
@@ -79,57 +74,23 @@ func (sl *startLimiter) forget(now time.Time) {
 func (sl *startLimiter) waiting() int {
 	sl.mu.Lock()
 	defer sl.mu.Unlock()
-	return sl.queued
-}
-
-func (sl *startLimiter) takeLocked(key Key, now time.Time) {
-	sl.running++
-	sl.shares.Hold(key, 1, now)
-}
-
-func (sl *startLimiter) queueLocked(key Key, turn chan struct{}) {
-	sl.queued++
-	for _, l := range sl.queues {
-		if l.key == key {
-			l.waiters = append(l.waiters, turn)
-			return
-		}
-	}
-	sl.queues = append(sl.queues, &startQueue{key: key, waiters: []chan struct{}{turn}})
-}
-
-// dequeueLocked removes a waiter. It returns false if the waiter was already granted a
-// slot.
-func (sl *startLimiter) dequeueLocked(key Key, turn chan struct{}) bool {
-	for i, l := range sl.queues {
-		at := slices.Index(l.waiters, turn)
-		if l.key != key || at < 0 {
-			continue
-		}
-		l.waiters = slices.Delete(l.waiters, at, at+1)
-		if len(l.waiters) == 0 {
-			sl.queues = slices.Delete(sl.queues, i, i+1)
-		}
-		sl.queued--
-		return true
-	}
-	return false
+	return len(sl.queue)
 }
 
 // serveLocked grants the free slots.
 func (sl *startLimiter) serveLocked(now time.Time) {
-	for sl.queued > 0 && sl.running < sl.limit {
+	for len(sl.queue) > 0 && sl.running < sl.limit {
 		key, _ := sl.shares.Least(func(yield func(Key) bool) {
-			for _, l := range sl.queues {
-				if !yield(l.key) {
+			for _, w := range sl.queue {
+				if !yield(w.key) {
 					return
 				}
 			}
 		}, now)
-		at := slices.IndexFunc(sl.queues, func(l *startQueue) bool { return l.key == key })
-		turn := sl.queues[at].waiters[0]
-		sl.dequeueLocked(key, turn)
-		sl.takeLocked(key, now)
-		close(turn)
+		at := slices.IndexFunc(sl.queue, func(w waitingStart) bool { return w.key == key })
+		close(sl.queue[at].granted)
+		sl.queue = slices.Delete(sl.queue, at, at+1)
+		sl.running++
+		sl.shares.Hold(key, 1, now)
 	}
 }

@@ -69,8 +69,8 @@ func TestCancelledStartReleasesItsSlot(t *testing.T) {
 		cancel()
 		g.leave(key(0))
 		wg.Wait()
-		if g.running != 0 || g.queued != 0 || len(g.queues) != 0 {
-			t.Errorf("at rest %d run and %d wait in %d lines", g.running, g.queued, len(g.queues))
+		if g.running != 0 || len(g.queue) != 0 {
+			t.Errorf("%d starts run, and %d wait", g.running, len(g.queue))
 		}
 		if err := g.enter(t.Context(), key(1)); err != nil {
 			t.Error(err)

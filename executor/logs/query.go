@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"iter"
+	"math"
 	"os"
 	"strings"
 	"time"
@@ -102,9 +103,16 @@ func (l *functionLog) read(ctx context.Context, q *Query, yield func(Line, error
 	pass := func(line Line) bool { return ctx.Err() == nil && yield(line, nil) }
 	end, changed, err := l.end(q.Follow)
 	if err == nil && q.Tail > 0 {
-		last := newRing(q.Tail)
-		if at, _, err = l.scan(at, end, q, last.add); err == nil {
-			for _, line := range last.lines() {
+		var last []Line
+		keep := func(line Line) bool {
+			if len(last) == q.Tail {
+				last = last[1:]
+			}
+			last = append(last, line)
+			return true
+		}
+		if at, _, err = l.scan(at, end, q, keep); err == nil {
+			for _, line := range last {
 				if !pass(line) {
 					return false
 				}
@@ -171,7 +179,7 @@ func (l *functionLog) scan(at, end position, q *Query, add func(Line) bool) (pos
 		if number < at.segment || number > end.segment {
 			continue
 		}
-		from, to := int64(0), int64(-1)
+		from, to := int64(0), int64(math.MaxInt64)
 		if number == at.segment {
 			from = at.offset
 		}
@@ -189,20 +197,13 @@ func (l *functionLog) scan(at, end position, q *Query, add func(Line) bool) (pos
 	return end, true, nil
 }
 
-// scanFile scans the lines between two offsets. If to is -1, it reads to EOF.
+// scanFile scans the lines between two offsets. It stops at the end of the file.
 func scanFile(path string, from, to int64, q *Query, add func(Line) bool) (bool, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return false, fmt.Errorf("open log: %w", err)
 	}
 	defer f.Close() // read-only, so the error does not matter
-	if to < 0 {
-		info, err := f.Stat()
-		if err != nil {
-			return false, fmt.Errorf("inspect log: %w", err)
-		}
-		to = info.Size()
-	}
 	sc := bufio.NewScanner(io.NewSectionReader(f, from, to-from))
 	sc.Buffer(make([]byte, 0, 64<<10), maxStoredLine)
 	for sc.Scan() {
@@ -222,30 +223,4 @@ func scanFile(path string, from, to int64, q *Query, add func(Line) bool) (bool,
 		return false, fmt.Errorf("scan log: %w", err)
 	}
 	return true, nil
-}
-
-// ring keeps the last n lines.
-type ring struct {
-	kept []Line
-	next int
-	n    int
-}
-
-// newRing returns an empty ring that grows on demand.
-func newRing(n int) *ring { return &ring{n: n} }
-
-// add stores a line, replacing the oldest if the ring is full. It always returns true.
-func (r *ring) add(line Line) bool {
-	if len(r.kept) < r.n {
-		r.kept = append(r.kept, line)
-		return true
-	}
-	r.kept[r.next] = line
-	r.next = (r.next + 1) % r.n
-	return true
-}
-
-// lines returns the stored lines, oldest first.
-func (r *ring) lines() []Line {
-	return append(r.kept[r.next:len(r.kept):len(r.kept)], r.kept[:r.next]...)
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -179,11 +180,7 @@ func (s *Store) closeIdle(now time.Time) {
 func (s *Store) list() []*functionLog {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := make([]*functionLog, 0, len(s.functions))
-	for _, l := range s.functions {
-		out = append(out, l)
-	}
-	return out
+	return slices.Collect(maps.Values(s.functions))
 }
 
 // Close closes all files. Logs can still be read afterwards.

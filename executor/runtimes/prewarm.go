@@ -49,9 +49,7 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, spec s
 	var theirs [7]*os.File
 	defer func() {
 		for _, f := range theirs {
-			if f != nil {
-				_ = f.Close() // the process has its own copies
-			}
+			_ = f.Close() // it may be nil; the process has its own copies
 		}
 		if err != nil {
 			b.discard()
@@ -122,11 +120,8 @@ func (p *prewarmed) discard() {
 	if p.conn != nil {
 		_ = p.conn.Close()
 	}
-	for _, f := range []*os.File{p.stdout, p.stderr} {
-		if f != nil {
-			_ = f.Close()
-		}
-	}
+	_ = p.stdout.Close() // either may be nil
+	_ = p.stderr.Close()
 }
 
 func (p *prewarmed) dead() bool {

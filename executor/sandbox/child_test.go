@@ -186,9 +186,9 @@ func childSpy() {
 			}
 		}
 	}
-	r.NoNewPrivs, _ = statusField(os.Getpid(), "NoNewPrivs:")
-	r.Capabilities, _ = statusField(os.Getpid(), "CapEff:")
-	r.Seccomp, _ = statusField(os.Getpid(), "Seccomp:")
+	r.NoNewPrivs, _ = procField(os.Getpid(), "status", "NoNewPrivs:")
+	r.Capabilities, _ = procField(os.Getpid(), "status", "CapEff:")
+	r.Seccomp, _ = procField(os.Getpid(), "status", "Seccomp:")
 	for _, target := range os.Args[1:] {
 		kind, rest, _ := strings.Cut(target, ":")
 		var err error

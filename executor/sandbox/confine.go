@@ -99,10 +99,9 @@ func landlockABI() int {
 // landlockRules lists the paths that an instance may access when there is no mount
 // namespace.
 type landlockRules struct {
-	abi      int
-	write    []string
-	read     []string
-	isolated bool // block abstract sockets and signals outside the sandbox
+	abi   int
+	write []string
+	read  []string
 }
 
 // ruleset builds a ruleset descriptor for the shim to enforce on itself. It skips paths
@@ -116,7 +115,7 @@ func (r landlockRules) ruleset() (*os.File, error) {
 	}
 	attr := unix.LandlockRulesetAttr{Handled_access_fs: handled}
 	size := uintptr(8) // the kernel rejects unknown fields
-	if r.abi >= 6 && r.isolated {
+	if r.abi >= 6 {    // block abstract sockets and signals outside the sandbox
 		attr.Scoped = unix.LANDLOCK_SCOPE_ABSTRACT_UNIX_SOCKET | unix.LANDLOCK_SCOPE_SIGNAL
 		size = 24
 	}

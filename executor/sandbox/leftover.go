@@ -3,7 +3,6 @@
 package sandbox
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -364,7 +363,7 @@ func killIf(pid int, match func(int) bool) bool {
 		return false
 	}
 	defer unix.Close(fd)
-	if state, _ := statusField(pid, "State:"); !match(pid) || strings.HasPrefix(state, "Z") {
+	if state, _ := procField(pid, "status", "State:"); !match(pid) || strings.HasPrefix(state, "Z") {
 		return false
 	}
 	return unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0) == nil
@@ -373,21 +372,13 @@ func killIf(pid int, match func(int) bool) bool {
 // hasEnv reports whether the process's initial environment has an entry with this
 // prefix.
 func hasEnv(pid int, prefix string) bool {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
-	if err != nil {
-		return false
-	}
-	for pair := range bytes.SplitSeq(text, []byte{0}) {
-		if bytes.HasPrefix(pair, []byte(prefix)) {
-			return true
-		}
-	}
-	return false
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid)) // it may have exited, or be another user's
+	return strings.Contains("\x00"+string(text), "\x00"+prefix)
 }
 
 // ownedBy reports whether the process's real uid is uid.
 func ownedBy(pid int, uid uint32) bool {
-	ids, err := statusField(pid, "Uid:")
+	ids, err := procField(pid, "status", "Uid:")
 	if err != nil {
 		return false
 	}
@@ -395,9 +386,9 @@ func ownedBy(pid int, uid uint32) bool {
 	return real == strconv.FormatUint(uint64(uid), 10)
 }
 
-// statusField returns the value of a field in /proc/PID/status.
-func statusField(pid int, name string) (string, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+// procField returns the value of a field in a file such as /proc/PID/status.
+func procField(pid int, file, name string) (string, error) {
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
 	if err != nil {
 		return "", err
 	}
@@ -406,7 +397,7 @@ func statusField(pid int, name string) (string, error) {
 			return strings.TrimSpace(rest), nil
 		}
 	}
-	return "", fmt.Errorf("no %s in status of process %d", name, pid)
+	return "", fmt.Errorf("no %s in %s of process %d", name, file, pid)
 }
 
 // removeAll removes a directory written by an untrusted program. When not root, it may

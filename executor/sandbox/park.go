@@ -3,6 +3,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -80,7 +81,7 @@ func (p *plan) awaitExec() {
 	receive := s.sys("wait for exec request", unix.SYS_RECVMSG, uintptr(p.report), message, unix.MSG_CMSG_CLOEXEC)
 	receive.want = 0
 	at := len(s.steps) - 1
-	s.sys("read exec script", unix.SYS_READ, uintptr(p.next()), execScriptBase, scriptSize/2)
+	s.sys("read exec script", unix.SYS_READ, nextDescriptor, execScriptBase, scriptSize/2)
 	follow := s.sys("run exec script", unix.SYS_GETPID)
 	follow.want, follow.jump = 2, execScriptBase+scriptHeader // this process is always pid 2
 	s.steps[at].target = s.next()
@@ -153,13 +154,7 @@ func (s *Sandbox) send(p *Process, report int, spec *Spec, probe bool) (*script,
 // the shim, the script arrives as descriptor received and the others follow in order.
 func (p *plan) placeFiles(received int, null *os.File) ([]*os.File, error) {
 	s := p.script
-	files := []*os.File{null, null}
-	if p.spec.Stdout != nil {
-		files[0] = p.spec.Stdout
-	}
-	if p.spec.Stderr != nil {
-		files[1] = p.spec.Stderr
-	}
+	files := []*os.File{cmp.Or(p.spec.Stdout, null), cmp.Or(p.spec.Stderr, null)}
 	files = append(files, p.spec.Files...)
 	for i := range files { // 1, 2, 3 …
 		s.sys("place descriptor", unix.SYS_DUP3, uintptr(received+1+i), uintptr(1+i), 0)

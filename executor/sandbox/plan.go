@@ -3,9 +3,11 @@
 package sandbox
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -73,13 +75,7 @@ func (p *plan) close() {
 // instance's files, the code, and then those used only for setup.
 func (p *plan) descriptors(null, report, exit *os.File) error {
 	p.files = make([]*os.File, 3, 16+len(p.spec.Files)) // Sandbox.fork fills in 0
-	p.files[1], p.files[2] = null, null
-	if p.spec.Stdout != nil {
-		p.files[1] = p.spec.Stdout
-	}
-	if p.spec.Stderr != nil {
-		p.files[2] = p.spec.Stderr
-	}
+	p.files[1], p.files[2] = cmp.Or(p.spec.Stdout, null), cmp.Or(p.spec.Stderr, null)
 	p.files = append(p.files, p.spec.Files...)
 	p.first = len(p.files)
 	if p.spec.Code != nil {
@@ -192,7 +188,7 @@ func (p *plan) namespaces() error {
 // socket's number is predictable because no other descriptor is opened here.
 func (p *plan) loopback() {
 	s := p.script
-	socket := uintptr(p.next())
+	const socket = nextDescriptor
 	request := make([]byte, 40) // struct ifreq
 	copy(request, "lo")
 	request[16] = unix.IFF_UP | unix.IFF_RUNNING
@@ -201,10 +197,7 @@ func (p *plan) loopback() {
 	s.sys("close socket", unix.SYS_CLOSE, socket)
 }
 
-// next returns a placeholder for the shim's first free descriptor.
-func (p *plan) next() int { return nextDescriptor }
-
-// nextDescriptor is that placeholder. The real number is known only after the last add.
+// nextDescriptor is a placeholder for the shim's first free descriptor. The real number is known only after the last add.
 const nextDescriptor = 1<<31 - 1
 
 // seal replaces nextDescriptor with the real number.
@@ -222,8 +215,8 @@ func (p *plan) seal() {
 func (p *plan) tune(file, value string) {
 	s := p.script
 	s.sys("open "+file, unix.SYS_OPENAT, atCWD, s.str(file), unix.O_WRONLY, 0).optional = true
-	s.sys("set "+file, unix.SYS_WRITE, uintptr(p.next()), s.str(value), uintptr(len(value))).optional = true
-	s.sys("close "+file, unix.SYS_CLOSE, uintptr(p.next())).optional = true
+	s.sys("set "+file, unix.SYS_WRITE, nextDescriptor, s.str(value), uintptr(len(value))).optional = true
+	s.sys("close "+file, unix.SYS_CLOSE, nextDescriptor).optional = true
 }
 
 // fork splits the shim into pid 1 and pid 2, which executes the code. Pid 1 keeps a
@@ -346,7 +339,7 @@ func isScript(code *os.File) (bool, error) {
 
 // landlockRules lists the paths that an instance may access without a mount namespace.
 func (p *plan) landlockRules() landlockRules {
-	r := landlockRules{abi: landlockABI(), isolated: true, write: []string{p.dir}}
+	r := landlockRules{abi: landlockABI(), write: []string{p.dir}}
 	r.read = append(r.read, visibleDirs()...)
 	r.read = append(r.read, visibleFiles...)
 	for _, name := range identityFiles {
@@ -373,12 +366,7 @@ func (p *plan) landlockRules() landlockRules {
 // environment completes the instance's environment.
 func (p *plan) environment(marker string) {
 	has := func(name string) bool {
-		for _, pair := range p.spec.Env {
-			if strings.HasPrefix(pair, name+"=") {
-				return true
-			}
-		}
-		return false
+		return slices.ContainsFunc(p.spec.Env, func(pair string) bool { return strings.HasPrefix(pair, name+"=") })
 	}
 	p.env = append(p.env, p.spec.Env...)
 	if p.spec.DirEnv != "" {

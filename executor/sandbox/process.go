@@ -8,7 +8,6 @@ import (
 	"os"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -95,25 +94,6 @@ func (p *Process) kill() {
 	p.state.CPUTime, _ = p.cpuTime()
 	p.state.Peak = p.peakLocked()
 	_ = unix.Kill(p.shim, unix.SIGKILL)
-}
-
-// Signal sends sig to the main process only. It returns os.ErrProcessDone if that has
-// exited.
-func (p *Process) Signal(sig os.Signal) error {
-	number, ok := sig.(syscall.Signal)
-	if !ok {
-		return errors.ErrUnsupported
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.reaped {
-		return os.ErrProcessDone
-	}
-	err := unix.Kill(p.pid, number)
-	if errors.Is(err, unix.ESRCH) {
-		return os.ErrProcessDone
-	}
-	return err
 }
 
 // waitExit waits for the shim to exit without reaping it.

@@ -3,6 +3,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -426,7 +427,7 @@ func (s *Sandbox) check(spec *Spec) error {
 			break
 		}
 	}
-	if spec.Memory < 0 || spec.Pids < 0 || spec.NoFile < 0 || spec.TmpSize < 0 || spec.Scratch < 0 {
+	if min(spec.Memory, spec.TmpSize, spec.Scratch) < 0 || min(spec.Pids, spec.NoFile) < 0 {
 		errs = append(errs, errors.New("negative limit"))
 	}
 	return errors.Join(errs...)
@@ -441,14 +442,7 @@ const (
 )
 
 func setDefaults(spec *Spec) {
-	orDefault(&spec.Pids, defaultPids)
-	orDefault(&spec.NoFile, DefaultNoFile)
-	orDefault(&spec.TmpSize, max(defaultTmp, spec.Memory))
-}
-
-func orDefault[T comparable](v *T, value T) {
-	var zero T
-	if *v == zero {
-		*v = value
-	}
+	spec.Pids = cmp.Or(spec.Pids, defaultPids)
+	spec.NoFile = cmp.Or(spec.NoFile, DefaultNoFile)
+	spec.TmpSize = cmp.Or(spec.TmpSize, max(defaultTmp, spec.Memory))
 }

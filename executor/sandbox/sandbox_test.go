@@ -50,14 +50,11 @@ func TestModesSignalReachesTheCode(t *testing.T) {
 		if got := c.line(t); got != "ready" {
 			t.Fatal(got)
 		}
-		if err := c.Signal(unix.SIGTERM); err != nil {
+		if err := unix.Kill(c.Pid(), unix.SIGTERM); err != nil {
 			t.Fatal(err)
 		}
 		if st := c.wait(t); st.Signal != unix.SIGTERM && st.Code != 2 {
 			t.Errorf("SIGTERM gives %+v", st)
-		}
-		if err := c.Signal(unix.SIGTERM); !errors.Is(err, os.ErrProcessDone) {
-			t.Errorf("signal after the end: %v", err)
 		}
 		c.Kill() // harmless after exit
 	})

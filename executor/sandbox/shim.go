@@ -4,6 +4,7 @@ package sandbox
 
 import (
 	"bytes"
+	"debug/elf"
 	"encoding/binary"
 	"fmt"
 	"runtime"
@@ -50,47 +51,27 @@ func shimELF() ([]byte, error) {
 	if n < 0 {
 		return nil, fmt.Errorf("%w: shim has no end mark", ErrUnsupported)
 	}
-	const headers = 64 + 3*56
-	machine := map[string]uint16{"amd64": 62, "arm64": 183}[runtime.GOARCH]
-
-	var f elfWriter
-	f.bytes([]byte("\x7fELF\x02\x01\x01"))
-	f.bytes(make([]byte, 9))
-	f.u16(2, machine) // ET_EXEC
-	f.u32(1)
-	f.u64(shimBase+headers, 64, 0) // entry, program headers, no sections
-	f.u32(0)
-	f.u16(64, 56, 3, 0, 0, 0)
+	const headerSize, segmentSize = 64, 56
+	const headers = headerSize + 3*segmentSize
 	size := uint64(headers + n)
-	f.program(1, 5, shimBase, size, size)      // text: read, execute
-	f.program(1, 6, scriptBase, 0, scriptSize) // script: read, write, zeroed
-	f.program(0x6474e551, 6, 0, 0, 0)          // GNU_STACK: not executable
-	f.bytes(text[:n])
-	return f.buf, nil
-}
-
-// elfWriter appends fields in little-endian order, which both architectures use.
-type elfWriter struct{ buf []byte }
-
-func (w *elfWriter) bytes(b []byte) { w.buf = append(w.buf, b...) }
-
-func (w *elfWriter) u16(vs ...uint16) {
-	for _, v := range vs {
-		w.buf = binary.LittleEndian.AppendUint16(w.buf, v)
+	segment := func(kind elf.ProgType, flags elf.ProgFlag, addr, fileSize, memSize uint64) elf.Prog64 {
+		return elf.Prog64{Type: uint32(kind), Flags: uint32(flags), Vaddr: addr, Paddr: addr, Filesz: fileSize, Memsz: memSize, Align: pageAlign}
 	}
-}
-
-func (w *elfWriter) u32(v uint32) { w.buf = binary.LittleEndian.AppendUint32(w.buf, v) }
-
-func (w *elfWriter) u64(vs ...uint64) {
-	for _, v := range vs {
-		w.buf = binary.LittleEndian.AppendUint64(w.buf, v)
+	var start struct {
+		Header   elf.Header64
+		Segments [3]elf.Prog64
 	}
-}
-
-// program appends a program header for a segment at file offset 0.
-func (w *elfWriter) program(kind, flags uint32, addr, fileSize, memSize uint64) {
-	w.u32(kind)
-	w.u32(flags)
-	w.u64(0, addr, addr, fileSize, memSize, pageAlign)
+	start.Header = elf.Header64{
+		Ident:   [elf.EI_NIDENT]byte{0x7f, 'E', 'L', 'F', byte(elf.ELFCLASS64), byte(elf.ELFDATA2LSB), byte(elf.EV_CURRENT)},
+		Machine: uint16(map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64}[runtime.GOARCH]),
+		Type:    uint16(elf.ET_EXEC), Version: uint32(elf.EV_CURRENT), Entry: shimBase + headers,
+		Ehsize: headerSize, Phoff: headerSize, Phentsize: segmentSize, Phnum: uint16(len(start.Segments)),
+	}
+	start.Segments = [...]elf.Prog64{
+		segment(elf.PT_LOAD, elf.PF_R|elf.PF_X, shimBase, size, size),
+		segment(elf.PT_LOAD, elf.PF_R|elf.PF_W, scriptBase, 0, scriptSize), // zeroed
+		segment(elf.PT_GNU_STACK, elf.PF_R|elf.PF_W, 0, 0, 0),              // not executable
+	}
+	file, err := binary.Append(nil, binary.LittleEndian, start)
+	return append(file, text[:n]...), err
 }

@@ -71,9 +71,6 @@ func (*Process) State() State { return State{} }
 // Kill does nothing.
 func (*Process) Kill() {}
 
-// Signal returns ErrUnsupported.
-func (*Process) Signal(os.Signal) error { return ErrUnsupported }
-
 // Memory returns ErrUnsupported.
 func (*Process) Memory() (int64, error) { return 0, ErrUnsupported }
 

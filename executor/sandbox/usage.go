@@ -37,9 +37,7 @@ func (p *Process) Memory() (int64, error) {
 		return 0, err
 	}
 	for _, pid := range pids {
-		// A process that has just exited counts as zero.
-		n, _ := readKB(fmt.Sprintf("/proc/%d/smaps_rollup", pid), "Pss:")
-		sum += n
+		sum += procBytes(pid, "smaps_rollup", "Pss:")
 	}
 	p.state.Peak = max(p.state.Peak, sum)
 	return sum, nil
@@ -148,8 +146,7 @@ func (p *Process) peakLocked() int64 {
 	}
 	peak := p.state.Peak
 	for _, pid := range p.processes() {
-		n, _ := readKB(fmt.Sprintf("/proc/%d/status", pid), "VmHWM:")
-		peak = max(peak, n)
+		peak = max(peak, procBytes(pid, "status", "VmHWM:"))
 	}
 	return peak
 }
@@ -308,17 +305,9 @@ func (p *Process) processes() []int {
 	return list
 }
 
-// readKB reads a line such as "Pss:   12 kB" and returns bytes.
-func readKB(path, key string) (int64, error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return 0, err
-	}
-	for line := range strings.Lines(string(text)) {
-		if rest, ok := strings.CutPrefix(line, key); ok {
-			n, err := strconv.ParseInt(strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(rest), "kB")), 10, 64)
-			return n * 1024, err
-		}
-	}
-	return 0, errors.New(path + " has no " + key)
+// procBytes reads a field such as "Pss:   12 kB". A process that has just exited counts as zero.
+func procBytes(pid int, file, name string) int64 {
+	value, _ := procField(pid, file, name)
+	n, _ := strconv.ParseInt(strings.TrimSuffix(value, " kB"), 10, 64)
+	return n * 1024
 }

@@ -104,24 +104,16 @@ func (t *target) elf(name string) (elf.Machine, bool) {
 
 // archName returns the GOARCH name of an ELF machine type.
 func archName(m elf.Machine) (string, bool) {
-	switch m {
-	case elf.EM_X86_64:
-		return "amd64", true
-	case elf.EM_AARCH64:
-		return "arm64", true
-	case elf.EM_386:
-		return "386", true
-	case elf.EM_ARM:
-		return "arm", true
-	case elf.EM_RISCV:
-		return "riscv64", true
-	case elf.EM_PPC64:
-		return "ppc64le", true
-	case elf.EM_S390:
-		return "s390x", true
-	default:
-		return "", false
-	}
+	name, known := map[elf.Machine]string{
+		elf.EM_X86_64:  "amd64",
+		elf.EM_AARCH64: "arm64",
+		elf.EM_386:     "386",
+		elf.EM_ARM:     "arm",
+		elf.EM_RISCV:   "riscv64",
+		elf.EM_PPC64:   "ppc64le",
+		elf.EM_S390:    "s390x",
+	}[m]
+	return name, known
 }
 
 // inspect checks that a binary is suitable for the go runtime and returns it with its
