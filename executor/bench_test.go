@@ -145,7 +145,7 @@ func BenchmarkColdStart(b *testing.B) {
 		}
 		resp.Release()
 		b.StopTimer()
-		(*e.pools.Load())[spec.Key].retire()
+		(*e.pools.Load())[spec.Key].markUnwanted()
 		testenv.Poll(b, func() error {
 			if n := len(e.Instances()); n > 0 {
 				return fmt.Errorf("%d instances are left", n)

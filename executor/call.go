@@ -14,11 +14,11 @@ import (
 )
 
 // cancelGrace is how long a cancelled call may keep running before its instance is
-// retired.
+// replaced.
 const cancelGrace = time.Second
 
 // workerBackstop is how long an instance has to kill the worker of a call that should have
-// stopped, before it is retired itself.
+// stopped, before it is replaced itself.
 const workerBackstop = 5 * plugins.WorkerGrace
 
 // slot is an instance's capacity for one call. Only one call uses it at a time, so its
@@ -57,7 +57,7 @@ func (s *slot) arm(limit time.Duration) {
 }
 
 // cancelsAtDeadline reports whether the call's deadline acts like a cancellation. That
-// keeps an impatient caller from retiring an instance that others share. A worker is killed at
+// keeps an impatient caller from replacing an instance that others share. A worker is killed at
 // any deadline, which leaves its instance alone.
 func (s *slot) cancelsAtDeadline() bool {
 	return s.in.forks() || s.limit < s.in.spec.Timeout && s.in.sharing != nil
@@ -172,7 +172,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		return resp, nil
 	}
 	if !s.disarm() {
-		// The response lost the race with the timer, which has retired the instance.
+		// The response lost the race with the timer, which has replaced the instance.
 		resp.Release()
 		return s.failed(resp, took, s.timeOut())
 	}
@@ -349,7 +349,7 @@ func (s *slot) timeoutError() error {
 	return timeoutError(in.spec, s.limit)
 }
 
-// releaseWhenDead holds the slot until its dying or retired instance is gone. The
+// releaseWhenDead holds the slot until its dying or draining instance is gone. The
 // timeouts of the instance's other calls bound the wait.
 func (s *slot) releaseWhenDead() {
 	<-s.in.dead
@@ -364,7 +364,7 @@ type settler interface {
 }
 
 // abandon holds the slot of a cancelled call until the function has finished it, so
-// that the next call cannot overlap. It retires the instance after its grace. The
+// that the next call cannot overlap. It replaces the instance after its grace. The
 // slot must be disarmed.
 func (s *slot) abandon(ctx context.Context, err error) {
 	in, p := s.in, s.in.p

@@ -66,7 +66,7 @@ type Executor struct {
 	memory     *memoryBudget
 	limitMu    sync.Mutex // orders the changes to the machine's total limit
 	keeper     keeper
-	shortages  shortages
+	warnings   warnings
 	cpuShares  cpuShares
 	startSlots startLimiter // limits concurrent starts
 	waiters    waiters
@@ -353,12 +353,12 @@ func (e *Executor) Reconcile(specs []Spec) {
 		}
 		p.replaced.Store(spec.Replaced)
 		p.recheckNetwork()
-		p.revive()
+		p.markWanted()
 		p.scale()
 	}
 	for key, p := range *e.pools.Load() {
 		if !wanted[key] && !p.spec.Load().Provisional {
-			p.retire()
+			p.markUnwanted()
 		}
 	}
 	e.serveLimiters()

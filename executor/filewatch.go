@@ -52,7 +52,7 @@ func (w *fileWatch) look() {
 		}
 	}
 	if w.warning != nil {
-		p.e.shortages.note("database "+p.key.App+"/"+p.key.Function, w.warning)
+		p.e.warnings.note("database "+p.key.App+"/"+p.key.Function, w.warning)
 	}
 }
 
@@ -67,7 +67,7 @@ func (w *fileWatch) lookAtHealth() {
 		return
 	}
 	w.unhealthy = true
-	p.e.shortages.note("health "+p.key.String(), errdefs.WithRemedy(
+	p.e.warnings.note("health "+p.key.String(), errdefs.WithRemedy(
 		fmt.Errorf("an instance of %v fails its health check, and still gets requests", p.key),
 		fmt.Sprintf("`covey logs %s/%s` has the reason", p.key.App, p.key.Function)))
 }
@@ -76,6 +76,6 @@ func (w *fileWatch) lookAtHealth() {
 func (w *fileWatch) clearHealth() {
 	if w.unhealthy {
 		w.unhealthy = false
-		w.in.p.e.shortages.forget("health " + w.in.p.key.String())
+		w.in.p.e.warnings.forget("health " + w.in.p.key.String())
 	}
 }

@@ -251,7 +251,7 @@ func (p *pool) crashed(state sandbox.State) {
 	defer p.mu.Unlock()
 	p.failing.succeed()
 	if state.Pressure {
-		p.distrustLocked(time.Now())
+		p.reserveFullLimitLocked(time.Now())
 	}
 }
 
@@ -378,7 +378,7 @@ func (in *instance) watch() {
 	files := newFileWatch(in)
 	defer files.early.Stop()
 	defer files.clearHealth()
-	var woken <-chan struct{} // nil unless the instance is dormant
+	var woken <-chan struct{} // nil unless the instance is idle
 	for {
 		select {
 		case <-files.early.C:

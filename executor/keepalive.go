@@ -141,7 +141,7 @@ var (
 // evictLocked stops an instance after its calls, if it has any.
 func (p *pool) evictLocked(in *instance, ev eviction) {
 	p.m.evictions.WithLabelValues(ev.label).Inc()
-	in.stopLocked(stop{ev.when, ev.why, max(maxRetirement, in.longestCall())})
+	in.stopLocked(stop{ev.when, ev.why, max(maxDrain, in.longestCall())})
 }
 
 // idlestLocked returns the least recently used idle instance, or nil.

@@ -14,9 +14,9 @@ const (
 	minSampleInterval, maxSampleInterval = 20 * time.Millisecond, 2 * time.Second
 	// observeEvery is how often finished calls count as another observation of their memory.
 	observeEvery = 100 * time.Millisecond
-	// patience is how long a first call must wait before its memory so far counts. A call that has
+	// firstCallWait is how long a first call must wait before its memory so far counts. A call that has
 	// finished is better evidence, because its memory may peak at its end.
-	patience = 300 * time.Millisecond
+	firstCallWait = 300 * time.Millisecond
 	// forgetPeakAfter is how long a version's memory estimate outlasts the instance that caused it.
 	forgetPeakAfter = 10 * time.Minute
 )
@@ -59,7 +59,7 @@ type sampler struct {
 }
 
 // sample updates the instance's charge and CPU weight. It returns the time until the next sample,
-// or 0 if the instance is dormant, in which case its next call wakes the supervisor.
+// or 0 if the instance is idle, in which case its next call wakes the supervisor.
 func (in *instance) sample(s *sampler) time.Duration {
 	p, now := in.p, time.Now()
 	p.mu.Lock()
@@ -70,15 +70,15 @@ func (in *instance) sample(s *sampler) time.Duration {
 	}
 	elapsed, unknown := now.Sub(s.at), busy && !s.observed
 	observations := min(int(finished-s.finished), 1+int(elapsed/observeEvery))
-	if unknown && now.Sub(s.busyAt) >= patience && in.process.Waiting() {
+	if unknown && now.Sub(s.busyAt) >= firstCallWait && in.process.Waiting() {
 		observations++
 	}
 	usage := in.process.Usage()
 	in.observePeak(usage.Peak)
 	cpu, grown := usage.CPU-s.previous.CPU, usage.Peak > s.previous.Peak+s.previous.Peak/8
-	dormant := !busy && finished == s.finished && cpu < elapsed/100
+	idle := !busy && finished == s.finished && cpu < elapsed/100
 	var use cpuUse
-	if !dormant && elapsed > 0 {
+	if !idle && elapsed > 0 {
 		use.rate = int64(cpu) * milliCPU * milliCPU / int64(elapsed)
 		if !in.process.Waiting() {
 			use.runnable = 1
@@ -95,12 +95,12 @@ func (in *instance) sample(s *sampler) time.Duration {
 	}
 	s.at, s.finished, s.previous, s.observed = now, finished, usage, s.observed || observations > 0
 	s.interval = min(2*s.interval, maxSampleInterval)
-	needsRoom := !in.recharge(usage.Peak) && !dormant
+	needsRoom := !in.recharge(usage.Peak) && !idle
 	if needsRoom && p.e.evictOne(true) != nil || grown {
 		s.interval = minSampleInterval
 	}
 	in.tellKernel(s)
-	if dormant {
+	if idle {
 		return 0
 	}
 	return s.interval

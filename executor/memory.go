@@ -286,12 +286,12 @@ func (in *instance) recharge(peak int64) bool {
 	if in.calls == 0 && p.profile.observations == 0 && p.e.cfg.Overcommit {
 		want = capacity.ExpectedMemory(in.spec.Memory, peak, 1)
 	}
-	funded := in.chargeLocked(want)
+	fits := in.chargeLocked(want)
 	p.mu.Unlock()
 	if in.charged.Load() < before && p.e.memory.contended.Load() > 0 {
 		p.e.wakeMemoryWaiter()
 	}
-	return funded
+	return fits
 }
 
 // chargeLocked changes the instance's charge to n bytes, unless they do not fit.
@@ -305,9 +305,9 @@ func (in *instance) chargeLocked(n int64) bool {
 	return true
 }
 
-// fundedLocked reports whether the instance may take another call, which it may not if the node
+// hasMemoryLocked reports whether the instance may take another call, which it may not if the node
 // cannot spare what the version is now expected to use. A version may always run one call.
-func (in *instance) fundedLocked() bool {
+func (in *instance) hasMemoryLocked() bool {
 	want := in.p.profile.expected.Load()
 	return in.charged.Load() >= want || in.chargeLocked(want) || in.p.inFlight == 0
 }

@@ -65,13 +65,13 @@ func (p *pool) recheckNetwork() {
 	}
 }
 
-// NoteConnections records for Shortages when a function without a concurrency limit has many
+// NoteConnections records for Warnings when a function without a concurrency limit has many
 // connections to one server. Web servers are made for that.
 func (e *Executor) NoteConnections(app, function string, to netpolicy.Destination, open int) {
 	if web := to.Port == 80 || to.Port == 443; web || open < manyConnections {
 		return
 	}
-	e.shortages.note("server "+app+"/"+function, errdefs.WithRemedy(
+	e.warnings.note("server "+app+"/"+function, errdefs.WithRemedy(
 		fmt.Errorf("function %s/%s had %d connections open to %v", app, function, open, to),
 		"if that server accepts only so many, as a database does, set maxConcurrency in covey.yaml"))
 }

@@ -41,8 +41,8 @@ type pool struct {
 	mu sync.Mutex // guards the fields below
 
 	closed      error       // if set, calls are refused with it
-	retired     bool        // instances stop when idle
-	retirement  *time.Timer // see limitRetirementLocked
+	unwanted    bool        // instances stop when idle
+	killTimer   *time.Timer // see limitUnwantedLocked
 	warmRequest warmRequest // set by Warm
 
 	all                       map[*instance]struct{} // every instance that is not dead
@@ -116,7 +116,7 @@ func (p *pool) takeFreeLocked(payload int64) *slot {
 	var least *instance
 	for _, in := range slices.Backward(p.open) {
 		switch {
-		case !in.fitsLocked(payload) || !in.fundedLocked():
+		case !in.fitsLocked(payload) || !in.hasMemoryLocked():
 		case in.busy == 0 || !in.sharing.window.Computing():
 			return p.takeLocked(in, payload)
 		case least == nil || in.busy < least.busy:
@@ -150,7 +150,7 @@ func (p *pool) takeLocked(in *instance, payload int64) (s *slot) {
 	p.changedLocked()
 	p.queue.policy.Served()
 	p.recountLocked(in)
-	p.retired = false // a call revives the pool
+	p.unwanted = false // a call makes the pool wanted again
 	return s
 }
 
@@ -173,7 +173,7 @@ func (p *pool) enqueueLocked(now time.Time, req *plugins.Call) (*waiter, error) 
 	w.waitForMemory = req.Wait || p.ready > 0
 	w.payload, w.event = int64(len(req.Body)), req.Queue != ""
 	p.queue.push(w)
-	p.retired = false
+	p.unwanted = false
 	p.scaleLocked(now)
 	if p.queue.n > p.queueLimitLocked(spec) {
 		p.m.drops.Add(float64(p.refuseLocked(p.queue.n-1, tooManyQueued(spec))))
@@ -278,7 +278,7 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	}
 	p.recountLocked(in)
 	p.serveLocked()
-	p.stopIfRetiredLocked(in)
+	p.stopIfUnwantedLocked(in)
 	in.endIfDueLocked()
 	idle := in.idleLocked()
 	if contended && p.queue.n == 0 {
@@ -388,32 +388,32 @@ func (p *pool) shutdown(err error) {
 	}
 }
 
-// retire stops each instance as soon as it is idle. A later call revives the pool.
-func (p *pool) retire() {
+// markUnwanted stops each instance as soon as it is idle. A later call makes the pool wanted again.
+func (p *pool) markUnwanted() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.retired && p.spec.Load().Runtime == plugins.RuntimeHTTP {
-		p.limitRetirementLocked()
+	if !p.unwanted && p.spec.Load().Runtime == plugins.RuntimeHTTP {
+		p.limitUnwantedLocked()
 	}
-	p.retired = true
+	p.unwanted = true
 	for in := range p.all {
-		p.stopIfRetiredLocked(in)
+		p.stopIfUnwantedLocked(in)
 	}
 }
 
-// maxRetirement is the longest timeout of an ordinary call.
-const maxRetirement = 15 * time.Minute
+// maxDrain is the longest timeout of an ordinary call.
+const maxDrain = 15 * time.Minute
 
-// limitRetirementLocked kills a web app's instances if it stays retired. A trickling body
+// limitUnwantedLocked kills a web app's instances if it stays unwanted. A trickling body
 // could otherwise keep a deleted function running forever, under its old network rules.
-func (p *pool) limitRetirementLocked() {
-	if p.retirement != nil {
-		p.retirement.Stop()
+func (p *pool) limitUnwantedLocked() {
+	if p.killTimer != nil {
+		p.killTimer.Stop()
 	}
-	p.retirement = time.AfterFunc(maxRetirement, func() {
+	p.killTimer = time.AfterFunc(maxDrain, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if !p.retired {
+		if !p.unwanted {
 			return
 		}
 		for in := range p.all {
@@ -422,27 +422,27 @@ func (p *pool) limitRetirementLocked() {
 	})
 }
 
-// revive undoes retire.
-func (p *pool) revive() {
+// markWanted undoes markUnwanted.
+func (p *pool) markWanted() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.retired = false
+	p.unwanted = false
 }
 
-// stopIfRetiredLocked stops an idle instance of a retired pool if no calls are queued.
-func (p *pool) stopIfRetiredLocked(in *instance) {
-	if p.retired && in.idleLocked() && p.queue.n == 0 {
+// stopIfUnwantedLocked stops an idle instance of an unwanted pool if no calls are queued.
+func (p *pool) stopIfUnwantedLocked(in *instance) {
+	if p.unwanted && in.idleLocked() && p.queue.n == 0 {
 		in.stopLocked(stop{when: afterCalls, reason: reasonUnwanted})
 	}
 }
 
-// dropIfUnused closes an empty, retired pool and reports whether Run can remove it.
+// dropIfUnused closes an empty, unwanted pool and reports whether Run can remove it.
 // OnWarm must already have reported the pool cold, since that is impossible after
 // removal.
 func (p *pool) dropIfUnused() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.retired && !p.warm && p.closed == nil && len(p.all) == 0 && p.queue.n == 0 && p.inFlight == 0 {
+	if p.unwanted && !p.warm && p.closed == nil && len(p.all) == 0 && p.queue.n == 0 && p.inFlight == 0 {
 		p.closed = errPoolGone
 	}
 	return p.closed != nil && errors.Is(p.closed, errPoolGone)

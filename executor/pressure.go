@@ -25,8 +25,8 @@ const (
 	minPressureInterval = 2 * time.Millisecond
 	// pressureFor is how long the node admits no instances after it has had to kill one.
 	pressureFor = 500 * time.Millisecond
-	// shortageFor is how long Shortages reports a shortage after its last occurrence.
-	shortageFor = 5 * time.Minute
+	// warningFor is how long Warnings reports a problem after its last occurrence.
+	warningFor = 5 * time.Minute
 )
 
 // machine is the subset of *sandbox.Sandbox that concerns all instances together.
@@ -64,7 +64,7 @@ func (e *Executor) limitTotal() (limit int64, overcommitted bool) {
 	defer e.limitMu.Unlock()
 	limit, overcommitted = e.memory.ceiling()
 	if err := e.machine.LimitTotal(limit); err != nil {
-		e.shortages.note("limit", errdefs.WithRemedy(err, "start the node with --no-overcommit"))
+		e.warnings.note("limit", errdefs.WithRemedy(err, "start the node with --no-overcommit"))
 	}
 	return limit, overcommitted
 }
@@ -129,63 +129,63 @@ func (in *instance) killForPressure() bool {
 	if in.endingLocked() {
 		return false
 	}
-	p.distrustLocked(time.Now())
+	p.reserveFullLimitLocked(time.Now())
 	in.stopLocked(stop{when: killNow, reason: reasonPressure})
 	return true
 }
 
-// distrustLocked admits the version's instances by their full limit, after one has outgrown its
+// reserveFullLimitLocked admits the version's instances by their full limit, after one has outgrown its
 // estimate and was killed. The retries of its calls then cannot be killed in the same way.
-func (p *pool) distrustLocked(now time.Time) {
+func (p *pool) reserveFullLimitLocked(now time.Time) {
 	p.recordLocked(p.spec.Load().Memory, 0, now)
-	p.e.shortages.note("memory "+p.key.App+"/"+p.key.Function, errdefs.WithRemedy(
+	p.e.warnings.note("memory "+p.key.App+"/"+p.key.Function, errdefs.WithRemedy(
 		fmt.Errorf("the node ran short of memory and killed instances of %s/%s, which had outgrown their estimate", p.key.App, p.key.Function),
 		fmt.Sprintf("it now reserves %v for each; add nodes, or start this one with --no-overcommit", setting.Bytes(p.profile.peak))))
 }
 
-// shortages remembers what the node has recently run out of.
-type shortages struct {
+// warnings remembers the recent problems that an operator should know.
+type warnings struct {
 	mu     sync.Mutex
-	latest map[string]shortage // guarded by mu; by subject
+	latest map[string]warning // guarded by mu; by subject
 }
 
-type shortage struct {
+type warning struct {
 	err error
 	at  time.Time
 }
 
-func (s *shortages) note(subject string, err error) {
+func (s *warnings) note(subject string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.latest == nil {
-		s.latest = map[string]shortage{}
+		s.latest = map[string]warning{}
 	}
-	s.latest[subject] = shortage{err, time.Now()}
+	s.latest[subject] = warning{err, time.Now()}
 }
 
-func (s *shortages) forget(subject string) {
+func (s *warnings) forget(subject string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.latest, subject)
 }
 
-// Shortages describes what the node has run out of in the last five minutes: memory, descriptors,
+// Warnings describes what the node has run out of in the last five minutes: memory, descriptors,
 // process ids, user ids or connections. It also names the functions that have written a database
 // to their temporary files, or that are unhealthy. Each error has a remedy.
-func (e *Executor) Shortages() (errs []error) {
-	s := &e.shortages
+func (e *Executor) Warnings() (errs []error) {
+	s := &e.warnings
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.latest, func(_ string, old shortage) bool { return time.Since(old.at) > shortageFor })
+	maps.DeleteFunc(s.latest, func(_ string, old warning) bool { return time.Since(old.at) > warningFor })
 	for _, subject := range slices.Sorted(maps.Keys(s.latest)) {
 		errs = append(errs, s.latest[subject].err)
 	}
 	return errs
 }
 
-// ConnectionsExhausted records for Shortages that an app was refused an outbound connection.
+// ConnectionsExhausted records for Warnings that an app was refused an outbound connection.
 func (e *Executor) ConnectionsExhausted(app string) {
-	e.shortages.note("connections "+app, errdefs.WithRemedy(
+	e.warnings.note("connections "+app, errdefs.WithRemedy(
 		fmt.Errorf("app %s has used up its share of the node's outbound connections", app), "reuse connections, or "+raiseDescriptors))
 }
 
@@ -204,7 +204,7 @@ func (e *Executor) lacks(err error) error {
 	} {
 		if slices.ContainsFunc(r.causes, func(cause error) bool { return errors.Is(err, cause) }) {
 			err = errdefs.WithRemedy(fmt.Errorf("cannot start another instance: %w", err), r.remedy)
-			e.shortages.note(r.remedy, err)
+			e.warnings.note(r.remedy, err)
 			return plugins.WithMessage(ErrNoCapacity, err.Error())
 		}
 	}

@@ -27,7 +27,7 @@ func withCgroups(cfg *Config, l *fakeLauncher) {
 	}
 }
 
-func patient(s *Spec) { s.Timeout, s.Queue = time.Hour, 10_000 }
+func longWaits(s *Spec) { s.Timeout, s.Queue = time.Hour, 10_000 }
 
 func TestInstancesAreAdmittedByUse(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -44,7 +44,7 @@ func TestInstancesAreAdmittedByUse(t *testing.T) {
 				cfg.Overcommit = c.overcommit
 			}, func(t *testing.T, r *rig) {
 				var wg sync.WaitGroup
-				wg.Go(func() { r.crowd(t, testSpec(patient), 100, make([]byte, c.mib)) })
+				wg.Go(func() { r.crowd(t, testSpec(longWaits), 100, make([]byte, c.mib)) })
 				time.Sleep(30 * time.Second)
 				n, use := r.l.living(), r.Memory()
 				if n < c.lo || n > c.hi || use.Used != int64(n*c.mib)<<20 || use.Expected < use.Used || use.Expected > use.Limit {
@@ -77,8 +77,8 @@ func TestFirstCallsInARowEvictNothing(t *testing.T) {
 
 func TestPressureKillsOnlyInstancesAboveTheirEstimate(t *testing.T) {
 	onFakes(t, withCgroups, func(t *testing.T, r *rig) {
-		steady := testSpec(patient, func(s *Spec) { s.App, s.Memory = "steady", 512<<20 })
-		hog := testSpec(patient)
+		steady := testSpec(longWaits, func(s *Spec) { s.App, s.Memory = "steady", 512<<20 })
+		hog := testSpec(longWaits)
 		r.crowd(t, hog, 40, []byte{0})
 		var wg sync.WaitGroup
 		wg.Go(func() { r.crowd(t, steady, 1, make([]byte, 200)) }) // the largest instance
@@ -95,8 +95,8 @@ func TestPressureKillsOnlyInstancesAboveTheirEstimate(t *testing.T) {
 		if use := r.Memory(); use.Used > use.Limit {
 			t.Errorf("the instances still use %+v", use)
 		}
-		if got := fmt.Sprint(r.Shortages()); !strings.Contains(got, "killed instances of default/hello") {
-			t.Errorf("the shortages are %s", got)
+		if got := fmt.Sprint(r.Warnings()); !strings.Contains(got, "killed instances of default/hello") {
+			t.Errorf("the warnings are %s", got)
 		}
 		wg.Wait()
 		killed := 0
@@ -112,9 +112,9 @@ func TestPressureKillsOnlyInstancesAboveTheirEstimate(t *testing.T) {
 			t.Errorf("%d calls were killed", killed)
 		}
 		r.crowd(t, hog, 40, make([]byte, 120)) // the retries wait for memory instead
-		time.Sleep(shortageFor)
-		if errs := r.Shortages(); len(errs) > 0 {
-			t.Errorf("the shortages are still %v", errs)
+		time.Sleep(warningFor)
+		if errs := r.Warnings(); len(errs) > 0 {
+			t.Errorf("the warnings are still %v", errs)
 		}
 	})
 }
@@ -125,14 +125,14 @@ func TestOtherShortagesEvictIdleInstancesAndAreReported(t *testing.T) {
 		l.maxInstances = 3
 	}, func(t *testing.T, r *rig) {
 		for i := range 5 {
-			r.crowd(t, testSpec(patient, func(s *Spec) { s.Function = fmt.Sprint("f", i) }), 1, nil)
+			r.crowd(t, testSpec(longWaits, func(s *Spec) { s.Function = fmt.Sprint("f", i) }), 1, nil)
 		}
-		if errs := r.Shortages(); len(errs) > 0 {
-			t.Errorf("eviction was enough, but the shortages are %v", errs)
+		if errs := r.Warnings(); len(errs) > 0 {
+			t.Errorf("eviction was enough, but the warnings are %v", errs)
 		}
-		r.crowd(t, testSpec(patient), 10, nil)
-		if got := fmt.Sprint(r.Shortages()); r.l.living() > 3 || !strings.Contains(got, "ulimit -n") {
-			t.Errorf("%d instances run, and the shortages are %s", r.l.living(), got)
+		r.crowd(t, testSpec(longWaits), 10, nil)
+		if got := fmt.Sprint(r.Warnings()); r.l.living() > 3 || !strings.Contains(got, "ulimit -n") {
+			t.Errorf("%d instances run, and the warnings are %s", r.l.living(), got)
 		}
 	})
 }
@@ -165,7 +165,7 @@ func TestBusyInstancesOfAnAppShareOneWeight(t *testing.T) {
 
 func TestHelperTakesItsMemoryFromIdleInstances(t *testing.T) {
 	onFakes(t, withCgroups, func(t *testing.T, r *rig) {
-		r.crowd(t, testSpec(patient), 8, make([]byte, 100))
+		r.crowd(t, testSpec(longWaits), 8, make([]byte, 100))
 		before := r.l.living()
 		helper := &fakeInstance{l: r.l, gone: make(chan struct{}), memory: 400 << 20}
 		var charging sync.WaitGroup

@@ -24,7 +24,7 @@ func (e *Executor) Warm(spec *Spec, n int) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if now := time.Now(); p.ready+p.starting < n && p.mayStartLocked(spec, now) {
-		p.retired = false
+		p.unwanted = false
 		p.startLocked(spec, now)
 	}
 	return nil
@@ -54,7 +54,7 @@ func (e *Executor) WarmSpare(spec *Spec, n int) (done bool, err error) {
 func (p *pool) requestWarm(n int) {
 	p.mu.Lock()
 	p.warmRequest = warmRequest{instances: n, until: time.Now().Add(warmTTL)}
-	p.retired = false
+	p.unwanted = false
 	p.mu.Unlock()
 	p.scale()
 }

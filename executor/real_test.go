@@ -306,7 +306,7 @@ func TestCallsShareARealInstanceSafely(t *testing.T) {
 	if got := logged(t, e, spec.Key, program.OpHang); len(got) != 1 || !strings.Contains(got[0], "--timeout") {
 		t.Errorf("the log of the timed-out call is %q", got)
 	}
-	testenv.Until(t, "the instance is retired", func() bool { return e.Load(spec.Key).Instances == 0 })
+	testenv.Until(t, "the instance is replaced", func() bool { return e.Load(spec.Key).Instances == 0 })
 	close(open)
 	if err := <-neighbour; err != nil {
 		t.Errorf("the neighbour got %v", err)

@@ -46,7 +46,7 @@ func (p *pool) scale() {
 func (p *pool) scaleLocked(now time.Time) {
 	spec, s := p.spec.Load(), p.sampleLocked(now)
 	s.Full = s.Queued > p.queueLimitLocked(spec)
-	if !p.retired {
+	if !p.unwanted {
 		s.Min = p.minInstancesLocked(now)
 	}
 	if s.Queued > 0 && s.Concurrency > 1 {
@@ -202,11 +202,11 @@ func (p *pool) advise(now time.Time) {
 	name := func() string { return p.key.App + "/" + p.key.Function }
 	switch unshared := spec.Shareable && s.Concurrency == 1; {
 	case unshared && queues && waits:
-		p.e.shortages.note("sharing "+name(), errdefs.WithRemedy(
+		p.e.warnings.note("sharing "+name(), errdefs.WithRemedy(
 			fmt.Errorf("calls of %s queue for instances that mostly wait, because each runs one call at a time", name()),
 			"if neither it nor its libraries keep a call's state in globals, files or a single database connection, add the line `concurrency: 64` to its covey.yaml"))
 	case overloaded:
-		p.e.shortages.note("overload "+name(), errdefs.WithRemedy(
+		p.e.warnings.note("overload "+name(), errdefs.WithRemedy(
 			fmt.Errorf("%s got more calls than the node could serve, and the rest were passed on or refused", name()), moreCapacity(spec)))
 	}
 }

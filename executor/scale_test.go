@@ -114,7 +114,7 @@ func TestLastingOverloadIsRefusedEarly(t *testing.T) {
 		if wg.Wait(); good.Load() < calls*4/10 || refusedAtOnce.Load() < calls*4/10 {
 			t.Errorf("at twice the capacity, %d of %d calls were good and %d refused at once", good.Load(), calls, refusedAtOnce.Load())
 		}
-		if status := fmt.Sprint(r.Shortages()); !strings.Contains(status, "default/hello got more calls") {
+		if status := fmt.Sprint(r.Warnings()); !strings.Contains(status, "default/hello got more calls") {
 			t.Errorf("the status says %s", status)
 		}
 		time.Sleep(3 * time.Second)
@@ -141,7 +141,7 @@ func TestStatusSuggestsSharingOnlyForCallsThatWait(t *testing.T) {
 		t.Run(fmt.Sprint("computing ", computing), func(t *testing.T) {
 			onFakes(t, onFourCPUs(100*time.Millisecond, computing), func(t *testing.T, r *rig) {
 				r.crowd(t, testSpec(func(s *Spec) { s.Shareable = true }), 100, nil)
-				if status := fmt.Sprint(r.Shortages()); strings.Contains(status, "`concurrency: ") == computing {
+				if status := fmt.Sprint(r.Warnings()); strings.Contains(status, "`concurrency: ") == computing {
 					t.Errorf("the status says %s", status)
 				}
 			})
@@ -150,8 +150,8 @@ func TestStatusSuggestsSharingOnlyForCallsThatWait(t *testing.T) {
 }
 
 func TestEndlessRequestDoesNotKeepADeletedWebApp(t *testing.T) {
-	onFakes(t, func(_ *Config, l *fakeLauncher) { l.handler = slow(3 * maxRetirement) }, func(t *testing.T, r *rig) {
-		spec := testSpec(func(s *Spec) { s.Runtime, s.Handler, s.Timeout = plugins.RuntimeHTTP, "server", 4*maxRetirement })
+	onFakes(t, func(_ *Config, l *fakeLauncher) { l.handler = slow(3 * maxDrain) }, func(t *testing.T, r *rig) {
+		spec := testSpec(func(s *Spec) { s.Runtime, s.Handler, s.Timeout = plugins.RuntimeHTTP, "server", 4*maxDrain })
 		for _, revived := range []bool{true, false} {
 			done := r.start(t.Context(), spec, "endless")
 			if r.Reconcile(nil); revived {

@@ -58,7 +58,7 @@ func (p *pool) replaceStale(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	sealed := p.denied.sealed && p.denied.recent(now)
-	if p.retired || p.failing.active(now) || sealed {
+	if p.unwanted || p.failing.active(now) || sealed {
 		return
 	}
 	spec, stale := p.spec.Load(), 0
@@ -100,6 +100,6 @@ func (p *pool) dropStaleLocked() {
 		}
 	}
 	if least != nil { // a job gets its whole timeout
-		least.stopLocked(stop{afterCalls, least.outdated(), max(maxRetirement, least.spec.Timeout+least.spec.Extension)})
+		least.stopLocked(stop{afterCalls, least.outdated(), max(maxDrain, least.spec.Timeout+least.spec.Extension)})
 	}
 }

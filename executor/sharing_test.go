@@ -118,7 +118,7 @@ func TestInstancesOfASpikeStopEarly(t *testing.T) {
 	})
 }
 
-func TestHungCallRetiresASharedInstance(t *testing.T) {
+func TestHungCallReplacesASharedInstance(t *testing.T) {
 	for name, want := range map[string]error{"timeout": plugins.ErrTimeout, "cancellation": context.Canceled} {
 		t.Run(name, func(t *testing.T) {
 			onFakes(t, withHandler(byRequestID), func(t *testing.T, r *rig) {

@@ -55,7 +55,7 @@ func (p *pool) mayStartLocked(spec *Spec, now time.Time) bool {
 	if backingOff || probing || p.failing.active(now) {
 		return false
 	}
-	// Up to Max retired instances may finish their calls beside their replacements.
+	// Up to Max draining instances may finish their calls beside their replacements.
 	belowMax := spec.Max == 0 || count < spec.Max && len(p.all)/2 < spec.Max
 	return p.closed == nil && belowMax
 }
@@ -121,7 +121,7 @@ func (p *pool) markReady(in *instance) {
 	if !p.staleLocked(in) {
 		p.dropStaleLocked()
 	}
-	p.stopIfRetiredLocked(in)
+	p.stopIfUnwantedLocked(in)
 	p.scaleLocked(now)
 	p.e.notify()
 }

@@ -1,8 +1,7 @@
 // Package keepalive is the policy for idle instances: which ones to keep, and which one to
 // evict when memory is needed.
 //
-// The package only makes decisions and has no clock, goroutines or locks. Callers pass
-// in the time, so the executor and the simulator can run the same code.
+// The package only makes decisions and has no clock, goroutines or locks.
 package keepalive
 
 import "time"

@@ -106,7 +106,7 @@ func (s Sample) Offer() (slots int, ignored float64) {
 	case s.Ready == 0:
 		standing = s.Oldest >= period
 	case warming: // a few calls that were passed over make Oldest overstate its shortfall
-		standing = min(s.Warm, cmp.Or(s.drain(), s.Oldest)) >= patience
+		standing = min(s.Warm, cmp.Or(s.drain(), s.Oldest)) >= warmUpTime
 	}
 	switch {
 	case standing, computing && s.drain() >= MaxLag:

@@ -22,8 +22,8 @@ type Instance struct {
 const (
 	// shortOfMemory is the Instance.Memory that leaves the rest for the running calls to finish.
 	shortOfMemory = 0.75
-	// patience lets an instance warm up and work off the calls that waited for its start.
-	patience = 2500 * time.Millisecond
+	// warmUpTime lets an instance warm up and work off the calls that waited for its start.
+	warmUpTime = 2500 * time.Millisecond
 	// maxStep is the most calls that a window admits at once. It is half of Node.js's listen backlog.
 	maxStep = 256
 	// fullFor is how long an instance counts as full after it has reached a limit of its own.
@@ -96,7 +96,7 @@ func (w *Window) Observe(now time.Time, in Instance, cpu CPU) {
 	// If it computes, another instance needs a CPU to itself. The node needs one too, so the last
 	// is taken only after a while.
 	room := (cpu.Share+0.5)/max(w.demand, float64(in.Runnable), 1) - float64(cpu.Busy)
-	lasting := silent >= 2*Target || now.Sub(w.lastFree) >= patience
+	lasting := silent >= 2*Target || now.Sub(w.lastFree) >= warmUpTime
 	outgrown := lags && room >= 2 || lasting && room >= 1
 	if short || blocked || outgrown || in.Running >= w.ceiling {
 		w.fullUntil = now.Add(fullFor)

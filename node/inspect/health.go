@@ -75,7 +75,7 @@ func (in *Inspector) nodeFacts(ctx context.Context) nodeFacts {
 		readiness: in.readiness(), eventsHalted: events.Halted(), leadsWithoutKeys: c.IsLeader() && !c.Authority().CanSign(),
 		diskFree: c.Group().DiskFree(), slowDisk: c.Group().SlowDisk() || events.SlowDisk(),
 		clockOffset: c.ClockOffset(), detours: c.Detours(), blobStore: in.cfg.Blobs.Status(), ignoredStore: in.cfg.Blobs.IgnoredFlag(),
-		sandbox: in.cfg.Sandbox.Describe(), networkProblem: in.cfg.Sandbox.NetworkProblem(), shortages: in.cfg.Executor.Shortages(),
+		sandbox: in.cfg.Sandbox.Describe(), networkProblem: in.cfg.Sandbox.NetworkProblem(), instanceWarnings: in.cfg.Executor.Warnings(),
 	}
 	dir := cluster.GroupDir(in.cfg.DataDir, "")
 	if kept, _ := fs.Glob(os.DirFS(dir), "*.damaged-*"); len(kept) > 0 {

@@ -46,7 +46,7 @@ type nodeFacts struct {
 	blobStore        *clusterstore.Status
 	sandbox          sandbox.Description
 	networkProblem   string
-	shortages        []error
+	instanceWarnings []error
 	ignoredStore     error
 }
 
@@ -99,7 +99,7 @@ func checkNode(cfg *Config, f nodeFacts) checks {
 	if f.cutOffFrom != nil {
 		c.add("links", wire.Critical, "cannot write, because it cannot connect to the leader "+f.cutOffFrom.Name, checkNetwork)
 	}
-	c.errors("instances", wire.Warning, f.shortages...)
+	c.errors("instances", wire.Warning, f.instanceWarnings...)
 	c.errors("settings", wire.Warning, f.ignoredStore)
 	if flags := ignoredFlags(cfg, f.self); flags != "" {
 		c.add("settings", wire.Warning, "it ignores"+flags+", because only an admin can change that after the join",
