@@ -15,7 +15,7 @@ import (
 )
 
 // An instance with an image starts like any other, and then moves into an overlayfs: the
-// image's layers below, and a writable one on top (layer.go). The steps use only mount(2)
+// image's layers below, and a writable one on top (overlay.go). The steps use only mount(2)
 // and paths, because Linux 6.1 has nothing newer for overlayfs.
 //
 // Images expect to be root and to switch to users of their own. If the daemon is root, the
