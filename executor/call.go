@@ -259,7 +259,8 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 	started := !errors.Is(err, plugins.ErrNotStarted)
 	// The data plane or the function may notice the deadline before the timer does.
 	late := started && !s.call.Proxied && !time.Now().Before(s.call.Deadline)
-	if !s.disarm() || late && !s.cancelsAtDeadline() && !s.failsAlone() {
+	endsInstance := late && !s.cancelsAtDeadline() && !s.failsAlone()
+	if !s.disarm() || endsInstance {
 		return s.timeOut()
 	}
 	fnErr, failed := errors.AsType[*plugins.FunctionError](err)

@@ -214,7 +214,8 @@ func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*
 			return nil, err
 		}
 		resp, err := g.slot.run(ctx, g, req)
-		if err == nil || attempt == maxSlotTries || ctx.Err() != nil || !lostSlot(err) {
+		retry := err != nil && ctx.Err() == nil && lostSlot(err)
+		if !retry || attempt == maxSlotTries {
 			return resp, err
 		}
 	}
@@ -226,8 +227,8 @@ const maxSlotTries = 3
 // lostSlot reports whether a call failed because its instance was already dead or had given up.
 // Any other refusal does not count, since a retry would be refused too.
 func lostSlot(err error) bool {
-	_, died := errors.AsType[*plugins.ExitError](err)
-	return died && errors.Is(err, plugins.ErrNotStarted) || gaveUp(err) || errors.As(err, new(*plugins.NoWorkerError))
+	wasDead := errors.As(err, new(*plugins.ExitError)) && errors.Is(err, plugins.ErrNotStarted)
+	return wasDead || gaveUp(err) || errors.As(err, new(*plugins.NoWorkerError))
 }
 
 // gaveUp reports whether an instance refused a call because it takes no more.

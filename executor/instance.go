@@ -300,10 +300,11 @@ func (in *instance) removeDead(cause error) {
 	p.mu.Lock()
 	// A crash belongs to a call. Only an instance that exits on its own before its
 	// first call counts as a failed start.
+	exitedItself := in.exit != nil && (!in.endingLocked() || in.exit.OOM)
 	switch {
 	case in.state == StateStarting:
 		p.starting--
-	case in.exit != nil && (!in.endingLocked() || in.exit.OOM) && !in.exit.Pressure && in.calls == 0:
+	case exitedItself && !in.exit.Pressure && in.calls == 0:
 		p.failing.fail(time.Now(), in.requestedAt, "", in.exit.Error())
 	}
 	in.state = StateDead
@@ -447,7 +448,8 @@ func (in *instance) checkHealth(ctx context.Context) {
 	err := in.plane.Ping(attempt)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err != nil && ctx.Err() == nil && in.idleLocked() && in.calls == calls {
+	stayedIdle := in.idleLocked() && in.calls == calls
+	if err != nil && ctx.Err() == nil && stayedIdle {
 		in.stopLocked(stop{when: killNow, reason: "health check failed: " + err.Error()})
 	}
 }

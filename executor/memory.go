@@ -67,7 +67,9 @@ const minOverdraft = 256 << 20
 func (m *memoryBudget) overdraw(spec *Spec, n int64, now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.apps[spec.App] > 0 || len(m.apps) == 0 || n > m.budget || n > m.freeLocked()+max(m.budget/4, minOverdraft) {
+	keptOff := m.apps[spec.App] == 0 && len(m.apps) > 0
+	fits := n <= m.budget && n <= m.freeLocked()+max(m.budget/4, minOverdraft)
+	if !keptOff || !fits {
 		return false
 	}
 	m.takeLocked(spec, n, now)

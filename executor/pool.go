@@ -442,7 +442,9 @@ func (p *pool) stopIfUnwantedLocked(in *instance) {
 func (p *pool) dropIfUnused() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.unwanted && !p.warm && p.closed == nil && len(p.all) == 0 && p.queue.n == 0 && p.inFlight == 0 {
+	empty := len(p.all) == 0 && p.queue.n == 0 && p.inFlight == 0
+	unused := empty && p.unwanted && !p.warm
+	if unused && p.closed == nil {
 		p.closed = errPoolGone
 	}
 	return p.closed != nil && errors.Is(p.closed, errPoolGone)

@@ -85,6 +85,7 @@ func (l *functionLimiter) enter(ctx context.Context, spec *Spec, req *plugins.Ca
 	payload := int64(len(req.Body))
 	l.mu.Lock()
 	share, err := l.shareLocked()
+	queueFull := len(l.queue) >= spec.Queue || len(l.queue) > 0 && l.bytes+payload > maxQueueBytes
 	switch {
 	case err != nil:
 		l.mu.Unlock()
@@ -94,7 +95,7 @@ func (l *functionLimiter) enter(ctx context.Context, spec *Spec, req *plugins.Ca
 		l.running.Add(1)
 		l.mu.Unlock()
 		return nil
-	case share == 0 || len(l.queue) >= spec.Queue || len(l.queue) > 0 && l.bytes+payload > maxQueueBytes:
+	case share == 0 || queueFull:
 		l.mu.Unlock()
 		l.refuse("max_concurrency")
 		return ErrMaxConcurrency

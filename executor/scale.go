@@ -52,7 +52,8 @@ func (p *pool) scaleLocked(now time.Time) {
 	if s.Queued > 0 && s.Concurrency > 1 {
 		payload := p.queue.next().payload
 		for in := range p.all {
-			if in.state == StateReady && in.sharing != nil && in.sharing.window.Ramping() && in.fitsLocked(payload) {
+			ramping := in.state == StateReady && in.sharing != nil && in.sharing.window.Ramping()
+			if ramping && in.fitsLocked(payload) {
 				s.Ramping++
 			}
 		}

@@ -237,7 +237,8 @@ func (in *instance) startFailed(err error) error {
 		if cause.Reason = in.exit.Error(); !in.exit.OOM {
 			cause.Reason += " before it was ready"
 		}
-		if e := in.exit; e.Code == 0 && e.Signal == 0 && e.Reason == "" && !e.OOM {
+		killed := in.exit.Signal != 0 || in.exit.Reason != "" || in.exit.OOM
+		if !killed && in.exit.Code == 0 {
 			cause.Reason += ". A Go function must call covey.Serve or covey.ServeJSON. For a program that runs once per call, use --runtime exec"
 		}
 		cause.Err = &plugins.ExitError{Cause: in.exit}

@@ -57,11 +57,14 @@ type Query struct {
 
 // match reports whether l satisfies the query.
 func (q *Query) match(l *Line) bool {
-	return (q.Version == 0 || q.Version == l.Version) &&
-		(q.RequestID == "" || q.RequestID == l.RequestID) &&
-		!l.Time.Before(q.Since) &&
-		(q.Level == "" || severity(l.Level) >= severity(q.Level)) &&
-		(q.Text == "" || strings.Contains(strings.ToLower(l.Message+" "+string(l.Fields)), strings.ToLower(q.Text)))
+	switch {
+	case q.Version != 0 && q.Version != l.Version,
+		q.RequestID != "" && q.RequestID != l.RequestID,
+		q.Level != "" && severity(l.Level) < severity(q.Level),
+		l.Time.Before(q.Since):
+		return false
+	}
+	return q.Text == "" || strings.Contains(strings.ToLower(l.Message+" "+string(l.Fields)), strings.ToLower(q.Text))
 }
 
 // severity orders the levels of common logging libraries. A line without one counts as info.

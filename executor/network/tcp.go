@@ -224,10 +224,16 @@ func watch(conn *net.TCPConn, lost func()) (stop func()) {
 		defer mu.Unlock()
 		var info *unix.TCPInfo
 		raw, err := conn.SyscallConn()
-		if err != nil || timer == nil || raw.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }) != nil || err != nil {
+		if err != nil || timer == nil {
 			return
 		}
-		if silent++; info.Retransmits == 0 || info.Unacked == 0 || info.Bytes_acked != acked || info.Last_ack_recv < uint32(probeInterval.Milliseconds()) {
+		closed := raw.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) })
+		if closed != nil || err != nil {
+			return
+		}
+		retransmits := info.Retransmits > 0 && info.Unacked > 0
+		answered := info.Bytes_acked != acked || info.Last_ack_recv < uint32(probeInterval.Milliseconds())
+		if silent++; !retransmits || answered {
 			silent, acked = 0, info.Bytes_acked
 		}
 		if silent == maxSilent {

@@ -92,7 +92,8 @@ func (rt *Runtime) mustPrepare(handler string) bool {
 // only changes whether the first start waits for preparation.
 func namesClass(handler string) bool {
 	name := handler[strings.LastIndexByte(handler, '.')+1:]
-	return strings.Contains(name, "::") || name != "" && name[0] >= 'A' && name[0] <= 'Z'
+	capitalized := name != "" && name[0] >= 'A' && name[0] <= 'Z'
+	return capitalized || strings.Contains(name, "::")
 }
 
 // cache returns what a runtime prepares for a function, or nil. That may run the function's

@@ -142,7 +142,8 @@ func parseCgroupMounts(mountinfo, own string) []cgroupMount {
 			}
 		}
 		path, known := paths[key]
-		if m.version == 0 || m.version == 1 && len(m.controllers) == 0 || !known {
+		relevant := m.version == 2 || len(m.controllers) > 0
+		if !relevant || !known {
 			continue
 		}
 		// In a container the mount may show only a part of the hierarchy.

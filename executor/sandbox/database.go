@@ -98,7 +98,8 @@ func readNames(open opener, dir string, left *int) []fs.DirEntry {
 
 // isDatabase also knows the headers of SQLite, DuckDB, bbolt and LMDB. name is the instance's name for file.
 func isDatabase(open opener, file, name string, info fs.FileInfo, since time.Time) bool {
-	if !info.Mode().IsRegular() || info.Size() == 0 || !info.ModTime().After(since) || info.ModTime().After(time.Now()) {
+	written := info.Size() > 0 && info.ModTime().After(since) && !info.ModTime().After(time.Now())
+	if !info.Mode().IsRegular() || !written {
 		return false
 	} else if databaseName().MatchString(name) {
 		return true
@@ -111,5 +112,6 @@ func isDatabase(open opener, file, name string, info fs.FileInfo, since time.Tim
 	var b [20]byte
 	_, _ = f.ReadAt(b[:], 0) // zeros match nothing
 	head := string(b[:])
-	return head[:16] == "SQLite format 3\x00" || head[8:12] == "DUCK" || head[16:] == "\xed\xda\x0c\xed" || head[16:] == "\xde\xc0\xef\xbe"
+	boltOrLMDB := head[16:] == "\xed\xda\x0c\xed" || head[16:] == "\xde\xc0\xef\xbe"
+	return head[:16] == "SQLite format 3\x00" || head[8:12] == "DUCK" || boltOrLMDB
 }

@@ -66,12 +66,15 @@ func (s *Sandbox) makeRunDir(shim []byte) error {
 	// take 30. Also, without a mount namespace, other users cannot traverse the data
 	// directory.
 	const socketRoom = 77
+	reachable := len(dir) <= socketRoom && (s.mode.namespaces || !s.mode.uids)
+	chargesFiles := s.mode.uids && s.limitsMemory() && inMemory(sharedMemory)
+	runsShim := func(dir string) bool { return s.mode.template || CheckExecutable(dir) == nil }
 	switch {
 	case s.cfg.RunDir != "":
 		dir = filepath.Join(s.cfg.RunDir, "covey-"+s.id)
-	case s.mode.uids && s.tree.version != 0 && inMemory(sharedMemory) && (s.mode.template || CheckExecutable(sharedMemory) == nil):
+	case chargesFiles && runsShim(sharedMemory):
 		temp = sharedMemory
-	case len(dir) > socketRoom || s.mode.uids && !s.mode.namespaces || !s.mode.template && CheckExecutable(s.cfg.DataDir) != nil:
+	case !reachable || !runsShim(s.cfg.DataDir):
 		temp = os.TempDir()
 	}
 	if temp != "" {
@@ -233,7 +236,8 @@ func waitLock(runDir string) (*os.File, error) {
 			return lock, nil
 		}
 		waited := time.Since(start)
-		if !errors.Is(err, unix.EWOULDBLOCK) || waited > lockWaitDead || waited > lockWaitRunning && daemonRuns(runDir) {
+		timedOut := waited > lockWaitDead || waited > lockWaitRunning && daemonRuns(runDir)
+		if !errors.Is(err, unix.EWOULDBLOCK) || timedOut {
 			return nil, err
 		}
 		<-time.After(10 * time.Millisecond)
@@ -344,7 +348,8 @@ func killProcesses(match func(pid int) bool) (ended bool) {
 		entries, _ := os.ReadDir("/proc")
 		for _, entry := range entries {
 			pid, err := strconv.Atoi(entry.Name())
-			if err == nil && pid != os.Getpid() && match(pid) && killIf(pid, match) {
+			otherProcess := err == nil && pid != os.Getpid()
+			if otherProcess && match(pid) && killIf(pid, match) {
 				found, ended = true, true
 			}
 		}

@@ -30,8 +30,9 @@ var errParkedGone = errors.New("the parked shim is gone")
 
 // parkable reports whether a parked shim can run spec, whose defaults must be set.
 func parkable(spec *Spec) bool {
-	return spec.Pids == defaultPids && spec.NoFile == DefaultNoFile && spec.TmpSize == max(defaultTmp, spec.Memory) && spec.Scratch == 0 &&
-		len(spec.ReadPaths)+len(spec.WritePaths)+len(spec.Mounts) == 0 && len(spec.Files) <= parkedFiles && !spec.container()
+	usualLimits := spec.Pids == defaultPids && spec.NoFile == DefaultNoFile && spec.TmpSize == max(defaultTmp, spec.Memory)
+	mounts := len(spec.ReadPaths)+len(spec.WritePaths)+len(spec.Mounts) > 0 || spec.Scratch > 0 || spec.container()
+	return usualLimits && !mounts && len(spec.Files) <= parkedFiles
 }
 
 // park starts a parked shim. Its Process takes ownership of the jail, even on error.

@@ -69,7 +69,8 @@ func (p *Process) fileBytes(pids []int, now time.Time) (int64, error) {
 	var tmp, st unix.Stat_t
 	var space unix.Statfs_t
 	for _, dir := range []string{p.layer, sharedMemory} { // an overlay reports on its upper file system
-		if path := fmt.Sprintf("/proc/%d/root%s", p.pid, dir); dir != "" && p.sandbox.mode.namespaces && unix.Stat(path, &tmp) == nil && unix.Statfs(path, &space) == nil {
+		path, private := fmt.Sprintf("/proc/%d/root%s", p.pid, dir), dir != "" && p.sandbox.mode.namespaces
+		if private && unix.Stat(path, &tmp) == nil && unix.Statfs(path, &space) == nil {
 			const inodeSize = 1 << 10
 			sum += int64(space.Blocks-space.Bfree)*space.Bsize + int64(space.Files-space.Ffree)*inodeSize
 		}
@@ -78,7 +79,8 @@ func (p *Process) fileBytes(pids []int, now time.Time) (int64, error) {
 	for _, pid := range pids {
 		open, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
 		for _, path := range open {
-			if unix.Stat(path, &st) == nil && st.Nlink == 0 && st.Dev != tmp.Dev && !seen[[2]uint64{st.Dev, st.Ino}] {
+			unnamed := unix.Stat(path, &st) == nil && st.Nlink == 0
+			if unnamed && st.Dev != tmp.Dev && !seen[[2]uint64{st.Dev, st.Ino}] {
 				seen[[2]uint64{st.Dev, st.Ino}] = true
 				sum += st.Blocks * 512
 			}

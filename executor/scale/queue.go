@@ -66,7 +66,8 @@ func (q *Queue) Overloaded() bool { return q.limit > 0 }
 // of the oldest. Behind calls that are late already, they would all be late too.
 func (q *Queue) PassOver(waited, oldest time.Duration) bool {
 	starving := !q.unbounded && oldest >= 4*period
-	return waited >= max(late-q.call, 2*Target) && oldest >= late && !q.constant && !starving
+	lateAlready := waited >= max(late-q.call, 2*Target) && oldest >= late
+	return lateAlready && !q.constant && !starving
 }
 
 // Limit returns how many calls may wait. If more do, the caller refuses the oldest.

@@ -97,8 +97,10 @@ func (w *Window) Observe(now time.Time, in Instance, cpu CPU) {
 	// is taken only after a while.
 	room := (cpu.Share+0.5)/max(w.demand, float64(in.Runnable), 1) - float64(cpu.Busy)
 	lasting := silent >= 2*Target || now.Sub(w.lastFree) >= warmUpTime
-	outgrown := lags && room >= 2 || lasting && room >= 1
-	if short || blocked || outgrown || in.Running >= w.ceiling {
+	takesLastCPU := lasting && room >= 1
+	outgrown := lags && room >= 2 || takesLastCPU
+	atLimit := short || in.Running >= w.ceiling
+	if atLimit || blocked || outgrown {
 		w.fullUntil = now.Add(fullFor)
 	}
 

@@ -99,8 +99,10 @@ func SDKPackages(file string) (packages []string, err error) {
 		if name, ok := strings.CutSuffix(strings.TrimPrefix(f.Name, "python/boto"), ".dist-info/METADATA"); ok && strings.HasPrefix(dir, "python/boto") {
 			packages = append(packages, "boto"+strings.Replace(name, "-", " ", 1))
 		}
-		if name, ok := strings.CutPrefix(dir, "nodejs/node_modules/"); ok && path.Base(f.Name) == "package.json" &&
-			(name == "aws-sdk" || path.Dir(name) == "@aws-sdk" && (strings.Contains(name, "/client-") || strings.Contains(name, "/lib-"))) {
+		name, installed := strings.CutPrefix(dir, "nodejs/node_modules/")
+		v3 := path.Dir(name) == "@aws-sdk" && (strings.Contains(name, "/client-") || strings.Contains(name, "/lib-"))
+		isSDK := installed && (v3 || name == "aws-sdk")
+		if isSDK && path.Base(f.Name) == "package.json" {
 			var module struct{ Version string }
 			text, err := fs.ReadFile(t.files, f.Name)
 			if err == nil {

@@ -172,7 +172,8 @@ func (t *target) detectDir() []choice {
 // Java run only as Lambda packages.
 func (t *target) fallback() (runtime, evidence string) {
 	packaged := t.matching(func(f archive.File) bool {
-		return topLevel(f, ".rb", ".dll") || path.Ext(f.Name) == ".class" || path.Dir(f.Name) == "lib" && path.Ext(f.Name) == ".jar"
+		java := path.Ext(f.Name) == ".class" || path.Dir(f.Name) == "lib" && path.Ext(f.Name) == ".jar"
+		return java || topLevel(f, ".rb", ".dll")
 	})
 	programs := t.matching(func(f archive.File) bool { return f.Exec })
 	own := slices.ContainsFunc(programs, func(name string) bool { return !strings.HasPrefix(name, "vendor/") })

@@ -143,8 +143,9 @@ func copyModule(ctx context.Context, dir, to string) error {
 // goProgram returns the Go package that a function's command stands for, or "", and the command's
 // arguments. The program is then packaged as "bootstrap".
 func (t *target) goProgram(runtime string, m *manifest.Manifest) (pkg, args string) {
-	if !slices.Contains([]string{manifest.Lambda, manifest.HTTP, manifest.Exec, manifest.Plugin}, runtime) ||
-		t.kind != directory || m.Build != "" || m.NoInstall || t.has(bootstrap) {
+	runsProgram := slices.Contains([]string{manifest.Lambda, manifest.HTTP, manifest.Exec, manifest.Plugin}, runtime)
+	built := m.Build != "" || m.NoInstall || t.has(bootstrap)
+	if !runsProgram || built || t.kind != directory {
 		return "", ""
 	}
 	command, run := strings.CutPrefix(cmp.Or(m.Command, m.Handler), "go run ")
@@ -152,6 +153,9 @@ func (t *target) goProgram(runtime string, m *manifest.Manifest) (pkg, args stri
 	module, _ := readText(t.path, "go.mod") // Go reports an unreadable one
 	name := path.Base(program)
 	installed := regexp.MustCompile(`(?m)^module (.*/)?` + regexp.QuoteMeta(name) + `(/v\d+)?\s`).MatchString(module)
+	script := path.Ext(program) != "" && !installed
+	unnamed := program == "" || name == bootstrap
+	buildOutput := installed || program == "./"+name || program == "bin/"+name
 	switch {
 	case run && path.Ext(program) == ".go":
 		if rest := regexp.MustCompile(`^(\S+\.go( |$))+`).ReplaceAllString(args, ""); rest != args || name == "*.go" {
@@ -160,12 +164,12 @@ func (t *target) goProgram(runtime string, m *manifest.Manifest) (pkg, args stri
 		return program, args
 	case run && exists(filepath.Join(t.path, program)):
 		return program, args
-	case t.has(path.Clean(program)) || path.IsAbs(program) || path.Ext(program) != "" && !installed:
-	case module != "" && program != "" && name != bootstrap && exists(filepath.Join(t.path, "cmd", name)):
+	case t.has(path.Clean(program)) || path.IsAbs(program) || script:
+	case module != "" && !unnamed && exists(filepath.Join(t.path, "cmd", name)):
 		return "cmd/" + name, args
 	case module != "" && program == "bin/"+name && t.has(name+"/main.go"): // the Serverless Framework's layout
 		return name, args
-	case t.goMain() != "" && (program == "" || name == bootstrap || installed || program == "./"+name || program == "bin/"+name):
+	case t.goMain() != "" && (unnamed || buildOutput):
 		return ".", args
 	}
 	return "", ""

@@ -140,7 +140,8 @@ func (p *nodeProject) findDevTool(command string) string {
 		}
 		programs := bin.Map()
 		if own.Dependencies[name] == "" && slices.ContainsFunc(words, func(word string) bool {
-			return strings.HasPrefix(word+"/", name+"/") || word+"-cli" == name || "@"+word+"js/cli" == name || programs[word].Exists()
+			usualName := word+"-cli" == name || "@"+word+"js/cli" == name
+			return strings.HasPrefix(word+"/", name+"/") || usualName || programs[word].Exists()
 		}) {
 			return name
 		}
@@ -165,7 +166,8 @@ func findNodeProject(dir string) (*nodeProject, error) {
 			return nil, inputf("read %s/pnpm-workspace.yaml: %w", at, err)
 		}
 		members := slices.Concat(own.Packages, texts(file, "workspaces"), texts(file, "workspaces.packages"))
-		if isMember(at, dir, members) || at == dir && (text != "" || len(members) > 0) {
+		isRoot := at == dir && (text != "" || len(members) > 0)
+		if isRoot || isMember(at, dir, members) {
 			p.root, p.workspace, p.members, pnpm = at, true, members, own
 			break
 		}
@@ -221,8 +223,8 @@ func (p *nodeProject) chooseTool(top packageJSON) error {
 	for _, l := range [][2]string{
 		{"npm", "npm-shrinkwrap.json"}, {"npm", "package-lock.json"}, {"pnpm", "pnpm-lock.yaml"}, {"yarn", "yarn.lock"}, {"bun", "bun.lock"}, {"bun", "bun.lockb"},
 	} {
-		switch {
-		case !exists(filepath.Join(p.root, l[1])) || l[0] == p.tool || named != "" && named != l[0]:
+		switch otherTool := named != "" && named != l[0]; {
+		case otherTool || l[0] == p.tool || !exists(filepath.Join(p.root, l[1])):
 		case p.tool != "":
 			return inputf("%s has both %s and %s; delete the one that you do not use, or set packageManager in package.json", p.root, p.lock, l[1])
 		default:
@@ -407,8 +409,9 @@ func (p *nodeProject) installHere(ctx context.Context, platform wire.Platform, d
 func (p *nodeProject) allows(dir string, file packageJSON) bool {
 	always, hasName := p.allowed[file.Name]
 	exactly, hasVersion := p.allowed[file.Name+"@"+file.Version]
+	named, denied := always || exactly, always != hasName || exactly != hasVersion
 	// The package could claim another's name, so the name of its directory must agree.
-	return strings.HasSuffix(filepath.ToSlash(dir), "/"+nodeModules+"/"+file.Name) && (always || exactly) && always == hasName && exactly == hasVersion
+	return strings.HasSuffix(filepath.ToSlash(dir), "/"+nodeModules+"/"+file.Name) && named && !denied
 }
 
 // runLocked runs the tool, and fails if it chose a package that the lock file lacks. Yarn 1 does

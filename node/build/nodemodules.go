@@ -172,7 +172,7 @@ func dropIgnored(dir string) error {
 	}
 	return fs.WalkDir(os.DirFS(dir), ".", func(name string, d fs.DirEntry, err error) error {
 		switch {
-		case err != nil || keep[name] || d.IsDir() && d.Name() != nodeModules:
+		case err != nil, keep[name], d.IsDir() && d.Name() != nodeModules:
 			return err
 		case d.IsDir():
 			return fs.SkipDir
@@ -190,7 +190,8 @@ func prune(work string, needed []string) error {
 	var commands []string
 	err := filepath.WalkDir(work, func(modules string, d fs.DirEntry, err error) error {
 		// A package may also ship a node_modules in one of its own folders.
-		if err != nil || d.Name() != nodeModules || !d.IsDir() || isShipped(modules, work, keep) {
+		isModules := err == nil && d.IsDir() && d.Name() == nodeModules
+		if !isModules || isShipped(modules, work, keep) {
 			return err
 		}
 		for _, name := range slots(modules) {

@@ -20,7 +20,8 @@ func (p *nodeProject) checkLocalPackages(clone *nodeProject) error {
 	fetched := func(dir string) bool { return isInstalled(strings.TrimPrefix(dir, clone.root)) }
 	for _, name := range file.names(dev) {
 		here := findPackage(p.dir, name)
-		if here != "" && !isInstalled(here) && fetched(findPackage(clone.dir, name)) && isRange(file.Dependencies[name]+file.Optional[name]+file.Dev[name]) {
+		linked := here != "" && !isInstalled(here)
+		if linked && fetched(findPackage(clone.dir, name)) && isRange(file.Dependencies[name]+file.Optional[name]+file.Dev[name]) {
 			return inputf("your %s is a link to %s, but %s installs the registry's package of that name; make it a member of a workspace or a file: dependency", name, here, p.tool)
 		}
 	}

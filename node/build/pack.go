@@ -215,7 +215,8 @@ func (t *target) secrets() []string {
 		if f.Size > 0 && f.Size <= maxKeyFile {
 			text, _ = fs.ReadFile(t.files, f.Name) // packing reports the error
 		}
-		return name.MatchString(path.Base(f.Name)) || (bytes.Contains(text, []byte("KEY--")) || bytes.Contains(text, []byte("AKIA"))) && key.Match(text)
+		mayHoldKey := bytes.Contains(text, []byte("KEY--")) || bytes.Contains(text, []byte("AKIA"))
+		return name.MatchString(path.Base(f.Name)) || mayHoldKey && key.Match(text)
 	})
 	return found[:min(len(found), 10)]
 }

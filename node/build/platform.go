@@ -44,7 +44,9 @@ func (t *target) platform() (os, arch string, err error) {
 // mayBeNative reports whether a file's name or mode suggests native code.
 func mayBeNative(f archive.File) bool {
 	ext := path.Ext(f.Name)
-	return f.Link == "" && (f.Exec || f.Name == bootstrap || ext == ".so" || ext == ".node" || strings.Contains(path.Base(f.Name), ".so."))
+	program := f.Exec || f.Name == bootstrap
+	library := ext == ".so" || ext == ".node" || strings.Contains(path.Base(f.Name), ".so.")
+	return f.Link == "" && (program || library)
 }
 
 // targets returns one platform per architecture to build for, or just the given one. Each

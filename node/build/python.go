@@ -375,7 +375,8 @@ func (t *target) addProjectMetadata() {
 	}
 	p.Name, p.Version = cmp.Or(p.Name, file.Tool.Poetry.Name), cmp.Or(p.Version, file.Tool.Poetry.Version)
 	dir := regexp.MustCompile(`[-_.]+`).ReplaceAllString(strings.ToLower(p.Name), "_") + "-" + p.Version + ".dist-info"
-	if file.BuildSystem != nil && t.kind == directory && regexp.MustCompile(`^\w+-\w[\w.+]*-info$`).MatchString(dir) && !t.has(dir+"/METADATA") {
+	isPackage := file.BuildSystem != nil && t.kind == directory
+	if isPackage && regexp.MustCompile(`^\w+-\w[\w.+]*-info$`).MatchString(dir) && !t.has(dir+"/METADATA") {
 		t.generated[dir+"/METADATA"] = fmt.Appendf(nil, "Metadata-Version: 2.1\nName: %s\nVersion: %s\n", p.Name, p.Version)
 	}
 }

@@ -72,7 +72,8 @@ func (t *target) transpile(ctx context.Context, s *Source, code *Code, opts Opti
 		file, err := readPackageJSON(t.dir)
 		// Since 20.19, Node.js recognizes a module by its syntax unless the type says otherwise.
 		detected := file.Type == "" && !hasOldNode(opts.Nodes)
-		if err != nil || path.Ext(entry) != ".js" || file.Type == "module" || detected {
+		loadsAsItIs := path.Ext(entry) != ".js" || file.Type == "module" || detected
+		if err != nil || loadsAsItIs {
 			return err
 		}
 		if text, err := archive.ReadText(t.files, entry); err != nil || !regexp.MustCompile(`(?m)(^|[;}] ?)export(\s+(default|const|let|var|async|function)\b|\s*\{)`).MatchString(text) {
@@ -101,8 +102,9 @@ func importOnly(ctx context.Context, project string, opts Options) (bool, error)
 	for name := range file.Dependencies {
 		text, _ := readText(installed, name+"/package.json") // the SDK is not installed
 		exports := gjson.Get(text, "exports").Raw
-		if gjson.Get(text, "type").Str == "module" && !strings.Contains(exports, `"require"`) &&
-			(hasOldNode(opts.Nodes) || strings.Contains(exports, `"import"`) && !strings.Contains(exports, `"default"`)) {
+		onlyModule := gjson.Get(text, "type").Str == "module" && !strings.Contains(exports, `"require"`)
+		onlyImport := strings.Contains(exports, `"import"`) && !strings.Contains(exports, `"default"`)
+		if onlyModule && (onlyImport || hasOldNode(opts.Nodes)) {
 			return true, nil
 		}
 	}
@@ -141,8 +143,11 @@ func (t *target) bundle(ctx context.Context, s *Source, entry string, build Opti
 	}
 	ownLocations(&opts, filepath.Join(dir, path.Dir(entry)))
 	result := esbuild.Build(opts)
+	ext := path.Ext(entry)
+	byType := file.Type == "module" && ext != ".cts"
+	isModule := byType || ext == ".mts" || ext == ".js"
 	// Top-level await is an error in CommonJS.
-	if ext := path.Ext(entry); module || len(result.Errors) > 0 || ext == ".mts" || ext == ".js" || file.Type == "module" && ext != ".cts" {
+	if module || isModule || len(result.Errors) > 0 {
 		opts.Outfile, opts.Format, opts.Banner = stem+".mjs", esbuild.FormatESModule, map[string]string{"js": commonJSGlobals}
 		result = esbuild.Build(opts)
 	}

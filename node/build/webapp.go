@@ -148,10 +148,14 @@ func (s *Source) runBuildScript(ctx context.Context, dir string, file packageJSO
 	}
 	for _, at := range closure(dir, true) {
 		member := !isInstalled(at) && isWithin(p.root, at) && isMember(p.root, at, p.members)
-		if file, _ := readPackageJSON(at); file.Scripts["build"] != "" && (at == dir || member) && err == nil { // the tool has read it
-			sayf(opts.Output, "running `%s run build` in %s", p.tool, filepath.Base(at))
-			err = runTool(ctx, at, opts.Output, p.tool, "run", "build")
+		file, _ := readPackageJSON(at) // the tool has read it
+		if file.Scripts["build"] == "" || at != dir && !member {
+			continue
+		}
+		sayf(opts.Output, "running `%s run build` in %s", p.tool, filepath.Base(at))
+		if err := runTool(ctx, at, opts.Output, p.tool, "run", "build"); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }

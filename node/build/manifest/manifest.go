@@ -84,7 +84,8 @@ func (m *Manifest) RouteDomains(function string) error {
 			t.Domains = m.Domains
 			m.Triggers[name] = t
 		}
-		called = called || t.Route == route.Default || t.Route != "" && t.StaticDir == "" && t.StaticBucket == ""
+		calls := t.Route != "" && t.StaticDir == "" && t.StaticBucket == ""
+		called = called || calls || t.Route == route.Default
 	}
 	if called || len(m.Domains) == 0 {
 		return nil

@@ -202,9 +202,10 @@ func (p *parser) trigger(key, value *yaml.Node, target *string) {
 		p.badEntry(key, "trigger", err)
 		return
 	}
+	answersItself := t.GetRoute().GetResponse() != nil || t.GetRoute().GetFiles().GetBucket() != ""
 	if alias != "" && t.GetFunction() == "" && target != nil {
 		p.bad(key, "trigger %s: alias needs a function under to", key.Value)
-	} else if target != nil && function == "" && t.GetRoute().GetResponse() == nil && t.GetRoute().GetFiles().GetBucket() == "" {
+	} else if target != nil && function == "" && !answersItself {
 		p.bad(key, "trigger %s: add to, with the function or the source that gets its events", key.Value)
 	}
 	spec := wire.TriggerSpec{Function: strings.TrimSuffix(function+":"+alias, ":")}
@@ -335,7 +336,8 @@ func decode(s setting.Setting, n *yaml.Node) error {
 			return errors.New("must be true or false")
 		}
 	case "int":
-		if n.ShortTag() != "!!int" || s.Set(n.Value) != nil || s.Min > 0 && !s.IsSet() {
+		parsed := n.ShortTag() == "!!int" && s.Set(n.Value) == nil
+		if !parsed || s.Min > 0 && !s.IsSet() {
 			return fmt.Errorf("must be an integer, %d or greater", s.Min)
 		}
 	case "string":

@@ -47,7 +47,8 @@ func localPath(ref, dir string) (file, tag string, ok bool) {
 		name, tag, _ = strings.Cut(ref, ":")
 	}
 	_, err := os.Stat(filepath.Join(resolve(name), "oci-layout"))
-	return resolve(name), tag, !strings.HasPrefix(ref, "docker://") && (ok || err == nil || localName.MatchString(name))
+	looksLocal := ok || err == nil || localName.MatchString(name)
+	return resolve(name), tag, looksLocal && !strings.HasPrefix(ref, "docker://")
 }
 
 // local reads from a directory or a tar archive.
@@ -180,7 +181,8 @@ func (l *local) parse(name string, into any) error {
 func choose(names []string, tag string) (string, error) {
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	matches := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		return tag != "" && name != tag && !strings.HasSuffix(name, ":"+tag) && !strings.HasSuffix(name, "/"+tag)
+		tagged := name == tag || strings.HasSuffix(name, ":"+tag) || strings.HasSuffix(name, "/"+tag)
+		return tag != "" && !tagged
 	})
 	if len(matches) != 1 {
 		return "", fmt.Errorf("it has the images %.500q; choose one with PATH:TAG", names)

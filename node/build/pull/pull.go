@@ -147,7 +147,8 @@ func (s *selection) visit(ctx context.Context, d v1.Descriptor) error {
 		return s.add(ctx, &m.Manifest)
 	}
 	for _, child := range m.Manifests {
-		if child.ArtifactType != "" && !types.MediaType(child.ArtifactType).IsConfig() || child.Platform != nil && !s.wants(child.Platform) {
+		isImage := child.ArtifactType == "" || types.MediaType(child.ArtifactType).IsConfig()
+		if !isImage || child.Platform != nil && !s.wants(child.Platform) {
 			continue
 		}
 		// docker save lists all platforms, but includes only those that were pulled.
