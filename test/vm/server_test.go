@@ -22,7 +22,7 @@ func TestVMOneServer(t *testing.T) {
 	expect(t, "systemd reports a node without a cluster as failed",
 		g.run("sudo systemctl start covey || systemctl show -P ExecMainStatus covey; sudo systemctl reset-failed covey"), "78")
 	expect(t, "the node serves as soon as systemd has started it",
-		g.run("{\n"+fromGuide(t, "Run it as a service", "systemctl enable")+"} >&2; curl -so /dev/null -w '%{http_code}' localhost:7070/readyz"), "200")
+		g.run("{\n"+fromGuide(t, "Operating a cluster", "systemctl enable")+"} >&2; curl -so /dev/null -w '%{http_code}' localhost:7070/readyz"), "200")
 	l := logIn(g)
 	expectPart(t, "the service has the full sandbox", l.covey("node", "list", "-o", "json"), `"sandbox": "full"`)
 	runFunctions(g, l)
@@ -40,7 +40,7 @@ func TestVMManagedRuntime(t *testing.T) {
 	g.powerOn()
 	g.awaitLogin()
 	g.run("sudo sh -c '" + installCommand(t) + "'; echo 'runtimes: [managed]' | sudo tee -a /etc/covey/node.yaml")
-	g.run(fromGuide(t, "Run it as a service", "systemctl enable"))
+	g.run(fromGuide(t, "Operating a cluster", "systemctl enable"))
 	l := logIn(g)
 	l.covey("runtime", "install", "python3.12", "--from", os.Getenv("COVEY_VM_RUNTIMES")+":python3.12")
 	l.deploy("old", folder(t, "main.py", "import sys\ndef handler(event, context): return sys.version[:4]\n", ".python-version", "3.12"))
