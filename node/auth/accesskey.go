@@ -52,6 +52,7 @@ func FindKey(keys Keys, id string, now time.Time) (*state.Token, error) {
 	return token, nil
 }
 
-// PrincipalOf returns the principal of an access key. The caller must have verified the
-// request's signature.
-func PrincipalOf(key *state.Token) Principal { return newPrincipal(key) }
+// PrincipalOf returns the principal of a token or access key. The caller must have authenticated the request.
+func PrincipalOf(token *state.Token) Principal {
+	return Principal{ID: token.ID, App: token.App, allowed: allowed(token.Scopes)}
+}

@@ -139,12 +139,7 @@ func Authenticate(tokens Tokens, header string, now time.Time) (Principal, error
 			ErrExpiredToken, token.ID, token.Expires.UTC().Format(time.RFC3339))
 	}
 	noteUse(tokens, token, now)
-	return newPrincipal(token), nil
-}
-
-// newPrincipal returns the principal of a token or access key.
-func newPrincipal(token *state.Token) Principal {
-	return Principal{ID: token.ID, App: token.App, allowed: allowed(token.Scopes)}
+	return PrincipalOf(token), nil
 }
 
 // Allows returns an error that wraps [ErrDenied] unless the caller may perform action in
@@ -186,17 +181,8 @@ func (p Principal) Any(action Action) bool { return p.allowed&(1<<action) != 0 }
 // case-insensitive (RFC 9110).
 func Bearer(header string) (string, bool) {
 	const scheme = "bearer "
-	if len(header) <= len(scheme) {
+	if len(header) <= len(scheme) || !strings.EqualFold(header[:len(scheme)], scheme) {
 		return "", false
-	}
-	for i := range len(scheme) {
-		c := header[i]
-		if c >= 'A' && c <= 'Z' {
-			c += 'a' - 'A'
-		}
-		if c != scheme[i] {
-			return "", false
-		}
 	}
 	return header[len(scheme):], true
 }

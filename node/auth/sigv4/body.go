@@ -197,9 +197,7 @@ func (k *chunkReader) compare() error {
 
 // verify checks the claimed signature. Each signature is chained to the previous one.
 func (k *chunkReader) verify(kind, content string) error {
-	c := k.claim
-	scope := strings.Join([]string{c.Day, c.region, c.service, terminator}, "/")
-	want := mac(k.key[:], strings.Join([]string{kind, c.timestamp, scope, k.last, content}, "\n"))
+	want := mac(k.key[:], strings.Join([]string{kind, k.claim.timestamp, k.claim.scope(), k.last, content}, "\n"))
 	k.last = hex.EncodeToString(want[:])
 	if subtle.ConstantTimeCompare([]byte(k.last), []byte(k.claimed)) != 1 {
 		return invalid("The signature of a chunk or of the trailers does not match the payload.")

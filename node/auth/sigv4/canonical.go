@@ -1,9 +1,12 @@
 package sigv4
 
 import (
-	"encoding/hex"
+	"crypto/sha256"
+	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,7 +18,7 @@ func (c *Claim) appendRequest(dst []byte, payload string) ([]byte, error) {
 	dst = append(dst, c.r.Method...)
 	dst = append(dst, '\n')
 	if c.service == ServiceS3 {
-		dst = appendEncoded(dst, c.r.URL.Path, true)
+		dst = append(dst, escapePath(c.r.URL.Path)...)
 	} else {
 		dst = appendPath(dst, c.r.URL.EscapedPath())
 	}
@@ -26,91 +29,48 @@ func (c *Claim) appendRequest(dst []byte, payload string) ([]byte, error) {
 	}
 	dst = append(dst, '\n')
 	for _, name := range c.names {
-		dst = append(dst, name...)
-		dst = append(dst, ':')
+		dst = append(dst, name+":"...)
 		dst = appendHeader(dst, c.r, name)
 		dst = append(dst, '\n')
 	}
-	dst = append(dst, '\n')
-	dst = append(dst, c.list...)
-	dst = append(dst, '\n')
-	return append(dst, payload...), nil
+	return fmt.Appendf(dst, "\n%s\n%s", c.list, payload), nil
 }
 
 // appendPath removes empty and dot segments from an escaped path and appends it,
 // escaped a second time. All services except S3 require the double escaping.
-func appendPath(dst []byte, path string) []byte {
-	if !strings.Contains(path, "//") && !strings.Contains(path, "/.") && strings.HasPrefix(path, "/") {
-		return appendEncoded(dst, path, true)
+func appendPath(dst []byte, escaped string) []byte {
+	clean := path.Clean("/" + escaped)
+	if clean != "/" && strings.HasSuffix(escaped, "/") {
+		clean += "/"
 	}
-	var kept []string
-	for segment := range strings.SplitSeq(path, "/") {
-		switch segment {
-		case "", ".":
-		case "..":
-			kept = kept[:max(0, len(kept)-1)]
-		default:
-			kept = append(kept, segment)
-		}
-	}
-	for _, segment := range kept {
-		dst = append(dst, '/')
-		dst = appendEncoded(dst, segment, true)
-	}
-	if len(kept) == 0 || strings.HasSuffix(path, "/") {
-		dst = append(dst, '/')
-	}
-	return dst
+	return append(dst, escapePath(clean)...)
 }
 
 // appendQuery appends the canonical query: decoded the way handlers decode it,
 // re-encoded as AWS specifies, and sorted by name and value. For a presigned URL it
 // omits the signature parameter.
 func appendQuery(dst []byte, raw string, presigned bool) ([]byte, error) {
-	if raw == "" {
-		return dst, nil
+	query, err := url.ParseQuery(raw)
+	if err != nil {
+		return nil, errQuery
 	}
-	if strings.Contains(raw, ";") {
-		return nil, errQuery() // url.ParseQuery drops such a pair
+	if presigned {
+		query.Del("X-Amz-Signature")
 	}
-	type pair struct{ name, value string }
-	var pairs []pair
-	for part := range strings.SplitSeq(raw, "&") {
-		if part == "" {
-			continue
+	escaped := url.Values{}
+	for name, values := range query {
+		for _, value := range values {
+			escaped.Add(escape(name), escape(value))
 		}
-		name, value, _ := strings.Cut(part, "=")
-		name, err := url.QueryUnescape(name)
-		if err != nil {
-			return nil, errQuery()
-		}
-		if value, err = url.QueryUnescape(value); err != nil {
-			return nil, errQuery()
-		}
-		if presigned && name == "X-Amz-Signature" {
-			continue
-		}
-		pairs = append(pairs, pair{string(appendEncoded(nil, name, false)), string(appendEncoded(nil, value, false))})
 	}
-	slices.SortFunc(pairs, func(a, b pair) int {
-		if a.name != b.name {
-			return strings.Compare(a.name, b.name)
+	var pairs []string
+	for _, name := range slices.Sorted(maps.Keys(escaped)) {
+		slices.Sort(escaped[name])
+		for _, value := range escaped[name] {
+			pairs = append(pairs, name+"="+value)
 		}
-		return strings.Compare(a.value, b.value)
-	})
-	for i, p := range pairs {
-		if i > 0 {
-			dst = append(dst, '&')
-		}
-		dst = append(dst, p.name...)
-		dst = append(dst, '=')
-		dst = append(dst, p.value...)
 	}
-	return dst, nil
-}
-
-func errQuery() error {
-	return invalid("The query string is malformed and cannot be verified.")
+	return append(dst, strings.Join(pairs, "&")...), nil
 }
 
 // appendHeader appends the trimmed values of the header with the given lower-case name.
@@ -147,32 +107,17 @@ func appendTrimmed(dst []byte, value string) []byte {
 	return dst
 }
 
-// appendEncoded percent-encodes everything except the unreserved characters of RFC 3986
-// and, if slash is set, slashes.
-func appendEncoded(dst []byte, s string, slash bool) []byte {
-	const digits = "0123456789ABCDEF"
-	for i := range len(s) {
-		c := s[i]
-		switch {
-		case c >= 'a' && c <= 'z', c >= 'A' && c <= 'Z', c >= '0' && c <= '9',
-			c == '-', c == '.', c == '_', c == '~', c == '/' && slash:
-			dst = append(dst, c)
-		default:
-			dst = append(dst, '%', digits[c>>4], digits[c&15])
-		}
-	}
-	return dst
-}
+// escape percent-encodes everything except the unreserved characters of RFC 3986.
+func escape(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") }
 
-// appendToSign appends the string to sign for a canonical request's hash.
-func (c *Claim) appendToSign(dst []byte, request [32]byte) []byte {
-	dst = append(dst, algorithm+"\n"...)
-	dst = append(dst, c.timestamp...)
-	dst = append(dst, '\n')
-	for _, part := range []string{c.Day, c.region, c.service} {
-		dst = append(dst, part...)
-		dst = append(dst, '/')
-	}
-	dst = append(dst, terminator+"\n"...)
-	return hex.AppendEncode(dst, request[:])
+// escapePath is like escape, but keeps slashes.
+func escapePath(s string) string { return strings.ReplaceAll(escape(s), "%2F", "/") }
+
+// scope returns the credential without its key.
+func (c *Claim) scope() string { return c.Day + "/" + c.region + "/" + c.service + "/" + terminator }
+
+// proofOf returns the string to sign for a canonical request, with the claimed signature.
+func (c *Claim) proofOf(request []byte) Proof {
+	text := fmt.Appendf(nil, "%s\n%s\n%s\n%x", algorithm, c.timestamp, c.scope(), sha256.Sum256(request))
+	return Proof{c.region, c.service, text, c.signature[:]}
 }

@@ -41,3 +41,5 @@ func (e *Error) Error() string { return e.Message }
 func incomplete(message string) error { return &Error{Code: IncompleteSignature, Message: message} }
 
 func invalid(message string) error { return &Error{Code: InvalidSignature, Message: message} }
+
+var errQuery = invalid("The query string is malformed and cannot be verified.")

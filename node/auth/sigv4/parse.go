@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/net/http/httpguts"
 )
 
 const (
@@ -65,7 +67,7 @@ func Parse(r *http.Request, service string, now time.Time) (*Claim, error) {
 	c := &Claim{r: r, service: service}
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return nil, invalid("The query string is malformed and cannot be verified.")
+		return nil, errQuery
 	}
 	auth := r.Header["Authorization"]
 	c.presigned = len(auth) == 0
@@ -300,14 +302,7 @@ func (c *Claim) time(p parts, now time.Time) error {
 
 // isHeaderName reports whether s is a valid lower-case header name (RFC 9110).
 func isHeaderName(s string) bool {
-	for i := range len(s) {
-		switch c := s[i]; {
-		case c >= 'a' && c <= 'z', c >= '0' && c <= '9', strings.IndexByte("!#$%&'*+-.^_`|~", c) >= 0:
-		default:
-			return false
-		}
-	}
-	return s != ""
+	return httpguts.ValidHeaderFieldName(s) && s == strings.ToLower(s)
 }
 
 // quote truncates and quotes client input for an error message.

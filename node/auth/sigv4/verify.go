@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
-	"crypto/subtle"
 	"encoding/hex"
 	"strings"
 	"time"
@@ -28,9 +27,7 @@ func ParseDay(day string) (t time.Time, ok bool) {
 func mac(key []byte, text string) Key {
 	h := hmac.New(sha256.New, key)
 	h.Write([]byte(text))
-	var sum Key
-	h.Sum(sum[:0])
-	return sum
+	return Key(h.Sum(nil))
 }
 
 // VerifyHead verifies the signature without reading the body, if the client declared
@@ -78,7 +75,7 @@ func (c *Claim) NeedsBody() bool { return c.declared == "" }
 func (c *Claim) Proof(body []byte) Proof {
 	sum := sha256.Sum256(body)
 	request, _ := c.appendRequest(nil, cmp.Or(c.declared, hex.EncodeToString(sum[:]))) // compare reports the error
-	return Proof{c.region, c.service, c.appendToSign(nil, sha256.Sum256(request)), c.signature[:]}
+	return c.proofOf(request)
 }
 
 // compare computes the expected signature and compares it with the claimed one.
@@ -88,15 +85,10 @@ func (c *Claim) compare(day Key, payload string) error {
 	if err != nil {
 		return err
 	}
-	var signBuf [256]byte
-	toSign := c.appendToSign(signBuf[:0], sha256.Sum256(request))
-	key := c.signingKey(day)
-	want := hmac.New(sha256.New, key[:])
-	want.Write(toSign)
-	if subtle.ConstantTimeCompare(want.Sum(nil), c.signature[:]) == 1 {
-		return nil
+	if proof := c.proofOf(request); !proof.Matches(day) {
+		return mismatch(request, proof.Text)
 	}
-	return mismatch(request, toSign)
+	return nil
 }
 
 // maxEchoed is the size of the largest canonical request included in an error.
