@@ -51,6 +51,5 @@ func (c *call) getAttributes() error {
 		}
 	}
 	c.w.Header().Set("Last-Modified", o.Modified.UTC().Format(http.TimeFormat))
-	c.reply(http.StatusOK, out)
-	return nil
+	return c.reply(http.StatusOK, out)
 }

@@ -14,10 +14,6 @@ import (
 	"github.com/covey-dev/covey/node/auth"
 )
 
-// region is reported for every bucket. It is the region that S3 implies by an empty
-// location constraint.
-const region = "us-east-1"
-
 // maxDocument limits XML request bodies. It fits a thousand long keys.
 const maxDocument = 4 << 20
 
@@ -25,22 +21,29 @@ const maxDocument = 4 << 20
 const maxSetting = 64 << 10
 
 type bucketsBody struct {
-	XMLName xml.Name      `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListAllMyBucketsResult"`
-	Owner   owner         `xml:"Owner"`
+	XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListAllMyBucketsResult"`
+	Owner   owner
 	Buckets []bucketEntry `xml:"Buckets>Bucket"`
 }
 
 type owner struct {
-	ID          string `xml:"ID"`
-	DisplayName string `xml:"DisplayName"`
+	ID          string
+	DisplayName string
 }
 
 type bucketEntry struct {
-	Name         string `xml:"Name"`
-	CreationDate string `xml:"CreationDate"`
+	Name         string
+	CreationDate string
 }
 
 func (c *call) owner() owner { return owner{ID: arn.Account, DisplayName: c.at.App} }
+
+func (c *call) checkExists(b bucket.Bucket) error {
+	if ok, err := c.cfg.Buckets.Has(c.ctx(), b.App, b.Name); err != nil || ok {
+		return err
+	}
+	return errNoBucket
+}
 
 func (c *call) listBuckets() error {
 	out := bucketsBody{Owner: c.owner()}
@@ -49,8 +52,7 @@ func (c *call) listBuckets() error {
 			out.Buckets = append(out.Buckets, bucketEntry{Name: b.Name, CreationDate: formatTime(b.Created)})
 		}
 	}
-	c.reply(http.StatusOK, out)
-	return nil
+	return c.reply(http.StatusOK, out)
 }
 
 // createBucket creates a bucket and ignores the location constraint in the body.
@@ -66,7 +68,7 @@ func (c *call) createBucket() error {
 }
 
 func (c *call) headBucket() error {
-	c.w.Header().Set("X-Amz-Bucket-Region", region)
+	c.w.Header().Set("X-Amz-Bucket-Region", arn.Region) // an empty location constraint implies it
 	return c.empty(http.StatusOK)
 }
 
@@ -132,27 +134,27 @@ func (c *call) decodeXML(raw []byte, into any) error {
 }
 
 type deleteBody struct {
-	Quiet   bool `xml:"Quiet"`
+	Quiet   bool
 	Objects []struct {
-		Key       string `xml:"Key"`
+		Key       string
 		VersionID string `xml:"VersionId"`
 	} `xml:"Object"`
 }
 
 type deletedBody struct {
-	XMLName xml.Name     `xml:"http://s3.amazonaws.com/doc/2006-03-01/ DeleteResult"`
-	Deleted []deletedKey `xml:"Deleted"`
-	Errors  []keyError   `xml:"Error"`
+	XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ DeleteResult"`
+	Deleted []deletedKey
+	Errors  []keyError `xml:"Error"`
 }
 
 type deletedKey struct {
-	Key string `xml:"Key"`
+	Key string
 }
 
 type keyError struct {
-	Key     string `xml:"Key"`
-	Code    string `xml:"Code"`
-	Message string `xml:"Message"`
+	Key     string
+	Code    string
+	Message string
 }
 
 // maxDeletes is the maximum number of objects in a DeleteObjects request.
@@ -187,8 +189,7 @@ func (c *call) deleteObjects() error {
 			out.Deleted = append(out.Deleted, deletedKey{key})
 		}
 	}
-	c.reply(http.StatusOK, out)
-	return nil
+	return c.reply(http.StatusOK, out)
 }
 
 func (c *call) deleteObject() error {

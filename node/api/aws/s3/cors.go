@@ -109,8 +109,7 @@ func (c *call) getCORS() error {
 	if rules == nil {
 		return refuse(http.StatusNotFound, "NoSuchCORSConfiguration", "The bucket has no CORS rules, so it allows every origin.")
 	}
-	c.reply(http.StatusOK, corsConfiguration{Rules: rules})
-	return nil
+	return c.reply(http.StatusOK, corsConfiguration{Rules: rules})
 }
 
 func (c *call) putCORS() error {

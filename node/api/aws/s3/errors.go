@@ -62,51 +62,45 @@ var (
 )
 
 // errorMappings maps other packages' errors to S3 errors. The first match wins.
-func errorMappings() []struct {
+var errorMappings = []struct {
 	err    error
 	status int
 	code   string
-} {
-	return []struct {
-		err    error
-		status int
-		code   string
-	}{
-		{bucket.ErrNotFound, http.StatusNotFound, "NoSuchKey"},
-		{bucket.ErrNoUpload, http.StatusNotFound, "NoSuchUpload"},
-		{bucket.ErrBadPart, http.StatusBadRequest, "InvalidPart"},
-		{bucket.ErrPartOrder, http.StatusBadRequest, "InvalidPartOrder"},
-		{bucket.ErrSmallPart, http.StatusBadRequest, "EntityTooSmall"},
-		{bucket.ErrPartNumber, http.StatusBadRequest, "InvalidArgument"},
-		{bucket.ErrBadKey, http.StatusBadRequest, "InvalidArgument"},
-		{bucket.ErrText, http.StatusBadRequest, "InvalidArgument"},
-		{bucket.ErrMetadata, http.StatusBadRequest, "MetadataTooLarge"},
-		{errdefs.ErrTooLarge, http.StatusBadRequest, "EntityTooLarge"},
-		{bucket.ErrPrecondition, http.StatusPreconditionFailed, "PreconditionFailed"},
-		{bucket.ErrConflict, http.StatusConflict, "ConditionalRequestConflict"},
-		{ErrBucketExists, http.StatusConflict, "BucketAlreadyOwnedByYou"},
-		{ErrBucketName, http.StatusBadRequest, "InvalidBucketName"},
-		{ErrInUse, http.StatusConflict, "OperationAborted"},
-		{auth.ErrDenied, http.StatusForbidden, "AccessDenied"},
-		{auth.ErrNoToken, http.StatusForbidden, "AccessDenied"},
-		{auth.ErrBadToken, http.StatusForbidden, "InvalidToken"},
-		{auth.ErrExpiredToken, http.StatusBadRequest, "ExpiredToken"},
-		{auth.ErrUnknownKey, http.StatusForbidden, "InvalidAccessKeyId"},
-		{auth.ErrExpiredKey, http.StatusBadRequest, "ExpiredToken"},
-		{auth.ErrLostKey, http.StatusForbidden, "InvalidAccessKeyId"},
-		{errdefs.ErrDiskFull, http.StatusInsufficientStorage, "InsufficientStorage"},
-		{io.ErrUnexpectedEOF, http.StatusBadRequest, "IncompleteBody"},
-		{os.ErrDeadlineExceeded, http.StatusBadRequest, "RequestTimeout"},
-		// Retryable errors.
-		{auth.ErrNoVoter, http.StatusServiceUnavailable, "ServiceUnavailable"},
-		{errdefs.ErrNoQuorum, http.StatusServiceUnavailable, "ServiceUnavailable"},
-		{errdefs.ErrNoLeader, http.StatusServiceUnavailable, "ServiceUnavailable"},
-		{errdefs.ErrOutcomeUnknown, http.StatusServiceUnavailable, "ServiceUnavailable"},
-		{blob.ErrNotDurable, http.StatusServiceUnavailable, "ServiceUnavailable"},
-		{errdefs.ErrOverloaded, http.StatusServiceUnavailable, "SlowDown"},
-		{ErrUnavailable, http.StatusServiceUnavailable, "ServiceUnavailable"},
-		{context.Canceled, 499, "RequestCanceled"}, // the client is gone
-	}
+}{
+	{bucket.ErrNotFound, http.StatusNotFound, "NoSuchKey"},
+	{bucket.ErrNoUpload, http.StatusNotFound, "NoSuchUpload"},
+	{bucket.ErrBadPart, http.StatusBadRequest, "InvalidPart"},
+	{bucket.ErrPartOrder, http.StatusBadRequest, "InvalidPartOrder"},
+	{bucket.ErrSmallPart, http.StatusBadRequest, "EntityTooSmall"},
+	{bucket.ErrPartNumber, http.StatusBadRequest, "InvalidArgument"},
+	{bucket.ErrBadKey, http.StatusBadRequest, "InvalidArgument"},
+	{bucket.ErrText, http.StatusBadRequest, "InvalidArgument"},
+	{bucket.ErrMetadata, http.StatusBadRequest, "MetadataTooLarge"},
+	{errdefs.ErrTooLarge, http.StatusBadRequest, "EntityTooLarge"},
+	{bucket.ErrPrecondition, http.StatusPreconditionFailed, "PreconditionFailed"},
+	{bucket.ErrConflict, http.StatusConflict, "ConditionalRequestConflict"},
+	{ErrBucketExists, http.StatusConflict, "BucketAlreadyOwnedByYou"},
+	{ErrBucketName, http.StatusBadRequest, "InvalidBucketName"},
+	{ErrInUse, http.StatusConflict, "OperationAborted"},
+	{auth.ErrDenied, http.StatusForbidden, "AccessDenied"},
+	{auth.ErrNoToken, http.StatusForbidden, "AccessDenied"},
+	{auth.ErrBadToken, http.StatusForbidden, "InvalidToken"},
+	{auth.ErrExpiredToken, http.StatusBadRequest, "ExpiredToken"},
+	{auth.ErrUnknownKey, http.StatusForbidden, "InvalidAccessKeyId"},
+	{auth.ErrExpiredKey, http.StatusBadRequest, "ExpiredToken"},
+	{auth.ErrLostKey, http.StatusForbidden, "InvalidAccessKeyId"},
+	{errdefs.ErrDiskFull, http.StatusInsufficientStorage, "InsufficientStorage"},
+	{io.ErrUnexpectedEOF, http.StatusBadRequest, "IncompleteBody"},
+	{os.ErrDeadlineExceeded, http.StatusBadRequest, "RequestTimeout"},
+	// Retryable errors.
+	{auth.ErrNoVoter, http.StatusServiceUnavailable, "ServiceUnavailable"},
+	{errdefs.ErrNoQuorum, http.StatusServiceUnavailable, "ServiceUnavailable"},
+	{errdefs.ErrNoLeader, http.StatusServiceUnavailable, "ServiceUnavailable"},
+	{errdefs.ErrOutcomeUnknown, http.StatusServiceUnavailable, "ServiceUnavailable"},
+	{blob.ErrNotDurable, http.StatusServiceUnavailable, "ServiceUnavailable"},
+	{errdefs.ErrOverloaded, http.StatusServiceUnavailable, "SlowDown"},
+	{ErrUnavailable, http.StatusServiceUnavailable, "ServiceUnavailable"},
+	{context.Canceled, 499, "RequestCanceled"}, // the client is gone
 }
 
 // toAPIError maps any error to an S3 error. Unknown errors become an InternalError that
@@ -135,7 +129,7 @@ func toAPIError(err error) *apiError {
 	if errors.Is(err, budget.ErrExhausted) {
 		return &apiError{http.StatusServiceUnavailable, "SlowDown", err.Error()}
 	}
-	for _, k := range errorMappings() {
+	for _, k := range errorMappings {
 		if errors.Is(err, k.err) {
 			return &apiError{k.status, k.code, k.err.Error()}
 		}
@@ -162,10 +156,10 @@ func signatureError(e *sigv4.Error) *apiError {
 // errorBody is the XML body of an error response.
 type errorBody struct {
 	XMLName   xml.Name `xml:"Error"`
-	Code      string   `xml:"Code"`
-	Message   string   `xml:"Message"`
-	Resource  string   `xml:"Resource"`
-	RequestID string   `xml:"RequestId"`
+	Code      string
+	Message   string
+	Resource  string
+	RequestID string `xml:"RequestId"`
 }
 
 // maxDiscard limits how much of a rejected body is drained. Clients that do not send
@@ -211,14 +205,14 @@ func (c *call) fail(err error) {
 		c.w.WriteHeader(e.status)
 		return
 	}
-	c.reply(e.status, errorBody{Code: e.code, Message: e.message, Resource: c.r.URL.Path, RequestID: c.id})
+	_ = c.reply(e.status, errorBody{Code: e.code, Message: e.message, Resource: c.r.URL.Path, RequestID: c.id}) // strings always encode
 }
 
 // reply writes an XML response.
-func (c *call) reply(status int, document any) {
+func (c *call) reply(status int, document any) error {
 	raw, err := xml.Marshal(document)
 	if err != nil {
-		raw = nil // unreachable: the response types always marshal
+		return err
 	}
 	raw = append([]byte(xml.Header), raw...)
 	c.w.Header().Set("Content-Type", "application/xml")
@@ -226,6 +220,7 @@ func (c *call) reply(status int, document any) {
 	c.status = status
 	c.w.WriteHeader(status)
 	_, _ = c.w.Write(raw) // fails only if the client disconnected
+	return nil
 }
 
 // empty writes a response without a body.

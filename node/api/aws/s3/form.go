@@ -243,11 +243,10 @@ func (c *call) confirmForm(etag string) error {
 	case "200":
 		return c.empty(http.StatusOK)
 	case "201":
-		c.reply(http.StatusCreated, struct {
+		return c.reply(http.StatusCreated, struct {
 			XMLName                     xml.Name `xml:"PostResponse"`
 			Location, Bucket, Key, ETag string
 		}{Location: location, Bucket: c.at.Name, Key: c.key, ETag: etag})
-		return nil
 	}
 	return c.empty(http.StatusNoContent)
 }

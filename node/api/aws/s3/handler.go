@@ -185,12 +185,8 @@ func (c *call) serve() (name string, err error) {
 		return op.name, err
 	}
 	if c.at.Name != "" && op.name != "CreateBucket" {
-		ok, err := c.cfg.Buckets.Has(c.ctx(), c.at.App, c.at.Name)
-		if err != nil {
+		if err := c.checkExists(c.at); err != nil {
 			return op.name, err
-		}
-		if !ok {
-			return op.name, errNoBucket
 		}
 	}
 	if c.r.Header.Get("Expect") != "" && c.r.ContentLength == 0 {

@@ -14,37 +14,37 @@ import (
 
 // listBody is the response of ListObjects and ListObjectsV2.
 type listBody struct {
-	XMLName      xml.Name     `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListBucketResult"`
-	Name         string       `xml:"Name"`
-	Prefix       string       `xml:"Prefix"`
-	Delimiter    string       `xml:"Delimiter,omitempty"`
-	MaxKeys      int          `xml:"MaxKeys"`
-	EncodingType string       `xml:"EncodingType,omitempty"`
-	IsTruncated  bool         `xml:"IsTruncated"`
-	Contents     []entry      `xml:"Contents"`
+	XMLName      xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListBucketResult"`
+	Name         string
+	Prefix       string
+	Delimiter    string `xml:"Delimiter,omitempty"`
+	MaxKeys      int
+	EncodingType string `xml:"EncodingType,omitempty"`
+	IsTruncated  bool
+	Contents     []entry
 	Prefixes     []prefixBody `xml:"CommonPrefixes"`
 
 	// Version 1.
-	Marker     *string `xml:"Marker"`
-	NextMarker string  `xml:"NextMarker,omitempty"`
+	Marker     *string
+	NextMarker string `xml:"NextMarker,omitempty"`
 	// Version 2.
-	KeyCount   *int   `xml:"KeyCount"`
+	KeyCount   *int
 	StartAfter string `xml:"StartAfter,omitempty"`
 	Token      string `xml:"ContinuationToken,omitempty"`
 	NextToken  string `xml:"NextContinuationToken,omitempty"`
 }
 
 type entry struct {
-	Key          string `xml:"Key"`
-	LastModified string `xml:"LastModified"`
-	ETag         string `xml:"ETag"`
-	Size         int64  `xml:"Size"`
-	Owner        *owner `xml:"Owner"`
-	StorageClass string `xml:"StorageClass"`
+	Key          string
+	LastModified string
+	ETag         string
+	Size         int64
+	Owner        *owner
+	StorageClass string
 }
 
 type prefixBody struct {
-	Prefix string `xml:"Prefix"`
+	Prefix string
 }
 
 // encoder returns the requested key encoding: none, or URL encoding, which is always
@@ -74,10 +74,10 @@ func (c *call) count(name string, limit int) (int, error) {
 
 func (c *call) listObjects() error {
 	out, err := c.list()
-	if err == nil {
-		c.reply(http.StatusOK, out)
+	if err != nil {
+		return err
 	}
-	return err
+	return c.reply(http.StatusOK, out)
 }
 
 func (c *call) list() (*listBody, error) {
@@ -106,8 +106,7 @@ func (c *call) list() (*listBody, error) {
 		}
 	} else {
 		req.After = c.param("marker")
-		marker := encode(req.After)
-		out.Marker = &marker
+		out.Marker = new(encode(req.After))
 	}
 	if !utf8.ValidString(req.Prefix + req.Delimiter + req.After) {
 		return nil, invalidArgument("prefix, delimiter and marker must be UTF-8")
@@ -118,16 +117,14 @@ func (c *call) list() (*listBody, error) {
 	}
 	out.IsTruncated = l.Next != ""
 	if second {
-		count := len(l.Objects) + len(l.Prefixes)
-		out.KeyCount = &count
+		out.KeyCount = new(len(l.Objects) + len(l.Prefixes))
 		out.NextToken = base64.RawURLEncoding.EncodeToString([]byte(l.Next))
 	} else if req.Delimiter != "" || c.has("versions") {
 		out.NextMarker = encode(l.Next) // without a delimiter the last key is the marker
 	}
 	var who *owner
 	if !second || c.param("fetch-owner") == "true" {
-		o := c.owner()
-		who = &o
+		who = new(c.owner())
 	}
 	for _, o := range l.Objects {
 		out.Contents = append(out.Contents, entry{
@@ -175,6 +172,5 @@ func (c *call) listVersions() error {
 	for _, e := range l.Contents {
 		out.Version = append(out.Version, versionEntry{e, "null", true})
 	}
-	c.reply(http.StatusOK, out)
-	return nil
+	return c.reply(http.StatusOK, out)
 }

@@ -18,9 +18,9 @@ import (
 
 type uploadBody struct {
 	XMLName  xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ InitiateMultipartUploadResult"`
-	Bucket   string   `xml:"Bucket"`
-	Key      string   `xml:"Key"`
-	UploadID string   `xml:"UploadId"`
+	Bucket   string
+	Key      string
+	UploadID string `xml:"UploadId"`
 }
 
 func (c *call) createUpload() (err error) {
@@ -40,8 +40,7 @@ func (c *call) createUpload() (err error) {
 	if upload.GetChecksumAlgorithm() != "" {
 		c.w.Header().Set("X-Amz-Checksum-Algorithm", strings.ToUpper(upload.GetChecksumAlgorithm()))
 	}
-	c.reply(http.StatusOK, uploadBody{Bucket: c.at.Name, Key: c.key, UploadID: u.ID})
-	return nil
+	return c.reply(http.StatusOK, uploadBody{Bucket: c.at.Name, Key: c.key, UploadID: u.ID})
 }
 
 // upload looks up the multipart upload named in the request.
@@ -92,8 +91,8 @@ func (c *call) putPart(u *bucket.Upload, number int, body io.Reader, verify func
 
 type partCopyBody struct {
 	XMLName      xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ CopyPartResult"`
-	LastModified string   `xml:"LastModified"`
-	ETag         string   `xml:"ETag"`
+	LastModified string
+	ETag         string
 	Checksum     *checksumElement
 }
 
@@ -123,8 +122,7 @@ func (c *call) copyPart() error {
 	if err != nil {
 		return err
 	}
-	c.reply(http.StatusOK, partCopyBody{Checksum: checksumOf(o), LastModified: formatTime(o.Modified), ETag: `"` + o.GetEtag() + `"`})
-	return nil
+	return c.reply(http.StatusOK, partCopyBody{Checksum: checksumOf(o), LastModified: formatTime(o.Modified), ETag: `"` + o.GetEtag() + `"`})
 }
 
 func (c *call) abortUpload() error {
@@ -140,18 +138,18 @@ func (c *call) abortUpload() error {
 
 type completeBody struct {
 	Parts []struct {
-		PartNumber int             `xml:"PartNumber"`
-		ETag       string          `xml:"ETag"`
+		PartNumber int
+		ETag       string
 		Checksum   checksumElement `xml:",any"`
 	} `xml:"Part"`
 }
 
 type completedBody struct {
 	XMLName      xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ CompleteMultipartUploadResult"`
-	Location     string   `xml:"Location"`
-	Bucket       string   `xml:"Bucket"`
-	Key          string   `xml:"Key"`
-	ETag         string   `xml:"ETag"`
+	Location     string
+	Bucket       string
+	Key          string
+	ETag         string
 	Checksum     *checksumElement
 	ChecksumType string `xml:",omitempty"`
 }
@@ -193,11 +191,10 @@ func (c *call) completeUpload() error {
 			return err
 		}
 	}
-	c.reply(http.StatusOK, completedBody{
+	return c.reply(http.StatusOK, completedBody{
 		Location: c.location(c.r.URL.Path), Bucket: c.at.Name, Key: c.key, ETag: `"` + o.GetEtag() + `"`,
 		Checksum: checksumOf(o), ChecksumType: checksumType(o),
 	})
-	return nil
 }
 
 // checkUpload compares an assembled object with what the client expects, and records its checksum.
@@ -224,23 +221,23 @@ func (c *call) checkUpload(u *bucket.Upload, in completeBody, o *eventspb.Object
 }
 
 type partsBody struct {
-	XMLName          xml.Name    `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListPartsResult"`
-	Bucket           string      `xml:"Bucket"`
-	Key              string      `xml:"Key"`
-	UploadID         string      `xml:"UploadId"`
-	PartNumberMarker int         `xml:"PartNumberMarker"`
-	NextMarker       int         `xml:"NextPartNumberMarker,omitempty"`
-	MaxParts         int         `xml:"MaxParts"`
-	IsTruncated      bool        `xml:"IsTruncated"`
+	XMLName          xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListPartsResult"`
+	Bucket           string
+	Key              string
+	UploadID         string `xml:"UploadId"`
+	PartNumberMarker int
+	NextMarker       int `xml:"NextPartNumberMarker,omitempty"`
+	MaxParts         int
+	IsTruncated      bool
 	Parts            []partEntry `xml:"Part"`
-	StorageClass     string      `xml:"StorageClass"`
+	StorageClass     string
 }
 
 type partEntry struct {
-	PartNumber   int    `xml:"PartNumber"`
-	LastModified string `xml:"LastModified"`
-	ETag         string `xml:"ETag"`
-	Size         int64  `xml:"Size"`
+	PartNumber   int
+	LastModified string
+	ETag         string
+	Size         int64
 	Checksum     *checksumElement
 }
 
@@ -271,29 +268,28 @@ func (c *call) listParts() error {
 		out.Parts = append(out.Parts, partEntry{part.Number(), formatTime(part.Modified), `"` + part.GetEtag() + `"`, part.GetBytes(), checksumOf(part)})
 		out.NextMarker = part.Number()
 	}
-	c.reply(http.StatusOK, out)
-	return nil
+	return c.reply(http.StatusOK, out)
 }
 
 type uploadsBody struct {
-	XMLName      xml.Name      `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListMultipartUploadsResult"`
-	Bucket       string        `xml:"Bucket"`
-	KeyMarker    string        `xml:"KeyMarker"`
-	IDMarker     string        `xml:"UploadIdMarker"`
-	NextKey      string        `xml:"NextKeyMarker,omitempty"`
-	NextID       string        `xml:"NextUploadIdMarker,omitempty"`
-	Prefix       string        `xml:"Prefix"`
-	EncodingType string        `xml:"EncodingType,omitempty"`
-	MaxUploads   int           `xml:"MaxUploads"`
-	IsTruncated  bool          `xml:"IsTruncated"`
+	XMLName      xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListMultipartUploadsResult"`
+	Bucket       string
+	KeyMarker    string
+	IDMarker     string `xml:"UploadIdMarker"`
+	NextKey      string `xml:"NextKeyMarker,omitempty"`
+	NextID       string `xml:"NextUploadIdMarker,omitempty"`
+	Prefix       string
+	EncodingType string `xml:"EncodingType,omitempty"`
+	MaxUploads   int
+	IsTruncated  bool
 	Uploads      []uploadEntry `xml:"Upload"`
 }
 
 type uploadEntry struct {
-	Key          string `xml:"Key"`
+	Key          string
 	UploadID     string `xml:"UploadId"`
-	Initiated    string `xml:"Initiated"`
-	StorageClass string `xml:"StorageClass"`
+	Initiated    string
+	StorageClass string
 }
 
 func (c *call) listUploads() error {
@@ -328,6 +324,5 @@ func (c *call) listUploads() error {
 		out.Uploads = append(out.Uploads, uploadEntry{encode(u.GetKey()), u.ID, formatTime(u.Started), "STANDARD"})
 		out.NextKey, out.NextID = encode(u.GetKey()), u.ID
 	}
-	c.reply(http.StatusOK, out)
-	return nil
+	return c.reply(http.StatusOK, out)
 }

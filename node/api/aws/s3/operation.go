@@ -250,11 +250,10 @@ func constant(name, element, content string) operation {
 				return err
 			}
 		}
-		c.reply(http.StatusOK, struct {
+		return c.reply(http.StatusOK, struct {
 			XMLName xml.Name
 			Content string `xml:",innerxml"`
 		}{xml.Name{Space: "http://s3.amazonaws.com/doc/2006-03-01/", Local: element}, content})
-		return nil
 	}}
 }
 

@@ -95,10 +95,7 @@ func (c *call) source() (*bucket.Object, error) {
 		return nil, err
 	}
 	from := bucket.Bucket{App: c.at.App, Name: name}
-	if ok, err := c.cfg.Buckets.Has(c.ctx(), from.App, from.Name); err != nil || !ok {
-		if err == nil {
-			err = errNoBucket
-		}
+	if err := c.checkExists(from); err != nil {
 		return nil, err
 	}
 	o, err := c.cfg.Objects.Get(c.ctx(), from, key)
@@ -110,8 +107,8 @@ func (c *call) source() (*bucket.Object, error) {
 
 type copyBody struct {
 	XMLName      xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ CopyObjectResult"`
-	LastModified string   `xml:"LastModified"`
-	ETag         string   `xml:"ETag"`
+	LastModified string
+	ETag         string
 }
 
 func (c *call) copyObject() error {
@@ -144,6 +141,5 @@ func (c *call) copyObject() error {
 	if err != nil {
 		return err
 	}
-	c.reply(http.StatusOK, copyBody{LastModified: formatTime(done.Modified), ETag: `"` + done.GetEtag() + `"`})
-	return nil
+	return c.reply(http.StatusOK, copyBody{LastModified: formatTime(done.Modified), ETag: `"` + done.GetEtag() + `"`})
 }

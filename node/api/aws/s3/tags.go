@@ -60,8 +60,7 @@ func (c *call) getTags() error {
 	for _, key := range slices.Sorted(maps.Keys(o.GetTags())) {
 		out.TagSet.Tag = append(out.TagSet.Tag, tag{key, o.GetTags()[key]})
 	}
-	c.reply(http.StatusOK, out)
-	return nil
+	return c.reply(http.StatusOK, out)
 }
 
 func (c *call) putTags() error {
