@@ -20,6 +20,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/budget"
 )
 
@@ -171,16 +172,13 @@ func (s *Server) Run(ctx context.Context) error {
 	shutdown, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(left, min(s.cfg.DrainTimeout, lastResponses)))
 	defer cancel()
 	s.linger(shutdown, listener)
-	ended := make(chan struct{})
-	go func() { // returns by the drain deadline
-		defer close(ended)
-		fast.shutdown(shutdown)
-	}()
+	var ending sync.WaitGroup
+	ending.Go(func() { fast.shutdown(shutdown) }) // returns by the drain deadline
 	if err := srv.Shutdown(shutdown); err != nil {
 		s.log.Warn().Err(err).Msg("closing requests that outlasted the drain")
 		_ = srv.Close()
 	}
-	<-ended
+	ending.Wait()
 	if err := <-stopped; !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve api: %w", err)
 	}
@@ -190,19 +188,10 @@ func (s *Server) Run(ctx context.Context) error {
 // linger waits until Config.Linger has passed since draining began, or until all
 // connections have closed.
 func (s *Server) linger(ctx context.Context, l *listener) {
-	left := s.cfg.Linger - time.Since(*s.drain.since.Load())
-	end := time.NewTimer(left)
-	defer end.Stop()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for l.connections() > 0 {
-		select {
-		case <-tick.C:
-		case <-end.C:
-			return
-		case <-ctx.Done():
-			return
-		}
+	ctx, cancel := context.WithDeadline(ctx, s.drain.since.Load().Add(s.cfg.Linger))
+	defer cancel()
+	for l.connections() > 0 && ctx.Err() == nil {
+		backoff.Sleep(ctx, 10*time.Millisecond)
 	}
 }
 
