@@ -52,8 +52,7 @@ func invocationPath(app, id string) string {
 
 // Invocation returns the status of an asynchronous invocation.
 func (c *Client) Invocation(ctx context.Context, app, id string) (*wire.Invocation, error) {
-	var out wire.Invocation
-	return &out, c.fetch(ctx, http.MethodGet, invocationPath(app, id), nil, &out, true)
+	return get[wire.Invocation](ctx, c, invocationPath(app, id))
 }
 
 // Bounds of the polling interval in WaitInvocation.
@@ -108,6 +107,5 @@ func (c *Client) Invocations(ctx context.Context, q wire.InvocationQuery) (*wire
 	if q.Running {
 		query.Set("running", "true")
 	}
-	var out wire.Invocations
-	return &out, c.fetch(ctx, http.MethodGet, strings.TrimSuffix(invocationPath(q.App, ""), "/")+"?"+query.Encode(), nil, &out, true)
+	return get[wire.Invocations](ctx, c, strings.TrimSuffix(invocationPath(q.App, ""), "/")+"?"+query.Encode())
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -48,11 +49,7 @@ func (e *Error) Error() string {
 		}
 		return "function error: " + text
 	}
-	text := e.Detail
-	if text == "" {
-		text = e.Title
-	}
-	return fmt.Sprintf("%s: %s", e.Code, text)
+	return fmt.Sprintf("%s: %s", e.Code, cmp.Or(e.Detail, e.Title))
 }
 
 // Is matches the sentinel of the code.

@@ -42,8 +42,7 @@ func (c *Client) Read(ctx context.Context, app, kind, name string, query ReadQue
 	if query.Wait > 0 {
 		values.Set("wait", query.Wait.String())
 	}
-	var out wire.StreamRecords
-	return &out, c.fetch(ctx, http.MethodGet, withQuery(appPath(app, "sources", kind, name, "events"), values), nil, &out, true)
+	return get[wire.StreamRecords](ctx, c, withQuery(appPath(app, "sources", kind, name, "events"), values))
 }
 
 func setCount(values url.Values, key string, n int) {
@@ -87,8 +86,7 @@ func (c *Client) Browse(ctx context.Context, app, kind, name string, query Brows
 		values.Set("after", strconv.FormatUint(query.After, 10))
 	}
 	setCount(values, "max", query.Max)
-	var out wire.StoredEvents
-	return &out, c.fetch(ctx, http.MethodGet, withQuery(appPath(app, "backlog", kind, name), values), nil, &out, true)
+	return get[wire.StoredEvents](ctx, c, withQuery(appPath(app, "backlog", kind, name), values))
 }
 
 // Purge deletes messages that are not in flight and returns the count. See Browse for

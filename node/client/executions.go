@@ -12,12 +12,11 @@ import (
 
 // Executions returns a page of an app's durable executions, newest first.
 func (c *Client) Executions(ctx context.Context, app string, q wire.ExecutionQuery) (*wire.Executions, error) {
-	var out wire.Executions
 	query := url.Values{
 		"function": {q.Function}, "status": {q.Status}, "version": {fmt.Sprint(q.Version)}, "open": {fmt.Sprint(q.Open)},
 		"marker": {q.Marker}, "max": {fmt.Sprint(q.Limit)},
 	}
-	return &out, c.fetch(ctx, http.MethodGet, appPath(app, "executions")+"?"+query.Encode(), nil, &out, true)
+	return get[wire.Executions](ctx, c, appPath(app, "executions")+"?"+query.Encode())
 }
 
 // EachExecution calls do for every execution that matches q, newest first and for up to 16 at once. An
@@ -55,9 +54,8 @@ func (c *Client) EachExecution(ctx context.Context, app string, q wire.Execution
 
 // Execution describes an execution of q.Function. q.Marker and q.Limit select the events of its timeline.
 func (c *Client) Execution(ctx context.Context, app, name string, q wire.ExecutionQuery) (*wire.ExecutionDetail, error) {
-	var out wire.ExecutionDetail
 	query := url.Values{"marker": {q.Marker}, "max": {fmt.Sprint(q.Limit)}}
-	return &out, c.fetch(ctx, http.MethodGet, appPath(app, "executions", q.Function, name)+"?"+query.Encode(), nil, &out, true)
+	return get[wire.ExecutionDetail](ctx, c, appPath(app, "executions", q.Function, name)+"?"+query.Encode())
 }
 
 // DeleteFunctionWithExecutions deletes a function, optionally with its triggers, and stops its open executions.

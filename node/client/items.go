@@ -15,11 +15,7 @@ import (
 
 // itemPath returns the path of an item. Slashes in key are not escaped.
 func itemPath(app, table, key string) string {
-	path := appPath(app, "tables", table, "items")
-	for part := range strings.SplitSeq(key, "/") {
-		path += "/" + url.PathEscape(part)
-	}
-	return path
+	return appPath(app, append([]string{"tables", table, "items"}, strings.Split(key, "/")...)...)
 }
 
 // ItemWrite holds write options. The zero value writes unconditionally with the table's
@@ -51,8 +47,7 @@ func (c *Client) Items(ctx context.Context, app, table, prefix, after string, li
 	setString(values, "prefix", prefix)
 	setString(values, "after", after)
 	setCount(values, "max", limit)
-	var out wire.Items
-	return &out, c.fetch(ctx, http.MethodGet, withQuery(appPath(app, "tables", table, "items"), values), nil, &out, true)
+	return get[wire.Items](ctx, c, withQuery(appPath(app, "tables", table, "items"), values))
 }
 
 // Item returns an item's value and revision, or an error matching [ErrNotFound].

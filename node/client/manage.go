@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"time"
 
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -80,10 +81,15 @@ func (c *Client) Download(ctx context.Context, v *wire.Version, arch string, w i
 	return err
 }
 
+// get fetches a JSON document.
+func get[T any](ctx context.Context, c *Client, path string) (*T, error) {
+	out := new(T)
+	return out, c.fetch(ctx, http.MethodGet, path, nil, out, true)
+}
+
 // list fetches the items of a list route.
 func list[T any](ctx context.Context, c *Client, path string) ([]T, error) {
-	var out wire.List[T]
-	err := c.fetch(ctx, http.MethodGet, path, nil, &out, true)
+	out, err := get[wire.List[T]](ctx, c, path)
 	return out.Items, err
 }
 
@@ -98,4 +104,34 @@ func (c *Client) Functions(ctx context.Context, app string) ([]wire.Function, er
 // DeleteFunctionWithTriggers removes a function and the triggers that run it.
 func (c *Client) DeleteFunctionWithTriggers(ctx context.Context, app, name string) error {
 	return c.fetch(ctx, http.MethodDelete, functionPath(app, name)+cascadeQuery(true), nil, nil, true)
+}
+
+// SBOM writes a version's packages to w, as CycloneDX JSON.
+func (c *Client) SBOM(ctx context.Context, app, name string, version uint64, w io.Writer) error {
+	_, err := c.copyTo(ctx, w, functionPath(app, name, "versions", strconv.FormatUint(version, 10), "sbom"))
+	return err
+}
+
+// CreateDomain assigns a domain to an app. It returns [ErrConflict] if another app has it.
+func (c *Client) CreateDomain(ctx context.Context, name, app string) (*wire.Domain, error) {
+	var out wire.Domain
+	return &out, c.fetch(ctx, http.MethodPut, "/v1/domains/"+url.PathEscape(name), wire.DomainRequest{App: app}, &out, true)
+}
+
+// Suggest returns the lists that cover what a function has done since a time, or
+// with the zero time as far back as the nodes remember.
+func (c *Client) Suggest(ctx context.Context, app, name string, since time.Time) (*wire.Suggestion, error) {
+	values := url.Values{}
+	setTime(values, "since", since)
+	return get[wire.Suggestion](ctx, c, withQuery(appPath(app, "functions", name, "permissions"), values))
+}
+
+// PutGrant replaces what one app grants another. No permissions revoke the grant.
+func (c *Client) PutGrant(ctx context.Context, g wire.Grant) error {
+	return c.fetch(ctx, http.MethodPut, appPath(g.App, "grants", g.To), g, nil, true)
+}
+
+// PutSecret sets a secret. It returns before the instances that use it have been replaced.
+func (c *Client) PutSecret(ctx context.Context, app, name string, value []byte) error {
+	return c.fetch(ctx, http.MethodPut, appPath(app, "secrets", name), wire.SecretValue{Value: value}, nil, true)
 }

@@ -33,8 +33,7 @@ func (c *Client) Usage(ctx context.Context, query wire.UsageQuery) (*wire.UsageR
 	setString(values, "function", query.Function)
 	setTime(values, "since", query.Since)
 	setTime(values, "until", query.Until)
-	var out wire.UsageReport
-	return &out, c.fetch(ctx, http.MethodGet, withQuery("/v1/usage", values), nil, &out, true)
+	return get[wire.UsageReport](ctx, c, withQuery("/v1/usage", values))
 }
 
 // Explain returns the record of an invocation.
@@ -44,10 +43,9 @@ func (c *Client) Explain(ctx context.Context, requestID string) (*wire.Record, e
 
 // ExplainIn is Explain for one app, in case another has used the same request ID.
 func (c *Client) ExplainIn(ctx context.Context, app, requestID string) (*wire.Record, error) {
-	var out wire.Record
 	values := url.Values{}
 	setString(values, "app", app)
-	return &out, c.fetch(ctx, http.MethodGet, withQuery("/v1/explain/"+url.PathEscape(requestID), values), nil, &out, true)
+	return get[wire.Record](ctx, c, withQuery("/v1/explain/"+url.PathEscape(requestID), values))
 }
 
 // Logs yields function log lines. With Follow it continues until ctx is done. If the
@@ -137,8 +135,7 @@ func (c *Client) History(ctx context.Context, query wire.HistoryQuery) (*wire.Hi
 	setString(values, "app", query.App)
 	setString(values, "function", query.Function)
 	setTime(values, "since", query.Since)
-	var out wire.History
-	return &out, c.fetch(ctx, http.MethodGet, withQuery("/v1/history", values), nil, &out, true)
+	return get[wire.History](ctx, c, withQuery("/v1/history", values))
 }
 
 // Requests returns the HTTP requests among the calls that the nodes still remember.
@@ -150,8 +147,7 @@ func (c *Client) Requests(ctx context.Context, query wire.RequestQuery) (*wire.R
 	setString(values, "path", query.Path)
 	setTime(values, "since", query.Since)
 	setCount(values, "limit", query.Limit)
-	var out wire.Requests
-	return &out, c.fetch(ctx, http.MethodGet, withQuery("/v1/requests", values), nil, &out, true)
+	return get[wire.Requests](ctx, c, withQuery("/v1/requests", values))
 }
 
 // logsPath returns the path and query of a log request.

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -67,13 +68,16 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 		if tried = append(tried, ep); len(tried) == len(c.endpoints) {
 			tried = nil
 		}
+		answer := new(Error) // stays empty if no node has answered
+		errors.As(err, &answer)
 		var wait time.Duration
 		again := false
 		switch failure := classify(err); failure {
 		case neverStarted:
 			again = true
-			wait = retryAfter(err)
-			if isDraining(err) && len(c.endpoints) > 1 {
+			wait = answer.RetryAfter
+			// A draining node will soon close its connections, even with requests in transit.
+			if answer.Code == wire.CodeDraining && len(c.endpoints) > 1 {
 				ep.markFailed()
 				wait = 0 // Retry-After applies only to the draining node
 			}
@@ -87,7 +91,9 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 		case final:
 		}
 		triedAll := attempt >= len(c.endpoints)
-		if lasting := noQuorum(err) || untrusted(err); lasting && triedAll || ctx.Err() != nil {
+		// A node without a quorum has already waited for an election, so only others are worth trying.
+		lasting := answer.Code == wire.CodeNoQuorum || untrusted(err)
+		if lasting && triedAll || ctx.Err() != nil {
 			again = false
 		}
 		if !again || attempt >= c.cfg.MaxAttempts || !c.waitToRetry(ctx, attempt, wait) {
@@ -172,7 +178,8 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 		if ctx.Err() == nil {
 			ep.markFailed()
 		}
-		return &sendError{started: written.Load(), err: fmt.Errorf("%s %s: %w", req.method, ep.prefix+req.path, unwrapURL(err))}
+		cause := cmp.Or(errors.Unwrap(err), err) // without the method and URL that net/http adds
+		return &sendError{started: written.Load(), err: fmt.Errorf("%s %s: %w", req.method, ep.prefix+req.path, cause)}
 	}
 	defer resp.Body.Close()
 	if !resp.Close { // a node that is shutting down sends Connection: close
@@ -249,36 +256,6 @@ func (c *Client) waitToRetry(ctx context.Context, attempt int, atLeast time.Dura
 		return false
 	}
 	return backoff.Sleep(ctx, wait)
-}
-
-// isDraining reports whether the node is shutting down. Such a node is avoided because
-// it will soon close its connections, even with requests in transit.
-func isDraining(err error) bool {
-	answer, ok := errors.AsType[*Error](err)
-	return ok && answer.Code == wire.CodeDraining
-}
-
-// noQuorum reports whether the node sees no quorum. It has already waited for an
-// election, so only other nodes are worth trying.
-func noQuorum(err error) bool {
-	answer, ok := errors.AsType[*Error](err)
-	return ok && answer.Code == wire.CodeNoQuorum
-}
-
-// retryAfter returns the delay requested by the server.
-func retryAfter(err error) time.Duration {
-	if answer, ok := errors.AsType[*Error](err); ok {
-		return answer.RetryAfter
-	}
-	return 0
-}
-
-// unwrapURL strips the method and URL that net/http adds to an error.
-func unwrapURL(err error) error {
-	if inner := errors.Unwrap(err); inner != nil {
-		return inner
-	}
-	return err
 }
 
 // isProblem recognizes an error document even if a proxy has removed the error header.
