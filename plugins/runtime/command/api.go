@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
@@ -123,10 +124,7 @@ func (a *api) register(ctx context.Context, requestID string) (leave func()) {
 
 // call returns the context of the call that a request belongs to, or nil.
 func (a *api) call(r *http.Request) context.Context {
-	id := r.PathValue("id")
-	if id == "" {
-		id = r.Header.Get(headerRequestID)
-	}
+	id := cmp.Or(r.PathValue("id"), r.Header.Get(headerRequestID))
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if c := a.calls[anyCall]; c != nil {

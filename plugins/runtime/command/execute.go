@@ -113,17 +113,8 @@ func (r *run) outcome(ctx context.Context, p *process, copyErr error) error {
 func copyAll(to io.Writer, from io.Reader) error {
 	b, _ := buffers.Get().(*[]byte)
 	defer buffers.Put(b)
-	for {
-		n, err := from.Read(*b)
-		if n > 0 {
-			if _, werr := to.Write((*b)[:n]); werr != nil {
-				return werr
-			}
-		}
-		if err != nil {
-			return nil // EOF is the only error that a pipe returns.
-		}
-	}
+	_, err := io.CopyBuffer(to, from, *b) // EOF is the only error that a pipe returns
+	return err
 }
 
 // collector buffers output up to a limit.

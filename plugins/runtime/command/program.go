@@ -3,7 +3,6 @@ package command
 import (
 	"cmp"
 	"errors"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -35,9 +34,6 @@ func (e *executable) startError(err error) error {
 	}
 	return covey.Errorf("StartFailed", "start %s: %v%s", e.path, err, advice)
 }
-
-// maxListed limits the number of files listed in an error.
-const maxListed = 30
 
 // resolve returns the function's program and completes its environment. image may be nil.
 func resolve(setup *covey.Setup, image *container.Config) (*executable, error) {
@@ -147,11 +143,10 @@ func withInterpreter(e *executable, searchPath string) (*executable, error) {
 
 // onlyExecutable returns the only executable file under code.
 func onlyExecutable(code string) (string, error) {
-	var found []string
-	err := walk(code, func(path string, d fs.DirEntry) {
-		if info, err := d.Info(); err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
-			found = append(found, path)
-		}
+	all, err := stdio.Files(code)
+	found := slices.DeleteFunc(all, func(path string) bool {
+		info, err := os.Lstat(filepath.Join(code, path))
+		return err != nil || !info.Mode().IsRegular() || info.Mode()&0o111 == 0
 	})
 	switch {
 	case err != nil:
@@ -159,41 +154,19 @@ func onlyExecutable(code string) (string, error) {
 	case len(found) == 0:
 		return "", covey.Errorf("NoProgram", "the code has no executable file and no command is set; %s", listing(code))
 	case len(found) > 1:
-		return "", covey.Errorf("NoProgram", "the code has several executable files (%s); set one as the command", list(found))
+		return "", covey.Errorf("NoProgram", "the code has several executable files (%s); set one as the command", stdio.List(found))
 	}
 	return found[0], nil
 }
 
-// walk calls f with the relative path of each file under code.
-func walk(code string, f func(path string, d fs.DirEntry)) error {
-	return filepath.WalkDir(code, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
-		rel, err := filepath.Rel(code, path)
-		if err == nil {
-			f(rel, d)
-		}
-		return err
-	})
-}
-
 // listing describes the contents of code for an error message.
 func listing(code string) string {
-	var all []string
-	if err := walk(code, func(path string, _ fs.DirEntry) { all = append(all, path) }); err != nil {
+	all, err := stdio.Files(code)
+	if err != nil {
 		return "the code cannot be read: " + err.Error()
 	}
 	if len(all) == 0 {
 		return "the code is empty"
 	}
-	return "the code has: " + list(all)
-}
-
-func list(names []string) string {
-	slices.Sort(names)
-	if more := len(names) - maxListed; more > 0 {
-		return strings.Join(names[:maxListed], ", ") + ", …"
-	}
-	return strings.Join(names, ", ")
+	return "the code has: " + stdio.List(all)
 }

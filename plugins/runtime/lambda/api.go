@@ -40,13 +40,11 @@ type apiError struct {
 	message string
 }
 
-func (e *apiError) body() string {
-	b, _ := json.Marshal(map[string]string{"errorMessage": e.message, "errorType": e.typ}) // strings always encode
-	return string(b) + "\n"
-}
-
 // refuse sends an error response and reports whether the connection is still usable.
-func (c *conn) refuse(e *apiError) bool { return c.respond(e.status, e.body()) }
+func (c *conn) refuse(e *apiError) bool {
+	body, _ := json.Marshal(map[string]string{"errorMessage": e.message, "errorType": e.typ}) // strings always encode
+	return c.respond(e.status, string(body)+"\n")
+}
 
 // route serves one request and reports whether the connection is still usable.
 func (h *host) route(c *conn, in *bufio.Reader, r *http.Request) bool {
@@ -233,9 +231,6 @@ func failureOf(typ string, body []byte) *covey.Error {
 
 // stack formats a stack trace sent as a string, a list of strings or a list of frames.
 func stack(raw json.RawMessage) string {
-	if len(raw) == 0 {
-		return ""
-	}
 	var text string
 	if json.Unmarshal(raw, &text) == nil {
 		return text

@@ -110,7 +110,7 @@ func (h *host) poll(c *conn) (*poll, *apiError) {
 		return nil, &apiError{403, "InvalidStateTransition", "the current invocation has no response yet"}
 	case len(h.polls)+len(h.running) >= limit:
 		// An extra poll means that the oldest belongs to a dead connection.
-		h.polls[0].conn.abandon()
+		_ = h.polls[0].conn.Close()
 		close(h.polls[0].done)
 		h.polls = slices.Delete(h.polls, 0, 1)
 	}

@@ -16,7 +16,6 @@ import (
 	"sync/atomic"
 	"time"
 	"unicode/utf16"
-	"unicode/utf8"
 
 	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -251,23 +250,12 @@ func headerJSON(text string) string {
 		return ""
 	}
 	out := make([]byte, 0, compact.Len())
-	for b := compact.Bytes(); len(b) > 0; {
-		r, size := utf8.DecodeRune(b)
-		b = b[size:]
-		switch {
-		case r < utf8.RuneSelf && r != 0x7f:
-			out = append(out, byte(r))
-		case r > 0xffff:
-			high, low := utf16.EncodeRune(r)
-			out = appendEscaped(appendEscaped(out, high), low)
-		default:
-			out = appendEscaped(out, r)
+	for _, unit := range utf16.Encode(bytes.Runes(compact.Bytes())) {
+		if unit < 0x7f {
+			out = append(out, byte(unit))
+		} else {
+			out = fmt.Appendf(out, `\u%04x`, unit)
 		}
 	}
 	return string(out)
-}
-
-func appendEscaped(b []byte, r rune) []byte {
-	const digits = "0123456789abcdef"
-	return append(b, '\\', 'u', digits[r>>12&15], digits[r>>8&15], digits[r>>4&15], digits[r&15])
 }

@@ -50,7 +50,7 @@ func newHost() (*host, error) {
 	// Relaying one call at a time gains nothing from a second CPU, and the handoffs
 	// would take a third of the time.
 	runtime.GOMAXPROCS(1)
-	h := &host{journal: newJournal(os.Stderr), running: make(map[string]*call)}
+	h := &host{journal: &journal{to: os.Stderr}, running: make(map[string]*call)}
 	var err error
 	if h.clients, err = writeClients(); err != nil {
 		return nil, err

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -89,11 +88,9 @@ func (s *server) awaitDrain() {
 	if empty == nil {
 		return
 	}
-	timeout := time.NewTimer(drainTimeout)
-	defer timeout.Stop()
 	select {
 	case <-empty:
-	case <-timeout.C:
+	case <-time.After(drainTimeout):
 	}
 }
 
@@ -144,9 +141,6 @@ func (c *conn) serve() {
 	}
 }
 
-// abandon closes the connection.
-func (c *conn) abandon() { _ = c.Close() }
-
 // continueReader sends 100 Continue when the body is first read.
 type continueReader struct {
 	io.ReadCloser
@@ -166,12 +160,8 @@ func (e *continueReader) Read(p []byte) (int, error) {
 
 // respond sends a small response and reports whether the connection is still usable.
 func (c *conn) respond(status int, body string) bool {
-	c.out = append(c.out[:0], "HTTP/1.1 "...)
-	c.out = strconv.AppendInt(c.out, int64(status), 10)
-	c.out = append(append(c.out, ' '), http.StatusText(status)...)
-	c.out = append(c.out, "\r\nContent-Type: application/json\r\nContent-Length: "...)
-	c.out = strconv.AppendInt(c.out, int64(len(body)), 10)
-	c.out = append(append(c.out, "\r\n\r\n"...), body...)
+	const format = "HTTP/1.1 %d %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
+	c.out = fmt.Appendf(c.out[:0], format, status, http.StatusText(status), len(body), body)
 	_, err := c.Write(c.out)
 	return err == nil
 }
@@ -184,9 +174,7 @@ func (c *conn) sendEvent(call *call, i *identity) error {
 	}
 	c.out = append(c.out[:0], "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n"...)
 	c.out = i.appendHeaders(c.out, call)
-	c.out = append(c.out, "Content-Length: "...)
-	c.out = strconv.AppendInt(c.out, int64(len(payload)), 10)
-	c.out = append(c.out, "\r\n\r\n"...)
+	c.out = fmt.Appendf(c.out, "Content-Length: %d\r\n\r\n", len(payload))
 	if len(payload) < joinBelow {
 		c.out = append(c.out, payload...)
 		_, err := c.Write(c.out)

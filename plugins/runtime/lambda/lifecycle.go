@@ -17,7 +17,7 @@ type programRun struct {
 
 // start starts the program and waits until it is ready.
 func (h *host) start() error {
-	h.journal.startCapture()
+	h.journal.capture(true)
 	l := &programRun{ready: make(chan struct{}), failed: make(chan error, 1)}
 	h.mu.Lock()
 	h.run = l
@@ -28,7 +28,7 @@ func (h *host) start() error {
 	select {
 	case <-l.ready:
 		h.identity.ready()
-		h.journal.stopCapture()
+		h.journal.capture(false)
 		return nil
 	case err := <-l.failed:
 		return err
@@ -76,12 +76,12 @@ func (h *host) exited(l *programRun, e exit) {
 }
 
 func (h *host) restart(e exit) {
-	h.journal.note("the function's program " + e.String() + " between calls; restarting it")
+	h.journal.note("", "the function's program "+e.String()+" between calls; restarting it")
 	err := h.start()
 	if err == nil {
 		return
 	}
-	h.journal.note("restart the function's program: " + err.Error())
+	h.journal.note("", "restart the function's program: "+err.Error())
 	os.Exit(max(e.status, 1))
 }
 

@@ -31,15 +31,9 @@ type journal struct {
 	last []byte // guarded by mu; tail of the startup output
 }
 
-func newJournal(to io.Writer) *journal { return &journal{to: to} }
-
 // start logs the START line.
 func (j *journal) start(c *call) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.buf = appendLine(j.buf[:0], time.Now(), c.RequestID,
-		"START RequestId: "+c.RequestID+" Version: "+strconv.FormatUint(c.Version, 10))
-	j.flushLocked()
+	j.note(c.RequestID, "START RequestId: "+c.RequestID+" Version: "+strconv.FormatUint(c.Version, 10))
 }
 
 // end logs the END and REPORT lines. Tools parse them, so they follow Lambda's format.
@@ -53,19 +47,17 @@ func (j *journal) end(c *call, took, initTook time.Duration, memory, peak uint64
 	b.WriteString("\tDuration: " + milliseconds(took) + " ms\tBilled Duration: " + strconv.FormatInt(int64(billed), 10) +
 		" ms\tMemory Size: " + strconv.FormatUint(megabytes(memory), 10) +
 		" MB\tMax Memory Used: " + strconv.FormatUint((peak+1<<20-1)>>20, 10) + " MB")
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	now := time.Now()
-	j.buf = appendLine(j.buf[:0], now, c.RequestID, "END RequestId: "+c.RequestID)
-	j.buf = appendLine(j.buf, now, c.RequestID, b.String())
-	j.flushLocked()
+	j.note(c.RequestID, "END RequestId: "+c.RequestID, b.String())
 }
 
-// note logs a message that is not tied to a call.
-func (j *journal) note(message string) {
+// note logs messages in one write. requestID is empty outside a call.
+func (j *journal) note(requestID string, messages ...string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.buf = appendLine(j.buf[:0], time.Now(), "", message)
+	j.buf = j.buf[:0]
+	for _, message := range messages {
+		j.buf = appendLine(j.buf, time.Now(), requestID, message)
+	}
 	j.flushLocked()
 }
 
@@ -85,17 +77,11 @@ func (j *journal) printed(lines [][]byte) {
 	j.flushLocked()
 }
 
-// startCapture keeps the tail of the output until stopCapture is called.
-func (j *journal) startCapture() {
+// capture starts or stops keeping the tail of the output.
+func (j *journal) capture(keep bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.keep, j.last = true, nil
-}
-
-func (j *journal) stopCapture() {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.keep, j.last = false, nil
+	j.keep, j.last = keep, nil
 }
 
 // tail returns the captured output.
@@ -135,22 +121,15 @@ func appendLine(b []byte, at time.Time, requestID, message string) []byte {
 // appendJSON appends a JSON string.
 func appendJSON(b []byte, s string) []byte {
 	b = append(b, '"')
-	for i := 0; i < len(s); {
-		c := s[i]
+	for _, c := range s { // This replaces invalid UTF-8.
 		switch {
 		case c == '"' || c == '\\':
-			b = append(b, '\\', c)
+			b = append(b, '\\', byte(c))
 		case c < ' ':
-			b = appendEscaped(b, rune(c))
-		case c < utf8.RuneSelf:
-			b = append(b, c)
+			b = fmt.Appendf(b, `\u%04x`, c)
 		default:
-			r, size := utf8.DecodeRuneInString(s[i:])
-			b = utf8.AppendRune(b, r) // Replaces invalid UTF-8.
-			i += size
-			continue
+			b = utf8.AppendRune(b, c)
 		}
-		i++
 	}
 	return append(b, '"')
 }

@@ -2,6 +2,7 @@ package lambda
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -77,9 +78,7 @@ func choose(s *covey.Setup, clients string) (*program, error) {
 	if p.family, err = familyOf(s, p.execution); err != nil {
 		return nil, err
 	}
-	if p.handler == "" {
-		p.handler = defaultHandlers[p.family]
-	}
+	p.handler = cmp.Or(p.handler, defaultHandlers[p.family])
 	if p.handler == "" {
 		return nil, invalidPackage("the package needs a handler, such as example.Handler::handleRequest for Java " +
 			"or Assembly::Namespace.Class::Method for .NET")
@@ -274,9 +273,7 @@ func (p *program) node(s *covey.Setup) error {
 	if err != nil {
 		return err
 	}
-	if p.execution == "" {
-		p.execution = string(nodejs)
-	}
+	p.execution = cmp.Or(p.execution, string(nodejs))
 	p.path, p.args = path, []string{path, filepath.Join(p.clients, nodeClient)}
 	if s.Memory > 0 && !strings.Contains(strings.ReplaceAll(s.Env.Get("NODE_OPTIONS"), "_", "-"), "--max-old-space-size") {
 		p.args = slices.Insert(p.args, 1, stdio.NodeHeapFlag(int64(s.Memory))) // it would take only half of a large limit
@@ -332,11 +329,8 @@ func copyProgram(from, to string) (err error) {
 	if err != nil {
 		return fmt.Errorf("copy program: %w", err)
 	}
-	if _, err := io.Copy(out, in); err != nil {
-		_ = out.Close()
-		return fmt.Errorf("copy program: %w", err)
-	}
-	if err := out.Close(); err != nil {
+	_, err = io.Copy(out, in)
+	if err := errors.Join(err, out.Close()); err != nil {
 		return fmt.Errorf("copy program: %w", err)
 	}
 	return nil

@@ -2,6 +2,7 @@ package lambda
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -43,11 +44,7 @@ func (h *host) serveStream(c *conn, r *http.Request, call *call) bool {
 		h.failTruncated(call, err)
 		return false
 	}
-	failure := trailerError(r)
-	if failure == nil {
-		failure = werr
-	}
-	h.complete(call, result{err: failure})
+	h.complete(call, result{err: cmp.Or(trailerError(r), werr)})
 	return c.respond(http.StatusAccepted, accepted)
 }
 

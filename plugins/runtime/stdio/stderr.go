@@ -83,7 +83,7 @@ func (s *Stderr) keep(p []byte) {
 // flush logs the held-back line.
 func (s *Stderr) flush() {
 	if len(bytes.TrimSpace(s.last)) > 0 {
-		s.log.write(s.last, s.requestID)
+		s.log.write(structured(s.last, s.requestID))
 	}
 	s.last = s.last[:0]
 }
@@ -144,15 +144,8 @@ func (s *Stderr) Tail() string {
 
 // lastLines returns the last n lines of s.
 func lastLines(s string, n int) string {
-	for i := len(s) - 1; i >= 0; i-- {
-		if s[i] != '\n' {
-			continue
-		}
-		if n--; n == 0 {
-			return s[i+1:]
-		}
-	}
-	return s
+	lines := strings.Split(s, "\n")
+	return strings.Join(lines[max(len(lines)-n, 0):], "\n")
 }
 
 func parseTyped(line []byte) *covey.Error {
@@ -176,19 +169,15 @@ func parseTyped(line []byte) *covey.Error {
 }
 
 // write logs one line.
-func (l *Log) write(line []byte, requestID string) {
-	out := structured(line, requestID)
+func (l *Log) write(line []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	_, _ = l.w.Write(append(out, '\n'))
+	_, _ = l.w.Write(append(line, '\n'))
 }
 
 // Entry logs a message, which may have several lines, with a level such as "info".
 func (l *Log) Entry(requestID, level, message string) {
-	fields := map[string]any{"@level": level}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	_, _ = l.w.Write(append(entry(fields, message, requestID), '\n'))
+	l.write(entry(map[string]any{"@level": level}, message, requestID))
 }
 
 // structured converts line to go-plugin's log format and adds the request id.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/tetratelabs/wazero"
@@ -78,10 +79,7 @@ func exportHost(ctx context.Context, r wazero.Runtime) error {
 	}
 	builder := r.NewHostModuleBuilder(hostModule)
 	for _, f := range functions {
-		params := make([]api.ValueType, f.params)
-		for i := range params {
-			params[i] = api.ValueTypeI32
-		}
+		params := slices.Repeat([]api.ValueType{api.ValueTypeI32}, f.params)
 		builder.NewFunctionBuilder().WithGoModuleFunction(api.GoModuleFunc(func(ctx context.Context, m api.Module, stack []uint64) {
 			c, _ := ctx.Value(callKey{}).(*call)
 			f.run(c, m, stack)

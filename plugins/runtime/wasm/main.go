@@ -66,7 +66,7 @@ func (h *host) load(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, 
 	own := ownMemory(s.Concurrency)
 	debug.SetMemoryLimit(int64(own))
 	h.setup, h.memory = s, newBudget(s.Memory, own)
-	h.config = withFiles(baseConfig(args), s.Code)
+	h.config = baseConfig(args, s.Code)
 	h.env = stdio.Base(nil, s)
 	if s.Env.Get(stdio.EnvInitRun) != "" {
 		return h.handle, h.initialise(ctx)
@@ -76,15 +76,10 @@ func (h *host) load(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, 
 
 // baseConfig returns the settings common to all modules. The name is empty because
 // wazero allows multiple instances of a module only if they are anonymous.
-func baseConfig(args []string) wazero.ModuleConfig {
-	return wazero.NewModuleConfig().WithName("").WithStartFunctions().WithArgs(args...).
-		WithSysWalltime().WithSysNanotime().WithRandSource(rand.Reader)
-}
-
-// withFiles mounts the code and a private /tmp.
-func withFiles(config wazero.ModuleConfig, code string) wazero.ModuleConfig {
+func baseConfig(args []string, code string) wazero.ModuleConfig {
 	files := wazero.NewFSConfig().WithReadOnlyDirMount(code, "/").WithDirMount(os.TempDir(), "/tmp")
-	return config.WithFSConfig(files)
+	return wazero.NewModuleConfig().WithName("").WithStartFunctions().WithArgs(args...).
+		WithSysWalltime().WithSysNanotime().WithRandSource(rand.Reader).WithFSConfig(files)
 }
 
 // withEnv adds env to config, which must have no environment yet. Otherwise derived
@@ -132,7 +127,7 @@ var warmModule []byte
 // warmUp runs a small module to page in code and grow the heap before the first call.
 // It compiles twice so that it also exercises the cache hit path.
 func (h *host) warmUp(ctx context.Context) error {
-	config := withFiles(baseConfig([]string{"warm"}), os.TempDir())
+	config := baseConfig([]string{"warm"}, os.TempDir())
 	for range 2 {
 		compiled, err := h.engine.compile(ctx, warmModule)
 		if err != nil {

@@ -3,14 +3,12 @@ package wasm
 import (
 	"bytes"
 	"context"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/tetratelabs/wazero"
-	"github.com/tetratelabs/wazero/api"
 
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
@@ -29,8 +27,6 @@ const (
 	header = "\x00asm\x01\x00\x00\x00"
 	// entry is the entry point of a WASI command.
 	entry = "_start"
-	// maxListed limits the number of files listed in an error.
-	maxListed = 30
 )
 
 // find returns the path of the handler's module and its arguments, including argv[0].
@@ -45,35 +41,17 @@ func find(code, handler string) (path string, args []string, err error) {
 		}
 		return filepath.Join(code, args[0]), args, nil
 	}
-	var modules, all []string
-	err = filepath.WalkDir(code, func(p string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
-		rel, err := filepath.Rel(code, p)
-		all = append(all, rel)
-		if strings.HasSuffix(rel, ".wasm") {
-			modules = append(modules, rel)
-		}
-		return err
-	})
+	all, err := stdio.Files(code)
+	modules := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return !strings.HasSuffix(name, ".wasm") })
 	switch {
 	case err != nil:
 		return "", nil, covey.Errorf("NoModule", "read the code: %v", err)
 	case len(modules) == 0:
-		return "", nil, covey.Errorf("NoModule", "no .wasm file found and no command is set; the code has: %s", list(all))
+		return "", nil, covey.Errorf("NoModule", "no .wasm file found and no command is set; the code has: %s", stdio.List(all))
 	case len(modules) > 1:
-		return "", nil, covey.Errorf("NoModule", "the code has several modules (%s); set one as the command", list(modules))
+		return "", nil, covey.Errorf("NoModule", "the code has several modules (%s); set one as the command", stdio.List(modules))
 	}
 	return filepath.Join(code, modules[0]), modules, nil
-}
-
-func list(names []string) string {
-	slices.Sort(names)
-	if more := len(names) - maxListed; more > 0 {
-		return strings.Join(names[:maxListed], ", ") + ", …"
-	}
-	return strings.Join(names, ", ")
 }
 
 // load compiles the module at path and checks that it is a WASI command.
@@ -92,17 +70,15 @@ func (e *engine) load(ctx context.Context, path string) (*module, error) {
 	if compiled.ExportedFunctions()[entry] == nil {
 		return nil, covey.Errorf("BadModule", "%s exports no function %s: it is a library, not a command", filepath.Base(path), entry)
 	}
+	m := &module{compiled: compiled}
 	for _, f := range compiled.ImportedFunctions() {
-		if from, name, _ := f.Import(); e.runtime.Module(from) == nil {
+		from, name, _ := f.Import()
+		if e.runtime.Module(from) == nil {
 			return nil, covey.Errorf("BadModule", "%s imports %s.%s, and there is no module %s", filepath.Base(path), from, name, from)
 		}
+		if from == hostModule && name == "cancelled" {
+			m.pollsCancel = true
+		}
 	}
-	return &module{compiled: compiled, pollsCancel: imports(compiled.ImportedFunctions(), "cancelled")}, nil
-}
-
-func imports(functions []api.FunctionDefinition, name string) bool {
-	return slices.ContainsFunc(functions, func(f api.FunctionDefinition) bool {
-		from, imported, _ := f.Import()
-		return from == hostModule && imported == name
-	})
+	return m, nil
 }
