@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/gossip"
+	"github.com/covey-dev/covey/cluster/peernet"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
@@ -119,10 +120,13 @@ func (c *Cluster) DialLasting(ctx context.Context, node state.NodeID, proto stri
 // relay routes around broken links until ctx is done. Gossip probes through third nodes, so it
 // knows a node to be alive as long as a relay could help.
 func (c *Cluster) relay(ctx context.Context) error {
-	err := c.mux.Relay(ctx, func() []raftgroup.Server {
-		return slices.DeleteFunc(slices.Clone(c.servers()), func(s raftgroup.Server) bool {
-			return state.NodeID(s.ID) == c.id.ID || !c.seenAlive(state.NodeID(s.ID))
-		})
+	err := c.mux.Relay(ctx, func() (peers []peernet.Peer) {
+		for _, s := range c.servers() {
+			if id := state.NodeID(s.ID); id != c.id.ID && c.seenAlive(id) {
+				peers = append(peers, peernet.Peer{ID: s.ID, Addr: s.Addr})
+			}
+		}
+		return peers
 	})
 	if errors.Is(err, net.ErrClosed) {
 		return nil // Close was faster than Run

@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/clustertest"
 	"github.com/covey-dev/covey/cluster/gossip"
+	"github.com/covey-dev/covey/cluster/peernet"
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
@@ -152,7 +153,7 @@ func TestNonVoterCannotMakeANodeExitOrDiscardItsData(t *testing.T) {
 		nodes[1].Kill()
 		port, err := cfg.Listen(cfg.Peer.Bind)
 		check(t, err)
-		mux, err := raftgroup.NewMux(raftgroup.MuxConfig{
+		mux, err := peernet.NewMux(peernet.MuxConfig{
 			Listener: port, TLS: func() *tls.Config { return creds.TLS(time.Now) },
 			Identify: func(*x509.Certificate) (raftgroup.NodeID, error) { return "any", nil },
 		})
@@ -163,7 +164,7 @@ func TestNonVoterCannotMakeANodeExitOrDiscardItsData(t *testing.T) {
 		var serving sync.WaitGroup
 		defer func() { server.Stop(); _ = mux.Close(); serving.Wait() }()
 		for _, proto := range []string{"covey-rpc", "covey-join"} {
-			l, err := mux.Listen(proto, raftgroup.AnyPeer)
+			l, err := mux.Listen(proto, peernet.AnyPeer)
 			check(t, err)
 			serving.Go(func() { _ = server.Serve(l) })
 		}

@@ -17,8 +17,10 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/peernet"
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/integrity"
 )
@@ -63,7 +65,7 @@ type RecoverReport struct {
 	// HasKeys is set if this node has the CA key and the sealing key.
 	HasKeys bool
 	// Salvaged lists the damaged replicas that were rebuilt, on a cluster's only node.
-	Salvaged []*raftgroup.Salvaged
+	Salvaged []*raftlog.Salvaged
 	// View is the recovered state, or nil after a salvage. A dry run does not replay the log,
 	// so it has what this node had applied.
 	View *state.View `json:"-"`
@@ -189,7 +191,7 @@ func salvage(ctx context.Context, dir *dataDir, scratch string, group raftgroup.
 			return nil, err
 		}
 	}
-	report := &RecoverReport{Salvaged: []*raftgroup.Salvaged{salvaged}}
+	report := &RecoverReport{Salvaged: []*raftlog.Salvaged{salvaged}}
 	report.New = []raftgroup.Member{{ID: group.ID, Addr: group.Advertise, Role: raftgroup.Voter}}
 	if report.Snapshot = salvaged.Kept; !group.DryRun {
 		report.Backup, report.Done = group.Backup, true
@@ -198,7 +200,7 @@ func salvage(ctx context.Context, dir *dataDir, scratch string, group raftgroup.
 }
 
 // salvageInto salvages the group on top of the state in stateDir, and returns the result.
-func salvageInto(ctx context.Context, stateDir string, group raftgroup.RecoverConfig, damage error) (*raftgroup.Salvaged, *state.View, error) {
+func salvageInto(ctx context.Context, stateDir string, group raftgroup.RecoverConfig, damage error) (*raftlog.Salvaged, *state.View, error) {
 	local, err := newFSM(stateDir, group.Logger)
 	if err != nil {
 		return nil, nil, errors.Join(damage, err)
@@ -219,7 +221,7 @@ func Survivors(cfg Config, view *state.View) (conn func(context.Context, state.N
 	if err != nil {
 		return nil, nil, fmt.Errorf("bind peer port: %w", err)
 	}
-	mux, err := raftgroup.NewMux(raftgroup.MuxConfig{
+	mux, err := peernet.NewMux(peernet.MuxConfig{
 		Listener: l, TLS: func() *tls.Config { return creds.TLS(time.Now) }, Dial: cfg.Dial, Logger: zerolog.Nop(),
 		Identify: func(leaf *x509.Certificate) (raftgroup.NodeID, error) {
 			node, err := creds.Identify(leaf)

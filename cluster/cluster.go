@@ -15,6 +15,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/gossip"
+	"github.com/covey-dev/covey/cluster/peernet"
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/raftgroup"
@@ -36,7 +37,7 @@ type Cluster struct {
 	retired []state.NodeID
 
 	fsm     *fsm
-	mux     *raftgroup.Mux
+	mux     *peernet.Mux
 	group   *raftgroup.Group
 	gossip  *gossip.Gossip
 	conns   *connections
@@ -195,7 +196,7 @@ func (c *Cluster) openPeerPort() (func() error, error) {
 	if err := c.renewLocally(); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
-	c.mux, err = raftgroup.NewMux(raftgroup.MuxConfig{
+	c.mux, err = peernet.NewMux(peernet.MuxConfig{
 		Listener: l, TLS: c.tls, Identify: c.identify, Recorded: c.recordedAddress,
 		Dial: c.cfg.Dial, Logger: c.cfg.Logger, Registerer: c.cfg.Registerer,
 	})
@@ -288,11 +289,11 @@ func (c *Cluster) Run(ctx context.Context) error {
 	if err := c.checkRoles(); err != nil {
 		return fmt.Errorf("run cluster: %w", err)
 	}
-	rpc, err := c.mux.Listen(rpcProto, raftgroup.MembersOnly)
+	rpc, err := c.mux.Listen(rpcProto, peernet.MembersOnly)
 	if err != nil {
 		return fmt.Errorf("run cluster: %w", err)
 	}
-	join, err := c.mux.Listen(joinProto, raftgroup.AnyPeer)
+	join, err := c.mux.Listen(joinProto, peernet.AnyPeer)
 	if err != nil {
 		return errors.Join(fmt.Errorf("run cluster: %w", err), rpc.Close())
 	}
@@ -445,9 +446,9 @@ func (c *Cluster) Conn(_ context.Context, node state.NodeID) (*grpc.ClientConn, 
 }
 
 // Listen returns a listener for a protocol on the peer port. Connections are mutually
-// authenticated; raftgroup.PeerOf identifies the peer.
+// authenticated; peernet.PeerOf identifies the peer.
 func (c *Cluster) Listen(proto string) (net.Listener, error) {
-	return c.mux.Listen(proto, raftgroup.MembersOnly)
+	return c.mux.Listen(proto, peernet.MembersOnly)
 }
 
 // AnnounceWarm tells the other nodes whether a version, identified by its hash, is warm

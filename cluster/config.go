@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/gossip"
 	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/clock"
 )
@@ -63,7 +64,7 @@ type Config struct {
 
 	Timings Timings
 	Limits  raftgroup.Limits
-	Disk    raftgroup.DiskConfig
+	Disk    raftlog.DiskConfig
 	Clock   clock.Clock
 	Logger  zerolog.Logger
 	// Registerer registers the metrics. It may be nil.
@@ -205,7 +206,7 @@ func DefaultConfig() Config {
 		Gossip:  Endpoint{Bind: ":7072"},
 		Timings: DefaultTimings(),
 		Limits:  raftgroup.DefaultLimits(),
-		Disk:    raftgroup.DefaultDisk(),
+		Disk:    raftlog.DefaultDisk(),
 		Clock:   clock.System{},
 		Logger:  zerolog.Nop(),
 	}

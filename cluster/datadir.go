@@ -14,7 +14,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/integrity"
@@ -162,7 +162,7 @@ func (d *dataDir) setIdentity(id identity) error {
 // hasRun reports whether a node has ever opened its Raft log in this directory.
 func (d *dataDir) hasRun() bool {
 	_, err := os.Stat(GroupMark(d.path, ControlGroup))
-	return err == nil || raftgroup.HasState(d.file(raftDir))
+	return err == nil || raftlog.HasState(d.file(raftDir))
 }
 
 // lastBoot returns the boot number of the previous start. The number only has to grow, so

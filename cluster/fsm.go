@@ -11,6 +11,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -33,7 +34,7 @@ type fsm struct {
 }
 
 var (
-	_ raftgroup.FSM    = (*fsm)(nil)
+	_ raftlog.FSM      = (*fsm)(nil)
 	_ raftgroup.Hasher = (*fsm)(nil)
 )
 
@@ -99,7 +100,7 @@ func (m *fsm) Hash(index raftgroup.Index) (uint64, bool) {
 	return slot.hash(), true
 }
 
-// Apply implements raftgroup.FSM.
+// Apply implements raftlog.FSM.
 func (m *fsm) Apply(index raftgroup.Index, data []byte) any {
 	m.apply.Lock()
 	defer m.apply.Unlock()
@@ -133,16 +134,16 @@ func (m *fsm) skipTo(index state.Index) {
 	}
 }
 
-// Snapshot implements raftgroup.FSM. It fails when halted, because the snapshot would
+// Snapshot implements raftlog.FSM. It fails when halted, because the snapshot would
 // omit the commands that could not be applied.
-func (m *fsm) Snapshot() (raftgroup.Snapshot, error) {
+func (m *fsm) Snapshot() (raftlog.Snapshot, error) {
 	if err := m.Halted(); err != nil {
 		return nil, fmt.Errorf("capture state: %w", err)
 	}
 	return viewSnapshot{m.View()}, nil
 }
 
-// Restore implements raftgroup.FSM. It ignores a snapshot that is older than the state.
+// Restore implements raftlog.FSM. It ignores a snapshot that is older than the state.
 func (m *fsm) Restore(index raftgroup.Index, r io.Reader) error {
 	m.apply.Lock()
 	defer m.apply.Unlock()
@@ -211,11 +212,11 @@ func (m *fsm) Close() error {
 	return m.copy.Close()
 }
 
-// viewSnapshot adapts a view to raftgroup.Snapshot. Views are immutable, so there is
+// viewSnapshot adapts a view to raftlog.Snapshot. Views are immutable, so there is
 // nothing to copy or release.
 type viewSnapshot struct{ view *state.View }
 
-var _ raftgroup.Snapshot = viewSnapshot{}
+var _ raftlog.Snapshot = viewSnapshot{}
 
 func (s viewSnapshot) Write(w io.Writer) error { return s.view.Snapshot(w) }
 

@@ -18,8 +18,8 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/clustertest"
+	"github.com/covey-dev/covey/cluster/peernet"
 	"github.com/covey-dev/covey/cluster/query"
-	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -151,7 +151,7 @@ func TestOtherPackagesTalkOverThePeerPort(t *testing.T) {
 		go func() {
 			c, err := l.Accept()
 			if err == nil {
-				if id, ok := raftgroup.PeerOf(c); !ok || string(id) != string(a.ID()) {
+				if id, ok := peernet.PeerOf(c); !ok || string(id) != string(a.ID()) {
 					err = fmt.Errorf("listener saw %s", id)
 				}
 				_, werr := io.WriteString(c, "hello")

@@ -8,6 +8,7 @@ import (
 	"maps"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/peernet"
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
@@ -26,7 +27,7 @@ func (c *Cluster) Require(role query.Role, methods ...string) {
 func (c *Cluster) Calls() map[string]query.Role { return maps.Clone(c.roles) }
 
 // Protocols returns the protocols of the peer port.
-func (c *Cluster) Protocols() map[string]raftgroup.PeerPolicy { return c.mux.Protocols() }
+func (c *Cluster) Protocols() map[string]peernet.PeerPolicy { return c.mux.Protocols() }
 
 // checkRoles returns an error for each method that declares no role.
 func (c *Cluster) checkRoles() (err error) {

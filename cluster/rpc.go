@@ -8,15 +8,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc/backoff"
-
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
 
-	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/peernet"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -46,7 +45,7 @@ type peerInfo struct {
 func (peerInfo) AuthType() string { return "covey" }
 
 func (peerCredentials) handshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	node, _ := raftgroup.PeerOf(conn) // Empty for a joining machine.
+	node, _ := peernet.PeerOf(conn) // Empty for a joining machine.
 	return conn, peerInfo{
 		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
 		node:           state.NodeID(node),
@@ -178,7 +177,7 @@ func (c *connections) get(node state.NodeID) (*connection, error) {
 		return nil, ErrClosed
 	}
 	if conn, ok := c.conns[node]; ok {
-		if wire := conn.wire.Load(); wire == nil || !raftgroup.Superseded(*wire) {
+		if wire := conn.wire.Load(); wire == nil || !peernet.Superseded(*wire) {
 			return conn, nil
 		}
 		old, c.replaced[node] = c.replaced[node], conn

@@ -27,8 +27,8 @@ import (
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/peernet"
 	"github.com/covey-dev/covey/cluster/query"
-	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/auth/sigv4"
@@ -155,7 +155,7 @@ func (t thief) speakEveryProtocol() {
 	for proto, policy := range t.voter.Protocols() {
 		dial := func() (net.Conn, error) { return t.own.Dial(t.Context(), t.voter.ID(), proto) }
 		switch {
-		case policy == raftgroup.AnyPeer:
+		case policy == peernet.AnyPeer:
 		case strings.HasPrefix(proto, "covey-raft-"):
 			t.poseAsLeader(proto, dial)
 		case strings.HasPrefix(proto, "covey-query-"):

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/peernet"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/quota"
 )
@@ -162,7 +162,7 @@ var errNoPeer = errors.New("connection is not from a member")
 
 // peerOf returns the node at the other end of an inbound connection.
 func peerOf(conn net.Conn) (state.NodeID, error) {
-	id, ok := raftgroup.PeerOf(conn)
+	id, ok := peernet.PeerOf(conn)
 	if !ok {
 		return "", errNoPeer
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 	autopilot "github.com/hashicorp/raft-autopilot"
 
+	"github.com/covey-dev/covey/cluster/peernet"
+	"github.com/covey-dev/covey/test/testca"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -216,9 +218,10 @@ func TestProberDetectsUnreachableMembers(t *testing.T) {
 // suffices.
 func TestSlowHandshakeOutlivesProbe(t *testing.T) {
 	t.Parallel()
-	ca := newAuthority(t)
+	ca := testca.New(t)
 	server := newTestMux(t, ca, "s", nil)
-	l := listen(t, server, statProto("test"), MembersOnly)
+	l, err := server.Listen(statProto("test"), peernet.MembersOnly)
+	check(t, err)
 	go func() { // exits when the mux closes
 		for {
 			c, err := l.Accept()
@@ -234,7 +237,7 @@ func TestSlowHandshakeOutlivesProbe(t *testing.T) {
 	g := &Group{}
 	g.cfg.Name, g.cfg.ID, g.cfg.Timings = "test", "c", DefaultTimings()
 	g.cfg.Timings.Dial = time.Minute
-	g.cfg.Mux = newTestMux(t, ca, "c", func(c *MuxConfig) {
+	g.cfg.Mux = newTestMux(t, ca, "c", func(c *peernet.MuxConfig) {
 		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			dials.Add(1)
 			<-ready

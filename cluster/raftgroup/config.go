@@ -4,34 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/cluster/peernet"
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
-
-// FSM is a replicated state machine. Its methods are never called concurrently.
-type FSM interface {
-	// Apply applies a committed entry and returns the result for the proposer. It must
-	// be deterministic. It may retain data but must not modify it.
-	Apply(index Index, data []byte) any
-	// Snapshot captures the state. It blocks Apply, so it must be fast.
-	Snapshot() (Snapshot, error)
-	// Restore replaces the state with a snapshot that covers all entries up to and
-	// including index.
-	Restore(index Index, r io.Reader) error
-}
-
-// Snapshot is a point-in-time state. Write runs concurrently with Apply.
-type Snapshot interface {
-	// Write streams the state. It may be called once.
-	Write(w io.Writer) error
-	// Release is called exactly once, after Write or instead of it.
-	Release()
-}
 
 // Timings holds the group's intervals and timeouts.
 type Timings struct {
@@ -119,36 +100,6 @@ func DefaultLimits() Limits {
 	}
 }
 
-// DiskConfig configures disk monitoring.
-type DiskConfig struct {
-	// StallMax is how long a leader's write may hang before the process exits, if other voters
-	// can take over. A write that takes a twentieth of it is slow.
-	StallMax time.Duration
-	// FullMax is how long the disk may stay full before the process exits.
-	FullMax time.Duration
-	// Reserve is the size of a file that is deleted when the disk fills, so that the
-	// group can keep writing while space is freed. 0 disables it.
-	Reserve int64
-	// Low is the free-space watermark below which client proposals are rejected. 0
-	// disables it.
-	Low int64
-	// Free returns the free bytes on dir's file system. Nil asks the operating system.
-	Free func(dir string) (int64, error)
-	// Wrap, if set, wraps the log store underneath the disk monitor. Tests use it to
-	// inject faults.
-	Wrap func(LogStore) LogStore
-}
-
-// DefaultDisk returns the limits of a production node.
-func DefaultDisk() DiskConfig {
-	return DiskConfig{
-		StallMax: 5 * time.Second,
-		FullMax:  30 * time.Second,
-		Reserve:  64 << 20,
-		Low:      192 << 20,
-	}
-}
-
 // Config configures a Group. Start from DefaultConfig.
 type Config struct {
 	// Name identifies the group in logs and metrics, and in its peer port protocols
@@ -165,12 +116,12 @@ type Config struct {
 	// Advertise is this node's own peer address.
 	Advertise string
 	// FSM is an empty in-memory state machine, which Open restores.
-	FSM FSM
+	FSM raftlog.FSM
 	// DiskFSM is an on-disk state machine. Set exactly one of FSM and DiskFSM. The
 	// caller opens it before the group and closes it afterward.
-	DiskFSM DiskFSM
+	DiskFSM raftlog.DiskFSM
 	// Mux is the peer port.
-	Mux *Mux
+	Mux *peernet.Mux
 	// SegmentedLog keeps entries in append-only files, which is faster than a B-tree for a
 	// group that writes often. It cannot change after the group's directory is created.
 	SegmentedLog bool
@@ -214,7 +165,7 @@ type Config struct {
 
 	Timings    Timings
 	Limits     Limits
-	Disk       DiskConfig
+	Disk       raftlog.DiskConfig
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer
 
@@ -227,7 +178,7 @@ func DefaultConfig() Config {
 	return Config{
 		Timings: DefaultTimings(),
 		Limits:  DefaultLimits(),
-		Disk:    DefaultDisk(),
+		Disk:    raftlog.DefaultDisk(),
 		Logger:  zerolog.Nop(),
 	}
 }
@@ -248,7 +199,7 @@ func (c *Config) Validate() error {
 	need(c.Mux != nil, "Mux is nil")
 	need(c.Exit != nil, "Exit is nil")
 	need(c.Servers != nil, "Servers is nil")
-	errs = append(errs, c.Timings.validate(), c.Limits.validate(), c.Disk.validate())
+	errs = append(errs, c.Timings.validate(), c.Limits.validate(), c.Disk.Validate())
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("group config: %w", err)
 	}
@@ -306,13 +257,4 @@ func (l *Limits) validate() error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// validate accepts zero where it disables a feature.
-func (d *DiskConfig) validate() error {
-	var errs errdefs.Problems
-	errs.Check(d.StallMax > 0, "field Disk.StallMax is %v, must be positive", d.StallMax)
-	errs.Check(d.FullMax > 0, "field Disk.FullMax is %v, must be positive", d.FullMax)
-	errs.Check(d.Reserve >= 0 && d.Low >= 0, "fields Disk.Reserve (%d) and Disk.Low (%d) must not be negative", d.Reserve, d.Low)
-	return errs.Err()
 }

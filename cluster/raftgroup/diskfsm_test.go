@@ -14,11 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-	"github.com/hashicorp/raft"
-
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/internal/errdefs"
-	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -63,7 +60,7 @@ func (d *diskRecord) Applied() Index { return d.record.read().Index }
 
 func (d *diskRecord) Sync() error { return d.save(d.record.read()) }
 
-func (d *diskRecord) Apply(entries []Entry) ([]any, error) {
+func (d *diskRecord) Apply(entries []raftlog.Entry) ([]any, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.fail != nil {
@@ -77,7 +74,7 @@ func (d *diskRecord) Apply(entries []Entry) ([]any, error) {
 	return results, nil
 }
 
-func (d *diskRecord) Copy() (Copy, error) {
+func (d *diskRecord) Copy() (raftlog.Copy, error) {
 	s := d.record.read()
 	b, err := json.Marshal(s)
 	return diskCopy{s.Index, bytes.NewReader(b)}, err
@@ -242,8 +239,8 @@ func TestFarBehindMemberGetsTheStateUnderLoad(t *testing.T) {
 		w.agree(w.nodes...)
 		// The marker is written after the state is installed, so agree can return first.
 		testenv.Eventually(t, "a marker instead of the state", func() error {
-			meta, err := late.group.snapshots.newest()
-			if err == nil && meta.Size != HeaderSize {
+			meta, err := late.group.snapshots.Newest()
+			if err == nil && meta.Size != raftlog.HeaderSize {
 				err = fmt.Errorf("the state is kept twice: a snapshot of %d bytes", meta.Size)
 			}
 			return err
@@ -268,10 +265,10 @@ func TestMemberWhoseStateFailsHandsOver(t *testing.T) {
 		states.of(old).refuse(errors.New("a disk of the old sort"))
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		if _, _, err := old.group.Propose(ctx, []byte("a=2")); !errors.Is(err, errdefs.ErrOutcomeUnknown) || !errors.Is(err, ErrHalted) {
+		if _, _, err := old.group.Propose(ctx, []byte("a=2")); !errors.Is(err, errdefs.ErrOutcomeUnknown) || !errors.Is(err, raftlog.ErrHalted) {
 			t.Errorf("proposal: %v", err)
 		}
-		if err := old.group.Halted(); !errors.Is(err, ErrHalted) {
+		if err := old.group.Halted(); !errors.Is(err, raftlog.ErrHalted) {
 			t.Errorf("halted: %v", err)
 		}
 		if err := old.group.Compact(ctx); err == nil {
@@ -354,58 +351,6 @@ func TestStateOnDiskMovesToANewGroup(t *testing.T) {
 	})
 }
 
-// received creates the directory of a member that crashed between receiving a snapshot
-// and installing it.
-func received(t *testing.T, kind string, in, at Index) (snapshots, *diskRecord) {
-	t.Helper()
-	dir := t.TempDir()
-	fsm := openDiskRecord(t, newRecord(), filepath.Join(dir, "state"))
-	s, err := openSnapshots(dir, fsm, hclog.NewNullLogger())
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, transport := raft.NewInmemTransport("a")
-	sink, err := s.Create(raft.SnapshotVersionMax, uint64(at), 1, raft.Configuration{}, 1, transport)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, err = sink.Write(header(kind, in))
-	if err == nil && kind == fullState {
-		err = json.NewEncoder(sink).Encode(recordState{Count: 7})
-	}
-	if err := errors.Join(err, sink.Close()); err != nil {
-		t.Fatal(err)
-	}
-	return s, fsm
-}
-
-func TestCrashWhileAStateIsInstalled(t *testing.T) {
-	t.Parallel()
-	// The copy is slightly ahead of its snapshot's index.
-	s, fsm := received(t, fullState, 12, 9)
-	b := newDiskAdapter(fsm, nil, s.mark)
-	if err := b.resume(s, 0); err != nil {
-		t.Fatal(err)
-	}
-	if applied, _ := b.progress(); applied != 12 || fsm.read().Count != 7 {
-		t.Errorf("resumed at %d: %+v", applied, fsm.read())
-	}
-	if meta, err := s.newest(); err != nil || meta.Size != HeaderSize || meta.Index != 9 {
-		t.Errorf("snapshot %+v, %v", meta, err)
-	}
-	if err := newDiskAdapter(fsm, nil, s.mark).resume(s, 0); err != nil || fsm.restored != 1 {
-		t.Errorf("the second start restored %d times: %v", fsm.restored, err)
-	}
-}
-
-func TestLostStateIsNotTakenForAnEmptyOne(t *testing.T) {
-	t.Parallel()
-	s, fsm := received(t, markedState, 9, 9)
-	if err := newDiskAdapter(fsm, nil, s.mark).resume(s, 0); !errors.Is(err, integrity.ErrDamaged) {
-		t.Errorf("resumed without the state: %v", err)
-	}
-}
-
 func TestRecoverKeepsTheStateOnDisk(t *testing.T) {
 	t.Parallel()
 	testenv.Simulate(t, func(t *testing.T) {
@@ -439,31 +384,4 @@ func TestRecoverKeepsTheStateOnDisk(t *testing.T) {
 		}
 		w.propose("alive=1")
 	})
-}
-
-// A large snapshot is synced while it is written, which relies on Raft's file layout.
-func TestSnapshotOfSeveralSyncsIsWhole(t *testing.T) {
-	t.Parallel()
-	s, err := openSnapshots(t.TempDir(), nil, hclog.NewNullLogger())
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, transport := raft.NewInmemTransport("a")
-	sink, err := s.Create(raft.SnapshotVersionMax, 9, 1, raft.Configuration{}, 1, transport)
-	if err != nil {
-		t.Fatal(err)
-	}
-	state := bytes.Repeat([]byte("state"), syncEvery/2)
-	_, err = io.Copy(sink, bytes.NewReader(state))
-	if err := errors.Join(err, sink.Close()); err != nil {
-		t.Fatal(err)
-	}
-	_, r, err := s.Open(sink.ID())
-	if err != nil {
-		t.Fatal(err)
-	}
-	got, err := io.ReadAll(r)
-	if err := errors.Join(err, r.Close()); err != nil || !bytes.Equal(got, state) {
-		t.Errorf("%d of %d bytes, or others: %v", len(got), len(state), err)
-	}
 }

@@ -1,7 +1,7 @@
 // Package raftgroup runs a Raft group around a caller-supplied state machine. It
-// provides the shared peer port (Mux), log storage and disk monitoring, voter
-// management, bounded proposals, linearizable reads, snapshots, a feed for observers,
-// and offline recovery from permanent quorum loss.
+// provides voter management, bounded proposals, linearizable reads, snapshots, a feed for observers,
+// and offline recovery from permanent quorum loss. It stores its files through package
+// raftlog, and reaches other nodes through package peernet.
 //
 // Both the control plane and the event system use it, so the state machine, the server
 // list and the TLS configuration are all injected.

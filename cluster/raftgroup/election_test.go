@@ -5,12 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
 // slowVotes delays the writes of terms and votes.
 type slowVotes struct {
-	LogStore
+	raftlog.LogStore
 	delay *atomic.Int64
 }
 
@@ -30,7 +31,7 @@ func TestElectionEndsOnSlowDisks(t *testing.T) {
 		var delay atomic.Int64
 		w := newVoters(t, 3, func(c *Config) {
 			wrap := c.Disk.Wrap
-			c.Disk.Wrap = func(s LogStore) LogStore { return slowVotes{wrap(s), &delay} }
+			c.Disk.Wrap = func(s raftlog.LogStore) raftlog.LogStore { return slowVotes{wrap(s), &delay} }
 		})
 		old := w.leader()
 		// A vote needs at least four writes in a row, and the longest timeout is twice Election.

@@ -32,18 +32,6 @@ var (
 	// ErrNoRepair is returned by Repair if no leader removed the damaged member. Start the
 	// other nodes and try again.
 	ErrNoRepair = errors.New("no quorum of healthy nodes is available to replace this replica")
-
-	// ErrHalted means that this member's DiskFSM failed to apply an entry. The member
-	// stops applying and gives up leadership, but still serves reads of its old state.
-	// It tries again after a restart, for example with a newer build or another disk.
-	ErrHalted = errors.New("this member stopped applying the log")
-
-	// ErrUnknownProtocol is returned when none of the protocols offered in a handshake
-	// has a listener.
-	ErrUnknownProtocol = errors.New("no listener for the protocol")
-
-	// ErrWrongPeer means that a dial reached a different node than expected.
-	ErrWrongPeer = errors.New("peer is not the expected node")
 )
 
 // NotLeaderError means that a proposal was not started because this node is not the

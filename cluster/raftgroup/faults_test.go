@@ -6,18 +6,19 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/covey-dev/covey/cluster/raftlog"
 )
 
 // faultyStore is a log store whose writes can be made slow, stuck or refused.
 type faultyStore struct {
-	LogStore
+	raftlog.LogStore
 
 	mu    sync.Mutex
 	delay time.Duration // delay of the next write
 	every time.Duration // delay of all writes
 	gate  chan struct{} // writes wait until it is closed
 	full  bool          // writes fail with a full disk
-	fulls int           // number of such failures
 }
 
 func (f *faultyStore) stall(d time.Duration) { f.mu.Lock(); defer f.mu.Unlock(); f.delay = d }
@@ -25,8 +26,6 @@ func (f *faultyStore) stall(d time.Duration) { f.mu.Lock(); defer f.mu.Unlock();
 func (f *faultyStore) slowDown(d time.Duration) { f.mu.Lock(); defer f.mu.Unlock(); f.every = d }
 
 func (f *faultyStore) setFull(full bool) { f.mu.Lock(); defer f.mu.Unlock(); f.full = full }
-
-func (f *faultyStore) refused() int { f.mu.Lock(); defer f.mu.Unlock(); return f.fulls }
 
 // hang blocks writes until the returned function is called.
 func (f *faultyStore) hang() (release func()) {
@@ -56,7 +55,6 @@ func (f *faultyStore) wait() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.full {
-		f.fulls++
 		return syscall.ENOSPC
 	}
 	return nil
@@ -81,10 +79,6 @@ func (f *faultyStore) SetUint64(key []byte, v uint64) error {
 // memStore is an in-memory store.
 type memStore struct{ *raft.InmemStore }
 
-func newMemStore() *faultyStore {
-	return &faultyStore{LogStore: memStore{raft.NewInmemStore()}}
-}
-
 // faults gives each node of a testCluster a faulty store.
 type faults struct {
 	mu     sync.Mutex
@@ -95,7 +89,7 @@ func newFaults() *faults { return &faults{stores: map[NodeID]*faultyStore{}} }
 
 func (f *faults) tune(c *Config) {
 	id, below := c.ID, c.Disk.Wrap
-	c.Disk.Wrap = func(inner LogStore) LogStore {
+	c.Disk.Wrap = func(inner raftlog.LogStore) raftlog.LogStore {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		if below != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +13,8 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/covey-dev/covey/cluster/peernet"
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/internal/logadapt"
 )
 
@@ -24,13 +25,13 @@ type Group struct {
 	metrics *groupMetrics
 
 	fsm           raft.FSM
-	disk          *diskAdapter   // same as fsm for a DiskFSM, otherwise nil
-	applyProgress *applyProgress // progress of fsm
-	space         *diskSpace
-	watch         *diskWatch
-	store         *logCache
-	file          *fileStore // wrapped by watch
-	snapshots     snapshots
+	disk          *raftlog.DiskAdapter // same as fsm for a DiskFSM, otherwise nil
+	applyProgress *raftlog.Progress    // progress of fsm
+	space         *raftlog.Space
+	watch         *raftlog.Watch
+	store         raftlog.LogStore
+	file          *raftlog.Store // wrapped by watch
+	snapshots     raftlog.Snapshots
 	addresses     *addresses
 	transport     *transport
 	raft          *raft.Raft
@@ -89,7 +90,7 @@ func Open(cfg Config) (*Group, error) {
 	if g.metrics, err = newGroupMetrics(cfg.Registerer, cfg.Name, g.gauges()); err != nil {
 		return fail(err)
 	}
-	undo = append(undo, func() error { g.metrics.set.unregister(); return nil })
+	undo = append(undo, func() error { g.metrics.set.Unregister(); return nil })
 	if err := g.openStores(); err != nil {
 		return fail(err)
 	}
@@ -153,16 +154,15 @@ func statProto(name string) string { return "covey-stat-" + name }
 
 // openStores layers the stores: file, fault injection, disk monitor, cache.
 func (g *Group) openStores() error {
-	file, err := openStore(storeConfig{
-		dir: g.cfg.Dir, mark: g.cfg.MarkFile, segmented: g.cfg.SegmentedLog, disk: g.cfg.DiskFSM, log: g.log,
+	file, err := raftlog.Open(raftlog.Config{
+		Dir: g.cfg.Dir, MarkFile: g.cfg.MarkFile, Segmented: g.cfg.SegmentedLog, DiskFSM: g.cfg.DiskFSM, Logger: g.log,
 	})
 	if err != nil {
 		return err
 	}
-	g.snapshots = file.snapshots
-	m := file.mark.get()
-	g.abstains.Store(max(m.Last, m.Snapshot) < m.RemovedAt)
-	var store LogStore = file
+	g.snapshots = file.Snapshots
+	g.abstains.Store(file.Synced() < file.RemovedAt())
+	var store raftlog.LogStore = file
 	if g.cfg.Disk.Wrap != nil {
 		store = g.cfg.Disk.Wrap(store)
 	}
@@ -170,13 +170,13 @@ func (g *Group) openStores() error {
 	if g.cfg.ShareDiskWith != nil {
 		g.space = g.cfg.ShareDiskWith.space
 	} else {
-		g.space = newDiskSpace(g.cfg.Dir, g.cfg.Disk, g.log)
+		g.space = raftlog.NewSpace(g.cfg.Dir, g.cfg.Disk, g.log)
 	}
-	g.watch = newDiskWatch(store, g.cfg.Dir, g.space, g.cfg.Exit)
-	g.watch.written, g.watch.full = g.metrics.write, g.metrics.diskFull
-	g.watch.voteStored = g.voteStored
-	file.onDamage = g.watch.fatal
-	g.store = newLogCache(g.watch, g.cfg.Limits.CacheBytes)
+	g.watch = raftlog.NewWatch(store, g.cfg.Dir, g.space, g.cfg.Exit)
+	g.watch.Written, g.watch.Full = g.metrics.write, g.metrics.diskFull
+	g.watch.VoteStored = g.voteStored
+	file.OnDamage = g.watch.Fatal
+	g.store = raftlog.NewCache(g.watch, g.cfg.Limits.CacheBytes)
 	return nil
 }
 
@@ -184,34 +184,34 @@ func (g *Group) openStores() error {
 // snapshot install that a crash interrupted.
 func (g *Group) openState() error {
 	if g.cfg.DiskFSM == nil {
-		b := newFSMAdapter(g.cfg.FSM)
-		g.fsm, g.applyProgress = b, b.applyProgress
+		b := raftlog.NewAdapter(g.cfg.FSM)
+		g.fsm, g.applyProgress = b, b.Progress
 		return nil
 	}
-	b := newDiskAdapter(g.cfg.DiskFSM, g.retryUntilSpace, g.snapshots.mark)
+	b := raftlog.NewDiskAdapter(g.cfg.DiskFSM, g.retryUntilSpace, g.snapshots.Mark)
 	last, err := g.store.LastIndex()
 	if err != nil {
 		return err
 	}
-	if err := b.resume(g.snapshots, last); err != nil {
+	if err := b.Resume(g.snapshots, last); err != nil {
 		return err
 	}
-	g.fsm, g.disk, g.applyProgress = b, b, b.applyProgress
+	g.fsm, g.disk, g.applyProgress = b, b, b.Progress
 	return nil
 }
 
 // retryUntilSpace retries a state machine write until the disk has space or the group
 // is closed.
 func (g *Group) retryUntilSpace(write func() error) error {
-	return g.watch.retryWhileFull(write, g.closing)
+	return g.watch.RetryWhileFull(write, g.closing)
 }
 
 // closeStores closes the disk monitor first, to release writes that are waiting for
 // space.
 func (g *Group) closeStores() error {
-	g.watch.close()
+	g.watch.Close()
 	if g.cfg.ShareDiskWith == nil {
-		g.space.close()
+		g.space.Close()
 	}
 	return g.file.Close()
 }
@@ -256,12 +256,6 @@ func (g *Group) Bootstrap() error {
 	return g.campaign()
 }
 
-// HasState reports whether dir contains a group that Open would resume.
-func HasState(dir string) bool {
-	info, err := os.Stat(filepath.Join(dir, logFile))
-	return err == nil && info.Size() > 0
-}
-
 // Run runs the group's background tasks until ctx is done or the group is closed, and
 // waits for them to exit. It may be called only once.
 func (g *Group) Run(ctx context.Context) error {
@@ -271,7 +265,7 @@ func (g *Group) Run(ctx context.Context) error {
 	if !g.cfg.ManualMembership {
 		g.leading.add(g.manageMembers)
 	}
-	stats, err := g.cfg.Mux.Listen(statProto(g.cfg.Name), MembersOnly)
+	stats, err := g.cfg.Mux.Listen(statProto(g.cfg.Name), peernet.MembersOnly)
 	if err != nil {
 		return fmt.Errorf("run group %s: %w", g.cfg.Name, err)
 	}
@@ -294,7 +288,7 @@ func (g *Group) Run(ctx context.Context) error {
 	work.Go(func() error { return g.rejoinLoop(ctx) })
 	work.Go(func() error { return g.scrubLoop(ctx) })
 	work.Go(func() error { return g.compareLoop(ctx) })
-	work.Go(func() error { serveConns(stats, maxProbers, g.serveHealth); return nil })
+	work.Go(func() error { peernet.Serve(stats, maxProbers, g.serveHealth); return nil })
 	if err := work.Wait(); err != nil && !errors.Is(err, context.Canceled) {
 		return fmt.Errorf("run group %s: %w", g.cfg.Name, err)
 	}
@@ -324,7 +318,7 @@ func (g *Group) Close() error {
 		close(g.ended)
 		g.leading.close()
 		g.closeErr = errors.Join(err, g.closeStores())
-		g.metrics.set.unregister()
+		g.metrics.set.Unregister()
 	})
 	return g.closeErr
 }

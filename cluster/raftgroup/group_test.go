@@ -13,7 +13,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/covey-dev/covey/cluster/peernet"
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/test/testca"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -280,7 +283,7 @@ func TestStatsDescribeTheMember(t *testing.T) {
 
 func TestGroupLifeCycle(t *testing.T) {
 	t.Parallel()
-	ca := newAuthority(t)
+	ca := testca.New(t)
 	reg := prometheus.NewRegistry()
 	config := func(dir string) Config {
 		c := DefaultConfig()
@@ -335,7 +338,7 @@ func TestGroupLifeCycle(t *testing.T) {
 	})
 	t.Run("failed construction leaves nothing", func(t *testing.T) {
 		c := config(t.TempDir())
-		taken, err := c.Mux.Listen(raftProto("life"), MembersOnly)
+		taken, err := c.Mux.Listen(raftProto("life"), peernet.MembersOnly)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -370,8 +373,8 @@ func TestGroupLifeCycle(t *testing.T) {
 		if err := errors.Join(a.Close(), b.Close()); err != nil {
 			t.Error(err)
 		}
-		if !HasState(c.Dir) || HasState(t.TempDir()) {
-			t.Error("HasState is wrong")
+		if !raftlog.HasState(c.Dir) || raftlog.HasState(t.TempDir()) {
+			t.Error("raftlog.HasState is wrong")
 		}
 	})
 }
@@ -393,9 +396,9 @@ func TestConfigNamesEveryProblem(t *testing.T) {
 	if err := timings.validate(); err == nil {
 		t.Error("a lease above the heartbeat timeout is accepted")
 	}
-	disk := DefaultDisk()
+	disk := raftlog.DefaultDisk()
 	disk.Low = -1
-	if err := disk.validate(); err == nil {
+	if err := disk.Validate(); err == nil {
 		t.Error("a negative watermark is accepted")
 	}
 }

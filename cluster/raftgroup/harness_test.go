@@ -2,19 +2,14 @@ package raftgroup
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
-	"math/big"
 	"net"
 	"os"
 	"path/filepath"
@@ -24,71 +19,20 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 	"go.uber.org/goleak"
 
+	"github.com/covey-dev/covey/cluster/peernet"
+	"github.com/covey-dev/covey/cluster/raftlog"
+	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/test/loopback"
 	"github.com/covey-dev/covey/test/memnet"
+	"github.com/covey-dev/covey/test/testca"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// authority signs the certificates of one test cluster.
-type authority struct {
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
-	pool *x509.CertPool
-}
-
-func newAuthority(t testing.TB) *authority {
-	t.Helper()
-	key := newKey(t)
-	tmpl := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test ca"},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
-	}
-	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	pool := x509.NewCertPool()
-	pool.AddCert(cert)
-	return &authority{cert: cert, key: key, pool: pool}
-}
-
-func newKey(t testing.TB) *ecdsa.PrivateKey {
-	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return key
-}
-
-// config returns a node's TLS configuration; its id is the certificate's name.
-func (a *authority) config(t testing.TB, id NodeID) *tls.Config {
-	t.Helper()
-	key := newKey(t)
-	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
-		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: string(id)},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		KeyUsage:    x509.KeyUsageDigitalSignature,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}, a.cert, key.Public(), a.key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &tls.Config{
-		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
-		RootCAs:      a.pool,
-	}
-}
 
 func byName(c *x509.Certificate) (NodeID, error) { return NodeID(c.Subject.CommonName), nil }
 
@@ -131,7 +75,7 @@ func (r *record) Apply(index Index, data []byte) any {
 	return r.state.Count
 }
 
-func (r *record) Snapshot() (Snapshot, error) {
+func (r *record) Snapshot() (raftlog.Snapshot, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	b, err := json.Marshal(r.state)
@@ -207,7 +151,7 @@ func stableLeader(c *Config) {
 // network is in memory, and otherwise on loopback.
 type testCluster struct {
 	t      testing.TB
-	ca     *authority
+	ca     *testca.Authority
 	tune   func(*Config)
 	closed sync.Once
 	memory memnet.Network
@@ -227,9 +171,9 @@ type node struct {
 	addr  string
 	dir   string
 	fsm   *record
-	mux   *Mux
+	mux   *peernet.Mux
 	group *Group
-	log   LogStore // survives restarts, unless the test is about disks
+	log   raftlog.LogStore // survives restarts, unless the test is about disks
 	stop  func()
 	exits chan error
 }
@@ -252,7 +196,7 @@ func (l *link) Close() error {
 func newTestCluster(t testing.TB, n int, tune func(*Config)) *testCluster {
 	t.Helper()
 	w := &testCluster{
-		t: t, ca: newAuthority(t), tune: tune,
+		t: t, ca: testca.New(t), tune: tune,
 		cut: map[[2]string]bool{}, conns: map[*link]struct{}{},
 	}
 	t.TempDir() // so that directories are removed after the nodes have stopped
@@ -361,8 +305,8 @@ func (nd *node) tryStart() error {
 		return err
 	}
 	nd.addr = l.Addr().String()
-	tlsConfig := w.ca.config(w.t, nd.id)
-	nd.mux, err = NewMux(MuxConfig{
+	tlsConfig := w.ca.Config(w.t, string(nd.id))
+	nd.mux, err = peernet.NewMux(peernet.MuxConfig{
 		Listener: l, TLS: func() *tls.Config { return tlsConfig }, Identify: byName,
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) { return w.dial(ctx, nd.addr, addr) },
 	})
@@ -376,7 +320,7 @@ func (nd *node) tryStart() error {
 	cfg.Exit = func(err error) { nd.exits <- err }
 	cfg.Timings = fastTimings()
 	cfg.Disk.Reserve, cfg.Disk.Low = 0, 0
-	cfg.Disk.Wrap = func(LogStore) LogStore { return nd.log }
+	cfg.Disk.Wrap = func(raftlog.LogStore) raftlog.LogStore { return nd.log }
 	if testing.Verbose() && os.Getenv("COVEY_LOG") != "" {
 		cfg.Logger = zerolog.New(zerolog.ConsoleWriter{Out: os.Stderr, TimeFormat: "05.000"}).With().Timestamp().Str("node", string(nd.id)).Logger()
 	}
@@ -536,4 +480,45 @@ func (c *testCluster) others(not *node) []*node {
 		}
 	}
 	return out
+}
+
+// newTestMux serves on loopback as a node of the authority's cluster.
+func newTestMux(t *testing.T, ca *testca.Authority, id NodeID, tune func(*peernet.MuxConfig)) *peernet.Mux {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	base := ca.Config(t, string(id))
+	cfg := peernet.MuxConfig{
+		Listener: l, TLS: func() *tls.Config { return base }, Identify: byName,
+		Registerer: prometheus.NewRegistry(),
+	}
+	if tune != nil {
+		tune(&cfg)
+	}
+	m, err := peernet.NewMux(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := m.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return m
+}
+
+func check(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func wantDamage(t *testing.T, err error, name string) {
+	t.Helper()
+	if !errors.Is(err, integrity.ErrDamaged) || !strings.Contains(err.Error(), name) {
+		t.Fatalf("got %v, want damage in %s", err, name)
+	}
 }

@@ -8,14 +8,16 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/covey-dev/covey/cluster/peernet"
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
 
-// NodeID is a node's permanent ID, used in its certificate and in every Raft group.
-type NodeID string
+// NodeID is a node's permanent ID.
+type NodeID = peernet.NodeID
 
-// Index is a position in a group's log. The first entry has index 1.
-type Index uint64
+// Index is a position in a group's log.
+type Index = raftlog.Index
 
 // Role is a node's role in a group.
 type Role uint8

@@ -1,40 +1,12 @@
 package raftgroup
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/covey-dev/covey/internal/metricset"
 )
-
-// muxMetrics holds the peer port's metrics.
-type muxMetrics struct {
-	handshakes *prometheus.CounterVec
-	took       prometheus.Histogram
-	set        collectors
-}
-
-// newMuxMetrics registers with reg, which may be nil.
-func newMuxMetrics(reg prometheus.Registerer) (*muxMetrics, error) {
-	m := &muxMetrics{
-		handshakes: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "covey_peer_handshakes_total",
-			Help: "TLS handshakes on the peer port, by result.",
-		}, []string{"result"}),
-		took: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name:    "covey_peer_handshake_seconds",
-			Help:    "Duration of successful handshakes on the peer port.",
-			Buckets: prometheus.ExponentialBuckets(0.0005, 4, 7),
-		}),
-	}
-	if err := m.set.register(reg, m.handshakes, m.took); err != nil {
-		return nil, fmt.Errorf("register peer port metrics: %w", err)
-	}
-	return m, nil
-}
-
-// unregister lets the peer port be opened again in this process.
-func (m *muxMetrics) unregister() { m.set.unregister() }
 
 // groupMetrics holds one group's metrics, labeled with its name.
 type groupMetrics struct {
@@ -47,7 +19,7 @@ type groupMetrics struct {
 	confirmed   prometheus.Counter
 	scrubs      prometheus.Counter
 	changes     *prometheus.CounterVec
-	set         collectors
+	set         metricset.Set
 }
 
 // newGroupMetrics registers with reg, which may be nil; gauges are read on scrape.
@@ -84,43 +56,8 @@ func newGroupMetrics(reg prometheus.Registerer, name string, gauges map[string]f
 			Help: "Current " + name + " of the group on this node.",
 		}, read))
 	}
-	if err := m.set.register(reg, all...); err != nil {
+	if err := m.set.Register(reg, all...); err != nil {
 		return nil, fmt.Errorf("register group metrics: %w", err)
 	}
 	return m, nil
-}
-
-// collectors tracks registered metrics, so that they can be unregistered on close.
-type collectors struct {
-	reg prometheus.Registerer
-	all []prometheus.Collector
-}
-
-// register registers all the collectors, or none on error.
-func (c *collectors) register(reg prometheus.Registerer, all ...prometheus.Collector) error {
-	if reg == nil {
-		return nil
-	}
-	c.reg = reg
-	var errs []error
-	for _, one := range all {
-		if err := reg.Register(one); err != nil {
-			errs = append(errs, err)
-			continue
-		}
-		c.all = append(c.all, one)
-	}
-	if err := errors.Join(errs...); err != nil {
-		c.unregister()
-		return err
-	}
-	return nil
-}
-
-// unregister is idempotent.
-func (c *collectors) unregister() {
-	for _, one := range c.all {
-		c.reg.Unregister(one)
-	}
-	c.all = nil
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	autopilot "github.com/hashicorp/raft-autopilot"
+
+	"github.com/covey-dev/covey/cluster/peernet"
 )
 
 // prober runs on the leader. It probes each member's health over a dedicated connection
@@ -32,7 +34,7 @@ type prober struct {
 // timeout, so restarting it for every probe would never succeed.
 type probeConn struct {
 	done chan struct{} // closed once conn and err are set
-	conn PeerConn
+	conn peernet.PeerConn
 	err  error
 	busy chan struct{} // holds a value during a probe
 }
@@ -132,7 +134,7 @@ func (p *prober) probe(ctx context.Context, id NodeID) (health, error) {
 		p.drop(id, c)
 		return health{}, err
 	}
-	if Superseded(c.conn) {
+	if peernet.Superseded(c.conn) {
 		p.drop(id, c)
 	}
 	p.mu.Lock()
@@ -189,7 +191,7 @@ func (p *prober) connect(id NodeID) *probeConn {
 }
 
 // dial connects using the dial timeout rather than the probe's.
-func (p *prober) dial(id NodeID) (PeerConn, error) {
+func (p *prober) dial(id NodeID) (peernet.PeerConn, error) {
 	addr, ok := p.g.addresses.lookup(id)
 	if !ok {
 		return nil, fmt.Errorf("probe health: no known address for %s", id)

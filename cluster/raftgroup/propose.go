@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
 
@@ -16,7 +17,7 @@ import (
 // ctx is done first, Propose returns errdefs.ErrOutcomeUnknown, and the proposal counts against
 // the limit until Raft finishes it.
 func (g *Group) Propose(ctx context.Context, data []byte) (any, Index, error) {
-	if g.space.low.Load() {
+	if g.space.Low() {
 		g.metrics.proposals.WithLabelValues("disk_low").Inc()
 		return nil, 0, errdefs.WithRemedy(fmt.Errorf("the leader of the %s group is almost %w", g.cfg.Name, errdefs.ErrDiskFull),
 			"free some space on the node that `covey doctor` names")
@@ -84,8 +85,8 @@ func (g *Group) apply(ctx context.Context, data []byte, slots chan struct{}) (an
 			done <- response{err: g.classify(err)}
 			return
 		}
-		if h, ok := future.Response().(halted); ok {
-			done <- response{err: fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, h.error)}
+		if h, ok := future.Response().(raftlog.HaltedResult); ok {
+			done <- response{err: fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, h.Err)}
 			return
 		}
 		done <- response{result: future.Response(), index: Index(future.Index())}

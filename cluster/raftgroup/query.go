@@ -9,6 +9,8 @@ import (
 	"net"
 	"slices"
 	"sync"
+
+	"github.com/covey-dev/covey/cluster/peernet"
 )
 
 const (
@@ -92,13 +94,13 @@ func (g *Group) askPeers(ctx context.Context, q query) answer {
 
 // serveQueries answers queries until the returned function is called.
 func (g *Group) serveQueries() (stop func(), err error) {
-	l, err := g.cfg.Mux.Listen(queryProto(g.cfg.Name), MembersOnly)
+	l, err := g.cfg.Mux.Listen(queryProto(g.cfg.Name), peernet.MembersOnly)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var serving sync.WaitGroup
-	serving.Go(func() { serveConns(l, maxQueries, func(c net.Conn) { g.serveQuery(ctx, c) }) })
+	serving.Go(func() { peernet.Serve(l, maxQueries, func(c net.Conn) { g.serveQuery(ctx, c) }) })
 	return func() {
 		cancel()
 		_ = l.Close()
@@ -115,7 +117,7 @@ func (g *Group) serveQuery(ctx context.Context, c net.Conn) {
 		a answer
 	)
 	err := json.NewDecoder(io.LimitReader(c, maxQueryBytes)).Decode(&q)
-	switch caller, _ := PeerOf(c); {
+	switch caller, _ := peernet.PeerOf(c); {
 	case err != nil:
 	case (q.Disk || q.Release != "" && q.Release != caller && !q.DryRun) && !g.Trusts(caller):
 		err = errNotVoter
@@ -136,26 +138,4 @@ func (g *Group) serveQuery(ctx context.Context, c net.Conn) {
 		a.Error = err.Error()
 	}
 	_ = json.NewEncoder(c).Encode(a) // the caller notices a failure
-}
-
-// serveConns serves up to limit connections at a time until a Mux listener is closed.
-func serveConns(l net.Listener, limit int, serve func(net.Conn)) {
-	var conns sync.WaitGroup
-	defer conns.Wait()
-	slots := make(chan struct{}, limit)
-	for {
-		c, err := l.Accept()
-		if err != nil {
-			return
-		}
-		select {
-		case slots <- struct{}{}:
-			conns.Go(func() {
-				defer func() { <-slots; _ = c.Close() }()
-				serve(c)
-			})
-		default:
-			_ = c.Close()
-		}
-	}
 }

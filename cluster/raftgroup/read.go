@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/covey-dev/covey/cluster/raftlog"
 )
 
 // ReadIndex waits until the local FSM reflects every proposal that completed before the
@@ -86,7 +88,7 @@ func (g *Group) committedInTerm() bool {
 func (g *Group) waitApplied(ctx context.Context, index Index) error {
 	target := index
 	for {
-		applied, changed := g.applyProgress.progress()
+		applied, changed := g.applyProgress.Applied()
 		if target = g.lastSeen(applied, target); applied >= target {
 			return nil
 		}
@@ -120,7 +122,7 @@ func (g *Group) lastSeen(applied, index Index) Index {
 // must have been committed. A follower uses it to read its leader's write.
 func (g *Group) WaitApplied(ctx context.Context, index Index) error {
 	for {
-		applied, changed := g.applyProgress.progress()
+		applied, changed := g.applyProgress.Applied()
 		if applied >= index || Index(g.raft.CommitIndex()) >= index && g.lastSeen(applied, index) <= applied {
 			return nil
 		}
@@ -136,21 +138,15 @@ func (g *Group) WaitApplied(ctx context.Context, index Index) error {
 
 // Applied returns the last index that the local FSM has applied.
 func (g *Group) Applied() Index {
-	applied, _ := g.applyProgress.progress()
+	applied, _ := g.applyProgress.Applied()
 	return applied
-}
-
-// Entry is a committed command.
-type Entry struct {
-	Index Index
-	Data  []byte
 }
 
 // Batch is a contiguous range of the log.
 type Batch struct {
 	// Entries are the commands in (after, Through], in order. Their data is shared and
 	// must not be modified.
-	Entries []Entry
+	Entries []raftlog.Entry
 	// Through is the last index covered, including entries that are not commands. Pass
 	// it as after in the next call.
 	Through Index
@@ -165,7 +161,7 @@ type Batch struct {
 // batch holds up to maxBytes of data, or one larger entry.
 func (g *Group) Follow(ctx context.Context, after Index, maxBytes int) (Batch, error) {
 	for {
-		applied, changed := g.applyProgress.progress()
+		applied, changed := g.applyProgress.Applied()
 		if applied > after {
 			batch, err := g.read(after, applied, maxBytes)
 			if err != nil {
@@ -204,7 +200,7 @@ func (g *Group) read(after, through Index, maxBytes int) (Batch, error) {
 			if bytes += len(l.Data); bytes > maxBytes && len(batch.Entries) > 0 {
 				return batch, nil
 			}
-			batch.Entries = append(batch.Entries, Entry{Index: i, Data: l.Data})
+			batch.Entries = append(batch.Entries, raftlog.Entry{Index: i, Data: l.Data})
 		}
 		batch.Through = i
 	}

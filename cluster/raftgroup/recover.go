@@ -4,14 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/hashicorp/raft"
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/internal/logadapt"
 )
 
@@ -30,9 +29,9 @@ type RecoverConfig struct {
 	// rejoin later. If it lists several, recover each with the same list.
 	Voters []Server
 	// FSM is an empty, throwaway state machine. Open the group with a fresh one.
-	FSM FSM
+	FSM raftlog.FSM
 	// DiskFSM replaces FSM for a group with on-disk state. It remains usable.
-	DiskFSM DiskFSM
+	DiskFSM raftlog.DiskFSM
 	// Backup is the path that Dir is copied to first. It must not exist.
 	Backup string
 	// DryRun reports what would be done without changing anything.
@@ -70,7 +69,7 @@ func Recover(ctx context.Context, cfg RecoverConfig) (*RecoverReport, error) {
 	if err != nil || cfg.DryRun {
 		return report, err
 	}
-	if err := copyDir(ctx, cfg.Dir, cfg.Backup); err != nil {
+	if err := raftlog.CopyDir(ctx, cfg.Dir, cfg.Backup); err != nil {
 		return report, fmt.Errorf("recover: back up %s: %w", cfg.Dir, err)
 	}
 	report.Backup = cfg.Backup
@@ -79,6 +78,14 @@ func Recover(ctx context.Context, cfg RecoverConfig) (*RecoverReport, error) {
 	}
 	report.Done = true
 	return report, nil
+}
+
+// Salvage is raftlog.Salvage for a directory that Recover has found damaged.
+func Salvage(ctx context.Context, cfg RecoverConfig, applied Index, cause error) (*raftlog.Salvaged, error) {
+	return raftlog.Salvage(ctx, raftlog.SalvageConfig{
+		Config: cfg.store(), FSM: cfg.FSM, Backup: cfg.Backup, DryRun: cfg.DryRun,
+		Self: raft.Server{ID: raft.ServerID(cfg.ID), Address: raft.ServerAddress(cfg.Advertise)},
+	}, applied, cause)
 }
 
 // validate reports every problem.
@@ -106,7 +113,7 @@ func (c *RecoverConfig) validate() error {
 
 // inspect locks and checks the directory as a start would.
 func (c *RecoverConfig) inspect() (*RecoverReport, error) {
-	if _, err := os.Stat(markPath(c.MarkFile, c.Dir)); err != nil && !HasState(c.Dir) {
+	if _, err := os.Stat(raftlog.MarkPath(c.MarkFile, c.Dir)); err != nil && !raftlog.HasState(c.Dir) {
 		return nil, fmt.Errorf("recover %s: %w", c.Dir, ErrEmpty)
 	}
 	logs, err := c.open()
@@ -118,7 +125,7 @@ func (c *RecoverConfig) inspect() (*RecoverReport, error) {
 	for _, s := range c.Voters {
 		report.New = append(report.New, Member{ID: s.ID, Addr: s.Addr, Role: Voter})
 	}
-	meta, err := logs.snapshots.newest()
+	meta, err := logs.Snapshots.Newest()
 	if err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
@@ -135,12 +142,12 @@ func (c *RecoverConfig) inspect() (*RecoverReport, error) {
 		return nil, fmt.Errorf("recover: read log: %w", err)
 	}
 	if c.DiskFSM != nil {
-		if err := newDiskAdapter(c.DiskFSM, nil, logs.snapshots.mark).resume(logs.snapshots, last); err != nil {
+		if err := raftlog.NewDiskAdapter(c.DiskFSM, nil, logs.Snapshots.Mark).Resume(logs.Snapshots, last); err != nil {
 			return nil, fmt.Errorf("recover: %w", err)
 		}
 	}
-	if m := logs.mark.get(); max(m.Last, m.Snapshot) < m.RemovedAt {
-		c.Logger.Warn().Str("dir", c.Dir).Uint64("index", max(m.Last, m.Snapshot)).Uint64("committed", m.RemovedAt).
+	if logs.Synced() < logs.RemovedAt() {
+		c.Logger.Warn().Str("dir", c.Dir).Uint64("index", logs.Synced()).Uint64("committed", logs.RemovedAt()).
 			Msg("this replica has not caught up since its repair, so recovering from it loses acknowledged writes")
 	}
 	if last == 0 && meta == nil {
@@ -188,12 +195,16 @@ func members(c raft.Configuration) []Member {
 }
 
 // open opens the stores without Raft.
-func (c *RecoverConfig) open() (*fileStore, error) {
-	s, err := openStore(storeConfig{dir: c.Dir, mark: c.MarkFile, segmented: c.SegmentedLog, disk: c.DiskFSM, log: c.Logger})
+func (c *RecoverConfig) open() (*raftlog.Store, error) {
+	s, err := raftlog.Open(c.store())
 	if err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
 	return s, nil
+}
+
+func (c *RecoverConfig) store() raftlog.Config {
+	return raftlog.Config{Dir: c.Dir, MarkFile: c.MarkFile, Segmented: c.SegmentedLog, DiskFSM: c.DiskFSM, Logger: c.Logger}
 }
 
 // rewrite lets Raft replay everything into one snapshot with the new voters.
@@ -202,7 +213,7 @@ func (c *RecoverConfig) rewrite() error {
 	if err != nil {
 		return err
 	}
-	snaps := logs.snapshots
+	snaps := logs.Snapshots
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(c.ID)
 	conf.Logger = logadapt.NewHCLog(c.Logger, "raft")
@@ -216,60 +227,17 @@ func (c *RecoverConfig) rewrite() error {
 	var fsm raft.FSM
 	halted := func() error { return nil }
 	if c.DiskFSM != nil {
-		b := newDiskAdapter(c.DiskFSM, func(write func() error) error { return write() }, snaps.mark)
-		fsm, halted = b, b.stopped
+		b := raftlog.NewDiskAdapter(c.DiskFSM, func(write func() error) error { return write() }, snaps.Mark)
+		fsm, halted = b, b.Err
 	} else {
-		fsm = newFSMAdapter(c.FSM)
+		fsm = raftlog.NewAdapter(c.FSM)
 	}
 	err = raft.RecoverCluster(conf, fsm, logs, logs, snaps, transport, voters)
 	if err == nil {
-		err = logs.mark.commit(func(m *mark) { m.RemovedAt = 0 })
+		err = logs.ClearRemovedAt()
 	}
 	if err := errors.Join(err, halted(), transport.Close(), logs.Close()); err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
 	return nil
-}
-
-// copyDir copies and syncs the regular files under from. The destination must not
-// exist.
-func copyDir(ctx context.Context, from, to string) error {
-	if err := os.Mkdir(to, 0o700); err != nil {
-		return err
-	}
-	return filepath.WalkDir(from, func(path string, d os.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		rel, err := filepath.Rel(from, path)
-		if err != nil || rel == "." {
-			return err
-		}
-		switch {
-		case d.IsDir():
-			return os.Mkdir(filepath.Join(to, rel), 0o700)
-		case d.Name() == reserveFile || !d.Type().IsRegular():
-			return nil
-		default:
-			return copyFile(path, filepath.Join(to, rel))
-		}
-	})
-}
-
-// copyFile copies a file. It fails if the destination exists.
-func copyFile(from, to string) error {
-	src, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer src.Close()
-	dst, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(dst, src)
-	return errors.Join(err, dst.Sync(), dst.Close())
 }

@@ -4,16 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/internal/backoff"
-	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/integrity"
 )
 
@@ -45,7 +42,7 @@ func Repair(cfg Config, cause error) error {
 		stop()
 		if ok {
 			kept := integrity.AsidePath(cfg.Dir)
-			if err := startOver(cfg.Dir, markPath(cfg.MarkFile, cfg.Dir), kept, removal); err != nil {
+			if err := raftlog.StartOver(cfg.Dir, cfg.MarkFile, kept, removal.Index, removal.Term); err != nil {
 				return fmt.Errorf("%w; move it aside: %w", cause, err)
 			}
 			log.Warn().Str("kept", kept).Msg("moved the damaged replica aside, rejoining as a non-voter")
@@ -68,26 +65,6 @@ func (c *Config) others() []Server {
 		}
 	}
 	return slices.DeleteFunc(servers, func(s Server) bool { return s.ID == c.ID })
-}
-
-// startOver moves a directory and a copy of its mark to kept. After a crash at any point,
-// the next start either repeats the repair or finds it complete.
-func startOver(dir, markFile, kept string, removal answer) error {
-	// The reserve holds no data, and its space may be needed now.
-	if err := errors.Join(os.MkdirAll(dir, 0o700), os.RemoveAll(filepath.Join(dir, reserveFile))); err != nil {
-		return err
-	}
-	err := copyFile(markFile, filepath.Join(dir, filepath.Base(markFile)))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	if err := integrity.WriteFile(markFile, mark{Phase: discarded}.encode()); err != nil {
-		return err
-	}
-	if err := fsync.Rename(dir, kept); err != nil {
-		return err
-	}
-	return integrity.WriteFile(markFile, mark{RemovedAt: removal.Index, RemovedIn: removal.Term}.encode())
 }
 
 // removeDamaged runs on the leader and removes a member at its own request.
@@ -113,7 +90,7 @@ func (g *Group) rejoinLoop(ctx context.Context) error {
 	if !g.abstains.Load() {
 		return nil
 	}
-	for g.raft.LastIndex() < g.file.mark.get().RemovedAt {
+	for g.raft.LastIndex() < g.file.RemovedAt() {
 		if !backoff.Sleep(ctx, g.cfg.Timings.Health/4) {
 			return nil
 		}
@@ -130,7 +107,7 @@ func (g *Group) AbstainUntil(ctx context.Context, index Index) error {
 	if g.IsLeader() || g.raft.LastIndex() >= uint64(index) {
 		return nil
 	}
-	if err := g.file.mark.commit(func(m *mark) { m.RemovedAt = max(m.RemovedAt, uint64(index)) }); err != nil {
+	if err := g.file.RaiseRemovedAt(uint64(index)); err != nil {
 		return err
 	}
 	if g.abstains.Swap(true) {
@@ -143,9 +120,9 @@ func (g *Group) AbstainUntil(ctx context.Context, index Index) error {
 func (g *Group) scrubLoop(ctx context.Context) error {
 	for pause := g.cfg.Timings.Scrub; backoff.Sleep(ctx, pause); {
 		start := time.Now()
-		err := g.file.verify()
+		err := g.file.Verify()
 		if err == nil && g.disk != nil {
-			err = g.file.report(g.cfg.DiskFSM.Verify(ctx))
+			err = g.file.Report(g.cfg.DiskFSM.Verify(ctx))
 		}
 		if err == nil {
 			g.metrics.scrubs.Inc()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -22,7 +23,7 @@ func TestRepairedMemberAbstainsUntilItHasCaughtUp(t *testing.T) {
 		var first raft.Log
 		check(t, nd.group.store.GetLog(1, &first))
 		nd.kill()
-		check(t, startOver(nd.dir, markPath("", nd.dir), nd.dir+".kept", answer{Index: 2, Term: 5}))
+		check(t, raftlog.StartOver(nd.dir, "", nd.dir+".kept", 2, 5))
 		nd.start()
 		if err := nd.group.Bootstrap(); !errors.Is(err, ErrBootstrapped) {
 			t.Fatalf("bootstrap after a repair: %v", err)
@@ -56,7 +57,7 @@ func TestScrubExitsOnDamage(t *testing.T) {
 	t.Parallel()
 	testenv.Simulate(t, func(t *testing.T) {
 		nd := newTestCluster(t, 1, onDisk).nodes[0]
-		path := filepath.Join(nd.dir, logFile)
+		path := filepath.Join(nd.dir, "raft.db")
 		check(t, os.Remove(path))
 		testenv.Eventually(t, "an exit", func() error {
 			if len(nd.exits) == 0 {
@@ -66,15 +67,6 @@ func TestScrubExitsOnDamage(t *testing.T) {
 		})
 		wantDamage(t, <-nd.exits, path)
 	})
-}
-
-func TestStateAheadOfItsLogIsRefused(t *testing.T) {
-	t.Parallel()
-	s, cfg := filledStore(t, true)
-	check(t, os.RemoveAll(s.snapshots.dir), os.Mkdir(s.snapshots.dir, 0o700))
-	fsm := openDiskRecord(t, newRecord(), filepath.Join(cfg.dir, "state"))
-	must(fsm.Apply([]Entry{{Index: 10}}))(t)
-	wantDamage(t, newDiskAdapter(fsm, nil, nil).resume(s.snapshots, 9), fsm.path)
 }
 
 // hashedRecord implements Hasher.

@@ -16,9 +16,6 @@ import (
 // be slow. By default, that is 2.5 s of waiting within 15 s.
 const slowSamples = 10
 
-// slowWrite returns the duration from which a write is slow.
-func (d *DiskConfig) slowWrite() time.Duration { return d.StallMax / 20 }
-
 // SlowDisk reports whether this member's disk is slow, or was within the last minute (twelve
 // times StallMax). Such a member takes over from no other, so leadership cannot bounce.
 func (g *Group) SlowDisk() bool {
@@ -29,15 +26,15 @@ func (g *Group) SlowDisk() bool {
 // slowDiskLoop watches slow writes until ctx is done. It counts samples instead of adding up
 // durations, so that a process that was suspended during a write does not blame its disk.
 func (g *Group) slowDiskLoop(ctx context.Context) {
-	slow, stallMax := g.cfg.Disk.slowWrite(), g.cfg.Disk.StallMax
+	slow, stallMax := g.cfg.Disk.SlowWrite(), g.cfg.Disk.StallMax
 	var samples []time.Time
 	for {
 		select {
-		case <-g.watch.slow:
+		case <-g.watch.Slow():
 		case <-ctx.Done():
 			return
 		}
-		for confirmed := false; g.watch.stalled() >= slow; {
+		for confirmed := false; g.watch.Stalled() >= slow; {
 			now := time.Now()
 			samples = append(slices.DeleteFunc(samples, func(at time.Time) bool { return now.Sub(at) > 3*stallMax }), now)
 			if len(samples) >= slowSamples {
@@ -62,10 +59,10 @@ func (g *Group) slowDiskLoop(ctx context.Context) {
 // giveWay makes room for a voter with a working disk. Raft cannot transfer leadership while a
 // write hangs, and keeps sending heartbeats, so the last resort is to exit.
 func (g *Group) giveWay(ctx context.Context, next NodeID) {
-	if hanging := g.watch.stalled(); hanging >= g.cfg.Disk.StallMax {
-		g.watch.fatal(fmt.Errorf("a write to the log in %s has been hanging for %v, and other voters can take over", g.cfg.Dir, hanging.Round(time.Millisecond)))
+	if hanging := g.watch.Stalled(); hanging >= g.cfg.Disk.StallMax {
+		g.watch.Fatal(fmt.Errorf("a write to the log in %s has been hanging for %v, and other voters can take over", g.cfg.Dir, hanging.Round(time.Millisecond)))
 	} else if !g.cfg.ManualMembership {
-		ctx, cancel := context.WithTimeout(ctx, g.cfg.Disk.slowWrite())
+		ctx, cancel := context.WithTimeout(ctx, g.cfg.Disk.SlowWrite())
 		defer cancel()
 		// The transfer begins when the write ends, even if that is after the timeout.
 		g.log.Info().AnErr("err", g.transfer(ctx, next)).Str("peer", string(next)).Msg("handing over because of a slow disk")
@@ -101,7 +98,7 @@ func (g *Group) fasterVoter(ctx context.Context) NodeID {
 		})
 	}
 	asking.Wait()
-	if int(fast.Load()) <= len(voters)/2 || g.watch.stalled() < time.Since(start)+g.cfg.Disk.slowWrite() {
+	if int(fast.Load()) <= len(voters)/2 || g.watch.Stalled() < time.Since(start)+g.cfg.Disk.SlowWrite() {
 		return ""
 	}
 	return *first.Load()
@@ -109,11 +106,11 @@ func (g *Group) fasterVoter(ctx context.Context) NodeID {
 
 // proveDisk makes a synced write, and returns an error unless this member could lead with its disk.
 func (g *Group) proveDisk() error {
-	start, slow := time.Now(), g.cfg.Disk.slowWrite()
-	if g.SlowDisk() || g.watch.stalled() >= slow || g.abstains.Load() || g.Halted() != nil {
+	start, slow := time.Now(), g.cfg.Disk.SlowWrite()
+	if g.SlowDisk() || g.watch.Stalled() >= slow || g.abstains.Load() || g.Halted() != nil {
 		return errors.New("this member cannot take over")
 	}
-	if err := g.watch.try(func() error { return g.watch.LogStore.SetUint64([]byte("DiskProof"), 1) }); err != nil {
+	if err := g.watch.Probe(); err != nil {
 		return err
 	}
 	if took := time.Since(start); took >= slow {

@@ -1,7 +1,6 @@
 package raftgroup
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
 
@@ -28,15 +28,15 @@ func (g *Group) snapshotLoop(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		g.file.mark.flush()
-		entries, bytes := g.applyProgress.sinceSnapshot()
+		g.file.FlushMark()
+		entries, bytes := g.applyProgress.SinceSnapshot()
 		if entries < g.cfg.Limits.SnapshotEntries && bytes < g.cfg.Limits.SnapshotBytes {
 			continue
 		}
 		// A member that is receiving the full state needs the log that follows it.
 		// Compacting now would force it to start over, and under load it might never
 		// catch up.
-		if g.snapshots.live.Load() > 0 && bytes < copyBacklogFactor*g.cfg.Limits.SnapshotBytes {
+		if g.snapshots.Copying() && bytes < copyBacklogFactor*g.cfg.Limits.SnapshotBytes {
 			continue
 		}
 		if err := g.Compact(ctx); err != nil && ctx.Err() == nil {
@@ -104,18 +104,18 @@ func (g *Group) setTrailing() error {
 // streams the current state. The caller must close the reader.
 func (g *Group) OpenSnapshot(ctx context.Context, fresh bool) (Index, io.ReadCloser, error) {
 	if g.disk != nil {
-		live, err := openLive(g.cfg.DiskFSM, g.snapshots.live)
+		index, live, err := g.snapshots.OpenLive()
 		if err != nil {
 			return 0, nil, fmt.Errorf("open snapshot of %s: %w", g.cfg.Name, err)
 		}
-		return live.copy.Index(), live, nil
+		return index, live, nil
 	}
 	if fresh {
 		if err := g.Compact(ctx); err != nil {
 			return 0, nil, err
 		}
 	}
-	meta, err := g.snapshots.newest()
+	meta, err := g.snapshots.Newest()
 	if err != nil {
 		return 0, nil, fmt.Errorf("open snapshot of %s: %w", g.cfg.Name, err)
 	}
@@ -142,11 +142,11 @@ func (g *Group) Install(ctx context.Context, size int64, r io.Reader) error {
 	if g.disk != nil {
 		// Continue the log after the state's applied index, so that new entries are not
 		// skipped as already applied.
-		kind, index, err := readHeader(r)
+		index, whole, err := raftlog.PeekIndex(r)
 		if err != nil {
 			return fmt.Errorf("install state of %s: %w", g.cfg.Name, err)
 		}
-		meta.Index, r = uint64(index), io.MultiReader(bytes.NewReader(header(kind, index)), r)
+		meta.Index, r = uint64(index), whole
 	}
 	done := make(chan error, 1)
 	err := g.await(g.system, func() { done <- g.raft.Restore(meta, r, 0) })

@@ -42,11 +42,11 @@ func (g *Group) Stats() Stats {
 		Applied:     g.Applied(),
 		LastContact: g.lastContact(),
 		InFlight:    len(g.proposals) + len(g.system),
-		DiskFree:    g.space.free.Load(),
-		DiskLow:     g.space.low.Load(),
+		DiskFree:    g.space.Free(),
+		DiskLow:     g.space.Low(),
 		Members:     g.Members(),
 	}
-	if meta, err := g.snapshots.newest(); err == nil && meta != nil {
+	if meta, err := g.snapshots.Newest(); err == nil && meta != nil {
 		s.Snapshot = Index(meta.Index)
 	}
 	return s
@@ -89,7 +89,7 @@ func (g *Group) gauges() map[string]func() float64 {
 			if g.space == nil {
 				return 0
 			}
-			return float64(g.space.free.Load())
+			return float64(g.space.Free())
 		},
 		"disk_slow": func() float64 {
 			if g.SlowDisk() {
@@ -101,7 +101,7 @@ func (g *Group) gauges() map[string]func() float64 {
 			if g.watch == nil {
 				return 0
 			}
-			return g.watch.stalled().Seconds()
+			return g.watch.Stalled().Seconds()
 		},
 	}
 }
@@ -164,7 +164,7 @@ func (g *Group) serveHealth(c net.Conn) {
 		if _, err := io.ReadFull(c, ask[:]); err != nil {
 			return
 		}
-		if g.watch.stalled() >= g.cfg.Disk.StallMax {
+		if g.watch.Stalled() >= g.cfg.Disk.StallMax {
 			return // counts as unreachable, so that a standby replaces this member
 		}
 		if _, err := c.Write(g.health().encode()); err != nil {
@@ -172,3 +172,9 @@ func (g *Group) serveHealth(c net.Conn) {
 		}
 	}
 }
+
+// DiskFree returns the free bytes on the disk, as of the last second. It does not block.
+func (g *Group) DiskFree() int64 { return g.space.Free() }
+
+// NearWatermark reports whether less than twice DiskConfig.Low is free.
+func (g *Group) NearWatermark() bool { return g.space.Free() < 2*g.cfg.Disk.Low }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/covey-dev/covey/cluster/peernet"
 )
 
 // stream implements raft.StreamLayer on the peer port. Raft dials by address only, so
@@ -15,7 +17,7 @@ import (
 // machine that has taken over another node's address.
 type stream struct {
 	net.Listener
-	mux       *Mux
+	mux       *peernet.Mux
 	proto     string
 	advertise string
 	dialMax   time.Duration
@@ -28,8 +30,8 @@ type stream struct {
 var _ raft.StreamLayer = (*stream)(nil)
 
 // newStream starts listening for proto.
-func newStream(m *Mux, proto, advertise string, dialMax time.Duration, suspect func(NodeID, time.Time) bool) (*stream, error) {
-	l, err := m.Listen(proto, MembersOnly)
+func newStream(m *peernet.Mux, proto, advertise string, dialMax time.Duration, suspect func(NodeID, time.Time) bool) (*stream, error) {
+	l, err := m.Listen(proto, peernet.MembersOnly)
 	if err != nil {
 		return nil, err
 	}
@@ -58,14 +60,14 @@ func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 
 // raftConn fails once it should be replaced, which makes Raft dial again.
 type raftConn struct {
-	PeerConn
+	peernet.PeerConn
 	stream *stream
 	dialed time.Time
 }
 
 // Write implements net.Conn.
 func (c *raftConn) Write(p []byte) (int, error) {
-	if Superseded(c.PeerConn) || c.stream.suspect(c.Peer(), c.dialed) {
+	if peernet.Superseded(c.PeerConn) || c.stream.suspect(c.Peer(), c.dialed) {
 		return 0, fmt.Errorf("replace the connection to %s: %w", c.Peer(), net.ErrClosed)
 	}
 	return c.PeerConn.Write(p)

@@ -3,12 +3,16 @@ package raftgroup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/covey-dev/covey/cluster/peernet"
+	"github.com/covey-dev/covey/test/memnet"
+	"github.com/covey-dev/covey/test/testca"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -126,10 +130,13 @@ func TestTransportConfirmsOnlyCurrentLeader(t *testing.T) {
 func TestDialIntoPartitionIsBounded(t *testing.T) {
 	t.Parallel()
 	testenv.FakeTime(t, func(t *testing.T) {
-		m := &Mux{routes: newRoutes(), cfg: MuxConfig{
-			HandshakeTimeout: time.Hour,
-			Dial:             func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() },
-		}}
+		m := newTestMux(t, testca.New(t), "c", func(c *peernet.MuxConfig) {
+			var memory memnet.Network
+			port, err := memory.Listen(memory.Address())
+			check(t, err, c.Listener.Close())
+			c.HandshakeTimeout, c.Listener = time.Hour, port
+			c.Dial = func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
+		})
 		ctx, cancel := context.WithCancel(t.Context())
 		s := &stream{mux: m, dialMax: 2 * time.Second, ctx: ctx, cancel: cancel}
 		start := time.Now()
@@ -142,6 +149,33 @@ func TestDialIntoPartitionIsBounded(t *testing.T) {
 		go func() { time.Sleep(time.Second); cancel() }() // the group closes
 		if _, err := s.Dial("x:1", 0); !errors.Is(err, context.Canceled) {
 			t.Errorf("error %v", err)
+		}
+	})
+}
+
+func TestSplitAddrUndoesJoinAddr(t *testing.T) {
+	t.Parallel()
+	for _, id := range []NodeID{"n", "6f1c", ""} {
+		gotID, addr := splitAddr(joinAddr(id, "[::1]:7071"))
+		if gotID != id || addr != "[::1]:7071" {
+			t.Errorf("got %q %q", gotID, addr)
+		}
+	}
+	if id, addr := splitAddr("host:1"); id != "" || addr != "host:1" {
+		t.Errorf("plain address: %q %q", id, addr)
+	}
+	if s := fmt.Sprint(Observer, Standby, Voter, Role(9)); s != "observer standby voter role(9)" {
+		t.Error(s)
+	}
+}
+
+func FuzzHealth(f *testing.F) {
+	f.Add(int64(-1), uint64(3), uint64(1<<63))
+	f.Fuzz(func(t *testing.T, contact int64, term, index uint64) {
+		want := health{lastContact: time.Duration(contact), lastTerm: term, lastIndex: index}
+		b := want.encode()
+		if got := decodeHealth(b); got != want || len(b) != FullPacket {
+			t.Errorf("%+v became %+v", want, got)
 		}
 	})
 }

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io"
 	"net"
+
+	"github.com/covey-dev/covey/cluster/peernet"
 )
 
 // errNotVoter refuses a request that only a leader or a candidate has reason to send.
@@ -30,7 +32,7 @@ func (l votersOnly) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	peer, _ := PeerOf(c)
+	peer, _ := peernet.PeerOf(c)
 	return voterConn{c, l.g, peer}, nil
 }
 

@@ -12,7 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
@@ -153,7 +153,7 @@ func Restore(dir string, r io.Reader) error {
 
 // verifyStaged checks a staged backup, if any. Raft would panic on a damaged one.
 func verifyStaged(dir string) error {
-	if err := store.VerifyFile(filepath.Join(dir, restoreFile), raftgroup.HeaderSize); !errors.Is(err, fs.ErrNotExist) {
+	if err := store.VerifyFile(filepath.Join(dir, restoreFile), raftlog.HeaderSize); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

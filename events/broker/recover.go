@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/fsync"
@@ -42,7 +43,7 @@ type Recovered struct {
 	// Log is zero if the node has no intact replica.
 	Log raftgroup.RecoverReport
 	// Salvaged is nil unless the replica was damaged.
-	Salvaged *raftgroup.Salvaged
+	Salvaged *raftlog.Salvaged
 }
 
 // Recover makes this node the only voter in the events group. If the node has no event
@@ -107,7 +108,7 @@ func recoverIntact(ctx context.Context, group raftgroup.RecoverConfig, log *raft
 	return fsync.WriteFile(filepath.Join(group.Dir, bootstrapFile), nil)
 }
 
-func (c *RecoverConfig) group(state raftgroup.DiskFSM) raftgroup.RecoverConfig {
+func (c *RecoverConfig) group(state raftlog.DiskFSM) raftgroup.RecoverConfig {
 	return raftgroup.RecoverConfig{
 		Dir: c.Dir, MarkFile: c.MarkFile, ID: c.Self.ID, Advertise: c.Self.Addr, Voters: []raftgroup.Server{c.Self},
 		SegmentedLog: true, DiskFSM: state, DryRun: c.DryRun, Backup: c.Backup, Logger: c.Logger,

@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
@@ -21,27 +22,27 @@ type replica struct {
 }
 
 var (
-	_ raftgroup.DiskFSM = replica{}
-	_ raftgroup.Hasher  = replica{}
+	_ raftlog.DiskFSM  = replica{}
+	_ raftgroup.Hasher = replica{}
 )
 
-// Applied implements raftgroup.DiskFSM.
+// Applied implements raftlog.DiskFSM.
 func (r replica) Applied() raftgroup.Index { return raftgroup.Index(r.store.Applied()) }
 
-// Path implements raftgroup.DiskFSM.
+// Path implements raftlog.DiskFSM.
 func (r replica) Path() string { return r.store.Path() }
 
-// Verify implements raftgroup.DiskFSM.
+// Verify implements raftlog.DiskFSM.
 func (r replica) Verify(ctx context.Context) error { return r.store.Verify(ctx) }
 
 // Hash implements raftgroup.Hasher.
 func (r replica) Hash(index raftgroup.Index) (uint64, bool) { return r.store.Hash(uint64(index)) }
 
-// Sync implements raftgroup.DiskFSM.
+// Sync implements raftlog.DiskFSM.
 func (r replica) Sync() error { return r.store.Sync() }
 
-// Apply implements raftgroup.DiskFSM.
-func (r replica) Apply(entries []raftgroup.Entry) ([]any, error) {
+// Apply implements raftlog.DiskFSM.
+func (r replica) Apply(entries []raftlog.Entry) ([]any, error) {
 	decoded := make([]store.Entry, len(entries))
 	for i, e := range entries {
 		var err error
@@ -64,8 +65,8 @@ func (r replica) Apply(entries []raftgroup.Entry) ([]any, error) {
 	return responses, nil
 }
 
-// Copy implements raftgroup.DiskFSM.
-func (r replica) Copy() (raftgroup.Copy, error) {
+// Copy implements raftlog.DiskFSM.
+func (r replica) Copy() (raftlog.Copy, error) {
 	c, err := r.store.Snapshot()
 	if err != nil {
 		return nil, err
@@ -73,7 +74,7 @@ func (r replica) Copy() (raftgroup.Copy, error) {
 	return replicaCopy{c}, nil
 }
 
-// Restore implements raftgroup.DiskFSM.
+// Restore implements raftlog.DiskFSM.
 func (r replica) Restore(index raftgroup.Index, from io.Reader) error {
 	return r.store.Replace(uint64(index), from)
 }
@@ -81,9 +82,9 @@ func (r replica) Restore(index raftgroup.Index, from io.Reader) error {
 // replicaCopy adapts a store snapshot for the Raft group.
 type replicaCopy struct{ *store.Snapshot }
 
-var _ raftgroup.Copy = replicaCopy{}
+var _ raftlog.Copy = replicaCopy{}
 
-// Index implements raftgroup.Copy.
+// Index implements raftlog.Copy.
 func (c replicaCopy) Index() raftgroup.Index { return raftgroup.Index(c.Snapshot.Index) }
 
 // raftProposer commits through the Raft group.

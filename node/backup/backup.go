@@ -22,7 +22,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/blob/clusterstore"
-	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/errdefs"
@@ -275,7 +275,7 @@ func (b *Writer) writeEvents(ctx context.Context, out *tar.Writer, pin func(dige
 		return err
 	}
 	// Only the copy knows exactly what it references.
-	if err := store.FileBlobs(scratch.Name(), raftgroup.HeaderSize, func(hex string) { pin(blob.DigestPrefix+hex, true) }); err != nil {
+	if err := store.FileBlobs(scratch.Name(), raftlog.HeaderSize, func(hex string) { pin(blob.DigestPrefix+hex, true) }); err != nil {
 		return fmt.Errorf("back up events: %w", err)
 	}
 	return addFile(out, entryEvents, scratch)

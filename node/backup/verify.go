@@ -15,7 +15,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/node/keys"
@@ -168,7 +168,7 @@ func (r *reader) readEvents(in io.Reader) error {
 	if err != nil {
 		return err
 	}
-	if err := store.FileBlobs(scratch.Name(), raftgroup.HeaderSize, func(hex string) { r.expect(blob.DigestPrefix + hex) }); err != nil {
+	if err := store.FileBlobs(scratch.Name(), raftlog.HeaderSize, func(hex string) { r.expect(blob.DigestPrefix + hex) }); err != nil {
 		return err
 	}
 	return r.events(io.NewSectionReader(scratch, 0, size))

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/cluster/blob/s3store"
-	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/backup"
@@ -333,7 +333,7 @@ and reports which log entries are lost.`,
 
 const withoutKeyHelp = "go on without the sealing key, and lose secrets, variables and access keys"
 
-func describeSalvage(s *raftgroup.Salvaged) string {
+func describeSalvage(s *raftlog.Salvaged) string {
 	switch {
 	case s.Kept == 0:
 		return "all queues, streams, buckets and tables are lost; restore a backup instead if you have one"

@@ -25,8 +25,8 @@ import (
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/peernet"
 	"github.com/covey-dev/covey/cluster/query"
-	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/errdefs"
@@ -230,9 +230,9 @@ func (l listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	raftgroup.Disown(conn)
+	peernet.Disown(conn)
 	_, _ = conn.Write([]byte{1}) // the socket's buffer is empty, and the server notices a failure
-	peer, _ := raftgroup.PeerOf(conn)
+	peer, _ := peernet.PeerOf(conn)
 	return nodeConn{conn, nodeAddr(peer)}, nil
 }
 

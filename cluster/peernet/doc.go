@@ -1,0 +1,7 @@
+// Package peernet connects the nodes of a cluster. A Mux serves all protocols on one port, over
+// mutual TLS, and dials other nodes by their ID. It limits clients without a certificate, and
+// routes around a broken link through a third node.
+//
+// The package does not know who is a member. The caller supplies the certificates and
+// identifies their holders.
+package peernet

@@ -1,0 +1,103 @@
+package raftlog
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/covey-dev/covey/internal/integrity"
+)
+
+// received creates the directory of a member that crashed between receiving a snapshot
+// and installing it.
+func received(t *testing.T, kind string, in, at Index) (Snapshots, *diskRecord) {
+	t.Helper()
+	dir := t.TempDir()
+	fsm := &diskRecord{path: filepath.Join(dir, "state")}
+	s, err := openSnapshots(dir, fsm, hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, transport := raft.NewInmemTransport("a")
+	sink, err := s.Create(raft.SnapshotVersionMax, uint64(at), 1, raft.Configuration{}, 1, transport)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = sink.Write(header(kind, in))
+	if err == nil && kind == fullState {
+		_, err = io.WriteString(sink, "seven")
+	}
+	if err := errors.Join(err, sink.Close()); err != nil {
+		t.Fatal(err)
+	}
+	return s, fsm
+}
+
+func TestCrashWhileAStateIsInstalled(t *testing.T) {
+	t.Parallel()
+	// The copy is slightly ahead of its snapshot's index.
+	s, fsm := received(t, fullState, 12, 9)
+	b := NewDiskAdapter(fsm, nil, s.Mark)
+	if err := b.Resume(s, 0); err != nil {
+		t.Fatal(err)
+	}
+	if applied, _ := b.Applied(); applied != 12 || fsm.state != "seven" {
+		t.Errorf("resumed at %d: %+v", applied, fsm)
+	}
+	if meta, err := s.Newest(); err != nil || meta.Size != HeaderSize || meta.Index != 9 {
+		t.Errorf("snapshot %+v, %v", meta, err)
+	}
+	if err := NewDiskAdapter(fsm, nil, s.Mark).Resume(s, 0); err != nil || fsm.restored != 1 {
+		t.Errorf("the second start restored %d times: %v", fsm.restored, err)
+	}
+}
+
+func TestLostStateIsNotTakenForAnEmptyOne(t *testing.T) {
+	t.Parallel()
+	s, fsm := received(t, markedState, 9, 9)
+	if err := NewDiskAdapter(fsm, nil, s.Mark).Resume(s, 0); !errors.Is(err, integrity.ErrDamaged) {
+		t.Errorf("resumed without the state: %v", err)
+	}
+}
+
+// A large snapshot is synced while it is written, which relies on Raft's file layout.
+func TestSnapshotOfSeveralSyncsIsWhole(t *testing.T) {
+	t.Parallel()
+	s, err := openSnapshots(t.TempDir(), nil, hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, transport := raft.NewInmemTransport("a")
+	sink, err := s.Create(raft.SnapshotVersionMax, 9, 1, raft.Configuration{}, 1, transport)
+	if err != nil {
+		t.Fatal(err)
+	}
+	state := bytes.Repeat([]byte("state"), syncEvery/2)
+	_, err = io.Copy(sink, bytes.NewReader(state))
+	if err := errors.Join(err, sink.Close()); err != nil {
+		t.Fatal(err)
+	}
+	_, r, err := s.Open(sink.ID())
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := io.ReadAll(r)
+	if err := errors.Join(err, r.Close()); err != nil || !bytes.Equal(got, state) {
+		t.Errorf("%d of %d bytes, or others: %v", len(got), len(state), err)
+	}
+}
+
+func TestStateAheadOfItsLogIsRefused(t *testing.T) {
+	t.Parallel()
+	s, cfg := filledStore(t, true)
+	check(t, os.RemoveAll(s.Snapshots.dir), os.Mkdir(s.Snapshots.dir, 0o700))
+	fsm := &diskRecord{path: filepath.Join(cfg.Dir, "state")}
+	fsm.applied = 10
+	wantDamage(t, NewDiskAdapter(fsm, nil, nil).Resume(s.Snapshots, 9), fsm.path)
+}
