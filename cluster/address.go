@@ -220,7 +220,9 @@ type addressBook struct {
 // replicated state; gossip can supply a newer address, which the node itself has signed.
 func (c *Cluster) servers() []raftgroup.Server {
 	view, generation, clocks := c.View(), c.gossip.Generation(), c.clock.last.Load()
-	if b := c.book.Load(); b != nil && b.view == view && b.gossip == generation && b.clocks == clocks {
+	b := c.book.Load()
+	sameView := b != nil && b.view == view
+	if sameView && b.gossip == generation && b.clocks == clocks {
 		return b.servers
 	}
 	peers := c.gossip.Peers()

@@ -34,7 +34,9 @@ func (c *Cluster) CreateJoinToken(ctx context.Context, ttl time.Duration, uses i
 func (c *Cluster) joinAddresses() []string {
 	addresses := []string{c.peerAddress}
 	for _, m := range c.seedMembers() {
-		if a := m.GetPeerAddress(); a != "" && a != c.peerAddress && c.HasRole(state.NodeID(m.GetId()), query.Voter) && len(addresses) < tokenAddresses {
+		a := m.GetPeerAddress()
+		other := a != "" && a != c.peerAddress
+		if other && c.HasRole(state.NodeID(m.GetId()), query.Voter) && len(addresses) < tokenAddresses {
 			addresses = append(addresses, a)
 		}
 	}

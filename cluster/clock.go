@@ -120,7 +120,9 @@ func (c *Cluster) ClockOffset() time.Duration { return c.clock.last.Load().offse
 
 // stamp sets a command's time. After a start or a jump it asks the voters first.
 func (c *Cluster) stamp(ctx context.Context, command *clusterpb.Command) {
-	if _, local := c.clock.read(); c.IsLeader() && (!c.clock.confirmed() || !local && !c.clock.suspect(c.id.ID)) {
+	_, local := c.clock.read()
+	inDoubt := !c.clock.confirmed() || !local && !c.clock.suspect(c.id.ID)
+	if c.IsLeader() && inDoubt {
 		c.compareClocks(ctx)
 	}
 	command.TimeUnixMs = c.clock.Now().UnixMilli()

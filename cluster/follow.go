@@ -176,7 +176,8 @@ func (c *Cluster) followFrom(ctx context.Context, source state.NodeID) error {
 		} else if leaderless++; leaderless >= maxMissedHeartbeats {
 			return fmt.Errorf("source %s has no leader: %w", source, ErrNoLeader)
 		}
-		if !c.needsFeed() || step.GetSnapshot() == nil && step.GetEntries() == nil && !c.HasRole(source, query.Voter) {
+		idle := step.GetSnapshot() == nil && step.GetEntries() == nil
+		if !c.needsFeed() || idle && !c.HasRole(source, query.Voter) {
 			return nil // the source of an idle feed must still be a voter, or prove itself again
 		}
 	}

@@ -41,12 +41,16 @@ func (c *Cluster) gossipMeta() *clusterpb.GossipMeta {
 
 // memberMatches reports whether the stored record m matches d, as far as a node may change it.
 func memberMatches(m *state.Member, d *clusterpb.Member) bool {
-	return m.Name == d.GetName() && m.APIAddress == d.GetApiAddress() && m.PeerAddress == d.GetPeerAddress() &&
-		m.GossipAddress == d.GetGossipAddress() && m.OS == d.GetOs() && m.Arch == d.GetArch() &&
-		m.CPUs == int(d.GetCpus()) && m.MemoryBytes == d.GetMemoryBytes() &&
-		slices.Equal(m.Runtimes, d.GetRuntimes()) && m.SandboxLevel == int(d.GetSandboxLevel()) &&
-		m.Network == d.GetNetwork() && slices.Equal(m.Addresses, d.GetAddresses()) &&
-		m.FeatureLevel == d.GetFeatureLevel() && maps.Equal(m.Versions, d.GetVersions())
+	sameAddresses := m.APIAddress == d.GetApiAddress() && m.PeerAddress == d.GetPeerAddress() && m.GossipAddress == d.GetGossipAddress()
+	samePlatform := m.OS == d.GetOs() && m.Arch == d.GetArch()
+	sameSize := m.CPUs == int(d.GetCpus()) && m.MemoryBytes == d.GetMemoryBytes()
+	sameRuntimes := slices.Equal(m.Runtimes, d.GetRuntimes()) && m.SandboxLevel == int(d.GetSandboxLevel())
+	sameNetwork := m.Network == d.GetNetwork() && slices.Equal(m.Addresses, d.GetAddresses())
+	sameRelease := m.FeatureLevel == d.GetFeatureLevel() && maps.Equal(m.Versions, d.GetVersions())
+	sameMachine := samePlatform && sameSize
+	sameSetup := sameRuntimes && sameNetwork && sameRelease
+	sameNode := m.Name == d.GetName() && sameAddresses
+	return sameNode && sameMachine && sameSetup
 }
 
 // syncMember keeps this node's member record up to date, since a restart can change its

@@ -68,7 +68,8 @@ func Name(kind Kind, app, name string) string {
 func Split(s string) (kind Kind, app, name string, err error) {
 	k, rest, ok := strings.Cut(s, "/")
 	app, name, ok2 := strings.Cut(rest, "/")
-	if !ok || !ok2 || k == "" || app == "" {
+	incomplete := k == "" || app == ""
+	if !ok || !ok2 || incomplete {
 		return "", "", "", fmt.Errorf("name %q is not KIND/APP/NAME", s)
 	}
 	return Kind(k), app, name, nil

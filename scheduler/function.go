@@ -121,7 +121,8 @@ func (f *function) setWarmLocked(index int32, warm bool) {
 
 // refreshLocked rebuilds the fields derived from the membership and assignment.
 func (f *function) refreshLocked(s *Scheduler, t *table, v *state.Version, a *state.Assignment, want int) {
-	if f.table == t && f.version == v && f.assignment == a && (f.complete || len(f.order) >= want) {
+	current := f.table == t && f.version == v && f.assignment == a
+	if current && (f.complete || len(f.order) >= want) {
 		return
 	}
 	f.table, f.version, f.assignment = t, v, a

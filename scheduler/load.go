@@ -16,7 +16,8 @@ const coldCalls = 8
 func ShouldTake(l capacity.Load, cpus int, force bool) bool {
 	cpus = max(cpus, 1)
 	cold := l.Instances == 0 && l.Queued < cpus*max(l.Concurrency, coldCalls)
-	return force || l.Busy < cpus && (l.Free > 0 || cold)
+	hasRoom := l.Free > 0 || cold
+	return force || l.Busy < cpus && hasRoom
 }
 
 // ShouldPrestart reports whether a node should follow Decision.Prestart. The instance must be

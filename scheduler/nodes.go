@@ -133,8 +133,9 @@ func sameMember(a, b *state.Member) bool {
 			return false
 		}
 	}
-	return a.OS == b.OS && a.Arch == b.Arch && a.CPUs == b.CPUs && a.SandboxLevel == b.SandboxLevel &&
-		a.Network == b.Network && maps.Equal(a.Labels, b.Labels)
+	sameMachine := a.OS == b.OS && a.Arch == b.Arch && a.CPUs == b.CPUs
+	sameSandbox := a.SandboxLevel == b.SandboxLevel && a.Network == b.Network
+	return sameMachine && sameSandbox && maps.Equal(a.Labels, b.Labels)
 }
 
 // newTable builds a table for nodes. Other registered indexes get a nil member.
@@ -201,7 +202,8 @@ func (t *table) runners(s *registry, v *state.Version, a *state.Assignment) bits
 	set := newBits(len(t.members))
 	for i := range a.Shares {
 		n := s.lookup(a.Shares[i].Node)
-		if n == nil || !eligible.has(n.index) || (v.Config.GetMaxInstances() > 0 && a.Shares[i].Max == 0) {
+		noShare := v.Config.GetMaxInstances() > 0 && a.Shares[i].Max == 0
+		if n == nil || !eligible.has(n.index) || noShare {
 			continue
 		}
 		set.set(n.index)

@@ -246,7 +246,8 @@ func (p *placement) probe() (Decision, bool) {
 	var due *failing
 	for i := range o.nodes {
 		n := &o.nodes[i]
-		if !n.ejected || p.now < n.probeAt || due != nil && due.probeAt <= n.probeAt {
+		later := due != nil && due.probeAt <= n.probeAt
+		if !n.ejected || p.now < n.probeAt || later {
 			continue
 		}
 		if p.keyed() {

@@ -152,7 +152,8 @@ func (s *Scheduler) Runners(v *state.Version, a *state.Assignment) []state.NodeI
 	var ids []state.NodeID
 	t.ring.walk(v.PlacementHash(), len(t.nodes), func(index int32) bool {
 		n := t.nodes[index]
-		if allowed.has(index) && n.usable.Load() && (n == s.self || n.routable()) {
+		reachable := n == s.self || n.routable()
+		if allowed.has(index) && n.usable.Load() && reachable {
 			ids = append(ids, n.id)
 		}
 		return true
@@ -177,7 +178,8 @@ type placement struct {
 // here reports whether this node may run the call.
 func (p *placement) here() bool {
 	self := p.s.self
-	return p.f.allowed.has(self.index) && self.usable.Load() && !slices.Contains(p.q.Exclude, self.id) && !p.shuns(self)
+	able := p.f.allowed.has(self.index) && self.usable.Load()
+	return able && !slices.Contains(p.q.Exclude, self.id) && !p.shuns(self)
 }
 
 // keyed reports whether the call's affinity key decides its node.
@@ -220,7 +222,8 @@ func (p *placement) decide() (Decision, error) {
 		}
 		d := p.to(index, reason)
 		// The first instance of an image starts sooner on a busy node that has its layers.
-		d.Force = !p.allowRefusal(here) || len(p.f.warm) == 0 && p.q.Local.Instances == 0 && state.IsImage(p.q.Version.Config)
+		firstOfImage := len(p.f.warm) == 0 && p.q.Local.Instances == 0 && state.IsImage(p.q.Version.Config)
+		d.Force = !p.allowRefusal(here) || firstOfImage
 		return d, nil
 	}
 	index, full, ok := p.any()
@@ -275,7 +278,8 @@ func (p *placement) canForward(index int32) bool {
 		return false
 	}
 	n := p.t.nodes[index]
-	return n.routable() && !slices.Contains(p.q.Exclude, n.id) && !slices.Contains(p.q.Overloaded, n.id) && !p.shuns(n)
+	untried := !slices.Contains(p.q.Exclude, n.id) && !slices.Contains(p.q.Overloaded, n.id)
+	return n.routable() && untried && !p.shuns(n)
 }
 
 // choices is how many candidates are compared at a time.

@@ -48,8 +48,10 @@ func (p *placement) busy(index int32, local bool) float64 {
 // can still be forced on it.
 func (p *placement) retryable(id state.NodeID) (int32, bool) {
 	n := p.s.registry.lookup(id)
-	if n == nil || int(n.index) >= len(p.t.nodes) || !p.f.allowed.has(n.index) || n == p.s.self || !n.routable() ||
-		slices.Contains(p.q.Exclude, id) || p.shuns(n) {
+	unknown := n == nil || int(n.index) >= len(p.t.nodes)
+	barred := unknown || !p.f.allowed.has(n.index) || n == p.s.self
+	unusable := barred || !n.routable()
+	if unusable || slices.Contains(p.q.Exclude, id) || p.shuns(n) {
 		return 0, false
 	}
 	return n.index, true

@@ -120,7 +120,9 @@ func (s *Store) evict(need int64) {
 		}
 		// As in remove, unlink under the mutex. A file that returns after a crash does no harm.
 		s.mu.Lock()
-		if e := s.entries[d]; e != nil && e.remote && s.held[d] == 0 && s.fs.Remove(s.path(d)) == nil {
+		e := s.entries[d]
+		cached := e != nil && e.remote
+		if cached && s.held[d] == 0 && s.fs.Remove(s.path(d)) == nil {
 			delete(s.entries, d)
 			need, total = need-e.size, total-e.size
 			s.metrics.evicted.Inc()

@@ -130,10 +130,11 @@ func (s *Store) Census(ctx context.Context, fresh bool) (_ Census, err error) {
 	s.mu.Lock()
 	large := s.large.Load() || len(s.entries) > cheapCensus
 	s.mu.Unlock()
+	stale := c != nil && c.settled && time.Since(c.begun) > s.cfg.RepairEvery
 	switch {
 	case !fresh && c == nil && large:
 		return Census{Outdated: true}, nil
-	case !fresh && !large && c != nil && c.settled && time.Since(c.begun) > s.cfg.RepairEvery:
+	case !fresh && !large && stale:
 		if again, err := s.count(ctx); err == nil { // an outage of the remote store loses nothing
 			c = again
 			s.Wake()
@@ -384,7 +385,8 @@ func (t *tally) add(at int, d Digest) {
 	spread := false
 	for i := range t.holders {
 		if h := &t.holders[i]; h.has[at] {
-			spread = spread || zone != "" && h.Zone != "" && h.Zone != zone // a node without one may be in any
+			otherZone := zone != "" && h.Zone != "" && h.Zone != zone
+			spread = spread || otherZone // a node without one may be in any
 			if copies, zone = copies+1, cmp.Or(h.Zone, zone); !h.Leaving {
 				staying, heir = staying+1, h.id
 			}
@@ -398,7 +400,9 @@ func (t *tally) add(at int, d Digest) {
 	}
 	t.Tolerance, t.ZoneMayFail = min(t.Tolerance, copies-1), t.ZoneMayFail && spread
 	stranded := copies > staying && (t.roster.remote || staying < max(1, min(ownerCount, staying+room)))
-	if (copies > staying || len(t.Unreachable) > 0) && staying == 1 && !t.roster.remote && !slices.Contains(t.Heirs, heir) {
+	atRisk := copies > staying || len(t.Unreachable) > 0
+	soleCopy := staying == 1 && !t.roster.remote
+	if atRisk && soleCopy && !slices.Contains(t.Heirs, heir) {
 		t.Heirs = append(t.Heirs, heir)
 	}
 	for i := 0; stranded && i < len(t.holders); i++ {

@@ -184,7 +184,8 @@ func (c *Config) Validate() error {
 	errs.Check(c.Owners != nil, "Owners: missing")
 	errs.Check(c.Member != nil, "Member: missing")
 	errs.Check(c.Referenced != nil, "Referenced: missing")
-	errs.Check(c.Remote == nil || c.UsesRemote != nil && c.Keep != nil && c.CacheMax > 0, "Remote: needs UsesRemote, Keep and CacheMax")
+	complete := c.UsesRemote != nil && c.Keep != nil && c.CacheMax > 0
+	errs.Check(c.Remote == nil || complete, "Remote: needs UsesRemote, Keep and CacheMax")
 	errs.Check(c.ChunkSize > 0 && c.ChunkSize <= ChunkMax, "ChunkSize: %d is not in 1..%d", c.ChunkSize, ChunkMax)
 	errs.Check(c.SizeMax > 0, "SizeMax: %d is not positive", c.SizeMax)
 	errs.Check(c.FreeMin >= 0, "FreeMin: %d is negative", c.FreeMin)

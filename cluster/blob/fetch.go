@@ -137,7 +137,9 @@ func (p *download) from(ctx context.Context, node string) (done bool, err error)
 			}
 			p.size = size
 		}
-		if size != p.size || n < 0 || n > len(p.buf) || int64(n) > size-offset || (n == 0 && offset < size) {
+		outOfRange := n < 0 || n > len(p.buf) || int64(n) > size-offset
+		stalled := n == 0 && offset < size
+		if size != p.size || outOfRange || stalled {
 			return false, fmt.Errorf("%w: %d bytes at %d of %d, expected size %d", ErrBadChunk, n, offset, size, p.size)
 		}
 		if _, err := p.stage.Write(p.buf[:n]); err != nil {
@@ -321,7 +323,9 @@ func (r *stream) nextRemote() error {
 			causes = nil
 		}
 		n, size, err := r.store.getChunk(r.ctx, r.nodes[0], r.digest, r.offset, r.buf)
-		if err == nil && (n < 0 || n > len(r.buf) || n == 0 && r.offset < size) {
+		outOfRange := n < 0 || n > len(r.buf)
+		stalled := n == 0 && r.offset < size
+		if err == nil && (outOfRange || stalled) {
 			err = fmt.Errorf("%w: %d bytes at %d of %d", ErrBadChunk, n, r.offset, size)
 		}
 		if err == nil {

@@ -100,7 +100,8 @@ func (s *Store) Collect(ctx context.Context) (deleted int, err error) {
 func (s *Store) remove(d Digest, now time.Time, grace time.Duration) (bool, error) {
 	s.mu.Lock()
 	e := s.entries[d]
-	if e == nil || e.unreferenced.IsZero() || now.Sub(e.unreferenced) < grace || s.protectedLocked(d, now) {
+	needed := e == nil || e.unreferenced.IsZero() || now.Sub(e.unreferenced) < grace
+	if needed || s.protectedLocked(d, now) {
 		s.mu.Unlock()
 		return false, nil
 	}

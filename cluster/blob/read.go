@@ -128,7 +128,8 @@ func (s *Store) readError(ctx context.Context, d Digest, err error) error {
 	}
 	if lost.Unavailable = true; s.allAlive() && s.cfg.Sync(ctx) == nil {
 		absent, all := s.nowhere(ctx, []Digest{d})
-		if all && len(absent) > 0 && lost.Remote && !errors.Is(lost.Cause, ErrMismatch) {
+		onNoNode := all && len(absent) > 0
+		if onNoNode && lost.Remote && !errors.Is(lost.Cause, ErrMismatch) {
 			absent, err = s.notInRemote(ctx, absent) // a node may have migrated and evicted it meanwhile
 			all = err == nil
 		}

@@ -188,7 +188,8 @@ func (s *Store) ServeFetch(ctx context.Context, digests []Digest) (done Fetched)
 		stop := ctx.Err() != nil || s.full()
 		mu.Lock()
 		defer mu.Unlock()
-		if stop || done.Tried == len(digests) || done.Tried > 0 && time.Since(begun) > fetchSlice {
+		timeUp := done.Tried > 0 && time.Since(begun) > fetchSlice
+		if stop || done.Tried == len(digests) || timeUp {
 			return d, false
 		}
 		done.Tried++

@@ -197,7 +197,8 @@ func (s *Store) index() error {
 		for _, file := range files {
 			d, ok := parseHex(file.Name())
 			info, err := file.Info()
-			if !ok || err != nil || !info.Mode().IsRegular() || filepath.Dir(s.path(d)) != filepath.Join(s.dir(objectsDir), shard.Name()) {
+			foreign := !ok || err != nil || !info.Mode().IsRegular()
+			if foreign || filepath.Dir(s.path(d)) != filepath.Join(s.dir(objectsDir), shard.Name()) {
 				s.log.Warn().Str("file", file.Name()).Msg("ignoring unexpected file in blob store")
 				continue
 			}

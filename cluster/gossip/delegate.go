@@ -89,7 +89,8 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	if err != nil {
 		return err
 	}
-	if err := d.g.cfg.Admit(id); err != nil || d.g.cfg.Authentic == nil || id == d.g.cfg.ID && boot == d.g.cfg.Boot {
+	self := id == d.g.cfg.ID && boot == d.g.cfg.Boot
+	if err := d.g.cfg.Admit(id); err != nil || d.g.cfg.Authentic == nil || self {
 		return err // memberlist refutes what others say about this process
 	}
 	d.g.mu.Lock()

@@ -89,7 +89,8 @@ func ParseAuthority(chain ...[]byte) (*Authority, error) {
 		if err != nil {
 			return nil, fmt.Errorf("parse authority certificate: %w", err)
 		}
-		if !cert.IsCA || len(cert.URIs) != 1 || cert.URIs[0].Scheme != uriScheme || cert.URIs[0].Host == "" {
+		unnamed := len(cert.URIs) != 1 || cert.URIs[0].Scheme != uriScheme || cert.URIs[0].Host == ""
+		if !cert.IsCA || unnamed {
 			return nil, fmt.Errorf("parse authority certificate: %w", ErrWrongCA)
 		}
 		if a.chain = append(a.chain, cert); i >= len(chain)/2 {

@@ -126,7 +126,8 @@ func ParseJoinToken(text string) (JoinToken, error) {
 	}
 	for address := range strings.SplitSeq(parts[5], ",") {
 		host, port, err := net.SplitHostPort(address)
-		if err != nil || host == "" || port == "" || strings.ContainsAny(address, " \t\n") {
+		incomplete := host == "" || port == ""
+		if err != nil || incomplete || strings.ContainsAny(address, " \t\n") {
 			return JoinToken{}, fmt.Errorf("%w: address %q", ErrBadToken, address)
 		}
 		t.Addresses = append(t.Addresses, address)

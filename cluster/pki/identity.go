@@ -137,7 +137,8 @@ func identity(leaf *x509.Certificate) (state.ClusterID, state.NodeID, error) {
 	}
 	uri := leaf.URIs[0]
 	node, ok := strings.CutPrefix(uri.Path, "/node/")
-	if !ok || node == "" || uri.Host == "" || strings.Contains(node, "/") {
+	unnamed := node == "" || uri.Host == ""
+	if !ok || unnamed || strings.Contains(node, "/") {
 		return "", "", ErrNotOurs
 	}
 	return state.ClusterID(uri.Host), state.NodeID(node), nil

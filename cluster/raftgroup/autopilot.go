@@ -138,7 +138,8 @@ func (m *manager) report(err error, id NodeID) {
 func (m *manager) updateAddress(ctx context.Context, all []candidate) bool {
 	for _, member := range m.g.Members() {
 		for _, c := range all {
-			if c.ID != member.ID || c.Addr == member.Addr || !c.known || c.Addr == "" {
+			unknown := !c.known || c.Addr == ""
+			if c.ID != member.ID || c.Addr == member.Addr || unknown {
 				continue
 			}
 			if member.Role == Voter {

@@ -39,7 +39,9 @@ type hearsay struct {
 func (g *Group) Sighting() Sighting {
 	term := g.Term()
 	id, _ := g.Leader()
-	if last := g.lastContact(); id == "" || last < 0 || last > g.cfg.Timings.Heartbeat/2 || term != g.Term() {
+	last := g.lastContact()
+	silent := last < 0 || last > g.cfg.Timings.Heartbeat/2
+	if id == "" || silent || term != g.Term() {
 		return Sighting{}
 	}
 	return Sighting{id, term}

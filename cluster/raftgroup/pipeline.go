@@ -108,7 +108,8 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 		return p.lost, nil // Raft will see the failure shortly
 	}
 	pos := position{term: req.Term, index: req.PrevLogEntry, indexTerm: req.PrevLogTerm, commit: req.LeaderCommitIndex}
-	if len(req.Entries) == 0 && p.sent != nil && pos == p.last && time.Since(p.at) < p.all.resendAfter {
+	repeated := len(req.Entries) == 0 && p.sent != nil && pos == p.last
+	if repeated && time.Since(p.at) < p.all.resendAfter {
 		return p.sent, nil
 	}
 	watchdog := time.AfterFunc(p.all.timeout, func() { _ = p.AppendPipeline.Close() })

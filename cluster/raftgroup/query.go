@@ -117,9 +117,11 @@ func (g *Group) serveQuery(ctx context.Context, c net.Conn) {
 		a answer
 	)
 	err := json.NewDecoder(io.LimitReader(c, maxQueryBytes)).Decode(&q)
-	switch caller, _ := peernet.PeerOf(c); {
+	caller, _ := peernet.PeerOf(c)
+	releasesOther := q.Release != "" && q.Release != caller && !q.DryRun
+	switch {
 	case err != nil:
-	case (q.Disk || q.Release != "" && q.Release != caller && !q.DryRun) && !g.Trusts(caller):
+	case (q.Disk || releasesOther) && !g.Trusts(caller):
 		err = errNotVoter
 	case q.Remove:
 		a, err = g.removeDamaged(ctx, caller)

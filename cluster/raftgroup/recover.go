@@ -171,7 +171,7 @@ func (r *RecoverReport) scan(logs raft.LogStore) error {
 		}
 		r.Term = max(r.Term, l.Term)
 		switch {
-		case l.Type == raft.LogConfiguration && i > r.Snapshot || r.Old == nil && l.Type == raft.LogConfiguration:
+		case l.Type == raft.LogConfiguration && (i > r.Snapshot || r.Old == nil):
 			r.Old = members(raft.DecodeConfiguration(l.Data))
 		case l.Type == raft.LogCommand && i > r.Snapshot:
 			r.Replayed++

@@ -107,7 +107,8 @@ func (g *Group) fasterVoter(ctx context.Context) NodeID {
 // proveDisk makes a synced write, and returns an error unless this member could lead with its disk.
 func (g *Group) proveDisk() error {
 	start, slow := time.Now(), g.cfg.Disk.SlowWrite()
-	if g.SlowDisk() || g.watch.Stalled() >= slow || g.abstains.Load() || g.Halted() != nil {
+	slowDisk := g.SlowDisk() || g.watch.Stalled() >= slow
+	if slowDisk || g.abstains.Load() || g.Halted() != nil {
 		return errors.New("this member cannot take over")
 	}
 	if err := g.watch.Probe(); err != nil {

@@ -187,8 +187,8 @@ func (t *transport) confirmAlive(rpc raft.RPC) bool {
 // after a vote against it.
 func follows(r raftState, req *raft.AppendEntriesRequest) bool {
 	_, leader := r.LeaderWithID()
-	return leader != "" && string(leader) == string(req.ID) &&
-		r.State() == raft.Follower && r.CurrentTerm() == req.Term
+	fromLeader := leader != "" && string(leader) == string(req.ID)
+	return fromLeader && r.State() == raft.Follower && r.CurrentTerm() == req.Term
 }
 
 // Close implements raft.WithClose. It also closes pooled connections, which the

@@ -72,7 +72,8 @@ func planVotes(all []candidate, chosen int, replace time.Duration) (promote, dem
 	// until a standby can replace them.
 	for _, like := range []candidate{{healthy: true, known: true}, {healthy: true}, {known: true}, {}} {
 		for _, v := range voters {
-			if len(keep) < wanted && v.known == like.known && v.healthy == like.healthy && !v.keepsVote(replace) {
+			alike := v.known == like.known && v.healthy == like.healthy
+			if len(keep) < wanted && alike && !v.keepsVote(replace) {
 				keep = append(keep, v)
 			}
 		}
@@ -109,10 +110,11 @@ func (c candidate) keepsVote(replace time.Duration) bool {
 // rankVoters returns the voters, best first, and the standbys eligible for promotion.
 func rankVoters(all []candidate, replace time.Duration) (voters, standbys []candidate) {
 	for _, c := range all {
+		eligible := c.known && !c.Avoid && c.stable
 		switch {
 		case c.role == Voter:
 			voters = append(voters, c)
-		case c.role == Standby && c.known && !c.Avoid && c.stable:
+		case c.role == Standby && eligible:
 			standbys = append(standbys, c)
 		}
 	}
@@ -142,7 +144,9 @@ func rankVoters(all []candidate, replace time.Duration) (voters, standbys []cand
 // three is being repaired, every write must still reach two disks, even if the second is
 // draining.
 func dropOne(keep []candidate, replace time.Duration) []candidate {
-	if last := keep[len(keep)-1]; last.role == Voter && (last.keepsVote(replace) || len(keep) == 2 && last.known && last.healthy) {
+	last := keep[len(keep)-1]
+	secondDisk := len(keep) == 2 && last.known && last.healthy
+	if last.role == Voter && (last.keepsVote(replace) || secondDisk) {
 		return keep
 	}
 	return keep[:len(keep)-1]
@@ -200,7 +204,10 @@ func successor(all []candidate) NodeID {
 		return ""
 	}
 	for _, c := range all {
-		if c.role == Voter && c.known && !c.Avoid && c.stable && !c.leader && (all[i].Avoid || !c.WrongClock) {
+		eligible := c.known && !c.Avoid && c.stable
+		better := all[i].Avoid || !c.WrongClock
+		follower := c.role == Voter && !c.leader
+		if follower && eligible && better {
 			return c.ID
 		}
 	}

@@ -5,7 +5,8 @@ import "slices"
 // neighbors counts the other nodes in set that may share a zone with c.
 func neighbors(c candidate, set []candidate) (n int) {
 	for _, o := range set {
-		if o.ID != c.ID && (o.Zone == c.Zone || o.Zone == "" || c.Zone == "") {
+		mayShare := o.Zone == c.Zone || o.Zone == "" || c.Zone == ""
+		if o.ID != c.ID && mayShare {
 			n++
 		}
 	}

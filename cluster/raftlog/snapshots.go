@@ -251,7 +251,8 @@ func (s Snapshots) verifyNewest(want uint64) (uint64, error) {
 	}
 	_ = r.Close()
 	chosen, err := s.Newest()
-	if chosen != nil && chosen.ID != id && (chosen.Term > newest[0] || chosen.Index >= newest[1]) {
+	other := chosen != nil && chosen.ID != id
+	if other && (chosen.Term > newest[0] || chosen.Index >= newest[1]) {
 		err = integrity.Damaged(filepath.Join(s.dir, chosen.ID, snapshotMeta), "wrong term or index")
 	}
 	return newest[1], err

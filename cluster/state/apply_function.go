@@ -115,8 +115,9 @@ func (tx txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f 
 	limit := clusterpb.RefusalCode_REFUSAL_CODE_LIMIT
 	// Function count limits apply only to new functions, so an app whose limit was
 	// lowered can still update existing ones.
+	atLimit := limits.GetFunctions() > 0 && count >= int(limits.GetFunctions())
 	switch {
-	case fresh && !op.GetStaged() && limits.GetFunctions() > 0 && count >= int(limits.GetFunctions()):
+	case fresh && !op.GetStaged() && atLimit:
 		return tooManyFunctions(f.App, int(limits.GetFunctions()))
 	case len(f.Versions) >= maxVersions:
 		return refuse(limit, "%s has %d versions, because open executions keep theirs; see `covey execution list %s`, and stop the oldest", f.Key(), maxVersions, f.Name)

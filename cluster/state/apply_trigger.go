@@ -41,7 +41,8 @@ func (p *problems) trigger(t *clusterpb.Trigger) {
 		p.add(CheckFunctionName(FunctionName(t.GetFunction())))
 		p.check(!static, "a route with a static response cannot have a function")
 	} else {
-		p.check(static || t.GetRoute().GetFiles().GetBucket() != "" || t.GetReceiver() != "" || t.GetTarget() != nil, "function is missing")
+		forwards := t.GetReceiver() != "" || t.GetTarget() != nil
+		p.check(static || t.GetRoute().GetFiles().GetBucket() != "" || forwards, "function is missing")
 	}
 	p.check(t.GetQualifier() == "" || t.GetQualifier() == Latest || isWord(t.GetQualifier(), maxAlias),
 		"qualifier %q is neither a version nor an alias", clip(t.GetQualifier()))

@@ -43,7 +43,7 @@ func CheckDomainName(name string) error {
 	labels := strings.Split(name, ".")
 	ok := len(name) <= maxDomainName && len(labels) > 1 && labels[len(labels)-1] >= "a"
 	for _, label := range labels {
-		ok = ok && isName(label, func(c byte) bool { return c == '-' || c >= 'a' && c <= 'z' || c >= '0' && c <= '9' })
+		ok = ok && isName(label, func(c byte) bool { return c == '-' || isLower(c) || isDigit(c) })
 	}
 	if !ok || name != strings.ToLower(name) {
 		return fmt.Errorf("%q is not a host name such as shop.example.com: use lowercase ASCII, and no IP address, port or wildcard", clip(name))

@@ -80,7 +80,8 @@ func ParseVersionKey(s string) (VersionKey, error) {
 	app, rest, ok := strings.Cut(s, "/")
 	name, number, ok2 := strings.Cut(rest, ":")
 	n, err := strconv.ParseUint(number, 10, 64)
-	if !ok || !ok2 || err != nil || n == 0 {
+	badNumber := err != nil || n == 0
+	if !ok || !ok2 || badNumber {
 		return VersionKey{}, fmt.Errorf("parse version %q: want APP/NAME:NUMBER", s)
 	}
 	return VersionKey{App: AppName(app), Function: FunctionName(name), Number: VersionNumber(n)}, nil

@@ -58,7 +58,8 @@ func (p *problems) images(cfg *clusterpb.VersionConfig) {
 	for i, a := range cfg.GetArtifacts() {
 		image := a.GetImage()
 		p.check((image != nil) == IsImage(cfg), "artifacts[%d]: either all artifacts are images or none is", i)
-		p.check(a.GetDependencies() == nil || image == nil && cfg.GetRuntime() != "go" && isDigest(a.GetDependencies().GetDigest()),
+		archive := image == nil && cfg.GetRuntime() != "go"
+		p.check(a.GetDependencies() == nil || archive && isDigest(a.GetDependencies().GetDigest()),
 			"artifacts[%d]: only an archive can have dependencies, and they need a digest", i)
 		if image == nil {
 			continue

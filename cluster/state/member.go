@@ -97,7 +97,9 @@ func SelectArtifact(cfg Code, os, arch string) *clusterpb.Artifact {
 	var best *clusterpb.Artifact
 	score := -1
 	for _, a := range cfg.GetArtifacts() {
-		if (a.GetOs() != "" && a.GetOs() != os) || (a.GetArch() != "" && a.GetArch() != arch) {
+		otherOS := a.GetOs() != "" && a.GetOs() != os
+		otherArch := a.GetArch() != "" && a.GetArch() != arch
+		if otherOS || otherArch {
 			continue
 		}
 		s := 0

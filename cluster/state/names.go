@@ -64,7 +64,8 @@ func checkID(field, id string) error {
 // isName reports whether all bytes are allowed and both ends are a letter or
 // digit.
 func isName(s string, allowed func(byte) bool) bool {
-	if s == "" || len(s) > maxName || !isAlnum(s[0]) || !isAlnum(s[len(s)-1]) {
+	badLength := s == "" || len(s) > maxName
+	if badLength || !isAlnum(s[0]) || !isAlnum(s[len(s)-1]) {
 		return false
 	}
 	for i := range len(s) {

@@ -59,9 +59,10 @@ func (v *View) nonVoterMay(m *Member, cmd *clusterpb.Command) bool {
 	case *clusterpb.Command_Put:
 		if _, r := unwrap(op.Put.GetResource()); r != nil {
 			if row, ok := r.(*clusterpb.Backups); ok {
-				return cmd.GetActor() == nil && v.WritesBackups(m.ID) && proto.Equal(row.GetSchedule(), v.Backups().GetSchedule()) &&
-					row.GetClusterId() == string(v.clusterID) &&
-					op.Put.GetExpectedRevision() != 0 && op.Put.GetExpectedRevision() <= v.Backups().GetRevision() // so it cannot undo a change in flight
+				byWriter := cmd.GetActor() == nil && v.WritesBackups(m.ID)
+				sameSettings := proto.Equal(row.GetSchedule(), v.Backups().GetSchedule()) && row.GetClusterId() == string(v.clusterID)
+				conditional := op.Put.GetExpectedRevision() != 0 && op.Put.GetExpectedRevision() <= v.Backups().GetRevision()
+				return byWriter && sameSettings && conditional // so it cannot undo a change in flight
 			}
 			return v.functionManages(m, cmd.GetActor(), r, true)
 		}

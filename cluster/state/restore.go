@@ -256,11 +256,14 @@ func (tx txn) loadFunction(p *clusterpb.Function) error {
 	f := functionFromPB(p)
 	ok := len(f.Versions) > 0 && (f.Dormant() || f.Alias(Live) != nil)
 	for i, v := range f.Versions {
-		ok = ok && v.Config != nil && v.Key.Number <= f.LastVersion && (i == 0 || f.Versions[i-1].Key.Number < v.Key.Number)
+		sorted := i == 0 || f.Versions[i-1].Key.Number < v.Key.Number
+		valid := v.Config != nil && v.Key.Number <= f.LastVersion
+		ok = ok && valid && sorted
 	}
 	for i, a := range f.Aliases {
-		ok = ok && f.Version(a.Version) != nil && (a.Other == 0 || f.Version(a.Other) != nil) &&
-			(i == 0 || f.Aliases[i-1].Name < a.Name)
+		resolves := f.Version(a.Version) != nil && (a.Other == 0 || f.Version(a.Other) != nil)
+		sorted := i == 0 || f.Aliases[i-1].Name < a.Name
+		ok = ok && resolves && sorted
 	}
 	if !ok {
 		return &HaltError{Err: fmt.Errorf("%w: function %q is inconsistent", ErrUndecodable, f.Key())}

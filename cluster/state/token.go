@@ -124,7 +124,8 @@ func (tx txn) revokeToken(id TokenID) *clusterpb.Refusal {
 		return noToken(id)
 	}
 	admin := func(t *Token) bool {
-		return t.Kind == clusterpb.TokenKind_TOKEN_KIND_API && t.App == "" && t.Has(clusterpb.Scope_SCOPE_ADMIN) && !t.Expired(tx.Time())
+		clusterWide := t.Kind == clusterpb.TokenKind_TOKEN_KIND_API && t.App == ""
+		return clusterWide && t.Has(clusterpb.Scope_SCOPE_ADMIN) && !t.Expired(tx.Time())
 	}
 	if admin(k) && !slices.ContainsFunc(tx.Tokens(), func(t *Token) bool { return t.ID != id && admin(t) }) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE,
@@ -168,7 +169,8 @@ func (tx txn) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
 func (tx txn) touchTokens(op *clusterpb.TouchTokens) *clusterpb.Refusal {
 	for _, use := range op.GetUses() {
 		k, at := tx.Token(TokenID(use.GetId())), min(use.GetUnixMs(), tx.timeMs)
-		if k != nil && at > 0 && (at > millis(k.LastUsed) || millis(k.LastUsed) > tx.timeMs) {
+		valid := k != nil && at > 0
+		if valid && (at > millis(k.LastUsed) || millis(k.LastUsed) > tx.timeMs) {
 			used := *k
 			used.LastUsed = fromMillis(at)
 			tx.setToken(&used)

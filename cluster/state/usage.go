@@ -43,7 +43,9 @@ type usageMark struct {
 func (v *View) Usage(from, to time.Time, app AppName) iter.Seq[*UsageSpan] {
 	return func(yield func(*UsageSpan) bool) {
 		for s := range all(v.usage, "") {
-			if s.Start.Before(from) || !s.Start.Before(to) || (app != "" && s.Usage.GetApp() != string(app)) {
+			outside := s.Start.Before(from) || !s.Start.Before(to)
+			otherApp := app != "" && s.Usage.GetApp() != string(app)
+			if outside || otherApp {
 				continue
 			}
 			if !yield(s) {

@@ -285,7 +285,9 @@ func (p *problems) artifacts(list []*clusterpb.Artifact) {
 		p.check(!seen[machine], "artifacts[%d]: duplicate artifact for %s/%s", i, a.GetOs(), a.GetArch())
 		seen[machine] = true
 		p.check(isDigest(a.GetDigest()), "artifacts[%d]: digest %q is not a sha256 in hexadecimal", i, a.GetDigest())
-		p.check((a.GetOs() == "" || isWord(a.GetOs(), maxName)) && (a.GetArch() == "" || isWord(a.GetArch(), maxName)),
+		validOS := a.GetOs() == "" || isWord(a.GetOs(), maxName)
+		validArch := a.GetArch() == "" || isWord(a.GetArch(), maxName)
+		p.check(validOS && validArch,
 			"artifacts[%d]: %q/%q is not a valid platform", i, a.GetOs(), a.GetArch())
 	}
 }

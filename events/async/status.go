@@ -53,7 +53,9 @@ func (c *Calls) Status(ctx context.Context, app, id string) (*Status, error) {
 			}
 			for _, m := range found.GetMessages() {
 				// A dead letter usually has a result, which says more.
-				if s, ok := c.statusOf(app, m); ok && s.ID == id && (try > 0 || s.Status != dispatch.StatusFailed) {
+				s, ok := c.statusOf(app, m)
+				matches := ok && s.ID == id
+				if matches && (try > 0 || s.Status != dispatch.StatusFailed) {
 					return s, nil
 				}
 			}
@@ -169,7 +171,8 @@ type Query struct {
 }
 
 func (q *Query) selects(function string, job bool) bool {
-	return (q.Function == "" || q.Function == function) && (job || !q.Jobs)
+	named := q.Function == "" || q.Function == function
+	return named && (job || !q.Jobs)
 }
 
 // List returns an app's unfinished calls followed by its finished ones, oldest first,

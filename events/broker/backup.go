@@ -42,7 +42,8 @@ func (b *Broker) Backup(ctx context.Context, w io.Writer) error {
 		if err == nil {
 			return nil
 		}
-		if written.n > 0 || !errors.Is(err, events.ErrUnavailable) && !responseLost(err) || !s.retry(ctx, err) {
+		final := !errors.Is(err, events.ErrUnavailable) && !responseLost(err)
+		if written.n > 0 || final || !s.retry(ctx, err) {
 			return fmt.Errorf("back up events: %w", err)
 		}
 	}

@@ -39,7 +39,8 @@ func anyExclusive(leases []*eventspb.Lease) bool {
 // sameGrant reports whether two leases of one message come from the same grant. The attempt
 // stays the same after a release, and when a new leader redelivers an unreported message.
 func sameGrant(a, b *eventspb.Lease) bool {
-	return a.GetAttempt() == b.GetAttempt() && (a.GetFence() == b.GetFence() || a.GetFence() == 0 || b.GetFence() == 0)
+	unfenced := a.GetFence() == 0 || b.GetFence() == 0
+	return a.GetAttempt() == b.GetAttempt() && (a.GetFence() == b.GetFence() || unfenced)
 }
 
 // ordered reports whether the queue promises that no other call overlaps a message with this key.
@@ -91,7 +92,8 @@ func (l *leaseManager) quarantined(q *queueState, s *eventspb.Stored) bool {
 	if !job && (l.orderQuarantine.IsZero() || !q.ordered(s.GetMessage().GetKey())) {
 		return false
 	}
-	return s.GetSeq() <= q.inherited || q.inherited > 0 && (q.policy.Serial || job && q.policy.MaxInFlight == 1)
+	oneAtATime := q.policy.Serial || job && q.policy.MaxInFlight == 1
+	return s.GetSeq() <= q.inherited || q.inherited > 0 && oneAtATime
 }
 
 // allReported shortens the quarantine of ordered messages, because every node has reported its

@@ -155,7 +155,8 @@ func (l *leaseManager) adopt(node string, held *eventspb.Held) *messageLease {
 		return nil
 	}
 	s, err := l.store.Message(pb.GetQueue(), pb.GetSeq())
-	if err != nil || s == nil || s.GetState() == eventspb.State_STATE_DEAD || s.GetAttempt() != pb.GetAttempt() {
+	gone := s == nil || s.GetState() == eventspb.State_STATE_DEAD
+	if err != nil || gone || s.GetAttempt() != pb.GetAttempt() {
 		l.report(err)
 		return nil
 	}

@@ -177,7 +177,8 @@ func (l *leaseManager) batch(q *queueState, a *leaseRequest, now time.Time) (b *
 	if q.policy.MaxInFlight > 0 {
 		n = min(n, q.policy.MaxInFlight-len(q.leases))
 	}
-	if n <= 0 || q.paused > 0 || a.queue == "" && !q.policy.Serve {
+	unserved := a.queue == "" && !q.policy.Serve
+	if n <= 0 || q.paused > 0 || unserved {
 		return nil, false
 	}
 	early = l.fill(q, n, now)

@@ -53,7 +53,8 @@ func readJournal(data []byte) []*eventspb.Lease {
 	for {
 		h := &eventspb.Held{}
 		entry, n := protowire.ConsumeBytes(data)
-		if n < 0 || len(data) < n+4 || binary.BigEndian.Uint32(data[n:]) != integrity.Sum(0, data[:n]) || proto.Unmarshal(entry, h) != nil {
+		torn := n < 0 || len(data) < n+4
+		if torn || binary.BigEndian.Uint32(data[n:]) != integrity.Sum(0, data[:n]) || proto.Unmarshal(entry, h) != nil {
 			break
 		}
 		data = data[n+4:]

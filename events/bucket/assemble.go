@@ -29,8 +29,9 @@ func assemble(stored []*Object, wanted []Part) ([]*Object, *eventspb.Object, err
 	o := &eventspb.Object{Origin: "CompleteMultipartUpload"}
 	for i, want := range wanted {
 		part := byNumber[want.Number]
+		repeated := i > 0 && wanted[i-1].Number == want.Number
 		switch {
-		case part == nil || part.GetEtag() != want.ETag || i > 0 && wanted[i-1].Number == want.Number:
+		case part == nil || part.GetEtag() != want.ETag || repeated:
 			return nil, nil, fmt.Errorf("%w: part %d", ErrBadPart, want.Number)
 		case i < len(wanted)-1 && part.GetBytes() < MinPartSize:
 			return nil, nil, ErrSmallPart

@@ -86,7 +86,8 @@ var (
 
 // checkKey rejects keys that cannot be stored.
 func checkKey(key string) error {
-	if key == "" || len(key) > MaxKey || !utf8.ValidString(key) || strings.ContainsRune(key, 0) {
+	badLength := key == "" || len(key) > MaxKey
+	if badLength || !utf8.ValidString(key) || strings.ContainsRune(key, 0) {
 		return ErrBadKey
 	}
 	return nil

@@ -70,8 +70,9 @@ func proposed(now, view *state.View, t *clusterpb.Trigger, s *clusterpb.Source) 
 	}
 	for _, other := range view.Triggers(state.AppName(t.GetApp())) {
 		kind, was := state.RemoteOf(other)
-		if other.GetName() != t.GetName() && from.GetGroup() != "" && was.GetGroup() == from.GetGroup() &&
-			was.GetConnection() == from.GetConnection() && (kind == "kafka" || was.GetName() == from.GetName()) {
+		sameGroup := from.GetGroup() != "" && was.GetGroup() == from.GetGroup() && was.GetConnection() == from.GetConnection()
+		sameScope := kind == "kafka" || was.GetName() == from.GetName()
+		if other.GetName() != t.GetName() && sameGroup && sameScope {
 			return nil, fmt.Errorf("trigger %s already has the group %s; choose another name", other.GetName(), from.GetGroup())
 		}
 	}

@@ -95,7 +95,8 @@ func (b Broker) backed(a *eventspb.Append) bool {
 // Commit implements [events.Store].
 func (b Broker) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
 	for _, p := range txn.GetPurges() {
-		if !p.GetDead() && len(p.GetSeqs()) == 0 && (b.backing(p.GetQueue()) != nil || b.consumesRemotely(p.GetQueue())) {
+		whole := !p.GetDead() && len(p.GetSeqs()) == 0
+		if whole && (b.backing(p.GetQueue()) != nil || b.consumesRemotely(p.GetQueue())) {
 			return nil, fmt.Errorf("%w: purge %s on the server of its connection", ErrRefused, p.GetQueue())
 		}
 	}

@@ -53,7 +53,8 @@ func Unwrap(m *eventspb.Message, b Binding) (found, structured bool) {
 	for name := range m.GetAttributes() {
 		marked = marked || len(name) > len(b) && strings.EqualFold(name[len(b):], "specversion")
 	}
-	if b == BindingNATS && !marked && contentType == "" && bytes.Contains(m.GetBody(), []byte(`"specversion"`)) {
+	undeclared := !marked && contentType == ""
+	if b == BindingNATS && undeclared && bytes.Contains(m.GetBody(), []byte(`"specversion"`)) {
 		contentType = cloudevent.StructuredType
 	}
 	if structured = strings.HasPrefix(strings.ToLower(contentType), "application/cloudevents+json"); !structured && !marked {

@@ -173,7 +173,9 @@ func (f *FeedStatus) addReports(nodes []query.Result[map[string]Report]) {
 	for _, p := range f.Problems {
 		slices.Sort(p.Nodes)
 	}
-	if absent && f.Lag > 0 && len(f.Problems) == 0 && (f.Copies || f.Trigger != nil && !f.Trigger.GetPaused()) {
+	enabled := f.Copies || f.Trigger != nil && !f.Trigger.GetPaused()
+	unexplainedLag := f.Lag > 0 && len(f.Problems) == 0
+	if absent && unexplainedLag && enabled {
 		remedy := "check in `covey node list` that a node is up and not drained, and that the nodes can reach the server"
 		f.Problems = append(f.Problems, Problem{Text: "it has a backlog, but no node consumes it", Remedy: remedy})
 	}

@@ -132,7 +132,8 @@ func (b *batch) deliver(ctx context.Context, indexes []int) {
 		b.deliver(ctx, indexes[half:])
 		return
 	}
-	if o.shared = len(indexes) > 1; o.shared && (o.kind == permanent || o.kind == failed && b.rule.Retry.Attempts == 1) {
+	noRetry := o.kind == permanent || o.kind == failed && b.rule.Retry.Attempts == 1
+	if o.shared = len(indexes) > 1; o.shared && noRetry {
 		b.deliverInTurn(ctx, slices.Collect(slices.Chunk(indexes, 1)), math.MaxInt64) // the rest would return as a batch
 		return
 	}
@@ -342,7 +343,8 @@ func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) ou
 			avoid, start = o.node, time.Now()
 			continue
 		}
-		if o.kind != notStarted || o.after == 0 || b.rule.Job || time.Since(start) > busyTimeout {
+		final := o.kind != notStarted || o.after == 0
+		if final || b.rule.Job || time.Since(start) > busyTimeout {
 			if ctx.Err() != nil && o.kind == failed {
 				return outcome{kind: interrupted, reason: "its node stopped while it ran"}
 			}

@@ -114,9 +114,15 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 // expires reports whether an event that has just failed would be too old at its next delivery. An
 // event is judged only then, so waiting in a backlog or behind a paused trigger never discards it.
 func (b *batch) expires(t *eventspb.Delivery, o *outcome, s *eventspb.Settle) bool {
-	own := o.kind == failed && !o.shared || o.kind == notStarted && o.after == 0 && t.GetLastReason() != ""
-	return own && !final(s) && b.d.draining.Err() == nil && b.kind != events.KindAsync && b.rule.Retry.MaxAge > 0 &&
-		b.age(t)+time.Duration(s.GetDelayMs())*time.Millisecond > b.rule.Retry.MaxAge
+	failedAlone := o.kind == failed && !o.shared
+	refusedAgain := o.kind == notStarted && o.after == 0 && t.GetLastReason() != ""
+	own := failedAlone || refusedAgain
+	retried := own && !final(s) && b.d.draining.Err() == nil
+	if !retried || b.kind == events.KindAsync {
+		return false
+	}
+	maxAge := b.rule.Retry.MaxAge
+	return maxAge > 0 && b.age(t)+time.Duration(s.GetDelayMs())*time.Millisecond > maxAge
 }
 
 // followUpAttempts limits the attempts to store follow-up data. Giving up runs the

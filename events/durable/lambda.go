@@ -98,7 +98,9 @@ func (n *encoder) event(s snapshot) ([]byte, error) {
 	}
 	updated := []string{}
 	for i, op := range s.operations {
-		if op.Entry > s.head.Seen && (i == 0 || op.Status == Ready || external(op) && op.EndMs != 0) && int64(len(updated)*maxName) < room {
+		fromOutside := external(op) && op.EndMs != 0
+		notable := i == 0 || op.Status == Ready || fromOutside
+		if op.Entry > s.head.Seen && notable && int64(len(updated)*maxName) < room {
 			updated = append(updated, op.Id)
 		}
 	}
@@ -122,7 +124,8 @@ func (n *encoder) page(s snapshot, from cursor, limit int, room int64) (Page, er
 	}
 	for i, op := range shown {
 		hidden := closed[op.ParentId] || op.Type == TypeInvoke && op.Status == Ready // the function makes a reopened call anew
-		if from.seen == 0 && op.Type == TypeContext && (hidden || op.EndMs != 0 && !op.ReplayChildren) {
+		skipsChildren := hidden || op.EndMs != 0 && !op.ReplayChildren
+		if from.seen == 0 && op.Type == TypeContext && skipsChildren {
 			closed[op.Id] = true
 		}
 		if hidden || uint32(i) < from.index || op.Entry <= from.seen {

@@ -86,7 +86,8 @@ func (c *change) complete(lease *eventspb.Lease, requestID string, out output, f
 		// An SDK may take the refusal of its checkpoint as final. A real failure recurs in the replay.
 		out, failure = output{Status: Pending}, nil
 	}
-	if failure == nil && out.Status == Pending && !c.head.Runnable && !slices.ContainsFunc(c.operations, Waits) {
+	suspends := failure == nil && out.Status == Pending
+	if suspends && !c.head.Runnable && !slices.ContainsFunc(c.operations, Waits) {
 		failure = &Failure{Type: "InvalidParameterValueException", Message: "Cannot return PENDING status with no pending operations."}
 	}
 	switch c.recordInvocation(inv, cmp.Or(failure, out.Error)); {
@@ -240,7 +241,9 @@ func (c *change) answer(id string, a Answer) error {
 
 // calling returns the index of a chained call that has no outcome yet, or -1.
 func (s snapshot) calling(id string) int {
-	if i := s.find(id); i >= 0 && !s.ended() && s.operations[i].EndMs == 0 && s.operations[i].Held == "" {
+	i := s.find(id)
+	open := i >= 0 && !s.ended()
+	if open && s.operations[i].EndMs == 0 && s.operations[i].Held == "" {
 		return i
 	}
 	return -1

@@ -66,7 +66,8 @@ func (e *Engine) addStalled(ctx context.Context, found []Problem, ref Ref, kind 
 	for _, m := range oldest.GetMessages() {
 		ref.ID = recipient(m.GetMessage())
 		waiting := m.GetState() != eventspb.State_STATE_LEASED && m.GetMessage().GetTimeUnixMs() < cutoff
-		if len(found) == limit || !waiting && m.GetAttempt() <= stalledFailures || slices.ContainsFunc(found, func(p Problem) bool { return RefOf(p.Execution) == ref }) {
+		progressing := !waiting && m.GetAttempt() <= stalledFailures
+		if len(found) == limit || progressing || slices.ContainsFunc(found, func(p Problem) bool { return RefOf(p.Execution) == ref }) {
 			continue
 		}
 		switch x, _, err := e.head(ctx, ref); {

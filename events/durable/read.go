@@ -159,8 +159,12 @@ type Query struct {
 
 func (q *Query) matches(x *durablepb.Execution) bool {
 	start := time.UnixMilli(x.StartMs)
-	return (q.Status == "" || q.Status == x.Status) && (q.Version == 0 || q.Version == x.Version) && (!q.Open || x.EndMs == 0) &&
-		start.After(q.After) && (q.Before.IsZero() || start.Before(q.Before))
+	status := q.Status == "" || q.Status == x.Status
+	version := q.Version == 0 || q.Version == x.Version
+	open := !q.Open || x.EndMs == 0
+	inPeriod := start.After(q.After) && (q.Before.IsZero() || start.Before(q.Before))
+	selected := status && version && open
+	return selected && inPeriod
 }
 
 // List returns a page of an app's executions, newest first. next is empty on the last page. If few
@@ -175,7 +179,8 @@ func (e *Engine) List(ctx context.Context, app string, q Query) (page []*durable
 	} else if q.Marker != "" && !isWord(q.Marker, maxName) {
 		return nil, "", q.invalid()
 	}
-	q.Open = q.Open || q.Status == Running || q.Status == Pausing || q.Status == Paused
+	openStatus := q.Status == Running || q.Status == Pausing || q.Status == Paused
+	q.Open = q.Open || openStatus
 	indexes, err := e.indexes(ctx, app, &q)
 	if err != nil {
 		return nil, "", err

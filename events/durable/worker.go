@@ -161,8 +161,9 @@ func (w *worker) invoke(ctx context.Context) error {
 func (w *worker) record(ctx context.Context, apply rule) error {
 	for begun, retries := time.Now(), backoff.New(100*time.Millisecond, 2*time.Second); ; {
 		_, err := w.update(ctx, w.ref, apply)
-		if err == nil || errors.Is(err, ErrNotFound) || errors.Is(err, errSuperseded) || errors.Is(err, events.ErrLeaseLost) ||
-			time.Since(begun) > stalledAfter || !retries.Wait(ctx) {
+		obsolete := errors.Is(err, ErrNotFound) || errors.Is(err, errSuperseded) || errors.Is(err, events.ErrLeaseLost)
+		done := err == nil || obsolete
+		if done || time.Since(begun) > stalledAfter || !retries.Wait(ctx) {
 			return err
 		}
 	}

@@ -72,7 +72,9 @@ func (c between) matches(v value) bool {
 	if err != nil {
 		return false
 	}
-	return (n > c.low || n == c.low && !c.openLow) && (n < c.high || n == c.high && !c.openHigh)
+	aboveLow := n > c.low || n == c.low && !c.openLow
+	belowHigh := n < c.high || n == c.high && !c.openHigh
+	return aboveLow && belowHigh
 }
 
 func (c network) matches(v value) bool {

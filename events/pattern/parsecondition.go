@@ -148,7 +148,8 @@ func parseNumeric(path string, v any) (condition, error) {
 			return nil, errorAt(path, usage)
 		}
 	}
-	if r.low > r.high || r.low == r.high && (r.openLow || r.openHigh) {
+	open := r.openLow || r.openHigh
+	if r.low > r.high || r.low == r.high && open {
 		return nil, errorAt(path, "matches no number")
 	}
 	return r, nil
@@ -195,7 +196,8 @@ func parseNone(path string, m member) (condition, error) {
 	var not anythingBut
 	for _, v := range listOf(m.value) {
 		s, ok := v.(string)
-		if !ok || s == "" && (m.name == "prefix" || m.name == "suffix") {
+		affix := m.name == "prefix" || m.name == "suffix"
+		if !ok || s == "" && affix {
 			return nil, errorAt(path, "must be a non-empty string or a list of them")
 		}
 		c, err := parseText(path, member{m.name, s})

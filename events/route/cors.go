@@ -42,7 +42,8 @@ func (c *CORS) Validate() error {
 		}
 		scheme, host, ok := strings.Cut(o, "://")
 		host = strings.TrimPrefix(host, "*.")
-		if !ok || scheme == "" || host == "" || strings.ContainsAny(host, "/*,? ") {
+		incomplete := !ok || scheme == "" || host == ""
+		if incomplete || strings.ContainsAny(host, "/*,? ") {
 			errs = append(errs, fmt.Errorf("cors: origin %q must look like https://example.com or https://*.example.com", o))
 		}
 	}
@@ -75,7 +76,8 @@ func (c *CORS) allows(origin string) bool {
 // should be routed normally.
 func (t *Table) Preflight(method, path string, request http.Header) (response http.Header, ok bool) {
 	asked := request.Get("Access-Control-Request-Method")
-	if t.cors == nil || method != http.MethodOptions || request.Get("Origin") == "" || asked == "" {
+	ordinary := method != http.MethodOptions || request.Get("Origin") == "" || asked == ""
+	if t.cors == nil || ordinary {
 		return nil, false
 	}
 	if _, err := normalize(path); err != nil {

@@ -247,7 +247,8 @@ func child(of map[string]*node, segment string) *node {
 
 // checkLiteral rejects literal segments that no request could match.
 func checkLiteral(segment string, last bool) error {
-	if segment == "" && !last || segment == "." || segment == ".." {
+	dots := segment == "." || segment == ".."
+	if segment == "" && !last || dots {
 		return errors.New("the path has an empty segment or a dot segment")
 	}
 	if strings.ContainsAny(segment, "{}%?#\\ ") {

@@ -139,5 +139,6 @@ func (r *run) bounded(number string) bool {
 	}
 	n, err := strconv.Atoi(exponent)
 	r.widest = max(r.widest, len(digits)+max(n, -n))
-	return err == nil && len(digits) <= maxDigits && n >= -maxExponent && n <= maxExponent
+	inRange := n >= -maxExponent && n <= maxExponent
+	return err == nil && len(digits) <= maxDigits && inRange
 }

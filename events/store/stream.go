@@ -69,7 +69,9 @@ func (w *writeTxn) feed(f *eventspb.Feed) uint64 {
 	key := cursorKey(f.GetStream(), f.GetQueue())
 	position, ok := w.cursor(key)
 	s := w.findStream(f.GetStream())
-	if !ok || position != f.GetFrom() || s == nil || f.GetTo() > s.GetLast() || f.GetTo() <= position {
+	stale := !ok || position != f.GetFrom()
+	outOfRange := s == nil || f.GetTo() > s.GetLast() || f.GetTo() <= position
+	if stale || outOfRange {
 		return 0
 	}
 	added := uint64(0)

@@ -130,7 +130,8 @@ func (s *Store) List(ctx context.Context, in Table, prefix, after string, limit 
 
 // checkKey rejects keys that cannot be stored.
 func checkKey(key string) error {
-	if key == "" || len(key) > MaxKey || !utf8.ValidString(key) || strings.ContainsRune(key, 0) {
+	badLength := key == "" || len(key) > MaxKey
+	if badLength || !utf8.ValidString(key) || strings.ContainsRune(key, 0) {
 		return ErrBadKey
 	}
 	return nil

@@ -43,7 +43,8 @@ func (b *Bindings) jobPolicy(view *state.View, t *clusterpb.Trigger, p *events.P
 func jobSlots(view *state.View, v *state.Version, node state.NodeID) int {
 	m := view.Member(node)
 	share, assigned := view.Share(v.Key, node)
-	if m == nil || m.Draining || !assigned || !m.Eligible(v.Config) {
+	unavailable := m == nil || m.Draining
+	if unavailable || !assigned || !m.Eligible(v.Config) {
 		return 0
 	}
 	slots := int(min(max(m.MemoryBytes/v.Config.GetMemoryBytes(), 1), maxJobsPerNode))

@@ -164,7 +164,8 @@ func checkRoute(view *state.View, t *clusterpb.Trigger) error {
 	for _, host := range hostsOf(t) {
 		routes := []route.Route{routeOf(t)}
 		for other := range view.Routes(state.AppName(t.GetApp())) {
-			if other.GetName() != t.GetName() && !other.GetPaused() && !t.GetPaused() && slices.Contains(hostsOf(other), host) {
+			bothActive := !other.GetPaused() && !t.GetPaused()
+			if other.GetName() != t.GetName() && bothActive && slices.Contains(hostsOf(other), host) {
 				routes = append(routes, routeOf(other))
 			}
 		}

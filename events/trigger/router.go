@@ -102,7 +102,8 @@ func (r *Router) FindRequest(view *state.View, site Site, req *http.Request, pat
 	}
 	for i, method := range route.Overrides(req) {
 		other, err := r.Find(view, site, method, path)
-		if i == route.MaxOverrides || errors.Is(err, ErrPath) || err == nil && other.Endpoint != m.Endpoint && guarded(other.Trigger) {
+		bypasses := err == nil && other.Endpoint != m.Endpoint && guarded(other.Trigger)
+		if i == route.MaxOverrides || errors.Is(err, ErrPath) || bypasses {
 			return nil, ErrOverride
 		}
 	}

@@ -96,7 +96,8 @@ func deliverySettings(t *clusterpb.Trigger) setting.List {
 
 // checkDelivery checks the rules that involve several shared settings.
 func checkDelivery(t *clusterpb.Trigger) error {
-	if (t.GetReceiver() != "" || t.GetTarget() != nil) && (t.GetRoute() != nil || t.GetAsync() != nil) {
+	forwards := t.GetReceiver() != "" || t.GetTarget() != nil
+	if forwards && (t.GetRoute() != nil || t.GetAsync() != nil) {
 		return fmt.Errorf("%s can receive events only from a source or a schedule", Target(t))
 	}
 	if t.GetFormat() == "google" && (kindOf(t).google == nil || t.GetBatch() > 1) {

@@ -99,7 +99,9 @@ const maxHops = 40
 // through links, the map of all links, because ".." after a link cannot be resolved
 // lexically.
 func checkLink(links map[string]string, name string) error {
-	if t := links[name]; t == "" || len(t) > maxLink || !utf8.ValidString(t) || strings.ContainsRune(t, 0) {
+	t := links[name]
+	badLength := t == "" || len(t) > maxLink
+	if badLength || !utf8.ValidString(t) || strings.ContainsRune(t, 0) {
 		return refuse(name, "is a link with an invalid target")
 	}
 	rest := strings.Split(name, "/")

@@ -170,7 +170,8 @@ func (s *Shares[K]) Before(k K, n float64, now time.Time) bool {
 		return true
 	}
 	d := a.weight(n) - w.weight(w.wants)
-	return d < 0 || d == 0 && a.wanting(now) && a.arrival < w.arrival
+	earlier := a.wanting(now) && a.arrival < w.arrival
+	return d < 0 || d == 0 && earlier
 }
 
 // Yields reports whether k should release some of the resource. It should if the first

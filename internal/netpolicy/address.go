@@ -39,14 +39,16 @@ func within(networks []netip.Prefix, ip netip.Addr) bool {
 // cloud's metadata service.
 func Public(ip netip.Addr) bool {
 	ip = ip.Unmap().WithZone("")
-	return ip.IsGlobalUnicast() && !ip.IsPrivate() && (ip.Is4() || global6.Contains(ip)) &&
-		!within(reserved, ip) && !within(metadata, ip)
+	routed := ip.Is4() || global6.Contains(ip)
+	ordinary := !within(reserved, ip) && !within(metadata, ip)
+	global := ip.IsGlobalUnicast() && !ip.IsPrivate()
+	return global && routed && ordinary
 }
 
 // publicRange reports whether every address of a network is public.
 func publicRange(network netip.Prefix) bool {
-	return Public(network.Addr()) && (network.Addr().Is4() || network.Bits() >= global6.Bits()) &&
-		!slices.ContainsFunc(slices.Concat(internal, reserved, metadata), network.Overlaps)
+	routed := network.Addr().Is4() || network.Bits() >= global6.Bits()
+	return Public(network.Addr()) && routed && !slices.ContainsFunc(slices.Concat(internal, reserved, metadata), network.Overlaps)
 }
 
 // PublicName reports whether the public DNS could have the lower-case name. It is the only

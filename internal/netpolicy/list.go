@@ -123,7 +123,8 @@ func (e entry) matchesName(name string) bool {
 
 // private reports whether e includes a private destination, whatever the DNS says.
 func (e entry) private() bool {
-	return e.name != "" && localName(e.name) || e.network.IsValid() && !publicRange(e.network)
+	local := e.name != "" && localName(e.name)
+	return local || e.network.IsValid() && !publicRange(e.network)
 }
 
 // overlaps reports whether a destination could match both e, which an operator wrote, and

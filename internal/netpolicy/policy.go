@@ -69,7 +69,8 @@ func (d Destination) matches(e entry) bool {
 	case e.name != "":
 		// The owner of a public name can point it at any address, so listing
 		// api.example.com must not open the private network.
-		return slices.ContainsFunc(d.Names, e.matchesName) && (d.Public() || e.port != 0 || localName(e.name))
+		intended := d.Public() || e.port != 0 || localName(e.name)
+		return slices.ContainsFunc(d.Names, e.matchesName) && intended
 	}
 	return e.network.Contains(canonical(d.Addr))
 }

@@ -155,7 +155,8 @@ func join(actions []Action) string {
 // name that it stands for.
 func (r Rule) Allows(q Request) bool {
 	stem, wild := strings.CutSuffix(r.Name, "*")
-	if r.Kind != q.Kind || r.App != q.App || q.Name != stem && !(wild && strings.HasPrefix(q.Name, stem)) {
+	otherName := q.Name != stem && !(wild && strings.HasPrefix(q.Name, stem))
+	if r.Kind != q.Kind || r.App != q.App || otherName {
 		return false
 	}
 	return q.Action == Describe || strings.HasPrefix(q.Key, r.Prefix) && slices.Contains(r.Actions, q.Action)

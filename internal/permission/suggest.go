@@ -51,7 +51,8 @@ func Suggest(used []Request) List {
 	list := List{}
 	for _, r := range byResource {
 		if slices.ContainsFunc(used, func(q Request) bool {
-			return q.Action != Describe && q.Kind == r.Kind && q.Name == r.Name && q.App == r.App
+			sameResource := q.Kind == r.Kind && q.Name == r.Name && q.App == r.App
+			return q.Action != Describe && sameResource
 		}) {
 			r.Actions = slices.DeleteFunc(r.Actions, func(a Action) bool { return a == Describe })
 		}

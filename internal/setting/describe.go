@@ -69,7 +69,8 @@ func distance(a, b string) int {
 				change++
 			}
 			minDist := min(change, rows[i-1][j]+1, rows[i][j-1]+1)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
+			hasPair := i > 1 && j > 1
+			if hasPair && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
 				minDist = min(minDist, rows[i-2][j-2]+1)
 			}
 			rows[i][j] = minDist

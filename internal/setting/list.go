@@ -94,7 +94,8 @@ func StructOf(pointer any) Struct {
 // Has implements Input. A zero field and a JSON null count as absent.
 func (in Struct) Has(s Setting) bool {
 	field, ok := in[s.Field()]
-	return ok && !field.IsZero() && (s.Type() != "json" || string(field.Bytes()) != "null")
+	present := ok && !field.IsZero()
+	return present && (s.Type() != "json" || string(field.Bytes()) != "null")
 }
 
 // Read implements Input.

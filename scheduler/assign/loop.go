@@ -161,7 +161,8 @@ func (r *run) once(ctx context.Context) error {
 	due := r.waits.observe(view, now)
 	minute := now.Truncate(time.Minute)
 	turned := r.windowed && !minute.Equal(r.minute)
-	if view == r.planned && slices.Equal(unreachable, r.unreachable) && !due && !turned {
+	unchanged := view == r.planned && slices.Equal(unreachable, r.unreachable)
+	if unchanged && !due && !turned {
 		return nil
 	}
 	changes := Plan(view, live, now)

@@ -152,7 +152,8 @@ func open(w *clusterpb.Provision, at time.Time) bool {
 	case from < to:
 		return today && from <= minute && minute < to
 	default: // spans midnight
-		return (today && minute >= from) || (begins((at.Weekday()+6)%7) && minute < to)
+		sinceYesterday := begins((at.Weekday()+6)%7) && minute < to
+		return (today && minute >= from) || sinceYesterday
 	}
 }
 

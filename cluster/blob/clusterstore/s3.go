@@ -72,7 +72,9 @@ func (s *Store) usesRemote() bool {
 // IgnoredFlag returns an error while this node names a store that it may not choose for the cluster.
 func (s *Store) IgnoredFlag() error {
 	view := s.cluster.View()
-	if self := view.Member(s.cluster.ID()); s.cfg.URL == "" || view.BlobStore() != nil || view.MemberCount() < 2 || self == nil || self.Role == clusterpb.Role_ROLE_VOTER {
+	self := view.Member(s.cluster.ID())
+	mayChoose := view.MemberCount() < 2 || self == nil || self.Role == clusterpb.Role_ROLE_VOTER
+	if s.cfg.URL == "" || view.BlobStore() != nil || mayChoose {
 		return nil
 	}
 	return errdefs.WithRemedy(errors.New("it ignores --blob-store, because only a voter can choose the cluster's store"), "restart a voter with the flag")

@@ -86,13 +86,18 @@ func (w *watchdog) retry(do func() error) error {
 func (w *watchdog) isPassing(err error) bool {
 	if r, answered := errors.AsType[minio.ErrorResponse](err); answered {
 		lasting := []int{http.StatusNotImplemented, http.StatusHTTPVersionNotSupported, http.StatusInsufficientStorage}
-		return r.StatusCode >= 499 && !slices.Contains(lasting, r.StatusCode) || r.StatusCode == http.StatusRequestTimeout || r.StatusCode == http.StatusTooManyRequests ||
-			strings.HasPrefix(r.Code, "SlowDown") || strings.Contains(r.Code, "Throttl") ||
-			slices.Contains([]string{"InternalError", "ServiceUnavailable", "RequestTimeout", "RequestLimitExceeded", "OperationAborted"}, r.Code)
+		serverFault := r.StatusCode >= 499 && !slices.Contains(lasting, r.StatusCode)
+		busy := r.StatusCode == http.StatusRequestTimeout || r.StatusCode == http.StatusTooManyRequests
+		throttled := strings.HasPrefix(r.Code, "SlowDown") || strings.Contains(r.Code, "Throttl")
+		overloaded := busy || throttled
+		return serverFault || overloaded || slices.Contains([]string{"InternalError", "ServiceUnavailable", "RequestTimeout", "RequestLimitExceeded", "OperationAborted"}, r.Code)
 	}
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	if name, ok := errors.AsType[*net.DNSError](err); ok && name.IsNotFound || untrusted || errors.Is(err, http.ErrSchemeMismatch) ||
-		w.impatient && errors.Is(err, syscall.ECONNREFUSED) {
+	name, ok := errors.AsType[*net.DNSError](err)
+	unknownHost := ok && name.IsNotFound
+	wrongTLS := untrusted || errors.Is(err, http.ErrSchemeMismatch)
+	wrongPort := w.impatient && errors.Is(err, syscall.ECONNREFUSED)
+	if unknownHost || wrongTLS || wrongPort {
 		return false
 	}
 	_, network := errors.AsType[net.Error](err)

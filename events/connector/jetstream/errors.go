@@ -77,7 +77,9 @@ func (c *client) permitted(ctx context.Context, js jetstream.JetStream, f *conne
 // explain adds the likely fix to an error.
 func (c *client) explain(err error) error {
 	silent := errors.Is(err, nats.ErrTimeout) || errors.Is(err, context.DeadlineExceeded)
-	if d := c.denied.Load(); (silent || errors.Is(err, nats.ErrConnectionClosed)) && d != nil && time.Since(d.at) < 2*requestTimeout {
+	d := c.denied.Load()
+	justDenied := d != nil && time.Since(d.at) < 2*requestTimeout
+	if (silent || errors.Is(err, nats.ErrConnectionClosed)) && justDenied {
 		return d.error
 	}
 	remedy := ""

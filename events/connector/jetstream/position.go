@@ -47,7 +47,8 @@ type attachment struct {
 }
 
 func (a *attachment) stale(js jetstream.JetStream) bool {
-	return a == nil || time.Since(a.checked) > watchInterval || js.Conn() != a.conn || a.conn.Stats().Reconnects != a.reconnects
+	expired := a == nil || time.Since(a.checked) > watchInterval
+	return expired || js.Conn() != a.conn || a.conn.Stats().Reconnects != a.reconnects
 }
 
 // attach returns the feed's consumer, which it may create if it is missing. It records what has
@@ -205,7 +206,8 @@ func adjust(ctx context.Context, js jetstream.JetStream, f *connector.Feed, conf
 
 // usable refuses a consumer that would lose messages.
 func usable(f *connector.Feed, config jetstream.ConsumerConfig) error {
-	if config.AckPolicy != jetstream.AckExplicitPolicy || config.HeadersOnly || config.MaxDeliver > 0 && config.MaxDeliver < int(f.Trigger.GetRetry().GetAttempts()) {
+	givesUpEarly := config.MaxDeliver > 0 && config.MaxDeliver < int(f.Trigger.GetRetry().GetAttempts())
+	if config.AckPolicy != jetstream.AckExplicitPolicy || config.HeadersOnly || givesUpEarly {
 		return connector.Explain(fmt.Errorf("consumer %s would drop messages or their payloads", f.ServerGroup()),
 			"it needs explicit acknowledgments, whole messages, and a max_deliver of -1 or at least the trigger's attempts")
 	}

@@ -133,7 +133,9 @@ func (c *client) Append(ctx context.Context, f *connector.Feed, txn *eventspb.Tx
 			}
 			i, refused = i+1, refused+1
 		case <-time.After(pullWait / 10):
-			if d := c.denied.Load(); i == 0 && d != nil && d.at.After(sent) && d.subject == subject {
+			d := c.denied.Load()
+			denied := d != nil && d.at.After(sent) && d.subject == subject
+			if i == 0 && denied {
 				return nil, connector.Declined(d.error)
 			}
 		case <-ctx.Done():
@@ -265,8 +267,9 @@ func (c *client) bury(ctx context.Context, f *connector.Feed, s *eventspb.Settle
 func granted(f *connector.Feed, lease *eventspb.Lease) bool {
 	subject := lease.GetToken()
 	meta, err := (&nats.Msg{Reply: subject, Sub: new(nats.Subscription)}).Metadata()
-	return err == nil && meta.Stream == f.Remote && meta.Consumer == f.ServerGroup() && meta.Sequence.Stream == lease.GetSeq() &&
-		len(subject) <= maxToken && !strings.ContainsAny(subject, " \t\r\n")
+	ours := err == nil && meta.Stream == f.Remote && meta.Consumer == f.ServerGroup()
+	wellFormed := len(subject) <= maxToken && !strings.ContainsAny(subject, " \t\r\n")
+	return ours && meta.Sequence.Stream == lease.GetSeq() && wellFormed
 }
 
 // maxToken is well below the length of a line at which the server closes the connection.

@@ -81,7 +81,8 @@ func open(s *connector.Server) (connector.Client, error) {
 	c, auth := &client{server: s}, scram.Auth{User: s.User, Pass: s.Password}
 	for _, m := range []sasl.Mechanism{auth.AsSha512Mechanism(), auth.AsSha256Mechanism(), plain.Auth{User: s.User, Pass: s.Password}.AsMechanism()} {
 		// PLAIN reveals the password, so it needs TLS or the user's consent.
-		if m.Name() == want || want == "" && (s.Secure || m.Name() != "PLAIN") {
+		safe := s.Secure || m.Name() != "PLAIN"
+		if m.Name() == want || want == "" && safe {
 			c.logins = append(c.logins, []sasl.Mechanism{m})
 		}
 	}

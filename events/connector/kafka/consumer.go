@@ -276,7 +276,8 @@ func (c *consumer) lost(ctx context.Context, cl *kgo.Client, ids map[string][]in
 		err := cl.CommitMarkedOffsets(attempt)
 		cancel()
 		answer, answered := errors.AsType[*kerr.Error](err)
-		again = err != nil && (!answered || answer.Retriable) && backoff.Sleep(ctx, commitInterval)
+		retriable := !answered || answer.Retriable
+		again = err != nil && retriable && backoff.Sleep(ctx, commitInterval)
 	}
 }
 

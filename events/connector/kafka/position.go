@@ -103,7 +103,8 @@ func (c *consumer) resume(ctx context.Context, all map[string]map[int32]kgo.Offs
 	var starts map[int32]int64
 	for id := range assigned {
 		at, known := t.committed[id]
-		if known && at >= t.first[id] && (t.broken[id] != nil || at <= t.end[id]) {
+		beforeEnd := t.broken[id] != nil || at <= t.end[id]
+		if known && at >= t.first[id] && beforeEnd {
 			continue
 		} else if !known && unsaved != nil {
 			return nil, unsaved

@@ -110,7 +110,9 @@ func (r *relation) row(c *change, tuple []cell) row {
 		if cell.kind == present {
 			encoded = value(r.columns[i].oid, cell.data)
 		}
-		if cell.kind == null || cell.kind == present && (len(encoded) <= room || len(cell.data) <= maxShort && slices.Contains(r.key, name)) {
+		shortKey := len(cell.data) <= maxShort && slices.Contains(r.key, name)
+		fits := len(encoded) <= room || shortKey
+		if cell.kind == null || cell.kind == present && fits {
 			values[name], room = encoded, room-len(encoded)
 		} else if !slices.Contains(c.Omitted, name) {
 			c.Omitted = append(c.Omitted, name)

@@ -56,7 +56,7 @@ func open(s *connector.Server) (connector.Client, error) {
 		return nil, errors.New("the URL needs a user and a database, as in postgres://USER@HOST/DATABASE")
 	case mode == "require" && s.TLS.RootCAs == nil:
 		s.TLS.InsecureSkipVerify = true // as in libpq
-	case mode != "" && mode != "disable" && mode != "require" && mode != "verify-full":
+	case !slices.Contains([]string{"", "disable", "require", "verify-full"}, mode):
 		return nil, fmt.Errorf("sslmode %q: want disable, require or verify-full", mode)
 	}
 	config, err := pgconn.ParseConfig((&url.URL{Scheme: "postgres", Host: "unused", RawQuery: "sslmode=disable"}).String())

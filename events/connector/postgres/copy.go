@@ -188,7 +188,9 @@ func (r *copier) stopped(ctx context.Context, cause error) error {
 }
 
 func (r *copier) receive(ctx context.Context, m *record) error {
-	if r.replaying && (m.kind == begin && m.lsn >= r.Last.Commit || m.kind == keepalive && m.lsn > r.Last.Commit) {
+	reached := m.kind == begin && m.lsn >= r.Last.Commit
+	passed := m.kind == keepalive && m.lsn > r.Last.Commit
+	if r.replaying && (reached || passed) {
 		if r.replaying = false; m.lsn != r.Last.Commit || m.micros != r.Last.Micros {
 			if err := r.rewind(ctx); err != nil {
 				return err
@@ -238,7 +240,8 @@ func (r *copier) add(ctx context.Context, id uint32, m *record) error {
 	if t.Files != nil { // the server has looked at the parent's replica identity, but the partition's counts
 		m.keyOnly, t.Emptied = t.Partial, t.Emptied || m.kind == emptied
 	}
-	r.repack = r.repack || barrier || form != t.KeyForm || eras != len(t.Keys)+len(t.Generated)
+	keysChanged := form != t.KeyForm || eras != len(t.Keys)+len(t.Generated)
+	r.repack = r.repack || barrier || keysChanged
 	for i, c := range rel.changes(m) {
 		event := c.message(r.at, i)
 		event.Barrier = barrier

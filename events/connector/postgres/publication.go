@@ -63,7 +63,8 @@ func (r *copier) repairs(c *catalog) (statements []string) {
 			if harmed[m.ID] = r.harmed[m.ID]; harmed[m.ID].IsZero() {
 				harmed[m.ID] = time.Now()
 			}
-			wanted = wanted && m.Entry != 0 && len(f) > 1 && time.Since(harmed[m.ID]) < watchInterval
+			inGrace := len(f) > 1 && time.Since(harmed[m.ID]) < watchInterval
+			wanted = wanted && m.Entry != 0 && inGrace
 		}
 		if m.Entry != 0 && (!wanted || m.Filtered) {
 			statements = append(statements, "ALTER PUBLICATION "+name+" DROP TABLE ONLY "+m.Name)

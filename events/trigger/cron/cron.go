@@ -121,18 +121,22 @@ func (s *days) match(d, length, weekday int) bool {
 		return false
 	}
 	// A weekend date moves to the nearest working day in the same month.
-	if s.lastWorking && (d == length || weekday == 5 && d >= length-2) {
+	lastFriday := weekday == 5 && d >= length-2
+	if s.lastWorking && (d == length || lastFriday) {
 		return true
 	}
-	return has(s.nearest, d) ||
-		weekday == 5 && has(s.nearest, d+1) && d+1 <= length || // tomorrow is the Saturday
-		weekday == 5 && d+2 == length && has(s.nearest, length) || // the Sunday ends the month
-		weekday == 1 && d > 1 && has(s.nearest, d-1) || // yesterday was the Sunday
-		weekday == 1 && d == 3 && has(s.nearest, 1) // Saturday the 1st
+	beforeSaturday := has(s.nearest, d+1) && d+1 <= length
+	beforeLastSunday := d+2 == length && has(s.nearest, length)
+	afterSunday := d > 1 && has(s.nearest, d-1)
+	afterFirstSaturday := d == 3 && has(s.nearest, 1)
+	friday := weekday == 5 && (beforeSaturday || beforeLastSunday)
+	monday := weekday == 1 && (afterSunday || afterFirstSaturday)
+	return has(s.nearest, d) || friday || monday
 }
 
 func (s *weekdays) match(d, length, weekday int) bool {
-	return has(s.set, weekday) || has(s.nth[(d+6)/7], weekday) || has(s.last, weekday) && d > length-7
+	last := has(s.last, weekday) && d > length-7
+	return has(s.set, weekday) || has(s.nth[(d+6)/7], weekday) || last
 }
 
 // instant returns the moment at which clocks in loc show wall, whose own zone is

@@ -164,10 +164,11 @@ func (s *weekdays) parse(field string, aws bool) error {
 			return err
 		}
 		n, err := strconv.Atoi(nth)
+		validWeek := err == nil && n >= 1 && n <= 5
 		switch {
 		case last && !numbered:
 			s.last |= 1 << index(v)
-		case numbered && !last && err == nil && n >= 1 && n <= 5:
+		case numbered && !last && validWeek:
 			s.nth[n] |= 1 << index(v)
 		case numbered:
 			return fmt.Errorf("weekday: %q must look like FRI#2, with a number from 1 to 5", entry)
