@@ -2,44 +2,64 @@ package schema
 
 import (
 	"context"
-	"errors"
+	"encoding/json"
 	"fmt"
-	"regexp"
-	"regexp/syntax"
-	"sync"
-
-	"github.com/santhosh-tekuri/jsonschema/v6"
+	"maps"
+	"math"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
 )
 
-// The library's compiler takes quadratic time and memory, so a schema's shape has limits too.
 const (
 	// maxParts limits a schema's values. Objects, booleans and numbers count at least four times.
 	maxParts = 20_000
 	// maxPath limits the names and IDs from the root to a value, in bytes.
 	maxPath = 1 << 10
-	// maxRegexp limits one regular expression's text, and maxPrograms the memory of all.
-	maxRegexp, maxPrograms = 4 << 10, 8 << 20
-	// subschemaMemory is what a compiled subschema takes with its guard, in bytes.
-	subschemaMemory = 2 << 10
+	// partMemory is what a compiled part takes, in bytes.
+	partMemory = 128
 )
 
-// location is the schema's base URL. A relative $ref resolves to nothing under it,
-// whereas a plain name would resolve to the working directory.
-const location = "covey://schema/"
+// draftOf returns the number or year of the draft that $schema names, or 0.
+func draftOf(address string) int {
+	_, name, _ := strings.Cut(strings.TrimSuffix(address, "#"), "://json-schema.org/")
+	return map[string]int{
+		"draft-04/schema": 4, "draft-06/schema": 6, "draft-07/schema": 7,
+		"draft/2019-09/schema": 2019, "draft/2020-12/schema": 2020, "schema": 2020,
+	}[name]
+}
 
-// compiled is a schema with a guard around each of its parts.
+// compiled is a schema that is ready for use. It is immutable.
 type compiled struct {
-	// entry validates the document of the run whose ID it is given.
-	entry, root *jsonschema.Schema
-	runs        sync.Map // ID → *run
+	root        *subschema
 	turns       chan struct{}
 	memory      int64
 	widest      int  // see run.widest
-	unevaluated bool // the library tracks which members and items it has evaluated
+	unevaluated bool // runs must track which members and items they have evaluated
+}
+
+// compiler turns a schema's keywords into rules. The first mistake stops its run.
+type compiler struct {
+	compiled
+	run      *run
+	patterns programs
+	done     map[string]*subschema // by pointer
+	named    map[string]source     // by the URL of an ID or an anchor
+	links    []func()              // resolve references, once all names are known
+}
+
+// source is a value in the text of a schema.
+type source struct {
+	*compiler
+	value   any
+	pointer string
+	base    *url.URL
+	draft   int
 }
 
 func compile(text string) (_ *compiled, err error) {
-	r := newRun(context.Background(), len(text))
+	r := newRun(context.Background(), MaxSchema)
 	defer r.end(&err)
 	doc, err := r.decode([]byte(text), MaxSchema)
 	if err != nil {
@@ -50,30 +70,15 @@ func compile(text string) (_ *compiled, err error) {
 		return nil, fmt.Errorf("the JSON Schema is too complex; the limits are about %d subschemas and numbers, %d strings, and %d bytes of nested names",
 			maxParts/4, maxParts, maxPath)
 	}
-	c, patterns := jsonschema.NewCompiler(), programs{all: map[string]*program{}}
-	c.UseLoader(denyLoader{})
-	c.UseRegexpEngine(patterns.compile)
-	c.AssertFormat()
-	s := &compiled{turns: newTurns(), widest: r.widest}
-	load := func(url string, doc any) (*jsonschema.Schema, error) {
-		if err := c.AddResource(url, doc); err != nil {
-			return nil, err
-		}
-		return c.Compile(url)
+	c := &compiler{run: r, patterns: programs{all: map[string]*program{}}, done: map[string]*subschema{}}
+	root := source{compiler: c, value: doc, base: &url.URL{Scheme: "covey", Host: "schema", Path: "/"}, draft: 2020}
+	c.named = map[string]source{root.base.String(): root}
+	c.root = root.subschema()
+	for i := 0; i < len(c.links); i++ { // a link can add more
+		c.links[i]()
 	}
-	if s.root, err = load(location, doc); err == nil {
-		s.entry, err = load("covey://entry/", true)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("compile JSON Schema: %.2000w", err)
-	}
-	guards, err := s.addGuards()
-	if err != nil {
-		return nil, err
-	}
-	// The library may keep subschemas that nothing refers to, and a metaschema adds some that are not in the text.
-	s.memory = r.memory + patterns.memory + max(parts/4, guards)*subschemaMemory
-	return s, nil
+	c.turns, c.widest, c.memory = newTurns(), r.widest, r.memory+c.patterns.memory+parts*partMemory
+	return new(c.compiled), nil
 }
 
 // parts returns the size of a schema's value for maxParts. path is the length of its location.
@@ -103,84 +108,165 @@ func (r *run) parts(v any, path int) int64 {
 	return n
 }
 
-// denyLoader refuses to load any URL. The draft metaschemas are built in.
-type denyLoader struct{}
-
-func (denyLoader) Load(url string) (any, error) {
-	return nil, fmt.Errorf("$ref to %s: a schema may only refer to its own parts, such as #/$defs/item", url)
+// require stops the compiler unless ok is true.
+func (s source) require(ok bool, format string, args ...any) {
+	if !ok {
+		s.run.stop(fmt.Errorf("compile JSON Schema: #%s: %.500s", s.pointer, fmt.Sprintf(format, args...)))
+	}
 }
 
-// program is a regular expression of a schema.
-type program struct {
-	*regexp.Regexp
-	threads int64 // how many of its instructions one byte may run
+// as returns the value, which must have the type T.
+func as[T any](s source) T {
+	v, ok := s.value.(T)
+	s.require(ok, "got %s, want %s", typeOf(s.value), typeOf(v))
+	return v
 }
 
-// programs compiles the regular expressions of one schema. A few bytes, such as \pL{999},
-// can take megabytes.
-type programs struct {
-	all    map[string]*program
-	memory int64
+// get returns a member or an item, and whether it exists.
+func (s source) get(name string) (_ source, ok bool) {
+	parent := s.value
+	s.value, s.pointer = nil, s.pointer+"/"+escape(name)
+	switch parent := parent.(type) {
+	case map[string]any:
+		s.value, ok = parent[name]
+	case []any:
+		if i, _ := strconv.Atoi(name); uint(i) < uint(len(parent)) && strconv.Itoa(i) == name {
+			s.value, ok = parent[i], true
+		}
+	}
+	return s, ok
 }
 
-func (p *programs) compile(text string) (jsonschema.Regexp, error) {
-	if known := p.all[text]; known != nil {
-		return known, nil
+// listOf compiles each item of an array.
+func listOf[T any](s source, compile func(source) T) (all []T) {
+	for i := range as[[]any](s) {
+		item, _ := s.get(strconv.Itoa(i))
+		all = append(all, compile(item))
 	}
-	if p.memory > maxPrograms {
-		return nil, errPrograms
+	return all
+}
+
+// mapOf compiles each member of an object, in the same order on every node.
+func mapOf[T any](s source, compile func(source) T) map[string]T {
+	all := map[string]T{}
+	for _, name := range slices.Sorted(maps.Keys(as[map[string]any](s))) {
+		member, _ := s.get(name)
+		all[name] = compile(member)
 	}
-	tree, err := parseRegexp(text)
-	if err != nil {
-		return nil, err
+	return all
+}
+
+func (s source) count() int {
+	n, _ := as[json.Number](s).Float64() // infinite if it is too large
+	s.require(n >= 0 && n == math.Trunc(n), "must be a non-negative integer")
+	return int(min(n, math.MaxInt32))
+}
+
+func (s source) program(text string) *program {
+	p, err := s.patterns.compile(text)
+	s.require(err == nil, "%v", err)
+	return p
+}
+
+// url resolves the value against the base.
+func (s source) url() *url.URL {
+	u, err := s.base.Parse(as[string](s))
+	s.require(err == nil, "%v", err)
+	return u
+}
+
+// subschema compiles the value, unless that has happened.
+func (s source) subschema() *subschema {
+	if known := s.done[s.pointer]; known != nil {
+		return known
 	}
-	threads, memory := measure(tree)
-	if p.memory += memory; p.memory > maxPrograms {
-		return nil, errPrograms
+	sub := &subschema{}
+	s.done[s.pointer] = sub
+	if allowed, ok := s.value.(bool); ok {
+		if !allowed {
+			sub.rules = []rule{func(in *instance) bool { return in.fail("is not allowed") }}
+		}
+		return sub
 	}
-	// In ^x[a-z]{1,255}, the position decides which repetition is at work.
-	if tree.Op == syntax.OpConcat && tree.Sub[0].Op == syntax.OpBeginText {
-		for _, part := range tree.Sub[1:] {
-			if n, _ := measure(part); part.Op == syntax.OpRepeat && fixedWidth(part.Sub[0]) {
-				threads -= n - 2
-			}
-			if !fixedWidth(part) {
+	members := as[map[string]any](s)
+	if k, ok := s.get("$schema"); ok {
+		s.draft = draftOf(as[string](k))
+		k.require(s.draft != 0, "unknown draft; "+selfContained)
+	}
+	if s.pointer == "" {
+		s.name(s.base.String())
+	}
+	if members["$ref"] != nil && s.draft < 2019 { // these drafts ignore the other keywords
+		members = map[string]any{"$ref": members["$ref"], "definitions": members["definitions"]}
+	} else {
+		s = s.register()
+	}
+	if _, ok := members["type"]; ok {
+		k, _ := s.get("type")
+		sub.types = k.types()
+	}
+	sub.recursive = members["$recursiveAnchor"] == true
+	for _, keyword := range keywords() {
+		if _, ok := members[keyword.name]; !ok || s.draft < keyword.since {
+			continue
+		}
+		if k, ok := s.get(keyword.name); ok {
+			sub.rules = append(sub.rules, keyword.compile(k, s))
+		}
+	}
+	return sub
+}
+
+// register records a subschema's ID and anchors, and returns it with its own base.
+func (s source) register() source {
+	id := "$id"
+	if s.draft == 4 {
+		id = "id"
+	}
+	var anchors []string
+	if k, ok := s.get(id); ok {
+		outer := s.base.String()
+		s.base = k.url()
+		anchors, s.base.Fragment = []string{s.base.Fragment}, ""
+		if s.base.String() != outer {
+			s.name(s.base.String())
+		}
+	}
+	for _, keyword := range []string{"$anchor", "$dynamicAnchor"} {
+		if k, ok := s.get(keyword); ok {
+			anchors = append(anchors, as[string](k))
+		}
+	}
+	for _, anchor := range anchors {
+		if anchor != "" {
+			s.name(s.base.String() + "#" + anchor)
+		}
+	}
+	return s
+}
+
+func (s source) name(name string) {
+	other, taken := s.named[name]
+	s.require(!taken || other.pointer == s.pointer, "has the same ID or anchor as #%s", other.pointer)
+	s.named[name] = s
+}
+
+const selfContained = "a schema may only refer to its own parts, such as #/$defs/item"
+
+// target returns the subschema that the value refers to.
+func (s source) target() *subschema {
+	u := s.url()
+	anchor, path, _ := strings.Cut(u.Fragment, "/")
+	isPointer := strings.HasPrefix(u.Fragment, "/")
+	u.Fragment = anchor
+	to, ok := s.named[u.String()]
+	if isPointer {
+		for name := range strings.SplitSeq(path, "/") {
+			if to, ok = to.get(unescape(name)); !ok {
 				break
 			}
 		}
 	}
-	re, err := regexp.Compile(text)
-	if err != nil {
-		return nil, err
-	}
-	p.all[text] = &program{re, threads}
-	return p.all[text], nil
-}
-
-var errPrograms = errors.New("the schema's patterns are too large; use minLength and maxLength instead of counted repetitions")
-
-func parseRegexp(text string) (*syntax.Regexp, error) {
-	if len(text) > maxRegexp {
-		return nil, fmt.Errorf("it has %d bytes; the limit is %d", len(text), maxRegexp)
-	}
-	return syntax.Parse(text, syntax.Perl)
-}
-
-func fixedWidth(re *syntax.Regexp) bool {
-	return re.Op == syntax.OpLiteral || re.Op == syntax.OpCharClass || re.Op == syntax.OpAnyChar || re.Op == syntax.OpAnyCharNotNL
-}
-
-// measure estimates the instructions and bytes of a compiled expression.
-func measure(re *syntax.Regexp) (instructions, memory int64) {
-	instructions = 1
-	if re.Op == syntax.OpLiteral {
-		instructions = int64(len(re.Rune))
-	}
-	memory = 128*instructions + 12*int64(len(re.Rune))
-	for _, sub := range re.Sub {
-		i, m := measure(sub)
-		instructions, memory = instructions+i, memory+m
-	}
-	times := int64(max(re.Min, re.Max, 1))
-	return instructions * times, memory * times
+	s.require(ok, "cannot find %.200s; "+selfContained, s.value)
+	return to.subschema()
 }

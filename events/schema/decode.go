@@ -21,7 +21,7 @@ const (
 // The memory of decoded values, besides their text. A map's first member allocates room for eight.
 const valueMemory, memberMemory, objectMemory = 56, 32, 256
 
-// decode parses JSON into the representation that the jsonschema library expects.
+// decode parses JSON, and keeps its numbers as text.
 func (r *run) decode(text []byte, limit int) (any, error) {
 	if len(text) > limit {
 		return nil, fmt.Errorf("is %d bytes; the limit is %d", len(text), limit)

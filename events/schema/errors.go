@@ -3,9 +3,6 @@ package schema
 import (
 	"fmt"
 	"strings"
-
-	"github.com/santhosh-tekuri/jsonschema/v6"
-	"github.com/santhosh-tekuri/jsonschema/v6/kind"
 )
 
 // Problem is one validation failure.
@@ -23,7 +20,6 @@ type Error struct {
 const (
 	maxProblems = 10
 	maxReason   = 200
-	maxQuoted   = 60
 )
 
 func (e *Error) Error() string {
@@ -41,42 +37,46 @@ func refuse(format string, args ...any) error {
 	return &Error{Problems: []Problem{{Reason: fmt.Sprintf(format, args...)}}}
 }
 
-func explain(invalid *jsonschema.ValidationError) *Error {
+// failure is a Problem that is not worded yet. Most belong to alternatives, and never are.
+type failure struct {
+	at     *instance
+	format string
+	args   []any
+}
+
+// fail records a failure and returns false.
+func (in *instance) fail(format string, args ...any) bool {
+	if len(in.failures) < maxProblems {
+		in.failures = append(in.failures, failure{in, format, args})
+	}
+	return false
+}
+
+func explain(failures []failure) *Error {
 	e := &Error{}
-	e.add(invalid)
+	for _, f := range failures {
+		p := Problem{Reason: clip(fmt.Sprintf(f.format, f.args...), maxReason)}
+		for at := f.at; at.parent != nil; at = at.parent {
+			name, isMember := at.key.(string)
+			if !isMember {
+				name = fmt.Sprint(at.key)
+			}
+			p.Pointer = segment(name) + p.Pointer
+		}
+		e.Problems = append(e.Problems, p)
+	}
 	return e
 }
 
-// add collects the leaf errors. The enclosing ones only report that a child failed.
-func (e *Error) add(invalid *jsonschema.ValidationError) {
-	for _, cause := range invalid.Causes {
-		e.add(cause)
-	}
-	if len(invalid.Causes) > 0 || invalid.ErrorKind == nil || len(e.Problems) == maxProblems {
-		return
-	}
-	// The library would quote megabytes of the event.
-	switch k := invalid.ErrorKind.(type) {
-	case *kind.Pattern:
-		k.Got = clip(k.Got, maxQuoted)
-	case *kind.Format:
-		k.Got, k.Err = clip(fmt.Sprint(k.Got), maxQuoted), fmt.Errorf("%.200w", k.Err)
-	case *kind.AdditionalProperties:
-		k.Properties = k.Properties[:min(len(k.Properties), maxProblems)]
-		for i, name := range k.Properties {
-			k.Properties[i] = clip(name, maxQuoted)
-		}
-	}
-	p := Problem{Reason: clip(invalid.DetailedOutput().Error.String(), maxReason)}
-	for _, part := range invalid.InstanceLocation[1:] { // the first names the run
-		p.Pointer += segment(part)
-	}
-	e.Problems = append(e.Problems, p)
+// segment returns one part of a JSON pointer, for an error.
+func segment(name string) string { return "/" + escape(clip(name, maxReason)) }
+
+func escape(name string) string {
+	return strings.ReplaceAll(strings.ReplaceAll(name, "~", "~0"), "/", "~1")
 }
 
-// segment returns one part of a JSON pointer.
-func segment(name string) string {
-	return "/" + strings.ReplaceAll(strings.ReplaceAll(clip(name, maxReason), "~", "~0"), "/", "~1")
+func unescape(name string) string {
+	return strings.ReplaceAll(strings.ReplaceAll(name, "~1", "/"), "~0", "~")
 }
 
 func clip(text string, most int) string {

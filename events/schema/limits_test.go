@@ -36,12 +36,12 @@ func TestHostileInputEndsWithAReason(t *testing.T) {
 		{"a failure for each item", `{"items": {"type": "object"}}`, list("1", 25_000), "/9: got number, want object"},
 		{"too many values", `{}`, list("{}", 200_000), "more than 40 MiB"},
 		{"exponential", start + doubling(`false`) + `}}`, `1`, "steps"},
-		{"exponential with a cycle", start + doubling(`{"$ref": "#"}`) + `}}`, `1`, "steps"},
+		{"exponential with a cycle", start + doubling(`{"$ref": "#"}`) + `}}`, `1`, "within each other"},
 		{"exponential for names", `{"propertyNames": {"$ref": "#/$defs/d0"}, "$defs": {` + doubling(`false`) + `}}`, `{"a": 1}`, "steps"},
 		{"a deep stack", start + chain.String() + `"d600": {}}}`, `1`, "within each other"},
 		{"a slow pattern", `{"pattern": "a.{1000}.{1000}b"}`, `"` + strings.Repeat("a", 100_000) + `"`, "steps"},
 		{"a pattern in the event", `{"format": "regex"}`, `"` + strings.Repeat(`\\pL`, 2000) + `"`, "the limit is 4096"},
-		{"a long list of numbers", `{"items": {"enum": ` + list("2", 4000) + `}}`, list("1", 1000), "steps"},
+		{"a long list of numbers", `{"items": {"enum": ` + list("2", 4000) + `}}`, list("1", 1000), "must be one of"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b := budget.New(128 << 20)
@@ -57,7 +57,7 @@ func TestHostileInputEndsWithAReason(t *testing.T) {
 func TestDynamicReferencesAreRefused(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{
-		`{"$ref": "https://json-schema.org/draft/2020-12/schema"}`,
+		`{"$dynamicRef": "#"}`,
 		`{"$ref": "in", "$defs": {"a": {"$dynamicAnchor": "x", "$ref": "#/$defs/d0"},
 			"in": {"$id": "in", "$dynamicRef": "#x", "$defs": {"x": {"$dynamicAnchor": "x"}}}, ` + doubling(`false`) + `}}`,
 	} {
@@ -69,7 +69,7 @@ func TestDynamicReferencesAreRefused(t *testing.T) {
 
 func TestLargeOrdinaryEventsPass(t *testing.T) {
 	t.Parallel()
-	var signs []string // the library's hash ignores signs
+	var signs []string // items that differ only in their signs
 	for i := range 1 << 11 {
 		signs = append(signs, "["+strings.NewReplacer("0", "-1,", "1", "1,").Replace(fmt.Sprintf("%011b", i))+"1]")
 	}
@@ -163,7 +163,9 @@ func drawSchema(t *rapid.T, depth int) any {
 	if depth == 0 {
 		return json.RawMessage(rapid.SampledFrom([]string{
 			`true`, `false`, `{"type":"array"}`, `{"maxLength":1}`, `{"uniqueItems":true}`, `{"required":["bb"]}`, `{"const":1}`, `{"pattern":"^a"}`,
-			`{"items":{"$ref":"#"}}`, `{"$ref":"#"}`, `{"additionalProperties":{"$ref":"#"}}`, `{"items":{"$recursiveRef":"#"}}`,
+			`{"items":{"$ref":"#"}}`, `{"additionalProperties":{"$ref":"#"}}`, `{"items":{"$recursiveRef":"#"}}`,
+			`{"minimum":1}`, `{"exclusiveMaximum":1}`, `{"multipleOf":2}`, `{"type":["integer","null"]}`, `{"enum":["a",[1,1]]}`,
+			`{"minProperties":2}`, `{"maxItems":1}`, `{"dependentRequired":{"a":["bb"]}}`, `{"contains":{"const":1},"maxContains":1}`,
 		}).Draw(t, "leaf"))
 	}
 	s := map[string]any{}
@@ -179,7 +181,8 @@ func drawSchema(t *rapid.T, depth int) any {
 	return s
 }
 
-func TestGuardsChangeNoVerdict(t *testing.T) {
+func TestVerdictsMatchAnotherValidator(t *testing.T) {
+	const location = "covey://schema/"
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		root := drawSchema(t, rapid.IntRange(1, 2).Draw(t, "depth")).(map[string]any)

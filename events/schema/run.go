@@ -22,7 +22,6 @@ const (
 type run struct {
 	ctx  context.Context
 	hold *budget.Hold
-	doc  any
 	// turns has the schema's semaphore and then the node's. The first keeps the runs of one
 	// schema from taking most turns. The run has acquired turns[:held].
 	turns [2]chan struct{}
@@ -30,17 +29,18 @@ type run struct {
 
 	steps, pause, limit int64
 	memory, charged     int64
-	nesting, failures   int64
+	nesting             int
 	widest              int // the most digits of a number, with its exponent written out
 	stopped             error
+
+	failures  []failure  // at most maxProblems
+	tracking  bool       // see compiled.unevaluated
+	outermost *subschema // the first one with a $recursiveAnchor that is being applied
 }
 
 func newRun(ctx context.Context, size int) *run {
 	return &run{ctx: ctx, limit: min(baseSteps+stepsPerByte*int64(size), maxSteps), pause: math.MaxInt64}
 }
-
-// numberSteps is the cost of comparing two numbers exactly.
-func (r *run) numberSteps() int64 { return int64(12 + r.widest/2) }
 
 // spend pays for work before it is done. It does not return if the run must stop.
 func (r *run) spend(steps, memory int64) {
@@ -81,7 +81,7 @@ func (r *run) release(keep int) {
 	}
 }
 
-// stop ends the run if err is not nil. Only a panic can leave the library's loops.
+// stop ends the run if err is not nil. It panics, so that no rule can mistake that for a verdict.
 func (r *run) stop(err error) {
 	if r.stopped = err; err != nil {
 		panic(err)

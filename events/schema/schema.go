@@ -13,11 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"strconv"
 	"sync"
-	"sync/atomic"
-
-	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/covey-dev/covey/internal/budget"
 )
@@ -46,7 +42,6 @@ type Validator struct {
 	once sync.Once
 	// compiling admits one compilation, and turns the long validations of all schemas.
 	compiling, turns chan struct{}
-	runs             atomic.Uint64
 	schemas          sync.Map // text → *compiled; only the holder of compiling writes
 	cached           int64    // their memory; guarded by compiling
 }
@@ -73,17 +68,16 @@ func (v *Validator) Validate(ctx context.Context, text string, event []byte) (er
 	r := newRun(ctx, len(event))
 	r.hold, r.turns, r.pause = budget.From(ctx), [2]chan struct{}{s.turns, v.turns}, freeSteps
 	defer r.end(&err)
-	if r.doc, err = r.decode(event, MaxEvent); err != nil {
+	r.widest, r.tracking = s.widest, s.unevaluated
+	doc, err := r.decode(event, MaxEvent)
+	if err != nil {
 		if refused, ok := errors.AsType[*Error](err); ok {
 			return refused
 		}
 		return refuse("%v", err)
 	}
-	id := strconv.FormatUint(v.runs.Add(1), 36)
-	s.runs.Store(id, r)
-	defer s.runs.Delete(id)
-	if invalid, ok := errors.AsType[*jsonschema.ValidationError](s.entry.Validate(id)); ok { // it has no other errors
-		return explain(invalid)
+	if root := (&instance{run: r, value: doc}); !root.satisfies(s.root) {
+		return explain(r.failures)
 	}
 	return nil
 }

@@ -160,3 +160,50 @@ func TestManyValuesUnderALongName(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestFormats(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ format, valid, invalid string }{
+		{"date", "2024-02-29", "2023-02-29"},
+		{"time", "00:59:60+01:00", "12:00:60Z"},
+		{"date-time", "2024-01-01t10:00:00.5z", "2024-01-01T10:00:00"},
+		{"duration", "P1Y2DT3S", "P1DT"},
+		{"period", "P1D/2024-01-01T10:00:00Z", "P1D/P1D"},
+		{"hostname", "a-1.example", "a-.example"},
+		{"email", "a.b+c@[IPv6:::1]", "a..b@example.com"},
+		{"ipv4", "10.0.0.1", "::1"},
+		{"ipv6", "::1", "fe80::1%eth0"},
+		{"uri", "urn:a", "/a"},
+		{"uri-reference", "../a", "%"},
+		{"uri-template", "/a/{b}", "/a/{b"},
+		{"json-pointer", "/a~1b", "/a~"},
+		{"relative-json-pointer", "1#", "01"},
+		{"uuid", "01234567-89ab-cdef-0123-456789ABCDEF", "0123456789abcdef0123456789abcdef"},
+		{"semver", "1.2.3-rc.1+b5", "1.02.3"},
+		{"regex", "a+", "("},
+	} {
+		s := compile(t, fmt.Sprintf(`{"format": %q}`, c.format))
+		if err := s.Validate(fmt.Appendf(nil, "%q", c.valid)); err != nil {
+			t.Error(err)
+		}
+		if s.Validate(fmt.Appendf(nil, "%q", c.invalid)) == nil {
+			t.Errorf("%q passes as a %s", c.invalid, c.format)
+		}
+	}
+}
+
+func TestReferencesAndOlderDrafts(t *testing.T) {
+	t.Parallel()
+	const draft4 = `{"$schema": "http://json-schema.org/draft-04/schema#", `
+	for _, text := range []string{ // each accepts [2], but not [1]
+		`{"items": {"$ref": "#two"}, "$defs": {"a": {"$anchor": "two", "const": 2}}}`,
+		`{"$id": "https://example.com/a/b", "items": {"$ref": "c#/x~1y/0"}, "$defs": {"c": {"$id": "c", "x/y": [{"const": 2}]}}}`,
+		draft4 + `"items": [{"minimum": 1, "exclusiveMinimum": true}], "additionalItems": false}`,
+		draft4 + `"items": {"$ref": "#two", "type": "null"}, "definitions": {"a": {"id": "#two", "enum": [2]}}}`,
+	} {
+		s := compile(t, text)
+		if two, one := s.Validate([]byte("[2]")), s.Validate([]byte("[1]")); two != nil || one == nil {
+			t.Errorf("%s: got %v and %v", text, two, one)
+		}
+	}
+}

@@ -188,8 +188,7 @@ var needsInit = map[string]bool{
 	// programs that would inherit the data plane.
 	"plugins/sdk/go/runtime.go": true,
 	// Must come before the initialization of other packages; see decision 0047.
-	"cmd/covey/hosted/hosted.go":            true,
-	"cmd/covey/hosted/skipinit/skipinit.go": true,
+	"cmd/covey/hosted/hosted.go": true,
 }
 
 func TestPackagesKeepNoMutableState(t *testing.T) {
@@ -201,6 +200,28 @@ func TestPackagesKeepNoMutableState(t *testing.T) {
 		for _, d := range s.file.Decls {
 			if f, ok := d.(*ast.FuncDecl); ok && f.Recv == nil && f.Name.Name == "init" && !needsInit[filepath.ToSlash(s.path)] {
 				t.Errorf("%s: func init does work at import", s.path)
+			}
+		}
+	}
+}
+
+// usesUnsafe lists the files and folders that may import unsafe, and the kernel's memory that they need it for.
+var usesUnsafe = map[string]string{
+	"cmd/covey/main.go": "the arguments in the process list",
+	"executor/sandbox":  "the arguments of system calls",
+}
+
+func TestNothingReachesIntoOtherPackages(t *testing.T) {
+	t.Parallel()
+	reach := regexp.MustCompile(`(?m)^//go:linkname\b|\.Unsafe(Addr|Pointer)\(|reflect\.NewAt\(`)
+	for _, s := range sources(t) {
+		if m := reach.FindString(s.text); m != "" {
+			t.Errorf("%s uses %s, which breaks when a library or Go changes", s.path, m)
+		}
+		allowed := usesUnsafe[s.path] != "" || usesUnsafe[filepath.Dir(s.path)] != ""
+		for _, imported := range s.file.Imports {
+			if imported.Path.Value == `"unsafe"` && !allowed {
+				t.Errorf("%s imports unsafe", s.path)
 			}
 		}
 	}

@@ -10,7 +10,6 @@ package hosted
 import (
 	"os"
 
-	_ "github.com/covey-dev/covey/cmd/covey/hosted/skipinit" // runs earlier still
 	"github.com/covey-dev/covey/plugins/runtime/command"
 	"github.com/covey-dev/covey/plugins/runtime/lambda"
 	"github.com/covey-dev/covey/plugins/runtime/wasm"
