@@ -7,7 +7,7 @@
 //
 //   - Use a free warm slot on this node.
 //   - Pick the cheapest of a few warm nodes, provided that its load is within (1+ε) of
-//     the mean. A little noise prevents herding. If no warm node qualifies, also
+//     its slots. A little noise prevents herding. If no warm node qualifies, also
 //     consider the first k eligible nodes on a consistent hash ring, where k grows with
 //     arrival rate × duration.
 //

@@ -42,17 +42,14 @@ type function struct {
 	// update it.
 	concurrency int
 
-	// warm lists the nodes announced as warm. warmSet indexes the list once it is
-	// longer than warmScan.
+	// warm lists the nodes announced as warm. warmSet holds the same.
 	warm    []int32
 	warmSet bits
 
 	// estimates holds the load of each node that was sent a call.
-	estimates estimates
+	estimates map[int32]*estimate
 	// sent is the total number of calls in flight.
 	sent int
-	// mean is the moving average of the reported loads.
-	mean float64
 
 	// arrivals is a call counter that decays with rateWindow. last is when it was
 	// updated.
@@ -65,33 +62,11 @@ type function struct {
 	outliers outliers
 
 	random uint64
-
-	// Inline storage for order and warm. Most versions run on few nodes, and with many
-	// versions a decision is dominated by cache misses.
-	orderBuf [orderFirst]int32
-	warmBuf  [warmScan]int32
-}
-
-// warmScan is the longest warm list that is searched linearly.
-const warmScan = 8
-
-func newFunction(hash, seed uint64) *function {
-	f := &function{random: seed ^ hash}
-	f.order, f.warm = f.orderBuf[:0], f.warmBuf[:0]
-	return f
-}
-
-// isWarmLocked reports whether the node announced the version as warm.
-func (f *function) isWarmLocked(index int32) bool {
-	if len(f.warm) <= warmScan {
-		return slices.Contains(f.warm, index)
-	}
-	return f.warmSet.has(index)
 }
 
 // setWarmLocked updates both the warm list and its index.
 func (f *function) setWarmLocked(index int32, warm bool) {
-	if f.isWarmLocked(index) == warm {
+	if f.warmSet.has(index) == warm {
 		return
 	}
 	if !warm {
@@ -99,24 +74,14 @@ func (f *function) setWarmLocked(index int32, warm bool) {
 		at, last := slices.Index(f.warm, index), len(f.warm)-1
 		f.warm[at] = f.warm[last]
 		f.warm = f.warm[:last]
-		if e := f.estimates.get(index); e != nil {
+		if e := f.estimates[index]; e != nil {
 			e.instances = 0
 		}
 		return
 	}
 	f.warm = append(f.warm, index)
-	added := f.warm[len(f.warm)-1:]
-	switch {
-	case len(f.warm) <= warmScan:
-		return
-	case len(f.warm) == warmScan+1: // the set comes into use and may be stale
-		clear(f.warmSet)
-		added = f.warm
-	}
-	for _, i := range added {
-		f.warmSet = f.warmSet.grown(i)
-		f.warmSet.set(i)
-	}
+	f.warmSet = f.warmSet.grown(index)
+	f.warmSet.set(index)
 }
 
 // refreshLocked rebuilds the fields derived from the membership and assignment.
@@ -185,13 +150,21 @@ func (f *function) coldLocked(s *Scheduler) float64 {
 }
 
 // spreadLocked returns k, the number of ring nodes needed to meet the demand.
-func (f *function) spreadLocked(epsilon, slots float64) int {
+func (f *function) spreadLocked(slots float64) int {
 	return max(1, int(math.Ceil(f.demandLocked()*(1+epsilon)/slots)))
+}
+
+// estimateLocked returns a node's estimate, creating it if necessary.
+func (f *function) estimateLocked(index int32) *estimate {
+	if f.estimates[index] == nil {
+		f.estimates[index] = &estimate{}
+	}
+	return f.estimates[index]
 }
 
 // loadLocked returns a node's estimated load at time now.
 func (f *function) loadLocked(index int32, now int64) (load float64, e *estimate) {
-	e = f.estimates.get(index)
+	e = f.estimates[index]
 	if e == nil {
 		return 0, nil
 	}

@@ -60,8 +60,6 @@ const fullFor = 100 * time.Millisecond
 
 // estimate is one node's load for one version.
 type estimate struct {
-	// tag is the node's index plus one; zero is an empty slot.
-	tag int32
 	// instances is the last reported instance count.
 	instances int32
 	// sent counts our calls in flight to the node. It is exact and does not decay.
@@ -77,59 +75,4 @@ type estimate struct {
 // quickly, because nodes do not announce freed slots.
 func (e *estimate) assumedFull(now int64) bool {
 	return e != nil && e.full && now-e.at < int64(fullFor)
-}
-
-// estimates is an open-addressing hash table keyed by node, so a lookup touches one
-// cache line. It grows with the number of nodes called and never shrinks.
-type estimates struct {
-	slots []estimate // length is a power of two
-	count int
-}
-
-// get returns the node's estimate or nil. It is valid until the next add.
-func (t *estimates) get(index int32) *estimate {
-	if t.count == 0 {
-		return nil
-	}
-	e := t.probe(index + 1)
-	if e.tag == 0 {
-		return nil
-	}
-	return e
-}
-
-// add returns the node's estimate, creating it if necessary. It is valid until the next
-// add.
-func (t *estimates) add(index int32) *estimate {
-	if 4*(t.count+1) > 3*len(t.slots) {
-		t.grow()
-	}
-	e := t.probe(index + 1)
-	if e.tag == 0 {
-		e.tag = index + 1
-		t.count++
-	}
-	return e
-}
-
-// probe finds the slot that has the tag, or the empty one where it belongs.
-func (t *estimates) probe(tag int32) *estimate {
-	mask := uint32(len(t.slots) - 1)
-	// Multiplicative hashing avoids collisions between evenly spaced indexes.
-	for i := uint32(tag) * 0x9e3779b1 >> 8 & mask; ; i = (i + 1) & mask {
-		if e := &t.slots[i]; e.tag == tag || e.tag == 0 {
-			return e
-		}
-	}
-}
-
-// grow doubles the table, invalidating pointers returned by get and add.
-func (t *estimates) grow() {
-	old := t.slots
-	t.slots = make([]estimate, max(4, 2*len(old)))
-	for i := range old {
-		if old[i].tag != 0 {
-			*t.probe(old[i].tag) = old[i]
-		}
-	}
 }

@@ -100,13 +100,11 @@ func (r *registry) snapshot() []*node {
 func (s *Scheduler) SetNodes(nodes []Node) {
 	old := s.table.Load()
 	same := true
-	count := 0
 	present := map[int32]bool{}
 	for _, in := range nodes {
 		n := s.registry.intern(in.Member.ID)
 		n.usable.Store(in.Usable && !in.Member.Draining)
 		present[n.index] = true
-		count++
 		same = same && int(n.index) < len(old.members) && sameMember(old.members[n.index], in.Member)
 	}
 	for i, m := range old.members {
@@ -125,13 +123,8 @@ func sameMember(a, b *state.Member) bool {
 	if a == b {
 		return true
 	}
-	if a == nil || b == nil || len(a.Runtimes) != len(b.Runtimes) {
+	if a == nil || b == nil || !slices.Equal(a.Runtimes, b.Runtimes) {
 		return false
-	}
-	for i := range a.Runtimes {
-		if a.Runtimes[i] != b.Runtimes[i] {
-			return false
-		}
 	}
 	sameMachine := a.OS == b.OS && a.Arch == b.Arch && a.CPUs == b.CPUs
 	sameSandbox := a.SandboxLevel == b.SandboxLevel && a.Network == b.Network

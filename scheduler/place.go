@@ -122,7 +122,7 @@ func (s *Scheduler) Place(q *Query) (Decision, error) {
 	}
 	p := placement{s: s, t: t, f: f, q: q, now: now}
 	p.slots = p.slotsOf(s.self.index)
-	p.spread = f.spreadLocked(s.cfg.Epsilon, p.slots)
+	p.spread = f.spreadLocked(p.slots)
 	if p.spread > len(f.order) {
 		f.refreshLocked(s, t, q.Version, q.Assignment, p.spread)
 		p.spread = min(p.spread, len(f.order))
@@ -184,7 +184,7 @@ func (p *placement) here() bool {
 
 // keyed reports whether the call's affinity key decides its node.
 func (p *placement) keyed() bool {
-	return p.q.Key != 0 && p.q.Hops < p.s.cfg.Forwards && p.q.Version.Config.GetAffinity()
+	return p.q.Key != 0 && p.q.Hops < maxForwards && p.q.Version.Config.GetAffinity()
 }
 
 // decide implements the steps in the package comment.
@@ -206,9 +206,9 @@ func (p *placement) decide() (Decision, error) {
 		}
 	}
 	switch {
-	case here && p.q.Hops >= p.s.cfg.Forwards:
+	case here && p.q.Hops >= maxForwards:
 		return p.to(self.index, ReasonLastHop), nil
-	case p.q.Hops >= p.s.cfg.Forwards:
+	case p.q.Hops >= maxForwards:
 		return Decision{}, ErrHops
 	case here && p.q.Hops > 0 && !p.q.Local.Full:
 		return p.to(self.index, ReasonKept), nil
@@ -303,7 +303,7 @@ func (p *placement) choose(here bool) (int32, Reason, bool) {
 	}
 	within := func() bool {
 		// A shared instance can have free slots long after its node has run out of CPUs.
-		return best >= 0 && bestLoad <= (1+p.s.cfg.Epsilon)*max(p.f.mean, p.slots) && p.slowdown(best, best == p.s.self.index) <= maxSlowdown
+		return best >= 0 && bestLoad <= (1+epsilon)*p.slots && p.slowdown(best, best == p.s.self.index) <= maxSlowdown
 	}
 	if warm := p.f.warm; len(warm) > 0 {
 		for i := range min(len(warm), warmChoices) {
@@ -358,7 +358,7 @@ func (p *placement) sample(spread int) (int32, bool) {
 // hop.
 func (p *placement) cost(index int32, local bool) (cost, load float64, full bool) {
 	took, cold := p.f.tookLocked(), p.f.coldLocked(p.s)
-	warm := p.f.isWarmLocked(index)
+	warm := p.f.warmSet.has(index)
 	instances := 0
 	if local {
 		instances = p.q.Local.Instances
@@ -372,7 +372,7 @@ func (p *placement) cost(index int32, local bool) (cost, load float64, full bool
 		if e != nil {
 			instances = int(e.instances)
 		}
-		cost = float64(p.s.cfg.HopCost)
+		cost = float64(hopCost)
 	}
 	x := (load + 1) / p.slotsOf(index)
 	slowdown := max(x, p.slowdown(index, local))
@@ -389,7 +389,7 @@ func (p *placement) cost(index int32, local bool) (cost, load float64, full bool
 	// Between nodes with a free CPU, prefer the one that keeps more free for other calls.
 	cost += (took+wait)*slowdown + took*x/8 + took/2*min(p.busy(index, local)/float64(p.cpus(index)), 1)
 	noise := float64(p.f.nextLocked()>>11) / (1 << 53)
-	return cost * (1 + p.s.cfg.Noise*noise), load, full
+	return cost * (1 + jitter*noise), load, full
 }
 
 // slotsOf returns how many calls a node can run without slowing down: the smaller of
@@ -414,7 +414,7 @@ func (p *placement) any() (index int32, full, ok bool) {
 		if !p.canForward(index) {
 			continue
 		}
-		if !p.f.estimates.get(index).assumedFull(p.now) {
+		if !p.f.estimates[index].assumedFull(p.now) {
 			return index, false, true
 		}
 		full = true

@@ -394,7 +394,7 @@ func TestSpreadFollowsRateTimesDuration(t *testing.T) {
 	if got := f.demandLocked(); math.Abs(got-100) > 5 {
 		t.Errorf("demand is %.1f, want about 100 concurrent calls", got)
 	}
-	if got := f.spreadLocked(0.25, 10); got < 12 || got > 14 {
+	if got := f.spreadLocked(10); got < 12 || got > 14 {
 		t.Errorf("spread is %d, want 100×1.25/10", got)
 	}
 }

@@ -62,7 +62,7 @@ func (p *placement) retryable(id state.NodeID) (int32, bool) {
 // negligible.
 func (p *placement) allowRefusal(here bool) bool {
 	const hops = 10
-	if p.f.tookLocked() < hops*float64(p.s.cfg.HopCost) {
+	if p.f.tookLocked() < hops*float64(hopCost) {
 		return false
 	}
 	if len(p.f.order) > 2+len(p.q.Exclude)+len(p.q.Overloaded)+p.f.outliers.ejected {
@@ -87,7 +87,7 @@ func (p *placement) allowRefusal(here bool) bool {
 // it tries the next warm node. It then weighs queueing on a node that has an instance
 // against a cold start. It returns false if no node is available.
 func (p *placement) placeRefused(here bool) (Decision, bool) {
-	last := p.q.Hops >= p.s.cfg.Forwards || len(p.q.Overloaded) >= p.s.cfg.MaxRefusals
+	last := p.q.Hops >= maxForwards || len(p.q.Overloaded) >= maxRefusals
 	if !last {
 		if index, ok := p.nextWarm(); ok {
 			return p.to(index, ReasonChoice), true
@@ -105,7 +105,7 @@ func (p *placement) placeRefused(here bool) (Decision, bool) {
 		index, ok := p.retryable(id)
 		switch {
 		case !ok:
-		case p.f.isWarmLocked(index):
+		case p.f.warmSet.has(index):
 			p.offer(&wait, index, ReasonLastHop, true)
 		default:
 			p.offer(&start, index, ReasonLastHop, true)
@@ -119,7 +119,7 @@ func (p *placement) placeRefused(here bool) (Decision, bool) {
 	for i := range min(startChoices, window) {
 		if index := p.f.order[(first+i)%window]; !p.canForward(index) {
 			continue
-		} else if last && p.f.isWarmLocked(index) {
+		} else if last && p.f.warmSet.has(index) {
 			p.offer(&wait, index, ReasonWidened, last)
 		} else {
 			p.offer(&start, index, ReasonWidened, last)

@@ -116,12 +116,12 @@ func TestLastAttemptIsForced(t *testing.T) {
 			break
 		}
 		refuse(s, d, 3)
-		if overloaded = append(overloaded, d.Node); len(overloaded) > s.cfg.MaxRefusals {
+		if overloaded = append(overloaded, d.Node); len(overloaded) > maxRefusals {
 			t.Fatalf("%d nodes were asked: %v", len(overloaded), overloaded)
 		}
 	}
-	if len(overloaded) != s.cfg.MaxRefusals {
-		t.Errorf("%d nodes were asked before one had to, want %d", len(overloaded), s.cfg.MaxRefusals)
+	if len(overloaded) != maxRefusals {
+		t.Errorf("%d nodes were asked before one had to, want %d", len(overloaded), maxRefusals)
 	}
 }
 
@@ -136,7 +136,7 @@ func TestStartsSpreadBeyondOverloadedNodes(t *testing.T) {
 		warm[id] = true
 	}
 	var overloaded []state.NodeID
-	for range s.cfg.MaxRefusals {
+	for range maxRefusals {
 		d := mustPlace(t, s, Query{Version: v, Overloaded: overloaded, Local: capacity.Load{Busy: 50, Full: true}})
 		refuse(s, d, 50)
 		overloaded = append(overloaded, d.Node)
@@ -233,5 +233,26 @@ func TestSharedRingsPlaceAlike(t *testing.T) {
 				t.Errorf("node %d places %s on %s alone and on %s with a shared ring", self, v.Key, a.Node, b.Node)
 			}
 		}
+	}
+}
+
+// The calls fit into one shared instance, and are too short to be refused. Only widening moves them.
+func TestShortCallsLeaveANodeWithoutCPU(t *testing.T) {
+	t.Parallel()
+	s := newTest(t, 20)
+	v, home := awayFrom(t, s)
+	away := 0
+	for range 100 {
+		d := mustPlace(t, s, Query{Version: v})
+		if d.Node != home {
+			away++
+			continue
+		}
+		s.Sent(d)
+		load := capacity.Load{Instances: 1, Concurrency: 256, InFlight: 60, Free: 196, Busy: 60}
+		s.Done(d, Outcome{Took: 5 * hopCost, Load: &load}, start)
+	}
+	if away < 50 {
+		t.Errorf("only %d of 100 calls left the node", away)
 	}
 }

@@ -67,7 +67,7 @@ func (s *Scheduler) SetWarm(id state.NodeID, hash uint64, warm bool) {
 func (s *Scheduler) Sent(d Decision) {
 	d.function.mu.Lock()
 	defer d.function.mu.Unlock()
-	d.function.estimates.add(d.index).sent++
+	d.function.estimateLocked(d.index).sent++
 	d.function.sent++
 }
 
@@ -76,7 +76,7 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 	f, at := d.function, s.nanos(now)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	e := f.estimates.add(d.index)
+	e := f.estimateLocked(d.index)
 	e.sent--
 	f.sent--
 	if out.Refused {
@@ -108,7 +108,6 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 		if d.index != s.self.index {
 			f.setWarmLocked(d.index, l.Instances > 0) // fresher than gossip
 		}
-		f.mean = ewma(f.mean, load)
 	}
 }
 
@@ -138,7 +137,7 @@ func (s *Scheduler) function(hash uint64) *function {
 		if len(sh.functions) >= s.cfg.FunctionsMax/shardCount {
 			sh.evictLocked()
 		}
-		f = newFunction(hash, s.cfg.Seed)
+		f = &function{random: s.cfg.Seed ^ hash, estimates: map[int32]*estimate{}}
 		sh.functions[hash] = f
 	}
 	return f
