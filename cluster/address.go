@@ -185,12 +185,7 @@ func (c *Cluster) CheckPorts(ctx context.Context, m *state.Member) []PortCheck {
 func (c *Cluster) addresses(node state.NodeID) []string {
 	var found []string
 	add := func(address string) {
-		for _, a := range found {
-			if a == address {
-				return
-			}
-		}
-		if address != "" {
+		if address != "" && !slices.Contains(found, address) {
 			found = append(found, address)
 		}
 	}

@@ -56,7 +56,7 @@ func (c *Cluster) SetDraining(ctx context.Context, node state.NodeID, draining b
 }
 
 // RemoveMember removes a node permanently, without regard to its calls and blobs. First it calls
-// [Cluster.Release]. Then the ID is retired, and all nodes reject it. The node's Run returns ErrRemoved.
+// [Cluster.Release]. Then the ID is barred, and all nodes reject it. The node's Run returns ErrRemoved.
 func (c *Cluster) RemoveMember(ctx context.Context, node state.NodeID) error {
 	err := c.Release(ctx, node, false)
 	if err == nil {
@@ -94,61 +94,6 @@ func (c *Cluster) Submit(ctx context.Context, command *clusterpb.Command) error 
 	}
 	return state.Refused(result)
 }
-
-// Status describes the cluster as this node sees it.
-type Status struct {
-	Cluster state.ClusterID
-	Node    state.NodeID
-	Role    clusterpb.Role
-	// Leader is empty if no leader is known.
-	Leader state.NodeID
-	// Members, Voters and Standbys are counted from the replicated state. Alive and
-	// VotersAlive count the members and voters that gossip considers alive.
-	Members, Alive, Voters, VotersAlive, Standbys int
-	// Index is the last log index applied on this node.
-	Index state.Index
-	Raft  raftgroup.Stats
-	// FeatureLevel is the cluster's feature level.
-	FeatureLevel uint32
-	// ClockOffset is how far this node's clock is behind its peers.
-	ClockOffset time.Duration
-	// CertificateExpires is when this node's current certificate expires.
-	CertificateExpires time.Time
-	// Halted is the reason this node stopped applying the log, or nil.
-	Halted error
-}
-
-// Status returns the current status without blocking.
-func (c *Cluster) Status() Status {
-	position, _ := c.fsm.Position()
-	s := Status{
-		Cluster: c.id.Cluster, Node: c.id.ID, Leader: c.Leader(), Index: position,
-		Raft: c.group.Stats(), FeatureLevel: c.View().FeatureLevel(), ClockOffset: c.ClockOffset(),
-		CertificateExpires: c.creds.Identity().Expires(), Halted: c.fsm.Halted(),
-	}
-	for _, p := range c.Peers() {
-		s.Members++
-		if p.Alive {
-			s.Alive++
-		}
-		switch p.Role {
-		case clusterpb.Role_ROLE_VOTER:
-			s.Voters++
-			if p.Alive {
-				s.VotersAlive++
-			}
-		case clusterpb.Role_ROLE_STANDBY:
-			s.Standbys++
-		}
-		if p.Self {
-			s.Role = p.Role
-		}
-	}
-	return s
-}
-
-// Quorum reports whether a leader is known. Writes require one.
-func (s *Status) Quorum() bool { return s.Leader != "" }
 
 // Halted returns the reason this node stopped applying the log, or nil. A halted node
 // serves reads from its last state and should not be sent new work.

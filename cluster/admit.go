@@ -24,7 +24,7 @@ func (c *Cluster) identify(leaf *x509.Certificate) (raftgroup.NodeID, error) {
 // admit rejects every node that is not a member. It does not block.
 func (c *Cluster) admit(node state.NodeID) error {
 	view := c.View()
-	if view.Removed(node) || slices.Contains(c.retired, node) {
+	if view.Removed(node) || slices.Contains(c.removing, node) {
 		return fmt.Errorf("node %s: %w", node, ErrRemoved)
 	}
 	if view.Member(node) != nil || node == c.id.ID || c.introduced(node) {

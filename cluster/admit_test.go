@@ -148,7 +148,7 @@ func announce(t *testing.T, signer *pki.Credentials) *clusterpb.GossipMeta {
 func TestNonVoterCannotMakeANodeExitOrDiscardItsData(t *testing.T) {
 	t.Parallel()
 	testenv.Simulate(t, func(t *testing.T) {
-		nodes := clustertest.Start(t, 2, clustertest.Tune(patient)).Nodes()
+		nodes := clustertest.Start(t, 2, clustertest.Tune(longTimeouts)).Nodes()
 		voter, cfg, creds := nodes[0], nodes[1].Config(), keysOf(t, nodes[1])
 		nodes[1].Kill()
 		port, err := cfg.Listen(cfg.Peer.Bind)

@@ -59,7 +59,7 @@ func Restore(_ context.Context, cfg Config, r io.Reader, ring pki.Keyring) (*Ini
 type RecoverReport struct {
 	raftgroup.RecoverReport
 	// Removed lists the other members of the old Raft configuration. Their IDs are
-	// retired. Survivors must be wiped and rejoin, because their logs may have
+	// barred. Survivors must be wiped and rejoin, because their logs may have
 	// diverged.
 	Removed []state.NodeID
 	// HasKeys is set if this node has the CA key and the sealing key.

@@ -75,7 +75,7 @@ func TestBackupBecomesANewCluster(t *testing.T) {
 	})
 }
 
-// Two of three disks are lost. The survivor continues alone, the lost IDs are retired,
+// Two of three disks are lost. The survivor continues alone, the lost IDs are barred,
 // and an observer adopts the survivor's state.
 func TestRecoverFromLostQuorum(t *testing.T) {
 	t.Parallel()

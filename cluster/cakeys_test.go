@@ -89,14 +89,14 @@ func TestCertificatesRenewThemselves(t *testing.T) {
 		fleet := clustertest.Start(t, 2, clustertest.Tune(func(c *cluster.Config) { c.Timings.Renew = 50 * time.Millisecond }))
 		before := map[int]time.Time{}
 		for _, n := range fleet.Nodes() {
-			before[n.Number] = n.Cluster().Status().CertificateExpires
+			before[n.Number] = n.Cluster().CertificateExpires()
 		}
 		for _, n := range fleet.Nodes() {
 			n.Clock.Skew(21 * 24 * time.Hour)
 		}
 		testenv.Eventually(t, "renew", func() error {
 			for _, n := range fleet.Nodes() {
-				if !n.Cluster().Status().CertificateExpires.After(before[n.Number].Add(20 * 24 * time.Hour)) {
+				if !n.Cluster().CertificateExpires().After(before[n.Number].Add(20 * 24 * time.Hour)) {
 					return fmt.Errorf("node %d has its old certificate", n.Number)
 				}
 			}

@@ -211,10 +211,8 @@ func (c *Cluster) clockVoters() (voters []state.NodeID) {
 	if c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Observer {
 		return c.signers()
 	}
-	for _, m := range c.group.Members() {
-		if m.Role == raftgroup.Voter {
-			voters = append(voters, state.NodeID(m.ID))
-		}
+	for _, id := range c.group.Voters() {
+		voters = append(voters, state.NodeID(id))
 	}
 	return voters
 }

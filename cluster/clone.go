@@ -49,7 +49,7 @@ func (c *Cluster) claimIdentity() (func() error, error) {
 			seen = max(seen, res.GetCallerBoot())
 		}
 	}
-	if err := c.checkRetired(context.Background(), silent); err != nil {
+	if err := c.askIfRemoved(context.Background(), silent); err != nil {
 		return nil, err
 	}
 	// This process does not serve RPCs yet, so any response comes from another one.
@@ -87,8 +87,7 @@ func (c *Cluster) claim() *clusterpb.IdentityClaim {
 	claim := &clusterpb.IdentityClaim{Address: c.peerAddress, Moved: c.moved, Groups: map[string]*clusterpb.GroupPosition{}}
 	for name, value := range c.groups.Range {
 		g := value.(*raftgroup.Group)
-		s := g.Stats()
-		claim.Groups[name.(string)] = &clusterpb.GroupPosition{Leads: g.IsLeader(), Term: s.Term, LastTerm: g.LastTerm(), LastIndex: uint64(s.Last)}
+		claim.Groups[name.(string)] = &clusterpb.GroupPosition{Leads: g.IsLeader(), Term: g.Term(), LastTerm: g.LastTerm(), LastIndex: uint64(g.LastIndex())}
 	}
 	return claim
 }

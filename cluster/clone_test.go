@@ -15,8 +15,8 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
-// patient keeps a busy machine from making a peer look unreachable.
-func patient(c *cluster.Config) {
+// longTimeouts keeps a busy machine from making a peer look unreachable.
+func longTimeouts(c *cluster.Config) {
 	c.Timings.Raft.Dial, c.Timings.Raft.Repair = testenv.Timeout/4, testenv.Timeout
 }
 
@@ -50,7 +50,7 @@ func awaitSeen(t *testing.T, by, n *clustertest.Node) {
 func TestCloneIsRefusedAndAnOldCopyIsRepaired(t *testing.T) {
 	t.Parallel()
 	testenv.Simulate(t, func(t *testing.T) {
-		fleet := clustertest.Start(t, 2, clustertest.Tune(patient))
+		fleet := clustertest.Start(t, 2, clustertest.Tune(longTimeouts))
 		fleet.AwaitSettled()
 		original := fleet.Nodes()[1]
 		clone := cloneOf(t, fleet, original)
@@ -77,7 +77,7 @@ func TestOriginalOutlivesItsClone(t *testing.T) {
 			cloneAddress atomic.Value
 		)
 		fleet := clustertest.Start(t, 2, clustertest.Tune(func(c *cluster.Config) {
-			patient(c)
+			longTimeouts(c)
 			dial := c.Dial
 			c.Dial = func(ctx context.Context, to string) (net.Conn, error) {
 				if to == cloneAddress.Load() || cut.Load() {
@@ -90,9 +90,9 @@ func TestOriginalOutlivesItsClone(t *testing.T) {
 		leader, original := fleet.Nodes()[0], fleet.Nodes()[1]
 		clone := cloneOf(t, fleet, original)
 		testenv.Eventually(t, "write", func() error { return clustertest.PutValue(t.Context(), leader, "app", 6) })
-		written := leader.Cluster().Group().Stats().Last
+		written := leader.Cluster().Group().LastIndex()
 		testenv.Eventually(t, "replicate the write", func() error {
-			if last := original.Cluster().Group().Stats().Last; last < written {
+			if last := original.Cluster().Group().LastIndex(); last < written {
 				return fmt.Errorf("the log ends at %d of %d", last, written)
 			}
 			return nil

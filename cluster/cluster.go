@@ -32,9 +32,9 @@ type Cluster struct {
 	boot  uint64
 	creds *pki.Credentials
 
-	// retired lists the nodes whose removal a recovery has left to commit. If they turn out to be
+	// removing lists the nodes whose removal a recovery has left to commit. If they turn out to be
 	// running, they must not take this node back: it would split off at the next partition.
-	retired []state.NodeID
+	removing []state.NodeID
 
 	fsm     *fsm
 	mux     *peernet.Mux
@@ -152,7 +152,7 @@ func (c *Cluster) openDir() (func() error, error) {
 	}
 	for _, command := range pending {
 		if op := command.GetRemoveMember(); op != nil {
-			c.retired = append(c.retired, state.NodeID(op.GetId()))
+			c.removing = append(c.removing, state.NodeID(op.GetId()))
 		}
 	}
 	c.dir = dir
@@ -319,7 +319,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	for _, task := range []func(context.Context) error{
 		c.group.Run, c.gossip.Run, c.follow, c.watchState, c.watchPeers, c.syncMember,
 		c.wipeCAKeys, c.renewLoop, c.watchClock, c.watchClones, c.relay,
-		c.endIntroductions, c.expel, c.followGossipKey, c.watchRetired,
+		c.endIntroductions, c.expel, c.followGossipKey, c.watchRemoval,
 	} {
 		tasks.Go(func() error { return task(work) })
 	}
@@ -342,7 +342,7 @@ func serve(s *grpc.Server, l net.Listener) error {
 func (c *Cluster) announceShutdown() {
 	ctx, cancel := context.WithTimeout(context.Background(), c.cfg.Timings.LeaveTimeout)
 	defer cancel()
-	if c.group.IsLeader() && c.voters() > 1 {
+	if c.group.IsLeader() && len(c.group.Voters()) > 1 {
 		if err := c.group.TransferLeadership(ctx, ""); err != nil {
 			c.log.Info().Err(err).Msg("failed to transfer leadership")
 		}

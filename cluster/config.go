@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // Config configures a cluster node. Start from DefaultConfig.
@@ -214,41 +215,14 @@ func DefaultConfig() Config {
 
 // Validate returns an error that lists every invalid field.
 func (c *Config) Validate() error {
-	var errs []error
-	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
-	if c.DataDir == "" {
-		bad("DataDir is empty")
-	}
-	if c.Clock == nil {
-		bad("Clock is nil")
-	}
-	for _, e := range []struct {
-		name string
-		Endpoint
-	}{{"Peer", c.Peer}, {"Gossip", c.Gossip}} {
-		if _, _, err := net.SplitHostPort(e.Bind); err != nil {
-			bad("%s.Bind: %w", e.name, err)
-		}
-	}
-	t := c.Timings
-	for _, d := range []struct {
-		name string
-		d    time.Duration
-	}{
-		{"Retry", t.Retry},
-		{"RetryMax", t.RetryMax},
-		{"RPC", t.RPC},
-		{"Propose", t.Propose},
-		{"Idle", t.Idle},
-		{"Reconcile", t.Reconcile},
-		{"Clock", t.Clock},
-		{"Renew", t.Renew},
-		{"LeaveTimeout", t.LeaveTimeout},
-	} {
-		if d.d <= 0 {
-			bad("Timings.%s is %v, must be positive", d.name, d.d)
-		}
-	}
+	var errs errdefs.Problems
+	errs.Check(c.DataDir != "", "DataDir is empty")
+	errs.Check(c.Clock != nil, "Clock is nil")
+	_, _, err := net.SplitHostPort(c.Peer.Bind)
+	errs.Check(err == nil, "Peer.Bind: %w", err)
+	_, _, err = net.SplitHostPort(c.Gossip.Bind)
+	errs.Check(err == nil, "Gossip.Bind: %w", err)
+	errs.AtLeast(time.Nanosecond, c.Timings)
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("cluster config: %w", err)
 	}

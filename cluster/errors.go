@@ -18,7 +18,7 @@ var (
 	ErrNoLeader = errdefs.New(errdefs.ErrNoLeader, "control plane has no leader")
 
 	// ErrRemoved means that the node was removed from the cluster and its ID is
-	// retired. Wipe its data directory and join again.
+	// barred. Wipe its data directory and join again.
 	ErrRemoved = errdefs.New(errdefs.ErrConflict, "node was removed from the cluster")
 
 	// ErrWouldLoseQuorum means that a node was not removed because too few of the

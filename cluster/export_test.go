@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"net"
+	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
@@ -54,3 +55,6 @@ func (c *Cluster) CheckRemoved(ctx context.Context) error { return c.checkRemove
 
 // BootStatement is what a node signs in its gossip.
 func BootStatement(boot uint64, meta *clusterpb.GossipMeta) string { return bootStatement(boot, meta) }
+
+// CertificateExpires returns when the node's certificate expires.
+func (c *Cluster) CertificateExpires() time.Time { return c.creds.Identity().Expires() }

@@ -59,7 +59,7 @@ func (c *Cluster) follow(ctx context.Context) error {
 		}
 		if err != nil {
 			c.log.Debug().Err(err).Str("peer", string(last)).Msg("feed interrupted")
-			// Nodes that a recovery has retired can go on following each other.
+			// Nodes that a recovery has removed can go on following each other.
 			if failures++; failures%checkRemovedAfter == 0 || errors.Is(err, ErrNoLeader) {
 				if err := c.checkRemoved(ctx); err != nil {
 					return fmt.Errorf("follow: %w", err)

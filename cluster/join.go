@@ -22,9 +22,9 @@ import (
 // joiningFile holds the key of a node that is not a member yet.
 const joiningFile = "joining.key"
 
-// joinPatience is how long a machine keeps trying to reach a cluster. It then fails with the
+// joinTimeout is how long a machine keeps trying to reach a cluster. It then fails with the
 // reason, which whatever waits for its start would otherwise never see.
-const joinPatience = time.Minute
+const joinTimeout = time.Minute
 
 // Join creates the data directory of a new member of the token's cluster. It retries
 // the token's addresses for about a minute, and never bootstraps a cluster. Meanwhile it
@@ -86,7 +86,7 @@ func join(ctx context.Context, cfg Config, text string) error {
 		switch waited := time.Since(start); {
 		case errors.Is(err, ErrNoDialBack) && waited > cfg.Timings.Propose: // a single dial can fail by chance
 			return fmt.Errorf("%w; open that port in the firewall, or set advertise to an address that the other nodes reach", err)
-		case waited > joinPatience:
+		case waited > joinTimeout:
 			return fmt.Errorf("%w; check that the cluster has a quorum, that its peer port is open, and that it advertises addresses that this machine reaches", err)
 		}
 		cfg.Logger.Warn().Err(err).Msg("failed to join cluster, retrying")

@@ -176,14 +176,3 @@ func (c *Cluster) beforeChange(ctx context.Context, change raftgroup.Change) err
 
 // afterChange wakes the reconciler to record the new role.
 func (c *Cluster) afterChange(context.Context, raftgroup.Change) { wake.Up(c.reconcile) }
-
-// voters counts the voters in Raft's configuration.
-func (c *Cluster) voters() int {
-	n := 0
-	for _, m := range c.group.Members() {
-		if m.Role == raftgroup.Voter {
-			n++
-		}
-	}
-	return n
-}

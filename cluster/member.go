@@ -27,15 +27,8 @@ func (c *Cluster) describe() *clusterpb.Member {
 
 // gossipMeta returns this node's gossip metadata.
 func (c *Cluster) gossipMeta() *clusterpb.GossipMeta {
-	draining := false
-	if m := c.View().Member(c.id.ID); m != nil {
-		draining = m.Draining
-	}
 	return &clusterpb.GossipMeta{
-		Name: c.cfg.Name, ApiAddress: c.cfg.APIAdvertise, PeerAddress: c.peerAddress,
-		FeatureLevel: state.FeatureLevel, Draining: draining, PublicKey: c.publicKey, Signature: c.bootSignature,
-		Os: c.cfg.Info.OS, Arch: c.cfg.Info.Arch, Cpus: uint32(c.cfg.Info.CPUs), MemoryBytes: c.cfg.Info.MemoryBytes,
-		Runtimes: c.cfg.Info.Runtimes, SandboxLevel: uint32(c.cfg.Info.SandboxLevel),
+		ApiAddress: c.cfg.APIAdvertise, PeerAddress: c.peerAddress, PublicKey: c.publicKey, Signature: c.bootSignature,
 	}
 }
 
@@ -62,7 +55,8 @@ func (c *Cluster) syncMember(ctx context.Context) error {
 		_, changed := c.fsm.Position()
 		m := c.View().Member(c.id.ID)
 		if m != nil && !memberMatches(m, c.describe()) {
-			if err := c.record(ctx, c.describe()); err != nil {
+			put := &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: c.describe()}}
+			if err := c.Submit(ctx, &clusterpb.Command{Op: put}); err != nil {
 				c.log.Debug().Err(err).Msg("failed to update own member record")
 			}
 			// Check afterward, because the update may have waited for a partition to heal.
@@ -81,18 +75,6 @@ func (c *Cluster) syncMember(ctx context.Context) error {
 			return nil
 		}
 	}
-}
-
-func (c *Cluster) record(ctx context.Context, member *clusterpb.Member) error {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timings.Propose)
-	defer cancel()
-	result, err := c.Propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_PutMember{
-		PutMember: &clusterpb.PutMember{Member: member},
-	}})
-	if err != nil {
-		return err
-	}
-	return state.Refused(result)
 }
 
 // watchState reacts to membership changes. It marks this node ready, closes connections
@@ -115,7 +97,6 @@ func (c *Cluster) watchState(ctx context.Context) error {
 		if int(view.GossipKey().GetRemoved()) != view.RemovedCount() {
 			wake.Up(c.reconcile)
 		}
-		c.gossip.SetMeta(c.gossipMeta())
 		c.wakePeers()
 		select {
 		case <-changed:

@@ -302,8 +302,8 @@ func TestLifeCycleInAnyOrder(t *testing.T) {
 	}
 	n.Start()
 	n.AwaitReady()
-	if n.Cluster().Status().Role == clusterpb.Role_ROLE_UNSPECIFIED {
-		t.Error("status shows no role")
+	if c := n.Cluster(); c.View().Member(c.ID()).Role == clusterpb.Role_ROLE_UNSPECIFIED {
+		t.Error("the node has no role")
 	}
 }
 

@@ -90,7 +90,8 @@ func (c *Cluster) proposeUntil(ctx context.Context, command *clusterpb.Command) 
 		}
 		// Follow a hint immediately, but limit the hops: after an election two nodes
 		// may point at each other.
-		if next != "" && next != hint && hops < hintsMax && ctx.Err() == nil {
+		redirected := next != "" && next != hint
+		if redirected && hops < hintsMax && ctx.Err() == nil {
 			hint = next
 			hops++
 			continue
@@ -140,13 +141,7 @@ func classifyProposeError(err error) (retry, sent bool) {
 // proposeOnce proposes locally on the leader and forwards otherwise. On failure it may
 // also return a leader hint.
 func (c *Cluster) proposeOnce(ctx context.Context, command *clusterpb.Command, hint state.NodeID) (*clusterpb.Result, state.NodeID, error) {
-	leader := hint
-	if leader == "" {
-		leader = c.Leader()
-	}
-	if leader == "" {
-		leader = c.anyVoter()
-	}
+	leader := c.likelyLeader(hint)
 	if leader == "" {
 		return nil, "", ErrNoLeader
 	}
@@ -166,6 +161,14 @@ func (c *Cluster) proposeOnce(ctx context.Context, command *clusterpb.Command, h
 		return nil, cmp.Or(leaderHint(err), successor(ctx)), err
 	}
 	return res.GetResult(), "", nil
+}
+
+// likelyLeader returns the node to send a request to, or "".
+func (c *Cluster) likelyLeader(hint state.NodeID) state.NodeID {
+	if leader := cmp.Or(hint, c.Leader()); leader != "" {
+		return leader
+	}
+	return c.anyVoter()
 }
 
 // successor returns the new leader if that is why an attempt's context was canceled.

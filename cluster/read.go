@@ -51,7 +51,8 @@ func (c *Cluster) readIndexUntil(ctx context.Context) (state.Index, error) {
 		if errors.Is(err, ErrClosed) || errors.Is(err, ErrRemoved) || errors.Is(err, ErrDenied) {
 			return 0, err
 		}
-		if next != "" && next != hint && hops < hintsMax && ctx.Err() == nil {
+		redirected := next != "" && next != hint
+		if redirected && hops < hintsMax && ctx.Err() == nil {
 			hint = next
 			hops++
 			continue
@@ -64,13 +65,7 @@ func (c *Cluster) readIndexUntil(ctx context.Context) (state.Index, error) {
 }
 
 func (c *Cluster) readIndexOnce(ctx context.Context, hint state.NodeID) (state.Index, state.NodeID, error) {
-	leader := hint
-	if leader == "" {
-		leader = c.Leader()
-	}
-	if leader == "" {
-		leader = c.anyVoter()
-	}
+	leader := c.likelyLeader(hint)
 	if leader == "" {
 		return 0, "", ErrNoLeader
 	}

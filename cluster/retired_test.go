@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
-// recoverOneOfThree returns a recovered node and the two voters that it has retired. None runs.
+// recoverOneOfThree returns a recovered node and the two voters that it has removed. None runs.
 func recoverOneOfThree(t *testing.T) (survivor *clustertest.Node, lost []*clustertest.Node) {
 	fleet := clustertest.Start(t, 3)
 	fleet.AwaitSameState()

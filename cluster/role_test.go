@@ -21,8 +21,8 @@ func TestStateComesOnlyFromVoters(t *testing.T) {
 			t.Fatal(err)
 		}
 		testenv.Eventually(t, "replicate the log", func() error {
-			if standby.Cluster().Group().Stats().Last < voter.Cluster().Group().Stats().Last {
-				return fmt.Errorf("the standby is at %d", standby.Cluster().Group().Stats().Last)
+			if standby.Cluster().Group().LastIndex() < voter.Cluster().Group().LastIndex() {
+				return fmt.Errorf("the standby is at %d", standby.Cluster().Group().LastIndex())
 			}
 			return nil
 		})

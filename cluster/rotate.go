@@ -42,7 +42,7 @@ func (c *Cluster) RotateKEK(ctx context.Context) (resealed int, err error) {
 		return 0, err
 	}
 	use := &clusterpb.UseSealingKey{Fingerprint: pki.Fingerprint(key)}
-	if err := c.commit(ctx, &clusterpb.Command{Op: &clusterpb.Command_UseSealingKey{UseSealingKey: use}}); err != nil {
+	if err := c.Submit(ctx, &clusterpb.Command{Op: &clusterpb.Command_UseSealingKey{UseSealingKey: use}}); err != nil {
 		return 0, err
 	}
 	if err := c.shareKeys(ctx); err != nil { // a node may have become a voter meanwhile
@@ -60,7 +60,7 @@ func (c *Cluster) RotateKEK(ctx context.Context) (resealed int, err error) {
 			return resealed, err
 		}
 		resealed += n
-		err = c.commit(ctx, &clusterpb.Command{Op: &clusterpb.Command_RetireSealingKeys{RetireSealingKeys: retire}})
+		err = c.Submit(ctx, &clusterpb.Command{Op: &clusterpb.Command_RetireSealingKeys{RetireSealingKeys: retire}})
 		if _, refused := errors.AsType[*state.RefusalError](err); !refused {
 			break
 		}
@@ -116,19 +116,10 @@ func (c *Cluster) reseal(ctx context.Context, key []byte) (n int, err error) {
 		if size += len(sum) + len(sealed); size < resealBytes && i < len(values)-1 {
 			continue
 		}
-		if err := c.commit(ctx, &clusterpb.Command{Op: &clusterpb.Command_Reseal{Reseal: op}}); err != nil {
+		if err := c.Submit(ctx, &clusterpb.Command{Op: &clusterpb.Command_Reseal{Reseal: op}}); err != nil {
 			return n, err
 		}
 		n, op, size = i+1, new(clusterpb.Reseal), 0
 	}
 	return n, nil
-}
-
-// commit proposes a command, and returns its refusal as an error.
-func (c *Cluster) commit(ctx context.Context, cmd *clusterpb.Command) error {
-	result, err := c.Propose(ctx, cmd)
-	if err != nil {
-		return err
-	}
-	return state.Refused(result)
 }

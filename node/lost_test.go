@@ -195,7 +195,7 @@ func TestRecoveryOnAStandbyNeedsALostQuorumAndTheKeys(t *testing.T) {
 	defer cl.Close()
 	awaitStatus(t, cl, "have a standby", func(s *wire.Status) bool { return s.Standbys == 1 })
 	testenv.Eventually(t, "replicate the log", func() error {
-		if standby.Cluster().Group().Stats().Last == 0 {
+		if standby.Cluster().Group().LastIndex() == 0 {
 			return errors.New("it is empty")
 		}
 		return nil

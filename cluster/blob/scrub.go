@@ -9,23 +9,17 @@ import (
 	"math/rand/v2"
 	"os"
 	"time"
+
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // scrubLoop scrubs periodically. The first run is at a random time, so that nodes
 // started together do not scrub together.
 func (s *Store) scrubLoop(ctx context.Context) {
-	timer := time.NewTimer(rand.N(s.cfg.ScrubEvery))
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		}
+	for pause := rand.N(s.cfg.ScrubEvery); backoff.Sleep(ctx, pause); pause = s.cfg.ScrubEvery {
 		if _, err := s.Scrub(ctx); err != nil && ctx.Err() == nil {
 			s.log.Warn().Err(err).Msg("scrub incomplete")
 		}
-		timer.Reset(s.cfg.ScrubEvery)
 	}
 }
 
@@ -109,14 +103,9 @@ func (t *throttle) Read(p []byte) (int, error) {
 	n, err := t.file.Read(p)
 	t.done += int64(n)
 	due := time.Duration(float64(t.done) / float64(t.rate) * float64(time.Second))
-	if wait := due - time.Since(t.start); wait > 0 && n > 0 {
-		timer := time.NewTimer(wait)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-t.ctx.Done():
-			return n, t.ctx.Err()
-		}
+	wait := due - time.Since(t.start)
+	if wait > 0 && n > 0 && !backoff.Sleep(t.ctx, wait) {
+		return n, t.ctx.Err()
 	}
 	return n, err
 }

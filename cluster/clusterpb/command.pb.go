@@ -36,7 +36,7 @@ const (
 	RefusalCode_REFUSAL_CODE_CONFLICT RefusalCode = 4
 	// An app or cluster limit was reached.
 	RefusalCode_REFUSAL_CODE_LIMIT RefusalCode = 5
-	// The node was removed and its ID is retired.
+	// The node was removed and its ID is barred.
 	RefusalCode_REFUSAL_CODE_REMOVED RefusalCode = 6
 	// The token has expired or is used up.
 	RefusalCode_REFUSAL_CODE_EXPIRED RefusalCode = 7
@@ -944,7 +944,7 @@ func (x *PutMember) GetMember() *Member {
 	return nil
 }
 
-// RemoveMember removes a node and permanently retires its ID.
+// RemoveMember removes a node and permanently bars its ID.
 type RemoveMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`

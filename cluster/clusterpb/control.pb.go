@@ -1313,18 +1313,9 @@ func (x *HelloResponse) GetCallerBoot() uint64 {
 // GossipMeta is the metadata that a node gossips about itself. It is only a hint and
 // must fit in 512 bytes.
 type GossipMeta struct {
-	state        protoimpl.MessageState `protogen:"open.v1"`
-	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	ApiAddress   string                 `protobuf:"bytes,2,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
-	PeerAddress  string                 `protobuf:"bytes,3,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
-	FeatureLevel uint32                 `protobuf:"varint,4,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
-	Draining     bool                   `protobuf:"varint,5,opt,name=draining,proto3" json:"draining,omitempty"`
-	Os           string                 `protobuf:"bytes,6,opt,name=os,proto3" json:"os,omitempty"`
-	Arch         string                 `protobuf:"bytes,7,opt,name=arch,proto3" json:"arch,omitempty"`
-	Cpus         uint32                 `protobuf:"varint,8,opt,name=cpus,proto3" json:"cpus,omitempty"`
-	MemoryBytes  uint64                 `protobuf:"varint,9,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	Runtimes     []string               `protobuf:"bytes,10,rep,name=runtimes,proto3" json:"runtimes,omitempty"`
-	SandboxLevel uint32                 `protobuf:"varint,11,opt,name=sandbox_level,json=sandboxLevel,proto3" json:"sandbox_level,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	ApiAddress  string                 `protobuf:"bytes,2,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
+	PeerAddress string                 `protobuf:"bytes,3,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
 	// The node's key in PKIX DER, and its signature of the boot number and both addresses.
 	PublicKey     []byte `protobuf:"bytes,240,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
 	Signature     []byte `protobuf:"bytes,241,opt,name=signature,proto3" json:"signature,omitempty"`
@@ -1362,13 +1353,6 @@ func (*GossipMeta) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{22}
 }
 
-func (x *GossipMeta) GetName() string {
-	if x != nil {
-		return x.Name
-	}
-	return ""
-}
-
 func (x *GossipMeta) GetApiAddress() string {
 	if x != nil {
 		return x.ApiAddress
@@ -1381,62 +1365,6 @@ func (x *GossipMeta) GetPeerAddress() string {
 		return x.PeerAddress
 	}
 	return ""
-}
-
-func (x *GossipMeta) GetFeatureLevel() uint32 {
-	if x != nil {
-		return x.FeatureLevel
-	}
-	return 0
-}
-
-func (x *GossipMeta) GetDraining() bool {
-	if x != nil {
-		return x.Draining
-	}
-	return false
-}
-
-func (x *GossipMeta) GetOs() string {
-	if x != nil {
-		return x.Os
-	}
-	return ""
-}
-
-func (x *GossipMeta) GetArch() string {
-	if x != nil {
-		return x.Arch
-	}
-	return ""
-}
-
-func (x *GossipMeta) GetCpus() uint32 {
-	if x != nil {
-		return x.Cpus
-	}
-	return 0
-}
-
-func (x *GossipMeta) GetMemoryBytes() uint64 {
-	if x != nil {
-		return x.MemoryBytes
-	}
-	return 0
-}
-
-func (x *GossipMeta) GetRuntimes() []string {
-	if x != nil {
-		return x.Runtimes
-	}
-	return nil
-}
-
-func (x *GossipMeta) GetSandboxLevel() uint32 {
-	if x != nil {
-		return x.SandboxLevel
-	}
-	return 0
 }
 
 func (x *GossipMeta) GetPublicKey() []byte {
@@ -1736,22 +1664,12 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\vcaller_meta\x18\xf0\x01 \x01(\v2\x1c.covey.cluster.v1.GossipMetaR\n" +
 	"callerMeta\x12\x1f\n" +
 	"\vcaller_boot\x18\x03 \x01(\x04R\n" +
-	"callerBoot\"\x80\x03\n" +
+	"callerBoot\"\x8f\x01\n" +
 	"\n" +
-	"GossipMeta\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
+	"GossipMeta\x12\x1f\n" +
 	"\vapi_address\x18\x02 \x01(\tR\n" +
 	"apiAddress\x12!\n" +
-	"\fpeer_address\x18\x03 \x01(\tR\vpeerAddress\x12#\n" +
-	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12\x1a\n" +
-	"\bdraining\x18\x05 \x01(\bR\bdraining\x12\x0e\n" +
-	"\x02os\x18\x06 \x01(\tR\x02os\x12\x12\n" +
-	"\x04arch\x18\a \x01(\tR\x04arch\x12\x12\n" +
-	"\x04cpus\x18\b \x01(\rR\x04cpus\x12!\n" +
-	"\fmemory_bytes\x18\t \x01(\x04R\vmemoryBytes\x12\x1a\n" +
-	"\bruntimes\x18\n" +
-	" \x03(\tR\bruntimes\x12#\n" +
-	"\rsandbox_level\x18\v \x01(\rR\fsandboxLevel\x12\x1e\n" +
+	"\fpeer_address\x18\x03 \x01(\tR\vpeerAddress\x12\x1e\n" +
 	"\n" +
 	"public_key\x18\xf0\x01 \x01(\fR\tpublicKey\x12\x1d\n" +
 	"\tsignature\x18\xf1\x01 \x01(\fR\tsignature\"v\n" +

@@ -34,7 +34,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Removed
 	//	*SnapshotRecord_App
 	//	*SnapshotRecord_Function
-	//	*SnapshotRecord_Retired
+	//	*SnapshotRecord_Deleted
 	//	*SnapshotRecord_Assignment
 	//	*SnapshotRecord_Token
 	//	*SnapshotRecord_Usage
@@ -131,10 +131,10 @@ func (x *SnapshotRecord) GetFunction() *Function {
 	return nil
 }
 
-func (x *SnapshotRecord) GetRetired() *RetiredFunction {
+func (x *SnapshotRecord) GetDeleted() *DeletedFunction {
 	if x != nil {
-		if x, ok := x.Record.(*SnapshotRecord_Retired); ok {
-			return x.Retired
+		if x, ok := x.Record.(*SnapshotRecord_Deleted); ok {
+			return x.Deleted
 		}
 	}
 	return nil
@@ -245,8 +245,8 @@ type SnapshotRecord_Function struct {
 	Function *Function `protobuf:"bytes,5,opt,name=function,proto3,oneof"`
 }
 
-type SnapshotRecord_Retired struct {
-	Retired *RetiredFunction `protobuf:"bytes,6,opt,name=retired,proto3,oneof"`
+type SnapshotRecord_Deleted struct {
+	Deleted *DeletedFunction `protobuf:"bytes,6,opt,name=deleted,proto3,oneof"`
 }
 
 type SnapshotRecord_Assignment struct {
@@ -295,7 +295,7 @@ func (*SnapshotRecord_App) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Function) isSnapshotRecord_Record() {}
 
-func (*SnapshotRecord_Retired) isSnapshotRecord_Record() {}
+func (*SnapshotRecord_Deleted) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Assignment) isSnapshotRecord_Record() {}
 
@@ -584,9 +584,9 @@ func (x *RemovedMember) GetRemovedUnixMs() int64 {
 	return 0
 }
 
-// RetiredFunction keeps the last version number of a deleted function, so that
+// DeletedFunction keeps the last version number of a deleted function, so that
 // redeploying the name does not reuse numbers.
-type RetiredFunction struct {
+type DeletedFunction struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	App           string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
@@ -595,20 +595,20 @@ type RetiredFunction struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *RetiredFunction) Reset() {
-	*x = RetiredFunction{}
+func (x *DeletedFunction) Reset() {
+	*x = DeletedFunction{}
 	mi := &file_cluster_clusterpb_snapshot_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *RetiredFunction) String() string {
+func (x *DeletedFunction) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*RetiredFunction) ProtoMessage() {}
+func (*DeletedFunction) ProtoMessage() {}
 
-func (x *RetiredFunction) ProtoReflect() protoreflect.Message {
+func (x *DeletedFunction) ProtoReflect() protoreflect.Message {
 	mi := &file_cluster_clusterpb_snapshot_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -620,26 +620,26 @@ func (x *RetiredFunction) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use RetiredFunction.ProtoReflect.Descriptor instead.
-func (*RetiredFunction) Descriptor() ([]byte, []int) {
+// Deprecated: Use DeletedFunction.ProtoReflect.Descriptor instead.
+func (*DeletedFunction) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_snapshot_proto_rawDescGZIP(), []int{4}
 }
 
-func (x *RetiredFunction) GetApp() string {
+func (x *DeletedFunction) GetApp() string {
 	if x != nil {
 		return x.App
 	}
 	return ""
 }
 
-func (x *RetiredFunction) GetName() string {
+func (x *DeletedFunction) GetName() string {
 	if x != nil {
 		return x.Name
 	}
 	return ""
 }
 
-func (x *RetiredFunction) GetLastVersion() uint64 {
+func (x *DeletedFunction) GetLastVersion() uint64 {
 	if x != nil {
 		return x.LastVersion
 	}
@@ -841,7 +841,7 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\aremoved\x18\x03 \x01(\v2\x1f.covey.cluster.v1.RemovedMemberH\x00R\aremoved\x12)\n" +
 	"\x03app\x18\x04 \x01(\v2\x15.covey.cluster.v1.AppH\x00R\x03app\x128\n" +
 	"\bfunction\x18\x05 \x01(\v2\x1a.covey.cluster.v1.FunctionH\x00R\bfunction\x12=\n" +
-	"\aretired\x18\x06 \x01(\v2!.covey.cluster.v1.RetiredFunctionH\x00R\aretired\x12>\n" +
+	"\adeleted\x18\x06 \x01(\v2!.covey.cluster.v1.DeletedFunctionH\x00R\adeleted\x12>\n" +
 	"\n" +
 	"assignment\x18\a \x01(\v2\x1c.covey.cluster.v1.AssignmentH\x00R\n" +
 	"assignment\x12/\n" +
@@ -885,7 +885,7 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12&\n" +
 	"\x0fremoved_unix_ms\x18\x03 \x01(\x03R\rremovedUnixMs\"Z\n" +
-	"\x0fRetiredFunction\x12\x10\n" +
+	"\x0fDeletedFunction\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
 	"\flast_version\x18\x03 \x01(\x04R\vlastVersion\"p\n" +
@@ -921,7 +921,7 @@ var file_cluster_clusterpb_snapshot_proto_goTypes = []any{
 	(*SnapshotHeader)(nil),  // 1: covey.cluster.v1.SnapshotHeader
 	(*SnapshotTrailer)(nil), // 2: covey.cluster.v1.SnapshotTrailer
 	(*RemovedMember)(nil),   // 3: covey.cluster.v1.RemovedMember
-	(*RetiredFunction)(nil), // 4: covey.cluster.v1.RetiredFunction
+	(*DeletedFunction)(nil), // 4: covey.cluster.v1.DeletedFunction
 	(*UsageSpan)(nil),       // 5: covey.cluster.v1.UsageSpan
 	(*UsageMark)(nil),       // 6: covey.cluster.v1.UsageMark
 	(*Outcome)(nil),         // 7: covey.cluster.v1.Outcome
@@ -949,7 +949,7 @@ var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	3,  // 2: covey.cluster.v1.SnapshotRecord.removed:type_name -> covey.cluster.v1.RemovedMember
 	9,  // 3: covey.cluster.v1.SnapshotRecord.app:type_name -> covey.cluster.v1.App
 	10, // 4: covey.cluster.v1.SnapshotRecord.function:type_name -> covey.cluster.v1.Function
-	4,  // 5: covey.cluster.v1.SnapshotRecord.retired:type_name -> covey.cluster.v1.RetiredFunction
+	4,  // 5: covey.cluster.v1.SnapshotRecord.deleted:type_name -> covey.cluster.v1.DeletedFunction
 	11, // 6: covey.cluster.v1.SnapshotRecord.assignment:type_name -> covey.cluster.v1.Assignment
 	12, // 7: covey.cluster.v1.SnapshotRecord.token:type_name -> covey.cluster.v1.Token
 	5,  // 8: covey.cluster.v1.SnapshotRecord.usage:type_name -> covey.cluster.v1.UsageSpan
@@ -991,7 +991,7 @@ func file_cluster_clusterpb_snapshot_proto_init() {
 		(*SnapshotRecord_Removed)(nil),
 		(*SnapshotRecord_App)(nil),
 		(*SnapshotRecord_Function)(nil),
-		(*SnapshotRecord_Retired)(nil),
+		(*SnapshotRecord_Deleted)(nil),
 		(*SnapshotRecord_Assignment)(nil),
 		(*SnapshotRecord_Token)(nil),
 		(*SnapshotRecord_Usage)(nil),

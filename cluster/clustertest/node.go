@@ -109,7 +109,7 @@ func (n *Node) AwaitReady() {
 	case <-n.Done():
 		n.fleet.t.Fatalf("node %d exited: %v", n.Number, n.err)
 	case <-time.After(time.Minute):
-		n.fleet.t.Fatalf("node %d is not ready: %+v", n.Number, c.Status())
+		n.fleet.t.Fatalf("node %d is not ready: leader %q, peers %+v", n.Number, c.Leader(), c.Peers())
 	}
 }
 

@@ -24,21 +24,13 @@ var (
 	_ memberlist.AliveDelegate = delegate{}
 )
 
-// NodeMeta returns this node's metadata. If it exceeds limit, optional fields are
-// dropped so that the addresses fit.
+// NodeMeta returns this node's metadata. memberlist would panic if it exceeded limit.
 func (d delegate) NodeMeta(limit int) []byte {
-	meta := d.g.Meta()
-	for _, cut := range []func(){
-		func() {},
-		func() { meta.Runtimes = nil },
-		func() { meta.Name = "" },
-	} {
-		cut()
-		if data, err := proto.Marshal(meta); err == nil && len(data) <= limit {
-			return data
-		}
+	data, err := proto.Marshal(d.g.cfg.Meta)
+	if err != nil || len(data) > limit {
+		return nil
 	}
-	return nil
+	return data
 }
 
 // NotifyMsg applies a warm set change and rebroadcasts it if it is new. memberlist

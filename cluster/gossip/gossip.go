@@ -68,12 +68,10 @@ type Gossip struct {
 	// alivePeers counts the live peers. It is written under mu.
 	alivePeers atomic.Int64
 
-	mu          sync.Mutex
-	meta        *clusterpb.GossipMeta
-	metaChanged bool
-	peers       map[state.NodeID]Peer
-	running     map[string]Peer // Every live boot, by memberlist name.
-	changed     bool
+	mu      sync.Mutex
+	peers   map[state.NodeID]Peer
+	running map[string]Peer // Every live boot, by memberlist name.
+	changed bool
 
 	// closeMu orders Leave and Close, because memberlist panics if it leaves after shutdown.
 	closeMu sync.Mutex
@@ -100,7 +98,6 @@ func New(cfg Config) (*Gossip, error) {
 		newKey:   make(chan []byte),
 		rekeyed:  make(chan struct{}, 1),
 		stopDial: stopDial,
-		meta:     proto.CloneOf(cfg.Meta),
 		peers:    map[state.NodeID]Peer{},
 		running:  map[string]Peer{},
 	}
@@ -224,23 +221,6 @@ func (g *Gossip) Ping(address string) error {
 // Address returns the advertised host:port.
 func (g *Gossip) Address() string { return g.address }
 
-// Meta returns a copy of this node's metadata.
-func (g *Gossip) Meta() *clusterpb.GossipMeta {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return proto.CloneOf(g.meta)
-}
-
-// SetMeta updates this node's metadata. Peers see it within a few rounds.
-func (g *Gossip) SetMeta(meta *clusterpb.GossipMeta) {
-	g.mu.Lock()
-	if !proto.Equal(g.meta, meta) {
-		g.meta, g.metaChanged = proto.CloneOf(meta), true
-	}
-	g.mu.Unlock()
-	g.wake()
-}
-
 // AnnounceWarm tells peers whether a function is warm on this node.
 func (g *Gossip) AnnounceWarm(function uint64, warm bool) {
 	if m := g.warm.announce(function, warm); m != nil {
@@ -296,15 +276,9 @@ func (g *Gossip) Run(ctx context.Context) error {
 // dispatch delivers pending changes and reports whether peers changed.
 func (g *Gossip) dispatch() bool {
 	g.mu.Lock()
-	peers, meta := g.changed, g.metaChanged
-	g.changed, g.metaChanged = false, false
+	peers := g.changed
+	g.changed = false
 	g.mu.Unlock()
-	if meta {
-		// The broadcast continues even if this wait times out.
-		if err := g.list.UpdateNode(g.cfg.Timings.Gossip); err != nil {
-			g.log.Debug().Err(err).Msg("metadata not yet broadcast")
-		}
-	}
 	if peers && g.cfg.OnPeers != nil {
 		g.cfg.OnPeers()
 	}

@@ -44,7 +44,7 @@ func start(t *testing.T, id state.NodeID, tune ...func(*Config)) *member {
 	m := &member{known: map[state.NodeID]string{}, gone: map[state.NodeID]bool{}, warm: map[warmKey]bool{}}
 	m.cfg = Config{
 		ID: id, Boot: 1, Cluster: "c", Key: make([]byte, 32), Bind: "127.0.0.1:0",
-		Meta: &clusterpb.GossipMeta{Name: string(id), PeerAddress: "peer-of-" + string(id)},
+		Meta: &clusterpb.GossipMeta{PeerAddress: "peer-of-" + string(id)},
 		Admit: func(n state.NodeID) error {
 			m.mu.Lock()
 			defer m.mu.Unlock()
@@ -137,13 +137,6 @@ func TestNodesFindEachOtherAndNoticeDeath(t *testing.T) {
 	if p, _ := c.Peer("b"); p.Meta.GetPeerAddress() != "peer-of-b" || p.Address != b.Address() {
 		t.Errorf("c knows of b %+v", p)
 	}
-	b.SetMeta(&clusterpb.GossipMeta{Name: "b", Draining: true})
-	testenv.Eventually(t, "pass new metadata on", func() error {
-		if p, _ := a.Peer("b"); !p.Meta.GetDraining() {
-			return errors.New("a does not know that b drains")
-		}
-		return nil
-	})
 	b.stop()
 	testenv.Eventually(t, "notice the death", func() error {
 		return errors.Join(a.sees("b", false), c.sees("b", false))

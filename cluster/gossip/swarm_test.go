@@ -78,9 +78,9 @@ func (s *swarm) config(i int, timings Timings) Config {
 	return Config{
 		ID: id, Boot: 1_764_000_000, Cluster: "0f0e0d0c-9dad-41d1-80b4-00c04fd430c8", Key: make([]byte, 32), Bind: swarmAddress(i),
 		Meta: &clusterpb.GossipMeta{
-			Name: fmt.Sprintf("node-%d", i), PeerAddress: fmt.Sprintf("10.0.%d.%d:7071", i/250, i%250+1),
-			ApiAddress: fmt.Sprintf("10.0.%d.%d:7070", i/250, i%250+1),
-			Runtimes:   []string{"go", "python", "nodejs", "lambda", "exec", "wasm"},
+			PeerAddress: fmt.Sprintf("10.0.%d.%d:7071", i/250, i%250+1),
+			ApiAddress:  fmt.Sprintf("10.0.%d.%d:7070", i/250, i%250+1),
+			PublicKey:   make([]byte, 48),
 		},
 		Admit:  func(state.NodeID) error { return nil },
 		Known:  func() map[state.NodeID][]string { return known },

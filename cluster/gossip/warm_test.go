@@ -3,7 +3,6 @@ package gossip
 import (
 	"maps"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -182,23 +181,6 @@ func TestPushPullIsBounded(t *testing.T) {
 	}
 	if len(s.Sets) == 0 || s.Sets[0].Node != "self" {
 		t.Error("own set is not first")
-	}
-}
-
-// Oversized metadata must still include the addresses.
-func TestMetadataFitsTheLimit(t *testing.T) {
-	t.Parallel()
-	g := &Gossip{meta: &clusterpb.GossipMeta{
-		Name: strings.Repeat("n", 200), PeerAddress: "10.0.0.1:7071",
-		Runtimes: slices.Repeat([]string{"some-runtime"}, 40),
-	}}
-	data := delegate{g}.NodeMeta(512)
-	m := &clusterpb.GossipMeta{}
-	if err := proto.Unmarshal(data, m); err != nil || len(data) == 0 || len(data) > 512 {
-		t.Fatalf("%d bytes of metadata, %v", len(data), err)
-	}
-	if m.GetPeerAddress() != "10.0.0.1:7071" {
-		t.Error("metadata lost the address")
 	}
 }
 

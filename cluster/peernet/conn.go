@@ -2,7 +2,9 @@ package peernet
 
 import (
 	"crypto/tls"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 )
@@ -147,10 +149,7 @@ func (l *listener) Close() error {
 		return nil
 	}
 	l.closed = true
-	open := make([]*peerConn, 0, len(l.conns))
-	for c := range l.conns {
-		open = append(open, c)
-	}
+	open := slices.Collect(maps.Keys(l.conns))
 	close(l.done)
 	l.mu.Unlock()
 

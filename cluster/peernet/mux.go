@@ -1,13 +1,16 @@
 package peernet
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,6 +18,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // PeerPolicy is a protocol's client authentication policy.
@@ -61,16 +65,10 @@ type MuxConfig struct {
 
 // validate reports every problem and fills in the defaults.
 func (c *MuxConfig) validate() error {
-	var errs []error
-	if c.Listener == nil {
-		errs = append(errs, errors.New("field Listener is nil"))
-	}
-	if c.TLS == nil {
-		errs = append(errs, errors.New("field TLS is nil"))
-	}
-	if c.Identify == nil {
-		errs = append(errs, errors.New("field Identify is nil"))
-	}
+	var errs errdefs.Problems
+	errs.Check(c.Listener != nil, "field Listener is nil")
+	errs.Check(c.TLS != nil, "field TLS is nil")
+	errs.Check(c.Identify != nil, "field Identify is nil")
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("mux config: %w", err)
 	}
@@ -79,15 +77,9 @@ func (c *MuxConfig) validate() error {
 			return (&net.Dialer{KeepAliveConfig: keepAlive}).DialContext(ctx, "tcp", addr)
 		}
 	}
-	if c.HandshakeTimeout <= 0 {
-		c.HandshakeTimeout = 5 * time.Second
-	}
-	if c.Handshakes <= 0 {
-		c.Handshakes = 256
-	}
-	if c.Backlog <= 0 {
-		c.Backlog = 64
-	}
+	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 5*time.Second)
+	c.Handshakes = cmp.Or(c.Handshakes, 256)
+	c.Backlog = cmp.Or(c.Backlog, 64)
 	return nil
 }
 
@@ -169,10 +161,7 @@ func (m *Mux) Listen(proto string, policy PeerPolicy) (net.Listener, error) {
 // Mux's goroutines to exit. Dialed connections stay open.
 func (m *Mux) Close() error {
 	m.mu.Lock()
-	open := make([]*listener, 0, len(m.listeners))
-	for _, l := range m.listeners {
-		open = append(open, l)
-	}
+	open := slices.Collect(maps.Values(m.listeners))
 	already := m.closed
 	m.closed = true
 	m.mu.Unlock()

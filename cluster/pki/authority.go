@@ -11,7 +11,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"math/big"
 	"net/url"
 	"strconv"
 	"time"
@@ -51,14 +50,9 @@ func createAuthority(cluster state.ClusterID, generation int) (*Authority, error
 	if err != nil {
 		return nil, fmt.Errorf("generate authority key: %w", err)
 	}
-	serial, err := newSerial()
-	if err != nil {
-		return nil, err
-	}
 	template := &x509.Certificate{
-		SerialNumber: serial,
-		Subject:      pkix.Name{CommonName: "covey cluster", SerialNumber: string(cluster), OrganizationalUnit: []string{strconv.Itoa(generation)}},
-		URIs:         []*url.URL{{Scheme: uriScheme, Host: string(cluster)}},
+		Subject: pkix.Name{CommonName: "covey cluster", SerialNumber: string(cluster), OrganizationalUnit: []string{strconv.Itoa(generation)}},
+		URIs:    []*url.URL{{Scheme: uriScheme, Host: string(cluster)}},
 		// Far in the past, to tolerate any clock error.
 		NotBefore:             time.Unix(validFrom, 0),
 		NotAfter:              time.Unix(neverExpires, 0),
@@ -147,18 +141,13 @@ func (a *Authority) Sign(request []byte, node state.NodeID, now time.Time) ([]by
 	if node == "" {
 		return nil, fmt.Errorf("%w: no node id", ErrBadRequest)
 	}
-	serial, err := newSerial()
-	if err != nil {
-		return nil, err
-	}
 	template := &x509.Certificate{
-		SerialNumber: serial,
-		Subject:      pkix.Name{CommonName: string(node)},
-		URIs:         []*url.URL{nodeURI(a.cluster, node)},
-		NotBefore:    time.Unix(validFrom, 0),
-		NotAfter:     now.Add(CertificateLifetime),
-		KeyUsage:     x509.KeyUsageDigitalSignature,
-		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		Subject:     pkix.Name{CommonName: string(node)},
+		URIs:        []*url.URL{nodeURI(a.cluster, node)},
+		NotBefore:   time.Unix(validFrom, 0),
+		NotAfter:    now.Add(CertificateLifetime),
+		KeyUsage:    x509.KeyUsageDigitalSignature,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, public, a.key)
 	if err != nil {
@@ -213,15 +202,6 @@ func requestedKey(request []byte) (*ecdsa.PublicKey, error) {
 		return nil, fmt.Errorf("%w: %w", ErrBadRequest, err)
 	}
 	return public, nil
-}
-
-// newSerial returns a random 120-bit serial number.
-func newSerial() (*big.Int, error) {
-	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120))
-	if err != nil {
-		return nil, fmt.Errorf("generate serial number: %w", err)
-	}
-	return serial, nil
 }
 
 // hash returns the hex SHA-256 of a DER certificate.

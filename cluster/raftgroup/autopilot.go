@@ -281,7 +281,7 @@ func (m *manager) checkMajority(ctx context.Context, id NodeID, votes bool) erro
 	ctx, cancel := context.WithTimeout(ctx, m.g.cfg.Timings.Dial)
 	defer cancel()
 	probed := m.probe.probeAll(ctx)
-	voters := slices.DeleteFunc(m.g.voters(), func(v NodeID) bool { return v == id })
+	voters := slices.DeleteFunc(m.g.Voters(), func(v NodeID) bool { return v == id })
 	if votes {
 		voters = append(voters, id)
 	}

@@ -56,7 +56,7 @@ func (g *Group) compareLoop(ctx context.Context) error {
 
 // otherVoters returns the other voters. An observer can only name the likely ones.
 func (g *Group) otherVoters() []Server {
-	voters, observer := g.voters(), g.RoleOf(g.cfg.ID) == Observer
+	voters, observer := g.Voters(), g.RoleOf(g.cfg.ID) == Observer
 	return slices.DeleteFunc(slices.Clone(g.cfg.Servers()), func(s Server) bool {
 		if observer {
 			return s.ID == g.cfg.ID || s.Recorded != Voter

@@ -185,21 +185,17 @@ func DefaultConfig() Config {
 
 // Validate returns an error that lists every invalid field.
 func (c *Config) Validate() error {
-	var errs []error
-	need := func(ok bool, format string, args ...any) {
-		if !ok {
-			errs = append(errs, fmt.Errorf(format, args...))
-		}
-	}
-	need(c.Name != "", "Name is empty")
-	need(c.Dir != "", "Dir is empty")
-	need(c.ID != "", "ID is empty")
-	need(c.Advertise != "", "Advertise is empty")
-	need((c.FSM != nil) != (c.DiskFSM != nil), "exactly one of FSM and DiskFSM must be set")
-	need(c.Mux != nil, "Mux is nil")
-	need(c.Exit != nil, "Exit is nil")
-	need(c.Servers != nil, "Servers is nil")
-	errs = append(errs, c.Timings.validate(), c.Limits.validate(), c.Disk.Validate())
+	var errs errdefs.Problems
+	errs.Check(c.Name != "", "Name is empty")
+	errs.Check(c.Dir != "", "Dir is empty")
+	errs.Check(c.ID != "", "ID is empty")
+	errs.Check(c.Advertise != "", "Advertise is empty")
+	errs.Check((c.FSM != nil) != (c.DiskFSM != nil), "exactly one of FSM and DiskFSM must be set")
+	errs.Check(c.Mux != nil, "Mux is nil")
+	errs.Check(c.Exit != nil, "Exit is nil")
+	errs.Check(c.Servers != nil, "Servers is nil")
+	errs.AtLeast(1, c.Limits) // zero could be mistaken for "unlimited"
+	errs = append(errs, c.Timings.validate(), c.Disk.Validate())
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("group config: %w", err)
 	}
@@ -210,51 +206,8 @@ func (c *Config) Validate() error {
 // a time and only after the stores are open.
 func (t *Timings) validate() error {
 	var errs errdefs.Problems
-	for _, d := range []struct {
-		name string
-		d    time.Duration
-	}{
-		{"Heartbeat", t.Heartbeat},
-		{"Election", t.Election},
-		{"Lease", t.Lease},
-		{"RPC", t.RPC},
-		{"Dial", t.Dial},
-		{"Health", t.Health},
-		{"Reconcile", t.Reconcile},
-		{"Stable", t.Stable},
-		{"Replace", t.Replace},
-		{"Scrub", t.Scrub},
-		{"Repair", t.Repair},
-	} {
-		// Raft itself refuses election timings under 5 ms.
-		if d.d < 5*time.Millisecond {
-			errs = append(errs, fmt.Errorf("field Timings.%s is %v, must be at least 5ms", d.name, d.d))
-		}
-	}
+	errs.AtLeast(5*time.Millisecond, *t) // Raft itself refuses shorter election timings
 	errs.Check(t.Lease <= t.Heartbeat, "field Timings.Lease %v exceeds Heartbeat %v", t.Lease, t.Heartbeat)
 	errs.Check(t.Election >= t.Heartbeat, "field Timings.Election %v is less than Heartbeat %v", t.Election, t.Heartbeat)
 	return errs.Err()
-}
-
-// validate rejects zero limits, which could be mistaken for "unlimited".
-func (l *Limits) validate() error {
-	var errs []error
-	for _, n := range []struct {
-		name string
-		n    int64
-	}{
-		{"Proposals", int64(l.Proposals)},
-		{"Reads", int64(l.Reads)},
-		{"EntryBytes", int64(l.EntryBytes)},
-		{"CacheBytes", int64(l.CacheBytes)},
-		{"SnapshotEntries", int64(l.SnapshotEntries)},
-		{"SnapshotBytes", l.SnapshotBytes},
-		{"TrailingEntries", int64(l.TrailingEntries)},
-		{"TrailingBytes", l.TrailingBytes},
-	} {
-		if n.n <= 0 {
-			errs = append(errs, fmt.Errorf("limit %s is %d, must be positive", n.name, n.n))
-		}
-	}
-	return errors.Join(errs...)
 }

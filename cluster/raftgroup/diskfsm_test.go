@@ -306,7 +306,7 @@ func TestStateWaitsForRoom(t *testing.T) {
 			response <- err
 		}()
 		testenv.Eventually(t, "the entry on its way", func() error {
-			if nd.group.Stats().Commit <= nd.group.Applied() {
+			if Index(nd.group.raft.CommitIndex()) <= nd.group.Applied() {
 				return errors.New("nothing waits")
 			}
 			return nil

@@ -54,7 +54,7 @@ type Group struct {
 	prober      atomic.Pointer[prober]    // set while this node manages the members
 	slowAt      atomic.Pointer[time.Time] // when the disk was last found slow
 	voteTime    atomic.Int64              // nanoseconds that the last write of a term or vote took
-	hearsay     hearsay
+	sightings   peerSightings
 	stopQueries func()
 
 	leading   *leadership
@@ -138,7 +138,7 @@ func newGroup(cfg Config) *Group {
 		closing:   make(chan struct{}),
 		ended:     make(chan struct{}),
 		leading:   newLeadership(),
-		hearsay:   hearsay{wanted: make(chan struct{}, 1), asking: map[NodeID]bool{}, answered: map[NodeID]time.Time{}},
+		sightings: peerSightings{wanted: make(chan struct{}, 1), asking: map[NodeID]bool{}, answered: map[NodeID]time.Time{}},
 	}
 	g.addresses = &addresses{
 		self: cfg.ID, advertise: cfg.Advertise, servers: cfg.Servers, members: g.Members,
@@ -284,7 +284,7 @@ func (g *Group) Run(ctx context.Context) error {
 	work.Go(func() error { return g.snapshotLoop(ctx) })
 	work.Go(func() error { return g.stepDownLoop(ctx) })
 	work.Go(func() error { g.slowDiskLoop(ctx); return nil })
-	work.Go(func() error { g.hearsayLoop(ctx); return nil })
+	work.Go(func() error { g.askLoop(ctx); return nil })
 	work.Go(func() error { return g.rejoinLoop(ctx) })
 	work.Go(func() error { return g.scrubLoop(ctx) })
 	work.Go(func() error { return g.compareLoop(ctx) })

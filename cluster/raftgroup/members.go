@@ -10,7 +10,6 @@ import (
 
 	"github.com/covey-dev/covey/cluster/peernet"
 	"github.com/covey-dev/covey/cluster/raftlog"
-	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // NodeID is a node's permanent ID.
@@ -85,21 +84,11 @@ func (g *Group) Members() []Member {
 	if g.raft == nil {
 		return nil // called by the address provider during Open
 	}
-	servers := g.raft.GetConfiguration().Configuration().Servers
-	members := make([]Member, 0, len(servers))
-	for _, s := range servers {
-		role := Standby
-		if s.Suffrage == raft.Voter {
-			role = Voter
-		}
-		_, addr := splitAddr(s.Address)
-		members = append(members, Member{ID: NodeID(s.ID), Addr: addr, Role: role})
-	}
-	return members
+	return members(g.raft.GetConfiguration().Configuration())
 }
 
-// voters returns the voters in this node's latest configuration.
-func (g *Group) voters() []NodeID {
+// Voters returns the voters in this node's latest configuration.
+func (g *Group) Voters() []NodeID {
 	var ids []NodeID
 	for _, m := range g.Members() {
 		if m.Role == Voter {
@@ -200,7 +189,8 @@ func (g *Group) changeOnce(ctx context.Context, change Change, submit func(time.
 			return fmt.Errorf("before the change: %w", err)
 		}
 	}
-	if err := g.commitChange(ctx, submit); err != nil {
+	// Raft delays a change until the previous one is committed.
+	if err := g.commitChange(ctx, func() error { return submit(g.cfg.Timings.RPC).Error() }); err != nil {
 		return err
 	}
 	if moves {
@@ -213,38 +203,17 @@ func (g *Group) changeOnce(ctx context.Context, change Change, submit func(time.
 	return nil
 }
 
-// commitChange submits a change and waits until it commits or ctx is done.
-func (g *Group) commitChange(ctx context.Context, submit func(time.Duration) raft.IndexFuture) error {
-	done := make(chan error, 1)
-	err := g.await(g.system, func() {
-		// Raft delays a change until the previous one is committed.
-		done <- submit(g.cfg.Timings.RPC).Error()
-	})
-	if err != nil {
-		return err
-	}
-	select {
-	case err := <-done:
-		if err != nil && !isRaftError(err) {
-			return err // the change itself is invalid
-		}
-		if err != nil {
+// commitChange submits a change of the members or the state, and waits until it commits or ctx is done.
+func (g *Group) commitChange(ctx context.Context, submit func() error) error {
+	return g.await(ctx, g.system, outcomeUnknown, func() error {
+		switch err := submit(); {
+		case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrLeadershipTransferInProgress),
+			errors.Is(err, raft.ErrRaftShutdown), errors.Is(err, raft.ErrEnqueueTimeout):
 			return g.classify(err)
+		default:
+			return err // nil, or the change itself is invalid
 		}
-		return nil
-	case <-g.ended:
-		return fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, ErrClosed)
-	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, ctx.Err())
-	}
-}
-
-// isRaftError reports whether err is about leadership or availability rather than the
-// request itself.
-func isRaftError(err error) bool {
-	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) ||
-		errors.Is(err, raft.ErrLeadershipTransferInProgress) ||
-		errors.Is(err, raft.ErrRaftShutdown) || errors.Is(err, raft.ErrEnqueueTimeout)
+	})
 }
 
 // TransferLeadership transfers leadership to the given voter, or to the most up-to-date
@@ -262,24 +231,11 @@ func (g *Group) transfer(ctx context.Context, to NodeID) error {
 	if g.raft.State() != raft.Leader {
 		return g.notLeader()
 	}
-	done := make(chan error, 1)
-	err := g.await(g.system, func() {
+	return g.await(ctx, g.system, unchanged, func() error {
 		if to == "" {
-			done <- g.raft.LeadershipTransfer().Error()
-			return
+			return g.raft.LeadershipTransfer().Error()
 		}
 		addr, _ := g.addresses.lookup(to)
-		done <- g.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(addr)).Error()
+		return g.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(addr)).Error()
 	})
-	if err != nil {
-		return err
-	}
-	select {
-	case err := <-done:
-		return err
-	case <-g.ended:
-		return ErrClosed
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

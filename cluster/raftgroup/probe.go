@@ -255,7 +255,7 @@ func (g *Group) probeQuorum(ctx context.Context) (Quorum, error) {
 	if err != nil {
 		return Quorum{}, err
 	}
-	return g.quorumOf(g.voters(), healthy), nil
+	return g.quorumOf(g.Voters(), healthy), nil
 }
 
 // quorumOf counts voters on the leader.

@@ -71,42 +71,47 @@ func (g *Group) apply(ctx context.Context, data []byte, slots chan struct{}) (an
 	if g.raft.State() != raft.Leader {
 		return nil, 0, g.notLeader()
 	}
-	type response struct {
-		result any
-		index  Index
-		err    error
-	}
-	// Raft futures do not take a context, so wait in a goroutine. The slots limit how
-	// many there are.
-	done := make(chan response, 1)
-	err := g.await(slots, func() {
-		future := g.raft.Apply(data, g.cfg.Timings.Election)
+	var future raft.ApplyFuture
+	err := g.await(ctx, slots, outcomeUnknown, func() error {
+		future = g.raft.Apply(data, g.cfg.Timings.Election)
 		if err := future.Error(); err != nil {
-			done <- response{err: g.classify(err)}
-			return
+			return g.classify(err)
 		}
-		if h, ok := future.Response().(raftlog.HaltedResult); ok {
-			done <- response{err: fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, h.Err)}
-			return
-		}
-		done <- response{result: future.Response(), index: Index(future.Index())}
+		return nil
 	})
 	if err != nil {
 		return nil, 0, err
 	}
+	if h, ok := future.Response().(raftlog.HaltedResult); ok {
+		return nil, 0, outcomeUnknown(h.Err)
+	}
+	return future.Response(), Index(future.Index()), nil
+}
+
+func outcomeUnknown(cause error) error { return fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, cause) }
+
+func unchanged(cause error) error { return cause }
+
+// await returns the result of wait, which waits for a Raft future. Those take no context, so wait
+// runs in a goroutine. If ctx or the group ends first, await passes the cause through interrupted.
+func (g *Group) await(ctx context.Context, slots chan struct{}, interrupted func(error) error, wait func() error) error {
+	done := make(chan error, 1)
+	if err := g.start(slots, func() { done <- wait() }); err != nil {
+		return err
+	}
 	select {
-	case a := <-done:
-		return a.result, a.index, a.err
+	case err := <-done:
+		return err
 	case <-g.ended:
-		return nil, 0, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, ErrClosed)
+		return interrupted(ErrClosed)
 	case <-ctx.Done():
-		return nil, 0, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, ctx.Err())
+		return interrupted(ctx.Err())
 	}
 }
 
-// await acquires a slot and runs wait in a goroutine that Close waits for. It returns
+// start acquires a slot and runs wait in a goroutine that Close waits for. It returns
 // errdefs.ErrOverloaded if no slot is free.
-func (g *Group) await(slots chan struct{}, wait func()) error {
+func (g *Group) start(slots chan struct{}, wait func()) error {
 	select {
 	case slots <- struct{}{}:
 	default:
@@ -137,11 +142,11 @@ func (g *Group) classify(err error) error {
 		return errOverloaded
 	case errors.Is(err, raft.ErrRaftShutdown):
 		// The entry may have been in flight.
-		return fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, ErrClosed)
+		return outcomeUnknown(ErrClosed)
 	default:
 		// Leadership was lost, a restore aborted the entry, or the local append failed.
 		// A follower may still have it.
-		return fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
+		return outcomeUnknown(err)
 	}
 }
 

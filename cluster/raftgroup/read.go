@@ -27,36 +27,23 @@ func (g *Group) readIndex(ctx context.Context) (Index, error) {
 	if g.raft.State() != raft.Leader {
 		return 0, g.notLeader()
 	}
-	verified := make(chan error, 1)
 	commit := Index(0)
-	err := g.await(g.reads, func() {
+	err := g.await(ctx, g.reads, unchanged, func() error {
 		// A new leader's commit index is stale until it commits an entry in its own
 		// term.
 		if !g.committedInTerm() {
 			if err := g.raft.Barrier(g.cfg.Timings.Election).Error(); err != nil {
-				verified <- g.classifyRead(err)
-				return
+				return g.classifyRead(err)
 			}
 		}
 		commit = Index(g.raft.CommitIndex())
 		if err := g.raft.VerifyLeader().Error(); err != nil {
-			verified <- g.classifyRead(err)
-			return
+			return g.classifyRead(err)
 		}
-		verified <- nil
+		return nil
 	})
 	if err != nil {
 		return 0, err
-	}
-	select {
-	case err := <-verified:
-		if err != nil {
-			return 0, err
-		}
-	case <-g.ended:
-		return 0, ErrClosed
-	case <-ctx.Done():
-		return 0, ctx.Err()
 	}
 	return commit, g.waitApplied(ctx, commit)
 }

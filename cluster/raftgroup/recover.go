@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/raftlog"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/logadapt"
 )
 
@@ -90,20 +91,15 @@ func Salvage(ctx context.Context, cfg RecoverConfig, applied Index, cause error)
 
 // validate reports every problem.
 func (c *RecoverConfig) validate() error {
-	var errs []error
-	need := func(ok bool, problem string) {
-		if !ok {
-			errs = append(errs, errors.New(problem))
-		}
-	}
-	need(c.Dir != "", "Dir is empty")
-	need(c.ID != "", "ID is empty")
-	need(c.DryRun || (c.FSM != nil) != (c.DiskFSM != nil), "exactly one of FSM and DiskFSM must be set")
-	need(c.DryRun || c.Backup != "", "Backup is empty")
-	need(len(c.Voters)%2 == 1, "Voters must have an odd length")
-	need(slices.ContainsFunc(c.Voters, func(s Server) bool { return s.ID == c.ID }),
+	var errs errdefs.Problems
+	errs.Check(c.Dir != "", "Dir is empty")
+	errs.Check(c.ID != "", "ID is empty")
+	errs.Check(c.DryRun || (c.FSM != nil) != (c.DiskFSM != nil), "exactly one of FSM and DiskFSM must be set")
+	errs.Check(c.DryRun || c.Backup != "", "Backup is empty")
+	errs.Check(len(c.Voters)%2 == 1, "Voters must have an odd length")
+	errs.Check(slices.ContainsFunc(c.Voters, func(s Server) bool { return s.ID == c.ID }),
 		"Voters does not include this node")
-	need(!slices.ContainsFunc(c.Voters, func(s Server) bool { return s.Addr == "" }),
+	errs.Check(!slices.ContainsFunc(c.Voters, func(s Server) bool { return s.Addr == "" }),
 		"Voters includes a node without an address")
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("recover: %w", err)
@@ -133,14 +129,7 @@ func (c *RecoverConfig) inspect() (*RecoverReport, error) {
 		report.Snapshot, report.Term = Index(meta.Index), meta.Term
 		report.Old = members(meta.Configuration)
 	}
-	first, err := logs.FirstIndex()
-	if err != nil {
-		return nil, fmt.Errorf("recover: read log: %w", err)
-	}
-	last, err := logs.LastIndex()
-	if err != nil {
-		return nil, fmt.Errorf("recover: read log: %w", err)
-	}
+	first, last := logs.Bounds()
 	if c.DiskFSM != nil {
 		if err := raftlog.NewDiskAdapter(c.DiskFSM, nil, logs.Snapshots.Mark).Resume(logs.Snapshots, last); err != nil {
 			return nil, fmt.Errorf("recover: %w", err)

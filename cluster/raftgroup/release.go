@@ -49,7 +49,7 @@ func (g *Group) release(ctx context.Context, id NodeID, dryRun bool) (Quorum, er
 	}
 	isReleased := func(other NodeID) bool { return other == id }
 	replace := g.RoleOf(id) == Voter && slices.Contains(healthy, id)
-	healthy, voters := slices.DeleteFunc(healthy, isReleased), slices.DeleteFunc(g.voters(), isReleased)
+	healthy, voters := slices.DeleteFunc(healthy, isReleased), slices.DeleteFunc(g.Voters(), isReleased)
 	var staying []NodeID
 	for _, s := range g.cfg.Servers() {
 		if !s.Avoid && slices.Contains(healthy, s.ID) {

@@ -35,7 +35,7 @@ func TestOnlyBootstrapCreatesAGroup(t *testing.T) {
 					w.add().start()
 				}
 				for _, nd := range w.nodes {
-					if id, _ := nd.group.Leader(); id != "" || nd.group.Stats().Term != 0 {
+					if id, _ := nd.group.Leader(); id != "" || nd.group.Term() != 0 {
 						t.Errorf("%s found a group by itself, led by %s", nd.id, id)
 					}
 				}
@@ -314,7 +314,7 @@ func TestFollowerFarBehindCatchesUpUnderLoad(t *testing.T) {
 			load.Wait()
 		}
 		w.agree(w.nodes...)
-		if behind.group.Stats().Snapshot == 0 {
+		if meta, _ := behind.group.snapshots.Newest(); meta == nil {
 			t.Error("no snapshot was installed")
 		}
 	})
@@ -608,15 +608,13 @@ func TestOverloadIsRefusedAndCostsNoLeader(t *testing.T) {
 	testenv.Simulate(t, func(t *testing.T) {
 		w := newVoters(t, 3, func(c *Config) {
 			c.Limits.Proposals = 16
-			if !testenv.Soak() { // on a busy machine, an election may have other causes
-				stableLeader(c)
-			}
+			c.Timings = DefaultTimings()
 		})
 		w.propose("a=1")
 		leader := w.leader()
-		term := leader.group.Stats().Term
+		term := leader.group.Term()
 		var ok, refused atomic.Int64
-		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(testenv.Size(1, 600))*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(testenv.Size(3, 600))*time.Second) // several election timeouts
 		defer cancel()
 		var wg sync.WaitGroup
 		for range 48 { // three times the limit
@@ -648,7 +646,7 @@ func TestOverloadIsRefusedAndCostsNoLeader(t *testing.T) {
 		if ok.Load() == 0 || refused.Load() == 0 {
 			t.Errorf("%d accepted, %d refused", ok.Load(), refused.Load())
 		}
-		if now := w.leader().group.Stats().Term; now != term {
+		if now := w.leader().group.Term(); now != term {
 			t.Errorf("term %d became %d", term, now)
 		}
 		if n := len(leader.group.proposals); n != 0 {

@@ -84,7 +84,7 @@ func (g *Group) fasterVoter(ctx context.Context) NodeID {
 		first  atomic.Pointer[NodeID]
 		asking sync.WaitGroup
 	)
-	voters := g.voters()
+	voters := g.Voters()
 	for _, id := range voters {
 		asking.Go(func() {
 			if id == g.cfg.ID {

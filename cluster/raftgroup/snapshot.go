@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/covey-dev/covey/cluster/raftlog"
-	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // copyBacklogFactor is the multiple of SnapshotBytes that the log may grow to while a
@@ -57,22 +56,14 @@ func (g *Group) Compact(ctx context.Context) error {
 	if err := g.setTrailing(); err != nil {
 		return fmt.Errorf("compact %s: %w", g.cfg.Name, err)
 	}
-	done := make(chan error, 1)
-	if err := g.await(g.system, func() { done <- g.raft.Snapshot().Error() }); err != nil {
-		return fmt.Errorf("compact %s: %w", g.cfg.Name, err)
-	}
-	var err error
-	select {
-	case err = <-done:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
+	return g.await(ctx, g.system, unchanged, func() error {
+		if err := g.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+			g.metrics.snapshots.WithLabelValues("failed").Inc()
+			return fmt.Errorf("compact %s: %w", g.cfg.Name, err)
+		}
 		g.metrics.snapshots.WithLabelValues("ok").Inc()
 		return nil
-	}
-	g.metrics.snapshots.WithLabelValues("failed").Inc()
-	return fmt.Errorf("compact %s: %w", g.cfg.Name, err)
+	})
 }
 
 // setTrailing converts TrailingBytes to the entry count that Raft expects.
@@ -148,21 +139,7 @@ func (g *Group) Install(ctx context.Context, size int64, r io.Reader) error {
 		}
 		meta.Index, r = uint64(index), whole
 	}
-	done := make(chan error, 1)
-	err := g.await(g.system, func() { done <- g.raft.Restore(meta, r, 0) })
-	if err == nil {
-		select {
-		case err = <-done:
-			if err != nil && isRaftError(err) {
-				err = g.classify(err)
-			}
-		case <-g.ended:
-			err = fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, ErrClosed)
-		case <-ctx.Done():
-			err = fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, ctx.Err())
-		}
-	}
-	if err != nil {
+	if err := g.commitChange(ctx, func() error { return g.raft.Restore(meta, r, 0) }); err != nil {
 		return fmt.Errorf("install state of %s: %w", g.cfg.Name, err)
 	}
 	return nil

@@ -10,49 +10,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Stats describes this node's member of the group.
-type Stats struct {
-	State       string // "Leader", "Follower", "Candidate" or "Shutdown"
-	Role        Role
-	Leader      NodeID
-	LeaderAddr  string
-	Term        uint64
-	Last        Index // the last entry in the log or snapshot
-	Commit      Index
-	Applied     Index
-	Snapshot    Index         // index of the newest snapshot, or 0
-	LastContact time.Duration // time since contact with the leader; 0 on the leader, -1 if never
-	InFlight    int           // proposals
-	DiskFree    int64
-	DiskLow     bool
-	Members     []Member
-}
+// LastIndex returns the index of the last entry in the log or a snapshot.
+func (g *Group) LastIndex() Index { return Index(g.raft.LastIndex()) }
 
-// Stats returns the current statistics without waiting for Raft.
-func (g *Group) Stats() Stats {
-	leader, addr := g.Leader()
-	s := Stats{
-		State:       g.raft.State().String(),
-		Role:        g.RoleOf(g.cfg.ID),
-		Leader:      leader,
-		LeaderAddr:  addr,
-		Term:        g.raft.CurrentTerm(),
-		Last:        Index(g.raft.LastIndex()),
-		Commit:      Index(g.raft.CommitIndex()),
-		Applied:     g.Applied(),
-		LastContact: g.lastContact(),
-		InFlight:    len(g.proposals) + len(g.system),
-		DiskFree:    g.space.Free(),
-		DiskLow:     g.space.Low(),
-		Members:     g.Members(),
-	}
-	if meta, err := g.snapshots.Newest(); err == nil && meta != nil {
-		s.Snapshot = Index(meta.Index)
-	}
-	return s
-}
-
-// lastContact returns the value of Stats.LastContact.
+// lastContact returns the time since contact with the leader: 0 on the leader, and -1 if never.
 func (g *Group) lastContact() time.Duration {
 	if g.raft.State() == raft.Leader {
 		return 0
@@ -72,31 +33,16 @@ func (g *Group) gauges() map[string]func() float64 {
 		"proposals_limit":     func() float64 { return float64(cap(g.proposals)) },
 		"reads_in_flight":     func() float64 { return float64(len(g.reads)) },
 		"applied_index":       func() float64 { return float64(g.Applied()) },
-		"voters":              func() float64 { return float64(len(g.voters())) },
-		"leads": func() float64 {
-			if g.raft != nil && g.IsLeader() {
-				return 1
-			}
-			return 0
-		},
-		"state_mismatch": func() float64 {
-			if g.Mismatch() != nil {
-				return 1
-			}
-			return 0
-		},
+		"voters":              func() float64 { return float64(len(g.Voters())) },
+		"leads":               func() float64 { return oneIf(g.raft != nil && g.IsLeader()) },
+		"state_mismatch":      func() float64 { return oneIf(g.Mismatch() != nil) },
 		"disk_free_bytes": func() float64 {
 			if g.space == nil {
 				return 0
 			}
 			return float64(g.space.Free())
 		},
-		"disk_slow": func() float64 {
-			if g.SlowDisk() {
-				return 1
-			}
-			return 0
-		},
+		"disk_slow": func() float64 { return oneIf(g.SlowDisk()) },
 		"log_write_hanging_seconds": func() float64 {
 			if g.watch == nil {
 				return 0
@@ -104,6 +50,13 @@ func (g *Group) gauges() map[string]func() float64 {
 			return g.watch.Stalled().Seconds()
 		},
 	}
+}
+
+func oneIf(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
 }
 
 // health is a member's response to a probe. Both are padded to FullPacket.

@@ -32,7 +32,7 @@ func electionsAfterStalls(t *testing.T, rounds int, vouchAfter time.Duration, pi
 		c.heartbeatWait = vouchAfter
 	})
 	w.propose("a=0")
-	before := w.leader().group.Stats().Term
+	before := w.leader().group.Term()
 	for range rounds {
 		for _, nd := range pick(w, w.leader()) {
 			f.of(nd).stall(scale * time.Second)
@@ -40,7 +40,7 @@ func electionsAfterStalls(t *testing.T, rounds int, vouchAfter time.Duration, pi
 		w.propose("a=1")
 	}
 	w.agree(w.nodes...)
-	return w.leader().group.Stats().Term - before
+	return w.leader().group.Term() - before
 }
 
 // TestHeartbeats compares the ways of handling heartbeats; see the transport type.

@@ -126,7 +126,7 @@ func (s *Store) checkComplete() error {
 	if err != nil {
 		return err
 	}
-	first, last := s.bounds()
+	first, last := s.Bounds()
 	switch {
 	case first > covered+1:
 		return s.missing(covered+1, first-1)
@@ -138,8 +138,8 @@ func (s *Store) checkComplete() error {
 	return nil
 }
 
-// bounds returns the first and last index. Both kinds of log keep them in memory.
-func (s *Store) bounds() (first, last uint64) {
+// Bounds returns the first and last index. Both kinds of log keep them in memory.
+func (s *Store) Bounds() (first, last uint64) {
 	first, _ = s.FirstIndex()
 	last, _ = s.LastIndex()
 	return first, last
@@ -186,7 +186,7 @@ func (s *Store) StoreLogs(entries []*raft.Log) error {
 	}
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	first, last := s.bounds()
+	first, last := s.Bounds()
 	if next := entries[0].Index; last != 0 && next != last+1 {
 		if next > last {
 			if err := s.checkGap(last+1, next-1); err != nil {
@@ -224,7 +224,7 @@ func (s *Store) DeleteRange(first, last uint64) error {
 // deleteLocked lowers the mark before it deletes a suffix, or a crash would look like
 // damage.
 func (s *Store) deleteLocked(from, to uint64) error {
-	if first, last := s.bounds(); from <= last && to >= last {
+	if first, last := s.Bounds(); from <= last && to >= last {
 		kept := uint64(0)
 		if from > first {
 			kept = from - 1

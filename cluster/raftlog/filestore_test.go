@@ -160,7 +160,7 @@ func TestRewritingTheLogIsNotDamage(t *testing.T) {
 			t.Helper()
 			check(t, s.Verify(), s.Close())
 			s = must(Open(cfg))(t)
-			if first, last := s.bounds(); first != wantFirst || last != wantLast {
+			if first, last := s.Bounds(); first != wantFirst || last != wantLast {
 				t.Fatalf("entries %d to %d, want %d to %d", first, last, wantFirst, wantLast)
 			}
 		}

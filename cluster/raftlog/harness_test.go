@@ -49,7 +49,7 @@ func (r *record) Restore(_ Index, from io.Reader) error {
 type frozen string
 
 func (f frozen) Write(w io.Writer) error {
-	_, err := io.WriteString(w, string(f))
+	_, err := w.Write([]byte(f))
 	return err
 }
 

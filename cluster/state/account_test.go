@@ -59,7 +59,7 @@ func TestEveryResourceCountsTowardItsAccount(t *testing.T) {
 func TestEveryTreeIsChargedOrHasAReason(t *testing.T) {
 	t.Parallel()
 	known := []string{
-		"apps", "functions", "retired", // charged
+		"apps", "functions", "deleted", // charged
 		"assignments", "reservations", "bound", "holdings", // a few for each row that is charged
 		"members", "removed", "marks", "tokens", "tokenHashes", // only admins and nodes add them
 		"usage", "outcomes", "recent", // their number is limited
@@ -160,8 +160,8 @@ func TestDeletedFunctionsNeitherFillAnAccountNorRepeatANumber(t *testing.T) {
 	l := newHarness(t)
 	l.ok(limitsOf("pr-*", &clusterpb.Limits{Functions: 1}))
 	tx := txn{new(*l.view())}
-	for i := range keepRetired + 1 {
-		tx.retire(&Function{App: AppName(fmt.Sprint("pr-", i)), Name: "f", LastVersion: 7})
+	for i := range keepDeleted + 1 {
+		tx.rememberDeleted(&Function{App: AppName(fmt.Sprint("pr-", i)), Name: "f", LastVersion: 7})
 	}
 	l.store.view.Store(tx.View)
 	again, other := l.ok(deployTo("pr-1")).GetVersion(), l.ok(deployTo("shop")).GetVersion()
@@ -231,10 +231,10 @@ func TestAllAccountsTogetherFitTheSmallestVoter(t *testing.T) {
 func TestDeletedAppsDoNotFillTheCluster(t *testing.T) {
 	t.Parallel()
 	tx := txn{newView()}
-	for i := range keepAllRetired + 1 {
-		tx.retire(&Function{App: AppName(fmt.Sprint("a", i)), Name: "f", LastVersion: 7})
+	for i := range keepAllDeleted + 1 {
+		tx.rememberDeleted(&Function{App: AppName(fmt.Sprint("a", i)), Name: "f", LastVersion: 7})
 	}
-	if last := tx.lastRetired(FunctionKey{App: "a1", Name: "f"}); last != 7 || tx.held != 2*messageBytes {
+	if last := tx.lastDeleted(FunctionKey{App: "a1", Name: "f"}); last != 7 || tx.held != 2*messageBytes {
 		t.Errorf("the last version is %d, and the records take %d bytes", last, tx.held)
 	}
 }

@@ -62,7 +62,7 @@ func (tx txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Ref
 	if fresh && !f.Dormant() {
 		tx.countFunctions(key.App, 1)
 	}
-	tx.dropRetired(key) // the function tracks its last version number itself
+	tx.dropDeleted(key) // the function tracks its last version number itself
 	tx.pruneVersions(f)
 	tx.setFunction(f)
 	if tx.assignFirst(v); !f.Dormant() {
@@ -94,7 +94,7 @@ func (tx txn) functionToDeploy(key FunctionKey) (f *Function, fresh bool) {
 	if old := tx.StoredFunction(key); old != nil {
 		return old.clone(), old.Dormant()
 	}
-	return &Function{App: key.App, Name: key.Name, Created: tx.Time(), LastVersion: tx.lastRetired(key)}, true
+	return &Function{App: key.App, Name: key.Name, Created: tx.Time(), LastVersion: tx.lastDeleted(key)}, true
 }
 
 // checkDeploy runs the checks that depend on the state: the expected version, the
@@ -220,7 +220,7 @@ func (tx txn) dropFunction(f *Function) {
 	tx.dropReservation(key)
 	tx.functions = tx.functions.Delete(functionKey(key))
 	tx.charge(f.App, -f.weight(), false)
-	tx.retire(f)
+	tx.rememberDeleted(f)
 	if !f.Dormant() {
 		tx.countFunctions(key.App, -1)
 	}

@@ -256,7 +256,7 @@ func TestLimitsOfAnApp(t *testing.T) {
 	}
 }
 
-// A removed ID stays retired, so a node with an old or wiped disk cannot reuse it.
+// A removed ID stays barred, so a node with an old or wiped disk cannot reuse it.
 func TestRemovedNodeIDStaysRetired(t *testing.T) {
 	t.Parallel()
 	l := newHarness(t)

@@ -73,7 +73,7 @@ func (l *harness) no(cmd *clusterpb.Command, code clusterpb.RefusalCode, words s
 	after := l.store.View()
 	a, b := *before, *after
 	if a.members != b.members || a.functions != b.functions || a.assignments != b.assignments || a.tokens != b.tokens ||
-		a.reservations != b.reservations || a.apps != b.apps || a.usage != b.usage || a.retired != b.retired ||
+		a.reservations != b.reservations || a.apps != b.apps || a.usage != b.usage || a.deleted != b.deleted ||
 		!maps.Equal(a.resources, b.resources) || a.bound != b.bound || a.eventsBootstrapNode != b.eventsBootstrapNode || a.level != b.level {
 		l.t.Fatalf("a refused command changed the state: %v", cmd)
 	}

@@ -57,7 +57,7 @@ type Member struct {
 	Joined time.Time
 }
 
-// Tombstone records a removed node, whose ID stays retired.
+// Tombstone records a removed node, whose ID stays barred.
 type Tombstone struct {
 	ID      NodeID
 	Name    string

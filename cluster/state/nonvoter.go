@@ -35,7 +35,7 @@ func (v *View) FromNonVoter(node NodeID, cmd *clusterpb.Command, now time.Time) 
 		}
 		op.Usage = slices.DeleteFunc(op.Usage, func(u *clusterpb.Usage) bool {
 			key := FunctionKey{App: AppName(u.GetApp()), Name: FunctionName(u.GetFunction())}
-			_, deleted := v.retired.Get(functionKey(key))
+			_, deleted := v.deleted.Get(functionKey(key))
 			return !deleted && v.Function(key.App, key.Name) == nil
 		})
 	}

@@ -55,8 +55,8 @@ func (v *View) ForNewCluster(id ClusterID) *View {
 	for f := range all(v.functions, "") {
 		txn{next}.setFunction(f)
 	}
-	for r := range all(v.retired, "") {
-		txn{next}.addRetired(r)
+	for r := range all(v.deleted, "") {
+		txn{next}.addDeleted(r)
 	}
 	for _, t := range tables() {
 		t.restore(txn{next}, v, false)
@@ -215,10 +215,10 @@ func (tx txn) load(rec *clusterpb.SnapshotRecord) error {
 		tx.passOnLimits(a.Name)
 	case *clusterpb.SnapshotRecord_Function:
 		return tx.loadFunction(r.Function)
-	case *clusterpb.SnapshotRecord_Retired:
-		key := FunctionKey{App: AppName(r.Retired.GetApp()), Name: FunctionName(r.Retired.GetName())}
-		last := VersionNumber(r.Retired.GetLastVersion())
-		tx.addRetired(&deletedFunction{key: key, last: last})
+	case *clusterpb.SnapshotRecord_Deleted:
+		key := FunctionKey{App: AppName(r.Deleted.GetApp()), Name: FunctionName(r.Deleted.GetName())}
+		last := VersionNumber(r.Deleted.GetLastVersion())
+		tx.addDeleted(&deletedFunction{key: key, last: last})
 	case *clusterpb.SnapshotRecord_Assignment:
 		tx.setAssignment(assignmentFromPB(r.Assignment))
 	case *clusterpb.SnapshotRecord_Reservation:

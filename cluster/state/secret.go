@@ -124,9 +124,6 @@ func (v *View) Secret(app AppName, name string) *clusterpb.Secret {
 	return Get[*clusterpb.Secret](v, app, name)
 }
 
-// Secrets returns an app's secrets, sorted by name. An empty app matches all apps.
-func (v *View) Secrets(app AppName) []*clusterpb.Secret { return List[*clusterpb.Secret](v, app) }
-
 // SecretUsers returns, by secret, the functions with an alias whose version names it.
 func (v *View) SecretUsers(app AppName) map[string][]string {
 	users := map[string][]string{}

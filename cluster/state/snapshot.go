@@ -98,9 +98,9 @@ func (v *View) records(yield func(*clusterpb.SnapshotRecord) bool) {
 			return
 		}
 	}
-	for r := range all(v.retired, "") {
-		p := &clusterpb.RetiredFunction{App: string(r.key.App), Name: string(r.key.Name), LastVersion: uint64(r.last)}
-		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Retired{Retired: p}}) {
+	for r := range all(v.deleted, "") {
+		p := &clusterpb.DeletedFunction{App: string(r.key.App), Name: string(r.key.Name), LastVersion: uint64(r.last)}
+		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Deleted{Deleted: p}}) {
 			return
 		}
 	}

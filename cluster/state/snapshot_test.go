@@ -107,7 +107,7 @@ func openGolden(t *testing.T, level string, golden func(testing.TB) *harness) {
 	beta := got.Function("shop", "cart").Alias("beta")
 	if got.ClusterID() != "cluster-1" || beta.OtherWeight != 0.125 || !got.Removed("n4") || !got.Member("n3").Draining ||
 		got.Token("join-1").UsedBy[0] != "n5" || got.UsageReported("n1", 4) != 7 || got.duplicateResult("01K0GOLDEN").GetVersion() != 2 ||
-		got.retired.Len() != 1 || got.App("shop").Limits.GetFunctions() != 9 || len(got.Assignment(key("cart", 1)).Shares) != 2 {
+		got.deleted.Len() != 1 || got.App("shop").Limits.GetFunctions() != 9 || len(got.Assignment(key("cart", 1)).Shares) != 2 {
 		t.Fatal("the file lost something")
 	}
 	if key := got.Token("CVKAGOLDEN0000000001"); key == nil || key.App != "shop" || string(key.Sealed) != "sealed CVKAGOLDEN0000000001" {

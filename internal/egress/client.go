@@ -1,7 +1,6 @@
 package egress
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -143,8 +142,11 @@ var ErrForbidden = errors.New("forbidden")
 // other rules forbid every address of the host.
 func (c *Client) Dial(ctx context.Context, address string, rules netpolicy.Policy) (net.Conn, error) {
 	host, service, err := net.SplitHostPort(address)
-	port, portErr := strconv.ParseUint(service, 10, 16)
-	if err := cmp.Or(err, portErr); err != nil {
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrForbidden, err)
+	}
+	port, err := strconv.ParseUint(service, 10, 16)
+	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrForbidden, err)
 	}
 	host, rules.Allow = strings.ToLower(strings.TrimSuffix(host, ".")), netpolicy.List{netpolicy.Internet, address}

@@ -20,13 +20,13 @@ const survivorTimeout = 5 * time.Second
 type Rescued struct {
 	// Absent has the blobs that no node has which responded.
 	Absent []blob.Digest
-	// Copied counts those that only retired nodes have.
+	// Copied counts those that only removed nodes have.
 	Copied int
 	// Running lists the other members that responded.
 	Running []string
 }
 
-// Rescue copies to a stopped node the blobs that only the nodes have which a recovery retires. It
+// Rescue copies to a stopped node the blobs that only the nodes have which a recovery removes. It
 // looks for those of the report's view, and for eventBlobs. With dryRun it only counts them. It does
 // nothing if the cluster has an S3 store.
 func Rescue(ctx context.Context, node cluster.Config, cfg Config, report *cluster.RecoverReport, eventBlobs []string, dryRun bool) (out Rescued, _ error) {
@@ -61,7 +61,7 @@ func Rescue(ctx context.Context, node cluster.Config, cfg Config, report *cluste
 	}
 	needed = slices.DeleteFunc(needed, func(d blob.Digest) bool { return absent[d] })
 	for out.Copied = len(needed); len(needed) > 0 && !dryRun; {
-		cfg.Logger.Info().Int("left", len(needed)).Msg("copying blobs from retired nodes")
+		cfg.Logger.Info().Int("left", len(needed)).Msg("copying blobs from removed nodes")
 		done := store.ServeFetch(ctx, needed)
 		if done.Tried == 0 {
 			return out, fmt.Errorf("copy %d blobs from the other nodes: %w", len(needed), errors.Join(ctx.Err(), blob.ErrNoSpace))

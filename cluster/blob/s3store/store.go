@@ -48,8 +48,8 @@ type Store struct {
 	at        Location
 	core      *minio.Core
 	transport *http.Transport
-	// impatient means that a closed port is a mistake in the URL, rather than a restart.
-	impatient bool
+	// failFast means that a closed port is a mistake in the URL, rather than a restart.
+	failFast bool
 }
 
 // New returns a client, without contacting the server. Close it after use.
@@ -139,7 +139,7 @@ func (s *Store) Delete(ctx context.Context, name string) error {
 
 // Test writes, lists, reads and deletes a small object.
 func (s *Store) Test(ctx context.Context) (err error) {
-	s = &Store{at: s.at, core: s.core, transport: s.transport, impatient: true}
+	s = &Store{at: s.at, core: s.core, transport: s.transport, failFast: true}
 	name := "test-" + rand.Text()
 	if err := s.Put(ctx, name, strings.NewReader(name), int64(len(name)), sha256.Sum256([]byte(name))); err != nil {
 		return err

@@ -42,14 +42,14 @@ type watchdog struct {
 	timer     *time.Timer
 	at        Location
 	verb, key string
-	impatient bool
+	failFast  bool
 	// refusal is the last error that was retried, and failing when that series began.
 	refusal error
 	failing time.Time
 }
 
 func (s *Store) watch(ctx context.Context, verb, name string) *watchdog {
-	w := &watchdog{at: s.at, verb: verb, key: s.at.Path, impatient: s.impatient}
+	w := &watchdog{at: s.at, verb: verb, key: s.at.Path, failFast: s.failFast}
 	if name != "" {
 		w.key = s.at.Join(name).Path
 	}
@@ -96,7 +96,7 @@ func (w *watchdog) isPassing(err error) bool {
 	name, ok := errors.AsType[*net.DNSError](err)
 	unknownHost := ok && name.IsNotFound
 	wrongTLS := untrusted || errors.Is(err, http.ErrSchemeMismatch)
-	wrongPort := w.impatient && errors.Is(err, syscall.ECONNREFUSED)
+	wrongPort := w.failFast && errors.Is(err, syscall.ECONNREFUSED)
 	if unknownHost || wrongTLS || wrongPort {
 		return false
 	}

@@ -22,9 +22,9 @@ type Sighting struct {
 	Term   uint64
 }
 
-// hearsay is what other nodes say about the leader. A node asks only while a request needs the
+// peerSightings is what other nodes say about the leader. A node asks only while a request needs the
 // leader and it has no sighting of its own.
-type hearsay struct {
+type peerSightings struct {
 	wanted chan struct{} // capacity 1: ask again
 
 	mu       sync.Mutex
@@ -53,7 +53,7 @@ func (g *Group) sighted(ask bool) NodeID {
 	if own := g.Sighting(); own.Leader != "" {
 		return own.Leader
 	}
-	h := &g.hearsay
+	h := &g.sightings
 	if ask {
 		wake.Up(h.wanted)
 	}
@@ -78,11 +78,11 @@ func (g *Group) FindLeader(last NodeID) NodeID {
 	return g.sighted(true)
 }
 
-// hearsayLoop asks the voters on demand, until ctx is done. A silent one does not delay the others.
-func (g *Group) hearsayLoop(ctx context.Context) {
+// askLoop asks the voters on demand, until ctx is done. A silent one does not delay the others.
+func (g *Group) askLoop(ctx context.Context) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	for h := &g.hearsay; g.cfg.Ask != nil; {
+	for h := &g.sightings; g.cfg.Ask != nil; {
 		select {
 		case <-h.wanted:
 		case <-ctx.Done():
@@ -107,7 +107,7 @@ func (g *Group) hearsayLoop(ctx context.Context) {
 
 // likelyVoters splits the other nodes into those that probably vote and the rest.
 func (g *Group) likelyVoters() (voters, rest []NodeID) {
-	known := g.voters()
+	known := g.Voters()
 	for _, s := range g.cfg.others() {
 		if slices.Contains(known, s.ID) || s.Recorded == Voter {
 			voters = append(voters, s.ID)
@@ -125,7 +125,7 @@ func (g *Group) askForLeader(ctx context.Context, id NodeID) {
 			s.Leader = ""
 		}
 	}
-	h := &g.hearsay
+	h := &g.sightings
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.asking, id)
@@ -184,7 +184,7 @@ func (g *Group) WhileLed(ctx context.Context) (context.Context, context.CancelFu
 
 // obstacle returns the reason to give up a request that began at start, or nil.
 func (g *Group) obstacle(start time.Time) error {
-	limit, h := g.cfg.Timings.Leaderless, &g.hearsay
+	limit, h := g.cfg.Timings.Leaderless, &g.sightings
 	leader := g.sighted(false)
 	h.mu.Lock()
 	heardAt := h.at

@@ -17,10 +17,10 @@ import (
 // removedFile records a removal that this node's own state may never show.
 const removedFile = "removed"
 
-// checkRetired asks members that this node has no contact with whether they have removed it. Having
-// a leader proves nothing, because the voters that a recovery has retired can elect one among
+// askIfRemoved asks members that this node has no contact with whether they have removed it. Having
+// a leader proves nothing, because the voters that a recovery has removed can elect one among
 // themselves. It returns ErrRemoved or nil.
-func (c *Cluster) checkRetired(ctx context.Context, addresses []string) error {
+func (c *Cluster) askIfRemoved(ctx context.Context, addresses []string) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timings.Raft.Dial)
 	defer cancel()
 	asking, ctx := errgroup.WithContext(ctx)
@@ -35,9 +35,9 @@ func (c *Cluster) checkRetired(ctx context.Context, addresses []string) error {
 	return asking.Wait()
 }
 
-// watchRetired notices a recovered cluster that was out of reach when this voter started. The other
+// watchRemoval notices a recovered cluster that was out of reach when this voter started. The other
 // nodes notice when the voters stop; see follow.
-func (c *Cluster) watchRetired(ctx context.Context) error {
+func (c *Cluster) watchRemoval(ctx context.Context) error {
 	for backoff.Sleep(ctx, c.cfg.Timings.Raft.Heartbeat) {
 		if c.group.RoleOf(raftgroup.NodeID(c.id.ID)) != raftgroup.Voter {
 			continue
@@ -48,7 +48,7 @@ func (c *Cluster) watchRetired(ctx context.Context) error {
 				silent = append(silent, m.GetPeerAddress())
 			}
 		}
-		if err := c.checkRetired(ctx, silent); err != nil {
+		if err := c.askIfRemoved(ctx, silent); err != nil {
 			return err
 		}
 	}
