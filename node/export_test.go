@@ -8,7 +8,10 @@ import (
 )
 
 // EventsLeader returns the last known leader of the events group.
-func (n *Node) EventsLeader() string { return n.events.Leader() }
+func (n *Node) EventsLeader() string {
+	id, _ := n.events.Group().Leader()
+	return string(id)
+}
 
 // Vault returns the node's access to sealed secrets.
 func (n *Node) Vault() *keys.Vault { return n.keys.vault }

@@ -197,7 +197,7 @@ func separateLeaders(t *testing.T, up []*nodetest.Node) {
 				if !roles()["events leader"](n) {
 					return nil
 				}
-				return errors.Join(errors.New("it leads both"), n.Events().TransferLeadership(t.Context()))
+				return errors.Join(errors.New("it leads both"), n.Events().Group().TransferLeadership(t.Context(), ""))
 			})
 		}
 	}

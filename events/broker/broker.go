@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
@@ -22,7 +21,9 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/integrity"
+	"github.com/covey-dev/covey/internal/metricset"
 )
 
 // Config configures a Broker. All fields are required.
@@ -54,19 +55,14 @@ type Config struct {
 
 // validate reports all missing fields. The group validates its own configuration.
 func (c *Config) validate() error {
-	var errs []error
-	for name, missing := range map[string]bool{
-		"Policy": c.Policy == nil, "ShouldBootstrap": c.ShouldBootstrap == nil, "Live": c.Live == nil, "Dial": c.Dial == nil,
-		"Caller": c.Caller == nil, "Clock": c.Clock == nil,
-	} {
-		if missing {
-			errs = append(errs, fmt.Errorf("field %s is nil", name))
-		}
-	}
-	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("events config: %w", err)
-	}
-	return nil
+	var errs errdefs.Problems
+	errs.Check(c.Policy != nil, "events config: Policy is nil")
+	errs.Check(c.ShouldBootstrap != nil, "events config: ShouldBootstrap is nil")
+	errs.Check(c.Live != nil, "events config: Live is nil")
+	errs.Check(c.Dial != nil, "events config: Dial is nil")
+	errs.Check(c.Caller != nil, "events config: Caller is nil")
+	errs.Check(c.Clock != nil, "events config: Clock is nil")
+	return errs.Err()
 }
 
 // GroupName names the events group and its directory.
@@ -112,7 +108,7 @@ type Broker struct {
 	server   *server
 	counters *counters
 	clock    clockTracker
-	gauges   prometheus.Collector
+	metrics  metricset.Set
 
 	// leading is non-nil while this node is the leader.
 	leading   atomic.Pointer[leader]
@@ -150,10 +146,8 @@ func open(cfg Config) (*Broker, error) {
 	}
 	m.OnDamage = cfg.Group.Exit
 	p := &Broker{cfg: cfg, store: m, counters: newCounters(), log: cfg.Group.Logger.With().Str("component", "events").Logger()}
-	p.server = &server{leader: p.leadership, caller: p.caller}
-	p.Client = newClient((*clusterDialer)(p), p.log)
-	p.admit = cfg.Admit
-	p.server.held = p.held
+	p.server = &server{broker: p}
+	p.Client = newClient(p)
 	// Only the mark proves an earlier run. The store may have written nothing before a crash, or be new after a repair.
 	if _, err := os.Stat(cfg.Group.MarkFile); os.Remove(filepath.Join(cfg.Group.Dir, idleFile)) != nil && err == nil {
 		p.held.stopping = time.Now().Add(events.StopTime) // it may have crashed with calls on other nodes
@@ -164,7 +158,7 @@ func open(cfg Config) (*Broker, error) {
 		return nil, errors.Join(fmt.Errorf("open event broker: %w", err), m.Close())
 	}
 	p.group.LeaderWork(p.lead)
-	if err := p.registerMetrics(); err != nil {
+	if err := p.metrics.Register(cfg.Group.Registerer, p.counters, newDepthCollector(p)); err != nil {
 		return nil, errors.Join(fmt.Errorf("open event broker: %w", err), p.Close())
 	}
 	return p, nil
@@ -229,13 +223,7 @@ func (b *Broker) bootstrap(ctx context.Context) error {
 
 // handOver transfers leadership before shutdown.
 func (b *Broker) handOver() {
-	others := 0
-	for _, m := range b.group.Members() {
-		if m.Role == raftgroup.Voter && m.ID != b.cfg.Group.ID {
-			others++
-		}
-	}
-	if !b.group.IsLeader() || others == 0 {
+	if !b.group.IsLeader() || len(b.group.Voters()) < 2 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
@@ -249,7 +237,7 @@ func (b *Broker) handOver() {
 	select {
 	case <-asked.Done():
 		_, successor := b.held.election()
-		if client, err := (*clusterDialer)(b).dial(ctx, successor); err == nil {
+		if client, err := b.dial(ctx, successor); err == nil {
 			_, _ = client.Renew(ctx, &eventspb.RenewRequest{AfterReports: true}) // a failure only costs time
 		}
 	case <-ctx.Done():
@@ -260,7 +248,7 @@ func (b *Broker) handOver() {
 // called before, during or after Run.
 func (b *Broker) Close() error {
 	b.closeOnce.Do(func() {
-		b.unregisterMetrics()
+		b.metrics.Unregister()
 		b.Client.close()
 		b.closeErr = errors.Join(b.group.Close(), b.store.Close())
 	})
@@ -274,25 +262,8 @@ func (b *Broker) PoliciesChanged() {
 	}
 }
 
-// Leader returns the last known leader of the events group, or "".
-func (b *Broker) Leader() string {
-	id, _ := b.group.Leader()
-	return string(id)
-}
-
-// TransferLeadership moves leadership from this node to another.
-func (b *Broker) TransferLeadership(ctx context.Context) error {
-	return b.group.TransferLeadership(ctx, "")
-}
-
-// Halted returns the error that stopped this node from applying the log, or nil.
-func (b *Broker) Halted() error { return b.group.Halted() }
-
 // Group returns this node's member of the events group.
 func (b *Broker) Group() *raftgroup.Group { return b.group }
-
-// Role returns this node's role in the group.
-func (b *Broker) Role() raftgroup.Role { return b.group.RoleOf(b.cfg.Group.ID) }
 
 // onApplied follows the replicated clock, and forwards applied transactions if this node
 // is the leader.
@@ -343,36 +314,16 @@ func (b *Broker) caller(ctx context.Context) string {
 	return string(b.cfg.Group.ID)
 }
 
-// clusterDialer implements dialer for a Broker.
-type clusterDialer Broker
-
-var _ dialer = (*clusterDialer)(nil)
-
-// dial implements dialer.
-func (d *clusterDialer) dial(ctx context.Context, node string) (eventspb.EventsClient, error) {
-	if node == string(d.cfg.Group.ID) {
-		return localClient{d.server}, nil
+// dial returns a client once it is connected to the node. An error means that nothing was sent.
+func (b *Broker) dial(ctx context.Context, node string) (eventspb.EventsClient, error) {
+	if node == string(b.cfg.Group.ID) {
+		return localClient{b.server}, nil
 	}
-	conn, err := d.cfg.Dial(ctx, node)
+	conn, err := b.cfg.Dial(ctx, node)
 	if err != nil {
 		return nil, err
 	}
 	return eventspb.NewEventsClient(conn), nil
-}
-
-// whileLed implements dialer.
-func (d *clusterDialer) whileLed(ctx context.Context) (context.Context, context.CancelFunc) {
-	return d.group.WhileLed(ctx)
-}
-
-// whileLeads implements dialer.
-func (d *clusterDialer) whileLeads(ctx context.Context, node string, longPoll bool) (context.Context, context.CancelFunc) {
-	return d.group.WhileLeads(ctx, raftgroup.NodeID(node), longPoll)
-}
-
-// guess implements dialer.
-func (d *clusterDialer) guess(last string) string {
-	return string(d.group.FindLeader(raftgroup.NodeID(last)))
 }
 
 var _ events.Log = (*Broker)(nil)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/events"
@@ -36,7 +37,6 @@ type Client struct {
 	log    zerolog.Logger
 	// Settlements are batched separately so that producers cannot delay consumers.
 	settles, others *commitClient
-	admit           AdmitFunc // may be nil
 }
 
 var (
@@ -45,9 +45,9 @@ var (
 	_ events.Inspector = (*Client)(nil)
 )
 
-func newClient(r dialer, log zerolog.Logger) *Client {
-	f := &finder{dialer: r}
-	return &Client{finder: f, held: newLocalLeases(), log: log, settles: newCommitClient(f), others: newCommitClient(f)}
+func newClient(b *Broker) *Client {
+	f := &finder{broker: b}
+	return &Client{finder: f, held: newLocalLeases(), log: b.log, settles: newCommitClient(f), others: newCommitClient(f)}
 }
 
 // close cancels pending commits.
@@ -74,8 +74,8 @@ func (c *Client) commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outco
 	committer := c.others
 	if freesSpace([]*eventspb.Txn{txn}) {
 		committer = c.settles
-	} else if c.admit != nil {
-		done, err := c.admit(ctx, txn)
+	} else if admit := c.finder.broker.cfg.Admit; admit != nil {
+		done, err := admit(ctx, txn)
 		if err != nil {
 			return nil, err
 		}
@@ -229,16 +229,10 @@ func (c *Client) Read(ctx context.Context, req *eventspb.ReadRequest) (res *even
 }
 
 // Get implements events.Store.
-func (c *Client) Get(ctx context.Context, keyspace, key string) (item *eventspb.Item, err error) {
-	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
-		res, err := leader.Get(ctx, &eventspb.GetRequest{Keyspace: keyspace, Key: key})
-		item = res.GetItem()
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("get item of %s: %w", keyspace, err)
-	}
-	return item, nil
+func (c *Client) Get(ctx context.Context, keyspace, key string) (*eventspb.Item, error) {
+	req := &eventspb.GetRequest{Keyspace: keyspace, Key: key}
+	res, err := ask(ctx, c, "get item of "+keyspace, eventspb.EventsClient.Get, req)
+	return res.GetItem(), err
 }
 
 // AwaitDelete blocks until an item does not exist or ctx is done. It notices a Delete at once, and
@@ -259,77 +253,36 @@ func (c *Client) AwaitDelete(ctx context.Context, keyspace, key string) error {
 }
 
 // Range implements events.Store.
-func (c *Client) Range(ctx context.Context, req *eventspb.RangeRequest) (res *eventspb.RangeResponse, err error) {
-	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
-		res, err = leader.Range(ctx, req)
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("list items of %s: %w", req.GetKeyspace(), err)
-	}
-	return res, nil
+func (c *Client) Range(ctx context.Context, req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
+	return ask(ctx, c, "list items of "+req.GetKeyspace(), eventspb.EventsClient.Range, req)
 }
 
 // Inspect implements events.Inspector.
-func (c *Client) Inspect(ctx context.Context, prefix string) (res *eventspb.InspectResponse, err error) {
-	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
-		res, err = leader.Inspect(ctx, &eventspb.InspectRequest{Prefix: prefix})
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("inspect events: %w", err)
-	}
-	return res, nil
+func (c *Client) Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error) {
+	return ask(ctx, c, "inspect events", eventspb.EventsClient.Inspect, &eventspb.InspectRequest{Prefix: prefix})
 }
 
 // Sizes returns the bytes that an app stores, by queue, stream or keyspace name.
-func (c *Client) Sizes(ctx context.Context, app string) (sizes map[string]uint64, err error) {
-	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
-		res, err := leader.Inspect(ctx, &eventspb.InspectRequest{SizesOf: app})
-		sizes = res.GetSizes()
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("measure the storage of app %s: %w", app, err)
-	}
-	return sizes, nil
+func (c *Client) Sizes(ctx context.Context, app string) (map[string]uint64, error) {
+	req := &eventspb.InspectRequest{SizesOf: app}
+	res, err := ask(ctx, c, "measure the storage of app "+app, eventspb.EventsClient.Inspect, req)
+	return res.GetSizes(), err
 }
 
 // Browse implements events.Inspector.
-func (c *Client) Browse(ctx context.Context, req *eventspb.BrowseRequest) (res *eventspb.BrowseResponse, err error) {
-	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
-		res, err = leader.Browse(ctx, req)
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("browse queue: %w", err)
-	}
-	return res, nil
+func (c *Client) Browse(ctx context.Context, req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error) {
+	return ask(ctx, c, "browse queue", eventspb.EventsClient.Browse, req)
 }
 
 // Cancel implements events.Inspector.
-func (c *Client) Cancel(ctx context.Context, prefix, id string) (found *eventspb.Stored, err error) {
-	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
-		res, err := leader.Cancel(ctx, &eventspb.CancelRequest{Prefix: prefix, Id: id})
-		found = res.GetMessage()
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("cancel message: %w", err)
-	}
-	return found, nil
+func (c *Client) Cancel(ctx context.Context, prefix, id string) (*eventspb.Stored, error) {
+	res, err := ask(ctx, c, "cancel message", eventspb.EventsClient.Cancel, &eventspb.CancelRequest{Prefix: prefix, Id: id})
+	return res.GetMessage(), err
 }
 
 // Referrers is that of the leader's store.
-func (c *Client) Referrers(ctx context.Context, req *eventspb.ReferrersRequest) (res *eventspb.ReferrersResponse, err error) {
-	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
-		res, err = leader.Referrers(ctx, req)
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("find what references blobs: %w", err)
-	}
-	return res, nil
+func (c *Client) Referrers(ctx context.Context, req *eventspb.ReferrersRequest) (*eventspb.ReferrersResponse, error) {
+	return ask(ctx, c, "find what references blobs", eventspb.EventsClient.Referrers, req)
 }
 
 // Blobs yields the hex SHA-256 of every blob that messages and items reference. If it
@@ -337,16 +290,12 @@ func (c *Client) Referrers(ctx context.Context, req *eventspb.ReferrersRequest) 
 func (c *Client) Blobs(ctx context.Context) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		for after := ""; ; {
-			var page []string
-			err := c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
-				res, err := leader.Blobs(ctx, &eventspb.BlobsRequest{After: after})
-				page = res.GetDigests()
-				return err
-			})
+			res, err := ask(ctx, c, "list blobs of events", eventspb.EventsClient.Blobs, &eventspb.BlobsRequest{After: after})
 			if err != nil {
-				yield("", fmt.Errorf("list blobs of events: %w", err))
+				yield("", err)
 				return
 			}
+			page := res.GetDigests()
 			for _, digest := range page {
 				if !yield(digest, nil) {
 					return
@@ -358,4 +307,19 @@ func (c *Client) Blobs(ctx context.Context) iter.Seq2[string, error] {
 			}
 		}
 	}
+}
+
+// method is a method of eventspb.EventsClient.
+type method[Req, Res any] func(eventspb.EventsClient, context.Context, Req, ...grpc.CallOption) (*Res, error)
+
+// ask calls a method on the leader, with retries. doing begins its error.
+func ask[Req, Res any](ctx context.Context, c *Client, doing string, call method[Req, Res], req Req) (res *Res, err error) {
+	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
+		res, err = call(leader, ctx, req)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", doing, err)
+	}
+	return res, nil
 }

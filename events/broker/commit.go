@@ -68,7 +68,7 @@ func (c *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.O
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrUnavailable, err)
 	}
-	ctx, cancel := c.finder.dialer.whileLed(ctx)
+	ctx, cancel := c.finder.broker.group.WhileLed(ctx)
 	defer cancel()
 	l := &pendingCommit{txn: txn, done: make(chan struct{})}
 	if err := c.pending.add(sized[*pendingCommit]{l, len(data)}); err != nil {
@@ -128,7 +128,7 @@ func (c *commitClient) try(s *search, batch []*pendingCommit) []*pendingCommit {
 			return nil
 		}
 		ctx, cancel := context.WithTimeout(c.ctx, proposeTimeout)
-		ctx, stop := c.finder.dialer.whileLeads(ctx, s.node, false)
+		ctx, stop := c.finder.broker.group.WhileLeads(ctx, raftgroup.NodeID(s.node), false)
 		res, cerr := client.Commit(ctx, &eventspb.CommitRequest{Txns: txns})
 		replaced := errors.Is(context.Cause(ctx), raftgroup.ErrNotLeader)
 		stop()

@@ -2,11 +2,8 @@ package broker_test
 
 import (
 	"errors"
-	"path/filepath"
 	"testing"
 	"time"
-
-	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/broker"
@@ -65,10 +62,11 @@ func TestDeadlinesFollowRunningTime(t *testing.T) {
 		testenv.FakeTime(t, func(t *testing.T) {
 			const queue, stream, table = "queue/app/q", "stream/app/s", "table/app/t"
 			var wall clock.Skewed
-			var b *broker.SingleNode
-			path := filepath.Join(t.TempDir(), "events.db")
+			var b *broker.Broker
+			var stop func() error
+			path := t.TempDir()
 			open := func() (err error) {
-				b, err = broker.OpenWithClock(path, func(string) events.Policy { return events.Policy{Retention: 5 * time.Minute} }, zerolog.Nop(), &wall)
+				b, stop, err = eventstest.Start(path, func(string) events.Policy { return events.Policy{Retention: 5 * time.Minute} }, &wall)
 				return err
 			}
 			check := func(want bool) {
@@ -85,7 +83,7 @@ func TestDeadlinesFollowRunningTime(t *testing.T) {
 			if err := open(); err != nil {
 				t.Fatal(err)
 			}
-			defer func() { b.Close() }()
+			defer func() { stop() }()
 			m, ms := events.Encode(&eventspb.Message{Id: "a"}), (5 * time.Minute).Milliseconds()
 			if _, err := b.Commit(t.Context(), &eventspb.Txn{
 				Puts:    []*eventspb.Put{{Keyspace: table, Key: "lock", TtlMs: ms}},
@@ -96,14 +94,14 @@ func TestDeadlinesFollowRunningTime(t *testing.T) {
 			wall.Skew(jump)
 			time.Sleep(2 * time.Minute)
 			check(true)
-			b.Close()
+			stop()
 			time.Sleep(24 * time.Hour)
 			if err := open(); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Minute)
 			wall.Skew(0)
-			time.Sleep(119 * time.Second)
+			time.Sleep(117 * time.Second) // the election took up to two
 			check(true)
 			time.Sleep(30 * time.Second)
 			check(false)
@@ -116,11 +114,11 @@ func TestReadingSinceATimeSurvivesClockJumps(t *testing.T) {
 	t.Parallel()
 	testenv.FakeTime(t, func(t *testing.T) {
 		var wall clock.Skewed
-		b, err := broker.OpenWithClock(filepath.Join(t.TempDir(), "events.db"), func(string) events.Policy { return events.Policy{Retention: time.Hour} }, zerolog.Nop(), &wall)
+		b, stop, err := eventstest.Start(t.TempDir(), func(string) events.Policy { return events.Policy{Retention: time.Hour} }, &wall)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer b.Close()
+		defer stop()
 		const stream = "stream/app/s"
 		start := time.Now()
 		for _, hours := range []time.Duration{0, 0, -240, -240, 240, 0, 0} { // one record a minute

@@ -11,24 +11,12 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/rpcerr"
 )
-
-// dialer connects to the cluster's nodes.
-type dialer interface {
-	// dial returns a client once it is connected to the node. An error means that
-	// nothing was sent.
-	dial(ctx context.Context, node string) (eventspb.EventsClient, error)
-	// guess returns the node that probably leads, or "". last served the previous request, or is "".
-	guess(last string) string
-	// whileLeads returns a context for one attempt, which is canceled if another node becomes the leader.
-	whileLeads(ctx context.Context, node string, longPoll bool) (context.Context, context.CancelFunc)
-	// whileLed returns a context that is canceled if the group stays without a leader.
-	whileLed(ctx context.Context) (context.Context, context.CancelFunc)
-}
 
 const (
 	// minSearchBackoff and maxSearchBackoff bound the delay between attempts to find
@@ -41,7 +29,7 @@ const (
 
 // finder finds and caches the leader.
 type finder struct {
-	dialer dialer
+	broker *Broker
 	last   atomic.Pointer[string]
 }
 
@@ -60,12 +48,13 @@ func (f *finder) search() *search {
 // next returns a client for the next node to try. An error means that nothing was sent.
 func (s *search) next(ctx context.Context) (eventspb.EventsClient, error) {
 	if s.node == "" {
-		s.node = s.finder.dialer.guess(*cmp.Or(s.finder.last.Load(), new("")))
+		last := cmp.Or(s.finder.last.Load(), new(""))
+		s.node = string(s.finder.broker.group.FindLeader(raftgroup.NodeID(*last)))
 	}
 	if s.node == "" {
 		return nil, notLeader("")
 	}
-	client, err := s.finder.dialer.dial(ctx, s.node)
+	client, err := s.finder.broker.dial(ctx, s.node)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrUnavailable, err)
 	}
@@ -100,7 +89,7 @@ const callTimeout = 15 * time.Second
 
 // call is like poll, but gives up early without a quorum.
 func (f *finder) call(ctx context.Context, rpc func(context.Context, eventspb.EventsClient) error) error {
-	ctx, cancel := f.dialer.whileLed(ctx)
+	ctx, cancel := f.broker.group.WhileLed(ctx)
 	defer cancel()
 	return f.retry(ctx, false, rpc)
 }
@@ -120,7 +109,7 @@ func (f *finder) retry(ctx context.Context, longPoll bool, rpc func(context.Cont
 	for s := f.search(); ; {
 		client, err := s.next(ctx)
 		if err == nil {
-			attempt, cancel := f.dialer.whileLeads(ctx, s.node, longPoll)
+			attempt, cancel := f.broker.group.WhileLeads(ctx, raftgroup.NodeID(s.node), longPoll)
 			err = errorCodec().FromStatus(rpc(attempt, client))
 			cancel()
 		}

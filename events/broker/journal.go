@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -64,11 +66,7 @@ func readJournal(data []byte) []*eventspb.Lease {
 			delete(open, refOf(h.GetLease()))
 		}
 	}
-	leases := make([]*eventspb.Lease, 0, len(open))
-	for _, c := range open {
-		leases = append(leases, c)
-	}
-	return leases
+	return slices.Collect(maps.Values(open))
 }
 
 // granted and released record lease events. Other settlements need no entry, because

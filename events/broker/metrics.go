@@ -2,7 +2,6 @@ package broker
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 	"sync"
 
@@ -132,30 +131,3 @@ func (d *depthCollector) Collect(ch chan<- prometheus.Metric) {
 }
 
 func total(q *eventspb.QueueInfo) uint64 { return q.GetReady() + q.GetDelayed() + q.GetDead() }
-
-// collectors returns the broker's metrics, excluding those of the Raft group.
-func (b *Broker) collectors() []prometheus.Collector {
-	return []prometheus.Collector{b.counters, b.gauges}
-}
-
-// registerMetrics registers with the group's registerer, if there is one.
-func (b *Broker) registerMetrics() error {
-	b.gauges = newDepthCollector(b)
-	if b.cfg.Group.Registerer == nil {
-		return nil
-	}
-	var errs []error
-	for _, c := range b.collectors() {
-		errs = append(errs, b.cfg.Group.Registerer.Register(c))
-	}
-	return errors.Join(errs...)
-}
-
-func (b *Broker) unregisterMetrics() {
-	if b.cfg.Group.Registerer == nil {
-		return
-	}
-	for _, c := range b.collectors() {
-		b.cfg.Group.Registerer.Unregister(c)
-	}
-}

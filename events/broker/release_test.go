@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 
@@ -33,4 +34,21 @@ func TestReleaseDoesNotRevokeTheNextDelivery(t *testing.T) {
 			release = []*eventspb.Settle{{Lease: works[0].Tasks[0].GetLease(), Verdict: eventspb.Verdict_VERDICT_RELEASE}}
 		}
 	})
+}
+
+func TestAbandonedPurgeDoesNotBlockQueue(t *testing.T) {
+	t.Parallel()
+	s := eventstest.New(t, func(string) events.Policy { return events.Policy{Serve: true} })
+	const q = "async/shop/f"
+	if _, err := s.Append(t.Context(), &eventspb.Append{Queue: q, Message: events.Encode(&eventspb.Message{Id: "a"})}); err != nil {
+		t.Fatal(err)
+	}
+	over, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := s.CommitWhileBusy(over, &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: q, Seqs: []uint64{99}}}}); err == nil {
+		t.Error("an abandoned purge succeeded")
+	}
+	if works, err := s.Lease(t.Context(), &eventspb.LeaseRequest{Max: 1, WaitMs: 10_000}); err != nil || len(works) != 1 {
+		t.Errorf("leased %v, %v", works, err)
+	}
 }

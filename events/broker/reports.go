@@ -77,7 +77,7 @@ func (b *Broker) possibleHolders() []string {
 func (b *Broker) fetchLeases(ctx context.Context, node string, term uint64) (*eventspb.HoldingResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, recoverTimeout/3)
 	defer cancel()
-	client, err := (*clusterDialer)(b).dial(ctx, node)
+	client, err := b.dial(ctx, node)
 	if err != nil {
 		return nil, err
 	}

@@ -17,19 +17,14 @@ import (
 type server struct {
 	eventspb.UnimplementedEventsServer
 
-	// leader returns the local leader, or a *rpcerr.NotLeaderError.
-	leader func() (*leader, error)
-	// caller returns the calling node.
-	caller func(context.Context) string
-	// held tracks this node's own leases.
-	held *localLeases
+	broker *Broker
 }
 
 var _ eventspb.EventsServer = (*server)(nil)
 
 // onLeader runs f on the local leader and converts errors to gRPC statuses.
 func onLeader[R any](s *server, f func(l *leader) (R, error)) (R, error) {
-	l, err := s.leader()
+	l, err := s.broker.leadership()
 	if err != nil {
 		var none R
 		return none, errorCodec().ToStatus(err)
@@ -48,7 +43,7 @@ func (s *server) Commit(ctx context.Context, req *eventspb.CommitRequest) (*even
 
 // Lease implements eventspb.EventsServer.
 func (s *server) Lease(ctx context.Context, req *eventspb.LeaseRequest) (*eventspb.LeaseResponse, error) {
-	return onLeader(s, func(l *leader) (*eventspb.LeaseResponse, error) { return l.lease(ctx, s.caller(ctx), req) })
+	return onLeader(s, func(l *leader) (*eventspb.LeaseResponse, error) { return l.lease(ctx, s.broker.caller(ctx), req) })
 }
 
 // Renew implements eventspb.EventsServer.
@@ -65,7 +60,7 @@ func (s *server) Renew(ctx context.Context, req *eventspb.RenewRequest) (*events
 			}
 		}
 		var res *eventspb.RenewResponse
-		err := l.leases.do(ctx, func() { res = l.leases.renew(s.caller(ctx), req) })
+		err := l.leases.do(ctx, func() { res = l.leases.renew(s.broker.caller(ctx), req) })
 		if err != nil {
 			return nil, err // the posted function may still write res
 		}
@@ -149,7 +144,7 @@ func (s *server) Blobs(ctx context.Context, req *eventspb.BlobsRequest) (*events
 
 // Holding implements eventspb.EventsServer. Every node serves it, not only the leader.
 func (s *server) Holding(ctx context.Context, req *eventspb.HoldingRequest) (*eventspb.HoldingResponse, error) {
-	return s.held.report(req.GetTerm(), s.caller(ctx)), nil
+	return s.broker.held.report(req.GetTerm(), s.broker.caller(ctx)), nil
 }
 
 // localClient calls the server in the same process.

@@ -12,7 +12,7 @@ import (
 	"github.com/covey-dev/covey/internal/errdefs"
 )
 
-// proposer commits transactions durably, through Raft or to a single disk.
+// proposer commits transactions durably.
 type proposer interface {
 	// propose applies each transaction independently. It returns the results, in order,
 	// once they are durable and applied locally. Any error other than ErrOutcomeUnknown

@@ -3,16 +3,12 @@ package broker
 import (
 	"bytes"
 	"context"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/rs/zerolog"
-
-	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -62,28 +58,4 @@ func TestCallIsNeverSplitAcrossBatches(t *testing.T) {
 			t.Errorf("proposed as %v", p.together)
 		}
 	})
-}
-
-func TestAbandonedPurgeDoesNotBlockQueue(t *testing.T) {
-	t.Parallel()
-	s, err := OpenSingleNode(filepath.Join(t.TempDir(), "events.db"), func(string) events.Policy { return events.Policy{Serve: true} }, zerolog.Nop())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	const q = "async/shop/f"
-	if _, err := s.Append(t.Context(), &eventspb.Append{Queue: q, Message: events.Encode(&eventspb.Message{Id: "a"})}); err != nil {
-		t.Fatal(err)
-	}
-	busy := make(chan struct{})
-	s.leader.leases.post(func() { <-busy })
-	over, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := s.leader.commit(over, []*eventspb.Txn{{Purges: []*eventspb.Purge{{Queue: q, Seqs: []uint64{99}}}}}); err == nil {
-		t.Error("an abandoned purge succeeded")
-	}
-	close(busy)
-	if works, err := s.Lease(t.Context(), &eventspb.LeaseRequest{Max: 1, WaitMs: 10_000}); err != nil || len(works) != 1 {
-		t.Errorf("leased %v, %v", works, err)
-	}
 }

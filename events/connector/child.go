@@ -192,13 +192,13 @@ func engineTimeout(deadline time.Time) time.Duration { return time.Until(deadlin
 
 // awaitEnd waits until the process has ended a cancelled call, and kills it if it hangs.
 func (c *child) awaitEnd(ended <-chan struct{}, l *loan) {
-	patience := time.NewTicker(stopGrace)
-	defer patience.Stop()
+	grace := time.NewTicker(stopGrace)
+	defer grace.Stop()
 	for served := l.served.Load(); ; served = l.served.Load() {
 		select {
 		case <-ended:
 			return
-		case <-patience.C:
+		case <-grace.C:
 		}
 		if l.busy.Load() == 0 && l.served.Load() == served {
 			c.kill(errHung)
@@ -358,15 +358,15 @@ func relay(ctx context.Context, server, process net.Conn) {
 		_, _ = io.CopyBuffer(struct{ io.Writer }{process}, struct{ io.Reader }{server}, make([]byte, relayBuffer))
 		end()
 	})
-	_, _ = io.CopyBuffer(impatient{server}, struct{ io.Reader }{process}, make([]byte, relayBuffer))
+	_, _ = io.CopyBuffer(timeoutWriter{server}, struct{ io.Reader }{process}, make([]byte, relayBuffer))
 	end()
 }
 
-// impatient fails a write that blocks for a minute. A blocked relay would not notice that the
+// timeoutWriter fails a write that blocks for a minute. A blocked relay would not notice that the
 // process has given up.
-type impatient struct{ conn net.Conn }
+type timeoutWriter struct{ conn net.Conn }
 
-func (w impatient) Write(b []byte) (int, error) {
+func (w timeoutWriter) Write(b []byte) (int, error) {
 	_ = w.conn.SetWriteDeadline(time.Now().Add(time.Minute)) // Write reports a closed connection
 	return w.conn.Write(b)
 }

@@ -182,7 +182,9 @@ type builder struct {
 
 func (b *builder) encode(m proto.Message) []byte {
 	data, err := proto.Marshal(m)
-	b.err = cmp.Or(b.err, err)
+	if b.err == nil {
+		b.err = err
+	}
 	return data
 }
 

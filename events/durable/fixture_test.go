@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,6 +25,7 @@ import (
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/eventstest"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/plugins"
@@ -56,7 +56,7 @@ func (c control) Submit(ctx context.Context, command *clusterpb.Command) error {
 
 // flakyBroker can lose the response to each commit that succeeds, and can have a full quota.
 type flakyBroker struct {
-	*broker.SingleNode
+	*broker.Broker
 	mute, full, noRoom, overdrawn atomic.Bool
 }
 
@@ -73,7 +73,7 @@ func (b *flakyBroker) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.
 	if b.full.Load() && len(txn.Puts) > 0 && !events.Exempt(ctx) {
 		return nil, events.ErrQuota
 	}
-	out, err := b.SingleNode.Commit(ctx, txn)
+	out, err := b.Broker.Commit(ctx, txn)
 	if err == nil && b.mute.Load() {
 		return nil, errdefs.ErrOutcomeUnknown
 	}
@@ -88,10 +88,8 @@ func simulate(t *testing.T, test func(*fixture)) {
 		f.deploy("order")
 		f.deploy("child")
 		f.cluster.Deploy("shop", "plain", nil)
-		single, err := broker.OpenSingleNode(filepath.Join(t.TempDir(), "events.db"), trigger.NewBindings(f.cluster.View).Policy, zerolog.Nop())
-		f.ok(err)
-		defer single.Close()
-		f.broker = &flakyBroker{SingleNode: single}
+		single := eventstest.New(t, trigger.NewBindings(f.cluster.View).Policy)
+		f.broker = &flakyBroker{Broker: single}
 		f.Engine = f.newEngine()
 		ctx, stop := context.WithCancel(t.Context())
 		var tasks sync.WaitGroup

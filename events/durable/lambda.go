@@ -1,7 +1,6 @@
 package durable
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -220,7 +219,10 @@ func (e *Engine) DescribeHistory(ctx context.Context, ref Ref, p Paging, payload
 	}
 	page := Document{"Events": all}
 	set(page, "NextMarker", next)
-	return page, cmp.Or(err, n.err)
+	if err != nil {
+		return page, err
+	}
+	return page, n.err
 }
 
 func (n *encoder) details(x *durablepb.Execution, entry *durablepb.Entry) Document {

@@ -40,7 +40,7 @@ func (f *fixture) letters() (reasons []string) {
 }
 
 func (f *fixture) redrive() {
-	_, err := f.broker.SingleNode.Commit(f.Context(), &eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: "run/shop/order"}}})
+	_, err := f.broker.Broker.Commit(f.Context(), &eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: "run/shop/order"}}})
 	f.ok(err)
 }
 

@@ -1,14 +1,26 @@
 package eventstest
 
 import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
-	"github.com/rs/zerolog"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
 
+	"github.com/covey-dev/covey/cluster/peernet"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/test/memnet"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // Broker is the implementation under test.
@@ -20,25 +32,79 @@ type Broker interface {
 	PoliciesChanged()
 }
 
-var _ Broker = (*broker.SingleNode)(nil)
-
-// New returns a broker that uses a temporary file and is closed when the test finishes.
+// New returns the broker of a cluster with one node, which stops when the test finishes.
 // If policy is nil, queues deliver only to requests that name them.
-func New(t testing.TB, policy func(name string) events.Policy) *broker.SingleNode {
+func New(t testing.TB, policy func(name string) events.Policy) *broker.Broker {
 	t.Helper()
 	if policy == nil {
 		policy = func(string) events.Policy { return events.Policy{} }
 	}
-	s, err := broker.OpenSingleNode(filepath.Join(t.TempDir(), "events.db"), policy, zerolog.New(zerolog.NewTestWriter(t)))
+	b, stop, err := Start(t.TempDir(), policy, clock.System{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Errorf("close event broker: %v", err)
+		if err := stop(); err != nil {
+			t.Errorf("stop event broker: %v", err)
 		}
 	})
-	return s
+	return b
+}
+
+// Start runs such a broker in dir, and waits until it leads. stop is idempotent.
+func Start(dir string, policy func(name string) events.Policy, wall clock.Clock) (_ *broker.Broker, stop func() error, _ error) {
+	group, err := soleVoter(dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	b, err := broker.Open(broker.Config{
+		Group: group, Policy: policy, Clock: wall,
+		Dates:           func() (time.Time, bool) { return wall.Now(), true },
+		ShouldBootstrap: func(context.Context) (bool, error) { return true, nil },
+		Live:            func() []string { return []string{string(group.ID)} },
+		Dial:            func(context.Context, string) (*grpc.ClientConn, error) { return nil, errors.ErrUnsupported },
+		Caller:          func(context.Context) string { return "" },
+	})
+	if err != nil {
+		return nil, nil, errors.Join(err, group.Mux.Close())
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var running errgroup.Group
+	running.Go(func() error { return b.Run(ctx) })
+	stop = sync.OnceValue(func() error {
+		cancel()
+		return errors.Join(running.Wait(), b.Close(), group.Mux.Close())
+	})
+	if testenv.Simulated() {
+		synctest.Wait() // so that the first election takes no time
+	}
+	election, done := context.WithTimeout(ctx, testenv.Timeout)
+	defer done()
+	if _, err := b.Inspect(election, ""); err != nil {
+		return nil, nil, errors.Join(err, stop())
+	}
+	return b, stop, nil
+}
+
+// soleVoter configures a group whose peer port no other node can reach.
+func soleVoter(dir string) (raftgroup.Config, error) {
+	var network memnet.Network
+	g := raftgroup.DefaultConfig()
+	broker.Tune(&g)
+	g.Name, g.Dir, g.ID, g.Advertise = broker.GroupName, filepath.Join(dir, "group"), "solo", network.Address()
+	g.Servers = func() []raftgroup.Server { return nil }
+	g.Exit = func(err error) { panic(err) }
+	g.ManualMembership, g.Disk.Reserve, g.Disk.Low = true, 0, 0
+	g.Timings.Scrub, g.Timings.Leaderless = time.Hour, testenv.Timeout
+	port, err := network.Listen(g.Advertise)
+	if err != nil {
+		return g, err
+	}
+	g.Mux, err = peernet.NewMux(peernet.MuxConfig{
+		Listener: port, TLS: func() *tls.Config { return nil },
+		Identify: func(*x509.Certificate) (peernet.NodeID, error) { return "", errors.ErrUnsupported },
+	})
+	return g, err
 }
 
 // Policies is a mutable set of policies. The zero value is empty.

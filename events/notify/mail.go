@@ -1,7 +1,6 @@
 package notify
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -99,7 +98,7 @@ func (a *attempt) message() (*mail.Msg, error) {
 	for i, template := range e.GetTo() {
 		to[i] = line(template)
 	}
-	if err := cmp.Or(errs...); err != nil {
+	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
 	if err := msg.From(from); err != nil {

@@ -97,7 +97,10 @@ func (s *Sender) Send(ctx context.Context, app, name string, event Event) error 
 		err = a.request(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("send to %s: %w", e.GetUrl(), printable.Error(cmp.Or(ctx.Err(), err), maxMessage))
+		if ctx.Err() != nil {
+			err = ctx.Err()
+		}
+		return fmt.Errorf("send to %s: %w", e.GetUrl(), printable.Error(err, maxMessage))
 	}
 	return nil
 }

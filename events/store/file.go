@@ -20,14 +20,14 @@ const (
 	compactAbove = 256 << 20
 )
 
-// file is a reference-counted database. It closes once it has been retired and has no
+// file is a reference-counted database. It closes once closeWhenUnused was called and it has no
 // users, so sending a large snapshot does not block installing a new one.
 type file struct {
 	*bbolt.DB
 
 	mu      sync.Mutex
 	users   int
-	retired bool
+	closing bool
 }
 
 // options returns the store's bbolt options.
@@ -106,16 +106,16 @@ func (f *file) release() error {
 	return f.closeLocked()
 }
 
-// retire closes the file as soon as it has no users.
-func (f *file) retire() error {
+// closeWhenUnused closes the file as soon as it has no users.
+func (f *file) closeWhenUnused() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.retired = true
+	f.closing = true
 	return f.closeLocked()
 }
 
 func (f *file) closeLocked() error {
-	if !f.retired || f.users > 0 {
+	if !f.closing || f.users > 0 {
 		return nil
 	}
 	return f.Close()

@@ -121,7 +121,7 @@ func (st *Store) Replace(index uint64, r io.Reader) error {
 	st.file, st.unsynced, st.halted = fresh, nil, nil
 	clear(st.hashes[:])
 	st.applied.Store(applied)
-	if err := errors.Join(st.guard(st.redo), old.retire()); err != nil {
+	if err := errors.Join(st.guard(st.redo), old.closeWhenUnused()); err != nil {
 		return fmt.Errorf("close previous event store: %w", err)
 	}
 	return nil
@@ -159,5 +159,5 @@ func setAppliedIndex(path string, index uint64) error {
 		d.state.Applied = index
 		return d.flush()
 	})
-	return errors.Join(err, db.retire())
+	return errors.Join(err, db.closeWhenUnused())
 }

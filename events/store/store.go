@@ -142,13 +142,6 @@ func (st *Store) Halt(err error) {
 	}
 }
 
-// Halted returns the error that halted the store, or nil.
-func (st *Store) Halted() error {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	return st.halted
-}
-
 // Path returns the name of the store's file.
 func (st *Store) Path() string { return st.path }
 
@@ -175,7 +168,7 @@ func (st *Store) Close() error {
 		return err // bbolt may have panicked while it held its locks
 	}
 	st.pending.rollback()
-	return errors.Join(err, st.file.retire())
+	return errors.Join(err, st.file.closeWhenUnused())
 }
 
 // read runs f on one consistent state.

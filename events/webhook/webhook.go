@@ -21,6 +21,9 @@ import (
 	"time"
 )
 
+// tolerance is how far a signed timestamp may differ from the local clock. It limits replays.
+const tolerance = 5 * time.Minute
+
 // Scheme is how a sender signs.
 type Scheme string
 
@@ -49,22 +52,18 @@ type Config struct {
 	// Secrets lists the accepted signing keys. During a rotation it holds both the old
 	// and the new key.
 	Secrets []string
-	// Tolerance is how far a signed timestamp may differ from the local clock. Zero
-	// means 5 minutes. A higher value widens the replay window.
-	Tolerance time.Duration
 }
 
 // Verifier checks the requests of one sender. It is safe for concurrent use.
 type Verifier struct {
-	scheme    Scheme
-	header    string
-	secrets   [][]byte
-	tolerance time.Duration
+	scheme  Scheme
+	header  string
+	secrets [][]byte
 }
 
 // New returns a verifier, or an error that lists every problem with c.
 func New(c Config) (*Verifier, error) {
-	v := &Verifier{scheme: c.Scheme, header: c.Header, tolerance: c.Tolerance}
+	v := &Verifier{scheme: c.Scheme, header: c.Header}
 	var errs []error
 	switch c.Scheme {
 	case GitHub:
@@ -79,12 +78,6 @@ func New(c Config) (*Verifier, error) {
 		}
 	default:
 		errs = append(errs, fmt.Errorf("scheme %q: use github, stripe, slack or hmac", c.Scheme))
-	}
-	if c.Tolerance < 0 {
-		errs = append(errs, errors.New("tolerance: must not be negative"))
-	}
-	if v.tolerance == 0 {
-		v.tolerance = 5 * time.Minute
 	}
 	if len(c.Secrets) == 0 {
 		errs = append(errs, errors.New("secrets: at least one is required"))
@@ -189,8 +182,8 @@ func (v *Verifier) verifySlack(value, stamp string, body []byte, now time.Time) 
 }
 
 func (v *Verifier) checkAge(seconds int64, now time.Time) error {
-	if d := now.Sub(time.Unix(seconds, 0)); d > v.tolerance || d < -v.tolerance {
-		return fmt.Errorf("%w: by more than %v", ErrExpired, v.tolerance)
+	if d := now.Sub(time.Unix(seconds, 0)); d > tolerance || d < -tolerance {
+		return fmt.Errorf("%w: by more than %v", ErrExpired, tolerance)
 	}
 	return nil
 }

@@ -122,8 +122,8 @@ func TestSlackSignsTheTimeAndTheBody(t *testing.T) {
 
 func TestNewRejectsInsecureConfig(t *testing.T) {
 	t.Parallel()
-	_, err := webhook.New(webhook.Config{Scheme: "sha1", Secrets: []string{"a", ""}, Tolerance: -1})
-	for _, want := range []string{"use github, stripe, slack or hmac", "number 2 is empty", "must not be negative"} {
+	_, err := webhook.New(webhook.Config{Scheme: "sha1", Secrets: []string{"a", ""}})
+	for _, want := range []string{"use github, stripe, slack or hmac", "number 2 is empty"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q in it", err, want)
 		}

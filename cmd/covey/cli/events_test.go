@@ -14,14 +14,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rogpeppe/go-internal/testscript"
-	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
-	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/bucket/buckettest"
+	"github.com/covey-dev/covey/events/eventstest"
 	"github.com/covey-dev/covey/events/publish"
 	tables "github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/internal/clock"
@@ -103,7 +102,7 @@ func eventCluster(env *testscript.Env) error {
 }
 
 // startEvents starts that cluster and deploys placeholder functions.
-func startEvents(file string, functions ...string) (address, token string, stop func() error, err error) {
+func startEvents(dir string, functions ...string) (address, token string, stop func() error, err error) {
 	c := &control{store: state.New()}
 	token = auth.NewSecret()
 	hash := auth.HashOf(token)
@@ -134,7 +133,7 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 		}
 	}
 	policy := func(string) events.Policy { return events.Policy{Retention: time.Hour} }
-	backend, err := broker.OpenSingleNode(file, policy, zerolog.Nop())
+	backend, stopBroker, err := eventstest.Start(dir, policy, clock.System{})
 	if err != nil {
 		return "", "", nil, err
 	}
@@ -160,7 +159,7 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 	server := httptest.NewServer(s)
 	return server.URL, token, func() error {
 		server.Close()
-		return backend.Close()
+		return stopBroker()
 	}, nil
 }
 

@@ -7,7 +7,6 @@
 package kafka
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -53,8 +52,8 @@ type client struct {
 	producer atomic.Pointer[kgo.Client]
 	// consumers counts those that share maxHeld.
 	consumers atomic.Int64
-	// patient means that the broker has refused sessionTimeout.
-	patient atomic.Bool
+	// longSession means that the broker has refused sessionTimeout.
+	longSession atomic.Bool
 }
 
 // session is a client that has logged in, with the options that worked.
@@ -216,7 +215,10 @@ func (c *client) Release(ctx context.Context, f *connector.Feed) error {
 		return err
 	}
 	deleted, err := kadm.NewClient(s.Client).DeleteGroup(ctx, f.Group)
-	if err = cmp.Or(err, deleted.Err); errors.Is(err, kerr.GroupIDNotFound) {
+	if err == nil {
+		err = deleted.Err
+	}
+	if errors.Is(err, kerr.GroupIDNotFound) {
 		return nil
 	}
 	return c.explainTopic(f, err)

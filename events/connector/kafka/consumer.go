@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	// sessionTimeout is how long a dead node keeps its partitions. patientTimeout is Kafka's
+	// sessionTimeout is how long a dead node keeps its partitions. longSessionTimeout is Kafka's
 	// default, for brokers that demand more.
-	sessionTimeout, patientTimeout = 10 * time.Second, 45 * time.Second
+	sessionTimeout, longSessionTimeout = 10 * time.Second, 45 * time.Second
 	// revokeGrace is how long a call may delay a rebalance before it is cancelled.
 	revokeGrace = 10 * time.Second
 	// commitInterval bounds the finished work that a dead node's successor repeats.
@@ -88,8 +88,8 @@ func (c *client) Consume(ctx context.Context, f *connector.Feed, sink connector.
 		calls: semaphore.NewWeighted(allCalls), room: make(chan struct{}, 1), partitions: map[int32]*partition{},
 	}
 	inflater, timeout := &inflater{Decompressor: s.OptValue(kgo.WithDecompressor).(kgo.Decompressor)}, sessionTimeout
-	if c.patient.Load() {
-		timeout = patientTimeout
+	if c.longSession.Load() {
+		timeout = longSessionTimeout
 	}
 	alive, abort := context.WithCancel(kgo.PreCommitFnContext(context.WithoutCancel(ctx), stamp(t.identity)))
 	defer abort()
@@ -124,7 +124,7 @@ func (c *client) Consume(ctx context.Context, f *connector.Feed, sink connector.
 		inflater.used.Store(0)
 		g.kafka.AllowRebalance()
 		fetches.EachError(func(_ string, id int32, err error) {
-			if errors.Is(err, kerr.InvalidSessionTimeout) && !c.patient.Swap(true) {
+			if errors.Is(err, kerr.InvalidSessionTimeout) && !c.longSession.Swap(true) {
 				restart(nil)
 			} else if ctx.Err() == nil {
 				g.failed(ctx, id, err, restart)

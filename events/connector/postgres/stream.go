@@ -95,7 +95,7 @@ func (s session) replicate(ctx context.Context, slot string, from lsn, text char
 	var work sync.WaitGroup
 	work.Go(func() {
 		defer close(st.records)
-		d := &decoder{in: bufio.NewReaderSize(patient{conn}, 64<<10), text: text}
+		d := &decoder{in: bufio.NewReaderSize(timeoutReader{conn}, 64<<10), text: text}
 		for st.err == nil {
 			if m := d.next(); d.err != nil {
 				st.err = d.err
@@ -129,11 +129,11 @@ func (s session) replicate(ctx context.Context, slot string, from lsn, text char
 	return err
 }
 
-// patient fails a read after silence.
-type patient struct{ net.Conn }
+// timeoutReader fails a read after silence.
+type timeoutReader struct{ net.Conn }
 
 // Read implements io.Reader.
-func (p patient) Read(b []byte) (int, error) {
+func (p timeoutReader) Read(b []byte) (int, error) {
 	_ = p.SetReadDeadline(time.Now().Add(silence))
 	return p.Conn.Read(b)
 }
