@@ -17,7 +17,7 @@ type viaNode struct {
 func (v viaNode) PoliciesChanged() { v.cluster.policiesChanged() }
 
 func conforms(t *testing.T, nodes int) {
-	eventstest.Conformance(t, func(t *testing.T, policy func(string) events.Policy) eventstest.Broker {
+	conformance(t, func(t *testing.T, policy func(string) events.Policy) eventstest.Broker {
 		f := newTestCluster(t, nodes, clusterOptions{policy: policy, stableLeader: true})
 		leader, err := f.leader()
 		if err != nil {
@@ -41,4 +41,11 @@ func TestOneMemberConforms(t *testing.T) {
 func TestThreeMembersConform(t *testing.T) {
 	t.Parallel()
 	conforms(t, 3)
+}
+
+func TestOneProcessConforms(t *testing.T) {
+	t.Parallel()
+	conformance(t, func(t *testing.T, policy func(string) events.Policy) eventstest.Broker {
+		return eventstest.New(t, policy)
+	})
 }

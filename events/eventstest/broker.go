@@ -1,3 +1,4 @@
+// Package eventstest runs the broker of a cluster with one node, for tests.
 package eventstest
 
 import (
@@ -23,7 +24,7 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
-// Broker is the implementation under test.
+// Broker is the part of a broker that tests use.
 type Broker interface {
 	events.Log
 	events.Store
@@ -105,27 +106,4 @@ func soleVoter(dir string) (raftgroup.Config, error) {
 		Identify: func(*x509.Certificate) (peernet.NodeID, error) { return "", errors.ErrUnsupported },
 	})
 	return g, err
-}
-
-// Policies is a mutable set of policies. The zero value is empty.
-type Policies struct {
-	mu    sync.Mutex
-	named map[string]events.Policy
-}
-
-// Of returns the policy for a queue or stream, or the zero policy.
-func (p *Policies) Of(name string) events.Policy {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.named[name]
-}
-
-// Set changes a policy. Call Broker.PoliciesChanged afterwards.
-func (p *Policies) Set(name string, policy events.Policy) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.named == nil {
-		p.named = make(map[string]events.Policy)
-	}
-	p.named[name] = policy
 }

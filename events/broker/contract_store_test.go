@@ -1,4 +1,4 @@
-package eventstest
+package broker_test
 
 import (
 	"context"
@@ -56,7 +56,7 @@ func failedConditionAborts(b *fixture) {
 	create := &eventspb.Txn{
 		Conditions: []*eventspb.Condition{{Keyspace: s, Key: "k", Test: &eventspb.Condition_Revision{}}},
 		Puts:       []*eventspb.Put{{Keyspace: s, Key: "k", Value: []byte("v")}},
-		Appends:    []*eventspb.Append{{Queue: q, Message: events.Encode(message(q, "", "made"))}},
+		Appends:    []*eventspb.Append{{Queue: q, Message: events.Encode(textMessage(q, "", "made"))}},
 	}
 	b.commit(create)
 	_, err := b.Commit(b.ctx, create)
@@ -74,7 +74,7 @@ func runFiresOnce(b *fixture) {
 		_, err := b.Commit(b.ctx, &eventspb.Txn{
 			Conditions: []*eventspb.Condition{{Keyspace: s, Key: "nightly", Test: &eventspb.Condition_Below{Below: []byte(run)}}},
 			Puts:       []*eventspb.Put{{Keyspace: s, Key: "nightly", Value: []byte(run)}},
-			Appends:    []*eventspb.Append{{Queue: q, Message: events.Encode(message(q+run, "", run))}},
+			Appends:    []*eventspb.Append{{Queue: q, Message: events.Encode(textMessage(q+run, "", run))}},
 		})
 		return err
 	}
@@ -134,7 +134,7 @@ func causeIsRecorded(b *fixture) {
 	s, told := b.keyspace("s"), b.stream("told")
 	b.set(told, events.Policy{Retention: time.Hour})
 	caused := events.WithCause(b.ctx, map[string]string{events.AttrDepth: "3", events.AttrTrace: "t"})
-	own := message("own", "", "")
+	own := textMessage("own", "", "")
 	own.Attributes = map[string]string{events.AttrDepth: "1"}
 	for i, step := range []struct {
 		ctx context.Context
@@ -181,7 +181,7 @@ func settlementWithResult(b *fixture) {
 	done := &eventspb.Txn{
 		Settles: []*eventspb.Settle{{Lease: task.GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE}},
 		Puts:    []*eventspb.Put{{Keyspace: s, Key: task.GetMessage().GetId(), Value: []byte("42")}},
-		Appends: []*eventspb.Append{{Queue: next, Message: events.Encode(message(next, "", "done"))}},
+		Appends: []*eventspb.Append{{Queue: next, Message: events.Encode(textMessage(next, "", "done"))}},
 	}
 	b.commit(done)
 	if _, err := b.Commit(b.ctx, done); !errors.Is(err, events.ErrLeaseLost) {
@@ -192,7 +192,7 @@ func settlementWithResult(b *fixture) {
 
 func invalidTxnIsRefused(b *fixture) {
 	for name, txn := range map[string]*eventspb.Txn{
-		"an append without a target": {Appends: []*eventspb.Append{{Message: events.Encode(message("m", "", ""))}}},
+		"an append without a target": {Appends: []*eventspb.Append{{Message: events.Encode(textMessage("m", "", ""))}}},
 		"a leader-only operation":    {Feeds: []*eventspb.Feed{{Stream: "s", Queue: "q"}}},
 		"a settlement without a verdict": {Settles: []*eventspb.Settle{{
 			Lease: &eventspb.Lease{Queue: b.queue("q"), Seq: 1, Attempt: 1},
@@ -210,7 +210,7 @@ func invalidTxnIsIsolated(b *fixture) {
 	var sending sync.WaitGroup
 	for i := range 64 {
 		sending.Go(func() {
-			m := message(fmt.Sprint(q, i), "", "")
+			m := textMessage(fmt.Sprint(q, i), "", "")
 			a := &eventspb.Append{Queue: q, Message: events.Encode(m)}
 			if i%2 == 0 {
 				a.Dedup = "\xff"

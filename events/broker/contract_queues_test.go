@@ -1,4 +1,4 @@
-package eventstest
+package broker_test
 
 import (
 	"errors"
@@ -42,9 +42,9 @@ func messagesInOrder(b *fixture) {
 func dedupAddsNothing(b *fixture) {
 	q, s := b.queue("q"), b.stream("s")
 	for _, a := range []*eventspb.Append{{Queue: q}, {Stream: s}} {
-		a.Message, a.Dedup = events.Encode(message("one"+a.GetStream(), "", "one")), "same"
+		a.Message, a.Dedup = events.Encode(textMessage("one"+a.GetStream(), "", "one")), "same"
 		first := b.append(a)[0]
-		a.Message = events.Encode(message("two"+a.GetStream(), "", "two"))
+		a.Message = events.Encode(textMessage("two"+a.GetStream(), "", "two"))
 		second := b.append(a)[0]
 		if !second.GetDuplicate() || second.GetSeq() != first.GetSeq() || second.GetId() != first.GetId() {
 			b.Errorf("second append got %v, not the receipt of the first: %v", second, first)
@@ -52,7 +52,7 @@ func dedupAddsNothing(b *fixture) {
 	}
 	b.want("ready", b.info(q).GetReady(), 1)
 	txn := &eventspb.Txn{Dedup: "both/" + q, Appends: []*eventspb.Append{
-		{Queue: q, Message: events.Encode(message("three", "", "3"))}, {Stream: s, Message: events.Encode(message("four", "", "4"))},
+		{Queue: q, Message: events.Encode(textMessage("three", "", "3"))}, {Stream: s, Message: events.Encode(textMessage("four", "", "4"))},
 	}}
 	first, err := b.Commit(b.ctx, txn)
 	if err != nil {
@@ -227,7 +227,7 @@ func lookupRespectsPrefix(b *fixture) {
 	first, second := b.queue("a"), b.queue("b")
 	id := "same " + b.app
 	for _, q := range []string{first, second} {
-		b.append(&eventspb.Append{Queue: q, Message: events.Encode(message(id, "", ""))})
+		b.append(&eventspb.Append{Queue: q, Message: events.Encode(textMessage(id, "", ""))})
 	}
 	for _, q := range []string{first, second} {
 		page, err := b.Browse(b.ctx, &eventspb.BrowseRequest{Prefix: q, Id: id})

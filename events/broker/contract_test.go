@@ -1,15 +1,17 @@
-package eventstest
+package broker_test
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/eventstest"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -17,10 +19,10 @@ import (
 // CPU.
 const waitTimeout = 30 * time.Second
 
-// Conformance tests an implementation against the guarantees of package events. It
+// conformance tests an implementation against the guarantees of package events. It
 // calls open once, which must return an empty broker for the suite's exclusive use.
-func Conformance(t *testing.T, open func(t *testing.T, policy func(name string) events.Policy) Broker) {
-	policies := &Policies{}
+func conformance(t *testing.T, open func(t *testing.T, policy func(name string) events.Policy) eventstest.Broker) {
+	policies := &policySet{}
 	backend := open(t, policies.Of)
 	for _, c := range slices.Concat(queueCases(), leaseCases(), streamCases(), storeCases()) {
 		t.Run(c.name, func(t *testing.T) {
@@ -40,9 +42,9 @@ type testCase struct {
 // fixture gives a test case its own queues, streams and keyspaces.
 type fixture struct {
 	*testing.T
-	Broker
+	eventstest.Broker
 	ctx      context.Context
-	policies *Policies
+	policies *policySet
 	app      string
 }
 
@@ -63,8 +65,8 @@ func (b *fixture) set(name string, p events.Policy) {
 	b.PoliciesChanged()
 }
 
-// message returns a message with a text body.
-func message(id, key, text string) *eventspb.Message {
+// textMessage returns a message with a text body.
+func textMessage(id, key, text string) *eventspb.Message {
 	return &eventspb.Message{Id: id, Key: key, Body: []byte(text), ContentType: "text/plain"}
 }
 
@@ -73,7 +75,7 @@ func (b *fixture) fill(queue string, n int, change func(i int, a *eventspb.Appen
 	b.Helper()
 	batch := make([]*eventspb.Append, n)
 	for i := range batch {
-		m := message(fmt.Sprintf("%s#%d", queue, i), "", fmt.Sprint(i))
+		m := textMessage(fmt.Sprintf("%s#%d", queue, i), "", fmt.Sprint(i))
 		batch[i] = &eventspb.Append{Queue: queue}
 		if change != nil {
 			change(i, batch[i], m)
@@ -192,4 +194,27 @@ func (b *fixture) want(what string, got, want any) {
 	if g, w := fmt.Sprint(got), fmt.Sprint(want); g != w {
 		b.Fatalf("%s: got %s, want %s", what, g, w)
 	}
+}
+
+// policySet is a mutable set of policies. The zero value is empty.
+type policySet struct {
+	mu    sync.Mutex
+	named map[string]events.Policy
+}
+
+// Of returns the policy for a queue or stream, or the zero policy.
+func (p *policySet) Of(name string) events.Policy {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.named[name]
+}
+
+// Set changes a policy. Call Broker.PoliciesChanged afterwards.
+func (p *policySet) Set(name string, policy events.Policy) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.named == nil {
+		p.named = make(map[string]events.Policy)
+	}
+	p.named[name] = policy
 }

@@ -1,4 +1,4 @@
-package eventstest
+package broker_test
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package eventstest
+package broker_test
 
 import (
 	"fmt"
@@ -24,7 +24,7 @@ func (b *fixture) publish(stream string, texts ...string) []*eventspb.Receipt {
 	b.Helper()
 	batch := make([]*eventspb.Append, len(texts))
 	for i, text := range texts {
-		batch[i] = &eventspb.Append{Stream: stream, Message: events.Encode(message(stream+"#"+text, "", text))}
+		batch[i] = &eventspb.Append{Stream: stream, Message: events.Encode(textMessage(stream+"#"+text, "", text))}
 	}
 	return b.append(batch...)
 }
