@@ -538,3 +538,14 @@ func TestFallbacksServeOnlyWhileTheAddressesFail(t *testing.T) {
 		}
 	}
 }
+
+func TestAProxysErrorIsNotAnEmptyLog(t *testing.T) {
+	t.Parallel()
+	proxy := serve(t, func(w http.ResponseWriter, _ *http.Request, _ int) { w.WriteHeader(http.StatusForbidden) })
+	for _, err := range connect(t, nil, proxy.URL).Logs(t.Context(), wire.LogQuery{App: "shop"}) {
+		if err != nil {
+			return
+		}
+	}
+	t.Error("the log ended without an error")
+}

@@ -76,6 +76,9 @@ func lines[T any](ctx context.Context, c *Client, path string, limit int) iter.S
 		var none T
 		req := &request{method: http.MethodGet, path: path, idempotent: true}
 		err := c.do(ctx, req, func(resp *http.Response) error {
+			if resp.StatusCode != http.StatusOK {
+				return &callerError{err: readProblem(resp, resp.Request.URL.Host)}
+			}
 			scan := bufio.NewScanner(resp.Body)
 			scan.Buffer(nil, limit)
 			for scan.Scan() {
