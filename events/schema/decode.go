@@ -139,6 +139,6 @@ func (r *run) bounded(number string) bool {
 	}
 	n, err := strconv.Atoi(exponent)
 	r.widest = max(r.widest, len(digits)+max(n, -n))
-	inRange := n >= -maxExponent && n <= maxExponent
+	inRange := n >= -maxExponent && n <= maxExponent && len(exponent) <= 8 // leading zeros take time too
 	return err == nil && len(digits) <= maxDigits && inRange
 }

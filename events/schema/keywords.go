@@ -3,6 +3,7 @@ package schema
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"math"
 	"math/big"
@@ -128,7 +129,8 @@ func among(k source, values []any) rule {
 	for _, v := range values {
 		types[typeOf(v)], allowed[k.run.digest(v)] = true, true
 	}
-	text, _ := json.Marshal(values) // they were decoded from JSON
+	whole, _ := json.Marshal(values)              // they were decoded from JSON
+	text := fmt.Sprintf("%.*s", maxReason, whole) // a copy, so that the rule does not retain the rest
 	return func(in *instance) bool {
 		listed := types[typeOf(in.value)] && allowed[in.digest(in.value)]
 		return listed || in.fail("must be one of %s", text)

@@ -41,6 +41,8 @@ func TestHostileInputEndsWithAReason(t *testing.T) {
 		{"a deep stack", start + chain.String() + `"d600": {}}}`, `1`, "within each other"},
 		{"a slow pattern", `{"pattern": "a.{1000}.{1000}b"}`, `"` + strings.Repeat("a", 100_000) + `"`, "steps"},
 		{"a pattern in the event", `{"format": "regex"}`, `"` + strings.Repeat(`\\pL`, 2000) + `"`, "the limit is 4096"},
+		{"a folded range in the event", `{"format": "regex"}`, `"(?i)[` + strings.Repeat("B-\U0001E942", 600) + `]"`, "not a valid regex"},
+		{"a padded exponent", `{"minimum": 0}`, "1e" + strings.Repeat("0", 100_000), "number"},
 		{"a long list of numbers", `{"items": {"enum": ` + list("2", 4000) + `}}`, list("1", 1000), "must be one of"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -64,6 +66,13 @@ func TestDynamicReferencesAreRefused(t *testing.T) {
 		if err := Check(text); err == nil || !strings.Contains(err.Error(), "use $ref instead") {
 			t.Errorf("%.60s: got %v", text, err)
 		}
+	}
+}
+
+func TestReferenceToAMetaschemaIsRefused(t *testing.T) {
+	t.Parallel()
+	if Check(`{"$ref": "https://json-schema.org/draft/2020-12/schema"}`) == nil {
+		t.Error("it was accepted")
 	}
 }
 

@@ -59,9 +59,18 @@ func (p *programs) compile(text string) (*program, error) {
 
 var errPrograms = errors.New("the schema's patterns are too large; use minLength and maxLength instead of counted repetitions")
 
+var (
+	ignoresCase  = whole(`(?s).*\(\?[msU]*i.*`)
+	hasWideRange = whole(`(?s).*-(\\x\{|[^\x00-\x{7ff}]).*`)
+)
+
 func parseRegexp(text string) (*syntax.Regexp, error) {
 	if len(text) > maxRegexp {
 		return nil, fmt.Errorf("it has %d bytes; the limit is %d", len(text), maxRegexp)
+	}
+	// The parser folds each character of a range, which takes seconds for a few KiB of wide ones.
+	if ignoresCase(text) && hasWideRange(text) {
+		return nil, errors.New("with the flag i, write the end of a range as a character below U+0800")
 	}
 	return syntax.Parse(text, syntax.Perl)
 }
