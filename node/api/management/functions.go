@@ -3,6 +3,7 @@
 package management
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -323,11 +324,14 @@ func (s *Functions) uploadCode(c *rest.Request) error {
 	switch err := state.CheckAppName(state.AppName(app)); {
 	case c.Caller.App == "" && want == "":
 		app = "" // the deploy charges it, so an operator can deploy while the event system is unavailable
-	case err != nil && c.Caller.App != "":
+	case c.Caller.App != "" && (err != nil || cmp.Or(query.Get("app"), app) != app):
 		return fmt.Errorf("%w: it is limited to the apps %s, so name one of them with ?app=", auth.ErrDenied, c.Caller.App)
 	case err != nil:
 		return rest.BadRequest(err.Error())
 	case want != "":
+		if _, err := blob.ParseDigest(want); err != nil {
+			return rest.BadRequest(err.Error())
+		}
 		limit = state.MaxLayerBytes
 	}
 	if c.R.ContentLength > limit {
