@@ -25,7 +25,7 @@ func (g aliasCommands) command() *cobra.Command {
   covey function alias hello canary --delete`,
 		Args: between(1, 3, "NAME, and optionally ALIAS and VERSION"),
 	}
-	remove := deleteFlag(cmd)
+	remove := deleteFlag(cmd, "the alias")
 	cmd.RunE = g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 		switch {
 		case *remove != (len(args) == 2), split != "" && len(args) < 3:

@@ -34,7 +34,7 @@ Without DESTINATION, show the schedule, its backups and its problems. --delete e
 			"  covey backup schedule 's3://backups/covey?endpoint=https://s3.example.com' --every 6h --keep 28",
 		Args: between(0, 1, "at most a DESTINATION"),
 	}
-	remove := deleteFlag(cmd)
+	remove := deleteFlag(cmd, "the schedule, not its backups")
 	cmd.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		switch {
 		case len(args) > 0 && *remove:

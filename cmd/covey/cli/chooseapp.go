@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/node/build/manifest"
 )
 
@@ -44,7 +43,7 @@ func namesApp(args []string) bool {
 	}
 	name, _, _ := strings.Cut(args[0], ":") // a key may contain slashes
 	prefix, _, found := strings.Cut(name, "/")
-	return found && !trigger.Lookup(prefix).HasSource() && !slices.Contains(queueKinds(), prefix)
+	return found && !isKind(prefix)
 }
 
 // chooseNearestApp applies the first file that it finds above the directories. --app works anywhere.

@@ -166,7 +166,7 @@ func contextCommand(sess *session) *cobra.Command {
 		Example: "  covey cluster context\n  covey cluster context production\n  covey cluster context staging --delete",
 		Args:    between(0, 1, "at most the name of a context"), ValidArgsFunction: sess.contextNames,
 	}
-	remove := deleteFlag(cmd)
+	remove := deleteFlag(cmd, "the context, not its token")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		f, err := sess.readContexts()
 		if err != nil {

@@ -48,7 +48,7 @@ event in the app. ID is any of its names. The token needs the admin scope.`,
 	}
 	reason := cmd.Flags().String("reason", "", "the reason to record (why the vulnerability is acceptable; required)")
 	until := cmd.Flags().String("expires", "", "expiry within a year, as days (30d) or as YYYY-MM-DD (required)")
-	remove := deleteFlag(cmd)
+	remove := deleteFlag(cmd, "the exception")
 	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		if *remove {
 			return g.deleteException(cmd, c, args[0])

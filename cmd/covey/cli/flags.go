@@ -27,7 +27,7 @@ func addSettings(cmd *cobra.Command, settings setting.List, common ...string) se
 	settings = slices.DeleteFunc(slices.Clone(settings), func(s setting.Setting) bool { return s.NoFlag })
 	if len(common) > 0 {
 		set := &setFlag{settings, flags}
-		cmd.Flags().Var(set, "set", "any other key of covey.yaml (repeatable; see covey help settings)")
+		cmd.Flags().Var(set, "set", "another key of covey.yaml (repeatable; see covey help settings)")
 		_ = cmd.RegisterFlagCompletionFunc("set", set.complete) // the flag exists
 	}
 	for _, s := range settings {
@@ -110,7 +110,10 @@ func (f *setFlag) Set(text string) error {
 	path, value, assigns := strings.Cut(text, "=")
 	key, entry, isEntry := strings.Cut(path, ".")
 	s, known := f.settings.Find(key)
+	_, inFile := new(manifest.Manifest).Settings().Find(key)
 	switch {
+	case !known && inFile:
+		return fmt.Errorf("this command cannot set %s; change it in the function's %s, and deploy", key, manifest.FileName)
 	case !known:
 		return fmt.Errorf("unknown key %q%s", key, setting.Suggest(key, slices.Sorted(maps.Keys(f.flags))))
 	case !assigns || isEntry != (s.Type() == "map"):
@@ -151,8 +154,8 @@ func allAppsFlag(cmd *cobra.Command, all *bool) {
 	cmd.Flags().BoolVar(all, "all", false, "include all apps")
 }
 
-func deleteFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("delete", false, "delete it")
+func deleteFlag(cmd *cobra.Command, what string) *bool {
+	return cmd.Flags().Bool("delete", false, "delete instead ("+what+")")
 }
 
 func limitFlag(cmd *cobra.Command, limit *int, byDefault int) {

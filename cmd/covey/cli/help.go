@@ -61,6 +61,9 @@ func overview(root *cobra.Command, daily []*cobra.Command) string {
 func printSettings(cmd *cobra.Command, title string, settings setting.List) {
 	cmd.Printf("\n%s:\n", title)
 	for _, s := range settings {
+		if s.NoFlag {
+			s.Help += "; only in the file"
+		}
 		cmd.Printf("  %-18s%-10s%s\n", s.Name, s.Type(), s.Usage())
 	}
 }

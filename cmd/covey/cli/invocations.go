@@ -54,7 +54,7 @@ An ID works with covey invocation show and covey logs --request-id.
 	f := cmd.Flags()
 	f.BoolVar(&failed, "failed", false, "list failed calls, grouped by their error")
 	f.BoolVar(&slow, "slow", false, "list calls that succeeded after a second or more")
-	f.BoolVar(&async, "async", false, "use the function's queue of asynchronous calls")
+	f.BoolVar(&async, "async", false, "use the function's queue of asynchronous calls (lists them with their status)")
 	f.BoolVar(&jobs, "jobs", false, "list only jobs")
 	f.BoolVar(&running, "running", false, "list only asynchronous calls that are running")
 	f.StringVar(&q.Status, "status", "", "select only those with this status (an HTTP code such as 404, or a class such as 5xx)")

@@ -73,6 +73,12 @@ func (g itemCommands) getCommand() *cobra.Command {
 // writeFlags registers the flag for conditional writes.
 func writeFlags(cmd *cobra.Command, w *client.ItemWrite) {
 	cmd.Flags().Uint64Var(&w.Revision, "if-revision", 0, "fail unless the item has this revision")
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
+		if cmd.Flags().Changed("if-revision") && w.Revision == 0 {
+			return usagef("--if-revision must be at least 1")
+		}
+		return nil
+	}
 }
 
 func (g itemCommands) putCommand() *cobra.Command {

@@ -28,7 +28,7 @@ keep anything, such as a version with an alias, it says what to do and the exit 
 		Example: "  covey cluster lost\n  covey cluster lost --delete",
 		Args:    none,
 	}
-	remove, confirm := deleteFlag(cmd), sess.confirmation(cmd)
+	remove, confirm := deleteFlag(cmd, "all that refers to lost data"), sess.confirmation(cmd)
 	cmd.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 		if !*remove {
 			return listLost(sess, cmd, c)

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/node/build/release"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -76,6 +78,11 @@ func (g queueCommands) resolve(ctx context.Context, c *client.Client, arg string
 			found = append(found, q.Kind)
 		}
 	}
+	if len(found) == 0 {
+		if _, err := c.Source(ctx, o.app, "queue", o.name); errors.Is(err, client.ErrNotFound) {
+			return o, fmt.Errorf("%w; for the events of a trigger, write trigger/%s", err, o.name)
+		}
+	}
 	return o.chooseKind(found, "queue")
 }
 
@@ -89,6 +96,9 @@ func (g queueCommands) peekCommand() *cobra.Command {
 		page, err := c.Browse(ctx, q.app, q.kind, q.name, query)
 		if err != nil {
 			return err
+		}
+		if len(page.Items) == 0 && !query.Dead {
+			g.say("no messages are waiting; for those that have failed, add --dead")
 		}
 		return g.showStored(page)
 	})
@@ -137,9 +147,20 @@ func (g queueCommands) redriveCommand() *cobra.Command {
 func (g queueCommands) purgeCommand() *cobra.Command {
 	var seqs []uint
 	var dead bool
+	var confirm release.Confirm
 	cmd := g.anyQueueCommand("purge", "Delete waiting messages or dead letters", func(ctx context.Context, c *client.Client, q origin) error {
 		if !dead && q.kind != "queue" {
 			return usagef("Covey keeps this queue by itself, so you can purge only its dead letters; add --dead")
+		}
+		what := "waiting messages"
+		if dead {
+			what = "dead letters"
+		}
+		if len(seqs) > 0 {
+			what += " " + fmt.Sprint(seqs)
+		}
+		if err := confirm("delete the %s of %s/%s in app %s", what, q.kind, q.name, q.app); err != nil {
+			return err
 		}
 		n, err := c.Purge(ctx, q.app, q.kind, q.name, wire.Selection{Seqs: numbers(seqs), Dead: dead})
 		if err != nil {
@@ -150,7 +171,8 @@ func (g queueCommands) purgeCommand() *cobra.Command {
 	cmd.Example = "  covey queue purge orders\n  covey queue purge trigger/pack --dead --seq 17"
 	deadFlag(cmd, &dead)
 	seqFlag(cmd, &seqs)
-	return g.destructive(cmd, "delete messages from %s")
+	confirm = g.confirmation(cmd)
+	return cmd
 }
 
 func seqFlag(cmd *cobra.Command, seqs *[]uint) {
@@ -163,6 +185,21 @@ func numbers(list []uint) []uint64 {
 		out[i] = uint64(n)
 	}
 	return out
+}
+
+// mentionDeadLetters names the queues whose events may succeed after a rollback.
+func (g queueCommands) mentionDeadLetters(ctx context.Context, c *client.Client, app string) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	b, err := c.Backlog(ctx, app)
+	if err != nil {
+		return // the rollback is done
+	}
+	for _, q := range b.Queues {
+		if q.Dead > 0 {
+			g.say("note: %s/%s has dead letters (%d); to try them again, run `covey queue redrive %s/%[1]s/%[2]s`", q.Kind, q.Name, q.Dead, app)
+		}
+	}
 }
 
 func (g queueCommands) names(ctx context.Context, c *client.Client) (names []string, _ error) {

@@ -130,6 +130,7 @@ Another rollback goes further back. Without --to, none returns to what was rolle
 		if triggers, _ := c.Triggers(cmd.Context(), app, name); len(triggers) > 0 && alias == "" {
 			sess.say("note: its triggers stay as they are; `covey rollback --app %s` also returns those", app)
 		}
+		defer queueCommands{sess}.mentionDeadLetters(cmd.Context(), c, app)
 		return aliasCommands{sess}.showAlias(app, name, moved)
 	})
 	cmd.Flags().StringVar(&alias, "alias", "", "the function's alias to move (default live)")
@@ -158,6 +159,7 @@ func rollbackApp(sess *session, cmd *cobra.Command, c *client.Client, in wire.Ap
 	if err != nil {
 		return fmt.Errorf("roll back %s: %w", sess.appName, err)
 	}
+	defer queueCommands{sess}.mentionDeadLetters(cmd.Context(), c, sess.appName)
 	return printRelease(sess, plan, " (as release "+strconv.FormatUint(plan.Restores, 10)+")")
 }
 

@@ -63,7 +63,8 @@ func (s *session) target(arg string) (app, name, qualifier string, err error) {
 		app, name = before, after
 	}
 	name, qualifier, _ = strings.Cut(name, ":")
-	if app == "" || name == "" || strings.Contains(name, "/") {
+	incomplete := app == "" || name == "" || strings.HasSuffix(arg, ":") // as after an unset variable
+	if incomplete || strings.Contains(name, "/") {
 		return "", "", "", usagef("invalid name %q: want [APP/]NAME[:QUALIFIER]", arg)
 	}
 	return app, name, qualifier, nil
@@ -73,7 +74,7 @@ func (s *session) target(arg string) (app, name, qualifier string, err error) {
 func (s *session) parseName(arg string) (app, name string, err error) {
 	app, name, qualifier, err := s.target(arg)
 	if err == nil && qualifier != "" {
-		err = usagef("%q: this command does not accept a version or alias", arg)
+		err = usagef("%q: this command does not accept a version, an alias or a key", arg)
 	}
 	return app, name, err
 }

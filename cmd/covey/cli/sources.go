@@ -23,9 +23,17 @@ func (s *session) parseOrigin(arg string, kinds []string) (o origin, err error) 
 	if at := len(parts) - 2; at >= 0 && slices.Contains(kinds, parts[at]) {
 		o.kind = parts[at]
 		parts = slices.Delete(parts, at, at+1)
+	} else if len(parts) == 3 && slices.Contains(kinds, parts[0]) { // as records and logs name a queue
+		o.kind, parts = parts[0], parts[1:]
+	} else if len(parts) == 2 && isKind(parts[0]) {
+		return o, usagef("%s: this command takes only %s/NAME; for an app of that name, use --app", arg, strings.Join(kinds, "/NAME, "))
 	}
 	o.app, o.name, err = s.parseName(strings.Join(parts, "/"))
 	return o, err
+}
+
+func isKind(word string) bool {
+	return trigger.Lookup(word).HasSource() || slices.Contains(queueKinds(), word)
 }
 
 // chooseKind sets the kind to the only one that was found with the name, or to fallback if none was.
@@ -98,6 +106,9 @@ func (g sourceCommands) createCommand() *cobra.Command {
 	}
 	var flags settingFlags
 	cmd := g.command("create", "Create a "+g.kinds[0]+", or replace its settings", func(cmd *cobra.Command, c *client.Client, o origin) error {
+		if o.kind != g.kinds[0] && !strings.HasSuffix(cmd.Flags().Arg(0), o.kind+"/"+o.name) {
+			return usagef("a %s has this name; write %[1]s/%[2]s to replace its settings, or %s/%[2]s", o.kind, o.name, g.kinds[0])
+		}
 		settings := trigger.Lookup(o.kind).SourceSettings()
 		for _, s := range all {
 			if _, applies := settings.Find(s.Name); flags.Has(s) && !applies {
@@ -252,13 +263,16 @@ func (g sourceCommands) deleteEntriesCommand(contents string, remove entryFunc) 
 // eachEntry wraps a command whose arguments are all entries. It stops at the first error.
 func (s *session) eachEntry(parse func(string) (entry, error), do entryFunc) runFunc {
 	return s.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		for _, arg := range args {
-			e, err := parse(arg)
-			if err != nil {
+		entries := make([]entry, len(args))
+		for i, arg := range args {
+			var err error
+			if entries[i], err = parse(arg); err != nil {
 				return err
 			}
+		}
+		for i, e := range entries {
 			if err := do(cmd, c, e); err != nil {
-				return fmt.Errorf("%s %s: %w", cmd.Name(), arg, err)
+				return fmt.Errorf("%s %s: %w", cmd.Name(), args[i], err)
 			}
 		}
 		return nil

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -192,9 +191,6 @@ func (p *recordPrinter) read(ctx context.Context, c *client.Client, from origin,
 // toRead returns the named sources or, by default, all that retain records.
 func (g sourceCommands) toRead(ctx context.Context, c *client.Client, args []string) (found []origin, _ error) {
 	for _, arg := range args {
-		if strings.HasPrefix(arg, "queue/") {
-			return nil, usagef("a queue retains no events; use covey queue peek")
-		}
 		o, err := g.resolve(ctx, c, arg)
 		if err != nil {
 			return nil, err

@@ -25,6 +25,10 @@ func standardVerb(word string) string {
 		return "create"
 	case "rm", "remove", "del", "destroy", "discard", "revoke", "unset":
 		return "delete"
+	case "disable":
+		return "pause"
+	case "enable":
+		return "resume"
 	case "cp":
 		return "copy"
 	case "cat":
