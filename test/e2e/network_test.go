@@ -180,10 +180,10 @@ func testNetworkRules(o operator, python string) {
 	token := filepath.Join(o.t.TempDir(), "token")
 	shell(o.t, `printf %s "$2" >"$1"`, token, o.do("token create --scope deploy"))
 	deploy := "deploy shop/f " + python + " --max-instances 1 --token-file " + token + " --set network="
-	o.expect(false, "an admin must", "%s db.internal:6379", deploy)
+	o.expect(false, "an admin must", "%sdb.internal:6379", deploy)
 	o.expect(false, "covey app limits shop --private-network 8.0.0.0/5", "deploy shop/f %s --set network=8.0.0.0/5", python) // as an admin
 	o.do("app limits shop --private-network 10.0.0.1")
-	o.do("%s 8.0.0.0/5,db.example.com", deploy)
+	o.do("%s8.0.0.0/5,db.example.com", deploy)
 	o.do("function update shop/f --memory 300MiB") // an admin's change approves nothing
 	o.refused("shop/f", "connect", testnet.Private+":6379", "an admin must")
 	o.do("app limits shop --private-network 10.0.0.0/8")
@@ -192,7 +192,7 @@ func testNetworkRules(o operator, python string) {
 	defer o.do("cluster network --max-network=")
 	o.expect(false, "ConnectionResetError", `invoke shop/f -d {"op":"read","to":""}`)
 	o.refused("shop/f", "connect", testnet.Private+":6379", "outside the cluster's ceiling [internet]")
-	o.expect(false, "ceiling", "%s 10.0.0.1", deploy)
+	o.expect(false, "ceiling", "%s10.0.0.1", deploy)
 }
 
 func testWithoutEnforcement(t *testing.T, python string) {

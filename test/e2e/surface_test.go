@@ -105,7 +105,7 @@ func (v *victim) checkPeerProtocols(covered ...string) {
 	}
 	v.expectCovered("protocols without a certificate", open, covered)
 	// This catches a protocol whose name the search above cannot guess.
-	if uses := len(regexp.MustCompile(`[(,] ?(raftgroup\.)?AnyPeer\)`).FindAllString(source, -1)); uses != len(open) || guarded == 0 {
+	if uses := len(regexp.MustCompile(`[(,] ?(peernet\.)?AnyPeer\)`).FindAllString(source, -1)); uses != len(open) || guarded == 0 {
 		v.t.Errorf("the source opens %d protocols to any peer; found %q, and %d for members", uses, open, guarded)
 	}
 }

@@ -69,7 +69,7 @@ func commandsNamed(parent *cobra.Command, word string) (found []string) {
 			found = append(found, strconv.Quote(cmd.CommandPath()))
 		}
 	})
-	// A bare verb, as in `covey ls`, is about functions.
+	// A bare verb, such as ls, is about functions.
 	if about := strconv.Quote("covey function " + word); slices.Contains(found, about) {
 		return []string{about}
 	}

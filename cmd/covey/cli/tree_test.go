@@ -45,9 +45,10 @@ func TestQuotedCommandsExist(t *testing.T) {
 	t.Parallel()
 	root, quoted := testRoot(), regexp.MustCompile("`covey\\s([a-z][^`|&;\"%]*)")
 	root.InitDefaultHelpCmd()
-	repo := os.DirFS("../../..")
-	err := fs.WalkDir(repo, ".", func(name string, _ fs.DirEntry, err error) error {
-		if slices.Contains([]string{".git", "build", "docs/adr", "test"}, name) {
+	root.AddCommand(&cobra.Command{Use: "host-runtime"}) // package hosted takes it before cobra runs
+	repo, checked := os.DirFS("../../.."), 0
+	err := fs.WalkDir(repo, ".", func(name string, entry fs.DirEntry, err error) error {
+		if slices.Contains([]string{".git", "build", "docs/adr", "test"}, name) && entry.IsDir() {
 			return fs.SkipDir
 		}
 		if err != nil || !slices.Contains([]string{".go", ".md", ".yml", ".tmpl"}, path.Ext(name)) {
@@ -55,6 +56,7 @@ func TestQuotedCommandsExist(t *testing.T) {
 		}
 		text, err := fs.ReadFile(repo, name)
 		for _, m := range quoted.FindAllStringSubmatch(strings.ReplaceAll(string(text), "\n//", ""), -1) {
+			checked++
 			cmd, args, _ := root.Find(strings.Fields(m[1]))
 			if cmd.HasSubCommands() && len(args) > 0 && unicode.IsLower(rune(args[0][0])) {
 				t.Errorf("%s: covey %s: no such command", name, m[1])
@@ -69,8 +71,8 @@ func TestQuotedCommandsExist(t *testing.T) {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
+	if err != nil || checked == 0 {
+		t.Fatalf("checked %d commands: %v", checked, err)
 	}
 }
 
