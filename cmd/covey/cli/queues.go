@@ -137,6 +137,9 @@ func (g queueCommands) redriveCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if n == 0 {
+			g.say("no dead letter matched; `covey queue backlog` shows which queues and triggers have some")
+		}
 		return g.printLine(wire.Moved{Moved: n}, "messages redriven: %d", n)
 	})
 	cmd.Example = "  covey queue redrive orders\n  covey queue redrive trigger/pack --seq 17"
