@@ -154,7 +154,7 @@ func firstCommands(cfg Config, authority *pki.Authority, result *InitResult) (_ 
 	}
 	commands := []*clusterpb.Command{
 		{Op: &clusterpb.Command_BootstrapCluster{BootstrapCluster: &clusterpb.BootstrapCluster{
-			ClusterId: string(result.ClusterID), FeatureLevel: state.FeatureLevel,
+			ClusterId: string(result.ClusterID),
 		}}},
 		{Op: &clusterpb.Command_PutToken{PutToken: &clusterpb.PutToken{Token: &clusterpb.Token{
 			Id: ulid.Make().String(), Hash: secretHash(result.AdminToken), Kind: clusterpb.TokenKind_TOKEN_KIND_API,
@@ -171,7 +171,7 @@ func firstCommands(cfg Config, authority *pki.Authority, result *InitResult) (_ 
 		commands = append(commands, command)
 	}
 	for _, command := range commands {
-		command.Id, command.Level = ulid.Make().String(), 1
+		command.Id = ulid.Make().String()
 	}
 	return commands, nil
 }

@@ -126,7 +126,8 @@ func (d *dataDir) Close() error {
 
 func (d *dataDir) file(name string) string { return filepath.Join(d.path, name) }
 
-// identity reads the node's identity. It returns ErrNotInitialized if there is none.
+// identity reads the node's identity. It returns ErrNotInitialized if there is none, and
+// state.ErrBuildTooOld if the directory needs a newer build.
 func (d *dataDir) identity() (identity, error) {
 	data, err := os.ReadFile(d.file(identityFile))
 	if errors.Is(err, fs.ErrNotExist) && !d.hasRun() {
@@ -143,9 +144,9 @@ func (d *dataDir) identity() (identity, error) {
 		return identity{}, integrity.Damaged(d.file(identityFile), "an ID is missing")
 	}
 	if id.Format > dirFormat {
-		return identity{}, fmt.Errorf("read identity: %s has format %d, but this build supports format %d", d.file(identityFile), id.Format, dirFormat)
+		return identity{}, fmt.Errorf("%w: %s has format %d, not %d; install the newer build", state.ErrBuildTooOld, d.file(identityFile), id.Format, dirFormat)
 	}
-	return id, nil
+	return id, d.checkFeatures()
 }
 
 // setIdentity writes the node's identity. It is the last step of Init and Join; until

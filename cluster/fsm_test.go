@@ -129,7 +129,7 @@ func TestSnapshotOfANewerReleaseHaltsAndServes(t *testing.T) {
 	apply(t, m, 1, bootstrapCommand(t))
 	apply(t, m, 2, limitsCommand(t, "app", 1))
 	header := &clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Header{Header: &clusterpb.SnapshotHeader{
-		Format: 99, FeatureLevel: 1, ClusterId: "c", Index: 9,
+		Format: 99, ClusterId: "c", Index: 9,
 	}}}
 	if err := m.Restore(9, delimited(t, header)); err != nil {
 		t.Fatalf("restore: %v", err)

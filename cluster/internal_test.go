@@ -272,21 +272,6 @@ func TestPendingCommandsRoundTrip(t *testing.T) {
 	}
 }
 
-func TestCommonLevelIsTheMinimum(t *testing.T) {
-	t.Parallel()
-	m := testFSM(t, t.TempDir())
-	apply(t, m, 1, bootstrapCommand(t))
-	if got := commonLevel(m.View()); got != state.FeatureLevel {
-		t.Errorf("without members %d", got)
-	}
-	apply(t, m, 2, encoded(t, &clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{
-		Member: &clusterpb.Member{Id: "n", FeatureLevel: state.FeatureLevel + 3},
-	}}}))
-	if got := commonLevel(m.View()); got != state.FeatureLevel {
-		t.Errorf("with a newer member %d, want %d", got, state.FeatureLevel)
-	}
-}
-
 func TestConfigReportsEveryProblem(t *testing.T) {
 	t.Parallel()
 	cfg := DefaultConfig()

@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/feature"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/integrity"
 )
@@ -139,7 +140,7 @@ func joinRequest(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey, bound n
 		Member: &clusterpb.Member{
 			Id: string(node), Name: cfg.Name, ApiAddress: cfg.APIAdvertise, PeerAddress: peer,
 			Os: cfg.Info.OS, Arch: cfg.Info.Arch, Cpus: uint32(cfg.Info.CPUs), MemoryBytes: cfg.Info.MemoryBytes,
-			Runtimes: cfg.Info.Runtimes, SandboxLevel: uint32(cfg.Info.SandboxLevel), FeatureLevel: state.FeatureLevel,
+			Runtimes: cfg.Info.Runtimes, SandboxLevel: uint32(cfg.Info.SandboxLevel), Features: feature.Known(),
 			Network: cfg.Info.Network, Addresses: cfg.Info.Addresses, Versions: cfg.Info.Versions,
 			Labels: cfg.Info.Labels, NeverVote: cfg.Info.NeverVote,
 		},

@@ -13,7 +13,7 @@ import (
 )
 
 // lead runs on the leader. It commits any commands left by a bootstrap or recovery,
-// then keeps reconciling roles, CA keys and the feature level.
+// then keeps reconciling roles and CA keys.
 func (c *Cluster) lead(ctx context.Context) {
 	for delay := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax); ; {
 		err := c.commitPending(ctx)
@@ -40,7 +40,6 @@ func (c *Cluster) lead(ctx context.Context) {
 		c.reconcileRoles(ctx)
 		c.reconcileGossipKey(ctx)
 		c.reconcileKeys(ctx, keyed)
-		c.reconcileLevel(ctx)
 		c.reconcileEvents(ctx)
 		select {
 		case <-tick.C:
@@ -132,16 +131,6 @@ func (c *Cluster) reconcileKeys(ctx context.Context, keyed map[state.NodeID]bool
 	}
 }
 
-// reconcileLevel raises the feature level once every member supports a higher one.
-func (c *Cluster) reconcileLevel(ctx context.Context) {
-	if level := commonLevel(c.View()); level > c.View().FeatureLevel() {
-		c.log.Info().Uint32("feature_level", level).Msg("feature level raised")
-		c.proposeOwn(ctx, &clusterpb.Command{Op: &clusterpb.Command_RaiseFeatureLevel{
-			RaiseFeatureLevel: &clusterpb.RaiseFeatureLevel{FeatureLevel: level},
-		}}, "failed to raise feature level")
-	}
-}
-
 // reconcileEvents nominates this node, a live voter, to bootstrap the events group,
 // unless one was already chosen.
 func (c *Cluster) reconcileEvents(ctx context.Context) {
@@ -150,16 +139,6 @@ func (c *Cluster) reconcileEvents(ctx context.Context) {
 			BootstrapEvents: &clusterpb.BootstrapEvents{Node: string(c.id.ID)},
 		}}, "failed to choose a node to bootstrap the events group")
 	}
-}
-
-// commonLevel returns the highest feature level that all members and this build
-// support.
-func commonLevel(view *state.View) uint32 {
-	level := state.FeatureLevel
-	for _, m := range view.Members() {
-		level = min(level, m.FeatureLevel)
-	}
-	return level
 }
 
 // beforeChange runs on the leader before a role change. A node must have the CA keys

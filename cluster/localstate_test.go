@@ -19,9 +19,6 @@ import (
 // encoded returns a command's log encoding.
 func encoded(t testing.TB, command *clusterpb.Command) []byte {
 	t.Helper()
-	if command.Level == 0 {
-		command.Level = 1
-	}
 	data, err := state.Encode(command)
 	if err != nil {
 		t.Fatal(err)
@@ -31,7 +28,7 @@ func encoded(t testing.TB, command *clusterpb.Command) []byte {
 
 func bootstrapCommand(t testing.TB) []byte {
 	return encoded(t, &clusterpb.Command{Op: &clusterpb.Command_BootstrapCluster{
-		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "6ba7b810-9dad-11d1-80b4-00c04fd430c8", FeatureLevel: 1},
+		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "6ba7b810-9dad-11d1-80b4-00c04fd430c8"},
 	}})
 }
 

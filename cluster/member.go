@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/gossip"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/feature"
 	"github.com/covey-dev/covey/internal/wake"
 )
 
@@ -21,7 +23,7 @@ func (c *Cluster) describe() *clusterpb.Member {
 		ApiAddress: c.cfg.APIAdvertise, PeerAddress: c.peerAddress, GossipAddress: c.gossip.Address(),
 		Os: c.cfg.Info.OS, Arch: c.cfg.Info.Arch, Cpus: uint32(c.cfg.Info.CPUs), MemoryBytes: c.cfg.Info.MemoryBytes,
 		Runtimes: c.cfg.Info.Runtimes, Versions: c.cfg.Info.Versions, SandboxLevel: uint32(c.cfg.Info.SandboxLevel),
-		Labels: c.cfg.Info.Labels, Network: c.cfg.Info.Network, Addresses: c.cfg.Info.Addresses, FeatureLevel: state.FeatureLevel,
+		Labels: c.cfg.Info.Labels, Network: c.cfg.Info.Network, Addresses: c.cfg.Info.Addresses, Features: feature.Known(),
 	}
 }
 
@@ -39,7 +41,7 @@ func memberMatches(m *state.Member, d *clusterpb.Member) bool {
 	sameSize := m.CPUs == int(d.GetCpus()) && m.MemoryBytes == d.GetMemoryBytes()
 	sameRuntimes := slices.Equal(m.Runtimes, d.GetRuntimes()) && m.SandboxLevel == int(d.GetSandboxLevel())
 	sameNetwork := m.Network == d.GetNetwork() && slices.Equal(m.Addresses, d.GetAddresses())
-	sameRelease := m.FeatureLevel == d.GetFeatureLevel() && maps.Equal(m.Versions, d.GetVersions())
+	sameRelease := slices.Equal(m.Features, d.GetFeatures()) && maps.Equal(m.Versions, d.GetVersions())
 	sameMachine := samePlatform && sameSize
 	sameSetup := sameRuntimes && sameNetwork && sameRelease
 	sameNode := m.Name == d.GetName() && sameAddresses
@@ -86,6 +88,10 @@ func (c *Cluster) watchState(ctx context.Context) error {
 		if view.Removed(c.id.ID) && !c.group.IsLeader() {
 			return fmt.Errorf("node %s: %w", c.id.ID, ErrRemoved)
 		}
+		// The cluster began to use a feature while this node was on its way back to an older build.
+		if err := c.fsm.Halted(); errors.Is(err, state.ErrBuildTooOld) {
+			return err
+		}
 		if view.Member(c.id.ID) != nil {
 			c.readyOnce.Do(func() {
 				c.fsm.sync() // a node that has served once can do so after a power cut, without a quorum
@@ -120,7 +126,6 @@ type Peer struct {
 	APIAddress, PeerAddress string
 	Role                    clusterpb.Role
 	Draining                bool
-	FeatureLevel            uint32
 	// Self marks this node.
 	Self bool
 	// Alive is a hint from gossip, and Since is when this node saw it change. Both are
@@ -140,7 +145,7 @@ func (c *Cluster) Peers() []Peer {
 	for _, m := range members {
 		p := Peer{
 			ID: m.ID, Name: m.Name, APIAddress: m.APIAddress, PeerAddress: m.PeerAddress,
-			Role: m.Role, Draining: c.Draining(m.ID), FeatureLevel: m.FeatureLevel,
+			Role: m.Role, Draining: c.Draining(m.ID),
 		}
 		if m.ID == c.id.ID {
 			p.Self, p.Alive, p.Boot = true, true, c.boot

@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/feature"
 	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
@@ -30,7 +31,7 @@ const hintsMax = 2
 //
 // A command that the state machine refuses is not an error; see state.Refused.
 // ErrNoLeader, errdefs.ErrOverloaded and errdefs.ErrDiskFull mean that nothing changed. After
-// errdefs.ErrOutcomeUnknown the command may or may not be applied. An empty ID or level
+// errdefs.ErrOutcomeUnknown the command may or may not be applied. An empty ID
 // is filled in on a copy of the command.
 func (c *Cluster) Propose(ctx context.Context, command *clusterpb.Command) (*clusterpb.Result, error) {
 	if _, ok := ctx.Deadline(); !ok {
@@ -40,6 +41,10 @@ func (c *Cluster) Propose(ctx context.Context, command *clusterpb.Command) (*clu
 	}
 	command = c.complete(attribute(ctx, command))
 	command.Node = string(cmp.Or(Origin(ctx), c.id.ID))
+	// The leader checks again, but an older one could not tell which features these are.
+	if refused, err := c.requireFeatures(ctx, feature.Used(command)); refused != nil || err != nil {
+		return refused, err
+	}
 	ctx, cancel := c.group.WhileLed(ctx)
 	defer cancel()
 	result, err := c.proposeUntil(ctx, command)
@@ -55,14 +60,11 @@ func (c *Cluster) Propose(ctx context.Context, command *clusterpb.Command) (*clu
 	return result, nil
 }
 
-// complete returns a copy of command with its ID and level filled in.
+// complete returns a copy of command with its ID filled in.
 func (c *Cluster) complete(command *clusterpb.Command) *clusterpb.Command {
 	command = proto.CloneOf(command)
 	if command.GetId() == "" {
 		command.Id = ulid.Make().String()
-	}
-	if command.GetLevel() == 0 {
-		command.Level = max(c.View().FeatureLevel(), 1)
 	}
 	return command
 }
@@ -196,6 +198,15 @@ func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (
 	}
 	if err := state.CheckEntry(data); err != nil { // every node would halt
 		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	if refused, err := c.requireFeatures(ctx, feature.Used(command)); refused != nil || err != nil {
+		return refused, err
+	}
+	if op := command.GetRequireFeatures(); op != nil {
+		// The state would refuse it too, but clients that retry would fill the log.
+		if refusal := c.View().RefuseFeatures(op.GetNames()); refusal != nil {
+			return &clusterpb.Result{Refusal: refusal}, nil
+		}
 	}
 	propose := c.group.Propose
 	if state.IsSystemWrite(command) {

@@ -9,7 +9,6 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/query"
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
@@ -78,7 +77,7 @@ func (s *controlServer) StoreCAKeys(_ context.Context, req *clusterpb.StoreCAKey
 // Check implements clusterpb.ControlServiceServer.
 func (s *controlServer) Check(_ context.Context, req *clusterpb.CheckRequest) (*clusterpb.CheckResponse, error) {
 	position, _ := s.c.fsm.Position()
-	res := &clusterpb.CheckResponse{TimeUnixNs: s.c.cfg.Clock.Now().UnixNano(), FeatureLevel: state.FeatureLevel, Index: uint64(position)}
+	res := &clusterpb.CheckResponse{TimeUnixNs: s.c.cfg.Clock.Now().UnixNano(), Index: uint64(position)}
 	if challenge := req.GetChallenge(); len(challenge) > 0 {
 		res.Proof, res.Groups = s.c.creds.Authority().Prove(s.c.id.ID, challenge), s.c.claim().GetGroups()
 	}

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/feature"
 )
 
 // Encode serializes a message for an Append. The node that accepts an event encodes it
@@ -25,6 +26,13 @@ func Encode(m *eventspb.Message) []byte {
 		data, _ = proto.Marshal(sanitized(m))
 	}
 	return data
+}
+
+// EncodeValue serializes m as the value of an item or the body of a message in txn. The broker cannot
+// tell the type of such bytes, so EncodeValue notes in txn which features they use.
+func EncodeValue(txn *eventspb.Txn, m proto.Message) ([]byte, error) {
+	txn.Features = append(txn.Features, feature.Used(m)...)
+	return proto.Marshal(m)
 }
 
 // sanitized returns a copy of m with invalid UTF-8 replaced.

@@ -39,7 +39,7 @@ func (n *Node) openEvents(context.Context) error {
 			id, _ := cluster.PeerID(ctx)
 			return string(id)
 		},
-		Clock: n.cfg.Clock, Dates: n.cluster.Date,
+		Clock: n.cfg.Clock, Dates: n.cluster.Date, RequireFeatures: n.cluster.RequireFeatures,
 	}
 	broker.Tune(&cfg.Group)
 	p, err := broker.Open(cfg)

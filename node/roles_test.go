@@ -243,15 +243,15 @@ func (t thief) proposeEverything() {
 	// Applying either of these would halt every node.
 	touch := &clusterpb.Command{Op: &clusterpb.Command_TouchTokens{TouchTokens: &clusterpb.TouchTokens{}}}
 	tooNew, unknown := proto.CloneOf(touch), proto.CloneOf(touch)
-	tooNew.Level = state.FeatureLevel + 1
+	tooNew.Op = &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{Id: self, Network: 99}}}
 	unknown.ProtoReflect().SetUnknown(protowire.AppendVarint(protowire.AppendTag(nil, 9999, protowire.VarintType), 1))
 	if t.propose(tooNew) == nil || t.propose(unknown) == nil || t.voter.Halted() != nil {
 		t.Errorf("the leader took a command that it cannot apply: %v", t.voter.Halted())
 	}
 
 	forged := &clusterpb.AuditRecord{Actor: caller, Node: other, Action: "forged", Outcome: state.AuditOK}
-	relabeled := &clusterpb.Member{Id: self, Labels: map[string]string{"name": "node-1"}, Role: clusterpb.Role_ROLE_VOTER, EventsVoter: true, FeatureLevel: state.FeatureLevel}
-	hidden := &clusterpb.Member{Id: self, Name: "\x1b[8m", FeatureLevel: state.FeatureLevel}
+	relabeled := &clusterpb.Member{Id: self, Labels: map[string]string{"name": "node-1"}, Role: clusterpb.Role_ROLE_VOTER, EventsVoter: true}
+	hidden := &clusterpb.Member{Id: self, Name: "\x1b[8m"}
 	invented := &clusterpb.RecordUsage{Node: self, Boot: 1 << 40, Seq: 1, HourUnixMs: time.Now().Add(-time.Hour).Truncate(time.Hour).UnixMilli()}
 	invented.Usage = []*clusterpb.Usage{{App: "invented", Function: "f", Invocations: 1}}
 	if err := errors.Join(

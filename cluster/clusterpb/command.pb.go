@@ -44,8 +44,8 @@ const (
 	RefusalCode_REFUSAL_CODE_NO_NODE RefusalCode = 8
 	// Another object still refers to it.
 	RefusalCode_REFUSAL_CODE_IN_USE RefusalCode = 9
-	// The cluster's feature level does not allow the command yet.
-	RefusalCode_REFUSAL_CODE_LEVEL RefusalCode = 10
+	// A node must be upgraded first.
+	RefusalCode_REFUSAL_CODE_UPGRADE RefusalCode = 10
 	// The cluster has not been bootstrapped.
 	RefusalCode_REFUSAL_CODE_NOT_BOOTSTRAPPED RefusalCode = 11
 )
@@ -63,7 +63,7 @@ var (
 		7:  "REFUSAL_CODE_EXPIRED",
 		8:  "REFUSAL_CODE_NO_NODE",
 		9:  "REFUSAL_CODE_IN_USE",
-		10: "REFUSAL_CODE_LEVEL",
+		10: "REFUSAL_CODE_UPGRADE",
 		11: "REFUSAL_CODE_NOT_BOOTSTRAPPED",
 	}
 	RefusalCode_value = map[string]int32{
@@ -77,7 +77,7 @@ var (
 		"REFUSAL_CODE_EXPIRED":          7,
 		"REFUSAL_CODE_NO_NODE":          8,
 		"REFUSAL_CODE_IN_USE":           9,
-		"REFUSAL_CODE_LEVEL":            10,
+		"REFUSAL_CODE_UPGRADE":          10,
 		"REFUSAL_CODE_NOT_BOOTSTRAPPED": 11,
 	}
 )
@@ -113,8 +113,6 @@ func (RefusalCode) EnumDescriptor() ([]byte, []int) {
 // deterministically, such as times, IDs and defaults.
 type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Feature level required to apply the command.
-	Level uint32 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
 	// The leader's wall clock, which becomes the state's time. It can move backward.
 	TimeUnixMs int64 `protobuf:"varint,2,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
 	// The leader has started or its clock has jumped recently, so the time may be wrong.
@@ -148,7 +146,7 @@ type Command struct {
 	//	*Command_PutBudgetStatus
 	//	*Command_RecordUsage
 	//	*Command_RecordAudit
-	//	*Command_RaiseFeatureLevel
+	//	*Command_RequireFeatures
 	//	*Command_PutReservations
 	//	*Command_PutNetworkRules
 	//	*Command_PutAwsSdk
@@ -201,13 +199,6 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{0}
-}
-
-func (x *Command) GetLevel() uint32 {
-	if x != nil {
-		return x.Level
-	}
-	return 0
 }
 
 func (x *Command) GetTimeUnixMs() int64 {
@@ -423,10 +414,10 @@ func (x *Command) GetRecordAudit() *RecordAudit {
 	return nil
 }
 
-func (x *Command) GetRaiseFeatureLevel() *RaiseFeatureLevel {
+func (x *Command) GetRequireFeatures() *RequireFeatures {
 	if x != nil {
-		if x, ok := x.Op.(*Command_RaiseFeatureLevel); ok {
-			return x.RaiseFeatureLevel
+		if x, ok := x.Op.(*Command_RequireFeatures); ok {
+			return x.RequireFeatures
 		}
 	}
 	return nil
@@ -683,8 +674,8 @@ type Command_RecordAudit struct {
 	RecordAudit *RecordAudit `protobuf:"bytes,171,opt,name=record_audit,json=recordAudit,proto3,oneof"`
 }
 
-type Command_RaiseFeatureLevel struct {
-	RaiseFeatureLevel *RaiseFeatureLevel `protobuf:"bytes,32,opt,name=raise_feature_level,json=raiseFeatureLevel,proto3,oneof"`
+type Command_RequireFeatures struct {
+	RequireFeatures *RequireFeatures `protobuf:"bytes,34,opt,name=require_features,json=requireFeatures,proto3,oneof"`
 }
 
 type Command_PutReservations struct {
@@ -805,7 +796,7 @@ func (*Command_RecordUsage) isCommand_Op() {}
 
 func (*Command_RecordAudit) isCommand_Op() {}
 
-func (*Command_RaiseFeatureLevel) isCommand_Op() {}
+func (*Command_RequireFeatures) isCommand_Op() {}
 
 func (*Command_PutReservations) isCommand_Op() {}
 
@@ -847,10 +838,8 @@ func (*Command_CommitRelease) isCommand_Op() {}
 
 // BootstrapCluster is the first command in a cluster's log.
 type BootstrapCluster struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// Initial feature level; at least 1.
-	FeatureLevel  uint32 `protobuf:"varint,2,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -890,13 +879,6 @@ func (x *BootstrapCluster) GetClusterId() string {
 		return x.ClusterId
 	}
 	return ""
-}
-
-func (x *BootstrapCluster) GetFeatureLevel() uint32 {
-	if x != nil {
-		return x.FeatureLevel
-	}
-	return 0
 }
 
 // PutMember adds a node as an observer, or updates what it reports about itself.
@@ -2792,28 +2774,29 @@ func (x *BootstrapEvents) GetNode() string {
 	return ""
 }
 
-// RaiseFeatureLevel enables commands of a higher level.
-type RaiseFeatureLevel struct {
+// RequireFeatures precedes the first use of features in either group; see internal/feature. It is
+// refused unless every member knows them. After it, no member may run a build that does not.
+type RequireFeatures struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	FeatureLevel  uint32                 `protobuf:"varint,1,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *RaiseFeatureLevel) Reset() {
-	*x = RaiseFeatureLevel{}
+func (x *RequireFeatures) Reset() {
+	*x = RequireFeatures{}
 	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *RaiseFeatureLevel) String() string {
+func (x *RequireFeatures) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*RaiseFeatureLevel) ProtoMessage() {}
+func (*RequireFeatures) ProtoMessage() {}
 
-func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
+func (x *RequireFeatures) ProtoReflect() protoreflect.Message {
 	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -2825,16 +2808,16 @@ func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use RaiseFeatureLevel.ProtoReflect.Descriptor instead.
-func (*RaiseFeatureLevel) Descriptor() ([]byte, []int) {
+// Deprecated: Use RequireFeatures.ProtoReflect.Descriptor instead.
+func (*RequireFeatures) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{34}
 }
 
-func (x *RaiseFeatureLevel) GetFeatureLevel() uint32 {
+func (x *RequireFeatures) GetNames() []string {
 	if x != nil {
-		return x.FeatureLevel
+		return x.Names
 	}
-	return 0
+	return nil
 }
 
 // Refusal is a deterministic rejection of a command.
@@ -3031,9 +3014,8 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\xe8\x16\n" +
-	"\aCommand\x12\x14\n" +
-	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\xd7\x16\n" +
+	"\aCommand\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
 	"timeUnixMs\x12\"\n" +
 	"\rtime_in_doubt\x18\t \x01(\bR\vtimeInDoubt\x12\x0e\n" +
@@ -3060,8 +3042,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"put_limits\x18\x1e \x01(\v2\x1b.covey.cluster.v1.PutLimitsH\x00R\tputLimits\x12P\n" +
 	"\x11put_budget_status\x18\xa1\x01 \x01(\v2!.covey.cluster.v1.PutBudgetStatusH\x00R\x0fputBudgetStatus\x12B\n" +
 	"\frecord_usage\x18\x1f \x01(\v2\x1d.covey.cluster.v1.RecordUsageH\x00R\vrecordUsage\x12C\n" +
-	"\frecord_audit\x18\xab\x01 \x01(\v2\x1d.covey.cluster.v1.RecordAuditH\x00R\vrecordAudit\x12U\n" +
-	"\x13raise_feature_level\x18  \x01(\v2#.covey.cluster.v1.RaiseFeatureLevelH\x00R\x11raiseFeatureLevel\x12N\n" +
+	"\frecord_audit\x18\xab\x01 \x01(\v2\x1d.covey.cluster.v1.RecordAuditH\x00R\vrecordAudit\x12N\n" +
+	"\x10require_features\x18\" \x01(\v2!.covey.cluster.v1.RequireFeaturesH\x00R\x0frequireFeatures\x12N\n" +
 	"\x10put_reservations\x18! \x01(\v2!.covey.cluster.v1.PutReservationsH\x00R\x0fputReservations\x12L\n" +
 	"\x11put_network_rules\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesH\x00R\x0fputNetworkRules\x12:\n" +
 	"\vput_aws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkH\x00R\tputAwsSdk\x12D\n" +
@@ -3082,11 +3064,10 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x10set_events_voter\x18\x86\x02 \x01(\v2 .covey.cluster.v1.SetEventsVoterH\x00R\x0esetEventsVoter\x12O\n" +
 	"\x10pause_connection\x18\x8e\x02 \x01(\v2!.covey.cluster.v1.PauseConnectionH\x00R\x0fpauseConnection\x12I\n" +
 	"\x0ecommit_release\x18\x98\x02 \x01(\v2\x1f.covey.cluster.v1.CommitReleaseH\x00R\rcommitReleaseB\x04\n" +
-	"\x02op\"V\n" +
+	"\x02opJ\x04\b\x01\x10\x02J\x04\b \x10!\"7\n" +
 	"\x10BootstrapCluster\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
-	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\"=\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterIdJ\x04\b\x02\x10\x03\"=\n" +
 	"\tPutMember\x120\n" +
 	"\x06member\x18\x01 \x01(\v2\x18.covey.cluster.v1.MemberR\x06member\"\x1e\n" +
 	"\fRemoveMember\x12\x0e\n" +
@@ -3212,9 +3193,9 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x11RetireSealingKeys\x12\"\n" +
 	"\ffingerprints\x18\x01 \x03(\fR\ffingerprints\"%\n" +
 	"\x0fBootstrapEvents\x12\x12\n" +
-	"\x04node\x18\x01 \x01(\tR\x04node\"8\n" +
-	"\x11RaiseFeatureLevel\x12#\n" +
-	"\rfeature_level\x18\x01 \x01(\rR\ffeatureLevel\"V\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\"'\n" +
+	"\x0fRequireFeatures\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"V\n" +
 	"\aRefusal\x121\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x1d.covey.cluster.v1.RefusalCodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"\xc1\x01\n" +
@@ -3226,7 +3207,7 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\tduplicate\x18\x05 \x01(\bR\tduplicate\x12\x18\n" +
 	"\askipped\x18\x06 \x03(\tR\askipped\"&\n" +
 	"\x10RecordCollection\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name*\xcf\x02\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name*\xd1\x02\n" +
 	"\vRefusalCode\x12\x1c\n" +
 	"\x18REFUSAL_CODE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14REFUSAL_CODE_INVALID\x10\x01\x12\x1a\n" +
@@ -3237,8 +3218,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x14REFUSAL_CODE_REMOVED\x10\x06\x12\x18\n" +
 	"\x14REFUSAL_CODE_EXPIRED\x10\a\x12\x18\n" +
 	"\x14REFUSAL_CODE_NO_NODE\x10\b\x12\x17\n" +
-	"\x13REFUSAL_CODE_IN_USE\x10\t\x12\x16\n" +
-	"\x12REFUSAL_CODE_LEVEL\x10\n" +
+	"\x13REFUSAL_CODE_IN_USE\x10\t\x12\x18\n" +
+	"\x14REFUSAL_CODE_UPGRADE\x10\n" +
 	"\x12!\n" +
 	"\x1dREFUSAL_CODE_NOT_BOOTSTRAPPED\x10\vB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
 
@@ -3292,7 +3273,7 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*Reseal)(nil),            // 32: covey.cluster.v1.Reseal
 	(*RetireSealingKeys)(nil), // 33: covey.cluster.v1.RetireSealingKeys
 	(*BootstrapEvents)(nil),   // 34: covey.cluster.v1.BootstrapEvents
-	(*RaiseFeatureLevel)(nil), // 35: covey.cluster.v1.RaiseFeatureLevel
+	(*RequireFeatures)(nil),   // 35: covey.cluster.v1.RequireFeatures
 	(*Refusal)(nil),           // 36: covey.cluster.v1.Refusal
 	(*Result)(nil),            // 37: covey.cluster.v1.Result
 	(*RecordCollection)(nil),  // 38: covey.cluster.v1.RecordCollection
@@ -3340,7 +3321,7 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	27, // 17: covey.cluster.v1.Command.put_budget_status:type_name -> covey.cluster.v1.PutBudgetStatus
 	28, // 18: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
 	41, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
-	35, // 20: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
+	35, // 20: covey.cluster.v1.Command.require_features:type_name -> covey.cluster.v1.RequireFeatures
 	18, // 21: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
 	42, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
 	43, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
@@ -3419,7 +3400,7 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_PutBudgetStatus)(nil),
 		(*Command_RecordUsage)(nil),
 		(*Command_RecordAudit)(nil),
-		(*Command_RaiseFeatureLevel)(nil),
+		(*Command_RequireFeatures)(nil),
 		(*Command_PutReservations)(nil),
 		(*Command_PutNetworkRules)(nil),
 		(*Command_PutAwsSdk)(nil),

@@ -994,9 +994,7 @@ func (x *CheckRequest) GetChallenge() []byte {
 type CheckResponse struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	TimeUnixNs int64                  `protobuf:"varint,1,opt,name=time_unix_ns,json=timeUnixNs,proto3" json:"time_unix_ns,omitempty"`
-	// Highest feature level of the node's binary.
-	FeatureLevel uint32 `protobuf:"varint,2,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
-	Index        uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	Index      uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	// The CA key's signature of the challenge and the node's ID.
 	Proof []byte `protobuf:"bytes,260,opt,name=proof,proto3" json:"proof,omitempty"`
 	// How far the node's Raft groups have come. It is set only with a challenge.
@@ -1038,13 +1036,6 @@ func (*CheckResponse) Descriptor() ([]byte, []int) {
 func (x *CheckResponse) GetTimeUnixNs() int64 {
 	if x != nil {
 		return x.TimeUnixNs
-	}
-	return 0
-}
-
-func (x *CheckResponse) GetFeatureLevel() uint32 {
-	if x != nil {
-		return x.FeatureLevel
 	}
 	return 0
 }
@@ -1633,17 +1624,16 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\x03kek\x18\x02 \x01(\fR\x03kek\"\x15\n" +
 	"\x13StoreCAKeysResponse\"-\n" +
 	"\fCheckRequest\x12\x1d\n" +
-	"\tchallenge\x18\x84\x02 \x01(\fR\tchallenge\"\xa5\x02\n" +
+	"\tchallenge\x18\x84\x02 \x01(\fR\tchallenge\"\x86\x02\n" +
 	"\rCheckResponse\x12 \n" +
 	"\ftime_unix_ns\x18\x01 \x01(\x03R\n" +
-	"timeUnixNs\x12#\n" +
-	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x14\n" +
+	"timeUnixNs\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x15\n" +
 	"\x05proof\x18\x84\x02 \x01(\fR\x05proof\x12D\n" +
 	"\x06groups\x18\x85\x02 \x03(\v2+.covey.cluster.v1.CheckResponse.GroupsEntryR\x06groups\x1aZ\n" +
 	"\vGroupsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x125\n" +
-	"\x05value\x18\x02 \x01(\v2\x1f.covey.cluster.v1.GroupPositionR\x05value:\x028\x01\"E\n" +
+	"\x05value\x18\x02 \x01(\v2\x1f.covey.cluster.v1.GroupPositionR\x05value:\x028\x01J\x04\b\x02\x10\x03\"E\n" +
 	"\fHelloRequest\x125\n" +
 	"\x05claim\x18\x01 \x01(\v2\x1f.covey.cluster.v1.IdentityClaimR\x05claim\"\xe0\x01\n" +
 	"\rIdentityClaim\x12\x18\n" +

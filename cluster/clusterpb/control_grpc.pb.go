@@ -199,7 +199,7 @@ type ControlServiceClient interface {
 	Sign(ctx context.Context, in *SignRequest, opts ...grpc.CallOption) (*SignResponse, error)
 	// StoreCAKeys gives the CA keys to a node that is about to become a voter.
 	StoreCAKeys(ctx context.Context, in *StoreCAKeysRequest, opts ...grpc.CallOption) (*StoreCAKeysResponse, error)
-	// Check returns the node's clock, feature level and applied index.
+	// Check returns the node's clock and applied index.
 	Check(ctx context.Context, in *CheckRequest, opts ...grpc.CallOption) (*CheckResponse, error)
 	// Hello lets a node find out whether a copy of its data directory has run.
 	Hello(ctx context.Context, in *HelloRequest, opts ...grpc.CallOption) (*HelloResponse, error)
@@ -310,7 +310,7 @@ type ControlServiceServer interface {
 	Sign(context.Context, *SignRequest) (*SignResponse, error)
 	// StoreCAKeys gives the CA keys to a node that is about to become a voter.
 	StoreCAKeys(context.Context, *StoreCAKeysRequest) (*StoreCAKeysResponse, error)
-	// Check returns the node's clock, feature level and applied index.
+	// Check returns the node's clock and applied index.
 	Check(context.Context, *CheckRequest) (*CheckResponse, error)
 	// Hello lets a node find out whether a copy of its data directory has run.
 	Hello(context.Context, *HelloRequest) (*HelloResponse, error)

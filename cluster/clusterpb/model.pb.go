@@ -269,8 +269,8 @@ type Member struct {
 	Role     Role `protobuf:"varint,12,opt,name=role,proto3,enum=covey.cluster.v1.Role" json:"role,omitempty"`
 	Draining bool `protobuf:"varint,13,opt,name=draining,proto3" json:"draining,omitempty"`
 	Leaving  bool `protobuf:"varint,17,opt,name=leaving,proto3" json:"leaving,omitempty"`
-	// Highest feature level that the node's binary understands.
-	FeatureLevel uint32 `protobuf:"varint,14,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	// The sorted features that the node's build knows; see RequireFeatures.
+	Features []string `protobuf:"bytes,18,rep,name=features,proto3" json:"features,omitempty"`
 	// State time of the first PutMember; set by the state machine.
 	JoinedUnixMs int64 `protobuf:"varint,15,opt,name=joined_unix_ms,json=joinedUnixMs,proto3" json:"joined_unix_ms,omitempty"`
 	// Labels for node selectors to match. After the first PutMember, only UpdateMember changes them.
@@ -421,11 +421,11 @@ func (x *Member) GetLeaving() bool {
 	return false
 }
 
-func (x *Member) GetFeatureLevel() uint32 {
+func (x *Member) GetFeatures() []string {
 	if x != nil {
-		return x.FeatureLevel
+		return x.Features
 	}
-	return 0
+	return nil
 }
 
 func (x *Member) GetJoinedUnixMs() int64 {
@@ -3072,7 +3072,7 @@ var File_cluster_clusterpb_model_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\n" +
-	"\x1dcluster/clusterpb/model.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\"\xf5\x06\n" +
+	"\x1dcluster/clusterpb/model.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\"\xf2\x06\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -3090,8 +3090,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\rsandbox_level\x18\v \x01(\rR\fsandboxLevel\x12*\n" +
 	"\x04role\x18\f \x01(\x0e2\x16.covey.cluster.v1.RoleR\x04role\x12\x1a\n" +
 	"\bdraining\x18\r \x01(\bR\bdraining\x12\x18\n" +
-	"\aleaving\x18\x11 \x01(\bR\aleaving\x12#\n" +
-	"\rfeature_level\x18\x0e \x01(\rR\ffeatureLevel\x12$\n" +
+	"\aleaving\x18\x11 \x01(\bR\aleaving\x12\x1a\n" +
+	"\bfeatures\x18\x12 \x03(\tR\bfeatures\x12$\n" +
 	"\x0ejoined_unix_ms\x18\x0f \x01(\x03R\fjoinedUnixMs\x12<\n" +
 	"\x06labels\x18\x10 \x03(\v2$.covey.cluster.v1.Member.LabelsEntryR\x06labels\x12\x1e\n" +
 	"\n" +
@@ -3104,7 +3104,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\\\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\x0e\x10\x0f\"\\\n" +
 	"\fNetworkRules\x12\x18\n" +
 	"\adefault\x18\x01 \x03(\tR\adefault\x12\x18\n" +
 	"\aceiling\x18\x02 \x03(\tR\aceiling\x12\x18\n" +

@@ -320,11 +320,11 @@ type SnapshotHeader struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Format version. Readers reject newer formats.
 	Format uint32 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
-	// Feature level of the state. Readers reject unsupported levels.
-	FeatureLevel uint32 `protobuf:"varint,2,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
-	ClusterId    string `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Index        uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
-	TimeUnixMs   int64  `protobuf:"varint,5,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
+	// The sorted features in use. A reader must know them all.
+	Features   []string `protobuf:"bytes,7,rep,name=features,proto3" json:"features,omitempty"`
+	ClusterId  string   `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Index      uint64   `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	TimeUnixMs int64    `protobuf:"varint,5,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
 	// See BootstrapEvents. Empty until a node is chosen.
 	EventsBootstrapNode string        `protobuf:"bytes,6,opt,name=events_bootstrap_node,json=eventsBootstrapNode,proto3" json:"events_bootstrap_node,omitempty"`
 	Network             *NetworkRules `protobuf:"bytes,60,opt,name=network,proto3" json:"network,omitempty"`
@@ -377,11 +377,11 @@ func (x *SnapshotHeader) GetFormat() uint32 {
 	return 0
 }
 
-func (x *SnapshotHeader) GetFeatureLevel() uint32 {
+func (x *SnapshotHeader) GetFeatures() []string {
 	if x != nil {
-		return x.FeatureLevel
+		return x.Features
 	}
-	return 0
+	return nil
 }
 
 func (x *SnapshotHeader) GetClusterId() string {
@@ -855,10 +855,10 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\vreservation\x18\f \x01(\v2\x1d.covey.cluster.v1.ReservationH\x00R\vreservation\x128\n" +
 	"\bresource\x18\r \x01(\v2\x1a.covey.cluster.v1.ResourceH\x00R\bresource\x12=\n" +
 	"\atrailer\x18\x0f \x01(\v2!.covey.cluster.v1.SnapshotTrailerH\x00R\atrailerB\b\n" +
-	"\x06record\"\x93\x05\n" +
+	"\x06record\"\x90\x05\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
-	"\x06format\x18\x01 \x01(\rR\x06format\x12#\n" +
-	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x1d\n" +
+	"\x06format\x18\x01 \x01(\rR\x06format\x12\x1a\n" +
+	"\bfeatures\x18\a \x03(\tR\bfeatures\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12 \n" +
@@ -877,7 +877,7 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\x06voters\x18\xe6\x01 \x01(\rR\x06voters\x12:\n" +
 	"\tauthority\x18\xf0\x01 \x01(\v2\x1b.covey.cluster.v1.AuthorityR\tauthority\x12;\n" +
 	"\n" +
-	"gossip_key\x18\xf1\x01 \x01(\v2\x1b.covey.cluster.v1.GossipKeyR\tgossipKey\"C\n" +
+	"gossip_key\x18\xf1\x01 \x01(\v2\x1b.covey.cluster.v1.GossipKeyR\tgossipKeyJ\x04\b\x02\x10\x03\"C\n" +
 	"\x0fSnapshotTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\"[\n" +

@@ -41,14 +41,13 @@ func (g *Group) hasher() (Hasher, bool) {
 // compareLoop compares this node's state with the voters' until ctx is done.
 func (g *Group) compareLoop(ctx context.Context) error {
 	h, ok := g.hasher()
-	var agreed Index // spares an idle group the queries
 	for ok && backoff.Sleep(ctx, g.cfg.Timings.Scrub) {
 		index, voters := h.Applied(), g.otherVoters()
-		if index == agreed || len(voters) == 0 {
+		if index == Index(g.agreed.Load()) || len(voters) == 0 {
 			continue
 		}
 		if hash, ok := h.Hash(index); ok && g.compare(ctx, voters, index, hash) {
-			agreed = index
+			g.agreed.Store(uint64(index))
 		}
 	}
 	return nil

@@ -48,8 +48,9 @@ type Group struct {
 	waitsMu sync.RWMutex   // held to add to waits, and to close closing
 	waits   sync.WaitGroup // goroutines waiting on Raft futures
 
-	opened      atomic.Bool // set once raft is
-	abstains    atomic.Bool // set while a repaired member catches up
+	opened      atomic.Bool   // set once raft is
+	abstains    atomic.Bool   // set while a repaired member catches up
+	agreed      atomic.Uint64 // The last index at which all voters had this state.
 	mismatch    atomic.Pointer[Mismatch]
 	prober      atomic.Pointer[prober]    // set while this node manages the members
 	slowAt      atomic.Pointer[time.Time] // when the disk was last found slow

@@ -33,6 +33,7 @@ func (g *Group) gauges() map[string]func() float64 {
 		"proposals_limit":     func() float64 { return float64(cap(g.proposals)) },
 		"reads_in_flight":     func() float64 { return float64(len(g.reads)) },
 		"applied_index":       func() float64 { return float64(g.Applied()) },
+		"agreed_index":        func() float64 { return float64(g.agreed.Load()) },
 		"voters":              func() float64 { return float64(len(g.Voters())) },
 		"leads":               func() float64 { return oneIf(g.raft != nil && g.IsLeader()) },
 		"state_mismatch":      func() float64 { return oneIf(g.Mismatch() != nil) },

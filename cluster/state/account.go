@@ -10,7 +10,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// These numbers decide which commands are refused, so changing one needs a new feature level.
+// These numbers decide which commands are refused, so changing one is a protocol change; see the package comment.
 const (
 	// defaultStateBytes holds 1,000 functions with a route and KeepVersions versions each.
 	defaultStateBytes = 32 << 20

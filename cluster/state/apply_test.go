@@ -23,7 +23,7 @@ const (
 	codeExpired  = clusterpb.RefusalCode_REFUSAL_CODE_EXPIRED
 	codeNoNode   = clusterpb.RefusalCode_REFUSAL_CODE_NO_NODE
 	codeInUse    = clusterpb.RefusalCode_REFUSAL_CODE_IN_USE
-	codeLevel    = clusterpb.RefusalCode_REFUSAL_CODE_LEVEL
+	codeUpgrade  = clusterpb.RefusalCode_REFUSAL_CODE_UPGRADE
 )
 
 func TestCommandsAreRefusedBeforeBootstrap(t *testing.T) {
@@ -31,12 +31,12 @@ func TestCommandsAreRefusedBeforeBootstrap(t *testing.T) {
 	l := &harness{t: t, store: New(), now: epoch}
 	l.no(member("n1"), clusterpb.RefusalCode_REFUSAL_CODE_NOT_BOOTSTRAPPED, "not been bootstrapped")
 	found := &clusterpb.Command{Op: &clusterpb.Command_BootstrapCluster{
-		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "c", FeatureLevel: 1},
+		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "c"},
 	}}
 	l.ok(found)
 	l.no(found, codeExists, "already bootstrapped")
-	if v := l.view(); v.ClusterID() != "c" || v.FeatureLevel() != 1 {
-		t.Fatalf("cluster %q at level %d", v.ClusterID(), v.FeatureLevel())
+	if v := l.view(); v.ClusterID() != "c" {
+		t.Fatalf("cluster %q", v.ClusterID())
 	}
 }
 
@@ -303,18 +303,6 @@ func TestMemberRenewalKeepsWhatOperatorsSet(t *testing.T) {
 	l.no(member("a/b"), codeInvalid, "a/b")
 }
 
-func TestFeatureLevelNeedsEveryMember(t *testing.T) {
-	t.Parallel()
-	l := newHarness(t)
-	l.ok(member("n1"))
-	raise := func(n uint32) *clusterpb.Command {
-		return &clusterpb.Command{Op: &clusterpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &clusterpb.RaiseFeatureLevel{FeatureLevel: n}}}
-	}
-	l.ok(raise(1))
-	l.no(raise(0), codeInvalid, "cannot lower")
-	l.no(member("n2", func(m *clusterpb.Member) { m.FeatureLevel = 0 }), codeLevel, "upgrade the node")
-}
-
 func TestJoinTokensAreSpentOncePerNode(t *testing.T) {
 	t.Parallel()
 	l := newHarness(t)
@@ -359,7 +347,7 @@ func TestTokensAreChecked(t *testing.T) {
 	hash := make([]byte, 32)
 	l.no(put(&clusterpb.Token{Id: "a", Hash: hash, Kind: api}), codeInvalid, "needs a scope")
 	l.no(put(&clusterpb.Token{Id: "a", Hash: hash[:5], Kind: api, Scopes: []clusterpb.Scope{4}}), codeInvalid, "5 bytes")
-	l.no(put(&clusterpb.Token{Id: "a", Hash: hash, Kind: api, Scopes: []clusterpb.Scope{9}}), codeInvalid, "scope 9")
+	l.no(put(&clusterpb.Token{Id: "a", Hash: hash, Kind: api, Scopes: []clusterpb.Scope{0}}), codeInvalid, "scope 0")
 	l.no(put(&clusterpb.Token{Id: "a", Hash: hash}), codeInvalid, "kind 0")
 	l.no(put(nil), codeInvalid, "id")
 	l.ok(put(&clusterpb.Token{Id: "a", Hash: hash, Kind: api, Scopes: []clusterpb.Scope{clusterpb.Scope_SCOPE_ADMIN}, App: "shop"}))
@@ -405,9 +393,9 @@ func TestAccessKeysAreChecked(t *testing.T) {
 		"sealed has 0":    func(k *clusterpb.Token) { k.Sealed = nil },
 		"sealed has 513":  func(k *clusterpb.Token) { k.Sealed = make([]byte, 513) },
 		"sealed secret":   func(k *clusterpb.Token) { k.Kind, k.Hash = clusterpb.TokenKind_TOKEN_KIND_API, make([]byte, 32) },
-		"token kind":      func(k *clusterpb.Token) { k.Kind = 99 },
+		"token kind":      func(k *clusterpb.Token) { k.Kind = 0 },
 		"app":             func(k *clusterpb.Token) { k.App = "Not An App" },
-		"unknown scope 9": func(k *clusterpb.Token) { k.Scopes = []clusterpb.Scope{9} },
+		"unknown scope 0": func(k *clusterpb.Token) { k.Scopes = []clusterpb.Scope{0} },
 	} {
 		l.no(accessKey("k", hour, change), codeInvalid, words)
 	}

@@ -1,5 +1,5 @@
 // Package state is the cluster's replicated state machine. It holds apps, functions,
-// versions, aliases, assignments, limits, tokens, members, usage and the feature level.
+// versions, aliases, assignments, limits, tokens, members, usage and the features in use.
 // Voters, standbys and observers all build it from the same log.
 //
 // The state is a pure function of that log. It uses no clock, randomness, environment,
@@ -10,7 +10,8 @@
 //
 // Every replica repeats every decision. Changing what an existing command does, such as
 // a validation rule, how shares are split or a retention period, is therefore a
-// protocol change and needs a new feature level.
+// protocol change. Apply the new rule only to commands that set a new field, which older
+// builds never get; see docs/adr/0080-features.md.
 //
 // # Reading
 //
@@ -25,10 +26,8 @@
 // # Adding a command
 //
 // Add a message to command.proto and its oneof, a case to txn.run, a handler that
-// validates before it mutates, and a case to drawCommand in the property tests. New
-// fields and commands need a new FeatureLevel, which the proposer sets in the command
-// so that older nodes halt instead of guessing. In the same change, add any new data to
-// the snapshot, and add a golden log and snapshot for that level to testdata.
+// validates before it mutates, and a case to drawCommand in the property tests. Add any
+// new data to the snapshot in the same change.
 //
 // # Retention
 //

@@ -21,6 +21,9 @@ var (
 	// ErrTooNew is wrapped by the HaltError for a command or snapshot written by a
 	// newer build. Upgrade this node to fix it.
 	ErrTooNew = errors.New("written by a newer build")
+	// ErrBuildTooOld is the ErrTooNew of a cluster that uses a feature which this build lacks. The
+	// node must not run until it is upgraded.
+	ErrBuildTooOld = errdefs.New(ErrTooNew, "this build of Covey is too old")
 	// ErrIndex is returned by Apply for an index that was already applied. The store is
 	// unchanged and does not halt.
 	ErrIndex = errors.New("index was already applied")
@@ -31,8 +34,6 @@ var (
 type HaltError struct {
 	// Index of the entry that could not be applied; 0 for a snapshot.
 	Index Index
-	// Level is the unsupported feature level that the entry needs, or 0.
-	Level uint32
 	// Err wraps ErrUndecodable or ErrTooNew.
 	Err error
 }
@@ -42,10 +43,6 @@ func (e *HaltError) Error() string {
 	what := fmt.Sprintf("command %d", e.Index)
 	if e.Index == 0 {
 		what = "snapshot"
-	}
-	if e.Level > 0 {
-		return fmt.Sprintf("apply %s: %v: it needs feature level %d, this build supports %d: upgrade this node",
-			what, e.Err, e.Level, FeatureLevel)
 	}
 	return fmt.Sprintf("apply %s: %v", what, e.Err)
 }

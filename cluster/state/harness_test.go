@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -30,7 +31,7 @@ func newHarness(t testing.TB) *harness {
 	t.Helper()
 	l := &harness{t: t, store: New(), now: epoch}
 	l.ok(&clusterpb.Command{Op: &clusterpb.Command_BootstrapCluster{
-		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "cluster-1", FeatureLevel: 1},
+		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "cluster-1"},
 	}})
 	return l
 }
@@ -39,7 +40,7 @@ func newHarness(t testing.TB) *harness {
 func (l *harness) do(cmd *clusterpb.Command) *clusterpb.Result {
 	l.t.Helper()
 	l.now += 1000
-	cmd.Level, cmd.TimeUnixMs = max(cmd.Level, 1), l.now
+	cmd.TimeUnixMs = l.now
 	data, err := Encode(cmd)
 	if err != nil {
 		l.t.Fatal(err)
@@ -74,7 +75,7 @@ func (l *harness) no(cmd *clusterpb.Command, code clusterpb.RefusalCode, words s
 	a, b := *before, *after
 	if a.members != b.members || a.functions != b.functions || a.assignments != b.assignments || a.tokens != b.tokens ||
 		a.reservations != b.reservations || a.apps != b.apps || a.usage != b.usage || a.deleted != b.deleted ||
-		!maps.Equal(a.resources, b.resources) || a.bound != b.bound || a.eventsBootstrapNode != b.eventsBootstrapNode || a.level != b.level {
+		!maps.Equal(a.resources, b.resources) || a.bound != b.bound || a.eventsBootstrapNode != b.eventsBootstrapNode || !slices.Equal(a.features, b.features) {
 		l.t.Fatalf("a refused command changed the state: %v", cmd)
 	}
 }
@@ -107,7 +108,7 @@ func limited(n, queue uint32) func(*clusterpb.VersionConfig) {
 func member(id string, change ...func(*clusterpb.Member)) *clusterpb.Command {
 	m := &clusterpb.Member{
 		Id: id, Name: "host-" + id, PeerAddress: "127.0.0.1:7071", Os: "linux", Arch: "amd64",
-		Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go"}, SandboxLevel: 1, FeatureLevel: 1,
+		Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go"}, SandboxLevel: 1,
 	}
 	for _, f := range change {
 		f(m)

@@ -8,7 +8,7 @@ func IsSystemWrite(cmd *clusterpb.Command) bool {
 	switch op := cmd.GetOp().(type) {
 	case *clusterpb.Command_Delete, *clusterpb.Command_DeleteFunction, *clusterpb.Command_DeleteVersion,
 		*clusterpb.Command_DeleteAlias, *clusterpb.Command_RevokeToken,
-		*clusterpb.Command_BootstrapCluster, *clusterpb.Command_BootstrapEvents, *clusterpb.Command_RaiseFeatureLevel,
+		*clusterpb.Command_BootstrapCluster, *clusterpb.Command_BootstrapEvents, *clusterpb.Command_RequireFeatures,
 		*clusterpb.Command_PutMember, *clusterpb.Command_RemoveMember, *clusterpb.Command_SetRole,
 		*clusterpb.Command_SetDraining, *clusterpb.Command_SetVoters, *clusterpb.Command_UseJoinToken,
 		*clusterpb.Command_UpdateMember, *clusterpb.Command_SetEventsVoter, *clusterpb.Command_PauseConnection,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/feature"
 )
 
 // ZoneLabel is the node label that names a failure domain, such as a rack or a data center.
@@ -51,8 +52,8 @@ type Member struct {
 	Draining bool
 	// Leaving members are being deleted. They are also draining, and get no new blobs.
 	Leaving bool
-	// FeatureLevel is the highest level that the node's release supports.
-	FeatureLevel uint32
+	// Features lists the features that the node's build knows. It is sorted and read-only.
+	Features []string
 	// Joined is the state time of the first PutMember.
 	Joined time.Time
 }
@@ -123,7 +124,7 @@ func memberFromPB(p *clusterpb.Member) *Member {
 		APIAddress: p.GetApiAddress(), PeerAddress: p.GetPeerAddress(), GossipAddress: p.GetGossipAddress(),
 		OS: p.GetOs(), Arch: p.GetArch(), CPUs: int(p.GetCpus()), MemoryBytes: p.GetMemoryBytes(),
 		Runtimes: p.GetRuntimes(), SandboxLevel: int(p.GetSandboxLevel()), Network: p.GetNetwork(), Addresses: p.GetAddresses(),
-		Role: p.GetRole(), Draining: p.GetDraining(), Leaving: p.GetLeaving(), FeatureLevel: p.GetFeatureLevel(),
+		Role: p.GetRole(), Draining: p.GetDraining(), Leaving: p.GetLeaving(), Features: p.GetFeatures(),
 		Labels: p.GetLabels(), Versions: p.GetVersions(), Joined: fromMillis(p.GetJoinedUnixMs()),
 		EventsVoter: p.GetEventsVoter(), NeverVote: p.GetNeverVote(),
 	}
@@ -135,7 +136,7 @@ func (m *Member) toPB() *clusterpb.Member {
 		ApiAddress: m.APIAddress, PeerAddress: m.PeerAddress, GossipAddress: m.GossipAddress,
 		Os: m.OS, Arch: m.Arch, Cpus: uint32(m.CPUs), MemoryBytes: m.MemoryBytes,
 		Runtimes: m.Runtimes, SandboxLevel: uint32(m.SandboxLevel), Network: m.Network, Addresses: m.Addresses,
-		Role: m.Role, Draining: m.Draining, Leaving: m.Leaving, FeatureLevel: m.FeatureLevel, JoinedUnixMs: millis(m.Joined),
+		Role: m.Role, Draining: m.Draining, Leaving: m.Leaving, Features: m.Features, JoinedUnixMs: millis(m.Joined),
 		Labels: m.Labels, Versions: m.Versions, EventsVoter: m.EventsVoter, NeverVote: m.NeverVote,
 	}
 }
@@ -156,9 +157,8 @@ func (tx txn) putMember(p *clusterpb.Member) *clusterpb.Refusal {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_REMOVED,
 			"node id %s was removed from this cluster and cannot be reused: join with an empty data directory", id)
 	}
-	if p.GetFeatureLevel() < tx.level {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LEVEL,
-			"the cluster is at feature level %d, but the node supports only %d: upgrade the node", tx.level, p.GetFeatureLevel())
+	if missing := feature.Missing(tx.features, p.GetFeatures()); missing != nil {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_UPGRADE, "upgrade the node: the cluster uses %s", strings.Join(missing, ", "))
 	}
 	m := memberFromPB(p)
 	m.Role, m.Draining, m.Leaving, m.Joined, m.EventsVoter = clusterpb.Role_ROLE_OBSERVER, false, false, tx.Time(), false
@@ -189,8 +189,7 @@ func (tx txn) removeMember(id NodeID) *clusterpb.Refusal {
 	return nil
 }
 
-// setRole records a role that the control group has already assigned. It refuses
-// unknown roles; adding one requires a new feature level.
+// setRole records a role that the control group has already assigned.
 func (tx txn) setRole(id NodeID, role clusterpb.Role) *clusterpb.Refusal {
 	switch role {
 	case clusterpb.Role_ROLE_OBSERVER, clusterpb.Role_ROLE_STANDBY, clusterpb.Role_ROLE_VOTER:
@@ -284,6 +283,8 @@ func checkMember(m *clusterpb.Member) error {
 	shown := m.GetName() + m.GetApiAddress() + m.GetPeerAddress() + m.GetGossipAddress() + m.GetOs() + m.GetArch() + strings.Join(m.GetAddresses(), "")
 	p.check(!strings.ContainsFunc(shown, func(c rune) bool { return !strconv.IsPrint(c) }), "the name, an address or the platform has characters that are not printable")
 	p.check(m.GetCpus() <= 1<<20, "cpus is %d, at most %d are allowed", m.GetCpus(), 1<<20)
+	p.check(slices.IsSorted(m.GetFeatures()), "features are not sorted")
+	p.check(len(strings.Join(m.GetFeatures(), "\n")) <= maxFeatureBytes, "features have more than %d bytes", maxFeatureBytes)
 	p.nodeLabels("labels", m.GetLabels())
 	p.nodeLabels("versions", m.GetVersions())
 	return p.err()

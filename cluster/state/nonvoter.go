@@ -48,6 +48,8 @@ func (v *View) nonVoterMay(m *Member, cmd *clusterpb.Command) bool {
 	switch op := cmd.GetOp().(type) {
 	case *clusterpb.Command_RecordAudit, *clusterpb.Command_TouchTokens:
 		return true
+	case *clusterpb.Command_RequireFeatures: // every node accepts writes to the events group
+		return true
 	case *clusterpb.Command_PutMember:
 		return op.PutMember.GetMember().GetId() == self
 	case *clusterpb.Command_RecordUsage:

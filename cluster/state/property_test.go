@@ -50,7 +50,6 @@ func drawCommand(t *rapid.T) *clusterpb.Command {
 		cmd = bootstrapEvents(node)
 	case 0, 1:
 		cmd = member(node, func(m *clusterpb.Member) {
-			m.FeatureLevel = FeatureLevel
 			if small > 3 {
 				m.Labels = map[string]string{"disk": fn, "zone": node}
 			}
@@ -104,7 +103,6 @@ func drawCommand(t *rapid.T) *clusterpb.Command {
 		}}
 	}
 	cmd.Id = rapid.SampledFrom([]string{"", "", "id-1", "id-2", "id-3"}).Draw(t, "id")
-	cmd.Level = 1
 	cmd.TimeUnixMs = epoch + rapid.Int64Range(0, 3*hour.Milliseconds()).Draw(t, "time")
 	return cmd
 }
@@ -185,11 +183,10 @@ func drawEventCommand(t *rapid.T, fn string, number uint64) *clusterpb.Command {
 	}
 }
 
-// drawLog draws a log that starts with a bootstrap at any feature level.
+// drawLog draws a log that starts with a bootstrap.
 func drawLog(t *rapid.T) []*clusterpb.Command {
-	level := rapid.Uint32Range(1, FeatureLevel).Draw(t, "level")
-	found := &clusterpb.Command{Level: 1, TimeUnixMs: epoch, Op: &clusterpb.Command_BootstrapCluster{
-		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "c", FeatureLevel: level},
+	found := &clusterpb.Command{TimeUnixMs: epoch, Op: &clusterpb.Command_BootstrapCluster{
+		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "c"},
 	}}
 	return append([]*clusterpb.Command{found}, rapid.SliceOfN(rapid.Custom(drawCommand), 1, 40).Draw(t, "log")...)
 }

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/feature"
 )
 
 // Restore replaces the state with a snapshot and clears any halt. If the snapshot is
@@ -47,7 +48,7 @@ func ReadSnapshot(r io.Reader) (*View, error) {
 func (v *View) ForNewCluster(id ClusterID) *View {
 	next := newView()
 	next.audit = v.audit
-	next.timeMs, next.clusterID, next.level, next.network = v.timeMs, id, v.level, v.network
+	next.timeMs, next.clusterID, next.features, next.network = v.timeMs, id, v.features, v.network
 	next.awsSDK, next.advisories, next.voters, next.usage = v.awsSDK, v.advisories, v.voters, v.usage
 	for a := range all(v.apps, "") {
 		txn{next}.storeApp(a)
@@ -115,12 +116,13 @@ func (d *snapshotReader) read() (*View, error) {
 		return nil, &HaltError{Err: fmt.Errorf("%w: no header", ErrUndecodable)}
 	case head.GetFormat() > snapshotFormat:
 		return nil, &HaltError{Err: fmt.Errorf("%w: format %d", ErrTooNew, head.GetFormat())}
-	case head.GetFeatureLevel() > FeatureLevel:
-		return nil, &HaltError{Level: head.GetFeatureLevel(), Err: ErrTooNew}
+	}
+	if err := CheckFeatures(head.GetFeatures()); err != nil {
+		return nil, &HaltError{Err: err}
 	}
 	v := newView()
 	v.index, v.timeMs = Index(head.GetIndex()), max(0, head.GetTimeUnixMs())
-	v.clusterID, v.level = ClusterID(head.GetClusterId()), head.GetFeatureLevel()
+	v.clusterID, v.features = ClusterID(head.GetClusterId()), head.GetFeatures()
 	v.eventsBootstrapNode, v.network, v.awsSDK = NodeID(head.GetEventsBootstrapNode()), head.GetNetwork(), head.GetAwsSdk()
 	v.advisories, v.voters = head.GetAdvisories(), head.GetVoters()
 	v.authority, v.gossipKey = head.GetAuthority(), head.GetGossipKey()
@@ -192,8 +194,8 @@ func (t *recorder) ReadByte() (byte, error) {
 // unknownIn rejects fields from a newer build. Dropping them would make this replica
 // and its next snapshot diverge.
 func unknownIn(rec *clusterpb.SnapshotRecord) error {
-	if name := unknownField(rec.ProtoReflect()); name != "" {
-		return &HaltError{Err: fmt.Errorf("%w: unknown field in %s", ErrTooNew, name)}
+	if err := feature.Check(rec); err != nil {
+		return &HaltError{Err: fmt.Errorf("%w: %w", ErrTooNew, err)}
 	}
 	return nil
 }

@@ -68,7 +68,7 @@ func goldenHarness(t testing.TB) *harness {
 	return l
 }
 
-// goldens returns the logs stored in testdata, one per feature level.
+// goldens returns the logs stored in testdata, by snapshot format.
 func goldens() map[string]func(testing.TB) *harness {
 	return map[string]func(testing.TB) *harness{"1": goldenHarness}
 }
@@ -77,14 +77,14 @@ func goldens() map[string]func(testing.TB) *harness {
 // never rewritten for a newer format: that one gets a file of its own.
 func TestGoldenSnapshotOpens(t *testing.T) {
 	t.Parallel()
-	for level, golden := range goldens() {
-		t.Run(level, func(t *testing.T) { openGolden(t, level, golden) })
+	for format, golden := range goldens() {
+		t.Run(format, func(t *testing.T) { openGolden(t, format, golden) })
 	}
 }
 
-func openGolden(t *testing.T, level string, golden func(testing.TB) *harness) {
+func openGolden(t *testing.T, format string, golden func(testing.TB) *harness) {
 	t.Parallel()
-	path := filepath.Join("testdata", "snapshot-"+level+".bin")
+	path := filepath.Join("testdata", "snapshot-"+format+".bin")
 	want := golden(t).view()
 	if *update {
 		if err := os.WriteFile(path, snapshot(t, want), 0o644); err != nil {
@@ -124,14 +124,14 @@ func openGolden(t *testing.T, level string, golden func(testing.TB) *harness) {
 // The log entries in testdata must always decode and produce the golden snapshot.
 func TestGoldenLogReplays(t *testing.T) {
 	t.Parallel()
-	for level, golden := range goldens() {
-		t.Run(level, func(t *testing.T) { replayGolden(t, level, golden) })
+	for format, golden := range goldens() {
+		t.Run(format, func(t *testing.T) { replayGolden(t, format, golden) })
 	}
 }
 
-func replayGolden(t *testing.T, level string, golden func(testing.TB) *harness) {
+func replayGolden(t *testing.T, format string, golden func(testing.TB) *harness) {
 	t.Parallel()
-	path := filepath.Join("testdata", "log-"+level+".bin")
+	path := filepath.Join("testdata", "log-"+format+".bin")
 	if *update {
 		var buf bytes.Buffer
 		for _, entry := range golden(t).log {
@@ -156,7 +156,7 @@ func replayGolden(t *testing.T, level string, golden func(testing.TB) *harness) 
 		}
 		data = data[n:]
 	}
-	snap, err := os.ReadFile(filepath.Join("testdata", "snapshot-"+level+".bin"))
+	snap, err := os.ReadFile(filepath.Join("testdata", "snapshot-"+format+".bin"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -193,8 +193,8 @@ func TestDamagedSnapshotsAreRefusedAndChangeNothing(t *testing.T) {
 func TestSnapshotsOfNewerReleasesAreRefused(t *testing.T) {
 	t.Parallel()
 	for name, h := range map[string]*clusterpb.SnapshotHeader{
-		"format": {Format: snapshotFormat + 1, FeatureLevel: 1},
-		"level":  {Format: snapshotFormat, FeatureLevel: FeatureLevel + 1},
+		"format":  {Format: snapshotFormat + 1},
+		"feature": {Format: snapshotFormat, Features: []string{"new"}},
 	} {
 		var buf bytes.Buffer
 		rec := &clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Header{Header: h}}
@@ -231,7 +231,7 @@ func FuzzRestore(f *testing.F) {
 	f.Add(good)
 	f.Add(good[:len(good)/2])
 	f.Add([]byte{})
-	next := encode(f, &clusterpb.Command{Level: 1, TimeUnixMs: epoch * 2, Op: deploy("cart").Op})
+	next := encode(f, &clusterpb.Command{TimeUnixMs: epoch * 2, Op: deploy("cart").Op})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		s := New()
 		before := s.View()

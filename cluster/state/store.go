@@ -6,15 +6,10 @@ import (
 	"sync/atomic"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/feature"
 )
-
-// FeatureLevel is the highest level of commands that this build understands. A build
-// raises it when it adds something that the previous build could not apply, and proposes
-// the addition only after the cluster has reached the new level.
-const FeatureLevel uint32 = 1
 
 // maxCommandBytes limits the size of a command. Payloads do not belong in the log.
 const maxCommandBytes = 4 << 20
@@ -49,7 +44,7 @@ func (s *Store) Halted() error {
 	return nil
 }
 
-// Encode serializes a command for the log. The caller sets its level, time and ID.
+// Encode serializes a command for the log. The caller sets its time and ID.
 func Encode(cmd *clusterpb.Command) ([]byte, error) {
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(cmd)
 	if err != nil {
@@ -86,6 +81,11 @@ func (s *Store) Apply(index Index, data []byte) (*clusterpb.Result, error) {
 		s.halted.Store(halt)
 		return nil, halt
 	}
+	if err := CheckFeatures(next.features); err != nil {
+		halt = &HaltError{Index: index, Err: err}
+		s.halted.Store(halt)
+		return nil, halt
+	}
 	s.view.Store(next)
 	return res, nil
 }
@@ -118,38 +118,11 @@ func decode(index Index, data []byte) (*clusterpb.Command, *HaltError) {
 	if err := proto.Unmarshal(data, cmd); err != nil {
 		return nil, &HaltError{Index: index, Err: fmt.Errorf("%w: %w", ErrUndecodable, err)}
 	}
-	level := max(cmd.GetLevel(), cmd.GetRaiseFeatureLevel().GetFeatureLevel(), cmd.GetBootstrapCluster().GetFeatureLevel())
-	if level > FeatureLevel {
-		return nil, &HaltError{Index: index, Level: level, Err: ErrTooNew}
-	}
-	if path := unknownField(cmd.ProtoReflect()); path != "" {
-		return nil, &HaltError{Index: index, Err: fmt.Errorf("%w: unknown field in %s", ErrTooNew, path)}
+	if err := feature.Check(cmd); err != nil {
+		return nil, &HaltError{Index: index, Err: fmt.Errorf("%w: %w", ErrTooNew, err)}
 	}
 	if cmd.GetOp() == nil {
 		return nil, &HaltError{Index: index, Err: fmt.Errorf("%w: no operation", ErrUndecodable)}
 	}
 	return cmd, nil
-}
-
-// unknownField returns the name of a message with unknown fields at any depth, or "".
-func unknownField(m protoreflect.Message) (name string) {
-	if len(m.GetUnknown()) > 0 {
-		return string(m.Descriptor().FullName())
-	}
-	m.Range(func(fd protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		switch {
-		case fd.IsMap(): // Maps here hold strings only.
-		case fd.Message() == nil:
-		case fd.IsList():
-			for i := range v.List().Len() {
-				if name = unknownField(v.List().Get(i).Message()); name != "" {
-					return false
-				}
-			}
-		default:
-			name = unknownField(v.Message())
-		}
-		return name == ""
-	})
-	return name
 }

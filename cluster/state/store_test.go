@@ -15,9 +15,7 @@ import (
 // An unreadable command halts the store with a reason and has no other effect.
 func TestUnreadableCommandsHaltTheStore(t *testing.T) {
 	t.Parallel()
-	raise := &clusterpb.Command{Level: 1, Op: &clusterpb.Command_RaiseFeatureLevel{
-		RaiseFeatureLevel: &clusterpb.RaiseFeatureLevel{FeatureLevel: FeatureLevel + 1},
-	}}
+	value := member("n1", func(m *clusterpb.Member) { m.Network = 99 })
 	// A field that a later build may add, at the top and two levels down.
 	foreign := protowire.AppendVarint(protowire.AppendTag(nil, 2000, protowire.VarintType), 7)
 	inner := deploy("f")
@@ -32,8 +30,7 @@ func TestUnreadableCommandsHaltTheStore(t *testing.T) {
 	}{
 		{"noise", []byte{0xff, 0x01, 0x02}, ErrUndecodable, "command 3"},
 		{"empty", nil, ErrUndecodable, "no operation"},
-		{"level", encode(t, &clusterpb.Command{Level: 9, Op: deploy("f").Op}), ErrTooNew, fmt.Sprintf("needs feature level 9, this build supports %d: upgrade", FeatureLevel)},
-		{"raise", encode(t, raise), ErrTooNew, fmt.Sprint("feature level ", FeatureLevel+1)},
+		{"enum value", encode(t, value), ErrTooNew, "unknown value 99 in covey.cluster.v1.Member.network"},
 		{"inner field", encode(t, inner), ErrTooNew, "covey.cluster.v1.Artifact"},
 		{"outer field", encode(t, outer), ErrTooNew, "covey.cluster.v1.Command"},
 	}
@@ -88,19 +85,6 @@ func TestReplayedIndexChangesNothingAndDoesNotHalt(t *testing.T) {
 	l.ok(deploy("cart"))
 	if l.view().Index() != l.index {
 		t.Fatalf("index is %d, want %d", l.view().Index(), l.index)
-	}
-}
-
-func TestCommandLevelAboveTheClusterIsRefused(t *testing.T) {
-	t.Parallel()
-	l := newHarness(t)
-	v := *l.view()
-	v.level = 0
-	cmd := deploy("cart")
-	cmd.Level = 1
-	_, res := v.apply(9, cmd)
-	if res.GetRefusal().GetCode() != codeLevel {
-		t.Fatalf("result is %v", res)
 	}
 }
 
@@ -196,7 +180,7 @@ func BenchmarkApplyDeploy(b *testing.B) {
 		l.ok(deploy(fmt.Sprint("fn-", i)))
 	}
 	l.log = nil
-	data := encode(b, &clusterpb.Command{Level: 1, TimeUnixMs: l.now, Op: deploy("fn-7", limited(8, 64)).Op})
+	data := encode(b, &clusterpb.Command{TimeUnixMs: l.now, Op: deploy("fn-7", limited(8, 64)).Op})
 	b.ReportAllocs()
 	for b.Loop() {
 		l.index++

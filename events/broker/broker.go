@@ -40,6 +40,8 @@ type Config struct {
 	// ShouldBootstrap reports whether this node should bootstrap the group. It blocks
 	// until that is decided or ctx is done.
 	ShouldBootstrap func(ctx context.Context) (bool, error)
+	// RequireFeatures returns nil if entries may use the features; see cluster.Cluster.RequireFeatures.
+	RequireFeatures func(ctx context.Context, names []string) error
 	// Live returns the nodes that may hold leases. A new leader waits to hear from
 	// them.
 	Live func() []string
@@ -58,6 +60,7 @@ func (c *Config) validate() error {
 	var errs errdefs.Problems
 	errs.Check(c.Policy != nil, "events config: Policy is nil")
 	errs.Check(c.ShouldBootstrap != nil, "events config: ShouldBootstrap is nil")
+	errs.Check(c.RequireFeatures != nil, "events config: RequireFeatures is nil")
 	errs.Check(c.Live != nil, "events config: Live is nil")
 	errs.Check(c.Dial != nil, "events config: Dial is nil")
 	errs.Check(c.Caller != nil, "events config: Caller is nil")
@@ -287,7 +290,7 @@ func (b *Broker) lead(ctx context.Context) {
 		recover: func(ctx context.Context, adopt adoptFunc, resume func()) bool {
 			return b.collectLeases(ctx, term, adopt, resume)
 		},
-	}, b.store, raftProposer{b.group})
+	}, b.store, raftProposer{b.group, b.cfg.RequireFeatures})
 	b.leading.Store(l)
 	defer b.leading.Store(nil)
 	b.log.Info().Uint64("term", term).Msg("became events leader")

@@ -71,6 +71,9 @@ func (c *Client) commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outco
 		return nil, fmt.Errorf("%w: only the leader may feed or trim", events.ErrInvalid)
 	}
 	events.AddCause(ctx, txn)
+	if err := c.finder.broker.cfg.RequireFeatures(ctx, featuresOf(txn)); err != nil {
+		return nil, err
+	}
 	committer := c.others
 	if freesSpace([]*eventspb.Txn{txn}) {
 		committer = c.settles

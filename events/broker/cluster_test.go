@@ -110,6 +110,7 @@ func (c *testCluster) awaitVoters(want int) {
 func (c *testCluster) open(cl *cluster.Cluster) {
 	cfg := broker.Config{
 		Group: cl.GroupConfig("events"), Policy: c.policy, ShouldBootstrap: cl.BootstrapsEvents, Clock: clock.System{},
+		RequireFeatures: cl.RequireFeatures,
 		Live: func() (live []string) {
 			for _, p := range cl.Peers() {
 				if p.Alive {

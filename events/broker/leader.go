@@ -138,18 +138,31 @@ func (l *leader) policiesChanged() {
 
 // commit applies transactions that nodes sent.
 func (l *leader) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.TxnResult, error) {
-	own := make([]*eventspb.Txn, len(txns))
+	results, own := make([]*eventspb.TxnResult, len(txns)), make([]*eventspb.Txn, 0, len(txns))
 	for i, txn := range txns {
-		own[i] = l.sanitize(txn)
+		if results[i] = refuseUnknown(txn); results[i] != nil {
+			continue
+		}
+		txn = l.sanitize(txn)
+		own = append(own, txn)
 		if len(txn.GetPurges()) > 0 {
-			resume, err := l.pauseDelivery(ctx, own[i])
+			resume, err := l.pauseDelivery(ctx, txn)
 			if err != nil {
 				return nil, err
 			}
 			defer resume()
 		}
 	}
-	return l.writer.commit(ctx, own...)
+	applied, err := l.writer.commit(ctx, own...)
+	if err != nil {
+		return nil, err
+	}
+	for i := range results {
+		if results[i] == nil {
+			results[i], applied = applied[0], applied[1:]
+		}
+	}
+	return results, nil
 }
 
 // sanitize returns a shallow copy of txn without leader-only operations.

@@ -88,11 +88,17 @@ var _ raftlog.Copy = replicaCopy{}
 func (c replicaCopy) Index() raftgroup.Index { return raftgroup.Index(c.Snapshot.Index) }
 
 // raftProposer commits through the Raft group.
-type raftProposer struct{ group *raftgroup.Group }
+type raftProposer struct {
+	group           *raftgroup.Group
+	requireFeatures func(context.Context, []string) error
+}
 
 var _ proposer = raftProposer{}
 
 func (r raftProposer) propose(ctx context.Context, txns []*eventspb.Txn, urgent bool) ([]*eventspb.TxnResult, error) {
+	if err := r.admit(ctx, txns); err != nil {
+		return nil, err
+	}
 	data, err := store.Encode(txns)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrInvalid, err)

@@ -92,15 +92,16 @@ func (s *Store) Copy(ctx context.Context, from *Object, in Bucket, key string, w
 // a function can tag the object that triggered it.
 func (s *Store) SetTags(ctx context.Context, in Bucket, key string, tags map[string]string) error {
 	put := &eventspb.Put{Keyspace: in.keyspace(), Key: key}
+	txn := &eventspb.Txn{Puts: []*eventspb.Put{put}}
 	_, err := s.commitIf(ctx, in, key, func(o *Object) (err error) {
 		if o == nil {
 			return ErrNotFound
 		}
 		o.Tags, o.WrittenUnixMs = tags, o.Modified.UnixMilli()
 		put.Blobs, put.BlobBytes = blobsOf(o.Object), blobBytes(o.Object)
-		put.Value, err = proto.Marshal(o.Object)
+		put.Value, err = events.EncodeValue(txn, o.Object)
 		return err
-	}, &eventspb.Txn{Puts: []*eventspb.Put{put}})
+	}, txn)
 	return err
 }
 
@@ -122,7 +123,7 @@ func (w *WriteOptions) check() error {
 
 // commit adds the object's item to txn and commits it.
 func (s *Store) commit(ctx context.Context, in Bucket, key string, o *eventspb.Object, condition Condition, txn *eventspb.Txn) (*Object, error) {
-	value, err := proto.Marshal(o)
+	value, err := events.EncodeValue(txn, o)
 	if err != nil {
 		return nil, fmt.Errorf("encode object: %w", err)
 	}

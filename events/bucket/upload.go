@@ -74,13 +74,14 @@ func (s *Store) Begin(ctx context.Context, in Bucket, upload *eventspb.Upload) (
 	if err := errors.Join(checkKey(upload.GetKey()), w.check()); err != nil {
 		return nil, err
 	}
-	value, err := proto.Marshal(upload)
+	txn := &eventspb.Txn{}
+	value, err := events.EncodeValue(txn, upload)
 	if err != nil {
 		return nil, fmt.Errorf("encode upload: %w", err)
 	}
 	id := ulid.MustNew(ulid.Timestamp(s.clock.Now()), ulid.DefaultEntropy()).String()
-	_, err = s.items.Commit(ctx, &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: in.uploads(), Key: id, Value: value, TtlMs: uploadTTL.Milliseconds()}}})
-	if err != nil {
+	txn.Puts = []*eventspb.Put{{Keyspace: in.uploads(), Key: id, Value: value, TtlMs: uploadTTL.Milliseconds()}}
+	if _, err := s.items.Commit(ctx, txn); err != nil {
 		return nil, fmt.Errorf("begin upload: %w", err)
 	}
 	return s.Upload(ctx, in, upload.GetKey(), id) // only the store knows when it expires
@@ -159,15 +160,13 @@ func (s *Store) PutPart(ctx context.Context, in Bucket, u *Upload, number int, b
 			return nil, err
 		}
 	}
-	value, err := proto.Marshal(o)
+	txn := &eventspb.Txn{Conditions: []*eventspb.Condition{u.exists(in)}}
+	value, err := events.EncodeValue(txn, o)
 	if err != nil {
 		return nil, fmt.Errorf("encode part: %w", err)
 	}
-	_, err = s.items.Commit(ctx, &eventspb.Txn{
-		Conditions: []*eventspb.Condition{u.exists(in)},
-		Puts:       []*eventspb.Put{{Keyspace: in.parts(u.ID), Key: partKey(number), Value: value, DeadlineMs: u.expires, Blobs: blobsOf(o), BlobBytes: blobBytes(o)}},
-	})
-	if err != nil {
+	txn.Puts = []*eventspb.Put{{Keyspace: in.parts(u.ID), Key: partKey(number), Value: value, DeadlineMs: u.expires, Blobs: blobsOf(o), BlobBytes: blobBytes(o)}}
+	if _, err := s.items.Commit(ctx, txn); err != nil {
 		return nil, uploadError("store part", err)
 	}
 	return &Object{Object: o, Modified: s.clock.Now().UTC()}, nil

@@ -181,7 +181,7 @@ type builder struct {
 }
 
 func (b *builder) encode(m proto.Message) []byte {
-	data, err := proto.Marshal(m)
+	data, err := events.EncodeValue(b.Txn, m)
 	if b.err == nil {
 		b.err = err
 	}

@@ -2234,7 +2234,9 @@ type Txn struct {
 	Cause map[string]string `protobuf:"bytes,14,rep,name=cause,proto3" json:"cause,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// A deduplication key for append-only transactions. Within events.DedupWindow,
 	// another transaction with this key adds nothing and returns the original receipts.
-	Dedup         string `protobuf:"bytes,15,opt,name=dedup,proto3" json:"dedup,omitempty"`
+	Dedup string `protobuf:"bytes,15,opt,name=dedup,proto3" json:"dedup,omitempty"`
+	// The features that encoded values use; see events.EncodeValue. They are not written to the log.
+	Features      []string `protobuf:"bytes,16,rep,name=features,proto3" json:"features,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2393,6 +2395,13 @@ func (x *Txn) GetDedup() string {
 		return x.Dedup
 	}
 	return ""
+}
+
+func (x *Txn) GetFeatures() []string {
+	if x != nil {
+		return x.Features
+	}
+	return nil
 }
 
 // Outcome is the result of an applied transaction.
@@ -3029,7 +3038,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06stream\x18\x04 \x01(\tR\x06stream\x12\x10\n" +
 	"\x03key\x18\x05 \x01(\tR\x03key\x12\x16\n" +
 	"\x06number\x18\x06 \x01(\x04R\x06number\x12\x12\n" +
-	"\x04dead\x18\a \x01(\bR\x04dead\"\x88\a\n" +
+	"\x04dead\x18\a \x01(\bR\x04dead\"\xa4\a\n" +
 	"\x03Txn\x12:\n" +
 	"\n" +
 	"conditions\x18\x01 \x03(\v2\x1a.covey.events.v1.ConditionR\n" +
@@ -3055,7 +3064,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"timeUnixMs\x12\x19\n" +
 	"\bclock_ms\x18\x14 \x01(\x03R\aclockMs\x125\n" +
 	"\x05cause\x18\x0e \x03(\v2\x1f.covey.events.v1.Txn.CauseEntryR\x05cause\x12\x14\n" +
-	"\x05dedup\x18\x0f \x01(\tR\x05dedup\x1a8\n" +
+	"\x05dedup\x18\x0f \x01(\tR\x05dedup\x12\x1a\n" +
+	"\bfeatures\x18\x10 \x03(\tR\bfeatures\x1a8\n" +
 	"\n" +
 	"CauseEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -62,6 +62,7 @@ func Start(dir string, policy func(name string) events.Policy, wall clock.Clock)
 		Group: group, Policy: policy, Clock: wall,
 		Dates:           func() (time.Time, bool) { return wall.Now(), true },
 		ShouldBootstrap: func(context.Context) (bool, error) { return true, nil },
+		RequireFeatures: func(context.Context, []string) error { return nil },
 		Live:            func() []string { return []string{string(group.ID)} },
 		Dial:            func(context.Context, string) (*grpc.ClientConn, error) { return nil, errors.ErrUnsupported },
 		Caller:          func(context.Context) string { return "" },

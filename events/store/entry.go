@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/feature"
 )
 
 // entryFormat is the format version in the first byte of each entry. Increment it for
@@ -40,12 +41,8 @@ func Decode(index uint64, data []byte) (Entry, error) {
 	if err := proto.Unmarshal(data[1:], &req); err != nil {
 		return Entry{}, &HaltError{Index: index, Err: fmt.Errorf("%w: %w", ErrUndecodable, err)}
 	}
-	for _, txn := range req.GetTxns() {
-		// Skipping an operation that this build does not know would make the replicas
-		// diverge.
-		if len(txn.ProtoReflect().GetUnknown()) > 0 {
-			return Entry{}, &HaltError{Index: index, Err: fmt.Errorf("%w: unknown transaction field", ErrTooNew)}
-		}
+	if err := feature.Check(&req); err != nil { // ignoring it would make the replicas diverge
+		return Entry{}, &HaltError{Index: index, Err: fmt.Errorf("%w: %w", ErrTooNew, err)}
 	}
 	return Entry{Index: index, Txns: req.GetTxns()}, nil
 }

@@ -101,6 +101,8 @@ func TestEntryThatCannotBeReadHalts(t *testing.T) {
 		{"truncated", whole[:len(whole)-1], ErrUndecodable},
 		{"another format", append([]byte{entryFormat + 1}, whole[1:]...), ErrTooNew},
 		// Field 99 of a transaction.
+		{"unknown field in a put", []byte{entryFormat, 0x0a, 5, 0x1a, 3, 0x98, 0x06, 1}, ErrTooNew},
+		{"unknown verdict", []byte{entryFormat, 0x0a, 4, 0x12, 2, 0x10, 99}, ErrTooNew},
 		{"unknown field", append([]byte{entryFormat}, 0x0a, 3, 0x98, 0x06, 1), ErrTooNew},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -257,11 +257,11 @@ func newFakeNode(t testing.TB) *fakeNode {
 	t.Helper()
 	n := &fakeNode{t: t, store: state.New(), drained: map[state.NodeID]bool{}, secrets: map[state.TokenID]string{}}
 	n.must(&clusterpb.Command{Op: &clusterpb.Command_BootstrapCluster{BootstrapCluster: &clusterpb.BootstrapCluster{
-		ClusterId: "0b1c5a1e-58a0-4a2d-8f0e-1c1f3c1d2e3f", FeatureLevel: state.FeatureLevel,
+		ClusterId: "0b1c5a1e-58a0-4a2d-8f0e-1c1f3c1d2e3f",
 	}}})
 	n.must(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
 		Id: testNode, Name: "one", ApiAddress: "127.0.0.1:1", PeerAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",
-		Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go"}, FeatureLevel: state.FeatureLevel,
+		Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go"},
 	}}}})
 	n.function("default", "echo", false)
 	n.function("default", "idem", true)

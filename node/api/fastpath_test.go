@@ -119,7 +119,7 @@ func TestRoutesAnswerAlikeOnBothPaths(t *testing.T) {
 	s, n := newRouteServer(t)
 	n.must(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
 		Id: testNode, Name: "one", ApiAddress: "127.0.0.1:1", PeerAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",
-		Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go", "http"}, FeatureLevel: state.FeatureLevel,
+		Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go", "http"},
 	}}}})
 	n.must(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{App: "default", Name: "web", Config: state.WithDefaults(
 		&clusterpb.VersionConfig{Runtime: plugins.RuntimeHTTP, Artifacts: []*clusterpb.Artifact{{Os: "linux", Arch: "amd64", Digest: testDigest, Size: 3}}},

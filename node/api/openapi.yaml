@@ -5558,6 +5558,10 @@ components:
           $ref: '#/components/schemas/BlobStoreStatus'
           description: '`blob_store` is absent if blobs are on the nodes'' disks.'
         build: {type: string}
+        builds:
+          additionalProperties: {items: {type: string}, type: array}
+          description: '`builds` has the names of the responding nodes, by their build. It has several keys during an upgrade.'
+          type: object
         chosen_voters:
           description: '`chosen_voters` is the number of voters that an operator chose, or 0.'
           type: integer
@@ -5568,7 +5572,10 @@ components:
         fault_tolerance:
           description: '`fault_tolerance` is how many more nodes may fail, whichever they are, before one of the `groups` loses its quorum or a blob its last copy.'
           type: integer
-        feature_level: {minimum: 0, type: integer}
+        features:
+          description: '`features` lists the additions since version 0.1 that the cluster uses. No node can return to a build that lacks one.'
+          items: {type: string}
+          type: array
         functions: {type: integer}
         groups:
           description: '`fault_tolerance` is how many more nodes may fail, whichever they are, before one of the `groups` loses its quorum or a blob its last copy.'
@@ -5579,6 +5586,9 @@ components:
           $ref: '#/components/schemas/BackupFile'
           description: '`last_backup` is the newest backup that skipped nothing, scheduled or not. It is absent if there is none.'
         leader: {description: '`leader` is the leader''s ID, or empty if there is no leader.', type: string}
+        may_restart:
+          description: '`may_restart` reports whether any one node can restart now without an interruption. If not, `restart_blocker` says why.'
+          type: boolean
         name: {description: '`node` and `name` identify the responding node.', type: string}
         node: {description: '`node` and `name` identify the responding node.', type: string}
         notes:
@@ -5591,6 +5601,9 @@ components:
           items: {$ref: '#/components/schemas/Alert'}
           type: array
         quorum: {description: '`quorum` reports whether the control plane can accept writes.', type: boolean}
+        restart_blocker:
+          description: '`may_restart` reports whether any one node can restart now without an interruption. If not, `restart_blocker` says why.'
+          type: string
         role: {type: string}
         standbys: {description: '`voters`, `standbys`, `observers` and `alive` count nodes.', type: integer}
         started: {format: date-time, type: string}
@@ -5620,11 +5633,11 @@ components:
         - observers
         - alive
         - index
-        - feature_level
         - apps
         - functions
         - build
         - started
+        - may_restart
       type: object
     Step:
       description: Step is a timed phase of an invocation.

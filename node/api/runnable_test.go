@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -15,7 +14,7 @@ import (
 func (n *fakeNode) join(name, arch string, level uint32, runtimes ...string) {
 	n.must(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
 		Id: "id-" + name, Name: name, ApiAddress: "127.0.0.1:1", PeerAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",
-		Os: "linux", Arch: arch, Cpus: 2, MemoryBytes: 1 << 30, Runtimes: runtimes, SandboxLevel: level, FeatureLevel: state.FeatureLevel,
+		Os: "linux", Arch: arch, Cpus: 2, MemoryBytes: 1 << 30, Runtimes: runtimes, SandboxLevel: level,
 	}}}})
 }
 
@@ -77,7 +76,7 @@ func TestDeployThatNoNodeHasTheLabelsForSaysWhichLack(t *testing.T) {
 func (n *fakeNode) label(name string, labels map[string]string) {
 	n.must(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
 		Id: "id-" + name, Name: name, ApiAddress: "127.0.0.1:1", PeerAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",
-		Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go"}, FeatureLevel: state.FeatureLevel,
+		Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go"},
 	}}}})
 	n.must(&clusterpb.Command{Op: &clusterpb.Command_UpdateMember{UpdateMember: &clusterpb.UpdateMember{Id: "id-" + name, SetLabels: labels}}})
 }

@@ -25,7 +25,7 @@ func TestStatusNamesAFunctionThatAnUpgradeHasStranded(t *testing.T) {
 	c := statetest.New(t)
 	startWith := func(python string) {
 		m := &clusterpb.Member{
-			Id: "n1", Name: "n1", PeerAddress: "10.0.0.1:7071", Os: "linux", Arch: "amd64", FeatureLevel: state.FeatureLevel,
+			Id: "n1", Name: "n1", PeerAddress: "10.0.0.1:7071", Os: "linux", Arch: "amd64",
 			Runtimes: []string{"python"}, Versions: map[string]string{"python": python},
 		}
 		c.Do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: m}}})

@@ -44,6 +44,7 @@ func TestEveryViewShowsTheSameProblem(t *testing.T) {
 		{name: "down", cluster: func(f *clusterFacts) { f.down = []string{"n3"} }, want: "critical n3 is down"},
 		{name: "silent", cluster: func(f *clusterFacts) { f.silent = []string{"n3"} }, want: "critical n3: responds to gossip"},
 		{name: "lost blobs", cluster: func(f *clusterFacts) { f.census.Lost = 2 }, want: "critical 2 blobs are lost"},
+		{name: "two builds", cluster: func(f *clusterFacts) { f.status.Builds = map[string][]string{"v2": {"c"}, "v1": {"a", "b"}} }, want: "warning the nodes run different builds (v1 on a, b; v2 on c)"},
 		{name: "too few nodes", cluster: func(f *clusterFacts) { f.status.ChosenVoters = 5 }, want: "warning 5 voters were chosen"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -85,5 +86,24 @@ func TestProblemsAreRankedAndMergedAcrossNodes(t *testing.T) {
 	c := checks{{Node: "b", Alert: slow}, {Node: "b", Alert: full}, {Node: "a", Alert: slow}}
 	if got, want := fmt.Sprint(c.problems()), "[b: full; free a, b: slow; wait]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestANodeMayRestartOnlyInAWholeCluster(t *testing.T) {
+	t.Parallel()
+	for want, change := range map[string]func(*clusterFacts){
+		"":               func(*clusterFacts) {},
+		"waiting for n3": func(f *clusterFacts) { f.unsettled = []string{"n3"} },
+		"no leader":      func(f *clusterFacts) { f.status.Groups[0].Leader = "" },
+		"catching up":    func(f *clusterFacts) { f.status.Groups[0].Healthy = 4 },
+		"three voters":   func(f *clusterFacts) { f.status.Groups[0].Voters, f.status.Groups[0].Healthy = 1, 1 },
+		"only one copy":  func(f *clusterFacts) { f.census.Tolerance = 0 },
+	} {
+		f := clusterFacts{view: statetest.New(t).View()}
+		f.status.Groups, f.census.Tolerance = []wire.GroupStatus{{Name: "events", Leader: "n1", Voters: 5, Healthy: 5}}, 2
+		change(&f)
+		if got := restartBlocker(f); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	}
 }

@@ -20,7 +20,9 @@ type clusterFacts struct {
 	status wire.Status // its fault tolerance is that of the quorums alone
 	// down and silent hold IDs. Silent nodes respond to gossip, but not to queries.
 	down, silent []string
-	census       blob.Census
+	// unsettled holds the IDs of the nodes that have not reported nodeStatus.Settled.
+	unsettled []string
+	census    blob.Census
 	// reported has the checks of the nodes, and what other components say about themselves.
 	reported checks
 }
@@ -31,6 +33,7 @@ func checkCluster(f clusterFacts) (c checks) {
 	c.data(f)
 	c = append(c, f.reported...)
 	c.voters(f.status, f.view.Members())
+	c.builds(f.status.Builds)
 	if f.view.RotatingCA() {
 		began := time.UnixMilli(f.view.Authority().GetChangedUnixMs()).UTC().Format(time.DateOnly)
 		c.add("ca", wire.Warning, "the rotation of the CA that began on "+began+" is unfinished, so the old CA still works",

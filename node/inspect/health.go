@@ -29,6 +29,8 @@ func (in *Inspector) Status(ctx context.Context) wire.Status {
 	f := in.clusterFacts(ctx)
 	s := f.status
 	s.FaultTolerance, s.ZoneMayFail = min(s.FaultTolerance, f.census.Tolerance), s.ZoneMayFail && f.census.ZoneMayFail
+	s.RestartBlocker = restartBlocker(f)
+	s.MayRestart = s.RestartBlocker == ""
 	s.Problems = checkCluster(f).problems()
 	for _, p := range s.Problems {
 		s.Warnings = append(s.Warnings, p.String())
@@ -110,7 +112,11 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 	asking.Wait()
 	f.view = in.cluster.View() // includes every acknowledged write, if there is a quorum
 	f.status.Quorum, f.status.BlobStore = err == nil, in.sumBlobStore(nodes)
+	f.status.Builds = builds(nodes)
 	for _, r := range nodes {
+		if r.Err != nil || !r.Reply.Settled {
+			f.unsettled = append(f.unsettled, string(r.Member.ID))
+		}
 		f.reported = append(f.reported, r.Reply.Checks.of(r.Member.Name)...)
 		if !in.cluster.Alive(r.Member.ID) { // it may have gone down during the query
 			f.down = append(f.down, string(r.Member.ID))

@@ -67,6 +67,9 @@ type nodeStatus struct {
 	Functions                   []wire.Load
 	SandboxWarnings             []string
 	Checks                      checks
+	// Settled means that the node has announced its features, is neither stopping nor halted, and that its
+	// replicas match the others.
+	Settled bool
 	// Padding is a copy of the request.
 	Padding string
 	// BlobStore is nil unless the cluster has an S3 store.
@@ -83,6 +86,7 @@ func (own nodeStatus) addTo(s *wire.NodeStatus) {
 func (in *Inspector) answerStatus(ctx context.Context, padding string) (nodeStatus, error) {
 	s, facts := in.ownStatus(), in.nodeFacts(ctx)
 	s.Padding, s.Checks, s.SandboxWarnings = padding, checkNode(&in.cfg, facts), slices.Concat(facts.sandbox.Warnings, in.cfg.Runtimes.Warnings())
+	s.Settled = facts.settled()
 	return s, nil
 }
 
@@ -117,7 +121,7 @@ func (in *Inspector) ownStatus() nodeStatus {
 func (in *Inspector) summary(view *state.View) wire.Status {
 	s := wire.Status{
 		ClusterID: string(in.cluster.ClusterID()), Node: string(in.cluster.ID()), Name: in.cfg.Name,
-		Leader: string(in.cluster.Leader()), Index: uint64(view.Index()), FeatureLevel: view.FeatureLevel(),
+		Leader: string(in.cluster.Leader()), Index: uint64(view.Index()), Features: view.Features(),
 		Apps: len(view.Apps()), Functions: len(view.Functions("")), Build: in.cfg.Build, Started: in.started, ChosenVoters: view.Voters(),
 		LastBackup: backup.LastGood(view, in.cluster.Clock().Now()),
 	}

@@ -18,7 +18,7 @@ func TestSharesFollowTheLabelsOfNodes(t *testing.T) {
 	label := func(id, disk string) {
 		t.Helper()
 		if _, err := s.do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
-			Id: id, Os: "linux", Arch: "amd64", Runtimes: []string{"go"}, FeatureLevel: state.FeatureLevel,
+			Id: id, Os: "linux", Arch: "amd64", Runtimes: []string{"go"},
 		}}}}); err != nil {
 			t.Fatal(err)
 		}

@@ -32,7 +32,7 @@ func newScenario() *scenario {
 		return s.settled[wait{fn, node, since}]
 	}
 	_, err := s.do(&clusterpb.Command{Op: &clusterpb.Command_BootstrapCluster{
-		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "c", FeatureLevel: state.FeatureLevel},
+		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "c"},
 	}})
 	if err != nil {
 		panic(err)
@@ -42,7 +42,7 @@ func newScenario() *scenario {
 
 // do applies a command and returns a refusal as an error.
 func (s *scenario) do(cmd *clusterpb.Command) (*clusterpb.Result, error) {
-	cmd.Level, cmd.TimeUnixMs = 1, s.now.UnixMilli()
+	cmd.TimeUnixMs = s.now.UnixMilli()
 	data, err := state.Encode(cmd)
 	if err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func (s *scenario) commit(changes []Change) ([]string, error) {
 
 func (s *scenario) node(id string, arch string, runtimes ...string) error {
 	_, err := s.do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
-		Id: id, Os: "linux", Arch: arch, Runtimes: runtimes, FeatureLevel: state.FeatureLevel,
+		Id: id, Os: "linux", Arch: arch, Runtimes: runtimes,
 	}}}})
 	return err
 }

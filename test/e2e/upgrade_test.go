@@ -16,7 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
@@ -80,7 +79,6 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 
 	upgrade(last)
-	checkLevel(t, c)
 	c.checkTogether()
 }
 
@@ -218,21 +216,4 @@ func (c *cluster) checkTogether() {
 			c.t.Errorf("backup through %s: %v", n.name, err)
 		}
 	}
-}
-
-// checkLevel waits until the cluster is at this build's feature level.
-func checkLevel(t *testing.T, c *cluster) {
-	t.Helper()
-	await(t, 20*time.Second, "feature level", func() error {
-		for _, n := range c.up() {
-			s, err := c.status(n)
-			if err != nil {
-				return err
-			}
-			if s.FeatureLevel != state.FeatureLevel {
-				return fmt.Errorf("%s is at feature level %d, this build knows %d", n.name, s.FeatureLevel, state.FeatureLevel)
-			}
-		}
-		return nil
-	})
 }

@@ -29,7 +29,7 @@ func New(t testing.TB) *Cluster {
 	t.Helper()
 	c := &Cluster{Store: state.New(), t: t}
 	c.Do(&clusterpb.Command{Op: &clusterpb.Command_BootstrapCluster{BootstrapCluster: &clusterpb.BootstrapCluster{
-		ClusterId: "c", FeatureLevel: state.FeatureLevel,
+		ClusterId: "c",
 	}}})
 	return c
 }
@@ -40,7 +40,7 @@ func (c *Cluster) Consistent(context.Context) (*state.View, error) { return c.Vi
 // Propose applies a command.
 func (c *Cluster) Propose(_ context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error) {
 	c.index++
-	cmd.Level, cmd.TimeUnixMs, cmd.Id = state.FeatureLevel, time.Now().UnixMilli(), fmt.Sprint(c.index)
+	cmd.TimeUnixMs, cmd.Id = time.Now().UnixMilli(), fmt.Sprint(c.index)
 	raw, err := state.Encode(cmd)
 	if err != nil {
 		return nil, err
@@ -63,7 +63,7 @@ func (c *Cluster) Node(id state.NodeID) {
 	c.t.Helper()
 	c.Do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
 		Id: string(id), Name: string(id), Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go", "http"},
-		SandboxLevel: 3, FeatureLevel: state.FeatureLevel, PeerAddress: "127.0.0.1:1", ApiAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",
+		SandboxLevel: 3, PeerAddress: "127.0.0.1:1", ApiAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",
 	}}}})
 }
 

@@ -107,10 +107,10 @@ func startEvents(dir string, functions ...string) (address, token string, stop f
 	token = auth.NewSecret()
 	hash := auth.HashOf(token)
 	commands := []*clusterpb.Command{
-		{Op: &clusterpb.Command_BootstrapCluster{BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "c", FeatureLevel: state.FeatureLevel}}},
+		{Op: &clusterpb.Command_BootstrapCluster{BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "c"}}},
 		{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
 			Id: "n1", Name: "one", ApiAddress: "127.0.0.1:1", PeerAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",
-			Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"python"}, FeatureLevel: state.FeatureLevel,
+			Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"python"},
 		}}}},
 		{Op: &clusterpb.Command_PutToken{PutToken: &clusterpb.PutToken{Token: &clusterpb.Token{
 			Id: "admin", Hash: hash[:], Kind: clusterpb.TokenKind_TOKEN_KIND_API, Scopes: []clusterpb.Scope{clusterpb.Scope_SCOPE_ADMIN},

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/advertise"
 	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/node/client"
@@ -89,6 +90,7 @@ func exitCode(ctx context.Context, err error) int {
 		{cluster.ErrNotInitialized, ExitNoRestart},
 		{cluster.ErrBadCredential, ExitNoRestart},
 		{cluster.ErrForeign, ExitNoRestart},
+		{state.ErrBuildTooOld, ExitNoRestart},
 		{advertise.ErrAmbiguous, ExitNoRestart},
 		{client.ErrFunction, ExitFunction},
 		{client.ErrNotFound, ExitNotFound},

@@ -142,7 +142,7 @@ func TestDeployImage(t *testing.T) {
 	join := func(runtimes ...string) {
 		result, err := c.Nodes[0].Cluster().Propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
 			Id: "absent", Name: "absent", Os: "linux", Arch: runtime.GOARCH, MemoryBytes: 1 << 30, Runtimes: runtimes,
-			Network: clusterpb.NetworkMode_NETWORK_MODE_ENFORCED, FeatureLevel: state.FeatureLevel, PeerAddress: "127.0.0.1:1",
+			Network: clusterpb.NetworkMode_NETWORK_MODE_ENFORCED, PeerAddress: "127.0.0.1:1",
 		}}}})
 		c.must(cmp.Or(err, state.Refused(result)))
 	}

@@ -92,8 +92,16 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 		}
 	}
 	t.row("last good backup", describeBackup(s.LastBackup))
-	t.row("state", fmt.Sprintf("index %d, feature level %d", s.Index, s.FeatureLevel))
+	t.row("state", fmt.Sprint("index ", s.Index))
 	t.row("build", s.Build)
+	if len(s.Features) > 0 {
+		t.row("features in use", strings.Join(s.Features, ", "))
+	}
+	if s.MayRestart {
+		t.row("next restart", "safe, one node at a time")
+	} else {
+		t.row("next restart", "not safe: "+s.RestartBlocker)
+	}
 	for _, p := range s.Problems {
 		t.row(p.Severity, p.String())
 	}

@@ -216,10 +216,10 @@ func refusalStatus(code clusterpb.RefusalCode) (int, wire.Code) {
 		return http.StatusForbidden, wire.CodeLimit
 	case clusterpb.RefusalCode_REFUSAL_CODE_NO_NODE:
 		return http.StatusUnprocessableEntity, wire.CodeNoNode
-	case clusterpb.RefusalCode_REFUSAL_CODE_NOT_BOOTSTRAPPED, clusterpb.RefusalCode_REFUSAL_CODE_LEVEL:
+	case clusterpb.RefusalCode_REFUSAL_CODE_NOT_BOOTSTRAPPED:
 		return http.StatusServiceUnavailable, wire.CodeUnavailable
 	default:
-		// The remaining codes (exists, removed, expired, in use) are all conflicts.
+		// The remaining codes (exists, removed, expired, in use, upgrade) are all conflicts.
 		return http.StatusConflict, wire.CodeConflict
 	}
 }

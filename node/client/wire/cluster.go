@@ -93,12 +93,20 @@ type Status struct {
 	Observers int `json:"observers"`
 	Alive     int `json:"alive"`
 
-	Index        uint64    `json:"index"`
-	FeatureLevel uint32    `json:"feature_level"`
-	Apps         int       `json:"apps"`
-	Functions    int       `json:"functions"`
-	Build        string    `json:"build"`
-	Started      time.Time `json:"started"`
+	Index     uint64    `json:"index"`
+	Apps      int       `json:"apps"`
+	Functions int       `json:"functions"`
+	Build     string    `json:"build"`
+	Started   time.Time `json:"started"`
+	// Builds has the names of the responding nodes, by their build. It has several keys during an upgrade.
+	Builds map[string][]string `json:"builds,omitempty"`
+	// Features lists the additions since version 0.1 that the cluster uses. No node can return to a
+	// build that lacks one.
+	Features []string `json:"features,omitempty"`
+	// MayRestart reports whether any one node can restart now without an interruption. If not,
+	// RestartBlocker says why.
+	MayRestart     bool   `json:"may_restart"`
+	RestartBlocker string `json:"restart_blocker,omitempty"`
 	// Data is nil if the leader could not count the copies in time.
 	Data *DataStatus `json:"data,omitempty"`
 	// BlobStore is nil if blobs are on the nodes' disks.

@@ -1,0 +1,70 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/feature"
+	"github.com/covey-dev/covey/internal/integrity"
+)
+
+// featuresFile lists the features in use, beside the local copy of the state. An older build
+// can read it without opening anything else.
+const featuresFile = "features"
+
+// RequireFeatures returns nil if entries of either group may use the features. If some members
+// lack one, its error wraps errdefs.ErrConflict and names them. Only the first use of a feature
+// blocks, like Propose. That use ends the way back to builds without the feature.
+func (c *Cluster) RequireFeatures(ctx context.Context, names []string) error {
+	refused, err := c.requireFeatures(ctx, names)
+	if refused != nil {
+		return errdefs.New(errdefs.ErrConflict, refused.GetRefusal().GetMessage())
+	}
+	return err
+}
+
+// requireFeatures returns a result only if it is a refusal.
+func (c *Cluster) requireFeatures(ctx context.Context, names []string) (refused *clusterpb.Result, _ error) {
+	first := feature.Missing(names, c.View().Features())
+	if first == nil {
+		return nil, nil
+	}
+	ctx = context.WithValue(ctx, actorKey{}, nil) // every build must understand this command, and an actor can have new fields
+	result, err := c.Propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_RequireFeatures{
+		RequireFeatures: &clusterpb.RequireFeatures{Names: first},
+	}})
+	if err != nil {
+		return nil, fmt.Errorf("begin to use %s: %w", strings.Join(first, ", "), err)
+	}
+	if result.GetRefusal() != nil {
+		return result, nil
+	}
+	return nil, nil
+}
+
+// saveFeatures updates featuresFile. After a failure, the next command tries again.
+func (c *localState) saveFeatures(names []string) {
+	if c.closed || slices.Equal(names, c.features) {
+		return
+	}
+	if err := integrity.WriteFile(c.path(featuresFile), []byte(strings.Join(names, "\n")+"\n")); err != nil {
+		c.log.Warn().Err(err).Msg("failed to save the features in use")
+		return
+	}
+	c.features = names
+}
+
+// checkFeatures returns state.ErrBuildTooOld if this build must not open the directory.
+func (d *dataDir) checkFeatures() error {
+	data, err := integrity.ReadFile(d.file(filepath.Join(copyDir, featuresFile)))
+	if err != nil {
+		return nil // the state has the same list, and stops an old build a little later
+	}
+	return state.CheckFeatures(strings.Fields(string(data)))
+}

@@ -1,0 +1,53 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/feature"
+)
+
+// featuresOf returns the features that a transaction uses, including those of its messages and values.
+func featuresOf(txn *eventspb.Txn) []string {
+	if len(feature.Known()) == 0 {
+		return txn.GetFeatures()
+	}
+	names := append(feature.Used(txn), txn.GetFeatures()...)
+	for _, a := range txn.GetAppends() {
+		if m := new(eventspb.Message); proto.Unmarshal(a.GetMessage(), m) == nil { // the store refuses the others
+			names = append(names, feature.Used(m)...)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// admit keeps an entry out of the log unless every member could apply it. It fails the whole entry,
+// which is why a client asks for its own transaction before that joins a batch.
+func (r raftProposer) admit(ctx context.Context, txns []*eventspb.Txn) error {
+	err := r.requireFeatures(ctx, feature.Used(&eventspb.CommitRequest{Txns: txns}))
+	switch {
+	case errors.Is(err, errdefs.ErrConflict):
+		return errdefs.New(events.ErrInvalid, err.Error())
+	case err != nil:
+		return errdefs.New(events.ErrUnavailable, err.Error())
+	}
+	return nil
+}
+
+// refuseUnknown returns a refusal if this build could not apply a transaction, and otherwise nil.
+func refuseUnknown(txn *eventspb.Txn) *eventspb.TxnResult {
+	err := feature.Check(txn)
+	if err == nil {
+		return nil
+	}
+	return &eventspb.TxnResult{Result: &eventspb.TxnResult_Refusal{
+		Refusal: &eventspb.Refusal{Code: eventspb.RefusalCode_REFUSAL_CODE_INVALID, Message: err.Error()},
+	}}
+}

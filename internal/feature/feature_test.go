@@ -1,0 +1,58 @@
+package feature
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/types/known/structpb"
+)
+
+// nested returns a message that has leaf below a map, a field and a list.
+func nested(leaf *structpb.Value) *structpb.Struct {
+	list := &structpb.ListValue{Values: []*structpb.Value{structpb.NewBoolValue(true), leaf, leaf, structpb.NewBoolValue(true)}}
+	return &structpb.Struct{Fields: map[string]*structpb.Value{"a": structpb.NewListValue(list), "b": structpb.NewBoolValue(true)}}
+}
+
+func TestUsedFindsFieldsAndEnumValuesAtAnyDepth(t *testing.T) {
+	t.Parallel()
+	features := []string{"google.protobuf.NULL_VALUE", "google.protobuf.Value.string_value"}
+	for leaf, want := range map[*structpb.Value][]string{
+		structpb.NewNullValue():     features[:1],
+		structpb.NewStringValue(""): features[1:],
+		structpb.NewNumberValue(1):  nil,
+	} {
+		if got := used(nested(leaf), features); !slices.Equal(got, want) {
+			t.Errorf("%v uses %q, want %q", leaf, got, want)
+		}
+	}
+}
+
+func TestCheckFindsWhatIsUnknownAtAnyDepth(t *testing.T) {
+	t.Parallel()
+	field := structpb.NewNumberValue(1)
+	field.ProtoReflect().SetUnknown(protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1))
+	value := &structpb.Value{Kind: &structpb.Value_NullValue{NullValue: 7}}
+	for leaf, want := range map[*structpb.Value]string{
+		field:                   "unknown field in google.protobuf.Value",
+		value:                   "unknown value 7 in google.protobuf.Value.null_value",
+		structpb.NewNullValue(): "<nil>",
+	} {
+		if got := fmt.Sprint(Check(nested(leaf))); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestTheBaselineNeverChanges(t *testing.T) {
+	t.Parallel()
+	if sum := fmt.Sprintf("%.8x", sha256.Sum256([]byte(baseline))); sum != "597d1b731a506fac" {
+		t.Errorf("baseline.txt has the checksum %s; restore it, or old nodes will get entries that they cannot apply", sum)
+	}
+	if !slices.IsSorted(strings.Fields(baseline)) {
+		t.Error("baseline.txt is not sorted")
+	}
+}
