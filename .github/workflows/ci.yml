@@ -45,6 +45,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          fetch-depth: 0 # for scripts/build-previous
       - uses: actions/cache@v4
         with:
           path: |

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -10,7 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -19,20 +18,92 @@ import (
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
+	"github.com/covey-dev/covey/test/durabletest"
 	"github.com/covey-dev/covey/test/e2e/ledger"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
-// TestRollingUpgrade replaces the binary on one node after another under load. No call may
-// fail, and old and new nodes must work together. COVEY_UPGRADE_FROM is the absolute path
-// of the binary to start with; by default the test upgrades the current one to itself.
-func TestRollingUpgrade(t *testing.T) {
+// TestRollingRestart is the test below without a second build.
+func TestRollingRestart(t *testing.T) {
 	t.Parallel()
-	oldBin := cmp.Or(os.Getenv("COVEY_UPGRADE_FROM"), coveyBin)
+	workTogether(t, coveyBin)
+}
+
+func TestIntegrationOldAndNewNodesWorkTogether(t *testing.T) {
+	previous := otherBuild(t, "build-previous")
+	t.Parallel()
+	workTogether(t, previous)
+}
+
+func TestIntegrationUpgradeAndBack(t *testing.T) {
+	testenv.Root(t)
+	previous := otherBuild(t, "build-previous")
+	t.Parallel()
+	c := newClusterOf(t, previous, previous, previous)
+	c.deploy("noted", wire.FunctionSpec{Idempotent: true})
+	c.deploy("once", wire.FunctionSpec{})
+	c.deployDurable("order", wire.FunctionSpec{})
+	c.awaitMayRestart()
+	calls, writes, l := startLoad(c, 2, "noted", "once"), nodetest.StartWrites(t, c.client(), "store", 50*time.Millisecond), c.lambda(t)
+	defer calls.finish()
+
+	var waiting, timed []string
+	for _, bin := range []string{coveyBin, previous} {
+		from := c.awaitMayRestart().Build
+		for i, n := range c.nodes {
+			waiting = append(waiting, l.start("order", fmt.Sprint("waiting-", len(waiting)), parked))
+			for seconds := range int64(5) {
+				timed = append(timed, l.start("order", fmt.Sprint("timed-", len(timed)), durabletest.Order{Before: "first", Seconds: seconds, After: "last"}))
+			}
+			if s := c.restartWith(n, bin); len(s.Builds[from]) != 2-i || len(s.Features) > 0 {
+				t.Fatalf("after %s left %s, the builds are %v, and the features in use %v", n.name, from, s.Builds, s.Features)
+			}
+			writes.Await(int32(20*len(waiting)), testenv.Timeout)
+		}
+	}
+
+	made := calls.finish()
+	for _, e := range made {
+		if e.err != nil {
+			t.Errorf("call %s of %s failed: %v; sent to %v", e.id, e.function, e.err, c.sentTo(e.id))
+		}
+	}
+	check(t, writes.Stop())
+	writes.ReadBack(testenv.Timeout)
+	for _, arn := range waiting {
+		check(t, l.Answer(l.bounded(), l.awaitSuspended(arn), "succeed", nil))
+	}
+	for _, arn := range append(waiting, timed...) {
+		l.awaitStatus(arn, "SUCCEEDED", "1")
+	}
+	c.awaitAgreement()
+	t.Logf("%d calls and %d executions", len(made), len(waiting)+len(timed))
+}
+
+// otherBuild runs a script that builds another version of Covey. Call it before t.Parallel, so that
+// the compiler does not starve other tests' clusters.
+func otherBuild(t *testing.T, script string) string {
+	t.Helper()
+	testenv.Integration(t)
+	var progress bytes.Buffer
+	cmd := exec.CommandContext(t.Context(), "../../scripts/"+script)
+	cmd.Stderr = &progress
+	path, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", script, err, &progress)
+	}
+	return strings.TrimSpace(string(path))
+}
+
+// newClusterOf starts a node for each binary.
+func newClusterOf(t *testing.T, bins ...string) *cluster {
+	t.Helper()
+	testenv.Nodes(t, len(bins))
 	c := &cluster{t: t}
-	for i := range 3 {
+	for i, bin := range bins {
 		n := newNode(t, fmt.Sprint("node-", i+1))
-		n.bin, c.nodes = oldBin, append(c.nodes, n)
+		n.bin, c.nodes = bin, append(c.nodes, n)
 		if i == 0 {
 			n.start("--init")
 			c.token = adminToken(t, n)
@@ -40,6 +111,52 @@ func TestRollingUpgrade(t *testing.T) {
 			n.start("--join", c.joinToken())
 		}
 	}
+	return c
+}
+
+// restartWith restarts a node with a binary, and returns the first status that allows the next restart.
+func (c *cluster) restartWith(n *node, bin string) *wire.Status {
+	c.t.Helper()
+	n.stop()
+	n.bin = bin
+	n.start()
+	return c.awaitMayRestart()
+}
+
+func (c *cluster) awaitMayRestart() (s *wire.Status) {
+	c.t.Helper()
+	await(c.t, formTime, "the next node may restart", func() (err error) {
+		if s, err = c.status(c.nodes[0]); err == nil && !s.MayRestart {
+			return errors.New(s.RestartBlocker)
+		}
+		return err
+	})
+	return s
+}
+
+// awaitAgreement waits until the voters of both groups have compared a state that is newer than the call, and found it equal.
+func (c *cluster) awaitAgreement() {
+	c.t.Helper()
+	gauge := func(name, group string) float64 {
+		_, rest, _ := strings.Cut(c.metricsText(), fmt.Sprintf("covey_group_%s{group=%q} ", name, group))
+		var value float64
+		_, err := fmt.Sscan(rest, &value)
+		check(c.t, err)
+		return value
+	}
+	applied := map[string]float64{"control": gauge("applied_index", "control"), "events": gauge("applied_index", "events")}
+	writes := nodetest.StartWrites(c.t, c.client(), "last", 0) // an entry in each group
+	writes.Await(1, testenv.Timeout)
+	check(c.t, writes.Stop())
+	for group, index := range applied {
+		testenv.Until(c.t, "the replicas of the "+group+" group agree", func() bool { return gauge("agreed_index", group) > index })
+	}
+}
+
+// workTogether replaces oldBin on one node after another under load, and sends every kind of call
+// between old and new nodes.
+func workTogether(t *testing.T, oldBin string) {
+	c := newClusterOf(t, oldBin, oldBin, oldBin)
 	conformance := filepath.Join(filepath.Dir(coveyBin), "conformance")
 	nodetest.Deploy(t, c.client(), "buffered", conformance, wire.FunctionSpec{})
 	nodetest.Deploy(t, c.client(), "streamed", conformance, wire.FunctionSpec{Env: map[string]string{program.EnvStream: "1"}})

@@ -30,6 +30,7 @@ func TestVMThreeServers(t *testing.T) {
 
 	l.deploy("greeter", program(t, "plugins/examples/grpc-plugin"))
 	l.deploy("thumbnail", program(t, "plugins/examples/thumbnail"))
+	l.changeBuild(guests, current, "upgrade")
 	callThroughEach(l, guests)
 	for _, g := range guests {
 		calls := l.keepCalling()
@@ -39,13 +40,14 @@ func TestVMThreeServers(t *testing.T) {
 	}
 	l.survivePowerCut(guests...)
 	callThroughEach(l, guests)
+	l.changeBuild(guests, previous, "downgrade")
 }
 
 // provision boots a new server with the guide's user data for cloud-init, and with one setting in
 // place of the guide's.
 func provision(g *guest, setting string) {
 	data := strings.Replace(fromGuide(g.t, "Replace a machine", "#cloud-config"), "join: JOIN_TOKEN", setting+"\n      runtimes: [go, exec]", 1)
-	data += fmt.Sprintf("bootcmd:\n  - command -v covey || (%s)\n", installCommand(g.t))
+	data += fmt.Sprintf("bootcmd:\n  - command -v covey || (%s)\n", installCommand(g.t, previous))
 	g.options = "ds=nocloud;s=" + publish(g.t, folder(g.t, "user-data", data, "meta-data", "instance-id: "+g.name, "vendor-data", "", "network-config", ""))
 	g.powerOn()
 }

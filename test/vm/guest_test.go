@@ -20,6 +20,8 @@ import (
 
 const (
 	root = "../.."
+	// These variables name the packages of this commit and of the one in scripts/build-previous.
+	current, previous = "COVEY_VM_PACKAGE", "COVEY_VM_PREVIOUS"
 	// subnet is reserved for documentation. Like a rented server's, its addresses are not private.
 	subnet  = "198.51.100"
 	gateway = subnet + ".1"
@@ -210,10 +212,10 @@ func publish(t *testing.T, dir string) string {
 	return server.URL + "/"
 }
 
-// installCommand returns a command line that downloads and installs the package, as root.
-func installCommand(t *testing.T) string {
-	dir, name := filepath.Split(given(t, "COVEY_VM_PACKAGE"))
-	return "cd /var/tmp && curl -fsS -o covey.deb " + publish(t, dir) + name + " && apt install -y ./covey.deb"
+// installCommand returns a command line that downloads and installs a package, as root.
+func installCommand(t *testing.T, variable string) string {
+	dir, name := filepath.Split(given(t, variable))
+	return "cd /var/tmp && curl -fsS -o covey.deb " + publish(t, dir) + name + " && apt install -y --allow-downgrades ./covey.deb"
 }
 
 // fromGuide returns the first code block after a heading of the operations guide that contains text.

@@ -16,7 +16,7 @@ func TestVMOneServer(t *testing.T) {
 	g := newGuests(t, 1, realTime)[0]
 	g.powerOn()
 	g.awaitLogin()
-	g.run("sudo sh -c '" + installCommand(t) + "'; echo '" + runtimes + "' | sudo tee -a /etc/covey/node.yaml")
+	g.run("sudo sh -c '" + installCommand(t, current) + "'; echo '" + runtimes + "' | sudo tee -a /etc/covey/node.yaml")
 	startByHand(g)
 
 	expect(t, "systemd reports a node without a cluster as failed",
@@ -39,7 +39,7 @@ func TestVMManagedRuntime(t *testing.T) {
 	g := newGuests(t, 1, realTime)[0]
 	g.powerOn()
 	g.awaitLogin()
-	g.run("sudo sh -c '" + installCommand(t) + "'; echo 'runtimes: [managed]' | sudo tee -a /etc/covey/node.yaml")
+	g.run("sudo sh -c '" + installCommand(t, current) + "'; echo 'runtimes: [managed]' | sudo tee -a /etc/covey/node.yaml")
 	g.run(fromGuide(t, "Operating a cluster", "systemctl enable"))
 	l := logIn(g)
 	l.covey("runtime", "install", "python3.12", "--from", os.Getenv("COVEY_VM_RUNTIMES")+":python3.12")
