@@ -7,7 +7,7 @@ import (
 	"io/fs"
 )
 
-//go:embed covey/*.py
+//go:embed covey/*.py covey/*.pyi covey/py.typed
 var files embed.FS
 
 // Files returns a file system containing the "covey" package.

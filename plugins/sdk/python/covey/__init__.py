@@ -17,9 +17,10 @@ from ._context import Context, current, raw
 from ._errors import Cancelled, Conflict, Error, NotFound, NotStarted
 from ._host import Reply, ainvoke, invoke
 from ._log import LogHandler
-from ._platform import Item, asubmit, bucket, bus, queue, stream, submit, table, topic
+from ._platform import Bucket, Item, Source, Store, asubmit, bucket, bus, queue, stream, submit, table, topic
 
 __all__ = [
+    "Bucket",
     "Cancelled",
     "Conflict",
     "Context",
@@ -29,6 +30,8 @@ __all__ = [
     "NotFound",
     "NotStarted",
     "Reply",
+    "Source",
+    "Store",
     "ainvoke",
     "asubmit",
     "bucket",
