@@ -3,7 +3,9 @@
 SHELL := /bin/bash
 GO ?= go
 TOOL := $(GO) tool -modfile=internal/tools/go.mod
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
+# Unlike ./..., $(MODULE)/... includes the modules of the Go SDK and the client.
+MODULE := github.com/covey-dev/covey
+VERSION ?= $(shell git describe --tags --match 'v[0-9]*' --abbrev=12 --always --dirty 2>/dev/null || echo devel)
 LDFLAGS := -s -w -X github.com/covey-dev/covey/cmd/covey/cli.version=$(VERSION)
 # One set of build flags for every target, so that they share compiled packages.
 export CGO_ENABLED := 0
@@ -20,8 +22,8 @@ build: ## build bin/covey, one static binary
 	@echo 'compiling bin/covey; the first time, about a thousand packages take a few minutes'
 	@scripts/compile -ldflags '$(LDFLAGS)' -o bin/covey ./cmd/covey
 
-release: releasable build ## archives, .deb and .rpm packages and checksums in build/release (on Linux; PLATFORMS=linux/amd64 for one)
-	@VERSION='$(VERSION)' LDFLAGS='$(LDFLAGS)' scripts/release
+release: releasable build ## archives, packages, SDKs and checksums in build/release (Linux, pip; PLATFORMS=linux/amd64 for one, SDKS=0 needs no pip)
+	@SDKS=$(or $(SDKS),1) VERSION='$(VERSION)' LDFLAGS='$(LDFLAGS)' scripts/release
 
 releasable:
 	@[ "$(ALLOW_VULNERABLE)" = 1 ] || scripts/audit || { echo 'to build the release anyway, run make release ALLOW_VULNERABLE=1' >&2; exit 1; }
@@ -48,9 +50,10 @@ cover: ## run the tests of `make test`, and print their coverage per top-level f
 
 check: ## formatting, vet, staticcheck, house rules, generated code is current
 	@out=$$($(TOOL) gofumpt -l $$(git ls-files '*.go' ':!*.pb.go')); [ -z "$$out" ] || { echo "run gofumpt on:"; echo "$$out"; exit 1; }
-	$(GO) vet ./...
-	$(TOOL) staticcheck ./...
+	$(GO) vet $(MODULE)/...
+	$(TOOL) staticcheck $(MODULE)/...
 	$(GO) test -count=1 ./internal/repotest
+	scripts/sdk-version
 	$(MAKE) generate
 	git diff --exit-code
 
@@ -91,7 +94,7 @@ chaos: ## check that nothing is lost to kills, partitions, damaged files or wron
 	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4m} $(GO) test -timeout 48h -count=1 -v ./test/chaos
 
 soak: ## run the tests at full size, then eight hours of chaos (root; COVEY_CHAOS_TIME=1h makes it two)
-	COVEY_SOAK=1 RAPID_CHECKS=10000 $(GO) test -timeout 24h -count=1 -p 1 ./cluster/... ./cmd/... ./events/... ./executor/... ./internal/... ./node/... ./scheduler/... ./test/e2e
+	COVEY_SOAK=1 RAPID_CHECKS=10000 $(GO) test -timeout 24h -count=1 -p 1 ./cluster/... ./cmd/... ./events/... ./executor/... ./internal/... $(MODULE)/node/... ./scheduler/... ./test/e2e
 	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4h} $(MAKE) chaos
 
 clean: ## remove what was built

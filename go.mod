@@ -2,12 +2,22 @@ module github.com/covey-dev/covey
 
 go 1.26.0
 
+// Users import these modules without the requirements below; see docs/adr/0081-modules-and-releases.md.
+replace (
+	github.com/covey-dev/covey/node/client => ./node/client
+	github.com/covey-dev/covey/plugins/frame => ./plugins/frame
+	github.com/covey-dev/covey/plugins/sdk/go => ./plugins/sdk/go
+)
+
 require (
 	deps.dev/util/semver v0.0.0-20260727054525-2946ae4a6141
 	filippo.io/age v1.3.2
 	github.com/anishathalye/porcupine v1.3.1
 	github.com/cespare/xxhash/v2 v2.3.0
 	github.com/coreos/go-systemd/v22 v22.7.0
+	github.com/covey-dev/covey/node/client v0.1.0
+	github.com/covey-dev/covey/plugins/frame v0.1.0
+	github.com/covey-dev/covey/plugins/sdk/go v0.1.0
 	github.com/emersion/go-sasl v0.0.0-20241020182733-b788ff22d5a6
 	github.com/emersion/go-smtp v0.24.0
 	github.com/evanw/esbuild v0.28.2

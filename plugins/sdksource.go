@@ -5,9 +5,9 @@ import (
 	"io/fs"
 )
 
-//go:embed frame/*.go sdk/go/*.go sdk/go/wasmhttp/*.go grpcplugin/*.go grpcplugin/functionpb
-var sdkSource embed.FS
+//go:embed grpcplugin/*.go grpcplugin/functionpb
+var grpcSource embed.FS
 
-// GoSDK returns the source of the packages that Go functions import, relative to this
+// GRPCSourceCode returns the source of the packages that gRPC plugins import, relative to this
 // directory.
-func GoSDK() fs.FS { return sdkSource }
+func GRPCSourceCode() fs.FS { return grpcSource }

@@ -83,7 +83,7 @@ func layerOf(stack [][]string, dir string) (int, string) {
 func ownImports(t *testing.T) map[string][]string {
 	t.Helper()
 	all := map[string][]string{}
-	for _, p := range list(t, "./...") {
+	for _, p := range list(t, module+"/...") {
 		imports := []string{}
 		for _, imp := range p.Imports {
 			if to, ok := strings.CutPrefix(imp, module+"/"); ok {
@@ -163,7 +163,7 @@ var homes = map[string][]string{
 
 func TestEachLibraryHasOneHome(t *testing.T) {
 	t.Parallel()
-	for _, p := range list(t, "./...") {
+	for _, p := range list(t, module+"/...") {
 		from := strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/")
 		for _, imp := range p.Imports {
 			for lib, folders := range homes {
@@ -182,7 +182,7 @@ func TestFunctionsLinkNoHostLibraries(t *testing.T) {
 	t.Parallel()
 	// A function pays for every linked package at each cold start.
 	heavy := []string{"google.golang.org/grpc", "google.golang.org/protobuf", "github.com/hashicorp/go-plugin", "github.com/hashicorp/go-hclog", "github.com/rs/zerolog", "net/http"}
-	for _, p := range list(t, "./plugins/sdk/go") {
+	for _, p := range list(t, module+"/plugins/sdk/go") {
 		for _, dep := range p.Deps {
 			for _, h := range heavy {
 				if within(dep, h) {

@@ -246,9 +246,10 @@ func TestTestsDoNotSleep(t *testing.T) {
 	// A sleep that waits for something to happen is too short on a busy machine. A select may
 	// still time out, and a sleep with another purpose can state it in a comment.
 	sleep := regexp.MustCompile(`\btime\.Sleep\(|(^|[{;])\s*<-time\.(After|Tick|NewTimer)\(`)
-	fakeTime := regexp.MustCompile(`"testing/synctest"|\b(Simulate|FakeTime|onFakes)\(`)
+	fakeTime := regexp.MustCompile(`"testing/synctest"|\b(Simulate|FakeTime|inFakeTime|onFakes)\(`)
 	for _, s := range sources(t) {
-		if s.test() && strings.Contains(s.text, "synctest."+"Test(") {
+		guarded := s.path == "plugins/frame/wait_test.go" // its module cannot import testenv
+		if s.test() && !guarded && strings.Contains(s.text, "synctest."+"Test(") {
 			t.Errorf("%s can crash the race detector: use testenv.FakeTime", s.path)
 		}
 		if !s.test() || fakeTime.MatchString(s.text) {

@@ -21,6 +21,7 @@ import (
 // A Go program that links one of these modules talks to the node itself.
 const (
 	coveyModule    = "github.com/covey-dev/covey"
+	goSDKModule    = coveyModule + "/plugins/sdk/go"
 	goPluginModule = "github.com/hashicorp/go-plugin"
 )
 
@@ -120,7 +121,7 @@ func (t *target) detectFile() []choice {
 			return one(manifest.Plugin) // A plain `go build` links gRPC programs dynamically.
 		}
 		return one(manifest.Go)
-	case isELF && linksModule(t.path, coveyModule):
+	case isELF && linksSDK(t.path):
 		return one(manifest.Go)
 	case isELF || t.names[0].Exec:
 		return one(manifest.Exec)

@@ -19,7 +19,6 @@ import (
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/plugins"
 )
 
 // build runs the function's build command in its directory.
@@ -121,7 +120,7 @@ func compile(ctx context.Context, path, out string, p wire.Platform, progress io
 }
 
 // copyModule copies dir's go.mod and go.sum to to.mod and to.sum, where Go may complete them.
-// The copy uses this binary's SDK.
+// The copy uses this binary's SDK, unless go.mod requires the SDK's own module.
 func copyModule(ctx context.Context, dir, to string) error {
 	var path strings.Builder
 	found := runTool(ctx, dir, &path, "go", "env", "GOMOD")
@@ -130,9 +129,14 @@ func copyModule(ctx context.Context, dir, to string) error {
 		text, err := readText(filepath.Dir(path.String()), "go"+ext)
 		errs = append(errs, err, os.WriteFile(to+ext, []byte(text), 0o600))
 	}
+	if module, err := os.ReadFile(to + ".mod"); err == nil && bytes.Contains(module, []byte(goSDKModule+" v")) {
+		return errors.Join(errs...) // a second SDK would make the import ambiguous
+	}
 	// The SDK's path is recorded in the binary, so it must be the same for each build.
 	source := sha256.New()
-	errs = append(errs, archive.Pack(source, plugins.GoSDK(), archive.Options{}))
+	for _, part := range sdkParts(manifest.Go) {
+		errs = append(errs, archive.Pack(source, part.files, archive.Options{}))
+	}
 	sdk, err := cached([]string{string(source.Sum(nil)), sdkModule}, func(dir string) error { return WriteSDK(dir, manifest.Go) })
 	if err := errors.Join(append(errs, err)...); err != nil {
 		return err

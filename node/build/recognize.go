@@ -132,7 +132,7 @@ func (p *project) dependsOn(name string) bool {
 func (s *Source) asBootstrap(path string, opts Options) bool {
 	m := s.Manifest
 	mayBeLambda := m.Runtime == manifest.Lambda || m.Runtime == "" && m.Handler+m.Command == ""
-	if !mayBeLambda || filepath.Base(path) == bootstrap || linksModule(path, coveyModule) {
+	if !mayBeLambda || filepath.Base(path) == bootstrap || linksSDK(path) {
 		return false
 	} else if !(&target{files: os.DirFS(filepath.Dir(path))}).isELF(filepath.Base(path)) {
 		return false

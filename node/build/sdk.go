@@ -1,7 +1,6 @@
 package build
 
 import (
-	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -9,6 +8,8 @@ import (
 
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
+	covey "github.com/covey-dev/covey/plugins/sdk/go"
 	"github.com/covey-dev/covey/plugins/sdk/node"
 	"github.com/covey-dev/covey/plugins/sdk/python"
 )
@@ -16,7 +17,7 @@ import (
 // SDKDir is where a project keeps its copy of the SDK. It is never packaged.
 const SDKDir = ".covey/sdk"
 
-// sdkModule is the Go SDK's go.mod. Only gRPC plugins use its requirements; without them, Go would
+// sdkModule is the go.mod of a copy. Only gRPC plugins use its requirements; without them, Go would
 // choose go-plugin's older gRPC, which cannot compile our stubs. A test compares them with our own.
 const sdkModule = "module " + coveyModule + `
 
@@ -43,23 +44,57 @@ require (
 // WriteSDK replaces dir with this binary's SDK for a language: a Go module, or a directory
 // that contains the package "covey".
 func WriteSDK(dir, language string) error {
-	files := map[string]fs.FS{manifest.Go: plugins.GoSDK(), manifest.Python: python.Files(), manifest.NodeJS: node.Files()}[language]
-	if files == nil {
+	parts := sdkParts(language)
+	if parts == nil {
 		return inputf("there is no SDK for %q; choose go, python or nodejs", language)
 	}
 	if err := os.RemoveAll(dir); err != nil {
 		return err
 	}
-	if language != manifest.Go {
-		return os.CopyFS(dir, files)
-	}
-	return errors.Join(
-		os.CopyFS(filepath.Join(dir, "plugins"), files),
-		os.WriteFile(filepath.Join(dir, "go.mod"), []byte(sdkModule), 0o644),
-		filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
-			if strings.HasSuffix(path, "_test.go") { // they import the rest of Covey
-				return os.Remove(path)
-			}
+	for _, part := range parts {
+		if err := os.CopyFS(filepath.Join(dir, part.dir), part.files); err != nil {
 			return err
-		}))
+		}
+	}
+	if language != manifest.Go {
+		return nil
+	}
+	if err := os.WriteFile(filepath.Join(dir, "go.mod"), []byte(sdkModule), 0o644); err != nil {
+		return err
+	}
+	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if strings.HasSuffix(path, "_test.go") { // they import modules that the copy does not require
+			return os.Remove(path)
+		}
+		return err
+	})
+}
+
+// sdkPart is a tree of files and its place in a copy of the SDK.
+type sdkPart struct {
+	dir   string
+	files fs.FS
+}
+
+// sdkParts returns the files of a language's SDK, or nil if it has none. Go's come from three
+// modules. The copy joins them, so that a project needs one replace line.
+func sdkParts(language string) []sdkPart {
+	switch language {
+	case manifest.Go:
+		return []sdkPart{
+			{"plugins", plugins.GRPCSourceCode()},
+			{"plugins/frame", frame.SourceCode()},
+			{"plugins/sdk/go", covey.SourceCode()},
+		}
+	case manifest.Python:
+		return []sdkPart{{".", python.Files()}}
+	case manifest.NodeJS:
+		return []sdkPart{{".", node.Files()}}
+	}
+	return nil
+}
+
+// linksSDK reports whether a file is a Go program that links the SDK, as a copy or as its own module.
+func linksSDK(path string) bool {
+	return linksModule(path, coveyModule) || linksModule(path, goSDKModule)
 }

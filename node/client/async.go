@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -69,7 +68,7 @@ func (c *Client) WaitInvocation(ctx context.Context, app, id string) (*wire.Invo
 		if outage := pause > minPollInterval && errors.Is(err, ErrUnavailable); !outage && (err != nil || in.Done()) {
 			return in, err
 		}
-		if !backoff.Sleep(ctx, pause) {
+		if !sleep(ctx, pause) {
 			return in, ctx.Err()
 		}
 	}

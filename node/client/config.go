@@ -3,6 +3,7 @@ package client
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -10,8 +11,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // Config holds a [Client]'s addresses, credentials and retry policy.
@@ -62,17 +61,25 @@ func DefaultConfig() Config {
 
 // Validate reports all invalid fields.
 func (c *Config) Validate() error {
-	var errs errdefs.Problems
-	errs.Check(len(c.Addresses) != 0, "Addresses: at least one is needed")
+	var errs []error
+	if len(c.Addresses) == 0 {
+		errs = append(errs, errors.New("Addresses: at least one is needed"))
+	}
 	for _, a := range slices.Concat(c.Addresses, c.Fallbacks) {
 		if _, err := parseAddress(a); err != nil {
 			errs = append(errs, fmt.Errorf("Addresses: %w", err))
 		}
 	}
-	errs.Check(c.MaxAttempts >= 1, "MaxAttempts: must be positive")
-	errs.Check(c.BackoffMin > 0 && c.BackoffMax >= c.BackoffMin, "BackoffMin, BackoffMax: must be positive and in order")
-	errs.Check(c.DialTimeout > 0, "DialTimeout: must be positive")
-	return errs.Err()
+	if c.MaxAttempts < 1 {
+		errs = append(errs, errors.New("MaxAttempts: must be positive"))
+	}
+	if c.BackoffMin <= 0 || c.BackoffMax < c.BackoffMin {
+		errs = append(errs, errors.New("BackoffMin, BackoffMax: must be positive and in order"))
+	}
+	if c.DialTimeout <= 0 {
+		errs = append(errs, errors.New("DialTimeout: must be positive"))
+	}
+	return errors.Join(errs...)
 }
 
 // parseAddress turns "host:port" or a URL into a base URL without a path.

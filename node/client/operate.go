@@ -14,7 +14,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -221,7 +220,7 @@ func (c *Client) removeNode(ctx context.Context, node, query string, progress fu
 		case time.Since(answered) > removalOutage || !errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrTimeout):
 			return err
 		}
-		if !backoff.Sleep(ctx, 100*time.Millisecond) {
+		if !sleep(ctx, 100*time.Millisecond) {
 			return ctx.Err()
 		}
 	}

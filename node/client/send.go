@@ -17,7 +17,6 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -247,7 +246,7 @@ func (c *Client) build(ctx context.Context, ep *endpoint, req *request, repeated
 func (c *Client) waitToRetry(ctx context.Context, attempt int, atLeast time.Duration) bool {
 	wait := atLeast
 	if rounds := attempt / len(c.endpoints); rounds > 0 {
-		wait = max(wait, backoff.Delay(c.cfg.BackoffMin, c.cfg.BackoffMax, rounds-1))
+		wait = max(wait, backoff(c.cfg.BackoffMin, c.cfg.BackoffMax, rounds-1))
 	}
 	if wait == 0 {
 		return true
@@ -255,7 +254,7 @@ func (c *Client) waitToRetry(ctx context.Context, attempt int, atLeast time.Dura
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < wait {
 		return false
 	}
-	return backoff.Sleep(ctx, wait)
+	return sleep(ctx, wait)
 }
 
 // isProblem recognizes an error document even if a proxy has removed the error header.

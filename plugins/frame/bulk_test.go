@@ -5,8 +5,6 @@ import (
 	"errors"
 	"sync"
 	"testing"
-
-	"github.com/covey-dev/covey/test/testenv"
 )
 
 // socketBulkPool opens bulk connections to an echo server through a main connection, as
@@ -101,7 +99,7 @@ func TestBrokenBulkConnIsReplaced(t *testing.T) {
 	}
 	pool.Put(first)
 	_ = first.Close()
-	testenv.Poll(t, func() error {
+	poll(t, func() error {
 		s, err := pool.Get(t.Context())
 		if err != nil || s == nil || s == first {
 			return errors.Join(errors.New("no new bulk"), err)

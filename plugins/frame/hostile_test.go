@@ -6,8 +6,6 @@ import (
 	"net"
 	"sync"
 	"testing"
-
-	"github.com/covey-dev/covey/test/testenv"
 )
 
 // frames builds a byte stream.
@@ -59,7 +57,7 @@ func TestProtocolViolationClosesSession(t *testing.T) {
 					answer.Release()
 				}
 			})
-			testenv.Poll(t, func() error {
+			poll(t, func() error {
 				if s.InFlight() == 0 {
 					return errors.New("call 1 has not begun")
 				}
@@ -97,7 +95,7 @@ func TestLateFramesAreSkipped(t *testing.T) {
 		}
 		answer.Release()
 	})
-	testenv.Poll(t, func() error {
+	poll(t, func() error {
 		if client.InFlight() == 0 {
 			return errors.New("the call has not begun")
 		}

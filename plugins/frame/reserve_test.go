@@ -8,15 +8,12 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-
-	"github.com/covey-dev/covey/test/testenv"
 )
 
 // A peer that announces bodies and never sends them is charged for them, and every way of
 // ending a call returns its reservation.
 func TestAnnouncedBodiesAreReserved(t *testing.T) {
-	t.Parallel()
-	testenv.FakeTime(t, func(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
 		var held atomic.Int64
 		s := NewSession(ours, SessionConfig{Handler: func(*Incoming) {}, Reserve: func(Type, []byte, int64) (func(), error) {

@@ -12,8 +12,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/covey-dev/covey/test/testenv"
 )
 
 // run starts a session on c and closes it after the test.
@@ -153,7 +151,7 @@ func TestCancelReachesHandler(t *testing.T) {
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Errorf("the handler's context ended with %v", err)
 	}
-	testenv.Poll(t, func() error {
+	poll(t, func() error {
 		if n := server.Serving(); n != 0 {
 			return fmt.Errorf("%d calls are still served", n)
 		}
@@ -196,7 +194,7 @@ func TestRefusalsDoNotStart(t *testing.T) {
 			server: SessionConfig{Handler: func(in *Incoming) { <-in.Context().Done() }, MaxIncoming: 1},
 			before: func(t *testing.T, c, s *Session) {
 				_, _ = c.w.Message(Header{Type: InvokeCall, ID: 1 << 40}, nil, nil)
-				testenv.Poll(t, func() error {
+				poll(t, func() error {
 					if s.Serving() == 0 {
 						return errors.New("the first call has not arrived")
 					}
@@ -282,7 +280,7 @@ func TestUnsentCallDidNotStart(t *testing.T) {
 	errs := make([]error, 2)
 	for i, size := range []int{1, 4 << 20} {
 		wg.Go(func() { _, errs[i] = client.Call(t.Context(), InvokeCall, nil, make([]byte, size)) })
-		testenv.Poll(t, func() error {
+		poll(t, func() error {
 			if n := client.InFlight(); n != i+1 {
 				return fmt.Errorf("%d calls in flight, want %d", n, i+1)
 			}
@@ -290,7 +288,7 @@ func TestUnsentCallDidNotStart(t *testing.T) {
 		})
 		if i == 0 {
 			// The small call is in the socket before the large one follows it.
-			testenv.Poll(t, func() error {
+			poll(t, func() error {
 				client.w.mu.Lock()
 				defer client.w.mu.Unlock()
 				if client.w.flushed == 0 {
@@ -327,7 +325,7 @@ func TestHoldKeepsCallsWaiting(t *testing.T) {
 			answer.Release()
 		})
 	}
-	testenv.Poll(t, func() error {
+	poll(t, func() error {
 		if n := server.Serving(); n != 2 {
 			return fmt.Errorf("%d calls arrived, want 2", n)
 		}
@@ -387,8 +385,7 @@ func TestContextEndsLazily(t *testing.T) {
 }
 
 func TestDeadlineEndsTheWait(t *testing.T) {
-	t.Parallel()
-	testenv.FakeTime(t, func(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		a, b := net.Pipe()
 		ended := make(chan error, 2)
 		run(t, b, SessionConfig{Handler: func(in *Incoming) {
@@ -428,8 +425,7 @@ func TestDeadlineEndsTheWait(t *testing.T) {
 
 // A handler goroutine is reused unless the handler calls runtime.Goexit.
 func TestHandlersShareGoroutines(t *testing.T) {
-	t.Parallel()
-	testenv.FakeTime(t, func(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		a, b := net.Pipe()
 		server := run(t, b, SessionConfig{Handler: func(in *Incoming) {
 			if n := in.s.idle.Load(); n != 0 {

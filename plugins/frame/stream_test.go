@@ -7,8 +7,6 @@ import (
 	"io"
 	"sync"
 	"testing"
-
-	"github.com/covey-dev/covey/test/testenv"
 )
 
 // streaming replies with n bytes in chunks of the given size, then optionally fails.
@@ -84,7 +82,7 @@ func TestStreamWaitsForReader(t *testing.T) {
 	if !ok {
 		t.Fatalf("the stream is a %T", answer.Stream)
 	}
-	testenv.Poll(t, func() error {
+	poll(t, func() error {
 		stream.mu.Lock()
 		defer stream.mu.Unlock()
 		if stream.queued < window {

@@ -30,7 +30,11 @@ func TestGuideBuilds(t *testing.T) {
 		t.Fatalf("found %d programs in the guide, want 3 at least", len(programs))
 	}
 	dir := t.TempDir()
-	module := fmt.Sprintf("module example.com/guide\n\ngo 1.26\n\nrequire github.com/covey-dev/covey v0.0.0\n\nreplace github.com/covey-dev/covey => %s\n", root)
+	module := fmt.Sprintf(`module example.com/guide
+go 1.26
+replace github.com/covey-dev/covey/plugins/sdk/go => %q
+replace github.com/covey-dev/covey/plugins/frame => %q
+`, filepath.Join(root, "plugins/sdk/go"), filepath.Join(root, "plugins/frame"))
 	files := map[string][]byte{"go.mod": []byte(module), "go.sum": sums}
 	for i, p := range programs {
 		files[filepath.Join(fmt.Sprint("program", i), "main.go")] = p[1]

@@ -25,7 +25,7 @@ import (
 // Heavy dependencies slow down cold starts, so none may be imported, even indirectly.
 func TestSDKHasNoHeavyDependencies(t *testing.T) {
 	t.Parallel()
-	out, err := exec.Command("go", "list", "-deps", "github.com/covey-dev/covey/plugins/examples/echo").Output()
+	out, err := exec.Command("go", "list", "-C", "../../..", "-deps", "github.com/covey-dev/covey/plugins/examples/echo").Output()
 	if err != nil {
 		t.Fatal(err)
 	}

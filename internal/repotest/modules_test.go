@@ -1,0 +1,50 @@
+package repotest
+
+import (
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// published gives each module that users import the other modules that it may link.
+var published = map[string][]string{
+	"plugins/frame":  nil,
+	"plugins/sdk/go": {module + "/plugins/frame"},
+	"node/client":    {"github.com/oklog/ulid/v2"},
+}
+
+// testLibraries are what their tests may add. Tests count, because a user's `go mod tidy` follows their imports.
+var testLibraries = []string{"github.com/google/go-cmp", "go.uber.org/goleak"}
+
+// From the root, these modules compile with any import. So Go runs in their own folders here.
+func TestPublishedModulesLackTheDaemonsDependencies(t *testing.T) {
+	t.Parallel()
+	for dir, links := range published {
+		for flag, allowed := range map[string][]string{"-test=false": links, "-test": slices.Concat(links, testLibraries)} {
+			const format = "{{with .Module}}{{if not .Main}}{{.Path}}{{end}}{{end}}"
+			cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", flag, "-f", format, "./...")
+			var stderr strings.Builder
+			cmd.Dir, cmd.Stderr = "../../"+dir, &stderr
+			out, err := cmd.Output()
+			if err != nil {
+				t.Errorf("%s is a module of its own, and may import only %v: %v\n%s", dir, allowed, err, &stderr)
+			}
+			for used := range strings.FieldsSeq(string(out)) {
+				if !slices.Contains(allowed, used) {
+					t.Errorf("%s needs %s, but may import only %v", dir, used, allowed)
+				}
+			}
+		}
+	}
+}
+
+func TestTheChecksReachEveryModule(t *testing.T) {
+	t.Parallel()
+	packages := ownImports(t)
+	for dir := range published {
+		if packages[dir] == nil {
+			t.Errorf("%s/... misses %s; require and replace it in go.mod", module, dir)
+		}
+	}
+}
