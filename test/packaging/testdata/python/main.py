@@ -1,0 +1,9 @@
+import covey
+
+
+def handler(event: dict[str, str], context: covey.Context) -> int:
+    item = covey.table("visits").get(event["name"])
+    count = 1 if item is None else int(item.text()) + 1
+    covey.table("visits").put(event["name"], count)
+    covey.queue("greetings").send(event["name"], dedup=context.request_id)
+    return count
