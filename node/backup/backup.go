@@ -29,10 +29,15 @@ import (
 	"github.com/covey-dev/covey/node/keys"
 )
 
-// A backup is a tar file with the control state, the event store, every blob that they
+// format numbers the layout below. Raise it if an earlier release would misread a backup, and
+// keep reading the earlier formats.
+const format = 1
+
+// A backup is a tar file with its format, the control state, the event store, every blob that they
 // reference, and an end marker that detects truncation.
 const (
-	entryState = "state"
+	entryFormat = "format"
+	entryState  = "state"
 	// entryKey follows it if the backup has recipients, and holds the sealing keys encrypted to them.
 	entryKey = "key.age"
 	// entryEvents holds the event store. It is absent until the events group has been
@@ -127,6 +132,9 @@ func (b *Writer) Backup(ctx context.Context, w io.Writer, recipients []string) (
 	}
 	sum := crc32.NewIEEE()
 	out := tar.NewWriter(io.MultiWriter(w, sum))
+	if err := addBytes(out, entryFormat, fmt.Appendln(nil, format)); err != nil {
+		return err
+	}
 	if err := addFile(out, entryState, scratch); err != nil {
 		return err
 	}

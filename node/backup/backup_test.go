@@ -30,7 +30,7 @@ func archive(t *testing.T, failure error, contents ...string) ([]byte, error) {
 	var snapshot, b bytes.Buffer
 	sum := crc32.NewIEEE()
 	out := tar.NewWriter(io.MultiWriter(&b, sum))
-	if err := errors.Join(state.New().View().Snapshot(&snapshot), addBytes(out, entryState, snapshot.Bytes())); err != nil {
+	if err := errors.Join(state.New().View().Snapshot(&snapshot), addBytes(out, entryFormat, []byte("1\n")), addBytes(out, entryState, snapshot.Bytes())); err != nil {
 		t.Fatal(err)
 	}
 	var digests []blob.Digest
@@ -180,5 +180,17 @@ func TestDirectoryLeavesTheNodeItsDisk(t *testing.T) {
 	err := d.put(t.Context(), "backup", func(w io.Writer) error { _, err := w.Write(make([]byte, syncEvery)); return err })
 	if left, _ := os.ReadDir(d.path); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), makeRoom) || len(left) != 1 { // the marker
 		t.Errorf("got %v, and the files %v", err, left)
+	}
+}
+
+func TestNewerFormatIsNotReportedAsDamage(t *testing.T) {
+	t.Parallel()
+	var b bytes.Buffer
+	if err := addBytes(tar.NewWriter(&b), entryFormat, []byte("99\n")); err != nil {
+		t.Fatal(err)
+	}
+	_, err := Verify(&b, t.TempDir(), nil)
+	if err == nil || errors.Is(err, ErrIncomplete) || !strings.Contains(err.Error(), "format 99") {
+		t.Errorf("got %v, want an error that names the format", err)
 	}
 }

@@ -88,8 +88,11 @@ type reader struct {
 func read(from io.Reader, to sink) (*Contents, error) {
 	sum := crc32.NewIEEE()
 	in := tar.NewReader(io.TeeReader(from, sum))
+	if err := readFormat(in); err != nil {
+		return nil, err
+	}
 	if head, err := in.Next(); err != nil || head.Name != entryState {
-		return nil, fmt.Errorf("this is not a backup: %w", errors.Join(ErrIncomplete, err))
+		return nil, fmt.Errorf("the state is missing: %w", errors.Join(ErrIncomplete, err))
 	}
 	view, err := state.ReadSnapshot(io.TeeReader(in, to.state))
 	if err != nil {
@@ -121,6 +124,21 @@ func read(from io.Reader, to sink) (*Contents, error) {
 			return nil, fmt.Errorf("read %.100s: %w", head.Name, err)
 		}
 	}
+}
+
+// readFormat reads the first entry, so that a newer backup is not mistaken for a damaged one.
+func readFormat(in *tar.Reader) error {
+	if head, err := in.Next(); err != nil || head.Name != entryFormat {
+		return fmt.Errorf("this is not a backup: %w", errors.Join(ErrIncomplete, err))
+	}
+	var found uint
+	if _, err := fmt.Fscanln(io.LimitReader(in, 16), &found); err != nil {
+		return fmt.Errorf("%w: read its format: %w", ErrIncomplete, err)
+	}
+	if found > format {
+		return fmt.Errorf("the backup has format %d, and this build reads up to %d; use the release that wrote it, or a later one", found, format)
+	}
+	return nil
 }
 
 func (r *reader) expect(digest string) {
