@@ -475,6 +475,7 @@ func (n *Node) openRetirer(context.Context) error {
 func (n *Node) openAPI(context.Context) error {
 	cfg := api.DefaultConfig()
 	cfg.Listener, cfg.Console = n.listener, n.console
+	cfg.Node, cfg.Build = n.cfg.Name, n.cfg.Build
 	cfg.Control, cfg.Code, cfg.Invoker = n.cluster, uploads{n.quotas, n.blobs}, n.path
 	backups := &backup.Writer{
 		Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Vault: n.keys.vault, Dir: n.cfg.DataDir,

@@ -135,6 +135,8 @@ type Config struct {
 	// MaxCode is the largest upload in bytes. Default 256 MiB.
 	MaxCode int64
 
+	// Node and Build are the node's name and version, for error messages.
+	Node, Build string
 	// Logger receives state changes and internal errors, but never payloads.
 	Logger zerolog.Logger
 	// Registry receives this package's metrics and backs /metrics. Required.

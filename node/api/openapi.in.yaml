@@ -9,7 +9,8 @@ info:
     which says whether the call did not start (`safe`), may have run (`if_idempotent`), or would fail the same way again (`no`).
     Platform errors carry the header `X-Covey-Error`, and function errors carry `X-Covey-Function-Error`. Paths with empty
     or dot segments are rejected. A token that arrives in plain HTTP from another machine is refused with 403 and the code
-    `tls_required`.
+    `tls_required`. Operations with `x-experimental` may change in any release. Management operations refuse unknown fields
+    and query parameters. See docs/reference/compatibility.md, also for the header `X-Covey-Fields`.
   license: {name: Apache-2.0, identifier: Apache-2.0}
 servers:
 - {url: 'http://127.0.0.1:7070'}
@@ -552,7 +553,7 @@ components:
       in: query
       description: Only messages after this sequence number.
       schema: {type: integer}
-    after-key:
+    item.after:
       name: after
       in: query
       description: Only keys that sort after this one.
@@ -677,12 +678,12 @@ components:
       in: query
       description: Fails unless the deletion has begun, so that repeating the request cannot overrule a resumption.
       schema: {type: boolean}
-    execution-status:
+    execution.status:
       name: status
       in: query
       description: Only executions with this status, such as failed.
       schema: {type: string}
-    execution-version:
+    execution.version:
       name: version
       in: query
       description: Only executions on this version.

@@ -1,6 +1,6 @@
 openapi: 3.1.0
 info:
-  description: Any node serves any request. Errors are problem+json (RFC 9457) with a stable `code`, the request ID and `resend`, which says whether the call did not start (`safe`), may have run (`if_idempotent`), or would fail the same way again (`no`). Platform errors carry the header `X-Covey-Error`, and function errors carry `X-Covey-Function-Error`. Paths with empty or dot segments are rejected. A token that arrives in plain HTTP from another machine is refused with 403 and the code `tls_required`.
+  description: Any node serves any request. Errors are problem+json (RFC 9457) with a stable `code`, the request ID and `resend`, which says whether the call did not start (`safe`), may have run (`if_idempotent`), or would fail the same way again (`no`). Platform errors carry the header `X-Covey-Error`, and function errors carry `X-Covey-Function-Error`. Paths with empty or dot segments are rejected. A token that arrives in plain HTTP from another machine is refused with 403 and the code `tls_required`. Operations with `x-experimental` may change in any release. Management operations refuse unknown fields and query parameters. See docs/reference/compatibility.md, also for the header `X-Covey-Fields`.
   license: {identifier: Apache-2.0, name: Apache-2.0}
   summary: The HTTP API of every node of a Covey cluster.
   title: Covey
@@ -880,8 +880,8 @@ paths:
       parameters:
         - {$ref: '#/components/parameters/path.app'}
         - {$ref: '#/components/parameters/function'}
-        - {$ref: '#/components/parameters/execution-status'}
-        - {$ref: '#/components/parameters/execution-version'}
+        - {$ref: '#/components/parameters/execution.status'}
+        - {$ref: '#/components/parameters/execution.version'}
         - {$ref: '#/components/parameters/open'}
         - {$ref: '#/components/parameters/marker'}
         - {$ref: '#/components/parameters/max'}
@@ -1943,7 +1943,7 @@ paths:
         - {$ref: '#/components/parameters/path.app'}
         - {in: path, name: table, required: true, schema: {type: string}}
         - {$ref: '#/components/parameters/prefix'}
-        - {$ref: '#/components/parameters/after-key'}
+        - {$ref: '#/components/parameters/item.after'}
         - {$ref: '#/components/parameters/max'}
       responses:
         "200":
@@ -3083,11 +3083,6 @@ components:
       in: query
       name: after
       schema: {type: integer}
-    after-key:
-      description: Only keys that sort after this one.
-      in: query
-      name: after
-      schema: {type: string}
     app: {description: Only this app., in: query, name: app, schema: {type: string}}
     arch:
       description: Selects one of several artifacts. The default is the first.
@@ -3129,12 +3124,12 @@ components:
       in: query
       name: delay
       schema: {type: string}
-    execution-status:
+    execution.status:
       description: Only executions with this status, such as failed.
       in: query
       name: status
       schema: {type: string}
-    execution-version:
+    execution.version:
       description: Only executions on this version.
       in: query
       name: version
@@ -3165,6 +3160,11 @@ components:
       in: query
       name: interval
       schema: {default: 1s, type: string}
+    item.after:
+      description: Only keys that sort after this one.
+      in: query
+      name: after
+      schema: {type: string}
     jobs: {description: List only jobs., in: query, name: jobs, schema: {type: boolean}}
     kind: {description: Only sources of this kind., in: query, name: kind, schema: {type: string}}
     label:

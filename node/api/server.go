@@ -61,6 +61,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, drain: httpserver.NewDrain()}
 	s.router = &rest.Router{
+		Node: cfg.Node, Build: cfg.Build,
 		Tokens: cfg.Tokens, Fresh: cfg.Fresh, AwaitApplied: cfg.AwaitApplied, Forward: cfg.Forward,
 		Unsupported: aws.Unsupported, ForBucket: s3.FromBrowser, FunctionKeys: cfg.FunctionKeys,
 		Control: cfg.Control, Services: map[string]http.Handler{}, Audit: cfg.Audit, Drain: s.drain, Clock: cfg.Clock, Logger: cfg.Logger,

@@ -34,6 +34,7 @@ func (c *Client) fetch(ctx context.Context, method, path string, in, out any, id
 		req.body = func() (io.Reader, error) { return bytes.NewReader(raw), nil }
 		req.size = int64(len(raw))
 		req.header.Set("Content-Type", "application/json")
+		req.header.Set(wire.HeaderFields, wire.FieldsOf(in).String())
 	}
 	return c.do(ctx, req, func(resp *http.Response) error { return readJSON(resp, out) })
 }

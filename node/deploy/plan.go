@@ -39,6 +39,8 @@ type Situation struct {
 	App   state.AppName
 	Now   time.Time
 	Facts Facts
+	// Known lists the settings that the client knows. A deploy leaves the others as they are.
+	Known wire.Fields
 }
 
 // Plan is the difference between an app and its next release, as one command.
@@ -64,6 +66,7 @@ type planner struct {
 	app      state.AppName
 	now      time.Time
 	facts    Facts
+	known    wire.Fields
 	history  []*clusterpb.Release // newest first
 	last     *clusterpb.Release   // nil for a new app
 	problems []error
@@ -77,7 +80,7 @@ func (s Situation) Base(only string) string {
 }
 
 func (s Situation) planner(only string) *planner {
-	p := &planner{app: s.App, now: s.Now, facts: s.Facts, history: s.View.Releases(s.App), last: s.View.CurrentRelease(s.App)}
+	p := &planner{app: s.App, now: s.Now, facts: s.Facts, known: s.Known, history: s.View.Releases(s.App), last: s.View.CurrentRelease(s.App)}
 	p.Plan = Plan{
 		Plan:   wire.Plan{App: string(s.App), Steps: []wire.PlanStep{}, Base: s.Base(only), Versions: map[string]uint64{}},
 		Before: s.View,
@@ -104,7 +107,9 @@ func PlanRelease(s Situation, spec *wire.AppSpec) (*Plan, error) {
 	p.connections(spec)
 	used := p.sources(spec, triggers)
 	for _, name := range slices.Sorted(maps.Keys(spec.Functions)) {
-		p.function(name, spec.Functions[name], spec.Force)
+		in := spec.Functions[name]
+		KeepFunction(p.known, &in.FunctionSpec, p.Before.Function(p.app, state.FunctionName(name)))
+		p.function(name, in, spec.Force)
 	}
 	p.deployTriggers(spec, triggers)
 	if spec.Only == "" {

@@ -25,6 +25,7 @@ func (p *planner) connections(spec *wire.AppSpec) {
 			}
 			continue
 		}
+		KeepConnection(p.known, &in, old)
 		c := state.Named[*clusterpb.Connection](p.app, name)
 		c.PasswordSecret, c.Ca, c.Certificate, c.KeySecret = in.PasswordSecret, in.CA, in.Certificate, in.KeySecret
 		if _, err := notify.Parse(c, setting.StructOf(&in)); err != nil {
@@ -69,6 +70,7 @@ func (p *planner) sources(spec *wire.AppSpec, triggers []*clusterpb.Trigger) map
 		key := state.SourceKey{Kind: state.SourceKind(kind), App: p.app, Name: short}
 		old := p.Before.Source(key)
 		in, listed := spec.Sources[name]
+		KeepSource(p.known, &in.SourceSpec, old)
 		if old != nil && (spec.Only != "" || !listed) { // others may share it
 			kept := trigger.SourceValues(old)
 			given := trigger.Lookup(kind).SourceSettings()

@@ -42,8 +42,15 @@ func (p *planner) deployTriggers(spec *wire.AppSpec, wanted []*clusterpb.Trigger
 			covered = append(covered, t)
 		}
 	}
-	for _, t := range wanted {
-		p.fail(CheckSchedule(p.Before.Trigger(p.app, t.GetName()), t, p.now))
+	predecessors, _ := p.match(covered, wanted) // a renamed trigger keeps its unknown settings too
+	for i, t := range wanted {
+		namesake := p.Before.Trigger(p.app, t.GetName())
+		if kept, err := KeepTrigger(p.known, spec.Triggers[t.GetName()], t, cmp.Or(predecessors[t], namesake)); err != nil {
+			p.bad("trigger %s: %v", t.GetName(), err)
+		} else {
+			wanted[i] = kept
+		}
+		p.fail(CheckSchedule(namesake, wanted[i], p.now))
 	}
 	for _, t := range p.triggers(covered, wanted) {
 		if spec.Only != "" && !spec.Prune {

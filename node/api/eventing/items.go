@@ -31,7 +31,7 @@ func (s *Items) Routes() []rest.Route {
 	const items = "/v1/apps/{app}/tables/{table}/items"
 	return []rest.Route{
 		// Items lists a table's items in key order.
-		{Method: "GET", Path: items, Action: auth.Read, Handle: s.listItems, Out: wire.Items{}, Params: "prefix after-key max"},
+		{Method: "GET", Path: items, Action: auth.Read, Handle: s.listItems, Out: wire.Items{}, Params: "prefix item.after max"},
 		// Item returns the value of an item. Its revision is the ETag.
 		{Method: "GET", Path: items + "/{key...}", Action: auth.Read, Handle: s.getItem, Out: rest.Media("application/octet-stream")},
 		// PutItem writes an item durably. If-Match requires a revision, and If-None-Match with * a new key.

@@ -59,6 +59,13 @@ func (s *Functions) putAlias(c *rest.Request, in wire.AliasChange) error {
 	if err != nil {
 		return err
 	}
+	if f := c.View().Function(rest.AppOf(c.R), state.FunctionName(c.R.PathValue("name"))); f != nil {
+		if old := f.Alias(state.AliasName(c.R.PathValue("alias"))); old != nil {
+			wire.KeepUnknown(c.Known(), &in, wire.AliasChange{
+				Version: uint64(old.Version), Other: uint64(old.Other), OtherWeight: old.OtherWeight, Description: old.Description,
+			})
+		}
+	}
 	return s.moveAlias(c, c.R.PathValue("alias"), in, expected, false)
 }
 

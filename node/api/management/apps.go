@@ -85,6 +85,9 @@ func (s *Apps) putLimits(c *rest.Request, in wire.Limits) error {
 	if err != nil {
 		return err
 	}
+	if old := c.View().App(rest.AppOf(c.R)); old != nil {
+		wire.KeepUnknown(c.Known(), &in, appView(old).Limits)
+	}
 	policy, err := advisory.ParsePolicy(in.Advisories, time.Now())
 	limits := &clusterpb.Limits{Advisories: policy, Network: networkRulesOf(in.Network)}
 	if err := errors.Join(err, appconfig.Limits(limits).Read(setting.StructOf(&in))); err != nil {
@@ -102,6 +105,7 @@ func (s *Apps) getNetwork(c *rest.Request) error {
 
 // putNetwork serves PUT /v1/network.
 func (s *Apps) putNetwork(c *rest.Request, in wire.NetworkRules) error {
+	wire.KeepUnknown(c.Known(), &in, networkRulesView(c.View().NetworkRules()))
 	rules := cmp.Or(networkRulesOf(in), new(clusterpb.NetworkRules))
 	return c.Commit(&clusterpb.Command{Op: &clusterpb.Command_PutNetworkRules{PutNetworkRules: rules}})
 }

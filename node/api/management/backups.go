@@ -44,6 +44,9 @@ func (s *Backups) get(c *rest.Request) error {
 }
 
 func (s *Backups) put(c *rest.Request, in wire.BackupSchedule) error {
+	if old := s.Scheduler.Describe(c.View()).Schedule; old != nil {
+		wire.KeepUnknown(c.Known(), &in, *old)
+	}
 	if in.Node != "" {
 		id, err := findNode(s.Control.View(), in.Node)
 		if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/deploy"
 )
 
 // Connector tests the servers of connections. [connector.Manager] implements it.
@@ -81,12 +82,9 @@ func (s Connections) viewer(c *rest.Request) func(*state.View, *clusterpb.Connec
 		status := statuses[p.GetName()]
 		out := wire.Connection{
 			App: p.GetApp(), Name: p.GetName(), HeaderNames: p.GetHeaderNames(), State: "ok",
-			Updated: time.UnixMilli(p.GetUpdatedUnixMs()).UTC(),
-			ConnectionSpec: wire.ConnectionSpec{
-				URL: p.GetUrl(), PasswordSecret: p.GetPasswordSecret(), CA: p.GetCa(), Certificate: p.GetCertificate(), KeySecret: p.GetKeySecret(),
-			},
+			Updated:        time.UnixMilli(p.GetUpdatedUnixMs()).UTC(),
+			ConnectionSpec: deploy.SpecOfConnection(p),
 		}
-		notify.Settings(p).CopyTo(&out.ConnectionSpec)
 		switch {
 		case state.IsReceiver(p):
 			out.State = "unchecked"
@@ -132,9 +130,11 @@ func errorText(err error) string {
 // together. Otherwise a deployer could send the stored credentials to a server of their own.
 func (s Connections) put(c *rest.Request) error {
 	return putResource(c, func(p *clusterpb.Connection, in *wire.ConnectionSpec) error {
+		old := c.View().Connection(state.AppName(p.GetApp()), p.GetName())
+		deploy.KeepConnection(c.Known(), in, old)
 		p.PasswordSecret, p.Ca, p.Certificate, p.KeySecret = in.PasswordSecret, in.CA, in.Certificate, in.KeySecret
 		secret, err := notify.Parse(p, setting.StructOf(in))
-		_ = warnIfPaused(c, state.CheckNotPaused(c.View().Connection(state.AppName(p.GetApp()), p.GetName())))
+		_ = warnIfPaused(c, state.CheckNotPaused(old))
 		switch {
 		case err != nil:
 			return rest.BadRequest(err.Error())

@@ -6,8 +6,6 @@ import (
 	"net/http"
 	"slices"
 
-	jsonv2 "github.com/go-json-experiment/json"
-
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -23,6 +21,7 @@ func (s *Functions) deploy(c *rest.Request, in wire.DeployRequest) error {
 	if err != nil {
 		return err
 	}
+	deploy.KeepFunction(c.Known(), &in.FunctionSpec, view.Function(rest.AppOf(c.R), state.FunctionName(c.R.PathValue("name"))))
 	return s.createVersion(c, view, &in, 0)
 }
 
@@ -44,8 +43,8 @@ func (s *Functions) update(c *rest.Request, in wire.UpdateRequest) error {
 		return err
 	}
 	merged, _ := json.Marshal(mergePatch(deploy.SettingsOf(version.Config, env), in.Settings)) // both came from JSON
-	if err := jsonv2.Unmarshal(merged, &next.FunctionSpec, jsonv2.RejectUnknownMembers(true)); err != nil {
-		return rest.BadRequest("invalid settings: " + err.Error())
+	if err := c.Unmarshal(merged, &next.FunctionSpec); err != nil {
+		return err
 	}
 	return s.createVersion(c, view, &next, live.Revision)
 }

@@ -38,7 +38,7 @@ func (s Executions) Routes() []rest.Route {
 	const execution = "/v1/apps/{app}/executions/{name}/{execution}"
 	routes := []rest.Route{
 		// Executions lists an app's durable executions, newest first.
-		{Method: "GET", Path: "/v1/apps/{app}/executions", Action: auth.Read, Handle: s.list, Out: wire.Executions{}, Params: "function execution-status execution-version open marker max"},
+		{Method: "GET", Path: "/v1/apps/{app}/executions", Action: auth.Read, Handle: s.list, Out: wire.Executions{}, Params: "function execution.status execution.version open marker max"},
 		// Execution describes an execution, with a timeline of its latest events. Inputs, results and callback IDs
 		// also need the invoke scope.
 		{Method: "GET", Path: execution, Action: auth.Read, Handle: s.show, Out: wire.ExecutionDetail{}, Params: "marker max"},

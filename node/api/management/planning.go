@@ -21,7 +21,7 @@ func (s *Releases) situation(c *rest.Request) (deploy.Situation, error) {
 		return deploy.Situation{}, rest.BadRequest(err.Error())
 	}
 	view, err := s.Triggers.Control.Consistent(c.R.Context())
-	return deploy.Situation{View: view, App: app, Now: s.Triggers.Clock.Now(), Facts: facts{s, c, view}}, err
+	return deploy.Situation{View: view, App: app, Now: s.Triggers.Clock.Now(), Facts: facts{s, c, view}, Known: c.Known()}, err
 }
 
 // facts implements [deploy.Facts] for one request.

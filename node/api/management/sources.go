@@ -68,6 +68,7 @@ func (s *Triggers) putSource(c *rest.Request, in wire.SourceSpec) error {
 		return err
 	}
 	key := rest.SourceKey(c)
+	deploy.KeepSource(c.Known(), &in, s.Control.View().Source(key))
 	source, err := trigger.ParseSource(key, setting.StructOf(&in))
 	if err != nil {
 		return rest.BadRequest(err.Error())

@@ -46,10 +46,11 @@ type Telemetry struct {
 
 // Routes lists the endpoints that s serves.
 func (s *Telemetry) Routes() []rest.Route {
+	const logParams = "request since level contains tail follow"
 	const function = "/v1/apps/{app}/functions/{name}"
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/apps/{app}/logs", Action: auth.Read, Handle: s.logs},
-		{Method: "GET", Path: function + "/logs", Action: auth.Read, Handle: s.logs},
+		{Method: "GET", Path: "/v1/apps/{app}/logs", Action: auth.Read, Handle: s.logs, Params: logParams},
+		{Method: "GET", Path: function + "/logs", Action: auth.Read, Handle: s.logs, Params: logParams},
 		// Usage returns metered usage.
 		{
 			Method: "GET", Path: "/v1/usage", Action: auth.Read, On: rest.OnVisible, Handle: s.usage,
@@ -65,7 +66,7 @@ func (s *Telemetry) Routes() []rest.Route {
 			Method: "GET", Path: "/v1/requests", Action: auth.Read, On: rest.OnVisible, Handle: s.requests,
 			Out: wire.Requests{}, Params: "app function status path since limit",
 		},
-		{Method: "GET", Path: "/v1/top", Action: auth.Read, On: rest.OnCluster, Handle: s.top},
+		{Method: "GET", Path: "/v1/top", Action: auth.Read, On: rest.OnCluster, Handle: s.top, Params: "interval count"},
 		// Explain explains the path and outcome of a request.
 		{Method: "GET", Path: "/v1/explain/{request}", Action: auth.Read, On: rest.OnVisible, Handle: s.explain, Out: wire.Record{}, Params: "app"},
 	}

@@ -142,6 +142,9 @@ func (s *Triggers) putTrigger(c *rest.Request, in wire.TriggerSpec) error {
 		return err
 	}
 	old := view.Trigger(rest.AppOf(c.R), t.GetName())
+	if t, err = deploy.KeepTrigger(c.Known(), in, t, old); err != nil {
+		return rest.BadRequest(err.Error())
+	}
 	deploy.Inherit(view, old, t, nil)
 	t.ByHand = true
 	if err := deploy.CheckSchedule(old, t, s.Clock.Now()); err != nil {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -13,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	jsonv2 "github.com/go-json-experiment/json"
 	"github.com/oklog/ulid/v2"
 	"google.golang.org/protobuf/proto"
 
@@ -87,14 +85,7 @@ func (c *Request) DecodeUpTo(out any, limit int64) error {
 	if err := ReserveJSON(c.R.Context(), raw); err != nil {
 		return err
 	}
-	err = jsonv2.Unmarshal(raw, out, jsonv2.RejectUnknownMembers(true))
-	if unknown, ok := errors.AsType[*jsonv2.SemanticError](err); ok && errors.Is(err, jsonv2.ErrUnknownName) {
-		err = fmt.Errorf("unknown field %s", strings.TrimPrefix(string(unknown.JSONPointer), "/"))
-	}
-	if err != nil {
-		return BadRequest("invalid request body: " + err.Error())
-	}
-	return nil
+	return c.Unmarshal(raw, out)
 }
 
 // ReserveJSON reserves the memory for decoding a JSON document.

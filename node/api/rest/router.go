@@ -67,7 +67,8 @@ type Route struct {
 	In, Out any
 	// Status is the status of a success, as a number, if it is not 200 or 204.
 	Status int
-	// Params names query parameters and headers, separated by spaces.
+	// Params names query parameters and headers, separated by spaces. The router refuses other query
+	// parameters. A prefix, as in "item.after", selects one of several descriptions in openapi.in.yaml.
 	Params string
 	// Once keeps the client from retrying after an unknown outcome.
 	Once bool
@@ -91,6 +92,9 @@ type Forward func(w http.ResponseWriter, r *http.Request, caller auth.Principal)
 // Router authorizes requests and dispatches them to routes. Set its fields and call
 // [Router.Mount] once; from then on it is safe for concurrent use.
 type Router struct {
+	// Node and Build tell a newer client which node to upgrade.
+	Node, Build string
+
 	Control Control
 	Tokens  auth.Tokens
 	// Fresh and AwaitApplied are described in api.Config.
@@ -244,6 +248,9 @@ func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
 			return // the voter has audited and counted it
 		}
 	}
+	if err == nil { // only now, because the voter may be newer than a node that forwards to it
+		err = s.checkQuery(rt, c)
+	}
 	if err == nil && r.URL.Query().Get("consistent") == "true" {
 		_, err = s.Control.Consistent(c.R.Context())
 	}
@@ -328,11 +335,12 @@ func (s *Router) unknown(c *Request) error {
 		}
 	}
 	allow := strings.Join(methods, ", ")
+	detail := s.lacks("operation", c.R.Method+" "+c.R.URL.EscapedPath())
 	if allow == "" {
-		return NotFound("no endpoint has this path")
+		return NotFound(detail)
 	}
 	c.W.Header().Set("Allow", allow)
-	return Error(http.StatusMethodNotAllowed, wire.CodeMethod, "this path supports only "+allow)
+	return Error(http.StatusMethodNotAllowed, wire.CodeMethod, detail+"; this path supports only "+allow)
 }
 
 // PathAfter returns the path after its first n segments, encoded exactly as the client sent
