@@ -35,8 +35,9 @@ paths:
         "200": {content: {application/json: {schema: {}}}, description: AccountUsage and AccountLimit}
         default: {$ref: '#/components/responses/LambdaError'}
       security: [{token: []}, {signature: []}]
-      summary: Show the usage and limits of the caller's app through the AWS Lambda API
+      summary: Show the usage and limits of the caller's app through the AWS Lambda API (experimental)
       tags: [invocation]
+      x-experimental: true
   /2016-08-19/account-settings/:
     get:
       operationId: getLambdaAccountSettingsWithSlash
@@ -44,8 +45,9 @@ paths:
         "200": {content: {application/json: {schema: {}}}, description: AccountUsage and AccountLimit}
         default: {$ref: '#/components/responses/LambdaError'}
       security: [{token: []}, {signature: []}]
-      summary: Show the same at the path that older SDKs use
+      summary: Show the same at the path that older SDKs use (experimental)
       tags: [invocation]
+      x-experimental: true
   /2021-11-15/functions/{name}/response-streaming-invocations:
     post:
       operationId: invokeLambdaWithResponseStream
@@ -61,8 +63,9 @@ paths:
           description: PayloadChunk events, then an InvokeComplete event with the function's error, if any
         default: {$ref: '#/components/responses/LambdaError'}
       security: [{token: []}, {signature: []}]
-      summary: Invoke through the AWS Lambda API, and stream the response
+      summary: Invoke through the AWS Lambda API, and stream the response (experimental)
       tags: [invocation]
+      x-experimental: true
   /2025-12-01/durable-execution-callbacks/{callback}/fail:
     post:
       operationId: sendDurableExecutionCallbackFailure
@@ -73,8 +76,9 @@ paths:
           description: The response that AWS documents for the operation
         default: {$ref: '#/components/responses/LambdaError'}
       security: [{token: []}, {signature: []}]
-      summary: Fail a callback through the AWS Lambda API
+      summary: Fail a callback through the AWS Lambda API (experimental)
       tags: [invocation]
+      x-experimental: true
   /2025-12-01/durable-execution-callbacks/{callback}/heartbeat:
     post:
       operationId: sendDurableExecutionCallbackHeartbeat
@@ -85,8 +89,9 @@ paths:
           description: The response that AWS documents for the operation
         default: {$ref: '#/components/responses/LambdaError'}
       security: [{token: []}, {signature: []}]
-      summary: Keep a callback alive through the AWS Lambda API
+      summary: Keep a callback alive through the AWS Lambda API (experimental)
       tags: [invocation]
+      x-experimental: true
   /2025-12-01/durable-execution-callbacks/{callback}/succeed:
     post:
       operationId: sendDurableExecutionCallbackSuccess
@@ -97,8 +102,9 @@ paths:
           description: The response that AWS documents for the operation
         default: {$ref: '#/components/responses/LambdaError'}
       security: [{token: []}, {signature: []}]
-      summary: Answer a callback through the AWS Lambda API
+      summary: Answer a callback through the AWS Lambda API (experimental)
       tags: [invocation]
+      x-experimental: true
   /2025-12-01/durable-executions/{arn}:
     delete:
       operationId: deleteDurableExecution
@@ -109,8 +115,9 @@ paths:
           description: The response that AWS documents for the operation
         default: {$ref: '#/components/responses/LambdaError'}
       security: [{token: []}, {signature: []}]
-      summary: Delete an execution that has ended through the AWS Lambda API
+      summary: Delete an execution that has ended through the AWS Lambda API (experimental)
       tags: [invocation]
+      x-experimental: true
     get:
       operationId: getDurableExecution
       parameters: [{in: path, name: arn, required: true, schema: {type: string}}]
@@ -120,8 +127,9 @@ paths:
           description: The response that AWS documents for the operation
         default: {$ref: '#/components/responses/LambdaError'}
       security: [{token: []}, {signature: []}]
-      summary: Show an execution through the AWS Lambda API
+      summary: Show an execution through the AWS Lambda API (experimental)
       tags: [invocation]
+      x-experimental: true
   /2025-12-01/durable-executions/{arn}/checkpoint:
     post:
       operationId: checkpointDurableExecution
@@ -132,8 +140,9 @@ paths:
           description: The response that AWS documents for the operation
         default: {$ref: '#/components/responses/LambdaError'}
       security: [{token: []}, {signature: []}]
-      summary: Record the steps of a durable execution through the AWS Lambda API
+      summary: Record the steps of a durable execution through the AWS Lambda API (experimental)
       tags: [invocation]
+      x-experimental: true
   /2025-12-01/durable-executions/{arn}/history:
     get:
       operationId: getDurableExecutionHistory
@@ -144,8 +153,9 @@ paths:
           description: The response that AWS documents for the operation
         default: {$ref: '#/components/responses/LambdaError'}
       security: [{token: []}, {signature: []}]
-      summary: List an execution's events through the AWS Lambda API
+      summary: List an execution's events through the AWS Lambda API (experimental)
       tags: [invocation]
+      x-experimental: true
   /2025-12-01/durable-executions/{arn}/pause:
     post:
       operationId: pauseDurableExecution
@@ -156,8 +166,9 @@ paths:
           description: The response that AWS documents for the operation
         default: {$ref: '#/components/responses/LambdaError'}
       security: [{token: []}, {signature: []}]
-      summary: Pause an execution through the AWS Lambda API
+      summary: Pause an execution through the AWS Lambda API (experimental)
       tags: [invocation]
+      x-experimental: true
   /2025-12-01/durable-executions/{arn}/resume:
     post:
       operationId: resumeDurableExecution
@@ -168,8 +179,9 @@ paths:
           description: The response that AWS documents for the operation
         default: {$ref: '#/components/responses/LambdaError'}
       security: [{token: []}, {signature: []}]
-      summary: Resume an execution through the AWS Lambda API
+      summary: Resume an execution through the AWS Lambda API (experimental)
       tags: [invocation]
+      x-experimental: true
   /2025-12-01/durable-executions/{arn}/state:
     get:
       operationId: getDurableExecutionState
@@ -180,8 +192,9 @@ paths:
           description: The response that AWS documents for the operation
         default: {$ref: '#/components/responses/LambdaError'}
       security: [{token: []}, {signature: []}]
-      summary: List the operations that an execution replays through the AWS Lambda API
+      summary: List the operations that an execution replays through the AWS Lambda API (experimental)
       tags: [invocation]
+      x-experimental: true
   /2025-12-01/durable-executions/{arn}/stop:
     post:
       operationId: stopDurableExecution
@@ -192,8 +205,9 @@ paths:
           description: The response that AWS documents for the operation
         default: {$ref: '#/components/responses/LambdaError'}
       security: [{token: []}, {signature: []}]
-      summary: Stop an execution through the AWS Lambda API
+      summary: Stop an execution through the AWS Lambda API (experimental)
       tags: [invocation]
+      x-experimental: true
   /2025-12-01/functions/{name}/durable-executions:
     get:
       operationId: listDurableExecutionsByFunction
@@ -204,8 +218,9 @@ paths:
           description: The response that AWS documents for the operation
         default: {$ref: '#/components/responses/LambdaError'}
       security: [{token: []}, {signature: []}]
-      summary: List a function's executions through the AWS Lambda API
+      summary: List a function's executions through the AWS Lambda API (experimental)
       tags: [invocation]
+      x-experimental: true
   /app/{app}/{path}:
     delete:
       operationId: routedDelete
@@ -282,8 +297,9 @@ paths:
       operationId: console
       responses: {"303": {description: Done.}, default: {$ref: '#/components/responses/Problem'}}
       security: []
-      summary: Redirects to this node's web console
+      summary: Redirects to this node's web console (experimental)
       tags: [health]
+      x-experimental: true
   /function/{name}:
     delete:
       operationId: openFaaSDelete
@@ -300,8 +316,9 @@ paths:
         "500": {$ref: '#/components/responses/FunctionError'}
         "503": {$ref: '#/components/responses/Unavailable'}
         "504": {$ref: '#/components/responses/Timeout'}
-      summary: Invoke through the OpenFaaS API
+      summary: Invoke through the OpenFaaS API (experimental)
       tags: [invocation]
+      x-experimental: true
     get:
       operationId: openFaaSGet
       parameters: [{$ref: '#/components/parameters/OpenFaaSName'}]
@@ -316,8 +333,9 @@ paths:
         "500": {$ref: '#/components/responses/FunctionError'}
         "503": {$ref: '#/components/responses/Unavailable'}
         "504": {$ref: '#/components/responses/Timeout'}
-      summary: Invoke through the OpenFaaS API
+      summary: Invoke through the OpenFaaS API (experimental)
       tags: [invocation]
+      x-experimental: true
     head:
       operationId: openFaaSHead
       parameters: [{$ref: '#/components/parameters/OpenFaaSName'}]
@@ -332,8 +350,9 @@ paths:
         "500": {$ref: '#/components/responses/FunctionError'}
         "503": {$ref: '#/components/responses/Unavailable'}
         "504": {$ref: '#/components/responses/Timeout'}
-      summary: Invoke through the OpenFaaS API
+      summary: Invoke through the OpenFaaS API (experimental)
       tags: [invocation]
+      x-experimental: true
     options:
       operationId: openFaaSOptions
       parameters: [{$ref: '#/components/parameters/OpenFaaSName'}]
@@ -348,8 +367,9 @@ paths:
         "500": {$ref: '#/components/responses/FunctionError'}
         "503": {$ref: '#/components/responses/Unavailable'}
         "504": {$ref: '#/components/responses/Timeout'}
-      summary: Invoke through the OpenFaaS API
+      summary: Invoke through the OpenFaaS API (experimental)
       tags: [invocation]
+      x-experimental: true
     patch:
       operationId: openFaaSPatch
       parameters: [{$ref: '#/components/parameters/OpenFaaSName'}]
@@ -365,8 +385,9 @@ paths:
         "500": {$ref: '#/components/responses/FunctionError'}
         "503": {$ref: '#/components/responses/Unavailable'}
         "504": {$ref: '#/components/responses/Timeout'}
-      summary: Invoke through the OpenFaaS API
+      summary: Invoke through the OpenFaaS API (experimental)
       tags: [invocation]
+      x-experimental: true
     post:
       operationId: openFaaSPost
       parameters: [{$ref: '#/components/parameters/OpenFaaSName'}]
@@ -382,8 +403,9 @@ paths:
         "500": {$ref: '#/components/responses/FunctionError'}
         "503": {$ref: '#/components/responses/Unavailable'}
         "504": {$ref: '#/components/responses/Timeout'}
-      summary: Invoke through the OpenFaaS API
+      summary: Invoke through the OpenFaaS API (experimental)
       tags: [invocation]
+      x-experimental: true
     put:
       operationId: openFaaSPut
       parameters: [{$ref: '#/components/parameters/OpenFaaSName'}]
@@ -399,8 +421,9 @@ paths:
         "500": {$ref: '#/components/responses/FunctionError'}
         "503": {$ref: '#/components/responses/Unavailable'}
         "504": {$ref: '#/components/responses/Timeout'}
-      summary: Invoke through the OpenFaaS API
+      summary: Invoke through the OpenFaaS API (experimental)
       tags: [invocation]
+      x-experimental: true
   /function/{name}/{path}:
     delete:
       operationId: openFaaSPathDelete
@@ -417,8 +440,9 @@ paths:
         "500": {$ref: '#/components/responses/FunctionError'}
         "503": {$ref: '#/components/responses/Unavailable'}
         "504": {$ref: '#/components/responses/Timeout'}
-      summary: Invoke through the OpenFaaS API, with a path
+      summary: Invoke through the OpenFaaS API, with a path (experimental)
       tags: [invocation]
+      x-experimental: true
     get:
       operationId: openFaaSPathGet
       parameters: [{$ref: '#/components/parameters/OpenFaaSName'}, {$ref: '#/components/parameters/path.path'}]
@@ -433,8 +457,9 @@ paths:
         "500": {$ref: '#/components/responses/FunctionError'}
         "503": {$ref: '#/components/responses/Unavailable'}
         "504": {$ref: '#/components/responses/Timeout'}
-      summary: Invoke through the OpenFaaS API, with a path
+      summary: Invoke through the OpenFaaS API, with a path (experimental)
       tags: [invocation]
+      x-experimental: true
     head:
       operationId: openFaaSPathHead
       parameters: [{$ref: '#/components/parameters/OpenFaaSName'}, {$ref: '#/components/parameters/path.path'}]
@@ -449,8 +474,9 @@ paths:
         "500": {$ref: '#/components/responses/FunctionError'}
         "503": {$ref: '#/components/responses/Unavailable'}
         "504": {$ref: '#/components/responses/Timeout'}
-      summary: Invoke through the OpenFaaS API, with a path
+      summary: Invoke through the OpenFaaS API, with a path (experimental)
       tags: [invocation]
+      x-experimental: true
     options:
       operationId: openFaaSPathOptions
       parameters: [{$ref: '#/components/parameters/OpenFaaSName'}, {$ref: '#/components/parameters/path.path'}]
@@ -465,8 +491,9 @@ paths:
         "500": {$ref: '#/components/responses/FunctionError'}
         "503": {$ref: '#/components/responses/Unavailable'}
         "504": {$ref: '#/components/responses/Timeout'}
-      summary: Invoke through the OpenFaaS API, with a path
+      summary: Invoke through the OpenFaaS API, with a path (experimental)
       tags: [invocation]
+      x-experimental: true
     patch:
       operationId: openFaaSPathPatch
       parameters: [{$ref: '#/components/parameters/OpenFaaSName'}, {$ref: '#/components/parameters/path.path'}]
@@ -482,8 +509,9 @@ paths:
         "500": {$ref: '#/components/responses/FunctionError'}
         "503": {$ref: '#/components/responses/Unavailable'}
         "504": {$ref: '#/components/responses/Timeout'}
-      summary: Invoke through the OpenFaaS API, with a path
+      summary: Invoke through the OpenFaaS API, with a path (experimental)
       tags: [invocation]
+      x-experimental: true
     post:
       operationId: openFaaSPathPost
       parameters: [{$ref: '#/components/parameters/OpenFaaSName'}, {$ref: '#/components/parameters/path.path'}]
@@ -499,8 +527,9 @@ paths:
         "500": {$ref: '#/components/responses/FunctionError'}
         "503": {$ref: '#/components/responses/Unavailable'}
         "504": {$ref: '#/components/responses/Timeout'}
-      summary: Invoke through the OpenFaaS API, with a path
+      summary: Invoke through the OpenFaaS API, with a path (experimental)
       tags: [invocation]
+      x-experimental: true
     put:
       operationId: openFaaSPathPut
       parameters: [{$ref: '#/components/parameters/OpenFaaSName'}, {$ref: '#/components/parameters/path.path'}]
@@ -516,8 +545,9 @@ paths:
         "500": {$ref: '#/components/responses/FunctionError'}
         "503": {$ref: '#/components/responses/Unavailable'}
         "504": {$ref: '#/components/responses/Timeout'}
-      summary: Invoke through the OpenFaaS API, with a path
+      summary: Invoke through the OpenFaaS API, with a path (experimental)
       tags: [invocation]
+      x-experimental: true
   /livez:
     get:
       operationId: live
@@ -536,8 +566,9 @@ paths:
         "403": {$ref: '#/components/responses/Denied'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Returns metrics in Prometheus's format
+      summary: Returns metrics in Prometheus's format (experimental)
       tags: [health]
+      x-experimental: true
   /readyz:
     get:
       operationId: readyz
@@ -564,8 +595,9 @@ paths:
         "403": {$ref: '#/components/responses/Denied'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Describes the cluster's advisory data for each ecosystem
+      summary: Describes the cluster's advisory data for each ecosystem (experimental)
       tags: [advisories]
+      x-experimental: true
     patch:
       description: The digests name indexes that `covey advisories update` builds and uploads to /v1/code.
       operationId: importAdvisories
@@ -586,8 +618,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Replaces the advisories of some ecosystems, and rescans aliased versions
+      summary: Replaces the advisories of some ecosystems, and rescans aliased versions (experimental)
       tags: [advisories]
+      x-experimental: true
   /v1/apps:
     get:
       operationId: apps
@@ -622,8 +655,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Deletes an app with its functions, triggers, data, limits and tokens
+      summary: Deletes an app with its functions, triggers, data, limits and tokens (experimental)
       tags: [apps]
+      x-experimental: true
   /v1/apps/{app}/backlog:
     get:
       operationId: backlog
@@ -638,8 +672,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Returns the sizes of an app's queues and streams
+      summary: Returns the sizes of an app's queues and streams (experimental)
       tags: [publish]
+      x-experimental: true
   /v1/apps/{app}/backlog/{waiting}/{queue}:
     get:
       operationId: browse
@@ -660,8 +695,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Lists messages in order, without receiving them
+      summary: Lists messages in order, without receiving them (experimental)
       tags: [publish]
+      x-experimental: true
   /v1/apps/{app}/backlog/{waiting}/{queue}/purge:
     post:
       operationId: purge
@@ -682,8 +718,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Deletes messages that are not in flight
+      summary: Deletes messages that are not in flight (experimental)
       tags: [publish]
+      x-experimental: true
   /v1/apps/{app}/backlog/{waiting}/{queue}/redrive:
     post:
       operationId: redrive
@@ -704,8 +741,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Redrives dead letters
+      summary: Redrives dead letters (experimental)
       tags: [publish]
+      x-experimental: true
   /v1/apps/{app}/callbacks:
     post:
       description: It fails with 409 unless an execution waits for it.
@@ -722,8 +760,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Answers a callback
+      summary: Answers a callback (experimental)
       tags: [executions]
+      x-experimental: true
   /v1/apps/{app}/connections:
     get:
       operationId: connections
@@ -743,8 +782,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Lists an app's connections, with their lag and errors
+      summary: Lists an app's connections, with their lag and errors (experimental)
       tags: [connections]
+      x-experimental: true
   /v1/apps/{app}/connections/{connection}:
     delete:
       description: It fails if a trigger or a source uses it.
@@ -761,8 +801,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Deletes a connection
+      summary: Deletes a connection (experimental)
       tags: [connections]
+      x-experimental: true
     get:
       operationId: connection
       parameters:
@@ -779,8 +820,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Describes a connection, without its credentials
+      summary: Describes a connection, without its credentials (experimental)
       tags: [connections]
+      x-experimental: true
     put:
       description: It first tests Kafka, NATS and PostgreSQL for up to 15 s.
       operationId: putConnection
@@ -798,8 +840,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Creates or replaces a connection
+      summary: Creates or replaces a connection (experimental)
       tags: [connections]
+      x-experimental: true
   /v1/apps/{app}/connections/{connection}/clear:
     post:
       operationId: clearIncidents
@@ -815,8 +858,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Forgets the incidents of a connection's triggers and sources
+      summary: Forgets the incidents of a connection's triggers and sources (experimental)
       tags: [connections]
+      x-experimental: true
   /v1/apps/{app}/connections/{connection}/pause:
     post:
       description: Its events wait, and publishing to it fails.
@@ -833,8 +877,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Makes the cluster leave a connection's server alone
+      summary: Makes the cluster leave a connection's server alone (experimental)
       tags: [connections]
+      x-experimental: true
   /v1/apps/{app}/connections/{connection}/resume:
     post:
       description: A restored cluster starts with all its connections paused.
@@ -851,8 +896,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Ends a pause
+      summary: Ends a pause (experimental)
       tags: [connections]
+      x-experimental: true
   /v1/apps/{app}/connections/{connection}/test:
     post:
       operationId: testConnection
@@ -872,8 +918,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Sends one event to an HTTP or SMTP server without retries, and waits up to 30 s for the answer
+      summary: Sends one event to an HTTP or SMTP server without retries, and waits up to 30 s for the answer (experimental)
       tags: [connections]
+      x-experimental: true
   /v1/apps/{app}/executions:
     get:
       operationId: executions
@@ -895,8 +942,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Lists an app's durable executions, newest first
+      summary: Lists an app's durable executions, newest first (experimental)
       tags: [executions]
+      x-experimental: true
   /v1/apps/{app}/executions/{name}/{execution}:
     delete:
       operationId: deleteExecution
@@ -913,8 +961,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Deletes an execution that has ended, which frees its name
+      summary: Deletes an execution that has ended, which frees its name (experimental)
       tags: [executions]
+      x-experimental: true
     get:
       description: Inputs, results and callback IDs also need the invoke scope.
       operationId: execution
@@ -934,8 +983,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Describes an execution, with a timeline of its latest events
+      summary: Describes an execution, with a timeline of its latest events (experimental)
       tags: [executions]
+      x-experimental: true
   /v1/apps/{app}/executions/{name}/{execution}/pause:
     post:
       description: Its timers and callbacks go on.
@@ -957,8 +1007,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Stops invoking the function for an open execution
+      summary: Stops invoking the function for an open execution (experimental)
       tags: [executions]
+      x-experimental: true
   /v1/apps/{app}/executions/{name}/{execution}/resume:
     post:
       description: Finished steps do not run again. It fails with 409, and keeps the execution as it was, if the version cannot replay the history.
@@ -980,8 +1031,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Continues a paused or failed execution, or moves an open one to another version
+      summary: Continues a paused or failed execution, or moves an open one to another version (experimental)
       tags: [executions]
+      x-experimental: true
   /v1/apps/{app}/executions/{name}/{execution}/stop:
     post:
       description: It does not interrupt a running step.
@@ -1003,8 +1055,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Ends an execution, unless it has ended
+      summary: Ends an execution, unless it has ended (experimental)
       tags: [executions]
+      x-experimental: true
   /v1/apps/{app}/functions:
     get:
       operationId: functions
@@ -1084,8 +1137,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Creates a version with the live version's code and changed settings
+      summary: Creates a version with the live version's code and changed settings (experimental)
       tags: [functions]
+      x-experimental: true
     put:
       description: 'The cluster deduplicates deploys by request ID. With 422, nothing has changed: the version failed to start (check_failed), has known vulnerabilities (vulnerable), or no node can run it (no_node).'
       operationId: deploy
@@ -1130,8 +1184,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Lists the aliases of a function by name
+      summary: Lists the aliases of a function by name (experimental)
       tags: [aliases]
+      x-experimental: true
   /v1/apps/{app}/functions/{name}/aliases/{alias}:
     delete:
       operationId: deleteAlias
@@ -1148,8 +1203,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Deletes an alias
+      summary: Deletes an alias (experimental)
       tags: [aliases]
+      x-experimental: true
     get:
       operationId: alias
       parameters:
@@ -1167,8 +1223,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Describes an alias
+      summary: Describes an alias (experimental)
       tags: [aliases]
+      x-experimental: true
     put:
       operationId: putAlias
       parameters:
@@ -1190,8 +1247,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Creates or moves an alias
+      summary: Creates or moves an alias (experimental)
       tags: [aliases]
+      x-experimental: true
   /v1/apps/{app}/functions/{name}/invocations:
     post:
       operationId: invoke
@@ -1263,8 +1321,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Suggests a function's permissions and network list from what it has used
+      summary: Suggests a function's permissions and network list from what it has used (experimental)
       tags: [functions]
+      x-experimental: true
   /v1/apps/{app}/functions/{name}/rollback:
     post:
       operationId: rollback
@@ -1324,8 +1383,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Deletes a version that no alias points to and no open execution runs on
+      summary: Deletes a version that no alias points to and no open execution runs on (experimental)
       tags: [functions]
+      x-experimental: true
     get:
       operationId: version
       parameters:
@@ -1361,8 +1421,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: 'Returns a version''s code: a zip or, for the runtime go, an executable'
+      summary: 'Returns a version''s code: a zip or, for the runtime go, an executable (experimental)'
       tags: [functions]
+      x-experimental: true
   /v1/apps/{app}/functions/{name}/versions/{version}/sbom:
     get:
       operationId: sbom
@@ -1378,8 +1439,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Lists a version's packages, as a CycloneDX 1.6 document
+      summary: Lists a version's packages, as a CycloneDX 1.6 document (experimental)
       tags: [advisories]
+      x-experimental: true
   /v1/apps/{app}/functions/{name}/versions/{version}/vulnerabilities:
     get:
       operationId: scan
@@ -1397,8 +1459,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Matches a version's packages against the current advisories
+      summary: Matches a version's packages against the current advisories (experimental)
       tags: [advisories]
+      x-experimental: true
   /v1/apps/{app}/grants:
     get:
       operationId: grants
@@ -1418,8 +1481,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Lists the grants that an app has given or received
+      summary: Lists the grants that an app has given or received (experimental)
       tags: [functions]
+      x-experimental: true
   /v1/apps/{app}/grants/{to}:
     put:
       description: No permissions revoke the grant.
@@ -1438,8 +1502,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Replaces what an app grants another
+      summary: Replaces what an app grants another (experimental)
       tags: [functions]
+      x-experimental: true
   /v1/apps/{app}/invocations:
     get:
       description: Unfinished calls come first, then those that finished since the given time, oldest first.
@@ -1461,8 +1526,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Lists asynchronous calls
+      summary: Lists asynchronous calls (experimental)
       tags: [handler]
+      x-experimental: true
   /v1/apps/{app}/invocations/{id}:
     delete:
       description: A waiting call will not run, and a running call is stopped.
@@ -1477,8 +1543,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Cancels an asynchronous call
+      summary: Cancels an asynchronous call (experimental)
       tags: [handler]
+      x-experimental: true
     get:
       operationId: invocation
       parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.id'}]
@@ -1524,8 +1591,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Sets the limits of an app, or of all that match a pattern such as "pr-*"
+      summary: Sets the limits of an app, or of all that match a pattern such as "pr-*" (experimental)
       tags: [apps]
+      x-experimental: true
   /v1/apps/{app}/logs:
     get:
       operationId: appLogs
@@ -1827,8 +1895,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Returns the records of a source, in order
+      summary: Returns the records of a source, in order (experimental)
       tags: [publish]
+      x-experimental: true
     post:
       description: The body is the payload, or a CloudEvent in binary, structured or batch mode. X-Covey-Attribute-NAME headers become attributes. Requests with the same ID are deduplicated for ten minutes. A full source answers 429.
       operationId: publishOne
@@ -1914,8 +1983,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Receives messages from a queue
+      summary: Receives messages from a queue (experimental)
       tags: [publish]
+      x-experimental: true
   /v1/apps/{app}/sources/{kind}/{source}/settle:
     post:
       operationId: settle
@@ -1934,8 +2004,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Settles received messages
+      summary: Settles received messages (experimental)
       tags: [publish]
+      x-experimental: true
   /v1/apps/{app}/tables/{table}/items:
     get:
       operationId: items
@@ -1955,8 +2026,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Lists a table's items in key order
+      summary: Lists a table's items in key order (experimental)
       tags: [items]
+      x-experimental: true
   /v1/apps/{app}/tables/{table}/items/{key}:
     delete:
       description: If-Match requires a revision.
@@ -1976,8 +2048,9 @@ paths:
         "412": {$ref: '#/components/responses/Precondition'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Deletes an item
+      summary: Deletes an item (experimental)
       tags: [items]
+      x-experimental: true
     get:
       description: Its revision is the ETag.
       operationId: item
@@ -1993,8 +2066,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Returns the value of an item
+      summary: Returns the value of an item (experimental)
       tags: [items]
+      x-experimental: true
     put:
       description: If-Match requires a revision, and If-None-Match with * a new key.
       operationId: putItem
@@ -2018,8 +2092,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Writes an item durably
+      summary: Writes an item durably (experimental)
       tags: [items]
+      x-experimental: true
   /v1/apps/{app}/triggers:
     get:
       operationId: triggers
@@ -2121,8 +2196,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Pauses a trigger
+      summary: Pauses a trigger (experimental)
       tags: [triggers]
+      x-experimental: true
   /v1/apps/{app}/triggers/{trigger}/replay:
     post:
       operationId: replay
@@ -2140,8 +2216,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Replays a source's retained events to a trigger
+      summary: Replays a source's retained events to a trigger (experimental)
       tags: [triggers]
+      x-experimental: true
   /v1/apps/{app}/triggers/{trigger}/resume:
     post:
       operationId: resumeTrigger
@@ -2159,8 +2236,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Ends a trigger's pause
+      summary: Ends a trigger's pause (experimental)
       tags: [triggers]
+      x-experimental: true
   /v1/audit:
     get:
       description: A token that is limited to an app sees only that app's records.
@@ -2183,8 +2261,9 @@ paths:
         "403": {$ref: '#/components/responses/Denied'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Returns a page of the audit log, newest first
+      summary: Returns a page of the audit log, newest first (experimental)
       tags: [audit]
+      x-experimental: true
   /v1/aws-sdk:
     get:
       description: It is empty if there are none.
@@ -2197,8 +2276,9 @@ paths:
         "403": {$ref: '#/components/responses/Denied'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Describes the SDKs that nodes provide to functions
+      summary: Describes the SDKs that nodes provide to functions (experimental)
       tags: [functions]
+      x-experimental: true
     put:
       description: An empty object removes them.
       operationId: putAWSSDK
@@ -2212,8 +2292,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Replaces the AWS SDKs for new instances
+      summary: Replaces the AWS SDKs for new instances (experimental)
       tags: [functions]
+      x-experimental: true
   /v1/backup:
     get:
       description: Without a recipient, the header Covey-Warning says what a restore would lose.
@@ -2254,8 +2335,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Ends the schedule
+      summary: Ends the schedule (experimental)
       tags: [backups]
+      x-experimental: true
     get:
       operationId: backupSchedule
       parameters: [{$ref: '#/components/parameters/consistent'}]
@@ -2268,8 +2350,9 @@ paths:
         "403": {$ref: '#/components/responses/Denied'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Describes the backup schedule and the backups that it keeps
+      summary: Describes the backup schedule and the backups that it keeps (experimental)
       tags: [backups]
+      x-experimental: true
     put:
       operationId: putBackupSchedule
       requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/BackupSchedule'}}}}
@@ -2284,8 +2367,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Tests the destination, replaces the schedule and starts a backup
+      summary: Tests the destination, replaces the schedule and starts a backup (experimental)
       tags: [backups]
+      x-experimental: true
   /v1/ca:
     get:
       description: Its SHA-256 is the last 64 characters of an API token.
@@ -2312,8 +2396,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Begins to replace the cluster's CA, or finishes that
+      summary: Begins to replace the cluster's CA, or finishes that (experimental)
       tags: [tokens]
+      x-experimental: true
   /v1/code:
     post:
       description: A token for a prefix of apps must name the app. Each blob of an image, or of code with dependencies, needs app and digest. It may then have 4 GiB, and waits an hour for its deploy.
@@ -2347,8 +2432,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Creates a link that signs one browser in to this node's console, with the caller's token
+      summary: Creates a link that signs one browser in to this node's console, with the caller's token (experimental)
       tags: [health]
+      x-experimental: true
   /v1/diagnosis:
     get:
       description: It can take several seconds.
@@ -2366,8 +2452,9 @@ paths:
         "403": {$ref: '#/components/responses/Denied'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Checks every node's ports, clock, disk and sandbox
+      summary: Checks every node's ports, clock, disk and sandbox (experimental)
       tags: [cluster]
+      x-experimental: true
   /v1/domains:
     get:
       operationId: domains
@@ -2386,8 +2473,9 @@ paths:
         "403": {$ref: '#/components/responses/Denied'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Lists the domains that the caller may see, with their certificates
+      summary: Lists the domains that the caller may see, with their certificates (experimental)
       tags: [domains]
+      x-experimental: true
   /v1/domains/{domain}:
     delete:
       description: It fails while a route uses it.
@@ -2402,8 +2490,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Deletes a domain and its certificate
+      summary: Deletes a domain and its certificate (experimental)
       tags: [domains]
+      x-experimental: true
     put:
       description: It fails if another app has it.
       operationId: createDomain
@@ -2421,8 +2510,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Assigns a domain to an app
+      summary: Assigns a domain to an app (experimental)
       tags: [domains]
+      x-experimental: true
   /v1/domains/{domain}/certificate:
     put:
       operationId: importCertificate
@@ -2440,8 +2530,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Replaces a domain's certificate and ends its ACME renewals
+      summary: Replaces a domain's certificate and ends its ACME renewals (experimental)
       tags: [domains]
+      x-experimental: true
   /v1/domains/{domain}/renew:
     post:
       description: It does not wait for it.
@@ -2458,8 +2549,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Has the leader order a certificate with ACME
+      summary: Has the leader order a certificate with ACME (experimental)
       tags: [domains]
+      x-experimental: true
   /v1/endpoints:
     get:
       description: It omits nodes that may never vote, which are not trusted with tokens.
@@ -2493,8 +2585,9 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Explains the path and outcome of a request
+      summary: Explains the path and outcome of a request (experimental)
       tags: [telemetry]
+      x-experimental: true
   /v1/functions:
     get:
       operationId: allFunctions
@@ -2565,8 +2658,9 @@ paths:
         "403": {$ref: '#/components/responses/Denied'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Returns calls, errors and latencies from the nodes that respond, by default of the last hour
+      summary: Returns calls, errors and latencies from the nodes that respond, by default of the last hour (experimental)
       tags: [telemetry]
+      x-experimental: true
   /v1/join-tokens:
     post:
       operationId: createJoinToken
@@ -2597,8 +2691,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Deletes what references lost data
+      summary: Deletes what references lost data (experimental)
       tags: [cluster]
+      x-experimental: true
     get:
       operationId: lost
       responses:
@@ -2609,8 +2704,9 @@ paths:
         "403": {$ref: '#/components/responses/Denied'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Lists the data that no reachable node has
+      summary: Lists the data that no reachable node has (experimental)
       tags: [cluster]
+      x-experimental: true
   /v1/network:
     get:
       operationId: networkRules
@@ -2622,8 +2718,9 @@ paths:
         "403": {$ref: '#/components/responses/Denied'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Returns the network rules for all apps
+      summary: Returns the network rules for all apps (experimental)
       tags: [apps]
+      x-experimental: true
     put:
       operationId: putNetworkRules
       requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/NetworkRules'}}}}
@@ -2636,8 +2733,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Replaces the network rules for all apps
+      summary: Replaces the network rules for all apps (experimental)
       tags: [apps]
+      x-experimental: true
   /v1/nodes:
     get:
       operationId: nodes
@@ -2693,8 +2791,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Changes a node's labels, or whether it may vote
+      summary: Changes a node's labels, or whether it may vote (experimental)
       tags: [cluster]
+      x-experimental: true
   /v1/nodes/{node}/drain:
     post:
       operationId: drain
@@ -2721,8 +2820,9 @@ paths:
         "403": {$ref: '#/components/responses/Denied'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Returns the description of this API
+      summary: Returns the description of this API (experimental)
       tags: [health]
+      x-experimental: true
   /v1/platforms:
     get:
       operationId: platforms
@@ -2762,8 +2862,9 @@ paths:
         "403": {$ref: '#/components/responses/Denied'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Lists the HTTP requests among each node's last 4,096 calls
+      summary: Lists the HTTP requests among each node's last 4,096 calls (experimental)
       tags: [telemetry]
+      x-experimental: true
   /v1/runtimes:
     get:
       operationId: runtimes
@@ -2797,8 +2898,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Deletes a managed runtime that no version uses
+      summary: Deletes a managed runtime that no version uses (experimental)
       tags: [runtimes]
+      x-experimental: true
     put:
       description: Upload its layers to the app covey-runtimes first.
       operationId: installRuntime
@@ -2816,8 +2918,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Installs or patches a managed runtime, once its interpreter and its functions have started
+      summary: Installs or patches a managed runtime, once its interpreter and its functions have started (experimental)
       tags: [runtimes]
+      x-experimental: true
   /v1/runtimes/{runtime}/rollback:
     post:
       operationId: rollbackRuntime
@@ -2833,8 +2936,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Returns a managed runtime to its previous image, and forgets the current one
+      summary: Returns a managed runtime to its previous image, and forgets the current one (experimental)
       tags: [runtimes]
+      x-experimental: true
   /v1/sealing-key/rotate:
     post:
       description: Every voter must be reachable. It is safe to repeat after an error.
@@ -2848,8 +2952,9 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Replaces the key that seals secrets, and returns when no value uses the old one
+      summary: Replaces the key that seals secrets, and returns when no value uses the old one (experimental)
       tags: [secrets]
+      x-experimental: true
   /v1/sources:
     get:
       operationId: allSources
@@ -2868,8 +2973,9 @@ paths:
         "403": {$ref: '#/components/responses/Denied'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Lists the sources of all apps that the caller may see
+      summary: Lists the sources of all apps that the caller may see (experimental)
       tags: [triggers]
+      x-experimental: true
   /v1/status:
     get:
       operationId: status
@@ -2947,8 +3053,9 @@ paths:
         "400": {$ref: '#/components/responses/BadRequest'}
         "401": {$ref: '#/components/responses/Unauthenticated'}
         "403": {$ref: '#/components/responses/Denied'}
-      summary: Watch the traffic of the cluster
+      summary: Watch the traffic of the cluster (experimental)
       tags: [telemetry]
+      x-experimental: true
   /v1/triggers:
     get:
       operationId: allTriggers
@@ -2967,8 +3074,9 @@ paths:
         "403": {$ref: '#/components/responses/Denied'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Lists the triggers of all apps that the caller may see
+      summary: Lists the triggers of all apps that the caller may see (experimental)
       tags: [triggers]
+      x-experimental: true
   /v1/usage:
     get:
       operationId: usage
@@ -2986,8 +3094,9 @@ paths:
         "403": {$ref: '#/components/responses/Denied'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Returns metered usage
+      summary: Returns metered usage (experimental)
       tags: [telemetry]
+      x-experimental: true
   /v1/voters:
     put:
       description: The votes move in the background.
@@ -3002,8 +3111,9 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Chooses the number of voters in both Raft groups
+      summary: Chooses the number of voters in both Raft groups (experimental)
       tags: [cluster]
+      x-experimental: true
 components:
   parameters:
     Idempotency-Key:

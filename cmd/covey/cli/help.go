@@ -2,12 +2,14 @@ package cli
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/internal/stable"
 	"github.com/covey-dev/covey/node/build/manifest"
 )
 
@@ -34,6 +36,9 @@ func addHelp(root *cobra.Command, daily []*cobra.Command) {
 			printSettings(cmd, "Triggers", trigger.AllSettings())
 		default:
 			standard(cmd, args)
+			if note := stabilityNote(cmd); note != "" {
+				cmd.Printf("\n%s\n", note)
+			}
 		}
 	})
 }
@@ -42,20 +47,52 @@ func overview(root *cobra.Command, daily []*cobra.Command) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s.\nFor a cluster to try it on, run `covey dev`.\n\n", root.Short)
 	for _, cmd := range daily {
-		fmt.Fprintf(&b, "  %-12s%s\n", cmd.Name(), cmd.Short)
+		fmt.Fprintf(&b, "  %-12s%s\n", markedName(cmd), cmd.Short)
 	}
 	for _, group := range root.Groups() {
 		var names []string
 		for _, cmd := range root.Commands() {
 			if cmd.GroupID == group.ID {
-				names = append(names, cmd.Name())
+				names = append(names, markedName(cmd))
 			}
 		}
 		fmt.Fprintf(&b, "\n%-14s%s", group.Title+":", strings.Join(names, ", "))
 	}
-	b.WriteString("\n\n`covey COMMAND --help` has examples. `covey help settings` lists the keys of\n" +
+	b.WriteString("\nCommands with * are experimental, and may change in any release.\n\n")
+	b.WriteString("`covey COMMAND --help` has examples. `covey help settings` lists the keys of\n" +
 		"covey.yaml, and `covey help flags` the common flags and the exit codes.\n")
 	return b.String()
+}
+
+// experimental reports whether neither cmd nor a command below it is stable.
+func experimental(cmd *cobra.Command) bool {
+	return !slices.ContainsFunc(stable.Commands(), func(name string) bool {
+		return strings.HasPrefix("covey "+name+" ", cmd.CommandPath()+" ")
+	})
+}
+
+func markedName(cmd *cobra.Command) string {
+	if experimental(cmd) {
+		return cmd.Name() + "*"
+	}
+	return cmd.Name()
+}
+
+// stabilityNote says what is experimental about a command, or returns "".
+func stabilityNote(cmd *cobra.Command) string {
+	if experimental(cmd) {
+		return "This command is experimental, and may change in any release."
+	}
+	var names []string
+	for _, sub := range cmd.Commands() {
+		if !sub.Hidden && experimental(sub) {
+			names = append(names, sub.Name())
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return "Experimental commands: " + strings.Join(names, ", ") + "."
 }
 
 func printSettings(cmd *cobra.Command, title string, settings setting.List) {

@@ -106,6 +106,27 @@ func TestTheCommandLineStaysSmall(t *testing.T) {
 	}
 }
 
+func TestHelpMarksExperimentalCommands(t *testing.T) {
+	t.Parallel()
+	help := func(line string) string {
+		var out strings.Builder
+		Run(t.Context(), Env{Stdout: &out, Stderr: io.Discard}, strings.Fields(line+" --help"))
+		return out.String()
+	}
+	for line, want := range map[string]string{
+		"":                  "execution*, function,",
+		"secret":            "Experimental commands: rotate-key.",
+		"secret rotate-key": "This command is experimental",
+	} {
+		if got := help(line); !strings.Contains(got, want) {
+			t.Errorf("covey %s --help lacks %q:\n%s", line, want, got)
+		}
+	}
+	if got := help("secret set"); strings.Contains(got, "experimental") {
+		t.Errorf("a stable command is marked:\n%s", got)
+	}
+}
+
 func TestEachActionHasOneVerb(t *testing.T) {
 	t.Parallel()
 	walk(testRoot(), func(cmd *cobra.Command) {
@@ -183,6 +204,9 @@ func TestGeneratedReference(t *testing.T) {
 	walk(root, func(cmd *cobra.Command) {
 		level := min(len(strings.Fields(cmd.CommandPath())), 3)
 		fmt.Fprintf(&b, "\n%s %s\n\n%s\n\n", strings.Repeat("#", level), cmd.CommandPath(), cmp.Or(cmd.Long, cmd.Short+"."))
+		if note := stabilityNote(cmd); note != "" {
+			fmt.Fprintf(&b, "*%s* See [compatibility](compatibility.md).\n\n", note)
+		}
 		for _, sub := range cmd.Commands() {
 			if !sub.Hidden {
 				fmt.Fprintf(&b, "- [%s](#%s): %s\n", sub.Name(), strings.ReplaceAll(sub.CommandPath(), " ", "-"), sub.Short)

@@ -75,7 +75,7 @@ func TestARouteYieldsItsMethodAndItsSchemas(t *testing.T) {
 			`"/widgets/"+url.PathEscape(widget), in, nil, false, ifMatch(revision)...)`,
 		},
 		"node/api/openapi.yaml": {
-			"summary: Lists widgets\n", "description: It is slow.", "{in: query, name: color,", "required: [parts, color]",
+			"summary: Lists widgets (experimental)\n", "description: It is slow.", "{in: query, name: color,", "required: [parts, color]",
 			"`size_bytes` and `parts` are absent in lists.", "enum: [red, blue]", "Part is a part of a Widget.",
 		},
 	} {

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/covey-dev/covey/internal/stable"
 )
 
 type object = map[string]any
@@ -36,6 +38,7 @@ func (s *source) openAPI() ([]byte, error) {
 		}
 		doc.Paths[path][strings.ToLower(rt.method)] = s.operation(rt)
 	}
+	markExperimental(doc)
 	schemas := object{}
 	doc.Components["schemas"] = schemas
 	for { // until no new schema refers to another
@@ -51,6 +54,18 @@ func (s *source) openAPI() ([]byte, error) {
 		}
 		if len(schemas) == known {
 			return text, err
+		}
+	}
+}
+
+// markExperimental marks the operations outside the stable core, for programs and for readers.
+func markExperimental(doc document) {
+	for path, operations := range doc.Paths {
+		for method, value := range operations {
+			if !slices.Contains(stable.Operations(), strings.ToUpper(method)+" "+path) {
+				op := value.(object)
+				op["x-experimental"], op["summary"] = true, fmt.Sprint(op["summary"], " (experimental)")
+			}
 		}
 	}
 }
