@@ -13,7 +13,7 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 export GO
 
 .DEFAULT_GOAL := help
-.PHONY: help build release examples test test-integration test-vm test-all cover check audit releasable generate demo bench sim validate chaos soak clean
+.PHONY: help build release examples test test-integration test-vm test-all cover check audit releasable generate freeze demo bench sim validate chaos soak clean
 
 help: ## print this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
@@ -48,13 +48,14 @@ test-all: ## run the three targets above, with the race detector; a missing requ
 cover: ## run the tests of `make test`, and print their coverage per top-level folder
 	@scripts/cover
 
-check: ## formatting, vet, staticcheck, house rules, generated code is current
+check: ## formatting, vet, staticcheck, house rules, compatibility, generated code is current
 	@out=$$($(TOOL) gofumpt -l $$(git ls-files '*.go' ':!*.pb.go')); [ -z "$$out" ] || { echo "run gofumpt on:"; echo "$$out"; exit 1; }
 	$(GO) vet $(MODULE)/...
 	$(TOOL) staticcheck $(MODULE)/...
 	$(GO) test -count=1 ./internal/repotest
 	scripts/sdk-version
 	$(MAKE) generate
+	$(GO) test -count=1 -vet=off -ldflags='-s -w' -run '^TestFrozen' ./test/compat ./node/invoke/peer ./cluster/raftgroup
 	git diff --exit-code
 
 audit: ## look for known vulnerabilities in Go and the dependencies (needs the internet, or VULNDB=file:///DIR)
@@ -64,9 +65,14 @@ generate: ## regenerate protobuf code, API types, OpenAPI, client methods, schem
 	$(GO) build -C internal/tools -o $(CURDIR)/build/tools/ ./protogen google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
 	PATH="$(CURDIR)/build/tools:$$PATH" protogen $$(git ls-files -co --exclude-standard '*.proto')
 	$(GO) run ./node/api/aws/gen
-	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./events/trigger ./node/appconfig
+	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./events/trigger ./node/appconfig ./internal/stable
 	$(GO) run ./node/api/gen
 	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./node/build/manifest ./cmd/covey/cli
+
+freeze: ## record the formats and the data of a release in test/compat (RELEASE=0.2; needs curl and openssl)
+	@[[ '$(RELEASE)' =~ ^[0-9]+\.[0-9]+$$ ]] || { echo 'name the release, as in make freeze RELEASE=0.2' >&2; exit 1; }
+	@[ -z "$$(git tag -l 'v$(RELEASE).0')" ] || { echo '$(RELEASE) is released, so its records must not change; name the next release' >&2; exit 1; }
+	CI=true $(GO) test -count=1 -vet=off -ldflags='-s -w' -run '^TestIntegrationFreeze$$' ./test/compat -release '$(RELEASE)'
 
 demo: build ## three nodes on loopback, a photograph through each, the leader killed (KEEP=1 leaves them running)
 	@echo 'compiling the thumbnail function'

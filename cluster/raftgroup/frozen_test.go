@@ -1,0 +1,15 @@
+package raftgroup
+
+import "testing"
+
+// Released nodes use these names and bytes, so never edit them. See also package test/compat.
+func TestFrozenProtocols(t *testing.T) {
+	t.Parallel()
+	if got := raftProto("g") + " " + statProto("g") + " " + queryProto("g"); got != "covey-raft-g covey-stat-g covey-query-g" {
+		t.Errorf("the protocols are named %s", got)
+	}
+	sent, h := [2048]byte{0: 1, 8: 2, 16: 3}, health{lastContact: 1, lastTerm: 2, lastIndex: 3}
+	if string(h.encode()) != string(sent[:]) || decodeHealth(sent[:]) != h {
+		t.Errorf("%+v encodes as %.32x, and decodes as %+v", h, h.encode(), decodeHealth(sent[:]))
+	}
+}

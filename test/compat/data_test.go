@@ -1,0 +1,178 @@
+package compat
+
+import (
+	"archive/zip"
+	"bytes"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node"
+	"github.com/covey-dev/covey/node/backup"
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/testenv"
+)
+
+func TestFrozenDataStillWorks(t *testing.T) {
+	t.Parallel()
+	for _, path := range frozen(t, "cluster.zip") {
+		t.Run(filepath.Base(filepath.Dir(path)), func(t *testing.T) { useCluster(t, path) })
+	}
+}
+
+// useCluster starts one node from the data directory in a cluster.zip, and one from its backup.
+func useCluster(t *testing.T, path string) {
+	later := frozenAt.Add(25 * time.Hour) // the execution's timer is due
+	t.Run("data directory", func(t *testing.T) {
+		dir := unpack(t, path)
+		start(t, later, func(cfg *node.Config) string {
+			cfg.DataDir = filepath.Join(dir, "data")
+			return string(read(t, filepath.Join(dir, "token")))
+		}).use()
+	})
+	t.Run("backup", func(t *testing.T) {
+		dir := unpack(t, path)
+		start(t, later, func(cfg *node.Config) string {
+			data, identity := read(t, filepath.Join(dir, "backup.tar")), read(t, filepath.Join(dir, "identity"))
+			restored, err := node.Restore(t.Context(), *cfg, bytes.NewReader(data), backup.RestoreOptions{Identity: identity})
+			must(t, err)
+			equal(t, "lost values and blobs", len(restored.Lost)+restored.Summary.Skipped, 0)
+			return restored.AdminToken
+		}).use()
+	})
+}
+
+func unpack(t *testing.T, path string) string {
+	t.Helper()
+	in, err := zip.OpenReader(path)
+	must(t, err)
+	defer in.Close()
+	dir := t.TempDir()
+	for _, file := range in.File {
+		data, err := fs.ReadFile(in, file.Name)
+		must(t, err)
+		target := filepath.Join(dir, file.Name)
+		must(t, os.MkdirAll(filepath.Dir(target), 0o700))
+		must(t, os.WriteFile(target, data, 0o600))
+	}
+	return dir
+}
+
+func (s *shop) use() {
+	s.cluster.AwaitVoters(1)
+	s.useSettings()
+	s.useEvents()
+	s.useStorage()
+	s.useExecution()
+	s.useFunctions()
+}
+
+func (s *shop) useSettings() {
+	s.shows("/v1/apps", `"max_functions":17`)
+	s.shows("/v1/network", "10.1.0.0/16")
+	s.shows("/v1/domains", "shop.example")
+	s.shows("/v1/runtimes", "3.13.1")
+	s.shows("/v1/tokens", "uploader")
+	s.shows("/v1/usage?since=48h", `"invocations":4711`)
+	s.shows("/v1/audit?object=secret", "PASSWORD")
+	s.shows("/v1/apps/shop/grants", "office", "greet")
+	s.shows("/v1/apps/shop/connections", "hook.example")
+	s.shows("/v1/apps/shop/sources?kind=bus", `"name":"all"`)
+	s.shows("/v1/apps/shop/triggers/yearly", `"next":"2026-01-01`)
+	sealed := state.Get[*clusterpb.Sealed](s.node.Cluster().View(), "", "account")
+	opened, err := s.node.Cluster().KEK().Unseal("account", sealed.GetValue())
+	must(s.t, err)
+	equal(s.t, "the sealed value", string(opened), "private key")
+}
+
+func (s *shop) useEvents() {
+	t, ctx := s.t, s.t.Context()
+	s.shows("/v1/apps/shop/invocations/async-1/result", "hello later sesame")
+
+	must(t, errOf(s.Publish(ctx, app, "queue", "later", delayed())))
+	waiting, err := s.Browse(ctx, app, "queue", "later", client.BrowseQuery{})
+	must(t, err)
+	if len(waiting.Items) != 1 || waiting.Items[0].State != "delayed" || waiting.Items[0].Time.After(frozenAt.Add(time.Hour)) {
+		t.Errorf("want the delayed message without its duplicate, got %+v", waiting.Items)
+	}
+
+	s.publish("queue", "jobs", "third")
+	for _, want := range []string{"first", large, "third"} {
+		got := s.receive("jobs")
+		equal(t, "the next job", got.Text, want)
+		must(t, s.Settle(ctx, app, "jobs", wire.Settlement{Lease: got.Lease, Verdict: "done"}))
+	}
+
+	moved, err := s.Redrive(ctx, app, "queue", "failed")
+	must(t, err)
+	equal(t, "dead letters", moved, 1)
+	equal(t, "the dead letter", s.receive("failed").Text, "poison")
+
+	s.publish("stream", "clicks", "three")
+	records, err := s.Read(ctx, app, "stream", "clicks", client.ReadQuery{From: 1})
+	must(t, err)
+	var texts []string
+	for _, r := range records.Items {
+		texts = append(texts, r.Text)
+	}
+	equal(t, "the stream", strings.Join(texts, " "), "one two three")
+
+	must(t, errOf(s.ResumeTrigger(ctx, app, "news")))
+	if got := s.receive("done").Text; !strings.Contains(got, "hello headline sesame") {
+		t.Errorf("the paused trigger's backlog led to %s", got)
+	}
+}
+
+func (s *shop) useStorage() {
+	t, ctx := s.t, s.t.Context()
+	for key, want := range map[string]string{"ann": "admin", "bob": "guest"} {
+		value, revision, err := s.Item(ctx, app, "users", key)
+		must(t, err)
+		equal(t, "item "+key, string(value), want)
+		must(t, errOf(s.PutItem(ctx, app, "users", key, []byte("changed"), client.ItemWrite{Revision: revision})))
+	}
+	for key, want := range objects() {
+		var got strings.Builder
+		must(t, s.GetObject(ctx, app, "files", key, &got))
+		equal(t, "object "+key, got.String(), want)
+		must(t, s.DeleteObject(ctx, app, "files", key))
+	}
+}
+
+func (s *shop) useExecution() {
+	x := s.awaitExecution("outlasts its timer", func(x *wire.ExecutionDetail) bool { return len(x.Waiting) == 1 })
+	must(s.t, s.AnswerCallback(s.t.Context(), app, wire.CallbackAnswer{ID: x.Waiting[0].Callback, Result: `"approved"`}))
+	s.awaitExecution("succeeds", func(x *wire.ExecutionDetail) bool { return x.Status == "succeeded" && x.Result == `"shipped"` })
+}
+
+func (s *shop) useFunctions() {
+	t := s.t
+	greets := func(path, want string) {
+		t.Helper()
+		testenv.Eventually(t, "POST "+path, func() error {
+			if status, got := s.send(s.node, "POST "+path, "you"); got != want {
+				return fmt.Errorf("want %q, got %d %q", want, status, got)
+			}
+			return nil
+		})
+	}
+	greets("/app/shop/greet", "hello you sesame\n")
+	greets("/v1/apps/shop/functions/greet/invocations?qualifier=old", "hi you sesame\n")
+	must(t, errOf(s.RollbackApp(t.Context(), app, wire.AppRollback{To: 1, NoCheck: true})))
+	greets("/app/shop/greet", "hi you sesame\n")
+	equal(t, "the next version of a deleted function", s.deployGone(), 2)
+}
+
+func equal[T comparable](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s: got %.200s, want %.200s", what, fmt.Sprint(got), fmt.Sprint(want))
+	}
+}

@@ -1,0 +1,214 @@
+package compat
+
+import (
+	"archive/tar"
+	"archive/zip"
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"filippo.io/age"
+	"google.golang.org/protobuf/encoding/protodelim"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/pki"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/testenv"
+)
+
+// TestIntegrationFreeze writes the test data of a release. Without -release it discards the data,
+// and only shows that a freeze still works and covers every kind of state.
+func TestIntegrationFreeze(t *testing.T) {
+	testenv.Program(t, "curl")
+	testenv.Program(t, "openssl")
+	dir := t.TempDir()
+	path := filepath.Join(dir, "cluster.zip")
+	if !t.Run("write", func(t *testing.T) { writeCluster(t, path) }) {
+		return
+	}
+	useCluster(t, path)
+	writeRecords(t, dir)
+	if *release != "" && !t.Failed() {
+		target := filepath.Join("testdata", *release)
+		must(t, os.RemoveAll(target))
+		must(t, os.CopyFS(target, os.DirFS(dir)))
+	}
+}
+
+func writeCluster(t *testing.T, path string) {
+	s, ctx := start(t, frozenAt, nil), t.Context()
+	removed := s.cluster.Add()
+	must(t, s.RemoveNode(ctx, removed.Config.Name, false, func(wire.Removal) {}))
+	_ = removed.AwaitExit() // it reports its removal
+	s.fillApp()
+	// The directory then has a snapshot, and log entries that follow it.
+	_, snapshot, err := s.node.Cluster().Group().OpenSnapshot(ctx, true)
+	must(t, err)
+	must(t, snapshot.Close())
+	s.fillSettings()
+	s.fillInternalTables()
+	s.fillEvents()
+	testenv.Poll(t, func() error { return hasEveryKind(s.node.Cluster().View()) })
+
+	identity, err := age.GenerateX25519Identity()
+	must(t, err)
+	var backup, packed bytes.Buffer
+	must(t, errOf(s.Backup(ctx, &backup, identity.Recipient().String())))
+	s.node.Stop()
+
+	out := zip.NewWriter(&packed)
+	add := func(name string, data []byte) {
+		w, err := out.Create(name)
+		must(t, err)
+		must(t, errOf(w.Write(data)))
+	}
+	add("backup.tar", backup.Bytes())
+	add("identity", []byte(identity.String()))
+	add("token", []byte(s.cluster.Token))
+	dir := s.node.Config.DataDir
+	must(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.Type().IsRegular() {
+			return err
+		}
+		// Unpacked code is valid only until the machine restarts, and the reserve only takes up space.
+		if strings.HasPrefix(name, "layers/") || entry.Name() == "reserve" {
+			return nil
+		}
+		data := read(t, filepath.Join(dir, name))
+		if bytes.Contains(data, []byte(dir)) {
+			t.Errorf("%s holds a path of this machine", name)
+		}
+		add("data/"+name, data)
+		return nil
+	}))
+	must(t, out.Close())
+	must(t, os.WriteFile(path, packed.Bytes(), 0o644))
+}
+
+func (s *shop) fillApp() {
+	t, ctx := s.t, s.t.Context()
+	must(t, s.PutSecret(ctx, app, "PASSWORD", []byte("sesame")))
+	must(t, errOf(s.CreateDomain(ctx, "shop.example", app)))
+	for _, greeting := range []string{"hi", "hello"} {
+		s.release(wire.AppSpec{
+			Functions: map[string]wire.AppFunction{
+				"greet": {FunctionSpec: s.script("#!/bin/sh\necho \"$GREETING $(cat) $PASSWORD\"\n", wire.FunctionSpec{
+					Env: map[string]string{"GREETING": greeting}, Secrets: []string{"PASSWORD"}, MinInstances: 1, MaxConcurrency: 8,
+				})},
+				"order": {FunctionSpec: s.script(string(read(t, "testdata/order.sh")), wire.FunctionSpec{
+					Env: map[string]string{"NOW": frozenAt.Format("20060102T150405Z")}, Durable: true, DurableTimeoutMS: 30 * 24 * 3_600_000,
+				})},
+			},
+			Sources: map[string]wire.AppSource{
+				"queue/jobs": {SourceSpec: wire.SourceSpec{Ordered: true}}, "queue/later": {}, "queue/failed": {}, "queue/done": {},
+				"stream/clicks": {}, "topic/news": {}, "bus/all": {}, "table/users": {}, "bucket/files": {},
+			},
+			Triggers: map[string]wire.TriggerSpec{
+				"web":    {Function: "greet", Route: "POST /greet", Auth: "public"},
+				"yearly": {Function: "greet", Schedule: "0 0 1 1 *"},
+				"news":   {Function: "greet", Topic: "news", OnSuccess: "queue/done"},
+			},
+		})
+	}
+	must(t, errOf(s.PutAlias(ctx, app, "greet", "old", wire.AliasChange{Version: 1}, 0)))
+	s.deployGone()
+	must(t, s.DeleteFunction(ctx, app, "gone"))
+}
+
+func (s *shop) fillSettings() {
+	t, ctx := s.t, s.t.Context()
+	must(t, s.PutLimits(ctx, app, wire.Limits{MaxFunctions: 17}, 0))
+	must(t, s.PutNetworkRules(ctx, wire.NetworkRules{Private: []string{"10.1.0.0/16"}}))
+	must(t, s.PutGrant(ctx, wire.Grant{App: app, To: "office", Permissions: []string{"function/greet: invoke"}}))
+	must(t, s.PutConnection(ctx, app, "hook", wire.ConnectionSpec{URL: "https://hook.example/secret"}))
+	must(t, errOf(s.CreateToken(ctx, wire.TokenRequest{Kind: "aws-key", App: app, Scopes: []string{"invoke"}, Description: "uploader"})))
+	must(t, s.RecordBackup(ctx, wire.SavedBackup{Location: "earlier.tar", Started: frozenAt, Bytes: 1}))
+}
+
+// fillInternalTables proposes the rows that would otherwise need an hour, an ACME server or an interpreter's image.
+func (s *shop) fillInternalTables() {
+	t, ctx, c := s.t, s.t.Context(), s.node.Cluster()
+	must(t, c.Submit(ctx, &clusterpb.Command{Op: &clusterpb.Command_RecordUsage{RecordUsage: &clusterpb.RecordUsage{
+		Node: string(c.ID()), Boot: c.Boot(), Seq: 1, HourUnixMs: frozenAt.Add(-time.Hour).UnixMilli(),
+		Usage: []*clusterpb.Usage{{App: app, Function: "greet", Invocations: 4711}},
+	}}}))
+
+	sealed, err := pki.Seal(c.KEK().Keys()[0], "account", []byte("private key"))
+	must(t, err)
+	must(t, c.Submit(ctx, state.Put(&clusterpb.Sealed{Name: "account", Value: sealed})))
+
+	var empty bytes.Buffer
+	must(t, tar.NewWriter(&empty).Close())
+	config, layer := s.upload(`{"os":"linux","architecture":"amd64"}`), s.upload(empty.String())
+	must(t, c.Submit(ctx, state.Put(&clusterpb.Runtime{Name: "python3.13", Current: &clusterpb.RuntimeImage{
+		Version: "3.13.1", Artifacts: []*clusterpb.Artifact{{
+			Os: "linux", Arch: "amd64", Digest: config.Digest, Size: config.Size,
+			Image: &clusterpb.Image{Reference: "python", Layers: []*clusterpb.Blob{{Digest: layer.Digest, Size: layer.Size}}},
+		}},
+	}})))
+}
+
+func (s *shop) fillEvents() {
+	t, ctx := s.t, s.t.Context()
+	s.publish("queue", "jobs", "first", large)
+	s.publish("stream", "clicks", "one", "two")
+	must(t, errOf(s.Publish(ctx, app, "queue", "later", delayed())))
+	s.publish("queue", "failed", "poison")
+	must(t, s.Settle(ctx, app, "failed", wire.Settlement{Lease: s.receive("failed").Lease, Verdict: "dead", Reason: "unreadable"}))
+	must(t, errOf(s.PauseTrigger(ctx, app, "news")))
+	s.publish("topic", "news", "headline")
+
+	must(t, errOf(s.PutItem(ctx, app, "users", "ann", []byte("admin"), client.ItemWrite{})))
+	must(t, errOf(s.PutItem(ctx, app, "users", "bob", []byte("guest"), client.ItemWrite{TTL: 240 * time.Hour})))
+	for key, data := range objects() {
+		must(t, s.PutObject(ctx, app, "files", key, "text/plain", opener(data), int64(len(data))))
+	}
+
+	id, err := s.InvokeAsync(ctx, &client.Call{App: app, Function: "greet", RequestID: "async-1", Body: []byte("later")}, client.AsyncOptions{})
+	must(t, err)
+	must(t, errOf(s.WaitInvocation(ctx, app, id)))
+	must(t, errOf(s.Submit(ctx, &client.Call{App: app, Function: "order", Execution: "order-1", Body: []byte("{}")}, client.AsyncOptions{})))
+	s.awaitExecution("waits for its timer and its callback", func(x *wire.ExecutionDetail) bool {
+		return len(x.Waiting) == 2 && x.Invocation == ""
+	})
+}
+
+// hasEveryKind checks that the state has a row of each kind that a snapshot can hold.
+func hasEveryKind(view *state.View) error {
+	var snapshot bytes.Buffer
+	if err := view.Snapshot(&snapshot); err != nil {
+		return err
+	}
+	found := map[protoreflect.FullName]bool{}
+	for snapshot.Len() > 0 {
+		record := new(clusterpb.SnapshotRecord)
+		if err := protodelim.UnmarshalFrom(&snapshot, record); err != nil {
+			return err
+		}
+		for _, m := range []proto.Message{record, record.GetResource()} {
+			for field := range m.ProtoReflect().Range {
+				found[field.FullName()] = true
+			}
+		}
+	}
+	var missing []error
+	for _, m := range []proto.Message{new(clusterpb.SnapshotRecord), new(clusterpb.Resource)} {
+		fields := m.ProtoReflect().Descriptor().Fields()
+		for i := range fields.Len() {
+			if name := fields.Get(i).FullName(); !found[name] {
+				missing = append(missing, fmt.Errorf("the cluster has no %s; create one in writeCluster", name))
+			}
+		}
+	}
+	return errors.Join(missing...)
+}
