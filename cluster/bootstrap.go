@@ -93,6 +93,9 @@ func bootstrap(cfg Config, view *state.View, ring pki.Keyring) (*InitResult, err
 		} else {
 			result.Lost = view.DescribeSealed()
 		}
+		if err := dir.setFeatures(next.Features()); err != nil {
+			return nil, err
+		}
 		if err := integrity.WriteStream(dir.file(restoreFile), next.Snapshot); err != nil {
 			return nil, err
 		}

@@ -319,7 +319,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	for _, task := range []func(context.Context) error{
 		c.group.Run, c.gossip.Run, c.follow, c.watchState, c.watchPeers, c.syncMember,
 		c.wipeCAKeys, c.renewLoop, c.watchClock, c.watchClones, c.relay,
-		c.endIntroductions, c.expel, c.followGossipKey, c.watchRemoval,
+		c.endIntroductions, c.expel, c.followGossipKey, c.watchRemoval, c.saveFeatures,
 	} {
 		tasks.Go(func() error { return task(work) })
 	}

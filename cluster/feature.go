@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -14,8 +13,7 @@ import (
 	"github.com/covey-dev/covey/internal/integrity"
 )
 
-// featuresFile lists the features in use, beside the local copy of the state. An older build
-// can read it without opening anything else.
+// featuresFile lists the features in use. An older build can read it without opening anything else.
 const featuresFile = "features"
 
 // RequireFeatures returns nil if entries of either group may use the features. If some members
@@ -48,21 +46,32 @@ func (c *Cluster) requireFeatures(ctx context.Context, names []string) (refused 
 	return nil, nil
 }
 
-// saveFeatures updates featuresFile. After a failure, the next command tries again.
-func (c *localState) saveFeatures(names []string) {
-	if c.closed || slices.Equal(names, c.features) {
-		return
+// saveFeatures keeps featuresFile up to date until ctx is done.
+func (c *Cluster) saveFeatures(ctx context.Context) error {
+	var saved []string
+	return c.Watch(ctx, copyRetry, func(view *state.View) bool {
+		if slices.Equal(view.Features(), saved) {
+			return true
+		}
+		if err := c.dir.setFeatures(view.Features()); err != nil {
+			c.log.Warn().Err(err).Msg("failed to save the features in use")
+			return false
+		}
+		saved = view.Features()
+		return true
+	})
+}
+
+func (d *dataDir) setFeatures(names []string) error {
+	if len(names) == 0 {
+		return nil
 	}
-	if err := integrity.WriteFile(c.path(featuresFile), []byte(strings.Join(names, "\n")+"\n")); err != nil {
-		c.log.Warn().Err(err).Msg("failed to save the features in use")
-		return
-	}
-	c.features = names
+	return integrity.WriteFile(d.file(featuresFile), []byte(strings.Join(names, "\n")+"\n"))
 }
 
 // checkFeatures returns state.ErrBuildTooOld if this build must not open the directory.
 func (d *dataDir) checkFeatures() error {
-	data, err := integrity.ReadFile(d.file(filepath.Join(copyDir, featuresFile)))
+	data, err := integrity.ReadFile(d.file(featuresFile))
 	if err != nil {
 		return nil // the state has the same list, and stops an old build a little later
 	}

@@ -187,7 +187,6 @@ func (m *fsm) restoreLocked(index state.Index, r io.Reader) error {
 
 // advance sets the position and wakes all waiters.
 func (m *fsm) advance(index state.Index) {
-	m.copy.saveFeatures(m.View().Features())
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.position = index

@@ -53,8 +53,6 @@ type localState struct {
 	retry   time.Time
 	closed  bool
 	buf     []byte
-	// features is what featuresFile was last given.
-	features []string
 }
 
 // openLocalState loads the copy into an empty store and returns its log position. It

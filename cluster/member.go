@@ -57,7 +57,11 @@ func (c *Cluster) syncMember(ctx context.Context) error {
 		_, changed := c.fsm.Position()
 		m := c.View().Member(c.id.ID)
 		if m != nil && !memberMatches(m, c.describe()) {
-			put := &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: c.describe()}}
+			record := c.describe()
+			if feature.Missing(feature.Used(record), m.Features) != nil { // the node's old record would have it refused
+				record = m.WithFeatures(feature.Known())
+			}
+			put := &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: record}}
 			if err := c.Submit(ctx, &clusterpb.Command{Op: put}); err != nil {
 				c.log.Debug().Err(err).Msg("failed to update own member record")
 			}

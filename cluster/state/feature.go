@@ -31,6 +31,13 @@ func (v *View) RefuseFeatures(names []string) *clusterpb.Refusal {
 		strings.Join(v.NodeNames(old), ", "), strings.Join(lacking, ", "))
 }
 
+// WithFeatures returns the record for a PutMember that changes only the member's features.
+func (m *Member) WithFeatures(names []string) *clusterpb.Member {
+	record := m.toPB()
+	record.Features = names
+	return record
+}
+
 func (tx txn) requireFeatures(names []string) *clusterpb.Refusal {
 	if refusal := tx.RefuseFeatures(names); refusal != nil {
 		return refusal

@@ -178,7 +178,7 @@ func (n *fakeNode) Propose(_ context.Context, cmd *clusterpb.Command) (*clusterp
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.index++
-	cmd.Level, cmd.TimeUnixMs = 1, time.Now().UnixMilli()
+	cmd.TimeUnixMs = time.Now().UnixMilli()
 	data, err := state.Encode(cmd)
 	if err != nil {
 		return nil, err

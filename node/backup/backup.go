@@ -146,6 +146,12 @@ func (b *Writer) Backup(ctx context.Context, w io.Writer, recipients []string) (
 	if err := b.writeEvents(ctx, out, pin); err != nil {
 		return err
 	}
+	// The state's features must cover the events, or an older build would accept the backup.
+	if now, err := b.Cluster.Consistent(ctx); err != nil {
+		return fmt.Errorf("back up: %w", err)
+	} else if !slices.Equal(now.Features(), view.Features()) {
+		return errdefs.New(errdefs.ErrConflict, "the cluster began to use a new feature during the backup; try again")
+	}
 	digests := slices.SortedFunc(maps.Keys(pinned), func(a, b blob.Digest) int { return bytes.Compare(a[:], b[:]) })
 	digests = slices.DeleteFunc(digests, func(d blob.Digest) bool { return !pinned[d] })
 	ahead := readAhead

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/blob/clusterstore"
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cluster/state/statetest"
@@ -97,7 +98,15 @@ func TestANodeMayRestartOnlyInAWholeCluster(t *testing.T) {
 		"no leader":      func(f *clusterFacts) { f.status.Groups[0].Leader = "" },
 		"catching up":    func(f *clusterFacts) { f.status.Groups[0].Healthy = 4 },
 		"three voters":   func(f *clusterFacts) { f.status.Groups[0].Voters, f.status.Groups[0].Healthy = 1, 1 },
-		"only one copy":  func(f *clusterFacts) { f.census.Tolerance = 0 },
+		"resume a drained": func(f *clusterFacts) {
+			c := statetest.New(t)
+			for _, id := range []string{"a", "b"} {
+				c.Do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{Id: id}}}})
+			}
+			c.Do(&clusterpb.Command{Op: &clusterpb.Command_SetDraining{SetDraining: &clusterpb.SetDraining{Id: "a", Draining: true}}})
+			f.view = c.View()
+		},
+		"only one copy": func(f *clusterFacts) { f.census.Tolerance = 0 },
 	} {
 		f := clusterFacts{view: statetest.New(t).View()}
 		f.status.Groups, f.census.Tolerance = []wire.GroupStatus{{Name: "events", Leader: "n1", Voters: 5, Healthy: 5}}, 2

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/cluster/query"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/feature"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -60,6 +61,11 @@ func restartBlocker(f clusterFacts) string {
 		case g.Voters < 3:
 			return "with fewer than three voters, restarting one interrupts the service"
 		}
+	}
+	members := f.view.Members()
+	drained := slices.DeleteFunc(slices.Clone(members), func(m *state.Member) bool { return !m.Draining })
+	if len(drained) > 0 && len(members)-len(drained) < 2 {
+		return "fewer than two nodes take calls; resume a drained one"
 	}
 	if f.census.Tolerance < 1 {
 		return "some blobs may have only one copy"

@@ -54,21 +54,37 @@ func TestIntegrationNewFeaturesWaitForTheLastNode(t *testing.T) {
 		t.Errorf("the features in use are %q", got)
 	}
 
+	file, restored := filepath.Join(t.TempDir(), "covey.backup"), newNode(t, "restored")
+	c.covey("backup", "create", file, "--data-dir", first.dir)
+	restore := []string{"backup", "restore", file, "--data-dir", restored.dir, "--peer", restored.peer, "--advertise", "127.0.0.1"}
+	if _, err := covey(restore...); !strings.Contains(fmt.Sprint(err), "too old") {
+		t.Errorf("restoring with the old build returned %v", err)
+	}
+	_, err := run(next, restore...)
+	check(t, err)
+	checkTooOld(t, restored.dir)
+
 	joiner := newNode(t, "joiner")
 	if log := joiner.refuses("--join", c.joinToken()); !strings.Contains(log, "upgrade the node") {
 		t.Errorf("an old node that joins says %s", log)
 	}
 	first.stop()
-	before := describeFiles(t, first.dir)
-	_, err := covey("start", "--data-dir", first.dir)
+	checkTooOld(t, first.dir)
+	first.start()
+	c.awaitMayRestart()
+}
+
+// checkTooOld requires that this build refuses a data directory, says why and touches nothing.
+func checkTooOld(t *testing.T, dir string) {
+	t.Helper()
+	before := describeFiles(t, dir)
+	_, err := covey("start", "--data-dir", dir)
 	if text := fmt.Sprint(err); !strings.Contains(text, "exit status 78") || !strings.Contains(text, "covey.events.v1.Put.next") {
 		t.Errorf("starting the old build returned %v", err)
 	}
-	if !maps.Equal(before, describeFiles(t, first.dir)) {
+	if !maps.Equal(before, describeFiles(t, dir)) {
 		t.Error("the old build has changed the data directory")
 	}
-	first.start()
-	c.awaitMayRestart()
 }
 
 // nextFeatures returns a request for each feature of scripts/build-next.

@@ -49,7 +49,7 @@ func (c *control) Propose(_ context.Context, cmd *clusterpb.Command) (*clusterpb
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.index++
-	cmd.Level, cmd.TimeUnixMs = 1, time.Now().UnixMilli()
+	cmd.TimeUnixMs = time.Now().UnixMilli()
 	data, err := state.Encode(cmd)
 	if err != nil {
 		return nil, err

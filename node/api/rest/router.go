@@ -251,7 +251,8 @@ func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
 	if err == nil { // only now, because the voter may be newer than a node that forwards to it
 		err = s.checkQuery(rt, c)
 	}
-	if err == nil && r.URL.Query().Get("consistent") == "true" {
+	keepsSettings := r.Method == http.MethodPut && Header(r, wire.HeaderFields) != "" // see Request.Known
+	if err == nil && (keepsSettings || r.URL.Query().Get("consistent") == "true") {
 		_, err = s.Control.Consistent(c.R.Context())
 	}
 	if err == nil {
