@@ -95,7 +95,7 @@ func (in *instance) sample(s *sampler) time.Duration {
 	}
 	s.at, s.finished, s.previous, s.observed = now, finished, usage, s.observed || observations > 0
 	s.interval = min(2*s.interval, maxSampleInterval)
-	needsRoom := !in.recharge(usage.Peak) && !idle
+	needsRoom := !p.e.fits(func() bool { return in.recharge(usage.Peak) || idle })
 	if needsRoom && p.e.evictOne(true) != nil || grown {
 		s.interval = minSampleInterval
 	}
@@ -106,38 +106,40 @@ func (in *instance) sample(s *sampler) time.Duration {
 	return s.interval
 }
 
-// measureFirstCalls measures the versions whose first call has ended since their latest sample, and reports
-// whether there were any. They are still charged their whole limit, so an eviction might be needless.
-func (e *Executor) measureFirstCalls() (found bool) {
+// fits tries to charge memory. If that fails, it brings the charges up to date and tries again. An
+// instance is charged its whole limit until a sample follows its first call, so an eviction could be needless.
+func (e *Executor) fits(charge func() bool) bool {
+	if charge() {
+		return true
+	}
 	if !e.cfg.Overcommit {
 		return false
 	}
 	for _, p := range *e.pools.Load() {
-		if in := p.unmeasured(); in != nil {
+		for _, in := range p.overcharged() {
 			peak := in.process.Usage().Peak
 			p.mu.Lock()
-			p.recordLocked(peak, 1, time.Now())
+			if p.profile.observations == 0 {
+				p.recordLocked(peak, 1, time.Now())
+			}
 			p.mu.Unlock()
 			in.recharge(peak)
-			found = true
 		}
 	}
-	return found
+	return charge()
 }
 
-// unmeasured returns an idle instance that has had a call, if the version has no observation yet.
-func (p *pool) unmeasured() *instance {
+// overcharged returns the idle instances whose charge does not reflect the version's finished calls.
+func (p *pool) overcharged() (list []*instance) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.profile.observations > 0 {
-		return nil
-	}
 	for in := range p.all {
-		if in.idleLocked() && in.calls > 0 {
-			return in
+		unmeasured := in.calls > 0 && p.profile.observations == 0
+		if in.idleLocked() && (unmeasured || in.charged.Load() > p.profile.expected.Load()) {
+			list = append(list, in)
 		}
 	}
-	return nil
+	return list
 }
 
 // tellKernel passes on the instance's charge, for the case that growth outruns the daemon.

@@ -218,13 +218,14 @@ func (e *Executor) reserve(in *instance, extra bool) error {
 		n, taken, next := in.p.profile.expected.Load(), false, true
 		short := e.machine.Shortage(e.memory.count())
 		if short == nil {
-			taken, next = e.memory.reserve(in.spec, n, time.Now())
+			e.fits(func() bool {
+				n = in.p.profile.expected.Load()
+				taken, next = e.memory.reserve(in.spec, n, time.Now())
+				return taken || !next // otherwise it would evict
+			})
 		}
 		var victim *instance
 		if !taken && next {
-			if e.measureFirstCalls() {
-				continue
-			}
 			victim = e.evictOne(extra)
 		}
 		switch {
@@ -262,7 +263,7 @@ func (e *Executor) chargeHelper(p process) {
 		used, _ := p.Memory() // 0 if it has just exited
 		switch want := used + used/4; {
 		case want == charged:
-		case e.memory.adjustHelpers(want - charged):
+		case e.fits(func() bool { return e.memory.adjustHelpers(want - charged) }):
 			charged = want
 			p.Expect(charged)
 		default:

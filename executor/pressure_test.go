@@ -75,6 +75,39 @@ func TestFirstCallsInARowEvictNothing(t *testing.T) {
 	})
 }
 
+// A function has just had its first call, and is still charged its whole limit.
+func TestAnOutdatedChargeEvictsNothing(t *testing.T) {
+	large := func(name string) *Spec { return testSpec(func(s *Spec) { s.Function, s.Memory = name, 256<<20 }) }
+	for name, needMemory := range map[string]func(*testing.T, *rig){
+		"for a start in the middle of its sample": func(t *testing.T, r *rig) {
+			p := (*r.pools.Load())[large("new").Key]
+			p.mu.Lock()
+			p.recordLocked(4<<20, 1, time.Now())
+			p.mu.Unlock()
+			r.crowd(t, large("next"), 1, nil)
+		},
+		"for a helper": func(_ *testing.T, r *rig) {
+			helper := &fakeInstance{l: r.l, gone: make(chan struct{}), memory: 200 << 20}
+			time.AfterFunc(time.Second, func() { helper.exit(sandbox.State{}) })
+			r.chargeHelper(fakeProcess{helper})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onFakes(t, func(cfg *Config, l *fakeLauncher) { cfg.Memory, l.cgroups = 400<<20, true }, func(t *testing.T, r *rig) {
+				r.crowd(t, large("old"), 1, nil)
+				time.Sleep(2 * inUseFor)
+				r.crowd(t, large("new"), 1, nil)
+				needMemory(t, r)
+				for _, name := range []string{"old", "new"} {
+					if r.Load(large(name).Key).Instances != 1 {
+						t.Errorf("the %s function was evicted", name)
+					}
+				}
+			})
+		})
+	}
+}
+
 func TestPressureKillsOnlyInstancesAboveTheirEstimate(t *testing.T) {
 	onFakes(t, withCgroups, func(t *testing.T, r *rig) {
 		steady := testSpec(longWaits, func(s *Spec) { s.App, s.Memory = "steady", 512<<20 })
