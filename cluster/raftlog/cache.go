@@ -68,7 +68,8 @@ func (c *Cache) addLocked(l *raft.Log) {
 		c.oldest = l.Index
 	}
 	c.newest = l.Index
-	c.entries[l.Index] = l
+	// On a leader, l points into the proposal's future, and would keep that and its response in memory.
+	c.entries[l.Index] = new(*l)
 	c.bytes += entrySize(l)
 	for c.bytes > c.max && c.oldest < c.newest {
 		c.bytes -= entrySize(c.entries[c.oldest])

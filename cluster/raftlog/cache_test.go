@@ -3,7 +3,9 @@ package raftlog
 import (
 	"bytes"
 	"errors"
+	"runtime"
 	"testing"
+	"weak"
 
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
@@ -80,3 +82,28 @@ func TestCacheHoldsNothingThatIsNotStored(t *testing.T) {
 		t.Errorf("an entry that was refused can be read: %v", err)
 	}
 }
+
+func TestCacheDoesNotKeepAnEntrysFutureInMemory(t *testing.T) {
+	t.Parallel()
+	c := NewCache(discardingStore{}, 10_000)
+	future := &struct {
+		log      raft.Log
+		response *[1024]byte
+	}{raft.Log{Index: 1}, new([1024]byte)}
+	response := weak.Make(future.response)
+	if err := c.StoreLog(&future.log); err != nil {
+		t.Fatal(err)
+	}
+	runtime.GC()
+	if response.Value() != nil {
+		t.Error("the response is still in memory")
+	}
+	if err := c.GetLog(1, new(raft.Log)); err != nil {
+		t.Error(err)
+	}
+}
+
+// discardingStore keeps nothing in memory, like a file.
+type discardingStore struct{ LogStore }
+
+func (discardingStore) StoreLogs([]*raft.Log) error { return nil }
