@@ -169,3 +169,20 @@ func TestHoldCountsFromTheGrantAndNotFromItsArrival(t *testing.T) {
 		}
 	})
 }
+
+func TestAccountsOfDeletedQueuesAreForgotten(t *testing.T) {
+	t.Parallel()
+	inTerm(t, "", events.Policy{}, &eventspb.HoldingResponse{}, func(l *term) {
+		l.next(1, time.Second) // this queue holds a lease, and keeps its account
+		l.leases.post(func() {
+			used := l.leases.now().Add(-time.Hour)
+			l.leases.shares.Hold("deleted", 1, used)
+			l.leases.shares.Hold("deleted", -1, used.Add(time.Second))
+		})
+		l.policiesChanged()
+		var accounts int
+		if err := l.leases.do(l.t.Context(), func() { accounts = l.leases.shares.Len() }); err != nil || accounts != 1 {
+			l.t.Errorf("got %d accounts and %v, want 1", accounts, err)
+		}
+	})
+}

@@ -227,8 +227,9 @@ func (l *leaseManager) inFlight(yield func(*eventspb.Lease) bool) {
 	}
 }
 
-// refresh reloads the policies.
+// refresh reloads the policies. Queues come and go with them, so it also drops the idle queues' accounts.
 func (l *leaseManager) refresh() {
+	l.shares.Forget(l.now())
 	for _, q := range l.queues {
 		q.policy = l.policy(q.name)
 		l.activate(q)

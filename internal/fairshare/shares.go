@@ -103,6 +103,9 @@ func (s *Shares[K]) Waiting(now time.Time) (n int) {
 	return n
 }
 
+// Len returns the number of accounts.
+func (s *Shares[K]) Len() int { return len(s.accounts) }
+
 // Forget drops accounts with no holdings, requests or usage. Call it periodically.
 func (s *Shares[K]) Forget(now time.Time) {
 	for k, a := range s.accounts {
