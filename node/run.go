@@ -79,7 +79,7 @@ func (n *Node) Run(ctx context.Context) error {
 	work.run("usage", n.journal.Run)
 	work.run("history", n.history.Run)
 	work.run("access", n.access.Run)
-	work.run("sweep", func(ctx context.Context) error { return n.registry.Run(ctx, n.cluster, n.exec.ForgetDeleted, n.log) })
+	work.run("sweep", func(ctx context.Context) error { return n.registry.Run(ctx, n.cluster, n.forgetDeleted, n.log) })
 	work.run("fleet", n.watchFleet)
 	work.run("code", n.instances.Prefetch)
 	work.run("access keys", n.keys.access.Run)
@@ -167,4 +167,10 @@ func peerOf(conn net.Conn) (state.NodeID, error) {
 		return "", errNoPeer
 	}
 	return state.NodeID(id), nil
+}
+
+// forgetDeleted drops the limiters and logs of deleted apps and functions.
+func (n *Node) forgetDeleted() error {
+	n.path.ForgetDeleted()
+	return n.exec.ForgetDeleted()
 }

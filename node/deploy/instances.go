@@ -62,21 +62,34 @@ const (
 // Prefetch fetches and prepares the code of aliased versions that may run here.
 // First calls then need not wait, and the node can serve them even if it is cut off.
 func (s *Instances) Prefetch(ctx context.Context) error {
-	have := map[string]bool{}
-	return s.Cluster.Watch(ctx, codeRetry, func(view *state.View) bool { return s.prefetch(ctx, view, have) })
+	p := prefetcher{self: s.Cluster.ID(), executor: s.Executor, log: s.Logger}
+	return s.Cluster.Watch(ctx, codeRetry, func(view *state.View) bool { return p.fetch(ctx, view) })
 }
 
-// prefetch fetches the code that is not in have, and reports whether all of it
-// succeeded.
-func (s *Instances) prefetch(ctx context.Context, view *state.View, have map[string]bool) bool {
-	self := view.Member(s.Cluster.ID())
+// prefetcher prepares each piece of code once.
+type prefetcher struct {
+	self     state.NodeID
+	executor interface {
+		Prepare(context.Context, *executor.Spec) error
+		PrepareSDK(ctx context.Context, digest string) error
+	}
+	log zerolog.Logger
+	// have holds the prepared code of the last view only, so that deleted code is forgotten.
+	have map[string]bool
+}
+
+// fetch prepares the view's new code, and reports whether all of it succeeded.
+func (p *prefetcher) fetch(ctx context.Context, view *state.View) bool {
+	self := view.Member(p.self)
 	if self == nil {
 		return true
 	}
+	had := p.have
+	p.have = make(map[string]bool, len(had))
 	all, budget := true, uint64(maxPrefetchBytes)
-	if sdk := view.AWSSDK().GetDigest(); sdk != "" && !have[sdk] {
-		all = s.Executor.PrepareSDK(ctx, sdk) == nil // otherwise each start reports the error
-		have[sdk] = all
+	if sdk := view.AWSSDK().GetDigest(); sdk != "" {
+		all = had[sdk] || p.executor.PrepareSDK(ctx, sdk) == nil // otherwise each start reports the error
+		p.have[sdk] = all
 	}
 	for _, f := range view.Functions("") {
 		for _, ver := range f.Versions {
@@ -92,17 +105,20 @@ func (s *Instances) prefetch(ctx context.Context, view *state.View, have map[str
 			}
 			budget -= size
 			id := fmt.Sprintln(spec.App, spec.Runtime, spec.Base.ID(), spec.Digest, spec.Parts, spec.SDK, spec.Handler)
-			if have[id] || ctx.Err() != nil {
+			if had[id] {
+				p.have[id] = true
+			}
+			if p.have[id] || ctx.Err() != nil {
 				continue
 			}
-			if err := s.Executor.Prepare(ctx, &spec); err != nil {
-				s.Logger.Debug().Str("function", ver.Key.String()).Err(err).Msg("code prefetch failed")
+			if err := p.executor.Prepare(ctx, &spec); err != nil {
+				p.log.Debug().Str("function", ver.Key.String()).Err(err).Msg("code prefetch failed")
 				if !errors.Is(err, runtimes.ErrCode) { // a retry would not repair the code
 					all = false
 					continue
 				}
 			}
-			have[id] = true
+			p.have[id] = true
 		}
 	}
 	return all

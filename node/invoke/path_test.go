@@ -604,3 +604,25 @@ func TestRateLimitsTheStartsOfExecutionsAndNotTheirReplays(t *testing.T) {
 		}
 	})
 }
+
+func TestLimitersEndWithTheirAppAndFunction(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t, &clusterpb.VersionConfig{Rate: &clusterpb.Rate{PerSecond: 1, Burst: 1}})
+	w.load = capacity.Load{Instances: 1, Free: 1}
+	w.store.Do(&clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{App: "default", Limits: &clusterpb.Limits{MaxConcurrency: 1}}}})
+	if _, err := w.invoke(&plugins.Call{}); err != nil {
+		t.Fatal(err)
+	}
+	kept := func(want bool) {
+		t.Helper()
+		w.path.ForgetDeleted()
+		_, app := w.path.limits.apps.Load(state.AppName("default"))
+		_, function := w.path.limits.rates.Load(state.FunctionKey{App: "default", Name: "f"})
+		if app != want || function != want {
+			t.Errorf("the app has a limiter: %v, the function: %v, want %v", app, function, want)
+		}
+	}
+	kept(true)
+	w.path.cfg.View = statetest.New(t).View
+	kept(false)
+}

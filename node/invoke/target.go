@@ -244,6 +244,21 @@ type limits struct {
 	rates sync.Map // state.FunctionKey → *functionRate
 }
 
+// ForgetDeleted drops the limiters of deleted apps and functions.
+func (p *Path) ForgetDeleted() {
+	// The view is read after each key, so that it is never older than the limiter.
+	for name := range p.limits.apps.Range {
+		if p.cfg.View().App(name.(state.AppName)) == nil {
+			p.limits.apps.Delete(name)
+		}
+	}
+	for key := range p.limits.rates.Range {
+		if p.cfg.View().StoredFunction(key.(state.FunctionKey)) == nil {
+			p.limits.rates.Delete(key)
+		}
+	}
+}
+
 // functionRate is the token bucket that all versions of a function share.
 type functionRate struct {
 	perSecond, burst uint32
