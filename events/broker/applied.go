@@ -64,9 +64,7 @@ func (l *leaseManager) applied(txn *eventspb.Txn) {
 			for _, c := range q.leases {
 				l.drop(c)
 			}
-			delete(l.queues, q.name)
-			delete(l.active, q.name)
-			delete(l.batching, q.name)
+			l.forgetQueue(q.name)
 		}
 	}
 }

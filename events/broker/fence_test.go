@@ -186,3 +186,16 @@ func TestAccountsOfDeletedQueuesAreForgotten(t *testing.T) {
 		}
 	})
 }
+
+func TestLateSettlementLeavesNoStateOfADeletedQueue(t *testing.T) {
+	t.Parallel()
+	inTerm(t, "", events.Policy{}, &eventspb.HoldingResponse{}, func(l *term) {
+		late := &eventspb.Txn{Settles: []*eventspb.Settle{{Lease: &eventspb.Lease{Queue: "deleted", Seq: 1}}}}
+		l.leases.post(func() { l.leases.refused(late, &eventspb.Refusal{Code: eventspb.RefusalCode_REFUSAL_CODE_LEASE}) })
+		l.policiesChanged()
+		var queues int
+		if err := l.leases.do(l.t.Context(), func() { queues = len(l.leases.queues) }); err != nil || queues != 1 {
+			l.t.Errorf("got %d queues and %v, want only the stored one", queues, err)
+		}
+	})
+}

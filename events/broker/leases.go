@@ -227,13 +227,39 @@ func (l *leaseManager) inFlight(yield func(*eventspb.Lease) bool) {
 	}
 }
 
-// refresh reloads the policies. Queues come and go with them, so it also drops the idle queues' accounts.
+// refresh reloads the policies. Queues come and go with them, so it first forgets the deleted ones.
 func (l *leaseManager) refresh() {
-	l.shares.Forget(l.now())
+	l.forgetDeleted()
 	for _, q := range l.queues {
 		q.policy = l.policy(q.name)
 		l.activate(q)
 	}
+}
+
+// forgetDeleted drops idle accounts, and the state of queues that the store does not have. A
+// settlement that arrives after its queue was dropped creates such state again.
+func (l *leaseManager) forgetDeleted() {
+	l.shares.Forget(l.now())
+	found, err := l.store.Queues()
+	if err != nil {
+		l.report(err)
+		return
+	}
+	stored := make(map[string]bool, len(found))
+	for _, f := range found {
+		stored[f.Queue] = true
+	}
+	for name, q := range l.queues {
+		if !stored[name] && len(q.leases) == 0 && q.paused == 0 {
+			l.forgetQueue(name)
+		}
+	}
+}
+
+func (l *leaseManager) forgetQueue(name string) {
+	delete(l.queues, name)
+	delete(l.active, name)
+	delete(l.batching, name)
 }
 
 // activate marks a queue as possibly having deliverable messages.
