@@ -79,22 +79,23 @@ demo: build ## three nodes on loopback, a photograph through each, the leader ki
 	@scripts/compile -ldflags '-s -w' -o build/functions/ ./plugins/examples/thumbnail
 	@KEEP=$(KEEP) scripts/demo
 
-bench: build examples ## benchmarks (root; QUICK=1 shortens them, PARTS=spike,paths or ONLY=REGEXP selects some, BASELINE=BINARY compares starts and Kafka)
+# The benchmarks run other people's programs, so they get a network namespace that has only loopback.
+bench: build examples ## fill docs/internals/benchmarks.md (root, 40 minutes; PARTS=spike,cold selects parts; QUICK=1 and ONLY=REGEXP only print)
 	$(GO) build -ldflags '-s -w' -o build/functions/ ./cmd/covey-bench/bench-handler
-	$(GO) run ./cmd/covey-bench $(if $(QUICK),-quick) -parts '$(PARTS)' -only '$(value ONLY)' -baseline '$(BASELINE)' \
-		$(if $(or $(WRITE),$(if $(PARTS)$(value ONLY),,all)),-write docs/internals/benchmarks.md)
+	$(GO) build -ldflags '-s -w' -o build/ ./cmd/covey-bench
+	unshare --net sh -c 'ip link set lo up && exec build/covey-bench "$$@"' - \
+		$(if $(QUICK),-quick) -parts '$(PARTS)' -only '$(value ONLY)' -baseline '$(BASELINE)' \
+		$(if $(QUICK)$(value ONLY)$(BASELINE),,-write docs/internals/benchmarks.md)
 
-sim: ## simulate scaling, and placement at 1,000 nodes (QUICK=1: a small part; HUGE=1: 10,000 nodes too)
-	$(GO) run ./cmd/covey-sim -scaling $(if $(QUICK),50,1000 -write docs/internals/scaling.md)
-	$(GO) run ./cmd/covey-sim $(if $(QUICK),-quick,-write docs/internals/scheduling.md) $(if $(HUGE),-huge)
+sim: ## fill the simulator's tables (PARTS=small,large,sweeps,scaling,random; QUICK=1 only prints; HUGE=1 adds 10,000 nodes)
+	$(GO) run ./cmd/covey-sim -parts '$(PARTS)' $(if $(QUICK),-quick,-write docs/internals) $(if $(HUGE),-huge)
 
 validate: build ## compare the simulator's placement and scaling with real nodes (root, ten minutes)
 	$(GO) build -ldflags '-s -w' -o build/functions/ ./cmd/covey-bench/bench-handler
 	set -o pipefail; COVEY_VALIDATE=$(CURDIR)/docs/internals/scheduling.md \
 		$(GO) test -timeout 20m -count=1 -v -run '^TestIntegrationSimulatorAgreesWithRealNodes$$' ./test/e2e | tee build/validate.log
 	@grep -q '^--- PASS' build/validate.log || { echo 'the placement test did not run; see above for what it needs' >&2; exit 1; }
-	$(GO) run ./cmd/covey-bench -tolerance 10 -out build/validate.json \
-		-only '^scaling (web app|thumbnails, backlog|Lambda handler|Lambda handler, overload|Python|gunicorn)$$'
+	$(GO) run ./cmd/covey-bench -tolerance 10 -out build/validate.json -parts scaling -write docs/internals/benchmarks.md
 
 chaos: ## check that nothing is lost to kills, partitions, damaged files or wrong clocks (root, ten minutes)
 	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4m} $(GO) test -timeout 48h -count=1 -v ./test/chaos

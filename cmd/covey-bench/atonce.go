@@ -17,9 +17,8 @@ import (
 // atOnceRate is how fast the calls arrive, per second.
 const atOnceRate = 5000
 
-// atOnce returns the step that sends calls that each wait a minute. In a quick run they all end
-// at the same moment instead, quickWait after the first was sent.
-func (b *bench) atOnce(kind string, calls int, quickWait time.Duration) step {
+// atOnce returns the step that sends calls which all end at the same moment, wait after the first was sent.
+func (b *bench) atOnce(kind string, calls int, wait time.Duration) step {
 	calls = b.sized(calls)
 	return step{name: "atonce " + kind, nodes: 1, run: func(ctx context.Context) error {
 		flags, port := []string{"--timeout", "2m"}, 0
@@ -42,15 +41,12 @@ func (b *bench) atOnce(kind string, calls int, quickWait time.Duration) step {
 			return err
 		}
 		// A call that starts after the first has ended cannot raise the peak.
-		began, wait, last := time.Now(), time.Minute, 2*time.Minute
-		if b.quick {
-			wait, last = quickWait, quickWait
-		}
-		event := fmt.Appendf(nil, `{"ms":%d,"until":%d,"port":%d}`, wait.Milliseconds(), began.Add(last).UnixMilli(), port)
+		began := time.Now()
+		event := fmt.Appendf(nil, `{"ms":%d,"until":%d,"port":%d}`, wait.Milliseconds(), began.Add(wait).UnixMilli(), port)
 		load := b.invocations(b.cluster.members[0], "wait", event)
 		load.Callers = calls
 		usage := b.usageAfter(ctx, wait*9/10)
-		outcomes := loadgen.Open(ctx, load, loadgen.Schedule{Rate: atOnceRate, Calls: calls, Timeout: last + 15*time.Second})
+		outcomes := loadgen.Open(ctx, load, loadgen.Schedule{Rate: atOnceRate, Calls: calls, Timeout: wait + 15*time.Second})
 		peak, reached := overlap(receipts(outcomes))
 		started := "never"
 		if peak == calls {

@@ -127,7 +127,7 @@ func (b *bench) calls(ctx context.Context) error {
 	}
 	var crowds []target
 	for _, callers := range []int{usualCallers, 500, 2000} {
-		crowds = append(crowds, target{name: "overload", run: targets[2].run, cpu: targets[2].cpu, callers: callers})
+		crowds = append(crowds, target{name: "many_callers", run: targets[2].run, cpu: targets[2].cpu, callers: callers})
 	}
 	return errors.Join(b.compare(ctx, crowds, 0, 100), b.cluster.drainOthers(ctx, false))
 }
@@ -165,6 +165,9 @@ func (b *bench) compare(ctx context.Context, targets []target, callers, bytes in
 			}
 			if err != nil {
 				return fmt.Errorf("%s: %w", t.name, err)
+			}
+			if r.Calls == 0 {
+				return errors.Join(fmt.Errorf("%s: no call succeeded", t.name), r.FirstError)
 			}
 			sum := &totals[i]
 			sum.Calls, sum.Errors, sum.FirstError = sum.Calls+r.Calls, sum.Errors+r.Errors, cmp.Or(sum.FirstError, r.FirstError)

@@ -22,6 +22,7 @@ text { font: 13px -apple-system, "Segoe UI", Helvetica, Arial, sans-serif; fill:
 .tick { font-size: 11px } .end { text-anchor: end } .middle { text-anchor: middle }
 .grid { stroke: var(--grid) } .limit { stroke: var(--limit); stroke-dasharray: 4 4 }
 .median { fill: none; stroke: var(--line); stroke-width: 2.5; stroke-linejoin: round; stroke-linecap: round }
+.alone, .nginx, .workerd { stroke-width: 1.25 } .alone { stroke: var(--ink) } .nginx { stroke: #2da44e } .workerd { stroke: #e16f24 }
 .tail { fill: var(--tail); opacity: .45 } .bar { fill: var(--line) }
 </style>
 <rect x=".5" y=".5" width="879" height="%[4]d" rx="8" class="grid" fill="var(--page)"/>
@@ -49,29 +50,37 @@ func (c *canvas) shape(class, format string, values ...any) {
 
 func (c *canvas) finish() string { return c.String() + "</svg>\n" }
 
-// spikeChart draws each function's latency over time, in panels with the same axes.
+// lineClass returns the style of a host's line.
+func lineClass(h host) string {
+	return map[host]string{onCovey: "median", alone: "median alone", behindNginx: "median nginx", onWorkerd: "median workerd"}[h]
+}
+
+// spikeChart draws each app's latency over time, in panels with the same axes.
 func spikeChart(rows []row) string {
-	const columns, panelWidth, panelHeight, top = 3, 284, 192, 112
-	rows = slices.DeleteFunc(slices.Clone(rows), func(x row) bool { return x.Series == nil })
-	c := newCanvas(top+(len(rows)+columns-1)/columns*panelHeight, "From zero to full load, with calls sharing instances",
-		"Latency on one node when a steady load suddenly hits a cold function. Each call waits 100 ms.")
-	c.shape("median", "M25 82h20")
-	c.text(53, 86, "", "median")
-	c.shape("tail", "M120 76h20v12h-20z")
-	c.text(148, 86, "", "99th percentile")
-	c.shape("limit", "M260 82h20")
-	c.text(288, 86, "", "a call is good if it succeeds within a second")
-	for i, x := range rows {
-		c.spikePanel(float64(24+i%columns*panelWidth), float64(top+i/columns*panelHeight), x)
+	const panelWidth, panelHeight, top = 284, 192, 104
+	c := newCanvas(top+panelHeight, "From zero to full load",
+		"Median latency of calls that wait 100 ms. Covey starts without an instance, while the others are already running.")
+	for i, h := range []host{onCovey, alone, behindNginx, onWorkerd} {
+		c.shape(lineClass(h), "M%d 82h20", 25+i*120)
+		c.text(float64(51+i*120), 86, "", string(h))
+	}
+	c.shape("tail", "M505 76h20v12h-20z")
+	c.text(531, 86, "", "Covey's 99th percentile")
+	c.shape("limit", "M700 82h20")
+	c.text(726, 86, "", "limit of a good call")
+	for i, a := range apps() {
+		own := slices.DeleteFunc(slices.Clone(rows), func(x row) bool { return !strings.HasPrefix(x.Name, a.title) })
+		c.spikePanel(float64(24+i*panelWidth), top, a.title, own)
 	}
 	return c.finish()
 }
 
-func (c *canvas) spikePanel(left, top float64, x row) {
+// spikePanel draws the rows of one app, of which Covey's is the first.
+func (c *canvas) spikePanel(left, top float64, title string, rows []row) {
 	const width, height, minMS, maxMS = 218.0, 104.0, 50, 10_000
-	c.text(left, top+14, "name", x.Name)
-	c.text(left+42+width, top+32, "good end", percent(x.Value/100)+" good")
-	c.text(left, top+32, "", count(x.Callers)+" calls/s")
+	c.text(left, top+14, "name", title)
+	c.text(left+42+width, top+32, "good end", percent(rows[0].Value)+" good on Covey")
+	c.text(left, top+32, "", count(rows[0].Callers)+" calls/s")
 	left, bottom := left+42, top+50+height
 	y := func(ms float64) float64 {
 		return bottom - height*math.Log(min(max(ms, minMS), maxMS)/minMS)/math.Log(maxMS/minMS)
@@ -81,17 +90,21 @@ func (c *canvas) spikePanel(left, top float64, x row) {
 		c.shape([]string{"grid", "limit", "grid"}[i], "M%.0f %.1fh%.0f", left, at, width)
 		c.text(left-6, at+4, "tick end", label)
 	}
-	for second := 0.0; second <= spikeLength.Seconds(); second += 2 {
-		c.text(left+width*second/spikeLength.Seconds(), bottom+15, "tick middle", fmt.Sprint(second, " s"))
+	for second := 0.0; second <= spikeSeconds; second += 2 {
+		c.text(left+width*second/spikeSeconds, bottom+15, "tick middle", fmt.Sprint(second, " s"))
 	}
-	var medians, tails string
-	for i, point := range x.Series {
-		at := left + width*float64(i)/float64(len(x.Series)-1)
-		medians += fmt.Sprintf(" %.1f,%.1f", at, y(point.P50))
-		tails += fmt.Sprintf(" %.1f,%.1f", at, y(point.P99))
+	for _, x := range rows {
+		var medians, tails string
+		for i, point := range x.Series {
+			at := left + width*float64(i)/float64(len(x.Series)-1)
+			medians += fmt.Sprintf(" %.1f,%.1f", at, y(point.P50))
+			tails += fmt.Sprintf(" %.1f,%.1f", at, y(point.P99))
+		}
+		if x.host == onCovey {
+			c.shape("tail", "M%.0f,%.0f%sV%.0fz", left, bottom, tails, bottom)
+		}
+		c.shape(lineClass(x.host), "M%s", medians)
 	}
-	c.shape("tail", "M%.0f,%.0f%sV%.0fz", left, bottom, tails, bottom)
-	c.shape("median", "M%s", medians)
 }
 
 // pathsChart draws each path's throughput as a share of the baseline's.

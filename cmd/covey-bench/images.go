@@ -29,9 +29,6 @@ import (
 // their cold starts and warm calls.
 func (b *bench) images(ctx context.Context) error {
 	here := b.cluster.members[0]
-	if ok, err := b.hosts(ctx, "image"); !ok {
-		return err
-	}
 	if err := b.largeImage(ctx, here); err != nil { // first, while the node's heap is small
 		return err
 	}

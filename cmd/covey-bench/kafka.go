@@ -27,8 +27,7 @@ const (
 // kafka measures a Kafka trigger next to a bare consumer, and the memory of a backlog.
 func (b *bench) kafka(ctx context.Context) error {
 	if _, err := os.Stat(kafkatest.Jars); err != nil {
-		b.report.add(row{Name: "kafka", note: "not measured: Kafka is not installed; run scripts/install-test-deps"})
-		return nil
+		return fmt.Errorf("find Kafka: %w; run scripts/install-test-deps", err)
 	}
 	dir, err := os.MkdirTemp(b.dir, "kafka-")
 	port, err1 := freePort()

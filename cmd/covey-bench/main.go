@@ -1,8 +1,9 @@
 // Command covey-bench runs the benchmarks of docs/internals/benchmarks.md, and fills in that
 // document's tables and charts. It starts real nodes on loopback in their default configuration.
 //
-// It prints the tables and writes build/bench.json. If a step cannot be measured, its row says why,
-// the run continues, and the exit status is 1. The only threshold is -tolerance, for `make validate`.
+// It prints the tables and writes build/bench.json. Each part goes into the document as soon as it ends.
+// If a step fails, its part keeps its old table, the run continues, and the exit status is 1. The only
+// threshold is -tolerance, for `make validate`.
 package main
 
 import (
@@ -10,6 +11,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"os/signal"
@@ -17,8 +19,10 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
+	"github.com/covey-dev/covey/internal/results"
 	"github.com/covey-dev/covey/node/client/wire"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
@@ -40,7 +44,6 @@ type plan struct {
 	timeout      time.Duration // per step
 	rounds       int
 	each         time.Duration // per target and round
-	eachPath     time.Duration // the same for paths, in whole seconds
 	bytes        []int
 	callers      []int
 	colds        int
@@ -61,18 +64,17 @@ type plan struct {
 func (o options) plan() plan {
 	if o.quick {
 		return plan{
-			timeout: 2 * time.Minute, rounds: 3, each: 250 * time.Millisecond, eachPath: time.Second, bytes: []int{100}, callers: []int{64},
+			timeout: 2 * time.Minute, rounds: 1, each: 250 * time.Millisecond, bytes: []int{100}, callers: []int{64},
 			colds: 6, starts: o.sized(40), kills: 1, observers: o.sized(10), idleWindow: 2 * time.Second,
 			events: 100, backlog: o.sized(20_000), kafkaEvents: o.sized(100_000), grown: []int{3}, grownBacklog: o.sized(20_000),
 			imageBytes: 64 << 20, advisories: 20_000, objects: o.sized(5000),
 		}
 	}
 	return plan{
-		timeout: 30 * time.Minute, rounds: 5, each: 1500 * time.Millisecond, eachPath: 2 * time.Second,
-		bytes: []int{100, 10 << 10, 1 << 20}, callers: []int{1, 16, 64},
-		colds: 40, starts: o.sized(64), kills: 20, observers: o.sized(100), idleWindow: 10 * time.Second,
-		events: 1000, backlog: o.sized(1_000_000), kafkaEvents: o.sized(1_000_000), grown: []int{3, 7}, grownBacklog: o.sized(100_000),
-		imageBytes: 1 << 30, advisories: 250_000, objects: o.sized(30_000),
+		timeout: 6 * time.Minute, rounds: 3, each: time.Second, bytes: []int{100, 1 << 20}, callers: []int{1, 64},
+		colds: 20, starts: o.sized(64), kills: 3, observers: o.sized(100), idleWindow: 5 * time.Second,
+		events: 500, backlog: o.sized(200_000), kafkaEvents: o.sized(500_000), grown: []int{3, 7}, grownBacklog: o.sized(100_000),
+		imageBytes: 256 << 20, advisories: 250_000, objects: o.sized(10_000),
 	}
 }
 
@@ -81,9 +83,13 @@ func (o options) sized(n int) int { return max(1, n/o.shrink) }
 
 // wants reports whether the flags select a step.
 func (o options) wants(name string) bool {
-	return o.only.MatchString(name) && slices.ContainsFunc(strings.Split(o.parts, ","), func(word string) bool {
-		return strings.HasPrefix(name, word)
-	})
+	return o.only.MatchString(name) && (o.parts == "" || slices.Contains(strings.Split(o.parts, ","), partOf(name)))
+}
+
+// partOf returns the part that a step belongs to, which is the first word of its name.
+func partOf(name string) string {
+	part, _, _ := strings.Cut(name, " ")
+	return part
 }
 
 func main() {
@@ -101,7 +107,7 @@ func main() {
 }
 
 func run(args []string) (err error) {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
 	if len(args) > 0 {
@@ -114,10 +120,6 @@ func run(args []string) (err error) {
 				return err
 			}
 			return serveHTTP(ctx, args[1], http.HandlerFunc(echoBody), config)
-		case "wait":
-			return serveHTTP(ctx, "0", http.HandlerFunc(waitAndEcho), nil)
-		case "proxy":
-			return serveHTTP(ctx, "0", bareProxy(args[1]), nil)
 		case "observers":
 			return runObservers(ctx, args[1:])
 		}
@@ -126,9 +128,9 @@ func run(args []string) (err error) {
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.BoolVar(&o.quick, "quick", false, "run shortened benchmarks")
 	flags.IntVar(&o.shrink, "shrink", 1, "divide the large rates and counts by this, for a small machine")
-	flags.Float64Var(&o.tolerance, "tolerance", 0, "fail a scaling row whose good calls are more than so many points from the simulator's; skips the references")
-	flags.StringVar(&o.parts, "parts", "", "comma-separated name prefixes of the parts to run")
-	only := flags.String("only", "", "run only the steps that match this regular expression, such as 'spike nodejs|paths go-tls'")
+	flags.Float64Var(&o.tolerance, "tolerance", 0, "fail a scaling row whose good calls are more than so many points from the simulator's")
+	flags.StringVar(&o.parts, "parts", "", "comma-separated parts to run")
+	only := flags.String("only", "", "run only the steps that match this regular expression, such as 'spike hono|paths go-tls'")
 	flags.StringVar(&o.covey, "covey", "bin/covey", "the binary to measure")
 	flags.StringVar(&o.baseline, "baseline", "", "another binary, to compare cold starts, starts per second and Kafka's rate with")
 	flags.StringVar(&o.functions, "functions", "build/functions", "directory of the built examples and bench-handler")
@@ -157,6 +159,9 @@ type bench struct {
 	report  *report
 }
 
+// noNodes is the cluster size of a step that starts nodes itself.
+const noNodes = -1
+
 // step is a measurement that adds rows to the report.
 type step struct {
 	// The first word of name is the part, which has one block in the document.
@@ -172,13 +177,8 @@ type step struct {
 
 // steps lists all steps. Those on shared nodes come last, so that the others have the machine alone.
 func (b *bench) steps() []step {
-	return slices.Concat([]step{
-		b.spike("go", 5000),
-		b.spike("nodejs", 1000),
-		b.spike("python", 1000),
-		b.spike("asyncio", 1000),
-		b.spike("web", 1000),
-		b.spike("bare", 5000),
+	programs := slices.Concat(b.eachApp("spike", b.spike), b.eachApp("overload", b.overload), b.eachApp("cold", b.cold), b.eachApp("warm", b.warm))
+	return slices.Concat(programs, []step{
 		b.paths(),
 		b.atOnce("go", 5000, 6*time.Second),
 		b.atOnce("nodejs", 5000, 6*time.Second),
@@ -199,13 +199,11 @@ func (b *bench) steps() []step {
 		{name: "repair", nodes: 1, run: b.repair},
 		{name: "events alone", nodes: 1, run: func(ctx context.Context) error { return b.accepted(ctx, "on one node") }},
 		{name: "durable", nodes: 3, run: b.durable},
-		{name: "starts web", nodes: 1, run: b.webColds},
 		{name: "starts", run: b.starts},
 		{name: "cluster spread", run: b.spread},
 		b.sickNode("sick", "Fails on node-2", wire.FunctionSpec{}),
 		b.sickNode("sick-capped", "Fails on node-2, with one instance of four slots per node", wire.FunctionSpec{MinInstances: 3, MaxInstances: 3, Concurrency: 4}),
 		{name: "calls", run: b.calls},
-		{name: "web", run: b.webApp},
 		{name: "events replicated", run: b.events},
 		{name: "release", run: b.releases},
 		{name: "kafka", run: b.kafka},
@@ -228,34 +226,58 @@ func measure(ctx context.Context, o options) (err error) {
 		b.shared.stop()
 		err = errors.Join(err, os.RemoveAll(b.dir))
 	}()
-	stamp := o.stamp(ctx)
-	fmt.Println(stamp)
-	for _, s := range b.steps() {
-		if !s.selected && !o.wants(s.name) || ctx.Err() != nil {
-			continue
-		}
-		b.report.part, _, _ = strings.Cut(s.name, " ")
-		started, before := time.Now(), len(b.report.rows[b.report.part])
-		fmt.Printf("\n%s …", s.name)
-		if failure := b.perform(ctx, s); failure != nil {
-			b.report.add(row{Name: s.name, note: fmt.Sprintf("not measured: %.200v", failure)})
-			err = errors.Join(err, fmt.Errorf("%s: %w", s.name, failure))
-		}
-		fmt.Printf(" %v\n%s", time.Since(started).Round(100*time.Millisecond), tables(b.report.rows[b.report.part][before:]))
+	err = b.runSteps(ctx, b.steps())
+	return errors.Join(err, b.report.write(o.out))
+}
+
+// runSteps runs those of the steps that the flags select, and writes each part after its last step.
+func (b *bench) runSteps(ctx context.Context, steps []step) error {
+	left := map[string]int{} // the steps of each part that have not succeeded
+	for _, s := range steps {
+		left[partOf(s.name)]++
 	}
-	if b.report.part == "" {
+	if _, err := results.Select(b.parts, slices.Sorted(maps.Keys(left))); err != nil {
+		return err
+	}
+	steps = slices.DeleteFunc(steps, func(s step) bool { return !s.selected && !b.wants(s.name) })
+	if len(steps) == 0 {
 		return errors.New("no step matches -parts and -only")
 	}
-	if o.document != "" && ctx.Err() == nil {
-		err = errors.Join(err, b.report.writeDocument(o.document, stamp))
+	stamp := results.Stamp(ctx, ".")
+	if b.quick || b.shrink > 1 {
+		stamp += " This run was shortened."
 	}
-	return errors.Join(err, b.report.write(o.out))
+	fmt.Println(stamp)
+	var errs []error
+	for _, s := range steps {
+		part := partOf(s.name)
+		b.report.part = part
+		started, before := time.Now(), len(b.report.rows[part])
+		fmt.Printf("\n%s …", s.name)
+		err := b.perform(ctx, s)
+		if ctx.Err() != nil {
+			return errors.Join(append(errs, ctx.Err())...)
+		}
+		fmt.Printf(" %v\n%s", time.Since(started).Round(100*time.Millisecond), tables(b.report.rows[part][before:]))
+		if err != nil {
+			fmt.Println("failed:", err)
+			errs = append(errs, fmt.Errorf("%s: %w", s.name, err))
+			continue
+		}
+		if left[part]--; left[part] == 0 && b.document != "" {
+			errs = append(errs, b.report.writePart(b.document, part, stamp))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // perform runs a step on the nodes that it needs.
 func (b *bench) perform(ctx context.Context, s step) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, b.plan.timeout)
 	defer cancel()
+	if s.nodes == noNodes {
+		return s.run(ctx)
+	}
 	if s.nodes > 0 {
 		if b.cluster, err = startCluster(ctx, b.covey, b.dir, s.nodes, s.flags...); err != nil {
 			return err

@@ -89,11 +89,7 @@ func (b *bench) paths() step {
 		if err := b.compare(ctx, targets, usualCallers, len(payload())); err != nil {
 			return err
 		}
-		single := *b
-		if b.quick {
-			single.plan.rounds = 1 // wrk cannot run for less than a second
-		}
-		return single.compare(ctx, targets, 1, len(payload()))
+		return b.compare(ctx, targets, 1, len(payload()))
 	}}
 }
 
@@ -128,7 +124,10 @@ func (b *bench) pathTarget(title string, over transport, load loadgen.Load, serv
 	return target{
 		name: title + string(over), note: generator, cpu: func() time.Duration { return treeCPU(server.pid()) },
 		run: func(ctx context.Context, callers, _ int) (loadgen.Result, error) {
-			load.Callers, load.Duration = callers, b.plan.eachPath
+			load.Callers, load.Duration = callers, time.Second // wrk cannot run for less
+			if over == overTLS && callers > 1 {
+				load.Duration *= 4 // the handshakes count towards the time
+			}
 			return generate(ctx, load)
 		},
 	}

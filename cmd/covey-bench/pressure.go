@@ -18,7 +18,7 @@ import (
 const (
 	// Each instance of the greedy app takes greedyMiB of its limit, after greedyDelay.
 	greedyMiB, greedyLimitMiB = 52, 64
-	greedyDelay               = 5 * time.Second
+	greedyDelay               = 10 * time.Second
 	// The steady app's one instance is the largest on the node.
 	steadyMiB, steadyLimitMiB = 250, 320
 	steadyRate                = 200
@@ -107,7 +107,7 @@ func (b *bench) thumbnails(ctx context.Context) error {
 		return err
 	}
 	load := b.invocations(b.cluster.members[0], "thumbnail", photo)
-	load.Callers, load.Duration = b.sized(usualCallers), 4*b.plan.eachPath
+	load.Callers, load.Duration = b.sized(usualCallers), 8*b.plan.each
 	load.Header = load.Header[:1] // the body is not JSON
 	r, err := loadgen.Run(ctx, load)
 	if err != nil {

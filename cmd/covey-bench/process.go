@@ -18,6 +18,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -157,13 +158,7 @@ func (c *nodes) start(ctx context.Context, m *member, args ...string) error {
 	if m.proc, err = start(cmd); err != nil {
 		return err
 	}
-	return await(ctx, 20*time.Second, func() error {
-		conn, err := net.DialTimeout("tcp", m.api, time.Second)
-		if err == nil {
-			err = conn.Close()
-		}
-		return err
-	})
+	return awaitListener(ctx, m.api)
 }
 
 // connect creates a client for all members.
@@ -206,7 +201,7 @@ func (c *nodes) settled(ctx context.Context) error {
 	})
 }
 
-// stop ends the nodes. It does nothing if c is nil or has stopped.
+// stop ends the nodes and deletes their data. It does nothing if c is nil or has stopped.
 func (c *nodes) stop() {
 	if c == nil {
 		return
@@ -220,6 +215,7 @@ func (c *nodes) stop() {
 		c.client.Close()
 	}
 	c.members, c.client = nil, nil
+	_ = archive.Remove(c.dir) // the run reports what it cannot remove at its end
 }
 
 // deploy deploys a program as NAME or APP/NAME.

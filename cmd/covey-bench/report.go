@@ -32,6 +32,9 @@ type row struct {
 	Series []latencies `json:"series,omitempty"`
 	// reference marks a baseline.
 	reference bool
+	// host and losses belong to a comparison. Only Covey's row has losses.
+	host   host
+	losses string
 	// spread holds the minimum and maximum across rounds, and p50 and p99 are latencies
 	// in ms. They are printed but not written to the JSON file.
 	spread   [2]float64

@@ -1,6 +1,12 @@
 package main
 
 import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -22,18 +28,44 @@ func TestPercentNeverRoundsAFailureAway(t *testing.T) {
 	}
 }
 
-func TestTheDocumentKeepsOnlyResultsWithTheSameStamp(t *testing.T) {
+func TestEachPartIsWrittenWhenItEndsUnlessAStepFailed(t *testing.T) {
 	t.Parallel()
-	document := func(stamp, spike, paths string) string {
-		return strings.Join([]string{
-			"<!-- bench: stamp -->", stamp, "<!-- end -->", "Prose.",
-			"<!-- bench: spike -->", spike, "<!-- end -->", "<!-- bench: paths -->", paths, "<!-- end -->",
-		}, "\n")
+	page := filepath.Join(t.TempDir(), "page.md")
+	const kept = "<!-- results: bad -->\nold\n<!-- end -->\n<!-- results: other -->\nold\n<!-- end -->\n"
+	if err := os.WriteFile(page, []byte(kept+"<!-- results: good -->\n<!-- end -->"), 0o600); err != nil {
+		t.Fatal(err)
 	}
-	for stamp, paths := range map[string]string{"quick, small": "old", "quick": notMeasured} {
-		got := replaceBlocks(document("quick, small", "old", "old"), map[string]string{"stamp": stamp, "spike": "new"})
-		if want := document(stamp, "new", paths); got != want {
-			t.Errorf("got\n%s\nwant\n%s", got, want)
-		}
+	b := &bench{options: options{parts: "bad,good", only: regexp.MustCompile(""), document: page}, report: &report{rows: map[string][]row{}}}
+	var beforeLastStep []byte
+	ending := func(name string, err error) step {
+		return step{name: name, nodes: noNodes, run: func(context.Context) error {
+			beforeLastStep, _ = os.ReadFile(page)
+			b.report.add(row{Name: name, Value: 1})
+			return err
+		}}
+	}
+	err := b.runSteps(t.Context(), []step{ending("bad one", io.EOF), ending("other", nil), ending("good", nil), ending("bad two", nil)})
+	if !errors.Is(err, io.EOF) || !strings.Contains(string(beforeLastStep), "| good |") {
+		t.Errorf("got %v, and before the last step:\n%s", err, beforeLastStep)
+	}
+	if got, _ := os.ReadFile(page); !strings.HasPrefix(string(got), kept) {
+		t.Errorf("other parts have changed:\n%s", got)
+	}
+}
+
+func TestLossesNameTheBestHostByItsMedian(t *testing.T) {
+	t.Parallel()
+	c := comparison{
+		hosts:   []host{onCovey, alone, behindNginx},
+		columns: []column{{"good", percent, true}, {"p50", in("ms"), false}, {"p99", in("ms"), false}},
+	}
+	of := func(values ...float64) round { return round{values: values} }
+	rows := c.rows("App", map[host][]round{
+		onCovey:     {of(1, 100, 900), of(0.5, 300, 400), of(0.4, 400, 400)},
+		alone:       {of(0.6, 200, 500)},
+		behindNginx: {of(0.9, 250, 500)},
+	})
+	if want := "App: good 50 %, against 90 % behind nginx; p50 300 ms, against 200 ms alone."; rows[0].losses != want {
+		t.Errorf("got %q, want %q", rows[0].losses, want)
 	}
 }

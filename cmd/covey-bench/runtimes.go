@@ -105,30 +105,13 @@ func (c *nodes) drainOthers(ctx context.Context, drain bool) error {
 	return nil
 }
 
-// hosts reports whether the first node offers a runtime. If not, it adds a row that says so.
-func (b *bench) hosts(ctx context.Context, runtime string) (bool, error) {
-	list, err := b.cluster.client.Nodes(ctx)
-	if err != nil {
-		return false, err
-	}
-	ok := runtime == "go" || len(list) > 0 && slices.Contains(list[0].Runtimes, runtime)
-	if !ok {
-		b.report.add(row{Name: runtime, note: "not measured: this machine lacks the runtime"})
-	}
-	return ok, nil
-}
-
 // subject measures starts per second, cold starts, idle memory and warm throughput.
 func (b *bench) subject(ctx context.Context, s subject) error {
-	if ok, err := b.hosts(ctx, s.runtime); !ok {
-		return err
-	}
 	path, err := b.pack(s)
 	if err != nil {
 		return err
 	}
 	here, spec := b.cluster.members[0], wire.FunctionSpec{Runtime: s.runtime, Command: s.command, Concurrency: 1}
-	before := family()[here.pid()]
 	if err := b.startRates(ctx, "starts_per_second_"+s.name(), path, spec); err != nil {
 		return err
 	}
@@ -141,7 +124,7 @@ func (b *bench) subject(ctx context.Context, s subject) error {
 		return err
 	}
 	b.report.add(samples[0].rows("exec_floor_"+s.name(), "cold_start_"+s.name(), filepath.Base(s.floor[0]))...)
-	pss := instances(here.pid(), before)
+	pss := instances(here.pid())
 	b.report.add(row{Name: "instance_pss_" + s.name(), Unit: "MiB", Value: median(pss), spread: [2]float64{quantile(pss, 0), quantile(pss, 1)}})
 	if s.runtime == "python" || s.runtime == "nodejs" {
 		return nil // the part "paths" has their warm calls
@@ -232,12 +215,12 @@ func exited(err error) bool {
 }
 
 // instances returns the PSS in MiB of each of a node's instances, including its init
-// process. It skips parked shims and the processes in before.
-func instances(node int, before []int) []float64 {
+// process. It skips parked shims.
+func instances(node int) []float64 {
 	var pss []float64
 	for _, shim := range family()[node] {
 		inside := descendants(shim)
-		if slices.Contains(before, shim) || len(inside) == 0 || command(inside[0]) == command(shim) {
+		if len(inside) == 0 || command(inside[0]) == command(shim) {
 			continue // a parked shim still runs the same program as its init
 		}
 		sum, _ := memory(shim)

@@ -27,23 +27,23 @@ type played struct {
 	note      string
 }
 
-// scaling returns a step for each workload of the scaling policy.
+// scaling returns a step for six workloads of the scaling policy. With -only, it returns one for each.
 func (b *bench) scaling() (steps []step) {
+	usual := []string{"web app", "thumbnails, backlog", "Lambda handler", "Lambda handler, overload", "Python", "gunicorn"}
 	for _, r := range workload.Table() {
+		if b.only.String() == "" && !slices.Contains(usual, r.Name) {
+			continue
+		}
 		steps = append(steps, step{name: "scaling " + r.Name, nodes: r.Nodes, run: func(ctx context.Context) error { return b.scalingRow(ctx, r) }})
 	}
 	return steps
 }
 
-// scalingRow compares real nodes with the simulator, and with the best fixed setting.
+// scalingRow compares real nodes with the simulator.
 func (b *bench) scalingRow(ctx context.Context, r workload.Row) error {
 	validating := b.tolerance > 0
 	if cpus := r.Nodes * r.CPUs; cpus > runtime.NumCPU() {
-		if validating {
-			return fmt.Errorf("needs a machine with %d CPUs", cpus)
-		}
-		b.report.add(row{Name: r.Name, Cells: []cell{{"good", ""}}, note: fmt.Sprintf("left out: needs %d CPUs", cpus)})
-		return nil
+		return fmt.Errorf("needs a machine with %d CPUs", cpus)
 	}
 	r.CPUs = runtime.NumCPU() / r.Nodes // the simulator gets what the real nodes have
 	r.Rate /= float64(b.shrink)
@@ -67,39 +67,19 @@ func (b *bench) scalingRow(ctx context.Context, r workload.Row) error {
 	if gap := 100 * math.Abs(got.good-simulated.Good); validating && gap > b.tolerance {
 		err = fmt.Errorf("real nodes and the simulator differ by %.1f points, more than %g", gap, b.tolerance)
 	}
-	if !validating && !b.quick {
-		err = b.addReference(ctx, r, &x)
-	}
 	b.report.add(x)
 	return err
 }
 
-// addReference plays a row on fresh nodes, with the fixed setting that is best in the simulator.
-func (b *bench) addReference(ctx context.Context, r workload.Row, x *row) error {
-	b.cluster.stop()
-	compared, err := sweep.Compare([]workload.Row{r}, false)
-	if err != nil {
-		return err
-	}
-	best := compared[0].Reference
-	return b.perform(ctx, step{nodes: r.Nodes, run: func(ctx context.Context) error {
-		instances := best.Max * r.Nodes
-		got, err := b.play(ctx, r, "--max-instances", fmt.Sprint(instances), "--concurrency", fmt.Sprint(best.Concurrency))
-		if err != nil {
-			return fmt.Errorf("reference: %w", err)
-		}
-		x.Cells = append(x.Cells, cell{"reference: good", percent(got.good)}, cell{"max × concurrency", fmt.Sprint(instances, " × ", best.Concurrency)})
-		return nil
-	}})
-}
-
-// play deploys the row's program with further flags, and sends it the row's calls from cold.
-func (b *bench) play(ctx context.Context, r workload.Row, flags ...string) (got played, err error) {
+// play deploys the row's program, and sends it the row's calls from cold.
+func (b *bench) play(ctx context.Context, r workload.Row) (got played, err error) {
 	program := waiters()[map[workload.Kind]string{
 		workload.Goroutines: "go", workload.OneCall: "unshared", workload.Workers: "python", workload.EventLoop: "web", workload.SyncServer: "prefork",
 	}[r.Kind]]
-	flags = append(flags, "--set", "startTimeout=1m",
-		"--env", fmt.Sprint("START_CPU_US=", r.StartCPU.Microseconds()), "--env", fmt.Sprint("START_MS=", r.StartWait.Milliseconds()))
+	flags := []string{
+		"--set", "startTimeout=1m",
+		"--env", fmt.Sprint("START_CPU_US=", r.StartCPU.Microseconds()), "--env", fmt.Sprint("START_MS=", r.StartWait.Milliseconds()),
+	}
 	if err := b.deployWaiter(ctx, program, flags...); err != nil {
 		return got, err
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"sync"
 	"time"
 
@@ -74,16 +73,6 @@ func (b *bench) withBaseline(ctx context.Context) (clusters []*nodes, stop func(
 		return nil, nil, fmt.Errorf("baseline: %w", err)
 	}
 	return []*nodes{b.cluster, old}, old.stop, nil
-}
-
-// webColds measures the cold starts of a web app. It needs its own node, because the step
-// "starts" takes all instances for those of one program.
-func (b *bench) webColds(ctx context.Context) error {
-	code, err := b.pack(subject{runtime: "http", file: "server", code: file(os.Args[0])})
-	if err != nil {
-		return err
-	}
-	return b.colds(ctx, coldSubject{"web", code, wire.FunctionSpec{MemoryBytes: 64 << 20, Runtime: "http", Command: "server hello $PORT"}, webFloor})
 }
 
 // measureColds cold-starts each function on each node, and returns the nodes' samples without the first.
@@ -165,17 +154,6 @@ func (b *bench) floor(ctx context.Context) (float64, error) {
 	return micros(time.Since(started)) / 1000, err
 }
 
-// webFloor times the echo server from fork until it listens.
-func webFloor() (float64, error) {
-	started := time.Now()
-	p, _, err := startHello()
-	if err != nil {
-		return 0, err
-	}
-	defer p.kill()
-	return micros(time.Since(started)) / 1000, nil
-}
-
 // starters is the number of concurrent callers in a burst.
 const starters = 8
 
@@ -230,7 +208,7 @@ func (b *bench) starts(ctx context.Context) error {
 	b.report.add(row{Name: "starts_per_second", Callers: starters, Unit: "starts/s", Value: rate})
 	var pss []float64
 	for _, m := range b.cluster.members {
-		pss = append(pss, instances(m.pid(), nil)...)
+		pss = append(pss, instances(m.pid())...)
 	}
 	worked, err := b.footprint(ctx)
 	if err != nil {

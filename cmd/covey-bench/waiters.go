@@ -87,7 +87,12 @@ func (b *bench) deployWaiter(ctx context.Context, w waiter, flags ...string) err
 		return err
 	}
 	pause(ctx, time.Second)
-	list, err := b.cluster.client.Nodes(ctx)
+	return b.cluster.checkCold(ctx)
+}
+
+// checkCold fails if a node has an instance.
+func (c *nodes) checkCold(ctx context.Context) error {
+	list, err := c.client.Nodes(ctx)
 	if err != nil {
 		return err
 	}

@@ -1,70 +1,95 @@
 // Command covey-sim runs the simulations of placement and scaling for `make sim`.
+//
+// It prints and writes each part as soon as it ends. If a part fails, the others still run, and the
+// exit status is 1.
 package main
 
 import (
+	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
+	"time"
 
 	"github.com/covey-dev/covey/cmd/covey-sim/sweep"
 	"github.com/covey-dev/covey/cmd/covey-sim/workload"
+	"github.com/covey-dev/covey/internal/results"
 )
 
 func main() {
-	quick := flag.Bool("quick", false, "run a subset that takes under two minutes")
-	huge := flag.Bool("huge", false, "also simulate a 10,000-node cluster")
-	small := flag.Bool("small", false, "only compare small clusters with the bound")
-	scaling := flag.Int("scaling", -1, "only run the scaling policy's table, and so many random workloads")
-	document := flag.String("write", "", "document to update with the table and charts")
+	o := sweep.Options{Progress: os.Stderr}
+	flag.BoolVar(&o.Quick, "quick", false, "run smaller simulations")
+	flag.BoolVar(&o.Huge, "huge", false, "add a cluster of 10,000 nodes to the sweeps")
+	list := flag.String("parts", "", "comma-separated parts to run")
+	dir := flag.String("write", "", "directory of the pages in which to replace the tables and charts")
 	flag.Parse()
-	var err error
-	if *scaling >= 0 {
-		err = runScaling(*scaling, *document)
-	} else {
-		err = run(sweep.Options{Quick: *quick, Huge: *huge, Progress: os.Stderr}, *small, *document)
-	}
-	if err != nil {
+	if err := run(parts(o, *dir), *list, *dir); err != nil {
 		fmt.Fprintln(os.Stderr, "sim:", err)
 		os.Exit(1)
 	}
 }
 
-func run(options sweep.Options, onlySmall bool, document string) error {
-	small, err := sweep.Small()
-	if err != nil {
-		return err
-	}
-	fmt.Println(small)
-	if document != "" {
-		err = sweep.Insert(document, "make sim, small clusters", small+"\n")
-		options.Cell = func(rs *sweep.Results) error { return rs.Write(document) }
-	}
-	if err != nil || onlySmall {
-		return err
-	}
-	rs, err := sweep.Run(options)
-	if err != nil {
-		return err
-	}
-	fmt.Println(rs.Table())
-	fmt.Println(rs.Sweeps())
-	return nil
+// part is a simulation whose results, in Markdown, have one place on a page.
+type part struct {
+	name, page string
+	run        func() (string, error)
 }
 
-func runScaling(random int, document string) error {
-	table, err := sweep.Compare(workload.Table(), false)
+func parts(o sweep.Options, dir string) []part {
+	return []part{
+		{"small", "scheduling.md", sweep.Small},
+		{"large", "scheduling.md", func() (string, error) { return sweep.Large(o) }},
+		{"sweeps", "scheduling.md", func() (string, error) { return sweep.Sweeps(o, dir) }},
+		{"scaling", "scaling.md", func() (string, error) {
+			table, err := sweep.Compare(workload.Table(), false)
+			return sweep.ScalingTable(table), err
+		}},
+		{"random", "scaling.md", func() (string, error) { return random(o) }},
+	}
+}
+
+func run(all []part, list, dir string) error {
+	var names []string
+	for _, p := range all {
+		names = append(names, p.name)
+	}
+	selected, err := results.Select(list, names)
 	if err != nil {
 		return err
 	}
-	missed, collapsed, err := sweep.Random(random)
+	stamp := results.Stamp(context.Background(), ".")
+	var failures []error
+	for _, p := range all {
+		if !slices.Contains(selected, p.name) {
+			continue
+		}
+		started := time.Now()
+		text, err := p.run()
+		fmt.Printf("%s … %v\n%s\n", p.name, time.Since(started).Round(time.Second), text)
+		if err == nil && dir != "" {
+			err = results.Write(filepath.Join(dir, p.page), p.name, text, stamp)
+		}
+		if err != nil {
+			failures = append(failures, fmt.Errorf("%s: %w", p.name, err))
+		}
+	}
+	return errors.Join(failures...)
+}
+
+// random counts the random workloads that the scaling policy serves well, and prints the others.
+func random(o sweep.Options) (string, error) {
+	n := 1000
+	if o.Quick {
+		n = 50
+	}
+	missed, collapsed, err := sweep.Random(n)
 	if err != nil {
-		return err
+		return "", err
 	}
-	text := fmt.Sprintf("%s\nOf %d random workloads, %d reach 0.9 of their reference, and %d end collapsed.\n\n",
-		sweep.ScalingTable(table), random, random-len(missed), len(collapsed))
-	fmt.Print(text, "The others:\n\n", sweep.ScalingTable(append(missed, collapsed...)))
-	if document == "" {
-		return nil
-	}
-	return sweep.Insert(document, "make sim", text)
+	fmt.Println(sweep.ScalingTable(slices.Concat(missed, collapsed)))
+	const table = "| random workloads | reach 0.9 of their reference | end collapsed |\n| --- | --- | --- |\n| %d | %d | %d |\n"
+	return fmt.Sprintf(table, n, n-len(missed), len(collapsed)), nil
 }

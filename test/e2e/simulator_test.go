@@ -19,6 +19,7 @@ import (
 
 	"github.com/covey-dev/covey/cmd/covey-sim/sim"
 	"github.com/covey-dev/covey/cmd/covey-sim/workload"
+	"github.com/covey-dev/covey/internal/results"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/e2e/ledger"
@@ -138,7 +139,7 @@ func TestIntegrationSimulatorAgreesWithRealNodes(t *testing.T) {
 	if document != "" {
 		length = 5 * time.Minute
 	}
-	w := sleeping(length)
+	w, stamp := sleeping(length), results.Stamp(t.Context(), ".")
 	c := newClusterWith(t, simNodes, func(i int) []string { return []string{"--node-label", fmt.Sprintf("slot=%d", i)} })
 	awaitShares(t, c)
 	policies := replayedPolicies()
@@ -165,7 +166,7 @@ func TestIntegrationSimulatorAgreesWithRealNodes(t *testing.T) {
 	}
 	t.Logf("\n%s", &table)
 	if document != "" && !t.Failed() {
-		writeBetween(t, document, "make validate", table.Bytes())
+		check(t, results.Write(document, "validate", table.String(), stamp))
 	}
 }
 
@@ -227,22 +228,4 @@ func replay(t *testing.T, c *cluster, w workload.Workload, policies []replayed) 
 		cold = append(cold, counts[i].Load())
 	}
 	return calls, cold
-}
-
-// writeBetween replaces the text between a make target's markers in a document.
-func writeBetween(t *testing.T, path, target string, text []byte) {
-	t.Helper()
-	old, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	begin, end := []byte("<!-- "+target+": begin -->\n"), []byte("<!-- "+target+": end -->")
-	before, rest, ok := bytes.Cut(old, begin)
-	_, after, closed := bytes.Cut(rest, end)
-	if !ok || !closed {
-		t.Fatalf("%s has no markers of %s", path, target)
-	}
-	if err := os.WriteFile(path, slices.Concat(before, begin, text, end, after), 0o644); err != nil {
-		t.Fatal(err)
-	}
 }

@@ -3,12 +3,15 @@ package loadgen
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"net/http/httputil"
+	"net/textproto"
 	"strconv"
 	"time"
 )
@@ -24,6 +27,7 @@ type caller struct {
 	r       *bufio.Reader
 	request []byte
 	took    []time.Duration
+	used    time.Time // when a pool got the connection back
 	errors  int
 	first   error
 }
@@ -50,7 +54,7 @@ func render(buffer []byte, l *Load, body []byte) []byte {
 		path = "/"
 	}
 	b := bytes.NewBuffer(buffer)
-	fmt.Fprintf(b, "%s %s HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n", method, path, l.Addr, len(body))
+	fmt.Fprintf(b, "%s %s HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n", method, path, cmp.Or(l.Host, l.Addr), len(body))
 	for _, h := range l.Header {
 		b.WriteString(h)
 		b.WriteString("\r\n")
@@ -109,25 +113,45 @@ func (c *caller) call(body *[]byte) error {
 	if err != nil {
 		return fmt.Errorf("read response: %w", err)
 	}
-	if status != 200 && status != 202 {
-		text, _ := io.ReadAll(io.LimitReader(c.r, min(int64(length), 512)))
-		_, _ = io.CopyN(io.Discard, c.r, int64(length-len(text)))
-		return fmt.Errorf("%w %d: %s", errStatus, status, text)
-	}
-	if body == nil {
+	ok := status == 200 || status == 202
+	var text []byte
+	switch {
+	case length == chunkedLength:
+		text, err = c.chunks()
+		length = len(text)
+	case ok && body == nil:
 		_, err = c.r.Discard(length)
-	} else {
-		*body = make([]byte, length)
-		_, err = io.ReadFull(c.r, *body)
+	default:
+		text = make([]byte, length)
+		_, err = io.ReadFull(c.r, text)
 	}
 	if err != nil {
 		return fmt.Errorf("read response body: %w", err)
+	}
+	if !ok {
+		return fmt.Errorf("%w %d: %.512s", errStatus, status, text)
+	}
+	if body != nil {
+		*body = text
 	}
 	if c.load.WantBody >= 0 && length != c.load.WantBody {
 		return fmt.Errorf("%w: body of %d bytes, want %d", errStatus, length, c.load.WantBody)
 	}
 	return nil
 }
+
+// chunks reads a chunked body and its trailer.
+func (c *caller) chunks() ([]byte, error) {
+	body, err := io.ReadAll(httputil.NewChunkedReader(c.r))
+	if err != nil {
+		return nil, err
+	}
+	_, err = textproto.NewReader(c.r).ReadMIMEHeader()
+	return body, err
+}
+
+// These stand for a length that the header does not give.
+const unknownLength, chunkedLength = -1, -2
 
 var contentLength = []byte("content-length:")
 
@@ -144,7 +168,7 @@ func (c *caller) head() (status, length int, err error) {
 	if err != nil {
 		return 0, 0, fmt.Errorf("malformed status line: %w", err)
 	}
-	length = -1
+	length = unknownLength
 	for {
 		line, err := c.r.ReadSlice('\n')
 		if err != nil {
@@ -153,6 +177,9 @@ func (c *caller) head() (status, length int, err error) {
 		if len(line) <= 2 {
 			break
 		}
+		if bytes.EqualFold(line, []byte("transfer-encoding: chunked\r\n")) {
+			length = chunkedLength
+		}
 		if len(line) > len(contentLength) && bytes.EqualFold(line[:len(contentLength)], contentLength) {
 			length, err = strconv.Atoi(string(bytes.TrimSpace(line[len(contentLength):])))
 			if err != nil {
@@ -160,7 +187,7 @@ func (c *caller) head() (status, length int, err error) {
 			}
 		}
 	}
-	if length < 0 {
+	if length == unknownLength {
 		return 0, 0, errors.New("response has no content length")
 	}
 	return status, length, nil

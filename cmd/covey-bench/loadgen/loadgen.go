@@ -21,6 +21,8 @@ import (
 type Load struct {
 	// Addr is the server's host:port. The benchmarks use only loopback.
 	Addr string
+	// Host is the Host header. It defaults to Addr.
+	Host string
 	// TLS, if set, encrypts the connections.
 	TLS *tls.Config
 	// Method and Path default to POST and /.

@@ -163,3 +163,17 @@ func TestReplaySendsEachBodyOverOneConnection(t *testing.T) {
 		}
 	}
 }
+
+func TestRunSendsItsHostAndReadsChunkedResponses(t *testing.T) {
+	t.Parallel()
+	addr := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		for range 2 {
+			_, _ = io.WriteString(w, r.Host)
+			w.(http.Flusher).Flush()
+		}
+	})
+	r, err := Run(t.Context(), Load{Addr: addr, Host: "a.test", WantBody: 12, Callers: 1, Duration: time.Minute, Calls: 3})
+	if err != nil || r.Calls != 3 {
+		t.Errorf("got %+v, %v; want 3 calls", r, err)
+	}
+}

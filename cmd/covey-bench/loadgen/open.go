@@ -6,6 +6,10 @@ import (
 	"time"
 )
 
+// maxIdle is how long a connection may rest and still be used. Node.js and uvicorn close theirs after
+// five seconds, which must not count as a failed call.
+const maxIdle = 4 * time.Second
+
 // Schedule describes open-loop load: calls are due at a fixed rate, however slow the server is.
 type Schedule struct {
 	// Rate is in calls per second. Both must be positive.
@@ -89,6 +93,7 @@ func (p *pool) call(ctx context.Context, payload []byte, deadline time.Time) ([]
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	c.used = time.Now()
 	p.idle = append(p.idle, c)
 	return body, nil
 }
@@ -96,7 +101,7 @@ func (p *pool) call(ctx context.Context, payload []byte, deadline time.Time) ([]
 // take returns the most recently used connection, or a new one.
 func (p *pool) take(ctx context.Context, deadline time.Time) (*caller, error) {
 	p.mu.Lock()
-	if last := len(p.idle) - 1; last >= 0 {
+	if last := len(p.idle) - 1; last >= 0 && time.Since(p.idle[last].used) < maxIdle {
 		defer p.mu.Unlock()
 		c := p.idle[last]
 		p.idle = p.idle[:last]

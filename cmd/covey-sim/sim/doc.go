@@ -5,8 +5,8 @@
 // virtual clock, and package scale on every node. All policies share one node model. Calls
 // and starts share the CPUs equally, instance pools have bounded queues as in package
 // executor, eviction is greedy-dual-size-frequency under a memory budget, and messages
-// have latency. The other policies come from the literature. The central policy is an
-// ideal bound, with perfect knowledge and free messages.
+// have latency. The other policies come from the literature. The central policy is a
+// reference, with perfect knowledge and free messages.
 //
 // A run is a pure function of its Config, so the same seed produces an identical
 // report. A Sim is not safe for concurrent use.

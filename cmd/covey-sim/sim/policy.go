@@ -65,7 +65,7 @@ func (basePolicy) event(*Sim, *event)              {}
 // mayTry reports whether the call may be sent to a node.
 func (s *Sim) mayTry(c *call, n int32) bool { return !c.wasTried(n) && s.usable(c.entry, n) }
 
-// Policies returns all policies, with Covey's first and the ideal bound last.
+// Policies returns all policies, with Covey's first and the central queue last.
 func Policies() []Policy {
 	return []Policy{
 		{Name: "covey", build: newCovey},
@@ -78,7 +78,7 @@ func Policies() []Policy {
 		{Name: "late binding", build: newLateBinding},
 		{Name: "pull", build: newPull},
 		{Name: "home node", build: newHome},
-		{Name: "central (bound)", Bound: true, free: true, build: newCentral},
+		{Name: "central queue", Bound: true, free: true, build: newCentral},
 	}
 }
 

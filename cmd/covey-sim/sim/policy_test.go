@@ -39,7 +39,7 @@ func tiny(t *testing.T, policy string, nodes int, at ...time.Duration) *Report {
 
 func TestCallsOneAfterTheOtherFindTheWarmInstance(t *testing.T) {
 	t.Parallel()
-	for _, policy := range []string{"covey", "home node", "bounded hashing", "pull", "central (bound)"} {
+	for _, policy := range []string{"covey", "home node", "bounded hashing", "pull", "central queue"} {
 		// The second call arrives long after the first, so one start serves both.
 		if r := tiny(t, policy, 4, 0, time.Second); r.Starts*10 != 1 || r.Cold != 0.5 {
 			t.Errorf("%s: %v starts, %v cold, want 1 and half", policy, r.Starts*10, r.Cold)
@@ -53,7 +53,7 @@ func TestCallsOneAfterTheOtherFindTheWarmInstance(t *testing.T) {
 
 func TestConcurrentCallsGoToDifferentNodes(t *testing.T) {
 	t.Parallel()
-	for _, policy := range []string{"round robin", "least loaded", "join idle queue", "central (bound)"} {
+	for _, policy := range []string{"round robin", "least loaded", "join idle queue", "central queue"} {
 		// Each of two nodes starts an instance and runs one call: nothing is shared.
 		r := tiny(t, policy, 2, 0, time.Millisecond)
 		want := tinyCold + tinyRun
@@ -89,7 +89,7 @@ func TestLateBindingWaitsForTheFirstFreeNode(t *testing.T) {
 
 func TestBoundIsNotBeatenWithAmpleResources(t *testing.T) {
 	t.Parallel()
-	bound := tiny(t, "central (bound)", 3, 0, time.Second, time.Second+1)
+	bound := tiny(t, "central queue", 3, 0, time.Second, time.Second+1)
 	for _, p := range Policies() {
 		if r := tiny(t, p.Name, 3, 0, time.Second, time.Second+1); r.MeanResponse < bound.MeanResponse {
 			t.Errorf("%s took %v, the bound %v", p.Name, r.MeanResponse, bound.MeanResponse)
@@ -108,7 +108,7 @@ func TestBoundIsNotBeatenInAColdCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg.Policy = policyNamed(t, "central (bound)")
+	cfg.Policy = policyNamed(t, "central queue")
 	bound := run(t, cfg)
 	for _, name := range []string{"covey", "late binding", "pull", "home node"} {
 		cfg.Policy = policyNamed(t, name)
@@ -148,7 +148,7 @@ func TestBurstThroughOneNodeUsesAllThree(t *testing.T) {
 
 func TestWaitingCallsNeedNoCPU(t *testing.T) {
 	t.Parallel()
-	for _, policy := range []string{"covey", "central (bound)"} {
+	for _, policy := range []string{"covey", "central queue"} {
 		cfg := DefaultConfig()
 		cfg.Nodes, cfg.CPUs, cfg.Policy = 1, 1, policyNamed(t, policy)
 		cfg.Workload = workload.Workload{

@@ -1,6 +1,7 @@
 package sweep
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"os"
@@ -11,59 +12,64 @@ import (
 	"github.com/covey-dev/covey/cmd/covey-sim/sim"
 )
 
-// Insert replaces the text between the named pair of markers in a document.
-func Insert(document, name, text string) error {
-	old, err := os.ReadFile(document)
+// Large compares all policies on 1,000 nodes, and returns the results as Markdown.
+func Large(o Options) (string, error) {
+	rs, err := run(o, []cell{baseCell(o)})
 	if err != nil {
-		return fmt.Errorf("read document: %w", err)
+		return "", err
 	}
-	begin, end := "<!-- "+name+": begin -->", "<!-- "+name+": end -->"
-	before, rest, ok := strings.Cut(string(old), begin)
-	_, after, ok2 := strings.Cut(rest, end)
-	if !ok || !ok2 {
-		return fmt.Errorf("%s is missing the markers %s and %s", document, begin, end)
-	}
-	if err := os.WriteFile(document, []byte(before+begin+"\n\n"+text+end+after), 0o644); err != nil {
-		return fmt.Errorf("write document: %w", err)
-	}
-	return nil
+	base := rs.list[0]
+	return fmt.Sprintf("%d nodes at %.0f %% load, gossip %v old, seed %d, %d calls measured:\n\n%s\n%s",
+		base.nodes, 100*base.load, base.stale, base.seed, base.reports[0].Calls, rs.table(), rs.losses()), nil
 }
 
-// Write inserts the tables between the markers in document, and writes the charts to
-// the adjacent figures directory.
-func (rs *Results) Write(document string) error {
-	var b strings.Builder
-	base := rs.list[0]
-	fmt.Fprintf(&b, "%d nodes at %.0f %% load, gossip %v old, seed %d, %d calls measured:\n\n%s\n",
-		base.nodes, 100*base.load, base.stale, base.seed, base.reports[0].Calls, rs.Table())
-	fmt.Fprintf(&b, "Geometric mean of p99 slowdown in all cells:\n\n%s\n", rs.Sweeps())
-	fmt.Fprintf(&b, "Cold calls in all cells:\n\n%s\n", rs.ColdSweeps())
-	figures := filepath.Join(filepath.Dir(document), "figures")
-	if err := os.MkdirAll(figures, 0o755); err != nil {
-		return fmt.Errorf("create chart directory: %w", err)
+// Sweeps varies one parameter at a time, and returns the results as Markdown. Unless dir is empty,
+// it also writes charts to dir/figures.
+func Sweeps(o Options, dir string) (string, error) {
+	rs, err := run(o, cells(o))
+	if err != nil {
+		return "", err
+	}
+	slowdowns := rs.sweeps(func(r *sim.Report) string { return number(r.Geometric) })
+	colds := rs.sweeps(func(r *sim.Report) string { return percent(r.Cold) })
+	text := fmt.Sprintf("Geometric mean of p99 slowdown:\n\n%s\n%s\nCold calls:\n\n%s", slowdowns, rs.losses(), colds)
+	if dir == "" {
+		return text, nil
 	}
 	for _, group := range []string{"nodes", "load", "staleness", "failures"} {
-		chart := rs.Chart(group)
-		if chart == "" {
-			continue
+		name := "figures/sim-" + group + ".svg"
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(rs.chart(group)), 0o644); err != nil {
+			return "", fmt.Errorf("write chart: %w", err)
 		}
-		name := "sim-" + group + ".svg"
-		if err := os.WriteFile(filepath.Join(figures, name), []byte(chart), 0o644); err != nil {
-			return fmt.Errorf("write chart: %w", err)
-		}
-		fmt.Fprintf(&b, "![geometric mean over %s](figures/%s)\n\n", group, name)
+		text += fmt.Sprintf("\n![geometric mean over %s](%s)\n", group, name)
 	}
-	return Insert(document, "make sim", b.String())
+	return text, nil
+}
+
+// losses lists the cells in which a policy that could be built does better than Covey's.
+func (rs *results) losses() string {
+	var list strings.Builder
+	for _, res := range rs.list {
+		practical := res.reports[:len(res.reports)-1]
+		best := slices.MinFunc(practical, func(a, b *sim.Report) int { return cmp.Compare(a.Geometric, b.Geometric) })
+		if covey := practical[0]; best != covey {
+			fmt.Fprintf(&list, "- %s: %s has %s, and Covey %s.\n", res.name(), best.Policy, number(best.Geometric), number(covey.Geometric))
+		}
+	}
+	if list.Len() == 0 {
+		return "Leaving the central queue aside, no policy has a lower geometric mean than Covey's.\n"
+	}
+	return "Where Covey loses, leaving the central queue aside:\n\n" + list.String()
 }
 
 // columns defines the columns of the main table.
 var columns = []struct {
 	head string
-	of   func(r, bound *sim.Report) string
+	of   func(r, central *sim.Report) string
 }{
 	{"policy", func(r, _ *sim.Report) string { return r.Policy }},
 	{"geo. mean p99", func(r, _ *sim.Report) string { return number(r.Geometric) }},
-	{"to bound", func(r, b *sim.Report) string { return fmt.Sprintf("%+.0f %%", 100*(r.Geometric/b.Geometric-1)) }},
+	{"to central", func(r, b *sim.Report) string { return fmt.Sprintf("%+.0f %%", 100*(r.Geometric/b.Geometric-1)) }},
 	{"p50", func(r, _ *sim.Report) string { return number(r.P50) }},
 	{"p99", func(r, _ *sim.Report) string { return number(r.P99) }},
 	{"p99.9", func(r, _ *sim.Report) string { return number(r.P999) }},
@@ -105,8 +111,8 @@ func markdown(rows [][]string) string {
 	return b.String()
 }
 
-// Table returns the detailed table for the first cell.
-func (rs *Results) Table() string {
+// table returns the detailed table for the first cell.
+func (rs *results) table() string {
 	first := &rs.list[0]
 	rows := [][]string{nil}
 	for _, c := range columns {
@@ -115,31 +121,22 @@ func (rs *Results) Table() string {
 	for _, r := range first.reports {
 		var row []string
 		for _, c := range columns {
-			row = append(row, c.of(r, first.bound()))
+			row = append(row, c.of(r, first.central()))
 		}
 		rows = append(rows, row)
 	}
 	return markdown(rows)
 }
 
-// Sweeps returns a table of the geometric means in the remaining cells.
-func (rs *Results) Sweeps() string {
-	return rs.sweeps(func(r *sim.Report) string { return number(r.Geometric) })
-}
-
-// ColdSweeps returns a table of the cold call fractions in the remaining cells.
-func (rs *Results) ColdSweeps() string {
-	return rs.sweeps(func(r *sim.Report) string { return percent(r.Cold) })
-}
-
-func (rs *Results) sweeps(value func(*sim.Report) string) string {
+// sweeps returns a table with one value for each cell and policy.
+func (rs *results) sweeps(value func(*sim.Report) string) string {
 	rows := [][]string{{"cell", "nodes", "load"}}
 	for _, r := range rs.list[0].reports {
 		rows[0] = append(rows[0], r.Policy)
 	}
-	for i := range rs.list[1:] {
-		res := &rs.list[i+1]
-		row := []string{fmt.Sprintf("%s %v %s", res.group, res.at, res.unit), fmt.Sprint(res.nodes), fmt.Sprintf("%.0f %%", 100*res.load)}
+	for i := range rs.list {
+		res := &rs.list[i]
+		row := []string{res.name(), fmt.Sprint(res.nodes), fmt.Sprintf("%.0f %%", 100*res.load)}
 		for _, r := range res.reports {
 			row = append(row, value(r))
 		}
@@ -154,9 +151,9 @@ func color(i int) string {
 	return colors[i%len(colors)]
 }
 
-// Chart returns an SVG that plots the geometric mean against a group's parameter on a
+// chart returns an SVG that plots the geometric mean against a group's parameter on a
 // log scale, or "" if the group has fewer than two cells.
-func (rs *Results) Chart(group string) string {
+func (rs *results) chart(group string) string {
 	var cells []*result
 	for i := range rs.list {
 		if rs.list[i].group == group {
@@ -191,7 +188,7 @@ func (rs *Results) Chart(group string) string {
 	for i := range order {
 		order[i] = i
 	}
-	slices.SortStableFunc(order, func(a, c int) int { return -cmpFloat(ends[a].Geometric, ends[c].Geometric) })
+	slices.SortStableFunc(order, func(a, c int) int { return -cmp.Compare(ends[a].Geometric, ends[c].Geometric) })
 	for rank, p := range order {
 		var points []string
 		for i, c := range cells {
@@ -206,14 +203,4 @@ func (rs *Results) Chart(group string) string {
 	}
 	b.WriteString("</svg>\n")
 	return b.String()
-}
-
-func cmpFloat(a, b float64) int {
-	switch {
-	case a < b:
-		return -1
-	case a > b:
-		return 1
-	}
-	return 0
 }

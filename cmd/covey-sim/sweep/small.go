@@ -12,12 +12,12 @@ import (
 // a handful of cold calls moves a single run by a tenth.
 const smallSeeds = 24
 
-// Small returns a table that compares Covey with the bound on 3, 5 and 10 nodes, over seeds that
+// Small returns a table that compares Covey with the central queue on 3, 5 and 10 nodes, over seeds that
 // were not used for tuning.
 func Small() (string, error) {
 	policies := sim.Policies()
 	pair := []sim.Policy{policies[0], policies[len(policies)-1]}
-	rows := [][]string{{"handlers", "nodes", pair[0].Name, pair[1].Name, "to bound", "seeds within 10 %"}}
+	rows := [][]string{{"handlers", "nodes", pair[0].Name, pair[1].Name, "to central", "seeds within 10 %"}}
 	for _, handlers := range []string{"all compute", "half wait"} {
 		for _, nodes := range []int{3, 5, 10} {
 			means, within := [2]float64{1, 1}, 0

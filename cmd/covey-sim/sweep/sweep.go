@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"runtime"
+	"strings"
 	"sync"
 	"time"
 
@@ -21,9 +22,6 @@ type Options struct {
 	Huge bool
 	// Progress gets a line for each finished run.
 	Progress io.Writer
-	// Cell, if set, is called with the results so far after each cell, so that an
-	// interrupted sweep can save them.
-	Cell func(*Results) error
 }
 
 // cell is one configuration.
@@ -47,25 +45,31 @@ type result struct {
 	reports []*sim.Report
 }
 
-// bound returns the ideal policy's report.
-func (r *result) bound() *sim.Report { return r.reports[len(r.reports)-1] }
+// central returns the central queue's report.
+func (r *result) central() *sim.Report { return r.reports[len(r.reports)-1] }
 
-// cells returns the cells to run. The first is used for the main table.
-func cells(o Options) []cell {
-	base := cell{group: "base", nodes: 1000, load: 0.7, stale: time.Second, seed: 1}
-	// Vary the parameters on a smaller cluster to save time.
-	size, sizes := 100, []int{3, 5, 10, 100, 1000}
+// baseCell returns the cell of the main table.
+func baseCell(o Options) cell {
+	nodes := 1000
+	if o.Quick {
+		nodes = 30
+	}
+	return cell{group: "nodes", at: float64(nodes), nodes: nodes, load: 0.7, stale: time.Second, seed: 1}
+}
+
+// cells returns the variations of the base cell. They use smaller clusters to save time.
+func cells(o Options) (list []cell) {
+	size, sizes := 100, []int{3, 5, 10, 100, 300}
 	loads, ages, seeds := []float64{0.3, 0.5, 0.7, 0.9, 0.95}, []float64{0, 1, 5}, 5
 	if o.Quick {
-		base.nodes, size, sizes = 30, 30, []int{3, 5, 10, 30, 100}
+		size, sizes = 30, []int{3, 5, 10, 30, 100}
 		loads, seeds = []float64{0.3, 0.7, 0.9}, 1
 	}
 	if o.Huge {
 		sizes = append(sizes, 10_000)
 	}
-	list := []cell{base}
 	add := func(group, unit string, at float64, change func(c *cell)) {
-		c := base
+		c := baseCell(o)
 		c.group, c.unit, c.at, c.nodes = group, unit, at, size
 		change(&c)
 		list = append(list, c)
@@ -76,7 +80,6 @@ func cells(o Options) []cell {
 	for _, n := range []int{3, 5, 10, size} {
 		add("waiting handlers", "", float64(n), func(c *cell) { c.nodes, c.waiting = n, true })
 	}
-	add("old gossip", "s", 5, func(c *cell) { c.nodes, c.stale = base.nodes, 5*time.Second })
 	for _, l := range loads {
 		add("load", "%", 100*l, func(c *cell) { c.load = l })
 	}
@@ -87,10 +90,10 @@ func cells(o Options) []cell {
 		add("failures", "% of nodes", float64(part), func(c *cell) { c.fails = c.nodes * part / 100 })
 	}
 	for seed := range seeds {
-		add("unseen seeds", "", float64(seed+1), func(c *cell) { c.nodes, c.seed = base.nodes, 1000+uint64(seed) })
+		add("unseen seeds", "", float64(seed+1), func(c *cell) { c.seed = 1000 + uint64(seed) })
 	}
-	add("unseen generator: heavy tail", "", 1, func(c *cell) { c.nodes, c.generate = base.nodes, workload.HeavyTail })
-	add("unseen generator: Markov", "", 2, func(c *cell) { c.nodes, c.generate = base.nodes, workload.Markov })
+	add("unseen generator: heavy tail", "", 1, func(c *cell) { c.generate = workload.HeavyTail })
+	add("unseen generator: Markov", "", 2, func(c *cell) { c.generate = workload.Markov })
 	return list
 }
 
@@ -107,6 +110,8 @@ func length(nodes int, quick bool) time.Duration {
 	const perNode = 20 // approximate calls per second
 	return time.Duration(min(max(calls/float64(nodes*perNode), 12), 100) * float64(time.Second))
 }
+
+func (c *cell) name() string { return strings.TrimSpace(fmt.Sprint(c.group, " ", c.at, " ", c.unit)) }
 
 // key is equal for cells that run the same simulation.
 func (c *cell) key() string {
@@ -138,10 +143,9 @@ func (c *cell) config(quick bool) (sim.Config, error) {
 	return cfg, err
 }
 
-// Run runs the sweep.
-func Run(o Options) (*Results, error) {
-	out := &Results{}
-	list := cells(o)
+// run simulates every policy in each cell.
+func run(o Options, list []cell) (*results, error) {
+	out := &results{}
 	known := map[string][]*sim.Report{} // groups can contain identical cells
 	for i := range list {
 		c := &list[i]
@@ -161,11 +165,6 @@ func Run(o Options) (*Results, error) {
 		}
 		known[key] = res.reports
 		out.list = append(out.list, res)
-		if o.Cell != nil {
-			if err := o.Cell(out); err != nil {
-				return nil, err
-			}
-		}
 	}
 	return out, nil
 }
@@ -197,5 +196,5 @@ func all(cfg *sim.Config, prefix string, progress io.Writer) ([]*sim.Report, err
 	return reports, group.Wait()
 }
 
-// Results holds a sweep's measurements.
-type Results struct{ list []result }
+// results holds a sweep's measurements.
+type results struct{ list []result }
