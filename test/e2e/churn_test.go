@@ -1,0 +1,128 @@
+package e2e
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/testenv"
+)
+
+// churnCodeBytes is the size of each cycle's code. The test's disk has no room for that of a full run.
+const churnCodeBytes = 96 << 10
+
+// A node keeps deleted code for a day unless its disk is short, so this one has a small disk. Bounded
+// records, such as the audit log and the Raft log, fill during the first cycles. The test therefore
+// compares the last third of the run with the second.
+func TestSoakDeployCallDeleteLevelsOff(t *testing.T) {
+	testenv.Root(t)
+	n := newNode(t, "node-1")
+	n.mountDisk("480m")
+	n.start("--init")
+	c := &cluster{t: t, nodes: []*node{n}, token: adminToken(t, n)}
+	cl := c.client()
+
+	var metrics string
+	metric := func(name string) func() int {
+		line := regexp.MustCompile(`\n` + name + ` (.*)`)
+		return func() int {
+			m := line.FindStringSubmatch(metrics)
+			if m == nil {
+				t.Fatalf("there is no metric %s", name)
+			}
+			value, _ := strconv.ParseFloat(m[1], 64) // Prometheus wrote it
+			return int(value)
+		}
+	}
+	// Garbage comes and goes, both in memory and on disk. A leak raises the lowest sample.
+	gauges := []struct {
+		name  string
+		read  func() int
+		slack int
+	}{
+		{"heap bytes", metric("go_memstats_heap_alloc_bytes"), 3 << 20},
+		{"resident bytes", metric("process_resident_memory_bytes"), 16 << 20},
+		{"goroutines", metric("go_goroutines"), 20},
+		{"open files", metric("process_open_fds"), 20},
+		{"bytes of metrics", func() int { return len(metrics) }, 8 << 10},
+		{"bytes on disk, without code", func() int { return allocatedBesideCode(t, n.dir) }, 4 << 20},
+	}
+	const sampleEvery = 10
+	third := testenv.Size(20, 2000)
+	var lowest [3][]int
+	for i := range lowest {
+		samples := make([][]int, len(gauges))
+		for cycle := i * third; cycle < (i+1)*third; cycle++ {
+			deployCallDelete(t, cl, fmt.Sprint("n", cycle))
+			if cycle%sampleEvery != 0 {
+				continue
+			}
+			metrics = c.metricsText()
+			for g, gauge := range gauges {
+				samples[g] = append(samples[g], gauge.read())
+			}
+
+		}
+		for _, s := range samples {
+			lowest[i] = append(lowest[i], slices.Min(s[len(s)/2:]))
+		}
+	}
+	for g, gauge := range gauges {
+		t.Logf("%s: %d, %d, %d", gauge.name, lowest[0][g], lowest[1][g], lowest[2][g])
+		if grown := lowest[2][g] - lowest[1][g]; testenv.Soak() && grown > gauge.slack {
+			t.Errorf("%s grew by %d in the last %d cycles, want at most %d", gauge.name, grown, third, gauge.slack)
+		}
+	}
+}
+
+// deployCallDelete creates an app with limits and a function with new code, calls the function
+// directly and through its queue, and deletes the app.
+func deployCallDelete(t *testing.T, cl *client.Client, name string) {
+	t.Helper()
+	script := make([]byte, churnCodeBytes)
+	_, _ = rand.Read(script) // never fails
+	copy(script, fmt.Sprintf("#!/bin/sh\necho called >&2\nprintf %s\nexit\n", name))
+	var zip bytes.Buffer
+	check(t, archive.PackFile(&zip, "run", bytes.NewReader(script), true))
+	// The upload names its app. One that no app pays for would stay for 15 minutes, even on a low disk.
+	code := wire.Blob{Digest: fmt.Sprintf("sha256:%x", sha256.Sum256(zip.Bytes())), Size: uint64(zip.Len())}
+	_, err := cl.UploadFor(t.Context(), name, code, func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(zip.Bytes())), nil })
+	check(t, err)
+	spec := wire.FunctionSpec{Runtime: "exec", Command: "run", Rate: 100, Artifacts: []wire.Artifact{{Digest: code.Digest, Size: code.Size}}}
+	_, err = cl.Deploy(t.Context(), name, name, wire.DeployRequest{FunctionSpec: spec, NoCheck: true})
+	check(t, err)
+	check(t, cl.PutLimits(t.Context(), name, wire.Limits{Rate: 100}, 0))
+
+	_, err = cl.InvokeAsync(t.Context(), &client.Call{App: name, Function: name}, client.AsyncOptions{})
+	check(t, err)
+	reply, err := cl.Invoke(t.Context(), &client.Call{App: name, Function: name})
+	check(t, err)
+	if string(reply.Body) != name {
+		t.Fatalf("%s responded with %q", name, reply.Body)
+	}
+	check(t, cl.DeleteApp(t.Context(), name))
+}
+
+// allocatedBesideCode leaves out blobs and unpacked code, which may take whatever room the disk has. If the node
+// did not delete them, the deploys would fail.
+func allocatedBesideCode(t *testing.T, dir string) (sum int) {
+	entries, err := os.ReadDir(dir)
+	check(t, err)
+	for _, e := range entries {
+		if e.Name() != "blobs" && e.Name() != "layers" {
+			sum += allocated(filepath.Join(dir, e.Name()))
+		}
+	}
+	return sum
+}
