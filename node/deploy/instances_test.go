@@ -29,7 +29,6 @@ func TestPrefetchRemembersOnlyDeployedCode(t *testing.T) {
 	t.Parallel()
 	c, prepared := statetest.New(t), countingPreparer{}
 	m := &clusterpb.Member{Id: "n1", Name: "n1", PeerAddress: "10.0.0.1:7071", Os: "linux", Arch: "amd64", Runtimes: []string{"python"}}
-	m.FeatureLevel = state.FeatureLevel
 	c.Do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: m}}})
 	p := prefetcher{self: "n1", executor: prepared, log: zerolog.Nop()}
 	for i := range 3 {
