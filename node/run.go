@@ -169,8 +169,9 @@ func peerOf(conn net.Conn) (state.NodeID, error) {
 	return state.NodeID(id), nil
 }
 
-// forgetDeleted drops the limiters and logs of deleted apps and functions.
+// forgetDeleted drops the limiters, estimates and logs of deleted apps and functions.
 func (n *Node) forgetDeleted() error {
 	n.path.ForgetDeleted()
+	n.sched.ForgetDeleted(n.cluster.View())
 	return n.exec.ForgetDeleted()
 }

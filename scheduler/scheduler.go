@@ -3,6 +3,7 @@ package scheduler
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -141,6 +142,26 @@ func (s *Scheduler) function(hash uint64) *function {
 		sh.functions[hash] = f
 	}
 	return f
+}
+
+// ForgetDeleted drops the state of the versions that the view lacks, unless they have calls in flight.
+func (s *Scheduler) ForgetDeleted(view *state.View) {
+	stored := map[uint64]bool{}
+	for _, f := range view.StoredFunctions("") {
+		for _, v := range f.Versions {
+			stored[v.Hash] = true
+		}
+	}
+	for i := range s.shards {
+		sh := &s.shards[i]
+		sh.mu.Lock()
+		maps.DeleteFunc(sh.functions, func(hash uint64, f *function) bool {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			return !stored[hash] && f.sent == 0
+		})
+		sh.mu.Unlock()
+	}
 }
 
 // evictLocked drops the least recently used quarter of the functions with no calls in

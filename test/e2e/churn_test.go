@@ -22,10 +22,26 @@ import (
 // churnCodeBytes is the size of each cycle's code. The test's disk has no room for that of a full run.
 const churnCodeBytes = 96 << 10
 
+// Each cycle has new code and a new version, in one of a hundred apps.
+func TestSoakDeployCallDeleteLevelsOff(t *testing.T) {
+	t.Parallel()
+	churn(t, func(cycle int) int { return cycle % 100 }, 0)
+}
+
+// A name leaves its usage and its last version number behind. Those records have limits too,
+// but it takes 50,000 names to reach them all.
+func TestSoakDeletedNamesLeaveLittleBehind(t *testing.T) {
+	t.Parallel()
+	churn(t, func(cycle int) int { return cycle }, 8<<10)
+}
+
+// churn runs cycles of deployCallDelete, each of which may leave allowance bytes on the heap.
+//
 // A node keeps deleted code for a day unless its disk is short, so this one has a small disk. Bounded
 // records, such as the audit log and the Raft log, fill during the first cycles. The test therefore
 // compares the last third of the run with the second.
-func TestSoakDeployCallDeleteLevelsOff(t *testing.T) {
+func churn(t *testing.T, app func(cycle int) int, allowance int) {
+	third := testenv.Size(20, 2000)
 	testenv.Root(t)
 	n := newNode(t, "node-1")
 	n.mountDisk("480m")
@@ -51,20 +67,19 @@ func TestSoakDeployCallDeleteLevelsOff(t *testing.T) {
 		read  func() int
 		slack int
 	}{
-		{"heap bytes", metric("go_memstats_heap_alloc_bytes"), 3 << 20},
-		{"resident bytes", metric("process_resident_memory_bytes"), 16 << 20},
+		{"heap bytes", metric("go_memstats_heap_alloc_bytes"), 3<<20 + third*allowance},
+		{"resident bytes", metric("process_resident_memory_bytes"), 16<<20 + 2*third*allowance},
 		{"goroutines", metric("go_goroutines"), 20},
 		{"open files", metric("process_open_fds"), 20},
 		{"bytes of metrics", func() int { return len(metrics) }, 8 << 10},
 		{"bytes on disk, without code", func() int { return allocatedBesideCode(t, n.dir) }, 4 << 20},
 	}
 	const sampleEvery = 10
-	third := testenv.Size(20, 2000)
 	var lowest [3][]int
 	for i := range lowest {
 		samples := make([][]int, len(gauges))
 		for cycle := i * third; cycle < (i+1)*third; cycle++ {
-			deployCallDelete(t, cl, fmt.Sprint("n", cycle))
+			deployCallDelete(t, cl, fmt.Sprint("n", app(cycle)))
 			if cycle%sampleEvery != 0 {
 				continue
 			}
