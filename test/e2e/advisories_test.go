@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -36,6 +37,8 @@ func TestInventoryOfAGoProgramAgreesWithItsBuildInfo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Covey's nested modules come from local folders, which have no version.
+	info.Deps = slices.DeleteFunc(info.Deps, func(m *debug.Module) bool { return m.Replace != nil })
 	for _, m := range info.Deps {
 		if !slices.Contains(inv.Packages, sbom.Package{Ecosystem: sbom.Go, Name: m.Path, Version: m.Version}) {
 			t.Errorf("%s is missing", m.Path)
