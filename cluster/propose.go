@@ -203,8 +203,9 @@ func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (
 		return refused, err
 	}
 	if op := command.GetRequireFeatures(); op != nil {
-		// The state would refuse it too, but clients that retry would fill the log.
-		if refusal := c.View().RefuseFeatures(op.GetNames()); refusal != nil {
+		// A request that would change nothing stays out of the log, which retries would otherwise fill.
+		view := c.View()
+		if refusal := view.RefuseFeatures(op.GetNames()); refusal != nil || feature.Missing(op.GetNames(), view.Features()) == nil {
 			return &clusterpb.Result{Refusal: refusal}, nil
 		}
 	}

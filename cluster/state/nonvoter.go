@@ -49,7 +49,7 @@ func (v *View) nonVoterMay(m *Member, cmd *clusterpb.Command) bool {
 	case *clusterpb.Command_RecordAudit, *clusterpb.Command_TouchTokens:
 		return true
 	case *clusterpb.Command_RequireFeatures: // every node accepts writes to the events group
-		return true
+		return len(op.RequireFeatures.GetNames()) > 0
 	case *clusterpb.Command_PutMember:
 		return op.PutMember.GetMember().GetId() == self
 	case *clusterpb.Command_RecordUsage:
