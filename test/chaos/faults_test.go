@@ -112,28 +112,45 @@ func (s *nemesis) operate(ctx context.Context) {
 			return nil
 		})
 	}
-	if s.brief = false; len(all) > 0 {
-		s.inject(ctx, all[0], all)
+	if s.brief = false; len(all) == 0 {
+		return
 	}
+	// Chance alone can destroy too few disks, so every other operation does until there are enough.
+	for destroyed := 1; destroyed < minDestroyed && ctx.Err() == nil; {
+		if s.injectOne(ctx, all[0]) {
+			destroyed++
+			s.injectOne(ctx, all[s.rand.IntN(len(all))])
+		}
+	}
+	s.inject(ctx, all[0], all)
 }
 
 // inject injects faults one at a time, with pauses, until ctx is done. It undoes them
 // all before returning. It starts with first, so that a short run has that one.
 func (s *nemesis) inject(ctx context.Context, first fault, all []fault) {
 	for f := first; ctx.Err() == nil; f = all[s.rand.IntN(len(all))] {
-		length := time.Duration(s.rand.Int64N(int64(f.maxDuration) + 1))
-		calm := time.Duration(s.rand.Int64N(int64(8 * time.Second)))
-		undo, what := f.begin(s)
-		if undo == nil {
-			wait(ctx, time.Second)
-			continue
-		}
-		s.cluster.journal.fault(f.name, what, length)
-		wait(ctx, length)
-		undo()
-		s.cluster.journal.note("%s: over", f.name)
-		wait(ctx, calm)
+		s.injectOne(ctx, f)
 	}
+}
+
+// injectOne injects a fault, undoes it and pauses. It reports whether the fault was possible.
+func (s *nemesis) injectOne(ctx context.Context, f fault) bool {
+	if ctx.Err() != nil {
+		return false
+	}
+	length := time.Duration(s.rand.Int64N(int64(f.maxDuration) + 1))
+	calm := time.Duration(s.rand.Int64N(int64(8 * time.Second)))
+	undo, what := f.begin(s)
+	if undo == nil {
+		wait(ctx, time.Second)
+		return false
+	}
+	s.cluster.journal.fault(f.name, what, length)
+	wait(ctx, length)
+	undo()
+	s.cluster.journal.note("%s: over", f.name)
+	wait(ctx, calm)
+	return true
 }
 
 func wait(ctx context.Context, d time.Duration) {
