@@ -19,6 +19,16 @@ func queueOf(t *clusterpb.Trigger) string {
 	return events.Name(events.KindTrigger, t.GetApp(), state.BacklogOf(t))
 }
 
+// OwnerOf splits the broker's name of a queue into the parts by which users know it. They differ
+// from those of [events.Split] if the queue's trigger was renamed.
+func OwnerOf(view *state.View, queue string) (kind events.Kind, app, name string) {
+	kind, app, name, _ = events.Split(queue) // the broker's names are always valid
+	if t := view.BacklogTrigger(state.AppName(app), name); kind == events.KindTrigger && t != nil {
+		name = t.GetName()
+	}
+	return kind, app, name
+}
+
 // streamOf returns the stream that a trigger subscribes to, or "" if its kind does not
 // subscribe.
 func streamOf(t *clusterpb.Trigger) string {

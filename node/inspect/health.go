@@ -99,7 +99,7 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 	view := in.cluster.View()
 	f := clusterFacts{view: view, now: in.cluster.Clock().Now(), status: in.summary(view)}
 	var nodes []query.Result[nodeStatus]
-	var connections, failing, stalled, full []wire.Alert
+	var connections, failing, stalled, dead, full []wire.Alert
 	var asking sync.WaitGroup
 	asking.Go(func() { in.quorums(ctx, &f.status) })
 	asking.Go(func() { nodes = in.status.Live(ctx, padding()) })
@@ -107,6 +107,7 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 	asking.Go(func() { connections = in.connectionProblems(ctx) })
 	asking.Go(func() { failing = in.failingVersions(ctx) })
 	asking.Go(func() { stalled, f.status.Notes = in.executionProblems(ctx) })
+	asking.Go(func() { dead = in.deadLetters(ctx) })
 	asking.Go(func() { full = in.fullAccounts(ctx) })
 	_, err := in.cluster.Consistent(ctx)
 	asking.Wait()
@@ -128,6 +129,7 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 	f.reported.include("connections", connections...)
 	f.reported.include("triggers", pausedTriggers(f.view)...)
 	f.reported.include("executions", stalled...)
+	f.reported.include("queues", dead...)
 	f.reported.include("quotas", full...)
 	f.reported.include("domains", alerts(wire.Warning, "see `covey domain list`", in.cfg.Certificates.Warnings(in.cfg.ACME)...)...)
 	return f

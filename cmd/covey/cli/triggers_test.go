@@ -2,6 +2,8 @@ package cli
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 )
 
@@ -24,6 +26,27 @@ func TestPauseOutlastsReleasesAndKeepsItsBacklog(t *testing.T) {
 	s.await("queue peek books", "refund") // which the pattern no longer selects
 	s.want(ExitOK, "rollback --app shop --no-check --to 3", "")
 	s.want(ExitOK, "trigger list", "queue/books +no")
+}
+
+func TestStatusNamesDeadLettersAndItsRemedyWorks(t *testing.T) {
+	t.Parallel()
+	const app = "  pack: {folder: ./f, runtime: exec, command: run, triggers: {%s: {topic: money, attempts: 1}}}"
+	s := newShop(t)
+	deploy := func(trigger, script string) {
+		s.must(os.WriteFile(filepath.Join(s.dir, "f", "run"), []byte("#!/bin/sh\n"+script), 0o755))
+		s.want(ExitOK, s.deploy(fmt.Sprintf(app, trigger))+" --yes", "")
+	}
+	deploy("old", "exit 3")
+	s.want(ExitOK, "stream publish topic/money -d sale", "")
+	s.await("status", `warning +trigger/old of app shop has dead letters \(1\)`)
+
+	deploy("new", "exit 0")
+	remedy := s.want(ExitOK, "status", "trigger/new of app shop.*`covey (queue peek.*?)`.*`covey (queue redrive.*?)`")
+	s.want(ExitOK, remedy[1], "exit status 3")
+	s.want(ExitOK, remedy[2], "redriven: 1")
+	if _, err := s.try(ExitOK, "status", "dead letters"); err == nil {
+		t.Error("the status still mentions dead letters")
+	}
 }
 
 func TestBucketEventMatchesRulesForS3OnABus(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -159,17 +160,8 @@ func (s *Messages) backlog(c *rest.Request) error {
 	return c.Reply(http.StatusOK, out)
 }
 
-// ownerOf returns the name by which users know a queue. A trigger may have been renamed.
-func (s *Messages) ownerOf(queue string) (events.Kind, string) {
-	kind, app, name, _ := events.Split(queue) // the broker's names are always valid
-	if t := s.Control.View().BacklogTrigger(state.AppName(app), name); kind == events.KindTrigger && t != nil {
-		return kind, t.GetName()
-	}
-	return kind, name
-}
-
 func (s *Messages) queueStatus(q *eventspb.QueueInfo) wire.QueueStatus {
-	kind, name := s.ownerOf(q.GetQueue())
+	kind, _, name := trigger.OwnerOf(s.Control.View(), q.GetQueue())
 	out := wire.QueueStatus{
 		Kind: string(kind), Name: name, Ready: q.GetReady(), Delayed: q.GetDelayed(), Leased: q.GetLeased(),
 		Dead: q.GetDead(), Bytes: q.GetBytes(),
@@ -186,8 +178,8 @@ func (s *Messages) streamStatus(st *eventspb.StreamInfo) wire.StreamStatus {
 		Kind: string(kind), Name: name, First: st.GetFirst(), Last: st.GetLast(), Bytes: st.GetBytes(), Triggers: map[string]uint64{},
 	}
 	for _, cursor := range st.GetCursors() {
-		_, trigger := s.ownerOf(cursor.GetQueue())
-		out.Triggers[trigger] = cursor.GetPosition()
+		_, _, owner := trigger.OwnerOf(s.Control.View(), cursor.GetQueue())
+		out.Triggers[owner] = cursor.GetPosition()
 	}
 	return out
 }

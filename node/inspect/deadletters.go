@@ -1,0 +1,43 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// maxDeadQueues is how many queues with dead letters the status names.
+const maxDeadQueues = 10
+
+// deadLetters warns of the queues that have given up on messages.
+func (in *Inspector) deadLetters(ctx context.Context) []wire.Alert {
+	ctx, cancel := context.WithTimeout(ctx, storageTimeout)
+	defer cancel()
+	found, _ := in.cfg.Events.Inspect(ctx, "") // the cause has an alert of its own
+	return deadLetterAlerts(in.cluster.View(), found.GetQueues())
+}
+
+func deadLetterAlerts(view *state.View, queues []*eventspb.QueueInfo) (alerts []wire.Alert) {
+	for _, q := range queues {
+		kind, app, name := trigger.OwnerOf(view, q.GetQueue())
+		if q.GetDead() == 0 || kind.Durable() { // executionProblems has those
+			continue
+		}
+		if len(alerts) == maxDeadQueues {
+			return append(alerts, wire.Alert{
+				Severity: wire.Warning, Text: "more queues have dead letters",
+				Remedy: "run `covey queue backlog --dead` for each app, beginning with `--app " + app + "`",
+			})
+		}
+		queue := fmt.Sprintf("%s/%s --app %s", kind, name, app)
+		alerts = append(alerts, wire.Alert{
+			Severity: wire.Warning, Text: fmt.Sprintf("%s/%s of app %s has dead letters (%d)", kind, name, app, q.GetDead()),
+			Remedy: fmt.Sprintf("see `covey queue peek --dead %s`; fix the cause and run `covey queue redrive %[1]s`, or purge them", queue),
+		})
+	}
+	return alerts
+}

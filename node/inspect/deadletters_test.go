@@ -1,0 +1,28 @@
+package inspect
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+func TestDeadLetterAlertsAreBoundedAndLeaveOutExecutions(t *testing.T) {
+	t.Parallel()
+	queues := []*eventspb.QueueInfo{{Queue: "queue/shop/healthy", Ready: 3}, {Queue: "run/shop/order", Dead: 1}}
+	for i := range 100 {
+		queues = append(queues, &eventspb.QueueInfo{Queue: fmt.Sprintf("async/app-%d/mail", i), Dead: 2})
+	}
+	got := deadLetterAlerts(state.New().View(), queues)
+	if len(got) != maxDeadQueues+1 {
+		t.Fatalf("got %d alerts", len(got))
+	}
+	if first := got[0].Text; first != "async/mail of app app-0 has dead letters (2)" {
+		t.Errorf("the first alert is %q", first)
+	}
+	if last := got[maxDeadQueues].Remedy; !strings.Contains(last, "--app app-10`") {
+		t.Errorf("the last remedy is %q", last)
+	}
+}
