@@ -62,8 +62,10 @@ func (c *Cluster) syncMember(ctx context.Context) error {
 				record = m.WithFeatures(feature.Known())
 			}
 			put := &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: record}}
-			if err := c.Submit(ctx, &clusterpb.Command{Op: put}); err != nil {
+			if result, err := c.Propose(ctx, &clusterpb.Command{Op: put}); err != nil {
 				c.log.Debug().Err(err).Msg("failed to update own member record")
+			} else if err := state.Refused(result); err != nil {
+				c.log.Warn().Err(err).Msg("the cluster refuses this node's member record")
 			}
 			// Check afterward, because the update may have waited for a partition to heal.
 			if err := c.yieldToClone(ctx, m.PeerAddress); err != nil {
