@@ -42,6 +42,8 @@ type fakeNode struct {
 	index   state.Index              // guarded by mu
 	secrets map[state.TokenID]string // guarded by mu; of access keys
 
+	catchUp func() // what Consistent does first, if set
+
 	dayErr error // what DayKey fails with
 
 	propose   error // what Propose fails with
@@ -61,8 +63,14 @@ type fakeNode struct {
 	calls fakeCalls
 }
 
-func (n *fakeNode) View() *state.View                               { return n.store.View() }
-func (n *fakeNode) Consistent(context.Context) (*state.View, error) { return n.store.View(), n.propose }
+func (n *fakeNode) View() *state.View { return n.store.View() }
+
+func (n *fakeNode) Consistent(context.Context) (*state.View, error) {
+	if n.catchUp != nil {
+		n.catchUp()
+	}
+	return n.store.View(), n.propose
+}
 
 func (n *fakeNode) Nodes(context.Context) []wire.NodeStatus {
 	return []wire.NodeStatus{{ID: "n1", Name: "one"}}

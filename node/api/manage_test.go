@@ -205,6 +205,22 @@ func TestControlFailuresAreToldApart(t *testing.T) {
 	}
 }
 
+func TestOlderClientKeepsASettingThatItsNodeHasNotAppliedYet(t *testing.T) {
+	t.Parallel()
+	const path = "/v1/apps/default/sources/queue/jobs"
+	n := newFakeNode(t)
+	s := newServer(t, n)
+	n.catchUp = func() {
+		n.catchUp = nil
+		do(s, "PUT", path, n.deployer, `{"description":"newer"}`)
+	}
+	known := wire.Fields{"SourceSpec": {"fifo"}}
+	got := into[wire.Source](t, do(s, "PUT", path, n.deployer, `{}`, wire.HeaderFields, known.String()), http.StatusOK)
+	if got.Description != "newer" {
+		t.Errorf("the description is %q", got.Description)
+	}
+}
+
 func TestTokensAreMadeShownOnceAndRevoked(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -46,9 +47,17 @@ func TestIntegrationNewFeaturesWaitForTheLastNode(t *testing.T) {
 	refused("after a node went back", "node-1")
 
 	c.restartWith(first, next)
+	second.stop()
+	useDuringBackup(t, c.client(first), uses["covey.events.v1.Put.next"])
 	for _, use := range uses {
 		check(t, use())
 	}
+	second.bin = coveyBin
+	if log := second.refuses(); !strings.Contains(log, "install the newer build") {
+		t.Errorf("an old build that missed the first use says %s", log)
+	}
+	second.bin = next
+	second.start()
 	c.awaitAgreement()
 	if got := c.awaitMayRestart().Features; !slices.Equal(got, slices.Sorted(maps.Keys(uses))) {
 		t.Errorf("the features in use are %q", got)
@@ -72,6 +81,29 @@ func TestIntegrationNewFeaturesWaitForTheLastNode(t *testing.T) {
 	checkTooOld(t, first.dir)
 	first.start()
 	c.awaitMayRestart()
+}
+
+// useDuringBackup requires that a feature's first use fails a backup that has already copied the
+// control state. An old build would accept that backup.
+func useDuringBackup(t *testing.T, cl *client.Client, use func() error) {
+	t.Helper()
+	// With more events than the sockets hold, the backup waits for its reader.
+	item := fmt.Appendf(nil, "%q", strings.Repeat("x", 48<<10))
+	for i := range 400 {
+		_, err := cl.PutItem(t.Context(), "default", "items", fmt.Sprint(i), item, client.ItemWrite{})
+		check(t, err)
+	}
+	r, w := io.Pipe()
+	defer r.Close()
+	go func() {
+		_, err := cl.Backup(t.Context(), w)
+		w.CloseWithError(err)
+	}()
+	_, err := r.Read(make([]byte, 1))
+	check(t, err, use())
+	if _, err := io.Copy(io.Discard, r); !strings.Contains(fmt.Sprint(err), "interrupted the download") {
+		t.Errorf("a backup during a first use returned %v", err)
+	}
 }
 
 // checkTooOld requires that this build refuses a data directory, says why and touches nothing.
