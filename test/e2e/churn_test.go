@@ -22,6 +22,8 @@ import (
 // churnCodeBytes is the size of each cycle's code. The test's disk has no room for that of a full run.
 const churnCodeBytes = 96 << 10
 
+const usageJournal = "usage.journal"
+
 // Each cycle has new code and a new version, in one of a hundred apps.
 func TestSoakDeployCallDeleteLevelsOff(t *testing.T) {
 	t.Parallel()
@@ -72,7 +74,10 @@ func churn(t *testing.T, app func(cycle int) int, allowance int) {
 		{"goroutines", metric("go_goroutines"), 20},
 		{"open files", metric("process_open_fds"), 20},
 		{"bytes of metrics", func() int { return len(metrics) }, 8 << 10},
-		{"bytes on disk, without code", func() int { return allocatedBesideCode(t, n.dir) }, 4 << 20},
+		// Code may take whatever room the disk has. If the node did not delete it, the deploys would fail.
+		{"bytes on disk, without code and usage", func() int { return allocatedExcept(t, n.dir, "blobs", "layers", usageJournal) }, 4 << 20},
+		// This file grows by the second, not by the cycle, and is rewritten at 4 MiB. In a sum, that would look like a leak.
+		{"bytes of the usage journal", func() int { return allocated(filepath.Join(n.dir, usageJournal)) }, 4 << 20},
 	}
 	const sampleEvery = 10
 	var lowest [3][]int
@@ -87,7 +92,6 @@ func churn(t *testing.T, app func(cycle int) int, allowance int) {
 			for g, gauge := range gauges {
 				samples[g] = append(samples[g], gauge.read())
 			}
-
 		}
 		for _, s := range samples {
 			lowest[i] = append(lowest[i], slices.Min(s[len(s)/2:]))
@@ -129,13 +133,12 @@ func deployCallDelete(t *testing.T, cl *client.Client, name string) {
 	check(t, cl.DeleteApp(t.Context(), name))
 }
 
-// allocatedBesideCode leaves out blobs and unpacked code, which may take whatever room the disk has. If the node
-// did not delete them, the deploys would fail.
-func allocatedBesideCode(t *testing.T, dir string) (sum int) {
+// allocatedExcept is allocated, without some of the directory's entries.
+func allocatedExcept(t *testing.T, dir string, except ...string) (sum int) {
 	entries, err := os.ReadDir(dir)
 	check(t, err)
 	for _, e := range entries {
-		if e.Name() != "blobs" && e.Name() != "layers" {
+		if !slices.Contains(except, e.Name()) {
 			sum += allocated(filepath.Join(dir, e.Name()))
 		}
 	}
