@@ -163,7 +163,7 @@ func Random(n int) (missed, collapsed []Comparison, _ error) {
 // ScalingTable formats comparisons as Markdown.
 func ScalingTable(all []Comparison) string {
 	times := func(cpu, wait time.Duration) string {
-		return fmt.Sprintf("%.4g + %d", cpu.Seconds()*1e3, wait.Milliseconds())
+		return fmt.Sprintf("%.5g + %d", cpu.Seconds()*1e3, wait.Milliseconds())
 	}
 	good := func(o Outcome) string { return fmt.Sprintf("%.0f %% (%.0f %%)", 100*o.Good, 100*o.GoodAtEnd) }
 	rows := [][]string{{"workload", "kind", "start, ms", "call, ms", "load", "nodes × CPUs", "good (at the end)", "instances", "best fixed", "max × concurrency"}}
