@@ -232,6 +232,7 @@ func (g *Group) transfer(ctx context.Context, to NodeID) error {
 		return g.notLeader()
 	}
 	return g.await(ctx, g.system, unchanged, func() error {
+		g.transport.transferTerm.Store(g.raft.CurrentTerm())
 		if to == "" {
 			return g.raft.LeadershipTransfer().Error()
 		}

@@ -38,6 +38,11 @@ type transport struct {
 	done          chan struct{}
 	once          sync.Once
 	pump          sync.WaitGroup
+
+	// unreachable has a channel for each raft.ServerID that AppendEntries waits for.
+	unreachable sync.Map
+	// transferTerm is the last term in which this node tried to transfer its leadership.
+	transferTerm atomic.Uint64
 }
 
 var (
@@ -46,13 +51,14 @@ var (
 	_ raft.WithClose   = (*transport)(nil)
 )
 
-// raftState is the part of Raft that confirmAlive reads. None of its methods wait for
+// raftState is the part of Raft that the transport reads. None of its methods wait for
 // the main loop.
 type raftState interface {
 	State() raft.RaftState
 	CurrentTerm() uint64
 	LeaderWithID() (raft.ServerAddress, raft.ServerID)
 	LastIndex() uint64
+	GetConfiguration() raft.ConfigurationFuture
 }
 
 // transportConfig configures a transport.
@@ -94,7 +100,7 @@ func newTransport(cfg transportConfig) *transport {
 	return t
 }
 
-// watch sets the Raft instance that confirmAlive consults.
+// watch sets the Raft instance that the transport consults.
 func (t *transport) watch(r raftState) { t.raft.Store(&r) }
 
 // SetHeartbeatHandler implements raft.Transport. It ignores the handler, which disables

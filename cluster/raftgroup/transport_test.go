@@ -78,9 +78,11 @@ type fakeRaft struct {
 	leader raft.ServerID
 }
 
-func (p fakeRaft) State() raft.RaftState { return p.state }
-func (p fakeRaft) CurrentTerm() uint64   { return p.term }
-func (p fakeRaft) LastIndex() uint64     { return 7 }
+func (p fakeRaft) State() raft.RaftState                    { return p.state }
+func (p fakeRaft) CurrentTerm() uint64                      { return p.term }
+func (p fakeRaft) LastIndex() uint64                        { return 7 }
+func (fakeRaft) GetConfiguration() raft.ConfigurationFuture { return nil }
+
 func (p fakeRaft) LeaderWithID() (raft.ServerAddress, raft.ServerID) {
 	return "", p.leader
 }
