@@ -14,11 +14,14 @@ import (
 const maxDeadQueues = 10
 
 // deadLetters warns of the queues that have given up on messages.
-func (in *Inspector) deadLetters(ctx context.Context) []wire.Alert {
+func (in *Inspector) deadLetters(ctx context.Context) (alerts []wire.Alert, notes []string) {
 	ctx, cancel := context.WithTimeout(ctx, storageTimeout)
 	defer cancel()
-	found, _ := in.cfg.Events.Inspect(ctx, "") // the cause has an alert of its own
-	return deadLetterAlerts(in.cluster.View(), found.GetQueues())
+	found, err := in.cfg.Events.Inspect(ctx, "")
+	if err != nil {
+		return nil, []string{"the queues could not be checked for dead letters: " + err.Error()}
+	}
+	return deadLetterAlerts(in.cluster.View(), found.GetQueues()), nil
 }
 
 func deadLetterAlerts(view *state.View, queues []*eventspb.QueueInfo) (alerts []wire.Alert) {

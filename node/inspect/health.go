@@ -100,6 +100,7 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 	f := clusterFacts{view: view, now: in.cluster.Clock().Now(), status: in.summary(view)}
 	var nodes []query.Result[nodeStatus]
 	var connections, failing, stalled, dead, full []wire.Alert
+	var queueNotes []string
 	var asking sync.WaitGroup
 	asking.Go(func() { in.quorums(ctx, &f.status) })
 	asking.Go(func() { nodes = in.status.Live(ctx, padding()) })
@@ -107,13 +108,14 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 	asking.Go(func() { connections = in.connectionProblems(ctx) })
 	asking.Go(func() { failing = in.failingVersions(ctx) })
 	asking.Go(func() { stalled, f.status.Notes = in.executionProblems(ctx) })
-	asking.Go(func() { dead = in.deadLetters(ctx) })
+	asking.Go(func() { dead, queueNotes = in.deadLetters(ctx) })
 	asking.Go(func() { full = in.fullAccounts(ctx) })
 	_, err := in.cluster.Consistent(ctx)
 	asking.Wait()
 	f.view = in.cluster.View() // includes every acknowledged write, if there is a quorum
 	f.status.Quorum, f.status.BlobStore = err == nil, in.sumBlobStore(nodes)
 	f.status.Builds = builds(nodes)
+	f.status.Notes = append(f.status.Notes, queueNotes...)
 	for _, r := range nodes {
 		if r.Err != nil || !r.Reply.Settled {
 			f.unsettled = append(f.unsettled, string(r.Member.ID))
