@@ -138,7 +138,7 @@ func (g queueCommands) redriveCommand() *cobra.Command {
 			return err
 		}
 		if n == 0 {
-			g.say("no dead letter matched; `covey queue backlog` shows which queues and triggers have some")
+			g.say("no dead letter matched; messages with attempts left are retried anyway, and `covey queue backlog` shows both")
 		}
 		return g.printLine(wire.Moved{Moved: n}, "messages redriven: %d", n)
 	})
