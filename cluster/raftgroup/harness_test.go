@@ -13,6 +13,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -388,12 +389,15 @@ func (c *testCluster) dial(ctx context.Context, from, to string) (net.Conn, erro
 	return l, nil
 }
 
-// isolate cuts every link of a node; heal restores all links.
-func (c *testCluster) isolate(nd *node) {
+// isolate cuts every link between some nodes and the rest; heal restores all links.
+func (c *testCluster) isolate(nodes ...*node) {
 	c.mu.Lock()
 	var broken []*link
 	for _, o := range c.nodes {
-		if o != nd {
+		if slices.Contains(nodes, o) {
+			continue
+		}
+		for _, nd := range nodes {
 			c.cut[[2]string{nd.addr, o.addr}] = true
 			c.cut[[2]string{o.addr, nd.addr}] = true
 		}

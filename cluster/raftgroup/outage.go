@@ -17,7 +17,11 @@ const outageCheck = 50 * time.Millisecond
 // pause. A member that returns would look healthy for that long, yet get no entries. This way, an
 // outage of any length counts as one failure.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	request := t.acks.next()
 	err := t.NetworkTransport.AppendEntries(id, target, req, resp)
+	if err == nil && resp.Success {
+		t.acks.record(NodeID(id), request)
+	}
 	switch heartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0; {
 	case heartbeat && err == nil:
 		t.endWait(id)

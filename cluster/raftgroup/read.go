@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -29,6 +30,7 @@ func (g *Group) readIndex(ctx context.Context) (Index, error) {
 	}
 	commit := Index(0)
 	err := g.await(ctx, g.reads, unchanged, func() error {
+		term := g.raft.CurrentTerm()
 		// A new leader's commit index is stale until it commits an entry in its own
 		// term.
 		if !g.committedInTerm() {
@@ -37,15 +39,37 @@ func (g *Group) readIndex(ctx context.Context) (Index, error) {
 			}
 		}
 		commit = Index(g.raft.CommitIndex())
-		if err := g.raft.VerifyLeader().Error(); err != nil {
-			return g.classifyRead(err)
-		}
-		return nil
+		return g.confirmLeadership(term)
 	})
 	if err != nil {
 		return 0, err
 	}
 	return commit, g.waitApplied(ctx, commit)
+}
+
+// confirmLeadership waits until most voters have accepted a request that began after the call
+// (Ongaro's dissertation, section 6.4). Without them, it fails when the leader's lease ends.
+//
+// Raft's VerifyLeader sends such requests, but its result is no proof: it also counts standbys,
+// and responses to earlier requests.
+func (g *Group) confirmLeadership(term uint64) error {
+	read := g.transport.acks.next()
+	if err := g.raft.VerifyLeader().Error(); err != nil {
+		return g.classifyRead(err)
+	}
+	for {
+		confirmed, changed := g.transport.acks.majority(read, g.cfg.ID, g.Voters())
+		if g.raft.State() != raft.Leader || g.raft.CurrentTerm() != term {
+			return g.notLeader()
+		}
+		if confirmed {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-time.After(outageCheck):
+		}
+	}
 }
 
 // classifyRead is like classify for reads, whose outcome is never ambiguous.

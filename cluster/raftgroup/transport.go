@@ -34,6 +34,7 @@ type transport struct {
 	abstains      func() bool
 	raft          atomic.Pointer[raftState]
 	pipes         *pipelines
+	acks          *acks
 	rpcs          chan raft.RPC
 	done          chan struct{}
 	once          sync.Once
@@ -92,6 +93,7 @@ func newTransport(cfg transportConfig) *transport {
 		abstains:      cfg.abstains,
 		// Twice Raft's own response timeout.
 		pipes: newPipelines(2*cfg.timings.RPC, cfg.timings.Heartbeat),
+		acks:  newAcks(),
 		rpcs:  make(chan raft.RPC),
 		done:  make(chan struct{}),
 	}
