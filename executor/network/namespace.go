@@ -16,6 +16,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// Package nl finds the byte order at its first use, without a lock, so two first uses would race.
+var _ = nl.NativeEndian()
+
 const (
 	// An instance has these addresses besides loopback. Without them, getaddrinfo would
 	// conclude that the machine is offline.
