@@ -301,10 +301,9 @@ func (in *instance) removeDead(cause error) {
 	// A crash belongs to a call. Only an instance that exits on its own before its
 	// first call counts as a failed start.
 	exitedItself := in.exit != nil && (!in.endingLocked() || in.exit.OOM)
-	switch {
-	case in.state == StateStarting:
-		p.starting--
-	case exitedItself && !in.exit.Pressure && in.calls == 0:
+	crashedUnused := exitedItself && !in.exit.Pressure && in.calls == 0
+	wasStarting := in.state == StateStarting
+	if crashedUnused && !wasStarting {
 		p.failing.fail(time.Now(), in.requestedAt, "", in.exit.Error())
 	}
 	in.state = StateDead
@@ -323,7 +322,7 @@ func (in *instance) removeDead(cause error) {
 	if charged > 0 && p.e.memory.contended.Load() > 0 {
 		p.e.wakeMemoryWaiter()
 	}
-	p.reconcileQueue(cause)
+	p.reconcileQueue(cause, wasStarting)
 }
 
 // report records the exit in the log and metrics.

@@ -318,9 +318,12 @@ func average(mean, value time.Duration) time.Duration {
 // no instance remains, it fails the queued calls with cause, except those that can wait
 // for memory; a nil cause keeps them queued for another start. Otherwise it trims the
 // queue to its new limit.
-func (p *pool) reconcileQueue(cause error) {
+func (p *pool) reconcileQueue(cause error, wasStarting bool) {
 	neverFits := errors.Is(cause, ErrNoCapacity) && p.e.neverFits(p)
 	p.mu.Lock()
+	if wasStarting { // any earlier, a replacement could start, and the calls would wait for it to fail too
+		p.starting--
+	}
 	if p.ready+p.starting == 0 {
 		if cause == nil && p.failing.active(time.Now()) {
 			cause = p.failing.err(p.key)
