@@ -125,7 +125,7 @@ func (t *traffic) rank(functions []wire.Function) []*functionRow {
 		if f := byName[[2]string{r.App, r.Function}]; f != nil {
 			f.Calls, f.Errors, f.Cold = f.Calls+r.Calls, f.Errors+r.Errors, f.Cold+r.Cold
 			if r.Version == f.Live {
-				f.Failing = f.Failure != nil && r.Failing()
+				f.Failing = f.Failure != nil && r.Severity() == wire.Critical
 			}
 			if r.Calls >= f.Busiest.Calls {
 				f.Busiest = r

@@ -111,13 +111,13 @@ func (in *Inspector) failingVersions(ctx context.Context) (all []wire.Alert) {
 	slices.SortStableFunc(rows, func(a, b wire.HistoryRow) int { return cmp.Compare(b.Errors, a.Errors) })
 	for _, r := range rows {
 		f, number := in.cluster.View().Function(state.AppName(r.App), state.FunctionName(r.Function)), state.VersionNumber(r.Version)
-		failing := f != nil && f.Aliased(number) && r.Failing()
+		failing := f != nil && f.Aliased(number) && r.Severity() != ""
 		if !failing || len(all) == 5 || excused[state.VersionKey{App: f.App, Function: f.Name, Number: number}] {
 			continue
 		}
 		a := wire.Alert{
 			Function: f.Key().String(),
-			Severity: wire.Critical, Text: fmt.Sprintf("%s:%d failed %d of %d calls in the last five minutes", f.Key(), number, r.Errors, r.Calls),
+			Severity: r.Severity(), Text: fmt.Sprintf("%s:%d failed %d of %d calls in the last five minutes", f.Key(), number, r.Errors, r.Calls),
 			Remedy: fmt.Sprintf("see `covey invocation list %s --failed`", f.Key()), Version: fmt.Sprintf("%s:%d", f.Key(), number),
 		}
 		if live := f.Alias(state.Live); live.Version == number && len(f.Versions) > 1 && now.Sub(live.Updated) < time.Hour {

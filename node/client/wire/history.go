@@ -39,8 +39,17 @@ type HistoryRow struct {
 	P99      Duration  `json:"p99_ms"`
 }
 
-// Failing reports whether at least five of the calls, and one in ten, failed.
-func (r HistoryRow) Failing() bool { return r.Errors >= 5 && 10*r.Errors >= r.Calls }
+// Severity rates the failures. It is [Critical] if at least five of the calls, and one in ten,
+// failed. Fewer failures are a [Warning] if they are most of the calls. Otherwise it is empty.
+func (r HistoryRow) Severity() string {
+	switch {
+	case r.Errors >= 5 && 10*r.Errors >= r.Calls:
+		return Critical
+	case 2*r.Errors > r.Calls:
+		return Warning
+	}
+	return ""
+}
 
 // CallGroup counts a version's calls that failed alike, or that took at least a second.
 type CallGroup struct {
