@@ -117,6 +117,9 @@ func (g queueCommands) showStored(page *wire.StoredEvents) error {
 	for i := range page.Items {
 		m := &page.Items[i]
 		more := fmt.Sprintf(" #%d %s attempt=%d", m.Seq, m.State, m.Attempt)
+		if m.State == "delayed" {
+			more += " due=" + m.NotBefore.Local().Format(time.RFC3339)
+		}
 		if m.Reason != "" {
 			more += " reason=" + strconv.Quote(m.Reason)
 		}
@@ -200,7 +203,7 @@ func (g queueCommands) mentionDeadLetters(ctx context.Context, c *client.Client,
 	}
 	for _, q := range b.Queues {
 		if q.Dead > 0 {
-			g.say("note: %s/%s has dead letters (%d); to try them again, run `covey queue redrive %s/%[1]s/%[2]s`", q.Kind, q.Name, q.Dead, app)
+			g.say("note: %s/%s has dead letters (%d); to try them again, run `covey queue redrive %[1]s/%[2]s --app %[4]s`", q.Kind, q.Name, q.Dead, app)
 		}
 	}
 }

@@ -168,6 +168,9 @@ func (g sourceCommands) showCommand() *cobra.Command {
 		settingRows(t, trigger.Lookup(o.kind).SourceSettings(), &source.SourceSpec)
 		t.row("triggers", strings.Join(source.Triggers, ","))
 		t.row("updated", source.Updated)
+		if o.kind == "queue" && len(source.Triggers) > 0 {
+			defer g.say("note: a trigger's own attempts replace max receives; see `covey trigger show %s/%s`", o.app, source.Triggers[0])
+		}
 		// Show the definition even if the event broker is unavailable.
 		if backlog, err := c.Backlog(cmd.Context(), o.app); err != nil {
 			g.say("backlog unavailable: %v", err)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -44,9 +45,24 @@ func TestStatusNamesDeadLettersAndItsRemedyWorks(t *testing.T) {
 	remedy := s.want(ExitOK, "status", "trigger/new of app shop.*`covey (queue peek.*?)`.*`covey (queue redrive.*?)`")
 	s.want(ExitOK, remedy[1], "exit status 3")
 	s.want(ExitOK, remedy[2], "redriven: 1")
-	if _, err := s.try(ExitOK, "status", "dead letters"); err == nil {
-		t.Error("the status still mentions dead letters")
+	if status := s.want(ExitOK, "status", "(?s).+")[0]; strings.Contains(status, "dead letters") {
+		t.Errorf("the status still mentions dead letters:\n%s", status)
 	}
+}
+
+func TestStatusLeadsFromOneFailedCallToARollbackAndARedrive(t *testing.T) {
+	t.Parallel()
+	const app = "  pack: {folder: ./f, runtime: exec, command: run, triggers: {in: {queue: orders, attempts: 1}}}"
+	s := newShop(t)
+	for _, script := range []string{"exit 0", "exit 3"} {
+		s.must(os.WriteFile(filepath.Join(s.dir, "f", "run"), []byte("#!/bin/sh\n"+script), 0o755))
+		s.want(ExitOK, s.deploy(app), "")
+	}
+	s.want(ExitOK, "queue send orders -d sale", "")
+	s.await("status", "has dead letters")
+	rollback := s.await("status", "warning +shop/pack:2 failed 1 of 1 calls.*`covey (rollback.*?)`")
+	redrive := s.want(ExitOK, rollback[1], "`covey (queue redrive.*?)`")
+	s.want(ExitOK, redrive[1], "redriven: 1")
 }
 
 func TestBucketEventMatchesRulesForS3OnABus(t *testing.T) {
