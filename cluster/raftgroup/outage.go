@@ -11,11 +11,11 @@ import (
 const outageCheck = 50 * time.Millisecond
 
 // AppendEntries implements raft.Transport. Unless the request is a heartbeat, it returns an error
-// only once the member answers a heartbeat, or Raft has another use for the calling goroutine.
+// only once the member answers a heartbeat or a probe, or Raft has another use for the calling goroutine.
 //
 // Raft doubles its pause after each failure, up to ten seconds, and a heartbeat does not end that
 // pause. A member that returns would look healthy for that long, yet get no entries. This way, an
-// outage of any length counts as one failure.
+// outage of any length counts as one failure. A member that fails during a snapshot still gets the pauses.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	request := t.acks.next()
 	err := t.NetworkTransport.AppendEntries(id, target, req, resp)
@@ -26,12 +26,12 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	case heartbeat && err == nil:
 		t.endWait(id)
 	case !heartbeat && err != nil:
-		t.awaitHeartbeat(id, req.Term)
+		t.awaitMember(id, req.Term)
 	}
 	return err
 }
 
-func (t *transport) awaitHeartbeat(id raft.ServerID, term uint64) {
+func (t *transport) awaitMember(id raft.ServerID, term uint64) {
 	answered, _ := t.unreachable.LoadOrStore(id, make(chan struct{}))
 	defer t.endWait(id)
 	// Raft refuses writes until this goroutine has taken a transfer's request, even if the transfer

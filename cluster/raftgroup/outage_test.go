@@ -1,9 +1,13 @@
 package raftgroup
 
 import (
+	"context"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -58,6 +62,48 @@ func TestLeaderStopsWaitingForARemovedMember(t *testing.T) {
 		time.Sleep(time.Second)
 		for id := range leader.group.transport.unreachable.Range {
 			t.Errorf("the leader still waits for %s", id)
+		}
+	})
+}
+
+// stallHeartbeats leaves heartbeats unanswered, as if only their connection were broken.
+func (nd *node) stallHeartbeats() {
+	nd.group.transport.NetworkTransport.SetHeartbeatHandler(func(raft.RPC) {})
+}
+
+func TestMemberCatchesUpWhileItsHeartbeatStalls(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		_, leader, down := withFollowerDown(t, 5*time.Second)
+		down.start()
+		down.stallHeartbeats()
+		p := newProber(leader.group)
+		defer p.close()
+		p.probeAll(t.Context())
+		time.Sleep(DefaultTimings().Heartbeat)
+		if down.fsm.get("missed") != "1" {
+			t.Error("the member answers probes, but still lacks the entry")
+		}
+	})
+}
+
+func TestWritesConfirmAReadWhileTheHeartbeatStalls(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		w, leader, _ := withFollowerDown(t, time.Second)
+		w.others(leader)[1].stallHeartbeats()
+		var reading sync.WaitGroup
+		defer reading.Wait()
+		reading.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			if _, err := leader.group.ReadIndex(ctx); err != nil {
+				t.Error(err)
+			}
+		})
+		for range 20 {
+			time.Sleep(100 * time.Millisecond)
+			w.propose("a=1")
 		}
 	})
 }

@@ -27,10 +27,10 @@ func newPipelines(timeout, resendAfter time.Duration) *pipelines {
 	return &pipelines{timeout: timeout, resendAfter: resendAfter, open: make(map[*pipeline]struct{})}
 }
 
-// add wraps and tracks a pipeline.
-func (s *pipelines) add(inner raft.AppendPipeline) (raft.AppendPipeline, error) {
+// add wraps and tracks a pipeline to a member. It records in acks what the member accepts.
+func (s *pipelines) add(inner raft.AppendPipeline, member NodeID, acks *acks) (raft.AppendPipeline, error) {
 	p := &pipeline{
-		AppendPipeline: inner, all: s,
+		AppendPipeline: inner, all: s, member: member, acks: acks,
 		responses: make(chan raft.AppendFuture), broken: make(chan struct{}), done: make(chan struct{}),
 	}
 	s.mu.Lock()
@@ -70,6 +70,10 @@ type pipeline struct {
 	broken    chan struct{} // closed when a request could not be sent
 	done      chan struct{} // closed by Close
 	once      sync.Once
+
+	member  NodeID
+	acks    *acks
+	numbers sync.Map // of the requests in flight, from acks.next
 
 	// Used only by the replication goroutine. A sent request either arrives or fails
 	// the whole pipeline.
@@ -114,6 +118,7 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 	}
 	watchdog := time.AfterFunc(p.all.timeout, func() { _ = p.AppendPipeline.Close() })
 	defer watchdog.Stop()
+	p.numbers.Store(req, p.acks.next())
 	future, err := p.AppendPipeline.AppendEntries(req, resp)
 	p.last, p.sent, p.at = pos, future, time.Now()
 	if err != nil {
@@ -136,6 +141,10 @@ func (p *pipeline) forward() {
 		var response raft.AppendFuture
 		select {
 		case response = <-p.AppendPipeline.Consumer():
+			number, sent := p.numbers.LoadAndDelete(response.Request())
+			if err := response.Error(); sent && err == nil && response.Response().Success {
+				p.acks.record(p.member, number.(uint64))
+			}
 		case <-p.broken:
 			response, last = p.lost, true
 		case <-p.done:

@@ -37,7 +37,7 @@ func TestStuckPipelineIsFreed(t *testing.T) {
 	for _, closing := range []bool{false, true} {
 		testenv.FakeTime(t, func(t *testing.T) {
 			all := newPipelines(time.Minute, time.Second)
-			p, err := all.add(&stuckPipeline{closed: make(chan struct{})})
+			p, err := all.add(&stuckPipeline{closed: make(chan struct{})}, "b", newAcks())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -80,7 +80,7 @@ func TestClosedTransportOpensNoPipeline(t *testing.T) {
 	all := newPipelines(time.Minute, time.Second)
 	all.close()
 	inner := &stuckPipeline{closed: make(chan struct{})}
-	if _, err := all.add(inner); !errors.Is(err, raft.ErrTransportShutdown) {
+	if _, err := all.add(inner, "b", newAcks()); !errors.Is(err, raft.ErrTransportShutdown) {
 		t.Errorf("error is %v, want ErrTransportShutdown", err)
 	}
 	select {
@@ -136,7 +136,7 @@ func TestPipelineSuppressesDuplicates(t *testing.T) {
 			t.Parallel()
 			testenv.FakeTime(t, func(t *testing.T) {
 				inner := &countingPipeline{err: tc.err}
-				p, err := newPipelines(time.Minute, time.Second).add(inner)
+				p, err := newPipelines(time.Minute, time.Second).add(inner, "b", newAcks())
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -164,7 +164,7 @@ func TestPipelineSuppressesDuplicates(t *testing.T) {
 func TestPipelineForwardsResponses(t *testing.T) {
 	t.Parallel()
 	inner := &countingPipeline{responses: make(chan raft.AppendFuture)}
-	p, err := newPipelines(time.Minute, time.Second).add(inner)
+	p, err := newPipelines(time.Minute, time.Second).add(inner, "b", newAcks())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -178,5 +178,38 @@ func TestPipelineForwardsResponses(t *testing.T) {
 	inner.responses <- &lostRequest{} // never consumed
 	if err := errors.Join(p.Close(), p.Close()); err != nil {
 		t.Error(err)
+	}
+}
+
+// answered is the future of a request that a member has answered.
+type answered struct {
+	*lostRequest
+	success bool
+}
+
+func (a answered) Response() *raft.AppendEntriesResponse {
+	return &raft.AppendEntriesResponse{Success: a.success}
+}
+
+func TestPipelineConfirmsAReadOnlyWithALaterSuccess(t *testing.T) {
+	t.Parallel()
+	inner, a := &countingPipeline{responses: make(chan raft.AppendFuture)}, newAcks()
+	p, err := newPipelines(time.Minute, time.Second).add(inner, "b", a)
+	check(t, err)
+	defer p.Close()
+	send := func(success bool, failure error) answered {
+		req := &raft.AppendEntriesRequest{Entries: []*raft.Log{{}}}
+		_, err := p.AppendEntries(req, nil)
+		check(t, err)
+		return answered{&lostRequest{req: req, err: failure}, success}
+	}
+	earlier, read := send(true, nil), a.next()
+	refused, cut, later := send(false, nil), send(true, errors.New("cut")), send(true, nil)
+	for i, response := range []answered{earlier, refused, cut, later} {
+		inner.responses <- response
+		<-p.Consumer()
+		if confirmed, _ := a.majority(read, "a", []NodeID{"a", "b", "c"}); confirmed != (response == later) {
+			t.Errorf("after response %d, confirmed is %v", i, confirmed)
+		}
 	}
 }

@@ -134,6 +134,7 @@ func (p *prober) probe(ctx context.Context, id NodeID) (health, error) {
 		p.drop(id, c)
 		return health{}, err
 	}
+	p.g.transport.endWait(raft.ServerID(id)) // the heartbeat may be stuck on an older connection
 	if peernet.Superseded(c.conn) {
 		p.drop(id, c)
 	}

@@ -115,7 +115,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	if err != nil {
 		return nil, err
 	}
-	return t.pipes.add(inner)
+	return t.pipes.add(inner, NodeID(id), t.acks)
 }
 
 // Consumer implements raft.Transport.
