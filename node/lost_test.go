@@ -76,7 +76,12 @@ func TestLostDataIsNamedAndDiscardedOnlyOnceNoNodeMayHaveIt(t *testing.T) {
 	awaitStatus(t, cl, "have three copies", func(s *wire.Status) bool { return s.FaultTolerance == 1 && s.Data.UnderReplicated == 0 })
 
 	c.Nodes[2].Stop()
+	c.Nodes[1].Stop() // two running nodes would repair each other between the deletions
 	erase(t, c.Nodes[:2], digestOf("gone"), digestOf("returns"), digestOf("payload"), code)
+	c.Nodes[1].Start()
+	awaitStatus(t, cl, "regain both quorums", func(s *wire.Status) bool {
+		return s.Quorum && !slices.ContainsFunc(s.Groups, func(g wire.GroupStatus) bool { return g.Healthy != 2 })
+	})
 	awaitStatus(t, cl, "report unavailable data", func(s *wire.Status) bool { return s.Data.Unavailable == 4 && s.Data.Lost == 0 && s.Alive == 2 })
 	if err := cl.RemoveNode(ctx, "node-2", false, nil); !errors.Is(err, client.ErrConflict) || !strings.Contains(err.Error(), "first start or delete node-3") {
 		t.Errorf("delete a second voter: %v", err)
