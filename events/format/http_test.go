@@ -148,3 +148,12 @@ func TestNullResponseHeadersAreLeftOut(t *testing.T) {
 		t.Errorf("got %q, %v", r.Header, err)
 	}
 }
+
+func TestPayloadV1NeedsAResponse(t *testing.T) {
+	t.Parallel()
+	for reply, valid := range map[string]bool{` {"statusCode":401}`: true, "null": false, `"text"`: false, `{"total":3}`: false, "": false} {
+		if _, err := format.ParseResponseV1([]byte(reply)); (err == nil) != valid {
+			t.Errorf("%q: got %v", reply, err)
+		}
+	}
+}

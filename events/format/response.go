@@ -38,7 +38,7 @@ func ParseResponse(reply []byte) (Response, error) {
 	if !json.Valid(reply) && len(reply) > 0 {
 		return Response{}, fmt.Errorf("%w: it is not JSON", errReply)
 	}
-	if !bytes.HasPrefix(reply, []byte("{")) || !gjson.GetBytes(reply, "statusCode").Exists() {
+	if !describesResponse(reply) {
 		return plainResponse(reply), nil
 	}
 	if err := json.Unmarshal(reply, &r); err != nil {
@@ -78,6 +78,18 @@ func ParseResponse(reply []byte) (Response, error) {
 		out.Body = body
 	}
 	return out, nil
+}
+
+// ParseResponseV1 is ParseResponse for payload format 1.0, in which the output must describe a response.
+func ParseResponseV1(reply []byte) (Response, error) {
+	if !describesResponse(bytes.TrimSpace(reply)) {
+		return Response{}, fmt.Errorf("%w: with payload 1.0, return an object with a statusCode", errReply)
+	}
+	return ParseResponse(reply)
+}
+
+func describesResponse(reply []byte) bool {
+	return bytes.HasPrefix(reply, []byte("{")) && gjson.GetBytes(reply, "statusCode").Exists()
 }
 
 func plainResponse(reply []byte) Response {

@@ -127,7 +127,7 @@ func (in *exchange) respondRoute(to *trigger.Match, path string) {
 	view := in.s.Control.View()
 	var lambda *lambdaOutput
 	if trigger.Format(view, to.Trigger) == "lambda" {
-		lambda = &lambdaOutput{canStream: trigger.CallsLambda(view, to.Trigger)}
+		lambda = &lambdaOutput{canStream: trigger.CallsLambda(view, to.Trigger), v1: to.Trigger.GetRoute().GetPayload() == "1.0"}
 	}
 	resp, err := in.callRoute(to, path, lambda)
 	if resp == nil && err == nil {
@@ -177,6 +177,7 @@ func (in *exchange) respondRoute(to *trigger.Match, path string) {
 // although the invocation path needs the status before the route sends the response.
 type lambdaOutput struct {
 	canStream bool // the function runs on Lambda's runtime API
+	v1        bool // the route has payload format 1.0
 	parsed    bool
 	reply     format.Response
 	err       error
@@ -189,7 +190,11 @@ func (o *lambdaOutput) streamed(resp *plugins.Result) bool {
 
 func (o *lambdaOutput) parse(body []byte) (format.Response, error) {
 	if !o.parsed {
-		o.reply, o.err = format.ParseResponse(body)
+		parse := format.ParseResponse
+		if o.v1 {
+			parse = format.ParseResponseV1
+		}
+		o.reply, o.err = parse(body)
 		o.parsed = true
 	}
 	return o.reply, o.err

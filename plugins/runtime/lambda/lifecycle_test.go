@@ -258,15 +258,19 @@ func TestIntegrationInitErrorsOfOurClients(t *testing.T) {
 func TestIntegrationHandlersInJavaScript(t *testing.T) {
 	t.Parallel()
 	cases := map[string]struct{ file, source, want string }{
-		"async":         {"app.mjs", "export const handler = async (e) => ({ n: e.n + 1 });", `{"n":2}`},
-		"nothing":       {"app.mjs", "export const handler = async () => {};", "null"},
-		"promise":       {"app.js", "exports.handler = (e) => Promise.resolve(e.n);", "1"},
-		"callback":      {"app.js", "exports.handler = (e, c, done) => { setTimeout(() => done(null, e.n), 1); };", "1"},
-		"loop empties":  {"app.js", "let n = 0; exports.handler = (e, c, done) => { done(null, { get n() { return n; } }); setTimeout(() => { n = 9; }, 20); };", `{"n":9}`},
-		"not awaited":   {"app.js", "exports.handler = (e, c, done) => { c.callbackWaitsForEmptyEventLoop = false; setInterval(() => {}, 1e6); done(null, 1); };", "1"},
-		"no callback":   {"app.js", "exports.handler = () => {};", "null"},
-		"succeed":       {"app.cjs", "exports.handler = (e, c) => c.succeed('old');", `"old"`},
-		"stream unused": {"app.mjs", "export const handler = awslambda.streamifyResponse(async (e, out) => { out.write('a'); out.write({ b: 1 }); out.end('c'); });", `a{"b":1}c`},
+		"async":                 {"app.mjs", "export const handler = async (e) => ({ n: e.n + 1 });", `{"n":2}`},
+		"nothing":               {"app.mjs", "export const handler = async () => {};", "null"},
+		"promise":               {"app.js", "exports.handler = (e) => Promise.resolve(e.n);", "1"},
+		"callback":              {"app.js", "exports.handler = (e, c, done) => { setTimeout(() => done(null, e.n), 1); };", "1"},
+		"loop empties":          {"app.js", "let n = 0; exports.handler = (e, c, done) => { done(null, { get n() { return n; } }); setTimeout(() => { n = 9; }, 20); };", `{"n":9}`},
+		"not awaited":           {"app.js", "exports.handler = (e, c, done) => { c.callbackWaitsForEmptyEventLoop = false; setInterval(() => {}, 1e6); done(null, 1); };", "1"},
+		"no callback":           {"app.js", "exports.handler = () => {};", "null"},
+		"async callback":        {"app.js", "exports.handler = async (e, c, done) => { done(null, 1); return 2; };", "1"},
+		"callback twice":        {"app.js", "exports.handler = (e, c, done) => { done(null, 1); done(null, 2); c.fail('late'); };", "1"},
+		"throw after callback":  {"app.js", "exports.handler = async (e, c, done) => { done(null, 1); throw new Error('late'); };", "1"},
+		"callback after return": {"app.js", "exports.handler = async (e, c, done) => { setTimeout(done, 1, null, 2); return 1; };", "1"},
+		"succeed":               {"app.cjs", "exports.handler = (e, c) => c.succeed('old');", `"old"`},
+		"stream unused":         {"app.mjs", "export const handler = awslambda.streamifyResponse(async (e, out) => { out.write('a'); out.write({ b: 1 }); out.end('c'); });", `a{"b":1}c`},
 		"slow stream": {
 			"app.mjs", "export const handler = awslambda.streamifyResponse(async (e, out) => { out.write('a'); await new Promise((r) => setTimeout(r, 20)); out.end('b'); });", "ab",
 		},

@@ -378,9 +378,16 @@ function contextOf(headers) {
   };
 }
 
-// run calls an async or callback-style handler and resolves to its result.
+// run calls an async or callback-style handler and resolves to its result. As in AWS's client,
+// the first completion wins, even if it has to wait for the event loop.
 function run(handler, id, event, context) {
   return new Promise((resolve, reject) => {
+    let completed = false;
+    const ifFirst = (complete) => (...args) => {
+      if (completed) return;
+      completed = true;
+      complete(...args);
+    };
     const finish = (error, value) => {
       if (error !== undefined && error !== null) reject(error);
       else resolve(value);
@@ -388,15 +395,19 @@ function run(handler, id, event, context) {
     // If the event loop empties before the handler finishes, it never will finish.
     const isAsync = handler.constructor && handler.constructor.name === 'AsyncFunction';
     idle.set(id, () => (isAsync ? reject(neverSettled()) : resolve(null)));
-    const callback = (error, value) => {
+    const callback = ifFirst((error, value) => {
       if ((error !== undefined && error !== null) || !context.callbackWaitsForEmptyEventLoop) finish(error, value);
       else idle.set(id, () => resolve(value));
-    };
-    context.succeed = (value) => resolve(value);
-    context.fail = (error) => reject(error === undefined || error === null ? 'handled' : error);
-    context.done = finish;
-    const result = handler(event, context, callback);
-    if (result && typeof result.then === 'function') result.then(resolve, reject);
+    });
+    context.succeed = ifFirst(resolve);
+    context.fail = ifFirst((error) => reject(error === undefined || error === null ? 'handled' : error));
+    context.done = ifFirst(finish);
+    try {
+      const result = handler(event, context, callback);
+      if (result && typeof result.then === 'function') result.then(ifFirst(resolve), ifFirst(reject));
+    } catch (error) {
+      ifFirst(reject)(error);
+    }
   });
 }
 
