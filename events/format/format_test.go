@@ -127,9 +127,9 @@ func TestS3Format(t *testing.T) {
 	t.Parallel()
 	put := format.Object{
 		Event: "ObjectCreated:Put", Bucket: "pictures", Key: "in/a b+ü.png", Size: 1024, ETag: "d41d8cd98f00b204e9800998ecf8427e",
-		Revision: 255, Time: noon, Trigger: "thumbnail", RequestID: "r1", SourceIP: "10.0.0.1", Principal: "alice",
+		Sequence: 255, Time: noon, Trigger: "thumbnail", RequestID: "r1", SourceIP: "10.0.0.1", Principal: "alice",
 	}
-	gone := format.Object{Event: "ObjectRemoved:Delete", Bucket: "pictures", Key: "x", Revision: 256, Time: noon}
+	gone := format.Object{Event: "ObjectRemoved:Delete", Bucket: "pictures", Key: "x", Sequence: 256, Time: noon}
 	payload, err := format.S3([]format.Object{put, gone})
 	r := golden[events.S3Event](t, "s3", payload, err).Records
 	if r[0].S3.Object.URLDecodedKey != put.Key || r[0].S3.Object.Size != 1024 {
@@ -143,9 +143,9 @@ func TestS3Format(t *testing.T) {
 func TestDynamoDBFormat(t *testing.T) {
 	t.Parallel()
 	payload, err := format.DynamoDB([]format.Change{
-		{ID: "1", Table: "carts", Key: "c1", New: []byte(`{"total": 12.50, "items": ["a", null, true], "by": {"id": 9007199254740993}}`), Revision: 5, Time: noon},
-		{ID: "2", Table: "carts", Key: "c1", Old: []byte(`1`), New: []byte("two"), Revision: 6, Time: noon},
-		{ID: "3", Table: "carts", Key: "c1", Old: []byte{0xff}, Revision: 7, Time: noon, Expired: true},
+		{ID: "1", Table: "carts", Key: "c1", New: []byte(`{"total": 12.50, "items": ["a", null, true], "by": {"id": 9007199254740993}}`), Sequence: 5, Time: noon},
+		{ID: "2", Table: "carts", Key: "c1", Old: []byte(`1`), New: []byte("two"), Sequence: 6, Time: noon},
+		{ID: "3", Table: "carts", Key: "c1", Old: []byte{0xff}, Sequence: 7, Time: noon, Expired: true},
 	})
 	r := golden[events.DynamoDBEvent](t, "dynamodb", payload, err).Records
 	first := r[0].Change.NewImage

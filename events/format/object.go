@@ -21,6 +21,7 @@ type Object struct {
 	Metadata    map[string]string
 	VersionID   string
 	Revision    uint64 // increases with each change to the key
+	Sequence    uint64 // increases with each change to the bucket
 	Time        time.Time
 
 	Trigger   string // the name of the trigger that matched
@@ -84,7 +85,7 @@ func S3(objects []Object) ([]byte, error) {
 				Bucket: s3Bucket{Name: o.Bucket, OwnerIdentity: s3Principal{arn.Account}, ARN: arn.New("s3", o.Bucket)},
 				Object: s3Object{
 					Key: strings.ReplaceAll(url.QueryEscape(o.Key), "%2F", "/"), Size: size, ETag: o.ETag,
-					VersionID: o.VersionID, Sequencer: fmt.Sprintf("%018X", o.Revision),
+					VersionID: o.VersionID, Sequencer: fmt.Sprintf("%018X", o.Sequence),
 				},
 			},
 		}

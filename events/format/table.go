@@ -19,7 +19,8 @@ type Change struct {
 	Table    string
 	Key      string
 	Old, New []byte
-	Revision uint64
+	Revision uint64 // increases with each change to the key
+	Sequence uint64 // increases with each change to the table
 	Time     time.Time
 	Expired  bool // deleted because its TTL expired
 }
@@ -64,7 +65,7 @@ func DynamoDB(changes []Change) ([]byte, error) {
 			Change: dynamoChange{
 				Created: c.Time.Unix(), Keys: map[string]any{keyAttribute: map[string]any{"S": c.Key}},
 				NewImage: item(c.Key, c.New), OldImage: item(c.Key, c.Old),
-				SequenceNumber: strconv.FormatUint(c.Revision, 10), SizeBytes: len(c.Key) + len(c.Old) + len(c.New),
+				SequenceNumber: strconv.FormatUint(c.Sequence, 10), SizeBytes: len(c.Key) + len(c.Old) + len(c.New),
 				StreamViewType: "NEW_AND_OLD_IMAGES",
 			},
 		}

@@ -147,7 +147,7 @@ func newBinding(t *clusterpb.Trigger, format string, schemas *schema.Validator) 
 	if t.GetSchema() != "" {
 		source := resolve(t)
 		b.rule.Check = func(ctx context.Context, m *eventspb.Message) (invalid, err error) {
-			body, _ := content(source, m)
+			body, _ := content(source, &eventspb.Delivery{Message: m})
 			err = schemas.Validate(ctx, t.GetSchema(), body)
 			if _, ok := errors.AsType[*schema.Error](err); ok {
 				return err, nil
@@ -223,7 +223,7 @@ func filter(t resolved) (func(*eventspb.Message) (bool, error), error) {
 		if p == nil || m.GetBlob() != "" && len(m.GetBody()) == 0 {
 			return true, nil
 		}
-		doc, err := document(t, m)
+		doc, err := document(t, &eventspb.Delivery{Message: m})
 		if err != nil {
 			return false, nil
 		}

@@ -20,24 +20,26 @@ func bucketKind() Kind {
 		source:     retention("5m"),
 		trigger:    changeSettings,
 		label:      objectLabel,
-		content: changeContent(func(t resolved, m *eventspb.Message, c *eventspb.Change) any {
-			return objectDetail(objectOf(t, m, c))
+		content: changeContent(func(t resolved, d *eventspb.Delivery, c *eventspb.Change) any {
+			return objectDetail(objectOf(t, d, c))
 		}),
 		google: func(t resolved, d *eventspb.Delivery) ([]byte, error) {
-			return format.CloudStorage(objectOf(t, d.GetMessage(), changeOf(d.GetMessage())))
+			return format.CloudStorage(objectOf(t, d, changeOf(d.GetMessage())))
 		},
 		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
 			return format.S3(each(t, batch, func(t resolved, d *eventspb.Delivery) format.Object {
-				return objectOf(t, d.GetMessage(), changeOf(d.GetMessage()))
+				return objectOf(t, d, changeOf(d.GetMessage()))
 			}))
 		},
 	}
 }
 
 // objectOf decodes an object change.
-func objectOf(t resolved, m *eventspb.Message, c *eventspb.Change) format.Object {
+func objectOf(t resolved, d *eventspb.Delivery, c *eventspb.Change) format.Object {
+	m := d.GetMessage()
 	o := format.Object{
 		Bucket: t.sourceName(), Key: c.GetKey(), Time: time.UnixMilli(m.GetTimeUnixMs()), Trigger: t.GetName(), RequestID: m.GetId(),
+		Sequence: format.MessageOf(d).Position,
 		// A deletion uses up a revision, so this sorts before the key's next write too.
 		Event: "ObjectRemoved:Delete", Revision: c.GetOld().GetRevision() + 1,
 	}
@@ -67,7 +69,7 @@ func objectLabel(m *eventspb.Message) (source, kind string) {
 
 // objectDetail returns the EventBridge detail for an object change.
 func objectDetail(o format.Object) any {
-	object := map[string]any{"key": o.Key, "sequencer": o.Revision}
+	object := map[string]any{"key": o.Key, "sequencer": o.Sequence}
 	if !strings.HasPrefix(o.Event, "ObjectRemoved") {
 		object["size"], object["etag"] = o.Size, o.ETag
 	}

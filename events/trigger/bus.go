@@ -28,9 +28,9 @@ func eventBridge(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
 
 // document returns the JSON that patterns are matched against. It uses the EventBridge
 // format for every kind of source.
-func document(t resolved, m *eventspb.Message) ([]byte, error) {
-	sm := message(t, &eventspb.Delivery{Message: m})
-	sm.Source = busSource(t, m)
+func document(t resolved, d *eventspb.Delivery) ([]byte, error) {
+	sm := message(t, d)
+	sm.Source = busSource(t, d.GetMessage())
 	if sm.Tombstone {
 		sm.Body = []byte("null")
 	} else if len(sm.Body) == 0 || !json.Valid(sm.Body) {

@@ -31,7 +31,7 @@ type Kind struct {
 	// validate checks rules that involve several settings.
 	validate func(*clusterpb.Trigger) error
 	// content returns an event as JSON, or nil to use the message's body.
-	content func(resolved, *eventspb.Message) []byte
+	content func(resolved, *eventspb.Delivery) []byte
 	// label is dispatch.Rule.Label.
 	label func(*eventspb.Message) (source, kind string)
 	// lambda encodes a batch as AWS Lambda would. The default is EventBridge's format.

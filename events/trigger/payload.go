@@ -77,7 +77,7 @@ func payloadOf(t resolved, format string) func(string, []*eventspb.Delivery) (*d
 func raw(t resolved, batch []*eventspb.Delivery) (*dispatch.Payload, error) {
 	if t.GetBatch() <= 1 && len(batch) == 1 {
 		m := batch[0].GetMessage()
-		body, contentType := content(t, m)
+		body, contentType := content(t, batch[0])
 		return &dispatch.Payload{Body: body, ContentType: contentType, Attributes: attributes(m)}, nil
 	}
 	size := 1
@@ -86,7 +86,7 @@ func raw(t resolved, batch []*eventspb.Delivery) (*dispatch.Payload, error) {
 	}
 	list := append(make([]byte, 0, size), '[')
 	for i, d := range batch {
-		body, _ := content(t, d.GetMessage())
+		body, _ := content(t, d)
 		if d.GetMessage().GetTombstone() {
 			body = []byte("null")
 		} else if !json.Valid(body) { // json.Marshal of the list would scan each payload a second time
@@ -122,9 +122,10 @@ func batchAttributes(t resolved, batch []*eventspb.Delivery) map[string]string {
 }
 
 // content returns the body of an event as the function sees it.
-func content(t resolved, m *eventspb.Message) (body []byte, contentType string) {
+func content(t resolved, d *eventspb.Delivery) (body []byte, contentType string) {
+	m := d.GetMessage()
 	if t.kind.content != nil {
-		if body := t.kind.content(t, m); body != nil {
+		if body := t.kind.content(t, d); body != nil {
 			return body, "application/json"
 		}
 	}
@@ -152,7 +153,7 @@ func attributes(m *eventspb.Message) map[string]string {
 func message(t resolved, d *eventspb.Delivery) format.Message {
 	out := format.MessageOf(d)
 	out.Source = t.sourceName()
-	out.Body, out.ContentType = content(t, d.GetMessage())
+	out.Body, out.ContentType = content(t, d)
 	return out
 }
 
@@ -178,10 +179,10 @@ func each[T any](t resolved, batch []*eventspb.Delivery, convert func(resolved, 
 }
 
 // oneByOne encodes events that AWS never batches. A trigger with batching gets a JSON array.
-func oneByOne(t resolved, batch []*eventspb.Delivery, encode func(resolved, *eventspb.Message) ([]byte, error)) ([]byte, error) {
+func oneByOne(t resolved, batch []*eventspb.Delivery, encode func(resolved, *eventspb.Delivery) ([]byte, error)) ([]byte, error) {
 	list := make([]json.RawMessage, len(batch))
 	for i, d := range batch {
-		one, err := encode(t, d.GetMessage())
+		one, err := encode(t, d)
 		if err != nil || (len(batch) == 1 && t.GetBatch() <= 1) {
 			return one, err
 		}
@@ -215,13 +216,13 @@ func cloudEvents(t resolved, batch []*eventspb.Delivery) (*dispatch.Payload, err
 }
 
 // changeContent returns the Kind.content of a source whose messages are changes.
-func changeContent(detail func(resolved, *eventspb.Message, *eventspb.Change) any) func(resolved, *eventspb.Message) []byte {
-	return func(t resolved, m *eventspb.Message) []byte {
-		c := changeOf(m)
+func changeContent(detail func(resolved, *eventspb.Delivery, *eventspb.Change) any) func(resolved, *eventspb.Delivery) []byte {
+	return func(t resolved, d *eventspb.Delivery) []byte {
+		c := changeOf(d.GetMessage())
 		if c == nil {
 			return nil
 		}
-		body, _ := json.Marshal(detail(t, m, c)) // A detail holds only text, numbers and valid JSON.
+		body, _ := json.Marshal(detail(t, d, c)) // A detail holds only text, numbers and valid JSON.
 		return body
 	}
 }

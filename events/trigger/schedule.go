@@ -26,8 +26,8 @@ func scheduleKind() Kind {
 		},
 		content: scheduledEvent,
 		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
-			return oneByOne(t, batch, func(t resolved, m *eventspb.Message) ([]byte, error) {
-				body, _ := content(t, m)
+			return oneByOne(t, batch, func(t resolved, d *eventspb.Delivery) ([]byte, error) {
+				body, _ := content(t, d)
 				return body, nil
 			})
 		},
@@ -66,7 +66,8 @@ func checkInput(text string) error {
 }
 
 // scheduledEvent describes a run as EventBridge does, unless the schedule has its own input.
-func scheduledEvent(t resolved, m *eventspb.Message) []byte {
+func scheduledEvent(t resolved, d *eventspb.Delivery) []byte {
+	m := d.GetMessage()
 	if t.GetSchedule().GetInput() != "" {
 		return nil
 	}

@@ -21,8 +21,13 @@ func streamKind() Kind {
 		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
 			return format.Kinesis(each(t, batch, message))
 		},
-		lambdaID: func(d *eventspb.Delivery) string { return strconv.FormatUint(format.MessageOf(d).Position, 10) },
+		lambdaID: sequenceNumber,
 	}
+}
+
+// sequenceNumber returns the number by which a handler names a record that has failed.
+func sequenceNumber(d *eventspb.Delivery) string {
+	return strconv.FormatUint(format.MessageOf(d).Position, 10)
 }
 
 func streamSettings(s *clusterpb.Source) setting.List {

@@ -2,7 +2,6 @@ package trigger
 
 import (
 	"cmp"
-	"strconv"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -20,17 +19,15 @@ func tableKind() Kind {
 		Subscribes: true,
 		source:     tableSettings,
 		trigger:    changeSettings,
-		content: changeContent(func(t resolved, m *eventspb.Message, c *eventspb.Change) any {
-			return rowDetail(rowOf(t.sourceName(), m, c))
+		content: changeContent(func(t resolved, d *eventspb.Delivery, c *eventspb.Change) any {
+			return rowDetail(rowOf(t, d, c))
 		}),
 		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
 			return format.DynamoDB(each(t, batch, func(t resolved, d *eventspb.Delivery) format.Change {
-				return rowOf(t.sourceName(), d.GetMessage(), changeOf(d.GetMessage()))
+				return rowOf(t, d, changeOf(d.GetMessage()))
 			}))
 		},
-		lambdaID: func(d *eventspb.Delivery) string {
-			return strconv.FormatUint(rowOf("", d.GetMessage(), changeOf(d.GetMessage())).Revision, 10)
-		},
+		lambdaID: sequenceNumber,
 	}
 }
 
@@ -40,10 +37,12 @@ func tableSettings(s *clusterpb.Source) setting.List {
 }
 
 // rowOf decodes a table item change.
-func rowOf(table string, m *eventspb.Message, c *eventspb.Change) format.Change {
+func rowOf(t resolved, d *eventspb.Delivery, c *eventspb.Change) format.Change {
+	m := d.GetMessage()
 	r := format.Change{
-		ID: m.GetId(), Table: table, Key: c.GetKey(), Time: time.UnixMilli(m.GetTimeUnixMs()), Expired: c.GetExpired(),
-		// A deletion uses up a revision, so its number differs from those of the writes around it.
+		ID: m.GetId(), Table: t.sourceName(), Key: c.GetKey(), Time: time.UnixMilli(m.GetTimeUnixMs()), Expired: c.GetExpired(),
+		Sequence: format.MessageOf(d).Position,
+		// A deletion uses up a revision, so this sorts before the key's next write too.
 		Revision: cmp.Or(c.GetNew().GetRevision(), c.GetOld().GetRevision()+1),
 	}
 	if c.GetOld() != nil {
@@ -57,7 +56,7 @@ func rowOf(table string, m *eventspb.Message, c *eventspb.Change) format.Change 
 
 // rowDetail returns a table change in the form used for patterns and raw payloads.
 func rowDetail(r format.Change) any {
-	d := map[string]any{"table": r.Table, "key": r.Key, "revision": r.Revision}
+	d := map[string]any{"table": r.Table, "key": r.Key, "revision": r.Revision, "sequence": r.Sequence}
 	if r.Old != nil {
 		d["old"] = value(r.Old)
 	}
