@@ -89,7 +89,7 @@ func PeerID(ctx context.Context) (state.NodeID, bool) {
 func newRPCServer(check func(ctx context.Context, method string) error) *grpc.Server {
 	return grpc.NewServer(
 		grpc.Creds(peerCredentials{}),
-		grpc.MaxRecvMsgSize(messageMax), grpc.MaxSendMsgSize(messageMax),
+		grpc.MaxRecvMsgSize(messageMax), // each client limits its own responses
 		// Detect dead clients. Our own clients ping every ten seconds.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: 10 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),

@@ -1,11 +1,13 @@
 package node_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestKeysThatLookLikePathsStayDistinct(t *testing.T) {
@@ -26,5 +28,41 @@ func TestKeysThatLookLikePathsStayDistinct(t *testing.T) {
 		if value, _, err := cl.Item(t.Context(), "default", "t", key); err != nil || string(value) != key {
 			t.Errorf("item %q = %q, %v", key, value, err)
 		}
+	}
+}
+
+func TestLargeTableCanBeListedThroughEveryNode(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 2)
+	cl := c.Client(c.Nodes[0])
+	defer cl.Close()
+	if _, err := cl.PutSource(t.Context(), "default", "table", "t", wire.SourceSpec{}, 0); err != nil {
+		t.Fatal(err)
+	}
+	const items = 70
+	for i := range items {
+		if _, err := cl.PutItem(t.Context(), "default", "t", fmt.Sprintf("%01000d", i), make([]byte, 64<<10), client.ItemWrite{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, n := range c.Nodes {
+		through := c.Client(n)
+		defer through.Close()
+		testenv.Poll(t, func() error { // the second node may have yet to find the events leader
+			listed := 0
+			for after, more := "", true; more; {
+				page, err := through.Items(t.Context(), "default", "t", "", after, 1000)
+				if err != nil {
+					return err
+				}
+				listed += len(page.Items)
+				after = page.Items[len(page.Items)-1].Key
+				more = page.More
+			}
+			if listed != items {
+				t.Errorf("%d items were listed, want %d", listed, items)
+			}
+			return nil
+		})
 	}
 }

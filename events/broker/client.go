@@ -260,15 +260,19 @@ func (c *Client) Range(ctx context.Context, req *eventspb.RangeRequest) (*events
 	return ask(ctx, c, "list items of "+req.GetKeyspace(), eventspb.EventsClient.Range, req)
 }
 
+// maxInspection limits the description of all queues and streams, which has no pages. It allows
+// for as many sources, triggers and functions as a cluster may have, with the longest names.
+const maxInspection = 64 << 20
+
 // Inspect implements events.Inspector.
 func (c *Client) Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error) {
-	return ask(ctx, c, "inspect events", eventspb.EventsClient.Inspect, &eventspb.InspectRequest{Prefix: prefix})
+	return ask(ctx, c, "inspect events", eventspb.EventsClient.Inspect, &eventspb.InspectRequest{Prefix: prefix}, grpc.MaxCallRecvMsgSize(maxInspection))
 }
 
 // Sizes returns the bytes that an app stores, by queue, stream or keyspace name.
 func (c *Client) Sizes(ctx context.Context, app string) (map[string]uint64, error) {
 	req := &eventspb.InspectRequest{SizesOf: app}
-	res, err := ask(ctx, c, "measure the storage of app "+app, eventspb.EventsClient.Inspect, req)
+	res, err := ask(ctx, c, "measure the storage of app "+app, eventspb.EventsClient.Inspect, req, grpc.MaxCallRecvMsgSize(maxInspection))
 	return res.GetSizes(), err
 }
 
@@ -316,9 +320,9 @@ func (c *Client) Blobs(ctx context.Context) iter.Seq2[string, error] {
 type method[Req, Res any] func(eventspb.EventsClient, context.Context, Req, ...grpc.CallOption) (*Res, error)
 
 // ask calls a method on the leader, with retries. doing begins its error.
-func ask[Req, Res any](ctx context.Context, c *Client, doing string, call method[Req, Res], req Req) (res *Res, err error) {
+func ask[Req, Res any](ctx context.Context, c *Client, doing string, call method[Req, Res], req Req, options ...grpc.CallOption) (res *Res, err error) {
 	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
-		res, err = call(leader, ctx, req)
+		res, err = call(leader, ctx, req, options...)
 		return err
 	})
 	if err != nil {

@@ -293,6 +293,9 @@ func (e *Engine) merge(ctx context.Context, indexes []index, p Paging) (batch []
 		if err != nil {
 			return nil, false, err
 		}
+		if page.GetMore() { // large items shorten a page, and the other indexes must not overtake its rest
+			size = len(page.GetItems())
+		}
 		for _, item := range page.GetItems() {
 			i.function.ID = strings.TrimPrefix(item.GetKey(), i.prefix)
 			batch = append(batch, listed{i.function, item})

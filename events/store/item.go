@@ -141,9 +141,10 @@ func (st *Store) Item(keyspace, key string) (found *eventspb.Item, err error) {
 	return found, err
 }
 
-// Range returns items in key order, up to 1,000 items or about 4 MiB.
+// Range returns a page of items in key order. It may be shorter than asked for, although there are more.
 func (st *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
-	res, bytes := &eventspb.RangeResponse{}, 0
+	res := &eventspb.RangeResponse{}
+	page := newPage(req.GetMax())
 	err := st.read(func(v *view) {
 		keyspace := v.keyspace(req.GetKeyspace())
 		id, each := keyspace.GetId(), v.each
@@ -155,16 +156,15 @@ func (st *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, err
 			each, from = v.eachBefore, scopedKey(id, min(cmp.Or(req.GetAfter(), end), end))
 		}
 		each(items, scopedKey(id, req.GetPrefix()), from, func(key, value []byte) bool {
-			if len(res.GetItems()) >= min(max(int(req.GetMax()), 1), 1000) || bytes > 4<<20 {
-				res.More = true
-				return false
-			}
 			i := &storepb.Item{}
 			v.read(items, key, i)
 			if req.GetKeysOnly() {
 				i.Item.Value = nil
 			}
-			bytes += len(i.GetItem().GetValue())
+			res.More = !page.add(proto.Size(i.GetItem()))
+			if res.More {
+				return false
+			}
 			res.Items = append(res.Items, i.GetItem())
 			return true
 		})

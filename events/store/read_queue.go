@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"iter"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -32,22 +33,27 @@ func (st *Store) Queues() (found []QueueTail, err error) {
 // includes delayed and leased messages.
 func (st *Store) Waiting(queue string, after uint64, max int) (found []*eventspb.Stored, err error) {
 	err = st.read(func(v *view) {
-		found = v.messageList(queue, v.queue(queue).GetWaiting(), after, max)
+		for s := range v.messagesAfter(queue, v.queue(queue).GetWaiting(), after) {
+			if len(found) >= max {
+				return
+			}
+			found = append(found, s)
+		}
 	})
 	return found, err
 }
 
-// messageList returns the messages in a list after a sequence number.
-func (v *view) messageList(queue string, s *storepb.MessageList, after uint64, max int) (found []*eventspb.Stored) {
-	if s == nil || max <= 0 {
-		return nil
+// messagesAfter yields the messages in a list, which may be nil, after a sequence number.
+func (v *view) messagesAfter(queue string, s *storepb.MessageList, after uint64) iter.Seq[*eventspb.Stored] {
+	return func(yield func(*eventspb.Stored) bool) {
+		if s == nil {
+			return
+		}
+		v.each(messages, number(nil, s.GetId()), seqKey(s.GetId(), after+1), func(key, value []byte) bool {
+			seq, _ := cutNumber(key[8:])
+			return yield(v.stored(queue, seq, value))
+		})
 	}
-	v.each(messages, number(nil, s.GetId()), seqKey(s.GetId(), after+1), func(key, value []byte) bool {
-		seq, _ := cutNumber(key[8:])
-		found = append(found, v.stored(queue, seq, value))
-		return len(found) < max
-	})
-	return found
 }
 
 // stored decodes a queued message.
@@ -203,31 +209,25 @@ func (st *Store) Browse(req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, 
 		return &eventspb.BrowseResponse{Messages: []*eventspb.Stored{found}}, nil
 	}
 	res := &eventspb.BrowseResponse{}
-	want := min(max(int(req.GetMax()), 1), maxBrowse)
+	page := newPage(req.GetMax())
 	err := st.read(func(v *view) {
 		list := v.queue(req.GetQueue()).GetWaiting()
 		if req.GetDead() {
 			list = v.queue(req.GetQueue()).GetDead()
 		}
-		res.Messages = v.messageList(req.GetQueue(), list, req.GetAfter(), want+1)
+		for s := range v.messagesAfter(req.GetQueue(), list, req.GetAfter()) {
+			if req.GetDead() {
+				s.State = eventspb.State_STATE_DEAD
+			}
+			res.More = !page.add(proto.Size(s))
+			if res.More {
+				return
+			}
+			res.Messages = append(res.Messages, s)
+		}
 	})
-	size := 0
-	for i, s := range res.GetMessages() {
-		if size += proto.Size(s); i == want || i > 0 && size > maxBrowseBytes {
-			res.Messages, res.More = res.GetMessages()[:i], true
-			break
-		}
-	}
-	for _, s := range res.GetMessages() {
-		if req.GetDead() {
-			s.State = eventspb.State_STATE_DEAD
-		}
-	}
 	return res, err
 }
-
-// Limits on one Browse response.
-const maxBrowse, maxBrowseBytes = 1000, 1 << 20
 
 // maxDueScan limits how many due messages Inspect counts.
 const maxDueScan = 10_000

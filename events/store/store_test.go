@@ -1,8 +1,11 @@
 package store
 
 import (
+	"fmt"
 	"path/filepath"
 	"testing"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -71,5 +74,21 @@ func TestMessageWaitsUntilItIsSettled(t *testing.T) {
 	l.do(&eventspb.Txn{Settles: []*eventspb.Settle{settle("q", first, 1, eventspb.Verdict_VERDICT_DONE)}})
 	if got, err = l.Waiting("q", 0, 10); err != nil || len(got) != 1 || got[0].GetMessage().GetId() != "b" {
 		t.Fatalf("after settling: %v, %v", got, err)
+	}
+}
+
+func TestPagesCountKeysAsWellAsValues(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	for batch := range 10 {
+		txn := &eventspb.Txn{}
+		for i := range 100 {
+			txn.Puts = append(txn.Puts, &eventspb.Put{Keyspace: "table/a/t", Key: fmt.Sprintf("%01000d", batch*100+i), Value: make([]byte, 500)})
+		}
+		f.do(txn)
+	}
+	page, err := f.Range(&eventspb.RangeRequest{Keyspace: "table/a/t", Max: 1000})
+	if size := proto.Size(page); err != nil || !page.GetMore() || size > 1<<20+8<<10 {
+		t.Errorf("the page has %d items and %d bytes: %v", len(page.GetItems()), size, err)
 	}
 }
