@@ -2,6 +2,7 @@
 package fsync
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -33,7 +34,13 @@ func Rename(from, to string) error {
 // Replace creates or replaces path, with mode 0600, with what write produces. After an error
 // or a crash, path has either its old content or all of the new.
 func Replace(path string, write func(io.Writer) error) error {
-	f, err := os.CreateTemp(filepath.Dir(path), ".covey-*")
+	return ReplaceWithMode(path, 0o600, write)
+}
+
+// ReplaceWithMode is Replace with another mode, to which the umask applies.
+func ReplaceWithMode(path string, mode os.FileMode, write func(io.Writer) error) error {
+	partial := filepath.Join(filepath.Dir(path), ".covey-"+rand.Text())
+	f, err := os.OpenFile(partial, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}

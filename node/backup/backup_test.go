@@ -194,3 +194,29 @@ func TestNewerFormatIsNotReportedAsDamage(t *testing.T) {
 		t.Errorf("got %v, want an error that names the format", err)
 	}
 }
+
+func TestDownloadFailsWhereverItIsCut(t *testing.T) {
+	t.Parallel()
+	whole, err := archive(t, nil, "one")
+	if err != nil {
+		t.Fatal(err)
+	}
+	download := func(content []byte) error {
+		_, _, err := Summarize(io.Discard, func(w io.Writer) error {
+			_, err := w.Write(content)
+			return err
+		})
+		return err
+	}
+	if err := download(whole); err != nil {
+		t.Fatal(err)
+	}
+	for size := range whole {
+		if err := download(whole[:size]); !errors.Is(err, ErrIncomplete) {
+			t.Fatalf("%d of %d bytes: got %v", size, len(whole), err)
+		}
+	}
+	if err := download(bytes.Replace(whole, []byte("one"), []byte("two"), 1)); !errors.Is(err, ErrIncomplete) {
+		t.Errorf("with a changed blob: got %v", err)
+	}
+}

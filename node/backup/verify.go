@@ -200,6 +200,11 @@ func (r *reader) end(in io.Reader, sum []byte) error {
 	if r.lacksEvents {
 		return errors.New("it lacks the event store")
 	}
+	return checkEnd(in, sum)
+}
+
+// checkEnd compares the end marker with sum.
+func checkEnd(in io.Reader, sum []byte) error {
 	want, err := io.ReadAll(io.LimitReader(in, crc32.Size))
 	if err == nil && !bytes.Equal(want, sum) {
 		return errors.New("it does not match the checksum in its end marker")
@@ -212,24 +217,49 @@ func readSummary(in io.Reader, s *Summary) error {
 }
 
 // Summarize calls write, and returns the summary and the size of the backup that it writes to w.
-// The summary is zero if the backup has none. It verifies nothing.
+// It fails with [ErrIncomplete] unless that is whole and matches its checksum, because a proxy can
+// make a download that was cut look complete. Unlike [Verify], it needs no disk.
 func Summarize(w io.Writer, write func(io.Writer) error) (s Summary, size int64, err error) {
 	r, copied := io.Pipe()
+	var damage error
 	var reading sync.WaitGroup
 	reading.Go(func() { // ends when the pipe is closed
-		counted := &meter{add: func(n int) error { size += int64(n); return nil }}
-		in := tar.NewReader(io.TeeReader(r, counted))
-		for head, err := in.Next(); err == nil; head, err = in.Next() {
-			if head.Name == entrySummary {
-				_ = readSummary(in, &s)
-			}
-		}
-		_, _ = io.Copy(counted, r)
+		counted := io.TeeReader(r, &meter{add: func(n int) error { size += int64(n); return nil }})
+		s, damage = skim(counted)
+		_, _ = io.Copy(io.Discard, counted)
 	})
 	err = write(io.MultiWriter(w, copied))
 	_ = copied.Close()
 	reading.Wait()
+	if err == nil && damage != nil {
+		err = fmt.Errorf("%w after %d bytes (%w); check the node and any proxy in front of it, and back up again", ErrIncomplete, size, damage)
+	}
 	return s, size, err
+}
+
+// skim reads a backup to its last byte, and checks only its end marker.
+func skim(from io.Reader) (s Summary, _ error) {
+	sum := crc32.NewIEEE()
+	in := tar.NewReader(io.TeeReader(from, sum))
+	for {
+		head, err := in.Next()
+		if err != nil {
+			return s, fmt.Errorf("the end marker is missing: %w", err)
+		}
+		switch head.Name {
+		case entrySummary:
+			if err := readSummary(in, &s); err != nil {
+				return s, fmt.Errorf("read the summary: %w", err)
+			}
+		case entryEnd:
+			if err := checkEnd(in, sum.Sum(nil)); err != nil {
+				return s, err
+			}
+			// The rest of the marker's block, and the two empty blocks that end a tar archive.
+			_, err := io.CopyN(io.Discard, from, 3*512-crc32.Size)
+			return s, err
+		}
+	}
 }
 
 // meter is a writer that only reports the size of each write.

@@ -81,7 +81,7 @@ func (c *Client) InvocationResult(ctx context.Context, app, id string, w io.Writ
 		if resp.StatusCode != http.StatusOK {
 			return readProblem(resp, resp.Request.URL.Host)
 		}
-		n, err := io.Copy(w, resp.Body)
+		n, err := download(w, resp)
 		if err != nil && n > 0 {
 			return &callerError{err: fmt.Errorf("result truncated after %d bytes: %w", n, err)}
 		}

@@ -73,7 +73,7 @@ func (c *Client) Objects(ctx context.Context, app, bucket, prefix, next string, 
 // GetObject copies an object to w. On error, w may have received part of it.
 func (c *Client) GetObject(ctx context.Context, app, bucket, key string, w io.Writer) error {
 	return c.object(ctx, &request{method: http.MethodGet, path: objectPath(app, bucket, key)}, func(resp *http.Response) error {
-		if _, err := io.Copy(w, resp.Body); err != nil {
+		if _, err := download(w, resp); err != nil {
 			return &callerError{err: fmt.Errorf("download interrupted: %w", err)}
 		}
 		return nil

@@ -108,6 +108,8 @@ func lines[T any](ctx context.Context, c *Client, path string, limit int) iter.S
 // Backup writes a backup of the cluster to w: state and code at one index.
 // Sealed values can be restored only with the identity of one of the age recipients. Without
 // recipients, warning says what a restore would lose.
+//
+// A proxy can hide that the download was cut, so check the result with `covey backup verify`.
 func (c *Client) Backup(ctx context.Context, w io.Writer, recipients ...string) (warning string, err error) {
 	header, err := c.copyTo(ctx, w, "/v1/backup?"+url.Values{"recipient": recipients}.Encode())
 	return header.Get(wire.HeaderWarning), err
@@ -121,7 +123,7 @@ func (c *Client) copyTo(ctx context.Context, w io.Writer, path string) (header h
 		if resp.StatusCode/100 != 2 {
 			return readProblem(resp, resp.Request.URL.Host)
 		}
-		if _, err := io.Copy(w, resp.Body); errors.Is(err, io.ErrUnexpectedEOF) {
+		if _, err := download(w, resp); errors.Is(err, io.ErrUnexpectedEOF) {
 			return &callerError{err: fmt.Errorf("%s interrupted the download (%w); look for request %s in that node's log", resp.Request.URL.Host, err, req.id)}
 		} else if err != nil {
 			return &callerError{err: fmt.Errorf("download: %w", err)}

@@ -2,12 +2,14 @@ package cli
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/build/release"
@@ -88,7 +90,10 @@ covey run has a cluster of its own; give it --aws-sdk.`,
 		if err != nil {
 			return err
 		}
-		return os.WriteFile(save, content, 0o644)
+		return fsync.ReplaceWithMode(save, 0o644, func(w io.Writer) error {
+			_, err := w.Write(content)
+			return err
+		})
 	}
 	return cmd
 }

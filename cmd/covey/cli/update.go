@@ -3,14 +3,15 @@ package cli
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/client"
@@ -136,12 +137,12 @@ func (g functionCommands) download(cmd *cobra.Command, c *client.Client, v *wire
 		extension, mode = "", 0o755
 	}
 	path = cmp.Or(path, fmt.Sprintf("%s-%d%s", v.Function, v.Number, extension))
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	if _, err := os.Lstat(path); err == nil {
+		return fmt.Errorf("%s: file exists; remove it, or name another file", path)
+	}
+	err := fsync.ReplaceWithMode(path, mode, func(w io.Writer) error { return c.Download(cmd.Context(), v, arch, w) })
 	if err != nil {
 		return err
-	}
-	if err := errors.Join(c.Download(cmd.Context(), v, arch, f), f.Close()); err != nil {
-		return errors.Join(err, os.Remove(path))
 	}
 	return g.printLine(map[string]any{"file": path, "version": v.Number}, "%s", path)
 }

@@ -2,6 +2,7 @@ package httpserver
 
 import (
 	"context"
+	"net"
 	"net/http"
 	"time"
 
@@ -25,5 +26,31 @@ func (s *Server) serveWatched(w http.ResponseWriter, r *http.Request) {
 		_, _ = control.SetWriteDeadline(past), control.SetReadDeadline(past)
 	})
 	defer watch.Stop()
-	s.serveBudgeted(w, r.WithContext(ctx))
+	serve := func() { s.serveBudgeted(w, r.WithContext(ctx)) }
+	if r.ProtoAtLeast(1, 1) {
+		serve()
+		return
+	}
+	r.Context().Value(connKey{}).(*conn).resetUnlessFinished(serve)
+}
+
+// resetUnlessFinished resets the connection if serve panics or the process dies. In HTTP/1.0, which
+// nginx speaks by default, closing it would mark a response of unknown length as complete.
+func (c *conn) resetUnlessFinished(serve func()) {
+	tcp, ok := c.Conn.(*net.TCPConn)
+	if !ok {
+		serve()
+		return
+	}
+	_ = tcp.SetLinger(0) // it fails only if the connection is closed
+	finished := false
+	defer func() {
+		if finished {
+			_ = tcp.SetLinger(-1)
+		} else {
+			_ = c.Close() // before TLS can announce an orderly end
+		}
+	}()
+	serve()
+	finished = true
 }

@@ -82,6 +82,7 @@ func (s *Handler) getResult(c *rest.Request) error {
 	}
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Content-Length", strconv.FormatInt(st.Bytes, 10))
+	h.Set(wire.HeaderLength, h.Get("Content-Length"))
 	c.W.WriteHeader(http.StatusOK)
 	_, _ = io.Copy(c.W, body) // the client detects truncation by Content-Length
 	return nil

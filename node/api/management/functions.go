@@ -5,6 +5,7 @@ package management
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -279,6 +280,7 @@ func (s *Functions) downloadCode(c *rest.Request) error {
 	defer code.Close() // read-only
 	c.W.Header().Set("Content-Type", "application/octet-stream")
 	if artifact.GetDependencies() == nil {
+		c.W.Header().Set(wire.HeaderDigest, artifact.GetDigest())
 		http.ServeContent(c.W, c.R, "", time.Time{}, code)
 		return nil
 	}
@@ -287,6 +289,11 @@ func (s *Functions) downloadCode(c *rest.Request) error {
 		return fmt.Errorf("open dependencies: %w", err)
 	}
 	defer dependencies.Close() // read-only
+	sum := sha256.New()
+	if err := archive.Join(sum, code, dependencies); err != nil {
+		return fmt.Errorf("join the code with its dependencies: %w", err)
+	}
+	c.W.Header().Set(wire.HeaderDigest, fmt.Sprintf("sha256:%x", sum.Sum(nil)))
 	if archive.Join(c.W, code, dependencies) != nil {
 		panic(http.ErrAbortHandler) // the client must not take a part for the whole
 	}

@@ -20,6 +20,10 @@ const (
 	// HeaderLog, set to "tail", requests the tail of the call's log. In the response it
 	// carries the log in base64.
 	HeaderLog = "X-Covey-Log"
+	// HeaderLength repeats the Content-Length of a download, which a proxy may drop.
+	HeaderLength = "X-Covey-Length"
+	// HeaderDigest is "sha256:" and the hexadecimal digest of downloaded code.
+	HeaderDigest = "X-Covey-Digest"
 	// HeaderTimeout is how long the caller waits, in milliseconds.
 	HeaderTimeout = "X-Covey-Timeout-Ms"
 	// HeaderKey groups related calls. Calls with the same key get the same version of a

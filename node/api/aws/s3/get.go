@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // span is a byte range of an object.
@@ -117,6 +118,7 @@ func (c *call) getObject() error {
 		c.setChecksumHeaders(o)
 	}
 	h.Set("Content-Length", strconv.FormatInt(part.length, 10))
+	h.Set(wire.HeaderLength, h.Get("Content-Length"))
 	if c.r.Method == http.MethodHead {
 		return c.empty(status)
 	}

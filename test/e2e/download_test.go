@@ -1,0 +1,75 @@
+package e2e
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/testenv"
+)
+
+// The proxy ends each download early, and in good order, as one does that speaks HTTP/1.0 to a dying node.
+func TestCutDownloadsFailAndLeaveNoFile(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1)
+	n := c.nodes[0]
+	c.deploy("noted", wire.FunctionSpec{})
+	c.covey("bucket", "create", "files", "--data-dir", n.dir)
+	c.covey("bucket", "copy", folder(t, "big", strings.Repeat("x", 1<<20))+"/big", "files:big", "--data-dir", n.dir)
+	var passed atomic.Int64
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.api})
+	proxy.Transport = &http.Transport{DisableKeepAlives: true}
+	proxy.ModifyResponse = func(resp *http.Response) error {
+		resp.Header.Del("Content-Length")
+		resp.Body = struct {
+			io.Reader
+			io.Closer
+		}{io.LimitReader(resp.Body, passed.Load()), resp.Body}
+		return nil
+	}
+	front := httptest.NewServer(proxy)
+	defer front.Close()
+	for _, command := range []string{"backup create", "function download noted", "bucket copy files:big"} {
+		for limit, wantFiles := range map[int64]int{512 << 10: 0, 1 << 30: 1} {
+			passed.Store(limit)
+			dir := t.TempDir()
+			_, err := covey(append(strings.Fields(command), dir+"/file", "--addr", front.URL, "--token-file", n.dir+"/admin.token")...)
+			if files, _ := os.ReadDir(dir); len(files) != wantFiles || (err == nil) != (wantFiles == 1) {
+				t.Errorf("%s, cut after %d bytes: got %v and the files %v", command, limit, err, files)
+			}
+		}
+	}
+}
+
+func TestDyingNodeResetsAStreamOfHTTP10(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1)
+	conn, err := net.Dial("tcp", c.nodes[0].api)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(testenv.Timeout))
+	fmt.Fprintf(conn, "GET /v1/top HTTP/1.0\r\nAuthorization: Bearer %s\r\n\r\n", c.token)
+	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		t.Fatal(resp, err)
+	}
+	c.nodes[0].kill()
+	if _, err := io.Copy(io.Discard, resp.Body); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the stream ended with %v", err)
+	}
+}
