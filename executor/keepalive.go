@@ -133,9 +133,10 @@ type eviction struct {
 
 // Evictions that free memory for a waiting call skip the graceful shutdown.
 var (
-	evictIdle   = eviction{"idle", "idle", afterCalls}
-	evictMemory = eviction{"memory", "memory was needed for another function", killAfterCalls}
-	evictShare  = eviction{"share", "memory was yielded to another function", killAfterCalls}
+	evictIdle    = eviction{"idle", "idle", afterCalls}
+	evictMemory  = eviction{"memory", "memory was needed for another function", killAfterCalls}
+	evictScratch = eviction{"scratch", "its scratch space was needed for another function", killAfterCalls}
+	evictShare   = eviction{"share", "memory was yielded to another function", killAfterCalls}
 )
 
 // evictLocked stops an instance after its calls, if it has any.
@@ -185,13 +186,13 @@ func (in *instance) priorityLocked() float64 {
 
 // evict stops and returns the least recently used idle instance, or nil if none can be
 // evicted.
-func (p *pool) evict() *instance {
+func (p *pool) evict(why eviction) *instance {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	in := p.idlestLocked()
 	if in == nil || p.ready <= p.minInstancesLocked(time.Now()) {
 		return nil
 	}
-	p.evictLocked(in, evictMemory)
+	p.evictLocked(in, why)
 	return in
 }

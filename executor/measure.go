@@ -96,7 +96,7 @@ func (in *instance) sample(s *sampler) time.Duration {
 	s.at, s.finished, s.previous, s.observed = now, finished, usage, s.observed || observations > 0
 	s.interval = min(2*s.interval, maxSampleInterval)
 	needsRoom := !p.e.fits(func() bool { return in.recharge(usage.Peak) || idle })
-	if needsRoom && p.e.evictOne(true) != nil || grown {
+	if needsRoom && p.e.evictOne(true, evictMemory, anyVersion) != nil || grown {
 		s.interval = minSampleInterval
 	}
 	in.tellKernel(s)

@@ -226,7 +226,7 @@ func (e *Executor) reserve(in *instance, extra bool) error {
 		}
 		var victim *instance
 		if !taken && next {
-			victim = e.evictOne(extra)
+			victim = e.evictOne(extra, evictMemory, anyVersion)
 		}
 		switch {
 		case victim != nil:
@@ -267,7 +267,7 @@ func (e *Executor) chargeHelper(p process) {
 			charged = want
 			p.Expect(charged)
 		default:
-			if victim := e.evictOne(true); victim != nil {
+			if victim := e.evictOne(true, evictMemory, anyVersion); victim != nil {
 				freed = victim.dead
 			}
 		}
@@ -315,14 +315,16 @@ func (in *instance) hasMemoryLocked() bool {
 	return in.charged.Load() >= want || in.chargeLocked(want) || in.p.inFlight == 0
 }
 
-// evictOne stops and returns the idle instance with the lowest priority, or nil.
-// extra is true if the memory is for a version that already has an instance.
-func (e *Executor) evictOne(extra bool) *instance {
+func anyVersion(*Spec) bool { return true }
+
+// evictOne stops and returns the idle instance with the lowest priority among those whose eviction
+// helps, or nil. extra is true if the room is for a version that already has an instance.
+func (e *Executor) evictOne(extra bool, why eviction, helps func(*Spec) bool) *instance {
 	for {
 		var victim *pool
 		lowest := math.Inf(1)
 		for _, p := range *e.pools.Load() {
-			if v, ok := p.idlePriority(extra); ok && v < lowest {
+			if v, ok := p.idlePriority(extra); ok && v < lowest && helps(p.spec.Load()) {
 				victim, lowest = p, v
 			}
 		}
@@ -330,7 +332,7 @@ func (e *Executor) evictOne(extra bool) *instance {
 			return nil
 		}
 		// Retry if a call has taken the instance in the meantime.
-		if in := victim.evict(); in != nil {
+		if in := victim.evict(why); in != nil {
 			e.memory.evicted(lowest)
 			return in
 		}

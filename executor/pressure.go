@@ -93,7 +93,7 @@ func (e *Executor) relieve(limit int64) bool {
 	}
 	e.memory.press(time.Now().Add(pressureFor))
 	for excess > 0 {
-		idle := e.evictOne(true)
+		idle := e.evictOne(true, evictMemory, anyVersion)
 		if idle == nil {
 			break
 		}

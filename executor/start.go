@@ -27,7 +27,7 @@ const (
 	probeFor = time.Second
 )
 
-// denial is the latest start that the node had no memory for, or whose secrets were sealed.
+// denial is the latest start that the node had no memory or scratch space for, or whose secrets were sealed.
 type denial struct {
 	until  time.Time // end of the backoff
 	sealed bool
@@ -157,7 +157,8 @@ func (in *instance) start() error {
 	leave := sync.OnceFunc(func() { e.startSlots.leave(p.key) })
 	defer leave()
 	defer time.AfterFunc(startBurst, leave).Stop()
-	if err := e.reserve(in, p.holders.Add(1) > 1); err != nil {
+	extra := p.holders.Add(1) > 1
+	if err := e.reserve(in, extra); err != nil {
 		p.holders.Add(-1)
 		return err
 	}
@@ -178,7 +179,7 @@ func (in *instance) start() error {
 	defer cancel(nil)
 	in.began = time.Now()
 	var err error
-	if in.launched, err = e.launch.launch(ctx, in); err != nil {
+	if in.launched, err = in.launchEvicting(ctx, extra); err != nil {
 		if shortage := e.lacks(err); shortage != nil {
 			return shortage
 		}
@@ -218,9 +219,9 @@ func (in *instance) startFailed(err error) error {
 	switch {
 	case stopped || in.ctx.Err() != nil: // not the function's fault
 		return closed
-	case errors.Is(err, errSealed):
+	case errors.Is(err, errSealed), errors.Is(err, errNoScratch):
 		p.mu.Lock()
-		p.denied = denial{until: time.Now().Add(denialBackoff), sealed: true} // calls go to other nodes meanwhile
+		p.denied = denial{until: time.Now().Add(denialBackoff), sealed: errors.Is(err, errSealed)} // calls go to other nodes meanwhile
 		p.mu.Unlock()
 		return err
 	case errors.Is(err, ErrNoCapacity):

@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -215,7 +215,7 @@ func (c *nodes) stop() {
 		c.client.Close()
 	}
 	c.members, c.client = nil, nil
-	_ = archive.Remove(c.dir) // the run reports what it cannot remove at its end
+	_ = filetree.Remove(c.dir) // the run reports what it cannot remove at its end
 }
 
 // deploy deploys a program as NAME or APP/NAME.

@@ -19,15 +19,28 @@ type Recipe struct {
 	// Key and From together must determine the content. The store evicts the directory before those in From.
 	Key  string
 	From []*Dir
-	// Fill writes to an empty directory, which is then renamed. It may call reserve first, to learn whether
-	// that many bytes fit. An error that wraps [ErrInvalid] is remembered for a while.
-	Fill func(ctx context.Context, dir string, reserve func(bytes int64) error) error
+	// Fill writes to an empty directory, which is then renamed. It calls reserve before each
+	// write, with the space that this adds. An error that wraps [ErrInvalid] is remembered for a while.
+	Fill func(ctx context.Context, dir string, reserve func(Space) error) error
 }
+
+// Space is room on a disk.
+type Space struct{ Bytes, Inodes int64 }
+
+// Plus returns the sum of s and other.
+func (s Space) Plus(other Space) Space {
+	return Space{Bytes: s.Bytes + other.Bytes, Inodes: s.Inodes + other.Inodes}
+}
+
+// Within reports whether s exceeds limit in neither bytes nor inodes.
+func (s Space) Within(limit Space) bool { return s.Bytes <= limit.Bytes && s.Inodes <= limit.Inodes }
 
 // Dir is the result of a [Recipe]. It must not be changed.
 type Dir struct {
 	Path  string
 	Empty bool
+	// Size includes the directories that it was made from.
+	Size Space
 	// Release allows the store to delete it. Further calls do nothing.
 	Release func()
 
@@ -85,7 +98,11 @@ func (s *Store) Find(r Recipe) *Dir {
 		s.images[name] = e
 	}
 	e.refs++
-	return &Dir{Path: s.path(name), Empty: l.Entries == 1, Release: sync.OnceFunc(func() { s.release(e) }), names: names}
+	size := l.space()
+	for _, from := range r.From {
+		size = size.Plus(from.Size)
+	}
+	return &Dir{Path: s.path(name), Empty: l.Entries == 1, Size: size, Release: sync.OnceFunc(func() { s.release(e) }), names: names}
 }
 
 // Link adds the files of d to a directory that is being filled, as hard links. They replace what is in their way.
@@ -97,26 +114,30 @@ func (s *Store) Link(ctx context.Context, d *Dir, to string) error {
 func (s *Store) fillDir(r Recipe, l *layer, dir string) error {
 	ctx, cancel := context.WithTimeout(s.ctx, fillTimeout)
 	defer cancel()
-	charge := func(taken, more int64) error {
+	var taken Space
+	reserve := func(more Space) error {
+		before := taken
+		taken = taken.Plus(more)
 		s.mu.Lock()
-		l.Bytes = taken + more
+		l.Bytes = taken.Bytes
+		l.Inodes = taken.Inodes
 		s.mu.Unlock()
-		if taken+more <= smallCode {
+		if taken.Bytes <= smallCode {
 			return nil
 		}
-		return s.reserve(l, taken, more)
+		return s.reserve(l, before, more)
 	}
-	if err := r.Fill(ctx, dir, func(bytes int64) error { return charge(0, bytes) }); err != nil {
+	if err := r.Fill(ctx, dir, reserve); err != nil {
 		return err
 	}
-	var taken int64
+	taken = Space{} // from here on, what it really has
 	var programs []string
 	err := filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
 		if err != nil {
 			return err
 		}
 		if l.Entries++; info.IsDir() || info.Sys().(*syscall.Stat_t).Nlink == 1 {
-			taken += max(info.Size(), blockSize)
+			taken = taken.Plus(Space{Bytes: max(info.Size(), blockSize), Inodes: 1})
 			if info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
 				programs = append(programs, path)
 			}
@@ -127,7 +148,7 @@ func (s *Store) fillDir(r Recipe, l *layer, dir string) error {
 		return err
 	}
 	etxtbsy.Settle(programs...)
-	if err := charge(taken, 0); err != nil {
+	if err := reserve(Space{}); err != nil {
 		return err
 	}
 	return os.Chmod(dir, 0o755)

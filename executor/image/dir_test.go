@@ -3,6 +3,7 @@ package image
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -12,7 +13,7 @@ import (
 
 // recipe describes a directory with links to the files of from, and a sparse file that is named key.
 func (f *fixture) recipe(key string, size int64, from ...*Dir) Recipe {
-	return Recipe{Key: key, From: from, Fill: func(ctx context.Context, dir string, _ func(int64) error) (err error) {
+	return Recipe{Key: key, From: from, Fill: func(ctx context.Context, dir string, _ func(Space) error) (err error) {
 		for _, d := range from {
 			err = errors.Join(err, f.Link(ctx, d, dir))
 		}
@@ -36,7 +37,7 @@ func TestDirIsFilledOnceAndFoundOnlyWhenComplete(t *testing.T) {
 	t.Parallel()
 	f, r := newFixture(t), Recipe{Key: "a"}
 	var fills atomic.Int64
-	r.Fill = func(context.Context, string, func(int64) error) error {
+	r.Fill = func(context.Context, string, func(Space) error) error {
 		if fills.Add(1); f.Find(r) != nil {
 			return errors.New("it was found too early")
 		}
@@ -59,11 +60,11 @@ func TestOnlyInvalidRecipesAreNotTriedAgain(t *testing.T) {
 	t.Parallel()
 	for failure, want := range map[error]error{ErrInvalid: ErrInvalid, syscall.EIO: nil} {
 		f := newFixture(t)
-		_, err := f.Make(t.Context(), Recipe{Key: "a", Fill: func(context.Context, string, func(int64) error) error { return failure }})
+		_, err := f.Make(t.Context(), Recipe{Key: "a", Fill: func(context.Context, string, func(Space) error) error { return failure }})
 		if !errors.Is(err, failure) || len(f.files()) > 0 {
 			t.Errorf("got %v and the files %v", err, f.files())
 		}
-		f.trim(0)
+		f.trim(Space{})
 		if _, err := f.Make(t.Context(), f.recipe("a", 0)); !errors.Is(err, want) {
 			t.Errorf("after %v: got %v, want %v", failure, err, want)
 		}
@@ -78,13 +79,13 @@ func TestSharedFilesCountOnceAndAreEvictedLast(t *testing.T) {
 	shared.Release()
 	a.Release()
 	f.limits.unusedBytes = 2 * smallCode
-	if f.trim(0); !exists(shared) || !exists(a) {
+	if f.trim(Space{}); !exists(shared) || !exists(a) {
 		t.Fatalf("kept only %v", f.files())
 	}
 	f.Close()
 	f.open(f.Dir())
 	f.limits.unusedBytes = 5 * smallCode
-	if f.trim(0); !exists(shared) || exists(a) || exists(b) {
+	if f.trim(Space{}); !exists(shared) || exists(a) || exists(b) {
 		t.Errorf("after a restart, kept %v, want %s", f.files(), shared.Path)
 	}
 	if !exists(f.make("a", 0, f.make("shared", 0))) {
@@ -101,7 +102,21 @@ func TestLowDiskTakesAndKeepsOnlySmallCode(t *testing.T) {
 	if _, err := f.Make(t.Context(), f.recipe("large", smallCode)); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("got %v, want ENOSPC", err)
 	}
-	if f.trim(0); !exists(small) || len(f.files()) != 2 {
+	if f.trim(Space{}); !exists(small) || len(f.files()) != 2 {
 		t.Errorf("kept %v, want %s", f.files(), small.Path)
+	}
+}
+
+func TestAnAppGetsHalfOfTheSpareInodes(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.free = func() (int64, int64) { return 1 << 40, keepInodes + 10_000 }
+	for inodes, want := range map[int64]error{5000: nil, 5001: syscall.ENOSPC} {
+		fill := func(_ context.Context, _ string, reserve func(Space) error) error {
+			return reserve(Space{Bytes: inodes * blockSize, Inodes: inodes})
+		}
+		if _, err := f.Make(t.Context(), Recipe{Key: fmt.Sprint(inodes), Fill: fill}); !errors.Is(err, want) {
+			t.Errorf("%d inodes: got %v, want %v", inodes, err, want)
+		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/filetree"
 )
 
 const (
@@ -42,13 +42,13 @@ func (s *Store) Run(ctx context.Context) {
 		case <-s.ctx.Done():
 			return
 		}
-		s.trim(0)
+		s.trim(Space{})
 	}
 }
 
 // trim deletes unused layers in LRU order, until the rest fit in their limit and in half
-// of the disk space that is spare after setting aside the wanted bytes.
-func (s *Store) trim(wanted int64) {
+// of the disk space that is spare after setting aside what is wanted.
+func (s *Store) trim(wanted Space) {
 	free, inodes := s.free()
 	s.mu.Lock()
 	unused := maps.Clone(s.layers)
@@ -71,13 +71,13 @@ func (s *Store) trim(wanted int64) {
 			code += l.Bytes
 		}
 	}
-	allowed := min(s.limits.unusedBytes, (free+kept-keepFree-wanted)/2)
+	allowed := min(s.limits.unusedBytes, (free+kept-keepFree-wanted.Bytes)/2)
 	var trash []string
 	older := func(a, b string) int { // a restart forgets the uses
 		return cmp.Or(cmp.Compare(unused[a].used, unused[b].used), unused[b].Height-unused[a].Height)
 	}
 	for _, name := range slices.SortedFunc(maps.Keys(unused), older) {
-		if kept <= allowed && inodes >= 2*keepInodes {
+		if kept <= allowed && inodes >= 2*keepInodes+wanted.Inodes {
 			break
 		}
 		if unused[name].Height > 0 {
@@ -86,7 +86,7 @@ func (s *Store) trim(wanted int64) {
 			}
 			code -= unused[name].Bytes
 		}
-		kept, inodes = kept-unused[name].Bytes, inodes+unused[name].Entries
+		kept, inodes = kept-unused[name].Bytes, inodes+unused[name].Inodes
 		delete(s.layers, name)
 		// Rename under the lock, so that the layer can be unpacked again immediately.
 		trash = append(trash, s.discard(name), s.discard(name+".json"))
@@ -102,30 +102,31 @@ func (s *Store) trim(wanted int64) {
 	s.remove(trash...)
 }
 
-// reserve checks that a layer that has taken some bytes may take more, and evicts unused
-// layers if necessary. An app's layers together get at most half of the spare disk space, because
+// reserve checks that a layer that has taken some space may take more, and evicts unused
+// layers if necessary. An app's layers together get at most half of the spare bytes and inodes, because
 // a quota can be larger than this node's disk. An image must have the app's turn.
-func (s *Store) reserve(l *layer, taken, more int64) error {
-	var others int64
+func (s *Store) reserve(l *layer, taken, more Space) error {
+	var wanted Space // the new files, and as much again as the app will have
 	fits := func() bool {
-		free, inodes := s.free()
+		bytes, inodes := s.free()
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		others = 0
+		wanted = taken.Plus(more).Plus(more)
 		for _, other := range s.layers {
 			if other != l && other.App == l.App {
-				others += other.Bytes
+				wanted = wanted.Plus(other.space())
 			}
 		}
-		return free-more-keepFree >= others+taken+more && inodes >= keepInodes
+		return wanted.Within(Space{Bytes: bytes - keepFree, Inodes: inodes - keepInodes})
 	}
 	if fits() {
 		return nil
 	}
-	if s.trim(others + taken + 2*more); fits() {
+	s.trim(wanted)
+	if fits() {
 		return nil
 	}
-	return fmt.Errorf("%w: an app's unpacked images or code may take half of the spare space; delete old versions, or free some disk space for %s", syscall.ENOSPC, s.cfg.Dir)
+	return fmt.Errorf("%w: an app's unpacked images or code may take half of the spare space and inodes; delete old versions, or free some disk space for %s", syscall.ENOSPC, s.cfg.Dir)
 }
 
 // diskFree returns what is available on the file system of dir, or plenty if it is unknown.
@@ -154,7 +155,7 @@ func (s *Store) discard(name string) string {
 
 func (s *Store) remove(paths ...string) {
 	for _, path := range paths {
-		if err := archive.Remove(path); err != nil {
+		if err := filetree.Remove(path); err != nil {
 			s.cfg.Logger.Warn().Str("path", path).Err(err).Msg("cannot remove unpacked layer")
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/filetree"
 )
 
 // Finisher adds files to a merged image in dir. It must replace a file rather than write to it,
@@ -63,7 +65,7 @@ func (s *Store) linkTree(ctx context.Context, l *layer, from, to string) error {
 		if below, err := os.Lstat(target); err == nil {
 			merges := info.IsDir() && below.IsDir() && !s.opaque(source)
 			if !merges {
-				if err := os.RemoveAll(target); err != nil {
+				if err := filetree.Remove(target); err != nil {
 					return err
 				}
 			}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/wake"
 )
 
@@ -83,13 +84,16 @@ type layer struct {
 	DiffID  string // the digest of the uncompressed archive
 	Bytes   int64
 	Entries int64
-	Opaque  bool // whether it hides all lower layers; overlayfs ignores that mark on a root
-	Height  int  // of a Dir, greater than that of those it was made from; 0 for images
+	Inodes  int64 // Entries without the hard links to other layers
+	Opaque  bool  // whether it hides all lower layers; overlayfs ignores that mark on a root
+	Height  int   // of a Dir, greater than that of those it was made from; 0 for images
 
 	ready chan struct{} // closed when the fields above and err are set
 	err   error
 	used  uint64 // guarded by Store.mu
 }
+
+func (l *layer) space() Space { return Space{Bytes: l.Bytes, Inodes: l.Inodes} }
 
 // Open returns a store with the complete layers that cfg.Dir holds from this boot of the
 // machine. It deletes the rest in the background. The caller must close the store.
@@ -333,7 +337,7 @@ func (s *Store) create(l *layer, name string, fill func(dir string) error) error
 	if err != nil {
 		return err
 	}
-	if err := os.RemoveAll(s.path(name)); err != nil { // the record must not vouch for the rest of a failed eviction
+	if err := filetree.Remove(s.path(name)); err != nil { // the record must not vouch for the rest of a failed eviction
 		return err
 	}
 	if err := os.WriteFile(s.path(name+".json"), record, 0o600); err != nil {

@@ -145,12 +145,12 @@ func TestUnusedLayersAreEvictedInLRUOrder(t *testing.T) {
 	again.Release()
 	older.Release()
 	newer.Release()
-	f.trim(0)
+	f.trim(Space{})
 	if !f.has(held) || f.has(older) || !f.has(newer) || len(f.files()) != 8 {
 		t.Fatalf("kept %v of %v, %v and %v", f.files(), held.Dirs, older.Dirs, newer.Dirs)
 	}
 	f.acquire("base", "older").Release()
-	f.trim(0)
+	f.trim(Space{})
 	if !f.has(older) || f.has(newer) || !slices.Contains(f.files(), newer.Dirs[1]) {
 		t.Errorf("kept %v, want %v and the lower layer of %v", f.files(), older.Dirs, newer.Dirs)
 	}
@@ -171,7 +171,7 @@ func TestFullDiskEvictsUnusedLayers(t *testing.T) {
 		t.Errorf("kept %v, want %v but not %v", f.files(), held.Dirs, unused.Dirs)
 	}
 	f.free = disk(keepFree+1<<30, 1e6)
-	if err := f.reserve(new(layer), 300<<20, 400<<20); !errors.Is(err, syscall.ENOSPC) {
+	if err := f.reserve(new(layer), Space{Bytes: 300 << 20}, Space{Bytes: 400 << 20}); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("got %v for more than half of the spare space", err)
 	}
 	f.free = disk(0, 1e6)
@@ -203,7 +203,7 @@ func TestAnAppLeavesSlotsAndSpaceToOthers(t *testing.T) {
 	waiting.Wait()
 
 	f.free = disk(keepFree+2<<20, 1e6)
-	if full, other := f.reserve(&layer{App: "shop"}, 0, 1<<20), f.reserve(&layer{App: "new"}, 0, 1<<20); !errors.Is(full, syscall.ENOSPC) || other != nil {
+	if full, other := f.reserve(&layer{App: "shop"}, Space{Bytes: 0}, Space{Bytes: 1 << 20}), f.reserve(&layer{App: "new"}, Space{Bytes: 0}, Space{Bytes: 1 << 20}); !errors.Is(full, syscall.ENOSPC) || other != nil {
 		t.Errorf("half of the space for an app with layers: %v; for one without: %v", full, other)
 	}
 }

@@ -199,12 +199,13 @@ func (u *unpacker) charge(size int64) error {
 	if size = max(size, 0); size > limit.bytes-u.below.bytes-l.Bytes-blockSize {
 		return fmt.Errorf("the image unpacks to more than %d MiB", limit.bytes>>20)
 	}
-	taken := l.Bytes
+	taken := l.space()
+	l.Inodes++
 	if l.Bytes += size + blockSize; l.Bytes <= u.reserved {
 		return nil
 	}
 	u.reserved = l.Bytes + reserveStep
-	return u.store.reserve(l, taken, u.reserved-taken)
+	return u.store.reserve(l, taken, Space{Bytes: u.reserved - taken.Bytes, Inodes: 1})
 }
 
 // replace calls create to add an entry that is not a directory.

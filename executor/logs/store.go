@@ -21,6 +21,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/filetree"
 )
 
 const (
@@ -150,7 +151,7 @@ func (s *Store) Sweep() error {
 			if path == s.dirOf(app, name, s.created(Source{App: app, Function: name})) {
 				kept++
 			} else {
-				failed = errors.Join(failed, os.RemoveAll(path))
+				failed = errors.Join(failed, filetree.Remove(path))
 			}
 		}
 		if err = errors.Join(err, failed); kept == 0 {

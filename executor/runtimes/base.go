@@ -14,7 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/image"
 	"github.com/covey-dev/covey/executor/sandbox"
-	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/runtime/python"
@@ -125,7 +125,7 @@ func (p *Pool) unloadBasesLocked() {
 func (p *Pool) hostBase(ctx context.Context, base Base, b *loadedBase) {
 	defer b.unload()
 	files := filesDir(p.cfg.Sandbox.CodeDir(p.cfg.DataDir), fmt.Sprint(base.Name, "-", p.serial.Add(1)))
-	defer func() { _ = archive.Remove(files) }() // otherwise removed at the next startup
+	defer func() { _ = filetree.Remove(files) }() // otherwise removed at the next startup
 	var found []Runtime
 	img, err := p.unpackBase(ctx, base)
 	if err == nil {
@@ -283,7 +283,7 @@ func (p *Pool) compileLibrary(ctx context.Context, t toolchain) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = archive.Remove(out) }() // otherwise removed at the next startup
+	defer func() { _ = filetree.Remove(out) }() // otherwise removed at the next startup
 	if _, err := runFor(ctx, prepareTimeout, p.cfg.Sandbox, t, python.CompileLibrary(interpreter, out), out); err != nil {
 		return err
 	}

@@ -107,7 +107,7 @@ func (p *Pool) code(ctx context.Context, rt *Runtime, f Function, compile bool) 
 	if f.Digest == "" && len(shared) == 1 {
 		return p.code(ctx, nil, Function{Digest: f.Parts[0]}, false)
 	}
-	fill := func(ctx context.Context, dir string, reserve func(int64) error) (err error) {
+	fill := func(ctx context.Context, dir string, reserve func(image.Space) error) (err error) {
 		if f.Digest != "" || len(shared) == 0 {
 			err = p.unzip(ctx, f, dir, reserve)
 		}
@@ -128,7 +128,7 @@ func (p *Pool) code(ctx context.Context, rt *Runtime, f Function, compile bool) 
 
 // unzip writes a function's own files to dir. It checks them together with the dependencies, because
 // links that are harmless in each archive may lead out of the two.
-func (p *Pool) unzip(ctx context.Context, f Function, dir string, reserve func(int64) error) error {
+func (p *Pool) unzip(ctx context.Context, f Function, dir string, reserve func(image.Space) error) error {
 	var parts []*io.SectionReader
 	for _, digest := range append([]string{f.Digest}, f.Parts...) {
 		code, err := p.cfg.Code(ctx, digest)
@@ -144,11 +144,11 @@ func (p *Pool) unzip(ctx context.Context, f Function, dir string, reserve func(i
 	}
 	own, limits := parts[0], archive.DefaultLimits()
 	limits.Bytes = cmp.Or(p.cfg.MaxCode, archive.MaxBytes)
-	size, err := archive.Measure(own, limits, parts[1:]...)
+	bytes, inodes, err := archive.Measure(own, limits, parts[1:]...)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(reserve(size), os.Remove(dir)); err != nil {
+	if err := errors.Join(reserve(image.Space{Bytes: bytes, Inodes: inodes}), os.Remove(dir)); err != nil {
 		return fmt.Errorf("unpack code: %w", err)
 	}
 	return archive.Unpack(ctx, own, own.Size(), dir, limits)

@@ -18,7 +18,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/executor/sandbox"
-	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/plugins/runtime/nodejs"
 	"github.com/covey-dev/covey/plugins/runtime/python"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
@@ -152,7 +152,7 @@ func (d Detected) Warnings() (warnings []string) {
 
 // Detect starts each runtime once in the sandbox, to find those that work on this machine.
 func Detect(ctx context.Context, cfg DetectConfig) (Detected, error) {
-	if err := archive.Remove(filesDir(cfg.DataDir, "")); err != nil {
+	if err := filetree.Remove(filesDir(cfg.DataDir, "")); err != nil {
 		return Detected{}, fmt.Errorf("clear runtimes directory: %w", err)
 	}
 	if cfg.UserPath {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 	"github.com/covey-dev/covey/test/testenv"
@@ -331,7 +332,7 @@ func TestSealKeepsOnlyRegularFiles(t *testing.T) {
 	if info, err := os.Stat(filepath.Join(dir, "a/f")); err != nil || info.Mode().Perm() != 0o444 {
 		t.Errorf("file: %v, %v", info.Mode(), err)
 	}
-	if err := archive.Remove(dir); err != nil {
+	if err := filetree.Remove(dir); err != nil {
 		t.Error(err)
 	}
 }

@@ -110,23 +110,27 @@ func (p *Pool) cache(ctx context.Context, rt *Runtime, f Function, in files, com
 	if !compile {
 		return p.images.Find(r)
 	}
-	r.Fill = func(ctx context.Context, dir string, _ func(int64) error) error {
+	r.Fill = func(ctx context.Context, dir string, reserve func(image.Space) error) error {
 		return p.prepare(ctx, rt, sandbox.Spec{}, rt.mustPrepare(f.Handler), func(ctx context.Context, b *prewarmed) error {
-			err := errors.Join(b.process.Limit(prepareMemory), b.process.Mount(in.mounts(false)...),
-				b.process.MountWritable(sandbox.Mount{Source: dir, Target: sandbox.CacheDir}))
+			out := newOutput(dir, in.code.Size, rt.mustPrepare(f.Handler), reserve)
+			if err := errors.Join(b.process.Limit(prepareMemory), b.process.Mount(in.mounts(false)...)); err != nil {
+				return err
+			}
+			written, err := b.process.MountOutput(sandbox.CacheDir, out.limit.Bytes, out.limit.Inodes)
 			if err != nil {
 				return err
 			}
+			defer written.Close()
 			conn := plugins.NewConn(b.conn, plugins.ConnConfig{})
 			defer conn.Close()
 			if err := conn.Setup(setup); err != nil {
 				return err
 			}
 			_, ready := conn.Ready(ctx)
-			if err := b.finish(ctx, dir); err != nil {
+			if err := b.finish(ctx); err != nil {
 				return errors.Join(err, ready)
 			}
-			return nil
+			return out.copyTree(ctx, written.FS())
 		})
 	}
 	dir, _ := p.images.Make(ctx, r) // instances can run without it
@@ -140,16 +144,21 @@ func (p *Pool) bytecode(ctx context.Context, tools toolchain, app string, source
 	if !compile {
 		return p.images.Find(r)
 	}
-	r.Fill = func(ctx context.Context, dir string, _ func(int64) error) error {
+	r.Fill = func(ctx context.Context, dir string, reserve func(image.Space) error) error {
 		path, _, err := tools.probe(ctx, p.cfg.Sandbox, []string{"python3", "--version"})
 		if errors.Is(err, ErrCode) { // there is no Python
 			return nil
 		} else if err != nil {
 			return err
 		}
-		rt := &Runtime{Name: "python", Path: path, Args: python.CompilePackages(path, source.Path, dir), Files: source.Path, tools: tools}
-		spec := sandbox.Spec{Memory: prepareMemory, WritePaths: []string{dir}}
-		return p.prepare(ctx, rt, spec, false, func(ctx context.Context, b *prewarmed) error { return b.finish(ctx, dir) })
+		rt := &Runtime{Name: "python", Path: path, Args: python.CompilePackages(path, source.Path), Files: source.Path, tools: tools}
+		return p.prepare(ctx, rt, sandbox.Spec{Memory: prepareMemory}, false, func(ctx context.Context, b *prewarmed) error {
+			defer context.AfterFunc(ctx, b.process.Kill)()
+			if err := newOutput(dir, source.Size, false, reserve).copyTar(b.stdout); err != nil {
+				return err
+			}
+			return b.finish(ctx)
+		})
 	}
 	dir, _ := p.images.Make(ctx, r) // instances can run without it
 	return dir
@@ -175,14 +184,14 @@ func (p *Pool) prepare(ctx context.Context, rt *Runtime, spec sandbox.Spec, urge
 		return err
 	}
 	p.log.Warn().Str("runtime", rt.Name).Err(err).Msg("cannot prepare code")
-	if b.process.State().Pressure { // the node ran short of memory, so try again next time
+	if b.process.State().Pressure || errors.Is(err, syscall.ENOSPC) { // the node ran short, so try again next time
 		return err
 	}
 	return errors.Join(err, image.ErrInvalid)
 }
 
-// finish waits for the process to exit, and seals the directory that it wrote.
-func (p *prewarmed) finish(ctx context.Context, dir string) error {
+// finish waits for the process to exit, and fails unless it has succeeded.
+func (p *prewarmed) finish(ctx context.Context) error {
 	select {
 	case <-p.process.Done():
 	case <-ctx.Done():
@@ -191,7 +200,7 @@ func (p *prewarmed) finish(ctx context.Context, dir string) error {
 	if st := p.process.State(); st.Code != 0 || st.Pressure {
 		return fmt.Errorf("process exited with code %d, signal %d, output %q", st.Code, st.Signal, p.stderrTail())
 	}
-	return seal(dir)
+	return nil
 }
 
 // stderrTail returns the last stderr output of an exited process.

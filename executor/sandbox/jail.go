@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/wake"
 )
 
@@ -253,7 +254,7 @@ func (p *jailPool) discard(old *jail) {
 	_ = old.owners.Swap(nil).Close() // it may be nil
 	old.cgroup.remove()
 	if old.dir != "" {
-		if err := removeAll(old.dir); err != nil {
+		if err := filetree.Remove(old.dir); err != nil {
 			// Leak the slot rather than expose its files to the next instance.
 			p.sandbox.log.Warn().Err(err).Msg("cannot remove private directory")
 			return

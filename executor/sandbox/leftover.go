@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/integrity"
 )
 
@@ -161,7 +162,7 @@ func (s *Sandbox) removeRunDir() {
 	if s.runDir == "" {
 		return
 	}
-	if err := removeAll(s.runDir); err != nil {
+	if err := filetree.Remove(s.runDir); err != nil {
 		s.log.Warn().Err(err).Msg("cannot remove run directory")
 	}
 	if s.lock != nil {
@@ -288,7 +289,7 @@ func (s *Sandbox) cleanUp(left leftovers) {
 	if left.Loose {
 		ended = s.killStrays(left) || ended
 	}
-	if err := removeAll(left.RunDir); err != nil {
+	if err := filetree.Remove(left.RunDir); err != nil {
 		s.log.Warn().Err(err).Msg("cannot remove the previous daemon's run directory")
 	}
 	if ended {
@@ -403,21 +404,4 @@ func procField(pid int, file, name string) (string, error) {
 		}
 	}
 	return "", fmt.Errorf("no %s in %s of process %d", name, file, pid)
-}
-
-// removeAll removes a directory written by an untrusted program. When not root, it may
-// first have to restore permissions. Symlinks are safe because os.RemoveAll does not
-// follow them.
-func removeAll(dir string) error {
-	err := os.RemoveAll(dir)
-	if err == nil || os.Geteuid() == 0 {
-		return err
-	}
-	_ = filepath.WalkDir(dir, func(path string, d fs.DirEntry, _ error) error {
-		if d != nil && d.IsDir() {
-			_ = os.Chmod(path, 0o700)
-		}
-		return nil
-	})
-	return os.RemoveAll(dir)
 }

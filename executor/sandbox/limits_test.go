@@ -148,6 +148,26 @@ func TestModesFilesAreMeasured(t *testing.T) {
 	})
 }
 
+// A cgroup does not count files on a disk.
+func TestHomeOnADiskIsBounded(t *testing.T) {
+	t.Parallel()
+	cfg := testConfig(t.TempDir())
+	cfg.RunDir = t.TempDir()
+	s, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	p, err := s.Start(t.Context(), Spec{
+		Instance: "greedy", Path: "/bin/sh", Memory: 32 << 20,
+		Args: []string{"sh", "-c", "for i in 1 2 3 4 5 6; do head -c 8M /dev/urandom >$i; done; sleep 1000"},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	testenv.Until(t, "the instance is stopped at its limit", func() bool { return p.State().OOM })
+}
+
 func TestModesInstancesYieldTheCPU(t *testing.T) {
 	forEachMode(t, anything, func(t *testing.T, s *Sandbox) {
 		c := startShell(t, s, "true")

@@ -18,20 +18,24 @@ import (
 // start, in Spec.ReadPaths.
 func (s *Sandbox) CanMount() bool { return s.mode.template }
 
-// Mount mounts host directories read-only in a running instance. It returns
-// os.ErrProcessDone if the instance has exited, and errors.ErrUnsupported if CanMount
-// is false.
-func (p *Process) Mount(mounts ...Mount) error {
-	return p.mount(mounts, readOnly)
-}
-
-// MountWritable is like Mount, but changes the directory's owner to the instance's user
-// and allows writes. The caller must treat its contents as untrusted afterwards.
-func (p *Process) MountWritable(mount Mount) error {
-	if err := p.sandbox.chownAll(mount.Source, p.jail); err != nil {
-		return fmt.Errorf("chown %s: %w", mount.Source, err)
+// MountOutput mounts a new file system in memory at target, in which the instance may use that many
+// bytes and inodes. The files count towards its memory. They outlive it until the caller closes the
+// result, and are untrusted. Its errors are those of Mount.
+func (p *Process) MountOutput(target string, bytes, inodes int64) (*os.Root, error) {
+	if !p.sandbox.mode.template {
+		return nil, fmt.Errorf("mount %s: %w", target, errors.ErrUnsupported)
 	}
-	return p.mount([]Mount{mount}, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
+	uid := p.sandbox.slots.uid(p.jail.slot)
+	options := fmt.Sprintf("mode=755,uid=%d,gid=%[1]d,size=%d,nr_inodes=%d", uid, bytes, inodes)
+	var root *os.Root
+	err := p.sandbox.nsThread.run(p, func() (err error) {
+		if err := unix.Mount("tmpfs", target, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, options); err != nil {
+			return &os.PathError{Op: "mount", Path: target, Err: err}
+		}
+		root, err = os.OpenRoot(target)
+		return err
+	})
+	return root, err
 }
 
 // chownAll recursively changes the owner of dir to the jail's user.
@@ -48,9 +52,10 @@ func (s *Sandbox) chownAll(dir string, b *jail) error {
 	})
 }
 
-// mount attaches bind mounts in the instance's mount namespace. It does them in one
-// batch because switching namespaces is most of the cost.
-func (p *Process) mount(mounts []Mount, attrs uint64) error {
+// Mount mounts host directories read-only in a running instance, in one batch because switching
+// namespaces is most of the cost. It returns os.ErrProcessDone if the instance has exited, and
+// errors.ErrUnsupported if CanMount is false.
+func (p *Process) Mount(mounts ...Mount) error {
 	s := p.sandbox
 	if !s.mode.template {
 		return fmt.Errorf("mount directories: %w", errors.ErrUnsupported)
@@ -68,7 +73,7 @@ func (p *Process) mount(mounts []Mount, attrs uint64) error {
 		if !filepath.IsAbs(mount.Source) {
 			return fmt.Errorf("mount %s: not an absolute path", mount.Source)
 		}
-		tree, err := s.openMount(p.jail, mount, attrs)
+		tree, err := s.openMount(p.jail, mount)
 		if err != nil {
 			return fmt.Errorf("mount %s: %w", mount.Source, err)
 		}

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/filetree"
 )
 
 // rootLayout describes an instance's file system: a small tmpfs with selected host
@@ -119,7 +121,7 @@ func (l *rootLayout) override(runDir string, files map[string][]byte) error {
 			continue
 		}
 		source := filepath.Join(runDir, "override-"+strconv.Itoa(len(l.overrides)))
-		if err := os.RemoveAll(source); err != nil {
+		if err := filetree.Remove(source); err != nil {
 			return err
 		}
 		if err := copyPublic(source, dir, files); err != nil {

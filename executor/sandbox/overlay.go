@@ -73,8 +73,8 @@ func (p *plan) addLayer() {
 
 // openMount returns a detached mount of m. A Writable one shows the daemon's files as those of
 // the jail's user, who could not change them otherwise.
-func (s *Sandbox) openMount(b *jail, m Mount, attrs uint64) (*os.File, error) {
-	tree, err := openTree(m.Source, attrs)
+func (s *Sandbox) openMount(b *jail, m Mount) (*os.File, error) {
+	tree, err := openTree(m.Source, readOnly)
 	if err != nil || !m.Writable {
 		return tree, err
 	}

@@ -5,6 +5,7 @@ package sandbox
 import (
 	"errors"
 	"maps"
+	"os"
 	"slices"
 	"time"
 )
@@ -25,7 +26,8 @@ type memoryPoll struct {
 	cpu  time.Duration // of the pids, before the measurement
 }
 
-// pollMemory enforces the memory limits where there are no cgroups, until Close.
+// pollMemory enforces the memory limits until Close, where there are no cgroups or the private
+// directories are on a disk.
 func (s *Sandbox) pollMemory() {
 	for tick := time.Tick(minPoll); ; {
 		select {
@@ -45,6 +47,21 @@ func (s *Sandbox) pollMemory() {
 	}
 }
 
+// unenforced returns the bytes that count towards the instance's limit, but that no cgroup bounds.
+func (p *Process) unenforced(now time.Time) (int64, error) {
+	if p.jail.cgroup == nil {
+		used, err := p.Memory()
+		p.polled.Store(used)
+		return used, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.reaped {
+		return 0, os.ErrProcessDone
+	}
+	return p.fileBytes(p.processes(), now)
+}
+
 // enforceLimit measures the instance if that is due, and kills it if it exceeds its limit.
 func (p *Process) enforceLimit() {
 	limit, now := p.limit.Load(), time.Now()
@@ -60,9 +77,8 @@ func (p *Process) enforceLimit() {
 	if cpu == p.poll.cpu && now.Sub(p.poll.at) < idlePoll {
 		return
 	}
-	used, err := p.Memory()
+	used, err := p.unenforced(now)
 	p.poll = memoryPoll{at: now, pids: p.living(), cpu: cpu, rest: min(pollShare*time.Since(now), maxPoll)}
-	p.polled.Store(used)
 	if used <= limit && !errors.Is(err, errFiles) {
 		return
 	}

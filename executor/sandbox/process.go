@@ -30,7 +30,8 @@ type Process struct {
 	pid      int      // the main process
 	received int      // number of the first descriptor that a parked shim will receive
 
-	scratch int64 // bytes of its disk
+	scratch int64    // bytes of its disk
+	disk    *os.File // the file that holds it, or nil
 
 	limit  atomic.Int64 // bytes of memory, or 0
 	poll   memoryPoll
@@ -71,7 +72,9 @@ func (p *Process) State() State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.reaped && p.jail.cgroup != nil {
-		p.state.OOM, p.state.Pressure = p.jail.cgroup.oom()
+		oom, pressure := p.jail.cgroup.oom()
+		p.state.OOM = p.state.OOM || oom
+		p.state.Pressure = pressure
 	}
 	return p.state
 }
@@ -155,8 +158,9 @@ func (p *Process) reap() {
 	final.CPUTime = max(final.CPUTime, used, p.state.CPUTime)
 	if p.jail.cgroup == nil {
 		final.Peak = max(p.state.Peak, usage.Maxrss*1024)
-		final.OOM, final.Unmeasurable = p.state.OOM, p.state.Unmeasurable
 	}
+	final.OOM = final.OOM || p.state.OOM // polling may have killed it
+	final.Unmeasurable = p.state.Unmeasurable
 	p.state = final
 }
 
@@ -207,7 +211,7 @@ func (p *Process) release() {
 		p.link.Close()
 	}
 	s.jailPool.discard(p.jail)
-	s.scratch.Add(-p.scratch)
+	p.releaseScratch()
 	s.mu.Lock()
 	delete(s.processes, p)
 	s.mu.Unlock()

@@ -117,7 +117,7 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 	if err := s.chooseMode(modes, shim); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	if !s.limitsMemory() {
+	if !s.limitsMemory() || !inMemory(s.runDir) {
 		s.running.Go(s.pollMemory)
 	}
 	return s, nil
@@ -371,7 +371,7 @@ func (s *Sandbox) planFor(b *jail, spec *Spec) *plan {
 	pl := &plan{
 		mode: s.mode, spec: spec, dir: b.dir, uid: s.slots.uid(b.slot), layout: &s.layout,
 		filter: s.filter, cgroup: b.cgroup, network: b.net, slot: b.slot, slotOffset: s.slots.offset,
-		normalPriority: s.cfg.NormalPriority, openMount: func(m Mount) (*os.File, error) { return s.openMount(b, m, readOnly) },
+		normalPriority: s.cfg.NormalPriority, openMount: func(m Mount) (*os.File, error) { return s.openMount(b, m) },
 	}
 	if spec.container() && !s.mode.uids {
 		pl.filter = filterProgram(pretendedCalls...)

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/capacity"
 )
 
 // A scratch disk is an ext4 file system in a file without a name, behind a loop device. Its space is
@@ -36,14 +38,19 @@ func (p *Process) openScratch(size int64) (*os.File, error) {
 	}
 	p.scratch = size + size/32 + 4<<20 // for the file system's own tables
 	others := s.scratch.Add(p.scratch) - p.scratch
-	if room := (int64(space.Bavail)*space.Bsize - others) / 2; p.scratch > room {
-		return nil, fmt.Errorf("the node has room for %d MiB more of scratch disks, which may take half of its spare disk space; lower scratch or maxInstances", max(room, 0)>>20)
+	free := int64(space.Bavail) * space.Bsize
+	if most := (free + others) / 2; p.scratch > most {
+		return nil, fmt.Errorf("the node has room for %d MiB of scratch disks, which may take half of its spare disk space; lower scratch", most>>20)
+	}
+	if room := (free - others) / 2; p.scratch > room {
+		return nil, &capacity.ScratchError{Reason: fmt.Sprintf(
+			"running instances have %d MiB of scratch disks, and the node has room for %d MiB more; free some disk space, or lower scratch or maxInstances", others>>20, max(room, 0)>>20)}
 	}
 	file, err := os.OpenFile(s.cfg.DataDir, unix.O_TMPFILE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	defer file.Close()
+	p.disk = file
 	if err := unix.Fallocate(int(file.Fd()), 0, 0, p.scratch); err != nil {
 		return nil, fmt.Errorf("reserve a scratch disk: %w", err)
 	}
@@ -60,6 +67,16 @@ func (p *Process) openScratch(size int64) (*os.File, error) {
 	}
 	defer device.Close()
 	return mountExt4(device.Name())
+}
+
+// releaseScratch frees the space of the instance's disk, if it has one. The kernel would do that
+// some time after the last mount, which is too late for an instance that waits for the space.
+func (p *Process) releaseScratch() {
+	if p.disk != nil {
+		_ = unix.Fallocate(int(p.disk.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, p.scratch) // then the kernel does
+		_ = p.disk.Close()
+	}
+	p.sandbox.scratch.Add(-p.scratch)
 }
 
 // attachLoop returns a loop device for file. It detaches itself when it is no longer used.

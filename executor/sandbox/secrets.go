@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/filetree"
 )
 
 // secretsPattern matches the directories of this data directory's secret files.
@@ -25,7 +27,7 @@ func (s *Sandbox) StageSecrets(files map[string][]byte) (_ Mount, release func()
 	if err != nil {
 		return Mount{}, nil, fmt.Errorf("write secret files: %w", err)
 	}
-	dir, release := filepath.Join(parent, "files"), func() { _ = os.RemoveAll(parent) } // otherwise the next daemon does
+	dir, release := filepath.Join(parent, "files"), func() { _ = filetree.Remove(parent) } // otherwise the next daemon does
 	err = errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o755))
 	for name, content := range files {
 		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), content, 0o400))
@@ -79,6 +81,6 @@ func (p *Process) Open(path string) (*os.File, error) {
 func (s *Sandbox) dropSecrets() {
 	found, _ := filepath.Glob(filepath.Join(sharedMemory, s.secretsPattern())) // the pattern is valid
 	for _, dir := range found {
-		_ = os.RemoveAll(dir) // it may belong to another user
+		_ = filetree.Remove(dir) // it may belong to another user
 	}
 }

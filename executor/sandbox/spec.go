@@ -143,7 +143,8 @@ type Spec struct {
 	// to all of /proc, including the command lines of other processes.
 	ReadProc bool
 	// WritePaths lists absolute directories that the instance may write to. Start
-	// recursively changes their owner to the instance's user and never restores it.
+	// recursively changes their owner to the instance's user and never restores it. Nothing bounds
+	// these writes, so they are only for programs and input that the node's operator has installed.
 	WritePaths []string
 	// MinLevel makes Start fail with ErrLevel if the machine's level is lower.
 	MinLevel Level

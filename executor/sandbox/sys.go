@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/filetree"
 )
 
 // An instance's /sys is a copy of the files that describe the CPUs, with the instance's own
@@ -29,7 +31,7 @@ var sysFiles = []string{
 
 // copySys fills dir with what instances see as /sys.
 func (t cgroupTree) copySys(dir string) error {
-	if err := os.RemoveAll(dir); err != nil {
+	if err := filetree.Remove(dir); err != nil {
 		return err
 	}
 	for _, name := range append(slices.Collect(maps.Keys(t.dirs)), "cpuset") {

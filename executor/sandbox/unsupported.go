@@ -83,8 +83,8 @@ func (*Process) CPUTime() time.Duration { return 0 }
 // Mount returns ErrUnsupported.
 func (*Process) Mount(...Mount) error { return ErrUnsupported }
 
-// MountWritable returns ErrUnsupported.
-func (*Process) MountWritable(Mount) error { return ErrUnsupported }
+// MountOutput returns ErrUnsupported.
+func (*Process) MountOutput(string, int64, int64) (*os.Root, error) { return nil, ErrUnsupported }
 
 // PrepareWritable does nothing.
 func (*Process) PrepareWritable() {}

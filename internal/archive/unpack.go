@@ -10,12 +10,12 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
 
 	"github.com/klauspost/compress/flate"
 
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/filetree"
 )
 
 // plan is a fully validated archive.
@@ -40,16 +40,17 @@ func Check(r io.ReaderAt, size int64, limits Limits) error {
 }
 
 // Measure is [Check] for an archive that will share a directory with others. It returns the
-// unpacked size of that archive alone.
-func Measure(r *io.SectionReader, limits Limits, others ...*io.SectionReader) (int64, error) {
+// disk space and the inodes that this archive alone takes when it is unpacked.
+func Measure(r *io.SectionReader, limits Limits, others ...*io.SectionReader) (bytes, inodes int64, _ error) {
 	p, err := read(r, r.Size(), limits)
 	if err == nil && len(others) > 0 {
 		_, err = read(r, r.Size(), limits, others...)
 	}
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
-	return p.bytes, nil
+	inodes = int64(len(p.dirs) + len(p.files) + len(p.links))
+	return p.bytes + inodes*entryBytes, inodes, nil
 }
 
 // Unpack extracts an archive into dir, which must not exist.
@@ -67,7 +68,7 @@ func Unpack(ctx context.Context, r io.ReaderAt, size int64, dir string, limits L
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, Remove(dir))
+			err = errors.Join(err, filetree.Remove(dir))
 		}
 	}()
 	root, err := os.OpenRoot(dir)
@@ -76,21 +77,6 @@ func Unpack(ctx context.Context, r io.ReaderAt, size int64, dir string, limits L
 	}
 	defer root.Close()
 	return p.write(ctx, root, limits)
-}
-
-// Remove deletes a tree created by Unpack. It first makes the directories writable,
-// which non-root users need.
-func Remove(dir string) error {
-	err := filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
-		if err == nil && d.IsDir() {
-			err = os.Chmod(name, 0o700)
-		}
-		return err
-	})
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("remove %s: %w", dir, err)
-	}
-	return os.RemoveAll(dir)
 }
 
 // read opens an archive and checks it.

@@ -19,6 +19,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/filetree"
 )
 
 // item is an entry in a handcrafted archive.
@@ -65,7 +66,7 @@ func unpack(ctx context.Context, t testing.TB, archive []byte, limits Limits) (s
 		t.Fatal(err)
 	}
 	dir := filepath.Join(parent, "code")
-	t.Cleanup(func() { _ = Remove(dir) })
+	t.Cleanup(func() { _ = filetree.Remove(dir) })
 	err = Unpack(ctx, bytes.NewReader(archive), int64(len(archive)), dir, limits)
 	if err != nil {
 		left, readErr := os.ReadDir(parent)

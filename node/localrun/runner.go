@@ -15,7 +15,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/executor/logs"
-	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -62,7 +62,7 @@ func Start(ctx context.Context, local Config) (_ *Runner, err error) {
 	cfg.NormalPriority, cfg.Dev = true, true
 	cfg.Program, cfg.EgressProxy, cfg.Logger, cfg.BeforeHostCall = "/proc/self/exe", local.EgressProxy, local.Logger, r.createSource
 	if r.Node, err = node.Start(ctx, cfg); err != nil {
-		return nil, errors.Join(err, archive.Remove(cfg.DataDir))
+		return nil, errors.Join(err, filetree.Remove(cfg.DataDir))
 	}
 	running, stop := context.WithCancel(context.Background())
 	var failure error
@@ -74,7 +74,7 @@ func Start(ctx context.Context, local Config) (_ *Runner, err error) {
 	r.stop = func() error {
 		stop()
 		run.Wait()
-		return errors.Join(failure, archive.Remove(cfg.DataDir))
+		return errors.Join(failure, filetree.Remove(cfg.DataDir))
 	}
 	select {
 	case <-r.Node.Cluster().Ready():

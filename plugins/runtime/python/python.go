@@ -71,20 +71,24 @@ for folder, folders, files in os.walk(os.path.realpath(os.path.dirname(os.__file
 }
 
 // CompilePackages returns a command line that compiles the modules in source without running any. It writes
-// their __pycache__ directories to the same places below dir.
-func CompilePackages(interpreter, source, dir string) []string {
+// a tar archive of their __pycache__ directories to stdout.
+func CompilePackages(interpreter, source string) []string {
 	const script = `
-import importlib.util, os, py_compile, sys
-source, out = sys.argv[1:]
-for folder, folders, files in os.walk(source):
-    folders[:] = set(folders) - {"node_modules", "__pycache__"}
-    for path in (os.path.join(folder, name) for name in files if name.endswith(".py")):
-        if not os.path.islink(path):
+import importlib.util, os, py_compile, sys, tarfile
+source, compiled = sys.argv[1], os.environ["TMPDIR"] + "/module.pyc"
+with tarfile.open(fileobj=sys.stdout.buffer, mode="w|", format=tarfile.GNU_FORMAT) as out:
+    for folder, folders, files in os.walk(source):
+        folders[:] = set(folders) - {"node_modules", "__pycache__"}
+        for path in (os.path.join(folder, name) for name in files if name.endswith(".py")):
             name = path[len(source):]
-            py_compile.compile(path, out + importlib.util.cache_from_source(name), name, quiet=2,
-                               invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH)
+            if not os.path.islink(path) and py_compile.compile(
+                    path, compiled, name, quiet=2, invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH):
+                entry = tarfile.TarInfo(importlib.util.cache_from_source(name).lstrip("/"))
+                entry.size = os.path.getsize(compiled)
+                with open(compiled, "rb") as content:
+                    out.addfile(entry, content)
 `
-	return append(flags(interpreter), "-W", "ignore", "-c", script, source, dir)
+	return append(flags(interpreter), "-W", "ignore", "-c", script, source)
 }
 
 // Probe returns a command line that prints the interpreter's version and succeeds if it
