@@ -13,8 +13,8 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// cancelGrace is how long a cancelled call may keep running before its instance is
-// replaced.
+// cancelGrace is how long the call of a cancelled event may keep running before its instance is
+// replaced. A caller's disconnect is no cancellation; see docs/adr/0083-disconnects.md.
 const cancelGrace = time.Second
 
 // workerBackstop is how long an instance has to kill the worker of a call that should have
@@ -29,22 +29,18 @@ type slot struct {
 	call plugins.Call
 	// timer calls expire. If it fires, the slot is never reused.
 	timer     *time.Timer
-	expired   bool          // guarded by pool.mu
-	longLived bool          // see markLongLived
-	begun     bool          // the call is on the instance's roster
-	limit     time.Duration // how long the call may run
-	payload   int64         // in bytes
+	expired   bool  // guarded by pool.mu
+	longLived bool  // see markLongLived
+	begun     bool  // the call is on the instance's roster
+	payload   int64 // in bytes
 	// functionLimiter, if not nil, is released along with the slot.
 	functionLimiter *functionLimiter
 }
 
 // arm starts the slot's timer.
 func (s *slot) arm(limit time.Duration) {
-	s.limit = min(limit, s.in.spec.Timeout)
 	if s.in.forks() {
 		limit += workerBackstop
-	} else if s.cancelsAtDeadline() {
-		limit = min(limit+cancelGrace, s.in.spec.Timeout)
 	}
 	if s.failsAlone() {
 		limit = math.MaxInt64 // the data plane enforces the limit instead
@@ -56,13 +52,6 @@ func (s *slot) arm(limit time.Duration) {
 	s.timer.Reset(limit)
 }
 
-// cancelsAtDeadline reports whether the call's deadline acts like a cancellation. That
-// keeps an impatient caller from replacing an instance that others share. A worker is killed at
-// any deadline, which leaves its instance alone.
-func (s *slot) cancelsAtDeadline() bool {
-	return s.in.forks() || s.limit < s.in.spec.Timeout && s.in.sharing != nil
-}
-
 // failsAlone reports whether the call is a web request that a timeout only disconnects. An
 // exclusive call must have stopped before it runs elsewhere.
 func (s *slot) failsAlone() bool {
@@ -72,18 +61,6 @@ func (s *slot) failsAlone() bool {
 // disarm stops the slot's timer and reports whether it did so in time, which decides a
 // race between completion and timeout. It must be called once per call.
 func (s *slot) disarm() bool { return s.timer.Stop() }
-
-// remaining returns how long a call that begins now may take.
-func (in *instance) remaining(ctx context.Context, req *plugins.Call, now time.Time) time.Duration {
-	remaining := in.spec.Timeout + in.spec.Extension
-	if deadline, ok := ctx.Deadline(); ok {
-		remaining = min(remaining, deadline.Sub(now))
-	}
-	if !req.Deadline.IsZero() {
-		remaining = min(remaining, req.Deadline.Sub(now))
-	}
-	return remaining
-}
 
 // lacksWorker releases the slot of a call that got no worker. If none could start, for example
 // because the module binds a port, the version gets more instances instead.
@@ -115,8 +92,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		in.p.release(s, began, 0)
 		return nil, fmt.Errorf("call %s: %w: %w", in.p.key, err, plugins.ErrNotStarted)
 	}
-	remaining := in.remaining(ctx, req, began)
-	if remaining <= 0 {
+	if !req.Deadline.IsZero() && !began.Before(req.Deadline) {
 		in.p.release(s, began, 0)
 		return nil, fmt.Errorf("call %s: %w: %w", in.p.key, context.DeadlineExceeded, plugins.ErrNotStarted)
 	}
@@ -127,8 +103,10 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 			return nil, s.lacksWorker(err)
 		}
 		now := time.Now()
-		g.waited, began, remaining = g.waited+now.Sub(began), now, max(in.remaining(ctx, req, now), time.Microsecond)
+		g.waited += now.Sub(began)
+		began = now
 	}
+	remaining := in.spec.Timeout + in.spec.Extension
 	// Arm the timer before sending, so that the call is always bounded.
 	s.fill(req, began, remaining)
 	s.call.Worker = worker
@@ -202,6 +180,7 @@ func (s *slot) fill(call *plugins.Call, now time.Time, remaining time.Duration) 
 	*c = *call
 	c.App, c.Function, c.Version, c.Node = key.App, key.Function, key.Version, s.in.p.e.cfg.Node
 	c.Attempt, c.Remaining, c.Deadline = max(call.Attempt, 1), remaining, now.Add(remaining)
+	c.RunToEnd = call.Synchronous() && s.in.spec.Extension == 0
 }
 
 // addSteps breaks down the time until the result arrived.
@@ -259,7 +238,7 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 	started := !errors.Is(err, plugins.ErrNotStarted)
 	// The data plane or the function may notice the deadline before the timer does.
 	late := started && !s.call.Proxied && !time.Now().Before(s.call.Deadline)
-	endsInstance := late && !s.cancelsAtDeadline() && !s.failsAlone()
+	endsInstance := late && !in.forks() && !s.failsAlone() // a worker dies alone
 	if !s.disarm() || endsInstance {
 		return s.timeOut()
 	}
@@ -274,16 +253,19 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 		if failed || s.failsAlone() { // the handler has returned, or was disconnected
 			p.release(s, time.Now(), 0)
 		} else {
-			s.abandon(ctx, err)
+			s.abandon(ctx, err, func(error) {})
 		}
 		return timeout
 	case failed:
 		fnErr.Message += sdkAdvice(fnErr.Message)
 		in.log.Failure(s.call.RequestID, fnErr)
-		p.release(s, time.Now(), max(took, 1)) // a function error still counts as a completed call
+		p.release(s, time.Now(), max(took, 1))                       // a function error still counts as a completed call
+		if s.call.RunToEnd && ctx.Err() != nil && fnErr.Canceled() { // the metrics count it as cancelled
+			return fmt.Errorf("%w: %w", context.Canceled, err)
+		}
 		return err
-	case ctx.Err() != nil:
-		s.abandon(ctx, err)
+	case ctx.Err() != nil && (!s.call.RunToEnd || !started):
+		s.abandon(ctx, err, func(error) {})
 		if !started {
 			return fmt.Errorf("call %s: %w: %w", p.key, ctx.Err(), plugins.ErrNotStarted)
 		}
@@ -345,9 +327,9 @@ func (s *slot) timeoutError() error {
 	if in.busy > 1 && in.sharing != nil && in.sharing.blocked(time.Now()) {
 		return fmt.Errorf("%w after %v in an instance that had stopped responding (%d calls shared it, and any of them may have blocked it; a lower --concurrency keeps them apart); "+
 			"if the node was only busy, raise --timeout",
-			plugins.ErrTimeout, s.limit.Round(time.Millisecond), in.busy)
+			plugins.ErrTimeout, in.spec.Timeout, in.busy)
 	}
-	return timeoutError(in.spec, s.limit)
+	return timeoutError(in.spec)
 }
 
 // releaseWhenDead holds the slot until its dying or draining instance is gone. The
@@ -364,13 +346,17 @@ type settler interface {
 	Settled() <-chan struct{}
 }
 
-// abandon holds the slot of a cancelled call until the function has finished it, so
-// that the next call cannot overlap. It replaces the instance after its grace. The
-// slot must be disarmed.
-func (s *slot) abandon(ctx context.Context, err error) {
+// abandon holds the slot of a call whose result is no longer read until the function has finished it,
+// so that the next call cannot overlap. If that takes too long, it replaces the instance. It then
+// calls ended with the call's outcome. The slot must be disarmed.
+func (s *slot) abandon(ctx context.Context, err error, ended func(error)) {
 	in, p := s.in, s.in.p
-	if errors.Is(err, plugins.ErrNotStarted) {
+	release := func(outcome error) {
+		ended(outcome)
 		p.release(s, time.Now(), 0)
+	}
+	if errors.Is(err, plugins.ErrNotStarted) {
+		release(err)
 		return
 	}
 	var settled <-chan struct{}
@@ -378,23 +364,37 @@ func (s *slot) abandon(ctx context.Context, err error) {
 		settled = c.Settled()
 	}
 	wait := func() {
-		timer := time.NewTimer(in.graceAfter(ctx))
-		if in.forks() {
-			timer.Reset(in.graceAfter(ctx) + workerBackstop)
-		}
+		timer := time.NewTimer(s.grace(ctx))
 		defer timer.Stop()
+		outcome := context.Canceled
 		select {
 		case <-settled:
 		case <-in.dead:
 		case <-timer.C:
+			if s.call.RunToEnd {
+				outcome = s.timeoutError()
+				in.log.CallError(s.call.RequestID, outcome.Error())
+			}
 			s.expire()
 			<-in.dead
 		}
-		p.release(s, time.Now(), 0)
+		release(outcome)
 	}
 	if !p.e.spawn(wait) {
-		p.release(s, time.Now(), 0) // shutting down, so the instance is being killed
+		release(context.Canceled) // shutting down, so the instance is being killed
 	}
+}
+
+// grace returns how long a call that is abandoned now may keep running.
+func (s *slot) grace(ctx context.Context) time.Duration {
+	grace := s.in.graceAfter(ctx)
+	if s.call.RunToEnd {
+		grace = max(grace, time.Until(s.call.Deadline))
+	}
+	if s.in.forks() {
+		grace += workerBackstop
+	}
+	return grace
 }
 
 // ceilMillisecond rounds d up to the billing granularity.

@@ -38,8 +38,8 @@ func TestTimeoutKillsInstanceBeforeReturning(t *testing.T) {
 		want     time.Duration
 	}{
 		{"of the version", 2 * time.Second, time.Minute, 0, 2 * time.Second},
-		{"of the caller", time.Minute, 3 * time.Second, 0, 3 * time.Second},
-		{"of the request", time.Minute, time.Minute, 4 * time.Second, 4 * time.Second},
+		{"not of the caller", time.Minute, 3 * time.Second, 0, time.Minute},
+		{"not of the request", time.Minute, time.Hour, 4 * time.Second, time.Minute},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
@@ -60,6 +60,14 @@ func TestTimeoutKillsInstanceBeforeReturning(t *testing.T) {
 				}
 				if took := time.Since(began); took != c.want {
 					t.Errorf("took %v, want %v", took, c.want)
+				}
+				key := testSpec().Key
+				var log []string
+				for line := range r.Logs(t.Context(), logs.Query{App: key.App, Function: key.Function, RequestID: "r"}) {
+					log = append(log, line.Message)
+				}
+				if len(log) != 1 || !strings.Contains(log[0], "--timeout") {
+					t.Errorf("the log of the timed-out call is %q", log)
 				}
 				if resp == nil || resp.Usage.Billed < c.want || !resp.Usage.Failed {
 					t.Errorf("usage of the timed-out call is %+v", resp)
@@ -154,6 +162,73 @@ func TestInstanceRefusalReachesCaller(t *testing.T) {
 	})
 }
 
+// deliver is call for an event, which the end of ctx cancels.
+func (r *rig) deliver(ctx context.Context, spec *Spec, id string) error {
+	event := request(id)
+	event.Queue = "orders"
+	resp, err := r.Invoke(ctx, spec, event)
+	resp.Release()
+	return err
+}
+
+func TestDisconnectDropsAWaitingCallAndOnlySignalsARunningOne(t *testing.T) {
+	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+		<-ctx.Done()
+		time.Sleep(20 * time.Second)
+		return echo(ctx, f, call)
+	}), func(t *testing.T, r *rig) {
+		spec := testSpec(func(s *Spec) { s.Max, s.Timeout = 1, time.Minute })
+		ctx, disconnect := context.WithCancel(t.Context())
+		waiting := make(chan error, 1)
+		time.AfterFunc(time.Second, func() { waiting <- r.call(ctx, spec, "waiting") })
+		time.AfterFunc(2*time.Second, disconnect)
+		resp, err := r.Invoke(ctx, spec, request("running"))
+		if err != nil || resp.Usage.Billed != 22*time.Second {
+			t.Errorf("the running call got %+v, %v", resp, err)
+		}
+		if err := <-waiting; !errors.Is(err, plugins.ErrNotStarted) {
+			t.Errorf("the waiting call got %v", err)
+		}
+		if f := r.l.instances(); len(f) != 1 || f[0].calls != 1 || r.l.living() != 1 {
+			t.Errorf("%d instances, %d of them alive, the first with %d calls", len(f), r.l.living(), f[0].calls)
+		}
+	})
+}
+
+func TestStreamWithoutAReaderRunsUntilItReturnsOrTimesOut(t *testing.T) {
+	for name, c := range map[string]struct {
+		returns, billed time.Duration
+		living          int
+	}{
+		"has sent everything": {0, 0, 1},
+		"returns late":        {20 * time.Second, 20 * time.Second, 1},
+		"hangs":               {time.Hour, time.Minute, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var billed chan time.Duration
+			onFakes(t, func(cfg *Config, l *fakeLauncher) {
+				var settled chan struct{}
+				if c.returns > 0 {
+					settled = make(chan struct{})
+					time.AfterFunc(c.returns, func() { close(settled) })
+				}
+				l.handler = streaming(strings.NewReader("never read"), settled)
+				billed = make(chan time.Duration, 1)
+				cfg.Meter = func(u plugins.Usage) { billed <- u.Billed }
+			}, func(t *testing.T, r *rig) {
+				resp, err := r.Invoke(t.Context(), testSpec(func(s *Spec) { s.Timeout = time.Minute }), request("r"))
+				if err != nil {
+					t.Fatal(err)
+				}
+				resp.Release()
+				if got := <-billed; got != c.billed || r.l.living() != c.living {
+					t.Errorf("billed %v, and %d instances live", got, r.l.living())
+				}
+			})
+		})
+	}
+}
+
 func TestCancellationReachesTheInstance(t *testing.T) {
 	cleanup := 300 * time.Millisecond
 	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
@@ -167,7 +242,7 @@ func TestCancellationReachesTheInstance(t *testing.T) {
 		spec := testSpec(func(s *Spec) { s.Max = 1 })
 		ctx, cancel := context.WithCancel(t.Context())
 		result := make(chan error, 1)
-		go func() { result <- r.call(ctx, spec, "r") }()
+		go func() { result <- r.deliver(ctx, spec, "r") }()
 		synctest.Wait()
 		began := time.Now()
 		cancel()
@@ -191,7 +266,7 @@ func TestInstanceThatIgnoresCancellationIsKilled(t *testing.T) {
 	onFakes(t, withHandler(hang), func(t *testing.T, r *rig) {
 		ctx, cancel := context.WithCancel(t.Context())
 		result := make(chan error, 1)
-		go func() { result <- r.call(ctx, testSpec(), "r") }()
+		go func() { result <- r.deliver(ctx, testSpec(), "r") }()
 		synctest.Wait()
 		cancel()
 		if err := <-result; !errors.Is(err, context.Canceled) {

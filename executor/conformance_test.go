@@ -174,8 +174,9 @@ func (s *Spec) sized(memory int64) *Spec {
 	return s
 }
 
-// Invoke runs the call through the executor.
+// Invoke runs the call through the executor. It is an event, because the suite expects ctx to cancel it.
 func (f *target) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
+	call.Queue = "conformance"
 	return f.e.Invoke(ctx, f.spec, call)
 }
 

@@ -57,12 +57,9 @@ func (e *Executor) noMemory(n int64) error {
 		setting.Bytes((n+1<<20-1)>>20<<20), e.memory.expected()>>20, e.memory.budget>>20))
 }
 
-// timeoutError returns the plugins.ErrTimeout of a call that was allowed to run for limit.
-func timeoutError(spec *Spec, limit time.Duration) error {
-	if limit < spec.Timeout {
-		return fmt.Errorf("%w after %v, at the caller's deadline (--timeout is %v)", plugins.ErrTimeout, limit.Round(time.Millisecond), spec.Timeout)
-	}
-	return fmt.Errorf("%w after %v; deploy with a higher --timeout or make the function faster", plugins.ErrTimeout, limit)
+// timeoutError returns the plugins.ErrTimeout of a call of spec's version.
+func timeoutError(spec *Spec) error {
+	return fmt.Errorf("%w after %v; deploy with a higher --timeout or make the function faster", plugins.ErrTimeout, spec.Timeout)
 }
 
 // missingSDK matches how Python and Node.js report that one of AWS's SDKs is missing.

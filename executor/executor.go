@@ -177,8 +177,10 @@ func (e *Executor) close() {
 
 // Invoke runs one call of the version in spec, queueing it or starting an instance if
 // necessary. It returns when the response, or the start of a stream, arrives. ctx and
-// the request's deadline cover both queueing and running, and cancellation is forwarded
-// to the instance. If the call reached an instance, the result reports its usage even
+// the request's deadline end the wait for an instance. A synchronous call that has begun runs until
+// it returns or times out, and ctx only signals it and ends its stream. ctx cancels an event's call.
+//
+// If the call reached an instance, the result reports its usage even
 // on failure. An exclusive call returns, and its stream ends, only once the handler has stopped.
 //
 // An error that wraps plugins.ErrNotStarted means that the call did not start. The

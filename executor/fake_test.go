@@ -283,6 +283,9 @@ func (p fakePlane) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Res
 		results <- result{reply, err}
 		close(settled)
 	}()
+	if call.RunToEnd {
+		ctx = context.WithoutCancel(ctx)
+	}
 	select {
 	case r := <-results:
 		return r.reply, r.err

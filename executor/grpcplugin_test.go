@@ -276,11 +276,27 @@ func TestPluginThatHangsIsKilled(t *testing.T) {
 				r.t.Errorf("got %v", err)
 			}
 		},
+		"after a disconnect, at its timeout": func(r *pluginRig) {
+			r.spec.Timeout = 5 * cancelGrace
+			ctx, disconnect := context.WithCancel(r.t.Context())
+			result := make(chan error, 1)
+			go func() {
+				_, err := r.Invoke(ctx, r.spec, request("hang"))
+				result <- err
+			}()
+			r.awaitLog("stdout//hanging")
+			disconnect()
+			if err := <-result; !errors.Is(err, plugins.ErrTimeout) {
+				r.t.Errorf("got %v", err)
+			}
+		},
 		"in a canceled call": func(r *pluginRig) {
 			ctx, cancel := context.WithCancel(r.t.Context())
 			result := make(chan error, 1)
 			go func() {
-				_, err := r.Invoke(ctx, r.spec, request("hang"))
+				event := request("hang")
+				event.Queue = "orders"
+				_, err := r.Invoke(ctx, r.spec, event)
 				result <- err
 			}()
 			r.awaitLog("stdout//hanging")

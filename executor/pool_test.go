@@ -77,7 +77,7 @@ func TestRequestDeadlineBoundsTheWait(t *testing.T) {
 		spec := testSpec(func(s *Spec) { s.Max, s.Timeout = 1, time.Hour })
 		running := make(chan error, 1)
 		ctx, cancel := context.WithCancel(t.Context())
-		go func() { running <- r.call(ctx, spec, "r") }()
+		go func() { running <- r.deliver(ctx, spec, "r") }()
 		synctest.Wait()
 		for _, left := range []time.Duration{2 * time.Second, 0, -time.Second} {
 			req, began := request("w"), time.Now()

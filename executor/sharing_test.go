@@ -124,17 +124,20 @@ func TestHungCallReplacesASharedInstance(t *testing.T) {
 			onFakes(t, withHandler(byRequestID), func(t *testing.T, r *rig) {
 				spec := testSpec(shared, func(s *Spec) { s.Max = 1 })
 				r.crowd(t, spec, 1, nil)
+				ends := spec.Timeout
+				if name == "cancellation" {
+					ends = time.Second
+				}
 				neighbour := make(chan error, 1)
-				go func() { neighbour <- r.call(t.Context(), spec, "neighbour") }()
+				time.AfterFunc(ends-time.Second, func() { neighbour <- r.call(t.Context(), spec, "neighbour") })
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				req, began := request("hang"), time.Now()
-				if name == "timeout" {
-					req.Deadline = began.Add(time.Second)
-				} else {
+				if name == "cancellation" {
+					req.Queue = "orders"
 					time.AfterFunc(time.Second, cancel)
 				}
-				if _, err := r.Invoke(ctx, spec, req); !errors.Is(err, want) || time.Since(began) != time.Second {
+				if _, err := r.Invoke(ctx, spec, req); !errors.Is(err, want) || time.Since(began) != ends {
 					t.Errorf("the hung call got %v after %v", err, time.Since(began))
 				}
 				time.Sleep(2 * cancelGrace)
@@ -168,36 +171,30 @@ func TestCrashesNeitherBackOffNorMultiplyInstances(t *testing.T) {
 }
 
 func TestShortDeadlinesCannotMultiplyInstances(t *testing.T) {
-	for id, want := range map[string]int{"returns": 1, "hang": 2} {
-		t.Run(id, func(t *testing.T) {
-			onFakes(t, nil, func(t *testing.T, r *rig) {
-				b := newBarrier()
-				r.l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
-					if call.RequestID == "hang" {
-						return hang(ctx, f, call)
+	for name, concurrency := range map[string]int{"shared": 0, "unshared": 1} {
+		t.Run(name, func(t *testing.T) {
+			onFakes(t, withHandler(byRequestID), func(t *testing.T, r *rig) {
+				startedBy := func(function string, patience time.Duration) int {
+					spec := testSpec(func(s *Spec) { s.Function, s.Concurrency = function, concurrency })
+					before := len(r.l.instances())
+					var callers sync.WaitGroup
+					for range 300 {
+						callers.Go(func() {
+							ctx, cancel := context.WithTimeout(t.Context(), patience)
+							defer cancel()
+							if err := r.call(ctx, spec, "r"); err != nil && !errors.Is(err, plugins.ErrNotStarted) {
+								t.Errorf("a call that had begun got %v", err)
+							}
+						})
+						time.Sleep(70 * time.Millisecond)
 					}
-					if resp, err := b.handle(ctx, f, call); err == nil {
-						return resp, nil
-					}
-					return nil, &plugins.FunctionError{Type: "Canceled"}
+					callers.Wait()
+					return len(r.l.instances()) - before
 				}
-				spec := testSpec(func(s *Spec) { s.Max, s.Concurrency = 1, 8 })
-				var wg sync.WaitGroup
-				for range 5 {
-					wg.Go(func() { r.crowd(t, spec, 1, nil) })
-					synctest.Wait()
-					req := request(id)
-					req.Deadline = time.Now().Add(time.Millisecond)
-					if _, err := r.Invoke(t.Context(), spec, req); !errors.Is(err, plugins.ErrTimeout) && !errors.Is(err, plugins.ErrNotStarted) {
-						t.Errorf("the short call got %v", err)
-					}
-					time.Sleep(2 * cancelGrace)
+				stay := startedBy("stay", time.Hour)
+				if leave := startedBy("leave", 50*time.Millisecond); leave > stay {
+					t.Errorf("callers who leave started %d instances, and callers who stay %d", leave, stay)
 				}
-				if n := len(r.l.instances()); n != want {
-					t.Errorf("%d instances were started, want %d", n, want)
-				}
-				close(b.open)
-				wg.Wait()
 			})
 		})
 	}

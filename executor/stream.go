@@ -3,6 +3,7 @@ package executor
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -34,14 +35,19 @@ func (st *stream) Read(b []byte) (int, error) {
 	}
 	n, err := st.inner.Read(b)
 	st.usage.BytesOut += int64(n)
-	if err != nil {
+	switch {
+	case err == nil:
+	case st.s.call.RunToEnd && st.ctx.Err() != nil && errors.Is(err, context.Cause(st.ctx)):
+		_ = st.Close() // the reader has gone
+		st.err = fmt.Errorf("call %s: %w", st.s.in.p.key, st.ctx.Err())
+	default:
 		st.finish(err)
-		return n, st.err
 	}
-	return n, nil
+	return n, st.err
 }
 
-// Close cancels the call if the stream has not finished.
+// Close cancels the call if the stream has not finished. The call keeps its slot, and is billed,
+// until the handler returns.
 func (st *stream) Close() error {
 	if st.err != nil {
 		return nil
@@ -55,8 +61,7 @@ func (st *stream) Close() error {
 		st.account(st.s.timeOut())
 		return err
 	}
-	st.s.abandon(st.ctx, abortedStream{error: io.ErrClosedPipe, inner: st.inner})
-	st.account(context.Canceled)
+	st.s.abandon(st.ctx, abortedStream{error: io.ErrClosedPipe, inner: st.inner}, st.account)
 	return err
 }
 
@@ -107,10 +112,16 @@ func (l abortedStream) Unwrap() error { return l.error }
 // Settled returns a channel that is closed when the function finishes the call, or nil
 // if the data plane cannot tell.
 func (l abortedStream) Settled() <-chan struct{} {
-	if s, ok := l.inner.(interface{ Settled() <-chan struct{} }); ok {
-		return s.Settled()
+	s, ok := l.inner.(interface{ Settled() <-chan struct{} })
+	if !ok {
+		return nil
 	}
-	return nil
+	if settled := s.Settled(); settled != nil {
+		return settled
+	}
+	finished := make(chan struct{}) // the whole stream had arrived before it was closed
+	close(finished)
+	return finished
 }
 
 var _ settler = abortedStream{}

@@ -402,7 +402,7 @@ func (n *Node) openLink(context.Context) error {
 	}
 	n.path, err = invoke.NewPath(invoke.Config{
 		Self: n.cluster.ID(), View: n.cluster.View, Consistent: n.cluster.Consistent, Placer: n.sched, Local: n.exec, Remote: n.link,
-		Fleet: n.cluster, Closed: func() bool { return n.retirer.Closed() },
+		Fleet: n.cluster, Budget: n.budget, Closed: func() bool { return n.retirer.Closed() },
 		Records: n.records, Notable: n.history.Observe, Clock: n.cfg.Clock, Tracer: n.otlp, Durable: n.invokeDurable,
 		Status: func(err error) int { return rest.FailureOf(err).Status },
 		Logs:   func(key state.FunctionKey, requestID string) []byte { return inspect.LogTail(n.exec, key, requestID) },

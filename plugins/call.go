@@ -53,9 +53,12 @@ type Call struct {
 	Exclusive bool
 	// Earlier is the number of attempts in previous deliveries. Attempt continues from it.
 	Earlier uint32
-	// Deadline is when the caller gives up. If it is zero, only the version's timeout applies.
-	// It is a field because a context with a deadline would cost a timer per call.
+	// Deadline is when the caller stops waiting, or zero. It does not shorten a call that has begun:
+	// the executor then replaces it with the end of the version's timeout. It is a field because a
+	// context with a deadline would cost a timer per call.
 	Deadline time.Time
+	// Timeout is how long the version may run. It tells a link how long a peer's reply can take.
+	Timeout time.Duration
 	// WantLogs asks for Result.LogTail.
 	WantLogs bool
 
@@ -66,6 +69,9 @@ type Call struct {
 	// Replay marks an invocation within an execution, which starts no new one.
 	Replay bool
 
+	// RunToEnd makes a connection to an instance treat the end of the context as a disconnect,
+	// and not as a cancellation: it tells the handler if it can, and waits for the result.
+	RunToEnd bool
 	// Worker is the process that Conn.Claim has set aside for the call. It may be nil.
 	Worker *Worker
 
@@ -83,6 +89,10 @@ func NewCall(id, app, function, contentType string, body []byte) Call {
 	}
 	return Call{Invoke: frame.Invoke{RequestID: id, App: app, Function: function, ContentType: contentType}, Body: body}
 }
+
+// Synchronous reports whether the call has a caller, who may disconnect. Any other call delivers
+// an event, and its context ends only if it must stop.
+func (c *Call) Synchronous() bool { return c.Queue == "" && !c.Exclusive }
 
 // AddAttribute appends an attribute for the function.
 func (c *Call) AddAttribute(name, value string) {

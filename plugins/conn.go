@@ -216,18 +216,16 @@ func (c *Conn) Ready(ctx context.Context) (Hello, error) {
 	return c.hello, nil
 }
 
-// Invoke runs one call, capping call.Remaining at ctx's deadline. If ctx is done or
+// Invoke runs one call. call.Remaining defaults to the time until ctx's deadline. If ctx is done or
 // call.Deadline passes, Invoke sends CANCEL and returns a *CanceledError, but the
-// instance may still be running the call.
+// instance may still be running the call. With call.RunToEnd, only the deadline does that.
 //
 // Invoke may be called before Ready. The call then waits in the socket, which saves a
 // wake-up during a cold start. If the instance dies before it is ready, the error wraps
 // ErrNotStarted.
 func (c *Conn) Invoke(ctx context.Context, call *Call) (*Result, error) {
-	if deadline, ok := ctx.Deadline(); ok {
-		if left := time.Until(deadline); call.Remaining == 0 || left < call.Remaining {
-			call.Remaining = left
-		}
+	if deadline, ok := ctx.Deadline(); ok && call.Remaining == 0 {
+		call.Remaining = time.Until(deadline)
 	}
 	if setup := c.setup.Load(); setup != nil && setup.Concurrency > 1 && !isClosed(c.ready) {
 		if _, err := c.Ready(ctx); err != nil { // only READY says where calls go
@@ -247,7 +245,11 @@ func (c *Conn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 			session = bulkConn
 		}
 	}
-	answer, err := session.CallUntil(ctx, call.Deadline, frame.InvokeCall, &call.Invoke, call.Body)
+	send := session.CallUntil
+	if call.RunToEnd {
+		send = session.CallToEnd
+	}
+	answer, err := send(ctx, call.Deadline, frame.InvokeCall, &call.Invoke, call.Body)
 	if err == nil && answer.Stream != nil {
 		return c.streamed(answer, bulkConn)
 	}

@@ -322,7 +322,7 @@ func TestResponsesBecomeErrors(t *testing.T) {
 	}
 }
 
-func TestRemainingIsTheLesserOfCallAndContext(t *testing.T) {
+func TestRemainingDefaultsToTheContextsDeadline(t *testing.T) {
 	t.Parallel()
 	seen := make(chan time.Duration, 1)
 	c, i := connect(t, ConnConfig{}, func(in *frame.Incoming) {
@@ -336,7 +336,7 @@ func TestRemainingIsTheLesserOfCallAndContext(t *testing.T) {
 	i.ready()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	for own, most := range map[time.Duration]time.Duration{0: time.Minute, time.Second: time.Second, time.Hour: time.Minute} {
+	for own, most := range map[time.Duration]time.Duration{0: time.Minute, time.Second: time.Second, time.Hour: time.Hour} {
 		call := &Call{}
 		call.Remaining = own
 		reply, err := c.Invoke(ctx, call)

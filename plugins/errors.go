@@ -51,6 +51,12 @@ func (e *FunctionError) Failure() *frame.Failure {
 // Error returns the type and the message.
 func (e *FunctionError) Error() string { return "function: " + e.Type + ": " + e.Message }
 
+// Canceled reports whether the handler only passed on the error with which its language signals a
+// cancellation or a disconnect. It is false for a nil error.
+func (e *FunctionError) Canceled() bool {
+	return e != nil && (e.Type == "Cancelled" || e.Type == "AbortError")
+}
+
 // InitError means that the instance failed to initialise, so no call started.
 type InitError struct {
 	Type, Message, Stack string

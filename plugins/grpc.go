@@ -174,6 +174,9 @@ func (c *grpcConn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 	}
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
+	if call.RunToEnd {
+		ctx = context.WithoutCancel(ctx)
+	}
 	select {
 	case <-settled:
 		return reply, err

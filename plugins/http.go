@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -43,13 +44,15 @@ type Upload struct {
 	// ID identifies the upload on a link between nodes.
 	ID uint64
 
-	count atomic.Int64
+	count  atomic.Int64
+	failed bool // Source has returned an error other than io.EOF; only the reader uses it
 }
 
 // Read reads from Source.
 func (u *Upload) Read(p []byte) (int, error) {
 	n, err := u.Source.Read(p)
 	u.count.Add(int64(n))
+	u.failed = err != nil && !errors.Is(err, io.EOF)
 	return n, err
 }
 

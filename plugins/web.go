@@ -65,6 +65,10 @@ func (c *webConn) Close() error {
 
 // Invoke sends one request. A proxied call fails with ErrTimeout once it has made no
 // progress for call.Remaining.
+//
+// Closing the connection is the only way to tell a server of a disconnect. Some servers then cancel
+// their handler, and none can report its end. So with call.RunToEnd, ctx closes it only once the
+// response has begun as a stream.
 func (c *webConn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 	head, method, err := requestHead(call)
 	if err != nil {
@@ -72,6 +76,10 @@ func (c *webConn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 	}
 	began, replayable := time.Now(), call.Replayable()
 	conn, err := c.pool.get(ctx, call.Deadline, replayable)
+	caller := ctx
+	if call.RunToEnd && err == nil {
+		ctx = context.WithoutCancel(ctx)
+	}
 	for sent := false; ; sent = true {
 		x := &webExchange{c: c, ctx: ctx, conn: conn, proxied: call.Proxied, timeout: call.Remaining}
 		if err != nil {
@@ -83,13 +91,17 @@ func (c *webConn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 		}
 		if err = x.roundTrip(call, head, method); err == nil {
 			result, err := x.result(call)
-			if err == nil {
-				result.Stats = c.meter.stats(began)
+			if err != nil {
+				return nil, err
 			}
-			return result, err
+			if result.Stream != nil && call.RunToEnd {
+				x.watch(caller)
+			}
+			result.Stats = c.meter.stats(began)
+			return result, nil
 		}
 		_ = x.Close()
-		gaveUp := ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded)
+		gaveUp := ctx.Err() != nil || x.cutShort.Load() || errors.Is(err, os.ErrDeadlineExceeded)
 		stale := !conn.idleSince.IsZero() && x.received == 0 && !gaveUp
 		if stale {
 			c.pool.closesSilently.Store(true)
@@ -136,16 +148,24 @@ type webExchange struct {
 	exclusive bool // the connection cannot be reused
 	closed    bool
 
-	longLived atomic.Bool // shared with the goroutine that uploads
+	// These are shared with the goroutine that uploads.
+	longLived atomic.Bool
+	cutShort  atomic.Bool // the client did not send its whole request
 }
 
 type readerFunc func(p []byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
+// watch closes the connection when ctx is done.
+func (x *webExchange) watch(ctx context.Context) {
+	x.ctx = ctx
+	x.stop = context.AfterFunc(ctx, x.conn.close)
+}
+
 // roundTrip sends the request and reads the header of the final response.
 func (x *webExchange) roundTrip(call *Call, head []byte, method string) error {
-	x.stop = context.AfterFunc(x.ctx, x.conn.close)
+	x.watch(x.ctx)
 	_ = x.conn.SetDeadline(call.Deadline) // reads and writes report a closed connection
 	x.conn.reader.Reset(readerFunc(x.receive))
 	upload, size := call.Upload, len(head)+len(call.Body)
@@ -213,7 +233,10 @@ func (x *webExchange) startUpload(u *Upload) {
 		} else {
 			_, err = io.Copy(x, u)
 		}
-		if err != nil || u.Length == 0 {
+		if u.failed && u.Length != 0 {
+			x.cutShort.Store(true)
+			x.conn.close()
+		} else if err != nil || u.Length == 0 {
 			_ = x.conn.CloseWrite() // the server sees what the client did
 		}
 	}()
@@ -344,6 +367,8 @@ func (x *webExchange) classify(err error) error {
 	switch {
 	case x.ctx.Err() != nil:
 		return frame.Canceled(context.Cause(x.ctx), x.c.settled)
+	case x.cutShort.Load():
+		return frame.Canceled(context.Canceled, x.c.settled)
 	case !errors.Is(err, os.ErrDeadlineExceeded):
 	case !x.proxied:
 		return frame.Canceled(context.DeadlineExceeded, x.c.settled)

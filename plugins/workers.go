@@ -120,11 +120,11 @@ func (p *workerPool) invoke(ctx context.Context, call *Call) (*Result, error) {
 		}
 		result, err := w.conn.Invoke(ctx, call)
 		if err == nil && result.Stream != nil {
-			result.Stream = newWorkerStream(p, w, result.Stream.(*replyStream), call.Deadline)
+			result.Stream = newWorkerStream(p, w, result.Stream.(*replyStream), call)
 			return result, nil
 		}
 		if canceled, ok := errors.AsType[*CanceledError](err); ok {
-			return nil, frame.Canceled(canceled.Cause, p.settle(w, canceled.Settled(), call.Deadline))
+			return nil, frame.Canceled(canceled.Cause, p.settle(w, canceled.Settled(), graceOf(call.Deadline, call.RunToEnd)))
 		}
 		if _, died := errors.AsType[*ExitError](err); !died {
 			p.put(w)
@@ -162,14 +162,21 @@ func (p *workerPool) awaitExit(w *Worker) bool {
 	return false
 }
 
-// settle disposes of the worker of an abandoned call, and returns a channel that is closed once the
-// call has stopped. The worker is kept if settled is closed in time. After the deadline, settle
-// waits until the worker is dead.
-func (p *workerPool) settle(w *Worker, settled <-chan struct{}, deadline time.Time) <-chan struct{} {
-	grace := WorkerGrace
-	if !deadline.IsZero() {
-		grace = min(grace, time.Until(deadline))
+// graceOf returns how long the worker of a call that is abandoned now may keep running it.
+func graceOf(deadline time.Time, runToEnd bool) time.Duration {
+	switch {
+	case deadline.IsZero():
+		return WorkerGrace
+	case runToEnd:
+		return time.Until(deadline)
 	}
+	return min(WorkerGrace, time.Until(deadline))
+}
+
+// settle disposes of the worker of an abandoned call, and returns a channel that is closed once the
+// call has stopped. The worker is kept if settled is closed within the grace. Without a grace, settle
+// waits until the worker is dead.
+func (p *workerPool) settle(w *Worker, settled <-chan struct{}, grace time.Duration) <-chan struct{} {
 	stopped := make(chan struct{})
 	wait := func() {
 		defer close(stopped)
@@ -414,14 +421,15 @@ type workerStream struct {
 	pool     *workerPool
 	worker   *Worker // nil once it is released
 	deadline time.Time
+	runToEnd bool
 	timer    *time.Timer // kills the worker at the deadline; may be nil
 	stopped  <-chan struct{}
 }
 
-func newWorkerStream(p *workerPool, w *Worker, inner *replyStream, deadline time.Time) *workerStream {
-	s := &workerStream{inner: inner, pool: p, worker: w, deadline: deadline}
-	if !deadline.IsZero() {
-		s.timer = time.AfterFunc(time.Until(deadline), w.kill)
+func newWorkerStream(p *workerPool, w *Worker, inner *replyStream, call *Call) *workerStream {
+	s := &workerStream{inner: inner, pool: p, worker: w, deadline: call.Deadline, runToEnd: call.RunToEnd}
+	if !s.deadline.IsZero() {
+		s.timer = time.AfterFunc(time.Until(s.deadline), w.kill)
 	}
 	return s
 }
@@ -455,7 +463,7 @@ func (s *workerStream) Close() error {
 		if settled := s.inner.Settled(); settled == nil { // the worker had sent everything
 			s.pool.put(w)
 		} else {
-			s.stopped = s.pool.settle(w, settled, s.deadline)
+			s.stopped = s.pool.settle(w, settled, graceOf(s.deadline, s.runToEnd))
 		}
 	}
 	return err

@@ -5279,6 +5279,9 @@ components:
         bytes_in: {type: integer}
         bytes_out: {type: integer}
         caller: {type: string}
+        disconnected:
+          description: '`disconnected` is set if the caller had stopped waiting when the call ended.'
+          type: boolean
         earlier_attempts:
           description: '`queue` is the source of the triggering event, if any. `earlier_attempts` counts that event''s previous deliveries.'
           minimum: 0

@@ -176,6 +176,9 @@ func (r *run) retryVerdict(ctx context.Context, err error) verdict {
 
 // health returns what an attempt's outcome says about its node.
 func (r *run) health(ctx context.Context, resp *plugins.Result, err error) scheduler.Health {
+	if r.abandoned(ctx) { // or strangers could eject a node by hanging up
+		return scheduler.Inconclusive
+	}
 	if err == nil {
 		switch failure := resp.FunctionError; {
 		case failure != nil && failure.Type == plugins.TypeMemoryPressure:
@@ -185,7 +188,7 @@ func (r *run) health(ctx context.Context, resp *plugins.Result, err error) sched
 		}
 		return scheduler.Succeeded
 	}
-	if r.abandoned(ctx) || errors.Is(err, plugins.ErrNotStarted) && !startFailed(err) {
+	if errors.Is(err, plugins.ErrNotStarted) && !startFailed(err) {
 		return scheduler.Inconclusive
 	}
 	return scheduler.Failed

@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/errdefs"
@@ -64,7 +65,7 @@ type Remote interface {
 	Call(ctx context.Context, node state.NodeID, call *plugins.Call) (*plugins.Result, error)
 }
 
-// Config holds the dependencies of a Path. All fields except Durable, Logs, Notable, Status and Tracer are required.
+// Config holds the dependencies of a Path. All fields except Budget, Durable, Logs, Notable, Status and Tracer are required.
 type Config struct {
 	Self state.NodeID
 	View func() *state.View
@@ -79,6 +80,8 @@ type Config struct {
 	Fleet   assign.Fleet
 	// Closed reports whether this node takes no new work, because it is about to stop or be deleted.
 	Closed func() bool
+	// Budget accounts for the bodies of calls that may outlive their request.
+	Budget *budget.Budget
 	// Records receives a record of each invocation that entered here.
 	Records *Records
 	// Notable also receives the records of failed and slow calls. It must not block.
@@ -142,10 +145,15 @@ func (p *Path) Entered() int { return int(p.entered.Load()) }
 func (p *Path) Awaited() int { return int(p.awaited.Load()) }
 
 // Invoke runs a call on the node that the scheduler chooses, and blocks until it
-// finishes or ctx is done. If the function fails, the result has a FunctionError. An
+// finishes. If the function fails, the result has a FunctionError. An
 // error always comes from the platform. The caller must release the result.
+//
+// The end of ctx, or the call's deadline, drops a call that is waiting. A call that has begun runs on,
+// and Invoke waits for it.
 func (p *Path) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
-	return p.InvokeRoute(ctx, call, Route{})
+	p.awaited.Add(1)
+	defer p.awaited.Add(-1)
+	return p.run(ctx, &run{path: p, call: *call, start: time.Now()})
 }
 
 // Route describes the route through which an HTTP request reached its function. The zero value means none.
@@ -159,11 +167,16 @@ type Route struct {
 	Status func(*plugins.Result) int
 }
 
-// InvokeRoute is Invoke for a call that may have come through a route.
+// InvokeRoute is Invoke for an HTTP request, which may have come through a route. If the call has a
+// deadline, InvokeRoute returns by then, even if the function is still running.
 func (p *Path) InvokeRoute(ctx context.Context, call *plugins.Call, route Route) (*plugins.Result, error) {
 	p.awaited.Add(1)
 	defer p.awaited.Add(-1)
-	return p.run(ctx, &run{path: p, call: *call, route: route, start: time.Now()})
+	r := &run{path: p, call: *call, route: route, start: time.Now()}
+	if !call.Deadline.IsZero() {
+		return p.runInBackground(ctx, r)
+	}
+	return p.run(ctx, r)
 }
 
 // Deliver is Invoke for an event. It implements [dispatch.Invoker].
@@ -189,9 +202,11 @@ func (p *Path) run(ctx context.Context, r *run) (*plugins.Result, error) {
 		return nil, err // the event only waits longer, which is not a failed call
 	}
 	rec := r.record(resp, err)
+	rec.Disconnected = r.call.Synchronous() && ctx.Err() != nil
 	r.endSpan(&rec, resp, err)
 	if r.target != nil {
-		failed := rec.Outcome != "ok" && !errors.Is(err, plugins.ErrCanceled)
+		heededDisconnect := rec.Disconnected && resp != nil && resp.FunctionError.Canceled()
+		failed := rec.Outcome != "ok" && !errors.Is(err, plugins.ErrCanceled) && !heededDisconnect
 		r.target.counts.entered(r, resp, failed, time.Duration(rec.Took))
 		if (failed || rec.Took >= slowCall) && p.cfg.Notable != nil {
 			p.cfg.Notable(rec, failed)
@@ -276,6 +291,7 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 		return nil, err
 	}
 	r.call.Deadline = r.finalDeadline()
+	r.call.Timeout = r.target.timeout
 	var resp *plugins.Result
 	switch {
 	case r.call.Proxied:

@@ -13,7 +13,7 @@ type callContext struct {
 
 	mu    sync.Mutex
 	cause error           // why it was cancelled
-	inner context.Context // created by the first call to Done
+	inner context.Context // created on demand
 	stop  context.CancelCauseFunc
 }
 
@@ -27,6 +27,10 @@ func (c *callContext) Deadline() (time.Time, bool) { return c.deadline, !c.deadl
 func (c *callContext) Done() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.innerLocked().Done()
+}
+
+func (c *callContext) innerLocked() context.Context {
 	if c.inner == nil {
 		ctx, stop := context.WithCancelCause(context.Background())
 		c.stop = stop
@@ -40,7 +44,7 @@ func (c *callContext) Done() <-chan struct{} {
 			c.stop(c.cause)
 		}
 	}
-	return c.inner.Done()
+	return c.inner
 }
 
 // Err returns nil until the context is done.
@@ -58,14 +62,14 @@ func (c *callContext) Err() error {
 	return nil
 }
 
-// Value supports only the internal keys of package context.
+// Value supports only the internal keys of package context, which context.Cause uses.
 func (c *callContext) Value(key any) any {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.inner == nil {
+	if c.inner == nil && c.cause == nil {
 		return nil
 	}
-	return c.inner.Value(key)
+	return c.innerLocked().Value(key)
 }
 
 // cancel cancels the context, keeping the first cause.

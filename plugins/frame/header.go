@@ -1,6 +1,7 @@
 package frame
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -104,6 +105,8 @@ const (
 	FlagReply
 	// FlagSerial on READY means that the function was written to have its process to itself.
 	FlagSerial
+	// FlagNotice on CANCEL means that the caller has disconnected, but the call may finish.
+	FlagNotice
 )
 
 // Header is a frame header. Its fields are encoded in order, little-endian. The first
@@ -156,6 +159,10 @@ var (
 	// ErrClosed means that the session has closed, for any reason. The call's outcome
 	// is unknown unless the error also wraps ErrNotStarted.
 	ErrClosed = errors.New("session closed")
+
+	// ErrDisconnected is the cause of [Incoming.CallerContext] once the caller has disconnected.
+	// It wraps [context.Canceled].
+	ErrDisconnected = fmt.Errorf("the caller has disconnected: %w", context.Canceled)
 
 	// ErrProtocol means that the peer violated the protocol. It closes the session.
 	ErrProtocol = errors.New("protocol violation")

@@ -20,6 +20,7 @@ type Incoming struct {
 	headLen    int
 	assembly   assembly
 	ctx        callContext
+	callerCtx  callContext
 	replied    bool
 	stream     *StreamWriter // guarded by Session.mu
 }
@@ -52,11 +53,23 @@ func (in *Incoming) TakeBody() []byte {
 }
 
 // SetTimeout sets the context's deadline. Call it at most once, before Context.
-func (in *Incoming) SetTimeout(d time.Duration) { in.ctx.deadline = time.Now().Add(d) }
+func (in *Incoming) SetTimeout(d time.Duration) {
+	in.ctx.deadline = time.Now().Add(d)
+	in.callerCtx.deadline = in.ctx.deadline
+}
 
 // Context returns a context that is done when the caller cancels, the timeout expires,
 // the session closes or the handler returns. It may outlive the Incoming.
 func (in *Incoming) Context() context.Context { return &in.ctx }
+
+// CallerContext is like Context, but it is also done, with the cause [ErrDisconnected], when the
+// caller disconnects. The peer then still waits for the reply.
+func (in *Incoming) CallerContext() context.Context { return &in.callerCtx }
+
+func (in *Incoming) cancel(cause error) {
+	in.ctx.cancel(cause)
+	in.callerCtx.cancel(cause)
+}
 
 // Reply completes the call with a frame of type t. Later replies are ignored. If head
 // or body is too large, it sends a ResponseTooLarge ERROR instead and returns an error
@@ -258,7 +271,7 @@ func (s *Session) finish(in *Incoming) {
 	if in.stream != nil {
 		_ = in.stream.Close()
 	}
-	in.ctx.cancel(context.Canceled)
+	in.cancel(context.Canceled)
 	in.head.Release()
 	in.body.Release()
 	in.head, in.body = nil, nil
@@ -275,7 +288,17 @@ func (s *Session) cancelServed(id uint64) {
 	}
 	s.mu.Unlock()
 	if in != nil {
-		in.ctx.cancel(context.Canceled)
+		in.cancel(context.Canceled)
+	}
+}
+
+// disconnectServed tells an incoming call that its caller has disconnected.
+func (s *Session) disconnectServed(id uint64) {
+	s.mu.Lock()
+	in := s.served[id]
+	s.mu.Unlock()
+	if in != nil {
+		in.callerCtx.cancel(ErrDisconnected)
 	}
 }
 

@@ -103,6 +103,23 @@ func (s *Session) Call(ctx context.Context, t Type, head Appender, body []byte) 
 // CallUntil is [Session.Call] with an optional deadline, which is cheaper than a
 // context deadline.
 func (s *Session) CallUntil(ctx context.Context, deadline time.Time, t Type, head Appender, body []byte) (Reply, error) {
+	return s.roundTrip(ctx, patience{deadline: deadline}, t, head, body)
+}
+
+// CallToEnd is [Session.CallUntil] for a call that must not stop halfway. If ctx is done after
+// the call was sent, it tells the peer that the caller has disconnected, and keeps waiting for the
+// reply until the deadline. ctx still ends a streamed reply.
+func (s *Session) CallToEnd(ctx context.Context, deadline time.Time, t Type, head Appender, body []byte) (Reply, error) {
+	return s.roundTrip(ctx, patience{deadline: deadline, toEnd: true}, t, head, body)
+}
+
+// patience says how long a call waits for its reply.
+type patience struct {
+	deadline time.Time // zero for none
+	toEnd    bool      // the wait outlasts the call's context
+}
+
+func (s *Session) roundTrip(ctx context.Context, p patience, t Type, head Appender, body []byte) (Reply, error) {
 	if err := ctx.Err(); err != nil {
 		return Reply{}, notStarted(err)
 	}
@@ -115,13 +132,13 @@ func (s *Session) CallUntil(ctx context.Context, deadline time.Time, t Type, hea
 	}
 	s.inFlight.Add(1)
 	defer s.inFlight.Add(-1)
-	end, err := s.sendCall(ctx, c, t, head, body)
+	end, err := s.sendCall(ctx, p, Header{Type: t, ID: c.id}, head, body)
 	unsent := err != nil && (tooLarge(err) || !s.w.Sent(end))
 	if unsent && s.unregister(c) {
 		s.cfg.Pool.putCall(c)
 		return Reply{}, notStarted(err)
 	}
-	if cause := c.wait(ctx, deadline); cause != nil {
+	if cause := s.wait(ctx, c, p); cause != nil {
 		if settled := s.abandon(c.id); settled != nil {
 			// Do not recycle c: the reader may still be filling its body.
 			_, _ = s.w.Message(Header{Type: Cancel, ID: c.id}, nil, nil)
@@ -133,47 +150,61 @@ func (s *Session) CallUntil(ctx context.Context, deadline time.Time, t Type, hea
 	if c.err != nil {
 		// Do not recycle c: the reader may still be filling its body.
 		err := s.classify(c.err, end)
-		if cause := context.Cause(ctx); cause != nil {
+		if cause := context.Cause(ctx); cause != nil && !p.toEnd {
 			err = fmt.Errorf("%w (%w)", cause, err)
 		}
 		return Reply{}, err
 	}
 	reply := c.reply
 	if c.stream != nil {
-		c.stream.watch(ctx, deadline)
+		c.stream.watch(ctx, p.deadline)
 		return reply, nil
 	}
 	s.cfg.Pool.putCall(c)
 	return reply, nil
 }
 
-// wait returns nil when the call completes, or an error if ctx or the deadline expires
-// first.
-func (c *call) wait(ctx context.Context, deadline time.Time) error {
+// wait returns nil when the call completes, or the reason for giving it up.
+func (s *Session) wait(ctx context.Context, c *call, p patience) error {
 	defer c.stop()
-	select {
-	case <-c.woken:
-		return nil
-	case <-c.until(deadline):
-		return context.DeadlineExceeded
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	expired := c.until(p.deadline)
+	done := ctx.Done()
+	for {
+		select {
+		case <-c.woken:
+			return nil
+		case <-expired:
+			return context.DeadlineExceeded
+		case <-done:
+			if !p.toEnd {
+				return context.Cause(ctx)
+			}
+			done = nil
+			// A write error closes the session, which completes the call.
+			_, _ = s.w.Message(Header{Type: Cancel, Flags: FlagNotice, ID: c.id}, nil, nil)
+		}
 	}
 }
 
-// sendCall writes the call's frames.
-func (s *Session) sendCall(ctx context.Context, c *call, t Type, head Appender, body []byte) (uint64, error) {
-	if s.cfg.Bulk && len(body) >= directBody && ctx.Done() != nil {
-		stop := context.AfterFunc(ctx, func() { _ = s.Close() })
-		defer func() {
-			if !stop() {
-				// The callback is about to close the session. Close it now so that it
-				// cannot be reused.
-				_ = s.Close()
-			}
-		}()
+// sendCall writes the call's frames. Only closing a bulk connection interrupts a large write to it.
+func (s *Session) sendCall(ctx context.Context, p patience, h Header, head Appender, body []byte) (uint64, error) {
+	if !s.cfg.Bulk || len(body) < directBody {
+		return s.w.Message(h, head, body)
 	}
-	return s.w.Message(Header{Type: t, ID: c.id}, head, body)
+	if p.toEnd {
+		ctx = context.WithoutCancel(ctx)
+	}
+	if !p.deadline.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, p.deadline)
+		defer cancel()
+	}
+	stop := context.AfterFunc(ctx, func() { _ = s.Close() })
+	end, err := s.w.Message(h, head, body)
+	if !stop() {
+		_ = s.Close() // now, so that the session is not reused before the callback has run
+	}
+	return end, err
 }
 
 func (s *Session) register() (*call, error) {

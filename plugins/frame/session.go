@@ -256,7 +256,7 @@ func (s *Session) fail(err error) {
 		c.fail(err)
 	}
 	for _, in := range served {
-		in.ctx.cancel(err)
+		in.cancel(err)
 	}
 }
 
@@ -278,6 +278,8 @@ func (s *Session) read() error {
 			err = s.readCallChunk(h)
 		case h.Type == Credit:
 			err = s.readCredit(h)
+		case h.Type == Cancel && h.Flags&FlagNotice != 0:
+			s.disconnectServed(h.ID)
 		case h.Type == Cancel:
 			s.cancelServed(h.ID)
 		default:

@@ -22,6 +22,8 @@ const MinWindow = 32 << 10
 type streamReader struct {
 	s  *Session
 	id uint64
+	// abandoning makes Close wait until a concurrent cancellation has set settled.
+	abandoning sync.Once
 
 	mu      sync.Mutex
 	more    sync.Cond
@@ -167,6 +169,10 @@ func (r *streamReader) Close() error {
 // abandon cancels the call unless the stream has finished.
 func (r *streamReader) abandon(err error) {
 	r.end(err)
+	r.abandoning.Do(r.cancel)
+}
+
+func (r *streamReader) cancel() {
 	settled := r.s.abandon(r.id)
 	if settled == nil {
 		return

@@ -53,6 +53,9 @@ func timeline(w io.Writer, r *wire.Record, names map[string]string) error {
 	}
 	t.row("received", fmt.Sprintf("%s on node %s", r.Start.Local().Format("2006-01-02 15:04:05.000"), node(r.Entry)))
 	t.row("outcome", fmt.Sprintf("%s after %s", r.Outcome, millis(r.Took)))
+	if r.Disconnected {
+		t.row("note", "the caller had stopped waiting, and did not get this outcome")
+	}
 	if r.Error != "" {
 		t.row("error", r.Error)
 	}

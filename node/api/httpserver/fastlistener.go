@@ -115,13 +115,20 @@ func (l *fastListener) abort() {
 }
 
 // shutdown closes idle connections immediately, and busy ones after their call or when
-// ctx is done. It returns when all are closed.
+// ctx is done. It returns when all are closed. Like [http.Server.Close], it then waits for no call.
 func (l *fastListener) shutdown(ctx context.Context) {
 	l.closing.Store(true)
 	l.each((*fastConn).wake)
-	stop := context.AfterFunc(ctx, func() { l.each((*fastConn).abort) })
-	l.conns.Wait() // canceled calls return promptly
-	stop()
+	finished := make(chan struct{})
+	go func() { // ends with the last call, which the stopping executor ends at the latest
+		l.conns.Wait()
+		close(finished)
+	}()
+	select {
+	case <-finished:
+	case <-ctx.Done():
+		l.each((*fastConn).abort)
+	}
 }
 
 func (l *fastListener) each(do func(*fastConn)) {

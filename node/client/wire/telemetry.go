@@ -99,6 +99,8 @@ type Record struct {
 	Method string `json:"method,omitempty"`
 	Path   string `json:"path,omitempty"`
 	Status int    `json:"status,omitempty"`
+	// Disconnected is set if the caller had stopped waiting when the call ended.
+	Disconnected bool `json:"disconnected,omitempty"`
 	// Keyed is set if the call had a key. The key is not stored, because it may contain personal data.
 	Keyed    bool            `json:"keyed,omitempty"`
 	Entry    string          `json:"entry_node"`

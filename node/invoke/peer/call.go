@@ -12,7 +12,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// timeoutGrace is how long past its deadline a call waits, so that the peer's own timeout
+// timeoutGrace is how long past its timeout a call waits, so that the peer's own timeout
 // error has time to arrive.
 const timeoutGrace = 2 * time.Second
 
@@ -32,19 +32,24 @@ func (p *peer) call(ctx context.Context, call *plugins.Call) (*plugins.Result, e
 			s = lane
 		}
 	}
-	var giveUp time.Time
-	deadline, bounded := ctx.Deadline()
-	if !call.Deadline.IsZero() {
-		deadline, bounded, giveUp = call.Deadline, true, call.Deadline.Add(timeoutGrace)
+	deadline := call.Deadline
+	if deadline.IsZero() {
+		deadline, _ = ctx.Deadline()
 	}
-	if call.Proxied {
-		giveUp = time.Time{} // the peer limits inactivity, and pings detect a dead peer
+	bounded := !deadline.IsZero()
+	var giveUp time.Time
+	if bounded && !call.Proxied { // for a web request, the peer limits inactivity, and pings detect a dead peer
+		giveUp = deadline.Add(call.Timeout + timeoutGrace) // it may begin just before its deadline
 	}
 	if bounded && call.Remaining == 0 {
 		call.Remaining = max(time.Until(deadline), time.Millisecond)
 		defer func() { call.Remaining = 0 }()
 	}
-	answer, err := s.CallUntil(ctx, giveUp, frame.InvokeCall, (*callHead)(call), call.Body)
+	send := s.CallUntil
+	if call.Synchronous() {
+		send = s.CallToEnd // only the peer knows whether the call has begun
+	}
+	answer, err := send(ctx, giveUp, frame.InvokeCall, (*callHead)(call), call.Body)
 	if err != nil {
 		if call.Exclusive {
 			p.link.awaitStop(s, err)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"sync"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -51,7 +52,13 @@ func (l *Link) serve(ctx context.Context, conn net.Conn) {
 		_ = session.Run()
 		return
 	}
-	defer l.leave(session)
+	// Run also waits for the calls that outlive the connection, which must not count against new ones.
+	var leaving sync.WaitGroup
+	defer leaving.Wait()
+	leaving.Go(func() {
+		<-session.Done()
+		l.leave(session)
+	})
 	l.Wake(from) // the caller is evidently up
 	if err := l.handshake(session); err != nil {
 		_ = session.Close()
@@ -154,7 +161,7 @@ func (l *Link) handle(caller *tether, in *frame.Incoming) {
 	if call.Exclusive {
 		reply, err = l.runExclusive(in.Context(), caller, call)
 	} else {
-		reply, err = l.cfg.Handler(in.Context(), caller.from, call)
+		reply, err = l.cfg.Handler(in.CallerContext(), caller.from, call)
 	}
 	defer reply.Release()
 	switch {

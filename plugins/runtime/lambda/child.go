@@ -117,6 +117,15 @@ func (c *child) fork() (int, error) {
 	return pid, nil
 }
 
+// kill kills the program, if it is running.
+func (c *child) kill() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.pid != 0 {
+		_ = syscall.Kill(c.pid, syscall.SIGKILL) // it may have just exited
+	}
+}
+
 // wait waits for the program to exit. In a sandbox this process is pid 1, so it also
 // reaps orphans.
 func (c *child) wait(pid int) exit {

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"time"
 
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
@@ -26,8 +27,13 @@ const (
 // preludeEnd separates status and headers from the body.
 var preludeEnd = make([]byte, 8)
 
-// serveStream forwards a streamed response as it arrives. The API cannot cancel a
-// stream, so if the caller goes away the rest is discarded.
+// unreadGrace is how long a program may keep writing to a stream whose reader has gone.
+const unreadGrace = time.Second
+
+var errUnread = errors.New("the function kept writing to a stream whose reader had gone")
+
+// serveStream forwards a streamed response as it arrives. The API cannot cancel a stream, so if the
+// reader has gone, the rest is discarded. A program that keeps writing is restarted, if it has no other calls.
 func (h *host) serveStream(c *conn, r *http.Request, call *call) bool {
 	body := io.Reader(r.Body)
 	if t := r.Header.Get("Content-Type"); strings.HasPrefix(t, preludeType) {
@@ -39,7 +45,13 @@ func (h *host) serveStream(c *conn, r *http.Request, call *call) bool {
 	} else if t != "" {
 		covey.SetContentType(call.ctx, t)
 	}
-	werr, err := copyAndDrain(call.w, body)
+	werr, err := copyAndDrain(call.w, body, h.setup.Concurrency <= 1)
+	if errors.Is(err, errUnread) {
+		h.journal.note(call.RequestID, err.Error())
+		h.child.kill()
+		h.complete(call, result{err: werr})
+		return false
+	}
 	if err != nil {
 		h.failTruncated(call, err)
 		return false
@@ -64,19 +76,24 @@ func (h *host) badPrelude(c *conn, r *http.Request, call *call, err error) bool 
 }
 
 // copyAndDrain copies r to w, reading to EOF even if a write fails. It returns the
-// write and read errors separately.
-func copyAndDrain(w io.Writer, r io.Reader) (werr, rerr error) {
+// write and read errors separately. If bounded is set, it fails with errUnread after unreadGrace.
+func copyAndDrain(w io.Writer, r io.Reader, bounded bool) (werr, rerr error) {
+	var lastWrite time.Time
 	buf := make([]byte, chunkSize)
 	for {
 		n, err := r.Read(buf)
 		if n > 0 && werr == nil {
 			_, werr = w.Write(buf[:n])
+			lastWrite = time.Now()
 		}
 		if errors.Is(err, io.EOF) {
 			return werr, nil
 		}
 		if err != nil {
 			return werr, err
+		}
+		if bounded && werr != nil && time.Since(lastWrite) > unreadGrace {
+			return werr, errUnread
 		}
 	}
 }

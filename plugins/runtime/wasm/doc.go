@@ -50,8 +50,8 @@
 //	set_attribute(name, name_len, value, value_len)
 //	    Set response metadata. When streaming, call them before the first write.
 //	cancelled() -> i32
-//	    Returns 1 once the call is cancelled. A module that imports it gets 100 ms to
-//	    exit on its own.
+//	    Returns 1 once the caller has disconnected or the call is cancelled. After a
+//	    cancellation, a module that imports it gets 100 ms to exit on its own.
 //
 // The Go SDK (plugins/sdk/go) uses these functions when built with GOOS=wasip1.
 package wasm

@@ -72,7 +72,7 @@ func exportHost(ctx context.Context, r wazero.Runtime) error {
 		}},
 		{"cancelled", 0, []api.ValueType{api.ValueTypeI32}, func(c *call, _ api.Module, stack []uint64) {
 			stack[0] = 0
-			if c.ctx.Err() != nil {
+			if c.ctx.Err() != nil || covey.Disconnected(c.ctx) {
 				stack[0] = 1
 			}
 		}},

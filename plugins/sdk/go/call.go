@@ -34,7 +34,8 @@ func (r *runtime) handle(in *frame.Incoming) {
 		in.SetTimeout(head.Remaining)
 		c.invocation.Deadline = c.began.Add(head.Remaining)
 	}
-	c.Context = in.Context()
+	c.Context = in.CallerContext()
+	c.lifetime = in.Context()
 	c.invocation.fill(&head)
 	// The handler may keep its payload, so it cannot be a reused buffer.
 	c.payload = in.TakeBody()

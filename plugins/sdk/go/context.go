@@ -2,6 +2,7 @@ package covey
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/covey-dev/covey/plugins/frame"
@@ -10,6 +11,8 @@ import (
 // call is one invocation. It doubles as the handler's context.
 type call struct {
 	context.Context
+	// lifetime is Context without the caller's disconnect. It is nil if the two are the same.
+	lifetime   context.Context
 	runtime    *runtime // nil in unit tests
 	invocation Invocation
 	payload    []byte
@@ -64,6 +67,45 @@ func FromContext(ctx context.Context) Invocation {
 		return c.invocation
 	}
 	return Invocation{}
+}
+
+// ErrDisconnected is the [context.Cause] of a handler's context once its caller has disconnected.
+// The handler may still finish, until its timeout.
+var ErrDisconnected = frame.ErrDisconnected
+
+// WithoutDisconnect returns a context that ends as ctx does, except when the call's caller
+// disconnects. Use it for work that must not stop halfway, and call cancel afterwards.
+// This package's own operations, such as [Invoke], always use it.
+func WithoutDisconnect(ctx context.Context) (_ context.Context, cancel context.CancelFunc) {
+	c := fromContext(ctx)
+	if c == nil || c.lifetime == nil {
+		return context.WithCancel(ctx)
+	}
+	lasting := context.WithoutCancel(ctx)
+	var end context.CancelFunc
+	if deadline, ok := ctx.Deadline(); ok {
+		lasting, end = context.WithDeadline(lasting, deadline)
+	} else {
+		lasting, end = context.WithCancel(lasting)
+	}
+	follow := func() {
+		switch {
+		case errors.Is(context.Cause(ctx), ErrDisconnected):
+			stop := context.AfterFunc(c.lifetime, end)
+			context.AfterFunc(lasting, func() { stop() })
+		case errors.Is(ctx.Err(), context.Canceled): // lasting has its own timer for the deadline
+			end()
+		}
+	}
+	if ctx.Err() != nil {
+		follow()
+		return lasting, end
+	}
+	stop := context.AfterFunc(ctx, follow)
+	return lasting, func() {
+		stop()
+		end()
+	}
 }
 
 // NewContext returns a context for testing a handler without a node. The content type,

@@ -1,6 +1,7 @@
 package covey
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -85,6 +86,8 @@ func failureOf(err error) *frame.Failure {
 			kind = frame.KindUnhandled
 		}
 		return &frame.Failure{Kind: kind, Type: typed.Type, Message: message, Stack: typed.Stack, ExitCode: typed.ExitCode}
+	case errors.Is(err, context.Canceled):
+		return &frame.Failure{Type: "Cancelled", Message: err.Error()}
 	}
 	return &frame.Failure{Type: typeName(err), Message: err.Error()}
 }

@@ -15,9 +15,14 @@ import (
 // error from load fails initialisation; use an *[Error] to report a type and stack. If
 // Setup.Preparing is set, the process exits after load instead. ServeRuntime does not
 // return.
+//
+// The handler's context ends when its program must stop, and so not when the caller disconnects.
 func ServeRuntime(load func(ctx context.Context, s *Setup) (RuntimeHandler, error), opts ...Option) {
 	var handler RuntimeHandler
-	run := func(c *call) ([]byte, error) { return handler(c, c.payload, (*streamWriter)(c)) }
+	run := func(c *call) ([]byte, error) {
+		c.Context = c.lifetime
+		return handler(c, c.payload, (*streamWriter)(c))
+	}
 	serve(run, append(opts, func(o *options) {
 		o.load = func(ctx context.Context, s *Setup) (RuntimeHandler, error) {
 			var err error
@@ -25,6 +30,12 @@ func ServeRuntime(load func(ctx context.Context, s *Setup) (RuntimeHandler, erro
 			return handler, err
 		}
 	}))
+}
+
+// Disconnected tells a runtime whether the caller of the call in ctx has disconnected.
+func Disconnected(ctx context.Context) bool {
+	c := fromContext(ctx)
+	return c != nil && c.in != nil && errors.Is(context.Cause(c.in.CallerContext()), ErrDisconnected)
 }
 
 // AddUsage lets a runtime report the CPU time and peak RSS, in bytes, that child

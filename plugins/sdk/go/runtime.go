@@ -323,6 +323,8 @@ func (r *runtime) flush() {
 // hostCall sends a request to the node and waits for the reply.
 func (r *runtime) hostCall(ctx context.Context, request *frame.HostRequest, payload []byte) (*hostReply, error) {
 	r.read()
+	ctx, cancel := WithoutDisconnect(ctx)
+	defer cancel()
 	got, err := r.session.Call(ctx, frame.HostCallRequest, request, payload)
 	if err != nil {
 		return nil, err

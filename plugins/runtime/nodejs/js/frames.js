@@ -12,7 +12,7 @@ const types = {
 };
 const lastType = types.pong;
 
-const flags = { more: 1, stream: 2, end: 4, bulk: 8, reply: 16, serial: 32 };
+const flags = { more: 1, stream: 2, end: 4, bulk: 8, reply: 16, serial: 32, notice: 64 };
 
 function writeHeader(buffer, at, length, type, flag, head, id) {
 	buffer.writeUInt32LE(length, at);

@@ -112,7 +112,11 @@ class Session {
 			this.served.get(header.id)?.grant(buffer.readUInt32LE(start));
 			break;
 		case types.cancel:
-			this.#cancel(header.id);
+			if ((header.flags & flags.notice) !== 0) {
+				this.served.get(header.id)?.context.disconnect();
+			} else {
+				this.#cancel(header.id);
+			}
 			break;
 		case types.hostReply:
 		case types.error:

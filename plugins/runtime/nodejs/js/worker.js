@@ -59,7 +59,7 @@ function requestOf({ attributes, contentType, payload, signal }) {
 // respond sets the status and headers, and returns the body as bytes or a stream.
 async function respond(response, context) {
 	const reader = response.body?.getReader();
-	context.signal.addEventListener('abort', () => reader?.cancel().catch(() => {}));
+	context.stopSignal.addEventListener('abort', () => reader?.cancel().catch(() => {}));
 	const first = (await reader?.read())?.value ?? Buffer.alloc(0);
 	context.setStatus(response.status);
 	for (const [name, value] of response.headers) {
@@ -79,7 +79,7 @@ async function respond(response, context) {
 		for (let chunk = await next; !chunk.done; chunk = await reader.read()) {
 			yield chunk.value;
 		}
-		context.signal.throwIfAborted(); // a cancelled body must not look complete
+		context.stopSignal.throwIfAborted(); // a cancelled body must not look complete
 	})();
 }
 

@@ -10,6 +10,7 @@ const maxTimerMs = 2 ** 31 - 1;
 
 class Context {
 	#abort;
+	#stop;
 	#log;
 	#timer;
 
@@ -42,6 +43,7 @@ class Context {
 	get signal() {
 		if (this.#abort === undefined) {
 			this.#abort = new AbortController();
+			this.#stop = new AbortController();
 			const left = this.getRemainingTimeInMillis();
 			if (left < maxTimerMs) {
 				this.#timer = setTimeout(() => this.cancel(new DOMException('the deadline has passed', 'TimeoutError')), left).unref();
@@ -50,10 +52,22 @@ class Context {
 		return this.#abort.signal;
 	}
 
+	// stopSignal aborts only when the call must stop, and not when its caller disconnects.
+	get stopSignal() {
+		this.signal; // Creates both.
+		return this.#stop.signal;
+	}
+
+	disconnect() {
+		this.signal; // Create it now, so that a later reader sees it aborted.
+		this.#abort.abort(new DOMException('the caller has disconnected', 'AbortError'));
+	}
+
 	cancel(reason = new DOMException('the call was cancelled', 'AbortError')) {
 		clearTimeout(this.#timer);
 		this.signal; // Create it now, so that a later reader sees it aborted.
 		this.#abort.abort(reason);
+		this.#stop.abort(reason);
 	}
 
 	// end stops the deadline timer when the call finishes.

@@ -19,7 +19,7 @@ export type CallbackHandler<E = any> = (event: E, context: Context, callback: (e
 export interface InvokeOptions {
 	/** The content type of the payload; derived from it by default. */
 	contentType?: string;
-	/** Cancels the call. For `context.invoke`, it defaults to the context's signal. */
+	/** Stops waiting for the call. By default, `context.invoke` stops when its own call is cancelled or times out. */
 	signal?: AbortSignal;
 	/** Resolve to a Buffer regardless of the response's content type. */
 	raw?: boolean;
@@ -56,7 +56,7 @@ export class Context {
 	readonly attributes: Record<string, string>;
 	/** The raw input. */
 	readonly payload: Buffer;
-	/** Aborts when the call is cancelled or times out. */
+	/** Aborts when the caller disconnects, or the call is cancelled or times out. After a disconnect, the handler may still finish. */
 	readonly signal: AbortSignal;
 	/** A logger that tags its lines with this call's request id. */
 	readonly log: Logger;

@@ -62,7 +62,7 @@ async function invoke(name, payload, options = {}) {
 	const reply = await shared.host.invoke(context, String(name), body, {
 		contentType: options.contentType ?? contentType,
 		// The async context may be that of another call, as in a pooled connection's callback.
-		signal: options.signal ?? options.context?.signal,
+		signal: options.signal ?? options.context?.stopSignal,
 		remaining: options.context?.getRemainingTimeInMillis(),
 	});
 	return options.raw ? reply.body : decodeReply(reply);

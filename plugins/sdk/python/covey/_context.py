@@ -114,9 +114,9 @@ class Context:
 
     @property
     def cancelled(self):
-        """A threading.Event that is set when the call is cancelled.
+        """A threading.Event that is set when the caller disconnects or the call is cancelled.
 
-        Long-running handlers should check it. An async handler's task is cancelled instead.
+        After a disconnect, the handler may still finish. A cancellation also cancels an async handler's task.
         """
         with _event_lock:
             if self._event is None:

@@ -298,6 +298,10 @@ class Instance:
             call = conn.calls.get(id_)
             if call is not None and call.stream is not None:
                 call.stream.grant(n)
+        elif type_ == wire.CANCEL and flags & wire.NOTICE:
+            call = conn.calls.get(id_)
+            if call is not None:
+                call.context.cancelled.set()
         elif type_ == wire.CANCEL:
             self._cancel(conn, id_)
         elif type_ == wire.INVOKE:
