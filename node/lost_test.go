@@ -114,10 +114,9 @@ func TestLostDataIsNamedAndDiscardedOnlyOnceNoNodeMayHaveIt(t *testing.T) {
 	}
 
 	must(nil, cl.RemoveNode(ctx, "node-3", true, nil))
-	s := awaitStatus(t, cl, "report lost data", func(s *wire.Status) bool { return s.Data.Lost == 4 })
-	if s.Problems[0].Severity != wire.Critical || !strings.Contains(s.Problems[0].Text, "4 blobs are lost") {
-		t.Errorf("the problems are %v", s.Warnings)
-	}
+	awaitStatus(t, cl, "put lost data first", func(s *wire.Status) bool { // an election may come before it for a moment
+		return s.Data.Lost == 4 && s.Problems[0].Severity == wire.Critical && strings.Contains(s.Problems[0].Text, "4 blobs are lost")
+	})
 	if err := cl.GetObject(ctx, "default", "files", "gone", io.Discard); err == nil || !strings.Contains(err.Error(), "the data is lost") {
 		t.Errorf("read a lost object: %v", err)
 	}
