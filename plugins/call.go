@@ -69,7 +69,7 @@ type Call struct {
 	// Replay marks an invocation within an execution, which starts no new one.
 	Replay bool
 
-	// RunToEnd makes a connection to an instance treat the end of the context as a disconnect,
+	// RunToEnd makes a connection to an instance or a peer treat the end of the context as a disconnect,
 	// and not as a cancellation: it tells the handler if it can, and waits for the result.
 	RunToEnd bool
 	// Worker is the process that Conn.Claim has set aside for the call. It may be nil.

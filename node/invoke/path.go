@@ -292,6 +292,7 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	}
 	r.call.Deadline = r.finalDeadline()
 	r.call.Timeout = r.target.timeout
+	r.call.RunToEnd = r.call.Synchronous()
 	var resp *plugins.Result
 	switch {
 	case r.call.Proxied:

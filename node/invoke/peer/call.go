@@ -46,7 +46,7 @@ func (p *peer) call(ctx context.Context, call *plugins.Call) (*plugins.Result, e
 		defer func() { call.Remaining = 0 }()
 	}
 	send := s.CallUntil
-	if call.Synchronous() {
+	if call.RunToEnd {
 		send = s.CallToEnd // only the peer knows whether the call has begun
 	}
 	answer, err := send(ctx, giveUp, frame.InvokeCall, (*callHead)(call), call.Body)

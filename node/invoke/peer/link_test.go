@@ -154,6 +154,24 @@ func TestCancelReachesTheHandler(t *testing.T) {
 	}
 }
 
+func TestDisconnectIsSignalledAndTheResultStillArrives(t *testing.T) {
+	t.Parallel()
+	n := newNetwork()
+	ctx, disconnect := context.WithCancel(t.Context())
+	n.start(t, "b", func(ctx context.Context, _ state.NodeID, _ *plugins.Call) (*plugins.Result, error) {
+		disconnect()
+		<-ctx.Done()
+		return &plugins.Result{Body: []byte("recorded")}, nil
+	})
+	call := newCall("x")
+	call.RunToEnd = true
+	reply, err := n.start(t, "a", echo).Call(ctx, "b", call)
+	defer reply.Release()
+	if err != nil || string(reply.Body) != "recorded" {
+		t.Errorf("got %+v, %v", reply, err)
+	}
+}
+
 func TestDeadlineTravelsAsRemainingTime(t *testing.T) {
 	t.Parallel()
 	n := newNetwork()
