@@ -270,3 +270,27 @@ func TestJoinFailsUnlessTheClusterCanDialBack(t *testing.T) {
 		}
 	})
 }
+
+func TestJoinTriesTheSeedsWhenTheTokensNodesAreGone(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 1)
+		live := fleet.Leader().Cluster()
+		token, err := live.CreateJoinToken(t.Context(), time.Hour, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		host, _, _ := strings.Cut(live.PeerAddress(), ":")
+		token = strings.Replace(token, "@"+host, "@127.9.9.9", 1)
+		if err := cluster.Join(t.Context(), fleet.Empty().Config(), token); err == nil || !strings.Contains(err.Error(), "--seed") {
+			t.Fatalf("join without a seed: %v", err)
+		}
+		for _, seed := range []string{host, host + ":7072"} {
+			cfg := fleet.Empty().Config()
+			cfg.Seeds = []string{seed}
+			if err := cluster.Join(t.Context(), cfg, token); err != nil {
+				t.Errorf("join with the seed %s: %v", seed, err)
+			}
+		}
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -28,7 +29,7 @@ const joiningFile = "joining.key"
 const joinTimeout = time.Minute
 
 // Join creates the data directory of a new member of the token's cluster. It retries
-// the token's addresses for about a minute, and never bootstraps a cluster. Meanwhile it
+// the seeds and the token's addresses for about a minute, and never bootstraps a cluster. Meanwhile it
 // binds the peer port, and returns ErrNoDialBack if the voters cannot connect to that.
 //
 // If the directory already belongs to that cluster, Join does nothing. It returns
@@ -88,7 +89,7 @@ func join(ctx context.Context, cfg Config, text string) error {
 		case errors.Is(err, ErrNoDialBack) && waited > cfg.Timings.Propose: // a single dial can fail by chance
 			return fmt.Errorf("%w; open that port in the firewall, or set advertise to an address that the other nodes reach", err)
 		case waited > joinTimeout:
-			return fmt.Errorf("%w; check that the cluster has a quorum, that its peer port is open, and that it advertises addresses that this machine reaches", err)
+			return fmt.Errorf("%w; check that the cluster has a quorum, that its peer port is open, and that it advertises addresses that this machine reaches; if the token's nodes have been replaced, name a running one with --seed", err)
 		}
 		cfg.Logger.Warn().Err(err).Msg("failed to join cluster, retrying")
 		if !delay.Wait(ctx) {
@@ -147,11 +148,33 @@ func joinRequest(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey, bound n
 	}, nil
 }
 
-// tryJoin tries each of the token's addresses once. An address may have been reused by
+// joinAddresses returns the peer addresses at which to look for a token's cluster. A token can outlive the
+// machines that it names, so the seeds' hosts come first. The token's CA hash verifies any of them.
+func joinAddresses(cfg Config, token pki.JoinToken) (unique []string) {
+	var seeds []string
+	for _, seed := range cfg.Seeds {
+		if host, _, err := net.SplitHostPort(seed); err == nil {
+			seed = host // the port is that of gossip
+		}
+		for _, known := range slices.Concat(token.Addresses, []string{cfg.Peer.Bind}) {
+			if portOf(known) != "0" {
+				seeds = append(seeds, WithPortOf(seed, known))
+			}
+		}
+	}
+	for _, address := range slices.Concat(seeds, token.Addresses) {
+		if !slices.Contains(unique, address) {
+			unique = append(unique, address)
+		}
+	}
+	return unique
+}
+
+// tryJoin tries each address once. An address may have been reused by
 // another cluster, so it returns ErrForeign only if all of them were.
 func tryJoin(ctx context.Context, cfg Config, token pki.JoinToken, req *clusterpb.JoinRequest) (*clusterpb.JoinResponse, error) {
 	var errs, foreign []error
-	for _, address := range token.Addresses {
+	for _, address := range joinAddresses(cfg, token) {
 		var res *clusterpb.JoinResponse
 		err := func() error {
 			ctx, cancel := context.WithTimeout(ctx, cfg.Timings.Propose)

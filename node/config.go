@@ -64,6 +64,8 @@ type Config struct {
 	// package advertise, which is kept in host.
 	Advertise string
 	host      advertise.Host
+	// gossipHost, if set, replaces the host for gossip; see [advertise.ForGossip].
+	gossipHost string
 
 	// Init creates a new cluster. Like Join, it is ignored if DataDir already holds a node.
 	Init bool
@@ -71,7 +73,7 @@ type Config struct {
 	Join string
 	// Rejoin is ID@HOST[:PORT] of a running member, for a node that knows none of the current voters.
 	Rejoin string
-	// Seeds are gossip addresses of other members, needed only after all addresses changed.
+	// Seeds are gossip addresses of other members, needed only if the known ones, or those in Join, are out of date.
 	Seeds []string
 
 	// TLSCert and TLSKey are PEM files for the API. Set both or neither. Without them
@@ -307,6 +309,9 @@ func (c *Config) forCluster() cluster.Config {
 	out := cluster.DefaultConfig()
 	out.DataDir, out.Name, out.Logger = c.DataDir, c.Name, c.Logger
 	out.Peer, out.Gossip = c.endpoint(c.Peer), c.endpoint(c.Gossip)
+	if c.gossipHost != "" {
+		out.Gossip.Advertise = c.gossipHost
+	}
 	return out
 }
 

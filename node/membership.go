@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/covey-dev/covey/cluster"
@@ -57,7 +58,7 @@ func readJoinToken(text string) (pki.JoinToken, error) {
 	return token, nil
 }
 
-// chooseHost sets the host to advertise. peers adds to the nodes in the data directory.
+// chooseHost sets the hosts to advertise. peers adds to the nodes in the data directory.
 func (c *Config) chooseHost(ctx context.Context, peers []string) (err error) {
 	for _, seed := range c.Seeds {
 		peers = append(peers, cluster.WithPortOf(seed, c.Gossip))
@@ -65,12 +66,16 @@ func (c *Config) chooseHost(ctx context.Context, peers []string) (err error) {
 	if _, address, ok := strings.Cut(c.Rejoin, "@"); ok {
 		peers = append(peers, cluster.WithPortOf(address, c.Peer))
 	}
-	c.host, err = advertise.Choose(ctx, advertise.Config{
-		DataDir: c.DataDir, Given: c.Advertise, Bind: c.Peer, Peers: append(peers, cluster.PeersIn(c.DataDir)...), Logger: c.Logger,
-	})
-	if c.host.External {
-		c.Advertise = c.host.Name
+	choice := advertise.Config{
+		DataDir: c.DataDir, Given: c.Advertise, Bind: c.Peer, Peers: slices.Concat(peers, cluster.PeersIn(c.DataDir)), Logger: c.Logger,
 	}
+	c.host, err = advertise.Choose(ctx, choice)
+	if err != nil || !c.host.External {
+		return err
+	}
+	c.Advertise = c.host.Name
+	choice.Bind = c.Gossip
+	c.gossipHost, err = advertise.ForGossip(ctx, choice, c.host.Name)
 	return err
 }
 

@@ -12,6 +12,8 @@ import (
 	"net"
 	"net/netip"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/rs/zerolog"
 
@@ -40,7 +42,9 @@ type Config struct {
 	// Bind is the host:port on which the node listens for its peers.
 	Bind string
 	// Peers are TCP addresses of other nodes, as host:port, best first.
-	Peers  []string
+	Peers []string
+	// Lookup resolves this node's name. Nil means the system's resolver.
+	Lookup func(ctx context.Context, network, host string) ([]net.IP, error)
 	Logger zerolog.Logger
 }
 
@@ -71,6 +75,44 @@ func Choose(ctx context.Context, cfg Config) (Host, error) {
 	}
 	cfg.Logger.Warn().Str("address", last.Name).Msg("this machine lacks its address; if that does not come up, restart with --advertise")
 	return last, nil
+}
+
+// ForGossip returns the host that gossip announces for name. Gossip carries IP addresses, so a node
+// resolves its own name, which Debian and Ubuntu map to 127.0.1.1. Such a name gives way to the address
+// that the node would choose without it. cfg.Bind is the address of the gossip port.
+func ForGossip(ctx context.Context, cfg Config, name string) (string, error) {
+	if net.ParseIP(strings.Trim(name, "[]")) != nil || name == "localhost" || !cfg.isLoopback(ctx, name) {
+		return name, nil
+	}
+	if bound, _, _ := net.SplitHostPort(cfg.Bind); bound != "" && !net.ParseIP(bound).IsUnspecified() {
+		return bound, nil
+	}
+	for _, peer := range cfg.Peers[:min(len(cfg.Peers), peersTried)] {
+		// A list of seeds that all machines share also names this one.
+		if source, _, err := connect(ctx, "udp", peer); err == nil && !source.IsLoopback() {
+			return source.String(), nil
+		}
+	}
+	cfg.Peers = nil
+	host, err := first(ctx, cfg, localNetworks())
+	if err != nil {
+		return "", fmt.Errorf("%s resolves to a loopback address here, such as 127.0.1.1 in /etc/hosts, and %w", name, err)
+	}
+	cfg.Logger.Warn().Str("name", name).Str("address", host.Name).
+		Msg("this node's name resolves to loopback, so gossip uses this address; to choose another, fix /etc/hosts")
+	return host.Name, nil
+}
+
+// isLoopback reports whether a name has a loopback address on this machine.
+func (cfg Config) isLoopback(ctx context.Context, name string) bool {
+	lookup := cfg.Lookup
+	if lookup == nil {
+		lookup = net.DefaultResolver.LookupIP
+	}
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	addresses, _ := lookup(ctx, "ip", name) // gossip reports a name that does not resolve
+	return slices.ContainsFunc(addresses, net.IP.IsLoopback)
 }
 
 // Remember makes later calls of Choose prefer h. It forgets a loopback address, because a machine

@@ -1,6 +1,8 @@
 package advertise_test
 
 import (
+	"context"
+	"fmt"
 	"net"
 	"os/exec"
 	"runtime"
@@ -71,6 +73,41 @@ func TestIntegrationChoiceFollowsTheRoutesAndLasts(t *testing.T) {
 			dir := t.TempDir()
 			for _, b := range boots {
 				b.check(t, dir)
+			}
+		})
+	}
+}
+
+func TestIntegrationGossipAvoidsTheLoopbackAddressOfItsOwnName(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	testenv.Program(t, "ip")
+	const (
+		offline = "addr add 203.0.113.7/24 dev eth0; addr add 10.1.0.7/24 dev eth1;"
+		online  = offline + "route add default via 203.0.113.1"
+	)
+	hosts := map[string]string{"debian": "127.0.1.1", "real": "10.1.0.7", "localhost": "127.0.0.1"}
+	lookup := func(_ context.Context, _, name string) ([]net.IP, error) {
+		return []net.IP{net.ParseIP(hosts[name])}, nil
+	}
+	for name, b := range map[string]boot{
+		"first node":     {ip: online, given: "debian", want: "203.0.113.7"},
+		"with peers":     {ip: online, given: "debian", peer: "127.0.1.1:7072 10.1.0.8:7071", want: "10.1.0.7"},
+		"bound":          {ip: online, given: "debian", bind: "10.1.0.7:7072", want: "10.1.0.7"},
+		"ambiguous":      {ip: offline, given: "debian", wantErr: "/etc/hosts"},
+		"a real address": {ip: online, given: "real", want: "real"},
+		"on purpose":     {ip: online, given: "localhost", want: "localhost"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			runtime.LockOSThread() // the thread and its namespace end with the test
+			if err := syscall.Unshare(syscall.CLONE_NEWNET); err != nil {
+				t.Fatal(err)
+			}
+			ip(t, machine+";"+b.ip)
+			got, err := advertise.ForGossip(t.Context(), advertise.Config{Bind: b.bind, Peers: strings.Fields(b.peer), Lookup: lookup}, b.given)
+			if got != b.want || !strings.Contains(fmt.Sprint(err), b.wantErr) {
+				t.Errorf("%+v: got %q, %v", b, got, err)
 			}
 		})
 	}

@@ -215,7 +215,7 @@ when the node joins. Later, use "covey node update".`,
 	configurable(cmd.Flags(), "init")
 	cmd.Flags().StringVar(&d.cfg.Join, "join", "", "token for joining an existing cluster (or @FILE), if the data directory is empty")
 	configurable(cmd.Flags(), "join")
-	cmd.Flags().StringSliceVar(&d.cfg.Seeds, "seed", nil, "gossip address of another node, for when all addresses have changed (`HOST[:PORT]`, repeatable)")
+	cmd.Flags().StringSliceVar(&d.cfg.Seeds, "seed", nil, "gossip address of another node, for when all known addresses, or those in the join token, have changed (`HOST[:PORT]`, repeatable)")
 	configurable(cmd.Flags(), "seed")
 	cmd.Flags().StringVar(&d.cfg.Rejoin, "rejoin", "", "ID and peer address of a running node, if all voters were replaced while this one was down (`ID@HOST[:PORT]`)")
 	return cmd
