@@ -78,6 +78,8 @@ func (t *target) detect() (string, error) {
 			hint = " (for a web app, set a command such as `go run ./cmd/server`)"
 		} else if t.isUnbuilt() {
 			hint = " (build the project, and deploy its jar, zip or publish directory)"
+		} else if len(t.executables()) > 0 {
+			hint = " (for a web app, set its command; to run a program for each call, choose the runtime exec)"
 		}
 		return "", inputf("%s contains no recognizable function%s: set --runtime (%s) or runtime in %s",
 			t.path, hint, strings.Join(manifest.Runtimes(), ", "), manifest.FileName)
@@ -132,8 +134,7 @@ func (t *target) detectFile() []choice {
 // bootstrap is the entry point of a Lambda custom runtime package.
 const bootstrap = "bootstrap"
 
-// detectDir returns the candidates for a directory's top-level files. The executable
-// bit is weak evidence, so it is used only as a fallback.
+// detectDir returns the candidates for a directory's top-level files.
 func (t *target) detectDir() []choice {
 	var choices []choice
 	add := func(runtime, evidence string) {
@@ -169,23 +170,29 @@ func (t *target) detectDir() []choice {
 	return choices
 }
 
-// fallback returns the runtime that weak evidence suggests, and that file. Ruby, .NET and
-// Java run only as Lambda packages.
+// execProgram is the name by which a folder's only file asks for the runtime exec.
+const execProgram = "run"
+
+// fallback returns the runtime of a directory without a handler's source, and the file that suggests it. Ruby,
+// .NET and Java run only as Lambda packages. An executable bit is no evidence: most projects have a
+// script that must never serve requests.
 func (t *target) fallback() (runtime, evidence string) {
 	packaged := t.matching(func(f archive.File) bool {
 		java := path.Ext(f.Name) == ".class" || path.Dir(f.Name) == "lib" && path.Ext(f.Name) == ".jar"
 		return java || topLevel(f, ".rb", ".dll")
 	})
-	programs := t.matching(func(f archive.File) bool { return f.Exec })
-	own := slices.ContainsFunc(programs, func(name string) bool { return !strings.HasPrefix(name, "vendor/") })
 	switch {
-	case len(packaged) > 0 && !own,
-		slices.ContainsFunc(packaged, func(name string) bool { return path.Ext(name) == ".dll" }):
+	case len(packaged) > 0:
 		return manifest.Lambda, packaged[0]
-	case len(programs) > 0:
-		return manifest.Exec, programs[0]
+	case len(t.names) == 1 && slices.Contains(t.executables(), execProgram):
+		return manifest.Exec, execProgram
 	}
 	return "", ""
+}
+
+// executables returns the packaged files that have an executable bit.
+func (t *target) executables() []string {
+	return t.matching(func(f archive.File) bool { return f.Exec })
 }
 
 // isUnbuilt reports whether the directory is a Java or .NET project rather than its output.

@@ -33,7 +33,7 @@ func (t *target) completeEntryPoint(code *Code, m *manifest.Manifest, output io.
 	case manifest.Lambda:
 		code.Handler, err = t.lambdaHandler(code.Handler)
 	case manifest.Exec, manifest.HTTP, manifest.Plugin:
-		err = t.checkProgram(code.Command)
+		err = t.checkProgram(code.Runtime, code.Command, output)
 	}
 	return err
 }
@@ -137,16 +137,23 @@ func (t *target) lambdaHandler(given string) (string, error) {
 
 // checkProgram requires exactly one executable unless a command is given. A given
 // command is not checked, because it may be a program on the node.
-func (t *target) checkProgram(given string) error {
+func (t *target) checkProgram(runtime, given string, output io.Writer) error {
 	if tool := regexp.MustCompile(`\b(uv|poetry|pdm|pipenv) run\b`).FindString(given); tool != "" {
 		return inputf("the command `%s` needs a virtual environment, but an instance has the packages on its path; set command in %s, without `%s`", given, manifest.FileName, tool)
 	} else if given != "" {
 		return nil
 	}
-	switch programs := t.matching(func(f archive.File) bool { return f.Exec }); len(programs) {
+	switch programs := t.executables(); len(programs) {
 	case 0:
 		return inputf("%s has no executable file: chmod +x the one to run, or name a program with --command", t.path)
 	case 1:
+		scriptInProject := len(t.names) > 1 && !t.isELF(programs[0])
+		if runtime == manifest.HTTP && scriptInProject {
+			return inputf("%s: name the web app's server with --command; its only executable file, %s, may be a script for something else", t.path, programs[0])
+		}
+		if t.kind != single {
+			sayf(output, "the program is %s, the only executable file", programs[0])
+		}
 		return nil
 	default:
 		return inputf("%s has several executable files (%s): name the one to run with --command",

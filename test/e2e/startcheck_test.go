@@ -153,7 +153,7 @@ func TestIntegrationCodeRunsAsUnderPlainInterpreters(t *testing.T) {
 		"closed-loop":    {"main.py", "import asyncio\nasync def handler(e, c): return 'quail'\nasyncio.run(handler(0, 0))"},
 		"pth":            {"main.py", "from bird import word" + handler, "vendor/a.pth", "more", "vendor/more/bird.py", "word = 'quail'"},
 		"lambda-pth":     {"main.py", "from bird import word" + handler, "a.pth", "more", "more/bird.py", "word = 'quail'", "covey.yaml", "runtime: lambda\nhandler: main.handler"},
-		"exec-pth":       {"run", "#!/usr/bin/python3\nimport bird", "vendor/a.pth", "more", "vendor/more/bird.py", "print('quail')", "covey.yaml", "command: run"},
+		"exec-pth":       {"run", "#!/usr/bin/python3\nimport bird", "vendor/a.pth", "more", "vendor/more/bird.py", "print('quail')", "covey.yaml", "runtime: exec\ncommand: run"},
 		"sibling":        {"app/main.py", "from bird import word" + handler, "app/bird.py", "word = 'quail'", "covey.yaml", "runtime: python\nhandler: app/main.handler"},
 		"shadowing":      {"main.py", "from csv import word" + handler, "csv.py", "word = 'quail'"},
 		"child":          {"main.py", "import subprocess, sys\nword = subprocess.check_output([sys.executable, '-m', 'bird'])" + handler, "vendor/bird.py", "print('quail')"},

@@ -56,7 +56,7 @@ func startRun(t *testing.T, files map[string]string) *runProcess {
 	code := make(chan int, 1)
 	go func() {
 		env := Env{Stdin: strings.NewReader(""), Stdout: theirs, Stderr: s.stderr, LookupEnv: func(string) (string, bool) { return "", false }}
-		code <- Run(ctx, env, []string{"run", s.dir})
+		code <- Run(ctx, env, []string{"run", s.dir, "--runtime", "exec"})
 		_ = theirs.Close()
 	}()
 	s.end = sync.OnceValue(func() int {
