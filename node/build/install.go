@@ -56,7 +56,7 @@ func Install(ctx context.Context, dir, language, command string, p wire.Platform
 		return "", err
 	}
 	label := fmt.Sprintf("%s%s on %s/%s", language, p.Versions[language], p.OS, p.Arch)
-	return cached(append(project.inputs(), label), func(out string) error {
+	return cached(slices.Concat(project.inputs(), installVariables(ctx, project), []string{label}), func(out string) error {
 		sayf(output, "installing dependencies for %s", label)
 		if err := project.install(ctx, p, out, output); err != nil {
 			return fmt.Errorf("install dependencies for %s: %w; to deploy packages that you installed yourself, use --set noInstall=true", label, err)
@@ -151,7 +151,8 @@ func walkProject(dir string, exclude []string, visit func(archive.File) error) e
 	return nil
 }
 
-// tool returns a command that runs in dir without Covey's credentials, because it may run other people's code.
+// tool returns a command that runs in dir with the function's variables. It lacks Covey's credentials,
+// because it may run other people's code.
 func tool(ctx context.Context, dir string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir, cmd.WaitDelay = dir, 5*time.Second
@@ -159,6 +160,7 @@ func tool(ctx context.Context, dir string, args ...string) *exec.Cmd {
 	cmd.Env = slices.DeleteFunc(cmd.Environ(), func(v string) bool {
 		return strings.HasPrefix(v, "COVEY_") || ownKey && strings.HasPrefix(v, "AWS_")
 	})
+	cmd.Env = append(cmd.Env, variablesOf(ctx)...)
 	cmd.Env = append(cmd.Env, "PIP_ROOT_USER_ACTION=ignore", "PIP_DISABLE_PIP_VERSION_CHECK=1", "PIP_REQUIRE_VIRTUALENV=0", "PIP_USER=0",
 		"npm_config_update_notifier=false", "YARN_NODE_LINKER=node-modules")
 	return cmd

@@ -172,6 +172,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	if s.borrowed {
 		sayf(opts.Output, "using the settings in ./%s for %s", manifest.FileName, s.Path)
 	}
+	ctx = withVariables(ctx, s.Manifest.Env)
 	if err := s.build(ctx, opts.Output); err != nil {
 		return nil, err
 	}
@@ -179,6 +180,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	if err != nil {
 		return nil, err
 	}
+	ctx = withVariables(ctx, s.Manifest.Env) // another platform's file may have added some
 	t, err := s.target(opts.Dir)
 	if err != nil {
 		return nil, err
@@ -247,7 +249,7 @@ func (s *Source) Image(ctx context.Context, opts Options, from pull.Options) (*p
 			return nil, inputf("trigger %s: an image has no directory to serve; serve the files from the image's server or from a bucket", name)
 		}
 	}
-	if err := s.build(ctx, opts.Output); err != nil {
+	if err := s.build(withVariables(ctx, s.Manifest.Env), opts.Output); err != nil {
 		return nil, err
 	}
 	for _, p := range opts.targets("") {
