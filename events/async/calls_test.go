@@ -270,3 +270,23 @@ func TestCallLookupIgnoresOtherQueues(t *testing.T) {
 		})
 	}
 }
+
+func TestCallThatRunsOnceNeverRunsLater(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		o := open(t, echo)
+		const delay = 2 * time.Minute
+		for id, once := range map[string]bool{"once": true, "ordinary": false} {
+			call := &dispatch.Submission{Call: plugins.NewCall(id, "default", "f", "", nil), Once: once}
+			late := &eventspb.Append{Queue: events.Name(events.KindAsync, "default", "f"), Message: events.Encode(call.Message(time.Now())), DelayMs: delay.Milliseconds()}
+			if _, err := o.calls.cfg.Log.Append(t.Context(), late); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(delay)
+		o.until("ordinary", dispatch.StatusSucceeded)
+		if s := o.until("once", dispatch.StatusFailed); s.Attempts != 0 {
+			t.Errorf("it has run: %+v", s)
+		}
+	})
+}

@@ -191,15 +191,16 @@ func (b *batch) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 		return o, false
 	}
 	m, attempt := t.GetMessage(), t.GetLease().GetAttempt()
+	retry := b.retryOf(m)
 	switch {
-	case int(attempt) > b.rule.Retry.Attempts:
+	case int(attempt) > retry.Attempts:
 		reason := fmt.Sprintf("it was tried %d times", attempt-1)
 		if last := t.GetLastReason(); last != "" {
 			reason += "; last error: " + last
 		}
 		return outcome{kind: refused, condition: format.RetriesExhausted, reason: reason}, false
-	case b.kind == events.KindAsync && b.rule.Retry.MaxAge > 0 && b.age(t.Delivery) > b.rule.Retry.MaxAge:
-		reason := fmt.Sprintf("it is older than %v", b.rule.Retry.MaxAge)
+	case b.kind == events.KindAsync && retry.MaxAge > 0 && b.age(t.Delivery) > retry.MaxAge:
+		reason := fmt.Sprintf("it is older than %v", retry.MaxAge)
 		if last := t.GetLastReason(); last != "" {
 			reason += "; last error: " + last
 		}

@@ -18,6 +18,7 @@ const (
 	attrQualifier = "covey-qualifier"
 	attrKey       = "covey-key"
 	attrExecution = "covey-execution"
+	attrOnce      = "covey-once"
 	// The kind and name of an outgoing message's destination.
 	attrToKind = "covey-to-kind"
 	attrTo     = "covey-to"
@@ -30,6 +31,9 @@ type Submission struct {
 	plugins.Call
 	// Dedup is an optional idempotency key, valid for events.DedupWindow.
 	Dedup string
+	// Once is for a call that must not run later, such as a migration. It gets one attempt, which
+	// must begin within onceMaxAge, and it leaves no dead letter to redrive.
+	Once bool
 	// Started is set once the call has been accepted, if it has started a durable execution instead of being queued.
 	Started *plugins.Result
 }
@@ -42,8 +46,12 @@ func (c *Submission) Message(now time.Time) *eventspb.Message {
 	for _, a := range c.Attributes {
 		m.Attributes[a.Name] = a.Value
 	}
+	var once string
+	if c.Once {
+		once = "true"
+	}
 	for name, value := range map[string]string{
-		attrQualifier: c.Qualifier, attrKey: c.Key, attrExecution: c.Execution,
+		attrQualifier: c.Qualifier, attrKey: c.Key, attrExecution: c.Execution, attrOnce: once,
 		events.AttrTrace: c.Trace, events.AttrCaller: c.Caller, events.AttrDepth: depthText(c.Depth),
 	} {
 		if value == "" {
@@ -53,6 +61,24 @@ func (c *Submission) Message(now time.Time) *eventspb.Message {
 		}
 	}
 	return m
+}
+
+// onceMaxAge outlasts the 40 s for which a new leader holds back the jobs that wait.
+const onceMaxAge = time.Minute
+
+// runsOnce reports whether m is a call with [Submission.Once].
+func (b *batch) runsOnce(m *eventspb.Message) bool {
+	return b.kind == events.KindAsync && m.GetAttributes()[attrOnce] != ""
+}
+
+// retryOf returns the retry policy for m.
+func (b *batch) retryOf(m *eventspb.Message) Retry {
+	retry := b.rule.Retry
+	if b.runsOnce(m) {
+		retry.Attempts = 1
+		retry.MaxAge = onceMaxAge
+	}
+	return retry
 }
 
 // callOf returns the call that delivers m to the rule's function.
@@ -67,7 +93,7 @@ func callOf(rule *Rule, m *eventspb.Message) *plugins.Call {
 			if rule.Payload == nil { // an asynchronous call
 				call.Execution = value
 			}
-		case attrQualifier, attrKey, events.AttrTrace, events.AttrCaller, events.AttrDepth:
+		case attrQualifier, attrKey, attrOnce, events.AttrTrace, events.AttrCaller, events.AttrDepth:
 		default:
 			call.AddAttribute(name, value)
 		}

@@ -55,6 +55,9 @@ func (b *batch) settlements(ctx context.Context) []settlement {
 				}}
 			}
 		}
+		if final(c.settle) && b.runsOnce(t.GetMessage()) {
+			c.settle.Verdict = eventspb.Verdict_VERDICT_DONE // its result records a failure
+		}
 		if c.key = key; !final(c.settle) {
 			waiting.add(key)
 		}
@@ -89,7 +92,7 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 			s.DelayMs = max(o.after, ReleaseDelay(b.age(t))).Milliseconds()
 		}
 	case failed:
-		if int(attempt) < b.rule.Retry.Attempts {
+		if int(attempt) < b.retryOf(t.GetMessage()).Attempts {
 			s.Verdict = eventspb.Verdict_VERDICT_RETRY
 			s.DelayMs = max(o.after, b.rule.Retry.delay(attempt)).Milliseconds()
 			break

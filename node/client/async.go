@@ -19,6 +19,8 @@ import (
 type AsyncOptions struct {
 	// Key deduplicates invocations for ten minutes. It defaults to the request ID.
 	Key string
+	// Once keeps the invocation from running later; see [wire.HeaderOnce].
+	Once bool
 }
 
 // InvokeAsync enqueues an invocation and returns its ID.
@@ -34,6 +36,9 @@ func (c *Client) Submit(ctx context.Context, call *Call, opts AsyncOptions) (wir
 	req.invocation, req.idempotent = false, true
 	req.header.Set(wire.HeaderAsync, "true")
 	setString(req.header, wire.HeaderIdempotencyKey, opts.Key)
+	if opts.Once {
+		req.header.Set(wire.HeaderOnce, "true")
+	}
 	var out wire.Accepted
 	err := c.do(ctx, req, func(resp *http.Response) error {
 		if resp.StatusCode != http.StatusAccepted {

@@ -72,12 +72,15 @@ func (s shop) deploy(functions string) string {
 	return "deploy --no-check " + s.dir
 }
 
+func (s shop) env(stdout, stderr io.Writer) Env {
+	vars := map[string]string{"COVEY_ADDR": s.Nodes[0].APIAddr().String(), "COVEY_TOKEN": s.token, "COVEY_APP": "shop"}
+	return Env{Stdin: strings.NewReader(""), Stdout: stdout, Stderr: stderr, LookupEnv: func(name string) (string, bool) { return vars[name], vars[name] != "" }}
+}
+
 // try returns the submatches of a pattern in a command's output.
 func (s shop) try(code int, line, pattern string) ([]string, error) {
 	var stdout, stderr strings.Builder
-	vars := map[string]string{"COVEY_ADDR": s.Nodes[0].APIAddr().String(), "COVEY_TOKEN": s.token, "COVEY_APP": "shop"}
-	env := Env{Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr, LookupEnv: func(name string) (string, bool) { return vars[name], vars[name] != "" }}
-	got := Run(s.t.Context(), env, strings.Fields(line))
+	got := Run(s.t.Context(), s.env(&stdout, &stderr), strings.Fields(line))
 	out := stdout.String() + stderr.String()
 	match := regexp.MustCompile(pattern).FindStringSubmatch(out)
 	if got != code || match == nil {

@@ -28,6 +28,7 @@ type Async interface {
 // enqueue stores a call to run asynchronously and returns its id.
 func (in *exchange) enqueue(req *plugins.Call) (string, error) {
 	call := &dispatch.Submission{Call: *req, Dedup: rest.Header(in.r, wire.HeaderIdempotencyKey)}
+	call.Once = rest.Header(in.r, wire.HeaderOnce) == "true"
 	if call.Dedup == "" && rest.Header(in.r, wire.HeaderRequestID) == in.id {
 		call.Dedup = "id:" + in.id // a client's retry has the same id
 	}

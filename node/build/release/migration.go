@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
-	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -25,12 +25,15 @@ func (r *Release) migrate(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := r.awaitEarlierRuns(ctx); err != nil {
+		return fmt.Errorf("wait for the earlier calls of migration %s: %w", job, err)
+	}
 	version := cmp.Or(r.Spec.Functions[job].Version, r.Plan.Versions[job])
 	call := &client.Call{App: r.App, Function: job, Qualifier: fmt.Sprint(version), Body: []byte("{}"), ContentType: "application/json"}
-	accepted, err := r.Client.Submit(ctx, call, client.AsyncOptions{})
+	accepted, err := r.Client.Submit(ctx, call, client.AsyncOptions{Once: true})
 	if err == nil {
 		r.Progress.Say("running migration %s:%d as %s; see `covey logs %s/%[1]s --follow`", job, version, accepted.ID, r.App)
-		err = r.awaitFirstAttempt(ctx, accepted.ID)
+		err = r.awaitMigration(ctx, accepted.ID)
 	}
 	if err != nil {
 		return fmt.Errorf("the deploy has stopped, because migration %s:%d did not succeed: %w", job, version, err)
@@ -56,21 +59,48 @@ func (r *Release) compareAgain(ctx context.Context) error {
 	return nil
 }
 
-// awaitFirstAttempt cancels a call once it has failed, so that no retry outlasts the deploy.
-func (r *Release) awaitFirstAttempt(ctx context.Context, id string) error {
-	for n := 0; backoff.Sleep(ctx, backoff.Exponential(50*time.Millisecond, time.Second/2, n)); n++ {
-		in, err := r.Client.Invocation(ctx, r.App, id)
-		switch {
-		case errors.Is(err, client.ErrUnavailable) || ctx.Err() != nil:
-		case err != nil:
-			return fmt.Errorf("wait for %s, which may still be running: %w", id, err)
-		case in.Status == wire.InvocationSucceeded:
-			return nil
-		case in.Done():
-			return fmt.Errorf("%w: %s", client.ErrFunction, cmp.Or(in.Reason, in.Status))
-		case in.Status == wire.InvocationWaiting && in.Attempts > 0:
-			return errors.Join(fmt.Errorf("%w: %s", client.ErrFunction, in.Reason), r.Client.CancelInvocation(ctx, r.App, id))
+// awaitEarlierRuns waits for the job's unfinished calls. One may belong to a deploy that was killed, and
+// must neither overlap nor follow this deploy's migration.
+func (r *Release) awaitEarlierRuns(ctx context.Context) error {
+	calls, err := r.Client.Invocations(ctx, wire.InvocationQuery{App: r.App, Function: r.Spec.Migration})
+	if err != nil {
+		return err
+	}
+	for _, call := range calls.Items {
+		if ofTrigger := strings.Contains(call.ID, "@"); ofTrigger || call.Done() {
+			continue
+		}
+		r.Progress.Say("waiting for an earlier call of migration %s; to stop it, run `covey invocation cancel %s --app %s`", call.Function, call.ID, r.App)
+		if _, err := r.Client.WaitInvocation(ctx, r.App, call.ID); err != nil && !errors.Is(err, client.ErrNotFound) {
+			return err
 		}
 	}
-	return fmt.Errorf("it goes on until `covey invocation cancel %s --app %s`: %w", id, r.App, ctx.Err())
+	return nil
+}
+
+// awaitMigration returns nil once a call has succeeded.
+func (r *Release) awaitMigration(ctx context.Context, id string) error {
+	call, err := r.Client.WaitInvocation(ctx, r.App, id)
+	switch {
+	case err != nil:
+		if withdrawn := r.withdraw(ctx, id); withdrawn {
+			return fmt.Errorf("it was cancelled while it waited: %w", err)
+		}
+		return fmt.Errorf("it may still be running, but gets no retry; to stop it, run `covey invocation cancel %s --app %s`: %w", id, r.App, err)
+	case call.Status != wire.InvocationSucceeded:
+		return fmt.Errorf("%w: %s", client.ErrFunction, cmp.Or(call.Reason, call.Status))
+	}
+	return nil
+}
+
+// withdraw cancels a call that has not begun, even if ctx has ended, and reports whether it did. One that
+// runs may finish, because half a migration is worse than a whole one.
+func (r *Release) withdraw(ctx context.Context, id string) bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	defer cancel()
+	call, err := r.Client.Invocation(ctx, r.App, id)
+	if err != nil || call.Status != wire.InvocationWaiting {
+		return false
+	}
+	return r.Client.CancelInvocation(ctx, r.App, id) == nil
 }

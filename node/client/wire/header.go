@@ -35,6 +35,9 @@ const (
 	// HeaderAsync, set to "true", makes the call asynchronous: the node responds with
 	// 202 once it is stored. See [Accepted].
 	HeaderAsync = "X-Covey-Async"
+	// HeaderOnce, set to "true", gives a queued asynchronous call one attempt, which must begin
+	// within a minute. The call leaves no dead letter.
+	HeaderOnce = "X-Covey-Once"
 	// HeaderIdempotencyKey deduplicates asynchronous calls for ten minutes.
 	HeaderIdempotencyKey = "Idempotency-Key"
 	// HeaderExecution names the execution that a call of a durable function starts. The response has it too.
