@@ -120,7 +120,7 @@ type attempt struct {
 func (s *Sender) prepare(ctx context.Context, e *clusterpb.Connection, event Event) (*attempt, error) {
 	secret, err := s.Unseal(ctx, SealName(e), e.GetSealed())
 	if err != nil {
-		return nil, fmt.Errorf("unseal the credentials (after a restore, create the connection again): %w", err)
+		return nil, fmt.Errorf("unseal the credentials (after a restore, create the connection again with --replace): %w", err)
 	}
 	var c credentials
 	if err := json.Unmarshal(secret, &c); err != nil {

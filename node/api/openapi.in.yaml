@@ -33,6 +33,7 @@ paths:
       - $ref: '#/components/parameters/X-Covey-Async'
       - $ref: '#/components/parameters/X-Covey-Execution'
       - $ref: '#/components/parameters/Idempotency-Key'
+      - $ref: '#/components/parameters/X-Covey-Once'
       - $ref: '#/components/parameters/traceparent'
       requestBody: &body
         content:
@@ -75,6 +76,7 @@ paths:
       - $ref: '#/components/parameters/X-Covey-Async'
       - $ref: '#/components/parameters/X-Covey-Execution'
       - $ref: '#/components/parameters/Idempotency-Key'
+      - $ref: '#/components/parameters/X-Covey-Once'
       - $ref: '#/components/parameters/traceparent'
       requestBody: *body
       responses: *results
@@ -378,6 +380,16 @@ components:
       in: header
       description: The ETag that the resource must have.
       schema: {type: string}
+    If-None-Match:
+      name: If-None-Match
+      in: header
+      description: With *, the request fails with 409 if the resource exists.
+      schema: {type: string}
+    X-Covey-Once:
+      name: X-Covey-Once
+      in: header
+      description: With true, a queued asynchronous call gets one attempt, which must begin within a minute. It leaves no dead letter.
+      schema: {type: boolean}
     X-Amz-Client-Context:
       name: X-Amz-Client-Context
       in: header

@@ -27,6 +27,28 @@ func ifMatch(revision uint64) []string {
 	return []string{"If-Match", strconv.Quote(strconv.FormatUint(revision, 10))}
 }
 
+// create sends a PUT that replaces nothing.
+func (c *Client) create(ctx context.Context, path string, in, out any) error {
+	return c.fetch(ctx, http.MethodPut, path, in, out, true, "If-None-Match", "*")
+}
+
+// CreateSource is like [Client.PutSource], but returns [ErrConflict] if the source exists.
+func (c *Client) CreateSource(ctx context.Context, app, kind, name string, in wire.SourceSpec) (*wire.Source, error) {
+	var out wire.Source
+	return &out, c.create(ctx, appPath(app, "sources", kind, name), in, &out)
+}
+
+// CreateTrigger is like [Client.PutTrigger], but returns [ErrConflict] if the trigger exists.
+func (c *Client) CreateTrigger(ctx context.Context, app, name string, in wire.TriggerSpec) (*wire.Trigger, error) {
+	var out wire.Trigger
+	return &out, c.create(ctx, appPath(app, "triggers", name), in, &out)
+}
+
+// CreateConnection is like [Client.PutConnection], but returns [ErrConflict] if the connection exists.
+func (c *Client) CreateConnection(ctx context.Context, app, name string, in wire.ConnectionSpec) error {
+	return c.create(ctx, appPath(app, "connections", name), in, nil)
+}
+
 // Sources lists the sources of an app, or of all apps if app is empty; an empty kind
 // means all kinds.
 func (c *Client) Sources(ctx context.Context, app, kind string) ([]wire.Source, error) {

@@ -308,7 +308,7 @@ func (k *kafkaRig) connections(t *testing.T) {
 		"kafka://" + k.hiddenAt:          "advertises 127.0.0.1:1",
 		"kafka://" + k.plain + "?acks=0": `no parameter "acks"`,
 	} {
-		k.shows(t, want == "", want, "connection create other %s", args)
+		k.shows(t, want == "", want, "connection create other --replace %s", args)
 	}
 	k.succeed(t, "connection delete other --yes")
 	k.shows(t, false, `has no topic "nowhere"`, "trigger create lost relay --kafka k/nowhere")
@@ -363,7 +363,7 @@ func (k *kafkaRig) lambdaEvent(t *testing.T) {
 	for len(calls) > 0 { // repeats after a rebalance
 		<-calls
 	}
-	k.succeed(t, "trigger create orders relay --kafka k/orders --set format=lambda --set maxConcurrency=1")
+	k.succeed(t, "trigger create orders relay --kafka k/orders --replace --set format=lambda --set maxConcurrency=1")
 	k.succeed(t, "queue redrive trigger/orders")
 	receive(want[1:])
 
@@ -374,7 +374,7 @@ func (k *kafkaRig) lambdaEvent(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer writer.Close()
-	k.succeed(t, "trigger create orders relay --kafka k/orders --set maxConcurrency=1")
+	k.succeed(t, "trigger create orders relay --kafka k/orders --replace --set maxConcurrency=1")
 	k.shares(t, group, 0, 0, 3)
 	for _, commit := range []bool{false, true} {
 		record := &kgo.Record{Topic: "orders", Partition: 2, Value: fmt.Append(nil, commit)}

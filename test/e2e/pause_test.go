@@ -96,7 +96,7 @@ func TestIntegrationRestoredClusterStartsPaused(t *testing.T) {
 	r.do(`stream publish topic/news -d {"news":"held"}`)
 	r.do("trigger delete spare --yes")
 	r.do("stream delete postgres/notes --triggers --yes")
-	r.do("connection create hook %s", hook.URL)
+	r.do("connection create hook %s --replace", hook.URL)
 	r.expect(true, warning, "status")
 	if got := positions(); got != "2 1|notes" || has("waiting") || has("held") {
 		t.Fatalf("the trial has used the servers, which have %s", got)

@@ -28,6 +28,7 @@ The leader writes to s3://BUCKET/PREFIX?endpoint=URL, so every node needs AWS's 
 in its own environment, unless you choose a --node.
 
 To be able to restore secrets, variables and access keys, give a --recipient.
+If there is a schedule, --every, --keep and --recipient default to its values.
 
 Without DESTINATION, show the schedule, its backups and its problems. --delete ends it, and keeps the backups.`,
 		Example: "  covey backup schedule /mnt/backups --node node-1 --recipient age1...\n" +
@@ -55,6 +56,11 @@ Without DESTINATION, show the schedule, its backups and its problems. --delete e
 			return showBackups(sess, backups)
 		}
 		in.Destination, in.EveryMS = args[0], every.Milliseconds()
+		current, err := c.BackupSchedule(cmd.Context())
+		if err != nil {
+			return fmt.Errorf("read the backup schedule: %w", err)
+		}
+		keepSchedule(&in, current.Schedule, cmd.Flags().Changed)
 		backups, err := c.PutBackupSchedule(cmd.Context(), in)
 		if err != nil {
 			return fmt.Errorf("create the backup schedule: %w", err)
@@ -67,6 +73,23 @@ Without DESTINATION, show the schedule, its backups and its problems. --delete e
 	cmd.Flags().StringVar(&in.Node, "node", "", "node that writes the backups")
 	recipientFlag(cmd, &in.Recipients)
 	return cmd
+}
+
+// keepSchedule copies the settings that no flag gives from old, which may be nil. The defaults would delete
+// backups, and leave the key out of new ones. The node is left out, because it may have been replaced.
+func keepSchedule(in, old *wire.BackupSchedule, given func(flag string) bool) {
+	if old == nil {
+		return
+	}
+	if !given("every") {
+		in.EveryMS = old.EveryMS
+	}
+	if !given("keep") {
+		in.Keep = old.Keep
+	}
+	if !given("recipient") {
+		in.Recipients = old.Recipients
+	}
 }
 
 func showBackups(sess *session, b *wire.Backups) error {

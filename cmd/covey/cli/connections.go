@@ -38,8 +38,8 @@ place of a trigger's function, or as its onSuccess or onFailure.`
 func createConnectionCommand(sess *session) *cobra.Command {
 	var spec wire.ConnectionSpec
 	cmd := &cobra.Command{
-		Use: "create [APP/]NAME URL", Short: "Create or replace a connection",
-		Long: `Create or replace a connection. Write @FILE to read the URL from a file. An admin must first
+		Use: "create [APP/]NAME URL", Short: "Create a connection",
+		Long: `Create a connection. Write @FILE to read the URL from a file. An admin must first
 approve a private address, with covey app limits --private-network. The app's network ceiling applies too.
 
 A kafka, nats or postgres URL takes +tls for TLS, may list several hosts, and must not hold a
@@ -60,6 +60,8 @@ the headers, and never shown again. Templates can contain {{data}}, {{data.FIELD
 	cmd.Flags().StringVar(&spec.CA, "server-ca", "", "PEM file with the server's CA, in place of the nodes' own")
 	cmd.Flags().StringVar(&spec.Certificate, "client-cert", "", "PEM file with a client certificate")
 	cmd.Flags().StringVar(&spec.KeySecret, "key-secret", "", "secret that holds the client certificate's key")
+	var replace bool
+	replaceFlag(cmd, &replace)
 	settings := notify.Settings(new(clusterpb.Connection))
 	flags := addSettings(cmd, settings)
 	cmd.RunE = sess.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
@@ -80,7 +82,14 @@ the headers, and never shown again. Templates can contain {{data}}, {{data.FIELD
 		if _, err := notify.Parse(parsed, flagSpelling{setting.StructOf(&spec), flags}); err != nil {
 			return &usageError{err}
 		}
-		if err := c.PutConnection(cmd.Context(), app, name, spec); err != nil {
+		var err error
+		if replace {
+			err = c.PutConnection(cmd.Context(), app, name, spec)
+		} else {
+			err = c.CreateConnection(cmd.Context(), app, name, spec)
+			err = suggestReplace(err, func() (*wire.Connection, error) { return c.Connection(cmd.Context(), app, name) })
+		}
+		if err != nil {
 			return fmt.Errorf("create connection %s: %w", args[0], err)
 		}
 		if state.IsReceiver(parsed) {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -84,4 +85,20 @@ func (g resourceCommands[T]) names() cobra.CompletionFunc {
 		}
 		return names, err
 	})
+}
+
+// replaceFlag lets a create command replace what exists.
+func replaceFlag(cmd *cobra.Command, replace *bool) {
+	cmd.Flags().BoolVar(replace, "replace", false, "if it exists, replace its settings; those that you leave out get their defaults")
+}
+
+// suggestReplace adds the remedy to the error of a creation, if that is a conflict and get finds the resource.
+func suggestReplace[T any](err error, get func() (T, error)) error {
+	if !errors.Is(err, client.ErrConflict) {
+		return err
+	}
+	if _, missing := get(); missing != nil {
+		return err
+	}
+	return fmt.Errorf("%w; to change it, pass --replace with all the settings that it should have", err)
 }

@@ -105,9 +105,10 @@ func (g sourceCommands) createCommand() *cobra.Command {
 		all = setting.Union(all, trigger.Lookup(kind).SourceSettings())
 	}
 	var flags settingFlags
-	cmd := g.command("create", "Create a "+g.kinds[0]+", or replace its settings", func(cmd *cobra.Command, c *client.Client, o origin) error {
+	var replace bool
+	cmd := g.command("create", "Create a "+g.kinds[0], func(cmd *cobra.Command, c *client.Client, o origin) error {
 		if o.kind != g.kinds[0] && !strings.HasSuffix(cmd.Flags().Arg(0), o.kind+"/"+o.name) {
-			return usagef("a %s has this name; write %[1]s/%[2]s to replace its settings, or %s/%[2]s", o.kind, o.name, g.kinds[0])
+			return usagef("a %s has this name; write %[1]s/%[2]s --replace to replace its settings, or %s/%[2]s", o.kind, o.name, g.kinds[0])
 		}
 		settings := trigger.Lookup(o.kind).SourceSettings()
 		for _, s := range all {
@@ -120,14 +121,24 @@ func (g sourceCommands) createCommand() *cobra.Command {
 		}
 		var spec wire.SourceSpec
 		settings.CopyTo(&spec)
-		source, err := c.PutSource(cmd.Context(), o.app, o.kind, o.name, spec, 0)
+		source, err := o.store(cmd.Context(), c, spec, replace)
 		if err != nil {
 			return fmt.Errorf("create %s %s: %w", o.kind, o.name, err)
 		}
 		return g.printLine(source, "%s %s/%s", o.kind, o.app, o.name)
 	})
 	flags = addSettings(cmd, all)
+	replaceFlag(cmd, &replace)
 	return cmd
+}
+
+// store creates the source. It changes one that exists only with replace.
+func (o origin) store(ctx context.Context, c *client.Client, spec wire.SourceSpec, replace bool) (*wire.Source, error) {
+	if replace {
+		return c.PutSource(ctx, o.app, o.kind, o.name, spec, 0)
+	}
+	source, err := c.CreateSource(ctx, o.app, o.kind, o.name, spec)
+	return source, suggestReplace(err, func() (*wire.Source, error) { return c.Source(ctx, o.app, o.kind, o.name) })
 }
 
 func (g sourceCommands) listCommand() *cobra.Command {

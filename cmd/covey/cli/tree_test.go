@@ -130,7 +130,7 @@ func TestHelpMarksExperimentalCommands(t *testing.T) {
 func TestEachActionHasOneVerb(t *testing.T) {
 	t.Parallel()
 	walk(testRoot(), func(cmd *cobra.Command) {
-		// update patches, whereas create replaces. The others are what users of other tools type.
+		// update patches, whereas create --replace resets. The others are what users of other tools type.
 		if slices.Contains([]string{"covey function update", "covey node update", "covey advisories update", "covey secret set", "covey permissions revoke"}, cmd.CommandPath()) {
 			return
 		}

@@ -32,8 +32,8 @@ You can also declare triggers in covey.yaml, and "covey deploy" creates them.`
 
 func (g triggerCommands) createCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "create [APP/]NAME [FUNCTION[:QUALIFIER]]", Short: "Create or replace a trigger",
-		Long: `Create or replace a trigger. Name exactly one source of events, such as --route, --schedule or
+		Use: "create [APP/]NAME [FUNCTION[:QUALIFIER]]", Short: "Create a trigger",
+		Long: `Create a trigger. Name exactly one source of events, such as --route, --schedule or
 --queue. Create a queue, a stream, a bucket or a table first. A setting that you leave out gets its default.
 
 Every node serves a route, on its --domains or else under /app/APP. It needs a token unless you
@@ -58,8 +58,10 @@ the HTTP or SMTP server of connection/NAME.`,
 			_ = cmd.RegisterFlagCompletionFunc(k.Name, g.sourceNames(k.Name))
 		}
 	}
+	var replace bool
+	replaceFlag(cmd, &replace)
 	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		return g.putTrigger(cmd, c, flags, args[0], strings.Join(args[1:], ""))
+		return g.putTrigger(cmd, c, flags, args, replace)
 	})
 	return cmd
 }
@@ -72,7 +74,9 @@ func kindNames() (names []string) {
 }
 
 // putTrigger creates or replaces a trigger and prints the result.
-func (g triggerCommands) putTrigger(cmd *cobra.Command, c *client.Client, flags settingFlags, target, function string) error {
+func (g triggerCommands) putTrigger(cmd *cobra.Command, c *client.Client, flags settingFlags, args []string, replace bool) error {
+	target := args[0]
+	function := strings.Join(args[1:], "")
 	app, name, err := g.parseName(target)
 	if err != nil {
 		return err
@@ -83,7 +87,13 @@ func (g triggerCommands) putTrigger(cmd *cobra.Command, c *client.Client, flags 
 	}
 	spec := wire.TriggerSpec{Function: function}
 	trigger.Values(parsed).CopyTo(&spec)
-	t, err := c.PutTrigger(cmd.Context(), app, name, spec, 0)
+	var t *wire.Trigger
+	if replace {
+		t, err = c.PutTrigger(cmd.Context(), app, name, spec, 0)
+	} else {
+		t, err = c.CreateTrigger(cmd.Context(), app, name, spec)
+		err = suggestReplace(err, func() (*wire.Trigger, error) { return c.Trigger(cmd.Context(), app, name) })
+	}
 	if err != nil {
 		return fmt.Errorf("create trigger %s: %w", target, err)
 	}

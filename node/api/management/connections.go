@@ -53,7 +53,7 @@ func (s Connections) Routes() []rest.Route {
 		// Connection describes a connection, without its credentials.
 		{Method: "GET", Path: one, Action: auth.Read, Handle: s.get, Out: wire.Connection{}, Params: "consistent"},
 		// PutConnection creates or replaces a connection. It first tests Kafka, NATS and PostgreSQL for up to 15 s.
-		{Method: "PUT", Path: one, Action: auth.Deploy, Handle: s.put, In: wire.ConnectionSpec{}},
+		{Method: "PUT", Path: one, Action: auth.Deploy, Handle: s.put, In: wire.ConnectionSpec{}, Params: "If-None-Match"},
 		// DeleteConnection deletes a connection. It fails if a trigger or a source uses it.
 		{Method: "DELETE", Path: one, Action: auth.Deploy, Handle: deleteResource[*clusterpb.Connection]},
 		// TestConnection sends one event to an HTTP or SMTP server without retries, and waits up to 30 s for the answer.

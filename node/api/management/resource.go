@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -60,7 +61,17 @@ func putResource[T state.Resource, In any](c *rest.Request, fill func(T, *In) er
 	if err := fill(r, &in); err != nil {
 		return err
 	}
-	return c.Commit(state.Put(r))
+	return c.Commit(putCommand(c, r, 0))
+}
+
+// createOnly reports whether a PUT must not replace anything.
+func createOnly(c *rest.Request) bool { return rest.Header(c.R, "If-None-Match") == "*" }
+
+// putCommand returns the command that stores r under the request's conditions. expected is a revision, or 0 for any.
+func putCommand(c *rest.Request, r state.Resource, expected uint64) *clusterpb.Command {
+	cmd := state.PutAt(r, expected)
+	cmd.GetPut().CreateOnly = createOnly(c)
+	return cmd
 }
 
 // deleteResource deletes the resource in the request's path.

@@ -110,7 +110,7 @@ func (s *Triggers) storeSource(c *rest.Request, source *clusterpb.Source, expect
 		}
 		deploy.KeepAWSSettings(old, source)
 	}
-	result, err := c.Propose(state.PutAt(source, expected))
+	result, err := c.Propose(putCommand(c, source, expected))
 	return result.GetRevision(), err
 }
 

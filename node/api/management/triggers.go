@@ -2,6 +2,7 @@ package management
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"time"
@@ -59,7 +60,7 @@ func (s *Triggers) Routes() []rest.Route {
 		// Source describes a source.
 		{Method: "GET", Path: source, Action: auth.Read, Handle: s.getSource, Out: wire.Source{}, Params: "consistent"},
 		// PutSource creates a source or replaces its settings.
-		{Method: "PUT", Path: source, Action: auth.Deploy, Handle: rest.WithBody(s.putSource), In: wire.SourceSpec{}, Out: wire.Source{}, Params: "If-Match"},
+		{Method: "PUT", Path: source, Action: auth.Deploy, Handle: rest.WithBody(s.putSource), In: wire.SourceSpec{}, Out: wire.Source{}, Params: "If-Match If-None-Match"},
 		// DeleteSource deletes a source and its data.
 		{Method: "DELETE", Path: source, Action: auth.Deploy, Handle: s.deleteSource, Params: "triggers"},
 		// AllTriggers lists the triggers of all apps that the caller may see.
@@ -75,7 +76,7 @@ func (s *Triggers) Routes() []rest.Route {
 		// Trigger describes a trigger.
 		{Method: "GET", Path: trigger, Action: auth.Read, Handle: s.getTrigger, Out: wire.Trigger{}, Params: "consistent"},
 		// PutTrigger creates or replaces a trigger.
-		{Method: "PUT", Path: trigger, Action: auth.Deploy, Handle: rest.WithBody(s.putTrigger), In: wire.TriggerSpec{}, Out: wire.Trigger{}, Params: "If-Match"},
+		{Method: "PUT", Path: trigger, Action: auth.Deploy, Handle: rest.WithBody(s.putTrigger), In: wire.TriggerSpec{}, Out: wire.Trigger{}, Params: "If-Match If-None-Match"},
 		// DeleteTrigger deletes a trigger and its backlog.
 		{Method: "DELETE", Path: trigger, Action: auth.Deploy, Handle: s.deleteTrigger, Params: "If-Match"},
 		// Replay replays a source's retained events to a trigger.
@@ -168,10 +169,13 @@ func (s *Triggers) saveTrigger(c *rest.Request, t *clusterpb.Trigger, expected u
 	if err := trigger.CheckAgainst(view, t); err != nil {
 		return rest.Error(http.StatusConflict, wire.CodeConflict, err.Error())
 	}
-	if err := s.Domains.assignFor(c, t); err != nil {
-		return err
+	// The state refuses a duplicate, since only it can tell that from a retry. Neither needs a domain.
+	if duplicate := createOnly(c) && view.Trigger(rest.AppOf(c.R), t.GetName()) != nil; !duplicate {
+		if err := s.Domains.assignFor(c, t); err != nil {
+			return err
+		}
 	}
-	result, err := c.Propose(state.PutAt(t, expected))
+	result, err := c.Propose(putCommand(c, t, expected))
 	if err != nil {
 		return err
 	}
@@ -233,6 +237,10 @@ func (s *Triggers) replay(c *rest.Request, in wire.ReplayRequest) error {
 	c.AuditDetail("from=" + in.From)
 	if _, err := s.Events.Commit(c.R.Context(), txn); err != nil {
 		return err
+	}
+	if durable, _ := c.View().Durable(rest.AppOf(c.R), state.FunctionName(t.GetFunction()), t.GetQualifier()); durable {
+		c.W.Header().Set(wire.HeaderWarning, fmt.Sprintf("an event that has an execution starts no second one; "+
+			"to run the failed ones again, use `covey execution resume %s/%s --status failed`", t.GetApp(), t.GetFunction()))
 	}
 	return c.NoContent()
 }
