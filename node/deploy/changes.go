@@ -11,6 +11,7 @@ import (
 	jsonv2 "github.com/go-json-experiment/json"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/appconfig"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -45,6 +46,18 @@ func ConfigChanges(before *clusterpb.VersionConfig, beforeEnv map[string]string,
 		}
 	}
 	return all
+}
+
+// ExecutionWarnings says which changes of access do not reach the open executions of a durable version.
+func ExecutionWarnings(before *state.Version, changes []wire.Change) (warnings []string) {
+	for _, c := range changes {
+		if before.Config.GetDurable() && (c.Setting == "network" || c.Setting == "permissions") {
+			warnings = append(warnings, fmt.Sprintf("any open executions of %s keep the old %s list, although they get new secrets; "+
+				"to move them, run `covey execution resume %[1]s --open --version live`",
+				before.Key.FunctionKey(), c.Setting))
+		}
+	}
+	return warnings
 }
 
 // diff lists the texts that differ, by name.

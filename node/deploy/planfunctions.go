@@ -53,6 +53,7 @@ func (p *planner) function(name string, in wire.AppFunction, force bool) {
 	}
 	p.Staged = append(p.Staged, &clusterpb.Deploy{App: string(p.app), Name: name, Config: cfg, Staged: true})
 	step.Overwrites = p.manualChanges(live, step.Changes)
+	p.Warnings = append(p.Warnings, ExecutionWarnings(p.Version(name, live.GetVersion()), step.Changes)...)
 	p.step(step, "")
 }
 
@@ -75,6 +76,7 @@ func (p *planner) useVersion(to *clusterpb.LiveVersion) {
 		changes := p.versionChanges(p.Version(name, live.GetVersion()), v.Config, p.facts.Env(v))
 		step.Changes = append([]wire.Change{{Setting: "version", From: state.Traffic(live), To: state.Traffic(to)}}, changes...)
 		step.Overwrites = p.manualChanges(live, changes)
+		p.Warnings = append(p.Warnings, ExecutionWarnings(p.Version(name, live.GetVersion()), changes)...)
 	}
 	for _, ref := range state.SecretRefs(v.Config) {
 		p.needSecrets(ref.Name)

@@ -74,3 +74,14 @@ func TestBucketEventMatchesRulesForS3OnABus(t *testing.T) {
 	s.want(ExitOK, "bucket copy "+s.dir+"/covey.yaml photos:cat", "")
 	s.await("queue peek new", `"key":"cat"`)
 }
+
+func TestCommandsSayWhatTheyDoNotChangeForExecutions(t *testing.T) {
+	t.Parallel()
+	const app = "  order: {folder: ./f, runtime: exec, durable: true, network: [%s], triggers: {in: {stream: sales}}}"
+	s := newShop(t)
+	s.want(ExitOK, s.deploy(fmt.Sprintf(app, "a.example.com")), "")
+	s.want(ExitOK, s.deploy(fmt.Sprintf(app, "b.example.com")), "open executions of shop/order keep the old network")
+	s.want(ExitOK, "function update order --no-check --set network=c.example.com", "keep the old network")
+	remedy := s.want(ExitOK, "trigger replay in", "`covey (execution resume.*?)`")
+	s.want(ExitOK, remedy[1], "")
+}

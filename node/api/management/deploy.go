@@ -62,6 +62,7 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 	}
 	cfg = view.WithNetworkRules(app, state.WithDefaults(cfg))
 	var changes []wire.Change
+	var warnings []string
 	if f := view.Function(app, state.FunctionName(name)); f != nil {
 		live := f.Alias(state.Live)
 		if live.Other != 0 && !in.KeepLive && !in.Staged {
@@ -72,6 +73,7 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 		env, _ := s.Secrets.Env(c.R.Context(), before) // without it, every variable shows as new
 		if changes = deploy.ConfigChanges(before.Config, env, cfg, in.Env); liveRevision != 0 {
 			cfg.ByHand = withSettings(before.Config.GetByHand(), changes)
+			warnings = deploy.ExecutionWarnings(before, changes) // a deploy has them in its plan
 		}
 	}
 	out, err := s.Deployer.Deploy(c.R.Context(), view, deploy.Request{
@@ -84,6 +86,7 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 	// Respond from the proposal, because the local state may lag.
 	out.App, out.Function, out.Created, out.Spec = string(app), name, s.Clock.Now().UTC(), appconfig.SpecOf(cfg)
 	out.Changes = changes
+	out.Warnings = append(out.Warnings, warnings...)
 	return c.Reply(http.StatusCreated, out)
 }
 
