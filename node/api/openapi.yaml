@@ -829,6 +829,7 @@ paths:
       parameters:
         - {$ref: '#/components/parameters/path.app'}
         - {in: path, name: connection, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/If-None-Match'}
       requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/ConnectionSpec'}}}}
       responses:
         "204": {description: Done.}
@@ -1265,6 +1266,7 @@ paths:
         - {$ref: '#/components/parameters/X-Covey-Async'}
         - {$ref: '#/components/parameters/X-Covey-Execution'}
         - {$ref: '#/components/parameters/Idempotency-Key'}
+        - {$ref: '#/components/parameters/X-Covey-Once'}
         - {$ref: '#/components/parameters/traceparent'}
       requestBody: {content: {'*/*': {schema: {}}}}
       responses:
@@ -1858,6 +1860,7 @@ paths:
         - {$ref: '#/components/parameters/path.kind'}
         - {in: path, name: source, required: true, schema: {type: string}}
         - {$ref: '#/components/parameters/If-Match'}
+        - {$ref: '#/components/parameters/If-None-Match'}
       requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/SourceSpec'}}}}
       responses:
         "200":
@@ -2162,6 +2165,7 @@ paths:
         - {$ref: '#/components/parameters/path.app'}
         - {in: path, name: trigger, required: true, schema: {type: string}}
         - {$ref: '#/components/parameters/If-Match'}
+        - {$ref: '#/components/parameters/If-None-Match'}
       requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/TriggerSpec'}}}}
       responses:
         "200":
@@ -2622,6 +2626,7 @@ paths:
         - {$ref: '#/components/parameters/X-Covey-Async'}
         - {$ref: '#/components/parameters/X-Covey-Execution'}
         - {$ref: '#/components/parameters/Idempotency-Key'}
+        - {$ref: '#/components/parameters/X-Covey-Once'}
         - {$ref: '#/components/parameters/traceparent'}
       requestBody: {content: {'*/*': {schema: {}}}}
       responses:
@@ -3126,6 +3131,11 @@ components:
       in: header
       name: If-Match
       schema: {type: string}
+    If-None-Match:
+      description: With *, the request fails with 409 if the resource exists.
+      in: header
+      name: If-None-Match
+      schema: {type: string}
     OpenFaaSName:
       description: The function, NAME or NAME.APP.
       in: path
@@ -3168,6 +3178,11 @@ components:
       in: header
       name: X-Covey-Log
       schema: {enum: [tail], type: string}
+    X-Covey-Once:
+      description: With true, a queued asynchronous call gets one attempt, which must begin within a minute. It leaves no dead letter.
+      in: header
+      name: X-Covey-Once
+      schema: {type: boolean}
     X-Covey-Request-Id:
       description: The request ID, which retries must reuse. The node generates one if it is missing.
       in: header
@@ -3759,9 +3774,12 @@ components:
     AppRollback:
       description: AppRollback returns an app to an earlier release.
       properties:
-        base: {description: '`base`, if set, is that of the plan.', type: string}
+        base:
+          description: '`base`, if set, is that of the plan. It also confirms the steps that overwrite something, which fail without it.'
+          type: string
         dry_run: {description: '`dry_run` only returns the plan.', type: boolean}
         no_check: {description: '`no_check` skips the start of the release''s versions.', type: boolean}
+        only: {description: '`only` limits the rollback to one function and its triggers.', type: string}
         to:
           description: '`to` is the release. The default is the newest earlier one that has not been rolled back.'
           minimum: 0
@@ -3824,10 +3842,10 @@ components:
           description: '`only` limits the release to one function, its triggers and the sources that they use.'
           type: string
         profile:
-          description: '`project` and `profile` say where the description comes from. A release from other ones than the last needs a confirmation. An empty project is unknown, and matches any.'
+          description: '`project` and `profile` say where the description comes from. A release from other ones than the last needs a confirmation. A project is REPOSITORY[:FOLDER]. An empty part is unknown, and matches any.'
           type: string
         project:
-          description: '`project` and `profile` say where the description comes from. A release from other ones than the last needs a confirmation. An empty project is unknown, and matches any.'
+          description: '`project` and `profile` say where the description comes from. A release from other ones than the last needs a confirmation. A project is REPOSITORY[:FOLDER]. An empty part is unknown, and matches any.'
           type: string
         prune: {description: '`prune` removes that function''s other triggers.', type: boolean}
         secrets:
@@ -5375,10 +5393,10 @@ components:
           description: '`only` limits the release to one function, its triggers and the sources that they use.'
           type: string
         profile:
-          description: '`project` and `profile` say where the description comes from. A release from other ones than the last needs a confirmation. An empty project is unknown, and matches any.'
+          description: '`project` and `profile` say where the description comes from. A release from other ones than the last needs a confirmation. A project is REPOSITORY[:FOLDER]. An empty part is unknown, and matches any.'
           type: string
         project:
-          description: '`project` and `profile` say where the description comes from. A release from other ones than the last needs a confirmation. An empty project is unknown, and matches any.'
+          description: '`project` and `profile` say where the description comes from. A release from other ones than the last needs a confirmation. A project is REPOSITORY[:FOLDER]. An empty part is unknown, and matches any.'
           type: string
         prune: {description: '`prune` removes that function''s other triggers.', type: boolean}
         secrets:

@@ -123,31 +123,6 @@ func PlanRelease(s Situation, spec *wire.AppSpec) (*Plan, error) {
 	return p.verify()
 }
 
-// origin records where a deploy comes from, and asks before it replaces one from elsewhere.
-func (p *planner) origin(spec *wire.AppSpec) {
-	last := p.last.GetOrigins()[spec.Only]
-	if last == nil && slices.Contains(p.last.GetDeclared(), spec.Only) {
-		last = p.last.GetOrigins()[""]
-	}
-	for _, name := range slices.Sorted(maps.Keys(spec.Functions)) {
-		last = cmp.Or(last, p.last.GetOrigins()[name])
-	}
-	own := &clusterpb.Origin{Project: cmp.Or(clip(spec.Project), last.GetProject()), Profile: clip(spec.Profile)}
-	p.Commit.Release.Origins = map[string]*clusterpb.Origin{spec.Only: own}
-	if last == nil || len(p.Steps) == 0 {
-		return
-	}
-	texts := func(o *clusterpb.Origin) map[string]string {
-		return map[string]string{"project": cmp.Or(o.GetProject(), own.GetProject()), "profile": cmp.Or(o.GetProfile(), "(none)")}
-	}
-	if changes := diff(texts(last), texts(own)); len(changes) > 0 {
-		p.step(wire.PlanStep{
-			Action: "changed", Kind: "app", Name: p.App, Changes: changes,
-			Overwrites: fmt.Sprintf("what another %s has deployed to app %s", changes[0].Setting, p.App),
-		}, "")
-	}
-}
-
 func clip(text string) string { return fmt.Sprintf("%.*s", maxChangeBytes, text) }
 
 // removeRest removes the functions and connections that have left an app's description. Sources only

@@ -15,15 +15,20 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// PlanRollback plans the return to a release. With 0 it chooses the newest earlier one that no
-// rollback has left. The error lists every problem, for the client.
-func PlanRollback(s Situation, number uint64) (*Plan, error) {
-	p := s.planner("")
+// PlanRollback plans the return of an app, or only of one function and its triggers, to a release. With 0 it
+// chooses the newest earlier one that no rollback has left. The error lists every problem, for the client.
+func PlanRollback(s Situation, only string, number uint64) (*Plan, error) {
+	p := s.planner(only)
 	to := s.View.Release(s.App, number)
 	if number == 0 {
-		to = previous(p.history)
+		to = scope(only).previous(p.history)
 	}
 	switch {
+	case only != "" && p.live(only) == nil:
+		return nil, errdefs.New(errdefs.ErrNotFound, fmt.Sprintf("app %s has no function %s; name the function to roll back", p.app, only))
+	case only != "" && state.LiveIn(to, only) == nil:
+		return nil, errdefs.New(errdefs.ErrConflict, fmt.Sprintf("function %s has no such earlier release among the last %d of its app; "+
+			"see `covey app releases`, or return only to an older version with `covey rollback %s/%[1]s`", only, state.KeepReleases, p.app))
 	case to == nil && number == 0:
 		return nil, errdefs.New(errdefs.ErrConflict,
 			fmt.Sprintf("app %s has no earlier release that has not been rolled back; see `covey app releases`, and choose one with --to", p.app))
@@ -34,10 +39,8 @@ func PlanRollback(s Situation, number uint64) (*Plan, error) {
 	}
 	p.Restores = state.ReleaseNumber(to)
 	p.Required = to != p.last && p.last.GetRestores() != p.Restores // or the next rollback would come here again
-	p.Commit.Release = &clusterpb.Release{
-		App: p.App, Restores: p.Restores, Commit: to.GetCommit(), Origins: to.GetOrigins(), Connections: p.last.GetConnections(),
-		Declared: slices.Compact(slices.Sorted(slices.Values(slices.Concat(to.GetDeclared(), p.last.GetDeclared())))),
-	}
+	p.Commit.Release = p.restoring(to)
+	to = scope(only).of(to)
 	for _, v := range to.GetVersions() {
 		if p.deletedSince(to, v.GetFunction()) {
 			p.warn("function %s has been deleted since release %s, so it and its triggers stay as they are", v.GetFunction(), to.GetName())
@@ -48,7 +51,7 @@ func PlanRollback(s Situation, number uint64) (*Plan, error) {
 	p.keepData(to)
 	needed := p.restoreTriggers(to)
 	for _, f := range p.Before.Functions(p.app) {
-		if needed[string(f.Name)] || state.LiveIn(to, string(f.Name)) != nil {
+		if only != "" || needed[string(f.Name)] || state.LiveIn(to, string(f.Name)) != nil {
 			continue
 		} else if backlog := p.unfinished(f); backlog != "" || len(p.Before.Pinned(f.Key())) == 0 {
 			p.warn("function %s stays, because removing it would lose %s", f.Name, cmp.Or(backlog, "its code"))
@@ -61,7 +64,72 @@ func PlanRollback(s Situation, number uint64) (*Plan, error) {
 			p.bad("the rollback would delete %s; deploy the files of release %s instead", step.Deletes, to.GetName())
 		}
 	}
+	if only == "" {
+		p.askAboutOwnDeploys(to)
+	}
+	if only == "" && number == 0 {
+		p.askAboutSkipped()
+	}
 	return p.verify()
+}
+
+// restoring returns the record of the release that returns to another.
+func (p *planner) restoring(to *clusterpb.Release) *clusterpb.Release {
+	if only := p.Commit.GetFunction(); only != "" { // the state adds what belongs to the rest of the app
+		return &clusterpb.Release{App: p.App, Restores: p.Restores, Withdrawn: []*clusterpb.LiveVersion{{Function: only}}}
+	}
+	return &clusterpb.Release{
+		App: p.App, Restores: p.Restores, Commit: to.GetCommit(), Origins: to.GetOrigins(), Connections: p.last.GetConnections(),
+		Declared: slices.Compact(slices.Sorted(slices.Values(slices.Concat(to.GetDeclared(), p.last.GetDeclared())))),
+	}
+}
+
+// askAboutOwnDeploys marks the steps that change a function which the app's file has not deployed, or its triggers.
+// It may be a colleague's.
+func (p *planner) askAboutOwnDeploys(to *clusterpb.Release) {
+	for i, step := range p.Steps {
+		for _, function := range p.functionsOf(step, to) {
+			ofFile := slices.Contains(p.last.GetDeclared(), function) && p.last.GetOrigins()[function] == nil
+			if !ofFile && p.live(function) != nil {
+				p.Steps[i].Overwrites = fmt.Sprintf("function %s/%s, which was deployed on its own", p.app, function)
+			}
+		}
+	}
+}
+
+// functionsOf returns the functions that a step of the return to a release affects. It may include "".
+func (p *planner) functionsOf(step wire.PlanStep, to *clusterpb.Release) (functions []string) {
+	switch step.Kind {
+	case "function":
+		return []string{step.Name}
+	case "trigger":
+		for _, t := range slices.Concat(to.GetTriggers(), p.Before.Triggers(p.app)) {
+			if t.GetName() == step.Name {
+				functions = append(functions, t.GetFunction())
+			}
+		}
+	}
+	return functions
+}
+
+// askAboutSkipped asks if the rollback undoes several changes, because one function's rollback has ruled out the releases between.
+func (p *planner) askAboutSkipped() {
+	var undone []string
+	skips := false
+	for i, r := range p.history {
+		left := func(later *clusterpb.Release) bool { return RestoresApp(later) && scope("").rolledBack(r, later) }
+		switch {
+		case state.ReleaseNumber(r) <= p.Restores:
+		case len(r.GetWithdrawn()) > 0:
+			skips = true
+		case !slices.ContainsFunc(p.history[:i], left):
+			undone = append(undone, r.GetName())
+		}
+	}
+	if skips && len(undone) > 1 && len(p.Steps) > 0 {
+		releases := "releases " + strings.Join(undone, ", ")
+		p.step(wire.PlanStep{Action: "changed", Kind: "app", Name: p.App, Overwrites: "the changes of " + releases}, "undoes "+releases)
+	}
 }
 
 // deletedSince reports whether a function of a release has been deleted with all its versions. Its name may be in use again.
@@ -71,35 +139,8 @@ func (p *planner) deletedSince(r *clusterpb.Release, function string) bool {
 	return gone && (f == nil || f.Created.UnixMilli() > r.GetCreatedUnixMs())
 }
 
-// rollsBack reports whether the plan is a rollback. Undoing changes is its purpose, so it asks for no confirmation.
+// rollsBack reports whether the plan is a rollback. Undoing changes is its purpose, so it does not ask about those made by hand.
 func (p *planner) rollsBack() bool { return p.Restores != 0 }
-
-// previous returns the default target of a rollback, or nil. history is newest first.
-func previous(history []*clusterpb.Release) *clusterpb.Release {
-	for i := 1; i < len(history); i++ {
-		r := history[i]
-		left := func(later *clusterpb.Release) bool { return rolledBack(r, later) }
-		// A canary that has ended or grown has the version from which the user wants to get away.
-		oldCanary := func(v *clusterpb.LiveVersion) bool {
-			return v.GetOther() != 0 && !state.SameTraffic(v, state.LiveIn(history[0], v.GetFunction()))
-		}
-		if !slices.ContainsFunc(history[:i], left) && !slices.ContainsFunc(r.GetVersions(), oldCanary) {
-			return r
-		}
-	}
-	return nil
-}
-
-// rolledBack reports whether a later release has undone r. One that restores r stands for it from then on.
-func rolledBack(r, later *clusterpb.Release) bool {
-	if later.GetRestores() != 0 {
-		return later.GetRestores() <= state.ReleaseNumber(r)
-	}
-	return slices.ContainsFunc(later.GetWithdrawn(), func(bad *clusterpb.LiveVersion) bool {
-		live := state.LiveIn(r, bad.GetFunction())
-		return live.GetVersion() == bad.GetVersion() || live.GetOther() == bad.GetVersion()
-	})
-}
 
 // restoreTriggers brings back a release's triggers, and pauses the newer ones. It returns the functions of those.
 func (p *planner) restoreTriggers(to *clusterpb.Release) map[string]bool {
@@ -118,7 +159,15 @@ func (p *planner) restoreTriggers(to *clusterpb.Release) map[string]bool {
 		return slices.ContainsFunc(wanted, func(w *clusterpb.Trigger) bool { return w.GetName() == t.GetName() })
 	}
 	functions := map[string]bool{}
-	for _, t := range p.triggers(p.Before.Triggers(p.app), wanted) {
+	var present []*clusterpb.Trigger
+	for _, t := range p.Before.Triggers(p.app) {
+		if scope(p.Commit.GetFunction()).covers(t.GetFunction()) {
+			present = append(present, t)
+		} else if needsName(t) {
+			p.bad("trigger %s now belongs to %s; deploy the earlier files with another name for it", t.GetName(), trigger.Target(t))
+		}
+	}
+	for _, t := range p.triggers(present, wanted) {
 		functions[t.GetFunction()] = true
 		kept, step := proto.CloneOf(t), wire.PlanStep{Action: "paused", Kind: "trigger", Name: t.GetName()}
 		if needsName(t) {

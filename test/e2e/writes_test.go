@@ -35,7 +35,7 @@ func definitionWrites() []write {
 		{"PUT ~/functions/{name}/aliases/{alias}", "~/functions/f/aliases/a$N", `{"version":1,"description":"$SHORT"}`, "", "aliases"},
 		{"POST ~/functions/{name}/rollback", "", `{"version":$EITHER}`, "", never},
 		{"POST ~/releases", "", `{"base":"$BASE","confirmed":["trigger/bus","trigger/topic","trigger/stream","function/f","function/durable"],"triggers":{"r$N":` + routeJSON + `}}`, "", never},
-		{"POST ~/rollback", "", `{"no_check":true}`, "", never},
+		{"POST ~/rollback", "", `{"base":"$BASE","no_check":true}`, "", never},
 		{"PUT ~/triggers/{trigger}", "~/triggers/r$N", routeJSON, "", atState},
 		{"PUT ~/triggers/{trigger}", "~/triggers/r$N", `{"stream":"data","function":"f","description":"$SHORT"}`, "", atState},
 		{"PUT ~/triggers/{trigger}", "~/triggers/r$N", `{"bus":"data","function":"f","pattern":{"detail":{"a$N":[$NUMBERS]}}}`, "", atState},

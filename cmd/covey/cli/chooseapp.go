@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -88,6 +89,31 @@ func appThatLists(folder string) string {
 		return ""
 	}
 	return dir
+}
+
+// functionHere returns the function that is deployed on its own from the working directory, or from the folder
+// above it that names the app. It returns "" in the folders of a whole app, and if --app names another app.
+func (s *session) functionHere(cmd *cobra.Command, profile string) (string, error) {
+	dir := "."
+	if _, err := os.Stat(manifest.FileName); err != nil {
+		dir, _, _ = manifest.Nearest(".") // the choice of the app has reported its mistakes
+	}
+	if dir == "" || manifest.DescribesApp(dir) || appThatLists(dir) != "" {
+		return "", nil
+	}
+	file, err := manifest.LoadApp(dir, profile)
+	if err != nil {
+		return "", usagef("%v; fix it, or name the function", err)
+	}
+	otherApp := cmd.Flags().Changed("app") && file.Name != "" && file.Name != s.appName
+	if file.Whole || otherApp {
+		return "", nil
+	}
+	name := cmp.Or(file.Functions[0].Name, nameOfPath(dir))
+	if name == "" {
+		return "", usagef("%s has no name; name the function", manifest.FileName)
+	}
+	return name, nil
 }
 
 // chooseAppIn chooses the app that the nearest file has in a profile, which may be empty.

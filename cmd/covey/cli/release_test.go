@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -142,4 +144,17 @@ func TestAnyFileConvergesAndDeletesNoDataUnconfirmed(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestAPIRefusesAnUnconfirmedRollback(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.want(ExitOK, "deploy --no-check shop/mine "+s.dir+"/f", "")
+	s.want(ExitOK, "deploy --no-check shop/theirs "+s.dir+"/f", "")
+	api := s.Client()
+	defer api.Close()
+	if _, err := api.RollbackApp(t.Context(), "shop", wire.AppRollback{}); !errors.Is(err, client.ErrConflict) {
+		t.Errorf("a rollback without a base: %v", err)
+	}
+	s.want(ExitOK, "function list", "theirs")
 }

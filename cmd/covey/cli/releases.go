@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/node/build/release"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -94,7 +96,10 @@ func rollbackCommand(sess *session) *cobra.Command {
 	var in wire.AppRollback
 	cmd := &cobra.Command{
 		Use: "rollback [[APP/]FUNCTION]", Short: "Undo the last deploy of an app or a function",
-		Long: `Without a function, return the app to its previous release: its versions, routes and other triggers.
+		Long: `Without a function, undo what covey deploy does in this folder. If its covey.yaml describes one
+function, return that function and its triggers to their previous release. Otherwise return the whole
+app, and ask before changing a function that was deployed on its own.
+
 Covey first checks that their secrets and sources exist and that the versions start, and then changes
 all at once. It deletes no data: sources keep their settings, and newer triggers are paused.
 
@@ -108,6 +113,7 @@ Another rollback goes further back. Without --to, none returns to what was rolle
 		Args: between(0, 1, "at most a FUNCTION"),
 	}
 	profileFlag(cmd, &profile)
+	confirm := sess.confirmation(cmd)
 	cmd.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		if err := sess.chooseAppIn(cmd, profile); err != nil && !namesApp(args) {
 			return err
@@ -115,9 +121,14 @@ Another rollback goes further back. Without --to, none returns to what was rolle
 		if len(args) == 0 && alias != "" {
 			return usagef("--alias needs a function")
 		} else if len(args) == 0 {
-			return rollbackApp(sess, cmd, c, in)
+			only, err := rollbackScope(sess, cmd, profile)
+			if err != nil {
+				return err
+			}
+			in.Only = only
+			return rollbackRelease(sess, cmd, c, in, confirm)
 		} else if in.DryRun || in.NoCheck || profile != "" {
-			return usagef("--dry-run, --no-check and --profile apply to an app, so leave out the function")
+			return usagef("--dry-run, --no-check and --profile apply to a release, so leave out the function")
 		}
 		app, name, err := sess.parseName(args[0])
 		if err != nil {
@@ -128,7 +139,7 @@ Another rollback goes further back. Without --to, none returns to what was rolle
 			return fmt.Errorf("roll back %s: %w", args[0], err)
 		}
 		if triggers, _ := c.Triggers(cmd.Context(), app, name); len(triggers) > 0 && alias == "" {
-			sess.say("note: its triggers stay as they are; `covey rollback --app %s` also returns those", app)
+			sess.say("note: its triggers stay as they are")
 		}
 		defer queueCommands{sess}.mentionDeadLetters(cmd.Context(), c, app)
 		return aliasCommands{sess}.showAlias(app, name, moved)
@@ -140,27 +151,48 @@ Another rollback goes further back. Without --to, none returns to what was rolle
 	return cmd
 }
 
-func rollbackApp(sess *session, cmd *cobra.Command, c *client.Client, in wire.AppRollback) error {
+// rollbackScope returns the function that a rollback without an argument means, or "" for the session's whole app.
+func rollbackScope(sess *session, cmd *cobra.Command, profile string) (string, error) {
+	function, err := sess.functionHere(cmd, profile)
+	if function != "" || err != nil {
+		return function, err
+	}
 	// The environment and the config file apply to every project, so they do not name the app of a file that has none.
 	dir, _, _ := manifest.Nearest(".")
 	named := sess.appInFile || cmd.Flags().Changed("app")
 	configured := dir == "" && flagGiven(cmd, "app")
 	if !named && !configured {
-		return usagef("there is no %s here that names an app; name a function, or an app with --app", manifest.FileName)
+		return "", usagef("there is no %s here that names an app; name a function, or an app with --app", manifest.FileName)
 	}
-	plan, err := c.RollbackApp(cmd.Context(), sess.appName, wire.AppRollback{To: in.To, DryRun: true})
-	if err == nil {
-		showPlan(sess, plan)
-		// With the release named, a repeated request cannot go back twice.
-		if in.To, in.Base = plan.Restores, plan.Base; !in.DryRun {
-			plan, err = c.RollbackApp(cmd.Context(), sess.appName, in)
+	return "", nil
+}
+
+func rollbackRelease(sess *session, cmd *cobra.Command, c *client.Client, in wire.AppRollback, confirm release.Confirm) error {
+	subject := path.Join(sess.appName, in.Only)
+	plan, err := c.RollbackApp(cmd.Context(), sess.appName, wire.AppRollback{Only: in.Only, To: in.To, DryRun: true})
+	if err != nil {
+		return fmt.Errorf("roll back %s: %w", subject, err)
+	}
+	risks := showPlan(sess, plan)
+	if in.DryRun {
+		return printRelease(sess, plan, "")
+	}
+	if len(risks) > 0 {
+		if err := confirm("%s", strings.Join(risks, ", and ")); err != nil {
+			return err
 		}
 	}
+	in.To = plan.Restores // with the release named, a repeated request cannot go back twice
+	in.Base = plan.Base
+	plan, err = c.RollbackApp(cmd.Context(), sess.appName, in)
 	if err != nil {
-		return fmt.Errorf("roll back %s: %w", sess.appName, err)
+		return fmt.Errorf("roll back %s: %w", subject, err)
 	}
 	defer queueCommands{sess}.mentionDeadLetters(cmd.Context(), c, sess.appName)
-	return printRelease(sess, plan, " (as release "+strconv.FormatUint(plan.Restores, 10)+")")
+	if in.Only != "" {
+		return printRelease(sess, plan, fmt.Sprintf(" (with %s as in release %d)", in.Only, plan.Restores))
+	}
+	return printRelease(sess, plan, fmt.Sprintf(" (as release %d)", plan.Restores))
 }
 
 // printRelease prints the outcome of a plan that was committed, or only shown.
@@ -171,7 +203,7 @@ func printRelease(sess *session, plan *wire.Plan, remark string) (err error) {
 	case plan.Release != 0:
 		_, err = fmt.Fprintf(sess.env.Stdout, "%s: release %d is live%s\n", plan.App, plan.Release, remark)
 	case len(plan.Steps) == 0 && plan.Restores != 0:
-		sess.say("the app is already as in release %d", plan.Restores)
+		sess.say("nothing differs from release %d", plan.Restores)
 	case len(plan.Steps) > 0:
 		sess.say("nothing was changed; run the command without --dry-run to apply this plan")
 	}
@@ -181,7 +213,8 @@ func printRelease(sess *session, plan *wire.Plan, remark string) (err error) {
 // showPlan prints a plan's steps and warnings, and returns what needs a confirmation.
 func showPlan(sess *session, plan *wire.Plan) (risks []string) {
 	for _, s := range plan.Steps {
-		if sess.say("%s", s.Text); s.Risk() != "" {
+		sess.say("%s", s.Text)
+		if s.Risk() != "" && !slices.Contains(risks, s.Risk()) {
 			risks = append(risks, s.Risk())
 		}
 		if s.Overwrites != "" {

@@ -58,8 +58,11 @@ func (s *Releases) Routes() []rest.Route {
 func releaseView(r *clusterpb.Release) wire.Release {
 	out := wire.Release{
 		App: r.GetApp(), Number: state.ReleaseNumber(r), Created: time.UnixMilli(r.GetCreatedUnixMs()).UTC(),
-		By: r.GetActor().GetDescription(), Commit: r.GetCommit(), Restores: r.GetRestores(), Changes: r.GetChanges(),
+		By: r.GetActor().GetDescription(), Commit: r.GetCommit(), Changes: r.GetChanges(),
 		Versions: map[string]uint64{}, Canaries: map[string]string{},
+	}
+	if deploy.RestoresApp(r) {
+		out.Restores = r.GetRestores()
 	}
 	if out.By == "" {
 		out.By = r.GetActor().GetId()
@@ -139,7 +142,7 @@ func (s *Releases) rollback(c *rest.Request, in wire.AppRollback) error {
 	if err != nil {
 		return err
 	}
-	p, err := deploy.PlanRollback(now, in.To)
+	p, err := deploy.PlanRollback(now, in.Only, in.To)
 	if err != nil {
 		return err
 	} else if err := s.askServers(c, p); err != nil {
@@ -148,6 +151,11 @@ func (s *Releases) rollback(c *rest.Request, in wire.AppRollback) error {
 		return c.Reply(http.StatusOK, p.Plan)
 	} else if in.Base != "" && in.Base != p.Base && len(p.Steps) > 0 {
 		return state.Raced(now.App)
+	}
+	for _, step := range p.Steps {
+		if step.Risk() != "" && in.Base == "" {
+			return rest.Error(http.StatusConflict, wire.CodeConflict, "nothing was changed, because this would "+step.Risk()+"; to confirm it, send the base of a dry run")
+		}
 	}
 	checks, ctx := errgroup.WithContext(c.R.Context())
 	checks.SetLimit(parallelChecks)

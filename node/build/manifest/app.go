@@ -26,6 +26,8 @@ const maxDepth = 8
 type App struct {
 	// Name is empty if the file names no app.
 	Name string
+	// Dir is the directory of the file, or empty for a function without one.
+	Dir string
 	// Whole means that the file lists all functions of the app. Otherwise it describes one.
 	Whole     bool
 	Functions []Function
@@ -64,7 +66,8 @@ func ParseApp(path string, text []byte, profile string) (*App, error) {
 	if err != nil {
 		return nil, err
 	}
-	a, dir := new(App), filepath.Dir(path)
+	dir := filepath.Dir(path)
+	a := &App{Dir: dir}
 	top, known := p.inProfile(top, profile)
 	if profile != "" && !slices.Contains(known, profile) {
 		return nil, &Problem{File: path, Text: fmt.Sprintf("there is no profile %q%s; add it under profiles", profile, setting.Suggest(profile, known))}
@@ -103,6 +106,13 @@ func Nearest(dir string) (found, app string, err error) {
 		}
 	}
 	return "", "", nil
+}
+
+// DescribesApp reports whether dir has the file of a whole app. It ignores the file's other mistakes.
+func DescribesApp(dir string) bool {
+	text, _ := archive.ReadText(os.DirFS(dir), FileName) // an unreadable file describes nothing
+	top, err := (&parser{files: map[*yaml.Node]string{}}).document(FileName, []byte(text))
+	return err == nil && valueOf(top, "functions") != nil
 }
 
 // inProfile returns a file's top with the overrides of a profile, and the names of all.

@@ -12,12 +12,20 @@ func gitCommit(ctx context.Context, dir string) string {
 	return git(ctx, dir, "describe", "--always", "--dirty", "--abbrev=40", "--exclude=*")
 }
 
-// gitProject names the repository that has a directory, as OWNER/NAME, or returns "". The name is
-// the same in every clone, whatever its protocol and credentials.
-func gitProject(ctx context.Context, dir string) string {
-	return projectOf(git(ctx, dir, "config", "--get", "remote.origin.url"))
+// project returns the Project of the spec. It is the same in every clone, whatever its place, protocol and credentials.
+func (c *Config) project(ctx context.Context) string {
+	dir := c.File.Dir
+	if dir == "" && len(c.Sources) > 0 {
+		dir = c.Sources[0].Dir
+	}
+	repository := projectOf(git(ctx, dir, "config", "--get", "remote.origin.url"))
+	if c.Named || git(ctx, c.File.Dir, "rev-parse", "--is-inside-work-tree") != "true" {
+		return repository
+	}
+	return repository + ":" + path.Clean(git(ctx, dir, "rev-parse", "--show-prefix"))
 }
 
+// projectOf names a repository as OWNER/NAME.
 func projectOf(remote string) string {
 	remote, _, _ = strings.Cut(remote[strings.LastIndex(remote, "@")+1:], "?")
 	parts := strings.FieldsFunc(strings.ToLower(remote), func(r rune) bool { return r == '/' || r == ':' })

@@ -38,6 +38,8 @@ type Config struct {
 	File    *manifest.App
 	Sources []*build.Source
 	Profile string
+	// Named means that the command names the function, so its folder does not identify it.
+	Named bool
 	// Platforms are the OS/ARCH targets to build for. The default is those of the nodes.
 	Platforms []string
 	Registry  pull.Options
@@ -154,9 +156,7 @@ func (r *Release) Build(ctx context.Context) (err error) {
 	}
 	r.Spec.Prune, r.Spec.Force, r.Spec.FailOn = r.Prune, r.Force, r.FailOn
 	r.Spec.Profile, r.Spec.Migration = r.Profile, r.File.Migration
-	if len(r.Sources) > 0 {
-		r.Spec.Project = gitProject(ctx, r.Sources[0].Dir)
-	}
+	r.Spec.Project = r.project(ctx)
 	r.code, r.Staged = map[string]*packaged{}, map[string]*wire.Deployed{}
 	sources, platforms := map[string]*build.Source{}, map[string][]wire.Platform{}
 	commands := map[string]*sync.RWMutex{} // a build command may change any file in its directory
@@ -172,7 +172,7 @@ func (r *Release) Build(ctx context.Context) (err error) {
 	return r.each(ctx, max(runtime.NumCPU(), 2), slices.Sorted(maps.Keys(sources)), func(ctx context.Context, name string) error {
 		src := sources[name]
 		turn := commands[src.Dir].RLocker()
-		if src.Manifest.Build != "" {
+		if src.Manifest.Build != "" || len(src.Manifest.Env) > 0 { // a build script writes the variables into shared files
 			turn = commands[src.Dir]
 		}
 		turn.Lock()
@@ -335,11 +335,8 @@ func (r *Release) createSources(ctx context.Context) error {
 		if s.Action != "new" || !trigger.Lookup(s.Kind).HasSource() || spec.Connection != "" { // its connection may be new too
 			continue
 		}
-		_, err := r.Client.Source(ctx, r.App, s.Kind, s.Name)
-		if errors.Is(err, client.ErrNotFound) { // or it was created while the user read the plan
-			_, err = r.Client.PutSource(ctx, r.App, s.Kind, s.Name, spec, 0)
-		}
-		if err != nil {
+		_, err := r.Client.CreateSource(ctx, r.App, s.Kind, s.Name, spec)
+		if err != nil && !errors.Is(err, client.ErrConflict) { // it may have been created while the user read the plan
 			return fmt.Errorf("create %s/%s: %w", s.Kind, s.Name, err)
 		}
 	}

@@ -27,7 +27,7 @@ type AppSpec struct {
 	// Migration names a job. If the plan has a step for it, the client runs it before it stages the other functions.
 	Migration string `json:"migration,omitempty"`
 	// Project and Profile say where the description comes from. A release from other ones than the
-	// last needs a confirmation. An empty project is unknown, and matches any.
+	// last needs a confirmation. A project is REPOSITORY[:FOLDER]. An empty part is unknown, and matches any.
 	Project string `json:"project,omitempty"`
 	Profile string `json:"profile,omitempty"`
 }
@@ -148,11 +148,13 @@ type Release struct {
 
 // AppRollback returns an app to an earlier release.
 type AppRollback struct {
+	// Only limits the rollback to one function and its triggers.
+	Only string `json:"only,omitempty"`
 	// To is the release. The default is the newest earlier one that has not been rolled back.
 	To uint64 `json:"to,omitempty"`
 	// DryRun only returns the plan.
 	DryRun bool `json:"dry_run,omitempty"`
-	// Base, if set, is that of the plan.
+	// Base, if set, is that of the plan. It also confirms the steps that overwrite something, which fail without it.
 	Base string `json:"base,omitempty"`
 	// NoCheck skips the start of the release's versions.
 	NoCheck bool `json:"no_check,omitempty"`
