@@ -123,6 +123,7 @@ func (m *managed) addPython() {
 		dir := folder(m.t, "main.py", managedPython, ".python-version", version,
 			"requirements.txt", "--no-index\n--find-links "+testenv.Dependency(m.t, "native-wheels")+"\nmarkupsafe")
 		m.expect(false, "`covey runtime install "+runtime+"`", "deploy", name, dir)
+		m.expect(false, "pass --yes", "deploy", name, dir)
 		m.registry.push(m.t, runtime, "")
 		m.install(true, version+".", runtime, runtime)
 		m.install(false, "does not have version 3.14", "python3.14", runtime)

@@ -2,18 +2,17 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/node/build/manifest"
@@ -113,6 +112,7 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 		return err
 	}
 	defer d.Client.Close()
+	d.Named = len(args) > 1
 	d.Progress = sess.reporter()
 	return d.run(cmd.Context(), sess)
 }
@@ -122,7 +122,7 @@ func (d *deployFlags) run(ctx context.Context, sess *session) error {
 	r := &release.Release{Config: d.Config}
 	defer r.Close()
 	if d.dryRun {
-		d.confirm = func(string, ...any) error { return errDeclined }
+		d.confirm = func(string, ...any) error { return errors.New("a dry run installs nothing") }
 	}
 	if err := r.BuildWithRuntimes(ctx, d.confirm); err != nil {
 		return err
@@ -252,7 +252,7 @@ type functionFlags struct {
 func (f *functionFlags) register(cmd *cobra.Command, settings setting.List) {
 	f.settings = addSettings(cmd, settings, "runtime", "handler", "command", "image", "env", "domains",
 		"memory", "timeout", "concurrency", "minInstances", "maxInstances")
-	cmd.Flags().StringVar(&f.envFile, "env-file", "", "file of environment variables, one NAME=VALUE per line")
+	cmd.Flags().StringVar(&f.envFile, "env-file", "", "dotenv file of environment variables; nothing in it is expanded")
 }
 
 // load reads the app or the function at path, and applies the flags to a function's manifest.
@@ -288,7 +288,7 @@ func (f *functionFlags) apply(src *build.Source) error {
 func (f *functionFlags) override(m *manifest.Manifest) (settingFlags, error) {
 	flags := maps.Clone(f.settings)
 	if f.envFile != "" {
-		lines, err := readLines(f.envFile)
+		lines, err := readEnvFile(f.envFile)
 		if err != nil {
 			return nil, err
 		}
@@ -298,24 +298,6 @@ func (f *functionFlags) override(m *manifest.Manifest) (settingFlags, error) {
 		return nil, &usageError{err}
 	}
 	return flags, nil
-}
-
-// readLines returns the assignments in an env file, without "export" and enclosing quotes.
-func readLines(path string) (lines []string, err error) {
-	if _, err := os.Stat(path); err != nil {
-		return nil, fmt.Errorf("read env file: %w", err)
-	}
-	text, err := archive.ReadText(os.DirFS(filepath.Dir(path)), filepath.Base(path))
-	if err != nil {
-		return nil, fmt.Errorf("read env file: %w", err)
-	}
-	quoted := regexp.MustCompile(`^(\w+=)(?:"([^"]*)"|'([^']*)')$`)
-	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
-			lines = append(lines, quoted.ReplaceAllString(strings.TrimPrefix(line, "export "), "$1$2$3"))
-		}
-	}
-	return lines, nil
 }
 
 // registryFlags adds the flags for reaching a registry.

@@ -91,8 +91,8 @@ func (r *Release) BuildWithRuntimes(ctx context.Context, confirm Confirm) error 
 		if name.Image() == "" || checkAdmin(ctx, r.Client) != nil {
 			return err
 		}
-		if confirm("install %s from the image %s, because %s", name, name.Image(), missing.Reason) != nil {
-			return err
+		if refusal := confirm("install %s from the image %s, because %s", name, name.Image(), missing.Reason); refusal != nil {
+			return errors.Join(err, refusal)
 		}
 		if _, err := (RuntimeInstall{Registry: r.Registry}).Run(ctx, r.Progress, r.Client, missing.Name); err != nil {
 			return fmt.Errorf("%s; install %s: %w", missing.Reason, name, err)

@@ -1,0 +1,94 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"unicode"
+
+	"github.com/covey-dev/covey/internal/archive"
+)
+
+// readEnvFile returns the variables of a dotenv file, as NAME=VALUE.
+func readEnvFile(path string) ([]string, error) {
+	if _, err := os.Stat(path); err != nil {
+		return nil, fmt.Errorf("read env file: %w", err)
+	}
+	text, err := archive.ReadText(os.DirFS(filepath.Dir(path)), filepath.Base(path))
+	if err != nil {
+		return nil, fmt.Errorf("read env file: %w", err)
+	}
+	variables, err := parseEnv(text)
+	if err != nil {
+		return nil, usagef("%s, %w", path, err)
+	}
+	return variables, nil
+}
+
+// parseEnv reads the dotenv format. Unlike the libraries for it, it expands nothing, because that corrupts
+// a password with a dollar sign. An error has the line's number but not its text, which may be a secret.
+func parseEnv(text string) (variables []string, _ error) {
+	assignment := regexp.MustCompile(`^(?:export[ \t]+)?([A-Za-z_][\w.-]*)[ \t]*=`)
+	text = strings.ReplaceAll(text, "\r\n", "\n")
+	rest := text
+	line := func() int { return 1 + strings.Count(strings.TrimSuffix(text, rest), "\n") }
+	for {
+		rest = strings.TrimLeftFunc(rest, unicode.IsSpace)
+		if rest == "" {
+			return variables, nil
+		}
+		if rest[0] == '#' {
+			_, rest, _ = strings.Cut(rest, "\n")
+			continue
+		}
+		match := assignment.FindStringSubmatch(rest)
+		if match == nil {
+			return nil, fmt.Errorf("line %d: want NAME=VALUE; put a value of several lines in quotes", line())
+		}
+		value, after, err := cutEnvValue(rest[len(match[0]):])
+		if err != nil {
+			return nil, fmt.Errorf("line %d: %w", line(), err)
+		}
+		variables = append(variables, match[1]+"="+value)
+		rest = after
+	}
+}
+
+// cutEnvValue splits the text after an equals sign into the value and the lines that follow it.
+func cutEnvValue(text string) (value, rest string, _ error) {
+	if quoted := strings.TrimLeft(text, " \t"); strings.IndexAny(quoted, "\"'`") == 0 {
+		return cutQuotedValue(quoted)
+	}
+	value, rest, _ = strings.Cut(text, "\n")
+	value, _, _ = strings.Cut(value, " #")
+	value, _, _ = strings.Cut(value, "\t#")
+	return strings.Trim(value, " \t"), rest, nil
+}
+
+// cutQuotedValue is cutEnvValue for a text that starts with a quote.
+func cutQuotedValue(text string) (value, rest string, _ error) {
+	quote := text[0]
+	end := 1
+	for end < len(text) && text[end] != quote {
+		if quote == '"' && text[end] == '\\' {
+			end++
+		}
+		end++
+	}
+	if end >= len(text) {
+		return "", "", fmt.Errorf("the value lacks its closing %c", quote)
+	}
+	tail, rest, _ := strings.Cut(text[end+1:], "\n")
+	tail = strings.TrimSpace(tail)
+	if tail != "" && tail[0] != '#' {
+		return "", "", errors.New("text follows the closing quote; add a missing quote, or enclose the value in another kind of quotes")
+	}
+	value = text[1:end]
+	if quote == '"' {
+		value = strings.NewReplacer(`\n`, "\n", `\r`, "\r", `\t`, "\t", `\"`, `"`, `\\`, `\`).Replace(value)
+	}
+	return value, rest, nil
+}

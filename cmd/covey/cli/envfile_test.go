@@ -1,0 +1,66 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/covey-dev/covey/node/build/manifest"
+)
+
+func TestEnvFileReadsDotenvAndExpandsNothing(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		`A="secret" # prod`:             "secret",
+		`A=secret # it's prod`:          "secret",
+		`A=pa$SWORD1#2`:                 "pa$SWORD1#2",
+		`A="${HOME} $(id) # x"`:         "${HOME} $(id) # x",
+		`A=#fff`:                        "#fff",
+		`A= # none`:                     "",
+		`A=`:                            "",
+		`A=" a, b=c "`:                  " a, b=c ",
+		`A={"a": "b\n"}`:                `{"a": "b\n"}`,
+		`A="a\n\"b\"\\n\d"`:             "a\n\"b\"\\n\\d",
+		`A='C:\new\'`:                   `C:\new\`,
+		"A=`it's \"so\"`":               `it's "so"`,
+		"A=\"a\r\n\r\n# b\r\nC=\"\r":    "a\n\n# b\nC=",
+		"\ufeff# c\n\n export\tA = 'x'": "x",
+		"A=1\nA=@2":                     "@2",
+	} {
+		var flags functionFlags
+		m := new(manifest.Manifest)
+		flags.register(new(cobra.Command), m.Settings())
+		flags.envFile = filepath.Join(t.TempDir(), ".env")
+		if err := os.WriteFile(flags.envFile, []byte(text+"\nZ=last"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		_, err := flags.override(m)
+		if len(m.Env) != 2 || m.Env["A"] != want || m.Env["Z"] != "last" {
+			t.Errorf("%q gives %q, %v; want A=%q", text, m.Env, err, want)
+		}
+	}
+}
+
+func TestEnvFileNamesABadLineButNotItsText(t *testing.T) {
+	t.Parallel()
+	for _, bad := range []string{"quail", "=quail", "A B=quail", "1A=quail", `A="quail`, `A="quail\`, `A='a'quail`, "A=\"quail\nB=\"b\""} {
+		_, err := parseEnv("# c\nKEY='a\nb'\n\n" + bad)
+		if err == nil || !strings.HasPrefix(err.Error(), "line 5:") || strings.Contains(err.Error(), "quail") {
+			t.Errorf("%q: %v", bad, err)
+		}
+	}
+}
+
+func FuzzEnvFile(f *testing.F) {
+	f.Add("a \"b\" # $c\n'\\")
+	f.Fuzz(func(t *testing.T, value string) {
+		_, _ = parseEnv(value) // it must not panic
+		escaped := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\r", `\r`).Replace(value)
+		if got, err := parseEnv(`A="` + escaped + `"`); len(got) != 1 || got[0] != "A="+value {
+			t.Errorf("got %q, %v", got, err)
+		}
+	})
+}
