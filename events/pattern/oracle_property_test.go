@@ -2,6 +2,7 @@ package pattern
 
 import (
 	"encoding/json"
+	"regexp"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -130,6 +131,7 @@ func FuzzParse(f *testing.F) {
 	f.Add([]byte(`{"a": ["x", 1, null, {"prefix": "a"}], "$or": [{"b": [{"exists": false}]}, {"c": {"d": [true]}}]}`), []byte(`{"a": ["x"], "b": 1}`))
 	f.Add([]byte(`{"a": [{"anything-but": {"wildcard": ["a*", "\\**"]}}, {"numeric": [">", 1, "<", 1e3]}]}`), []byte(`{"a": "\u0061", "a": -5}`))
 	f.Add([]byte(`{"a": [{"cidr": "10.0.0.0/8"}, {"suffix": {"equals-ignore-case": "É"}}]}`), []byte(`{"a": [[[{}]], "`))
+	f.Add([]byte(`{"a.b.c": [1]}`), []byte(`{"a.b": {"c": 1}, "a": [{"b.c"`))
 	f.Fuzz(func(t *testing.T, pattern, event []byte) {
 		p, err := Parse(pattern)
 		if err != nil {
@@ -141,11 +143,16 @@ func FuzzParse(f *testing.F) {
 		if !json.Valid(event) || hasLongNumber(pattern) || hasLongNumber(event) {
 			return
 		}
+		if dottedName.Match(pattern) || dottedName.Match(event) { // see TestADotInANameMeansNesting
+			return
+		}
 		if want := naive(pattern, event); got != want {
 			t.Errorf("pattern %s\nevent %s\nmatches: %v, want %v", pattern, event, got, want)
 		}
 	})
 }
+
+var dottedName = regexp.MustCompile(`(\.|\\u002[eE])([^"\\]|\\.)*"\s*:`)
 
 func hasLongNumber(data []byte) bool {
 	for i, digits := 0, 0; i < len(data); i++ {

@@ -49,6 +49,9 @@ func Parse(data []byte) (*Pattern, error) {
 	if !ok {
 		return nil, errorAt("", `must be an object, such as {"source": ["shop"]}`)
 	}
+	if n := countDots(members); n > maxDots {
+		return nil, errorAt("", "has %d dots in its names; the limit is %d, so use nested objects", n, maxDots)
+	}
 	root, err := parseObject("", members)
 	if err != nil {
 		return nil, err
@@ -150,7 +153,7 @@ func (o *object) parseClause(path string, members []member) (clause, error) {
 		return clause{}, errorAt(path, "is empty; name a field, or leave it out to match everything")
 	}
 	var c clause
-	for _, m := range members {
+	for _, m := range nest(members) {
 		at := join(path, m.name)
 		if m.name == "$or" {
 			or, err := o.parseOr(path, m.value)

@@ -14,8 +14,8 @@
 // An array in an event matches if any element does. An object in a pattern must match a
 // single element, not fields drawn from several. If it only requires fields to be
 // absent, they must be absent from every element. As in AWS, exists applies only to
-// leaf values, not to objects or empty arrays. Unlike in AWS, numbers are not
-// range-limited, dots in names are literal, and the last of duplicate names wins.
+// leaf values, not to objects or empty arrays, and {"a.b": …} means {"a": {"b": …}} in both
+// patterns and events. Unlike in AWS, numbers are not range-limited, and the last of duplicate names wins.
 package pattern
 
 import "errors"
@@ -138,6 +138,8 @@ func (o *object) match(w *work, data []byte, i, depth int) (ok bool, end int) {
 		return false, len(data)
 	}
 	met := o.absent()
+	var dotted bits // the fields that start a name with a dot
+	start := i
 	i = skipSpace(data, i+1)
 	for i < len(data) && data[i] == '"' && w.spend(1+len(o.fields)/4) {
 		var name []byte
@@ -156,6 +158,8 @@ func (o *object) match(w *work, data []byte, i, depth int) (ok bool, end int) {
 				}
 				ok, i = o.fields[f].match(w, data, value, depth+1)
 				met.put(f, ok)
+			} else if o.fields[f].starts(name) {
+				dotted.put(f, true)
 			}
 		}
 		if i == 0 {
@@ -163,7 +167,13 @@ func (o *object) match(w *work, data []byte, i, depth int) (ok bool, end int) {
 		}
 		i = next(data, i)
 	}
-	return o.required.matches(&met), min(i+1, len(data))
+	end = min(i+1, len(data))
+	for f := range o.fields {
+		if dotted.has(f) {
+			met.put(f, o.fields[f].matchDotted(w, data[start:end], depth+1))
+		}
+	}
+	return o.required.matches(&met), end
 }
 
 func (f *field) match(w *work, data []byte, i, depth int) (ok bool, end int) {
