@@ -22,6 +22,7 @@ const (
 type subschema struct {
 	types     []string // nil allows all
 	rules     []rule
+	screen    screen
 	recursive bool // it has a $recursiveAnchor
 }
 

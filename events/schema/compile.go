@@ -46,6 +46,7 @@ type compiler struct {
 	patterns programs
 	done     map[string]*subschema // by pointer
 	named    map[string]source     // by the URL of an ID or an anchor
+	declared map[string]bool       // the names under all properties keywords
 	links    []func()              // resolve references, once all names are known
 }
 
@@ -70,7 +71,7 @@ func compile(text string) (_ *compiled, err error) {
 		return nil, fmt.Errorf("the JSON Schema is too complex; the limits are about %d subschemas and numbers, %d strings, and %d bytes of nested names",
 			maxParts/4, maxParts, maxPath)
 	}
-	c := &compiler{run: r, patterns: programs{all: map[string]*program{}}, done: map[string]*subschema{}}
+	c := &compiler{run: r, patterns: programs{all: map[string]*program{}}, done: map[string]*subschema{}, declared: map[string]bool{}}
 	root := source{compiler: c, value: doc, base: &url.URL{Scheme: "covey", Host: "schema", Path: "/"}, draft: 2020}
 	c.named = map[string]source{root.base.String(): root}
 	c.root = root.subschema()

@@ -9,6 +9,7 @@ import (
 	"math/big"
 	"slices"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 )
 
@@ -28,8 +29,8 @@ func keywords() []keyword {
 		{"$ref", 4, reference(false)},
 		{"$recursiveRef", 2019, reference(true)},
 		{"$dynamicRef", 2020, dynamicReference},
-		{"const", 6, func(k, _ source) rule { return among(k, []any{k.value}) }},
-		{"enum", 4, func(k, _ source) rule { return among(k, as[[]any](k)) }},
+		{"const", 6, screening(func(k, _ source) rule { return among(k, []any{k.value}) })},
+		{"enum", 4, screening(func(k, _ source) rule { return among(k, as[[]any](k)) })},
 		{"minimum", 4, bound("at least", 0, 1)},
 		{"maximum", 4, bound("at most", 0, -1)},
 		{"exclusiveMinimum", 4, exclusive("minimum", bound("more than", 1))},
@@ -47,7 +48,7 @@ func keywords() []keyword {
 		{"prefixItems", 2020, func(k, _ source) rule { return tuple(listOf(k, source.subschema), nil) }},
 		{"items", 4, items},
 		{"contains", 6, contains},
-		{"required", 4, required},
+		{"required", 4, screening(required)},
 		{"dependencies", 4, dependencies},
 		{"dependentRequired", 2019, dependencies},
 		{"dependentSchemas", 2019, dependencies},
@@ -106,10 +107,15 @@ func definitions(k, _ source) rule {
 	return pass
 }
 
-func reference(recursive bool) func(k, _ source) rule {
-	return func(k, _ source) rule {
+func reference(recursive bool) func(k, parent source) rule {
+	return func(k, parent source) rule {
 		var target *subschema
-		k.links = append(k.links, func() { target = k.target() })
+		k.links = append(k.links, func() {
+			target = k.target()
+			if own := parent.screen(); !recursive {
+				own.parts = append(own.parts, target)
+			}
+		})
 		return func(in *instance) bool {
 			if recursive && target.recursive {
 				return in.satisfies(cmp.Or(in.outermost, target))
@@ -317,11 +323,35 @@ func propertyNames(k, _ source) rule {
 	})
 }
 
-func properties(k, _ source) rule {
+func properties(k, parent source) rule {
 	all := mapOf(k, source.subschema)
+	parent.screen().properties = all
+	declared := k.declared
+	folded := map[string]*subschema{}
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		declared[name] = true
+		folded[foldCase(name)] = all[name]
+	}
 	return on(func(in *instance, _ map[string]any) bool {
-		return in.each(func(key any) *subschema { return all[key.(string)] })
+		return in.each(func(key any) *subschema {
+			name := key.(string)
+			if declared[name] {
+				return all[name]
+			}
+			in.spend(int64(len(name)/8), 0)
+			similar := folded[foldCase(name)]
+			if in.ignoresCase {
+				return similar
+			}
+			in.caseMatters = in.caseMatters || similar != nil
+			return nil
+		})
 	})
+}
+
+// foldCase is the same for names that differ only in case.
+func foldCase(name string) string {
+	return strings.Map(func(c rune) rune { return unicode.ToLower(unicode.ToUpper(c)) }, name)
 }
 
 // programs compiles the names of an object, if the value is one.
@@ -378,28 +408,26 @@ func (s source) alternatives() []*subschema {
 	return all
 }
 
-// matching counts the subschemas that the value satisfies.
-func (in *instance) matching(all []*subschema) (n int) {
-	for _, s := range all {
-		if in.satisfies(s) {
-			n++
-		}
-	}
-	return n
-}
-
-func allOf(k, _ source) rule {
+func allOf(k, parent source) rule {
 	all := k.alternatives()
-	return func(in *instance) bool { return in.matching(all) == len(all) }
+	own := parent.screen()
+	own.parts = append(own.parts, all...)
+	return func(in *instance) bool {
+		ok := true
+		for _, s := range all {
+			ok = in.satisfies(s) && ok
+		}
+		return ok
+	}
 }
 
 func anyOf(k, _ source) rule {
 	all := k.alternatives()
 	return func(in *instance) bool {
 		if in.tracking { // each match may evaluate other keys
-			return in.matching(all) > 0
+			return in.alternatives(all, len(all)) > 0
 		}
-		return slices.ContainsFunc(all, in.satisfies)
+		return in.alternatives(all, 1) > 0
 	}
 }
 
@@ -407,7 +435,7 @@ func oneOf(k, _ source) rule {
 	all := k.alternatives()
 	return func(in *instance) bool {
 		failures := len(in.failures)
-		n := in.matching(all)
+		n := in.alternatives(all, len(all))
 		if n > 1 {
 			in.failures = in.failures[:failures]
 			return in.fail("matches %d alternatives of oneOf, but may match only one", n)

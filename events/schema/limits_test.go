@@ -220,3 +220,21 @@ func TestVerdictsMatchAnotherValidator(t *testing.T) {
 		}
 	})
 }
+
+func TestAnEventIsValidHoweverItsFunctionDecodesIt(t *testing.T) {
+	t.Parallel()
+	const text = `{"properties": {"amount": {"minimum": 1}, "id": {"type": "string"}, "ID": {"type": "number"}},
+		"not": {"required": ["role"], "properties": {"role": {"const": "admin"}}}}`
+	for event, valid := range map[string]bool{
+		`{"amount": 5, "AMOUNT": -500}`:     false,
+		`{"Amount": -500}`:                  false,
+		`{"role": "admin", "ROLE": "user"}`: false,
+		"{\"role\": \"ad\xffmin\"}":         false,
+		`{"amount": 5, "Amount": 6}`:        true,
+		`{"id": "a", "ID": 1}`:              true,
+	} {
+		if err := new(Validator).Validate(t.Context(), text, []byte(event)); (err == nil) != valid {
+			t.Errorf("%s: got %v", event, err)
+		}
+	}
+}

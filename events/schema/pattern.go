@@ -72,7 +72,11 @@ func parseRegexp(text string) (*syntax.Regexp, error) {
 	if ignoresCase(text) && hasWideRange(text) {
 		return nil, errors.New("with the flag i, write the end of a range as a character below U+0800")
 	}
-	return syntax.Parse(text, syntax.Perl)
+	tree, err := syntax.Parse(text, syntax.Perl)
+	if err != nil {
+		return nil, fmt.Errorf(`%w; use Go's syntax, which has no lookaround or backreferences, and \x{c0} for \u00c0`, err)
+	}
+	return tree, nil
 }
 
 func fixedWidth(re *syntax.Regexp) bool {

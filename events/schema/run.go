@@ -36,6 +36,10 @@ type run struct {
 	failures  []failure  // at most maxProblems
 	tracking  bool       // see compiled.unevaluated
 	outermost *subschema // the first one with a $recursiveAnchor that is being applied
+
+	// caseMatters means that an undeclared member differs from a property only in case. With
+	// ignoresCase, the property applies to it.
+	caseMatters, ignoresCase bool
 }
 
 func newRun(ctx context.Context, size int) *run {

@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"runtime"
 	"sync"
+	"unicode/utf8"
 
 	"github.com/covey-dev/covey/internal/budget"
 )
@@ -76,7 +77,16 @@ func (v *Validator) Validate(ctx context.Context, text string, event []byte) (er
 		}
 		return refuse("%v", err)
 	}
-	if root := (&instance{run: r, value: doc}); !root.satisfies(s.root) {
+	if !utf8.Valid(event) { // decoders repair it in different ways
+		return refuse("is not valid UTF-8")
+	}
+	valid := (&instance{run: r, value: doc}).satisfies(s.root)
+	if valid && r.caseMatters {
+		// Go's and ASP.NET's decoders read "AMOUNT" as "amount", so the event must be valid that way too.
+		r.ignoresCase = true
+		valid = (&instance{run: r, value: doc}).satisfies(s.root)
+	}
+	if !valid {
 		return explain(r.failures)
 	}
 	return nil
