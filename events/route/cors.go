@@ -80,7 +80,7 @@ func (t *Table) Preflight(method, path string, request http.Header) (response ht
 	if t.cors == nil || ordinary {
 		return nil, false
 	}
-	if _, err := normalize(path); err != nil {
+	if err := checkPath(path); err != nil {
 		return nil, false
 	}
 	response = http.Header{"Vary": {"Origin, Access-Control-Request-Method, Access-Control-Request-Headers"}}

@@ -160,11 +160,13 @@ func TestOtherSpellingsDoNotBypassAGuardedRoute(t *testing.T) {
 	t.Parallel()
 	tab, err := route.New([]route.Route{
 		{Path: "/{path*}"},
-		{Path: "/admin/{path*}", Guarded: true},
+		{Path: "/admin/{path*}", Guard: "token"},
 		{Path: "/admin/login"},
-		{Path: "/payHook", Guarded: true},
-		{Path: "/docs", Guarded: true},
+		{Path: "/payHook", Guard: "token"},
+		{Path: "/docs", Guard: "token"},
 		{Path: "/docs/"},
+		{Path: "/api/{path*}", Guard: "schema"},
+		{Path: "/api/purge", Guard: "token"},
 	}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -174,6 +176,8 @@ func TestOtherSpellingsDoNotBypassAGuardedRoute(t *testing.T) {
 		"/admin//a%2Fb": nil, "/a%2Fadmin": nil, "/admin/login": nil, "/admin/LOGIN/": nil, "/docs/": nil, "/A;b/%25/": nil, "/": nil,
 		"/ADMIN/a": route.ErrPath, "/admin;a/b": route.ErrPath, "/;/admin": route.ErrPath, "/admin#": route.ErrPath,
 		"/payHook/": route.ErrPath, "/payhook": route.ErrPath, "/DOCS": route.ErrPath,
+		"/admin/%6Cogin": route.ErrPath, "/ADMIN/login/": route.ErrPath, "/adm%C4%B1n": route.ErrPath,
+		"/api/PURGE": route.ErrPath, "/api/purge/": route.ErrPath, "/api/Other/": nil, "/get/https:%2F%2Fa.example%2Fb%3Bc=1//d%20e": nil,
 	} {
 		if _, err := tab.Match("GET", p); !errors.Is(err, want) {
 			t.Errorf("%q: got %v, want %v", p, err, want)

@@ -12,6 +12,9 @@ import (
 // MaxOverrides is how many methods a request may name. Overrides stops after one more.
 const MaxOverrides = 4
 
+// A path with more readings than this, or with more bytes in them, counts as a bypass.
+const maxReadings, maxReadingBytes = 64, 128 << 10
+
 // Overrides returns the methods that Rails, Laravel and other frameworks would use instead of
 // the request's own. It cannot see a field in the body.
 func Overrides(r *http.Request) (methods []string) {
@@ -30,8 +33,10 @@ func Overrides(r *http.Request) (methods []string) {
 	if query := r.URL.RawQuery; strings.Contains(query, "method") || strings.Contains(query, "%") {
 		for pair := range strings.FieldsFuncSeq(query, func(c rune) bool { return c == '&' || c == ';' }) {
 			name, value, _ := strings.Cut(pair, "=")
-			// PHP reads a dot in a name as an underscore.
-			if name, _ = url.QueryUnescape(name); name == "_method" || name == ".method" {
+			name, _ = url.QueryUnescape(name)
+			// PHP skips leading spaces, and reads a dot in a name as an underscore.
+			name = strings.TrimLeft(name, " ")
+			if name == "_method" || name == ".method" {
 				value, _ = url.QueryUnescape(value)
 				add(value)
 			}
@@ -40,92 +45,133 @@ func Overrides(r *http.Request) (methods []string) {
 	return methods
 }
 
-// normalize returns the path as the most lenient server would read it: with encoded slashes
-// and backslashes as separators, and without empty segments or control characters. It
-// rejects dot segments, which could leave the route altogether.
-func normalize(escaped string) (string, error) {
+// checkPath rejects a path that is invalid, or in which any server could find a dot segment.
+// That could leave the route altogether.
+func checkPath(escaped string) error {
 	if escaped == "" || escaped[0] != '/' {
-		return "", fmt.Errorf("%w: it does not start with a slash", ErrPath)
+		return fmt.Errorf("%w: it does not start with a slash", ErrPath)
 	}
 	if strings.ContainsFunc(escaped, func(c rune) bool { return c <= ' ' || c == 0x7f || c == '#' }) {
-		return "", fmt.Errorf("%w: it has a space, a # or a control character", ErrPath)
+		return fmt.Errorf("%w: it has a space, a # or a control character", ErrPath)
 	}
-	if !strings.ContainsAny(escaped, `%\`) && !strings.Contains(escaped, "//") && !strings.Contains(escaped, "/.") {
-		return escaped, nil
+	if !strings.ContainsAny(escaped, `%\`) && !strings.Contains(escaped, "/.") {
+		return nil
 	}
 	text, err := url.PathUnescape(escaped)
 	if err != nil || strings.Contains(text, "\x00") {
-		return "", fmt.Errorf("%w: it has invalid encoding or a NUL byte", ErrPath)
+		return fmt.Errorf("%w: it has invalid encoding or a NUL byte", ErrPath)
 	}
-	text = strings.ReplaceAll(strings.Join(strings.FieldsFunc(text, unicode.IsControl), ""), `\`, "/")
-	var normal strings.Builder
-	for segment := range strings.FieldsFuncSeq(text, func(c rune) bool { return c == '/' }) {
-		// Some servers strip everything after a semicolon, which exposes the dot segment.
-		if before, _, _ := strings.Cut(segment, ";"); before == "." || before == ".." {
-			return "", fmt.Errorf("%w: it has a dot segment", ErrPath)
-		}
-		normal.WriteString("/" + url.PathEscape(segment))
-	}
-	if strings.HasSuffix(text, "/") {
-		normal.WriteByte('/')
-	}
-	return normal.String(), nil
-}
-
-// bypasses reports whether a server could mistake a path, which matched r, for that of a
-// guarded route. normal is the result of normalize.
-func (t *Table) bypasses(r *Route, method, path, normal string) bool {
-	if normal != path {
-		if m, err := t.match(method, normal); err == nil && m.Route != r && m.Route.Guarded {
-			return true
+	for segment := range strings.FieldsFuncSeq(withoutControls(text), func(c rune) bool { return c == '/' || c == '\\' }) {
+		if name := beforeSemicolon(segment); name == "." || name == ".." {
+			return fmt.Errorf("%w: it has a dot segment", ErrPath)
 		}
 	}
-	if r.Guarded || !t.guarded {
-		return false
-	}
-	// A less specific route does not count, because r is an intended exception to it.
-	var m Match
-	return t.folded.find(method, fold(decode(normal))[1:], 0, &m) && m.Route.Guarded && specificity(m.Route) > specificity(r)
+	return nil
 }
 
-// fold removes from a decoded path what common servers ignore: Express ignores case and a
-// final slash, and Tomcat what follows a semicolon. It escapes percent signs again.
-func fold(path string) string {
-	var segments []string
-	for segment := range strings.SplitSeq(strings.ToLower(path), "/") {
-		if segment, _, _ = strings.Cut(segment, ";"); segment != "" {
-			segments = append(segments, strings.ReplaceAll(segment, "%", "%25"))
+// readings returns the paths that servers may take a valid path for, including itself. It
+// reports false if there are too many.
+//
+// The most lenient reading alone would not do. It may select a public exception, while a server
+// with only some of the habits selects the private route around that.
+func readings(path string) ([]string, bool) {
+	habits := [...]func(string) string{
+		beforeSemicolon, // Fastify 4
+		func(p string) string { return mapSegments(p, beforeSemicolon) }, // Tomcat
+		func(p string) string { return mapSegments(p, dropControls) },
+		func(p string) string { return strings.ReplaceAll(p, `\`, "/") }, // WHATWG URLs
+		func(p string) string { return unescape(p, "%2F", "/") },         // WSGI and ASGI
+		func(p string) string { return unescape(p, "%5C", `\`) },
+		func(p string) string { return unescape(p, "%3B", ";") },
+		func(p string) string { return "/" + strings.TrimLeft(p, "/") }, // Python's http.server
+		mergeFinalSlashes,
+		mergeSlashes, // nginx and Rails
+	}
+	all := []string{path}
+	size := len(path)
+	for i := 0; i < len(all); i++ {
+		for _, habit := range habits {
+			if next := habit(all[i]); !slices.Contains(all, next) {
+				all = append(all, next)
+				size += len(next)
+			}
+			if len(all) > maxReadings || size > maxReadingBytes {
+				return nil, false
+			}
 		}
 	}
-	return "/" + strings.Join(segments, "/")
+	return all, true
 }
 
-// addFolded adds one of a route's paths to the trie of folded paths. Where several routes
-// fold to the same path, a guarded one comes first.
-func (t *Table) addFolded(r *Route, path string) error {
-	n, _, err := t.folded.insert(fold(path))
-	switch {
-	case err != nil:
-	case r.Guarded:
-		n.routes, t.guarded = slices.Insert(n.routes, 0, leaf{method: r.method(), route: r}), true
-	default:
-		n.routes = append(n.routes, leaf{method: r.method(), route: r})
+// hasOneReading is a quick test that spares most paths the call of readings.
+func hasOneReading(path string) bool {
+	return !strings.ContainsAny(path, `%\;`) && !strings.Contains(path, "//")
+}
+
+func beforeSemicolon(text string) string {
+	before, _, _ := strings.Cut(text, ";")
+	return before
+}
+
+func mapSegments(path string, change func(string) string) string {
+	var changed strings.Builder
+	changed.Grow(len(path))
+	for segment := range strings.SplitSeq(path[1:], "/") {
+		changed.WriteByte('/')
+		changed.WriteString(change(segment))
 	}
-	return err
+	return changed.String()
 }
 
-// specificity returns a key that sorts the paths of routes from general to specific.
-func specificity(r *Route) (key string) {
-	for segment := range strings.SplitSeq(r.Path, "/") {
-		switch {
-		case segment == "":
-		case r.Path == Default, strings.HasSuffix(segment, "+}"), strings.HasSuffix(segment, "*}"):
-			return key
-		case segment[0] == '{':
-			key += "2"
-		default:
-			key += "3"
+// dropControls removes the control characters from an escaped segment.
+func dropControls(segment string) string {
+	text := decode(segment)
+	if !strings.ContainsFunc(text, unicode.IsControl) {
+		return segment
+	}
+	return url.PathEscape(withoutControls(text))
+}
+
+func withoutControls(text string) string {
+	return strings.Join(strings.FieldsFunc(text, unicode.IsControl), "")
+}
+
+func unescape(path, escape, text string) string {
+	path = strings.ReplaceAll(path, escape, text)
+	return strings.ReplaceAll(path, strings.ToLower(escape), text)
+}
+
+func mergeFinalSlashes(path string) string {
+	if !strings.HasSuffix(path, "//") {
+		return path
+	}
+	return strings.TrimRight(path, "/") + "/"
+}
+
+func mergeSlashes(path string) string {
+	for strings.Contains(path, "//") {
+		path = strings.ReplaceAll(path, "//", "/")
+	}
+	return path
+}
+
+// keepEscapes keeps the escaped ASCII characters of a valid path from being decoded. Express
+// compares literals before it decodes, so it does not take /%6Cogin for /login.
+func keepEscapes(path string) string {
+	if !strings.Contains(path, "%") {
+		return path
+	}
+	var kept strings.Builder
+	for i := range len(path) {
+		kept.WriteByte(path[i])
+		if path[i] == '%' && path[i+1] < '8' {
+			kept.WriteString("25")
 		}
 	}
-	return key + "1"
+	return kept.String()
+}
+
+// foldCase is the same for all texts that a server may compare as equal when it ignores case.
+func foldCase(text string) string {
+	return strings.Map(func(c rune) rune { return unicode.ToLower(unicode.ToUpper(c)) }, text)
 }

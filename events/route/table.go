@@ -45,9 +45,12 @@ type Route struct {
 	Path   string
 	Target string // an opaque value for the caller, such as a function name
 	Static *Static
-	// Guarded marks a route that checks its requests. Another spelling of its path must not
-	// reach a different route.
-	Guarded bool
+	// Guard names the checks that the route's requests pass, or is empty. No spelling of the
+	// route's path may reach a route with a different guard.
+	Guard string
+	// Closed makes the route's requests fail with ErrNotFound, instead of reaching a less specific
+	// route. An open route for the same requests replaces it.
+	Closed bool
 }
 
 // String returns the route key used in Lambda events, such as GET /orders/{id}.
@@ -105,8 +108,8 @@ func (m *Match) Parameters() map[string]string {
 // Table holds the routes of an app. It is immutable and safe for concurrent use.
 type Table struct {
 	root     node
-	folded   node // the same routes under their folded paths
-	guarded  bool // folded has a guarded route
+	folded   node // the same routes without regard to case and a final slash
+	guarded  bool // some route has a guard
 	fallback *Route
 	cors     *CORS
 }
@@ -134,9 +137,14 @@ func New(routes []Route, cors *CORS) (*Table, error) {
 	if cors != nil {
 		errs = append(errs, cors.Validate())
 	}
-	for _, r := range routes {
-		if err := t.add(&r); err != nil {
-			errs = append(errs, fmt.Errorf("route %s: %w", r.String(), err))
+	for _, closed := range []bool{false, true} { // closed routes take only what the others leave
+		for _, r := range routes {
+			if r.Closed != closed {
+				continue
+			}
+			if err := t.add(&r); err != nil {
+				errs = append(errs, fmt.Errorf("route %s: %w", r.String(), err))
+			}
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -153,6 +161,10 @@ func (t *Table) add(r *Route) error {
 	if strings.ContainsFunc(method, func(c rune) bool { return c < 'A' || c > 'Z' }) {
 		return errors.New("the method must consist of uppercase letters")
 	}
+	if r.Path == Default && r.Closed { // no route is less specific
+		return nil
+	}
+	t.guarded = t.guarded || r.Guard != ""
 	if r.Path == Default {
 		if t.fallback != nil {
 			return errors.New("is defined twice")
@@ -168,10 +180,11 @@ func (t *Table) add(r *Route) error {
 		if err != nil {
 			return err
 		}
-		for _, b := range n.routes {
-			if b.method == method {
-				return fmt.Errorf("matches the same requests as %s", b.route)
+		if i := slices.IndexFunc(n.routes, func(b leaf) bool { return b.method == method }); i >= 0 {
+			if r.Closed {
+				continue
 			}
+			return fmt.Errorf("matches the same requests as %s", n.routes[i].route)
 		}
 		n.routes = append(n.routes, leaf{method, r, names})
 		if err := t.addFolded(r, path); err != nil {
@@ -261,12 +274,15 @@ func checkLiteral(segment string, last bool) error {
 // that it is decoded exactly once. The error is ErrNotFound, a *MethodError or a
 // wrapped ErrPath.
 func (t *Table) Match(method, path string) (Match, error) {
-	normal, err := normalize(path)
-	if err != nil {
+	if err := checkPath(path); err != nil {
 		return Match{}, err
 	}
 	m, err := t.match(method, path)
-	if err == nil && t.bypasses(m.Route, method, path, normal) {
+	switch {
+	case err != nil:
+	case m.Route.Closed:
+		return Match{}, ErrNotFound
+	case t.Bypasses(m.Route, method, path):
 		return Match{}, fmt.Errorf("%w: a server could mistake it for the path of a protected route", ErrPath)
 	}
 	return m, err
@@ -312,25 +328,36 @@ func (n *node) follow(method, rest string, more bool, depth int, m *Match) bool 
 	return n.selectRoute(method, m)
 }
 
-// selectRoute picks one of the node's routes. It prefers the exact method, then GET for
-// a HEAD request, then ANY.
+// How well a route's method fits a request's, from worst to best.
+const (
+	fitNone = iota
+	fitAny
+	fitGetForHead
+	fitExact
+)
+
+func (b leaf) fit(method string) int {
+	switch {
+	case b.method == method:
+		return fitExact
+	case method == http.MethodHead && b.method == http.MethodGet:
+		return fitGetForHead
+	case b.method == Any:
+		return fitAny
+	}
+	return fitNone
+}
+
+// selectRoute picks the node's route whose method fits best.
 func (n *node) selectRoute(method string, m *Match) bool {
-	best := 0
-	for i := range n.routes {
-		b, fit := &n.routes[i], 0
-		switch {
-		case b.method == method:
-			fit = 3
-		case method == http.MethodHead && b.method == http.MethodGet:
-			fit = 2
-		case b.method == Any:
-			fit = 1
-		}
-		if fit > best {
-			m.Route, m.names, best = b.route, b.names, fit
+	best := fitNone
+	for _, b := range n.routes {
+		if fit := b.fit(method); fit > best {
+			m.Route, m.names = b.route, b.names
+			best = fit
 		}
 	}
-	return best > 0
+	return best != fitNone
 }
 
 // methods returns the sorted methods that have a route for the path.
@@ -365,15 +392,17 @@ func (n *node) collect(path string, all map[string]bool) {
 
 func (n *node) add(all map[string]bool) {
 	for _, b := range n.routes {
-		all[b.method] = true
+		if !b.route.Closed {
+			all[b.method] = true
+		}
 	}
 }
 
-// decode unescapes part of a path that passed normalize.
+// decode unescapes part of a path that passed checkPath.
 func decode(escaped string) string {
 	if !strings.Contains(escaped, "%") {
 		return escaped
 	}
-	text, _ := url.PathUnescape(escaped) // validated by normalize
+	text, _ := url.PathUnescape(escaped) // validated by checkPath
 	return strings.ToValidUTF8(text, "\uFFFD")
 }

@@ -206,3 +206,15 @@ func TestPayloadsHaveTheirFormat(t *testing.T) {
 		})
 	}
 }
+
+func TestAnEventThatPassedASchemaIsLabelledAsJSON(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.trigger(state.TopicSource, func(t *clusterpb.Trigger) { t.Schema = "{}" })
+	const queue = "trigger/shop/t"
+	m := &eventspb.Message{Body: []byte(`{"n":1,"note":"&n=-1&"}`), ContentType: "application/x-www-form-urlencoded"}
+	got, err := s.router.Rule(queue).Payload(queue, []*eventspb.Delivery{{Message: m}})
+	if err != nil || got.ContentType != "application/json" {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}

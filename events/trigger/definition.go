@@ -214,9 +214,10 @@ func loopOf(view *state.View, t *clusterpb.Trigger) []string {
 func nameOf(s *clusterpb.SourceRef) string { return s.GetKind() + "/" + s.GetName() }
 
 // Warnings lists the resources that a trigger refers to but that do not exist yet.
-// These are not errors, so resources can be created in any order.
+// These are not errors, so resources can be created in any order. It also warns of a
+// private route that a public one may expose.
 func Warnings(view *state.View, t *clusterpb.Trigger) []string {
-	var all []string
+	all := exposureWarnings(view, t)
 	app := state.AppName(t.GetApp())
 	for _, at := range []struct {
 		field string

@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/events/schema"
 	"github.com/covey-dev/covey/events/store"
 )
 
@@ -128,6 +129,10 @@ func content(t resolved, d *eventspb.Delivery) (body []byte, contentType string)
 		if body := t.kind.content(t, d); body != nil {
 			return body, "application/json"
 		}
+	}
+	if t.GetSchema() != "" { // the function must read the body as the schema has, whatever its sender called it
+		label, _ := schema.ContentType(m.GetContentType())
+		return m.GetBody(), label
 	}
 	return m.GetBody(), m.GetContentType()
 }

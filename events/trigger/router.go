@@ -1,6 +1,7 @@
 package trigger
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,6 +71,9 @@ type Match struct {
 	*Endpoint
 	// Parameters holds the decoded path parameters.
 	Parameters map[string]string
+
+	table *route.Table
+	route *route.Route
 }
 
 // Find returns the route for a method and an escaped path without the app prefix. Its
@@ -83,7 +87,7 @@ func (r *Router) Find(view *state.View, site Site, method, path string) (*Match,
 	if err != nil {
 		return nil, err
 	}
-	return &Match{Endpoint: a.endpoints[m.Route.Target], Parameters: m.Parameters()}, nil
+	return &Match{Endpoint: a.endpoints[m.Route.Target], Parameters: m.Parameters(), table: a.table, route: m.Route}, nil
 }
 
 // FindRequest is Find for a request. It returns the route of the method that the function will
@@ -92,8 +96,11 @@ func (r *Router) FindRequest(view *state.View, site Site, req *http.Request, pat
 	m, err := r.Find(view, site, req.Method, path)
 	if req.Method == http.MethodOptions && req.Header.Get("Access-Control-Request-Method") != "" {
 		if next, missing := r.Find(view, site, req.Header.Get("Access-Control-Request-Method"), path); missing == nil {
-			if _, answered := next.Preflight(req, path); answered || err != nil && !errors.Is(err, ErrPath) {
+			if _, answered := next.Preflight(req, path); answered {
 				return next, nil
+			}
+			if err != nil && !next.table.Bypasses(next.route, req.Method, path) {
+				m, err = next, nil
 			}
 		}
 	}
@@ -101,18 +108,44 @@ func (r *Router) FindRequest(view *state.View, site Site, req *http.Request, pat
 		return nil, err
 	}
 	for i, method := range route.Overrides(req) {
-		other, err := r.Find(view, site, method, path)
-		bypasses := err == nil && other.Endpoint != m.Endpoint && guarded(other.Trigger)
-		if i == route.MaxOverrides || errors.Is(err, ErrPath) || bypasses {
+		if i == route.MaxOverrides || m.table.Bypasses(m.route, method, path) {
 			return nil, ErrOverride
 		}
+	}
+	if m.exposesIndex(req.Method, path) {
+		return nil, fmt.Errorf("%w: the folder's index file has a protected route; request it by its name", ErrPath)
 	}
 	return m, nil
 }
 
-// guarded reports whether a route checks its requests.
-func guarded(t *clusterpb.Trigger) bool {
-	return t.GetRoute().GetAuth() != "public" || t.GetRoute().GetWebhook() != nil || t.GetSchema() != ""
+// exposesIndex reports whether a request for a static folder would get a file that a protected route names.
+func (m *Match) exposesIndex(method, path string) bool {
+	files := m.Trigger.GetRoute().GetFiles()
+	if files == nil {
+		return false
+	}
+	folder, _ := url.PathUnescape(path) // Find has validated it
+	if !strings.HasSuffix(folder, "/") {
+		return false
+	}
+	index := IndexFile(files)
+	file := url.URL{Path: folder + index}
+	other, err := m.table.Match(method, file.EscapedPath())
+	return err == nil && strings.HasSuffix(other.Route.Path, "/"+index) && m.route.LacksGuardOf(other.Route)
+}
+
+// IndexFile returns the name of the file that a static route serves for a folder.
+func IndexFile(files *clusterpb.StaticFiles) string { return cmp.Or(files.GetIndex(), "index.html") }
+
+// guardOf returns a route's [route.Route.Guard]. Only a token means the same on all routes of an app.
+func guardOf(t *clusterpb.Trigger) string {
+	switch {
+	case t.GetRoute().GetWebhook() != nil, t.GetSchema() != "":
+		return "trigger " + t.GetName()
+	case t.GetRoute().GetAuth() != "public":
+		return "token"
+	}
+	return ""
 }
 
 // site returns a site's routes. If one cannot be compiled, perhaps because a newer
@@ -140,11 +173,17 @@ func newSiteRoutes(view *state.View, site Site) (*siteRoutes, error) {
 	a := &siteRoutes{endpoints: map[string]*Endpoint{}}
 	var all []route.Route
 	for t := range view.Routes(site.App) {
-		if t.GetPaused() || !slices.Contains(hostsOf(t), site.Domain) {
+		if !slices.Contains(hostsOf(t), site.Domain) {
 			continue
 		}
 		one := routeOf(t)
-		one.Guarded = guarded(t)
+		one.Guard = guardOf(t)
+		// An operator who pauses /admin does not mean to hand it to a public wildcard. A rollback
+		// pauses routes too, but it must restore the earlier routing.
+		one.Closed = t.GetPausedByHand() && one.Guard != ""
+		if t.GetPaused() && !one.Closed {
+			continue
+		}
 		cors, err := route.New([]route.Route{one}, corsOf(t.GetRoute()))
 		if err != nil {
 			return nil, err

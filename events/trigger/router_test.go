@@ -3,6 +3,8 @@ package trigger_test
 import (
 	"errors"
 	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -98,5 +100,88 @@ func TestBodiesMeetTheSchema(t *testing.T) {
 	}
 	if router.Check(t.Context(), m.Endpoint, []byte(`{}`)) == nil {
 		t.Error("a body without a required field was accepted")
+	}
+}
+
+// routed returns a trigger for a route, such as "GET /a" or "ANY /a".
+func routed(name, key, auth string) *clusterpb.Trigger {
+	method, path, _ := strings.Cut(key, " ")
+	return post(name, path, func(t *clusterpb.Trigger) { t.GetRoute().Method, t.GetRoute().Auth = method, auth })
+}
+
+func TestOneRouteDoesNotOpenAnother(t *testing.T) {
+	t.Parallel()
+	store := statetest.New(t)
+	store.Node("n")
+	store.Deploy("shop", "pack", nil)
+	api := routed("api", "POST /api/{path*}", "public")
+	api.Schema = "{}"
+	paused, replaced := routed("paused", "POST /api/paused", "private"), routed("before", "POST /api/moved", "private")
+	for _, r := range []*clusterpb.Trigger{paused, replaced} {
+		r.Paused, r.PausedByHand = true, true
+	}
+	undone := routed("undone", "POST /api/undone", "private")
+	undone.Paused = true
+	files := routed("files", "GET /files/{path*}", "public")
+	files.GetRoute().Files = &clusterpb.StaticFiles{Dir: "public"}
+	for _, r := range []*clusterpb.Trigger{
+		api, paused, replaced, undone, files, routed("moved", "POST /api/moved", "public"), routed("purge", "POST /api/purge", "private"),
+		routed("drop", "DELETE /api/all", "private"), routed("staff", "GET /files/staff/index.html", "private"),
+	} {
+		store.Trigger(r)
+	}
+	var router trigger.Router
+	for request, want := range map[string]error{
+		"POST /api/orders":                nil,
+		"POST /api/PURGE":                 trigger.ErrPath,
+		"POST /api/purge/":                trigger.ErrPath,
+		"POST /api/paused":                trigger.ErrNotFound,
+		"POST /api/PAUSED":                trigger.ErrPath,
+		"POST /api/moved":                 nil,
+		"POST /api/undone":                nil,
+		"POST /api/one?_method=DELETE":    nil,
+		"POST /api/ALL?_method=DELETE":    trigger.ErrOverride,
+		"POST /api/all?+_method=DELETE":   trigger.ErrOverride,
+		"OPTIONS /api/all":                nil,
+		"OPTIONS /api/all?_method=DELETE": trigger.ErrOverride,
+		"GET /files/":                     nil,
+		"GET /files/staff/":               trigger.ErrPath,
+		"GET /files/staff%2F":             trigger.ErrPath,
+	} {
+		method, target, _ := strings.Cut(request, " ")
+		r := httptest.NewRequest(method, target, nil)
+		r.Header.Set("Access-Control-Request-Method", "POST")
+		if _, err := router.FindRequest(store.View(), trigger.Site{App: "shop"}, r, r.URL.EscapedPath()); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", request, err, want)
+		}
+	}
+}
+
+func TestPrivateRouteBelowAPublicOneOfAWebAppGetsAWarning(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ runtime, public, private, domain, want string }{
+		{"http", "ANY /{path*}", "POST /admin", "", "lies below"},
+		{"http", "ANY $default", "ANY /admin/{path*}", "", "lies below"},
+		{"http", "GET /users/{id}", "GET /users/all", "", "lies below"},
+		{"http", "GET /docs/", "GET /docs", "", "lies below"},
+		{"http", "ANY /{path*}", "POST /admin", "shop.example", "does not apply on /app/shop"},
+		{"http", "GET /assets/{path*}", "ANY /{path*}", "", ""},
+		{"http", "GET /{path*}", "POST /admin", "", ""},
+		{"go", "ANY /{path*}", "POST /admin", "", ""},
+	} {
+		store := statetest.New(t)
+		store.Node("n")
+		cfg := &clusterpb.VersionConfig{Runtime: c.runtime}
+		if c.runtime == "http" {
+			cfg.Command = "server"
+		}
+		store.Deploy("shop", "pack", cfg)
+		store.Trigger(routed("public", c.public, "public"))
+		private := routed("private", c.private, "private")
+		private.GetRoute().Domains = strings.Fields(c.domain)
+		got := strings.Join(trigger.Warnings(store.View(), private), "")
+		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%+v: got %q", c, got)
+		}
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -64,7 +65,7 @@ func (s *Server) Serve(w http.ResponseWriter, r *http.Request, view *state.View,
 		rest.SetReadDeadline(w, time.Time{}) // or it would cancel a long download
 	}
 	files := t.GetRoute().GetFiles()
-	index := strings.TrimPrefix(strings.TrimSuffix(name, "/")+"/"+cmp.Or(files.GetIndex(), "index.html"), "/")
+	index := strings.TrimPrefix(strings.TrimSuffix(name, "/")+"/"+trigger.IndexFile(files), "/")
 	const asFile, asFolder, asPage, asFallback, asMissing = 0, 1, 2, 3, 4
 	candidates := []string{asFile: name, asFolder: index, asPage: name + ".html", asFallback: files.GetFallback(), asMissing: "404.html"}
 	for i, candidate := range candidates {
