@@ -123,9 +123,28 @@ func requestHead(call *Call) (head []byte, method string, err error) {
 	} else {
 		writeCallFields(b, call)
 	}
+	if call.endsConnection(method) {
+		writeField(b, "Connection", "close")
+	}
 	writeField(b, "X-Covey-Request-Id", call.RequestID)
 	b.WriteString("\r\n")
 	return b.Bytes(), method, nil
+}
+
+// endsConnection reports whether the call must be the last on its connection. If a handler leaves
+// a body unread, servers such as Python's http.server take it for the next request, which has
+// passed no route. Closing after every body would make each POST pay for a connection.
+func (c *Call) endsConnection(method string) bool {
+	if c.Upload != nil {
+		return c.Upload.Length != 0
+	}
+	expectsBody := method == http.MethodPost || method == http.MethodPut || method == http.MethodPatch
+	if !expectsBody || len(c.Body) > MaxBufferedRequest {
+		return len(c.Body) > 0
+	}
+	// A request line ends in a line break. It names a version, unless it is a GET of HTTP/0.9.
+	lines := c.Body[:bytes.LastIndexByte(c.Body, '\n')+1]
+	return bytes.Contains(lines, []byte("HTTP/")) || bytes.Contains(lines, []byte("GET"))
 }
 
 // writeCallFields writes the headers of a call that is not proxied. Its caller chooses

@@ -175,7 +175,7 @@ func (x *webExchange) roundTrip(call *Call, head []byte, method string) error {
 		head = append(head, call.Body...)
 	}
 	// A server may respond without reading the whole request, so a failed write is not final.
-	x.exclusive = x.conn.write(head) != nil
+	x.exclusive = x.conn.write(head) != nil || call.endsConnection(method)
 	x.request = x.c.sent.add(x.conn, size)
 	if upload != nil && upload.Length != 0 {
 		x.startUpload(upload)
