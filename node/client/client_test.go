@@ -304,7 +304,7 @@ func TestErrorsAreTyped(t *testing.T) {
 			_, _ = io.WriteString(w, "<html>no")
 		})
 		_, err := connect(t, nil, n.URL).Status(t.Context())
-		if answer, ok := errors.AsType[*client.Error](err); !ok || answer.Status != 403 || !strings.Contains(answer.Error(), "<html>no") {
+		if answer, ok := errors.AsType[*client.Error](err); !ok || answer.Status != 403 || !strings.Contains(answer.Error(), "not as a Covey node") {
 			t.Errorf("got %v", err)
 		}
 	})

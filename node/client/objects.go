@@ -104,7 +104,10 @@ func (c *Client) object(ctx context.Context, req *request, read func(*http.Respo
 			return read(resp)
 		}
 		var e struct{ Code, Message string }
-		if xml.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&e) != nil {
+		if xml.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&e) != nil || e.Code == "" {
+			if req.method != http.MethodHead { // a node explains all other failures
+				return &Error{Address: resp.Request.URL.Host, Problem: foreignProblem(resp, resp.Request.URL.Host, nil)}
+			}
 			e.Message = http.StatusText(resp.StatusCode)
 		}
 		problem := wire.Problem{Status: resp.StatusCode, Code: objectCode(resp.StatusCode), Detail: e.Message, Resend: wire.ResendNo}

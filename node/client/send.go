@@ -189,10 +189,9 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 	}
 	if req.invocation && resp.Header.Get(wire.HeaderRequestID) == "" {
 		// A function may return any status, so only the header tells it from a proxy.
-		return &Error{Address: ep.prefix, Problem: wire.Problem{
-			Status: resp.StatusCode, Code: wire.CodeUnavailable, Resend: wire.ResendIfIdempotent,
-			Detail: fmt.Sprintf("%s answered %q, but not as a Covey node; check the address and any proxy in between", ep.prefix, resp.Status),
-		}}
+		problem := foreignProblem(resp, ep.prefix, nil)
+		problem.Code = wire.CodeUnavailable // the status may be a function's after all
+		return &Error{Address: ep.prefix, Problem: problem}
 	}
 	isWrite := !req.invocation && req.method != http.MethodGet
 	if text := resp.Header.Get(wire.HeaderWarning); text != "" && isWrite && c.cfg.Warn != nil {
@@ -201,6 +200,9 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 	if err := consume(resp); err != nil {
 		if _, ok := errors.AsType[*callerError](err); ok {
 			return err
+		}
+		if _, answered := errors.AsType[*Error](err); answered && resp.StatusCode >= http.StatusMultipleChoices {
+			return err // a proxy's refusal is not a lost response
 		}
 		return &sendError{started: true, err: fmt.Errorf("read response from %s: %w", ep.prefix, err)}
 	}
@@ -271,13 +273,9 @@ func readProblem(resp *http.Response, address string) error {
 		err = json.Unmarshal(raw, &e.Problem)
 	}
 	if err != nil || e.Code == "" {
-		e.Problem = wire.Problem{
-			Title: http.StatusText(resp.StatusCode), Status: resp.StatusCode,
-			Code: wire.CodeInternal, Resend: wire.ResendNo,
-			Detail: fmt.Sprintf("status %d: %s", resp.StatusCode, bytes.TrimSpace(raw[:min(len(raw), 200)])),
-		}
+		e.Problem = foreignProblem(resp, address, raw)
 	}
-	if e.Code == wire.CodeInternal && bytes.Contains(raw, []byte("HTTP request to an HTTPS server")) {
+	if bytes.HasPrefix(raw, []byte("Client sent an HTTP request to an HTTPS server")) {
 		e.Code, e.Detail = wire.CodeBadRequest, "the node expects HTTPS; use the address https://"+address
 	}
 	if e.Code == wire.CodeInternal && resp.StatusCode >= http.StatusInternalServerError {
@@ -287,6 +285,28 @@ func readProblem(resp *http.Response, address string) error {
 		e.RetryAfter = time.Duration(seconds * float64(time.Second))
 	}
 	return e
+}
+
+// foreignProblem describes a response that no node has written. It quotes a body of plain text,
+// but not a proxy's HTML page.
+func foreignProblem(resp *http.Response, address string, body []byte) wire.Problem {
+	status := resp.StatusCode
+	p := wire.Problem{Title: http.StatusText(status), Status: status, Code: wire.CodeUnavailable, Resend: wire.ResendNo}
+	advice := "check the address and any proxy in between"
+	switch {
+	case status == http.StatusUnauthorized, status == http.StatusForbidden:
+		p.Code = wire.CodeDenied
+	case status == http.StatusRequestEntityTooLarge:
+		p.Code = wire.CodeTooLarge
+		advice = "raise the proxy's limit on request bodies, such as nginx's client_max_body_size"
+	case status == http.StatusRequestTimeout, status == http.StatusTooManyRequests, status >= http.StatusInternalServerError:
+		p.Resend = wire.ResendIfIdempotent
+	}
+	p.Detail = fmt.Sprintf("%s answered %q, but not as a Covey node; %s", address, resp.Status, advice)
+	if text := bytes.TrimSpace(body); len(text) > 0 && text[0] != '<' {
+		p.Detail += fmt.Sprintf(" (it said %.200q)", text)
+	}
+	return p
 }
 
 // callerError wraps an error that a retry cannot fix, such as a failure of the caller's
