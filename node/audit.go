@@ -6,16 +6,14 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/permission"
-	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
 )
 
 // openAudit runs before anything serves requests.
 func (n *Node) openAudit(context.Context) error {
-	proxies, err := proxy.ParseTrusted(n.cfg.TrustedProxies)
-	n.audit = &audit.Recorder{Propose: n.cluster.Propose, Client: proxies.Client, Node: n.cfg.Name, Now: n.cfg.Clock.Now, Logger: n.log}
-	return err
+	n.audit = &audit.Recorder{Propose: n.cluster.Propose, Node: n.cfg.Name, Now: n.cfg.Clock.Now, Logger: n.log}
+	return nil
 }
 
 // auditDenial implements auth.Guard.Denied. It omits the key, which is the app's data.

@@ -25,9 +25,9 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/gateway"
-	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/certs"
 	"github.com/covey-dev/covey/node/keys"
 	"github.com/covey-dev/covey/node/telemetry/otlp"
@@ -105,6 +105,8 @@ type Config struct {
 	// Console is the address of the web console, or "off". By default it has the API's host, and
 	// port 7073 if the API has its default port, or else any free one.
 	Console string
+	// ConsoleURL is where the clients of a trusted proxy reach the console.
+	ConsoleURL string
 	// ACME is the directory URL of the CA that issues certificates for domains, or
 	// "letsencrypt". Without it, the node contacts no CA. All nodes need the same value.
 	ACME string
@@ -138,8 +140,8 @@ type Config struct {
 	MaxConnections int
 
 	// TrustedProxies lists the addresses and networks of the load balancers in front of the
-	// API. Anyone else could forge X-Forwarded headers, so the node replaces theirs.
-	TrustedProxies []string
+	// API. They vouch for a client's address and scheme, and for the headers in TrustedHeaders.
+	TrustedProxies, TrustedHeaders []string
 	// AllowOutbound lists the private networks, such as 10.0.0.0/8, that destinations may
 	// reach. Any caller with the deploy scope can make the node send requests there.
 	AllowOutbound []string
@@ -259,7 +261,7 @@ func (c *Config) Validate() error {
 	for _, name := range c.TLSNames {
 		errs.Check(keys.CertificateName(name) != "", "tls-name: %q is neither a host name nor an IP address", name)
 	}
-	if _, err := proxy.ParseTrusted(c.AllowPlainHTTP); err != nil {
+	if _, err := sender.ParseNetworks(c.AllowPlainHTTP); err != nil {
 		bad("allow-plain-http", "%v", err)
 	}
 	for _, a := range []struct{ field, addr string }{{"http", c.HTTP}, {"https", c.HTTPS}} {
@@ -290,9 +292,7 @@ func (c *Config) Validate() error {
 	if err := gateway.AppsDomain(c.AppsDomain).Check(append([]string{c.Name, c.Advertise, c.publicHost()}, c.TLSNames...)); err != nil {
 		bad("apps-domain", "%v", err)
 	}
-	if _, err := proxy.ParseTrusted(c.TrustedProxies); err != nil {
-		bad("trusted-proxies", "%v", err)
-	}
+	c.checkProxies(&errs)
 	if least := minBodies * c.MaxBody; c.InflightMemory != 0 && c.InflightMemory < least {
 		bad("inflight-memory", "%d bytes must be at least %d, which is %d times max-body", c.InflightMemory, least, minBodies)
 	}
@@ -302,6 +302,20 @@ func (c *Config) Validate() error {
 	}
 	errs.Check(c.MaxBody > 0, "max-body: must be positive")
 	return errs.Err()
+}
+
+// checkProxies checks the settings for a proxy in front of the node.
+func (c *Config) checkProxies(errs *errdefs.Problems) {
+	_, err := sender.ParseNetworks(c.TrustedProxies)
+	errs.Check(err == nil, "trusted-proxies: %v", err)
+	_, err = sender.ParseHeaders(c.TrustedHeaders)
+	errs.Check(err == nil, "trusted-headers: %v", err)
+	_, err = intercept.ParseURL(c.ConsoleURL)
+	errs.Check(err == nil || c.ConsoleURL == "", "console-url: %v", err)
+	if len(c.TrustedProxies) == 0 {
+		errs.Check(len(c.TrustedHeaders) == 0, "trusted-headers: must be given together with trusted-proxies")
+		errs.Check(c.ConsoleURL == "", "console-url: must be given together with trusted-proxies")
+	}
 }
 
 // forCluster returns the part of the cluster's configuration that needs no running node.

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,12 +37,12 @@ import (
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/advisory"
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/hostcall"
 	"github.com/covey-dev/covey/node/api/httpserver"
-	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/audit"
@@ -492,8 +493,10 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Tables, cfg.Storage, cfg.Audit = n.services.tables, n.quotas, n.audit
 	cfg.Scanner, cfg.Durable = n.scanner, n.durable
 	cfg.Budget, cfg.MaxConns = n.budget, n.cfg.maxConnections()
-	cfg.Proxies, _ = proxy.ParseTrusted(n.cfg.TrustedProxies) // Validate has checked them
-	cfg.AllowPlain, _ = proxy.ParseTrusted(n.cfg.AllowPlainHTTP)
+	cfg.Proxies.Networks, _ = sender.ParseNetworks(n.cfg.TrustedProxies) // Validate has checked them
+	cfg.Proxies.Headers, _ = sender.ParseHeaders(n.cfg.TrustedHeaders)
+	cfg.ConsoleURL = strings.TrimSuffix(n.cfg.ConsoleURL, "/")
+	cfg.AllowPlain, _ = sender.ParseNetworks(n.cfg.AllowPlainHTTP)
 	cfg.CA, cfg.ClusterTLS = n.keys.ca, &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: n.keys.api.Get}
 	cfg.Tokens, cfg.Fresh, cfg.AwaitApplied = n.credentials, n.checkFresh, n.cluster.AwaitApplied
 	cfg.Services = n.services.handlers()

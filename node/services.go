@@ -83,7 +83,7 @@ func (n *Node) openServices(context.Context) (err error) {
 		Credentials: func() auth.Credentials { return n.credentials }, DayKey: n.keys.access.DayKey, Clock: n.cfg.Clock,
 		MatchesV2: n.keys.access.MatchesV2, Functions: n.keys.instances.Keys,
 	}
-	if s.voters, err = forward.New(n.cluster, n.audit.Client); err != nil {
+	if s.voters, err = forward.New(n.cluster); err != nil {
 		return err
 	}
 	s.s3, err = s3.New(s3.Config{

@@ -73,10 +73,14 @@ func (l *Lobby) removeLocked(s *seat) bool {
 	return true
 }
 
-// Source returns the peer's IPv4 address or its IPv6 /64, which one host often owns.
+// Source returns the [Host] of a connection's peer.
 func Source(c net.Conn) netip.Addr {
 	a, _ := c.RemoteAddr().(*net.TCPAddr)
-	ip := a.AddrPort().Addr().Unmap()
+	return Host(a.AddrPort().Addr().Unmap())
+}
+
+// Host returns an IPv4 address, or the /64 of an IPv6 address, which one host often owns.
+func Host(ip netip.Addr) netip.Addr {
 	if ip.Is6() {
 		return netip.PrefixFrom(ip, 64).Masked().Addr()
 	}

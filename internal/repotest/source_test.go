@@ -227,6 +227,16 @@ func TestNothingReachesIntoOtherPackages(t *testing.T) {
 	}
 }
 
+func TestOnlyOnePackageWorksOutARequestsSender(t *testing.T) {
+	t.Parallel()
+	reads := regexp.MustCompile(`(Get\(|\[|\w, )"X-Forwarded-(For|Proto|Host)"[)\]]|\b(r|R|In|HTTP)\.TLS [!=]= nil( \{| \|\||\))`)
+	for _, s := range sources(t) {
+		if found := reads.FindString(s.text); found != "" && within(s.path, "node") && !s.test() {
+			t.Errorf("%s has %s; call sender.Of, which knows the trusted proxies", s.path, found)
+		}
+	}
+}
+
 func TestStateReadsNoClock(t *testing.T) {
 	t.Parallel()
 	for _, s := range sources(t) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
@@ -198,4 +199,30 @@ func TestStrangersPayUntilTheirRequestIsGone(t *testing.T) {
 	}
 	c.Close()
 	testenv.Until(t, "the request is released", func() bool { return b.Used() == 0 })
+}
+
+func TestVisitorsBehindAProxyHaveTheirOwnShares(t *testing.T) {
+	t.Parallel()
+	n, b := newFakeNode(t), budget.New(16<<20)
+	s, address, _ := listen(t, n, func(c *Config) {
+		c.Budget = b
+		c.Proxies.Networks, _ = sender.ParseNetworks([]string{"127.0.0.1"})
+	})
+	into[wire.Trigger](t, do(s, "PUT", "/v1/apps/default/triggers/form", n.deployer, `{"function":"echo","route":"/form","auth":"public"}`), http.StatusOK)
+	for full := false; !full; {
+		_, err := b.Reserve(budget.Share{Kind: budget.Client, Name: "2001:db8::"}, 1<<10)
+		full = err != nil
+	}
+	for path, header := range map[string]string{"fast": "", "slow": "TE: trailers\r\n"} {
+		c := dial(t, address)
+		for _, visit := range []struct {
+			from string
+			want int
+		}{{"192.0.2.1", 200}, {"2001:db8::1, 192.0.2.1", 200}, {"192.0.2.1, 2001:db8::7", 503}} {
+			c.send("POST /app/default/form HTTP/1.1\r\nHost: x\r\n%sX-Forwarded-For: %s\r\nContent-Length: 1\r\n\r\nx", header, visit.from)
+			if resp, body := c.response(); resp.StatusCode != visit.want {
+				t.Errorf("%s on the %s path: %d %s", visit.from, path, resp.StatusCode, body)
+			}
+		}
+	}
 }

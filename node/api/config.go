@@ -15,11 +15,11 @@ import (
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/api/eventing"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/invocation"
 	"github.com/covey-dev/covey/node/api/management"
-	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/audit"
@@ -69,6 +69,8 @@ type Config struct {
 	RotateKey func(context.Context) (resealed int, err error)
 	// Console is the console's listener, or nil.
 	Console net.Listener
+	// ConsoleURL, if set, is the origin at which the clients of a trusted proxy reach the console.
+	ConsoleURL string
 	// Scanner is required to deploy.
 	Scanner management.Scanner
 	// Secrets is required for secrets and for functions with variables.
@@ -116,10 +118,8 @@ type Config struct {
 	// if any. They serve only the AWS APIs.
 	Inside map[net.Listener]*tls.Config
 
-	// Proxies lists the clients whose X-Forwarded headers reach functions.
-	Proxies proxy.Trusted
 	// AllowPlain lists the clients on other machines that may send credentials in plain HTTP.
-	AllowPlain proxy.Trusted
+	AllowPlain sender.Networks
 	// HTTP and HTTPS are optional listeners that serve only domains. Run closes them.
 	HTTP, HTTPS net.Listener
 	// Certificates holds the certificates of domains. ACME is nil unless the node uses it.

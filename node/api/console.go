@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -53,6 +54,14 @@ func (s *Server) ConsoleLink(host, token string) string {
 	return s.consoleOrigin(host) + s.console.Link(token)
 }
 
+// consoleOriginFor returns where the sender of a request to the API reaches the console.
+func (s *Server) consoleOriginFor(r *http.Request) string {
+	if s.cfg.ConsoleURL != "" && sender.Of(r).Proxied() {
+		return s.cfg.ConsoleURL
+	}
+	return s.consoleOrigin(r.Host)
+}
+
 // consoleOrigin uses plain HTTP only for loopback addresses.
 func (s *Server) consoleOrigin(host string) string {
 	at := s.cfg.Console.Addr().(*net.TCPAddr)
@@ -72,15 +81,15 @@ func (s *Server) toConsole(w http.ResponseWriter, r *http.Request) {
 		rest.FailureOf(errNoConsole).Write(w, rest.RequestID(r))
 		return
 	}
-	http.Redirect(w, r, s.consoleOrigin(r.Host)+console.Prefix, http.StatusSeeOther)
+	http.Redirect(w, r, s.consoleOriginFor(r)+console.Prefix, http.StatusSeeOther)
 }
 
 // createConsoleLink serves POST /v1/console/links.
 func (s *Server) createConsoleLink(c *rest.Request) error {
 	token, ok := auth.Bearer(rest.Header(c.R, "Authorization"))
-	link := s.ConsoleLink(c.R.Host, token)
-	if !ok || link == "" {
+	if !ok || s.cfg.Console == nil {
 		return errNoConsole
 	}
+	link := s.consoleOriginFor(c.R) + s.console.Link(token)
 	return c.Reply(http.StatusCreated, wire.ConsoleLink{URL: link, Expires: s.cfg.Clock.Now().Add(console.LinkLifetime).UTC()})
 }

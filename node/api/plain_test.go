@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/node/api/proxy"
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/auth"
 )
 
@@ -31,13 +31,13 @@ func TestCredentialsFromOtherMachinesNeedTLS(t *testing.T) {
 	t.Parallel()
 	lender := httptest.NewTLSServer(http.NotFoundHandler())
 	t.Cleanup(lender.Close)
-	listed, other := proxy.Trusted{netip.MustParsePrefix("192.0.2.0/24")}, proxy.Trusted{netip.MustParsePrefix("10.0.0.0/8")}
+	listed, other := sender.Networks{netip.MustParsePrefix("192.0.2.0/24")}, sender.Networks{netip.MustParsePrefix("10.0.0.0/8")}
 	signed := func(service string) string {
 		return "AWS4-HMAC-SHA256 Credential=" + auth.KeyPrefix + "X/20260101/any/" + service + "/aws4_request, SignedHeaders=host, Signature=00"
 	}
 	for _, tc := range []struct {
 		name, scheme, request, authorization, forwarded string
-		allowed, proxies                                proxy.Trusted
+		allowed, proxies                                sender.Networks
 		want                                            string
 	}{
 		{name: "call", want: "tls_required"},
@@ -46,6 +46,7 @@ func TestCredentialsFromOtherMachinesNeedTLS(t *testing.T) {
 		{name: "allowed network", allowed: listed, want: "ping"},
 		{name: "proxy that terminated TLS", proxies: listed, forwarded: "https", want: "ping"},
 		{name: "proxy that did not", proxies: listed, want: "tls_required"},
+		{name: "proxy that added TLS", scheme: "https", proxies: listed, forwarded: "http", want: "tls_required"},
 		{name: "forged header", allowed: other, proxies: other, forwarded: "https", want: "tls_required"},
 		{name: "an app's own credentials", request: "GET /livez", authorization: "Bearer theirs", want: "ok"},
 		{name: "S3", request: "GET /bucket/key", authorization: signed("s3"), want: "<Error><Code>AccessDenied</Code>"},
@@ -56,7 +57,7 @@ func TestCredentialsFromOtherMachinesNeedTLS(t *testing.T) {
 			t.Parallel()
 			n := newFakeNode(t)
 			_, address, _ := listen(t, n, func(c *Config) {
-				c.Listener, c.AllowPlain, c.Proxies = remoteListener{c.Listener}, tc.allowed, tc.proxies
+				c.Listener, c.AllowPlain, c.Proxies.Networks = remoteListener{c.Listener}, tc.allowed, tc.proxies
 				c.ClusterTLS = &tls.Config{Certificates: lender.TLS.Certificates}
 			})
 			transport := lender.Client().Transport.(*http.Transport).Clone()

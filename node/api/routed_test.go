@@ -248,3 +248,36 @@ func TestRepeatedWebhookNamesTheSameExecution(t *testing.T) {
 		t.Errorf("got the executions %q, %q and %q", first, again, other)
 	}
 }
+
+func TestAFunctionReadsTheBodyAsItsSchemaDid(t *testing.T) {
+	t.Parallel()
+	s, n := newRouteServer(t)
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+		return answer(req, []byte(req.ContentType+" "+req.Attributes.Get("http-header-content-type"))), nil
+	}
+	const plain, form = "application/json", "application/x-www-form-urlencoded"
+	for _, c := range []struct {
+		header http.Header
+		want   string // empty if the request is refused
+	}{
+		{http.Header{}, plain},
+		{http.Header{"Content-Type": {"Application/JSON; charset=UTF-8; a=urlencoded"}}, plain},
+		{http.Header{"Content-Type": {plain}, "Connection": {"Content-Type"}}, plain},
+		{http.Header{"Content-Type": {"application/merge-patch+json"}}, "application/merge-patch+json"},
+		{http.Header{"Content-Type": {form}}, ""},
+		{http.Header{"Content-Type": {form + "+json"}}, ""},
+		{http.Header{"Content-Type": {plain, form}}, ""},
+		{http.Header{"Content-Type": {plain + "; charset=utf-7"}}, ""},
+		{http.Header{"Content-Type": {plain}, "Content-Encoding": {"identity", "br"}}, ""},
+	} {
+		r := httptest.NewRequest("POST", "/app/default/orders", strings.NewReader(`{"total":5,"note":"&total=-500&"}`))
+		r.Header = c.header
+		w := httptest.NewRecorder()
+		s.ServeHTTP(w, r)
+		if c.want == "" {
+			refused(t, w, http.StatusUnsupportedMediaType, wire.CodeBadRequest)
+		} else if w.Body.String() != c.want+" "+c.want {
+			t.Errorf("%v: got %d %s", c.header, w.Code, w.Body)
+		}
+	}
+}

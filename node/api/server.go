@@ -71,7 +71,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.port = &gateway.Port{
 		API: s.router, PublicHost: cfg.PublicHost, Certificates: cfg.Certificates, ACME: cfg.ACME,
-		Proxies: cfg.Proxies, AllowPlain: cfg.AllowPlain, Apps: gateway.AppsDomain(cfg.AppsDomain),
+		AllowPlain: cfg.AllowPlain, Apps: gateway.AppsDomain(cfg.AppsDomain),
 	}
 	metrics, err := invocation.NewMetrics(cfg.Registry)
 	routes := s.routes(metrics)
@@ -128,7 +128,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 	calls := &invocation.Handler{
 		Control: cfg.Control, Tokens: cfg.Tokens, Invoker: cfg.Invoker, Async: cfg.Async, AccessKeys: cfg.AccessKeys, FunctionKeys: cfg.FunctionKeys,
 		Durable: cfg.Durable, Bodies: bodies, Drain: s.drain, Metrics: metrics, Clock: cfg.Clock,
-		Secrets: cfg.Secrets, Files: cfg.Files, Proxies: cfg.Proxies, Audit: cfg.Audit, Logger: cfg.Logger,
+		Secrets: cfg.Secrets, Files: cfg.Files, Audit: cfg.Audit, Logger: cfg.Logger,
 	}
 	s.port.ServeDomain = calls.ServeDomain
 	domains := &management.Domains{Control: cfg.Control, Certificates: cfg.Certificates, TLS: cfg.TLS, ACME: cfg.ACME, AppsDomain: cfg.AppsDomain, Clock: cfg.Clock}

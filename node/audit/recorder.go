@@ -9,7 +9,6 @@ package audit
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"strings"
 	"sync"
 	"time"
@@ -38,8 +37,6 @@ const (
 // and a nil Recorder records nothing.
 type Recorder struct {
 	Propose func(context.Context, *clusterpb.Command) (*clusterpb.Result, error)
-	// Client returns the address of a request's sender.
-	Client func(*http.Request) string
 	// Node is this node's name, which tells its local token from those of the others.
 	Node   string
 	Now    func() time.Time

@@ -8,6 +8,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/auth"
 )
 
@@ -58,7 +59,7 @@ func (t *Trail) Proposed() bool { return t != nil && t.proposed.Load() }
 func (t *Trail) actor() *clusterpb.Actor {
 	a := &clusterpb.Actor{
 		Id: string(t.caller.ID), App: string(t.caller.App), Admin: t.caller.Allows(auth.Admin, auth.Cluster) == nil,
-		Address: t.recorder.Client(t.request), RequestId: t.id,
+		Address: sender.Of(t.request).Address(), RequestId: t.id,
 	}
 	if t.caller.ID == auth.LocalID {
 		a.Description = "on " + t.recorder.Node

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -120,6 +121,9 @@ func (r *request) addAddresses(functions []*functionRow, triggers []wire.Trigger
 		byFunction[name] = append(byFunction[name], t)
 	}
 	host := net.JoinHostPort((&url.URL{Host: r.Host}).Hostname(), r.apiPort)
+	if sender.Of(r.Request).Proxied() { // a proxy serves routes on the default port, not on the node's
+		host = strings.TrimSuffix(host, ":"+r.apiPort)
+	}
 	for _, f := range functions {
 		f.Addresses = addresses(host, byFunction[f.String()])
 	}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/client"
 )
 
@@ -36,10 +37,9 @@ func (t transport) RoundTrip(out *http.Request) (_ *http.Response, err error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	defer context.AfterFunc(out.Context(), cancel)()
-	in := out.Clone(ctx)
+	in := out.Clone(sender.With(ctx, sender.Of(t.browser))) // for the audit log
 	in.RequestURI, in.Body = out.URL.RequestURI(), cmp.Or[io.ReadCloser](out.Body, http.NoBody)
 	defer in.Body.Close()
-	in.RemoteAddr, in.Header["X-Forwarded-For"] = t.browser.RemoteAddr, t.browser.Header["X-Forwarded-For"] // for the audit log
 	defer func() {
 		if cause := recover(); cause != nil { // as in net/http, it ends only this request
 			err = errors.New(fmt.Sprint("the response was interrupted: ", cause))

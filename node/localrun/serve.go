@@ -181,7 +181,7 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 // proxy is like call, for a web app.
 func (s *Server) proxy(w http.ResponseWriter, r *http.Request, call *Call) (err error) {
 	x := proxy.Exchange{
-		Request: proxy.NewRequest(r, rest.PathAfter(r.URL, 0), nil), Call: new(plugins.NewCall(call.RequestID, s.app, s.name, "", nil)),
+		Request: proxy.NewRequest(r, rest.PathAfter(r.URL, 0)), Call: new(plugins.NewCall(call.RequestID, s.app, s.name, "", nil)),
 		Invoke: s.node.Invoke, Bodies: &s.bodies, CheckSize: func(int) error { return nil },
 		Describe: func(h http.Header, resp *plugins.Result) {
 			h.Set(wire.HeaderRequestID, call.RequestID)
@@ -208,7 +208,7 @@ func (f flushWriter) Write(p []byte) (int, error) {
 func attributes(r *http.Request) map[string]string {
 	m := map[string]string{}
 	if !strings.HasSuffix(r.URL.Path, "/invocations") {
-		q := proxy.NewRequest(r, rest.PathAfter(r.URL, 0), nil)
+		q := proxy.NewRequest(r, rest.PathAfter(r.URL, 0))
 		for _, a := range q.Attributes() {
 			m[a.Name] = a.Value
 		}

@@ -158,8 +158,9 @@ func newVictim(t *testing.T) *victim {
 	}
 	for _, args := range [][]string{
 		{"domain", "create", "example.com", "--app", "shop"},
+		{"domain", "create", "plain.example", "--app", "shop"},
 		{"domain", "import", "example.com", file, file},
-		public("site", "/site", "--domains", "example.com"),
+		public("site", "/site", "--domains", "example.com,plain.example"),
 		public("open", "/open"),
 		public("lambda", "/lambda", "--set", "format=lambda"),
 		public("order", "POST /order", "--set", "schema="+`{"properties":{"items":{"items":{"type":"object"}}}}`),
@@ -380,7 +381,10 @@ func (v *victim) checkDeadlines(attacks []assault) {
 type target struct{ port, tls, method, path, header string }
 
 func (x target) host() string {
-	if strings.HasPrefix(x.port, "http") {
+	switch x.port {
+	case "http":
+		return "plain.example" // a domain with a certificate would redirect
+	case "https":
 		return "example.com"
 	}
 	return "x"
@@ -404,7 +408,7 @@ func openRoutes() map[string][]target {
 		"api /console": {api("GET", "/console")},
 		"api /app/{app}/{path}": {
 			api("POST", "/app/shop/open"), api("POST", "/app/shop/order"),
-			{port: "http", method: "POST", path: "/site", header: "X-Forwarded-Proto: https\r\n"},
+			{port: "http", method: "POST", path: "/site"},
 			{port: "https", tls: "http/1.1", method: "POST", path: "/site"},
 		},
 		"console /{$}":             {console("GET", "/")},

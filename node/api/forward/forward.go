@@ -9,7 +9,6 @@ package forward
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"fmt"
 	"io"
 	"log"
@@ -17,6 +16,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httputil"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,6 +30,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -53,16 +54,15 @@ type Forwarder struct {
 	Listener net.Listener
 
 	cluster *cluster.Cluster
-	client  func(*http.Request) string
 }
 
-// New listens on the peer port. client returns the address of a request's sender.
-func New(c *cluster.Cluster, client func(*http.Request) string) (*Forwarder, error) {
+// New listens on the peer port.
+func New(c *cluster.Cluster) (*Forwarder, error) {
 	l, err := c.Listen(proto)
 	if err != nil {
 		return nil, fmt.Errorf("listen for forwarded requests: %w", err)
 	}
-	return &Forwarder{Listener: listener{l}, cluster: c, client: client}, nil
+	return &Forwarder{Listener: listener{l}, cluster: c}, nil
 }
 
 // Forward implements [rest.Forward]. It blocks until the voter has responded.
@@ -194,8 +194,9 @@ func (f *Forwarder) send(w http.ResponseWriter, r *http.Request, voter state.Nod
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.Scheme, r.Out.URL.Host = "http", string(voter)
 			r.Out.URL.RawQuery = r.In.URL.RawQuery // a signature may cover it
-			r.Out.Header.Set(tlsHeader, strconv.FormatBool(r.In.TLS != nil))
-			r.Out.Header.Set(clientHeader, f.client(r.In))
+			from := sender.Of(r.In)
+			r.Out.Header.Set(tlsHeader, strconv.FormatBool(from.TLS))
+			r.Out.Header.Set(clientHeader, from.Address())
 		},
 		ModifyResponse: func(*http.Response) error { // the voter's replace those that are set so far
 			maps.DeleteFunc(w.Header(), func(name string, _ []string) bool { return name != "Connection" })
@@ -213,12 +214,9 @@ func (f *Forwarder) send(w http.ResponseWriter, r *http.Request, voter state.Nod
 
 // Accept returns a request from [Forwarder.Listener] as if its caller had sent it to this node.
 func Accept(r *http.Request) *http.Request {
-	r = r.WithContext(cluster.WithOrigin(r.Context(), state.NodeID(r.RemoteAddr)))
-	r.RemoteAddr = net.JoinHostPort(r.Header.Get(clientHeader), "0")
-	if r.Header.Get(tlsHeader) == "true" { // for the URLs in the response
-		r.TLS = &tls.ConnectionState{}
-	}
-	return r
+	addr, _ := netip.ParseAddr(r.Header.Get(clientHeader)) // the caller may have no address
+	ctx := sender.With(r.Context(), sender.Sender{Addr: addr, TLS: r.Header.Get(tlsHeader) == "true"})
+	return r.WithContext(cluster.WithOrigin(ctx, state.NodeID(r.RemoteAddr)))
 }
 
 // listener greets each connection. They outlive it, so that the server can drain.

@@ -9,6 +9,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/sender"
 )
 
 func TestTheLeaderIsTriedFirstAndADeadVoterLast(t *testing.T) {
@@ -31,7 +32,8 @@ func TestAVoterSeesTheCallerAndTheNodeThatForwarded(t *testing.T) {
 		r.Header.Set(clientHeader, "2001:db8::1")
 		r.Header.Set(tlsHeader, strconv.FormatBool(secure))
 		r = Accept(r)
-		if cluster.Origin(r.Context()) != "node-b" || r.RemoteAddr != "[2001:db8::1]:0" || (r.TLS != nil) != secure {
+		from := sender.Of(r)
+		if cluster.Origin(r.Context()) != "node-b" || from.Address() != "2001:db8::1" || from.TLS != secure {
 			t.Errorf("with TLS %t, got %+v", secure, r)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/api/httpserver"
-	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth/sigv4"
@@ -37,8 +37,8 @@ type Port struct {
 	ACME         *certs.ACME
 	// HTTPS, if set, is where plain requests go once their domain has a certificate.
 	HTTPS *net.TCPAddr
-	// Proxies and AllowPlain are described in api.Config.
-	Proxies, AllowPlain proxy.Trusted
+	// AllowPlain is described in api.Config.
+	AllowPlain sender.Networks
 }
 
 var _ httpserver.Handler = (*Port)(nil)
@@ -65,8 +65,6 @@ func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if p.API.Drain.Announced() || len(r.TransferEncoding) > 0 { // see rest.Router.ServeHTTP
 		w.Header().Set("Connection", "close")
 	}
-	// A client that forges this header only forgoes its own redirect.
-	secure := r.TLS != nil || rest.Header(r, "X-Forwarded-Proto") == "https"
 	hasHTTPS := p.HTTPS != nil && d.GetCertificate() != nil
 	switch {
 	case p.ACME.ServeChallenge(w, r): // even if this node has yet to learn of the domain
@@ -76,7 +74,7 @@ func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		// Unlike 404, this status makes a browser retry on a connection of its own.
 		err := rest.Error(http.StatusMisdirectedRequest, wire.CodeNotFound, "no app has this domain")
 		rest.FailureOf(err).Write(w, rest.RequestID(r))
-	case !secure && hasHTTPS && strings.HasPrefix(r.URL.Path, "/"):
+	case hasHTTPS && !sender.Of(r).TLS && strings.HasPrefix(r.URL.Path, "/"):
 		host := state.HostName(r.Host)
 		// A client that used the default port may have come through port forwarding.
 		if _, port, _ := strings.Cut(r.Host, ":"); port != "" && port != "80" {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -16,8 +17,15 @@ import (
 // Exposed reports whether r crossed a network in plain HTTP that the operator has not allowed.
 func (p *Port) Exposed(r *http.Request) bool {
 	peer, exposed := httpserver.Exposed(r)
-	behindTLS := p.Proxies.Contains(peer) && rest.Header(r, "X-Forwarded-Proto") == "https"
-	return exposed && !behindTLS && !p.AllowPlain.Contains(peer)
+	if p.AllowPlain.Contains(peer) {
+		return false
+	}
+	from := sender.Of(r)
+	if !from.SchemeVouched {
+		return exposed
+	}
+	local := from.Addr.IsLoopback() && !exposed
+	return !from.TLS && !local && !p.AllowPlain.Contains(from.Addr)
 }
 
 // refuseExposed refuses a request whose token or access key has crossed the network in plain

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/lobby"
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -125,6 +127,16 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
+// shareOf returns who pays for a request until it is authenticated. A proxy's connection
+// carries the requests of many clients.
+func (c *conn) shareOf(r *http.Request) budget.Share {
+	from := sender.Of(r)
+	if !from.Proxied() {
+		return c.share
+	}
+	return budget.Share{Kind: budget.Client, Name: lobby.Host(from.Addr).String()}
+}
+
 // serveBudgeted runs the handler for net/http, with a hold on the budget.
 func (s *Server) serveBudgeted(w http.ResponseWriter, r *http.Request) {
 	c := r.Context().Value(connKey{}).(*conn)
@@ -135,7 +147,7 @@ func (s *Server) serveBudgeted(w http.ResponseWriter, r *http.Request) {
 		c.requests.Add(-1)
 	}()
 	c.header.reset(false)
-	share, cost := c.share, requestCost(r)
+	share, cost := c.shareOf(r), requestCost(r)
 	if cost > 0 {
 		share = cmp.Or(s.handler.Share(r), share)
 	}

@@ -103,9 +103,9 @@ func (c *fastConn) serve() error {
 		if c.tls != nil {
 			c.conn.header.reset(false)
 		}
+		_ = c.hold.Assign(c.req.share.Kind, c.req.share.Name) // an empty hold always fits
 		err = c.call(n)
 		c.hold.Release()
-		_ = c.hold.Assign(c.conn.share.Kind, c.conn.share.Name) // an empty hold always fits
 		if c.skippable = 0; c.req.http.Method == http.MethodPost {
 			c.skippable = maxLineBreaks
 		}

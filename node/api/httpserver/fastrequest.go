@@ -5,14 +5,17 @@ import (
 	"bytes"
 	"net/http"
 	"strings"
+
+	"github.com/covey-dev/covey/internal/budget"
 )
 
 // fastRequest is the request at the start of a connection's buffer. Clients tend to
 // repeat the same header, so handlers get the same [http.Request] until it changes.
 type fastRequest struct {
-	head []byte // the raw request line and header
-	http *http.Request
-	body fastBody
+	head  []byte // the raw request line and header
+	http  *http.Request
+	body  fastBody
+	share budget.Share // pays until the request is authenticated
 }
 
 type fastBody struct{ bytes.Reader }
@@ -45,13 +48,19 @@ func (q *fastRequest) parse(c *fastConn, b []byte) (int, error) {
 	r, err := http.ReadRequest(lines)
 	lines.Reset(nil)
 	c.s.readers.Put(lines)
-	if err != nil || !smallAndPlain(r) || !c.s.handler.Fast(r) {
+	if err != nil || !smallAndPlain(r) {
 		return 0, errSlowPath // net/http produces the error response
 	}
 	if r.RemoteAddr, r.TLS = c.remoteAddr, c.tls; r.ContentLength > 0 {
 		r.Body = &q.body
 	}
-	q.http, q.head = r.WithContext(c.ctx), append(q.head[:0], head...)
+	r = c.s.cfg.Proxies.Resolve(r.WithContext(c.ctx))
+	if !c.s.handler.Fast(r) {
+		return 0, errSlowPath
+	}
+	q.http = r
+	q.head = append(q.head[:0], head...)
+	q.share = c.conn.shareOf(r)
 	return len(head) + int(r.ContentLength), nil
 }
 

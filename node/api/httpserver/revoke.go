@@ -12,6 +12,7 @@ import (
 // serveWatched ends a request of net/http when its credential is revoked. Canceling is not
 // enough, because the handler may be blocked on its client or may have hijacked the connection.
 func (s *Server) serveWatched(w http.ResponseWriter, r *http.Request) {
+	r = s.cfg.Proxies.Resolve(r)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	ctx, watch := auth.NewWatch(ctx, s.cfg.Valid, func() {

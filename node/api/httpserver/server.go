@@ -22,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/sender"
 )
 
 // Config holds a server's listener and limits. Start from [DefaultConfig].
@@ -32,6 +33,8 @@ type Config struct {
 	// check for that with [Exposed].
 	TLS       *tls.Config
 	AlsoPlain bool
+	// Proxies are the trusted proxies. Handlers find a request's client with [sender.Of].
+	Proxies sender.Proxies
 	// MaxHeader is the largest request header in bytes. Default 64 KiB.
 	MaxHeader int
 
@@ -113,6 +116,7 @@ func New(cfg Config, handler Handler, drain *Drain, log zerolog.Logger) *Server 
 // NewInternal is New for ports that only nodes or functions can reach; add them with [Server.OnPort].
 // Their connections do not compete with those of strangers.
 func NewInternal(cfg Config, drain *Drain, log zerolog.Logger) *Server {
+	cfg.Proxies = sender.Proxies{} // a function's made-up address may lie in their networks
 	return &Server{cfg: cfg, drain: drain, log: log, metrics: newMetrics(), conns: newConnTable(nil)}
 }
 

@@ -3,6 +3,7 @@ package invocation
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
@@ -236,10 +237,8 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 	if err != nil {
 		return nil, err
 	}
-	if err := in.s.routes.Check(in.r.Context(), to.Endpoint, in.body); err != nil {
-		if _, invalid := errors.AsType[*schema.Error](err); invalid {
-			err = rest.BadRequest("invalid request body: " + err.Error())
-		}
+	checkedType, err := in.checkBody(to)
+	if err != nil {
 		return nil, err
 	}
 	req, err := in.newCall(caller)
@@ -248,6 +247,10 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 	}
 	req.Qualifier = to.Trigger.GetQualifier()
 	q := in.forwarded(caller, path)
+	if checkedType != "" {
+		req.ContentType = checkedType
+		q.SetContentType(checkedType)
+	}
 	if web {
 		return nil, in.proxy(q, req)
 	}
@@ -280,6 +283,28 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 		req.AddAttribute(AttributeParameterPrefix+strings.ToLower(name), value)
 	}
 	return in.invokeRoute(to.Trigger, req)
+}
+
+// checkBody applies the route's schema. It returns the content type under which the function
+// reads what the schema has checked, or "" if there is no schema.
+func (in *exchange) checkBody(to *trigger.Match) (string, error) {
+	if to.Trigger.GetSchema() == "" {
+		return "", nil
+	}
+	label := strings.Join(in.r.Header["Content-Type"], ", ")
+	contentType, isJSON := schema.ContentType(label)
+	if !isJSON {
+		return "", rest.Error(http.StatusUnsupportedMediaType, wire.CodeBadRequest,
+			fmt.Sprintf("this route accepts only JSON in UTF-8, not %.100q; send Content-Type: application/json", label))
+	}
+	if encoding := strings.Join(in.r.Header["Content-Encoding"], ", "); encoding != "" && !strings.EqualFold(encoding, "identity") {
+		return "", rest.Error(http.StatusUnsupportedMediaType, wire.CodeBadRequest, "this route accepts only plain JSON; send it without a Content-Encoding")
+	}
+	err := in.s.routes.Check(in.r.Context(), to.Endpoint, in.body)
+	if _, invalid := errors.AsType[*schema.Error](err); invalid {
+		return "", rest.BadRequest("invalid request body: " + err.Error())
+	}
+	return contentType, err
 }
 
 // invokeRoute runs a route's call. For a job, and for a webhook to a durable function, it stores the

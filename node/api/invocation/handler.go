@@ -23,7 +23,6 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/httpserver"
-	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/audit"
@@ -60,7 +59,6 @@ type Handler struct {
 	Secrets      *secrets.Store
 	FunctionKeys *auth.FunctionKeys // may be nil
 	Bodies       *rest.Bodies
-	Proxies      proxy.Trusted
 	Files        *static.Server
 	Drain        *httpserver.Drain
 	Metrics      *Metrics

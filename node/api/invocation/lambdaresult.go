@@ -112,6 +112,7 @@ func lambdaErrorBody(e *plugins.FunctionError) []byte {
 // streamLambda sends the output as it arrives, and then the outcome.
 func (in *exchange) streamLambda(resp *plugins.Result) {
 	in.w.Header().Set("Content-Type", "application/vnd.amazon.eventstream")
+	rest.Unbuffered(in.w.Header())
 	in.describe(in.w.Header(), resp, -1)
 	in.w.WriteHeader(http.StatusOK)
 	var err error = resp.FunctionError

@@ -27,6 +27,7 @@ func (in *exchange) respond(resp *plugins.Result) {
 	}
 	status := in.functionHeaders(resp)
 	if resp.Stream != nil {
+		rest.Unbuffered(in.w.Header())
 		in.describe(in.w.Header(), resp, -1)
 		in.w.WriteHeader(status)
 		in.stream(resp.Stream)

@@ -40,7 +40,7 @@ func (in *exchange) viewWithFunction() *state.View {
 
 // forwarded returns the request as the function sees it.
 func (in *exchange) forwarded(caller auth.Principal, path string) proxy.Request {
-	q := proxy.NewRequest(in.r, path, in.s.Proxies)
+	q := proxy.NewRequest(in.r, path)
 	q.Authenticated = caller.ID != ""
 	return q
 }
@@ -48,7 +48,7 @@ func (in *exchange) forwarded(caller auth.Principal, path string) proxy.Request 
 // confine keeps a response's cookies from the other apps of a shared site.
 func (in *exchange) confine(h http.Header) {
 	if in.shared && (h["Set-Cookie"] != nil || h["Service-Worker-Allowed"] != nil) {
-		q := proxy.NewRequest(in.r, in.path, in.s.Proxies)
+		q := proxy.NewRequest(in.r, in.path)
 		proxy.ConfineCookies(h, q.Prefix(), in.path == "")
 	}
 }

@@ -244,6 +244,7 @@ func (l *lineWriter) Write(lines []byte) (int, error) {
 		l.open = true
 		l.w.Header().Set("Content-Type", "application/x-ndjson")
 		l.w.Header().Set("Cache-Control", "no-store")
+		rest.Unbuffered(l.w.Header())
 		l.w.WriteHeader(http.StatusOK)
 	}
 	n, err := l.w.Write(lines)

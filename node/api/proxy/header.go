@@ -2,57 +2,19 @@ package proxy
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"net/http"
-	"net/netip"
 	"slices"
 	"strings"
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
-
-// Trusted lists the proxies in front of a node whose X-Forwarded headers it believes.
-type Trusted []netip.Prefix
-
-// ParseTrusted parses addresses and CIDR ranges.
-func ParseTrusted(texts []string) (t Trusted, _ error) {
-	for _, text := range texts {
-		network, err := netip.ParsePrefix(text)
-		if addr, notAddr := netip.ParseAddr(text); notAddr == nil {
-			network, err = addr.Prefix(addr.BitLen())
-		}
-		if err != nil {
-			return nil, fmt.Errorf("%q is neither an address nor a range such as 10.0.0.0/8", text)
-		}
-		t = append(t, network)
-	}
-	return t, nil
-}
-
-// Contains reports whether addr is in one of the networks.
-func (t Trusted) Contains(addr netip.Addr) bool {
-	return slices.ContainsFunc(t, func(p netip.Prefix) bool { return p.Contains(addr) })
-}
-
-// Client returns the nearest address of a request that is not a trusted proxy. It is empty if
-// the connection has no IP address.
-func (t Trusted) Client(r *http.Request) string {
-	client := parseAddr(r.RemoteAddr)
-	if !client.IsValid() {
-		return ""
-	}
-	hops := strings.FieldsFunc(strings.Join(r.Header["X-Forwarded-For"], ","), func(c rune) bool { return c == ',' || c == ' ' })
-	for len(hops) > 0 && t.Contains(client) && parseAddr(hops[len(hops)-1]).IsValid() {
-		client, hops = parseAddr(hops[len(hops)-1]), hops[:len(hops)-1]
-	}
-	return client.String()
-}
 
 // Request is a client's request as a function sees it.
 type Request struct {
@@ -65,39 +27,42 @@ type Request struct {
 	// Authenticated means that the Authorization header was meant for Covey.
 	Authenticated bool
 
-	trusted bool // the peer is a trusted proxy
-	// added holds the X-Forwarded fields. Those with a value replace the client's.
-	added [4]struct{ name, value string }
+	sender sender.Sender
+	prefix string
+	// added holds the fields that Covey sets. Those with a value replace the client's.
+	added [5]field
 }
+
+type field struct{ name, value string }
 
 // NewRequest prepares r for a function. path is the end of its raw path; the part before
 // that becomes X-Forwarded-Prefix.
-func NewRequest(r *http.Request, path string, proxies Trusted) Request {
-	peer := parseAddr(r.RemoteAddr)
-	q := Request{In: r, Path: cmp.Or(path, "/"), Client: peer.String(), trusted: proxies.Contains(peer)}
-	hops, scheme, host, prefix := q.Client, "http", r.Host, strings.TrimSuffix(rest.PathAfter(r.URL, 0), path)
-	if r.TLS != nil {
-		scheme = "https"
+func NewRequest(r *http.Request, path string) Request {
+	from := sender.Of(r)
+	q := Request{In: r, Path: cmp.Or(path, "/"), Client: from.Address(), sender: from}
+	hops := q.Client
+	for _, hop := range from.Via {
+		hops += ", " + hop.String()
 	}
-	if q.trusted {
-		h := endToEnd(r.Header, true)
-		hops = strings.Join(append(slices.Clip(h["X-Forwarded-For"]), hops), ", ")
-		scheme, host = cmp.Or(h.Get("X-Forwarded-Proto"), scheme), cmp.Or(h.Get("X-Forwarded-Host"), host)
-		if prefix != "" {
-			prefix = strings.TrimSuffix(h.Get("X-Forwarded-Prefix"), "/") + prefix
-		}
+	q.prefix = strings.TrimSuffix(rest.PathAfter(r.URL, 0), path)
+	if q.prefix != "" && slices.Contains(from.Headers, "X-Forwarded-Prefix") {
+		q.prefix = strings.TrimSuffix(r.Header.Get("X-Forwarded-Prefix"), "/") + q.prefix
 	}
-	if q.trusted || !peer.IsValid() {
-		q.Client = proxies.Client(r)
-	}
-	q.added = [...]struct{ name, value string }{
-		{"X-Forwarded-For", hops}, {"X-Forwarded-Proto", scheme}, {"X-Forwarded-Host", host}, {"X-Forwarded-Prefix", prefix},
+	q.added = [...]field{
+		{"Content-Type", ""},
+		{"X-Forwarded-For", hops},
+		{"X-Forwarded-Proto", from.Scheme()},
+		{"X-Forwarded-Host", r.Host},
+		{"X-Forwarded-Prefix", q.prefix},
 	}
 	return q
 }
 
+// SetContentType replaces the client's Content-Type.
+func (q *Request) SetContentType(value string) { q.added[0].value = value }
+
 // Prefix returns the part of the client's path that precedes the function's.
-func (q *Request) Prefix() string { return q.added[len(q.added)-1].value }
+func (q *Request) Prefix() string { return q.prefix }
 
 // Header returns the end-to-end headers, without Covey's own, plus the X-Forwarded ones.
 func (q *Request) Header() http.Header {
@@ -163,40 +128,28 @@ func (q *Request) passes(name string, values []string) bool {
 			return false
 		}
 	}
-	return (name != "Authorization" || !q.Authenticated) && isEndToEnd(name, values, q.In.Header["Connection"], q.trusted)
+	return (name != "Authorization" || !q.Authenticated) && isEndToEnd(name, values, q.In.Header["Connection"], q.sender.Headers)
 }
 
-// parseAddr parses an address with or without a port. It returns the zero Addr on failure.
-func parseAddr(text string) netip.Addr {
-	withPort, err := netip.ParseAddrPort(text)
-	addr := withPort.Addr()
-	if err != nil {
-		addr, _ = netip.ParseAddr(text)
-	}
-	return addr.Unmap().WithZone("")
-}
-
-// endToEnd returns the fields that a function may see. It shares its values with from.
-func endToEnd(from http.Header, trusted bool) http.Header {
+// endToEnd returns the fields of a trailer that a function may see. It shares its values with from.
+func endToEnd(from http.Header) http.Header {
 	h := maps.Clone(from)
-	maps.DeleteFunc(h, func(name string, values []string) bool { return !isEndToEnd(name, values, from["Connection"], trusted) })
+	maps.DeleteFunc(h, func(name string, values []string) bool { return !isEndToEnd(name, values, from["Connection"], nil) })
 	return h
 }
 
 // isEndToEnd reports whether a function may see a field. connection is the Connection header,
-// and trusted says whether a trusted proxy sent them.
-func isEndToEnd(name string, values, connection []string, trusted bool) bool {
-	like := name
-	if strings.Contains(name, "_") { // CGI and WSGI do not distinguish underscores from hyphens.
-		like = http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))
-	}
+// and vouched names the fields that a trusted proxy has set.
+func isEndToEnd(name string, values, connection, vouched []string) bool {
+	like := sender.AsCGI(name)
 	setsClient := like == "Forwarded" || like == "X-Real-Ip"
 	setsPath := like == "X-Original-Url" || like == "X-Rewrite-Url" // in some frameworks
 	forwarding := strings.HasPrefix(like, "X-Forwarded-") || setsClient || setsPath
 	switch {
 	case plugins.HopByHop(name), name == "Expect", name == "Host", like == "Content-Length", like == "Transfer-Encoding":
-	case strings.HasPrefix(like, "X-Covey-"), forwarding && (!trusted || like != name):
+	case strings.HasPrefix(like, "X-Covey-"), forwarding && !slices.Contains(vouched, name):
 	case like != name && strings.HasPrefix(like, "X-") && strings.Contains(like, "-Method"): // routes check only the usual spelling of an override
+	case like != name && (like == "Content-Type" || like == "Content-Encoding"): // and so do schemas
 	case name == "Script_name", name == "Path_info": // gunicorn lets a local proxy rewrite the path with these
 	case name == "Authorization" && slices.ContainsFunc(values, auth.CarriesToken):
 	default:

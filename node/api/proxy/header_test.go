@@ -10,18 +10,20 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/auth"
 )
 
 func TestHeadersThatAFunctionSees(t *testing.T) {
 	t.Parallel()
-	proxies, err := ParseTrusted([]string{"10.0.0.0/8", "::1"})
+	proxies, err := sender.ParseNetworks([]string{"10.0.0.0/8", "::1"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	claims := http.Header{
 		"X-Forwarded-For": {"6.6.6.6, 203.0.113.9", "10.0.0.2"}, "X-Forwarded-Proto": {"https"}, "X-Forwarded-Host": {"shop.test"},
 		"X-Forwarded-Prefix": {"/outer/"}, "Forwarded": {"for=a"}, "X-Real-Ip": {"b"}, "X_forwarded_for": {"c"}, "Script_name": {"/d"},
+		"X-Original-Url": {"/admin"}, "Content_type": {"text/xml"},
 	}
 	own := http.Header{"Authorization": {"Bearer covey_own"}, "Date": {"today"}, "X-Amz-Date": {"now"}}
 	const stranger = "192.0.2.1"
@@ -30,8 +32,11 @@ func TestHeadersThatAFunctionSees(t *testing.T) {
 		sent, want         http.Header
 	}{
 		{"a stranger's claims", stranger, stranger, claims, nil},
-		{"a trusted proxy's claims", "[::1]", "203.0.113.9", claims, http.Header{
-			"X-Forwarded-For": {"6.6.6.6, 203.0.113.9, 10.0.0.2, ::1"}, "X-Forwarded-Proto": {"https"}, "X-Forwarded-Host": {"shop.test"},
+		{"what a trusted proxy passes on", "10.0.0.1", "203.0.113.9", claims, http.Header{
+			"X-Forwarded-For": {"203.0.113.9, 10.0.0.2, 10.0.0.1"}, "X-Forwarded-Proto": {"https"},
+		}},
+		{"a trusted proxy's named headers", "[::1]", "203.0.113.9", claims, http.Header{
+			"X-Forwarded-For": {"203.0.113.9, 10.0.0.2, ::1"}, "X-Forwarded-Proto": {"https"}, "X-Forwarded-Host": {"shop.test"},
 			"X-Forwarded-Prefix": {"/outer/app/a"}, "Forwarded": {"for=a"}, "X-Real-Ip": {"b"},
 		}},
 		{"end-to-end headers", stranger, stranger, own, own},
@@ -43,10 +48,14 @@ func TestHeadersThatAFunctionSees(t *testing.T) {
 		}, nil},
 	} {
 		r := httptest.NewRequest("GET", "/app/a/b%2Fc", nil)
-		r.RemoteAddr, r.Header = tc.from+":1", tc.sent
+		r.RemoteAddr, r.Header = tc.from+":1", tc.sent.Clone()
 		want := http.Header{"X-Forwarded-For": {stranger}, "X-Forwarded-Proto": {"http"}, "X-Forwarded-Host": {r.Host}, "X-Forwarded-Prefix": {"/app/a"}}
 		maps.Copy(want, tc.want)
-		got := NewRequest(r, "/b%2Fc", proxies)
+		trusted := sender.Proxies{Networks: proxies}
+		if tc.from == "[::1]" {
+			trusted.Headers = []string{"X-Forwarded-Host", "X-Forwarded-Prefix", "Forwarded", "X-Real-Ip"}
+		}
+		got := NewRequest(trusted.Resolve(r), "/b%2Fc")
 		if diff := cmp.Diff(want, got.Header()); diff != "" || got.Client != tc.client {
 			t.Errorf("%s: client %s, want %s; headers (-want +got):\n%s", tc.name, got.Client, tc.client, diff)
 		}

@@ -139,6 +139,9 @@ func (x *Exchange) RoundTrip(out *http.Request) (*http.Response, error) {
 	ours := x.w.Header()
 	maps.DeleteFunc(ours, func(name string, _ []string) bool { return h[name] != nil && name != "Vary" && name != "Connection" })
 	x.Describe(ours, d.result)
+	if x.proxy.FlushInterval < 0 && x.sender.Proxied() {
+		rest.Unbuffered(h)
+	}
 	ours["Content-Type"] = nil // keeps net/http from guessing one
 	if d.response.StatusCode == http.StatusSwitchingProtocols {
 		delete(ours, "Connection")
@@ -227,7 +230,7 @@ func (u *upload) Read(p []byte) (int, error) {
 		return 0, u.err
 	}
 	if errors.Is(err, io.EOF) {
-		u.Trailer = plugins.AppendHeader(nil, "", endToEnd(u.x.In.Trailer, false))
+		u.Trailer = plugins.AppendHeader(nil, "", endToEnd(u.x.In.Trailer))
 		u.complete.Store(true)
 	}
 	return n, err

@@ -27,7 +27,7 @@ func post(t *testing.T, http2 bool, timeout time.Duration, body io.Reader) (stat
 	}
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		x := Exchange{
-			Request: NewRequest(r, "/", nil), Call: new(plugins.Call), Invoke: echo, Bodies: &rest.Bodies{Timeout: timeout},
+			Request: NewRequest(r, "/"), Call: new(plugins.Call), Invoke: echo, Bodies: &rest.Bodies{Timeout: timeout},
 			Describe: func(http.Header, *plugins.Result) {}, CheckSize: func(int) error { return nil },
 		}
 		if _, err := x.Serve(w); err != nil {
@@ -77,7 +77,7 @@ func TestOpenStreamsPayForDescriptorsAndHeaders(t *testing.T) {
 		for ; admitted < 100; admitted++ {
 			ctx, _ := b.Hold(t.Context(), budget.Share{Kind: budget.Public}) // never released, as if the stream stayed open
 			x := Exchange{
-				Request: NewRequest(httptest.NewRequestWithContext(ctx, "GET", "/", nil), "/", nil), Call: new(plugins.Call), Invoke: stream,
+				Request: NewRequest(httptest.NewRequestWithContext(ctx, "GET", "/", nil), "/"), Call: new(plugins.Call), Invoke: stream,
 				Bodies: new(rest.Bodies), Describe: func(http.Header, *plugins.Result) {}, CheckSize: func(int) error { return nil },
 			}
 			if _, err := x.Serve(httptest.NewRecorder()); err != nil {

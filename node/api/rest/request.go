@@ -255,3 +255,10 @@ func SourceKey(c *Request) state.SourceKey {
 func NoSource(key state.SourceKey) error {
 	return NotFound("there is no " + string(key.Kind) + " " + string(key.App) + "/" + key.Name)
 }
+
+// Unbuffered asks nginx to pass a streamed response on as it arrives, unless its header says otherwise.
+func Unbuffered(h http.Header) {
+	if h["X-Accel-Buffering"] == nil {
+		h.Set("X-Accel-Buffering", "no")
+	}
+}

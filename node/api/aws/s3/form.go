@@ -23,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
 
@@ -66,7 +67,6 @@ func (c *call) readForm() (err error) {
 		return err
 	}
 	fields.Set("Origin", c.r.Header.Get("Origin"))
-	fields.Set("X-Forwarded-Proto", c.r.Header.Get("X-Forwarded-Proto"))
 	fields.Set("X-Amz-Acl", cmp.Or(fields.Get("Acl"), fields.Get("X-Amz-Acl"), "private"))
 	c.r.Header = fields // the policy does not cover the request's own headers
 	c.body = sigv4.UnsignedBody(&http.Request{Body: io.NopCloser(c.form)})
@@ -253,9 +253,6 @@ func (c *call) confirmForm(etag string) error {
 
 // location returns the URL of a path on the request's host.
 func (c *call) location(path string) string {
-	u := url.URL{Scheme: "http", Host: c.r.Host, Path: path}
-	if c.r.TLS != nil || c.r.Header.Get("X-Forwarded-Proto") == "https" {
-		u.Scheme = "https"
-	}
+	u := url.URL{Scheme: sender.Of(c.r).Scheme(), Host: c.r.Host, Path: path}
 	return u.String()
 }

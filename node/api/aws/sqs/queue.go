@@ -26,6 +26,7 @@ import (
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/internal/permission"
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/audit"
@@ -105,11 +106,7 @@ func (q queue) account(r *aws.Request) string {
 }
 
 func (q queue) url(r *aws.Request) string {
-	scheme := "http://"
-	if r.HTTP.TLS != nil {
-		scheme = "https://"
-	}
-	return scheme + r.HTTP.Host + "/" + q.account(r) + "/" + q.key.Name
+	return sender.Of(r.HTTP).Scheme() + "://" + r.HTTP.Host + "/" + q.account(r) + "/" + q.key.Name
 }
 
 func (q queue) mayManage(r *aws.Request) error {
