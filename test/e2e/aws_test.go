@@ -155,7 +155,7 @@ func TestIntegrationBoto3Invokes(t *testing.T) {
 		}
 		return nil
 	})
-	results := runBoto3(t, "http://"+c.nodes[0].api, cases)
+	results := runBoto3(t, c.nodes[0].url(), cases)
 	for _, i := range cases {
 		t.Run(i.Name, func(t *testing.T) { results[i.Name].compare(t, i.want) })
 	}
@@ -189,6 +189,10 @@ func runBoto3(t *testing.T, endpoint string, cases []invocation) map[string]invo
 func awsEnvironment(t *testing.T, more ...string) []string {
 	t.Helper()
 	home := t.TempDir()
+	if frontProgram(t) != "" {
+		ca := writeFrontCertificate(t, home)
+		more = append(more, "AWS_CA_BUNDLE="+ca, "SSL_CERT_FILE="+ca)
+	}
 	return append([]string{
 		"PATH=/usr/bin:/bin", "HOME=" + home, "AWS_EC2_METADATA_DISABLED=true", "AWS_DEFAULT_REGION=eu-central-1",
 		"AWS_CONFIG_FILE=" + filepath.Join(home, "none"), "AWS_SHARED_CREDENTIALS_FILE=" + filepath.Join(home, "none"),
@@ -208,7 +212,7 @@ func TestIntegrationAWSCommandInvokes(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		file := filepath.Join(t.TempDir(), "answer")
-		args = append([]string{"lambda", "invoke", "--endpoint-url", "http://" + c.nodes[0].api, "--cli-binary-format", "raw-in-base64-out"}, args...)
+		args = append([]string{"lambda", "invoke", "--endpoint-url", c.nodes[0].url(), "--cli-binary-format", "raw-in-base64-out"}, args...)
 		cmd := exec.CommandContext(ctx, awsCLI, append(args, file)...)
 		cmd.Env = awsEnvironment(t, "AWS_ACCESS_KEY_ID="+id, "AWS_SECRET_ACCESS_KEY="+secret)
 		var out, errOut bytes.Buffer
@@ -243,7 +247,7 @@ func TestIntegrationAWSCommandInvokes(t *testing.T) {
 		t.Errorf("unknown function: %s", failure)
 	}
 	// Other Lambda operations fail with a clear error.
-	cmd := exec.Command(awsCLI, "lambda", "list-functions", "--endpoint-url", "http://"+c.nodes[0].api)
+	cmd := exec.Command(awsCLI, "lambda", "list-functions", "--endpoint-url", c.nodes[0].url())
 	cmd.Env = awsEnvironment(t, "AWS_ACCESS_KEY_ID="+id, "AWS_SECRET_ACCESS_KEY="+secret)
 	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "(UnknownOperationException) when calling the ListFunctions operation: Covey does not support the lambda operation ListFunctions") {
 		t.Errorf("list-functions: %v\n%s", err, out)

@@ -132,7 +132,12 @@ func (c *cluster) clientWith(cfg client.Config, nodes ...*node) *client.Client {
 	}
 	cfg.Token = c.token
 	for _, n := range nodes {
-		cfg.Addresses = append(cfg.Addresses, n.api)
+		address := n.api
+		if n.front != nil {
+			address = n.url()
+			cfg.Roots = frontTLS().RootCAs
+		}
+		cfg.Addresses = append(cfg.Addresses, address)
 	}
 	cl, err := client.New(cfg)
 	if err != nil {

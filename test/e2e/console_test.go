@@ -29,7 +29,7 @@ func (c *cluster) visit(t *testing.T, token string) (v *visitor, link string) {
 	}
 	jar, _ := cookiejar.New(nil)
 	origin, link, _ := strings.Cut(made.URL, "/console/")
-	v = &visitor{t, &http.Client{Jar: jar}, origin}
+	v = &visitor{t, &http.Client{Jar: jar, Transport: &http.Transport{TLSClientConfig: frontTLS()}}, origin}
 	t.Cleanup(v.client.CloseIdleConnections)
 	v.expect("GET", link, "", 200, "Sign out")
 	return v, link
@@ -98,7 +98,7 @@ func TestConsoleHasTheRightsOfItsToken(t *testing.T) {
 		reader.expect("POST", "actions/"+name+query, reader.origin, 403, "That failed")
 	}
 	reader.expect("POST", "functions/default/noted/call", reader.origin, 403, "")
-	for _, origin := range []string{"", "null", "http://" + c.nodes[0].api} {
+	for _, origin := range []string{"", "null", c.nodes[0].url()} {
 		admin.expect("POST", "actions/rollback"+query, origin, 403, "")
 	}
 	admin.expect("GET", "actions/rollback?app=default&name=x%3Brm", "", 400, "")
@@ -110,7 +110,7 @@ func TestConsoleHasTheRightsOfItsToken(t *testing.T) {
 	admin.expect("GET", "nodes", "", 200, "Stop draining")
 
 	// Functions share the host, so their routes must not get the cookie.
-	if cookies := admin.client.Jar.Cookies(&url.URL{Scheme: "http", Host: c.nodes[0].api, Path: "/app/default/x"}); len(cookies) > 0 {
+	if cookies := admin.client.Jar.Cookies(&url.URL{Scheme: "https", Host: c.nodes[0].api, Path: "/app/default/x"}); len(cookies) > 0 {
 		t.Errorf("a function would get %v", cookies)
 	}
 	tokens, _ := c.client().Tokens(t.Context())

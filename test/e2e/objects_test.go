@@ -65,9 +65,9 @@ func (s photoShop) call(want any, name string, event ...string) string {
 // transfer sends a request to the bucket and copies the response to out.
 func (s photoShop) transfer(method, path string, in io.Reader, out io.Writer) {
 	s.t.Helper()
-	r, _ := http.NewRequestWithContext(s.t.Context(), method, "http://"+s.c.nodes[0].api+"/s3/shop/photos"+path, in)
+	r, _ := http.NewRequestWithContext(s.t.Context(), method, s.c.nodes[0].url()+"/s3/shop/photos"+path, in)
 	r.Header.Set("Authorization", "Bearer "+s.c.token)
-	resp, err := http.DefaultClient.Do(r)
+	resp, err := webClient().Do(r)
 	if err != nil {
 		s.t.Fatal(err)
 	}

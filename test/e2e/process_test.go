@@ -31,6 +31,7 @@ type node struct {
 
 	// The addresses to listen on; move changes them.
 	api, peer, gossip string
+	front             *front // nil unless the test runs behind a proxy
 
 	mu      sync.Mutex
 	proc    *process // guarded by mu; nil while no daemon runs
@@ -125,6 +126,12 @@ func (n *node) launch(flags ...string) *process {
 		// Probing the interpreters would take much of the processor time of these tests.
 		args = append(args, "--runtimes", "plugin")
 	}
+	if program := frontProgram(n.t); program != "" {
+		if n.front == nil {
+			n.front = startFront(n.t, program, n.api)
+		}
+		args = append(args, n.front.flags...)
+	}
 	cmd := exec.Command(n.bin, args...)
 	cmd.Env = append(environment(), n.env...)
 	cmd.Stdout, cmd.Stderr = n.outputs, n.outputs
@@ -195,6 +202,9 @@ func (n *node) awaitReady(p *process) {
 		}
 		return get("http://" + n.api + "/readyz?verbose")
 	})
+	if n.front != nil {
+		n.divertCommands()
+	}
 }
 
 // awaitGoodStatus waits until `covey status` finds nothing critical.

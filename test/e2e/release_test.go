@@ -38,9 +38,9 @@ func TestIntegrationReleases(t *testing.T) {
 
 // request sends a request for a route to a node.
 func (n *node) request(ctx context.Context, method, path, body string) (int, string) {
-	req, _ := http.NewRequestWithContext(ctx, method, "http://"+n.api+path, strings.NewReader(body))
+	req, _ := http.NewRequestWithContext(ctx, method, n.url()+path, strings.NewReader(body))
 	req.Header.Set("Content-Type", "application/json")
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := webClient().Do(req)
 	if err != nil {
 		return 0, err.Error()
 	}

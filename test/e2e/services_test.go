@@ -42,7 +42,7 @@ func TestIntegrationAWSServicesAndTheirEvents(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, awsPython, "-B", "-S", "testdata/services/check.py")
-	cmd.Env = awsEnvironment(t, "PYTHONPATH="+packages, "AWS_ENDPOINT_URL=http://"+c.nodes[0].api, "AWS_ACCESS_KEY_ID="+id, "AWS_SECRET_ACCESS_KEY="+secret)
+	cmd.Env = awsEnvironment(t, "PYTHONPATH="+packages, "AWS_ENDPOINT_URL="+c.nodes[0].url(), "AWS_ACCESS_KEY_ID="+id, "AWS_SECRET_ACCESS_KEY="+secret)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

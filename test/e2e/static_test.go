@@ -46,12 +46,12 @@ func TestStaticFiles(t *testing.T) {
 	}
 	expect := func(method, path string, status int, body string, header ...string) http.Header {
 		t.Helper()
-		r, _ := http.NewRequestWithContext(t.Context(), method, "http://"+n.api+path, nil)
+		r, _ := http.NewRequestWithContext(t.Context(), method, n.url()+path, nil)
 		r.Host, r.Close = "site.example", true
 		for i := 0; i < len(header); i += 2 {
 			r.Header.Set(header[i], header[i+1])
 		}
-		resp, err := http.DefaultTransport.RoundTrip(r)
+		resp, err := webClient().Transport.RoundTrip(r)
 		if err != nil {
 			t.Fatal(err)
 		}

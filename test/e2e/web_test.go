@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/rand"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -31,16 +32,29 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
-// site is the test server, either by itself or behind one node.
+// site is the test server, either by itself or behind one node. Behind a proxy, addr starts with https://.
 type site struct{ addr, prefix string }
 
-func (s site) url(do string) string { return "http://" + s.addr + s.prefix + "/?do=" + do }
+func (s site) url(do string) string {
+	target := s.addr + s.prefix + "/?do=" + do
+	if strings.HasPrefix(target, "https://") {
+		return target
+	}
+	return "http://" + target
+}
+
+func (s site) dial() (net.Conn, error) {
+	if address, secure := strings.CutPrefix(s.addr, "https://"); secure {
+		return tls.Dial("tcp", address, frontTLS())
+	}
+	return net.Dial("tcp", s.addr)
+}
 
 // do sends a request and returns its status and body, or the error's text.
 func (s site) do(method, do string, body io.Reader) string {
 	r, _ := http.NewRequest(method, s.url(do), body) // the URL is valid
 	r.Close = true
-	resp, err := (&http.Client{Timeout: testenv.Timeout}).Do(r)
+	resp, err := (&http.Client{Transport: webClient().Transport, Timeout: testenv.Timeout}).Do(r)
 	if err != nil {
 		return err.Error()
 	}
@@ -72,7 +86,9 @@ func (s site) instance(t *testing.T) (id string) {
 }
 
 func (s site) webSocket() (*websocket.Conn, error) {
-	return websocket.Dial("ws"+strings.TrimPrefix(s.url("websocket"), "http"), "", "http://localhost")
+	cfg, _ := websocket.NewConfig("ws"+strings.TrimPrefix(s.url("websocket"), "http"), "http://localhost") // the URL is valid
+	cfg.TlsConfig = frontTLS()
+	return websocket.DialConfig(cfg)
 }
 
 // echo sends a message and reads it back.
@@ -106,9 +122,11 @@ func (c *cluster) deploySite(t *testing.T, app string, flags ...string) []site {
 		_, err := covey(append([]string{"deploy", dir, "--data-dir", c.nodes[0].dir}, flags...)...)
 		return err
 	})
-	sites := []site{{c.nodes[0].api, "/app/" + app}, {c.nodes[1].api, "/app/" + app}}
-	for _, s := range sites {
+	var sites []site
+	for _, n := range c.nodes[:2] {
+		s := site{strings.TrimPrefix(n.url(), "http://"), "/app/" + app}
 		s.instance(t)
+		sites = append(sites, s)
 	}
 	return sites
 }
@@ -148,7 +166,7 @@ type transcript struct {
 // observe writes a request byte for byte. rest has the other headers and the body.
 func (s site) observe(t *testing.T, method, target, rest string) (o transcript) {
 	t.Helper()
-	conn, err := net.Dial("tcp", s.addr)
+	conn, err := s.dial()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -213,6 +231,10 @@ func testFidelity(t *testing.T, sites []site) {
 					delete(got.Header, name)
 				}
 			}
+			ordinary := strings.Contains(rest, "Content-Length: 3\r") && (method == "POST" || method == "PUT")
+			if hasBody := i%len(bodies) >= 2; hasBody && !ordinary {
+				want.Seen.Header.Set("Connection", "close")
+			}
 			if cookies := want.Header["Set-Cookie"]; cookies != nil {
 				cookies[0] = "b=2; Path=" + s.prefix
 			}
@@ -268,7 +290,7 @@ func testHugeBody(t *testing.T, c *cluster, s site) {
 
 func testStreams(t *testing.T, sites []site) {
 	for _, s := range sites {
-		resp, err := (&http.Client{Timeout: testenv.Timeout}).Get(s.url("events"))
+		resp, err := (&http.Client{Transport: webClient().Transport, Timeout: testenv.Timeout}).Get(s.url("events"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -276,8 +298,11 @@ func testStreams(t *testing.T, sites []site) {
 			t.Errorf("first event of an open stream: %q, %v", line, err)
 		}
 		_ = resp.Body.Close()
+		if frontProgram(t) == "caddy" { // it hides the cut and may hold back the early response, as the guide says
+			continue
+		}
 		s.expect(t, "GET", "truncate", nil, "unexpected EOF")
-		conn, err := net.Dial("tcp", s.addr)
+		conn, err := s.dial()
 		if err != nil {
 			t.Fatal(err)
 		}

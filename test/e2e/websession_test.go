@@ -48,7 +48,7 @@ func testLambdaErrorsAreListed(t *testing.T, c *cluster) {
 		`{app: proxy, name: api, runtime: exec, command: sed -Ef status.sed, nodeSelector: {n: 0}, triggers: {all: {route: "/{status}", auth: public, format: lambda}}}`))
 	for path, want := range map[string]int{"/410": 410, "/507": 507, "/7": http.StatusBadGateway} {
 		testenv.Poll(t, func() error { // the node may not have the route yet
-			resp, err := http.Get("http://" + c.nodes[1].api + "/app/proxy" + path)
+			resp, err := webClient().Get(c.nodes[1].url() + "/app/proxy" + path)
 			if err == nil {
 				if err = resp.Body.Close(); resp.StatusCode != want {
 					return fmt.Errorf("GET %s: %s", path, resp.Status)

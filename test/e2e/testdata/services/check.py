@@ -25,6 +25,7 @@ def stream(**event):
 error, inside = invoke("app", do="services")
 assert not error and inside["arn"] == "arn:aws:sts::000000000000:assumed-role/shop/app", inside
 results = {"inside": inside, "outside": use_services("outside")}
+assert url("jobs").startswith(os.environ["AWS_ENDPOINT_URL"] + "/"), url("jobs")
 refused(ClientError, "trigger", sqs.delete_queue, QueueUrl=url("jobs"))
 refused(ClientError, "AssumeRoleWithWebIdentity", client("sts").assume_role_with_web_identity,
         RoleArn=inside["arn"], RoleSessionName="unsigned", WebIdentityToken="token")
