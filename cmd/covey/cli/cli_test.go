@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -199,14 +200,19 @@ func fakeCluster() http.Handler {
 		writeJSON(w, 200, wire.LogLine{Time: when, App: "default", Function: "hello", Version: 2, RequestID: r.URL.Query().Get("request"), Stream: "stderr", Level: "info", Text: "a line"})
 	})
 	mux.HandleFunc("GET /v1/backup", func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Query().Get("recipient") != "skip" {
-			_, _ = io.WriteString(w, "all of it")
-			return
+		summary := "{}"
+		if r.URL.Query().Get("recipient") == "skip" {
+			summary = `{"blobs":5,"skipped":3,"skipped_names":["files/a"],"more_skipped":true}`
 		}
-		const summary = `{"blobs":5,"skipped":3,"skipped_names":["files/a"],"more_skipped":true}`
-		out := tar.NewWriter(w)
-		_ = out.WriteHeader(&tar.Header{Name: "summary.json", Size: int64(len(summary))})
-		_, _ = io.WriteString(out, summary)
+		sum := crc32.NewIEEE()
+		out := tar.NewWriter(io.MultiWriter(w, sum))
+		for name, text := range map[string]string{"data": "\nall of it\n", "summary.json": summary} {
+			_ = out.WriteHeader(&tar.Header{Name: name, Size: int64(len(text))})
+			_, _ = io.WriteString(out, text)
+		}
+		_ = out.WriteHeader(&tar.Header{Name: "end", Size: crc32.Size})
+		_, _ = out.Write(sum.Sum(nil))
+		_ = out.Close()
 	})
 	mux.HandleFunc("POST /v1/code", func(w http.ResponseWriter, r *http.Request) {
 		n, _ := io.Copy(io.Discard, r.Body)
