@@ -98,6 +98,9 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 	if err != nil {
 		return nil, err
 	}
+	if _, err := dir.peekState(); err != nil {
+		return nil, err
+	}
 	address, err := cfg.Peer.advertisedUnbound()
 	if err != nil {
 		return nil, err

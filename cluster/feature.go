@@ -73,7 +73,7 @@ func (d *dataDir) setFeatures(names []string) error {
 func (d *dataDir) checkFeatures() error {
 	data, err := integrity.ReadFile(d.file(featuresFile))
 	if err != nil {
-		return nil // the state has the same list, and stops an old build a little later
+		return nil // the state has the same list, and CheckBuild reads it
 	}
 	return state.CheckFeatures(strings.Fields(string(data)))
 }

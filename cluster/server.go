@@ -119,5 +119,7 @@ func (s *joinServer) Renew(ctx context.Context, req *clusterpb.RenewRequest) (*c
 	if err != nil || res.GetRemoval() != nil {
 		return &clusterpb.RenewResponse{Removal: res.GetRemoval()}, err
 	}
-	return &clusterpb.RenewResponse{Certificate: res.GetCertificate(), Authority: s.c.Authority().Chain(), Members: s.c.seedMembers()}, nil
+	return &clusterpb.RenewResponse{
+		Certificate: res.GetCertificate(), Authority: s.c.Authority().Chain(), Members: s.c.seedMembers(), Features: s.c.View().Features(),
+	}, nil
 }

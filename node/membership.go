@@ -21,6 +21,9 @@ func (n *Node) checkDataDir(ctx context.Context) error {
 	token, tokenErr := readJoinToken(n.cfg.Join)
 	switch {
 	case err == nil:
+		if err := cluster.CheckBuild(ctx, n.cfg.forCluster()); err != nil {
+			return err
+		}
 		if tokenErr == nil && token.Cluster != id {
 			n.log.Warn().Msg("ignoring the join token of another cluster; to join that one, empty the data directory")
 		}

@@ -234,8 +234,10 @@ type RenewResponse struct {
 	// See SignResponse. If it is set, the other fields are not.
 	Removal []byte `protobuf:"bytes,240,opt,name=removal,proto3" json:"removal,omitempty"`
 	// See JoinResponse.
-	Authority     [][]byte  `protobuf:"bytes,241,rep,name=authority,proto3" json:"authority,omitempty"`
-	Members       []*Member `protobuf:"bytes,242,rep,name=members,proto3" json:"members,omitempty"`
+	Authority [][]byte  `protobuf:"bytes,241,rep,name=authority,proto3" json:"authority,omitempty"`
+	Members   []*Member `protobuf:"bytes,242,rep,name=members,proto3" json:"members,omitempty"`
+	// The features in use.
+	Features      []string `protobuf:"bytes,243,rep,name=features,proto3" json:"features,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -294,6 +296,13 @@ func (x *RenewResponse) GetAuthority() [][]byte {
 func (x *RenewResponse) GetMembers() []*Member {
 	if x != nil {
 		return x.Members
+	}
+	return nil
+}
+
+func (x *RenewResponse) GetFeatures() []string {
+	if x != nil {
+		return x.Features
 	}
 	return nil
 }
@@ -1584,12 +1593,13 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\amembers\x18\x05 \x03(\v2\x18.covey.cluster.v1.MemberR\amembers\x12\x14\n" +
 	"\x05epoch\x18\x06 \x01(\tR\x05epoch\" \n" +
 	"\fRenewRequest\x12\x10\n" +
-	"\x03csr\x18\x01 \x01(\fR\x03csr\"\xa0\x01\n" +
+	"\x03csr\x18\x01 \x01(\fR\x03csr\"\xbd\x01\n" +
 	"\rRenewResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x19\n" +
 	"\aremoval\x18\xf0\x01 \x01(\fR\aremoval\x12\x1d\n" +
 	"\tauthority\x18\xf1\x01 \x03(\fR\tauthority\x123\n" +
-	"\amembers\x18\xf2\x01 \x03(\v2\x18.covey.cluster.v1.MemberR\amembers\"E\n" +
+	"\amembers\x18\xf2\x01 \x03(\v2\x18.covey.cluster.v1.MemberR\amembers\x12\x1b\n" +
+	"\bfeatures\x18\xf3\x01 \x03(\tR\bfeatures\"E\n" +
 	"\x0eProposeRequest\x123\n" +
 	"\acommand\x18\x01 \x01(\v2\x19.covey.cluster.v1.CommandR\acommand\"C\n" +
 	"\x0fProposeResponse\x120\n" +

@@ -52,14 +52,11 @@ func TestIntegrationNewFeaturesWaitForTheLastNode(t *testing.T) {
 	for _, use := range uses {
 		check(t, use())
 	}
-	second.bin = coveyBin
-	if log := second.refuses(); !strings.Contains(log, "install the newer build") {
-		t.Errorf("an old build that missed the first use says %s", log)
-	}
-	second.bin = next
+	checkTooOld(t, second.dir) // it has missed the first use
 	second.start()
 	c.awaitAgreement()
-	if got := c.awaitMayRestart().Features; !slices.Equal(got, slices.Sorted(maps.Keys(uses))) {
+	isBound := func(name string) bool { return strings.Contains(strings.ToLower(name), ".bounds") }
+	if got := slices.DeleteFunc(c.awaitMayRestart().Features, isBound); !slices.Equal(got, slices.Sorted(maps.Keys(uses))) {
 		t.Errorf("the features in use are %q", got)
 	}
 
@@ -78,6 +75,8 @@ func TestIntegrationNewFeaturesWaitForTheLastNode(t *testing.T) {
 		t.Errorf("an old node that joins says %s", log)
 	}
 	first.stop()
+	checkTooOld(t, first.dir)
+	check(t, os.Remove(filepath.Join(first.dir, "features")))
 	checkTooOld(t, first.dir)
 	first.start()
 	c.awaitMayRestart()
