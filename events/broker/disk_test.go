@@ -19,6 +19,7 @@ type diskProposer struct {
 }
 
 func (d *diskProposer) propose(_ context.Context, txns []*eventspb.Txn, _ bool) ([]*eventspb.TxnResult, error) {
+	store.Stamp(txns, store.Bounds())
 	data, err := store.Encode(txns)
 	if err != nil {
 		return nil, err

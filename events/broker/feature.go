@@ -9,15 +9,13 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/feature"
 )
 
 // featuresOf returns the features that a transaction uses, including those of its messages and values.
 func featuresOf(txn *eventspb.Txn) []string {
-	if len(feature.Known()) == 0 {
-		return txn.GetFeatures()
-	}
 	names := append(feature.Used(txn), txn.GetFeatures()...)
 	for _, a := range txn.GetAppends() {
 		if m := new(eventspb.Message); proto.Unmarshal(a.GetMessage(), m) == nil { // the store refuses the others
@@ -41,9 +39,21 @@ func (r raftProposer) admit(ctx context.Context, txns []*eventspb.Txn) error {
 	return nil
 }
 
-// refuseUnknown returns a refusal if this build could not apply a transaction, and otherwise nil.
-func refuseUnknown(txn *eventspb.Txn) *eventspb.TxnResult {
-	err := feature.Check(txn)
+// bounds returns the bounds for the next entry. Changed ones wait until every member can read them.
+func (r raftProposer) bounds(ctx context.Context) *eventspb.Bounds {
+	own := store.Bounds()
+	if own == nil {
+		return nil
+	}
+	if err := r.requireFeatures(ctx, feature.Used(&eventspb.Txn{Bounds: own})); err != nil {
+		return nil
+	}
+	return own
+}
+
+// refuseInvalid returns a refusal if a transaction must stay out of the log, and otherwise nil.
+func refuseInvalid(txn *eventspb.Txn) *eventspb.TxnResult {
+	err := store.Admit(txn)
 	if err == nil {
 		return nil
 	}

@@ -140,7 +140,7 @@ func (l *leader) policiesChanged() {
 func (l *leader) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.TxnResult, error) {
 	results, own := make([]*eventspb.TxnResult, len(txns)), make([]*eventspb.Txn, 0, len(txns))
 	for i, txn := range txns {
-		if results[i] = refuseUnknown(txn); results[i] != nil {
+		if results[i] = refuseInvalid(txn); results[i] != nil {
 			continue
 		}
 		txn = l.sanitize(txn)

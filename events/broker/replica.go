@@ -99,6 +99,7 @@ func (r raftProposer) propose(ctx context.Context, txns []*eventspb.Txn, urgent 
 	if err := r.admit(ctx, txns); err != nil {
 		return nil, err
 	}
+	store.Stamp(txns, r.bounds(ctx))
 	data, err := store.Encode(txns)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrInvalid, err)

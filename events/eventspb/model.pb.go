@@ -2235,8 +2235,11 @@ type Txn struct {
 	// A deduplication key for append-only transactions. Within events.DedupWindow,
 	// another transaction with this key adds nothing and returns the original receipts.
 	Dedup string `protobuf:"bytes,15,opt,name=dedup,proto3" json:"dedup,omitempty"`
-	// The features that encoded values use; see events.EncodeValue. They are not written to the log.
-	Features      []string `protobuf:"bytes,16,rep,name=features,proto3" json:"features,omitempty"`
+	// The features that encoded values use; see events.EncodeValue. In the log, the leader's mark
+	// replaces them; see store.Stamp.
+	Features []string `protobuf:"bytes,16,rep,name=features,proto3" json:"features,omitempty"`
+	// Only the leader sets this.
+	Bounds        *Bounds `protobuf:"bytes,40,opt,name=bounds,proto3" json:"bounds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2404,6 +2407,78 @@ func (x *Txn) GetFeatures() []string {
 	return nil
 }
 
+func (x *Txn) GetBounds() *Bounds {
+	if x != nil {
+		return x.Bounds
+	}
+	return nil
+}
+
+// Bounds holds the limits that decide what a transaction changes, so that every replica uses the
+// leader's. An absent field has the value of version 0.1.
+type Bounds struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How long a deduplication key is remembered.
+	DedupMs int64 `protobuf:"varint,1,opt,name=dedup_ms,json=dedupMs,proto3" json:"dedup_ms,omitempty"`
+	// How many keys expire, are swept or fire at a time.
+	Sweep int64 `protobuf:"varint,2,opt,name=sweep,proto3" json:"sweep,omitempty"`
+	// How many messages one redrive or trim affects, unless it lists them.
+	Bulk          int64 `protobuf:"varint,3,opt,name=bulk,proto3" json:"bulk,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Bounds) Reset() {
+	*x = Bounds{}
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Bounds) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Bounds) ProtoMessage() {}
+
+func (x *Bounds) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Bounds.ProtoReflect.Descriptor instead.
+func (*Bounds) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Bounds) GetDedupMs() int64 {
+	if x != nil {
+		return x.DedupMs
+	}
+	return 0
+}
+
+func (x *Bounds) GetSweep() int64 {
+	if x != nil {
+		return x.Sweep
+	}
+	return 0
+}
+
+func (x *Bounds) GetBulk() int64 {
+	if x != nil {
+		return x.Bulk
+	}
+	return 0
+}
+
 // Outcome is the result of an applied transaction.
 type Outcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2421,7 +2496,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2433,7 +2508,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2446,7 +2521,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Outcome) GetReceipts() []*Receipt {
@@ -2497,7 +2572,7 @@ type QueueInfo struct {
 
 func (x *QueueInfo) Reset() {
 	*x = QueueInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[27]
+	mi := &file_events_eventspb_model_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2509,7 +2584,7 @@ func (x *QueueInfo) String() string {
 func (*QueueInfo) ProtoMessage() {}
 
 func (x *QueueInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[27]
+	mi := &file_events_eventspb_model_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2522,7 +2597,7 @@ func (x *QueueInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueInfo.ProtoReflect.Descriptor instead.
 func (*QueueInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *QueueInfo) GetQueue() string {
@@ -2598,7 +2673,7 @@ type StreamInfo struct {
 
 func (x *StreamInfo) Reset() {
 	*x = StreamInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[28]
+	mi := &file_events_eventspb_model_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2610,7 +2685,7 @@ func (x *StreamInfo) String() string {
 func (*StreamInfo) ProtoMessage() {}
 
 func (x *StreamInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[28]
+	mi := &file_events_eventspb_model_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2623,7 +2698,7 @@ func (x *StreamInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamInfo.ProtoReflect.Descriptor instead.
 func (*StreamInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{28}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *StreamInfo) GetStream() string {
@@ -2680,7 +2755,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_events_eventspb_model_proto_msgTypes[29]
+	mi := &file_events_eventspb_model_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2692,7 +2767,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[29]
+	mi := &file_events_eventspb_model_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2705,7 +2780,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{29}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Cursor) GetQueue() string {
@@ -2751,7 +2826,7 @@ type Stored struct {
 
 func (x *Stored) Reset() {
 	*x = Stored{}
-	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	mi := &file_events_eventspb_model_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2763,7 +2838,7 @@ func (x *Stored) String() string {
 func (*Stored) ProtoMessage() {}
 
 func (x *Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	mi := &file_events_eventspb_model_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2776,7 +2851,7 @@ func (x *Stored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stored.ProtoReflect.Descriptor instead.
 func (*Stored) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Stored) GetQueue() string {
@@ -3038,7 +3113,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06stream\x18\x04 \x01(\tR\x06stream\x12\x10\n" +
 	"\x03key\x18\x05 \x01(\tR\x03key\x12\x16\n" +
 	"\x06number\x18\x06 \x01(\x04R\x06number\x12\x12\n" +
-	"\x04dead\x18\a \x01(\bR\x04dead\"\xa4\a\n" +
+	"\x04dead\x18\a \x01(\bR\x04dead\"\xd5\a\n" +
 	"\x03Txn\x12:\n" +
 	"\n" +
 	"conditions\x18\x01 \x03(\v2\x1a.covey.events.v1.ConditionR\n" +
@@ -3065,11 +3140,16 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\bclock_ms\x18\x14 \x01(\x03R\aclockMs\x125\n" +
 	"\x05cause\x18\x0e \x03(\v2\x1f.covey.events.v1.Txn.CauseEntryR\x05cause\x12\x14\n" +
 	"\x05dedup\x18\x0f \x01(\tR\x05dedup\x12\x1a\n" +
-	"\bfeatures\x18\x10 \x03(\tR\bfeatures\x1a8\n" +
+	"\bfeatures\x18\x10 \x03(\tR\bfeatures\x12/\n" +
+	"\x06bounds\x18( \x01(\v2\x17.covey.events.v1.BoundsR\x06bounds\x1a8\n" +
 	"\n" +
 	"CauseEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x87\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"M\n" +
+	"\x06Bounds\x12\x19\n" +
+	"\bdedup_ms\x18\x01 \x01(\x03R\adedupMs\x12\x14\n" +
+	"\x05sweep\x18\x02 \x01(\x03R\x05sweep\x12\x12\n" +
+	"\x04bulk\x18\x03 \x01(\x03R\x04bulk\"\x87\x01\n" +
 	"\aOutcome\x124\n" +
 	"\breceipts\x18\x01 \x03(\v2\x18.covey.events.v1.ReceiptR\breceipts\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x14\n" +
@@ -3138,7 +3218,7 @@ func file_events_eventspb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_events_eventspb_model_proto_goTypes = []any{
 	(Verdict)(0),        // 0: covey.events.v1.Verdict
 	(State)(0),          // 1: covey.events.v1.State
@@ -3168,16 +3248,17 @@ var file_events_eventspb_model_proto_goTypes = []any{
 	(*Forget)(nil),      // 25: covey.events.v1.Forget
 	(*Referrer)(nil),    // 26: covey.events.v1.Referrer
 	(*Txn)(nil),         // 27: covey.events.v1.Txn
-	(*Outcome)(nil),     // 28: covey.events.v1.Outcome
-	(*QueueInfo)(nil),   // 29: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),  // 30: covey.events.v1.StreamInfo
-	(*Cursor)(nil),      // 31: covey.events.v1.Cursor
-	(*Stored)(nil),      // 32: covey.events.v1.Stored
-	nil,                 // 33: covey.events.v1.Message.AttributesEntry
-	nil,                 // 34: covey.events.v1.Txn.CauseEntry
+	(*Bounds)(nil),      // 28: covey.events.v1.Bounds
+	(*Outcome)(nil),     // 29: covey.events.v1.Outcome
+	(*QueueInfo)(nil),   // 30: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),  // 31: covey.events.v1.StreamInfo
+	(*Cursor)(nil),      // 32: covey.events.v1.Cursor
+	(*Stored)(nil),      // 33: covey.events.v1.Stored
+	nil,                 // 34: covey.events.v1.Message.AttributesEntry
+	nil,                 // 35: covey.events.v1.Txn.CauseEntry
 }
 var file_events_eventspb_model_proto_depIdxs = []int32{
-	33, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
+	34, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
 	3,  // 1: covey.events.v1.Message.kafka:type_name -> covey.events.v1.KafkaRecord
 	4,  // 2: covey.events.v1.KafkaRecord.headers:type_name -> covey.events.v1.KafkaHeader
 	7,  // 3: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
@@ -3202,16 +3283,17 @@ var file_events_eventspb_model_proto_depIdxs = []int32{
 	25, // 22: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
 	22, // 23: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
 	23, // 24: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
-	34, // 25: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
-	6,  // 26: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
-	31, // 27: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
-	1,  // 28: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
-	2,  // 29: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
-	30, // [30:30] is the sub-list for method output_type
-	30, // [30:30] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	35, // 25: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
+	28, // 26: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
+	6,  // 27: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
+	32, // 28: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
+	1,  // 29: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
+	2,  // 30: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_model_proto_init() }
@@ -3237,7 +3319,7 @@ func file_events_eventspb_model_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_model_proto_rawDesc), len(file_events_eventspb_model_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

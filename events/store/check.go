@@ -2,10 +2,8 @@ package store
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -16,9 +14,10 @@ import (
 // check returns the reason to refuse a transaction, or nil. A transaction that passes
 // can only fail on a disk error.
 func (w *writeTxn) check(txn *eventspb.Txn) *eventspb.Refusal {
-	err := validate(txn)
+	var err error
+	w.envelopes, err = readEnvelopes(w.envelopes[:0], txn)
 	if err == nil {
-		err = w.readEnvelopes(txn)
+		err = legacyCheck(txn, w.envelopes)
 	}
 	if err != nil {
 		return &eventspb.Refusal{Code: eventspb.RefusalCode_REFUSAL_CODE_INVALID, Message: err.Error()}
@@ -80,7 +79,7 @@ func (w *writeTxn) evaluate(c *eventspb.Condition) (*eventspb.Item, bool) {
 	case *eventspb.Condition_Exists:
 		return item, (item != nil) == test.Exists
 	default:
-		return item, false // validate rejects this case
+		return item, false // Admit rejects this case
 	}
 }
 
@@ -119,102 +118,14 @@ func OnlyAppends(txn *eventspb.Txn) bool {
 		len(txn.GetForgets())+len(txn.GetFeeds())+len(txn.GetTrims()) == 0
 }
 
-// validate runs the checks that do not depend on the state.
-func validate(txn *eventspb.Txn) error {
-	if n := len(txn.GetDedup()); n > maxKeyPart {
-		return fmt.Errorf("dedup key is %d bytes; the limit is %d", n, maxKeyPart)
-	} else if n > 0 && !OnlyAppends(txn) {
-		return errors.New("a transaction with a dedup key may only append")
-	}
-	for i, c := range txn.GetConditions() {
-		if c.GetTest() == nil {
-			return fmt.Errorf("condition %d has no test", i)
-		}
-	}
-	for i, s := range txn.GetSettles() {
-		if v := s.GetVerdict(); v < eventspb.Verdict_VERDICT_DONE || v > eventspb.Verdict_VERDICT_DEAD {
-			return fmt.Errorf("settle %d has no verdict", i)
-		}
-	}
-	for i, p := range txn.GetPuts() {
-		err := validateItem(p.GetKeyspace(), p.GetKey(), p.GetEmit(), p.GetBlobs()...)
-		if t := p.GetTimer(); t != nil && err == nil {
-			err = validateNames(t.GetQueue())
-		}
-		if err != nil {
-			return fmt.Errorf("put %d: %w", i, err)
-		}
-	}
-	for i, r := range txn.GetDeletes() {
-		if err := validateItem(r.GetKeyspace(), r.GetKey(), r.GetEmit()); err != nil {
-			return fmt.Errorf("delete %d: %w", i, err)
-		}
-	}
-	for i, s := range txn.GetSubscribes() {
-		if err := validateNames(s.GetStream(), s.GetQueue()); err != nil {
-			return fmt.Errorf("subscribe %d: %w", i, err)
-		}
-	}
-	return nil
-}
-
-// validateNames rejects names that cannot be stored.
-func validateNames(names ...string) error {
-	for _, name := range names {
-		if name == "" || len(name) > maxKeyPart {
-			return fmt.Errorf("name is %d bytes; it must be 1 to %d", len(name), maxKeyPart)
-		}
-	}
-	return nil
-}
-
-func validateItem(keyspace, key, emit string, blobs ...string) error {
-	if err := validateNames(keyspace, key); err != nil {
-		return err
-	}
-	if len(emit) > maxKeyPart {
-		return validateNames(emit)
-	}
-	for _, b := range blobs {
-		if !validDigest(b) {
-			return fmt.Errorf("%.80q is not a hex SHA-256 digest", b)
-		}
-	}
-	return nil
-}
-
-// readEnvelopes decodes and validates the envelopes of the messages that txn appends.
-func (w *writeTxn) readEnvelopes(txn *eventspb.Txn) error {
-	w.envelopes = w.envelopes[:0]
+// readEnvelopes appends the envelopes of a transaction's messages to a list.
+func readEnvelopes(list []*storepb.Envelope, txn *eventspb.Txn) ([]*storepb.Envelope, error) {
 	for i, a := range txn.GetAppends() {
 		l := &storepb.Envelope{}
-		err := proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(a.GetMessage(), l)
-		if err == nil {
-			err = validateAppend(a, l)
+		if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(a.GetMessage(), l); err != nil {
+			return nil, fmt.Errorf("append %d: %w", i, err)
 		}
-		if err != nil {
-			return fmt.Errorf("append %d: %w", i, err)
-		}
-		w.envelopes = append(w.envelopes, l)
+		list = append(list, l)
 	}
-	return nil
+	return list, nil
 }
-
-func validateAppend(a *eventspb.Append, l *storepb.Envelope) error {
-	if (a.GetQueue() == "") == (a.GetStream() == "") {
-		return fmt.Errorf("exactly one of queue and stream must be set")
-	}
-	if err := validateNames(a.GetQueue()+a.GetStream(), l.GetId()); err != nil {
-		return err
-	}
-	if n := max(len(l.GetKey()), len(a.GetDedup())); n > maxKeyPart {
-		return fmt.Errorf("message key or dedup key is %d bytes; the limit is %d", n, maxKeyPart)
-	}
-	if b := l.GetBlob(); b != "" && !validDigest(b) {
-		return fmt.Errorf("%.80q is not a hex SHA-256 digest", b)
-	}
-	return nil
-}
-
-// validDigest reports whether s is a SHA-256 digest in lowercase hex.
-func validDigest(s string) bool { return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == "" }

@@ -1,6 +1,7 @@
 // Package store is the events group's state machine. It keeps queues, streams and items
 // in one bbolt file. The state is a pure function of the Raft log: it uses no clock,
-// randomness or configuration, so all replicas are identical.
+// randomness or configuration, so all replicas are identical. The leader checks limits and
+// syntax with Admit, and its batch sizes and retention periods travel in each transaction.
 //
 // # Layout
 //

@@ -34,10 +34,6 @@ var bucketNames = [bucketCount]string{
 	"cursors", "items", "dedups", "expiry", "blobs", "garbage", "timers",
 }
 
-// maxKeyPart limits names, IDs, keys and dedup keys so that every composite key fits in
-// bbolt.
-const maxKeyPart = 4 << 10
-
 // number appends numbers to a key.
 func number(key []byte, ns ...uint64) []byte {
 	for _, n := range ns {

@@ -119,7 +119,7 @@ func (w *writeTxn) redrive(r *eventspb.Redrive) uint64 {
 		w.each(messages, number(nil, q.GetDead().GetId()), nil, func(key, _ []byte) bool {
 			seq, _ := cutNumber(key[8:])
 			seqs = append(seqs, seq)
-			return len(seqs) < maxBulk
+			return len(seqs) < w.bounds.bulk
 		})
 	}
 	moved := uint64(0)

@@ -140,7 +140,7 @@ func (w *writeTxn) trim(t *eventspb.Trim) {
 		return
 	}
 	s := w.stream(t.GetStream())
-	end := min(t.GetBefore(), s.GetLast()+1, s.GetFirst()+maxBulk)
+	end := min(t.GetBefore(), s.GetLast()+1, s.GetFirst()+uint64(w.bounds.bulk))
 	w.each(cursors, text(nil, t.GetStream()), nil, func(_, value []byte) bool {
 		end = min(end, binary.BigEndian.Uint64(value)+1)
 		return true

@@ -33,7 +33,7 @@ func (w *writeTxn) expire() {
 			return false
 		}
 		gone = append(gone, key)
-		return len(gone) < maxSweep
+		return len(gone) < w.bounds.sweep
 	})
 	for _, key := range gone {
 		if _, rest := cutNumber(key); len(rest) > 0 && rest[0] == expiresItem {
@@ -78,7 +78,7 @@ func (w *writeTxn) discardOwned(keyspace *storepb.Keyspace, owner *storepb.Item)
 
 // sweep deletes one batch of discarded data.
 func (w *writeTxn) sweep() {
-	for left := maxSweep; left > 0 && w.err == nil; {
+	for left := w.bounds.sweep; left > 0 && w.err == nil; {
 		left = w.sweepNext(left)
 	}
 }
@@ -99,7 +99,7 @@ func (w *writeTxn) sweepNext(budget int) (left int) {
 	case storepb.Garbage_KIND_STREAM:
 		done = w.sweepStream(id, l)
 	case storepb.Garbage_KIND_KEYSPACE:
-		done = w.sweepItems(&storepb.Keyspace{Id: id}, "", maxSweep) < maxSweep
+		done = w.sweepItems(&storepb.Keyspace{Id: id}, "", w.bounds.sweep) < w.bounds.sweep
 	case storepb.Garbage_KIND_OWNED:
 		left = budget - 1
 		if owner := (&storepb.Owner{}); w.read(owners, number(nil, l.GetKeyspace()), owner) { // or the whole keyspace is garbage
@@ -113,11 +113,11 @@ func (w *writeTxn) sweepNext(budget int) (left int) {
 	return left
 }
 
-// sweepKeys returns up to maxSweep keys under an ID, starting at from.
+// sweepKeys returns one batch of keys under an ID, starting at from.
 func (w *writeTxn) sweepKeys(b bucket, id, from uint64) (keys [][]byte) {
 	w.each(b, number(nil, id), seqKey(id, from), func(key, _ []byte) bool {
 		keys = append(keys, key)
-		return len(keys) < maxSweep
+		return len(keys) < w.bounds.sweep
 	})
 	return keys
 }
@@ -132,7 +132,7 @@ func (w *writeTxn) sweepList(id uint64) (done bool) {
 			w.releasePayload(h)
 		}
 	}
-	return len(keys) < maxSweep
+	return len(keys) < w.bounds.sweep
 }
 
 func (w *writeTxn) sweepStream(id uint64, l *storepb.Garbage) (done bool) {
@@ -142,10 +142,10 @@ func (w *writeTxn) sweepStream(id uint64, l *storepb.Garbage) (done bool) {
 		w.dropRecord(id, position)
 		l.Next = position + 1
 	}
-	if len(keys) == maxSweep {
+	if len(keys) == w.bounds.sweep {
 		w.write(garbage, number(nil, id), l)
 	}
-	return len(keys) < maxSweep
+	return len(keys) < w.bounds.sweep
 }
 
 // sweepItems removes up to limit items with a prefix, and returns their number.

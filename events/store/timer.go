@@ -12,7 +12,7 @@ func timerKey(t *eventspb.Timer, item []byte) []byte {
 	return append(number(make([]byte, 0, len(item)+8), uint64(max(t.GetUnixMs(), 0))), item...)
 }
 
-// fire fires up to maxSweep of the timers that are due at a date, and returns their queues. The items
+// fire fires one batch of the timers that are due at a date, and returns their queues. The items
 // keep their revisions.
 func (w *writeTxn) fire(unixMs int64) (queues []string) {
 	var keys [][]byte
@@ -21,7 +21,7 @@ func (w *writeTxn) fire(unixMs int64) (queues []string) {
 			return false
 		}
 		keys, queues = append(keys, key), append(queues, string(queue))
-		return len(keys) < maxSweep
+		return len(keys) < w.bounds.sweep
 	})
 	for i, key := range keys {
 		at, rest := cutNumber(key)

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store/storepb"
 )
@@ -11,6 +10,7 @@ func (w *writeTxn) entry(e Entry) []*eventspb.TxnResult {
 	results := make([]*eventspb.TxnResult, len(e.Txns))
 	for i, txn := range e.Txns {
 		w.state.ClockMs, w.wallMs = max(w.state.GetClockMs(), txn.GetClockMs()), txn.GetTimeUnixMs()
+		w.bounds = completeBounds(txn.GetBounds())
 		if i == 0 {
 			w.cause = nil // expiry has no caller
 			w.expire()
@@ -123,7 +123,7 @@ func (w *writeTxn) remember(owner uint64, dedup string, r *eventspb.Receipt) *ev
 
 func (w *writeTxn) putDedup(key []byte, k *storepb.DedupEntry) {
 	w.write(dedups, key, k)
-	w.put(expiry, expiryKey(w.after(events.DedupWindow.Milliseconds()), expiresDedup, key), emptyValue)
+	w.put(expiry, expiryKey(w.after(w.bounds.dedupMs), expiresDedup, key), emptyValue)
 }
 
 // txnOwner is the owner ID for the dedup keys of whole transactions. No queue or stream

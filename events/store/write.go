@@ -29,6 +29,8 @@ type writeTxn struct {
 	descriptors map[descriptorKey]*descriptor
 	// wallMs is the wall-clock time of the current Txn.
 	wallMs int64
+	// bounds holds the limits of the current Txn.
+	bounds bounds
 	// cause holds the cause attributes of the current Txn.
 	cause map[string]string
 	// settling holds the messages that the current Txn settles. check sets it for run.

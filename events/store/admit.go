@@ -1,0 +1,119 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store/storepb"
+	"github.com/covey-dev/covey/internal/feature"
+)
+
+// maxKeyPart limits names, IDs, keys and dedup keys. Two of them must fit in the 32 KiB of a bbolt key.
+const maxKeyPart = 4 << 10
+
+// Admit judges a transaction by this build's rules, and returns nil if it may enter the log. Only the
+// leader calls it. Replicas check only what depends on the order of transactions: conditions and leases.
+func Admit(txn *eventspb.Txn) error {
+	if err := feature.Check(txn); err != nil {
+		return err
+	}
+	envelopes, err := readEnvelopes(nil, txn)
+	if err != nil {
+		return err
+	}
+	return rules{keyPart: maxKeyPart}.validate(txn, envelopes)
+}
+
+// rules holds the limits of one build.
+type rules struct{ keyPart int }
+
+// validate runs the checks that do not depend on the state.
+func (r rules) validate(txn *eventspb.Txn, envelopes []*storepb.Envelope) error {
+	if n := len(txn.GetDedup()); n > r.keyPart {
+		return fmt.Errorf("dedup key is %d bytes; the limit is %d", n, r.keyPart)
+	} else if n > 0 && !OnlyAppends(txn) {
+		return errors.New("a transaction with a dedup key may only append")
+	}
+	for i, c := range txn.GetConditions() {
+		if c.GetTest() == nil {
+			return fmt.Errorf("condition %d has no test", i)
+		}
+	}
+	for i, s := range txn.GetSettles() {
+		if s.GetVerdict() == eventspb.Verdict_VERDICT_UNSPECIFIED {
+			return fmt.Errorf("settle %d has no verdict", i)
+		}
+	}
+	for i, p := range txn.GetPuts() {
+		err := r.validateItem(p.GetKeyspace(), p.GetKey(), p.GetEmit(), p.GetBlobs()...)
+		if t := p.GetTimer(); t != nil && err == nil {
+			err = r.validateNames(t.GetQueue())
+		}
+		if err != nil {
+			return fmt.Errorf("put %d: %w", i, err)
+		}
+	}
+	stored := rules{keyPart: max(r.keyPart, legacyKeyPart)} // a lowered limit must not keep an item from being deleted
+	for i, d := range txn.GetDeletes() {
+		if err := stored.validateItem(d.GetKeyspace(), d.GetKey(), d.GetEmit()); err != nil {
+			return fmt.Errorf("delete %d: %w", i, err)
+		}
+	}
+	for i, s := range txn.GetSubscribes() {
+		if err := r.validateNames(s.GetStream(), s.GetQueue()); err != nil {
+			return fmt.Errorf("subscribe %d: %w", i, err)
+		}
+	}
+	for i, a := range txn.GetAppends() {
+		if err := r.validateAppend(a, envelopes[i]); err != nil {
+			return fmt.Errorf("append %d: %w", i, err)
+		}
+	}
+	return nil
+}
+
+// validateNames rejects names that cannot be stored.
+func (r rules) validateNames(names ...string) error {
+	for _, name := range names {
+		if name == "" || len(name) > r.keyPart {
+			return fmt.Errorf("name is %d bytes; it must be 1 to %d", len(name), r.keyPart)
+		}
+	}
+	return nil
+}
+
+func (r rules) validateItem(keyspace, key, emit string, blobs ...string) error {
+	if err := r.validateNames(keyspace, key); err != nil {
+		return err
+	}
+	if len(emit) > r.keyPart {
+		return r.validateNames(emit)
+	}
+	for _, b := range blobs {
+		if !validDigest(b) {
+			return fmt.Errorf("%.80q is not a hex SHA-256 digest", b)
+		}
+	}
+	return nil
+}
+
+func (r rules) validateAppend(a *eventspb.Append, l *storepb.Envelope) error {
+	if (a.GetQueue() == "") == (a.GetStream() == "") {
+		return fmt.Errorf("exactly one of queue and stream must be set")
+	}
+	if err := r.validateNames(a.GetQueue()+a.GetStream(), l.GetId()); err != nil {
+		return err
+	}
+	if n := max(len(l.GetKey()), len(a.GetDedup())); n > r.keyPart {
+		return fmt.Errorf("message key or dedup key is %d bytes; the limit is %d", n, r.keyPart)
+	}
+	if b := l.GetBlob(); b != "" && !validDigest(b) {
+		return fmt.Errorf("%.80q is not a hex SHA-256 digest", b)
+	}
+	return nil
+}
+
+// validDigest reports whether s is a SHA-256 digest in lowercase hex.
+func validDigest(s string) bool { return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == "" }
