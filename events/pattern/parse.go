@@ -36,7 +36,20 @@ func Parse(data []byte) (*Pattern, error) {
 	if len(data) > maxSize {
 		return nil, errorAt("", "has %d bytes; the limit is %d", len(data), maxSize)
 	}
-	dec := json.NewDecoder(bytes.NewReader(data))
+	return parse(data, true)
+}
+
+// ParseStored is like Parse, for a pattern that some build has accepted. It ignores this build's limits on size and depth.
+func ParseStored(data []byte) (*Pattern, error) { return parse(data, false) }
+
+// decoder reads a pattern's JSON.
+type decoder struct {
+	*json.Decoder
+	limited bool
+}
+
+func parse(data []byte, limited bool) (*Pattern, error) {
+	dec := decoder{json.NewDecoder(bytes.NewReader(data)), limited}
 	dec.UseNumber()
 	tree, err := readTree(dec, "", 0)
 	if err != nil {
@@ -66,11 +79,11 @@ type member struct {
 	value any // []member, []any, string, json.Number, bool or nil
 }
 
-func readTree(dec *json.Decoder, path string, depth int) (any, error) {
-	if depth > maxNesting {
+func readTree(dec decoder, path string, depth int) (any, error) {
+	if dec.limited && depth > maxNesting {
 		return nil, errorAt(path, "is nested deeper than %d levels", maxNesting)
 	}
-	if len(path) > maxPath {
+	if dec.limited && len(path) > maxPath {
 		return nil, errorAt("", "has nested names of more than %d bytes", maxPath)
 	}
 	token, err := dec.Token()
@@ -95,7 +108,7 @@ func readTree(dec *json.Decoder, path string, depth int) (any, error) {
 	return token, nil
 }
 
-func readMembers(dec *json.Decoder, path string, depth int) (any, error) {
+func readMembers(dec decoder, path string, depth int) (any, error) {
 	members, seen := []member{}, map[string]bool{}
 	for dec.More() {
 		token, err := dec.Token()

@@ -186,3 +186,20 @@ func TestWorkHasALimit(t *testing.T) {
 		}
 	}
 }
+
+func TestStoredPatternIsNotJudgedAgain(t *testing.T) {
+	t.Parallel()
+	nested := func(leaf string) []byte {
+		return []byte(strings.Repeat(`{"`+strings.Repeat("a", 1000)+`":`, 70) + leaf + strings.Repeat("}", 70))
+	}
+	if _, err := pattern.Parse(nested("[1]")); err == nil {
+		t.Fatal("the pattern is within the limits")
+	}
+	p, err := pattern.ParseStored(nested("[1]"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if ok, err := p.Match(nested("1")); !ok || err != nil {
+		t.Errorf("the match returned %t, %v", ok, err)
+	}
+}

@@ -59,15 +59,20 @@ type source struct {
 	draft   int
 }
 
-func compile(text string) (_ *compiled, err error) {
-	r := newRun(context.Background(), MaxSchema)
+// compile compiles a schema. The limits on its size do not apply to a stored one, which another build may have accepted.
+func compile(text string, stored bool) (_ *compiled, err error) {
+	size := MaxSchema
+	if stored {
+		size = max(size, len(text))
+	}
+	r := newRun(context.Background(), size)
 	defer r.end(&err)
-	doc, err := r.decode([]byte(text), MaxSchema)
+	doc, err := r.decode([]byte(text), size)
 	if err != nil {
 		return nil, fmt.Errorf("read JSON Schema: %w", err)
 	}
 	parts := r.parts(doc, 0)
-	if parts > maxParts {
+	if parts > maxParts && !stored {
 		return nil, fmt.Errorf("the JSON Schema is too complex; the limits are about %d subschemas and numbers, %d strings, and %d bytes of nested names",
 			maxParts/4, maxParts, maxPath)
 	}

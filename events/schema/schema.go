@@ -33,7 +33,7 @@ var ErrUnusable = errors.New("this node cannot use the schema")
 
 // Check returns why a schema cannot be used, or nil.
 func Check(text string) error {
-	_, err := compile(text)
+	_, err := compile(text, false)
 	return err
 }
 
@@ -105,7 +105,7 @@ func (v *Validator) schema(ctx context.Context, text string) (*compiled, error) 
 	if s, ok := v.schemas.Load(text); ok {
 		return s.(*compiled), nil
 	}
-	s, err := compile(text)
+	s, err := compile(text, true)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s", ErrUnusable, err.Error()) // an *Error would blame the event
 	}

@@ -207,3 +207,14 @@ func TestReferencesAndOlderDrafts(t *testing.T) {
 		}
 	}
 }
+
+func TestStoredSchemaIsNotJudgedAgain(t *testing.T) {
+	t.Parallel()
+	text := `{"anyOf": [` + strings.Repeat("{},", 6000) + `{}]}` + strings.Repeat(" ", schema.MaxSchema)
+	if schema.Check(text) == nil {
+		t.Fatal("the schema is within the limits")
+	}
+	if err := new(schema.Validator).Validate(t.Context(), text, []byte("1")); err != nil {
+		t.Error(err)
+	}
+}

@@ -208,7 +208,7 @@ func filter(t resolved) (func(*eventspb.Message) (bool, error), error) {
 	var p *pattern.Pattern
 	if text := t.GetPattern(); text != "" {
 		var err error
-		if p, err = pattern.Parse([]byte(text)); err != nil {
+		if p, err = pattern.ParseStored([]byte(text)); err != nil {
 			return nil, fmt.Errorf("pattern of trigger %s/%s: %w", t.GetApp(), t.GetName(), err)
 		}
 	} else if len(tests) == 0 {

@@ -163,7 +163,7 @@ func unstamped(t *clusterpb.Trigger) *clusterpb.Trigger {
 	return t
 }
 
-// saveTrigger commits a trigger and sends it as the response.
+// saveTrigger is like commitTrigger, but first checks the trigger against the rest of its app.
 func (s *Triggers) saveTrigger(c *rest.Request, t *clusterpb.Trigger, expected uint64) error {
 	view := s.Control.View()
 	if err := trigger.CheckAgainst(view, t); err != nil {
@@ -175,6 +175,12 @@ func (s *Triggers) saveTrigger(c *rest.Request, t *clusterpb.Trigger, expected u
 			return err
 		}
 	}
+	return s.commitTrigger(c, t, expected)
+}
+
+// commitTrigger commits a trigger and sends it as the response.
+func (s *Triggers) commitTrigger(c *rest.Request, t *clusterpb.Trigger, expected uint64) error {
+	view := s.Control.View()
 	result, err := c.Propose(putCommand(c, t, expected))
 	if err != nil {
 		return err
@@ -210,6 +216,9 @@ func (s *Triggers) pauseTrigger(paused bool) func(*rest.Request) error {
 		}
 		t := unstamped(old)
 		t.Paused, t.PausedByHand = paused, paused
+		if paused { // even a trigger that would be refused today
+			return s.commitTrigger(c, t, old.GetRevision())
+		}
 		return s.saveTrigger(c, t, old.GetRevision())
 	}
 }
