@@ -51,6 +51,8 @@ type Config struct {
 	// goroutine and must return quickly.
 	OnWarm  func(node state.NodeID, function uint64, warm bool)
 	OnPeers func([]Peer)
+	// CheckRanges checks the settings of each new version while this node leads. It may be nil.
+	CheckRanges func(*clusterpb.VersionConfig) error
 	// OnBadJoin, if set, is told of a machine that presents an unknown join token. It must not block.
 	OnBadJoin func(*clusterpb.Member)
 	// Exit terminates the process after an unrecoverable disk failure; see package

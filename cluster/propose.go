@@ -29,7 +29,7 @@ const hintsMax = 2
 // or for Timings.Propose if ctx has no deadline. On a non-voter it returns ErrNotVoter,
 // except for the commands of [state.View.FromNonVoter].
 //
-// A command that the state machine refuses is not an error; see state.Refused.
+// A command that the leader or the state machine refuses is not an error; see state.Refused.
 // ErrNoLeader, errdefs.ErrOverloaded and errdefs.ErrDiskFull mean that nothing changed. After
 // errdefs.ErrOutcomeUnknown the command may or may not be applied. An empty ID
 // is filled in on a copy of the command.
@@ -186,18 +186,24 @@ func leaderHint(err error) state.NodeID {
 	return ""
 }
 
-// proposeHere timestamps and commits a command on the leader.
+// proposeHere judges, timestamps and commits a command on the leader.
 func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (*clusterpb.Result, error) {
 	if err := c.fsm.Halted(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrTooNew, err)
 	}
+	command = proto.CloneOf(command) // a retry may go to another leader, which must not get these bounds
 	c.stamp(ctx, command)
+	command.Bounds = c.View().Bounds(command)
 	data, err := state.Encode(command)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errdefs.ErrTooLarge, err)
 	}
 	if err := state.CheckEntry(data); err != nil { // every node would halt
 		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	if refused := c.View().Admit(command, c.cfg.CheckRanges); refused != nil {
+		c.auditRefusal(ctx, command, refused)
+		return refused, nil
 	}
 	if refused, err := c.requireFeatures(ctx, feature.Used(command)); refused != nil || err != nil {
 		return refused, err
@@ -225,6 +231,17 @@ func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (
 		return nil, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, outcome.err)
 	}
 	return outcome.result, nil
+}
+
+// auditRefusal records a command that stays out of the log. The refusal stands even if that fails.
+func (c *Cluster) auditRefusal(ctx context.Context, command *clusterpb.Command, refused *clusterpb.Result) {
+	record := c.View().AuditRefusal(command, refused)
+	if record == nil {
+		return
+	}
+	if _, err := c.proposeHere(ctx, record); err != nil {
+		c.log.Warn().Err(err).Msg("failed to record a refused command")
+	}
 }
 
 // Leader returns the current leader, or "" if it is unknown.

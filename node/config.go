@@ -28,6 +28,7 @@ import (
 	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/gateway"
+	"github.com/covey-dev/covey/node/appconfig"
 	"github.com/covey-dev/covey/node/certs"
 	"github.com/covey-dev/covey/node/keys"
 	"github.com/covey-dev/covey/node/telemetry/otlp"
@@ -322,6 +323,7 @@ func (c *Config) checkProxies(errs *errdefs.Problems) {
 func (c *Config) forCluster() cluster.Config {
 	out := cluster.DefaultConfig()
 	out.DataDir, out.Name, out.Logger = c.DataDir, c.Name, c.Logger
+	out.CheckRanges = appconfig.CheckRanges
 	out.Peer, out.Gossip = c.endpoint(c.Peer), c.endpoint(c.Gossip)
 	if c.gossipHost != "" {
 		out.Gossip.Advertise = c.gossipHost

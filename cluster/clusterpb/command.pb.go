@@ -125,6 +125,8 @@ type Command struct {
 	Actor *Actor `protobuf:"bytes,170,opt,name=actor,proto3" json:"actor,omitempty"`
 	// The node at which the request entered the cluster, or which issued the command by itself.
 	Node string `protobuf:"bytes,260,opt,name=node,proto3" json:"node,omitempty"`
+	// Only the leader sets this.
+	Bounds *Bounds `protobuf:"bytes,10,opt,name=bounds,proto3" json:"bounds,omitempty"`
 	// Types that are valid to be assigned to Op:
 	//
 	//	*Command_BootstrapCluster
@@ -234,6 +236,13 @@ func (x *Command) GetNode() string {
 		return x.Node
 	}
 	return ""
+}
+
+func (x *Command) GetBounds() *Bounds {
+	if x != nil {
+		return x.Bounds
+	}
+	return nil
 }
 
 func (x *Command) GetOp() isCommand_Op {
@@ -836,6 +845,402 @@ func (*Command_PauseConnection) isCommand_Op() {}
 
 func (*Command_CommitRelease) isCommand_Op() {}
 
+// Bounds holds the limits that depend on the order of commands, so that every replica uses the
+// leader's. An absent field has the value of version 0.1.
+type Bounds struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The most that a cluster holds.
+	Apps       int64 `protobuf:"varint,1,opt,name=apps,proto3" json:"apps,omitempty"`
+	Functions  int64 `protobuf:"varint,2,opt,name=functions,proto3" json:"functions,omitempty"`
+	Members    int64 `protobuf:"varint,3,opt,name=members,proto3" json:"members,omitempty"`
+	Tokens     int64 `protobuf:"varint,4,opt,name=tokens,proto3" json:"tokens,omitempty"`
+	Triggers   int64 `protobuf:"varint,5,opt,name=triggers,proto3" json:"triggers,omitempty"`
+	Sources    int64 `protobuf:"varint,6,opt,name=sources,proto3" json:"sources,omitempty"`
+	Secrets    int64 `protobuf:"varint,7,opt,name=secrets,proto3" json:"secrets,omitempty"`
+	Grants     int64 `protobuf:"varint,8,opt,name=grants,proto3" json:"grants,omitempty"`
+	Domains    int64 `protobuf:"varint,9,opt,name=domains,proto3" json:"domains,omitempty"`
+	Runtimes   int64 `protobuf:"varint,10,opt,name=runtimes,proto3" json:"runtimes,omitempty"`
+	Releases   int64 `protobuf:"varint,11,opt,name=releases,proto3" json:"releases,omitempty"`
+	Engines    int64 `protobuf:"varint,12,opt,name=engines,proto3" json:"engines,omitempty"`
+	Receivers  int64 `protobuf:"varint,13,opt,name=receivers,proto3" json:"receivers,omitempty"`
+	Ecosystems int64 `protobuf:"varint,14,opt,name=ecosystems,proto3" json:"ecosystems,omitempty"`
+	// The most that one app, connection, function, node or release holds.
+	AppEngines     int64 `protobuf:"varint,15,opt,name=app_engines,json=appEngines,proto3" json:"app_engines,omitempty"`
+	AppReceivers   int64 `protobuf:"varint,16,opt,name=app_receivers,json=appReceivers,proto3" json:"app_receivers,omitempty"`
+	EngineUsers    int64 `protobuf:"varint,17,opt,name=engine_users,json=engineUsers,proto3" json:"engine_users,omitempty"`
+	Versions       int64 `protobuf:"varint,18,opt,name=versions,proto3" json:"versions,omitempty"`
+	Aliases        int64 `protobuf:"varint,19,opt,name=aliases,proto3" json:"aliases,omitempty"`
+	NodeLabels     int64 `protobuf:"varint,20,opt,name=node_labels,json=nodeLabels,proto3" json:"node_labels,omitempty"`
+	ReleaseChanges int64 `protobuf:"varint,21,opt,name=release_changes,json=releaseChanges,proto3" json:"release_changes,omitempty"`
+	ReleaseBytes   int64 `protobuf:"varint,22,opt,name=release_bytes,json=releaseBytes,proto3" json:"release_bytes,omitempty"`
+	// The default quota of an account's state, and the lowest limit on that of all accounts.
+	AccountBytes int64 `protobuf:"varint,23,opt,name=account_bytes,json=accountBytes,proto3" json:"account_bytes,omitempty"`
+	ClusterBytes int64 `protobuf:"varint,24,opt,name=cluster_bytes,json=clusterBytes,proto3" json:"cluster_bytes,omitempty"`
+	// How many records are kept.
+	KeepVersions    int64 `protobuf:"varint,25,opt,name=keep_versions,json=keepVersions,proto3" json:"keep_versions,omitempty"`
+	KeepReleases    int64 `protobuf:"varint,26,opt,name=keep_releases,json=keepReleases,proto3" json:"keep_releases,omitempty"`
+	KeepDeleted     int64 `protobuf:"varint,27,opt,name=keep_deleted,json=keepDeleted,proto3" json:"keep_deleted,omitempty"`
+	KeepAllDeleted  int64 `protobuf:"varint,28,opt,name=keep_all_deleted,json=keepAllDeleted,proto3" json:"keep_all_deleted,omitempty"`
+	KeepResults     int64 `protobuf:"varint,29,opt,name=keep_results,json=keepResults,proto3" json:"keep_results,omitempty"`
+	KeepBoots       int64 `protobuf:"varint,30,opt,name=keep_boots,json=keepBoots,proto3" json:"keep_boots,omitempty"`
+	KeepSpans       int64 `protobuf:"varint,31,opt,name=keep_spans,json=keepSpans,proto3" json:"keep_spans,omitempty"`
+	KeepRetiredKeys int64 `protobuf:"varint,32,opt,name=keep_retired_keys,json=keepRetiredKeys,proto3" json:"keep_retired_keys,omitempty"`
+	KeepCollections int64 `protobuf:"varint,33,opt,name=keep_collections,json=keepCollections,proto3" json:"keep_collections,omitempty"`
+	// The sizes of the audit log's pools, and of one actor's share in them.
+	AuditAdmin        int64 `protobuf:"varint,34,opt,name=audit_admin,json=auditAdmin,proto3" json:"audit_admin,omitempty"`
+	AuditChanges      int64 `protobuf:"varint,35,opt,name=audit_changes,json=auditChanges,proto3" json:"audit_changes,omitempty"`
+	AuditChangeShare  int64 `protobuf:"varint,36,opt,name=audit_change_share,json=auditChangeShare,proto3" json:"audit_change_share,omitempty"`
+	AuditAttempts     int64 `protobuf:"varint,37,opt,name=audit_attempts,json=auditAttempts,proto3" json:"audit_attempts,omitempty"`
+	AuditAttemptShare int64 `protobuf:"varint,38,opt,name=audit_attempt_share,json=auditAttemptShare,proto3" json:"audit_attempt_share,omitempty"`
+	// How long records are kept.
+	ResultMs       int64 `protobuf:"varint,39,opt,name=result_ms,json=resultMs,proto3" json:"result_ms,omitempty"`
+	AuditMs        int64 `protobuf:"varint,40,opt,name=audit_ms,json=auditMs,proto3" json:"audit_ms,omitempty"`
+	StagedMs       int64 `protobuf:"varint,41,opt,name=staged_ms,json=stagedMs,proto3" json:"staged_ms,omitempty"`
+	ExpiredTokenMs int64 `protobuf:"varint,42,opt,name=expired_token_ms,json=expiredTokenMs,proto3" json:"expired_token_ms,omitempty"`
+	HourlyUsageMs  int64 `protobuf:"varint,43,opt,name=hourly_usage_ms,json=hourlyUsageMs,proto3" json:"hourly_usage_ms,omitempty"`
+	DailyUsageMs   int64 `protobuf:"varint,44,opt,name=daily_usage_ms,json=dailyUsageMs,proto3" json:"daily_usage_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Bounds) Reset() {
+	*x = Bounds{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Bounds) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Bounds) ProtoMessage() {}
+
+func (x *Bounds) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Bounds.ProtoReflect.Descriptor instead.
+func (*Bounds) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Bounds) GetApps() int64 {
+	if x != nil {
+		return x.Apps
+	}
+	return 0
+}
+
+func (x *Bounds) GetFunctions() int64 {
+	if x != nil {
+		return x.Functions
+	}
+	return 0
+}
+
+func (x *Bounds) GetMembers() int64 {
+	if x != nil {
+		return x.Members
+	}
+	return 0
+}
+
+func (x *Bounds) GetTokens() int64 {
+	if x != nil {
+		return x.Tokens
+	}
+	return 0
+}
+
+func (x *Bounds) GetTriggers() int64 {
+	if x != nil {
+		return x.Triggers
+	}
+	return 0
+}
+
+func (x *Bounds) GetSources() int64 {
+	if x != nil {
+		return x.Sources
+	}
+	return 0
+}
+
+func (x *Bounds) GetSecrets() int64 {
+	if x != nil {
+		return x.Secrets
+	}
+	return 0
+}
+
+func (x *Bounds) GetGrants() int64 {
+	if x != nil {
+		return x.Grants
+	}
+	return 0
+}
+
+func (x *Bounds) GetDomains() int64 {
+	if x != nil {
+		return x.Domains
+	}
+	return 0
+}
+
+func (x *Bounds) GetRuntimes() int64 {
+	if x != nil {
+		return x.Runtimes
+	}
+	return 0
+}
+
+func (x *Bounds) GetReleases() int64 {
+	if x != nil {
+		return x.Releases
+	}
+	return 0
+}
+
+func (x *Bounds) GetEngines() int64 {
+	if x != nil {
+		return x.Engines
+	}
+	return 0
+}
+
+func (x *Bounds) GetReceivers() int64 {
+	if x != nil {
+		return x.Receivers
+	}
+	return 0
+}
+
+func (x *Bounds) GetEcosystems() int64 {
+	if x != nil {
+		return x.Ecosystems
+	}
+	return 0
+}
+
+func (x *Bounds) GetAppEngines() int64 {
+	if x != nil {
+		return x.AppEngines
+	}
+	return 0
+}
+
+func (x *Bounds) GetAppReceivers() int64 {
+	if x != nil {
+		return x.AppReceivers
+	}
+	return 0
+}
+
+func (x *Bounds) GetEngineUsers() int64 {
+	if x != nil {
+		return x.EngineUsers
+	}
+	return 0
+}
+
+func (x *Bounds) GetVersions() int64 {
+	if x != nil {
+		return x.Versions
+	}
+	return 0
+}
+
+func (x *Bounds) GetAliases() int64 {
+	if x != nil {
+		return x.Aliases
+	}
+	return 0
+}
+
+func (x *Bounds) GetNodeLabels() int64 {
+	if x != nil {
+		return x.NodeLabels
+	}
+	return 0
+}
+
+func (x *Bounds) GetReleaseChanges() int64 {
+	if x != nil {
+		return x.ReleaseChanges
+	}
+	return 0
+}
+
+func (x *Bounds) GetReleaseBytes() int64 {
+	if x != nil {
+		return x.ReleaseBytes
+	}
+	return 0
+}
+
+func (x *Bounds) GetAccountBytes() int64 {
+	if x != nil {
+		return x.AccountBytes
+	}
+	return 0
+}
+
+func (x *Bounds) GetClusterBytes() int64 {
+	if x != nil {
+		return x.ClusterBytes
+	}
+	return 0
+}
+
+func (x *Bounds) GetKeepVersions() int64 {
+	if x != nil {
+		return x.KeepVersions
+	}
+	return 0
+}
+
+func (x *Bounds) GetKeepReleases() int64 {
+	if x != nil {
+		return x.KeepReleases
+	}
+	return 0
+}
+
+func (x *Bounds) GetKeepDeleted() int64 {
+	if x != nil {
+		return x.KeepDeleted
+	}
+	return 0
+}
+
+func (x *Bounds) GetKeepAllDeleted() int64 {
+	if x != nil {
+		return x.KeepAllDeleted
+	}
+	return 0
+}
+
+func (x *Bounds) GetKeepResults() int64 {
+	if x != nil {
+		return x.KeepResults
+	}
+	return 0
+}
+
+func (x *Bounds) GetKeepBoots() int64 {
+	if x != nil {
+		return x.KeepBoots
+	}
+	return 0
+}
+
+func (x *Bounds) GetKeepSpans() int64 {
+	if x != nil {
+		return x.KeepSpans
+	}
+	return 0
+}
+
+func (x *Bounds) GetKeepRetiredKeys() int64 {
+	if x != nil {
+		return x.KeepRetiredKeys
+	}
+	return 0
+}
+
+func (x *Bounds) GetKeepCollections() int64 {
+	if x != nil {
+		return x.KeepCollections
+	}
+	return 0
+}
+
+func (x *Bounds) GetAuditAdmin() int64 {
+	if x != nil {
+		return x.AuditAdmin
+	}
+	return 0
+}
+
+func (x *Bounds) GetAuditChanges() int64 {
+	if x != nil {
+		return x.AuditChanges
+	}
+	return 0
+}
+
+func (x *Bounds) GetAuditChangeShare() int64 {
+	if x != nil {
+		return x.AuditChangeShare
+	}
+	return 0
+}
+
+func (x *Bounds) GetAuditAttempts() int64 {
+	if x != nil {
+		return x.AuditAttempts
+	}
+	return 0
+}
+
+func (x *Bounds) GetAuditAttemptShare() int64 {
+	if x != nil {
+		return x.AuditAttemptShare
+	}
+	return 0
+}
+
+func (x *Bounds) GetResultMs() int64 {
+	if x != nil {
+		return x.ResultMs
+	}
+	return 0
+}
+
+func (x *Bounds) GetAuditMs() int64 {
+	if x != nil {
+		return x.AuditMs
+	}
+	return 0
+}
+
+func (x *Bounds) GetStagedMs() int64 {
+	if x != nil {
+		return x.StagedMs
+	}
+	return 0
+}
+
+func (x *Bounds) GetExpiredTokenMs() int64 {
+	if x != nil {
+		return x.ExpiredTokenMs
+	}
+	return 0
+}
+
+func (x *Bounds) GetHourlyUsageMs() int64 {
+	if x != nil {
+		return x.HourlyUsageMs
+	}
+	return 0
+}
+
+func (x *Bounds) GetDailyUsageMs() int64 {
+	if x != nil {
+		return x.DailyUsageMs
+	}
+	return 0
+}
+
 // BootstrapCluster is the first command in a cluster's log.
 type BootstrapCluster struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -846,7 +1251,7 @@ type BootstrapCluster struct {
 
 func (x *BootstrapCluster) Reset() {
 	*x = BootstrapCluster{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[1]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -858,7 +1263,7 @@ func (x *BootstrapCluster) String() string {
 func (*BootstrapCluster) ProtoMessage() {}
 
 func (x *BootstrapCluster) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[1]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -871,7 +1276,7 @@ func (x *BootstrapCluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapCluster.ProtoReflect.Descriptor instead.
 func (*BootstrapCluster) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{1}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *BootstrapCluster) GetClusterId() string {
@@ -891,7 +1296,7 @@ type PutMember struct {
 
 func (x *PutMember) Reset() {
 	*x = PutMember{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[2]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +1308,7 @@ func (x *PutMember) String() string {
 func (*PutMember) ProtoMessage() {}
 
 func (x *PutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[2]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +1321,7 @@ func (x *PutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutMember.ProtoReflect.Descriptor instead.
 func (*PutMember) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{2}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PutMember) GetMember() *Member {
@@ -936,7 +1341,7 @@ type RemoveMember struct {
 
 func (x *RemoveMember) Reset() {
 	*x = RemoveMember{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[3]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -948,7 +1353,7 @@ func (x *RemoveMember) String() string {
 func (*RemoveMember) ProtoMessage() {}
 
 func (x *RemoveMember) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[3]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -961,7 +1366,7 @@ func (x *RemoveMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMember.ProtoReflect.Descriptor instead.
 func (*RemoveMember) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{3}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RemoveMember) GetId() string {
@@ -983,7 +1388,7 @@ type PauseConnection struct {
 
 func (x *PauseConnection) Reset() {
 	*x = PauseConnection{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -995,7 +1400,7 @@ func (x *PauseConnection) String() string {
 func (*PauseConnection) ProtoMessage() {}
 
 func (x *PauseConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1008,7 +1413,7 @@ func (x *PauseConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseConnection.ProtoReflect.Descriptor instead.
 func (*PauseConnection) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{4}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PauseConnection) GetApp() string {
@@ -1043,7 +1448,7 @@ type SetVoters struct {
 
 func (x *SetVoters) Reset() {
 	*x = SetVoters{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1055,7 +1460,7 @@ func (x *SetVoters) String() string {
 func (*SetVoters) ProtoMessage() {}
 
 func (x *SetVoters) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1068,7 +1473,7 @@ func (x *SetVoters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVoters.ProtoReflect.Descriptor instead.
 func (*SetVoters) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{5}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SetVoters) GetVoters() uint32 {
@@ -1091,7 +1496,7 @@ type UpdateMember struct {
 
 func (x *UpdateMember) Reset() {
 	*x = UpdateMember{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1103,7 +1508,7 @@ func (x *UpdateMember) String() string {
 func (*UpdateMember) ProtoMessage() {}
 
 func (x *UpdateMember) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1116,7 +1521,7 @@ func (x *UpdateMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateMember.ProtoReflect.Descriptor instead.
 func (*UpdateMember) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{6}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *UpdateMember) GetId() string {
@@ -1158,7 +1563,7 @@ type SetEventsVoter struct {
 
 func (x *SetEventsVoter) Reset() {
 	*x = SetEventsVoter{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1170,7 +1575,7 @@ func (x *SetEventsVoter) String() string {
 func (*SetEventsVoter) ProtoMessage() {}
 
 func (x *SetEventsVoter) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1183,7 +1588,7 @@ func (x *SetEventsVoter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetEventsVoter.ProtoReflect.Descriptor instead.
 func (*SetEventsVoter) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{7}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SetEventsVoter) GetId() string {
@@ -1211,7 +1616,7 @@ type SetRole struct {
 
 func (x *SetRole) Reset() {
 	*x = SetRole{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1223,7 +1628,7 @@ func (x *SetRole) String() string {
 func (*SetRole) ProtoMessage() {}
 
 func (x *SetRole) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1236,7 +1641,7 @@ func (x *SetRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRole.ProtoReflect.Descriptor instead.
 func (*SetRole) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{8}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SetRole) GetId() string {
@@ -1266,7 +1671,7 @@ type SetDraining struct {
 
 func (x *SetDraining) Reset() {
 	*x = SetDraining{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1683,7 @@ func (x *SetDraining) String() string {
 func (*SetDraining) ProtoMessage() {}
 
 func (x *SetDraining) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1696,7 @@ func (x *SetDraining) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDraining.ProtoReflect.Descriptor instead.
 func (*SetDraining) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{9}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SetDraining) GetId() string {
@@ -1337,7 +1742,7 @@ type Deploy struct {
 
 func (x *Deploy) Reset() {
 	*x = Deploy{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1349,7 +1754,7 @@ func (x *Deploy) String() string {
 func (*Deploy) ProtoMessage() {}
 
 func (x *Deploy) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1362,7 +1767,7 @@ func (x *Deploy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deploy.ProtoReflect.Descriptor instead.
 func (*Deploy) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{10}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Deploy) GetApp() string {
@@ -1440,7 +1845,7 @@ type CommitRelease struct {
 
 func (x *CommitRelease) Reset() {
 	*x = CommitRelease{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1452,7 +1857,7 @@ func (x *CommitRelease) String() string {
 func (*CommitRelease) ProtoMessage() {}
 
 func (x *CommitRelease) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1465,7 +1870,7 @@ func (x *CommitRelease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRelease.ProtoReflect.Descriptor instead.
 func (*CommitRelease) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{11}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CommitRelease) GetRelease() *Release {
@@ -1524,7 +1929,7 @@ type DeleteFunction struct {
 
 func (x *DeleteFunction) Reset() {
 	*x = DeleteFunction{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1536,7 +1941,7 @@ func (x *DeleteFunction) String() string {
 func (*DeleteFunction) ProtoMessage() {}
 
 func (x *DeleteFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1549,7 +1954,7 @@ func (x *DeleteFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteFunction.ProtoReflect.Descriptor instead.
 func (*DeleteFunction) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{12}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteFunction) GetApp() string {
@@ -1583,7 +1988,7 @@ type DeleteVersion struct {
 
 func (x *DeleteVersion) Reset() {
 	*x = DeleteVersion{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1595,7 +2000,7 @@ func (x *DeleteVersion) String() string {
 func (*DeleteVersion) ProtoMessage() {}
 
 func (x *DeleteVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1608,7 +2013,7 @@ func (x *DeleteVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteVersion.ProtoReflect.Descriptor instead.
 func (*DeleteVersion) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{13}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeleteVersion) GetVersion() *VersionRef {
@@ -1638,7 +2043,7 @@ type PutAlias struct {
 
 func (x *PutAlias) Reset() {
 	*x = PutAlias{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1650,7 +2055,7 @@ func (x *PutAlias) String() string {
 func (*PutAlias) ProtoMessage() {}
 
 func (x *PutAlias) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1663,7 +2068,7 @@ func (x *PutAlias) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAlias.ProtoReflect.Descriptor instead.
 func (*PutAlias) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{14}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PutAlias) GetApp() string {
@@ -1721,7 +2126,7 @@ type DeleteAlias struct {
 
 func (x *DeleteAlias) Reset() {
 	*x = DeleteAlias{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1733,7 +2138,7 @@ func (x *DeleteAlias) String() string {
 func (*DeleteAlias) ProtoMessage() {}
 
 func (x *DeleteAlias) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1746,7 +2151,7 @@ func (x *DeleteAlias) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAlias.ProtoReflect.Descriptor instead.
 func (*DeleteAlias) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{15}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DeleteAlias) GetApp() string {
@@ -1789,7 +2194,7 @@ type PutAssignments struct {
 
 func (x *PutAssignments) Reset() {
 	*x = PutAssignments{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1801,7 +2206,7 @@ func (x *PutAssignments) String() string {
 func (*PutAssignments) ProtoMessage() {}
 
 func (x *PutAssignments) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1814,7 +2219,7 @@ func (x *PutAssignments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAssignments.ProtoReflect.Descriptor instead.
 func (*PutAssignments) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{16}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PutAssignments) GetPut() []*Assignment {
@@ -1842,7 +2247,7 @@ type PutReservations struct {
 
 func (x *PutReservations) Reset() {
 	*x = PutReservations{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1854,7 +2259,7 @@ func (x *PutReservations) String() string {
 func (*PutReservations) ProtoMessage() {}
 
 func (x *PutReservations) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1867,7 +2272,7 @@ func (x *PutReservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutReservations.ProtoReflect.Descriptor instead.
 func (*PutReservations) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{17}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PutReservations) GetChanges() []*ReservationChange {
@@ -1889,7 +2294,7 @@ type ReservationChange struct {
 
 func (x *ReservationChange) Reset() {
 	*x = ReservationChange{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1901,7 +2306,7 @@ func (x *ReservationChange) String() string {
 func (*ReservationChange) ProtoMessage() {}
 
 func (x *ReservationChange) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1914,7 +2319,7 @@ func (x *ReservationChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReservationChange.ProtoReflect.Descriptor instead.
 func (*ReservationChange) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{18}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReservationChange) GetApp() string {
@@ -1952,7 +2357,7 @@ type ShareChange struct {
 
 func (x *ShareChange) Reset() {
 	*x = ShareChange{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1964,7 +2369,7 @@ func (x *ShareChange) String() string {
 func (*ShareChange) ProtoMessage() {}
 
 func (x *ShareChange) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1977,7 +2382,7 @@ func (x *ShareChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareChange.ProtoReflect.Descriptor instead.
 func (*ShareChange) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{19}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ShareChange) GetNode() string {
@@ -2011,7 +2416,7 @@ type PutToken struct {
 
 func (x *PutToken) Reset() {
 	*x = PutToken{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2023,7 +2428,7 @@ func (x *PutToken) String() string {
 func (*PutToken) ProtoMessage() {}
 
 func (x *PutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2036,7 +2441,7 @@ func (x *PutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutToken.ProtoReflect.Descriptor instead.
 func (*PutToken) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{20}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PutToken) GetToken() *Token {
@@ -2056,7 +2461,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2068,7 +2473,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2081,7 +2486,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{21}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RevokeToken) GetId() string {
@@ -2101,7 +2506,7 @@ type TouchTokens struct {
 
 func (x *TouchTokens) Reset() {
 	*x = TouchTokens{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2113,7 +2518,7 @@ func (x *TouchTokens) String() string {
 func (*TouchTokens) ProtoMessage() {}
 
 func (x *TouchTokens) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2126,7 +2531,7 @@ func (x *TouchTokens) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TouchTokens.ProtoReflect.Descriptor instead.
 func (*TouchTokens) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{22}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TouchTokens) GetUses() []*TokenUse {
@@ -2147,7 +2552,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2159,7 +2564,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2172,7 +2577,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TokenUse) GetId() string {
@@ -2200,7 +2605,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2212,7 +2617,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2225,7 +2630,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -2255,7 +2660,7 @@ type PutLimits struct {
 
 func (x *PutLimits) Reset() {
 	*x = PutLimits{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2267,7 +2672,7 @@ func (x *PutLimits) String() string {
 func (*PutLimits) ProtoMessage() {}
 
 func (x *PutLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2280,7 +2685,7 @@ func (x *PutLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLimits.ProtoReflect.Descriptor instead.
 func (*PutLimits) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PutLimits) GetApp() string {
@@ -2317,7 +2722,7 @@ type PutBudgetStatus struct {
 
 func (x *PutBudgetStatus) Reset() {
 	*x = PutBudgetStatus{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2329,7 +2734,7 @@ func (x *PutBudgetStatus) String() string {
 func (*PutBudgetStatus) ProtoMessage() {}
 
 func (x *PutBudgetStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2342,7 +2747,7 @@ func (x *PutBudgetStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBudgetStatus.ProtoReflect.Descriptor instead.
 func (*PutBudgetStatus) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PutBudgetStatus) GetApp() string {
@@ -2383,7 +2788,7 @@ type RecordUsage struct {
 
 func (x *RecordUsage) Reset() {
 	*x = RecordUsage{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2395,7 +2800,7 @@ func (x *RecordUsage) String() string {
 func (*RecordUsage) ProtoMessage() {}
 
 func (x *RecordUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2408,7 +2813,7 @@ func (x *RecordUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordUsage.ProtoReflect.Descriptor instead.
 func (*RecordUsage) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RecordUsage) GetNode() string {
@@ -2460,7 +2865,7 @@ type Put struct {
 
 func (x *Put) Reset() {
 	*x = Put{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2472,7 +2877,7 @@ func (x *Put) String() string {
 func (*Put) ProtoMessage() {}
 
 func (x *Put) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2485,7 +2890,7 @@ func (x *Put) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Put.ProtoReflect.Descriptor instead.
 func (*Put) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Put) GetResource() *Resource {
@@ -2527,7 +2932,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2539,7 +2944,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2552,7 +2957,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Delete) GetResource() *Resource {
@@ -2593,7 +2998,7 @@ type UseSealingKey struct {
 
 func (x *UseSealingKey) Reset() {
 	*x = UseSealingKey{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2605,7 +3010,7 @@ func (x *UseSealingKey) String() string {
 func (*UseSealingKey) ProtoMessage() {}
 
 func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2618,7 +3023,7 @@ func (x *UseSealingKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseSealingKey.ProtoReflect.Descriptor instead.
 func (*UseSealingKey) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *UseSealingKey) GetFingerprint() []byte {
@@ -2641,7 +3046,7 @@ type Reseal struct {
 
 func (x *Reseal) Reset() {
 	*x = Reseal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2653,7 +3058,7 @@ func (x *Reseal) String() string {
 func (*Reseal) ProtoMessage() {}
 
 func (x *Reseal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2666,7 +3071,7 @@ func (x *Reseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reseal.ProtoReflect.Descriptor instead.
 func (*Reseal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Reseal) GetOld() [][]byte {
@@ -2693,7 +3098,7 @@ type RetireSealingKeys struct {
 
 func (x *RetireSealingKeys) Reset() {
 	*x = RetireSealingKeys{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2705,7 +3110,7 @@ func (x *RetireSealingKeys) String() string {
 func (*RetireSealingKeys) ProtoMessage() {}
 
 func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2718,7 +3123,7 @@ func (x *RetireSealingKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireSealingKeys.ProtoReflect.Descriptor instead.
 func (*RetireSealingKeys) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RetireSealingKeys) GetFingerprints() [][]byte {
@@ -2739,7 +3144,7 @@ type BootstrapEvents struct {
 
 func (x *BootstrapEvents) Reset() {
 	*x = BootstrapEvents{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2751,7 +3156,7 @@ func (x *BootstrapEvents) String() string {
 func (*BootstrapEvents) ProtoMessage() {}
 
 func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[33]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2764,7 +3169,7 @@ func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapEvents.ProtoReflect.Descriptor instead.
 func (*BootstrapEvents) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{33}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BootstrapEvents) GetNode() string {
@@ -2785,7 +3190,7 @@ type RequireFeatures struct {
 
 func (x *RequireFeatures) Reset() {
 	*x = RequireFeatures{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2797,7 +3202,7 @@ func (x *RequireFeatures) String() string {
 func (*RequireFeatures) ProtoMessage() {}
 
 func (x *RequireFeatures) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[34]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2810,7 +3215,7 @@ func (x *RequireFeatures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequireFeatures.ProtoReflect.Descriptor instead.
 func (*RequireFeatures) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{34}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RequireFeatures) GetNames() []string {
@@ -2832,7 +3237,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2844,7 +3249,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[35]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2857,7 +3262,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{35}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Refusal) GetCode() RefusalCode {
@@ -2895,7 +3300,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2907,7 +3312,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[36]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2920,7 +3325,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{36}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -2975,7 +3380,7 @@ type RecordCollection struct {
 
 func (x *RecordCollection) Reset() {
 	*x = RecordCollection{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2987,7 +3392,7 @@ func (x *RecordCollection) String() string {
 func (*RecordCollection) ProtoMessage() {}
 
 func (x *RecordCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[37]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3000,7 +3405,7 @@ func (x *RecordCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordCollection.ProtoReflect.Descriptor instead.
 func (*RecordCollection) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{37}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RecordCollection) GetName() string {
@@ -3014,14 +3419,16 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\xd7\x16\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\x89\x17\n" +
 	"\aCommand\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
 	"timeUnixMs\x12\"\n" +
 	"\rtime_in_doubt\x18\t \x01(\bR\vtimeInDoubt\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\tR\x02id\x12.\n" +
 	"\x05actor\x18\xaa\x01 \x01(\v2\x17.covey.cluster.v1.ActorR\x05actor\x12\x13\n" +
-	"\x04node\x18\x84\x02 \x01(\tR\x04node\x12Q\n" +
+	"\x04node\x18\x84\x02 \x01(\tR\x04node\x120\n" +
+	"\x06bounds\x18\n" +
+	" \x01(\v2\x18.covey.cluster.v1.BoundsR\x06bounds\x12Q\n" +
 	"\x11bootstrap_cluster\x18\x10 \x01(\v2\".covey.cluster.v1.BootstrapClusterH\x00R\x10bootstrapCluster\x12<\n" +
 	"\n" +
 	"put_member\x18\x11 \x01(\v2\x1b.covey.cluster.v1.PutMemberH\x00R\tputMember\x12E\n" +
@@ -3064,7 +3471,60 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x10set_events_voter\x18\x86\x02 \x01(\v2 .covey.cluster.v1.SetEventsVoterH\x00R\x0esetEventsVoter\x12O\n" +
 	"\x10pause_connection\x18\x8e\x02 \x01(\v2!.covey.cluster.v1.PauseConnectionH\x00R\x0fpauseConnection\x12I\n" +
 	"\x0ecommit_release\x18\x98\x02 \x01(\v2\x1f.covey.cluster.v1.CommitReleaseH\x00R\rcommitReleaseB\x04\n" +
-	"\x02opJ\x04\b\x01\x10\x02J\x04\b \x10!\"7\n" +
+	"\x02opJ\x04\b\x01\x10\x02J\x04\b \x10!\"\xbd\v\n" +
+	"\x06Bounds\x12\x12\n" +
+	"\x04apps\x18\x01 \x01(\x03R\x04apps\x12\x1c\n" +
+	"\tfunctions\x18\x02 \x01(\x03R\tfunctions\x12\x18\n" +
+	"\amembers\x18\x03 \x01(\x03R\amembers\x12\x16\n" +
+	"\x06tokens\x18\x04 \x01(\x03R\x06tokens\x12\x1a\n" +
+	"\btriggers\x18\x05 \x01(\x03R\btriggers\x12\x18\n" +
+	"\asources\x18\x06 \x01(\x03R\asources\x12\x18\n" +
+	"\asecrets\x18\a \x01(\x03R\asecrets\x12\x16\n" +
+	"\x06grants\x18\b \x01(\x03R\x06grants\x12\x18\n" +
+	"\adomains\x18\t \x01(\x03R\adomains\x12\x1a\n" +
+	"\bruntimes\x18\n" +
+	" \x01(\x03R\bruntimes\x12\x1a\n" +
+	"\breleases\x18\v \x01(\x03R\breleases\x12\x18\n" +
+	"\aengines\x18\f \x01(\x03R\aengines\x12\x1c\n" +
+	"\treceivers\x18\r \x01(\x03R\treceivers\x12\x1e\n" +
+	"\n" +
+	"ecosystems\x18\x0e \x01(\x03R\n" +
+	"ecosystems\x12\x1f\n" +
+	"\vapp_engines\x18\x0f \x01(\x03R\n" +
+	"appEngines\x12#\n" +
+	"\rapp_receivers\x18\x10 \x01(\x03R\fappReceivers\x12!\n" +
+	"\fengine_users\x18\x11 \x01(\x03R\vengineUsers\x12\x1a\n" +
+	"\bversions\x18\x12 \x01(\x03R\bversions\x12\x18\n" +
+	"\aaliases\x18\x13 \x01(\x03R\aaliases\x12\x1f\n" +
+	"\vnode_labels\x18\x14 \x01(\x03R\n" +
+	"nodeLabels\x12'\n" +
+	"\x0frelease_changes\x18\x15 \x01(\x03R\x0ereleaseChanges\x12#\n" +
+	"\rrelease_bytes\x18\x16 \x01(\x03R\freleaseBytes\x12#\n" +
+	"\raccount_bytes\x18\x17 \x01(\x03R\faccountBytes\x12#\n" +
+	"\rcluster_bytes\x18\x18 \x01(\x03R\fclusterBytes\x12#\n" +
+	"\rkeep_versions\x18\x19 \x01(\x03R\fkeepVersions\x12#\n" +
+	"\rkeep_releases\x18\x1a \x01(\x03R\fkeepReleases\x12!\n" +
+	"\fkeep_deleted\x18\x1b \x01(\x03R\vkeepDeleted\x12(\n" +
+	"\x10keep_all_deleted\x18\x1c \x01(\x03R\x0ekeepAllDeleted\x12!\n" +
+	"\fkeep_results\x18\x1d \x01(\x03R\vkeepResults\x12\x1d\n" +
+	"\n" +
+	"keep_boots\x18\x1e \x01(\x03R\tkeepBoots\x12\x1d\n" +
+	"\n" +
+	"keep_spans\x18\x1f \x01(\x03R\tkeepSpans\x12*\n" +
+	"\x11keep_retired_keys\x18  \x01(\x03R\x0fkeepRetiredKeys\x12)\n" +
+	"\x10keep_collections\x18! \x01(\x03R\x0fkeepCollections\x12\x1f\n" +
+	"\vaudit_admin\x18\" \x01(\x03R\n" +
+	"auditAdmin\x12#\n" +
+	"\raudit_changes\x18# \x01(\x03R\fauditChanges\x12,\n" +
+	"\x12audit_change_share\x18$ \x01(\x03R\x10auditChangeShare\x12%\n" +
+	"\x0eaudit_attempts\x18% \x01(\x03R\rauditAttempts\x12.\n" +
+	"\x13audit_attempt_share\x18& \x01(\x03R\x11auditAttemptShare\x12\x1b\n" +
+	"\tresult_ms\x18' \x01(\x03R\bresultMs\x12\x19\n" +
+	"\baudit_ms\x18( \x01(\x03R\aauditMs\x12\x1b\n" +
+	"\tstaged_ms\x18) \x01(\x03R\bstagedMs\x12(\n" +
+	"\x10expired_token_ms\x18* \x01(\x03R\x0eexpiredTokenMs\x12&\n" +
+	"\x0fhourly_usage_ms\x18+ \x01(\x03R\rhourlyUsageMs\x12$\n" +
+	"\x0edaily_usage_ms\x18, \x01(\x03R\fdailyUsageMs\"7\n" +
 	"\x10BootstrapCluster\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterIdJ\x04\b\x02\x10\x03\"=\n" +
@@ -3236,139 +3696,141 @@ func file_cluster_clusterpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.cluster.v1.RefusalCode
 	(*Command)(nil),           // 1: covey.cluster.v1.Command
-	(*BootstrapCluster)(nil),  // 2: covey.cluster.v1.BootstrapCluster
-	(*PutMember)(nil),         // 3: covey.cluster.v1.PutMember
-	(*RemoveMember)(nil),      // 4: covey.cluster.v1.RemoveMember
-	(*PauseConnection)(nil),   // 5: covey.cluster.v1.PauseConnection
-	(*SetVoters)(nil),         // 6: covey.cluster.v1.SetVoters
-	(*UpdateMember)(nil),      // 7: covey.cluster.v1.UpdateMember
-	(*SetEventsVoter)(nil),    // 8: covey.cluster.v1.SetEventsVoter
-	(*SetRole)(nil),           // 9: covey.cluster.v1.SetRole
-	(*SetDraining)(nil),       // 10: covey.cluster.v1.SetDraining
-	(*Deploy)(nil),            // 11: covey.cluster.v1.Deploy
-	(*CommitRelease)(nil),     // 12: covey.cluster.v1.CommitRelease
-	(*DeleteFunction)(nil),    // 13: covey.cluster.v1.DeleteFunction
-	(*DeleteVersion)(nil),     // 14: covey.cluster.v1.DeleteVersion
-	(*PutAlias)(nil),          // 15: covey.cluster.v1.PutAlias
-	(*DeleteAlias)(nil),       // 16: covey.cluster.v1.DeleteAlias
-	(*PutAssignments)(nil),    // 17: covey.cluster.v1.PutAssignments
-	(*PutReservations)(nil),   // 18: covey.cluster.v1.PutReservations
-	(*ReservationChange)(nil), // 19: covey.cluster.v1.ReservationChange
-	(*ShareChange)(nil),       // 20: covey.cluster.v1.ShareChange
-	(*PutToken)(nil),          // 21: covey.cluster.v1.PutToken
-	(*RevokeToken)(nil),       // 22: covey.cluster.v1.RevokeToken
-	(*TouchTokens)(nil),       // 23: covey.cluster.v1.TouchTokens
-	(*TokenUse)(nil),          // 24: covey.cluster.v1.TokenUse
-	(*UseJoinToken)(nil),      // 25: covey.cluster.v1.UseJoinToken
-	(*PutLimits)(nil),         // 26: covey.cluster.v1.PutLimits
-	(*PutBudgetStatus)(nil),   // 27: covey.cluster.v1.PutBudgetStatus
-	(*RecordUsage)(nil),       // 28: covey.cluster.v1.RecordUsage
-	(*Put)(nil),               // 29: covey.cluster.v1.Put
-	(*Delete)(nil),            // 30: covey.cluster.v1.Delete
-	(*UseSealingKey)(nil),     // 31: covey.cluster.v1.UseSealingKey
-	(*Reseal)(nil),            // 32: covey.cluster.v1.Reseal
-	(*RetireSealingKeys)(nil), // 33: covey.cluster.v1.RetireSealingKeys
-	(*BootstrapEvents)(nil),   // 34: covey.cluster.v1.BootstrapEvents
-	(*RequireFeatures)(nil),   // 35: covey.cluster.v1.RequireFeatures
-	(*Refusal)(nil),           // 36: covey.cluster.v1.Refusal
-	(*Result)(nil),            // 37: covey.cluster.v1.Result
-	(*RecordCollection)(nil),  // 38: covey.cluster.v1.RecordCollection
-	nil,                       // 39: covey.cluster.v1.UpdateMember.SetLabelsEntry
-	(*Actor)(nil),             // 40: covey.cluster.v1.Actor
-	(*RecordAudit)(nil),       // 41: covey.cluster.v1.RecordAudit
-	(*NetworkRules)(nil),      // 42: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),            // 43: covey.cluster.v1.AwsSdk
-	(*BlobStore)(nil),         // 44: covey.cluster.v1.BlobStore
-	(*Advisories)(nil),        // 45: covey.cluster.v1.Advisories
-	(*Authority)(nil),         // 46: covey.cluster.v1.Authority
-	(*GossipKey)(nil),         // 47: covey.cluster.v1.GossipKey
-	(*Member)(nil),            // 48: covey.cluster.v1.Member
-	(Role)(0),                 // 49: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 50: covey.cluster.v1.VersionConfig
-	(*Release)(nil),           // 51: covey.cluster.v1.Release
-	(*LiveVersion)(nil),       // 52: covey.cluster.v1.LiveVersion
-	(*VersionRef)(nil),        // 53: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 54: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 55: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 56: covey.cluster.v1.Token
-	(*Limits)(nil),            // 57: covey.cluster.v1.Limits
-	(*BudgetStatus)(nil),      // 58: covey.cluster.v1.BudgetStatus
-	(*Usage)(nil),             // 59: covey.cluster.v1.Usage
-	(*Resource)(nil),          // 60: covey.cluster.v1.Resource
+	(*Bounds)(nil),            // 2: covey.cluster.v1.Bounds
+	(*BootstrapCluster)(nil),  // 3: covey.cluster.v1.BootstrapCluster
+	(*PutMember)(nil),         // 4: covey.cluster.v1.PutMember
+	(*RemoveMember)(nil),      // 5: covey.cluster.v1.RemoveMember
+	(*PauseConnection)(nil),   // 6: covey.cluster.v1.PauseConnection
+	(*SetVoters)(nil),         // 7: covey.cluster.v1.SetVoters
+	(*UpdateMember)(nil),      // 8: covey.cluster.v1.UpdateMember
+	(*SetEventsVoter)(nil),    // 9: covey.cluster.v1.SetEventsVoter
+	(*SetRole)(nil),           // 10: covey.cluster.v1.SetRole
+	(*SetDraining)(nil),       // 11: covey.cluster.v1.SetDraining
+	(*Deploy)(nil),            // 12: covey.cluster.v1.Deploy
+	(*CommitRelease)(nil),     // 13: covey.cluster.v1.CommitRelease
+	(*DeleteFunction)(nil),    // 14: covey.cluster.v1.DeleteFunction
+	(*DeleteVersion)(nil),     // 15: covey.cluster.v1.DeleteVersion
+	(*PutAlias)(nil),          // 16: covey.cluster.v1.PutAlias
+	(*DeleteAlias)(nil),       // 17: covey.cluster.v1.DeleteAlias
+	(*PutAssignments)(nil),    // 18: covey.cluster.v1.PutAssignments
+	(*PutReservations)(nil),   // 19: covey.cluster.v1.PutReservations
+	(*ReservationChange)(nil), // 20: covey.cluster.v1.ReservationChange
+	(*ShareChange)(nil),       // 21: covey.cluster.v1.ShareChange
+	(*PutToken)(nil),          // 22: covey.cluster.v1.PutToken
+	(*RevokeToken)(nil),       // 23: covey.cluster.v1.RevokeToken
+	(*TouchTokens)(nil),       // 24: covey.cluster.v1.TouchTokens
+	(*TokenUse)(nil),          // 25: covey.cluster.v1.TokenUse
+	(*UseJoinToken)(nil),      // 26: covey.cluster.v1.UseJoinToken
+	(*PutLimits)(nil),         // 27: covey.cluster.v1.PutLimits
+	(*PutBudgetStatus)(nil),   // 28: covey.cluster.v1.PutBudgetStatus
+	(*RecordUsage)(nil),       // 29: covey.cluster.v1.RecordUsage
+	(*Put)(nil),               // 30: covey.cluster.v1.Put
+	(*Delete)(nil),            // 31: covey.cluster.v1.Delete
+	(*UseSealingKey)(nil),     // 32: covey.cluster.v1.UseSealingKey
+	(*Reseal)(nil),            // 33: covey.cluster.v1.Reseal
+	(*RetireSealingKeys)(nil), // 34: covey.cluster.v1.RetireSealingKeys
+	(*BootstrapEvents)(nil),   // 35: covey.cluster.v1.BootstrapEvents
+	(*RequireFeatures)(nil),   // 36: covey.cluster.v1.RequireFeatures
+	(*Refusal)(nil),           // 37: covey.cluster.v1.Refusal
+	(*Result)(nil),            // 38: covey.cluster.v1.Result
+	(*RecordCollection)(nil),  // 39: covey.cluster.v1.RecordCollection
+	nil,                       // 40: covey.cluster.v1.UpdateMember.SetLabelsEntry
+	(*Actor)(nil),             // 41: covey.cluster.v1.Actor
+	(*RecordAudit)(nil),       // 42: covey.cluster.v1.RecordAudit
+	(*NetworkRules)(nil),      // 43: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),            // 44: covey.cluster.v1.AwsSdk
+	(*BlobStore)(nil),         // 45: covey.cluster.v1.BlobStore
+	(*Advisories)(nil),        // 46: covey.cluster.v1.Advisories
+	(*Authority)(nil),         // 47: covey.cluster.v1.Authority
+	(*GossipKey)(nil),         // 48: covey.cluster.v1.GossipKey
+	(*Member)(nil),            // 49: covey.cluster.v1.Member
+	(Role)(0),                 // 50: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 51: covey.cluster.v1.VersionConfig
+	(*Release)(nil),           // 52: covey.cluster.v1.Release
+	(*LiveVersion)(nil),       // 53: covey.cluster.v1.LiveVersion
+	(*VersionRef)(nil),        // 54: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 55: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 56: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 57: covey.cluster.v1.Token
+	(*Limits)(nil),            // 58: covey.cluster.v1.Limits
+	(*BudgetStatus)(nil),      // 59: covey.cluster.v1.BudgetStatus
+	(*Usage)(nil),             // 60: covey.cluster.v1.Usage
+	(*Resource)(nil),          // 61: covey.cluster.v1.Resource
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
-	40, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
-	2,  // 1: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
-	3,  // 2: covey.cluster.v1.Command.put_member:type_name -> covey.cluster.v1.PutMember
-	4,  // 3: covey.cluster.v1.Command.remove_member:type_name -> covey.cluster.v1.RemoveMember
-	9,  // 4: covey.cluster.v1.Command.set_role:type_name -> covey.cluster.v1.SetRole
-	10, // 5: covey.cluster.v1.Command.set_draining:type_name -> covey.cluster.v1.SetDraining
-	11, // 6: covey.cluster.v1.Command.deploy:type_name -> covey.cluster.v1.Deploy
-	13, // 7: covey.cluster.v1.Command.delete_function:type_name -> covey.cluster.v1.DeleteFunction
-	14, // 8: covey.cluster.v1.Command.delete_version:type_name -> covey.cluster.v1.DeleteVersion
-	15, // 9: covey.cluster.v1.Command.put_alias:type_name -> covey.cluster.v1.PutAlias
-	16, // 10: covey.cluster.v1.Command.delete_alias:type_name -> covey.cluster.v1.DeleteAlias
-	17, // 11: covey.cluster.v1.Command.put_assignments:type_name -> covey.cluster.v1.PutAssignments
-	21, // 12: covey.cluster.v1.Command.put_token:type_name -> covey.cluster.v1.PutToken
-	22, // 13: covey.cluster.v1.Command.revoke_token:type_name -> covey.cluster.v1.RevokeToken
-	25, // 14: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
-	23, // 15: covey.cluster.v1.Command.touch_tokens:type_name -> covey.cluster.v1.TouchTokens
-	26, // 16: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
-	27, // 17: covey.cluster.v1.Command.put_budget_status:type_name -> covey.cluster.v1.PutBudgetStatus
-	28, // 18: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
-	41, // 19: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
-	35, // 20: covey.cluster.v1.Command.require_features:type_name -> covey.cluster.v1.RequireFeatures
-	18, // 21: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
-	42, // 22: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
-	43, // 23: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	44, // 24: covey.cluster.v1.Command.use_blob_store:type_name -> covey.cluster.v1.BlobStore
-	38, // 25: covey.cluster.v1.Command.record_collection:type_name -> covey.cluster.v1.RecordCollection
-	45, // 26: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
-	31, // 27: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
-	32, // 28: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
-	33, // 29: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
-	29, // 30: covey.cluster.v1.Command.put:type_name -> covey.cluster.v1.Put
-	30, // 31: covey.cluster.v1.Command.delete:type_name -> covey.cluster.v1.Delete
-	34, // 32: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	6,  // 33: covey.cluster.v1.Command.set_voters:type_name -> covey.cluster.v1.SetVoters
-	46, // 34: covey.cluster.v1.Command.put_authority:type_name -> covey.cluster.v1.Authority
-	47, // 35: covey.cluster.v1.Command.use_gossip_key:type_name -> covey.cluster.v1.GossipKey
-	7,  // 36: covey.cluster.v1.Command.update_member:type_name -> covey.cluster.v1.UpdateMember
-	8,  // 37: covey.cluster.v1.Command.set_events_voter:type_name -> covey.cluster.v1.SetEventsVoter
-	5,  // 38: covey.cluster.v1.Command.pause_connection:type_name -> covey.cluster.v1.PauseConnection
-	12, // 39: covey.cluster.v1.Command.commit_release:type_name -> covey.cluster.v1.CommitRelease
-	48, // 40: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	39, // 41: covey.cluster.v1.UpdateMember.set_labels:type_name -> covey.cluster.v1.UpdateMember.SetLabelsEntry
-	49, // 42: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	50, // 43: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	51, // 44: covey.cluster.v1.CommitRelease.release:type_name -> covey.cluster.v1.Release
-	52, // 45: covey.cluster.v1.CommitRelease.versions:type_name -> covey.cluster.v1.LiveVersion
-	29, // 46: covey.cluster.v1.CommitRelease.puts:type_name -> covey.cluster.v1.Put
-	30, // 47: covey.cluster.v1.CommitRelease.deletes:type_name -> covey.cluster.v1.Delete
-	53, // 48: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	54, // 49: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	55, // 50: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	53, // 51: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	19, // 52: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	20, // 53: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	56, // 54: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	24, // 55: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
-	57, // 56: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	58, // 57: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
-	59, // 58: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	60, // 59: covey.cluster.v1.Put.resource:type_name -> covey.cluster.v1.Resource
-	60, // 60: covey.cluster.v1.Delete.resource:type_name -> covey.cluster.v1.Resource
-	0,  // 61: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	36, // 62: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	41, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
+	2,  // 1: covey.cluster.v1.Command.bounds:type_name -> covey.cluster.v1.Bounds
+	3,  // 2: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
+	4,  // 3: covey.cluster.v1.Command.put_member:type_name -> covey.cluster.v1.PutMember
+	5,  // 4: covey.cluster.v1.Command.remove_member:type_name -> covey.cluster.v1.RemoveMember
+	10, // 5: covey.cluster.v1.Command.set_role:type_name -> covey.cluster.v1.SetRole
+	11, // 6: covey.cluster.v1.Command.set_draining:type_name -> covey.cluster.v1.SetDraining
+	12, // 7: covey.cluster.v1.Command.deploy:type_name -> covey.cluster.v1.Deploy
+	14, // 8: covey.cluster.v1.Command.delete_function:type_name -> covey.cluster.v1.DeleteFunction
+	15, // 9: covey.cluster.v1.Command.delete_version:type_name -> covey.cluster.v1.DeleteVersion
+	16, // 10: covey.cluster.v1.Command.put_alias:type_name -> covey.cluster.v1.PutAlias
+	17, // 11: covey.cluster.v1.Command.delete_alias:type_name -> covey.cluster.v1.DeleteAlias
+	18, // 12: covey.cluster.v1.Command.put_assignments:type_name -> covey.cluster.v1.PutAssignments
+	22, // 13: covey.cluster.v1.Command.put_token:type_name -> covey.cluster.v1.PutToken
+	23, // 14: covey.cluster.v1.Command.revoke_token:type_name -> covey.cluster.v1.RevokeToken
+	26, // 15: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
+	24, // 16: covey.cluster.v1.Command.touch_tokens:type_name -> covey.cluster.v1.TouchTokens
+	27, // 17: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
+	28, // 18: covey.cluster.v1.Command.put_budget_status:type_name -> covey.cluster.v1.PutBudgetStatus
+	29, // 19: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
+	42, // 20: covey.cluster.v1.Command.record_audit:type_name -> covey.cluster.v1.RecordAudit
+	36, // 21: covey.cluster.v1.Command.require_features:type_name -> covey.cluster.v1.RequireFeatures
+	19, // 22: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
+	43, // 23: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
+	44, // 24: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	45, // 25: covey.cluster.v1.Command.use_blob_store:type_name -> covey.cluster.v1.BlobStore
+	39, // 26: covey.cluster.v1.Command.record_collection:type_name -> covey.cluster.v1.RecordCollection
+	46, // 27: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
+	32, // 28: covey.cluster.v1.Command.use_sealing_key:type_name -> covey.cluster.v1.UseSealingKey
+	33, // 29: covey.cluster.v1.Command.reseal:type_name -> covey.cluster.v1.Reseal
+	34, // 30: covey.cluster.v1.Command.retire_sealing_keys:type_name -> covey.cluster.v1.RetireSealingKeys
+	30, // 31: covey.cluster.v1.Command.put:type_name -> covey.cluster.v1.Put
+	31, // 32: covey.cluster.v1.Command.delete:type_name -> covey.cluster.v1.Delete
+	35, // 33: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	7,  // 34: covey.cluster.v1.Command.set_voters:type_name -> covey.cluster.v1.SetVoters
+	47, // 35: covey.cluster.v1.Command.put_authority:type_name -> covey.cluster.v1.Authority
+	48, // 36: covey.cluster.v1.Command.use_gossip_key:type_name -> covey.cluster.v1.GossipKey
+	8,  // 37: covey.cluster.v1.Command.update_member:type_name -> covey.cluster.v1.UpdateMember
+	9,  // 38: covey.cluster.v1.Command.set_events_voter:type_name -> covey.cluster.v1.SetEventsVoter
+	6,  // 39: covey.cluster.v1.Command.pause_connection:type_name -> covey.cluster.v1.PauseConnection
+	13, // 40: covey.cluster.v1.Command.commit_release:type_name -> covey.cluster.v1.CommitRelease
+	49, // 41: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	40, // 42: covey.cluster.v1.UpdateMember.set_labels:type_name -> covey.cluster.v1.UpdateMember.SetLabelsEntry
+	50, // 43: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	51, // 44: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	52, // 45: covey.cluster.v1.CommitRelease.release:type_name -> covey.cluster.v1.Release
+	53, // 46: covey.cluster.v1.CommitRelease.versions:type_name -> covey.cluster.v1.LiveVersion
+	30, // 47: covey.cluster.v1.CommitRelease.puts:type_name -> covey.cluster.v1.Put
+	31, // 48: covey.cluster.v1.CommitRelease.deletes:type_name -> covey.cluster.v1.Delete
+	54, // 49: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	55, // 50: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	56, // 51: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	54, // 52: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	20, // 53: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	21, // 54: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	57, // 55: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	25, // 56: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
+	58, // 57: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	59, // 58: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
+	60, // 59: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	61, // 60: covey.cluster.v1.Put.resource:type_name -> covey.cluster.v1.Resource
+	61, // 61: covey.cluster.v1.Delete.resource:type_name -> covey.cluster.v1.Resource
+	0,  // 62: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	37, // 63: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	64, // [64:64] is the sub-list for method output_type
+	64, // [64:64] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -3421,14 +3883,14 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_PauseConnection)(nil),
 		(*Command_CommitRelease)(nil),
 	}
-	file_cluster_clusterpb_command_proto_msgTypes[6].OneofWrappers = []any{}
+	file_cluster_clusterpb_command_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_command_proto_rawDesc), len(file_cluster_clusterpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   39,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -10,14 +10,13 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// These numbers decide which commands are refused, so changing one is a protocol change; see the package comment.
 const (
 	// defaultStateBytes holds 1,000 functions with a route and KeepVersions versions each.
 	defaultStateBytes = 32 << 20
 	// minClusterBytes fits a node of 512 MiB. One account with the default quota cannot fill it.
 	minClusterBytes = 3 * defaultStateBytes
 	// messageBytes and elementBytes estimate the memory of a decoded message, and of an element
-	// of a list or a map, without their text.
+	// of a list or a map, without their text. They define the unit of the quotas, and never change.
 	messageBytes, elementBytes = 192, 24
 )
 
@@ -45,7 +44,7 @@ func lineage[T any](tree *radix[T], app AppName, suffix string) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		var buf [keyBuffer]byte
 		name, isPattern := app.Prefix()
-		for i := range min(len(name), maxName) {
+		for i := range min(len(name), keyBuffer) {
 			key := append(append(append(buf[:0], name[:i+1]...), '*'), suffix...)
 			if value, ok := tree.Get(key); ok && !yield(value) {
 				return
@@ -89,20 +88,24 @@ func (v *View) StateBytes(app AppName) (used uint64) {
 }
 
 // StateQuota returns the limit on StateBytes for an app's account.
-func (v *View) StateQuota(app AppName) uint64 {
-	return cmp.Or(v.Limits(app).GetStateBytes(), defaultStateBytes)
+func (v *View) StateQuota(app AppName) uint64 { return v.stateQuota(app, ownBounds) }
+
+func (v *View) stateQuota(app AppName, bounds *clusterpb.Bounds) uint64 {
+	return cmp.Or(v.Limits(app).GetStateBytes(), uint64(bounds.GetAccountBytes()))
 }
 
 // ClusterState returns the estimated memory of all apps' state, and the limit beyond which only
 // accounts with a quota of their own may grow. That is a quarter of the smallest voter's memory.
-func (v *View) ClusterState() (used, limit uint64) {
+func (v *View) ClusterState() (used, limit uint64) { return v.clusterState(ownBounds) }
+
+func (v *View) clusterState(bounds *clusterpb.Bounds) (used, limit uint64) {
 	var least uint64
 	for m := range all(v.members, "") {
 		if m.Role == clusterpb.Role_ROLE_VOTER && (least == 0 || m.MemoryBytes < least) {
 			least = m.MemoryBytes
 		}
 	}
-	return uint64(v.held), max(least/4, minClusterBytes)
+	return uint64(v.held), max(least/4, uint64(bounds.GetClusterBytes()))
 }
 
 func (v *View) holding(app AppName) holding {
@@ -151,18 +154,18 @@ func (tx txn) checkAccount(before *View, cmd *clusterpb.Command) *clusterpb.Refu
 
 // excess returns why an app may add nothing, or nil. overdrawn means that the state is far beyond
 // a limit, where only history can take it.
-func (v *View) excess(app AppName) (refusal *clusterpb.Refusal, overdrawn bool) {
-	account := v.Account(app)
-	if v.held > minClusterBytes && v.Limits(app).GetStateBytes() == 0 {
-		if used, limit := v.ClusterState(); used > limit {
+func (tx txn) excess(app AppName) (refusal *clusterpb.Refusal, overdrawn bool) {
+	account := tx.Account(app)
+	if tx.held > tx.bounds.GetClusterBytes() && tx.Limits(app).GetStateBytes() == 0 {
+		if used, limit := tx.clusterState(tx.bounds); used > limit {
 			overdrawn = used > limit+limit/4
 			refusal = refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT,
 				"the resources of all apps would take %d of %d bytes; delete some apps, give the voters more memory, or exempt this app with `covey app limits '%s' --max-state SIZE`",
 				used, limit, account)
 		}
 	}
-	if used, quota := v.StateBytes(account), v.StateQuota(app); used > quota {
-		overdrawn = overdrawn || used/2 > max(quota, defaultStateBytes)
+	if used, quota := tx.StateBytes(account), tx.stateQuota(app, tx.bounds); used > quota {
+		overdrawn = overdrawn || used/2 > max(quota, uint64(tx.bounds.GetAccountBytes()))
 		refusal = refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT,
 			"the functions, triggers, releases and other resources of app %s would take %d of %d bytes; delete some, or run `covey app limits '%[1]s' --max-state SIZE`",
 			account, used, quota)
@@ -178,9 +181,12 @@ func appOf(cmd *clusterpb.Command) AppName {
 	return AppName(cmp.Or(cmd.GetDeploy().GetApp(), cmd.GetPutAlias().GetApp(), cmd.GetDeleteFunction().GetApp(), cmd.GetCommitRelease().GetRelease().GetApp()))
 }
 
-// minWeight is the least that a row costs if the cluster can hold so many. An account with the
-// default quota thus takes at most a quarter of them.
-func minWeight(rows int) int64 { return 4 * defaultStateBytes / int64(rows) }
+// minWeight is the least that a row costs, so that an account with the default quota takes at most
+// a quarter of the cluster's rows. It ignores a command's bounds, because deleting a row must
+// return what adding it has cost.
+func minWeight(rows func(*clusterpb.Bounds) int64) int64 {
+	return 4 * absentBounds.GetAccountBytes() / rows(absentBounds)
+}
 
 // weigh estimates the memory of a message. Numbers and flags are free, so a pause adds nothing.
 func weigh(m protoreflect.Message) int64 {
@@ -225,5 +231,5 @@ func (f *Function) weight() (bytes int64) {
 	for _, a := range f.Aliases {
 		bytes += int64(messageBytes + len(a.Name) + len(a.Description))
 	}
-	return max(bytes, minWeight(maxFunctions))
+	return max(bytes, minWeight((*clusterpb.Bounds).GetFunctions))
 }

@@ -26,12 +26,9 @@ func (tx txn) putAdvisories(op *clusterpb.Advisories) *clusterpb.Refusal {
 	next := &clusterpb.Advisories{
 		Current: merge(op.GetCurrent(), tx.advisories.GetCurrent()), Rescanned: merge(op.GetRescanned(), tx.advisories.GetRescanned()),
 	}
-	for _, list := range [][]*clusterpb.AdvisoryIndex{next.Current, next.Rescanned} {
-		if len(list) > maxEcosystems || slices.ContainsFunc(list, func(x *clusterpb.AdvisoryIndex) bool {
-			return !isDigest(x.GetDigest()) || !isName(x.GetEcosystem(), isWordByte)
-		}) {
-			return invalid("advisories need a sha256 digest and a name for each of at most %d ecosystems", maxEcosystems)
-		}
+	limit := max(int(tx.bounds.GetEcosystems()), len(tx.advisories.GetCurrent()))
+	if max(len(next.Current), len(next.Rescanned)) > limit {
+		return invalid("advisories may cover at most %d ecosystems", limit)
 	}
 	tx.advisories = next
 	return nil

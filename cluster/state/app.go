@@ -55,9 +55,10 @@ func (v *View) AppDeletions(app AppName) (commands []*clusterpb.Command) {
 // identity returns a copy of r with only its short texts, which include its key. A deletion
 // thus writes no sealed value or large document to the log.
 func identity(r Resource) Resource {
+	const short = 1024
 	m := r.ProtoReflect().New()
 	r.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
-		if text, ok := value.Interface().(string); ok && len(text) <= maxText {
+		if text, ok := value.Interface().(string); ok && len(text) <= short {
 			m.Set(field, value)
 		}
 		return true

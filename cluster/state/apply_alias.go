@@ -28,8 +28,8 @@ func (tx txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb
 	switch {
 	case current == nil && op.GetExpectedRevision() != 0:
 		return noAlias(key, a.Name)
-	case current == nil && len(old.Aliases) >= maxAliases:
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "%s has reached its limit of %d aliases", key, maxAliases)
+	case current == nil && len(old.Aliases) >= int(tx.bounds.GetAliases()):
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "%s has reached its limit of %d aliases", key, tx.bounds.GetAliases())
 	case current != nil && op.GetCreateOnly():
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "%s already has an alias %q", key, a.Name)
 	}
@@ -97,9 +97,6 @@ func (a *Alias) rewind(old *Alias) {
 // checkAlias validates an alias against its function. A zero version is replaced with
 // the newest.
 func checkAlias(f *Function, a *Alias) *clusterpb.Refusal {
-	if err := CheckAliasName(a.Name); err != nil {
-		return invalid("%v", err)
-	}
 	if a.Version == 0 {
 		a.Version = f.Newest().Key.Number
 	}
@@ -108,17 +105,8 @@ func checkAlias(f *Function, a *Alias) *clusterpb.Refusal {
 			return noVersion(VersionKey{App: f.App, Function: f.Name, Number: n})
 		}
 	}
-	// This form also rejects NaN.
-	weighted := a.OtherWeight >= 0 && a.OtherWeight <= 1
-	switch {
-	case a.Other == 0 && a.OtherWeight != 0:
-		return invalid("other_weight needs a second version")
-	case a.Other == a.Version:
+	if a.Other == a.Version {
 		return invalid("a weighted pair needs two different versions")
-	case !weighted:
-		return invalid("other_weight is %v, must be between 0 and 1", a.OtherWeight)
-	case len(a.Description) > maxText:
-		return invalid("description has %d bytes, at most %d are allowed", len(a.Description), maxText)
 	}
 	return nil
 }
@@ -139,7 +127,7 @@ func (tx txn) moveAlias(f *Function, a *Alias) uint64 {
 	if old := f.Alias(a.Name); old != nil {
 		a.Revision, a.History = old.Revision+1, old.History
 		if old.Other == 0 && (a.Other != 0 || a.Version != old.Version) {
-			a.History = append(slices.Clone(old.History[max(len(old.History)-KeepVersions, 0):]), uint64(old.Version))
+			a.History = append(slices.Clone(old.History[max(len(old.History)-int(tx.bounds.GetKeepVersions()), 0):]), uint64(old.Version))
 		}
 	}
 	f.setAlias(a)

@@ -20,23 +20,20 @@ func tooManyFunctions(app AppName, limit int) *clusterpb.Refusal {
 	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "app %s has reached its limit of %d functions; see `covey app limits %[1]s --max-functions`", app, limit)
 }
 
-func tooManyApps() *clusterpb.Refusal {
-	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d apps", maxApps)
+func (tx txn) tooManyApps() *clusterpb.Refusal {
+	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d apps", tx.bounds.GetApps())
 }
 
 // deploy adds a version. It runs all checks before changing anything. The command only
 // references the code, which the proposer has already stored.
 func (tx txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Refusal {
-	if err := checkFunctionKey(op.GetApp(), op.GetName()); err != nil {
-		return invalid("%v", err)
-	}
-	if err := validate(op.GetConfig()); err != nil {
-		return invalid("%v", err)
+	if op.GetConfig() == nil {
+		return invalid("the configuration is missing")
 	}
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetName())}
 	f, fresh := tx.functionToDeploy(key)
 	cfg := tx.WithNetworkRules(key.App, op.GetConfig())
-	if refusal := tx.checkNetwork(key.App, cfg); refusal != nil {
+	if refusal := tx.legacyCheckNetwork(key.App, cfg); refusal != nil {
 		return refusal
 	}
 	if refusal := tx.checkPermissions(key.App, cfg); refusal != nil {
@@ -74,7 +71,12 @@ func (tx txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Ref
 // Preview returns the version that a deploy would add to v and the view that would result, or
 // the deploy's refusal. In that view, a new function already has the reservation of its release.
 func (v *View) Preview(op *clusterpb.Deploy) (*View, *Version, error) {
+	cmd := &clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: op}}
+	if res := v.Admit(cmd, nil); res != nil {
+		return nil, nil, Refused(res)
+	}
 	next, res := *v, new(clusterpb.Result)
+	next.bounds = completeBounds(v.Bounds(cmd))
 	tx := txn{&next}
 	if res.Refusal = tx.deploy(op, res); res.Refusal != nil {
 		return nil, nil, Refused(res)
@@ -119,12 +121,12 @@ func (tx txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f 
 	switch {
 	case fresh && !op.GetStaged() && atLimit:
 		return tooManyFunctions(f.App, int(limits.GetFunctions()))
-	case len(f.Versions) >= maxVersions:
-		return refuse(limit, "%s has %d versions, because open executions keep theirs; see `covey execution list %s`, and stop the oldest", f.Key(), maxVersions, f.Name)
-	case fresh && tx.functions.Len() >= maxFunctions:
-		return refuse(limit, "the cluster has reached its limit of %d functions", maxFunctions)
-	case fresh && tx.App(f.App) == nil && tx.apps.Len() >= maxApps:
-		return tooManyApps()
+	case len(f.Versions) >= int(tx.bounds.GetVersions()):
+		return refuse(limit, "%s has %d versions, because open executions keep theirs; see `covey execution list %s`, and stop the oldest", f.Key(), len(f.Versions), f.Name)
+	case fresh && tx.functions.Len() >= int(tx.bounds.GetFunctions()):
+		return refuse(limit, "the cluster has reached its limit of %d functions", tx.bounds.GetFunctions())
+	case fresh && tx.App(f.App) == nil && tx.apps.Len() >= int(tx.bounds.GetApps()):
+		return tx.tooManyApps()
 	case limits.GetMemoryBytes() > 0 && cfg.GetMemoryBytes() > limits.GetMemoryBytes():
 		return refuse(limit, "--memory is %g MiB and app %s allows %g MiB; see `covey app limits %[2]s --max-memory`",
 			float64(cfg.GetMemoryBytes())/(1<<20), f.App, float64(limits.GetMemoryBytes())/(1<<20))
@@ -174,7 +176,7 @@ func (tx txn) assignFirst(v *Version) {
 // pruneVersions drops the surplus versions, except durable ones: only the events group knows whether
 // they have open executions. Calls that are running a dropped version finish with the node's own copy.
 func (tx txn) pruneVersions(f *Function) {
-	for _, v := range tx.Surplus(f) {
+	for _, v := range tx.surplus(f, int(tx.bounds.GetKeepVersions())) {
 		if !v.Config.GetDurable() {
 			f.Versions = slices.DeleteFunc(f.Versions, func(other *Version) bool { return other == v })
 			tx.dropAssignment(v.Key)
@@ -183,10 +185,12 @@ func (tx txn) pruneVersions(f *Function) {
 }
 
 // Surplus returns the oldest versions without an alias or a release, so that KeepVersions remain.
-func (v *View) Surplus(f *Function) (surplus []*Version) {
+func (v *View) Surplus(f *Function) []*Version { return v.surplus(f, KeepVersions) }
+
+func (v *View) surplus(f *Function, keep int) (surplus []*Version) {
 	kept := append(v.Pinned(f.Key()), f.Previous(f.Alias(Live)), f.LastVersion)
 	for _, ver := range f.Versions {
-		if len(f.Versions)-len(surplus) > KeepVersions && !slices.Contains(kept, ver.Key.Number) && !f.Aliased(ver.Key.Number) {
+		if len(f.Versions)-len(surplus) > keep && !slices.Contains(kept, ver.Key.Number) && !f.Aliased(ver.Key.Number) {
 			surplus = append(surplus, ver)
 		}
 	}

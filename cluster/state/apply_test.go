@@ -89,8 +89,8 @@ func TestDeployIsRefusedWhenNoMemberCanRunIt(t *testing.T) {
 func TestInvalidDeploysAreRefusedWithEveryProblem(t *testing.T) {
 	t.Parallel()
 	l := newHarness(t)
-	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MemoryBytes, c.TimeoutMs = 1, 901_000 }), codeInvalid, "memory is 1 bytes; --memory must be between 16MiB")
-	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MemoryBytes, c.TimeoutMs = 1, 901_000 }), codeInvalid, "--timeout is 15m1s")
+	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MemoryBytes, c.Artifacts = 0, nil }), codeInvalid, "memory, timeout or startTimeout is missing")
+	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MemoryBytes, c.Artifacts = 0, nil }), codeInvalid, "artifacts: got 0")
 	cases := []struct {
 		words  string
 		change func(*clusterpb.VersionConfig)
@@ -107,7 +107,6 @@ func TestInvalidDeploysAreRefusedWithEveryProblem(t *testing.T) {
 		{"A is set twice", func(c *clusterpb.VersionConfig) { c.EnvNames, c.Secrets = []string{"A"}, []string{"A=b"} }},
 		{"VARIABLE=a/b", func(c *clusterpb.VersionConfig) { c.SecretFiles = []string{"a/b"} }},
 		{"covey secret set shop/A", func(c *clusterpb.VersionConfig) { c.Secrets = []string{"A"} }},
-		{"description has", func(c *clusterpb.VersionConfig) { c.Description = strings.Repeat("x", maxText+1) }},
 	}
 	for _, c := range cases {
 		l.no(deploy("f", c.change), codeInvalid, c.words)
@@ -414,9 +413,7 @@ func TestGuaranteesAreBounded(t *testing.T) {
 	}
 	l.ok(deploy("f", window(func(*clusterpb.Provision) {})))
 	for words, change := range map[string]func(*clusterpb.VersionConfig){
-		"max_concurrency":         func(c *clusterpb.VersionConfig) { c.MaxConcurrency = maxClusterCalls + 1 },
-		"rate.per_second":         func(c *clusterpb.VersionConfig) { c.Rate = &clusterpb.Rate{Burst: 3} },
-		"rate.burst":              func(c *clusterpb.VersionConfig) { c.Rate = &clusterpb.Rate{PerSecond: 1, Burst: maxRate + 1} },
+		"burst needs a rate":      func(c *clusterpb.VersionConfig) { c.Rate = &clusterpb.Rate{Burst: 3} },
 		"at most 32":              func(c *clusterpb.VersionConfig) { c.Provisioned = make([]*clusterpb.Provision, maxProvisions+1) },
 		"provisioned.count is 0":  window(func(p *clusterpb.Provision) { p.Count = 0 }),
 		"more than max":           window(func(p *clusterpb.Provision) { p.Count = 5 }),

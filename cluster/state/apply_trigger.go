@@ -9,6 +9,7 @@ import (
 )
 
 const (
+	maxTriggers     = 50_000
 	maxTriggerBytes = 512 << 10
 	// patternGrowth is how many times larger than its text a compiled event pattern can be.
 	patternGrowth = 32
@@ -18,19 +19,17 @@ const (
 
 func triggerTable() table[*clusterpb.Trigger] {
 	return table[*clusterpb.Trigger]{
-		max: 50_000, maxBytes: maxTriggerBytes,
-		details:  "function receiver target paused source route.auth route.domains",
-		validate: (*problems).trigger,
-		admit:    txn.admitTrigger,
-		index:    txn.indexTrigger,
+		max:     (*clusterpb.Bounds).GetTriggers,
+		details: "function receiver target paused source route.auth route.domains",
+		admit:   txn.admitTrigger,
+		index:   txn.indexTrigger,
 
 		derivedBytes: func(t *clusterpb.Trigger) int { return patternGrowth * len(t.GetPattern()) },
 	}
 }
 
 // trigger checks what the state itself relies on, which is names. The proposer
-// validates the settings with package events/trigger, whose rules may change between
-// releases without making replicas diverge.
+// validates the settings with package events/trigger.
 func (p *problems) trigger(t *clusterpb.Trigger) {
 	p.text("description", t.GetDescription())
 	if t.GetBacklog() != "" {

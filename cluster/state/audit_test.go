@@ -98,10 +98,10 @@ func TestAuditFloodsDisplaceOnlyTheirOwnRecords(t *testing.T) {
 	l.report(10, &clusterpb.Actor{Id: "admin", Admin: true}, AuditOK)
 	l.report(10, &clusterpb.Actor{Id: "blog", App: "blog"}, AuditOK)
 	l.report(10, &clusterpb.Actor{Id: "blog", App: "blog"}, AuditDenied)
-	l.report(attemptPool.total+1, nil, AuditDenied)
+	l.report(auditAttempts+1, nil, AuditDenied)
 	// Together these exceed the pool, and the largest shares shrink.
 	for _, id := range []string{"a", "b", "c", "c/f:1"} {
-		l.report(changePool.share+50, &clusterpb.Actor{Id: id, App: id[:1]}, AuditOK)
+		l.report(auditChangeShare+50, &clusterpb.Actor{Id: id, App: id[:1]}, AuditOK)
 	}
 	got := map[string]int{}
 	for _, r := range wholeAudit(l.view()) {

@@ -2,7 +2,6 @@ package state
 
 import (
 	"bytes"
-	"slices"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
@@ -24,8 +23,8 @@ func (v *View) RemovedCount() int { return v.removed.Len() }
 
 // putAuthority begins a rotation from the current CA, or finishes the one that has begun.
 func (tx txn) putAuthority(chain [][]byte) *clusterpb.Refusal {
-	if len(chain) != 1 && len(chain) != 3 || slices.ContainsFunc(chain, func(der []byte) bool { return len(der) == 0 || len(der) > maxCertificate }) {
-		return invalid("a CA needs one or three certificates of at most %d bytes", maxCertificate)
+	if len(chain) == 0 {
+		return invalid("a CA needs a certificate")
 	}
 	old, finishes := tx.authority.GetChain(), len(chain) == 1
 	if finishes != tx.RotatingCA() || old != nil && !bytes.Equal(old[len(old)/2], chain[len(chain)-1]) {

@@ -22,7 +22,7 @@ const (
 // connectionTable leaves the validation of settings to packages events/connector and events/notify.
 func connectionTable() table[*clusterpb.Connection] {
 	return table[*clusterpb.Connection]{
-		max: maxEngines + maxReceivers, maxBytes: 64 << 10,
+		max:     func(b *clusterpb.Bounds) int64 { return b.GetEngines() + b.GetReceivers() },
 		details: "url",
 		admit:   txn.admitConnection,
 		users:   (*View).ConnectionUsers,
@@ -114,9 +114,9 @@ func (tx txn) admitConnection(old, c *clusterpb.Connection) *clusterpb.Refusal {
 			return inUse(connectionTable().label(old), users, "they cannot use this kind of server, so choose another name")
 		}
 	}
-	what, perApp, total := "engines", maxAppEngines, maxEngines
+	what, perApp, total := "engines", int(tx.bounds.GetAppEngines()), int(tx.bounds.GetEngines())
 	if IsReceiver(c) {
-		what, perApp, total = "HTTP and SMTP servers", maxAppReceivers, maxReceivers
+		what, perApp, total = "HTTP and SMTP servers", int(tx.bounds.GetAppReceivers()), int(tx.bounds.GetReceivers())
 	}
 	count := func(app AppName) int {
 		return len(slices.DeleteFunc(slices.Collect(rows[*clusterpb.Connection](tx.View, app.keys())), func(other *clusterpb.Connection) bool { return IsReceiver(other) != IsReceiver(c) }))
@@ -138,8 +138,8 @@ func (tx txn) checkEngine(app AppName, name, user string) *clusterpb.Refusal {
 	case IsReceiver(c):
 		return invalid("connection %s leads to %s, which can only receive events", name, c.GetUrl())
 	}
-	if users := tx.ConnectionUsers(c); len(users) >= maxEngineUsers && !slices.Contains(users, user) {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "a connection has at most %d triggers and sources", maxEngineUsers)
+	if users := tx.ConnectionUsers(c); len(users) >= int(tx.bounds.GetEngineUsers()) && !slices.Contains(users, user) {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "a connection has at most %d triggers and sources", tx.bounds.GetEngineUsers())
 	}
 	return nil
 }

@@ -34,10 +34,10 @@ func (v *View) lastDeleted(key FunctionKey) (last VersionNumber) {
 // they fill the account or the cluster.
 func (tx txn) rememberDeleted(f *Function) {
 	account := tx.Account(f.App)
-	if tx.deleted.Len() >= keepAllDeleted {
+	if tx.deleted.Len() >= int(tx.bounds.GetKeepAllDeleted()) {
 		account = everyApp
 	}
-	if names := slices.Collect(all(tx.deleted, account.keys())); len(names) >= keepDeleted {
+	if names := slices.Collect(all(tx.deleted, account.keys())); len(names) >= int(tx.bounds.GetKeepDeleted()) {
 		merged := &deletedFunction{key: FunctionKey{App: account}}
 		for _, r := range names {
 			merged.last = max(merged.last, r.last)

@@ -8,10 +8,16 @@
 // value in the Result. A Store halts (see HaltError) only on an entry that it cannot
 // apply, because skipping it would make replicas diverge.
 //
-// Every replica repeats every decision. Changing what an existing command does, such as
-// a validation rule, how shares are split or a retention period, is therefore a
-// protocol change. Apply the new rule only to commands that set a new field, which older
-// builds never get; see docs/adr/0080-features.md.
+// # The leader judges, and replicas store
+//
+// The leader checks ranges, syntax and combinations with View.Admit, before it proposes a command.
+// Apply checks only what depends on the order of commands: existence, revisions, references and
+// counts. It takes its limits and retention periods from the command; see bounds.go. A build may
+// therefore change any limit; see docs/adr/0087-the-leader-judges.md.
+//
+// Changing what a command does, such as how shares are split, is still a protocol change. Apply the
+// new rule only to commands that set a new field, which older builds never get; see
+// docs/adr/0080-features.md.
 //
 // # Reading
 //
@@ -25,8 +31,8 @@
 //
 // # Adding a command
 //
-// Add a message to command.proto and its oneof, a case to txn.run, a handler that
-// validates before it mutates, and a case to drawCommand in the property tests. Add any
+// Add a message to command.proto and its oneof, a case to problems.command, a handler in
+// txn.dispatch, and a case to drawCommand in the property tests. Add any
 // new data to the snapshot in the same change.
 //
 // # Retention

@@ -14,11 +14,10 @@ const maxDomainName, maxDomains = 253, 5000
 // domainTable is keyed by name alone, so a domain has one app. One with a certificate takes about 5 KiB.
 func domainTable() table[*clusterpb.Domain] {
 	return table[*clusterpb.Domain]{
-		max: maxDomains, maxBytes: 32 << 10,
-		key:       func(d *clusterpb.Domain) string { return HostName(d.GetName()) },
-		details:   "manual certificate.issuer failures",
-		checkName: CheckDomainName,
-		admit:     txn.admitDomain,
+		max:     (*clusterpb.Bounds).GetDomains,
+		key:     func(d *clusterpb.Domain) string { return HostName(d.GetName()) },
+		details: "manual certificate.issuer failures",
+		admit:   txn.admitDomain,
 		users: func(v *View, d *clusterpb.Domain) (users []string) {
 			for _, name := range v.DomainRoutes(d) {
 				users = append(users, "route/"+name)
@@ -63,7 +62,7 @@ func (v *View) Domain(host string) *clusterpb.Domain {
 	if treeOf[*clusterpb.Domain](v).Len() == 0 {
 		return nil
 	}
-	var buf [maxDomainName]byte
+	var buf [2 * keyBuffer]byte
 	return lookup[*clusterpb.Domain](v, append(buf[:0], HostName(host)...))
 }
 

@@ -8,7 +8,7 @@ import (
 
 // The defaults of durable functions and of their apps' limits. All but the timeout are AWS Lambda's.
 const (
-	DefaultDurableTimeout   = maxDurableTimeout
+	DefaultDurableTimeout   = 366 * 24 * time.Hour
 	DefaultDurableRetention = 14 * 24 * time.Hour
 	DefaultExecutions       = 1_000_000
 	DefaultHistoryBytes     = 100 << 20
@@ -17,20 +17,15 @@ const (
 // DurableExtension is how long its steps can keep one invocation running beyond the version's timeout.
 const DurableExtension = time.Hour
 
-const (
-	maxDurableTimeout   = 366 * 24 * time.Hour
-	maxDurableRetention = 90 * 24 * time.Hour
-	// maxVersions bounds a function whose open executions keep old versions from being pruned.
-	maxVersions = 2000
-)
+// maxVersions bounds a function whose open executions keep old versions from being pruned.
+const maxVersions = 2000
 
 // durable validates the settings of a durable version.
 func (p *problems) durable(cfg *clusterpb.VersionConfig) {
 	if !cfg.GetDurable() {
 		return
 	}
-	p.duration("durable-timeout", cfg.GetDurableTimeoutMs(), maxDurableTimeout)
-	p.duration("durable-retention", cfg.GetDurableRetentionMs(), maxDurableRetention)
+	p.check(min(cfg.GetDurableTimeoutMs(), cfg.GetDurableRetentionMs()) > 0, "durableTimeout or durableRetention is missing")
 	p.check(!cfg.GetJob(), "a job cannot be durable; divide its work into steps and remove job: true")
 	p.check(cfg.GetRuntime() != "http", "a web server cannot be durable; let it invoke a durable function")
 }

@@ -70,9 +70,10 @@ func Refused(res *clusterpb.Result) error {
 // refuse builds a refusal. It truncates the message, because every replica stores it
 // for the deduplication window.
 func refuse(code clusterpb.RefusalCode, format string, args ...any) *clusterpb.Refusal {
+	const maxMessage = 1024
 	msg := fmt.Sprintf(format, args...)
-	if len(msg) > maxText {
-		msg = msg[:maxText]
+	if len(msg) > maxMessage {
+		msg = msg[:maxMessage]
 	}
 	return &clusterpb.Refusal{Code: code, Message: strings.ToValidUTF8(msg, "")}
 }

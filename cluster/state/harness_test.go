@@ -36,8 +36,21 @@ func newHarness(t testing.TB) *harness {
 	return l
 }
 
-// do applies a command one second after the last one.
+// do judges a command as the leader does, and applies it if it is admitted.
 func (l *harness) do(cmd *clusterpb.Command) *clusterpb.Result {
+	l.t.Helper()
+	refused := l.view().Admit(cmd, nil)
+	if refused == nil {
+		return l.replicate(cmd)
+	}
+	if record := l.view().AuditRefusal(cmd, refused); record != nil {
+		l.replicate(record)
+	}
+	return refused
+}
+
+// replicate applies a command one second after the last one.
+func (l *harness) replicate(cmd *clusterpb.Command) *clusterpb.Result {
 	l.t.Helper()
 	l.now += 1000
 	cmd.TimeUnixMs = l.now

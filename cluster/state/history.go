@@ -88,9 +88,11 @@ func (tx txn) recordHistory(before *View, cmd *clusterpb.Command, res *clusterpb
 		last = &clusterpb.Release{App: string(app)}
 		before.capture(last)
 	}
-	if r.Changes = changesBetween(last, r); len(r.GetChanges()) == 0 {
+	changes := changesBetween(last, r)
+	if len(changes) == 0 {
 		return nil
 	}
+	r.Changes = changes[:min(len(changes), int(tx.bounds.GetReleaseChanges()))]
 	if op := cmd.GetPutAlias(); op.GetRollback() {
 		name := FunctionName(op.GetFunction())
 		kept := tx.Function(app, name).Alias(Live).past()
@@ -148,7 +150,7 @@ func changesBetween(from, to *clusterpb.Release) (lines []string) {
 			lines = append(lines, "removed trigger "+old.GetName())
 		}
 	}
-	return lines[:min(len(lines), MaxChanges)]
+	return lines
 }
 
 // storeRelease completes a captured release, stores it, and forgets what only older releases needed.
@@ -166,13 +168,17 @@ func (tx txn) storeRelease(before *View, r *clusterpb.Release, actor *clusterpb.
 			})
 		}
 	}
-	if proto.Size(r) > maxReleaseBytes/2 {
+	limit := int(tx.bounds.GetReleaseBytes())
+	if proto.Size(r) > limit/2 {
 		r.Sources = nil
-		if r.Incomplete = proto.Size(r) > maxReleaseBytes-64; r.Incomplete {
+		if r.Incomplete = proto.Size(r) > limit-64; r.Incomplete {
 			r.Versions, r.Triggers, r.Ended, r.Origins = nil, nil, nil, nil
 		}
 	}
-	tx.forgetReleases(app, KeepReleases-1)
+	if proto.Size(r) > limit {
+		return invalid("the release is larger than %d bytes", limit)
+	}
+	tx.forgetReleases(app, int(tx.bounds.GetKeepReleases())-1)
 	if refusal := releaseTable().put(tx, r, nil); refusal != nil {
 		return refusal
 	}

@@ -101,9 +101,9 @@ func KeyOf(ref *clusterpb.VersionRef) VersionKey {
 	}
 }
 
-// keyBuffer is large enough for any valid key (two names, separators and a number), so
-// lookups can build keys on the stack.
-const keyBuffer = 2*maxName + 32
+// keyBuffer has room for two DNS labels, separators and a number, so lookups can build keys on
+// the stack. A longer key moves to the heap.
+const keyBuffer = 160
 
 func appendFunctionKey(b []byte, app AppName, name FunctionName) []byte {
 	b = append(b, app...)

@@ -46,12 +46,9 @@ func override(to, from protoreflect.Message) {
 // putLimits replaces the limits of an app or a pattern. Existing functions that exceed them remain,
 // because limits are checked only on deploy and invoke.
 func (tx txn) putLimits(op *clusterpb.PutLimits) *clusterpb.Refusal {
-	if err := checkAppOrPattern(op.GetApp()); err != nil {
-		return invalid("%v", err)
-	}
 	name, before := AppName(op.GetApp()), *tx.View
-	if tx.App(name) == nil && tx.apps.Len() >= maxApps {
-		return tooManyApps()
+	if tx.App(name) == nil && tx.apps.Len() >= int(tx.bounds.GetApps()) {
+		return tx.tooManyApps()
 	}
 	app := tx.appToChange(name)
 	if want := op.GetExpectedRevision(); want != 0 && want != app.Revision() {
@@ -69,7 +66,8 @@ func (tx txn) putLimits(op *clusterpb.PutLimits) *clusterpb.Refusal {
 			tx.storeApp(&changed)
 		}
 	}
-	return tx.applyNetworkRules(name, app.Own.GetNetwork())
+	tx.applyNetworkRules(name)
+	return nil
 }
 
 // passOnLimits updates App.Limits after the own limits of an app or a pattern have changed.
@@ -100,13 +98,13 @@ func (tx txn) setApp(a *App) {
 		tx.storeApp(a)
 	} else if tx.App(a.Name) != nil {
 		tx.apps = tx.apps.Delete([]byte(a.Name))
-		tx.charge(a.Name, -minWeight(maxApps), false)
+		tx.charge(a.Name, -minWeight((*clusterpb.Bounds).GetApps), false)
 	}
 }
 
 func (tx txn) storeApp(a *App) {
 	if tx.App(a.Name) == nil {
-		tx.charge(a.Name, minWeight(maxApps), false)
+		tx.charge(a.Name, minWeight((*clusterpb.Bounds).GetApps), false)
 	}
 	tx.apps = tx.apps.Insert([]byte(a.Name), a)
 }

@@ -149,9 +149,6 @@ func noMember(id NodeID) *clusterpb.Refusal {
 // putMember adds or updates a node. It always refuses a removed ID, so that a wiped or
 // stolen disk cannot vote twice.
 func (tx txn) putMember(p *clusterpb.Member) *clusterpb.Refusal {
-	if err := checkMember(p); err != nil {
-		return invalid("%v", err)
-	}
 	id := NodeID(p.GetId())
 	if tx.Removed(id) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_REMOVED,
@@ -165,8 +162,8 @@ func (tx txn) putMember(p *clusterpb.Member) *clusterpb.Refusal {
 	if old := tx.Member(id); old != nil {
 		m.Role, m.Draining, m.Leaving, m.Joined = old.Role, old.Draining, old.Leaving, old.Joined
 		m.Labels, m.NeverVote, m.EventsVoter = old.Labels, old.NeverVote, old.EventsVoter
-	} else if tx.members.Len() >= maxMembers {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d members", maxMembers)
+	} else if tx.members.Len() >= int(tx.bounds.GetMembers()) {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d members", tx.bounds.GetMembers())
 	}
 	tx.setMember(m)
 	return nil
@@ -226,25 +223,34 @@ func (tx txn) checkOtherVoter(id NodeID) *clusterpb.Refusal {
 
 // updateMember applies an admin's changes.
 func (tx txn) updateMember(op *clusterpb.UpdateMember) *clusterpb.Refusal {
-	id, p := NodeID(op.GetId()), new(problems)
-	refusal := tx.changeMember(id, func(m *Member) {
-		labels := map[string]string{}
-		maps.Copy(labels, m.Labels)
-		maps.Copy(labels, op.GetSetLabels())
-		for _, name := range op.GetRemoveLabels() {
-			delete(labels, name)
-		}
-		if m.Labels = labels; op.NeverVote != nil {
-			m.NeverVote = op.GetNeverVote()
-		}
-		p.nodeLabels("labels", labels)
-	})
-	if err := p.err(); err != nil {
-		return invalid("%v", err)
-	} else if refusal == nil && op.GetNeverVote() {
+	id := NodeID(op.GetId())
+	old := tx.Member(id)
+	if old == nil {
+		return noMember(id)
+	}
+	m := *old
+	m.Labels = updatedLabels(old.Labels, op)
+	if limit := int(tx.bounds.GetNodeLabels()); len(m.Labels) > max(limit, len(old.Labels)) {
+		return invalid("labels: %d labels, at most %d are allowed", len(m.Labels), limit)
+	}
+	if op.NeverVote != nil {
+		m.NeverVote = op.GetNeverVote()
+	}
+	tx.setMember(&m)
+	if op.GetNeverVote() {
 		return tx.checkOtherVoter(id)
 	}
-	return refusal
+	return nil
+}
+
+func updatedLabels(old map[string]string, op *clusterpb.UpdateMember) map[string]string {
+	labels := map[string]string{}
+	maps.Copy(labels, old)
+	maps.Copy(labels, op.GetSetLabels())
+	for _, name := range op.GetRemoveLabels() {
+		delete(labels, name)
+	}
+	return labels
 }
 
 // changeMember modifies a copy, because older views share the original.

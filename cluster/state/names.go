@@ -1,7 +1,6 @@
 package state
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 )
@@ -46,11 +45,6 @@ func checkAppOrPattern(name string) error {
 		return fmt.Errorf("%q is not the start of an app's name, followed by *", clip(name))
 	}
 	return nil
-}
-
-// checkFunctionKey validates both names.
-func checkFunctionKey(app, name string) error {
-	return errors.Join(checkApp(app), CheckFunctionName(FunctionName(name)))
 }
 
 // checkID accepts UUIDs, ULIDs and other IDs that are safe in a key or path.

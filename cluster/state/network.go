@@ -48,8 +48,9 @@ func (m *Member) ServesNetwork(cfg *clusterpb.VersionConfig) bool {
 }
 
 // checkNetwork refuses a list that the rules contradict. Ceilings merely narrow a default.
-func (tx txn) checkNetwork(app AppName, cfg *clusterpb.VersionConfig) *clusterpb.Refusal {
-	policy := tx.NetworkPolicy(app, cfg)
+// The order of commands does not matter, because nodes check each connection against the current rules.
+func (v *View) checkNetwork(app AppName, cfg *clusterpb.VersionConfig) *clusterpb.Refusal {
+	policy := v.NetworkPolicy(app, cfg)
 	if err := policy.CheckDeploy(); err != nil && len(cfg.GetNetwork()) > 0 {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "%v", err)
 	}
@@ -58,19 +59,13 @@ func (tx txn) checkNetwork(app AppName, cfg *clusterpb.VersionConfig) *clusterpb
 
 func (tx txn) putNetworkRules(rules *clusterpb.NetworkRules) *clusterpb.Refusal {
 	tx.network = rules
-	return tx.applyNetworkRules("*", rules)
+	tx.applyNetworkRules("*")
+	return nil
 }
 
-// applyNetworkRules validates the rules that an app, a pattern, or with "*" the cluster, has just
-// received. It then updates which versions need a node that enforces them.
-func (tx txn) applyNetworkRules(app AppName, rules *clusterpb.NetworkRules) *clusterpb.Refusal {
-	p := new(problems)
-	p.network("--default-network", rules.GetDefault())
-	p.network("--max-network", rules.GetCeiling())
-	p.network("--private-network", rules.GetPrivate())
-	if err := p.err(); err != nil {
-		return invalid("%v", err)
-	}
+// applyNetworkRules updates which versions need a node that enforces the rules, after those of an
+// app, a pattern, or with "*" the cluster, have changed.
+func (tx txn) applyNetworkRules(app AppName) {
 	for old := range all(tx.functions, app.keys()) {
 		f := old.clone()
 		for i, v := range f.Versions {
@@ -84,7 +79,12 @@ func (tx txn) applyNetworkRules(app AppName, rules *clusterpb.NetworkRules) *clu
 			tx.setFunction(f)
 		}
 	}
-	return nil
+}
+
+func (p *problems) networkRules(rules *clusterpb.NetworkRules) {
+	p.network("--default-network", rules.GetDefault())
+	p.network("--max-network", rules.GetCeiling())
+	p.network("--private-network", rules.GetPrivate())
 }
 
 func (p *problems) network(flag string, list netpolicy.List) {

@@ -8,21 +8,23 @@ import (
 	"github.com/covey-dev/covey/internal/permission"
 )
 
+const maxGrants = 20_000
+
 // grantTable holds the grants under the app that gives them. Narrowing a grant affects deployed
 // functions at once.
 func grantTable() table[*clusterpb.Grant] {
 	return table[*clusterpb.Grant]{
-		max:       20_000,
-		details:   "rules",
-		checkName: checkApp,
-		validate: func(p *problems, g *clusterpb.Grant) {
-			list := permission.List(g.GetRules())
-			p.add(list.Validate())
-			p.check(g.GetApp() != g.GetTo(), "an app needs no grant for its own resources")
-			p.check(!slices.ContainsFunc(list.Rules(), func(r permission.Rule) bool { return r.App != "" }), "an app can grant only its own resources; leave out @APP")
-		},
+		max:        (*clusterpb.Bounds).GetGrants,
+		details:    "rules",
 		sharedWith: (*clusterpb.Grant).GetTo,
 	}
+}
+
+func (p *problems) grant(g *clusterpb.Grant) {
+	list := permission.List(g.GetRules())
+	p.add(list.Validate())
+	p.check(g.GetApp() != g.GetTo(), "an app needs no grant for its own resources")
+	p.check(!slices.ContainsFunc(list.Rules(), func(r permission.Rule) bool { return r.App != "" }), "an app can grant only its own resources; leave out @APP")
 }
 
 // PermissionsOf returns a version's list, or nil if it has none.

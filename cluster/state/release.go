@@ -16,6 +16,8 @@ import (
 const (
 	// KeepReleases is how many releases an app keeps, with their versions.
 	KeepReleases = 10
+	// maxReleases bounds those of all apps.
+	maxReleases = 100_000
 	// maxReleaseBytes bounds a release, which holds all of its app's triggers.
 	maxReleaseBytes = 2 << 20
 	// stagedFor is how long a dormant function keeps a version that no release names yet.
@@ -31,7 +33,7 @@ func raced(app AppName) *clusterpb.Refusal {
 }
 
 func releaseTable() table[*clusterpb.Release] {
-	return table[*clusterpb.Release]{max: KeepReleases * maxApps, maxBytes: maxReleaseBytes, history: true}
+	return table[*clusterpb.Release]{max: (*clusterpb.Bounds).GetReleases, history: true}
 }
 
 // ReleaseNumber returns the number of a release, or 0 for nil.
@@ -75,7 +77,11 @@ func (v *View) Fingerprint(app AppName, function FunctionName) uint64 {
 // Simulate returns the view after a command and the command's result, or its refusal. It changes
 // neither v nor cmd.
 func (v *View) Simulate(cmd *clusterpb.Command) (*View, *clusterpb.Result, error) {
+	if res := v.Admit(cmd, nil); res != nil {
+		return v, res, Refused(res)
+	}
 	next, res := *v, new(clusterpb.Result)
+	next.bounds = completeBounds(v.Bounds(cmd))
 	next.index |= 1 << 62 // no row that it writes has the revision of a real one
 	res.Refusal = txn{&next}.run(proto.CloneOf(cmd), res)
 	return &next, res, Refused(res)
@@ -84,12 +90,14 @@ func (v *View) Simulate(cmd *clusterpb.Command) (*View, *clusterpb.Result, error
 // commitRelease adds before it removes, because each step must find what it refers to.
 func (tx txn) commitRelease(op *clusterpb.CommitRelease) *clusterpb.Refusal {
 	app := AppName(op.GetRelease().GetApp())
-	if err := CheckAppName(app); err != nil {
-		return invalid("%v", err)
-	} else if tx.Fingerprint(app, FunctionName(op.GetFunction())) != op.GetFingerprint() {
+	if tx.Fingerprint(app, FunctionName(op.GetFunction())) != op.GetFingerprint() {
 		return raced(app)
 	}
 	before := len(tx.Functions(app))
+	mostApps := int(tx.bounds.GetApps())
+	if !tx.hasLegacyMember() {
+		mostApps = max(mostApps, tx.apps.Len()) // a lowered limit refuses only new apps
+	}
 	for _, put := range op.GetPuts() { // two triggers may swap their queues
 		tx.indexTrigger(tx.Trigger(app, put.GetResource().GetTrigger().GetName()), nil)
 	}
@@ -129,8 +137,8 @@ func (tx txn) commitRelease(op *clusterpb.CommitRelease) *clusterpb.Refusal {
 	deletes(false)
 	if n, limit := len(tx.Functions(app)), int(tx.Limits(app).GetFunctions()); refusal == nil && limit > 0 && n > max(limit, before) {
 		refusal = tooManyFunctions(app, limit)
-	} else if refusal == nil && tx.apps.Len() > maxApps {
-		refusal = tooManyApps()
+	} else if refusal == nil && tx.apps.Len() > mostApps {
+		refusal = tx.tooManyApps()
 	}
 	return refusal
 }
@@ -160,7 +168,7 @@ func (tx txn) setLive(app AppName, to *clusterpb.LiveVersion, rollback bool) *cl
 			if refusal := tx.checkSecrets(app, cfg); refusal != nil {
 				return refusal
 			}
-			if refusal := tx.checkNetwork(app, cfg); refusal != nil {
+			if refusal := tx.legacyCheckNetwork(app, cfg); refusal != nil {
 				return refusal
 			}
 			if refusal := tx.checkPermissions(app, cfg); refusal != nil {
@@ -171,7 +179,7 @@ func (tx txn) setLive(app AppName, to *clusterpb.LiveVersion, rollback bool) *cl
 			live.rewind(old.Alias(Live))
 		}
 		for _, a := range to.GetAliases() {
-			if n := VersionNumber(a.GetVersion()); old.Dormant() && f.Version(n) != nil && isWord(a.GetName(), maxAlias) {
+			if n := VersionNumber(a.GetVersion()); old.Dormant() && f.Version(n) != nil {
 				tx.moveAlias(f, &Alias{Name: AliasName(a.GetName()), Version: n})
 			}
 		}
@@ -207,7 +215,7 @@ func (v *View) Pinned(key FunctionKey) (numbers []VersionNumber) {
 // pruneDormant deletes a dormant function once no release needs it, and no deploy is about to.
 func (tx txn) pruneDormant(f *Function) {
 	needed := func(n VersionNumber) bool { return f.Version(n) != nil }
-	if millis(f.Updated) < tx.cutoff(stagedFor) && !slices.ContainsFunc(tx.Pinned(f.Key()), needed) {
+	if millis(f.Updated) < tx.cutoff(tx.bounds.GetStagedMs()) && !slices.ContainsFunc(tx.Pinned(f.Key()), needed) {
 		tx.dropFunction(f)
 	}
 }

@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -232,7 +233,7 @@ func (r *Reservation) toPB() *clusterpb.Reservation {
 func reservationFromPB(p *clusterpb.Reservation) *Reservation {
 	r := &Reservation{
 		Function: FunctionKey{App: AppName(p.GetApp()), Name: FunctionName(p.GetFunction())},
-		Longest:  time.Duration(min(p.GetLongestMs(), uint64(MaxJobTimeout.Milliseconds()))) * time.Millisecond,
+		Longest:  time.Duration(min(p.GetLongestMs(), uint64(math.MaxInt64/time.Millisecond))) * time.Millisecond,
 	}
 	for _, pl := range p.GetShares() {
 		r.set(ReservedShare{

@@ -12,11 +12,12 @@ import (
 // No version has it as its runtime.
 const ManagedRuntime = "managed"
 
+const maxRuntimes = 100
+
 func runtimeTable() table[*clusterpb.Runtime] {
 	return table[*clusterpb.Runtime]{
-		max: 100, maxBytes: 64 << 10, global: true, details: "current.version",
-		validate: (*problems).runtime,
-		remedy:   "deploy those functions with another runtime, and delete these versions",
+		max: (*clusterpb.Bounds).GetRuntimes, global: true, details: "current.version",
+		remedy: "deploy those functions with another runtime, and delete these versions",
 		users: func(v *View, r *clusterpb.Runtime) (names []string) {
 			for _, ver := range v.RuntimeUsers(r.GetName()) {
 				names = append(names, ver.Key.String())

@@ -35,7 +35,8 @@ const (
 // sealedTable holds the ACME client's accounts, and at most one challenge per domain.
 func sealedTable() table[*clusterpb.Sealed] {
 	return table[*clusterpb.Sealed]{
-		max: 2 * maxDomains, maxBytes: 16 << 10, global: true, internal: true, maintained: true,
+		max:    func(b *clusterpb.Bounds) int64 { return 2 * b.GetDomains() },
+		global: true, internal: true, maintained: true,
 		sealed: func(s *clusterpb.Sealed) (string, *[]byte) { return s.GetName(), &s.Value },
 	}
 }
@@ -173,7 +174,7 @@ func (tx txn) retireSealingKeys(fingerprints [][]byte) *clusterpb.Refusal {
 	}
 	next := proto.CloneOf(tx.sealingKey)
 	next.Retired = append(next.Retired, fingerprints...)
-	next.Retired = next.Retired[max(len(next.Retired)-maxRetired, 0):]
+	next.Retired = next.Retired[max(len(next.Retired)-int(tx.bounds.GetKeepRetiredKeys()), 0):]
 	tx.sealingKey = next
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 )
 
 const (
+	maxSecrets = 20_000
 	// MaxSecretBytes limits a secret's value.
 	MaxSecretBytes = 32 << 10
 	// maxVersionSecrets limits the secrets that one version names.
@@ -21,11 +22,7 @@ const (
 
 func secretTable() table[*clusterpb.Secret] {
 	return table[*clusterpb.Secret]{
-		max:       20_000,
-		checkName: CheckSecretName,
-		validate: func(p *problems, s *clusterpb.Secret) {
-			p.check(len(s.GetSealed()) > 0 && len(s.GetSealed()) <= MaxSecretBytes+sealOverhead, "a secret must have 1 to %d bytes", MaxSecretBytes)
-		},
+		max: (*clusterpb.Bounds).GetSecrets,
 		admit: func(_ txn, old, s *clusterpb.Secret) *clusterpb.Refusal {
 			if slices.Equal(old.GetSealed(), s.GetSealed()) { // the same value replaces no instances
 				s.Revision, s.UpdatedUnixMs = old.GetRevision(), old.GetUpdatedUnixMs()

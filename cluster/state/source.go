@@ -60,6 +60,8 @@ func SourceKeyOf(s *clusterpb.Source) SourceKey {
 	return SourceKey{Kind: SourceKind(s.GetKind()), App: AppName(s.GetApp()), Name: s.GetName()}
 }
 
+const maxSources = 50_000
+
 // sourceTable holds only definitions. After a deletion, the proposer deletes the source's data
 // from the event system.
 func sourceTable() table[*clusterpb.Source] {
@@ -70,12 +72,11 @@ func sourceTable() table[*clusterpb.Source] {
 		return slices.DeleteFunc(v.Triggers(AppName(s.GetApp())), func(t *clusterpb.Trigger) bool { return !is(t.GetSource()) && !is(t.GetTarget()) })
 	}
 	return table[*clusterpb.Source]{
-		max:      50_000,
-		key:      func(s *clusterpb.Source) string { return string(appendSourceKey(nil, SourceKeyOf(s))) },
-		noun:     (*clusterpb.Source).GetKind,
-		details:  "retention_ms ttl_ms",
-		validate: (*problems).source,
-		admit:    txn.admitSource,
+		max:     (*clusterpb.Bounds).GetSources,
+		key:     func(s *clusterpb.Source) string { return string(appendSourceKey(nil, SourceKeyOf(s))) },
+		noun:    (*clusterpb.Source).GetKind,
+		details: "retention_ms ttl_ms",
+		admit:   txn.admitSource,
 		users: func(v *View, s *clusterpb.Source) []string {
 			return v.triggersUsing(bound(v, s), AppName(s.GetApp()), s.GetKind(), s.GetName())
 		},
@@ -110,9 +111,6 @@ func (tx txn) admitSource(old, s *clusterpb.Source) *clusterpb.Refusal {
 
 // Source returns a source, or nil. It does not allocate.
 func (v *View) Source(key SourceKey) *clusterpb.Source {
-	if len(key.Kind) > maxKind || len(key.App) > maxName || len(key.Name) > maxName {
-		return nil
-	}
 	var buf [keyBuffer]byte
 	return lookup[*clusterpb.Source](v, appendSourceKey(buf[:0], key))
 }
@@ -129,9 +127,6 @@ func (v *View) Sources(app AppName, kind SourceKind) []*clusterpb.Source {
 	}
 	return slices.Collect(rows[*clusterpb.Source](v, prefix))
 }
-
-// maxKind is the length of the longest kind used in a key.
-const maxKind = len("function")
 
 // appendSourceKey appends a key that groups sources by app.
 func appendSourceKey(b []byte, k SourceKey) []byte {

@@ -2,7 +2,6 @@ package state
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -14,11 +13,11 @@ import (
 
 // table declares a kind of resource. Its commands, snapshots, restores, key rotation, audit
 // records, quotas, the list of apps, deleting an app and the low-disk rule all follow from it.
+// The rules for a row by itself are the leader's; see problems.row.
 // Only max is required. Its functions receive a nil pointer for a row that does not exist.
 type table[T Resource] struct {
-	// max limits the cluster's rows, and maxBytes the size of each, because every node keeps
-	// all of them in memory.
-	max, maxBytes int
+	// max returns the limit on the cluster's rows, because every node keeps all of them in memory.
+	max func(*clusterpb.Bounds) int64
 	// derivedBytes estimates the memory of what nodes build from a row and keep.
 	derivedBytes func(T) int
 	// key identifies a row. The default is APP/NAME.
@@ -28,10 +27,6 @@ type table[T Resource] struct {
 	// details lists the fields that audit records show; see description.
 	details string
 
-	// checkName validates the name. The default is CheckSourceName.
-	checkName func(string) error
-	// validate checks the rest of a row by itself.
-	validate func(*problems, T)
 	// admit checks a valid row against the state, and may complete it.
 	admit func(tx txn, old, row T) *clusterpb.Refusal
 	// index updates other trees after a row was added, replaced or deleted.
@@ -75,6 +70,9 @@ type anyTable interface {
 	describe(before *View, r Resource, deleted bool) description
 	belongsTo(Resource, AppName) bool
 	isMaintained() bool
+	isGlobal() bool
+	// stored returns the row with the same key, or a nil pointer.
+	stored(*View, Resource) Resource
 	restore(tx txn, old *View, withKeys bool)
 	sealedValue(Resource) (name string, value *[]byte)
 }
@@ -112,9 +110,6 @@ func (t table[T]) missing(row T) *clusterpb.Refusal {
 // was deleted concurrently.
 func (t table[T]) put(tx txn, r Resource, op *clusterpb.Put) *clusterpb.Refusal {
 	row := r.(T)
-	if err := t.check(row); err != nil {
-		return invalid("%v", err)
-	}
 	old := lookup[T](tx.View, t.keyOf(row))
 	switch {
 	case !exists(old) && op.GetExpectedRevision() != 0:
@@ -134,27 +129,16 @@ func (t table[T]) put(tx txn, r Resource, op *clusterpb.Put) *clusterpb.Refusal 
 			return refusal
 		}
 	}
-	if !exists(old) && treeOf[T](tx.View).Len() >= t.max {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d %ss", t.max, KindOf(row))
+	if limit := int(t.max(tx.bounds)); !exists(old) && treeOf[T](tx.View).Len() >= limit {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d %ss", limit, KindOf(row))
 	}
 	t.set(tx, row)
 	return nil
 }
 
-func (t table[T]) check(row T) error {
-	p, checkName := new(problems), CheckSourceName
-	if t.checkName != nil {
-		checkName = t.checkName
-	}
-	if !t.global {
-		p.add(errors.Join(checkApp(row.GetApp()), checkName(row.GetName())))
-	}
-	p.check(t.maxBytes == 0 || proto.Size(row) <= t.maxBytes, "the %s is larger than %d bytes", t.nounOf(row), t.maxBytes)
-	if t.validate != nil {
-		t.validate(p, row)
-	}
-	return p.err()
-}
+func (t table[T]) stored(v *View, r Resource) Resource { return lookup[T](v, t.keyOf(r.(T))) }
+
+func (t table[T]) isGlobal() bool { return t.global }
 
 func (t table[T]) checkRevision(old T, want uint64) *clusterpb.Refusal {
 	if have := revisionOf(old); want != 0 && want != have {

@@ -98,18 +98,15 @@ func noToken(id TokenID) *clusterpb.Refusal {
 
 // putToken adds a token. Tokens are immutable, so it never replaces one.
 func (tx txn) putToken(p *clusterpb.Token) *clusterpb.Refusal {
-	if err := checkToken(p); err != nil {
-		return invalid("%v", err)
-	}
 	tx.expireTokens()
 	k := tokenFromPB(p)
 	k.Created, k.UsedBy, k.LastUsed = tx.Time(), nil, time.Time{}
 	if tx.Token(k.ID) != nil || k.hashed() && tx.TokenByHash(k.Hash) != nil {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "token %q, or one with the same secret, already exists", k.ID)
 	}
-	if tx.tokens.Len() >= maxTokens {
+	if tx.tokens.Len() >= int(tx.bounds.GetTokens()) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT,
-			"the cluster has reached its limit of %d tokens: delete some, or let them expire", maxTokens)
+			"the cluster has reached its limit of %d tokens: delete some, or let them expire", tx.bounds.GetTokens())
 	}
 	tx.setToken(k)
 	tx.setApp(tx.appToChange(k.App)) // a pattern becomes an account
@@ -138,9 +135,6 @@ func (tx txn) revokeToken(id TokenID) *clusterpb.Refusal {
 // useJoinToken consumes one use. A node that retries an interrupted join is counted
 // once.
 func (tx txn) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
-	if err := checkID("node", op.GetNode()); err != nil {
-		return invalid("%v", err)
-	}
 	node := NodeID(op.GetNode())
 	k := tx.Token(TokenID(op.GetId()))
 	switch {
@@ -182,7 +176,7 @@ func (tx txn) touchTokens(op *clusterpb.TouchTokens) *clusterpb.Refusal {
 // expireTokens drops tokens that expired more than keepExpired ago. It scans all
 // tokens, but runs only when one is added.
 func (tx txn) expireTokens() {
-	before := time.UnixMilli(tx.cutoff(keepExpired))
+	before := time.UnixMilli(tx.cutoff(tx.bounds.GetExpiredTokenMs()))
 	for k := range all(tx.tokens, "") {
 		if k.Expired(before) {
 			tx.dropToken(k)
@@ -223,7 +217,7 @@ func checkToken(t *clusterpb.Token) error {
 	p.check(!strings.HasSuffix(t.GetApp(), "*") || t.GetKind() == clusterpb.TokenKind_TOKEN_KIND_API, "only an API token can have a prefix of apps")
 	p.check(len(t.GetScopes()) <= 8, "scopes: %d, at most 8 are allowed", len(t.GetScopes()))
 	for _, s := range t.GetScopes() {
-		p.check(s > clusterpb.Scope_SCOPE_UNSPECIFIED && s <= clusterpb.Scope_SCOPE_ADMIN, "unknown scope %d", s)
+		p.check(s != clusterpb.Scope_SCOPE_UNSPECIFIED && clusterpb.Scope_name[int32(s)] != "", "unknown scope %d", s)
 	}
 	hash, sealed := len(t.GetHash()), len(t.GetSealed())
 	if t.GetKind() != clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY {

@@ -128,9 +128,6 @@ const (
 
 // boundTo returns the trigger of an exclusive source.
 func (v *View) boundTo(kind string, app AppName, name string) *clusterpb.Trigger {
-	if len(app) > maxName || len(name) > maxName {
-		return nil
-	}
 	var buf [keyBuffer]byte
 	b := append(buf[:0], kind...)
 	b = append(b, '/')

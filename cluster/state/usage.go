@@ -107,15 +107,6 @@ func (tx txn) recordUsage(op *clusterpb.RecordUsage, res *clusterpb.Result) *clu
 	if op.GetSeq() == 0 {
 		return invalid("seq must be at least 1")
 	}
-	for _, u := range op.GetUsage() {
-		err := checkApp(u.GetApp())
-		if u.GetFunction() != OtherFunctions {
-			err = checkFunctionKey(u.GetApp(), u.GetFunction())
-		}
-		if err != nil {
-			return invalid("usage: %v", err)
-		}
-	}
 	// The report is valid. Skip it if it is a duplicate.
 	if !tx.markUsage(node, op.GetBoot(), op.GetSeq()) {
 		res.Duplicate = true
@@ -125,8 +116,8 @@ func (tx txn) recordUsage(op *clusterpb.RecordUsage, res *clusterpb.Result) *clu
 		tx.addUsage(&UsageSpan{Start: fromMillis(start), Length: hour, Usage: u})
 	}
 	tx.ageUsage()
-	if tx.usage.Len() > maxSpans {
-		tx.shrinkUsage(maxSpans / 10 * 9) // leaves room, because it visits every span
+	if limit := int(tx.bounds.GetKeepSpans()); tx.usage.Len() > limit {
+		tx.shrinkUsage(limit / 10 * 9) // leaves room, because it visits every span
 	}
 	return nil
 }
@@ -149,7 +140,7 @@ func (tx txn) markUsage(node NodeID, boot, seq uint64) bool {
 			boots++
 		}
 		// A node that crashes in a loop must not fill the table.
-		if boots >= keepBoots {
+		if boots >= int(tx.bounds.GetKeepBoots()) {
 			if boot < oldest.boot {
 				return false
 			}
@@ -172,7 +163,7 @@ func (tx txn) addUsage(s *UsageSpan) {
 // ageUsage rolls old hours up into days and drops old days. It visits only expired
 // spans, so it is usually free.
 func (tx txn) ageUsage() {
-	hours, days := tx.cutoff(keepHours), tx.cutoff(keepDays)
+	hours, days := tx.cutoff(tx.bounds.GetHourlyUsageMs()), tx.cutoff(tx.bounds.GetDailyUsageMs())
 	for s := range all(tx.usage, "h") {
 		if millis(s.Start) >= hours {
 			break

@@ -19,7 +19,7 @@ const (
 	// KeepVersions is how many versions of a function are retained without an alias.
 	KeepVersions = 20
 
-	// The length of a DNS label. It also sizes stack-allocated keys.
+	// The length of a DNS label.
 	maxName  = 63
 	maxAlias = 128
 	maxID    = 64
@@ -34,21 +34,6 @@ const (
 	maxFunctions = 50_000
 	maxMembers   = 20_000
 	maxTokens    = 10_000
-	// MaxTimeout is the longest that a call may run, as on Lambda.
-	MaxTimeout = 900 * time.Second
-	// MaxJobTimeout is the longest that a job may run.
-	MaxJobTimeout = 24 * time.Hour
-	maxMemory     = 1 << 40
-	// MinMemory is the lowest memory limit, in bytes. No runtime can start with less.
-	MinMemory      = 16 << 20
-	maxInstances   = 100_000
-	maxConcurrency = 10_000
-	maxQueue       = 1_000_000
-	maxIdleTTL     = 24 * time.Hour
-	maxStart       = 300 * time.Second
-	maxStop        = 300 * time.Second
-	minScratch     = 16 << 20
-	maxScratch     = 1 << 40
 )
 
 // Defaults that WithDefaults fills in.
@@ -89,7 +74,7 @@ func DefaultConcurrency(runtime string) uint32 {
 }
 
 // WithDefaults returns a copy of cfg with defaults filled in. The proposer of a Deploy
-// must call it, because the state machine refuses unset fields.
+// must call it, because the leader refuses unset fields.
 func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	c := proto.CloneOf(cfg)
 	if c == nil {
@@ -120,32 +105,22 @@ func orDefault[T comparable](v, def T) T {
 	return v
 }
 
-// validate reports every problem that would make a deployment of cfg invalid.
+// validate reports the problems with the syntax and the combination of a version's settings.
+// Package node/appconfig declares their ranges.
 func validate(cfg *clusterpb.VersionConfig) error {
 	p := new(problems)
 	p.check(isWord(cfg.GetRuntime(), maxName), "runtime %q is not a valid runtime name", cfg.GetRuntime())
 	p.program(cfg)
-	p.text("description", cfg.GetDescription())
-	p.check(cfg.GetMemoryBytes() >= MinMemory && cfg.GetMemoryBytes() <= maxMemory,
-		"memory is %d bytes; --memory must be between %dMiB and %dGiB, with the unit", cfg.GetMemoryBytes(), MinMemory>>20, maxMemory>>30)
+	p.check(min(cfg.GetMemoryBytes(), cfg.GetTimeoutMs(), cfg.GetStartTimeoutMs()) > 0, "memory, timeout or startTimeout is missing")
 	p.job(cfg)
 	p.durable(cfg)
-	p.text("health", cfg.GetHealth()+cfg.GetHealthHost())
-	p.text("affinity", cfg.GetAffinityHeader())
+	p.text("health with healthHost", cfg.GetHealth()+cfg.GetHealthHost())
 	p.check(cfg.GetRuntime() == "http" || cfg.GetHealth()+cfg.GetAffinityHeader() == "" && !cfg.GetAffinityCookie(),
 		"health, and affinity by cookie or header, need the runtime http")
-	between(p, "concurrency", cfg.GetConcurrency(), min(DefaultConcurrency(cfg.GetRuntime()), 1), maxConcurrency)
+	p.check(cfg.GetConcurrency() > 0 || DefaultConcurrency(cfg.GetRuntime()) == 0, "concurrency is 0, but this runtime needs at least 1")
 	p.check(cfg.MaxQueued != nil, "max_queued is missing")
-	between(p, "max_queued", cfg.GetMaxQueued(), 0, maxQueue)
-	between(p, "maxInstances", cfg.GetMaxInstances(), 0, maxInstances)
-	between(p, "minInstances", cfg.GetMinInstances(), 0, maxInstances)
 	p.check(cfg.GetMaxInstances() == 0 || cfg.GetMinInstances() <= cfg.GetMaxInstances(),
 		"minInstances is %d, more than maxInstances, which is %d", cfg.GetMinInstances(), cfg.GetMaxInstances())
-	if ms := cfg.GetIdleTtlMs(); ms != 0 {
-		p.duration("idle-ttl", ms, maxIdleTTL)
-	}
-	p.duration("start-timeout", cfg.GetStartTimeoutMs(), maxStart)
-	p.machine(cfg)
 	p.guarantees(cfg)
 	p.nodeLabels("node_selector", cfg.GetNodeSelector())
 	p.network("network", cfg.GetNetwork())
@@ -180,41 +155,20 @@ func CheckEntryPoint(runtime, handler, command string) error {
 // program validates what a version runs.
 func (p *problems) program(cfg *clusterpb.VersionConfig) {
 	runtime := cfg.GetRuntime()
-	p.text("handler", cfg.GetHandler())
-	p.text("command", cfg.GetCommand())
-	p.text("outputType", cfg.GetOutputType())
 	p.add(CheckEntryPoint(runtime, cfg.GetHandler(), cfg.GetCommand()))
 	if cfg.GetInitRun() || cfg.GetStreamOutput() || cfg.GetOutputType() != "" {
 		p.check(runtime == "exec" || runtime == "wasm", "initRun, streamOutput and outputType need the runtime exec or wasm")
 	}
-}
-
-// machine validates the optional settings of an instance's process and files.
-func (p *problems) machine(cfg *clusterpb.VersionConfig) {
-	if ms := cfg.GetStopTimeoutMs(); ms != 0 {
-		p.duration("stop-timeout", ms, maxStop)
-	}
-	size := cfg.GetScratchBytes()
-	p.check(size == 0 || size >= minScratch && size <= maxScratch,
-		"scratch is %d bytes; it must be between %dMiB and %dGiB, with the unit", size, minScratch>>20, maxScratch>>30)
-	p.text("entrypoint", cfg.GetEntrypoint())
 	if artifacts := cfg.GetArtifacts(); cfg.GetEntrypoint() != "" && len(artifacts) > 0 {
 		p.check(artifacts[0].GetImage() != nil, "entrypoint applies only to an image; set command instead")
 	}
 }
 
-// job validates the settings whose limits depend on whether the version is a job.
+// job validates the settings of a job.
 func (p *problems) job(cfg *clusterpb.VersionConfig) {
-	switch ms := cfg.GetTimeoutMs(); {
-	case cfg.GetJob():
-		p.duration("timeout", ms, MaxJobTimeout)
+	if cfg.GetJob() {
 		p.check(cfg.GetConcurrency() == 1, "concurrency is %d, but each job has an instance to itself; set it to 1", cfg.GetConcurrency())
 		p.check(cfg.GetRuntime() != "http", "a web server cannot be a job; for a program that runs to completion, set runtime: exec")
-	case ms > uint64(MaxTimeout.Milliseconds()):
-		p.check(false, "--timeout is %v, but a call may take at most %v; to run for up to %v, set job: true",
-			time.Duration(ms)*time.Millisecond, MaxTimeout, MaxJobTimeout)
-	default:
-		p.duration("timeout", ms, MaxTimeout)
 	}
 }
 
@@ -233,11 +187,6 @@ func (p *problems) check(ok bool, format string, args ...any) {
 // text limits the size of free text, which every replica keeps in memory.
 func (p *problems) text(field, s string) {
 	p.check(len(s) <= maxText, "%s has %d bytes, at most %d are allowed", field, len(s), maxText)
-}
-
-// duration checks a setting that is stored in milliseconds.
-func (p *problems) duration(flag string, ms uint64, limit time.Duration) {
-	p.check(ms >= 1 && ms <= uint64(limit.Milliseconds()), "--%s is %v, must be between 1ms and %v", flag, time.Duration(ms)*time.Millisecond, limit)
 }
 
 // between checks that n is within an inclusive range.
@@ -305,31 +254,27 @@ func (p *problems) add(err error) {
 }
 
 const (
-	maxClusterCalls = 1_000_000
-	maxRate         = 1_000_000
-	maxProvisions   = 32
-	minutesOfDay    = 24 * 60
-	everyDay        = 1<<7 - 1
+	maxProvisions = 32
+	minutesOfDay  = 24 * 60
+	everyDay      = 1<<7 - 1
 )
 
-// guarantees validates a concurrency limit, provisioned instances and the rate limit.
+// guarantees validates provisioned instances and the rate limit.
 func (p *problems) guarantees(cfg *clusterpb.VersionConfig) {
-	between(p, "max_concurrency", cfg.GetMaxConcurrency(), 0, maxClusterCalls)
 	p.check(len(cfg.GetProvisioned()) <= maxProvisions,
 		"provisioned: %d, at most %d are allowed", len(cfg.GetProvisioned()), maxProvisions)
 	for _, w := range cfg.GetProvisioned() {
 		p.provision(w, cfg.GetMaxInstances())
 	}
 	if r := cfg.GetRate(); r != nil {
-		between(p, "rate.per_second", r.GetPerSecond(), 1, maxRate)
-		between(p, "rate.burst", r.GetBurst(), 0, maxRate)
+		p.check(r.GetPerSecond() > 0, "burst needs a rate")
 	}
 }
 
 // provision validates a window. The proposer looks up the time zone, because the
 // available zones vary between machines.
 func (p *problems) provision(w *clusterpb.Provision, limit uint32) {
-	between(p, "provisioned.count", w.GetCount(), 1, maxInstances)
+	p.check(w.GetCount() > 0, "provisioned.count is 0, must be at least 1")
 	p.check(limit == 0 || w.GetCount() <= limit, "provisioned.count is %d, more than maxInstances, which is %d", w.GetCount(), limit)
 	between(p, "provisioned.from_minute", w.GetFromMinute(), 0, minutesOfDay-1)
 	between(p, "provisioned.to_minute", w.GetToMinute(), 0, minutesOfDay)

@@ -88,13 +88,13 @@ type Rule struct {
 
 var name = regexp.MustCompile(`^([\w.-]+\*?|\*)(@[a-z0-9-]+)?$`)
 
-// Parse validates a rule. Brackets and commas around its actions are optional.
+// Parse validates the syntax of a rule. Brackets and commas around its actions are optional.
 func Parse(text string) (Rule, error) {
 	r := split(text)
 	known := Actions(r.Kind)
 	switch {
-	case len(text) > maxRule || strings.ContainsAny(text, "\n\r"):
-		return r, fmt.Errorf("a permission must be one line of at most %d bytes", maxRule)
+	case strings.ContainsAny(text, "\n\r"):
+		return r, errors.New("a permission must be one line")
 	case len(r.Actions) == 0 || !name.MatchString(strings.TrimSuffix(r.Name+"@"+r.App, "@")):
 		return r, fmt.Errorf("%q is not KIND/NAME: ACTIONS, such as queue/orders: send", text)
 	case known == nil:
@@ -185,6 +185,9 @@ func (l List) Validate() error {
 	}
 	var errs []error
 	for _, text := range l {
+		if len(text) > maxRule {
+			return fmt.Errorf("a permission must be one line of at most %d bytes", maxRule)
+		}
 		_, err := Parse(text)
 		errs = append(errs, err)
 	}

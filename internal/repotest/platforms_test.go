@@ -17,6 +17,7 @@ import (
 func TestReleaseTypeChecksOnOtherPlatforms(t *testing.T) {
 	t.Parallel()
 	fset, parsed := token.NewFileSet(), map[string]*ast.File{}
+	graph := references{}
 	for _, platform := range []string{"darwin/arm64", "linux/arm64"} {
 		system, arch, _ := strings.Cut(platform, "/")
 		checked := map[string]*types.Package{"unsafe": types.Unsafe}
@@ -40,6 +41,8 @@ func TestReleaseTypeChecksOnOtherPlatforms(t *testing.T) {
 			ours, info := within(p.ImportPath, module), new(types.Info)
 			if ours && system == "linux" {
 				info.Types = map[ast.Expr]types.TypeAndValue{}
+				info.Defs = map[*ast.Ident]types.Object{}
+				info.Uses = map[*ast.Ident]types.Object{}
 			}
 			config := types.Config{
 				IgnoreFuncBodies: !ours,
@@ -48,11 +51,15 @@ func TestReleaseTypeChecksOnOtherPlatforms(t *testing.T) {
 				Error:            func(err error) { t.Errorf("%s: %v", platform, err) },
 			}
 			checked[p.ImportPath], _ = config.Check(p.ImportPath, fset, files, info)
+			if info.Uses != nil {
+				graph.add(files, info)
+			}
 			for _, pos := range falseGuards(info) {
 				t.Errorf("%s: cmp.Or makes this call even after an error: write `if err != nil`", fset.Position(pos))
 			}
 		}
 	}
+	t.Run("ReplicasReachNoLimit", graph.checkReplicas)
 }
 
 type importer func(path string) *types.Package

@@ -185,6 +185,9 @@ func (n *fakeNode) Propose(_ context.Context, cmd *clusterpb.Command) (*clusterp
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if refused := n.store.View().Admit(cmd, nil); refused != nil {
+		return refused, nil
+	}
 	n.index++
 	cmd.TimeUnixMs = time.Now().UnixMilli()
 	data, err := state.Encode(cmd)

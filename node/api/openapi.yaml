@@ -3655,10 +3655,13 @@ components:
         base:
           description: Language and version that the function runs on, such as python3.13 (default from the project's files).
           type: string
-        burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
+        burst:
+          description: Number of calls that the rate limit admits at once (at most 1000000).
+          minimum: 0
+          type: integer
         command: {description: 'Program and arguments to run, for http, exec, wasm and plugin.', type: string}
         concurrency:
-          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1.
+          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1 (at most 10000).
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
@@ -3666,11 +3669,11 @@ components:
           description: Run every call as a durable execution, which can wait for days and survives the loss of its node.
           type: boolean
         durable_retention_ms:
-          description: 'How long an execution and its name are kept after its end: up to 90d (default 14d).'
+          description: How long an execution and its name are kept after its end; by default 14d (at most 90d).
           minimum: 0
           type: integer
         durable_timeout_ms:
-          description: 'Maximum duration of a whole execution: up to 366d (default 30d).'
+          description: Maximum duration of a whole execution; by default 366d (at most 366d).
           minimum: 0
           type: integer
         entrypoint:
@@ -3688,7 +3691,7 @@ components:
           type: string
         idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
         idle_ttl_ms:
-          description: How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start.
+          description: How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start (at most 24h).
           minimum: 0
           type: integer
         init_run:
@@ -3699,22 +3702,25 @@ components:
           type: boolean
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max_concurrency:
-          description: Limit on work in progress (concurrent calls across the cluster; default unlimited).
+          description: Limit on work in progress (concurrent calls across the cluster; default unlimited) (at most 1000000).
           minimum: 0
           type: integer
         max_instances:
-          description: Maximum number of instances across the cluster (default limited by memory).
+          description: Maximum number of instances across the cluster; by default limited by memory (at most 100000).
           minimum: 0
           type: integer
         max_queued:
-          description: Maximum number of calls waiting for an instance; 0 disables waiting (default 10000).
+          description: Maximum number of calls waiting for an instance; 0 disables waiting (default 10000; at most 1000000).
           minimum: 0
           type: integer
         memory_bytes:
-          description: Memory limit of each instance (default 256MiB; at least 16MiB).
+          description: Memory limit of each instance (default 256MiB; at least 16MiB; at most 1024GiB).
           minimum: 0
           type: integer
-        min_instances: {description: Number of instances to keep warm across the cluster., minimum: 0, type: integer}
+        min_instances:
+          description: Number of instances to keep warm across the cluster (at most 100000).
+          minimum: 0
+          type: integer
         min_sandbox:
           description: Minimum sandbox level of a node that runs the function (none, hidden, isolated, full; default none).
           enum: [none, hidden, isolated, full]
@@ -3736,10 +3742,13 @@ components:
           description: '`provisioned` keeps instances warm on a schedule.'
           items: {$ref: '#/components/schemas/Provision'}
           type: array
-        rate: {description: Maximum calls per second that each node accepts., minimum: 0, type: integer}
+        rate:
+          description: Maximum calls per second that each node accepts (at most 1000000).
+          minimum: 0
+          type: integer
         runtime: {description: '`runtime` of the function.', type: string}
         scratch_bytes:
-          description: Disk space for each instance's temporary files, which otherwise count as its memory.
+          description: Disk space for each instance's temporary files, which otherwise count as its memory (at least 16MiB; at most 1024GiB).
           minimum: 0
           type: integer
         secret_files:
@@ -3751,18 +3760,18 @@ components:
           items: {type: string}
           type: array
         start_timeout_ms:
-          description: Time for an instance to start, and up to four times that while it is busy (default 10s, or 30s for http and lambda).
+          description: Time for an instance to start, and up to four times that while it is busy; by default 10s, or 30s for http and lambda (at most 5m).
           minimum: 0
           type: integer
         stop_timeout_ms:
-          description: 'Time that an instance gets to exit before it is killed: up to 5m (default 10s).'
+          description: Time that an instance gets to exit before it is killed; by default 10s (at most 5m).
           minimum: 0
           type: integer
         stream_output:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         timeout_ms:
-          description: 'Maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h) (at most 24h).'
+          description: 'Maximum run time of a call: up to 15m and by default 30s, or for a job by default 1h (at most 24h).'
           minimum: 0
           type: integer
         version:
@@ -4252,10 +4261,13 @@ components:
         base:
           description: Language and version that the function runs on, such as python3.13 (default from the project's files).
           type: string
-        burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
+        burst:
+          description: Number of calls that the rate limit admits at once (at most 1000000).
+          minimum: 0
+          type: integer
         command: {description: 'Program and arguments to run, for http, exec, wasm and plugin.', type: string}
         concurrency:
-          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1.
+          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1 (at most 10000).
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
@@ -4263,11 +4275,11 @@ components:
           description: Run every call as a durable execution, which can wait for days and survives the loss of its node.
           type: boolean
         durable_retention_ms:
-          description: 'How long an execution and its name are kept after its end: up to 90d (default 14d).'
+          description: How long an execution and its name are kept after its end; by default 14d (at most 90d).
           minimum: 0
           type: integer
         durable_timeout_ms:
-          description: 'Maximum duration of a whole execution: up to 366d (default 30d).'
+          description: Maximum duration of a whole execution; by default 366d (at most 366d).
           minimum: 0
           type: integer
         entrypoint:
@@ -4288,7 +4300,7 @@ components:
           type: string
         idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
         idle_ttl_ms:
-          description: How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start.
+          description: How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start (at most 24h).
           minimum: 0
           type: integer
         init_run:
@@ -4300,22 +4312,25 @@ components:
         keep_live: {description: '`keep_live` leaves the alias "live" where it is.', type: boolean}
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max_concurrency:
-          description: Limit on work in progress (concurrent calls across the cluster; default unlimited).
+          description: Limit on work in progress (concurrent calls across the cluster; default unlimited) (at most 1000000).
           minimum: 0
           type: integer
         max_instances:
-          description: Maximum number of instances across the cluster (default limited by memory).
+          description: Maximum number of instances across the cluster; by default limited by memory (at most 100000).
           minimum: 0
           type: integer
         max_queued:
-          description: Maximum number of calls waiting for an instance; 0 disables waiting (default 10000).
+          description: Maximum number of calls waiting for an instance; 0 disables waiting (default 10000; at most 1000000).
           minimum: 0
           type: integer
         memory_bytes:
-          description: Memory limit of each instance (default 256MiB; at least 16MiB).
+          description: Memory limit of each instance (default 256MiB; at least 16MiB; at most 1024GiB).
           minimum: 0
           type: integer
-        min_instances: {description: Number of instances to keep warm across the cluster., minimum: 0, type: integer}
+        min_instances:
+          description: Number of instances to keep warm across the cluster (at most 100000).
+          minimum: 0
+          type: integer
         min_sandbox:
           description: Minimum sandbox level of a node that runs the function (none, hidden, isolated, full; default none).
           enum: [none, hidden, isolated, full]
@@ -4340,10 +4355,13 @@ components:
           description: '`provisioned` keeps instances warm on a schedule.'
           items: {$ref: '#/components/schemas/Provision'}
           type: array
-        rate: {description: Maximum calls per second that each node accepts., minimum: 0, type: integer}
+        rate:
+          description: Maximum calls per second that each node accepts (at most 1000000).
+          minimum: 0
+          type: integer
         runtime: {description: '`runtime` of the function.', type: string}
         scratch_bytes:
-          description: Disk space for each instance's temporary files, which otherwise count as its memory.
+          description: Disk space for each instance's temporary files, which otherwise count as its memory (at least 16MiB; at most 1024GiB).
           minimum: 0
           type: integer
         secret_files:
@@ -4358,18 +4376,18 @@ components:
           description: '`staged` is like `keep_live`, but a new function does not appear until a release names the version.'
           type: boolean
         start_timeout_ms:
-          description: Time for an instance to start, and up to four times that while it is busy (default 10s, or 30s for http and lambda).
+          description: Time for an instance to start, and up to four times that while it is busy; by default 10s, or 30s for http and lambda (at most 5m).
           minimum: 0
           type: integer
         stop_timeout_ms:
-          description: 'Time that an instance gets to exit before it is killed: up to 5m (default 10s).'
+          description: Time that an instance gets to exit before it is killed; by default 10s (at most 5m).
           minimum: 0
           type: integer
         stream_output:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         timeout_ms:
-          description: 'Maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h) (at most 24h).'
+          description: 'Maximum run time of a call: up to 15m and by default 30s, or for a job by default 1h (at most 24h).'
           minimum: 0
           type: integer
       required: [artifacts]
@@ -4586,10 +4604,13 @@ components:
         base:
           description: Language and version that the function runs on, such as python3.13 (default from the project's files).
           type: string
-        burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
+        burst:
+          description: Number of calls that the rate limit admits at once (at most 1000000).
+          minimum: 0
+          type: integer
         command: {description: 'Program and arguments to run, for http, exec, wasm and plugin.', type: string}
         concurrency:
-          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1.
+          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1 (at most 10000).
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
@@ -4597,11 +4618,11 @@ components:
           description: Run every call as a durable execution, which can wait for days and survives the loss of its node.
           type: boolean
         durable_retention_ms:
-          description: 'How long an execution and its name are kept after its end: up to 90d (default 14d).'
+          description: How long an execution and its name are kept after its end; by default 14d (at most 90d).
           minimum: 0
           type: integer
         durable_timeout_ms:
-          description: 'Maximum duration of a whole execution: up to 366d (default 30d).'
+          description: Maximum duration of a whole execution; by default 366d (at most 366d).
           minimum: 0
           type: integer
         entrypoint:
@@ -4619,7 +4640,7 @@ components:
           type: string
         idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
         idle_ttl_ms:
-          description: How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start.
+          description: How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start (at most 24h).
           minimum: 0
           type: integer
         init_run:
@@ -4630,22 +4651,25 @@ components:
           type: boolean
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max_concurrency:
-          description: Limit on work in progress (concurrent calls across the cluster; default unlimited).
+          description: Limit on work in progress (concurrent calls across the cluster; default unlimited) (at most 1000000).
           minimum: 0
           type: integer
         max_instances:
-          description: Maximum number of instances across the cluster (default limited by memory).
+          description: Maximum number of instances across the cluster; by default limited by memory (at most 100000).
           minimum: 0
           type: integer
         max_queued:
-          description: Maximum number of calls waiting for an instance; 0 disables waiting (default 10000).
+          description: Maximum number of calls waiting for an instance; 0 disables waiting (default 10000; at most 1000000).
           minimum: 0
           type: integer
         memory_bytes:
-          description: Memory limit of each instance (default 256MiB; at least 16MiB).
+          description: Memory limit of each instance (default 256MiB; at least 16MiB; at most 1024GiB).
           minimum: 0
           type: integer
-        min_instances: {description: Number of instances to keep warm across the cluster., minimum: 0, type: integer}
+        min_instances:
+          description: Number of instances to keep warm across the cluster (at most 100000).
+          minimum: 0
+          type: integer
         min_sandbox:
           description: Minimum sandbox level of a node that runs the function (none, hidden, isolated, full; default none).
           enum: [none, hidden, isolated, full]
@@ -4667,10 +4691,13 @@ components:
           description: '`provisioned` keeps instances warm on a schedule.'
           items: {$ref: '#/components/schemas/Provision'}
           type: array
-        rate: {description: Maximum calls per second that each node accepts., minimum: 0, type: integer}
+        rate:
+          description: Maximum calls per second that each node accepts (at most 1000000).
+          minimum: 0
+          type: integer
         runtime: {description: '`runtime` of the function.', type: string}
         scratch_bytes:
-          description: Disk space for each instance's temporary files, which otherwise count as its memory.
+          description: Disk space for each instance's temporary files, which otherwise count as its memory (at least 16MiB; at most 1024GiB).
           minimum: 0
           type: integer
         secret_files:
@@ -4682,18 +4709,18 @@ components:
           items: {type: string}
           type: array
         start_timeout_ms:
-          description: Time for an instance to start, and up to four times that while it is busy (default 10s, or 30s for http and lambda).
+          description: Time for an instance to start, and up to four times that while it is busy; by default 10s, or 30s for http and lambda (at most 5m).
           minimum: 0
           type: integer
         stop_timeout_ms:
-          description: 'Time that an instance gets to exit before it is killed: up to 5m (default 10s).'
+          description: Time that an instance gets to exit before it is killed; by default 10s (at most 5m).
           minimum: 0
           type: integer
         stream_output:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         timeout_ms:
-          description: 'Maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h) (at most 24h).'
+          description: 'Maximum run time of a call: up to 15m and by default 30s, or for a job by default 1h (at most 24h).'
           minimum: 0
           type: integer
       required: [artifacts]

@@ -32,7 +32,7 @@ func ConfigOf(spec *wire.FunctionSpec) (*clusterpb.VersionConfig, error) {
 		cfg.Provisioned = append(cfg.Provisioned, provisionOf(p))
 	}
 	cfg.Artifacts = ArtifactsOf(spec.Artifacts)
-	return cfg, err
+	return cfg, errors.Join(err, checkOtherRanges(cfg))
 }
 
 // ArtifactsOf converts artifacts to their stored form.

@@ -37,8 +37,11 @@ func New(t testing.TB) *Cluster {
 // Consistent returns the current view.
 func (c *Cluster) Consistent(context.Context) (*state.View, error) { return c.View(), nil }
 
-// Propose applies a command.
+// Propose admits and applies a command.
 func (c *Cluster) Propose(_ context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error) {
+	if refused := c.View().Admit(cmd, nil); refused != nil {
+		return refused, nil
+	}
 	c.index++
 	cmd.TimeUnixMs, cmd.Id = time.Now().UnixMilli(), fmt.Sprint(c.index)
 	raw, err := state.Encode(cmd)

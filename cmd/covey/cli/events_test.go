@@ -48,6 +48,9 @@ func (c *control) Consistent(context.Context) (*state.View, error) { return c.st
 func (c *control) Propose(_ context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if refused := c.store.View().Admit(cmd, nil); refused != nil {
+		return refused, nil
+	}
 	c.index++
 	cmd.TimeUnixMs = time.Now().UnixMilli()
 	data, err := state.Encode(cmd)

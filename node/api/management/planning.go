@@ -17,7 +17,7 @@ import (
 // situation returns the planner's input for the app in a request's path.
 func (s *Releases) situation(c *rest.Request) (deploy.Situation, error) {
 	app := rest.AppOf(c.R)
-	if err := state.CheckAppName(app); err != nil {
+	if err := s.Triggers.Control.View().CheckApp(app); err != nil {
 		return deploy.Situation{}, rest.BadRequest(err.Error())
 	}
 	view, err := s.Triggers.Control.Consistent(c.R.Context())

@@ -42,7 +42,7 @@ func TestSchemaAndParserAgree(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tooSmall := regexp.MustCompile(`memory: "?5`) // a schema cannot compare sizes
+	outOfRange := regexp.MustCompile(`(memory|scratch): "?5|(start|stop)Timeout: 1d`) // a schema cannot compare sizes or durations
 	values := []string{
 		"a", "Ab-9_x", "a-", "\"\"", "\"5\"", "5", "0", "-1", "1.5", "4294967295", "4294967296", "true", "null", "[]", "[a, b]", "[a, 5]", "[\"\"]", "{}",
 		"{A: 1}", "{A: x, B: true}", "{A: null}", "{A: [1]}", "{9A: 1}", "{a.b/c: x y}", "{\"a b\": x}", "{\"\": 1}", "go", "lambda", "isolated",
@@ -53,7 +53,7 @@ func TestSchemaAndParserAgree(t *testing.T) {
 	accepts := func(text string) bool {
 		_, parsed := Parse("f", []byte(text))
 		valid := schema.Validate(document(t, text))
-		if (parsed == nil) != (valid == nil) && !tooSmall.MatchString(text) {
+		if (parsed == nil) != (valid == nil) && !outOfRange.MatchString(text) {
 			t.Errorf("%s\nparser: %v\nschema: %v", text, parsed, valid)
 		}
 		return parsed == nil || valid == nil

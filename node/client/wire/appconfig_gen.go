@@ -29,29 +29,29 @@ type FunctionSpec struct {
 	SecretFiles []string `json:"secret_files,omitempty"`
 	// What the function may connect to: internet, none, or names, wildcards, addresses and CIDR ranges, each with an optional port (default internet, unless an admin set another).
 	Network []string `json:"network,omitempty"`
-	// Memory limit of each instance (default 256MiB; at least 16MiB).
+	// Memory limit of each instance (default 256MiB; at least 16MiB; at most 1024GiB).
 	MemoryBytes uint64 `json:"memory_bytes,omitempty"`
-	// Disk space for each instance's temporary files, which otherwise count as its memory.
+	// Disk space for each instance's temporary files, which otherwise count as its memory (at least 16MiB; at most 1024GiB).
 	ScratchBytes uint64 `json:"scratch_bytes,omitempty"`
-	// Maximum run time of a call: up to 15m (default 30s), or for a job up to 24h (default 1h) (at most 24h).
+	// Maximum run time of a call: up to 15m and by default 30s, or for a job by default 1h (at most 24h).
 	TimeoutMS uint64 `json:"timeout_ms,omitempty"`
 	// Run every call in the background, in an instance of its own, for up to 24 hours.
 	Job bool `json:"job,omitempty"`
 	// Run every call as a durable execution, which can wait for days and survives the loss of its node.
 	Durable bool `json:"durable,omitempty"`
-	// Maximum duration of a whole execution: up to 366d (default 30d).
+	// Maximum duration of a whole execution; by default 366d (at most 366d).
 	DurableTimeoutMS uint64 `json:"durable_timeout_ms,omitempty"`
-	// How long an execution and its name are kept after its end: up to 90d (default 14d).
+	// How long an execution and its name are kept after its end; by default 14d (at most 90d).
 	DurableRetentionMS uint64 `json:"durable_retention_ms,omitempty"`
-	// Time for an instance to start, and up to four times that while it is busy (default 10s, or 30s for http and lambda).
+	// Time for an instance to start, and up to four times that while it is busy; by default 10s, or 30s for http and lambda (at most 5m).
 	StartTimeoutMS uint64 `json:"start_timeout_ms,omitempty"`
-	// Time that an instance gets to exit before it is killed: up to 5m (default 10s).
+	// Time that an instance gets to exit before it is killed; by default 10s (at most 5m).
 	StopTimeoutMS uint64 `json:"stop_timeout_ms,omitempty"`
 	// Path that returns a status below 400 once a web server is ready, or none to ignore an image's HEALTHCHECK.
 	Health string `json:"health,omitempty"`
 	// Host name that the health check asks for (default the function's first domain).
 	HealthHost string `json:"health_host,omitempty"`
-	// How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start.
+	// How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start (at most 24h).
 	IdleTTLMS uint64 `json:"idle_ttl_ms,omitempty"`
 	// Allow a call to be retried when its outcome is unknown.
 	Idempotent bool `json:"idempotent,omitempty"`
@@ -61,19 +61,19 @@ type FunctionSpec struct {
 	StreamOutput bool `json:"stream_output,omitempty"`
 	// For exec and wasm, the content type of the output.
 	OutputType string `json:"output_type,omitempty"`
-	// Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1.
+	// Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1 (at most 10000).
 	Concurrency uint32 `json:"concurrency,omitempty"`
-	// Number of instances to keep warm across the cluster.
+	// Number of instances to keep warm across the cluster (at most 100000).
 	MinInstances uint32 `json:"min_instances,omitempty"`
-	// Maximum number of instances across the cluster (default limited by memory).
+	// Maximum number of instances across the cluster; by default limited by memory (at most 100000).
 	MaxInstances uint32 `json:"max_instances,omitempty"`
-	// Maximum number of calls waiting for an instance; 0 disables waiting (default 10000).
+	// Maximum number of calls waiting for an instance; 0 disables waiting (default 10000; at most 1000000).
 	MaxQueued *uint32 `json:"max_queued,omitempty"`
-	// Limit on work in progress (concurrent calls across the cluster; default unlimited).
+	// Limit on work in progress (concurrent calls across the cluster; default unlimited) (at most 1000000).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
-	// Maximum calls per second that each node accepts.
+	// Maximum calls per second that each node accepts (at most 1000000).
 	Rate uint32 `json:"rate,omitempty"`
-	// Number of calls that the rate limit admits at once.
+	// Number of calls that the rate limit admits at once (at most 1000000).
 	Burst uint32 `json:"burst,omitempty"`
 	// Minimum sandbox level of a node that runs the function (none, hidden, isolated, full; default none).
 	MinSandbox string `json:"min_sandbox,omitempty" enum:"none,hidden,isolated,full"`

@@ -1,0 +1,51 @@
+package cluster_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/clustertest"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/test/testenv"
+)
+
+func TestOnlyTheLeaderJudges(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 3, clustertest.Tune(func(cfg *cluster.Config) {
+			cfg.CheckRanges = func(version *clusterpb.VersionConfig) error {
+				if version.GetDescription() != cfg.Name {
+					return errors.New("out of range on " + cfg.Name)
+				}
+				return nil
+			}
+		}))
+		fleet.AwaitSettled()
+		leader := fleet.Leader()
+		for _, n := range fleet.Nodes() {
+			name := n.Config().Name
+			cfg := &clusterpb.VersionConfig{Runtime: "go", Description: name, Artifacts: []*clusterpb.Artifact{{Digest: strings.Repeat("a", 64)}}}
+			result, err := n.Cluster().Propose(t.Context(), &clusterpb.Command{
+				Op:     &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{App: "shop", Name: name, Config: state.WithDefaults(cfg)}},
+				Bounds: &clusterpb.Bounds{AccountBytes: 1}, // the leader's own replace them
+			})
+			want := "out of range on " + leader.Config().Name
+			if n == leader {
+				want = "<nil>"
+			}
+			if got := fmt.Sprint(errors.Join(err, state.Refused(result))); got != want {
+				t.Errorf("a deploy through %s returned %s, want %s", name, got, want)
+			}
+		}
+		fleet.AwaitSameState()
+		view := leader.Cluster().View()
+		refused := view.Audit(func(r *clusterpb.AuditRecord) bool { return r.GetAction() == "deploy" && r.GetReason() == "invalid" })
+		if n := len(view.Functions("shop")); n != 1 || len(refused) != 2 {
+			t.Errorf("the state has %d functions and %d records of refusals, want 1 and 2", n, len(refused))
+		}
+	})
+}
