@@ -18,7 +18,7 @@ import (
 
 // Parse builds a trigger from user input, validates it and applies the defaults. function
 // is NAME[:QUALIFIER], connection/NAME or a source as KIND/NAME. Every trigger must pass through Parse before it is
-// proposed: the state machine checks only names, references and size.
+// proposed: the leader checks only names, references and size.
 func Parse(app, name, function string, in setting.Input) (*clusterpb.Trigger, error) {
 	k, err := Select(in)
 	if err != nil {
