@@ -69,7 +69,9 @@ func TestIntegrationUpgradeChangesLimits(t *testing.T) {
 	check(t, err)
 	releases, err := c.client().Releases(ctx, "default")
 	check(t, err, c.client().DeleteTrigger(ctx, "default", "wordy"), deploy(first, "idle", slow))
-	_, err = c.client().RollbackApp(ctx, "default", wire.AppRollback{To: releases[0].Number})
+	plan, err := c.client().RollbackApp(ctx, "default", wire.AppRollback{To: releases[0].Number, DryRun: true})
+	check(t, err)
+	_, err = c.client().RollbackApp(ctx, "default", wire.AppRollback{To: releases[0].Number, Base: plan.Base})
 	check(t, err)
 	if f, err := c.client().Function(ctx, "default", "idle"); err != nil || f.Live != 1 {
 		t.Fatalf("after the rollback: %+v, %v", f, err)
