@@ -22,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/integrity"
 )
 
@@ -115,7 +116,7 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(scratch)
+	defer filetree.Remove(scratch)
 	machine, err := newFSM(scratch, cfg.Logger)
 	if err != nil {
 		return nil, err
@@ -150,7 +151,7 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 	}
 	// The new epoch tells observers that their log indexes are no longer valid.
 	return report, errors.Join(dir.setPending(removals), dir.setEpoch(uuid.NewString()),
-		os.RemoveAll(dir.file(copyDir)), os.RemoveAll(dir.file(removedFile)))
+		filetree.Remove(dir.file(copyDir)), filetree.Remove(dir.file(removedFile)))
 }
 
 // appliedView reads the local copy of the state by way of a scratch directory. It returns nil if

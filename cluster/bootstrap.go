@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/integrity"
 )
@@ -246,7 +247,7 @@ func (d *dataDir) clearPending() error {
 // clearAttempt deletes what an interrupted Init left in a directory without an identity.
 // Its bootstrap marker would make a joining node start a second Raft log.
 func (d *dataDir) clearAttempt() error {
-	return errors.Join(d.clearPending(), os.RemoveAll(d.file(keysDir)))
+	return errors.Join(d.clearPending(), filetree.Remove(d.file(keysDir)))
 }
 
 // commitPending commits the commands left by a bootstrap or recovery. It runs on the

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/integrity"
 )
@@ -24,7 +25,7 @@ func HasState(dir string) bool {
 func StartOver(dir, markFile, kept string, index, term uint64) error {
 	markFile = MarkPath(markFile, dir)
 	// The reserve holds no data, and its space may be needed now.
-	if err := errors.Join(os.MkdirAll(dir, 0o700), os.RemoveAll(filepath.Join(dir, reserveFile))); err != nil {
+	if err := errors.Join(os.MkdirAll(dir, 0o700), filetree.Remove(filepath.Join(dir, reserveFile))); err != nil {
 		return err
 	}
 	err := copyFile(markFile, filepath.Join(dir, filepath.Base(markFile)))

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/internal/boltfile"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/internal/logadapt"
@@ -100,7 +101,7 @@ func (s *Store) open(cfg Config) (err error) {
 
 // create creates the files, replacing any that an interrupted attempt left.
 func (s *Store) create(cfg Config) (err error) {
-	if err := errors.Join(os.MkdirAll(cfg.Dir, 0o700), os.RemoveAll(filepath.Join(cfg.Dir, logFile))); err != nil {
+	if err := errors.Join(os.MkdirAll(cfg.Dir, 0o700), filetree.Remove(filepath.Join(cfg.Dir, logFile))); err != nil {
 		return err
 	}
 	if s.file, err = openBolt(cfg.Dir); err != nil {

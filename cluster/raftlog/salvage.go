@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/covey-dev/covey/internal/boltfile"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/internal/logadapt"
 )
@@ -175,7 +176,7 @@ func (c *SalvageConfig) rebuild(old mark, index uint64) error {
 	if err := integrity.WriteFile(c.MarkFile, old.encode()); err != nil {
 		return err
 	}
-	if err := errors.Join(os.RemoveAll(filepath.Join(c.Dir, entriesDir)), os.RemoveAll(filepath.Join(c.Dir, snapshotsDir))); err != nil {
+	if err := errors.Join(filetree.Remove(filepath.Join(c.Dir, entriesDir)), filetree.Remove(filepath.Join(c.Dir, snapshotsDir))); err != nil {
 		return err
 	}
 	snaps, err := openSnapshots(c.Dir, c.DiskFSM, logadapt.NewHCLog(c.Logger, "raft-snapshot"))

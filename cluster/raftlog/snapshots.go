@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/integrity"
 )
@@ -71,7 +72,7 @@ func openSnapshots(dir string, disk DiskFSM, logger hclog.Logger) (Snapshots, er
 	// Raft would keep a snapshot that a crash interrupted, and warn about it forever.
 	unfinished, err := fs.Glob(os.DirFS(s.dir), "*.tmp")
 	for _, name := range unfinished {
-		err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, name)))
+		err = errors.Join(err, filetree.Remove(filepath.Join(s.dir, name)))
 	}
 	// A crash may also have come between the rename of a snapshot and its sync.
 	return s, errors.Join(err, fsync.SyncDir(s.dir), fsync.SyncDir(dir))

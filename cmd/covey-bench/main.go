@@ -22,6 +22,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/results"
 	"github.com/covey-dev/covey/node/client/wire"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
@@ -224,7 +225,7 @@ func measure(ctx context.Context, o options) (err error) {
 	}
 	defer func() {
 		b.shared.stop()
-		err = errors.Join(err, os.RemoveAll(b.dir))
+		err = errors.Join(err, filetree.Remove(b.dir))
 	}()
 	err = b.runSteps(ctx, b.steps())
 	return errors.Join(err, b.report.write(o.out))

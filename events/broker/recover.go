@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/integrity"
 )
@@ -99,10 +100,10 @@ func recoverIntact(ctx context.Context, group raftgroup.RecoverConfig, log *raft
 	files, err := os.ReadDir(group.Dir)
 	for _, f := range files {
 		if f.Name() != restoreFile {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(group.Dir, f.Name())))
+			err = errors.Join(err, filetree.Remove(filepath.Join(group.Dir, f.Name())))
 		}
 	}
-	if err := errors.Join(err, os.RemoveAll(group.MarkFile)); err != nil {
+	if err := errors.Join(err, filetree.Remove(group.MarkFile)); err != nil {
 		return err
 	}
 	return fsync.WriteFile(filepath.Join(group.Dir, bootstrapFile), nil)

@@ -237,6 +237,15 @@ func TestOnlyOnePackageWorksOutARequestsSender(t *testing.T) {
 	}
 }
 
+func TestTreesAreRemovedInOneWay(t *testing.T) {
+	t.Parallel()
+	for _, s := range sources(t) {
+		if !s.test() && strings.Contains(s.text, "os.RemoveAll(") {
+			t.Errorf("%s uses os.RemoveAll, which fails on a deep or read-only tree: use filetree.Remove", s.path)
+		}
+	}
+}
+
 func TestStateReadsNoClock(t *testing.T) {
 	t.Parallel()
 	for _, s := range sources(t) {

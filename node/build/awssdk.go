@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/node/build/manifest"
 )
 
@@ -53,7 +54,7 @@ func AWSSDK(ctx context.Context, opts SDKOptions) (string, error) {
 	p := opts.targets("")[0]
 	inputs := fmt.Sprint("aws-sdk", time.Now().Format("2006-01"), p.Versions, opts.Languages, opts.Pip, string(npm))
 	dir, err := cached([]string{inputs}, func(out string) error {
-		defer os.RemoveAll(out) // only the zip is needed
+		defer filetree.Remove(out) // only the zip is needed
 		err := os.MkdirAll(filepath.Join(out, "nodejs"), 0o755)
 		if slices.Contains(opts.Languages, manifest.Python) && err == nil {
 			sayf(opts.Output, "installing boto3")

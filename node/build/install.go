@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -97,12 +98,12 @@ func cached(inputs []string, create func(dir string) error) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer os.RemoveAll(work)
+	defer filetree.Remove(work)
 	others, _ := os.ReadDir(root) // pruning is best effort
 	for _, other := range others {
 		if info, err := other.Info(); err == nil && time.Since(info.ModTime()) > cacheTTL {
 			expired := filepath.Join(work, "expired")
-			_, _ = os.Rename(filepath.Join(root, other.Name()), expired), os.RemoveAll(expired)
+			_, _ = os.Rename(filepath.Join(root, other.Name()), expired), filetree.Remove(expired)
 		}
 	}
 	if err := create(filepath.Join(work, "files")); err != nil {

@@ -20,6 +20,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -265,7 +266,7 @@ func (p *nodeProject) inputs() []string { return p.sums }
 // install runs the project's tool in a copy of the workspace, and keeps what the package needs.
 func (p *nodeProject) install(ctx context.Context, platform wire.Platform, out string, output io.Writer) error {
 	work, base := out+"-work", p.root
-	defer os.RemoveAll(work) // .npmrc may contain a token
+	defer filetree.Remove(work) // .npmrc may contain a token
 	for _, path := range p.local {
 		for !isWithin(base, path) {
 			base = filepath.Dir(base)

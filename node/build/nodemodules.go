@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/filetree"
 )
 
 // This file reads what a tool has installed in the way that Node.js does, so it knows no lock file.
@@ -199,7 +200,7 @@ func prune(work string, needed []string) error {
 			if real, _ := filepath.EvalSymlinks(path); strings.HasPrefix(name, ".bin/") { // a dangling link has no real path
 				commands = append(commands, path)
 			} else if !keep[real] {
-				if err := os.RemoveAll(path); err != nil {
+				if err := filetree.Remove(path); err != nil {
 					return err
 				}
 			}

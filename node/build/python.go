@@ -16,6 +16,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -270,7 +271,7 @@ func (p *pythonProject) installWheels(ctx context.Context, platform wire.Platfor
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(work) // the files may contain an index's password
+	defer filetree.Remove(work) // the files may contain an index's password
 	requirements, constraints := filepath.Join(work, "requirements.txt"), filepath.Join(work, "constraints.txt")
 	if err := errors.Join(os.Mkdir(out, 0o755), os.WriteFile(filepath.Join(filepath.Dir(out), notesFile), []byte(p.note), 0o600),
 		os.WriteFile(requirements, []byte(strings.Join(p.requirements, "\n")), 0o600),

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -48,7 +49,7 @@ func WriteSDK(dir, language string) error {
 	if parts == nil {
 		return inputf("there is no SDK for %q; choose go, python or nodejs", language)
 	}
-	if err := os.RemoveAll(dir); err != nil {
+	if err := filetree.Remove(dir); err != nil {
 		return err
 	}
 	for _, part := range parts {

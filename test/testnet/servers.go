@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"syscall"
 
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -46,7 +47,7 @@ func (n *Net) Redis() {
 func (n *Net) serverDir() string {
 	dir, err := os.MkdirTemp("/tmp", "covey-testnet-")
 	n.check(err)
-	n.t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	n.t.Cleanup(func() { _ = filetree.Remove(dir) })
 	n.check(os.Chown(dir, nobody, nobody))
 	return dir
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/node/advisory/osv"
 	"github.com/covey-dev/covey/node/advisory/sbom"
 	"github.com/covey-dev/covey/node/client"
@@ -90,7 +91,7 @@ They replace the advisories of their ecosystems. If one is damaged, nothing chan
 		if err != nil {
 			return err
 		}
-		defer os.RemoveAll(dir)
+		defer filetree.Remove(dir)
 		for _, e := range *ecosystems {
 			file := filepath.Join(dir, e+".zip")
 			if err := g.download(cmd.Context(), strings.TrimSuffix(*url, "/")+"/"+e+"/all.zip", file); err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/pflag"
 
 	_ "github.com/covey-dev/covey/cmd/covey/hosted" // a node runs this binary as `covey host-runtime NAME`
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/node"
 )
 
@@ -370,7 +371,7 @@ an export line for COVEY_DATA_DIR, so that scripts can find the node's files.`,
 			if err != nil {
 				return fmt.Errorf("create data directory: %w", err)
 			}
-			defer os.RemoveAll(dir)
+			defer filetree.Remove(dir)
 			sess.dataDir = dir
 			cfg, err := d.config(sess)
 			if err != nil {

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/build/pull"
@@ -112,7 +113,7 @@ func (r *Release) Close() {
 		}
 	}
 	if r.dir != "" {
-		_ = os.RemoveAll(r.dir) // it is in the system's temporary directory
+		_ = filetree.Remove(r.dir) // it is in the system's temporary directory
 	}
 }
 

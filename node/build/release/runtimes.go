@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/node/build/manifest"
@@ -55,7 +56,7 @@ func (in RuntimeInstall) Run(ctx context.Context, p Progress, c *client.Client, 
 	if in.Registry.Scratch, err = os.MkdirTemp("", "covey-runtime-"); err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(in.Registry.Scratch)
+	defer filetree.Remove(in.Registry.Scratch)
 	p.Say("reading %s", ref)
 	image, err := pull.Open(ctx, ref, in.Registry)
 	if err != nil && in.From == "" {

@@ -18,6 +18,7 @@ import (
 	"text/template"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/node/build/manifest"
@@ -137,7 +138,7 @@ func (t Template) Make(dir string, f Function) (err error) {
 	}
 	defer func() {
 		if err != nil && fresh {
-			err = errors.Join(err, os.RemoveAll(dir))
+			err = errors.Join(err, filetree.Remove(dir))
 		}
 	}()
 	files, err := fs.Sub(templates, path.Join("templates", t.Runtime))

@@ -10,6 +10,8 @@ import (
 
 	"github.com/tetratelabs/wazero"
 	"github.com/tetratelabs/wazero/imports/wasi_snapshot_preview1"
+
+	"github.com/covey-dev/covey/internal/filetree"
 )
 
 // engine is the function-independent wazero state.
@@ -50,7 +52,7 @@ func newEngine(ctx context.Context, private string) (*engine, error) {
 }
 
 // detachCache removes the cache link. Modules compiled afterwards stay in memory only.
-func (e *engine) detachCache() error { return os.RemoveAll(e.link) }
+func (e *engine) detachCache() error { return filetree.Remove(e.link) }
 
 // useCache points the engine at a cache directory. An empty cache disables caching.
 func (e *engine) useCache(cache string, fill bool) error {
