@@ -33,7 +33,11 @@ func TestADotInANameMeansNesting(t *testing.T) {
 			}
 		}
 	}
-	if _, err := Parse([]byte(`{"` + strings.Repeat("a.", maxDots+1) + `a": [1]}`)); err == nil {
+	dotted := []byte(`{"` + strings.Repeat("a.", maxDots+1) + `a": [1]}`)
+	if _, err := Parse(dotted); err == nil {
 		t.Error("a pattern with too many dots was accepted")
+	}
+	if _, err := ParseStored(dotted); err != nil {
+		t.Errorf("a stored pattern was judged again: %v", err)
 	}
 }

@@ -62,7 +62,7 @@ func parse(data []byte, limited bool) (*Pattern, error) {
 	if !ok {
 		return nil, errorAt("", `must be an object, such as {"source": ["shop"]}`)
 	}
-	if n := countDots(members); n > maxDots {
+	if n := countDots(members); limited && n > maxDots {
 		return nil, errorAt("", "has %d dots in its names; the limit is %d, so use nested objects", n, maxDots)
 	}
 	root, err := parseObject("", members)
