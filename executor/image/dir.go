@@ -122,7 +122,7 @@ func (s *Store) fillDir(r Recipe, l *layer, dir string) error {
 		l.Bytes = taken.Bytes
 		l.Inodes = taken.Inodes
 		s.mu.Unlock()
-		if taken.Bytes <= smallCode {
+		if s.admitsSmallCode(l, taken) {
 			return nil
 		}
 		return s.reserve(l, before, more)

@@ -120,3 +120,21 @@ func TestAnAppGetsHalfOfTheSpareInodes(t *testing.T) {
 		}
 	}
 }
+
+func TestManySmallDirectoriesCannotFillTheDisk(t *testing.T) {
+	t.Parallel()
+	for _, free := range []Space{{Bytes: 1 << 40, Inodes: keepInodes / 4}, {Bytes: keepFree / 4, Inodes: 1e6}} {
+		f := newFixture(t)
+		f.free = func() (int64, int64) { return free.Bytes, free.Inodes }
+		f.make("first", smallCode/2)
+		second := f.recipe("second", smallCode/2)
+		if _, err := f.Make(t.Context(), second); !errors.Is(err, syscall.ENOSPC) {
+			t.Errorf("with %+v free: got %v, want ENOSPC", free, err)
+		}
+		other := f.recipe("other", smallCode/2)
+		other.App = "other"
+		if _, err := f.Make(t.Context(), other); err != nil {
+			t.Errorf("with %+v free, another app got %v", free, err)
+		}
+	}
+}

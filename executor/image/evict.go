@@ -109,14 +109,7 @@ func (s *Store) reserve(l *layer, taken, more Space) error {
 	var wanted Space // the new files, and as much again as the app will have
 	fits := func() bool {
 		bytes, inodes := s.free()
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		wanted = taken.Plus(more).Plus(more)
-		for _, other := range s.layers {
-			if other != l && other.App == l.App {
-				wanted = wanted.Plus(other.space())
-			}
-		}
+		wanted = taken.Plus(more).Plus(more).Plus(s.restOfApp(l))
 		return wanted.Within(Space{Bytes: bytes - keepFree, Inodes: inodes - keepInodes})
 	}
 	if fits() {
@@ -127,6 +120,31 @@ func (s *Store) reserve(l *layer, taken, more Space) error {
 		return nil
 	}
 	return fmt.Errorf("%w: an app's unpacked images or code may take half of the spare space and inodes; delete old versions, or free some disk space for %s", syscall.ENOSPC, s.cfg.Dir)
+}
+
+// admitsSmallCode reports whether code of that size may use what the store keeps free, so that functions
+// still start on a low disk. Once half of that is gone, only an app with little code in all may.
+func (s *Store) admitsSmallCode(l *layer, size Space) bool {
+	if size.Bytes > smallCode {
+		return false
+	}
+	bytes, inodes := s.free()
+	if bytes >= keepFree/2 && inodes >= keepInodes/2 {
+		return true
+	}
+	return size.Plus(s.restOfApp(l)).Within(Space{Bytes: smallCode, Inodes: inodes})
+}
+
+// restOfApp returns the space of the other layers of l's app.
+func (s *Store) restOfApp(l *layer) (sum Space) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, other := range s.layers {
+		if other != l && other.App == l.App {
+			sum = sum.Plus(other.space())
+		}
+	}
+	return sum
 }
 
 // diskFree returns what is available on the file system of dir, or plenty if it is unknown.
