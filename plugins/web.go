@@ -185,6 +185,8 @@ func (x *webExchange) roundTrip(call *Call, head []byte, method string) error {
 		switch {
 		case err != nil:
 			return err
+		case response.StatusCode >= http.StatusOK && x.cutShort.Load():
+			return io.ErrUnexpectedEOF
 		case response.StatusCode >= http.StatusOK:
 			x.response = response
 		case response.StatusCode != http.StatusSwitchingProtocols: // informational
@@ -233,11 +235,10 @@ func (x *webExchange) startUpload(u *Upload) {
 		} else {
 			_, err = io.Copy(x, u)
 		}
-		if u.failed && u.Length != 0 {
-			x.cutShort.Store(true)
-			x.conn.close()
-		} else if err != nil || u.Length == 0 {
-			_ = x.conn.CloseWrite() // the server sees what the client did
+		x.cutShort.Store(u.failed && u.Length != 0)
+		if err != nil || u.failed || u.Length == 0 {
+			// The server sees what the client did. The call lasts until it responds or closes its side.
+			_ = x.conn.CloseWrite()
 		}
 	}()
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -145,4 +146,27 @@ func TestAttributesCannotSmuggleARequest(t *testing.T) {
 			t.Errorf("%q produced %q", name, head)
 		}
 	}
+}
+
+func TestCutUploadLastsUntilTheServerResponds(t *testing.T) {
+	t.Parallel()
+	var responded atomic.Bool
+	returned := make(chan struct{})
+	c := fakeServer(t, func(int) string {
+		select {
+		case <-returned:
+		case <-time.After(50 * time.Millisecond): // the handler's work
+			responded.Store(true)
+		}
+		return okResponse
+	})
+	call := &Call{Proxied: true, RunToEnd: true, Deadline: time.Now().Add(testenv.Timeout)}
+	call.Remaining = testenv.Timeout
+	call.Upload = &Upload{Source: iotest.ErrReader(io.ErrUnexpectedEOF), Length: 100}
+	call.AddAttribute(AttributeMethod, http.MethodPost)
+	_, err := c.Invoke(t.Context(), call)
+	if !responded.Load() {
+		t.Errorf("the call ended before its handler, with %v", err)
+	}
+	close(returned)
 }
