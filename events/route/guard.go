@@ -35,7 +35,10 @@ func (t *Table) readingBypasses(r *Route, method, path string) bool {
 }
 
 // LacksGuardOf reports whether other checks something that r's requests may not have passed.
-func (r *Route) LacksGuardOf(other *Route) bool { return other.Guard != "" && other.Guard != r.Guard }
+func (r *Route) LacksGuardOf(other *Route) bool {
+	first, _, _ := strings.Cut(r.Guard, "+")
+	return other.Guard != "" && other.Guard != r.Guard && other.Guard != first
+}
 
 // rivalSearch looks for a route that precedes the strict one, and has a guard that the chosen one lacks.
 type rivalSearch struct {

@@ -25,6 +25,7 @@ const (
 	dropsDecodedParameters
 	takesBackslashes
 	dropsLineBreaks
+	readsHost
 	mergesSlashes
 	ignoresFinalSlash
 	ignoresCase
@@ -32,6 +33,8 @@ const (
 )
 
 var parameters, slashes = regexp.MustCompile(`;[^/]*`), regexp.MustCompile(`//+`)
+
+var host = regexp.MustCompile(`^//+[^/]*/?`)
 
 func (l lenientRouter) has(habit lenientRouter) bool { return l&habit != 0 }
 
@@ -53,6 +56,9 @@ func (l lenientRouter) read(path string) []string {
 	}
 	if l.has(dropsLineBreaks) {
 		path = strings.ReplaceAll(path, "\n", "")
+	}
+	if l.has(readsHost) {
+		path = host.ReplaceAllString(path, "/")
 	}
 	if l.has(mergesSlashes) {
 		path = slashes.ReplaceAllString(path, "/")
@@ -159,7 +165,7 @@ func drawSpelling(t *rapid.T, r route.Route) string {
 		}
 		return oneOf(t, "spelling", others...)
 	}
-	path := ""
+	path := rarely("", "//x", `/\x`, "///api")
 	for word := range strings.FieldsFuncSeq(r.Path, func(c rune) bool { return c == '/' }) {
 		if strings.ContainsAny(word, "{$") {
 			word = oneOf(t, "value", "x", "api", "keys", "api/keys")
@@ -193,7 +199,7 @@ func TestNoLenientRouterGivesARequestToARouteWhoseGuardItSkipped(t *testing.T) {
 				}
 				for _, r := range best {
 					if r.Guard != "" && r.Guard != m.Route.Guard {
-						t.Fatalf("%s %s passes as %s, but router %010b gives it to %s; the routes are %v", method, path, m.Route, l, &r, routes)
+						t.Fatalf("%s %s passes as %s, but router %011b gives it to %s; the routes are %v", method, path, m.Route, l, &r, routes)
 					}
 				}
 			}

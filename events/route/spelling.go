@@ -84,6 +84,7 @@ func readings(path string) ([]string, bool) {
 		func(p string) string { return unescape(p, "%5C", `\`) },
 		func(p string) string { return unescape(p, "%3B", ";") },
 		func(p string) string { return "/" + strings.TrimLeft(p, "/") }, // Python's http.server
+		withoutHost, // new URL(path, base), and Python's urlparse
 		mergeFinalSlashes,
 		mergeSlashes, // nginx and Rails
 	}
@@ -139,6 +140,15 @@ func withoutControls(text string) string {
 func unescape(path, escape, text string) string {
 	path = strings.ReplaceAll(path, escape, text)
 	return strings.ReplaceAll(path, strings.ToLower(escape), text)
+}
+
+// withoutHost reads //host/path as a URL that lacks its scheme.
+func withoutHost(path string) string {
+	if !strings.HasPrefix(path, "//") {
+		return path
+	}
+	_, rest, _ := strings.Cut(strings.TrimLeft(path, "/"), "/")
+	return "/" + rest
 }
 
 func mergeFinalSlashes(path string) string {

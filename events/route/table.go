@@ -46,7 +46,7 @@ type Route struct {
 	Target string // an opaque value for the caller, such as a function name
 	Static *Static
 	// Guard names the checks that the route's requests pass, or is empty. No spelling of the
-	// route's path may reach a route with a different guard.
+	// route's path may reach a route with a different guard, except that "a+b" includes "a".
 	Guard string
 	// Closed makes the route's requests fail with ErrNotFound, instead of reaching a less specific
 	// route. An open route for the same requests replaces it.

@@ -137,12 +137,14 @@ func (m *Match) exposesIndex(method, path string) bool {
 // IndexFile returns the name of the file that a static route serves for a folder.
 func IndexFile(files *clusterpb.StaticFiles) string { return cmp.Or(files.GetIndex(), "index.html") }
 
-// guardOf returns a route's [route.Route.Guard]. Only a token means the same on all routes of an app.
 func guardOf(t *clusterpb.Trigger) string {
+	private := t.GetRoute().GetAuth() != "public"
 	switch {
-	case t.GetRoute().GetWebhook() != nil, t.GetSchema() != "":
+	case t.GetRoute().GetWebhook() != nil, t.GetSchema() != "" && !private:
 		return "trigger " + t.GetName()
-	case t.GetRoute().GetAuth() != "public":
+	case t.GetSchema() != "":
+		return "token+trigger " + t.GetName()
+	case private:
 		return "token"
 	}
 	return ""

@@ -122,10 +122,13 @@ func TestOneRouteDoesNotOpenAnother(t *testing.T) {
 	}
 	undone := routed("undone", "POST /api/undone", "private")
 	undone.Paused = true
+	checked := routed("checked", "PUT /kv/{key}/value", "private")
+	checked.Schema = "{}"
 	files := routed("files", "GET /files/{path*}", "public")
 	files.GetRoute().Files = &clusterpb.StaticFiles{Dir: "public"}
 	for _, r := range []*clusterpb.Trigger{
 		api, paused, replaced, undone, files, routed("moved", "POST /api/moved", "public"), routed("purge", "POST /api/purge", "private"),
+		checked, routed("store", "PUT /kv/{path*}", "private"), routed("site", "DELETE /{path*}", "public"),
 		routed("drop", "DELETE /api/all", "private"), routed("staff", "GET /files/staff/index.html", "private"),
 	} {
 		store.Trigger(r)
@@ -133,6 +136,9 @@ func TestOneRouteDoesNotOpenAnother(t *testing.T) {
 	var router trigger.Router
 	for request, want := range map[string]error{
 		"POST /api/orders":                nil,
+		"DELETE //x/api/all":              trigger.ErrPath,
+		"PUT /kv/a%3Bb/value":             nil,
+		"PUT /kv/a/VALUE":                 trigger.ErrPath,
 		"POST /api/PURGE":                 trigger.ErrPath,
 		"POST /api/purge/":                trigger.ErrPath,
 		"POST /api/paused":                trigger.ErrNotFound,
