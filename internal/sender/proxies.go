@@ -40,7 +40,7 @@ func (n Networks) Contains(addr netip.Addr) bool {
 // ParseHeaders returns the canonical form of header names.
 func ParseHeaders(names []string) (canonical []string, _ error) {
 	for _, name := range names {
-		if !httpguts.ValidHeaderFieldName(name) || strings.Contains(name, "_") {
+		if !httpguts.ValidHeaderFieldName(name) || strings.ContainsAny(name, "_.") {
 			return nil, fmt.Errorf("%q is not a header name such as X-Forwarded-Host", name)
 		}
 		canonical = append(canonical, http.CanonicalHeaderKey(name))
@@ -106,11 +106,12 @@ func (p Proxies) removeForged(h http.Header, trusted bool) {
 }
 
 // AsCGI returns the header that CGI and WSGI take a canonical name for. They do not distinguish
-// underscores from hyphens.
+// underscores from hyphens, and PHP treats dots alike.
 func AsCGI(name string) string {
-	if !strings.Contains(name, "_") {
+	if !strings.ContainsAny(name, "_.") {
 		return name
 	}
+	name = strings.ReplaceAll(name, ".", "-")
 	return http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))
 }
 

@@ -142,12 +142,9 @@ func endToEnd(from http.Header) http.Header {
 // and vouched names the fields that a trusted proxy has set.
 func isEndToEnd(name string, values, connection, vouched []string) bool {
 	like := sender.AsCGI(name)
-	setsClient := like == "Forwarded" || like == "X-Real-Ip"
-	setsPath := like == "X-Original-Url" || like == "X-Rewrite-Url" // in some frameworks
-	forwarding := strings.HasPrefix(like, "X-Forwarded-") || setsClient || setsPath
 	switch {
 	case plugins.HopByHop(name), name == "Expect", name == "Host", like == "Content-Length", like == "Transfer-Encoding":
-	case strings.HasPrefix(like, "X-Covey-"), forwarding && !slices.Contains(vouched, name):
+	case strings.HasPrefix(like, "X-Covey-"), isForwarding(like) && !slices.Contains(vouched, name):
 	case like != name && strings.HasPrefix(like, "X-") && strings.Contains(like, "-Method"): // routes check only the usual spelling of an override
 	case like != name && (like == "Content-Type" || like == "Content-Encoding"): // and so do schemas
 	case name == "Script_name", name == "Path_info": // gunicorn lets a local proxy rewrite the path with these
@@ -156,6 +153,15 @@ func isEndToEnd(name string, values, connection, vouched []string) bool {
 		return !httpguts.HeaderValuesContainsToken(connection, name)
 	}
 	return false
+}
+
+// isForwarding reports whether common frameworks take the client, the scheme or the path from a header.
+func isForwarding(name string) bool {
+	switch name {
+	case "Forwarded", "X-Real-Ip", "Client-Ip", "X-Client-Ip", "True-Client-Ip", "X-Scheme", "X-Script-Name", "X-Original-Url", "X-Rewrite-Url":
+		return true
+	}
+	return strings.HasPrefix(name, "X-Forwarded-")
 }
 
 // Reserved reports whether a function cannot set a response header, given by its canonical
