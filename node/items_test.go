@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"testing"
 
@@ -64,5 +65,28 @@ func TestLargeTableCanBeListedThroughEveryNode(t *testing.T) {
 			}
 			return nil
 		})
+	}
+}
+
+func TestPageOfAStreamCountsEscapes(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 1)
+	cl := c.Client(c.Nodes[0])
+	defer cl.Close()
+	if _, err := cl.PutSource(t.Context(), "default", "stream", "s", wire.SourceSpec{}, 0); err != nil {
+		t.Fatal(err)
+	}
+	const count = 12
+	for range count {
+		if _, err := cl.Publish(t.Context(), "default", "stream", "s", wire.Publication{Event: wire.Event{Bytes: make([]byte, 200<<10)}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	page, err := cl.Read(t.Context(), "default", "stream", "s", client.ReadQuery{From: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if encoded, _ := json.Marshal(page); len(page.Items) != count || len(encoded) > 10<<20 {
+		t.Errorf("%d events took %d bytes", len(page.Items), len(encoded))
 	}
 }

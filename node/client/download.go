@@ -22,11 +22,20 @@ func download(w io.Writer, resp *http.Response) (int64, error) {
 	if err != nil {
 		return n, err
 	}
-	if length := resp.Header.Get(wire.HeaderLength); length != "" && length != strconv.FormatInt(n, 10) {
-		return n, fmt.Errorf("%w: %d of %.20s bytes arrived", io.ErrUnexpectedEOF, n, length)
+	if err := checkLength(resp, n); err != nil {
+		return n, err
 	}
 	if digest != "" && digest != fmt.Sprintf("sha256:%x", sum.Sum(nil)) {
 		return n, fmt.Errorf("the %d bytes that arrived do not match their digest; try again", n)
 	}
 	return n, nil
+}
+
+// checkLength compares the n bytes of a body with the length that the node has announced, if any.
+func checkLength(resp *http.Response, n int64) error {
+	length := resp.Header.Get(wire.HeaderLength)
+	if length == "" || length == strconv.FormatInt(n, 10) {
+		return nil
+	}
+	return fmt.Errorf("%w: %d of %.20s bytes arrived", io.ErrUnexpectedEOF, n, length)
 }

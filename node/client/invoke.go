@@ -82,7 +82,7 @@ func (c *Client) InvokeTo(ctx context.Context, call *Call, w io.Writer) (*Reply,
 	var reply *Reply
 	err := c.do(ctx, c.invocation(call), func(resp *http.Response) error {
 		reply = newReply(resp)
-		n, err := io.Copy(w, resp.Body)
+		n, err := download(w, resp)
 		if err != nil && n > 0 {
 			return &callerError{err: &UnknownOutcomeError{RequestID: reply.RequestID, Err: fmt.Errorf("response truncated after %d bytes: %w", n, err)}}
 		}
@@ -117,14 +117,17 @@ func (c *Client) invocation(call *Call) *request {
 	return req
 }
 
-// readBody reads the whole response, in one allocation if its length is known.
-func readBody(resp *http.Response) ([]byte, error) {
+func readBody(resp *http.Response) (body []byte, err error) {
 	if n := resp.ContentLength; n >= 0 && n <= 64<<20 {
-		body := make([]byte, n)
-		_, err := io.ReadFull(resp.Body, body)
-		return body, err
+		body = make([]byte, n)
+		_, err = io.ReadFull(resp.Body, body)
+	} else {
+		body, err = io.ReadAll(resp.Body)
 	}
-	return io.ReadAll(resp.Body)
+	if err != nil {
+		return nil, err
+	}
+	return body, checkLength(resp, int64(len(body)))
 }
 
 // newReply builds a Reply from the response headers.

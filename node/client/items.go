@@ -60,7 +60,7 @@ func (c *Client) Item(ctx context.Context, app, table, key string) (value []byte
 		if revision, err = strconv.ParseUint(strings.Trim(resp.Header.Get("ETag"), `"`), 10, 64); err != nil {
 			return err
 		}
-		value, err = io.ReadAll(resp.Body)
+		value, err = readBody(resp)
 		return err
 	})
 	return value, revision, err

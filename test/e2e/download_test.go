@@ -11,6 +11,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -49,6 +50,18 @@ func TestCutDownloadsFailAndLeaveNoFile(t *testing.T) {
 			_, err := covey(append(strings.Fields(command), dir+"/file", "--addr", front.URL, "--token-file", n.dir+"/admin.token")...)
 			if files, _ := os.ReadDir(dir); len(files) != wantFiles || (err == nil) != (wantFiles == 1) {
 				t.Errorf("%s, cut after %d bytes: got %v and the files %v", command, limit, err, files)
+			}
+		}
+	}
+	value := strings.Repeat("1", 2000)
+	c.covey("table", "create", "items", "--data-dir", n.dir)
+	c.covey("table", "put", "items:key", value, "--data-dir", n.dir)
+	c.covey("deploy", "echo", filepath.Join(filepath.Dir(coveyBin), "echo"), "--data-dir", n.dir)
+	for _, command := range []string{"table get items:key", "invoke echo -d " + value} {
+		for limit, succeeds := range map[int64]bool{1000: false, 1 << 30: true} {
+			passed.Store(limit)
+			if _, err := covey(append(strings.Fields(command), "--addr", front.URL, "--token-file", n.dir+"/admin.token")...); (err == nil) != succeeds {
+				t.Errorf("%.20s, cut after %d bytes: got %v", command, limit, err)
 			}
 		}
 	}

@@ -111,6 +111,7 @@ func (s *Items) getItem(c *rest.Request) error {
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Content-Length", strconv.Itoa(len(item.GetValue())))
+	h.Set(wire.HeaderLength, h.Get("Content-Length"))
 	c.W.WriteHeader(http.StatusOK)
 	_, _ = c.W.Write(item.GetValue()) // fails only if the client disconnected
 	return nil

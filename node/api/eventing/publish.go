@@ -268,7 +268,10 @@ type pageBudget struct{ each, all int64 }
 // eventOf converts a message to its API form. If the payload is unavailable or over
 // budget, it reports only the size.
 func (s *Messages) eventOf(ctx context.Context, m *eventspb.Message, room *pageBudget) wire.Event {
+	left := room.all
 	e, _ := s.readEvent(ctx, m, room)
+	encoded, _ := json.Marshal(e) // an event always encodes, in up to six times its size
+	room.all = max(left-int64(len(encoded)), 0)
 	return e
 }
 

@@ -35,6 +35,9 @@ func (in *exchange) respond(resp *plugins.Result) {
 		return
 	}
 	in.describe(in.w.Header(), resp, in.contentLength(resp.Body, resp.Attributes))
+	if h := in.w.Header(); in.route.View == nil && status == http.StatusOK { // only Covey's client reads it
+		h[wire.HeaderLength] = h["Content-Length"]
+	}
 	in.w.WriteHeader(status)
 	if len(resp.Body) > 0 && in.r.Method != http.MethodHead {
 		_, _ = in.w.Write(resp.Body) // fails only if the client disconnected
