@@ -220,6 +220,26 @@ func exposure(public, private *clusterpb.Trigger) string {
 		"check credentials in the app, or list only its public paths", &inner, &outer)
 }
 
+// NeedsCredentials reports whether t is a route that checks a token or a signature.
+func NeedsCredentials(t *clusterpb.Trigger) bool {
+	r := t.GetRoute()
+	return r != nil && (r.GetAuth() != "public" || r.GetWebhook() != nil)
+}
+
+// OpenRouteAbove returns a route that needs no credentials and would get requests of t if that did not exist, or nil.
+func OpenRouteAbove(view *state.View, t *clusterpb.Trigger) *clusterpb.Trigger {
+	inner := routeOf(t)
+	for other := range view.Routes(state.AppName(t.GetApp())) {
+		outer := routeOf(other)
+		sharesHost := slices.ContainsFunc(hostsOf(other), func(host string) bool { return slices.Contains(hostsOf(t), host) })
+		open := !other.GetPaused() && !NeedsCredentials(other)
+		if open && sharesHost && outer.Covers(&inner) {
+			return other
+		}
+	}
+	return nil
+}
+
 // routeOf converts a trigger to a route whose target is the trigger's name.
 func routeOf(t *clusterpb.Trigger) route.Route {
 	r := t.GetRoute()

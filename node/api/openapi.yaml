@@ -3789,6 +3789,9 @@ components:
         dry_run: {description: '`dry_run` only returns the plan.', type: boolean}
         no_check: {description: '`no_check` skips the start of the release''s versions.', type: boolean}
         only: {description: '`only` limits the rollback to one function and its triggers.', type: string}
+        project:
+          description: '`project` is as in AppSpec, if a folder has chosen what to roll back. Undoing another project''s deploy needs a confirmation.'
+          type: string
         to:
           description: '`to` is the release. The default is the newest earlier one that has not been rolled back.'
           minimum: 0

@@ -42,11 +42,7 @@ func (p *planner) origin(spec *wire.AppSpec) {
 // replacedOrigins returns the origins of the deploys that spec replaces, beginning with that of its own scope.
 func (p *planner) replacedOrigins(spec *wire.AppSpec) []*clusterpb.Origin {
 	origins := p.last.GetOrigins()
-	last := origins[spec.Only]
-	if last == nil && slices.Contains(p.last.GetDeclared(), spec.Only) {
-		last = origins[""]
-	}
-	all := []*clusterpb.Origin{last}
+	all := []*clusterpb.Origin{originIn(p.last, spec.Only)}
 	for _, name := range slices.Sorted(maps.Keys(origins)) {
 		_, listed := spec.Functions[name]
 		if listed || spec.Only == "" && slices.Contains(p.last.GetDeclared(), name) {
@@ -54,6 +50,15 @@ func (p *planner) replacedOrigins(spec *wire.AppSpec) []*clusterpb.Origin {
 		}
 	}
 	return slices.DeleteFunc(all, func(o *clusterpb.Origin) bool { return o == nil })
+}
+
+// originIn returns where a release's function comes from, or with "" its app's file. It may be nil.
+func originIn(r *clusterpb.Release, function string) *clusterpb.Origin {
+	own := r.GetOrigins()[function]
+	if own == nil && slices.Contains(r.GetDeclared(), function) {
+		return r.GetOrigins()[""]
+	}
+	return own
 }
 
 // completeProject takes the unknown parts of a project, which is REPOSITORY[:FOLDER], from another.

@@ -113,7 +113,7 @@ func (s *shop) rollback(to uint64) uint64 {
 	if to == 0 && scope("").previous(s.View().Releases("shop")) == nil {
 		return 0
 	}
-	p, err := PlanRollback(s.situation(), "", to)
+	p, err := PlanRollback(s.situation(), wire.AppRollback{To: to})
 	s.must(err)
 	s.release(p)
 	return p.Restores

@@ -15,9 +15,10 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// PlanRollback plans the return of an app, or only of one function and its triggers, to a release. With 0 it
-// chooses the newest earlier one that no rollback has left. The error lists every problem, for the client.
-func PlanRollback(s Situation, only string, number uint64) (*Plan, error) {
+// PlanRollback plans the return of an app, or only of one function and its triggers, to a release.
+// The error lists every problem, for the client.
+func PlanRollback(s Situation, in wire.AppRollback) (*Plan, error) {
+	only, number := in.Only, in.To
 	p := s.planner(only)
 	to := s.View.Release(s.App, number)
 	if number == 0 {
@@ -70,13 +71,18 @@ func PlanRollback(s Situation, only string, number uint64) (*Plan, error) {
 	if only == "" && number == 0 {
 		p.askAboutSkipped()
 	}
+	p.askAboutProject(only, clip(in.Project))
 	return p.verify()
 }
 
 // restoring returns the record of the release that returns to another.
 func (p *planner) restoring(to *clusterpb.Release) *clusterpb.Release {
 	if only := p.Commit.GetFunction(); only != "" { // the state adds what belongs to the rest of the app
-		return &clusterpb.Release{App: p.App, Restores: p.Restores, Withdrawn: []*clusterpb.LiveVersion{{Function: only}}}
+		r := &clusterpb.Release{App: p.App, Restores: p.Restores, Withdrawn: []*clusterpb.LiveVersion{{Function: only}}}
+		if origin := originIn(to, only); origin != nil && !proto.Equal(origin, originIn(p.last, only)) {
+			r.Origins = map[string]*clusterpb.Origin{only: origin}
+		}
+		return r
 	}
 	return &clusterpb.Release{
 		App: p.App, Restores: p.Restores, Commit: to.GetCommit(), Origins: to.GetOrigins(), Connections: p.last.GetConnections(),
@@ -94,6 +100,14 @@ func (p *planner) askAboutOwnDeploys(to *clusterpb.Release) {
 				p.Steps[i].Overwrites = fmt.Sprintf("function %s/%s, which was deployed on its own", p.app, function)
 			}
 		}
+	}
+}
+
+// askAboutProject asks if the folder that has chosen the rollback's target is not the one that deployed it.
+func (p *planner) askAboutProject(only, project string) {
+	last := originIn(p.last, only).GetProject()
+	if len(p.Steps) > 0 && completeProject(project, last) != completeProject(last, project) {
+		p.step(wire.PlanStep{Action: "changed", Kind: "app", Name: p.App, Overwrites: "what another project has deployed to app " + p.App}, "undoes a deploy of "+last)
 	}
 }
 
@@ -177,6 +191,7 @@ func (p *planner) restoreTriggers(to *clusterpb.Release) map[string]bool {
 			continue
 		}
 		kept.Paused = true
+		step.Overwrites = p.lostProtection(t, kept)
 		p.put(kept, kept.GetRevision())
 		p.step(step, "")
 	}

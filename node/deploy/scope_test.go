@@ -19,7 +19,7 @@ func functionFile(name string, code int, routes ...string) *wire.AppSpec {
 // undo rolls back a function or the app, and returns what that has confirmed.
 func (s *shop) undo(only string) (risks string) {
 	s.t.Helper()
-	p, err := PlanRollback(s.situation(), only, 0)
+	p, err := PlanRollback(s.situation(), wire.AppRollback{Only: only})
 	s.must(err)
 	for _, step := range p.Steps {
 		risks += step.Risk()
@@ -46,7 +46,7 @@ func TestFunctionRollbackUndoesItsOwnDeploysInTurn(t *testing.T) {
 			t.Fatalf("the other function has changed: %v", s.View().CurrentRelease("shop"))
 		}
 	}
-	if p, err := PlanRollback(s.situation(), "f", 0); err == nil {
+	if p, err := PlanRollback(s.situation(), wire.AppRollback{Only: "f"}); err == nil {
 		t.Errorf("a third rollback returns to release %d", p.Restores)
 	}
 	s.undo("g")
@@ -119,5 +119,46 @@ func TestDeployAsksBeforeItTakesAnotherProjectsFunction(t *testing.T) {
 	s.deploy(&wire.AppSpec{Project: "acme/blog:.", Only: "g", Functions: functionFile("g", 2).Functions})
 	if got := s.deploy(&wire.AppSpec{Project: "acme/shop:.", Functions: appFile(1, 3, nil).Functions}); !strings.Contains(got, "another project") {
 		t.Errorf("it asks to %q", got)
+	}
+}
+
+func TestFunctionRollbackRestoresItsProject(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	from := func(project string, code int) string {
+		spec := functionFile("f", code)
+		spec.Project = project
+		return s.deploy(spec)
+	}
+	from("acme/shop:.", 1)
+	from("acme/blog:.", 2)
+	s.undo("f")
+	if got := from("acme/blog:.", 3); !strings.Contains(got, "another project") {
+		t.Errorf("the second mistake asks to %q", got)
+	}
+}
+
+func TestPlansAskBeforeTheyOpenARoute(t *testing.T) {
+	t.Parallel()
+	file := func(auth string, paused bool) *wire.AppSpec {
+		spec := functionFile("f", 1)
+		spec.Triggers["site"] = wire.TriggerSpec{Function: "f", Route: "/{path*}", Auth: "public"}
+		if auth != "" {
+			spec.Triggers["admin"] = wire.TriggerSpec{Function: "f", Route: "/admin", Auth: auth, Paused: paused}
+		}
+		return spec
+	}
+	const want = "the protection of route admin"
+	for _, before := range []string{"", "public"} {
+		s := newShop(t)
+		s.deploy(file(before, false))
+		s.deploy(file("private", false))
+		if got := s.undo("f"); !strings.Contains(got, want) {
+			t.Errorf("a rollback to %q asks to %q", before, got)
+		}
+		s.deploy(file("private", false))
+		if got := s.deploy(file("private", true)); !strings.Contains(got, want) {
+			t.Errorf("a pause in the file asks to %q", got)
+		}
 	}
 }

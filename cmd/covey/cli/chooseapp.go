@@ -91,13 +91,19 @@ func appThatLists(folder string) string {
 	return dir
 }
 
+// manifestDir returns the working directory if it has a covey.yaml, or else the folder above it that names the app, or "".
+func manifestDir() string {
+	if _, err := os.Stat(manifest.FileName); err == nil {
+		return "."
+	}
+	dir, _, _ := manifest.Nearest(".") // the choice of the app has reported its mistakes
+	return dir
+}
+
 // functionHere returns the function that is deployed on its own from the working directory, or from the folder
 // above it that names the app. It returns "" in the folders of a whole app, and if --app names another app.
 func (s *session) functionHere(cmd *cobra.Command, profile string) (string, error) {
-	dir := "."
-	if _, err := os.Stat(manifest.FileName); err != nil {
-		dir, _, _ = manifest.Nearest(".") // the choice of the app has reported its mistakes
-	}
+	dir := manifestDir()
 	if dir == "" || manifest.DescribesApp(dir) || appThatLists(dir) != "" {
 		return "", nil
 	}

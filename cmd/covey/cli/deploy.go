@@ -246,13 +246,13 @@ func nameOfPath(path string) string {
 // functionFlags override a function's covey.yaml, in `covey deploy` and `covey run`.
 type functionFlags struct {
 	settings settingFlags
-	envFile  string
+	envFiles []string
 }
 
 func (f *functionFlags) register(cmd *cobra.Command, settings setting.List) {
 	f.settings = addSettings(cmd, settings, "runtime", "handler", "command", "image", "env", "domains",
 		"memory", "timeout", "concurrency", "minInstances", "maxInstances")
-	cmd.Flags().StringVar(&f.envFile, "env-file", "", "dotenv file of environment variables; nothing in it is expanded")
+	cmd.Flags().StringArrayVar(&f.envFiles, "env-file", nil, "dotenv `file` of environment variables; nothing in it is expanded (repeatable)")
 }
 
 // load reads the app or the function at path, and applies the flags to a function's manifest.
@@ -264,7 +264,7 @@ func (f *functionFlags) load(path, profile string) (*manifest.App, []*build.Sour
 		return file, sources, f.apply(sources[0])
 	}
 	for _, s := range new(manifest.Manifest).Settings() {
-		if f.settings.Has(s) || f.envFile != "" && s.Name == "env" {
+		if f.settings.Has(s) || len(f.envFiles) > 0 && s.Name == "env" {
 			return nil, nil, usagef("%s applies to one function, but %s describes an app; set it under defaults, or in a profile", f.settings.Spell(s), manifest.FileName)
 		}
 	}
@@ -287,12 +287,12 @@ func (f *functionFlags) apply(src *build.Source) error {
 // override applies the flags to m and returns them.
 func (f *functionFlags) override(m *manifest.Manifest) (settingFlags, error) {
 	flags := maps.Clone(f.settings)
-	if f.envFile != "" {
-		lines, err := readEnvFile(f.envFile)
+	for _, file := range slices.Backward(f.envFiles) {
+		lines, err := readEnvFile(file)
 		if err != nil {
 			return nil, err
 		}
-		flags["env"] = &settingFlag{texts: append(lines, flags["env"].texts...)} // --env overrides the file.
+		flags["env"] = &settingFlag{texts: append(lines, flags["env"].texts...)} // later files and --env override it
 	}
 	if err := m.Override(flags); err != nil {
 		return nil, &usageError{err}

@@ -33,12 +33,15 @@ func TestEnvFileReadsDotenvAndExpandsNothing(t *testing.T) {
 		var flags functionFlags
 		m := new(manifest.Manifest)
 		flags.register(new(cobra.Command), m.Settings())
-		flags.envFile = filepath.Join(t.TempDir(), ".env")
-		if err := os.WriteFile(flags.envFile, []byte(text+"\nZ=last"), 0o600); err != nil {
-			t.Fatal(err)
+		for _, text := range []string{"A=overridden\nB=first", text + "\nZ=last"} {
+			file := filepath.Join(t.TempDir(), ".env")
+			flags.envFiles = append(flags.envFiles, file)
+			if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
 		}
 		_, err := flags.override(m)
-		if len(m.Env) != 2 || m.Env["A"] != want || m.Env["Z"] != "last" {
+		if len(m.Env) != 3 || m.Env["A"] != want || m.Env["Z"] != "last" {
 			t.Errorf("%q gives %q, %v; want A=%q", text, m.Env, err, want)
 		}
 	}

@@ -126,6 +126,9 @@ Another rollback goes further back. Without --to, none returns to what was rolle
 				return err
 			}
 			in.Only = only
+			if dir := manifestDir(); dir != "" && (only != "" || !cmd.Flags().Changed("app")) {
+				in.Project = release.Project(cmd.Context(), cmp.Or(appThatLists(dir), dir))
+			}
 			return rollbackRelease(sess, cmd, c, in, confirm)
 		} else if in.DryRun || in.NoCheck || profile != "" {
 			return usagef("--dry-run, --no-check and --profile apply to a release, so leave out the function")
@@ -169,7 +172,7 @@ func rollbackScope(sess *session, cmd *cobra.Command, profile string) (string, e
 
 func rollbackRelease(sess *session, cmd *cobra.Command, c *client.Client, in wire.AppRollback, confirm release.Confirm) error {
 	subject := path.Join(sess.appName, in.Only)
-	plan, err := c.RollbackApp(cmd.Context(), sess.appName, wire.AppRollback{Only: in.Only, To: in.To, DryRun: true})
+	plan, err := c.RollbackApp(cmd.Context(), sess.appName, wire.AppRollback{Only: in.Only, Project: in.Project, To: in.To, DryRun: true})
 	if err != nil {
 		return fmt.Errorf("roll back %s: %w", subject, err)
 	}

@@ -142,7 +142,7 @@ func (s *Releases) rollback(c *rest.Request, in wire.AppRollback) error {
 	if err != nil {
 		return err
 	}
-	p, err := deploy.PlanRollback(now, in.Only, in.To)
+	p, err := deploy.PlanRollback(now, in)
 	if err != nil {
 		return err
 	} else if err := s.askServers(c, p); err != nil {

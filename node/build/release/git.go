@@ -18,8 +18,17 @@ func (c *Config) project(ctx context.Context) string {
 	if dir == "" && len(c.Sources) > 0 {
 		dir = c.Sources[0].Dir
 	}
+	project := Project(ctx, dir)
+	if c.Named || c.File.Dir == "" {
+		project, _, _ = strings.Cut(project, ":")
+	}
+	return project
+}
+
+// Project returns REPOSITORY:FOLDER for the covey.yaml in dir, or "" outside Git.
+func Project(ctx context.Context, dir string) string {
 	repository := projectOf(git(ctx, dir, "config", "--get", "remote.origin.url"))
-	if c.Named || git(ctx, c.File.Dir, "rev-parse", "--is-inside-work-tree") != "true" {
+	if git(ctx, dir, "rev-parse", "--is-inside-work-tree") != "true" {
 		return repository
 	}
 	return repository + ":" + path.Clean(git(ctx, dir, "rev-parse", "--show-prefix"))

@@ -410,7 +410,7 @@ func (r *Release) Commit(ctx context.Context) error {
 	}
 	r.Plan.Release, r.Plan.Versions, r.Plan.Warnings = done.Release, done.Versions, done.Warnings
 	for _, s := range r.Plan.Steps {
-		if t := r.Spec.Triggers[s.Name]; s.Kind == "trigger" && t.Route != "" {
+		if t := r.Spec.Triggers[s.Name]; s.Kind == "trigger" && t.Route != "" && !t.Paused {
 			r.Progress.Say("route %s: serving %s", s.Name, RouteAddress(r.Client, r.App, t.Route, t.Domains))
 		}
 	}

@@ -150,6 +150,8 @@ type Release struct {
 type AppRollback struct {
 	// Only limits the rollback to one function and its triggers.
 	Only string `json:"only,omitempty"`
+	// Project is as in AppSpec, if a folder has chosen what to roll back. Undoing another project's deploy needs a confirmation.
+	Project string `json:"project,omitempty"`
 	// To is the release. The default is the newest earlier one that has not been rolled back.
 	To uint64 `json:"to,omitempty"`
 	// DryRun only returns the plan.
