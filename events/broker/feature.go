@@ -18,7 +18,11 @@ import (
 func featuresOf(txn *eventspb.Txn) []string {
 	names := append(feature.Used(txn), txn.GetFeatures()...)
 	for _, a := range txn.GetAppends() {
-		if m := new(eventspb.Message); proto.Unmarshal(a.GetMessage(), m) == nil { // the store refuses the others
+		m := new(eventspb.Message)
+		if !feature.Possible(m) {
+			break
+		}
+		if proto.Unmarshal(a.GetMessage(), m) == nil { // the store refuses the others
 			names = append(names, feature.Used(m)...)
 		}
 	}

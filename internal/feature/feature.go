@@ -71,59 +71,131 @@ func Missing(want, have []string) (missing []string) {
 }
 
 // Used returns the sorted features that m sets, at any depth. It does not look into bytes.
-func Used(m proto.Message) []string { return used(m, Known()) }
+func Used(m proto.Message) []string { return own().used(m) }
 
-func used(m proto.Message, features []string) (names []string) {
-	if len(features) == 0 {
-		return nil
-	}
-	_ = walk(m.ProtoReflect(), func(name protoreflect.FullName) { // Check reports what is unknown
-		if _, ok := slices.BinarySearch(features, string(name)); ok && !slices.Contains(names, string(name)) {
-			names = append(names, string(name))
-		}
-	})
+// Possible reports whether any message of m's type could use a feature.
+func Possible(m proto.Message) bool { return len(own().fieldsOf(m.ProtoReflect().Descriptor())) > 0 }
+
+var own = sync.OnceValue(func() *finder { return &finder{features: Known()} })
+
+// finder looks only into the fields that can lead to a feature, because every event passes it.
+type finder struct {
+	features []string // sorted
+	fields   sync.Map // of each message descriptor
+}
+
+func (f *finder) used(m proto.Message) []string {
+	names := f.collect(nil, m.ProtoReflect())
 	slices.Sort(names)
 	return names
 }
 
-// Check returns an error if m has a field or an enum value, at any depth, that this build does not know.
-func Check(m proto.Message) error { return walk(m.ProtoReflect(), func(protoreflect.FullName) {}) }
+// collect adds the features that m sets to names.
+func (f *finder) collect(names []string, m protoreflect.Message) []string {
+	add := func(name protoreflect.FullName) {
+		if f.has(name) && !slices.Contains(names, string(name)) {
+			names = append(names, string(name))
+		}
+	}
+	for _, field := range f.fieldsOf(m.Descriptor()) {
+		if !m.Has(field) {
+			continue
+		}
+		add(field.FullName())
+		_ = eachValue(field, m.Get(field), func(field protoreflect.FieldDescriptor, v protoreflect.Value) error { // never fails
+			switch field.Kind() {
+			case protoreflect.MessageKind:
+				names = f.collect(names, v.Message())
+			case protoreflect.EnumKind:
+				if value := field.Enum().Values().ByNumber(v.Enum()); value != nil { // Check reports the others
+					add(value.FullName())
+				}
+			}
+			return nil
+		})
+	}
+	return names
+}
 
-// walk visits the fields that are set and their enum values, until it meets an unknown one.
-func walk(m protoreflect.Message, visit func(protoreflect.FullName)) (err error) {
+func (f *finder) has(name protoreflect.FullName) bool {
+	_, found := slices.BinarySearch(f.features, string(name))
+	return found
+}
+
+// fieldsOf returns the fields of a message that are features, or can hold one.
+func (f *finder) fieldsOf(m protoreflect.MessageDescriptor) (fields []protoreflect.FieldDescriptor) {
+	if cached, ok := f.fields.Load(m); ok {
+		return cached.([]protoreflect.FieldDescriptor)
+	}
+	for i := range m.Fields().Len() {
+		if field := m.Fields().Get(i); f.reaches(field, map[protoreflect.FullName]bool{}) {
+			fields = append(fields, field)
+		}
+	}
+	f.fields.Store(m, fields)
+	return fields
+}
+
+// reaches reports whether a field leads to a feature, other than through the messages that were seen.
+func (f *finder) reaches(field protoreflect.FieldDescriptor, seen map[protoreflect.FullName]bool) bool {
+	found := f.has(field.FullName())
+	if enum := field.Enum(); enum != nil {
+		for i := range enum.Values().Len() {
+			found = found || f.has(enum.Values().Get(i).FullName())
+		}
+	}
+	if m := field.Message(); m != nil && !seen[m.FullName()] {
+		seen[m.FullName()] = true
+		for i := range m.Fields().Len() {
+			found = found || f.reaches(m.Fields().Get(i), seen)
+		}
+	}
+	return found
+}
+
+// Check returns an error if m has a field or an enum value, at any depth, that this build does not know.
+func Check(m proto.Message) error { return check(m.ProtoReflect()) }
+
+func check(m protoreflect.Message) (err error) {
 	if len(m.GetUnknown()) > 0 {
 		return fmt.Errorf("unknown field in %s", m.Descriptor().FullName())
 	}
 	m.Range(func(field protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		visit(field.FullName())
-		switch {
-		case field.IsMap():
-			v.Map().Range(func(_ protoreflect.MapKey, v protoreflect.Value) bool {
-				err = walkValue(field.MapValue(), v, visit)
-				return err == nil
-			})
-		case field.IsList():
-			for i, list := 0, v.List(); i < list.Len() && err == nil; i++ {
-				err = walkValue(field, list.Get(i), visit)
-			}
-		default:
-			err = walkValue(field, v, visit)
-		}
+		err = eachValue(field, v, checkValue)
 		return err == nil
 	})
 	return err
 }
 
-func walkValue(field protoreflect.FieldDescriptor, v protoreflect.Value, visit func(protoreflect.FullName)) error {
+func checkValue(field protoreflect.FieldDescriptor, v protoreflect.Value) error {
 	switch field.Kind() {
 	case protoreflect.MessageKind:
-		return walk(v.Message(), visit)
+		return check(v.Message())
 	case protoreflect.EnumKind:
-		value := field.Enum().Values().ByNumber(v.Enum())
-		if value == nil {
+		if field.Enum().Values().ByNumber(v.Enum()) == nil {
 			return fmt.Errorf("unknown value %d in %s", v.Enum(), field.FullName())
 		}
-		visit(value.FullName())
 	}
 	return nil
+}
+
+// eachValue visits a field's value, or those of its list or map, until the first error.
+func eachValue(field protoreflect.FieldDescriptor, v protoreflect.Value, visit func(protoreflect.FieldDescriptor, protoreflect.Value) error) error {
+	switch {
+	case field.IsMap():
+		var err error
+		v.Map().Range(func(_ protoreflect.MapKey, v protoreflect.Value) bool {
+			err = visit(field.MapValue(), v)
+			return err == nil
+		})
+		return err
+	case field.IsList():
+		for i := range v.List().Len() {
+			if err := visit(field, v.List().Get(i)); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return visit(field, v)
 }

@@ -25,7 +25,7 @@ func TestUsedFindsFieldsAndEnumValuesAtAnyDepth(t *testing.T) {
 		structpb.NewStringValue(""): features[1:],
 		structpb.NewNumberValue(1):  nil,
 	} {
-		if got := used(nested(leaf), features); !slices.Equal(got, want) {
+		if got := (&finder{features: features}).used(nested(leaf)); !slices.Equal(got, want) {
 			t.Errorf("%v uses %q, want %q", leaf, got, want)
 		}
 	}
