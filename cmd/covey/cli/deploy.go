@@ -252,7 +252,7 @@ type functionFlags struct {
 func (f *functionFlags) register(cmd *cobra.Command, settings setting.List) {
 	f.settings = addSettings(cmd, settings, "runtime", "handler", "command", "image", "env", "domains",
 		"memory", "timeout", "concurrency", "minInstances", "maxInstances")
-	cmd.Flags().StringArrayVar(&f.envFiles, "env-file", nil, "dotenv `file` of environment variables; nothing in it is expanded (repeatable)")
+	cmd.Flags().StringArrayVar(&f.envFiles, "env-file", nil, "dotenv file of environment variables; nothing in it is expanded (repeatable)")
 }
 
 // load reads the app or the function at path, and applies the flags to a function's manifest.
