@@ -113,14 +113,16 @@ type server struct {
 	stops    []func()
 }
 
+func (s *server) stop() {
+	for _, stop := range slices.Backward(s.stops) {
+		stop()
+	}
+}
+
 // serve runs an app on a host until use returns.
 func (b *bench) serve(ctx context.Context, a app, h host, use func(*server) error) (err error) {
 	s := &server{}
-	defer func() {
-		for _, stop := range slices.Backward(s.stops) {
-			stop()
-		}
-	}()
+	defer s.stop()
 	switch h {
 	case onCovey:
 		err = b.deployApp(ctx, a, s)
@@ -159,19 +161,37 @@ func (b *bench) deployApp(ctx context.Context, a app, s *server) (err error) {
 	return err
 }
 
-// launch runs a command with a free port, and waits until it listens.
-func (s *server) launch(ctx context.Context, a app, command string) error {
+// launch runs one of the app's commands with a free port, and waits until it listens.
+func (s *server) launch(ctx context.Context, a app, command string) (err error) {
+	s.addr, err = s.listen(ctx, func(port int) *exec.Cmd {
+		s.launched = time.Now()
+		return a.shell(ctx, fmt.Sprintf("export PORT=%d; exec %s", port, command))
+	})
+	return err
+}
+
+// listen runs a command with a free port, and returns its address once it listens.
+func (s *server) listen(ctx context.Context, command func(port int) *exec.Cmd) (addr string, _ error) {
 	port, err := freePort()
 	if err != nil {
-		return err
+		return "", err
 	}
-	s.addr, s.launched = fmt.Sprint("127.0.0.1:", port), time.Now()
-	p, err := start(a.shell(ctx, fmt.Sprintf("export PORT=%d; exec %s", port, command)))
+	if err := s.run(command(port)); err != nil {
+		return "", err
+	}
+	addr = fmt.Sprint("127.0.0.1:", port)
+	return addr, awaitListener(ctx, addr)
+}
+
+// run starts a process, which stop kills.
+func (s *server) run(cmd *exec.Cmd) error {
+	p, err := start(cmd)
 	if err != nil {
 		return err
 	}
-	s.pids, s.stops = append(s.pids, p.pid()), append(s.stops, p.kill)
-	return awaitListener(ctx, s.addr)
+	s.pids = append(s.pids, p.pid())
+	s.stops = append(s.stops, p.kill)
+	return nil
 }
 
 // launchWithNginx runs the app once for each CPU, and nginx in front.

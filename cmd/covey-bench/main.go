@@ -7,6 +7,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -45,6 +46,7 @@ type plan struct {
 	timeout      time.Duration // per step
 	rounds       int
 	each         time.Duration // per target and round
+	steady       time.Duration // of each run of a latency row
 	bytes        []int
 	callers      []int
 	colds        int
@@ -65,14 +67,14 @@ type plan struct {
 func (o options) plan() plan {
 	if o.quick {
 		return plan{
-			timeout: 2 * time.Minute, rounds: 1, each: 250 * time.Millisecond, bytes: []int{100}, callers: []int{64},
+			timeout: 2 * time.Minute, rounds: 1, each: 250 * time.Millisecond, steady: 24 * time.Second, bytes: []int{100}, callers: []int{64},
 			colds: 6, starts: o.sized(40), kills: 1, observers: o.sized(10), idleWindow: 2 * time.Second,
 			events: 100, backlog: o.sized(20_000), kafkaEvents: o.sized(100_000), grown: []int{3}, grownBacklog: o.sized(20_000),
 			imageBytes: 64 << 20, advisories: 20_000, objects: o.sized(5000),
 		}
 	}
 	return plan{
-		timeout: 6 * time.Minute, rounds: 3, each: time.Second, bytes: []int{100, 1 << 20}, callers: []int{1, 64},
+		timeout: 6 * time.Minute, rounds: 3, each: time.Second, steady: time.Minute, bytes: []int{100, 1 << 20}, callers: []int{1, 64},
 		colds: 20, starts: o.sized(64), kills: 3, observers: o.sized(100), idleWindow: 5 * time.Second,
 		events: 500, backlog: o.sized(200_000), kafkaEvents: o.sized(500_000), grown: []int{3, 7}, grownBacklog: o.sized(100_000),
 		imageBytes: 256 << 20, advisories: 250_000, objects: o.sized(10_000),
@@ -172,6 +174,8 @@ type step struct {
 	nodes int
 	flags []string
 	run   func(context.Context) error
+	// timeout, if set, replaces that of the plan.
+	timeout time.Duration
 	// selected runs the step even if the flags do not match its name.
 	selected bool
 }
@@ -179,7 +183,7 @@ type step struct {
 // steps lists all steps. Those on shared nodes come last, so that the others have the machine alone.
 func (b *bench) steps() []step {
 	programs := slices.Concat(b.eachApp("spike", b.spike), b.eachApp("overload", b.overload), b.eachApp("cold", b.cold), b.eachApp("warm", b.warm))
-	return slices.Concat(programs, []step{
+	return slices.Concat(b.latency(), programs, []step{
 		b.paths(),
 		b.atOnce("go", 5000, 6*time.Second),
 		b.atOnce("nodejs", 5000, 6*time.Second),
@@ -274,7 +278,7 @@ func (b *bench) runSteps(ctx context.Context, steps []step) error {
 
 // perform runs a step on the nodes that it needs.
 func (b *bench) perform(ctx context.Context, s step) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, b.plan.timeout)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(s.timeout, b.plan.timeout))
 	defer cancel()
 	if s.nodes == noNodes {
 		return s.run(ctx)

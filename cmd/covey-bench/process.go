@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -36,6 +37,11 @@ func start(cmd *exec.Cmd) (*proc, error) {
 	p := &proc{cmd: cmd, done: make(chan struct{})}
 	go func() { _ = cmd.Wait(); close(p.done) }() // exits with the process; terminate and kill wait for it
 	return p, nil
+}
+
+// pinned returns a command that runs only on the given CPUs, such as "0,1".
+func pinned(cpus string, command ...string) *exec.Cmd {
+	return exec.Command("taskset", append([]string{"-c", cpus}, command...)...)
 }
 
 // terminate sends SIGTERM, and kills the process if it does not exit in time.
@@ -74,9 +80,11 @@ type member struct {
 // nodes is the measured cluster.
 type nodes struct {
 	covey, dir string
-	members    []*member
-	token      string
-	client     *client.Client
+	// cpus holds the CPUs of each member, as taskset takes them. If it is nil, the members share all.
+	cpus    []string
+	members []*member
+	token   string
+	client  *client.Client
 }
 
 // startCluster starts n nodes in a new directory under parent. The first gets the flags.
@@ -154,6 +162,9 @@ func (c *nodes) start(ctx context.Context, m *member, args ...string) error {
 		"--shutdown-delay", "0",
 		"--api", m.api, "--peer", m.peer, "--gossip", m.gossip,
 	}, args...)...)
+	if c.cpus != nil {
+		cmd = pinned(c.cpus[slices.Index(c.members, m)], cmd.Args...)
+	}
 	cmd.Stdout, cmd.Stderr = log, log
 	if m.proc, err = start(cmd); err != nil {
 		return err

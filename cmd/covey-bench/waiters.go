@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/covey-dev/covey/cmd/covey-bench/loadgen"
@@ -56,38 +57,49 @@ func (b *bench) handler() string { return filepath.Join(b.functions, "bench-hand
 // deployWaiter deploys the function "wait" with the command line; flags override w's settings. It
 // then lets the nodes finish their background work, and fails unless they are cold.
 func (b *bench) deployWaiter(ctx context.Context, w waiter, flags ...string) error {
-	code, err := os.MkdirTemp(b.dir, "code-")
+	code, err := b.writeCode(w)
 	if err != nil {
 		return err
 	}
-	if w.runtime == "lambda" {
-		program, err := os.ReadFile(b.handler())
-		if err != nil {
-			return err
-		}
-		w.files = map[string]string{"bootstrap": string(program)}
-	}
-	for name, content := range w.files {
-		err = errors.Join(err, os.WriteFile(filepath.Join(code, name), []byte(content), 0o755))
-	}
-	if err != nil {
-		return err
-	}
-	if w.files == nil {
-		code = b.handler()
-	}
-	args := []string{"deploy", "wait", code, "--no-check", "--runtime", w.runtime}
-	if w.concurrency > 0 {
-		args = append(args, "--concurrency", fmt.Sprint(w.concurrency))
-	}
-	if w.command != "" {
-		args = append(args, "--command", w.command)
-	}
-	if err := b.runCLI(ctx, append(args, flags...)...); err != nil {
+	if err := b.runCLI(ctx, slices.Concat([]string{"deploy", "wait", code, "--no-check"}, w.flags(), flags)...); err != nil {
 		return err
 	}
 	pause(ctx, time.Second)
 	return b.cluster.checkCold(ctx)
+}
+
+// writeCode returns the folder or the executable that has w's program.
+func (b *bench) writeCode(w waiter) (string, error) {
+	if w.runtime == "lambda" {
+		program, err := os.ReadFile(b.handler())
+		if err != nil {
+			return "", err
+		}
+		w.files = map[string]string{"bootstrap": string(program)}
+	}
+	if w.files == nil {
+		return b.handler(), nil
+	}
+	code, err := os.MkdirTemp(b.dir, "code-")
+	if err != nil {
+		return "", err
+	}
+	for name, content := range w.files {
+		err = errors.Join(err, os.WriteFile(filepath.Join(code, name), []byte(content), 0o755))
+	}
+	return code, err
+}
+
+// flags returns w's settings as flags of `covey deploy`.
+func (w waiter) flags() []string {
+	flags := []string{"--runtime", w.runtime}
+	if w.concurrency > 0 {
+		flags = append(flags, "--concurrency", fmt.Sprint(w.concurrency))
+	}
+	if w.command != "" {
+		flags = append(flags, "--command", w.command)
+	}
+	return flags
 }
 
 // checkCold fails if a node has an instance.

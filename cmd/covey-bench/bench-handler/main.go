@@ -1,13 +1,16 @@
 // Command bench-handler is the Go function of the benchmarks. Each call says what it should do.
-// It runs on the runtimes go and lambda. At its start, it computes for START_CPU_US microseconds
+// It runs on the runtimes go and lambda, or by itself on LISTEN_PORT. At its start, it computes for START_CPU_US microseconds
 // and waits for START_MS milliseconds, if those variables are set.
 package main
 
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
+	"log"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"path"
 	"runtime"
@@ -55,7 +58,25 @@ func main() {
 		lambda.Start(h.handle)
 		return
 	}
+	if port := os.Getenv("LISTEN_PORT"); port != "" {
+		log.Fatal(http.ListenAndServe("127.0.0.1:"+port, h))
+	}
 	covey.ServeJSON(h.handle)
+}
+
+// ServeHTTP runs a call without Covey.
+func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var o order
+	if err := json.NewDecoder(r.Body).Decode(&o); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	done, err := h.handle(r.Context(), o)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	_ = json.NewEncoder(w).Encode(done) // the caller may have gone
 }
 
 func (h *handler) handle(ctx context.Context, o order) (receipt, error) {
