@@ -18,13 +18,12 @@ const earlyLooks = 4
 // fileWatch warns once an instance has written a database, which will vanish with it, and while
 // its runtime marks it as unhealthy. It belongs to the instance's supervisor.
 type fileWatch struct {
-	in        *instance
-	early     *time.Timer
-	looks     int
-	active    bool      // the previous look found that calls had run
-	at        time.Time // of the previous look
-	warning   error
-	unhealthy bool
+	in      *instance
+	early   *time.Timer
+	looks   int
+	active  bool      // the previous look found that calls had run
+	at      time.Time // of the previous look
+	warning error
 }
 
 func newFileWatch(in *instance) *fileWatch {
@@ -66,16 +65,24 @@ func (w *fileWatch) lookAtHealth() {
 		w.clearHealth()
 		return
 	}
-	w.unhealthy = true
+	w.setUnhealthy(true)
 	p.e.warnings.note("health "+p.key.String(), errdefs.WithRemedy(
-		fmt.Errorf("an instance of %v fails its health check, and still gets requests", p.key),
+		fmt.Errorf("an instance of %v fails its health check, and has no healthy replacement yet", p.key),
 		fmt.Sprintf("`covey logs %s/%s` has the reason", p.key.App, p.key.Function)))
 }
 
 // clearHealth withdraws the warning. Another unhealthy instance renews it at its next look.
 func (w *fileWatch) clearHealth() {
-	if w.unhealthy {
-		w.unhealthy = false
+	wasUnhealthy := w.setUnhealthy(false)
+	if wasUnhealthy {
 		w.in.p.e.warnings.forget("health " + w.in.p.key.String())
 	}
+}
+
+func (w *fileWatch) setUnhealthy(unhealthy bool) (before bool) {
+	w.in.p.mu.Lock()
+	defer w.in.p.mu.Unlock()
+	before = w.in.unhealthy
+	w.in.unhealthy = unhealthy
+	return before
 }

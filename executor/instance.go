@@ -131,12 +131,15 @@ type instance struct {
 	// Guarded by p.mu.
 	state     State
 	stopping  stop
-	open      bool    // is in pool.open
-	busy      int     // slots in use
-	longLived int     // calls that have no timeout
-	expired   int     // calls that only a kill can stop
-	spare     []*slot // for reuse
-	calls     uint64  // total calls received
+	unhealthy bool         // it fails its function's health check
+	replaces  *replacement // may be nil
+	successor *replacement // the one that is starting in its place, or nil
+	open      bool         // is in pool.open
+	busy      int          // slots in use
+	longLived int          // calls that have no timeout
+	expired   int          // calls that only a kill can stop
+	spare     []*slot      // for reuse
+	calls     uint64       // total calls received
 	lastUsed  time.Time
 	clock     keepalive.Clock // at the last use
 }
@@ -306,6 +309,7 @@ func (in *instance) removeDead(cause error) {
 	if crashedUnused && !wasStarting {
 		p.failing.fail(time.Now(), in.requestedAt, "", in.exit.Error())
 	}
+	in.replaces.endLocked(cmp.Or(cause, errStoppedEarly))
 	in.state = StateDead
 	delete(p.all, in)
 	p.mu.Unlock()

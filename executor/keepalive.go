@@ -41,6 +41,7 @@ func (e *Executor) maintainOnce() {
 		p.reap(now)
 		p.advise(now)
 		p.replaceStale(now)
+		p.replaceUnhealthy(now)
 		p.scale()
 		p.addCPUUse(apps)
 		if p.dropIfUnused() {

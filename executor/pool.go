@@ -52,6 +52,7 @@ type pool struct {
 	sessions                  sessions
 
 	failing crashLoop
+	healing healing
 	denied  denial
 	profile memoryProfile
 
@@ -113,16 +114,21 @@ func (p *pool) takeFreeLocked(payload int64) *slot {
 	if p.cpu.Saturated(p.inFlight, p.meanRun) {
 		return nil
 	}
-	var least *instance
+	var least, unhealthy *instance
 	for _, in := range slices.Backward(p.open) {
 		switch {
 		case !in.fitsLocked(payload) || !in.hasMemoryLocked():
+		case in.unhealthy:
+			if unhealthy == nil || in.busy < unhealthy.busy {
+				unhealthy = in
+			}
 		case in.busy == 0 || !in.sharing.window.Computing():
 			return p.takeLocked(in, payload)
 		case least == nil || in.busy < least.busy:
 			least = in
 		}
 	}
+	least = cmp.Or(least, unhealthy) // if a database is down, all are unhealthy, but some pages still work
 	if least == nil {
 		return nil
 	}

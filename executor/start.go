@@ -61,8 +61,8 @@ func (p *pool) mayStartLocked(spec *Spec, now time.Time) bool {
 }
 
 // startLocked starts an instance on a new goroutine. If Run has stopped, it closes the
-// pool instead.
-func (p *pool) startLocked(spec *Spec, now time.Time) {
+// pool instead, and returns nil.
+func (p *pool) startLocked(spec *Spec, now time.Time) *instance {
 	e := p.e
 	in := &instance{
 		id:       e.boot + "-" + strconv.FormatUint(e.serial.Add(1), 36),
@@ -81,11 +81,12 @@ func (p *pool) startLocked(spec *Spec, now time.Time) {
 		in.cancel()
 		p.closed = ErrClosed
 		p.refuseLocked(0, ErrClosed)
-		return
+		return nil
 	}
 	p.starting++
 	p.changeCPULocked(func(cpu *scale.CPU) { cpu.Starts++ })
 	p.all[in] = struct{}{}
+	return in
 }
 
 // markReady puts an instance into service and gives its slots to queued calls.
@@ -116,6 +117,7 @@ func (p *pool) markReady(in *instance) {
 	}
 	p.meanCold, p.denied = average(p.meanCold, now.Sub(in.requestedAt)), denial{}
 	p.recountLocked(in)
+	in.replaces.endLocked(nil)
 	p.serveLocked()
 	p.queue.keepAll() // the rest are now queued behind running calls
 	if !p.staleLocked(in) {

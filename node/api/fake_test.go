@@ -136,6 +136,14 @@ func (n *fakeNode) Open(context.Context, string) (io.ReadSeekCloser, error) {
 
 func (n *fakeNode) PrepareSDK(context.Context, string) error { return nil }
 
+func (n *fakeNode) Restart(context.Context, state.FunctionKey) []wire.NodeRestart {
+	return []wire.NodeRestart{}
+}
+
+func (n *fakeNode) Profile(context.Context, state.NodeID, string, time.Duration) ([]byte, error) {
+	return nil, nil
+}
+
 func (n *fakeNode) Access(context.Context, state.FunctionKey) map[state.NodeID]access.Record {
 	return nil
 }

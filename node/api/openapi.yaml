@@ -1326,6 +1326,30 @@ paths:
       summary: Suggests a function's permissions and network list from what it has used (experimental)
       tags: [functions]
       x-experimental: true
+  /v1/apps/{app}/functions/{name}/restart:
+    post:
+      description: A node on which a new one fails to start keeps its old ones, and has an error in the list.
+      operationId: restart
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.name'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/NodeRestart'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Replaces a function's instances without failing a call, and returns once the new ones are ready (experimental)
+      tags: [functions]
+      x-experimental: true
   /v1/apps/{app}/functions/{name}/rollback:
     post:
       operationId: rollback
@@ -2816,6 +2840,25 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Starts or stops draining a node
       tags: [cluster]
+  /v1/nodes/{node}/profile:
+    get:
+      description: 'profile is cpu (the default), heap, allocs or goroutine. A CPU profile takes as long as wait says: 10s by default, and at most 1m.'
+      operationId: profile
+      parameters:
+        - {$ref: '#/components/parameters/path.node'}
+        - {in: query, name: profile, required: false, schema: {type: string}}
+        - {$ref: '#/components/parameters/wait'}
+      responses:
+        "200": {content: {'*/*': {schema: {}}}, description: The result.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns a pprof profile of a node's daemon (experimental)
+      tags: [cluster]
+      x-experimental: true
   /v1/openapi.yaml:
     get:
       operationId: openAPI
@@ -5016,6 +5059,14 @@ components:
           description: '`uses` is how many nodes may join with a join token, `used` how many did.'
           type: integer
       required: [id, kind, created, secret]
+      type: object
+    NodeRestart:
+      description: NodeRestart is the outcome of a function's restart on one node.
+      properties:
+        error: {description: '`error` says why the node''s other instances were kept, if any were.', type: string}
+        node: {description: '`node` is the node''s name.', type: string}
+        replaced: {description: '`replaced` counts the instances whose successors are ready.', type: integer}
+      required: [node, replaced]
       type: object
     NodeStatus:
       description: NodeStatus describes one node.

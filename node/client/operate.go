@@ -115,6 +115,14 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, recipients ...string) 
 	return header.Get(wire.HeaderWarning), err
 }
 
+// Profile writes a pprof profile of a node's daemon to w. kind is cpu, heap, allocs or goroutine.
+// A CPU profile blocks for length, which is at most a minute.
+func (c *Client) Profile(ctx context.Context, node, kind string, length time.Duration, w io.Writer) error {
+	query := url.Values{"profile": {kind}, "wait": {length.String()}}
+	_, err := c.copyTo(ctx, w, withQuery("/v1/nodes/"+url.PathEscape(node)+"/profile", query))
+	return err
+}
+
 // copyTo writes the body of a GET to w.
 func (c *Client) copyTo(ctx context.Context, w io.Writer, path string) (header http.Header, err error) {
 	req := &request{method: http.MethodGet, path: path, idempotent: true}

@@ -288,6 +288,14 @@ func (c *Client) Deploy(ctx context.Context, app, name string, in wire.DeployReq
 	return &out, c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name), in, &out, true)
 }
 
+// Restart replaces a function's instances without failing a call, and returns once the new ones are ready. A node
+// on which a new one fails to start keeps its old ones, and has an error in the list.
+func (c *Client) Restart(ctx context.Context, app, name string) ([]wire.NodeRestart, error) {
+	var out wire.List[wire.NodeRestart]
+	err := c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/restart", nil, &out, true)
+	return out.Items, err
+}
+
 // Update creates a version with the live version's code and changed settings. It fails like a deploy. At worst, a
 // retry creates an identical version.
 func (c *Client) Update(ctx context.Context, app, name string, in wire.UpdateRequest) (*wire.Deployed, error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/executor/runtimes"
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/scheduler"
 )
@@ -30,10 +31,11 @@ type Config struct {
 // Instances prepares versions ahead of their calls, on any node. It is safe for concurrent use.
 type Instances struct {
 	Config
-	check  *query.Query[startRequest, string]
-	warm   *query.Query[startRequest, bool]
-	need   *query.Query[needRequest, int]
-	unpack *query.Query[runtimes.Base, baseReply]
+	check   *query.Query[startRequest, string]
+	warm    *query.Query[startRequest, bool]
+	need    *query.Query[needRequest, int]
+	unpack  *query.Query[runtimes.Base, baseReply]
+	restart *query.Query[state.FunctionKey, wire.NodeRestart]
 }
 
 // NewInstances returns Instances that also serve other nodes. Call it before the cluster runs.
@@ -43,6 +45,7 @@ func NewInstances(cfg Config) *Instances {
 	s.warm = query.New(cfg.Cluster, "Warm", query.Voter, askTimeout, s.warmHere)
 	s.need = query.New(cfg.Cluster, "InstancesInUse", query.Voter, askTimeout, s.needHere)
 	s.unpack = query.New(cfg.Cluster, "UnpackRuntime", query.Voter, unpackTimeout, s.unpackHere)
+	s.restart = query.New(cfg.Cluster, "Restart", query.Voter, restartTimeout, s.restartHere)
 	return s
 }
 

@@ -74,6 +74,7 @@ type Inspector struct {
 
 	status   *query.Query[string, nodeStatus]
 	ports    *query.Query[struct{}, checks]
+	profile  *query.Query[profileRequest, []byte]
 	traffic  *query.Query[trafficRequest, traffic]
 	usage    *query.Query[string, []usage.Row]
 	history  *query.Query[wire.HistoryQuery, history.Part]
@@ -93,6 +94,7 @@ func New(cfg Config) *Inspector {
 	in := &Inspector{cfg: cfg, cluster: c, started: c.Clock().Now(), booted: time.Now()}
 	in.status = query.New(c, "Status", query.Member, query.Timeout, in.answerStatus)
 	in.ports = query.New(c, "Diagnose", query.Member, 3*query.Timeout, in.checkPorts)
+	in.profile = query.New(c, "Profile", query.Voter, profileTimeout, ownProfile)
 	in.traffic = query.New(c, "Traffic", query.Member, query.Timeout, always(in.ownTraffic))
 	in.usage = query.New(c, "Usage", query.Member, query.Timeout, always(cfg.Journal.Rows))
 	in.history = query.New(c, "History", query.Member, query.Timeout, always(cfg.History.Query))

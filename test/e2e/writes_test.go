@@ -85,7 +85,7 @@ func unrepeated() []string {
 	return []string{
 		// These store nothing.
 		"POST ~/plan", "POST ~/missing-code", "POST ~/connections/{connection}/test", "POST ~/connections/{connection}/clear",
-		"POST ~/backlog/{waiting}/{queue}/purge", "sqs PurgeQueue", "sqs UntagQueue",
+		"POST ~/functions/{name}/restart", "POST ~/backlog/{waiting}/{queue}/purge", "sqs PurgeQueue", "sqs UntagQueue",
 		// These change something that already counts, within a fixed size.
 		"POST ~/sources/{kind}/{source}/receive", "POST ~/sources/{kind}/{source}/settle", "POST ~/backlog/{waiting}/{queue}/redrive",
 		"POST ~/connections/{connection}/pause", "POST ~/connections/{connection}/resume", "PUT /v1/domains/{domain}/certificate",

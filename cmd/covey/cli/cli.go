@@ -89,7 +89,7 @@ func newRoot(sess *session) *cobra.Command {
 		invocationCommands{sess}.command(), rollbackCommand(sess),
 	}
 	root.AddCommand(daily...)
-	add("Functions", functionCommands{sess}.command(), appCommands{sess}.command(), secretCommands{sess}.command(),
+	add("Functions", functionCommands{sess}.command(), restartCommand(sess), appCommands{sess}.command(), secretCommands{sess}.command(),
 		domainCommands{sess}.command(), executionCommands{sess}.command(), appless(runtimeCommand(sess)))
 	add("Data", queueCommands{sess}.command(), streamCommand(sess), itemCommands{sess}.command(),
 		objectCommands{sess}.command(), connectionCommand(sess))

@@ -21,7 +21,7 @@ type nodeCommands struct{ *session }
 
 func (g nodeCommands) command() *cobra.Command {
 	return group("node", "Manage nodes", g.listCommand(), g.showCommand(),
-		g.drainCommand(true), g.drainCommand(false), g.deleteCommand(), g.updateCommand(), g.votersCommand())
+		g.drainCommand(true), g.drainCommand(false), g.deleteCommand(), g.updateCommand(), g.votersCommand(), g.profileCommand())
 }
 
 // statusCommand is `covey status`. It fails if anything is critical, so scripts can poll it.

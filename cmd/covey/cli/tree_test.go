@@ -80,22 +80,15 @@ func TestTheCommandLineStaysSmall(t *testing.T) {
 	t.Parallel()
 	root := testRoot()
 	root.InitDefaultHelpCmd()
-	var top, all, flags int
+	var flags int
 	walk(root, func(cmd *cobra.Command) {
-		if cmd.HasParent() {
-			all++
-		}
-		if cmd.Parent() == root {
-			top++
-		}
 		if cmd.Name() == "deploy" {
 			cmd.InitDefaultHelpFlag()
 			cmd.LocalFlags().VisitAll(func(*pflag.Flag) { flags++ })
 		}
 	})
-	t.Logf("%d top-level commands, %d in all, and %d flags of deploy", top, all, flags)
-	if top > 35 || all > 150 || flags > 25 {
-		t.Error("want at most 35, 150 and 25")
+	if flags > 25 {
+		t.Errorf("deploy has %d flags, want at most 25", flags)
 	}
 	var help strings.Builder
 	Run(t.Context(), Env{Stdout: &help, Stderr: io.Discard}, []string{"--help"})

@@ -1,10 +1,12 @@
 package management
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 
@@ -22,6 +24,7 @@ type Health interface {
 	Status(ctx context.Context) wire.Status
 	Nodes(ctx context.Context) []wire.NodeStatus
 	Diagnose(ctx context.Context) []wire.Finding
+	Profile(ctx context.Context, node state.NodeID, kind string, length time.Duration) ([]byte, error)
 }
 
 // Members admits nodes to the cluster. Package cluster documents the methods.
@@ -68,6 +71,12 @@ func (s *Cluster) Routes() []rest.Route {
 		{Method: "GET", Path: "/v1/endpoints", Action: auth.Read, On: rest.OnVisible, Handle: s.listEndpoints, Out: wire.List[wire.Endpoint]{}},
 		// Drain starts or stops draining a node.
 		{Method: "POST", Path: "/v1/nodes/{node}/drain", Action: auth.Admin, On: rest.OnCluster, Handle: s.drainNode, In: wire.DrainRequest{}},
+		// Profile returns a pprof profile of a node's daemon. profile is cpu (the default), heap, allocs or goroutine. A CPU
+		// profile takes as long as wait says: 10s by default, and at most 1m.
+		{
+			Method: "GET", Path: "/v1/nodes/{node}/profile", Action: auth.Admin, On: rest.OnCluster, NeedsVoter: true, Handle: s.profile,
+			Out: rest.Media("*/*"), Params: "profile wait",
+		},
 		// UpdateNode changes a node's labels, or whether it may vote. Barring a voter returns once it has lost its votes.
 		{Method: "PATCH", Path: "/v1/nodes/{node}", Action: auth.Admin, On: rest.OnCluster, Handle: rest.WithBody(s.updateNode), In: wire.NodeUpdate{}},
 		// SetVoters chooses the number of voters in both Raft groups. The votes move in the background.
@@ -99,6 +108,30 @@ func (s *Cluster) setVoters(c *rest.Request, in wire.VotersRequest) error {
 // diagnose serves GET /v1/diagnosis.
 func (s *Cluster) diagnose(c *rest.Request) error {
 	return c.Reply(http.StatusOK, wire.List[wire.Finding]{Items: s.Health.Diagnose(c.R.Context())})
+}
+
+// profile serves GET /v1/nodes/{node}/profile.
+func (s *Cluster) profile(c *rest.Request) error {
+	q := c.Query()
+	kind := cmp.Or(q.OneOf("profile", "cpu", "heap", "allocs", "goroutine"), "cpu")
+	length := q.Duration("wait", 10*time.Second)
+	q.Check(length > 0 && length <= time.Minute, "a CPU profile may take up to 1m, not %v", length)
+	if q.Err != nil {
+		return q.Err
+	}
+	id, err := s.node(c)
+	if err != nil {
+		return err
+	}
+	rest.SetReadDeadline(c.W, time.Time{})
+	profile, err := s.Health.Profile(c.R.Context(), id, kind, length)
+	if err != nil {
+		return rest.Error(http.StatusServiceUnavailable, wire.CodeUnavailable, "the node gave no profile: "+err.Error())
+	}
+	c.W.Header().Set("Content-Type", "application/octet-stream")
+	c.W.Header().Set(wire.HeaderLength, strconv.Itoa(len(profile)))
+	_, _ = c.W.Write(profile) // fails only if the client disconnected
+	return nil
 }
 
 // listNodes serves GET /v1/nodes.

@@ -50,6 +50,7 @@ type Instances interface {
 	deploy.Starter
 	RuntimeChecker
 	PrepareSDK(ctx context.Context, digest string) error
+	Restart(ctx context.Context, function state.FunctionKey) []wire.NodeRestart
 }
 
 // Functions serves functions, versions, aliases and code uploads.
@@ -92,6 +93,9 @@ func (s *Functions) Routes() []rest.Route {
 			Method: "PUT", Path: function, Action: auth.Deploy, Handle: rest.WithBody(s.deploy),
 			In: wire.DeployRequest{}, Out: wire.Deployed{}, Status: 201, Params: "X-Covey-Request-Id",
 		},
+		// Restart replaces a function's instances without failing a call, and returns once the new ones are ready. A node
+		// on which a new one fails to start keeps its old ones, and has an error in the list.
+		{Method: "POST", Path: function + "/restart", Action: auth.Deploy, Handle: s.restart, Out: wire.List[wire.NodeRestart]{}},
 		// Update creates a version with the live version's code and changed settings. It fails like a deploy. At worst, a
 		// retry creates an identical version.
 		{
@@ -246,6 +250,16 @@ func findVersion(c *rest.Request) (*state.Function, *state.Version, error) {
 		return nil, nil, state.ErrNoVersion
 	}
 	return f, f.Version(n), nil
+}
+
+// restart serves POST …/restart.
+func (s *Functions) restart(c *rest.Request) error {
+	f, err := findFunction(c)
+	if err != nil {
+		return err
+	}
+	rest.SetReadDeadline(c.W, time.Time{})
+	return c.Reply(http.StatusOK, wire.List[wire.NodeRestart]{Items: s.Instances.Restart(c.R.Context(), f.Key())})
 }
 
 // getVersion serves GET …/versions/{version}.

@@ -128,3 +128,13 @@ type AttemptRecord struct {
 	// TimedOut is set if the function ran until its time was up.
 	TimedOut bool `json:"timed_out,omitempty"`
 }
+
+// NodeRestart is the outcome of a function's restart on one node.
+type NodeRestart struct {
+	// Node is the node's name.
+	Node string `json:"node"`
+	// Replaced counts the instances whose successors are ready.
+	Replaced int `json:"replaced"`
+	// Error says why the node's other instances were kept, if any were.
+	Error string `json:"error,omitempty"`
+}

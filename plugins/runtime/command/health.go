@@ -24,8 +24,7 @@ func (s *server) hasHealthCheck() bool {
 }
 
 // watchHealth repeats a check until the server exits, and reports changes in the log and in marker, which is
-// container.UnhealthyFile. Like Docker, it leaves the server running: the cause is often a database
-// that a new instance could not reach either.
+// container.UnhealthyFile. It leaves the server running, and the node decides whether to replace it.
 func (s *server) watchHealth(check func() error, log io.Writer, marker *os.File) {
 	period, retries := max(cmp.Or(s.web.CheckInterval, healthPeriod), healthInterval), max(cmp.Or(s.web.CheckRetries, healthRetries), 1)
 	for failures := 0; ; {
