@@ -29,10 +29,11 @@ type slot struct {
 	call plugins.Call
 	// timer calls expire. If it fires, the slot is never reused.
 	timer     *time.Timer
-	expired   bool  // guarded by pool.mu
-	longLived bool  // see markLongLived
-	begun     bool  // the call is on the instance's roster
-	payload   int64 // in bytes
+	expired   bool          // guarded by pool.mu
+	longLived bool          // see markLongLived
+	begun     bool          // the call is on the instance's roster
+	cpu       time.Duration // that was charged to the call
+	payload   int64         // in bytes
 	// functionLimiter, if not nil, is released along with the slot.
 	functionLimiter *functionLimiter
 }
@@ -112,6 +113,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	s.call.Worker = worker
 	in.log.Begin(req.RequestID, req.Trace, req.Depth)
 	s.begun = true
+	s.cpu = 0
 	s.arm(remaining)
 	if in.spec.Extension > 0 {
 		var stop func()
@@ -141,6 +143,9 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		return s.failed(resp, took, reported)
 	}
 	in.observe(resp, g, took)
+	if !g.first { // that one is also charged for the start
+		s.cpu = resp.Usage.CPU
+	}
 	if resp.Stream != nil {
 		longLived := req.Proxied && resp.LongLived()
 		if longLived {

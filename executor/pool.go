@@ -59,6 +59,8 @@ type pool struct {
 	cpu               scale.CPU
 	meanRun, meanCold time.Duration // moving averages, 0 while unknown
 	rounds            rounds
+	headroom          scale.Headroom
+	spread            int // its latest result; unless that is 0, each call goes to the instance with the fewest
 }
 
 // newPool returns an empty pool.
@@ -122,7 +124,7 @@ func (p *pool) takeFreeLocked(payload int64) *slot {
 			if unhealthy == nil || in.busy < unhealthy.busy {
 				unhealthy = in
 			}
-		case in.busy == 0 || !in.sharing.window.Computing():
+		case in.busy == 0, p.spread == 0 && !in.sharing.window.Computing():
 			return p.takeLocked(in, payload)
 		case least == nil || in.busy < least.busy:
 			least = in
@@ -277,6 +279,9 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 			p.failing.succeed()
 		}
 		p.meanRun = average(p.meanRun, took)
+		if in.sharing != nil {
+			p.headroom.Finished(now, s.cpu, took)
+		}
 	}
 	contended := p.e.memory.contended.Load() > 0
 	if contended {

@@ -49,6 +49,10 @@ func (p *pool) scaleLocked(now time.Time) {
 	if !p.unwanted {
 		s.Min = p.minInstancesLocked(now)
 	}
+	p.spread = p.headroom.Instances(now, p.cpu.Share)
+	if s.Running > 0 {
+		s.Headroom = p.spread
+	}
 	if s.Queued > 0 && s.Concurrency > 1 {
 		payload := p.queue.next().payload
 		for in := range p.all {

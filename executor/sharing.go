@@ -70,6 +70,7 @@ func (in *instance) observeLocked(now time.Time, seen scale.Instance, memory int
 		seen.Read, seen.Lag = 0, now.Sub(s.pinged)
 	}
 	s.window.Observe(now, seen, in.p.cpu)
+	in.p.headroom.Observe(now, seen)
 	in.p.recountLocked(in)
 }
 

@@ -20,8 +20,10 @@ const (
 	epsilon = 0.25
 	// jitter is the relative noise added to each estimate to avoid herding.
 	jitter = 0.1
-	// hopCost is the latency of forwarding a call to another node.
+	// hopCost is the latency of forwarding a call to a node whose round trip is not known yet.
 	hopCost = 100 * time.Microsecond
+	// milliCPU is the number of units in a CPU, where a count must be an integer.
+	milliCPU = 1000
 )
 
 // Config configures a Scheduler. Every field except Self has a default.

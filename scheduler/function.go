@@ -55,6 +55,10 @@ type function struct {
 	// updated.
 	arrivals float64
 	last     int64
+	// finished counts answered calls, and cpu sums their CPU time in nanoseconds. Both decay like arrivals.
+	finished, cpu float64
+	// shared is set once a node has reported that calls share an instance.
+	shared bool
 	// took and cold are the average run and cold start times in nanoseconds, or 0 if
 	// unknown.
 	took, cold float64
@@ -112,10 +116,13 @@ func (f *function) refreshLocked(s *Scheduler, t *table, v *state.Version, a *st
 	})
 }
 
-// decayLocked decays the arrival counter up to now.
+// decayLocked decays the counters up to now.
 func (f *function) decayLocked(now int64) {
 	if dt := now - f.last; dt > 0 {
-		f.arrivals *= math.Exp(-float64(dt) / float64(rateWindow))
+		kept := math.Exp(-float64(dt) / float64(rateWindow))
+		f.arrivals *= kept
+		f.finished *= kept
+		f.cpu *= kept
 		f.last = now
 	}
 }

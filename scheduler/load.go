@@ -47,6 +47,10 @@ type Outcome struct {
 	Load *capacity.Load
 	// Took is the function's run time, or zero if it did not run.
 	Took time.Duration
+	// CPU is the CPU time that the call was charged.
+	CPU time.Duration
+	// Hop is what forwarding added to the call, or zero.
+	Hop time.Duration
 	// Cold is the cold start time, or zero for a warm call.
 	Cold time.Duration
 	// Refused means that the node did not start the call.

@@ -34,6 +34,10 @@ type node struct {
 	// report, or zero.
 	busy       atomic.Int32
 	reportedAt atomic.Int64
+	// sent is the CPU that our calls in flight to the node take, in milliCPU.
+	sent atomic.Int64
+	// roundTrip is in nanoseconds, or 0 before the first answer.
+	roundTrip atomic.Int64
 }
 
 // routable reports whether calls may currently be sent to the node.

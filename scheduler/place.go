@@ -72,13 +72,15 @@ const (
 	ReasonSession
 	// ReasonStopping means that only a stopping node can run a nested call. The invocation path sets it.
 	ReasonStopping
+	// ReasonSoonest means that the version's calls compute, and that the node should answer first.
+	ReasonSoonest
 
 	reasonEnd
 )
 
 // String returns the reason as one word.
 func (r Reason) String() string {
-	names := [reasonEnd]string{"unknown", "warm", "choice", "widened", "kept", "last-hop", "only", "key", "wait", "job", "probe", "session", "stopping"}
+	names := [reasonEnd]string{"unknown", "warm", "choice", "widened", "kept", "last-hop", "only", "key", "wait", "job", "probe", "session", "stopping", "soonest"}
 	if r >= reasonEnd {
 		return fmt.Sprintf("reason(%d)", uint8(r))
 	}
@@ -98,7 +100,9 @@ type Decision struct {
 	Prestart state.NodeID
 
 	function *function
+	node     *node
 	index    int32
+	weight   int64 // what the call adds to node.sent
 	// probe means that the node is ejected, so a success restores it.
 	probe bool
 }
@@ -141,7 +145,11 @@ func (s *Scheduler) Place(q *Query) (Decision, error) {
 	if f.outliers.ejected > 0 || q.Avoid != "" {
 		return p.decideAround()
 	}
-	return p.decide()
+	d, err := p.decide()
+	if err == nil {
+		p.bringNear(&d)
+	}
+	return d, err
 }
 
 // Runners returns the live nodes that may run a version, in ring order, which is the
@@ -194,6 +202,11 @@ func (p *placement) decide() (Decision, error) {
 		if index, ok := p.home(here); ok {
 			d := p.to(index, ReasonKey)
 			d.Force = true // affinity overrides load
+			return d, nil
+		}
+	}
+	if firstTry := p.q.Hops == 0 && len(p.q.Overloaded) == 0; firstTry && p.f.computesLocked() {
+		if d, ok := p.soonest(here); ok {
 			return d, nil
 		}
 	}
@@ -250,7 +263,7 @@ func (p *placement) decide() (Decision, error) {
 
 func (p *placement) to(index int32, reason Reason) Decision {
 	n := p.t.nodes[index]
-	return Decision{Node: n.id, Local: n == p.s.self, Reason: reason, function: p.f, index: index}
+	return Decision{Node: n.id, Local: n == p.s.self, Reason: reason, function: p.f, node: n, index: index, weight: int64(p.f.weightLocked() * milliCPU)}
 }
 
 // home returns the first node after the key's ring position that may run the call and
@@ -372,7 +385,7 @@ func (p *placement) cost(index int32, local bool) (cost, load float64, full bool
 		if e != nil {
 			instances = int(e.instances)
 		}
-		cost = float64(hopCost)
+		cost = p.hop(index)
 	}
 	x := (load + 1) / p.slotsOf(index)
 	slowdown := max(x, p.slowdown(index, local))

@@ -12,14 +12,6 @@ import (
 // changes about as fast as its calls finish.
 const pressureFor = 250 * time.Millisecond
 
-// at returns the node with the given index, or nil if it is newer than the table.
-func (t *table) at(index int32) *node {
-	if int(index) >= len(t.nodes) {
-		return nil
-	}
-	return t.nodes[index]
-}
-
 // cpus returns a node's CPU count.
 func (p *placement) cpus(index int32) int {
 	if int(index) < len(p.t.cpus) {

@@ -70,6 +70,7 @@ func (s *Scheduler) Sent(d Decision) {
 	defer d.function.mu.Unlock()
 	d.function.estimateLocked(d.index).sent++
 	d.function.sent++
+	d.node.sent.Add(d.weight)
 }
 
 // Done records the outcome of a sent call.
@@ -80,6 +81,10 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 	e := f.estimateLocked(d.index)
 	e.sent--
 	f.sent--
+	d.node.sent.Add(-d.weight)
+	if out.Hop > 0 {
+		d.node.observeRoundTrip(int64(out.Hop))
+	}
 	if out.Refused {
 		e.full, e.at = true, at
 	}
@@ -92,17 +97,22 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 	}
 	if out.Took > 0 {
 		f.took = ewma(f.took, float64(out.Took))
+		f.finished++
+		f.cpu += float64(out.CPU)
 	}
 	if out.Cold > 0 {
 		f.cold = ewma(f.cold, float64(out.Cold))
 		s.cold.Store(int64(ewma(float64(s.cold.Load()), float64(out.Cold)))) // a lost update does not matter
 	}
 	if l := out.Load; l != nil {
-		if n := s.table.Load().at(d.index); n != nil && n != s.self {
+		if n := d.node; n != s.self {
 			n.busy.Store(int32(l.Busy))
 			n.reportedAt.Store(at)
 		}
 		f.concurrency = cmp.Or(l.Concurrency, f.concurrency)
+		if l.Instances > 0 && l.Concurrency > 1 {
+			f.shared = true
+		}
 		load := float64(l.InFlight + l.Queued)
 		e.others, e.at = max(load-float64(e.sent), 0), at
 		e.instances, e.full = int32(l.Instances), l.Full

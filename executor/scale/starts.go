@@ -12,6 +12,8 @@ type Sample struct {
 	Ready, Starting, Ramping int
 	// Min is the number of instances to keep, and Concurrency the most calls that each may run.
 	Min, Concurrency int
+	// Headroom is [Headroom.Instances].
+	Headroom int
 	// Running and Queued count calls. Arrivals is [Queue.Arrivals].
 	Running, Queued int
 	Arrivals        float64
@@ -55,7 +57,8 @@ func Starts(s Sample) int {
 	forCalls := min(wanted-s.Starting, ceil(spare)-s.CPU.Starts)
 	least := max(s.Min, min(s.Queued, 1))
 	forMin := min(least-s.Ready-s.Starting, ceil(s.CPU.Share)-s.CPU.Starts)
-	return max(forCalls, forMin, 0)
+	forHeadroom := min(s.Headroom-s.Ready-s.Starting, ceil(spare)-s.CPU.Starts)
+	return max(forCalls, forMin, forHeadroom, 0)
 }
 
 // lacking returns how many instances, besides the ready ones, the calls could keep busy.

@@ -268,7 +268,9 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 		resp.Steps = slices.Insert(resp.Steps, 0, plugins.Step{Name: plugins.StepPlace, Took: begun.Sub(r.start)})
 		if !d.Local {
 			resp.AddStep(plugins.StepHop, hop)
+			out.Hop = hop
 		}
+		out.CPU = resp.Usage.CPU
 		rec.Cold = resp.Cold
 		for _, s := range resp.Steps {
 			rec.Steps = append(rec.Steps, wire.Step{Name: s.Name, Took: wire.Duration(s.Took)})

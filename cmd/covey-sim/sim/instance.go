@@ -162,6 +162,7 @@ func (s *Sim) complete(n *node, c *call) {
 	in.lastUsed, in.clock = s.now, n.inflation
 	p.inFlight--
 	p.meanRun = average(p.meanRun, c.took)
+	p.headroom.Finished(clock(s.now), time.Duration(c.work), time.Duration(c.took))
 	if in.busy == 0 {
 		s.stats.busyMemory(s, -in.memory)
 		p.cpu.Busy--

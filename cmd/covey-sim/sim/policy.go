@@ -205,6 +205,7 @@ func (p *covey) responded(s *Sim, c *call, refused bool) {
 		}
 	} else {
 		out.Took, out.Cold = time.Duration(c.took), time.Duration(c.coldCost)
+		out.CPU = time.Duration(c.work)
 	}
 	e.sched.Done(c.decision, out, p.time(s.now))
 }

@@ -32,6 +32,8 @@ type pool struct {
 	cpu               scale.CPU
 	demand            float64 // as counted in node.demand
 	ramping           int
+	headroom          scale.Headroom
+	spread            int // its latest result
 	meanRun, meanCold int64
 	firstReady        int64
 	sampleAt          int64 // of the next sample, or 0
@@ -92,7 +94,7 @@ func (s *Sim) submit(n *node, c *call) bool {
 // choose returns the instance for the next call, as package executor does.
 func (p *pool) choose() (best *instance) {
 	for _, in := range slices.Backward(p.free) {
-		if in.busy == 0 || !in.window.Computing() {
+		if in.busy == 0 || p.spread == 0 && !in.window.Computing() {
 			return in
 		}
 		if best == nil || in.busy < best.busy {

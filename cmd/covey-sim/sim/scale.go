@@ -33,6 +33,10 @@ func (s *Sim) sample(p *pool) scale.Sample {
 // grow starts the instances that the policy asks for.
 func (s *Sim) grow(p *pool) {
 	in := s.sample(p)
+	p.spread = p.headroom.Instances(clock(s.now), p.cpu.Share)
+	if in.Running > 0 {
+		in.Headroom = p.spread
+	}
 	n := scale.Starts(in)
 	if s.fixed() {
 		n = max((in.Queued+in.Concurrency-1)/in.Concurrency, in.Min-in.Ready) - in.Starting
@@ -99,6 +103,7 @@ func (s *Sim) observe(in *instance) {
 		p.ramping--
 	}
 	in.window.Observe(clock(s.now), seen, p.cpu)
+	p.headroom.Observe(clock(s.now), seen)
 	if in.window.Ramping() {
 		p.ramping++
 	}

@@ -195,6 +195,7 @@ func reasonText(reason string) string {
 	text := map[string]string{
 		"warm":     "the receiving node had a free warm instance",
 		"choice":   "the better of two candidates, based on their reported load",
+		"soonest":  "the function's calls compute, and this node had the fewest ahead of this one",
 		"widened":  "the usual candidates were too busy, so the scheduler considered more nodes",
 		"kept":     "the receiving node had capacity",
 		"stopping": "only this node could run the nested call, although it was stopping",
