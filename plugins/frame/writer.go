@@ -20,6 +20,9 @@ const (
 	// With fewer than yieldBelow bytes buffered, the flusher may yield to batch more
 	// frames.
 	yieldBelow = 32 << 10
+	// yieldWithin is how closely frames must follow each other for that. Otherwise the other
+	// goroutines may be computing, and Go would let each run for 10 ms before the flusher.
+	yieldWithin = 250 * time.Microsecond
 	// directBody is the smallest body that a direct writer sends without copying. For
 	// smaller ones, a copy is cheaper than a vectored write.
 	directBody = 16 << 10
@@ -51,16 +54,17 @@ type Writer struct {
 	// idempotent.
 	failed func(error)
 
-	mu       sync.Mutex
-	idle     sync.Cond // signalled after each write, and when flushing becomes false
-	buf      *Buffer   // frames waiting to be flushed
-	spare    *Buffer   // the buffer of the last flush, or nil
-	files    []sentFile
-	flushing bool
-	err      error
-	accepted uint64 // bytes of all frames accepted so far
-	flushed  uint64 // bytes written to the connection
-	deadline time.Time
+	mu        sync.Mutex
+	idle      sync.Cond // signalled after each write, and when flushing becomes false
+	buf       *Buffer   // frames waiting to be flushed
+	spare     *Buffer   // the buffer of the last flush, or nil
+	files     []sentFile
+	flushing  bool
+	err       error
+	accepted  uint64 // bytes of all frames accepted so far
+	flushed   uint64 // bytes written to the connection
+	deadline  time.Time
+	flushedAt time.Time // when the latest flush began while others were busy
 }
 
 // sentFile is a descriptor attached to the n bytes at offset off in the buffer.
@@ -168,7 +172,7 @@ func (w *Writer) flushLocked() error {
 		return nil
 	}
 	w.flushing = true
-	if len(w.buf.b) < yieldBelow && w.busy != nil && w.busy() {
+	if w.shouldYieldLocked() {
 		// Let other senders add their frames to this system call.
 		w.mu.Unlock()
 		runtime.Gosched()
@@ -191,6 +195,16 @@ func (w *Writer) flushLocked() error {
 		w.settleLocked(buf, n, err)
 	}
 	return w.stopLocked()
+}
+
+// shouldYieldLocked reports whether other goroutines are likely to add frames at once.
+func (w *Writer) shouldYieldLocked() bool {
+	if len(w.buf.b) >= yieldBelow || w.busy == nil || !w.busy() {
+		return false
+	}
+	previous := w.flushedAt
+	w.flushedAt = time.Now()
+	return w.flushedAt.Sub(previous) < yieldWithin
 }
 
 // finish writes the rest of buf, from off, and any later frames with blocking writes.
