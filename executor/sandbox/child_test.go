@@ -37,6 +37,7 @@ func childPrograms() map[string]func() {
 		"serve":     childServe,
 		"hog":       childHog,
 		"spin":      childSpin,
+		"delegate":  childDelegate,
 		"forks":     childForks,
 		"litter":    childLitter,
 		"abstract":  childAbstract,
@@ -309,6 +310,14 @@ func childSpin() {
 	}
 	fmt.Println("ready")
 	forever()
+}
+
+// childDelegate leaves the spinning to another process, as a web app's runtime does.
+func childDelegate() {
+	cmd := exec.Command("/proc/self/exe")
+	cmd.Env = []string{childVariable + "=spin"}
+	cmd.Stdout = os.Stdout
+	fmt.Println(cmd.Run())
 }
 
 // childForks starts processes until it hits the limit.

@@ -111,6 +111,18 @@ func TestModesCPUTimeIsReported(t *testing.T) {
 	})
 }
 
+func TestModesCPUTimeIncludesChildren(t *testing.T) {
+	forEachMode(t, anything, func(t *testing.T, s *Sandbox) {
+		c := startChild(t, s, "delegate")
+		if got := c.line(t); got != "ready" {
+			t.Fatal(got)
+		}
+		if used := c.CPUTime(); used < 180*time.Millisecond {
+			t.Errorf("the instance has used %v", used)
+		}
+	})
+}
+
 func TestModesProcessesAreLimited(t *testing.T) {
 	forEachMode(t, mode.limitsProcesses, func(t *testing.T, s *Sandbox) {
 		r := reportOf[map[string]any](t, s, "forks", func(spec *Spec) { spec.Pids = 40 })

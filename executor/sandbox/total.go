@@ -9,7 +9,9 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"time"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -49,6 +51,30 @@ func (s *Sandbox) TotalMemory() int64 {
 	}
 	n, _ := (&cgroup{version: s.tree.version, dirs: s.tree.dirs}).memory()
 	return n
+}
+
+// AvailableCPU returns the time that the daemon's CPUs have been idle or running instances, from an
+// arbitrary origin. Other programs have had the rest. It returns false without a cgroup that counts CPU time.
+func (s *Sandbox) AvailableCPU() (time.Duration, bool) {
+	var ours unix.CPUSet
+	if s.tree.version == 0 || unix.SchedGetaffinity(0, &ours) != nil {
+		return 0, false
+	}
+	available, err := (&cgroup{version: s.tree.version, dirs: s.tree.dirs}).cpu()
+	if err != nil {
+		return 0, false
+	}
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
+		return 0, false
+	}
+	stat, err := proc.Stat()
+	for id, cpu := range stat.CPU {
+		if ours.IsSet(int(id)) {
+			available += time.Duration((cpu.Idle + cpu.Iowait) * float64(time.Second))
+		}
+	}
+	return available, err == nil
 }
 
 // Expect tells the kernel how many bytes the instance is expected to use. If the instances reach

@@ -206,6 +206,20 @@ func (p *Process) Runnable() (n int) {
 	return n * len(threads) / max(read, 1)
 }
 
+// Waited returns how long the instance's threads have waited for a CPU, or 0 if the kernel does not
+// count that. It reads up to 256 threads, at some microseconds each. The total falls when a thread exits.
+func (p *Process) Waited() (total time.Duration) {
+	var text [64]byte
+	threads := p.threads()
+	for _, tid := range threads[:min(len(threads), 256)] {
+		if fields := bytes.Fields(readThread(tid, "schedstat", text[:])); len(fields) > 1 {
+			waited, _ := strconv.ParseInt(string(fields[1]), 10, 64)
+			total += time.Duration(waited)
+		}
+	}
+	return total
+}
+
 // threads returns the ids of the instance's threads.
 func (p *Process) threads() (tids []string) {
 	if c := p.jail.cgroup; c != nil {
@@ -227,16 +241,20 @@ func (p *Process) threads() (tids []string) {
 
 // threadState returns a thread's state as in proc_pid_stat(5), or 0 if it has exited.
 func threadState(tid string) byte {
-	fd, err := unix.Open("/proc/"+tid+"/task/"+tid+"/stat", unix.O_CLOEXEC, 0)
+	var text [64]byte // the state follows the name, which has up to 15 bytes and is in parentheses
+	readThread(tid, "stat", text[:len(text)-2])
+	return text[bytes.LastIndexByte(text[:], ')')+2]
+}
+
+// readThread reads the start of a thread's file in /proc. The result is empty if the thread has exited.
+func readThread(tid, file string, buffer []byte) []byte {
+	fd, err := unix.Open("/proc/"+tid+"/task/"+tid+"/"+file, unix.O_CLOEXEC, 0)
 	if err != nil {
-		return 0
+		return nil
 	}
 	defer unix.Close(fd)
-	var text [64]byte // the state follows the name, which has up to 15 bytes and is in parentheses
-	if _, err := unix.Read(fd, text[:len(text)-2]); err != nil {
-		return 0
-	}
-	return text[bytes.LastIndexByte(text[:], ')')+2]
+	n, _ := unix.Read(fd, buffer)
+	return buffer[:max(n, 0)]
 }
 
 // living is processes for a caller that does not hold the lock.
@@ -249,8 +267,7 @@ func (p *Process) living() []int {
 	return p.processes()
 }
 
-// CPUTime returns the CPU time that the instance has used. It is cheap enough to
-// be read before and after every invocation.
+// CPUTime returns the CPU time that the instance has used.
 func (p *Process) CPUTime() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -261,15 +278,22 @@ func (p *Process) CPUTime() time.Duration {
 	return t
 }
 
-// cpuTime reads the cgroup's total. It falls back to the main process's CPU clock,
-// which is exact but excludes children.
+// cpuTime reads the cgroup's total. It falls back to the CPU clocks of the living processes,
+// whose sum falls when one exits.
 func (p *Process) cpuTime() (time.Duration, error) {
 	if p.jail.cgroup != nil {
 		if t, err := p.jail.cgroup.cpu(); err == nil {
 			return t, nil
 		}
 	}
-	return cpuClock(p.pid)
+	total, err := cpuClock(p.pid)
+	for _, pid := range p.processes() {
+		if pid != p.pid {
+			used, _ := cpuClock(pid) // 0 if it has just exited
+			total += used
+		}
+	}
+	return total, err
 }
 
 // cpuClock returns the CPU time of one process.
