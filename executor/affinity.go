@@ -32,7 +32,7 @@ func (p *pool) pinnedLocked(req *plugins.Call) *instance {
 		return nil
 	}
 	id := cmp.Or(req.Instance, p.sessions.recent[req.Session], p.sessions.older[req.Session])
-	for in := range p.all {
+	for in := range p.instances.all {
 		if in.id == id && in.state == StateReady {
 			return in
 		}

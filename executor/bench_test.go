@@ -37,6 +37,8 @@ type instantInstance struct {
 }
 
 func (p *instantInstance) Ready(context.Context) error    { return nil }
+func (p *instantInstance) Waited() time.Duration          { return 0 }
+func (p *instantInstance) ReportsUsage() bool             { return true }
 func (p *instantInstance) Drain()                         {}
 func (p *instantInstance) Wait()                          {}
 func (p *instantInstance) Ping(context.Context) error     { return nil }

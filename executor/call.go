@@ -32,7 +32,7 @@ type slot struct {
 	expired   bool          // guarded by pool.mu
 	longLived bool          // see markLongLived
 	begun     bool          // the call is on the instance's roster
-	cpu       time.Duration // that was charged to the call
+	meanCPU   time.Duration // of the version's recent calls
 	payload   int64         // in bytes
 	// functionLimiter, if not nil, is released along with the slot.
 	functionLimiter *functionLimiter
@@ -113,7 +113,6 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	s.call.Worker = worker
 	in.log.Begin(req.RequestID, req.Trace, req.Depth)
 	s.begun = true
-	s.cpu = 0
 	s.arm(remaining)
 	if in.spec.Extension > 0 {
 		var stop func()
@@ -143,8 +142,8 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		return s.failed(resp, took, reported)
 	}
 	in.observe(resp, g, took)
-	if !g.first { // that one is also charged for the start
-		s.cpu = resp.Usage.CPU
+	if in.p.kernelMetered.Load() {
+		resp.Usage.CPU = min(s.meanCPU, took)
 	}
 	if resp.Stream != nil {
 		longLived := req.Proxied && resp.LongLived()
@@ -173,6 +172,9 @@ func (s *slot) markLongLived() {
 	defer p.mu.Unlock()
 	s.longLived = true
 	s.in.longLived++
+	s.in.tally.End(time.Now())
+	p.instances.longLived++
+	p.changedLocked()
 	if asked := s.in.stopping; asked.when == killAfterCalls { // it would wait for this call
 		s.in.stopLocked(stop{asked.when, asked.reason, s.in.spec.Timeout})
 	}

@@ -128,7 +128,7 @@ func (e *Executor) provisionalPool(p *pool, spec *Spec) (*pool, error) {
 
 // commitLocked opens a provisional pool to calls.
 func (p *pool) commitLocked(spec *Spec) {
-	for in := range p.all {
+	for in := range p.instances.all {
 		in.log.Commit()
 	}
 	if spec.Live {
@@ -139,7 +139,7 @@ func (p *pool) commitLocked(spec *Spec) {
 
 // discardIfAbandonedLocked ends a provisional pool whose deploy was not committed in time.
 func (p *pool) discardIfAbandonedLocked(now time.Time) {
-	checking := p.queue.n > 0 || p.inFlight > 0
+	checking := p.queue.n > 0 || p.instances.inFlight > 0
 	expired := !p.warmRequest.until.IsZero() && !p.warmRequest.active(now)
 	if p.spec.Load().Provisional && expired && !checking {
 		p.discardLocked()
@@ -152,8 +152,8 @@ func (p *pool) discardLocked() {
 		return
 	}
 	p.closed = errPoolGone
-	p.refuseLocked(0, errPoolGone)
-	for in := range p.all {
+	p.queue.trim(0, errPoolGone)
+	for in := range p.instances.all {
 		in.stopLocked(stop{when: afterCalls, reason: "its version was not deployed here"})
 	}
 }

@@ -56,6 +56,11 @@ type Config struct {
 	// OnWarm is called when a version gains its first ready instance or loses its last.
 	// Calls are made in order, from Run's goroutine. Optional.
 	OnWarm func(key Key, warm bool)
+	// WarmElsewhere reports whether another node has an instance that can take this node's calls, and
+	// whether one of those nodes comes earlier, in an order that all share. Like Share, it runs under a lock. Optional.
+	WarmElsewhere func(Key) (another, earlier bool)
+	// MeterCPU receives the CPU time of web apps and gRPC plugins, which Meter leaves out. It must not block. Optional.
+	MeterCPU func(key Key, used time.Duration)
 	// Meter receives the usage of every call that reached an instance. It runs on the
 	// call's goroutine and must not block. Optional.
 	Meter func(plugins.Usage)

@@ -45,11 +45,9 @@ func (c *cpuShares) update(apps map[string]cpuUse) {
 	c.divisors.Store(&divisors)
 }
 
-// addCPUUse adds the latest samples of the pool's instances to apps.
-func (p *pool) addCPUUse(apps map[string]cpuUse) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for in := range p.all {
+// addCPUUseLocked adds the latest samples of the pool's instances to apps.
+func (p *pool) addCPUUseLocked(apps map[string]cpuUse) {
+	for in := range p.instances.all {
 		if in.cpu.rate > 0 {
 			use := apps[p.key.App]
 			apps[p.key.App] = cpuUse{use.rate + in.cpu.rate, use.runnable + in.cpu.runnable}

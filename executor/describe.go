@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/runtimes"
+	"github.com/covey-dev/covey/executor/scale"
 )
 
 // InstanceInfo is a snapshot of an instance.
@@ -39,7 +40,7 @@ func (e *Executor) Instances() []InstanceInfo {
 func (p *pool) describe(out []InstanceInfo) []InstanceInfo {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for in := range p.all {
+	for in := range p.instances.all {
 		info := InstanceInfo{ID: in.id, Key: p.key, State: in.state, LastUsed: in.lastUsed, InFlight: in.busy}
 		if in.state == StateReady || in.state == StateDraining {
 			info.Pid = in.process.Pid()
@@ -50,6 +51,33 @@ func (p *pool) describe(out []InstanceInfo) []InstanceInfo {
 		out = append(out, info)
 	}
 	return out
+}
+
+// Scaling says how busy a version's instances are, and why there are not more.
+type Scaling struct {
+	// Running and Waiting are how many of its threads have lately run, and waited for a CPU, on average.
+	Running, Waiting float64
+	Reason           scale.Reason
+}
+
+// Scaling returns the scaling policy's latest decision about a version, or the zero value if it is unknown.
+func (e *Executor) Scaling(key Key) (s Scaling) {
+	p := (*e.pools.Load())[key]
+	if p == nil {
+		return s
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s.Running, s.Waiting = p.work.CPUs(time.Now())
+	s.Reason = cmp.Or(p.reason, scale.Enough)
+	lacksCPU := s.Reason == scale.NoCPU || s.Reason == scale.OnePerCPU
+	switch limit := p.spec.Load().Max; {
+	case p.instances.starting == 0 && p.instances.unhealthy() != nil:
+		s.Reason = scale.Unhealthy
+	case lacksCPU && limit > 0 && p.instances.count() >= limit: // another node would not help
+		s.Reason = scale.AtMaximum
+	}
+	return s
 }
 
 // Failure describes a version whose latest instances failed to start.

@@ -63,16 +63,17 @@ type Executor struct {
 	spawnMu          sync.Mutex     // orders the last wg.Go before wg.Wait
 	wg               sync.WaitGroup // tracks all instance goroutines
 
-	memory     *memoryBudget
-	limitMu    sync.Mutex // orders the changes to the machine's total limit
-	keeper     keeper
-	warnings   warnings
-	cpuShares  cpuShares
-	startSlots startLimiter // limits concurrent starts
-	waiters    waiters
-	renewals   sync.Map      // of *renewal, by request ID
-	serial     atomic.Uint64 // last instance number
-	boot       string        // keeps instance ids unique across restarts
+	memory        *memoryBudget
+	limitMu       sync.Mutex // orders the changes to the machine's total limit
+	keeper        keeper
+	warnings      warnings
+	cpuShares     cpuShares
+	otherPrograms otherPrograms
+	startSlots    startLimiter // limits concurrent starts
+	waiters       waiters
+	renewals      sync.Map      // of *renewal, by request ID
+	serial        atomic.Uint64 // last instance number
+	boot          string        // keeps instance ids unique across restarts
 
 	wake    chan struct{} // wakes Run when a pool's instances or demand change
 	demand  atomic.Int64  // of all pools, in thousandths of a CPU
@@ -457,13 +458,14 @@ func poll(ctx context.Context, done func() bool) error {
 }
 
 // Load returns a version's load on this node. The counts are zero for an unknown version.
-func (e *Executor) Load(key Key) capacity.Load {
+func (e *Executor) Load(key Key) (l capacity.Load) {
 	p := (*e.pools.Load())[key]
-	if p == nil {
-		return capacity.Load{Busy: e.busy(0)}
+	if p != nil {
+		l = p.load()
 	}
-	l := p.load()
-	if p.spec.Load().Capped {
+	l.Busy = int((e.demand.Load() + milliCPU/2) / milliCPU)
+	l.Taken = int(e.otherPrograms.taken.Load())
+	if p != nil && p.spec.Load().Capped {
 		g := e.functionLimiters.of(e, key)
 		l.Entered, l.Waiting = int(g.running.Load()), int(g.waiting.Load())
 	}

@@ -46,7 +46,9 @@ func TestLimitsHoldUnderABurst(t *testing.T) {
 				time.Sleep(time.Second)
 				synctest.Wait()
 				want := capacity.Load{Instances: 8, InFlight: 8, Queued: 64, Concurrency: 1, Max: 8, Queue: 64}
-				if got := r.Load(spec.Key); got != want {
+				got := r.Load(spec.Key)
+				want.Cost = got.Cost // measured, and no limit
+				if got != want {
 					t.Errorf("load while held is %+v, want %+v", got, want)
 				}
 				if full != 128 || b.held() != 8 {

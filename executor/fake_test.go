@@ -40,6 +40,7 @@ type fakeLauncher struct {
 	maxInstances int
 	workers      int // of each instance
 	serial       bool
+	silent       bool // its calls report no usage
 }
 
 // fakeInstance implements both the process and the data plane.
@@ -62,10 +63,12 @@ type fakeInstance struct {
 	calls   int           // guarded by mu
 	killed  bool
 
-	computing bool  // guarded by mu
-	blocked   bool  // guarded by mu; it answers no pings
-	weight    int   // guarded by mu
-	expected  int64 // guarded by mu
+	changed   time.Time // guarded by mu; cpu is complete up to then
+	loop      bool      // guarded by mu; it computes on one thread
+	computing bool      // guarded by mu
+	blocked   bool      // guarded by mu; it answers no pings
+	weight    int       // guarded by mu
+	expected  int64     // guarded by mu
 
 	closed  bool
 	drained bool
@@ -99,6 +102,8 @@ func (l *fakeLauncher) compile(context.Context, *Spec) error {
 }
 
 func (l *fakeLauncher) limitsMemory() bool { return l.cgroups }
+
+func (l *fakeLauncher) AvailableCPU() (time.Duration, bool) { return 0, false }
 
 func (l *fakeLauncher) LimitTotal(int64) error { return nil }
 
@@ -148,7 +153,18 @@ func (f *fakeInstance) peakConcurrency() int {
 func (f *fakeInstance) set(change func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.computing {
+		f.cpu += time.Since(f.changed) * time.Duration(f.threads())
+	}
+	f.changed = time.Now()
 	change()
+}
+
+func (f *fakeInstance) threads() int {
+	if f.loop {
+		return min(f.running, 1)
+	}
+	return f.running
 }
 
 // exit simulates the process exiting on its own.
@@ -170,6 +186,8 @@ func (p fakeProcess) Usage() (u sandbox.Usage) {
 	return u
 }
 
+func (p fakeProcess) Waited() time.Duration { return 0 }
+
 func (p fakeProcess) Waiting() (waiting bool) {
 	p.set(func() { waiting = !p.computing })
 	return waiting
@@ -179,7 +197,7 @@ func (p fakeProcess) Waiting() (waiting bool) {
 func (p fakeProcess) Runnable() (n int) {
 	p.set(func() {
 		if p.computing {
-			n = p.running
+			n = p.threads()
 		}
 	})
 	return n
@@ -215,6 +233,8 @@ func (p fakePlane) Close() error          { p.hostCalls.Wait(); return nil }
 func (p fakePlane) Wait()        {}
 func (p fakePlane) Serial() bool { return p.l.serial }
 func (p fakePlane) Workers() int { return p.l.workers }
+
+func (p fakePlane) ReportsUsage() bool { return !p.l.silent }
 
 func (p fakePlane) MaxWorkers() int { return 0 }
 

@@ -144,9 +144,14 @@ func TestPluginReceivesAndServesACall(t *testing.T) {
 	if len(resp.Body) != 6<<20 || resp.ContentType != "image/png" || resp.Status != 201 || resp.Attributes.Get("a") != "1, \uFFFD" {
 		t.Errorf("got %d bytes of %s, status %d, attributes %v", len(resp.Body), resp.ContentType, resp.Status, resp.Attributes)
 	}
-	if u := resp.Usage; u.Cold || u.CPU <= 0 || u.MemoryPeak <= 0 {
+	if u := resp.Usage; u.Cold || u.MemoryPeak <= 0 {
 		t.Errorf("usage is %+v", u)
 	}
+	testenv.Until(t, "a call reports the CPU time of the earlier ones", func() bool {
+		later, err := r.Invoke(t.Context(), r.spec, request("r"))
+		defer later.Release()
+		return err == nil && later.Usage.CPU > 0
+	})
 }
 
 func TestPluginOutputReachesTheLog(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/network"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/plugins"
@@ -43,6 +44,7 @@ type process interface {
 	State() sandbox.State
 	Memory() (int64, error)
 	Usage() sandbox.Usage
+	Waited() time.Duration
 	Waiting() bool
 	Runnable() int
 	RecentMemory() int64
@@ -59,6 +61,7 @@ type plane interface {
 	Workers() int
 	MaxWorkers() int
 	Serial() bool
+	ReportsUsage() bool
 	Claim(ctx context.Context, deadline time.Time) (*plugins.Worker, error)
 	Done() <-chan struct{}
 	Drain()
@@ -127,6 +130,7 @@ type instance struct {
 	probing atomic.Bool   // see replaceIfHung
 	cpu     cpuUse        // guarded by pool.mu
 	peak    atomic.Int64  // highest memory reading
+	metered time.Duration // CPU time passed to Config.MeterCPU; only the supervisor uses it
 
 	// Guarded by p.mu.
 	state     State
@@ -134,12 +138,13 @@ type instance struct {
 	unhealthy bool         // it fails its function's health check
 	replaces  *replacement // may be nil
 	successor *replacement // the one that is starting in its place, or nil
-	open      bool         // is in pool.open
+	open      bool         // is in instanceSet.open
 	busy      int          // slots in use
 	longLived int          // calls that have no timeout
 	expired   int          // calls that only a kill can stop
 	spare     []*slot      // for reuse
 	calls     uint64       // total calls received
+	tally     scale.Tally
 	lastUsed  time.Time
 	clock     keepalive.Clock // at the last use
 }
@@ -218,7 +223,7 @@ func (in *instance) supervise() {
 	}
 	in.watch()
 	p.mu.Lock()
-	in.detachLocked()
+	in.p.instances.detach(in)
 	var asked stop
 	if in.endingLocked() {
 		asked = in.stopping
@@ -294,6 +299,7 @@ func (in *instance) finish(how when, why string) {
 	in.exit.Pressure = in.exit.Pressure || why == reasonPressure
 	in.exit.OOM = in.exit.OOM || in.exit.Pressure
 	in.observePeak(in.exit.Peak)
+	in.meterCPU(in.exit.CPUTime)
 }
 
 // removeDead removes a dead instance from its pool. If it was the last one, queued
@@ -311,7 +317,7 @@ func (in *instance) removeDead(cause error) {
 	}
 	in.replaces.endLocked(cmp.Or(cause, errStoppedEarly))
 	in.state = StateDead
-	delete(p.all, in)
+	delete(p.instances.all, in)
 	p.mu.Unlock()
 	if in.exit != nil {
 		in.report()
@@ -378,7 +384,7 @@ func (in *instance) watch() {
 
 	checks, next := time.Tick(in.health.interval), time.NewTimer(minSampleInterval)
 	defer next.Stop()
-	s := &sampler{interval: minSampleInterval, at: in.readyAt, previous: in.process.Usage(), told: in.charged.Load()}
+	s := &sampler{interval: minSampleInterval, at: in.readyAt, previous: in.atReady, waited: in.process.Waited(), told: in.charged.Load()}
 	files := newFileWatch(in)
 	defer files.early.Stop()
 	defer files.clearHealth()

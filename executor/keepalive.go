@@ -38,18 +38,13 @@ func (e *Executor) maintainOnce() {
 	var unused []*pool
 	apps := map[string]cpuUse{}
 	for _, p := range *e.pools.Load() {
-		p.reap(now)
-		p.advise(now)
-		p.replaceStale(now)
-		p.replaceUnhealthy(now)
-		p.scale()
-		p.addCPUUse(apps)
-		if p.dropIfUnused() {
+		if p.maintain(now, apps) {
 			unused = append(unused, p)
 		}
 	}
 	e.cpuShares.update(apps)
 	e.divideCPUs()
+	e.otherPrograms.update(now, e.machine, e.cfg.CPUs)
 	e.startSlots.forget(now)
 	e.keepWarm(now)
 	e.pruneMemoryWaiters(now)
@@ -59,6 +54,20 @@ func (e *Executor) maintainOnce() {
 	if len(unused) > 0 {
 		e.dropPools(unused)
 	}
+}
+
+// maintain does the pool's periodic work, and adds its use of the CPUs to apps. It reports whether
+// Run can remove the pool.
+func (p *pool) maintain(now time.Time, apps map[string]cpuUse) (unused bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.reapLocked(now)
+	p.adviseLocked(now)
+	p.replaceStaleLocked(now)
+	p.replaceUnhealthyLocked(now)
+	p.scaleLocked(now)
+	p.addCPUUseLocked(apps)
+	return p.dropIfUnusedLocked()
 }
 
 // pruneMemoryWaiters drops expired memory requests and logs when contention starts or
@@ -98,7 +107,7 @@ func (e *Executor) announce() {
 // start, but its others are left over from a spike.
 func (p *pool) idleTTLLocked(in *instance, now time.Time) time.Duration {
 	spec := p.spec.Load()
-	ttl, last := cmp.Or(spec.IdleTTL, defaultIdleTTL), p.ready == 1
+	ttl, last := cmp.Or(spec.IdleTTL, defaultIdleTTL), p.instances.ready == 1
 	// A replaced version frees its connections, except for one instance for the calls that name it
 	// by number. A web app keeps none, so that the old code's timers stop too.
 	spared := last && in.calls > 0 && spec.Runtime != plugins.RuntimeHTTP
@@ -108,17 +117,37 @@ func (p *pool) idleTTLLocked(in *instance, now time.Time) time.Duration {
 	if last || spec.Sessions {
 		return ttl
 	}
+	return spec.surplusTTL()
+}
+
+// surplusTTL returns how long an instance may be idle while the version has another.
+func (s *Spec) surplusTTL() time.Duration {
+	ttl := cmp.Or(s.IdleTTL, defaultIdleTTL)
 	return min(max(ttl/10, time.Minute), ttl)
 }
 
-// reap evicts instances that have been idle for too long, oldest first, down to the minimum.
-func (p *pool) reap(now time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+// surplusInClusterLocked reports whether an instance that has been idle for so long can leave the version
+// to another node. The first of the warm nodes waits longer than the rest, so that one remains.
+func (p *pool) surplusInClusterLocked(idleFor time.Duration) bool {
+	spec := p.spec.Load()
+	if spec.Sessions || idleFor < spec.surplusTTL() || p.e.cfg.WarmElsewhere == nil {
+		return false
+	}
+	another, earlier := p.e.cfg.WarmElsewhere(p.key)
+	return earlier || another && idleFor >= spec.surplusTTL()*3/2
+}
+
+// reapLocked evicts instances that have been idle for too long, oldest first, down to the minimum.
+func (p *pool) reapLocked(now time.Time) {
 	p.discardIfAbandonedLocked(now)
-	for p.ready > p.minInstancesLocked(now) && !p.keepsLocked() {
-		in := p.idlestLocked()
-		if in == nil || now.Sub(in.lastUsed) < p.idleTTLLocked(in, now) {
+	for p.instances.ready > max(p.minInstancesLocked(now), p.work.Keep(now, p.cpu.Share)) {
+		in := p.instances.idlest()
+		if in == nil {
+			return
+		}
+		idleFor := now.Sub(in.lastUsed)
+		expired := idleFor >= p.idleTTLLocked(in, now) && !p.keepsLocked()
+		if !expired && !p.surplusInClusterLocked(idleFor) {
 			return
 		}
 		p.evictLocked(in, evictIdle)
@@ -146,17 +175,6 @@ func (p *pool) evictLocked(in *instance, ev eviction) {
 	in.stopLocked(stop{ev.when, ev.why, max(maxDrain, in.longestCall())})
 }
 
-// idlestLocked returns the least recently used idle instance, or nil.
-func (p *pool) idlestLocked() *instance {
-	var idlest *instance
-	for in := range p.all {
-		if in.idleLocked() && (idlest == nil || in.lastUsed.Before(idlest.lastUsed)) {
-			idlest = in
-		}
-	}
-	return idlest
-}
-
 // inUseFor is how long after a call a version's only instance is safe from versions that
 // are scaling out. Their long calls could otherwise take all the memory between two of its own.
 const inUseFor = 10 * time.Second
@@ -166,12 +184,12 @@ const inUseFor = 10 * time.Second
 func (p *pool) idlePriority(extra bool) (float64, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	in := p.idlestLocked()
-	if in == nil || p.ready <= p.minInstancesLocked(time.Now()) {
+	in := p.instances.idlest()
+	if in == nil || p.instances.ready <= p.minInstancesLocked(time.Now()) {
 		return 0, false
 	}
 	idleFor := time.Since(in.lastUsed)
-	if inUse := in.calls > 0 && idleFor < inUseFor; inUse && extra && p.ready == 1 {
+	if inUse := in.calls > 0 && idleFor < inUseFor; inUse && extra && p.instances.ready == 1 {
 		return 0, false
 	}
 	if p.keepsLocked() && idleFor >= defaultIdleTTL {
@@ -190,8 +208,8 @@ func (in *instance) priorityLocked() float64 {
 func (p *pool) evict(why eviction) *instance {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	in := p.idlestLocked()
-	if in == nil || p.ready <= p.minInstancesLocked(time.Now()) {
+	in := p.instances.idlest()
+	if in == nil || p.instances.ready <= p.minInstancesLocked(time.Now()) {
 		return nil
 	}
 	p.evictLocked(in, why)

@@ -63,7 +63,7 @@ func (e *Executor) keepWarm(now time.Time) {
 func (p *pool) keepsLocked() bool {
 	spec := p.spec.Load()
 	live := spec.Live && !p.replaced.Load()
-	return live && spec.IdleTTL == 0 && p.ready == 1
+	return live && spec.IdleTTL == 0 && p.instances.ready == 1
 }
 
 // candidate returns the idle instance that the keeper decides on, or zero values.
@@ -71,7 +71,7 @@ func (p *pool) candidate(now time.Time) (in *instance, idleFor time.Duration, fa
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.keepsLocked() && p.minInstancesLocked(now) == 0 {
-		in = p.idlestLocked()
+		in = p.instances.idlest()
 	}
 	if in == nil {
 		return nil, 0, facts

@@ -38,8 +38,8 @@ func (e *Executor) Logs(ctx context.Context, q logs.Query) iter.Seq2[logs.Line, 
 // flushLogs logs the pending output of the pool's instances.
 func (p *pool) flushLogs() {
 	p.mu.Lock()
-	started := make([]*logs.Instance, 0, len(p.all))
-	for in := range p.all {
+	started := make([]*logs.Instance, 0, len(p.instances.all))
+	for in := range p.instances.all {
 		if in.state != StateStarting { // a starting instance's pipes may not exist yet
 			started = append(started, in.log)
 		}

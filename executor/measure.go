@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/capacity"
 )
 
@@ -54,11 +55,12 @@ type sampler struct {
 	busyAt   time.Time // when it was first seen with a call
 	observed bool      // it has shown what a call needs
 	previous sandbox.Usage
-	weight   int   // the divisor of its CPU weight
-	told     int64 // the memory that the kernel was told to expect
+	waited   time.Duration // for a CPU, until the previous sample
+	weight   int           // the divisor of its CPU weight
+	told     int64         // the memory that the kernel was told to expect
 }
 
-// sample updates the instance's charge and CPU weight. It returns the time until the next sample,
+// sample updates the instance's charge and CPU weight, and the version's cost. It returns the time until the next sample,
 // or 0 if the instance is idle, in which case its next call wakes the supervisor.
 func (in *instance) sample(s *sampler) time.Duration {
 	p, now := in.p, time.Now()
@@ -77,15 +79,28 @@ func (in *instance) sample(s *sampler) time.Duration {
 	in.observePeak(usage.Peak)
 	cpu, grown := usage.CPU-s.previous.CPU, usage.Peak > s.previous.Peak+s.previous.Peak/8
 	idle := !busy && finished == s.finished && cpu < elapsed/100
+	in.meterCPU(usage.CPU)
 	var use cpuUse
+	var waited time.Duration
 	if !idle && elapsed > 0 {
 		use.rate = int64(cpu) * milliCPU * milliCPU / int64(elapsed)
-		if !in.process.Waiting() {
+		waited = in.process.Waited() - s.waited
+		s.waited += waited
+		if cpu+waited >= elapsed/2 {
 			use.runnable = 1
 		}
 	}
+	cpus, longest := 0, maxSampleInterval
+	if in.sharing != nil {
+		cpus = p.e.cfg.CPUs
+	}
+	if in.sharing != nil && use.rate >= minShare {
+		longest = scale.ReadInterval
+	}
 	p.mu.Lock()
 	in.cpu = use
+	p.work.Add(time.Now(), in.tally.Read(now, cpu, waited), cpus)
+	p.updateDemandLocked()
 	p.recordLocked(usage.Peak, observations, now)
 	p.mu.Unlock()
 
@@ -94,7 +109,7 @@ func (in *instance) sample(s *sampler) time.Duration {
 		in.process.DivideWeight(weight)
 	}
 	s.at, s.finished, s.previous, s.observed = now, finished, usage, s.observed || observations > 0
-	s.interval = min(2*s.interval, maxSampleInterval)
+	s.interval = min(2*s.interval, longest)
 	needsRoom := !p.e.fits(func() bool { return in.recharge(usage.Peak) || idle })
 	if needsRoom && p.e.evictOne(true, evictMemory, anyVersion) != nil || grown {
 		s.interval = minSampleInterval
@@ -104,6 +119,15 @@ func (in *instance) sample(s *sampler) time.Duration {
 		return 0
 	}
 	return s.interval
+}
+
+// meterCPU passes on what the kernel's total has gained, unless the instance's calls report it themselves.
+func (in *instance) meterCPU(total time.Duration) {
+	meter := in.p.e.cfg.MeterCPU
+	if meter != nil && in.p.kernelMetered.Load() && total > in.metered {
+		meter(in.p.key, total-in.metered)
+		in.metered = total
+	}
 }
 
 // fits tries to charge memory. If that fails, it brings the charges up to date and tries again. An
@@ -133,7 +157,7 @@ func (e *Executor) fits(charge func() bool) bool {
 func (p *pool) overcharged() (list []*instance) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for in := range p.all {
+	for in := range p.instances.all {
 		unmeasured := in.calls > 0 && p.profile.observations == 0
 		if in.idleLocked() && (unmeasured || in.charged.Load() > p.profile.expected.Load()) {
 			list = append(list, in)

@@ -312,7 +312,7 @@ func (in *instance) chargeLocked(n int64) bool {
 // cannot spare what the version is now expected to use. A version may always run one call.
 func (in *instance) hasMemoryLocked() bool {
 	want := in.p.profile.expected.Load()
-	return in.charged.Load() >= want || in.chargeLocked(want) || in.p.inFlight == 0
+	return in.charged.Load() >= want || in.chargeLocked(want) || in.p.instances.inFlight == 0
 }
 
 func anyVersion(*Spec) bool { return true }
@@ -352,7 +352,7 @@ const (
 func (p *pool) denyMemoryLocked(now time.Time) {
 	p.denied = denial{until: now.Add(denialBackoff)}
 	spec := p.spec.Load()
-	if p.queue.memoryWaiters > 0 || p.ready < spec.Min {
+	if p.queue.memoryWaiters > 0 || p.instances.ready < spec.Min {
 		p.e.memory.want(p.key, p.profile.expected.Load(), now)
 	}
 }
@@ -379,7 +379,7 @@ func (e *Executor) wakeMemoryWaiter() {
 func (p *pool) yieldLocked(in *instance, now time.Time) {
 	needed := in.state == StateReady && in.busy+p.queue.n > 0 // otherwise eviction applies
 	young := now.Sub(in.readyAt) < max(minLifetime, minLifetimeFactor*p.meanCold)
-	protected := young || in.longLived > 0 || p.ready <= p.spec.Load().Min
+	protected := young || in.longLived > 0 || p.instances.ready <= p.spec.Load().Min
 	if needed && !protected && p.e.memory.yields(in, now) {
 		p.evictLocked(in, evictShare)
 	}
@@ -393,7 +393,7 @@ func (e *Executor) neverFits(p *pool) bool {
 	}
 	for _, other := range *e.pools.Load() {
 		other.mu.Lock()
-		living := len(other.all) // includes stopping instances, which will free memory
+		living := len(other.instances.all) // includes stopping instances, which will free memory
 		other.mu.Unlock()
 		if living > other.spec.Load().Min {
 			return false

@@ -17,11 +17,12 @@ type metrics struct {
 	registerer prometheus.Registerer
 	e          *Executor
 
-	calls, refused, cold, starts, exits, evictions *prometheus.CounterVec
-	duration, startSeconds, startSteps             *prometheus.HistogramVec
+	calls, refused, cold, starts, exits, evictions, scaleOuts *prometheus.CounterVec
+	duration, startSeconds, startSteps                        *prometheus.HistogramVec
 
 	depth, limit, inFlight, instances, used, expected, kept, budget, logLines *prometheus.Desc
 	share, entered, waiting                                                   *prometheus.Desc
+	running, stalled, scaling, taken                                          *prometheus.Desc
 	demand, startQueue, memoryQueue                                           *prometheus.Desc
 }
 
@@ -30,7 +31,7 @@ type poolMetrics struct {
 	drops, crashLoop, gone, noMemory, startFailed prometheus.Counter // refused calls by reason
 	ok, failed, timedOut, lost, cancelled         prometheus.Counter // calls by outcome
 	cold                                          prometheus.Counter
-	starts, exits, evictions                      *prometheus.CounterVec
+	starts, exits, evictions, scaleOuts           *prometheus.CounterVec
 	duration, startSeconds                        prometheus.Observer
 }
 
@@ -60,6 +61,7 @@ func newMetrics(registerer prometheus.Registerer, e *Executor) (*metrics, error)
 		starts:     counter("starts_total", "Instances started, by result.", "result"),
 		exits:      counter("exits_total", "Instances that exited after becoming ready, by reason.", "reason"),
 		evictions:  counter("evictions_total", "Healthy instances evicted by the node, by reason.", "reason"),
+		scaleOuts:  counter("scale_outs_total", "Instances that the scaling policy added, by reason.", "reason"),
 		duration: histogram("call_duration_seconds", "Time that calls spend running in an instance.",
 			prometheus.ExponentialBuckets(50e-6, 2.5, 16)),
 		startSeconds: histogram("start_duration_seconds", "Time from launching an instance until it is ready.",
@@ -80,7 +82,11 @@ func newMetrics(registerer prometheus.Registerer, e *Executor) (*metrics, error)
 		share:       desc("concurrency_share", "This node's share of the concurrency limit.", "function"),
 		entered:     desc("concurrency_in_use", "Calls admitted under the concurrency limit.", "function"),
 		waiting:     desc("concurrency_waiting", "Calls waiting for the concurrency limit.", "function"),
-		demand:      desc("cpu_demand", "CPUs that calls and starts want: their threads that run or wait for one."),
+		demand:      desc("cpu_demand", "CPUs that calls and starts want: the calls in flight, weighted by how much they compute."),
+		running:     desc("cpu_running", "CPUs that instances have used, averaged over about five seconds.", "function"),
+		stalled:     desc("cpu_waiting", "Threads of instances that have waited for a CPU, averaged likewise.", "function"),
+		scaling:     desc("scaling_versions", "Versions by the reason for the latest scaling decision.", "function", "reason"),
+		taken:       desc("cpu_taken", "CPUs that programs other than instances keep busy."),
 		startQueue:  desc("start_queue_depth", "Starts waiting for the start limiter."),
 		memoryQueue: desc("memory_queue_depth", "Versions waiting for memory."),
 		logLines:    desc("log_lines_dropped_total", "Lines of function output that exceeded the rate limit or could not be written."),
@@ -93,7 +99,7 @@ func (m *metrics) unregister() { m.registerer.Unregister(m) }
 
 // vectors returns the counters and histograms.
 func (m *metrics) vectors() []prometheus.Collector {
-	return []prometheus.Collector{m.calls, m.refused, m.cold, m.starts, m.exits, m.evictions, m.duration, m.startSeconds, m.startSteps}
+	return []prometheus.Collector{m.calls, m.refused, m.cold, m.starts, m.exits, m.evictions, m.scaleOuts, m.duration, m.startSeconds, m.startSteps}
 }
 
 // pool looks up the metrics of a version's function.
@@ -117,6 +123,7 @@ func (m *metrics) pool(key Key) *poolMetrics {
 		starts:       curry(m.starts),
 		exits:        curry(m.exits),
 		evictions:    curry(m.evictions),
+		scaleOuts:    curry(m.scaleOuts),
 		duration:     m.duration.WithLabelValues(fn),
 		startSeconds: m.startSeconds.WithLabelValues(fn),
 	}
@@ -136,7 +143,7 @@ func (m *metrics) forget(key Key) {
 	labels := prometheus.Labels{"function": key.App + "/" + key.Function}
 	for _, v := range []interface {
 		DeletePartialMatch(prometheus.Labels) int
-	}{m.calls, m.refused, m.cold, m.starts, m.exits, m.evictions, m.duration, m.startSeconds, m.startSteps} {
+	}{m.calls, m.refused, m.cold, m.starts, m.exits, m.evictions, m.scaleOuts, m.duration, m.startSeconds, m.startSteps} {
 		v.DeletePartialMatch(labels)
 	}
 }
@@ -148,7 +155,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	}
 	for _, d := range []*prometheus.Desc{
 		m.depth, m.limit, m.inFlight, m.instances, m.used, m.expected, m.kept, m.budget, m.logLines, m.share, m.entered, m.waiting,
-		m.demand, m.startQueue, m.memoryQueue,
+		m.demand, m.startQueue, m.memoryQueue, m.running, m.stalled, m.scaling, m.taken,
 	} {
 		ch <- d
 	}
@@ -189,6 +196,8 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	for s, n := range states {
 		gauge(m.instances, n, s[0], s[1])
 	}
+	m.collectScaling(ch)
+	gauge(m.taken, int(m.e.otherPrograms.taken.Load()))
 	memory := m.e.Memory()
 	gauge(m.used, int(memory.Used))
 	gauge(m.expected, int(memory.Expected))
@@ -198,6 +207,25 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(m.startQueue, m.e.startSlots.waiting())
 	gauge(m.memoryQueue, int(m.e.memory.contended.Load()))
 	ch <- prometheus.MustNewConstMetric(m.logLines, prometheus.CounterValue, float64(m.e.logs.Dropped()))
+}
+
+// collectScaling sends what the scaling policy sees and decides, summed over each function's versions.
+func (m *metrics) collectScaling(ch chan<- prometheus.Metric) {
+	running, waiting := map[string]float64{}, map[string]float64{}
+	reasons := map[[2]string]float64{}
+	for key := range *m.e.pools.Load() {
+		fn, s := key.App+"/"+key.Function, m.e.Scaling(key)
+		running[fn] += s.Running
+		waiting[fn] += s.Waiting
+		reasons[[2]string{fn, string(s.Reason)}]++
+	}
+	for fn := range running {
+		ch <- prometheus.MustNewConstMetric(m.running, prometheus.GaugeValue, running[fn], fn)
+		ch <- prometheus.MustNewConstMetric(m.stalled, prometheus.GaugeValue, waiting[fn], fn)
+	}
+	for labels, n := range reasons {
+		ch <- prometheus.MustNewConstMetric(m.scaling, prometheus.GaugeValue, n, labels[:]...)
+	}
 }
 
 // count records a finished call and passes its usage to the meter.
@@ -218,7 +246,11 @@ func (e *Executor) count(p *pool, u *plugins.Usage, took time.Duration, err erro
 	if u.Cold {
 		p.m.cold.Inc()
 	}
+	metered := *u
+	if p.kernelMetered.Load() { // the call has only an estimate; see instance.meterCPU
+		metered.CPU = 0
+	}
 	if e.cfg.Meter != nil {
-		e.cfg.Meter(*u)
+		e.cfg.Meter(metered)
 	}
 }

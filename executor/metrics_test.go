@@ -53,16 +53,18 @@ func TestMetricsReportQueueStartsAndStates(t *testing.T) {
 			synctest.Wait()
 		}
 		want := map[string]float64{
-			"cpu_demand[]":                            1,
-			"in_flight[default/hello]":                1,
-			"instances[default/hello busy]":           1,
-			"memory_limit_bytes[]":                    1 << 30,
-			"memory_used_bytes[]":                     1 << 20,
-			"memory_expected_bytes[]":                 128 << 20,
-			"queue_depth[default/hello]":              1,
-			"queue_limit[default/hello]":              1,
-			"refused_total[default/hello queue_full]": 1,
-			"starts_total[default/hello ok]":          1,
+			"cpu_demand[]":                                  1,
+			"in_flight[default/hello]":                      1,
+			"instances[default/hello busy]":                 1,
+			"memory_limit_bytes[]":                          1 << 30,
+			"memory_used_bytes[]":                           1 << 20,
+			"memory_expected_bytes[]":                       128 << 20,
+			"queue_depth[default/hello]":                    1,
+			"queue_limit[default/hello]":                    1,
+			"refused_total[default/hello queue_full]":       1,
+			"scale_outs_total[default/hello queue]":         1,
+			"scaling_versions[default/hello max_instances]": 1,
+			"starts_total[default/hello ok]":                1,
 		}
 		if diff := cmp.Diff(want, series(t, registry)); diff != "" {
 			t.Errorf("while one call runs (-want +got):\n%s", diff)
@@ -72,15 +74,17 @@ func TestMetricsReportQueueStartsAndStates(t *testing.T) {
 			<-done
 		}
 		want = map[string]float64{
-			"calls_total[default/hello ok]":           2,
-			"cold_calls_total[default/hello]":         1,
-			"instances[default/hello ready]":          1,
-			"memory_limit_bytes[]":                    1 << 30,
-			"memory_used_bytes[]":                     1 << 20,
-			"memory_expected_bytes[]":                 128 << 20,
-			"queue_limit[default/hello]":              1,
-			"refused_total[default/hello queue_full]": 1,
-			"starts_total[default/hello ok]":          1,
+			"calls_total[default/hello ok]":                 2,
+			"cold_calls_total[default/hello]":               1,
+			"instances[default/hello ready]":                1,
+			"memory_limit_bytes[]":                          1 << 30,
+			"memory_used_bytes[]":                           1 << 20,
+			"memory_expected_bytes[]":                       128 << 20,
+			"queue_limit[default/hello]":                    1,
+			"refused_total[default/hello queue_full]":       1,
+			"scale_outs_total[default/hello queue]":         1,
+			"scaling_versions[default/hello max_instances]": 1,
+			"starts_total[default/hello ok]":                1,
 		}
 		if diff := cmp.Diff(want, series(t, registry)); diff != "" {
 			t.Errorf("afterwards (-want +got):\n%s", diff)

@@ -54,7 +54,7 @@ func (in *instance) networkOwner() network.Owner {
 func (p *pool) recheckNetwork() {
 	var links []*network.Link
 	p.mu.Lock()
-	for in := range p.all {
+	for in := range p.instances.all {
 		if in.state != StateStarting && in.link != nil {
 			links = append(links, in.link)
 		}

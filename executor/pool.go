@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,6 +30,8 @@ type pool struct {
 
 	// serial is set once an instance has asked for one call at a time.
 	serial atomic.Bool
+	// kernelMetered is set if its instances do not report the CPU time of each call.
+	kernelMetered atomic.Bool
 	// holders counts the instances that hold memory or are trying to reserve it.
 	holders atomic.Int32
 	// replaced is Spec.Replaced as of the last Reconcile. A late call may bring an older spec.
@@ -45,11 +46,9 @@ type pool struct {
 	killTimer   *time.Timer // see limitUnwantedLocked
 	warmRequest warmRequest // set by Warm
 
-	all                       map[*instance]struct{} // every instance that is not dead
-	open                      []*instance            // those with a free slot, most recently full last
-	ready, starting, inFlight int
-	queue                     waitQueue
-	sessions                  sessions
+	instances instanceSet
+	queue     waitQueue
+	sessions  sessions
 
 	failing crashLoop
 	healing healing
@@ -59,14 +58,17 @@ type pool struct {
 	cpu               scale.CPU
 	meanRun, meanCold time.Duration // moving averages, 0 while unknown
 	rounds            rounds
-	headroom          scale.Headroom
-	spread            int // its latest result; unless that is 0, each call goes to the instance with the fewest
+	work              scale.Work
+	demand            int64        // its part of Executor.demand
+	spread            int          // from the latest decision
+	reason            scale.Reason // likewise
 }
 
 // newPool returns an empty pool.
 func newPool(e *Executor, spec *Spec) *pool {
 	created := e.cfg.Created(spec.Key)
-	p := &pool{e: e, key: spec.Key, created: created, m: e.m.pool(spec.Key), all: map[*instance]struct{}{}}
+	p := &pool{e: e, key: spec.Key, created: created, m: e.m.pool(spec.Key)}
+	p.instances.all = map[*instance]struct{}{}
 	p.spec.Store(spec)
 	p.replaced.Store(spec.Replaced)
 	p.profile.expected.Store(spec.Memory)
@@ -97,6 +99,7 @@ func (p *pool) acquire(ctx context.Context, req *plugins.Call) (grant, error) {
 		defer p.mu.Unlock()
 		return p.takePinnedLocked(in, req)
 	}
+	p.work.Arrive(time.Now(), p.instances.inFlight-p.instances.longLived+1 >= p.instances.ready)
 	if p.queue.n == 0 && p.closed == nil {
 		if s := p.takeFreeLocked(int64(len(req.Body))); s != nil {
 			p.mu.Unlock()
@@ -113,28 +116,14 @@ func (p *pool) acquire(ctx context.Context, req *plugins.Call) (grant, error) {
 
 // takeFreeLocked takes a free slot that fits the payload size, or returns nil.
 func (p *pool) takeFreeLocked(payload int64) *slot {
-	if p.cpu.Saturated(p.inFlight, p.meanRun) {
+	if p.cpu.Saturated(p.instances.inFlight, p.meanRun) {
 		return nil
 	}
-	var least, unhealthy *instance
-	for _, in := range slices.Backward(p.open) {
-		switch {
-		case !in.fitsLocked(payload) || !in.hasMemoryLocked():
-		case in.unhealthy:
-			if unhealthy == nil || in.busy < unhealthy.busy {
-				unhealthy = in
-			}
-		case in.busy == 0, p.spread == 0 && !in.sharing.window.Computing():
-			return p.takeLocked(in, payload)
-		case least == nil || in.busy < least.busy:
-			least = in
-		}
-	}
-	least = cmp.Or(least, unhealthy) // if a database is down, all are unhealthy, but some pages still work
-	if least == nil {
+	in := p.instances.choose(p.spread, payload, p.work.Cost().Call)
+	if in == nil {
 		return nil
 	}
-	return p.takeLocked(least, payload)
+	return p.takeLocked(in, payload)
 }
 
 // takeLocked takes one of the instance's slots for a call with the given payload size.
@@ -144,20 +133,26 @@ func (p *pool) takeLocked(in *instance, payload int64) (s *slot) {
 	} else {
 		s = &slot{in: in}
 	}
-	if s.payload = payload; in.sharing != nil {
+	now := time.Now()
+	s.payload = payload
+	s.meanCPU = p.work.Cost().CPU
+	if in.sharing != nil {
 		in.sharing.payload += payload
 	}
-	if in.calls++; in.calls == 1 && p.ready == 1 && p.queue.n == 0 {
-		p.queue.firstReady = time.Now()
+	in.calls++
+	if in.calls == 1 && p.instances.ready == 1 && p.queue.n == 0 {
+		p.queue.firstReady = now
 	}
-	if in.busy++; in.busy == 1 {
-		p.changeCPULocked(func(cpu *scale.CPU) { cpu.Busy++ })
+	in.tally.Begin(now)
+	in.busy++
+	if in.busy == 1 {
+		p.cpu.Busy++
 		wake.Up(in.woken)
 	}
-	p.inFlight++
+	p.instances.inFlight++
 	p.changedLocked()
 	p.queue.policy.Served()
-	p.recountLocked(in)
+	p.instances.update(in)
 	p.unwanted = false // a call makes the pool wanted again
 	return s
 }
@@ -168,7 +163,7 @@ func (p *pool) enqueueLocked(now time.Time, req *plugins.Call) (*waiter, error) 
 		return nil, p.closed
 	}
 	spec := p.spec.Load()
-	if p.ready+p.starting == 0 && p.failing.active(now) {
+	if p.instances.count() == 0 && p.failing.active(now) {
 		p.m.crashLoop.Inc()
 		return nil, p.failing.err(p.key)
 	}
@@ -178,13 +173,13 @@ func (p *pool) enqueueLocked(now time.Time, req *plugins.Call) (*waiter, error) 
 	}
 	w := p.e.waiters.get(now)
 	// A call queued behind running instances keeps its place even if they are evicted.
-	w.waitForMemory = req.Wait || p.ready > 0
+	w.waitForMemory = req.Wait || p.instances.ready > 0
 	w.payload, w.event = int64(len(req.Body)), req.Queue != ""
 	p.queue.push(w)
 	p.unwanted = false
 	p.scaleLocked(now)
 	if p.queue.n > p.queueLimitLocked(spec) {
-		p.m.drops.Add(float64(p.refuseLocked(p.queue.n-1, tooManyQueued(spec))))
+		p.m.drops.Add(float64(p.queue.trim(p.queue.n-1, tooManyQueued(spec))))
 	}
 	p.changedLocked()
 	return w, nil
@@ -194,7 +189,7 @@ func (p *pool) enqueueLocked(now time.Time, req *plugins.Call) (*waiter, error) 
 // started or ramped up do not count against Spec.Queue.
 func (p *pool) queueLimitLocked(spec *Spec) int {
 	slots := p.concurrency()
-	return spec.Queue + p.starting*slots + max(p.ready*slots-p.inFlight, 0)
+	return spec.Queue + p.instances.starting*slots + max(p.instances.ready*slots-p.instances.inFlight, 0)
 }
 
 // await waits for the grant of a queued call.
@@ -258,12 +253,16 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 		in.log.End(s.call.RequestID)
 	}
 	p.mu.Lock()
-	if in.busy--; in.busy == 0 {
-		p.changeCPULocked(func(cpu *scale.CPU) { cpu.Busy-- })
+	in.busy--
+	if in.busy == 0 {
+		p.cpu.Busy--
 	}
 	if s.longLived {
 		s.longLived, took = false, 0
 		in.longLived--
+		p.instances.longLived--
+	} else {
+		in.tally.End(now)
 	}
 	if in.sharing != nil {
 		in.sharing.payload -= s.payload
@@ -272,22 +271,22 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	in.spare = append(in.spare, s)
 	in.lastUsed = now
 	in.clock = p.e.memory.clock()
-	p.inFlight--
+	p.instances.inFlight--
 	p.changedLocked()
 	if took > 0 {
 		if in.outdated() == "" { // otherwise it proves nothing about a start
 			p.failing.succeed()
 		}
 		p.meanRun = average(p.meanRun, took)
-		if in.sharing != nil {
-			p.headroom.Finished(now, s.cpu, took)
+		if in.sharing != nil && in.busy == 0 {
+			in.sharing.window.Emptied()
 		}
 	}
 	contended := p.e.memory.contended.Load() > 0
 	if contended {
 		p.yieldLocked(in, now)
 	}
-	p.recountLocked(in)
+	p.instances.update(in)
 	p.serveLocked()
 	p.stopIfUnwantedLocked(in)
 	in.endIfDueLocked()
@@ -333,22 +332,22 @@ func (p *pool) reconcileQueue(cause error, wasStarting bool) {
 	neverFits := errors.Is(cause, ErrNoCapacity) && p.e.neverFits(p)
 	p.mu.Lock()
 	if wasStarting { // any earlier, a replacement could start, and the calls would wait for it to fail too
-		p.starting--
+		p.instances.starting--
 	}
-	if p.ready+p.starting == 0 {
+	if p.instances.count() == 0 {
 		if cause == nil && p.failing.active(time.Now()) {
 			cause = p.failing.err(p.key)
 		}
 		switch {
 		case cause == nil:
 		case errors.Is(cause, ErrNoCapacity) && !neverFits:
-			p.countRefusedLocked(p.refuseFailFastLocked(cause), cause)
+			p.countRefusedLocked(p.queue.refuseFailFast(cause), cause)
 		default:
-			p.countRefusedLocked(p.refuseLocked(0, cause), cause)
+			p.countRefusedLocked(p.queue.trim(0, cause), cause)
 		}
 	} else {
 		spec := p.spec.Load()
-		p.m.drops.Add(float64(p.refuseLocked(p.queueLimitLocked(spec), tooManyQueued(spec))))
+		p.m.drops.Add(float64(p.queue.trim(p.queueLimitLocked(spec), tooManyQueued(spec))))
 	}
 	p.mu.Unlock()
 	p.scale()
@@ -365,35 +364,14 @@ func (p *pool) countRefusedLocked(n int, cause error) {
 	}
 }
 
-// refuseLocked refuses the newest waiters until at most keep remain.
-func (p *pool) refuseLocked(keep int, cause error) (refused int) {
-	for ; p.queue.n > keep; refused++ {
-		p.queue.refuse(p.queue.tail, cause)
-	}
-	return refused
-}
-
-// refuseFailFastLocked refuses the waiters that will not wait for memory.
-func (p *pool) refuseFailFastLocked(cause error) (refused int) {
-	for w := p.queue.head; w != nil; {
-		next := w.next
-		if !w.waitForMemory {
-			p.queue.refuse(w, cause)
-			refused++
-		}
-		w = next
-	}
-	return refused
-}
-
 // shutdown refuses queued and future calls with err and kills all instances, including
 // busy ones.
 func (p *pool) shutdown(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.closed = err
-	p.refuseLocked(0, err)
-	for in := range p.all {
+	p.queue.trim(0, err)
+	for in := range p.instances.all {
 		how := killNow
 		if errors.Is(err, ErrDraining) && in.idleLocked() {
 			how = afterCalls // until the executor closes
@@ -410,7 +388,7 @@ func (p *pool) markUnwanted() {
 		p.limitUnwantedLocked()
 	}
 	p.unwanted = true
-	for in := range p.all {
+	for in := range p.instances.all {
 		p.stopIfUnwantedLocked(in)
 	}
 }
@@ -430,7 +408,7 @@ func (p *pool) limitUnwantedLocked() {
 		if !p.unwanted {
 			return
 		}
-		for in := range p.all {
+		for in := range p.instances.all {
 			in.stopLocked(stop{when: killNow, reason: reasonUnwanted})
 		}
 	})
@@ -450,13 +428,11 @@ func (p *pool) stopIfUnwantedLocked(in *instance) {
 	}
 }
 
-// dropIfUnused closes an empty, unwanted pool and reports whether Run can remove it.
+// dropIfUnusedLocked closes an empty, unwanted pool and reports whether Run can remove it.
 // OnWarm must already have reported the pool cold, since that is impossible after
 // removal.
-func (p *pool) dropIfUnused() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	empty := len(p.all) == 0 && p.queue.n == 0 && p.inFlight == 0
+func (p *pool) dropIfUnusedLocked() bool {
+	empty := len(p.instances.all) == 0 && p.queue.n == 0 && p.instances.inFlight == 0
 	unused := empty && p.unwanted && !p.warm
 	if unused && p.closed == nil {
 		p.closed = errPoolGone
@@ -468,15 +444,16 @@ func (p *pool) dropIfUnused() bool {
 func (p *pool) load() capacity.Load {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	spec, open := p.spec.Load(), len(p.open)
+	spec, open := p.spec.Load(), len(p.instances.open)
 	if p.queue.n > 0 {
 		open = 0
 	}
-	slots, ignored := p.sampleLocked(time.Now()).Offer()
+	slots, cost := p.sampleLocked(time.Now()).Slots(), p.work.Cost()
+	cost.Start = p.meanCold
 	return capacity.Load{
-		Instances: p.ready, Starting: p.starting, InFlight: p.inFlight, Queued: p.queue.n,
-		Free: max(p.ready*slots-p.inFlight-p.queue.n, open), Full: p.queue.n >= p.queue.policy.Limit(),
-		Concurrency: slots, Busy: p.e.busy(ignored), Max: spec.Max, Queue: spec.Queue,
+		Instances: p.instances.ready, Starting: p.instances.starting, InFlight: p.instances.inFlight, Queued: p.queue.n,
+		Free: max(p.instances.ready*slots-p.instances.inFlight-p.queue.n, open), Full: p.queue.n >= p.queue.policy.Limit(),
+		Concurrency: slots, LongLived: p.instances.longLived, Cost: cost, Max: spec.Max, Queue: spec.Queue,
 	}
 }
 

@@ -33,6 +33,7 @@ const (
 type machine interface {
 	LimitTotal(limit int64) error
 	TotalMemory() int64
+	AvailableCPU() (time.Duration, bool)
 	Shortage(instances int) error
 }
 
@@ -113,7 +114,7 @@ func (e *Executor) relieve(limit int64) bool {
 func (p *pool) running() (list []*instance) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for in := range p.all {
+	for in := range p.instances.all {
 		if (in.state == StateReady || in.state == StateDraining) && !in.endingLocked() {
 			list = append(list, in)
 		}

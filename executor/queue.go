@@ -27,8 +27,8 @@ func (p *pool) admitLocked(spec *Spec, now time.Time, payload int64) error {
 		return overloaded(spec, "waiting calls hold %d MiB, and the limit is %d MiB", p.queue.bytes>>20, maxQueueBytes>>20)
 	}
 	// Calls that compute begin in bursts, so at any moment fewer may run than the CPUs can serve.
-	running := max(p.inFlight, min(p.ready*p.concurrency(), int(p.cpu.Share)+1))
-	slots := max(running+p.starting*p.concurrency(), 1)
+	running := max(p.instances.inFlight, min(p.instances.ready*p.concurrency(), int(p.cpu.Share)+1))
+	slots := max(running+p.instances.starting*p.concurrency(), 1)
 	wait := p.meanRun * time.Duration(p.queue.n) / time.Duration(slots)
 	if wait > spec.queueWait() && p.longestWaitLocked(now) >= standingQueue {
 		return overloaded(spec, "%d waiting calls need about %v, and the limit is %v", p.queue.n, wait.Round(time.Millisecond), spec.queueWait())
@@ -42,7 +42,7 @@ func (p *pool) admitLocked(spec *Spec, now time.Time, payload int64) error {
 // longestWaitLocked returns how long the oldest call has waited behind other calls.
 // Waiting for the first instance does not count, because a start has its own limit.
 func (p *pool) longestWaitLocked(now time.Time) time.Duration {
-	if p.queue.n == 0 || p.ready == 0 {
+	if p.queue.n == 0 || p.instances.ready == 0 {
 		return 0
 	}
 	return min(now.Sub(p.queue.head.since), now.Sub(p.queue.firstReady))
@@ -59,7 +59,7 @@ func (p *pool) shedLocked(now time.Time) {
 	}
 	awaited := 0 // calls that starting web servers will take, within their own time limit
 	if spec.Runtime == plugins.RuntimeHTTP {
-		awaited = p.starting * p.concurrency()
+		awaited = p.instances.starting * p.concurrency()
 	}
 	for p.queue.n > awaited && p.longestWaitLocked(now) > spec.queueWait() {
 		p.m.drops.Inc()
@@ -146,6 +146,27 @@ func (q *waitQueue) push(w *waiter) {
 func (q *waitQueue) refuse(w *waiter, err error) {
 	q.remove(w)
 	w.ch <- grant{err: err}
+}
+
+// trim refuses the newest calls until at most keep remain.
+func (q *waitQueue) trim(keep int, err error) (refused int) {
+	for ; q.n > keep; refused++ {
+		q.refuse(q.tail, err)
+	}
+	return refused
+}
+
+// refuseFailFast refuses the calls that will not wait for memory.
+func (q *waitQueue) refuseFailFast(err error) (refused int) {
+	for w := q.head; w != nil; {
+		next := w.next
+		if !w.waitForMemory {
+			q.refuse(w, err)
+			refused++
+		}
+		w = next
+	}
+	return refused
 }
 
 // remove unlinks w. It returns false if w was already dequeued, in which case its

@@ -61,16 +61,9 @@ type healing struct {
 	failures int // in a row, before the latest
 }
 
-// replaceUnhealthy replaces one unhealthy instance at a time.
-func (p *pool) replaceUnhealthy(now time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	var sick *instance
-	for in := range p.all {
-		if in.unhealthy && in.state == StateReady {
-			sick = in
-		}
-	}
+// replaceUnhealthyLocked replaces one unhealthy instance at a time.
+func (p *pool) replaceUnhealthyLocked(now time.Time) {
+	sick := p.instances.unhealthy()
 	if sick == nil || p.unwanted || p.closed != nil {
 		return
 	}
@@ -111,7 +104,7 @@ func (e *Executor) Restart(ctx context.Context, app, function string) (replaced 
 func (p *pool) inService() (ready []*instance) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for in := range p.all {
+	for in := range p.instances.all {
 		if in.state == StateReady {
 			ready = append(ready, in)
 		}

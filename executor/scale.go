@@ -26,9 +26,9 @@ const (
 func (p *pool) sampleLocked(now time.Time) scale.Sample {
 	q := &p.queue
 	s := scale.Sample{
-		Ready: p.ready, Starting: p.starting, Concurrency: p.concurrency(),
-		Running: p.inFlight, Queued: q.n, Arrivals: q.policy.Arrivals(),
-		Warm: now.Sub(q.firstReady), Call: p.meanRun, Start: p.meanCold, CPU: p.cpu,
+		Ready: p.instances.ready, Starting: p.instances.starting, Concurrency: p.concurrency(),
+		Running: p.instances.inFlight, Queued: q.n, Arrivals: q.policy.Arrivals(),
+		Warm: now.Sub(q.firstReady), Call: p.meanRun, Start: p.meanCold, CPU: p.cpu, WarmingUp: p.work.WarmingUp(),
 	}
 	if q.n > 0 {
 		s.Oldest, s.Events = now.Sub(q.head.since), q.head.event
@@ -49,34 +49,29 @@ func (p *pool) scaleLocked(now time.Time) {
 	if !p.unwanted {
 		s.Min = p.minInstancesLocked(now)
 	}
-	p.spread = p.headroom.Instances(now, p.cpu.Share)
-	if s.Running > 0 {
-		s.Headroom = p.spread
-	}
+	p.work.Complete(&s, now, s.Running-p.instances.longLived)
+	p.updateDemandLocked()
+	p.spread = s.Spread()
 	if s.Queued > 0 && s.Concurrency > 1 {
-		payload := p.queue.next().payload
-		for in := range p.all {
-			ramping := in.state == StateReady && in.sharing != nil && in.sharing.window.Ramping()
-			if ramping && in.fitsLocked(payload) {
-				s.Ramping++
-			}
-		}
+		s.Ramping = p.instances.ramping(p.queue.next().payload)
 	}
-	for n := scale.Starts(s); n > 0 && p.mayStartLocked(spec, now); n-- {
+	n, reason := scale.Starts(s)
+	p.reason = reason
+	for range n {
+		if limit := p.limitLocked(spec, now); limit != "" {
+			p.reason = limit
+			return
+		}
+		p.m.scaleOuts.WithLabelValues(string(reason)).Inc()
 		p.startLocked(spec, now)
 	}
 }
 
-// changeCPULocked changes the pool's demand, and with it the node's.
-func (p *pool) changeCPULocked(change func(*scale.CPU)) {
-	before := int64(p.cpu.Demand() * milliCPU)
-	change(&p.cpu)
-	p.e.demand.Add(int64(p.cpu.Demand()*milliCPU) - before)
-}
-
-// busy returns the node's demand in whole CPUs, without the given part.
-func (e *Executor) busy(ignored float64) int {
-	return int(math.Round(float64(e.demand.Load())/milliCPU - ignored))
+// updateDemandLocked passes a change in the pool's calls, their cost or its starts on to the node's demand.
+func (p *pool) updateDemandLocked() {
+	demand := int64(p.work.Demand(p.instances.inFlight-p.instances.longLived, p.cpu) * milliCPU)
+	p.e.demand.Add(demand - p.demand)
+	p.demand = demand
 }
 
 // divideCPUs tells each pool how many CPUs its app can count on.
@@ -109,8 +104,9 @@ type rounds struct {
 	changed  bool // a call has arrived, begun or ended since the latest round
 }
 
-// changedLocked makes sure that a round follows soon.
+// changedLocked follows each change in the pool's calls. It makes sure that a round comes soon.
 func (p *pool) changedLocked() {
+	p.updateDemandLocked()
 	r := &p.rounds
 	if r.interval == 0 {
 		p.e.sampled.Add(1)
@@ -125,10 +121,11 @@ func (p *pool) changedLocked() {
 
 // intervalsLocked returns the time between rounds after a change, and once nothing has changed for long.
 func (p *pool) intervalsLocked() (shortest, longest time.Duration) {
-	if p.queue.n > 0 {
-		return scale.Interval, scale.MaxLag
+	pace := scale.Pace(p.queue.n, p.instances.inFlight-p.instances.longLived, p.cpu.Share)
+	if p.queue.n > 0 || p.queue.policy.Overloaded() {
+		return pace, scale.MaxLag
 	}
-	return max(scale.QuietInterval, time.Duration(p.e.sampled.Load())*restPerPool), maxSampleInterval
+	return max(pace, time.Duration(p.e.sampled.Load())*restPerPool), maxSampleInterval
 }
 
 // round samples some instances, and then serves, refuses and starts as the policy says.
@@ -149,12 +146,12 @@ func (p *pool) round() {
 	p.scaleLocked(now)
 
 	shortest, longest := p.intervalsLocked()
-	shortest = max(shortest, min(now.Sub(began)*sampleShare, scale.QuietInterval))
+	shortest = max(shortest, min(now.Sub(began)*sampleShare, scale.MaxLag/4))
 	r.running, r.interval = false, max(min(r.interval*9/8, longest), shortest)
 	if r.changed {
 		r.changed, r.interval = false, shortest
 	}
-	if len(batch)+p.inFlight+p.queue.n == 0 && !p.queue.policy.Overloaded() {
+	if len(batch)+p.instances.inFlight+p.queue.n == 0 && !p.queue.policy.Overloaded() {
 		p.e.sampled.Add(-1)
 		r.interval = 0
 		return
@@ -170,11 +167,7 @@ func (p *pool) beginRound() (active []*instance, ok bool) {
 		return nil, false
 	}
 	p.rounds.running = true
-	for in := range p.all {
-		if in.busy > 0 || in.state == StateReady && !in.open {
-			active = append(active, in)
-		}
-	}
+	active = p.instances.active()
 	rand.Shuffle(len(active), func(i, j int) { active[i], active[j] = active[j], active[i] })
 	return active[:min(len(active), scale.Batch(p.e.cfg.CPUs))], true
 }
@@ -190,18 +183,16 @@ func (in *instance) inspect() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if in.busy > 0 {
-		p.changeCPULocked(func(cpu *scale.CPU) { cpu.Observe(seen.Runnable) })
+		p.cpu.Observe(seen.Runnable)
 	}
 	if in.sharing != nil && in.state == StateReady {
 		in.observeLocked(time.Now(), seen, memory)
 	}
 }
 
-// advise tells `covey status` why the pool's calls wait or are refused.
-func (p *pool) advise(now time.Time) {
-	p.mu.Lock()
+// adviseLocked tells `covey status` why the pool's calls wait or are refused.
+func (p *pool) adviseLocked(now time.Time) {
 	s, overloaded := p.sampleLocked(now), p.queue.policy.Overloaded()
-	p.mu.Unlock()
 	spec := p.spec.Load()
 	queues, waits := s.Ready > 0 && s.Queued > 1 && min(s.Oldest, s.Warm) >= scale.MaxLag, s.CPU.Each < 0.25
 	name := func() string { return p.key.App + "/" + p.key.Function }

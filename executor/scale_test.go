@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -207,5 +209,119 @@ func TestCallsAreNotRefusedWhileSlowStartsCatchUp(t *testing.T) {
 			time.Sleep(time.Second / 15)
 		}
 		wg.Wait()
+	})
+}
+
+// eventLoops runs calls that compute for the given time, one at a time in each instance.
+func eventLoops(took time.Duration) func(*Config, *fakeLauncher) {
+	return func(cfg *Config, l *fakeLauncher) {
+		cfg.CPUs = 4
+		var turns sync.Map
+		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+			f.set(func() { f.computing, f.loop = true, true })
+			turn, _ := turns.LoadOrStore(f, make(chan struct{}, 1))
+			turn.(chan struct{}) <- struct{}{}
+			defer func() { <-turn.(chan struct{}) }()
+			return slow(took)(ctx, f, call)
+		}
+	}
+}
+
+// steady makes calls at random times with the given mean gap, and returns their mean duration.
+func (r *rig) steady(t *testing.T, spec *Spec, gap, length time.Duration) time.Duration {
+	random := rand.New(rand.NewPCG(1, 1))
+	var wg sync.WaitGroup
+	var total atomic.Int64
+	for range length / gap {
+		wg.Go(func() {
+			began := time.Now()
+			r.crowd(t, spec, 1, nil)
+			total.Add(int64(time.Since(began)))
+		})
+		time.Sleep(time.Duration(random.ExpFloat64() * float64(gap)))
+	}
+	wg.Wait()
+	return time.Duration(total.Load()) / (length / gap)
+}
+
+func TestEventLoopKeepsHeadroomUntilItsLoadFalls(t *testing.T) {
+	const call = 20 * time.Millisecond
+	onFakes(t, eventLoops(call), func(t *testing.T, r *rig) {
+		spec := testSpec(shared)
+		r.steady(t, spec, call*4/3, 15*time.Second)
+		mean := r.steady(t, spec, call*4/3, 15*time.Second)
+		if s := r.Scaling(spec.Key); mean > call*5/4 || s.Running < 0.5 || s.Running > 1 {
+			t.Errorf("on %d instances, calls take %v on the fake clock; %+v", r.l.living(), mean, s)
+		}
+		r.steady(t, spec, time.Second, 3*time.Minute)
+		if n := r.l.living(); n != 1 {
+			t.Errorf("%d instances serve a trickle", n)
+		}
+	})
+}
+
+func TestScalingNamesTheLimit(t *testing.T) {
+	onFakes(t, eventLoops(20*time.Millisecond), func(t *testing.T, r *rig) {
+		spec := testSpec(shared, func(s *Spec) { s.Max = 1 })
+		r.steady(t, spec, 25*time.Millisecond, 10*time.Second)
+		if got := r.Scaling(spec.Key).Reason; got != scale.AtMaximum {
+			t.Errorf("the reason is %q", got)
+		}
+	})
+}
+
+func TestLastInstanceOfANodeStopsOnlyIfAnotherNodeIsWarm(t *testing.T) {
+	for name, c := range map[string]struct {
+		another, earlier bool
+		want             [2]int // after 75 s and after 150 s
+	}{
+		"alone":  {want: [2]int{1, 1}},
+		"first":  {another: true, want: [2]int{1, 0}},
+		"second": {another: true, earlier: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onFakes(t, func(cfg *Config, _ *fakeLauncher) {
+				cfg.WarmElsewhere = func(Key) (bool, bool) { return c.another, c.earlier }
+			}, func(t *testing.T, r *rig) {
+				r.crowd(t, testSpec(func(s *Spec) { s.Live, s.IdleTTL = true, 0 }), 1, nil)
+				for step, want := range c.want {
+					time.Sleep(75 * time.Second)
+					if n := r.l.living(); n != want {
+						t.Errorf("step %d: %d instances, want %d", step, n, want)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestCPUTimeOfAWebAppIsMeteredOnce(t *testing.T) {
+	const call, calls = 20 * time.Millisecond, 50
+	var metered atomic.Int64
+	onFakes(t, func(cfg *Config, l *fakeLauncher) {
+		eventLoops(call)(cfg, l)
+		l.silent = true
+		cfg.Meter = func(u plugins.Usage) { metered.Add(int64(u.CPU)) }
+		cfg.MeterCPU = func(_ Key, used time.Duration) { metered.Add(int64(used)) }
+	}, func(t *testing.T, r *rig) {
+		r.crowd(t, testSpec(shared), calls, nil)
+		time.Sleep(2 * maxSampleInterval)
+		if got := time.Duration(metered.Load()); got != calls*call {
+			t.Errorf("metered %v, want %v", got, calls*call)
+		}
+	})
+}
+
+func TestSingleCallerCausesNoRestarts(t *testing.T) {
+	onFakes(t, eventLoops(50*time.Millisecond), func(t *testing.T, r *rig) {
+		spec := testSpec(shared)
+		r.steady(t, spec, 70*time.Millisecond, 20*time.Second)
+		before := len(r.l.instances())
+		for range 4000 {
+			r.crowd(t, spec, 1, nil)
+		}
+		if after := len(r.l.instances()); before < 2 || after > before {
+			t.Errorf("%d instances had started before, and %d after", before, after)
+		}
 	})
 }

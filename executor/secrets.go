@@ -51,26 +51,24 @@ func (l *processLauncher) stageSecrets(in *instance) (mounts []sandbox.Mount, re
 	return []sandbox.Mount{mount}, release, err
 }
 
-// replaceStale replaces up to a quarter of the instances that are outdated. Each keeps
+// replaceStaleLocked replaces up to a quarter of the instances that are outdated. Each keeps
 // serving until its replacement is ready, so a value that breaks the start causes no outage. If
 // there is no room for another instance, the old one goes first.
-func (p *pool) replaceStale(now time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (p *pool) replaceStaleLocked(now time.Time) {
 	sealed := p.denied.sealed && p.denied.recent(now)
 	if p.unwanted || p.failing.active(now) || sealed {
 		return
 	}
 	spec, stale := p.spec.Load(), 0
-	for in := range p.all {
+	for in := range p.instances.all {
 		if p.staleLocked(in) {
 			stale++
 		}
 	}
-	for range (stale+3)/4 - p.starting {
+	for range (stale+3)/4 - p.instances.starting {
 		if !p.denied.recent(now) && p.mayStartLocked(spec, now) {
 			p.startLocked(spec, now)
-		} else if p.starting == 0 {
+		} else if p.instances.starting == 0 {
 			p.dropStaleLocked()
 		}
 	}
@@ -94,7 +92,7 @@ func (in *instance) outdated() string {
 // dropStaleLocked takes the least busy stale instance out of service. It stops after its last call.
 func (p *pool) dropStaleLocked() {
 	var least *instance
-	for in := range p.all {
+	for in := range p.instances.all {
 		if p.staleLocked(in) && (least == nil || in.busy < least.busy) {
 			least = in
 		}

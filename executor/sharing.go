@@ -1,7 +1,6 @@
 package executor
 
 import (
-	"slices"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -70,8 +69,9 @@ func (in *instance) observeLocked(now time.Time, seen scale.Instance, memory int
 		seen.Read, seen.Lag = 0, now.Sub(s.pinged)
 	}
 	s.window.Observe(now, seen, in.p.cpu)
-	in.p.headroom.Observe(now, seen)
-	in.p.recountLocked(in)
+	seen.Running = in.tally.Running()
+	in.p.work.Observe(seen)
+	in.p.instances.update(in)
 }
 
 // fitsLocked reports whether a call with the given payload size may join the running ones. An
@@ -81,23 +81,4 @@ func (in *instance) fitsLocked(payload int64) bool {
 		return true
 	}
 	return (in.sharing.payload+payload)*payloadExpansion <= in.spec.Memory/2
-}
-
-// recountLocked updates pool.open after a change to the instance.
-func (p *pool) recountLocked(in *instance) {
-	limit := 1
-	if in.sharing != nil {
-		limit = in.sharing.window.Limit()
-	}
-	switch open, last := in.state == StateReady && in.busy < limit, len(p.open)-1; {
-	case open == in.open:
-		return
-	case open:
-		p.open = append(p.open, in)
-	case p.open[last] == in:
-		p.open = slices.Delete(p.open, last, last+1)
-	default:
-		p.open = slices.DeleteFunc(p.open, func(other *instance) bool { return other == in })
-	}
-	in.open = !in.open
 }

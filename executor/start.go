@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/plugins"
@@ -38,6 +39,7 @@ func (d denial) recent(now time.Time) bool { return now.Before(d.until.Add(probe
 // startup is what the start of an instance produces. It does not change once the instance is ready.
 type startup struct {
 	requestedAt, began, readyAt time.Time
+	atReady                     sandbox.Usage
 
 	spawned chan process // the launcher sends the process before it waits for the handshake
 	// The launcher takes these from the image, before it sends the process.
@@ -47,17 +49,29 @@ type startup struct {
 }
 
 // mayStartLocked reports whether the hard limits allow another instance.
-func (p *pool) mayStartLocked(spec *Spec, now time.Time) bool {
-	count := p.ready + p.starting
+func (p *pool) mayStartLocked(spec *Spec, now time.Time) bool { return p.limitLocked(spec, now) == "" }
+
+// limitLocked returns the hard limit that forbids another instance, or "".
+func (p *pool) limitLocked(spec *Spec, now time.Time) scale.Reason {
+	count := p.instances.count()
 	failFast := count == 0 && p.queue.n > 0 && p.queue.memoryWaiters == 0 // the calls can try another node
 	backingOff := !failFast && now.Before(p.denied.until)
-	probing := p.starting > 0 && p.denied.recent(now)
-	if backingOff || probing || p.failing.active(now) {
-		return false
-	}
+	probing := p.instances.starting > 0 && p.denied.recent(now)
+	denied := backingOff || probing
+	switch {
+	case p.closed != nil:
+		return scale.Stopping
+	case denied && p.denied.sealed:
+		return scale.Sealed
+	case denied:
+		return scale.NoRoom
+	case p.failing.active(now):
+		return scale.FailedStarts
 	// Up to Max draining instances may finish their calls beside their replacements.
-	belowMax := spec.Max == 0 || count < spec.Max && len(p.all)/2 < spec.Max
-	return p.closed == nil && belowMax
+	case spec.Max > 0 && max(count, len(p.instances.all)/2) >= spec.Max:
+		return scale.AtMaximum
+	}
+	return ""
 }
 
 // startLocked starts an instance on a new goroutine. If Run has stopped, it closes the
@@ -80,12 +94,12 @@ func (p *pool) startLocked(spec *Spec, now time.Time) *instance {
 	if !e.spawn(in.supervise) {
 		in.cancel()
 		p.closed = ErrClosed
-		p.refuseLocked(0, ErrClosed)
+		p.queue.trim(0, ErrClosed)
 		return nil
 	}
-	p.starting++
-	p.changeCPULocked(func(cpu *scale.CPU) { cpu.Starts++ })
-	p.all[in] = struct{}{}
+	p.instances.add(in)
+	p.cpu.Starts++
+	p.updateDemandLocked()
 	return in
 }
 
@@ -94,29 +108,26 @@ func (p *pool) markReady(in *instance) {
 	if in.plane.Serial() {
 		p.serial.Store(true)
 	}
+	p.kernelMetered.Store(!in.plane.ReportsUsage())
+	in.atReady = in.process.Usage()
+	in.observePeak(in.atReady.Peak)
 	if n := p.concurrency(); n > 1 {
 		in.sharing = &sharing{window: scale.NewWindow(min(n, cmp.Or(in.plane.MaxWorkers(), n))), idleMemory: in.process.RecentMemory(), ping: make(chan struct{}, 1)}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.starting--
+	p.instances.starting--
 	if in.endingLocked() {
 		in.state = StateDraining // stopped during startup
 		return
 	}
-	for other := range p.all {
-		if other.state == StateReady && in.sharing != nil && other.sharing != nil {
-			in.sharing.window.Follow(&other.sharing.window)
-			break
-		}
-	}
 	now := time.Now()
-	in.state, in.readyAt, in.lastUsed = StateReady, now, now
-	if p.ready++; p.ready == 1 {
+	in.readyAt, in.lastUsed = now, now
+	p.instances.attach(in)
+	if p.instances.ready == 1 {
 		p.queue.firstReady = now
 	}
 	p.meanCold, p.denied = average(p.meanCold, now.Sub(in.requestedAt)), denial{}
-	p.recountLocked(in)
 	in.replaces.endLocked(nil)
 	p.serveLocked()
 	p.queue.keepAll() // the rest are now queued behind running calls
@@ -137,7 +148,8 @@ type startDemand struct {
 func (d *startDemand) set(n int) {
 	d.p.mu.Lock()
 	defer d.p.mu.Unlock()
-	d.p.changeCPULocked(func(cpu *scale.CPU) { cpu.Starts += n - d.counted })
+	d.p.cpu.Starts += n - d.counted
+	d.p.updateDemandLocked()
 	d.counted = n
 }
 

@@ -44,7 +44,7 @@ func (in *instance) stopLocked(s stop) {
 	if s.when > in.stopping.when {
 		in.stopping = s
 	}
-	in.detachLocked()
+	in.p.instances.detach(in)
 	in.endIfDueLocked()
 	if s.within > 0 {
 		timer := time.AfterFunc(s.within, func() { in.stop(stop{when: killNow, reason: s.reason}) })
@@ -69,15 +69,6 @@ func (in *instance) endIfDueLocked() {
 // endingLocked reports whether the supervisor has been told to end the process.
 func (in *instance) endingLocked() bool {
 	return in.stopping.when != notStopping && in.ctx.Err() != nil
-}
-
-// detachLocked takes an instance out of service without affecting its running calls.
-func (in *instance) detachLocked() {
-	if in.state == StateReady {
-		in.state = StateDraining
-		in.p.ready--
-		in.p.recountLocked(in)
-	}
 }
 
 // expire gives up on a call that is still running. Only killing the process can stop

@@ -1,6 +1,10 @@
 package executor
 
-import "time"
+import (
+	"time"
+
+	"github.com/covey-dev/covey/executor/scale"
+)
 
 // warmTTL is how long WarmSpare raises a version's minimum. It covers the interval between
 // repeated requests, and from the last request to the first calls.
@@ -23,8 +27,9 @@ func (e *Executor) Warm(spec *Spec, n int) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now := time.Now(); p.ready+p.starting < n && p.mayStartLocked(spec, now) {
+	if now := time.Now(); p.instances.count() < n && p.mayStartLocked(spec, now) {
 		p.unwanted = false
+		p.m.scaleOuts.WithLabelValues(string(scale.ForPlacement)).Inc()
 		p.startLocked(spec, now)
 	}
 	return nil
@@ -40,9 +45,9 @@ func (e *Executor) WarmSpare(spec *Spec, n int) (done bool, err error) {
 	}
 	free := max(e.memory.budget-e.memory.expected()+e.keeper.bytes.Load(), 0)
 	p.mu.Lock()
-	n = min(n, len(p.all)+int(free/p.profile.expected.Load()))
+	n = min(n, len(p.instances.all)+int(free/p.profile.expected.Load()))
 	if p.failing.failures > 0 || p.denied.recent(time.Now()) {
-		n = min(n, p.ready)
+		n = min(n, p.instances.ready)
 	}
 	p.mu.Unlock()
 	p.requestWarm(n)

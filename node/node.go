@@ -366,6 +366,10 @@ func (n *Node) openExecutor(context.Context) (err error) {
 	cfg.DataDir, cfg.Node, cfg.Sandbox = n.cfg.DataDir, string(n.cluster.ID()), n.sandbox
 	cfg.Code, cfg.Runtimes, cfg.JavaTrust = n.blobs.OpenCode, n.runtimes.Runtimes, n.services.authority.JavaStore
 	cfg.Host, cfg.OnWarm, cfg.Meter = n.hostCall, n.announceWarm, n.metered
+	cfg.WarmElsewhere = n.warmElsewhere
+	cfg.MeterCPU = func(key executor.Key, used time.Duration) {
+		n.meter.AddCPU(key.App, key.Function, used, n.cfg.Clock.Now())
+	}
 	cfg.Share, cfg.Budget, cfg.Attach = n.lease.Share, n.budget, n.services.interceptor.Attach
 	cfg.Unseal, cfg.Scratch = n.keys.instances.Unseal, n.quotas.Scratch
 	cfg.Created = func(key executor.Key) int64 { return sweep.Created(n.cluster.View(), versionKey(key)) }

@@ -29,9 +29,6 @@ type Process interface {
 	Done() <-chan struct{}
 	// Kill kills the process and its descendants, and waits until they are gone.
 	Kill()
-	// CPUTime and Peak are its CPU time and peak memory in bytes so far.
-	CPUTime() time.Duration
-	Peak() int64
 	// Unread returns how many bytes from client its TCP server has yet to read, or 0 if that is unknown.
 	Unread(server, client netip.AddrPort) int
 }
@@ -153,6 +150,10 @@ func (c *Client) Progress() (read int, lag time.Duration) {
 	}
 	return math.MaxInt, 0
 }
+
+// ReportsUsage reports whether results carry their call's CPU time and peak memory. Those of web
+// servers and gRPC plugins do not.
+func (c *Client) ReportsUsage() bool { return c.protocol == c.runner.frames }
 
 // Serial is [Conn.Serial].
 func (c *Client) Serial() bool { return c.runner.frames.Serial() }

@@ -31,8 +31,6 @@ const (
 	// streamWindow and connWindow fix HTTP/2's flow control, which would otherwise grow
 	// until each stream may buffer 16 MiB.
 	streamWindow, connWindow = 64 << 10, 1 << 20
-	// peakInterval limits how often calls read the peak memory, which walks /proc if there is no cgroup.
-	peakInterval = 50 * time.Millisecond
 )
 
 var errDisconnected = errors.New("the plugin's gRPC connection is closed")
@@ -41,7 +39,6 @@ var errDisconnected = errors.New("the plugin's gRPC connection is closed")
 // once: an instance that loses its connection is replaced.
 type grpcConn struct {
 	cfg      ConnConfig
-	meter    meter
 	socket   net.Conn
 	client   *grpc.ClientConn
 	function functionpb.FunctionServiceClient
@@ -119,7 +116,6 @@ func (w *watchedConn) Close() error {
 
 // open connects to the socket that the handshake names and dispenses the function.
 func (c *grpcConn) open(ctx context.Context, client *plugin.Client, r *sandboxRunner) (err error) {
-	c.meter.process = r.process
 	h, dir := r.handshake, r.process.Dir()
 	path := filepath.Clean(h.address)
 	if h.network != "unix" || filepath.Dir(path) != dir {
@@ -224,30 +220,8 @@ func (c *grpcConn) invoke(req *functionpb.InvokeRequest, deadline time.Time) (*R
 	reply := &Result{Body: resp.GetPayload()}
 	reply.ContentType, reply.Attributes = resp.GetContentType(), attributeList(resp.GetAttributes())
 	reply.Status = uint16(min(resp.GetStatus(), math.MaxUint16))
-	reply.Stats = c.meter.stats(began)
+	reply.Stats.Run = time.Since(began)
 	return reply, nil
-}
-
-// meter reads from the kernel the usage that our SDKs would report themselves.
-type meter struct {
-	process    Process
-	usedCPU    atomic.Int64 // CPU time that earlier calls have reported
-	cpuReadAt  atomic.Int64 // in Unix nanoseconds
-	peakReadAt atomic.Int64 // in units of peakInterval
-}
-
-// stats returns the usage of a call that has just finished. Of the calls that overlap,
-// only a few read the CPU time, and they are charged for the others.
-func (m *meter) stats(began time.Time) Stats {
-	stats, now := Stats{Run: time.Since(began)}, time.Now().UnixNano()
-	if last := m.cpuReadAt.Load(); time.Duration(now-last).Abs() > stats.Run/8 && m.cpuReadAt.CompareAndSwap(last, now) {
-		cpu := m.process.CPUTime()
-		stats.CPU = cpu - time.Duration(m.usedCPU.Swap(int64(cpu)))
-	}
-	if now /= int64(peakInterval); m.peakReadAt.Swap(now) != now {
-		stats.PeakMemory = uint64(m.process.Peak())
-	}
-	return stats
 }
 
 // Ping runs go-plugin's health check, with the deadline that go-plugin's Ping lacks.

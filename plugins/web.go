@@ -41,7 +41,6 @@ type webConn struct {
 	*Conn
 	pool    webPool
 	sent    sentRequests
-	meter   meter
 	reads   atomic.Uint64 // counts signs of life
 	settled chan struct{} // always closed: disconnecting is the only way to cancel a request
 }
@@ -51,7 +50,7 @@ func newWebConn(ctx context.Context, runtime *Conn, process Process) (*webConn, 
 	if err != nil {
 		return nil, fmt.Errorf("connect to the http runtime: %w", err)
 	}
-	c := &webConn{Conn: runtime, meter: meter{process: process}, settled: make(chan struct{})}
+	c := &webConn{Conn: runtime, settled: make(chan struct{})}
 	c.pool.runtime, c.pool.dials = conn.(*net.UnixConn), make(chan struct{}, maxDials)
 	close(c.settled)
 	return c, nil
@@ -97,7 +96,7 @@ func (c *webConn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 			if result.Stream != nil && call.RunToEnd {
 				x.watch(caller)
 			}
-			result.Stats = c.meter.stats(began)
+			result.Stats.Run = time.Since(began)
 			return result, nil
 		}
 		_ = x.Close()
@@ -345,6 +344,7 @@ func (x *webExchange) finish() {
 	if nothingFollows && x.stop() {
 		x.closed = true
 		x.c.sent.end(x.request)
+		x.conn.maxIdle = idleLimit(x.response.Header)
 		x.c.pool.put(x.conn)
 	}
 }

@@ -21,11 +21,6 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
-type idleProcess struct{ Process }
-
-func (idleProcess) CPUTime() time.Duration { return 0 }
-func (idleProcess) Peak() int64            { return 0 }
-
 // fakeServer plays the runtime and a server. respond gets the number of earlier requests on
 // the connection, and returns the raw response, or "" to hang up.
 func fakeServer(t *testing.T, respond func(earlier int) string) *webConn {
@@ -62,7 +57,7 @@ func fakeServer(t *testing.T, respond func(earlier int) string) *webConn {
 			_, _ = file.Close(), client.Close()
 		}
 	})
-	c := &webConn{Conn: NewConn(frames, ConnConfig{}), meter: meter{process: idleProcess{}}}
+	c := &webConn{Conn: NewConn(frames, ConnConfig{})}
 	c.pool.runtime, c.pool.dials = dials, make(chan struct{}, maxDials)
 	t.Cleanup(func() {
 		_ = c.Close()

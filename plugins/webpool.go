@@ -7,8 +7,11 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -54,7 +57,7 @@ func (p *webPool) get(ctx context.Context, deadline time.Time, replayable bool) 
 	for s := p.pop(); s != nil; s = p.pop() {
 		s.uses++
 		worn := s.idleSince.Sub(s.opened) >= maxAge && s.uses >= minUses
-		fresh, safe := time.Since(s.idleSince) < maxIdle && !worn, replayable || !p.closesSilently.Load()
+		fresh, safe := time.Since(s.idleSince) < s.maxIdle && !worn, replayable || !p.closesSilently.Load()
 		if fresh && safe && p.usable(s, replayable) {
 			return s, nil
 		}
@@ -94,17 +97,29 @@ func (p *webPool) usable(s *serverConn, replayable bool) bool {
 	return false
 }
 
-// put keeps a connection for maxIdle. The instance's concurrency bounds their number.
+// idleLimit returns how long a connection may be idle after a response: half of the server's timeout,
+// if it states one. Each burst of requests would otherwise have to open its connections again.
+func idleLimit(h http.Header) time.Duration {
+	_, value, stated := strings.Cut(h.Get("Keep-Alive"), "timeout=")
+	if !stated {
+		return maxIdle
+	}
+	value, _, _ = strings.Cut(value, ",")
+	seconds, _ := strconv.ParseUint(value, 10, 16) // 0 if it is malformed
+	return min(max(time.Duration(seconds)*time.Second/2, maxIdle), maxAge)
+}
+
+// put keeps a connection for its maxIdle. The instance's concurrency bounds their number.
 func (p *webPool) put(s *serverConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s.idleSince, p.idle = time.Now(), append(p.idle, s)
 	if s.expiry == nil {
-		s.expiry = time.AfterFunc(maxIdle, func() { p.expire(s) })
+		s.expiry = time.AfterFunc(s.maxIdle, func() { p.expire(s) })
 		return
 	}
 	p.keepsAlive.Store(true)
-	s.expiry.Reset(maxIdle)
+	s.expiry.Reset(s.maxIdle)
 }
 
 func (p *webPool) expire(s *serverConn) {
@@ -196,6 +211,7 @@ type serverConn struct {
 	opened    time.Time
 	uses      int
 	idleSince time.Time // zero for a new connection
+	maxIdle   time.Duration
 	expiry    *time.Timer
 }
 

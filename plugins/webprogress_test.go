@@ -2,6 +2,7 @@ package plugins
 
 import (
 	"net"
+	"net/http"
 	"net/netip"
 	"testing"
 	"time"
@@ -51,4 +52,16 @@ func TestUnacceptedConnectionsDoNotHideTheRequestsThatWereRead(t *testing.T) {
 			t.Errorf("%d requests count as read with a lag of %v, want 100 and 1s", read, lag)
 		}
 	})
+}
+
+func TestConnectionsIdleForHalfOfTheServersTimeout(t *testing.T) {
+	t.Parallel()
+	for header, want := range map[string]time.Duration{
+		"": maxIdle, "timeout=1": maxIdle, "timeout=-3": maxIdle, "max=5": maxIdle,
+		"timeout=4, max=100": 2 * time.Second, "timeout=99999999999": maxAge,
+	} {
+		if got := idleLimit(http.Header{"Keep-Alive": {header}}); got != want {
+			t.Errorf("%q: %v, want %v", header, got, want)
+		}
+	}
 }

@@ -15,12 +15,7 @@ const (
 	// must accept it. A low value queues calls while slots are free elsewhere, and a
 	// high one delays short calls.
 	maxRefusals = 10
-	// epsilon lets a node's load reach (1+epsilon) times its slots before the search
-	// widens. A low value causes more cold starts, and a high one tolerates hot spots.
-	epsilon = 0.25
-	// jitter is the relative noise added to each estimate to avoid herding.
-	jitter = 0.1
-	// hopCost is the latency of forwarding a call to a node whose round trip is not known yet.
+	// hopCost is the latency of forwarding a call to a nearby node.
 	hopCost = 100 * time.Microsecond
 	// milliCPU is the number of units in a CPU, where a count must be an integer.
 	milliCPU = 1000

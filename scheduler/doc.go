@@ -3,19 +3,17 @@
 // microsecond, without I/O, the Raft leader or waiting for gossip.
 //
 // If a version uses affinity, a call with a key goes to that key's node on the hash
-// ring, or to the next node if that one refuses. Other calls are placed in this order:
+// ring, or to the next node if that one refuses. Any other call goes to the node that
+// should answer first. That follows from the calls in flight there, their cost and the round
+// trip; see backlog.go.
 //
-//   - Use a free warm slot on this node.
-//   - Pick the cheapest of a few warm nodes, provided that its load is within (1+ε) of
-//     its slots. A little noise prevents herding. If no warm node qualifies, also
-//     consider the first k eligible nodes on a consistent hash ring, where k grows with
-//     arrival rate × duration.
+//   - This node keeps the call if that delays it by no more than capacity.Delay.
+//   - Otherwise the best of a few warm nodes gets it. If that node is busier than it seemed,
+//     it declines (ShouldTake) and reports its load, and the sender chooses again.
+//   - If the call must wait even on the best node, the next node on the hash ring is asked
+//     for an instance. The call goes there only if a start is quicker than the wait.
 //
-// The receiver accepts the call if ShouldTake allows it. Otherwise it reports its load,
-// and the sender tries the next warm node. When none is left, the sender weighs
-// queueing on one of them, which must then accept, against a cold start elsewhere. If
-// queueing is faster, it may still ask for an instance that later calls can use. A call
-// that nodes cannot accept at all is forwarded at most twice.
+// A call that nodes cannot accept at all is forwarded at most twice.
 //
 // A node on which a version keeps failing is ejected for that version, and gets only
 // probes until one succeeds. See outlier.go.

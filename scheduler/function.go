@@ -8,20 +8,14 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/capacity"
 )
 
 const (
 	// rateWindow is the decay time of the arrival rate estimate.
 	rateWindow = 10 * time.Second
-	// durationWeight is the weight of a new sample in the moving averages.
-	durationWeight = 1.0 / 8
 	// orderFirst is the initial number of ring nodes cached per version.
 	orderFirst = 16
-	// minHalfLife is the minimum time for a reported load to lose half its weight.
-	minHalfLife = 50 * time.Millisecond
-	// unknownTook and unknownCold are used until there is a measurement.
-	unknownTook = 10 * time.Millisecond
-	unknownCold = 5 * time.Millisecond
 )
 
 // function holds this node's scheduling state for one version.
@@ -42,7 +36,7 @@ type function struct {
 	// update it.
 	concurrency int
 
-	// warm lists the nodes announced as warm. warmSet holds the same.
+	// warm lists the nodes that have an instance or are starting one. warmSet holds the same.
 	warm    []int32
 	warmSet bits
 
@@ -55,13 +49,10 @@ type function struct {
 	// updated.
 	arrivals float64
 	last     int64
-	// finished counts answered calls, and cpu sums their CPU time in nanoseconds. Both decay like arrivals.
-	finished, cpu float64
-	// shared is set once a node has reported that calls share an instance.
-	shared bool
-	// took and cold are the average run and cold start times in nanoseconds, or 0 if
-	// unknown.
-	took, cold float64
+	// cost is the latest that a node has reported.
+	cost capacity.Cost
+	// previous is the node that got the latest forwarded call.
+	previous int32
 
 	outliers outliers
 
@@ -79,7 +70,7 @@ func (f *function) setWarmLocked(index int32, warm bool) {
 		f.warm[at] = f.warm[last]
 		f.warm = f.warm[:last]
 		if e := f.estimates[index]; e != nil {
-			e.instances = 0
+			e.instances, e.slots = 0, 0
 		}
 		return
 	}
@@ -96,7 +87,7 @@ func (f *function) refreshLocked(s *Scheduler, t *table, v *state.Version, a *st
 	}
 	f.table, f.version, f.assignment = t, v, a
 	f.allowed = t.runners(&s.registry, v, a)
-	f.concurrency = cmp.Or(int(v.Config.GetConcurrency()), f.concurrency, 1)
+	f.concurrency = cmp.Or(f.concurrency, int(v.Config.GetConcurrency()), state.SharedConcurrency)
 	limit := max(orderFirst, 2*want)
 	f.order = f.order[:0]
 	f.complete = true
@@ -121,44 +112,18 @@ func (f *function) decayLocked(now int64) {
 	if dt := now - f.last; dt > 0 {
 		kept := math.Exp(-float64(dt) / float64(rateWindow))
 		f.arrivals *= kept
-		f.finished *= kept
-		f.cpu *= kept
 		f.last = now
 	}
 }
 
-// demandLocked estimates the concurrency of this node's calls as arrival rate ×
-// duration, but at least the number in flight.
-func (f *function) demandLocked() float64 {
-	rate := f.arrivals / rateWindow.Seconds()
-	return max(rate*f.tookLocked()/1e9, float64(f.sent))
-}
-
-// tookLocked returns the mean run time in nanoseconds, or a default before the first
-// call.
-func (f *function) tookLocked() float64 {
-	if f.took == 0 {
-		return float64(unknownTook)
+// learnLocked takes from a node's load what holds for the version everywhere.
+func (f *function) learnLocked(l *capacity.Load) {
+	f.concurrency = cmp.Or(l.Concurrency, f.concurrency)
+	start := cmp.Or(l.Cost.Start, f.cost.Start)
+	if l.Cost.Call > 0 {
+		f.cost = l.Cost
 	}
-	return f.took
-}
-
-// coldLocked returns the mean cold start time in nanoseconds, falling back to the mean
-// over all versions. Most nodes see few starts of any one version, and underestimating
-// the cost would cause needless starts.
-func (f *function) coldLocked(s *Scheduler) float64 {
-	if f.cold != 0 {
-		return f.cold
-	}
-	if all := s.cold.Load(); all != 0 {
-		return float64(all)
-	}
-	return float64(unknownCold)
-}
-
-// spreadLocked returns k, the number of ring nodes needed to meet the demand.
-func (f *function) spreadLocked(slots float64) int {
-	return max(1, int(math.Ceil(f.demandLocked()*(1+epsilon)/slots)))
+	f.cost.Start = start
 }
 
 // estimateLocked returns a node's estimate, creating it if necessary.
@@ -169,15 +134,30 @@ func (f *function) estimateLocked(index int32) *estimate {
 	return f.estimates[index]
 }
 
-// loadLocked returns a node's estimated load at time now.
-func (f *function) loadLocked(index int32, now int64) (load float64, e *estimate) {
-	e = f.estimates[index]
-	if e == nil {
-		return 0, nil
+// backlogLocked estimates the version's part of another node's backlog.
+func (f *function) backlogLocked(index int32, now int64) backlog {
+	b := backlog{concurrency: float64(f.concurrency)}
+	e := cmp.Or(f.estimates[index], &estimate{})
+	b.calls = float64(e.sent) + faded(e.others, now-e.at, assumed(f.cost).Call)
+	switch {
+	case !f.warmSet.has(index):
+	case e.starting && (e.sent > 0 || now-e.at < int64(askAgainAfter+f.cost.Start)):
+		b.starting = 1
+	case e.instances == 0: // only gossip has told of it, or its start should have ended; an answer will tell
+		b.instances = 1
+		b.slots = b.concurrency
+	default:
+		b.instances = float64(e.instances)
+		b.slots = float64(max(e.slots, 1))
 	}
-	halfLife := max(f.tookLocked(), float64(minHalfLife))
-	age := max(float64(now-e.at), 0)
-	return float64(e.sent) + e.others*halfLife/(halfLife+age), e
+	return b
+}
+
+// faded returns what is left of the load that a node reported age nanoseconds ago. A long queue
+// lasts longer than a single call.
+func faded(load float64, age int64, call time.Duration) float64 {
+	halfLife := float64(max(call, capacity.Delay))
+	return load * halfLife / (halfLife + float64(max(age, 0)))
 }
 
 // nextLocked returns the next splitmix64 random number.

@@ -9,8 +9,8 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// start is the initial time in every test.
-var start = time.Now()
+// start is the initial time in every test. Like a real one, it is later than the creation of any scheduler.
+var start = time.Now().Add(24 * time.Hour)
 
 func nodeID(i int) state.NodeID { return state.NodeID(fmt.Sprintf("node-%04d", i)) }
 

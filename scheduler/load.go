@@ -10,14 +10,19 @@ import (
 const coldCalls = 8
 
 // ShouldTake reports whether a node should accept a forwarded call. It does if the
-// sender forces it. Otherwise it needs a free CPU and either a free slot or no
-// instances at all, in which case the sender expects a cold start. A refusal costs a
+// sender forces it, or if the call would lose no more than [capacity.Delay]. A node without an
+// instance needs a free CPU for the start that the sender expects. A refusal costs a
 // round trip but updates the sender's load estimate.
 func ShouldTake(l capacity.Load, cpus int, force bool) bool {
+	if force {
+		return true
+	}
 	cpus = max(cpus, 1)
-	cold := l.Instances == 0 && l.Queued < cpus*max(l.Concurrency, coldCalls)
-	hasRoom := l.Free > 0 || cold
-	return force || l.Busy < cpus && hasRoom
+	if l.Instances == 0 {
+		return l.Busy < cpus && l.Queued < cpus*max(l.Concurrency, coldCalls)
+	}
+	b, cost := backlogOf(&l, cpus), assumed(l.Cost)
+	return b.delay(&cost) <= capacity.Delay
 }
 
 // ShouldPrestart reports whether a node should follow Decision.Prestart. The instance must be
@@ -45,14 +50,8 @@ func ShouldTakeEvent(l capacity.Load) bool {
 type Outcome struct {
 	// Load is the load that the node reported, or nil if it did not respond.
 	Load *capacity.Load
-	// Took is the function's run time, or zero if it did not run.
-	Took time.Duration
-	// CPU is the CPU time that the call was charged.
-	CPU time.Duration
 	// Hop is what forwarding added to the call, or zero.
 	Hop time.Duration
-	// Cold is the cold start time, or zero for a warm call.
-	Cold time.Duration
 	// Refused means that the node did not start the call.
 	Refused bool
 	// Health counts towards ejecting the node or restoring it.
@@ -60,12 +59,14 @@ type Outcome struct {
 }
 
 // fullFor is how long a node is assumed to stay full.
-const fullFor = 100 * time.Millisecond
+const fullFor = 50 * capacity.Delay
 
 // estimate is one node's load for one version.
 type estimate struct {
-	// instances is the last reported instance count.
-	instances int32
+	// instances and slots are the last reported counts.
+	instances, slots int32
+	// starting means that the node's first instance is not known to be ready yet.
+	starting bool
 	// sent counts our calls in flight to the node. It is exact and does not decay.
 	sent int32
 	// full means that the node reported being full or refused a call.
@@ -73,6 +74,8 @@ type estimate struct {
 	// others is the last reported load minus our own calls.
 	others float64
 	at     int64
+	// askAt is when the node may be asked for an instance again, or 0.
+	askAt int64
 }
 
 // assumedFull reports whether the node is expected to refuse calls. This expires

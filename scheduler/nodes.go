@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -8,10 +9,15 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/capacity"
 )
+
+// takenFor is longer than a surplus instance lives, so that asking again does not keep one alive.
+const takenFor = 5 * time.Minute
 
 // Node is a cluster member and its current liveness.
 type Node struct {
@@ -30,10 +36,12 @@ type node struct {
 	usable atomic.Bool
 	// linkDown is set while our link to the node is broken.
 	linkDown atomic.Bool
-	// busy is the node's last reported Load.Busy. reportedAt is the time of that
-	// report, or zero.
-	busy       atomic.Int32
-	reportedAt atomic.Int64
+	// The node's latest report gave others, which is Load.Busy without our own calls, in milliCPU. It
+	// also gave Load.Taken, and the duration of a call.
+	others, taken, call atomic.Int64
+	reportedAt          atomic.Int64
+	// progressAt is when the node last answered us, or got our only call.
+	progressAt atomic.Int64
 	// sent is the CPU that our calls in flight to the node take, in milliCPU.
 	sent atomic.Int64
 	// roundTrip is in nanoseconds, or 0 before the first answer.
@@ -42,6 +50,32 @@ type node struct {
 
 // routable reports whether calls may currently be sent to the node.
 func (n *node) routable() bool { return n.usable.Load() && !n.linkDown.Load() }
+
+// cpuLoad estimates the node's Load.Busy and Load.Taken. Other programs are forgotten after
+// takenFor, or a node that gets no calls because of them would never get one again.
+func (n *node) cpuLoad(now int64) (busy float64, taken int) {
+	age := now - n.reportedAt.Load()
+	if age < int64(takenFor) {
+		taken = int(n.taken.Load())
+	}
+	others := faded(float64(n.others.Load()), age, time.Duration(n.call.Load()))
+	return max(float64(n.sent.Load())+others, 0) / milliCPU, taken
+}
+
+// observeLoad records a report. Concurrent reports may mix, which does not matter.
+func (n *node) observeLoad(l *capacity.Load, now int64) {
+	n.others.Store(int64(l.Busy)*milliCPU - n.sent.Load())
+	n.taken.Store(int64(l.Taken))
+	n.call.Store(int64(assumed(l.Cost).Call))
+	n.reportedAt.Store(now)
+}
+
+// observeRoundTrip follows a lower sample at once, and a higher one slowly, because that may include
+// a large body or a busy moment. A lost update does not matter.
+func (n *node) observeRoundTrip(sample int64) {
+	known := cmp.Or(n.roundTrip.Load(), sample)
+	n.roundTrip.Store(min(sample, known+known/16))
+}
 
 // table is a snapshot of the membership. It is immutable except for the nodes' flags
 // and the eligibility cache.

@@ -32,7 +32,7 @@ func (c *caller) call(n int, fails func(state.NodeID) bool) (failed int, got map
 		c.query.Now = c.query.Now.Add(c.every)
 		d := mustPlace(c.t, c.s, c.query)
 		c.s.Sent(d)
-		out := Outcome{Load: &capacity.Load{Instances: 1, Free: 1}, Took: time.Millisecond, Health: Succeeded}
+		out := Outcome{Load: &capacity.Load{Instances: 1, Free: 1}, Health: Succeeded}
 		if got[d.Node]++; fails(d.Node) {
 			out.Health = Failed
 			failed++

@@ -36,6 +36,9 @@ type Query struct {
 	// Saturated means that a node can run the event, and has refused it only because enough
 	// calls are waiting there. The event then waits rather than go to an ejected or avoided node.
 	Saturated bool
+	// Shed means that an overloaded node has dropped the call from its queue. It is late already, so
+	// it does not join another queue, where it would make newer calls late too.
+	Shed bool
 	// Now is the current time. It must be roughly monotonic.
 	Now time.Time
 }
@@ -45,13 +48,12 @@ type Reason uint8
 
 // The reasons, as `covey invocation show` shows them.
 const (
-	// ReasonWarm means that this node has a free warm slot.
+	// ReasonWarm means that this node has an instance that can run the call without delay.
 	ReasonWarm Reason = iota + 1
-	// ReasonChoice means that the node was the cheapest of a few candidates.
-	ReasonChoice
-	// ReasonWidened means that the first candidates were too loaded, so the search
-	// widened.
-	ReasonWidened
+	// ReasonSoonest means that, of the warm nodes, this one should answer first.
+	ReasonSoonest
+	// ReasonStart means that no warm node should answer sooner than a new instance on this one.
+	ReasonStart
 	// ReasonKept means that this node kept the call because it has room.
 	ReasonKept
 	// ReasonLastHop means that the call cannot be forwarded further.
@@ -72,15 +74,13 @@ const (
 	ReasonSession
 	// ReasonStopping means that only a stopping node can run a nested call. The invocation path sets it.
 	ReasonStopping
-	// ReasonSoonest means that the version's calls compute, and that the node should answer first.
-	ReasonSoonest
 
 	reasonEnd
 )
 
 // String returns the reason as one word.
 func (r Reason) String() string {
-	names := [reasonEnd]string{"unknown", "warm", "choice", "widened", "kept", "last-hop", "only", "key", "wait", "job", "probe", "session", "stopping", "soonest"}
+	names := [reasonEnd]string{"unknown", "warm", "soonest", "start", "kept", "last-hop", "only", "key", "wait", "job", "probe", "session", "stopping"}
 	if r >= reasonEnd {
 		return fmt.Sprintf("reason(%d)", uint8(r))
 	}
@@ -117,20 +117,14 @@ func (s *Scheduler) Place(q *Query) (Decision, error) {
 	defer f.mu.Unlock()
 
 	f.decayLocked(now)
-	if q.Hops == 0 {
+	if q.Hops+len(q.Overloaded) == 0 {
 		f.arrivals++
 	}
 	f.refreshLocked(s, t, q.Version, q.Assignment, 1)
-	if q.Local.Queued > 0 { // fresher than the latest response
-		f.concurrency = max(q.Local.Concurrency, 1)
+	if q.Local.InFlight+q.Local.Queued > 0 { // fresher than the latest response
+		f.learnLocked(&q.Local)
 	}
-	p := placement{s: s, t: t, f: f, q: q, now: now}
-	p.slots = p.slotsOf(s.self.index)
-	p.spread = f.spreadLocked(p.slots)
-	if p.spread > len(f.order) {
-		f.refreshLocked(s, t, q.Version, q.Assignment, p.spread)
-		p.spread = min(p.spread, len(f.order))
-	}
+	p := placement{s: s, t: t, f: f, q: q, now: now, cost: assumed(f.cost)}
 	if q.Pinned != "" {
 		index, ok := p.retryable(q.Pinned)
 		if q.Pinned == s.self.id {
@@ -142,14 +136,23 @@ func (s *Scheduler) Place(q *Query) (Decision, error) {
 			return d, nil
 		}
 	}
+	var d Decision
+	var err error
 	if f.outliers.ejected > 0 || q.Avoid != "" {
-		return p.decideAround()
+		d, err = p.decideAround()
+	} else {
+		d, err = p.decide()
 	}
-	d, err := p.decide()
-	if err == nil {
-		p.bringNear(&d)
+	if err != nil {
+		return d, err
 	}
-	return d, err
+	if q.Shed {
+		if o := p.option(d.index); o.calls >= min(o.cpus, max(o.slots, 1)) && o.lost > capacity.Delay {
+			return Decision{}, ErrNoNode
+		}
+	}
+	p.bringNear(&d)
+	return d, nil
 }
 
 // Runners returns the live nodes that may run a version, in ring order, which is the
@@ -171,13 +174,12 @@ func (s *Scheduler) Runners(v *state.Version, a *state.Assignment) []state.NodeI
 
 // placement is the state of one decision. Its methods require function.mu.
 type placement struct {
-	s      *Scheduler
-	t      *table
-	f      *function
-	q      *Query
-	now    int64
-	slots  float64
-	spread int
+	s    *Scheduler
+	t    *table
+	f    *function
+	q    *Query
+	now  int64
+	cost capacity.Cost
 	// With skipEjected, the call goes neither to an ejected node nor to avoid.
 	skipEjected bool
 	avoid       state.NodeID
@@ -205,38 +207,20 @@ func (p *placement) decide() (Decision, error) {
 			return d, nil
 		}
 	}
-	if firstTry := p.q.Hops == 0 && len(p.q.Overloaded) == 0; firstTry && p.f.computesLocked() {
-		if d, ok := p.soonest(here); ok {
-			return d, nil
-		}
-	}
-	if here && p.q.Local.Free > 0 && p.q.Local.Busy < p.cpus(self.index) {
+	if here && p.q.Local.Free > 0 && p.option(self.index).lost <= capacity.Delay {
 		return p.to(self.index, ReasonWarm), nil
 	}
-	if len(p.q.Overloaded) > 0 {
-		if d, ok := p.placeRefused(here); ok {
-			return d, nil
-		}
-	}
 	switch {
+	case len(p.q.Overloaded) > 0:
 	case here && p.q.Hops >= maxForwards:
 		return p.to(self.index, ReasonLastHop), nil
 	case p.q.Hops >= maxForwards:
 		return Decision{}, ErrHops
+	case p.q.Shed:
 	case here && p.q.Hops > 0 && !p.q.Local.Full:
 		return p.to(self.index, ReasonKept), nil
 	}
-	if index, reason, ok := p.choose(here); ok {
-		if index == self.index && p.q.Local.Instances > 0 && p.allowRefusal(here) {
-			// This node has no free slot or CPU, and would not refuse its own call.
-			if other, ok := p.nextWarm(); ok {
-				return p.to(other, ReasonChoice), nil
-			}
-		}
-		d := p.to(index, reason)
-		// The first instance of an image starts sooner on a busy node that has its layers.
-		firstOfImage := len(p.f.warm) == 0 && p.q.Local.Instances == 0 && state.IsImage(p.q.Version.Config)
-		d.Force = !p.allowRefusal(here) || firstOfImage
+	if d, ok := p.soonest(here); ok {
 		return d, nil
 	}
 	index, full, ok := p.any()
@@ -263,7 +247,7 @@ func (p *placement) decide() (Decision, error) {
 
 func (p *placement) to(index int32, reason Reason) Decision {
 	n := p.t.nodes[index]
-	return Decision{Node: n.id, Local: n == p.s.self, Reason: reason, function: p.f, node: n, index: index, weight: int64(p.f.weightLocked() * milliCPU)}
+	return Decision{Node: n.id, Local: n == p.s.self, Reason: reason, function: p.f, node: n, index: index, weight: int64(p.cost.Weight * milliCPU)}
 }
 
 // home returns the first node after the key's ring position that may run the call and
@@ -295,129 +279,17 @@ func (p *placement) canForward(index int32) bool {
 	return n.routable() && untried && !p.shuns(n)
 }
 
-// choices is how many candidates are compared at a time.
-const choices = 2
-
-// choose compares random candidates. It tries warm nodes first and widens the search
-// along the ring if they are too loaded. This node is an ordinary candidate unless it
-// is full.
-func (p *placement) choose(here bool) (int32, Reason, bool) {
-	here = here && !p.q.Local.Full
-	best, bestCost, bestLoad := int32(-1), 0.0, 0.0
-	consider := func(index int32) {
-		local := index == p.s.self.index
-		if (local && !here) || (!local && !p.canForward(index)) || index == best {
-			return
-		}
-		cost, load, full := p.cost(index, local)
-		if !full && (best < 0 || cost < bestCost) {
-			best, bestCost, bestLoad = index, cost, load
-		}
-	}
-	within := func() bool {
-		// A shared instance can have free slots long after its node has run out of CPUs.
-		return best >= 0 && bestLoad <= (1+epsilon)*p.slots && p.slowdown(best, best == p.s.self.index) <= maxSlowdown
-	}
-	if warm := p.f.warm; len(warm) > 0 {
-		for i := range min(len(warm), warmChoices) {
-			if len(warm) > warmChoices {
-				i = p.f.pickLocked(len(warm))
-			}
-			consider(warm[i])
-		}
-		if within() {
-			return best, ReasonChoice, true
-		}
-	}
-	reason := ReasonChoice
-	spread := p.spread
-	for range 3 {
-		for range choices {
-			if index, ok := p.sample(spread); ok {
-				consider(index)
-			}
-		}
-		if within() {
-			return best, reason, true
-		}
-		reason = ReasonWidened
-		spread = min(2*spread+1, len(p.f.order))
-	}
-	return best, reason, best >= 0
-}
-
-// maxSlowdown is the CPU contention on the best candidate above which the search widens.
-const maxSlowdown = 2
-
-// warmChoices is how many warm nodes are compared.
-const warmChoices = 4
-
-// sample draws from the first k ring nodes and the warm nodes. A node in both is
-// deliberately twice as likely.
-func (p *placement) sample(spread int) (int32, bool) {
-	n := spread + len(p.f.warm)
-	if n == 0 {
+// retryable returns the index of a node that refused with ErrOverloaded, if the call
+// can still be forced on it.
+func (p *placement) retryable(id state.NodeID) (int32, bool) {
+	n := p.s.registry.lookup(id)
+	unknown := n == nil || int(n.index) >= len(p.t.nodes)
+	barred := unknown || !p.f.allowed.has(n.index) || n == p.s.self
+	unusable := barred || !n.routable()
+	if unusable || slices.Contains(p.q.Exclude, id) || p.shuns(n) {
 		return 0, false
 	}
-	i := p.f.pickLocked(n)
-	if i < spread {
-		return p.f.order[i], true
-	}
-	return p.f.warm[i-spread], true
-}
-
-// cost estimates the call's latency on a node, in nanoseconds. It adds the cold start
-// or queueing time to the run time, scales both by CPU contention, and adds the network
-// hop.
-func (p *placement) cost(index int32, local bool) (cost, load float64, full bool) {
-	took, cold := p.f.tookLocked(), p.f.coldLocked(p.s)
-	warm := p.f.warmSet.has(index)
-	instances := 0
-	if local {
-		instances = p.q.Local.Instances
-		load = float64(p.q.Local.InFlight + p.q.Local.Queued)
-		warm = p.q.Local.Instances > 0
-	} else {
-		var e *estimate
-		load, e = p.f.loadLocked(index, p.now)
-		warm = warm || (e != nil && e.instances > 0)
-		full = e.assumedFull(p.now)
-		if e != nil {
-			instances = int(e.instances)
-		}
-		cost = p.hop(index)
-	}
-	x := (load + 1) / p.slotsOf(index)
-	slowdown := max(x, p.slowdown(index, local))
-	slots := float64(max(instances, 1) * p.f.concurrency)
-	wait := 0.0
-	switch {
-	case !warm:
-		wait = cold
-	case instances > 0 && load >= slots:
-		// Running calls are half done on average. A cold start may be faster than
-		// waiting.
-		wait = min(took*(0.5+(load-slots)/slots), cold)
-	}
-	// Between nodes with a free CPU, prefer the one that keeps more free for other calls.
-	cost += (took+wait)*slowdown + took*x/8 + took/2*min(p.busy(index, local)/float64(p.cpus(index)), 1)
-	noise := float64(p.f.nextLocked()>>11) / (1 << 53)
-	return cost * (1 + jitter*noise), load, full
-}
-
-// slotsOf returns how many calls a node can run without slowing down: the smaller of
-// its CPU count and its share, times the per-instance concurrency.
-func (p *placement) slotsOf(index int32) float64 {
-	slots := 1
-	if int(index) < len(p.t.cpus) {
-		slots = int(p.t.cpus[index])
-	}
-	if a := p.q.Assignment; a != nil && int(index) < len(p.t.nodes) {
-		if place, ok := a.Of(p.t.nodes[index].id); ok && place.Max > 0 {
-			slots = min(slots, place.Max)
-		}
-	}
-	return float64(slots * p.f.concurrency)
+	return n.index, true
 }
 
 // any returns another node that may run the call, in ring order. Nodes assumed to be

@@ -2,7 +2,6 @@ package scheduler
 
 import (
 	"errors"
-	"math"
 	"slices"
 	"testing"
 	"time"
@@ -57,8 +56,7 @@ func TestWarmNodeIsPreferredToAColdHome(t *testing.T) {
 	for range 400 {
 		counts[mustPlace(t, s, Query{Version: v}).Node]++
 	}
-	// Two draws from two nodes miss the warm one a quarter of the time.
-	if counts[warm] < 250 {
+	if counts[warm] < 400 {
 		t.Errorf("the warm node got %d of 400 calls: %v", counts[warm], counts)
 	}
 	s.SetWarm(warm, v.Hash, false)
@@ -95,16 +93,10 @@ func TestLessLoadedOfTwoIsChosen(t *testing.T) {
 	s := newTest(t, 3)
 	v := version("pair", 4)
 	a := assign(v, 1, 2)
-	busy := Outcome{Load: &capacity.Load{InFlight: 1, Queued: 5, Instances: 1}, Took: time.Second}
-	for range 40 { // until node 1 is chosen and can report its load
-		d := mustPlace(t, s, Query{Version: v, Assignment: a})
-		s.Sent(d)
-		if d.Node == nodeID(1) {
-			s.Done(d, busy, start)
-			break
-		}
-		s.Done(d, Outcome{}, start)
-	}
+	busy := Outcome{Load: &capacity.Load{InFlight: 1, Queued: 5, Instances: 1, Cost: capacity.Cost{Call: time.Second}}}
+	d := mustPlace(t, s, Query{Version: v, Assignment: a, Exclude: []state.NodeID{nodeID(2)}})
+	s.Sent(d)
+	s.Done(d, busy, start)
 	s.SetWarm(nodeID(1), v.Hash, true)
 	s.SetWarm(nodeID(2), v.Hash, true)
 	counts := map[state.NodeID]int{}
@@ -118,9 +110,11 @@ func TestLessLoadedOfTwoIsChosen(t *testing.T) {
 	late := start.Add(time.Hour)
 	counts = map[state.NodeID]int{}
 	for range 200 {
-		counts[mustPlace(t, s, Query{Version: v, Assignment: a, Now: late}).Node]++
+		d := mustPlace(t, s, Query{Version: v, Assignment: a, Now: late})
+		s.Sent(d)
+		counts[d.Node]++
 	}
-	if n := counts[nodeID(1)]; n < 60 || n > 140 {
+	if n := counts[nodeID(1)]; n < 99 || n > 101 {
 		t.Errorf("after an hour node 1 gets %d of 200", n)
 	}
 }
@@ -333,7 +327,7 @@ func TestPlaceKeepsItsRules(t *testing.T) {
 			if err == nil {
 				s.Sent(d)
 				if rapid.Bool().Draw(r, "done") {
-					out := Outcome{Took: time.Millisecond, Refused: rapid.Bool().Draw(r, "refused")}
+					out := Outcome{Refused: rapid.Bool().Draw(r, "refused")}
 					out.Load = &capacity.Load{InFlight: rapid.IntRange(0, 9).Draw(r, "load")}
 					s.Done(d, out, now)
 				}
@@ -378,24 +372,6 @@ func checkRules(r *rapid.T, n int, q *Query, d Decision, err error, allowed func
 		r.Fatal("a free warm slot here was passed over")
 	case d.Reason == 0 || d.Reason >= reasonEnd:
 		r.Fatalf("reason %d", d.Reason)
-	}
-}
-
-func TestSpreadFollowsRateTimesDuration(t *testing.T) {
-	t.Parallel()
-	f := &function{}
-	now := int64(0)
-	for range 10_000 { // 1,000 per second for long enough to settle
-		now += int64(10 * time.Millisecond)
-		f.decayLocked(now)
-		f.arrivals += 10
-	}
-	f.took = float64(100 * time.Millisecond)
-	if got := f.demandLocked(); math.Abs(got-100) > 5 {
-		t.Errorf("demand is %.1f, want about 100 concurrent calls", got)
-	}
-	if got := f.spreadLocked(10); got < 12 || got > 14 {
-		t.Errorf("spread is %d, want 100×1.25/10", got)
 	}
 }
 

@@ -24,9 +24,6 @@ type Scheduler struct {
 	registry registry
 	table    atomic.Pointer[table]
 	shards   [shardCount]shard
-	// cold is the mean cold start time over all versions in nanoseconds, or 0 if
-	// unknown.
-	cold atomic.Int64
 	// base is the origin for converting times to monotonic integer offsets.
 	base time.Time
 }
@@ -61,16 +58,49 @@ func (s *Scheduler) SetWarm(id state.NodeID, hash uint64, warm bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.setWarmLocked(n.index, warm)
+	if e := f.estimates[n.index]; e != nil {
+		e.starting = false
+	}
+}
+
+// WarmElsewhere reports whether another live node has an instance of a version, and whether the ID of one
+// of those sorts before this node's.
+func (s *Scheduler) WarmElsewhere(hash uint64) (another, earlier bool) {
+	f := s.function(hash)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	nodes := s.registry.snapshot()
+	for _, index := range f.warm {
+		n, e := nodes[index], f.estimates[index]
+		ready := (e == nil || !e.starting) && !f.outliers.isEjected(index)
+		if ready && n != s.self && n.routable() {
+			another = true
+			earlier = earlier || n.id < s.self.id
+		}
+	}
+	return another, earlier
 }
 
 // Sent records that a call was sent as decided. Every Sent must be followed by one
 // Done.
 func (s *Scheduler) Sent(d Decision) {
-	d.function.mu.Lock()
-	defer d.function.mu.Unlock()
-	d.function.estimateLocked(d.index).sent++
-	d.function.sent++
-	d.node.sent.Add(d.weight)
+	f := d.function
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	e := f.estimateLocked(d.index)
+	e.sent++
+	f.sent++
+	if d.node.sent.Add(d.weight) == d.weight {
+		d.node.progressAt.Store(f.last)
+	}
+	if d.Local {
+		return
+	}
+	f.previous = d.index
+	if !f.warmSet.has(d.index) {
+		f.setWarmLocked(d.index, true)
+		e.starting = true
+	}
 }
 
 // Done records the outcome of a sent call.
@@ -87,6 +117,8 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 	}
 	if out.Refused {
 		e.full, e.at = true, at
+	} else {
+		d.node.progressAt.Store(at)
 	}
 	switch out.Health {
 	case Succeeded:
@@ -95,40 +127,24 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 		f.failedLocked(&d, at)
 	case Inconclusive:
 	}
-	if out.Took > 0 {
-		f.took = ewma(f.took, float64(out.Took))
-		f.finished++
-		f.cpu += float64(out.CPU)
-	}
-	if out.Cold > 0 {
-		f.cold = ewma(f.cold, float64(out.Cold))
-		s.cold.Store(int64(ewma(float64(s.cold.Load()), float64(out.Cold)))) // a lost update does not matter
-	}
-	if l := out.Load; l != nil {
-		if n := d.node; n != s.self {
-			n.busy.Store(int32(l.Busy))
-			n.reportedAt.Store(at)
+	l := out.Load
+	if l == nil {
+		if e.starting && e.sent == 0 {
+			f.setWarmLocked(d.index, false)
 		}
-		f.concurrency = cmp.Or(l.Concurrency, f.concurrency)
-		if l.Instances > 0 && l.Concurrency > 1 {
-			f.shared = true
-		}
-		load := float64(l.InFlight + l.Queued)
-		e.others, e.at = max(load-float64(e.sent), 0), at
-		e.instances, e.full = int32(l.Instances), l.Full
-		if d.index != s.self.index {
-			f.setWarmLocked(d.index, l.Instances > 0) // fresher than gossip
-		}
+		return
 	}
-}
-
-// ewma updates an exponentially weighted moving average. The first value initializes
-// it.
-func ewma(mean, value float64) float64 {
-	if mean == 0 {
-		return value
+	f.learnLocked(l)
+	if d.Local {
+		return
 	}
-	return mean + durationWeight*(value-mean)
+	d.node.observeLoad(l, at)
+	f.setWarmLocked(d.index, l.Instances+l.Starting > 0) // fresher than gossip
+	b := backlogOf(l, 0)
+	*e = estimate{
+		instances: int32(l.Instances), slots: int32(b.slots), starting: l.Instances == 0, full: l.Full,
+		sent: e.sent, others: max(b.calls-float64(e.sent), 0), at: at, askAt: e.askAt,
+	}
 }
 
 func (s *Scheduler) nanos(now time.Time) int64 { return int64(now.Sub(s.base)) }

@@ -79,19 +79,18 @@ func TestHomesAreSpread(t *testing.T) {
 	}
 }
 
-func TestEstimatesLearn(t *testing.T) {
+func TestNewNodeDoesNotEraseTheKnownCost(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 1)
 	v := version("f", 0)
-	for range 100 {
+	known := capacity.Cost{Call: 20 * time.Millisecond, Start: 3 * time.Millisecond}
+	for _, cost := range []capacity.Cost{known, {}} {
 		d := mustPlace(t, s, Query{Version: v})
 		s.Sent(d)
-		s.Done(d, Outcome{Took: 20 * time.Millisecond, Cold: 3 * time.Millisecond}, start)
+		s.Done(d, Outcome{Load: &capacity.Load{Cost: cost}}, start)
 	}
-	f := s.function(v.Hash)
-	took, cold := time.Duration(f.took), time.Duration(f.cold)
-	if took != 20*time.Millisecond || cold != 3*time.Millisecond {
-		t.Errorf("learned %v and %v", took, cold)
+	if got := s.function(v.Hash).cost; got != known {
+		t.Errorf("learned %+v", got)
 	}
 }
 
@@ -138,7 +137,7 @@ func TestConcurrentUse(t *testing.T) {
 				}
 				if err == nil {
 					s.Sent(d)
-					s.Done(d, Outcome{Took: time.Millisecond, Load: &capacity.Load{Instances: 1}}, start)
+					s.Done(d, Outcome{Load: &capacity.Load{Instances: 1}}, start)
 				}
 				s.SetWarm(nodeID(i%8), v.Hash, i%3 == 0)
 				s.SetLink(nodeID(1+i%7), i%2 == 0)
@@ -164,7 +163,7 @@ func BenchmarkPlace(b *testing.B) {
 		}
 		d := mustPlace(b, s, Query{Version: all[i]})
 		s.Sent(d)
-		s.Done(d, Outcome{Took: time.Millisecond, Load: &capacity.Load{InFlight: 2, Instances: 2}}, start)
+		s.Done(d, Outcome{Load: &capacity.Load{InFlight: 2, Instances: 2}}, start)
 	}
 	b.ReportAllocs()
 	q := Query{Now: start}
@@ -242,7 +241,7 @@ func BenchmarkCallCycle(b *testing.B) {
 				return
 			}
 			s.Sent(d)
-			s.Done(d, Outcome{Took: time.Millisecond, Load: load}, start)
+			s.Done(d, Outcome{Load: load}, start)
 		}
 	})
 }

@@ -24,9 +24,9 @@ func main() {
 	flag.BoolVar(&o.Quick, "quick", false, "run smaller simulations")
 	flag.BoolVar(&o.Huge, "huge", false, "add a cluster of 10,000 nodes to the sweeps")
 	list := flag.String("parts", "", "comma-separated parts to run")
-	dir := flag.String("write", "", "directory of the pages in which to replace the tables and charts")
+	dir := flag.String("write", "", "directory of the pages in which to replace the tables")
 	flag.Parse()
-	if err := run(parts(o, *dir), *list, *dir); err != nil {
+	if err := run(parts(o), *list, *dir); err != nil {
 		fmt.Fprintln(os.Stderr, "sim:", err)
 		os.Exit(1)
 	}
@@ -38,11 +38,11 @@ type part struct {
 	run        func() (string, error)
 }
 
-func parts(o sweep.Options, dir string) []part {
+func parts(o sweep.Options) []part {
 	return []part{
-		{"small", "scheduling.md", sweep.Small},
+		{"steady", "scheduling.md", func() (string, error) { return sweep.Steady(o) }},
 		{"large", "scheduling.md", func() (string, error) { return sweep.Large(o) }},
-		{"sweeps", "scheduling.md", func() (string, error) { return sweep.Sweeps(o, dir) }},
+		{"sweeps", "scheduling.md", func() (string, error) { return sweep.Sweeps(o) }},
 		{"scaling", "scaling.md", func() (string, error) {
 			table, err := sweep.Compare(workload.Table(), false)
 			return sweep.ScalingTable(table), err

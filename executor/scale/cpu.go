@@ -28,7 +28,7 @@ func Share(cpus int, others float64, apps int) float64 {
 // wait half of Target for a CPU (by Little's law). call is their mean duration, or 0 if unknown.
 func (c CPU) Saturated(running int, call time.Duration) bool {
 	waiting := float64(c.Busy)*c.Each - c.Share
-	return waiting*float64(cmp.Or(call, time.Second)) > float64(running)*float64(Target/2)
+	return waiting*float64(cmp.Or(call, period)) > float64(running)*float64(Target/2)
 }
 
 // spare returns the CPUs that the calls leave. Of many processes that mostly wait,

@@ -6,7 +6,7 @@ import (
 )
 
 // period is the time over which a Queue compares arrivals and departures, unless a call takes longer.
-const period = time.Second
+const period = 4 * Target
 
 // awaitingStarts is how many calls may pile up without counting as overload, while instances start.
 const awaitingStarts = 500
@@ -15,8 +15,8 @@ const awaitingStarts = 500
 // or at the callers, may keep it from growing.
 const crowd = 1000
 
-// late is the wait that leaves a call too little of a second.
-const late = 850 * time.Millisecond
+// late is the wait from which a call is passed over.
+const late = 3 * Target
 
 // Queue tells lasting overload from a burst. Like CoDel (RFC 8289), it leaves a queue alone until
 // that has stood for a while, and then keeps it near Target. A standing queue is not enough, though:
@@ -25,8 +25,6 @@ const late = 850 * time.Millisecond
 //
 // The zero value is an empty queue.
 type Queue struct {
-	call time.Duration // the mean duration
-
 	// The current period.
 	since           time.Time
 	served, arrived int
@@ -66,8 +64,7 @@ func (q *Queue) Overloaded() bool { return q.limit > 0 }
 // of the oldest. Behind calls that are late already, they would all be late too.
 func (q *Queue) PassOver(waited, oldest time.Duration) bool {
 	starving := !q.unbounded && oldest >= 4*period
-	lateAlready := waited >= max(late-q.call, 2*Target) && oldest >= late
-	return lateAlready && !q.constant && !starving
+	return waited >= late && !q.constant && !starving
 }
 
 // Limit returns how many calls may wait. If more do, the caller refuses the oldest.
@@ -89,7 +86,6 @@ func (q *Queue) Arrivals() float64 {
 
 // Observe updates the limit. Call it at each Interval while calls wait or the version is overloaded.
 func (q *Queue) Observe(now time.Time, s Sample) {
-	q.call = s.Call
 	unfinished, waited := s.Queued+s.Running, s.Oldest
 	elapsed := now.Sub(q.since)
 	if elapsed < max(period, s.Call) {

@@ -51,3 +51,27 @@ func TestLongCallsThatArriveFasterThanWindowsGrowAreNoOverload(t *testing.T) {
 		t.Error("overloaded before any call has finished")
 	}
 }
+
+func TestLateCallsKeepTheirTurnUnlessMoreKeepComing(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		change int // in the queue's length, each period
+		oldest time.Duration
+		want   bool
+	}{
+		"a spike":                    {100, 5 * period, true},
+		"a fixed number of callers":  {0, period, false},
+		"a batch beside other calls": {-10, 5 * period, false},
+	} {
+		var q Queue
+		now := time.Unix(0, 0)
+		q.Admit(now, 0)
+		for i := range 5 {
+			now = now.Add(period)
+			q.Observe(now, Sample{Queued: 100 + i*c.change, Oldest: c.oldest})
+		}
+		if got := q.PassOver(c.oldest, c.oldest); got != c.want {
+			t.Errorf("%s: passing over the oldest call is %v", name, got)
+		}
+	}
+}

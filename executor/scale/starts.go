@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math"
 	"time"
+
+	"github.com/covey-dev/covey/internal/capacity"
 )
 
 // Sample describes a version on a node.
@@ -12,8 +14,8 @@ type Sample struct {
 	Ready, Starting, Ramping int
 	// Min is the number of instances to keep, and Concurrency the most calls that each may run.
 	Min, Concurrency int
-	// Headroom is [Headroom.Instances].
-	Headroom int
+	// WarmingUp is [Work.WarmingUp].
+	WarmingUp bool
 	// Running and Queued count calls. Arrivals is [Queue.Arrivals].
 	Running, Queued int
 	Arrivals        float64
@@ -26,55 +28,104 @@ type Sample struct {
 	// Call and Start are how long each takes, or zero if that is unknown.
 	Call, Start time.Duration
 	CPU         CPU
+
+	// [Work.Complete] sets the rest.
+	headroom  int     // the instances that the calls need
+	limited   bool    // they would need more than the CPUs allow
+	crowded   bool    // a call has just left no instance idle
+	contended bool    // its threads often wait for a CPU, so none is idle
+	computing float64 // running calls that compute, or wait to
 }
 
 // firstRound is how many instances may start at once for each CPU. Beyond that, a round of starts at
 // most doubles their number, because the queue that grows during a slow start overstates the need.
 const firstRound = 16
 
-// warmUp is about how long a JIT compiler needs under load.
-const warmUp = 10 * time.Second
-
-// Starts returns how many more instances should start now. The caller applies the hard limits:
+// Starts returns how many more instances should start now, and why. The caller applies the hard limits:
 // the version's maximum, the node's memory, and the backoff after failed starts.
-func Starts(s Sample) int {
+func Starts(s Sample) (int, Reason) {
+	have := s.Ready + s.Starting
+	if n := min(s.Min-have, ceil(s.CPU.Share)-s.CPU.Starts); n > 0 {
+		return n, ForMinimum
+	}
+	n, reason := s.forQueue()
+	if n > 0 {
+		return n, reason
+	}
+	lacksHeadroom := s.Ready > 0 && s.headroom > have && s.crowded
+	if n := min(s.headroom-have, ceil(s.CPU.spare(0))-s.CPU.Starts); lacksHeadroom && !s.contended && n > 0 {
+		return n, ForHeadroom
+	}
+	switch {
+	case s.Starting > 0:
+		return 0, Starting
+	case lacksHeadroom, s.computing > s.CPU.Share:
+		return 0, NoCPU
+	case s.limited && reason == Enough:
+		return 0, OnePerCPU
+	}
+	return 0, reason
+}
+
+// Spread returns among how many instances the calls are divided. The others get a call only when
+// those are full, so that surplus instances go idle and stop.
+func (s Sample) Spread() int {
+	if s.Concurrency == 1 {
+		return 1
+	}
+	return max(s.headroom, int(s.computing), s.Min, 1)
+}
+
+// forQueue returns how many instances should start for the queued calls.
+func (s Sample) forQueue() (int, Reason) {
 	round := max(s.Ready, int(firstRound*s.CPU.Share))
-	if s.Full && s.Starting < round && !s.CPU.Saturated(s.Running, s.Call) {
-		return 1 // a cold start is better than a refusal
+	switch {
+	case s.Queued == 0:
+		return 0, Enough
+	case s.Ready+s.Starting == 0:
+		return 1, ForQueue
+	case s.Full && s.Starting < round && !s.CPU.Saturated(s.Running, s.Call):
+		return 1, ForQueue // a cold start is better than a refusal
 	}
 	spare := s.CPU.spare(0)
 	if min(s.Oldest, s.Warm) >= max(period, 8*s.drain()) { // one more lets short calls pass long ones that hold every CPU
 		spare += 0.5
 	}
+	if spare <= 0 {
+		return 0, NoCPU
+	}
+	lacking, reason := s.lacking()
+	if lacking == 0 {
+		return 0, reason
+	}
 	if s.Concurrency > 1 && s.Oldest < Target { // the few calls of a blocked instance understate what a new one takes
 		round = s.Ready
 	}
-	wanted := min(s.lacking(), round)
+	wanted := min(lacking, round)
 	// Each will want as much CPU as the others, which a single sample may have caught in a pause.
 	if each := max(s.CPU.Each, s.CPU.usual); s.Ready > 0 && float64(wanted)*each > spare {
 		wanted = ceil(spare / each)
 	}
-	forCalls := min(wanted-s.Starting, ceil(spare)-s.CPU.Starts)
-	least := max(s.Min, min(s.Queued, 1))
-	forMin := min(least-s.Ready-s.Starting, ceil(s.CPU.Share)-s.CPU.Starts)
-	forHeadroom := min(s.Headroom-s.Ready-s.Starting, ceil(spare)-s.CPU.Starts)
-	return max(forCalls, forMin, forHeadroom, 0)
+	if n := min(wanted-s.Starting, ceil(spare)-s.CPU.Starts); n > 0 {
+		return n, ForQueue
+	}
+	return 0, Starting
 }
 
-// lacking returns how many instances, besides the ready ones, the calls could keep busy.
-func (s Sample) lacking() int {
+// lacking returns how many instances, besides the ready ones, the queued calls could keep busy.
+func (s Sample) lacking() (int, Reason) {
 	switch {
 	case s.Ready == 0 && s.Concurrency > 1: // the first may be enough
-		return 0
+		return 0, Starting
 	case s.Ready == 0:
-		return s.Queued
+		return s.Queued, ForQueue
 	case 4*s.Ramping >= s.Ready:
-		return 0
+		return 0, Ramping
 	}
 	slots := float64(s.Queued)
 	if s.Call > 0 {
 		if max(s.drain(), min(s.Oldest, s.Warm)) < s.tolerable() {
-			return 0
+			return 0, ShortWait
 		}
 		if !s.Events { // a slot serves several short calls in the time that a start takes
 			slots *= min(1, float64(s.Call)/float64(s.Start))
@@ -83,41 +134,34 @@ func (s Sample) lacking() int {
 			slots = max(s.Arrivals*s.Call.Seconds()*4/3-float64(s.Running), 1)
 		}
 	}
-	return ceil(slots / float64(s.perInstance()))
+	return ceil(slots / float64(s.perInstance())), ForQueue
 }
 
 // tolerable returns the wait that is not worth a start.
 func (s Sample) tolerable() time.Duration {
 	switch {
 	case s.Events: // more wait in their broker
-		return time.Millisecond
+		return capacity.Delay / 2
 	case s.Running < s.Ready*s.Concurrency: // a window may open
 		return min(s.Start, MaxLag)
 	}
 	return min(s.Start, Interval)
 }
 
-// Offer returns how many calls placement may expect an instance to take, and the demand that it
-// should ignore. An instance that is about to catch up must not send calls to other nodes, where they
-// would start more.
-func (s Sample) Offer() (slots int, ignored float64) {
-	demand := float64(s.CPU.Busy) * s.CPU.Each
-	computing := 2*demand >= float64(s.Running)
-	warming := s.Ready == 1 && s.Warm < warmUp
-	standing := s.Oldest >= Target
+// Slots returns how many calls placement may expect an instance to take. That is its concurrency, until
+// a standing queue shows that it takes fewer.
+func (s Sample) Slots() int {
+	standing := min(s.Oldest, s.Warm) >= Target
 	switch {
-	case s.Ready == 0:
+	case s.Ready == 0: // a start elsewhere would take as long
 		standing = s.Oldest >= period
-	case warming: // a few calls that were passed over make Oldest overstate its shortfall
+	case s.Ready == 1 && s.WarmingUp: // a few calls that were passed over make Oldest overstate its shortfall
 		standing = min(s.Warm, cmp.Or(s.drain(), s.Oldest)) >= warmUpTime
 	}
-	switch {
-	case standing, computing && s.drain() >= MaxLag:
-		return s.perInstance(), 0
-	case computing && !warming, s.Concurrency == 1:
-		return s.Concurrency, 0
+	if standing {
+		return s.perInstance()
 	}
-	return s.Concurrency, demand
+	return s.Concurrency
 }
 
 // drain returns how long the queue would last without more slots.

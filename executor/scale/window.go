@@ -23,11 +23,11 @@ const (
 	// shortOfMemory is the Instance.Memory that leaves the rest for the running calls to finish.
 	shortOfMemory = 0.75
 	// warmUpTime lets an instance warm up and work off the calls that waited for its start.
-	warmUpTime = 2500 * time.Millisecond
+	warmUpTime = 10 * Target
 	// maxStep is the most calls that a window admits at once. It is half of Node.js's listen backlog.
 	maxStep = 256
 	// fullFor is how long an instance counts as full after it has reached a limit of its own.
-	fullFor = 10 * time.Second
+	fullFor = 40 * Target
 	// A window stays fixed for holdFactor times as long as a call lay unread, up to maxHold. Probing it
 	// again then delays about one call in that many.
 	holdFactor, maxHold = 30, time.Minute
@@ -37,7 +37,8 @@ const (
 // at one call and multiplies while the instance keeps up, to the version's fixed concurrency.
 type Window struct {
 	ceiling, size   int
-	closed          bool
+	closed, short   bool    // short of memory
+	emptied         bool    // since the latest sample
 	running, read   int     // in the latest sample
 	begun, finished float64 // calls in about the last Target
 	demand          float64 // its mean over that time
@@ -53,14 +54,17 @@ func NewWindow(concurrency int) Window {
 
 // Follow spares a new instance the search for a size that another of its version has found.
 func (w *Window) Follow(other *Window) {
-	if !other.Computing() {
+	if !other.computing() {
 		w.size, w.fixedUntil = min(other.size, w.ceiling, maxStep), other.fixedUntil
 	}
 }
 
 // Limit returns how many calls the instance may run. It is 0 while the instance is blocked or short of memory.
 func (w *Window) Limit() int {
-	if w.closed {
+	switch {
+	case w.closed && w.emptied:
+		return 1
+	case w.closed:
 		return 0
 	}
 	return w.size
@@ -71,9 +75,12 @@ func (w *Window) Ramping() bool {
 	return w.size < w.ceiling && !w.at.Before(w.fullUntil) && !w.at.Before(w.fixedUntil)
 }
 
-// Computing reports whether the instance should get a call only if the others are busier. Otherwise
-// calls fill one instance before the next, so that surplus instances go idle and stop.
-func (w *Window) Computing() bool { return w.demand >= 0.5 }
+// computing reports whether the instance wants at least half a CPU.
+func (w *Window) computing() bool { return w.demand >= 0.5 }
+
+// Emptied records that the instance has answered its last call. It is evidently not blocked, and
+// should not stay idle until the next sample.
+func (w *Window) Emptied() { w.emptied = !w.short }
 
 // Hold fixes the window at the given size for a while, because the instance has refused a further call.
 func (w *Window) Hold(now time.Time, size int) {
@@ -88,9 +95,11 @@ func (w *Window) Observe(now time.Time, in Instance, cpu CPU) {
 	}
 	// An instance that lags but makes progress is only busy. If it neither does that nor computes, it is blocked.
 	lags, silent := in.Lag >= MaxLag, min(in.Lag, now.Sub(w.lastProgress))
-	waits := in.Runnable == 0 && w.demand < 0.75 // one sample may fall into a pause
+	waits := in.Runnable == 0
 	blocked := silent >= MaxLag && waits
 	short := in.Memory >= shortOfMemory
+	w.short = short
+	w.emptied = false
 	w.closed = silent >= MaxLag || short
 
 	// If it computes, another instance needs a CPU to itself. The node needs one too, so the last
@@ -127,7 +136,7 @@ func (w *Window) record(now time.Time, in Instance, cpu CPU) {
 	if in.Finished > 0 || in.Read > w.read {
 		w.lastProgress = now
 	}
-	if in.Running < w.Limit() || elapsed > time.Second {
+	if in.Running < w.Limit() || elapsed > period {
 		w.lastFree = now
 	}
 	w.at, w.running, w.read = now, in.Running, in.Read
@@ -137,7 +146,7 @@ func (w *Window) record(now time.Time, in Instance, cpu CPU) {
 func (w *Window) next(in Instance, cpu CPU) int {
 	used := in.Running
 	growth := 4.0
-	if w.Computing() || in.Lag > 0 {
+	if w.computing() || in.Lag > 0 {
 		growth = 1.25
 	}
 	if in.Memory > 0 {

@@ -64,3 +64,26 @@ func TestWindowStaysOpenForABusyWebServer(t *testing.T) {
 		}
 	}
 }
+
+func TestLaggingEventLoopGetsCompanyAtOnceOnALargeNode(t *testing.T) {
+	t.Parallel()
+	for cpus, ramping := range map[float64]bool{2: true, 8: false} {
+		w := NewWindow(4000)
+		w.Observe(time.Unix(0, 0), Instance{Running: 100, Finished: 5, Lag: MaxLag, Runnable: 1}, CPU{Share: cpus, Busy: 1, Each: 1})
+		if w.Ramping() != ramping {
+			t.Errorf("on %v CPUs, ramping is %v", cpus, w.Ramping())
+		}
+	}
+}
+
+func TestWindowReopensWhenALongCallEnds(t *testing.T) {
+	t.Parallel()
+	for memory, open := range map[float64]bool{0: true, shortOfMemory: false} {
+		w := NewWindow(100)
+		w.Observe(time.Unix(0, 0), Instance{Running: 1, Lag: MaxLag, Runnable: 1, Memory: memory}, CPU{Share: 2, Busy: 1, Each: 1})
+		w.Emptied()
+		if (w.Limit() > 0) != open {
+			t.Errorf("with %v of its memory used, the instance may run %d calls", memory, w.Limit())
+		}
+	}
+}

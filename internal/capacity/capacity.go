@@ -12,6 +12,12 @@ type Load struct {
 	Concurrency int
 	// Busy is how many CPUs the calls and starts of all versions on the node want.
 	Busy int
+	// Taken is how many of the node's CPUs other programs keep busy.
+	Taken int
+	// LongLived counts the WebSockets and event streams among InFlight.
+	LongLived int
+	// Cost is what the version's calls have taken on the node.
+	Cost Cost
 	// Full reports that the node would refuse the next call.
 	Full bool
 

@@ -11,6 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
@@ -134,7 +135,7 @@ func (r *run) place(hops int, exclude, crowded []state.NodeID) (scheduler.Decisi
 	r.query = scheduler.Query{
 		Version: r.target.version, Assignment: r.target.assignment,
 		Local: r.path.load(r.target), Hops: hops, Key: r.key, Exclude: exclude, Overloaded: crowded,
-		Avoid: r.avoid, Saturated: r.saturated, Now: time.Now(),
+		Avoid: r.avoid, Saturated: r.saturated, Shed: r.shed, Now: time.Now(),
 	}
 	if r.session != nil {
 		r.query.Pinned = r.session.node
@@ -249,6 +250,9 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 		resp, err = classify(resp, err)
 	}
 	took := time.Since(begun)
+	if took >= scale.Target && errors.Is(err, executor.ErrQueueFull) {
+		r.shed = true
+	}
 	out := scheduler.Outcome{Load: load, Refused: errors.Is(err, plugins.ErrNotStarted), Health: r.health(ctx, resp, err)}
 	h := new(history)
 	rec := wire.AttemptRecord{Node: string(d.Node), Reason: d.Reason.String(), Took: wire.Duration(took), Steps: h.steps[:0]}
@@ -259,18 +263,12 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 		hop := took
 		for _, s := range resp.Steps {
 			hop -= s.Took
-			if s.Cold() {
-				out.Cold += s.Took
-			} else if s.Name == plugins.StepRun {
-				out.Took = s.Took
-			}
 		}
 		resp.Steps = slices.Insert(resp.Steps, 0, plugins.Step{Name: plugins.StepPlace, Took: begun.Sub(r.start)})
 		if !d.Local {
 			resp.AddStep(plugins.StepHop, hop)
 			out.Hop = hop
 		}
-		out.CPU = resp.Usage.CPU
 		rec.Cold = resp.Cold
 		for _, s := range resp.Steps {
 			rec.Steps = append(rec.Steps, wire.Step{Name: s.Name, Took: wire.Duration(s.Took)})

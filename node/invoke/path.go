@@ -248,6 +248,7 @@ type run struct {
 	// refused the event because enough calls are waiting there.
 	avoid     state.NodeID
 	saturated bool
+	shed      bool // see scheduler.Query.Shed
 	// shareWait is nil until the call has had to wait for a share.
 	shareWait *shareWait
 

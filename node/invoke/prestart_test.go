@@ -22,10 +22,10 @@ func TestBusyNodesGetHelpThatNoCallWaitsFor(t *testing.T) {
 		t.Error("a call waited for a start")
 		return answer("cold"), nil
 	}
-	steps := []plugins.Step{{Name: plugins.StepRun, Took: 100 * time.Millisecond}, {Name: plugins.StepInit, Took: time.Second}}
+	cost := capacity.Cost{Call: 100 * time.Millisecond, CPU: 100 * time.Millisecond, Start: time.Second, Weight: 1}
 	first := true
 	w.remote = func(node state.NodeID, call *plugins.Call) (*plugins.Result, error) {
-		load := &capacity.Load{Instances: 1, Free: 1, Busy: cpus}
+		load := &capacity.Load{Instances: 1, Free: 1, Busy: cpus, Cost: cost}
 		switch {
 		case node == "node-c":
 			return idle.path.Serve(t.Context(), self, call)
@@ -33,7 +33,7 @@ func TestBusyNodesGetHelpThatNoCallWaitsFor(t *testing.T) {
 			return &plugins.Result{Load: load}, errOverloaded
 		}
 		first = false
-		return &plugins.Result{Load: load, Steps: slices.Clone(steps)}, nil
+		return &plugins.Result{Load: load}, nil
 	}
 	for range 100 {
 		if _, err := w.invoke(&plugins.Call{}); err != nil {

@@ -63,6 +63,35 @@ func (twoChoices) place(s *Sim, c *call) int32 {
 	return a
 }
 
+// leastConnections is HAProxy's leastconn, as one proxy in front of the whole cluster. It knows all calls
+// in flight, and takes turns among equals.
+type leastConnections struct {
+	basePolicy
+	calls []int32 // by node
+	next  int
+}
+
+func newLeastConnections(s *Sim) (policy, error) {
+	return &leastConnections{calls: make([]int32, len(s.nodes))}, nil
+}
+
+func (p *leastConnections) place(s *Sim, c *call) int32 {
+	best := nowhere
+	for i := range s.nodes {
+		n := int32((p.next + i) % len(s.nodes))
+		if fewer := best < 0 || p.calls[n] < p.calls[best]; fewer && s.mayTry(c, n) {
+			best = n
+		}
+	}
+	if best >= 0 {
+		p.calls[best]++
+		p.next = int(best) + 1
+	}
+	return best
+}
+
+func (p *leastConnections) responded(_ *Sim, c *call, _ bool) { p.calls[c.node]-- }
+
 // leastLoaded picks the node with the lowest gossiped load. It breaks ties randomly, so
 // that entry nodes do not all pick the same one.
 type leastLoaded struct{ basePolicy }

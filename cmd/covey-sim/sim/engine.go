@@ -48,6 +48,10 @@ type Config struct {
 	// instances as soon as calls lack a slot, and fills each to its concurrency.
 	FixedMax int
 
+	// Warm gives each node a fixed pool of every function, as behind a load balancer: an event loop on each
+	// CPU, or as many other instances as its calls need. Neither starts nor memory are limits.
+	Warm bool
+
 	// Seed seeds all randomness outside the workload.
 	Seed uint64
 }
@@ -109,7 +113,6 @@ type call struct {
 	begun      int64 // when it got its slot
 	in         *instance
 	took       int64
-	coldCost   int64
 	queued     int64 // when it started waiting for a slot
 	fn         int32
 	entry      int32
@@ -122,6 +125,7 @@ type call struct {
 	broken     bool
 	failed     bool // its instance ran out of memory
 	force      bool
+	shed       bool   // from a queue, after a long wait
 	overloaded bool   // refused, but would be accepted if forced
 	soft       uint32 // bit mask of the tried nodes that were overloaded
 	bound      bool
@@ -154,6 +158,7 @@ func Run(cfg Config) (*Report, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("configure simulation: %w", err)
 	}
+	cfg.Warm = cfg.Warm || cfg.Policy.free
 	s := &Sim{cfg: cfg, random: random(cfg.Seed)}
 	for _, f := range cfg.Workload.Functions {
 		f.Limit, f.Concurrency = max(f.Limit, f.Memory), max(f.Concurrency, 1)
@@ -324,6 +329,7 @@ func (s *Sim) arrive(c *call) {
 		}
 	}
 	c.sends, c.soft = 0, 0
+	c.shed = false
 	s.place(c)
 }
 

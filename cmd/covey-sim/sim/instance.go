@@ -34,9 +34,16 @@ type instance struct {
 	pong      int64 // when it is answered
 
 	// What the node knows.
-	open     bool
-	window   scale.Window
-	finished int
+	open              bool
+	window            scale.Window
+	finished          int
+	tally             scale.Tally
+	readAt, readEvery int64
+
+	// What the kernel has counted since the latest reading, up to countedAt and the virtual time countedV.
+	ran, wanted float64
+	countedAt   int64
+	countedV    float64
 }
 
 // run gives a call to an instance.
@@ -44,13 +51,14 @@ func (s *Sim) run(p *pool, in *instance, c *call, cold bool) {
 	if in.busy == 0 {
 		s.stats.busyMemory(s, in.memory)
 		p.cpu.Busy++
-		p.publish()
 	}
 	in.busy++
 	if in.calls++; in.calls == 1 && len(p.all) == 1 {
 		p.firstReady = s.now
 	}
 	p.inFlight++
+	p.publish()
+	in.tally.Begin(clock(s.now))
 	p.admission.Served()
 	s.recount(in)
 	f := &s.functions[p.fn]
@@ -77,22 +85,55 @@ func (s *Sim) read(in *instance) {
 			in.workers++
 			work += forkCost
 		}
+		s.account(in)
 		in.computing++
 		s.begin(in.p.node, job{call: c, in: in}, work)
 		in.finish = in.p.node.v + float64(work)
 	}
 }
 
+// runnable returns how many of the instance's threads want a CPU.
+func (s *Sim) runnable(in *instance) int {
+	if s.functions[in.p.fn].Kind == workload.Goroutines {
+		return min(in.computing, s.cfg.CPUs)
+	}
+	return in.computing
+}
+
+// account brings the kernel's totals up to date. Call it before in.computing changes.
+func (s *Sim) account(in *instance) {
+	n := in.p.node
+	n.advance(s.now)
+	in.ran += float64(in.computing) * (n.v - in.countedV)
+	in.wanted += float64(s.runnable(in)) * float64(s.now-in.countedAt)
+	in.countedAt = s.now
+	in.countedV = n.v
+}
+
+// takeReading reads the kernel's totals if that is due, which is ever less often, as in package executor.
+func (s *Sim) takeReading(in *instance) {
+	if s.now < in.readAt+in.readEvery {
+		return
+	}
+	in.readAt = s.now
+	in.readEvery = min(2*max(in.readEvery, int64(scale.Interval)), int64(scale.ReadInterval))
+	s.account(in)
+	reading := in.tally.Read(clock(s.now), time.Duration(in.ran), time.Duration(in.wanted-in.ran))
+	in.ran, in.wanted = 0, 0
+	cpus := s.cfg.CPUs
+	if s.functions[in.p.fn].Concurrency == 1 {
+		cpus = 0
+	}
+	in.p.work.Add(clock(s.now), reading, cpus)
+}
+
 // inspect returns what a real node would see of the instance.
 func (s *Sim) inspect(in *instance) scale.Instance {
 	f := &s.functions[in.p.fn]
-	seen := scale.Instance{Running: in.busy, Finished: in.finished, Runnable: in.computing, Workers: in.workers}
+	seen := scale.Instance{Running: in.busy, Finished: in.finished, Runnable: s.runnable(in), Workers: in.workers}
 	in.finished = 0
 	if f.CallMemory > 0 {
 		seen.Memory = float64(int64(in.busy)*f.CallMemory) / float64(f.Limit-f.Memory)
-	}
-	if f.Kind == workload.Goroutines {
-		seen.Runnable = min(in.computing, s.cfg.CPUs)
 	}
 	switch {
 	case f.Kind == workload.SyncServer:
@@ -133,6 +174,7 @@ func (s *Sim) finished(n *node, j *job) {
 		s.started(n, in)
 		return
 	}
+	s.account(in)
 	if in.computing--; c.wait == 0 {
 		s.complete(n, c)
 		return
@@ -140,7 +182,6 @@ func (s *Sim) finished(n *node, j *job) {
 	c.index, n.waiting = len(n.waiting), append(n.waiting, c)
 	s.events.push(event{at: s.now + c.wait, kind: eventWake, node: n.id, gen: n.life, call: c})
 	s.read(in)
-	s.policy.paused(s, n)
 }
 
 // wake ends a call's wait.
@@ -156,17 +197,21 @@ func (s *Sim) complete(n *node, c *call) {
 	in, p := c.in, c.in.p
 	c.took = s.now - c.begun
 	p.observations++
-	s.charge(in, s.expected(n, p.fn))
+	if !s.cfg.Warm {
+		s.charge(in, s.expected(n, p.fn))
+	}
 	in.busy--
 	in.finished++
 	in.lastUsed, in.clock = s.now, n.inflation
 	p.inFlight--
 	p.meanRun = average(p.meanRun, c.took)
-	p.headroom.Finished(clock(s.now), time.Duration(c.work), time.Duration(c.took))
+	in.tally.End(clock(s.now))
+	s.takeReading(in)
+	p.publish()
 	if in.busy == 0 {
 		s.stats.busyMemory(s, -in.memory)
 		p.cpu.Busy--
-		p.publish()
+		in.window.Emptied()
 	}
 	s.read(in)
 	s.offer(in, 0)
@@ -207,7 +252,6 @@ func (s *Sim) addInstance(in *instance) {
 		p.firstReady = s.now
 		s.announce(p, true)
 	}
-	s.policy.ready(s, p)
 	s.offer(in, s.now-in.asked)
 	s.grow(p)
 }

@@ -167,7 +167,6 @@ func (s *Sim) fail(n *node) {
 		if p == nil {
 			continue
 		}
-		s.policy.failed(s, p)
 		for c := p.queue.pop(); c != nil; c = p.queue.pop() {
 			lost = append(lost, c)
 		}

@@ -13,8 +13,6 @@ import (
 type Policy struct {
 	// Name is the policy's name in reports.
 	Name string
-	// Bound marks an ideal policy that cannot be implemented.
-	Bound bool
 	// free means that messages have no latency.
 	free  bool
 	build func(s *Sim) (policy, error)
@@ -33,15 +31,8 @@ type policy interface {
 	// freed is called when a pool gains a free slot. cold is the start time if the
 	// instance is new.
 	freed(s *Sim, p *pool, cold int64)
-	// ready and ended are called when a pool gains or loses an instance.
-	ready(s *Sim, p *pool)
-	ended(s *Sim, p *pool)
-	// failed is called for each pool on a failed node, before the pool is cleared.
-	failed(s *Sim, p *pool)
 	// changed is called when a node's job count changes.
 	changed(s *Sim, n *node)
-	// paused is called when a call gives up its CPU and keeps its slot.
-	paused(s *Sim, n *node)
 	// membership is called when gossip declares a node dead or alive.
 	membership(s *Sim, n int32, up bool)
 	// event handles an event that the policy scheduled.
@@ -54,11 +45,7 @@ type basePolicy struct{}
 func (basePolicy) responded(*Sim, *call, bool)     {}
 func (basePolicy) accepts(*Sim, *node, *call) bool { return true }
 func (basePolicy) freed(*Sim, *pool, int64)        {}
-func (basePolicy) ready(*Sim, *pool)               {}
-func (basePolicy) ended(*Sim, *pool)               {}
-func (basePolicy) failed(*Sim, *pool)              {}
 func (basePolicy) changed(*Sim, *node)             {}
-func (basePolicy) paused(*Sim, *node)              {}
 func (basePolicy) membership(*Sim, int32, bool)    {}
 func (basePolicy) event(*Sim, *event)              {}
 
@@ -72,13 +59,14 @@ func Policies() []Policy {
 		{Name: "random", build: newRandom},
 		{Name: "round robin", build: newRoundRobin},
 		{Name: "two choices", build: newTwoChoices},
+		{Name: "least connections", build: newLeastConnections},
 		{Name: "least loaded", build: newLeastLoaded},
 		{Name: "join idle queue", build: newJoinIdle},
 		{Name: "bounded hashing", build: newBounded},
 		{Name: "late binding", build: newLateBinding},
 		{Name: "pull", build: newPull},
 		{Name: "home node", build: newHome},
-		{Name: "central queue", Bound: true, free: true, build: newCentral},
+		{Name: "central queue", free: true, build: newCentral},
 	}
 }
 
@@ -104,7 +92,8 @@ type coveyEntry struct {
 }
 
 func newCovey(s *Sim) (policy, error) {
-	p := &covey{epoch: time.Now(), index: map[state.NodeID]int32{}, entries: make([]*coveyEntry, len(s.nodes))}
+	epoch := time.Now().Add(24 * time.Hour) // long after the schedulers' own, so that their creation's timing has no effect
+	p := &covey{epoch: epoch, index: map[state.NodeID]int32{}, entries: make([]*coveyEntry, len(s.nodes))}
 	for i := range s.nodes {
 		id := state.NodeID(fmt.Sprintf("node-%05d", i))
 		p.index[id] = int32(i)
@@ -167,7 +156,7 @@ func (p *covey) place(s *Sim, c *call) int32 {
 	e := p.entries[c.entry]
 	p.query = scheduler.Query{
 		Version: p.versions[c.fn], Local: s.peek(&s.nodes[c.entry], c.fn),
-		Hops: hops, Exclude: p.exclude, Overloaded: p.overloaded, Now: p.time(s.now),
+		Hops: hops, Exclude: p.exclude, Overloaded: p.overloaded, Shed: c.shed, Now: p.time(s.now),
 	}
 	d, err := e.sched.Place(&p.query)
 	if err != nil {
@@ -198,14 +187,9 @@ func (p *covey) responded(s *Sim, c *call, refused bool) {
 		c.soft |= 1 << (c.sends - 1)
 	}
 	out := scheduler.Outcome{Load: &c.load, Refused: refused}
-	if refused {
-		if c.broken {
-			out.Load = nil
-			e.sched.SetLink(p.members[c.node].Member.ID, false)
-		}
-	} else {
-		out.Took, out.Cold = time.Duration(c.took), time.Duration(c.coldCost)
-		out.CPU = time.Duration(c.work)
+	if c.broken {
+		out.Load = nil
+		e.sched.SetLink(p.members[c.node].Member.ID, false)
 	}
 	e.sched.Done(c.decision, out, p.time(s.now))
 }

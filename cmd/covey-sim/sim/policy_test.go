@@ -39,7 +39,7 @@ func tiny(t *testing.T, policy string, nodes int, at ...time.Duration) *Report {
 
 func TestCallsOneAfterTheOtherFindTheWarmInstance(t *testing.T) {
 	t.Parallel()
-	for _, policy := range []string{"covey", "home node", "bounded hashing", "pull", "central queue"} {
+	for _, policy := range []string{"covey", "home node", "bounded hashing", "pull"} {
 		// The second call arrives long after the first, so one start serves both.
 		if r := tiny(t, policy, 4, 0, time.Second); r.Starts*10 != 1 || r.Cold != 0.5 {
 			t.Errorf("%s: %v starts, %v cold, want 1 and half", policy, r.Starts*10, r.Cold)
@@ -53,7 +53,7 @@ func TestCallsOneAfterTheOtherFindTheWarmInstance(t *testing.T) {
 
 func TestConcurrentCallsGoToDifferentNodes(t *testing.T) {
 	t.Parallel()
-	for _, policy := range []string{"round robin", "least loaded", "join idle queue", "central queue"} {
+	for _, policy := range []string{"round robin", "least loaded", "join idle queue", "least connections"} {
 		// Each of two nodes starts an instance and runs one call: nothing is shared.
 		r := tiny(t, policy, 2, 0, time.Millisecond)
 		want := tinyCold + tinyRun
@@ -163,6 +163,20 @@ func TestWaitingCallsNeedNoCPU(t *testing.T) {
 		r := run(t, cfg)
 		if r.MeanResponse != 100*time.Millisecond || r.Utilization > 0.51 || r.Memory > 4<<20 {
 			t.Errorf("%s: mean response %v, busy CPU %.2f, %.0f bytes", policy, r.MeanResponse, r.Utilization, r.Memory)
+		}
+	}
+}
+
+func TestWarmRivalsPayForNoStart(t *testing.T) {
+	t.Parallel()
+	for _, p := range Policies()[1:] {
+		cfg := DefaultConfig()
+		cfg.Nodes, cfg.Warmup = 3, 0
+		cfg.Workload = poisson(100, 20*time.Millisecond, 5*time.Second, 1)
+		cfg.Policy = p
+		cfg.Warm = true
+		if r := run(t, cfg); r.Calls == 0 || r.Cold > 0 || r.Lost > 0 {
+			t.Errorf("%s: of %d calls, %v were cold and %d lost", p.Name, r.Calls, r.Cold, r.Lost)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/covey-dev/covey/cmd/covey-sim/workload"
 	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/scheduler"
@@ -32,8 +33,8 @@ type pool struct {
 	cpu               scale.CPU
 	demand            float64 // as counted in node.demand
 	ramping           int
-	headroom          scale.Headroom
-	spread            int // its latest result
+	work              scale.Work
+	spread            int
 	meanRun, meanCold int64
 	firstReady        int64
 	sampleAt          int64 // of the next sample, or 0
@@ -59,9 +60,10 @@ func (s *Sim) peek(n *node, fn int32) load {
 	if p == nil {
 		return load{Busy: int(math.Round(busy))}
 	}
-	slots, ignored := s.sample(p).Offer()
+	slots, cost := s.sample(p).Slots(), p.work.Cost()
+	cost.Start = time.Duration(p.meanCold)
 	return load{
-		Busy: int(math.Round(busy - ignored)), InFlight: p.inFlight, Queued: p.queue.len(), Free: max(len(p.all)*slots-p.inFlight-p.queue.len(), 0),
+		Cost: cost, Busy: int(math.Round(busy)), InFlight: p.inFlight, Queued: p.queue.len(), Free: max(len(p.all)*slots-p.inFlight-p.queue.len(), 0),
 		Instances: len(p.all), Starting: p.starting, Concurrency: slots, Full: p.queue.len() >= p.admission.Limit(),
 	}
 }
@@ -69,12 +71,17 @@ func (s *Sim) peek(n *node, fn int32) load {
 // submit gives a call to a node and reports whether the node accepted it.
 func (s *Sim) submit(n *node, c *call) bool {
 	p := s.pool(n, c.fn)
+	if s.cfg.Warm {
+		s.run(p, s.warmInstance(p), c, false)
+		return true
+	}
 	if s.cfg.Workload.Events && !scheduler.ShouldTakeEvent(s.peek(n, c.fn)) {
 		return false
 	}
 	defer s.watch(p)
+	p.work.Arrive(clock(s.now), p.inFlight+1 >= len(p.all))
 	if p.queue.len() == 0 && s.hasSlot(p) {
-		s.run(p, p.choose(), c, false)
+		s.run(p, p.choose(s.now), c, false)
 		return true
 	}
 	if !p.admission.Admit(clock(s.now), p.queue.len()) {
@@ -92,14 +99,27 @@ func (s *Sim) submit(n *node, c *call) bool {
 }
 
 // choose returns the instance for the next call, as package executor does.
-func (p *pool) choose() (best *instance) {
-	for _, in := range slices.Backward(p.free) {
-		if in.busy == 0 || p.spread == 0 && !in.window.Computing() {
-			return in
-		}
-		if best == nil || in.busy < best.busy {
+func (p *pool) choose(now int64) (best *instance) {
+	ahead := func(in *instance) float64 { return in.tally.Ahead(clock(now), p.work.Cost().Call) }
+	for i, in := range slices.Backward(p.free) {
+		if best == nil || ahead(in) < ahead(best) {
 			best = in
 		}
+		if in.busy == 0 || len(p.free)-i >= p.spread {
+			break
+		}
+	}
+	return best
+}
+
+// warmInstance returns the instance of a fixed pool that has the fewest calls. It creates them at their first use.
+func (s *Sim) warmInstance(p *pool) *instance {
+	p.spread = len(p.all)
+	best := p.choose(s.now)
+	lacksLoop := s.functions[p.fn].Kind == workload.EventLoop && len(p.all) < s.cfg.CPUs
+	if best == nil || best.busy > 0 && lacksLoop {
+		best = &instance{p: p}
+		p.all = append(p.all, best)
 	}
 	return best
 }
@@ -153,8 +173,7 @@ func (p *pool) next(now int64) *call {
 func (s *Sim) serveQueue(p *pool, cold int64) {
 	for p.queue.len() > 0 && s.hasSlot(p) {
 		c := p.next(s.now)
-		c.coldCost = cold
-		s.run(p, p.choose(), c, cold > 0)
+		s.run(p, p.choose(s.now), c, cold > 0)
 	}
 }
 
@@ -280,7 +299,6 @@ func (s *Sim) stop(p *pool, in *instance) {
 		p.listed = false
 		n.used = remove(n.used, p)
 	}
-	s.policy.ended(s, p)
 }
 
 func remove[T comparable](list []T, x T) []T {

@@ -89,6 +89,12 @@ func TestManyProcessorsAreAnMMcQueue(t *testing.T) {
 	want := mean.Seconds() * (1 + wait/(c*(1-rho)))
 	r := run(t, single(t, poisson(load/mean.Seconds(), mean, 1500*time.Second, 1000), c))
 	within(t, "mean response", r.MeanResponse.Seconds(), want, 0.03)
+
+	cfg := DefaultConfig()
+	cfg.Nodes, cfg.CPUs = 2, c/2
+	cfg.Workload = poisson(load/mean.Seconds(), mean, 1500*time.Second, 1000)
+	cfg.Policy = policyNamed(t, "central queue")
+	within(t, "the central queue's mean response", run(t, cfg).MeanResponse.Seconds(), want, 0.03)
 }
 
 func TestSameSeedGivesTheSameReport(t *testing.T) {

@@ -22,6 +22,8 @@ type Report struct {
 	Mean float64
 	// MeanResponse is the mean response time.
 	MeanResponse time.Duration
+	// ResponseP50 and ResponseP99 are percentiles of the whole response time, to within 1 %.
+	ResponseP50, ResponseP99 time.Duration
 	// Imbalance is the coefficient of variation of jobs per node, averaged over time.
 	Imbalance float64
 	// Utilization is the fraction of CPU time used, including starts.
@@ -79,6 +81,7 @@ type stats struct {
 	seconds              []Count
 	sum                  float64
 	response             float64
+	responses            histogram // in microseconds
 	calls                int
 	cold                 int
 	forwards, refusals   int
@@ -181,6 +184,7 @@ func (st *stats) done(s *Sim, c *call) {
 	st.calls++
 	st.sum += slow
 	st.response += float64(s.now - c.at)
+	st.responses.add(float64(s.now-c.at) / 1e3)
 	if c.cold {
 		f.cold++
 		st.cold++
@@ -204,6 +208,8 @@ func (st *stats) report(s *Sim) *Report {
 		Memory: st.heldSum / (span * 1e9), BusyMemory: st.workSum / (span * 1e9),
 	}
 	r.Utilization = st.cpu / (span * 1e9 * float64(s.cfg.CPUs*len(s.nodes)))
+	r.ResponseP50 = time.Duration(1e3 * st.responses.quantile(0.5))
+	r.ResponseP99 = time.Duration(1e3 * st.responses.quantile(0.99))
 	var all, rest histogram
 	logs, functions, cold, called := 0.0, 0, 0.0, 0
 	for i := range st.functions {
@@ -231,7 +237,7 @@ func (st *stats) report(s *Sim) *Report {
 	return r
 }
 
-// histogram counts slowdowns in logarithmic buckets that are 2% wide.
+// histogram counts values in logarithmic buckets that are 2% wide.
 type histogram struct {
 	counts []uint32
 	total  uint64
@@ -239,7 +245,7 @@ type histogram struct {
 
 const histogramStep = 1.02
 
-// add records one slowdown. Values below 1 occur only through rounding.
+// add records one value. Values below 1 occur only through rounding.
 func (h *histogram) add(x float64) {
 	i := 0
 	if x > 1 {

@@ -10,7 +10,7 @@ import (
 const queueWait = 15 * time.Second
 
 // fixed reports whether instances take their whole concurrency at once.
-func (s *Sim) fixed() bool { return s.cfg.FixedMax > 0 || s.cfg.Policy.Bound }
+func (s *Sim) fixed() bool { return s.cfg.FixedMax > 0 || s.cfg.Warm }
 
 // sample describes a pool to the scaling policy.
 func (s *Sim) sample(p *pool) scale.Sample {
@@ -19,7 +19,7 @@ func (s *Sim) sample(p *pool) scale.Sample {
 	in := scale.Sample{
 		Ready: len(p.all), Starting: p.starting, Ramping: p.ramping, Min: p.min, Concurrency: s.functions[p.fn].Concurrency,
 		Running: p.inFlight, Queued: p.queue.len(), Arrivals: p.admission.Arrivals(), Events: s.cfg.Workload.Events,
-		Call: time.Duration(p.meanRun), Start: time.Duration(p.meanCold), CPU: p.cpu,
+		Call: time.Duration(p.meanRun), Start: time.Duration(p.meanCold), CPU: p.cpu, WarmingUp: p.work.WarmingUp(),
 	}
 	if in.Queued > 0 {
 		in.Oldest = time.Duration(s.now - p.queue.oldest().queued)
@@ -33,12 +33,11 @@ func (s *Sim) sample(p *pool) scale.Sample {
 // grow starts the instances that the policy asks for.
 func (s *Sim) grow(p *pool) {
 	in := s.sample(p)
-	p.spread = p.headroom.Instances(clock(s.now), p.cpu.Share)
-	if in.Running > 0 {
-		in.Headroom = p.spread
-	}
-	n := scale.Starts(in)
+	p.work.Complete(&in, clock(s.now), in.Running)
+	p.spread = in.Spread()
+	n, _ := scale.Starts(in)
 	if s.fixed() {
+		p.spread = len(p.all)
 		n = max((in.Queued+in.Concurrency-1)/in.Concurrency, in.Min-in.Ready) - in.Starting
 	}
 	for n > 0 && s.start(p) {
@@ -48,11 +47,8 @@ func (s *Sim) grow(p *pool) {
 
 // watch schedules the pool's next sample.
 func (s *Sim) watch(p *pool) {
-	at := s.now + int64(scale.QuietInterval)
-	if p.queue.len() > 0 {
-		at = s.now + int64(scale.Interval)
-	}
-	if p.sampleAt == 0 {
+	at := s.now + int64(scale.Pace(p.queue.len(), p.inFlight, float64(s.cfg.CPUs)))
+	if p.sampleAt == 0 || at < p.sampleAt {
 		p.sampleAt = at
 		s.events.push(event{at: at, kind: eventSample, pool: p})
 	}
@@ -60,7 +56,7 @@ func (s *Sim) watch(p *pool) {
 
 // control is the executor's round of samples.
 func (s *Sim) control(p *pool) {
-	if s.now != p.sampleAt { // the node has failed since
+	if s.now != p.sampleAt { // an earlier round has replaced it, or the node has failed
 		return
 	}
 	p.sampleAt = 0
@@ -79,6 +75,7 @@ func (s *Sim) control(p *pool) {
 	p.admission.Observe(clock(s.now), s.sample(p))
 	for in := s.sample(p); in.Queued > p.admission.Limit() || min(in.Oldest, in.Warm) > queueWait; in = s.sample(p) {
 		c := p.queue.pop()
+		c.shed = s.now-c.queued >= int64(scale.Target)
 		c.load = s.peek(p.node, p.fn)
 		s.back(c, eventRefused)
 	}
@@ -94,6 +91,7 @@ func (s *Sim) observe(in *instance) {
 	p, seen := in.p, s.inspect(in)
 	if in.busy > 0 {
 		p.cpu.Observe(seen.Runnable)
+		s.takeReading(in)
 		p.publish()
 	}
 	if s.functions[p.fn].Concurrency == 1 || s.fixed() {
@@ -103,15 +101,16 @@ func (s *Sim) observe(in *instance) {
 		p.ramping--
 	}
 	in.window.Observe(clock(s.now), seen, p.cpu)
-	p.headroom.Observe(clock(s.now), seen)
+	p.work.Observe(seen)
 	if in.window.Ramping() {
 		p.ramping++
 	}
 	s.offer(in, 0)
 }
 
-// publish updates the node's demand after a change to p.cpu.
+// publish updates the node's demand after a change to the pool's calls or starts.
 func (p *pool) publish() {
-	p.node.demand += p.cpu.Demand() - p.demand
-	p.demand = p.cpu.Demand()
+	demand := p.work.Demand(p.inFlight, p.cpu)
+	p.node.demand += demand - p.demand
+	p.demand = demand
 }

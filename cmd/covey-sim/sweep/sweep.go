@@ -182,6 +182,7 @@ func all(cfg *sim.Config, prefix string, progress io.Writer) ([]*sim.Report, err
 			begun := time.Now()
 			own := *cfg
 			own.Policy = p
+			own.Warm = i > 0 // only Covey pays for starts and memory
 			r, err := sim.Run(own)
 			if err != nil {
 				return fmt.Errorf("simulate %s: %w", p.Name, err)
@@ -189,7 +190,7 @@ func all(cfg *sim.Config, prefix string, progress io.Writer) ([]*sim.Report, err
 			mu.Lock()
 			defer mu.Unlock()
 			reports[i] = r
-			_, _ = fmt.Fprintf(progress, "%s: %s %.2f (%d calls in %v)\n", prefix, p.Name, r.Geometric, r.Calls, time.Since(begun).Round(10*time.Millisecond))
+			_, _ = fmt.Fprintf(progress, "%s: %s %v (%d calls in %v)\n", prefix, p.Name, r.ResponseP99, r.Calls, time.Since(begun).Round(10*time.Millisecond))
 			return nil
 		})
 	}

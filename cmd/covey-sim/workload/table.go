@@ -96,6 +96,7 @@ func Table() []Row {
 		{Name: "web app, deploy", Kind: EventLoop, StartCPU: 250 * ms, CPU: ms, Wait: 50 * ms, Load: Deploy, Rate: 400, Instances: 2},
 		{Name: "web app, neighbour", Kind: EventLoop, StartCPU: 250 * ms, CPU: ms, Wait: 500 * ms, Load: Neighbour, Rate: 300, Instances: 2},
 		{Name: "web app, three nodes", Kind: EventLoop, StartCPU: 250 * ms, CPU: 4 * ms, Wait: 100 * ms, Rate: 1000, Nodes: 3, Instances: 9},
+		{Name: "web app, 8 CPUs", Kind: EventLoop, StartCPU: 250 * ms, CPU: 1500 * us, Wait: 20 * ms, Rate: 3000, CPUs: 8, Instances: 10},
 		{Name: "rendering", Kind: EventLoop, StartCPU: 250 * ms, CPU: 10 * ms, Load: Ramp, Rate: 150, Instances: 2},
 		{Name: "rendering, overload", Kind: EventLoop, StartCPU: 250 * ms, CPU: 10 * ms, Wait: 400 * ms, Load: Overload, Rate: 400, Instances: 4},
 		{Name: "rendering, long wait", Kind: EventLoop, StartCPU: 40 * ms, CPU: 70 * ms, Wait: 1600 * ms, Load: Overload, Rate: 60, Instances: 2},

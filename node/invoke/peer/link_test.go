@@ -27,10 +27,13 @@ func TestCallCarriesEverythingBothWays(t *testing.T) {
 	t.Parallel()
 	n := newNetwork()
 	want := plugins.Result{
-		Result:  frame.Result{ContentType: "text/plain", Status: 201, Attributes: frame.Attributes{{Name: "k", Value: "v"}}},
-		Body:    []byte("output"),
-		Cold:    true,
-		Load:    &capacity.Load{InFlight: 1, Queued: 2, Free: 3, Instances: 4, Starting: 5, Busy: 7, Full: true},
+		Result: frame.Result{ContentType: "text/plain", Status: 201, Attributes: frame.Attributes{{Name: "k", Value: "v"}}},
+		Body:   []byte("output"),
+		Cold:   true,
+		Load: &capacity.Load{
+			InFlight: 1, Queued: 2, Free: 3, Instances: 4, Starting: 5, Busy: 7, Full: true, Taken: 8, LongLived: 1,
+			Cost: capacity.Cost{Call: time.Second, CPU: time.Millisecond, Start: time.Minute, Weight: 0.25, Serial: true},
+		},
 		Steps:   []plugins.Step{{Name: "queue", Took: time.Millisecond}, {Name: "run", Took: 2 * time.Millisecond}},
 		Usage:   plugins.Usage{Billed: time.Second, Init: 2, CPU: 3 * time.Microsecond, MemoryLimit: 4, MemoryPeak: 5, BytesIn: 6, BytesOut: 7},
 		LogTail: []byte("a line"),

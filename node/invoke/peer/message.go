@@ -3,6 +3,7 @@ package peer
 import (
 	"encoding/binary"
 	"fmt"
+	"time"
 
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
@@ -82,7 +83,11 @@ const (
 	replyCold = 1 << iota
 	replyHasLoad
 	loadFull
+	costSerial
 )
+
+// wholeWeight is the encoding of a capacity.Cost.Weight of 1.
+const wholeWeight = 1_000_000
 
 // report is the node's metadata in a reply. It is length-prefixed, so it can gain
 // fields even though the function's result follows it.
@@ -125,6 +130,9 @@ func (m *report) appendFields(b []byte) []byte {
 	if load.Full {
 		flags |= loadFull
 	}
+	if load.Cost.Serial {
+		flags |= costSerial
+	}
 	b = frame.AppendUint(b, flags)
 	for _, n := range [...]int{load.InFlight, load.Queued, load.Free, load.Instances, load.Starting, load.Busy, load.Concurrency} {
 		b = frame.AppendUint(b, uint64(max(n, 0)))
@@ -140,7 +148,14 @@ func (m *report) appendFields(b []byte) []byte {
 	}
 	tail := r.LogTail[max(0, len(r.LogTail)-logTailMax):]
 	b = append(binary.AppendUvarint(b, uint64(len(tail))), tail...)
-	return frame.AppendString(frame.AppendAttributes(b, m.details), r.Instance)
+	b = frame.AppendString(frame.AppendAttributes(b, m.details), r.Instance)
+	for _, n := range [...]int{load.Taken, load.LongLived, int(load.Cost.Weight * wholeWeight)} {
+		b = frame.AppendUint(b, uint64(max(n, 0)))
+	}
+	for _, d := range [...]time.Duration{load.Cost.Call, load.Cost.CPU, load.Cost.Start} {
+		b = frame.AppendDuration(b, d)
+	}
+	return b
 }
 
 // logTailMax keeps a reply within the size limit of a frame header.
@@ -189,6 +204,12 @@ func (m *report) parseFields(d *frame.Decoder) {
 	}
 	r.LogTail = append(r.LogTail[:0], d.String()...)
 	m.details, r.Instance = d.Attributes(), d.String()
+	load.Taken = count(d)
+	load.LongLived = min(count(d), load.InFlight)
+	load.Cost = capacity.Cost{
+		Weight: min(float64(count(d))/wholeWeight, 1), Call: d.Duration(), CPU: d.Duration(), Start: d.Duration(),
+		Serial: flags&costSerial != 0,
+	}
 }
 
 // count reads a number and clamps it to 31 bits.

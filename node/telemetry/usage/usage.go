@@ -88,6 +88,11 @@ func (m *Meter) Add(s plugins.Usage, now time.Time) {
 	}
 }
 
+// AddCPU counts CPU time that belongs to no single invocation. It does not block.
+func (m *Meter) AddCPU(app, function string, used time.Duration, now time.Time) {
+	m.counters(key{app, function, now.Truncate(time.Hour).Unix()}).cpuUS.Add(uint64(used.Microseconds()))
+}
+
 // AddNetwork counts bytes on a function's outbound connections. It does not block.
 func (m *Meter) AddNetwork(app, function string, sent, received int64, now time.Time) {
 	c := m.counters(key{app, function, now.Truncate(time.Hour).Unix()})

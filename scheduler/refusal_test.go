@@ -21,6 +21,7 @@ func TestShouldTake(t *testing.T) {
 		{"CPUs busy", capacity.Load{Free: 1, Instances: 1, Busy: 2}, false, false},
 		{"instances busy", capacity.Load{Instances: 1, InFlight: 1, Busy: 1}, false, false},
 		{"nothing here yet", capacity.Load{Busy: 1}, false, true},
+		{"asking again would take longer", capacity.Load{Instances: 1, InFlight: 1, Busy: 2, Cost: capacity.Cost{Call: hopCost, CPU: hopCost}}, false, true},
 		{"it must", capacity.Load{Instances: 1, InFlight: 1, Busy: 9}, true, true},
 	} {
 		if got := ShouldTake(c.load, 2, c.must); got != c.want {
@@ -152,7 +153,7 @@ func TestStartsSpreadBeyondOverloadedNodes(t *testing.T) {
 	}
 }
 
-func TestShortCallsAndSoleCandidatesAreForced(t *testing.T) {
+func TestSoleCandidatesAreForced(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 10)
 	v, _ := awayFrom(t, s)
@@ -164,11 +165,6 @@ func TestShortCallsAndSoleCandidatesAreForced(t *testing.T) {
 	if d := mustPlace(t, s, Query{Version: only, Assignment: assign(only, 3)}); !d.Force {
 		t.Error("the only node that may run the call might refuse it")
 	}
-	s.Sent(d)
-	s.Done(d, Outcome{Took: 10 * time.Microsecond, Load: &capacity.Load{Instances: 1}}, start)
-	if d := mustPlace(t, s, Query{Version: v}); !d.Force {
-		t.Error("asking would take longer than the call")
-	}
 }
 
 func TestNodeThatAnsweredIsKnownToBeWarm(t *testing.T) {
@@ -177,7 +173,7 @@ func TestNodeThatAnsweredIsKnownToBeWarm(t *testing.T) {
 	v, home := awayFrom(t, s)
 	d := mustPlace(t, s, Query{Version: v, Exclude: []state.NodeID{home}})
 	s.Sent(d)
-	s.Done(d, Outcome{Took: time.Second, Load: &capacity.Load{Instances: 1}}, start)
+	s.Done(d, Outcome{Load: &capacity.Load{Instances: 1}}, start)
 	for range 20 { // without gossip, and although it is not the home node
 		if got := mustPlace(t, s, Query{Version: v}); got.Node != d.Node {
 			t.Fatalf("the next call went to %s, %s has an instance", got.Node, d.Node)
@@ -187,25 +183,16 @@ func TestNodeThatAnsweredIsKnownToBeWarm(t *testing.T) {
 
 func TestReportedCPULoadDecays(t *testing.T) {
 	t.Parallel()
-	s := newTest(t, 2)
-	v := version("f", 0)
-	p := placement{s: s, t: s.table.Load(), q: &Query{Version: v}, now: s.nanos(start)}
-	n := s.registry.lookup(nodeID(1))
-	if got := p.slowdown(n.index, false); got != 1 {
-		t.Errorf("an unknown node stretches by %v", got)
-	}
-	n.busy.Store(11)
-	n.reportedAt.Store(p.now)
-	if got := p.slowdown(n.index, false); got != 6 {
-		t.Errorf("slowdown of a 12th call on 2 CPUs is %v, want 6", got)
-	}
-	p.now += int64(pressureFor)
-	if got := p.slowdown(n.index, false); got != 3.25 {
-		t.Errorf("later they stretch by %v, want 3.25", got)
-	}
-	p.now += int64(time.Hour)
-	if got := p.slowdown(n.index, false); got != 1 {
-		t.Errorf("an hour later they stretch by %v", got)
+	var n node
+	n.observeLoad(&capacity.Load{Busy: 10, Taken: 1, Cost: capacity.Cost{Call: time.Second}}, 0)
+	for _, c := range []struct {
+		age   time.Duration
+		busy  float64
+		taken int
+	}{{0, 10, 1}, {time.Second, 5, 1}, {319 * time.Second, 1.0 / 32, 0}} {
+		if busy, taken := n.cpuLoad(int64(c.age)); busy != c.busy || taken != c.taken {
+			t.Errorf("after %v, %v CPUs are busy and %d taken", c.age, busy, taken)
+		}
 	}
 }
 
@@ -236,7 +223,7 @@ func TestSharedRingsPlaceAlike(t *testing.T) {
 	}
 }
 
-// The calls fit into one shared instance, and are too short to be refused. Only widening moves them.
+// The calls fit into one shared instance, so only their wait for a CPU moves them.
 func TestShortCallsLeaveANodeWithoutCPU(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 20)
@@ -244,13 +231,16 @@ func TestShortCallsLeaveANodeWithoutCPU(t *testing.T) {
 	away := 0
 	for range 100 {
 		d := mustPlace(t, s, Query{Version: v})
+		if d.Prestart != "" {
+			s.SetWarm(d.Prestart, v.Hash, true)
+		}
 		if d.Node != home {
 			away++
 			continue
 		}
 		s.Sent(d)
-		load := capacity.Load{Instances: 1, Concurrency: 256, InFlight: 60, Free: 196, Busy: 60}
-		s.Done(d, Outcome{Took: 5 * hopCost, Load: &load}, start)
+		load := capacity.Load{Instances: 1, Concurrency: 256, InFlight: 60, Free: 196, Busy: 60, Cost: capacity.Cost{Call: 5 * hopCost, CPU: 5 * hopCost, Weight: 1}}
+		s.Done(d, Outcome{Load: &load}, start)
 	}
 	if away < 50 {
 		t.Errorf("only %d of 100 calls left the node", away)
