@@ -4963,14 +4963,26 @@ components:
       description: Load is how busy one version is on one node.
       properties:
         app: {type: string}
+        cpu:
+          description: '`cpu` is how many CPUs the instances have used, and `cpu_waiting` how many of their threads have waited for one. Both are averages over about five seconds.'
+          type: number
+        cpu_waiting:
+          description: '`cpu` is how many CPUs the instances have used, and `cpu_waiting` how many of their threads have waited for one. Both are averages over about five seconds.'
+          type: number
         function: {type: string}
         in_flight: {type: integer}
         instances: {type: integer}
         problem: {description: '`problem` says why instances do not start, such as a crash loop.', type: string}
         queued: {type: integer}
+        scaling:
+          description: '`scaling_reason` is why instances start, or what holds the next one back, such as no_cpu. `scaling` says it in words.'
+          type: string
+        scaling_reason:
+          description: '`scaling_reason` is why instances start, or what holds the next one back, such as no_cpu. `scaling` says it in words.'
+          type: string
         starting: {type: integer}
         version: {minimum: 0, type: integer}
-      required: [app, function, version, instances, starting, in_flight, queued]
+      required: [app, function, version, instances, starting, in_flight, queued, cpu, cpu_waiting]
       type: object
     LogLine:
       description: LogLine is one line that a function wrote.
@@ -5161,6 +5173,12 @@ components:
       description: Placement is a function's current load on one node.
       properties:
         app: {type: string}
+        cpu:
+          description: '`cpu` is how many CPUs the instances have used, and `cpu_waiting` how many of their threads have waited for one. Both are averages over about five seconds.'
+          type: number
+        cpu_waiting:
+          description: '`cpu` is how many CPUs the instances have used, and `cpu_waiting` how many of their threads have waited for one. Both are averages over about five seconds.'
+          type: number
         function: {type: string}
         in_flight: {type: integer}
         instances: {type: integer}
@@ -5169,9 +5187,27 @@ components:
         problem: {description: '`problem` says why instances do not start, such as a crash loop.', type: string}
         queued: {type: integer}
         sandbox: {type: string}
+        scaling:
+          description: '`scaling_reason` is why instances start, or what holds the next one back, such as no_cpu. `scaling` says it in words.'
+          type: string
+        scaling_reason:
+          description: '`scaling_reason` is why instances start, or what holds the next one back, such as no_cpu. `scaling` says it in words.'
+          type: string
         starting: {type: integer}
         version: {minimum: 0, type: integer}
-      required: [node, name, sandbox, app, function, version, instances, starting, in_flight, queued]
+      required:
+        - node
+        - name
+        - sandbox
+        - app
+        - function
+        - version
+        - instances
+        - starting
+        - in_flight
+        - queued
+        - cpu
+        - cpu_waiting
       type: object
     Plan:
       description: Plan lists what a release changes.

@@ -3,6 +3,7 @@ package inspect
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -100,9 +101,12 @@ func (in *Inspector) ownStatus() nodeStatus {
 	of := func(key executor.Key) *wire.Load {
 		if _, ok := at[key]; !ok {
 			load := in.cfg.Executor.Load(key)
+			scaling := in.cfg.Executor.Scaling(key)
 			at[key], s.Functions = len(s.Functions), append(s.Functions, wire.Load{
 				App: key.App, Function: key.Function, Version: key.Version,
 				Instances: load.Instances, Starting: load.Starting, InFlight: load.InFlight, Queued: load.Queued,
+				CPU: math.Round(100*scaling.Running) / 100, CPUWaiting: math.Round(100*scaling.Waiting) / 100,
+				ScalingReason: string(scaling.Reason), Scaling: scaling.Reason.Explain(),
 			})
 			s.Instances, s.InFlight, s.Queued = s.Instances+load.Instances, s.InFlight+load.InFlight, s.Queued+load.Queued
 		}

@@ -93,7 +93,8 @@ func newRoot(sess *session) *cobra.Command {
 		domainCommands{sess}.command(), executionCommands{sess}.command(), appless(runtimeCommand(sess)))
 	add("Data", queueCommands{sess}.command(), streamCommand(sess), itemCommands{sess}.command(),
 		objectCommands{sess}.command(), connectionCommand(sess))
-	add("Monitoring", appless(consoleCommand(sess)), appless(topCommand(sess)), appless(doctorCommand(sess)))
+	add("Monitoring", appless(consoleCommand(sess)), appless(topCommand(sess)), appless(doctorCommand(sess)),
+		functionCommands{sess}.describeCommand())
 	add("Security", appless(loginCommand(sess)), appless(tokenCommands{sess}.command()),
 		permissionCommands{sess}.command(), advisoryCommands{sess}.command())
 	add("Machines", appless(startCommand(sess)), appless(devCommand(sess)), appless(nodeCommands{sess}.command()),

@@ -133,7 +133,9 @@ func fakeCluster() http.Handler {
 	described := function
 	described.Current = &version
 	described.Placements = []wire.Placement{{
-		Node: "n1", Name: "rack-1", Sandbox: "full", Load: wire.Load{App: "default", Function: "hello", Version: 2, Instances: 1},
+		Node: "n1", Name: "rack-1", Sandbox: "full", Load: wire.Load{
+			App: "default", Function: "hello", Version: 2, Instances: 1, CPU: 0.4, CPUWaiting: 0.05, Scaling: "the instances keep up",
+		},
 	}}
 
 	mux.HandleFunc("GET /v1/endpoints", func(w http.ResponseWriter, _ *http.Request) { fail(w, 403, wire.CodeDenied) })

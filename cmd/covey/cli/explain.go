@@ -194,9 +194,8 @@ func unexplained(at *wire.AttemptRecord) wire.Duration {
 func reasonText(reason string) string {
 	text := map[string]string{
 		"warm":     "the receiving node had a free warm instance",
-		"choice":   "the better of two candidates, based on their reported load",
-		"soonest":  "the function's calls compute, and this node had the fewest ahead of this one",
-		"widened":  "the usual candidates were too busy, so the scheduler considered more nodes",
+		"soonest":  "of the warm nodes, this one should answer first, by its calls in flight and its round trip",
+		"start":    "no warm node should answer sooner than a new instance on this one",
 		"kept":     "the receiving node had capacity",
 		"stopping": "only this node could run the nested call, although it was stopping",
 		"last-hop": "the call could not be forwarded again",

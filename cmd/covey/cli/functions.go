@@ -59,6 +59,9 @@ func (g functionCommands) listCommand() *cobra.Command {
 func (g functionCommands) showCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "show [APP/]NAME", Short: "Show a function's settings, instances and problems",
+		Long: `Show a function's settings, and its instances on each node. CPU is how many CPUs they have used in the
+last few seconds, and CPU WAIT how many of their threads have waited for one. SCALING says why
+instances are starting, or what holds the next one back.`,
 		Example: "  covey function show hello",
 		Args:    exactly(1, "NAME"),
 		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
@@ -79,6 +82,16 @@ func (g functionCommands) showCommand() *cobra.Command {
 			return g.showFunction(f, addresses...)
 		}),
 	}
+}
+
+// describeCommand is `covey describe`, a shorter name for `covey function show`.
+func (g functionCommands) describeCommand() *cobra.Command {
+	cmd := g.showCommand()
+	cmd.Use = "describe [APP/]NAME"
+	cmd.Short = "Show a function, and how it scales"
+	cmd.Example = "  covey describe hello\n  covey describe shop/web -o json"
+	cmd.ValidArgsFunction = g.functionNames()
+	return cmd
 }
 
 // showFunction prints a function's settings and instances.
@@ -108,10 +121,11 @@ func (g functionCommands) showFunction(f *wire.Function, addresses ...string) er
 	if _, err := fmt.Fprintln(g.env.Stdout); err != nil {
 		return err
 	}
-	p := newTable("NODE", "VERSION", "INSTANCES", "STARTING", "IN FLIGHT", "QUEUED", "SANDBOX")
+	p := newTable("NODE", "VERSION", "INSTANCES", "STARTING", "IN FLIGHT", "QUEUED", "CPU", "CPU WAIT", "SANDBOX", "SCALING")
 	var problems strings.Builder
 	for _, at := range f.Placements {
-		p.row(at.Name, at.Version, at.Instances, at.Starting, at.InFlight, at.Queued, at.Sandbox)
+		p.row(at.Name, at.Version, at.Instances, at.Starting, at.InFlight, at.Queued,
+			fmt.Sprintf("%.2f", at.CPU), fmt.Sprintf("%.2f", at.CPUWaiting), at.Sandbox, at.Scaling)
 		if at.Problem != "" {
 			fmt.Fprintf(&problems, "\nversion %d on %s: %s\n", at.Version, at.Name, strings.TrimSpace(at.Problem))
 		}

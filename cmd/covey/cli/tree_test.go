@@ -124,7 +124,7 @@ func TestEachActionHasOneVerb(t *testing.T) {
 	t.Parallel()
 	walk(testRoot(), func(cmd *cobra.Command) {
 		// update patches, whereas create --replace resets. The others are what users of other tools type.
-		if slices.Contains([]string{"covey function update", "covey node update", "covey advisories update", "covey secret set", "covey permissions revoke"}, cmd.CommandPath()) {
+		if slices.Contains([]string{"covey function update", "covey node update", "covey advisories update", "covey secret set", "covey permissions revoke", "covey describe"}, cmd.CommandPath()) {
 			return
 		}
 		if len(cmd.Aliases) > 0 || standardVerb(cmd.Name()) != cmd.Name() {
@@ -161,7 +161,7 @@ func TestMistakesGetASuggestion(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{
 		"ls":                      "covey function list",
-		"describe hello":          "covey function show",
+		"inspect hello":           "covey function show",
 		"remove hello --triggers": "covey function delete",
 		"versions hello":          "covey function versions",
 		"queues":                  "covey queue list",

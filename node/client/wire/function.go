@@ -208,6 +208,13 @@ type Load struct {
 	Starting  int    `json:"starting"`
 	InFlight  int    `json:"in_flight"`
 	Queued    int    `json:"queued"`
+	// CPU is how many CPUs the instances have used, and CPUWaiting how many of their threads have waited
+	// for one. Both are averages over about five seconds.
+	CPU        float64 `json:"cpu"`
+	CPUWaiting float64 `json:"cpu_waiting"`
+	// ScalingReason is why instances start, or what holds the next one back, such as no_cpu. Scaling says it in words.
+	ScalingReason string `json:"scaling_reason,omitempty"`
+	Scaling       string `json:"scaling,omitempty"`
 	// Problem says why instances do not start, such as a crash loop.
 	Problem string `json:"problem,omitempty"`
 }
