@@ -105,7 +105,8 @@ const (
 
 // server is an app on a host.
 type server struct {
-	addr string
+	proxies []int // pids of the daemons or proxies
+	addr    string
 	// launched is when the app's process was started. Covey starts it at the first call, so there it
 	// is when the node became ready for that.
 	launched time.Time

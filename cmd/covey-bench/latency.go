@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cmd/covey-bench/loadgen"
+	"github.com/covey-dev/covey/cmd/covey-sim/sim"
 	"github.com/covey-dev/covey/cmd/covey-sim/workload"
 )
 
@@ -24,6 +25,8 @@ const (
 	settling = 12 * time.Second
 	// heavyShare is the part of the calls that take steadyLoad.heavy.
 	heavyShare = 0.02
+	// simulatedRows is how many of the rows the simulator can act out.
+	simulatedRows = 4
 )
 
 // haproxyConfig takes the addresses of the proxy and of its two servers.
@@ -56,6 +59,8 @@ type steadyLoad struct {
 	burst, functions, entries int
 	// hog keeps the first CPU busy with another program.
 	hog bool
+	// half gives Covey's only node one CPU, to show what a second node adds. It has no reference.
+	half bool
 }
 
 func steadyLoads() []steadyLoad {
@@ -76,13 +81,14 @@ func steadyLoads() []steadyLoad {
 		{title: "Python, unshared", program: python, nodes: 2, load: 0.4, cpu: 20 * ms},
 		{title: "web app, entered at both nodes", program: web, nodes: 2, load: 0.7, cpu: 20 * ms, entries: 2},
 		{title: "two web apps", program: web, nodes: 2, load: 0.7, cpu: 20 * ms, functions: 2},
+		{title: "half of row 3 on one of its nodes", program: web, nodes: 1, load: 0.35, cpu: 20 * ms, half: true},
 	}
 }
 
 // latency returns the steps that compare what callers feel on Covey and behind HAProxy. They take
-// over an hour, so they run only with -only.
+// over an hour, so they run only if -parts or -only names them.
 func (b *bench) latency() (steps []step) {
-	if b.only.String() == "" {
+	if b.only.String() == "" && b.parts == "" {
 		return nil
 	}
 	for i, l := range steadyLoads() {
@@ -95,7 +101,10 @@ func (b *bench) latency() (steps []step) {
 }
 
 // delays holds what calls took beyond their own work, in milliseconds. A failed call took for ever.
-type delays struct{ early, later []float64 }
+type delays struct {
+	early, later []float64
+	cpu          float64 // that the daemons or proxies used for each call
+}
 
 func (b *bench) compareLatency(ctx context.Context, index int, l steadyLoad) error {
 	var ours, theirs []delays
@@ -104,34 +113,123 @@ func (b *bench) compareLatency(ctx context.Context, index int, l steadyLoad) err
 		if err != nil {
 			return err
 		}
+		ours = append(ours, onCovey)
+		if l.half || b.tolerance > 0 {
+			continue
+		}
 		behindProxy, err := l.measure(ctx, b.steadyHAProxy, seed, b.plan.steady)
 		if err != nil {
 			return err
 		}
-		ours = append(ours, onCovey)
 		theirs = append(theirs, behindProxy)
 	}
-	early := func(d delays) []float64 { return d.early }
-	later := func(d delays) []float64 { return d.later }
-	figure := func(runs []delays, part func(delays) []float64, q float64) string {
-		var each []float64
-		for _, run := range runs {
-			each = append(each, quantile(part(run), q))
-		}
-		if math.IsInf(median(each), 1) {
-			return "failed"
-		}
-		return fmt.Sprintf("%.1f", median(each))
+	covey, proxy := mediansOf(ours), mediansOf(theirs)
+	simulated := mediansOf(nil)
+	var err error
+	if index <= simulatedRows {
+		simulated, err = l.simulate(b.plan)
 	}
 	b.report.add(row{Name: fmt.Sprintf("%d. %s", index, l.title), Cells: []cell{
 		{"load", percent(l.load)},
-		{"Covey p50", figure(ours, later, 0.5)},
-		{"HAProxy p50", figure(theirs, later, 0.5)},
-		{"Covey p99", figure(ours, later, 0.99)},
-		{"HAProxy p99", figure(theirs, later, 0.99)},
-		{"Covey p99 at first", figure(ours, early, 0.99)},
+		{"Covey", covey.String()},
+		{"HAProxy", proxy.String()},
+		{"simulator", simulated.String()},
+		{"Covey's p99 at first", figure(covey.early, 0)},
+		{"CPU per call, Covey and HAProxy", figure(covey.cpu, 2) + ", " + figure(proxy.cpu, 2)},
 	}})
+	if err == nil && b.tolerance > 0 && index <= simulatedRows {
+		return l.checkSimulator(covey, simulated)
+	}
+	return err
+}
+
+// medians holds the medians of several runs, in milliseconds. They are NaN without runs.
+type medians struct{ p50, p99, early, cpu float64 }
+
+func mediansOf(runs []delays) medians {
+	of := func(value func(delays) float64) float64 {
+		if len(runs) == 0 {
+			return math.NaN()
+		}
+		var each []float64
+		for _, run := range runs {
+			each = append(each, value(run))
+		}
+		return median(each)
+	}
+	return medians{
+		p50:   of(func(d delays) float64 { return quantile(d.later, 0.5) }),
+		p99:   of(func(d delays) float64 { return quantile(d.later, 0.99) }),
+		early: of(func(d delays) float64 { return quantile(d.early, 0.99) }),
+		cpu:   of(func(d delays) float64 { return d.cpu }),
+	}
+}
+
+func (l medians) String() string {
+	if math.IsNaN(l.p50) {
+		return "–"
+	}
+	return figure(l.p50, 1) + " / " + figure(l.p99, 0)
+}
+
+func figure(value float64, decimals int) string {
+	switch {
+	case math.IsNaN(value):
+		return "–"
+	case math.IsInf(value, 1):
+		return "failed"
+	}
+	return fmt.Sprintf("%.*f", decimals, value)
+}
+
+// simulate gives the simulator the same calls. It knows nothing of the CPU time that HTTP, the daemon
+// and the load generator take, so each call gets an allowance for that.
+func (l steadyLoad) simulate(p plan) (medians, error) {
+	const allowance = 1500 * time.Microsecond
+	row := workload.Row{Kind: workload.EventLoop, StartCPU: 100 * time.Millisecond, CPU: l.cpu, Length: p.steady}
+	if l.program.runtime == "go" {
+		row.Kind = workload.Goroutines
+	}
+	cfg := sim.DefaultConfig()
+	cfg.Nodes, cfg.CPUs = l.nodes, latencyCPUs/l.nodes
+	cfg.Entries = 1
+	cfg.Warmup = float64(settling) / float64(p.steady)
+	cfg.Policy = sim.Policies()[0]
+	cfg.Workload = row.Workload()
+	var p50, p99 []float64
+	for seed := range uint64(p.rounds) {
+		calls := l.calls(rand.New(rand.NewPCG(seed, 0)), l.load, p.steady)
+		for i := range calls {
+			calls[i].Run += allowance
+		}
+		cfg.Workload.Calls = slices.Values(calls)
+		r, err := sim.Run(cfg)
+		if err != nil {
+			return mediansOf(nil), err
+		}
+		p50 = append(p50, 1000*(r.ResponseP50-l.cpu).Seconds())
+		p99 = append(p99, 1000*(r.ResponseP99-l.cpu).Seconds())
+	}
+	return medians{p50: median(p50), p99: median(p99)}, nil
+}
+
+// checkSimulator fails unless the percentiles of the whole response time agree to within a quarter.
+func (l steadyLoad) checkSimulator(measured, simulated medians) error {
+	own := 1000 * l.cpu.Seconds()
+	differ := func(a, b float64) bool { return math.Abs((own+b)/(own+a)-1) > 0.25 }
+	if differ(measured.p50, simulated.p50) || differ(measured.p99, simulated.p99) {
+		return fmt.Errorf("real nodes have %v and the simulator %v", measured, simulated)
+	}
 	return nil
+}
+
+// proxyCPU returns the CPU time of the daemons or proxies, without the programs behind them.
+func (s *server) proxyCPU() (sum time.Duration) {
+	for _, pid := range s.proxies {
+		_, used, _ := stat(pid)
+		sum += time.Duration(used) * time.Second / clockTicks
+	}
+	return sum
 }
 
 // steadyHost starts a row's programs, and returns a target for each function and entry. s stops them.
@@ -151,6 +249,7 @@ func (l steadyLoad) measure(ctx context.Context, host steadyHost, seed uint64, l
 			return got, err
 		}
 	}
+	before := s.proxyCPU()
 	parts := make([]delays, len(targets))
 	var senders sync.WaitGroup
 	for i, target := range targets {
@@ -162,6 +261,7 @@ func (l steadyLoad) measure(ctx context.Context, host steadyHost, seed uint64, l
 		got.early = append(got.early, part.early...)
 		got.later = append(got.later, part.later...)
 	}
+	got.cpu = 1000 * (s.proxyCPU() - before).Seconds() / float64(len(got.early)+len(got.later))
 	return got, ctx.Err()
 }
 
@@ -209,7 +309,7 @@ func delaysOf(ctx context.Context, target loadgen.Load, calls []workload.Call) (
 
 // machines returns the CPUs of each of the row's nodes.
 func (l steadyLoad) machines() []string {
-	if l.nodes == 1 {
+	if l.nodes == 1 && !l.half {
 		return []string{"0,1"}
 	}
 	return []string{"0", "1"}
@@ -225,6 +325,9 @@ func (b *bench) steadyCovey(ctx context.Context, l steadyLoad, s *server) (targe
 	s.stops = append(s.stops, b.cluster.stop)
 	if err := b.cluster.grow(ctx, l.nodes); err != nil {
 		return nil, err
+	}
+	for _, m := range b.cluster.members {
+		s.proxies = append(s.proxies, m.pid())
 	}
 	code, err := b.writeCode(l.program)
 	if err != nil {
@@ -273,12 +376,15 @@ func (b *bench) steadyHAProxy(ctx context.Context, l steadyLoad, s *server) (tar
 			return nil, err
 		}
 		for _, cpus := range l.machines()[:max(l.entries, 1)] {
+			var proxy *exec.Cmd
 			addr, err := s.listen(ctx, func(port int) *exec.Cmd {
-				return pinned(cpus, "env", fmt.Sprint("PORT=", port), "/usr/sbin/haproxy", "-db", "-f", config)
+				proxy = pinned(cpus, "env", fmt.Sprint("PORT=", port), "/usr/sbin/haproxy", "-db", "-f", config)
+				return proxy
 			})
 			if err != nil {
 				return nil, fmt.Errorf("start HAProxy: %w; run scripts/install-bench-deps", err)
 			}
+			s.proxies = append(s.proxies, proxy.Process.Pid)
 			targets = append(targets, loadgen.Load{Addr: addr})
 		}
 	}

@@ -26,6 +26,9 @@ import (
 // usualCallers is the concurrency of most throughput rows.
 const usualCallers = 64
 
+// slowPath names the path whose requests net/http serves, to show what the fast path saves.
+const slowPath = "go-slow"
+
 // transport is how callers reach a server. Its text completes a row's name.
 type transport string
 
@@ -49,6 +52,7 @@ func (b *bench) paths() step {
 		{"go-route-tls", "Go, public route", "go", overTLS, true},
 		{"go-http2", "Go", "go", overHTTP2, false},
 		{"go-plain", "Go", "go", plain, false},
+		{slowPath, "Go, without the fast path", "go", plain, false},
 		{"go-route-plain", "Go, public route", "go", plain, true},
 		{"nodejs", "Node.js", "nodejs", plain, false},
 		{"python", "Python", "python", plain, false},
@@ -63,6 +67,9 @@ func (b *bench) paths() step {
 			load := b.invocations(here, p.runtime, payload())
 			if p.route {
 				load.Path, load.Header = "/app/default/echo", []string{"Content-Type: application/json"}
+			}
+			if p.name == slowPath {
+				load.Header = append(load.Header, "TE: trailers")
 			}
 			if i == 0 || p.transport != selected[i-1].transport {
 				server := "hello"
@@ -133,8 +140,20 @@ func (b *bench) pathTarget(title string, over transport, load loadgen.Load, serv
 	}
 }
 
-// wrkScript posts a body, and prints the results on the last line.
+// wrkScript posts a body, and prints the results on the last line. Each request has a new header, as
+// behind a proxy that traces them.
 const wrkScript = `wrk.method, wrk.body = "POST", %q
+local requests, sent = {}, 0
+function init()
+  for i = 1, 1009 do
+    wrk.headers["X-Correlation-Id"] = tostring(i)
+    requests[i] = wrk.format()
+  end
+end
+function request()
+  sent = sent %% #requests + 1
+  return requests[sent]
+end
 function done(s, latency)
   local e = s.errors
   print(s.requests - e.status, e.connect + e.read + e.write + e.status + e.timeout, s.duration, latency:percentile(50), latency:percentile(99))
