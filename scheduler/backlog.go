@@ -62,8 +62,13 @@ func (b *backlog) delay(c *capacity.Cost) time.Duration {
 // forCPU returns what the call loses to others that compute. Calls that wait cost it nothing.
 func (b *backlog) forCPU(c *capacity.Cost) time.Duration {
 	own := b.calls * c.Weight
+	busy := max(b.busy, own)
+	if c.Trickle && math.Round(b.calls) == 1 { // or each chance meeting would keep another node warm
+		busy -= own
+		own = 0
+	}
 	ahead := 0.0
-	if busy := max(b.busy, own); takesAll(busy, b.cpus) {
+	if takesAll(busy, b.cpus) {
 		ahead = (busy + 1 - b.cpus) / b.cpus
 	}
 	if loops := max(b.instances, 1); c.Serial && takesAll(own, loops) {

@@ -125,6 +125,8 @@ func (s *Scheduler) Place(q *Query) (Decision, error) {
 		f.learnLocked(&q.Local)
 	}
 	p := placement{s: s, t: t, f: f, q: q, now: now, cost: assumed(f.cost)}
+	// A node with few calls may have reported the cost, while others get many.
+	p.cost.Trickle = p.cost.Trickle && p.cost.IsTrickle(f.arrivals*float64(p.cost.CPU)/float64(rateWindow))
 	if q.Pinned != "" {
 		index, ok := p.retryable(q.Pinned)
 		if q.Pinned == s.self.id {

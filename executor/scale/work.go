@@ -152,6 +152,7 @@ func (w *Work) CPUs(now time.Time) (running, waiting float64) {
 func (w *Work) Complete(s *Sample, now time.Time, calls int) {
 	s.headroom, s.limited = w.headroom(now, s.CPU.Share)
 	w.extra = w.beyond.cpus(now)
+	w.cost.Trickle = w.cost.IsTrickle(w.running.cpus(now))
 	s.crowded = now.Sub(w.crowdedAt) < period
 	s.contended = w.waited > w.ran/2
 	s.computing = float64(calls) * w.cost.Weight

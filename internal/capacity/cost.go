@@ -12,4 +12,10 @@ type Cost struct {
 	Weight float64
 	// Serial means that calls share an instance that computes for one at a time, as an event loop does.
 	Serial bool
+	// Trickle is the result of IsTrickle for the node's recent load.
+	Trickle bool
 }
+
+// IsTrickle reports whether calls that keep so many CPUs busy meet too rarely to need a second instance.
+// If each meeting cost a whole call, the mean loss would still be under Delay.
+func (c *Cost) IsTrickle(cpus float64) bool { return c.CPU > 0 && cpus*float64(c.CPU) < float64(Delay) }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cmd/covey-sim/workload"
+	"github.com/covey-dev/covey/internal/capacity"
 )
 
 const (
@@ -178,5 +179,21 @@ func TestWarmRivalsPayForNoStart(t *testing.T) {
 		if r := run(t, cfg); r.Calls == 0 || r.Cold > 0 || r.Lost > 0 {
 			t.Errorf("%s: of %d calls, %v were cold and %d lost", p.Name, r.Calls, r.Cold, r.Lost)
 		}
+	}
+}
+
+func TestRandomTrickleStaysOnOneNode(t *testing.T) {
+	t.Parallel()
+	cfg := DefaultConfig()
+	cfg.Nodes, cfg.CPUs = 2, 1
+	cfg.Entries = 1
+	cfg.TTL = time.Minute
+	cfg.Policy = policyNamed(t, "covey")
+	row := workload.Row{Kind: workload.EventLoop, StartCPU: tinyRun, CPU: 20 * time.Millisecond, Rate: 1, Length: time.Hour}
+	cfg.Workload = row.Workload()
+	f := cfg.Workload.Functions[0]
+	charged := float64(capacity.ExpectedMemory(f.Limit, f.Memory, 1000))
+	if instances := run(t, cfg).Memory / charged; instances > 1.2 {
+		t.Errorf("%.1f instances run on average", instances)
 	}
 }

@@ -32,7 +32,7 @@ func TestCallCarriesEverythingBothWays(t *testing.T) {
 		Cold:   true,
 		Load: &capacity.Load{
 			InFlight: 1, Queued: 2, Free: 3, Instances: 4, Starting: 5, Busy: 7, Full: true, Taken: 8, LongLived: 1,
-			Cost: capacity.Cost{Call: time.Second, CPU: time.Millisecond, Start: time.Minute, Weight: 0.25, Serial: true},
+			Cost: capacity.Cost{Call: time.Second, CPU: time.Millisecond, Start: time.Minute, Weight: 0.25, Serial: true, Trickle: true},
 		},
 		Steps:   []plugins.Step{{Name: "queue", Took: time.Millisecond}, {Name: "run", Took: 2 * time.Millisecond}},
 		Usage:   plugins.Usage{Billed: time.Second, Init: 2, CPU: 3 * time.Microsecond, MemoryLimit: 4, MemoryPeak: 5, BytesIn: 6, BytesOut: 7},

@@ -84,6 +84,7 @@ const (
 	replyHasLoad
 	loadFull
 	costSerial
+	costTrickle
 )
 
 // wholeWeight is the encoding of a capacity.Cost.Weight of 1.
@@ -129,6 +130,9 @@ func (m *report) appendFields(b []byte) []byte {
 	}
 	if load.Full {
 		flags |= loadFull
+	}
+	if load.Cost.Trickle {
+		flags |= costTrickle
 	}
 	if load.Cost.Serial {
 		flags |= costSerial
@@ -208,7 +212,7 @@ func (m *report) parseFields(d *frame.Decoder) {
 	load.LongLived = min(count(d), load.InFlight)
 	load.Cost = capacity.Cost{
 		Weight: min(float64(count(d))/wholeWeight, 1), Call: d.Duration(), CPU: d.Duration(), Start: d.Duration(),
-		Serial: flags&costSerial != 0,
+		Serial: flags&costSerial != 0, Trickle: flags&costTrickle != 0,
 	}
 }
 
