@@ -2,7 +2,7 @@ package sweep
 
 import "testing"
 
-// On few CPUs, no balancer that places a call at its arrival reaches 1.25, so least connections is the bound there.
+// Goroutines on three nodes of two CPUs miss 1.25, as least connections does, so that rival is the bound there.
 func TestOrdinaryLoadStaysNearTheCentralQueue(t *testing.T) {
 	t.Parallel()
 	for _, s := range []shape{{3, 2}, {3, 16}, {20, 2}} {
