@@ -92,11 +92,11 @@ sim: ## fill the simulator's tables (PARTS=steady,large,sweeps,scaling,random; Q
 
 validate: build ## compare the simulator's placement and scaling with real nodes (root, 25 minutes)
 	$(GO) build -ldflags '-s -w' -o build/functions/ ./cmd/covey-bench/bench-handler
+	$(GO) run ./cmd/covey-bench -tolerance 10 -out build/validate-latency.json -only '^latency 0[1-4]'
 	set -o pipefail; COVEY_VALIDATE=$(CURDIR)/docs/internals/scheduling.md \
 		$(GO) test -timeout 20m -count=1 -v -run '^TestIntegrationSimulatorAgreesWithRealNodes$$' ./test/e2e | tee build/validate.log
 	@grep -q '^--- PASS' build/validate.log || { echo 'the placement test did not run; see above for what it needs' >&2; exit 1; }
 	$(GO) run ./cmd/covey-bench -tolerance 10 -out build/validate.json -parts scaling -write docs/internals/benchmarks.md
-	$(GO) run ./cmd/covey-bench -tolerance 10 -out build/validate-latency.json -only '^latency 0[1-4]'
 
 chaos: ## check that nothing is lost to kills, partitions, damaged files or wrong clocks (root, ten minutes)
 	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4m} $(GO) test -timeout 48h -count=1 -v ./test/chaos

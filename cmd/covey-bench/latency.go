@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/procfs"
+
 	"github.com/covey-dev/covey/cmd/covey-bench/loadgen"
 	"github.com/covey-dev/covey/cmd/covey-sim/sim"
 	"github.com/covey-dev/covey/cmd/covey-sim/workload"
@@ -104,6 +106,9 @@ func (b *bench) latency() (steps []step) {
 type delays struct {
 	early, later []float64
 	cpu          float64 // that the daemons or proxies used for each call
+	// overhead is all CPU time for each call beyond its own work: that of the daemons or proxies,
+	// the HTTP servers, the load generator and the kernel.
+	overhead time.Duration
 }
 
 func (b *bench) compareLatency(ctx context.Context, index int, l steadyLoad) error {
@@ -127,7 +132,7 @@ func (b *bench) compareLatency(ctx context.Context, index int, l steadyLoad) err
 	simulated := mediansOf(nil)
 	var err error
 	if index <= simulatedRows {
-		simulated, err = l.simulate(b.plan)
+		simulated, err = l.simulate(b.plan, ours)
 	}
 	b.report.add(row{Name: fmt.Sprintf("%d. %s", index, l.title), Cells: []cell{
 		{"load", percent(l.load)},
@@ -182,10 +187,9 @@ func figure(value float64, decimals int) string {
 	return fmt.Sprintf("%.*f", decimals, value)
 }
 
-// simulate gives the simulator the same calls. It knows nothing of the CPU time that HTTP, the daemon
-// and the load generator take, so each call gets an allowance for that.
-func (l steadyLoad) simulate(p plan) (medians, error) {
-	const allowance = 1500 * time.Microsecond
+// simulate gives the simulator the same calls. It predicts waiting, not what HTTP costs on this machine,
+// so each call computes longer by the overhead of the real run with the same seed.
+func (l steadyLoad) simulate(p plan, measured []delays) (medians, error) {
 	row := workload.Row{Kind: workload.EventLoop, StartCPU: 100 * time.Millisecond, CPU: l.cpu, Length: p.steady}
 	if l.program.runtime == "go" {
 		row.Kind = workload.Goroutines
@@ -200,7 +204,7 @@ func (l steadyLoad) simulate(p plan) (medians, error) {
 	for seed := range uint64(p.rounds) {
 		calls := l.calls(rand.New(rand.NewPCG(seed, 0)), l.load, p.steady)
 		for i := range calls {
-			calls[i].Run += allowance
+			calls[i].Run += measured[seed].overhead
 		}
 		cfg.Workload.Calls = slices.Values(calls)
 		r, err := sim.Run(cfg)
@@ -250,10 +254,19 @@ func (l steadyLoad) measure(ctx context.Context, host steadyHost, seed uint64, l
 		}
 	}
 	before := s.proxyCPU()
+	start := time.Now()
+	idleBefore, err := idleTime()
+	if err != nil {
+		return got, err
+	}
+	var work time.Duration
 	parts := make([]delays, len(targets))
 	var senders sync.WaitGroup
 	for i, target := range targets {
 		calls := l.calls(rand.New(rand.NewPCG(seed, uint64(i))), l.load/float64(len(targets)), length)
+		for _, c := range calls {
+			work += c.Run
+		}
 		senders.Go(func() { parts[i] = delaysOf(ctx, target, calls) })
 	}
 	senders.Wait()
@@ -261,8 +274,29 @@ func (l steadyLoad) measure(ctx context.Context, host steadyHost, seed uint64, l
 		got.early = append(got.early, part.early...)
 		got.later = append(got.later, part.later...)
 	}
-	got.cpu = 1000 * (s.proxyCPU() - before).Seconds() / float64(len(got.early)+len(got.later))
+	idleAfter, err := idleTime()
+	if err != nil {
+		return got, err
+	}
+	sent := max(len(got.early)+len(got.later), 1)
+	used := latencyCPUs*time.Since(start) - (idleAfter - idleBefore)
+	got.overhead = max(used-work, 0) / time.Duration(sent)
+	got.cpu = 1000 * (s.proxyCPU() - before).Seconds() / float64(sent)
 	return got, ctx.Err()
+}
+
+// idleTime returns how long the hosts' CPUs have been idle. The kernel times that, but only samples their use.
+func idleTime() (time.Duration, error) {
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
+		return 0, err
+	}
+	times, err := proc.Stat()
+	var seconds float64
+	for cpu := range int64(latencyCPUs) {
+		seconds += times.CPU[cpu].Idle + times.CPU[cpu].Iowait
+	}
+	return time.Duration(seconds * float64(time.Second)), err
 }
 
 // calls draws Poisson arrivals that need the given fraction of the CPUs.
