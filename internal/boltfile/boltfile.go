@@ -20,7 +20,7 @@ const compactFree = 0.5
 
 // Options returns the standard bbolt options. The freelist is kept only in memory,
 // because after a burst writing it cost more than the data. A stored freelist would also
-// have no checksum. Opening rebuilds it by scanning the file.
+// have no checksum. Opening rebuilds it by scanning the file, unless Prepare has.
 func Options() *bbolt.Options {
 	return &bbolt.Options{
 		NoFreelistSync: true,

@@ -35,7 +35,7 @@ func (v *Verifier) Copy(to io.Writer, size int64) error {
 	}
 	w := bufio.NewWriterSize(to, copyBuffer) // keeps its first error for Flush
 	for id := range uint64(metaPages) {
-		_, _ = w.Write(v.newMeta(id, numbers[v.root], used))
+		_, _ = w.Write(v.newMeta(commit{txid: id, root: numbers[v.root], pages: used, freelist: noFreelist}))
 	}
 	page := make([]byte, v.pageSize)
 	for id := uint64(metaPages); id < v.pages; id++ {
@@ -60,16 +60,19 @@ func (v *Verifier) Copy(to io.Writer, size int64) error {
 	return w.Flush()
 }
 
-// newMeta returns one of a copy's meta pages.
-func (v *Verifier) newMeta(id, root, pages uint64) []byte {
+// commit is the part of a meta page that changes.
+type commit struct{ txid, root, pages, freelist uint64 }
+
+// newMeta returns a commit's meta page.
+func (v *Verifier) newMeta(c commit) []byte {
 	page, order := make([]byte, v.pageSize), binary.NativeEndian
 	copy(page, v.meta)
-	order.PutUint64(page, id)
+	order.PutUint64(page, c.txid%metaPages)
 	meta, sum := page[pageHeader:], fnv.New64a()
-	order.PutUint64(meta[16:], root)
-	order.PutUint64(meta[32:], noFreelist)
-	order.PutUint64(meta[40:], pages)
-	order.PutUint64(meta[48:], id) // the transaction, as in a new file
+	order.PutUint64(meta[16:], c.root)
+	order.PutUint64(meta[32:], c.freelist)
+	order.PutUint64(meta[40:], c.pages)
+	order.PutUint64(meta[48:], c.txid)
 	_, _ = sum.Write(meta[:metaSize-8])
 	order.PutUint64(meta[metaSize-8:], sum.Sum64())
 	return page

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"io"
+	"io/fs"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -59,14 +61,22 @@ type Visitor func(bucket, key, value []byte) error
 // Verifier checks the structure of a file without bbolt. bbolt trusts its pages, and
 // both its Open and its Check panic in goroutines of their own, beyond Guard's reach.
 type Verifier struct {
-	file                  *os.File
+	file                  source
 	offset                int64
 	pageSize, pages, root uint64
 	meta                  []byte // the start of the newer meta page
 
-	visit Visitor
-	seen  []bool   // by page
-	spare [][]byte // page buffers to reuse
+	visit   Visitor
+	seen    []bool   // by page
+	spare   [][]byte // page buffers to reuse
+	outline outline  // set during Scan
+}
+
+// source is the part of an os.File that a Verifier uses.
+type source interface {
+	fs.File
+	io.ReaderAt
+	Name() string
 }
 
 // Verify checks a file that no one is writing to. visit may be nil.
@@ -146,13 +156,18 @@ func (v *Verifier) Walk(visit Visitor) error {
 // subtree describes the keys that a page must hold. Nil fields do not apply.
 type subtree struct {
 	bucket []byte
-	first  []byte // bbolt finds a page in its parent by its first key
-	limit  []byte // exclusive
+	// bbolt finds a page in its parent by its first key. This is that key's checksum.
+	first    uint32
+	hasFirst bool
+	limit    []byte // exclusive
 }
 
 func (v *Verifier) walk(id uint64, in subtree) error {
 	if id >= v.pages {
 		return v.invalid(id, "number")
+	}
+	if v.outline.pages != nil && v.outline.pages[id].kind != 0 {
+		return v.walkOutline(id, in)
 	}
 	if len(v.spare) == 0 {
 		v.spare = append(v.spare, make([]byte, v.pageSize))
@@ -163,13 +178,21 @@ func (v *Verifier) walk(id uint64, in subtree) error {
 	}
 	v.spare = v.spare[:len(v.spare)-1]
 	defer func() { v.spare = append(v.spare, page) }()
-	for i := id; i <= id+u32(page[12:]); i++ {
+	if err := v.claim(id, u32(page[12:])); err != nil {
+		return err
+	}
+	return v.walkElements(id, page, in)
+}
+
+// claim marks a page and its overflow pages as used.
+func (v *Verifier) claim(id, overflow uint64) error {
+	for i := id; i <= id+overflow; i++ {
 		if v.seen[i] {
 			return v.invalid(i, "second reference")
 		}
 		v.seen[i] = true
 	}
-	return v.walkElements(id, page, in)
+	return nil
 }
 
 // readPage reads a page with its overflow pages. It reuses buffer, which must hold one page.
@@ -200,10 +223,10 @@ func (v *Verifier) walkElements(id uint64, page []byte, in subtree) error {
 		var err error
 		switch {
 		case len(e.key) == 0, limit != nil && bytes.Compare(e.key, limit) >= 0,
-			i == 0 && in.first != nil && !bytes.Equal(e.key, in.first):
+			i == 0 && in.hasFirst && keySum(e.key) != in.first:
 			err = v.invalid(id, "key")
 		case kind == branchPage:
-			err = v.walk(e.child, subtree{in.bucket, e.key, limit})
+			err = v.walk(e.child, subtree{bucket: in.bucket, hasFirst: true, first: keySum(e.key), limit: limit})
 		case in.bucket == nil && e.flags == bucketValue:
 			err = v.walkBucket(id, e)
 		case in.bucket == nil || e.flags != 0: // Covey does not nest buckets
