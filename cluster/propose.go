@@ -21,9 +21,6 @@ import (
 	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
-// hintsMax is how many leader hints are followed before backing off.
-const hintsMax = 2
-
 // Propose commits a command and returns its result once it is visible in this node's
 // View. It forwards to the leader and retries with the same command ID until ctx is done,
 // or for Timings.Propose if ctx has no deadline. On a non-voter it returns ErrNotVoter,
@@ -73,39 +70,33 @@ func (c *Cluster) complete(command *clusterpb.Command) *clusterpb.Command {
 func (c *Cluster) proposeUntil(ctx context.Context, command *clusterpb.Command) (*clusterpb.Result, error) {
 	// sent records whether any attempt may have taken effect.
 	sent := false
-	delay := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
-	var hint state.NodeID
-	hops := 0
-	for {
-		result, next, err := c.proposeOnce(ctx, command, hint)
-		if err == nil {
-			return result, nil
-		}
+	var result *clusterpb.Result
+	gaveUp, err := c.atLeader(ctx, func(ctx context.Context, node raftgroup.NodeID) (retry bool, err error) {
+		result, err = c.proposeOnce(ctx, command, state.NodeID(node))
 		retry, maybe := classifyProposeError(err)
 		sent = sent || maybe
-		switch {
-		case !retry && sent:
-			// This attempt was rejected, but an earlier one may have succeeded.
-			return nil, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
-		case !retry:
-			return nil, err
-		}
-		// Follow a hint immediately, but limit the hops: after an election two nodes
-		// may point at each other.
-		redirected := next != "" && next != hint
-		if redirected && hops < hintsMax && ctx.Err() == nil {
-			hint = next
-			hops++
-			continue
-		}
-		hint, hops = "", 0
-		if !delay.Wait(ctx) {
-			if err = stopReason(ctx, err); sent {
-				return nil, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
-			}
-			return nil, fmt.Errorf("%w: %w", ErrNoLeader, err)
-		}
+		return retry, err
+	})
+	switch {
+	case err == nil:
+		return result, nil
+	case sent: // even if the last attempt was rejected
+		return nil, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
+	case gaveUp:
+		return nil, fmt.Errorf("%w: %w", ErrNoLeader, err)
 	}
+	return nil, err
+}
+
+// atLeader is [raftgroup.Group.AtLeader] for the control group.
+func (c *Cluster) atLeader(ctx context.Context, attempt func(context.Context, raftgroup.NodeID) (bool, error)) (gaveUp bool, err error) {
+	gaveUp, err = c.group.AtLeader(ctx, raftgroup.Request{
+		Find: c.likelyLeader, Attempt: attempt, Backoff: backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax),
+	})
+	if gaveUp {
+		err = stopReason(ctx, err)
+	}
+	return gaveUp, err
 }
 
 // stopReason explains why retries stopped: the lost quorum, or else the last error.
@@ -140,50 +131,31 @@ func classifyProposeError(err error) (retry, sent bool) {
 	}
 }
 
-// proposeOnce proposes locally on the leader and forwards otherwise. On failure it may
-// also return a leader hint.
-func (c *Cluster) proposeOnce(ctx context.Context, command *clusterpb.Command, hint state.NodeID) (*clusterpb.Result, state.NodeID, error) {
-	leader := c.likelyLeader(hint)
+// proposeOnce proposes locally on the leader and forwards otherwise.
+func (c *Cluster) proposeOnce(ctx context.Context, command *clusterpb.Command, leader state.NodeID) (*clusterpb.Result, error) {
 	if leader == "" {
-		return nil, "", ErrNoLeader
+		return nil, ErrNoLeader
 	}
 	if leader == c.id.ID {
-		result, err := c.proposeHere(ctx, command)
-		return result, leaderHint(err), err
+		return c.proposeHere(ctx, command)
 	}
-	ctx, cancel := c.group.WhileLeads(ctx, raftgroup.NodeID(leader), false)
-	defer cancel()
 	conn, err := c.conns.ready(ctx, leader)
 	if err != nil {
-		return nil, successor(ctx), err
+		return nil, err
 	}
 	res, err := clusterpb.NewControlServiceClient(conn).Propose(ctx, &clusterpb.ProposeRequest{Command: command})
 	if err != nil {
-		err = fromStatus(err)
-		return nil, cmp.Or(leaderHint(err), successor(ctx)), err
+		return nil, fromStatus(err)
 	}
-	return res.GetResult(), "", nil
+	return res.GetResult(), nil
 }
 
 // likelyLeader returns the node to send a request to, or "".
-func (c *Cluster) likelyLeader(hint state.NodeID) state.NodeID {
-	if leader := cmp.Or(hint, c.Leader()); leader != "" {
-		return leader
+func (c *Cluster) likelyLeader() raftgroup.NodeID {
+	if leader := c.Leader(); leader != "" {
+		return raftgroup.NodeID(leader)
 	}
-	return c.anyVoter()
-}
-
-// successor returns the new leader if that is why an attempt's context was canceled.
-func successor(attempt context.Context) state.NodeID {
-	return leaderHint(fromGroup(context.Cause(attempt)))
-}
-
-// leaderHint returns the leader named in err, if any.
-func leaderHint(err error) state.NodeID {
-	if e, ok := errors.AsType[*rpcerr.NotLeaderError](err); ok {
-		return state.NodeID(e.Leader)
-	}
-	return ""
+	return raftgroup.NodeID(c.anyVoter())
 }
 
 // proposeHere judges, timestamps and commits a command on the leader.

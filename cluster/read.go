@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,7 +12,6 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // Consistent returns a view that includes every command whose Propose returned, on any
@@ -40,58 +38,42 @@ func (c *Cluster) Consistent(ctx context.Context) (*state.View, error) {
 
 // readIndexUntil retries until it gets a read index or ctx is done.
 func (c *Cluster) readIndexUntil(ctx context.Context) (state.Index, error) {
-	delay := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
-	var hint state.NodeID
-	hops := 0
-	for {
-		index, next, err := c.readIndexOnce(ctx, hint)
-		if err == nil {
-			return index, nil
-		}
-		if errors.Is(err, ErrClosed) || errors.Is(err, ErrRemoved) || errors.Is(err, ErrDenied) {
-			return 0, err
-		}
-		redirected := next != "" && next != hint
-		if redirected && hops < hintsMax && ctx.Err() == nil {
-			hint = next
-			hops++
-			continue
-		}
-		hint, hops = "", 0
-		if !delay.Wait(ctx) {
-			return 0, fmt.Errorf("%w: %w", ErrNoLeader, stopReason(ctx, err))
-		}
+	var index state.Index
+	gaveUp, err := c.atLeader(ctx, func(ctx context.Context, node raftgroup.NodeID) (retry bool, err error) {
+		index, err = c.readIndexOnce(ctx, state.NodeID(node))
+		final := errors.Is(err, ErrClosed) || errors.Is(err, ErrRemoved) || errors.Is(err, ErrDenied)
+		return !final, err
+	})
+	if gaveUp {
+		return 0, fmt.Errorf("%w: %w", ErrNoLeader, err)
 	}
+	return index, err
 }
 
-func (c *Cluster) readIndexOnce(ctx context.Context, hint state.NodeID) (state.Index, state.NodeID, error) {
-	leader := c.likelyLeader(hint)
+func (c *Cluster) readIndexOnce(ctx context.Context, leader state.NodeID) (state.Index, error) {
 	if leader == "" {
-		return 0, "", ErrNoLeader
+		return 0, ErrNoLeader
 	}
 	if leader == c.id.ID {
-		index, err := c.reads.get(ctx)
-		return index, leaderHint(err), err
+		return c.reads.get(ctx)
 	}
 	conn, err := c.conns.get(leader)
 	if err != nil {
-		return 0, "", err
+		return 0, err
 	}
 	// A partitioned leader may block until ctx is done. Time out early enough to try
 	// another node.
 	rpc, cancel := context.WithTimeout(ctx, c.cfg.Timings.RPC)
 	defer cancel()
-	rpc, stop := c.group.WhileLeads(rpc, raftgroup.NodeID(leader), false)
-	defer stop()
 	res, err := clusterpb.NewControlServiceClient(conn).ReadIndex(rpc, &clusterpb.ReadIndexRequest{})
 	if err != nil {
 		err = fromStatus(err)
 		if status.Code(err) == codes.DeadlineExceeded && ctx.Err() == nil {
 			err = fmt.Errorf("%w: %w", ErrUnreachable, err)
 		}
-		return 0, cmp.Or(leaderHint(err), successor(rpc)), err
+		return 0, err
 	}
-	return state.Index(res.GetIndex()), "", nil
+	return state.Index(res.GetIndex()), nil
 }
 
 // readLeader confirms leadership with a majority and returns the position that a read
