@@ -116,3 +116,13 @@ const (
 	// MaxWait limits how long one Lease or Read call waits.
 	MaxWait = 30 * time.Second
 )
+
+// CommonPrefix returns a key up to and including the first delimiter after prefix, or "" if it has none.
+func CommonPrefix(key, prefix, delimiter string) string {
+	rest, ok := strings.CutPrefix(key, prefix)
+	i := strings.Index(rest, delimiter)
+	if !ok || delimiter == "" || i < 0 {
+		return ""
+	}
+	return key[:len(prefix)+i+len(delimiter)]
+}

@@ -3,8 +3,8 @@ package bucket
 import (
 	"context"
 	"fmt"
-	"strings"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
@@ -35,10 +35,6 @@ type Listing struct {
 // maxSuffix sorts after almost any string that can follow a prefix.
 const maxSuffix = "\U0010FFFF\U0010FFFF\U0010FFFF\U0010FFFF"
 
-// firstPage is the initial page size after skipping a common prefix. It is small
-// because the next prefix is often close.
-const firstPage = 32
-
 // List returns a page of a bucket's objects. It skips over the keys under a common
 // prefix instead of reading them all.
 func (s *Store) List(ctx context.Context, in Bucket, req ListRequest) (*Listing, error) {
@@ -47,12 +43,11 @@ func (s *Store) List(ctx context.Context, in Bucket, req ListRequest) (*Listing,
 	if left == 0 {
 		return l.out, nil
 	}
-	after, page := l.start(), firstPage
-	if req.Delimiter == "" {
-		page = left + 1
-	}
+	after := l.start()
 	for {
-		items, err := s.items.Range(ctx, &eventspb.RangeRequest{Keyspace: in.keyspace(), Prefix: req.Prefix, After: after, Max: int32(page)})
+		items, err := s.items.Range(ctx, &eventspb.RangeRequest{
+			Keyspace: in.keyspace(), Prefix: req.Prefix, Delimiter: req.Delimiter, After: after, Max: int32(left + 1),
+		})
 		if err != nil {
 			return nil, fmt.Errorf("list objects: %w", err)
 		}
@@ -74,8 +69,8 @@ func (s *Store) List(ctx context.Context, in Bucket, req ListRequest) (*Listing,
 		if !items.GetMore() {
 			return l.out, nil
 		}
-		if page = min(2*page, MaxList+1); l.common(after) != "" {
-			after, page = max(after, l.common(after)+maxSuffix), firstPage
+		if common := l.common(after); common != "" {
+			after = max(after, common+maxSuffix)
 		}
 	}
 }
@@ -100,15 +95,7 @@ func (l *lister) start() string {
 
 // common returns a key's common prefix, or "".
 func (l *lister) common(key string) string {
-	rest, ok := strings.CutPrefix(key, l.req.Prefix)
-	if !ok || l.req.Delimiter == "" {
-		return ""
-	}
-	i := strings.Index(rest, l.req.Delimiter)
-	if i < 0 {
-		return ""
-	}
-	return key[:len(l.req.Prefix)+i+len(l.req.Delimiter)]
+	return events.CommonPrefix(key, l.req.Prefix, l.req.Delimiter)
 }
 
 func (l *lister) add(item *eventspb.Item, common string) error {

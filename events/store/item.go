@@ -147,29 +147,52 @@ func (st *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, err
 	page := newPage(req.GetMax())
 	err := st.read(func(v *view) {
 		keyspace := v.keyspace(req.GetKeyspace())
-		id, each := keyspace.GetId(), v.each
 		res.Total = keyspace.GetCount()
-		// Appending a zero byte gives the smallest key after a given one.
-		from := append(scopedKey(id, req.GetAfter()), 0)
-		if req.GetReverse() {
-			end := req.GetPrefix() + "\xff" // keys are UTF-8, which lacks this byte
-			each, from = v.eachBefore, scopedKey(id, min(cmp.Or(req.GetAfter(), end), end))
-		}
-		each(items, scopedKey(id, req.GetPrefix()), from, func(key, value []byte) bool {
-			i := &storepb.Item{}
-			v.read(items, key, i)
-			if req.GetKeysOnly() {
-				i.Item.Value = nil
+		v.eachItem(keyspace.GetId(), req, func(item *eventspb.Item) bool {
+			res.More = !page.add(proto.Size(item))
+			if !res.More {
+				res.Items = append(res.Items, item)
 			}
-			res.More = !page.add(proto.Size(i.GetItem()))
-			if res.More {
-				return false
-			}
-			res.Items = append(res.Items, i.GetItem())
-			return true
+			return !res.More
 		})
 	})
 	return res, err
+}
+
+// afterAll sorts after whatever can follow a prefix. Keys are UTF-8, which lacks this byte.
+const afterAll = "\xff"
+
+// eachItem calls f for the items that a request selects, until f returns false.
+func (v *view) eachItem(keyspace uint64, req *eventspb.RangeRequest, f func(*eventspb.Item) bool) {
+	each := v.each
+	next := append(scopedKey(keyspace, req.GetAfter()), 0) // the smallest key after that one
+	pastFolder := afterAll
+	if req.GetReverse() {
+		end := req.GetPrefix() + afterAll
+		each = v.eachBefore
+		next = scopedKey(keyspace, min(cmp.Or(req.GetAfter(), end), end))
+		pastFolder = ""
+	}
+	for next != nil {
+		from := next
+		next = nil
+		each(items, scopedKey(keyspace, req.GetPrefix()), from, func(_, value []byte) bool {
+			stored := &storepb.Item{}
+			if err := proto.Unmarshal(value, stored); err != nil {
+				v.corrupt(items, err)
+				return false
+			}
+			folder := events.CommonPrefix(stored.GetItem().GetKey(), req.GetPrefix(), req.GetDelimiter())
+			if req.GetKeysOnly() || folder != "" {
+				stored.Item.Value = nil
+			}
+			more := f(stored.GetItem())
+			if more && folder != "" {
+				next = scopedKey(keyspace, folder+pastFolder)
+			}
+			return more && folder == ""
+		})
+	}
 }
 
 // NextExpiry returns the next time at which there is something to expire or sweep. Any
