@@ -39,23 +39,6 @@ func (c *Cluster) Backup(ctx context.Context, w io.Writer) (*state.View, error) 
 	return view, nil
 }
 
-// Restore creates the data directory of a new cluster with the apps, functions, limits,
-// API tokens and usage from a backup. The cluster ID, node ID and keys are new, so
-// surviving nodes of the old cluster cannot connect. The exception is ring, the old
-// key-encryption keys. If it is nil, sealed values are lost and listed in the result. r must
-// contain exactly the output of Backup.
-func Restore(_ context.Context, cfg Config, r io.Reader, ring pki.Keyring) (*InitResult, error) {
-	view, err := state.ReadSnapshot(r)
-	if err != nil {
-		return nil, fmt.Errorf("restore cluster: %w", err)
-	}
-	result, err := bootstrap(cfg, view, ring)
-	if err != nil {
-		return nil, fmt.Errorf("restore cluster: %w", err)
-	}
-	return result, nil
-}
-
 // RecoverReport describes what Recover did, or would do in a dry run.
 type RecoverReport struct {
 	raftgroup.RecoverReport

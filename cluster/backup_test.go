@@ -45,10 +45,10 @@ func TestBackupBecomesANewCluster(t *testing.T) {
 		}
 
 		n := fresh.Empty()
-		if _, err := cluster.Restore(ctx, n.Config(), bytes.NewReader(b.Bytes()[:b.Len()-3]), nil); err == nil {
+		if _, err := restore(n.Config(), b.Bytes()[:b.Len()-3]); err == nil {
 			t.Error("cut backup restored")
 		}
-		result, err := cluster.Restore(ctx, n.Config(), &b, nil)
+		result, err := restore(n.Config(), b.Bytes())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -245,4 +245,16 @@ func TestRecoveredNodeStaysApartFromVotersThatStillRun(t *testing.T) {
 			return nil
 		})
 	})
+}
+
+func restore(cfg cluster.Config, backup []byte) (*cluster.InitResult, error) {
+	r, err := cluster.BeginRestore(cfg.DataDir)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	if _, err := r.Write(backup); err != nil {
+		return nil, err
+	}
+	return r.Finish(cfg, nil)
 }

@@ -53,27 +53,43 @@ type InitResult struct {
 // directory already holds a node, Init returns ErrExists, so a second cluster cannot be
 // created by accident.
 func Init(_ context.Context, cfg Config) (*InitResult, error) {
-	result, err := bootstrap(cfg, nil, nil)
+	result, err := initDir(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("init cluster: %w", err)
 	}
 	return result, nil
 }
 
-// bootstrap creates the data directory of a new cluster. If view is not nil, it becomes
-// the initial state. ring holds the keys of its sealed values, or is nil.
-func bootstrap(cfg Config, view *state.View, ring pki.Keyring) (*InitResult, error) {
+func initDir(cfg Config) (*InitResult, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	dir, err := openDataDir(cfg.DataDir)
+	dir, err := openEmptyDir(cfg.DataDir)
 	if err != nil {
 		return nil, err
 	}
 	defer dir.Close()
-	if _, err := dir.identity(); !errors.Is(err, ErrNotInitialized) {
-		return nil, errors.Join(ErrExists, err)
+	if err := dir.checkNotRestoring(); err != nil {
+		return nil, err
 	}
+	return bootstrap(cfg, dir, nil, nil)
+}
+
+// openEmptyDir is like openDataDir, but returns ErrExists if the directory holds a node.
+func openEmptyDir(path string) (*dataDir, error) {
+	dir, err := openDataDir(path)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := dir.identity(); !errors.Is(err, ErrNotInitialized) {
+		return nil, errors.Join(ErrExists, err, dir.Close())
+	}
+	return dir, nil
+}
+
+// bootstrap fills the data directory of a new cluster. If view is not nil, it becomes
+// the initial state. ring holds the keys of its sealed values, or is nil.
+func bootstrap(cfg Config, dir *dataDir, view *state.View, ring pki.Keyring) (*InitResult, error) {
 	if err := dir.clearAttempt(); err != nil {
 		return nil, err
 	}
@@ -275,7 +291,7 @@ func (c *Cluster) commitPending(ctx context.Context) error {
 			return fmt.Errorf("commit pending command: %w", state.Refused(result))
 		}
 	}
-	return c.dir.clearPending()
+	return errors.Join(filetree.Remove(c.dir.file(restoringFile)), c.dir.clearPending())
 }
 
 // installRestored installs a backup as the new cluster's initial state.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -61,6 +62,9 @@ type identity struct {
 func IDIn(path string) (state.ClusterID, error) {
 	dir := &dataDir{path: path}
 	id, err := dir.identity()
+	if errors.Is(err, ErrNotInitialized) {
+		return "", cmp.Or(dir.checkNotRestoring(), err)
+	}
 	if err != nil {
 		return "", err
 	}

@@ -55,6 +55,9 @@ func join(ctx context.Context, cfg Config, text string) error {
 		return err
 	}
 	defer dir.Close()
+	if err := dir.checkNotRestoring(); err != nil {
+		return err
+	}
 	switch id, err := dir.identity(); {
 	case err == nil && id.Cluster == token.Cluster:
 		return nil

@@ -60,6 +60,8 @@ const (
 	eventsHeadroom = 16 << 20
 	// minQuota is the default storage quota on a very small disk.
 	minQuota = 16 << 20
+	// minChangeBytes is what a table or bucket keeps of the change records that all triggers have read.
+	minChangeBytes = 1 << 20
 )
 
 // diskWatermark returns the free space below which the first writes, those of blobs, are refused.
@@ -91,13 +93,17 @@ func (n *Node) admitWrite(ctx context.Context, txn *eventspb.Txn) (func(), error
 }
 
 // eventPolicy limits the change records of an app's tables and buckets to a quarter of its
-// quota. They contain the old values, so deleting items would otherwise free nothing.
+// quota, and further while the event store is almost full. They contain the old values,
+// so deleting items would otherwise free nothing.
 func (n *Node) eventPolicy(name string) events.Policy {
 	policy := n.triggers.Policy(name)
 	if kind, app, _, _ := events.Split(name); kind == events.KindTable || kind == events.KindBucket {
 		view := n.cluster.View()
 		sources := len(view.Sources(state.AppName(app), state.TableSource)) + len(view.Sources(state.AppName(app), state.BucketSource))
 		policy.MaxBytes = n.quotas.Limit(app) / 4 / uint64(max(sources, 1))
+		if store := n.events.Group().Storage(); store.AlmostFull() {
+			policy.MaxBytes = min(policy.MaxBytes, minChangeBytes)
+		}
 	}
 	return policy
 }

@@ -41,7 +41,7 @@ func TestDivergedReplicaShowsInStatusReadinessAndMetrics(t *testing.T) {
 	index, put := st.Applied(), &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: "table/default/t", Key: "extra"}}}
 	_, applyErr := st.Apply([]store.Entry{{Index: index + 1, Txns: []*eventspb.Txn{put}}})
 	_, err = st.WriteTo(&diverged)
-	if err := errors.Join(applyErr, err, st.Replace(index, &diverged), st.Close()); err != nil {
+	if err := errors.Join(applyErr, err, st.Receive(index, &diverged), st.Install(index), st.Close()); err != nil {
 		t.Fatal(err)
 	}
 	n.Start()

@@ -434,6 +434,7 @@ func (n *Node) openBlobs(ctx context.Context) (err error) {
 	cfg := n.cfg.forBlobs()
 	cfg.Tested, cfg.EventBlobs, cfg.Registerer = n.blobStoreTested, n.events.Blobs, n.registry
 	cfg.Watermark = n.diskWatermark()
+	cfg.Reserved = n.events.Group().Reserved
 	if n.blobs, err = clusterstore.Open(ctx, n.cluster, cfg); err != nil {
 		return err
 	}

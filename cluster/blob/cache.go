@@ -181,9 +181,9 @@ func (s *Store) Migrate(ctx context.Context) error {
 	defer func() {
 		free, err := s.fs.Free(s.cfg.Dir)
 		if err != nil {
-			free = 2 * s.cfg.Watermark
+			free = 2 * s.watermark()
 		}
-		s.evict(2*s.cfg.Watermark - free)
+		s.evict(2*s.watermark() - free)
 	}()
 	pending := s.pending()
 	if len(pending) == 0 {

@@ -137,6 +137,9 @@ type Config struct {
 	// within seconds. Default 0.
 	Watermark int64
 
+	// Reserved, if set, returns a higher watermark while something else needs more space. It must not block.
+	Reserved func() int64
+
 	// ReplaceAfter is how long an owner must be unreachable before it is replaced. A
 	// low value causes copying on every reboot. Default 30s.
 	ReplaceAfter time.Duration

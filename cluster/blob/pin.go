@@ -92,11 +92,19 @@ func (s *Store) renewLoop(ctx context.Context) {
 // Spare returns the free disk space above Config.Watermark, or 0 if it is unknown.
 func (s *Store) Spare() int64 {
 	free, _ := s.fs.Free(s.cfg.Dir)
-	return max(free-s.cfg.Watermark, 0)
+	return max(free-s.watermark(), 0)
 }
 
 // LowOnSpace reports whether the disk is approaching Config.Watermark.
 func (s *Store) LowOnSpace() bool {
 	free, err := s.fs.Free(s.cfg.Dir)
-	return err == nil && free < 2*s.cfg.Watermark
+	return err == nil && free < 2*s.watermark()
+}
+
+// watermark returns the free space that new blobs must leave now.
+func (s *Store) watermark() int64 {
+	if s.cfg.Reserved == nil {
+		return s.cfg.Watermark
+	}
+	return max(s.cfg.Watermark, s.cfg.Reserved())
 }

@@ -30,7 +30,7 @@ func (s *Store) PutPinned(ctx context.Context, r io.Reader) (_ Digest, _ int64, 
 	if err := budget.From(ctx).Cover(2 * blockSize); err != nil {
 		return Digest{}, 0, err
 	}
-	st, err := s.newTempBlob(0, s.cfg.Watermark)
+	st, err := s.newTempBlob(0, s.watermark())
 	if err != nil {
 		return Digest{}, 0, err
 	}

@@ -232,5 +232,5 @@ func briefly(err error) string {
 // full reports whether more replicas would take the space that new data needs.
 func (s *Store) full() bool {
 	free, err := s.fs.Free(s.cfg.Dir)
-	return err == nil && free < max(s.cfg.Watermark, s.cfg.FreeMin)
+	return err == nil && free < max(s.watermark(), s.cfg.FreeMin)
 }

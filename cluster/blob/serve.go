@@ -183,7 +183,7 @@ func (rx *upload) addChunk(ctx context.Context, c Chunk) (next int64, err error)
 		return 0, ErrBusy // just finished by another sender, or timed out
 	}
 	if rx.stage == nil {
-		if rx.stage, err = rx.store.newTempBlob(c.Size, rx.store.cfg.Watermark); err != nil {
+		if rx.stage, err = rx.store.newTempBlob(c.Size, rx.store.watermark()); err != nil {
 			rx.ended = true
 			return 0, err
 		}

@@ -235,6 +235,7 @@ func TestSlowHandshakeOutlivesProbe(t *testing.T) {
 	ready := make(chan struct{})
 	var dials atomic.Int32
 	g := &Group{transport: &transport{}}
+	g.demand.Store(&demand{})
 	g.cfg.Name, g.cfg.ID, g.cfg.Timings = "test", "c", DefaultTimings()
 	g.cfg.Timings.Dial = time.Minute
 	g.cfg.Mux = newTestMux(t, ca, "c", func(c *peernet.MuxConfig) {

@@ -24,8 +24,7 @@ type Timings struct {
 	// Lease is how long a leader stays in office without hearing from a majority. It
 	// must not exceed Heartbeat.
 	Lease time.Duration
-	// RPC is the timeout of a request between members. For snapshots it applies per 256
-	// KiB.
+	// RPC is how long a request between members, or a copy, may make no progress.
 	RPC time.Duration
 	// Dial is the connect timeout. It determines how soon a healed partition is
 	// noticed.
@@ -81,7 +80,7 @@ type Limits struct {
 	SnapshotEntries uint64
 	SnapshotBytes   int64
 	// TrailingEntries and TrailingBytes limit how much log is retained after a snapshot
-	// for lagging members. The tighter limit applies.
+	// for lagging members. The tighter limit applies. With SegmentedLog, they count from the slowest member.
 	TrailingEntries uint64
 	TrailingBytes   int64
 }
@@ -210,4 +209,12 @@ func (t *Timings) validate() error {
 	errs.Check(t.Lease <= t.Heartbeat, "field Timings.Lease %v exceeds Heartbeat %v", t.Lease, t.Heartbeat)
 	errs.Check(t.Election >= t.Heartbeat, "field Timings.Election %v is less than Heartbeat %v", t.Election, t.Heartbeat)
 	return errs.Err()
+}
+
+func (c *Config) store() raftlog.Config {
+	return raftlog.Config{Dir: c.Dir, MarkFile: c.MarkFile, Segmented: c.SegmentedLog, DiskFSM: c.DiskFSM, Logger: c.logger()}
+}
+
+func (c *Config) logger() zerolog.Logger {
+	return c.Logger.With().Str("component", "group").Str("group", c.Name).Logger()
 }

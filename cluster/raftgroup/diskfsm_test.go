@@ -10,19 +10,25 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/test/testenv"
 )
+
+var errNoSpace = fmt.Errorf("write: %w", syscall.ENOSPC)
 
 // diskRecord is a record whose state is in a file after each Apply.
 type diskRecord struct {
 	*record
-	path string
+	path  string
+	size  *atomic.Int64
+	stall atomic.Pointer[chan struct{}] // a copy stops halfway until it is closed
 
 	mu       sync.Mutex
 	fail     error // returned by Apply
@@ -37,7 +43,7 @@ func (d *diskRecord) Verify(context.Context) error { return nil }
 // openDiskRecord loads a diskRecord from its file.
 func openDiskRecord(t testing.TB, r *record, path string) *diskRecord {
 	t.Helper()
-	d := &diskRecord{record: r, path: path}
+	d := &diskRecord{record: r, path: path, size: new(atomic.Int64)}
 	b, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return d
@@ -74,14 +80,26 @@ func (d *diskRecord) Apply(entries []raftlog.Entry) ([]any, error) {
 	return results, nil
 }
 
-func (d *diskRecord) Copy() (raftlog.Copy, error) {
+func (d *diskRecord) Size() int64 { return d.size.Load() }
+
+func (d *diskRecord) Copy(context.Context) (raftlog.Copy, error) {
 	s := d.record.read()
 	b, err := json.Marshal(s)
-	return diskCopy{s.Index, bytes.NewReader(b)}, err
+	return diskCopy{s.Index, bytes.NewReader(b), d.stall.Load()}, err
 }
 
-func (d *diskRecord) Restore(index Index, r io.Reader) error {
-	if err := d.record.Restore(index, r); err != nil {
+func (d *diskRecord) Receive(_ Index, r io.Reader) error {
+	return errors.Join(d.Discard(), fsync.WriteLarge(d.path+".received", r))
+}
+
+func (d *diskRecord) Discard() error { return os.RemoveAll(d.path + ".received") }
+
+func (d *diskRecord) Install(index Index) error {
+	b, err := os.ReadFile(d.path + ".received")
+	if err != nil {
+		return err
+	}
+	if err := d.record.Restore(index, bytes.NewReader(b)); err != nil {
 		return err
 	}
 	d.mu.Lock()
@@ -105,6 +123,14 @@ func (d *diskRecord) counts() (applied, restored int) {
 type diskCopy struct {
 	index Index
 	*bytes.Reader
+	stall *chan struct{}
+}
+
+func (c diskCopy) WriteTo(w io.Writer) (int64, error) {
+	if c.stall != nil {
+		<-*c.stall
+	}
+	return c.Reader.WriteTo(w)
 }
 
 func (c diskCopy) Index() Index { return c.index }
@@ -113,8 +139,9 @@ func (c diskCopy) Close() error { return nil }
 
 // disks tracks each node's current diskRecord.
 type disks struct {
-	mu sync.Mutex
-	by map[NodeID]*diskRecord
+	mu   sync.Mutex
+	by   map[NodeID]*diskRecord
+	size atomic.Int64 // that all claim to have
 }
 
 func (d *disks) of(nd *node) *diskRecord {
@@ -134,6 +161,7 @@ func newDiskVoters(t *testing.T, n int) (*testCluster, *disks) {
 func (d *disks) tune(t *testing.T) func(*Config) {
 	return func(c *Config) {
 		r := openDiskRecord(t, c.FSM.(*record), filepath.Join(filepath.Dir(c.Dir), "state"))
+		r.size = &d.size
 		c.FSM, c.DiskFSM = nil, r
 		c.Limits.SnapshotEntries, c.Limits.TrailingEntries = 50, 10
 		d.mu.Lock()
@@ -237,7 +265,6 @@ func TestFarBehindMemberGetsTheStateUnderLoad(t *testing.T) {
 			t.Error("there was no load")
 		}
 		w.agree(w.nodes...)
-		// The marker is written after the state is installed, so agree can return first.
 		testenv.Eventually(t, "a marker instead of the state", func() error {
 			meta, err := late.group.snapshots.Newest()
 			if err == nil && meta.Size != raftlog.HeaderSize {
@@ -297,7 +324,7 @@ func TestStateWaitsForRoom(t *testing.T) {
 		w, states := newDiskVoters(t, 1)
 		w.propose("a=1")
 		nd := w.nodes[0]
-		states.of(nd).refuse(fmt.Errorf("write: %w", syscall.ENOSPC))
+		states.of(nd).refuse(errNoSpace)
 		response := make(chan error, 1)
 		go func() { // exits when the proposal returns
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -334,12 +361,19 @@ func TestStateOnDiskMovesToANewGroup(t *testing.T) {
 			t.Fatal(err)
 		}
 		tune := (&disks{by: map[NodeID]*diskRecord{}}).tune(t)
-		w := newVoters(t, 3, func(c *Config) {
-			stableLeader(c)
+		w := newVoters(t, 1, func(c *Config) {
 			tune(c)
+			onDisk(c)
 		})
-		if err := w.leader().group.Install(t.Context(), int64(len(backup)), bytes.NewReader(backup)); err != nil {
-			t.Fatal(err)
+		first := w.nodes[0]
+		first.kill()
+		cfg := first.group.cfg
+		check(t, cfg.DiskFSM.Receive(index, bytes.NewReader(backup[raftlog.HeaderSize:])), cfg.DiskFSM.Install(index), Adopt(cfg), Adopt(cfg))
+		first.start()
+		for range 2 {
+			nd := w.add()
+			nd.start()
+			check(t, w.leader().group.AddStandby(t.Context(), Server{ID: nd.id, Addr: nd.addr}))
 		}
 		if got := w.propose("b=1"); got <= index {
 			t.Errorf("the new group goes on at %d, the state ends at %d", got, index)

@@ -22,5 +22,5 @@
 // touch the disk, so that leader would otherwise stay. Damage is handled at the next start;
 // see Repair.
 //
-// See the transport type for how heartbeats are handled.
+// docs/internals/raft.md lists where it works around the Raft library.
 package raftgroup

@@ -55,6 +55,11 @@ type Group struct {
 	prober      atomic.Pointer[prober]    // set while this node manages the members
 	slowAt      atomic.Pointer[time.Time] // when the disk was last found slow
 	voteTime    atomic.Int64              // nanoseconds that the last write of a term or vote took
+	caughtUp    atomic.Uint64             // the last term in which this leader has applied all earlier entries
+	demand      atomic.Pointer[demand]
+	diskUse     atomic.Pointer[diskUse]
+	allocating  sync.Mutex // held to create a Scratch
+	lags        lags
 	sightings   peerSightings
 	stopQueries func()
 
@@ -99,7 +104,7 @@ func Open(cfg Config) (*Group, error) {
 	if err := g.openState(); err != nil {
 		return fail(err)
 	}
-	stream, err := newStream(cfg.Mux, raftProto(cfg.Name), cfg.Advertise, cfg.Timings.Dial, g.suspect)
+	stream, err := newStream(cfg.Mux, raftProto(cfg.Name), cfg.Advertise, cfg.Timings, g.suspect)
 	if err != nil {
 		return fail(err)
 	}
@@ -110,7 +115,7 @@ func Open(cfg Config) (*Group, error) {
 		heartbeatWait: cfg.heartbeatWait, abstains: g.abstains.Load,
 	})
 	undo = append(undo, g.transport.Close)
-	g.raft, err = raft.NewRaft(g.raftConfig(), g.fsm, g.store, g.store, g.snapshots, g.transport)
+	g.raft, err = raft.NewRaft(g.raftConfig(), g.fsm, g.store, g.store, g.snapshots, g.serveRaft())
 	if err != nil {
 		return fail(fmt.Errorf("start raft: %w", err))
 	}
@@ -126,11 +131,22 @@ func Open(cfg Config) (*Group, error) {
 	return g, nil
 }
 
+// serveRaft starts the transport, and returns it as Raft must see it.
+func (g *Group) serveRaft() raft.Transport {
+	if g.disk == nil {
+		g.transport.serve(func(raft.RPC) func() { return nil })
+		return g.transport
+	}
+	t := &diskTransport{transport: g.transport, g: g, receiving: make(chan struct{}, 1)}
+	t.serve(t.handler)
+	return t
+}
+
 // newGroup initializes the fields that need no I/O.
 func newGroup(cfg Config) *Group {
 	g := &Group{
 		cfg:       cfg,
-		log:       cfg.Logger.With().Str("component", "group").Str("group", cfg.Name).Logger(),
+		log:       cfg.logger(),
 		proposals: make(chan struct{}, cfg.Limits.Proposals),
 		system:    make(chan struct{}, max(cfg.Limits.Proposals/10, 8)),
 		reads:     make(chan struct{}, cfg.Limits.Reads),
@@ -141,6 +157,10 @@ func newGroup(cfg Config) *Group {
 		leading:   newLeadership(),
 		sightings: peerSightings{wanted: make(chan struct{}, 1), asking: map[NodeID]bool{}, answered: map[NodeID]time.Time{}},
 	}
+	g.lags.window = cfg.Timings.RPC
+	g.lags.members = map[NodeID]*lag{}
+	g.demand.Store(&demand{})
+	g.diskUse.Store(&diskUse{})
 	g.addresses = &addresses{
 		self: cfg.ID, advertise: cfg.Advertise, servers: cfg.Servers, members: g.Members,
 	}
@@ -155,9 +175,7 @@ func statProto(name string) string { return "covey-stat-" + name }
 
 // openStores layers the stores: file, fault injection, disk monitor, cache.
 func (g *Group) openStores() error {
-	file, err := raftlog.Open(raftlog.Config{
-		Dir: g.cfg.Dir, MarkFile: g.cfg.MarkFile, Segmented: g.cfg.SegmentedLog, DiskFSM: g.cfg.DiskFSM, Logger: g.log,
-	})
+	file, err := raftlog.Open(g.cfg.store())
 	if err != nil {
 		return err
 	}
@@ -189,7 +207,7 @@ func (g *Group) openState() error {
 		g.fsm, g.applyProgress = b, b.Progress
 		return nil
 	}
-	b := raftlog.NewDiskAdapter(g.cfg.DiskFSM, g.retryUntilSpace, g.snapshots.Mark)
+	b := raftlog.NewDiskAdapter(g.cfg.DiskFSM, g.retryUntilSpace)
 	last, err := g.store.LastIndex()
 	if err != nil {
 		return err
@@ -198,6 +216,7 @@ func (g *Group) openState() error {
 		return err
 	}
 	g.fsm, g.disk, g.applyProgress = b, b, b.Progress
+	g.measureDisk()
 	return nil
 }
 
@@ -220,21 +239,25 @@ func (g *Group) closeStores() error {
 // raftConfig maps our configuration to the library's.
 func (g *Group) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
-	t, l := g.cfg.Timings, g.cfg.Limits
+	t := g.cfg.Timings
 	c.LocalID = raft.ServerID(g.cfg.ID)
 	c.HeartbeatTimeout, c.ElectionTimeout = g.timeouts()
 	c.LeaderLeaseTimeout = t.Lease
 	c.CommitTimeout = min(50*time.Millisecond, t.Heartbeat/10)
 	c.BatchApplyCh = true
-	c.TrailingLogs = l.TrailingEntries
-	// Snapshots are taken by snapshotLoop, which also counts bytes.
+	// snapshotLoop takes the snapshots and trims the log, because it also counts bytes.
+	c.TrailingLogs = 1 << 62
 	c.SnapshotInterval = 24 * time.Hour
 	c.SnapshotThreshold = 1 << 62
 	// Keep running when removed or demoted. The caller decides what happens next.
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true
-	// A DiskFSM already has its state.
-	c.NoSnapshotRestoreOnStart = g.cfg.DiskFSM != nil
+	if g.cfg.DiskFSM != nil {
+		c.NoSnapshotRestoreOnStart = true // it already has its state
+		c.MaxAppendEntries = diskBatch
+		// Its followers serve no reads, and an empty request holds the next entry up for a round trip.
+		c.CommitTimeout = t.Heartbeat / 3
+	}
 	c.NotifyCh = g.leading.notify
 	c.Logger = logadapt.NewHCLog(g.log, "raft")
 	return c
@@ -305,14 +328,15 @@ func (g *Group) Close() error {
 		close(g.closing)
 		g.waitsMu.Unlock()
 		g.stopQueries()
-		// Raft never completes futures that are still queued at shutdown. Wait for
+		// Raft never completes futures that are still queued at shutdown
+		// (https://github.com/hashicorp/raft/issues/498, TestCloseCompletesPendingRequests). Wait for
 		// pending ones first: they either commit, or fail when the leader lease
 		// expires.
 		t := g.cfg.Timings
 		g.awaitFutures(t.Election + 2*t.Lease + time.Second)
-		g.transport.pipes.close()
-		err := g.raft.Shutdown().Error()
-		err = errors.Join(err, g.transport.Close())
+		stopped := g.raft.Shutdown()
+		g.transport.stream.cancel() // Raft waits for its requests, which may be copies
+		err := errors.Join(stopped.Error(), g.transport.Close())
 		if !g.awaitFutures(time.Second) {
 			g.log.Warn().Msg("closed with raft futures still pending")
 		}

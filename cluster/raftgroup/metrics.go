@@ -17,6 +17,7 @@ type groupMetrics struct {
 	write       prometheus.Histogram
 	diskFull    prometheus.Counter
 	confirmed   prometheus.Counter
+	copies      prometheus.Counter
 	scrubs      prometheus.Counter
 	changes     *prometheus.CounterVec
 	set         metricset.Set
@@ -44,11 +45,12 @@ func newGroupMetrics(reg prometheus.Registerer, name string, gauges map[string]f
 		write:       prometheus.NewHistogram(seconds("log_write_seconds", "Duration of synced writes to the log store.")),
 		diskFull:    prometheus.NewCounter(counter("disk_full_total", "Writes that failed because the disk was full.")),
 		confirmed:   prometheus.NewCounter(counter("heartbeats_confirmed_total", "Heartbeats acknowledged by the transport while Raft was blocked on disk.")),
+		copies:      prometheus.NewCounter(counter("copies_total", "Full copies of the event store that this leader has begun to send.")),
 		scrubs:      prometheus.NewCounter(counter("scrubs_total", "Complete checks of the group's files that found no damage.")),
 		changes:     prometheus.NewCounterVec(counter("role_changes_total", "Role changes made by this leader, by result."), []string{"result"}),
 	}
 	all := []prometheus.Collector{
-		m.proposals, m.commit, m.leaderships, m.snapshots, m.write, m.diskFull, m.confirmed, m.changes, m.scrubs,
+		m.proposals, m.commit, m.leaderships, m.snapshots, m.write, m.diskFull, m.confirmed, m.changes, m.scrubs, m.copies,
 	}
 	for name, read := range gauges {
 		all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{

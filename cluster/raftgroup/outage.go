@@ -15,14 +15,20 @@ const outageCheck = 50 * time.Millisecond
 //
 // Raft doubles its pause after each failure, up to ten seconds, and a heartbeat does not end that
 // pause. A member that returns would look healthy for that long, yet get no entries. This way, an
-// outage of any length counts as one failure. A member that fails during a snapshot still gets the pauses.
+// outage of any length counts as one failure. https://github.com/hashicorp/raft/pull/494 ended the long
+// pauses only for heartbeats. See TestMemberCatchesUpAsSoonAsItReturns.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	heartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
+	if heartbeat && !t.leads(id, req.Term) {
+		// Raft sends them until a copy to this member has ended, which would keep it from voting.
+		return raft.ErrLeadershipLost
+	}
 	request := t.acks.next()
 	err := t.NetworkTransport.AppendEntries(id, target, req, resp)
 	if err == nil && resp.Success {
 		t.acks.record(NodeID(id), request)
 	}
-	switch heartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0; {
+	switch {
 	case heartbeat && err == nil:
 		t.endWait(id)
 	case !heartbeat && err != nil:

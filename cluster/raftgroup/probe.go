@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -24,9 +25,12 @@ type prober struct {
 	cancel context.CancelFunc
 	dials  sync.WaitGroup
 
+	smallest atomic.Pointer[smallestDisk]
+
 	mu       sync.Mutex
 	conns    map[NodeID]*probeConn
 	lastSeen map[NodeID]time.Time // time of the last response, or else of the first probe
+	latest   map[NodeID]health    // the last response
 }
 
 // probeConn is a connection to a member, possibly still being dialed. The dial outlives
@@ -44,7 +48,7 @@ func newProber(g *Group) *prober {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &prober{
 		g: g, ctx: ctx, cancel: cancel,
-		conns: make(map[NodeID]*probeConn), lastSeen: make(map[NodeID]time.Time),
+		conns: make(map[NodeID]*probeConn), lastSeen: make(map[NodeID]time.Time), latest: make(map[NodeID]health),
 	}
 }
 
@@ -84,6 +88,7 @@ func (p *prober) track(members []Member) {
 	}
 	for id := range left {
 		delete(p.lastSeen, id)
+		delete(p.latest, id)
 	}
 }
 
@@ -98,11 +103,15 @@ func (p *prober) probeAll(ctx context.Context) map[raft.ServerID]*autopilot.Serv
 	)
 	members := p.g.Members()
 	p.track(members)
+	committed := p.g.raft.CommitIndex()
 	for _, m := range members {
 		wg.Go(func() {
 			h, err := p.probe(ctx, m.ID)
 			if err != nil {
 				h = health{lastContact: -1}
+			} else {
+				p.record(m.ID, h)
+				p.g.lags.observe(m.ID, committed-min(h.lastIndex, committed))
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -112,7 +121,47 @@ func (p *prober) probeAll(ctx context.Context) map[raft.ServerID]*autopilot.Serv
 		})
 	}
 	wg.Wait()
+	p.summarize(members)
 	return stats
+}
+
+func (p *prober) record(id NodeID, h health) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.latest[id] = h
+	p.lastSeen[id] = time.Now()
+}
+
+// summarize finds the slowest member and the smallest disk. A member that is down counts as last seen.
+func (p *prober) summarize(members []Member) {
+	g := p.g
+	next := demand{slowest: g.raft.LastIndex(), size: g.Storage().Size}
+	var smallest *smallestDisk
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, m := range members {
+		h, seen := p.latest[m.ID]
+		if !seen { // the previous leader knew more
+			h.lastIndex = g.demand.Load().slowest
+		}
+		next.slowest = min(next.slowest, h.lastIndex)
+		// A disk that something else has filled is a failure, which must not stop the other voters.
+		failed := m.ID != g.cfg.ID && h.capacity < next.size+g.cfg.Disk.Low/2
+		if m.Role == Voter && !failed && (smallest == nil || h.capacity < smallest.capacity) {
+			smallest = &smallestDisk{id: m.ID, capacity: h.capacity}
+		}
+	}
+	p.smallest.Store(smallest)
+	g.demand.Store(&next)
+}
+
+// probeOnce probes a member on a new connection. A leader has no prober until its first commit.
+func (g *Group) probeOnce(ctx context.Context, id NodeID) (health, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*g.cfg.Timings.Dial)
+	defer cancel()
+	p := newProber(g)
+	defer p.close()
+	return p.probe(ctx, id)
 }
 
 // probe probes one member, reusing the previous connection if possible.
@@ -129,7 +178,7 @@ func (p *prober) probe(ctx context.Context, id NodeID) (health, error) {
 	if c.err != nil {
 		return health{}, c.err
 	}
-	h, err := c.probe(ctx)
+	h, err := c.probe(ctx, *p.g.demand.Load())
 	if err != nil {
 		p.drop(id, c)
 		return health{}, err
@@ -138,14 +187,11 @@ func (p *prober) probe(ctx context.Context, id NodeID) (health, error) {
 	if peernet.Superseded(c.conn) {
 		p.drop(id, c)
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.lastSeen[id] = time.Now()
 	return h, nil
 }
 
 // probe does one round trip within the context's deadline.
-func (c *probeConn) probe(ctx context.Context) (health, error) {
+func (c *probeConn) probe(ctx context.Context, d demand) (health, error) {
 	select {
 	case c.busy <- struct{}{}:
 		defer func() { <-c.busy }()
@@ -159,7 +205,7 @@ func (c *probeConn) probe(ctx context.Context) (health, error) {
 	if err := c.conn.SetDeadline(deadline); err != nil {
 		return health{}, fmt.Errorf("probe health: %w", err)
 	}
-	if _, err := c.conn.Write(make([]byte, FullPacket)); err != nil {
+	if _, err := c.conn.Write(d.encode()); err != nil {
 		return health{}, fmt.Errorf("probe health: %w", err)
 	}
 	var b [FullPacket]byte
@@ -238,6 +284,9 @@ type Quorum struct {
 	// Zones counts the zones of the voters. ZoneMayFail is set if the quorum would outlast any one.
 	Zones       int
 	ZoneMayFail bool
+	// Behind lists the members that are catching up. It may be set without a Leader, if there is no quorum until they have.
+	Behind  []Lag
+	Storage Storage
 }
 
 // Spare returns how many more voters may fail. It is negative without a quorum.
@@ -253,10 +302,17 @@ func (g *Group) Quorum(ctx context.Context) Quorum {
 
 func (g *Group) probeQuorum(ctx context.Context) (Quorum, error) {
 	healthy, err := g.probeMembers(ctx)
+	behind := g.lags.list()
+	if err != nil && g.IsLeader() && len(behind) > 0 {
+		return Quorum{Behind: behind}, nil
+	}
 	if err != nil {
 		return Quorum{}, err
 	}
-	return g.quorumOf(g.Voters(), healthy), nil
+	q := g.quorumOf(g.Voters(), healthy)
+	q.Behind = behind
+	q.Storage = g.Storage()
+	return q, nil
 }
 
 // quorumOf counts voters on the leader.
@@ -279,9 +335,12 @@ func (g *Group) probeMembers(ctx context.Context) (healthy []NodeID, _ error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, g.cfg.Timings.Dial/2)
 	defer cancel()
-	committed := g.raft.CommitIndex()
-	for id, s := range p.probeAll(ctx) {
-		if s.LastContact >= 0 && s.LastContact <= 2*g.cfg.Timings.Heartbeat && s.LastIndex+maxTrailing >= committed {
+	probed := p.probeAll(ctx)
+	for _, behind := range g.lags.list() {
+		delete(probed, raft.ServerID(behind.ID))
+	}
+	for id, s := range probed {
+		if s.LastContact >= 0 && s.LastContact <= 2*g.cfg.Timings.Heartbeat {
 			healthy = append(healthy, NodeID(id))
 		}
 	}

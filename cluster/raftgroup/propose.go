@@ -13,14 +13,14 @@ import (
 )
 
 // Propose replicates a client write and returns the local FSM's result and the entry's
-// index. It fails while disk space is low. The package comment explains the errors. If
+// index. It fails while disk space is low, or the state exceeds Storage.Limit.
+// The package comment explains the errors. If
 // ctx is done first, Propose returns errdefs.ErrOutcomeUnknown, and the proposal counts against
 // the limit until Raft finishes it.
 func (g *Group) Propose(ctx context.Context, data []byte) (any, Index, error) {
-	if g.space.Low() {
+	if err := g.admitGrowth(); err != nil {
 		g.metrics.proposals.WithLabelValues("disk_low").Inc()
-		return nil, 0, errdefs.WithRemedy(fmt.Errorf("the leader of the %s group is almost %w", g.cfg.Name, errdefs.ErrDiskFull),
-			"free some space on the node that `covey doctor` names")
+		return nil, 0, err
 	}
 	return g.propose(ctx, data, g.proposals)
 }

@@ -22,6 +22,17 @@ func (g *Group) ReadIndex(ctx context.Context) (Index, error) {
 	return index, nil
 }
 
+// ConfirmLeadership is like ReadIndex for a state that is read only on the leader. It does not wait
+// for this leader's own entries to be applied, because until then no one can know of them.
+func (g *Group) ConfirmLeadership(ctx context.Context) error {
+	term := g.raft.CurrentTerm()
+	if g.caughtUp.Load() != term || !g.IsLeader() {
+		_, err := g.ReadIndex(ctx)
+		return err
+	}
+	return g.await(ctx, g.reads, unchanged, func() error { return g.confirmLeadership(term) })
+}
+
 // readIndex reads the commit index before confirming leadership. In the opposite order,
 // a new leader could commit entries in between.
 func (g *Group) readIndex(ctx context.Context) (Index, error) {
@@ -29,8 +40,8 @@ func (g *Group) readIndex(ctx context.Context) (Index, error) {
 		return 0, g.notLeader()
 	}
 	commit := Index(0)
+	term := g.raft.CurrentTerm()
 	err := g.await(ctx, g.reads, unchanged, func() error {
-		term := g.raft.CurrentTerm()
 		// A new leader's commit index is stale until it commits an entry in its own
 		// term.
 		if !g.committedInTerm() {
@@ -44,18 +55,25 @@ func (g *Group) readIndex(ctx context.Context) (Index, error) {
 	if err != nil {
 		return 0, err
 	}
-	return commit, g.waitApplied(ctx, commit)
+	if err := g.waitApplied(ctx, commit); err != nil {
+		return 0, err
+	}
+	g.caughtUp.Store(term)
+	return commit, nil
 }
 
 // confirmLeadership waits until most voters have accepted a request that began after the call
 // (Ongaro's dissertation, section 6.4). Without them, it fails when the leader's lease ends.
 //
 // Raft's VerifyLeader sends such requests, but its result is no proof: it also counts standbys,
-// and responses to earlier requests.
+// and responses to earlier requests (https://github.com/hashicorp/raft/issues/603). See
+// TestStandbyCannotConfirmALeader and TestResponseToAnEarlierRequestConfirmsNoRead.
 func (g *Group) confirmLeadership(term uint64) error {
 	read := g.transport.acks.next()
-	if err := g.raft.VerifyLeader().Error(); err != nil {
-		return g.classifyRead(err)
+	if len(g.Voters()) > 1 { // the main loop may be waiting for the disk
+		if err := g.raft.VerifyLeader().Error(); err != nil {
+			return g.classifyRead(err)
+		}
 	}
 	for {
 		confirmed, changed := g.transport.acks.majority(read, g.cfg.ID, g.Voters())

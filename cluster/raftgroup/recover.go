@@ -131,7 +131,7 @@ func (c *RecoverConfig) inspect() (*RecoverReport, error) {
 	}
 	first, last := logs.Bounds()
 	if c.DiskFSM != nil {
-		if err := raftlog.NewDiskAdapter(c.DiskFSM, nil, logs.Snapshots.Mark).Resume(logs.Snapshots, last); err != nil {
+		if err := raftlog.NewDiskAdapter(c.DiskFSM, nil).Resume(logs.Snapshots, last); err != nil {
 			return nil, fmt.Errorf("recover: %w", err)
 		}
 	}
@@ -216,7 +216,7 @@ func (c *RecoverConfig) rewrite() error {
 	var fsm raft.FSM
 	halted := func() error { return nil }
 	if c.DiskFSM != nil {
-		b := raftlog.NewDiskAdapter(c.DiskFSM, func(write func() error) error { return write() }, snaps.Mark)
+		b := raftlog.NewDiskAdapter(c.DiskFSM, func(write func() error) error { return write() })
 		fsm, halted = b, b.Err
 	} else {
 		fsm = raftlog.NewAdapter(c.FSM)

@@ -29,7 +29,7 @@ const (
 // its directory aside. The leader adds it back like any new node. Without a leader, Repair
 // changes nothing and returns an error that wraps cause and ErrNoRepair.
 func Repair(cfg Config, cause error) error {
-	log := cfg.Logger.With().Str("component", "group").Str("group", cfg.Name).Logger()
+	log := cfg.logger()
 	if len(cfg.others()) == 0 {
 		return fmt.Errorf("%w; %w", cause, ErrNoRepair)
 	}

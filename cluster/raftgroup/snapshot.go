@@ -12,12 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/raftlog"
 )
 
-// copyBacklogFactor is the multiple of SnapshotBytes that the log may grow to while a
-// DiskFSM is being copied.
-const copyBacklogFactor = 32
-
-// snapshotLoop takes a snapshot when enough entries or bytes have accumulated. Polling
-// is cheap: it reads two counters. The loop also syncs the mark.
+// snapshotLoop takes a snapshot when enough entries or bytes have accumulated. It also syncs the mark.
 func (g *Group) snapshotLoop(ctx context.Context) error {
 	tick := time.NewTicker(min(time.Second, g.cfg.Timings.Health))
 	defer tick.Stop()
@@ -28,20 +23,26 @@ func (g *Group) snapshotLoop(ctx context.Context) error {
 			return nil
 		}
 		g.file.FlushMark()
-		entries, bytes := g.applyProgress.SinceSnapshot()
-		if entries < g.cfg.Limits.SnapshotEntries && bytes < g.cfg.Limits.SnapshotBytes {
-			continue
-		}
-		// A member that is receiving the full state needs the log that follows it.
-		// Compacting now would force it to start over, and under load it might never
-		// catch up.
-		if g.snapshots.Copying() && bytes < copyBacklogFactor*g.cfg.Limits.SnapshotBytes {
-			continue
-		}
-		if err := g.Compact(ctx); err != nil && ctx.Err() == nil {
+		if err := g.maintainLog(ctx); err != nil && ctx.Err() == nil {
 			g.log.Warn().Err(err).Msg("snapshot failed")
 		}
 	}
+}
+
+func (g *Group) maintainLog(ctx context.Context) error {
+	if g.disk != nil {
+		g.measureDisk()
+	}
+	limits := g.cfg.Limits
+	var trimming error
+	if g.cfg.SegmentedLog { // a slow member may have caught up, or the disk may have filled
+		trimming = g.trim(limits.TrailingBytes / 2)
+	}
+	entries, bytes := g.applyProgress.SinceSnapshot()
+	if entries < limits.SnapshotEntries && bytes < limits.SnapshotBytes {
+		return trimming
+	}
+	return g.Compact(ctx)
 }
 
 // Compact takes a snapshot and truncates the log, without blocking reads or writes. It
@@ -53,41 +54,14 @@ func (g *Group) Compact(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if err := g.setTrailing(); err != nil {
-		return fmt.Errorf("compact %s: %w", g.cfg.Name, err)
-	}
 	return g.await(ctx, g.system, unchanged, func() error {
 		if err := g.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			g.metrics.snapshots.WithLabelValues("failed").Inc()
 			return fmt.Errorf("compact %s: %w", g.cfg.Name, err)
 		}
 		g.metrics.snapshots.WithLabelValues("ok").Inc()
-		return nil
+		return g.trim(0)
 	})
-}
-
-// setTrailing converts TrailingBytes to the entry count that Raft expects.
-func (g *Group) setTrailing() error {
-	first, err := g.store.FirstIndex()
-	if err != nil {
-		return err
-	}
-	var (
-		keep  uint64
-		bytes int64
-		entry raft.Log
-	)
-	for i := g.raft.LastIndex(); i >= max(first, 1) && keep < g.cfg.Limits.TrailingEntries; i-- {
-		if err := g.store.GetLog(i, &entry); err != nil {
-			break // gap left by an installed snapshot
-		}
-		if bytes += int64(len(entry.Data)); bytes > g.cfg.Limits.TrailingBytes {
-			break
-		}
-		keep++
-	}
-	// Keep at least one entry, so that the last term is still known.
-	return g.reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = max(keep, 1) })
 }
 
 // OpenSnapshot opens the newest snapshot and returns its index, or ErrNoSnapshot if
@@ -95,11 +69,11 @@ func (g *Group) setTrailing() error {
 // streams the current state. The caller must close the reader.
 func (g *Group) OpenSnapshot(ctx context.Context, fresh bool) (Index, io.ReadCloser, error) {
 	if g.disk != nil {
-		index, live, err := g.snapshots.OpenLive()
+		live, err := raftlog.OpenCopy(ctx, g.cfg.DiskFSM)
 		if err != nil {
 			return 0, nil, fmt.Errorf("open snapshot of %s: %w", g.cfg.Name, err)
 		}
-		return index, live, nil
+		return live.Index, live, nil
 	}
 	if fresh {
 		if err := g.Compact(ctx); err != nil {
@@ -124,23 +98,20 @@ func (g *Group) OpenSnapshot(ctx context.Context, fresh bool) (Index, io.ReadClo
 // backup into a new group. It works only on the leader and blocks, without a timeout of
 // its own, until the state is replicated. Proposals in flight fail with
 // errdefs.ErrOutcomeUnknown. The state must be valid, because Raft panics if the FSM rejects
-// it.
+// it. A DiskFSM needs Adopt instead.
 func (g *Group) Install(ctx context.Context, size int64, r io.Reader) error {
 	if g.raft.State() != raft.Leader {
 		return fmt.Errorf("install state of %s: %w", g.cfg.Name, g.notLeader())
 	}
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Size: size}
-	if g.disk != nil {
-		// Continue the log after the state's applied index, so that new entries are not
-		// skipped as already applied.
-		index, whole, err := raftlog.PeekIndex(r)
-		if err != nil {
-			return fmt.Errorf("install state of %s: %w", g.cfg.Name, err)
-		}
-		meta.Index, r = uint64(index), whole
-	}
 	if err := g.commitChange(ctx, func() error { return g.raft.Restore(meta, r, 0) }); err != nil {
 		return fmt.Errorf("install state of %s: %w", g.cfg.Name, err)
 	}
 	return nil
+}
+
+// Adopt creates a group around the existing state of cfg.DiskFSM, with this node as its only voter.
+// Call it before Open. It replaces any log, and may be repeated after a crash.
+func Adopt(cfg Config) error {
+	return raftlog.Adopt(cfg.store(), raft.Server{ID: raft.ServerID(cfg.ID), Address: raft.ServerAddress(cfg.Advertise)})
 }

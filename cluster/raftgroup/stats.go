@@ -4,10 +4,13 @@ import (
 	"encoding/binary"
 	"io"
 	"net"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/covey-dev/covey/cluster/peernet"
 )
 
 // LastIndex returns the index of the last entry in the log or a snapshot.
@@ -43,6 +46,11 @@ func (g *Group) gauges() map[string]func() float64 {
 			}
 			return float64(g.space.Free())
 		},
+		"state_bytes":       func() float64 { return float64(g.Storage().Size) },
+		"state_limit_bytes": func() float64 { return float64(g.Storage().Limit) },
+		"member_stalled": func() float64 {
+			return oneIf(slices.ContainsFunc(g.lags.list(), func(l Lag) bool { return l.Stalled }))
+		},
 		"disk_slow": func() float64 { return oneIf(g.SlowDisk()) },
 		"log_write_hanging_seconds": func() float64 {
 			if g.watch == nil {
@@ -60,40 +68,62 @@ func oneIf(b bool) float64 {
 	return 0
 }
 
-// health is a member's response to a probe. Both are padded to FullPacket.
+// demand is what the leader tells a member in a probe. An earlier build sends zeros.
+type demand struct {
+	// slowest is the last index of the member that is furthest behind, or 0 if that is unknown.
+	slowest uint64
+	// size is that of the leader's DiskFSM.
+	size int64
+}
+
+// health is a member's response to a probe.
 type health struct {
 	lastContact time.Duration
 	lastTerm    uint64
 	lastIndex   uint64
+	diskUse     // zero from an earlier build
 }
 
 // FullPacket is a message size that exceeds an Ethernet frame, and so reveals a wrong MTU.
 const FullPacket = 2048
 
-// encode writes three little-endian words.
-func (h health) encode() []byte {
-	b := make([]byte, 0, FullPacket)
-	b = binary.LittleEndian.AppendUint64(b, uint64(h.lastContact))
-	b = binary.LittleEndian.AppendUint64(b, h.lastTerm)
-	return binary.LittleEndian.AppendUint64(b, h.lastIndex)[:FullPacket]
+// packet pads little-endian words to FullPacket bytes.
+func packet(words ...uint64) []byte {
+	b := make([]byte, FullPacket)
+	for i, w := range words {
+		binary.LittleEndian.PutUint64(b[8*i:], w)
+	}
+	return b
 }
 
-// decodeHealth is the inverse of encode. b must hold FullPacket bytes.
+func word(packet []byte, i int) uint64 { return binary.LittleEndian.Uint64(packet[8*i:]) }
+
+// byteCount is word for a size. A peer's figure cannot overflow a sum.
+func byteCount(packet []byte, i int) int64 { return int64(min(word(packet, i), 1<<60)) }
+
+func (d demand) encode() []byte { return packet(d.slowest, uint64(d.size)) }
+
+func decodeDemand(b []byte) demand { return demand{slowest: word(b, 0), size: byteCount(b, 1)} }
+
+func (h health) encode() []byte {
+	return packet(uint64(h.lastContact), h.lastTerm, h.lastIndex, uint64(h.free), uint64(h.capacity))
+}
+
 func decodeHealth(b []byte) health {
 	return health{
-		lastContact: time.Duration(binary.LittleEndian.Uint64(b)),
-		lastTerm:    binary.LittleEndian.Uint64(b[8:]),
-		lastIndex:   binary.LittleEndian.Uint64(b[16:]),
+		lastContact: time.Duration(word(b, 0)), lastTerm: word(b, 1), lastIndex: word(b, 2),
+		diskUse: diskUse{free: byteCount(b, 3), capacity: byteCount(b, 4)},
 	}
 }
 
 // health returns this member's health. It avoids the disk, so that a brief stall does not
 // look like a network failure.
 func (g *Group) health() health {
+	h := health{lastContact: g.lastContact(), lastTerm: g.LastTerm(), lastIndex: g.raft.LastIndex(), diskUse: *g.diskUse.Load()}
 	if g.abstains.Load() {
-		return health{lastContact: -1}
+		h.lastContact = -1
 	}
-	return health{lastContact: g.lastContact(), lastTerm: g.LastTerm(), lastIndex: g.raft.LastIndex()}
+	return h
 }
 
 // LastTerm returns the term of the last entry in the log.
@@ -109,6 +139,7 @@ const maxProbers = 8
 // serveHealth responds to probes until the connection closes or goes idle.
 func (g *Group) serveHealth(c net.Conn) {
 	var ask [FullPacket]byte
+	caller, _ := peernet.PeerOf(c)
 	for {
 		// The leader probes every Health interval. After ten missed probes, assume that
 		// it is gone.
@@ -118,6 +149,9 @@ func (g *Group) serveHealth(c net.Conn) {
 		if _, err := io.ReadFull(c, ask[:]); err != nil {
 			return
 		}
+		if leader, _ := g.Leader(); caller == leader {
+			g.demand.Store(new(decodeDemand(ask[:])))
+		}
 		if g.watch.Stalled() >= g.cfg.Disk.StallMax {
 			return // counts as unreachable, so that a standby replaces this member
 		}
@@ -126,9 +160,3 @@ func (g *Group) serveHealth(c net.Conn) {
 		}
 	}
 }
-
-// DiskFree returns the free bytes on the disk, as of the last second. It does not block.
-func (g *Group) DiskFree() int64 { return g.space.Free() }
-
-// NearWatermark reports whether less than twice DiskConfig.Low is free.
-func (g *Group) NearWatermark() bool { return g.space.Free() < 2*g.cfg.Disk.Low }

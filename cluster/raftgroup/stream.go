@@ -2,9 +2,13 @@ package raftgroup
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"net"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,16 +25,17 @@ type stream struct {
 	proto     string
 	advertise string
 	dialMax   time.Duration
+	stallMax  time.Duration // how long a request may make no progress
 	// suspect reports whether a connection that was dialed at the given time may be broken.
 	suspect func(NodeID, time.Time) bool
-	ctx     context.Context // canceled by Close to abort dials
+	ctx     context.Context // canceled by Close to abort dials and close all connections
 	cancel  context.CancelFunc
 }
 
 var _ raft.StreamLayer = (*stream)(nil)
 
 // newStream starts listening for proto.
-func newStream(m *peernet.Mux, proto, advertise string, dialMax time.Duration, suspect func(NodeID, time.Time) bool) (*stream, error) {
+func newStream(m *peernet.Mux, proto, advertise string, timings Timings, suspect func(NodeID, time.Time) bool) (*stream, error) {
 	l, err := m.Listen(proto, peernet.MembersOnly)
 	if err != nil {
 		return nil, err
@@ -38,7 +43,7 @@ func newStream(m *peernet.Mux, proto, advertise string, dialMax time.Duration, s
 	ctx, cancel := context.WithCancel(context.Background())
 	return &stream{
 		Listener: l, mux: m, proto: proto, advertise: advertise,
-		dialMax: dialMax, suspect: suspect, ctx: ctx, cancel: cancel,
+		dialMax: timings.Dial, stallMax: timings.RPC, suspect: suspect, ctx: ctx, cancel: cancel,
 	}, nil
 }
 
@@ -55,23 +60,110 @@ func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 	if err != nil {
 		return nil, err
 	}
-	return &raftConn{PeerConn: conn, stream: s, dialed: time.Now()}, nil
+	return &raftConn{PeerConn: conn, stream: s, dialed: time.Now(), close: s.closer(conn)}, nil
 }
 
-// raftConn fails once it should be replaced, which makes Raft dial again.
+// Accept implements net.Listener.
+func (s *stream) Accept() (net.Conn, error) {
+	conn, err := s.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &servedConn{Conn: conn, stallMax: s.stallMax, close: s.closer(conn)}, nil
+}
+
+// closer returns a function that closes a connection. The stream's end closes it too.
+func (s *stream) closer(conn net.Conn) func() error {
+	stop := context.AfterFunc(s.ctx, func() { _ = conn.Close() })
+	return func() error {
+		stop()
+		return conn.Close()
+	}
+}
+
+// progressBytes is how much of a request must leave within stallMax.
+const progressBytes = 64 << 10
+
+// raftConn carries this member's requests. It fails once it should be replaced, which makes Raft dial again.
+//
+// Raft sets one deadline for a whole request, which is too short for large entries on a slow link, and
+// hours for a snapshot. Here it limits only the wait for the response, and the request must keep moving.
 type raftConn struct {
 	peernet.PeerConn
-	stream *stream
-	dialed time.Time
+	stream   *stream
+	dialed   time.Time
+	patience time.Duration
+	close    func() error
+}
+
+// SetDeadline implements net.Conn.
+func (c *raftConn) SetDeadline(t time.Time) error {
+	c.patience = time.Until(t)
+	return nil
+}
+
+// Read implements net.Conn.
+func (c *raftConn) Read(p []byte) (int, error) {
+	if err := c.SetReadDeadline(time.Now().Add(c.patience)); err != nil {
+		return 0, err
+	}
+	return c.PeerConn.Read(p)
 }
 
 // Write implements net.Conn.
-func (c *raftConn) Write(p []byte) (int, error) {
+func (c *raftConn) Write(p []byte) (written int, _ error) {
 	if peernet.Superseded(c.PeerConn) || c.stream.suspect(c.Peer(), c.dialed) {
 		return 0, fmt.Errorf("replace the connection to %s: %w", c.Peer(), net.ErrClosed)
 	}
-	return c.PeerConn.Write(p)
+	for part := range slices.Chunk(p, progressBytes) {
+		if err := c.SetWriteDeadline(time.Now().Add(c.stream.stallMax)); err != nil {
+			return written, err
+		}
+		n, err := c.PeerConn.Write(part)
+		written += n
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
 }
+
+// Close implements net.Conn.
+func (c *raftConn) Close() error { return c.close() }
+
+// servedConn carries another member's requests. It may be idle, but closes if a request stalls halfway.
+type servedConn struct {
+	net.Conn
+	stallMax  time.Duration
+	inRequest atomic.Bool // from its first byte until the response
+	close     func() error
+}
+
+// Read implements net.Conn.
+func (c *servedConn) Read(p []byte) (int, error) {
+	var deadline time.Time
+	if c.inRequest.Swap(true) {
+		deadline = time.Now().Add(c.stallMax)
+	}
+	_ = c.SetReadDeadline(deadline) // Read reports a closed connection
+	n, err := c.Conn.Read(p)
+	if err != nil {
+		_ = c.Close() // or the rest of this request would pass for the next
+	}
+	if errors.Is(err, net.ErrClosed) {
+		return n, io.EOF // which Raft does not log
+	}
+	return n, err
+}
+
+// Write implements net.Conn.
+func (c *servedConn) Write(p []byte) (int, error) {
+	c.inRequest.Store(false)
+	return c.Conn.Write(p)
+}
+
+// Close implements net.Conn.
+func (c *servedConn) Close() error { return c.close() }
 
 // Addr implements net.Listener. Raft advertises this address to peers.
 func (s *stream) Addr() net.Addr { return advertised(s.advertise) }

@@ -10,10 +10,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// verifiedPerTimeout is how many bytes of a snapshot a member must install within Timings.RPC, once it has them.
+const verifiedPerTimeout = 16 << 20
+
 // transport is a raft.NetworkTransport with custom heartbeat handling.
 //
 // Both of the library's options have a flaw (see TestHeartbeats). Its fast path handles
-// heartbeats concurrently with the main loop, a race that can roll back the term.
+// heartbeats concurrently with the main loop, a race that can roll back the term
+// (https://github.com/hashicorp/raft/issues/695).
 // Without the fast path, heartbeats wait for the main loop, which blocks on disk. If
 // fsync stalls on enough followers, the leader loses its lease and triggers a needless
 // election.
@@ -33,7 +37,7 @@ type transport struct {
 	onConfirm     func()
 	abstains      func() bool
 	raft          atomic.Pointer[raftState]
-	pipes         *pipelines
+	stream        *stream
 	acks          *acks
 	rpcs          chan raft.RPC
 	done          chan struct{}
@@ -64,7 +68,7 @@ type raftState interface {
 
 // transportConfig configures a transport.
 type transportConfig struct {
-	stream        raft.StreamLayer
+	stream        *stream
 	addresses     raft.ServerAddressProvider
 	logger        hclog.Logger
 	timings       Timings
@@ -73,7 +77,7 @@ type transportConfig struct {
 	heartbeatWait time.Duration // 0 means a quarter of the lease
 }
 
-// newTransport starts serving, possibly before Raft's main loop starts.
+// newTransport starts serving heartbeats, possibly before Raft's main loop starts. Call serve next.
 func newTransport(cfg transportConfig) *transport {
 	if cfg.heartbeatWait == 0 {
 		// Well below the lease, but well above a healthy main loop's latency.
@@ -87,18 +91,19 @@ func newTransport(cfg transportConfig) *transport {
 			// Heartbeat, replication, votes and one to spare.
 			MaxPool: 4,
 			Timeout: cfg.timings.RPC,
+			// A pipeline deadlocks when a member refuses a request: https://github.com/hashicorp/raft/issues/612
+			MaxRPCsInFlight: 1,
 		}),
 		heartbeatWait: cfg.heartbeatWait,
 		onConfirm:     cfg.onConfirm,
 		abstains:      cfg.abstains,
-		// Twice Raft's own response timeout.
-		pipes: newPipelines(2*cfg.timings.RPC, cfg.timings.Heartbeat),
-		acks:  newAcks(),
-		rpcs:  make(chan raft.RPC),
-		done:  make(chan struct{}),
+		stream:        cfg.stream,
+		acks:          newAcks(),
+		rpcs:          make(chan raft.RPC),
+		done:          make(chan struct{}),
 	}
 	t.NetworkTransport.SetHeartbeatHandler(t.heartbeat)
-	t.pump.Go(t.forward)
+	t.TimeoutScale = verifiedPerTimeout
 	return t
 }
 
@@ -109,20 +114,14 @@ func (t *transport) watch(r raftState) { t.raft.Store(&r) }
 // Raft's fast path.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// AppendEntriesPipeline implements raft.Transport.
-func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	inner, err := t.NetworkTransport.AppendEntriesPipeline(id, target)
-	if err != nil {
-		return nil, err
-	}
-	return t.pipes.add(inner, NodeID(id), t.acks)
-}
-
 // Consumer implements raft.Transport.
 func (t *transport) Consumer() <-chan raft.RPC { return t.rpcs }
 
-// forward passes all other RPCs to the main loop until Close is called.
-func (t *transport) forward() {
+// serve passes all other RPCs to the main loop until Close is called. If handler returns a function
+// for an RPC, that runs instead, in a goroutine of its own. Each connection has one RPC at a time.
+func (t *transport) serve(handler func(raft.RPC) func()) { t.pump.Go(func() { t.forward(handler) }) }
+
+func (t *transport) forward(handler func(raft.RPC) func()) {
 	for {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
@@ -130,10 +129,10 @@ func (t *transport) forward() {
 				rpc.Respond(nil, errors.New("this member is catching up after a repair"))
 				continue
 			}
-			select {
-			case t.rpcs <- rpc:
-			case <-t.done:
-				return
+			if handle := handler(rpc); handle != nil {
+				t.pump.Go(handle)
+			} else {
+				t.deliver(rpc)
 			}
 		case <-t.done:
 			return
@@ -161,9 +160,13 @@ func (t *transport) heartbeat(rpc raft.RPC) {
 		return
 	case <-timer.C:
 	}
-	if t.confirmAlive(rpc) {
-		return
+	if !t.confirmAlive(rpc) {
+		t.deliver(rpc)
 	}
+}
+
+// deliver waits until the main loop takes an RPC, or the transport closes. Either answers it.
+func (t *transport) deliver(rpc raft.RPC) {
 	select {
 	case t.rpcs <- rpc:
 	case <-t.done:
@@ -205,7 +208,6 @@ func (t *transport) Close() error {
 	var err error
 	t.once.Do(func() {
 		close(t.done)
-		t.pipes.close()
 		err = t.NetworkTransport.Close()
 		t.CloseStreams()
 		t.pump.Wait()

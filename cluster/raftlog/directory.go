@@ -1,16 +1,21 @@
 package raftlog
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
+	"github.com/covey-dev/covey/internal/boltfile"
 	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/integrity"
+	"github.com/covey-dev/covey/internal/setting"
 )
 
 // HasState reports whether dir contains a group that Open would resume.
@@ -42,11 +47,22 @@ func StartOver(dir, markFile, kept string, index, term uint64) error {
 }
 
 // CopyDir copies and syncs the regular files under from. The destination must not
-// exist.
+// exist. After an error, nothing of it is left.
 func CopyDir(ctx context.Context, from, to string) error {
 	if err := os.Mkdir(to, 0o700); err != nil {
 		return err
 	}
+	err := copyTree(ctx, from, to)
+	if boltfile.Full(err) {
+		err = fmt.Errorf("%w; the copy needs %s", err, setting.Bytes(DiskUsage(from)).Rounded())
+	}
+	if err != nil {
+		return errors.Join(err, filetree.Remove(to))
+	}
+	return nil
+}
+
+func copyTree(ctx context.Context, from, to string) error {
 	return filepath.WalkDir(from, func(path string, d os.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -80,6 +96,26 @@ func copyFile(from, to string) error {
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(dst, src)
-	return errors.Join(err, dst.Sync(), dst.Close())
+	size, err := io.Copy(sparseWriter{dst}, src)
+	return errors.Join(err, dst.Truncate(size), dst.Sync(), dst.Close())
+}
+
+// sparseWriter skips blocks of zeros, so that a copy of a file with holes is no larger.
+type sparseWriter struct{ file *os.File }
+
+// Write implements io.Writer.
+func (w sparseWriter) Write(p []byte) (n int, err error) {
+	var zeros [4096]byte
+	for block := range slices.Chunk(p, len(zeros)) {
+		if bytes.Equal(block, zeros[:]) {
+			_, err = w.file.Seek(int64(len(block)), io.SeekCurrent)
+		} else {
+			_, err = w.file.Write(block)
+		}
+		if err != nil {
+			return n, err
+		}
+		n += len(block)
+	}
+	return n, nil
 }

@@ -227,10 +227,10 @@ func TestReserveHoldsRealBlocks(t *testing.T) {
 
 func TestFreeSpaceNamesTheDirectory(t *testing.T) {
 	t.Parallel()
-	if n, err := freeSpace(t.TempDir()); err != nil || n <= 0 {
+	if n, err := FreeSpace(t.TempDir()); err != nil || n <= 0 {
 		t.Errorf("free space %d, %v", n, err)
 	}
-	if _, err := freeSpace(filepath.Join(t.TempDir(), "missing")); !errors.Is(err, os.ErrNotExist) {
+	if _, err := FreeSpace(filepath.Join(t.TempDir(), "missing")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("free space of nothing: %v", err)
 	}
 }

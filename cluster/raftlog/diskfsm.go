@@ -16,8 +16,8 @@ import (
 // state is copied only for backups and for members too far behind to catch up from the
 // log.
 //
-// Apply and Restore are never called concurrently. The other methods may be called at
-// any time.
+// Install is never called concurrently with Apply, Receive or Discard, nor are the last two with each
+// other. The other methods may be called at any time.
 type DiskFSM interface {
 	// Applied returns the index of the last applied entry.
 	Applied() Index
@@ -31,10 +31,18 @@ type DiskFSM interface {
 	// error it must change nothing. A disk-full error is retried with the same entries;
 	// any other error halts this member (see ErrHalted).
 	Apply(entries []Entry) ([]any, error)
-	// Copy starts a consistent copy of the state without blocking Apply.
-	Copy() (Copy, error)
-	// Restore atomically replaces the state with a copy and sets the applied index.
-	Restore(index Index, r io.Reader) error
+	// Size returns about how many bytes a copy has. It must not block.
+	Size() int64
+	// Copy verifies the state and starts a consistent copy, without blocking Apply.
+	Copy(ctx context.Context) (Copy, error)
+	// Receive durably stores and verifies a copy, whose applied index becomes index. It replaces
+	// an earlier one, but not the state. After an error, no copy is left.
+	Receive(index Index, r io.Reader) error
+	// Install atomically replaces the state with the copy that was received for index, even before a
+	// restart. If there is none, the error wraps fs.ErrNotExist.
+	Install(index Index) error
+	// Discard deletes a received copy, if there is one.
+	Discard() error
 }
 
 // Copy is a point-in-time copy of a DiskFSM's state.
@@ -54,8 +62,9 @@ type DiskAdapter struct {
 	fsm DiskFSM
 	// retryUntilSpace retries a write while the disk is full.
 	retryUntilSpace func(write func() error) error
-	// mark replaces an installed snapshot with a marker.
-	mark func(*raft.SnapshotMeta) error
+
+	receiving sync.Mutex // held for the fsm's Receive, Install and Discard
+	received  bool       // guarded by receiving
 
 	once   sync.Once
 	halted chan struct{} // closed after cause is set
@@ -64,10 +73,10 @@ type DiskAdapter struct {
 
 var _ raft.BatchingFSM = (*DiskAdapter)(nil)
 
-// NewDiskAdapter returns an adapter that passes its writes to retry, and installed snapshots to mark.
-func NewDiskAdapter(fsm DiskFSM, retry func(func() error) error, mark func(*raft.SnapshotMeta) error) *DiskAdapter {
+// NewDiskAdapter returns an adapter that passes its writes to retry.
+func NewDiskAdapter(fsm DiskFSM, retry func(func() error) error) *DiskAdapter {
 	return &DiskAdapter{
-		Progress: newProgress(fsm.Applied()), fsm: fsm, retryUntilSpace: retry, mark: mark, halted: make(chan struct{}),
+		Progress: newProgress(fsm.Applied()), fsm: fsm, retryUntilSpace: retry, halted: make(chan struct{}),
 	}
 }
 
@@ -151,40 +160,6 @@ func (a *DiskAdapter) Snapshot() (raft.FSMSnapshot, error) {
 	}
 	a.resetCounts()
 	return marker(applied), nil
-}
-
-// Restore implements raft.FSM.
-func (a *DiskAdapter) Restore(r io.ReadCloser) error {
-	defer r.Close()
-	s, err := unwrapSnapshot(r)
-	if err != nil {
-		return err
-	}
-	if s.live != nil {
-		return nil // offline recovery is reading this member's own state
-	}
-	if err := a.install(s, r); err != nil {
-		return err
-	}
-	a.resetCounts()
-	a.advance(a.fsm.Applied(), 0, 0)
-	return nil
-}
-
-// install loads a received state into the FSM. The state was copied after the snapshot
-// was taken, so it may be ahead of the snapshot's index.
-func (a *DiskAdapter) install(s *snapshotReader, r io.Reader) error {
-	kind, index, err := readHeader(r)
-	if err == nil && kind != fullState {
-		err = errors.New("snapshot contains no state")
-	}
-	if err == nil {
-		err = a.fsm.Restore(max(index, s.index), r)
-	}
-	if err != nil {
-		return fmt.Errorf("restore state at %d: %w", s.index, err)
-	}
-	return a.mark(s.meta)
 }
 
 // Every stored DiskFSM snapshot starts with a header that holds its kind and applied

@@ -39,11 +39,11 @@ func received(t *testing.T, kind string, in, at Index) (Snapshots, *diskRecord) 
 	return s, fsm
 }
 
-func TestCrashWhileAStateIsInstalled(t *testing.T) {
+func TestCopyThatAnEarlierBuildStoredIsInstalled(t *testing.T) {
 	t.Parallel()
 	// The copy is slightly ahead of its snapshot's index.
 	s, fsm := received(t, fullState, 12, 9)
-	b := NewDiskAdapter(fsm, nil, s.Mark)
+	b := NewDiskAdapter(fsm, nil)
 	if err := b.Resume(s, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestCrashWhileAStateIsInstalled(t *testing.T) {
 	if meta, err := s.Newest(); err != nil || meta.Size != HeaderSize || meta.Index != 9 {
 		t.Errorf("snapshot %+v, %v", meta, err)
 	}
-	if err := NewDiskAdapter(fsm, nil, s.Mark).Resume(s, 0); err != nil || fsm.restored != 1 {
+	if err := NewDiskAdapter(fsm, nil).Resume(s, 0); err != nil || fsm.restored != 1 {
 		t.Errorf("the second start restored %d times: %v", fsm.restored, err)
 	}
 }
@@ -61,7 +61,7 @@ func TestCrashWhileAStateIsInstalled(t *testing.T) {
 func TestLostStateIsNotTakenForAnEmptyOne(t *testing.T) {
 	t.Parallel()
 	s, fsm := received(t, markedState, 9, 9)
-	if err := NewDiskAdapter(fsm, nil, s.Mark).Resume(s, 0); !errors.Is(err, integrity.ErrDamaged) {
+	if err := NewDiskAdapter(fsm, nil).Resume(s, 0); !errors.Is(err, integrity.ErrDamaged) {
 		t.Errorf("resumed without the state: %v", err)
 	}
 }
@@ -99,5 +99,23 @@ func TestStateAheadOfItsLogIsRefused(t *testing.T) {
 	check(t, os.RemoveAll(s.Snapshots.dir), os.Mkdir(s.Snapshots.dir, 0o700))
 	fsm := &diskRecord{path: filepath.Join(cfg.Dir, "state")}
 	fsm.applied = 10
-	wantDamage(t, NewDiskAdapter(fsm, nil, nil).Resume(s.Snapshots, 9), fsm.path)
+	wantDamage(t, NewDiskAdapter(fsm, nil).Resume(s.Snapshots, 9), fsm.path)
+}
+
+func TestMarkerDecidesWhatACrashLeavesOfACopy(t *testing.T) {
+	t.Parallel()
+	for marked, want := range map[Index]string{5: "old", 12: "new"} {
+		s, fsm := received(t, markedState, marked, 5)
+		fsm.state, fsm.applied = "old", 5
+		a := NewDiskAdapter(fsm, nil)
+		_, err := a.Receive(5, bytes.NewReader(append(header(fullState, 12), "new"...)))
+		check(t, err)
+		if marked == 12 { // as when Raft shuts down before the install
+			check(t, a.Discard(s))
+		}
+		check(t, NewDiskAdapter(fsm, nil).Resume(s, 5))
+		if fsm.state != want || fsm.applied != marked || fsm.received != nil {
+			t.Errorf("with a marker at %d: %+v", marked, fsm)
+		}
+	}
 }

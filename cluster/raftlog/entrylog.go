@@ -200,6 +200,18 @@ func (l *entryLog) last() uint64 {
 	return l.segments[len(l.segments)-1].next() - 1
 }
 
+// bytes returns the size of the entries from first to last that are still in a file.
+func (l *entryLog) bytes(first, last uint64) (sum int64) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	for _, s := range l.segments {
+		if from, to := max(first, s.first), min(last+1, s.next()); from < to {
+			sum += s.offset(to) - s.offset(from)
+		}
+	}
+	return sum
+}
+
 // GetLog implements raft.LogStore.
 func (l *entryLog) GetLog(index uint64, out *raft.Log) error {
 	l.mu.RLock()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sort"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -144,6 +145,20 @@ func (s *Store) Bounds() (first, last uint64) {
 	first, _ = s.FirstIndex()
 	last, _ = s.LastIndex()
 	return first, last
+}
+
+// LogBytes returns the size of the stored entries in a range. It is 0 unless the log is segmented.
+func (s *Store) LogBytes(first, last uint64) int64 {
+	if s.segments == nil {
+		return 0
+	}
+	return s.segments.bytes(first, last)
+}
+
+// FirstWithin returns the lowest index from first on for which LogBytes up to last is within limit.
+func (s *Store) FirstWithin(first, last uint64, limit int64) uint64 {
+	fits := func(skipped int) bool { return s.LogBytes(first+uint64(skipped), last) <= limit }
+	return first + uint64(sort.Search(int(last+1-first), fits))
 }
 
 // missing returns the error for entries that the log should have.

@@ -3,6 +3,7 @@ package raftlog
 import (
 	"errors"
 	"io"
+	"io/fs"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -61,16 +62,30 @@ type diskRecord struct {
 	path, state string
 	applied     Index
 	restored    int
+	received    []byte
 }
 
 func (d *diskRecord) Path() string   { return d.path }
 func (d *diskRecord) Applied() Index { return d.applied }
 
-func (d *diskRecord) Restore(index Index, from io.Reader) error {
-	data, err := io.ReadAll(from)
-	d.state, d.applied = string(data), index
-	d.restored++
+func (d *diskRecord) Receive(_ Index, from io.Reader) (err error) {
+	d.received, err = io.ReadAll(from)
 	return err
+}
+
+func (d *diskRecord) Install(index Index) error {
+	if d.received == nil {
+		return fs.ErrNotExist
+	}
+	d.state = string(d.received)
+	d.applied = index
+	d.restored++
+	return d.Discard()
+}
+
+func (d *diskRecord) Discard() error {
+	d.received = nil
+	return nil
 }
 
 // faultyStore is a store in memory whose disk can be full.

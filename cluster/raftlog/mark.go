@@ -141,3 +141,6 @@ func (s *Store) RaiseRemovedAt(index uint64) error {
 func (s *Store) ClearRemovedAt() error {
 	return s.mark.commit(func(m *mark) { m.RemovedAt = 0 })
 }
+
+// Covered returns the index of the newest snapshot.
+func (s *Store) Covered() uint64 { return s.mark.get().Snapshot }

@@ -161,11 +161,19 @@ func (c *SalvageConfig) skipToSnapshot(applied Index) Index {
 	return applied
 }
 
+// Adopt creates a group around a DiskFSM's existing state, with self as its only voter. It
+// replaces any log in the directory, and may be repeated after a crash.
+func Adopt(cfg Config, self raft.Server) error {
+	cfg.MarkFile = MarkPath(cfg.MarkFile, cfg.Dir)
+	c := SalvageConfig{Config: cfg, Self: self}
+	return c.rebuild(mark{}, uint64(max(cfg.DiskFSM.Applied(), 1)))
+}
+
 // rebuild replaces the log with one snapshot of the state machine.
 func (c *SalvageConfig) rebuild(old mark, index uint64) error {
 	var fsm raft.FSM = NewAdapter(c.FSM)
 	if c.DiskFSM != nil {
-		fsm = NewDiskAdapter(c.DiskFSM, nil, nil)
+		fsm = NewDiskAdapter(c.DiskFSM, nil)
 	}
 	state, err := fsm.Snapshot()
 	if err != nil {
@@ -184,16 +192,8 @@ func (c *SalvageConfig) rebuild(old mark, index uint64) error {
 		return err
 	}
 	const term = 1 // no other node remembers a later one
-	_, legacy := raft.NewInmemTransport("")
 	alone := raft.Configuration{Servers: []raft.Server{c.Self}}
-	sink, err := snaps.Create(raft.SnapshotVersionMax, index, term, alone, 1, legacy)
-	if err != nil {
-		return err
-	}
-	if err := state.Persist(sink); err != nil {
-		return errors.Join(err, sink.Cancel())
-	}
-	if err := sink.Close(); err != nil {
+	if err := snaps.store(&raft.SnapshotMeta{Index: index, Term: term, Configuration: alone, ConfigurationIndex: 1}, state); err != nil {
 		return err
 	}
 	if err := integrity.WriteFile(c.MarkFile, mark{Snapshot: index, RemovedIn: term}.encode()); err != nil {

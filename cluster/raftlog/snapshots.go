@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -41,13 +40,10 @@ const (
 )
 
 // Snapshots wraps Raft's file snapshot store so that readers know their index. For a
-// DiskFSM it holds only markers, plus any received state that is not installed yet.
+// DiskFSM it holds only markers.
 type Snapshots struct {
 	*raft.FileSnapshotStore
-	dir  string
-	disk DiskFSM // may be nil
-	// live counts the DiskFSM copies in progress.
-	live *atomic.Int32
+	dir string
 	// reaping is held to add a snapshot, which deletes older ones, and to check one.
 	reaping *sync.Mutex
 	// stored is told the index of each new snapshot, and report sees the errors of Open.
@@ -59,14 +55,14 @@ type Snapshots struct {
 func openSnapshots(dir string, disk DiskFSM, logger hclog.Logger) (Snapshots, error) {
 	kept := snapshotsKept
 	if disk != nil {
-		kept = 1 // a second snapshot could be another full copy
+		kept = 1 // an older marker is of no use
 	}
 	store, err := raft.NewFileSnapshotStoreWithLogger(dir, kept, logger)
 	if err != nil {
 		return Snapshots{}, fmt.Errorf("open snapshots in %s: %w", dir, err)
 	}
 	s := Snapshots{
-		FileSnapshotStore: store, dir: filepath.Join(dir, snapshotsDir), disk: disk, live: new(atomic.Int32),
+		FileSnapshotStore: store, dir: filepath.Join(dir, snapshotsDir),
 		reaping: new(sync.Mutex), stored: func(uint64) {}, report: func(err error) error { return err },
 	}
 	// Raft would keep a snapshot that a crash interrupted, and warn about it forever.
@@ -82,8 +78,6 @@ func openSnapshots(dir string, disk DiskFSM, logger hclog.Logger) (Snapshots, er
 type snapshotReader struct {
 	io.ReadCloser
 	index Index
-	meta  *raft.SnapshotMeta
-	live  *liveState // set when streaming a DiskFSM's current state
 }
 
 // syncEvery is how many snapshot bytes are written between syncs. Raft syncs only at
@@ -162,8 +156,7 @@ func (s *syncingSink) Write(p []byte) (int, error) {
 	return n, errors.Join(f.Sync(), f.Close())
 }
 
-// Open implements raft.SnapshotStore. For a marker it streams the current state, which
-// may be ahead of the marker's index.
+// Open implements raft.SnapshotStore.
 func (s Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, r, err := s.openChecked(id)
 	if err != nil {
@@ -174,16 +167,20 @@ func (s Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 		}
 		return nil, nil, err
 	}
-	if s.disk == nil || meta.Size != HeaderSize {
-		return meta, &snapshotReader{ReadCloser: r, index: Index(meta.Index), meta: meta}, nil
-	}
-	_ = r.Close()
-	live, err := openLive(s.disk, s.live)
+	return meta, &snapshotReader{ReadCloser: r, index: Index(meta.Index)}, nil
+}
+
+// store adds a snapshot without Raft.
+func (s Snapshots) store(meta *raft.SnapshotMeta, state raft.FSMSnapshot) error {
+	_, legacy := raft.NewInmemTransport("") // encodes the peers in Raft's old format
+	sink, err := s.Create(raft.SnapshotVersionMax, meta.Index, meta.Term, meta.Configuration, meta.ConfigurationIndex, legacy)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
-	meta.Size = live.size()
-	return meta, &snapshotReader{ReadCloser: live, index: Index(meta.Index), meta: meta, live: live}, nil
+	if err := state.Persist(sink); err != nil {
+		return errors.Join(err, sink.Cancel())
+	}
+	return sink.Close()
 }
 
 // Newest returns the newest snapshot's metadata, or nil.

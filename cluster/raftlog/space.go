@@ -3,10 +3,12 @@ package raftlog
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -36,7 +38,7 @@ type Space struct {
 // NewSpace monitors dir's disk until close is called.
 func NewSpace(dir string, cfg DiskConfig, log zerolog.Logger) *Space {
 	if cfg.Free == nil {
-		cfg.Free = freeSpace
+		cfg.Free = FreeSpace
 	}
 	s := &Space{cfg: cfg, dir: dir, log: log, reserve: newReserve(dir, cfg.Reserve), stop: make(chan struct{})}
 	s.wg.Go(s.watch)
@@ -51,6 +53,27 @@ func (s *Space) Close() {
 
 // Free returns the free bytes as of the last second. It does not block.
 func (s *Space) Free() int64 { return s.free.Load() }
+
+// Measure returns the free bytes now, or Free if that fails. It can hang on a frozen file system.
+func (s *Space) Measure() int64 {
+	free, err := s.cfg.Free(s.dir)
+	if err != nil {
+		return s.Free()
+	}
+	return free
+}
+
+// DiskUsage returns the space that the files under dir take. It skips those that it cannot read.
+func DiskUsage(dir string) (bytes int64) {
+	_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
+		var info syscall.Stat_t
+		if syscall.Lstat(path, &info) == nil {
+			bytes += info.Blocks * 512
+		}
+		return nil
+	})
+	return bytes
+}
 
 // Low reports whether Free is below the watermark.
 func (s *Space) Low() bool { return s.low.Load() }

@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// freeSpace returns the bytes available to unprivileged users on dir's file system.
-func freeSpace(dir string) (int64, error) {
+// FreeSpace returns the bytes available to unprivileged users on dir's file system.
+func FreeSpace(dir string) (int64, error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
 		return 0, &os.PathError{Op: "statfs", Path: dir, Err: err}
@@ -18,4 +18,14 @@ func freeSpace(dir string) (int64, error) {
 // reserveBlocks allocates a file's blocks without writing them.
 func reserveBlocks(f *os.File, size int64) error {
 	return unix.Fallocate(int(f.Fd()), 0, 0, size)
+}
+
+// Preallocate takes the space for what will be appended to an empty file, if the file system can.
+func Preallocate(f *os.File, size int64) {
+	_ = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, size) // the writes report a full disk
+}
+
+// Deallocate frees the space of a part of a file, if the file system can. That part then reads as zeros.
+func Deallocate(f *os.File, offset, size int64) {
+	_ = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, offset, size) // deleting it will
 }

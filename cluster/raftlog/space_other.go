@@ -4,12 +4,17 @@ package raftlog
 
 import (
 	"errors"
-	"math"
 	"os"
 )
 
-// freeSpace reports unlimited space on this platform, which disables the watermark.
-func freeSpace(string) (int64, error) { return math.MaxInt64, nil }
+// FreeSpace reports unlimited space on this platform, which disables the watermark.
+func FreeSpace(string) (int64, error) { return 1 << 60, nil }
 
 // reserveBlocks is unsupported on this platform, so the caller writes zeros.
 func reserveBlocks(*os.File, int64) error { return errors.ErrUnsupported }
+
+// Preallocate does nothing on this platform.
+func Preallocate(*os.File, int64) {}
+
+// Deallocate does nothing on this platform.
+func Deallocate(*os.File, int64, int64) {}

@@ -66,6 +66,14 @@ groups:
           summary: "{{ $labels.instance }} has less than 2 GiB of free disk space."
           description: Free some space before writes fail. `covey app show` says what an app stores.
 
+      - alert: CoveyEventStoreAlmostFull
+        expr: covey_group_state_bytes / (covey_group_state_limit_bytes > 0) >= 0.8
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The event store has reached four fifths of its limit.
+          description: Delete data or enlarge the voters' disks, before writes fail. `covey status` names the smallest disk.
+
       - alert: CoveyOutOfMemory
         expr: covey_executor_memory_queue_depth > 0
         for: 10m

@@ -238,3 +238,18 @@ tests:
             exp_annotations:
               summary: Connection shop/db has missed or repeated events.
               description: Run `covey status` to see which, and then `covey connection clear`.
+
+  - interval: 1m
+    input_series:
+      - {series: 'covey_group_state_bytes{job="covey",instance="a",group="events"}', values: 900x30}
+      - {series: 'covey_group_state_limit_bytes{job="covey",instance="a",group="events"}', values: 1000x30}
+      - {series: 'covey_group_state_bytes{job="covey",instance="b",group="events"}', values: 900x30}
+      - {series: 'covey_group_state_limit_bytes{job="covey",instance="b",group="events"}', values: 0x30}
+    alert_rule_test:
+      - alertname: CoveyEventStoreAlmostFull
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: covey, instance: a, group: events}
+            exp_annotations:
+              summary: The event store has reached four fifths of its limit.
+              description: Delete data or enlarge the voters' disks, before writes fail. `covey status` names the smallest disk.

@@ -5,48 +5,29 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
-	"time"
 
 	"google.golang.org/grpc"
 
-	"github.com/covey-dev/covey/cluster/raftlog"
-	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
-	"github.com/covey-dev/covey/events/store"
-	"github.com/covey-dev/covey/internal/backoff"
-	"github.com/covey-dev/covey/internal/fsync"
 )
 
-const (
-	// restoreFile holds a backup for the first leader to install.
-	restoreFile = "restore"
-	// copyChunk is the chunk size for streaming a backup.
-	copyChunk = 1 << 20
-	// restoreBackoff is the delay before retrying a failed install.
-	restoreBackoff = time.Second
-)
+// copyChunk is the chunk size for streaming a backup.
+const copyChunk = 1 << 20
 
 // Backup writes a snapshot of all queues, streams and items for use with Restore. It
 // includes every write acknowledged before the call, and deleted data only in change records.
 // On error, w may hold partial output.
 func (b *Broker) Backup(ctx context.Context, w io.Writer) error {
-	for s := b.finder.search(); ; {
-		written := &countingWriter{w: w}
-		_, err := s.next(ctx)
-		if err == nil {
-			err = errorCodec().FromStatus(b.copyFrom(ctx, s.node, written))
-		}
-		if err == nil {
-			return nil
-		}
-		final := !errors.Is(err, events.ErrUnavailable) && !responseLost(err)
-		if written.n > 0 || final || !s.retry(ctx, err) {
-			return fmt.Errorf("back up events: %w", err)
-		}
+	written := &countingWriter{w: w}
+	_, err := b.finder.atLeader(ctx, true, func(_ context.Context, node string) (retry bool, err error) {
+		// The copy stays valid after a change of leader, so it ignores the attempt's context.
+		err = errorCodec().FromStatus(b.copyFrom(ctx, node, written))
+		return written.n == 0 && unanswered(err), err
+	})
+	if err != nil {
+		return fmt.Errorf("back up events: %w", err)
 	}
+	return nil
 }
 
 // countingWriter counts the bytes written.
@@ -66,6 +47,9 @@ func (c *countingWriter) Write(b []byte) (int, error) {
 func (b *Broker) copyFrom(ctx context.Context, node string, w io.Writer) error {
 	if node == string(b.cfg.Group.ID) {
 		return errorCodec().ToStatus(b.copyLocal(ctx, w))
+	}
+	if node == "" {
+		return notLeader("")
 	}
 	conn, err := b.cfg.Dial(ctx, node)
 	if err != nil {
@@ -131,69 +115,4 @@ func (c chunkWriter) Write(b []byte) (int, error) {
 		return 0, err
 	}
 	return len(b), nil
-}
-
-// Restore stages a backup for a new cluster's first leader to install. dir is the
-// group's directory, and the group must not have been opened yet.
-func Restore(dir string, r io.Reader) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("restore events: %w", err)
-	}
-	err := fsync.Replace(filepath.Join(dir, restoreFile), func(w io.Writer) error {
-		_, err := io.Copy(w, r)
-		return err
-	})
-	if err == nil {
-		err = verifyStaged(dir)
-	}
-	if err != nil {
-		return fmt.Errorf("restore events: %w", err)
-	}
-	return nil
-}
-
-// verifyStaged checks a staged backup, if any. Raft would panic on a damaged one.
-func verifyStaged(dir string) error {
-	if err := store.VerifyFile(filepath.Join(dir, restoreFile), raftlog.HeaderSize); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
-}
-
-// installRestored installs a staged backup, if any, before the leader serves requests.
-// It returns false if leadership is lost first.
-func (b *Broker) installRestored(ctx context.Context) bool {
-	for {
-		err := b.tryInstall(ctx)
-		if err == nil {
-			return true
-		}
-		if ctx.Err() != nil {
-			return false
-		}
-		b.log.Error().Err(err).Msg("failed to install the events backup")
-		if !backoff.Sleep(ctx, restoreBackoff) {
-			return false
-		}
-	}
-}
-
-func (b *Broker) tryInstall(ctx context.Context) error {
-	path := filepath.Join(b.cfg.Group.Dir, restoreFile)
-	f, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	if err := b.group.Install(ctx, info.Size(), f); err != nil {
-		return err
-	}
-	return os.Remove(path)
 }

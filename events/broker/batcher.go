@@ -3,6 +3,7 @@ package broker
 import (
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/internal/errdefs"
@@ -12,31 +13,35 @@ const (
 	// batchBytes is the size of a full batch. Larger batches gain nothing and stall the
 	// log.
 	batchBytes = 256 << 10
-	// maxWorkers limits the batches in flight. With one, the disk and CPU take turns
-	// idling, and more than four gain nothing (measured with `make bench`).
-	maxWorkers = 4
+	// maxWorkers limits the batches in flight.
+	maxWorkers = 16
+	// linger is how long a partial batch waits for the previous one. Between close nodes that has
+	// completed by then, and between distant ones waiting for it would cost a round trip.
+	linger = 5 * time.Millisecond
 	// maxWaitingBytes limits the backlog of one batcher.
 	maxWaitingBytes = 16 << 20
 )
 
-// errClosed is returned after close.
 var errOverloaded = errdefs.New(errdefs.ErrOverloaded, "the event broker is overloaded")
 
+// errClosed is returned after close.
 var errClosed = fmt.Errorf("%w: shutting down", events.ErrUnavailable)
 
 // batcher implements group commit: items accumulate while a batch is in flight, which
 // amortizes the cost of a sync. It sends another batch concurrently only if that batch
-// is full.
+// is full, or after linger.
 type batcher[T any] struct {
 	// flush sends a batch. It may be called concurrently.
 	flush func(batch []T)
 	wg    sync.WaitGroup // tracks the workers
 
-	mu      sync.Mutex // guards the rest
-	closed  bool
-	workers int
-	waiting []sized[T]
-	bytes   int // total size of waiting
+	mu        sync.Mutex // guards the rest
+	closed    bool
+	workers   int
+	sentAt    time.Time // of the last batch
+	lingering bool      // a timer will call startLocked
+	waiting   []sized[T]
+	bytes     int // total size of waiting
 }
 
 // sized is an item with its size in bytes.
@@ -57,11 +62,31 @@ func (b *batcher[T]) add(x sized[T]) error {
 	}
 	b.waiting = append(b.waiting, x)
 	b.bytes += x.size
-	if b.workers == 0 || b.workers < maxWorkers && b.bytes >= batchBytes {
+	b.startLocked()
+	return nil
+}
+
+// startLocked starts a worker for the waiting items, now or after linger.
+func (b *batcher[T]) startLocked() {
+	switch {
+	case len(b.waiting) == 0 || b.workers == maxWorkers:
+	case b.dueLocked(b.workers):
 		b.workers++
 		b.wg.Go(b.work)
+	case !b.lingering:
+		b.lingering = true
+		time.AfterFunc(linger-time.Since(b.sentAt), func() {
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			b.lingering = false
+			b.startLocked()
+		})
 	}
-	return nil
+}
+
+// dueLocked reports whether the waiting items should leave beside so many batches in flight.
+func (b *batcher[T]) dueLocked(inFlight int) bool {
+	return inFlight == 0 || b.bytes >= batchBytes || time.Since(b.sentAt) >= linger
 }
 
 // work flushes batches until none is ready.
@@ -75,7 +100,8 @@ func (b *batcher[T]) work() {
 func (b *batcher[T]) take() (batch []T) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.waiting) == 0 || b.workers > 1 && b.bytes < batchBytes {
+	defer b.startLocked() // for what is left
+	if len(b.waiting) == 0 || !b.dueLocked(b.workers-1) {
 		b.workers--
 		return nil
 	}
@@ -89,6 +115,7 @@ func (b *batcher[T]) take() (batch []T) {
 		b.waiting = nil // release the backing array
 	}
 	b.bytes -= size
+	b.sentAt = time.Now()
 	return batch
 }
 

@@ -2,8 +2,10 @@ package broker
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -24,7 +26,7 @@ func TestBatchesGrowWhileOthersAreInFlight(t *testing.T) {
 	}{
 		{"small", []int{1, 2, 3}, [][]int{{1}}, [][]int{{2, 3}}},
 		{"full", []int{1, 60, 50, 40}, [][]int{{1}, {60}}, [][]int{{50, 40}}},
-		{"many", []int{100, 100, 100, 100, 100, 100}, [][]int{{100}, {100}, {100}, {100}}, [][]int{{100}, {100}}},
+		{"many", slices.Repeat([]int{100}, maxWorkers+2), slices.Repeat([][]int{{100}}, maxWorkers), [][]int{{100}, {100}}},
 		{"larger than a batch", []int{170, 1}, [][]int{{170}}, [][]int{{1}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -82,6 +84,27 @@ func TestBatcherBacklogIsBounded(t *testing.T) {
 		close(arrive)
 		g.close()
 		add("after close", events.ErrUnavailable, 1)
+		g.wg.Wait()
+	})
+}
+
+func TestPartialBatchDoesNotWaitForADistantOne(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		const roundTrip = 160 * time.Millisecond
+		g := &batcher[time.Time]{flush: func(batch []time.Time) {
+			if waited := time.Since(batch[0]); waited > linger {
+				t.Errorf("an item waited %v", waited)
+			}
+			time.Sleep(roundTrip)
+		}}
+		for i := range 100 { // in pairs, 60 a second
+			if err := g.add(sized[time.Time]{time.Now(), 100}); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Duration(1+i%2*31) * time.Millisecond)
+		}
+		g.close()
 		g.wg.Wait()
 	})
 }

@@ -77,7 +77,8 @@ const GroupName = "events"
 func Tune(g *raftgroup.Config) {
 	g.SegmentedLog = true
 	g.Limits = raftgroup.Limits{
-		Proposals: 64, Reads: 4096,
+		Proposals:  20 * maxWorkers, // a tenth is for settlements and Raft itself
+		Reads:      4096,
 		EntryBytes: batchBytes + maxTxnBytes + 64<<10,
 		CacheBytes: 8 << 20,
 		// The state is already on disk, so a snapshot only truncates the log.
@@ -126,7 +127,7 @@ func Open(cfg Config) (*Broker, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	if err := verifyStaged(cfg.Group.Dir); err != nil {
+	if err := checkRestored(cfg.Group.Dir); err != nil {
 		return nil, err
 	}
 	b, err := open(cfg)
@@ -143,7 +144,7 @@ func open(cfg Config) (*Broker, error) {
 	if err := os.MkdirAll(cfg.Group.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open event broker: %w", err)
 	}
-	m, err := store.Open(filepath.Join(cfg.Group.Dir, stateFile))
+	m, err := OpenStore(cfg.Group.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("open event broker: %w", err)
 	}
@@ -157,6 +158,9 @@ func open(cfg Config) (*Broker, error) {
 	}
 	p.clock.observe(m.ClockMs())
 	cfg.Group.DiskFSM = replica{store: m, onApplied: p.onApplied}
+	if err := adoptRestored(cfg.Group); err != nil {
+		return nil, errors.Join(err, m.Close())
+	}
 	if p.group, err = raftgroup.Open(cfg.Group); err != nil {
 		return nil, errors.Join(fmt.Errorf("open event broker: %w", err), m.Close())
 	}
@@ -279,12 +283,9 @@ func (b *Broker) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) 
 
 // lead runs one term as leader.
 func (b *Broker) lead(ctx context.Context) {
-	if !b.installRestored(ctx) {
-		return
-	}
 	term := b.group.Term()
 	l := newLeader(leaderConfig{
-		policy: b.cfg.Policy, account: b.cfg.Account, wall: b.cfg.Clock, dates: b.cfg.Dates, clock: b.clock.observe(b.store.ClockMs()),
+		policy: b.cfg.Policy, account: b.account, wall: b.cfg.Clock, dates: b.cfg.Dates, clock: b.clock.observe(b.store.ClockMs()),
 		log: b.log, counters: b.counters, term: term,
 		journal: filepath.Join(b.cfg.Group.Dir, journalFile),
 		recover: func(ctx context.Context, adopt adoptFunc, resume func()) bool {
@@ -295,6 +296,16 @@ func (b *Broker) lead(ctx context.Context) {
 	defer b.leading.Store(nil)
 	b.log.Info().Uint64("term", term).Msg("became events leader")
 	l.run(ctx)
+}
+
+// account is Config.Account, except that all apps are full while the store is. Feeding a
+// subscription is never refused, so that backlogs can drain.
+func (b *Broker) account(app string) (account string, full bool) {
+	account = app
+	if b.cfg.Account != nil {
+		account, full = b.cfg.Account(app)
+	}
+	return account, full || b.group.Storage().Missing > 0
 }
 
 // leadership returns the local leader, or an error that names the remote one.

@@ -133,7 +133,7 @@ func (c *testCluster) open(cl *cluster.Cluster) {
 		g.Heartbeat, g.Election, g.Lease = 3*time.Second, 3*time.Second, 3*time.Second
 	}
 	if c.backup != nil {
-		if err := broker.Restore(cfg.Group.Dir, c.backup); err != nil {
+		if err := restore(cfg.Group.Dir, c.backup); err != nil {
 			c.t.Error(err)
 		}
 		c.backup = nil

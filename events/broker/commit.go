@@ -114,42 +114,43 @@ func (c *commitClient) abandon(ctx context.Context, l *pendingCommit) error {
 
 // flush sends a batch until every commit has completed or been abandoned.
 func (c *commitClient) flush(batch []*pendingCommit) {
-	for s := c.finder.search(); len(batch) > 0; {
-		batch = c.try(s, batch)
+	gaveUp, err := c.finder.atLeader(c.ctx, false, func(ctx context.Context, node string) (retry bool, err error) {
+		batch, err = c.try(ctx, node, batch)
+		if err != nil {
+			batch = c.handleError(batch, err)
+		}
+		return len(batch) > 0, err
+	})
+	if gaveUp {
+		c.fail(batch, fmt.Errorf("%w: %w", events.ErrUnavailable, err))
 	}
 }
 
-// try sends a batch once and returns the commits to retry.
-func (c *commitClient) try(s *search, batch []*pendingCommit) []*pendingCommit {
-	client, err := s.next(c.ctx)
-	if err == nil {
-		txns, sent := c.markSent(batch)
-		if batch = sent; len(batch) == 0 {
-			return nil
-		}
-		ctx, cancel := context.WithTimeout(c.ctx, proposeTimeout)
-		ctx, stop := c.finder.broker.group.WhileLeads(ctx, raftgroup.NodeID(s.node), false)
-		res, cerr := client.Commit(ctx, &eventspb.CommitRequest{Txns: txns})
-		replaced := errors.Is(context.Cause(ctx), raftgroup.ErrNotLeader)
-		stop()
-		cancel()
-		if cerr == nil && len(res.GetResults()) == len(batch) {
-			s.found()
-			c.deliver(batch, res.GetResults())
-			return nil
-		}
-		if err = errorCodec().FromStatus(cerr); err == nil {
-			err = fmt.Errorf("the leader returned %d results for %d transactions", len(res.GetResults()), len(batch))
-		} else if replaced && responseLost(cerr) && !errors.Is(err, events.ErrUnavailable) {
-			err = errors.New("the leader stopped responding, and another node has taken over")
-		}
+// try sends a batch once. After an error, it returns the commits that have no result.
+func (c *commitClient) try(ctx context.Context, node string, batch []*pendingCommit) ([]*pendingCommit, error) {
+	client, err := c.finder.connect(ctx, node)
+	if err != nil {
+		return batch, err
 	}
-	again := c.handleError(batch, err)
-	if len(again) > 0 && !s.retry(c.ctx, err) {
-		c.fail(again, fmt.Errorf("%w: %w", events.ErrUnavailable, err))
-		return nil
+	txns, batch := c.markSent(batch)
+	if len(batch) == 0 {
+		return nil, context.Canceled
 	}
-	return again
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	defer cancel()
+	res, status := client.Commit(ctx, &eventspb.CommitRequest{Txns: txns})
+	err = errorCodec().FromStatus(status)
+	replaced := errors.Is(context.Cause(ctx), raftgroup.ErrNotLeader)
+	switch {
+	case replaced && responseLost(status) && !errors.Is(err, events.ErrUnavailable):
+		return batch, errors.New("the leader stopped responding, and another node has taken over")
+	case err != nil:
+		return batch, err
+	case len(res.GetResults()) != len(batch):
+		return batch, fmt.Errorf("the leader returned %d results for %d transactions", len(res.GetResults()), len(batch))
+	}
+	c.deliver(batch, res.GetResults())
+	return nil, nil
 }
 
 // markSent marks commits as sent and drops the abandoned ones.

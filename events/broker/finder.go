@@ -15,17 +15,10 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
-	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
-const (
-	// minSearchBackoff and maxSearchBackoff bound the delay between attempts to find
-	// the leader.
-	minSearchBackoff, maxSearchBackoff = 10 * time.Millisecond, 250 * time.Millisecond
-	// maxRedirects is how many leader hints are followed without a backoff. After an
-	// election, two nodes may point at each other.
-	maxRedirects = 3
-)
+// minSearchBackoff and maxSearchBackoff bound the delay between attempts to find the leader.
+const minSearchBackoff, maxSearchBackoff = 10 * time.Millisecond, 250 * time.Millisecond
 
 // finder finds and caches the leader.
 type finder struct {
@@ -33,55 +26,37 @@ type finder struct {
 	last   atomic.Pointer[string]
 }
 
-// search is the state of one call's search for the leader.
-type search struct {
-	finder  *finder
-	node    string // the node being tried
-	hops    int
-	backoff backoff.Backoff
+// atLeader is [raftgroup.Group.AtLeader] for the events group.
+func (f *finder) atLeader(ctx context.Context, longPoll bool, attempt func(ctx context.Context, node string) (retry bool, err error)) (gaveUp bool, _ error) {
+	return f.broker.group.AtLeader(ctx, raftgroup.Request{
+		Find: f.find, LongPoll: longPoll, Backoff: backoff.New(minSearchBackoff, maxSearchBackoff),
+		Attempt: func(ctx context.Context, node raftgroup.NodeID) (bool, error) {
+			retry, err := attempt(ctx, string(node))
+			if err == nil {
+				f.last.Store(new(string(node)))
+			} else if retry {
+				f.last.Store(nil)
+			}
+			return retry, err
+		},
+	})
 }
 
-func (f *finder) search() *search {
-	return &search{finder: f, backoff: backoff.New(minSearchBackoff, maxSearchBackoff)}
+func (f *finder) find() raftgroup.NodeID {
+	last := cmp.Or(f.last.Load(), new(""))
+	return f.broker.group.FindLeader(raftgroup.NodeID(*last))
 }
 
-// next returns a client for the next node to try. An error means that nothing was sent.
-func (s *search) next(ctx context.Context) (eventspb.EventsClient, error) {
-	if s.node == "" {
-		last := cmp.Or(s.finder.last.Load(), new(""))
-		s.node = string(s.finder.broker.group.FindLeader(raftgroup.NodeID(*last)))
-	}
-	if s.node == "" {
+// connect returns a client for the node of an attempt. An error means that nothing was sent.
+func (f *finder) connect(ctx context.Context, node string) (eventspb.EventsClient, error) {
+	if node == "" {
 		return nil, notLeader("")
 	}
-	client, err := s.finder.broker.dial(ctx, s.node)
+	client, err := f.broker.dial(ctx, node)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrUnavailable, err)
 	}
 	return client, nil
-}
-
-// found caches the current node as the leader.
-func (s *search) found() {
-	if last := s.finder.last.Load(); last == nil || *last != s.node {
-		s.finder.last.Store(&s.node)
-	}
-}
-
-// retry follows the leader hint in err, or backs off if there is none. It returns false
-// if ctx is done.
-func (s *search) retry(ctx context.Context, err error) bool {
-	s.finder.last.Store(nil)
-	hint := ""
-	if e, ok := errors.AsType[*rpcerr.NotLeaderError](err); ok && e.Leader != s.node {
-		hint = e.Leader
-	}
-	if s.node = hint; hint != "" && s.hops < maxRedirects {
-		s.hops++
-		return ctx.Err() == nil
-	}
-	s.node, s.hops = "", 0
-	return s.backoff.Wait(ctx)
 }
 
 // callTimeout applies to calls without a deadline.
@@ -106,25 +81,21 @@ func (f *finder) retry(ctx context.Context, longPoll bool, rpc func(context.Cont
 		ctx, cancel = context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 	}
-	for s := f.search(); ; {
-		client, err := s.next(ctx)
+	gaveUp, err := f.atLeader(ctx, longPoll, func(ctx context.Context, node string) (bool, error) {
+		client, err := f.connect(ctx, node)
 		if err == nil {
-			attempt, cancel := f.broker.group.WhileLeads(ctx, raftgroup.NodeID(s.node), longPoll)
-			err = errorCodec().FromStatus(rpc(attempt, client))
-			cancel()
+			err = errorCodec().FromStatus(rpc(ctx, client))
 		}
-		if err == nil {
-			s.found()
-			return nil
-		}
-		if !errors.Is(err, events.ErrUnavailable) && !responseLost(err) {
-			return err
-		}
-		if !s.retry(ctx, err) {
-			return fmt.Errorf("%w: %w", events.ErrUnavailable, context.Cause(ctx))
-		}
+		return unanswered(err), err
+	})
+	if gaveUp {
+		return fmt.Errorf("%w: %w", events.ErrUnavailable, context.Cause(ctx))
 	}
+	return err
 }
+
+// unanswered reports whether err means that no leader has answered.
+func unanswered(err error) bool { return errors.Is(err, events.ErrUnavailable) || responseLost(err) }
 
 // responseLost reports whether err leaves it unknown if the request arrived.
 func responseLost(err error) bool {

@@ -21,7 +21,7 @@ const (
 func (b *Broker) reclaimLoop(ctx context.Context) {
 	due := time.Now().Add(reclaimEvery)
 	for backoff.Sleep(ctx, time.Second) {
-		start, tight := time.Now(), b.group.NearWatermark()
+		start, tight := time.Now(), b.group.NeedsSpace()
 		if !tight && start.Before(due) {
 			continue
 		}

@@ -53,8 +53,11 @@ func Recover(ctx context.Context, cfg RecoverConfig) (out Recovered, _ error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return out, fmt.Errorf("recover events: %w", err)
 	}
+	if isRestored(cfg.Dir) { // its first start makes it the only voter
+		return out, nil
+	}
 	path := filepath.Join(cfg.Dir, stateFile)
-	m, err := store.Open(path)
+	m, err := OpenStore(cfg.Dir)
 	var damage error
 	if cfg.Alone && errors.Is(err, integrity.ErrDamaged) {
 		if damage = err; cfg.DryRun {
@@ -82,7 +85,12 @@ func Recover(ctx context.Context, cfg RecoverConfig) (out Recovered, _ error) {
 }
 
 // OpenStore opens the event store in a stopped node's group directory. The caller must close it.
-func OpenStore(dir string) (*store.Store, error) { return store.Open(filepath.Join(dir, stateFile)) }
+func OpenStore(dir string) (*store.Store, error) {
+	if err := raftgroup.RemoveScratch(dir); err != nil {
+		return nil, err
+	}
+	return store.Open(filepath.Join(dir, stateFile))
+}
 
 func recoverIntact(ctx context.Context, group raftgroup.RecoverConfig, log *raftgroup.RecoverReport) error {
 	report, err := raftgroup.Recover(ctx, group)
@@ -99,7 +107,7 @@ func recoverIntact(ctx context.Context, group raftgroup.RecoverConfig, log *raft
 	// An earlier repair may have left a term, which would prevent the bootstrap.
 	files, err := os.ReadDir(group.Dir)
 	for _, f := range files {
-		if f.Name() != restoreFile {
+		if f.Name() != stagedFile {
 			err = errors.Join(err, filetree.Remove(filepath.Join(group.Dir, f.Name())))
 		}
 	}

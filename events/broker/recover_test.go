@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -100,14 +101,14 @@ func TestDamagedBackupIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		damaged := bytes.ReplaceAll(backup.Bytes(), []byte("intact"), []byte("rotten"))
-		if err := broker.Restore(t.TempDir(), bytes.NewReader(damaged)); !errors.Is(err, integrity.ErrDamaged) {
+		if err := restore(t.TempDir(), bytes.NewReader(damaged)); !errors.Is(err, integrity.ErrDamaged) {
 			t.Errorf("got %v, want ErrDamaged", err)
 		}
 	})
 }
 
 // A repair has left the survivor with a term but no entries.
-func TestEmptySurvivorBootstrapsAndKeepsAStagedBackup(t *testing.T) {
+func TestEmptySurvivorBootstrapsAndKeepsARestoredStore(t *testing.T) {
 	t.Parallel()
 	testenv.Simulate(t, func(t *testing.T) {
 		f := newTestCluster(t, 1, clusterOptions{policy: served})
@@ -124,7 +125,7 @@ func TestEmptySurvivorBootstrapsAndKeepsAStagedBackup(t *testing.T) {
 			Backup: filepath.Join(n.Dir(), "old-events"), Logger: zerolog.Nop(),
 		}
 		mark, err := binary.Append(nil, binary.LittleEndian, []uint64{4: 900, 5: 3}) // removed at index 900 in term 3
-		if err := errors.Join(err, os.RemoveAll(cfg.Dir), integrity.WriteFile(cfg.MarkFile, mark), broker.Restore(cfg.Dir, &backup)); err != nil {
+		if err := errors.Join(err, os.RemoveAll(cfg.Dir), integrity.WriteFile(cfg.MarkFile, mark), restore(cfg.Dir, &backup)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := broker.Recover(t.Context(), cfg); err != nil {
@@ -156,4 +157,8 @@ func TestACrashIsRecognizedWithAnEmptyStore(t *testing.T) {
 			t.Error("the node assumes that it has stopped its calls")
 		}
 	})
+}
+
+func restore(dir string, backup io.Reader) error {
+	return broker.Restore(dir, backup, 0, func(string) {})
 }

@@ -65,19 +65,31 @@ func (r replica) Apply(entries []raftlog.Entry) ([]any, error) {
 	return responses, nil
 }
 
+// Size implements raftlog.DiskFSM.
+func (r replica) Size() int64 { return r.store.Size() }
+
 // Copy implements raftlog.DiskFSM.
-func (r replica) Copy() (raftlog.Copy, error) {
+func (r replica) Copy(ctx context.Context) (raftlog.Copy, error) {
 	c, err := r.store.Snapshot()
 	if err != nil {
 		return nil, err
 	}
+	if err := c.Verify(ctx); err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
 	return replicaCopy{c}, nil
 }
 
-// Restore implements raftlog.DiskFSM.
-func (r replica) Restore(index raftgroup.Index, from io.Reader) error {
-	return r.store.Replace(uint64(index), from)
+// Receive implements raftlog.DiskFSM.
+func (r replica) Receive(index raftgroup.Index, from io.Reader) error {
+	return r.store.Receive(uint64(index), from)
 }
+
+// Install implements raftlog.DiskFSM.
+func (r replica) Install(index raftgroup.Index) error { return r.store.Install(uint64(index)) }
+
+// Discard implements raftlog.DiskFSM.
+func (r replica) Discard() error { return r.store.Discard() }
 
 // replicaCopy adapts a store snapshot for the Raft group.
 type replicaCopy struct{ *store.Snapshot }
@@ -120,7 +132,7 @@ func (r raftProposer) propose(ctx context.Context, txns []*eventspb.Txn, urgent 
 }
 
 func (r raftProposer) readBarrier(ctx context.Context) error {
-	if _, err := r.group.ReadIndex(ctx); err != nil {
+	if err := r.group.ConfirmLeadership(ctx); err != nil {
 		return fromGroup(err)
 	}
 	return nil

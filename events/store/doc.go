@@ -19,7 +19,7 @@
 // Apply applies all of its entries or none. Changes are flushed to disk later in
 // batches, together with the last applied index. After a crash the log is replayed from
 // that index, so log entries must be kept until Sync returns. A refused transaction
-// only advances the time. Each read is consistent and sees every applied entry.
+// only advances the time. Each read is consistent, sees every applied entry, and waits for no write.
 //
 // Every read checks the keys and values that it touches. Open and Verify check the whole
 // file. Once the store has found damage, all further calls fail.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/bits"
@@ -16,6 +17,8 @@ import (
 const (
 	// fileFormat is the version of the file layout.
 	fileFormat = 1
+	// pageSize is that of a new file. Smaller pages save no space, and cost queues a fifth of their rate.
+	pageSize = 16 << 10
 	// compactAbove is the size above which a mostly empty file is compacted on open.
 	compactAbove = 256 << 20
 )
@@ -24,6 +27,7 @@ const (
 // users, so sending a large snapshot does not block installing a new one.
 type file struct {
 	*bbolt.DB
+	pageSize int
 
 	mu      sync.Mutex
 	users   int
@@ -33,9 +37,7 @@ type file struct {
 // options returns the store's bbolt options.
 func options() *bbolt.Options {
 	opts := boltfile.Options()
-	// With 1 KiB messages, a fifth of each 4 KiB page is wasted, and every page adds
-	// overhead. An existing file keeps its page size.
-	opts.PageSize = 16 << 10
+	opts.PageSize = pageSize
 	// Growing the memory map waits for all readers, including slow snapshot transfers.
 	// A large map only reserves address space.
 	opts.InitialMmapSize = mapSize
@@ -46,7 +48,8 @@ func options() *bbolt.Options {
 func openFile(path string) (*file, uint64, error) {
 	// An empty or missing file is a state at index 0. The Raft group knows if that is wrong.
 	if info, err := os.Stat(path); err == nil && info.Size() > 0 {
-		if err := VerifyFile(path, 0); err != nil {
+		verify := func(v *boltfile.Verifier) error { return verifyPages(context.Background(), path, v, nil) }
+		if err := boltfile.Prepare(path, verify); err != nil {
 			return nil, 0, err
 		}
 	}
@@ -61,7 +64,7 @@ func openFile(path string) (*file, uint64, error) {
 				return err
 			}
 		}
-		d := begin(tx)
+		d := begin(tx, path)
 		if d.err != nil {
 			return d.err
 		}
@@ -74,22 +77,22 @@ func openFile(path string) (*file, uint64, error) {
 	if err != nil {
 		return nil, 0, errors.Join(fmt.Errorf("open event store %s: %w", path, err), db.Close())
 	}
-	return &file{DB: db}, state.GetApplied(), nil
+	return &file{DB: db, pageSize: db.Info().PageSize}, state.GetApplied(), nil
 }
 
 // beginWrite starts a write transaction. Only one can be open at a time.
-func (f *file) beginWrite() *writeTxn {
+func (f *file) beginWrite(path string) *writeTxn {
 	tx, err := f.Begin(true)
 	if err != nil {
 		return &writeTxn{view: view{err: err}}
 	}
-	return begin(tx)
+	return begin(tx, path)
 }
 
 // used returns the bytes in pages that are not free. tx must have begun after the last commit.
 func (f *file) used(tx *bbolt.Tx) int64 {
 	stats := f.Stats()
-	return tx.Size() - int64(stats.FreePageN+stats.PendingPageN)*int64(f.Info().PageSize)
+	return tx.Size() - int64(stats.FreePageN+stats.PendingPageN)*int64(f.pageSize)
 }
 
 // acquire keeps the file open until release is called. The caller must hold Store.mu.
@@ -97,6 +100,13 @@ func (f *file) acquire() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.users++
+}
+
+// hasUsers reports whether a snapshot is open.
+func (f *file) hasUsers() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.users > 0
 }
 
 func (f *file) release() error {

@@ -34,6 +34,17 @@ var bucketNames = [bucketCount]string{
 	"cursors", "items", "dedups", "expiry", "blobs", "garbage", "timers",
 }
 
+// fill returns the part of a page that stays in it when it splits. See docs/adr/0088-a-grown-store.md
+// for the measurements.
+func (b bucket) fill() float64 {
+	switch b {
+	case messages, records, refCounts: // their keys ascend, so nothing follows into that page
+		return 0.95
+	default:
+		return 0.7
+	}
+}
+
 // number appends numbers to a key.
 func number(key []byte, ns ...uint64) []byte {
 	for _, n := range ns {

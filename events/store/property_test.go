@@ -446,7 +446,7 @@ func checkReplay(t *rapid.T, m *Store, log []Entry, path string) {
 			t.Fatalf("copied %d bytes of the old state: %v", n, err)
 		}
 	}()
-	if err := third.Replace(m.Applied(), &state); err != nil {
+	if err := replace(third, m.Applied(), &state); err != nil {
 		t.Fatalf("replace: %v", err)
 	}
 	if diff := cmp.Diff(want, dump(t, third)); diff != "" || third.Applied() != m.Applied() {

@@ -14,18 +14,20 @@ const reclaimBatch = 64
 func (st *Store) Space() (used, unused int64, err error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if st.halted != nil || st.file.Stats().OpenTxN > 0 {
+	if st.halted != nil {
 		return 0, 0, nil
 	}
 	if err := st.guard(st.sync); err != nil { // only a commit frees pages
 		return 0, 0, err
 	}
+	if st.file.hasUsers() {
+		return st.Size(), 0, nil
+	}
 	var info unix.Stat_t
 	if err := unix.Stat(st.path, &info); err != nil {
 		return 0, 0, err
 	}
-	used = st.file.used(st.pending.tx)
-	return used, info.Blocks*512 - used, nil
+	return st.Size(), info.Blocks*512 - st.Size(), nil
 }
 
 // Reclaim returns the file's free pages to the file system by punching holes. Unlike
@@ -46,15 +48,19 @@ func (st *Store) Reclaim(proceed func() bool) (err error) {
 // reclaim handles one batch of pages. It returns the next page, or -1 at the end. The open
 // transaction does not interfere, because it frees and takes pages only when it commits.
 func (st *Store) reclaim(from int) (next int, err error) {
-	if st.halted != nil || st.file.Stats().OpenTxN > 0 {
+	if st.halted != nil || st.file.hasUsers() {
 		return -1, nil
 	}
+	// A read from before the last commit may still use the pages that it freed.
+	st.reading.Lock()
+	tx := st.pending.tx
+	st.reading.Unlock()
 	f, err := os.OpenFile(st.path, os.O_WRONLY, 0)
 	if err != nil {
 		return -1, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	fd, tx, size := int(f.Fd()), st.pending.tx, int64(st.file.Info().PageSize)
+	fd, size := int(f.Fd()), int64(st.file.pageSize)
 	var start, end int64 // of the current run of free pages, which becomes one hole
 	defer func() { err = errors.Join(err, punch(fd, start, end)) }()
 	for range reclaimBatch {

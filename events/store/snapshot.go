@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 
 	"go.etcd.io/bbolt"
 
 	"github.com/covey-dev/covey/internal/boltfile"
-	"github.com/covey-dev/covey/internal/fsync"
 )
 
 // Snapshot is a point-in-time view of the whole state.
@@ -23,9 +21,10 @@ type Snapshot struct {
 	file     *file
 	store    *Store
 	verifier *boltfile.Verifier
+	verified bool
 }
 
-// Snapshot opens a snapshot. Later calls to Apply and Replace do not affect it.
+// Snapshot opens a snapshot. Later calls to Apply and Install do not affect it.
 func (st *Store) Snapshot() (*Snapshot, error) { return st.snapshot(true) }
 
 // snapshot opens the state on disk, optionally after syncing the applied entries.
@@ -61,10 +60,9 @@ func (st *Store) snapshot(sync bool) (*Snapshot, error) {
 // Size returns the number of bytes that WriteTo writes.
 func (s *Snapshot) Size() int64 { return s.size }
 
-// WriteTo writes the state in the format that Replace reads. It verifies the state first,
-// so that damage does not spread to other nodes or to backups. It leaves out the free pages.
+// WriteTo writes the state in the format that Receive reads, after Verify. It leaves out the free pages.
 func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
-	if err := s.verify(context.Background()); err != nil {
+	if err := s.Verify(context.Background()); err != nil {
 		return 0, err
 	}
 	if err := s.verifier.Copy(w, s.size); err != nil {
@@ -73,11 +71,14 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	return s.size, nil
 }
 
-func (s *Snapshot) verify(ctx context.Context) error {
-	err := verifyPages(ctx, s.store.path, s.verifier.Walk)
-	s.store.mu.Lock()
-	defer s.store.mu.Unlock()
-	return s.store.guard(func() error { return err })
+// Verify reads and checks the snapshot, unless it already has. Damage must not spread to other nodes or to backups.
+func (s *Snapshot) Verify(ctx context.Context) error {
+	if s.verified {
+		return nil
+	}
+	err := s.store.guard(func() error { return verifyPages(ctx, s.store.path, s.verifier, nil) })
+	s.verified = err == nil
+	return err
 }
 
 // Close releases the snapshot. It must be called exactly once.
@@ -93,71 +94,4 @@ func (st *Store) WriteTo(w io.Writer) (int64, error) {
 	}
 	n, err := c.WriteTo(w)
 	return n, errors.Join(err, c.Close())
-}
-
-// Replace atomically replaces the state with one written by WriteTo, sets the applied
-// index and clears any halt.
-func (st *Store) Replace(index uint64, r io.Reader) error {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	tmp := st.path + ".new"
-	defer os.Remove(tmp) // only exists after a failure
-	if err := receive(tmp, r); err != nil {
-		return fmt.Errorf("receive event store: %w", err)
-	}
-	if err := setAppliedIndex(tmp, index); err != nil {
-		return err
-	}
-	if err := fsync.Rename(tmp, st.path); err != nil {
-		return fmt.Errorf("replace event store: %w", err)
-	}
-	// From here on, only open snapshots use the old file.
-	fresh, applied, err := openFile(st.path)
-	if err != nil {
-		st.halted = err
-		return err
-	}
-	old := st.file
-	st.file, st.unsynced, st.halted = fresh, nil, nil
-	clear(st.hashes[:])
-	st.applied.Store(applied)
-	if err := errors.Join(st.guard(st.redo), old.closeWhenUnused()); err != nil {
-		return fmt.Errorf("close previous event store: %w", err)
-	}
-	return nil
-}
-
-// syncEvery is the number of bytes received between syncs. A single large sync would
-// stall the Raft logs on the same disk.
-const syncEvery = 4 << 20
-
-// receive writes a file and syncs it.
-func receive(path string, r io.Reader) error {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	for err == nil {
-		if _, err = io.CopyN(f, r, syncEvery); err == nil {
-			err = f.Sync()
-		}
-	}
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return errors.Join(err, f.Sync(), f.Close())
-}
-
-// setAppliedIndex validates a received file by opening it, and sets its applied index.
-func setAppliedIndex(path string, index uint64) error {
-	db, _, err := openFile(path)
-	if err != nil {
-		return err
-	}
-	err = db.Update(func(tx *bbolt.Tx) error {
-		d := begin(tx)
-		d.state.Applied = index
-		return d.flush()
-	})
-	return errors.Join(err, db.closeWhenUnused())
 }

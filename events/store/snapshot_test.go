@@ -13,7 +13,7 @@ import (
 func TestLargeSnapshotIsCopiedCompletely(t *testing.T) {
 	t.Parallel()
 	from, to := newFixture(t), newFixture(t)
-	large := events.Encode(&eventspb.Message{Id: "large", Body: make([]byte, syncEvery/4)})
+	large := events.Encode(&eventspb.Message{Id: "large", Body: make([]byte, 1<<20)})
 	for range 9 {
 		from.do(&eventspb.Txn{Appends: []*eventspb.Append{{Queue: "q", Message: large}}})
 	}
@@ -21,7 +21,7 @@ func TestLargeSnapshotIsCopiedCompletely(t *testing.T) {
 	if _, err := from.WriteTo(&state); err != nil {
 		t.Fatal(err)
 	}
-	if err := to.Replace(from.Applied(), &state); err != nil {
+	if err := replace(to.Store, from.Applied(), &state); err != nil {
 		t.Fatal(err)
 	}
 	waiting, err := to.Waiting("q", 0, 100)
@@ -48,7 +48,7 @@ func TestSnapshotHoldsNoDeletedData(t *testing.T) {
 	if left := bytes.Count(state.Bytes(), secret); left > 0 || size > 512<<10 || size != int64(state.Len()) {
 		t.Errorf("the snapshot has %d of %d bytes, with %d deleted values", state.Len(), size, left)
 	}
-	check(t, to.Replace(from.Applied(), &state))
+	check(t, replace(to.Store, from.Applied(), &state))
 	want, _ := from.Hash(from.Applied())
 	if got, ok := to.Hash(from.Applied()); !ok || got != want {
 		t.Errorf("the copy has the hash %x, want %x", got, want)

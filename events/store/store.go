@@ -1,38 +1,52 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/integrity"
 )
 
 // errClosed is returned after Close.
 var errClosed = errors.New("the event store is closed")
 
-// maxUnsynced is the number of pending bytes that triggers a commit. A larger value
-// makes each commit slow, and a smaller one rewrites the same pages more often.
-const maxUnsynced = 1 << 20
+const (
+	// maxUnsynced is the number of pending bytes that triggers a commit. A larger value
+	// makes each commit slow, and a smaller one rewrites the same pages more often.
+	maxUnsynced = 1 << 20
+	// pageWeight times as many bytes of changed pages do the same.
+	pageWeight = 8
+)
 
 // Store holds this node's copy of the events group's state. It is safe for concurrent
 // use.
 //
-// Applied entries accumulate in one open bbolt transaction, which also serves reads.
+// Applied entries accumulate in one open bbolt transaction. Reads see them through a version.
 // Until that transaction commits, the Raft log keeps them durable.
 type Store struct {
 	// OnDamage, if set before the store is used, is called once when the file turns out to
 	// be damaged. It must not call the store.
 	OnDamage func(error)
 
-	path    string
-	applied atomic.Uint64
+	path     string
+	applied  atomic.Uint64
+	used     atomic.Int64
+	damage   atomic.Pointer[error]
+	received *file // see Receive
 
-	mu       sync.Mutex // guards the fields below, including reads through pending
+	reading   sync.RWMutex // shared by reads, so that Reclaim can wait for them
+	visibleMu sync.Mutex
+	visible   version // guarded by visibleMu
+
+	mu       sync.Mutex // guards the fields below
 	halted   error
-	damage   error
 	hashes   [hashesKept]stateHash
 	file     *file
 	pending  *writeTxn
@@ -41,6 +55,9 @@ type Store struct {
 
 // Open opens or creates the store. Only one process can have it open.
 func Open(path string) (*Store, error) {
+	if err := filetree.Remove(path + partialSuffix); err != nil {
+		return nil, err
+	}
 	f, applied, err := openFile(path)
 	if err != nil {
 		return nil, err
@@ -73,26 +90,40 @@ func (st *Store) apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 	if st.halted != nil {
 		return nil, st.halted
 	}
-	before := st.unsynced
-	results, err := st.pending.apply(entries, st.recordHash)
-	if err == nil {
-		st.unsynced = append(st.unsynced, entries...)
-		if size := st.pending.size; size > maxUnsynced {
-			err = st.sync()
-			if err != nil && size < 2*maxUnsynced && !errors.Is(err, integrity.ErrDamaged) {
-				err = nil // later entries may free space
-			}
-		}
+	if err := st.makeRoom(entries); err != nil {
+		return nil, fmt.Errorf("apply to event store: %w", err)
 	}
+	results, err := st.pending.apply(entries, st.recordHash)
 	if err != nil {
 		if halt, ok := errors.AsType[*HaltError](err); ok {
 			st.halted = halt
 		}
-		st.unsynced = before
 		return nil, fmt.Errorf("apply to event store: %w", errors.Join(err, st.redo()))
 	}
-	st.applied.Store(st.pending.state.GetApplied())
+	st.unsynced = append(st.unsynced, entries...)
+	st.publish()
+	if st.pending.weight(st.file.pageSize) <= maxUnsynced {
+		return results, nil
+	}
+	if err := st.sync(); errors.Is(err, integrity.ErrDamaged) { // makeRoom reports a full disk
+		return nil, err
+	}
 	return results, nil
+}
+
+// makeRoom bounds the pending entries while commits fail. Small ones still pass, since they may free space.
+func (st *Store) makeRoom(entries []Entry) error {
+	size := st.pending.weight(st.file.pageSize)
+	if size <= maxUnsynced {
+		return nil
+	}
+	for _, e := range entries {
+		size += proto.Size(&eventspb.CommitRequest{Txns: e.Txns})
+	}
+	if size < 2*maxUnsynced {
+		return nil
+	}
+	return st.sync()
 }
 
 // Sync writes all applied entries to disk.
@@ -119,7 +150,7 @@ func (st *Store) sync() error {
 // redo starts a new transaction and replays the unsynced entries into it.
 func (st *Store) redo() error {
 	st.pending.rollback()
-	st.pending = st.file.beginWrite()
+	st.pending = st.file.beginWrite(st.path)
 	_, err := st.pending.apply(st.unsynced, st.recordHash)
 	if err == nil {
 		st.recordHash(st.pending.hash())
@@ -127,10 +158,13 @@ func (st *Store) redo() error {
 			err = integrity.Damaged(st.path, "it went back from entry %d to %d", st.Applied(), has)
 		}
 	}
-	if err != nil && st.halted == nil {
-		st.halted = err
+	if err != nil {
+		st.halted = cmp.Or(st.halted, err)
+		return err
 	}
-	return err
+	st.used.Store(st.file.used(st.pending.tx))
+	st.publish()
+	return nil
 }
 
 // Halt makes all further calls to Apply fail with err. Reads still work.
@@ -150,10 +184,13 @@ func (st *Store) Applied() uint64 { return st.applied.Load() }
 
 // ClockMs returns the replicated clock as of the last applied entry.
 func (st *Store) ClockMs() int64 {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	return st.pending.state.GetClockMs()
+	st.visibleMu.Lock()
+	defer st.visibleMu.Unlock()
+	return st.visible.clockMs
 }
+
+// Size returns the bytes of a copy of the last commit. It does not block.
+func (st *Store) Size() int64 { return st.used.Load() }
 
 // Close syncs the store. The file is closed once all snapshots are closed.
 func (st *Store) Close() error {
@@ -162,30 +199,12 @@ func (st *Store) Close() error {
 	if errors.Is(st.halted, errClosed) {
 		return nil
 	}
-	err := st.guard(st.sync)
+	err := errors.Join(st.guard(st.sync), st.closeReceived())
+	st.setVisible(version{clockMs: st.ClockMs()})
 	st.halted = errors.Join(st.halted, errClosed)
-	if st.damage != nil {
+	if st.damage.Load() != nil {
 		return err // bbolt may have panicked while it held its locks
 	}
 	st.pending.rollback()
 	return errors.Join(err, st.file.closeWhenUnused())
-}
-
-// read runs f on one consistent state.
-func (st *Store) read(f func(v *view)) error {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	if errors.Is(st.halted, errClosed) {
-		return errClosed
-	}
-	return st.guard(func() error {
-		v := st.pending.view
-		if v.err == nil {
-			f(&v)
-		}
-		if v.err != nil {
-			return fmt.Errorf("read event store: %w", v.err)
-		}
-		return nil
-	})
 }

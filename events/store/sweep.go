@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"math"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -15,11 +16,11 @@ const maxSweep = 1000
 // zeros. Each log entry sweeps some of the lowest.
 func (st *Store) Garbage() (first, last uint64, err error) {
 	err = st.read(func(v *view) {
-		key, _ := v.seek(garbage, nil)
-		if first, _ = cutNumber(key); first != 0 {
-			key, _ = v.cursors[garbage].Last()
+		first, _ = cutNumber(v.firstKey(garbage))
+		v.eachBefore(garbage, nil, number(nil, math.MaxUint64), func(key, _ []byte) bool {
 			last, _ = cutNumber(key)
-		}
+			return false
+		})
 	})
 	return first, last, err
 }

@@ -38,7 +38,7 @@ func (w *writeTxn) fire(unixMs int64) (queues []string) {
 // NextTimer returns the date of the earliest armed timer, if there is one.
 func (st *Store) NextTimer() (unixMs int64, ok bool, err error) {
 	err = st.read(func(v *view) {
-		key, _ := v.seek(timers, nil)
+		key := v.firstKey(timers)
 		at, _ := cutNumber(key)
 		unixMs, ok = int64(at), key != nil
 	})

@@ -38,32 +38,31 @@ func cutSeal(stored []byte) (value []byte, seal uint64) {
 	return stored[:n:n], binary.BigEndian.Uint64(stored[n:])
 }
 
-// VerifyFile checks a closed store or a snapshot that starts offset bytes into a file.
-func VerifyFile(path string, offset int64) error { return FileBlobs(path, offset, func(string) {}) }
-
-// FileBlobs is like VerifyFile, and also reports the hex digest of each referenced blob.
+// FileBlobs checks a closed store, or a snapshot that starts offset bytes into a file, and reports the
+// hex digest of each blob that it references.
 func FileBlobs(path string, offset int64, found func(digest string)) error {
 	v, err := boltfile.NewVerifier(path, offset)
 	if err != nil {
 		return err
 	}
 	defer v.Close()
-	return verifyPages(context.Background(), path, func(verify boltfile.Visitor) error {
-		return v.Walk(func(name, key, stored []byte) error {
-			err := verify(name, key, stored)
-			if err == nil && string(name) == bucketNames[blobs] {
-				found(string(key))
-			}
-			return err
-		})
-	})
+	return verifyPages(context.Background(), path, v, found)
 }
 
-// verifyPages checks every page, key and value of a file.
-func verifyPages(ctx context.Context, path string, walk func(boltfile.Visitor) error) error {
+// verifyPages checks every page, key and value of a file. foundBlob may be nil.
+func verifyPages(ctx context.Context, path string, v *boltfile.Verifier, foundBlob func(digest string)) error {
+	reported := func(b bucket) bool { return b == blobs && foundBlob != nil }
+	seals := boltfile.Checksums{Buckets: bucketNames[:], Check: func(index int, key, stored []byte) (uint64, bool) {
+		b := bucket(index)
+		value, seal := cutSeal(stored)
+		if b == meta || reported(b) || uint32(seal>>32) != keySum(b, key) {
+			return 0, false
+		}
+		return seal, seal == sealOf(b, key, value)
+	}}
 	var sum, want uint64
 	metaKeys := 0
-	err := walk(func(name, key, stored []byte) error {
+	scanned, err := v.Scan(ctx, seals, func(name, key, stored []byte) error {
 		b := bucket(slices.Index(bucketNames[:], string(name)))
 		value, seal := cutSeal(stored)
 		switch {
@@ -77,9 +76,12 @@ func verifyPages(ctx context.Context, path string, walk func(boltfile.Visitor) e
 		default:
 			metaKeys++
 		}
+		if reported(b) {
+			foundBlob(string(key))
+		}
 		return ctx.Err()
 	})
-	if err == nil && (sum != want || metaKeys == 1) {
+	if err == nil && (scanned+sum != want || metaKeys == 1) {
 		return integrity.Damaged(path, "keys are missing or out of date")
 	}
 	return err
@@ -91,19 +93,18 @@ func (st *Store) Verify(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(c.verify(ctx), c.Close())
+	return errors.Join(c.Verify(ctx), c.Close())
 }
 
-// guard runs f, which uses the file, unless the file is known to be damaged. The caller
-// must hold st.mu.
+// guard runs f, which uses the file, unless the file is known to be damaged.
 func (st *Store) guard(f func() error) error {
-	if st.damage != nil {
-		return st.damage
+	if damage := st.damage.Load(); damage != nil {
+		return *damage
 	}
 	err := boltfile.Guard(st.path, f)
 	if errors.Is(err, integrity.ErrDamaged) {
-		st.damage = err
-		if st.OnDamage != nil {
+		first := st.damage.CompareAndSwap(nil, new(err))
+		if first && st.OnDamage != nil {
 			st.OnDamage(err)
 		}
 	}

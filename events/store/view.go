@@ -14,23 +14,19 @@ import (
 // view reads the file through one bbolt transaction. It records the first error.
 // Callers must check err when they finish, and discard their results if it is set.
 type view struct {
-	buckets [bucketCount]*bbolt.Bucket
+	tx      *bbolt.Tx
+	overlay *changes                   // nil in the write transaction, which sees its own changes
 	cursors [bucketCount]*bbolt.Cursor // reused by seek
 	path    string
 	err     error
 }
 
-// newView opens the buckets.
-func newView(tx *bbolt.Tx) view {
-	v := view{path: tx.DB().Path()}
-	for i, name := range bucketNames {
-		if v.buckets[i] = tx.Bucket([]byte(name)); v.buckets[i] == nil {
-			v.corrupt(bucket(i), errors.New("it is missing"))
-			break
-		}
-		v.cursors[i] = v.buckets[i].Cursor()
+// boltCursor returns a bucket's shared cursor. It panics if the bucket is missing, which guard reports as damage.
+func (v *view) boltCursor(b bucket) *bbolt.Cursor {
+	if v.cursors[b] == nil {
+		v.cursors[b] = v.tx.Bucket([]byte(bucketNames[b])).Cursor()
 	}
-	return v
+	return v.cursors[b]
 }
 
 // fail records the first error.
@@ -62,15 +58,15 @@ func (v *view) checkKey(b bucket, key, stored []byte, ordered bool) {
 	}
 }
 
-// seek returns the first key at or after from, and its sealed value. If from is absent, it
+// seek returns the file's first key at or after from, and its sealed value. If from is absent, it
 // checks the keys on both sides: a damaged key misleads the search, which then ends next
 // to that key or in the wrong place.
 func (v *view) seek(b bucket, from []byte) (key, stored []byte) {
-	key, stored = v.cursors[b].Seek(from)
+	key, stored = v.boltCursor(b).Seek(from)
 	order := bytes.Compare(key, from)
 	v.checkKey(b, key, stored, order >= 0)
 	if order != 0 {
-		before, stored := v.cursors[b].Prev()
+		before, stored := v.boltCursor(b).Prev()
 		v.checkKey(b, before, stored, bytes.Compare(before, from) < 0)
 	}
 	return key, stored
@@ -86,8 +82,8 @@ func (v *view) unseal(b bucket, key, stored []byte) []byte {
 	return value
 }
 
-// get returns a value, or nil.
-func (v *view) get(b bucket, key []byte) []byte {
+// getInFile is get without the overlay.
+func (v *view) getInFile(b bucket, key []byte) []byte {
 	if found, stored := v.seek(b, key); found != nil && bytes.Equal(found, key) {
 		return v.unseal(b, key, stored)
 	}
@@ -108,13 +104,9 @@ func (v *view) read(b bucket, key []byte, msg proto.Message) bool {
 	return true
 }
 
-// each calls f for each key with the prefix, in order starting at from, until f returns
-// false. f must not write to the bucket.
-func (v *view) each(b bucket, prefix, from []byte, f func(key, value []byte) bool) {
-	c := v.buckets[b].Cursor()
-	if bytes.Compare(from, prefix) < 0 {
-		from = prefix
-	}
+// eachInFile is each without the overlay.
+func (v *view) eachInFile(b bucket, prefix, from []byte, f visitor) {
+	c := v.boltCursor(b).Bucket().Cursor()
 	v.seek(b, from)
 	var previous []byte
 	for key, stored := c.Seek(from); key != nil; key, stored = c.Next() {
@@ -129,20 +121,12 @@ func (v *view) each(b bucket, prefix, from []byte, f func(key, value []byte) boo
 	}
 }
 
-// eachBefore is like each, but descends from the last key before end.
-func (v *view) eachBefore(b bucket, prefix, end []byte, f func(key, value []byte) bool) {
-	c := v.buckets[b].Cursor()
+// eachInFileBefore is eachBefore without the overlay.
+func (v *view) eachInFileBefore(b bucket, prefix, end []byte, f visitor) {
+	c := v.boltCursor(b).Bucket().Cursor()
 	v.seek(b, end)
-	first, _ := c.First()
-	if first == nil {
-		return
-	}
 	c.Seek(end)
-	for v.err == nil && bytes.Compare(first, end) < 0 {
-		key, stored := c.Prev()
-		if key == nil {
-			continue // bbolt stops at each page that the open transaction has emptied
-		}
+	for key, stored := c.Prev(); key != nil; key, stored = c.Prev() {
 		v.checkKey(b, key, stored, bytes.Compare(key, end) < 0)
 		if !bytes.HasPrefix(key, prefix) {
 			return

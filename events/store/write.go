@@ -22,9 +22,9 @@ var deterministic = proto.MarshalOptions{Deterministic: true}
 // transaction, so intermediate steps need not check for errors.
 type writeTxn struct {
 	view
-	tx          *bbolt.Tx
-	size        int    // approximate bytes written
-	sum         uint64 // of all seals outside meta
+	changes     *changes // all its writes, for reads
+	size        int      // approximate bytes written
+	sum         uint64   // of all seals outside meta
 	state       *storepb.State
 	descriptors map[descriptorKey]*descriptor
 	// wallMs is the wall-clock time of the current Txn.
@@ -53,14 +53,10 @@ type descriptor struct {
 }
 
 // begin loads the state.
-func begin(tx *bbolt.Tx) *writeTxn {
-	d := &writeTxn{view: newView(tx), tx: tx, descriptors: make(map[descriptorKey]*descriptor)}
-	if d.err != nil {
-		return d
-	}
-	for _, b := range d.buckets {
-		// Most keys are inserted in order, so the default would leave pages half empty.
-		b.FillPercent = 0.95
+func begin(tx *bbolt.Tx, path string) *writeTxn {
+	d := &writeTxn{view: view{tx: tx, path: path}, changes: newChanges(), descriptors: make(map[descriptorKey]*descriptor)}
+	for b := range bucketCount {
+		d.boltCursor(b).Bucket().FillPercent = b.fill()
 	}
 	d.state = d.view.state()
 	d.sum, _ = cutNumber(d.get(meta, []byte(sumKey)))
@@ -79,6 +75,13 @@ func (w *writeTxn) apply(entries []Entry, hashed func(stateHash)) ([][]*eventspb
 		}
 	}
 	return results, w.err
+}
+
+// weight measures what a commit would cost, in bytes like size. A small write to a page of its own
+// counts as a part of that page, which the commit holds in memory.
+func (w *writeTxn) weight(pageSize int) int {
+	stats := w.tx.Stats()
+	return max(w.size, int(stats.GetNodeCount())*pageSize/pageWeight)
 }
 
 // rollback discards the transaction if it is still open.
@@ -117,7 +120,8 @@ func (w *writeTxn) put(b bucket, key, value []byte) {
 		w.sum += seal
 	}
 	stored := number(append(make([]byte, 0, len(value)+sealSize), value...), seal)
-	if err := w.buckets[b].Put(key, stored); err != nil {
+	w.changes.ReplaceOrInsert(change{bucket: b, key: bytes.Clone(key), value: stored[:len(value):len(value)]})
+	if err := w.boltCursor(b).Bucket().Put(key, stored); err != nil {
 		w.fail(fmt.Errorf("write to %s: %w", bucketNames[b], err))
 	}
 }
@@ -127,7 +131,8 @@ func (w *writeTxn) remove(b bucket, key []byte) {
 	if !w.subtract(b, key) {
 		return
 	}
-	if err := w.cursors[b].Delete(); err != nil {
+	w.changes.ReplaceOrInsert(change{bucket: b, key: bytes.Clone(key)})
+	if err := w.boltCursor(b).Delete(); err != nil {
 		w.fail(fmt.Errorf("delete from %s: %w", bucketNames[b], err))
 	}
 }

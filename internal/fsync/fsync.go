@@ -64,3 +64,36 @@ func WriteFile(path string, data []byte) error {
 		return err
 	})
 }
+
+// syncEvery is how many bytes Copy writes between syncs.
+const syncEvery = 4 << 20
+
+// Copy appends r to f and syncs it. It syncs as it goes, because one large sync would stall every
+// log on the same disk.
+func Copy(f *os.File, r io.Reader) error {
+	for {
+		_, err := io.CopyN(f, r, syncEvery)
+		if err == io.EOF { // a wrapped one is a failure of the reader
+			return f.Sync()
+		}
+		if err != nil {
+			return err
+		}
+		if err := f.Sync(); err != nil {
+			return err
+		}
+	}
+}
+
+// WriteLarge creates a file that must not exist yet, with mode 0600, as by Copy. It deletes the
+// file after an error, but a crash may leave a part of it.
+func WriteLarge(path string, r io.Reader) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(Copy(f, r), f.Close(), SyncDir(filepath.Dir(path))); err != nil {
+		return errors.Join(err, os.Remove(path))
+	}
+	return nil
+}

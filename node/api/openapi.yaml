@@ -4777,11 +4777,16 @@ components:
       required: [permissions]
       type: object
     GroupStatus:
-      description: GroupStatus describes a Raft group as its leader sees it. Without a leader, only `name` is set.
+      description: GroupStatus describes a Raft group as its leader sees it. Without a leader, only `name` and `behind` are set.
       properties:
+        behind:
+          description: '`behind` lists the members that respond, but are far behind the leader.'
+          items: {$ref: '#/components/schemas/Lag'}
+          type: array
         healthy: {description: '`healthy` counts the voters that respond and are up to date.', type: integer}
         leader: {type: string}
         name: {description: '`name` is "control" or "events".', enum: [control, events], type: string}
+        store: {$ref: '#/components/schemas/StoreStatus', description: '`store` is set for the events group.'}
         voters: {type: integer}
       required: [name, voters, healthy]
       type: object
@@ -4919,6 +4924,23 @@ components:
       properties:
         ttl_ms: {description: '`ttl_ms` is its lifetime; default one hour.', type: integer}
         uses: {description: '`uses` is how many nodes may join with it; default one.', type: integer}
+      type: object
+    Lag:
+      description: Lag describes a member of a Raft group that is catching up.
+      properties:
+        copy_bytes:
+          description: '`copy_bytes` is set while it gets a full copy, of which the leader has sent `sent_bytes`.'
+          type: integer
+        entries: {description: '`entries` counts the log entries that it lacks.', minimum: 0, type: integer}
+        error: {description: '`error` says why its last copy failed.', type: string}
+        node: {description: '`node` is its ID.', type: string}
+        sent_bytes:
+          description: '`copy_bytes` is set while it gets a full copy, of which the leader has sent `sent_bytes`.'
+          type: integer
+        stalled:
+          description: '`stalled` means that it has not gained on the leader for 15 seconds.'
+          type: boolean
+      required: [node, entries]
       type: object
     Limits:
       description: Limits caps an app's resource use. A zero field sets no limit, except that `max_storage_bytes` has a default. Budgets apply to calendar months in UTC.
@@ -5903,6 +5925,20 @@ components:
         table_bytes: {minimum: 0, type: integer}
         used_bytes: {minimum: 0, type: integer}
       required: [quota_bytes, used_bytes, code_bytes, object_bytes, queue_bytes, stream_bytes, table_bytes]
+      type: object
+    StoreStatus:
+      description: StoreStatus describes the size of the event store.
+      properties:
+        almost_full: {description: '`almost_full` is set from four fifths of the limit.', type: boolean}
+        bytes: {type: integer}
+        limit_bytes:
+          description: '`limit_bytes` is the size up to which each voter has room for a second copy.'
+          type: integer
+        limited_by: {description: '`limited_by` is the ID of the voter with the least room.', type: string}
+        missing_bytes:
+          description: '`missing_bytes` is the disk space that this voter lacks. While it is set, the store refuses new data.'
+          type: integer
+      required: [bytes, limit_bytes, limited_by]
       type: object
     StoredEvent:
       description: StoredEvent is a queue message with its delivery state.

@@ -85,7 +85,7 @@ type Writer struct {
 	Vault   *keys.Vault
 	// Describe names the objects, versions and messages that some blobs belong to.
 	Describe func(ctx context.Context, digests []blob.Digest) ([]string, error)
-	// Dir holds the copies of both Raft groups until they are written.
+	// Dir holds the copy of the control state until it is written.
 	Dir string
 }
 
@@ -101,6 +101,13 @@ func (b *Writer) Backup(ctx context.Context, w io.Writer, recipients []string) (
 			return err
 		}
 	}
+	// This comes before the first byte, while an error can still reach the caller.
+	eventsCopy, err := b.Events.Group().Scratch()
+	if err != nil {
+		return errdefs.WithRemedy(fmt.Errorf("back up events: %w", err), "wait for other backups and copies to end, or use another node")
+	}
+	releaseCopy := sync.OnceValue(eventsCopy.Close)
+	defer releaseCopy()
 	scratch, err := os.CreateTemp(b.Dir, scratchPattern)
 	if err != nil {
 		return fmt.Errorf("back up: %w", err)
@@ -143,7 +150,7 @@ func (b *Writer) Backup(ctx context.Context, w io.Writer, recipients []string) (
 			return err
 		}
 	}
-	if err := b.writeEvents(ctx, out, pin); err != nil {
+	if err := errors.Join(b.writeEvents(ctx, out, eventsCopy.File, pin), releaseCopy()); err != nil {
 		return err
 	}
 	// The state's features must cover the events, or an older build would accept the backup.
@@ -269,15 +276,10 @@ func (o openBlob) write(out *tar.Writer, d blob.Digest) error {
 }
 
 // writeEvents writes the event store and pins the blobs that it references.
-func (b *Writer) writeEvents(ctx context.Context, out *tar.Writer, pin func(digest string, referenced bool)) error {
+func (b *Writer) writeEvents(ctx context.Context, out *tar.Writer, scratch *os.File, pin func(digest string, referenced bool)) error {
 	if b.Cluster.View().EventsBootstrapNode() == "" {
 		return nil
 	}
-	scratch, err := os.CreateTemp(b.Dir, scratchPattern)
-	if err != nil {
-		return fmt.Errorf("back up events: %w", err)
-	}
-	defer func() { _ = errors.Join(scratch.Close(), os.Remove(scratch.Name())) }()
 	// Pin the current blobs first, which protects them while the copy is made.
 	for hex, err := range b.Events.Blobs(ctx) {
 		if err != nil {

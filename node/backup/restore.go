@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/google/uuid"
@@ -50,38 +49,30 @@ type RestoreOptions struct {
 
 // Restore initializes cfg.DataDir from a backup, as the first node of a new cluster.
 // The node and the cluster get new ids. The blobs go to the node's disk or, with blobs.URL,
-// to the new cluster's own prefix there. After an error, delete the directory before
-// retrying.
-func Restore(ctx context.Context, cfg cluster.Config, blobs clusterstore.Config, r io.Reader, opts RestoreOptions) (*Restored, error) {
-	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
-		return nil, fmt.Errorf("restore: %w", err)
-	}
-	// Store the blobs before the state, so that an interrupted restore leaves no
-	// cluster behind.
-	scratch, err := os.CreateTemp(cfg.DataDir, "restore-*")
+// to the new cluster's own prefix there. After an error or a crash, call it again: it
+// deletes what the attempt has written to the disk.
+func Restore(ctx context.Context, cfg cluster.Config, blobs clusterstore.Config, r io.Reader, opts RestoreOptions) (_ *Restored, err error) {
+	eventsDir := cluster.GroupDir(cfg.DataDir, broker.GroupName)
+	restorer, err := cluster.BeginRestore(cfg.DataDir, eventsDir, blobs.Dir())
 	if err != nil {
-		return nil, fmt.Errorf("restore: %w", err)
+		return nil, err
 	}
-	defer func() { _ = errors.Join(scratch.Close(), os.Remove(scratch.Name())) }()
+	defer func() { err = errors.Join(err, restorer.Close()) }()
 	var ring pki.Keyring
 	var contents *Contents
 	cfg.NewID = state.ClusterID(uuid.NewString())
 	cfg.BlobStore, err = clusterstore.Restore(ctx, blobs, cfg.NewID, func(store *blob.Store) (err error) {
 		contents, err = read(r, sink{
-			state: scratch, dir: cfg.DataDir,
-			key:    func(r io.Reader) (err error) { ring, err = opts.keyring(r); return err },
-			events: func(r io.Reader) error { return broker.Restore(cluster.GroupDir(cfg.DataDir, broker.GroupName), r) },
-			blob:   func(r io.Reader) (blob.Digest, error) { d, _, err := store.Put(ctx, r); return d, err },
+			state: restorer, eventsDir: eventsDir,
+			key:  func(r io.Reader) (err error) { ring, err = opts.keyring(r); return err },
+			blob: func(r io.Reader) (blob.Digest, error) { d, _, err := store.Put(ctx, r); return d, err },
 		})
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	if _, err := scratch.Seek(0, io.SeekStart); err != nil {
-		return nil, fmt.Errorf("restore state: %w", err)
-	}
-	result, err := cluster.Restore(ctx, cfg, scratch, ring)
+	result, err := restorer.Finish(cfg, ring)
 	if err != nil {
 		return nil, err
 	}

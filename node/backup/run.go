@@ -125,7 +125,8 @@ func (s *Scheduler) take(ctx context.Context, schedule *clusterpb.BackupSchedule
 		r, copied := io.Pipe()
 		var verifying errgroup.Group
 		verifying.Go(func() (err error) { // ends when the pipe is closed
-			if contents, err = Verify(r, s.writer.Dir, nil); err != nil {
+			// The writer verifies its copy of the event store, and the disk has no room for another.
+			if contents, err = verify(r, "", nil); err != nil {
 				err = fmt.Errorf("verify the backup: %w", err)
 			} else {
 				_, err = io.Copy(io.Discard, r)

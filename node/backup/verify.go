@@ -15,9 +15,9 @@ import (
 
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/node/keys"
 )
 
@@ -40,18 +40,26 @@ type Contents struct {
 }
 
 // Verify reads a whole backup and checks all that a restore would. With the content of an age
-// key file as identity, it also decrypts the sealing key. It copies the event store to dir for
-// a moment; "" means the temporary directory. Blobs that the backup has skipped are not an error.
+// key file as identity, it also decrypts the sealing key. It copies the event store to dir
+// meanwhile; "" means the temporary directory. Blobs that the backup has skipped are not an error.
 func Verify(r io.Reader, dir string, identity []byte) (*Contents, error) {
+	scratch, err := os.MkdirTemp(dir, scratchPattern)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = filetree.Remove(scratch) }()
+	return verify(r, scratch, identity)
+}
+
+func verify(r io.Reader, eventsDir string, identity []byte) (*Contents, error) {
 	contents, err := read(r, sink{
-		state: io.Discard, dir: dir,
+		state: io.Discard, eventsDir: eventsDir,
 		key: func(encrypted io.Reader) (err error) {
 			if identity != nil {
 				_, err = keys.Import(encrypted, identity)
 			}
 			return err
 		},
-		events: func(io.Reader) error { return nil },
 		blob: func(r io.Reader) (blob.Digest, error) {
 			sum := sha256.New()
 			_, err := io.Copy(sum, r)
@@ -66,11 +74,11 @@ func Verify(r io.Reader, dir string, identity []byte) (*Contents, error) {
 
 // sink receives the parts of a backup. They may be unusable until read has succeeded.
 type sink struct {
-	state       io.Writer
-	key, events func(io.Reader) error
-	blob        func(io.Reader) (blob.Digest, error)
-	// dir holds a copy of the event store while it is checked.
-	dir string
+	state io.Writer
+	key   func(io.Reader) error
+	blob  func(io.Reader) (blob.Digest, error)
+	// eventsDir receives the event store. If it is empty, only the end marker checks that store.
+	eventsDir string
 }
 
 // reader checks the entries of a backup against each other.
@@ -120,7 +128,7 @@ func read(from io.Reader, to sink) (*Contents, error) {
 			}
 			return &r.contents, nil
 		}
-		if err := r.entry(head.Name, in); err != nil {
+		if err := r.entry(head.Name, head.Size, in); err != nil {
 			return nil, fmt.Errorf("read %.100s: %w", head.Name, err)
 		}
 	}
@@ -147,7 +155,7 @@ func (r *reader) expect(digest string) {
 	}
 }
 
-func (r *reader) entry(name string, in io.Reader) error {
+func (r *reader) entry(name string, size int64, in io.Reader) error {
 	kind, digest, _ := strings.Cut(name, "/")
 	want, err := blob.ParseDigest(digest)
 	switch {
@@ -158,7 +166,10 @@ func (r *reader) entry(name string, in io.Reader) error {
 		return readSummary(in, &r.contents.Summary)
 	case name == entryEvents:
 		r.lacksEvents = false
-		return r.readEvents(in)
+		if r.eventsDir == "" {
+			return nil
+		}
+		return broker.Restore(r.eventsDir, in, size, func(hex string) { r.expect(blob.DigestPrefix + hex) })
 	case err == nil && kind+"/" == entrySkipped:
 		r.damaged = ""
 	case err == nil && kind+"/" == entryBlobs:
@@ -174,22 +185,6 @@ func (r *reader) entry(name string, in io.Reader) error {
 	}
 	delete(r.missing, want)
 	return nil
-}
-
-func (r *reader) readEvents(in io.Reader) error {
-	scratch, err := os.CreateTemp(r.dir, scratchPattern)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = errors.Join(scratch.Close(), os.Remove(scratch.Name())) }()
-	size, err := io.Copy(scratch, in)
-	if err != nil {
-		return err
-	}
-	if err := store.FileBlobs(scratch.Name(), raftlog.HeaderSize, func(hex string) { r.expect(blob.DigestPrefix + hex) }); err != nil {
-		return err
-	}
-	return r.events(io.NewSectionReader(scratch, 0, size))
 }
 
 // end checks that nothing is missing, and compares the end marker with sum.

@@ -29,6 +29,7 @@ func TestEveryViewShowsTheSameProblem(t *testing.T) {
 		{name: "healthy"},
 		{name: "full disk", node: func(f *nodeFacts) { f.diskFree = 20 << 20 }, want: "critical n2: its disk is full"},
 		{name: "small disk", node: func(f *nodeFacts) { f.diskFree = 500 << 20 }, want: "warning n2: its disk has only 500 MiB"},
+		{name: "small standby", node: func(f *nodeFacts) { f.standbyNeeds = 11 << 30 }, want: "warning n2: if it becomes a voter"},
 		{name: "slow disk", node: func(f *nodeFacts) { f.slowDisk = true }, want: "warning n2: its disk is slow"},
 		{name: "halted", node: func(f *nodeFacts) { f.halted = broken }, want: "critical n2: it no longer follows the cluster's", unready: true},
 		{name: "events halted", node: func(f *nodeFacts) { f.eventsHalted = broken }, want: "critical n2: it no longer follows the events"},
@@ -42,6 +43,11 @@ func TestEveryViewShowsTheSameProblem(t *testing.T) {
 		{name: "shared store", node: func(f *nodeFacts) { f.blobStore = &clusterstore.Status{Conflict: broken} }, want: "warning n2: broken"},
 		{name: "no quorum", cluster: func(f *clusterFacts) { f.status.Quorum = false }, want: "critical no quorum"},
 		{name: "no events leader", cluster: func(f *clusterFacts) { f.status.Groups = []wire.GroupStatus{{Name: "events"}} }, want: "critical the events group"},
+		{name: "store with room", cluster: inEvents(raftgroup.Storage{Size: 79, Limit: 100, LimitedBy: "n3"})},
+		{name: "store almost full", cluster: inEvents(raftgroup.Storage{Size: 80, Limit: 100, LimitedBy: "n3"}), want: "warning the event store is almost full"},
+		{name: "store full", cluster: inEvents(raftgroup.Storage{Size: 101, Limit: 100, LimitedBy: "n3", Missing: 2}), want: "critical the event store is full"},
+		{name: "copy", cluster: inEvents(raftgroup.Storage{}, raftgroup.Lag{ID: "n3", Sent: 1 << 20, Size: 4 << 20}), want: "warning n3 is catching up with the events group: it has 1 MiB of a copy of 4 MiB (25 %)"},
+		{name: "stalled", cluster: inEvents(raftgroup.Storage{}, raftgroup.Lag{ID: "n3", Stalled: true}), want: "critical n3 is not gaining"},
 		{name: "down", cluster: func(f *clusterFacts) { f.down = []string{"n3"} }, want: "critical n3 is down"},
 		{name: "silent", cluster: func(f *clusterFacts) { f.silent = []string{"n3"} }, want: "critical n3: responds to gossip"},
 		{name: "lost blobs", cluster: func(f *clusterFacts) { f.census.Lost = 2 }, want: "critical 2 blobs are lost"},
@@ -114,5 +120,11 @@ func TestANodeMayRestartOnlyInAWholeCluster(t *testing.T) {
 		if got := restartBlocker(f); !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func inEvents(s raftgroup.Storage, behind ...raftgroup.Lag) func(*clusterFacts) {
+	return func(f *clusterFacts) {
+		f.status.Groups = []wire.GroupStatus{groupStatus("events", raftgroup.Quorum{Leader: "n1", Storage: s, Behind: behind})}
 	}
 }

@@ -30,6 +30,7 @@ type clusterFacts struct {
 // checkCluster returns all checks. It is a pure function.
 func checkCluster(f clusterFacts) (c checks) {
 	c.availability(f)
+	c.groups(f)
 	c.data(f)
 	c = append(c, f.reported...)
 	c.voters(f.status, f.view.Members())

@@ -79,6 +79,9 @@ func (in *Inspector) nodeFacts(ctx context.Context) nodeFacts {
 		clockOffset: c.ClockOffset(), detours: c.Detours(), blobStore: in.cfg.Blobs.Status(), ignoredStore: in.cfg.Blobs.IgnoredFlag(),
 		sandbox: in.cfg.Sandbox.Describe(), networkProblem: in.cfg.Sandbox.NetworkProblem(), instanceWarnings: in.cfg.Executor.Warnings(),
 	}
+	if events.RoleOf(raftgroup.NodeID(c.ID())) == raftgroup.Standby {
+		f.standbyNeeds = events.Reserved()
+	}
 	dir := cluster.GroupDir(in.cfg.DataDir, "")
 	if kept, _ := fs.Glob(os.DirFS(dir), "*.damaged-*"); len(kept) > 0 {
 		f.damagedIn = dir
@@ -157,10 +160,7 @@ func (in *Inspector) quorums(ctx context.Context, s *wire.Status) {
 	asking.Go(func() { control = in.cluster.Group().Quorum(ctx) })
 	events := in.cfg.Events.Group().Quorum(ctx)
 	asking.Wait()
-	s.Groups = []wire.GroupStatus{
-		{Name: "control", Leader: string(control.Leader), Voters: control.Voters, Healthy: control.Healthy},
-		{Name: broker.GroupName, Leader: string(events.Leader), Voters: events.Voters, Healthy: events.Healthy},
-	}
+	s.Groups = []wire.GroupStatus{groupStatus("control", control), groupStatus(broker.GroupName, events)}
 	s.FaultTolerance = max(0, min(control.Spare(), events.Spare()))
 	s.Zones, s.ZoneMayFail = max(control.Zones, events.Zones), control.ZoneMayFail && events.ZoneMayFail
 }

@@ -39,6 +39,7 @@ type nodeFacts struct {
 	damagedIn        string // the directory with replaced replicas, if any
 	leadsWithoutKeys bool
 	diskFree         int64
+	standbyNeeds     int64 // the free bytes that it would need as a voter
 	slowDisk         bool
 	clockOffset      time.Duration
 	detours          []*state.Member
@@ -133,6 +134,8 @@ func (c *checks) storage(cfg *Config, f nodeFacts) {
 	free := fmt.Sprintf("%d MiB free in %s", f.diskFree>>20, cfg.DataDir)
 	if f.diskFree < cfg.DiskWatermark {
 		c.add("disk", wire.Critical, "its disk is full, so it refuses writes: "+free, makeRoom)
+	} else if f.diskFree < f.standbyNeeds {
+		c.add("disk", wire.Warning, "if it becomes a voter, the event store will be full: "+free, "give it "+rounded(f.standbyNeeds-f.diskFree)+" more disk space")
 	} else if f.diskFree < diskWarning {
 		c.add("disk", wire.Warning, "its disk has only "+free, makeRoom)
 	}

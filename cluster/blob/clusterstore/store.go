@@ -46,8 +46,9 @@ type Config struct {
 	URL string
 	// Tested means that the caller has passed URL to [Test].
 	Tested bool
-	// CacheMax and Watermark are those of [blob.Config].
+	// CacheMax, Watermark and Reserved are those of [blob.Config].
 	CacheMax, Watermark int64
+	Reserved            func() int64
 	// EventBlobs yields the blobs that messages and items reference, as plain hexadecimal digests.
 	// It asks the events leader, since this node may have no replica.
 	EventBlobs func(context.Context) iter.Seq2[string, error]
@@ -97,9 +98,15 @@ func Open(ctx context.Context, c *cluster.Cluster, cfg Config) (_ *Store, err er
 	return s, nil
 }
 
+// Dir returns the directory of this node's blobs.
+func (cfg Config) Dir() string { return filepath.Join(cfg.DataDir, dirName) }
+
 func (cfg Config) forBlob() blob.Config {
 	b := blob.DefaultConfig()
-	b.Dir, b.CacheMax, b.Watermark = filepath.Join(cfg.DataDir, dirName), cfg.CacheMax, cfg.Watermark
+	b.Dir = cfg.Dir()
+	b.CacheMax = cfg.CacheMax
+	b.Watermark = cfg.Watermark
+	b.Reserved = cfg.Reserved
 	b.Logger, b.Registerer = cfg.Logger, cfg.Registerer
 	return b
 }

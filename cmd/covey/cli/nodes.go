@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -72,6 +73,9 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 		health := "no leader"
 		if group.Leader != "" {
 			health = fmt.Sprintf("%d of %d voters healthy", group.Healthy, group.Voters)
+		}
+		if store := group.Store; store != nil {
+			health += fmt.Sprintf("; stores %s of at most %s", setting.Bytes(store.Bytes).Rounded(), setting.Bytes(store.LimitBytes).Rounded())
 		}
 		t.row(group.Name+" group", health)
 	}

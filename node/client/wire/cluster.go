@@ -155,7 +155,7 @@ type Alert struct {
 func (a Alert) String() string { return a.Text + "; " + a.Remedy }
 
 // GroupStatus describes a Raft group as its leader sees it. Without a leader, only Name
-// is set.
+// and Behind are set.
 type GroupStatus struct {
 	// Name is "control" or "events".
 	Name   string `json:"name" enum:"control,events"`
@@ -163,6 +163,38 @@ type GroupStatus struct {
 	Voters int    `json:"voters"`
 	// Healthy counts the voters that respond and are up to date.
 	Healthy int `json:"healthy"`
+	// Behind lists the members that respond, but are far behind the leader.
+	Behind []Lag `json:"behind,omitempty"`
+	// Store is set for the events group.
+	Store *StoreStatus `json:"store,omitempty"`
+}
+
+// Lag describes a member of a Raft group that is catching up.
+type Lag struct {
+	// Node is its ID.
+	Node string `json:"node"`
+	// Entries counts the log entries that it lacks.
+	Entries uint64 `json:"entries"`
+	// CopyBytes is set while it gets a full copy, of which the leader has sent SentBytes.
+	CopyBytes int64 `json:"copy_bytes,omitempty"`
+	SentBytes int64 `json:"sent_bytes,omitempty"`
+	// Error says why its last copy failed.
+	Error string `json:"error,omitempty"`
+	// Stalled means that it has not gained on the leader for 15 seconds.
+	Stalled bool `json:"stalled,omitempty"`
+}
+
+// StoreStatus describes the size of the event store.
+type StoreStatus struct {
+	Bytes int64 `json:"bytes"`
+	// LimitBytes is the size up to which each voter has room for a second copy.
+	LimitBytes int64 `json:"limit_bytes"`
+	// LimitedBy is the ID of the voter with the least room.
+	LimitedBy string `json:"limited_by"`
+	// AlmostFull is set from four fifths of the limit.
+	AlmostFull bool `json:"almost_full,omitempty"`
+	// MissingBytes is the disk space that this voter lacks. While it is set, the store refuses new data.
+	MissingBytes int64 `json:"missing_bytes,omitempty"`
 }
 
 // Check is the result of one readiness check.

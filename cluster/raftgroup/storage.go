@@ -1,0 +1,185 @@
+package raftgroup
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/covey-dev/covey/cluster/raftlog"
+	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/filetree"
+	"github.com/covey-dev/covey/internal/setting"
+)
+
+const (
+	// logShare is the part of the state's size that a disk keeps for the log. A member can then be
+	// replaced while writes take up to that part of its link.
+	logShare = 4
+	// scratchDir holds the temporary copies in the group's directory.
+	scratchDir = "tmp"
+)
+
+// Storage describes the size of a DiskFSM, in bytes.
+type Storage struct {
+	Size int64
+	// Limit is the size up to which each voter has room for a second copy, and LimitedBy the
+	// voter with the least room. If LimitedBy is empty, there is no limit.
+	Limit     int64
+	LimitedBy NodeID
+	// Missing is how much more space that voter needs for the present size.
+	Missing int64
+}
+
+// AlmostFull reports whether Size has reached four fifths of a limit.
+func (s Storage) AlmostFull() bool { return s.LimitedBy != "" && s.Size >= s.Limit/5*4 }
+
+// diskUse describes a member's disk. It is zero until it has been measured.
+type diskUse struct {
+	free int64
+	// capacity adds the group's own files, since it can delete all but the state.
+	capacity int64
+}
+
+// smallestDisk is the voter with the least capacity.
+type smallestDisk struct {
+	id       NodeID
+	capacity int64
+}
+
+// spaceFor returns the capacity that a state needs: two copies, and the log.
+func (g *Group) spaceFor(size int64) int64 {
+	return 2*size + max(2*g.cfg.Limits.SnapshotBytes, size/logShare)
+}
+
+// limitOf is the inverse of spaceFor.
+func (g *Group) limitOf(capacity int64) int64 {
+	return max(min(capacity/2-g.cfg.Limits.SnapshotBytes, capacity/(2*logShare+1)*logShare), 0)
+}
+
+// Storage returns the state's size and, on the leader, its limit. It does not block.
+func (g *Group) Storage() (s Storage) {
+	if g.cfg.DiskFSM == nil {
+		return s
+	}
+	s.Size = g.cfg.DiskFSM.Size()
+	if p := g.prober.Load(); p != nil && g.cfg.Disk.Low > 0 {
+		if disk := p.smallest.Load(); disk != nil {
+			s.Limit = g.limitOf(disk.capacity)
+			s.LimitedBy = disk.id
+			s.Missing = max(g.spaceFor(s.Size)-disk.capacity, 0)
+		}
+	}
+	return s
+}
+
+// admitGrowth returns an error that wraps errdefs.ErrDiskFull if the state must not grow.
+func (g *Group) admitGrowth() error {
+	if s := g.Storage(); s.Missing > 0 {
+		return errdefs.WithRemedy(
+			fmt.Errorf("the %s group is %w: it stores %s, and a voter needs %s more to hold a second copy", g.cfg.Name, errdefs.ErrDiskFull, rounded(s.Size), rounded(s.Missing)),
+			"delete data, or enlarge the disk that `covey status` names")
+	}
+	if g.space.Low() {
+		return errdefs.WithRemedy(
+			fmt.Errorf("the leader of the %s group is almost %w: it needs %s free, and has %s", g.cfg.Name, errdefs.ErrDiskFull, rounded(g.cfg.Disk.Low), rounded(g.space.Free())),
+			"free some space on the node that `covey doctor` names")
+	}
+	return nil
+}
+
+// CheckSpace returns an error that wraps errdefs.ErrDiskFull if a copy does not fit into the free bytes.
+func CheckSpace(size, free int64) error {
+	if size <= free {
+		return nil
+	}
+	return fmt.Errorf("%w: the copy needs %s, which is %s more than is free", errdefs.ErrDiskFull, rounded(size), rounded(size-free))
+}
+
+func rounded(bytes int64) string { return setting.Bytes(bytes).Rounded() }
+
+// copySize returns the size of the copy that this member may have to hold.
+func (g *Group) copySize() int64 {
+	if g.cfg.DiskFSM == nil {
+		return 0
+	}
+	return max(g.cfg.DiskFSM.Size(), g.demand.Load().size)
+}
+
+// Reserved returns the free bytes that others must leave on the disk for a second copy. It does not block.
+func (g *Group) Reserved() int64 {
+	if g.cfg.Disk.Low == 0 || g.RoleOf(g.cfg.ID) == Observer {
+		return 0
+	}
+	use := g.diskUse.Load()
+	if use.capacity == 0 {
+		return 0
+	}
+	return max(g.spaceFor(g.copySize())-(use.capacity-use.free), 0)
+}
+
+// DiskFree returns the free bytes on the disk, as of the last second. It does not block.
+func (g *Group) DiskFree() int64 { return g.space.Free() }
+
+// NeedsSpace reports whether the disk is near DiskConfig.Low, or a copy would not fit on it now.
+func (g *Group) NeedsSpace() bool { return g.space.Free() < max(2*g.cfg.Disk.Low, g.copySize()) }
+
+// measureDisk updates and returns diskUse.
+func (g *Group) measureDisk() diskUse {
+	own := raftlog.DiskUsage(g.cfg.Dir)
+	free := g.space.Measure()
+	use := diskUse{free: free, capacity: free + own}
+	g.diskUse.Store(&use)
+	return use
+}
+
+// Scratch is a temporary file for a copy of the state. Close deletes it.
+type Scratch struct{ *os.File }
+
+// Close implements io.Closer.
+func (s Scratch) Close() error { return errors.Join(s.File.Close(), os.Remove(s.Name())) }
+
+// consumer reads a Scratch once, and frees its space as it goes, so that the log can grow meanwhile.
+type consumer struct {
+	file        Scratch
+	read, freed int64
+}
+
+// Read implements io.Reader.
+func (c *consumer) Read(p []byte) (int, error) {
+	const step = 4 << 20
+	n, err := c.file.ReadAt(p, c.read)
+	c.read += int64(n)
+	if c.read-c.freed >= step {
+		raftlog.Deallocate(c.file.File, c.freed, step)
+		c.freed += step
+	}
+	return n, err
+}
+
+// Scratch creates a file in the space that is kept for a second copy, so it does not lower Storage.Limit.
+// The error wraps errdefs.ErrDiskFull if a copy would not fit.
+func (g *Group) Scratch() (Scratch, error) { return g.scratch(g.copySize(), 0) }
+
+// scratch takes the file's space at once, so that concurrent copies see each other. It leaves spare bytes free.
+func (g *Group) scratch(size, spare int64) (Scratch, error) {
+	g.allocating.Lock()
+	defer g.allocating.Unlock()
+	if err := CheckSpace(size+spare, g.space.Measure()); err != nil {
+		return Scratch{}, err
+	}
+	dir := filepath.Join(g.cfg.Dir, scratchDir)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return Scratch{}, err
+	}
+	file, err := os.CreateTemp(dir, "copy-")
+	if err != nil {
+		return Scratch{}, err
+	}
+	raftlog.Preallocate(file, size)
+	return Scratch{file}, nil
+}
+
+// RemoveScratch deletes the files that a crash has left in a group's directory. Call it before
+// opening the DiskFSM, which may need their space.
+func RemoveScratch(dir string) error { return filetree.Remove(filepath.Join(dir, scratchDir)) }
