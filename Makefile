@@ -99,10 +99,11 @@ validate: build ## compare the simulator's placement and scaling with real nodes
 	$(GO) run ./cmd/covey-bench -tolerance 10 -out build/validate.json -parts scaling -write docs/internals/benchmarks.md
 
 chaos: ## check that nothing is lost to kills, partitions, damaged files or wrong clocks (root, ten minutes)
-	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4m} $(GO) test -timeout 48h -count=1 -v ./test/chaos
+	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4m} $(GO) test -timeout 48h -count=1 -v -run 'NodesLoseNoEvent' ./test/chaos
 
 soak: ## run the tests at full size, then eight hours of chaos (root; COVEY_CHAOS_TIME=1h makes it two)
 	COVEY_SOAK=1 RAPID_CHECKS=10000 $(GO) test -timeout 24h -count=1 -p 1 ./cluster/... ./cmd/... ./events/... ./executor/... ./internal/... $(MODULE)/node/... ./scheduler/... ./test/e2e
+	COVEY_SOAK=1 COVEY_CHAOS_TIME=30m $(GO) test -timeout 4h -count=1 -v -run 'Grown|LargeCluster' ./test/chaos
 	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4h} $(MAKE) chaos
 
 clean: ## remove what was built

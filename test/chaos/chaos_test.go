@@ -31,9 +31,20 @@ import (
 const maxFaults = 2
 
 // A short run on three nodes is part of the regular tests.
-func TestIntegrationThreeNodesLoseNoEvent(t *testing.T) { runChaos(t, 3, 20*time.Second) }
+func TestIntegrationThreeNodesLoseNoEvent(t *testing.T) { runChaos(t, smallCluster(), 20*time.Second) }
 
-func TestSoakFiveNodesLoseNoEvent(t *testing.T) { runChaos(t, 5, 4*time.Minute) }
+func TestSoakFiveNodesLoseNoEvent(t *testing.T) {
+	given := smallCluster()
+	given.machines = 5
+	runChaos(t, given, 4*time.Minute)
+}
+
+func TestSoakLargeClusterLosesNoEvent(t *testing.T) {
+	if !testenv.Soak() {
+		t.Skip("it needs 16 GiB of memory; see make soak")
+	}
+	runChaos(t, largeCluster(), 30*time.Minute)
+}
 
 // settings reads the run's parameters from the environment. The duration excludes
 // cluster formation and recovery.
@@ -47,29 +58,12 @@ func settings(t *testing.T, usual time.Duration) (seed uint64, length time.Durat
 }
 
 // runChaos injects faults into a cluster, lets it recover and checks the history.
-func runChaos(t *testing.T, nodes int, usual time.Duration) {
+func runChaos(t *testing.T, given conditions, usual time.Duration) {
 	seed, length := settings(t, usual)
 	needTools(t)
-	logs, err := os.MkdirTemp("", "covey-chaos-logs-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := os.Create(filepath.Join(logs, "faults.log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer out.Close()
-	j := &journal{out: out, faults: map[string]int{}}
-	t.Logf("for %v, logs in %s", length, logs)
-	t.Cleanup(func() {
-		if !t.Failed() {
-			_ = os.RemoveAll(logs)
-			return
-		}
-		t.Logf("the logs are in %s and end with:\n%s", logs, logTails(logs))
-	})
 	functions := newCollector(t) // first, because sandboxes see only mounts that predate their node
-	c := newCluster(t, nodes, logs, j)
+	c := newCluster(t, given)
+	j := c.journal
 	cl := c.client(c.nodes...)
 	c.deploy(cl, functions.path)
 	schedules, ledgers := c.schedules(cl), c.ledgers(cl)
@@ -90,6 +84,7 @@ func runChaos(t *testing.T, nodes int, usual time.Duration) {
 	for _, l := range ledgers {
 		workers.Go(func() { l.run(ctx, c) })
 	}
+	workers.Go(func() { c.checkLinearizable(ctx) })
 	locks := c.contend(ctx)
 	workers.Wait()
 	j.note("calm")
@@ -105,12 +100,37 @@ func runChaos(t *testing.T, nodes int, usual time.Duration) {
 	}
 	money.audit()
 	c.checkData(cl)
+	c.checkGrownData(c.client(c.leader()))
 	money.checkTimers()
-	if n := j.faults["destroy"]; length >= 10*time.Minute && n < minDestroyed && os.Getenv("COVEY_CHAOS_FAULTS") == "" {
+	hadTime := length >= 10*time.Minute && c.longCopy() == 0
+	if n := j.faults["destroy"]; hadTime && n < minDestroyed && os.Getenv("COVEY_CHAOS_FAULTS") == "" {
 		t.Errorf("only %d disks were destroyed", n)
 	}
 	t.Logf("%d locks acquired", len(locks))
-	t.Logf("%d nodes, %v: %s; settled %v later\n%s", nodes, length, j.counts(), took, table(h))
+	t.Logf("%d nodes, %v: %s; settled %v later\n%s", len(c.nodes), length, j.counts(), took, table(h))
+}
+
+// newJournal creates the directory for the logs, which stays if the test fails.
+func newJournal(t *testing.T) (_ *journal, logs string) {
+	logs, err := os.MkdirTemp("", "covey-chaos-logs-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := os.Create(filepath.Join(logs, "faults.log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = out.Close() })
+	j := &journal{out: out, faults: map[string]int{}}
+	t.Logf("logs in %s", logs)
+	t.Cleanup(func() {
+		if !t.Failed() {
+			_ = os.RemoveAll(logs)
+			return
+		}
+		t.Logf("the logs are in %s and end with:\n%s", logs, logTails(logs))
+	})
+	return j, logs
 }
 
 // logTails returns the last lines of each log in a directory.
@@ -277,6 +297,10 @@ func (c *cluster) judge(h *history.History) {
 	if len(found) > 20 {
 		c.t.Errorf("and %d problems more", len(found)-20)
 	}
+	c.reportCrashes()
+}
+
+func (c *cluster) reportCrashes() {
 	for _, m := range c.nodes {
 		m.mu.Lock()
 		for _, text := range m.crashes {

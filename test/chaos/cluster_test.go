@@ -24,6 +24,7 @@ const waitTimeout = 5 * time.Minute
 
 // cluster is a set of nodes on a private network.
 type cluster struct {
+	conditions
 	t       *testing.T
 	net     *network
 	journal *journal
@@ -32,19 +33,28 @@ type cluster struct {
 	nodes     []*machine
 	token     string
 	admin     *client.Client
+	plain     *http.Client
+	writers   *writers
 	// voters is how many there should be. Only the operator changes it.
 	voters int
 	// skewed is held while a clock is wrong, so that the majority's stay right.
 	skewed sync.Mutex
-	// damaging is held while a node is damaged or replaced. It guards spoiledBlobs.
+	// damaging is held while a node is damaged or replaced. It guards the rest.
 	damaging     sync.Mutex
+	lastLoss     time.Time
 	spoiledBlobs map[string]bool
 }
 
-// newCluster bootstraps a cluster and waits until all nodes have joined.
-func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
+// newCluster starts a cluster under the given conditions, and waits until it is healthy.
+func newCluster(t *testing.T, given conditions) *cluster {
 	t.Helper()
+	needTools(t)
+	n := given.machines
+	j, logs := newJournal(t)
 	c := &cluster{t: t, net: newNetwork(t, netip.AddrFrom4([4]byte{10, 99, 0, 1})), journal: j, bin: t.TempDir(), logs: logs}
+	c.conditions = given
+	c.plain = &http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: maxWriters}}
+	t.Cleanup(c.plain.CloseIdleConnections)
 	c.voters, c.spoiledBlobs = 3, map[string]bool{}
 	if err := errors.Join(buildSkewable(c.bin), testenv.Build(c.bin, "test/chaos/subscriber", "test/fixtures/durable")); err != nil {
 		t.Fatal(err)
@@ -57,11 +67,8 @@ func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
 		t.Fatal(err)
 	}
 	testenv.Within(c.t, waitTimeout, "the first node is ready", func() error { return c.ready(first) })
-	var err error
-	if c.token, err = corenode.ReadAdminToken(first.dir); err != nil {
-		t.Fatal(err)
-	}
-	c.admin = c.client(c.nodes...)
+	c.readToken(first)
+	c.fill(first)
 	join, err := c.client(first).CreateJoinToken(t.Context(), wire.JoinTokenRequest{Uses: n})
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +82,16 @@ func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
 	if err := c.checkSkewable(c.nodes[n-1]); err != nil {
 		t.Fatal(err)
 	}
+	c.net.separate(c.nodes, given.link)
+	c.writers = c.startWriters()
 	return c
+}
+
+func (c *cluster) readToken(m *machine) {
+	token, err := corenode.ReadAdminToken(m.dir)
+	c.check(err)
+	c.token = token
+	c.admin = c.client(c.nodes...)
 }
 
 // awaitHealthy waits until every node is ready and sees all others and all voters.

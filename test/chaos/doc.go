@@ -7,6 +7,9 @@
 // are empty, package history compares the acknowledged publishes with the deliveries.
 // Start reading at chaos_test.go; the faults are in faults_test.go.
 //
+// Every cluster here has grown: it has old data, disks of a fixed size, slow links and writers that
+// never stop (grown_test.go). recovery_test.go and full_test.go replace, upgrade and restore its nodes.
+//
 // The test binary re-executes itself in new network and mount namespaces, so it neither
 // affects the host nor leaves anything behind.
 //

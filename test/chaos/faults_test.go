@@ -100,6 +100,10 @@ func chosen(all []fault) []fault {
 // operate runs operations until ctx is done. It first destroys and deletes a node, however long that takes.
 func (s *nemesis) operate(ctx context.Context) {
 	all := chosen(operations())
+	if s.cluster.longCopy() > 0 && len(all) > 0 {
+		s.inject(ctx, all[0], all)
+		return
+	}
 	for _, f := range all[:min(2, len(all))] {
 		s.brief = true
 		s.cluster.persist("wait to "+f.name, func(context.Context) error {
@@ -135,6 +139,7 @@ func (s *nemesis) inject(ctx context.Context, first fault, all []fault) {
 
 // injectOne injects a fault, undoes it and pauses. It reports whether the fault was possible.
 func (s *nemesis) injectOne(ctx context.Context, f fault) bool {
+	s.cluster.spareLongCopy(ctx)
 	if ctx.Err() != nil {
 		return false
 	}
@@ -239,7 +244,7 @@ func (s *nemesis) divide() (one, other []netip.Addr, names string) {
 func full(s *nemesis) (func(), string) {
 	m := s.victim()
 	s.check(m.fillDisk())
-	return func() { s.check(m.resizeDisk(diskBytes)) }, m.name
+	return func() { s.check(m.resizeDisk(m.disk)) }, m.name
 }
 
 func (s *nemesis) check(err error) {

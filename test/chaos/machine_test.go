@@ -26,6 +26,7 @@ type machine struct {
 	addr    netip.Addr
 	program string
 	dir     string   // the data directory, on a disk of its own
+	disk    int64    // its size
 	clock   string   // the file with the clock offset
 	log     string   // daemon output across all restarts
 	journal *journal // records unexpected exits
@@ -48,9 +49,6 @@ type machine struct {
 }
 
 const (
-	// diskBytes is the size of a node's disk. Usage grows by 5 MB a minute, and only
-	// used space takes memory.
-	diskBytes = 4 << 30
 	// diskWatchdog is the exit code of a daemon that detected a hung or damaged disk.
 	diskWatchdog = 70
 	// exitDeleted is that of a deleted node, which the service manager does not restart.
@@ -71,7 +69,7 @@ func newMachine(c *cluster, number int) *machine {
 	m := &machine{
 		name: name, addr: netip.AddrFrom4([4]byte{10, 99, 0, byte(10 + number)}), program: filepath.Join(c.bin, "covey"),
 		dir: filepath.Join(t.TempDir(), "data"), log: filepath.Join(c.logs, name+".log"), journal: c.journal,
-		clock: filepath.Join(c.bin, name+".clock"),
+		clock: filepath.Join(c.bin, name+".clock"), disk: c.disk,
 	}
 	err := errors.Join(os.Mkdir(m.dir, 0o700), m.setClock(0))
 	if err == nil {
@@ -100,7 +98,7 @@ func newMachine(c *cluster, number int) *machine {
 }
 
 func (m *machine) mountDisk() error {
-	return unix.Mount("tmpfs", m.dir, "tmpfs", 0, fmt.Sprintf("mode=700,size=%d", diskBytes))
+	return unix.Mount("tmpfs", m.dir, "tmpfs", 0, fmt.Sprintf("mode=700,size=%d", m.disk))
 }
 
 // destroy kills the daemon and replaces its disk with an empty one. Only join starts it again.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/covey-dev/covey/cmd/covey-bench/grown"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -43,15 +44,42 @@ func (c *cluster) persist(what string, do func(context.Context) error) {
 	}
 }
 
+// longCopy returns about how long a copy of the store takes, or 0 if it fits between two faults.
+func (c *cluster) longCopy() time.Duration {
+	return c.link.carry(2 * grown.ValueBytes * int64(c.data.Items)).Truncate(10 * time.Second)
+}
+
+// spareLongCopy waits for the end of a long copy. Each change of leader restarts it, so it would never end otherwise.
+func (c *cluster) spareLongCopy(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 2*c.longCopy())
+	defer cancel()
+	for ctx.Err() == nil && slices.ContainsFunc(c.eventsGroup().Behind, func(l wire.Lag) bool { return l.CopyBytes > 0 }) {
+		wait(ctx, time.Second)
+	}
+}
+
+// lockDisks tries to lock c.damaging. Long copies get at most a third of a run.
+func (c *cluster) lockDisks() bool {
+	if !c.damaging.TryLock() {
+		return false
+	}
+	if time.Since(c.lastLoss) < 3*c.longCopy() {
+		c.damaging.Unlock()
+		return false
+	}
+	return true
+}
+
 // claimDisk locks c.damaging and returns the status, if that says that a node may fail. Otherwise it
 // returns nil. The lock is needed because the status cannot know of damage that no node has read yet.
 func (c *cluster) claimDisk() *wire.Status {
-	if !c.damaging.TryLock() {
+	if !c.lockDisks() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	if status, err := c.admin.Status(ctx); err == nil && status.FaultTolerance > 0 {
+		c.lastLoss = time.Now()
 		return status
 	}
 	c.damaging.Unlock()
@@ -80,9 +108,10 @@ func destroy(s *nemesis) (func(), string) {
 // retire deletes a running node and then destroys its disk. The machine joins again as a new node.
 func retire(s *nemesis) (func(), string) {
 	c, m := s.cluster, s.victim()
-	if !c.damaging.TryLock() {
+	if !c.lockDisks() {
 		return nil, ""
 	}
+	c.lastLoss = time.Now()
 	c.journal.note("deleting %s", m.name)
 	m.deleted.Store(true)
 	c.deleteOthers(m, "")
@@ -95,9 +124,11 @@ func retire(s *nemesis) (func(), string) {
 
 // replace joins a destroyed machine, and deletes the nodes that it was before.
 func (c *cluster) replace(m *machine) {
-	var id string
-	own := c.client(m)
-	defer own.Close()
+	c.rejoin(m)
+	c.deleteFormer(m)
+}
+
+func (c *cluster) rejoin(m *machine) {
 	c.persist("join "+m.name, func(ctx context.Context) error {
 		token, err := c.admin.CreateJoinToken(ctx, wire.JoinTokenRequest{})
 		if err != nil {
@@ -114,6 +145,12 @@ func (c *cluster) replace(m *machine) {
 		}
 		return m.joined()
 	})
+}
+
+func (c *cluster) deleteFormer(m *machine) {
+	var id string
+	own := c.client(m)
+	defer own.Close()
 	c.persist("identify "+m.name, func(ctx context.Context) error {
 		status, err := own.Status(ctx)
 		if err == nil {

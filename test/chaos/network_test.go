@@ -16,8 +16,9 @@ type network struct {
 	t    *testing.T
 	home *os.File // the namespace of the test
 
-	mu   sync.Mutex
-	cuts map[direction]int // guarded by mu; number of active faults
+	mu      sync.Mutex
+	cuts    map[direction]int // guarded by mu; number of active faults
+	blocked sync.Map          // the directions with a fault, for the relays
 }
 
 // direction is a source and destination pair.
@@ -122,10 +123,12 @@ func (n *network) change(verb string, from, to []netip.Addr) {
 				n.cuts[d]--
 			}
 			if n.cuts[d] == 0 {
+				n.blocked.Delete(d)
 				lines = append(lines, fmt.Sprintf("%s element bridge %s cuts { %s . %s }", verb, bridge, a, b))
 			}
 			if verb == "add" {
 				n.cuts[d]++
+				n.blocked.Store(d, true)
 			}
 		}
 	}

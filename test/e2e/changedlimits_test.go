@@ -15,7 +15,7 @@ import (
 
 // scripts/build-next lists the limits that differ.
 func TestIntegrationUpgradeChangesLimits(t *testing.T) {
-	next := otherBuild(t, "build-next")
+	next := testenv.OtherBuild(t, "build-next")
 	t.Parallel()
 	ctx := t.Context()
 	c := newClusterOf(t, coveyBin, coveyBin, next)

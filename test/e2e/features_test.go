@@ -19,7 +19,7 @@ import (
 )
 
 func TestIntegrationNewFeaturesWaitForTheLastNode(t *testing.T) {
-	next := otherBuild(t, "build-next")
+	next := testenv.OtherBuild(t, "build-next")
 	t.Parallel()
 	c := newClusterOf(t, coveyBin, coveyBin, next)
 	first, second, upgraded := c.nodes[0], c.nodes[1], c.nodes[2]

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -31,14 +30,14 @@ func TestRollingRestart(t *testing.T) {
 }
 
 func TestIntegrationOldAndNewNodesWorkTogether(t *testing.T) {
-	previous := otherBuild(t, "build-previous")
+	previous := testenv.OtherBuild(t, "build-previous")
 	t.Parallel()
 	workTogether(t, previous)
 }
 
 func TestIntegrationUpgradeAndBack(t *testing.T) {
 	testenv.Root(t)
-	previous := otherBuild(t, "build-previous")
+	previous := testenv.OtherBuild(t, "build-previous")
 	t.Parallel()
 	c := newClusterOf(t, previous, previous, previous)
 	c.deploy("noted", wire.FunctionSpec{Idempotent: true})
@@ -79,21 +78,6 @@ func TestIntegrationUpgradeAndBack(t *testing.T) {
 	}
 	c.awaitAgreement()
 	t.Logf("%d calls and %d executions", len(made), len(waiting)+len(timed))
-}
-
-// otherBuild runs a script that builds another version of Covey. Call it before t.Parallel, so that
-// the compiler does not starve other tests' clusters.
-func otherBuild(t *testing.T, script string) string {
-	t.Helper()
-	testenv.Integration(t)
-	var progress bytes.Buffer
-	cmd := exec.CommandContext(t.Context(), "../../scripts/"+script)
-	cmd.Stderr = &progress
-	path, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%s: %v\n%s", script, err, &progress)
-	}
-	return strings.TrimSpace(string(path))
 }
 
 // newClusterOf starts a node for each binary.

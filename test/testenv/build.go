@@ -1,11 +1,14 @@
 package testenv
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"os/exec"
 	"path"
 	"path/filepath"
+	"strings"
+	"testing"
 )
 
 // Build compiles main packages of this module into a directory as they are shipped: static and
@@ -30,4 +33,20 @@ func Build(dir string, packages ...string) error {
 		return fmt.Errorf("build %v: %w\n%s", packages, err, out)
 	}
 	return nil
+}
+
+// OtherBuild runs a script that builds another version of Covey, and returns its path. The test's
+// package must be directly under test. Call it before t.Parallel, so that
+// the compiler does not starve other tests' clusters.
+func OtherBuild(t *testing.T, script string) string {
+	t.Helper()
+	Integration(t)
+	var progress bytes.Buffer
+	cmd := exec.CommandContext(t.Context(), "../../scripts/"+script)
+	cmd.Stderr = &progress
+	path, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", script, err, &progress)
+	}
+	return strings.TrimSpace(string(path))
 }

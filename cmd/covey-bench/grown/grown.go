@@ -1,0 +1,116 @@
+// Package grown gives a node the event store of a cluster in its second year: items and objects
+// with random keys, and a backlog. It writes with the store's own code while the node is stopped,
+// which takes a minute for a million items. Tests and benchmarks share it.
+package grown
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// The names of the data. Quiet is a table that Fill leaves empty.
+const (
+	App    = "grown"
+	Table  = "orders"
+	Quiet  = "settings"
+	Bucket = "photos"
+	Queue  = "backlog"
+)
+
+const (
+	// ValueBytes is the size of each item, object and message.
+	ValueBytes = 1000
+	// perEntry is about the number of writes that a busy node commits together.
+	perEntry = 500
+)
+
+// Data counts what a store holds. The nth of each kind has Key(n) and Value(n, 0).
+type Data struct{ Items, Objects, Messages int }
+
+// Key returns a key that looks random, like a UUID.
+func Key(n int) string {
+	sum := sha256.Sum256(fmt.Append(nil, n))
+	return hex.EncodeToString(sum[:16])
+}
+
+// Value returns a version of the nth value. It does not compress.
+func Value(n, version int) []byte {
+	value := make([]byte, ValueBytes)
+	_, _ = rand.NewChaCha8(sha256.Sum256(fmt.Append(nil, n, version))).Read(value) // never fails
+	return value
+}
+
+// Declare creates the sources on a running node, and lifts their quota. Table keeps its change
+// records for only a second, so that its size is that of its items.
+func Declare(ctx context.Context, c *client.Client) error {
+	source := func(kind, name string, spec wire.SourceSpec) error {
+		_, err := c.PutSource(ctx, App, kind, name, spec, 0)
+		return err
+	}
+	return errors.Join(
+		source("table", Table, wire.SourceSpec{RetentionMS: 1000}), source("table", Quiet, wire.SourceSpec{}),
+		source("bucket", Bucket, wire.SourceSpec{}), source("queue", Queue, wire.SourceSpec{}),
+		c.PutLimits(ctx, App, wire.Limits{MaxStorageBytes: 1 << 40}, 0),
+	)
+}
+
+// Fill adds the data to a cluster's only node, which must have stopped gracefully after Declare.
+func (d Data) Fill(dataDir string) error {
+	dir := cluster.GroupDir(dataDir, broker.GroupName)
+	st, err := broker.OpenStore(dir)
+	if err != nil {
+		return err
+	}
+	err = errors.Join(apply(st, d.Items, item), apply(st, d.Objects, object), apply(st, d.Messages, message))
+	return errors.Join(err, st.Close(), broker.MarkRestored(dir))
+}
+
+func apply(st *store.Store, count int, write func(n int) *eventspb.Txn) error {
+	for first := 0; first < count; first += perEntry {
+		entry := store.Entry{Index: st.Applied() + 1}
+		for n := first; n < min(first+perEntry, count); n++ {
+			txn := write(n)
+			txn.TimeUnixMs = time.Now().UnixMilli()
+			entry.Txns = append(entry.Txns, txn)
+		}
+		results, err := st.Apply([]store.Entry{entry})
+		if err != nil {
+			return err
+		}
+		if refusal := results[0][0].GetRefusal(); refusal != nil {
+			return errors.New(refusal.GetMessage())
+		}
+	}
+	return nil
+}
+
+func item(n int) *eventspb.Txn {
+	put := &eventspb.Put{Keyspace: events.Name(events.KindTable, App, Table), Key: Key(n), Value: Value(n, 0)}
+	return &eventspb.Txn{Puts: []*eventspb.Put{put}}
+}
+
+func object(n int) *eventspb.Txn {
+	value, _ := proto.Marshal(&eventspb.Object{Body: Value(n, 0), Bytes: ValueBytes, Etag: Key(n)}) // its strings are valid
+	put := &eventspb.Put{Keyspace: events.Name(events.KindBucket, App, Bucket), Key: Key(n), Value: value}
+	return &eventspb.Txn{Puts: []*eventspb.Put{put}}
+}
+
+func message(n int) *eventspb.Txn {
+	m := events.Encode(&eventspb.Message{Id: Key(n), Body: Value(n, 0), TimeUnixMs: time.Now().UnixMilli()})
+	return &eventspb.Txn{Appends: []*eventspb.Append{{Queue: events.Name(events.KindQueue, App, Queue), Message: m}}}
+}
