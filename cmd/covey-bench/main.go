@@ -62,6 +62,8 @@ type plan struct {
 	imageBytes   int64
 	advisories   int
 	objects      int // to repair
+	puts         int // to compare with etcd
+	items        int // in the grown store
 }
 
 func (o options) plan() plan {
@@ -70,14 +72,14 @@ func (o options) plan() plan {
 			timeout: 2 * time.Minute, rounds: 1, each: 250 * time.Millisecond, steady: 24 * time.Second, bytes: []int{100}, callers: []int{64},
 			colds: 6, starts: o.sized(40), kills: 1, observers: o.sized(10), idleWindow: 2 * time.Second,
 			events: 100, backlog: o.sized(20_000), kafkaEvents: o.sized(100_000), grown: []int{3}, grownBacklog: o.sized(20_000),
-			imageBytes: 64 << 20, advisories: 20_000, objects: o.sized(5000),
+			imageBytes: 64 << 20, advisories: 20_000, objects: o.sized(5000), puts: o.sized(10_000), items: o.sized(100_000),
 		}
 	}
 	return plan{
 		timeout: 6 * time.Minute, rounds: 3, each: time.Second, steady: time.Minute, bytes: []int{100, 1 << 20}, callers: []int{1, 64},
 		colds: 20, starts: o.sized(64), kills: 3, observers: o.sized(100), idleWindow: 5 * time.Second,
 		events: 500, backlog: o.sized(200_000), kafkaEvents: o.sized(500_000), grown: []int{3, 7}, grownBacklog: o.sized(100_000),
-		imageBytes: 256 << 20, advisories: 250_000, objects: o.sized(10_000),
+		imageBytes: 256 << 20, advisories: 250_000, objects: o.sized(10_000), puts: o.sized(50_000), items: o.sized(1_000_000),
 	}
 }
 
@@ -203,6 +205,8 @@ func (b *bench) steps() []step {
 		{name: "growth", nodes: 1, run: b.growth},
 		{name: "repair", nodes: 1, run: b.repair},
 		{name: "events alone", nodes: 1, run: func(ctx context.Context) error { return b.accepted(ctx, "on one node") }},
+		{name: "store etcd", nodes: noNodes, run: b.compareStores, timeout: 2 * b.plan.timeout},
+		{name: "store grown", nodes: 1, run: b.grownStore, timeout: 2 * b.plan.timeout},
 		{name: "durable", nodes: 3, run: b.durable},
 		{name: "starts", run: b.starts},
 		{name: "cluster spread", run: b.spread},

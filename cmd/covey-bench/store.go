@@ -1,0 +1,276 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/covey-dev/covey/cluster/raftlog"
+	"github.com/covey-dev/covey/cmd/covey-bench/grown"
+	"github.com/covey-dev/covey/node/client"
+)
+
+const (
+	storeCallers = 64
+	// pacedRate is the rate of writes, and of the reads beside them, in a second.
+	pacedRate = 200
+	// trimPause lets Covey drop its change records, and return their space.
+	trimPause = 20 * time.Second
+)
+
+// replicatedStore is a key-value store on three nodes. n numbers an item, as in package grown.
+type replicatedStore interface {
+	put(ctx context.Context, node, n int) error
+	// get is linearizable, and returns the size of the answer.
+	get(ctx context.Context, node, n int) (int, error)
+	halt(node int)
+	start(ctx context.Context, node int) error
+	caughtUp(ctx context.Context, node int) error
+	// files names the first node's database, and the directory that also holds its log.
+	files() (state, all string)
+	stop()
+}
+
+// storeFigures names what measureStore returns.
+func storeFigures() []string {
+	return []string{"puts a second", "gets a second", "database, bytes per byte of data", "with the log", "catching up, seconds"}
+}
+
+// compareStores puts a table beside etcd.
+func (b *bench) compareStores(ctx context.Context) error {
+	var rounds [2][]round
+	for range b.plan.rounds {
+		for i, start := range []func(context.Context) (replicatedStore, error){b.startTable, b.startEtcd} {
+			s, err := start(ctx)
+			if err != nil {
+				return err
+			}
+			values, err := measureStore(ctx, s, b.plan.puts)
+			s.stop()
+			if err != nil {
+				return err
+			}
+			rounds[i] = append(rounds[i], round{values: values})
+		}
+	}
+	for i, name := range storeFigures() {
+		ours, theirs := medianOf(rounds[0], i), medianOf(rounds[1], i)
+		b.report.add(row{Name: name, Cells: []cell{{"Covey", figure(ours, 1)}, {"etcd", figure(theirs, 1)}, {"ratio", figure(ours/theirs, 2)}}})
+	}
+	return nil
+}
+
+func measureStore(ctx context.Context, s replicatedStore, items int) ([]float64, error) {
+	puts, err := timeEach(items, storeCallers, func(n int) error { return s.put(ctx, n%3, n) })
+	if err != nil {
+		return nil, err
+	}
+	written := time.Now()
+	gets, err := timeEach(items, storeCallers, func(n int) error {
+		size, err := s.get(ctx, n%3, n)
+		if err == nil && size < grown.ValueBytes {
+			return fmt.Errorf("item %d is missing", n)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if _, ours := s.(*coveyTable); ours {
+		pause(ctx, trimPause-time.Since(written))
+	}
+	state, all := s.files()
+	data := float64(items * (len(grown.Key(0)) + grown.ValueBytes))
+	figures := []float64{
+		float64(items) / puts.Seconds(), float64(items) / gets.Seconds(), float64(raftlog.DiskUsage(state)) / data, float64(raftlog.DiskUsage(all)) / data,
+	}
+	back, err := catchUp(ctx, s, items, items/2)
+	return append(figures, back.Seconds()), err
+}
+
+// catchUp kills a node, adds items from first on, and times the node from its start until it has them.
+func catchUp(ctx context.Context, s replicatedStore, first, missed int) (time.Duration, error) {
+	s.halt(2)
+	_, err := timeEach(missed, storeCallers, func(n int) error {
+		return await(ctx, time.Minute, func() error { return s.put(ctx, n%2, first+n) }) // the node may have led
+	})
+	if err != nil {
+		return 0, err
+	}
+	start := time.Now()
+	if err := s.start(ctx, 2); err != nil {
+		return 0, err
+	}
+	err = await(ctx, time.Minute, func() error { return s.caughtUp(ctx, 2) })
+	return time.Since(start), err
+}
+
+// coveyTable is a replicatedStore on Covey.
+type coveyTable struct {
+	*nodes
+	clients []*client.Client
+}
+
+func (b *bench) startTable(ctx context.Context) (replicatedStore, error) {
+	on, err := startCluster(ctx, b.covey, b.dir, 3)
+	if err != nil {
+		return nil, err
+	}
+	t := &coveyTable{nodes: on}
+	err = grown.Declare(ctx, on.client)
+	for _, m := range on.members {
+		c, clientErr := on.clientOf(m)
+		t.clients = append(t.clients, c)
+		err = errors.Join(err, clientErr)
+	}
+	_, leaderErr := on.groupLeader(ctx, "events")
+	if err := errors.Join(err, leaderErr); err != nil {
+		on.stop()
+		return nil, err
+	}
+	return t, nil
+}
+
+func (t *coveyTable) put(ctx context.Context, node, n int) error {
+	_, err := t.clients[node].PutItem(ctx, grown.App, grown.Table, grown.Key(n), grown.Value(n, 0), client.ItemWrite{})
+	return err
+}
+
+func (t *coveyTable) get(ctx context.Context, node, n int) (int, error) {
+	value, _, err := t.clients[node].Item(ctx, grown.App, grown.Table, grown.Key(n))
+	return len(value), err
+}
+
+func (t *coveyTable) halt(node int) { t.members[node].kill() }
+
+func (t *coveyTable) start(ctx context.Context, node int) error {
+	return t.nodes.start(ctx, t.members[node])
+}
+
+func (t *coveyTable) caughtUp(ctx context.Context, node int) error {
+	want, err := t.groups(ctx, t.members[0], "applied_index")
+	if err != nil {
+		return err
+	}
+	has, err := t.groups(ctx, t.members[node], "applied_index")
+	if err == nil && has["events"] < want["events"] {
+		return errors.New("the node is behind")
+	}
+	return err
+}
+
+func (t *coveyTable) files() (state, all string) {
+	dir := filepath.Join(t.members[0].dir, "raft/events")
+	return filepath.Join(dir, "events.db"), dir
+}
+
+// grownStore measures what the size of its store costs one node.
+func (b *bench) grownStore(ctx context.Context) error {
+	t := &coveyTable{nodes: b.cluster, clients: []*client.Client{b.cluster.client}}
+	if err := grown.Declare(ctx, t.client); err != nil {
+		return err
+	}
+	if _, err := t.client.PutItem(ctx, grown.App, grown.Quiet, "key", grown.Value(0, 0), client.ItemWrite{}); err != nil {
+		return err
+	}
+	t.members[0].terminate()
+	if err := (grown.Data{Items: b.plan.items}).Fill(t.members[0].dir); err != nil {
+		return err
+	}
+	var rounds []round
+	for i := range b.plan.rounds {
+		values, err := t.measureGrown(ctx, i, b.plan.steady/4)
+		if err != nil {
+			return err
+		}
+		rounds = append(rounds, round{values: values})
+	}
+	state, _ := t.files()
+	cells := []cell{{"file, MiB", fmt.Sprint(raftlog.DiskUsage(state) >> 20)}}
+	for i, title := range []string{"reading it, s", "cold start, s", "read p99, ms", "beside writes", "daemon, MiB"} {
+		cells = append(cells, cell{title, figure(medianOf(rounds, i), 2)})
+	}
+	b.report.add(row{Name: fmt.Sprint(b.plan.items, " items"), Cells: cells})
+	return nil
+}
+
+// measureGrown starts the stopped node, and kills it at the end.
+func (t *coveyTable) measureGrown(ctx context.Context, round int, length time.Duration) ([]float64, error) {
+	state, _ := t.files()
+	reading, err := timeCold(state, func() error { return readWhole(state) })
+	if err != nil {
+		return nil, err
+	}
+	read := func(int) error {
+		_, _, err := t.client.Item(ctx, grown.App, grown.Quiet, "key")
+		return err
+	}
+	starting, err := timeCold(state, func() error {
+		return errors.Join(t.start(ctx, 0), await(ctx, 5*time.Minute, func() error { return read(0) }))
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer t.halt(0)
+	count := int(length.Seconds() * pacedRate)
+	idle, idleErr := paced(ctx, count, read)
+	var writes errgroup.Group
+	writes.Go(func() error {
+		_, err := paced(ctx, count, func(n int) error { return t.put(ctx, 0, round*count+n) })
+		return err
+	})
+	busy, err := paced(ctx, count, read)
+	err = errors.Join(idleErr, err, writes.Wait())
+	return []float64{reading.Seconds(), starting.Seconds(), quantile(idle, 0.99), quantile(busy, 0.99), anonymous(t.members[0].pid()) / 1024}, err
+}
+
+// paced makes calls at random times, pacedRate a second, and returns their durations in milliseconds.
+func paced(ctx context.Context, count int, call func(n int) error) ([]float64, error) {
+	took := make([]float64, count)
+	var calls errgroup.Group
+	due := time.Now()
+	for n := range count {
+		due = due.Add(time.Duration(rand.ExpFloat64() * float64(time.Second) / pacedRate))
+		pause(ctx, time.Until(due))
+		calls.Go(func() error {
+			start := time.Now()
+			err := call(n)
+			took[n] = 1000 * time.Since(start).Seconds()
+			return err
+		})
+	}
+	return took, calls.Wait()
+}
+
+// timeCold drops a file from the page cache, and times do.
+func timeCold(path string, do func() error) (time.Duration, error) {
+	if out, err := exec.Command("dd", "of="+path, "oflag=nocache", "conv=notrunc,fdatasync", "count=0").CombinedOutput(); err != nil {
+		return 0, fmt.Errorf("drop %s from the cache: %w: %s", path, err, out)
+	}
+	start := time.Now()
+	err := do()
+	return time.Since(start), err
+}
+
+func readWhole(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	for buffer := make([]byte, 1<<20); err == nil; {
+		_, err = f.Read(buffer)
+	}
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
