@@ -21,6 +21,27 @@ const (
 	appendBytes, appendEntries = 1 << 20, 2048
 )
 
+// freshMarkers makes a leader take a snapshot before it sends one. The member continues with the log from
+// there, which Raft can send only if it has the snapshot's own entry. After a restore or a copy, it does not.
+type freshMarkers struct {
+	raftlog.Snapshots
+	g *Group
+}
+
+// Open implements raft.SnapshotStore.
+func (s freshMarkers) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	if !s.g.opened.Load() || !s.g.IsLeader() { // a follower opens the one that it has received
+		return s.Snapshots.Open(id)
+	}
+	ctx, cancel := context.WithTimeout(s.g.transport.stream.ctx, s.g.cfg.Timings.RPC)
+	defer cancel()
+	_ = s.g.Compact(ctx) // the previous snapshot costs at most a second copy
+	if newest, _ := s.Newest(); newest != nil {
+		id = newest.ID
+	}
+	return s.Snapshots.Open(id)
+}
+
 // diskTransport is the transport of a group with a DiskFSM. Raft sees only that state's markers. The
 // sender replaces a marker with a copy of the state, and the receiver stores the copy and hands Raft
 // a marker again. The copy is thus written once, and Raft's main loop can vote meanwhile.

@@ -298,3 +298,30 @@ func TestFollowerCatchesUpAfterARefusedAppend(t *testing.T) {
 		testenv.Until(t, fmt.Sprint("entries in round ", round), func() bool { return follower.group.Applied() >= want })
 	}
 }
+
+// The leader's first snapshot is the copy that it got itself, so its log lacks that snapshot's entry.
+func TestOneCopyIsEnoughFromALeaderThatGotOne(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		w := newGrownGroup(t, 20_000)
+		leader := w.miss()
+		leader.start()
+		w.propose("a=1")
+		w.agree(w.nodes...)
+		check(t, w.leader().group.TransferLeadership(t.Context(), leader.id))
+		testenv.Until(t, "the next leader", leader.group.IsLeader)
+		stalled := make(chan struct{})
+		w.of(leader).stall.Store(&stalled)
+		added := w.add()
+		added.start()
+		w.awaitQuorum("a copy", func(q Quorum) bool { return len(q.Behind) == 1 && q.Behind[0].Size > 0 })
+		w.propose("a=2")
+		err := leader.group.Compact(t.Context())
+		close(stalled)
+		w.propose("a=3")
+		w.agree(w.nodes...)
+		if _, copies := w.of(added).counts(); copies != 1 || err != nil {
+			t.Errorf("it took %d copies: %v", copies, err)
+		}
+	})
+}

@@ -115,7 +115,7 @@ func Open(cfg Config) (*Group, error) {
 		heartbeatWait: cfg.heartbeatWait, abstains: g.abstains.Load,
 	})
 	undo = append(undo, g.transport.Close)
-	g.raft, err = raft.NewRaft(g.raftConfig(), g.fsm, g.store, g.store, g.snapshots, g.serveRaft())
+	g.raft, err = g.startRaft()
 	if err != nil {
 		return fail(fmt.Errorf("start raft: %w", err))
 	}
@@ -131,15 +131,14 @@ func Open(cfg Config) (*Group, error) {
 	return g, nil
 }
 
-// serveRaft starts the transport, and returns it as Raft must see it.
-func (g *Group) serveRaft() raft.Transport {
+func (g *Group) startRaft() (*raft.Raft, error) {
 	if g.disk == nil {
 		g.transport.serve(func(raft.RPC) func() { return nil })
-		return g.transport
+		return raft.NewRaft(g.raftConfig(), g.fsm, g.store, g.store, g.snapshots, g.transport)
 	}
 	t := &diskTransport{transport: g.transport, g: g, receiving: make(chan struct{}, 1)}
 	t.serve(t.handler)
-	return t
+	return raft.NewRaft(g.raftConfig(), g.fsm, g.store, g.store, freshMarkers{g.snapshots, g}, t)
 }
 
 // newGroup initializes the fields that need no I/O.

@@ -46,7 +46,7 @@ func (g *Group) logAllowance(last uint64) int64 {
 		keepFree = g.cfg.Disk.Low
 	}
 	room := g.file.LogBytes(0, last) + g.space.Measure() - keepFree - step
-	// A copy continues from the last snapshot, which may be a step behind.
+	// The step lets even a small state outlast a reboot.
 	return min(size+step, max(room, step))
 }
 
