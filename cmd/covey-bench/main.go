@@ -79,7 +79,7 @@ func (o options) plan() plan {
 		timeout: 6 * time.Minute, rounds: 3, each: time.Second, steady: time.Minute, bytes: []int{100, 1 << 20}, callers: []int{1, 64},
 		colds: 20, starts: o.sized(64), kills: 3, observers: o.sized(100), idleWindow: 5 * time.Second,
 		events: 500, backlog: o.sized(200_000), kafkaEvents: o.sized(500_000), grown: []int{3, 7}, grownBacklog: o.sized(100_000),
-		imageBytes: 256 << 20, advisories: 250_000, objects: o.sized(10_000), puts: o.sized(50_000), items: o.sized(1_000_000),
+		imageBytes: 256 << 20, advisories: 250_000, objects: o.sized(10_000), puts: o.sized(30_000), items: o.sized(1_000_000),
 	}
 }
 
