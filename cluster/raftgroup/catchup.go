@@ -114,7 +114,7 @@ func (t *diskTransport) sendCopy(id raft.ServerID, target raft.ServerAddress, re
 	// While a copy is open, the state cannot reuse its pages, and grows with each write. A file
 	// limits that to the speed of the disk, however slow the link is.
 	var source io.Reader = live
-	if spool, err := g.scratch(live.Size, 2*g.cfg.Disk.Low); err == nil {
+	if spool, err := g.scratch(live.Size, g.copyMargin()); err == nil {
 		defer spool.Close()
 		if err := fsync.Copy(spool.File, &progressReader{r: live, report: stillLeads}); err != nil {
 			return fmt.Errorf("write the copy on the leader: %w", err)
@@ -187,7 +187,12 @@ func (t *diskTransport) receiveCopy(req raft.InstallSnapshotRequest, r io.Reader
 		return nil, err
 	}
 	g.log.Info().Str("peer", string(req.ID)).Int64("bytes", req.Size).Msg("receiving a copy of the state")
-	marker, err := g.disk.Receive(Index(req.LastLogIndex), &exactReader{r: r, left: req.Size})
+	defer g.received.Store(0)
+	arriving := &progressReader{r: &exactReader{r: r, left: req.Size}, report: func(total int64) error {
+		g.received.Store(total)
+		return nil
+	}}
+	marker, err := g.disk.Receive(Index(req.LastLogIndex), arriving)
 	if err != nil {
 		g.log.Warn().Err(err).Msg("discarded a copy of the state")
 		return nil, err

@@ -2,8 +2,11 @@ package raftgroup
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -98,7 +101,7 @@ func TestReceiverVotesDuringACopyAndEndsOneThatStalls(t *testing.T) {
 		w := newGrownGroup(t, 1000)
 		late := w.miss()
 		old := w.leader()
-		w.free.Store(old.id, 1500) // too little for a temporary file
+		w.free.Store(old.id, 100) // too little for a temporary file
 		stalled := make(chan struct{})
 		defer close(stalled)
 		w.of(old).stall.Store(&stalled)
@@ -151,7 +154,21 @@ func TestSmallestVoterLimitsTheState(t *testing.T) {
 			_, _, err := g.ProposeSystem(t.Context(), []byte("a="))
 			check(t, err)
 		}
-		w.free.Store(small.id, 0) // one failed disk does not stop the others
+		testenv.Until(t, "all remember the disk", func() bool {
+			return !slices.ContainsFunc(w.nodes, func(nd *node) bool { return nd.group.storedCapacity()>>20 != 90 })
+		})
+		small.kill()
+		for _, nd := range w.others(small) {
+			nd.kill()
+			nd.start()
+		}
+		w.awaitQuorum("the limit of a voter that is down", func(q Quorum) bool { return q.Storage.LimitedBy == small.id && q.Storage.Missing > 0 })
+
+		// One failed disk does not stop the others, although its own files give it some capacity.
+		w.size.Store(20_000)
+		w.free.Store(small.id, 400)
+		small.start()
+		w.awaitQuorum("another limit", func(q Quorum) bool { return q.Healthy == 3 && q.Storage.LimitedBy != small.id })
 		w.propose("a=2")
 	})
 }
@@ -323,5 +340,23 @@ func TestOneCopyIsEnoughFromALeaderThatGotOne(t *testing.T) {
 		if _, copies := w.of(added).counts(); copies != 1 || err != nil {
 			t.Errorf("it took %d copies: %v", copies, err)
 		}
+	})
+}
+
+func TestCopyBelowTheWatermarkStopsNoWrites(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		w := newGrownGroup(t, 0)
+		leader := w.leader()
+		g := leader.group
+		file, err := g.Scratch()
+		check(t, err)
+		_, err = io.CopyN(file, rand.Reader, 1<<20)
+		check(t, err, file.Sync())
+		w.free.Store(leader.id, 600)
+		testenv.Until(t, "a low disk", g.space.Low)
+		w.propose("a=1")
+		check(t, file.Close())
+		testenv.Until(t, "a refusal without the copy", func() bool { return errors.Is(g.admitGrowth(), errdefs.ErrDiskFull) })
 	})
 }

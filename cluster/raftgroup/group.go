@@ -58,7 +58,8 @@ type Group struct {
 	caughtUp    atomic.Uint64             // the last term in which this leader has applied all earlier entries
 	demand      atomic.Pointer[demand]
 	diskUse     atomic.Pointer[diskUse]
-	allocating  sync.Mutex // held to create a Scratch
+	received    atomic.Int64 // bytes of the copy that is arriving
+	allocating  sync.Mutex   // held to create a Scratch
 	lags        lags
 	sightings   peerSightings
 	stopQueries func()
@@ -216,6 +217,7 @@ func (g *Group) openState() error {
 	}
 	g.fsm, g.disk, g.applyProgress = b, b, b.Progress
 	g.measureDisk()
+	g.demand.Store(&demand{capacity: g.storedCapacity()})
 	return nil
 }
 

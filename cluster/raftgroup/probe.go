@@ -142,13 +142,13 @@ func (p *prober) summarize(members []Member) {
 	for _, m := range members {
 		h, seen := p.latest[m.ID]
 		if !seen { // the previous leader knew more
-			h.lastIndex = g.demand.Load().slowest
+			last := g.demand.Load()
+			h = health{lastIndex: last.slowest, diskUse: diskUse{free: last.capacity, capacity: last.capacity}}
 		}
 		next.slowest = min(next.slowest, h.lastIndex)
-		// A disk that something else has filled is a failure, which must not stop the other voters.
-		failed := m.ID != g.cfg.ID && h.capacity < next.size+g.cfg.Disk.Low/2
-		if m.Role == Voter && !failed && (smallest == nil || h.capacity < smallest.capacity) {
+		if m.Role == Voter && g.limits(h.diskUse) && (smallest == nil || h.capacity < smallest.capacity) {
 			smallest = &smallestDisk{id: m.ID, capacity: h.capacity}
+			next.capacity = h.capacity
 		}
 	}
 	p.smallest.Store(smallest)

@@ -74,6 +74,8 @@ type demand struct {
 	slowest uint64
 	// size is that of the leader's DiskFSM.
 	size int64
+	// capacity is that of the smallest disk. A later leader assumes it for a voter that is down.
+	capacity int64
 }
 
 // health is a member's response to a probe.
@@ -101,18 +103,20 @@ func word(packet []byte, i int) uint64 { return binary.LittleEndian.Uint64(packe
 // byteCount is word for a size. A peer's figure cannot overflow a sum.
 func byteCount(packet []byte, i int) int64 { return int64(min(word(packet, i), 1<<60)) }
 
-func (d demand) encode() []byte { return packet(d.slowest, uint64(d.size)) }
+func (d demand) encode() []byte { return packet(d.slowest, uint64(d.size), uint64(d.capacity)) }
 
-func decodeDemand(b []byte) demand { return demand{slowest: word(b, 0), size: byteCount(b, 1)} }
+func decodeDemand(b []byte) demand {
+	return demand{slowest: word(b, 0), size: byteCount(b, 1), capacity: byteCount(b, 2)}
+}
 
 func (h health) encode() []byte {
-	return packet(uint64(h.lastContact), h.lastTerm, h.lastIndex, uint64(h.free), uint64(h.capacity))
+	return packet(uint64(h.lastContact), h.lastTerm, h.lastIndex, uint64(h.free), uint64(h.capacity), uint64(h.copies))
 }
 
 func decodeHealth(b []byte) health {
 	return health{
 		lastContact: time.Duration(word(b, 0)), lastTerm: word(b, 1), lastIndex: word(b, 2),
-		diskUse: diskUse{free: byteCount(b, 3), capacity: byteCount(b, 4)},
+		diskUse: diskUse{free: byteCount(b, 3), capacity: byteCount(b, 4), copies: byteCount(b, 5)},
 	}
 }
 

@@ -18,6 +18,8 @@ const (
 	logShare = 4
 	// scratchDir holds the temporary copies in the group's directory.
 	scratchDir = "tmp"
+	// capacityKey holds demand.capacity in the stable store.
+	capacityKey = "SmallestDisk"
 )
 
 // Storage describes the size of a DiskFSM, in bytes.
@@ -39,6 +41,8 @@ type diskUse struct {
 	free int64
 	// capacity adds the group's own files, since it can delete all but the state.
 	capacity int64
+	// copies is the part of those files that is about to be free again.
+	copies int64
 }
 
 // smallestDisk is the voter with the least capacity.
@@ -55,6 +59,23 @@ func (g *Group) spaceFor(size int64) int64 {
 // limitOf is the inverse of spaceFor.
 func (g *Group) limitOf(capacity int64) int64 {
 	return max(min(capacity/2-g.cfg.Limits.SnapshotBytes, capacity/(2*logShare+1)*logShare), 0)
+}
+
+// limits reports whether a voter's disk limits the state. One that something else has filled is a
+// failure, which must not stop the other voters.
+func (g *Group) limits(disk diskUse) bool { return disk.free+disk.copies > g.cfg.Disk.Low/2 }
+
+// rememberCapacity stores demand.capacity if it has changed by a few percent.
+func (g *Group) rememberCapacity() {
+	stored, now := g.storedCapacity(), g.demand.Load().capacity
+	if g.cfg.Disk.Low > 0 && max(now-stored, stored-now) > stored/32 {
+		_ = g.file.SetUint64([]byte(capacityKey), uint64(now)) // the next second tries again
+	}
+}
+
+func (g *Group) storedCapacity() int64 {
+	capacity, _ := g.file.GetUint64([]byte(capacityKey)) // it is in memory
+	return int64(capacity)
 }
 
 // Storage returns the state's size and, on the leader, its limit. It does not block.
@@ -80,13 +101,19 @@ func (g *Group) admitGrowth() error {
 			fmt.Errorf("the %s group is %w: it stores %s, and a voter needs %s more to hold a second copy", g.cfg.Name, errdefs.ErrDiskFull, rounded(s.Size), rounded(s.Missing)),
 			"delete data, or enlarge the disk that `covey status` names")
 	}
-	if g.space.Low() {
+	// A copy may reach below the watermark, or it would stop all writes to a large state.
+	disk := g.diskUse.Load()
+	lent := disk.copies > 0 && disk.free+disk.copies >= g.cfg.Disk.Low && g.space.Free() >= g.copyMargin()
+	if g.space.Low() && !lent {
 		return errdefs.WithRemedy(
 			fmt.Errorf("the leader of the %s group is almost %w: it needs %s free, and has %s", g.cfg.Name, errdefs.ErrDiskFull, rounded(g.cfg.Disk.Low), rounded(g.space.Free())),
 			"free some space on the node that `covey doctor` names")
 	}
 	return nil
 }
+
+// copyMargin returns the free space that writes need beside a copy.
+func (g *Group) copyMargin() int64 { return g.cfg.Disk.Low / 8 }
 
 // CheckSpace returns an error that wraps errdefs.ErrDiskFull if a copy does not fit into the free bytes.
 func CheckSpace(size, free int64) error {
@@ -128,7 +155,7 @@ func (g *Group) NeedsSpace() bool { return g.space.Free() < max(2*g.cfg.Disk.Low
 func (g *Group) measureDisk() diskUse {
 	own := raftlog.DiskUsage(g.cfg.Dir)
 	free := g.space.Measure()
-	use := diskUse{free: free, capacity: free + own}
+	use := diskUse{free: free, capacity: free + own, copies: g.received.Load() + raftlog.DiskUsage(filepath.Join(g.cfg.Dir, scratchDir))}
 	g.diskUse.Store(&use)
 	return use
 }
@@ -177,6 +204,7 @@ func (g *Group) scratch(size, spare int64) (Scratch, error) {
 		return Scratch{}, err
 	}
 	raftlog.Preallocate(file, size)
+	g.measureDisk()
 	return Scratch{file}, nil
 }
 

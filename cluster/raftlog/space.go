@@ -67,7 +67,7 @@ func (s *Space) Measure() int64 {
 func DiskUsage(dir string) (bytes int64) {
 	_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
 		var info syscall.Stat_t
-		if syscall.Lstat(path, &info) == nil {
+		if syscall.Lstat(path, &info) == nil && info.Mode&syscall.S_IFMT == syscall.S_IFREG {
 			bytes += info.Blocks * 512
 		}
 		return nil

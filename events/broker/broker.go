@@ -287,7 +287,8 @@ func (b *Broker) lead(ctx context.Context) {
 	l := newLeader(leaderConfig{
 		policy: b.cfg.Policy, account: b.account, wall: b.cfg.Clock, dates: b.cfg.Dates, clock: b.clock.observe(b.store.ClockMs()),
 		log: b.log, counters: b.counters, term: term,
-		journal: filepath.Join(b.cfg.Group.Dir, journalFile),
+		almostFull: func() bool { return b.group.Storage().AlmostFull() },
+		journal:    filepath.Join(b.cfg.Group.Dir, journalFile),
 		recover: func(ctx context.Context, adopt adoptFunc, resume func()) bool {
 			return b.collectLeases(ctx, term, adopt, resume)
 		},

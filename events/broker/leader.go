@@ -25,6 +25,8 @@ type leaderConfig struct {
 	dates    clock.Dates // nil means that no timer fires
 	log      zerolog.Logger
 	counters *counters
+	// almostFull, if set, reports whether the store is near its limit.
+	almostFull func() bool
 	// journal is the path of the lease journal, or empty for none.
 	journal string
 	// term is the Raft term.

@@ -30,7 +30,8 @@ func (l *leader) maintain(ctx context.Context) {
 			return
 		}
 		err := l.expireItems(ctx)
-		if err == nil && n%cleanupEvery == 0 {
+		urgent := l.cfg.almostFull != nil && l.cfg.almostFull() // expired records must not cause refusals
+		if err == nil && (urgent || n%cleanupEvery == 0) {
 			err = l.cleanUp(ctx)
 		}
 		if err != nil && ctx.Err() == nil {

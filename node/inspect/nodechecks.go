@@ -133,7 +133,7 @@ func (c *checks) storage(cfg *Config, f nodeFacts) {
 	const makeRoom = "free some space; `covey app list` shows what each app stores"
 	free := fmt.Sprintf("%d MiB free in %s", f.diskFree>>20, cfg.DataDir)
 	if f.diskFree < cfg.DiskWatermark {
-		c.add("disk", wire.Critical, "its disk is full, so it refuses writes: "+free, makeRoom)
+		c.add("disk", wire.Critical, "its disk is full, so it refuses writes: "+free+", and it needs "+rounded(cfg.DiskWatermark), makeRoom)
 	} else if f.diskFree < f.standbyNeeds {
 		c.add("disk", wire.Warning, "if it becomes a voter, the event store will be full: "+free, "give it "+rounded(f.standbyNeeds-f.diskFree)+" more disk space")
 	} else if f.diskFree < diskWarning {

@@ -306,6 +306,7 @@ and reports which log entries are lost.`,
 			}
 			if report.Backup != "" {
 				t.row("old log kept in", report.Backup)
+				t.row("next", "once the cluster works, delete "+report.Backup+"*; a copy of the event store there takes the room that the store needs to grow")
 			}
 			if err := t.write(sess.env.Stdout); err != nil {
 				return err

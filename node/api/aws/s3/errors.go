@@ -89,7 +89,6 @@ var errorMappings = []struct {
 	{auth.ErrUnknownKey, http.StatusForbidden, "InvalidAccessKeyId"},
 	{auth.ErrExpiredKey, http.StatusBadRequest, "ExpiredToken"},
 	{auth.ErrLostKey, http.StatusForbidden, "InvalidAccessKeyId"},
-	{errdefs.ErrDiskFull, http.StatusInsufficientStorage, "InsufficientStorage"},
 	{io.ErrUnexpectedEOF, http.StatusBadRequest, "IncompleteBody"},
 	{os.ErrDeadlineExceeded, http.StatusBadRequest, "RequestTimeout"},
 	// Retryable errors.
@@ -128,6 +127,9 @@ func toAPIError(err error) *apiError {
 	}
 	if errors.Is(err, budget.ErrExhausted) {
 		return &apiError{http.StatusServiceUnavailable, "SlowDown", err.Error()}
+	}
+	if errors.Is(err, errdefs.ErrDiskFull) { // it names the space that is needed
+		return &apiError{http.StatusInsufficientStorage, "InsufficientStorage", err.Error()}
 	}
 	for _, k := range errorMappings {
 		if errors.Is(err, k.err) {
