@@ -114,7 +114,7 @@ func (t *diskTransport) sendCopy(id raft.ServerID, target raft.ServerAddress, re
 	// While a copy is open, the state cannot reuse its pages, and grows with each write. A file
 	// limits that to the speed of the disk, however slow the link is.
 	var source io.Reader = live
-	if spool, err := g.scratch(live.Size, g.copyMargin()); err == nil {
+	if spool, err := g.scratch(live.Size, g.space.Margin()); err == nil {
 		defer spool.Close()
 		if err := fsync.Copy(spool.File, &progressReader{r: live, report: stillLeads}); err != nil {
 			return fmt.Errorf("write the copy on the leader: %w", err)

@@ -354,7 +354,7 @@ func TestCopyBelowTheWatermarkStopsNoWrites(t *testing.T) {
 		_, err = io.CopyN(file, rand.Reader, 1<<20)
 		check(t, err, file.Sync())
 		w.free.Store(leader.id, 600)
-		testenv.Until(t, "a low disk", g.space.Low)
+		testenv.Until(t, "a low disk", func() bool { return g.DiskFree() == 600 })
 		w.propose("a=1")
 		check(t, file.Close())
 		testenv.Until(t, "a refusal without the copy", func() bool { return errors.Is(g.admitGrowth(), errdefs.ErrDiskFull) })

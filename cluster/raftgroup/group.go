@@ -216,6 +216,7 @@ func (g *Group) openState() error {
 		return err
 	}
 	g.fsm, g.disk, g.applyProgress = b, b, b.Progress
+	g.space.Lend(g.copyBytes)
 	g.measureDisk()
 	g.demand.Store(&demand{capacity: g.storedCapacity()})
 	return nil

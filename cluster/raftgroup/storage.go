@@ -101,10 +101,7 @@ func (g *Group) admitGrowth() error {
 			fmt.Errorf("the %s group is %w: it stores %s, and a voter needs %s more to hold a second copy", g.cfg.Name, errdefs.ErrDiskFull, rounded(s.Size), rounded(s.Missing)),
 			"delete data, or enlarge the disk that `covey status` names")
 	}
-	// A copy may reach below the watermark, or it would stop all writes to a large state.
-	disk := g.diskUse.Load()
-	lent := disk.copies > 0 && disk.free+disk.copies >= g.cfg.Disk.Low && g.space.Free() >= g.copyMargin()
-	if g.space.Low() && !lent {
+	if g.space.Low() {
 		return errdefs.WithRemedy(
 			fmt.Errorf("the leader of the %s group is almost %w: it needs %s free, and has %s", g.cfg.Name, errdefs.ErrDiskFull, rounded(g.cfg.Disk.Low), rounded(g.space.Free())),
 			"free some space on the node that `covey doctor` names")
@@ -112,8 +109,10 @@ func (g *Group) admitGrowth() error {
 	return nil
 }
 
-// copyMargin returns the free space that writes need beside a copy.
-func (g *Group) copyMargin() int64 { return g.cfg.Disk.Low / 8 }
+// copyBytes returns the space that copies take until they have been sent or installed.
+func (g *Group) copyBytes() int64 {
+	return g.received.Load() + raftlog.DiskUsage(filepath.Join(g.cfg.Dir, scratchDir))
+}
 
 // CheckSpace returns an error that wraps errdefs.ErrDiskFull if a copy does not fit into the free bytes.
 func CheckSpace(size, free int64) error {
@@ -155,7 +154,8 @@ func (g *Group) NeedsSpace() bool { return g.space.Free() < max(2*g.cfg.Disk.Low
 func (g *Group) measureDisk() diskUse {
 	own := raftlog.DiskUsage(g.cfg.Dir)
 	free := g.space.Measure()
-	use := diskUse{free: free, capacity: free + own, copies: g.received.Load() + raftlog.DiskUsage(filepath.Join(g.cfg.Dir, scratchDir))}
+	own = max(own, raftlog.DiskUsage(g.cfg.Dir)) // or a copy that began in between would lower the limit
+	use := diskUse{free: free, capacity: free + own, copies: g.copyBytes()}
 	g.diskUse.Store(&use)
 	return use
 }
@@ -164,7 +164,10 @@ func (g *Group) measureDisk() diskUse {
 type Scratch struct{ *os.File }
 
 // Close implements io.Closer.
-func (s Scratch) Close() error { return errors.Join(s.File.Close(), os.Remove(s.Name())) }
+func (s Scratch) Close() error {
+	// Truncating frees the space while the file still counts as a copy.
+	return errors.Join(s.Truncate(0), s.File.Close(), os.Remove(s.Name()))
+}
 
 // consumer reads a Scratch once, and frees its space as it goes, so that the log can grow meanwhile.
 type consumer struct {
@@ -204,7 +207,6 @@ func (g *Group) scratch(size, spare int64) (Scratch, error) {
 		return Scratch{}, err
 	}
 	raftlog.Preallocate(file, size)
-	g.measureDisk()
 	return Scratch{file}, nil
 }
 

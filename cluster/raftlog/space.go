@@ -28,6 +28,7 @@ type Space struct {
 	reserve  *reserve
 	low      atomic.Bool
 	free     atomic.Int64
+	lent     atomic.Pointer[func() int64]
 	lastFree atomic.Pointer[time.Time] // last time the disk had free space
 
 	stop    chan struct{}
@@ -75,7 +76,21 @@ func DiskUsage(dir string) (bytes int64) {
 	return bytes
 }
 
-// Low reports whether Free is below the watermark.
+// Lend lets temporary copies reach below the watermark, down to Margin. They would otherwise stop all
+// writes beside a large state. size returns the bytes that they take now.
+func (s *Space) Lend(size func() int64) { s.lent.Store(&size) }
+
+// Margin returns the free space that writes need beside such copies.
+func (s *Space) Margin() int64 { return s.cfg.Low / 8 }
+
+func (s *Space) lentBytes() int64 {
+	if size := s.lent.Load(); size != nil {
+		return (*size)()
+	}
+	return 0
+}
+
+// Low reports whether the free space is below the watermark.
 func (s *Space) Low() bool { return s.low.Load() }
 
 // releaseReserve deletes the reserve file and reports whether it existed.
@@ -110,6 +125,7 @@ func (s *Space) watch() {
 // poll updates the watermark state and recreates the reserve file. It can hang on a
 // frozen file system, so only watch's goroutine calls it.
 func (s *Space) poll() {
+	lent := s.lentBytes()
 	free, err := s.cfg.Free(s.dir)
 	if err != nil {
 		s.log.Warn().Err(err).Msg("failed to read free disk space")
@@ -120,7 +136,8 @@ func (s *Space) poll() {
 		now := time.Now()
 		s.lastFree.Store(&now)
 	}
-	if low := free < s.cfg.Low; low != s.low.Swap(low) {
+	lent = max(lent, s.lentBytes()) // a copy may have come or gone meanwhile
+	if low := free+lent < s.cfg.Low || free < s.Margin(); low != s.low.Swap(low) {
 		s.log.Warn().Int64("free_bytes", free).Bool("low", low).Msg("disk space crossed the watermark")
 	}
 	if free < s.cfg.Low+s.cfg.Reserve {
