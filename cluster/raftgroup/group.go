@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -290,6 +291,12 @@ func (g *Group) Run(ctx context.Context) error {
 	}
 	if !g.cfg.ManualMembership {
 		g.leading.add(g.manageMembers)
+	}
+	// Opening a DiskFSM has taken long enough, and the only voter has no leader to wait for.
+	if g.disk != nil && slices.Equal(g.Voters(), []NodeID{g.cfg.ID}) && !g.abstains.Load() {
+		if err := g.campaign(); err != nil {
+			return err
+		}
 	}
 	stats, err := g.cfg.Mux.Listen(statProto(g.cfg.Name), peernet.MembersOnly)
 	if err != nil {

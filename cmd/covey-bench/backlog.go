@@ -51,6 +51,9 @@ func (b *bench) backlog(ctx context.Context) error {
 		return err
 	}
 	again := anonymous(node.pid())
+	if _, err := b.leader(ctx); err != nil { // its election is no part of the drain
+		return err
+	}
 	drained, err := drain(ctx, on, wire.TriggerSpec{Function: "worker", Queue: "backlog", Batch: batchEvents}, b.plan.backlog)
 	if err != nil {
 		return err

@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 
 	"github.com/google/btree"
@@ -21,7 +20,10 @@ type changes = btree.BTreeG[change]
 func newChanges() *changes {
 	const degree = 8 // small, because a write after a clone copies the nodes on its path
 	return btree.NewG(degree, func(a, b change) bool {
-		return cmp.Or(int(a.bucket-b.bucket), bytes.Compare(a.key, b.key)) < 0
+		if a.bucket != b.bucket {
+			return a.bucket < b.bucket
+		}
+		return bytes.Compare(a.key, b.key) < 0
 	})
 }
 
