@@ -10,12 +10,11 @@
 package eventspb
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -1919,54 +1918,51 @@ func file_events_eventspb_service_proto_rawDescGZIP() []byte {
 	return file_events_eventspb_service_proto_rawDescData
 }
 
-var (
-	file_events_eventspb_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-	file_events_eventspb_service_proto_msgTypes  = make([]protoimpl.MessageInfo, 30)
-	file_events_eventspb_service_proto_goTypes   = []any{
-		RefusalCode(0),            // 0: covey.events.v1.RefusalCode
-		(*CommitRequest)(nil),     // 1: covey.events.v1.CommitRequest
-		(*CommitResponse)(nil),    // 2: covey.events.v1.CommitResponse
-		(*TxnResult)(nil),         // 3: covey.events.v1.TxnResult
-		(*Refusal)(nil),           // 4: covey.events.v1.Refusal
-		(*LeaseRequest)(nil),      // 5: covey.events.v1.LeaseRequest
-		(*LeaseResponse)(nil),     // 6: covey.events.v1.LeaseResponse
-		(*RenewRequest)(nil),      // 7: covey.events.v1.RenewRequest
-		(*RenewResponse)(nil),     // 8: covey.events.v1.RenewResponse
-		(*ReadRequest)(nil),       // 9: covey.events.v1.ReadRequest
-		(*ReadResponse)(nil),      // 10: covey.events.v1.ReadResponse
-		(*GetRequest)(nil),        // 11: covey.events.v1.GetRequest
-		(*GetResponse)(nil),       // 12: covey.events.v1.GetResponse
-		(*RangeRequest)(nil),      // 13: covey.events.v1.RangeRequest
-		(*RangeResponse)(nil),     // 14: covey.events.v1.RangeResponse
-		(*InspectRequest)(nil),    // 15: covey.events.v1.InspectRequest
-		(*InspectResponse)(nil),   // 16: covey.events.v1.InspectResponse
-		(*BrowseRequest)(nil),     // 17: covey.events.v1.BrowseRequest
-		(*BrowseResponse)(nil),    // 18: covey.events.v1.BrowseResponse
-		(*CancelRequest)(nil),     // 19: covey.events.v1.CancelRequest
-		(*CancelResponse)(nil),    // 20: covey.events.v1.CancelResponse
-		(*HoldingRequest)(nil),    // 21: covey.events.v1.HoldingRequest
-		(*HoldingResponse)(nil),   // 22: covey.events.v1.HoldingResponse
-		(*Held)(nil),              // 23: covey.events.v1.Held
-		(*BlobsRequest)(nil),      // 24: covey.events.v1.BlobsRequest
-		(*BlobsResponse)(nil),     // 25: covey.events.v1.BlobsResponse
-		(*ReferrersRequest)(nil),  // 26: covey.events.v1.ReferrersRequest
-		(*ReferrersResponse)(nil), // 27: covey.events.v1.ReferrersResponse
-		(*CopyRequest)(nil),       // 28: covey.events.v1.CopyRequest
-		(*CopyResponse)(nil),      // 29: covey.events.v1.CopyResponse
-		nil,                       // 30: covey.events.v1.InspectResponse.SizesEntry
-		(*Txn)(nil),               // 31: covey.events.v1.Txn
-		(*Outcome)(nil),           // 32: covey.events.v1.Outcome
-		(*Item)(nil),              // 33: covey.events.v1.Item
-		(*Batch)(nil),             // 34: covey.events.v1.Batch
-		(*Lease)(nil),             // 35: covey.events.v1.Lease
-		(*Record)(nil),            // 36: covey.events.v1.Record
-		(*QueueInfo)(nil),         // 37: covey.events.v1.QueueInfo
-		(*StreamInfo)(nil),        // 38: covey.events.v1.StreamInfo
-		(*Stored)(nil),            // 39: covey.events.v1.Stored
-		(*Referrer)(nil),          // 40: covey.events.v1.Referrer
-	}
-)
-
+var file_events_eventspb_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_events_eventspb_service_proto_goTypes = []any{
+	(RefusalCode)(0),          // 0: covey.events.v1.RefusalCode
+	(*CommitRequest)(nil),     // 1: covey.events.v1.CommitRequest
+	(*CommitResponse)(nil),    // 2: covey.events.v1.CommitResponse
+	(*TxnResult)(nil),         // 3: covey.events.v1.TxnResult
+	(*Refusal)(nil),           // 4: covey.events.v1.Refusal
+	(*LeaseRequest)(nil),      // 5: covey.events.v1.LeaseRequest
+	(*LeaseResponse)(nil),     // 6: covey.events.v1.LeaseResponse
+	(*RenewRequest)(nil),      // 7: covey.events.v1.RenewRequest
+	(*RenewResponse)(nil),     // 8: covey.events.v1.RenewResponse
+	(*ReadRequest)(nil),       // 9: covey.events.v1.ReadRequest
+	(*ReadResponse)(nil),      // 10: covey.events.v1.ReadResponse
+	(*GetRequest)(nil),        // 11: covey.events.v1.GetRequest
+	(*GetResponse)(nil),       // 12: covey.events.v1.GetResponse
+	(*RangeRequest)(nil),      // 13: covey.events.v1.RangeRequest
+	(*RangeResponse)(nil),     // 14: covey.events.v1.RangeResponse
+	(*InspectRequest)(nil),    // 15: covey.events.v1.InspectRequest
+	(*InspectResponse)(nil),   // 16: covey.events.v1.InspectResponse
+	(*BrowseRequest)(nil),     // 17: covey.events.v1.BrowseRequest
+	(*BrowseResponse)(nil),    // 18: covey.events.v1.BrowseResponse
+	(*CancelRequest)(nil),     // 19: covey.events.v1.CancelRequest
+	(*CancelResponse)(nil),    // 20: covey.events.v1.CancelResponse
+	(*HoldingRequest)(nil),    // 21: covey.events.v1.HoldingRequest
+	(*HoldingResponse)(nil),   // 22: covey.events.v1.HoldingResponse
+	(*Held)(nil),              // 23: covey.events.v1.Held
+	(*BlobsRequest)(nil),      // 24: covey.events.v1.BlobsRequest
+	(*BlobsResponse)(nil),     // 25: covey.events.v1.BlobsResponse
+	(*ReferrersRequest)(nil),  // 26: covey.events.v1.ReferrersRequest
+	(*ReferrersResponse)(nil), // 27: covey.events.v1.ReferrersResponse
+	(*CopyRequest)(nil),       // 28: covey.events.v1.CopyRequest
+	(*CopyResponse)(nil),      // 29: covey.events.v1.CopyResponse
+	nil,                       // 30: covey.events.v1.InspectResponse.SizesEntry
+	(*Txn)(nil),               // 31: covey.events.v1.Txn
+	(*Outcome)(nil),           // 32: covey.events.v1.Outcome
+	(*Item)(nil),              // 33: covey.events.v1.Item
+	(*Batch)(nil),             // 34: covey.events.v1.Batch
+	(*Lease)(nil),             // 35: covey.events.v1.Lease
+	(*Record)(nil),            // 36: covey.events.v1.Record
+	(*QueueInfo)(nil),         // 37: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),        // 38: covey.events.v1.StreamInfo
+	(*Stored)(nil),            // 39: covey.events.v1.Stored
+	(*Referrer)(nil),          // 40: covey.events.v1.Referrer
+}
 var file_events_eventspb_service_proto_depIdxs = []int32{
 	31, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
 	3,  // 1: covey.events.v1.CommitResponse.results:type_name -> covey.events.v1.TxnResult
