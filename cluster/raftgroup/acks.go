@@ -15,9 +15,55 @@ type acks struct {
 	mu      sync.Mutex
 	latest  map[NodeID]uint64 // guarded by mu
 	changed chan struct{}     // guarded by mu
+	// again has a key for each member that a sender serves, and says whether another request is due.
+	again   map[NodeID]bool // guarded by mu
+	closed  bool            // guarded by mu
+	senders sync.WaitGroup
 }
 
-func newAcks() *acks { return &acks{latest: map[NodeID]uint64{}, changed: make(chan struct{})} }
+func newAcks() *acks {
+	return &acks{latest: map[NodeID]uint64{}, changed: make(chan struct{}), again: map[NodeID]bool{}}
+}
+
+// request calls send in the background, after the previous call for that member has returned.
+// Requests that wait together cause one call.
+func (a *acks) request(id NodeID, send func()) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.closed {
+		return
+	}
+	_, running := a.again[id]
+	a.again[id] = true
+	if running {
+		return
+	}
+	a.senders.Go(func() {
+		for a.takeRequest(id) {
+			send()
+		}
+	})
+}
+
+// takeRequest reports whether a member's sender has more to do. If not, the sender must return.
+func (a *acks) takeRequest(id NodeID) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.closed || !a.again[id] {
+		delete(a.again, id)
+		return false
+	}
+	a.again[id] = false
+	return true
+}
+
+// close ignores further requests, and waits for the senders.
+func (a *acks) close() {
+	a.mu.Lock()
+	a.closed = true
+	a.mu.Unlock()
+	a.senders.Wait()
+}
 
 // next numbers a request or a read that is about to begin.
 func (a *acks) next() uint64 { return a.sequence.Add(1) }

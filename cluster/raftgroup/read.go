@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/covey-dev/covey/cluster/raftlog"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // ReadIndex waits until the local FSM reflects every proposal that completed before the
@@ -65,14 +66,15 @@ func (g *Group) readIndex(ctx context.Context) (Index, error) {
 // confirmLeadership waits until most voters have accepted a request that began after the call
 // (Ongaro's dissertation, section 6.4). Without them, it fails when the leader's lease ends.
 //
-// Raft's VerifyLeader sends such requests, but its result is no proof: it also counts standbys,
-// and responses to earlier requests (https://github.com/hashicorp/raft/issues/603). See
-// TestStandbyCannotConfirmALeader and TestResponseToAnEarlierRequestConfirmsNoRead.
+// Raft's VerifyLeader is no proof: it also counts standbys, and responses to earlier requests
+// (https://github.com/hashicorp/raft/issues/603). It also waits for the disks, in the main loops of
+// both sides. See TestStandbyCannotConfirmALeader, TestResponseToAnEarlierRequestConfirmsNoRead
+// and TestReadDoesNotWaitForADisk.
 func (g *Group) confirmLeadership(term uint64) error {
 	read := g.transport.acks.next()
-	if len(g.Voters()) > 1 { // the main loop may be waiting for the disk
-		if err := g.raft.VerifyLeader().Error(); err != nil {
-			return g.classifyRead(err)
+	for _, id := range g.Voters() {
+		if id != g.cfg.ID {
+			g.requestAck(id)
 		}
 	}
 	for {
@@ -88,6 +90,28 @@ func (g *Group) confirmLeadership(term uint64) error {
 		case <-time.After(outageCheck):
 		}
 	}
+}
+
+// requestAck sends a voter a heartbeat that begins after the call. It does not block. Reads that
+// arrive while one heartbeat is on its way share the next.
+func (g *Group) requestAck(id NodeID) {
+	t := g.transport
+	t.acks.request(id, func() {
+		req := &raft.AppendEntriesRequest{
+			RPCHeader: raft.RPCHeader{
+				ProtocolVersion: raft.ProtocolVersionMax,
+				ID:              []byte(g.cfg.ID),
+				Addr:            t.EncodePeer(raft.ServerID(g.cfg.ID), t.LocalAddr()),
+			},
+			Term:   g.raft.CurrentTerm(),
+			Leader: []byte(readMarker),
+		}
+		err := t.AppendEntries(raft.ServerID(id), raft.ServerAddress(g.server(id).Addr), req, &raft.AppendEntriesResponse{})
+		if err != nil {
+			// Raft's own heartbeats confirm reads too. Do not dial a dead voter for each read.
+			backoff.Sleep(t.stream.ctx, outageCheck)
+		}
+	})
 }
 
 // classifyRead is like classify for reads, whose outcome is never ambiguous.

@@ -1,8 +1,12 @@
 package raftgroup
 
 import (
+	"context"
 	"errors"
 	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -38,4 +42,35 @@ func TestResponseToAnEarlierRequestConfirmsNoRead(t *testing.T) {
 	if ok, _ := a.majority(read, "a", voters); !ok {
 		t.Error("a later request does not confirm the read")
 	}
+}
+
+func TestReadDoesNotWaitForADisk(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		f := newFaults()
+		w := newVoters(t, 3, f.tune)
+		w.propose("a=0")
+		leader := w.leader()
+		check(t, leader.group.ConfirmLeadership(t.Context()))
+		for _, stalled := range [][]*node{{leader}, w.others(leader)} {
+			var releases []func()
+			for _, nd := range stalled {
+				releases = append(releases, f.of(nd).hang())
+			}
+			var write errgroup.Group
+			write.Go(func() error {
+				_, _, err := leader.group.Propose(t.Context(), []byte("a=1"))
+				return err
+			})
+			time.Sleep(20 * time.Millisecond) // sleeps in fake time, until the entry has reached the disks
+
+			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond) // a few round trips
+			err := leader.group.ConfirmLeadership(ctx)
+			cancel()
+			for _, release := range releases {
+				release()
+			}
+			check(t, err, write.Wait())
+		}
+	})
 }

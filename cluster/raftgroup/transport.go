@@ -13,6 +13,10 @@ import (
 // verifiedPerTimeout is how many bytes of a snapshot a member must install within Timings.RPC, once it has them.
 const verifiedPerTimeout = 16 << 20
 
+// readMarker marks a heartbeat that only confirms a read. It travels in the field Leader, which
+// Raft no longer reads, so an earlier build takes it for an ordinary heartbeat.
+const readMarker = "read"
+
 // transport is a raft.NetworkTransport with custom heartbeat handling.
 //
 // Both of the library's options have a flaw (see TestHeartbeats). Its fast path handles
@@ -27,6 +31,8 @@ const verifiedPerTimeout = 16 << 20
 // it without changing any state. The main loop would respond the same way. That holds
 // until the loop votes in a newer term, which it cannot do while blocked, and after
 // which the term check fails.
+//
+// A heartbeat that confirms a read gets that answer at once, and never reaches the loop.
 //
 // A stalled follower records leader contact when its write completes, so it does not
 // campaign either. A disk that never recovers is handled by slowDiskLoop.
@@ -88,8 +94,8 @@ func newTransport(cfg transportConfig) *transport {
 			ServerAddressProvider: cfg.addresses,
 			Logger:                cfg.logger,
 			Stream:                cfg.stream,
-			// Heartbeat, replication, votes and one to spare.
-			MaxPool: 4,
+			// Heartbeat, replication, reads, votes and one to spare.
+			MaxPool: 5,
 			Timeout: cfg.timings.RPC,
 			// A pipeline deadlocks when a member refuses a request: https://github.com/hashicorp/raft/issues/612
 			MaxRPCsInFlight: 1,
@@ -150,6 +156,10 @@ func isElection(rpc raft.RPC) bool {
 
 // heartbeat runs on the connection's goroutine and may block it.
 func (t *transport) heartbeat(rpc raft.RPC) {
+	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
+	if ok && string(req.Leader) == readMarker && t.confirmAlive(rpc) {
+		return
+	}
 	timer := time.NewTimer(t.heartbeatWait)
 	defer timer.Stop()
 	select {
@@ -162,6 +172,8 @@ func (t *transport) heartbeat(rpc raft.RPC) {
 	}
 	if !t.confirmAlive(rpc) {
 		t.deliver(rpc)
+	} else if t.onConfirm != nil {
+		t.onConfirm()
 	}
 }
 
@@ -187,9 +199,6 @@ func (t *transport) confirmAlive(rpc raft.RPC) bool {
 		LastLog:   (*r).LastIndex(),
 		Success:   true,
 	}, nil)
-	if t.onConfirm != nil {
-		t.onConfirm()
-	}
 	return true
 }
 
@@ -211,6 +220,7 @@ func (t *transport) Close() error {
 		err = t.NetworkTransport.Close()
 		t.CloseStreams()
 		t.pump.Wait()
+		t.acks.close()
 	})
 	return err
 }
