@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/cmd/covey-bench/grown"
 	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 const (
@@ -172,13 +173,20 @@ func (t *coveyTable) files() (state, all string) {
 	return filepath.Join(dir, "events.db"), dir
 }
 
-// grownStore measures what the size of its store costs one node.
+// grownStore measures what the size of its store costs one node, and then three.
 func (b *bench) grownStore(ctx context.Context) error {
 	t := &coveyTable{nodes: b.cluster, clients: []*client.Client{b.cluster.client}}
 	if err := grown.Declare(ctx, t.client); err != nil {
 		return err
 	}
 	if _, err := t.client.PutItem(ctx, grown.App, grown.Quiet, "key", grown.Value(0, 0), client.ItemWrite{}); err != nil {
+		return err
+	}
+	if err := t.deploy(ctx, "worker", b.echo, wire.FunctionSpec{Concurrency: 64}); err != nil {
+		return err
+	}
+	small, err := b.queueRates(ctx)
+	if err != nil {
 		return err
 	}
 	t.members[0].terminate()
@@ -199,6 +207,74 @@ func (b *bench) grownStore(ctx context.Context) error {
 		cells = append(cells, cell{title, figure(medianOf(rounds, i), 2)})
 	}
 	b.report.add(row{Name: fmt.Sprint(b.plan.items, " items"), Cells: cells})
+
+	if err := t.start(ctx, 0); err != nil {
+		return err
+	}
+	large, err := b.queueRates(ctx)
+	if err != nil {
+		return err
+	}
+	for i, name := range []string{"filling a queue, events a second", "draining it"} {
+		before, after := medianOf(small, i), medianOf(large, i)
+		b.report.add(row{Name: name, Cells: []cell{{"empty store", figure(before, 0)}, {"grown store", figure(after, 0)}, {"ratio", figure(after/before, 2)}}})
+	}
+	return b.readsOnThree(ctx, t)
+}
+
+// queueRates fills and drains a queue, and returns both rates for each round.
+func (b *bench) queueRates(ctx context.Context) ([]round, error) {
+	on := b.cluster
+	if _, err := b.leader(ctx); err != nil {
+		return nil, err
+	}
+	if err := on.createQueue(ctx, "backlog"); err != nil {
+		return nil, err
+	}
+	var rounds []round
+	for range b.plan.rounds {
+		filling, err := fill(ctx, on, "backlog", b.plan.backlog, eventBatch(backlogBytes))
+		if err != nil {
+			return nil, err
+		}
+		drained, err := drain(ctx, on, wire.TriggerSpec{Function: "worker", Queue: "backlog", Batch: batchEvents}, b.plan.backlog)
+		if err != nil {
+			return nil, err
+		}
+		if err := on.client.DeleteTrigger(ctx, "default", "backlog"); err != nil {
+			return nil, err
+		}
+		rounds = append(rounds, round{values: []float64{float64(b.plan.backlog) / filling.Seconds(), drained.Value}})
+	}
+	return rounds, nil
+}
+
+// readsOnThree adds two voters to the running node, and measures reads through all three.
+func (b *bench) readsOnThree(ctx context.Context, t *coveyTable) error {
+	if err := t.grow(ctx, 3); err != nil {
+		return err
+	}
+	if err := t.awaitVoters(ctx, 3); err != nil {
+		return err
+	}
+	for _, m := range t.members[1:] {
+		c, err := t.clientOf(m)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		t.clients = append(t.clients, c)
+	}
+	var rounds []round
+	for i := range b.plan.rounds {
+		idle, busy, err := t.measureReads(ctx, b.plan.rounds+i, b.plan.steady/4)
+		if err != nil {
+			return err
+		}
+		rounds = append(rounds, round{values: []float64{idle, busy}})
+	}
+	idle, busy := medianOf(rounds, 0), medianOf(rounds, 1)
+	b.report.add(row{Name: "three nodes", Cells: []cell{{"read p99, ms", figure(idle, 2)}, {"beside writes", figure(busy, 2)}, {"ratio", figure(busy/idle, 2)}}})
 	return nil
 }
 
@@ -209,27 +285,38 @@ func (t *coveyTable) measureGrown(ctx context.Context, round int, length time.Du
 	if err != nil {
 		return nil, err
 	}
-	read := func(int) error {
-		_, _, err := t.client.Item(ctx, grown.App, grown.Quiet, "key")
-		return err
-	}
 	starting, err := timeCold(state, func() error {
-		return errors.Join(t.start(ctx, 0), await(ctx, 5*time.Minute, func() error { return read(0) }))
+		return errors.Join(t.start(ctx, 0), await(ctx, 5*time.Minute, func() error { return t.readQuiet(ctx, 0) }))
 	})
 	if err != nil {
 		return nil, err
 	}
 	defer t.halt(0)
+	idle, busy, err := t.measureReads(ctx, round, length)
+	return []float64{reading.Seconds(), starting.Seconds(), idle, busy, anonymous(t.members[0].pid()) / 1024}, err
+}
+
+// measureReads returns the p99 of reads of the quiet table, alone and beside writes to the grown one.
+// Both go through all nodes in turn.
+func (t *coveyTable) measureReads(ctx context.Context, round int, length time.Duration) (idle, busy float64, _ error) {
 	count := int(length.Seconds() * pacedRate)
-	idle, idleErr := paced(ctx, count, read)
+	read := func(n int) error { return t.readQuiet(ctx, n%len(t.clients)) }
+	alone, err := paced(ctx, count, read)
+	if err != nil {
+		return 0, 0, err
+	}
 	var writes errgroup.Group
 	writes.Go(func() error {
-		_, err := paced(ctx, count, func(n int) error { return t.put(ctx, 0, round*count+n) })
+		_, err := paced(ctx, count, func(n int) error { return t.put(ctx, n%len(t.clients), round*count+n) })
 		return err
 	})
-	busy, err := paced(ctx, count, read)
-	err = errors.Join(idleErr, err, writes.Wait())
-	return []float64{reading.Seconds(), starting.Seconds(), quantile(idle, 0.99), quantile(busy, 0.99), anonymous(t.members[0].pid()) / 1024}, err
+	beside, err := paced(ctx, count, read)
+	return quantile(alone, 0.99), quantile(beside, 0.99), errors.Join(err, writes.Wait())
+}
+
+func (t *coveyTable) readQuiet(ctx context.Context, node int) error {
+	_, _, err := t.clients[node].Item(ctx, grown.App, grown.Quiet, "key")
+	return err
 }
 
 // paced makes calls at random times, pacedRate a second, and returns their durations in milliseconds.
