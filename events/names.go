@@ -52,6 +52,8 @@ const (
 	KindIncident Kind = "incident"
 	// KindExecution holds the executions of a durable function, with their names and histories.
 	KindExecution Kind = "execution"
+	// KindToken remembers the client tokens of an app's transactions on typed tables.
+	KindToken Kind = "token"
 	// KindOpen indexes the executions of an app that have not ended.
 	KindOpen Kind = "open"
 )
@@ -107,6 +109,10 @@ const (
 	// MaxInlineBody is the largest payload stored inline in a message or item. Larger
 	// payloads go to the blob store.
 	MaxInlineBody = 64 << 10
+	// MaxTxnBytes limits an encoded transaction.
+	MaxTxnBytes = 448 << 10
+	// MaxGetBytes limits the encoded items of one read, so that they fit in a message between nodes.
+	MaxGetBytes = 4 << 20
 	// EntryOverhead is what each message or item adds to its app's storage besides its data.
 	EntryOverhead = 128
 	// DedupWindow is how long an Append's Dedup is remembered.

@@ -79,7 +79,7 @@ func Tune(g *raftgroup.Config) {
 	g.Limits = raftgroup.Limits{
 		Proposals:  20 * maxWorkers, // a tenth is for settlements and Raft itself
 		Reads:      4096,
-		EntryBytes: batchBytes + maxTxnBytes + 64<<10,
+		EntryBytes: batchBytes + events.MaxTxnBytes + 64<<10,
 		CacheBytes: 8 << 20,
 		// The state is already on disk, so a snapshot only truncates the log.
 		SnapshotEntries: 8192, SnapshotBytes: 64 << 20,

@@ -238,6 +238,13 @@ func (c *Client) Get(ctx context.Context, keyspace, key string) (*eventspb.Item,
 	return res.GetItem(), err
 }
 
+// GetMany reads items from one version of the store, with an empty Item for a missing one. It
+// returns only the first ones if all would exceed events.MaxGetBytes. names must not be empty.
+func (c *Client) GetMany(ctx context.Context, names []*eventspb.ItemName) ([]*eventspb.Item, error) {
+	res, err := ask(ctx, c, "get items", eventspb.EventsClient.Get, &eventspb.GetRequest{Names: names})
+	return res.GetItems(), err
+}
+
 // AwaitDelete blocks until an item does not exist or ctx is done. It notices a Delete at once, and
 // an expiry or a Drop within events.MaxWait.
 func (c *Client) AwaitDelete(ctx context.Context, keyspace, key string) error {

@@ -62,8 +62,8 @@ func (c *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.O
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrInvalid, err)
 	}
-	if len(data) > maxTxnBytes {
-		return nil, fmt.Errorf("%w: it is %d bytes; the limit is %d", events.ErrInvalid, len(data), maxTxnBytes)
+	if len(data) > events.MaxTxnBytes {
+		return nil, fmt.Errorf("%w: it is %d bytes; the limit is %d", events.ErrInvalid, len(data), events.MaxTxnBytes)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrUnavailable, err)

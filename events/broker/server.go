@@ -76,8 +76,15 @@ func (s *server) Read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb
 // Get implements eventspb.EventsServer.
 func (s *server) Get(ctx context.Context, req *eventspb.GetRequest) (*eventspb.GetResponse, error) {
 	return onLeader(s, func(l *leader) (*eventspb.GetResponse, error) {
-		item, err := l.get(ctx, req)
-		return &eventspb.GetResponse{Item: item}, err
+		if len(req.GetNames()) == 0 {
+			item, err := l.get(ctx, req)
+			return &eventspb.GetResponse{Item: item}, err
+		}
+		if err := l.proposer.readBarrier(ctx); err != nil {
+			return nil, err
+		}
+		items, err := l.store.Items(req.GetNames())
+		return &eventspb.GetResponse{Items: items}, err
 	})
 }
 

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -24,12 +25,8 @@ type proposer interface {
 	readBarrier(ctx context.Context) error
 }
 
-const (
-	// maxTxnBytes is the maximum size of a transaction.
-	maxTxnBytes = 448 << 10
-	// proposeTimeout limits one batch. Without a quorum, a proposal fails much sooner.
-	proposeTimeout = 15 * time.Second
-)
+// proposeTimeout limits one batch. Without a quorum, a proposal fails much sooner.
+const proposeTimeout = 15 * time.Second
 
 // writer batches transactions before proposing them.
 type writer struct {
@@ -65,11 +62,19 @@ func (w *writer) commit(ctx context.Context, txns ...*eventspb.Txn) ([]*eventspb
 // transactions bypass producers and the low-disk check.
 func freesSpace(txns []*eventspb.Txn) bool {
 	for _, t := range txns {
-		if len(t.GetAppends()) > 0 && len(t.GetSettles()) == 0 || len(t.GetPuts()) > len(t.GetSettles()) {
+		adds := len(t.GetAppends()) > 0 && len(t.GetSettles()) == 0 || len(t.GetPuts()) > len(t.GetSettles())
+		if adds && !replacesBookkeeping(t) {
 			return false
 		}
 	}
 	return true
+}
+
+// replacesBookkeeping reports whether a transaction deletes, and adds only auxiliary items. That is
+// how a typed table follows its definition, which must work in a full store: it may drop an index.
+func replacesBookkeeping(t *eventspb.Txn) bool {
+	addsData := slices.ContainsFunc(t.GetPuts(), func(p *eventspb.Put) bool { return !p.GetAuxiliary() })
+	return len(t.GetDeletes()) > 0 && len(t.GetAppends()) == 0 && !addsData
 }
 
 // batchProposer batches calls to a proposer. It never splits a call across batches.
@@ -111,8 +116,8 @@ func (p *batchProposer) commit(ctx context.Context, txns []*eventspb.Txn) ([]*ev
 	size := 0
 	for _, txn := range txns {
 		n := proto.Size(txn)
-		if n > maxTxnBytes {
-			return nil, fmt.Errorf("%w: it is %d bytes; the limit is %d", events.ErrInvalid, n, maxTxnBytes)
+		if n > events.MaxTxnBytes {
+			return nil, fmt.Errorf("%w: it is %d bytes; the limit is %d", events.ErrInvalid, n, events.MaxTxnBytes)
 		}
 		size += n
 	}

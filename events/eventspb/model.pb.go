@@ -1254,7 +1254,11 @@ type Put struct {
 	Timer     *Timer `protobuf:"bytes,9,opt,name=timer,proto3" json:"timer,omitempty"`
 	// A prefix of other keys in the keyspace. Once this item is deleted or has expired, those items
 	// are swept, so the prefix must never be used again.
-	Owns          string `protobuf:"bytes,10,opt,name=owns,proto3" json:"owns,omitempty"`
+	Owns string `protobuf:"bytes,10,opt,name=owns,proto3" json:"owns,omitempty"`
+	// Omits the change record if the item already has this value.
+	QuietIfSame bool `protobuf:"varint,11,opt,name=quiet_if_same,json=quietIfSame,proto3" json:"quiet_if_same,omitempty"`
+	// The item serves other items, as an index entry does. RangeResponse.total leaves it out.
+	Auxiliary     bool `protobuf:"varint,12,opt,name=auxiliary,proto3" json:"auxiliary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1357,6 +1361,20 @@ func (x *Put) GetOwns() string {
 		return x.Owns
 	}
 	return ""
+}
+
+func (x *Put) GetQuietIfSame() bool {
+	if x != nil {
+		return x.QuietIfSame
+	}
+	return false
+}
+
+func (x *Put) GetAuxiliary() bool {
+	if x != nil {
+		return x.Auxiliary
+	}
+	return false
 }
 
 // Timer appends a message to a queue at a date, once. The message's ID is the key of the timer's
@@ -3042,7 +3060,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06exists\x18\x05 \x01(\bH\x00R\x06exists\x12\x18\n" +
 	"\x06newest\x18\x06 \x01(\x04H\x00R\x06newest\x12\x16\n" +
 	"\x05fewer\x18\a \x01(\x04H\x00R\x05fewerB\x06\n" +
-	"\x04test\"\x8c\x02\n" +
+	"\x04test\"\xce\x02\n" +
 	"\x03Put\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
@@ -3056,7 +3074,9 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"blob_bytes\x18\b \x01(\x04R\tblobBytes\x12,\n" +
 	"\x05timer\x18\t \x01(\v2\x16.covey.events.v1.TimerR\x05timer\x12\x12\n" +
 	"\x04owns\x18\n" +
-	" \x01(\tR\x04owns\"6\n" +
+	" \x01(\tR\x04owns\x12\"\n" +
+	"\rquiet_if_same\x18\v \x01(\bR\vquietIfSame\x12\x1c\n" +
+	"\tauxiliary\x18\f \x01(\bR\tauxiliary\"6\n" +
 	"\x05Timer\x12\x17\n" +
 	"\aunix_ms\x18\x01 \x01(\x03R\x06unixMs\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\"J\n" +

@@ -733,7 +733,9 @@ type GetRequest struct {
 	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	Key      string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	// How long to wait for a Delete of the item, at most events.MaxWait.
-	WaitMs        int64 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	WaitMs int64 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// Reads these items from one version of the store, instead of the one above.
+	Names         []*ItemName `protobuf:"bytes,4,rep,name=names,proto3" json:"names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -789,16 +791,78 @@ func (x *GetRequest) GetWaitMs() int64 {
 	return 0
 }
 
-type GetResponse struct {
+func (x *GetRequest) GetNames() []*ItemName {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+type ItemName struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Item          *Item                  `protobuf:"bytes,1,opt,name=item,proto3" json:"item,omitempty"` // unset when there is none
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ItemName) Reset() {
+	*x = ItemName{}
+	mi := &file_events_eventspb_service_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ItemName) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ItemName) ProtoMessage() {}
+
+func (x *ItemName) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_service_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ItemName.ProtoReflect.Descriptor instead.
+func (*ItemName) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ItemName) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *ItemName) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+type GetResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Item  *Item                  `protobuf:"bytes,1,opt,name=item,proto3" json:"item,omitempty"` // unset when there is none
+	// One for each of the names, and empty for a missing item. The list ends early if it would
+	// exceed events.MaxGetBytes.
+	Items         []*Item `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[11]
+	mi := &file_events_eventspb_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -810,7 +874,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[11]
+	mi := &file_events_eventspb_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -823,12 +887,19 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{11}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetResponse) GetItem() *Item {
 	if x != nil {
 		return x.Item
+	}
+	return nil
+}
+
+func (x *GetResponse) GetItems() []*Item {
+	if x != nil {
+		return x.Items
 	}
 	return nil
 }
@@ -846,14 +917,20 @@ type RangeRequest struct {
 	Reverse bool `protobuf:"varint,6,opt,name=reverse,proto3" json:"reverse,omitempty"`
 	// Of the keys that are equal up to its first occurrence after the prefix, returns only the first,
 	// without its value. An older leader returns them all.
-	Delimiter     string `protobuf:"bytes,7,opt,name=delimiter,proto3" json:"delimiter,omitempty"`
+	Delimiter string `protobuf:"bytes,7,opt,name=delimiter,proto3" json:"delimiter,omitempty"`
+	// Only keys that sort before this one, or after it if reverse is set.
+	Until string `protobuf:"bytes,8,opt,name=until,proto3" json:"until,omitempty"`
+	// Takes each value for a key in the keyspace, and returns that item's value in its place.
+	Follow bool `protobuf:"varint,9,opt,name=follow,proto3" json:"follow,omitempty"`
+	// The key of an item whose revision the response reports.
+	Witness       string `protobuf:"bytes,10,opt,name=witness,proto3" json:"witness,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RangeRequest) Reset() {
 	*x = RangeRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[12]
+	mi := &file_events_eventspb_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -865,7 +942,7 @@ func (x *RangeRequest) String() string {
 func (*RangeRequest) ProtoMessage() {}
 
 func (x *RangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[12]
+	mi := &file_events_eventspb_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -878,7 +955,7 @@ func (x *RangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRequest.ProtoReflect.Descriptor instead.
 func (*RangeRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{12}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RangeRequest) GetKeyspace() string {
@@ -930,19 +1007,44 @@ func (x *RangeRequest) GetDelimiter() string {
 	return ""
 }
 
+func (x *RangeRequest) GetUntil() string {
+	if x != nil {
+		return x.Until
+	}
+	return ""
+}
+
+func (x *RangeRequest) GetFollow() bool {
+	if x != nil {
+		return x.Follow
+	}
+	return false
+}
+
+func (x *RangeRequest) GetWitness() string {
+	if x != nil {
+		return x.Witness
+	}
+	return ""
+}
+
 type RangeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Items []*Item                `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
 	More  bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
-	// The number of items in the whole keyspace.
-	Total         uint64 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The number of items in the whole keyspace, without the auxiliary ones.
+	Total uint64 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
+	// The size of its keys and values, with the auxiliary ones.
+	TotalBytes uint64 `protobuf:"varint,4,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
+	// The revision that the witness had during the read, or 0 if it did not exist.
+	WitnessRevision uint64 `protobuf:"varint,5,opt,name=witness_revision,json=witnessRevision,proto3" json:"witness_revision,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RangeResponse) Reset() {
 	*x = RangeResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[13]
+	mi := &file_events_eventspb_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -954,7 +1056,7 @@ func (x *RangeResponse) String() string {
 func (*RangeResponse) ProtoMessage() {}
 
 func (x *RangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[13]
+	mi := &file_events_eventspb_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -967,7 +1069,7 @@ func (x *RangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeResponse.ProtoReflect.Descriptor instead.
 func (*RangeResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{13}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RangeResponse) GetItems() []*Item {
@@ -991,6 +1093,20 @@ func (x *RangeResponse) GetTotal() uint64 {
 	return 0
 }
 
+func (x *RangeResponse) GetTotalBytes() uint64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
+}
+
+func (x *RangeResponse) GetWitnessRevision() uint64 {
+	if x != nil {
+		return x.WitnessRevision
+	}
+	return 0
+}
+
 type InspectRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Selects queues and streams by name prefix.
@@ -1003,7 +1119,7 @@ type InspectRequest struct {
 
 func (x *InspectRequest) Reset() {
 	*x = InspectRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[14]
+	mi := &file_events_eventspb_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1015,7 +1131,7 @@ func (x *InspectRequest) String() string {
 func (*InspectRequest) ProtoMessage() {}
 
 func (x *InspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[14]
+	mi := &file_events_eventspb_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1028,7 +1144,7 @@ func (x *InspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
 func (*InspectRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{14}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *InspectRequest) GetPrefix() string {
@@ -1057,7 +1173,7 @@ type InspectResponse struct {
 
 func (x *InspectResponse) Reset() {
 	*x = InspectResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[15]
+	mi := &file_events_eventspb_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1069,7 +1185,7 @@ func (x *InspectResponse) String() string {
 func (*InspectResponse) ProtoMessage() {}
 
 func (x *InspectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[15]
+	mi := &file_events_eventspb_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1082,7 +1198,7 @@ func (x *InspectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectResponse.ProtoReflect.Descriptor instead.
 func (*InspectResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{15}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *InspectResponse) GetQueues() []*QueueInfo {
@@ -1123,7 +1239,7 @@ type BrowseRequest struct {
 
 func (x *BrowseRequest) Reset() {
 	*x = BrowseRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[16]
+	mi := &file_events_eventspb_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1135,7 +1251,7 @@ func (x *BrowseRequest) String() string {
 func (*BrowseRequest) ProtoMessage() {}
 
 func (x *BrowseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[16]
+	mi := &file_events_eventspb_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1148,7 +1264,7 @@ func (x *BrowseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrowseRequest.ProtoReflect.Descriptor instead.
 func (*BrowseRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{16}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BrowseRequest) GetQueue() string {
@@ -1203,7 +1319,7 @@ type BrowseResponse struct {
 
 func (x *BrowseResponse) Reset() {
 	*x = BrowseResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[17]
+	mi := &file_events_eventspb_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1215,7 +1331,7 @@ func (x *BrowseResponse) String() string {
 func (*BrowseResponse) ProtoMessage() {}
 
 func (x *BrowseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[17]
+	mi := &file_events_eventspb_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1228,7 +1344,7 @@ func (x *BrowseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrowseResponse.ProtoReflect.Descriptor instead.
 func (*BrowseResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{17}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BrowseResponse) GetMessages() []*Stored {
@@ -1256,7 +1372,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[18]
+	mi := &file_events_eventspb_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1268,7 +1384,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[18]
+	mi := &file_events_eventspb_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1281,7 +1397,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{18}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CancelRequest) GetId() string {
@@ -1308,7 +1424,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[19]
+	mi := &file_events_eventspb_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1320,7 +1436,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[19]
+	mi := &file_events_eventspb_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1333,7 +1449,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{19}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CancelResponse) GetMessage() *Stored {
@@ -1353,7 +1469,7 @@ type HoldingRequest struct {
 
 func (x *HoldingRequest) Reset() {
 	*x = HoldingRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[20]
+	mi := &file_events_eventspb_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1365,7 +1481,7 @@ func (x *HoldingRequest) String() string {
 func (*HoldingRequest) ProtoMessage() {}
 
 func (x *HoldingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[20]
+	mi := &file_events_eventspb_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1378,7 +1494,7 @@ func (x *HoldingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldingRequest.ProtoReflect.Descriptor instead.
 func (*HoldingRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{20}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *HoldingRequest) GetTerm() uint64 {
@@ -1399,7 +1515,7 @@ type HoldingResponse struct {
 
 func (x *HoldingResponse) Reset() {
 	*x = HoldingResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[21]
+	mi := &file_events_eventspb_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1411,7 +1527,7 @@ func (x *HoldingResponse) String() string {
 func (*HoldingResponse) ProtoMessage() {}
 
 func (x *HoldingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[21]
+	mi := &file_events_eventspb_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1424,7 +1540,7 @@ func (x *HoldingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldingResponse.ProtoReflect.Descriptor instead.
 func (*HoldingResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{21}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HoldingResponse) GetHeld() []*Held {
@@ -1453,7 +1569,7 @@ type Held struct {
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_events_eventspb_service_proto_msgTypes[22]
+	mi := &file_events_eventspb_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1465,7 +1581,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[22]
+	mi := &file_events_eventspb_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1478,7 +1594,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{22}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Held) GetLease() *Lease {
@@ -1505,7 +1621,7 @@ type BlobsRequest struct {
 
 func (x *BlobsRequest) Reset() {
 	*x = BlobsRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[23]
+	mi := &file_events_eventspb_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1517,7 +1633,7 @@ func (x *BlobsRequest) String() string {
 func (*BlobsRequest) ProtoMessage() {}
 
 func (x *BlobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[23]
+	mi := &file_events_eventspb_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1530,7 +1646,7 @@ func (x *BlobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsRequest.ProtoReflect.Descriptor instead.
 func (*BlobsRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{23}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BlobsRequest) GetAfter() string {
@@ -1550,7 +1666,7 @@ type BlobsResponse struct {
 
 func (x *BlobsResponse) Reset() {
 	*x = BlobsResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	mi := &file_events_eventspb_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1562,7 +1678,7 @@ func (x *BlobsResponse) String() string {
 func (*BlobsResponse) ProtoMessage() {}
 
 func (x *BlobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	mi := &file_events_eventspb_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1575,7 +1691,7 @@ func (x *BlobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsResponse.ProtoReflect.Descriptor instead.
 func (*BlobsResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{24}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *BlobsResponse) GetDigests() []string {
@@ -1597,7 +1713,7 @@ type ReferrersRequest struct {
 
 func (x *ReferrersRequest) Reset() {
 	*x = ReferrersRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	mi := &file_events_eventspb_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1609,7 +1725,7 @@ func (x *ReferrersRequest) String() string {
 func (*ReferrersRequest) ProtoMessage() {}
 
 func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	mi := &file_events_eventspb_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1622,7 +1738,7 @@ func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferrersRequest.ProtoReflect.Descriptor instead.
 func (*ReferrersRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{25}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReferrersRequest) GetBlobs() []string {
@@ -1650,7 +1766,7 @@ type ReferrersResponse struct {
 
 func (x *ReferrersResponse) Reset() {
 	*x = ReferrersResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	mi := &file_events_eventspb_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1662,7 +1778,7 @@ func (x *ReferrersResponse) String() string {
 func (*ReferrersResponse) ProtoMessage() {}
 
 func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	mi := &file_events_eventspb_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1675,7 +1791,7 @@ func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferrersResponse.ProtoReflect.Descriptor instead.
 func (*ReferrersResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{26}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReferrersResponse) GetReferrers() []*Referrer {
@@ -1700,7 +1816,7 @@ type CopyRequest struct {
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[27]
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1712,7 +1828,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[27]
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1725,7 +1841,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{27}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
 }
 
 type CopyResponse struct {
@@ -1737,7 +1853,7 @@ type CopyResponse struct {
 
 func (x *CopyResponse) Reset() {
 	*x = CopyResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	mi := &file_events_eventspb_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1749,7 +1865,7 @@ func (x *CopyResponse) String() string {
 func (*CopyResponse) ProtoMessage() {}
 
 func (x *CopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	mi := &file_events_eventspb_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1762,7 +1878,7 @@ func (x *CopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyResponse.ProtoReflect.Descriptor instead.
 func (*CopyResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CopyResponse) GetData() []byte {
@@ -1817,14 +1933,19 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\await_ms\x18\x05 \x01(\x03R\x06waitMs\"U\n" +
 	"\fReadResponse\x121\n" +
 	"\arecords\x18\x01 \x03(\v2\x17.covey.events.v1.RecordR\arecords\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\x04R\x04next\"S\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\"\x84\x01\n" +
 	"\n" +
 	"GetRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x17\n" +
-	"\await_ms\x18\x03 \x01(\x03R\x06waitMs\"8\n" +
+	"\await_ms\x18\x03 \x01(\x03R\x06waitMs\x12/\n" +
+	"\x05names\x18\x04 \x03(\v2\x19.covey.events.v1.ItemNameR\x05names\"8\n" +
+	"\bItemName\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\"e\n" +
 	"\vGetResponse\x12)\n" +
-	"\x04item\x18\x01 \x01(\v2\x15.covey.events.v1.ItemR\x04item\"\xbf\x01\n" +
+	"\x04item\x18\x01 \x01(\v2\x15.covey.events.v1.ItemR\x04item\x12+\n" +
+	"\x05items\x18\x02 \x03(\v2\x15.covey.events.v1.ItemR\x05items\"\x87\x02\n" +
 	"\fRangeRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
@@ -1832,11 +1953,18 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x03max\x18\x04 \x01(\x05R\x03max\x12\x1b\n" +
 	"\tkeys_only\x18\x05 \x01(\bR\bkeysOnly\x12\x18\n" +
 	"\areverse\x18\x06 \x01(\bR\areverse\x12\x1c\n" +
-	"\tdelimiter\x18\a \x01(\tR\tdelimiter\"f\n" +
+	"\tdelimiter\x18\a \x01(\tR\tdelimiter\x12\x14\n" +
+	"\x05until\x18\b \x01(\tR\x05until\x12\x16\n" +
+	"\x06follow\x18\t \x01(\bR\x06follow\x12\x18\n" +
+	"\awitness\x18\n" +
+	" \x01(\tR\awitness\"\xb2\x01\n" +
 	"\rRangeResponse\x12+\n" +
 	"\x05items\x18\x01 \x03(\v2\x15.covey.events.v1.ItemR\x05items\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x14\n" +
-	"\x05total\x18\x03 \x01(\x04R\x05total\"C\n" +
+	"\x05total\x18\x03 \x01(\x04R\x05total\x12\x1f\n" +
+	"\vtotal_bytes\x18\x04 \x01(\x04R\n" +
+	"totalBytes\x12)\n" +
+	"\x10witness_revision\x18\x05 \x01(\x04R\x0fwitnessRevision\"C\n" +
 	"\x0eInspectRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x19\n" +
 	"\bsizes_of\x18\x02 \x01(\tR\asizesOf\"\xf9\x01\n" +
@@ -1919,7 +2047,7 @@ func file_events_eventspb_service_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_events_eventspb_service_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.events.v1.RefusalCode
 	(*CommitRequest)(nil),     // 1: covey.events.v1.CommitRequest
@@ -1933,89 +2061,92 @@ var file_events_eventspb_service_proto_goTypes = []any{
 	(*ReadRequest)(nil),       // 9: covey.events.v1.ReadRequest
 	(*ReadResponse)(nil),      // 10: covey.events.v1.ReadResponse
 	(*GetRequest)(nil),        // 11: covey.events.v1.GetRequest
-	(*GetResponse)(nil),       // 12: covey.events.v1.GetResponse
-	(*RangeRequest)(nil),      // 13: covey.events.v1.RangeRequest
-	(*RangeResponse)(nil),     // 14: covey.events.v1.RangeResponse
-	(*InspectRequest)(nil),    // 15: covey.events.v1.InspectRequest
-	(*InspectResponse)(nil),   // 16: covey.events.v1.InspectResponse
-	(*BrowseRequest)(nil),     // 17: covey.events.v1.BrowseRequest
-	(*BrowseResponse)(nil),    // 18: covey.events.v1.BrowseResponse
-	(*CancelRequest)(nil),     // 19: covey.events.v1.CancelRequest
-	(*CancelResponse)(nil),    // 20: covey.events.v1.CancelResponse
-	(*HoldingRequest)(nil),    // 21: covey.events.v1.HoldingRequest
-	(*HoldingResponse)(nil),   // 22: covey.events.v1.HoldingResponse
-	(*Held)(nil),              // 23: covey.events.v1.Held
-	(*BlobsRequest)(nil),      // 24: covey.events.v1.BlobsRequest
-	(*BlobsResponse)(nil),     // 25: covey.events.v1.BlobsResponse
-	(*ReferrersRequest)(nil),  // 26: covey.events.v1.ReferrersRequest
-	(*ReferrersResponse)(nil), // 27: covey.events.v1.ReferrersResponse
-	(*CopyRequest)(nil),       // 28: covey.events.v1.CopyRequest
-	(*CopyResponse)(nil),      // 29: covey.events.v1.CopyResponse
-	nil,                       // 30: covey.events.v1.InspectResponse.SizesEntry
-	(*Txn)(nil),               // 31: covey.events.v1.Txn
-	(*Outcome)(nil),           // 32: covey.events.v1.Outcome
-	(*Item)(nil),              // 33: covey.events.v1.Item
-	(*Batch)(nil),             // 34: covey.events.v1.Batch
-	(*Lease)(nil),             // 35: covey.events.v1.Lease
-	(*Record)(nil),            // 36: covey.events.v1.Record
-	(*QueueInfo)(nil),         // 37: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),        // 38: covey.events.v1.StreamInfo
-	(*Stored)(nil),            // 39: covey.events.v1.Stored
-	(*Referrer)(nil),          // 40: covey.events.v1.Referrer
+	(*ItemName)(nil),          // 12: covey.events.v1.ItemName
+	(*GetResponse)(nil),       // 13: covey.events.v1.GetResponse
+	(*RangeRequest)(nil),      // 14: covey.events.v1.RangeRequest
+	(*RangeResponse)(nil),     // 15: covey.events.v1.RangeResponse
+	(*InspectRequest)(nil),    // 16: covey.events.v1.InspectRequest
+	(*InspectResponse)(nil),   // 17: covey.events.v1.InspectResponse
+	(*BrowseRequest)(nil),     // 18: covey.events.v1.BrowseRequest
+	(*BrowseResponse)(nil),    // 19: covey.events.v1.BrowseResponse
+	(*CancelRequest)(nil),     // 20: covey.events.v1.CancelRequest
+	(*CancelResponse)(nil),    // 21: covey.events.v1.CancelResponse
+	(*HoldingRequest)(nil),    // 22: covey.events.v1.HoldingRequest
+	(*HoldingResponse)(nil),   // 23: covey.events.v1.HoldingResponse
+	(*Held)(nil),              // 24: covey.events.v1.Held
+	(*BlobsRequest)(nil),      // 25: covey.events.v1.BlobsRequest
+	(*BlobsResponse)(nil),     // 26: covey.events.v1.BlobsResponse
+	(*ReferrersRequest)(nil),  // 27: covey.events.v1.ReferrersRequest
+	(*ReferrersResponse)(nil), // 28: covey.events.v1.ReferrersResponse
+	(*CopyRequest)(nil),       // 29: covey.events.v1.CopyRequest
+	(*CopyResponse)(nil),      // 30: covey.events.v1.CopyResponse
+	nil,                       // 31: covey.events.v1.InspectResponse.SizesEntry
+	(*Txn)(nil),               // 32: covey.events.v1.Txn
+	(*Outcome)(nil),           // 33: covey.events.v1.Outcome
+	(*Item)(nil),              // 34: covey.events.v1.Item
+	(*Batch)(nil),             // 35: covey.events.v1.Batch
+	(*Lease)(nil),             // 36: covey.events.v1.Lease
+	(*Record)(nil),            // 37: covey.events.v1.Record
+	(*QueueInfo)(nil),         // 38: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),        // 39: covey.events.v1.StreamInfo
+	(*Stored)(nil),            // 40: covey.events.v1.Stored
+	(*Referrer)(nil),          // 41: covey.events.v1.Referrer
 }
 var file_events_eventspb_service_proto_depIdxs = []int32{
-	31, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
+	32, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
 	3,  // 1: covey.events.v1.CommitResponse.results:type_name -> covey.events.v1.TxnResult
-	32, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
+	33, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
 	4,  // 3: covey.events.v1.TxnResult.refusal:type_name -> covey.events.v1.Refusal
 	0,  // 4: covey.events.v1.Refusal.code:type_name -> covey.events.v1.RefusalCode
-	33, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
-	34, // 6: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
-	35, // 7: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
-	35, // 8: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
-	35, // 9: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
-	36, // 10: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
-	33, // 11: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
-	33, // 12: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
-	37, // 13: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
-	38, // 14: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
-	30, // 15: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
-	39, // 16: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
-	39, // 17: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
-	23, // 18: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
-	35, // 19: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
-	40, // 20: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
-	1,  // 21: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
-	5,  // 22: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
-	7,  // 23: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
-	9,  // 24: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
-	11, // 25: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
-	13, // 26: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
-	15, // 27: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
-	17, // 28: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
-	19, // 29: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
-	21, // 30: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
-	24, // 31: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
-	26, // 32: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
-	28, // 33: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
-	2,  // 34: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
-	6,  // 35: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
-	8,  // 36: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
-	10, // 37: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
-	12, // 38: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
-	14, // 39: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
-	16, // 40: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
-	18, // 41: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
-	20, // 42: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
-	22, // 43: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
-	25, // 44: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
-	27, // 45: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
-	29, // 46: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
-	34, // [34:47] is the sub-list for method output_type
-	21, // [21:34] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	34, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
+	35, // 6: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
+	36, // 7: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
+	36, // 8: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
+	36, // 9: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
+	37, // 10: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
+	12, // 11: covey.events.v1.GetRequest.names:type_name -> covey.events.v1.ItemName
+	34, // 12: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
+	34, // 13: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
+	34, // 14: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
+	38, // 15: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
+	39, // 16: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
+	31, // 17: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
+	40, // 18: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
+	40, // 19: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
+	24, // 20: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
+	36, // 21: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
+	41, // 22: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
+	1,  // 23: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
+	5,  // 24: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
+	7,  // 25: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
+	9,  // 26: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
+	11, // 27: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
+	14, // 28: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
+	16, // 29: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
+	18, // 30: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
+	20, // 31: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
+	22, // 32: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
+	25, // 33: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
+	27, // 34: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
+	29, // 35: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
+	2,  // 36: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
+	6,  // 37: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
+	8,  // 38: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
+	10, // 39: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
+	13, // 40: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
+	15, // 41: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
+	17, // 42: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
+	19, // 43: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
+	21, // 44: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
+	23, // 45: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
+	26, // 46: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
+	28, // 47: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
+	30, // 48: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
+	36, // [36:49] is the sub-list for method output_type
+	23, // [23:36] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_service_proto_init() }
@@ -2034,7 +2165,7 @@ func file_events_eventspb_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_service_proto_rawDesc), len(file_events_eventspb_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

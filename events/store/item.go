@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 
@@ -38,7 +39,9 @@ func (w *writeTxn) putItem(p *eventspb.Put) {
 	}
 	key := scopedKey(keyspace.GetId(), p.GetKey())
 	size := uint64(len(p.GetKey())+len(p.GetValue())) + p.GetBlobBytes()
-	w.write(items, key, &storepb.Item{Item: item, Blobs: p.GetBlobs(), Bytes: size, Timer: p.GetTimer(), Owns: p.GetOwns()})
+	w.write(items, key, &storepb.Item{
+		Item: item, Blobs: p.GetBlobs(), Bytes: size, Timer: p.GetTimer(), Owns: p.GetOwns(), Auxiliary: p.GetAuxiliary(),
+	})
 	if t := p.GetTimer(); t != nil {
 		w.put(timers, timerKey(t, key), []byte(t.GetQueue()))
 	}
@@ -48,6 +51,12 @@ func (w *writeTxn) putItem(p *eventspb.Put) {
 	}
 	keyspace.Count++
 	keyspace.Bytes += size
+	if p.GetAuxiliary() {
+		keyspace.Auxiliary++
+	}
+	if p.GetQuietIfSame() && old != nil && bytes.Equal(old.GetItem().GetValue(), p.GetValue()) {
+		return
+	}
 	w.emitChange(p.GetEmit(), &eventspb.Change{Keyspace: p.GetKeyspace(), Key: p.GetKey(), Old: old.GetItem(), New: item})
 }
 
@@ -88,6 +97,9 @@ func (w *writeTxn) clearItem(keyspace *storepb.Keyspace, old *storepb.Item) {
 	w.releaseBlobs(old.GetBlobs()...)
 	keyspace.Count--
 	keyspace.Bytes -= old.GetBytes()
+	if old.GetAuxiliary() {
+		keyspace.Auxiliary--
+	}
 }
 
 // emitChange appends a change record to the stream, if one is given. The record carries
@@ -141,14 +153,46 @@ func (st *Store) Item(keyspace, key string) (found *eventspb.Item, err error) {
 	return found, err
 }
 
+// Items implements GetRequest.names.
+func (st *Store) Items(names []*eventspb.ItemName) (found []*eventspb.Item, err error) {
+	err = st.read(func(v *view) {
+		size := 0
+		for _, name := range names {
+			item := v.item(v.keyspace(name.GetKeyspace()).GetId(), name.GetKey()).GetItem()
+			if item == nil {
+				item = &eventspb.Item{}
+			}
+			size += proto.Size(item) + listOverhead
+			if size > events.MaxGetBytes {
+				return
+			}
+			found = append(found, item)
+		}
+	})
+	return found, err
+}
+
+// listOverhead bounds the bytes that protobuf adds to each message of a list.
+const listOverhead = 5
+
 // Range returns a page of items in key order. It may be shorter than asked for, although there are more.
 func (st *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
 	res := &eventspb.RangeResponse{}
 	page := newPage(req.GetMax())
 	err := st.read(func(v *view) {
 		keyspace := v.keyspace(req.GetKeyspace())
-		res.Total = keyspace.GetCount()
+		res.Total = keyspace.GetCount() - keyspace.GetAuxiliary()
+		res.TotalBytes = keyspace.GetBytes()
+		if key := req.GetWitness(); key != "" {
+			res.WitnessRevision = v.item(keyspace.GetId(), key).GetItem().GetRevision()
+		}
 		v.eachItem(keyspace.GetId(), req, func(item *eventspb.Item) bool {
+			if pastEnd(req, item.GetKey()) {
+				return false
+			}
+			if req.GetFollow() {
+				item.Value = v.item(keyspace.GetId(), string(item.GetValue())).GetItem().GetValue()
+			}
 			res.More = !page.add(proto.Size(item))
 			if !res.More {
 				res.Items = append(res.Items, item)
@@ -157,6 +201,17 @@ func (st *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, err
 		})
 	})
 	return res, err
+}
+
+// pastEnd reports whether a key lies beyond RangeRequest.until.
+func pastEnd(req *eventspb.RangeRequest, key string) bool {
+	switch {
+	case req.GetUntil() == "":
+		return false
+	case req.GetReverse():
+		return key <= req.GetUntil()
+	}
+	return key >= req.GetUntil()
 }
 
 // afterAll sorts after whatever can follow a prefix. Keys are UTF-8, which lacks this byte.

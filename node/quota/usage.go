@@ -77,7 +77,7 @@ func (q *Quotas) usageOf(app string, sizes map[string]uint64) *wire.Storage {
 			u.CodeBytes += size
 		case events.KindBucket, events.KindUpload:
 			u.ObjectBytes += size
-		case events.KindTable:
+		case events.KindTable, events.KindToken:
 			u.TableBytes += size
 		case events.KindTopic, events.KindBus, events.KindStream:
 			u.StreamBytes += size

@@ -389,10 +389,12 @@ func (x *Stream) GetLatestUnixMs() int64 {
 }
 
 type Keyspace struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
-	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Count uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	Bytes uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// How many of the items are auxiliary.
+	Auxiliary     uint64 `protobuf:"varint,4,opt,name=auxiliary,proto3" json:"auxiliary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -444,6 +446,13 @@ func (x *Keyspace) GetCount() uint64 {
 func (x *Keyspace) GetBytes() uint64 {
 	if x != nil {
 		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Keyspace) GetAuxiliary() uint64 {
+	if x != nil {
+		return x.Auxiliary
 	}
 	return 0
 }
@@ -807,6 +816,7 @@ type Item struct {
 	Bytes         uint64          `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Timer         *eventspb.Timer `protobuf:"bytes,4,opt,name=timer,proto3" json:"timer,omitempty"`
 	Owns          string          `protobuf:"bytes,5,opt,name=owns,proto3" json:"owns,omitempty"`
+	Auxiliary     bool            `protobuf:"varint,6,opt,name=auxiliary,proto3" json:"auxiliary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -874,6 +884,13 @@ func (x *Item) GetOwns() string {
 		return x.Owns
 	}
 	return ""
+}
+
+func (x *Item) GetAuxiliary() bool {
+	if x != nil {
+		return x.Auxiliary
+	}
+	return false
 }
 
 // DedupEntry remembers the result of an append or transaction with a dedup key.
@@ -1037,11 +1054,12 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\x04R\x04last\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12$\n" +
-	"\x0elatest_unix_ms\x18\t \x01(\x03R\flatestUnixMs\"F\n" +
+	"\x0elatest_unix_ms\x18\t \x01(\x03R\flatestUnixMs\"d\n" +
 	"\bKeyspace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"M\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x1c\n" +
+	"\tauxiliary\x18\x04 \x01(\x04R\tauxiliary\"M\n" +
 	"\x05Owner\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x1a\n" +
@@ -1072,13 +1090,14 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\tfailed_on\x18\r \x01(\tR\bfailedOn\":\n" +
 	"\bRefCount\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x18\n" +
-	"\atrimmed\x18\x02 \x01(\bR\atrimmed\"\x9f\x01\n" +
+	"\atrimmed\x18\x02 \x01(\bR\atrimmed\"\xbd\x01\n" +
 	"\x04Item\x12)\n" +
 	"\x04item\x18\x01 \x01(\v2\x15.covey.events.v1.ItemR\x04item\x12\x14\n" +
 	"\x05blobs\x18\x02 \x03(\tR\x05blobs\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12,\n" +
 	"\x05timer\x18\x04 \x01(\v2\x16.covey.events.v1.TimerR\x05timer\x12\x12\n" +
-	"\x04owns\x18\x05 \x01(\tR\x04owns\"d\n" +
+	"\x04owns\x18\x05 \x01(\tR\x04owns\x12\x1c\n" +
+	"\tauxiliary\x18\x06 \x01(\bR\tauxiliary\"d\n" +
 	"\n" +
 	"DedupEntry\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +
