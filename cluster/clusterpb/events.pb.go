@@ -47,7 +47,7 @@ type Source struct {
 	// that have no field here.
 	Tags          map[string]string `protobuf:"bytes,120,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	SqsAttributes map[string]string `protobuf:"bytes,121,rep,name=sqs_attributes,json=sqsAttributes,proto3" json:"sqs_attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Queues: the app's functions may change and delete it.
+	// Queues and tables: the app's functions may change and delete it.
 	CreatedByFunction bool `protobuf:"varint,122,opt,name=created_by_function,json=createdByFunction,proto3" json:"created_by_function,omitempty"`
 	// Queues that clients poll: how long a received message stays invisible, and how many
 	// times it is delivered before it is dead-lettered.
@@ -55,6 +55,18 @@ type Source struct {
 	MaxReceives         uint32 `protobuf:"varint,10,opt,name=max_receives,json=maxReceives,proto3" json:"max_receives,omitempty"`
 	// Buckets: S3's CORSConfiguration document, if one was set.
 	CorsXml string `protobuf:"bytes,110,opt,name=cors_xml,json=corsXml,proto3" json:"cors_xml,omitempty"`
+	// Tables: the attributes of the primary key, which make the table typed and cannot change.
+	// Package events/table/typed explains this field and the next three.
+	Key []string `protobuf:"bytes,130,rep,name=key,proto3" json:"key,omitempty"`
+	// Typed tables: the secondary indexes, as a JSON object.
+	Indexes string `protobuf:"bytes,131,opt,name=indexes,proto3" json:"indexes,omitempty"`
+	// Typed tables: the attribute that holds an item's expiry date.
+	Expires string `protobuf:"bytes,132,opt,name=expires,proto3" json:"expires,omitempty"`
+	// Typed tables: which versions of an item its events have.
+	Images string `protobuf:"bytes,133,opt,name=images,proto3" json:"images,omitempty"`
+	// Typed tables: what a client of DynamoDB's API has provisioned. It has no effect, and is unset
+	// for a table that is billed by request.
+	Throughput *Throughput `protobuf:"bytes,134,opt,name=throughput,proto3" json:"throughput,omitempty"`
 	// The connection to the server that holds the source's data, or that it comes from, and
 	// the server's name for it. Neither can change.
 	Connection string `protobuf:"bytes,200,opt,name=connection,proto3" json:"connection,omitempty"`
@@ -197,6 +209,41 @@ func (x *Source) GetCorsXml() string {
 	return ""
 }
 
+func (x *Source) GetKey() []string {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Source) GetIndexes() string {
+	if x != nil {
+		return x.Indexes
+	}
+	return ""
+}
+
+func (x *Source) GetExpires() string {
+	if x != nil {
+		return x.Expires
+	}
+	return ""
+}
+
+func (x *Source) GetImages() string {
+	if x != nil {
+		return x.Images
+	}
+	return ""
+}
+
+func (x *Source) GetThroughput() *Throughput {
+	if x != nil {
+		return x.Throughput
+	}
+	return nil
+}
+
 func (x *Source) GetConnection() string {
 	if x != nil {
 		return x.Connection
@@ -235,6 +282,59 @@ func (x *Source) GetCreatedUnixMs() int64 {
 func (x *Source) GetUpdatedUnixMs() int64 {
 	if x != nil {
 		return x.UpdatedUnixMs
+	}
+	return 0
+}
+
+// Throughput is a table's capacity in DynamoDB's units.
+type Throughput struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ReadUnits     int64                  `protobuf:"varint,1,opt,name=read_units,json=readUnits,proto3" json:"read_units,omitempty"`
+	WriteUnits    int64                  `protobuf:"varint,2,opt,name=write_units,json=writeUnits,proto3" json:"write_units,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Throughput) Reset() {
+	*x = Throughput{}
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Throughput) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Throughput) ProtoMessage() {}
+
+func (x *Throughput) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Throughput.ProtoReflect.Descriptor instead.
+func (*Throughput) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Throughput) GetReadUnits() int64 {
+	if x != nil {
+		return x.ReadUnits
+	}
+	return 0
+}
+
+func (x *Throughput) GetWriteUnits() int64 {
+	if x != nil {
+		return x.WriteUnits
 	}
 	return 0
 }
@@ -308,7 +408,7 @@ type Trigger struct {
 
 func (x *Trigger) Reset() {
 	*x = Trigger{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[1]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -320,7 +420,7 @@ func (x *Trigger) String() string {
 func (*Trigger) ProtoMessage() {}
 
 func (x *Trigger) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[1]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -333,7 +433,7 @@ func (x *Trigger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trigger.ProtoReflect.Descriptor instead.
 func (*Trigger) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{1}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Trigger) GetApp() string {
@@ -654,7 +754,7 @@ type SourceRef struct {
 
 func (x *SourceRef) Reset() {
 	*x = SourceRef{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[2]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -666,7 +766,7 @@ func (x *SourceRef) String() string {
 func (*SourceRef) ProtoMessage() {}
 
 func (x *SourceRef) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[2]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -679,7 +779,7 @@ func (x *SourceRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourceRef.ProtoReflect.Descriptor instead.
 func (*SourceRef) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{2}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *SourceRef) GetKind() string {
@@ -718,7 +818,7 @@ type Schedule struct {
 
 func (x *Schedule) Reset() {
 	*x = Schedule{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[3]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -730,7 +830,7 @@ func (x *Schedule) String() string {
 func (*Schedule) ProtoMessage() {}
 
 func (x *Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[3]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -743,7 +843,7 @@ func (x *Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
 func (*Schedule) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{3}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Schedule) GetExpression() string {
@@ -815,7 +915,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -827,7 +927,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -840,7 +940,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{4}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Route) GetMethod() string {
@@ -925,7 +1025,7 @@ type StaticFiles struct {
 
 func (x *StaticFiles) Reset() {
 	*x = StaticFiles{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +1037,7 @@ func (x *StaticFiles) String() string {
 func (*StaticFiles) ProtoMessage() {}
 
 func (x *StaticFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1050,7 @@ func (x *StaticFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaticFiles.ProtoReflect.Descriptor instead.
 func (*StaticFiles) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{5}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StaticFiles) GetDir() string {
@@ -1009,7 +1109,7 @@ type Domain struct {
 
 func (x *Domain) Reset() {
 	*x = Domain{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1021,7 +1121,7 @@ func (x *Domain) String() string {
 func (*Domain) ProtoMessage() {}
 
 func (x *Domain) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1034,7 +1134,7 @@ func (x *Domain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Domain.ProtoReflect.Descriptor instead.
 func (*Domain) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{6}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Domain) GetName() string {
@@ -1109,7 +1209,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1121,7 +1221,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1134,7 +1234,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{7}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Certificate) GetChain() [][]byte {
@@ -1181,7 +1281,7 @@ type Webhook struct {
 
 func (x *Webhook) Reset() {
 	*x = Webhook{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1193,7 +1293,7 @@ func (x *Webhook) String() string {
 func (*Webhook) ProtoMessage() {}
 
 func (x *Webhook) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1206,7 +1306,7 @@ func (x *Webhook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Webhook.ProtoReflect.Descriptor instead.
 func (*Webhook) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{8}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Webhook) GetScheme() string {
@@ -1246,7 +1346,7 @@ type Cors struct {
 
 func (x *Cors) Reset() {
 	*x = Cors{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1258,7 +1358,7 @@ func (x *Cors) String() string {
 func (*Cors) ProtoMessage() {}
 
 func (x *Cors) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1271,7 +1371,7 @@ func (x *Cors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cors.ProtoReflect.Descriptor instead.
 func (*Cors) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{9}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Cors) GetOrigins() []string {
@@ -1328,7 +1428,7 @@ type StaticResponse struct {
 
 func (x *StaticResponse) Reset() {
 	*x = StaticResponse{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1340,7 +1440,7 @@ func (x *StaticResponse) String() string {
 func (*StaticResponse) ProtoMessage() {}
 
 func (x *StaticResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1353,7 +1453,7 @@ func (x *StaticResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaticResponse.ProtoReflect.Descriptor instead.
 func (*StaticResponse) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{10}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StaticResponse) GetStatus() uint32 {
@@ -1386,7 +1486,7 @@ type AsyncCalls struct {
 
 func (x *AsyncCalls) Reset() {
 	*x = AsyncCalls{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1398,7 +1498,7 @@ func (x *AsyncCalls) String() string {
 func (*AsyncCalls) ProtoMessage() {}
 
 func (x *AsyncCalls) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1411,7 +1511,7 @@ func (x *AsyncCalls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AsyncCalls.ProtoReflect.Descriptor instead.
 func (*AsyncCalls) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{11}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{12}
 }
 
 // Retry limits how often and for how long an event is attempted before it is
@@ -1430,7 +1530,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1442,7 +1542,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1455,7 +1555,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{12}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Retry) GetAttempts() uint32 {
@@ -1499,7 +1599,7 @@ type Destination struct {
 
 func (x *Destination) Reset() {
 	*x = Destination{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1511,7 +1611,7 @@ func (x *Destination) String() string {
 func (*Destination) ProtoMessage() {}
 
 func (x *Destination) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1524,7 +1624,7 @@ func (x *Destination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Destination.ProtoReflect.Descriptor instead.
 func (*Destination) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{13}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Destination) GetKind() string {
@@ -1554,7 +1654,7 @@ type Remote struct {
 
 func (x *Remote) Reset() {
 	*x = Remote{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1566,7 +1666,7 @@ func (x *Remote) String() string {
 func (*Remote) ProtoMessage() {}
 
 func (x *Remote) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1579,7 +1679,7 @@ func (x *Remote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remote.ProtoReflect.Descriptor instead.
 func (*Remote) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{14}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Remote) GetConnection() string {
@@ -1642,7 +1742,7 @@ type Connection struct {
 
 func (x *Connection) Reset() {
 	*x = Connection{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +1754,7 @@ func (x *Connection) String() string {
 func (*Connection) ProtoMessage() {}
 
 func (x *Connection) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +1767,7 @@ func (x *Connection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connection.ProtoReflect.Descriptor instead.
 func (*Connection) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{15}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Connection) GetApp() string {
@@ -1807,7 +1907,7 @@ var File_cluster_clusterpb_events_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
-	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xbb\x06\n" +
+	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xdc\a\n" +
 	"\x06Source\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03app\x18\x02 \x01(\tR\x03app\x12\x12\n" +
@@ -1823,7 +1923,14 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x15visibility_timeout_ms\x18\t \x01(\x04R\x13visibilityTimeoutMs\x12!\n" +
 	"\fmax_receives\x18\n" +
 	" \x01(\rR\vmaxReceives\x12\x19\n" +
-	"\bcors_xml\x18n \x01(\tR\acorsXml\x12\x1f\n" +
+	"\bcors_xml\x18n \x01(\tR\acorsXml\x12\x11\n" +
+	"\x03key\x18\x82\x01 \x03(\tR\x03key\x12\x19\n" +
+	"\aindexes\x18\x83\x01 \x01(\tR\aindexes\x12\x19\n" +
+	"\aexpires\x18\x84\x01 \x01(\tR\aexpires\x12\x17\n" +
+	"\x06images\x18\x85\x01 \x01(\tR\x06images\x12=\n" +
+	"\n" +
+	"throughput\x18\x86\x01 \x01(\v2\x1c.covey.cluster.v1.ThroughputR\n" +
+	"throughput\x12\x1f\n" +
 	"\n" +
 	"connection\x18\xc8\x01 \x01(\tR\n" +
 	"connection\x12\x17\n" +
@@ -1837,7 +1944,13 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
 	"\x12SqsAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x90\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"L\n" +
+	"\n" +
+	"Throughput\x12\x1d\n" +
+	"\n" +
+	"read_units\x18\x01 \x01(\x03R\treadUnits\x12\x1f\n" +
+	"\vwrite_units\x18\x02 \x01(\x03R\n" +
+	"writeUnits\"\x90\n" +
 	"\n" +
 	"\aTrigger\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
@@ -1996,52 +2109,54 @@ func file_cluster_clusterpb_events_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_events_proto_rawDescData
 }
 
-var file_cluster_clusterpb_events_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_cluster_clusterpb_events_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_cluster_clusterpb_events_proto_goTypes = []any{
 	(*Source)(nil),         // 0: covey.cluster.v1.Source
-	(*Trigger)(nil),        // 1: covey.cluster.v1.Trigger
-	(*SourceRef)(nil),      // 2: covey.cluster.v1.SourceRef
-	(*Schedule)(nil),       // 3: covey.cluster.v1.Schedule
-	(*Route)(nil),          // 4: covey.cluster.v1.Route
-	(*StaticFiles)(nil),    // 5: covey.cluster.v1.StaticFiles
-	(*Domain)(nil),         // 6: covey.cluster.v1.Domain
-	(*Certificate)(nil),    // 7: covey.cluster.v1.Certificate
-	(*Webhook)(nil),        // 8: covey.cluster.v1.Webhook
-	(*Cors)(nil),           // 9: covey.cluster.v1.Cors
-	(*StaticResponse)(nil), // 10: covey.cluster.v1.StaticResponse
-	(*AsyncCalls)(nil),     // 11: covey.cluster.v1.AsyncCalls
-	(*Retry)(nil),          // 12: covey.cluster.v1.Retry
-	(*Destination)(nil),    // 13: covey.cluster.v1.Destination
-	(*Remote)(nil),         // 14: covey.cluster.v1.Remote
-	(*Connection)(nil),     // 15: covey.cluster.v1.Connection
-	nil,                    // 16: covey.cluster.v1.Source.TagsEntry
-	nil,                    // 17: covey.cluster.v1.Source.SqsAttributesEntry
-	nil,                    // 18: covey.cluster.v1.StaticResponse.HeadersEntry
+	(*Throughput)(nil),     // 1: covey.cluster.v1.Throughput
+	(*Trigger)(nil),        // 2: covey.cluster.v1.Trigger
+	(*SourceRef)(nil),      // 3: covey.cluster.v1.SourceRef
+	(*Schedule)(nil),       // 4: covey.cluster.v1.Schedule
+	(*Route)(nil),          // 5: covey.cluster.v1.Route
+	(*StaticFiles)(nil),    // 6: covey.cluster.v1.StaticFiles
+	(*Domain)(nil),         // 7: covey.cluster.v1.Domain
+	(*Certificate)(nil),    // 8: covey.cluster.v1.Certificate
+	(*Webhook)(nil),        // 9: covey.cluster.v1.Webhook
+	(*Cors)(nil),           // 10: covey.cluster.v1.Cors
+	(*StaticResponse)(nil), // 11: covey.cluster.v1.StaticResponse
+	(*AsyncCalls)(nil),     // 12: covey.cluster.v1.AsyncCalls
+	(*Retry)(nil),          // 13: covey.cluster.v1.Retry
+	(*Destination)(nil),    // 14: covey.cluster.v1.Destination
+	(*Remote)(nil),         // 15: covey.cluster.v1.Remote
+	(*Connection)(nil),     // 16: covey.cluster.v1.Connection
+	nil,                    // 17: covey.cluster.v1.Source.TagsEntry
+	nil,                    // 18: covey.cluster.v1.Source.SqsAttributesEntry
+	nil,                    // 19: covey.cluster.v1.StaticResponse.HeadersEntry
 }
 var file_cluster_clusterpb_events_proto_depIdxs = []int32{
-	16, // 0: covey.cluster.v1.Source.tags:type_name -> covey.cluster.v1.Source.TagsEntry
-	17, // 1: covey.cluster.v1.Source.sqs_attributes:type_name -> covey.cluster.v1.Source.SqsAttributesEntry
-	2,  // 2: covey.cluster.v1.Trigger.target:type_name -> covey.cluster.v1.SourceRef
-	2,  // 3: covey.cluster.v1.Trigger.source:type_name -> covey.cluster.v1.SourceRef
-	3,  // 4: covey.cluster.v1.Trigger.schedule:type_name -> covey.cluster.v1.Schedule
-	4,  // 5: covey.cluster.v1.Trigger.route:type_name -> covey.cluster.v1.Route
-	11, // 6: covey.cluster.v1.Trigger.async:type_name -> covey.cluster.v1.AsyncCalls
-	14, // 7: covey.cluster.v1.Trigger.kafka:type_name -> covey.cluster.v1.Remote
-	14, // 8: covey.cluster.v1.Trigger.jetstream:type_name -> covey.cluster.v1.Remote
-	12, // 9: covey.cluster.v1.Trigger.retry:type_name -> covey.cluster.v1.Retry
-	13, // 10: covey.cluster.v1.Trigger.on_success:type_name -> covey.cluster.v1.Destination
-	13, // 11: covey.cluster.v1.Trigger.on_failure:type_name -> covey.cluster.v1.Destination
-	8,  // 12: covey.cluster.v1.Route.webhook:type_name -> covey.cluster.v1.Webhook
-	9,  // 13: covey.cluster.v1.Route.cors:type_name -> covey.cluster.v1.Cors
-	10, // 14: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
-	5,  // 15: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
-	7,  // 16: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
-	18, // 17: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	17, // 0: covey.cluster.v1.Source.tags:type_name -> covey.cluster.v1.Source.TagsEntry
+	18, // 1: covey.cluster.v1.Source.sqs_attributes:type_name -> covey.cluster.v1.Source.SqsAttributesEntry
+	1,  // 2: covey.cluster.v1.Source.throughput:type_name -> covey.cluster.v1.Throughput
+	3,  // 3: covey.cluster.v1.Trigger.target:type_name -> covey.cluster.v1.SourceRef
+	3,  // 4: covey.cluster.v1.Trigger.source:type_name -> covey.cluster.v1.SourceRef
+	4,  // 5: covey.cluster.v1.Trigger.schedule:type_name -> covey.cluster.v1.Schedule
+	5,  // 6: covey.cluster.v1.Trigger.route:type_name -> covey.cluster.v1.Route
+	12, // 7: covey.cluster.v1.Trigger.async:type_name -> covey.cluster.v1.AsyncCalls
+	15, // 8: covey.cluster.v1.Trigger.kafka:type_name -> covey.cluster.v1.Remote
+	15, // 9: covey.cluster.v1.Trigger.jetstream:type_name -> covey.cluster.v1.Remote
+	13, // 10: covey.cluster.v1.Trigger.retry:type_name -> covey.cluster.v1.Retry
+	14, // 11: covey.cluster.v1.Trigger.on_success:type_name -> covey.cluster.v1.Destination
+	14, // 12: covey.cluster.v1.Trigger.on_failure:type_name -> covey.cluster.v1.Destination
+	9,  // 13: covey.cluster.v1.Route.webhook:type_name -> covey.cluster.v1.Webhook
+	10, // 14: covey.cluster.v1.Route.cors:type_name -> covey.cluster.v1.Cors
+	11, // 15: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
+	6,  // 16: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
+	8,  // 17: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
+	19, // 18: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_events_proto_init() }
@@ -2049,7 +2164,7 @@ func file_cluster_clusterpb_events_proto_init() {
 	if File_cluster_clusterpb_events_proto != nil {
 		return
 	}
-	file_cluster_clusterpb_events_proto_msgTypes[1].OneofWrappers = []any{
+	file_cluster_clusterpb_events_proto_msgTypes[2].OneofWrappers = []any{
 		(*Trigger_Source)(nil),
 		(*Trigger_Schedule)(nil),
 		(*Trigger_Route)(nil),
@@ -2063,7 +2178,7 @@ func file_cluster_clusterpb_events_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_events_proto_rawDesc), len(file_cluster_clusterpb_events_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

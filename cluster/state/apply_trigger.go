@@ -100,6 +100,10 @@ func (tx txn) checkBinding(t *clusterpb.Trigger) *clusterpb.Refusal {
 			return sourceTable().missing(&clusterpb.Source{Kind: s.GetKind(), App: t.GetApp(), Name: s.GetName()})
 		}
 	}
+	from := tx.Source(SourceKey{Kind: SourceKind(t.GetSource().GetKind()), App: app, Name: t.GetSource().GetName()})
+	if len(from.GetKey()) > 0 && t.GetPrefix()+t.GetSuffix() != "" {
+		return invalid(`trigger %s: prefix and suffix do not apply to a typed table; use a pattern, such as {"detail": {"key": {"id": [{"prefix": "a"}]}}}`, t.GetName())
+	}
 	var other *clusterpb.Trigger
 	if s := t.GetSource(); SourceKind(s.GetKind()) == QueueSource {
 		other = tx.QueueTrigger(app, s.GetName())

@@ -75,14 +75,15 @@ func (v *View) nonVoterMay(m *Member, cmd *clusterpb.Command) bool {
 	return false
 }
 
-// functionManages reports whether a function on m may put or delete a resource, as SQS lets it do with queues.
-// No other node can check that function's key. It may run before its version is committed, so a node
-// is free with the queues that functions have created.
+// functionManages reports whether a function on m may put or delete a resource, as AWS's APIs let it do with
+// queues and typed tables. No other node can check that function's key. It may run before its version is
+// committed, so a node is free with those that functions have created.
 func (v *View) functionManages(m *Member, by *clusterpb.Actor, r proto.Message, put bool) bool {
 	s, _ := r.(*clusterpb.Source)
 	old := v.Source(SourceKeyOf(s))
+	typedTable := len(s.GetKey())+len(old.GetKey()) > 0 && SourceKind(s.GetKind()) == TableSource
 	switch {
-	case by == nil || SourceKind(s.GetKind()) != QueueSource:
+	case by == nil || SourceKind(s.GetKind()) != QueueSource && !typedTable:
 		return false
 	case old == nil:
 		return !put || s.GetCreatedByFunction() && s.GetConnection() == ""

@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
@@ -75,7 +76,7 @@ func sourceTable() table[*clusterpb.Source] {
 		max:     (*clusterpb.Bounds).GetSources,
 		key:     func(s *clusterpb.Source) string { return string(appendSourceKey(nil, SourceKeyOf(s))) },
 		noun:    (*clusterpb.Source).GetKind,
-		details: "retention_ms ttl_ms",
+		details: "retention_ms ttl_ms key expires",
 		admit:   txn.admitSource,
 		users: func(v *View, s *clusterpb.Source) []string {
 			return v.triggersUsing(bound(v, s), AppName(s.GetApp()), s.GetKind(), s.GetName())
@@ -106,7 +107,25 @@ func (tx txn) admitSource(old, s *clusterpb.Source) *clusterpb.Refusal {
 	if old != nil && (old.GetConnection() != s.GetConnection() || old.GetRemote() != s.GetRemote()) {
 		return invalid("%s cannot move to or from a connection, because its events would stay behind; create another source", SourceKeyOf(s))
 	}
+	if err := CheckKeyUnchanged(old, s); err != nil {
+		return invalid("%v", err)
+	}
 	return tx.checkEngine(AppName(s.GetApp()), s.GetConnection(), s.GetKind()+"/"+s.GetName())
+}
+
+// CheckKeyUnchanged returns an error if s would give a table another key. old is nil for a new source.
+func CheckKeyUnchanged(old, s *clusterpb.Source) error {
+	was := "[" + strings.Join(old.GetKey(), ", ") + "]"
+	switch {
+	case old == nil || slices.Equal(old.GetKey(), s.GetKey()):
+		return nil
+	case len(old.GetKey()) == 0:
+		return fmt.Errorf("table %s holds plain values, and cannot get a key; use another name, or run `%s` first",
+			s.GetName(), SourceCommand("delete", s.GetApp(), s.GetKind(), s.GetName()))
+	case len(s.GetKey()) == 0:
+		return fmt.Errorf("table %s is typed, so its definition must repeat `key: %s` and the indexes that it should keep", s.GetName(), was)
+	}
+	return fmt.Errorf("the key of table %s is %s, and cannot change; create another table, and move the items with `covey table export` and `import`", s.GetName(), was)
 }
 
 // Source returns a source, or nil. It does not allocate.

@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/covey-dev/covey/events/table/attribute"
 	"github.com/covey-dev/covey/internal/arn"
 )
 
@@ -23,7 +24,34 @@ type Change struct {
 	Sequence uint64 // increases with each change to the table
 	Time     time.Time
 	Expired  bool // deleted because its TTL expired
+	// Typed takes the place of Key, Old and New if the table is typed.
+	Typed *TypedChange
 }
+
+// TypedChange is a change to an item of a typed table. Old and New are also nil if ViewType omits them.
+type TypedChange struct {
+	Keys, Old, New   attribute.Item
+	Created, Removed bool
+	ViewType         string
+}
+
+// EventName returns INSERT, MODIFY or REMOVE.
+func (c Change) EventName() string {
+	created, removed := c.Old == nil, c.New == nil
+	if c.Typed != nil {
+		created, removed = c.Typed.Created, c.Typed.Removed
+	}
+	switch {
+	case removed:
+		return "REMOVE"
+	case created:
+		return "INSERT"
+	}
+	return "MODIFY"
+}
+
+// StreamARN returns the ARN of a table's changes.
+func StreamARN(table string) string { return arn.New("dynamodb", "table/"+table+"/stream/changes") }
 
 type dynamoRecord struct {
 	EventID        string          `json:"eventID"`
@@ -42,38 +70,30 @@ type dynamoIdentity struct {
 }
 
 type dynamoChange struct {
-	Created        int64          `json:"ApproximateCreationDateTime"`
-	Keys           map[string]any `json:"Keys"`
-	NewImage       map[string]any `json:"NewImage,omitempty"`
-	OldImage       map[string]any `json:"OldImage,omitempty"`
-	SequenceNumber string         `json:"SequenceNumber"`
-	SizeBytes      int            `json:"SizeBytes"`
-	StreamViewType string         `json:"StreamViewType"`
+	Created        int64  `json:"ApproximateCreationDateTime"`
+	Keys           any    `json:"Keys"`
+	NewImage       any    `json:"NewImage,omitempty"`
+	OldImage       any    `json:"OldImage,omitempty"`
+	SequenceNumber string `json:"SequenceNumber"`
+	SizeBytes      int    `json:"SizeBytes"`
+	StreamViewType string `json:"StreamViewType"`
 }
 
 // keyAttribute is the attribute that holds an item's key.
 const keyAttribute = "key"
 
-// DynamoDB encodes table changes as a DynamoDB Streams event. The item's key becomes
-// the attribute "key". If the value is a JSON object, its fields become attributes. Any
-// other value becomes the attribute "value".
+// DynamoDB encodes table changes as a DynamoDB Streams event.
 func DynamoDB(changes []Change) ([]byte, error) {
 	return encodeRecords(changes, func(c Change) dynamoRecord {
 		r := dynamoRecord{
-			EventID: c.ID, EventName: "MODIFY", EventVersion: "1.1", EventSource: "aws:dynamodb", AWSRegion: arn.Region,
-			EventSourceARN: arn.New("dynamodb", "table/"+c.Table+"/stream/changes"),
-			Change: dynamoChange{
-				Created: c.Time.Unix(), Keys: map[string]any{keyAttribute: map[string]any{"S": c.Key}},
-				NewImage: item(c.Key, c.New), OldImage: item(c.Key, c.Old),
-				SequenceNumber: strconv.FormatUint(c.Sequence, 10), SizeBytes: len(c.Key) + len(c.Old) + len(c.New),
-				StreamViewType: "NEW_AND_OLD_IMAGES",
-			},
+			EventID: c.ID, EventName: c.EventName(), EventVersion: "1.1", EventSource: "aws:dynamodb", AWSRegion: arn.Region,
+			EventSourceARN: StreamARN(c.Table),
+			Change:         dynamoChange{Created: c.Time.Unix(), SequenceNumber: strconv.FormatUint(c.Sequence, 10)},
 		}
-		switch {
-		case c.New == nil:
-			r.EventName = "REMOVE"
-		case c.Old == nil:
-			r.EventName = "INSERT"
+		if c.Typed != nil {
+			r.Change.setTyped(c.Typed)
+		} else {
+			r.Change.setPlain(c)
 		}
 		if c.Expired {
 			r.UserIdentity = &dynamoIdentity{Type: "Service", PrincipalID: "dynamodb.amazonaws.com"}
@@ -82,11 +102,34 @@ func DynamoDB(changes []Change) ([]byte, error) {
 	})
 }
 
-// item returns a value as the attributes of an item, or nil if there is none.
-func item(key string, value []byte) map[string]any {
-	if value == nil {
-		return nil
+func (d *dynamoChange) setTyped(c *TypedChange) {
+	d.Keys = c.Keys
+	d.SizeBytes = c.Keys.Size() + c.Old.Size() + c.New.Size()
+	d.StreamViewType = c.ViewType
+	if c.Old != nil {
+		d.OldImage = c.Old
 	}
+	if c.New != nil {
+		d.NewImage = c.New
+	}
+}
+
+// setPlain gives attributes to an item that has none. Its key becomes the attribute "key". If the
+// value is a JSON object, its fields become attributes. Any other value becomes the attribute "value".
+func (d *dynamoChange) setPlain(c Change) {
+	d.Keys = map[string]any{keyAttribute: map[string]any{"S": c.Key}}
+	d.SizeBytes = len(c.Key) + len(c.Old) + len(c.New)
+	d.StreamViewType = "NEW_AND_OLD_IMAGES"
+	if c.Old != nil {
+		d.OldImage = item(c.Key, c.Old)
+	}
+	if c.New != nil {
+		d.NewImage = item(c.Key, c.New)
+	}
+}
+
+// item returns a value as the attributes of an item.
+func item(key string, value []byte) map[string]any {
 	attributes := map[string]any{}
 	if fields, ok := object(value); ok {
 		for name, v := range fields {

@@ -80,7 +80,7 @@ func (b *Bindings) bind(view *state.View, t *clusterpb.Trigger) *binding {
 	if found, ok := p.bindings.Load(key); ok {
 		return found.(*binding)
 	}
-	found, _ := p.bindings.LoadOrStore(key, newBinding(t, key.format, &b.schemas))
+	found, _ := p.bindings.LoadOrStore(key, b.compile(t, key.format))
 	return found.(*binding)
 }
 
@@ -133,10 +133,10 @@ func (b *Bindings) Queue(app, name string) (ordered bool, delay time.Duration) {
 // ResultRetention is how long the result of an asynchronous call is kept.
 const ResultRetention = 24 * time.Hour
 
-// newBinding compiles a trigger.
-func newBinding(t *clusterpb.Trigger, format string, schemas *schema.Validator) *binding {
+// compile returns the binding of a trigger.
+func (b *Bindings) compile(t *clusterpb.Trigger, format string) *binding {
 	r := t.GetRetry()
-	b := &binding{rule: &dispatch.Rule{
+	compiled := &binding{rule: &dispatch.Rule{
 		App: t.GetApp(), Function: t.GetFunction(), Qualifier: t.GetQualifier(), Receiver: t.GetReceiver(),
 		Partial: t.GetAsync() == nil && t.GetFunction() != "",
 		Retry: dispatch.Retry{
@@ -145,10 +145,10 @@ func newBinding(t *clusterpb.Trigger, format string, schemas *schema.Validator) 
 		OnSuccess: destination(t.GetOnSuccess()), OnFailure: destination(t.GetOnFailure()),
 	}}
 	if t.GetSchema() != "" {
-		source := resolve(t)
-		b.rule.Check = func(ctx context.Context, m *eventspb.Message) (invalid, err error) {
+		source := b.resolve(t)
+		compiled.rule.Check = func(ctx context.Context, m *eventspb.Message) (invalid, err error) {
 			body, _ := content(source, &eventspb.Delivery{Message: m})
-			err = schemas.Validate(ctx, t.GetSchema(), body)
+			err = b.schemas.Validate(ctx, t.GetSchema(), body)
 			if _, ok := errors.AsType[*schema.Error](err); ok {
 				return err, nil
 			}
@@ -156,30 +156,30 @@ func newBinding(t *clusterpb.Trigger, format string, schemas *schema.Validator) 
 		}
 	}
 	if t.GetAsync() != nil {
-		b.rule.ResultRetention = ResultRetention
-		return b
+		compiled.rule.ResultRetention = ResultRetention
+		return compiled
 	}
 	if to := t.GetTarget(); to != nil {
-		b.rule.Target = &dispatch.Destination{Kind: to.GetKind(), Name: to.GetName()}
+		compiled.rule.Target = &dispatch.Destination{Kind: to.GetKind(), Name: to.GetName()}
 		t = proto.CloneOf(t)
 		t.Batch = 1 // a batch only shares its write
 	}
-	source := resolve(t)
-	b.rule.Payload, b.rule.Label = payloadOf(source, format), source.kind.label
+	source := b.resolve(t)
+	compiled.rule.Payload, compiled.rule.Label = payloadOf(source, format), source.kind.label
 	if format == "lambda" {
-		b.rule.Identify = source.kind.lambdaID
+		compiled.rule.Identify = source.kind.lambdaID
 	}
 	selects, err := filter(source)
 	if err != nil {
 		return &binding{err: err} // without the filter, this node cannot route the events
 	}
-	if b.rule.Filter = selects; selects != nil {
-		b.accept = func(m *eventspb.Message) bool {
+	if compiled.rule.Filter = selects; selects != nil {
+		compiled.accept = func(m *eventspb.Message) bool {
 			ok, err := selects(m)
 			return ok || err != nil // the dispatcher dead-letters it with the reason
 		}
 	}
-	return b
+	return compiled
 }
 
 func destination(d *clusterpb.Destination) *dispatch.Destination {

@@ -131,6 +131,10 @@ func ParseSource(key state.SourceKey, in setting.Input) (*clusterpb.Source, erro
 		return nil, fmt.Errorf("a postgres source needs a connection and tables, as in `covey stream create postgres/%s --connection db --tables orders`", key.Name)
 	case s.GetRemote() != "" && s.GetConnection() == "":
 		return nil, errors.New("remote names a topic or stream on a server, so it needs a connection")
+	case key.Kind == state.TableSource:
+		if err := normalizeTable(s); err != nil {
+			return nil, err
+		}
 	}
 	return SourceWithDefaults(s), nil
 }
@@ -143,6 +147,17 @@ func ReadSource(key state.SourceKey, in setting.Input) (*clusterpb.Source, error
 	}
 	s := &clusterpb.Source{Kind: k.Name, App: string(key.App), Name: key.Name}
 	return s, errors.Join(state.CheckSourceName(key.Name), k.read(in, k.bindSource(s), Kind.SourceSettings))
+}
+
+// CheckSource validates each setting of a source that did not come from ParseSource.
+func CheckSource(s *clusterpb.Source) error {
+	var errs []error
+	for _, value := range SourceValues(s) {
+		if err := value.Check(); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", value.Name, err))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // SourceWithDefaults returns a copy of s with the defaults applied.

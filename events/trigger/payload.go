@@ -26,9 +26,10 @@ const AttributeIDs = "event-ids"
 type resolved struct {
 	*clusterpb.Trigger
 	kind *Kind
+	view func() *state.View
 }
 
-func resolve(t *clusterpb.Trigger) resolved { return resolved{t, new(kindOf(t))} }
+func (b *Bindings) resolve(t *clusterpb.Trigger) resolved { return resolved{t, new(kindOf(t)), b.view} }
 
 // sourceName returns the name of the source, here or on a server, or else of the trigger.
 func (t resolved) sourceName() string {

@@ -87,7 +87,7 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 // bindOnce is like bind but does not cache default triggers.
 func (b *Bindings) bindOnce(view *state.View, t *clusterpb.Trigger) *binding {
 	if t.GetName() == "" {
-		return newBinding(t, "raw", &b.schemas)
+		return b.compile(t, "raw")
 	}
 	return b.bind(view, t)
 }

@@ -2,11 +2,14 @@ package trigger
 
 import (
 	"cmp"
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/internal/setting"
 )
 
@@ -32,8 +35,43 @@ func tableKind() Kind {
 }
 
 func tableSettings(s *clusterpb.Source) setting.List {
-	return append(retention("5m")(s),
-		setting.Setting{Name: "itemTTL", Value: duration(&s.TtlMs), Max: 3650 * setting.Day, Help: "lifetime of items that are written without a TTL"})
+	var images []string
+	for _, i := range typed.AllImages() {
+		images = append(images, string(i))
+	}
+	return append(retention("5m")(s), setting.List{
+		{Name: "itemTTL", Value: duration(&s.TtlMs), Max: 3650 * setting.Day, Help: "lifetime of items that are written without a TTL"},
+		{Name: "key", Value: &s.Key, Help: "partition key and optional sort key of a typed table, each as NAME, NAME:number or NAME:binary"},
+		{
+			Name: "indexes", Value: (*setting.JSON)(&s.Indexes), Validate: checkIndexes,
+			Help: "secondary indexes of a typed table, by name; each has a key, and may have local and include",
+		},
+		{Name: "expires", Value: &s.Expires, Max: typed.MaxName, Help: "attribute that holds the date when an item of a typed table expires, in seconds since 1970"},
+		{Name: "images", Value: &s.Images, Choices: images, Help: "versions of an item in the events of a typed table, which has both unless this is set"},
+	}...)
+}
+
+func checkIndexes(text string) error {
+	_, err := typed.ParseIndexes(text)
+	return err
+}
+
+// normalizeTable checks the rules that involve several settings of a table, and writes equal ones alike.
+func normalizeTable(s *clusterpb.Source) error {
+	if !typed.Is(s) {
+		if s.GetIndexes()+s.GetExpires()+s.GetImages() != "" {
+			return errors.New("indexes, expires and images need a typed table; set key too, as in key: [id]")
+		}
+		return nil
+	}
+	if s.GetTtlMs() > 0 {
+		return errors.New("itemTTL does not apply to a typed table; name an attribute in expires")
+	}
+	d, err := typed.DefinitionOf(s)
+	if err == nil {
+		d.CopyTo(s)
+	}
+	return err
 }
 
 // rowOf decodes a table item change.
@@ -45,6 +83,10 @@ func rowOf(t resolved, d *eventspb.Delivery, c *eventspb.Change) format.Change {
 		// A deletion uses up a revision, so this sorts before the key's next write too.
 		Revision: cmp.Or(c.GetNew().GetRevision(), c.GetOld().GetRevision()+1),
 	}
+	if source := t.changedTable(c); typed.Is(source) {
+		r.Typed = typedChange(source, c)
+		return r
+	}
 	if c.GetOld() != nil {
 		r.Old = append([]byte{}, c.GetOld().GetValue()...)
 	}
@@ -52,6 +94,33 @@ func rowOf(t resolved, d *eventspb.Delivery, c *eventspb.Change) format.Change {
 		r.New = append([]byte{}, c.GetNew().GetValue()...)
 	}
 	return r
+}
+
+// changedTable returns the table that a change is from, or nil. The trigger may have moved to another since.
+func (t resolved) changedTable(c *eventspb.Change) *clusterpb.Source {
+	key, _ := parseSourceKey(c.GetKeyspace())
+	return t.view().Source(key)
+}
+
+// typedChange decodes a change of a typed table. Package typed has written its items, and the store
+// has verified the bytes, so they always decode.
+func typedChange(source *clusterpb.Source, c *eventspb.Change) *format.TypedChange {
+	key, _ := typed.ParseKey(source.GetKey())
+	before, _ := typed.Decode(c.GetOld())
+	after, _ := typed.Decode(c.GetNew())
+	change := &format.TypedChange{Created: before == nil, Removed: after == nil, Keys: key.Of(before)}
+	if after != nil {
+		change.Keys = key.Of(after)
+	}
+	images := cmp.Or(typed.Images(source.GetImages()), typed.BothImages)
+	change.ViewType = images.ViewType()
+	if images == typed.BothImages || images == typed.OldImage {
+		change.Old = before
+	}
+	if images == typed.BothImages || images == typed.NewImage {
+		change.New = after
+	}
+	return change
 }
 
 // rowDetail returns a table change in the form used for patterns and raw payloads.
@@ -62,6 +131,16 @@ func rowDetail(r format.Change) any {
 	}
 	if r.New != nil {
 		d["new"] = value(r.New)
+	}
+	if c := r.Typed; c != nil {
+		d["key"] = c.Keys.Plain()
+		d["change"] = strings.ToLower(r.EventName())
+		if c.Old != nil {
+			d["old"] = c.Old.Plain()
+		}
+		if c.New != nil {
+			d["new"] = c.New.Plain()
+		}
 	}
 	if r.Expired {
 		d["expired"] = true

@@ -25,7 +25,7 @@ const (
 	Send     Action = "send"
 	// Receive takes messages from a queue, and deletes or postpones them.
 	Receive Action = "receive"
-	// Manage creates, changes, purges and deletes a queue. It stops, pauses, resumes and deletes a function's executions.
+	// Manage creates, changes and deletes a queue or a typed table, and purges a queue. It stops, pauses, resumes and deletes a function's executions.
 	Manage Action = "manage"
 	Get    Action = "get"
 	Put    Action = "put"
@@ -53,7 +53,7 @@ func Actions(kind string) []Action {
 	case "topic", "bus", "stream", "connection":
 		return []Action{Send}
 	case "table":
-		return []Action{Get, Put, Delete, Scan}
+		return []Action{Get, Put, Delete, Scan, Manage, Describe}
 	case "bucket":
 		return []Action{Get, Put, Delete, Scan, Describe}
 	case "function":

@@ -3849,14 +3849,27 @@ components:
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
+        expires:
+          description: Attribute that holds the date when an item of a typed table expires, in seconds since 1970.
+          type: string
         given:
           description: '`given` names the settings to apply with [AppSpec.Only], as in covey.yaml. The others keep their values.'
           items: {type: string}
           type: array
+        images:
+          description: Versions of an item in the events of a typed table, which has both unless this is set (both, new, old, keys).
+          enum: [both, new, old, keys]
+          type: string
+        indexes:
+          description: Secondary indexes of a typed table, by name; each has a key, and may have local and include.
         item_ttl_ms:
           description: Lifetime of items that are written without a TTL (at most 3650d).
           minimum: 0
           type: integer
+        key:
+          description: Partition key and optional sort key of a typed table, each as NAME, NAME:number or NAME:binary.
+          items: {type: string}
+          type: array
         max_receives:
           description: Number of times a client can receive a message before it is dead-lettered (default 5; at most 1000).
           minimum: 0
@@ -5746,10 +5759,23 @@ components:
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
+        expires:
+          description: Attribute that holds the date when an item of a typed table expires, in seconds since 1970.
+          type: string
+        images:
+          description: Versions of an item in the events of a typed table, which has both unless this is set (both, new, old, keys).
+          enum: [both, new, old, keys]
+          type: string
+        indexes:
+          description: Secondary indexes of a typed table, by name; each has a key, and may have local and include.
         item_ttl_ms:
           description: Lifetime of items that are written without a TTL (at most 3650d).
           minimum: 0
           type: integer
+        key:
+          description: Partition key and optional sort key of a typed table, each as NAME, NAME:number or NAME:binary.
+          items: {type: string}
+          type: array
         kind:
           description: '`kind` is "queue", "topic", "bus", "stream", "bucket", "table" or "postgres".'
           type: string
@@ -5794,10 +5820,23 @@ components:
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
+        expires:
+          description: Attribute that holds the date when an item of a typed table expires, in seconds since 1970.
+          type: string
+        images:
+          description: Versions of an item in the events of a typed table, which has both unless this is set (both, new, old, keys).
+          enum: [both, new, old, keys]
+          type: string
+        indexes:
+          description: Secondary indexes of a typed table, by name; each has a key, and may have local and include.
         item_ttl_ms:
           description: Lifetime of items that are written without a TTL (at most 3650d).
           minimum: 0
           type: integer
+        key:
+          description: Partition key and optional sort key of a typed table, each as NAME, NAME:number or NAME:binary.
+          items: {type: string}
+          type: array
         max_receives:
           description: Number of times a client can receive a message before it is dead-lettered (default 5; at most 1000).
           minimum: 0

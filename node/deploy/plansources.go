@@ -11,6 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/notify"
+	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -84,6 +85,9 @@ func (p *planner) sources(spec *wire.AppSpec, triggers []*clusterpb.Trigger) map
 			kept.CopyTo(&in.SourceSpec)
 		}
 		s, err := trigger.ParseSource(key, setting.StructOf(&in.SourceSpec))
+		if err == nil {
+			err = state.CheckKeyUnchanged(old, s)
+		}
 		if err != nil {
 			p.bad("source %s: %v", name, err)
 			continue
@@ -92,21 +96,79 @@ func (p *planner) sources(spec *wire.AppSpec, triggers []*clusterpb.Trigger) map
 		}
 		step := wire.PlanStep{Action: actionOf(old != nil), Kind: kind, Name: short}
 		if old != nil {
-			if step.Changes = settingChanges(trigger.SourceValues(old), trigger.SourceValues(s)); len(step.Changes) == 0 {
+			if step.Changes = sourceChanges(old, s); len(step.Changes) == 0 {
 				continue
-			} else if kept := s.GetRetentionMs(); kept != 0 && (kept < old.GetRetentionMs() || old.GetRetentionMs() == 0) {
-				step.Deletes = fmt.Sprintf("the events of %s that are older than %v", name, setting.Millis(kept))
 			}
+			step.Deletes = strings.Join(sourceLosses(old, s), ", and ")
+			p.warnOfBackfills(old, s)
 			KeepAWSSettings(old, s)
 			s.CreatedUnixMs = old.GetCreatedUnixMs() // its slot or consumer is named after that
 		}
 		p.put(s, old.GetRevision())
-		p.step(step, "")
+		p.step(step, tableSummary(s))
 	}
 	return used
+}
+
+// sourceChanges compares two versions of a source. Each index counts as a setting of its own.
+func sourceChanges(old, s *clusterpb.Source) []wire.Change {
+	changes := settingChanges(trigger.SourceValues(old), trigger.SourceValues(s))
+	changes = slices.DeleteFunc(changes, func(c wire.Change) bool { return c.Setting == "indexes" })
+	return append(changes, diff(indexTexts(old), indexTexts(s))...)
+}
+
+func indexTexts(s *clusterpb.Source) map[string]string {
+	texts := map[string]string{}
+	for _, index := range indexesOf(s) {
+		texts["index "+index.Name] = index.String()
+	}
+	return texts
+}
+
+func indexesOf(s *clusterpb.Source) []typed.Index {
+	indexes, _ := typed.ParseIndexes(s.GetIndexes()) // trigger.ParseSource has checked them
+	return indexes
+}
+
+// tableSummary describes a new typed table. It returns "" for any other source.
+func tableSummary(s *clusterpb.Source) string {
+	if !typed.Is(s) {
+		return ""
+	}
+	parts := []string{"key [" + strings.Join(s.GetKey(), ", ") + "]"}
+	for _, index := range indexesOf(s) {
+		parts = append(parts, "index "+index.Name+" "+index.String())
+	}
+	if s.GetExpires() != "" {
+		parts = append(parts, "expires "+s.GetExpires())
+	}
+	return strings.Join(parts, ", ")
+}
+
+// sourceLosses describes the data that a change of a source's settings would delete.
+func sourceLosses(old, s *clusterpb.Source) (losses []string) {
+	name := s.GetKind() + "/" + s.GetName()
+	if kept := s.GetRetentionMs(); kept != 0 && (kept < old.GetRetentionMs() || old.GetRetentionMs() == 0) {
+		losses = append(losses, fmt.Sprintf("the events of %s that are older than %v", name, setting.Millis(kept)))
+	}
+	if s.GetExpires() != "" && s.GetExpires() != old.GetExpires() {
+		losses = append(losses, fmt.Sprintf("the items of %s whose %s has passed", name, s.GetExpires()))
+	}
+	return losses
+}
+
+// warnOfBackfills names the indexes that a change adds to a table, or gives another key.
+func (p *planner) warnOfBackfills(old, s *clusterpb.Source) {
+	before := typed.Definition{Indexes: indexesOf(old)}
+	for _, index := range indexesOf(s) {
+		if was := before.Index(index.Name); was == nil || !slices.Equal(was.Key, index.Key) {
+			p.warn("queries of index %s fail until it has all items of table %s; if the table is large, deploy the index before the code that needs it", index.Name, s.GetName())
+		}
+	}
 }
 
 // KeepAWSSettings copies from old what only AWS's APIs set.
 func KeepAWSSettings(old, s *clusterpb.Source) {
 	s.Tags, s.SqsAttributes, s.CorsXml = old.GetTags(), old.GetSqsAttributes(), old.GetCorsXml()
+	s.Throughput = old.GetThroughput()
 }

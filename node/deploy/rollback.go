@@ -216,7 +216,7 @@ func (p *planner) keepData(to *clusterpb.Release) {
 	}
 	for _, s := range to.GetSources() {
 		if now := p.Before.Source(state.SourceKeyOf(s)); now != nil {
-			stays(s.GetKind()+"/"+s.GetName(), settingChanges(trigger.SourceValues(s), trigger.SourceValues(now)))
+			stays(s.GetKind()+"/"+s.GetName(), sourceChanges(s, now))
 		}
 	}
 }

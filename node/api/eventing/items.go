@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
@@ -53,6 +54,9 @@ func (s *Items) tableOf(c *rest.Request) (table.Table, time.Duration, error) {
 	source := s.Control.View().Source(key)
 	if source == nil {
 		return table.Table{}, 0, rest.NoSource(key)
+	}
+	if typed.Is(source) {
+		return table.Table{}, 0, rest.BadRequest("table " + key.Name + " is typed; use a DynamoDB client")
 	}
 	return table.Table{App: string(key.App), Name: key.Name}, time.Duration(source.GetTtlMs()) * time.Millisecond, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -16,8 +17,12 @@ import (
 // item serves the operations on tables and buckets.
 func (s *Server) item(ctx context.Context, r *request) (*plugins.HostReply, error) {
 	in := r.source()
-	if s.cfg.View().Source(in) == nil {
+	source := s.cfg.View().Source(in)
+	if source == nil {
 		return nil, problem(frame.ErrorNotFound, "app %s has no %s %s", in.App, in.Kind, in.Name)
+	}
+	if typed.Is(source) {
+		return nil, problem(frame.ErrorInvalid, "table %s is typed; use a DynamoDB client, which needs no settings here", in.Name)
 	}
 	var serve func(context.Context, *request, string, string) (*plugins.HostReply, error)
 	if in.Kind == state.TableSource {

@@ -143,6 +143,14 @@ type SourceSpec struct {
 	RetentionMS uint64 `json:"retention_ms,omitempty"`
 	// Lifetime of items that are written without a TTL (at most 3650d).
 	ItemTTLMS uint64 `json:"item_ttl_ms,omitempty"`
+	// Partition key and optional sort key of a typed table, each as NAME, NAME:number or NAME:binary.
+	Key []string `json:"key,omitempty"`
+	// Secondary indexes of a typed table, by name; each has a key, and may have local and include.
+	Indexes json.RawMessage `json:"indexes,omitempty"`
+	// Attribute that holds the date when an item of a typed table expires, in seconds since 1970.
+	Expires string `json:"expires,omitempty"`
+	// Versions of an item in the events of a typed table, which has both unless this is set (both, new, old, keys).
+	Images string `json:"images,omitempty" enum:"both,new,old,keys"`
 	// Tables whose changes become events, each as TABLE or SCHEMA.TABLE.
 	Tables []string `json:"tables,omitempty"`
 }
