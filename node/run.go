@@ -122,6 +122,7 @@ func (n *Node) lead(ctx context.Context) {
 	wg.Go(func() { n.contacts.Run(ctx, n.planner.Wake) })
 	wg.Go(func() { n.fireSchedules(ctx) })
 	wg.Go(func() { n.followTriggers(ctx) })
+	wg.Go(func() { n.services.backfills.Run(ctx) })
 	wg.Go(func() { n.scanner.Watch(ctx, n.cluster, n.services.publisher) })
 	wg.Go(func() { n.connected.Manager.Lead(ctx) })
 	wg.Go(func() { n.durable.Sweep(ctx, n.bookkeeping()) })

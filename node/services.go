@@ -10,9 +10,11 @@ import (
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/api/aws"
+	"github.com/covey-dev/covey/node/api/aws/dynamodb"
 	"github.com/covey-dev/covey/node/api/aws/eventbridge"
 	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/aws/kinesis"
@@ -37,6 +39,8 @@ type services struct {
 	publisher *publish.Publisher
 	buckets   *bucket.Store
 	tables    *table.Store
+	typed     *typed.Store
+	backfills *typed.Backfiller
 	s3        *s3.Handler
 	aws       *aws.Server
 	signed    aws.Admit
@@ -79,6 +83,8 @@ func (n *Node) openServices(context.Context) (err error) {
 	s.publisher = publish.New(n.connected, contentStore{n.quotas}, n.cluster, n.cfg.Clock)
 	s.buckets = bucket.New(n.events, n.quotas, n.cfg.Clock)
 	s.tables = table.New(n.events)
+	s.typed = typed.New(n.events, n.cluster, n.cluster.Clock().Now)
+	s.backfills = typed.NewBackfiller(s.typed, n.log)
 	requests := &auth.Verifier{
 		Credentials: func() auth.Credentials { return n.credentials }, DayKey: n.keys.access.DayKey, Clock: n.cfg.Clock,
 		MatchesV2: n.keys.access.MatchesV2, Functions: n.keys.instances.Keys,
@@ -96,6 +102,7 @@ func (n *Node) openServices(context.Context) (err error) {
 	}
 	s.signed = requests.Signed
 	s.aws, err = aws.NewServer(n.log, n.registry,
+		dynamodb.New(s.typed, n.events, s.publisher, awsControl{n.cluster}),
 		eventbridge.New(s.publisher),
 		kinesis.New(s.publisher),
 		secretsmanager.New(n.keys.secrets),

@@ -23,7 +23,7 @@ type Code struct {
 
 // New returns an error with this code. The client sees the message.
 func (c Code) New(format string, args ...any) *Error {
-	return &Error{c, strings.ToValidUTF8(fmt.Sprintf(format, args...), "\uFFFD")}
+	return &Error{Code: c, Message: strings.ToValidUTF8(fmt.Sprintf(format, args...), "\uFFFD")}
 }
 
 // SenderFault reports whether repeating the request is pointless.
@@ -33,6 +33,17 @@ func (c Code) SenderFault() bool { return c.Status < http.StatusInternalServerEr
 type Error struct {
 	Code
 	Message string
+	// Members are added to the response in the JSON protocols. They must encode.
+	Members map[string]any
+}
+
+// With adds a member to the error, and returns it.
+func (e *Error) With(name string, value any) *Error {
+	if e.Members == nil {
+		e.Members = map[string]any{}
+	}
+	e.Members[name] = value
+	return e
 }
 
 func (e *Error) Error() string { return e.Message }
@@ -78,7 +89,7 @@ func (r *Request) Failure(err error) *Error {
 		return e
 	}
 	if e, ok := errors.AsType[*sigv4.Error](err); ok {
-		return &Error{code(string(e.Code), http.StatusForbidden), e.Message}
+		return &Error{Code: code(string(e.Code), http.StatusForbidden), Message: e.Message}
 	}
 	f, c := rest.FailureOf(err), errUnavailable
 	switch f.Code {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"encoding/xml"
+	"maps"
 	"net/http"
 	"path"
 	"strconv"
@@ -75,14 +76,14 @@ func (p protocol) operation(r *http.Request, body []byte) string {
 	return r.Method + " " + r.URL.EscapedPath()
 }
 
-// fail sends an error. Its documents hold only strings, so encoding cannot fail.
+// fail sends an error. Encoding it cannot fail.
 func (p protocol) fail(w http.ResponseWriter, r *http.Request, id string, e *Error) {
 	fault := "Receiver"
 	if e.SenderFault() {
 		fault = "Sender"
 	}
 	var body []byte
-	switch document := map[string]string{"__type": e.Name, "message": e.Message}; p {
+	switch document := map[string]any{"__type": e.Name, "message": e.Message}; p {
 	case query, restXML:
 		detail := "<Error>" + element("Type", fault) + element("Code", e.Query) + element("Message", e.Message) + "</Error>"
 		body = []byte("<ErrorResponse>" + detail + element("RequestId", id) + "</ErrorResponse>")
@@ -94,6 +95,7 @@ func (p protocol) fail(w http.ResponseWriter, r *http.Request, id string, e *Err
 		body, _ = cbor.Marshal(document)
 	default:
 		w.Header().Set("X-Amzn-Errortype", e.Name)
+		maps.Copy(document, e.Members)
 		body, _ = json.Marshal(document)
 	}
 	if strings.HasPrefix(r.Header.Get("X-Amz-Target"), "AmazonSQS.") {

@@ -53,12 +53,14 @@ func App(caller auth.Principal, account string) state.AppName {
 }
 
 // Source authorizes the operation on a source, which need not exist, and returns its key.
-// Every operation finds its sources this way.
 func (r *Request) Source(kind state.SourceKind, account, name string) (state.SourceKey, error) {
 	key := state.SourceKey{Kind: kind, App: App(r.Caller, account), Name: name}
 	r.source = key
-	return key, r.May(r.service.Needs[r.Operation], key)
+	return key, r.May(r.Needs(), key)
 }
+
+// Needs returns the operation's entry in [Service.Needs].
+func (r *Request) Needs() permission.Action { return r.service.Needs[r.Operation] }
 
 // May authorizes an action on a source. A caller other than a function needs the invoke scope.
 func (r *Request) May(action permission.Action, key state.SourceKey) error {
@@ -67,15 +69,27 @@ func (r *Request) May(action permission.Action, key state.SourceKey) error {
 
 // SourceByARN is like Source for a name, or an ARN whose resource is prefix and a name.
 func (r *Request) SourceByARN(kind state.SourceKind, prefix, text string) (state.SourceKey, error) {
-	if text != "" && !strings.Contains(text, ":") {
-		return r.Source(kind, "", text)
+	key, err := r.ParseSource(kind, prefix, text)
+	if err != nil {
+		return key, err
 	}
-	account, resource, ok := arn.Parse(text, r.service.Name)
-	name, found := strings.CutPrefix(resource, prefix)
-	if !ok || !found {
-		return state.SourceKey{}, r.service.Invalid.New("%.200q is not a %s; expected %s.", text, kind, arn.New(r.service.Name, prefix+"NAME"))
+	return key, r.May(r.Needs(), key)
+}
+
+// ParseSource is like SourceByARN, but leaves it to the operation to authorize each item.
+func (r *Request) ParseSource(kind state.SourceKind, prefix, text string) (state.SourceKey, error) {
+	account, name := "", text
+	if text == "" || strings.Contains(text, ":") {
+		var resource string
+		var isARN, found bool
+		account, resource, isARN = arn.Parse(text, r.service.Name)
+		name, found = strings.CutPrefix(resource, prefix)
+		if !isARN || !found {
+			return state.SourceKey{}, r.service.Invalid.New("%.200q is not a %s; expected %s.", text, kind, arn.New(r.service.Name, prefix+"NAME"))
+		}
 	}
-	return r.Source(kind, account, name)
+	r.source = state.SourceKey{Kind: kind, App: App(r.Caller, account), Name: name}
+	return r.source, nil
 }
 
 // Attributes returns the initial attributes of an event that the caller sends.

@@ -2,6 +2,7 @@ package aws
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,20 +58,29 @@ type Service struct {
 	// CBOR accepts that encoding too. It suits only inputs without nested collections,
 	// because the decoder limits each collection separately.
 	CBOR bool
+	// Unmarshal, if set, decodes JSON requests. The client sees an *Error as it is.
+	Unmarshal func(body []byte, in any) error
+	// MaxValues, if set, raises the limit on the tokens of a JSON request.
+	MaxValues int
 }
 
 // Operation decodes its input and runs.
-type Operation func(ctx context.Context, r *Request, decode func(Input) error) (output any, err error)
+type Operation func(ctx context.Context, r *Request, decode func(in any) error) (output any, err error)
 
 // Input is the generated input type of an operation.
 type Input interface{ Validate(*Check) }
 
 // Bind makes an operation of a method.
 func Bind[In Input, Out any](method func(context.Context, *Request, *In) (*Out, error)) Operation {
-	return func(ctx context.Context, r *Request, decode func(Input) error) (any, error) {
+	return func(ctx context.Context, r *Request, decode func(any) error) (any, error) {
 		in := new(In)
-		if err := decode(any(in).(Input)); err != nil {
+		if err := decode(in); err != nil {
 			return nil, err
+		}
+		var c Check
+		(*in).Validate(&c)
+		if c.err != nil {
+			return nil, c.err
 		}
 		return method(ctx, r, in)
 	}
@@ -178,17 +188,19 @@ func (r *Request) run(w http.ResponseWriter, p protocol, admit Admit, forward re
 		again.Body = io.NopCloser(bytes.NewReader(body))
 		return forward(w, &again, r.Caller)
 	}
-	out, err := r.service.Operations[r.Operation](ctx, r, func(in Input) error {
-		// A value takes at least two bytes of text.
-		if err := budget.From(ctx).Take(valueCost * int64(min(len(body)+len(r.HTTP.URL.RawQuery), 2*maxValues)) / 2); err != nil {
+	out, err := r.service.Operations[r.Operation](ctx, r, func(in any) error {
+		values, err := r.countValues(p, body)
+		if err != nil {
 			return err
 		}
-		if err := r.decode(p, body, in); err != nil {
+		if err := budget.From(ctx).Take(valueCost * int64(values)); err != nil {
+			return err
+		}
+		err = r.decode(p, body, in)
+		if _, known := errors.AsType[*Error](err); err != nil && !known {
 			return r.service.Invalid.New("The request is malformed: %.300v.", err)
 		}
-		var c Check
-		in.Validate(&c)
-		return c.err
+		return err
 	})
 	if err != nil {
 		return nil, err
@@ -213,7 +225,22 @@ func (s *Service) find(p protocol, requested string) (string, error) {
 	return name, nil
 }
 
-func (r *Request) decode(p protocol, body []byte, in Input) error {
+// countValues returns the most values that decoding a request can produce.
+func (r *Request) countValues(p protocol, body []byte) (int, error) {
+	most := (len(body) + len(r.HTTP.URL.RawQuery)) / 2 // a value takes at least two bytes of text
+	if p == query || p == cbor11 || most <= maxValues {
+		return min(most, maxValues), nil // their decoders have that limit
+	}
+	limit, tokens := cmp.Or(r.service.MaxValues, maxValues), jsontext.NewDecoder(bytes.NewBuffer(body))
+	for n := range limit {
+		if _, err := tokens.ReadToken(); err != nil {
+			return n, nil // the decoder reports a syntax error
+		}
+	}
+	return 0, r.service.Invalid.New("The request is malformed: it has more than %d values.", limit)
+}
+
+func (r *Request) decode(p protocol, body []byte, in any) error {
 	switch {
 	case p == query:
 		// The first value counts. SQS's clients may address a queue by the path instead.
@@ -226,14 +253,10 @@ func (r *Request) decode(p protocol, body []byte, in Input) error {
 			return err
 		}
 		return mode.Unmarshal(body, in)
+	case r.service.Unmarshal != nil:
+		return r.service.Unmarshal(body, in)
 	}
-	tokens := jsontext.NewDecoder(bytes.NewBuffer(body))
-	for range maxValues {
-		if _, err := tokens.ReadToken(); err != nil {
-			return json.Unmarshal(body, in) // which reports a syntax error too
-		}
-	}
-	return fmt.Errorf("it has more than %d values", maxValues)
+	return json.Unmarshal(body, in)
 }
 
 func (r *Request) encode(p protocol, out any) ([]byte, error) {

@@ -33,13 +33,8 @@ import (
 	"github.com/covey-dev/covey/node/auth"
 )
 
-const (
-	// maxQueues limits a page of ListQueues. It is also the number of queues in an app at
-	// which its functions cannot create more.
-	maxQueues = 1000
-	// maxConflicts limits the retries of a change that races with others.
-	maxConflicts = 10
-)
+// maxQueues limits a page of ListQueues.
+const maxQueues = 1000
 
 var (
 	errInvalid = aws.Code{Name: "InvalidParameterValue", Query: "InvalidParameterValue", Status: http.StatusBadRequest}
@@ -109,19 +104,6 @@ func (q queue) url(r *aws.Request) string {
 	return sender.Of(r.HTTP).Scheme() + "://" + r.HTTP.Host + "/" + q.account(r) + "/" + q.key.Name
 }
 
-func (q queue) mayManage(r *aws.Request) error {
-	switch {
-	case !r.Caller.IsFunction():
-		if err := r.Caller.Allows(auth.Deploy, q.key.App); err != nil {
-			return err
-		}
-		return r.NeedVoter()
-	case r.Caller.Function.Config.GetPermissions() == nil && !q.GetCreatedByFunction():
-		return aws.ErrDenied.New("A function may call %s only for queues that a function created; use `covey queue` for %s.", r.Operation, q.key.Name)
-	}
-	return r.May(permission.Manage, q.key)
-}
-
 func (s service) getQueueURL(ctx context.Context, r *aws.Request, in *getQueueURLRequest) (*getQueueURLResult, error) {
 	q, err := s.find(ctx, r, in.QueueOwnerAWSAccountID, in.QueueName)
 	return &getQueueURLResult{QueueURL: q.url(r)}, err
@@ -158,7 +140,7 @@ func (s service) createQueue(ctx context.Context, r *aws.Request, in *createQueu
 	q, err := s.find(ctx, r, "", in.QueueName)
 	out := &createQueueResult{QueueURL: q.url(r)}
 	if errors.Is(err, publish.ErrNoSource) {
-		if err = s.create(ctx, r, q.key, in); !refused(err, clusterpb.RefusalCode_REFUSAL_CODE_EXISTS) {
+		if err = s.create(ctx, r, q.key, in); !aws.Refused(err, clusterpb.RefusalCode_REFUSAL_CODE_EXISTS) {
 			return out, err
 		}
 		q, err = s.find(ctx, r, "", in.QueueName)
@@ -183,7 +165,7 @@ func (s service) create(ctx context.Context, r *aws.Request, key state.SourceKey
 		Kind: string(key.Kind), App: string(key.App), Name: key.Name, Tags: in.Tags, CreatedByFunction: r.Caller.IsFunction(),
 		MaxReceives: trigger.MaxReceives, // SQS has no limit
 	}), key}
-	if err := q.mayManage(r); err != nil {
+	if err := r.MayManage(q.Source); err != nil {
 		return err
 	}
 	if err := checkTags(in.Tags); err != nil {
@@ -195,35 +177,10 @@ func (s service) create(ctx context.Context, r *aws.Request, key state.SourceKey
 	if q.GetOrdered() != strings.HasSuffix(key.Name, ".fifo") {
 		return errInvalid.New("FifoQueue must be true if, and only if, the queue's name ends in .fifo.")
 	}
-	if r.Caller.IsFunction() && len(s.control.View().Sources(key.App, key.Kind)) >= maxQueues {
-		return errOverLimit.New("Functions cannot create queues in an app that has %d.", maxQueues)
+	if r.Caller.IsFunction() && len(s.control.View().Sources(key.App, key.Kind)) >= aws.MaxCreated {
+		return errOverLimit.New("Functions cannot create queues in an app that has %d.", aws.MaxCreated)
 	}
-	return s.put(ctx, q)
-}
-
-// put saves a queue unless another request has changed or created it meanwhile.
-func (s service) put(ctx context.Context, q queue) error {
-	if q.GetRevision() == 0 {
-		return s.propose(ctx, state.Create(q.Source))
-	}
-	return s.propose(ctx, state.PutAt(q.Source, q.GetRevision()))
-}
-
-func (s service) propose(ctx context.Context, cmd *clusterpb.Command) error {
-	cmd.Id = rest.NewID()
-	if _, err := proto.Marshal(cmd); err != nil {
-		return errInvalid.New("Names and values must be UTF-8.")
-	}
-	result, err := s.control.Propose(ctx, cmd)
-	if err != nil {
-		return err
-	}
-	return state.Refused(result)
-}
-
-func refused(err error, code clusterpb.RefusalCode) bool {
-	e, ok := errors.AsType[*state.RefusalError](err)
-	return ok && e.Code == code
+	return r.Save(ctx, s.control, q.Source)
 }
 
 // manage is open for the operations that change or discard a queue.
@@ -232,12 +189,12 @@ func (s service) manage(ctx context.Context, r *aws.Request, url string) (queue,
 	if err != nil {
 		return q, err
 	}
-	return q, q.mayManage(r)
+	return q, r.MayManage(q.Source)
 }
 
 // update saves the changes that edit makes to a copy of the queue.
 func (s service) update(ctx context.Context, r *aws.Request, url string, edit func(queue) error) error {
-	for range maxConflicts {
+	for range aws.MaxConflicts {
 		q, err := s.manage(ctx, r, url)
 		if err != nil {
 			return err
@@ -246,7 +203,7 @@ func (s service) update(ctx context.Context, r *aws.Request, url string, edit fu
 		if err := edit(q); err != nil {
 			return err
 		}
-		if err := s.put(ctx, q); !refused(err, clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT) {
+		if err := r.Save(ctx, s.control, q.Source); !aws.Refused(err, clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT) {
 			return err
 		}
 	}
@@ -259,8 +216,7 @@ func (s service) deleteQueue(ctx context.Context, r *aws.Request, in *deleteQueu
 	if err != nil {
 		return err
 	}
-	err = s.propose(ctx, state.Delete(&clusterpb.Source{Kind: q.GetKind(), App: q.GetApp(), Name: q.GetName()}))
-	if err != nil {
+	if err := r.Remove(ctx, s.control, q.key); err != nil {
 		return err
 	}
 	if _, err := s.broker.Commit(ctx, trigger.DeleteSourceTxn(q.key)); err != nil {
