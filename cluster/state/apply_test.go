@@ -488,7 +488,7 @@ func TestRollbackReturnsToWhatWasLive(t *testing.T) {
 	l.no(rollback, clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "--to")
 }
 
-func TestNonVoterManagesOnlyTheQueuesOfItsFunctions(t *testing.T) {
+func TestNonVoterManagesOnlyTheSourcesOfItsFunctions(t *testing.T) {
 	t.Parallel()
 	l := newHarness(t)
 	l.ok(member("n1", func(m *clusterpb.Member) { m.Labels = map[string]string{"runs": "f"} }))
@@ -497,6 +497,8 @@ func TestNonVoterManagesOnlyTheQueuesOfItsFunctions(t *testing.T) {
 		c.NodeSelector, c.Permissions = map[string]string{"runs": "f"}, &clusterpb.Permissions{Rules: []string{"queue/listed: manage"}}
 	}))
 	byFunction := func(s *clusterpb.Source) { s.CreatedByFunction = true }
+	keyed := func(s *clusterpb.Source) { s.Key = []string{"id"} }
+	l.ok(putSource(TableSource, "typed", keyed))
 	l.ok(putSource(QueueSource, "listed"))
 	l.ok(putSource(QueueSource, "other"))
 	for _, c := range []struct {
@@ -509,6 +511,9 @@ func TestNonVoterManagesOnlyTheQueuesOfItsFunctions(t *testing.T) {
 		{"n1", putSource(QueueSource, "other"), false},
 		{"n2", putSource(QueueSource, "new", byFunction), true},
 		{"n2", putSource(QueueSource, "new"), false},
+		{"n2", putSource(TableSource, "new", byFunction, keyed), true},
+		{"n2", putSource(TableSource, "new", byFunction), false},
+		{"n2", putSource(TableSource, "typed", byFunction, keyed), false},
 	} {
 		c.cmd.Actor = &clusterpb.Actor{Id: "shop/f:1", App: "shop"}
 		if err := l.view().FromNonVoter(c.node, c.cmd, l.view().Time()); (err == nil) != c.may {

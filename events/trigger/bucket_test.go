@@ -42,13 +42,14 @@ func TestChangesHaveRisingSequenceNumbers(t *testing.T) {
 		{tableKind(), "dynamodb.SequenceNumber", "sequence"},
 		{bucketKind(), "s3.object.sequencer", "object.sequencer"},
 	} {
-		event, err := c.kind.lambda(resolved{}, batch)
+		from := resolved{view: newShop(t).store.View}
+		event, err := c.kind.lambda(from, batch)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for i, d := range batch {
 			lambda := gjson.GetBytes(event, fmt.Sprint("Records.", i, ".", c.lambda))
-			raw := gjson.GetBytes(c.kind.content(resolved{}, d), c.raw)
+			raw := gjson.GetBytes(c.kind.content(from, d), c.raw)
 			if lambda.Uint() != d.Position || raw.Uint() != d.Position {
 				t.Errorf("change %d of a %s has the numbers %v and %v", d.Position, c.kind.Name, lambda, raw)
 			}
