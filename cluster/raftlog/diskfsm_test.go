@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/integrity"
 )
 
@@ -78,7 +79,7 @@ func TestSnapshotOfSeveralSyncsIsWhole(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	state := bytes.Repeat([]byte("state"), syncEvery/2)
+	state := bytes.Repeat([]byte("state"), fsync.EveryBytes/2)
 	_, err = io.Copy(sink, bytes.NewReader(state))
 	if err := errors.Join(err, sink.Close()); err != nil {
 		t.Fatal(err)

@@ -80,10 +80,6 @@ type snapshotReader struct {
 	index Index
 }
 
-// syncEvery is how many snapshot bytes are written between syncs. Raft syncs only at
-// the end, and flushing a whole snapshot would stall every log on the disk.
-const syncEvery = 4 << 20
-
 // Create implements raft.SnapshotStore.
 func (s Snapshots) Create(version raft.SnapshotVersion, index, term uint64, members raft.Configuration,
 	membersIndex uint64, trans raft.Transport,
@@ -111,7 +107,7 @@ func metaSum(m *raft.SnapshotMeta) []byte {
 	return fmt.Appendln(nil, integrity.Sum(0, b))
 }
 
-// syncingSink periodically syncs a snapshot file while it is being written.
+// syncingSink periodically syncs a snapshot file while it is being written. Raft syncs only at the end.
 type syncingSink struct {
 	raft.SnapshotSink
 	path     string
@@ -145,7 +141,7 @@ func (s *syncingSink) Cancel() error {
 // Write implements io.Writer.
 func (s *syncingSink) Write(p []byte) (int, error) {
 	n, err := s.SnapshotSink.Write(p)
-	if s.unsynced += n; err != nil || s.unsynced < syncEvery {
+	if s.unsynced += n; err != nil || s.unsynced < fsync.EveryBytes {
 		return n, err
 	}
 	s.unsynced = 0

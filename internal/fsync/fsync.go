@@ -65,14 +65,14 @@ func WriteFile(path string, data []byte) error {
 	})
 }
 
-// syncEvery is how many bytes Copy writes between syncs.
-const syncEvery = 4 << 20
-
-// Copy appends r to f and syncs it. It syncs as it goes, because one large sync would stall every
+// EveryBytes is how much of a large file to write between syncs. One large sync would stall every
 // log on the same disk.
+const EveryBytes = 4 << 20
+
+// Copy appends r to f, and syncs it after each EveryBytes and at the end.
 func Copy(f *os.File, r io.Reader) error {
 	for {
-		_, err := io.CopyN(f, r, syncEvery)
+		_, err := io.CopyN(f, r, EveryBytes)
 		if err == io.EOF { // a wrapped one is a failure of the reader
 			return f.Sync()
 		}

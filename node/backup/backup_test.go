@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -177,7 +178,7 @@ func TestDirectoryLeavesTheNodeItsDisk(t *testing.T) {
 	if err := markDirectory(d.path); err != nil {
 		t.Fatal(err)
 	}
-	err := d.put(t.Context(), "backup", func(w io.Writer) error { _, err := w.Write(make([]byte, syncEvery)); return err })
+	err := d.put(t.Context(), "backup", func(w io.Writer) error { _, err := w.Write(make([]byte, fsync.EveryBytes)); return err })
 	if left, _ := os.ReadDir(d.path); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), makeRoom) || len(left) != 1 { // the marker
 		t.Errorf("got %v, and the files %v", err, left)
 	}

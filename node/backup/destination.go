@@ -80,8 +80,6 @@ const (
 	marker = ".covey-backups"
 	// partial ends the name of a file until it is complete.
 	partial = ".partial"
-	// syncEvery is the number of bytes between syncs. One large sync would stall a Raft log on the same disk.
-	syncEvery = 4 << 20
 	// makeRoom is the remedy for a full destination.
 	makeRoom = "free some space there, or lower --keep with `covey backup schedule`"
 )
@@ -121,7 +119,7 @@ func (d directory) put(_ context.Context, name string, write func(io.Writer) err
 	}
 	shared, unsynced := sameDisk(d.path, d.dataDir), 0
 	err = write(io.MultiWriter(f, &meter{add: func(n int) error {
-		if unsynced += n; unsynced < syncEvery {
+		if unsynced += n; unsynced < fsync.EveryBytes {
 			return nil
 		}
 		if unsynced = 0; shared && d.lowOnSpace() {
