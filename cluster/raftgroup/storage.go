@@ -98,12 +98,14 @@ func (g *Group) Storage() (s Storage) {
 func (g *Group) admitGrowth() error {
 	if s := g.Storage(); s.Missing > 0 {
 		return errdefs.WithRemedy(
-			fmt.Errorf("the %s group is %w: it stores %s, and a voter needs %s more to hold a second copy", g.cfg.Name, errdefs.ErrDiskFull, rounded(s.Size), rounded(s.Missing)),
+			fmt.Errorf("the %s group is %w: it stores %s, and a voter needs %s more to hold a second copy",
+				g.cfg.Name, errdefs.ErrDiskFull, setting.Rounded(s.Size), setting.Rounded(s.Missing)),
 			"delete data, or enlarge the disk that `covey status` names")
 	}
 	if g.space.Low() {
 		return errdefs.WithRemedy(
-			fmt.Errorf("the leader of the %s group is almost %w: it needs %s free, and has %s", g.cfg.Name, errdefs.ErrDiskFull, rounded(g.cfg.Disk.Low), rounded(g.space.Free())),
+			fmt.Errorf("the leader of the %s group is almost %w: it needs %s free, and has %s",
+				g.cfg.Name, errdefs.ErrDiskFull, setting.Rounded(g.cfg.Disk.Low), setting.Rounded(g.space.Free())),
 			"free some space on the node that `covey doctor` names")
 	}
 	return nil
@@ -119,10 +121,8 @@ func CheckSpace(size, free int64) error {
 	if size <= free {
 		return nil
 	}
-	return fmt.Errorf("%w: the copy needs %s, which is %s more than is free", errdefs.ErrDiskFull, rounded(size), rounded(size-free))
+	return fmt.Errorf("%w: the copy needs %s, which is %s more than is free", errdefs.ErrDiskFull, setting.Rounded(size), setting.Rounded(size-free))
 }
-
-func rounded(bytes int64) string { return setting.Bytes(bytes).Rounded() }
 
 // copySize returns the size of the copy that this member may have to hold.
 func (g *Group) copySize() int64 {

@@ -54,7 +54,7 @@ func CopyDir(ctx context.Context, from, to string) error {
 	}
 	err := copyTree(ctx, from, to)
 	if boltfile.Full(err) {
-		err = fmt.Errorf("%w; the copy needs %s", err, setting.Bytes(DiskUsage(from)).Rounded())
+		err = fmt.Errorf("%w; the copy needs %s", err, setting.Rounded(DiskUsage(from)))
 	}
 	if err != nil {
 		return errors.Join(err, filetree.Remove(to))

@@ -93,9 +93,9 @@ func (b Bytes) String() string {
 	return strconv.FormatUint(uint64(b), 10) + unit
 }
 
-// Rounded formats b for people, with one decimal at most: 1.5 MiB.
-func (b Bytes) Rounded() string {
-	value, units := float64(b), []string{"B", "KiB", "MiB", "GiB", "TiB"}
+// Rounded formats a size for people, with one decimal at most: 1.5 MiB.
+func Rounded[T ~int | ~int64 | ~uint64](bytes T) string {
+	value, units := float64(bytes), []string{"B", "KiB", "MiB", "GiB", "TiB"}
 	for value >= 1024 && len(units) > 1 {
 		value, units = value/1024, units[1:]
 	}

@@ -67,7 +67,7 @@ func duration(took interface{ Seconds() float64 }) string {
 func size(n any) string {
 	signed, _ := n.(int64)
 	unsigned, _ := n.(uint64)
-	return setting.Bytes(uint64(max(signed, 0)) + unsigned).Rounded()
+	return setting.Rounded(uint64(max(signed, 0)) + unsigned)
 }
 
 // percent is for the attributes of SVG.

@@ -37,7 +37,7 @@ func (c *checks) lag(f clusterFacts, group string, l wire.Lag) {
 	name := f.names(l.Node)
 	detail := fmt.Sprintf("it is %d entries behind", l.Entries)
 	if l.CopyBytes > 0 {
-		detail = fmt.Sprintf("it has %s of a copy of %s (%d %%)", rounded(l.SentBytes), rounded(l.CopyBytes), 100*l.SentBytes/l.CopyBytes)
+		detail = fmt.Sprintf("it has %s of a copy of %s (%d %%)", setting.Rounded(l.SentBytes), setting.Rounded(l.CopyBytes), 100*l.SentBytes/l.CopyBytes)
 	}
 	remedy := "check its disk, its log and its link to the leader, or write less until it has caught up"
 	if l.Error != "" {
@@ -52,16 +52,14 @@ func (c *checks) lag(f clusterFacts, group string, l wire.Lag) {
 }
 
 func (c *checks) store(s wire.StoreStatus, smallest string) {
-	use := fmt.Sprintf("%s of the %s for which %s has room", rounded(s.Bytes), rounded(s.LimitBytes), smallest)
+	use := fmt.Sprintf("%s of the %s for which %s has room", setting.Rounded(s.Bytes), setting.Rounded(s.LimitBytes), smallest)
 	const deleteData = "delete data (`covey app list` shows what each app stores)"
 	switch {
 	case s.MissingBytes > 0:
 		c.add("store", wire.Critical, "the event store is full, so it refuses new data and drops change records early: it takes "+use,
-			fmt.Sprintf("%s, or give %s over %s more disk space", deleteData, smallest, rounded(s.MissingBytes)))
+			fmt.Sprintf("%s, or give %s over %s more disk space", deleteData, smallest, setting.Rounded(s.MissingBytes)))
 	case s.AlmostFull:
 		c.add("store", wire.Warning, "the event store is almost full, so it drops change records early: it takes "+use, deleteData+", or enlarge the voters' disks")
 	}
 	c.pass("store", "the event store takes "+use)
 }
-
-func rounded(bytes int64) string { return setting.Bytes(bytes).Rounded() }

@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -133,9 +134,9 @@ func (c *checks) storage(cfg *Config, f nodeFacts) {
 	const makeRoom = "free some space; `covey app list` shows what each app stores"
 	free := fmt.Sprintf("%d MiB free in %s", f.diskFree>>20, cfg.DataDir)
 	if f.diskFree < cfg.DiskWatermark {
-		c.add("disk", wire.Critical, "its disk is full, so it refuses writes: "+free+", and it needs "+rounded(cfg.DiskWatermark), makeRoom)
+		c.add("disk", wire.Critical, "its disk is full, so it refuses writes: "+free+", and it needs "+setting.Rounded(cfg.DiskWatermark), makeRoom)
 	} else if f.diskFree < f.standbyNeeds {
-		c.add("disk", wire.Warning, "if it becomes a voter, the event store will be full: "+free, "give it "+rounded(f.standbyNeeds-f.diskFree)+" more disk space")
+		c.add("disk", wire.Warning, "if it becomes a voter, the event store will be full: "+free, "give it "+setting.Rounded(f.standbyNeeds-f.diskFree)+" more disk space")
 	} else if f.diskFree < diskWarning {
 		c.add("disk", wire.Warning, "its disk has only "+free, makeRoom)
 	}

@@ -75,7 +75,7 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 			health = fmt.Sprintf("%d of %d voters healthy", group.Healthy, group.Voters)
 		}
 		if store := group.Store; store != nil {
-			health += fmt.Sprintf("; stores %s of at most %s", setting.Bytes(store.Bytes).Rounded(), setting.Bytes(store.LimitBytes).Rounded())
+			health += fmt.Sprintf("; stores %s of at most %s", setting.Rounded(store.Bytes), setting.Rounded(store.LimitBytes))
 		}
 		t.row(group.Name+" group", health)
 	}

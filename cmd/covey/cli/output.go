@@ -126,7 +126,7 @@ func (t *table) write(w io.Writer) error {
 	return tw.Flush()
 }
 
-func size[T ~int | ~int64 | ~uint64](n T) string { return setting.Bytes(n).Rounded() }
+func size[T ~int | ~int64 | ~uint64](n T) string { return setting.Rounded(n) }
 
 // millis formats a duration in milliseconds, with fewer decimals for larger values.
 func millis(d wire.Duration) string {

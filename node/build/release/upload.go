@@ -44,7 +44,7 @@ func (r *Release) sendFile(ctx context.Context, p Progress, file codeFile) error
 		blob = file.Blob
 	}
 	if file.part || r.File.Whole {
-		p.Say("uploading %s of %s", setting.Bytes(file.Size).Rounded(), file.what)
+		p.Say("uploading %s of %s", setting.Rounded(file.Size), file.what)
 	}
 	return upload(ctx, p, r.Client, r.App, blob, file.what, func() (io.ReadCloser, error) { return os.Open(file.path) })
 }
@@ -74,7 +74,7 @@ func uploadImage(ctx context.Context, p Progress, c *client.Client, app string, 
 				outcome = "uploaded"
 			}
 			if i < len(blobs)-1 {
-				p.Say("%s (%s): %s", what, setting.Bytes(b.Size).Rounded(), outcome)
+				p.Say("%s (%s): %s", what, setting.Rounded(b.Size), outcome)
 			}
 		}
 	}
