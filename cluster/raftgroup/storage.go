@@ -10,6 +10,7 @@ import (
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/internal/sparse"
 )
 
 const (
@@ -181,7 +182,7 @@ func (c *consumer) Read(p []byte) (int, error) {
 	n, err := c.file.ReadAt(p, c.read)
 	c.read += int64(n)
 	if c.read-c.freed >= step {
-		raftlog.Deallocate(c.file.File, c.freed, step)
+		_ = sparse.Punch(c.file.File, c.freed, step) // otherwise Close frees it
 		c.freed += step
 	}
 	return n, err

@@ -24,8 +24,3 @@ func reserveBlocks(f *os.File, size int64) error {
 func Preallocate(f *os.File, size int64) {
 	_ = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, size) // the writes report a full disk
 }
-
-// Deallocate frees the space of a part of a file, if the file system can. That part then reads as zeros.
-func Deallocate(f *os.File, offset, size int64) {
-	_ = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, offset, size) // deleting it will
-}

@@ -15,6 +15,3 @@ func reserveBlocks(*os.File, int64) error { return errors.ErrUnsupported }
 
 // Preallocate does nothing on this platform.
 func Preallocate(*os.File, int64) {}
-
-// Deallocate does nothing on this platform.
-func Deallocate(*os.File, int64, int64) {}

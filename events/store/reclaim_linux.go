@@ -5,6 +5,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/sparse"
 )
 
 // reclaimBatch is how many pages Reclaim examines while it holds the store's lock.
@@ -62,7 +64,7 @@ func (st *Store) reclaim(from int) (next int, err error) {
 	defer func() { err = errors.Join(err, f.Close()) }()
 	fd, size := int(f.Fd()), int64(st.file.pageSize)
 	var start, end int64 // of the current run of free pages, which becomes one hole
-	defer func() { err = errors.Join(err, punch(fd, start, end)) }()
+	defer func() { err = errors.Join(err, sparse.Punch(f, start, end-start)) }()
 	for range reclaimBatch {
 		// Skip holes. On tmpfs, reading one through the memory map would fill it.
 		offset, err := unix.Seek(fd, int64(from)*size, unix.SEEK_DATA)
@@ -79,7 +81,7 @@ func (st *Store) reclaim(from int) (next int, err error) {
 			continue
 		}
 		if offset = int64(page.ID) * size; offset != end {
-			if err := punch(fd, start, end); err != nil {
+			if err := sparse.Punch(f, start, end-start); err != nil {
 				return -1, err
 			}
 			start = offset
@@ -87,11 +89,4 @@ func (st *Store) reclaim(from int) (next int, err error) {
 		end = offset + size
 	}
 	return from, nil
-}
-
-func punch(fd int, start, end int64) error {
-	if start == end {
-		return nil
-	}
-	return unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, start, end-start)
 }

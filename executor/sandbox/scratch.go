@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/covey-dev/covey/internal/capacity"
+	"github.com/covey-dev/covey/internal/sparse"
 )
 
 // A scratch disk is an ext4 file system in a file without a name, behind a loop device. Its space is
@@ -73,7 +74,7 @@ func (p *Process) openScratch(size int64) (*os.File, error) {
 // some time after the last mount, which is too late for an instance that waits for the space.
 func (p *Process) releaseScratch() {
 	if p.disk != nil {
-		_ = unix.Fallocate(int(p.disk.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, p.scratch) // then the kernel does
+		_ = sparse.Punch(p.disk, 0, p.scratch) // then the kernel does
 		_ = p.disk.Close()
 	}
 	p.sandbox.scratch.Add(-p.scratch)
