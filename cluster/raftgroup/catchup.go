@@ -119,7 +119,7 @@ func (t *diskTransport) sendCopy(id raft.ServerID, target raft.ServerAddress, re
 		if err := fsync.Copy(spool.File, &progressReader{r: live, report: stillLeads}); err != nil {
 			return fmt.Errorf("write the copy on the leader: %w", err)
 		}
-		source = &consumer{file: spool}
+		source = &freeingReader{file: spool}
 	}
 	req.Size = live.Size
 	g.metrics.copies.Inc()

@@ -146,7 +146,10 @@ func (p *prober) summarize(members []Member) {
 			h = health{lastIndex: last.slowest, diskUse: diskUse{free: last.capacity, capacity: last.capacity}}
 		}
 		next.slowest = min(next.slowest, h.lastIndex)
-		if m.Role == Voter && g.limits(h.diskUse) && (smallest == nil || h.capacity < smallest.capacity) {
+		if m.Role != Voter || !g.countsForLimit(h.diskUse) {
+			continue
+		}
+		if smallest == nil || h.capacity < smallest.capacity {
 			smallest = &smallestDisk{id: m.ID, capacity: h.capacity}
 			next.capacity = h.capacity
 		}

@@ -62,9 +62,9 @@ func (g *Group) limitOf(capacity int64) int64 {
 	return max(min(capacity/2-g.cfg.Limits.SnapshotBytes, capacity/(2*logShare+1)*logShare), 0)
 }
 
-// limits reports whether a voter's disk limits the state. One that something else has filled is a
-// failure, which must not stop the other voters.
-func (g *Group) limits(disk diskUse) bool { return disk.free+disk.copies > g.cfg.Disk.Low/2 }
+// countsForLimit reports whether a voter's disk counts for Storage.Limit. One that something else
+// has filled is a failure, which must not stop the other voters.
+func (g *Group) countsForLimit(disk diskUse) bool { return disk.free+disk.copies > g.cfg.Disk.Low/2 }
 
 // rememberCapacity stores demand.capacity if it has changed by a few percent.
 func (g *Group) rememberCapacity() {
@@ -170,20 +170,20 @@ func (s Scratch) Close() error {
 	return errors.Join(s.Truncate(0), s.File.Close(), os.Remove(s.Name()))
 }
 
-// consumer reads a Scratch once, and frees its space as it goes, so that the log can grow meanwhile.
-type consumer struct {
+// freeingReader reads a Scratch once, and frees its space as it goes, so that the log can grow meanwhile.
+type freeingReader struct {
 	file        Scratch
 	read, freed int64
 }
 
 // Read implements io.Reader.
-func (c *consumer) Read(p []byte) (int, error) {
+func (r *freeingReader) Read(p []byte) (int, error) {
 	const step = 4 << 20
-	n, err := c.file.ReadAt(p, c.read)
-	c.read += int64(n)
-	if c.read-c.freed >= step {
-		_ = sparse.Punch(c.file.File, c.freed, step) // otherwise Close frees it
-		c.freed += step
+	n, err := r.file.ReadAt(p, r.read)
+	r.read += int64(n)
+	if r.read-r.freed >= step {
+		_ = sparse.Punch(r.file.File, r.freed, step) // otherwise Close frees it
+		r.freed += step
 	}
 	return n, err
 }
