@@ -110,7 +110,7 @@ func TestScheduledBackupsThroughFailuresAndARestore(t *testing.T) {
 	data, err := os.ReadFile(partial.Location)
 	s.must(err)
 	for entry, want := range map[string]string{"blobs/": "lacks 1 of the blobs", "events": "lacks the event store"} {
-		_, err := backup.Verify(without(t, data, entry), t.TempDir(), nil)
+		_, err := backup.Verify(without(t, data, entry), nil)
 		s.fails(err, want)
 	}
 

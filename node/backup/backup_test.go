@@ -60,7 +60,7 @@ func TestBackupSkipsOnlyLostBlobs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := Verify(bytes.NewReader(data), t.TempDir(), nil); err != nil || got.Blobs != 3 || got.Skipped != 2 {
+	if got, err := Verify(bytes.NewReader(data), nil); err != nil || got.Blobs != 3 || got.Skipped != 2 {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	if _, err := archive(t, &blob.RemoteError{Cause: io.ErrClosedPipe}, "one", "half"); !errors.Is(err, io.ErrClosedPipe) {
@@ -79,7 +79,7 @@ func TestVerifyNoticesEveryChangedByteAndEveryCut(t *testing.T) {
 		changed := slices.Clone(data)
 		changed[i] ^= 1
 		for name, damaged := range map[string][]byte{"change": changed, "cut": data[:i]} {
-			if _, err := Verify(bytes.NewReader(damaged), "", nil); err == nil {
+			if _, err := Verify(bytes.NewReader(damaged), nil); err == nil {
 				t.Fatalf("a %s at byte %d of %d goes unnoticed", name, i, len(data))
 			}
 		}
@@ -190,7 +190,7 @@ func TestNewerFormatIsNotReportedAsDamage(t *testing.T) {
 	if err := addBytes(tar.NewWriter(&b), entryFormat, []byte("99\n")); err != nil {
 		t.Fatal(err)
 	}
-	_, err := Verify(&b, t.TempDir(), nil)
+	_, err := Verify(&b, nil)
 	if err == nil || errors.Is(err, ErrIncomplete) || !strings.Contains(err.Error(), "format 99") {
 		t.Errorf("got %v, want an error that names the format", err)
 	}

@@ -40,10 +40,10 @@ type Contents struct {
 }
 
 // Verify reads a whole backup and checks all that a restore would. With the content of an age
-// key file as identity, it also decrypts the sealing key. It copies the event store to dir
-// meanwhile; "" means the temporary directory. Blobs that the backup has skipped are not an error.
-func Verify(r io.Reader, dir string, identity []byte) (*Contents, error) {
-	scratch, err := os.MkdirTemp(dir, scratchPattern)
+// key file as identity, it also decrypts the sealing key. Meanwhile, it keeps a copy of the event
+// store in the temporary directory. Blobs that the backup has skipped are not an error.
+func Verify(r io.Reader, identity []byte) (*Contents, error) {
+	scratch, err := os.MkdirTemp("", scratchPattern)
 	if err != nil {
 		return nil, err
 	}

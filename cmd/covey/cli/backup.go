@@ -125,7 +125,7 @@ The exit code is 1 if the backup is damaged or has skipped data. One that has sk
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var contents *backup.Contents
 			if err := readBackup(cmd.Context(), sess, args[0], identity, func(in io.Reader, identity []byte) (err error) {
-				if contents, err = backup.Verify(in, "", identity); err != nil {
+				if contents, err = backup.Verify(in, identity); err != nil {
 					return fmt.Errorf("verify %s: %w", args[0], err)
 				}
 				return nil
