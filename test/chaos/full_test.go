@@ -168,7 +168,7 @@ func (c *cluster) restore(backup *os.File) {
 	m := c.nodes[0]
 	size, err := backup.Seek(0, io.SeekEnd)
 	c.check(err)
-	restore := func(r io.Reader) error { return m.run(c.t.Context(), r, "backup", "restore", "-") }
+	restore := func(r io.Reader) error { return m.run(m.command(c.t.Context(), "backup", "restore", "-"), r) }
 	part := func(n int64) io.Reader { return io.NewSectionReader(backup, 0, n) }
 	wantError := func(err error, text string) {
 		c.t.Helper()
@@ -185,9 +185,9 @@ func (c *cluster) restore(backup *os.File) {
 		c.t.Errorf("a failed restore has left %d bytes", left)
 	}
 	for _, n := range []int64{size / 2, size - 2048} {
-		ctx, kill := context.WithCancel(c.t.Context())
-		wantError(m.run(ctx, io.MultiReader(part(n), killer(kill)), "backup", "restore", "-"), "killed")
-		wantError(m.run(c.t.Context(), nil, "start", "--init"), "has not finished")
+		killed := m.command(c.t.Context(), "backup", "restore", "-")
+		wantError(m.run(killed, io.MultiReader(part(n), killer{killed})), "killed")
+		wantError(m.run(m.command(c.t.Context(), "start", "--init"), nil), "has not finished")
 	}
 	c.check(restore(part(size)))
 	wantError(restore(part(size)), "already")
@@ -199,20 +199,27 @@ func (c *cluster) restore(backup *os.File) {
 	c.reportCrashes()
 }
 
-// killer is an input that kills the process that reads up to it.
-type killer context.CancelFunc
+// killer is an input that kills the command that reads up to it.
+type killer struct{ cmd *exec.Cmd }
 
-func (kill killer) Read([]byte) (int, error) {
-	kill()
-	time.Sleep(time.Second) // sleeps so that the signal arrives before the end of the input
+// Read sends the signal before it ends the input, so the command never sees that end.
+func (k killer) Read([]byte) (int, error) {
+	if err := k.cmd.Process.Kill(); err != nil {
+		return 0, err
+	}
 	return 0, io.EOF
 }
 
-// run runs a command on the machine's data directory. The error includes its output.
-func (m *machine) run(ctx context.Context, input io.Reader, args ...string) error {
+// command returns a command that works on the machine's data directory.
+func (m *machine) command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, m.program, append(args, "--name", m.name, "--data-dir", m.dir, "--advertise", m.addr.String())...)
-	var out bytes.Buffer
 	cmd.Env = []string{clockVariable + "=" + m.clock}
+	return cmd
+}
+
+// run runs a command on the machine. The error includes its output.
+func (m *machine) run(cmd *exec.Cmd, input io.Reader) error {
+	var out bytes.Buffer
 	cmd.Stdin = input
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := errors.Join(startIn(m.ns, cmd), cmd.Wait()); err != nil {
