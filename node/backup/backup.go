@@ -142,7 +142,7 @@ func (b *Writer) Backup(ctx context.Context, w io.Writer, recipients []string) (
 	if err := addBytes(out, entryFormat, fmt.Appendln(nil, format)); err != nil {
 		return err
 	}
-	if err := addFile(out, entryState, scratch); err != nil {
+	if err := addFile(out, entryState, scratch, io.Discard); err != nil {
 		return err
 	}
 	if key != nil {
@@ -287,18 +287,37 @@ func (b *Writer) writeEvents(ctx context.Context, out *tar.Writer, scratch *os.F
 		}
 		pin(blob.DigestPrefix+hex, false)
 	}
-	if err := b.Events.Backup(ctx, scratch); err != nil {
-		return err
-	}
+	fetch := func(w io.Writer) error { return b.Events.Backup(ctx, w) }
 	// Only the copy knows exactly what it references.
-	if err := store.FileBlobs(scratch.Name(), raftlog.HeaderSize, func(hex string) { pin(blob.DigestPrefix+hex, true) }); err != nil {
-		return fmt.Errorf("back up events: %w", err)
-	}
-	return addFile(out, entryEvents, scratch)
+	return addEvents(out, scratch, fetch, func(hex string) { pin(blob.DigestPrefix+hex, true) })
 }
 
-// addFile writes a file as one tar entry.
-func addFile(out *tar.Writer, name string, f *os.File) error {
+// addEvents stores what fetch writes in scratch, verifies it as a restore would, and writes it as one
+// tar entry. found receives the hex digest of each blob that the store references.
+func addEvents(out *tar.Writer, scratch *os.File, fetch func(io.Writer) error, found func(hex string)) error {
+	fetched, archived := crc32.NewIEEE(), crc32.NewIEEE()
+	if err := fetch(io.MultiWriter(scratch, fetched)); err != nil {
+		return err
+	}
+	if _, err := raftlog.ReadCopyHeader(io.NewSectionReader(scratch, 0, raftlog.HeaderSize)); err != nil {
+		return fmt.Errorf("back up events: %w", err)
+	}
+	if err := store.FileBlobs(scratch.Name(), raftlog.HeaderSize, found); err != nil {
+		return fmt.Errorf("back up events: %w", err)
+	}
+	if err := addFile(out, entryEvents, scratch, archived); err != nil {
+		return err
+	}
+	// The disk may return other bytes the second time, and the end marker would vouch for them.
+	if archived.Sum32() != fetched.Sum32() {
+		return errdefs.WithRemedy(fmt.Errorf("back up events: the copy in %s changed after it was written", scratch.Name()),
+			"check this node's disk, or use another node")
+	}
+	return nil
+}
+
+// addFile writes a file as one tar entry, and its content also to tee.
+func addFile(out *tar.Writer, name string, f *os.File, tee io.Writer) error {
 	info, err := f.Stat()
 	if err != nil {
 		return fmt.Errorf("back up %s: %w", name, err)
@@ -306,7 +325,7 @@ func addFile(out *tar.Writer, name string, f *os.File) error {
 	if err := out.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: info.Size()}); err != nil {
 		return fmt.Errorf("write backup: %w", err)
 	}
-	if _, err := io.Copy(out, io.NewSectionReader(f, 0, info.Size())); err != nil {
+	if _, err := io.Copy(io.MultiWriter(out, tee), io.NewSectionReader(f, 0, info.Size())); err != nil {
 		return fmt.Errorf("back up %s: %w", name, err)
 	}
 	return nil

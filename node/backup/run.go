@@ -125,7 +125,7 @@ func (s *Scheduler) take(ctx context.Context, schedule *clusterpb.BackupSchedule
 		r, copied := io.Pipe()
 		var verifying errgroup.Group
 		verifying.Go(func() (err error) { // ends when the pipe is closed
-			// The writer verifies its copy of the event store, and the disk has no room for another.
+			// The disk has no room for another copy of the event store, so addEvents vouches for that entry.
 			if contents, err = verify(r, "", nil); err != nil {
 				err = fmt.Errorf("verify the backup: %w", err)
 			} else {
