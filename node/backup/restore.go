@@ -15,6 +15,8 @@ import (
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/internal/boltfile"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/keys"
 )
@@ -52,6 +54,11 @@ type RestoreOptions struct {
 // to the new cluster's own prefix there. After an error or a crash, call it again: it
 // deletes what the attempt has written to the disk.
 func Restore(ctx context.Context, cfg cluster.Config, blobs clusterstore.Config, r io.Reader, opts RestoreOptions) (_ *Restored, err error) {
+	defer func() {
+		if errors.Is(err, errdefs.ErrDiskFull) || boltfile.Full(err) {
+			err = errdefs.WithRemedy(err, "free some space or choose a --data-dir on a larger disk, and restore again")
+		}
+	}()
 	eventsDir := cluster.GroupDir(cfg.DataDir, broker.GroupName)
 	restorer, err := cluster.BeginRestore(cfg.DataDir, eventsDir, blobs.Dir())
 	if err != nil {
