@@ -897,7 +897,7 @@ type Route struct {
 	// "$default" matches when no other route does.
 	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
 	// "private" requires a token with the invoke scope, "webhook" requires a signature,
-	// and "public" requires nothing.
+	// "authorizer" requires the consent of a function, and "public" requires nothing.
 	Auth    string   `protobuf:"bytes,3,opt,name=auth,proto3" json:"auth,omitempty"`
 	Webhook *Webhook `protobuf:"bytes,4,opt,name=webhook,proto3" json:"webhook,omitempty"`
 	Cors    *Cors    `protobuf:"bytes,5,opt,name=cors,proto3" json:"cors,omitempty"`
@@ -908,7 +908,8 @@ type Route struct {
 	// Serve files without invoking a function.
 	Files *StaticFiles `protobuf:"bytes,81,opt,name=files,proto3" json:"files,omitempty"`
 	// The version of the lambda format: "1.0" or "2.0". Empty means 2.0.
-	Payload       string `protobuf:"bytes,120,opt,name=payload,proto3" json:"payload,omitempty"`
+	Payload       string      `protobuf:"bytes,120,opt,name=payload,proto3" json:"payload,omitempty"`
+	Authorizer    *Authorizer `protobuf:"bytes,121,opt,name=authorizer,proto3" json:"authorizer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1006,6 +1007,95 @@ func (x *Route) GetPayload() string {
 	return ""
 }
 
+func (x *Route) GetAuthorizer() *Authorizer {
+	if x != nil {
+		return x.Authorizer
+	}
+	return nil
+}
+
+// Authorizer is a function that decides on each request of a route.
+type Authorizer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// NAME[:QUALIFIER], in the route's app.
+	Function string `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
+	// "request", "token" or "jwt"; see package events/authorizer.
+	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
+	// What a request must have to be considered, each as header:NAME or query:NAME.
+	Identity []string `protobuf:"bytes,3,rep,name=identity,proto3" json:"identity,omitempty"`
+	// The version of a request's event. Empty means that of the route.
+	Payload string `protobuf:"bytes,4,opt,name=payload,proto3" json:"payload,omitempty"`
+	// Type "jwt": a token needs one of these.
+	Scopes        []string `protobuf:"bytes,5,rep,name=scopes,proto3" json:"scopes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Authorizer) Reset() {
+	*x = Authorizer{}
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Authorizer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Authorizer) ProtoMessage() {}
+
+func (x *Authorizer) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Authorizer.ProtoReflect.Descriptor instead.
+func (*Authorizer) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Authorizer) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
+func (x *Authorizer) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *Authorizer) GetIdentity() []string {
+	if x != nil {
+		return x.Identity
+	}
+	return nil
+}
+
+func (x *Authorizer) GetPayload() string {
+	if x != nil {
+		return x.Payload
+	}
+	return ""
+}
+
+func (x *Authorizer) GetScopes() []string {
+	if x != nil {
+		return x.Scopes
+	}
+	return nil
+}
+
 // StaticFiles names the files that a route serves. Either dir or bucket is set.
 type StaticFiles struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1025,7 +1115,7 @@ type StaticFiles struct {
 
 func (x *StaticFiles) Reset() {
 	*x = StaticFiles{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1037,7 +1127,7 @@ func (x *StaticFiles) String() string {
 func (*StaticFiles) ProtoMessage() {}
 
 func (x *StaticFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1050,7 +1140,7 @@ func (x *StaticFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaticFiles.ProtoReflect.Descriptor instead.
 func (*StaticFiles) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{6}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StaticFiles) GetDir() string {
@@ -1109,7 +1199,7 @@ type Domain struct {
 
 func (x *Domain) Reset() {
 	*x = Domain{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1121,7 +1211,7 @@ func (x *Domain) String() string {
 func (*Domain) ProtoMessage() {}
 
 func (x *Domain) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1134,7 +1224,7 @@ func (x *Domain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Domain.ProtoReflect.Descriptor instead.
 func (*Domain) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{7}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Domain) GetName() string {
@@ -1209,7 +1299,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1221,7 +1311,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1234,7 +1324,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{8}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Certificate) GetChain() [][]byte {
@@ -1281,7 +1371,7 @@ type Webhook struct {
 
 func (x *Webhook) Reset() {
 	*x = Webhook{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1293,7 +1383,7 @@ func (x *Webhook) String() string {
 func (*Webhook) ProtoMessage() {}
 
 func (x *Webhook) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1306,7 +1396,7 @@ func (x *Webhook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Webhook.ProtoReflect.Descriptor instead.
 func (*Webhook) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{9}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Webhook) GetScheme() string {
@@ -1346,7 +1436,7 @@ type Cors struct {
 
 func (x *Cors) Reset() {
 	*x = Cors{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1358,7 +1448,7 @@ func (x *Cors) String() string {
 func (*Cors) ProtoMessage() {}
 
 func (x *Cors) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1371,7 +1461,7 @@ func (x *Cors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cors.ProtoReflect.Descriptor instead.
 func (*Cors) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{10}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Cors) GetOrigins() []string {
@@ -1428,7 +1518,7 @@ type StaticResponse struct {
 
 func (x *StaticResponse) Reset() {
 	*x = StaticResponse{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1440,7 +1530,7 @@ func (x *StaticResponse) String() string {
 func (*StaticResponse) ProtoMessage() {}
 
 func (x *StaticResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1453,7 +1543,7 @@ func (x *StaticResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaticResponse.ProtoReflect.Descriptor instead.
 func (*StaticResponse) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{11}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StaticResponse) GetStatus() uint32 {
@@ -1486,7 +1576,7 @@ type AsyncCalls struct {
 
 func (x *AsyncCalls) Reset() {
 	*x = AsyncCalls{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1498,7 +1588,7 @@ func (x *AsyncCalls) String() string {
 func (*AsyncCalls) ProtoMessage() {}
 
 func (x *AsyncCalls) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1511,7 +1601,7 @@ func (x *AsyncCalls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AsyncCalls.ProtoReflect.Descriptor instead.
 func (*AsyncCalls) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{12}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{13}
 }
 
 // Retry limits how often and for how long an event is attempted before it is
@@ -1530,7 +1620,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1542,7 +1632,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1555,7 +1645,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{13}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Retry) GetAttempts() uint32 {
@@ -1599,7 +1689,7 @@ type Destination struct {
 
 func (x *Destination) Reset() {
 	*x = Destination{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1611,7 +1701,7 @@ func (x *Destination) String() string {
 func (*Destination) ProtoMessage() {}
 
 func (x *Destination) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1624,7 +1714,7 @@ func (x *Destination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Destination.ProtoReflect.Descriptor instead.
 func (*Destination) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{14}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Destination) GetKind() string {
@@ -1654,7 +1744,7 @@ type Remote struct {
 
 func (x *Remote) Reset() {
 	*x = Remote{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1666,7 +1756,7 @@ func (x *Remote) String() string {
 func (*Remote) ProtoMessage() {}
 
 func (x *Remote) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1679,7 +1769,7 @@ func (x *Remote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remote.ProtoReflect.Descriptor instead.
 func (*Remote) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{15}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Remote) GetConnection() string {
@@ -1742,7 +1832,7 @@ type Connection struct {
 
 func (x *Connection) Reset() {
 	*x = Connection{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1754,7 +1844,7 @@ func (x *Connection) String() string {
 func (*Connection) ProtoMessage() {}
 
 func (x *Connection) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1767,7 +1857,7 @@ func (x *Connection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connection.ProtoReflect.Descriptor instead.
 func (*Connection) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{16}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Connection) GetApp() string {
@@ -2004,7 +2094,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\amisfire\x18\x04 \x01(\tR\amisfire\x12\x1d\n" +
 	"\n" +
 	"no_overlap\x18\x05 \x01(\bR\tnoOverlap\x12\x14\n" +
-	"\x05input\x18\x06 \x01(\tR\x05input\"\xcf\x02\n" +
+	"\x05input\x18\x06 \x01(\tR\x05input\"\x8d\x03\n" +
 	"\x05Route\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
@@ -2014,7 +2104,17 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\bresponse\x18\x06 \x01(\v2 .covey.cluster.v1.StaticResponseR\bresponse\x12\x18\n" +
 	"\adomains\x18P \x03(\tR\adomains\x123\n" +
 	"\x05files\x18Q \x01(\v2\x1d.covey.cluster.v1.StaticFilesR\x05files\x12\x18\n" +
-	"\apayload\x18x \x01(\tR\apayload\"\x87\x01\n" +
+	"\apayload\x18x \x01(\tR\apayload\x12<\n" +
+	"\n" +
+	"authorizer\x18y \x01(\v2\x1c.covey.cluster.v1.AuthorizerR\n" +
+	"authorizer\"\x8a\x01\n" +
+	"\n" +
+	"Authorizer\x12\x1a\n" +
+	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x12\n" +
+	"\x04type\x18\x02 \x01(\tR\x04type\x12\x1a\n" +
+	"\bidentity\x18\x03 \x03(\tR\bidentity\x12\x18\n" +
+	"\apayload\x18\x04 \x01(\tR\apayload\x12\x16\n" +
+	"\x06scopes\x18\x05 \x03(\tR\x06scopes\"\x87\x01\n" +
 	"\vStaticFiles\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12\x16\n" +
 	"\x06bucket\x18\x02 \x01(\tR\x06bucket\x12\x14\n" +
@@ -2109,7 +2209,7 @@ func file_cluster_clusterpb_events_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_events_proto_rawDescData
 }
 
-var file_cluster_clusterpb_events_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_cluster_clusterpb_events_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_cluster_clusterpb_events_proto_goTypes = []any{
 	(*Source)(nil),         // 0: covey.cluster.v1.Source
 	(*Throughput)(nil),     // 1: covey.cluster.v1.Throughput
@@ -2117,46 +2217,48 @@ var file_cluster_clusterpb_events_proto_goTypes = []any{
 	(*SourceRef)(nil),      // 3: covey.cluster.v1.SourceRef
 	(*Schedule)(nil),       // 4: covey.cluster.v1.Schedule
 	(*Route)(nil),          // 5: covey.cluster.v1.Route
-	(*StaticFiles)(nil),    // 6: covey.cluster.v1.StaticFiles
-	(*Domain)(nil),         // 7: covey.cluster.v1.Domain
-	(*Certificate)(nil),    // 8: covey.cluster.v1.Certificate
-	(*Webhook)(nil),        // 9: covey.cluster.v1.Webhook
-	(*Cors)(nil),           // 10: covey.cluster.v1.Cors
-	(*StaticResponse)(nil), // 11: covey.cluster.v1.StaticResponse
-	(*AsyncCalls)(nil),     // 12: covey.cluster.v1.AsyncCalls
-	(*Retry)(nil),          // 13: covey.cluster.v1.Retry
-	(*Destination)(nil),    // 14: covey.cluster.v1.Destination
-	(*Remote)(nil),         // 15: covey.cluster.v1.Remote
-	(*Connection)(nil),     // 16: covey.cluster.v1.Connection
-	nil,                    // 17: covey.cluster.v1.Source.TagsEntry
-	nil,                    // 18: covey.cluster.v1.Source.SqsAttributesEntry
-	nil,                    // 19: covey.cluster.v1.StaticResponse.HeadersEntry
+	(*Authorizer)(nil),     // 6: covey.cluster.v1.Authorizer
+	(*StaticFiles)(nil),    // 7: covey.cluster.v1.StaticFiles
+	(*Domain)(nil),         // 8: covey.cluster.v1.Domain
+	(*Certificate)(nil),    // 9: covey.cluster.v1.Certificate
+	(*Webhook)(nil),        // 10: covey.cluster.v1.Webhook
+	(*Cors)(nil),           // 11: covey.cluster.v1.Cors
+	(*StaticResponse)(nil), // 12: covey.cluster.v1.StaticResponse
+	(*AsyncCalls)(nil),     // 13: covey.cluster.v1.AsyncCalls
+	(*Retry)(nil),          // 14: covey.cluster.v1.Retry
+	(*Destination)(nil),    // 15: covey.cluster.v1.Destination
+	(*Remote)(nil),         // 16: covey.cluster.v1.Remote
+	(*Connection)(nil),     // 17: covey.cluster.v1.Connection
+	nil,                    // 18: covey.cluster.v1.Source.TagsEntry
+	nil,                    // 19: covey.cluster.v1.Source.SqsAttributesEntry
+	nil,                    // 20: covey.cluster.v1.StaticResponse.HeadersEntry
 }
 var file_cluster_clusterpb_events_proto_depIdxs = []int32{
-	17, // 0: covey.cluster.v1.Source.tags:type_name -> covey.cluster.v1.Source.TagsEntry
-	18, // 1: covey.cluster.v1.Source.sqs_attributes:type_name -> covey.cluster.v1.Source.SqsAttributesEntry
+	18, // 0: covey.cluster.v1.Source.tags:type_name -> covey.cluster.v1.Source.TagsEntry
+	19, // 1: covey.cluster.v1.Source.sqs_attributes:type_name -> covey.cluster.v1.Source.SqsAttributesEntry
 	1,  // 2: covey.cluster.v1.Source.throughput:type_name -> covey.cluster.v1.Throughput
 	3,  // 3: covey.cluster.v1.Trigger.target:type_name -> covey.cluster.v1.SourceRef
 	3,  // 4: covey.cluster.v1.Trigger.source:type_name -> covey.cluster.v1.SourceRef
 	4,  // 5: covey.cluster.v1.Trigger.schedule:type_name -> covey.cluster.v1.Schedule
 	5,  // 6: covey.cluster.v1.Trigger.route:type_name -> covey.cluster.v1.Route
-	12, // 7: covey.cluster.v1.Trigger.async:type_name -> covey.cluster.v1.AsyncCalls
-	15, // 8: covey.cluster.v1.Trigger.kafka:type_name -> covey.cluster.v1.Remote
-	15, // 9: covey.cluster.v1.Trigger.jetstream:type_name -> covey.cluster.v1.Remote
-	13, // 10: covey.cluster.v1.Trigger.retry:type_name -> covey.cluster.v1.Retry
-	14, // 11: covey.cluster.v1.Trigger.on_success:type_name -> covey.cluster.v1.Destination
-	14, // 12: covey.cluster.v1.Trigger.on_failure:type_name -> covey.cluster.v1.Destination
-	9,  // 13: covey.cluster.v1.Route.webhook:type_name -> covey.cluster.v1.Webhook
-	10, // 14: covey.cluster.v1.Route.cors:type_name -> covey.cluster.v1.Cors
-	11, // 15: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
-	6,  // 16: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
-	8,  // 17: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
-	19, // 18: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	13, // 7: covey.cluster.v1.Trigger.async:type_name -> covey.cluster.v1.AsyncCalls
+	16, // 8: covey.cluster.v1.Trigger.kafka:type_name -> covey.cluster.v1.Remote
+	16, // 9: covey.cluster.v1.Trigger.jetstream:type_name -> covey.cluster.v1.Remote
+	14, // 10: covey.cluster.v1.Trigger.retry:type_name -> covey.cluster.v1.Retry
+	15, // 11: covey.cluster.v1.Trigger.on_success:type_name -> covey.cluster.v1.Destination
+	15, // 12: covey.cluster.v1.Trigger.on_failure:type_name -> covey.cluster.v1.Destination
+	10, // 13: covey.cluster.v1.Route.webhook:type_name -> covey.cluster.v1.Webhook
+	11, // 14: covey.cluster.v1.Route.cors:type_name -> covey.cluster.v1.Cors
+	12, // 15: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
+	7,  // 16: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
+	6,  // 17: covey.cluster.v1.Route.authorizer:type_name -> covey.cluster.v1.Authorizer
+	9,  // 18: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
+	20, // 19: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_events_proto_init() }
@@ -2178,7 +2280,7 @@ func file_cluster_clusterpb_events_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_events_proto_rawDesc), len(file_cluster_clusterpb_events_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -136,14 +136,16 @@ func (tx txn) dropTriggers(triggers []*clusterpb.Trigger) {
 }
 
 // triggersUsing returns, as trigger/NAME, the triggers that are bound to an object, and those
-// that have it as a destination of that kind and name.
+// that have it as a destination of that kind and name, or as their authorizer.
 func (v *View) triggersUsing(bound []*clusterpb.Trigger, app AppName, kind, name string) (users []string) {
 	isDestination := func(to *clusterpb.Destination) bool {
 		target, _, _ := strings.Cut(to.GetName(), ":")
 		return to.GetKind() == kind && target == name
 	}
 	for _, t := range v.Triggers(app) {
-		if isDestination(t.GetOnSuccess()) || isDestination(t.GetOnFailure()) || slices.Contains(bound, t) {
+		authorizer := &clusterpb.Destination{Kind: boundFunction, Name: t.GetRoute().GetAuthorizer().GetFunction()}
+		named := slices.ContainsFunc([]*clusterpb.Destination{t.GetOnSuccess(), t.GetOnFailure(), authorizer}, isDestination)
+		if named || slices.Contains(bound, t) {
 			users = append(users, "trigger/"+t.GetName())
 		}
 	}

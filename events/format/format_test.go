@@ -199,6 +199,16 @@ func TestRESTFormatSpellsHeadersAsTheirSendersDo(t *testing.T) {
 	}
 }
 
+func TestRESTFormatKeepsTheLowerCaseOfHTTP2(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"cookie", "content-type", "Authorization", "User-Agent", "X-Forwarded-For"} {
+		payload, err := format.REST(format.Request{Protocol: "HTTP/2.0", Header: http.Header{http.CanonicalHeaderKey(name): {"v"}}})
+		if err != nil || !bytes.Contains(payload, []byte(`"`+name+`":"v"`)) {
+			t.Errorf("%s: got %s, %v", name, payload, err)
+		}
+	}
+}
+
 func TestRESTFormat(t *testing.T) {
 	t.Parallel()
 	payload, err := format.REST(format.Request{

@@ -29,6 +29,8 @@ type Request struct {
 	Parameters map[string]string // path parameters
 	Time       time.Time
 	Body       []byte
+	// Authorization is nil unless the route has an authorizer.
+	Authorization *Authorization
 }
 
 type httpEvent struct {
@@ -48,6 +50,7 @@ type httpEvent struct {
 type httpContext struct {
 	AccountID    string          `json:"accountId"`
 	APIID        string          `json:"apiId"`
+	Authorizer   any             `json:"authorizer,omitempty"`
 	DomainName   string          `json:"domainName"`
 	DomainPrefix string          `json:"domainPrefix"`
 	HTTP         httpDescription `json:"http"`
@@ -74,7 +77,9 @@ const (
 // HTTP encodes a request in API Gateway's payload format 2.0, which function URLs also
 // use. Header names are lowercased, repeated values are joined with commas, cookies are
 // listed separately, and binary bodies are base64-encoded.
-func HTTP(r Request) ([]byte, error) {
+func HTTP(r Request) ([]byte, error) { return encode(newHTTPEvent(r)) }
+
+func newHTTPEvent(r Request) httpEvent {
 	headers, cookies := httpHeaders(r)
 	domain, _, _ := strings.Cut(r.Host, ":")
 	prefix, _, _ := strings.Cut(domain, ".")
@@ -86,7 +91,7 @@ func HTTP(r Request) ([]byte, error) {
 		Version: "2.0", RouteKey: route, RawPath: r.Path, RawQueryString: r.Query, Cookies: cookies, Headers: headers,
 		Query: queryParameters(r.Query), PathParameters: r.Parameters,
 		RequestContext: httpContext{
-			AccountID: arn.Account, APIID: r.API, DomainName: domain, DomainPrefix: prefix, RequestID: r.ID,
+			AccountID: arn.Account, APIID: r.API, DomainName: domain, DomainPrefix: prefix, RequestID: r.ID, Authorizer: r.Authorization.inHTTP(),
 			RouteKey: route, Stage: defaultRoute, Time: r.Time.UTC().Format(requestTime), TimeEpoch: r.Time.UnixMilli(),
 			HTTP: httpDescription{
 				Method: r.Method, Path: r.Path, Protocol: r.Protocol, SourceIP: r.SourceIP, UserAgent: headers["user-agent"],
@@ -98,15 +103,17 @@ func HTTP(r Request) ([]byte, error) {
 	} else {
 		e.Body = string(r.Body)
 	}
-	return encode(e)
+	return e
 }
 
 // REST encodes a request in payload format 1.0, as API Gateway's REST APIs do. Header names
 // are not lowercased, the single-value maps hold the last value, and absent parts are null.
-func REST(r Request) ([]byte, error) {
+func REST(r Request) ([]byte, error) { return encode(newRESTEvent(r)) }
+
+func newRESTEvent(r Request) map[string]any {
 	header := http.Header{"Host": {r.Host}}
 	for name, values := range r.Header {
-		header[usualSpelling(name)] = values
+		header[spelling(name, r.Protocol)] = values
 	}
 	query, _ := url.ParseQuery(r.Query) // malformed pairs are dropped
 	resource := "/"
@@ -134,10 +141,13 @@ func REST(r Request) ([]byte, error) {
 			"requestTime": r.Time.UTC().Format(requestTime), "requestTimeEpoch": r.Time.UnixMilli(),
 		},
 	}
+	if r.Authorization != nil {
+		e["requestContext"].(map[string]any)["authorizer"] = r.Authorization.inREST()
+	}
 	if len(r.Body) > 0 {
 		e["body"], e["isBase64Encoded"] = text(r.Body)
 	}
-	return encode(e)
+	return e
 }
 
 // BodyMemory estimates what a body takes in an event of [HTTP], or of [REST] if v1 is set. As text,
@@ -154,9 +164,14 @@ func BodyMemory(contentType string, body []byte, v1 bool) int64 {
 	return memory
 }
 
-// usualSpelling guesses how the client spelled a header's name. A REST API passes it on as
-// sent and handlers rely on that, but net/http keeps only the canonical form.
-func usualSpelling(name string) string {
+// spelling returns a header's name as a REST API would pass it on, which handlers rely on. That is as the
+// client wrote it, but net/http keeps only the canonical form. HTTP/2 has only lower case, and API Gateway
+// capitalizes a few names itself. For HTTP/1, this is a guess.
+func spelling(name, protocol string) string {
+	capitalized := name == "User-Agent" || name == "Authorization" || strings.HasPrefix(name, "X-Forwarded-")
+	if strings.HasPrefix(protocol, "HTTP/2") && !capitalized {
+		return strings.ToLower(name)
+	}
 	if strings.HasPrefix(name, "X-Amz-") || name == "X-Api-Key" {
 		return strings.ToLower(name)
 	}

@@ -52,7 +52,7 @@ type rivalSearch struct {
 // the search has ended.
 func (s *rivalSearch) walk(n *node, path string) bool {
 	segment, rest, more := strings.Cut(path, "/")
-	branches := [2]*node{n.text[foldCase(decode(segment))]}
+	branches := [2]*node{n.text[FoldCase(decode(segment))]}
 	if segment != "" {
 		branches[1] = n.parameter
 	}
@@ -97,7 +97,7 @@ func (t *Table) addFolded(r *Route, path string) error {
 		if strings.HasPrefix(segment, "{") {
 			return segment
 		}
-		return foldCase(segment)
+		return FoldCase(segment)
 	})
 	paths := []string{path}
 	if bare := strings.TrimSuffix(path, "/"); bare != "" && !strings.HasSuffix(path, "+}") {

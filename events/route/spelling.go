@@ -1,6 +1,7 @@
 package route
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -104,6 +105,17 @@ func readings(path string) ([]string, bool) {
 	return all, true
 }
 
+// Spellings returns the decoded paths that servers may take a valid path for, each with and without a
+// final slash. Compare them by [FoldCase]. It reports false if there are too many.
+func Spellings(path string) (all []string, complete bool) {
+	found, complete := readings(cmp.Or(path, "/"))
+	for _, reading := range found {
+		bare := strings.TrimSuffix(decode(reading), "/")
+		all = append(all, bare, bare+"/")
+	}
+	return all, complete
+}
+
 // hasOneReading is a quick test that spares most paths the call of readings.
 func hasOneReading(path string) bool {
 	return !strings.ContainsAny(path, `%\;`) && !strings.Contains(path, "//")
@@ -181,7 +193,7 @@ func keepEscapes(path string) string {
 	return kept.String()
 }
 
-// foldCase is the same for all texts that a server may compare as equal when it ignores case.
-func foldCase(text string) string {
+// FoldCase is the same for all texts that a server may compare as equal when it ignores case.
+func FoldCase(text string) string {
 	return strings.Map(func(c rune) rune { return unicode.ToLower(unicode.ToUpper(c)) }, text)
 }

@@ -176,7 +176,7 @@ func SourceValues(s *clusterpb.Source) setting.List {
 // machine does not detect.
 func CheckAgainst(view *state.View, t *clusterpb.Trigger) error {
 	if t.GetRoute() != nil {
-		if err := checkRoute(view, t); err != nil {
+		if err := errors.Join(checkRoute(view, t), CheckAuthorizer(view, t)); err != nil {
 			return err
 		}
 	} else if path := loopOf(view, t); path != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/authorizer"
 	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/events/webhook"
 	"github.com/covey-dev/covey/internal/setting"
@@ -37,13 +38,25 @@ func routeSettings(t *clusterpb.Trigger) setting.List {
 	r := cmp.Or(t.GetRoute(), new(clusterpb.Route))
 	t.From = &clusterpb.Trigger_Route{Route: r}
 	r.Webhook = cmp.Or(r.Webhook, new(clusterpb.Webhook))
+	r.Authorizer = cmp.Or(r.Authorizer, new(clusterpb.Authorizer))
 	r.Cors = cmp.Or(r.Cors, new(clusterpb.Cors))
 	r.Response = cmp.Or(r.Response, new(clusterpb.StaticResponse))
 	r.Files = cmp.Or(r.Files, new(clusterpb.StaticFiles))
 	return setting.List{
 		{Name: "route", Value: methodAndPath(r), Help: "requests to serve: [METHOD ]PATH, or $default for all that match no other route"},
 		{Name: "domains", Value: &r.Domains, Validate: state.CheckDomainName, Help: "host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one"},
-		{Name: "auth", Value: &r.Auth, Default: "private", Choices: []string{"private", "public", "webhook"}, Help: "whether requests need a token, nothing or a signature"},
+		{Name: "auth", Value: &r.Auth, Default: "private", Choices: []string{"private", "public", "webhook", "authorizer"}, Help: "whether requests need a token, nothing, a signature or the consent of a function"},
+		{Name: "authorizer", Value: &r.Authorizer.Function, Validate: checkFunctionRef, Help: "function that allows or denies each request, as NAME or NAME:ALIAS"},
+		{
+			Name: "authorizerType", Value: &r.Authorizer.Type, Choices: []string{authorizer.TypeRequest, authorizer.TypeToken, authorizer.TypeJWT},
+			Help: "whether the authorizer gets the request, only a token, or a token whose claims it returns; by default the request",
+		},
+		{
+			Name: "authorizerIdentity", Value: &r.Authorizer.Identity, Validate: authorizer.CheckIdentity,
+			Help: "credentials without which a request gets 401, each as header:NAME or query:NAME; a token is by default in header:Authorization",
+		},
+		{Name: "authorizerPayload", Value: &r.Authorizer.Payload, Choices: []string{"1.0", "2.0"}, Help: "version of the request that the authorizer gets; by default that of payload"},
+		{Name: "authorizerScopes", Value: &r.Authorizer.Scopes, Help: "scopes of which a JWT needs one"},
 		{Name: "webhook", Value: &r.Webhook.Scheme, Choices: []string{"github", "stripe", "slack", "hmac"}, Help: "signature scheme of the webhook"},
 		{Name: "webhookSecret", Value: &r.Webhook.Secrets, Help: "environment variables of the function that hold the signing keys"},
 		{Name: "webhookHeader", Value: &r.Webhook.Header, Help: "header that carries an hmac signature"},
@@ -89,6 +102,15 @@ func normalizeRoute(t *clusterpb.Trigger) {
 	} else {
 		r.Auth = cmp.Or(r.Auth, "webhook")
 	}
+	if a := r.Authorizer; proto.Size(a) == 0 {
+		r.Authorizer = nil
+	} else {
+		r.Auth = cmp.Or(r.Auth, "authorizer")
+		a.Type = cmp.Or(a.Type, authorizer.TypeRequest)
+		if a.GetType() != authorizer.TypeRequest && len(a.GetIdentity()) == 0 {
+			a.Identity = []string{authorizer.DefaultIdentity}
+		}
+	}
 	if proto.Size(r.Files) == 0 {
 		r.Files = nil
 	}
@@ -115,7 +137,44 @@ func validateRoute(t *clusterpb.Trigger) error {
 		// The names stand in for the secrets, which may arrive with a later version.
 		_, err = webhook.New(webhook.Config{Scheme: webhook.Scheme(w.GetScheme()), Header: w.GetHeader(), Secrets: w.GetSecrets()})
 	}
-	return errors.Join(pathErr, err, validateFiles(r))
+	return errors.Join(pathErr, err, validateAuthorizer(r), validateFiles(r))
+}
+
+func validateAuthorizer(r *clusterpb.Route) error {
+	switch a := r.GetAuthorizer(); {
+	case a == nil && r.GetAuth() != "authorizer":
+	case a.GetFunction() == "":
+		return errors.New("set authorizer to the function that allows or denies requests")
+	case r.GetAuth() != "authorizer":
+		return fmt.Errorf("a route with an authorizer cannot have auth %q; remove auth", r.GetAuth())
+	case a.GetType() != authorizer.TypeRequest && len(a.GetIdentity()) > 1:
+		return fmt.Errorf("an authorizer of type %s has one identity source", a.GetType())
+	case a.GetType() != authorizer.TypeJWT && len(a.GetScopes()) > 0:
+		return errors.New("authorizerScopes needs authorizerType jwt")
+	}
+	return nil
+}
+
+func checkFunctionRef(text string) error {
+	name, _, _ := strings.Cut(text, ":")
+	return state.CheckFunctionName(state.FunctionName(name))
+}
+
+// CheckAuthorizer returns an error if a trigger has an authorizer that could never allow a request.
+func CheckAuthorizer(view *state.View, t *clusterpb.Trigger) error {
+	function := t.GetRoute().GetAuthorizer().GetFunction()
+	if function == "" {
+		return nil
+	}
+	name, qualifier, _ := strings.Cut(function, ":")
+	v, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(name), qualifier, 0)
+	switch {
+	case err != nil:
+		return fmt.Errorf("authorizer %s: %w", function, err)
+	case v.Config.GetJob() || v.Config.GetDurable():
+		return fmt.Errorf("authorizer %s must answer at once, so it cannot be a job or durable", function)
+	}
+	return nil
 }
 
 func validateFiles(r *clusterpb.Route) error {
@@ -220,7 +279,7 @@ func exposure(public, private *clusterpb.Trigger) string {
 		"check credentials in the app, or list only its public paths", &inner, &outer)
 }
 
-// NeedsCredentials reports whether t is a route that checks a token or a signature.
+// NeedsCredentials reports whether t is a route that checks a token or a signature, or asks an authorizer.
 func NeedsCredentials(t *clusterpb.Trigger) bool {
 	r := t.GetRoute()
 	return r != nil && (r.GetAuth() != "public" || r.GetWebhook() != nil)

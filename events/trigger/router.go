@@ -140,7 +140,7 @@ func IndexFile(files *clusterpb.StaticFiles) string { return cmp.Or(files.GetInd
 func guardOf(t *clusterpb.Trigger) string {
 	private := t.GetRoute().GetAuth() != "public"
 	switch {
-	case t.GetRoute().GetWebhook() != nil, t.GetSchema() != "" && !private:
+	case t.GetRoute().GetWebhook() != nil, t.GetRoute().GetAuthorizer() != nil, t.GetSchema() != "" && !private:
 		return "trigger " + t.GetName()
 	case t.GetSchema() != "":
 		return "token+trigger " + t.GetName()

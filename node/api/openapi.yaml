@@ -6291,8 +6291,24 @@ components:
           minimum: 0
           type: integer
         auth:
-          description: Whether requests need a token, nothing or a signature (private, public, webhook; default private).
-          enum: [private, public, webhook]
+          description: Whether requests need a token, nothing, a signature or the consent of a function (private, public, webhook, authorizer; default private).
+          enum: [private, public, webhook, authorizer]
+          type: string
+        authorizer:
+          description: '`function` that allows or denies each request, as NAME or NAME:ALIAS.'
+          type: string
+        authorizer_identity:
+          description: Credentials without which a request gets 401, each as header:NAME or query:NAME; a token is by default in header:Authorization.
+          items: {type: string}
+          type: array
+        authorizer_payload:
+          description: Version of the request that the authorizer gets; by default that of payload (1.0, 2.0).
+          enum: ["1.0", "2.0"]
+          type: string
+        authorizer_scopes: {description: Scopes of which a JWT needs one., items: {type: string}, type: array}
+        authorizer_type:
+          description: Whether the authorizer gets the request, only a token, or a token whose claims it returns; by default the request (request, token, jwt).
+          enum: [request, token, jwt]
           type: string
         batch:
           description: Maximum number of events per call (default 1; at most 10000).
@@ -6440,8 +6456,24 @@ components:
           minimum: 0
           type: integer
         auth:
-          description: Whether requests need a token, nothing or a signature (private, public, webhook; default private).
-          enum: [private, public, webhook]
+          description: Whether requests need a token, nothing, a signature or the consent of a function (private, public, webhook, authorizer; default private).
+          enum: [private, public, webhook, authorizer]
+          type: string
+        authorizer:
+          description: '`function` that allows or denies each request, as NAME or NAME:ALIAS.'
+          type: string
+        authorizer_identity:
+          description: Credentials without which a request gets 401, each as header:NAME or query:NAME; a token is by default in header:Authorization.
+          items: {type: string}
+          type: array
+        authorizer_payload:
+          description: Version of the request that the authorizer gets; by default that of payload (1.0, 2.0).
+          enum: ["1.0", "2.0"]
+          type: string
+        authorizer_scopes: {description: Scopes of which a JWT needs one., items: {type: string}, type: array}
+        authorizer_type:
+          description: Whether the authorizer gets the request, only a token, or a token whose claims it returns; by default the request (request, token, jwt).
+          enum: [request, token, jwt]
           type: string
         batch:
           description: Maximum number of events per call (default 1; at most 10000).

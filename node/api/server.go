@@ -107,7 +107,7 @@ func (s *Server) newServers() []*httpserver.Server {
 	cfg.WriteTimeout, cfg.Linger = 15*time.Minute, 0
 	inside := httpserver.NewInternal(cfg, s.drain, s.cfg.Logger) // functions cannot use up the clients' connections
 	for l, secure := range s.cfg.Inside {
-		all = append(all, inside.OnPort(l, secure, gateway.Inside{Router: s.router}))
+		all = append(all, inside.OnPort(l, secure, gateway.Inside{Router: s.router, Port: s.port}))
 	}
 	return all
 }

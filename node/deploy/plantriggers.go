@@ -173,6 +173,11 @@ func (p *planner) verifyTriggers(op *clusterpb.CommitRelease) {
 	for _, t := range p.After.Triggers(p.app) {
 		written := t != p.Before.Trigger(p.app, t.GetName())
 		moves := func(v *clusterpb.LiveVersion) bool { return v.GetFunction() == t.GetFunction() }
+		// A release may remove or change a route's authorizer, and leave the route as it is.
+		worked := !written && !t.GetPaused() && trigger.CheckAuthorizer(p.Before, t) == nil
+		if err := trigger.CheckAuthorizer(p.After, t); err != nil && worked {
+			p.bad("trigger %s: %v", t.GetName(), err)
+		}
 		if !written && !slices.ContainsFunc(op.GetVersions(), moves) {
 			continue
 		}

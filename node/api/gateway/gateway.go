@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -14,9 +15,11 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/sender"
+	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/audit"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/certs"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -162,9 +165,12 @@ func (p *Port) TLS(base *tls.Config) *tls.Config {
 	return cfg
 }
 
-// Inside handles the connections that package intercept takes from instances. They reach
-// only the AWS APIs, whatever their credentials.
-type Inside struct{ *rest.Router }
+// Inside handles the connections that package intercept takes from instances. Whatever their credentials,
+// they reach only the AWS APIs, and those routes of their own app that need none of Covey's tokens.
+type Inside struct {
+	*rest.Router
+	Port *Port
+}
 
 // Fast implements [httpserver.Handler].
 func (Inside) Fast(*http.Request) bool { return false }
@@ -174,8 +180,10 @@ func (in Inside) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch service := in.Service(r); {
 	case service != nil:
 		service.ServeHTTP(w, r)
+	case in.forOwnRoute(r):
+		in.Port.ServeHTTP(w, r)
 	case !sigv4.Signed(r):
-		err := rest.Error(http.StatusForbidden, wire.CodeDenied, "Covey serves this address inside functions, and only to AWS clients; "+
+		err := rest.Error(http.StatusForbidden, wire.CodeDenied, "inside functions, Covey serves this address only to AWS clients and for the app's own public routes; "+
 			"to reach the real one, add it to the function's network list")
 		rest.AuditDenial(audit.From(in.Audit.Begin(r).Context()), audit.Action{Verb: "call", Object: "aws"}, err)
 		rest.FailureOf(err).Write(w, rest.RequestID(r))
@@ -184,4 +192,16 @@ func (in Inside) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		in.Unsupported(w, r)
 	}
+}
+
+// forOwnRoute reports whether a request without a token is for the routes of the app that sends it.
+func (in Inside) forOwnRoute(r *http.Request) bool {
+	var app string
+	if d := in.Port.Domain(r.Host); d != nil {
+		app = d.GetApp()
+	} else if path, ok := strings.CutPrefix(rest.PathAfter(r.URL, 0), "/app/"); ok {
+		app, _, _ = strings.Cut(path, "/")
+	}
+	hasToken := slices.ContainsFunc(r.Header["Authorization"], auth.CarriesToken)
+	return app != "" && !hasToken && r.RemoteAddr == intercept.AddressOf(app).String()
 }

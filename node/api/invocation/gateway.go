@@ -64,6 +64,11 @@ func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request, site trigge
 		return
 	}
 	to.AllowOrigin(r.Header, w.Header())
+	in.name = state.FunctionName(to.Trigger.GetFunction())
+	if err := in.authorize(to, path); err != nil {
+		in.fail(rest.FailureOf(err), err)
+		return
+	}
 	if to.Trigger.GetRoute().GetFiles() != nil {
 		if err := in.serveFile(to, path); err != nil {
 			in.fail(redact(to.Trigger, rest.FailureOf(err)), err)
@@ -85,7 +90,6 @@ func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request, site trigge
 		}
 		return
 	}
-	in.name = state.FunctionName(to.Trigger.GetFunction())
 	in.respondRoute(to, path)
 }
 
@@ -213,8 +217,10 @@ func (o *lambdaOutput) status(resp *plugins.Result) int {
 	return reply.Status
 }
 
+// private reports whether a route needs one of Covey's tokens.
 func private(t *clusterpb.Trigger) bool {
-	return t.GetRoute().GetAuth() != "public" && t.GetRoute().GetWebhook() == nil
+	r := t.GetRoute()
+	return r.GetAuth() != "public" && r.GetWebhook() == nil && r.GetAuthorizer() == nil
 }
 
 // redact hides the function's output and stack trace from the callers of a public
@@ -251,16 +257,23 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 		req.ContentType = checkedType
 		q.SetContentType(checkedType)
 	}
+	if in.authorization != nil && lambda == nil {
+		header, err := authorizerHeader(in.authorization)
+		if err != nil {
+			return nil, err
+		}
+		q.SetAuthorizer(header)
+	}
 	if web {
 		return nil, in.proxy(q, req)
 	}
 	if lambda != nil {
-		header, v1 := q.Header(), to.Trigger.GetRoute().GetPayload() == "1.0"
-		if err := in.hold().Take(format.BodyMemory(strings.Join(header["Content-Type"], ","), in.body, v1)); err != nil {
+		request, v1 := in.lambdaRequest(to, &q, path), to.Trigger.GetRoute().GetPayload() == "1.0"
+		if err := in.hold().Take(format.BodyMemory(strings.Join(request.Header["Content-Type"], ","), in.body, v1)); err != nil {
 			return nil, err
 		}
 		if len(in.body) > 0 {
-			header.Set("Content-Length", strconv.Itoa(len(in.body)))
+			request.Header.Set("Content-Length", strconv.Itoa(len(in.body)))
 		}
 		req.ContentType = "application/json"
 		in.route.Method, in.route.Path, in.route.Status = in.r.Method, path, lambda.status
@@ -268,12 +281,7 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 		if v1 {
 			encode = format.REST
 		}
-		req.Body, err = encode(format.Request{
-			ID: in.id, Route: to.Route, API: string(in.app), Method: in.r.Method, Path: path, Query: in.r.URL.RawQuery,
-			Protocol: in.r.Proto, Host: in.r.Host, SourceIP: q.Client, Header: header, Parameters: to.Parameters,
-			Time: in.begin, Body: in.body,
-		})
-		if err != nil {
+		if req.Body, err = encode(request); err != nil {
 			return nil, err
 		}
 		return in.invokeRoute(to.Trigger, req)
@@ -283,6 +291,15 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 		req.AddAttribute(AttributeParameterPrefix+strings.ToLower(name), value)
 	}
 	return in.invokeRoute(to.Trigger, req)
+}
+
+// lambdaRequest describes the request for Lambda's formats. It has the body once that has been read.
+func (in *exchange) lambdaRequest(to *trigger.Match, q *proxy.Request, path string) format.Request {
+	return format.Request{
+		ID: in.id, Route: to.Route, API: string(in.app), Method: in.r.Method, Path: path, Query: in.r.URL.RawQuery,
+		Protocol: in.r.Proto, Host: in.r.Host, SourceIP: q.Client, Header: q.Header(), Parameters: to.Parameters,
+		Time: in.begin, Body: in.body, Authorization: in.authorization,
+	}
 }
 
 // checkBody applies the route's schema. It returns the content type under which the function

@@ -18,6 +18,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/durable"
+	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
@@ -131,6 +132,8 @@ type exchange struct {
 	path   string
 	// route is zero unless the request came through one of an app's routes.
 	route invoke.Route
+	// authorization is set once the route's authorizer has allowed the request.
+	authorization *format.Authorization
 	// action is what a request does with durable executions. It is empty for a call.
 	action permission.Action
 	// execution is the one that an asynchronous call has started, if any.

@@ -30,7 +30,7 @@ type Request struct {
 	sender sender.Sender
 	prefix string
 	// added holds the fields that Covey sets. Those with a value replace the client's.
-	added [5]field
+	added [6]field
 }
 
 type field struct{ name, value string }
@@ -50,6 +50,7 @@ func NewRequest(r *http.Request, path string) Request {
 	}
 	q.added = [...]field{
 		{"Content-Type", ""},
+		{"X-Covey-Authorizer", ""},
 		{"X-Forwarded-For", hops},
 		{"X-Forwarded-Proto", from.Scheme()},
 		{"X-Forwarded-Host", r.Host},
@@ -60,6 +61,9 @@ func NewRequest(r *http.Request, path string) Request {
 
 // SetContentType replaces the client's Content-Type.
 func (q *Request) SetContentType(value string) { q.added[0].value = value }
+
+// SetAuthorizer passes on what the route's authorizer has said. No client can send this header, as it is one of Covey's.
+func (q *Request) SetAuthorizer(value string) { q.added[1].value = value }
 
 // Prefix returns the part of the client's path that precedes the function's.
 func (q *Request) Prefix() string { return q.prefix }

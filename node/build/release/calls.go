@@ -71,7 +71,9 @@ func curlRoute(node, app string, t wire.TriggerSpec, domains []wire.Domain) stri
 		}
 		return strings.ToUpper(strings.Trim(parameter, "{+}"))
 	})
-	if t.Auth != "public" {
+	if t.Authorizer != "" {
+		flags += " -H 'Authorization: CREDENTIALS'"
+	} else if t.Auth != "public" {
 		flags += tokenHeader
 	}
 	if len(t.Domains) == 0 {

@@ -29,6 +29,8 @@ func fetchOffline(t *testing.T, template, dir string) (err error) {
 	switch template {
 	case "typescript":
 		return os.Symlink(testenv.Dependency(t, "typescript")+"/node_modules", dir+"/node_modules")
+	case JWTAuthorizer:
+		return os.Symlink(testenv.Dependency(t, "jose")+"/node_modules", dir+"/node_modules")
 	case manifest.Plugin: // use the modules that Covey is built with
 		return exec.CommandContext(t.Context(), "sh", "-ec", `cd ../../..; cp go.sum $0; sed -i '/ v1[.]/d' $0/go.mod; sed -n '/^require (/,/^)/p' go.mod >> $0/go.mod`, dir).Run()
 	}

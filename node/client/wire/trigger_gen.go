@@ -81,8 +81,18 @@ type TriggerSpec struct {
 	Route string `json:"route,omitempty"`
 	// Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.
 	Domains []string `json:"domains,omitempty"`
-	// Whether requests need a token, nothing or a signature (private, public, webhook; default private).
-	Auth string `json:"auth,omitempty" enum:"private,public,webhook"`
+	// Whether requests need a token, nothing, a signature or the consent of a function (private, public, webhook, authorizer; default private).
+	Auth string `json:"auth,omitempty" enum:"private,public,webhook,authorizer"`
+	// Function that allows or denies each request, as NAME or NAME:ALIAS.
+	Authorizer string `json:"authorizer,omitempty"`
+	// Whether the authorizer gets the request, only a token, or a token whose claims it returns; by default the request (request, token, jwt).
+	AuthorizerType string `json:"authorizer_type,omitempty" enum:"request,token,jwt"`
+	// Credentials without which a request gets 401, each as header:NAME or query:NAME; a token is by default in header:Authorization.
+	AuthorizerIdentity []string `json:"authorizer_identity,omitempty"`
+	// Version of the request that the authorizer gets; by default that of payload (1.0, 2.0).
+	AuthorizerPayload string `json:"authorizer_payload,omitempty" enum:"1.0,2.0"`
+	// Scopes of which a JWT needs one.
+	AuthorizerScopes []string `json:"authorizer_scopes,omitempty"`
 	// Signature scheme of the webhook (github, stripe, slack, hmac).
 	Webhook string `json:"webhook,omitempty" enum:"github,stripe,slack,hmac"`
 	// Environment variables of the function that hold the signing keys.

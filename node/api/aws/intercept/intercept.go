@@ -2,8 +2,8 @@
 //
 // Each instance gets an access key, and the cluster's public URL as its endpoint, so the URLs
 // that it presigns work outside. Its connections to that URL, to the API ports of nodes and to
-// the host names of AWS's services end here instead, where they reach only the AWS APIs. See
-// docs/adr/0031-aws-inside-functions.md.
+// the host names of AWS's services end here instead, where they reach only the AWS APIs and the
+// app's own routes. See docs/adr/0031-aws-inside-functions.md.
 package intercept
 
 import (

@@ -58,10 +58,12 @@ type conn struct {
 	done func()
 }
 
-// RemoteAddr gives each app a private address. The server divides connections and memory by
-// address, and the real one is the same in all instances.
-func (c *conn) RemoteAddr() net.Addr {
-	sum := sha256.Sum256([]byte(c.app))
+func (c *conn) RemoteAddr() net.Addr { return AddressOf(c.app) }
+
+// AddressOf returns the private address from which the connections of an app's instances come. The
+// server divides connections and memory by address, and the real one is the same in all instances.
+func AddressOf(app string) net.Addr {
+	sum := sha256.Sum256([]byte(app))
 	return &net.TCPAddr{IP: append(net.IP{0xfd}, sum[:net.IPv6len-1]...)}
 }
 

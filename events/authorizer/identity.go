@@ -1,0 +1,45 @@
+package authorizer
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"golang.org/x/net/http/httpguts"
+)
+
+// MaxPath is the longest path that an authorizer is asked about. It bounds the work of a policy, and
+// is API Gateway's limit for a method's ARN.
+const MaxPath = 1600
+
+// DefaultIdentity is where an authorizer of TypeToken or TypeJWT finds its token.
+const DefaultIdentity = "header:Authorization"
+
+// CheckIdentity validates an identity source, which is header:NAME or query:NAME.
+func CheckIdentity(source string) error {
+	place, name, _ := strings.Cut(source, ":")
+	if place == "header" && httpguts.ValidHeaderFieldName(name) || place == "query" && name != "" {
+		return nil
+	}
+	return fmt.Errorf("%.100q is neither header:NAME nor query:NAME", source)
+}
+
+// Identify returns the value of each identity source. It fails if one is missing, or is repeated: the
+// authorizer and the route's function could then believe different values.
+func Identify(sources []string, header http.Header, query string) ([]string, error) {
+	parameters, _ := url.ParseQuery(query) // malformed pairs are dropped
+	var identity []string
+	for _, source := range sources {
+		place, name, _ := strings.Cut(source, ":")
+		values := header.Values(name)
+		if place == "query" {
+			place, values = "query parameter", parameters[name]
+		}
+		if len(values) != 1 || values[0] == "" {
+			return nil, fmt.Errorf("the request must have the %s %s, once", place, name)
+		}
+		identity = append(identity, values[0])
+	}
+	return identity, nil
+}
