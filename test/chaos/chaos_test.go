@@ -69,6 +69,7 @@ func runChaos(t *testing.T, given conditions, usual time.Duration) {
 	schedules, ledgers := c.schedules(cl), c.ledgers(cl)
 	money := newBank(c, functions.path+"-bank")
 	money.open(length)
+	tables := c.typedTables(cl)
 
 	l := startLoad(c, cl, seed)
 	defer l.finish()
@@ -85,6 +86,7 @@ func runChaos(t *testing.T, given conditions, usual time.Duration) {
 		workers.Go(func() { l.run(ctx, c) })
 	}
 	workers.Go(func() { c.checkLinearizable(ctx) })
+	workers.Go(func() { tables.run(ctx) })
 	locks := c.contend(ctx)
 	workers.Wait()
 	j.note("calm")
@@ -99,6 +101,7 @@ func runChaos(t *testing.T, given conditions, usual time.Duration) {
 		l.audit(c)
 	}
 	money.audit()
+	tables.audit()
 	c.checkData(cl)
 	c.checkGrownData(c.client(c.leader()))
 	money.checkTimers()
