@@ -110,3 +110,20 @@ func TestCPUsAreTheLowestQuota(t *testing.T) {
 		}
 	}
 }
+
+func TestForkChargesTheSameShare(t *testing.T) {
+	t.Parallel()
+	b := New(1000)
+	ctx, parent := b.Hold(t.Context(), Share{App, "shop"})
+	forked, release := Fork(ctx)
+	if err := From(forked).Take(400); err != nil {
+		t.Fatal(err)
+	}
+	if parent.Take(400) == nil {
+		t.Error("the share holds more than half of the budget")
+	}
+	release()
+	if b.Used() != 0 {
+		t.Errorf("%d bytes are still reserved", b.Used())
+	}
+}

@@ -38,6 +38,17 @@ func From(ctx context.Context) *Hold {
 	return h
 }
 
+// Fork returns a context with an empty Hold on the same share, for another goroutine of the request.
+// The caller must call release.
+func Fork(ctx context.Context) (_ context.Context, release func()) {
+	parent := From(ctx)
+	if parent == nil {
+		return ctx, func() {}
+	}
+	ctx, h := parent.budget.Hold(ctx, parent.share)
+	return ctx, h.Release
+}
+
 // Take reserves n more bytes, or returns an error that wraps [ErrExhausted].
 func (h *Hold) Take(n int64) error {
 	if h == nil || n <= 0 {
