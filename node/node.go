@@ -449,7 +449,7 @@ func (n *Node) openInspector(context.Context) error {
 		Name: n.cfg.Name, Build: n.cfg.Build, DataDir: n.cfg.DataDir, BlobCache: n.cfg.BlobCache, DiskWatermark: n.diskWatermark(),
 		Network: n.networkMode(), ACME: n.domains.acme != nil, Labels: n.cfg.Labels, NeverVote: n.cfg.NeverVote,
 		Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Connections: n.connected.Manager, Certificates: n.domains.certificates,
-		Sandbox: n.sandbox, Runtimes: n.runtimes, Executor: n.exec, Traffic: n.path.Traffic(), Durable: n.durable,
+		Sandbox: n.sandbox, Runtimes: n.runtimes, Executor: n.exec, Traffic: n.path.Traffic(), Durable: n.durable, Backfills: n.services.backfills,
 		Records: n.records, History: n.history, Journal: n.journal, Access: n.access, Quotas: n.quotas, Logger: n.log,
 	})
 	n.instances = deploy.NewInstances(deploy.Config{

@@ -56,10 +56,14 @@ func (in *Inspector) Describe(to chan<- *prometheus.Desc) {
 	tolerance, blobs := measures()
 	to <- tolerance
 	to <- blobs
+	left, failing := backfillMeasures()
+	to <- left
+	to <- failing
 }
 
 // Collect implements prometheus.Collector. It does not block.
 func (in *Inspector) Collect(to chan<- prometheus.Metric) {
+	in.collectBackfills(to)
 	m := in.measured.Load()
 	if m == nil {
 		return

@@ -102,8 +102,8 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 	view := in.cluster.View()
 	f := clusterFacts{view: view, now: in.cluster.Clock().Now(), status: in.summary(view)}
 	var nodes []query.Result[nodeStatus]
-	var connections, failing, stalled, dead, full []wire.Alert
-	var queueNotes []string
+	var connections, failing, stalled, dead, full, stuck []wire.Alert
+	var queueNotes, tableNotes []string
 	var asking sync.WaitGroup
 	asking.Go(func() { in.quorums(ctx, &f.status) })
 	asking.Go(func() { nodes = in.status.Live(ctx, padding()) })
@@ -113,12 +113,13 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 	asking.Go(func() { stalled, f.status.Notes = in.executionProblems(ctx) })
 	asking.Go(func() { dead, queueNotes = in.deadLetters(ctx) })
 	asking.Go(func() { full = in.fullAccounts(ctx) })
+	asking.Go(func() { stuck, tableNotes = backfillAlerts(in.Backfills(ctx)) })
 	_, err := in.cluster.Consistent(ctx)
 	asking.Wait()
 	f.view = in.cluster.View() // includes every acknowledged write, if there is a quorum
 	f.status.Quorum, f.status.BlobStore = err == nil, in.sumBlobStore(nodes)
 	f.status.Builds = builds(nodes)
-	f.status.Notes = append(f.status.Notes, queueNotes...)
+	f.status.Notes = slices.Concat(f.status.Notes, queueNotes, tableNotes)
 	for _, r := range nodes {
 		if r.Err != nil || !r.Reply.Settled {
 			f.unsettled = append(f.unsettled, string(r.Member.ID))
@@ -135,6 +136,7 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 	f.reported.include("triggers", pausedTriggers(f.view)...)
 	f.reported.include("executions", stalled...)
 	f.reported.include("queues", dead...)
+	f.reported.include("tables", stuck...)
 	f.reported.include("quotas", full...)
 	f.reported.include("domains", alerts(wire.Warning, "see `covey domain list`", in.cfg.Certificates.Warnings(in.cfg.ACME)...)...)
 	return f

@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/events/durable"
+	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
@@ -49,6 +50,7 @@ type Config struct {
 	Cluster      *cluster.Cluster
 	Events       *broker.Broker
 	Durable      *durable.Engine
+	Backfills    *typed.Backfiller
 	Quotas       *quota.Quotas
 	Blobs        *clusterstore.Store
 	Connections  *connector.Manager
@@ -84,6 +86,8 @@ type Inspector struct {
 	outliers *query.Query[struct{}, []scheduler.Outlier]
 	logs     *query.Stream[wire.LogQuery, wire.LogLine]
 
+	backfills *query.Query[struct{}, []wire.Backfill]
+
 	diagnosis singleflight.Group
 	measured  atomic.Pointer[measurement] // nil unless this node leads
 }
@@ -102,6 +106,7 @@ func New(cfg Config) *Inspector {
 	in.requests = query.New(c, "Requests", query.Member, query.Timeout, always(in.ownRequests))
 	in.access = query.New(c, "Access", query.Member, query.Timeout, always(cfg.Access.Of))
 	in.outliers = query.New(c, "Outliers", query.Member, query.Timeout, always(func(struct{}) []scheduler.Outlier { return cfg.Traffic.Outliers() }))
+	in.backfills = query.New(c, "Backfills", query.Member, query.Timeout, always(in.ownBackfills))
 	in.logs = query.NewStream(c, "Logs", query.Member, in.ownLogs)
 	return in
 }
