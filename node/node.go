@@ -496,6 +496,8 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.MaxBody, cfg.MaxCode, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.MaxCode, n.cfg.DrainTimeout
 	cfg.Logger, cfg.Registry, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	cfg.Tables, cfg.Storage, cfg.Audit = n.services.tables, n.quotas, n.audit
+	cfg.Typed = n.services.typed
+	cfg.Backfills = n.inspector.Backfills
 	cfg.Scanner, cfg.Durable = n.scanner, n.durable
 	cfg.Budget, cfg.MaxConns = n.budget, n.cfg.maxConnections()
 	cfg.Proxies.Networks, _ = sender.ParseNetworks(n.cfg.TrustedProxies) // Validate has checked them

@@ -84,7 +84,7 @@ func rowOf(t resolved, d *eventspb.Delivery, c *eventspb.Change) format.Change {
 		Revision: cmp.Or(c.GetNew().GetRevision(), c.GetOld().GetRevision()+1),
 	}
 	if source := t.changedTable(c); typed.Is(source) {
-		r.Typed = typedChange(source, c)
+		r.Typed = TypedChange(source, c)
 		return r
 	}
 	if c.GetOld() != nil {
@@ -102,9 +102,9 @@ func (t resolved) changedTable(c *eventspb.Change) *clusterpb.Source {
 	return t.view().Source(key)
 }
 
-// typedChange decodes a change of a typed table. Package typed has written its items, and the store
+// TypedChange decodes a change of a typed table. Package typed has written its items, and the store
 // has verified the bytes, so they always decode.
-func typedChange(source *clusterpb.Source, c *eventspb.Change) *format.TypedChange {
+func TypedChange(source *clusterpb.Source, c *eventspb.Change) *format.TypedChange {
 	key, _ := typed.ParseKey(source.GetKey())
 	before, _ := typed.Decode(c.GetOld())
 	after, _ := typed.Decode(c.GetNew())

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/sender"
@@ -102,6 +103,9 @@ type Config struct {
 	Publisher eventing.Publisher
 	// Tables stores table items. Without it, their endpoints return 503.
 	Tables *table.Store
+	// Typed stores the items of typed tables, and Backfills is that of inspect.Inspector. Tables requires both.
+	Typed     *typed.Store
+	Backfills func(context.Context) []wire.Backfill
 
 	// Services maps the name of an AWS service to the handler of requests signed for
 	// it. Each handler does its own authentication. "s3" also serves the paths under

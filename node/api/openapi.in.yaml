@@ -565,6 +565,11 @@ components:
       in: query
       description: Only messages after this sequence number.
       schema: {type: integer}
+    line:
+      name: line
+      in: query
+      description: The number that errors give the body's first line. The default is 1.
+      schema: {type: integer}
     item.after:
       name: after
       in: query

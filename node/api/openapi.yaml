@@ -2034,8 +2034,53 @@ paths:
       summary: Settles received messages (experimental)
       tags: [publish]
       x-experimental: true
+  /v1/apps/{app}/tables/{table}/export:
+    get:
+      operationId: exportItems
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: table, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/item.after'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/ExportPage'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns a page of a typed table in DynamoDB's JSON export format (experimental)
+      tags: [items]
+      x-experimental: true
+  /v1/apps/{app}/tables/{table}/import:
+    post:
+      description: Of two lines with one key, the later wins. If a line is invalid, it answers 400 and writes nothing. It is safe to repeat.
+      operationId: importItems
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: table, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/line'}
+      requestBody: {content: {application/x-ndjson: {schema: {}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Imported'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Writes up to 8 MiB of lines in DynamoDB's JSON export format to a typed table (experimental)
+      tags: [items]
+      x-experimental: true
   /v1/apps/{app}/tables/{table}/items:
     get:
+      description: A typed table's are plain JSON, are in order only within a partition, and cannot be listed by prefix.
       operationId: items
       parameters:
         - {$ref: '#/components/parameters/path.app'}
@@ -2079,7 +2124,7 @@ paths:
       tags: [items]
       x-experimental: true
     get:
-      description: Its revision is the ETag.
+      description: Its revision is the ETag. For a typed table, the key is a JSON object, or the bare value if there is no sort key. The response is then plain JSON without an ETag.
       operationId: item
       parameters:
         - {$ref: '#/components/parameters/path.app'}
@@ -2120,6 +2165,25 @@ paths:
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
       summary: Writes an item durably (experimental)
+      tags: [items]
+      x-experimental: true
+  /v1/apps/{app}/tables/{table}/status:
+    get:
+      operationId: tableStatus
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: table, required: true, schema: {type: string}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/TableStatus'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns the size of a typed table, and the state of its indexes (experimental)
       tags: [items]
       x-experimental: true
   /v1/apps/{app}/triggers:
@@ -3350,6 +3414,11 @@ components:
       in: query
       name: limit
       schema: {default: 100, maximum: 1000, minimum: 1, type: integer}
+    line:
+      description: The number that errors give the body's first line. The default is 1.
+      in: query
+      name: line
+      schema: {type: integer}
     marker:
       description: The marker that the previous page returned.
       in: query
@@ -4008,6 +4077,27 @@ components:
         more: {description: '`more` reports that older records match too.', type: boolean}
       required: [items, more]
       type: object
+    Backfill:
+      description: Backfill is the pass that applies new indexes, or a changed expiry, to a typed table's items.
+      properties:
+        app: {type: string}
+        done:
+          description: '`done` is how many items it has reached. It exceeds `items` if enough of them have been deleted since.'
+          minimum: 0
+          type: integer
+        error:
+          description: '`error` is the cause if the last step has failed. The cluster keeps trying.'
+          type: string
+        expiry: {description: '`expiry` means that it applies a changed expiry.', type: boolean}
+        indexes: {description: '`indexes` names those that it builds.', items: {type: string}, type: array}
+        items:
+          description: '`done` is how many items it has reached. It exceeds `items` if enough of them have been deleted since.'
+          minimum: 0
+          type: integer
+        remedy: {description: '`remedy` is set if `error` lasts until an operator acts.', type: string}
+        table: {type: string}
+      required: [app, table, done, items]
+      type: object
     Backlog:
       description: Backlog holds the sizes of an app's queues and streams.
       properties:
@@ -4601,6 +4691,18 @@ components:
           type: string
       required: [items]
       type: object
+    ExportPage:
+      description: ExportPage is a part of a typed table, of about 1 MiB.
+      properties:
+        items:
+          description: '`items` holds the lines of DynamoDB''s JSON export format, such as {"Item":{"id":{"S":"a"}}}.'
+          items: {}
+          type: array
+        next:
+          description: '`next` is the parameter after for the next page. It is empty on the last page.'
+          type: string
+      required: [items]
+      type: object
     Finding:
       description: Finding is the result of one of `covey doctor`'s checks.
       properties:
@@ -4847,6 +4949,28 @@ components:
         reference: {description: '`reference` says where it came from, as NAME:TAG@DIGEST.', type: string}
       required: [reference, layers]
       type: object
+    Imported:
+      description: Imported is the response to an import.
+      properties:
+        items:
+          description: '`items` counts the lines that hold an item, even one that the table had already.'
+          minimum: 0
+          type: integer
+      required: [items]
+      type: object
+    IndexStatus:
+      description: IndexStatus is an index of a typed table.
+      properties:
+        definition:
+          description: '`definition` is for people to read, as in "[phase, placed:number] with only [total]".'
+          type: string
+        name: {type: string}
+        state:
+          description: '`state` must be ready before queries can use the index.'
+          enum: [ready, building]
+          type: string
+      required: [name, definition, state]
+      type: object
     InstallRequest:
       description: InstallRequest is the body of a PUT on a runtime.
       properties:
@@ -4914,17 +5038,25 @@ components:
           description: The value is in `text` if it is UTF-8, else in `bytes`.
           type: string
         expires: {format: date-time, type: string}
-        key: {type: string}
+        key:
+          description: '`key` is a JSON object if the table is typed. `text` then holds all attributes as plain JSON.'
+          type: string
         modified: {format: date-time, type: string}
-        revision: {description: '`revision` grows with each write of any item.', minimum: 0, type: integer}
+        revision:
+          description: '`revision` grows with each write of any item. It and the times are absent if the table is typed.'
+          minimum: 0
+          type: integer
         text: {description: 'The value is in `text` if it is UTF-8, else in `bytes`.', type: string}
-      required: [key, revision, modified]
+      required: [key]
       type: object
     Items:
       description: Items is a page of a table.
       properties:
         items: {items: {$ref: '#/components/schemas/Item'}, type: array}
         more: {description: '`more` is set if there is another page.', type: boolean}
+        typed:
+          description: '`typed` is set if the table is typed. The last page may then be empty.'
+          type: boolean
       required: [items]
       type: object
     JoinToken:
@@ -6080,6 +6212,23 @@ components:
           type: array
         warnings: {items: {type: string}, type: array}
       required: [permissions]
+      type: object
+    TableStatus:
+      description: TableStatus is the state of a typed table's data.
+      properties:
+        backfill:
+          $ref: '#/components/schemas/Backfill'
+          description: '`backfill` is absent once all indexes are ready, and the expiry applies to all items.'
+        bytes:
+          description: '`bytes` is the stored size of the items and their index entries.'
+          minimum: 0
+          type: integer
+        indexes:
+          description: '`indexes` is sorted by name.'
+          items: {$ref: '#/components/schemas/IndexStatus'}
+          type: array
+        items: {minimum: 0, type: integer}
+      required: [items, bytes, indexes]
       type: object
     TimelineEntry:
       description: TimelineEntry is an operation, one attempt of a step, a failed invocation, a pause or a resumption.

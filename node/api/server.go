@@ -171,7 +171,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 			Clock: cfg.Clock,
 		},
 		&eventing.Items{
-			Control: cfg.Control, Tables: cfg.Tables,
+			Control: cfg.Control, Tables: cfg.Tables, Typed: cfg.Typed, Backfills: cfg.Backfills,
 		},
 	} {
 		all = append(all, subject.Routes()...)

@@ -50,15 +50,18 @@ func (c *Client) Items(ctx context.Context, app, table, prefix, after string, li
 	return get[wire.Items](ctx, c, withQuery(appPath(app, "tables", table, "items"), values))
 }
 
-// Item returns an item's value and revision, or an error matching [ErrNotFound].
+// Item returns an item's value and revision, or an error matching [ErrNotFound]. For a typed table, key is
+// a JSON object or a bare partition key, value is plain JSON, and revision is 0.
 func (c *Client) Item(ctx context.Context, app, table, key string) (value []byte, revision uint64, err error) {
 	req := &request{method: http.MethodGet, path: itemPath(app, table, key), idempotent: true, header: http.Header{}}
 	err = c.do(ctx, req, func(resp *http.Response) error {
 		if resp.StatusCode/100 != 2 {
 			return readProblem(resp, resp.Request.URL.Host)
 		}
-		if revision, err = strconv.ParseUint(strings.Trim(resp.Header.Get("ETag"), `"`), 10, 64); err != nil {
-			return err
+		if typed := resp.Header.Get("Content-Type") == "application/json"; !typed {
+			if revision, err = strconv.ParseUint(strings.Trim(resp.Header.Get("ETag"), `"`), 10, 64); err != nil {
+				return err
+			}
 		}
 		value, err = readBody(resp)
 		return err

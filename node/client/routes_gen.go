@@ -16,6 +16,12 @@ func (c *Client) ConsoleLink(ctx context.Context) (*wire.ConsoleLink, error) {
 	return &out, c.fetch(ctx, "POST", "/v1/console/links", nil, &out, true)
 }
 
+// TableStatus returns the size of a typed table, and the state of its indexes.
+func (c *Client) TableStatus(ctx context.Context, app, table string) (*wire.TableStatus, error) {
+	var out wire.TableStatus
+	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/tables/"+url.PathEscape(table)+"/status", nil, &out, true)
+}
+
 // Backlog returns the sizes of an app's queues and streams.
 func (c *Client) Backlog(ctx context.Context, app string) (*wire.Backlog, error) {
 	var out wire.Backlog

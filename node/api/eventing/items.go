@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -23,17 +24,22 @@ import (
 // Items serves the items of tables.
 // It is safe for concurrent use. api.Config documents its fields.
 type Items struct {
-	Control rest.Control
-	Tables  *table.Store
+	Control   rest.Control
+	Tables    *table.Store
+	Typed     *typed.Store
+	Backfills func(context.Context) []wire.Backfill
 }
 
 // Routes lists the endpoints that s serves.
 func (s *Items) Routes() []rest.Route {
-	const items = "/v1/apps/{app}/tables/{table}/items"
+	const oneTable = "/v1/apps/{app}/tables/{table}"
+	const items = oneTable + "/items"
 	return []rest.Route{
-		// Items lists a table's items in key order.
+		// Items lists a table's items in key order. A typed table's are plain JSON, are in order only within a
+		// partition, and cannot be listed by prefix.
 		{Method: "GET", Path: items, Action: auth.Read, Handle: s.listItems, Out: wire.Items{}, Params: "prefix item.after max"},
-		// Item returns the value of an item. Its revision is the ETag.
+		// Item returns the value of an item. Its revision is the ETag. For a typed table, the key is a JSON object,
+		// or the bare value if there is no sort key. The response is then plain JSON without an ETag.
 		{Method: "GET", Path: items + "/{key...}", Action: auth.Read, Handle: s.getItem, Out: rest.Media("application/octet-stream")},
 		// PutItem writes an item durably. If-Match requires a revision, and If-None-Match with * a new key.
 		{
@@ -42,31 +48,54 @@ func (s *Items) Routes() []rest.Route {
 		},
 		// DeleteItem deletes an item. If-Match requires a revision.
 		{Method: "DELETE", Path: items + "/{key...}", Action: auth.Invoke, Handle: s.deleteItem, Params: "If-Match"},
+		// TableStatus returns the size of a typed table, and the state of its indexes.
+		{Method: "GET", Path: oneTable + "/status", Action: auth.Read, Handle: s.tableStatus, Out: wire.TableStatus{}},
+		// ExportItems returns a page of a typed table in DynamoDB's JSON export format.
+		{Method: "GET", Path: oneTable + "/export", Action: auth.Read, Handle: s.exportItems, Out: wire.ExportPage{}, Params: "item.after"},
+		// ImportItems writes up to 8 MiB of lines in DynamoDB's JSON export format to a typed table. Of two lines with one
+		// key, the later wins. If a line is invalid, it answers 400 and writes nothing. It is safe to repeat.
+		{
+			Method: "POST", Path: oneTable + "/import", Action: auth.Invoke, Handle: s.importItems,
+			In: rest.Media("application/x-ndjson"), Out: wire.Imported{}, Params: "line",
+		},
 	}
 }
 
-// tableOf returns the table in the request's path.
-func (s *Items) tableOf(c *rest.Request) (table.Table, time.Duration, error) {
+// sourceOf returns the table in the request's path.
+func (s *Items) sourceOf(c *rest.Request) (*clusterpb.Source, error) {
 	key := state.SourceKey{Kind: state.TableSource, App: rest.AppOf(c.R), Name: c.R.PathValue("table")}
 	if s.Tables == nil {
-		return table.Table{}, 0, rest.ErrNoEvents
+		return nil, rest.ErrNoEvents
 	}
 	source := s.Control.View().Source(key)
 	if source == nil {
-		return table.Table{}, 0, rest.NoSource(key)
+		return nil, rest.NoSource(key)
 	}
+	return source, nil
+}
+
+// writableSource is like sourceOf, but refuses a typed table, whose indexes a write would bypass.
+func (s *Items) writableSource(c *rest.Request) (*clusterpb.Source, error) {
+	source, err := s.sourceOf(c)
 	if typed.Is(source) {
-		return table.Table{}, 0, rest.BadRequest("table " + key.Name + " is typed; use a DynamoDB client")
+		return nil, rest.BadRequest("table " + source.GetName() + " is typed; change its items with a DynamoDB client, or load them with `covey table import`")
 	}
-	return table.Table{App: string(key.App), Name: key.Name}, time.Duration(source.GetTtlMs()) * time.Millisecond, nil
+	return source, err
+}
+
+func plainTable(source *clusterpb.Source) table.Table {
+	return table.Table{App: source.GetApp(), Name: source.GetName()}
 }
 
 // listItems serves GET …/items, filtered by ?prefix= and starting after the key
 // ?after=.
 func (s *Items) listItems(c *rest.Request) error {
-	in, _, err := s.tableOf(c)
+	source, err := s.sourceOf(c)
 	if err != nil {
 		return err
+	}
+	if typed.Is(source) {
+		return s.listTyped(c, source)
 	}
 	q := c.Query()
 	limit := listMax(q)
@@ -74,7 +103,7 @@ func (s *Items) listItems(c *rest.Request) error {
 	if q.Err != nil {
 		return q.Err
 	}
-	items, more, err := s.Tables.List(c.R.Context(), in, q.Get("prefix"), q.Get("after"), int(limit))
+	items, more, err := s.Tables.List(c.R.Context(), plainTable(source), q.Get("prefix"), q.Get("after"), int(limit))
 	if err != nil {
 		return err
 	}
@@ -101,11 +130,14 @@ func itemOf(item *eventspb.Item) wire.Item {
 
 // getItem serves GET on an item. The body is its value and the ETag is its revision.
 func (s *Items) getItem(c *rest.Request) error {
-	in, _, err := s.tableOf(c)
+	source, err := s.sourceOf(c)
 	if err != nil {
 		return err
 	}
-	item, err := s.Tables.Get(c.R.Context(), in, c.R.PathValue("key"))
+	if typed.Is(source) {
+		return s.getTyped(c, source)
+	}
+	item, err := s.Tables.Get(c.R.Context(), plainTable(source), c.R.PathValue("key"))
 	if err != nil {
 		return itemError(err)
 	}
@@ -124,12 +156,12 @@ func (s *Items) getItem(c *rest.Request) error {
 // putItem serves PUT on an item, with the value as the body. If-Match requires a
 // revision, If-None-Match: * requires a new key, and ?ttl= sets the time to live.
 func (s *Items) putItem(c *rest.Request) error {
-	in, ttl, err := s.tableOf(c)
+	source, err := s.writableSource(c)
 	if err != nil {
 		return err
 	}
 	q := c.Query()
-	w := table.WriteOptions{TTL: q.Duration("ttl", ttl)}
+	w := table.WriteOptions{TTL: q.Duration("ttl", time.Duration(source.GetTtlMs())*time.Millisecond)}
 	if q.Err != nil {
 		return q.Err
 	}
@@ -140,7 +172,7 @@ func (s *Items) putItem(c *rest.Request) error {
 	if err != nil {
 		return rest.BodyError(err)
 	}
-	revision, err := s.Tables.Put(causedBy(c), in, c.R.PathValue("key"), value, w)
+	revision, err := s.Tables.Put(causedBy(c), plainTable(source), c.R.PathValue("key"), value, w)
 	if err != nil {
 		return itemError(err)
 	}
@@ -150,7 +182,7 @@ func (s *Items) putItem(c *rest.Request) error {
 
 // deleteItem serves DELETE on an item, with If-Match as for PUT.
 func (s *Items) deleteItem(c *rest.Request) error {
-	in, _, err := s.tableOf(c)
+	source, err := s.writableSource(c)
 	if err != nil {
 		return err
 	}
@@ -158,7 +190,7 @@ func (s *Items) deleteItem(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := s.Tables.Delete(causedBy(c), in, c.R.PathValue("key"), expected); err != nil {
+	if err := s.Tables.Delete(causedBy(c), plainTable(source), c.R.PathValue("key"), expected); err != nil {
 		return itemError(err)
 	}
 	return c.NoContent()

@@ -22,6 +22,8 @@ import (
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/events/table/typed"
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -282,7 +284,7 @@ func (s *Messages) readEvent(ctx context.Context, m *eventspb.Message, room *pag
 		Time: time.UnixMilli(m.GetTimeUnixMs()).UTC(),
 	}
 	if m.GetContentType() == store.ChangeType {
-		e.ContentType, e.Text = "application/json", changeText(m.GetBody())
+		s.renderChange(&e, m.GetBody(), room)
 		return e, nil
 	}
 	body, err := s.Publisher.Payload(ctx, m, min(room.each, room.all))
@@ -298,12 +300,34 @@ func (s *Messages) readEvent(ctx context.Context, m *eventspb.Message, room *pag
 	return e, err
 }
 
-// changeText renders a table change as JSON.
-func changeText(body []byte) string {
+// renderChange gives an event the JSON of a change to a table or a bucket. For a typed table, it also
+// replaces the stored key with the item's own.
+func (s *Messages) renderChange(e *wire.Event, body []byte, room *pageBudget) {
+	e.ContentType = "application/json"
 	change := new(eventspb.Change)
 	if proto.Unmarshal(body, change) != nil {
-		return ""
+		return
 	}
+	kind, app, name, _ := events.Split(change.GetKeyspace()) // an invalid name finds no source
+	source := s.Control.View().Source(state.SourceKey{Kind: state.SourceKind(kind), App: state.AppName(app), Name: name})
+	if !typed.Is(source) {
+		e.Text = changeText(change)
+		return
+	}
+	items := trigger.TypedChange(source, change)
+	e.Key = plainJSON(items.Keys.Plain())
+	text := plainJSON(wire.TypedItemChange{
+		Key: items.Keys.Plain(), Change: changeWord(change), Expired: change.GetExpired(), Old: items.Old.Plain(), New: items.New.Plain(),
+	})
+	if int64(len(text)) > room.all {
+		e.Size = int64(len(text))
+		return
+	}
+	e.Text = text
+}
+
+// changeText renders a change to a bucket or a plain table as JSON.
+func changeText(change *eventspb.Change) string {
 	out := wire.ItemChange{
 		Key: change.GetKey(), Change: changeWord(change), Expired: change.GetExpired(),
 		OldRevision: change.GetOld().GetRevision(), Revision: change.GetNew().GetRevision(),

@@ -4,13 +4,14 @@ import "time"
 
 // Item is an item of a table.
 type Item struct {
+	// Key is a JSON object if the table is typed. Text then holds all attributes as plain JSON.
 	Key string `json:"key"`
 	// The value is in Text if it is UTF-8, else in Bytes.
 	Text  string `json:"text,omitempty"`
 	Bytes []byte `json:"bytes,omitempty"`
-	// Revision grows with each write of any item.
-	Revision uint64    `json:"revision"`
-	Modified time.Time `json:"modified"`
+	// Revision grows with each write of any item. It and the times are absent if the table is typed.
+	Revision uint64    `json:"revision,omitzero"`
+	Modified time.Time `json:"modified,omitzero"`
 	Expires  time.Time `json:"expires,omitzero"`
 }
 
@@ -27,6 +28,8 @@ type Items struct {
 	Items []Item `json:"items"`
 	// More is set if there is another page.
 	More bool `json:"more,omitempty"`
+	// Typed is set if the table is typed. The last page may then be empty.
+	Typed bool `json:"typed,omitempty"`
 }
 
 // Revision is the response to a write.

@@ -1,0 +1,58 @@
+package eventing
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/events/table/typed"
+)
+
+func TestPlainKeys(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct{ key, text, want string }{
+		{"id", "ann", `{"id":"ann"}`},
+		{"id", "7", `{"id":"7"}`},
+		{"id", "null", `{"id":"null"}`},
+		{"id", "{a}", `{"id":"{a}"}`},
+		{"id", `{"id":"<"}`, `{"id":"<"}`},
+		{"id", `{"id":7}`, "id must be a string"},
+		{"id", `{"id":"a","b":1}`, "too many attributes"},
+		{"id", "\xff", "not UTF-8"},
+		{"id:number", "12345678901234567890123456789012345678", `{"id":12345678901234567890123456789012345678}`},
+		{"id:number", `{"id":"7"}`, "id must be a number"},
+		{"id:binary", "/w==", `{"id":"/w=="}`},
+		{"id:binary", "!", "must be in base64"},
+		{"a,b:number", `{"b": 1.50, "a": "x"}`, `{"a":"x","b":1.5}`},
+		{"a,b:number", `{"a":"x"}`, `lacks b; write the key as {"a":"TEXT","b":NUMBER}`},
+		{"a,b:number", "x", "has a sort key"},
+	} {
+		key, err := typed.ParseKey(strings.Split(tc.key, ","))
+		if err != nil {
+			t.Fatal(err)
+		}
+		item, err := parsePlainKey(key, tc.text)
+		got := plainJSON(item.Plain())
+		if err != nil {
+			got = err.Error()
+		}
+		if !strings.Contains(got, tc.want) {
+			t.Errorf("key %s, text %q: got %s, want %s", tc.key, tc.text, got, tc.want)
+		}
+	}
+}
+
+// A listed key is the cursor of the next page, so it must parse to the same key.
+func FuzzPlainKey(f *testing.F) {
+	f.Add(`{"a":"\u0000/","b":-1e-130}`)
+	f.Add(`{"a":"é","b":9.9e125}`)
+	key, _ := typed.ParseKey([]string{"a", "b:number"})
+	f.Fuzz(func(t *testing.T, text string) {
+		item, err := parsePlainKey(key, text)
+		if err != nil {
+			return
+		}
+		if again, err := parsePlainKey(key, plainJSON(item.Plain())); err != nil || !again.Equal(item) {
+			t.Errorf("%v became %v, %v", item, again, err)
+		}
+	})
+}

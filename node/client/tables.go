@@ -1,0 +1,33 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net/http"
+	"net/url"
+
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// ImportItems writes lines of DynamoDB's JSON export format, of at most [wire.MaxImportBytes] in all, to
+// a typed table. An error names a bad line by its number, counting from firstLine, and then no item
+// has been written. After other errors some may have been. It is safe to repeat.
+func (c *Client) ImportItems(ctx context.Context, app, table string, lines []byte, firstLine int) (*wire.Imported, error) {
+	values := url.Values{}
+	setCount(values, "line", firstLine)
+	req := &request{
+		method: http.MethodPost, path: withQuery(appPath(app, "tables", table, "import"), values), idempotent: true,
+		header: http.Header{"Content-Type": {"application/x-ndjson"}}, size: int64(len(lines)),
+		body: func() (io.Reader, error) { return bytes.NewReader(lines), nil },
+	}
+	var out wire.Imported
+	return &out, c.do(ctx, req, func(resp *http.Response) error { return readJSON(resp, &out) })
+}
+
+// ExportItems returns a page of a typed table. after is empty, or the Next of the previous page.
+func (c *Client) ExportItems(ctx context.Context, app, table, after string) (*wire.ExportPage, error) {
+	values := url.Values{}
+	setString(values, "after", after)
+	return get[wire.ExportPage](ctx, c, withQuery(appPath(app, "tables", table, "export"), values))
+}
