@@ -16,6 +16,7 @@ func browse(t *testing.T, target string) string {
 	t.Helper()
 	now := time.Now()
 	invoice := wire.Function{App: "shop", Name: "invoice", Runtime: "python3.13", Live: 2, Versions: 2}
+	orders := wire.Source{App: "shop", Name: "orders", SourceSpec: wire.SourceSpec{Key: []string{"id"}}}
 	replies := map[string]any{
 		"/v1/functions":                   wire.List[wire.Function]{Items: []wire.Function{invoice, {App: "blog", Name: "feed", Runtime: "nodejs"}}},
 		"/v1/apps/shop/functions/invoice": invoice,
@@ -26,6 +27,13 @@ func browse(t *testing.T, target string) string {
 			{Severity: wire.Critical, Text: "it fails", Remedy: "use a shell", Function: "shop/invoice", Version: "shop/invoice:2"},
 			{Severity: wire.Warning, Text: "no node can run it", Function: "blog/feed"},
 		}},
+		"/v1/sources":                        wire.List[wire.Source]{Items: []wire.Source{orders}},
+		"/v1/apps/shop/sources/table/orders": orders,
+		"/v1/apps/shop/tables/orders/items":  wire.Items{Typed: true, More: true, Items: []wire.Item{{Key: `{"id":"a&b"}`, Text: `{"note":"<script>"}`}}},
+		"/v1/apps/shop/tables/orders/status": wire.TableStatus{
+			Indexes:  []wire.IndexStatus{{Name: "byDay", State: wire.IndexReady}, {Name: "byPhase", State: wire.IndexBuilding}},
+			Backfill: &wire.Backfill{Indexes: []string{"byPhase"}, Done: 1, Items: 4, Error: "quota exceeded", Remedy: "raise it"},
+		},
 		"/v1/history": wire.History{
 			Rows: []wire.HistoryRow{{App: "shop", Function: "invoice", Version: 2, Calls: 50, Errors: 50}},
 			Groups: []wire.CallGroup{
@@ -66,6 +74,21 @@ func TestPagesLeadToTheFailingFunction(t *testing.T) {
 			}
 			body = after
 		}
+	}
+}
+
+func TestTablesShowTheirIndexesAndItems(t *testing.T) {
+	t.Parallel()
+	body := browse(t, "tables") + browse(t, "tables/shop/orders")
+	for _, want := range []string{
+		`href="/console/tables/shop/orders"`, "is stuck building index byPhase", "quota exceeded", "raise it", "byDay", "ready", "byPhase", "25% (1 of 4 items)",
+		`?after=%7b%22id%22%3a%22a%26b%22%7d`, "<div>&#34;a&amp;b&#34;</div>", ": &#34;&lt;script&gt;",
+	} {
+		_, after, found := strings.Cut(body, want)
+		if !found {
+			t.Fatalf("the pages lack %q in:\n%s", want, body)
+		}
+		body = after
 	}
 }
 

@@ -69,6 +69,7 @@ func TestConsoleHasTheRightsOfItsToken(t *testing.T) {
 	c.deploy("noted", wire.FunctionSpec{})
 	c.deploy("noted", wire.FunctionSpec{TimeoutMS: 5000})
 	o.do("queue create default/noted-jobs")
+	o.do("table create default/noted-items --key id")
 	o.do("queue send noted-jobs -d {}")
 	o.expect(false, "", "invoke noted -d <script>")
 	o.expect(true, "default/noted:2", "invocation list --failed")
@@ -79,13 +80,14 @@ func TestConsoleHasTheRightsOfItsToken(t *testing.T) {
 	}
 
 	confined, _ := c.visit(t, o.do("token create --scope deploy --scope read --only-app shop"))
-	for _, path := range []string{"", "functions", "queues", "activity", "usage"} {
+	for _, path := range []string{"", "functions", "queues", "tables", "activity", "usage"} {
 		if admin.expect("GET", path, "", 200, "noted"); strings.Contains(confined.expect("GET", path, "", 200, ""), "noted") {
 			t.Errorf("the page %q shows another app", path)
 		}
 	}
 	for path, status := range map[string]int{
-		"nodes": 403, "functions/default/noted": 403, "queues/default/queue/noted-jobs": 403, "invocations/" + failed.Groups[0].RequestID: 404,
+		"tables/default/noted-items": 403,
+		"nodes":                      403, "functions/default/noted": 403, "queues/default/queue/noted-jobs": 403, "invocations/" + failed.Groups[0].RequestID: 404,
 	} {
 		admin.expect("GET", path, "", 200, "")
 		confined.expect("GET", path, "", status, "")
@@ -132,7 +134,7 @@ func TestIntegrationConsoleLeadsFromAFailureToItsRepair(t *testing.T) {
 	testenv.Program(t, "/usr/bin/python3")
 	c := newCluster(t, 3)
 	c.awaitHealthy(3, formTime)
-	const manifest = "app: shop\nname: invoice\nidempotent: true\nmaxInstances: 3\nsources: {queue/orders: {}}\ntriggers:\n  bill: {queue: orders, attempts: 1}\n" +
+	const manifest = "app: shop\nname: invoice\nidempotent: true\nmaxInstances: 3\nsources: {queue/orders: {}, table/bills: {key: [id], indexes: {byDay: {key: [day]}}}}\ntriggers:\n  bill: {queue: orders, attempts: 1}\n" +
 		"  web: {route: GET /invoices, auth: public}\n"
 	good := folder(t, "covey.yaml", manifest, "main.py", "def handler(event, context):\n    return 'billed'\n")
 	bad := folder(t, "covey.yaml", manifest, "main.py", "def handler(event, context):\n    return {}[event.get('field', 'vat_id')]\n")

@@ -77,7 +77,7 @@ async function operate(page) {
 	for (let i = 0; i < 20 && !await page.locator('.logs', { hasText: 'Traceback' }).count(); i++) await page.reload();
 	await see('.logs', 'Traceback');
 	await inspect(page, 'invocation');
-	for (const path of ['functions', 'functions/shop/invoice', 'queues', 'queues/shop/queue/orders', 'nodes', 'activity', 'usage']) {
+	for (const path of ['functions', 'functions/shop/invoice', 'queues', 'queues/shop/queue/orders', 'tables', 'tables/shop/bills', 'nodes', 'activity', 'usage']) {
 		assert.equal((await open(path)).status(), 200, path);
 		if (path === 'functions/shop/invoice') await see('.logs', markup);
 		await inspect(page, path.replaceAll('/', '-'));
