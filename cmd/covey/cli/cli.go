@@ -40,7 +40,8 @@ func Run(ctx context.Context, env Env, args []string) int {
 		}
 	}
 	if code := exitCode(ctx, err); code != ExitOK {
-		if code == ExitInterrupted {
+		_, unfinished := errors.AsType[*unfinishedError](err)
+		if code == ExitInterrupted && !unfinished {
 			return code
 		}
 		explainFailure(env.Stderr, err)

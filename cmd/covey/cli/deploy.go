@@ -41,7 +41,7 @@ func deployCommand(sess *session) *cobra.Command {
 Covey prints its plan, runs the app's migration, uploads the code that has changed, and starts
 each new version. Then it changes the versions, triggers and sources all at once. If anything
 fails before that, nothing live has changed. It asks before it deletes data, or overwrites a
-canary or a change made by hand.
+canary or a change made by hand. At the end it waits until the indexes of its tables are ready.
 
 PATH is a directory or a single file: an executable, a .wasm module, a .py, .js or .ts
 file, or an AWS Lambda zip. Covey detects the runtime, compiles the code, and installs its
@@ -151,6 +151,9 @@ func (d *deployFlags) run(ctx context.Context, sess *session) error {
 	if !r.KeepLive {
 		if err := r.Commit(ctx); err != nil {
 			return err
+		}
+		if err := sess.awaitTables(ctx, r.Client, r.App, r.Spec.Sources); err != nil {
+			return fmt.Errorf("the release is live, but its tables are not ready: %w", err)
 		}
 	}
 	defer r.ShowCalls(ctx)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rogpeppe/go-internal/testscript"
+	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
@@ -23,6 +24,7 @@ import (
 	"github.com/covey-dev/covey/events/eventstest"
 	"github.com/covey-dev/covey/events/publish"
 	tables "github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/api/aws/s3"
@@ -146,6 +148,8 @@ func startEvents(dir string, functions ...string) (address, token string, stop f
 	cfg.Async, cfg.Inspector, cfg.Members = unused{}, struct{ api.Inspector }{}, unused{}
 	cfg.Events, cfg.Publisher = backend, publish.New(backend, nil, c, clock.System{})
 	cfg.Tables = tables.New(backend)
+	cfg.Typed = typed.New(backend, c, time.Now)
+	cfg.Backfills = func(context.Context) []wire.Backfill { return nil }
 	requests := &auth.Verifier{Credentials: func() auth.Credentials { return c.View() }, Clock: clock.System{}}
 	objects, err := s3.New(s3.Config{
 		Objects: bucket.New(backend, buckettest.NewBlobs(), clock.System{}), Buckets: s3.Sources{Control: c}, Verifier: requests, IdleTimeout: time.Minute,
@@ -160,8 +164,13 @@ func startEvents(dir string, functions ...string) (address, token string, stop f
 		return "", "", nil, err
 	}
 	server := httptest.NewServer(s)
+	ctx, cancel := context.WithCancel(context.Background())
+	var backfills sync.WaitGroup
+	backfills.Go(func() { typed.NewBackfiller(cfg.Typed, zerolog.Nop()).Run(ctx) })
 	return server.URL, token, func() error {
 		server.Close()
+		cancel()
+		backfills.Wait()
 		return stopBroker()
 	}, nil
 }

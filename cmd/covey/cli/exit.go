@@ -68,6 +68,12 @@ func usagef(format string, args ...any) error {
 	return &usageError{fmt.Errorf(format, args...)}
 }
 
+// unfinishedError says what a command leaves behind. Unlike other errors, it is also printed after an interrupt.
+type unfinishedError struct{ err error }
+
+func (e *unfinishedError) Error() string { return e.err.Error() }
+func (e *unfinishedError) Unwrap() error { return e.err }
+
 // exitCode maps an error to an exit code.
 func exitCode(ctx context.Context, err error) int {
 	if err == nil {

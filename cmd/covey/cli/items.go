@@ -1,14 +1,24 @@
 package cli
 
 import (
+	"bufio"
+	"context"
+	"encoding/json"
 	"fmt"
 	"io"
+	"path"
+	"strings"
 
+	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
+
+// pageItems is the largest page of items that a node returns.
+const pageItems = 1000
 
 // itemCommands manage tables and their items.
 type itemCommands struct{ *session }
@@ -17,6 +27,8 @@ func (g itemCommands) command() *cobra.Command {
 	tables := sourceCommands{g.session, []string{"table"}}
 	list := tables.listEntriesCommand("items", g.list)
 	list.Example += "\n  covey table list users\n  covey table list users:eu/ -o json"
+	list.Long = list.Short + `. A typed table's items appear as plain JSON, one on each line,
+with sets as lists and binary values in base64. Such a table takes no PREFIX.`
 	list.SuggestFor = []string{"item", "scan"}
 	var w client.ItemWrite
 	remove := tables.deleteEntriesCommand("items", func(cmd *cobra.Command, c *client.Client, e entry) error {
@@ -24,17 +36,36 @@ func (g itemCommands) command() *cobra.Command {
 	})
 	remove.Example += "\n  covey table delete users:ann"
 	writeFlags(remove, &w)
-	cmd := group("table", "Manage tables of key-value items", tables.createCommand(), tables.showCommand(), list, remove, g.getCommand(), g.putCommand())
+	show := tables.showCommand()
+	show.Long = "Show a table's settings. For a typed table, also show its size, and whether each index is ready."
+	cmd := group("table", "Manage tables of key-value items",
+		g.createCommand(), show, list, remove, g.getCommand(), g.putCommand(), g.indexCommand(), g.importCommand(), g.exportCommand())
 	cmd.Long = cmd.Short + `. To watch their changes, use "covey stream read table/NAME --follow".`
 	return cmd
+}
+
+// tableList is the output of `covey table list` without a table.
+func tableList(sources []wire.Source) *table {
+	t := newTable("TABLE", "TYPE", "KEY", "TRIGGERS", "UPDATED", "DESCRIPTION")
+	for _, s := range sources {
+		kind := "plain"
+		if len(s.Key) > 0 {
+			kind = "typed"
+		}
+		t.row(s.App+"/"+s.Name, kind, strings.Join(s.Key, ","), strings.Join(s.Triggers, ","), s.Updated, s.Description)
+	}
+	return t
 }
 
 func (g itemCommands) list(cmd *cobra.Command, c *client.Client, e entry) error {
 	all, t := []wire.Item{}, newTable("KEY", "REVISION", "MODIFIED", "VALUE")
 	for after, more := "", true; more; {
-		page, err := c.Items(cmd.Context(), e.app, e.source, e.key, after, 1000)
+		page, err := c.Items(cmd.Context(), e.app, e.source, e.key, after, pageItems)
 		if err != nil {
 			return err
+		}
+		if page.Typed {
+			return g.listTyped(cmd.Context(), c, e, page)
 		}
 		for _, item := range page.Items {
 			after = item.Key
@@ -43,6 +74,44 @@ func (g itemCommands) list(cmd *cobra.Command, c *client.Client, e entry) error 
 		all, more = append(all, page.Items...), page.More
 	}
 	return g.printTable(t, all)
+}
+
+// listTyped prints a typed table from its first page on, with one item on each line. It holds one page
+// at a time, so it writes the array for JSON output by hand.
+func (g itemCommands) listTyped(ctx context.Context, c *client.Client, e entry, page *wire.Items) error {
+	out := bufio.NewWriter(g.env.Stdout) // it keeps its first error for Flush
+	if g.json() {
+		fmt.Fprint(out, "[")
+	}
+	after, separator := "", ""
+	for {
+		for _, item := range page.Items {
+			if g.json() {
+				fmt.Fprintf(out, "%s\n  %s", separator, item.Text)
+			} else {
+				fmt.Fprintln(out, item.Text)
+			}
+			after = item.Key
+			separator = ","
+		}
+		if !page.More {
+			break
+		}
+		err := out.Flush()
+		if err != nil {
+			return err
+		}
+		page, err = persist(ctx, func(ctx context.Context) (*wire.Items, error) {
+			return c.Items(ctx, e.app, e.source, "", after, pageItems)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if g.json() {
+		fmt.Fprint(out, "\n]\n")
+	}
+	return out.Flush()
 }
 
 // shortValue returns an item's value, or its size if it is long or binary.
@@ -57,10 +126,12 @@ func shortValue(item *wire.Item) string {
 func (g itemCommands) getCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "get [APP/]NAME:KEY", Short: "Write an item's value to standard output",
-		Example: "  covey table get users:ann",
+		Long: `Write an item's value to standard output. A typed table's item appears as plain JSON. Its KEY is a
+JSON object, or the bare value if the table has no sort key. Write a binary value in base64.`,
+		Example: "  covey table get users:ann\n  covey table get 'orders:{\"buyer\":\"ann\",\"placed\":3}'",
 		Args:    exactly(1, "NAME:KEY"), ValidArgsFunction: g.sourceNames("table"),
 		RunE: g.eachEntry(g.parseKey, func(cmd *cobra.Command, c *client.Client, e entry) error {
-			value, _, err := c.Item(cmd.Context(), e.app, e.source, e.key)
+			value, _, err := c.Item(cmd.Context(), e.app, e.source, keyForPath(cmd.Context(), c, e))
 			if err != nil {
 				return err
 			}
@@ -68,6 +139,28 @@ func (g itemCommands) getCommand() *cobra.Command {
 			return err
 		}),
 	}
+}
+
+// keyForPath hides the slashes of a typed table's key in JSON escapes, if a node would refuse it as a
+// path, as it does a URL. It returns any other key unchanged.
+func keyForPath(ctx context.Context, c *client.Client, e entry) string {
+	if path.Clean("/"+e.key) == "/"+e.key {
+		return e.key
+	}
+	source, err := c.Source(ctx, e.app, "table", e.source)
+	if err != nil { // the request for the item reports it
+		return e.key
+	}
+	key, _ := typed.ParseKey(source.Key) // nil for a plain table
+	object := jsontext.Value(e.key)
+	isObject := object.Kind() == '{' && object.Format() == nil // Format turns \/ into /
+	if key == nil || !isObject && len(key) > 1 {
+		return e.key
+	}
+	if !isObject {
+		object, _ = json.Marshal(map[string]string{key[0].Name: e.key}) // strings always encode
+	}
+	return strings.ReplaceAll(string(object), "/", `\u002f`)
 }
 
 // writeFlags registers the flag for conditional writes.

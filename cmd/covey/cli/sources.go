@@ -99,7 +99,12 @@ func (g sourceCommands) command(verb, short string, work func(*cobra.Command, *c
 	}
 }
 
-func (g sourceCommands) createCommand() *cobra.Command {
+// storeFunc has the signature of origin.store.
+type storeFunc = func(o origin, ctx context.Context, c *client.Client, spec wire.SourceSpec, replace bool) (*wire.Source, error)
+
+func (g sourceCommands) createCommand() *cobra.Command { return g.createCommandWith(origin.store) }
+
+func (g sourceCommands) createCommandWith(store storeFunc) *cobra.Command {
 	var all setting.List
 	for _, kind := range g.kinds {
 		all = setting.Union(all, trigger.Lookup(kind).SourceSettings())
@@ -121,7 +126,7 @@ func (g sourceCommands) createCommand() *cobra.Command {
 		}
 		var spec wire.SourceSpec
 		settings.CopyTo(&spec)
-		source, err := o.store(cmd.Context(), c, spec, replace)
+		source, err := store(o, cmd.Context(), c, spec, replace)
 		if err != nil {
 			return fmt.Errorf("create %s %s: %w", o.kind, o.name, err)
 		}
@@ -152,6 +157,9 @@ func (g sourceCommands) listCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if g.kinds[0] == "table" {
+				return g.printTable(tableList(sources), sources)
+			}
 			t := newTable(strings.ToUpper(g.kinds[0]), "TRIGGERS", "UPDATED", "DESCRIPTION")
 			for _, s := range sources {
 				if s.Kind != g.kinds[0] {
@@ -171,6 +179,9 @@ func (g sourceCommands) showCommand() *cobra.Command {
 		source, err := c.Source(cmd.Context(), o.app, o.kind, o.name)
 		if err != nil {
 			return fmt.Errorf("show %s %s: %w", o.kind, o.name, err)
+		}
+		if len(source.Key) > 0 {
+			return g.showTyped(cmd.Context(), c, source)
 		}
 		if g.json() {
 			return g.printJSON(source)

@@ -1,0 +1,174 @@
+package cli
+
+import (
+	"bufio"
+	"compress/gzip"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/fsync"
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+const (
+	// tableAttempts is how often a long command sends one request, on top of the client's own retries.
+	// Those give up during an election, which must not end the work of an hour.
+	tableAttempts = 6
+	// tableTimeout limits each of those attempts.
+	tableTimeout = 2 * time.Minute
+)
+
+// transfer sums up an import or an export.
+type transfer struct {
+	App   string `json:"app"`
+	Table string `json:"table"`
+	Items uint64 `json:"items"`
+	// Bytes is the size of the lines, without compression.
+	Bytes  uint64 `json:"bytes"`
+	TookMS int64  `json:"took_ms"`
+}
+
+func (t *transfer) amount() string { return fmt.Sprintf("%s (%s)", itemCount(t.Items), size(t.Bytes)) }
+
+func (t *transfer) took() time.Duration {
+	return time.Duration(t.TookMS) * time.Millisecond
+}
+
+func itemCount(n uint64) string {
+	if n == 1 {
+		return "1 item"
+	}
+	return fmt.Sprint(n, " items")
+}
+
+func (g itemCommands) exportCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "export [APP/]NAME [FILE]", Short: "Write a typed table's items in DynamoDB's export format",
+		Long: `Write all items of a typed table as DynamoDB's JSON, with one {"Item":{...}} on each line.
+Without a FILE, or with -, they go to standard output. A FILE that ends in .gz is gzipped.
+The file appears only once it is complete.
+
+An export is not a snapshot: it may or may not have the writes that happen while it runs.
+It needs the read scope.`,
+		Example: `  covey table export orders orders.json.gz
+  covey table export orders | covey table import staging/orders -`,
+		Args: between(1, 2, "NAME and an optional FILE"), ValidArgsFunction: g.tableThenFiles(),
+		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
+			file := "-"
+			if len(args) > 1 {
+				file = args[1]
+			}
+			sum, started := &transfer{App: app, Table: name}, time.Now()
+			err := g.writeExport(file, func(w io.Writer) error { return g.export(cmd.Context(), c, w, sum) })
+			if err != nil {
+				return fmt.Errorf("export %s: %w", args[0], err)
+			}
+			sum.TookMS = time.Since(started).Milliseconds()
+			summary := fmt.Sprintf("exported %s from %s/%s in %v", sum.amount(), app, name, sum.took())
+			if file == "-" {
+				g.say("%s", summary)
+				return nil
+			}
+			return g.printLine(sum, "%s", summary)
+		}),
+	}
+}
+
+// tableThenFiles completes a table as the first argument, and files as the others.
+func (g itemCommands) tableThenFiles() cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveDefault
+		}
+		return g.sourceNames("table")(cmd, args, prefix)
+	}
+}
+
+// writeExport stores what write produces. After an error, the file is as it was before.
+func (g itemCommands) writeExport(file string, write func(io.Writer) error) error {
+	if file == "-" {
+		return write(g.env.Stdout)
+	}
+	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
+		return usagef("%s is not a regular file; name one, or - for standard output", file)
+	}
+	if !strings.HasSuffix(file, ".gz") {
+		return fsync.Replace(file, write)
+	}
+	return fsync.Replace(file, func(w io.Writer) error {
+		buffered := bufio.NewWriter(w)                             // gzip writes a few hundred bytes at a time
+		zipped, _ := gzip.NewWriterLevel(buffered, gzip.BestSpeed) // the level is valid
+		if err := write(zipped); err != nil {
+			return err
+		}
+		if err := zipped.Close(); err != nil {
+			return err
+		}
+		return buffered.Flush()
+	})
+}
+
+// export writes the table that sum names, and counts in it.
+func (g itemCommands) export(ctx context.Context, c *client.Client, w io.Writer, sum *transfer) error {
+	progress := g.meter()
+	defer progress.clear()
+	var lines []byte
+	for after := ""; ; {
+		page, err := persist(ctx, func(ctx context.Context) (*wire.ExportPage, error) {
+			return c.ExportItems(ctx, sum.App, sum.Table, after)
+		})
+		if err != nil {
+			return err
+		}
+		lines = lines[:0]
+		for _, item := range page.Items {
+			lines = append(append(lines, item...), '\n')
+		}
+		if _, err := w.Write(lines); err != nil {
+			return err
+		}
+		sum.Items += uint64(len(page.Items))
+		sum.Bytes += uint64(len(lines))
+		if page.Next == "" {
+			return nil
+		}
+		after = page.Next
+		if !terminal(w) {
+			progress.update("exported %s", sum.amount())
+		}
+	}
+}
+
+// persist sends an idempotent request, and repeats it while the cluster is overloaded or has no leader.
+func persist[T any](ctx context.Context, send func(context.Context) (T, error)) (T, error) {
+	pause := backoff.New(500*time.Millisecond, 8*time.Second)
+	for attempt := 1; ; attempt++ {
+		limited, cancel := context.WithTimeout(ctx, tableTimeout)
+		result, err := send(limited)
+		cancel()
+		if !mayPass(err) || attempt == tableAttempts {
+			return result, err
+		}
+		if !pause.Wait(ctx) {
+			return result, err
+		}
+	}
+}
+
+// mayPass reports whether an error may be gone in a moment. It is false for nil.
+func mayPass(err error) bool {
+	if answer, ok := errors.AsType[*client.Error](err); ok {
+		return answer.Resend != wire.ResendNo || answer.Code == wire.CodeTimeout
+	}
+	_, lost := errors.AsType[*client.UnknownOutcomeError](err)
+	return lost
+}

@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/testenv"
+)
+
+func TestLargeImportKeepsItsOrderAndLineNumbers(t *testing.T) {
+	t.Parallel()
+	address, token, stop, err := startEvents(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stop()
+	covey := func(input, line string) (stdout, stderr string) {
+		var out, errs strings.Builder
+		settings := map[string]string{"COVEY_ADDR": address, "COVEY_TOKEN": token}
+		Run(t.Context(), Env{Stdin: strings.NewReader(input), Stdout: &out, Stderr: &errs, LookupEnv: func(name string) (string, bool) {
+			value, set := settings[name]
+			return value, set
+		}}, strings.Fields(line))
+		return out.String(), errs.String()
+	}
+	// Each key occurs twice in the first batch, and again in the second.
+	const keys, rounds = batchLines / 2, 3
+	var input strings.Builder
+	for i := range keys * rounds {
+		fmt.Fprintf(&input, `{"Item":{"id":{"N":"%d"},"round":{"N":"%d"},"pad":{"S":"%s"}}}`+"\n", i%keys, i/keys, strings.Repeat("x", i/keys/2*600))
+	}
+	covey("", "table create t --key id:number")
+	if _, errs := covey(input.String()+"{", "table import t -"); !strings.Contains(errs, fmt.Sprintf("standard input: line %d: invalid JSON", keys*rounds+1)) {
+		t.Errorf("a bad last line gave %q", errs)
+	}
+	if out, errs := covey(input.String(), "table import t -"); !strings.Contains(out, fmt.Sprint("imported ", keys*rounds)) {
+		t.Fatalf("the repeated import gave %q, %q", out, errs)
+	}
+	for line, last := range map[string]string{"table list t": `"round":2`, "table export t": `"round":{"N":"2"}`} {
+		out, errs := covey("", line)
+		if lines, latest := strings.Count(out, "\n"), strings.Count(out, last); lines != keys || latest != keys {
+			t.Errorf("%s: %d lines, %d from the last round, want %d; %s", line, lines, latest, keys, errs)
+		}
+	}
+}
+
+func TestInterruptsSayWhatIsLeft(t *testing.T) {
+	t.Parallel()
+	for line, want := range map[string]string{
+		"table import t -":               "wrote at least 0 items to default/t; it is safe to repeat",
+		"table index create t byDay day": "the build keeps running",
+	} {
+		ctx, interrupt := context.WithCancel(t.Context())
+		defer interrupt()
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if strings.HasSuffix(r.URL.Path, "/status") || r.URL.Query().Has("line") {
+				_, _ = io.Copy(io.Discard, r.Body)
+				interrupt()
+				<-r.Context().Done()
+			}
+			fmt.Fprint(w, `{"key":["id"]}`)
+		}))
+		defer server.Close()
+		var errs strings.Builder
+		env := Env{Stdin: strings.NewReader("{}"), Stdout: io.Discard, Stderr: &errs, LookupEnv: func(string) (string, bool) { return "", false }}
+		code := Run(ctx, env, strings.Fields(line+" --token-file /dev/null --addr "+server.URL))
+		if code != ExitInterrupted || !strings.Contains(errs.String(), want) {
+			t.Errorf("%s: exit code %d, %q; want %q", line, code, &errs, want)
+		}
+	}
+}
+
+func TestUnreadableInputIsNamedByLine(t *testing.T) {
+	t.Parallel()
+	var zipped bytes.Buffer
+	w := gzip.NewWriter(&zipped)
+	fmt.Fprint(w, "one\ntwo\n")
+	w.Close()
+	for want, input := range map[string][]byte{
+		"line 3: unexpected EOF": zipped.Bytes()[:zipped.Len()-1],
+		"line 2: it is longer":   append([]byte("one\n"), make([]byte, wire.MaxImportBytes+1)...),
+	} {
+		err := readBatches(bytes.NewReader(input), func(batch) error { return nil })
+		if err == nil || !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+func TestFailedExportKeepsTheOldFile(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "orders.gz")
+	if err := os.WriteFile(file, []byte("old"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	err := itemCommands{}.writeExport(file, func(w io.Writer) error {
+		fmt.Fprintln(w, "new")
+		return client.ErrUnavailable
+	})
+	left, _ := os.ReadDir(filepath.Dir(file))
+	content, _ := os.ReadFile(file)
+	if !errors.Is(err, client.ErrUnavailable) || len(left) != 1 || string(content) != "old" {
+		t.Errorf("got %v, the files %v and the content %q", err, left, content)
+	}
+}
+
+func TestWaitForIndexes(t *testing.T) {
+	t.Parallel()
+	election := &client.Error{Problem: wire.Problem{Code: wire.CodeNoQuorum, Resend: wire.ResendSafe}}
+	denied := &client.Error{Problem: wire.Problem{Code: wire.CodeDenied, Resend: wire.ResendNo}}
+	quota := wire.Backfill{Error: "quota exceeded", Remedy: "raise it"}
+	for _, tc := range []struct {
+		name string
+		// The first polls get backfill or err, and later ones find the indexes ready.
+		polls    int
+		backfill wire.Backfill
+		advances bool
+		err      error
+		want     string
+	}{
+		{name: "slow build", polls: 1000, advances: true},
+		{name: "election", polls: 3, err: election},
+		{name: "lasting outage", polls: 1000, err: election, want: "no_quorum"},
+		{name: "refusal", polls: 1, err: denied, want: "denied"},
+		{name: "passing error", polls: 30, backfill: wire.Backfill{Error: "no leader"}},
+		{name: "quota that was just raised", polls: 4, backfill: quota},
+		{name: "quota", polls: 30, backfill: quota, want: "quota exceeded; raise it"},
+		{name: "no progress", polls: 1000, want: "makes no progress"},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+			testenv.FakeTime(t, func(t *testing.T) {
+				var log strings.Builder
+				err := awaitBackfill(t.Context(), &printer{env: Env{Stderr: &log}}, "shop/orders", func(context.Context) (*wire.TableStatus, error) {
+					if tc.polls == 0 {
+						return &wire.TableStatus{}, nil
+					}
+					tc.polls--
+					b := tc.backfill
+					if tc.advances {
+						tc.backfill.Done++
+					}
+					b.Items = 1000
+					return &wire.TableStatus{Backfill: &b}, tc.err
+				})
+				if (err == nil) != (tc.want == "") || !strings.Contains(fmt.Sprint(err), tc.want) {
+					t.Errorf("got %v, want %q", err, tc.want)
+				}
+				if tc.advances && !strings.Contains(log.String(), "50% (50") {
+					t.Errorf("the log has no progress:\n%s", &log)
+				}
+			})
+		})
+	}
+}
