@@ -54,6 +54,9 @@ func NewParser(names map[string]string, values attribute.Item) (*Parser, error) 
 	return &Parser{names: names, values: values, used: map[string]bool{}}, nil
 }
 
+// HasParsed reports whether the parser has seen any expression.
+func (p *Parser) HasParsed() bool { return p.parsed }
+
 // Finish refuses placeholders that no expression used. Call it after the last expression.
 //
 // If the request has values but no expression, the message lists the parameters that could have

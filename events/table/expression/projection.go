@@ -1,6 +1,10 @@
 package expression
 
-import "github.com/covey-dev/covey/events/table/attribute"
+import (
+	"slices"
+
+	"github.com/covey-dev/covey/events/table/attribute"
+)
 
 // Projection is a parsed ProjectionExpression. A nil Projection selects the whole item.
 type Projection struct {
@@ -20,6 +24,26 @@ func (p *Parser) Projection(text string) (*Projection, error) {
 		return nil, err
 	}
 	return &Projection{paths: merged}, nil
+}
+
+// ProjectionOf selects top-level attributes by their literal names, as the parameter AttributesToGet does.
+func ProjectionOf(names []string) (*Projection, error) {
+	if len(names) == 0 {
+		return nil, attribute.Errorf("1 validation error detected: Value '[]' at 'attributesToGet' failed to satisfy constraint: " +
+			"Member must have length greater than or equal to 1")
+	}
+	root := &tree{}
+	sorted := slices.Sorted(slices.Values(names))
+	for i, name := range sorted {
+		if name == "" {
+			return nil, attribute.Errorf("One or more parameter values were invalid: Empty attribute name")
+		}
+		if i > 0 && name == sorted[i-1] {
+			return nil, attribute.Errorf("One or more parameter values were invalid: Duplicate value in attribute name: %s", attribute.Excerpt(name))
+		}
+		root.children = append(root.children, &tree{step: step{name: name}})
+	}
+	return &Projection{paths: root}, nil
 }
 
 // Apply returns the selected parts of item. If the item has none of them, the result is empty.

@@ -38,6 +38,22 @@ func TestProjectionsSelectPaths(t *testing.T) {
 	}
 }
 
+func TestProjectionOfTakesNamesLiterally(t *testing.T) {
+	t.Parallel()
+	p, err := ProjectionOf([]string{"t", "m.k", "l[0]", "name", "n"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := plain(t, p.Apply(decode(t, stored))), `{"n":2,"t":true}`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+	for _, names := range [][]string{{}, {""}, {"n", "t", "n"}} {
+		if _, err := ProjectionOf(names); err == nil {
+			t.Errorf("%q is accepted", names)
+		}
+	}
+}
+
 func TestProjectionsAreChecked(t *testing.T) {
 	t.Parallel()
 	const advice = " with each other; must remove or rewrite one of these paths; "

@@ -25,6 +25,20 @@ const (
 type projected struct {
 	ProjectionExpression     *string           `json:",omitzero"`
 	ExpressionAttributeNames map[string]string `json:",omitzero"`
+	// AttributesToGet is the only legacy parameter that Covey supports. Applications that otherwise
+	// use expressions still send it, such as RealWorld.
+	AttributesToGet []string `json:",omitzero"`
+}
+
+// projection returns the attributes to select, or nil for all. Call it after the request's other expressions.
+func (in projected) projection(p *expression.Parser) (*expression.Projection, error) {
+	if in.AttributesToGet == nil {
+		return optional(in.ProjectionExpression, p.Projection)
+	}
+	if in.ProjectionExpression != nil || p.HasParsed() {
+		return nil, attribute.Errorf("Can not use both expression and non-expression parameters in the same request: Non-expression parameters: {AttributesToGet}")
+	}
+	return expression.ProjectionOf(in.AttributesToGet)
 }
 
 // parse returns the projection of a request that has no other expression.
@@ -33,7 +47,7 @@ func (in projected) parse() (*expression.Projection, error) {
 	if err != nil {
 		return nil, err
 	}
-	projection, err := optional(in.ProjectionExpression, p.Projection)
+	projection, err := in.projection(p)
 	if err != nil {
 		return nil, err
 	}

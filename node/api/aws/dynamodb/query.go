@@ -184,7 +184,7 @@ func (in paged) parseSelection(p *expression.Parser) (sel selection, err error) 
 	if sel.filter, err = condition(p, "FilterExpression", in.FilterExpression); err != nil {
 		return sel, err
 	}
-	if sel.projection, err = optional(in.ProjectionExpression, p.Projection); err != nil {
+	if sel.projection, err = in.projection(p); err != nil {
 		return sel, err
 	}
 	if err := p.Finish("FilterExpression"); err != nil {

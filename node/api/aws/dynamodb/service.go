@@ -123,7 +123,7 @@ func unmarshal(body []byte, in any) error {
 	}
 	name := e.JSONPointer.LastToken()
 	successor := map[string]string{
-		"AttributesToGet": "ProjectionExpression", "AttributeUpdates": "UpdateExpression",
+		"AttributeUpdates": "UpdateExpression",
 		"Expected": "ConditionExpression", "ConditionalOperator": "ConditionExpression or FilterExpression",
 		"KeyConditions": "KeyConditionExpression", "QueryFilter": "FilterExpression", "ScanFilter": "FilterExpression",
 	}[name]
