@@ -80,7 +80,7 @@ func raw(t resolved, batch []*eventspb.Delivery) (*dispatch.Payload, error) {
 	if t.GetBatch() <= 1 && len(batch) == 1 {
 		m := batch[0].GetMessage()
 		body, contentType := content(t, batch[0])
-		return &dispatch.Payload{Body: body, ContentType: contentType, Attributes: attributes(m)}, nil
+		return &dispatch.Payload{Body: body, ContentType: contentType, Attributes: attributes(m, t.keyOf(m))}, nil
 	}
 	size := 1
 	for _, d := range batch {
@@ -139,15 +139,15 @@ func content(t resolved, d *eventspb.Delivery) (body []byte, contentType string)
 }
 
 // attributes returns the message attributes that are visible to the function.
-func attributes(m *eventspb.Message) map[string]string {
+func attributes(m *eventspb.Message, key string) map[string]string {
 	out := map[string]string{}
 	for name, v := range m.GetAttributes() {
 		if !events.Internal(name) {
 			out[name] = v
 		}
 	}
-	if out["event-id"] = m.GetId(); m.GetKey() != "" { // a sender's attribute must not replace these
-		out["event-key"] = m.GetKey()
+	if out["event-id"] = m.GetId(); key != "" { // a sender's attribute must not replace these
+		out["event-key"] = key
 	}
 	if delete(out, "event-tombstone"); m.GetTombstone() {
 		out["event-tombstone"] = "true"
@@ -159,6 +159,7 @@ func attributes(m *eventspb.Message) map[string]string {
 func message(t resolved, d *eventspb.Delivery) format.Message {
 	out := format.MessageOf(d)
 	out.Source = t.sourceName()
+	out.Key = t.keyOf(d.GetMessage())
 	out.Body, out.ContentType = content(t, d)
 	return out
 }

@@ -2,6 +2,7 @@ package trigger
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"strings"
 	"time"
@@ -100,6 +101,17 @@ func rowOf(t resolved, d *eventspb.Delivery, c *eventspb.Change) format.Change {
 func (t resolved) changedTable(c *eventspb.Change) *clusterpb.Source {
 	key, _ := parseSourceKey(c.GetKeyspace())
 	return t.view().Source(key)
+}
+
+// keyOf returns a message's key as functions see it. For a typed table that is the item's key as JSON,
+// because the stored one is a hash with control characters.
+func (t resolved) keyOf(m *eventspb.Message) string {
+	c := changeOf(m)
+	if c == nil || !typed.Is(t.changedTable(c)) {
+		return m.GetKey()
+	}
+	text, _ := json.Marshal(TypedChange(t.changedTable(c), c).Keys.Plain()) // a key has only text, numbers and bytes
+	return string(text)
 }
 
 // TypedChange decodes a change of a typed table. Package typed has written its items, and the store
