@@ -235,11 +235,20 @@ func (sel selection) check(t table, index *typed.Index, q typed.Query, consisten
 	case sel.mode == selectAll:
 		return invalid("Select type ALL_ATTRIBUTES is not supported for global secondary index %s because its projection type is not ALL", index.Name)
 	}
-	missing := slices.DeleteFunc(slices.Clone(sel.projection.Attributes()), func(name string) bool {
-		return t.Key.Has(name) || index.Key.Has(name) || slices.Contains(index.Include, name)
-	})
-	if len(missing) > 0 {
-		return invalid("Global secondary index %s does not project [%.500s]", index.Name, strings.Join(missing, ", "))
+	if missing := unprojected(t, index, sel.projection.Attributes()); missing != "" {
+		return invalid("Global secondary index %s does not project [%.500s]", index.Name, missing)
+	}
+	// DynamoDB checks only a query's filter. To that of a scan, such attributes are absent.
+	if missing := unprojected(t, index, sel.filter.Attributes()); missing != "" && q.Keys != nil {
+		return invalid("Secondary index %s does not project one or more filter attributes: [%.500s]", index.Name, missing)
 	}
 	return nil
+}
+
+// unprojected lists those of the names that an index with an Include lacks.
+func unprojected(t table, index *typed.Index, names []string) string {
+	missing := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return t.Key.Has(name) || index.Key.Has(name) || slices.Contains(index.Include, name)
+	})
+	return strings.Join(missing, ", ")
 }
