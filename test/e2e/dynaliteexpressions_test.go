@@ -281,6 +281,10 @@ func (g *requestGenerator) updateExpression() string {
 			break
 		}
 	}
+	// In DynamoDB, an update that only removes creates no item (scylladb/scylladb#5862). In dynalite it does.
+	if clauses["SET"] == nil && clauses["ADD"] == nil {
+		clauses["SET"] = []string{"touched = " + g.bind(object{"S": "yes"})}
+	}
 	var parts []string
 	for _, keyword := range slices.Sorted(maps.Keys(clauses)) {
 		parts = append(parts, keyword+" "+strings.Join(clauses[keyword], ", "))

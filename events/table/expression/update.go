@@ -1,6 +1,10 @@
 package expression
 
-import "github.com/covey-dev/covey/events/table/attribute"
+import (
+	"slices"
+
+	"github.com/covey-dev/covey/events/table/attribute"
+)
 
 // The ways in which an update can fail on an item. None says what the item holds.
 const (
@@ -55,6 +59,11 @@ func (u *Update) Apply(old attribute.Item) (attribute.Item, error) {
 		return nil, err
 	}
 	return updated, nil
+}
+
+// OnlyRemoves reports whether the update has actions, and all of them are REMOVE or DELETE.
+func (u *Update) OnlyRemoves() bool {
+	return u != nil && !slices.ContainsFunc(u.actions, func(a action) bool { return a.clause == clauseSet || a.clause == clauseAdd })
 }
 
 // Targets returns the sorted names of the top-level attributes that the update changes.

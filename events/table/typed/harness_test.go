@@ -99,11 +99,13 @@ func (f *fixture) put(items ...attribute.Item) {
 }
 
 // increment adds 1 to the attribute n.
-func (f *fixture) increment(key attribute.Item) Write {
+func (f *fixture) increment(key attribute.Item) Write { return f.planUpdate(key, "ADD n :one") }
+
+func (f *fixture) planUpdate(key attribute.Item, source string) Write {
 	f.t.Helper()
 	p, err := expression.NewParser(nil, attribute.Item{":one": attribute.NumberFromInt(1)})
 	f.must(err)
-	update, err := p.Update("ADD n :one")
+	update, err := p.Update(source)
 	f.must(err)
 	w, err := f.table().Update(key, update)
 	f.must(err)

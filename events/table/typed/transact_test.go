@@ -146,6 +146,19 @@ func TestOnlyChangesToItemsMakeRecords(t *testing.T) {
 	}
 }
 
+func TestUpdateThatOnlyRemovesCreatesNoItem(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, byPhase)
+	for source, creates := range map[string]bool{"REMOVE a": false, "REMOVE a ADD n :one": true, "REMOVE a SET n = :one": true} {
+		key := item(source, 1)
+		_, err := f.Write(f.ctx, Token{}, f.planUpdate(key, source))
+		f.must(err)
+		if got := f.get(key); (got != nil) != creates {
+			t.Errorf("after %s, the item is %v", source, got)
+		}
+	}
+}
+
 func TestLargeWritesAreRefusedWholeOrSplit(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, byPhase)

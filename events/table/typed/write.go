@@ -109,6 +109,9 @@ func (w Write) evaluate(old attribute.Item) Result {
 		base = maps.Clone(w.Key)
 	}
 	updated, err := w.update.Apply(base)
+	if err == nil && old == nil && w.update.OnlyRemoves() {
+		return Result{} // as on AWS, although an empty update creates the item
+	}
 	if err == nil {
 		err = updated.CheckLimits()
 	}
