@@ -390,6 +390,10 @@ type Trigger struct {
 	// The subscription starts at the first record at or after this time. 0 means records
 	// added after the trigger was created, and 1 means all retained records.
 	StartUnixMs int64 `protobuf:"varint,32,opt,name=start_unix_ms,json=startUnixMs,proto3" json:"start_unix_ms,omitempty"`
+	// Topics: a pattern in JSON for the attributes that the sender has set. Empty matches all events.
+	Attributes string `protobuf:"bytes,33,opt,name=attributes,proto3" json:"attributes,omitempty"`
+	// Topics: deliver SNS's notification document instead of the bare payload.
+	Envelope bool `protobuf:"varint,34,opt,name=envelope,proto3" json:"envelope,omitempty"`
 	// Set by the state machine. Revision is the log index of the last change.
 	Revision      uint64 `protobuf:"varint,40,opt,name=revision,proto3" json:"revision,omitempty"`
 	CreatedUnixMs int64  `protobuf:"varint,41,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
@@ -649,6 +653,20 @@ func (x *Trigger) GetStartUnixMs() int64 {
 		return x.StartUnixMs
 	}
 	return 0
+}
+
+func (x *Trigger) GetAttributes() string {
+	if x != nil {
+		return x.Attributes
+	}
+	return ""
+}
+
+func (x *Trigger) GetEnvelope() bool {
+	if x != nil {
+		return x.Envelope
+	}
+	return false
 }
 
 func (x *Trigger) GetRevision() uint64 {
@@ -2040,7 +2058,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
 	"read_units\x18\x01 \x01(\x03R\treadUnits\x12\x1f\n" +
 	"\vwrite_units\x18\x02 \x01(\x03R\n" +
-	"writeUnits\"\x90\n" +
+	"writeUnits\"\xcc\n" +
 	"\n" +
 	"\aTrigger\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
@@ -2073,7 +2091,11 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
 	"on_failure\x18\x1e \x01(\v2\x1d.covey.cluster.v1.DestinationR\tonFailure\x12\x16\n" +
 	"\x06schema\x18\x1f \x01(\tR\x06schema\x12\"\n" +
-	"\rstart_unix_ms\x18  \x01(\x03R\vstartUnixMs\x12\x1a\n" +
+	"\rstart_unix_ms\x18  \x01(\x03R\vstartUnixMs\x12\x1e\n" +
+	"\n" +
+	"attributes\x18! \x01(\tR\n" +
+	"attributes\x12\x1a\n" +
+	"\benvelope\x18\" \x01(\bR\benvelope\x12\x1a\n" +
 	"\brevision\x18( \x01(\x04R\brevision\x12&\n" +
 	"\x0fcreated_unix_ms\x18) \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18* \x01(\x03R\rupdatedUnixMs\x12\"\n" +

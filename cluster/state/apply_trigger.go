@@ -24,7 +24,7 @@ func triggerTable() table[*clusterpb.Trigger] {
 		admit:   txn.admitTrigger,
 		index:   txn.indexTrigger,
 
-		derivedBytes: func(t *clusterpb.Trigger) int { return patternGrowth * len(t.GetPattern()) },
+		derivedBytes: func(t *clusterpb.Trigger) int { return patternGrowth * (len(t.GetPattern()) + len(t.GetAttributes())) },
 	}
 }
 

@@ -76,6 +76,29 @@ func SNS(subscription string, messages []Message) ([]byte, error) {
 	})
 }
 
+// Notification encodes a topic's message as SNS sends it to a queue or a server. Unlike Lambda's
+// record, it spells URL in capitals, omits what is empty, and keeps the types of attributes.
+func Notification(m Message) ([]byte, error) {
+	m.Attributes = maps.Clone(m.Attributes)
+	delete(m.Attributes, events.AttrSubject)
+	body, attributes := m.Text()
+	all := map[string]any{
+		"Type": "Notification", "MessageId": m.ID, "TopicArn": arn.New("sns", m.Source), "Message": body, "Timestamp": timestamp(m.Time),
+		"SignatureVersion": "1", "Signature": "", "SigningCertURL": snsURL + "unsigned.pem", "UnsubscribeURL": snsURL + "?Action=Unsubscribe",
+	}
+	if m.Subject != "" {
+		all["Subject"] = m.Subject
+	}
+	typed := map[string]snsAttribute{}
+	for name, a := range attributes {
+		typed[name] = snsAttribute{Type: a.Type, Value: a.Value}
+	}
+	if len(typed) > 0 {
+		all["MessageAttributes"] = typed
+	}
+	return encode(all)
+}
+
 type kinesisRecord struct {
 	Kinesis           kinesisData `json:"kinesis"`
 	EventSource       string      `json:"eventSource"`

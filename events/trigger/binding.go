@@ -205,6 +205,16 @@ func filter(t resolved) (func(*eventspb.Message) (bool, error), error) {
 			return c == nil || slices.Contains(t.GetChanges(), changeType(c))
 		})
 	}
+	if text := t.GetAttributes(); text != "" {
+		wanted, err := pattern.ParseStored([]byte(text))
+		if err != nil {
+			return nil, fmt.Errorf("attributes of trigger %s/%s: %w", t.GetApp(), t.GetName(), err)
+		}
+		tests = append(tests, func(m *eventspb.Message) bool {
+			ok, err := wanted.Match(attributeDocument(m))
+			return ok && err == nil
+		})
+	}
 	var p *pattern.Pattern
 	if text := t.GetPattern(); text != "" {
 		var err error

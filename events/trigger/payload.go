@@ -58,6 +58,10 @@ func CallsLambda(view *state.View, t *clusterpb.Trigger) bool {
 // payloadOf returns the payload encoder for a trigger's format.
 func payloadOf(t resolved, format string) func(string, []*eventspb.Delivery) (*dispatch.Payload, error) {
 	return func(_ string, batch []*eventspb.Delivery) (*dispatch.Payload, error) {
+		if t.GetEnvelope() {
+			body, err := oneByOne(t, batch, notification)
+			return &dispatch.Payload{Body: body, ContentType: "application/json"}, err
+		}
 		switch format {
 		case "lambda":
 			return lambda(t, batch)

@@ -106,6 +106,9 @@ func checkDelivery(t *clusterpb.Trigger) error {
 	if t.GetRoute().GetPayload() != "" && t.GetFormat() != "auto" && t.GetFormat() != "lambda" {
 		return fmt.Errorf("payload applies to format lambda, not %s", t.GetFormat())
 	}
+	if t.GetEnvelope() && t.GetFormat() != "auto" {
+		return fmt.Errorf("envelope replaces the format %s; remove one of them", t.GetFormat())
+	}
 	if t.GetWindowMs() != 0 && t.GetBatch() < 2 {
 		return errors.New("a window has no effect on single events: set batch to 2 or more")
 	}

@@ -1,8 +1,15 @@
 package trigger
 
 import (
+	"encoding/json"
+	"strings"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/events/pattern"
+	"github.com/covey-dev/covey/internal/setting"
 )
 
 // topicKind corresponds to Amazon SNS.
@@ -13,7 +20,7 @@ func topicKind() Kind {
 		Example:    "sales",
 		Subscribes: true,
 		source:     retention("5m"),
-		trigger:    consumerSettings,
+		trigger:    topicSettings,
 		google: func(t resolved, d *eventspb.Delivery) ([]byte, error) {
 			return format.PubSub(t.GetApp(), t.GetName(), message(t, d))
 		},
@@ -21,4 +28,35 @@ func topicKind() Kind {
 			return format.SNS(t.GetName(), each(t, batch, message))
 		},
 	}
+}
+
+func topicSettings(t *clusterpb.Trigger) setting.List {
+	check := func(text string) error {
+		_, err := pattern.Parse([]byte(text))
+		return err
+	}
+	return append(consumerSettings(t), setting.List{
+		{Name: "attributes", Value: (*setting.JSON)(&t.Attributes), Validate: check, Help: "pattern that an event's attributes must match, as in a filter policy of SNS"},
+		{Name: "envelope", Value: &t.Envelope, Help: "wrap each payload in the notification that SNS sends to queues and servers"},
+	}...)
+}
+
+func notification(t resolved, d *eventspb.Delivery) ([]byte, error) {
+	return format.Notification(message(t, d))
+}
+
+// attributeDocument returns the JSON that the setting attributes is matched against. As in SNS, it
+// has numbers and arrays as such, and no binary attributes.
+func attributeDocument(m *eventspb.Message) []byte {
+	all := map[string]any{}
+	for name, a := range events.SenderAttributes(m.GetAttributes()) {
+		typed := a.Type == "String.Array" || strings.HasPrefix(a.Type, "Number")
+		if typed && json.Valid([]byte(a.Value)) {
+			all[name] = json.RawMessage(a.Value)
+		} else if !a.Binary() {
+			all[name] = a.Value
+		}
+	}
+	text, _ := json.Marshal(all) // it holds only strings and valid JSON
+	return text
 }

@@ -6439,6 +6439,7 @@ components:
           description: Number of attempts before an event is dead-lettered (default 3; at most 1000).
           minimum: 0
           type: integer
+        attributes: {description: '`pattern` that an event''s attributes must match, as in a filter policy of SNS.'}
         auth:
           description: Whether requests need a token, nothing, a signature or the consent of a function (private, public, webhook, authorizer; default private).
           enum: [private, public, webhook, authorizer]
@@ -6487,6 +6488,9 @@ components:
           description: Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.
           items: {type: string}
           type: array
+        envelope:
+          description: Wrap each payload in the notification that SNS sends to queues and servers.
+          type: boolean
         format:
           description: Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).
           enum: [auto, raw, lambda, cloudevents, google]
@@ -6604,6 +6608,7 @@ components:
           description: Number of attempts before an event is dead-lettered (default 3; at most 1000).
           minimum: 0
           type: integer
+        attributes: {description: '`pattern` that an event''s attributes must match, as in a filter policy of SNS.'}
         auth:
           description: Whether requests need a token, nothing, a signature or the consent of a function (private, public, webhook, authorizer; default private).
           enum: [private, public, webhook, authorizer]
@@ -6651,6 +6656,9 @@ components:
           description: Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.
           items: {type: string}
           type: array
+        envelope:
+          description: Wrap each payload in the notification that SNS sends to queues and servers.
+          type: boolean
         format:
           description: Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).
           enum: [auto, raw, lambda, cloudevents, google]

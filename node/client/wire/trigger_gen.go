@@ -41,6 +41,10 @@ type TriggerSpec struct {
 	Description string `json:"description,omitempty"`
 	// Name of the topic that supplies the events.
 	Topic string `json:"topic,omitempty"`
+	// Pattern that an event's attributes must match, as in a filter policy of SNS.
+	Attributes json.RawMessage `json:"attributes,omitempty"`
+	// Wrap each payload in the notification that SNS sends to queues and servers.
+	Envelope bool `json:"envelope,omitempty"`
 	// Where the subscription starts: now, all or an RFC 3339 time (default now).
 	Start string `json:"start,omitempty"`
 	// Name of the bus that supplies the events.
