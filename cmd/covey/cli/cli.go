@@ -100,7 +100,7 @@ func newRoot(sess *session) *cobra.Command {
 		permissionCommands{sess}.command(), advisoryCommands{sess}.command())
 	add("Machines", appless(startCommand(sess)), appless(devCommand(sess)), appless(nodeCommands{sess}.command()),
 		appless(backupCommand(sess)), appless(clusterCommand(sess)))
-	add("Other", appless(versionCommand(sess)), appless(completionCommand()))
+	add("Other", appless(importCommand(sess)), appless(versionCommand(sess)), appless(completionCommand()))
 	addHelp(root, daily)
 	walk(root, func(cmd *cobra.Command) {
 		if cmd.HasSubCommands() {

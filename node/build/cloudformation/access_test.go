@@ -1,0 +1,124 @@
+package cloudformation
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestOnlyAnOpenRouteIsPublic(t *testing.T) {
+	t.Parallel()
+	const operation = "DefinitionBody: {paths: {/a: {get: {%}}}, components: {securitySchemes: {key: {type: apiKey, name: x-api-key, in: header}}}}"
+	route := func(api, event, resources string) Input {
+		return project("t.yaml", oneFunction("Events: {E: {Type: Api, Properties: {RestApiId: !Ref A, Path: /a, Method: get, "+event+"}}}",
+			"A: {Type: AWS::Serverless::Api, Properties: {StageName: p, "+api+"}}, "+resources))
+	}
+	const mapped = "M: {Type: AWS::ApiGateway::BasePathMapping, Properties: {RestApiId: !Ref A, DomainName: !Ref D}}, " +
+		"D: {Type: AWS::ApiGateway::DomainName, Properties: {DomainName: a.example, %}}"
+	fill := func(text, value string) string { return strings.Replace(text, "%", value, 1) }
+	for _, open := range []Input{
+		route("", "", ""),
+		route("MethodSettings: [{ThrottlingRateLimit: 5}], EndpointConfiguration: {Type: REGIONAL}", "", ""),
+		route("Auth: {DefaultAuthorizer: AWS_IAM}", "Auth: {Authorizer: NONE}", ""),
+		route(fill(operation, ""), "", ""),
+		route("", "", fill(mapped, "")),
+	} {
+		expect(t, open, "auth: public")
+	}
+	for _, protected := range []Input{
+		route("Auth: {DefaultAuthorizer: AWS_IAM}", "", ""),
+		route("Auth: {DefaultAuthorizer: Missing}", "", ""),
+		route("Auth: {ApiKeyRequired: true}", "", ""),
+		route("Auth: {ResourcePolicy: {IpRangeWhitelist: [10.0.0.0/8]}}", "", ""),
+		route("Auth: {Future: true}", "", ""),
+		route("Auth: AWS_IAM", "", ""),
+		route("Auth: {DefaultAuthorizer: Z, Authorizers: {Z: {FunctionArn: !GetAtt F.Arn, Identity: {ValidationExpression: x}}}}", "", ""),
+		route("Auth: {ApiKeyRequired: true, DefaultAuthorizer: Z, Authorizers: {Z: {FunctionArn: !GetAtt F.Arn}}}", "", ""),
+		route("EndpointConfiguration: PRIVATE", "", ""),
+		route("DisableExecuteApiEndpoint: true", "", ""),
+		route("Domain: {MutualTlsAuthentication: {TruststoreUri: x}}", "", ""),
+		route("DefinitionBody: {x-amazon-apigateway-policy: {Statement: []}}", "", ""),
+		route("DefinitionBody: {security: [{sigv4: []}]}", "", ""),
+		route("DefinitionUri: {Bucket: b, Key: k}", "", ""),
+		route(fill(operation, "security: [{key: []}]"), "Auth: {Authorizer: NONE}", ""),
+		route(fill(operation, "x-amazon-apigateway-auth: {type: AWS_IAM}"), "", ""),
+		route("", "Auth: {Authorizer: AWS_IAM}", ""),
+		route("", "Auth: {ResourcePolicy: {AwsAccountWhitelist: [a]}}", ""),
+		route("", "auth: {Authorizer: X}", ""),
+		route("", "", "W: {Type: AWS::WAFv2::WebACLAssociation, Properties: {ResourceArn: !Sub '/restapis/${A}/stages/p'}}"),
+		route("", "", "W: {Type: AWS::WAFv2::WebACLAssociation, Properties: {ResourceArn: !ImportValue stage}}"),
+		route("", "", fill(mapped, "MutualTlsAuthentication: {TruststoreUri: x}")),
+		project("t.yaml", oneFunction("FunctionUrlConfig: {AuthType: AWS_IAM}", "")),
+		project("t.yaml", oneFunction("", "U: {Type: AWS::Lambda::Url, Properties: {TargetFunctionArn: !Ref F, AuthType: NONE}}")),
+		project("t.yaml", "Globals: {Api: {Auth: {ApiKeyRequired: true}}}\n"+oneFunction("Events: {E: {Type: Api, Properties: {Path: /a, Method: get}}}", "")),
+	} {
+		expect(t, protected, "route:", "is private, because", "!auth: public", "!authorizer:")
+	}
+}
+
+func TestPoliciesNeverWiden(t *testing.T) {
+	t.Parallel()
+	const resources = "A: {Type: AWS::SQS::Queue}, B: {Type: AWS::SQS::Queue}, files: {Type: AWS::S3::Bucket}, "
+	const send, none = "{Effect: Allow, Action: 'sqs:Send*', Resource: '*'}", "permissions: []"
+	objects := func(effect, keys string) string {
+		return "{Effect: " + effect + ", Action: 's3:GetObject', Resource: 'arn:aws:s3:::files" + keys + "'}"
+	}
+	for _, c := range []struct{ statements, want string }{
+		{"", none},
+		{send, "permissions:\n      - queue/*: send\n#"},
+		{send + ", {Effect: Deny, Action: 'SQS:*', Resource: !GetAtt A.Arn}", "permissions:\n      - queue/B: send\n#"},
+		{send + ", {Effect: Deny, Action: '*', Resource: '*', Condition: {Bool: {a: b}}}", none},
+		{send + ", {Effect: Deny, NotAction: 's3:*', Resource: '*'}", none},
+		{send + ", {Effect: Deny, Action: 'sqs:*', NotResource: !GetAtt A.Arn}", none},
+		{send + ", {Effect: Deny, Action: 'sqs:*', Resource: !ImportValue queue}", none},
+		{send + ", {Effect: Deny, Action: 'sqs:*', Resource: 'arn:aws:sqs:*'}", none},
+		{"{Effect: Allow, Action: 'sqs:*', Resource: '*', Condition: {Bool: {a: b}}}", none},
+		{"{Effect: Allow, Action: 'sqs:*', Resource: '*', Unless: x}", none},
+		{"{Effect: Allow, NotAction: 's3:*', Resource: '*'}", none},
+		{"{Effect: Allow, Action: 'sqs:PurgeQueue', Resource: '*'}", none},
+		{"{Effect: Allow, Action: 'sqs:SendMessage', Resource: 'arn:aws:sqs:*:*:*B'}", "permissions:\n      - queue/B: send\n#"},
+		{"{Effect: Allow, Action: 'sqs:SendMessage', Resource: !GetAtt files.Arn}", none},
+		{objects("Allow", "/in/*"), "- bucket/files/in/: get\n"},
+		{objects("Allow", "/in/*") + "," + objects("Deny", "/out/*"), "- bucket/files/in/: get\n"},
+		{objects("Allow", "/*") + "," + objects("Deny", "/in/secret"), none},
+		{objects("Allow", "/*.jpg"), none},
+		{objects("Allow", "/one"), none},
+		{objects("Allow", "/${aws:userid}/*"), none},
+		{objects("Allow", ""), none},
+		{"{Effect: Allow, Action: 'ssm:GetParameter', Resource: 'arn:aws:ssm:*:*:parameter/a/b'}", "secrets: [a/b]"},
+		{"{Effect: Allow, Action: 'secretsmanager:*', Resource: 'arn:aws:secretsmanager:*:*:secret:db-??????'}", "secrets: [db]"},
+	} {
+		got := transcript(Import(project("t.yaml", oneFunction("Policies: [{Statement: ["+c.statements+"]}]", resources)))) + "#"
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%s: want %q in:\n%s", c.statements, c.want, got)
+		}
+	}
+	const denial = "P: {Type: AWS::SQS::QueuePolicy, Properties: {PolicyDocument: {Statement: {Effect: Deny, Principal: '*', Action: '*', Resource: '*'}}}}"
+	expect(t, project("t.yaml", oneFunction("Policies: AmazonSQSFullAccess", resources+denial)), none)
+	expect(t, project("t.yaml", oneFunction("Policies: AmazonSQSFullAccess, PermissionsBoundary: x", resources)), none)
+	expect(t, project("t.yaml", oneFunction("Role: 'arn:aws:iam::123456789012:role/admin'", resources)), none, "no template defines this role")
+}
+
+func TestFiltersKeepTheirMeaningOrAreRefused(t *testing.T) {
+	t.Parallel()
+	const resources = "SQS: {Type: AWS::SQS::Queue}, Kinesis: {Type: AWS::Kinesis::Stream}, DynamoDB: {Type: AWS::Serverless::SimpleTable}"
+	for _, c := range [][3]string{
+		{"SQS", `{"body": {"n": [{"numeric": [">", 1]}]}}`, `pattern: {detail: {n: [{numeric: ['>', 1]}]}}`},
+		{"SQS", `{"body": ["a"]}'}, {Pattern: '{"body": ["1"]}`, `pattern: {$or: [{detail: [a]}, {detail: ["1"]}]}`},
+		{"SQS", `{"messageAttributes": {"a": ["b"]}}`, "refused"},
+		{"Kinesis", `{"data": {"a": [null]}}`, "pattern: {detail: {a: [null]}}"},
+		{"Kinesis", `{"partitionKey": ["a"]}`, "refused"},
+		{"DynamoDB", `{"eventName": [{"anything-but": ["REMOVE"]}]}`, "{detail: {change: [{anything-but: [remove]}]}}"},
+		{"DynamoDB", `{"dynamodb": {"Keys": {"id": {"N": ["5"]}}, "OldImage": {"m": {"M": {"b": {"BOOL": [true]}}}}}}`, "{key: {id: [5]}, old: {m: {b: [true]}}}"},
+		{"DynamoDB", `{"userIdentity": {"type": ["Service"], "principalId": ["dynamodb.amazonaws.com"]}}`, "{detail: {expired: [true]}}"},
+		{"DynamoDB", `{"dynamodb": {"NewImage": {"n": {"N": [{"numeric": [">", 1]}]}}}}`, "refused"},
+		{"DynamoDB", `{"dynamodb": {"NewImage": {"n": {"SS": ["a"]}}}}`, "refused"},
+		{"DynamoDB", `{"dynamodb": {"SizeBytes": [1]}}`, "refused"},
+		{"DynamoDB", `not JSON`, "refused"},
+	} {
+		event := "{Type: " + c[0] + ", Properties: {Stream: !GetAtt " + c[0] + ".Arn, FilterCriteria: {Filters: [{Pattern: '" + c[1] + "'}]}}}"
+		in := project("t.yaml", oneFunction("Events: {E: "+event+"}", resources))
+		expect(t, in, c[2])
+		in.Skip = []string{"F.E"}
+		expect(t, in, "left-out: t.yaml:1: F.Events.E: --skip", "!refused", "!triggers")
+	}
+}

@@ -1,0 +1,277 @@
+package cloudformation
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/events/route"
+)
+
+// api is a REST API, an HTTP API or a function's URL.
+type api struct {
+	name string
+	at   *node
+	rest bool
+	// urlOf is set for a function's URL.
+	urlOf *function
+	// websocket means that it is left out.
+	websocket bool
+	endpoints []*endpoint
+	// protection applies to all endpoints. Its authorizer and keyRequired are only their defaults.
+	protection
+	authorizers map[string]*authorizer
+	// cors applies to the paths that pathCORS lacks.
+	cors     *mapping
+	pathCORS map[string]*mapping
+}
+
+// protection is what stands between a caller and a function.
+type protection struct {
+	// closed is a protection that Covey cannot apply, or "".
+	closed string
+	// guards holds the nodes that might protect it. One that is not fully read closes it.
+	guards      []*node
+	authorizer  *authorizer
+	scopes      []string
+	keyRequired *bool
+}
+
+// endpoint is a method and a path of an API.
+type endpoint struct {
+	at                 *node
+	name, method, path string
+	// backend is nil if no integration is known.
+	*backend
+	protection
+	// anonymous overrides the API's default authorizer.
+	anonymous bool
+}
+
+// backend is an integration. Its function is nil if it has been reported as left out.
+type backend struct {
+	function *function
+	payload  string
+}
+
+// close records a protection that Covey cannot apply.
+func (p *protection) close(reason string) { p.closed = cmp.Or(p.closed, reason) }
+
+// require adds an authorizer. A route can have only one.
+func (p *protection) require(z *authorizer) {
+	if p.authorizer != nil && p.authorizer.name != z.name {
+		p.close("it has several security requirements")
+	}
+	p.authorizer = z
+}
+
+// doubt returns the reason to deny access, or "".
+func (p *protection) doubt() string {
+	for _, guard := range p.guards {
+		if unread := guard.unread(); len(unread) > 0 {
+			p.close("Covey does not know whether " + unread[0].path() + " protects it")
+		}
+	}
+	p.guards = nil
+	return p.closed
+}
+
+func (r *resource) isAPI() bool {
+	return strings.HasSuffix(r.typeName, "Api") || r.typeName == "AWS::Lambda::Url"
+}
+
+func (t *translator) addAPI(name string, at *node) *api {
+	a := &api{name: name, at: at, authorizers: map[string]*authorizer{}, pathCORS: map[string]*mapping{}}
+	a.guards = []*node{at}
+	t.apis = append(t.apis, a)
+	return a
+}
+
+// endpoint returns an endpoint, which a template may describe in several places.
+func (a *api) endpoint(at *node, method, path string) *endpoint {
+	if method = strings.ToUpper(method); method == "" || method == "X-AMAZON-APIGATEWAY-ANY-METHOD" {
+		method = "ANY"
+	}
+	if path = "/" + strings.Trim(path, "/"); path == "/"+route.Default {
+		path = route.Default
+	}
+	at.t.spend(nodeCost + len(a.endpoints))
+	for _, e := range a.endpoints {
+		if e.method == method && e.path == path {
+			return e
+		}
+	}
+	e := &endpoint{at: at, method: method, path: path}
+	a.endpoints = append(a.endpoints, e)
+	return e
+}
+
+// closeGuarded remembers a resource that is left out, but may protect an API.
+func (t *translator) closeGuarded(r *resource) {
+	_, name, isGateway := strings.Cut(r.typeName, "AWS::ApiGateway")
+	harmless := []string{
+		"ApiKey", "UsagePlan", "UsagePlanKey", "Model", "RequestValidator", "GatewayResponse", "Method", "Route",
+		"Resource", "Integration", "Authorizer", "DocumentationPart", "DocumentationVersion", "IntegrationResponse", "RouteResponse",
+	}
+	unknown := isGateway && !slices.Contains(harmless, name[strings.LastIndex(name, ":")+1:])
+	if unknown || strings.HasPrefix(r.typeName, "AWS::WAF") && strings.HasSuffix(r.typeName, "Association") {
+		t.shields = append(t.shields, r)
+	}
+}
+
+// applyShield closes the APIs that a resource refers to. A firewall for an unknown API closes all that could have one.
+func (t *translator) applyShield(r *resource) {
+	reason := fmt.Sprintf("%s (%s) protects it", r.id, r.typeName)
+	properties := r.template.evaluate(r.raw.child("Properties"))
+	found := false
+	for n := range properties.scalars() {
+		for _, h := range t.holesIn(n.value) {
+			if h.resource != nil && h.resource.api != nil {
+				h.resource.api.close(reason)
+				found = true
+			}
+		}
+	}
+	for _, a := range t.apis {
+		if !found && a.rest && strings.HasPrefix(r.typeName, "AWS::WAF") {
+			a.close(reason)
+		}
+	}
+}
+
+// addRoutes turns the endpoints into triggers. It runs last, when all that protects them is known.
+func (t *translator) addRoutes() {
+	for _, r := range t.shields {
+		t.applyShield(r)
+	}
+	isURL := func(a *api) bool { return a.urlOf != nil }
+	urls := slices.DeleteFunc(slices.Clone(t.apis), func(a *api) bool { return !isURL(a) })
+	var served []*endpoint
+	for _, a := range append(slices.DeleteFunc(t.apis, isURL), urls...) {
+		for _, e := range a.endpoints {
+			if e.backend == nil {
+				t.note(LeftOut, e.at, "%s %s has no integration; give it a function", e.method, e.path)
+			}
+		}
+		a.endpoints = slices.DeleteFunc(a.endpoints, func(e *endpoint) bool { return e.backend == nil || e.function == nil })
+		if isURL(a) && len(urls) > 1 || t.collides(a, served) {
+			t.moveBelow(a, "/"+t.claim("path", a.name, ""))
+		}
+		if t.collides(a, served) {
+			t.note(Differs, a.at, "its paths now hide some of an API that serves all paths; import the two as separate apps")
+		}
+		for _, e := range a.endpoints {
+			t.addRoute(a, e)
+		}
+		served = append(served, a.endpoints...)
+	}
+}
+
+// collides reports whether a request could match both the API and an endpoint of another.
+func (t *translator) collides(a *api, others []*endpoint) bool {
+	for _, e := range a.endpoints {
+		if t.spend(16*len(others)) && slices.ContainsFunc(others, e.overlaps) {
+			return true
+		}
+	}
+	return false
+}
+
+func (e *endpoint) overlaps(other *endpoint) bool {
+	if e.method != other.method && e.method != "ANY" && other.method != "ANY" {
+		return false
+	}
+	a, b := strings.Split(e.path, "/"), strings.Split(other.path, "/")
+	for i := range min(len(a), len(b)) {
+		for _, segment := range []string{a[i], b[i]} {
+			if segment == route.Default || strings.HasSuffix(segment, "+}") || strings.HasSuffix(segment, "*}") {
+				return true
+			}
+		}
+		if a[i] != b[i] && !strings.HasPrefix(a[i], "{") && !strings.HasPrefix(b[i], "{") {
+			return false
+		}
+	}
+	return len(a) == len(b)
+}
+
+// moveBelow gives an API a prefix, because an app has one space of paths.
+func (t *translator) moveBelow(a *api, prefix string) {
+	t.note(Differs, a.at, "shares paths with another API, so it is served below %s, and handlers see that prefix; "+
+		"to avoid it, give the routes their own domains in a profile", prefix)
+	for _, e := range a.endpoints {
+		cors := a.pathCORS[e.path]
+		if e.path == route.Default {
+			e.path = "/{path*}"
+		}
+		e.path = strings.TrimSuffix(prefix+e.path, "/")
+		a.pathCORS[e.path] = cors
+	}
+}
+
+func (t *translator) addRoute(a *api, e *endpoint) {
+	pattern := e.method + " " + e.path
+	if e.path == route.Default && e.method != "ANY" {
+		pattern = e.method + " /{path*}"
+	} else if e.method == "ANY" {
+		pattern = e.path
+	}
+	name := e.name
+	if name == "" {
+		words := strings.FieldsFunc(strings.ToLower(e.method)+"/"+e.path, func(c rune) bool { return strings.ContainsRune("/{}+*$", c) })
+		name = strings.Join(words, "-")
+	}
+	settings := t.addTrigger(name, target{"function", e.function.name}, "route", pattern).settings
+	guard := e.authorizer
+	if guard == nil && !e.anonymous {
+		guard = a.authorizer
+	}
+	switch reason := a.reasonToClose(e, guard); {
+	case reason != "":
+		t.note(Differs, e.at, "%s is private, because %s; callers need a token of Covey", pattern, reason)
+	case guard == nil:
+		settings.set("auth", "public")
+	default:
+		t.applyAuthorizer(settings, guard, e, a)
+	}
+	if e.payload != "2.0" {
+		settings.set("payload", e.payload)
+	}
+	if cors := cmp.Or(a.pathCORS[e.path], a.cors); cors != nil {
+		applyCORS(settings, cors, e.method)
+	}
+}
+
+// reasonToClose returns why an endpoint can neither be public nor rely on its authorizer, or "".
+func (a *api) reasonToClose(e *endpoint, guard *authorizer) string {
+	if required := cmp.Or(e.keyRequired, a.keyRequired); required != nil && *required {
+		return "it needs an API key"
+	} else if a.urlOf != nil && !a.urlOf.openURL {
+		a.close("no permission opens it to everyone")
+	}
+	reason := cmp.Or(e.doubt(), a.doubt())
+	if guard == nil {
+		return reason
+	} else if guard.kind != "jwt" && len(e.scopes) > 0 {
+		return "only a JWT authorizer can check its scopes"
+	}
+	return cmp.Or(reason, guard.doubt())
+}
+
+func (t *translator) urlResource(r *resource) {
+	if f := t.functionOf(r.properties.get("TargetFunctionArn"), r.properties); f != nil {
+		t.functionURL(f, r.properties)
+	}
+}
+
+func (t *translator) functionURL(f *function, p *node) {
+	a := t.addAPI(f.name, p)
+	a.urlOf = f
+	if p.get("AuthType").text() != "NONE" {
+		a.close(needsIAM)
+	}
+	a.cors = t.corsConfiguration(p.get("Cors"))
+	e := a.endpoint(p, "ANY", route.Default)
+	e.name, e.backend = "url", &backend{f, "2.0"}
+}

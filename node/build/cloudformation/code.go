@@ -1,0 +1,267 @@
+package cloudformation
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"io/fs"
+	"path"
+	"regexp"
+	"strings"
+
+	"github.com/covey-dev/covey/internal/language"
+)
+
+// Folders of the project that the file refers to.
+const (
+	inlineFolder = "inline"
+	layerFolder  = "aws-layers"
+	// buildFolder gets the output of build commands. No package includes it.
+	buildFolder = ".covey/build"
+)
+
+// code says where a function's code is, how it is built, and what runs it.
+func (t *translator) code(f *function) {
+	r, p := f.resource, f.resource.properties
+	if p.get("PackageType").text() == "Image" {
+		t.image(f)
+		return
+	}
+	runtime, handler := p.get("Runtime").text(), p.get("Handler").text()
+	base := strings.TrimSuffix(strings.TrimSuffix(runtime, ".al2"), ".x")
+	if language.Check(base) == nil {
+		f.settings.set("base", base)
+	} else if native := runtime == "go1.x" || strings.HasPrefix(runtime, "provided"); !native && runtime != "" {
+		t.note(Differs, p.get("Runtime"), "Covey does not know %s, and chooses the language by the files; to choose a version, set base", runtime)
+	}
+	if inline := cmp.Or(p.get("InlineCode"), p.get("Code", "ZipFile")); inline != nil {
+		p.get("CodeUri").dismiss() // from the Globals
+		f.settings.set("code", t.inline(f, inline, runtime, handler))
+		f.settings.set("handler", handler)
+		return
+	}
+	code, built := t.location(r, cmp.Or(p.get("CodeUri"), p.get("Code")))
+	if code == "" {
+		return
+	}
+	if !built {
+		code, handler = t.build(f, code, runtime, handler)
+	}
+	f.settings.set("code", code)
+	f.settings.set("noInstall", built && path.Ext(code) != ".zip")
+	f.settings.set("handler", handler)
+}
+
+// location returns the path of a function's or a layer's files, and whether a tool has built them. It returns "" after a refusal.
+func (t *translator) location(r *resource, n *node) (local string, built bool) {
+	tmpl, name := r.template, "."
+	key := cmp.Or(n.child("S3Key"), n.child("Key"))
+	switch asset := r.metadata("aws:asset:path"); {
+	case asset != nil && !n.isScalar(): // CDK
+		name, built = asset.text(), true
+	case key != nil && t.exists(path.Dir(tmpl.file), path.Base(key.peek())): // the Serverless Framework
+		name, built = path.Base(key.peek()), true
+	case key != nil:
+		t.refuse(n, "the code is in S3, not on this machine; import the template that the build has written, "+
+			"or put %s beside this one", path.Base(key.peek()))
+		return "", false
+	case n != nil:
+		name, built = n.text(), t.exists(path.Dir(tmpl.file), "../build.toml") || strings.Contains("/"+tmpl.file, "/.aws-sam/")
+	}
+	if n.is(mapForm) {
+		t.settle(n, shape{ignored: "S3Bucket|S3Key|S3ObjectVersion|Bucket|Key|Version"})
+	}
+	at := cmp.Or(n, r.raw)
+	local, ok := tmpl.localPath(at, name)
+	if ok && !t.exists(local) {
+		t.note(Supply, at, "%s does not exist; build it before you deploy", local)
+	}
+	return local, built
+}
+
+// build does for source code what `sam build` would. Covey itself installs dependencies, and compiles Go, Rust and TypeScript.
+func (t *translator) build(f *function, dir, runtime, handler string) (code, newHandler string) {
+	r, out := f.resource, path.Join(buildFolder, f.name)
+	projects, _ := fs.Glob(t.Project, path.Join(dir, "*.[cf]sproj")) // an odd name matches nothing
+	switch method := r.metadata("BuildMethod").text(); {
+	case method == "makefile":
+		f.settings.set("build", makeCommand(r, dir, out))
+		return out, handler
+	case method == "esbuild":
+		return dir, t.entryPoint(r, dir, handler)
+	case strings.HasPrefix(runtime, "java") && t.exists(dir, "pom.xml"):
+		const goals = "compile dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=target/classes/lib"
+		f.settings.set("build", fmt.Sprintf("mvn -q -f %s %s", quote(dir), goals))
+		return path.Join(dir, "target/classes"), handler
+	case strings.HasPrefix(runtime, "java") && (t.exists(dir, "build.gradle") || t.exists(dir, "build.gradle.kts")):
+		t.note(Refused, r.raw, "Covey does not run Gradle; run `sam build`, and import .aws-sam/build/template.yaml")
+	case strings.HasPrefix(runtime, "dotnet") && len(projects) > 0:
+		code = path.Join(dir, "bin/publish")
+		f.settings.set("build", fmt.Sprintf("dotnet publish %s -o %s", quote(dir), quote(code)))
+		return code, handler
+	case strings.HasPrefix(runtime, "provided"), runtime == "go1.x" && !t.exists(dir, handler):
+		if t.exists(dir, "go.mod") || t.exists(dir, "main.go") || t.exists(dir, "Cargo.toml") {
+			return dir, "" // the program is built as bootstrap
+		}
+	}
+	return dir, handler
+}
+
+// makeCommand runs a resource's target as `sam build` does.
+func makeCommand(r *resource, dir, out string) string {
+	return fmt.Sprintf(`mkdir -p %[1]s && ARTIFACTS_DIR="$PWD"/%[1]s make -C %s %s`, out, quote(dir), quote("build-"+r.id))
+}
+
+// entryPoint returns the handler within the source code. esbuild would have put its file at the top.
+func (t *translator) entryPoint(r *resource, dir, handler string) string {
+	stem := strings.TrimSuffix(handler, path.Ext(handler))
+	for _, entry := range r.metadata("BuildProperties", "EntryPoints").texts() {
+		file := strings.TrimSuffix(path.Clean(entry), path.Ext(entry))
+		if path.Base(file) == path.Base(stem) && t.exists(dir, entry) {
+			return file + path.Ext(handler)
+		}
+	}
+	return handler
+}
+
+var plainWord = regexp.MustCompile(`^[\w.][\w./:=@-]*$`)
+
+// quote makes a text one word of a shell command.
+func quote(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+// inline returns the folder for code that is in the template. Its name depends on the code, so no import overwrites an edit.
+func (t *translator) inline(f *function, n *node, runtime, handler string) string {
+	text, extension := n.text(), ".js"
+	if strings.HasPrefix(runtime, "python") {
+		extension = ".py"
+	}
+	module := "index"
+	if stem := strings.TrimSuffix(handler, path.Ext(handler)); stem != "" && !notInName.MatchString(stem) {
+		module = stem
+	}
+	dir := fmt.Sprintf("%s/%s-%.4x", inlineFolder, f.name, sha256.Sum256([]byte(text)))
+	t.Code[path.Join(dir, module+extension)] = text
+	return dir
+}
+
+func (t *translator) image(f *function) {
+	r, p := f.resource, f.resource.properties
+	t.settle(p, shape{ignored: "Runtime Handler CodeUri"}) // from the Globals
+	reference := cmp.Or(p.get("ImageUri"), p.get("Code", "ImageUri"))
+	if context := cmp.Or(r.metadata("DockerContext"), r.metadata("aws:asset:path")); context != nil {
+		reference.dismiss()
+		t.buildImage(f, context)
+	} else if name := reference.text(); name != "" {
+		f.settings.set("image", name)
+	} else if reference == nil {
+		t.note(Refused, r.raw, "names no image; add ImageUri, or DockerContext to its Metadata")
+	}
+	for _, key := range [][2]string{{"EntryPoint", "entrypoint"}, {"Command", "command"}} {
+		var words []string
+		for _, word := range p.get("ImageConfig", key[0]).texts() {
+			words = append(words, quote(word))
+		}
+		f.settings.set(key[1], strings.Join(words, " "))
+	}
+}
+
+func (t *translator) buildImage(f *function, context *node) {
+	r := f.resource
+	dir, ok := r.template.localPath(context, context.text())
+	if !ok {
+		return
+	}
+	file := cmp.Or(r.metadata("Dockerfile").text(), r.metadata("aws:asset:dockerfile-path").text(), "Dockerfile")
+	tag, archive := strings.ToLower(t.App+"/"+f.name), path.Join(buildFolder, f.name+".tar")
+	command := fmt.Sprintf("docker build -t %s -f %s", tag, quote(path.Join(dir, file)))
+	for _, argument := range cmp.Or(r.metadata("DockerBuildArgs"), r.metadata("aws:asset:docker-build-args")).entries() {
+		command += " --build-arg " + quote(argument.key+"="+argument.text())
+	}
+	if stage := cmp.Or(r.metadata("DockerBuildTarget"), r.metadata("aws:asset:docker-build-target")).text(); stage != "" {
+		command += " --target " + quote(stage)
+	}
+	f.settings.set("build", fmt.Sprintf("%s %s && mkdir -p %s && docker save -o %s %s", command, quote(dir), buildFolder, archive, tag))
+	f.settings.set("image", "./"+archive)
+}
+
+// layer is a layer whose files are in the project.
+type layer struct {
+	path string
+	// build is the command that writes path, or "".
+	build string
+	// loose means that its Python modules are at its top, from where `sam build` would move them to python/.
+	loose bool
+}
+
+func (t *translator) layer(r *resource) {
+	local, built := t.location(r, cmp.Or(r.properties.get("ContentUri"), r.properties.get("Content")))
+	r.layer = &layer{path: local}
+	switch method := r.metadata("BuildMethod").text(); {
+	case built || method == "" || local == "":
+	case method == "makefile":
+		r.layer.path = path.Join(buildFolder, t.claim("function", r.id, ""))
+		r.layer.build = makeCommand(r, local, r.layer.path)
+	case strings.HasPrefix(method, "python"):
+		modules, _ := fs.Glob(t.Project, path.Join(local, "*.py"))    // an odd name matches nothing
+		packages, _ := fs.Glob(t.Project, path.Join(local, "*/*.py")) // the same
+		r.layer.loose = len(modules)+len(packages) > 0
+	case strings.HasPrefix(method, "nodejs"):
+		if scripts, _ := fs.Glob(t.Project, path.Join(local, "*js")); len(scripts) > 0 {
+			t.note(Differs, r.raw, "its own files are in /opt, not in /opt/nodejs; if a handler loads them, run `sam build` and import its template")
+		}
+	default:
+		t.note(Refused, r.raw, "Covey cannot build a layer with %s; run `sam build`, and import .aws-sam/build/template.yaml", method)
+	}
+}
+
+var (
+	layerARN = regexp.MustCompile(`^arn:[^:]*:lambda:[^:]*:[^:]*:layer:([\w-]+):(\d+)$`)
+	// monitoringLayer matches AWS's extensions that a handler never notices.
+	monitoringLayer = regexp.MustCompile(`:layer:LambdaInsightsExtension`)
+)
+
+func (t *translator) layers(f *function) {
+	var paths []string
+	for _, n := range f.resource.properties.get("Layers").list() {
+		if r := n.referent(); r != nil && r.layer != nil {
+			paths = append(paths, r.layer.path)
+			if own, _ := f.settings.get("build").(string); r.layer.build != "" {
+				f.settings.set("build", strings.TrimSuffix(r.layer.build+" && "+own, " && "))
+			}
+			if r.layer.loose && f.env.get("PYTHONPATH") == nil {
+				f.env.set("PYTHONPATH", "/opt")
+			}
+		} else if monitoringLayer.MatchString(n.peek()) {
+			t.leaveOut(n, "Covey runs no extensions; use its own metrics")
+		} else {
+			paths = append(paths, t.foreignLayer(n))
+		}
+	}
+	f.settings.set("layers", paths)
+}
+
+// foreignLayer returns the path at which the user must put a layer that is only on AWS.
+func (t *translator) foreignLayer(n *node) string {
+	reference := t.describeHoles(n.symbolic())
+	name := strings.Trim(notInName.ReplaceAllString(reference, "-"), "-.")
+	if match := layerARN.FindStringSubmatch(reference); match != nil {
+		name = match[1] + "-" + match[2]
+	}
+	local := path.Join(layerFolder, name)
+	if t.exists(local) {
+		return local
+	}
+	if !t.exists(local + ".zip") {
+		t.note(Supply, n, "save the layer as %s.zip, from the URL that `aws lambda get-layer-version-by-arn --arn %s` prints; "+
+			"or make the folder %[1]s with a requirements.txt or package.json, and import again", local, reference)
+	}
+	if strings.Contains(name, "Extension") {
+		t.note(Differs, n, "Covey runs no extensions; change a handler that calls this one to use AWS's SDK")
+	}
+	return local + ".zip"
+}

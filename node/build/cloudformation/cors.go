@@ -1,0 +1,135 @@
+package cloudformation
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// corsPolicy holds the values of CORS's response headers.
+type corsPolicy struct {
+	origins, methods, headers, expose []string
+	credentials                       bool
+	maxAge                            int
+}
+
+// splitList splits values such as "'GET, POST'".
+func splitList(texts ...string) (all []string) {
+	for _, text := range texts {
+		all = append(all, strings.FieldsFunc(text, func(c rune) bool { return strings.ContainsRune(`,'" `, c) })...)
+	}
+	return all
+}
+
+// corsSettings returns a route's settings, or nil if no origin is allowed.
+func (t *translator) corsSettings(at *node, c corsPolicy) *mapping {
+	if len(c.origins) == 0 {
+		return nil
+	}
+	if slices.Contains(c.origins, "*") && c.credentials {
+		c.credentials = false
+		t.note(Differs, at, "browsers send no credentials to the origin *, so that setting is dropped; name the origins to use it")
+	}
+	settings := new(mapping)
+	if len(c.origins) == 1 {
+		settings.set("cors", c.origins[0])
+	} else {
+		settings.set("cors", c.origins)
+	}
+	if !slices.Contains(c.methods, "*") {
+		settings.set("corsMethods", splitList(strings.ToUpper(strings.Join(c.methods, ","))))
+	}
+	if !slices.Contains(c.headers, "*") {
+		settings.set("corsHeaders", c.headers)
+	}
+	settings.set("corsExpose", c.expose)
+	settings.set("corsCredentials", c.credentials)
+	settings.set("corsMaxAge", seconds(c.maxAge))
+	return settings
+}
+
+// applyCORS copies the settings to a route. By default, Covey allows the route's own method.
+func applyCORS(settings, cors *mapping, method string) {
+	for _, key := range cors.keys {
+		methods, _ := cors.get(key).([]string)
+		if key != "corsMethods" || !slices.Contains(methods, method) && !slices.Contains(methods, "ANY") {
+			settings.put(key, cors.get(key))
+		}
+	}
+}
+
+// samCORS reads the Cors of a REST API.
+func (t *translator) samCORS(n *node) *mapping {
+	if n.isScalar() {
+		return t.corsSettings(n, corsPolicy{origins: splitList(n.text())})
+	}
+	maxAge, _ := strconv.Atoi(strings.Trim(n.get("MaxAge").text(), "'")) // browsers ignore an invalid one too
+	return t.corsSettings(n, corsPolicy{
+		origins: splitList(n.get("AllowOrigin").text()), methods: splitList(n.get("AllowMethods").text()),
+		headers: splitList(n.get("AllowHeaders").text()), credentials: n.get("AllowCredentials").flag(false), maxAge: maxAge,
+	})
+}
+
+// corsConfiguration reads the settings of an HTTP API or a function's URL. OpenAPI starts the keys in lower case.
+func (t *translator) corsConfiguration(n *node) *mapping {
+	if n.accept("true") {
+		return t.corsSettings(n, corsPolicy{origins: []string{"*"}})
+	} else if n.isScalar() && !n.accept("false") {
+		return t.samCORS(n)
+	}
+	var c corsPolicy
+	for _, entry := range n.entries() {
+		switch strings.ToLower(entry.key) {
+		case "alloworigins":
+			c.origins = splitList(entry.texts()...)
+		case "allowmethods":
+			c.methods = splitList(entry.texts()...)
+		case "allowheaders":
+			c.headers = splitList(entry.texts()...)
+		case "exposeheaders":
+			c.expose = splitList(entry.texts()...)
+		case "allowcredentials":
+			c.credentials = entry.flag(false)
+		case "maxage":
+			c.maxAge = entry.number(0)
+		}
+	}
+	return t.corsSettings(n, c)
+}
+
+// furtherOrigin matches how CDK and the Serverless Framework allow more than one origin in a response template.
+var furtherOrigin = regexp.MustCompile(`\$origin(?: == |\.matches\()"([^"]+)"`)
+
+// mockCORS reads the fixed response to a preflight request.
+func (t *translator) mockCORS(parameters, templates *node) *mapping {
+	var c corsPolicy
+	for _, header := range parameters.entries() {
+		switch strings.TrimPrefix(strings.ToLower(header.key), "method.response.header.access-control-") {
+		case "allow-origin":
+			c.origins = splitList(header.text())
+		case "allow-methods":
+			c.methods = splitList(header.text())
+		case "allow-headers":
+			c.headers = splitList(header.text())
+		case "expose-headers":
+			c.expose = splitList(header.text())
+		case "allow-credentials":
+			c.credentials = slices.Contains(splitList(header.text()), "true")
+		case "max-age":
+			c.maxAge, _ = strconv.Atoi(strings.Trim(header.text(), "'")) // browsers ignore an invalid one too
+		case "method.response.header.vary":
+		default:
+			t.leaveOut(header, "Covey answers preflight requests itself, without this header; check that clients do not need it")
+		}
+	}
+	for _, template := range templates.entries() {
+		for _, match := range furtherOrigin.FindAllStringSubmatch(template.text(), -1) {
+			origin := strings.NewReplacer("[.]", ".", ".+", "*", ".*", "*").Replace(match[1])
+			if t.spend(len(c.origins)) && !slices.Contains(c.origins, origin) {
+				c.origins = append(c.origins, origin)
+			}
+		}
+	}
+	return t.corsSettings(parameters, c)
+}

@@ -1,0 +1,294 @@
+package cloudformation
+
+import (
+	"encoding/base64"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// evaluate returns a copy of n without intrinsic functions. It returns nil for AWS::NoValue.
+func (tmpl *template) evaluate(n *node) *node {
+	t := tmpl.t
+	if n == nil || t.work <= 0 {
+		return nil
+	}
+	t.depth++
+	defer func() { t.depth-- }()
+	if t.depth > 4*maxDepth {
+		return n.broken("its references are nested too deeply, or form a cycle")
+	}
+	if n.isScalar() {
+		return n.derive(n.form, tmpl.t.resolveDynamic(n.value))
+	}
+	if name := intrinsicOf(n); name != "" {
+		result := tmpl.call(n, name, n.parts[0])
+		if result != nil {
+			result.parent, result.key = n.parent, n.key
+		}
+		return result
+	}
+	out := n.derive(n.form, "")
+	for _, part := range n.parts {
+		if isCall(part.key) && n.key != "Variables" {
+			t.note(Refused, n, "%s must be the only key, but there are %s; fix the template", part.key, n.describeParts())
+		}
+		if value := tmpl.evaluate(part); value != nil {
+			value.parent = out
+			out.parts = append(out.parts, value)
+		}
+	}
+	return out
+}
+
+// isCall reports whether a key names a function that stands for its whole mapping.
+func isCall(key string) bool {
+	expands := key == "Fn::Transform" || strings.HasPrefix(key, "Fn::ForEach")
+	return key == "Ref" || strings.HasPrefix(key, "Fn::") && !expands
+}
+
+// intrinsicOf returns the name of the function that n calls, or "".
+func intrinsicOf(n *node) string {
+	if !n.is(mapForm) || len(n.parts) != 1 {
+		return ""
+	} else if key := n.parts[0].key; key == "Ref" || strings.HasPrefix(key, "Fn::") {
+		return key
+	}
+	return ""
+}
+
+func (tmpl *template) call(n *node, name string, raw *node) *node {
+	if name == "Fn::If" { // only the chosen branch is evaluated
+		return tmpl.choose(n, raw)
+	}
+	argument := tmpl.evaluate(raw)
+	if argument == nil {
+		return n.broken("%s has no argument", name)
+	}
+	args := argument.list()
+	switch {
+	case name == "Ref" && argument.isScalar():
+		return tmpl.reference(n, argument.value, "")
+	case name == "Fn::GetAtt" && argument.isScalar():
+		id, attribute, _ := strings.Cut(argument.value, ".")
+		return tmpl.reference(n, id, attribute)
+	case name == "Fn::GetAtt" && len(args) == 2:
+		return tmpl.reference(n, args[0].peek(), args[1].peek())
+	case name == "Fn::Sub" && (len(args) == 1 || len(args) == 2):
+		return tmpl.substitute(n, args)
+	case name == "Fn::Join" && len(args) == 2:
+		return join(n, args[0].peek(), args[1])
+	case name == "Fn::Split" && len(args) == 2:
+		return split(n, args[0].peek(), args[1].peek())
+	case name == "Fn::Select" && len(args) == 2:
+		return pick(n, args[0].peek(), args[1])
+	case name == "Fn::FindInMap" && len(args) >= 3:
+		return tmpl.findInMap(n, args)
+	case name == "Fn::ImportValue" && argument.isScalar():
+		return tmpl.t.importValue(n, argument.value)
+	case name == "Fn::Base64" && argument.isScalar():
+		if hasHole(argument.value) {
+			return n.unknown(argument.value)
+		}
+		return n.derive(textForm, base64.StdEncoding.EncodeToString([]byte(argument.value)))
+	case name == "Fn::Transform" && argument.child("Name").peek() == "AWS::Include":
+		return tmpl.include(argument.child("Parameters").child("Location"))
+	}
+	return n.broken("Covey cannot evaluate %s with these arguments", name)
+}
+
+// unknown returns the result of a function whose argument has holes.
+func (n *node) unknown(argument string) *node {
+	derived := hole{cause: external, name: n.key, what: "a value that is computed from " + clip(n.t.describeHoles(argument))}
+	for _, h := range n.t.holesIn(argument) {
+		if h.cause == mistake || h.cause == missingParameter {
+			return n.derive(textForm, n.t.placeholder(h))
+		} else if h.cause == secret {
+			derived.cause = secret
+		} else {
+			derived.name = h.name
+		}
+	}
+	return n.derive(textForm, n.t.placeholder(derived))
+}
+
+func (tmpl *template) choose(n, args *node) *node {
+	if !args.is(listForm) || len(args.parts) != 3 {
+		return n.broken("Fn::If needs a condition and two values")
+	}
+	switch result := tmpl.condition(args.parts[0]); result {
+	case "true":
+		return tmpl.evaluate(args.parts[1])
+	case "false":
+		return tmpl.evaluate(args.parts[2])
+	default:
+		return n.derive(textForm, result)
+	}
+}
+
+var variableSyntax = regexp.MustCompile(`\$\{[^}]*\}`)
+
+func (tmpl *template) substitute(n *node, args []*node) *node {
+	if !args[0].isScalar() {
+		return n.broken("Fn::Sub needs a string")
+	}
+	text := variableSyntax.ReplaceAllStringFunc(args[0].value, func(variable string) string {
+		name := strings.TrimSpace(variable[2 : len(variable)-1])
+		if literal, escaped := strings.CutPrefix(name, "!"); escaped {
+			return "${" + literal + "}"
+		}
+		value := args[len(args)-1].child(name)
+		if value == nil {
+			id, attribute, _ := strings.Cut(name, ".")
+			value = tmpl.reference(n, id, attribute)
+		}
+		if value != nil && !value.isScalar() {
+			value = n.broken("Fn::Sub cannot insert the list or mapping %s", name)
+		}
+		if !n.t.spend(len(value.peek())) {
+			return ""
+		}
+		return value.peek()
+	})
+	return n.derive(textForm, tmpl.t.resolveDynamic(text))
+}
+
+func join(n *node, separator string, list *node) *node {
+	var texts []string
+	for _, item := range list.list() {
+		if !item.isScalar() {
+			return n.broken("Fn::Join needs a list of strings")
+		} else if n.t.spend(len(separator) + len(item.value)) {
+			texts = append(texts, item.value)
+		}
+	}
+	return n.derive(textForm, n.t.resolveDynamic(strings.Join(texts, separator)))
+}
+
+func split(n *node, separator, text string) *node {
+	if hasHole(separator + text) {
+		return n.unknown(separator + text)
+	}
+	out := n.derive(listForm, "")
+	for item := range strings.SplitSeq(text, separator) {
+		if n.t.work <= 0 {
+			break
+		}
+		part := n.derive(textForm, item)
+		part.parent, part.key = out, indexKey(len(out.parts))
+		out.parts = append(out.parts, part)
+	}
+	return out
+}
+
+func pick(n *node, index string, list *node) *node {
+	if hasHole(index + list.peek()) {
+		return n.unknown(index + list.peek())
+	}
+	i, err := strconv.ParseUint(index, 10, 31)
+	if err != nil || !list.is(listForm) || int(i) >= len(list.parts) {
+		return n.broken("Fn::Select finds no item %s", index)
+	}
+	return list.parts[i]
+}
+
+func (tmpl *template) findInMap(n *node, args []*node) *node {
+	found := tmpl.top.child("Mappings")
+	for _, key := range args[:3] {
+		if hasHole(key.peek()) {
+			return n.unknown(key.peek())
+		}
+		found = found.child(key.peek())
+	}
+	if found != nil {
+		return tmpl.evaluate(found)
+	} else if fallback := args[len(args)-1].child("DefaultValue"); fallback != nil {
+		return fallback
+	}
+	return n.broken("the mapping %s has no value for %s and %s", args[0].peek(), args[1].peek(), args[2].peek())
+}
+
+// include evaluates another file of the project.
+func (tmpl *template) include(location *node) *node {
+	if location == nil {
+		return nil
+	}
+	name, ok := tmpl.localPath(location, location.text())
+	if !ok {
+		return nil
+	}
+	return tmpl.evaluate(tmpl.t.readFile(name))
+}
+
+// condition returns "true", "false" or a hole for the condition that n names.
+func (tmpl *template) condition(n *node) string {
+	name := n.peek()
+	if result, known := tmpl.conditions[name]; known {
+		return result
+	}
+	definition := tmpl.top.child("Conditions").child(name)
+	if definition == nil {
+		return n.broken("there is no condition %s", name).value
+	}
+	tmpl.conditions[name] = n.broken("the condition %s depends on itself", name).value
+	tmpl.conditions[name] = tmpl.decide(definition)
+	return tmpl.conditions[name]
+}
+
+// decide is condition for an expression.
+func (tmpl *template) decide(n *node) string {
+	tmpl.t.depth++
+	defer func() { tmpl.t.depth-- }()
+	if tmpl.t.depth > 4*maxDepth {
+		return n.broken("the conditions are nested too deeply").value
+	} else if name := n.child("Condition"); name != nil && len(n.parts) == 1 {
+		return tmpl.condition(name)
+	}
+	switch name := intrinsicOf(n); name {
+	case "Fn::Equals":
+		return tmpl.equals(n.parts[0])
+	case "Fn::Not", "Fn::And", "Fn::Or":
+		// One operand with this value decides the result.
+		decisive, result := strconv.FormatBool(name != "Fn::And"), strconv.FormatBool(name != "Fn::Or")
+		for _, operand := range n.parts[0].parts {
+			if value := tmpl.decide(operand); value == decisive {
+				return strconv.FormatBool(name == "Fn::Or")
+			} else if hasHole(value) {
+				result = value
+			}
+		}
+		return result
+	}
+	if value := strings.ToLower(tmpl.evaluate(n).peek()); value == "true" || value == "false" {
+		return value
+	}
+	return n.broken("a condition must be Fn::Equals, Fn::Not, Fn::And or Fn::Or").value
+}
+
+func (tmpl *template) equals(args *node) string {
+	if !args.is(listForm) || len(args.parts) != 2 {
+		return args.broken("Fn::Equals needs two values").value
+	}
+	var sides [2]string
+	for i, arg := range args.parts {
+		value := tmpl.evaluate(arg)
+		if value.is(listForm) {
+			value = join(value, ",", value)
+		}
+		sides[i] = value.peek()
+		if h, ok := tmpl.t.soleHole(sides[i]); ok && h.hidden != nil {
+			sides[i] = *h.hidden
+		} else if ok && h.cause == secret {
+			h.cause = missingParameter
+			return tmpl.t.placeholder(h)
+		}
+	}
+	// The condition stays a hole that only --parameter can fill, and so never becomes a secret.
+	for _, h := range tmpl.t.holesIn(sides[0] + sides[1]) {
+		if h.cause != mistake {
+			h.cause = missingParameter
+		}
+		return tmpl.t.placeholder(h)
+	}
+	return strconv.FormatBool(sides[0] == sides[1])
+}

@@ -1,0 +1,257 @@
+package cloudformation
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/internal/permission"
+)
+
+// Defaults of Lambda and of Covey.
+const (
+	lambdaTimeout = 3
+	coveyTimeout  = 30
+	// coveyMemory is also the minimum, in MiB. A handler for 128 MB may need more here, because its files in /tmp count too.
+	coveyMemory = 256
+	// lambdaScratch is the size of /tmp, in MiB.
+	lambdaScratch = 512
+)
+
+// function is an entry of the file's functions.
+type function struct {
+	name string
+	// resource is nil for a function that the import adds.
+	resource *resource
+	// settings lacks the variables, the permissions and the triggers.
+	settings, env *mapping
+	secrets       []string
+	role          *role
+	// grants holds what its destinations need. Permissions includes them, once the policies are applied.
+	grants, permissions []permission.Rule
+	// async holds the settings of Lambda's asynchronous calls, which also apply to topics, buses, buckets and schedules.
+	async *mapping
+	// openURL means that a permission lets everyone call its URL.
+	openURL bool
+}
+
+func (t *translator) function(name string) *function { return t.byName[name] }
+
+func (t *translator) addFunction(name string) *function {
+	f := &function{name: name, settings: new(mapping), env: new(mapping), async: new(mapping), role: new(role)}
+	t.functions = append(t.functions, f)
+	t.byName[name] = f
+	return f
+}
+
+// functionOf returns the function that a node names. Without one, it leaves out the owner.
+func (t *translator) functionOf(n, owner *node) *function {
+	to, ok := t.targetOf(n, owner, "function")
+	if !ok {
+		return nil
+	}
+	return t.function(to.name)
+}
+
+func (t *translator) declareFunction(r *resource) {
+	p, f := r.properties, t.addFunction(t.nameOf(r))
+	f.resource, r.function = r, f
+	f.settings.set("description", strings.Join(strings.Fields(p.get("Description").text()), " "))
+	f.settings.set("runtime", "lambda")
+	for _, variable := range p.get("Environment", "Variables").entries() {
+		t.setVariable(f, variable.key, variable)
+	}
+	t.code(f)
+	t.layers(f)
+	if memory := p.get("MemorySize").number(0); memory > coveyMemory {
+		f.settings.set("memory", mebibytes(memory))
+	}
+	if size := p.get("EphemeralStorage", "Size").number(0); size > lambdaScratch {
+		f.settings.set("scratch", mebibytes(size))
+	}
+	f.settings.set("timeout", secondsUnless(p.get("Timeout").number(lambdaTimeout), coveyTimeout))
+	if reserved := p.get("ReservedConcurrentExecutions"); reserved.number(-1) == 0 {
+		t.refuse(reserved, "0 disables the function, which Covey cannot do; leave it out with --skip %s", r.id)
+	} else {
+		f.settings.set("maxConcurrency", max(reserved.number(0), 0))
+	}
+	t.provision(f, p)
+	t.checkAlias(p.get("AutoPublishAlias"))
+	if n := p.get("DurableConfig"); n != nil {
+		durable := new(mapping)
+		durable.set("timeout", seconds(n.get("ExecutionTimeout").number(0)))
+		durable.set("retention", secondsUnless(n.get("RetentionPeriodInDays").number(14)*24*3600, 14*24*3600))
+		f.settings.put("durable", durable)
+	}
+	if p.get("LoggingConfig", "LogFormat").text() == "Text" {
+		f.env.set("AWS_LAMBDA_LOG_FORMAT", "Text")
+	}
+	f.env.set("AWS_LAMBDA_LOG_LEVEL", p.get("LoggingConfig", "ApplicationLogLevel").text())
+	t.assumeRole(f)
+}
+
+func mebibytes(n int) string {
+	if n%1024 == 0 {
+		return fmt.Sprintf("%dGiB", n/1024)
+	}
+	return fmt.Sprintf("%dMiB", n)
+}
+
+// setVariable gives a function a variable. One whose value is unknown becomes a secret, so that a deploy waits for it.
+func (t *translator) setVariable(f *function, name string, n *node) {
+	value := n.symbolic()
+	if !hasHole(value) {
+		f.env.put(name, value)
+		return
+	}
+	wanted, what := name, t.describeHoles(value)
+	if h, ok := t.soleHole(value); ok {
+		what = h.what
+		if h.resource == nil {
+			wanted = secretName(h.name, name)
+		}
+	}
+	f.addSecret(name, t.askSecret(n, wanted, cmp.Or(t.addressIn(value), what)))
+}
+
+// addressIn describes a value that refers to an API, or returns "".
+func (t *translator) addressIn(value string) string {
+	for _, h := range t.holesIn(value) {
+		if h.resource != nil && h.resource.isAPI() {
+			return fmt.Sprintf("the address of %s, which is now the app's: http://NODE/app/%s", h.resource.id, t.App)
+		}
+	}
+	return ""
+}
+
+// askSecret tells the user to set a secret, and returns its name. Equal values share one.
+func (t *translator) askSecret(at *node, wanted, what string) string {
+	name := wanted
+	for i := 2; t.secrets[name] != "" && t.secrets[name] != what && t.spend(nodeCost); i++ {
+		name = fmt.Sprintf("%s_%d", wanted, i)
+	}
+	if t.secrets[name] == "" {
+		t.secrets[name] = what
+		t.note(Supply, at, "run `covey secret set %s/%s` with %s", t.App, name, what)
+	}
+	return name
+}
+
+// addSecret lists a secret. With the variable "", the function reads it through AWS's APIs.
+func (f *function) addSecret(variable, name string) {
+	entry := name
+	if variable != "" && variable != name {
+		entry = variable + "=" + name
+	}
+	if !slices.Contains(f.secrets, entry) {
+		f.secrets = append(f.secrets, entry)
+	}
+}
+
+func (t *translator) provision(f *function, p *node) {
+	f.settings.set("minInstances", p.get("ProvisionedConcurrencyConfig", "ProvisionedConcurrentExecutions").number(0))
+}
+
+func (t *translator) checkAlias(n *node) {
+	if name := n.text(); name != "" && name != "live" {
+		t.note(Differs, n, "triggers and references use the alias live; if code calls %s by name, create it with `covey function alias`", name)
+	}
+}
+
+func (t *translator) alias(r *resource) {
+	if f := t.functionOf(r.properties.get("FunctionName"), r.properties); f != nil {
+		t.provision(f, r.properties)
+		t.checkAlias(r.properties.get("Name"))
+	}
+}
+
+func (t *translator) connectFunction(r *resource) {
+	p, f := r.properties, r.function
+	deadLetters := cmp.Or(p.get("DeadLetterQueue"), p.get("DeadLetterConfig"))
+	deadLetters.get("Type").accept("SQS", "SNS")
+	t.deadLetters(f.async, deadLetters.get("TargetArn"), f)
+	t.invokeConfig(f, p.get("EventInvokeConfig"))
+	for _, event := range p.get("Events").entries() {
+		if !t.skips(r.id+"."+event.key, event) {
+			t.event(f, event)
+		}
+	}
+	if url := p.get("FunctionUrlConfig"); url != nil {
+		f.openURL = true // SAM adds the permission
+		t.functionURL(f, url)
+	}
+	for _, connector := range r.connectors.entries() {
+		t.connector(f, connector.get("Properties"))
+	}
+}
+
+func (t *translator) invokeConfigResource(r *resource) {
+	if f := t.functionOf(r.properties.get("FunctionName"), r.properties); f != nil {
+		t.invokeConfig(f, r.properties)
+	}
+}
+
+func (t *translator) invokeConfig(f *function, n *node) {
+	if retries := n.get("MaximumRetryAttempts").number(2); retries != 2 {
+		f.async.set("attempts", retries+1)
+	}
+	f.async.set("maxAge", secondsUnless(n.get("MaximumEventAgeInSeconds").number(0), 6*3600))
+	for _, outcome := range []string{"Success", "Failure"} {
+		t.destination(f.async, "on"+outcome, n.get("DestinationConfig", "On"+outcome), f)
+	}
+}
+
+// destination sets onSuccess or onFailure, and lets the function send there.
+func (t *translator) destination(settings *mapping, key string, n *node, f *function) {
+	if n == nil {
+		return
+	}
+	n.get("Type").accept("SQS", "SNS", "Lambda", "EventBridge")
+	if n.get("Destination") == nil {
+		t.leaveOut(n, "SAM would create the destination; define it in the template, and name it in Destination")
+	} else if to, ok := t.targetOf(n.get("Destination"), n, "queue", "topic", "bus", "function"); ok {
+		settings.set(key, to.String())
+		f.allowSend(to)
+	}
+}
+
+// deadLetters sets onFailure for a dead-letter queue or topic. The function may be nil.
+func (t *translator) deadLetters(settings *mapping, n *node, f *function) {
+	if n == nil {
+		return
+	}
+	if to, ok := t.targetOf(n, n, "queue", "topic"); ok {
+		settings.set("onFailure", to.String())
+		f.allowSend(to)
+		t.note(Differs, n, "%s gets a record of each failure; its consumer finds the event in requestPayload", to)
+	}
+}
+
+// allowSend lets a function's triggers use a destination.
+func (f *function) allowSend(to target) {
+	if f == nil {
+		return
+	}
+	action := permission.Send
+	if to.kind == "function" {
+		action = permission.Invoke
+	}
+	f.grants = append(f.grants, permission.Rule{Kind: to.kind, Name: to.name, Actions: []permission.Action{action}})
+}
+
+func (t *translator) lambdaPermission(r *resource) {
+	p := r.properties
+	principal, action := p.get("Principal").symbolic(), p.get("Action").text()
+	to, _ := parseTarget(p.get("FunctionName").symbolic(), "function")
+	forURL := p.get("FunctionUrlAuthType").accept("NONE") && action == "lambda:InvokeFunctionUrl"
+	unrestricted := len(p.parts) == 4 // any further property is a condition
+	switch f := t.function(to.name); {
+	case strings.HasSuffix(principal, ".amazonaws.com"):
+	case principal == "*" && forURL && f != nil:
+		f.openURL = f.openURL || unrestricted
+	case p.get("InvokedViaFunctionUrl").flag(false):
+	default:
+		t.leaveOut(p, "%s may no longer call the function; give that caller a token, or a grant with `covey permissions grant`", principal)
+	}
+}

@@ -1,0 +1,284 @@
+package cloudformation
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/covey-dev/covey/events/route"
+)
+
+// This file reads the resources of API Gateway, and SAM's events for it.
+
+const needsIAM = "it needs IAM's signature"
+
+func (t *translator) declareAPI(r *resource) {
+	r.api = t.addAPI(r.id, r.properties)
+	r.api.rest = r.typeName == "AWS::Serverless::Api" || r.typeName == "AWS::ApiGateway::RestApi"
+	if protocol := r.properties.get("ProtocolType"); protocol != nil && !protocol.accept("HTTP") {
+		r.api.websocket = true
+		t.leaveOut(r.properties, "Covey has no WebSocket APIs, so all of this one is left out; serve the sockets from a web app with the runtime http")
+	}
+}
+
+func (t *translator) connectAPI(r *resource) {
+	p, a := r.properties, r.api
+	if a.websocket {
+		return
+	}
+	t.endpointTypes(a, p.get("EndpointConfiguration"))
+	t.closeFor(a, p.get("Policy"), "the API has a resource policy")
+	if p.get("DisableExecuteApiEndpoint").flag(false) {
+		a.close("the API's public address is disabled")
+	}
+	if domain := p.get("Domain"); domain != nil {
+		if domain.child("MutualTlsAuthentication") != nil || domain.child("Policy") != nil {
+			a.close("its domain restricts the callers")
+		}
+		t.leaveOut(domain, noDomain)
+	}
+	t.samAuth(r, p.get("Auth"))
+	a.cors = cmp.Or(t.samCORS(p.get("Cors")), t.corsConfiguration(p.get("CorsConfiguration")))
+	if location := p.get("DefinitionUri"); location.isScalar() {
+		if document := r.template.include(location); document != nil {
+			location.form, location.parts = document.form, document.parts // its unread nodes are now the API's
+			t.openAPI(r, location)
+		}
+	}
+	t.openAPI(r, cmp.Or(p.get("DefinitionBody"), p.get("Body")))
+	if n := p.get("Target"); n != nil { // API Gateway's quick create
+		method, path := splitRouteKey(cmp.Or(p.get("RouteKey").text(), route.Default))
+		a.endpoint(n, method, path).backend = t.proxy(n, n, "2.0")
+	}
+	p.get("RouteSelectionExpression").accept("$request.method $request.path", "${request.method} ${request.path}")
+}
+
+// closeFor closes an API if it has a setting.
+func (t *translator) closeFor(a *api, n *node, reason string) {
+	if n != nil && !n.isOff() {
+		a.close(reason)
+	}
+	n.dismiss()
+}
+
+func (t *translator) endpointTypes(a *api, n *node) {
+	types := n
+	if n.is(mapForm) {
+		types = cmp.Or(n.get("Type"), n.get("Types"))
+		t.closeFor(a, cmp.Or(n.get("VPCEndpointIds"), n.get("VpcEndpointIds")), "the API is private")
+	}
+	for _, name := range types.texts() {
+		if !strings.EqualFold(name, "REGIONAL") && !strings.EqualFold(name, "EDGE") {
+			a.close("the API is private")
+		}
+	}
+}
+
+func (t *translator) samAuth(r *resource, n *node) {
+	a := r.api
+	t.settle(n, shape{
+		ignored:  "AddDefaultAuthorizerToCorsPreflight AddApiKeyRequiredToCorsPreflight InvokeRole EnableIamAuthorizer",
+		reported: map[string]string{"UsagePlan": noThrottling},
+	})
+	for _, declared := range n.get("Authorizers").entries() {
+		a.authorizers[declared.key] = t.samAuthorizer(a, declared)
+	}
+	if name := n.get("DefaultAuthorizer").text(); name != "" && name != "NONE" {
+		a.authorizer = a.authorizerNamed(name)
+	}
+	a.keyRequired = new(n.get("ApiKeyRequired").flag(false))
+	t.closeFor(a, n.get("ResourcePolicy"), "the API has a resource policy")
+}
+
+// apiOf returns the API that a node refers to. Without one, it leaves out the owner.
+func (t *translator) apiOf(n, owner *node) *api {
+	r := n.referent()
+	switch {
+	case r == nil || r.api == nil:
+		t.leaveOut(owner, "belongs to an API that is not imported; import its template too")
+	case r.api.websocket:
+		owner.dismiss()
+	default:
+		return r.api
+	}
+	return nil
+}
+
+func (t *translator) routeEvent(f *function, name string, p *node) {
+	tmpl, rest := f.resource.template, p.parent.child("Type").peek() == "Api"
+	id, implicit, payload := p.get("ApiId"), implicitHTTPAPI, cmp.Or(p.get("PayloadFormatVersion").text(), "2.0")
+	if rest {
+		id, implicit, payload = p.get("RestApiId"), implicitRESTAPI, "1.0"
+	}
+	if id == nil {
+		id = tmpl.reference(p, implicit, "")
+	} else if named := id.peek(); tmpl.byID[named] != nil { // SAM also takes a bare logical ID
+		id.dismiss()
+		id = tmpl.reference(id, named, "")
+	}
+	a := t.apiOf(id, p)
+	if a == nil {
+		return
+	}
+	e := a.endpoint(p.parent, p.get("Method").text(), cmp.Or(p.get("Path").text(), route.Default))
+	if e.name != "" {
+		t.note(Refused, p.parent, "another event has %s %s too; delete one of them", e.method, e.path)
+	}
+	e.name = name
+	if e.backend == nil { // SAM keeps an integration of the OpenAPI document
+		e.backend = &backend{f, payload}
+	}
+	e.guards = append(e.guards, p.parent)
+	auth := p.get("Auth")
+	if named := auth.get("Authorizer").text(); named == "NONE" {
+		e.anonymous = true
+	} else if named != "" {
+		e.require(a.authorizerNamed(named))
+	}
+	e.scopes = append(e.scopes, auth.get("AuthorizationScopes").texts()...)
+	if n := auth.get("ApiKeyRequired"); n != nil && e.keyRequired == nil {
+		e.keyRequired = new(n.flag(true))
+	}
+	auth.get("OverrideApiAuth").dismiss()
+	t.closeFor(a, auth.get("ResourcePolicy"), "the API has a resource policy")
+}
+
+// proxy returns the backend for an integration's URI. Unless it names a function, it leaves out the owner.
+func (t *translator) proxy(uri, owner *node, payload string) *backend {
+	return &backend{t.functionOf(functionIn(uri), owner), payload}
+}
+
+// functionIn returns the function's ARN within an integration's or an authorizer's URI.
+func functionIn(uri *node) *node {
+	_, rest, wrapped := strings.Cut(uri.symbolic(), "/functions/")
+	if !wrapped {
+		return uri
+	}
+	rest, _, _ = strings.Cut(rest, "/")
+	return uri.derive(textForm, rest)
+}
+
+// leaveOutIntegration reports an integration that is not Lambda's proxy.
+func (t *translator) leaveOutIntegration(owner *node, typeName string) *backend {
+	t.leaveOut(owner, "a route can only pass the whole request to a function, and this integration is %s with its own mapping or service; "+
+		"do that work in a function, with the type AWS_PROXY", strings.ToUpper(typeName))
+	return new(backend)
+}
+
+func (t *translator) method(r *resource) {
+	p := r.properties
+	a := t.apiOf(p.get("RestApiId"), p)
+	if a == nil {
+		return
+	}
+	path, ok := t.pathOf(p.get("ResourceId"))
+	if !ok {
+		t.leaveOut(p, "its path is not in the imported templates; import the one that has it too")
+		return
+	}
+	e, integration := a.endpoint(r.raw, p.get("HttpMethod").text(), path), p.get("Integration")
+	e.guards = append(e.guards, p)
+	t.methodAuth(e, p)
+	integration.get("ConnectionType").accept("INTERNET")
+	switch typeName := integration.get("Type").text(); {
+	case strings.EqualFold(typeName, "AWS_PROXY"):
+		e.backend = t.proxy(integration.get("Uri"), p, "1.0")
+	case strings.EqualFold(typeName, "MOCK") && e.method == "OPTIONS":
+		e.backend = new(backend)
+		for _, response := range integration.get("IntegrationResponses").list() {
+			a.pathCORS[e.path] = cmp.Or(a.pathCORS[e.path], t.mockCORS(response.get("ResponseParameters"), response.get("ResponseTemplates")))
+		}
+	default:
+		e.backend = t.leaveOutIntegration(p, typeName)
+	}
+}
+
+// pathOf returns the path of an AWS::ApiGateway::Resource.
+func (t *translator) pathOf(id *node) (path string, ok bool) {
+	for range maxDepth {
+		r := id.referent()
+		if r == nil || r.kind == nil {
+			return "", false
+		} else if r.typeName != "AWS::ApiGateway::Resource" {
+			return path, r.api != nil
+		}
+		path = "/" + r.properties.get("PathPart").text() + path
+		id = r.properties.get("ParentId")
+	}
+	t.note(Refused, id, "the parents of this path form a cycle; fix the template")
+	return "", false
+}
+
+// methodAuth reads the protection of a method or a route.
+func (t *translator) methodAuth(e *endpoint, p *node) {
+	if p.get("ApiKeyRequired").flag(false) {
+		e.keyRequired = new(true)
+	}
+	e.scopes = p.get("AuthorizationScopes").texts()
+	switch typeName, r := p.get("AuthorizationType").text(), p.get("AuthorizerId").referent(); {
+	case typeName == "AWS_IAM":
+		e.close(needsIAM)
+	case r != nil && r.authorizer != nil:
+		e.authorizer = r.authorizer
+	case typeName != "" && typeName != "NONE", p.get("AuthorizerId").peek() != "":
+		e.close("its authorizer is not in the imported templates")
+	}
+}
+
+func (t *translator) integration(r *resource) {
+	p := r.properties
+	r.backend = new(backend)
+	if t.apiOf(p.get("ApiId"), p) == nil {
+		return
+	}
+	p.get("ConnectionType").accept("INTERNET")
+	if typeName := p.get("IntegrationType").text(); typeName != "AWS_PROXY" || p.get("IntegrationSubtype") != nil {
+		t.leaveOutIntegration(p, cmp.Or(p.get("IntegrationSubtype").peek(), typeName))
+	} else {
+		r.backend = t.proxy(p.get("IntegrationUri"), p, cmp.Or(p.get("PayloadFormatVersion").text(), "2.0"))
+	}
+}
+
+func splitRouteKey(key string) (method, path string) {
+	if method, path, ok := strings.Cut(key, " "); ok {
+		return method, path
+	}
+	return "ANY", key
+}
+
+func (t *translator) routeResource(r *resource) {
+	p := r.properties
+	a := t.apiOf(p.get("ApiId"), p)
+	if a == nil {
+		return
+	}
+	method, path := splitRouteKey(p.get("RouteKey").text())
+	e := a.endpoint(r.raw, method, path)
+	e.guards = append(e.guards, p)
+	t.methodAuth(e, p)
+	if integration := p.get("Target").referent(); integration != nil {
+		e.backend = integration.backend
+	}
+}
+
+// stage makes a stage or a deployment a guard of its API.
+func (t *translator) stage(r *resource) {
+	p := r.properties
+	if r.api = t.apiOf(cmp.Or(p.get("RestApiId"), p.get("ApiId")), p); r.api != nil {
+		r.api.guards = append(r.api.guards, p)
+	}
+}
+
+func (t *translator) domainMapping(r *resource) {
+	t.stage(r)
+	if r.api == nil {
+		return
+	}
+	n := r.properties.get("DomainName")
+	n.dismiss()
+	t.note(LeftOut, r.raw, noDomain)
+	if domain := t.taken["domain/"+n.peek()]; domain != nil && domain.kind != nil {
+		r.api.guards = append(r.api.guards, domain.properties)
+	} else {
+		r.api.close("its domain is not in the imported templates, and may ask for client certificates")
+	}
+}

@@ -1,0 +1,112 @@
+package cloudformation
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// cause is the reason that a value is unknown.
+type cause int
+
+const (
+	// mistake is an error in the template, which matters only if the value is needed.
+	mistake cause = iota
+	missingParameter
+	// secret is a value that must stay out of the file.
+	secret
+	// external is a value that exists only on AWS, such as the ID of an API or an export of another stack.
+	external
+)
+
+// hole stands for an unknown value.
+type hole struct {
+	cause cause
+	// name supplies the value with --parameter, or names its secret.
+	name string
+	// what describes the value or the mistake.
+	what string
+	// resource is set for a reference to one.
+	resource *resource
+	// hidden is the value of a NoEcho parameter, if it has one. Only conditions may read it.
+	hidden *string
+}
+
+// holeMark surrounds a hole's index in a string. It is a noncharacter of Unicode, which YAML and JSON let through.
+const holeMark = "\ufdd0"
+
+var holeSyntax = regexp.MustCompile(holeMark + `(\d+)` + holeMark)
+
+func hasHole(text string) bool { return strings.Contains(text, holeMark) }
+
+// placeholder returns the text that stands for h, or the value that the user has supplied for it.
+func (t *translator) placeholder(h hole) string {
+	if value, given := t.Parameters[h.name]; given && h.cause == external && h.resource == nil {
+		t.usedInput[h.name] = true
+		return value
+	}
+	t.spend(nodeCost + len(h.what))
+	t.holes = append(t.holes, h)
+	return holeMark + strconv.Itoa(len(t.holes)-1) + holeMark
+}
+
+// broken returns a node in place of one that cannot be evaluated.
+func (n *node) broken(format string, args ...any) *node {
+	return n.derive(textForm, n.t.placeholder(hole{cause: mistake, what: clip(fmt.Sprintf(format, args...))}))
+}
+
+func (t *translator) holesIn(text string) (all []hole) {
+	for _, match := range holeSyntax.FindAllStringSubmatch(text, -1) {
+		if i, err := strconv.Atoi(match[1]); err == nil && i < len(t.holes) {
+			all = append(all, t.holes[i])
+		}
+	}
+	return all
+}
+
+// soleHole returns the hole that is all of a text.
+func (t *translator) soleHole(text string) (_ hole, ok bool) {
+	holes := t.holesIn(text)
+	if len(holes) != 1 || holeSyntax.FindString(text) != text {
+		return hole{}, false
+	}
+	return holes[0], true
+}
+
+// describeHoles writes each hole as ${NAME}.
+func (t *translator) describeHoles(text string) string {
+	return holeSyntax.ReplaceAllStringFunc(text, func(placeholder string) string {
+		h, _ := t.soleHole(placeholder)
+		return "${" + h.name + "}"
+	})
+}
+
+// demand refuses the import, because n needs the value of a hole.
+func (t *translator) demand(n *node, h hole) {
+	switch {
+	case h.cause == mistake:
+		t.note(Refused, n, "%s; fix the template", h.what)
+	case h.cause == missingParameter:
+		t.note(Refused, nil, "%s has no value; pass --parameter %s=VALUE", h.what, h.name)
+	case h.cause == secret:
+		t.note(Refused, n, "would put %s into the file; only a function's variables can hold a secret, so change the template", h.what)
+	case h.resource != nil:
+		t.note(Refused, n, "needs %s, which exists only on AWS; put the value in the template, or leave the resource out with --skip", h.what)
+	default:
+		t.note(Refused, n, "needs %s; pass --parameter %s=VALUE", h.what, h.name)
+	}
+}
+
+// referent returns the first resource that a scalar refers to, among those that have no name in Covey.
+func (n *node) referent() *resource {
+	if n == nil {
+		return nil
+	}
+	for _, h := range n.t.holesIn(n.symbolic()) {
+		if h.resource != nil {
+			return h.resource
+		}
+	}
+	return nil
+}

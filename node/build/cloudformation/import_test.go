@@ -1,0 +1,289 @@
+package cloudformation
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/covey-dev/covey/test/testenv"
+)
+
+// samples maps the templates in testdata to the paths that their tools give them.
+var samples = map[string]string{
+	"sam.yaml":        "template.yaml",
+	"cdk.json":        "cdk.out/Notes.template.json",
+	"serverless.json": ".serverless/cloudformation-template-update-stack.json",
+}
+
+// project returns an input with one template, and the code that the tests' templates name.
+func project(name, template string) Input {
+	files := fstest.MapFS{name: {Data: []byte(template)}}
+	for _, code := range []string{"src/app.py", "layer/python/shared.py", "cdk.out/asset.0a1b/index.js", ".serverless/blog.zip"} {
+		files[code] = new(fstest.MapFile)
+	}
+	return Input{Project: files, Templates: []string{name}, App: "shop"}
+}
+
+func with(in Input, files map[string]string) Input {
+	for name, text := range files {
+		in.Project.(fstest.MapFS)[name] = &fstest.MapFile{Data: []byte(text)}
+	}
+	return in
+}
+
+func sample(t testing.TB, name string) string {
+	text, err := os.ReadFile("testdata/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// transcript returns the file and the notes.
+func transcript(r Result) string {
+	text := r.File
+	for _, note := range r.Notes {
+		text += fmt.Sprintf("# %s: %s\n", note.Level, note)
+	}
+	return text
+}
+
+// oneFunction returns a template with the function F. Its further properties, and further resources, are in flow style.
+func oneFunction(properties, resources string) string {
+	return "Resources: {F: {Type: AWS::Serverless::Function, Properties: {CodeUri: src, Handler: app.run, " + properties + "}}, " + resources + "}\n"
+}
+
+// expect checks that a transcript has each text, or lacks it if it starts with !.
+func expect(t *testing.T, in Input, texts ...string) {
+	t.Helper()
+	got := transcript(Import(in))
+	for _, text := range texts {
+		if unwanted, negated := strings.CutPrefix(text, "!"); strings.Contains(got, unwanted) == negated {
+			t.Errorf("want %q in:\n%s", text, got)
+		}
+	}
+}
+
+func TestGeneratedTranscripts(t *testing.T) {
+	t.Parallel()
+	for name, path := range samples {
+		in := project(path, sample(t, name))
+		if found, err := Find(in.Project, nil); err != nil || !slices.Equal(found, in.Templates) {
+			t.Errorf("found %v, %v; want %s", found, err, path)
+		}
+		testenv.Generated(t, "testdata/"+name+".golden", transcript(Import(in)))
+	}
+}
+
+// TestAnUnknownPropertyIsReportedAtEachLevel adds a key to each mapping of the samples in turn.
+func TestAnUnknownPropertyIsReportedAtEachLevel(t *testing.T) {
+	t.Parallel()
+	// Any key is valid below these, or they are not in the result at all.
+	open := strings.Fields("Mappings Metadata Tags AssumeRolePolicyDocument Principal Condition Conditions Value RequestTemplates " +
+		"IntegrationResponses ResponseParameters VersioningConfiguration Replicas Alarm Audit Pool NotificationsHandler ServerlessDeploymentBucket")
+	for name, path := range samples {
+		var top yaml.Node
+		if err := yaml.Unmarshal([]byte(sample(t, name)), &top); err != nil {
+			t.Fatal(err)
+		}
+		var visit func(n *yaml.Node, keys []string)
+		visit = func(n *yaml.Node, keys []string) {
+			for i, part := range n.Content {
+				if n.Kind != yaml.MappingNode {
+					visit(part, keys)
+				} else if i%2 == 1 && !slices.Contains(open, n.Content[i-1].Value) {
+					visit(part, append(slices.Clone(keys), n.Content[i-1].Value))
+				}
+			}
+			if n.Kind != yaml.MappingNode {
+				return
+			}
+			before := n.Content
+			n.Content = append(slices.Clone(before), &yaml.Node{Kind: yaml.ScalarNode, Value: "Quux"}, &yaml.Node{Kind: yaml.ScalarNode, Value: "x"})
+			text, err := yaml.Marshal(&top)
+			if n.Content = before; err != nil {
+				t.Fatal(err)
+			}
+			result := Import(project(path, string(text)))
+			if got := transcript(result); !strings.Contains(got, "Quux") && result.File != "" {
+				t.Errorf("%s: a key in %s is lost in silence", name, strings.Join(keys, "."))
+			}
+		}
+		visit(&top, nil)
+	}
+}
+
+func TestValuesThatAreNotInTheTemplate(t *testing.T) {
+	t.Parallel()
+	const parameters = "Parameters: {Key: {Type: String, NoEcho: true, Default: hunter2}, Origin: {Type: String}, " +
+		"Url: {Type: 'AWS::SSM::Parameter::Value<String>', Default: /shop/url}}\nConditions: {HasKey: !Not [!Equals [!Ref Key, '']]}\n"
+	variable := func(value string) Input {
+		return project("t.yaml", parameters+oneFunction("Environment: {Variables: {V: "+value+"}}", ""))
+	}
+	expect(t, variable("plain"), "V: plain", "!refused")
+	expect(t, variable("!Ref Origin"), "refused: the parameter Origin has no value; pass --parameter Origin=VALUE", "!functions:")
+	expect(t, variable("!Ref Url"), "secrets: [V=Url]", "covey secret set shop/Url` with the SSM parameter /shop/url")
+	expect(t, variable("!ImportValue other"), "secrets: [V=other]")
+	expect(t, variable("'{{resolve:secretsmanager:db:SecretString:password}}'"), "secrets: [V=db/password]")
+	expect(t, variable("!Ref Nothing"), "refused: t.yaml:3: F.Environment.Variables.V: refers to Nothing")
+	expect(t, variable("!If [HasKey, some, none]"), "V: some")
+	for _, value := range []string{"!Ref Key", "!Sub 'a:${Key}'", "{'Fn::Base64': !Ref Key}", "!Select [0, !Split [x, !Ref Key]]"} {
+		in := variable(value)
+		expect(t, in, "secrets: [V", "!hunter2", "!aHVudGVy")
+		in.Parameters = map[string]string{"Key": "swordfish"}
+		expect(t, in, "secrets: [V", "!swordfish")
+	}
+	expect(t, project("t.yaml", parameters+oneFunction("Description: !Ref Key", "")), "refused", "!hunter2")
+
+	in := with(variable("!Sub ['${Url} ${Q}', {Q: !ImportValue jobs}]"), map[string]string{"u.yaml": `
+Resources:
+  Jobs: {Type: AWS::SQS::Queue}
+  Url: {Type: AWS::SSM::Parameter, Properties: {Name: /shop/url, Value: here}}
+Outputs: {Jobs: {Value: !GetAtt Jobs.QueueName, Export: {Name: jobs}}}`})
+	in.Templates = append(in.Templates, "u.yaml")
+	expect(t, in, "V: here Jobs")
+	in.Parameters = map[string]string{"Orign": "x"}
+	expect(t, in, "refused: no template has a parameter Orign")
+}
+
+func TestSourceCodeGetsItsBuild(t *testing.T) {
+	t.Parallel()
+	for _, c := range [][3]string{
+		{"java21", "pom.xml", "code: src/target/classes"},
+		{"java21", "build.gradle", "run `sam build`"},
+		{"dotnet8", "A.csproj", "build: dotnet publish src -o src/bin/publish"},
+		{"provided.al2023", "go.mod", "!handler"},
+		{"nodejs22.x", "package.json", "base: nodejs22"},
+	} {
+		expect(t, with(project("t.yaml", oneFunction("Runtime: "+c[0], "")), map[string]string{"src/" + c[1]: ""}), c[2])
+	}
+	built := project(".aws-sam/build/template.yaml", oneFunction("Runtime: java21", ""))
+	expect(t, with(built, map[string]string{".aws-sam/build/src/pom.xml": ""}), "code: .aws-sam/build/src\n    noInstall: true", "!mvn")
+	hostile := project("t.yaml", strings.Replace(oneFunction("Runtime: java21", ""), "src", `"a;$(b)"`, 1))
+	expect(t, with(hostile, map[string]string{"a;$(b)/pom.xml": ""}), "mvn -q -f 'a;$(b)' ")
+}
+
+func TestAnAPIDestinationBecomesAConnection(t *testing.T) {
+	t.Parallel()
+	expect(t, project("t.yaml", `
+Resources:
+  Chat: {Type: AWS::Events::ApiDestination, Properties: {HttpMethod: POST, InvocationEndpoint: "https://chat.example"}}
+  Paid:
+    Type: AWS::Events::Rule
+    Properties:
+      EventPattern: {source: [shop]}
+      Targets: [{Arn: !GetAtt Chat.Arn, InputTransformer: {InputPathsMap: {id: $.detail.id}, InputTemplate: '{"text": <id>}'}}]`),
+		"connections:\n  Chat: {}", "format: lambda, to: connection/Chat", `--body '{"text": {{data.detail.id}}}'`, "!left-out")
+}
+
+func TestARepeatedImportKeepsProfilesAndNoticesOtherEdits(t *testing.T) {
+	t.Parallel()
+	const profiles = "# Mine.\nprofiles:\n  big:\n    # Why not.\n    defaults: {memory: 1GiB}\n"
+	in := project("t.yaml", oneFunction("Timeout: 9", ""))
+	first := Import(in).File
+	for text, edited := range map[string]bool{
+		first: false, first + "\n" + profiles: false, strings.ReplaceAll(first, "\n", "\r\n"): false,
+		strings.Replace(first, "functions:", profiles+"functions:", 1): false,
+		strings.Replace(first, "9s", "10s", 1) + profiles:              true,
+		first + "# A remark.\n":                                        true, "app: shop\n" + profiles: true,
+	} {
+		if in.Previous = ReadPrevious(text); in.Previous.Edited != edited {
+			t.Errorf("edited is %v for:\n%s", !edited, text)
+		}
+		want := first
+		if strings.Contains(text, profiles) {
+			want += "\n" + profiles
+		}
+		if got := Import(in).File; got != want {
+			t.Errorf("got:\n%s\nwant:\n%s", got, want)
+		}
+	}
+}
+
+func hostileTemplates() map[string]string {
+	aliases, joins := "a0: &a0 [x, x]\n", "xxxxxxxx"
+	for i := range 40 {
+		aliases += fmt.Sprintf("a%d: &a%[1]d [*a%d, *a%[2]d]\n", i+1, i)
+		joins = fmt.Sprintf("{'Fn::Sub': ['${a}${a}${a}${a}', {a: %s}]}", joins)
+		if i == 20 {
+			aliases = oneFunction("Description: "+joins, "") + "---cut---" + aliases
+		}
+	}
+	substitutions, aliases, _ := strings.Cut(aliases, "---cut---")
+	code := func(uri string) string { return strings.Replace(oneFunction("", ""), "src", uri, 1) }
+	return map[string]string{
+		"the file is empty":              "",
+		"needs 1 to 2000 Resources":      "[1]",
+		"did not find expected":          "a: [",
+		"more than 4 MiB":                strings.Repeat("#", maxTemplateBytes+1),
+		"expand too far; look for":       aliases,
+		"expand too far":                 substitutions,
+		"an alias contains itself":       "a: &a [*a]",
+		"nested more than 100 deep":      strings.Repeat("[", 500) + strings.Repeat("]", 500),
+		"the name of F depends on itse":  oneFunction("FunctionName: !Ref F", ""),
+		"the condition A depends on its": "Conditions: {A: !Not [!Condition A]}\n" + oneFunction("Timeout: !If [A, 1, 2]", ""),
+		"form a cycle":                   "Mappings: {M: {a: {b: !FindInMap [M, a, b]}}}\n" + oneFunction("Timeout: !FindInMap [M, a, b]", ""),
+		"../x is outside the project":    code("../x"),
+		"/etc is outside the project":    code("/etc"),
+		"is not on this machine":         code("'s3://b/k.zip'"),
+		"a macro can change anything":    "Transform: Mine\n" + code("src"),
+		"Unicode reserves":               oneFunction(`Description: "\ufdd00\ufdd0"`, ""),
+		"the result would be invalid":    oneFunction("Timeout: 999999", ""),
+	}
+}
+
+func TestHostileTemplatesAreRefused(t *testing.T) {
+	t.Parallel()
+	for want, template := range hostileTemplates() {
+		expect(t, project("t.yaml", template), "refused", want, "!functions:")
+	}
+}
+
+func FuzzImport(f *testing.F) {
+	for name := range samples {
+		f.Add(sample(f, name))
+	}
+	f.Add(oneFunction("Timeout: !Ref F", "Q: {Type: AWS::SQS::Queue}"))
+	f.Fuzz(func(t *testing.T, template string) { checkOutcome(t, template) })
+}
+
+func checkOutcome(t *testing.T, template string) {
+	result := Import(project("t.yaml", template))
+	refused := slices.ContainsFunc(result.Notes, func(n Note) bool { return n.Level == Refused })
+	if refused == (result.File != "") || hasHole(transcript(result)) {
+		t.Errorf("got:\n%s\nfrom:\n%s", transcript(result), template)
+	}
+}
+
+// TestAnyValueMayHaveTheWrongType replaces each value of the samples in turn, which a fuzzer of bytes rarely achieves.
+func TestAnyValueMayHaveTheWrongType(t *testing.T) {
+	t.Parallel()
+	var wrong yaml.Node
+	if err := yaml.Unmarshal([]byte("[null, [[]], {a: b}, x, !Ref AWS::NoValue, !ImportValue x]"), &wrong); err != nil {
+		t.Fatal(err)
+	}
+	for name := range samples {
+		var top yaml.Node
+		if err := yaml.Unmarshal([]byte(sample(t, name)), &top); err != nil {
+			t.Fatal(err)
+		}
+		turn := 0
+		for todo := []*yaml.Node{top.Content[0]}; len(todo) > 0; todo = append(todo[1:], todo[0].Content...) {
+			for i, kept := range todo[0].Content {
+				if todo[0].Kind == yaml.MappingNode && i%2 == 0 {
+					continue
+				}
+				turn++
+				todo[0].Content[i] = wrong.Content[0].Content[turn%len(wrong.Content[0].Content)]
+				text, _ := yaml.Marshal(&top)
+				checkOutcome(t, string(text))
+				todo[0].Content[i] = kept
+			}
+		}
+	}
+}

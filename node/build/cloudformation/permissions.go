@@ -1,0 +1,306 @@
+package cloudformation
+
+import (
+	"cmp"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/internal/permission"
+)
+
+// grant is one action on the resources that a pattern names.
+type grant struct {
+	at *node
+	// name and key may have IAM's wildcards. The key is empty except for objects.
+	kind, name, key string
+	action          permission.Action
+}
+
+// grantPolicies turns a function's statements into its permissions and secrets.
+func (t *translator) grantPolicies(f *function) {
+	var allowed, denied []grant
+	for _, s := range slices.Concat(f.role.statements, t.denials) {
+		grants := t.grantsOf(s)
+		switch {
+		case s.deny:
+			denied = append(denied, grants...)
+		case s.doubt != "" && len(grants) > 0:
+			t.note(LeftOut, s.at, "grants nothing, because %s; write a statement without it", s.doubt)
+		default:
+			allowed = append(allowed, grants...)
+			t.noteForeignServices(s)
+		}
+	}
+	if f.role.boundary != nil && len(allowed) > 0 {
+		t.note(LeftOut, f.role.boundary, "Covey cannot tell what the boundary forbids, so the policies grant nothing; remove it if they stay within it")
+		allowed = nil
+	}
+	rules := f.grants
+	for _, wide := range allowed {
+		for _, g := range t.narrow(wide, denied) {
+			if g.action == readSecret {
+				t.grantSecret(f, g)
+			} else {
+				rules = append(rules, permission.Rule{Kind: g.kind, Name: g.name, Prefix: strings.TrimSuffix(g.key, "*"), Actions: []permission.Action{g.action}})
+			}
+		}
+	}
+	f.permissions = t.mergeRules(rules)
+	if len(f.permissions) > permission.MaxRules {
+		t.note(Refused, f.resource.raw, "needs %d permissions, and the limit is %d; use wildcards in its policies", len(f.permissions), permission.MaxRules)
+	}
+	t.noteBlindUpdates(f)
+}
+
+// matches applies a pattern with IAM's wildcards.
+func matches(pattern, text string) bool {
+	escape := strings.NewReplacer("/", "\x00", `\`, `\\`, "[", `\[`)
+	matched, _ := path.Match(escape.Replace(pattern), strings.ReplaceAll(text, "/", "\x00")) // the pattern is escaped
+	return matched
+}
+
+func (s statement) names(action string) bool {
+	return slices.ContainsFunc(s.actions, func(pattern string) bool { return matches(strings.ToLower(pattern), strings.ToLower(action)) })
+}
+
+func (t *translator) grantsOf(s statement) (all []grant) {
+	for _, a := range accesses() {
+		if !t.spend(nodeCost * (len(s.actions) + len(s.resources))) {
+			return nil
+		}
+		actions := strings.Fields(a.actions)
+		missing := slices.DeleteFunc(slices.Clone(actions), s.names)
+		if len(missing) == len(actions) {
+			continue
+		} else if !s.deny && a.needsAll() && len(missing) > 0 {
+			t.note(LeftOut, s.at, "Covey's action manage would also allow %s, so the function lacks it; allow those too if it needs it", strings.Join(missing, ", "))
+			continue
+		}
+		for _, resource := range s.resources {
+			if g, ok := t.grantOn(s, a, resource); ok {
+				all = append(all, g)
+			}
+		}
+	}
+	return all
+}
+
+// grantOn applies an action to one resource of a statement, if it is of the right kind.
+func (t *translator) grantOn(s statement, a access, resource string) (_ grant, ok bool) {
+	g := grant{at: s.at, kind: a.kind, name: "*", action: a.action}
+	if resource == "*" || s.deny && (resource == "" || hasHole(resource) || strings.Contains(resource, "${")) {
+		return g, true
+	}
+	own := services()[slices.IndexFunc(services(), func(s service) bool { return s.kind == a.kind })]
+	parts := strings.SplitN(resource, ":", 6)
+	if len(parts) < 6 && strings.HasSuffix(resource, "*") { // the wildcard covers the missing parts
+		parts = append(parts, "*", "*", "*", "*", "*")[:6]
+	}
+	if len(parts) == 6 && !matches(parts[2], own.name) {
+		return g, false
+	} else if hasHole(resource) {
+		t.noteUnknownResource(s.at, resource)
+		return g, false
+	} else if len(parts) < 6 {
+		return g, false
+	}
+	if !s.deny && arn.IsAccount(parts[4]) && parts[4] != arn.Account {
+		t.note(Differs, s.at, "the account %s now means this app; if it was another's, remove the statement", parts[4])
+	}
+	name, ok := strings.CutPrefix(parts[5], own.prefix)
+	if stem, wild := strings.CutSuffix(parts[5], "*"); !ok && wild && strings.HasPrefix(own.prefix, stem) {
+		return g, true
+	} else if !ok {
+		return g, s.deny && strings.ContainsAny(parts[5], "*?")
+	}
+	return t.scope(s, g, name)
+}
+
+// scope completes a grant with what follows the kind in an ARN.
+func (t *translator) scope(s statement, g grant, name string) (_ grant, ok bool) {
+	if g.action == readSecret {
+		g.name = name
+		return g, true
+	}
+	name, rest, nested := strings.Cut(name, "/")
+	g.name, _, _ = strings.Cut(name, ":") // without a function's qualifier
+	onObjects := g.kind == "bucket" && g.action != permission.Scan && g.action != permission.Describe
+	switch {
+	case onObjects && nested:
+		g.key = rest
+		return g, true
+	case onObjects:
+		return g, strings.HasSuffix(name, "*")
+	case !nested || g.kind == "function":
+		return g, true
+	case g.kind != "table" || g.action != permission.Scan || strings.HasPrefix(rest, "stream"):
+		return g, false
+	}
+	wholeTable := func(resource string) bool { return strings.HasSuffix(resource, ":table/"+name) }
+	if !s.deny && !slices.ContainsFunc(s.resources, wholeTable) {
+		t.note(Differs, s.at, "Covey has no permission for an index alone, so the function may also query the table %s", name)
+	}
+	return g, true
+}
+
+func (t *translator) noteUnknownResource(at *node, resource string) {
+	for _, h := range t.holesIn(resource) {
+		if h.resource == nil {
+			t.demand(at, h)
+		} else if h.resource.exists() && h.resource.kind == nil {
+			t.note(LeftOut, at, "grants nothing on %s, which is not imported", h.what)
+		}
+	}
+}
+
+// narrow returns grants that Covey can express, and that allow nothing but g and nothing that is denied.
+func (t *translator) narrow(g grant, denied []grant) []grant {
+	if !t.spend(nodeCost + len(denied)) {
+		return nil
+	}
+	prefix, isPrefix := strings.CutSuffix(g.key, "*")
+	if g.key != "" && !isPrefix || strings.ContainsAny(prefix, "*?$") {
+		t.note(LeftOut, g.at, "grants nothing on %s/%s, because Covey limits keys only by a prefix; write one that ends in *", g.name, g.key)
+		return nil
+	}
+	conflict := slices.IndexFunc(denied, g.overlaps)
+	stem := strings.TrimSuffix(g.name, "*")
+	expressible := g.action == readSecret && stem == g.name || g.action != readSecret && !notInName.MatchString(stem)
+	if conflict < 0 && expressible && !strings.ContainsAny(stem, "*?") {
+		return []grant{g}
+	}
+	if conflict >= 0 {
+		t.note(Differs, denied[conflict].at, "Covey has no Deny, so it withholds %s on all that this one may cover; narrow the Allow instead", g.action)
+	}
+	var all []grant
+	for _, name := range t.namesMatching(g) {
+		one := g
+		one.name = name
+		if !slices.ContainsFunc(denied, one.overlaps) {
+			all = append(all, one)
+		}
+	}
+	if len(all) == 0 && conflict < 0 && g.name != "*" {
+		t.note(LeftOut, g.at, "grants nothing on the %s %s, because no template defines a match; name each in full", g.kind, g.name)
+	}
+	return all
+}
+
+// overlaps reports whether two grants may cover the same request.
+func (g grant) overlaps(other grant) bool {
+	sameAction := g.kind == other.kind && g.action == other.action
+	otherName := other.name
+	if g.kind == "secret" {
+		otherName = secretSuffix.ReplaceAllString(otherName, "*")
+	}
+	return sameAction && mayOverlap(g.name, otherName) && mayOverlap(cmp.Or(g.key, "*"), cmp.Or(other.key, "*"))
+}
+
+// mayOverlap reports false only if no text matches both patterns.
+func mayOverlap(a, b string) bool {
+	endA, endB := strings.IndexAny(a, "*?"), strings.IndexAny(b, "*?")
+	switch {
+	case endA < 0:
+		return matches(b, a)
+	case endB < 0:
+		return matches(a, b)
+	}
+	return strings.HasPrefix(a[:endA], b[:endB]) || strings.HasPrefix(b[:endB], a[:endA])
+}
+
+// secretSuffix matches what stands for the random end of a secret's ARN.
+var secretSuffix = regexp.MustCompile(`-(\?{6}|\*)$`)
+
+// namesMatching returns the templates' resources that a grant covers.
+func (t *translator) namesMatching(g grant) (names []string) {
+	exact := g.name
+	if g.kind == "secret" {
+		exact = secretSuffix.ReplaceAllString(g.name, "")
+	}
+	for _, tmpl := range t.templates {
+		for _, r := range tmpl.resources {
+			ofKind := t.spend(1) && r.kind != nil && r.kind.becomes == g.kind
+			if ofKind && (matches(g.name, t.nameOf(r)) || t.nameOf(r) == exact) {
+				names = append(names, t.nameOf(r))
+			}
+		}
+	}
+	if len(names) == 0 && g.action == readSecret && !strings.ContainsAny(exact, "*?") {
+		return []string{exact}
+	}
+	return names
+}
+
+// grantSecret lets a function read a secret or a parameter, which the user must then set.
+func (t *translator) grantSecret(f *function, g grant) {
+	name, at := secretName(g.name, g.kind), g.at
+	what := "the value of the " + g.kind + " " + name
+	for _, r := range t.stored {
+		if r.name != name {
+			continue
+		}
+		at = r.raw
+		if value := r.properties.child("Value").peek(); value != "" {
+			what = "the value " + quote(t.describeHoles(value))
+		}
+	}
+	if f.env.get(name) != nil { // the entry would set that variable too
+		f.addSecret(name+"_VALUE", t.askSecret(at, name, what))
+	} else {
+		f.addSecret("", t.askSecret(at, name, what))
+	}
+}
+
+// mergeRules returns one rule per resource, without what another rule covers. Each given rule has one action.
+func (t *translator) mergeRules(rules []permission.Rule) (merged []permission.Rule) {
+	slices.SortFunc(rules, func(a, b permission.Rule) int {
+		order := permission.Actions(a.Kind)
+		return cmp.Or(cmp.Compare(a.Resource(), b.Resource()), slices.Index(order, a.Actions[0])-slices.Index(order, b.Actions[0]))
+	})
+	rules = slices.CompactFunc(rules, func(a, b permission.Rule) bool { return a.String() == b.String() })
+	for i, rule := range rules {
+		if !t.spend(len(rules) * 16) {
+			return nil
+		}
+		covers := func(other permission.Rule) bool {
+			weaker := other.Actions[0] == permission.Describe && rule.Actions[0] != permission.Describe
+			return !weaker && other.Allows(rule.Requests()[0])
+		}
+		switch last := len(merged) - 1; {
+		case slices.ContainsFunc(rules[:i], covers) || slices.ContainsFunc(rules[i+1:], covers):
+		case last >= 0 && merged[last].Resource() == rule.Resource():
+			merged[last].Actions = append(merged[last].Actions, rule.Actions[0])
+		default:
+			rule.Actions = slices.Clone(rule.Actions)
+			merged = append(merged, rule)
+		}
+	}
+	return merged
+}
+
+func (t *translator) noteForeignServices(s statement) {
+	var foreign []string
+	for _, action := range s.actions {
+		name, _, _ := strings.Cut(strings.ToLower(action), ":")
+		if name != "*" && !slices.Contains(strings.Fields(servedServices), name) {
+			foreign = append(foreign, name)
+		}
+	}
+	if slices.Sort(foreign); len(foreign) > 0 {
+		t.note(LeftOut, s.at, "Covey has no %s; to keep using it on AWS, give its client credentials and an endpoint", strings.Join(slices.Compact(foreign), ", "))
+	}
+}
+
+// noteBlindUpdates points out an UpdateItem that may return values on AWS, but not here.
+func (t *translator) noteBlindUpdates(f *function) {
+	i := slices.IndexFunc(f.role.statements, func(s statement) bool { return !s.deny && s.names("dynamodb:UpdateItem") })
+	for _, rule := range f.permissions {
+		blind := rule.Kind == "table" && slices.Contains(rule.Actions, permission.Put) && !slices.Contains(rule.Actions, permission.Get)
+		if i >= 0 && blind {
+			t.note(Differs, f.role.statements[i].at, "a write to %s can return values only with get; if the handler sets ReturnValues, allow dynamodb:GetItem", rule.Resource())
+		}
+	}
+}

@@ -1,0 +1,170 @@
+package cloudformation
+
+import (
+	"strings"
+
+	"github.com/covey-dev/covey/internal/permission"
+)
+
+// This file holds what Covey knows about AWS's actions and predefined policies.
+
+// readSecret is not an action of Covey's permissions. It adds an entry to the function's secrets.
+const readSecret permission.Action = "read"
+
+// access says which of AWS's actions each allow an action of Covey.
+type access struct {
+	kind    string
+	action  permission.Action
+	actions string
+}
+
+func accesses() []access {
+	return []access{
+		{"queue", permission.Send, "sqs:SendMessage sqs:SendMessageBatch"},
+		{"queue", permission.Receive, "sqs:ReceiveMessage"},
+		{"queue", permission.Manage, "sqs:CreateQueue sqs:DeleteQueue sqs:PurgeQueue sqs:SetQueueAttributes"},
+		{"queue", permission.Describe, "sqs:GetQueueUrl sqs:GetQueueAttributes"},
+		{"topic", permission.Send, "sns:Publish"},
+		{"bus", permission.Send, "events:PutEvents"},
+		{"stream", permission.Send, "kinesis:PutRecord kinesis:PutRecords"},
+		{"table", permission.Get, "dynamodb:GetItem dynamodb:BatchGetItem dynamodb:ConditionCheckItem"},
+		{"table", permission.Put, "dynamodb:PutItem dynamodb:UpdateItem dynamodb:BatchWriteItem"},
+		{"table", permission.Delete, "dynamodb:DeleteItem dynamodb:BatchWriteItem"},
+		{"table", permission.Scan, "dynamodb:Query dynamodb:Scan"},
+		{"table", permission.Manage, "dynamodb:CreateTable dynamodb:UpdateTable dynamodb:DeleteTable dynamodb:UpdateTimeToLive"},
+		{"table", permission.Describe, "dynamodb:DescribeTable"},
+		{"bucket", permission.Get, "s3:GetObject"},
+		{"bucket", permission.Put, "s3:PutObject"},
+		{"bucket", permission.Delete, "s3:DeleteObject"},
+		{"bucket", permission.Scan, "s3:ListBucket"},
+		{"bucket", permission.Describe, "s3:GetBucketLocation"},
+		{"function", permission.Invoke, "lambda:InvokeFunction lambda:InvokeAsync"},
+		{"function", permission.Inspect, "lambda:GetDurableExecution lambda:GetDurableExecutionHistory lambda:ListDurableExecutionsByFunction"},
+		{
+			"function", permission.Callback,
+			"lambda:SendDurableExecutionCallbackSuccess lambda:SendDurableExecutionCallbackFailure lambda:SendDurableExecutionCallbackHeartbeat",
+		},
+		{"function", permission.Manage, "lambda:StopDurableExecution"},
+		{"secret", readSecret, "secretsmanager:GetSecretValue"},
+		{"parameter", readSecret, "ssm:GetParameter ssm:GetParameters ssm:GetParametersByPath"},
+	}
+}
+
+// needsAll reports whether Covey's action is so much wider than each of AWS's that a policy must allow them all.
+func (a access) needsAll() bool { return a.action == permission.Manage }
+
+// servedServices lists the services whose actions need no note: Covey has them, or does their work itself.
+const servedServices = "sqs sns events kinesis dynamodb s3 lambda secretsmanager ssm logs xray kms ec2 sts"
+
+const (
+	tableRead  = "dynamodb:GetItem dynamodb:Query dynamodb:Scan "
+	tableWrite = "dynamodb:PutItem dynamodb:UpdateItem dynamodb:BatchWriteItem "
+	bucketRead = "s3:GetObject s3:ListBucket "
+)
+
+// connectorActions maps a kind and a level of access to the actions of a SAM connector.
+func connectorActions() map[string]string {
+	return map[string]string{
+		"table Read": tableRead, "table Write": tableWrite,
+		"bucket Read": bucketRead, "bucket Write": "s3:PutObject s3:DeleteObject",
+		"queue Read": "sqs:ReceiveMessage", "queue Write": "sqs:SendMessage",
+		"topic Write": "sns:Publish", "bus Write": "events:PutEvents", "function Write": "lambda:InvokeFunction",
+	}
+}
+
+// policyTemplate is one of SAM's. Its parameter is the name or the ARN of a resource.
+type policyTemplate struct{ parameter, kind, actions string }
+
+func policyTemplates() map[string]policyTemplate {
+	return map[string]policyTemplate{
+		"SQSPollerPolicy":                       {"QueueName", "queue", "sqs:ReceiveMessage"},
+		"SQSSendMessagePolicy":                  {"QueueName", "queue", "sqs:SendMessage"},
+		"SNSPublishMessagePolicy":               {"TopicName", "topic", "sns:Publish"},
+		"SNSCrudPolicy":                         {"TopicName", "topic", "sns:Publish"},
+		"EventBridgePutEventsPolicy":            {"EventBusName", "bus", "events:PutEvents"},
+		"KinesisCrudPolicy":                     {"StreamName", "stream", "kinesis:PutRecord"},
+		"KinesisStreamReadPolicy":               {"StreamName", "stream", ""},
+		"DynamoDBCrudPolicy":                    {"TableName", "table", tableRead + tableWrite},
+		"DynamoDBReadPolicy":                    {"TableName", "table", tableRead},
+		"DynamoDBWritePolicy":                   {"TableName", "table", tableWrite},
+		"DynamoDBStreamReadPolicy":              {"TableName", "table", ""},
+		"S3ReadPolicy":                          {"BucketName", "bucket", bucketRead},
+		"S3WritePolicy":                         {"BucketName", "bucket", "s3:PutObject"},
+		"S3CrudPolicy":                          {"BucketName", "bucket", bucketRead + "s3:PutObject s3:DeleteObject"},
+		"S3FullAccessPolicy":                    {"BucketName", "bucket", bucketRead + "s3:PutObject s3:DeleteObject"},
+		"LambdaInvokePolicy":                    {"FunctionName", "function", "lambda:InvokeFunction"},
+		"AWSSecretsManagerGetSecretValuePolicy": {"SecretArn", "secret", "secretsmanager:GetSecretValue"},
+		"SSMParameterReadPolicy":                {"ParameterName", "parameter", "ssm:GetParameter"},
+		"SSMParameterWithSlashPrefixReadPolicy": {"ParameterName", "parameter", "ssm:GetParameter"},
+		"VPCAccessPolicy":                       {},
+		"KMSDecryptPolicy":                      {parameter: "KeyId"},
+		"KMSEncryptPolicy":                      {parameter: "KeyId"},
+	}
+}
+
+func (t *translator) policyTemplate(n *node) []statement {
+	known, ok := policyTemplates()[n.key]
+	if !ok {
+		t.leaveOut(n, "Covey has nothing that this policy allows; to keep using that service on AWS, give its client credentials and an endpoint")
+		return nil
+	}
+	n.get("StreamName").dismiss()
+	argument := n.get(known.parameter)
+	if known.actions == "" {
+		argument.dismiss()
+		return nil
+	}
+	resource := argument.symbolic()
+	if !strings.HasPrefix(resource, "arn:") {
+		resource = target{known.kind, strings.TrimPrefix(resource, "/")}.arn()
+	}
+	s := statement{at: n, actions: strings.Fields(known.actions), resources: []string{resource}}
+	if known.kind == "bucket" {
+		s.resources = append(s.resources, resource+"/*")
+	}
+	if len(n.unread()) > 0 {
+		s.doubt = "Covey does not know all of its parameters"
+	}
+	return []statement{s}
+}
+
+// managedPolicies maps AWS's own policies to their actions, which apply to all resources.
+func managedPolicies() map[string]string {
+	all := map[string]string{
+		"AdministratorAccess": "*", "PowerUserAccess": "*",
+		"AmazonDynamoDBFullAccess": "dynamodb:*", "AmazonDynamoDBFullAccess_v2": "dynamodb:*", "AmazonDynamoDBReadOnlyAccess": tableRead,
+		"AmazonS3FullAccess": "s3:*", "AmazonS3ReadOnlyAccess": bucketRead, "AWSLambdaExecute": "s3:GetObject s3:PutObject",
+		"AmazonSQSFullAccess": "sqs:*", "AmazonSQSReadOnlyAccess": "sqs:GetQueueUrl", "AWSLambdaSQSQueueExecutionRole": "sqs:ReceiveMessage",
+		"AmazonSNSFullAccess": "sns:*", "AmazonEventBridgeFullAccess": "events:*", "CloudWatchEventsFullAccess": "events:*",
+		"AmazonKinesisFullAccess": "kinesis:*", "AWSLambda_FullAccess": "lambda:*", "AWSLambdaRole": "lambda:InvokeFunction",
+		"SecretsManagerReadWrite": "secretsmanager:*", "AmazonSSMReadOnlyAccess": "ssm:GetParameter", "AmazonSSMFullAccess": "ssm:*",
+	}
+	const needless = "AWSLambdaBasicExecutionRole AWSLambdaBasicDurableExecutionRolePolicy AWSLambdaVPCAccessExecutionRole " +
+		"AWSLambdaENIManagementAccess AWSLambdaDynamoDBExecutionRole AWSLambdaKinesisExecutionRole AWSLambdaMSKExecutionRole " +
+		"AmazonKinesisReadOnlyAccess AWSXRayDaemonWriteAccess AWSXrayWriteOnlyAccess CloudWatchLogsFullAccess " +
+		"CloudWatchLambdaInsightsExecutionRolePolicy AmazonAPIGatewayPushToCloudWatchLogs"
+	for name := range strings.FieldsSeq(needless) {
+		all[name] = ""
+	}
+	return all
+}
+
+// managedPolicy returns the statements of a policy that is named, or that a template defines.
+func (t *translator) managedPolicy(n *node) []statement {
+	if r := n.referent(); r != nil && r.kind != nil {
+		t.spend(len(r.statements) * nodeCost)
+		return r.statements
+	}
+	name := n.peek()
+	if _, path, byAWS := strings.Cut(name, ":iam::aws:policy/"); byAWS {
+		name = path[strings.LastIndex(path, "/")+1:]
+	}
+	if name == "AWSDenyAll" {
+		return []statement{{at: n, deny: true, actions: []string{"*"}, resources: []string{"*"}}}
+	}
+	actions, known := managedPolicies()[name]
+	if !known {
+		t.leaveOut(n, "Covey does not know the policy %s; write what it allows or denies as statements", name)
+	}
+	return []statement{{at: n, actions: strings.Fields(actions), resources: []string{"*"}}}
+}

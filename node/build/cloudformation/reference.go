@@ -1,0 +1,204 @@
+package cloudformation
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/covey-dev/covey/internal/arn"
+)
+
+// queueURL precedes the name of a queue. Nodes intercept that host.
+const queueURL = "https://sqs." + arn.Region + ".amazonaws.com/" + arn.Account + "/"
+
+// reference evaluates Ref, or Fn::GetAtt if there is an attribute.
+func (tmpl *template) reference(n *node, id, attribute string) *node {
+	if id == "AWS::NoValue" {
+		return nil
+	} else if value := tmpl.pseudoParameter(id); value != "" {
+		return n.derive(textForm, value)
+	} else if declared := tmpl.top.child("Parameters").child(id); declared != nil && attribute == "" {
+		return tmpl.parameter(n, declared)
+	}
+	id, generated, _ := strings.Cut(id, ".") // as in Ref: Function.Alias
+	r := tmpl.byID[id]
+	if r == nil {
+		r, generated = tmpl.generatorOf(id)
+	}
+	if r == nil {
+		return n.broken("refers to %s, which the template does not have", id)
+	}
+	if value := tmpl.t.attribute(r, generated, attribute); value != "" {
+		return n.derive(textForm, value)
+	}
+	name := strings.TrimSuffix(id+"."+attribute, ".")
+	return n.derive(textForm, tmpl.t.placeholder(hole{cause: external, name: name, what: fmt.Sprintf("%s (%s)", name, r.typeName), resource: r}))
+}
+
+func (tmpl *template) pseudoParameter(name string) string {
+	switch name {
+	case "AWS::Region":
+		return arn.Region
+	case "AWS::AccountId":
+		return arn.Account
+	case "AWS::Partition":
+		return "aws"
+	case "AWS::URLSuffix":
+		return "amazonaws.com"
+	case "AWS::StackName":
+		return tmpl.stack
+	case "AWS::StackId":
+		sum := sha256.Sum256([]byte(tmpl.stack))
+		return arn.New("cloudformation", fmt.Sprintf("stack/%s/%x-%x-%x-%x-%x", tmpl.stack, sum[:4], sum[4:6], sum[6:8], sum[8:10], sum[10:16]))
+	}
+	return ""
+}
+
+// generatorOf finds the SAM resource that generates another, such as Function for FunctionRole, and returns the suffix.
+func (tmpl *template) generatorOf(id string) (_ *resource, suffix string) {
+	for end := min(len(id)-1, maxID); end > 0; end-- {
+		r := tmpl.byID[id[:end]]
+		if r != nil && strings.HasPrefix(r.typeName, "AWS::Serverless::") && generatedSuffix.MatchString(id[end:]) {
+			return r, id[end:]
+		}
+	}
+	return nil, ""
+}
+
+var generatedSuffix = regexp.MustCompile(`^(Role|Url|Alias\w*|Version\w*|\w*Stage|Deployment\w*|UsagePlan\w*|ApiKey)$`)
+
+func (tmpl *template) parameter(n, declared *node) *node {
+	t, name, typeName := tmpl.t, declared.key, declared.child("Type").peek()
+	value, known := t.Parameters[name]
+	if fallback := declared.child("Default"); !known && fallback.isScalar() {
+		stored := strings.HasPrefix(typeName, "AWS::SSM::Parameter::Value")
+		value, known = fallback.value, true
+		if stored && !t.noEcho[name] {
+			value = t.storedParameter(name, value)
+		}
+	}
+	if t.noEcho[name] {
+		h := hole{cause: secret, name: name, what: "the NoEcho parameter " + name}
+		if known {
+			h.hidden = &value
+		}
+		return n.derive(textForm, t.placeholder(h))
+	} else if !known {
+		what := "the parameter " + name
+		if description := strings.Join(strings.Fields(declared.child("Description").peek()), " "); description != "" {
+			what += fmt.Sprintf(" (%.100s)", description)
+		}
+		return n.derive(textForm, t.placeholder(hole{cause: missingParameter, name: name, what: what}))
+	}
+	if strings.Contains(typeName, "List") {
+		return split(n, ",", strings.ReplaceAll(value, ", ", ","))
+	}
+	return n.derive(textForm, value)
+}
+
+// storedParameter returns the value of a parameter in SSM. One of the templates may define it.
+func (t *translator) storedParameter(name, path string) string {
+	what := "the SSM parameter " + path
+	for _, tmpl := range t.templates {
+		for _, r := range tmpl.resources {
+			if !t.spend(1) || r.typeName != "AWS::SSM::Parameter" || !r.exists() {
+				continue
+			}
+			if strings.TrimPrefix(r.property("Name").peek(), "/") != strings.TrimPrefix(path, "/") {
+				continue
+			}
+			value := r.property("Value").peek()
+			if !hasHole(value) {
+				return value
+			}
+			what = cmp.Or(t.addressIn(value), what)
+		}
+	}
+	return t.placeholder(hole{cause: external, name: name, what: what})
+}
+
+var dynamicSyntax = regexp.MustCompile(`\{\{resolve:(ssm|ssm-secure|secretsmanager):([^}]+)\}\}`)
+
+// resolveDynamic replaces references such as {{resolve:ssm:NAME}}.
+func (t *translator) resolveDynamic(text string) string {
+	if !strings.Contains(text, "{{resolve:") {
+		return text
+	}
+	return dynamicSyntax.ReplaceAllStringFunc(text, func(reference string) string {
+		match := dynamicSyntax.FindStringSubmatch(reference)
+		path := t.describeHoles(match[2])
+		if _, name, isARN := strings.Cut(path, ":secret:"); isARN {
+			path = name
+		}
+		if match[1] == "ssm" {
+			path, _, _ = strings.Cut(path, ":")
+			return t.storedParameter(path, path)
+		}
+		name := strings.Trim(strings.Replace(path, ":SecretString", "", 1), ":")
+		return t.placeholder(hole{cause: secret, name: strings.ReplaceAll(name, ":", "/"), what: "the secret " + name})
+	})
+}
+
+// importValue returns an export of one of the templates.
+func (t *translator) importValue(n *node, name string) *node {
+	if hasHole(name) {
+		return n.unknown(name)
+	}
+	for _, tmpl := range t.templates {
+		for _, output := range tmpl.top.child("Outputs").entries() {
+			exported := tmpl.evaluate(output.child("Export").child("Name"))
+			condition := output.child("Condition")
+			if exported.peek() == name && (condition == nil || tmpl.condition(condition) == "true") {
+				return n.derive(textForm, tmpl.evaluate(output.child("Value")).peek())
+			}
+		}
+	}
+	return n.derive(textForm, t.placeholder(hole{cause: external, name: name, what: "the export " + name + " of another stack"}))
+}
+
+// attribute returns what Ref or Fn::GetAtt gives for a resource that has a name in Covey, or "".
+func (t *translator) attribute(r *resource, generated, attribute string) string {
+	k := t.kinds[r.typeName]
+	if k == nil || !r.exists() {
+		return ""
+	} else if k.standsFor != "" {
+		return t.standIn(r, k)
+	} else if k.becomes == "" {
+		return ""
+	}
+	name := t.nameOf(r)
+	own := target{k.becomes, name}.arn()
+	if strings.HasPrefix(generated, "Alias") || strings.HasPrefix(generated, "Version") {
+		return own
+	} else if generated != "" {
+		return ""
+	}
+	switch k.becomes + "." + attribute {
+	case "queue.", "queue.QueueUrl":
+		return queueURL + name
+	case "topic.", "topic.TopicArn", "secret.", "secret.Id", k.becomes + ".Arn":
+		return own
+	case "table.StreamArn":
+		return own + "/stream/latest"
+	case "bucket.DomainName", "bucket.RegionalDomainName":
+		return name + ".s3.amazonaws.com"
+	case "parameter.":
+		return cmp.Or(r.property("Name").peek(), name)
+	case "parameter.Value":
+		return r.property("Value").peek()
+	case k.becomes + ".", "queue.QueueName", "topic.TopicName", "bus.Name":
+		return name
+	}
+	return ""
+}
+
+// standIn returns the ARN of the resource that r is a version, an alias or a consumer of.
+func (t *translator) standIn(r *resource, k *kind) string {
+	value := r.property(k.standsFor).peek()
+	if k.standsFor == "FunctionName" && !strings.HasPrefix(value, "arn:") {
+		return target{"function", value}.arn()
+	}
+	return value
+}

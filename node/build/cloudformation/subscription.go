@@ -1,0 +1,186 @@
+package cloudformation
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+func (t *translator) topicSubscriptions(r *resource) {
+	for _, n := range r.properties.get("Subscription").list() {
+		t.subscription(target{"topic", t.nameOf(r)}, n)
+	}
+}
+
+func (t *translator) subscriptionResource(r *resource) {
+	if from, ok := t.targetOf(r.properties.get("TopicArn"), r.properties, "topic"); ok {
+		t.subscription(from, r.properties)
+	}
+}
+
+func (t *translator) subscription(from target, p *node) {
+	protocol, endpoint := strings.ToLower(p.get("Protocol").text()), p.get("Endpoint")
+	raw := p.get("RawMessageDelivery").flag(false)
+	to, ok := target{kind: "connection"}, true
+	switch protocol {
+	case "lambda":
+		to, ok = t.targetOf(endpoint, p, "function")
+	case "sqs":
+		to, ok = t.targetOf(endpoint, p, "queue")
+	case "http", "https":
+		to.name = t.askConnection(p, from.name+"-"+protocol, quote(t.describeHoles(endpoint.peek())))
+		endpoint.dismiss()
+	case "email", "email-json":
+		raw = protocol == "email"
+		to.name = t.askConnection(p, from.name+"-mail", "smtp://USER:PASSWORD@HOST --mail-from SENDER --mail-to "+quote(t.describeHoles(endpoint.peek())))
+		endpoint.dismiss()
+	default:
+		t.leaveOut(p, "Covey cannot deliver by %s; subscribe a function that does", protocol)
+		return
+	}
+	if ok {
+		settings := t.topicTrigger(from.name, from, to, p)
+		settings.set("envelope", !raw && to.kind != "function")
+	}
+}
+
+func (t *translator) topicEvent(f *function, name string, p *node) {
+	from, ok := t.targetOf(p.get("Topic"), p, "topic")
+	if !ok {
+		return
+	}
+	viaQueue := p.get("SqsSubscription")
+	if viaQueue == nil || viaQueue.accept("false") {
+		t.topicTrigger(name, from, target{"function", f.name}, p)
+		return
+	}
+	source := viaQueue.get("QueueArn")
+	if viaQueue.accept("true") {
+		created := target{"queue", t.claim("queue", f.resource.id+name+"Queue", "")}
+		t.sources[created.String()] = new(mapping)
+		source = viaQueue.derive(textForm, created.arn())
+	}
+	t.settle(viaQueue, shape{ignored: "QueueUrl QueuePolicyLogicalId"})
+	if to, ok := t.targetOf(source, p, "queue"); ok {
+		t.topicTrigger(from.name, from, to, p).set("envelope", true)
+		t.sourceMapping(f, name, viaQueue, source)
+	}
+}
+
+func (t *translator) topicTrigger(name string, from, to target, p *node) *mapping {
+	settings := t.addTrigger(name, to, "topic", from.name).settings
+	scope, policy := p.get("FilterPolicyScope").text(), p.get("FilterPolicy").document()
+	if policy != nil && scope == "MessageBody" {
+		settings.set("pattern", t.checkedPattern(policy, map[string]any{"detail": policy.plain()}))
+	} else if policy != nil {
+		settings.set("attributes", t.checkedPattern(policy, policy.plain()))
+	}
+	if redrive := p.get("RedrivePolicy").document(); redrive != nil {
+		t.leaveOut(redrive, "events wait in the trigger's backlog if its target is unavailable; see `covey queue backlog --dead`")
+	}
+	return settings
+}
+
+func (t *translator) bucketNotifications(r *resource) {
+	t.notifications(target{"bucket", t.nameOf(r)}, r.properties.get("NotificationConfiguration"))
+}
+
+func (t *translator) cdkNotifications(r *resource) {
+	if from, ok := t.targetOf(r.properties.get("BucketName"), r.properties, "bucket"); ok {
+		t.notifications(from, r.properties.get("NotificationConfiguration"))
+	}
+}
+
+// notifications reads a bucket's configuration, as CloudFormation or as S3's API spells it.
+func (t *translator) notifications(from target, config *node) {
+	if n := config.get("EventBridgeConfiguration"); n != nil && n.get("EventBridgeEnabled").flag(true) {
+		t.useSource(n, defaultBus)
+		t.addTrigger(from.name+"-events", defaultBus, "bucket", from.name)
+	}
+	for _, kind := range [][3]string{
+		{"function", "LambdaConfigurations", "Function"},
+		{"function", "LambdaFunctionConfigurations", "LambdaFunctionArn"},
+		{"queue", "QueueConfigurations", "Queue"},
+		{"topic", "TopicConfigurations", "Topic"},
+	} {
+		for _, n := range config.get(kind[1]).list() {
+			if to, ok := t.targetOf(cmp.Or(n.get(kind[2]), n.get(kind[2]+"Arn")), n, kind[0]); ok {
+				t.bucketTrigger(from.name, from, to, n)
+			}
+		}
+	}
+}
+
+func (t *translator) serverlessNotifications(r *resource) {
+	p := r.properties
+	from, ok := t.targetOf(p.get("BucketName"), p, "bucket")
+	f := t.functionOf(p.get("FunctionName"), p)
+	if !ok || f == nil {
+		return
+	}
+	for _, n := range p.get("BucketConfigs").list() {
+		t.bucketTrigger(from.name, from, target{"function", f.name}, n)
+	}
+}
+
+func (t *translator) bucketEvent(f *function, name string, p *node) {
+	if from, ok := t.targetOf(p.get("Bucket"), p, "bucket"); ok {
+		t.bucketTrigger(name, from, target{"function", f.name}, p)
+	}
+}
+
+func (t *translator) bucketTrigger(name string, from, to target, n *node) {
+	changes, reasons := t.bucketChanges(cmp.Or(n.get("Events"), n.get("Event")))
+	if len(changes) == 0 {
+		t.leaveOut(n, "Covey reports only objects that are created or removed; choose one of those events")
+		return
+	}
+	settings := t.addTrigger(name, to, "bucket", from.name).settings
+	filter := n.get("Filter")
+	for _, rule := range cmp.Or(filter.get("S3Key", "Rules"), filter.get("Key", "FilterRules")).list() {
+		if key := rule.get("Name"); key.accept("prefix", "suffix") {
+			settings.set(strings.ToLower(key.value), rule.get("Value").text())
+		}
+	}
+	for _, rule := range n.get("Rules").list() { // the Serverless Framework
+		settings.set("prefix", rule.get("Prefix").text())
+		settings.set("suffix", rule.get("Suffix").text())
+	}
+	t.refuseUnread(filter)
+	t.refuseUnread(n.get("Rules"))
+	if reasons != nil {
+		settings.set("pattern", map[string]any{"detail": map[string]any{"reason": reasons}})
+	} else if len(changes) == 1 {
+		settings.set("changes", changes[0])
+	}
+	if to.kind != "function" {
+		settings.set("format", "lambda") // S3's own event
+	}
+}
+
+// bucketChanges returns the types of change that S3's events select. If any names one operation, it also returns a pattern's values.
+func (t *translator) bucketChanges(events *node) (changes []string, reasons []any) {
+	specific := false
+	for _, n := range events.list() {
+		reason := strings.TrimPrefix(n.text(), "s3:")
+		group, operation, _ := strings.Cut(reason, ":")
+		change := map[string]string{"ObjectCreated": "created", "ObjectRemoved": "removed"}[group]
+		switch {
+		case change == "" || operation == "DeleteMarkerCreated":
+			t.leaveOut(n, "Covey has no event %s; check that the app works without it", reason)
+			continue
+		case operation == "*":
+			reasons = append(reasons, map[string]any{"prefix": group + ":"})
+		default:
+			specific = true
+			reasons = append(reasons, reason)
+		}
+		if !slices.Contains(changes, change) {
+			changes = append(changes, change)
+		}
+	}
+	if !specific {
+		return changes, nil
+	}
+	return changes, reasons
+}

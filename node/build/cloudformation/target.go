@@ -1,0 +1,176 @@
+package cloudformation
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/covey-dev/covey/internal/arn"
+)
+
+// maxName is the length of Covey's names.
+const maxName = 63
+
+// target is a function, a source, a connection or a secret of the app.
+type target struct{ kind, name string }
+
+func (to target) String() string { return to.kind + "/" + to.name }
+
+// service describes the ARNs of one kind of target.
+type service struct{ kind, name, prefix string }
+
+func services() []service {
+	return []service{
+		{"function", "lambda", "function:"},
+		{"queue", "sqs", ""},
+		{"topic", "sns", ""},
+		{"bus", "events", "event-bus/"},
+		{"stream", "kinesis", "stream/"},
+		{"table", "dynamodb", "table/"},
+		{"bucket", "s3", ""},
+		{"secret", "secretsmanager", "secret:"},
+		{"parameter", "ssm", "parameter/"},
+	}
+}
+
+func (to target) arn() string {
+	for _, s := range services() {
+		if s.kind == to.kind {
+			return arn.New(s.name, s.prefix+to.name)
+		}
+	}
+	return ""
+}
+
+// parseTarget reads an ARN, the URL of a queue, or the bare name of a given kind.
+func parseTarget(text, bare string) (_ target, ok bool) {
+	if hasHole(text) || text == "" {
+		return target{}, false
+	} else if name, isURL := strings.CutPrefix(text, queueURL); isURL {
+		return target{"queue", name}, true
+	} else if !strings.HasPrefix(text, "arn:") {
+		name, _, _ := strings.Cut(text, ":")
+		return target{bare, name}, bare != ""
+	}
+	for _, s := range services() {
+		_, rest, isService := arn.Parse(text, s.name)
+		name, isKind := strings.CutPrefix(rest, s.prefix)
+		if isService && isKind {
+			name, _, _ = strings.Cut(name, "/")
+			name, _, _ = strings.Cut(name, ":")
+			return target{s.kind, name}, true
+		}
+	}
+	return target{}, false
+}
+
+// targetOf returns what a node names, which must be of one of the kinds. A bare name is of the first.
+// If Covey has no such thing, it leaves out the owner.
+func (t *translator) targetOf(n, owner *node, kinds ...string) (_ target, ok bool) {
+	text := n.symbolic()
+	for _, h := range t.holesIn(text) {
+		if h.resource == nil {
+			t.demand(n, h)
+		}
+	}
+	to, ok := parseTarget(text, kinds[0])
+	for _, kind := range kinds {
+		if !ok || to.kind != kind {
+			continue
+		}
+		if kind == "function" && t.function(to.name) == nil {
+			t.leaveOut(owner, "the function %s is not among those imported; import its template too", to.name)
+			return to, false
+		}
+		t.useSource(n, to)
+		return to, true
+	}
+	what := fmt.Sprintf("%q", t.describeHoles(text))
+	if r := n.referent(); r != nil {
+		what = fmt.Sprintf("%s (%s)", r.id, r.typeName)
+	}
+	t.leaveOut(owner, "Covey cannot connect it to %s, but only to a %s; let a function do that work", what, strings.Join(kinds, ", "))
+	return to, false
+}
+
+// useSource adds a source that the templates use, but do not define.
+func (t *translator) useSource(n *node, to target) {
+	if to.kind == "function" || t.sources[to.String()] != nil {
+		return
+	}
+	t.sources[to.String()] = new(mapping)
+	if to != defaultBus {
+		t.note(Differs, n, "no template defines %s, so the deploy creates it empty and with default settings; import its template too", to)
+	}
+}
+
+var defaultBus = target{"bus", "default"}
+
+// nameOf returns a resource's name in Covey: the one that it states, or else its logical ID.
+func (t *translator) nameOf(r *resource) string {
+	if r.name != "" {
+		return r.name
+	}
+	k := t.kinds[r.typeName]
+	r.name = r.raw.broken("the name of %s depends on itself", r.id).value
+	stated := r.property(k.nameProperty)
+	wanted := stated.text()
+	if k.becomes == "secret" || k.becomes == "parameter" {
+		r.name = secretName(wanted, r.id)
+		return r.name
+	}
+	name, suffix := wanted, ""
+	if wanted == "" {
+		name = r.id
+		if k.becomes == "bucket" {
+			name = strings.ToLower(name)
+		}
+	}
+	if r.property("FifoQueue").flag(false) || r.property("FifoTopic").flag(false) {
+		name, suffix = strings.TrimSuffix(name, ".fifo"), ".fifo"
+	}
+	if other := t.taken[k.becomes+"/"+wanted]; other != nil && other.property(k.nameProperty) != nil {
+		t.note(Refused, stated, "%s in %s has the same name; rename one, or import the templates as separate apps", other.id, other.template.file)
+	}
+	r.name = t.claim(k.becomes, name, suffix)
+	t.taken[k.becomes+"/"+r.name] = r
+	if wanted != "" && r.name != wanted {
+		t.note(Differs, stated, "is named %s in Covey; change any code that has the old name", r.name)
+	}
+	return r.name
+}
+
+var (
+	notInName       = regexp.MustCompile(`[^\w.-]+`)
+	notInSecretName = regexp.MustCompile(`[^\w./+@-]+`)
+)
+
+// claim returns a valid name like the wanted one that no other thing of its kind has.
+func (t *translator) claim(kind, wanted, suffix string) string {
+	wanted = notInName.ReplaceAllString(wanted, "-")
+	if kind == "function" {
+		wanted = strings.ReplaceAll(wanted, ".", "-")
+	}
+	if wanted = strings.Trim(wanted, "-_."); wanted == "" {
+		wanted = kind
+	}
+	for i := 1; ; i++ {
+		end := suffix
+		if i > 1 {
+			end = fmt.Sprintf("-%d%s", i, suffix)
+		}
+		name := strings.TrimRight(wanted[:min(len(wanted), maxName-len(end))], "-_.") + end
+		if _, used := t.taken[kind+"/"+name]; !used || !t.spend(nodeCost) {
+			t.taken[kind+"/"+name] = nil
+			return name
+		}
+	}
+}
+
+// secretName returns a valid name for a secret. The parameter /a/b is the secret a/b.
+func secretName(wanted, fallback string) string {
+	if name := strings.Trim(notInSecretName.ReplaceAllString(wanted, "-"), "/.-+@"); name != "" {
+		return name
+	}
+	return fallback
+}
