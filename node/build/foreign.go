@@ -2,11 +2,9 @@ package build
 
 import (
 	"cmp"
-	"fmt"
-	"maps"
 	"path"
 	"path/filepath"
-	"slices"
+	"regexp"
 	"strings"
 
 	"github.com/covey-dev/covey/node/build/manifest"
@@ -14,107 +12,42 @@ import (
 
 // This file applies the configuration of other platforms.
 
-// useLambdaTemplate applies the nearest template that is in the folder, or that has a function there.
-func (p *project) useLambdaTemplate(string) error {
-	for root := range ancestors(p.dir) {
-		for _, file := range []string{"template.yaml", "template.yml", "serverless.yml", "serverless.yaml"} {
-			text, _ := readText(root, file) // it may be another user's
-			all := manifest.ParseLambdaTemplate(text)
-			if root != p.dir || p.m.Code != "" {
-				all = slices.DeleteFunc(all, func(f manifest.LambdaFunction) bool {
-					code := filepath.Join(root, f.Code)
-					builtHere := p.m.Build != "" && f.Handler == p.m.Handler && isWithin(code, p.dir)
-					return code != p.dir && !builtHere
-				})
-			}
-			if len(all) > 0 {
-				return p.useLambdaFunction(root, file, all)
-			}
-		}
-	}
-	return nil
-}
-
-// useLambdaFunction selects a template's function by the manifest's handler and name.
-func (p *project) useLambdaFunction(root, file string, all []manifest.LambdaFunction) error {
-	p.m.Runtime, p.because = manifest.Lambda, file+" describes it; its memory, timeout, layers and events other than HTTP belong in "+manifest.FileName
-	all = slices.DeleteFunc(all, func(f manifest.LambdaFunction) bool { return p.m.Handler != "" && f.Handler != p.m.Handler })
-	if i := slices.IndexFunc(all, func(f manifest.LambdaFunction) bool { return f.Name == p.m.Name }); i >= 0 {
-		all = all[i : i+1]
-	}
-	if len(all) == 0 {
+// refuseTemplate names the commands that deploy a project for AWS. Deploying only its code would lose the rest in silence.
+func (p *project) refuseTemplate(string) error {
+	if p.m.Runtime != "" || p.m.Handler != "" {
 		return nil
-	} else if len(all) > 1 {
-		settings := "app: my-app\nfunctions:"
-		for _, f := range all {
-			settings += fmt.Sprintf("\n  %s:\n    %s", f.Name, strings.Join(lambdaSettings(root, f), "\n    "))
-			if len(f.Routes) > 0 {
-				settings += "\n    triggers:  # callers need a token, unless you add auth: public"
-			}
-			for i, t := range f.Routes {
-				settings += fmt.Sprintf("\n      %s: {route: %q, payload: %q}", manifest.TemplateRoute(f.Name, i), t.Route, t.Payload)
-			}
+	}
+	for root := range ancestors(p.dir) {
+		file, commands := awsProject(root)
+		if file == "" {
+			continue
 		}
-		return proposal(root, "several functions in "+file, settings)
-	}
-	f := all[0]
-	code := realPath(filepath.Join(root, f.Code))
-	if f.Handler == "" || !exists(code) || !isWithin(root, code) {
-		return inputf("%s names no handler and no code in this folder for %s; build it, and set image, or code and handler, in %s", file, f.Name, manifest.FileName)
-	}
-	if f.Handler == "wsgi_handler.handler" && !exists(code+"/wsgi_handler.py") {
-		return proposal(root, "a handler that the plugin serverless-wsgi generates", "runtime: http\nbase: "+f.Runtime+"\ncommand: flask run  # or another WSGI server")
-	}
-	if command, _ := lambdaBuild(root, f); command != "" && p.m.Build == "" {
-		return proposal(root, "source code in "+file, strings.Join(lambdaSettings(root, f), "\n"))
-	}
-	p.source.routes = f.Routes
-	if p.m.Handler = f.Handler; code != p.dir {
-		p.source.Path = code
-	}
-	if language := strings.TrimRight(f.Runtime, "0123456789.x"); slices.Contains([]string{"python", "nodejs", "java", "dotnet", "ruby"}, language) {
-		if !p.m.HasEnv("AWS_EXECUTION_ENV") {
-			p.source.runtimeFrom = file
+		// A folder below is part of it only if the file names the folder.
+		below, _ := filepath.Rel(root, p.dir) // both are absolute
+		text, _ := readText(root, file)       // it may be another user's
+		named := regexp.MustCompile(`CodeUri\W+` + regexp.QuoteMeta(below) + `/?["']?([\s,}]|$)`)
+		if root == p.dir || named.MatchString(text) {
+			return inputf("%s describes an application for AWS; in %s, run %s, and then `covey deploy`. To deploy only this code, set runtime and handler",
+				file, root, commands)
 		}
-		p.m.DefaultEnv("AWS_EXECUTION_ENV", "AWS_Lambda_"+f.Runtime)
-	}
-	var missing []string
-	for _, name := range slices.Sorted(maps.Keys(f.Env)) {
-		if value := f.Env[name]; value != "" {
-			p.m.DefaultEnv(name, value)
-		} else if !p.m.HasEnv(name) {
-			missing = append(missing, name)
-		}
-	}
-	if len(missing) > 0 {
-		return inputf("%s has no plain value for %s, and Covey creates none of its resources; set each with --env NAME=VALUE, or in env or secrets of %s",
-			file, strings.Join(missing, ", "), manifest.FileName)
 	}
 	return nil
 }
 
-// lambdaSettings returns the lines to propose for a template's function.
-func lambdaSettings(root string, f manifest.LambdaFunction) []string {
-	command, code := lambdaBuild(root, f)
-	lines := []string{"runtime: lambda", fmt.Sprintf("code: %q", code), fmt.Sprintf("handler: %q", f.Handler)}
-	if command != "" {
-		lines = append(lines, "build: "+command)
+// awsProject returns a folder's file for SAM, CloudFormation, the Serverless Framework or CDK, and the commands that import it.
+func awsProject(dir string) (file, commands string) {
+	for _, tool := range []struct{ files, evidence, commands string }{
+		{"template.yaml template.yml template.json", "AWS::", "`covey import`"}, // other tools have a template.yaml too
+		{"serverless.yml serverless.yaml serverless.ts", "aws", "`serverless package`, `covey import`"},
+		{"cdk.json", "app", "`cdk synth`, `covey import`"},
+	} {
+		for file := range strings.FieldsSeq(tool.files) {
+			if text, _ := readText(dir, file); strings.Contains(text, tool.evidence) { // an unreadable file describes nothing
+				return file, tool.commands
+			}
+		}
 	}
-	return lines
-}
-
-// lambdaBuild returns the command that builds a template's function, if it needs one, and the folder to deploy.
-func lambdaBuild(root string, f manifest.LambdaFunction) (command, code string) {
-	source := project{dir: filepath.Join(root, f.Code)}
-	switch {
-	case strings.HasPrefix(f.Runtime, "java") && source.find("pom.xml") != "":
-		const goals = "compile dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=target/classes/lib"
-		return fmt.Sprintf("mvn -q -f %q %s", f.Code, goals), path.Join(f.Code, "target/classes")
-	case strings.HasPrefix(f.Runtime, "dotnet") && source.find("*.[cf]sproj") != "":
-		code = path.Join(f.Code, "bin/publish")
-		return fmt.Sprintf("dotnet publish %q -o %q", f.Code, code), code
-	}
-	return "", f.Code
+	return "", ""
 }
 
 // useWorker applies a Cloudflare Worker's main, vars and assets.

@@ -31,7 +31,7 @@ func rules() []rule {
 		{files: "host.json", refuse: "an Azure Functions project, and Covey has no Azure host; call your code from a " +
 			"handler(event, context) and set runtime and handler, or set the command of a custom handler"},
 		{files: "Procfile", runtime: manifest.HTTP, use: (*project).useProcfile},
-		{files: ".", runtime: manifest.Lambda, use: (*project).useLambdaTemplate}, // it may be in a folder above
+		{files: ".", use: (*project).refuseTemplate}, // it may be in a folder above
 		{files: "api/*.[jt]s api/*.mjs api/*.py api/*.go api/*.rb", use: (*project).refuseVercel},
 		{files: npm, runtime: manifest.HTTP, use: (*project).useStartScript},
 		{files: "*.runtimeconfig.json", runtime: manifest.HTTP, use: (*project).useASPNet},

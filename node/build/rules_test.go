@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -41,27 +40,22 @@ func recognized(t *testing.T, s *Source) string {
 func TestStandardFilesDecide(t *testing.T) {
 	t.Parallel()
 	type files = map[string]string
-	const resize = "[lambda] app.run map[A:own AWS_EXECUTION_ENV:AWS_Lambda_python3.12 B:1] src"
-	withRef := strings.Replace(samTemplate, "A: own", "BUCKET: !Ref Files", 1)
-	const withStage = "provider: {name: aws, environment: {STAGE: '${sls:stage}'}}\nfunctions: {a: {handler: a.b}}"
+	const imports = "run `covey import`, and then `covey deploy`"
 	const bound, undecided = "main = 'w.js'\n[[kv_namespaces]]\nbinding = 'A'\n[triggers]\ncrons = ['* * * * *']", "[]  map[]"
 	for _, c := range []struct {
 		name, folder string
 		files        files
 		want         string
 	}{
-		{"SAM", "", files{"template.yaml": samTemplate, "src/app.py": ""}, resize},
-		{"SAM, a function's folder", "src", files{"template.yaml": samTemplate, "src/app.py": ""}, resize},
+		{"SAM", "", files{"template.yaml": samTemplate, "src/app.py": ""}, imports},
+		{"SAM, a function's folder", "src", files{"template.yaml": samTemplate, "src/app.py": ""}, imports},
 		{"SAM, another folder", "tool", files{"template.yaml": samTemplate, "tool/main.py": ""}, undecided},
-		{"SAM, overridden", "", files{"template.yaml": samTemplate, "src/app.py": "", "covey.yaml": "env: {A: x}\nsecrets: [B]"}, "map[A:x AWS_EXECUTION_ENV:AWS_Lambda_python3.12]"},
-		{"SAM, a reference", "", files{"template.yaml": withRef, "src/app.py": ""}, "no plain value for BUCKET"},
-		{"SAM, a reference that is set", "", files{"template.yaml": withRef, "src/app.py": "", "covey.yaml": "env: {BUCKET: files}"}, "BUCKET:files]"},
-		{"Serverless, a variable", "", files{"serverless.yml": withStage}, "no plain value for STAGE"},
-		{"SAM, code outside", "p", files{"p/template.yaml": strings.Replace(samTemplate, "src/", "..", 1)}, "no code in this folder for Resize"},
+		{"SAM, only some settings", "", files{"template.yaml": samTemplate, "covey.yaml": "env: {A: x}"}, imports},
+		{"SAM, imported", "src", files{"template.yaml": samTemplate, "src/covey.yaml": "runtime: lambda\nhandler: a.b"}, "[lambda] a.b map[]"},
 		{"SAM, another runtime", "", files{"template.yaml": samTemplate, "covey.yaml": "runtime: python"}, "[python]  map[]"},
 		{"another tool's template", "", files{"template.yaml": "{{ if"}, undecided},
-		{"Serverless, by name", "", files{"serverless.yml": serverlessFile, "covey.yaml": "name: two"}, "[lambda] a.two"},
-		{"Serverless, WSGI", "", files{"serverless.yml": "provider: {name: aws}\nfunctions: {a: {handler: wsgi_handler.handler}}"}, "\nruntime: http"},
+		{"Serverless", "", files{"serverless.yml": serverlessFile}, "run `serverless package`, `covey import`, and then"},
+		{"CDK", "", files{"cdk.json": `{"app": "node app.js"}`, "package.json": "{}"}, "run `cdk synth`, `covey import`, and then"},
 		{"Worker", "", files{"package.json": `{"scripts": {"start": "wrangler dev"}}`, "wrangler.jsonc": `/* a */ {"main": "./src/w.ts", // it's "b"
 			"kv_namespaces": [], "vars": {"URL": "http://a/*,]", "N": 1,},}`}, `[nodejs] src/w.handler map[CF_WORKER_CONFIG:{"vars":{"N":1,"URL":"http://a/*,]"}} URL:http://a/*,]]`},
 		{"Worker, bindings", "", files{"wrangler.toml": bound}, "uses kv_namespaces, triggers.crons,"},
@@ -90,43 +84,6 @@ func TestStandardFilesDecide(t *testing.T) {
 		}
 		if got := recognized(t, s); !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
-		}
-	}
-}
-
-func TestTheProposalForSeveralFunctionsDeploysEach(t *testing.T) {
-	t.Parallel()
-	dir := tree(t, map[string]string{"serverless.yml": serverlessFile})
-	_, settings, _ := strings.Cut(packaged(t, dir), "\n\n")
-	if err := os.WriteFile(filepath.Join(dir, manifest.FileName), []byte(settings), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	_, sources, err := Load(dir, "")
-	if err != nil || len(sources) != 2 {
-		t.Fatalf("%d functions in %q: %v", len(sources), settings, err)
-	}
-	if got := sources[0].Manifest.Triggers["one.1"]; got.Route != "GET /one" || got.Payload != "1.0" {
-		t.Errorf("the route is %+v", got)
-	}
-	for i, want := range []string{"a.one map[AWS_EXECUTION_ENV:AWS_Lambda_nodejs22.x]", "a.two map[AWS_EXECUTION_ENV:AWS_Lambda_nodejs20.x]"} {
-		if got := recognized(t, sources[i]); !strings.Contains(got, want) {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}
-
-func TestTheProposalForABuildKeepsTheTemplate(t *testing.T) {
-	t.Parallel()
-	for runtime, files := range map[string][2]string{"java21": {"src/pom.xml", "src/target/classes/A.class"}, "dotnet8": {"src/A.csproj", "src/bin/publish/A.dll"}} {
-		dir := tree(t, map[string]string{"template.yaml": strings.Replace(samTemplate, "python3.12", runtime, 1), files[0]: "", files[1]: ""})
-		_, settings, _ := strings.Cut(packaged(t, dir), "\n\n")
-		save(t, dir, manifest.FileName, settings)
-		s, err := loadOne(dir)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := recognized(t, s); s.Manifest.Code != filepath.Dir(files[1]) || !strings.Contains(got, "A:own AWS_EXECUTION_ENV:AWS_Lambda_"+runtime) {
-			t.Errorf("got %q from %q", got, settings)
 		}
 	}
 }

@@ -42,10 +42,7 @@ type Source struct {
 
 	// borrowed means that Path is a built file, and Manifest is that of the working directory.
 	borrowed bool
-	// runtimeFrom names the template that has set Lambda's variable for the runtime, if one has.
-	runtimeFrom string
-	// routes and worker come from another platform's file; see Code.
-	routes []wire.TriggerSpec
+	// worker comes from another platform's file; see Code.
 	worker bool
 }
 
@@ -142,8 +139,6 @@ type Code struct {
 	Artifacts                       []Artifact
 	// Env holds the manifest's variables, and those of another platform's file.
 	Env map[string]string
-	// Routes holds the HTTP events of a Lambda function's template.
-	Routes []wire.TriggerSpec
 	// Worker means that the handler takes HTTP requests rather than events.
 	Worker bool
 	// Static means that SiteDir is a site that needs a route. With SinglePage, its index.html handles all other paths.
@@ -186,7 +181,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		return nil, err
 	}
 	defer func() { t.close() }()
-	code := &Code{Runtime: s.Manifest.Runtime, Env: s.Manifest.Env, Routes: s.routes, Worker: s.worker}
+	code := &Code{Runtime: s.Manifest.Runtime, Env: s.Manifest.Env, Worker: s.worker}
 	if code.Runtime == "" {
 		if code.Runtime, err = t.detectRuntime(ctx, s.Manifest, opts.Output); err != nil {
 			return nil, err

@@ -239,7 +239,7 @@ func (s *Source) requirement(t *target, code *Code) (requirement, error) {
 	const variable = "AWS_EXECUTION_ENV"
 	name := strings.TrimSuffix(strings.TrimPrefix(s.Manifest.Env[variable], "AWS_Lambda_"), ".x")
 	if named, err := language.Parse(name); err == nil && code.Runtime == manifest.Lambda {
-		return requirement{Runtime: named, origin: cmp.Or(s.runtimeFrom, variable)}, nil
+		return requirement{Runtime: named, origin: variable}, nil
 	}
 	want := requirement{Runtime: language.Runtime{Language: language.Named(s.languageOf(t, code))}}
 	if want.Name == "dotnet" {

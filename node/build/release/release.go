@@ -213,9 +213,6 @@ func (r *Release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 		if made.Static {
 			r.serveFiles(src.Manifest, made.SinglePage)
 		}
-		if err := r.serveTemplate(ctx, src.Manifest.Name, made.Routes); err != nil {
-			return err
-		}
 		code.web = made.Worker
 	}
 	code.web = code.web || spec.Runtime == manifest.HTTP
@@ -237,40 +234,6 @@ func (r *Release) serveFiles(m *manifest.Manifest, singlePage bool) {
 		t.StaticFallback = "index.html"
 	}
 	r.Spec.Triggers[manifest.DefaultRoute(m.Name)] = t
-}
-
-// serveTemplate gives a single function without triggers the routes of its template, since a handler for API Gateway
-// fails on any other event. They need a token, because Covey does not apply the template's authorizers.
-func (r *Release) serveTemplate(ctx context.Context, function string, routes []wire.TriggerSpec) error {
-	if len(routes) == 0 || r.File.Whole { // from here on, no other function shares r.Spec
-		return nil
-	}
-	if t, ok := r.Spec.Triggers[manifest.DefaultRoute(function)]; ok { // its domains have added this one
-		t.Payload = routes[0].Payload
-		r.Spec.Triggers[manifest.DefaultRoute(function)] = t
-	}
-	if len(r.Spec.Triggers) > 0 {
-		return nil
-	}
-	existing, err := r.Client.Triggers(ctx, r.App, "")
-	if err != nil {
-		return fmt.Errorf("list triggers: %w", err)
-	}
-	for i, t := range routes {
-		name := manifest.TemplateRoute(function, i)
-		takes := func(other wire.Trigger) bool {
-			return other.Route == t.Route && other.Name != name && len(other.Domains) == 0
-		}
-		if slices.ContainsFunc(existing, takes) {
-			r.Progress.Say("warning: the app %s already has the template's route %s; to serve both, deploy with another --app", r.App, t.Route)
-			continue
-		}
-		r.Progress.Say("note: the template's route needs a token; to open it, add this to the triggers of %s:\n  %s: {route: %q, payload: %q, auth: public}",
-			manifest.FileName, name, t.Route, t.Payload)
-		t.Function = function
-		r.Spec.Triggers[name] = t
-	}
-	return nil
 }
 
 func hashFile(path string) (wire.Blob, error) {
