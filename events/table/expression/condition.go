@@ -13,6 +13,10 @@ type Condition struct {
 	root *term
 }
 
+// maxOperandBytes bounds [Condition.OperandBytes]. DynamoDB has this limit for a request's values,
+// but counts each of them once.
+const maxOperandBytes = 2 << 20
+
 // Condition parses text. Error messages name the parameter, which is "ConditionExpression" or
 // "FilterExpression".
 func (p *Parser) Condition(parameter, text string) (*Condition, error) {
@@ -20,7 +24,32 @@ func (p *Parser) Condition(parameter, text string) (*Condition, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Condition{root: root}, nil
+	c := &Condition{root: root}
+	if c.OperandBytes() > maxOperandBytes {
+		return nil, attribute.Errorf("Invalid %s: Its values have more than %d MiB, counting each use", parameter, maxOperandBytes>>20)
+	}
+	return c, nil
+}
+
+// OperandBytes returns the size of the request's values in the condition, counting each use.
+// Evaluating it may read that much, however small the item is.
+func (c *Condition) OperandBytes() int {
+	if c == nil {
+		return 0
+	}
+	return c.root.constantBytes()
+}
+
+func (t *term) constantBytes() (size int) {
+	if t.constant != nil {
+		return t.constant.Size()
+	}
+	for _, operand := range t.operands {
+		if size += operand.constantBytes(); size > maxOperandBytes {
+			break // measuring takes time too
+		}
+	}
+	return size
 }
 
 // Matches evaluates the condition. A nil item has no attributes. A comparison with an absent

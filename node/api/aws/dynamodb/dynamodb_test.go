@@ -261,6 +261,18 @@ func TestBatchOfLargeItemsIsReturnedInParts(t *testing.T) {
 	}
 }
 
+func TestWorkOfAFilterIsBounded(t *testing.T) {
+	t.Parallel()
+	s := start(t)
+	for i := range 200 {
+		s.want("{}", "PutItem", `"Item": {"p": {"S": "many"}, "s": {"N": "%d"}}`, i)
+	}
+	const scan = `"Select": "COUNT", "FilterExpression": "p IN (:a%s)", "ExpressionAttributeValues": {":a": {"S": %q}}`
+	large := strings.Repeat("x", 256<<10)
+	s.want(`"ScannedCount":128`, "Scan", scan, strings.Repeat(", :a", 7), large)
+	s.want("more than 2 MiB", "Scan", scan, strings.Repeat(", :a", 8), large)
+}
+
 func FuzzRequests(f *testing.F) {
 	for operation, members := range map[string]string{
 		"PutItem":            `"Item": ` + mine + showOld,

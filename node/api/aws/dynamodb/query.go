@@ -117,6 +117,10 @@ type selection struct {
 	mode string
 }
 
+// maxFilterBytes bounds a page's items times the size of its filter's values. A filter that has
+// large values therefore gets short pages, instead of keeping a processor for hours.
+const maxFilterBytes = 256 << 20
+
 // readPage completes a query or a scan.
 func (s service) readPage(ctx context.Context, r *aws.Request, in paged, p *expression.Parser, q typed.Query) (*pageOutput, error) {
 	sel, err := in.parseSelection(p)
@@ -129,6 +133,9 @@ func (s service) readPage(ctx context.Context, r *aws.Request, in paged, p *expr
 	}
 	q.Index = *cmp.Or(in.IndexName, new(""))
 	q.Limit = int(*cmp.Or(in.Limit, new(int64(0))))
+	if most := maxFilterBytes / max(1, sel.filter.OperandBytes()); q.Limit == 0 || q.Limit > most {
+		q.Limit = most
+	}
 	q.After = in.ExclusiveStartKey
 	if err := t.may(permission.Scan, partitionOf(q)); err != nil {
 		return nil, err
@@ -149,6 +156,9 @@ func (s service) readPage(ctx context.Context, r *aws.Request, in paged, p *expr
 	m.read(t, index, page.Bytes, readCost(in.ConsistentRead))
 	out := &pageOutput{Items: []attribute.Item{}, ScannedCount: len(page.Items), LastEvaluatedKey: page.LastKey, ConsumedCapacity: m.single()}
 	for _, item := range page.Items {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
 		if !sel.filter.Matches(item) {
 			continue
 		}
