@@ -104,6 +104,11 @@ func TestIdentityMustBeThereOnce(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", sources, got, want)
 		}
 	}
+	for _, query := range []string{"k=b;c&k=a", "k=b%zz&k=a"} {
+		if got, err := Identify([]string{"query:k"}, nil, query); err == nil {
+			t.Errorf("%s identifies %s", query, got)
+		}
+	}
 }
 
 func FuzzAnswer(f *testing.F) {

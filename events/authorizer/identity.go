@@ -1,6 +1,7 @@
 package authorizer
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -28,12 +29,15 @@ func CheckIdentity(source string) error {
 // Identify returns the value of each identity source. It fails if one is missing, or is repeated: the
 // authorizer and the route's function could then believe different values.
 func Identify(sources []string, header http.Header, query string) ([]string, error) {
-	parameters, _ := url.ParseQuery(query) // malformed pairs are dropped
+	parameters, malformed := url.ParseQuery(query)
 	var identity []string
 	for _, source := range sources {
 		place, name, _ := strings.Cut(source, ":")
 		values := header.Values(name)
 		if place == "query" {
+			if malformed != nil { // another parser may find the parameter in what this one has dropped
+				return nil, errors.New("the query is malformed; escape each % and ; in it")
+			}
 			place, values = "query parameter", parameters[name]
 		}
 		if len(values) != 1 || values[0] == "" {
