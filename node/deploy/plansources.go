@@ -96,7 +96,11 @@ func (p *planner) sources(spec *wire.AppSpec, triggers []*clusterpb.Trigger) map
 		}
 		step := wire.PlanStep{Action: actionOf(old != nil), Kind: kind, Name: short}
 		if old != nil {
-			if step.Changes = sourceChanges(old, s); len(step.Changes) == 0 {
+			step.Changes = sourceChanges(old, s)
+			if listed && old.GetCreatedByFunction() { // functions may then no longer delete it
+				step.Changes = append(step.Changes, wire.Change{Setting: "owner", From: "a function", To: "covey.yaml"})
+			}
+			if len(step.Changes) == 0 {
 				continue
 			}
 			step.Deletes = strings.Join(sourceLosses(old, s), ", and ")

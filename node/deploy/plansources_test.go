@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -64,5 +66,22 @@ func TestPlansOfATypedTable(t *testing.T) {
 	s.rollback(1)
 	if after := fmt.Sprint(s.View().Source(orders)); after != before {
 		t.Errorf("the table was %s, and is %s", before, after)
+	}
+}
+
+func TestFileTakesOverATableThatAFunctionCreated(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	spec := appFile(1, 1, nil)
+	spec.Sources = map[string]wire.AppSource{"table/made": {SourceSpec: wire.SourceSpec{Key: []string{"id"}}}}
+	s.deploy(spec)
+	key := state.SourceKey{Kind: state.TableSource, App: "shop", Name: "made"}
+	made := proto.CloneOf(s.View().Source(key))
+	made.CreatedByFunction = true
+	s.Do(state.Put(made))
+
+	s.deploy(spec)
+	if s.View().Source(key).GetCreatedByFunction() {
+		t.Error("functions may still delete the table")
 	}
 }

@@ -202,7 +202,11 @@ func (p *planner) restoreTriggers(to *clusterpb.Release) map[string]bool {
 func (p *planner) keepData(to *clusterpb.Release) {
 	stays := func(name string, changes []wire.Change) {
 		for _, c := range changes {
-			p.warn("%s keeps its %s of %s; release %s had %s", name, c.Setting, cmp.Or(c.To, "none"), to.GetName(), cmp.Or(c.From, "none"))
+			if c.To == "" {
+				p.warn("%s stays without its %s; release %s had %s", name, c.Setting, to.GetName(), c.From)
+			} else {
+				p.warn("%s keeps its %s of %s; release %s had %s", name, c.Setting, c.To, to.GetName(), cmp.Or(c.From, "none"))
+			}
 		}
 	}
 	for _, c := range to.GetConnections() {
