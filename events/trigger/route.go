@@ -169,6 +169,8 @@ func CheckAuthorizer(view *state.View, t *clusterpb.Trigger) error {
 	name, qualifier, _ := strings.Cut(function, ":")
 	v, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(name), qualifier, 0)
 	switch {
+	case errors.Is(err, state.ErrNoFunction):
+		return fmt.Errorf("authorizer %s: %w; if the app has a covey.yaml, list it there under functions", function, err)
 	case err != nil:
 		return fmt.Errorf("authorizer %s: %w", function, err)
 	case v.Config.GetJob() || v.Config.GetDurable():

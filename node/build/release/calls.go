@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/covey-dev/covey/events/authorizer"
 	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -72,7 +73,7 @@ func curlRoute(node, app string, t wire.TriggerSpec, domains []wire.Domain) stri
 		return strings.ToUpper(strings.Trim(parameter, "{+}"))
 	})
 	if t.Authorizer != "" {
-		flags += " -H 'Authorization: CREDENTIALS'"
+		flags += credentialFlags(t.AuthorizerIdentity)
 	} else if t.Auth != "public" {
 		flags += tokenHeader
 	}
@@ -84,6 +85,21 @@ func curlRoute(node, app string, t wire.TriggerSpec, domains []wire.Domain) stri
 		return "curl" + flags + " https://" + host + path
 	}
 	return curlNode(flags+" -H 'Host: "+host+"'", node+path)
+}
+
+// credentialFlags returns curl's flags for the places where an authorizer looks.
+func credentialFlags(identity []string) (flags string) {
+	if len(identity) == 0 {
+		identity = []string{authorizer.DefaultIdentity}
+	}
+	for _, source := range identity {
+		if place, name, _ := strings.Cut(source, ":"); place == "query" {
+			flags += " --url-query '" + name + "=CREDENTIALS'"
+		} else {
+			flags += " -H '" + name + ": CREDENTIALS'"
+		}
+	}
+	return flags
 }
 
 // curlNode returns the command for a URL on the API's port, whose certificate is usually the cluster's own.

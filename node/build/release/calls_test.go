@@ -12,7 +12,8 @@ func TestARouteBecomesACurlCommand(t *testing.T) {
 	t.Parallel()
 	domains := []wire.Domain{{Name: "new.example"}, {Name: "shop.example", Expires: time.Unix(1, 0)}}
 	for want, spec := range map[string]wire.TriggerSpec{
-		"curl https://shop.example/": {Route: route.Default, Auth: "public", Domains: []string{"shop.example"}},
+		"curl https://shop.example/":                                                                                         {Route: route.Default, Auth: "public", Domains: []string{"shop.example"}},
+		"curl -H 'X-Key: CREDENTIALS' https://shop.example/":                                                                 {Route: route.Default, Authorizer: "a", AuthorizerIdentity: []string{"header:X-Key"}, Domains: []string{"shop.example"}},
 		"curl --cacert <(covey cluster ca) -H 'Host: new.example' https://node:7070/":                                        {Route: "GET /{path*}", Auth: "public", Domains: []string{"new.example"}},
 		"curl --cacert <(covey cluster ca) -X POST -H 'Content-Type: application/json' -d '{}' https://node:7070/app/shop/a": {Route: "POST /a", Auth: "public"},
 		"curl --cacert <(covey cluster ca) -X PUT" + tokenHeader + " https://node:7070/app/shop/orders/ID":                   {Route: "PUT /orders/{id}"},
