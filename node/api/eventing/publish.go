@@ -317,7 +317,7 @@ func (s *Messages) renderChange(e *wire.Event, body []byte, room *pageBudget) {
 	items := trigger.TypedChange(source, change)
 	e.Key = plainJSON(items.Keys.Plain())
 	text := plainJSON(wire.TypedItemChange{
-		Key: items.Keys.Plain(), Change: changeWord(change), Expired: change.GetExpired(), Old: items.Old.Plain(), New: items.New.Plain(),
+		Key: items.Keys.Plain(), Change: strings.ToLower(format.Change{Typed: items}.EventName()), Expired: change.GetExpired(), Old: items.Old.Plain(), New: items.New.Plain(),
 	})
 	if int64(len(text)) > room.all {
 		e.Size = int64(len(text))

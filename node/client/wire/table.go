@@ -93,7 +93,7 @@ type ExportPage struct {
 // TypedItemChange takes the place of [ItemChange] for a typed table. Its key and items are plain JSON.
 type TypedItemChange struct {
 	Key map[string]any `json:"key"`
-	// Change is "created", which includes overwrites, or "removed".
+	// Change is "insert", "modify" or "remove".
 	Change  string `json:"change"`
 	Expired bool   `json:"expired,omitempty"`
 	// Old and New are also absent if the table's setting images leaves them out.
