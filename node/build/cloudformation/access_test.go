@@ -71,6 +71,9 @@ func TestPoliciesNeverWiden(t *testing.T) {
 		{send + ", {Effect: Deny, Action: 'sqs:*', NotResource: !GetAtt A.Arn}", none},
 		{send + ", {Effect: Deny, Action: 'sqs:*', Resource: !ImportValue queue}", none},
 		{send + ", {Effect: Deny, Action: 'sqs:*', Resource: 'arn:aws:sqs:*'}", none},
+		{send + ", {Effect: Deny, Action: 'sqs:*', Resource: 'arn:aws:sqs:*:A'}", none},
+		{send + ", {Effect: Deny, Action: 'sqs:*', Resource: !Sub 'arn:aws:sqs:*:*:${AWS::StackName}-A-*'}", "permissions:\n      - queue/B: send\n#"},
+		{"{Effect: Allow, Action: 'sqs:SendMessage', Resource: !Sub 'arn:aws:sqs:*:*:${AWS::StackName}-A-*'}", "- queue/A: send\n"},
 		{"{Effect: Allow, Action: 'sqs:*', Resource: '*', Condition: {Bool: {a: b}}}", none},
 		{"{Effect: Allow, Action: 'sqs:*', Resource: '*', Unless: x}", none},
 		{"{Effect: Allow, NotAction: 's3:*', Resource: '*'}", none},
@@ -92,6 +95,8 @@ func TestPoliciesNeverWiden(t *testing.T) {
 			t.Errorf("%s: want %q in:\n%s", c.statements, c.want, got)
 		}
 	}
+	const allButOne = "Policies: [SecretsManagerReadWrite, {Statement: {Effect: Deny, Action: '*', Resource: 'arn:aws:secretsmanager:*:*:secret:db-AbC123'}}]"
+	expect(t, project("t.yaml", oneFunction(allButOne, "S: {Type: AWS::SecretsManager::Secret, Properties: {Name: db}}")), none, "!secrets:")
 	const denial = "P: {Type: AWS::SQS::QueuePolicy, Properties: {PolicyDocument: {Statement: {Effect: Deny, Principal: '*', Action: '*', Resource: '*'}}}}"
 	expect(t, project("t.yaml", oneFunction("Policies: AmazonSQSFullAccess", resources+denial)), none)
 	expect(t, project("t.yaml", oneFunction("Policies: AmazonSQSFullAccess, PermissionsBoundary: x", resources)), none)

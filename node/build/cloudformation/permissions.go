@@ -81,11 +81,49 @@ func (t *translator) grantsOf(s statement) (all []grant) {
 		}
 		for _, resource := range s.resources {
 			if g, ok := t.grantOn(s, a, resource); ok {
-				all = append(all, g)
+				all = append(append(all, g), t.onFormerNames(g, s.deny)...)
 			}
 		}
 	}
 	return all
+}
+
+// onFormerNames repeats a grant for the resources that it covers by the names that they have on AWS.
+func (t *translator) onFormerNames(g grant, deny bool) (all []grant) {
+	if g.name == "*" {
+		return nil
+	}
+	pattern := g.name
+	if deny && g.kind == "secret" { // a complete ARN ends in six random characters
+		pattern = randomSuffix.ReplaceAllString(pattern, "")
+	}
+	for _, tmpl := range t.templates {
+		for _, r := range tmpl.resources {
+			if !t.spend(1) || r.kind == nil || r.kind.becomes != g.kind || matches(g.name, t.nameOf(r)) {
+				continue
+			}
+			if t.spend(nodeCost) && matches(pattern, r.formerName()) {
+				one := g
+				one.name = t.nameOf(r)
+				all = append(all, one)
+			}
+		}
+	}
+	return all
+}
+
+var randomSuffix = regexp.MustCompile(`-[[:alnum:]]{6}$`)
+
+// formerName returns the name that a resource states, or one like CloudFormation generates.
+func (r *resource) formerName() string {
+	if stated := r.properties.child(r.kind.nameProperty).peek(); stated != "" {
+		return stated
+	}
+	generated := r.template.stack + "-" + r.id + "-000000000000"
+	if r.kind.becomes == "bucket" {
+		return strings.ToLower(generated)
+	}
+	return generated
 }
 
 // grantOn applies an action to one resource of a statement, if it is of the right kind.
@@ -105,7 +143,7 @@ func (t *translator) grantOn(s statement, a access, resource string) (_ grant, o
 		t.noteUnknownResource(s.at, resource)
 		return g, false
 	} else if len(parts) < 6 {
-		return g, false
+		return g, s.deny && strings.HasPrefix(resource, "arn:aws:"+own.name+":")
 	}
 	if !s.deny && arn.IsAccount(parts[4]) && parts[4] != arn.Account {
 		t.note(Differs, s.at, "the account %s now means this app; if it was another's, remove the statement", parts[4])
