@@ -97,6 +97,10 @@ func TestPoliciesNeverWiden(t *testing.T) {
 	}
 	const allButOne = "Policies: [SecretsManagerReadWrite, {Statement: {Effect: Deny, Action: '*', Resource: 'arn:aws:secretsmanager:*:*:secret:db-AbC123'}}]"
 	expect(t, project("t.yaml", oneFunction(allButOne, "S: {Type: AWS::SecretsManager::Secret, Properties: {Name: db}}")), none, "!secrets:")
+	const forRole = "R: {Type: AWS::IAM::Role}, P: {Type: AWS::SQS::QueuePolicy, Properties: {Queues: [!Ref A], " +
+		"PolicyDocument: {Statement: {Effect: Allow, Principal: {AWS: !GetAtt R.Arn}, Action: 'sqs:SendMessage', Resource: "
+	expect(t, project("t.yaml", oneFunction("Role: !GetAtt R.Arn", resources+forRole+"!GetAtt A.Arn}}}}")), "- queue/A: send")
+	expect(t, project("t.yaml", oneFunction("Role: !GetAtt R.Arn", resources+forRole+"'*'}}}}")), none, "grants nothing")
 	const denial = "P: {Type: AWS::SQS::QueuePolicy, Properties: {PolicyDocument: {Statement: {Effect: Deny, Principal: '*', Action: '*', Resource: '*'}}}}"
 	expect(t, project("t.yaml", oneFunction("Policies: AmazonSQSFullAccess", resources+denial)), none)
 	expect(t, project("t.yaml", oneFunction("Policies: AmazonSQSFullAccess, PermissionsBoundary: x", resources)), none)

@@ -154,12 +154,21 @@ func (t *translator) applyResourcePolicy(document *node) {
 			t.denials = append(t.denials, s)
 		case fromService || len(s.actions) == 0: // a trigger needs no permission
 		case owner != nil:
+			if slices.ContainsFunc(s.resources, namesSeveral) { // on AWS, it covers only the resources that have the policy
+				s.doubt = "a wildcard in a resource's policy would cover other resources too"
+			}
 			owner.statements = append(owner.statements, s)
 		default:
 			t.leaveOut(n, "only functions with a permission have access; give others a token, a presigned URL, or a route with staticBucket")
 		}
 	}
 	t.settle(document, shape{ignored: "Version Id"})
+}
+
+// namesSeveral reports whether an ARN has a wildcard outside the keys of objects.
+func namesSeveral(resource string) bool {
+	head, _, _ := strings.Cut(resource, "/")
+	return strings.ContainsAny(head[strings.LastIndex(head, ":")+1:], "*?")
 }
 
 // roleNamedBy returns the one role that a principal names, or nil.
