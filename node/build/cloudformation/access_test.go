@@ -55,6 +55,18 @@ func TestOnlyAnOpenRouteIsPublic(t *testing.T) {
 	}
 }
 
+func TestAnotherAccountDoesNotOpenARoute(t *testing.T) {
+	t.Parallel()
+	const conditions = "Conditions: {Live: !Equals [!Ref AWS::AccountId, '123456789012'], Test: !Not [!Condition Live]}\n"
+	with := func(properties, resources string) Input {
+		return project("t.yaml", conditions+oneFunction(properties, resources))
+	}
+	expect(t, with("FunctionUrlConfig: {AuthType: !If [Test, NONE, AWS_IAM]}", ""), "refused", "tests AWS::AccountId", "!auth: public")
+	expect(t, with("Timeout: !If [Live, 5, 6]", ""), "timeout: 6s", "tests AWS::AccountId")
+	expect(t, with("", "Q: {Type: AWS::SQS::Queue, Condition: Live}"), "!queue/Q", "tests AWS::AccountId")
+	expect(t, with("Events: {E: {Type: Api, Properties: {Path: /a, Method: get, Auth: {'Fn::Transform': {Name: AWS::Include}}}}}", ""), "!auth: public")
+}
+
 func TestPoliciesNeverWiden(t *testing.T) {
 	t.Parallel()
 	const resources = "A: {Type: AWS::SQS::Queue}, B: {Type: AWS::SQS::Queue}, files: {Type: AWS::S3::Bucket}, "

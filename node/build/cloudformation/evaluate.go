@@ -3,6 +3,7 @@ package cloudformation
 import (
 	"encoding/base64"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -91,7 +92,7 @@ func (tmpl *template) call(n *node, name string, raw *node) *node {
 			return n.unknown(argument.value)
 		}
 		return n.derive(textForm, base64.StdEncoding.EncodeToString([]byte(argument.value)))
-	case name == "Fn::Transform" && argument.child("Name").peek() == "AWS::Include":
+	case name == "Fn::Transform" && argument.child("Name").peek() == "AWS::Include" && argument.child("Parameters").child("Location") != nil:
 		return tmpl.include(argument.child("Parameters").child("Location"))
 	}
 	return n.broken("Covey cannot evaluate %s with these arguments", name)
@@ -116,6 +117,7 @@ func (tmpl *template) choose(n, args *node) *node {
 	if !args.is(listForm) || len(args.parts) != 3 {
 		return n.broken("Fn::If needs a condition and two values")
 	}
+	tmpl.notePlace(n, args.parts[0])
 	switch result := tmpl.condition(args.parts[0]); result {
 	case "true":
 		return tmpl.evaluate(args.parts[1])
@@ -210,9 +212,6 @@ func (tmpl *template) findInMap(n *node, args []*node) *node {
 
 // include evaluates another file of the project.
 func (tmpl *template) include(location *node) *node {
-	if location == nil {
-		return nil
-	}
 	name, ok := tmpl.localPath(location, location.text())
 	if !ok {
 		return nil
@@ -233,6 +232,45 @@ func (tmpl *template) condition(n *node) string {
 	tmpl.conditions[name] = n.broken("the condition %s depends on itself", name).value
 	tmpl.conditions[name] = tmpl.decide(definition)
 	return tmpl.conditions[name]
+}
+
+// accessKey matches the properties that decide who may call a route.
+var accessKey = regexp.MustCompile(`(?i)auth|security|ApiKeyRequired|Endpoint(Configuration|$)|^Policy$|apigateway-policy|FunctionUrlConfig`)
+
+// notePlace reports a condition that may have another result on AWS, because it tests the region, the account or the stack.
+// It refuses one that decides who may call a route.
+func (tmpl *template) notePlace(at, condition *node) {
+	tested := tmpl.placeIn(condition.peek(), map[string]bool{})
+	if tested == "" {
+		return
+	}
+	level := Differs
+	_, property, _ := strings.Cut(at.path(), ".")
+	if slices.ContainsFunc(strings.Split(property, "."), accessKey.MatchString) && !strings.Contains(property, "Variables.") {
+		level = Refused
+	}
+	tmpl.t.note(level, at, "the condition %s tests %s, which is %s on Covey; to keep the result that it has on AWS, test a parameter instead",
+		condition.peek(), tested, tmpl.pseudoParameter(tested))
+}
+
+var placeParameter = regexp.MustCompile(`AWS::(Region|AccountId|StackName)`)
+
+// placeIn returns a pseudo parameter that a condition depends on, or "".
+func (tmpl *template) placeIn(name string, seen map[string]bool) string {
+	if seen[name] || len(seen) > maxDepth {
+		return ""
+	}
+	seen[name] = true
+	for n := range tmpl.top.child("Conditions").child(name).scalars() {
+		tested := placeParameter.FindString(n.value)
+		if n.key == "Condition" {
+			tested = tmpl.placeIn(n.value, seen)
+		}
+		if !tmpl.t.spend(nodeCost+len(n.value)) || tested != "" {
+			return tested
+		}
+	}
+	return ""
 }
 
 // decide is condition for an expression.

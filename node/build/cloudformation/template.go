@@ -159,6 +159,9 @@ func (t *translator) selectResources() (selected []*resource) {
 	tools := t.deployTools()
 	for _, tmpl := range t.templates {
 		for _, r := range tmpl.resources {
+			if condition := r.raw.child("Condition"); condition != nil && r.typeName != "AWS::CDK::Metadata" {
+				tmpl.notePlace(r.raw, condition)
+			}
 			switch {
 			case t.skips(r.id, r.raw):
 				t.closeGuarded(r)
