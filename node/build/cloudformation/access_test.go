@@ -143,3 +143,11 @@ func TestFiltersKeepTheirMeaningOrAreRefused(t *testing.T) {
 		expect(t, in, "left-out: t.yaml:1: F.Events.E: --skip", "!refused", "!triggers")
 	}
 }
+
+func TestImagesStayInTheProject(t *testing.T) {
+	t.Parallel()
+	const image = "Resources: {F: {Type: AWS::Serverless::Function, Properties: {PackageType: Image"
+	for _, rest := range []string{", ImageUri: /etc/a.tar}", ", ImageUri: ../a.tar}", "}, Metadata: {DockerContext: src, Dockerfile: ../../a}"} {
+		expect(t, project("t.yaml", image+rest+"}}"), "refused", "outside the project")
+	}
+}

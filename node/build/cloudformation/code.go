@@ -156,7 +156,11 @@ func (t *translator) image(f *function) {
 	if context := cmp.Or(r.metadata("DockerContext"), r.metadata("aws:asset:path")); context != nil {
 		reference.dismiss()
 		t.buildImage(f, context)
-	} else if name := reference.text(); name != "" {
+	} else if name := reference.text(); path.IsAbs(name) || strings.HasPrefix(name, ".") { // an archive
+		if local, ok := r.template.localPath(reference, name); ok {
+			f.settings.set("image", "./"+local)
+		}
+	} else if name != "" {
 		f.settings.set("image", name)
 	} else if reference == nil {
 		t.note(Refused, r.raw, "names no image; add ImageUri, or DockerContext to its Metadata")
@@ -177,6 +181,9 @@ func (t *translator) buildImage(f *function, context *node) {
 		return
 	}
 	file := cmp.Or(r.metadata("Dockerfile").text(), r.metadata("aws:asset:dockerfile-path").text(), "Dockerfile")
+	if _, ok := r.template.localPath(context, path.Join(context.text(), file)); !ok {
+		return
+	}
 	tag, archive := strings.ToLower(t.App+"/"+f.name), path.Join(buildFolder, f.name+".tar")
 	command := fmt.Sprintf("docker build -t %s -f %s", tag, quote(path.Join(dir, file)))
 	for _, argument := range cmp.Or(r.metadata("DockerBuildArgs"), r.metadata("aws:asset:docker-build-args")).entries() {
