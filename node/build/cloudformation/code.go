@@ -20,6 +20,9 @@ const (
 	buildFolder = ".covey/build"
 )
 
+// retired matches Lambda's runtimes that are too old for Covey's clients, so that no cluster can install them.
+var retired = regexp.MustCompile(`^(python(2\.7|3\.[678])|nodejs1[0246])$`)
+
 // code says where a function's code is, how it is built, and what runs it.
 func (t *translator) code(f *function) {
 	r, p := f.resource, f.resource.properties
@@ -29,7 +32,9 @@ func (t *translator) code(f *function) {
 	}
 	runtime, handler := p.get("Runtime").text(), p.get("Handler").text()
 	base := strings.TrimSuffix(strings.TrimSuffix(runtime, ".al2"), ".x")
-	if language.Check(base) == nil {
+	if retired.MatchString(base) {
+		t.note(Differs, p.get("Runtime"), "Covey needs Python 3.9 or Node.js 18 at least, and runs a newer version than %s; to choose it, set base", runtime)
+	} else if language.Check(base) == nil {
 		f.settings.set("base", base)
 	} else if native := runtime == "go1.x" || strings.HasPrefix(runtime, "provided"); !native && runtime != "" {
 		t.note(Differs, p.get("Runtime"), "Covey does not know %s, and chooses the language by the files; to choose a version, set base", runtime)

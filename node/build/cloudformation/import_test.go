@@ -287,3 +287,11 @@ func TestAnyValueMayHaveTheWrongType(t *testing.T) {
 		}
 	}
 }
+
+func TestAsksOnlyForALanguageThatCanRun(t *testing.T) {
+	t.Parallel()
+	for _, runtime := range []string{"python3.8", "nodejs16.x"} {
+		expect(t, project("t.yaml", oneFunction("Runtime: "+runtime, "")), "!base:", "a newer version than "+runtime)
+	}
+	expect(t, project("t.yaml", oneFunction("Runtime: python3.9", "")), "base: python3.9")
+}
