@@ -63,7 +63,9 @@ func (d *Dispatcher) Report(ctx context.Context, end Ending) ([]*eventspb.Append
 	}
 	o.response = &response{version: end.Version, body: result, failure: end.Failure}
 	event := &eventspb.Message{Id: end.Execution, Body: input, Attributes: map[string]string{events.AttrTrace: end.Trace, events.AttrDepth: depthText(end.Depth)}}
-	m, err := d.recordMessage(ctx, rule, &eventspb.Delivery{Message: event, Lease: &eventspb.Lease{Attempt: 1}}, &o, d.cfg.Clock.Now())
+	encoded := *rule
+	encoded.Internal = false // the input is the event already
+	m, err := d.recordMessage(ctx, &encoded, &eventspb.Delivery{Message: event, Lease: &eventspb.Lease{Attempt: 1}}, &o, d.cfg.Clock.Now())
 	if err != nil {
 		return nil, err
 	}

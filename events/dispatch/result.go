@@ -118,6 +118,12 @@ func recordOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) ([]byte,
 		RequestID: m.GetId(), Function: r.recipient(), Version: r.Qualifier, Condition: o.condition,
 		Attempts: int(o.attempts(t)), Time: now, Payload: m.GetBody(),
 	}
+	if r.Internal {
+		out.Payload = nil // the record is still worth sending if the event cannot be encoded
+		if p, err := r.Payload("", []*eventspb.Delivery{t}); err == nil {
+			out.Payload = p.Body
+		}
+	}
 	if q := m.GetAttributes()[attrQualifier]; out.Version == "" && q != "" {
 		out.Version = q
 	}

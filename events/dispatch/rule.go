@@ -24,6 +24,8 @@ type Rule struct {
 	// Payload encodes a batch as the function's input. If it is nil, a single message's
 	// body is passed unchanged.
 	Payload func(queue string, batch []*eventspb.Delivery) (*Payload, error)
+	// Internal means that a message's body is not the event, so a destination's record holds the Payload instead.
+	Internal bool
 	// Filter, if set, selects the messages to deliver. Others are acknowledged without
 	// a call. If it returns an error, the message is dead-lettered.
 	Filter func(*eventspb.Message) (bool, error)

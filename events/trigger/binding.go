@@ -166,6 +166,7 @@ func (b *Bindings) compile(t *clusterpb.Trigger, format string) *binding {
 	}
 	source := b.resolve(t)
 	compiled.rule.Payload, compiled.rule.Label = payloadOf(source, format), source.kind.label
+	compiled.rule.Internal = source.kind.content != nil
 	if format == "lambda" {
 		compiled.rule.Identify = source.kind.lambdaID
 	}
