@@ -64,7 +64,24 @@ func TestAnotherAccountDoesNotOpenARoute(t *testing.T) {
 	expect(t, with("FunctionUrlConfig: {AuthType: !If [Test, NONE, AWS_IAM]}", ""), "refused", "tests AWS::AccountId", "!auth: public")
 	expect(t, with("Timeout: !If [Live, 5, 6]", ""), "timeout: 6s", "tests AWS::AccountId")
 	expect(t, with("", "Q: {Type: AWS::SQS::Queue, Condition: Live}"), "!queue/Q", "tests AWS::AccountId")
+	expect(t, with("Events: {E: {Type: Api, Properties: {Path: /a, Method: get}}}", "W: {Type: AWS::WAFv2::WebACLAssociation, Condition: Live}"), "route:", "!auth: public")
 	expect(t, with("Events: {E: {Type: Api, Properties: {Path: /a, Method: get, Auth: {'Fn::Transform': {Name: AWS::Include}}}}}", ""), "!auth: public")
+}
+
+func TestOpenRouteDoesNotTakeProtectedRequests(t *testing.T) {
+	t.Parallel()
+	routes := func(open string) Input {
+		return project("t.yaml", oneFunction("Events: {P: {Type: HttpApi, Properties: {Path: '/v/{id}/s', Method: get, Auth: {Authorizer: AWS_IAM}}}, "+
+			"O: {Type: HttpApi, Properties: {Path: '"+open+"', Method: get}}}", ""))
+	}
+	expect(t, routes("/v/w/{p+}"), "some requests of the protected /v/{id}/s", "!auth: public")
+	expect(t, routes("/v/{p+}"), "auth: public")
+	skipped := routes("/v/{p+}")
+	skipped.Skip = []string{"F.P"}
+	expect(t, skipped, "may now reach a more general route")
+	const mock = "A: {Type: AWS::Serverless::Api, Properties: {StageName: p, DefinitionBody: {paths: {/admin: {get: {x-amazon-apigateway-auth: {type: AWS_IAM}}}}}}}"
+	expect(t, project("t.yaml", oneFunction("Events: {O: {Type: Api, Properties: {RestApiId: !Ref A, Path: '/{p+}', Method: get}}}", mock)),
+		"the protected GET /admin may now reach the public")
 }
 
 func TestPoliciesNeverWiden(t *testing.T) {

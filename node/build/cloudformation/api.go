@@ -153,8 +153,9 @@ func (t *translator) addRoutes() {
 			if e.backend == nil {
 				t.note(LeftOut, e.at, "%s %s has no integration; give it a function", e.method, e.path)
 			}
+			t.keepProtected(a, e)
 		}
-		a.endpoints = slices.DeleteFunc(a.endpoints, func(e *endpoint) bool { return e.backend == nil || e.function == nil })
+		a.endpoints = slices.DeleteFunc(a.endpoints, (*endpoint).leftOut)
 		if isURL(a) && len(urls) > 1 || t.collides(a, served) {
 			t.moveBelow(a, "/"+t.claim("path", a.name, ""))
 		}
@@ -166,6 +167,49 @@ func (t *translator) addRoutes() {
 		}
 		served = append(served, a.endpoints...)
 	}
+}
+
+func (e *endpoint) leftOut() bool { return e.backend == nil || e.function == nil }
+
+// guardOf returns the authorizer that applies to an endpoint, or nil.
+func (a *api) guardOf(e *endpoint) *authorizer {
+	if e.authorizer == nil && !e.anonymous {
+		return a.authorizer
+	}
+	return e.authorizer
+}
+
+func (a *api) isOpen(e *endpoint) bool { return a.guardOf(e) == nil && a.reasonToClose(e, nil) == "" }
+
+// keepProtected looks for open endpoints that would get requests which e protects on AWS.
+func (t *translator) keepProtected(a *api, e *endpoint) {
+	if a.isOpen(e) || !t.spend(16*len(a.endpoints)) {
+		return
+	}
+	for _, open := range a.endpoints {
+		switch {
+		case open.leftOut() || !open.overlaps(e) || !a.isOpen(open):
+		case e.leftOut():
+			t.note(Differs, e.at, "requests for the protected %s %s may now reach the public %s %s; check its handler", e.method, e.path, open.method, open.path)
+		case !a.rest && open.hides(e):
+			open.close("Covey would give it some requests of the protected " + e.path)
+		}
+	}
+}
+
+// hides reports whether Covey prefers e to an overlapping endpoint that an HTTP API prefers. There a greedy
+// route comes after all others, and here the first literal segment decides.
+func (e *endpoint) hides(other *endpoint) bool {
+	if !strings.HasSuffix(e.path, "+}") || strings.HasSuffix(other.path, "+}") {
+		return false
+	}
+	a, b := strings.Split(e.path, "/"), strings.Split(other.path, "/")
+	for i := range min(len(a), len(b)) {
+		if variable := strings.HasPrefix(a[i], "{"); variable != strings.HasPrefix(b[i], "{") {
+			return !variable
+		}
+	}
+	return false
 }
 
 // collides reports whether a request could match both the API and an endpoint of another.
@@ -223,10 +267,7 @@ func (t *translator) addRoute(a *api, e *endpoint) {
 		name = strings.Join(words, "-")
 	}
 	settings := t.addTrigger(name, target{"function", e.function.name}, "route", pattern).settings
-	guard := e.authorizer
-	if guard == nil && !e.anonymous {
-		guard = a.authorizer
-	}
+	guard := a.guardOf(e)
 	switch reason := a.reasonToClose(e, guard); {
 	case reason != "":
 		t.note(Differs, e.at, "%s is private, because %s; callers need a token of Covey", pattern, reason)

@@ -238,11 +238,11 @@ func (tmpl *template) condition(n *node) string {
 var accessKey = regexp.MustCompile(`(?i)auth|security|ApiKeyRequired|Endpoint(Configuration|$)|^Policy$|apigateway-policy|FunctionUrlConfig`)
 
 // notePlace reports a condition that may have another result on AWS, because it tests the region, the account or the stack.
-// It refuses one that decides who may call a route.
-func (tmpl *template) notePlace(at, condition *node) {
+// It refuses one that decides who may call a route. It returns whether the condition is of that kind.
+func (tmpl *template) notePlace(at, condition *node) bool {
 	tested := tmpl.placeIn(condition.peek(), map[string]bool{})
 	if tested == "" {
-		return
+		return false
 	}
 	level := Differs
 	_, property, _ := strings.Cut(at.path(), ".")
@@ -251,6 +251,7 @@ func (tmpl *template) notePlace(at, condition *node) {
 	}
 	tmpl.t.note(level, at, "the condition %s tests %s, which is %s on Covey; to keep the result that it has on AWS, test a parameter instead",
 		condition.peek(), tested, tmpl.pseudoParameter(tested))
+	return true
 }
 
 var placeParameter = regexp.MustCompile(`AWS::(Region|AccountId|StackName)`)

@@ -164,7 +164,11 @@ func (t *translator) scope(s statement, g grant, name string) (_ grant, ok bool)
 		return g, true
 	}
 	name, rest, nested := strings.Cut(name, "/")
-	g.name, _, _ = strings.Cut(name, ":") // without a function's qualifier
+	var qualifier string
+	g.name, qualifier, _ = strings.Cut(name, ":")
+	if g.kind == "function" && !s.deny && qualifier != "" && qualifier != "*" {
+		t.note(Differs, s.at, "Covey has no permission for one alias or version, so the function may invoke all of %s", g.name)
+	}
 	onObjects := g.kind == "bucket" && g.action != permission.Scan && g.action != permission.Describe
 	switch {
 	case onObjects && nested:

@@ -159,12 +159,16 @@ func (t *translator) selectResources() (selected []*resource) {
 	tools := t.deployTools()
 	for _, tmpl := range t.templates {
 		for _, r := range tmpl.resources {
-			if condition := r.raw.child("Condition"); condition != nil && r.typeName != "AWS::CDK::Metadata" {
-				tmpl.notePlace(r.raw, condition)
-			}
+			condition := r.raw.child("Condition")
+			elsewhere := condition != nil && r.typeName != "AWS::CDK::Metadata" && tmpl.notePlace(r.raw, condition)
 			switch {
 			case t.skips(r.id, r.raw):
 				t.closeGuarded(r)
+			case elsewhere && !r.exists(): // on AWS it may exist
+				r.raw.dismiss()
+				if t.kinds[r.typeName] == nil {
+					t.closeGuarded(r)
+				}
 			case tools[r] || !r.exists():
 				r.raw.dismiss()
 			case t.kinds[r.typeName] == nil:
