@@ -106,7 +106,7 @@ func (n *Node) openServices(context.Context) (err error) {
 		eventbridge.New(s.publisher),
 		kinesis.New(s.publisher),
 		secretsmanager.New(n.keys.secrets),
-		sns.New(s.publisher),
+		sns.New(s.publisher, n.cluster.View),
 		sqs.New(n.connected, s.publisher, awsControl{n.cluster}),
 		ssm.New(n.keys.secrets),
 		sts.New(),

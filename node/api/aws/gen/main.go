@@ -28,7 +28,7 @@ var services = []struct{ pkg, model, operations string }{
 	{"eventbridge", "events/2015-10-07", "PutEvents"},
 	{"kinesis", "kinesis/2013-12-02", "PutRecord PutRecords"},
 	{"secretsmanager", "secretsmanager/2017-10-17", "GetSecretValue"},
-	{"sns", "sns/2010-03-31", "Publish PublishBatch"},
+	{"sns", "sns/2010-03-31", "Publish PublishBatch ListTopics"},
 	{"sqs", "sqs/2012-11-05", `SendMessage SendMessageBatch ReceiveMessage DeleteMessage DeleteMessageBatch
 		ChangeMessageVisibility ChangeMessageVisibilityBatch CreateQueue DeleteQueue PurgeQueue ListQueues
 		GetQueueUrl GetQueueAttributes SetQueueAttributes TagQueue UntagQueue ListQueueTags`},

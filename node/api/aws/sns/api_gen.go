@@ -9,6 +9,7 @@ import (
 )
 
 type operations interface {
+	listTopics(context.Context, *aws.Request, *listTopicsInput) (*listTopicsResponse, error)
 	publish(context.Context, *aws.Request, *publishInput) (*publishResponse, error)
 	publishBatch(context.Context, *aws.Request, *publishBatchInput) (*publishBatchResponse, error)
 }
@@ -17,6 +18,7 @@ func describe(s operations) aws.Model {
 	return aws.Model{
 		Name: "sns", Target: "", Namespace: "http://sns.amazonaws.com/doc/2010-03-31/",
 		Operations: map[string]aws.Operation{
+			"ListTopics":   aws.Bind(s.listTopics),
 			"Publish":      aws.Bind(s.publish),
 			"PublishBatch": aws.Bind(s.publishBatch),
 		},
@@ -40,6 +42,18 @@ type batchResultErrorEntry struct {
 	ID          string `json:"Id" query:"Id"`
 	Message     string `json:"Message,omitzero" query:"Message"`
 	SenderFault bool   `json:"SenderFault" query:"SenderFault"`
+}
+
+type listTopicsInput struct {
+	NextToken string `json:"NextToken,omitzero" query:"NextToken"`
+}
+
+func (v listTopicsInput) Validate(c *aws.Check) {
+}
+
+type listTopicsResponse struct {
+	NextToken string  `json:"NextToken,omitzero" query:"NextToken"`
+	Topics    []topic `json:"Topics,omitzero" query:"Topics.member"`
 }
 
 type messageAttributeValue struct {
@@ -115,4 +129,8 @@ func (v publishInput) Validate(c *aws.Check) {
 type publishResponse struct {
 	MessageID      string `json:"MessageId,omitzero" query:"MessageId"`
 	SequenceNumber string `json:"SequenceNumber,omitzero" query:"SequenceNumber"`
+}
+
+type topic struct {
+	TopicARN string `json:"TopicArn,omitzero" query:"TopicArn"`
 }

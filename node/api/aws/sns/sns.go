@@ -1,4 +1,4 @@
-// Package sns publishes to topics through the Amazon SNS API.
+// Package sns lists topics and publishes to them through the Amazon SNS API.
 package sns
 
 import (
@@ -10,23 +10,57 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/aws"
+	"github.com/covey-dev/covey/node/auth"
 )
 
 // maxMessage is the same as for SQS, in bytes.
 const maxMessage = 1 << 20
 
+// topicsPerPage is the same as on AWS.
+const topicsPerPage = 100
+
 var batch = aws.BatchCodes{Empty: errEmptyBatchRequest, TooMany: errTooManyEntriesInBatchRequest, NotDistinct: errBatchEntryIdsNotDistinct}
 
-var needs = map[string]permission.Action{"Publish": permission.Send, "PublishBatch": permission.Send}
-
-// New returns the service.
-func New(publisher *publish.Publisher) *aws.Service {
-	return &aws.Service{Model: describe(service{publisher}), Needs: needs, Invalid: errInvalidParameter, NotFound: errNotFound, Denied: errAuthorizationError}
+var needs = map[string]permission.Action{
+	"Publish":      permission.Send,
+	"PublishBatch": permission.Send,
+	"ListTopics":   "", // lists those that the function may describe
 }
 
-type service struct{ publisher *publish.Publisher }
+// New returns the service. It lists the topics that view has at the time of a request.
+func New(publisher *publish.Publisher, view func() *state.View) *aws.Service {
+	return &aws.Service{Model: describe(service{publisher, view}), Needs: needs, Invalid: errInvalidParameter, NotFound: errNotFound, Denied: errAuthorizationError}
+}
+
+type service struct {
+	publisher *publish.Publisher
+	view      func() *state.View
+}
+
+func (s service) listTopics(_ context.Context, r *aws.Request, in *listTopicsInput) (*listTopicsResponse, error) {
+	app := aws.App(r.Caller, "")
+	if !r.Caller.IsFunction() {
+		if err := r.Caller.Allows(auth.Invoke, app); err != nil {
+			return nil, err
+		}
+	}
+	out := new(listTopicsResponse)
+	for _, source := range s.view().Sources(app, state.TopicSource) {
+		name := source.GetName()
+		if name < in.NextToken || !r.Caller.Lists(string(state.TopicSource), string(app), name) {
+			continue
+		}
+		if len(out.Topics) == topicsPerPage {
+			out.NextToken = name
+			break
+		}
+		out.Topics = append(out.Topics, topic{TopicARN: arn.New("sns", name)})
+	}
+	return out, nil
+}
 
 func (s service) publish(ctx context.Context, r *aws.Request, in *publishInput) (*publishResponse, error) {
 	if in.PhoneNumber != "" {
