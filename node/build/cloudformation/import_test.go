@@ -181,6 +181,16 @@ Resources:
 		"connections:\n  Chat: {}", "format: lambda, to: connection/Chat", `--body '{"text": {{data.detail.id}}}'`, "!left-out")
 }
 
+func TestAnAPIsCacheIsReported(t *testing.T) {
+	t.Parallel()
+	cache := func(enabled string) Input {
+		return project("t.yaml", oneFunction("Events: {Get: {Type: Api, Properties: {Path: /, Method: get, RestApiId: !Ref A}}}",
+			"A: {Type: AWS::Serverless::Api, Properties: {StageName: Prod, CacheClusterEnabled: "+enabled+"}}"))
+	}
+	expect(t, cache("true"), "A.CacheClusterEnabled: Covey caches no responses", "auth: public")
+	expect(t, cache("false"), "!left-out")
+}
+
 func TestARepeatedImportKeepsProfilesAndNoticesOtherEdits(t *testing.T) {
 	t.Parallel()
 	const profiles = "# Mine.\nprofiles:\n  big:\n    # Why not.\n    defaults: {memory: 1GiB}\n"

@@ -230,7 +230,7 @@ func eventKinds() []kind {
 func apiKinds() []kind {
 	const api = "Name Description Version FailOnWarnings AlwaysDeploy OpenApiVersion Mode MergeDefinitions DisableSchemaValidation " +
 		"PropagateTags ApiKeySourceType MinimumCompressionSize BinaryMediaTypes SecurityPolicy EndpointAccessMode IpAddressType EndpointConfiguration.IpAddressType "
-	const stage = "StageName Description TracingEnabled CacheClusterEnabled CacheClusterSize AccessLogSetting|AccessLogSettings.DestinationArn|Format " +
+	const stage = "StageName Description TracingEnabled CacheClusterSize AccessLogSetting|AccessLogSettings.DestinationArn|Format " +
 		methodSettings + "DefaultRouteSettings." + routeSettings + "RouteSettings.*." + routeSettings + tags
 	const throttling = "ThrottlingBurstLimit|ThrottlingRateLimit"
 	reported := map[string]string{
@@ -238,6 +238,7 @@ func apiKinds() []kind {
 		"RouteSettings.*." + throttling:                     noThrottling,
 		"Variables|StageVariables":                          noVariables,
 		"Models":                                            noValidation,
+		"CacheClusterEnabled":                               "Covey caches no responses, so every request calls the function; cache in the handler or in a proxy",
 		"CanarySetting":                                     noCanary,
 		"GatewayResponses":                                  noGatewayResponses,
 	}
