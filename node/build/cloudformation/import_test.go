@@ -191,6 +191,16 @@ func TestAnAPIsCacheIsReported(t *testing.T) {
 	expect(t, cache("false"), "!left-out")
 }
 
+func TestAStreamsTriggerRetriesPromptly(t *testing.T) {
+	t.Parallel()
+	retries := func(n string) Input {
+		return project("t.yaml", oneFunction("Events: {E: {Type: Kinesis, Properties: {Stream: !GetAtt S.Arn, MaximumRetryAttempts: "+n+"}}}",
+			"S: {Type: AWS::Kinesis::Stream}"))
+	}
+	expect(t, retries("5"), "attempts: 6, minBackoff: 1s")
+	expect(t, retries("0"), "attempts: 1", "!minBackoff")
+}
+
 func TestARepeatedImportKeepsProfilesAndNoticesOtherEdits(t *testing.T) {
 	t.Parallel()
 	const profiles = "# Mine.\nprofiles:\n  big:\n    # Why not.\n    defaults: {memory: 1GiB}\n"

@@ -196,6 +196,10 @@ func (t *translator) streamRetries(f *function, settings *mapping, from target, 
 	if attempts != 3 {
 		settings.set("attempts", attempts)
 	}
+	if attempts > 1 {
+		// A failing record holds up those behind it. With the default backoff, five retries would take minutes.
+		settings.set("minBackoff", "1s")
+	}
 	if age := p.get("MaximumRecordAgeInSeconds").number(-1); age > 0 {
 		settings.set("maxAge", secondsUnless(age, 6*3600))
 	} else if attempts == maxAttempts {
