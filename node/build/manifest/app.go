@@ -127,7 +127,8 @@ func (p *parser) inProfile(top *yaml.Node, profile string) (_ *yaml.Node, known 
 			p.bad(value, "profile %s must be a mapping of the values to override; write {} for none", key.Value)
 		} else if key.Value == profile {
 			if functions := valueOf(top, "functions"); functions != nil { // an override may add to a folder's file
-				top = p.merge(top, mappingOf(functions, "functions", p.withFolders(functions)), 0)
+				// Merged with themselves, the functions would lose the nulls that remove defaults.
+				top = p.merge(p.without(top, "functions"), mappingOf(functions, "functions", p.withFolders(functions)), 0)
 			}
 			top = p.merge(top, value, 0)
 		}

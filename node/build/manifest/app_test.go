@@ -80,3 +80,17 @@ func TestSchemaAndParserAgreeOnApps(t *testing.T) {
 		}
 	}
 }
+
+func TestAProfileKeepsTheNullsThatRemoveDefaults(t *testing.T) {
+	t.Parallel()
+	const file = "app: shop\ndefaults: {runtime: lambda, base: python3.11}\nfunctions: {login: {base: null}}\nprofiles: {other: {}}\n"
+	for _, profile := range []string{"", "other"} {
+		app, err := ParseApp(FileName, []byte(file), profile)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if base := app.Functions[0].Base; base != "" {
+			t.Errorf("in profile %q, the function has the base %s", profile, base)
+		}
+	}
+}
