@@ -10,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/covey-dev/covey/test/templatetest"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -87,34 +88,12 @@ func TestAnUnknownPropertyIsReportedAtEachLevel(t *testing.T) {
 	open := strings.Fields("Mappings Metadata Tags AssumeRolePolicyDocument Principal Condition Conditions Value RequestTemplates " +
 		"IntegrationResponses ResponseParameters VersioningConfiguration Replicas Alarm Audit Pool NotificationsHandler ServerlessDeploymentBucket")
 	for name, path := range samples {
-		var top yaml.Node
-		if err := yaml.Unmarshal([]byte(sample(t, name)), &top); err != nil {
-			t.Fatal(err)
-		}
-		var visit func(n *yaml.Node, keys []string)
-		visit = func(n *yaml.Node, keys []string) {
-			for i, part := range n.Content {
-				if n.Kind != yaml.MappingNode {
-					visit(part, keys)
-				} else if i%2 == 1 && !slices.Contains(open, n.Content[i-1].Value) {
-					visit(part, append(slices.Clone(keys), n.Content[i-1].Value))
-				}
-			}
-			if n.Kind != yaml.MappingNode {
-				return
-			}
-			before := n.Content
-			n.Content = append(slices.Clone(before), &yaml.Node{Kind: yaml.ScalarNode, Value: "Quux"}, &yaml.Node{Kind: yaml.ScalarNode, Value: "x"})
-			text, err := yaml.Marshal(&top)
-			if n.Content = before; err != nil {
-				t.Fatal(err)
-			}
-			result := Import(project(path, string(text)))
-			if got := transcript(result); !strings.Contains(got, "Quux") && result.File != "" {
-				t.Errorf("%s: a key in %s is lost in silence", name, strings.Join(keys, "."))
+		for place, variant := range templatetest.WithUnknownKey(t, sample(t, name), open) {
+			result := Import(project(path, variant))
+			if !strings.Contains(transcript(result), templatetest.Unknown) && result.File != "" {
+				t.Errorf("%s: a key in %s is lost in silence", name, place)
 			}
 		}
-		visit(&top, nil)
 	}
 }
 
