@@ -124,7 +124,7 @@ func unmarshal(body []byte, in any) error {
 	name := e.JSONPointer.LastToken()
 	successor := map[string]string{
 		"AttributeUpdates": "UpdateExpression",
-		"Expected": "ConditionExpression", "ConditionalOperator": "ConditionExpression or FilterExpression",
+		"Expected":         "ConditionExpression", "ConditionalOperator": "ConditionExpression or FilterExpression",
 		"KeyConditions": "KeyConditionExpression", "QueryFilter": "FilterExpression", "ScanFilter": "FilterExpression",
 	}[name]
 	if successor != "" {
