@@ -198,7 +198,7 @@ func (im *importer) report(notes []cloudformation.Note) {
 func writeImport(root *os.Root, result cloudformation.Result) error {
 	missing := func(name string) bool {
 		_, err := root.Lstat(name)
-		return errors.Is(err, fs.ErrNotExist)
+		return err != nil // writing then reports any other error, such as a link out of the project
 	}
 	for _, name := range slices.Sorted(maps.Keys(result.Code)) {
 		if !missing(name) {
