@@ -93,6 +93,7 @@ func TestPoliciesNeverWiden(t *testing.T) {
 	}
 	for _, c := range []struct{ statements, want string }{
 		{"", none},
+		{"{Effect: Allow, Action: 'ssm:GetParametersByPath', Resource: '*'}", "Covey has no GetParametersByPath"},
 		{send, "permissions:\n      - queue/*: send\n#"},
 		{send + ", {Effect: Deny, Action: 'SQS:*', Resource: !GetAtt A.Arn}", "permissions:\n      - queue/B: send\n#"},
 		{send + ", {Effect: Deny, Action: '*', Resource: '*', Condition: {Bool: {a: b}}}", none},

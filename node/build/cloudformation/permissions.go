@@ -331,6 +331,9 @@ func (t *translator) noteForeignServices(s statement) {
 			foreign = append(foreign, name)
 		}
 	}
+	if !s.deny && slices.Contains(s.actions, "ssm:GetParametersByPath") {
+		t.note(Differs, s.at, "Covey has no GetParametersByPath; if the handler calls it, read the parameters by name")
+	}
 	if slices.Sort(foreign); len(foreign) > 0 {
 		t.note(LeftOut, s.at, "Covey has no %s; to keep using it on AWS, give its client credentials and an endpoint", strings.Join(slices.Compact(foreign), ", "))
 	}
