@@ -103,7 +103,8 @@ func (g *Group) requestAck(id NodeID) {
 				ID:              []byte(g.cfg.ID),
 				Addr:            t.EncodePeer(raft.ServerID(g.cfg.ID), t.LocalAddr()),
 			},
-			Term:   g.raft.CurrentTerm(),
+			Term: g.raft.CurrentTerm(),
+			//lint:ignore SA1019 the marker needs a field that Raft no longer reads
 			Leader: []byte(readMarker),
 		}
 		err := t.AppendEntries(raft.ServerID(id), raft.ServerAddress(g.server(id).Addr), req, &raft.AppendEntriesResponse{})

@@ -157,6 +157,7 @@ func isElection(rpc raft.RPC) bool {
 // heartbeat runs on the connection's goroutine and may block it.
 func (t *transport) heartbeat(rpc raft.RPC) {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
+	//lint:ignore SA1019 see readMarker
 	if ok && string(req.Leader) == readMarker && t.confirmAlive(rpc) {
 		return
 	}
