@@ -323,7 +323,8 @@ func (tmpl *template) equals(args *node) string {
 		}
 	}
 	// The condition stays a hole that only --parameter can fill, and so never becomes a secret.
-	for _, h := range tmpl.t.holesIn(sides[0] + sides[1]) {
+	if holes := tmpl.t.holesIn(sides[0] + sides[1]); len(holes) > 0 {
+		h := holes[0]
 		if h.cause != mistake {
 			h.cause = missingParameter
 		}
