@@ -79,7 +79,7 @@ func Templates() []Template {
 		{manifest.Plugin, "a go-plugin gRPC plugin, in Go", []string{"go", "mod", "tidy"}, []string{"go", "test", "./..."}},
 		{"durable", "a durable function in Python: steps, and a wait between them", nil, []string{"python3", "-m", "unittest"}},
 		{"durable-ts", "the same in TypeScript", []string{"npm", "install"}, []string{"npm", "test"}},
-		{JWTAuthorizer, "an authorizer for routes that accepts the tokens of an OpenID issuer, in Node.js", []string{"npm", "install"}, []string{"npm", "test"}},
+		{JWTAuthorizer, "an authorizer for the tokens of an OpenID issuer, in Node.js", []string{"npm", "install"}, []string{"npm", "test"}},
 		{App, "a whole app in Python: two functions, routes, a queue and a table", nil, []string{"python3", "-m", "unittest"}},
 	}
 }
