@@ -23,8 +23,9 @@ const (
 	storeCallers = 64
 	// pacedRate is the rate of writes, and of the reads beside them, in a second.
 	pacedRate = 200
-	// trimPause lets Covey drop its change records, and return their space.
-	trimPause = 20 * time.Second
+	// trimPause lets Covey drop its change records, and return their space. That takes 15 s on
+	// an idle machine. Until then the database is 2.9 times its items.
+	trimPause = 45 * time.Second
 )
 
 // replicatedStore is a key-value store on three nodes. n numbers an item, as in package grown.
@@ -232,7 +233,7 @@ func (b *bench) queueRates(ctx context.Context) ([]round, error) {
 		return nil, err
 	}
 	var rounds []round
-	for range b.plan.rounds {
+	for range 1 + b.plan.rounds { // the first warms up the function and the file
 		filling, err := fill(ctx, on, "backlog", b.plan.backlog, eventBatch(backlogBytes))
 		if err != nil {
 			return nil, err
@@ -246,7 +247,7 @@ func (b *bench) queueRates(ctx context.Context) ([]round, error) {
 		}
 		rounds = append(rounds, round{values: []float64{float64(b.plan.backlog) / filling.Seconds(), drained.Value}})
 	}
-	return rounds, nil
+	return rounds[1:], nil
 }
 
 // readsOnThree adds two voters to the running node, and measures reads through all three.
