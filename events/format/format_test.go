@@ -192,7 +192,10 @@ func TestMessagesBecomeCloudEvents(t *testing.T) {
 func TestRESTFormatSpellsHeadersAsTheirSendersDo(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"Content-Type", "X-Hub-Signature", "X-GitHub-Event", "x-amz-meta-key", "x-api-key"} {
-		payload, err := format.REST(format.Request{Header: http.Header{http.CanonicalHeaderKey(name): {"v"}}})
+		payload, err := format.REST(format.Request{
+			Header:    http.Header{http.CanonicalHeaderKey(name): {"v"}},
+			Spellings: func() map[string]string { return map[string]string{http.CanonicalHeaderKey(name): name} },
+		})
 		if err != nil || !bytes.Contains(payload, []byte(`"`+name+`":"v"`)) {
 			t.Errorf("%s: got %s, %v", name, payload, err)
 		}

@@ -16,16 +16,18 @@ import (
 
 // Request is an HTTP request for a function.
 type Request struct {
-	ID         string
-	Route      string // such as GET /orders/{id}; empty means $default
-	API        string // the app or function that owns the URL
-	Method     string
-	Path       string // as sent, still encoded
-	Query      string // as sent, without the question mark
-	Protocol   string // such as HTTP/1.1
-	Host       string
-	SourceIP   string
-	Header     http.Header
+	ID       string
+	Route    string // such as GET /orders/{id}; empty means $default
+	API      string // the app or function that owns the URL
+	Method   string
+	Path     string // as sent, still encoded
+	Query    string // as sent, without the question mark
+	Protocol string // such as HTTP/1.1
+	Host     string
+	SourceIP string
+	Header   http.Header
+	// Spellings, if set, maps names in Header to those that the client wrote, as far as they are known.
+	Spellings  func() map[string]string
 	Parameters map[string]string // path parameters
 	Time       time.Time
 	Body       []byte
@@ -112,8 +114,12 @@ func REST(r Request) ([]byte, error) { return encode(newRESTEvent(r)) }
 
 func newRESTEvent(r Request) map[string]any {
 	header := http.Header{"Host": {r.Host}}
+	var written map[string]string
+	if r.Spellings != nil {
+		written = r.Spellings()
+	}
 	for name, values := range r.Header {
-		header[spelling(name, r.Protocol)] = values
+		header[spelling(name, written[name], r.Protocol)] = values
 	}
 	query, _ := url.ParseQuery(r.Query) // malformed pairs are dropped
 	resource := "/"
@@ -165,17 +171,15 @@ func BodyMemory(contentType string, body []byte, v1 bool) int64 {
 }
 
 // spelling returns a header's name as a REST API would pass it on, which handlers rely on. That is as the
-// client wrote it, but net/http keeps only the canonical form. HTTP/2 has only lower case, and API Gateway
-// capitalizes a few names itself. For HTTP/1, this is a guess.
-func spelling(name, protocol string) string {
-	capitalized := name == "User-Agent" || name == "Authorization" || strings.HasPrefix(name, "X-Forwarded-")
-	if strings.HasPrefix(protocol, "HTTP/2") && !capitalized {
-		return strings.ToLower(name)
+// client wrote it, except for a few names that API Gateway capitalizes. HTTP/2 has only lower case.
+func spelling(canonical, written, protocol string) string {
+	switch {
+	case canonical == "User-Agent", canonical == "Authorization", strings.HasPrefix(canonical, "X-Forwarded-"):
+		return canonical
+	case strings.HasPrefix(protocol, "HTTP/2"):
+		return strings.ToLower(canonical)
 	}
-	if strings.HasPrefix(name, "X-Amz-") || name == "X-Api-Key" {
-		return strings.ToLower(name)
-	}
-	return strings.Replace(name, "X-Github-", "X-GitHub-", 1)
+	return cmp.Or(written, canonical)
 }
 
 func lastValues(all map[string][]string) map[string]string {

@@ -142,6 +142,7 @@ func (s *Server) serveBudgeted(w http.ResponseWriter, r *http.Request) {
 	c := r.Context().Value(connKey{}).(*conn)
 	c.requests.Add(1)
 	defer func() {
+		c.head.set(nil)
 		c.active.Store(int64(time.Since(c.owner.start))) // net/http has yet to flush the response
 		c.header.reset(false)                            // a concurrent read may have counted body bytes
 		c.requests.Add(-1)

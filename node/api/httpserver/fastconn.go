@@ -104,7 +104,9 @@ func (c *fastConn) serve() error {
 			c.conn.header.reset(false)
 		}
 		_ = c.hold.Assign(c.req.share.Kind, c.req.share.Name) // an empty hold always fits
+		c.conn.head.set(c.req.head)
 		err = c.call(n)
+		c.conn.head.set(nil)
 		c.hold.Release()
 		if c.skippable = 0; c.req.http.Method == http.MethodPost {
 			c.skippable = maxLineBreaks
@@ -129,7 +131,7 @@ func (c *fastConn) remainder() net.Conn {
 	case !ok:
 		c.conn.unread = c.buf[:c.filled]
 	case c.tls != nil:
-		return &resumedTLS{Conn: secure, unread: c.buf[:c.filled]}
+		return &resumedTLS{Conn: secure, counted: c.conn, unread: c.buf[:c.filled]}
 	}
 	return c.stream
 }

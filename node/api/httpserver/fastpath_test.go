@@ -34,6 +34,9 @@ func (scripted) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Method", r.Method)
 	h.Set("Seen", strconv.QuoteToASCII(fmt.Sprint(r.RequestURI, r.URL, r.Proto, r.Host, r.Header, r.ContentLength, r.TLS != nil, body, err)))
+	if r.Header.Get("X-Odd") == "spell it" {
+		h.Set("Spelling", HeaderSpellings(r)["X-Odd"])
+	}
 	_, fast := w.(*fastResponse)
 	h.Set("Fast", strconv.FormatBool(fast))
 	fields := map[rune][2]string{
@@ -202,5 +205,30 @@ func TestFastPathLastsUntilARequestNeedsNetHTTP(t *testing.T) {
 	}
 	if replies, _ := converse(t, s.onlyTLS, false, input); len(replies) != 1 || !strings.Contains(replies[0].Body, "HTTPS server") {
 		t.Errorf("plain HTTP on a port for TLS got %+v", replies)
+	}
+}
+
+func TestHeaderSpellingsAreThoseOfEachRequest(t *testing.T) {
+	t.Parallel()
+	s := startServers(t)
+	for _, scheme := range []string{"http", "https"} {
+		transport := &http.Transport{
+			DialContext:     func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", s.both) },
+			TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, MaxConnsPerHost: 1,
+		}
+		defer transport.CloseIdleConnections()
+		// The connection leaves the fast path at the third request.
+		for _, c := range [][2]string{{"/", "x-odd"}, {"/", "X-ODD"}, {"/slow", "x-oDD"}, {"/", "x-odd"}, {"/", "X-Odd"}} {
+			req, _ := http.NewRequest(http.MethodPost, scheme+"://x"+c[0], strings.NewReader("X-OdD: body\r\n"))
+			req.Header[c[1]] = []string{"spell it"}
+			resp, err := transport.RoundTrip(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_ = resp.Body.Close()
+			if got := resp.Header.Get("Spelling"); got != c[1] {
+				t.Errorf("%s %s: got %q, want %q", scheme, c[0], got, c[1])
+			}
+		}
 	}
 }

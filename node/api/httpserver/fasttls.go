@@ -59,10 +59,19 @@ func (c *fastConn) handshake() error {
 // finds Request.TLS through the method ConnectionState.
 type resumedTLS struct {
 	*tls.Conn
-	unread []byte // already decrypted
+	counted *conn
+	unread  []byte // already decrypted
 }
 
 func (c *resumedTLS) Read(p []byte) (int, error) {
+	n, err := c.read(p)
+	if c.counted.requests.Load() == 0 {
+		c.counted.head.add(p[:n])
+	}
+	return n, err
+}
+
+func (c *resumedTLS) read(p []byte) (int, error) {
 	if len(c.unread) == 0 {
 		c.unread = nil
 		return c.Conn.Read(p)

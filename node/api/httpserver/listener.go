@@ -109,6 +109,7 @@ type conn struct {
 	requests         atomic.Int32 // running handlers
 	share            budget.Share // pays until a request is authenticated
 	header           headerMeter
+	head             rawHead
 	unread           []byte // bytes that the fast path left for net/http
 }
 
@@ -140,6 +141,9 @@ func (c *conn) Read(p []byte) (n int, err error) {
 		}
 	}
 	c.header.add(p[:n], c.opaque())
+	if !c.opaque() {
+		c.head.add(p[:n])
+	}
 	return n, err
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/events/webhook"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
@@ -299,6 +300,7 @@ func (in *exchange) lambdaRequest(to *trigger.Match, q *proxy.Request, path stri
 		ID: in.id, Route: to.Route, API: string(in.app), Method: in.r.Method, Path: path, Query: in.r.URL.RawQuery,
 		Protocol: in.r.Proto, Host: in.r.Host, SourceIP: q.Client, Header: q.Header(), Parameters: to.Parameters,
 		Time: in.begin, Body: in.body, Authorization: in.authorization,
+		Spellings: func() map[string]string { return httpserver.HeaderSpellings(in.r) },
 	}
 }
 
