@@ -185,6 +185,9 @@ def handler(e, c):
     assert manager.get_secret_value(SecretId="KEY")["SecretBinary"] == key and key.endswith(b"\xff")
     assert manager.get_secret_value(SecretId=db["ARN"], VersionId=db["VersionId"])["SecretString"] == db["SecretString"]
     assert ssm.get_parameter(Name="/prod/db", WithDecryption=True)["Parameter"]["Value"] == db["SecretString"]
+    assert [p["Name"] for p in ssm.get_parameters(Names=["/prod/db"])["Parameters"]] == ["/prod/db"]
+    assert [p["Name"] for p in ssm.get_parameters_by_path(Path="/prod")["Parameters"]] == ["/prod/db"]
+    assert ssm.get_parameters_by_path(Path="/pro", Recursive=True)["Parameters"] == []
     assert not os.access(os.environ["KEY_FILE"], os.W_OK)
     try:
         return manager.get_secret_value(SecretId="other")

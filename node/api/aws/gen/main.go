@@ -32,7 +32,7 @@ var services = []struct{ pkg, model, operations string }{
 	{"sqs", "sqs/2012-11-05", `SendMessage SendMessageBatch ReceiveMessage DeleteMessage DeleteMessageBatch
 		ChangeMessageVisibility ChangeMessageVisibilityBatch CreateQueue DeleteQueue PurgeQueue ListQueues
 		GetQueueUrl GetQueueAttributes SetQueueAttributes TagQueue UntagQueue ListQueueTags`},
-	{"ssm", "ssm/2014-11-06", "GetParameter"},
+	{"ssm", "ssm/2014-11-06", "GetParameter GetParameters GetParametersByPath"},
 	{"sts", "sts/2011-06-15", "GetCallerIdentity"},
 }
 

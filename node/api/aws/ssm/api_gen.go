@@ -10,13 +10,17 @@ import (
 
 type operations interface {
 	getParameter(context.Context, *aws.Request, *getParameterRequest) (*getParameterResult, error)
+	getParameters(context.Context, *aws.Request, *getParametersRequest) (*getParametersResult, error)
+	getParametersByPath(context.Context, *aws.Request, *getParametersByPathRequest) (*getParametersByPathResult, error)
 }
 
 func describe(s operations) aws.Model {
 	return aws.Model{
 		Name: "ssm", Target: "AmazonSSM", Namespace: "",
 		Operations: map[string]aws.Operation{
-			"GetParameter": aws.Bind(s.getParameter),
+			"GetParameter":        aws.Bind(s.getParameter),
+			"GetParameters":       aws.Bind(s.getParameters),
+			"GetParametersByPath": aws.Bind(s.getParametersByPath),
 		},
 	}
 }
@@ -37,6 +41,45 @@ type getParameterResult struct {
 	Parameter parameter `json:"Parameter,omitzero"`
 }
 
+type getParametersByPathRequest struct {
+	MaxResults       *int64                  `json:"MaxResults,omitzero"`
+	NextToken        string                  `json:"NextToken,omitzero"`
+	ParameterFilters []parameterStringFilter `json:"ParameterFilters,omitzero"`
+	Path             string                  `json:"Path"`
+	Recursive        bool                    `json:"Recursive,omitzero"`
+	WithDecryption   bool                    `json:"WithDecryption,omitzero"`
+}
+
+func (v getParametersByPathRequest) Validate(c *aws.Check) {
+	for _, e := range v.ParameterFilters {
+		e.Validate(c)
+	}
+	c.Required("Path", v.Path != "")
+	c.Length("Path", len([]rune(v.Path)), 0, 2048)
+}
+
+type getParametersByPathResult struct {
+	NextToken  string      `json:"NextToken,omitzero"`
+	Parameters []parameter `json:"Parameters,omitzero"`
+}
+
+type getParametersRequest struct {
+	Names          []string `json:"Names"`
+	WithDecryption bool     `json:"WithDecryption,omitzero"`
+}
+
+func (v getParametersRequest) Validate(c *aws.Check) {
+	c.Required("Names", v.Names != nil)
+	if v.Names != nil {
+		c.Length("Names", len(v.Names), 1, 10)
+	}
+}
+
+type getParametersResult struct {
+	InvalidParameters []string    `json:"InvalidParameters,omitzero"`
+	Parameters        []parameter `json:"Parameters,omitzero"`
+}
+
 type parameter struct {
 	ARN              string   `json:"ARN,omitzero"`
 	DataType         string   `json:"DataType,omitzero"`
@@ -47,4 +90,19 @@ type parameter struct {
 	Type             string   `json:"Type,omitzero"`
 	Value            string   `json:"Value,omitzero"`
 	Version          *int64   `json:"Version,omitzero"`
+}
+
+type parameterStringFilter struct {
+	Key    string   `json:"Key"`
+	Option string   `json:"Option,omitzero"`
+	Values []string `json:"Values,omitzero"`
+}
+
+func (v parameterStringFilter) Validate(c *aws.Check) {
+	c.Required("Key", v.Key != "")
+	c.Length("Key", len([]rune(v.Key)), 0, 132)
+	c.Length("Option", len([]rune(v.Option)), 0, 10)
+	if v.Values != nil {
+		c.Length("Values", len(v.Values), 1, 50)
+	}
 }
