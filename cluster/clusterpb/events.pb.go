@@ -49,6 +49,8 @@ type Source struct {
 	SqsAttributes map[string]string `protobuf:"bytes,121,rep,name=sqs_attributes,json=sqsAttributes,proto3" json:"sqs_attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Queues and tables: the app's functions may change and delete it.
 	CreatedByFunction bool `protobuf:"varint,122,opt,name=created_by_function,json=createdByFunction,proto3" json:"created_by_function,omitempty"`
+	// Queues: SQS's ContentBasedDeduplication.
+	Deduplicate bool `protobuf:"varint,123,opt,name=deduplicate,proto3" json:"deduplicate,omitempty"`
 	// Queues that clients poll: how long a received message stays invisible, and how many
 	// times it is delivered before it is dead-lettered.
 	VisibilityTimeoutMs uint64 `protobuf:"varint,9,opt,name=visibility_timeout_ms,json=visibilityTimeoutMs,proto3" json:"visibility_timeout_ms,omitempty"`
@@ -184,6 +186,13 @@ func (x *Source) GetSqsAttributes() map[string]string {
 func (x *Source) GetCreatedByFunction() bool {
 	if x != nil {
 		return x.CreatedByFunction
+	}
+	return false
+}
+
+func (x *Source) GetDeduplicate() bool {
+	if x != nil {
+		return x.Deduplicate
 	}
 	return false
 }
@@ -392,8 +401,10 @@ type Trigger struct {
 	StartUnixMs int64 `protobuf:"varint,32,opt,name=start_unix_ms,json=startUnixMs,proto3" json:"start_unix_ms,omitempty"`
 	// Topics: a pattern in JSON for the attributes that the sender has set. Empty matches all events.
 	Attributes string `protobuf:"bytes,33,opt,name=attributes,proto3" json:"attributes,omitempty"`
-	// Topics: deliver SNS's notification document instead of the bare payload.
+	// Deliver SNS's notification for a topic, or for a table the record that DynamoDB sends to Kinesis.
 	Envelope bool `protobuf:"varint,34,opt,name=envelope,proto3" json:"envelope,omitempty"`
+	// Gets each failed event itself, which then does not stay among the trigger's dead letters.
+	DeadLetter *Destination `protobuf:"bytes,35,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	// Set by the state machine. Revision is the log index of the last change.
 	Revision      uint64 `protobuf:"varint,40,opt,name=revision,proto3" json:"revision,omitempty"`
 	CreatedUnixMs int64  `protobuf:"varint,41,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
@@ -667,6 +678,13 @@ func (x *Trigger) GetEnvelope() bool {
 		return x.Envelope
 	}
 	return false
+}
+
+func (x *Trigger) GetDeadLetter() *Destination {
+	if x != nil {
+		return x.DeadLetter
+	}
+	return nil
 }
 
 func (x *Trigger) GetRevision() uint64 {
@@ -2015,7 +2033,7 @@ var File_cluster_clusterpb_events_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
-	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xdc\a\n" +
+	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xfe\a\n" +
 	"\x06Source\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03app\x18\x02 \x01(\tR\x03app\x12\x12\n" +
@@ -2027,7 +2045,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\bdelay_ms\x18\b \x01(\x04R\adelayMs\x126\n" +
 	"\x04tags\x18x \x03(\v2\".covey.cluster.v1.Source.TagsEntryR\x04tags\x12R\n" +
 	"\x0esqs_attributes\x18y \x03(\v2+.covey.cluster.v1.Source.SqsAttributesEntryR\rsqsAttributes\x12.\n" +
-	"\x13created_by_function\x18z \x01(\bR\x11createdByFunction\x122\n" +
+	"\x13created_by_function\x18z \x01(\bR\x11createdByFunction\x12 \n" +
+	"\vdeduplicate\x18{ \x01(\bR\vdeduplicate\x122\n" +
 	"\x15visibility_timeout_ms\x18\t \x01(\x04R\x13visibilityTimeoutMs\x12!\n" +
 	"\fmax_receives\x18\n" +
 	" \x01(\rR\vmaxReceives\x12\x19\n" +
@@ -2058,8 +2077,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
 	"read_units\x18\x01 \x01(\x03R\treadUnits\x12\x1f\n" +
 	"\vwrite_units\x18\x02 \x01(\x03R\n" +
-	"writeUnits\"\xcc\n" +
-	"\n" +
+	"writeUnits\"\x8c\v\n" +
 	"\aTrigger\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -2095,7 +2113,9 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
 	"attributes\x18! \x01(\tR\n" +
 	"attributes\x12\x1a\n" +
-	"\benvelope\x18\" \x01(\bR\benvelope\x12\x1a\n" +
+	"\benvelope\x18\" \x01(\bR\benvelope\x12>\n" +
+	"\vdead_letter\x18# \x01(\v2\x1d.covey.cluster.v1.DestinationR\n" +
+	"deadLetter\x12\x1a\n" +
 	"\brevision\x18( \x01(\x04R\brevision\x12&\n" +
 	"\x0fcreated_unix_ms\x18) \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18* \x01(\x03R\rupdatedUnixMs\x12\"\n" +
@@ -2269,18 +2289,19 @@ var file_cluster_clusterpb_events_proto_depIdxs = []int32{
 	14, // 10: covey.cluster.v1.Trigger.retry:type_name -> covey.cluster.v1.Retry
 	15, // 11: covey.cluster.v1.Trigger.on_success:type_name -> covey.cluster.v1.Destination
 	15, // 12: covey.cluster.v1.Trigger.on_failure:type_name -> covey.cluster.v1.Destination
-	10, // 13: covey.cluster.v1.Route.webhook:type_name -> covey.cluster.v1.Webhook
-	11, // 14: covey.cluster.v1.Route.cors:type_name -> covey.cluster.v1.Cors
-	12, // 15: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
-	7,  // 16: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
-	6,  // 17: covey.cluster.v1.Route.authorizer:type_name -> covey.cluster.v1.Authorizer
-	9,  // 18: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
-	20, // 19: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	15, // 13: covey.cluster.v1.Trigger.dead_letter:type_name -> covey.cluster.v1.Destination
+	10, // 14: covey.cluster.v1.Route.webhook:type_name -> covey.cluster.v1.Webhook
+	11, // 15: covey.cluster.v1.Route.cors:type_name -> covey.cluster.v1.Cors
+	12, // 16: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
+	7,  // 17: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
+	6,  // 18: covey.cluster.v1.Route.authorizer:type_name -> covey.cluster.v1.Authorizer
+	9,  // 19: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
+	20, // 20: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_events_proto_init() }

@@ -135,6 +135,11 @@ func (tx txn) dropTriggers(triggers []*clusterpb.Trigger) {
 	}
 }
 
+// Destinations returns where a trigger sends the outcomes of its events. Those that it lacks are nil.
+func Destinations(t *clusterpb.Trigger) []*clusterpb.Destination {
+	return []*clusterpb.Destination{t.GetOnSuccess(), t.GetOnFailure(), t.GetDeadLetter()}
+}
+
 // triggersUsing returns, as trigger/NAME, the triggers that are bound to an object, and those
 // that have it as a destination of that kind and name, or as their authorizer.
 func (v *View) triggersUsing(bound []*clusterpb.Trigger, app AppName, kind, name string) (users []string) {
@@ -144,7 +149,7 @@ func (v *View) triggersUsing(bound []*clusterpb.Trigger, app AppName, kind, name
 	}
 	for _, t := range v.Triggers(app) {
 		authorizer := &clusterpb.Destination{Kind: boundFunction, Name: t.GetRoute().GetAuthorizer().GetFunction()}
-		named := slices.ContainsFunc([]*clusterpb.Destination{t.GetOnSuccess(), t.GetOnFailure(), authorizer}, isDestination)
+		named := slices.ContainsFunc(append(Destinations(t), authorizer), isDestination)
 		if named || slices.Contains(bound, t) {
 			users = append(users, "trigger/"+t.GetName())
 		}

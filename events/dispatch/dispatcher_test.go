@@ -201,6 +201,28 @@ func TestSuccessIsSettledWithItsResult(t *testing.T) {
 	})
 }
 
+func TestFailedEventMovesToTheDeadLetterDestination(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+			return &plugins.Result{FunctionError: &plugins.FunctionError{Type: "Boom", Message: "no"}}, nil
+		}
+		b.rule.DeadLetter = &Destination{Kind: ToTopic, Name: "failures"}
+		b.call(t, "r1", nil)
+		time.Sleep(5 * time.Minute)
+		synctest.Wait()
+		if left, r := b.left(asyncF), b.result(t, "r1"); len(left) != 0 || r.Status != StatusFailed {
+			t.Errorf("left %v, with the result %+v", left, r)
+		}
+		moved := b.streams["topic/default/failures"]
+		if len(moved) != 1 || string(moved[0].GetBody()) != `{"n":1}` {
+			t.Fatalf("the topic has %v", moved)
+		}
+		if got := moved[0].GetAttributes(); got["RequestID"] != "r1" || !strings.Contains(got["ErrorMessage"], "Boom") {
+			t.Errorf("its attributes are %v", got)
+		}
+	})
+}
+
 func TestFailuresAreRetriedThenDeadLettered(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {

@@ -45,6 +45,8 @@ type Rule struct {
 	// OnSuccess and OnFailure receive a record for each processed or dead-lettered
 	// message.
 	OnSuccess, OnFailure *Destination
+	// DeadLetter, if set, gets each failed event itself, which then leaves the queue.
+	DeadLetter *Destination
 	// ResultRetention is how long the result is stored under the message's ID; 0
 	// disables results.
 	ResultRetention time.Duration

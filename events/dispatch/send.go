@@ -102,15 +102,11 @@ func (b *batch) relay(ctx context.Context, i int) outcome {
 			m.Blob, m.BlobBytes = from.GetBlob(), from.GetBlobBytes()
 		}
 	}
-	m.Id, m.Key, m.Barrier = from.GetId(), from.GetKey(), from.GetBarrier()
+	m.Barrier = from.GetBarrier()
 	if b.rule.Label != nil {
 		m.Attributes[events.AttrSource], m.Attributes[events.AttrType] = b.rule.Label(from)
 	}
-	for name, value := range from.GetAttributes() {
-		if _, set := m.Attributes[name]; !set && (events.Portable(name) || name == events.AttrCaller) {
-			m.Attributes[name] = value
-		}
-	}
+	keepIdentity(m, from)
 	return outcome{kind: succeeded, next: b.d.direct(b.rule.App, to, m)}
 }
 
@@ -171,7 +167,7 @@ func (d *Dispatcher) send(ctx context.Context, app string, t *events.Task) outco
 	}
 	next := &eventspb.Message{
 		Id: m.GetId(), ContentType: m.GetContentType(), Body: m.GetBody(), Blob: m.GetBlob(), BlobBytes: m.GetBlobBytes(),
-		TimeUnixMs: m.GetTimeUnixMs(), Attributes: map[string]string{},
+		Key: m.GetKey(), TimeUnixMs: m.GetTimeUnixMs(), Attributes: map[string]string{},
 	}
 	if next.Blob != "" {
 		next.Body = nil

@@ -23,6 +23,8 @@ type settlement struct {
 	settle  *eventspb.Settle
 	appends []*eventspb.Append
 	puts    []*eventspb.Put
+	// moved means that one of the appends takes the event to the rule's DeadLetter.
+	moved bool
 	// key is the message's ordering key.
 	key string
 	// revoked is the task's Revoked context.
@@ -55,8 +57,8 @@ func (b *batch) settlements(ctx context.Context) []settlement {
 				}}
 			}
 		}
-		if final(c.settle) && b.runsOnce(t.GetMessage()) {
-			c.settle.Verdict = eventspb.Verdict_VERDICT_DONE // its result records a failure
+		if final(c.settle) && (c.moved || b.runsOnce(t.GetMessage())) {
+			c.settle.Verdict = eventspb.Verdict_VERDICT_DONE // the event is elsewhere, or its result records the failure
 		}
 		if c.key = key; !final(c.settle) {
 			waiting.add(key)
@@ -152,6 +154,9 @@ func (b *batch) followUp(ctx context.Context, c *settlement, t *eventspb.Deliver
 	if o.next != nil {
 		c.appends = append(c.appends, o.next)
 	}
+	if err := b.moveDeadLetter(ctx, c, t); err != nil {
+		return err
+	}
 	to := b.rule.OnFailure
 	if o.kind == succeeded {
 		to = b.rule.OnSuccess
@@ -180,13 +185,18 @@ func (b *batch) followUp(ctx context.Context, c *settlement, t *eventspb.Deliver
 	if err != nil {
 		return err
 	}
-	record := b.d.forward(b.rule, *to, m)
-	// A stream's triggers could multiply the record, so without room it waits in the send queue.
-	if record.GetStream() != "" && b.reserve(ctx, len(record.GetMessage())+int(m.GetBlobBytes())) != nil {
-		record = sendLater(b.rule, *to, m)
-	}
-	c.appends = append(c.appends, record)
+	c.appends = append(c.appends, b.appendTo(ctx, *to, m))
 	return nil
+}
+
+// appendTo returns the append that takes m to a destination.
+func (b *batch) appendTo(ctx context.Context, to Destination, m *eventspb.Message) *eventspb.Append {
+	next := b.d.forward(b.rule, to, m)
+	// A stream's triggers could multiply the message, so without room it waits in the send queue.
+	if next.GetStream() != "" && b.reserve(ctx, len(next.GetMessage())+int(m.GetBlobBytes())) != nil {
+		return sendLater(b.rule, to, m)
+	}
+	return next
 }
 
 // recordMessage returns the message that tells a destination about an outcome.

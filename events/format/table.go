@@ -74,32 +74,44 @@ type dynamoChange struct {
 	Keys           any    `json:"Keys"`
 	NewImage       any    `json:"NewImage,omitempty"`
 	OldImage       any    `json:"OldImage,omitempty"`
-	SequenceNumber string `json:"SequenceNumber"`
+	SequenceNumber string `json:"SequenceNumber,omitempty"`
 	SizeBytes      int    `json:"SizeBytes"`
-	StreamViewType string `json:"StreamViewType"`
+	StreamViewType string `json:"StreamViewType,omitempty"`
 }
 
 // keyAttribute is the attribute that holds an item's key.
 const keyAttribute = "key"
 
 // DynamoDB encodes table changes as a DynamoDB Streams event.
-func DynamoDB(changes []Change) ([]byte, error) {
-	return encodeRecords(changes, func(c Change) dynamoRecord {
-		r := dynamoRecord{
-			EventID: c.ID, EventName: c.EventName(), EventVersion: "1.1", EventSource: "aws:dynamodb", AWSRegion: arn.Region,
-			EventSourceARN: StreamARN(c.Table),
-			Change:         dynamoChange{Created: c.Time.Unix(), SequenceNumber: strconv.FormatUint(c.Sequence, 10)},
-		}
-		if c.Typed != nil {
-			r.Change.setTyped(c.Typed)
-		} else {
-			r.Change.setPlain(c)
-		}
-		if c.Expired {
-			r.UserIdentity = &dynamoIdentity{Type: "Service", PrincipalID: "dynamodb.amazonaws.com"}
-		}
-		return r
+func DynamoDB(changes []Change) ([]byte, error) { return encodeRecords(changes, newDynamoRecord) }
+
+// DynamoDBForKinesis encodes a change as the data of the record that DynamoDB puts into a Kinesis stream.
+func DynamoDBForKinesis(c Change) ([]byte, error) {
+	r := newDynamoRecord(c)
+	r.Change.Created = c.Time.UnixMilli()
+	r.Change.SequenceNumber = ""
+	r.Change.StreamViewType = ""
+	return encode(map[string]any{
+		"awsRegion": r.AWSRegion, "eventID": r.EventID, "eventName": r.EventName, "eventSource": r.EventSource,
+		"userIdentity": r.UserIdentity, "recordFormat": "application/json", "tableName": c.Table, "dynamodb": r.Change,
 	})
+}
+
+func newDynamoRecord(c Change) dynamoRecord {
+	r := dynamoRecord{
+		EventID: c.ID, EventName: c.EventName(), EventVersion: "1.1", EventSource: "aws:dynamodb", AWSRegion: arn.Region,
+		EventSourceARN: StreamARN(c.Table),
+		Change:         dynamoChange{Created: c.Time.Unix(), SequenceNumber: strconv.FormatUint(c.Sequence, 10)},
+	}
+	if c.Typed != nil {
+		r.Change.setTyped(c.Typed)
+	} else {
+		r.Change.setPlain(c)
+	}
+	if c.Expired {
+		r.UserIdentity = &dynamoIdentity{Type: "Service", PrincipalID: "dynamodb.amazonaws.com"}
+	}
+	return r
 }
 
 func (d *dynamoChange) setTyped(c *TypedChange) {

@@ -142,7 +142,7 @@ func (b *Bindings) compile(t *clusterpb.Trigger, format string) *binding {
 		Retry: dispatch.Retry{
 			Attempts: int(r.GetAttempts()), MinBackoff: millis(r.GetMinBackoffMs()), MaxBackoff: millis(r.GetMaxBackoffMs()), MaxAge: millis(r.GetMaxAgeMs()),
 		},
-		OnSuccess: destination(t.GetOnSuccess()), OnFailure: destination(t.GetOnFailure()),
+		OnSuccess: destination(t.GetOnSuccess()), OnFailure: destination(t.GetOnFailure()), DeadLetter: destination(t.GetDeadLetter()),
 	}}
 	if t.GetSchema() != "" {
 		source := b.resolve(t)

@@ -237,7 +237,7 @@ func Warnings(view *state.View, t *clusterpb.Trigger) []string {
 	for _, at := range []struct {
 		field string
 		to    *clusterpb.Destination
-	}{{"on_success", t.GetOnSuccess()}, {"on_failure", t.GetOnFailure()}} {
+	}{{"on_success", t.GetOnSuccess()}, {"on_failure", t.GetOnFailure()}, {"dead_letter", t.GetDeadLetter()}} {
 		if !destinationExists(view, app, at.to) {
 			all = append(all, fmt.Sprintf("%s: there is no %s %s yet", at.field, at.to.GetKind(), at.to.GetName()))
 		}
@@ -295,7 +295,7 @@ func SourcesOf(t *clusterpb.Trigger) (all []string) {
 	if name, _, _ := strings.Cut(t.GetRoute().GetFiles().GetBucket(), "/"); name != "" {
 		all = append(all, "bucket/"+name)
 	}
-	for _, to := range []*clusterpb.Destination{t.GetOnSuccess(), t.GetOnFailure()} {
+	for _, to := range state.Destinations(t) {
 		if Lookup(to.GetKind()).HasSource() {
 			all = append(all, to.GetKind()+"/"+to.GetName())
 		}

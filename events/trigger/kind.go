@@ -38,6 +38,8 @@ type Kind struct {
 	lambda func(resolved, []*eventspb.Delivery) ([]byte, error)
 	// google encodes an event as Google Cloud would. Without it, the kind lacks that format.
 	google func(resolved, *eventspb.Delivery) ([]byte, error)
+	// envelope encodes an event as one of AWS's services passes it to another. Only kinds with that setting have it.
+	envelope func(resolved, *eventspb.Delivery) ([]byte, error)
 	// lambdaID returns the ID that a Lambda function uses to report a failed event. The
 	// default is the message's ID.
 	lambdaID func(*eventspb.Delivery) string

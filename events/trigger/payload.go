@@ -58,8 +58,8 @@ func CallsLambda(view *state.View, t *clusterpb.Trigger) bool {
 // payloadOf returns the payload encoder for a trigger's format.
 func payloadOf(t resolved, format string) func(string, []*eventspb.Delivery) (*dispatch.Payload, error) {
 	return func(_ string, batch []*eventspb.Delivery) (*dispatch.Payload, error) {
-		if t.GetEnvelope() {
-			body, err := oneByOne(t, batch, notification)
+		if t.GetEnvelope() && t.kind.envelope != nil {
+			body, err := oneByOne(t, batch, t.kind.envelope)
 			return &dispatch.Payload{Body: body, ContentType: "application/json"}, err
 		}
 		switch format {

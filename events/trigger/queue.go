@@ -28,6 +28,7 @@ func queueKind() Kind {
 func queueSettings(s *clusterpb.Source) setting.List {
 	return append(setting.List{
 		{Name: "ordered", Value: &s.Ordered, Help: "deliver messages in order even if they have no key"},
+		{Name: "deduplicate", Value: &s.Deduplicate, Help: "drop a message of an SQS client if one with the same body arrived in the last ten minutes"},
 		{Name: "delay", Value: duration(&s.DelayMs), Max: uint64(events.MaxDelay.Milliseconds()), Help: "how long to delay the delivery of a new message"},
 		{
 			Name: "visibilityTimeout", Value: duration(&s.VisibilityTimeoutMs), Default: "30s", Max: 12 * setting.Hour,

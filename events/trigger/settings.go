@@ -70,6 +70,10 @@ func consumerSettings(t *clusterpb.Trigger) setting.List {
 	}, deliverySettings(t)...)
 }
 
+func envelopeSetting(t *clusterpb.Trigger) setting.Setting {
+	return setting.Setting{Name: "envelope", Value: &t.Envelope, Help: "deliver the document that SNS sends to a queue, or that DynamoDB sends to Kinesis"}
+}
+
 // changeSettings apply to triggers whose events are changes to keys.
 func changeSettings(t *clusterpb.Trigger) setting.List {
 	return append(setting.List{
@@ -91,6 +95,7 @@ func deliverySettings(t *clusterpb.Trigger) setting.List {
 		{Name: "maxAge", Value: duration(&r.MaxAgeMs), Default: "6h", Max: 365 * setting.Day, Help: "how long an event is retried after its first attempt, or an asynchronous call after it was accepted"},
 		{Name: "onSuccess", Value: destinationValue(&t.OnSuccess), Help: "destination for a record of each processed event: KIND/NAME or a URL"},
 		{Name: "onFailure", Value: destinationValue(&t.OnFailure), Help: "destination for a record of each failed event: KIND/NAME or a URL"},
+		{Name: "deadLetter", Value: destinationValue(&t.DeadLetter), Help: "queue/NAME or topic/NAME that each failed event moves to, instead of the trigger's own dead letters"},
 	}
 }
 
@@ -99,6 +104,14 @@ func checkDelivery(t *clusterpb.Trigger) error {
 	forwards := t.GetReceiver() != "" || t.GetTarget() != nil
 	if forwards && (t.GetRoute() != nil || t.GetAsync() != nil) {
 		return fmt.Errorf("%s can receive events only from a source or a schedule", Target(t))
+	}
+	if to := t.GetDeadLetter(); to != nil {
+		if to.GetKind() != "queue" && to.GetKind() != "topic" {
+			return errors.New("deadLetter must be queue/NAME or topic/NAME; for other destinations, use onFailure")
+		}
+		if to.GetKind() == t.GetSource().GetKind() && to.GetName() == t.GetSource().GetName() {
+			return errors.New("deadLetter is the trigger's own source; name another queue")
+		}
 	}
 	if t.GetFormat() == "google" && (kindOf(t).google == nil || t.GetBatch() > 1) {
 		return errors.New("format google needs a bucket or a topic, and has no batches")

@@ -22,7 +22,7 @@ func tableKind() Kind {
 		Example:    "users",
 		Subscribes: true,
 		source:     tableSettings,
-		trigger:    changeSettings,
+		trigger:    tableTriggerSettings,
 		content: changeContent(func(t resolved, d *eventspb.Delivery, c *eventspb.Change) any {
 			return rowDetail(rowOf(t, d, c))
 		}),
@@ -32,7 +32,14 @@ func tableKind() Kind {
 			}))
 		},
 		lambdaID: sequenceNumber,
+		envelope: func(t resolved, d *eventspb.Delivery) ([]byte, error) {
+			return format.DynamoDBForKinesis(rowOf(t, d, changeOf(d.GetMessage())))
+		},
 	}
+}
+
+func tableTriggerSettings(t *clusterpb.Trigger) setting.List {
+	return append(changeSettings(t), envelopeSetting(t))
 }
 
 func tableSettings(s *clusterpb.Source) setting.List {

@@ -21,6 +21,7 @@ func topicKind() Kind {
 		Subscribes: true,
 		source:     retention("5m"),
 		trigger:    topicSettings,
+		envelope:   notification,
 		google: func(t resolved, d *eventspb.Delivery) ([]byte, error) {
 			return format.PubSub(t.GetApp(), t.GetName(), message(t, d))
 		},
@@ -37,7 +38,7 @@ func topicSettings(t *clusterpb.Trigger) setting.List {
 	}
 	return append(consumerSettings(t), setting.List{
 		{Name: "attributes", Value: (*setting.JSON)(&t.Attributes), Validate: check, Help: "pattern that an event's attributes must match, as in a filter policy of SNS"},
-		{Name: "envelope", Value: &t.Envelope, Help: "wrap each payload in the notification that SNS sends to queues and servers"},
+		envelopeSetting(t),
 	}...)
 }
 

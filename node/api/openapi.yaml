@@ -3913,6 +3913,9 @@ components:
       description: AppSource is a source of an AppSpec.
       properties:
         connection: {description: '`connection` to the server that holds the events.', type: string}
+        deduplicate:
+          description: Drop a message of an SQS client if one with the same body arrived in the last ten minutes.
+          type: boolean
         delay_ms:
           description: How long to delay the delivery of a new message (at most 7d).
           minimum: 0
@@ -5886,6 +5889,9 @@ components:
         app: {type: string}
         connection: {description: '`connection` to the server that holds the events.', type: string}
         created: {format: date-time, type: string}
+        deduplicate:
+          description: Drop a message of an SQS client if one with the same body arrived in the last ten minutes.
+          type: boolean
         delay_ms:
           description: How long to delay the delivery of a new message (at most 7d).
           minimum: 0
@@ -5947,6 +5953,9 @@ components:
       description: SourceSpec holds the settings of a source. A zero field selects the default.
       properties:
         connection: {description: '`connection` to the server that holds the events.', type: string}
+        deduplicate:
+          description: Drop a message of an SQS client if one with the same body arrived in the last ten minutes.
+          type: boolean
         delay_ms:
           description: How long to delay the delivery of a new message (at most 7d).
           minimum: 0
@@ -6483,13 +6492,16 @@ components:
           type: integer
         cors_methods: {description: Methods allowed in cross-origin requests., items: {type: string}, type: array}
         created: {format: date-time, type: string}
+        dead_letter:
+          description: '`queue`/NAME or topic/NAME that each failed event moves to, instead of the trigger''s own dead letters.'
+          type: string
         description: {description: Free-form description., type: string}
         domains:
           description: Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.
           items: {type: string}
           type: array
         envelope:
-          description: Wrap each payload in the notification that SNS sends to queues and servers.
+          description: Deliver the document that SNS sends to a queue, or that DynamoDB sends to Kinesis.
           type: boolean
         format:
           description: Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).
@@ -6651,13 +6663,16 @@ components:
           minimum: 0
           type: integer
         cors_methods: {description: Methods allowed in cross-origin requests., items: {type: string}, type: array}
+        dead_letter:
+          description: '`queue`/NAME or topic/NAME that each failed event moves to, instead of the trigger''s own dead letters.'
+          type: string
         description: {description: Free-form description., type: string}
         domains:
           description: Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.
           items: {type: string}
           type: array
         envelope:
-          description: Wrap each payload in the notification that SNS sends to queues and servers.
+          description: Deliver the document that SNS sends to a queue, or that DynamoDB sends to Kinesis.
           type: boolean
         format:
           description: Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).

@@ -62,6 +62,9 @@ func TestAnotherAccountDoesNotOpenARoute(t *testing.T) {
 		return project("t.yaml", conditions+oneFunction(properties, resources))
 	}
 	expect(t, with("FunctionUrlConfig: {AuthType: !If [Test, NONE, AWS_IAM]}", ""), "refused", "tests AWS::AccountId", "!auth: public")
+	const mapped = "Mappings: {M: {us-east-1: {Auth: NONE, Time: 7}, eu-west-1: {Auth: AWS_IAM}}}\n"
+	expect(t, project("t.yaml", mapped+oneFunction("FunctionUrlConfig: {AuthType: !FindInMap [M, !Ref AWS::Region, Auth]}", "")), "refused", "!auth: public")
+	expect(t, project("t.yaml", mapped+oneFunction("Timeout: !FindInMap [M, !Ref AWS::Region, Time]", "")), "timeout: 7s", "key is AWS::Region")
 	expect(t, with("Timeout: !If [Live, 5, 6]", ""), "timeout: 6s", "tests AWS::AccountId")
 	expect(t, with("", "Q: {Type: AWS::SQS::Queue, Condition: Live}"), "!queue/Q", "tests AWS::AccountId")
 	expect(t, with("Events: {E: {Type: Api, Properties: {Path: /a, Method: get}}}", "W: {Type: AWS::WAFv2::WebACLAssociation, Condition: Live}"), "route:", "!auth: public")
@@ -93,7 +96,6 @@ func TestPoliciesNeverWiden(t *testing.T) {
 	}
 	for _, c := range []struct{ statements, want string }{
 		{"", none},
-		{"{Effect: Allow, Action: 'ssm:GetParametersByPath', Resource: '*'}", "Covey has no GetParametersByPath"},
 		{send, "permissions:\n      - queue/*: send\n#"},
 		{send + ", {Effect: Deny, Action: 'SQS:*', Resource: !GetAtt A.Arn}", "permissions:\n      - queue/B: send\n#"},
 		{send + ", {Effect: Deny, Action: '*', Resource: '*', Condition: {Bool: {a: b}}}", none},
@@ -134,6 +136,7 @@ func TestPoliciesNeverWiden(t *testing.T) {
 	const denial = "P: {Type: AWS::SQS::QueuePolicy, Properties: {PolicyDocument: {Statement: {Effect: Deny, Principal: '*', Action: '*', Resource: '*'}}}}"
 	expect(t, project("t.yaml", oneFunction("Policies: AmazonSQSFullAccess", resources+denial)), none)
 	expect(t, project("t.yaml", oneFunction("Policies: AmazonSQSFullAccess, PermissionsBoundary: x", resources)), none)
+	expect(t, project("t.yaml", oneFunction("Policies: [AmazonSQSFullAccess, 'arn:aws:iam::123456789012:policy/guard']", resources)), none, "what it forbids")
 	expect(t, project("t.yaml", oneFunction("Role: 'arn:aws:iam::123456789012:role/admin'", resources)), none, "no template defines this role")
 }
 

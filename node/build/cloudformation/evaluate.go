@@ -84,6 +84,10 @@ func (tmpl *template) call(n *node, name string, raw *node) *node {
 	case name == "Fn::Select" && len(args) == 2:
 		return pick(n, args[0].peek(), args[1])
 	case name == "Fn::FindInMap" && len(args) >= 3:
+		if tested := tmpl.placeUsedBy(raw, map[string]bool{}); tested != "" {
+			tmpl.t.note(placeLevel(n), n, "the mapping's key is %s, which is %s on Covey; to keep the value that it has on AWS, use a parameter instead",
+				tested, tmpl.pseudoParameter(tested))
+		}
 		return tmpl.findInMap(n, args)
 	case name == "Fn::ImportValue" && argument.isScalar():
 		return tmpl.t.importValue(n, argument.value)
@@ -244,14 +248,18 @@ func (tmpl *template) notePlace(at, condition *node) bool {
 	if tested == "" {
 		return false
 	}
-	level := Differs
-	_, property, _ := strings.Cut(at.path(), ".")
-	if slices.ContainsFunc(strings.Split(property, "."), accessKey.MatchString) && !strings.Contains(property, "Variables.") {
-		level = Refused
-	}
-	tmpl.t.note(level, at, "the condition %s tests %s, which is %s on Covey; to keep the result that it has on AWS, test a parameter instead",
+	tmpl.t.note(placeLevel(at), at, "the condition %s tests %s, which is %s on Covey; to keep the result that it has on AWS, test a parameter instead",
 		condition.peek(), tested, tmpl.pseudoParameter(tested))
 	return true
+}
+
+// placeLevel returns how grave it is that a value depends on the region, the account or the stack.
+func placeLevel(at *node) Level {
+	_, property, _ := strings.Cut(at.path(), ".")
+	if slices.ContainsFunc(strings.Split(property, "."), accessKey.MatchString) && !strings.Contains(property, "Variables.") {
+		return Refused
+	}
+	return Differs
 }
 
 var placeParameter = regexp.MustCompile(`AWS::(Region|AccountId|StackName)`)
@@ -262,7 +270,12 @@ func (tmpl *template) placeIn(name string, seen map[string]bool) string {
 		return ""
 	}
 	seen[name] = true
-	for n := range tmpl.top.child("Conditions").child(name).scalars() {
+	return tmpl.placeUsedBy(tmpl.top.child("Conditions").child(name), seen)
+}
+
+// placeUsedBy is placeIn for an expression.
+func (tmpl *template) placeUsedBy(expression *node, seen map[string]bool) string {
+	for n := range expression.scalars() {
 		tested := placeParameter.FindString(n.value)
 		if n.key == "Condition" {
 			tested = tmpl.placeIn(n.value, seen)

@@ -170,7 +170,11 @@ func (t *translator) connectFunction(r *resource) {
 	p, f := r.properties, r.function
 	deadLetters := cmp.Or(p.get("DeadLetterQueue"), p.get("DeadLetterConfig"))
 	deadLetters.get("Type").accept("SQS", "SNS")
-	t.deadLetters(f.async, deadLetters.get("TargetArn"), f)
+	if deadLetters != nil && p.child("DurableConfig") != nil {
+		t.leaveOut(deadLetters, "a failed execution stays among the function's own dead letters; to be told, add an OnFailure destination")
+	} else {
+		t.deadLetters(f.async, deadLetters.get("TargetArn"), f)
+	}
 	t.invokeConfig(f, p.get("EventInvokeConfig"))
 	for _, event := range p.get("Events").entries() {
 		if !t.skips(r.id+"."+event.key, event) {
@@ -218,15 +222,14 @@ func (t *translator) destination(settings *mapping, key string, n *node, f *func
 	}
 }
 
-// deadLetters sets onFailure for a dead-letter queue or topic. The function may be nil.
+// deadLetters names a dead-letter queue or topic. The function may be nil.
 func (t *translator) deadLetters(settings *mapping, n *node, f *function) {
 	if n == nil {
 		return
 	}
 	if to, ok := t.targetOf(n, n, "queue", "topic"); ok {
-		settings.set("onFailure", to.String())
+		settings.set("deadLetter", to.String())
 		f.allowSend(to)
-		t.note(Differs, n, "%s gets a record of each failure; its consumer finds the event in requestPayload", to)
 	}
 }
 

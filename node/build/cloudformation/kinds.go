@@ -100,14 +100,13 @@ func dataKinds() []kind {
 		},
 		{
 			types: "AWS::DynamoDB::Table AWS::DynamoDB::GlobalTable", summary: "a typed table with its indexes, expiry and stream",
-			becomes: "table", nameProperty: "TableName", declare: (*translator).table,
+			becomes: "table", nameProperty: "TableName", declare: (*translator).table, connect: (*translator).tableToStream,
 			shape: shape{
 				ignored: "BillingMode TableClass DeletionProtectionEnabled ContributorInsightsSpecification.Enabled " + throughput +
 					" GlobalSecondaryIndexes." + throughput + " SSESpecification.SSEEnabled|SSEType" + tags,
 				reported: map[string]string{
 					"SSESpecification.KMSMasterKeyId":  noEncryption,
 					"PointInTimeRecoverySpecification": "schedule backups of the cluster; see `covey backup --help`",
-					"KinesisStreamSpecification":       "add a trigger from the table to the stream, whose records then have Covey's format",
 					"Replicas":                         "a cluster has one region, and replicates each table on its voters",
 				},
 			},

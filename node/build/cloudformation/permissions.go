@@ -34,9 +34,11 @@ func (t *translator) grantPolicies(f *function) {
 			t.noteForeignServices(s)
 		}
 	}
-	if f.role.boundary != nil && len(allowed) > 0 {
-		t.note(LeftOut, f.role.boundary, "Covey cannot tell what the boundary forbids, so the policies grant nothing; remove it if they stay within it")
-		allowed = nil
+	for _, s := range f.role.statements {
+		if s.opaque != "" && len(allowed) > 0 {
+			t.note(LeftOut, s.at, "Covey cannot tell what it forbids, so the other policies of %s grant nothing; %s", f.name, s.opaque)
+			allowed = nil
+		}
 	}
 	rules := f.grants
 	for _, wide := range allowed {
@@ -210,7 +212,10 @@ func (t *translator) narrow(g grant, denied []grant) []grant {
 	}
 	conflict := slices.IndexFunc(denied, g.overlaps)
 	stem := strings.TrimSuffix(g.name, "*")
-	expressible := g.action == readSecret && stem == g.name || g.action != readSecret && !notInName.MatchString(stem)
+	expressible := !notInName.MatchString(stem)
+	if g.action == readSecret { // a function lists each secret in full
+		expressible = stem == g.name
+	}
 	if conflict < 0 && expressible && !strings.ContainsAny(stem, "*?") {
 		return []grant{g}
 	}
@@ -330,9 +335,6 @@ func (t *translator) noteForeignServices(s statement) {
 		if name != "*" && !slices.Contains(strings.Fields(servedServices), name) {
 			foreign = append(foreign, name)
 		}
-	}
-	if !s.deny && slices.Contains(s.actions, "ssm:GetParametersByPath") {
-		t.note(Differs, s.at, "Covey has no GetParametersByPath; if the handler calls it, read the parameters by name")
 	}
 	if slices.Sort(foreign); len(foreign) > 0 {
 		t.note(LeftOut, s.at, "Covey has no %s; to keep using it on AWS, give its client credentials and an endpoint", strings.Join(slices.Compact(foreign), ", "))

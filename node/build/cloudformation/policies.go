@@ -158,8 +158,11 @@ func (t *translator) managedPolicy(n *node) []statement {
 	name := n.peek()
 	if _, path, byAWS := strings.Cut(name, ":iam::aws:policy/"); byAWS {
 		name = path[strings.LastIndex(path, "/")+1:]
+	} else if hasHole(name) || strings.HasPrefix(name, "arn:") { // SAM takes a bare name for one of AWS's
+		t.leaveOut(n, "no template defines the policy %s; import its template too, or write it as statements", name)
+		return []statement{{at: n, opaque: "define the policy in a template, or remove it"}}
 	}
-	if name == "AWSDenyAll" {
+	if name == "AWSDenyAll" || strings.HasPrefix(name, "AWSCompromisedKeyQuarantine") {
 		return []statement{{at: n, deny: true, actions: []string{"*"}, resources: []string{"*"}}}
 	}
 	actions, known := managedPolicies()[name]

@@ -14,13 +14,19 @@ type statement struct {
 	actions, resources []string
 	// doubt is the reason that an Allow grants nothing, or "".
 	doubt string
+	// opaque is the remedy for a policy that the templates do not show. It may deny anything.
+	opaque string
 }
 
 // role holds the policies of functions.
-type role struct {
-	statements []statement
-	// boundary is set if a permissions boundary limits the statements.
-	boundary *node
+type role struct{ statements []statement }
+
+// limit adds a permissions boundary, which may be nil.
+func (r *role) limit(boundary *node) {
+	if boundary != nil {
+		boundary.dismiss()
+		r.statements = append(r.statements, statement{at: boundary, opaque: "remove the boundary if they stay within it"})
+	}
 }
 
 // statements reads a policy document.
@@ -94,8 +100,8 @@ func (t *translator) roleOf(n *node) *role {
 
 func (t *translator) role(r *resource) {
 	p := r.properties
-	r.role = &role{boundary: p.get("PermissionsBoundary")}
-	r.role.boundary.dismiss()
+	r.role = new(role)
+	r.role.limit(p.get("PermissionsBoundary"))
 	if name := p.get("RoleName").peek(); name != "" {
 		t.roles[name] = r.role
 	}
@@ -119,8 +125,7 @@ func (t *translator) assumeRole(f *function) {
 		}
 		return
 	}
-	f.role.boundary = p.get("PermissionsBoundary")
-	f.role.boundary.dismiss()
+	f.role.limit(p.get("PermissionsBoundary"))
 	for _, n := range p.get("Policies").list() {
 		switch {
 		case n.isScalar():

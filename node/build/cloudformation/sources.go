@@ -68,9 +68,7 @@ func (t *translator) queue(r *resource) {
 	settings.set("ordered", p.get("FifoQueue").flag(false))
 	settings.set("delay", seconds(p.get("DelaySeconds").number(0)))
 	settings.set("visibilityTimeout", secondsUnless(q.visibility, defaultVisibility))
-	if n := p.get("ContentBasedDeduplication"); n.flag(false) {
-		t.note(LeftOut, n, "give each message a MessageDeduplicationId, or set this attribute with SetQueueAttributes")
-	}
+	settings.set("deduplicate", p.get("ContentBasedDeduplication").flag(false))
 }
 
 // finishQueue sets the limit of a queue that clients poll. A trigger has its own.
@@ -135,6 +133,24 @@ func (t *translator) table(r *resource) {
 	p.get("PointInTimeRecoverySpecification", "PointInTimeRecoveryEnabled").accept("false")
 	if document := p.get("ResourcePolicy", "PolicyDocument"); document != nil {
 		t.applyResourcePolicy(document)
+	}
+}
+
+// tableToStream sends a table's changes to a stream.
+func (t *translator) tableToStream(r *resource) {
+	n := r.properties.get("KinesisStreamSpecification")
+	if n == nil {
+		return
+	}
+	n.get("ApproximateCreationDateTimePrecision").accept("MILLISECOND")
+	to, ok := t.targetOf(n.get("StreamArn"), n, "stream")
+	if !ok {
+		return
+	}
+	table := t.nameOf(r)
+	t.addTrigger(table+"-changes", to, "table", table).settings.set("envelope", true)
+	if t.sources["table/"+table].get("images") != nil {
+		t.note(Differs, n, "its records have only the images of the table's StreamViewType; to get both, set NEW_AND_OLD_IMAGES")
 	}
 }
 

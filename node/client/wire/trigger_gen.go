@@ -33,6 +33,8 @@ type TriggerSpec struct {
 	OnSuccess string `json:"on_success,omitempty"`
 	// Destination for a record of each failed event: KIND/NAME or a URL.
 	OnFailure string `json:"on_failure,omitempty"`
+	// Queue/NAME or topic/NAME that each failed event moves to, instead of the trigger's own dead letters.
+	DeadLetter string `json:"dead_letter,omitempty"`
 	// JSON Schema that each event must satisfy.
 	Schema json.RawMessage `json:"schema,omitempty"`
 	// Create the trigger in the paused state.
@@ -43,7 +45,7 @@ type TriggerSpec struct {
 	Topic string `json:"topic,omitempty"`
 	// Pattern that an event's attributes must match, as in a filter policy of SNS.
 	Attributes json.RawMessage `json:"attributes,omitempty"`
-	// Wrap each payload in the notification that SNS sends to queues and servers.
+	// Deliver the document that SNS sends to a queue, or that DynamoDB sends to Kinesis.
 	Envelope bool `json:"envelope,omitempty"`
 	// Where the subscription starts: now, all or an RFC 3339 time (default now).
 	Start string `json:"start,omitempty"`
@@ -141,6 +143,8 @@ type TriggerSpec struct {
 type SourceSpec struct {
 	// Deliver messages in order even if they have no key.
 	Ordered bool `json:"ordered,omitempty"`
+	// Drop a message of an SQS client if one with the same body arrived in the last ten minutes.
+	Deduplicate bool `json:"deduplicate,omitempty"`
 	// How long to delay the delivery of a new message (at most 7d).
 	DelayMS uint64 `json:"delay_ms,omitempty"`
 	// How long a received message stays hidden from other consumers (default 30s; at most 12h).

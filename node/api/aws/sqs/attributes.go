@@ -62,6 +62,8 @@ func (q queue) attribute(name string) string {
 		return fmt.Sprint(q.GetVisibilityTimeoutMs() / 1000)
 	case "FifoQueue":
 		return fmt.Sprint(q.GetOrdered())
+	case "ContentBasedDeduplication":
+		return fmt.Sprint(q.GetDeduplicate() || q.GetSqsAttributes()[name] == "true")
 	}
 	return cmp.Or(q.GetSqsAttributes()[name], settable[name].initial)
 }
@@ -101,6 +103,9 @@ func (s service) configure(ctx context.Context, r *aws.Request, q queue, attribu
 			q.VisibilityTimeoutMs = max(n*1000, 1) // 0 would mean the default
 		case "FifoQueue":
 			q.Ordered = value == "true"
+		case "ContentBasedDeduplication":
+			q.Deduplicate = value == "true"
+			delete(q.SqsAttributes, name) // where earlier builds kept it
 		default:
 			proto.Merge(q.Source, &clusterpb.Source{SqsAttributes: map[string]string{name: value}})
 		}

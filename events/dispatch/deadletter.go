@@ -1,0 +1,65 @@
+package dispatch
+
+import (
+	"context"
+	"strings"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// maxErrorMessage is the length of the attribute ErrorMessage in bytes, as on Lambda.
+const maxErrorMessage = 1 << 10
+
+// moveDeadLetter adds the write that takes a failed event to the rule's DeadLetter. An event stays
+// among the queue's own dead letters if it is part of a loop, or if it cannot be read or encoded.
+func (b *batch) moveDeadLetter(ctx context.Context, c *settlement, t *eventspb.Delivery) error {
+	from := t.GetMessage()
+	dead := c.settle.GetVerdict() == eventspb.Verdict_VERDICT_DEAD
+	if !dead || b.rule.DeadLetter == nil || depthOf(from) > plugins.MaxDepth {
+		return nil
+	}
+	if from.GetBlob() != "" && len(from.GetBody()) == 0 {
+		return nil
+	}
+	// As on AWS, a queue's message moves unchanged, and any other event as the function got it.
+	event := &Payload{Body: from.GetBody(), ContentType: from.GetContentType()}
+	if b.kind != events.KindQueue && b.rule.Payload != nil {
+		var err error
+		if event, err = b.rule.Payload(b.queue, []*eventspb.Delivery{t}); err != nil {
+			return nil
+		}
+	}
+	m, err := b.d.message(ctx, from, event.ContentType, event.Body, b.d.cfg.Clock.Now())
+	if err != nil {
+		return err
+	}
+	if b.kind == events.KindQueue {
+		keepIdentity(m, from)
+	} else {
+		describeFailure(m, from.GetId(), c.settle.GetReason())
+	}
+	c.appends = append(c.appends, b.appendTo(ctx, *b.rule.DeadLetter, m))
+	c.moved = true
+	return nil
+}
+
+// describeFailure sets the attributes that Lambda gives to a dead letter.
+func describeFailure(m *eventspb.Message, id, reason string) {
+	reason = strings.ToValidUTF8(reason[:min(len(reason), maxErrorMessage)], "")
+	events.SetAttribute(m.Attributes, "RequestID", events.Attribute{Type: "String", Value: id})
+	events.SetAttribute(m.Attributes, "ErrorCode", events.Attribute{Type: "Number", Value: "200"})
+	events.SetAttribute(m.Attributes, "ErrorMessage", events.Attribute{Type: "String", Value: reason})
+}
+
+// keepIdentity gives m the ID, the key and the attributes of the message that it replaces.
+func keepIdentity(m, from *eventspb.Message) {
+	m.Id = from.GetId()
+	m.Key = from.GetKey()
+	for name, value := range from.GetAttributes() {
+		if _, set := m.Attributes[name]; !set && (events.Portable(name) || name == events.AttrCaller) {
+			m.Attributes[name] = value
+		}
+	}
+}
