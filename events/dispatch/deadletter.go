@@ -2,8 +2,10 @@ package dispatch
 
 import (
 	"context"
+	"errors"
 	"strings"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/plugins"
@@ -13,15 +15,17 @@ import (
 const maxErrorMessage = 1 << 10
 
 // moveDeadLetter adds the write that takes a failed event to the rule's DeadLetter. An event stays
-// among the queue's own dead letters if it is part of a loop, or if it cannot be read or encoded.
+// among the queue's own dead letters if it is part of a loop, or if it cannot be read, encoded or stored whole.
 func (b *batch) moveDeadLetter(ctx context.Context, c *settlement, t *eventspb.Delivery) error {
 	from := t.GetMessage()
 	dead := c.settle.GetVerdict() == eventspb.Verdict_VERDICT_DEAD
 	if !dead || b.rule.DeadLetter == nil || depthOf(from) > plugins.MaxDepth {
 		return nil
 	}
-	if from.GetBlob() != "" && len(from.GetBody()) == 0 {
+	if err := b.d.fetch(ctx, from); errors.Is(err, blob.ErrLost) || hasLargeMetadata(from) {
 		return nil
+	} else if err != nil {
+		return err
 	}
 	// As on AWS, a queue's message moves unchanged, and any other event as the function got it.
 	event := &Payload{Body: from.GetBody(), ContentType: from.GetContentType()}
@@ -35,13 +39,16 @@ func (b *batch) moveDeadLetter(ctx context.Context, c *settlement, t *eventspb.D
 	if err != nil {
 		return err
 	}
-	if b.kind == events.KindQueue {
+	if !b.rule.Internal {
 		keepIdentity(m, from)
-	} else {
+		m.Tombstone = from.GetTombstone() && len(event.Body) == 0
+	}
+	if b.kind != events.KindQueue {
 		describeFailure(m, from.GetId(), c.settle.GetReason())
 	}
-	c.appends = append(c.appends, b.appendTo(ctx, *b.rule.DeadLetter, m))
-	c.moved = true
+	// The trigger moves the event, so the function needs no permission to send there.
+	c.moved = b.appendTo(ctx, &Rule{App: b.rule.App, Receiver: b.rule.recipient()}, *b.rule.DeadLetter, m)
+	c.appends = append(c.appends, c.moved)
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 
@@ -40,6 +41,9 @@ func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.S
 		if err != nil {
 			return nil, fmt.Errorf("store a dead letter or destination record: %w", err)
 		}
+		if c.moved != nil { // so that it is not delivered again behind an earlier event
+			c.settle.Verdict = eventspb.Verdict_VERDICT_DEAD
+		}
 		verdicts[at] = c.settle
 	}
 	var counts [eventspb.Verdict_VERDICT_DEAD + 1]float64
@@ -59,6 +63,9 @@ func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.S
 // record stores a settlement's writes, with m as a dead letter if that is the verdict. It waits
 // for a full quota or disk, because giving up would repeat the finished calls of the whole batch.
 func (d *Dispatcher) record(ctx context.Context, m *eventspb.Message, c settlement) error {
+	if c.moved != nil { // no lease fences the write
+		c.moved.Dedup = fmt.Sprintf("%.16x", sha256.Sum256([]byte(c.settle.GetLease().GetQueue()+" "+letterID(m, c.settle))))
+	}
 	for n := uint32(1); c.settle.GetVerdict() == eventspb.Verdict_VERDICT_DEAD; n++ {
 		letter, err := DeadLetter(ctx, d.cfg.Blobs, m, c.settle)
 		if err == nil {
@@ -89,7 +96,7 @@ func DeadLetter(ctx context.Context, blobs Blobs, m *eventspb.Message, dead *eve
 		m = proto.CloneOf(m)
 		m.Body, m.Blob, m.BlobBytes = nil, digest, size
 	}
-	if proto.Size(m)-len(m.GetBody()) > maxLetterMetadata || max(len(m.GetId()), len(m.GetKey())) > maxLetterKey {
+	if hasLargeMetadata(m) {
 		m = &eventspb.Message{
 			Id: fmt.Sprintf("%.200s", m.GetId()), TimeUnixMs: m.GetTimeUnixMs(), Body: m.GetBody(), Blob: m.GetBlob(), BlobBytes: m.GetBlobBytes(),
 			Tombstone: m.GetTombstone(),
@@ -98,7 +105,16 @@ func DeadLetter(ctx context.Context, blobs Blobs, m *eventspb.Message, dead *eve
 		dead.Reason += " (its key and attributes were too large to keep)"
 	}
 	return &eventspb.Append{
-		Queue: dead.GetLease().GetQueue(), Message: events.Encode(m), Dedup: fmt.Sprintf("%.200s@%d", m.GetId(), dead.GetLease().GetSeq()), // senders may repeat IDs
+		Queue: dead.GetLease().GetQueue(), Message: events.Encode(m), Dedup: letterID(m, dead),
 		DeadReason: cmp.Or(dead.GetReason(), "it was rejected"), Attempt: dead.GetLease().GetAttempt(),
 	}, nil
+}
+
+func hasLargeMetadata(m *eventspb.Message) bool {
+	return proto.Size(m)-len(m.GetBody()) > maxLetterMetadata || max(len(m.GetId()), len(m.GetKey())) > maxLetterKey
+}
+
+// letterID identifies a failed message within its source. Senders may repeat IDs.
+func letterID(m *eventspb.Message, dead *eventspb.Settle) string {
+	return fmt.Sprintf("%.200s@%d", m.GetId(), dead.GetLease().GetSeq())
 }

@@ -68,6 +68,35 @@ func TestProcessAnswersOnlyOnceItsWritesAreDurable(t *testing.T) {
 	}
 }
 
+func TestEventOfAnEngineMovesOnceAndWhole(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.rule.Retry.Attempts = 1
+		b.rule.DeadLetter = &Destination{Kind: ToQueue, Name: "failed"}
+		var moved *eventspb.Append
+		b.fakeBroker.mu.Lock()
+		b.fail = func(txn *eventspb.Txn) error {
+			moved = txn.GetAppends()[0]
+			txn.Appends = nil
+			return nil
+		}
+		b.fakeBroker.mu.Unlock()
+		verdicts, err := b.d.Process(t.Context(), &events.Work{Queue: asyncF, Tasks: []*events.Task{{Delivery: &eventspb.Delivery{
+			Lease:   &eventspb.Lease{Queue: asyncF, Attempt: 2},
+			Message: &eventspb.Message{Id: "m", Key: "ann", Tombstone: true, Attributes: map[string]string{"shop": "7"}},
+		}}}})
+		m := new(eventspb.Message)
+		if err := errors.Join(err, proto.Unmarshal(moved.GetMessage(), m)); err != nil {
+			t.Fatal(err)
+		}
+		if verdicts[0].GetVerdict() != eventspb.Verdict_VERDICT_DEAD || moved.GetDedup() == "" || moved.GetDeadReason() != "" {
+			t.Errorf("got %v, and the append %v", verdicts, moved)
+		}
+		if m.GetKey() != "ann" || !m.GetTombstone() || m.GetAttributes()["shop"] != "7" {
+			t.Errorf("the message is %v", m)
+		}
+	})
+}
+
 // engineTasks returns a task for each letter, with the same attempt and age.
 func engineTasks(ids string, attempt uint32, age time.Duration) *events.Work {
 	w := &events.Work{Queue: "trigger/default/t"}

@@ -23,8 +23,8 @@ type settlement struct {
 	settle  *eventspb.Settle
 	appends []*eventspb.Append
 	puts    []*eventspb.Put
-	// moved means that one of the appends takes the event to the rule's DeadLetter.
-	moved bool
+	// moved is the one of the appends that takes the event to the rule's DeadLetter, or nil.
+	moved *eventspb.Append
 	// key is the message's ordering key.
 	key string
 	// revoked is the task's Revoked context.
@@ -57,7 +57,7 @@ func (b *batch) settlements(ctx context.Context) []settlement {
 				}}
 			}
 		}
-		if final(c.settle) && (c.moved || b.runsOnce(t.GetMessage())) {
+		if final(c.settle) && (c.moved != nil || b.runsOnce(t.GetMessage())) {
 			c.settle.Verdict = eventspb.Verdict_VERDICT_DONE // the event is elsewhere, or its result records the failure
 		}
 		if c.key = key; !final(c.settle) {
@@ -185,16 +185,16 @@ func (b *batch) followUp(ctx context.Context, c *settlement, t *eventspb.Deliver
 	if err != nil {
 		return err
 	}
-	c.appends = append(c.appends, b.appendTo(ctx, *to, m))
+	c.appends = append(c.appends, b.appendTo(ctx, b.rule, *to, m))
 	return nil
 }
 
 // appendTo returns the append that takes m to a destination.
-func (b *batch) appendTo(ctx context.Context, to Destination, m *eventspb.Message) *eventspb.Append {
-	next := b.d.forward(b.rule, to, m)
+func (b *batch) appendTo(ctx context.Context, from *Rule, to Destination, m *eventspb.Message) *eventspb.Append {
+	next := b.d.forward(from, to, m)
 	// A stream's triggers could multiply the message, so without room it waits in the send queue.
 	if next.GetStream() != "" && b.reserve(ctx, len(next.GetMessage())+int(m.GetBlobBytes())) != nil {
-		return sendLater(b.rule, to, m)
+		return sendLater(from, to, m)
 	}
 	return next
 }

@@ -121,10 +121,15 @@ type connKey struct{}
 
 // withConn makes the counted connection available to serveBudgeted.
 func withConn(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, countedConn(c))
+}
+
+// countedConn returns the connection below any TLS.
+func countedConn(c net.Conn) *conn {
 	if secure, ok := c.(interface{ NetConn() net.Conn }); ok {
 		c = secure.NetConn()
 	}
-	return context.WithValue(ctx, connKey{}, c)
+	return c.(*conn)
 }
 
 // shareOf returns who pays for a request until it is authenticated. A proxy's connection

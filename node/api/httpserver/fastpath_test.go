@@ -30,6 +30,9 @@ func (scripted) Fast(r *http.Request) bool        { return r.URL.Path != "/slow"
 func (scripted) Share(*http.Request) budget.Share { return budget.Share{} }
 
 func (scripted) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Header.Get("X-Odd") == "ignore the body" {
+		return
+	}
 	body, err := io.ReadAll(r.Body)
 	h := w.Header()
 	h.Set("Method", r.Method)
@@ -219,6 +222,13 @@ func TestHeaderSpellingsAreThoseOfEachRequest(t *testing.T) {
 		defer transport.CloseIdleConnections()
 		// The connection leaves the fast path at the third request.
 		for _, c := range [][2]string{{"/", "x-odd"}, {"/", "X-ODD"}, {"/slow", "x-oDD"}, {"/", "x-odd"}, {"/", "X-Odd"}} {
+			if c[1] == "X-Odd" {
+				forged, _ := http.NewRequest(http.MethodPost, scheme+"://x/", strings.NewReader(strings.Repeat("a", 8000)+" HTTP/1.1\r\nx-ODd: 1\r\n\r\n"))
+				forged.Header.Set("X-Odd", "ignore the body")
+				if _, err := transport.RoundTrip(forged); err != nil {
+					t.Fatal(err)
+				}
+			}
 			req, _ := http.NewRequest(http.MethodPost, scheme+"://x"+c[0], strings.NewReader("X-OdD: body\r\n"))
 			req.Header[c[1]] = []string{"spell it"}
 			resp, err := transport.RoundTrip(req)

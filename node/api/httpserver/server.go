@@ -209,6 +209,7 @@ func (s *Server) httpServer() *http.Server {
 		Protocols:   protocols,
 		Handler:     http.HandlerFunc(s.serveWatched),
 		ConnContext: withConn,
+		ConnState:   forgetDrainedBody,
 		HTTP2: &http.HTTP2Config{
 			MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerStream: streamWindow,
 		},

@@ -2,6 +2,7 @@ package httpserver
 
 import (
 	"bytes"
+	"net"
 	"net/http"
 	"sync"
 )
@@ -27,6 +28,14 @@ func (h *rawHead) set(text []byte) {
 	h.text = text
 }
 
+// forgetDrainedBody runs when net/http has read the rest of a request. On a proxy's connection, those
+// bytes must not pass for the header of another client.
+func forgetDrainedBody(c net.Conn, state http.ConnState) {
+	if state == http.StateIdle {
+		countedConn(c).head.set(nil)
+	}
+}
+
 // HeaderSpellings maps the canonical names of r's headers to the client's own spelling. It lacks those
 // after the first 16 KiB, and all of HTTP/2 and of pipelined requests. Call it before the handler returns.
 func HeaderSpellings(r *http.Request) map[string]string {
@@ -36,7 +45,6 @@ func HeaderSpellings(r *http.Request) map[string]string {
 	}
 	c.head.mu.Lock()
 	defer c.head.mu.Unlock()
-	// The end of the previous request's body may come first.
 	_, fields, _ := bytes.Cut(c.head.text, []byte(" "+r.Proto+"\r\n"))
 	spellings := map[string]string{}
 	for line := range bytes.Lines(fields) {

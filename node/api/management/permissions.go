@@ -56,7 +56,7 @@ func (s *Functions) suggest(c *rest.Request) error {
 // destinations returns what a function's triggers need, which may not have happened yet.
 func destinations(view *state.View, f *state.Function) (all []permission.Request) {
 	for t := range view.FunctionTriggers(f.Key()) {
-		for _, to := range state.Destinations(t) {
+		for _, to := range []*clusterpb.Destination{t.GetOnSuccess(), t.GetOnFailure()} {
 			if to != nil && to.GetKind() != dispatch.ToURL {
 				all = append(all, trigger.SendRequest("", dispatch.Destination{Kind: to.GetKind(), Name: to.GetName()}))
 			}

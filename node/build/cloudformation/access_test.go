@@ -62,6 +62,16 @@ func TestAnotherAccountDoesNotOpenARoute(t *testing.T) {
 		return project("t.yaml", conditions+oneFunction(properties, resources))
 	}
 	expect(t, with("FunctionUrlConfig: {AuthType: !If [Test, NONE, AWS_IAM]}", ""), "refused", "tests AWS::AccountId", "!auth: public")
+	for _, in := range []Input{
+		with("Events: {E: {Type: Api, Properties: {Path: /a, Method: get, RestApiId: !If [Live, !Ref A, !Ref A]}}}", "A: {Type: AWS::Serverless::Api}"),
+		with("Events: {E: {Type: Api, Properties: !If [Live, {Path: /a, Method: get, Auth: {Authorizer: AWS_IAM}}, {Path: /a, Method: get}]}}", ""),
+		with("PermissionsBoundary: !If [Live, x, !Ref AWS::NoValue]", ""),
+		with("Policies: [!If [Live, AmazonS3ReadOnlyAccess, AmazonS3FullAccess]]", ""),
+		with("", "P: {Type: AWS::SQS::QueuePolicy, Condition: Live}"),
+		with("", "G: {Type: AWS::Serverless::Function, Condition: Test, Properties: {InlineCode: x, FunctionUrlConfig: {AuthType: NONE}}}"),
+	} {
+		expect(t, in, "refused", "tests AWS::AccountId")
+	}
 	const mapped = "Mappings: {M: {us-east-1: {Auth: NONE, Time: 7}, eu-west-1: {Auth: AWS_IAM}}}\n"
 	expect(t, project("t.yaml", mapped+oneFunction("FunctionUrlConfig: {AuthType: !FindInMap [M, !Ref AWS::Region, Auth]}", "")), "refused", "!auth: public")
 	expect(t, project("t.yaml", mapped+oneFunction("Timeout: !FindInMap [M, !Ref AWS::Region, Time]", "")), "timeout: 7s", "key is AWS::Region")

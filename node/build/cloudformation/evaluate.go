@@ -85,7 +85,7 @@ func (tmpl *template) call(n *node, name string, raw *node) *node {
 		return pick(n, args[0].peek(), args[1])
 	case name == "Fn::FindInMap" && len(args) >= 3:
 		if tested := tmpl.placeUsedBy(raw, map[string]bool{}); tested != "" {
-			tmpl.t.note(placeLevel(n), n, "the mapping's key is %s, which is %s on Covey; to keep the value that it has on AWS, use a parameter instead",
+			tmpl.t.note(placeLevel(n, tmpl.top.child("Mappings").child(args[0].peek()).child(args[1].peek()).child(args[2].peek())), n, "the mapping's key is %s, which is %s on Covey; to keep the value that it has on AWS, use a parameter instead",
 				tested, tmpl.pseudoParameter(tested))
 		}
 		return tmpl.findInMap(n, args)
@@ -121,7 +121,9 @@ func (tmpl *template) choose(n, args *node) *node {
 	if !args.is(listForm) || len(args.parts) != 3 {
 		return n.broken("Fn::If needs a condition and two values")
 	}
-	tmpl.notePlace(n, args.parts[0])
+	if tmpl.placeIn(args.parts[0].peek(), map[string]bool{}) != "" {
+		tmpl.notePlace(n, args.parts[0], placeLevel(n, args))
+	}
 	switch result := tmpl.condition(args.parts[0]); result {
 	case "true":
 		return tmpl.evaluate(args.parts[1])
@@ -238,25 +240,43 @@ func (tmpl *template) condition(n *node) string {
 	return tmpl.conditions[name]
 }
 
-// accessKey matches the properties that decide who may call a route.
-var accessKey = regexp.MustCompile(`(?i)auth|security|ApiKeyRequired|Endpoint(Configuration|$)|^Policy$|apigateway-policy|FunctionUrlConfig`)
+// accessKey matches the properties that decide who may call a route, or what a function may do.
+var accessKey = regexp.MustCompile(`(?i)auth|security|ApiKeyRequired|Endpoint(Configuration|$)|apigateway-policy|FunctionUrlConfig|ApiId$|` +
+	`^(Policy|Policies|PolicyDocument|ManagedPolicyArns|PermissionsBoundary|Roles?|Body|DefinitionBody|DefinitionUri)$`)
+
+// accessType matches the types of resources whose existence does.
+var accessType = regexp.MustCompile(`(Policy|::Url|::Permission|::Method|::Route)$`)
 
 // notePlace reports a condition that may have another result on AWS, because it tests the region, the account or the stack.
-// It refuses one that decides who may call a route. It returns whether the condition is of that kind.
-func (tmpl *template) notePlace(at, condition *node) bool {
+// It refuses one that decides about access. It returns whether the condition is of that kind.
+func (tmpl *template) notePlace(at, condition *node, level Level) bool {
 	tested := tmpl.placeIn(condition.peek(), map[string]bool{})
 	if tested == "" {
 		return false
 	}
-	tmpl.t.note(placeLevel(at), at, "the condition %s tests %s, which is %s on Covey; to keep the result that it has on AWS, test a parameter instead",
+	tmpl.t.note(level, at, "the condition %s tests %s, which is %s on Covey; to keep the result that it has on AWS, test a parameter instead",
 		condition.peek(), tested, tmpl.pseudoParameter(tested))
 	return true
 }
 
-// placeLevel returns how grave it is that a value depends on the region, the account or the stack.
-func placeLevel(at *node) Level {
+// placeLevel returns how grave it is that the choice among some values depends on the region, the account or the stack.
+func placeLevel(at, values *node) Level {
 	_, property, _ := strings.Cut(at.path(), ".")
-	if slices.ContainsFunc(strings.Split(property, "."), accessKey.MatchString) && !strings.Contains(property, "Variables.") {
+	if strings.Contains(property, "Variables.") {
+		return Differs
+	}
+	keys := strings.FieldsFunc(property, func(c rune) bool { return c == '.' || c == '[' })
+	if slices.ContainsFunc(keys, accessKey.MatchString) || values.hasKey(accessKey) {
+		return Refused
+	}
+	return Differs
+}
+
+// existenceLevel is placeLevel for the condition of a resource.
+func (r *resource) existenceLevel() Level {
+	events := r.raw.child("Properties").child("Events")
+	serves := events.hasKey(regexp.MustCompile(`^Path$`)) || r.raw.child("Properties").child("FunctionUrlConfig") != nil
+	if serves || accessType.MatchString(r.typeName) {
 		return Refused
 	}
 	return Differs

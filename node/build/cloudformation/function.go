@@ -170,11 +170,7 @@ func (t *translator) connectFunction(r *resource) {
 	p, f := r.properties, r.function
 	deadLetters := cmp.Or(p.get("DeadLetterQueue"), p.get("DeadLetterConfig"))
 	deadLetters.get("Type").accept("SQS", "SNS")
-	if deadLetters != nil && p.child("DurableConfig") != nil {
-		t.leaveOut(deadLetters, "a failed execution stays among the function's own dead letters; to be told, add an OnFailure destination")
-	} else {
-		t.deadLetters(f.async, deadLetters.get("TargetArn"), f)
-	}
+	t.deadLetters(f.async, deadLetters.get("TargetArn"), f)
 	t.invokeConfig(f, p.get("EventInvokeConfig"))
 	for _, event := range p.get("Events").entries() {
 		if !t.skips(r.id+"."+event.key, event) {
@@ -227,17 +223,15 @@ func (t *translator) deadLetters(settings *mapping, n *node, f *function) {
 	if n == nil {
 		return
 	}
-	if to, ok := t.targetOf(n, n, "queue", "topic"); ok {
+	if f != nil && f.settings.get("durable") != nil {
+		t.leaveOut(n, "a failed execution stays among the function's own dead letters; see `covey execution list`")
+	} else if to, ok := t.targetOf(n, n, "queue", "topic"); ok {
 		settings.set("deadLetter", to.String())
-		f.allowSend(to)
 	}
 }
 
 // allowSend lets a function's triggers use a destination.
 func (f *function) allowSend(to target) {
-	if f == nil {
-		return
-	}
 	action := permission.Send
 	if to.kind == "function" {
 		action = permission.Invoke

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -322,6 +323,13 @@ func (n *node) scalars() iter.Seq[*node] {
 			}
 		}
 	}
+}
+
+// hasKey reports whether a mapping within n has a key that matches. It marks nothing.
+func (n *node) hasKey(pattern *regexp.Regexp) bool {
+	return n != nil && slices.ContainsFunc(n.parts, func(part *node) bool {
+		return n.t.spend(1) && (pattern.MatchString(part.key) || part.hasKey(pattern))
+	})
 }
 
 func indexKey(i int) string { return fmt.Sprintf("[%d]", i) }

@@ -160,7 +160,8 @@ func (t *translator) selectResources() (selected []*resource) {
 	for _, tmpl := range t.templates {
 		for _, r := range tmpl.resources {
 			condition := r.raw.child("Condition")
-			elsewhere := condition != nil && r.typeName != "AWS::CDK::Metadata" && tmpl.notePlace(r.raw, condition)
+			matters := r.typeName != "AWS::CDK::Metadata" && !slices.Contains(t.Skip, r.id)
+			elsewhere := condition != nil && matters && tmpl.notePlace(r.raw, condition, r.existenceLevel())
 			switch {
 			case t.skips(r.id, r.raw):
 				t.closeGuarded(r)

@@ -77,6 +77,9 @@ func (s service) getParametersByPath(ctx context.Context, r *aws.Request, in *ge
 	if in.MaxResults != nil {
 		size = int(*in.MaxResults)
 	}
+	if size < 1 || size > pageSize {
+		return nil, aws.ErrValidation.New("MaxResults is %d; it must be 1 to %d.", size, pageSize)
+	}
 	if len(paths) > size {
 		paths = paths[:size]
 		out.NextToken = paths[size-1]
