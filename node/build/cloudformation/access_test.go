@@ -15,7 +15,9 @@ func TestOnlyAnOpenRouteIsPublic(t *testing.T) {
 	const mapped = "M: {Type: AWS::ApiGateway::BasePathMapping, Properties: {RestApiId: !Ref A, DomainName: !Ref D}}, " +
 		"D: {Type: AWS::ApiGateway::DomainName, Properties: {DomainName: a.example, %}}"
 	fill := func(text, value string) string { return strings.Replace(text, "%", value, 1) }
+	const everyone = "Auth: {ResourcePolicy: {CustomStatements: [{Effect: Allow, Principal: '*', Action: 'execute-api:Invoke', Resource: %}]}}"
 	for _, open := range []Input{
+		route(fill(everyone, "'execute-api:/*/*/*'"), "", ""),
 		route("", "", ""),
 		route("MethodSettings: [{ThrottlingRateLimit: 5}], EndpointConfiguration: {Type: REGIONAL}", "", ""),
 		route("Auth: {DefaultAuthorizer: AWS_IAM}", "Auth: {Authorizer: NONE}", ""),
@@ -29,6 +31,10 @@ func TestOnlyAnOpenRouteIsPublic(t *testing.T) {
 		route("Auth: {DefaultAuthorizer: Missing}", "", ""),
 		route("Auth: {ApiKeyRequired: true}", "", ""),
 		route("Auth: {ResourcePolicy: {IpRangeWhitelist: [10.0.0.0/8]}}", "", ""),
+		route(fill(everyone, "'execute-api:/*/GET/b'"), "", ""),
+		route(fill(everyone, "'*', Condition: {IpAddress: {'aws:SourceIp': 10.0.0.0/8}}"), "", ""),
+		route(fill(everyone, "'*'}, {Effect: Deny, Principal: '*', Action: '*', Resource: '*'"), "", ""),
+		route(fill(everyone, "'*'}], IpRangeBlacklist: [{a: b"), "", ""),
 		route("Auth: {Future: true}", "", ""),
 		route("Auth: AWS_IAM", "", ""),
 		route("Auth: {DefaultAuthorizer: Z, Authorizers: {Z: {FunctionArn: !GetAtt F.Arn, Identity: {ValidationExpression: x}}}}", "", ""),

@@ -142,7 +142,8 @@ func (t *translator) applyAuthorizer(settings *mapping, z *authorizer, e *endpoi
 func (t *translator) jwtFunction(z *authorizer) *function {
 	f := t.addFunction(t.claim("function", z.name, ""))
 	t.NeedsAuthorizer = true
-	t.note(Differs, z.at, "the function %s checks these JWTs, with the code in %s/; if it cannot reach the issuer, give it the keys in JWT_JWKS",
+	t.note(Differs, z.at, "the function %s checks these JWTs, with the code in %s/; "+
+		"if it cannot reach the issuer, put the keys in a secret JWT_JWKS, and list that under its secrets",
 		f.name, AuthorizerFolder)
 	f.settings.set("runtime", "nodejs")
 	f.settings.set("code", AuthorizerFolder)

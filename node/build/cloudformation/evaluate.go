@@ -147,7 +147,7 @@ func (tmpl *template) substitute(n *node, args []*node) *node {
 		}
 		value := args[len(args)-1].child(name)
 		if value == nil {
-			id, attribute, _ := strings.Cut(name, ".")
+			id, attribute := tmpl.splitVariable(name)
 			value = tmpl.reference(n, id, attribute)
 		}
 		if value != nil && !value.isScalar() {
@@ -159,6 +159,15 @@ func (tmpl *template) substitute(n *node, args []*node) *node {
 		return value.peek()
 	})
 	return n.derive(textForm, tmpl.t.resolveDynamic(text))
+}
+
+// splitVariable splits a variable of Fn::Sub. To SAM, ${Function.Alias} is a reference and has no attribute.
+func (tmpl *template) splitVariable(name string) (id, attribute string) {
+	id, attribute, _ = strings.Cut(name, ".")
+	if r := tmpl.byID[id]; r != nil && r.typeName == "AWS::Serverless::Function" && (attribute == "Alias" || attribute == "Version") {
+		return name, ""
+	}
+	return id, attribute
 }
 
 func join(n *node, separator string, list *node) *node {

@@ -2,6 +2,7 @@ package cloudformation
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/covey-dev/covey/events/route"
@@ -26,7 +27,7 @@ func (t *translator) connectAPI(r *resource) {
 		return
 	}
 	t.endpointTypes(a, p.get("EndpointConfiguration"))
-	t.closeFor(a, p.get("Policy"), "the API has a resource policy")
+	t.apiPolicy(a, p.get("Policy"), "Statement")
 	if p.get("DisableExecuteApiEndpoint").flag(false) {
 		a.close("the API's public address is disabled")
 	}
@@ -60,6 +61,33 @@ func (t *translator) closeFor(a *api, n *node, reason string) {
 	n.dismiss()
 }
 
+// apiPolicy closes an API, unless the statements under key only allow everyone to call all of it.
+func (t *translator) apiPolicy(a *api, policy *node, key string) {
+	if allowsEveryone(policy, key) {
+		policy.dismiss()
+		return
+	}
+	t.closeFor(a, policy, "the API has a resource policy")
+}
+
+func allowsEveryone(policy *node, key string) bool {
+	statements := policy.child(key)
+	if !statements.is(listForm) || len(statements.parts) != 1 {
+		return false
+	}
+	for _, part := range policy.parts {
+		if part.key != key && part.key != "Version" {
+			return false
+		}
+	}
+	s := statements.parts[0]
+	return s.is(mapForm) && len(s.parts) == 4 &&
+		s.child("Effect").peek() == "Allow" &&
+		s.child("Principal").peek() == "*" &&
+		s.child("Action").peek() == "execute-api:Invoke" &&
+		slices.Contains([]string{"*", "execute-api:/*", "execute-api:/*/*/*"}, s.child("Resource").peek())
+}
+
 func (t *translator) endpointTypes(a *api, n *node) {
 	types := n
 	if n.is(mapForm) {
@@ -86,7 +114,7 @@ func (t *translator) samAuth(r *resource, n *node) {
 		a.authorizer = a.authorizerNamed(name)
 	}
 	a.keyRequired = new(n.get("ApiKeyRequired").flag(false))
-	t.closeFor(a, n.get("ResourcePolicy"), "the API has a resource policy")
+	t.apiPolicy(a, n.get("ResourcePolicy"), "CustomStatements")
 }
 
 // apiOf returns the API that a node refers to. Without one, it leaves out the owner.

@@ -294,3 +294,17 @@ func TestAsksOnlyForALanguageThatCanRun(t *testing.T) {
 	}
 	expect(t, project("t.yaml", oneFunction("Runtime: python3.9", "")), "base: python3.9")
 }
+
+func TestSubstitutedAliasIsATarget(t *testing.T) {
+	t.Parallel()
+	rule := "R: {Type: AWS::Events::Rule, Properties: {ScheduleExpression: rate(1 hour), Targets: [{Id: a, Arn: !Sub '${F.Alias}'}]}}"
+	expect(t, project("t.yaml", oneFunction("AutoPublishAlias: live", rule)), "schedule: rate(1 hour)", "!cannot connect")
+}
+
+func TestParameterPathIsNoSecret(t *testing.T) {
+	t.Parallel()
+	const arn = "'arn:aws:ssm:us-east-1:000000000000:parameter/shop"
+	policy := "Policies: [{Statement: [{Effect: Allow, Action: 'ssm:GetParametersByPath', Resource: [" + arn + "', " + arn + "/*']}]}]"
+	parameter := "P: {Type: AWS::SSM::Parameter, Properties: {Name: /shop/color, Type: String, Value: red}}"
+	expect(t, project("t.yaml", oneFunction(policy, parameter)), "/shop/color`", "!/shop`")
+}

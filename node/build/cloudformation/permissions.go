@@ -281,9 +281,18 @@ func (t *translator) namesMatching(g grant) (names []string) {
 	return names
 }
 
+// isParameterPath reports whether the templates have parameters below a name, but none of that name.
+func (t *translator) isParameterPath(name string) bool {
+	return !slices.ContainsFunc(t.stored, func(r *resource) bool { return r.name == name }) &&
+		slices.ContainsFunc(t.stored, func(r *resource) bool { return strings.HasPrefix(r.name, name+"/") })
+}
+
 // grantSecret lets a function read a secret or a parameter, which the user must then set.
 func (t *translator) grantSecret(f *function, g grant) {
 	name, at := secretName(g.name, g.kind), g.at
+	if g.kind == "parameter" && t.isParameterPath(name) {
+		return // the parameters below it need their own grant
+	}
 	what := "the value of the " + g.kind + " " + name
 	for _, r := range t.stored {
 		if r.name != name {

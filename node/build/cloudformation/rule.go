@@ -151,6 +151,9 @@ func (t *translator) schedule(name string, p, n *node, to target) {
 	if strings.Contains(input, "<aws.scheduler.") {
 		t.note(Differs, n.get("Input"), "Covey does not replace <aws.scheduler.…>; without an input, the event has the scheduled time")
 	}
+	if input != "" && !json.Valid([]byte(input)) {
+		t.note(Differs, n.get("Input"), "an input must be JSON, so this text arrives in quotes")
+	}
 	settings.set("input", jsonText(input))
 	t.targetRetries(settings, n, to)
 	settings.set("paused", p.get("State").text() == "DISABLED")
