@@ -84,8 +84,12 @@ func (c *Cluster) wipeDue(grace time.Duration) bool {
 	}
 	view := c.View()
 	self := view.Member(c.id.ID)
-	if self == nil || self.Role == clusterpb.Role_ROLE_VOTER ||
-		c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Voter {
+	if self == nil || self.Role == clusterpb.Role_ROLE_VOTER {
+		return false
+	}
+	// A leader stops replicating to a node that it removes, so that node's log may call it a voter for ever.
+	removed := self.Role == clusterpb.Role_ROLE_OBSERVER && uint64(view.Index()) > uint64(c.group.LastIndex())
+	if !removed && c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Voter {
 		return false
 	}
 	for _, m := range view.Members() {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -79,6 +80,37 @@ func TestOnlyVotersHaveCAKeys(t *testing.T) {
 		}
 		joiner.Start()
 		joiner.AwaitReady()
+	})
+}
+
+// A voter that was away while it lost its vote has a log in which it still votes.
+func TestAbsentVoterDeletesItsCAKeys(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 4)
+		fleet.AwaitSettled()
+		leader := fleet.Leader()
+		voters := slices.DeleteFunc(fleet.Voters(), func(n *clustertest.Node) bool { return n == leader })
+		absent := voters[0]
+		id := absent.Cluster().ID()
+		absent.Kill()
+		bar := &clusterpb.UpdateMember{Id: string(id), NeverVote: new(true)}
+		if err := leader.Cluster().Submit(t.Context(), &clusterpb.Command{Op: &clusterpb.Command_UpdateMember{UpdateMember: bar}}); err != nil {
+			t.Fatal(err)
+		}
+		testenv.Eventually(t, "remove it from Raft", func() error {
+			if role := leader.Cluster().View().Member(id).Role; role != clusterpb.Role_ROLE_OBSERVER {
+				return fmt.Errorf("its role is %v", role)
+			}
+			return nil
+		})
+		absent.Start()
+		testenv.Eventually(t, "delete the keys", func() error {
+			if holdsKeys(absent) {
+				return errors.New("the removed node still has them")
+			}
+			return nil
+		})
 	})
 }
 
