@@ -42,6 +42,7 @@ type Server struct {
 // file is an open file with its metadata.
 type file struct {
 	io.ReadSeekCloser
+	size     int64
 	etag     string
 	modified time.Time // zero if unknown
 	headers  map[string]string
@@ -98,7 +99,7 @@ func (s *Server) Serve(w http.ResponseWriter, r *http.Request, view *state.View,
 			r = r.Clone(r.Context())
 			r.Header.Del("Range") // each range would cost a request to another node
 		}
-		http.ServeContent(w, r, candidate, f.modified, f)
+		f.send(w, r, candidate)
 		return nil
 	}
 	return rest.NotFound("there is no such file")
@@ -171,11 +172,12 @@ func (s *Server) openPackaged(ctx context.Context, app string, code *clusterpb.A
 	case err != nil: // the name is at fault in one of many ways
 		return nil, fs.ErrNotExist
 	}
-	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() {
 		return nil, errors.Join(cmp.Or(err, fs.ErrNotExist), f.Close())
 	}
 	tag := sha256.Sum256([]byte(path.Join(code.GetDigest(), code.GetDependencies().GetDigest(), folder, name)))
-	return &file{ReadSeekCloser: f, etag: hex.EncodeToString(tag[:16])}, nil
+	return &file{ReadSeekCloser: f, size: info.Size(), etag: hex.EncodeToString(tag[:16])}, nil
 }
 
 func (s *Server) openObject(ctx context.Context, in bucket.Bucket, key string) (*file, error) {
@@ -188,7 +190,7 @@ func (s *Server) openObject(ctx context.Context, in bucket.Bucket, key string) (
 	content := &objectReader{size: o.GetBytes(), open: func(offset int64) io.ReadCloser {
 		return s.Buckets.Read(ctx, o, offset, o.GetBytes()-offset)
 	}}
-	return &file{ReadSeekCloser: content, etag: o.GetEtag(), modified: o.Modified, headers: o.GetHeaders()}, nil
+	return &file{ReadSeekCloser: content, size: o.GetBytes(), etag: o.GetEtag(), modified: o.Modified, headers: o.GetHeaders()}, nil
 }
 
 // objectReader makes an object seekable. It opens a stream at the first read after a seek.
