@@ -12,7 +12,7 @@ import (
 // LogLine is one line that a function wrote.
 type LogLine struct {
 	Time time.Time
-	// Level is "trace", "debug", "info", "warn" or "error"; "" for a line that is not structured.
+	// Level is "trace", "debug", "info", "warn" or "error"; "" for a line that states none.
 	Level   string
 	Message string
 	// RequestID is the invocation that wrote the line, if the line identifies it.
@@ -24,8 +24,8 @@ type LogLine struct {
 // textLevel matches the start of a line in hclog's text format, or of log.Print("[WARN] …").
 var textLevel = regexp.MustCompile(`^(?:\d{4}[-/]\S+ (?:\d\d:\S+ )?)?\[(TRACE|DEBUG|INFO|WARN|ERROR)\] +`)
 
-// ParseLogLine parses one line of an instance's output, in hclog's JSON or text format. Any other
-// line becomes the Message. now is the time of a line that has no JSON timestamp.
+// ParseLogLine parses one line of an instance's output. It knows hclog's formats, and finds the level in
+// those of the usual loggers. Any other line becomes the Message. now is the time of a line that has no JSON timestamp.
 func ParseLogLine(line []byte, now time.Time) LogLine {
 	if tagged, ok := bytes.CutPrefix(line, []byte{tagStart}); ok {
 		if id, rest, ok := bytes.Cut(tagged, []byte{tagEnd}); ok {
@@ -46,16 +46,19 @@ func parseUntagged(line []byte, now time.Time) LogLine {
 	if len(line) == 0 || line[0] != '{' {
 		if m := textLevel.FindStringSubmatch(plain.Message); m != nil {
 			plain.Level, plain.Message = strings.ToLower(m[1]), plain.Message[len(m[0]):]
+		} else {
+			plain.Level = levelInText(plain.Message)
 		}
 		return plain
 	}
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(line, &fields); err != nil {
+		plain.Level = levelInFragment(line)
 		return plain
 	}
 	l := LogLine{Time: now}
 	if !take(fields, "@message", &l.Message) {
-		return plain
+		return parseForeign(plain, fields)
 	}
 	take(fields, "@level", &l.Level)
 	take(fields, "request_id", &l.RequestID)
@@ -65,11 +68,30 @@ func parseUntagged(line []byte, now time.Time) LogLine {
 			l.Time = t
 		}
 	}
-	if len(fields) > 0 {
-		// Re-encoding JSON that was just decoded cannot fail.
-		l.Fields, _ = json.Marshal(fields)
+	l.Fields = encodeFields(fields)
+	return l
+}
+
+// parseForeign reads the JSON of another logger. Without a level it may be any data, and stays as it is.
+func parseForeign(l LogLine, fields map[string]json.RawMessage) LogLine {
+	if l.Level = takeLevel(fields); l.Level == "" {
+		return l
+	}
+	for _, key := range []string{"msg", "message", "event", "Message", "@m", "@mt"} {
+		if take(fields, key, &l.Message) {
+			l.Fields = encodeFields(fields)
+			break
+		}
 	}
 	return l
+}
+
+func encodeFields(fields map[string]json.RawMessage) json.RawMessage {
+	if len(fields) == 0 {
+		return nil
+	}
+	object, _ := json.Marshal(fields) // they were just decoded
+	return object
 }
 
 // take moves a string field out of fields and reports whether it was there.
