@@ -100,7 +100,7 @@ const (
 )
 
 // ReasonLost is the reason of a dead letter whose payload no node has.
-const ReasonLost = "its payload is lost; see `covey cluster lost`"
+const ReasonLost = "its payload is lost; see `covey cluster lost list`"
 
 // KeyOrdered is the default message key in an ordered queue.
 const KeyOrdered = "-"

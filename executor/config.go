@@ -90,9 +90,10 @@ type Config struct {
 	MaxCode int64
 	// Budget bounds the memory of host calls and incoming results. Nil means unlimited.
 	Budget *budget.Budget
-	// LogBytes limits each function's log on disk. The default is 8 MiB. A low value
-	// may not hold even one busy minute of output.
+	// LogBytes limits the logs of all functions on disk. 0 means a twentieth of the disk, up to 1 GiB.
 	LogBytes int64
+	// NoHealthChecks keeps an instance that does not respond, because a debugger may have paused it.
+	NoHealthChecks bool
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer
@@ -108,7 +109,6 @@ func DefaultConfig() Config {
 		CPUs:         budget.CPUs(os.DirFS("/"), runtime.NumCPU()),
 		StartTimeout: 10 * time.Second,
 		MaxBody:      6 << 20,
-		LogBytes:     8 << 20,
 		Logger:       zerolog.Nop(),
 		Registerer:   prometheus.NewRegistry(),
 		Clock:        clock.System{},
@@ -124,7 +124,7 @@ func (c *Config) Validate() error {
 	errs.Check(c.Code != nil, "Code is nil")
 	errs.Check(c.Memory > 0 && c.CPUs > 0, "Memory and CPUs must be above 0")
 	errs.Check(c.StartTimeout > 0 && c.MaxBody > 0, "StartTimeout and MaxBody must be above 0")
-	errs.Check(c.LogBytes >= logs.MinBytes, "LogBytes is %d, want at least %d", c.LogBytes, int64(logs.MinBytes))
+	errs.Check(c.LogBytes == 0 || c.LogBytes >= logs.MinBytes, "LogBytes is %d, want at least %d", c.LogBytes, int64(logs.MinBytes))
 	errs.Check(c.Registerer != nil && c.Clock != nil, "Registerer and Clock must be set")
 	return errs.Err()
 }

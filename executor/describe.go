@@ -22,6 +22,8 @@ type InstanceInfo struct {
 	LastUsed time.Time
 	// InFlight is the number of running calls.
 	InFlight int
+	// Memory is the most that it was seen to use, in bytes.
+	Memory int64
 }
 
 // Instances lists all instances, sorted by version and id.
@@ -41,7 +43,7 @@ func (p *pool) describe(out []InstanceInfo) []InstanceInfo {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for in := range p.instances.all {
-		info := InstanceInfo{ID: in.id, Key: p.key, State: in.state, LastUsed: in.lastUsed, InFlight: in.busy}
+		info := InstanceInfo{ID: in.id, Key: p.key, State: in.state, LastUsed: in.lastUsed, InFlight: in.busy, Memory: in.peak.Load()}
 		if in.state == StateReady || in.state == StateDraining {
 			info.Pid = in.process.Pid()
 		}

@@ -97,9 +97,13 @@ func New(cfg Config) (*Executor, error) {
 	if err != nil {
 		return nil, err
 	}
+	checks := defaultHealth()
+	if cfg.NoHealthChecks {
+		checks = health{}
+	}
 	e, err = newExecutor(cfg, cfg.Sandbox, &processLauncher{
 		sandbox: cfg.Sandbox, code: cfg.Code, hosts: pool, host: cfg.Host, attach: cfg.Attach, maxBody: cfg.MaxBody, budget: cfg.Budget,
-		scratch: cfg.Scratch, health: defaultHealth(), log: cfg.Logger, nodejs: runtimes.Detected{Runtimes: cfg.Runtimes}.Versions()["nodejs"],
+		scratch: cfg.Scratch, health: checks, log: cfg.Logger, nodejs: runtimes.Detected{Runtimes: cfg.Runtimes}.Versions()["nodejs"],
 	})
 	if err != nil {
 		return nil, err

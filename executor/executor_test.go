@@ -172,7 +172,7 @@ func TestNewReportsAllProblemsOfItsConfig(t *testing.T) {
 	if err == nil {
 		t.Fatal("an empty configuration was accepted")
 	}
-	for _, field := range []string{"DataDir", "Node", "Sandbox", "Code", "Memory", "LogBytes", "Registerer"} {
+	for _, field := range []string{"DataDir", "Node", "Sandbox", "Code", "Memory", "Registerer"} {
 		if !strings.Contains(err.Error(), field) {
 			t.Errorf("error does not mention %s: %v", field, err)
 		}

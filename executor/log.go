@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"path/filepath"
+	"time"
 
 	"github.com/covey-dev/covey/executor/logs"
 )
@@ -33,6 +34,11 @@ func (e *Executor) Logs(ctx context.Context, q logs.Query) iter.Seq2[logs.Line, 
 		}
 		e.logs.Read(ctx, q)(yield)
 	}
+}
+
+// LogBeginning is [logs.Store.Beginning].
+func (e *Executor) LogBeginning(app, function string) time.Time {
+	return e.logs.Beginning(app, function)
 }
 
 // flushLogs logs the pending output of the pool's instances.

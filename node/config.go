@@ -20,12 +20,14 @@ import (
 	"github.com/covey-dev/covey/cluster/blob/clusterstore"
 	"github.com/covey-dev/covey/cluster/blob/s3store"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/sender"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/gateway"
 	"github.com/covey-dev/covey/node/appconfig"
@@ -134,6 +136,8 @@ type Config struct {
 	MaxBody int64
 	// MaxCode is the largest function in bytes, packed or unpacked. It does not apply to images.
 	MaxCode int64
+	// LogBytes is the disk space for the logs of all functions. 0 means a twentieth of the disk, up to 1 GiB.
+	LogBytes int64
 	// InflightMemory bounds the bytes that the daemon holds for requests, responses and
 	// host calls. Zero means a quarter of the machine's or the cgroup's memory.
 	InflightMemory int64
@@ -168,6 +172,9 @@ type Config struct {
 	// Dev is for `covey dev` and `covey run`. The node then prefers the interpreters on its PATH, and
 	// sums up a weak sandbox in one line.
 	Dev bool
+	// Debug is for `covey run --debug`. Functions then share the machine's network, a call may take
+	// a day, and an instance that does not respond is kept.
+	Debug bool
 
 	// Fast selects cluster.FastTimings, for tests and `covey dev`. Real networks need
 	// the defaults.
@@ -298,6 +305,9 @@ func (c *Config) Validate() error {
 		bad("inflight-memory", "%d bytes must be at least %d, which is %d times max-body", c.InflightMemory, least, minBodies)
 	}
 	errs.Check(c.MaxConnections >= 0, "max-connections: must not be negative")
+	if c.LogBytes != 0 && c.LogBytes < logs.MinBytes {
+		bad("function-logs", "must be at least %v", setting.Bytes(logs.MinBytes))
+	}
 	if c.MaxCode <= 0 || c.MaxCode > archive.MaxPacked {
 		bad("max-code", "must be positive, and at most %d GiB", archive.MaxPacked>>30)
 	}
@@ -323,7 +333,9 @@ func (c *Config) checkProxies(errs *errdefs.Problems) {
 func (c *Config) forCluster() cluster.Config {
 	out := cluster.DefaultConfig()
 	out.DataDir, out.Name, out.Logger = c.DataDir, c.Name, c.Logger
-	out.CheckRanges = appconfig.CheckRanges
+	if !c.Debug { // debugTimeout is out of range
+		out.CheckRanges = appconfig.CheckRanges
+	}
 	out.Peer, out.Gossip = c.endpoint(c.Peer), c.endpoint(c.Gossip)
 	if c.gossipHost != "" {
 		out.Gossip.Advertise = c.gossipHost
@@ -335,3 +347,6 @@ func (c *Config) forCluster() cluster.Config {
 func (c *Config) forBlobs() clusterstore.Config {
 	return clusterstore.Config{DataDir: c.DataDir, URL: c.BlobStore, CacheMax: c.BlobCache, Logger: c.Logger}
 }
+
+// debugTimeout is how long a call may stay at a breakpoint.
+const debugTimeout = 24 * time.Hour

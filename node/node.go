@@ -232,6 +232,7 @@ func (n *Node) openSandbox(context.Context) (err error) {
 	cfg.DataDir, cfg.Links, cfg.Logger = n.cfg.DataDir, runtimes.Links(n.cfg.DataDir, runtimes.Sources()), n.cfg.Logger
 	cfg.Gateway, cfg.Overrides = n.gateway, n.services.authority.TrustStores(runtimes.DefaultEnvironment()["SSL_CERT_FILE"])
 	cfg.NormalPriority = n.cfg.NormalPriority
+	cfg.HostNetwork = n.cfg.Debug
 	sb, err := sandbox.New(cfg)
 	if err != nil {
 		return fmt.Errorf("prepare sandbox: %w", err)
@@ -378,6 +379,8 @@ func (n *Node) openExecutor(context.Context) (err error) {
 	}
 	cfg.Memory, cfg.Overcommit, cfg.MaxBody = n.memory(), !n.cfg.NoOvercommit, int(n.cfg.MaxBody)
 	cfg.MaxCode = n.cfg.MaxCode
+	cfg.LogBytes = n.cfg.LogBytes
+	cfg.NoHealthChecks = n.cfg.Debug
 	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	n.exec, err = executor.New(cfg)
 	return err
@@ -410,7 +413,9 @@ func (n *Node) openLink(context.Context) error {
 		Fleet: n.cluster, Budget: n.budget, Closed: func() bool { return n.retirer.Closed() },
 		Records: n.records, Notable: n.history.Observe, Clock: n.cfg.Clock, Tracer: n.otlp, Durable: n.invokeDurable,
 		Status: func(err error) int { return rest.FailureOf(err).Status },
-		Logs:   func(key state.FunctionKey, requestID string) []byte { return inspect.LogTail(n.exec, key, requestID) },
+		Logs: func(key state.FunctionKey, requestID string) []byte {
+			return inspect.LogTail(n.exec, key, requestID, n.cfg.Clock.Now())
+		},
 	})
 	if err != nil {
 		return err
@@ -499,6 +504,9 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Typed = n.services.typed
 	cfg.Backfills = n.inspector.Backfills
 	cfg.Scanner, cfg.Durable = n.scanner, n.durable
+	if n.cfg.Debug {
+		cfg.FunctionTimeout = debugTimeout
+	}
 	cfg.Budget, cfg.MaxConns = n.budget, n.cfg.maxConnections()
 	cfg.Proxies.Networks, _ = sender.ParseNetworks(n.cfg.TrustedProxies) // Validate has checked them
 	cfg.Proxies.Headers, _ = sender.ParseHeaders(n.cfg.TrustedHeaders)

@@ -92,7 +92,7 @@ func (e *LostError) Error() string {
 	if e.Unavailable {
 		return "the data is unavailable: " + problem + ", and no reachable node has a replica; start the nodes that are down, and see `covey status`"
 	}
-	return "the data is lost: " + problem + ", and no node has a replica; upload it again, restore a backup, or see `covey cluster lost`"
+	return "the data is lost: " + problem + ", and no node has a replica; upload it again, restore a backup, or see `covey cluster lost list`"
 }
 
 // Is reports whether target is ErrLost and the loss is certain.

@@ -17,7 +17,7 @@ func noVersion(k VersionKey) *clusterpb.Refusal {
 }
 
 func tooManyFunctions(app AppName, limit int) *clusterpb.Refusal {
-	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "app %s has reached its limit of %d functions; see `covey app limits %[1]s --max-functions`", app, limit)
+	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "app %s has reached its limit of %d functions; raise it with `covey app limits %[1]s --max-functions N`", app, limit)
 }
 
 func (tx txn) tooManyApps() *clusterpb.Refusal {
@@ -128,13 +128,13 @@ func (tx txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f 
 	case fresh && tx.App(f.App) == nil && tx.apps.Len() >= int(tx.bounds.GetApps()):
 		return tx.tooManyApps()
 	case limits.GetMemoryBytes() > 0 && cfg.GetMemoryBytes() > limits.GetMemoryBytes():
-		return refuse(limit, "--memory is %g MiB and app %s allows %g MiB; see `covey app limits %[2]s --max-memory`",
+		return refuse(limit, "--memory is %g MiB and app %s allows %g MiB; raise it with `covey app limits %[2]s --max-memory SIZE`",
 			float64(cfg.GetMemoryBytes())/(1<<20), f.App, float64(limits.GetMemoryBytes())/(1<<20))
 	case limits.GetStorageBytes() > 0 && cfg.GetScratchBytes() > limits.GetStorageBytes():
-		return refuse(limit, "scratch is %g MiB and app %s may store %g MiB; see `covey app limits %[2]s --max-storage`",
+		return refuse(limit, "scratch is %g MiB and app %s may store %g MiB; raise it with `covey app limits %[2]s --max-storage SIZE`",
 			float64(cfg.GetScratchBytes())/(1<<20), f.App, float64(limits.GetStorageBytes())/(1<<20))
 	case limits.GetTimeoutMs() > 0 && cfg.GetTimeoutMs() > limits.GetTimeoutMs():
-		return refuse(limit, "--timeout is %gs and app %s allows %gs; see `covey app limits %[2]s --max-timeout`",
+		return refuse(limit, "--timeout is %gs and app %s allows %gs; raise it with `covey app limits %[2]s --max-timeout DURATION`",
 			float64(cfg.GetTimeoutMs())/1000, f.App, float64(limits.GetTimeoutMs())/1000)
 	case cfg.GetBase() != "" && tx.Runtime(cfg.GetBase()) == nil:
 		return invalid("the cluster has no runtime %s; an admin can add it with `covey runtime install %[1]s`", cfg.GetBase())

@@ -220,7 +220,7 @@ func (a *App) CheckBody(size int) error {
 	if a == nil || a.Limits.GetBodyBytes() == 0 || uint64(size) <= a.Limits.GetBodyBytes() {
 		return nil
 	}
-	return fmt.Errorf("the body has %d bytes and app %s allows %d; see `covey app limits %[2]s --max-payload`", size, a.Name, a.Limits.GetBodyBytes())
+	return fmt.Errorf("the body has %d bytes and app %s allows %d; raise it with `covey app limits %[2]s --max-payload SIZE`", size, a.Name, a.Limits.GetBodyBytes())
 }
 
 func appFromPB(p *clusterpb.App) *App {

@@ -29,7 +29,7 @@ func Raced(app AppName) error { return Refused(&clusterpb.Result{Refusal: raced(
 
 func raced(app AppName) *clusterpb.Refusal {
 	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT,
-		"another deploy has changed app %s in the meantime, so this one changed nothing; see `covey app releases`, and try again", app)
+		"another deploy has changed app %s in the meantime, so this one changed nothing; see `covey release list`, and try again", app)
 }
 
 func releaseTable() table[*clusterpb.Release] {

@@ -32,7 +32,7 @@ func SourceKinds() []SourceKind {
 
 // commandGroup returns the command that manages a kind of resource.
 func commandGroup(kind string) string {
-	if kind == "topic" || kind == "bus" || kind == "postgres" {
+	if kind == "postgres" {
 		return "stream"
 	}
 	return kind

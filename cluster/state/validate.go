@@ -40,6 +40,7 @@ const (
 const (
 	DefaultMemory     = 256 << 20
 	DefaultTimeout    = 30 * time.Second
+	DefaultWebTimeout = 5 * time.Minute // as on Cloud Run
 	DefaultJobTimeout = time.Hour
 	DefaultQueue      = 10_000 // limits on time and bytes usually apply first
 )
@@ -87,6 +88,9 @@ func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	if c.Durable {
 		c.DurableTimeoutMs = orDefault(c.DurableTimeoutMs, uint64(DefaultDurableTimeout.Milliseconds()))
 		c.DurableRetentionMs = orDefault(c.DurableRetentionMs, uint64(DefaultDurableRetention.Milliseconds()))
+	}
+	if c.Runtime == "http" {
+		c.TimeoutMs = orDefault(c.TimeoutMs, uint64(DefaultWebTimeout.Milliseconds()))
 	}
 	c.TimeoutMs = orDefault(c.TimeoutMs, uint64(DefaultTimeout.Milliseconds()))
 	c.Concurrency = orDefault(c.Concurrency, DefaultConcurrency(c.Runtime))

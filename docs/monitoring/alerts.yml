@@ -48,7 +48,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Some code, objects or payloads are {{ $labels.state }}."
-          description: Start the nodes that are down, and run `covey cluster lost`.
+          description: Start the nodes that are down, and run `covey cluster lost list`.
 
       - alert: CoveyDataUnderReplicated
         expr: max by (job) (covey_blob_referenced{state="under_replicated"}) > 0
@@ -98,7 +98,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.queue }} has dead letters."
-          description: Run `covey queue backlog --dead`, fix the cause, and redrive them.
+          description: Run `covey dlq list`, fix the cause, and redrive them.
 
       - alert: CoveyBacklogOld
         expr: >-
@@ -139,7 +139,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The scheduled backup fails or skips data.
-          description: Run `covey backup schedule`, which gives the cause and the remedy.
+          description: Run `covey backup schedule show`, which gives the cause and the remedy.
 
       # Without a schedule, this expects a `covey backup` at least every two days.
       - alert: CoveyBackupOld
@@ -150,7 +150,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The last good backup is too old.
-          description: Run `covey backup schedule`, and `covey backup create FILE` to back up now.
+          description: Run `covey backup schedule show`, and `covey backup create FILE` to back up now.
 
       - alert: CoveyTokenExpiring
         expr: min by (job, token) (covey_token_expiry_timestamp_seconds) - time() < 14 * 86400

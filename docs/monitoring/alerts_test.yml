@@ -122,7 +122,7 @@ tests:
           - exp_labels: {severity: warning, job: covey, queue: a}
             exp_annotations:
               summary: a has dead letters.
-              description: Run `covey queue backlog --dead`, fix the cause, and redrive them.
+              description: Run `covey dlq list`, fix the cause, and redrive them.
 
   - interval: 1m
     input_series:
@@ -137,7 +137,7 @@ tests:
           - exp_labels: {severity: critical, job: covey, state: lost}
             exp_annotations:
               summary: Some code, objects or payloads are lost.
-              description: Start the nodes that are down, and run `covey cluster lost`.
+              description: Start the nodes that are down, and run `covey cluster lost list`.
       - alertname: CoveyDataUnderReplicated
         eval_time: 35m
         exp_alerts:
@@ -193,14 +193,14 @@ tests:
           - exp_labels: {severity: warning, job: failing}
             exp_annotations:
               summary: The scheduled backup fails or skips data.
-              description: Run `covey backup schedule`, which gives the cause and the remedy.
+              description: Run `covey backup schedule show`, which gives the cause and the remedy.
       - alertname: CoveyBackupOld
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: critical, job: overdue}
             exp_annotations: &old
               summary: The last good backup is too old.
-              description: Run `covey backup schedule`, and `covey backup create FILE` to back up now.
+              description: Run `covey backup schedule show`, and `covey backup create FILE` to back up now.
           - exp_labels: {severity: critical, job: forgotten}
             exp_annotations: *old
 

@@ -66,7 +66,7 @@ func (e *Engine) spill(ctx context.Context, c *change) (*eventspb.Put, error) {
 		p.Blob = digest
 	}
 	ref := RefOf(c.head)
-	key := fmt.Sprintf("%sblob/%d/%s", ref.history(), c.head.Entries, c.head.Name) // `covey cluster lost` shows the name
+	key := fmt.Sprintf("%sblob/%d/%s", ref.history(), c.head.Entries, c.head.Name) // `covey cluster lost list` shows the name
 	return &eventspb.Put{Keyspace: ref.keyspace(), Key: key, Blobs: []string{digest}, BlobBytes: uint64(offset)}, nil
 }
 

@@ -196,6 +196,9 @@ func (l *Instance) Failure(requestID string, e *plugins.FunctionError) {
 // CallError logs why a call failed, after its output.
 func (l *Instance) CallError(requestID, message string) {
 	l.Flush()
+	for _, o := range l.outputs {
+		o.endEntry()
+	}
 	line := l.line(Platform, message)
 	line.RequestID, line.Level = requestID, "error"
 	l.append([]Line{line})
@@ -209,8 +212,8 @@ func (l *Instance) line(stream, message string) Line {
 	}
 }
 
-// write logs complete lines of output.
-func (l *Instance) write(stream string, raw [][]byte) {
+// parse reads complete lines of output, and attributes them.
+func (l *Instance) parse(stream string, raw [][]byte) []Line {
 	lines := make([]Line, 0, len(raw))
 	_, used := l.calls.current()
 	for _, b := range raw {
@@ -229,9 +232,7 @@ func (l *Instance) write(stream string, raw [][]byte) {
 		}
 		lines = append(lines, line)
 	}
-	if len(lines) > 0 {
-		l.append(lines)
-	}
+	return lines
 }
 
 // withField adds a field to a JSON object, which may be nil.
@@ -275,9 +276,11 @@ type output struct {
 	drainFD func(uintptr)
 	dropped atomic.Int64 // bytes since the last pause
 
-	mu   sync.Mutex
-	rest []byte // guarded by mu; an unterminated line
-	done bool   // guarded by mu
+	mu      sync.Mutex
+	rest    []byte      // guarded by mu; an unterminated line
+	done    bool        // guarded by mu
+	open    *entry      // guarded by mu; see writeLocked
+	waiting *time.Timer // guarded by mu; ends the open entry
 }
 
 // Pipe creates a pipe for one stream and returns the write end. The caller closes it
@@ -356,8 +359,9 @@ func (o *output) throttle() {
 	}
 }
 
-// endLine logs an incomplete line.
+// endLine logs an incomplete line or traceback.
 func (o *output) endLine() {
+	defer o.endEntry()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.rest) > 0 {
@@ -437,7 +441,7 @@ func (o *output) splitLinesLocked(b []byte) {
 			lines = append(lines, line)
 		}
 	}
-	o.l.write(o.stream, lines)
+	o.writeLocked(o.l.parse(o.stream, lines))
 	if len(text) == 0 {
 		o.rest = nil
 		return

@@ -1,19 +1,16 @@
 package logs
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"iter"
-	"math"
 	"os"
 	"strings"
 	"time"
+
+	"github.com/covey-dev/covey/plugins"
 )
 
 // The values of Line.Stream.
@@ -31,7 +28,7 @@ type Line struct {
 	// RequestID is the call that the line belongs to, or empty.
 	RequestID string `json:"request_id,omitempty"`
 	Stream    string `json:"stream"`
-	// Level is set only for structured lines.
+	// Level is empty if the line states none.
 	Level   string `json:"level,omitempty"`
 	Message string `json:"message"`
 	// Fields holds the remaining fields of a structured line as a JSON object.
@@ -45,8 +42,8 @@ type Query struct {
 	Version uint64
 	// RequestID selects the lines of one call; empty means all.
 	RequestID string
-	// Since, if set, excludes older lines.
-	Since time.Time
+	// Since and Until, if set, exclude older and newer lines.
+	Since, Until time.Time
 	// Level is the lowest level to include, and Text what a line must contain, in any case. Both are optional.
 	Level, Text string
 	// Tail limits the existing lines to the last Tail matches; 0 means no limit.
@@ -61,7 +58,8 @@ func (q *Query) match(l *Line) bool {
 	case q.Version != 0 && q.Version != l.Version,
 		q.RequestID != "" && q.RequestID != l.RequestID,
 		q.Level != "" && severity(l.Level) < severity(q.Level),
-		l.Time.Before(q.Since):
+		l.Time.Before(q.Since),
+		!q.Until.IsZero() && l.Time.After(q.Until):
 		return false
 	}
 	return q.Text == "" || strings.Contains(strings.ToLower(l.Message+" "+string(l.Fields)), strings.ToLower(q.Text))
@@ -69,12 +67,12 @@ func (q *Query) match(l *Line) bool {
 
 // severity orders the levels of common logging libraries. A line without one counts as info.
 func severity(level string) int {
-	switch strings.ToLower(level) {
+	switch plugins.LogLevel(level) {
 	case "trace", "debug":
 		return -1
-	case "warn", "warning":
+	case "warn":
 		return 1
-	case "error", "critical", "fatal", "panic":
+	case "error":
 		return 2
 	}
 	return 0
@@ -90,8 +88,21 @@ func (s *Store) Read(ctx context.Context, q Query) iter.Seq2[Line, error] {
 	}
 }
 
-// maxStoredLine bounds an encoded line in a log file.
-const maxStoredLine = 1 << 20
+// Beginning returns the time of a function's oldest line, if older ones were deleted to stay within
+// Config.Bytes. Otherwise it returns the zero time.
+func (s *Store) Beginning(app, function string) time.Time {
+	l := s.function(app, function)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	numbers, _ := l.numbers() // Read reports the error
+	if len(numbers) == 0 || numbers[0] == 1 {
+		return time.Time{}
+	}
+	if first := firstTime(l.path(numbers[0])); !first.IsZero() {
+		return first
+	}
+	return s.clock.Now().UTC()
+}
 
 // position is an offset in a function's log.
 type position struct {
@@ -103,29 +114,15 @@ type position struct {
 // yield returns false, or until the log ends, which it reports.
 func (l *functionLog) read(ctx context.Context, q *Query, yield func(Line, error) bool) (ended bool) {
 	var at position
-	pass := func(line Line) bool { return ctx.Err() == nil && yield(line, nil) }
+	pass := func(line Line, _ int64) bool { return ctx.Err() == nil && yield(line, nil) }
 	end, changed, err := l.end(q.Follow)
 	if err == nil && q.Tail > 0 {
-		var last []Line
-		keep := func(line Line) bool {
-			if len(last) == q.Tail {
-				last = last[1:]
-			}
-			last = append(last, line)
-			return true
-		}
-		if at, _, err = l.scan(at, end, q, keep); err == nil {
-			for _, line := range last {
-				if !pass(line) {
-					return false
-				}
-			}
-		}
+		at, err = l.tailStart(ctx, end, q)
 	}
 	// end and changed are read atomically, so a line appended during the scan is not
 	// missed.
 	for more := true; err == nil; {
-		if at, more, err = l.scan(at, end, q, pass); err != nil || !more || !q.Follow {
+		if at, more, err = l.scan(ctx, at, end, q, pass); err != nil || !more || !q.Follow {
 			break
 		}
 		select {
@@ -169,61 +166,4 @@ func (l *functionLog) end(follow bool) (position, <-chan struct{}, error) {
 		return position{}, nil, fmt.Errorf("inspect log: %w", err)
 	}
 	return position{newest, info.Size()}, l.changed, nil
-}
-
-// scan calls add for the matching lines between two positions, skipping deleted
-// segments. It returns the new position, and false if add stopped the scan.
-func (l *functionLog) scan(at, end position, q *Query, add func(Line) bool) (position, bool, error) {
-	numbers, err := l.numbers()
-	if err != nil {
-		return at, false, err
-	}
-	for _, number := range numbers {
-		if number < at.segment || number > end.segment {
-			continue
-		}
-		from, to := int64(0), int64(math.MaxInt64)
-		if number == at.segment {
-			from = at.offset
-		}
-		if number == end.segment {
-			to = end.offset
-		}
-		more, err := scanFile(l.path(number), from, to, q, add)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		if err != nil || !more {
-			return at, more, err
-		}
-	}
-	return end, true, nil
-}
-
-// scanFile scans the lines between two offsets. It stops at the end of the file.
-func scanFile(path string, from, to int64, q *Query, add func(Line) bool) (bool, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return false, fmt.Errorf("open log: %w", err)
-	}
-	defer f.Close() // read-only, so the error does not matter
-	sc := bufio.NewScanner(io.NewSectionReader(f, from, to-from))
-	sc.Buffer(make([]byte, 0, 64<<10), maxStoredLine)
-	for sc.Scan() {
-		// Looking for the id is a lot cheaper than decoding every line.
-		if q.RequestID != "" && !bytes.Contains(sc.Bytes(), []byte(q.RequestID)) {
-			continue
-		}
-		var line Line
-		if json.Unmarshal(sc.Bytes(), &line) != nil {
-			continue // a partial line left by a crash
-		}
-		if q.match(&line) && !add(line) {
-			return false, nil
-		}
-	}
-	if err := sc.Err(); err != nil {
-		return false, fmt.Errorf("scan log: %w", err)
-	}
-	return true, nil
 }

@@ -25,11 +25,10 @@ import (
 )
 
 const (
-	// logSegments is the number of files in a function's log. Rotation deletes the
-	// oldest.
-	logSegments = 8
+	// minSegment and maxSegment bound the size of a file, which is the unit of eviction.
+	minSegment, maxSegment = 16 << 10, 1 << 20
 	// MinBytes is the smallest Config.Bytes.
-	MinBytes = logSegments * 16 << 10
+	MinBytes = 8 * minSegment
 	// logIdle is how long a log file without new lines stays open.
 	logIdle = time.Minute
 	// logRate and logBurst limit a function's output on one node, in bytes per second
@@ -46,7 +45,7 @@ type Source struct {
 // Config configures a Store.
 type Config struct {
 	Dir string
-	// Bytes bounds each function's log on disk. It must be at least MinBytes.
+	// Bytes bounds all logs on disk together. It must be at least MinBytes, or 0 for a twentieth of the disk, up to 1 GiB.
 	Bytes  int64
 	Clock  clock.Clock
 	Logger zerolog.Logger
@@ -62,6 +61,7 @@ type Config struct {
 type Store struct {
 	dir     string
 	segment int64 // segment size in bytes
+	budget  *budget
 	clock   clock.Clock
 	log     zerolog.Logger
 	onLine  func(Source, Line, string) // Config.OnLine
@@ -78,11 +78,17 @@ func Open(cfg Config) (*Store, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create log directory: %w", err)
 	}
-	return &Store{
-		dir: cfg.Dir, segment: cfg.Bytes / logSegments, clock: cfg.Clock, log: cfg.Logger, onLine: cfg.OnLine, created: cfg.Created,
+	b, err := openBudget(cfg.Dir, cfg.Bytes)
+	if err != nil {
+		return nil, fmt.Errorf("measure the logs: %w", err)
+	}
+	s := &Store{
+		dir: cfg.Dir, budget: b, segment: min(max(b.limit/256, minSegment), maxSegment), clock: cfg.Clock, log: cfg.Logger, onLine: cfg.OnLine, created: cfg.Created,
 		functions: map[[2]string]*functionLog{},
 		buffers:   sync.Pool{New: func() any { return new([readSize]byte) }},
-	}, nil
+	}
+	s.evict() // the budget may have been lowered
+	return s, nil
 }
 
 // Dropped returns the number of lines that were over the rate limit or could not be written.
@@ -152,6 +158,7 @@ func (s *Store) Sweep() error {
 				kept++
 			} else {
 				failed = errors.Join(failed, filetree.Remove(path))
+				s.budget.forget(path)
 			}
 		}
 		if err = errors.Join(err, failed); kept == 0 {
@@ -252,6 +259,7 @@ func (l *functionLog) append(lines []Line) {
 			_ = enc.Encode(&lines[i])
 		}
 	}
+	defer l.s.evict()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.created == 0 || l.ended {
@@ -289,6 +297,7 @@ func (l *functionLog) writeLocked(b []byte) error {
 	n, err := l.file.Write(b)
 	if err == nil {
 		l.size += int64(n)
+		l.s.budget.add(l.dir, int64(n))
 		return nil
 	}
 	// Remove the partial line, which would corrupt the next one.
@@ -359,25 +368,12 @@ func (l *functionLog) createLocked(number uint64) error {
 	return nil
 }
 
-// rotateLocked starts a new segment and deletes the oldest beyond logSegments.
+// rotateLocked starts a new segment.
 func (l *functionLog) rotateLocked() error {
 	if err := l.closeLocked(); err != nil {
 		return err
 	}
-	if err := l.createLocked(l.last + 1); err != nil {
-		return err
-	}
-	numbers, err := l.numbers()
-	if err != nil {
-		return err
-	}
-	for len(numbers) > logSegments {
-		if err := os.Remove(l.path(numbers[0])); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("delete old log: %w", err)
-		}
-		numbers = numbers[1:]
-	}
-	return nil
+	return l.createLocked(l.last + 1)
 }
 
 // closeLocked closes the file if it is open; the next line opens it again.

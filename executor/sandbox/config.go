@@ -46,6 +46,9 @@ type Config struct {
 	// busy programs then cannot starve them, but busy instances can delay the daemon.
 	NormalPriority bool
 
+	// HostNetwork lets instances share the host's network, where no rules apply.
+	HostNetwork bool
+
 	// Gateway connects instances to the network. Without it they have only loopback.
 	Gateway *network.Gateway
 

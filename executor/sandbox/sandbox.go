@@ -128,6 +128,10 @@ func (s *Sandbox) chooseMode(modes []mode, shim []byte) error {
 	warnings := len(s.description.Warnings)
 	var failed []error
 	for _, m := range modes {
+		if s.cfg.HostNetwork {
+			m.hostNetwork = true
+			s.networkProblem = "a debugger must reach them"
+		}
 		try := func() error {
 			err := s.tryMode(m, shim)
 			if err != nil {

@@ -167,3 +167,9 @@ func Selects(globs []string, name string) (selected bool) {
 	}
 	return selected
 }
+
+// Matcher returns a function that reports whether the text of a .gitignore ignores a file or a folder above it.
+func Matcher(text string) (func(name string) bool, error) {
+	ps, err := parsePatterns(strings.Split(text, "\n"))
+	return ps.covers, err
+}

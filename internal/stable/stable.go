@@ -10,7 +10,8 @@ func Commands() []string {
 		"function list", "function show", "function delete",
 		"secret set", "secret list", "secret delete",
 		"login", "token create", "token list", "token delete",
-		"start", "status", "version",
+		"start", "dev", "status", "version",
+		"trigger create", "trigger list", "trigger delete", "queue create", "queue list", "queue delete", "queue send", "dlq redrive",
 		"node list", "node drain", "node resume", "node delete",
 		"backup create", "backup verify", "backup restore",
 	}
@@ -41,7 +42,7 @@ func Operations() []string {
 		"GET" + app + "/triggers",
 		"GET" + app + "/triggers/{trigger}", "PUT" + app + "/triggers/{trigger}", "DELETE" + app + "/triggers/{trigger}",
 		"GET" + app + "/sources", "GET" + source, "PUT" + source, "DELETE" + source,
-		"POST" + source + "/events", "POST" + source + "/events/batch",
+		"POST" + source + "/events", "POST" + source + "/events/batch", "POST" + app + "/backlog/{waiting}/{queue}/redrive",
 
 		"GET /v1/tokens", "POST /v1/tokens", "DELETE /v1/tokens/{token}", "POST /v1/join-tokens",
 		"GET /v1/status", "GET /v1/nodes", "POST /v1/nodes/{node}/drain", "DELETE /v1/nodes/{node}",

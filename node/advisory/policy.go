@@ -85,7 +85,7 @@ func Enforce(scan *wire.Scan, failOn string) error {
 	}
 	switch {
 	case len(blocking) > 0:
-		return errors.New("it has known vulnerabilities; upgrade the packages, or ask an admin for `covey advisories except`:\n  " + strings.Join(blocking, "\n  "))
+		return errors.New("it has known vulnerabilities; upgrade the packages, or ask an admin for `covey advisories exception create`:\n  " + strings.Join(blocking, "\n  "))
 	case len(scan.Unchecked) > 0:
 		return errors.New("some packages could not be checked: " + strings.Join(scan.Unchecked, "; "))
 	}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
@@ -74,6 +75,8 @@ type Config struct {
 	ConsoleURL string
 	// Scanner is required to deploy.
 	Scanner management.Scanner
+	// FunctionTimeout, if set, replaces the timeout of each new version.
+	FunctionTimeout time.Duration
 	// Secrets is required for secrets and for functions with variables.
 	Secrets *secrets.Store
 	// Notifier is required to create and test HTTP and SMTP connections.

@@ -741,9 +741,8 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Redrives dead letters (experimental)
+      summary: Redrives dead letters
       tags: [publish]
-      x-experimental: true
   /v1/apps/{app}/callbacks:
     post:
       description: It fails with 409 unless an execution waits for it.
@@ -3883,7 +3882,7 @@ components:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         timeout_ms:
-          description: 'Maximum run time of a call: up to 15m and by default 30s, or for a job by default 1h (at most 24h).'
+          description: 'Maximum run time of a call: up to 15m and by default 30s, or 5m for http; for a job by default 1h (at most 24h).'
           minimum: 0
           type: integer
         version:
@@ -4539,7 +4538,7 @@ components:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         timeout_ms:
-          description: 'Maximum run time of a call: up to 15m and by default 30s, or for a job by default 1h (at most 24h).'
+          description: 'Maximum run time of a call: up to 15m and by default 30s, or 5m for http; for a job by default 1h (at most 24h).'
           minimum: 0
           type: integer
       required: [artifacts]
@@ -4884,7 +4883,7 @@ components:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         timeout_ms:
-          description: 'Maximum run time of a call: up to 15m and by default 30s, or for a job by default 1h (at most 24h).'
+          description: 'Maximum run time of a call: up to 15m and by default 30s, or 5m for http; for a job by default 1h (at most 24h).'
           minimum: 0
           type: integer
       required: [artifacts]
@@ -5142,6 +5141,10 @@ components:
         function: {type: string}
         in_flight: {type: integer}
         instances: {type: integer}
+        memory_bytes:
+          description: '`memory_bytes` is the sum of the most that each instance has used.'
+          minimum: 0
+          type: integer
         problem: {description: '`problem` says why instances do not start, such as a crash loop.', type: string}
         queued: {type: integer}
         scaling:
@@ -5152,7 +5155,7 @@ components:
           type: string
         starting: {type: integer}
         version: {minimum: 0, type: integer}
-      required: [app, function, version, instances, starting, in_flight, queued, cpu, cpu_waiting]
+      required: [app, function, version, instances, starting, in_flight, queued, memory_bytes, cpu, cpu_waiting]
       type: object
     LogLine:
       description: LogLine is one line that a function wrote.
@@ -5352,6 +5355,10 @@ components:
         function: {type: string}
         in_flight: {type: integer}
         instances: {type: integer}
+        memory_bytes:
+          description: '`memory_bytes` is the sum of the most that each instance has used.'
+          minimum: 0
+          type: integer
         name: {type: string}
         node: {type: string}
         problem: {description: '`problem` says why instances do not start, such as a crash loop.', type: string}
@@ -5376,6 +5383,7 @@ components:
         - starting
         - in_flight
         - queued
+        - memory_bytes
         - cpu
         - cpu_waiting
       type: object
@@ -6036,6 +6044,7 @@ components:
           $ref: '#/components/schemas/BackupFile'
           description: '`last_backup` is the newest backup that skipped nothing, scheduled or not. It is absent if there is none.'
         leader: {description: '`leader` is the leader''s ID, or empty if there is no leader.', type: string}
+        leader_name: {type: string}
         may_restart:
           description: '`may_restart` reports whether any one node can restart now without an interruption. If not, `restart_blocker` says why.'
           type: boolean

@@ -52,7 +52,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 
 		{Name: "memory", Value: (*setting.Bytes)(&c.MemoryBytes), Min: minMemory, Max: maxMemory, Default: setting.Bytes(state.DefaultMemory).String(), Help: "memory limit of each instance"},
 		{Name: "scratch", Value: (*setting.Bytes)(&c.ScratchBytes), Min: minScratch, Max: maxScratch, Help: "disk space for each instance's temporary files, which otherwise count as its memory"},
-		{Name: "timeout", Value: (*setting.Millis)(&c.TimeoutMs), Max: maxJobTimeout, Help: "maximum run time of a call: up to " + setting.Millis(maxTimeout).String() + " and by default 30s, or for a job by default 1h"},
+		{Name: "timeout", Value: (*setting.Millis)(&c.TimeoutMs), Max: maxJobTimeout, Help: "maximum run time of a call: up to " + setting.Millis(maxTimeout).String() + " and by default 30s, or 5m for http; for a job by default 1h"},
 		{Name: "job", Value: &c.Job, Help: "run every call in the background, in an instance of its own, for up to 24 hours"},
 		{Name: "durable", Value: &c.Durable, NoFile: true, Help: "run every call as a durable execution, which can wait for days and survives the loss of its node"},
 		{Name: "durableTimeout", Value: (*setting.Millis)(&c.DurableTimeoutMs), Max: maxDurableTimeout, NoFile: true, Help: "maximum duration of a whole execution; by default 366d"},

@@ -81,7 +81,7 @@ const (
 	// partial ends the name of a file until it is complete.
 	partial = ".partial"
 	// makeRoom is the remedy for a full destination.
-	makeRoom = "free some space there, or lower --keep with `covey backup schedule`"
+	makeRoom = "free some space there, or lower --keep with `covey backup schedule set`"
 )
 
 // directory may be on a file system that is not mounted, so it changes nothing without its marker.

@@ -22,7 +22,7 @@ const (
 	// clockSlack is how far in the future a start may lie before it is put down to a wrong clock.
 	clockSlack = time.Minute
 
-	createAgain = "run `covey backup schedule DESTINATION` again"
+	createAgain = "run `covey backup schedule set DESTINATION` again"
 )
 
 // own returns the cluster's row, or nil. Of a restored row it returns only the schedule, paused:
@@ -89,7 +89,7 @@ func failures(view *state.View) (all []wire.Alert) {
 	case schedule == nil:
 		return nil
 	case schedule.GetPaused():
-		add(createAgain+", or `covey backup schedule --delete`", "scheduled backups to %s are paused, because this cluster was restored from a backup", schedule.GetDestination())
+		add(createAgain+", or `covey backup schedule delete`", "scheduled backups to %s are paused, because this cluster was restored from a backup", schedule.GetDestination())
 	case schedule.GetNode() != "" && view.Member(state.NodeID(schedule.GetNode())) == nil:
 		add(createAgain+" with another --node", "scheduled backups to %s have stopped, because the node that wrote them was deleted", schedule.GetDestination())
 	case row.GetFailure() != "":
@@ -111,7 +111,7 @@ func failures(view *state.View) (all []wire.Alert) {
 func Problems(view *state.View, now time.Time) []wire.Alert {
 	all, row := failures(view), own(view)
 	if since, late := overdue(row, now); late {
-		remedy := "see `covey backup schedule`"
+		remedy := "see `covey backup schedule show`"
 		if writer := state.NodeID(row.GetSchedule().GetNode()); view.Member(writer) != nil {
 			remedy = "check that " + nodeName(view, string(writer)) + " is up, and " + remedy
 		}

@@ -37,6 +37,7 @@ func cargoCommand(command string) *cargoRun {
 func (s *Source) useCrate(ctx context.Context, dir string, opts Options) (because string, err error) {
 	m := s.Manifest
 	run := cmp.Or(cargoCommand(m.Command), new(cargoRun))
+	opts.willWrite()
 	program, err := cargoBuild(ctx, dir, run.flags, opts)
 	if err != nil || s.asBootstrap(program, opts) {
 		return "", err

@@ -94,6 +94,6 @@ func (p *project) refuseVercel(file string) error {
 	if p.npm.startScript() != "" || !named && !alone {
 		return nil
 	}
-	return inputf("%s is a Vercel function, and Covey does not route to the files in api/; "+
-		"mount them in one web server, such as Express or Flask, and set its command in %s", filepath.Join(p.dir, file), manifest.FileName)
+	return unsureError{inputf("%s is a Vercel function, and Covey does not route to the files in api/; "+
+		"mount them in one web server, such as Express or Flask, and set its command in %s", filepath.Join(p.dir, file), manifest.FileName)}
 }

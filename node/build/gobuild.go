@@ -22,12 +22,13 @@ import (
 )
 
 // build runs the function's build command in its directory.
-func (s *Source) build(ctx context.Context, output io.Writer) error {
+func (s *Source) build(ctx context.Context, opts Options) error {
 	command := s.Manifest.Build
 	if command == "" {
 		return nil
 	}
-	if err := runTool(ctx, s.Dir, output, "/bin/sh", "-c", command); err != nil {
+	opts.willWrite()
+	if err := runTool(ctx, s.Dir, opts.Output, "/bin/sh", "-c", command); err != nil {
 		return fmt.Errorf("build %s with %q: %w", s.Path, command, err)
 	}
 	return nil
@@ -52,7 +53,7 @@ func (t *target) programs(ctx context.Context, opts Options) ([]Artifact, error)
 	var all []Artifact
 	for _, p := range opts.targets("") {
 		out := filepath.Join(opts.Dir, p.OS+"-"+p.Arch)
-		if err := compileCached(ctx, t.path, out, p, opts.Output); err != nil {
+		if err := compileCached(ctx, t.path, out, p, opts); err != nil {
 			return nil, err
 		}
 		a, err := inspect(out)
@@ -66,18 +67,18 @@ func (t *target) programs(ctx context.Context, opts Options) ([]Artifact, error)
 
 // compileCached is compile, but keeps the binary in the build cache, so that Go need not link an
 // unchanged program again. The binary is a copy, because the next build may replace the cached one.
-func compileCached(ctx context.Context, path, out string, p wire.Platform, progress io.Writer) error {
+func compileCached(ctx context.Context, path, out string, p wire.Platform, opts Options) error {
 	absolute, _ := filepath.Abs(path) // it was just read
 	dir, err := cached([]string{"go", absolute, p.OS, p.Arch}, func(dir string) error { return os.Mkdir(dir, 0o700) })
 	if err != nil {
-		return compile(ctx, path, out, p, progress)
+		return compile(ctx, path, out, p, opts)
 	}
 	kept := filepath.Join(dir, "program")
 	if program, err := os.ReadFile(kept); err == nil {
 		_ = os.WriteFile(out, program, 0o700) // Go replaces it unless its build ID is current
 	}
 	before, _ := os.Stat(out)
-	if err := compile(ctx, path, out, p, progress); err != nil {
+	if err := compile(ctx, path, out, p, opts); err != nil {
 		return err
 	}
 	if after, err := os.Stat(out); err == nil && (before == nil || !os.SameFile(before, after)) {
@@ -91,20 +92,24 @@ func compileCached(ctx context.Context, path, out string, p wire.Platform, progr
 
 // compile builds a Go main package as a static, stripped and reproducible binary, which
 // starts quickly and runs on any node. It lacks the Git commit, which would change every function with each.
-func compile(ctx context.Context, path, out string, p wire.Platform, progress io.Writer) error {
+func compile(ctx context.Context, path, out string, p wire.Platform, opts Options) error {
 	dir, pkg := path, "."
 	if filepath.Ext(path) == ".go" {
 		dir, pkg = filepath.Dir(path), filepath.Base(path)
 	}
+	mode := []string{"-trimpath", "-ldflags=-s -w"}
+	if opts.Debug {
+		mode = []string{"-trimpath=false", "-gcflags=" + DebugGoFlags}
+	}
 	var output bytes.Buffer
 	run := func(flags ...string) error {
 		output.Reset()
-		cmd := tool(ctx, dir, slices.Concat([]string{"go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", out}, flags, []string{pkg})...)
+		cmd := tool(ctx, dir, slices.Concat([]string{"go", "build", "-buildvcs=false", "-o", out}, mode, flags, []string{pkg})...)
 		cmd.Stdout, cmd.Stderr = &output, &output
 		cmd.Env = append(cmd.Env, "CGO_ENABLED=0", "GOOS="+p.OS, "GOARCH="+p.Arch)
 		return cmd.Run()
 	}
-	sayf(progress, "compiling for %s/%s", p.OS, p.Arch)
+	sayf(opts.Output, "compiling for %s/%s", p.OS, p.Arch)
 	err := run()
 	if errors.Is(err, exec.ErrNotFound) {
 		return fmt.Errorf("build %s: Go is not installed; deploy a compiled binary instead: %w", path, err)

@@ -77,7 +77,7 @@ func packLayer(ctx context.Context, out, dir string, opts Options) error {
 	if t.packErr != nil {
 		return t.packErr
 	}
-	_, err = t.pack(ctx, &Artifact{Path: out, Dependencies: out}, deps, opts.targets("")[0], opts.Output)
+	_, err = t.pack(ctx, &Artifact{Path: out, Dependencies: out}, deps, opts.targets("")[0], opts)
 	return err
 }
 

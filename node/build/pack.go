@@ -88,12 +88,12 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 	}
 	t.warnAboutSecrets(opts.Output)
 	own := Artifact{Path: t.zip}
-	if own.OS, own.Arch, err = t.platform(); err != nil || t.kind == zipped && len(t.layers) == 0 {
+	if own.OS, own.Arch, err = t.platform(); err != nil || t.kind == zipped && len(t.layers)+len(deps) == 0 {
 		return []Artifact{own}, err
 	}
 	for _, p := range opts.targets(own.Arch) {
 		a := Artifact{Path: filepath.Join(opts.Dir, p.Arch+".zip"), OS: own.OS, Arch: own.Arch}
-		native, err := t.pack(ctx, &a, deps, p, opts.Output)
+		native, err := t.pack(ctx, &a, deps, p, opts)
 		if err != nil {
 			return nil, err
 		}
@@ -109,10 +109,11 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 
 // pack writes the archives for one platform, and reports whether it added native code. Dependencies and
 // layers get their own, unless a.Dependencies is a.Path already.
-func (t *target) pack(ctx context.Context, a *Artifact, deps []dependencies, p wire.Platform, output io.Writer) (native bool, err error) {
+func (t *target) pack(ctx context.Context, a *Artifact, deps []dependencies, p wire.Platform, opts Options) (native bool, err error) {
+	output := opts.Output
 	out, own := a.Path, slices.Clone(t.names)
 	if native = t.goBuild != ""; native {
-		if err := compile(ctx, filepath.Join(t.path, t.goBuild), out+".bin", p, output); err != nil {
+		if err := compile(ctx, filepath.Join(t.path, t.goBuild), out+".bin", p, opts); err != nil {
 			return false, err
 		}
 		if t.generated[bootstrap], err = os.ReadFile(out + ".bin"); err != nil {

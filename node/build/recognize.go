@@ -81,12 +81,15 @@ func (p *project) recognize(ctx context.Context) (err error) {
 	if p.npm, err = readPackageJSON(p.dir); err != nil {
 		return err
 	}
+	stated := p.m.Runtime+p.m.Base+p.m.Handler+p.m.Command != ""
 	for _, r := range rules() {
-		if p.because != "" || p.m.Command != "" {
+		if p.because != "" || p.m.Command != "" || err != nil {
 			break
-		} else if err := p.apply(r); err != nil {
-			return err
 		}
+		err = p.apply(r)
+	}
+	if err := p.preferDockerfile(stated, err); err != nil {
+		return err
 	}
 	if p.m.Runtime == manifest.HTTP || p.m.Runtime == "" && p.m.Command != "" {
 		return p.source.runBuildScript(ctx, p.dir, p.npm, p.Options)
@@ -104,7 +107,11 @@ func (p *project) apply(r rule) error {
 		return inputf("%s has %s, so it is %s", p.dir, file, r.refuse)
 	case p.m.Handler == "":
 		module := strings.ReplaceAll(strings.TrimSuffix(file, ".py"), "/", ".")
-		return proposal(p.dir, cmp.Or(r.dependency, file), strings.ReplaceAll(r.propose, "MODULE", module))
+		settings := strings.ReplaceAll(r.propose, "MODULE", module)
+		if r.needs != "" && !p.dependsOn(r.needs) {
+			settings += "\n\nAlso add " + r.needs + " to the project's dependencies, which lack it."
+		}
+		return proposal(p.dir, cmp.Or(r.dependency, file), settings)
 	}
 	return nil
 }

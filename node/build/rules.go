@@ -15,6 +15,8 @@ type rule struct {
 	refuse string
 	// propose holds settings for the user to check and keep. MODULE stands for the file's module.
 	propose string
+	// needs is a package that the proposed command runs.
+	needs string
 }
 
 // rules returns the table by which a folder is recognized. The first rule that decides wins. If
@@ -38,9 +40,9 @@ func rules() []rule {
 
 		{files: npm, dependency: "@google-cloud/functions-framework", propose: google},
 		{files: "main.py", dependency: "functions-framework", propose: google},
-		{files: "*/wsgi.py", dependency: "whitenoise", propose: server + withShell(collectStatic+"gunicorn MODULE --threads 8") + "  # the project must depend on gunicorn"},
-		{files: "*/wsgi.py", dependency: "django", propose: server + "gunicorn MODULE --threads 8  # the project must depend on gunicorn"},
-		{files: python, dependency: "fastapi", propose: server + "uvicorn MODULE:app --port $PORT  # the project must depend on uvicorn"},
+		{files: "*/wsgi.py", dependency: "whitenoise", propose: server + withShell(collectStatic+"gunicorn MODULE --threads 8"), needs: "gunicorn"},
+		{files: "*/wsgi.py", dependency: "django", propose: server + "gunicorn MODULE --threads 8", needs: "gunicorn"},
+		{files: python, dependency: "fastapi", propose: server + "uvicorn MODULE:app --port $PORT", needs: "uvicorn"},
 		{files: python, dependency: "gunicorn", propose: server + "gunicorn MODULE:app --threads 8"},
 		{files: python, dependency: "flask", propose: server + "flask --app MODULE run"},
 		{files: npm, dependency: "nuxt", propose: server + "node .output/server/index.mjs"},
@@ -60,6 +62,6 @@ func rules() []rule {
 
 // proposal is the error for a project whose files only suggest how it runs.
 func proposal(dir, evidence, settings string) error {
-	return inputf("%s has %s, but does not say how to run it. Check these settings, add them to its %s, and deploy again:\n\n%s",
-		dir, evidence, manifest.FileName, settings)
+	return unsureError{inputf("%s has %s, but does not say how to run it. Check these settings, add them to its %s, and deploy again:\n\n%s",
+		dir, evidence, manifest.FileName, settings)}
 }

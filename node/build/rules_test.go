@@ -66,7 +66,7 @@ func TestStandardFilesDecide(t *testing.T) {
 		{"Vercel", "", files{"api/index.py": "", "covey.yaml": "handler: api/index.handler"}, "Vercel function"},
 		{"a package named api", "", files{"api/users.py": "", "main.py": ""}, undecided},
 		{"Google", "", files{"main.py": "", "requirements.txt": "Flask\nfunctions_framework==3.*"}, "functions-framework --target=NAME"},
-		{"Django", "", files{"shop/wsgi.py": "", "pyproject.toml": "project.dependencies = ['Django>5']"}, "gunicorn shop.wsgi"},
+		{"Django", "", files{"shop/wsgi.py": "", "pyproject.toml": "project.dependencies = ['Django>5']"}, "gunicorn shop.wsgi --threads 8\n\nAlso add gunicorn"},
 		{"WhiteNoise", "", files{"Procfile": "web: gunicorn a", "manage.py": "", "requirements.txt": "whitenoise"}, "collectstatic --noinput && exec gunicorn a'"},
 		{"WhiteNoise, collected", "", files{"Procfile": "web: gunicorn a", "manage.py": "", "requirements.txt": "whitenoise", "staticfiles/staticfiles.json": ""}, "[http] gunicorn a"},
 		{"Maven", "", files{"Procfile": "web: java -jar target/a.jar", "pom.xml": ""}, "\nbuild: mvn"},

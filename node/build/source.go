@@ -131,12 +131,24 @@ type Options struct {
 	Output io.Writer
 	// Dir is the output directory. The caller deletes it.
 	Dir string
+	// OnWrite, if set, is called before a tool may write into the project's folder.
+	OnWrite func()
+	// Debug keeps a Go program's symbols, and adds debugpy to a Python function.
+	Debug bool
+}
+
+func (o Options) willWrite() {
+	if o.OnWrite != nil {
+		o.OnWrite()
+	}
 }
 
 // Code is a function ready to be uploaded.
 type Code struct {
 	Runtime, Base, Handler, Command string
 	Artifacts                       []Artifact
+	// Language is that of the program, such as manifest.Go, or "" if it is unknown.
+	Language string
 	// Env holds the manifest's variables, and those of another platform's file.
 	Env map[string]string
 	// Worker means that the handler takes HTTP requests rather than events.
@@ -157,7 +169,7 @@ type Artifact struct {
 }
 
 // Make builds and packages the function. User errors, other than a failed build, are of
-// type *InputError.
+// type *InputError. A *DockerfileError asks for [Source.Image] instead.
 func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	for _, platform := range opts.Platforms {
 		if !regexp.MustCompile(`^\w+/\w+$`).MatchString(platform) {
@@ -168,7 +180,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		sayf(opts.Output, "using the settings in ./%s for %s", manifest.FileName, s.Path)
 	}
 	ctx = withVariables(ctx, s.Manifest.Env)
-	if err := s.build(ctx, opts.Output); err != nil {
+	if err := s.build(ctx, opts); err != nil {
 		return nil, err
 	}
 	s, err := s.withBase().recognize(ctx, opts)
@@ -200,7 +212,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	}
 	sayf(opts.Output, "runtime %s%s", code.Runtime, chosen.text)
 	if t.has("Dockerfile") && s.Manifest.Base == "" {
-		sayf(opts.Output, "note: the Dockerfile is not used; for its versions and system packages, build it and deploy with --image")
+		sayf(opts.Output, "note: the Dockerfile is not used; for its versions and system packages, deploy with --image Dockerfile")
 	}
 	opts.Nodes = chosen.nodes
 	if err := s.addLayers(ctx, t, opts); err != nil {
@@ -211,6 +223,10 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	}
 	if len(t.layers) > 0 && (code.Runtime == manifest.Go || code.Runtime == manifest.Wasm) {
 		return nil, inputf("the %s runtime has no layers", code.Runtime)
+	}
+	code.Language = s.languageOf(t, code)
+	if code.Runtime == manifest.Go || t.goBuild != "" {
+		code.Language = manifest.Go
 	}
 	if code.Runtime == manifest.Go {
 		code.Artifacts, err = t.programs(ctx, opts)
@@ -224,6 +240,11 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		t.addProjectMetadata()
 	}
 	deps := s.dependencies(t, code.Runtime, opts.Output)
+	if opts.Debug && code.Language == manifest.Python {
+		if deps, err = t.withDebugpy(deps, opts.Dir); err != nil {
+			return nil, err
+		}
+	}
 	if len(opts.Platforms) > 0 && len(deps) == 0 && t.goBuild == "" {
 		return nil, inputf("--platform applies only to Go and to installed dependencies, but this %s function has none", code.Runtime)
 	}
@@ -237,19 +258,28 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	return code, nil
 }
 
-// Image runs the manifest's build command, and opens its image for the nodes' platforms.
+// Image runs the manifest's build command, and opens its image for the nodes' platforms. If the image
+// is a Dockerfile, it builds that first.
 func (s *Source) Image(ctx context.Context, opts Options, from pull.Options) (*pull.Image, error) {
 	for name, t := range s.Manifest.Triggers {
 		if t.StaticDir != "" {
 			return nil, inputf("trigger %s: an image has no directory to serve; serve the files from the image's server or from a bucket", name)
 		}
 	}
-	if err := s.build(withVariables(ctx, s.Manifest.Env), opts.Output); err != nil {
+	building := withVariables(ctx, s.Manifest.Env)
+	if err := s.build(building, opts); err != nil {
 		return nil, err
 	}
 	for _, p := range opts.targets("") {
 		from.Platforms = append(from.Platforms, p.OS+"/"+p.Arch)
 	}
 	from.Dir, from.Scratch = cmp.Or(s.ImageDir, s.Dir), opts.Dir
-	return pull.Open(ctx, s.Manifest.Image, from)
+	image := s.Manifest.Image
+	if isDockerfile(image) {
+		var err error
+		if image, err = buildImage(building, from.Dir, image, opts); err != nil {
+			return nil, err
+		}
+	}
+	return pull.Open(ctx, image, from)
 }

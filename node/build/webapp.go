@@ -30,8 +30,8 @@ func (p *project) useProcfile(file string) error {
 		return nil
 	}
 	if server := regexp.MustCompile(`heroku-php-\w+`).FindString(web); server != "" {
-		return inputf("the Procfile runs %s, which only Heroku's buildpack has; deploy an image with PHP and a web server (--image), "+
-			"or run `composer install` and set a command such as `php -S 0.0.0.0:$PORT -t web` in %s", server, manifest.FileName)
+		return unsureError{inputf("the Procfile runs %s, which only Heroku's buildpack has; deploy an image with PHP and a web server (--image), "+
+			"or run `composer install` and set a command such as `php -S 0.0.0.0:$PORT -t web` in %s", server, manifest.FileName)}
 	}
 	because := "the Procfile has a web process"
 	if p.lacksStaticFiles() && !strings.Contains(web, "collectstatic") {
@@ -135,13 +135,16 @@ func (s *Source) runBuildScript(ctx context.Context, dir string, file packageJSO
 			return nil
 		}
 	}
+	opts.willWrite()
 	if err == nil {
 		err = needTool(p.tool, "the build script")
 	}
 	if err == nil && !p.isCurrent() && len(file.names(true)) > 0 {
 		var notes string
 		notes, err = p.installHere(ctx, wire.Platform{OS: runtime.GOOS, Arch: runtime.GOARCH}, true, opts.Output)
-		sayf(opts.Output, "%sinstalled the packages for the build", notes)
+		if err == nil {
+			sayf(opts.Output, "%sinstalled the packages for the build", notes)
+		}
 	}
 	if err != nil {
 		return err

@@ -174,6 +174,7 @@ func logsPath(query wire.LogQuery) string {
 	setString(values, "level", query.Level)
 	setString(values, "contains", query.Text)
 	setTime(values, "since", query.Since)
+	setTime(values, "until", query.Until)
 	setCount(values, "tail", query.Tail)
 	if query.Follow {
 		values.Set("follow", "true")

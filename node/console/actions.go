@@ -62,15 +62,15 @@ func actions() map[string]action {
 		},
 		"switch": {
 			"Switch", "Send all calls of ${app}/${name} to version ${to}?", "Calls that are running finish on their version.",
-			"covey function alias ${app}/${name} live ${to}", function, shift,
+			"covey alias set ${app}/${name} live ${to}", function, shift,
 		},
 		"shift": {
 			"Shift traffic", "Send ${percent}% of the calls of ${app}/${name} to version ${to}?", "The rest go to version ${from}.",
-			"covey function alias ${app}/${name} live ${from} --split ${to}=${weight}", function, shift,
+			"covey alias set ${app}/${name} live ${from} --split ${to}=${weight}", function, shift,
 		},
 		"redrive": {
 			"Redrive", "Try the dead letters of ${kind}/${name} again?", "They return to their queue. Unless the cause is fixed, they will fail again.",
-			"covey queue redrive ${kind}/${name} --app ${app}", "queues",
+			"covey dlq redrive ${kind}/${name} --app ${app}", "queues",
 			func(ctx context.Context, c *client.Client, p url.Values) error {
 				_, err := c.Redrive(ctx, p.Get("app"), p.Get("kind"), p.Get("name"))
 				return err

@@ -21,7 +21,7 @@ func queues(r *request) (*page, error) {
 	for _, q := range d.V {
 		dead, waiting = dead+q.Dead, waiting+q.Ready
 	}
-	p := &page{template: "queues", Section: "Queues", Command: "covey queue backlog --dead", Data: d}
+	p := &page{template: "queues", Section: "Queues", Command: "covey dlq list", Data: d}
 	p.Title = fmt.Sprintf("%s waiting, and %s.", plural(waiting, "message"), plural(dead, "dead letter"))
 	if d.Err != nil {
 		p.Title, p.Tone = "The queues are unavailable.", "bad"
@@ -36,7 +36,7 @@ func deadLetters(r *request) (*page, error) {
 	letters, err := r.api.Browse(r.Context(), q.App, q.Kind, q.Name, client.BrowseQuery{Dead: true, Max: 20})
 	p := &page{template: "letters", Section: "Queues", Title: fmt.Sprintf("Dead letters of %s/%s", q.Kind, q.Name), Data: map[string]any{"Queue": q, "Letters": letters}}
 	if word().MatchString(q.App) && word().MatchString(q.Kind) && word().MatchString(q.Name) {
-		p.Command = fmt.Sprintf("covey queue peek --dead %s/%s --app %s", q.Kind, q.Name, q.App)
+		p.Command = fmt.Sprintf("covey dlq list %s/%s --app %s", q.Kind, q.Name, q.App)
 	}
 	return p, err
 }

@@ -47,6 +47,31 @@ type versionRow struct {
 	Share float64
 }
 
+// logFilter holds the fields of the form above a function's log. From and To are in UTC, and may be empty.
+type logFilter struct{ Search, Level, From, To string }
+
+// shownLines is how many of the latest matches a function's page has.
+const shownLines = 100
+
+func (f logFilter) query(app, function string) (wire.LogQuery, error) {
+	since, badFrom := formTime(f.From)
+	until, badTo := formTime(f.To)
+	if !until.IsZero() {
+		until = until.Add(time.Minute) // the form has no seconds
+	}
+	query := wire.LogQuery{App: app, Function: function, Text: f.Search, Level: f.Level, Since: since, Until: until, Tail: shownLines}
+	return query, cmp.Or(badFrom, badTo)
+}
+
+// formTime reads an input of the type datetime-local.
+func formTime(text string) (time.Time, error) {
+	t, err := time.Parse("2006-01-02T15:04", text)
+	if err != nil && text != "" {
+		return t, fmt.Errorf("%.40q is not a time such as 2026-12-24T18:00", text)
+	}
+	return t, nil
+}
+
 func function(r *request) (*page, error) {
 	app, name := r.PathValue("app"), r.PathValue("name")
 	f, err := r.api.Function(r.Context(), app, name)
@@ -63,8 +88,9 @@ func function(r *request) (*page, error) {
 		Jobs     part[wire.Invocations]
 		Requests part[wire.Requests]
 		Versions []versionRow
-		// Status, Path and Search are the reader's filters.
-		Status, Path, Search string
+		// Status, Path and LogFilter are the reader's filters.
+		Status, Path string
+		LogFilter    logFilter
 	}
 	d.Traffic.load(r, app, name)
 	load(r, &d.All, func(ctx context.Context) ([]wire.Version, error) { return r.api.Versions(ctx, app, name) })
@@ -75,11 +101,15 @@ func function(r *request) (*page, error) {
 			return value(r.api.Invocations(ctx, wire.InvocationQuery{App: app, Function: name, Running: true}))
 		})
 	}
-	d.Status, d.Path, d.Search = r.Form.Get("status"), r.Form.Get("path"), r.Form.Get("search")
+	d.Status, d.Path = r.Form.Get("status"), r.Form.Get("path")
 	load(r, &d.Requests, func(ctx context.Context) (wire.Requests, error) {
 		return value(r.api.Requests(ctx, wire.RequestQuery{App: app, Function: name, Status: d.Status, Path: cmp.Or(d.Path, "/"), Limit: 15}))
 	})
-	r.logs(&d.Logs, wire.LogQuery{App: app, Function: name, Text: d.Search, Tail: 40, Since: r.now.Add(-24 * time.Hour)})
+	d.LogFilter = logFilter{Search: r.Form.Get("search"), Level: r.Form.Get("level"), From: r.Form.Get("from"), To: r.Form.Get("to")}
+	var query wire.LogQuery
+	if query, d.Logs.Err = d.LogFilter.query(app, name); d.Logs.Err == nil {
+		r.logs(&d.Logs, query)
+	}
 	r.loading.Wait()
 
 	rows := d.Traffic.rank([]wire.Function{*f})

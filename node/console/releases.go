@@ -37,5 +37,5 @@ func releases(r *request) (*page, error) {
 	}
 	r.loading.Wait()
 	d.Shown = slices.DeleteFunc(d.Shown, func(a *appReleases) bool { return a.Releases.Err == nil && len(a.Releases.V) == 0 })
-	return &page{template: "releases", Section: "Releases", Command: "covey app releases --app " + cmp.Or(r.Form.Get("app"), "APP"), Title: "What was deployed", Data: &d}, nil
+	return &page{template: "releases", Section: "Releases", Command: "covey release list --app " + cmp.Or(r.Form.Get("app"), "APP"), Title: "What was deployed", Data: &d}, nil
 }

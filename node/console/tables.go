@@ -82,7 +82,7 @@ func table(r *request) (*page, error) {
 	r.loading.Wait()
 
 	name := d.App + "/" + d.Name
-	p := &page{template: "table", Section: "Tables", Title: "Table " + name, Command: "covey table list " + name, Data: d}
+	p := &page{template: "table", Section: "Tables", Title: "Table " + name, Command: "covey item list " + name, Data: d}
 	switch backfill := d.Status.V.Backfill; {
 	case backfill == nil:
 	case backfill.Error == "":

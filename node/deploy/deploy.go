@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -40,7 +41,7 @@ type Starter interface {
 	Warm(ctx context.Context, view *state.View, move Move)
 }
 
-// Deployer creates versions. All its fields are required. It is safe for concurrent use.
+// Deployer creates versions. All its fields but the last are required. It is safe for concurrent use.
 type Deployer struct {
 	View      func() *state.View
 	Storage   Storage
@@ -51,6 +52,8 @@ type Deployer struct {
 	Missing func(ctx context.Context, digests []string) []string
 	// MaxCode is the largest artifact, in bytes.
 	MaxCode int64
+	// FunctionTimeout, if set, replaces the timeout of each new version.
+	FunctionTimeout time.Duration
 }
 
 // Request asks for one version.

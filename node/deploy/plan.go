@@ -41,6 +41,8 @@ type Situation struct {
 	Facts Facts
 	// Known lists the settings that the client knows. A deploy leaves the others as they are.
 	Known wire.Fields
+	// FunctionTimeout, if set, replaces the timeout of each function.
+	FunctionTimeout time.Duration
 }
 
 // Plan is the difference between an app and its next release, as one command.
@@ -67,6 +69,7 @@ type planner struct {
 	now      time.Time
 	facts    Facts
 	known    wire.Fields
+	timeout  time.Duration        // replaces that of each function, if set
 	history  []*clusterpb.Release // newest first
 	last     *clusterpb.Release   // nil for a new app
 	problems []error
@@ -80,7 +83,10 @@ func (s Situation) Base(only string) string {
 }
 
 func (s Situation) planner(only string) *planner {
-	p := &planner{app: s.App, now: s.Now, facts: s.Facts, known: s.Known, history: s.View.Releases(s.App), last: s.View.CurrentRelease(s.App)}
+	p := &planner{
+		app: s.App, now: s.Now, facts: s.Facts, known: s.Known, timeout: s.FunctionTimeout,
+		history: s.View.Releases(s.App), last: s.View.CurrentRelease(s.App),
+	}
 	p.Plan = Plan{
 		Plan:   wire.Plan{App: string(s.App), Steps: []wire.PlanStep{}, Base: s.Base(only), Versions: map[string]uint64{}},
 		Before: s.View,

@@ -29,6 +29,9 @@ func (p *planner) function(name string, in wire.AppFunction, force bool) {
 		p.bad("function %s: %v", name, err)
 		return
 	}
+	if p.timeout > 0 {
+		cfg.TimeoutMs = uint64(p.timeout.Milliseconds())
+	}
 	cfg = p.Before.WithNetworkRules(p.app, state.WithDefaults(cfg))
 	live := p.live(name)
 	step := wire.PlanStep{Action: actionOf(live != nil), Kind: "function", Name: name}

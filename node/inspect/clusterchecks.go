@@ -89,15 +89,15 @@ func (c *checks) data(f clusterFacts) {
 	n, quorums := f.census, f.status.FaultTolerance
 	if f.status.Data == nil {
 		if quorums > 0 {
-			c.add("data", wire.Warning, "the copies of blobs have not been counted yet, so no node should fail", "if this lasts, run `covey cluster lost` for the reason")
+			c.add("data", wire.Warning, "the copies of blobs have not been counted yet, so no node should fail", "if this lasts, run `covey cluster lost list` for the reason")
 		}
 		return
 	}
 	if n.Lost > 0 {
-		c.add("data", wire.Critical, fmt.Sprintf("%d blobs are lost: no node has a copy", n.Lost), "see `covey cluster lost`; upload the data again, or run `covey cluster lost --delete`")
+		c.add("data", wire.Critical, fmt.Sprintf("%d blobs are lost: no node has a copy", n.Lost), "see `covey cluster lost list`; upload the data again, or run `covey cluster lost delete`")
 	}
 	if n.Unavailable > 0 {
-		c.add("data", wire.Critical, fmt.Sprintf("%d blobs are unavailable: no reachable node has a copy", n.Unavailable), "start the nodes that are down; `covey cluster lost` names the data")
+		c.add("data", wire.Critical, fmt.Sprintf("%d blobs are unavailable: no reachable node has a copy", n.Unavailable), "start the nodes that are down; `covey cluster lost list` names the data")
 	}
 	switch short := fmt.Sprintf("%d of %d blobs have fewer than %d copies", n.Short, n.Blobs, n.Wanted); {
 	case n.Failure != "":

@@ -33,13 +33,13 @@ func deadLetterAlerts(view *state.View, queues []*eventspb.QueueInfo) (alerts []
 		if len(alerts) == maxDeadQueues {
 			return append(alerts, wire.Alert{
 				Severity: wire.Warning, Text: "more queues have dead letters",
-				Remedy: "run `covey queue backlog --dead` for each app, beginning with `--app " + app + "`",
+				Remedy: "run `covey dlq list` for each app, beginning with `--app " + app + "`",
 			})
 		}
 		queue := fmt.Sprintf("%s/%s --app %s", kind, name, app)
 		alerts = append(alerts, wire.Alert{
 			Severity: wire.Warning, Text: fmt.Sprintf("%s/%s of app %s has dead letters (%d)", kind, name, app, q.GetDead()),
-			Remedy: fmt.Sprintf("see `covey queue peek --dead %s`; fix the cause and run `covey queue redrive %[1]s`, or purge them", queue),
+			Remedy: fmt.Sprintf("see `covey dlq list %s`; fix the cause and run `covey dlq redrive %[1]s`, or purge them", queue),
 		})
 	}
 	return alerts

@@ -53,6 +53,6 @@ func executionAlert(p durable.Problem) wire.Alert {
 	return wire.Alert{
 		Function: fmt.Sprintf("%s/%s", f.App, f.Function),
 		Severity: wire.Warning, Text: text,
-		Remedy: fmt.Sprintf("deploy a fix and run `covey queue redrive run/%s --app %s`, or accept the failure with `covey queue purge --dead run/%[1]s --app %[2]s`", f.Function, f.App),
+		Remedy: fmt.Sprintf("deploy a fix and run `covey dlq redrive run/%s --app %s`, or accept the failure with `covey dlq purge run/%[1]s --app %[2]s`", f.Function, f.App),
 	}
 }

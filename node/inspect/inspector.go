@@ -84,7 +84,7 @@ type Inspector struct {
 	requests *query.Query[wire.RequestQuery, []wire.Request]
 	access   *query.Query[state.FunctionKey, access.Record]
 	outliers *query.Query[struct{}, []scheduler.Outlier]
-	logs     *query.Stream[wire.LogQuery, wire.LogLine]
+	logs     *query.Stream[peerLogQuery, wire.LogLine]
 
 	backfills *query.Query[struct{}, []wire.Backfill]
 

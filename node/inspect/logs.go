@@ -2,17 +2,18 @@ package inspect
 
 import (
 	"context"
+	"fmt"
 	"iter"
-	"slices"
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
+	"github.com/oklog/ulid/v2"
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/executor/logs"
+	"github.com/covey-dev/covey/internal/printable"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -21,43 +22,39 @@ const (
 	tailBytes = 4 << 10
 	// tailTimeout bounds reading that much.
 	tailTimeout = 2 * time.Second
-	// logsTimeout bounds reading another node's lines, unless the caller follows them.
+	// tailAge spares it a search of the whole log. No caller waits longer for a response.
+	tailAge = 15 * time.Minute
+	// logsTimeout is how long another node may send nothing, unless the caller follows its lines.
 	logsTimeout = 10 * time.Second
+	// maxTailBytes bounds the lines that a query with Tail holds back.
+	maxTailBytes = 32 << 20
 )
 
-// Logs merges the lines of all nodes by time or,
-// with Follow, yields them as they arrive. It adds a warning line for each node whose
-// lines may be missing.
+// peerLogQuery is what one node asks of another.
+type peerLogQuery struct {
+	wire.LogQuery
+	// KeepAlive asks for an empty line now and then, so that a long search does not look like a dead node.
+	KeepAlive bool
+}
+
+// Logs merges the lines of all nodes by time or, with Follow, yields them as they arrive. It adds a
+// warning for each node whose lines may be missing, or has deleted some. Its memory is bounded.
 func (in *Inspector) Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wire.LogLine, error] {
 	return func(yield func(wire.LogLine, error) bool) {
-		ctx, cancel := context.WithCancel(ctx)
-		lines := make(chan wire.LogLine)
-		var readers sync.WaitGroup
+		var sources []logSource
 		for _, p := range in.cluster.Peers() {
-			readers.Go(func() {
-				err := in.readLogs(ctx, p.ID, query, lines)
-				if err != nil && ctx.Err() == nil {
+			sources = append(sources, func(ctx context.Context, add func(wire.LogLine) bool) {
+				if err := in.readLogs(ctx, p.ID, query, add); err != nil && ctx.Err() == nil {
 					in.cfg.Logger.Debug().Str("peer", string(p.ID)).Err(err).Msg("reading a peer's logs failed")
-					send(ctx, lines, in.missingLogs(&p, query))
+					add(in.missingLogs(&p, query))
 				}
 			})
 		}
-		var closer sync.WaitGroup
-		closer.Go(func() { // returns after the readers, which cancel stops
-			readers.Wait()
-			close(lines)
-		})
-		defer closer.Wait()
-		defer cancel()
-		if query.Follow {
-			for line := range lines {
-				if !yield(line, nil) {
-					return
-				}
-			}
-			return
+		lines := combine(ctx, sources, query.Follow)
+		if query.Tail > 0 && !query.Follow {
+			lines = lastLines(lines, query.Tail)
 		}
-		for _, line := range merged(lines, query.Tail) {
+		for line := range lines {
 			if !yield(line, nil) {
 				return
 			}
@@ -68,35 +65,34 @@ func (in *Inspector) Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wi
 // missingLogs returns the warning line for a node that did not respond. It has the
 // current time, so it sorts last.
 func (in *Inspector) missingLogs(p *cluster.Peer, query wire.LogQuery) wire.LogLine {
+	line := warning(query, in.cluster.Clock().Now(), "lines of node "+p.Name+" may be missing: it did not respond")
+	line.Node = string(p.ID)
+	return line
+}
+
+func warning(query wire.LogQuery, at time.Time, text string) wire.LogLine {
 	return wire.LogLine{
-		Time: in.cluster.Clock().Now().UTC(), App: query.App, Function: query.Function, Node: string(p.ID), RequestID: query.RequestID,
-		Stream: logs.Platform, Level: "warn", Text: "lines of node " + p.Name + " may be missing: it did not respond",
+		Time: at.UTC(), App: query.App, Function: query.Function, RequestID: query.RequestID, Stream: logs.Platform, Level: "warn", Text: text,
 	}
 }
 
-// merged sorts lines by time and keeps the last tail of them. Zero keeps all.
-func merged(lines <-chan wire.LogLine, tail int) []wire.LogLine {
-	var all []wire.LogLine
-	for line := range lines {
-		all = append(all, line)
-	}
-	slices.SortStableFunc(all, func(a, b wire.LogLine) int { return a.Time.Compare(b.Time) })
-	if tail > 0 && len(all) > tail {
-		all = all[len(all)-tail:]
-	}
-	return all
-}
-
-// readLogs sends one node's lines until there are no more or ctx ends.
-func (in *Inspector) readLogs(ctx context.Context, node state.NodeID, query wire.LogQuery, out chan<- wire.LogLine) error {
-	if !query.Follow && node != in.cluster.ID() {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, logsTimeout)
-		defer cancel()
-	}
-	return in.logs.Read(ctx, node, query, func(line wire.LogLine) error {
-		if line.Node = string(node); !send(ctx, out, line) {
-			return ctx.Err()
+// readLogs passes on one node's lines until there are no more or ctx ends.
+func (in *Inspector) readLogs(ctx context.Context, node state.NodeID, query wire.LogQuery, add func(wire.LogLine) bool) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watched := !query.Follow && node != in.cluster.ID()
+	silence := time.AfterFunc(logsTimeout, func() {
+		if watched {
+			cancel()
+		}
+	})
+	defer silence.Stop()
+	return in.logs.Read(ctx, node, peerLogQuery{query, watched}, func(line wire.LogLine) error {
+		silence.Stop() // a slow reader is not the node's fault
+		defer silence.Reset(logsTimeout)
+		line.Node = string(node)
+		if line.Stream != "" && !add(line) {
+			return context.Canceled
 		}
 		return nil
 	})
@@ -104,7 +100,7 @@ func (in *Inspector) readLogs(ctx context.Context, node state.NodeID, query wire
 
 // ownLogs passes this node's log lines to add, stopping at the first error. If the
 // query names no function, it covers all current functions of the app.
-func (in *Inspector) ownLogs(ctx context.Context, query wire.LogQuery, add func(wire.LogLine) error) error {
+func (in *Inspector) ownLogs(ctx context.Context, query peerLogQuery, add func(wire.LogLine) error) error {
 	functions := []string{query.Function}
 	if query.Function == "" {
 		functions = functions[:0]
@@ -112,52 +108,94 @@ func (in *Inspector) ownLogs(ctx context.Context, query wire.LogQuery, add func(
 			functions = append(functions, string(f.Name))
 		}
 	}
-	// Following needs one reader per function, so serialize their calls to add.
-	var turns sync.Mutex
-	readers, ctx := errgroup.WithContext(ctx)
-	if !query.Follow {
-		readers.SetLimit(1)
-	}
+	var sources []logSource
 	for _, name := range functions {
-		readers.Go(func() error {
-			q := logs.Query{
-				App: query.App, Function: name, RequestID: query.RequestID, Since: query.Since, Tail: query.Tail, Follow: query.Follow,
-				Level: query.Level, Text: query.Text,
-			}
-			for l, err := range in.cfg.Executor.Logs(ctx, q) {
-				if err == nil {
-					turns.Lock()
-					err = add(wire.LogLine{
-						Time: l.Time, App: query.App, Function: name, Version: l.Version,
-						Instance: l.Instance, RequestID: l.RequestID, Stream: l.Stream, Level: l.Level, Text: textOf(l),
-					})
-					turns.Unlock()
-				}
-				if err != nil {
-					return err
-				}
-			}
-			return nil
-		})
+		one := query.LogQuery
+		one.Function = name
+		sources = append(sources, func(ctx context.Context, add func(wire.LogLine) bool) { in.functionLogs(ctx, one, add) })
 	}
-	return readers.Wait()
+	if query.KeepAlive {
+		var stop func()
+		add, stop = keptAlive(add)
+		defer stop()
+	}
+	for line := range combine(ctx, sources, query.Follow) {
+		if err := add(line); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
 }
 
-func send(ctx context.Context, out chan<- wire.LogLine, line wire.LogLine) bool {
-	select {
-	case out <- line:
-		return true
-	case <-ctx.Done():
+// keptAlive returns a function like add, and sends empty lines until stop is called.
+func keptAlive(add func(wire.LogLine) error) (_ func(wire.LogLine) error, stop func()) {
+	var turns sync.Mutex
+	inTurn := func(line wire.LogLine) error {
+		turns.Lock()
+		defer turns.Unlock()
+		return add(line)
+	}
+	done := make(chan struct{})
+	var sender sync.WaitGroup
+	sender.Go(func() {
+		for tick := time.Tick(logsTimeout / 4); ; {
+			select {
+			case <-tick:
+				_ = inTurn(wire.LogLine{}) // the next line fails too
+			case <-done:
+				return
+			}
+		}
+	})
+	return inTurn, func() {
+		close(done)
+		sender.Wait()
+	}
+}
+
+// functionLogs passes on the lines of one function on this node.
+func (in *Inspector) functionLogs(ctx context.Context, query wire.LogQuery, add func(wire.LogLine) bool) {
+	if begins := in.cfg.Executor.LogBeginning(query.App, query.Function); reachesBefore(query, begins) {
+		const text = "the log on node %s begins here; older lines were dropped to stay within its --function-logs"
+		if !add(warning(query, begins, fmt.Sprintf(text, in.cfg.Name))) {
+			return
+		}
+	}
+	q := logs.Query{
+		App: query.App, Function: query.Function, RequestID: query.RequestID, Since: query.Since, Until: query.Until,
+		Tail: query.Tail, Follow: query.Follow, Level: query.Level, Text: query.Text,
+	}
+	for l, err := range in.cfg.Executor.Logs(ctx, q) {
+		line := wire.LogLine{
+			Time: l.Time, App: query.App, Function: query.Function, Version: l.Version,
+			Instance: l.Instance, RequestID: l.RequestID, Stream: l.Stream, Level: l.Level, Text: textOf(l),
+		}
+		if err != nil {
+			in.cfg.Logger.Warn().Str("function", query.App+"/"+query.Function).Err(err).Msg("cannot read function log")
+			line = warning(query, in.cluster.Clock().Now(), "lines of node "+in.cfg.Name+" may be missing: it cannot read them; see its own log")
+		}
+		if !add(line) {
+			return
+		}
+	}
+}
+
+// reachesBefore reports whether a query may have matched lines from before a log's beginning, which is zero if it is complete.
+func reachesBefore(query wire.LogQuery, begins time.Time) bool {
+	if id, err := ulid.ParseStrict(query.RequestID); err == nil && id.Timestamp().After(begins) {
 		return false
 	}
+	onlyLatest := query.Follow && query.Tail > 0
+	return query.Since.Before(begins) && !onlyLatest
 }
 
-// LogTail returns the end of the log of a call that ran here.
-func LogTail(exec *executor.Executor, key state.FunctionKey, requestID string) []byte {
+// LogTail returns the end of the log of a call that has just run here.
+func LogTail(exec *executor.Executor, key state.FunctionKey, requestID string, now time.Time) []byte {
+	since := now.Add(-tailAge)
 	ctx, cancel := context.WithTimeout(context.Background(), tailTimeout)
 	defer cancel()
 	var tail []byte
-	for line, err := range exec.Logs(ctx, logs.Query{App: string(key.App), Function: string(key.Name), RequestID: requestID}) {
+	for line, err := range exec.Logs(ctx, logs.Query{App: string(key.App), Function: string(key.Name), RequestID: requestID, Since: since}) {
 		if err != nil {
 			break
 		}
@@ -166,10 +204,10 @@ func LogTail(exec *executor.Executor, key state.FunctionKey, requestID string) [
 	return tail[max(0, len(tail)-tailBytes):]
 }
 
-// textOf returns a line's message followed by its structured fields.
+// textOf returns a line's message without colors, followed by its structured fields.
 func textOf(line logs.Line) string {
 	if len(line.Fields) == 0 {
-		return line.Message
+		return printable.WithoutColors(line.Message)
 	}
-	return line.Message + " " + string(line.Fields)
+	return printable.WithoutColors(line.Message) + " " + string(line.Fields)
 }

@@ -113,7 +113,7 @@ func (in *Inspector) ownStatus() nodeStatus {
 		return &s.Functions[at[key]]
 	}
 	for _, instance := range in.cfg.Executor.Instances() {
-		of(instance.Key)
+		of(instance.Key).MemoryBytes += uint64(instance.Memory)
 	}
 	for _, f := range in.cfg.Executor.Failing() {
 		of(f.Key).Problem = fmt.Sprintf("exited %d times in a row: %s", f.Failures, f.Reason)
@@ -130,6 +130,9 @@ func (in *Inspector) summary(view *state.View) wire.Status {
 		LastBackup: backup.LastGood(view, in.cluster.Clock().Now()),
 	}
 	for _, m := range view.Members() {
+		if string(m.ID) == s.Leader {
+			s.LeaderName = m.Name
+		}
 		switch m.Role {
 		case clusterpb.Role_ROLE_VOTER:
 			s.Voters++

@@ -318,11 +318,11 @@ func (l *limits) enter(app *state.App, function string) (func(), error) {
 	}
 	a := l.of(app)
 	if a.rate != nil && !a.rate.Allow() {
-		return nil, limitReached(function, "the app's rate limit", app.Limits.GetInvocationsPerSecond(), "covey app limits --rate")
+		return nil, limitReached(function, "the app's rate limit", app.Limits.GetInvocationsPerSecond(), "covey app limits "+string(app.Name)+" --rate N")
 	}
 	if most := int64(app.Limits.GetMaxConcurrency()); most > 0 && a.running.Add(1) > most {
 		a.running.Add(-1)
-		return nil, limitReached(function, "the app's concurrency limit", app.Limits.GetMaxConcurrency(), "covey app limits --max-concurrency")
+		return nil, limitReached(function, "the app's concurrency limit", app.Limits.GetMaxConcurrency(), "covey app limits "+string(app.Name)+" --max-concurrency N")
 	} else if most == 0 {
 		return nil, nil
 	}

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -43,13 +44,17 @@ type Project struct {
 	Job bool
 
 	runner *Runner
-	// builds means that the function has a build command, which may write to the source
-	// directory.
-	builds bool
+	// watcher is nil with Once. seen holds the files at the end of the last build, and stale means that it has missed an edit.
+	watcher *Watcher
+	edits   *editTracker
+	seen    Snapshot
+	stale   bool
 	// versions holds the live version of each function.
 	versions map[string]uint64
 	// followed holds the functions whose logs are shown.
 	followed map[string]bool
+	// site is the path at which the node serves a lone static site, or nil.
+	site atomic.Pointer[string]
 }
 
 // Start deploys the function and, unless it is called only once, watches its files until ctx is done.
@@ -58,28 +63,40 @@ func (f *Project) Start(ctx context.Context, on *Runner, watchers *errgroup.Grou
 	if f.Once {
 		return f.update(ctx)
 	}
-	watcher, err := NewWatcher(f.Path)
-	if err != nil {
+	var err error
+	if f.watcher, err = NewWatcher(f.Path); err != nil {
 		return err
 	}
-	before, err := watcher.Scan()
-	if err == nil {
+	f.edits = newEditTracker(f.Path)
+	if f.seen, err = f.watcher.Scan(); err == nil {
 		err = f.update(ctx)
 	}
 	if errors.Is(err, errNoStart) {
 		f.Say("%v; waiting for a change", err)
-		err = nil
-	}
-	// Scan before printing the address, so that any later save counts as an edit.
-	after, scanErr := watcher.Scan()
-	if err := cmp.Or(err, scanErr); err != nil {
-		return errors.Join(err, watcher.Close())
+	} else if err != nil {
+		return errors.Join(err, f.watcher.Close())
 	}
 	watchers.Go(func() error {
-		defer watcher.Close()
-		return f.reload(ctx, watcher, before, after)
+		defer f.watcher.Close()
+		return f.reload(ctx)
 	})
 	return nil
+}
+
+// build packages the functions, and notes what has happened to their files meanwhile.
+func (f *Project) build(ctx context.Context, r *release.Release) error {
+	var writes atomic.Bool
+	r.OnWrite = func() { writes.Store(true) }
+	err := r.Build(ctx)
+	if f.watcher == nil {
+		return err
+	}
+	after, scanErr := f.watcher.Scan()
+	if scanErr == nil {
+		f.stale = f.edits.building(f.seen, after, writes.Load())
+		f.seen = after
+	}
+	return cmp.Or(err, scanErr)
 }
 
 // update builds the functions, and deploys what has changed.
@@ -89,19 +106,25 @@ func (f *Project) update(ctx context.Context) (err error) {
 	if r.File, r.Sources, err = f.Load(); err != nil {
 		return err
 	}
-	f.builds = false
+	r.Debug = f.runner.debuggers != nil
 	for _, m := range r.File.Functions {
-		m.Name, f.builds, f.Job = cmp.Or(f.Name, m.Name), f.builds || m.Build != "", m.Job
+		m.Name = cmp.Or(f.Name, m.Name)
+		f.Job = m.Job
 		m.NodeSelector, m.Provisioned, m.MinInstances, m.MaxConcurrency, m.Domains = nil, nil, 0, 0, nil // they describe the real cluster
 		f.follow(m.Name)
 	}
-	err = r.Build(ctx)
+	err = f.build(ctx, r)
 	if missing, ok := errors.AsType[*build.MissingRuntimeError](err); ok {
 		return &build.InputError{Err: fmt.Errorf("%s; `covey run` uses the interpreters on your PATH, so add %s there, or choose another version with --set base=NAME", missing.Reason, missing.Name)}
 	} else if err != nil {
 		return err
 	}
 	f.localize(&r.Spec)
+	f.openSite(&r.Spec)
+	live, err := f.runner.debuggers.prepare(r)
+	if err != nil {
+		return err
+	}
 	if err := f.provide(ctx, &r.Spec); err != nil {
 		return err
 	}
@@ -116,6 +139,7 @@ func (f *Project) update(ctx context.Context) (err error) {
 		}
 	}
 	f.versions = r.Plan.Versions
+	live()
 	return nil
 }
 
@@ -208,36 +232,21 @@ func WithoutLog(err error) error {
 	return err
 }
 
-// reload rebuilds whenever files change. before and after are snapshots around the
-// first build. Files that change during two consecutive builds are treated as build
-// output and do not trigger another build.
-func (f *Project) reload(ctx context.Context, watcher *Watcher, before, after Snapshot) (err error) {
-	var output map[string]bool
-	if f.builds {
-		output = before.Changes(after)
-	} else {
-		after = before // treat changes during the first build as edits
-	}
-	for {
-		if before, err = watcher.Wait(ctx, after); err != nil {
-			return err
-		}
-		for again := true; again; {
-			f.rebuild(ctx)
-			if after, err = watcher.Scan(); err != nil {
+// reload rebuilds once for each edit, until ctx is done.
+func (f *Project) reload(ctx context.Context) error {
+	for ctx.Err() == nil {
+		if !f.stale {
+			now, err := f.watcher.Wait(ctx, f.seen)
+			if err != nil {
 				return err
 			}
-			changed := before.Changes(after)
-			again = false
-			for name := range changed {
-				again = again || !output[name]
-			}
-			before, output = after, nil
-			if f.builds {
-				output = changed
-			}
+			f.edits.idle(f.seen, now)
+			f.seen = now
 		}
+		f.stale = false
+		f.rebuild(ctx)
 	}
+	return ctx.Err()
 }
 
 // rebuild updates the function. On failure it prints the error and keeps serving the

@@ -34,7 +34,12 @@ type Config struct {
 	EgressProxy string
 	// Created is told about each source, as KIND/NAME, that was created on first use.
 	Created func(source string)
-	Logger  zerolog.Logger
+	// Debug lets debuggers attach. DebugPort is that of the first function, or 0 for its language's usual one.
+	Debug     bool
+	DebugPort uint16
+	// Say prints a line for the developer. It must be safe for concurrent use.
+	Say    func(format string, args ...any)
+	Logger zerolog.Logger
 }
 
 // Runner is a temporary single-node cluster. It is safe for concurrent use.
@@ -44,11 +49,12 @@ type Runner struct {
 	Client *client.Client
 	Token  string
 
-	created  func(string)
-	stop     func() error
-	logs     context.Context // done when the followers must finish
-	stopLogs context.CancelFunc
-	follower sync.WaitGroup
+	debuggers *debuggers // nil without Config.Debug
+	created   func(string)
+	stop      func() error
+	logs      context.Context // done when the followers must finish
+	stopLogs  context.CancelFunc
+	follower  sync.WaitGroup
 }
 
 // Start returns once the cluster accepts deploys. The Runner must be closed.
@@ -60,6 +66,7 @@ func Start(ctx context.Context, local Config) (_ *Runner, err error) {
 	cfg.Name, cfg.API, cfg.Peer, cfg.Gossip, cfg.Advertise = "local", fmt.Sprint("127.0.0.1:", local.Port), "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1"
 	cfg.Init, cfg.Fast, cfg.UnrestrictedNetwork, cfg.ShutdownDelay, cfg.DrainTimeout = true, true, true, 0, drainTimeout
 	cfg.NormalPriority, cfg.Dev = true, true
+	cfg.Debug = local.Debug
 	cfg.Program, cfg.EgressProxy, cfg.Logger, cfg.BeforeHostCall = "/proc/self/exe", local.EgressProxy, local.Logger, r.createSource
 	if r.Node, err = node.Start(ctx, cfg); err != nil {
 		return nil, errors.Join(err, filetree.Remove(cfg.DataDir))
@@ -91,6 +98,9 @@ func Start(ctx context.Context, local Config) (_ *Runner, err error) {
 	}
 	if err != nil {
 		return nil, errors.Join(err, r.stop())
+	}
+	if local.Debug {
+		r.debuggers = newDebuggers(local.DebugPort, local.Say)
 	}
 	r.logs, r.stopLogs = context.WithCancel(context.Background())
 	return r, nil
@@ -136,6 +146,7 @@ func (r *Runner) Follow(app, name string, show func(logs.Line)) {
 
 // Close shows the remaining log lines, stops the node and deletes its data.
 func (r *Runner) Close() error {
+	r.debuggers.close()
 	r.stopLogs()
 	r.follower.Wait()
 	r.Client.Close()

@@ -43,17 +43,17 @@ type Call struct {
 // OpenFaaS route, the body becomes the event and the rest of the request becomes
 // attributes. The native invocation routes also work.
 type Server struct {
-	node      *node.Node
-	app, name string
-	done      func(Call)
-	http      *http.Server
-	bodies    rest.Bodies
+	node    *node.Node
+	project *Project
+	done    func(Call)
+	http    *http.Server
+	bodies  rest.Bodies
 }
 
 // NewServer returns a server that calls done after each call, on the handler's
 // goroutine.
-func NewServer(r *Runner, app, name string, done func(Call)) *Server {
-	s := &Server{node: r.Node, app: app, name: name, done: done, bodies: rest.Bodies{Timeout: time.Minute}}
+func NewServer(r *Runner, p *Project, done func(Call)) *Server {
+	s := &Server{node: r.Node, project: p, done: done, bodies: rest.Bodies{Timeout: time.Minute}}
 	s.http = &http.Server{Handler: s, ReadHeaderTimeout: 10 * time.Second}
 	return s
 }
@@ -85,7 +85,11 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		rest.FailureOf(rest.Error(http.StatusForbidden, wire.CodeDenied, "this endpoint accepts only local requests")).Write(w, call.RequestID)
 		return
 	}
-	call.Err = s.call(w, r, &call)
+	if site := s.project.site.Load(); site != nil {
+		s.serveSite(w, r, *site, &call)
+	} else {
+		call.Err = s.call(w, r, &call)
+	}
 	call.Took = time.Since(begin)
 	if call.Err != nil && call.Status == 0 {
 		failure := rest.FailureOf(call.Err)
@@ -122,7 +126,7 @@ func loopback(hostport string) bool {
 // call invokes the function and writes its response. If it fails after the response has
 // started, call.Status is set.
 func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error {
-	version, err := s.node.Cluster().View().Resolve(state.AppName(s.app), state.FunctionName(s.name), "", 0)
+	version, err := s.node.Cluster().View().Resolve(state.AppName(s.project.App), state.FunctionName(s.project.Name), "", 0)
 	if err != nil {
 		return rest.Error(http.StatusServiceUnavailable, wire.CodeStartFailed, "the function has not started yet; fix it and save")
 	}
@@ -133,7 +137,7 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 	if err != nil {
 		return fmt.Errorf("read event: %w", err)
 	}
-	req := new(plugins.NewCall(call.RequestID, s.app, s.name, r.Header.Get("Content-Type"), body))
+	req := new(plugins.NewCall(call.RequestID, s.project.App, s.project.Name, r.Header.Get("Content-Type"), body))
 	req.Trace = r.Header.Get("Traceparent")
 	req.SetAttributes(attributes(r))
 	resp, err := s.node.Invoke(r.Context(), req)
@@ -181,7 +185,7 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 // proxy is like call, for a web app.
 func (s *Server) proxy(w http.ResponseWriter, r *http.Request, call *Call) (err error) {
 	x := proxy.Exchange{
-		Request: proxy.NewRequest(r, rest.PathAfter(r.URL, 0)), Call: new(plugins.NewCall(call.RequestID, s.app, s.name, "", nil)),
+		Request: proxy.NewRequest(r, rest.PathAfter(r.URL, 0)), Call: new(plugins.NewCall(call.RequestID, s.project.App, s.project.Name, "", nil)),
 		Invoke: s.node.Invoke, Bodies: &s.bodies, CheckSize: func(int) error { return nil },
 		Describe: func(h http.Header, resp *plugins.Result) {
 			h.Set(wire.HeaderRequestID, call.RequestID)

@@ -62,7 +62,7 @@ func describeMove(view *state.View, census blob.Census, node state.NodeID) strin
 // dependents describes what only a node can do.
 func dependents(view *state.View, m *state.Member) (warnings []string) {
 	if schedule := view.Backups().GetSchedule(); schedule.GetNode() == string(m.ID) {
-		warnings = append(warnings, fmt.Sprintf("it writes the scheduled backups, to %s; copy any that are on its disk, and run `covey backup schedule DESTINATION` again", schedule.GetDestination()))
+		warnings = append(warnings, fmt.Sprintf("it writes the scheduled backups, to %s; copy any that are on its disk, and run `covey backup schedule set DESTINATION` again", schedule.GetDestination()))
 	}
 	members := view.Members()
 	for _, f := range view.Functions("") {

@@ -239,7 +239,7 @@ func (r *Retirer) advance(ctx context.Context, node state.NodeID, force, begun b
 		}
 	}
 	if census, err := r.cfg.Blobs.Copies(ctx, clusterstore.Summary); err == nil && census.Lost+census.Unavailable > 0 {
-		out.Warnings = append(out.Warnings, "some data has no intact copy on a reachable node; see `covey cluster lost`")
+		out.Warnings = append(out.Warnings, "some data has no intact copy on a reachable node; see `covey cluster lost list`")
 	}
 	return r.remove(ctx, node, out)
 }
@@ -323,7 +323,7 @@ func (r *Retirer) checkLoss(ctx context.Context, view *state.View, m *state.Memb
 		return "", err
 	}
 	if len(names) > namesShown {
-		names = append(names[:namesShown], fmt.Sprintf("and %d more, which `covey cluster lost` shows", len(names)-namesShown))
+		names = append(names[:namesShown], fmt.Sprintf("and %d more, which `covey cluster lost list` shows", len(names)-namesShown))
 	}
 	return "", errdefs.New(errdefs.ErrConflict, fmt.Sprintf("%s is down, and no reachable node has a copy of:\n  %s\nStart %s, or use --force to give up this data",
 		m.Name, strings.Join(names, "\n  "), strings.Join(view.NodeNames(census.Unreachable), " or ")))

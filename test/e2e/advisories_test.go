@@ -105,7 +105,7 @@ func TestAdvisoriesWarnRefuseRescanAndSurviveABackup(t *testing.T) {
 	}
 	b.expect(false, "the app's policy", "%s", deploy)
 	soon(a, "expired", "advisories policy")
-	a.do("advisories except test-1 --expires 2d --reason unused")
+	a.do("advisories exception create test-1 --expires 2d --reason unused")
 	b.do("%s", deploy)
 
 	// The trigger's destination shows what its function received.
@@ -113,7 +113,7 @@ func TestAdvisoriesWarnRefuseRescanAndSurviveABackup(t *testing.T) {
 	a.do("advisories policy --fail-on none")
 	c.deploy("noted", wire.FunctionSpec{})
 	soon(a, "pkg:golang/stdlib@v1.", "function sbom noted")
-	a.do("stream create bus/advisories")
+	a.do("bus create advisories")
 	a.do("queue create seen")
 	a.do("trigger create alert noted --bus advisories --attempts 1 --set onSuccess=queue/seen --on-failure queue/seen")
 	b.do("advisories update %s", zipFile(osvtest.Archive(first, osvtest.Record("TEST-2", "npm", "left", "1.0.2", "CRITICAL"))))

@@ -137,7 +137,7 @@ func TestIntegrationConsoleLeadsFromAFailureToItsRepair(t *testing.T) {
 	const manifest = "app: shop\nname: invoice\nidempotent: true\nmaxInstances: 3\nsources: {queue/orders: {}, table/bills: {key: [id], indexes: {byDay: {key: [day]}}}}\ntriggers:\n  bill: {queue: orders, attempts: 1}\n" +
 		"  web: {route: GET /invoices, auth: public}\n"
 	good := folder(t, "covey.yaml", manifest, "main.py", "def handler(event, context):\n    return 'billed'\n")
-	bad := folder(t, "covey.yaml", manifest, "main.py", "def handler(event, context):\n    return {}[event.get('field', 'vat_id')]\n")
+	bad := folder(t, "covey.yaml", manifest, "main.py", "def handler(event, context):\n    print('\\x1b[32mbilling\\x1b[0m')\n    return {}[event.get('field', 'vat_id')]\n")
 	operator{t, c.nodes[0].dir}.do("deploy %s", good)
 	shell(t, `NODE_PATH=$1/node_modules:$2/node_modules HOME=$3; export NODE_PATH HOME; shift 3; /usr/bin/node testdata/console.js "$@"`,
 		playwright, axe, t.TempDir(), chromium, coveyBin, c.nodes[0].dir, bad, c.token,

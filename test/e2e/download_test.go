@@ -29,7 +29,7 @@ func TestCutDownloadsFailAndLeaveNoFile(t *testing.T) {
 	n := c.nodes[0]
 	c.deploy("noted", wire.FunctionSpec{})
 	c.covey("bucket", "create", "files", "--data-dir", n.dir)
-	c.covey("bucket", "copy", folder(t, "big", strings.Repeat("x", 1<<20))+"/big", "files:big", "--data-dir", n.dir)
+	c.covey("object", "copy", folder(t, "big", strings.Repeat("x", 1<<20))+"/big", "files:big", "--data-dir", n.dir)
 	var passed atomic.Int64
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.api})
 	proxy.Transport = &http.Transport{DisableKeepAlives: true}
@@ -43,7 +43,7 @@ func TestCutDownloadsFailAndLeaveNoFile(t *testing.T) {
 	}
 	front := httptest.NewServer(proxy)
 	defer front.Close()
-	for _, command := range []string{"backup create", "function download noted", "bucket copy files:big"} {
+	for _, command := range []string{"backup create", "function download noted", "object copy files:big"} {
 		for limit, wantFiles := range map[int64]int{512 << 10: 0, 1 << 30: 1} {
 			passed.Store(limit)
 			dir := t.TempDir()
@@ -55,9 +55,9 @@ func TestCutDownloadsFailAndLeaveNoFile(t *testing.T) {
 	}
 	value := strings.Repeat("1", 2000)
 	c.covey("table", "create", "items", "--data-dir", n.dir)
-	c.covey("table", "put", "items:key", value, "--data-dir", n.dir)
+	c.covey("item", "put", "items:key", value, "--data-dir", n.dir)
 	c.covey("deploy", "echo", filepath.Join(filepath.Dir(coveyBin), "echo"), "--data-dir", n.dir)
-	for _, command := range []string{"table get items:key", "invoke echo -d " + value} {
+	for _, command := range []string{"item get items:key", "invoke echo -d " + value} {
 		for limit, succeeds := range map[int64]bool{1000: false, 1 << 30: true} {
 			passed.Store(limit)
 			if _, err := covey(append(strings.Fields(command), "--addr", front.URL, "--token-file", n.dir+"/admin.token")...); (err == nil) != succeeds {

@@ -127,7 +127,7 @@ func (c sdkCluster) repairOrders(t *testing.T, function string, deploy func(rele
 	testenv.Until(t, "the alert's metric counts them", func() bool {
 		return strings.Contains(c.metricsText(), fmt.Sprintf(`queue="run/default/%s",state="dead"} %d`, function, orders))
 	})
-	o.expect(true, "zip", "queue peek --dead run/%s", function)
+	o.expect(true, "zip", "dlq list run/%s", function)
 
 	deploy("misfit")
 	failed, err := c.client().Executions(t.Context(), "default", wire.ExecutionQuery{Function: function, Status: "failed"})
@@ -139,13 +139,13 @@ func (c sdkCluster) repairOrders(t *testing.T, function string, deploy func(rele
 
 	deploy("fixed")
 	o.do("execution resume %s --open --version live", function)
-	o.do(map[string]string{"nodejs": "execution resume %s --status failed", "python": "queue redrive run/%s"}[function], function)
+	o.do(map[string]string{"nodejs": "execution resume %s --status failed", "python": "dlq redrive run/%s"}[function], function)
 	for _, id := range callbacks {
 		check(t, l.Answer(l.bounded(), id, "succeed", 1))
 	}
 	l.awaitStatus(arn, "SUCCEEDED", "1")
 	c.awaitRecords(t, function+"-done")
-	if left := o.do("queue backlog --dead"); strings.Contains(left, function) {
+	if left := o.do("dlq list"); strings.Contains(left, function) {
 		t.Errorf("dead letters remain:\n%s", left)
 	}
 	for i := range orders {

@@ -50,5 +50,5 @@ func TestIntegrationDynamoDBOutsideEngineBesideQueuesAndBuckets(t *testing.T) {
 		t.Errorf("the engine's items (-want +got):\n%s", diff)
 	}
 	s.expect(true, "order-17", "queue receive shop/packing")
-	s.expect(true, "order-17", "bucket list shop/receipts")
+	s.expect(true, "order-17", "object list shop/receipts")
 }

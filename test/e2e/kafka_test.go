@@ -358,13 +358,13 @@ func (k *kafkaRig) lambdaEvent(t *testing.T) {
 	receive(want)
 	receive(want[1:])
 	k.lags(t, "orders", 0)
-	k.shows(t, true, "orders-0-2", "queue peek --dead trigger/orders")
+	k.shows(t, true, "orders-0-2", "dlq list trigger/orders")
 	fixed.Store(true)
 	for len(calls) > 0 { // repeats after a rebalance
 		<-calls
 	}
 	k.succeed(t, "trigger create orders relay --kafka k/orders --replace --set format=lambda --set maxConcurrency=1")
-	k.succeed(t, "queue redrive trigger/orders")
+	k.succeed(t, "dlq redrive trigger/orders")
 	receive(want[1:])
 
 	// Only one node fits within the limit, and it skips aborted records.
@@ -435,7 +435,7 @@ func (k *kafkaRig) backedStream(t *testing.T) {
 	for n := 2; n <= 5; n++ {
 		publish("readings", n)
 	}
-	k.shows(t, true, `"sum":150`, "table get sensors:roof")
+	k.shows(t, true, `"sum":150`, "item get sensors:roof")
 	if ends, err := k.admin.ListEndOffsets(t.Context(), "readings"); err != nil || ends["readings"][0].Offset+ends["readings"][1].Offset+ends["readings"][2].Offset < 5 {
 		t.Errorf("the topic ends at %v, %v", ends, err)
 	}

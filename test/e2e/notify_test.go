@@ -33,7 +33,7 @@ func TestIntegrationOneEventReachesMailAndHTTP(t *testing.T) {
 	c := newCluster(t, 2) // the second node has no key, and asks the first
 	cli := func(args ...string) string { return c.covey(append(args, "--data-dir", c.nodes[0].dir)...) }
 	cli("app", "limits", "default", "--private-network", chat+","+erp+","+smtp)
-	cli("stream", "create", "topic/paid")
+	cli("topic", "create", "paid")
 	for name, flags := range map[string][]string{
 		"chat": {"http://" + chat + "/hunter2", "--body", `{"text":"Order {{data.order}}"}`},
 		"erp":  {"http://" + erp, "--header", "Authorization=hunter2"},
@@ -43,7 +43,7 @@ func TestIntegrationOneEventReachesMailAndHTTP(t *testing.T) {
 		cli(append([]string{"trigger", "create", name, "connection/" + name, "--topic", "paid"}, testenv.Size([]string{"--set", "minBackoff=500ms", "--set", "maxBackoff=5s"}, nil)...)...)
 	}
 	const event = `{"order":17,"to":"ann@example.com"}`
-	cli("stream", "publish", "topic/paid", "-d", event)
+	cli("topic", "publish", "paid", "-d", event)
 	outage := time.After(testenv.Size(0, time.Minute))
 
 	awaitChat(`/hunter2  {"text":"Order 17"}`)

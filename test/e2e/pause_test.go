@@ -62,7 +62,7 @@ func TestIntegrationRestoredClusterStartsPaused(t *testing.T) {
 	o.do("connection create hook %s", hook.URL)
 	o.do("stream create postgres/notes --connection db --tables notes")
 	o.do("queue create backed --connection bus")
-	o.do("stream create topic/news")
+	o.do("topic create news")
 	for name, from := range map[string]string{"notes": "--postgres notes", "orders": "--jetstream bus/ORDERS", "spare": "--jetstream bus/ORDERS", "news": "--topic news"} {
 		o.do("trigger create %s connection/hook %s", name, from)
 	}
@@ -93,7 +93,7 @@ func TestIntegrationRestoredClusterStartsPaused(t *testing.T) {
 	r.expect(false, "paused", "connection test hook -d {}")
 	r.expect(false, "paused", "stream create postgres/more --connection db --tables more")
 	r.expect(false, "paused", "trigger create new connection/hook --jetstream bus/ORDERS")
-	r.do(`stream publish topic/news -d {"news":"held"}`)
+	r.do(`topic publish news -d {"news":"held"}`)
 	r.do("trigger delete spare --yes")
 	r.do("stream delete postgres/notes --triggers --yes")
 	r.do("connection create hook %s --replace", hook.URL)

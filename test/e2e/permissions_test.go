@@ -40,10 +40,10 @@ func TestIntegrationFunctionMayOnlyReadOneBucket(t *testing.T) {
 	testenv.Root(t)
 	c := newCluster(t, 2)
 	o := operator{t, c.nodes[0].dir}
-	for _, source := range []string{"bucket create photos", "bucket create private", "queue create jobs", "stream create topic/news", "stream create clicks"} {
+	for _, source := range []string{"bucket create photos", "bucket create private", "queue create jobs", "topic create news", "stream create clicks"} {
 		o.do("%s", source)
 	}
-	o.do("bucket copy testdata/reader/main.py photos:in/1")
+	o.do("object copy testdata/reader/main.py photos:in/1")
 	o.do("deploy reader testdata/reader --set permissions=bucket/photos/in/:get,list --set startTimeout=1m --timeout 5m --env PYTHONPATH=%s", testenv.Dependency(t, "objects-python"))
 	event, _ := json.Marshal(awsOperations(t))
 	reply, err := c.once(c.nodes[0]).Invoke(t.Context(), &client.Call{Function: "reader", Body: event})

@@ -78,7 +78,7 @@ func (c *cluster) sellsInTwoProfiles(t *testing.T) {
 	early := folder(t, "covey.yaml", "app: early\nsources: {table/users: {}}\nfunctions: {f: {}}",
 		"main.py", "import covey\nhandler = print\ntry: covey.table('users').put('a', 1)\nexcept Exception: raise SystemExit('no') from None\n1/0")
 	o.expect(false, "ZeroDivisionError", "deploy %s", early)
-	o.expect(true, "1", "table get early/users:a")
+	o.expect(true, "1", "item get early/users:a")
 }
 
 // TestIntegrationMigrationGuardsTheRelease has code that needs its column as it starts.
@@ -112,9 +112,9 @@ def migrate(event, context):
 		o.expect(false, "", "function show books/api")
 	}
 	o.do("deploy %s", app("total", "money"))
-	before := o.do("app releases --app books -o json")
+	before := o.do("release list --app books -o json")
 	o.expect(false, "the deploy has stopped", "deploy %s", app("tax", "mony"))
-	if o.expect(true, "total", "invoke books/api -d {}"); o.do("app releases --app books -o json") != before {
+	if o.expect(true, "total", "invoke books/api -d {}"); o.do("release list --app books -o json") != before {
 		t.Error("a failed migration has made a release")
 	}
 	o.do("deploy %s", app("tax", "money"))
@@ -134,11 +134,11 @@ func (c *cluster) previewsStayUnderTheirPrefix(t *testing.T) {
 	}
 	previews := token("pr-*")
 	o.do("deploy %s %s", generation(t, "pr-7", 1), previews)
-	o.expect(true, "pipeline", "app releases --app pr-7")
+	o.expect(true, "pipeline", "release list --app pr-7")
 	if apps := o.do("app list %s", previews); !strings.Contains(apps, "pr-7") || strings.Contains(apps, "shop") {
 		t.Errorf("the token sees %s", apps)
 	}
-	for _, line := range []string{"deploy " + generation(t, "prod", 1), "app delete shop --yes", "app limits pr-7 --max-functions 9", "app releases --app shop"} {
+	for _, line := range []string{"deploy " + generation(t, "prod", 1), "app delete shop --yes", "app limits pr-7 --max-functions 9", "release list --app shop"} {
 		o.expect(false, "exit status 4", "%s %s", line, previews)
 	}
 	o.expect(false, "a star", "app delete pr-* --yes %s", previews)
@@ -238,7 +238,7 @@ func (c *cluster) releasesUnderLoad(t *testing.T) {
 	stop()
 	load.Wait()
 	testenv.Poll(t, func() error {
-		if seen := int64(strings.Count(o.do("table list load/seen -o json"), `"key"`)); seen != sent.Load() {
+		if seen := int64(strings.Count(o.do("item list load/seen -o json"), `"key"`)); seen != sent.Load() {
 			return fmt.Errorf("%d of %d events were processed", seen, sent.Load())
 		}
 		return nil

@@ -21,9 +21,9 @@ func TestIntegrationAWSServicesAndTheirEvents(t *testing.T) {
 		deploy broken testdata/services --runtime lambda --handler check.handler --timeout 3m --set startTimeout=1m --no-check
 		queue create seen
 		queue create jobs
-		stream create topic/news
-		stream create topic/quiet
-		stream create bus/sales
+		topic create news
+		topic create quiet
+		bus create sales
 		stream create clicks
 		bucket create files
 		table create carts
@@ -35,7 +35,7 @@ func TestIntegrationAWSServicesAndTheirEvents(t *testing.T) {
 		trigger create carts app --table carts
 		trigger create one app --route /one/{id} --auth public --set payload=1.0
 		trigger create two app --route /two --auth public
-		table put carts:ann {"n":1}`) {
+		item put carts:ann {"n":1}`) {
 		c.covey(append(strings.Fields(line), "--app", "shop", "--data-dir", c.nodes[0].dir)...)
 	}
 	id, secret := c.accessKey("--scope", "deploy", "--only-app", "shop")

@@ -42,7 +42,7 @@ func TestStaticFiles(t *testing.T) {
 	}
 	c.covey("deploy", dir, "--data-dir", n.dir)
 	for name := range objects {
-		c.covey("bucket", "copy", filepath.Join(dir, name), "files:"+name, "--data-dir", n.dir)
+		c.covey("object", "copy", filepath.Join(dir, name), "files:"+name, "--data-dir", n.dir)
 	}
 	expect := func(method, path string, status int, body string, header ...string) http.Header {
 		t.Helper()

@@ -37,7 +37,7 @@ type advisoryCommands struct{ *session }
 func (g advisoryCommands) command() *cobra.Command {
 	return group("advisories", "Find known vulnerabilities in the packages of functions",
 		g.updateCommand(), g.scanCommand(), g.policyCommand(),
-		g.exceptCommand(), &cobra.Command{
+		g.exceptionCommand(), &cobra.Command{
 			Use: "status", Short: "Show the age and size of the advisory data", Example: "  covey advisories status", Args: none,
 			RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 				data, err := c.Advisories(cmd.Context())

@@ -16,35 +16,40 @@ import (
 type aliasCommands struct{ *session }
 
 func (g aliasCommands) command() *cobra.Command {
+	cmd := group("alias", "Name versions of a function, and split traffic between two", g.setCommand(), &cobra.Command{
+		Use: "list [APP/]FUNCTION", Short: "List a function's aliases",
+		Example: "  covey alias list hello",
+		Args:    exactly(1, "FUNCTION"), RunE: g.withName(g.listAliases),
+	}, &cobra.Command{
+		Use: "delete [APP/]FUNCTION ALIAS", Short: "Delete an alias, and keep its version",
+		Example: "  covey alias delete hello canary",
+		Args:    exactly(2, "FUNCTION and ALIAS"), RunE: g.withName(g.deleteAlias),
+	})
+	for _, sub := range cmd.Commands() {
+		sub.ValidArgsFunction = g.functionNames()
+	}
+	return cmd
+}
+
+func (g aliasCommands) setCommand() *cobra.Command {
 	var split string
 	cmd := &cobra.Command{
-		Use: "alias [APP/]NAME [ALIAS VERSION]", Short: "Show a function's aliases, or point one to a version",
-		Example: `  covey function alias hello
-  covey function alias hello canary 4
-  covey function alias hello live 3 --split 4=0.1  # send 10% of calls to version 4
-  covey function alias hello canary --delete`,
-		Args: between(1, 3, "NAME, and optionally ALIAS and VERSION"),
+		Use: "set [APP/]FUNCTION ALIAS VERSION", Short: "Create an alias, or point it to another version",
+		Example: `  covey alias set hello canary 4
+  covey alias set hello live 3 --split 4=0.1  # send 10% of calls to version 4`,
+		Args: exactly(3, "FUNCTION, ALIAS and VERSION"),
+		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
+			change, err := aliasChange(args[2], split)
+			if err != nil {
+				return err
+			}
+			alias, err := c.PutAlias(cmd.Context(), app, name, args[1], change, 0)
+			if err != nil {
+				return fmt.Errorf("move alias %s: %w", args[1], err)
+			}
+			return g.showAlias(app, name, alias)
+		}),
 	}
-	remove := deleteFlag(cmd, "the alias")
-	cmd.RunE = g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
-		switch {
-		case *remove != (len(args) == 2), split != "" && len(args) < 3:
-			return usagef("give an ALIAS with either a VERSION or --delete")
-		case *remove:
-			return g.deleteAlias(cmd, c, app, name, args)
-		case len(args) == 1:
-			return g.listAliases(cmd, c, app, name)
-		}
-		change, err := aliasChange(args[2], split)
-		if err != nil {
-			return err
-		}
-		alias, err := c.PutAlias(cmd.Context(), app, name, args[1], change, 0)
-		if err != nil {
-			return fmt.Errorf("move alias %s: %w", args[1], err)
-		}
-		return g.showAlias(app, name, alias)
-	})
 	cmd.Flags().StringVar(&split, "split", "", "send a fraction of the calls to a second version (`VERSION=WEIGHT`, between 0 and 1)")
 	return cmd
 }
@@ -80,7 +85,7 @@ func aliasChange(version, split string) (wire.AliasChange, error) {
 }
 
 // listAliases prints the aliases of a function.
-func (g aliasCommands) listAliases(cmd *cobra.Command, c *client.Client, app, name string) error {
+func (g aliasCommands) listAliases(cmd *cobra.Command, c *client.Client, app, name string, _ []string) error {
 	aliases, err := c.Aliases(cmd.Context(), app, name)
 	if err != nil {
 		return fmt.Errorf("list aliases of %s/%s: %w", app, name, err)

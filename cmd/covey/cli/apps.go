@@ -27,7 +27,7 @@ func (g appCommands) command() *cobra.Command {
 		Use: "show APP", Short: "Show an app, its storage and its limits", Example: "  covey app show shop",
 		Args: exactly(1, "APP"), RunE: g.with(g.show),
 	}))
-	cmd.AddCommand(releaseCommand(g.session), usageCommand(g.session))
+	cmd.AddCommand(usageCommand(g.session))
 	return cmd
 }
 

@@ -23,7 +23,7 @@ import (
 
 // backupCommand is `covey backup`.
 func backupCommand(sess *session) *cobra.Command {
-	return group("backup", "Back up and restore the cluster", createBackupCommand(sess), backupScheduleCommand(sess), verifyCommand(sess), restoreCommand(sess))
+	return group("backup", "Back up and restore the cluster", createBackupCommand(sess), listBackupsCommand(sess), backupScheduleCommand(sess), verifyCommand(sess), restoreCommand(sess))
 }
 
 func createBackupCommand(sess *session) *cobra.Command {

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,10 +14,53 @@ import (
 
 // backupScheduleCommand is `covey backup schedule`.
 func backupScheduleCommand(sess *session) *cobra.Command {
+	return group("schedule", "Back up regularly to a directory or an S3 store", setScheduleCommand(sess), &cobra.Command{
+		Use: "show", Short: "Show the schedule, its backups and its problems", Example: "  covey backup schedule show", Args: none,
+		RunE: withBackups(sess, func(b *wire.Backups) error { return showBackups(sess, b) }),
+	}, &cobra.Command{
+		Use: "delete", Short: "End the schedule, and keep its backups", Example: "  covey backup schedule delete", Args: none,
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			if err := c.DeleteBackupSchedule(cmd.Context()); err != nil {
+				return fmt.Errorf("delete the backup schedule: %w", err)
+			}
+			sess.say("deleted the backup schedule; its backups stay until you delete them")
+			return nil
+		}),
+	})
+}
+
+// listBackupsCommand is `covey backup list`.
+func listBackupsCommand(sess *session) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List the backups that the schedule has made", Example: "  covey backup list", Args: none,
+		RunE: withBackups(sess, func(b *wire.Backups) error {
+			t := newTable("LOCATION", "NODE", "AGE", "SIZE", "SKIPPED BLOBS")
+			for _, f := range b.Files {
+				t.row(f.Location, f.Node, time.Duration(f.AgeMS)*time.Millisecond, size(f.Bytes), f.Skipped)
+			}
+			if b.Schedule == nil {
+				defer sess.say("there is no schedule; see `covey backup schedule set --help`")
+			}
+			return sess.printTable(t, append([]wire.BackupFile{}, b.Files...))
+		}),
+	}
+}
+
+func withBackups(sess *session, show func(*wire.Backups) error) runFunc {
+	return sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		backups, err := c.BackupSchedule(cmd.Context())
+		if err != nil {
+			return fmt.Errorf("read the backup schedule: %w", err)
+		}
+		return show(backups)
+	})
+}
+
+func setScheduleCommand(sess *session) *cobra.Command {
 	var in wire.BackupSchedule
 	every := 24 * time.Hour
 	cmd := &cobra.Command{
-		Use: "schedule [DESTINATION]", Short: "Back up regularly to a directory or an S3 store, or show the schedule",
+		Use: "set DESTINATION", Short: "Create or replace the schedule, and start a backup",
 		Long: `Test DESTINATION, replace the cluster's backup schedule, and start a backup. The cluster reads
 each backup back and verifies it, and only then deletes the oldest beyond --keep. It deletes only
 files that this schedule wrote.
@@ -28,33 +70,12 @@ The leader writes to s3://BUCKET/PREFIX?endpoint=URL, so every node needs AWS's 
 in its own environment, unless you choose a --node.
 
 To be able to restore secrets, variables and access keys, give a --recipient.
-If there is a schedule, --every, --keep and --recipient default to its values.
-
-Without DESTINATION, show the schedule, its backups and its problems. --delete ends it, and keeps the backups.`,
-		Example: "  covey backup schedule /mnt/backups --node node-1 --recipient age1...\n" +
-			"  covey backup schedule 's3://backups/covey?endpoint=https://s3.example.com' --every 6h --keep 28",
-		Args: between(0, 1, "at most a DESTINATION"),
+If there is a schedule, --every, --keep and --recipient default to its values.`,
+		Example: "  covey backup schedule set /mnt/backups --node node-1 --recipient age1...\n" +
+			"  covey backup schedule set 's3://backups/covey?endpoint=https://s3.example.com' --every 6h --keep 28",
+		Args: exactly(1, "a DESTINATION"),
 	}
-	remove := deleteFlag(cmd, "the schedule, not its backups")
 	cmd.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		switch {
-		case len(args) > 0 && *remove:
-			return usagef("--delete takes no DESTINATION")
-		case len(args) == 0 && slices.ContainsFunc([]string{"every", "keep", "node", "recipient"}, cmd.Flags().Changed):
-			return usagef("a new schedule replaces the old one, so give its DESTINATION too")
-		case *remove:
-			if err := c.DeleteBackupSchedule(cmd.Context()); err != nil {
-				return fmt.Errorf("delete the backup schedule: %w", err)
-			}
-			sess.say("deleted the backup schedule; its backups stay until you delete them")
-			return nil
-		case len(args) == 0:
-			backups, err := c.BackupSchedule(cmd.Context())
-			if err != nil {
-				return fmt.Errorf("read the backup schedule: %w", err)
-			}
-			return showBackups(sess, backups)
-		}
 		in.Destination, in.EveryMS = args[0], every.Milliseconds()
 		current, err := c.BackupSchedule(cmd.Context())
 		if err != nil {
@@ -65,7 +86,7 @@ Without DESTINATION, show the schedule, its backups and its problems. --delete e
 		if err != nil {
 			return fmt.Errorf("create the backup schedule: %w", err)
 		}
-		sess.say("a backup starts now; `covey backup schedule` has the result")
+		sess.say("a backup starts now; `covey backup schedule show` has the result")
 		return showBackups(sess, backups)
 	})
 	cmd.Flags().Var((*ageValue)(&every), "every", "time between two backups")
@@ -95,7 +116,7 @@ func keepSchedule(in, old *wire.BackupSchedule, given func(flag string) bool) {
 func showBackups(sess *session, b *wire.Backups) error {
 	s := b.Schedule
 	if s == nil {
-		return sess.printTable(newTable("schedule", "none; see `covey backup schedule --help`"), b)
+		return sess.printTable(newTable("schedule", "none; see `covey backup schedule set --help`"), b)
 	}
 	t := newTable("destination", s.Destination)
 	t.row("written by", cmp.Or(s.Node, "the leader"))

@@ -84,25 +84,22 @@ func newRoot(sess *session) *cobra.Command {
 			root.AddCommand(c)
 		}
 	}
-	daily := []*cobra.Command{
-		appless(newCommand(sess)), runCommand(sess), deployCommand(sess), invocationCommands{sess}.invokeCommand(),
-		triggerCommands{sess}.command(), appless(nodeCommands{sess}.statusCommand()), logsCommand(sess),
-		invocationCommands{sess}.command(), rollbackCommand(sess),
-	}
-	root.AddCommand(daily...)
-	add("Functions", functionCommands{sess}.command(), restartCommand(sess), appCommands{sess}.command(), secretCommands{sess}.command(),
-		domainCommands{sess}.command(), executionCommands{sess}.command(), appless(runtimeCommand(sess)))
-	add("Data", queueCommands{sess}.command(), streamCommand(sess), itemCommands{sess}.command(),
-		objectCommands{sess}.command(), connectionCommand(sess))
-	add("Monitoring", appless(consoleCommand(sess)), appless(topCommand(sess)), appless(doctorCommand(sess)),
-		functionCommands{sess}.describeCommand())
-	add("Security", appless(loginCommand(sess)), appless(tokenCommands{sess}.command()),
+	add("Develop", appless(newCommand(sess)), runCommand(sess), appless(devCommand(sess)), appless(importCommand(sess)))
+	add("Deploy", deployCommand(sess), rollbackCommand(sess), restartCommand(sess), invocationCommands{sess}.invokeCommand(),
+		functionCommands{sess}.command(), appCommands{sess}.command(), releaseCommand(sess), aliasCommands{sess}.command(),
+		triggerCommands{sess}.command(), secretCommands{sess}.command(), domainCommands{sess}.command(), appless(runtimeCommand(sess)))
+	add("Watch", appless(nodeCommands{sess}.statusCommand()), logsCommand(sess), functionCommands{sess}.describeCommand(),
+		invocationCommands{sess}.command(), executionCommands{sess}.command(),
+		appless(topCommand(sess)), appless(consoleCommand(sess)), appless(doctorCommand(sess)))
+	add("Data", queueCommands{sess}.command(), queueCommands{sess}.deadLetterCommand(), topicCommand(sess), busCommand(sess), streamCommand(sess),
+		itemCommands{sess}.tableCommand(), itemCommands{sess}.command(), bucketCommand(sess), objectCommands{sess}.command(), connectionCommand(sess))
+	add("Access", appless(loginCommand(sess)), appless(logoutCommand(sess)), appless(contextCommand(sess)), appless(tokenCommands{sess}.command()),
 		permissionCommands{sess}.command(), advisoryCommands{sess}.command())
-	add("Machines", appless(startCommand(sess)), appless(devCommand(sess)), appless(nodeCommands{sess}.command()),
-		appless(backupCommand(sess)), appless(clusterCommand(sess)))
-	add("Other", appless(importCommand(sess)), appless(versionCommand(sess)), appless(completionCommand()))
-	addHelp(root, daily)
+	add("Machines", appless(startCommand(sess)), appless(nodeCommands{sess}.command()), appless(backupCommand(sess)), appless(clusterCommand(sess)))
+	add("Other", appless(versionCommand(sess)), appless(completionCommand()))
+	addHelp(root)
 	walk(root, func(cmd *cobra.Command) {
+		cmd.Aliases = append(cmd.Aliases, aliasesOf(cmd)...)
 		if cmd.HasSubCommands() {
 			cmd.Args = unknownCommand
 		}
@@ -123,7 +120,7 @@ func group(name, short string, commands ...*cobra.Command) *cobra.Command {
 // clusterCommand is `covey cluster`.
 func clusterCommand(sess *session) *cobra.Command {
 	return group("cluster", "Manage the cluster as a whole",
-		contextCommand(sess), auditCommand(sess), caCommand(sess), networkCommand(sess), lostCommand(sess), recoverCommand(sess))
+		auditCommand(sess), caCommand(sess), networkCommand(sess), lostCommand(sess), recoverCommand(sess))
 }
 
 // walk visits cmd and every command below it, except hidden ones.

@@ -23,7 +23,7 @@ func connectionCommand(sess *session) *cobra.Command {
 	g := resourceCommands[wire.Connection]{
 		session: sess, kind: "connection", example: "chat", list: (*client.Client).Connections, name: func(c wire.Connection) string { return c.Name },
 	}
-	cmd := group("connection", "Manage connections to Kafka, NATS, PostgreSQL, HTTP and SMTP servers",
+	cmd := group("connection", "Manage connections to Kafka, NATS, PostgreSQL, HTTP and SMTP",
 		createConnectionCommand(sess), testConnectionCommand(g), clearConnectionCommand(g),
 		pauseConnectionCommand(g, true), pauseConnectionCommand(g, false),
 		g.listCommand("List connections, with the lag and errors of what uses them", []string{"CONNECTION", "URL", "USED BY", "LAG", "STATE"}, connectionRows),
@@ -93,7 +93,7 @@ the headers, and never shown again. Templates can contain {{data}}, {{data.FIELD
 			return fmt.Errorf("create connection %s: %w", args[0], err)
 		}
 		if state.IsReceiver(parsed) {
-			sess.say("connection %s/%s sends to %s; try it with `covey connection test`", app, name, parsed.GetUrl())
+			sess.say("connection %s/%s sends to %s; try it with `covey connection test %[1]s/%[2]s -d '{}'`", app, name, parsed.GetUrl())
 		} else {
 			sess.say("connection %s/%s works", app, name)
 		}

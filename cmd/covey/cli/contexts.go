@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -97,7 +98,7 @@ func (f *contextFile) names() []string { return slices.Sorted(maps.Keys(f.Contex
 func (f *contextFile) find(name string) (*clusterContext, error) {
 	c, ok := f.Contexts[name]
 	if !ok {
-		return nil, usagef("there is no context %q; see covey cluster context, or create it with covey login", name)
+		return nil, usagef("there is no context %q; see `covey context list`, or create it with `covey login`", name)
 	}
 	return &c, nil
 }
@@ -159,44 +160,81 @@ func (s *session) contextNames(*cobra.Command, []string, string) ([]string, cobr
 	return f.names(), cobra.ShellCompDirectiveNoFileComp
 }
 
-// contextCommand is `covey cluster context`.
+// contextCommand is `covey context`.
 func contextCommand(sess *session) *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "context [NAME]", Short: "Show the clusters that you have logged in to, or switch to one",
-		Example: "  covey cluster context\n  covey cluster context production\n  covey cluster context staging --delete",
-		Args:    between(0, 1, "at most the name of a context"), ValidArgsFunction: sess.contextNames,
+	named := func(verb, short string, work func(f *contextFile, name string) error) *cobra.Command {
+		return &cobra.Command{
+			Use: verb + " NAME", Short: short, Example: "  covey context " + verb + " production",
+			Args: exactly(1, "the name of a context"), ValidArgsFunction: sess.contextNames,
+			RunE: sess.withContexts(func(f *contextFile, args []string) error { return work(f, args[0]) }),
+		}
 	}
-	remove := deleteFlag(cmd, "the context, not its token")
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		f, err := sess.readContexts()
+	list := &cobra.Command{
+		Use: "list", Short: "List the clusters that you have logged in to", Example: "  covey context list", Args: none,
+		RunE: sess.withContexts(func(f *contextFile, _ []string) error { return sess.listContexts(f) }),
+	}
+	return group("context", "Switch between the clusters that you have logged in to", list,
+		named("use", "Send later commands to another cluster", sess.useContext),
+		named("delete", "Forget a cluster's addresses and token", sess.deleteContext))
+}
+
+// logoutCommand is `covey logout`.
+func logoutCommand(sess *session) *cobra.Command {
+	return &cobra.Command{
+		Use: "logout", Short: "Forget the current cluster's addresses and token",
+		Long:    "Delete the current context from this machine. Its token stays valid until you run \"covey token delete\".",
+		Example: "  covey logout\n  covey logout --context staging", Args: none,
+		RunE: sess.withContexts(func(f *contextFile, _ []string) error {
+			if sess.token != "" {
+				defer sess.say("COVEY_TOKEN is still set; unset it too")
+			}
+			name := cmp.Or(sess.context, f.Current)
+			if name == "" {
+				sess.say("there is no current context; `covey context list` shows any others")
+				return nil
+			}
+			return sess.deleteContext(f, name)
+		}),
+	}
+}
+
+// withContexts wraps a command that needs the user's contexts, and no cluster.
+func (s *session) withContexts(work func(f *contextFile, args []string) error) runFunc {
+	return func(_ *cobra.Command, args []string) error {
+		f, err := s.readContexts()
 		if err != nil {
 			return err
 		}
-		if len(args) == 0 && !*remove {
-			return sess.listContexts(f)
-		}
-		name := strings.Join(args, "")
-		if _, err := f.find(name); err != nil {
-			return err
-		}
-		done := "switched to context %s"
-		if *remove {
-			done = "deleted context %s; its token stays valid until you run covey token delete"
-			delete(f.Contexts, name)
-			if f.Current == name {
-				f.Current = ""
-			}
-		} else {
-			f.Current = name
-			defer sess.warnOfOverride()
-		}
-		if err := f.save(); err != nil {
-			return err
-		}
-		sess.say(done, name)
-		return nil
+		return work(f, args)
 	}
-	return cmd
+}
+
+func (s *session) useContext(f *contextFile, name string) error {
+	if _, err := f.find(name); err != nil {
+		return err
+	}
+	f.Current = name
+	if err := f.save(); err != nil {
+		return err
+	}
+	s.say("switched to context %s", name)
+	s.warnOfOverride()
+	return nil
+}
+
+func (s *session) deleteContext(f *contextFile, name string) error {
+	if _, err := f.find(name); err != nil {
+		return err
+	}
+	delete(f.Contexts, name)
+	if f.Current == name {
+		f.Current = ""
+	}
+	if err := f.save(); err != nil {
+		return err
+	}
+	s.say("deleted context %s; its token stays valid until you run `covey token delete`", name)
+	return nil
 }
 
 func (s *session) listContexts(f *contextFile) error {

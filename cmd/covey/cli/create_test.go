@@ -8,7 +8,7 @@ func TestCreatingTwiceResetsNothing(t *testing.T) {
 	for _, c := range []struct{ group, name, args, setting string }{
 		{"queue", "q", "", "--description "},
 		{"stream", "s", "", "--description "},
-		{"stream", "topic/t", "", "--description "},
+		{"topic", "t", "", "--description "},
 		{"table", "k", "", "--description "},
 		{"bucket", "files", "", "--description "},
 		{"trigger", "copy", "queue/q --topic t", "--set description="},
@@ -27,7 +27,7 @@ func TestCreatingTwiceResetsNothing(t *testing.T) {
 func TestSecondBackupScheduleKeepsWhatItLeavesOut(t *testing.T) {
 	t.Parallel()
 	const recipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
-	schedule := "backup schedule " + t.TempDir() // the node must stop before this is removed
+	schedule := "backup schedule set " + t.TempDir() // the node must stop before this is removed
 	s := newShop(t)
 	s.want(ExitOK, schedule+" --every 6h --keep 28 --recipient "+recipient, "")
 	s.want(ExitOK, schedule+" --every 12h", `every +12h.*\nkeep +28\nrecipients +`+recipient)

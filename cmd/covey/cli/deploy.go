@@ -11,9 +11,11 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/internal/shellword"
 	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/build/pull"
@@ -63,6 +65,7 @@ To change only some, use covey function update.`,
   covey deploy site ./site --domains www.example.com
   covey deploy legacy function.zip --handler lambda_function.lambda_handler
   covey deploy web --image nginx:1.27
+  covey deploy . --image Dockerfile
   covey deploy report --image ./report.tar --handler app.handler
   covey deploy report ./report --set nodeSelector.disk=ssd
   covey deploy hello ./hello --platform linux/amd64,linux/arm64`,
@@ -113,8 +116,23 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 	}
 	defer d.Client.Close()
 	d.Named = len(args) > 1
+	d.ClusterFlags = clusterFlags(cmd)
 	d.Progress = sess.reporter()
 	return d.run(cmd.Context(), sess)
+}
+
+// clusterFlags returns the flags by which a command has selected its cluster, quoted for a shell.
+func clusterFlags(cmd *cobra.Command) (text string) {
+	for _, name := range []string{"context", "addr", "token-file", "ca", "data-dir", "config"} {
+		if f := cmd.Flag(name); f.Changed {
+			value := f.Value.String()
+			if list, ok := f.Value.(pflag.SliceValue); ok {
+				value = strings.Join(list.GetSlice(), ",")
+			}
+			text += " --" + name + " " + shellword.Quote(value)
+		}
+	}
+	return text
 }
 
 // run takes the steps of a release, as far as the flags allow, and prints the result.
@@ -254,7 +272,7 @@ type functionFlags struct {
 
 func (f *functionFlags) register(cmd *cobra.Command, settings setting.List) {
 	f.settings = addSettings(cmd, settings, "runtime", "handler", "command", "image", "env", "domains",
-		"memory", "timeout", "concurrency", "minInstances", "maxInstances")
+		"memory", "timeout", "concurrency", "minInstances", "maxInstances", "secrets", "network", "health", "job")
 	cmd.Flags().StringArrayVar(&f.envFiles, "env-file", nil, "dotenv file of environment variables; nothing in it is expanded (repeatable)")
 }
 

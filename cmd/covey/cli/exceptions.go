@@ -29,30 +29,40 @@ the admin scope. It applies to every new version; deployed versions keep running
 		if cmd.Flags().Changed("fail-on") {
 			return g.changePolicy(cmd, c, func(p *wire.AdvisoryPolicy) error { p.FailOn = failOn; return nil })
 		}
-		app, err := findApp(cmd.Context(), c, g.appName)
-		if err != nil {
-			return err
-		}
-		return g.printPolicy(app.Limits.Advisories)
+		return g.showPolicy(cmd, c, nil)
 	})
 	return cmd
 }
 
-func (g advisoryCommands) exceptCommand() *cobra.Command {
+func (g advisoryCommands) showPolicy(cmd *cobra.Command, c *client.Client, _ []string) error {
+	app, err := findApp(cmd.Context(), c, g.appName)
+	if err != nil {
+		return err
+	}
+	return g.printPolicy(app.Limits.Advisories)
+}
+
+func (g advisoryCommands) exceptionCommand() *cobra.Command {
+	return group("exception", "Manage the vulnerabilities that an app accepts", g.createExceptionCommand(), &cobra.Command{
+		Use: "list", Short: "List an app's exceptions, with its policy", Example: "  covey advisories exception list --app shop",
+		Args: none, RunE: g.with(g.showPolicy),
+	}, &cobra.Command{
+		Use: "delete ID", Short: "Stop accepting a vulnerability", Example: "  covey advisories exception delete CVE-2021-23337 --app shop",
+		Args: exactly(1, "ID"), RunE: g.with(g.deleteException),
+	})
+}
+
+func (g advisoryCommands) createExceptionCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "except ID", Short: "Accept a vulnerability in an app for a limited time",
+		Use: "create ID", Short: "Accept a vulnerability in an app for a limited time",
 		Long: `Add or replace an exception. Until it expires, the advisory causes no warning, refusal or
 event in the app. ID is any of its names. The token needs the admin scope.`,
-		Example: "  covey advisories except CVE-2021-23337 --app shop --expires 30d --reason unreachable\n  covey advisories except CVE-2021-23337 --app shop --delete",
+		Example: "  covey advisories exception create CVE-2021-23337 --app shop --expires 30d --reason unreachable",
 		Args:    exactly(1, "ID"),
 	}
-	reason := cmd.Flags().String("reason", "", "the reason to record (why the vulnerability is acceptable; required)")
+	reason := cmd.Flags().String("reason", "", "why the vulnerability is acceptable (required)")
 	until := cmd.Flags().String("expires", "", "expiry within a year, as days (30d) or as YYYY-MM-DD (required)")
-	remove := deleteFlag(cmd, "the exception")
 	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		if *remove {
-			return g.deleteException(cmd, c, args[0])
-		}
 		expires, _ := time.ParseInLocation(time.DateOnly, *until, time.Local)
 		if days, err := strconv.ParseUint(strings.TrimSuffix(*until, "d"), 10, 16); err == nil {
 			expires = time.Now().AddDate(0, 0, int(days)).Truncate(time.Second)
@@ -71,7 +81,8 @@ event in the app. ID is any of its names. The token needs the admin scope.`,
 	return cmd
 }
 
-func (g advisoryCommands) deleteException(cmd *cobra.Command, c *client.Client, id string) error {
+func (g advisoryCommands) deleteException(cmd *cobra.Command, c *client.Client, args []string) error {
+	id := args[0]
 	return g.changePolicy(cmd, c, func(p *wire.AdvisoryPolicy) error {
 		i := slices.IndexFunc(p.Exceptions, func(e wire.AdvisoryException) bool { return strings.EqualFold(e.ID, id) })
 		if i < 0 {

@@ -197,7 +197,7 @@ func TestExecutionThatMakesNoProgressIsReportedAndCanBeStopped(t *testing.T) {
 	}
 	status("warning +execution stuck of shop/order:1 makes no progress.*`covey execution show shop/order stuck`")
 	status(`warning +an execution of shop/order has failed with "no stock"`)
-	s.want(ExitOK, "queue peek --dead order", `(?s)no stock.*"execution":"bad"`)
+	s.want(ExitOK, "dlq list order", `(?s)no stock.*"execution":"bad"`)
 	s.want(ExitUsage, "execution resume order", "either a NAME")
 	s.want(ExitConflict, "execution resume order --status failed", "1 of 1 failed.*bad stays on version 1")
 	s.want(ExitOK, "execution pause order --open --on-version 2", "no execution matches")

@@ -175,7 +175,7 @@ func startAdvice(output string) string {
 		{`No module named`, "If that is a package, list it in requirements.txt or pyproject.toml."},
 		{`Cannot find (module|package) '[^./]`, `List that package under "dependencies" in package.json; "devDependencies" are not installed.`},
 		{`HandlerNotFound`, "For a web app, set the command that starts it in covey.yaml, such as `command: flask run`."},
-		{`NoProgram.*node_modules/\.bin|sh: .*: not found`, `If that program comes from package.json, list it under "dependencies", or install your packages before you deploy.`},
+		{`NoProgram.*node_modules/\.bin|sh: .*: not found`, `If a package has that program, list it under "dependencies" in package.json, or in requirements.txt.`},
 		{`bindings file|\.node['"]`, "A native module may need its install script: name its package under allowScripts or onlyBuiltDependencies."},
 		{`(?i)read-only file system`, "A function's code is read-only. /tmp is writable, but its files are lost when the instance stops.\n" +
 			"Keep data in a table, a bucket or PostgreSQL."},

@@ -147,15 +147,10 @@ func completeFlag(cmd *cobra.Command, name string, values ...string) {
 	_ = cmd.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
 }
 
-// The functions below register flags that several commands share. A flag has the same
-// type and meaning everywhere; only remarks in parentheses may differ.
+// The functions below register flags that several commands share.
 
 func allAppsFlag(cmd *cobra.Command, all *bool) {
 	cmd.Flags().BoolVar(all, "all", false, "include all apps")
-}
-
-func deleteFlag(cmd *cobra.Command, what string) *bool {
-	return cmd.Flags().Bool("delete", false, "delete instead ("+what+")")
 }
 
 func limitFlag(cmd *cobra.Command, limit *int, byDefault int) {
@@ -163,14 +158,18 @@ func limitFlag(cmd *cobra.Command, limit *int, byDefault int) {
 }
 
 func sinceFlag(cmd *cobra.Command, since *time.Time) {
-	cmd.Flags().Var((*timeValue)(since), "since", "start time, in RFC 3339 or as a duration before now")
+	cmd.Flags().Var((*timeValue)(since), "since", "start, as a date, a time or a duration before now")
+}
+
+func untilFlag(cmd *cobra.Command, until *time.Time) {
+	cmd.Flags().Var((*timeValue)(until), "until", "end, as a date, a time or a duration before now")
 }
 
 func followFlag(cmd *cobra.Command, follow *bool) {
 	cmd.Flags().BoolVarP(follow, "follow", "f", false, "keep running and print new entries as they arrive")
 }
 
-// timeValue is a flag that takes an RFC 3339 time or a duration before now.
+// timeValue is a flag that takes a duration before now, or a time, which is local unless it names its zone.
 type timeValue time.Time
 
 func (*timeValue) String() string { return "" }
@@ -181,12 +180,13 @@ func (v *timeValue) Set(text string) error {
 		*v = timeValue(time.Now().Add(-d))
 		return nil
 	}
-	t, err := time.Parse(time.RFC3339, text)
-	if err != nil {
-		return errors.New("want a duration such as 10m or 7d, or a time such as 2026-12-24T18:00:00Z")
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateTime, "2006-01-02 15:04", time.DateOnly} {
+		if t, err := time.ParseInLocation(layout, text, time.Local); err == nil {
+			*v = timeValue(t)
+			return nil
+		}
 	}
-	*v = timeValue(t)
-	return nil
+	return errors.New("want a duration such as 10m or 7d, or a time such as 2026-12-24, 2026-12-24T18:00 or 2026-12-24T18:00:00Z")
 }
 
 // ageValue is a flag that takes a duration, which may begin with days.
@@ -245,7 +245,7 @@ func (in *payloadFlags) register(cmd *cobra.Command) {
 
 func (in *payloadFlags) registerBody(cmd *cobra.Command) {
 	cmd.Flags().StringVarP(&in.data, "data", "d", "", "the payload")
-	cmd.Flags().StringVar(&in.file, "file", "", "file that contains the payload, or - for standard input")
+	cmd.Flags().StringVarP(&in.file, "file", "f", "", "file that contains the payload, or - for standard input")
 }
 
 // read returns the payload and its media type.

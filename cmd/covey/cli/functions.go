@@ -24,7 +24,7 @@ type functionCommands struct{ *session }
 
 func (g functionCommands) command() *cobra.Command {
 	cmd := group("function", "Manage deployed functions", g.showCommand(), g.updateCommand(), g.downloadCommand(), g.deleteCommand(),
-		g.versionsCommand(), aliasCommands(g).command(), sbomCommand(g.session))
+		g.versionsCommand(), sbomCommand(g.session))
 	for _, sub := range cmd.Commands() {
 		sub.ValidArgsFunction = g.functionNames()
 	}
@@ -121,10 +121,10 @@ func (g functionCommands) showFunction(f *wire.Function, addresses ...string) er
 	if _, err := fmt.Fprintln(g.env.Stdout); err != nil {
 		return err
 	}
-	p := newTable("NODE", "VERSION", "INSTANCES", "STARTING", "IN FLIGHT", "QUEUED", "CPU", "CPU WAIT", "SANDBOX", "SCALING")
+	p := newTable("NODE", "VERSION", "INSTANCES", "STARTING", "IN FLIGHT", "QUEUED", "MEMORY", "CPU", "CPU WAIT", "SANDBOX", "SCALING")
 	var problems strings.Builder
 	for _, at := range f.Placements {
-		p.row(at.Name, at.Version, at.Instances, at.Starting, at.InFlight, at.Queued,
+		p.row(at.Name, at.Version, at.Instances, at.Starting, at.InFlight, at.Queued, size(at.MemoryBytes),
 			fmt.Sprintf("%.2f", at.CPU), fmt.Sprintf("%.2f", at.CPUWaiting), at.Sandbox, at.Scaling)
 		if at.Problem != "" {
 			fmt.Fprintf(&problems, "\nversion %d on %s: %s\n", at.Version, at.Name, strings.TrimSpace(at.Problem))
@@ -215,7 +215,7 @@ func (g functionCommands) deleteCommand() *cobra.Command {
 		default:
 			version, bad := strconv.ParseUint(qualifier, 10, 64)
 			if bad != nil {
-				return usagef("%q is not a version; to delete an alias, use covey function alias --delete", qualifier)
+				return usagef("%q is not a version; to delete an alias, run `covey alias delete`", qualifier)
 			}
 			err = c.DeleteVersion(cmd.Context(), app, name, version)
 		}

@@ -19,15 +19,15 @@ needs neither.
 
 ` + exitHelp
 
-// addHelp gives the root a help that fits a terminal of 80 by 24, and adds the topics that it mentions.
-func addHelp(root *cobra.Command, daily []*cobra.Command) {
+// addHelp gives the root a help with one line for each command, and adds the topics that it mentions.
+func addHelp(root *cobra.Command) {
 	flags, settings := &cobra.Command{Use: "flags", Hidden: true}, &cobra.Command{Use: "settings", Hidden: true}
 	root.AddCommand(flags, settings)
 	standard := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
 		switch cmd {
 		case root:
-			cmd.Print(overview(root, daily))
+			cmd.Print(overview(root))
 		case flags:
 			cmd.Printf("Flags of every command:\n%s\n%s\n", root.PersistentFlags().FlagUsages(), flagsHelp)
 		case settings:
@@ -43,20 +43,16 @@ func addHelp(root *cobra.Command, daily []*cobra.Command) {
 	})
 }
 
-func overview(root *cobra.Command, daily []*cobra.Command) string {
+func overview(root *cobra.Command) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s.\nFor a cluster to try it on, run `covey dev`.\n\n", root.Short)
-	for _, cmd := range daily {
-		fmt.Fprintf(&b, "  %-12s%s\n", markedName(cmd), cmd.Short)
-	}
+	fmt.Fprintf(&b, "%s.\nFor a cluster to try it on, run `covey dev`.\n", root.Short)
 	for _, group := range root.Groups() {
-		var names []string
+		fmt.Fprintf(&b, "\n%s:\n", group.Title)
 		for _, cmd := range root.Commands() {
 			if cmd.GroupID == group.ID {
-				names = append(names, markedName(cmd))
+				fmt.Fprintf(&b, "  %-13s%s\n", markedName(cmd), cmd.Short)
 			}
 		}
-		fmt.Fprintf(&b, "\n%-14s%s", group.Title+":", strings.Join(names, ", "))
 	}
 	b.WriteString("\nCommands with * are experimental, and may change in any release.\n\n")
 	b.WriteString("`covey COMMAND --help` has examples. `covey help settings` lists the keys of\n" +
@@ -101,7 +97,7 @@ func printSettings(cmd *cobra.Command, title string, settings setting.List) {
 		if s.NoFlag {
 			s.Help += "; only in the file"
 		}
-		cmd.Printf("  %-18s%-10s%s\n", s.Name, s.Type(), s.Usage())
+		cmd.Printf("  %-20s%-10s%s\n", s.Name, s.Type(), s.Usage())
 	}
 }
 

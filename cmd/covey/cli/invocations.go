@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -156,13 +157,15 @@ func (g invocationCommands) show(ctx context.Context, c *client.Client, id strin
 	if g.json() {
 		return g.printJSON(call)
 	}
+	names := nodeNames(ctx, c)
 	if call.Invocation != nil {
+		call.Invocation.Node = cmp.Or(names[call.Invocation.Node], call.Invocation.Node)
 		if err := g.showInvocation(call.Invocation); err != nil || call.Record == nil {
 			return err
 		}
 		fmt.Fprintln(g.env.Stdout)
 	}
-	return timeline(g.env.Stdout, record, nodeNames(ctx, c))
+	return timeline(g.env.Stdout, record, names)
 }
 
 // showInvocation prints a call's status as a table.

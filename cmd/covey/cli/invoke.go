@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -64,7 +65,7 @@ execution goes on. With --async, Covey prints the execution's name, for "covey e
 	f.DurationVar(&in.timeout, "max-wait", 0, "how long to wait for a response (default the function's timeout)")
 	f.BoolVar(&in.logs, "logs", false, "print the end of the call's log to standard error")
 	f.BoolVarP(&in.verbose, "verbose", "v", false, "print the node, version, start type and timings to standard error")
-	f.BoolVar(&in.async, "async", false, "use the function's queue of asynchronous calls (prints the call's ID)")
+	f.BoolVar(&in.async, "async", false, "run the call in the background, and print its ID")
 	f.BoolVar(&in.wait, "wait", false, "wait until the asynchronous call has finished")
 	f.StringVar(&in.idempotencyKey, "idempotency-key", "", "treat calls with this key within ten minutes as one call (with --async)")
 	return cmd
@@ -111,7 +112,7 @@ func (g invocationCommands) invoke(cmd *cobra.Command, in *invokeFlags, target s
 	}
 	reply, err := c.InvokeTo(ctx, call, g.env.Stdout)
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == wire.CodeAsyncOnly {
-		g.say("%s/%s is a job, which runs in the background; see `covey invocation show` and `covey logs --follow`", app, name)
+		g.say("%s/%s is a job, which runs in the background; see `covey logs %[1]s/%[2]s --follow`", app, name)
 		return g.invokeAsync(ctx, c, call, in)
 	}
 	if err != nil {
@@ -122,13 +123,13 @@ func (g invocationCommands) invoke(cmd *cobra.Command, in *invokeFlags, target s
 		_, _ = g.env.Stderr.Write(reply.Logs)
 	}
 	if in.verbose {
-		return g.showReply(reply)
+		return g.showReply(reply, cmp.Or(nodeNames(ctx, c)[reply.Node], reply.Node))
 	}
 	return nil
 }
 
 // showReply prints the call's metadata to standard error.
-func (g invocationCommands) showReply(r *client.Reply) error {
+func (g invocationCommands) showReply(r *client.Reply, nodeName string) error {
 	steps := strings.NewReplacer(";dur=", "=", ", ", "ms ").Replace(r.Timing)
 	start := "warm"
 	if r.Cold {
@@ -136,14 +137,14 @@ func (g invocationCommands) showReply(r *client.Reply) error {
 	}
 	if g.json() {
 		return json.NewEncoder(g.env.Stderr).Encode(map[string]any{
-			"request_id": r.RequestID, "version": r.Version, "node": r.Node, "start": start,
+			"request_id": r.RequestID, "version": r.Version, "node": r.Node, "node_name": nodeName, "start": start,
 			"status": r.Status, "content_type": r.ContentType, "timing": r.Timing,
 		})
 	}
 	if steps != "" {
 		steps += "ms"
 	}
-	g.say("request=%s version=%s node=%s start=%s status=%d %s", r.RequestID, r.Version, r.Node, start, r.Status, steps)
+	g.say("request=%s version=%s node=%s start=%s status=%d %s", r.RequestID, r.Version, nodeName, start, r.Status, steps)
 	return nil
 }
 

@@ -23,28 +23,41 @@ const pageItems = 1000
 // itemCommands manage tables and their items.
 type itemCommands struct{ *session }
 
-func (g itemCommands) command() *cobra.Command {
+// tableCommand is `covey table`.
+func (g itemCommands) tableCommand() *cobra.Command {
 	tables := sourceCommands{g.session, []string{"table"}}
-	list := tables.listEntriesCommand("items", g.list)
-	list.Example += "\n  covey table list users\n  covey table list users:eu/ -o json"
-	list.Long = list.Short + `. A typed table's items appear as plain JSON, one on each line,
-with sets as lists and binary values in base64. Such a table takes no PREFIX.`
-	list.SuggestFor = []string{"item", "scan"}
-	var w client.ItemWrite
-	remove := tables.deleteEntriesCommand("items", func(cmd *cobra.Command, c *client.Client, e entry) error {
-		return c.DeleteItem(cmd.Context(), e.app, e.source, e.key, w)
-	})
-	remove.Example += "\n  covey table delete users:ann"
-	writeFlags(remove, &w)
 	show := tables.showCommand()
 	show.Long = "Show a table's settings. For a typed table, also show its size, and whether each index is ready."
-	cmd := group("table", "Manage tables of key-value items",
-		g.createCommand(), show, list, remove, g.getCommand(), g.putCommand(), g.indexCommand(), g.importCommand(), g.exportCommand())
-	cmd.Long = cmd.Short + `. To watch their changes, use "covey stream read table/NAME --follow".`
+	cmd := group("table", "Manage tables, which DynamoDB's clients can use too", g.createCommand(), show,
+		tables.containerListCommand("item"), tables.containerDeleteCommand("item"), g.indexCommand(), g.importCommand(), g.exportCommand())
+	cmd.Long = cmd.Short + `. For their contents, see "covey item".
+To watch their changes, use "covey stream read table/NAME --follow".`
 	return cmd
 }
 
-// tableList is the output of `covey table list` without a table.
+// command is `covey item`.
+func (g itemCommands) command() *cobra.Command {
+	list := &cobra.Command{
+		Use: "list [APP/]TABLE[:PREFIX]", Short: "List the items of a table",
+		Long: `List the items of a table. A typed table's items appear as plain JSON, one on each line,
+with sets as lists and binary values in base64. Such a table takes no PREFIX.`,
+		Example: "  covey item list users\n  covey item list users:eu/ -o json",
+		Args:    exactly(1, "TABLE or TABLE:PREFIX"), ValidArgsFunction: g.sourceNames("table"),
+		RunE: g.eachEntry(g.parseEntry, g.list),
+	}
+	var w client.ItemWrite
+	remove := &cobra.Command{
+		Use: "delete [APP/]TABLE:KEY...", Short: "Delete items", Example: "  covey item delete users:ann",
+		Args: cobra.MinimumNArgs(1), ValidArgsFunction: g.sourceNames("table"),
+		RunE: g.eachEntry(g.parseKey, func(cmd *cobra.Command, c *client.Client, e entry) error {
+			return c.DeleteItem(cmd.Context(), e.app, e.source, e.key, w)
+		}),
+	}
+	writeFlags(remove, &w)
+	return group("item", "Read and write the items of a table", list, g.getCommand(), g.putCommand(), remove)
+}
+
+// tableList is the output of `covey table list`.
 func tableList(sources []wire.Source) *table {
 	t := newTable("TABLE", "TYPE", "KEY", "TRIGGERS", "UPDATED", "DESCRIPTION")
 	for _, s := range sources {
@@ -125,10 +138,10 @@ func shortValue(item *wire.Item) string {
 
 func (g itemCommands) getCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "get [APP/]NAME:KEY", Short: "Write an item's value to standard output",
+		Use: "get [APP/]TABLE:KEY", Short: "Write an item's value to standard output",
 		Long: `Write an item's value to standard output. A typed table's item appears as plain JSON. Its KEY is a
 JSON object, or the bare value if the table has no sort key. Write a binary value in base64.`,
-		Example: "  covey table get users:ann\n  covey table get 'orders:{\"buyer\":\"ann\",\"placed\":3}'",
+		Example: "  covey item get users:ann\n  covey item get 'orders:{\"buyer\":\"ann\",\"placed\":3}'",
 		Args:    exactly(1, "NAME:KEY"), ValidArgsFunction: g.sourceNames("table"),
 		RunE: g.eachEntry(g.parseKey, func(cmd *cobra.Command, c *client.Client, e entry) error {
 			value, _, err := c.Item(cmd.Context(), e.app, e.source, keyForPath(cmd.Context(), c, e))
@@ -177,8 +190,8 @@ func writeFlags(cmd *cobra.Command, w *client.ItemWrite) {
 func (g itemCommands) putCommand() *cobra.Command {
 	var w client.ItemWrite
 	cmd := &cobra.Command{
-		Use: "put [APP/]NAME:KEY [VALUE]", Short: "Write an item; VALUE defaults to standard input",
-		Example: "  covey table put users:ann '{\"age\":7}'\n  covey table put locks:job me --if-absent --ttl 30s",
+		Use: "put [APP/]TABLE:KEY [VALUE]", Short: "Write an item; VALUE defaults to standard input",
+		Example: "  covey item put users:ann '{\"age\":7}'\n  covey item put locks:job me --if-absent --ttl 30s",
 		Args:    between(1, 2, "NAME:KEY and an optional VALUE"), ValidArgsFunction: g.sourceNames("table"),
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			e, err := g.parseKey(args[0])

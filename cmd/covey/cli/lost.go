@@ -17,28 +17,28 @@ import (
 
 // lostCommand is `covey cluster lost`.
 func lostCommand(sess *session) *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "lost", Short: "Find the data that no reachable node has, and give it up",
+	list := &cobra.Command{
+		Use: "list", Short: "List the objects, messages and code that no reachable node has",
 		Long: `List the objects, messages and code that no reachable node has. While any node is down, the data
-is only unavailable. Uploading the same content again restores it.
-
---delete deletes the objects, messages, results and versions whose data is lost. A record stays in its
-stream without its payload. It refuses while an unreachable node may still have the data. If it must
-keep anything, such as a version with an alias, it says what to do and the exit code is 1.`,
-		Example: "  covey cluster lost\n  covey cluster lost --delete",
-		Args:    none,
+is only unavailable. Uploading the same content again restores it.`,
+		Example: "  covey cluster lost list", Args: none,
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error { return listLost(sess, cmd, c) }),
 	}
-	remove, confirm := deleteFlag(cmd, "all that refers to lost data"), sess.confirmation(cmd)
-	cmd.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-		if !*remove {
-			return listLost(sess, cmd, c)
-		}
-		if err := confirm("delete all that `covey cluster lost` shows"); err != nil {
+	remove := &cobra.Command{
+		Use: "delete", Short: "Delete all that refers to lost data",
+		Long: `Delete the objects, messages, results and versions whose data is lost. A record stays in its
+stream without its payload. The command refuses while an unreachable node may still have the data. If it must
+keep anything, such as a version with an alias, it says what to do and the exit code is 1.`,
+		Example: "  covey cluster lost delete --yes", Args: none,
+	}
+	confirm := sess.confirmation(remove)
+	remove.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		if err := confirm("delete all that `covey cluster lost list` shows"); err != nil {
 			return err
 		}
 		return discardLost(sess, cmd, c)
 	})
-	return cmd
+	return group("lost", "Find the data that no reachable node has, and give it up", list, remove)
 }
 
 func listLost(sess *session, cmd *cobra.Command, c *client.Client) error {
@@ -55,7 +55,7 @@ func listLost(sess *session, cmd *cobra.Command, c *client.Client) error {
 	case len(report.Unreachable) > 0:
 		sess.say("this data is unavailable, but not lost: %s may have it", strings.Join(report.Unreachable, " or "))
 	default:
-		sess.say("no node has this data; upload it again, restore a backup, or run `covey cluster lost --delete`")
+		sess.say("no node has this data; upload it again, restore a backup, or run `covey cluster lost delete`")
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func describeRetired(report *backup.Recovered, id state.NodeID) string {
 // showRecoveryLoss prints the data that no running node has.
 func (s *session) showRecoveryLoss(report *backup.Recovered, dataDir string) error {
 	if report.LostError != "" {
-		s.say("cannot tell which data this node lacks: %s; run `covey cluster lost` once it has started", report.LostError)
+		s.say("cannot tell which data this node lacks: %s; run `covey cluster lost list` once it has started", report.LostError)
 	}
 	if len(report.Lost.Items) == 0 {
 		return nil

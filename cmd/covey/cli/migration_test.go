@@ -43,7 +43,7 @@ func TestFailedMigrationLeavesNoRetryAndNoDeadLetter(t *testing.T) {
 	s := newShop(t)
 	id := s.want(ExitFunction, s.migrating("exit 3", "attempts: 3"), `running migration \S+ as (\w+)`)[1]
 	s.want(ExitOK, "invocation show -o json "+id, `"status": "failed",\s+"attempts": 1,`)
-	if dead := s.want(ExitOK, "queue peek async/migrate --dead", "(?s).*")[0]; strings.Contains(dead, id) {
+	if dead := s.want(ExitOK, "dlq list async/migrate", "(?s).*")[0]; strings.Contains(dead, id) {
 		t.Errorf("a redrive would run it again:\n%s", dead)
 	}
 }

@@ -32,7 +32,12 @@ func (g nodeCommands) statusCommand() *cobra.Command {
 		Long: `Show the cluster's status and its problems. The exit code is 6 without a quorum,
 and 1 if anything else is critical. Warnings do not change it.`,
 		Example: "  covey status\n  covey status -o json",
-		Args:    none,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return usagef("covey status covers the whole cluster; for one part, run `covey app show APP` or `covey describe NAME`")
+			}
+			return nil
+		},
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			s, err := c.Status(cmd.Context())
 			if err != nil {
@@ -57,11 +62,49 @@ and 1 if anything else is critical. Warnings do not change it.`,
 	}
 }
 
-// showStatus prints the status as a table.
+// verdict sums up a status in one line.
+func verdict(s *wire.Status) string {
+	critical := 0
+	for _, p := range s.Problems {
+		if p.Severity == wire.Critical {
+			critical++
+		}
+	}
+	switch warnings := len(s.Problems) - critical; {
+	case !s.Quorum:
+		return "The cluster has no quorum."
+	case critical > 0:
+		return fmt.Sprintf("The cluster needs attention: %s.", counted(critical, "critical problem"))
+	case warnings > 0:
+		return fmt.Sprintf("The cluster works, with %s.", counted(warnings, "warning"))
+	}
+	return "The cluster is healthy."
+}
+
+func counted(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// showStatus prints the verdict and the problems, and then the details.
 func (g nodeCommands) showStatus(s *wire.Status) error {
+	fmt.Fprintln(g.env.Stdout, verdict(s))
+	problems := new(table)
+	for _, p := range s.Problems {
+		problems.row(p.Severity, p.String())
+	}
+	for _, note := range s.Notes {
+		problems.row("note", note)
+	}
+	if err := problems.write(g.env.Stdout); err != nil {
+		return err
+	}
+	fmt.Fprintln(g.env.Stdout)
 	t := newTable("cluster", s.ClusterID)
-	t.row("reported by", fmt.Sprintf("%s (%s), %s, up since %s", s.Name, s.Node, s.Role, cell(s.Started)))
-	t.row("leader", cmp.Or(s.Leader, "none"))
+	t.row("reported by", fmt.Sprintf("%s, %s, up since %s", s.Name, s.Role, cell(s.Started)))
+	t.row("leader", cmp.Or(s.LeaderName, s.Leader, "none"))
 	t.row("quorum", s.Quorum)
 	t.row("fault tolerance", fmt.Sprintf("%d more of the nodes may fail", s.FaultTolerance))
 	if s.ZoneMayFail {
@@ -105,12 +148,6 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 		t.row("next restart", "safe, one node at a time")
 	} else {
 		t.row("next restart", "not safe: "+s.RestartBlocker)
-	}
-	for _, p := range s.Problems {
-		t.row(p.Severity, p.String())
-	}
-	for _, note := range s.Notes {
-		t.row("note", note)
 	}
 	return t.write(g.env.Stdout)
 }
@@ -393,7 +430,7 @@ then fail, and the other nodes replace its blobs from their own copies.`,
 			return nil
 		}),
 	}, "delete node %s, whose ID can never rejoin")
-	cmd.Flags().BoolVar(&force, "force", false, "skip a safety check (delete an unreachable node even if it may hold the only copy of some data)")
+	cmd.Flags().BoolVar(&force, "force", false, "delete an unreachable node even if it may hold the only copy of some data")
 	cmd.Flags().BoolVar(&now, "now", false, "ask nothing of the node, and wait for neither its calls nor its data")
 	return cmd
 }

@@ -18,21 +18,34 @@ import (
 // objectCommands manage buckets and their objects.
 type objectCommands struct{ *session }
 
-func (g objectCommands) command() *cobra.Command {
-	buckets := sourceCommands{g.session, []string{"bucket"}}
-	remove := buckets.deleteEntriesCommand("objects", func(cmd *cobra.Command, c *client.Client, e entry) error {
-		return c.DeleteObject(cmd.Context(), e.app, e.source, e.key)
-	})
-	remove.Example += "\n  covey bucket delete photos:pets/cat.jpg"
-	cmd := group("bucket", "Manage buckets of objects, which S3's clients can use too",
-		buckets.createCommand(), buckets.showCommand(), g.listCommand(buckets), g.copyCommand(), remove)
-	cmd.SuggestFor = []string{"object"}
+// bucketCommand is `covey bucket`.
+func bucketCommand(sess *session) *cobra.Command {
+	buckets := sourceCommands{sess, []string{"bucket"}}
+	cmd := group("bucket", "Manage buckets, which S3's clients can use too",
+		buckets.createCommand(), buckets.showCommand(), buckets.containerListCommand("object"), buckets.containerDeleteCommand("object"))
+	cmd.Long = cmd.Short + `. For their contents, see "covey object".`
 	return cmd
 }
 
-func (g objectCommands) listCommand(buckets sourceCommands) *cobra.Command {
+// command is `covey object`.
+func (g objectCommands) command() *cobra.Command {
+	return group("object", "Upload, download and delete the objects of a bucket", g.listCommand(), g.copyCommand(), &cobra.Command{
+		Use: "delete [APP/]BUCKET:KEY...", Short: "Delete objects", Example: "  covey object delete photos:pets/cat.jpg",
+		Args: cobra.MinimumNArgs(1), ValidArgsFunction: g.sourceNames("bucket"),
+		RunE: g.eachEntry(g.parseKey, func(cmd *cobra.Command, c *client.Client, e entry) error {
+			return c.DeleteObject(cmd.Context(), e.app, e.source, e.key)
+		}),
+	})
+}
+
+func (g objectCommands) listCommand() *cobra.Command {
 	var recursive bool
-	cmd := buckets.listEntriesCommand("objects", func(cmd *cobra.Command, c *client.Client, e entry) error {
+	cmd := &cobra.Command{
+		Use: "list [APP/]BUCKET[:PREFIX]", Short: "List the objects of a bucket",
+		Example: "  covey object list photos\n  covey object list photos:2026/ --recursive",
+		Args:    exactly(1, "BUCKET or BUCKET:PREFIX"), ValidArgsFunction: g.sourceNames("bucket"),
+	}
+	cmd.RunE = g.eachEntry(g.parseEntry, func(cmd *cobra.Command, c *client.Client, e entry) error {
 		objects, t := []client.ObjectInfo{}, newTable("KEY", "SIZE", "MODIFIED")
 		for next, more := "", true; more; more = next != "" {
 			page, err := c.Objects(cmd.Context(), e.app, e.source, e.key, next, recursive)
@@ -49,7 +62,6 @@ func (g objectCommands) listCommand(buckets sourceCommands) *cobra.Command {
 		}
 		return g.printTable(t, objects)
 	})
-	cmd.Example += "\n  covey bucket list photos\n  covey bucket list photos:2026/ --recursive"
 	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "list all keys instead of grouping them at slashes")
 	return cmd
 }
@@ -59,14 +71,14 @@ func isObject(arg string) bool {
 	return strings.Contains(arg, ":") && !strings.HasPrefix(arg, ".") && !strings.HasPrefix(arg, "/")
 }
 
-// copyCommand is `covey bucket copy`.
+// copyCommand is `covey object copy`.
 func (g objectCommands) copyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "copy FROM TO", Short: "Upload a file or download an object",
 		Long: `Upload a file or download an object. One argument is [APP/]BUCKET:KEY. The other is a
 file, or - for standard input or output. If TO is a directory or a key that ends in /,
 the copy keeps its base name.`,
-		Example:    "  covey bucket copy cat.jpg photos:pets/cat.jpg\n  covey bucket copy photos:pets/cat.jpg .",
+		Example:    "  covey object copy cat.jpg photos:pets/cat.jpg\n  covey object copy photos:pets/cat.jpg .",
 		Args:       exactly(2, "FROM and TO"),
 		SuggestFor: []string{"get", "put"},
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {

@@ -28,14 +28,19 @@ resumes). You can leave out the kind if the name is unique.`
 
 func (g queueCommands) command() *cobra.Command {
 	own := sourceCommands{g.session, []string{"queue"}}
-	cmd := group("queue", "Manage queues, their messages and their dead letters",
+	cmd := group("queue", "Manage queues, which give each message to one consumer",
 		own.createCommand(), own.listCommand(), own.showCommand(), own.deleteCommand(), own.publishCommand("send", "Send a message"),
-		g.receiveCommand(), g.backlogCommand(), g.peekCommand(), g.redriveCommand(), g.purgeCommand())
+		g.receiveCommand(), g.backlogCommand(), g.peekCommand(), g.purgeCommand())
 	cmd.Long = `A queue gives each message to one consumer. To make a function the consumer, use "covey trigger create".
 
 A message that runs out of attempts or exceeds its maximum age becomes a dead letter.
-It stays with its queue until you redrive or purge it.`
+It stays with its queue until you redrive or purge it with "covey dlq".`
 	return cmd
+}
+
+// deadLetterCommand is `covey dlq`.
+func (g queueCommands) deadLetterCommand() *cobra.Command {
+	return group("dlq", "See the events that have failed, and try them again", g.listDeadCommand(), g.redriveCommand(), g.purgeDeadCommand())
 }
 
 // anyQueueCommand returns a command whose only argument is a queue of any kind.
@@ -86,26 +91,42 @@ func (g queueCommands) resolve(ctx context.Context, c *client.Client, arg string
 	return o.chooseKind(found, "queue")
 }
 
-func deadFlag(cmd *cobra.Command, dead *bool) {
-	cmd.Flags().BoolVar(dead, "dead", false, "select the dead letters")
-}
-
-func (g queueCommands) peekCommand() *cobra.Command {
-	var query client.BrowseQuery
-	cmd := g.anyQueueCommand("peek", "Show messages or dead letters, and why they failed", func(ctx context.Context, c *client.Client, q origin) error {
+// browseCommand returns a command that prints a page of a queue's messages or dead letters.
+func (g queueCommands) browseCommand(verb, short string, dead bool) *cobra.Command {
+	query := client.BrowseQuery{Dead: dead}
+	cmd := g.anyQueueCommand(verb, short, func(ctx context.Context, c *client.Client, q origin) error {
 		page, err := c.Browse(ctx, q.app, q.kind, q.name, query)
 		if err != nil {
 			return err
 		}
-		if len(page.Items) == 0 && !query.Dead {
-			g.say("no messages are waiting; for those that have failed, add --dead")
+		if len(page.Items) == 0 && !dead {
+			g.say("no messages are waiting; for those that have failed, run `covey dlq list %s/%s --app %s`", q.kind, q.name, q.app)
 		}
 		return g.showStored(page)
 	})
-	cmd.Example = "  covey queue peek orders --limit 10\n  covey queue peek trigger/pack --dead"
-	deadFlag(cmd, &query.Dead)
 	limitFlag(cmd, &query.Max, 100)
 	cmd.Flags().Uint64Var(&query.After, "after", 0, "start after this sequence number")
+	return cmd
+}
+
+func (g queueCommands) peekCommand() *cobra.Command {
+	cmd := g.browseCommand("peek", "Show waiting messages without receiving them", false)
+	cmd.Example = "  covey queue peek orders --limit 10\n  covey queue peek trigger/pack"
+	return cmd
+}
+
+func (g queueCommands) listDeadCommand() *cobra.Command {
+	cmd := g.browseCommand("list", "List the queues with dead letters, or those of one and why they failed", true)
+	cmd.Use = "list [[APP/]QUEUE]"
+	cmd.Example = "  covey dlq list\n  covey dlq list trigger/pack"
+	cmd.Args = between(0, 1, "at most a QUEUE")
+	listOne := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return g.showBacklog(true)(cmd, args)
+		}
+		return listOne(cmd, args)
+	}
 	return cmd
 }
 
@@ -145,22 +166,30 @@ func (g queueCommands) redriveCommand() *cobra.Command {
 		}
 		return g.printLine(wire.Moved{Moved: n}, "messages redriven: %d", n)
 	})
-	cmd.Example = "  covey queue redrive orders\n  covey queue redrive trigger/pack --seq 17"
+	cmd.Example = "  covey dlq redrive orders\n  covey dlq redrive trigger/pack --seq 17"
 	seqFlag(cmd, &seqs)
 	return cmd
 }
 
 func (g queueCommands) purgeCommand() *cobra.Command {
+	cmd := g.purgeCommandFor("waiting messages", false)
+	cmd.Long = cmd.Short + `. Its dead letters stay; see "covey dlq purge".`
+	cmd.Example = "  covey queue purge orders"
+	return cmd
+}
+
+func (g queueCommands) purgeDeadCommand() *cobra.Command {
+	cmd := g.purgeCommandFor("dead letters", true)
+	cmd.Example = "  covey dlq purge orders\n  covey dlq purge trigger/pack --seq 17"
+	return cmd
+}
+
+func (g queueCommands) purgeCommandFor(what string, dead bool) *cobra.Command {
 	var seqs []uint
-	var dead bool
 	var confirm release.Confirm
-	cmd := g.anyQueueCommand("purge", "Delete waiting messages or dead letters", func(ctx context.Context, c *client.Client, q origin) error {
+	cmd := g.anyQueueCommand("purge", "Delete the "+what+" of a queue", func(ctx context.Context, c *client.Client, q origin) error {
 		if !dead && q.kind != "queue" {
-			return usagef("Covey keeps this queue by itself, so you can purge only its dead letters; add --dead")
-		}
-		what := "waiting messages"
-		if dead {
-			what = "dead letters"
+			return usagef("Covey keeps this queue by itself, so you can purge only its dead letters, with `covey dlq purge`")
 		}
 		if len(seqs) > 0 {
 			what += " " + fmt.Sprint(seqs)
@@ -174,8 +203,6 @@ func (g queueCommands) purgeCommand() *cobra.Command {
 		}
 		return g.printLine(wire.Moved{Moved: n}, "messages deleted: %d", n)
 	})
-	cmd.Example = "  covey queue purge orders\n  covey queue purge trigger/pack --dead --seq 17"
-	deadFlag(cmd, &dead)
 	seqFlag(cmd, &seqs)
 	confirm = g.confirmation(cmd)
 	return cmd
@@ -203,7 +230,7 @@ func (g queueCommands) mentionDeadLetters(ctx context.Context, c *client.Client,
 	}
 	for _, q := range b.Queues {
 		if q.Dead > 0 {
-			g.say("note: %s/%s has dead letters (%d); to try them again, run `covey queue redrive %[1]s/%[2]s --app %[4]s`", q.Kind, q.Name, q.Dead, app)
+			g.say("note: %s/%s has dead letters (%d); to try them again, run `covey dlq redrive %[1]s/%[2]s --app %[4]s`", q.Kind, q.Name, q.Dead, app)
 		}
 	}
 }
@@ -220,26 +247,27 @@ func (g queueCommands) names(ctx context.Context, c *client.Client) (names []str
 }
 
 func (g queueCommands) backlogCommand() *cobra.Command {
-	var dead bool
-	cmd := &cobra.Command{
+	return &cobra.Command{
 		Use: "backlog", Short: "Count the waiting messages and dead letters of all queues and triggers",
-		Example: "  covey queue backlog\n  covey queue backlog --dead --app shop -o json",
-		Args:    none, SuggestFor: []string{"dlq"},
-		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			b, err := c.Backlog(cmd.Context(), g.appName)
-			if err != nil {
-				return fmt.Errorf("read backlog: %w", err)
-			}
-			b.Queues = slices.DeleteFunc(b.Queues, func(q wire.QueueStatus) bool { return dead && q.Dead == 0 })
-			t := newTable("QUEUE", "READY", "DELAYED", "IN FLIGHT", "DEAD", "SIZE", "OLDEST")
-			for _, q := range b.Queues {
-				t.row(q.Kind+"/"+q.Name, q.Ready, q.Delayed, q.Leased, q.Dead, size(q.Bytes), timeOrBlank(q.Oldest))
-			}
-			return g.printTable(t, b)
-		}),
+		Example: "  covey queue backlog\n  covey queue backlog --app shop -o json",
+		Args:    none, RunE: g.showBacklog(false),
 	}
-	deadFlag(cmd, &dead)
-	return cmd
+}
+
+// showBacklog prints the app's queues. With onlyDead, it leaves out those without dead letters.
+func (g queueCommands) showBacklog(onlyDead bool) runFunc {
+	return g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		b, err := c.Backlog(cmd.Context(), g.appName)
+		if err != nil {
+			return fmt.Errorf("read backlog: %w", err)
+		}
+		b.Queues = slices.DeleteFunc(b.Queues, func(q wire.QueueStatus) bool { return onlyDead && q.Dead == 0 })
+		t := newTable("QUEUE", "READY", "DELAYED", "IN FLIGHT", "DEAD", "SIZE", "OLDEST")
+		for _, q := range b.Queues {
+			t.row(q.Kind+"/"+q.Name, q.Ready, q.Delayed, q.Leased, q.Dead, size(q.Bytes), timeOrBlank(q.Oldest))
+		}
+		return g.printTable(t, b)
+	})
 }
 
 // receiveCommand is `covey queue receive`.
@@ -283,7 +311,7 @@ redelivers them after the visibility timeout.`,
 	}
 	f := cmd.Flags()
 	limitFlag(cmd, &limit, 1)
-	f.DurationVar(&wait, "max-wait", 0, "how long to wait for a response (if the queue is empty; at most 30s)")
+	f.DurationVar(&wait, "max-wait", 0, "how long to wait for a message if the queue is empty (at most 30s)")
 	f.DurationVar(&lease, "visibility-timeout", 0, "how long a received message stays hidden from other consumers (default the queue's setting)")
 	f.BoolVar(&keep, "no-delete", false, "leave the messages in the queue")
 	return cmd

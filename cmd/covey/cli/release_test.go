@@ -133,7 +133,7 @@ func TestAnyFileConvergesAndDeletesNoDataUnconfirmed(t *testing.T) {
 			}
 			for _, topic := range topics {
 				if topic == "t" {
-					covey(nil, "stream", "publish", "topic/t", "-d", "{}")
+					covey(nil, "topic", "publish", "t", "-d", "{}")
 				}
 			}
 			if before = data(); random.IntN(3) == 0 {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"path"
@@ -17,27 +18,33 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// releaseCommand is `covey app releases`.
+// releaseCommand is `covey release`.
 func releaseCommand(sess *session) *cobra.Command {
-	return &cobra.Command{
-		Use: "releases [APP | [APP/]NUMBER]", Short: "Show an app's last ten releases, or what one has changed",
-		Long: `Each change to a live version, a traffic split or a trigger makes a release, whichever command made it.
-A release records the app's live versions and its triggers. The last ten keep their code.`,
-		Example: "  covey app releases shop\n  covey app releases shop/12",
-		Args:    between(0, 1, "at most an APP or a release"),
-		RunE: sess.withName(func(cmd *cobra.Command, c *client.Client, app, name string, _ []string) error {
-			if _, err := strconv.Atoi(name); err == nil {
-				return showRelease(sess, cmd, c, app, name)
-			}
-			return listReleases(sess, cmd, c, cmp.Or(name, app))
+	cmd := group("release", "See what was deployed, when and by whom", &cobra.Command{
+		Use: "list [APP]", Short: "List an app's last ten releases",
+		Example: "  covey release list\n  covey release list shop", Args: between(0, 1, "at most an APP"),
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			return listReleases(sess, cmd, c, append(args, sess.appName)[0])
 		}),
-	}
+	}, &cobra.Command{
+		Use: "show [APP/]NUMBER", Short: "Show what a release has changed",
+		Example: "  covey release show shop/12", Args: exactly(1, "the NUMBER of a release"),
+		RunE: sess.withName(func(cmd *cobra.Command, c *client.Client, app, number string, _ []string) error {
+			return showRelease(sess, cmd, c, app, strings.TrimPrefix(number, "v"))
+		}),
+	})
+	cmd.Long = `Each change to a live version, a traffic split or a trigger makes a release, whichever command made it.
+A release records the app's live versions and its triggers. The last ten keep their code.`
+	return cmd
 }
 
 func listReleases(sess *session, cmd *cobra.Command, c *client.Client, app string) error {
 	all, err := c.Releases(cmd.Context(), app)
 	if err != nil {
 		return fmt.Errorf("list the releases of %s: %w", app, err)
+	}
+	if len(all) == 0 {
+		defer sess.say("app %s has no releases; `covey app list` shows the apps", app)
 	}
 	t := newTable("RELEASE", "CREATED", "BY", "COMMIT", "CHANGES")
 	for _, r := range all {
@@ -138,7 +145,10 @@ Another rollback goes further back. Without --to, none returns to what was rolle
 			return err
 		}
 		moved, err := c.Rollback(cmd.Context(), app, name, wire.RollbackRequest{Alias: cmp.Or(alias, "live"), Version: in.To})
-		if err != nil {
+		number, notNumber := strconv.ParseUint(strings.TrimPrefix(name, "v"), 10, 64)
+		if errors.Is(err, client.ErrNotFound) && notNumber == nil {
+			return fmt.Errorf("roll back %s: %w; to return to a release, run `covey rollback --to %s`", args[0], err, sameTarget(cmd, strconv.FormatUint(number, 10)))
+		} else if err != nil {
 			return fmt.Errorf("roll back %s: %w", args[0], err)
 		}
 		if triggers, _ := c.Triggers(cmd.Context(), app, name); len(triggers) > 0 && alias == "" {

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
+	"os"
 	"os/signal"
 	"path/filepath"
 	"runtime"
@@ -28,14 +30,16 @@ import (
 
 // runFlags holds the flags of `covey run`.
 type runFlags struct {
-	awsSDK   bool
-	function functionFlags
-	event    payloadFlags
-	once     bool
-	port     uint16
-	debug    bool
-	proxy    string
-	profile  string
+	awsSDK    bool
+	function  functionFlags
+	event     payloadFlags
+	once      bool
+	port      uint16
+	debug     bool
+	debugPort uint16
+	verbose   bool
+	proxy     string
+	profile   string
 }
 
 // runCommand is `covey run`.
@@ -56,11 +60,16 @@ If covey.yaml describes a whole app, all its functions run, with their routes an
 Covey replaces the functions that change, and each line of the log names its function. It never
 uses the app's connections.
 
+With --debug, each function keeps one instance, and Covey prints the loopback port of its debugger: the
+Node.js inspector, debugpy or Delve. A call may then pause for a day. The functions share this machine's
+network, so their network rules do not apply.
+
 With --once, Covey calls the function with the payload from --data, --file or standard
 input, prints the response and exits. Exit code 8 means that the function failed.`,
 		Example: `  covey run                                   # the app in ./covey.yaml
   covey run ./hello
   covey run ./hello --port 8080 --env GREETING=hi
+  covey run ./hello --debug
   covey run ./checkout ./invoice              # checkout calls invoice
   covey run ./hello --once -d '{"name":"you"}'
   covey run function.zip --runtime lambda --once --file event.json`,
@@ -75,7 +84,10 @@ input, prints the response and exits. Exit code 8 means that the function failed
 	profileFlag(cmd, &l.profile)
 	f.Uint16Var(&l.port, "port", 0, "loopback port to listen on (default any free port)")
 	f.BoolVar(&l.awsSDK, "aws-sdk", false, "provide AWS's SDKs, as covey runtime aws-sdk install does in a cluster")
-	f.BoolVar(&l.debug, "debug", false, "show debug logs of the local node")
+	f.BoolVar(&l.debug, "debug", false, "let a debugger attach to JavaScript, Python or Go")
+	f.Uint16Var(&l.debugPort, "debug-port", 0, "loopback port of the first debugger (default 9229 for Node.js, 5678 for Python, 2345 for Go)")
+	f.BoolVarP(&l.verbose, "verbose", "v", false, "show the log of the local node")
+	cmd.MarkFlagsMutuallyExclusive("debug", "once")
 	return cmd
 }
 
@@ -99,14 +111,19 @@ func runLocal(sess *session, cmd *cobra.Command, l *runFlags, paths []string) (e
 	if all[0].Name == "" { // the node itself serves the routes of an app
 		port = l.port
 	}
-	runner, err := localrun.Start(ctx, localrun.Config{Port: port, EgressProxy: l.proxy, Logger: l.logger(sess), Created: func(source string) {
-		sess.say("created %s; on a cluster, create it or declare it in %s", source, manifest.FileName)
-	}})
+	runner, err := localrun.Start(ctx, localrun.Config{
+		Port: port, EgressProxy: l.proxy, Debug: l.debug, DebugPort: l.debugPort, Say: sess.say, Logger: l.logger(sess),
+		Created: func(source string) {
+			sess.say("created %s; on a cluster, create it or declare it in %s", source, manifest.FileName)
+		},
+	})
 	if err != nil {
 		return fmt.Errorf("start a local node: %w", err)
 	}
 	defer func() { err = errors.Join(err, runner.Close()) }()
-	if self := runner.Node.Cluster().View().Members(); len(self) > 0 && self[0].Network != clusterpb.NetworkMode_NETWORK_MODE_ENFORCED {
+	if l.debug {
+		sess.say("debugging: the functions share this machine's network, so a server on all addresses is reachable from outside; calls do not time out")
+	} else if self := runner.Node.Cluster().View().Members(); len(self) > 0 && self[0].Network != clusterpb.NetworkMode_NETWORK_MODE_ENFORCED {
 		sess.say("warning: this machine cannot enforce network rules; running as with --unrestricted-network")
 	}
 	if l.awsSDK {
@@ -132,7 +149,8 @@ func runLocal(sess *session, cmd *cobra.Command, l *runFlags, paths []string) (e
 	return localFunction{sess, runner, all[0]}.serve(ctx, l.port)
 }
 
-// functions names the function at each path. The default is the directory's name.
+// functions names the function at each path. The default is the directory's name. A function that
+// starts a debugger itself turns on l.debug.
 func (l *runFlags) functions(sess *session, cmd *cobra.Command, paths []string) (all []*localrun.Project, err error) {
 	for i, path := range paths {
 		flags := &l.function
@@ -144,9 +162,15 @@ func (l *runFlags) functions(sess *session, cmd *cobra.Command, paths []string) 
 			Load: func() (*manifest.App, []*build.Source, error) { return flags.load(path, l.profile) },
 			Show: runPrinter{&sess.printer}.localLog(),
 		}
+		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+			return nil, usagef("%s does not exist; covey run takes a project's folder or file, and `covey deploy --job` with `covey invoke` runs a command in the cluster", path)
+		}
 		file, _, err := w.Load()
 		if err != nil {
 			return nil, err
+		}
+		for _, f := range file.Functions {
+			l.debug = l.debug || l.debugPort != 0 || localrun.StartsDebugger(f.Command)
 		}
 		if file.Name != "" && !cmd.Flags().Changed("app") {
 			w.App = file.Name
@@ -167,7 +191,7 @@ func (l *runFlags) functions(sess *session, cmd *cobra.Command, paths []string) 
 // logger returns the logger for the node.
 func (l *runFlags) logger(sess *session) zerolog.Logger {
 	level := zerolog.ErrorLevel
-	if l.debug {
+	if l.verbose {
 		level = zerolog.DebugLevel
 	}
 	console := zerolog.ConsoleWriter{Out: sess.env.Stderr, TimeFormat: time.TimeOnly, NoColor: sess.noColor()}
@@ -212,5 +236,5 @@ func (f localFunction) serve(ctx context.Context, port uint16) error {
 	}
 	f.say("%s/%s is running; press Ctrl-C to stop", f.App, f.Name)
 	fmt.Fprintf(f.env.Stdout, "http://%s\n", l.Addr())
-	return localrun.NewServer(f.runner, f.App, f.Name, runPrinter{&f.printer}.localCall).Serve(ctx, l)
+	return localrun.NewServer(f.runner, f.Project, runPrinter{&f.printer}.localCall).Serve(ctx, l)
 }

@@ -46,6 +46,11 @@ type runProcess struct {
 // startRun serves the files with `covey run` until the test finishes.
 func startRun(t *testing.T, files map[string]string) *runProcess {
 	t.Helper()
+	return startRunAs(t, "exec", files)
+}
+
+func startRunAs(t *testing.T, runtime string, files map[string]string) *runProcess {
+	t.Helper()
 	testenv.Root(t)
 	s := &runProcess{t: t, dir: t.TempDir(), stderr: &syncBuffer{}}
 	for name, content := range files {
@@ -56,7 +61,7 @@ func startRun(t *testing.T, files map[string]string) *runProcess {
 	code := make(chan int, 1)
 	go func() {
 		env := Env{Stdin: strings.NewReader(""), Stdout: theirs, Stderr: s.stderr, LookupEnv: func(string) (string, bool) { return "", false }}
-		code <- Run(ctx, env, []string{"run", s.dir, "--runtime", "exec"})
+		code <- Run(ctx, env, []string{"run", s.dir, "--runtime", runtime})
 		_ = theirs.Close()
 	}()
 	s.end = sync.OnceValue(func() int {
@@ -223,4 +228,19 @@ func TestIntegrationRunShowsCallsAndLogs(t *testing.T) {
 	s.awaitStderr("call  POST / 200, 5 B, ")
 	s.awaitStderr("call  POST / 500, ")
 	s.awaitStderr("ExitCode: exit status 1")
+}
+
+func TestRunServesASiteAtItsRoot(t *testing.T) {
+	t.Parallel()
+	s := startRunAs(t, "static", map[string]string{"index.html": "front", "site.css": "style"})
+	for path, want := range map[string]string{"/": "front", "/site.css": "style"} {
+		response, err := http.Get(s.url + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := io.ReadAll(response.Body)
+		if err := errors.Join(err, response.Body.Close()); err != nil || string(body) != want {
+			t.Errorf("GET %s: %q, %v; want %q", path, body, err, want)
+		}
+	}
 }

@@ -34,7 +34,7 @@ func (g secretCommands) withSecret(work func(ctx context.Context, c *client.Clie
 			app, name = g.appName, args[0]
 		}
 		if strings.Contains(args[0], "=") {
-			return usagef("give the value on standard input or with --from-file; other users can read a command line")
+			return usagef("other users can read a command line; run `covey secret set NAME`, which reads the value from standard input")
 		} else if err := state.CheckSecretName(name); err != nil {
 			return &usageError{err}
 		}

@@ -125,12 +125,20 @@ const addressFile = "api.addr"
 
 // connect creates a client for the selected cluster.
 func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
-	stored, err := s.selectedContext(cmd)
+	to, secure, err := s.selectCluster(cmd)
 	if err != nil {
 		return nil, err
 	}
-	to := clusterContext{Addresses: s.addr}
-	var secure *tls.Config
+	return to.connect(secure, func(text string) { s.say("warning: %s", text) })
+}
+
+// selectCluster returns the addresses and the credentials that a command uses. secure is nil unless it pins a local node.
+func (s *session) selectCluster(cmd *cobra.Command) (to clusterContext, secure *tls.Config, _ error) {
+	stored, err := s.selectedContext(cmd)
+	if err != nil {
+		return to, nil, err
+	}
+	to.Addresses = s.addr
 	// A data directory's tokens are never sent to an arbitrary address.
 	var tokenFiles []string
 	switch {
@@ -140,7 +148,7 @@ func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
 		}
 	case len(s.addr) == 0:
 		if _, err := os.Stat(s.dataDir); errors.Is(err, fs.ErrNotExist) && flagGiven(cmd, "data-dir") {
-			return nil, fmt.Errorf("%w: data directory %s does not exist; check --data-dir and COVEY_DATA_DIR", client.ErrUnavailable, s.dataDir)
+			return to, nil, fmt.Errorf("%w: data directory %s does not exist; check --data-dir and COVEY_DATA_DIR", client.ErrUnavailable, s.dataDir)
 		}
 		to.Addresses = []string{s.localAddress()}
 		if s.ca == "" {
@@ -155,7 +163,7 @@ func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
 	case s.token == "" && s.tokenFile == "" && s.ca == "":
 		current, err := s.currentContext()
 		if err != nil {
-			return nil, err
+			return to, nil, err
 		}
 		if current != nil {
 			if to = current.at(s.addr); to.Token == "" {
@@ -166,10 +174,10 @@ func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
 	token, tokenErr := s.secret(tokenFiles)
 	ca, err := s.readCA()
 	if err := errors.Join(tokenErr, err); err != nil {
-		return nil, err
+		return to, nil, err
 	}
 	to.Token, to.CA = cmp.Or(token, to.Token), cmp.Or(ca, to.CA)
-	return to.connect(secure, func(text string) { s.say("warning: %s", text) })
+	return to, secure, nil
 }
 
 // connect creates a client. secure, if not nil, replaces the CA.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/internal/shellword"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -26,7 +27,7 @@ func (s *session) parseOrigin(arg string, kinds []string) (o origin, err error) 
 	} else if len(parts) == 3 && slices.Contains(kinds, parts[0]) { // as records and logs name a queue
 		o.kind, parts = parts[0], parts[1:]
 	} else if len(parts) == 2 && isKind(parts[0]) {
-		return o, usagef("%s: this command takes only %s/NAME; for an app of that name, use --app", arg, strings.Join(kinds, "/NAME, "))
+		return o, usagef("%s: this command takes only %s/NAME; `covey --help` lists those for other kinds, and --app names an app", arg, strings.Join(kinds, "/NAME, "))
 	}
 	o.app, o.name, err = s.parseName(strings.Join(parts, "/"))
 	return o, err
@@ -52,6 +53,13 @@ type sourceCommands struct {
 	kinds []string
 }
 
+func (g sourceCommands) plural() string {
+	if g.kinds[0] == "bus" {
+		return "buses"
+	}
+	return g.kinds[0] + "s"
+}
+
 // resolve finds the source that an argument names.
 func (g sourceCommands) resolve(ctx context.Context, c *client.Client, arg string) (origin, error) {
 	o, err := g.parseOrigin(arg, g.kinds)
@@ -74,7 +82,7 @@ func (g sourceCommands) resolve(ctx context.Context, c *client.Client, arg strin
 func (g sourceCommands) sources(ctx context.Context, c *client.Client, app string) ([]wire.Source, error) {
 	all, err := c.Sources(ctx, app, "")
 	if err != nil {
-		return nil, fmt.Errorf("list %ss: %w", g.kinds[0], err)
+		return nil, fmt.Errorf("list %s: %w", g.plural(), err)
 	}
 	return slices.DeleteFunc(all, func(s wire.Source) bool { return !slices.Contains(g.kinds, s.Kind) }), nil
 }
@@ -149,7 +157,7 @@ func (o origin) store(ctx context.Context, c *client.Client, spec wire.SourceSpe
 func (g sourceCommands) listCommand() *cobra.Command {
 	var all bool
 	cmd := &cobra.Command{
-		Use: "list", Short: "List " + g.kinds[0] + "s",
+		Use: "list", Short: "List " + g.plural(),
 		Example: "  covey " + g.kinds[0] + " list --all",
 		Args:    none,
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
@@ -254,35 +262,38 @@ func (s *session) parseKey(arg string) (entry, error) {
 	return e, err
 }
 
-// listEntriesCommand is listCommand, but lists the contents of a source that is named.
-func (g sourceCommands) listEntriesCommand(contents string, list entryFunc) *cobra.Command {
+// containerListCommand is listCommand for tables or buckets. noun is the command for their contents.
+func (g sourceCommands) containerListCommand(noun string) *cobra.Command {
 	cmd := g.listCommand()
-	cmd.Use, cmd.Short = "list [[APP/]NAME[:PREFIX]]", cmd.Short+", or the "+contents+" in one"
-	cmd.Args, cmd.ValidArgsFunction = between(0, 1, "at most NAME:PREFIX"), g.sourceNames(g.kinds...)
-	sources := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) == 0 {
-			return sources(cmd, args)
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return usagef("%s takes no arguments; for the contents of one, run: covey %s list %s", cmd.CommandPath(), noun, sameTarget(cmd, args[0]))
 		}
-		return g.eachEntry(g.parseEntry, list)(cmd, args)
+		return nil
 	}
 	return cmd
 }
 
-// deleteEntriesCommand is deleteCommand, but deletes only the entries of arguments with a colon.
-// An empty key is an error, so that an unset variable in a script cannot delete the source.
-func (g sourceCommands) deleteEntriesCommand(contents string, remove entryFunc) *cobra.Command {
+// containerDeleteCommand is the same for deleteCommand.
+func (g sourceCommands) containerDeleteCommand(noun string) *cobra.Command {
 	cmd := g.deleteCommand()
-	cmd.Use, cmd.Short = "delete {[APP/]NAME | [APP/]NAME:KEY...}", "Delete a whole "+g.kinds[0]+", or some of its "+contents
-	cmd.Args = cobra.MinimumNArgs(1)
-	source := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) == 1 && !strings.Contains(args[0], ":") && !cmd.Flags().Changed("if-revision") {
-			return source(cmd, args)
+	oneName := cmd.Args
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if entry := strings.Join(args, ":"); strings.Contains(entry, ":") && len(args) <= 2 {
+			return usagef("%s deletes a whole %s; for one %s, run: covey %[3]s delete %s", cmd.CommandPath(), g.kinds[0], noun, sameTarget(cmd, entry))
 		}
-		return g.eachEntry(g.parseKey, remove)(cmd, args)
+		return oneName(cmd, args)
 	}
 	return cmd
+}
+
+// sameTarget returns an argument with the flags by which a command has selected its app and cluster, quoted for a shell.
+func sameTarget(cmd *cobra.Command, arg string) string {
+	text := shellword.Quote(arg)
+	if app := cmd.Flag("app"); app.Changed {
+		text += " --app " + shellword.Quote(app.Value.String())
+	}
+	return text + clusterFlags(cmd)
 }
 
 // eachEntry wraps a command whose arguments are all entries. It stops at the first error.

@@ -36,6 +36,7 @@ type daemon struct {
 	maxCode   bytesValue
 	inflight  bytesValue
 	blobCache bytesValue
+	logBytes  bytesValue
 	labels    []string
 	logLevel  string
 	logFormat string
@@ -125,6 +126,8 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	f.StringSliceVar(&d.cfg.Runtimes, "runtimes", nil, "runtimes to offer besides go (default all that work on this machine)")
 	f.Var(&d.maxBody, "max-body", "maximum size of a call's request or response")
 	f.Var(&d.maxCode, "max-code", "maximum unpacked size of a function with its dependencies")
+	f.Var(&d.logBytes, "function-logs", "disk space for the logs of all functions on this node (default 5% of the disk, up to 1GiB)")
+	configurable(f, "function-logs")
 	f.Var(&d.inflight, "inflight-memory", "memory for requests, responses and host calls in flight (default 25% of the machine's or the cgroup's)")
 	f.IntVar(&d.cfg.MaxConnections, "max-connections", 0, "maximum number of client connections (default one per 32KiB of --inflight-memory)")
 	f.StringSliceVar(&d.cfg.AllowOutbound, "allow-outbound", nil, "private networks, such as 10.0.0.0/8, that destinations may reach")
@@ -142,6 +145,7 @@ func (d *daemon) config(sess *session) (node.Config, error) {
 	}
 	cfg.DataDir, cfg.Memory, cfg.MaxBody = sess.dataDir, int64(d.memory), int64(d.maxBody)
 	cfg.InflightMemory, cfg.MaxCode, cfg.BlobCache = int64(d.inflight), int64(d.maxCode), int64(d.blobCache)
+	cfg.LogBytes = int64(d.logBytes)
 	var err error
 	if cfg.Labels, err = pairs("--node-label", d.labels); err != nil {
 		return cfg, err
@@ -206,7 +210,12 @@ when the node joins. Later, use "covey node update".`,
   covey start --rejoin 5d1f0c1e-8a3b-8c7d-9e2f-0a1b2c3d4e5f@10.1.0.7
   covey start --node-label disk=ssd --node-label zone=a
   COVEY_JOIN=TOKEN covey start --config /etc/covey/node.yaml`,
-		Args: none,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return usagef("covey start runs a node, and takes no arguments; a function starts when it is called, as by `covey invoke NAME`")
+			}
+			return nil
+		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := d.config(sess)
 			if err != nil {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
+	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -17,22 +17,35 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
+// topicCommand is `covey topic`.
+func topicCommand(sess *session) *cobra.Command {
+	topics := sourceCommands{sess, []string{"topic"}}
+	return topics.eventGroup("Manage topics, which give each event to every trigger", topics)
+}
+
+// busCommand is `covey bus`.
+func busCommand(sess *session) *cobra.Command {
+	buses := sourceCommands{sess, []string{"bus"}}
+	return buses.eventGroup("Manage buses, whose triggers select events by patterns", buses)
+}
+
 // streamCommand is `covey stream`.
 func streamCommand(sess *session) *cobra.Command {
-	written := sourceCommands{sess, []string{"stream", "topic", "bus"}}
-	all := sourceCommands{sess, slices.Concat(written.kinds, []string{"postgres"})}
-	read := sourceCommands{sess, slices.Concat(all.kinds, []string{"table", "bucket"})}
-	create := all.createCommand()
-	create.Example += "\n  covey stream create topic/sales\n  covey stream create postgres/orders --connection db --tables orders,billing.invoices"
-	cmd := group("stream", "Manage streams, topics and buses: events for any number of triggers",
-		create, all.listCommand(), all.showCommand(), all.deleteCommand(), written.publishCommand("publish", "Publish an event"), read.readCommand())
-	cmd.Long = "A stream retains its events, and any number of triggers can read them. There are these kinds:\n\n"
-	for _, kind := range all.kinds {
-		cmd.Long += fmt.Sprintf("    %-15s%s\n", kind+"/NAME", trigger.Lookup(kind).Summary)
-	}
-	cmd.Long += "\nOnce a stream exists, you can leave out its kind if the name is unique."
-	create.Long, cmd.SuggestFor = cmd.Long, []string{"topic", "bus", "postgres", "event"}
+	streams := sourceCommands{sess, []string{"stream", "postgres"}}
+	readable := sourceCommands{sess, []string{"stream", "topic", "bus", "postgres", "table", "bucket"}}
+	cmd := streams.eventGroup("Manage streams, which keep events in order for replay", readable)
+	cmd.Long = cmd.Short + ".\n\nThe stream postgres/NAME holds the changes to tables in PostgreSQL."
+	cmd.SuggestFor = []string{"postgres", "event"}
+	create, _, _ := cmd.Find([]string{"create"})
+	create.Example += "\n  covey stream create postgres/orders --connection db --tables orders,billing.invoices"
 	return cmd
+}
+
+// eventGroup returns the commands for a kind of source that retains events. Its read command takes the kinds of readable.
+func (g sourceCommands) eventGroup(short string, readable sourceCommands) *cobra.Command {
+	written := sourceCommands{g.session, g.kinds[:1]}
+	return group(g.kinds[0], short, g.createCommand(), g.listCommand(), g.showCommand(), g.deleteCommand(),
+		written.publishCommand("publish", "Publish an event"), readable.readCommand())
 }
 
 // publishFlags holds the flags that describe an event.
@@ -42,7 +55,7 @@ type publishFlags struct {
 	delay                          time.Duration
 }
 
-// publishCommand is `covey queue send` and `covey stream publish`.
+// publishCommand is `covey queue send`, and `covey topic publish` with its kin.
 func (g sourceCommands) publishCommand(verb, short string) *cobra.Command {
 	p := &publishFlags{}
 	cmd := g.command(verb, short, func(cmd *cobra.Command, c *client.Client, to origin) error { return g.publish(cmd, c, p, to) })
@@ -110,13 +123,10 @@ func (g sourceCommands) readCommand() *cobra.Command {
 	var query client.ReadQuery
 	var follow bool
 	cmd := &cobra.Command{
-		Use: "read [[APP/][KIND/]NAME...]", Short: "Read retained events without consuming them",
-		Long: `Read the events of streams, or the changes to table/NAME and bucket/NAME. Without a name,
-read all that the app has now.`,
-		Example: `  covey stream read clicks --limit 10
-  covey stream read table/users --since 1h -o json
-  covey stream read --follow --since 0s   # all new events of the app`,
-		ValidArgsFunction: g.sourceNames(g.kinds...), SuggestFor: []string{"tail", "watch"},
+		Use: "read [[APP/]NAME...]", Short: "Read retained events without consuming them",
+		Example: fmt.Sprintf("  covey %s read %s --limit 10\n  covey %[1]s read --follow --since 0s   # all new events of the app",
+			g.kinds[0], trigger.Lookup(g.kinds[0]).Example),
+		ValidArgsFunction: g.sourceNames(g.kinds...), SuggestFor: []string{"watch"},
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			sources, err := g.toRead(cmd.Context(), c, args)
 			if err != nil {
@@ -132,6 +142,12 @@ read all that the app has now.`,
 			}
 			return all.Wait()
 		}),
+	}
+	if len(g.kinds) > 1 {
+		cmd.Use = "read [[APP/][KIND/]NAME...]"
+		cmd.Long = `Read the events of streams, topics or buses, or the changes to table/NAME and bucket/NAME.
+Without a name, read all that the app has now.`
+		cmd.Example += "\n  covey stream read table/users --since 1h -o json"
 	}
 	cmd.Flags().Uint64Var(&query.From, "position", 0, "position to start reading at (default the oldest)")
 	sinceFlag(cmd, &query.Since)
@@ -210,7 +226,7 @@ func (g sourceCommands) toRead(ctx context.Context, c *client.Client, args []str
 		}
 	}
 	if len(found) == 0 {
-		return nil, fmt.Errorf("the app %s has no topic, bus, stream, bucket or table: %w", g.appName, client.ErrNotFound)
+		return nil, fmt.Errorf("the app %s has no %s: %w", g.appName, strings.Join(g.kinds, ", "), client.ErrNotFound)
 	}
 	return found, nil
 }

@@ -48,7 +48,7 @@ func TestLargeImportKeepsItsOrderAndLineNumbers(t *testing.T) {
 	if out, errs := covey(input.String(), "table import t -"); !strings.Contains(out, fmt.Sprint("imported ", keys*rounds)) {
 		t.Fatalf("the repeated import gave %q, %q", out, errs)
 	}
-	for line, last := range map[string]string{"table list t": `"round":2`, "table export t": `"round":{"N":"2"}`} {
+	for line, last := range map[string]string{"item list t": `"round":2`, "table export t": `"round":{"N":"2"}`} {
 		out, errs := covey("", line)
 		if lines, latest := strings.Count(out, "\n"), strings.Count(out, last); lines != keys || latest != keys {
 			t.Errorf("%s: %d lines, %d from the last round, want %d; %s", line, lines, latest, keys, errs)

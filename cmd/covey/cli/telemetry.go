@@ -20,15 +20,20 @@ func logsCommand(sess *session) *cobra.Command {
 		Use:   "logs [[APP/]NAME]",
 		Short: "Show function logs",
 		Long: `Show the logs of one function, or of all functions in the app, oldest first. Logs remain
-available after an instance stops. With -o json, each line is a JSON object.`,
+available after an instance stops. If a node has deleted lines that the query would cover, a warning
+says where its log begins. With -o json, each line is a JSON object.`,
 		Example: `  covey logs hello
   covey logs hello --follow
   covey logs --level error --contains timeout
   covey logs --request-id 01JD3Y3K9V6T5R0ZC8M2B1X4QF
-  covey logs hello --since 10m --tail 100`,
+  covey logs hello --since 10m --tail 100
+  covey logs --level error --since 2026-12-22 --until 2026-12-23`,
 		Args: between(0, 1, "NAME"), ValidArgsFunction: sess.functionNames(),
 		RunE: sess.withName(func(cmd *cobra.Command, c *client.Client, app, name string, _ []string) error {
 			query.App, query.Function = app, name
+			if !query.Until.IsZero() && query.Until.Before(query.Since) {
+				return usagef("--until is before --since; swap them")
+			}
 			for line, err := range c.Logs(cmd.Context(), query) {
 				if err != nil {
 					return fmt.Errorf("read logs: %w", err)
@@ -42,11 +47,13 @@ available after an instance stops. With -o json, each line is a JSON object.`,
 	}
 	f := cmd.Flags()
 	followFlag(cmd, &query.Follow)
-	f.StringVar(&query.RequestID, "request-id", "", "request ID of the call (shows only its lines)")
-	f.StringVar(&query.Level, "level", "", "lowest level to show: debug, info, warn or error; plain lines count as info")
+	f.StringVar(&query.RequestID, "request-id", "", "show only the lines of this call")
+	f.StringVar(&query.Level, "level", "", "lowest level to show: debug, info, warn or error; a line that states none counts as info")
 	f.StringVar(&query.Text, "contains", "", "text that a line must contain, in any case")
-	f.IntVar(&query.Tail, "tail", 0, "show only this many of the latest lines (default all)")
+	f.IntVarP(&query.Tail, "tail", "n", 0, "show only this many of the latest lines (default all)")
 	sinceFlag(cmd, &query.Since)
+	untilFlag(cmd, &query.Until)
+	cmd.MarkFlagsMutuallyExclusive("follow", "until")
 	return cmd
 }
 
@@ -94,7 +101,7 @@ supply prices, Covey also estimates the cost. It warns about nodes that do not r
 	f := cmd.Flags()
 	f.StringVar(&query.Function, "function", "", "include only this function")
 	sinceFlag(cmd, &query.Since)
-	f.Var((*timeValue)(&query.Until), "until", "end time, in RFC 3339 or as a duration before now")
+	untilFlag(cmd, &query.Until)
 	allAppsFlag(cmd, &all)
 	f.BoolVar(&hourly, "hourly", false, "show one row per hour")
 	f.Float64Var(&perGBSecond, "price-gb-second", 0, "price per GiB-second of memory")

@@ -16,7 +16,7 @@ type tokenCommands struct{ *session }
 
 func (g tokenCommands) command() *cobra.Command {
 	cmd := &cobra.Command{Use: "token", Short: "Manage tokens and access keys"}
-	cmd.AddCommand(g.createCommand(), &cobra.Command{
+	cmd.AddCommand(g.createCommand(), g.printCommand(), &cobra.Command{
 		Use: "list", Short: "List tokens, without their secrets",
 		Example: "  covey token list",
 		Args:    none,
@@ -144,4 +144,22 @@ func (g tokenCommands) createToken(cmd *cobra.Command, c *client.Client, in *tok
 		return usagef("--kind %q must be one of api, join, aws-key", in.kind)
 	}
 	return g.printLine(response, "%s", secret)
+}
+
+func (g tokenCommands) printCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "print", Short: "Print the token that commands use, for curl and other programs",
+		Example: `  curl -H "Authorization: Bearer $(covey token print)" https://node-1:7070/v1/status`,
+		Args:    none,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			to, _, err := g.selectCluster(cmd)
+			if err != nil {
+				return err
+			}
+			if to.Token == "" {
+				return usagef("there is no token; run `covey login`, or set COVEY_TOKEN")
+			}
+			return g.printLine(map[string]string{"token": to.Token}, "%s", to.Token)
+		},
+	}
 }

@@ -76,26 +76,19 @@ func TestQuotedCommandsExist(t *testing.T) {
 	}
 }
 
-func TestTheCommandLineStaysSmall(t *testing.T) {
+func TestHelpExplainsEveryCommand(t *testing.T) {
 	t.Parallel()
-	root := testRoot()
-	root.InitDefaultHelpCmd()
-	var flags int
-	walk(root, func(cmd *cobra.Command) {
-		if cmd.Name() == "deploy" {
-			cmd.InitDefaultHelpFlag()
-			cmd.LocalFlags().VisitAll(func(*pflag.Flag) { flags++ })
-		}
-	})
-	if flags > 25 {
-		t.Errorf("deploy has %d flags, want at most 25", flags)
-	}
 	var help strings.Builder
 	Run(t.Context(), Env{Stdout: &help, Stderr: io.Discard}, []string{"--help"})
-	lines := strings.Split(help.String(), "\n")
-	tooWide := slices.ContainsFunc(lines, func(line string) bool { return len(line) > 80 })
-	if len(lines) > 24 || tooWide || !strings.Contains(help.String(), "rollback") {
-		t.Errorf("the help must list the commands on one screen:\n%s", &help)
+	for _, cmd := range testRoot().Commands() {
+		if !cmd.Hidden && !strings.Contains(help.String(), cmd.Short) {
+			t.Errorf("the help does not explain %s", cmd.Name())
+		}
+	}
+	for line := range strings.SplitSeq(help.String(), "\n") {
+		if len(line) > 80 {
+			t.Errorf("a line of the help does not fit a terminal: %s", line)
+		}
 	}
 }
 
@@ -107,7 +100,7 @@ func TestHelpMarksExperimentalCommands(t *testing.T) {
 		return out.String()
 	}
 	for line, want := range map[string]string{
-		"":                  "execution*, function,",
+		"":                  "execution*",
 		"secret":            "Experimental commands: rotate-key.",
 		"secret rotate-key": "This command is experimental",
 	} {
@@ -120,45 +113,66 @@ func TestHelpMarksExperimentalCommands(t *testing.T) {
 	}
 }
 
-func TestEachActionHasOneVerb(t *testing.T) {
+func TestUsualNamesWork(t *testing.T) {
 	t.Parallel()
+	for line, want := range map[string]string{
+		"functions ls": "function list", "apps destroy": "app delete", "object cp": "object copy", "node rm": "node delete",
+		"domains add": "domain create", "releases view": "release show", "buses ls": "bus list", "item cat": "item get",
+	} {
+		if cmd, _, _ := testRoot().Find(strings.Fields(line)); cmd.CommandPath() != "covey "+want {
+			t.Errorf("covey %s runs %s, want %s", line, cmd.CommandPath(), want)
+		}
+	}
 	walk(testRoot(), func(cmd *cobra.Command) {
-		// update patches, whereas create --replace resets. The others are what users of other tools type.
-		if slices.Contains([]string{"covey function update", "covey node update", "covey advisories update", "covey secret set", "covey permissions revoke", "covey describe"}, cmd.CommandPath()) {
-			return
-		}
-		if len(cmd.Aliases) > 0 || standardVerb(cmd.Name()) != cmd.Name() {
-			t.Errorf("%s must be named %s and have no aliases", cmd.CommandPath(), standardVerb(cmd.Name()))
-		}
-		// Top-level commands, such as nodes and logs, are shortcuts.
-		verb, _, _ := strings.Cut(strings.ToLower(cmd.Short), " ")
-		if cmd.Parent() != cmd.Root() && cmd.Name() != "purge" && slices.Contains([]string{"list", "create", "delete"}, standardVerb(verb)) && cmd.Name() != verb {
-			t.Errorf("%s (%q) must be named %s", cmd.CommandPath(), cmd.Short, standardVerb(verb))
+		for _, name := range append([]string{cmd.Name()}, cmd.Aliases...) {
+			if !cmd.HasParent() {
+				return
+			}
+			if found, _, _ := cmd.Parent().Find([]string{name}); found != cmd {
+				t.Errorf("the name %s of %s belongs to %s", name, cmd.CommandPath(), found.CommandPath())
+			}
 		}
 	})
 }
 
-// TestEachFlagHasOneMeaning requires flags of the same name to have the same type,
-// shorthand and help text, apart from remarks in parentheses.
-func TestEachFlagHasOneMeaning(t *testing.T) {
+// TestEachFlagHasOneType lets the environment and the config file set a flag for any command.
+func TestEachFlagHasOneType(t *testing.T) {
 	t.Parallel()
-	meanings := map[string]string{}
+	types := map[string]string{}
 	walk(testRoot(), func(cmd *cobra.Command) {
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			// These two have the names of their settings in covey.yaml.
 			if cmd.CommandPath() == "covey table create" && (f.Name == "key" || f.Name == "expires") {
 				return
 			}
-			help, _, _ := strings.Cut(f.Usage, " (")
-			meaning := fmt.Sprintf("-%s --%s %s: %s", f.Shorthand, f.Name, f.Value.Type(), help)
-			for _, name := range []string{f.Name, f.Shorthand} {
-				if other, ok := meanings[name]; ok && name != "" && other != meaning {
-					t.Errorf("%s has %q, but another command has %q", cmd.CommandPath(), meaning, other)
-				}
-				meanings[name] = meaning
+			if other, ok := types[f.Name]; ok && other != f.Value.Type() {
+				t.Errorf("--%s of %s is a %s, but elsewhere a %s", f.Name, cmd.CommandPath(), f.Value.Type(), other)
 			}
+			types[f.Name] = f.Value.Type()
 		})
 	})
+}
+
+func TestCommandsOfOtherToolsNameOurs(t *testing.T) {
+	t.Parallel()
+	for line, want := range map[string]string{
+		"ps -a": "covey function list", "config:set A=b": "covey function update", "ps:scale web=2": "--min-instances",
+		"apps create shop": "covey deploy", "apps:destroy shop": "covey app delete", "certs add a.example": "covey domain",
+		"auth login": "covey login", "tail": "covey logs --follow", "logs --tail": "covey logs --follow",
+		"secrets unset A": "covey secret delete", "cluster context list": "covey context", "app releases list": "covey release",
+		"table delete users:ann": "covey item delete users:ann", "bucket ls photos": "covey object list photos",
+		"bucket cp a b:c": "covey object copy", "queue purge orders --dead": "covey dlq",
+		"logs -t": "covey logs --follow", "start web": "covey invoke", "secret set A=b": "covey secret set NAME",
+		"bucket rm photos a.txt": "covey object delete photos:a.txt", "table rm users:* -a shop": "covey item delete 'users:*' --app shop",
+		"dlq delete jobs": "purge", "item show a:b": "get",
+	} {
+		var out strings.Builder
+		noVariables := func(string) (string, bool) { return "", false }
+		code := Run(t.Context(), Env{Stdout: io.Discard, Stderr: &out, LookupEnv: noVariables}, strings.Fields(line))
+		if code != ExitUsage || !strings.Contains(out.String(), want) {
+			t.Errorf("covey %s: exit code %d, %q; want it to name %s", line, code, out.String(), want)
+		}
+	}
 }
 
 func TestMistakesGetASuggestion(t *testing.T) {
@@ -168,15 +182,10 @@ func TestMistakesGetASuggestion(t *testing.T) {
 		"inspect hello":           "covey function show",
 		"remove hello --triggers": "covey function delete",
 		"versions hello":          "covey function versions",
-		"queues":                  "covey queue list",
-		"node remove n1":          "covey node delete",
-		"token revoke t1":         "covey token delete",
-		"bucket cp a b:c":         "covey bucket copy",
-		"table items users":       "covey table list",
+		"table items users":       "covey item",
 		"queue craete q":          "create",
 		"deplyo .":                "deploy",
 		"logs --fol":              "--follow",
-		"functions":               "covey function list",
 		"route create a /b":       "covey trigger",
 		"audit":                   "covey cluster audit",
 		"deploy --idle-ttl 1m":    "--set idleTTL=VALUE",

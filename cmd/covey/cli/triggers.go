@@ -43,7 +43,7 @@ Instead of a function, events can go to queue/NAME, topic/NAME, bus/NAME or stre
 the HTTP or SMTP server of connection/NAME.`,
 		Example: `  covey trigger create web hello --route 'GET /hello/{name}' --auth public
   covey queue create orders && covey trigger create pack pack-order --queue orders
-  covey trigger create nightly report --schedule '0 2 * * *' --set zone=Europe/Berlin
+  covey trigger create nightly report --schedule '0 2 * * *' --zone Europe/Berlin
   covey trigger create hook build --route 'POST /github' --set webhook=github --set webhookSecret=KEY
   covey trigger create docs --route '/{path*}' --domains docs.example.com --set staticBucket=docs
   covey trigger create bill invoice --bus shop --pattern '{"detail-type":["order.placed"]}'
@@ -51,7 +51,7 @@ the HTTP or SMTP server of connection/NAME.`,
   covey trigger create announce connection/chat --topic sales`,
 		Args: between(1, 2, "a NAME and a FUNCTION"),
 	}
-	common := append(kindNames(), "auth", "domains", "pattern", "batch", "attempts", "onFailure")
+	common := append(kindNames(), "auth", "domains", "zone", "pattern", "batch", "attempts", "onFailure")
 	flags := addSettings(cmd, trigger.AllSettings(), common...)
 	for _, k := range trigger.Kinds() {
 		if k.HasSource() {

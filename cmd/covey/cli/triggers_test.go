@@ -18,7 +18,7 @@ func TestPauseOutlastsReleasesAndKeepsItsBacklog(t *testing.T) {
 	s.want(ExitOK, "trigger pause old", "")
 	s.want(ExitOK, s.deploy(fmt.Sprintf(forwarder, "new", "sale"))+" --yes", "trigger new stays paused")
 	s.want(ExitOK, s.deploy(fmt.Sprintf(forwarder, "new", "refund")), "trigger new stays paused")
-	s.want(ExitOK, `stream publish topic/money -d {"kind":"refund"}`, "")
+	s.want(ExitOK, `topic publish money -d {"kind":"refund"}`, "")
 	s.await("queue backlog", `trigger/new +1 `)
 	s.want(ExitOK, "rollback --app shop --no-check", "trigger new stays paused")
 	s.await("status", "triggers are paused: shop/new")
@@ -38,11 +38,11 @@ func TestStatusNamesDeadLettersAndItsRemedyWorks(t *testing.T) {
 		s.want(ExitOK, s.deploy(fmt.Sprintf(app, trigger))+" --yes", "")
 	}
 	deploy("old", "exit 3")
-	s.want(ExitOK, "stream publish topic/money -d sale", "")
+	s.want(ExitOK, "topic publish money -d sale", "")
 	s.await("status", `warning +trigger/old of app shop has dead letters \(1\)`)
 
 	deploy("new", "exit 0")
-	remedy := s.want(ExitOK, "status", "trigger/new of app shop.*`covey (queue peek.*?)`.*`covey (queue redrive.*?)`")
+	remedy := s.want(ExitOK, "status", "trigger/new of app shop.*`covey (dlq list.*?)`.*`covey (dlq redrive.*?)`")
 	s.want(ExitOK, remedy[1], "exit status 3")
 	s.want(ExitOK, remedy[2], "redriven: 1")
 	if status := s.want(ExitOK, "status", "(?s).+")[0]; strings.Contains(status, "dead letters") {
@@ -61,7 +61,7 @@ func TestStatusLeadsFromOneFailedCallToARollbackAndARedrive(t *testing.T) {
 	s.want(ExitOK, "queue send orders -d sale", "")
 	s.await("status", "has dead letters")
 	rollback := s.await("status", "warning +shop/pack:2 failed 1 of 1 calls.*`covey (rollback.*?)`")
-	redrive := s.want(ExitOK, rollback[1], "`covey (queue redrive.*?)`")
+	redrive := s.want(ExitOK, rollback[1], "`covey (dlq redrive.*?)`")
 	s.want(ExitOK, redrive[1], "redriven: 1")
 }
 
@@ -71,7 +71,7 @@ func TestBucketEventMatchesRulesForS3OnABus(t *testing.T) {
 	s.want(ExitOK, s.deploy(plainOther+`triggers:
   out: {bucket: photos, to: bus/all}
   rule: {bus: all, to: queue/new, pattern: {source: [aws.s3], detail-type: [Object Created]}}`), "")
-	s.want(ExitOK, "bucket copy "+s.dir+"/covey.yaml photos:cat", "")
+	s.want(ExitOK, "object copy "+s.dir+"/covey.yaml photos:cat", "")
 	s.await("queue peek new", `"key":"cat"`)
 }
 

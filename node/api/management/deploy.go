@@ -60,6 +60,9 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 	if err != nil {
 		return rest.BadRequest(err.Error())
 	}
+	if timeout := s.Deployer.FunctionTimeout; timeout > 0 {
+		cfg.TimeoutMs = uint64(timeout.Milliseconds())
+	}
 	cfg = view.WithNetworkRules(app, state.WithDefaults(cfg))
 	var changes []wire.Change
 	var warnings []string

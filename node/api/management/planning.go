@@ -21,7 +21,9 @@ func (s *Releases) situation(c *rest.Request) (deploy.Situation, error) {
 		return deploy.Situation{}, rest.BadRequest(err.Error())
 	}
 	view, err := s.Triggers.Control.Consistent(c.R.Context())
-	return deploy.Situation{View: view, App: app, Now: s.Triggers.Clock.Now(), Facts: facts{s, c, view}, Known: c.Known()}, err
+	return deploy.Situation{
+		View: view, App: app, Now: s.Triggers.Clock.Now(), Facts: facts{s, c, view}, Known: c.Known(), FunctionTimeout: s.Deployer.FunctionTimeout,
+	}, err
 }
 
 // facts implements [deploy.Facts] for one request.

@@ -46,7 +46,7 @@ type Telemetry struct {
 
 // Routes lists the endpoints that s serves.
 func (s *Telemetry) Routes() []rest.Route {
-	const logParams = "request since level contains tail follow"
+	const logParams = "request since until level contains tail follow"
 	const function = "/v1/apps/{app}/functions/{name}"
 	return []rest.Route{
 		{Method: "GET", Path: "/v1/apps/{app}/logs", Action: auth.Read, Handle: s.logs, Params: logParams},
@@ -83,7 +83,7 @@ func (s *Telemetry) logs(c *rest.Request) error {
 	query := wire.LogQuery{
 		App: string(rest.AppOf(c.R)), Function: c.R.PathValue("name"), RequestID: q.Get("request"),
 		Level: q.OneOf("level", "debug", "info", "warn", "error"), Text: q.Get("contains"),
-		Since: q.Time("since"), Tail: q.Int("tail", 0, 0, math.MaxInt32), Follow: q.Bool("follow"),
+		Since: q.Time("since"), Until: q.Time("until"), Tail: q.Int("tail", 0, 0, math.MaxInt32), Follow: q.Bool("follow"),
 	}
 	if q.Err != nil {
 		return q.Err

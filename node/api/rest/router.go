@@ -337,6 +337,9 @@ func (s *Router) unknown(c *Request) error {
 	}
 	allow := strings.Join(methods, ", ")
 	detail := s.lacks("operation", c.R.Method+" "+c.R.URL.EscapedPath())
+	if allow == "" && c.R.Header.Get("Referer") != "" {
+		return NotFound("no app is served at this path; a page with absolute links needs its own host name, which `covey deploy --domains NAME` gives it")
+	}
 	if allow == "" {
 		return NotFound(detail)
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/internal/shellword"
 )
 
 // Folders of the project that the file refers to.
@@ -96,13 +97,13 @@ func (t *translator) build(f *function, dir, runtime, handler string) (code, new
 		return dir, t.entryPoint(r, dir, handler)
 	case strings.HasPrefix(runtime, "java") && t.exists(dir, "pom.xml"):
 		const goals = "compile dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=target/classes/lib"
-		f.settings.set("build", fmt.Sprintf("mvn -q -f %s %s", quote(dir), goals))
+		f.settings.set("build", fmt.Sprintf("mvn -q -f %s %s", shellword.Quote(dir), goals))
 		return path.Join(dir, "target/classes"), handler
 	case strings.HasPrefix(runtime, "java") && (t.exists(dir, "build.gradle") || t.exists(dir, "build.gradle.kts")):
 		t.note(Refused, r.raw, "Covey does not run Gradle; run `sam build`, and import .aws-sam/build/template.yaml")
 	case strings.HasPrefix(runtime, "dotnet") && len(projects) > 0:
 		code = path.Join(dir, "bin/publish")
-		f.settings.set("build", fmt.Sprintf("dotnet publish %s -o %s", quote(dir), quote(code)))
+		f.settings.set("build", fmt.Sprintf("dotnet publish %s -o %s", shellword.Quote(dir), shellword.Quote(code)))
 		return code, handler
 	case strings.HasPrefix(runtime, "provided"), runtime == "go1.x" && !t.exists(dir, handler):
 		if t.exists(dir, "go.mod") || t.exists(dir, "main.go") || t.exists(dir, "Cargo.toml") {
@@ -114,7 +115,7 @@ func (t *translator) build(f *function, dir, runtime, handler string) (code, new
 
 // makeCommand runs a resource's target as `sam build` does.
 func makeCommand(r *resource, dir, out string) string {
-	return fmt.Sprintf(`mkdir -p %[1]s && ARTIFACTS_DIR="$PWD"/%[1]s make -C %s %s`, out, quote(dir), quote("build-"+r.id))
+	return fmt.Sprintf(`mkdir -p %[1]s && ARTIFACTS_DIR="$PWD"/%[1]s make -C %s %s`, out, shellword.Quote(dir), shellword.Quote("build-"+r.id))
 }
 
 // entryPoint returns the handler within the source code. esbuild would have put its file at the top.
@@ -127,16 +128,6 @@ func (t *translator) entryPoint(r *resource, dir, handler string) string {
 		}
 	}
 	return handler
-}
-
-var plainWord = regexp.MustCompile(`^[\w.][\w./:=@-]*$`)
-
-// quote makes a text one word of a shell command.
-func quote(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
 // inline returns the folder for code that is in the template. Its name depends on the code, so no import overwrites an edit.
@@ -173,7 +164,7 @@ func (t *translator) image(f *function) {
 	for _, key := range [][2]string{{"EntryPoint", "entrypoint"}, {"Command", "command"}} {
 		var words []string
 		for _, word := range p.get("ImageConfig", key[0]).texts() {
-			words = append(words, quote(word))
+			words = append(words, shellword.Quote(word))
 		}
 		f.settings.set(key[1], strings.Join(words, " "))
 	}
@@ -190,14 +181,14 @@ func (t *translator) buildImage(f *function, context *node) {
 		return
 	}
 	tag, archive := strings.ToLower(t.App+"/"+f.name), path.Join(buildFolder, f.name+".tar")
-	command := fmt.Sprintf("docker build -t %s -f %s", tag, quote(path.Join(dir, file)))
+	command := fmt.Sprintf("docker build -t %s -f %s", tag, shellword.Quote(path.Join(dir, file)))
 	for _, argument := range cmp.Or(r.metadata("DockerBuildArgs"), r.metadata("aws:asset:docker-build-args")).entries() {
-		command += " --build-arg " + quote(argument.key+"="+argument.text())
+		command += " --build-arg " + shellword.Quote(argument.key+"="+argument.text())
 	}
 	if stage := cmp.Or(r.metadata("DockerBuildTarget"), r.metadata("aws:asset:docker-build-target")).text(); stage != "" {
-		command += " --target " + quote(stage)
+		command += " --target " + shellword.Quote(stage)
 	}
-	f.settings.set("build", fmt.Sprintf("%s %s && mkdir -p %s && docker save -o %s %s", command, quote(dir), buildFolder, archive, tag))
+	f.settings.set("build", fmt.Sprintf("%s %s && mkdir -p %s && docker save -o %s %s", command, shellword.Quote(dir), buildFolder, archive, tag))
 	f.settings.set("image", "./"+archive)
 }
 

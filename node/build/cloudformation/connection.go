@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"regexp"
 	"strings"
+
+	"github.com/covey-dev/covey/internal/shellword"
 )
 
 // askConnection tells the user to create a connection, and returns its name. The file cannot hold one, because its URL and headers are secret.
@@ -29,10 +31,10 @@ func (t *translator) eventConnection(r *resource) {
 
 // destinationTarget translates a rule's target that is an API destination. Each gets a connection, which also holds its body.
 func (t *translator) destinationTarget(rule *resource, n *node, destination *resource) {
-	arguments := quote(t.describeHoles(destination.properties.get("InvocationEndpoint").peek())) + " --header NAME=CREDENTIAL"
+	arguments := shellword.Quote(t.describeHoles(destination.properties.get("InvocationEndpoint").peek())) + " --header NAME=CREDENTIAL"
 	for _, header := range n.get("HttpParameters", "HeaderParameters").entries() {
 		header.dismiss() // it is only shown
-		arguments += " --header " + quote(header.key+"="+t.describeHoles(header.peek()))
+		arguments += " --header " + shellword.Quote(header.key+"="+t.describeHoles(header.peek()))
 	}
 	if transformer := n.get("InputTransformer"); transformer != nil {
 		body, ok := bodyTemplate(transformer)
@@ -40,9 +42,9 @@ func (t *translator) destinationTarget(rule *resource, n *node, destination *res
 			t.leaveOut(n, "Covey cannot reshape an event with these paths; call the server from a function")
 			return
 		}
-		arguments += " --body " + quote(body)
+		arguments += " --body " + shellword.Quote(body)
 	} else if input := n.get("Input").text(); input != "" {
-		arguments += " --body " + quote(jsonText(input))
+		arguments += " --body " + shellword.Quote(jsonText(input))
 	}
 	name := t.askConnection(n, cmp.Or(destination.properties.get("Name").text(), destination.id), arguments)
 	t.ruleTarget(rule.id, rule.properties, n, target{"connection", name})

@@ -155,7 +155,7 @@ func (t *translator) provision(f *function, p *node) {
 
 func (t *translator) checkAlias(n *node) {
 	if name := n.text(); name != "" && name != "live" {
-		t.note(Differs, n, "triggers and references use the alias live; if code calls %s by name, create it with `covey function alias`", name)
+		t.note(Differs, n, "triggers and references use the alias live; if code calls %s by name, create it with `covey alias set`", name)
 	}
 }
 

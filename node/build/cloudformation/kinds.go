@@ -27,7 +27,7 @@ const (
 	noValidation = "the handler now gets invalid requests too; add a schema to the route"
 	noDomain     = "add the host name with `covey domain create`, and list it under domains"
 	noVariables  = "Covey has no stage variables; use the function's variables"
-	noCanary     = "a deploy switches at once; for a canary, see `covey function alias --help`"
+	noCanary     = "a deploy switches at once; for a canary, see `covey alias set --help`"
 )
 
 // Paths that several shapes ignore.

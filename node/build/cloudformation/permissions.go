@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/internal/permission"
+	"github.com/covey-dev/covey/internal/shellword"
 )
 
 // grant is one action on the resources that a pattern names.
@@ -300,7 +301,7 @@ func (t *translator) grantSecret(f *function, g grant) {
 		}
 		at = r.raw
 		if value := r.properties.child("Value").peek(); value != "" {
-			what = "the value " + quote(t.describeHoles(value))
+			what = "the value " + shellword.Quote(t.describeHoles(value))
 		}
 	}
 	if f.env.get(name) != nil { // the entry would set that variable too

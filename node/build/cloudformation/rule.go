@@ -104,7 +104,7 @@ func (t *translator) targetRetries(settings *mapping, n *node, to target) {
 	retries, age := policy.get("MaximumRetryAttempts").number(-1), policy.get("MaximumEventAgeInSeconds").number(0)
 	if to.kind == "function" {
 		if deadLetters != nil {
-			t.leaveOut(deadLetters, "events wait in the trigger's backlog if the function is unavailable; see `covey queue backlog --dead`")
+			t.leaveOut(deadLetters, "events wait in the trigger's backlog if the function is unavailable; see `covey dlq list`")
 		}
 		return
 	}

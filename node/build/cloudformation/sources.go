@@ -80,7 +80,7 @@ func (t *translator) finishQueue(name string, q *queue) {
 		t.sources["queue/"+name].set("maxReceives", q.maxReceives)
 	}
 	if q.redrive != nil {
-		t.note(Differs, q.redrive, "failed messages stay in the queue's own dead letters; see `covey queue backlog --dead`")
+		t.note(Differs, q.redrive, "failed messages stay in the queue's own dead letters; see `covey dlq list`")
 	}
 }
 

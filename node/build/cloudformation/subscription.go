@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/covey-dev/covey/internal/shellword"
 )
 
 func (t *translator) topicSubscriptions(r *resource) {
@@ -28,11 +30,11 @@ func (t *translator) subscription(from target, p *node) {
 	case "sqs":
 		to, ok = t.targetOf(endpoint, p, "queue")
 	case "http", "https":
-		to.name = t.askConnection(p, from.name+"-"+protocol, quote(t.describeHoles(endpoint.peek())))
+		to.name = t.askConnection(p, from.name+"-"+protocol, shellword.Quote(t.describeHoles(endpoint.peek())))
 		endpoint.dismiss()
 	case "email", "email-json":
 		raw = protocol == "email"
-		to.name = t.askConnection(p, from.name+"-mail", "smtp://USER:PASSWORD@HOST --mail-from SENDER --mail-to "+quote(t.describeHoles(endpoint.peek())))
+		to.name = t.askConnection(p, from.name+"-mail", "smtp://USER:PASSWORD@HOST --mail-from SENDER --mail-to "+shellword.Quote(t.describeHoles(endpoint.peek())))
 		endpoint.dismiss()
 	default:
 		t.leaveOut(p, "Covey cannot deliver by %s; subscribe a function that does", protocol)
@@ -76,7 +78,7 @@ func (t *translator) topicTrigger(name string, from, to target, p *node) *mappin
 		settings.set("attributes", t.checkedPattern(policy, policy.plain()))
 	}
 	if redrive := p.get("RedrivePolicy").document(); redrive != nil {
-		t.leaveOut(redrive, "events wait in the trigger's backlog if its target is unavailable; see `covey queue backlog --dead`")
+		t.leaveOut(redrive, "events wait in the trigger's backlog if its target is unavailable; see `covey dlq list`")
 	}
 	return settings
 }

@@ -43,7 +43,7 @@ func (m *Manifest) Settings() setting.List {
 			Help:     "host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one",
 		},
 
-		{Name: "image", Value: &m.Image, Help: "container image to run: a reference in a registry, a docker save archive or an OCI layout"},
+		{Name: "image", Value: &m.Image, Help: "container image to run: a reference in a registry, a docker save archive, an OCI layout, or a Dockerfile to build"},
 		{Name: "build", Value: &m.Build, NoFlag: true, Max: 64 << 10, Help: "shell command to run in the directory before it is packaged"},
 		{
 			Name: "code", Value: &m.Code, NoFlag: true, Validate: checkPath, Help: "file or subdirectory to deploy instead of the whole directory",

@@ -15,7 +15,7 @@ import (
 )
 
 // tokenHeader is curl's flag for a route that is not public.
-const tokenHeader = ` -H "Authorization: Bearer $COVEY_TOKEN"`
+const tokenHeader = ` -H "Authorization: Bearer $(covey token print)"`
 
 // ShowCalls ends a deploy with a command that calls each function.
 func (r *Release) ShowCalls(ctx context.Context) {
@@ -25,9 +25,18 @@ func (r *Release) ShowCalls(ctx context.Context) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.code)) {
 		if name != r.Spec.Migration {
-			r.about(name).Say("call it: %s", r.callOf(name, domains))
+			r.about(name).Say("call it: %s", r.selectCluster(r.callOf(name, domains)))
 		}
 	}
+}
+
+// selectCluster makes each of Covey's commands in a line go to the cluster of the deploy.
+func (r *Release) selectCluster(line string) string {
+	var pairs []string
+	for _, command := range []string{"covey token print", "covey cluster ca", "covey invoke"} {
+		pairs = append(pairs, command, command+r.ClusterFlags)
+	}
+	return strings.NewReplacer(pairs...).Replace(line)
 }
 
 // callOf prefers a route to the function, then a web app's own path, and then `covey invoke`.

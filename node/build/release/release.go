@@ -41,6 +41,8 @@ type Config struct {
 	Profile string
 	// Named means that the command names the function, so its folder does not identify it.
 	Named bool
+	// ClusterFlags is added to the commands that ShowCalls prints. It is empty, or starts with a space.
+	ClusterFlags string
 	// Platforms are the OS/ARCH targets to build for. The default is those of the nodes.
 	Platforms []string
 	Registry  pull.Options
@@ -49,6 +51,9 @@ type Config struct {
 	// Prune, Force and FailOn are as in [wire.AppSpec].
 	Prune, Force bool
 	FailOn       string
+	// Debug and OnWrite are as in [build.Options]. OnWrite must be safe for concurrent use.
+	Debug   bool
+	OnWrite func()
 }
 
 // Release is a deploy in progress. Set its Config, call Build, Compare, Stage and Commit in that
@@ -75,8 +80,12 @@ type packaged struct {
 	files []codeFile
 	image *pull.Image
 	// web means that it takes HTTP requests without a route.
-	web bool
+	web      bool
+	language string
 }
+
+// Language returns [build.Code.Language] for a function, after Build.
+func (r *Release) Language(function string) string { return r.code[function].language }
 
 // codeFile holds a function's code, or its dependencies.
 type codeFile struct {
@@ -191,7 +200,16 @@ func (r *Release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 	if err != nil {
 		return err
 	}
-	opts := build.Options{Nodes: nodes, Runtimes: r.runtimes, Platforms: r.Platforms, Output: p.Log, Dir: dir}
+	opts := build.Options{Nodes: nodes, Runtimes: r.runtimes, Platforms: r.Platforms, Output: p.Log, Dir: dir, Debug: r.Debug, OnWrite: r.OnWrite}
+	var made *build.Code
+	if src.Manifest.Image == "" {
+		made, err = src.Make(ctx, opts)
+		if instead, ok := errors.AsType[*build.DockerfileError](err); ok {
+			src = instead.Source
+		} else if err != nil {
+			return err
+		}
+	}
 	if src.Manifest.Image != "" {
 		// The image is read during the upload, when this step's context has ended.
 		if code.image, err = src.Image(context.WithoutCancel(ctx), opts, r.Registry); err != nil {
@@ -199,10 +217,6 @@ func (r *Release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 		}
 		describeImage(p, code.image, &spec)
 	} else {
-		made, err := src.Make(ctx, opts)
-		if err != nil {
-			return err
-		}
 		spec.Runtime, spec.Base, spec.Handler, spec.Command = made.Runtime, made.Base, made.Handler, made.Command
 		spec.Env, spec.Artifacts = made.Env, make([]wire.Artifact, len(made.Artifacts))
 		for i, a := range made.Artifacts {
@@ -214,6 +228,7 @@ func (r *Release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 			r.serveFiles(src.Manifest, made.SinglePage)
 		}
 		code.web = made.Worker
+		code.language = made.Language
 	}
 	code.web = code.web || spec.Runtime == manifest.HTTP
 	r.mu.Lock()

@@ -33,7 +33,7 @@ type FunctionSpec struct {
 	MemoryBytes uint64 `json:"memory_bytes,omitempty"`
 	// Disk space for each instance's temporary files, which otherwise count as its memory (at least 16MiB; at most 1024GiB).
 	ScratchBytes uint64 `json:"scratch_bytes,omitempty"`
-	// Maximum run time of a call: up to 15m and by default 30s, or for a job by default 1h (at most 24h).
+	// Maximum run time of a call: up to 15m and by default 30s, or 5m for http; for a job by default 1h (at most 24h).
 	TimeoutMS uint64 `json:"timeout_ms,omitempty"`
 	// Run every call in the background, in an instance of its own, for up to 24 hours.
 	Job bool `json:"job,omitempty"`

@@ -74,7 +74,8 @@ type Status struct {
 	Name string `json:"name"`
 	Role string `json:"role"`
 	// Leader is the leader's ID, or empty if there is no leader.
-	Leader string `json:"leader,omitempty"`
+	Leader     string `json:"leader,omitempty"`
+	LeaderName string `json:"leader_name,omitempty"`
 	// Quorum reports whether the control plane can accept writes.
 	Quorum bool `json:"quorum"`
 	// FaultTolerance is how many more nodes may fail, whichever they are, before one of

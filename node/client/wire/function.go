@@ -208,6 +208,8 @@ type Load struct {
 	Starting  int    `json:"starting"`
 	InFlight  int    `json:"in_flight"`
 	Queued    int    `json:"queued"`
+	// MemoryBytes is the sum of the most that each instance has used.
+	MemoryBytes uint64 `json:"memory_bytes"`
 	// CPU is how many CPUs the instances have used, and CPUWaiting how many of their threads have waited
 	// for one. Both are averages over about five seconds.
 	CPU        float64 `json:"cpu"`

@@ -8,8 +8,8 @@ type LogQuery struct {
 	Function string
 	// RequestID selects one invocation's lines; empty means all.
 	RequestID string
-	// Since excludes older lines. Zero means all retained lines.
-	Since time.Time
+	// Since and Until exclude older and newer lines. Zero means all retained lines.
+	Since, Until time.Time
 	// Level is the lowest level to include, and Text what a line must contain, in any case. Both are optional.
 	Level, Text string
 	// Tail limits the result to the newest lines; 0 means all.

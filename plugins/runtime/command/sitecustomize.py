@@ -1,6 +1,8 @@
 """Python imports this module when a function's program starts. The runtime calls configure."""
 
+import os
 import site
+import sys
 from importlib.machinery import SourceFileLoader
 
 
@@ -20,3 +22,6 @@ def configure(code, cache):
     if cache:
         SourceFileLoader.get_data = get_data
     site.addsitedir(code + "/vendor")
+    if "DEBUGPY_LISTEN_PORT" in os.environ:
+        sys.path.append(code + "/.covey-debugpy")
+        __import__("covey_debug")

@@ -83,6 +83,23 @@ async function operate(page) {
 		await inspect(page, path.replaceAll('/', '-'));
 	}
 
+	await open('functions/shop/invoice');
+	await see('#instances', /MiB/);
+	await see('.logs', 'billing');
+	assert.doesNotMatch(await page.locator('.logs').innerText(), /\[3\dm/);
+	const search = async (shows) => {
+		await click('button', 'Search');
+		await page.waitForURL(shows);
+	};
+	await page.getByLabel('Level').selectOption('error');
+	await search(/level=error/);
+	await see('.logs', 'KeyError');
+	assert.equal(await page.locator('.logs', { hasText: 'billing' }).count(), 0);
+	await inspect(page, 'errors');
+	await page.getByLabel('To (UTC)').fill('2020-01-01T00:00');
+	await search(/to=2020/);
+	await see('#logs', 'No lines');
+
 	await open('functions');
 	for (const [words, shows] of [['nodejs', /No function matches/], ['python /invoices', /shop\/invoice.*python.*\/app\/shop\/invoices/s]]) {
 		await page.getByRole('searchbox').fill(words);

@@ -472,6 +472,9 @@ def main():
     if cache and os.path.isdir(cache):
         use_cache(cache, root)
     read_pth_files([root] + os.environ.get("PYTHONPATH", "").split(":"))
+    if "DEBUGPY_LISTEN_PORT" in os.environ:
+        sys.path.append(root + "/.covey-debugpy")
+        importlib.import_module("covey_debug")
     handler = os.environ["_HANDLER"]
     address = os.environ["AWS_LAMBDA_RUNTIME_API"]
     count = int(os.environ.get("AWS_LAMBDA_MAX_CONCURRENCY", "1"))

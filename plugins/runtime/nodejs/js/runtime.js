@@ -99,6 +99,11 @@ class Runtime {
 			if (process.env.NODE_PATH !== undefined) {
 				provideToRequire(process.env.NODE_PATH);
 			}
+			// This process was started before NODE_OPTIONS was known.
+			const inspect = /(?:^| )--inspect=127\.0\.0\.1:(\d+)/.exec(process.env.NODE_OPTIONS ?? '');
+			if (inspect && !setup.preparing) {
+				require('node:inspector').open(Number(inspect[1]), '127.0.0.1');
+			}
 			provideToImport(setup.code, setup.cache);
 			if (process.env.COVEY_DURABLE) {
 				require('./covey/hold.cjs');

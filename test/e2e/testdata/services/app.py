@@ -63,7 +63,7 @@ def use_services(name):
     out = sns.publish_batch(TopicArn=ARN % ("sns", "quiet"), PublishBatchRequestEntries=[
         {"Id": "bad", "Message": "{}", "MessageStructure": "json"}, {"Id": "good", "Message": "x"}])
     assert [e["Id"] for e in out["Successful"] + out["Failed"]] == ["good", "bad"] and out["Failed"][0]["SenderFault"], out
-    refused(sns.exceptions.NotFoundException, "covey stream create", sns.publish, TopicArn=ARN % ("sns", "none"), Message="x")
+    refused(sns.exceptions.NotFoundException, "covey topic create", sns.publish, TopicArn=ARN % ("sns", "none"), Message="x")
     refused(sns.exceptions.AuthorizationErrorException, "shop", sns.publish, TopicArn="arn:aws:sns:us-east-1:default:news", Message="x")
     refused(sns.exceptions.InvalidParameterException, "not a topic", sns.publish, TopicArn=ARN % ("sqs", "news"), Message="x")
 

@@ -55,6 +55,9 @@ def load(setup):
     """Import the function's module and return its handler."""
     module_name, function = split_handler(setup.handler or DEFAULT_HANDLER)
     _extend_path(setup.code, module_name)
+    if "DEBUGPY_LISTEN_PORT" in os.environ:
+        sys.path.append(setup.code + "/.covey-debugpy")
+        importlib.import_module("covey_debug")
     module = importlib.import_module(module_name)
     if "COVEY_DURABLE" in os.environ:
         importlib.import_module("covey._hold").install()
