@@ -230,7 +230,7 @@ func TestIntegrationRunShowsCallsAndLogs(t *testing.T) {
 	s.awaitStderr("ExitCode: exit status 1")
 }
 
-func TestRunServesASiteAtItsRoot(t *testing.T) {
+func TestIntegrationRunServesASiteAtItsRoot(t *testing.T) {
 	t.Parallel()
 	s := startRunAs(t, "static", map[string]string{"index.html": "front", "site.css": "style"})
 	for path, want := range map[string]string{"/": "front", "/site.css": "style"} {
