@@ -180,6 +180,8 @@ func (in Inside) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch service := in.Service(r); {
 	case service != nil:
 		service.ServeHTTP(w, r)
+	case sigv4.Signed(r) && strings.HasPrefix(r.URL.Path, "/20"): // Lambda's paths start with the date of an API version
+		in.Router.ServeHTTP(w, r)
 	case in.forOwnRoute(r):
 		in.Port.ServeHTTP(w, r)
 	case !sigv4.Signed(r):
@@ -187,8 +189,6 @@ func (in Inside) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			"to reach the real one, add it to the function's network list")
 		rest.AuditDenial(audit.From(in.Audit.Begin(r).Context()), audit.Action{Verb: "call", Object: "aws"}, err)
 		rest.FailureOf(err).Write(w, rest.RequestID(r))
-	case strings.HasPrefix(r.URL.Path, "/20"): // Lambda's paths start with the date of an API version
-		in.Router.ServeHTTP(w, r)
 	default:
 		in.Unsupported(w, r)
 	}
