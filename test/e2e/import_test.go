@@ -224,7 +224,7 @@ func triggerChecks() []triggerCheck {
 		{"function URL", "/web/a/b", "hi", "web", "version=2.0, requestContext.http.method=POST, rawPath=/web/a/b, body=hi"},
 		{"queue", "/send/queue", "job", "worker", "Records.eventSource=aws:sqs, Records.body=job"},
 		{"retry", "/send/queue", "poison", "worker", "Records.body=poison, Records.attributes.ApproximateReceiveCount=2"},
-		{"redrive", "", "", "last", "Records.eventSource=aws:sqs, Records.body.requestPayload=poison"}, // the import reports this difference,
+		{"redrive", "", "", "last", "Records.eventSource=aws:sqs, Records.body=poison"},
 		{"topic", "/send/topic", "news", "worker", "Records.EventSource=aws:sns, Records.Sns.Message=news"},
 		{"bus rule", "/send/bus", "ordered", "worker", "source=shop, detail-type=ordered, detail.text=ordered"},
 		{"bucket", "/send/bucket", "a.txt", "worker", "Records.eventName=ObjectCreated:Put, Records.s3.object.key=a.txt, Records.s3.object.size=5"},

@@ -83,7 +83,7 @@ func TestIntegrationFunctionMayOnlyReadOneBucket(t *testing.T) {
 	}
 	allowed := []string{
 		"GetObject", "HeadObject", "GetObjectTagging", "GetObjectAttributes", "ListObjectsV2 with the prefix", "presigned GET", "HeadBucket",
-		"ListQueues", "GetCallerIdentity", "GetAccountSettings",
+		"ListQueues", "ListTopics", "GetParametersByPath", "GetCallerIdentity", "GetAccountSettings",
 	}
 	for name, got := range results {
 		want := map[string]string{"ListBuckets": `allowed ["photos"]`, "GetBucketCors": "allowed"}[name]

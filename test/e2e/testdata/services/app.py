@@ -79,9 +79,9 @@ def use_services(name):
     refused(kinesis.exceptions.ResourceNotFoundException, "none", kinesis.put_record, StreamName="none", Data=b"", PartitionKey="k")
 
     for call, text in [
-        (sns.list_topics, "sns operation ListTopics"),
+        (sns.list_subscriptions, "sns operation ListSubscriptions"),
         (kinesis.list_streams, "kinesis operation ListStreams"),
-        (client("dynamodb").list_tables, "ListTables"),
+        (client("dynamodb").list_backups, "ListBackups"),
         (client("iam").list_roles, "iam operation ListRoles"),
         (client("cloudwatch").list_metrics, "ListMetrics"),
         (client("route53").list_hosted_zones, "GET /2013-04-01/hostedzone"),
