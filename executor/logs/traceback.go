@@ -47,7 +47,8 @@ func newEntry(first Line) *entry {
 // extend adds the next line if it belongs to the entry, and reports whether it did.
 func (e *entry) extend(next Line) bool {
 	fits := len(e.Message)+len(e.more)+len(next.Message) < maxEntry
-	if !fits || next.RequestID != e.RequestID || next.Fields != nil || !e.continuesWith(next) {
+	textOfSameCall := next.RequestID == e.RequestID && next.Fields == nil
+	if !fits || !textOfSameCall || !e.continuesWith(next) {
 		return false
 	}
 	e.more = append(append(e.more, '\n'), next.Message...)
@@ -60,8 +61,10 @@ func (e *entry) extend(next Line) bool {
 func (e *entry) continuesWith(next Line) bool {
 	text := next.Message
 	switch {
-	case text == pythonTraceback: // behind a logger's message, or in a chain
-		return e.traceback && e.last == "" || !e.traceback && severity(e.Level) > 0
+	case text == pythonTraceback && e.traceback: // a chain has an empty line before each
+		return e.last == ""
+	case text == pythonTraceback: // behind a logger's message
+		return severity(e.Level) > 0
 	case !e.traceback:
 		return indented(text) && frame.MatchString(text)
 	case e.python && indented(e.last) && !strings.HasSuffix(e.last, groupEnd):

@@ -45,7 +45,10 @@ func (p *project) preferDockerfile(stated bool, err error) error {
 	}
 	sayf(p.Output, "using the %s, because nothing else says how the project runs; to deploy its code instead, set runtime", file)
 	source, m := *p.source, *p.m
-	m.Image, m.Runtime, m.Command, m.Build = file, "", "", ""
+	m.Image = file
+	m.Runtime = ""
+	m.Command = ""
+	m.Build = ""
 	source.Manifest = &m
 	source.ImageDir = p.dir
 	return &DockerfileError{&source}

@@ -206,8 +206,9 @@ func isOurs(c net.Conn) bool {
 	more, _ := proc.NetTCP6()
 	from, to := c.RemoteAddr().(*net.TCPAddr), c.LocalAddr().(*net.TCPAddr)
 	for _, s := range append(sockets, more...) {
-		// The kernel shows a closed socket as root's, without an inode.
-		if s.LocalAddr.Equal(from.IP) && s.LocalPort == uint64(from.Port) && s.RemPort == uint64(to.Port) && s.Inode != 0 {
+		isPeer := s.LocalAddr.Equal(from.IP) && s.LocalPort == uint64(from.Port) && s.RemPort == uint64(to.Port)
+		open := s.Inode != 0 // the kernel shows a closed socket as root's
+		if isPeer && open {
 			return s.UID == 0 || s.UID == uint64(os.Getuid())
 		}
 	}

@@ -59,7 +59,9 @@ func (t *editTracker) building(before, after Snapshot, writes bool) (edited bool
 			allowed = maxSaves
 		}
 		// Without a .gitignore, nothing tells the output of an earlier run from a source.
-		if !existed || !exists || ignored(name) || first && !hasRules {
+		mayBeOldOutput := first && !hasRules
+		cameOrWent := existed != exists
+		if cameOrWent || ignored(name) || mayBeOldOutput {
 			t.streak[name] = maxSaves
 		}
 		t.streak[name]++

@@ -164,7 +164,8 @@ func (tmpl *template) substitute(n *node, args []*node) *node {
 // splitVariable splits a variable of Fn::Sub. To SAM, ${Function.Alias} is a reference and has no attribute.
 func (tmpl *template) splitVariable(name string) (id, attribute string) {
 	id, attribute, _ = strings.Cut(name, ".")
-	if r := tmpl.byID[id]; r != nil && r.typeName == "AWS::Serverless::Function" && (attribute == "Alias" || attribute == "Version") {
+	generated := attribute == "Alias" || attribute == "Version"
+	if r := tmpl.byID[id]; generated && r != nil && r.typeName == "AWS::Serverless::Function" {
 		return name, ""
 	}
 	return id, attribute
