@@ -44,8 +44,8 @@ type node struct {
 	progressAt atomic.Int64
 	// sent is the CPU that our calls in flight to the node take, in milliCPU.
 	sent atomic.Int64
-	// roundTrip is in nanoseconds, or 0 before the first answer.
-	roundTrip atomic.Int64
+	// roundTrip is in nanoseconds, or 0 before the first answer. samples counts the answers, up to steadyCalls.
+	roundTrip, samples atomic.Int64
 }
 
 // routable reports whether calls may currently be sent to the node.
@@ -75,6 +75,18 @@ func (n *node) observeLoad(l *capacity.Load, now int64) {
 func (n *node) observeRoundTrip(sample int64) {
 	known := cmp.Or(n.roundTrip.Load(), sample)
 	n.roundTrip.Store(min(sample, known+known/16))
+	if n.samples.Load() < steadyCalls {
+		n.samples.Add(1)
+	}
+}
+
+// distance returns the round trip, or 0 until it rests on several answers. The first answer includes
+// a TLS handshake. Alone, it would make a neighbor seem farther away than a cold start takes.
+func (n *node) distance() time.Duration {
+	if n.samples.Load() < steadyCalls {
+		return 0
+	}
+	return time.Duration(n.roundTrip.Load())
 }
 
 // table is a snapshot of the membership. It is immutable except for the nodes' flags

@@ -205,7 +205,7 @@ func (p *placement) hop(index int32) time.Duration {
 	if index == p.s.self.index {
 		return 0
 	}
-	return hopCost + time.Duration(p.t.nodes[index].roundTrip.Load()).Truncate(capacity.Delay)
+	return hopCost + p.t.nodes[index].distance().Truncate(capacity.Delay)
 }
 
 // bringNear asks for an instance on this node if steady traffic keeps going to a distant one.

@@ -79,6 +79,23 @@ func TestSteadyTrafficGetsAnInstanceNearItsEntry(t *testing.T) {
 	}
 }
 
+func TestSlowFirstAnswerCausesNoColdStart(t *testing.T) {
+	t.Parallel()
+	s := newTest(t, 3)
+	v := version("f", 0)
+	s.SetWarm(nodeID(1), v.Hash, true)
+	d := mustPlace(t, s, Query{Version: v, Now: start})
+	s.Sent(d)
+	load := sharedLoad(0, 20*time.Millisecond)
+	load.Taken = 1 << 4 // other programs keep its CPUs busy, so the scheduler considers a start
+	load.Cost.Start = 200 * time.Millisecond
+	s.Done(d, Outcome{Hop: time.Second, Load: &load}, start)
+
+	if d := mustPlace(t, s, Query{Version: v, Now: start.Add(time.Second)}); d.Node != nodeID(1) {
+		t.Errorf("the call went to %s (%s), and not to the warm node", d.Node, d.Reason)
+	}
+}
+
 func TestTrickleLeavesSurplusNodesIdle(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 20)
