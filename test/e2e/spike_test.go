@@ -18,9 +18,8 @@ func TestSpikeReachesTheLimitWithoutTheLeader(t *testing.T) {
 	// A hundred starts at once must not delay the nodes, which is what the lower priority is for.
 	c := newClusterWith(t, 5, func(int) []string { return []string{"--normal-priority=false"} })
 	c.awaitHealthy(3, formTime) // promotions are log writes too
-	queue := uint32(callers)
 	c.deploy("spike", wire.FunctionSpec{
-		MaxInstances: limit, Concurrency: concurrency, MaxQueued: &queue, MemoryBytes: 32 << 20, TimeoutMS: 120_000,
+		MaxInstances: limit, Concurrency: concurrency, MemoryBytes: 32 << 20, TimeoutMS: 120_000,
 		StartTimeoutMS: 60_000, // they share the processors
 	})
 	awaitShares(t, c)
