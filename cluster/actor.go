@@ -42,7 +42,8 @@ func attribute(ctx context.Context, command *clusterpb.Command) *clusterpb.Comma
 	}
 	content, _ := state.Encode(command) // the leader reports the error
 	command = proto.CloneOf(command)
-	if command.Actor = actor(); command.GetId() == "" && command.GetActor().GetRequestId() != "" {
+	command.Actor = actor()
+	if command.GetId() == "" && command.GetActor().GetRequestId() != "" {
 		command.Id = fmt.Sprintf("%.16x", sha256.Sum256(append(content, command.GetActor().GetRequestId()...)))
 	}
 	return command

@@ -214,7 +214,9 @@ type addressBook struct {
 // servers returns the members as Raft servers. Membership comes only from the
 // replicated state; gossip can supply a newer address, which the node itself has signed.
 func (c *Cluster) servers() []raftgroup.Server {
-	view, generation, clocks := c.View(), c.gossip.Generation(), c.clock.last.Load()
+	view := c.View()
+	generation := c.gossip.Generation()
+	clocks := c.clock.last.Load()
 	b := c.book.Load()
 	sameView := b != nil && b.view == view
 	if sameView && b.gossip == generation && b.clocks == clocks {

@@ -57,7 +57,8 @@ func (c *Cluster) putAuthority(ctx context.Context, chain [][]byte) error {
 
 // UsesAuthority reports whether this node has a certificate from the newest CA and, if it votes, its key.
 func (c *Cluster) UsesAuthority() bool {
-	a, self := c.Authority(), c.View().Member(c.id.ID)
+	a := c.Authority()
+	self := c.View().Member(c.id.ID)
 	hasKey := self != nil && (a.CanSign() || self.Role != clusterpb.Role_ROLE_VOTER)
 	return hasKey && a.Issued(c.creds.Identity().Leaf())
 }

@@ -128,7 +128,8 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 			}})
 		}
 	}
-	if report.View = machine.View(); dryRun {
+	report.View = machine.View()
+	if dryRun {
 		report.View = appliedView(dir, filepath.Join(scratch, copyDir), cfg.Logger)
 		return report, nil
 	}
@@ -180,8 +181,10 @@ func salvage(ctx context.Context, dir *dataDir, scratch string, group raftgroup.
 	}
 	report := &RecoverReport{Salvaged: []*raftlog.Salvaged{salvaged}}
 	report.New = []raftgroup.Member{{ID: group.ID, Addr: group.Advertise, Role: raftgroup.Voter}}
-	if report.Snapshot = salvaged.Kept; !group.DryRun {
-		report.Backup, report.Done = group.Backup, true
+	report.Snapshot = salvaged.Kept
+	if !group.DryRun {
+		report.Backup = group.Backup
+		report.Done = true
 	}
 	return report, nil
 }

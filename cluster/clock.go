@@ -58,7 +58,8 @@ type clockCheck struct {
 }
 
 func newWallClock(local clock.Clock) *wallClock {
-	w, now := &wallClock{local: local, jumped: make(chan struct{}, 1)}, time.Now()
+	w := &wallClock{local: local, jumped: make(chan struct{}, 1)}
+	now := time.Now()
 	w.last.Store(&clockCheck{agreed: local.Now().Round(0), at: now, steady: now})
 	return w
 }
@@ -72,7 +73,8 @@ func (w *wallClock) Now() time.Time {
 // read returns the agreed time and whether the machine's clock tells it.
 func (w *wallClock) read() (now time.Time, local bool) {
 	last := w.last.Load()
-	now, expected := w.local.Now().Round(0), last.agreed.Add(time.Since(last.at))
+	now = w.local.Now().Round(0)
+	expected := last.agreed.Add(time.Since(last.at))
 	if now.Sub(expected).Abs() > clockTolerance {
 		return expected, false
 	}
@@ -96,7 +98,8 @@ func (c *Cluster) Clock() clock.Clock { return c.clock }
 // only half a second.
 func (c *Cluster) Date() (now time.Time, confirmed bool) {
 	last := c.clock.last.Load()
-	now, expected := c.clock.local.Now().Round(0), last.agreed.Add(time.Since(last.at))
+	now = c.clock.local.Now().Round(0)
+	expected := last.agreed.Add(time.Since(last.at))
 	if now.Sub(expected).Abs() > clockWarn {
 		now = expected
 	}
@@ -155,7 +158,9 @@ func (c *Cluster) watchClock(ctx context.Context) error {
 
 // compareClocks updates the agreed time, provided that a majority of the voters answers.
 func (c *Cluster) compareClocks(ctx context.Context) {
-	at, local, last := time.Now(), c.cfg.Clock.Now().Round(0), c.clock.last.Load()
+	at := time.Now()
+	local := c.cfg.Clock.Now().Round(0)
+	last := c.clock.last.Load()
 	voters := c.clockVoters()
 	readings := c.readClocks(ctx, voters, at)
 	if len(readings) <= len(voters)/2 {

@@ -236,8 +236,10 @@ func (c *Cluster) openGossip() (func() error, error) {
 // node.
 func (c *Cluster) openGroup() (func() error, error) {
 	cfg := c.GroupConfig(ControlGroup)
-	cfg.FSM, cfg.Limits = c.fsm, c.cfg.Limits
-	cfg.BeforeChange, cfg.AfterChange = c.beforeChange, c.afterChange
+	cfg.FSM = c.fsm
+	cfg.Limits = c.cfg.Limits
+	cfg.BeforeChange = c.beforeChange
+	cfg.AfterChange = c.afterChange
 	g, err := raftgroup.Open(cfg)
 	if errors.Is(err, integrity.ErrDamaged) {
 		if err = raftgroup.Repair(cfg, err); err == nil {

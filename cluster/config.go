@@ -188,15 +188,23 @@ func DefaultTimings() Timings {
 func FastTimings() Timings {
 	t := DefaultTimings()
 	// Nodes that share a machine stall each other, which must not depose a leader.
-	t.Raft.Heartbeat, t.Raft.Election, t.Raft.Lease = time.Second, time.Second, time.Second
-	t.Raft.Reconcile, t.Raft.Leaderless = 200*time.Millisecond, time.Minute
-	t.Raft.Stable, t.Raft.Replace = 300*time.Millisecond, 5*time.Second
+	t.Raft.Heartbeat = time.Second
+	t.Raft.Election = time.Second
+	t.Raft.Lease = time.Second
+	t.Raft.Reconcile = 200 * time.Millisecond
+	t.Raft.Leaderless = time.Minute
+	t.Raft.Stable = 300 * time.Millisecond
+	t.Raft.Replace = 5 * time.Second
 	t.Raft.Scrub = 2 * time.Second
-	t.Gossip.Probe, t.Gossip.ProbeTimeout = 500*time.Millisecond, 400*time.Millisecond
-	t.Gossip.Gossip, t.Gossip.PushPull = 100*time.Millisecond, 2*time.Second
+	t.Gossip.Probe = 500 * time.Millisecond
+	t.Gossip.ProbeTimeout = 400 * time.Millisecond
+	t.Gossip.PushPull = 2 * time.Second
+	t.Gossip.Gossip = 100 * time.Millisecond
 	t.Gossip.Rejoin = time.Second
-	t.Retry, t.RetryMax = 20*time.Millisecond, 500*time.Millisecond
-	t.Idle, t.Reconcile = time.Second, 300*time.Millisecond
+	t.Retry = 20 * time.Millisecond
+	t.RetryMax = 500 * time.Millisecond
+	t.Idle = time.Second
+	t.Reconcile = 300 * time.Millisecond
 	t.Clock = time.Second
 	t.LeaveTimeout = 500 * time.Millisecond
 	return t

@@ -60,7 +60,8 @@ func (c *Cluster) follow(ctx context.Context) error {
 		if err != nil {
 			c.log.Debug().Err(err).Str("peer", string(last)).Msg("feed interrupted")
 			// Nodes that a recovery has removed can go on following each other.
-			if failures++; failures%checkRemovedAfter == 0 || errors.Is(err, ErrNoLeader) {
+			failures++
+			if failures%checkRemovedAfter == 0 || errors.Is(err, ErrNoLeader) {
 				if err := c.checkRemoved(ctx); err != nil {
 					return fmt.Errorf("follow: %w", err)
 				}
@@ -85,7 +86,8 @@ func (c *Cluster) needsFeed() bool {
 // pickSource returns a node to follow, other than last if possible. It prefers a live voter that
 // does not lead, since the leader is the busiest.
 func (c *Cluster) pickSource(last state.NodeID) state.NodeID {
-	view, leader := c.View(), c.Leader()
+	view := c.View()
+	leader := c.Leader()
 	var followers, leading, silent, rest []state.NodeID
 	for _, m := range view.Members() {
 		switch {
@@ -288,7 +290,8 @@ func (c *Cluster) feedTo(req *clusterpb.FollowRequest, stream grpc.ServerStreami
 	if epoch == "" || c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Observer {
 		return fmt.Errorf("feed commands: %w", ErrTryAnother)
 	}
-	after, snapshot := state.Index(req.GetAfter()), req.GetEpoch() != epoch
+	after := state.Index(req.GetAfter())
+	snapshot := req.GetEpoch() != epoch
 	for {
 		if err := c.admit(node); err != nil {
 			return err
@@ -303,7 +306,8 @@ func (c *Cluster) feedTo(req *clusterpb.FollowRequest, stream grpc.ServerStreami
 		if err != nil {
 			return err
 		}
-		if snapshot = batch.SnapshotNeeded; snapshot {
+		snapshot = batch.SnapshotNeeded
+		if snapshot {
 			continue
 		}
 		after = max(after, state.Index(batch.Through))

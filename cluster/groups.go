@@ -35,21 +35,31 @@ func (c *Cluster) seeds() []raftgroup.Server {
 // group before the cluster.
 func (c *Cluster) GroupConfig(name string) raftgroup.Config {
 	cfg := raftgroup.DefaultConfig()
-	cfg.Name, cfg.Dir = name, GroupDir(c.cfg.DataDir, name)
-	cfg.MarkFile, cfg.Seeds = GroupMark(c.cfg.DataDir, name), c.seeds
-	cfg.ID, cfg.Advertise = raftgroup.NodeID(c.id.ID), c.peerAddress
-	cfg.Mux, cfg.Servers, cfg.ShareDiskWith = c.mux, c.servers, c.group
-	cfg.Exit, cfg.Timings, cfg.Disk = c.cfg.Exit, c.cfg.Timings.Raft, c.cfg.Disk
-	cfg.Logger, cfg.Registerer = c.cfg.Logger, c.cfg.Registerer
+	cfg.Name = name
+	cfg.Dir = GroupDir(c.cfg.DataDir, name)
+	cfg.MarkFile = GroupMark(c.cfg.DataDir, name)
+	cfg.Seeds = c.seeds
+	cfg.ID = raftgroup.NodeID(c.id.ID)
+	cfg.Advertise = c.peerAddress
+	cfg.Mux = c.mux
+	cfg.Servers = c.servers
+	cfg.ShareDiskWith = c.group
+	cfg.Exit = c.cfg.Exit
+	cfg.Timings = c.cfg.Timings.Raft
+	cfg.Disk = c.cfg.Disk
+	cfg.Logger = c.cfg.Logger
+	cfg.Registerer = c.cfg.Registerer
 	cfg.Mirror = name != ControlGroup
 	cfg.Voters = func() int { return c.View().Voters() }
 	cfg.Alive = func(id raftgroup.NodeID) bool { return c.Alive(state.NodeID(id)) }
 	cfg.Ask = func(ctx context.Context, id raftgroup.NodeID) (raftgroup.Sighting, error) {
 		return c.sighted.Ask(ctx, state.NodeID(id), name)
 	}
-	cfg.Votes, cfg.BeforeChange = c.votesIn(name), c.beforeEventsChange
+	cfg.Votes = c.votesIn(name)
+	cfg.BeforeChange = c.beforeEventsChange
 	cfg.OnOpen = func(g *raftgroup.Group) {
-		if c.groups.Store(name, g); name != ControlGroup {
+		c.groups.Store(name, g)
+		if name != ControlGroup {
 			g.LeaderWork(func(ctx context.Context) { c.reconcileEventsVoters(ctx, g) })
 		}
 	}

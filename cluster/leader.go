@@ -35,7 +35,8 @@ func (c *Cluster) lead(ctx context.Context) {
 	defer tick.Stop()
 	for authority := c.View().Authority(); ; {
 		if next := c.View().Authority(); next != authority { // a node may have become a voter during the rotation
-			authority, keyed = next, map[state.NodeID]bool{c.id.ID: true}
+			authority = next
+			keyed = map[state.NodeID]bool{c.id.ID: true}
 		}
 		c.reconcileRoles(ctx)
 		c.reconcileGossipKey(ctx)

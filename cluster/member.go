@@ -154,7 +154,9 @@ func (c *Cluster) Peers() []Peer {
 			Role: m.Role, Draining: c.Draining(m.ID),
 		}
 		if m.ID == c.id.ID {
-			p.Self, p.Alive, p.Boot = true, true, c.boot
+			p.Self = true
+			p.Alive = true
+			p.Boot = c.boot
 		} else if h, ok := gossiped[m.ID]; ok {
 			p.mergeGossip(h)
 		}
@@ -178,7 +180,9 @@ func (c *Cluster) AliveSince(node state.NodeID) (bool, time.Time) {
 
 // mergeGossip updates p with information from gossip.
 func (p *Peer) mergeGossip(h gossip.Peer) {
-	p.Alive, p.Since, p.Boot = h.Alive, h.Since, h.Boot
+	p.Alive = h.Alive
+	p.Since = h.Since
+	p.Boot = h.Boot
 	if a := h.Meta.GetPeerAddress(); a != "" {
 		p.PeerAddress = a
 	}
@@ -222,7 +226,8 @@ func (c *Cluster) watchPeers(ctx context.Context) error {
 // known returns the contents for peers.json. A member that gossip has not seen since
 // startup keeps its entry, which may be newer than the state.
 func (c *Cluster) known(peers []Peer) []knownPeer {
-	gossiped, view := c.gossip.Peers(), c.View()
+	gossiped := c.gossip.Peers()
+	view := c.View()
 	written := c.dir.peers()
 	var known []knownPeer
 	for _, p := range peers {

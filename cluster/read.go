@@ -113,9 +113,11 @@ func newReadBatch(ask func(context.Context) (state.Index, error)) *readBatch {
 // and may retry.
 func (b *readBatch) get(ctx context.Context) (state.Index, error) {
 	b.mu.Lock()
-	round, first := b.next, false
+	round := b.next
+	first := false
 	if round == nil {
-		round, first = &readRound{start: make(chan struct{}), done: make(chan struct{})}, true
+		round = &readRound{start: make(chan struct{}), done: make(chan struct{})}
+		first = true
 		if b.running {
 			b.next = round
 		} else {

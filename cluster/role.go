@@ -122,7 +122,8 @@ func (c *Cluster) reconcileEventsVoters(ctx context.Context, g *raftgroup.Group)
 		stale = map[state.NodeID]bool{}
 		for _, m := range c.View().Members() {
 			votes := g.RoleOf(raftgroup.NodeID(m.ID)) == raftgroup.Voter
-			if stale[m.ID] = votes != m.EventsVoter; stale[m.ID] && (votes || before[m.ID]) {
+			stale[m.ID] = votes != m.EventsVoter
+			if stale[m.ID] && (votes || before[m.ID]) {
 				if err := c.recordEventsVoter(ctx, m.ID, votes); err != nil {
 					c.log.Debug().Err(err).Str("peer", string(m.ID)).Msg("failed to record a voter of the events group")
 				}

@@ -96,12 +96,14 @@ func (c *Cluster) reseal(ctx context.Context, key []byte) (n int, err error) {
 		// Two rotations would keep undoing each other's work.
 		return 0, errors.New("another rotation has taken over")
 	}
-	ring, values := c.KEK(), view.SealedValues()
+	ring := c.KEK()
+	values := view.SealedValues()
 	values = slices.DeleteFunc(values, func(s *clusterpb.Sealed) bool {
 		by := ring.Find(state.SealedBy(s.GetValue())) // nil after a restore without the key
 		return by == nil || bytes.Equal(by, key)
 	})
-	op, size := new(clusterpb.Reseal), 0
+	op := new(clusterpb.Reseal)
+	size := 0
 	for i, s := range values {
 		plain, err := ring.Unseal(s.GetName(), s.GetValue())
 		if err != nil {
@@ -112,14 +114,18 @@ func (c *Cluster) reseal(ctx context.Context, key []byte) (n int, err error) {
 			return n, err
 		}
 		sum := sha256.Sum256(s.GetValue())
-		op.Old, op.New = append(op.Old, sum[:]), append(op.New, sealed)
-		if size += len(sum) + len(sealed); size < resealBytes && i < len(values)-1 {
+		op.Old = append(op.Old, sum[:])
+		op.New = append(op.New, sealed)
+		size += len(sum) + len(sealed)
+		if size < resealBytes && i < len(values)-1 {
 			continue
 		}
 		if err := c.Submit(ctx, &clusterpb.Command{Op: &clusterpb.Command_Reseal{Reseal: op}}); err != nil {
 			return n, err
 		}
-		n, op, size = i+1, new(clusterpb.Reseal), 0
+		n = i + 1
+		op = new(clusterpb.Reseal)
+		size = 0
 	}
 	return n, nil
 }

@@ -180,7 +180,8 @@ func (c *connections) get(node state.NodeID) (*connection, error) {
 		if wire := conn.wire.Load(); wire == nil || !peernet.Superseded(*wire) {
 			return conn, nil
 		}
-		old, c.replaced[node] = c.replaced[node], conn
+		old = c.replaced[node]
+		c.replaced[node] = conn
 	}
 	conn := &connection{}
 	conn.next.Store(newAttempt())

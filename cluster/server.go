@@ -79,7 +79,8 @@ func (s *controlServer) Check(_ context.Context, req *clusterpb.CheckRequest) (*
 	position, _ := s.c.fsm.Position()
 	res := &clusterpb.CheckResponse{TimeUnixNs: s.c.cfg.Clock.Now().UnixNano(), Index: uint64(position)}
 	if challenge := req.GetChallenge(); len(challenge) > 0 {
-		res.Proof, res.Groups = s.c.creds.Authority().Prove(s.c.id.ID, challenge), s.c.claim().GetGroups()
+		res.Proof = s.c.creds.Authority().Prove(s.c.id.ID, challenge)
+		res.Groups = s.c.claim().GetGroups()
 	}
 	return res, nil
 }

@@ -21,7 +21,8 @@ func (p *pool) remember(session uint64, in *instance) {
 	defer p.mu.Unlock()
 	s := &p.sessions
 	if s.recent == nil || len(s.recent) >= maxSessions {
-		s.recent, s.older = map[uint64]string{}, s.recent
+		s.older = s.recent
+		s.recent = map[uint64]string{}
 	}
 	s.recent[session] = in.id
 }

@@ -66,7 +66,8 @@ func (s *slot) disarm() bool { return s.timer.Stop() }
 // lacksWorker releases the slot of a call that got no worker. If none could start, for example
 // because the module binds a port, the version gets more instances instead.
 func (s *slot) lacksWorker(err error) error {
-	in, p := s.in, s.in.p
+	in := s.in
+	p := s.in.p
 	if failed, ok := errors.AsType[*plugins.NoWorkerError](err); ok {
 		p.mu.Lock()
 		if in.sharing != nil {
@@ -88,7 +89,8 @@ func (s *slot) lacksWorker(err error) error {
 // run sends the call to the slot's instance and waits for the response. It releases the
 // slot when the call finishes, which for a stream is when the reader is done.
 func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Result, error) {
-	in, began := s.in, time.Now()
+	in := s.in
+	began := time.Now()
 	if err := ctx.Err(); err != nil {
 		in.p.release(s, began, 0)
 		return nil, fmt.Errorf("call %s: %w: %w", in.p.key, err, plugins.ErrNotStarted)
@@ -125,7 +127,8 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	if err != nil {
 		resp = new(plugins.Result) // failed calls report usage too
 	}
-	resp.Instance, resp.Cold = in.id, g.cold
+	resp.Instance = in.id
+	resp.Cold = g.cold
 	in.addSteps(resp, g, took)
 	resp.Usage = plugins.Usage{
 		App: in.p.key.App, Function: in.p.key.Function, Cold: g.cold, Billed: ceilMillisecond(took),
@@ -183,10 +186,16 @@ func (s *slot) markLongLived() {
 // fill copies the call into the slot and sets the executor's fields. The data plane
 // does not retain the copy after Invoke.
 func (s *slot) fill(call *plugins.Call, now time.Time, remaining time.Duration) {
-	key, c := s.in.p.key, &s.call
+	key := s.in.p.key
+	c := &s.call
 	*c = *call
-	c.App, c.Function, c.Version, c.Node = key.App, key.Function, key.Version, s.in.p.e.cfg.Node
-	c.Attempt, c.Remaining, c.Deadline = max(call.Attempt, 1), remaining, now.Add(remaining)
+	c.App = key.App
+	c.Function = key.Function
+	c.Version = key.Version
+	c.Node = s.in.p.e.cfg.Node
+	c.Attempt = max(call.Attempt, 1)
+	c.Remaining = remaining
+	c.Deadline = now.Add(remaining)
 	c.RunToEnd = call.Synchronous() && s.in.spec.Extension == 0
 }
 
@@ -241,7 +250,8 @@ func (s *slot) failed(resp *plugins.Result, took time.Duration, err error) (*plu
 // fail classifies a call's error, releases the slot and returns the error for the
 // caller.
 func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
-	in, p := s.in, s.in.p
+	in := s.in
+	p := s.in.p
 	started := !errors.Is(err, plugins.ErrNotStarted)
 	// The data plane or the function may notice the deadline before the timer does.
 	late := started && !s.call.Proxied && !time.Now().Before(s.call.Deadline)
@@ -306,7 +316,9 @@ func (s *slot) workerExited(worker *plugins.WorkerExitError) error {
 	in := s.in
 	exit := &Exit{Instance: in.id, State: sandbox.State{Exited: true, Code: worker.Code, Signal: worker.Signal}, Memory: in.spec.Memory, Worker: true}
 	if state := in.process.State(); state.OOM && worker.Signal == syscall.SIGKILL {
-		exit.OOM, exit.Pressure, exit.Calls = true, state.Pressure, in.log.Running()
+		exit.OOM = true
+		exit.Pressure = state.Pressure
+		exit.Calls = in.log.Running()
 		in.p.crashed(state)
 		in.stop(stop{when: afterCalls, reason: "a worker ran out of memory"})
 	}
@@ -318,7 +330,9 @@ func (s *slot) workerExited(worker *plugins.WorkerExitError) error {
 // timeOut ends a call that ran out of time. If the instance has no other calls, its
 // processes are gone when timeOut returns.
 func (s *slot) timeOut() error {
-	in, id, err := s.in, s.call.RequestID, s.timeoutError()
+	in := s.in
+	id := s.call.RequestID
+	err := s.timeoutError()
 	if s.expire() || !in.p.e.spawn(s.releaseWhenDead) {
 		s.releaseWhenDead()
 	}
@@ -357,7 +371,8 @@ type settler interface {
 // so that the next call cannot overlap. If that takes too long, it replaces the instance. It then
 // calls ended with the call's outcome. The slot must be disarmed.
 func (s *slot) abandon(ctx context.Context, err error, ended func(error)) {
-	in, p := s.in, s.in.p
+	in := s.in
+	p := s.in.p
 	release := func(outcome error) {
 		ended(outcome)
 		p.release(s, time.Now(), 0)

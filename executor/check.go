@@ -43,7 +43,8 @@ func (e *Executor) Check(ctx context.Context, spec Spec, memoryWait time.Duratio
 }
 
 func (e *Executor) checkOnce(ctx context.Context, spec Spec, memoryWait time.Duration) error {
-	spec.trial, spec.Queue = true, max(spec.Queue, 1)
+	spec.trial = true
+	spec.Queue = max(spec.Queue, 1)
 	for {
 		p, err := e.pool(new(spec))
 		if errors.Is(err, errKeyTaken) {
@@ -75,7 +76,8 @@ func (p *pool) check(ctx context.Context, memoryWait time.Duration) error {
 	if p.load().Instances > 0 {
 		return nil
 	}
-	spec, call := p.spec.Load(), &plugins.Call{Wait: memoryWait > 0}
+	spec := p.spec.Load()
+	call := &plugins.Call{Wait: memoryWait > 0}
 	if call.Wait {
 		call.Deadline = time.Now().Add(memoryWait + LongestStart(p.startTimeout(spec)))
 	}
@@ -102,7 +104,8 @@ func (p *pool) check(ctx context.Context, memoryWait time.Duration) error {
 func (e *Executor) provisionalPool(p *pool, spec *Spec) (*pool, error) {
 	p.mu.Lock()
 	old := p.spec.Load()
-	same, committed := old.Nonce == spec.Nonce, old.Provisional && !spec.Provisional
+	same := old.Nonce == spec.Nonce
+	committed := old.Provisional && !spec.Provisional
 	if committed && !same {
 		p.discardLocked()
 	}

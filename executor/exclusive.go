@@ -39,7 +39,8 @@ func (in *instance) awaitStop(ctx context.Context, err error) {
 			if in.forks() {
 				grace += plugins.WorkerGrace // killing the worker spares the other calls
 			}
-			cancelled, kill = nil, time.After(grace)
+			cancelled = nil
+			kill = time.After(grace)
 		case <-kill:
 			in.stop(stop{when: killNow, reason: "the call of an ordered event or a job kept running after its cancellation"})
 			wake.Up(in.hurry) // a web server may be within its stop timeout already

@@ -295,7 +295,8 @@ func (e *Executor) forgetEarlierLocked(key Key) {
 	earlier := false
 	for _, p := range *e.pools.Load() {
 		if p.key.sameFunction(key) {
-			if earlier = true; p.created == created {
+			earlier = true
+			if p.created == created {
 				return
 			}
 		}
@@ -345,7 +346,8 @@ func (e *Executor) Reconcile(specs []Spec) {
 	if phase(e.phase.Load()) != phaseRunning {
 		return
 	}
-	wanted, prewarm := make(map[Key]bool, len(specs)), make([]runtimes.Function, 0, len(specs))
+	wanted := make(map[Key]bool, len(specs))
+	prewarm := make([]runtimes.Function, 0, len(specs))
 	for _, s := range specs {
 		spec := &s
 		wanted[spec.Key] = true
@@ -471,7 +473,8 @@ func (e *Executor) Load(key Key) (l capacity.Load) {
 	l.Taken = int(e.otherPrograms.taken.Load())
 	if p != nil && p.spec.Load().Capped {
 		g := e.functionLimiters.of(e, key)
-		l.Entered, l.Waiting = int(g.running.Load()), int(g.waiting.Load())
+		l.Entered = int(g.running.Load())
+		l.Waiting = int(g.waiting.Load())
 	}
 	return l
 }

@@ -32,14 +32,17 @@ func newFileWatch(in *instance) *fileWatch {
 
 // look examines the files unless the instance has been idle, and renews the warning.
 func (w *fileWatch) look() {
-	in, p := w.in, w.in.p
+	in := w.in
+	p := w.in.p
 	w.lookAtHealth()
 	p.mu.Lock()
 	used := in.busy > 0 || in.lastUsed.After(w.at)
 	p.mu.Unlock()
 	due := w.looks < earlyLooks || used || w.active // a server may save some time after a request
-	w.at, w.active = time.Now(), used
-	if w.looks++; w.looks < earlyLooks {
+	w.at = time.Now()
+	w.active = used
+	w.looks++
+	if w.looks < earlyLooks {
 		w.early.Reset(time.Second << w.looks)
 	}
 	if w.warning == nil && due && in.database != nil {

@@ -382,7 +382,8 @@ func (in *instance) watch() {
 	defer cancel()
 	probing.Go(func() { in.probe(ctx) })
 
-	checks, next := time.Tick(in.health.interval), time.NewTimer(minSampleInterval)
+	checks := time.Tick(in.health.interval)
+	next := time.NewTimer(minSampleInterval)
 	defer next.Stop()
 	s := &sampler{interval: minSampleInterval, at: in.readyAt, previous: in.atReady, waited: in.process.Waited(), told: in.charged.Load()}
 	files := newFileWatch(in)
@@ -400,7 +401,9 @@ func (in *instance) watch() {
 				next.Reset(wait)
 			}
 		case <-woken:
-			s.interval, s.at, woken = minSampleInterval, time.Now(), nil
+			s.interval = minSampleInterval
+			s.at = time.Now()
+			woken = nil
 			next.Reset(s.interval)
 		case <-in.plane.Done():
 			return
@@ -432,7 +435,8 @@ func (in *instance) probe(ctx context.Context) {
 			attempt, cancel := context.WithTimeout(ctx, defaultHealth().timeout)
 			_ = in.plane.Ping(attempt) // an error is an answer too
 			in.p.mu.Lock()
-			if in.sharing.answered = attempt.Err() == nil; !in.sharing.answered {
+			in.sharing.answered = attempt.Err() == nil
+			if !in.sharing.answered {
 				wake.Up(asked)
 			}
 			in.p.mu.Unlock()
@@ -447,7 +451,8 @@ func (in *instance) probe(ctx context.Context) {
 func (in *instance) checkHealth(ctx context.Context) {
 	p := in.p
 	p.mu.Lock()
-	idle, calls := in.idleLocked(), in.calls
+	idle := in.idleLocked()
+	calls := in.calls
 	p.mu.Unlock()
 	if !idle {
 		return

@@ -107,7 +107,8 @@ func (e *Executor) announce() {
 // start, but its others are left over from a spike.
 func (p *pool) idleTTLLocked(in *instance, now time.Time) time.Duration {
 	spec := p.spec.Load()
-	ttl, last := cmp.Or(spec.IdleTTL, defaultIdleTTL), p.instances.ready == 1
+	ttl := cmp.Or(spec.IdleTTL, defaultIdleTTL)
+	last := p.instances.ready == 1
 	// A replaced version frees its connections, except for one instance for the calls that name it
 	// by number. A web app keeps none, so that the old code's timers stop too.
 	spared := last && in.calls > 0 && spec.Runtime != plugins.RuntimeHTTP

@@ -43,8 +43,10 @@ func (e *Executor) keepWarm(now time.Time) {
 		use := in.readIdle(e.keeper.watched[in], now)
 		watched[in] = use
 		if idleFor >= defaultIdleTTL {
-			facts.CPU, facts.Connections = use.cpu, use.connections
-			due, idle = append(due, in), append(idle, facts)
+			facts.CPU = use.cpu
+			facts.Connections = use.connections
+			due = append(due, in)
+			idle = append(idle, facts)
 		}
 	}
 	var bytes int64

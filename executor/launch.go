@@ -93,7 +93,8 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 		return nil, err
 	}
 	var sp *spawned
-	stdout, stderr := in.log.Writer(logs.Stdout), in.log.Writer(logs.Stderr)
+	stdout := in.log.Writer(logs.Stdout)
+	stderr := in.log.Writer(logs.Stderr)
 	config := plugins.ClientConfig{
 		ConnConfig: plugins.ConnConfig{
 			Logger: l.log, MaxBody: l.maxBody, Pool: &l.buffers, Reserve: l.reserver(in.spec.App),
@@ -269,8 +270,10 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 		web.Trial = spec.trial
 		if h.Image != nil {
 			in.startPeriod = h.Image.HealthcheckStartPeriod
-			web.Check, web.CheckTimeout = h.Image.Healthcheck, h.Image.HealthcheckTimeout
-			web.CheckInterval, web.CheckRetries = h.Image.HealthcheckInterval, h.Image.HealthcheckRetries
+			web.Check = h.Image.Healthcheck
+			web.CheckTimeout = h.Image.HealthcheckTimeout
+			web.CheckInterval = h.Image.HealthcheckInterval
+			web.CheckRetries = h.Image.HealthcheckRetries
 		}
 		setup.Env = append(setup.Env, web.Variable())
 	}
@@ -329,7 +332,8 @@ func (l *processLauncher) limitsMemory() bool {
 // functionEnvironment builds a function's environment. Platform variables override the
 // function's, which override the defaults. Those come from the image, if it is not nil.
 func functionEnvironment(in *instance, defaults map[string]string, img *image.Image) []string {
-	spec, own := in.spec, in.secrets.Env
+	spec := in.spec
+	own := in.secrets.Env
 	ours := map[string]string{
 		"COVEY_APP":                   spec.App,
 		"COVEY_FUNCTION":              spec.Function,

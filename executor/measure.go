@@ -37,9 +37,11 @@ func (p *pool) recordLocked(peak int64, observations int, now time.Time) {
 	m := &p.profile
 	m.observations += observations
 	if peak >= m.peak {
-		m.peak, m.since = peak, now
+		m.peak = peak
+		m.since = now
 	} else if observations > 0 && now.Sub(m.since) > forgetPeakAfter {
-		m.peak, m.since = peak, now // a larger instance raises it again
+		m.peak = peak // a larger instance raises it again
+		m.since = now
 	}
 	if !p.e.cfg.Overcommit {
 		m.observations = 0
@@ -63,21 +65,25 @@ type sampler struct {
 // sample updates the instance's charge and CPU weight, and the version's cost. It returns the time until the next sample,
 // or 0 if the instance is idle, in which case its next call wakes the supervisor.
 func (in *instance) sample(s *sampler) time.Duration {
-	p, now := in.p, time.Now()
+	p := in.p
+	now := time.Now()
 	p.mu.Lock()
-	busy, finished := in.busy > 0, in.calls-uint64(in.busy)
+	busy := in.busy > 0
+	finished := in.calls - uint64(in.busy)
 	p.mu.Unlock()
 	if busy && s.busyAt.IsZero() {
 		s.busyAt = s.at
 	}
-	elapsed, unknown := now.Sub(s.at), busy && !s.observed
+	elapsed := now.Sub(s.at)
+	unknown := busy && !s.observed
 	observations := min(int(finished-s.finished), 1+int(elapsed/observeEvery))
 	if unknown && now.Sub(s.busyAt) >= firstCallWait && in.process.Waiting() {
 		observations++
 	}
 	usage := in.process.Usage()
 	in.observePeak(usage.Peak)
-	cpu, grown := usage.CPU-s.previous.CPU, usage.Peak > s.previous.Peak+s.previous.Peak/8
+	cpu := usage.CPU - s.previous.CPU
+	grown := usage.Peak > s.previous.Peak+s.previous.Peak/8
 	idle := !busy && finished == s.finished && cpu < elapsed/100
 	in.meterCPU(usage.CPU)
 	var use cpuUse
@@ -90,7 +96,8 @@ func (in *instance) sample(s *sampler) time.Duration {
 			use.runnable = 1
 		}
 	}
-	cpus, longest := 0, maxSampleInterval
+	cpus := 0
+	longest := maxSampleInterval
 	if in.sharing != nil {
 		cpus = p.e.cfg.CPUs
 	}
@@ -108,7 +115,10 @@ func (in *instance) sample(s *sampler) time.Duration {
 		s.weight = weight
 		in.process.DivideWeight(weight)
 	}
-	s.at, s.finished, s.previous, s.observed = now, finished, usage, s.observed || observations > 0
+	s.at = now
+	s.finished = finished
+	s.previous = usage
+	s.observed = s.observed || observations > 0
 	s.interval = min(2*s.interval, longest)
 	needsRoom := !p.e.fits(func() bool { return in.recharge(usage.Peak) || idle })
 	if needsRoom && p.e.evictOne(true, evictMemory, anyVersion) != nil || grown {

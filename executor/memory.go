@@ -77,7 +77,9 @@ func (m *memoryBudget) overdraw(spec *Spec, n int64, now time.Time) bool {
 }
 
 func (m *memoryBudget) takeLocked(spec *Spec, n int64, now time.Time) {
-	m.used, m.limits, m.instances = m.used+n, m.limits+spec.Memory, m.instances+1
+	m.used = m.used + n
+	m.limits = m.limits + spec.Memory
+	m.instances = m.instances + 1
 	m.apps[spec.App]++
 	m.shares.Hold(spec.Key, float64(n), now)
 	m.wantLocked(spec.Key, 0, now)
@@ -112,9 +114,12 @@ func (m *memoryBudget) release(in *instance, n int64, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	spec := in.spec
-	m.used, m.limits, m.instances = m.used-n, m.limits-spec.Memory, m.instances-1
+	m.used = m.used - n
+	m.limits = m.limits - spec.Memory
+	m.instances = m.instances - 1
 	delete(m.yielding, in)
-	if m.apps[spec.App]--; m.apps[spec.App] == 0 {
+	m.apps[spec.App]--
+	if m.apps[spec.App] == 0 {
 		delete(m.apps, spec.App)
 	}
 	m.shares.Hold(spec.Key, -float64(n), now)
@@ -215,7 +220,9 @@ func (m *memoryBudget) evicted(priority float64) {
 // unless the app may overdraw. Descriptors and process ids are freed in the same way.
 func (e *Executor) reserve(in *instance, extra bool) error {
 	for {
-		n, taken, next := in.p.profile.expected.Load(), false, true
+		n := in.p.profile.expected.Load()
+		taken := false
+		next := true
 		short := e.machine.Shortage(e.memory.count())
 		if short == nil {
 			e.fits(func() bool {
@@ -282,7 +289,8 @@ func (e *Executor) chargeHelper(p process) {
 
 // recharge makes the instance's charge follow the version's estimate, and reports whether it could.
 func (in *instance) recharge(peak int64) bool {
-	p, before := in.p, in.charged.Load()
+	p := in.p
+	before := in.charged.Load()
 	p.mu.Lock()
 	want := p.profile.expected.Load()
 	// Provisioned instances of a version that has had no call would otherwise fill the node.
@@ -325,7 +333,8 @@ func (e *Executor) evictOne(extra bool, why eviction, helps func(*Spec) bool) *i
 		lowest := math.Inf(1)
 		for _, p := range *e.pools.Load() {
 			if v, ok := p.idlePriority(extra); ok && v < lowest && helps(p.spec.Load()) {
-				victim, lowest = p, v
+				victim = p
+				lowest = v
 			}
 		}
 		if victim == nil {

@@ -172,7 +172,8 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	loads := map[string]capacity.Load{}
 	for key, p := range *m.e.pools.Load() {
 		fn := key.App + "/" + key.Function
-		l, sum := p.load(), loads[fn]
+		l := p.load()
+		sum := loads[fn]
 		sum.Queued += l.Queued
 		sum.Queue += l.Queue
 		sum.InFlight += l.InFlight
@@ -211,10 +212,12 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 
 // collectScaling sends what the scaling policy sees and decides, summed over each function's versions.
 func (m *metrics) collectScaling(ch chan<- prometheus.Metric) {
-	running, waiting := map[string]float64{}, map[string]float64{}
+	running := map[string]float64{}
+	waiting := map[string]float64{}
 	reasons := map[[2]string]float64{}
 	for key := range *m.e.pools.Load() {
-		fn, s := key.App+"/"+key.Function, m.e.Scaling(key)
+		fn := key.App + "/" + key.Function
+		s := m.e.Scaling(key)
 		running[fn] += s.Running
 		waiting[fn] += s.Waiting
 		reasons[[2]string{fn, string(s.Reason)}]++

@@ -129,7 +129,8 @@ func (p *pool) takeFreeLocked(payload int64) *slot {
 // takeLocked takes one of the instance's slots for a call with the given payload size.
 func (p *pool) takeLocked(in *instance, payload int64) (s *slot) {
 	if n := len(in.spare); n > 0 {
-		s, in.spare = in.spare[n-1], in.spare[:n-1]
+		s = in.spare[n-1]
+		in.spare = in.spare[:n-1]
 	} else {
 		s = &slot{in: in}
 	}
@@ -174,7 +175,8 @@ func (p *pool) enqueueLocked(now time.Time, req *plugins.Call) (*waiter, error) 
 	w := p.e.waiters.get(now)
 	// A call queued behind running instances keeps its place even if they are evicted.
 	w.waitForMemory = req.Wait || p.instances.ready > 0
-	w.payload, w.event = int64(len(req.Body)), req.Queue != ""
+	w.payload = int64(len(req.Body))
+	w.event = req.Queue != ""
 	p.queue.push(w)
 	p.unwanted = false
 	p.scaleLocked(now)
@@ -210,9 +212,11 @@ func (p *pool) await(ctx context.Context, deadline time.Time, w *waiter) (grant,
 	select {
 	case g = <-w.ch:
 	case <-ctx.Done():
-		g, err = p.leave(w), ctx.Err()
+		g = p.leave(w)
+		err = ctx.Err()
 	case <-expired:
-		g, err = p.leave(w), context.DeadlineExceeded
+		g = p.leave(w)
+		err = context.DeadlineExceeded
 	}
 	g.waited = time.Since(w.since)
 	p.e.waiters.put(w)
@@ -245,9 +249,11 @@ func (p *pool) leave(w *waiter) grant {
 // duration of a completed call, for the pool's statistics, or 0 if the call did not
 // complete.
 func (p *pool) release(s *slot, now time.Time, took time.Duration) {
-	in, entered := s.in, s.functionLimiter
+	in := s.in
+	entered := s.functionLimiter
 	s.functionLimiter = nil // reset before another call gets the slot
-	s.call.Body, s.call.Upload = nil, nil
+	s.call.Body = nil
+	s.call.Upload = nil
 	if s.begun {
 		s.begun = false
 		in.log.End(s.call.RequestID)
@@ -258,7 +264,8 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 		p.cpu.Busy--
 	}
 	if s.longLived {
-		s.longLived, took = false, 0
+		s.longLived = false
+		took = 0
 		in.longLived--
 		p.instances.longLived--
 	} else {
@@ -444,11 +451,13 @@ func (p *pool) dropIfUnusedLocked() bool {
 func (p *pool) load() capacity.Load {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	spec, open := p.spec.Load(), len(p.instances.open)
+	spec := p.spec.Load()
+	open := len(p.instances.open)
 	if p.queue.n > 0 {
 		open = 0
 	}
-	slots, cost := p.sampleLocked(time.Now()).Slots(), p.work.Cost()
+	slots := p.sampleLocked(time.Now()).Slots()
+	cost := p.work.Cost()
 	cost.Start = p.meanCold
 	return capacity.Load{
 		Instances: p.instances.ready, Starting: p.instances.starting, InFlight: p.instances.inFlight, Queued: p.queue.n,

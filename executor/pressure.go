@@ -47,10 +47,12 @@ func (e *Executor) guardMemory(ctx context.Context) {
 		case <-time.After(wait):
 		}
 		limit, overcommitted := e.limitTotal()
-		if wait = maintainEvery; !overcommitted {
+		wait = maintainEvery
+		if !overcommitted {
 			continue
 		}
-		used, began := e.machine.TotalMemory(), time.Now()
+		used := e.machine.TotalMemory()
+		began := time.Now()
 		wait = min(max(time.Duration(float64(limit-used)/fillRate/float64(runtime.NumCPU())*1e9), minPressureInterval), maintainEvery)
 		if used > limit/10*9 && !e.relieve(limit) {
 			wait = max(wait, minSampleInterval, 10*time.Since(began)) // the node may stay this full for hours
@@ -82,7 +84,8 @@ func (e *Executor) relieve(limit int64) bool {
 	for _, p := range *e.pools.Load() {
 		for _, in := range p.running() {
 			used, _ := in.process.Memory() // 0 if it has just exited
-			if total += used; used > in.charged.Load() {
+			total += used
+			if used > in.charged.Load() {
 				suspects = append(suspects, suspect{in, used, used - in.charged.Load()})
 			}
 		}

@@ -50,7 +50,8 @@ func (p *pool) longestWaitLocked(now time.Time) time.Duration {
 
 // shedLocked refuses the oldest calls under overload, and those that have waited too long.
 func (p *pool) shedLocked(now time.Time) {
-	spec, q := p.spec.Load(), &p.queue
+	spec := p.spec.Load()
+	q := &p.queue
 	q.policy.Observe(now, p.sampleLocked(now))
 	q.passOver(now)
 	for q.n > q.policy.Limit() {
@@ -128,13 +129,16 @@ func (q *waitQueue) passOver(now time.Time) {
 
 // push appends w.
 func (q *waitQueue) push(w *waiter) {
-	w.prev, w.next, w.queued = q.tail, nil, true
+	w.prev = q.tail
+	w.next = nil
+	w.queued = true
 	if q.tail == nil {
 		q.head = w
 	} else {
 		q.tail.next = w
 	}
-	q.tail, q.fresh = w, cmp.Or(q.fresh, w)
+	q.tail = w
+	q.fresh = cmp.Or(q.fresh, w)
 	q.n++
 	q.bytes += w.payload
 	if w.waitForMemory {
@@ -188,7 +192,9 @@ func (q *waitQueue) remove(w *waiter) bool {
 	} else {
 		w.next.prev = w.prev
 	}
-	w.prev, w.next, w.queued = nil, nil, false
+	w.prev = nil
+	w.next = nil
+	w.queued = false
 	q.n--
 	q.bytes -= w.payload
 	if w.waitForMemory {

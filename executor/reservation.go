@@ -188,7 +188,8 @@ func (l *functionLimiter) serve() {
 	share, err := l.shareLocked()
 	reason := "no_leader"
 	if err == nil && share == 0 {
-		err, reason = ErrMaxConcurrency, "max_concurrency"
+		err = ErrMaxConcurrency
+		reason = "max_concurrency"
 	}
 	for len(l.queue) > 0 && (err != nil || int(l.running.Load()) < share) {
 		if err == nil {

@@ -31,7 +31,8 @@ func (p *pool) sampleLocked(now time.Time) scale.Sample {
 		Warm: now.Sub(q.firstReady), Call: p.meanRun, Start: p.meanCold, CPU: p.cpu, WarmingUp: p.work.WarmingUp(),
 	}
 	if q.n > 0 {
-		s.Oldest, s.Events = now.Sub(q.head.since), q.head.event
+		s.Oldest = now.Sub(q.head.since)
+		s.Events = q.head.event
 	}
 	return s
 }
@@ -44,7 +45,8 @@ func (p *pool) scale() {
 }
 
 func (p *pool) scaleLocked(now time.Time) {
-	spec, s := p.spec.Load(), p.sampleLocked(now)
+	spec := p.spec.Load()
+	s := p.sampleLocked(now)
 	s.Full = s.Queued > p.queueLimitLocked(spec)
 	if !p.unwanted {
 		s.Min = p.minInstancesLocked(now)
@@ -76,7 +78,9 @@ func (p *pool) updateDemandLocked() {
 
 // divideCPUs tells each pool how many CPUs its app can count on.
 func (e *Executor) divideCPUs() {
-	pools, apps, total := *e.pools.Load(), map[string]float64{}, 0.0
+	pools := *e.pools.Load()
+	apps := map[string]float64{}
+	total := 0.0
 	for _, p := range pools {
 		p.mu.Lock()
 		if demand := p.cpu.Demand(); demand > 0 {
@@ -86,7 +90,8 @@ func (e *Executor) divideCPUs() {
 		p.mu.Unlock()
 	}
 	for _, p := range pools {
-		own, others := apps[p.key.App], len(apps)
+		own := apps[p.key.App]
+		others := len(apps)
 		if own > 0 {
 			others--
 		}
@@ -140,16 +145,19 @@ func (p *pool) round() {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now, r := time.Now(), &p.rounds
+	now := time.Now()
+	r := &p.rounds
 	p.shedLocked(now)
 	p.serveLocked()
 	p.scaleLocked(now)
 
 	shortest, longest := p.intervalsLocked()
 	shortest = max(shortest, min(now.Sub(began)*sampleShare, scale.MaxLag/4))
-	r.running, r.interval = false, max(min(r.interval*9/8, longest), shortest)
+	r.running = false
+	r.interval = max(min(r.interval*9/8, longest), shortest)
 	if r.changed {
-		r.changed, r.interval = false, shortest
+		r.changed = false
+		r.interval = shortest
 	}
 	if len(batch)+p.instances.inFlight+p.queue.n == 0 && !p.queue.policy.Overloaded() {
 		p.e.sampled.Add(-1)
@@ -174,10 +182,12 @@ func (p *pool) beginRound() (active []*instance, ok bool) {
 
 // inspect takes a sample of the instance.
 func (in *instance) inspect() {
-	p, seen := in.p, scale.Instance{Runnable: in.process.Runnable()}
+	p := in.p
+	seen := scale.Instance{Runnable: in.process.Runnable()}
 	var memory int64
 	if in.sharing != nil {
-		memory, seen.Workers = in.process.RecentMemory(), in.plane.Workers()
+		memory = in.process.RecentMemory()
+		seen.Workers = in.plane.Workers()
 		seen.Read, seen.Lag = in.plane.Progress()
 	}
 	p.mu.Lock()
@@ -192,9 +202,11 @@ func (in *instance) inspect() {
 
 // adviseLocked tells `covey status` why the pool's calls wait or are refused.
 func (p *pool) adviseLocked(now time.Time) {
-	s, overloaded := p.sampleLocked(now), p.queue.policy.Overloaded()
+	s := p.sampleLocked(now)
+	overloaded := p.queue.policy.Overloaded()
 	spec := p.spec.Load()
-	queues, waits := s.Ready > 0 && s.Queued > 1 && min(s.Oldest, s.Warm) >= scale.MaxLag, s.CPU.Each < 0.25
+	queues := s.Ready > 0 && s.Queued > 1 && min(s.Oldest, s.Warm) >= scale.MaxLag
+	waits := s.CPU.Each < 0.25
 	name := func() string { return p.key.App + "/" + p.key.Function }
 	switch unshared := spec.Shareable && s.Concurrency == 1; {
 	case unshared && queues && waits:

@@ -59,7 +59,8 @@ func (p *pool) replaceStaleLocked(now time.Time) {
 	if p.unwanted || p.failing.active(now) || sealed {
 		return
 	}
-	spec, stale := p.spec.Load(), 0
+	spec := p.spec.Load()
+	stale := 0
 	for in := range p.instances.all {
 		if p.staleLocked(in) {
 			stale++

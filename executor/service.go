@@ -108,7 +108,8 @@ func (s *Service) spawn(ctx context.Context, box *sandbox.Sandbox, spec ServiceS
 	}
 	for _, name := range []string{"SSL_CERT_FILE", "SSL_CERT_DIR"} { // it trusts the CAs that the node trusts
 		if path, err := filepath.EvalSymlinks(os.Getenv(name)); err == nil && filepath.IsAbs(path) {
-			run.Env, run.ReadPaths = append(run.Env, name+"="+path), append(run.ReadPaths, path)
+			run.Env = append(run.Env, name+"="+path)
+			run.ReadPaths = append(run.ReadPaths, path)
 		}
 	}
 	if s.process, err = box.Start(ctx, run); err != nil {
@@ -155,7 +156,8 @@ func (s *Service) ping(ctx context.Context) {
 	for late := 0; backoff.Sleep(ctx, servicePing) && ctx.Err() == nil; {
 		attempt, cancel := context.WithTimeout(ctx, serviceTimeout)
 		err := s.client.Ping(attempt)
-		if cancel(); !errors.Is(err, context.DeadlineExceeded) {
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) {
 			late = 0
 		} else if late++; late == serviceTimeouts || late > 1 && s.process.Waiting() {
 			s.kill(errors.New("was killed because it stopped responding"))

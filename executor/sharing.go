@@ -35,7 +35,8 @@ func (s *sharing) blocked(now time.Time) bool {
 func (s *sharing) pong(now time.Time) bool {
 	switch {
 	case s.pinged.IsZero():
-		s.pinged, s.answered = now, false
+		s.pinged = now
+		s.answered = false
 		wake.Up(s.ping)
 	case s.answered:
 		s.pinged = time.Time{}
@@ -57,7 +58,9 @@ func (p *pool) concurrency() int {
 // observeLocked completes a sample and gives it to the window. memory is the bytes in use.
 func (in *instance) observeLocked(now time.Time, seen scale.Instance, memory int64) {
 	s := in.sharing
-	seen.Running, seen.Finished, s.finished = in.busy, s.finished, 0
+	seen.Running = in.busy
+	seen.Finished = s.finished
+	s.finished = 0
 	// WebSockets keep an instance from ever being idle, but their own memory must count before it runs out.
 	idle := in.busy == 0 || in.busy == in.longLived && memory < in.spec.Memory/2
 	if idle || memory < s.idleMemory {
@@ -66,7 +69,8 @@ func (in *instance) observeLocked(now time.Time, seen scale.Instance, memory int
 	seen.Memory = float64(memory-s.idleMemory) / float64(max(in.spec.Memory-s.idleMemory, 1))
 	seen.Read = min(seen.Read, in.busy)
 	if in.spec.Runtime != plugins.RuntimeHTTP && !s.pong(now) {
-		seen.Read, seen.Lag = 0, now.Sub(s.pinged)
+		seen.Read = 0
+		seen.Lag = now.Sub(s.pinged)
 	}
 	s.window.Observe(now, seen, in.p.cpu)
 	seen.Running = in.tally.Running()

@@ -122,12 +122,14 @@ func (p *pool) markReady(in *instance) {
 		return
 	}
 	now := time.Now()
-	in.readyAt, in.lastUsed = now, now
+	in.readyAt = now
+	in.lastUsed = now
 	p.instances.attach(in)
 	if p.instances.ready == 1 {
 		p.queue.firstReady = now
 	}
-	p.meanCold, p.denied = average(p.meanCold, now.Sub(in.requestedAt)), denial{}
+	p.meanCold = average(p.meanCold, now.Sub(in.requestedAt))
+	p.denied = denial{}
 	in.replaces.endLocked(nil)
 	p.serveLocked()
 	p.queue.keepAll() // the rest are now queued behind running calls
@@ -156,7 +158,8 @@ func (d *startDemand) set(n int) {
 // start launches the instance and waits for READY. On error, no process is left
 // running.
 func (in *instance) start() error {
-	p, e := in.p, in.p.e
+	p := in.p
+	e := in.p.e
 	demand := startDemand{p: p, counted: 1}
 	defer demand.set(0)
 	if err := e.launch.compile(in.ctx, in.spec); err != nil {
@@ -228,7 +231,8 @@ func (in *instance) start() error {
 func (in *instance) startFailed(err error) error {
 	p := in.p
 	p.mu.Lock()
-	closed, stopped := p.closed, in.endingLocked()
+	closed := p.closed
+	stopped := in.endingLocked()
 	p.mu.Unlock()
 	switch {
 	case stopped || in.ctx.Err() != nil: // not the function's fault
@@ -249,7 +253,8 @@ func (in *instance) startFailed(err error) error {
 	// valid UTF-8.
 	cause := &StartError{Key: p.key, Reason: strings.ToValidUTF8(err.Error(), "\uFFFD"), Log: in.log.Tail(), Err: err}
 	if _, died := errors.AsType[*plugins.ExitError](err); died && in.exit != nil {
-		if cause.Reason = in.exit.Error(); !in.exit.OOM {
+		cause.Reason = in.exit.Error()
+		if !in.exit.OOM {
 			cause.Reason += " before it was ready"
 		}
 		killed := in.exit.Signal != 0 || in.exit.Reason != "" || in.exit.OOM
@@ -271,10 +276,12 @@ func (in *instance) startFailed(err error) error {
 		}
 	}
 	advice := sdkAdvice(cause.Reason + cause.Log)
-	cause.Reason, message = cause.Reason+advice, message+advice
+	cause.Reason = cause.Reason + advice
+	message = message + advice
 	p.mu.Lock()
 	p.failing.fail(time.Now(), in.requestedAt, cause.Type, cause.Reason)
-	failures, until := p.failing.failures, p.failing.until
+	failures := p.failing.failures
+	until := p.failing.until
 	p.mu.Unlock()
 	p.m.starts.WithLabelValues("failed").Inc()
 	in.log.Platform(message)
@@ -311,7 +318,8 @@ type crashLoop struct {
 // start together tend to fail together, so one requested before the last counted
 // failure is not counted again.
 func (c *crashLoop) fail(now, asked time.Time, errorType, reason string) {
-	c.errorType, c.reason = errorType, reason
+	c.errorType = errorType
+	c.reason = reason
 	if !c.last.IsZero() && asked.Before(c.last) {
 		return
 	}

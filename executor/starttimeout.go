@@ -42,7 +42,8 @@ func (in *instance) awaitStartTimeout(ctx context.Context, sampled func(waiting 
 	}
 	// With more weight than the running instances, a start would make their calls queue for further starts.
 	proc.DivideWeight(in.p.e.cpuShares.divisor(in.p.key.App))
-	step, longest := max(timeout/startSamples, time.Millisecond), LongestStart(timeout)
+	step := max(timeout/startSamples, time.Millisecond)
+	longest := LongestStart(timeout)
 	timeout += max(0, min(in.startPeriod, longest-timeout))
 	began := time.Now()
 	var idle time.Duration
@@ -55,7 +56,8 @@ func (in *instance) awaitStartTimeout(ctx context.Context, sampled func(waiting 
 			return nil
 		}
 		waiting := proc.Waiting()
-		if sampled(waiting); waiting {
+		sampled(waiting)
+		if waiting {
 			idle += interval
 		}
 	}

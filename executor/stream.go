@@ -67,7 +67,8 @@ func (st *stream) Close() error {
 
 // finish releases the slot after the stream returns EOF or an error.
 func (st *stream) finish(err error) {
-	s, took := st.s, time.Since(st.began)
+	s := st.s
+	took := time.Since(st.began)
 	_ = st.inner.Close() // Read already returned the error
 	switch {
 	case !errors.Is(err, io.EOF):

@@ -332,11 +332,14 @@ func (c *Config) checkProxies(errs *errdefs.Problems) {
 // forCluster returns the part of the cluster's configuration that needs no running node.
 func (c *Config) forCluster() cluster.Config {
 	out := cluster.DefaultConfig()
-	out.DataDir, out.Name, out.Logger = c.DataDir, c.Name, c.Logger
+	out.DataDir = c.DataDir
+	out.Name = c.Name
+	out.Logger = c.Logger
 	if !c.Debug { // debugTimeout is out of range
 		out.CheckRanges = appconfig.CheckRanges
 	}
-	out.Peer, out.Gossip = c.endpoint(c.Peer), c.endpoint(c.Gossip)
+	out.Peer = c.endpoint(c.Peer)
+	out.Gossip = c.endpoint(c.Gossip)
 	if c.gossipHost != "" {
 		out.Gossip.Advertise = c.gossipHost
 	}

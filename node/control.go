@@ -88,7 +88,8 @@ func (n *Node) localToken(caHash string) (string, error) {
 	if auth.WellFormed(secret) && wire.CAHash(secret) == caHash {
 		return secret, nil
 	}
-	if secret = auth.NewToken(caHash); n.credentials != nil {
+	secret = auth.NewToken(caHash)
+	if n.credentials != nil {
 		n.credentials.AddLocal(secret) // before a command can read it
 	}
 	if err := fsync.WriteFile(path, []byte(secret+"\n")); err != nil {

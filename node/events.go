@@ -85,7 +85,8 @@ func (n *Node) watchPolicies(ctx context.Context) error {
 // openDispatch creates the event dispatcher and the service for asynchronous calls.
 func (n *Node) openDispatch(context.Context) error {
 	out := egress.DefaultConfig()
-	out.Proxy, out.ClusterPort = n.proxy, n.isClusterPort
+	out.Proxy = n.proxy
+	out.ClusterPort = n.isClusterPort
 	out.Ceilings = func(app string) (ofApp, ofCluster netpolicy.List) {
 		rules := n.cluster.View().NetworkPolicy(state.AppName(app), nil)
 		return rules.AppCeiling, rules.ClusterCeiling
@@ -107,10 +108,23 @@ func (n *Node) openDispatch(context.Context) error {
 	}
 	cfg := dispatch.DefaultConfig()
 	n.notifier = n.newNotifier(sender)
-	cfg.Budget, cfg.Notify, cfg.Permit, cfg.Durable = n.budget, n.notifier.Send, n.permitDestination, n.durable.Work
-	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = n.events, n.connected, n.path, contentStore{n.quotas}, sender
-	cfg.Rules, cfg.Exists, cfg.Queue, cfg.MaxBody = n.triggers.Rule, n.triggers.Exists, n.triggers.Queue, n.cfg.MaxBody
-	cfg.Room, cfg.Logger, cfg.Registerer, cfg.Clock = n.quotas.Room, n.cfg.Logger, n.registry, n.cfg.Clock
+	cfg.Budget = n.budget
+	cfg.Notify = n.notifier.Send
+	cfg.Permit = n.permitDestination
+	cfg.Durable = n.durable.Work
+	cfg.Log = n.events
+	cfg.Store = n.connected
+	cfg.Invoker = n.path
+	cfg.Blobs = contentStore{n.quotas}
+	cfg.Sender = sender
+	cfg.Rules = n.triggers.Rule
+	cfg.Exists = n.triggers.Exists
+	cfg.Queue = n.triggers.Queue
+	cfg.MaxBody = n.cfg.MaxBody
+	cfg.Room = n.quotas.Room
+	cfg.Logger = n.cfg.Logger
+	cfg.Registerer = n.registry
+	cfg.Clock = n.cfg.Clock
 	if n.dispatch, err = dispatch.New(cfg); err != nil {
 		return err
 	}

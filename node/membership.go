@@ -27,7 +27,8 @@ func (n *Node) checkDataDir(ctx context.Context) error {
 		if tokenErr == nil && token.Cluster != id {
 			n.log.Warn().Msg("ignoring the join token of another cluster; to join that one, empty the data directory")
 		}
-		n.cfg.Init, n.cfg.Join = false, ""
+		n.cfg.Init = false
+		n.cfg.Join = ""
 	case !errors.Is(err, cluster.ErrNotInitialized), n.cfg.Rejoin != "":
 		return err
 	case n.cfg.Init:
@@ -50,7 +51,8 @@ func readJoinToken(text string) (pki.JoinToken, error) {
 		if err != nil {
 			return pki.JoinToken{}, fmt.Errorf("read join token: %w", err)
 		}
-		if text = string(raw); text == "" {
+		text = string(raw)
+		if text == "" {
 			return pki.JoinToken{}, fmt.Errorf("read join token: %s is empty", path)
 		}
 	}

@@ -83,7 +83,8 @@ type clusterPorts struct {
 
 // isClusterPort reports whether a member listens at an address.
 func (n *Node) isClusterPort(to netip.AddrPort) bool {
-	view, ports := n.cluster.View(), n.clusterPorts.Load()
+	view := n.cluster.View()
+	ports := n.clusterPorts.Load()
 	if ports == nil || ports.view != view {
 		ports = &clusterPorts{view: view, hosts: map[string][]string{}}
 		for _, m := range view.Members() {
@@ -94,7 +95,8 @@ func (n *Node) isClusterPort(to netip.AddrPort) bool {
 		}
 		n.clusterPorts.Store(ports)
 	}
-	hosts, ip := ports.hosts[strconv.Itoa(int(to.Port()))], to.Addr()
+	hosts := ports.hosts[strconv.Itoa(int(to.Port()))]
+	ip := to.Addr()
 	// This machine may have gained an address since it started.
 	known := ip.IsLoopback() || slices.Contains(hosts, ip.String())
 	return hosts != nil && (known || slices.Contains(interfaceAddresses(), ip))

@@ -229,8 +229,11 @@ func (n *Node) openSandbox(context.Context) (err error) {
 		return err
 	}
 	cfg := sandbox.DefaultConfig()
-	cfg.DataDir, cfg.Links, cfg.Logger = n.cfg.DataDir, runtimes.Links(n.cfg.DataDir, runtimes.Sources()), n.cfg.Logger
-	cfg.Gateway, cfg.Overrides = n.gateway, n.services.authority.TrustStores(runtimes.DefaultEnvironment()["SSL_CERT_FILE"])
+	cfg.Logger = n.cfg.Logger
+	cfg.Links = runtimes.Links(n.cfg.DataDir, runtimes.Sources())
+	cfg.DataDir = n.cfg.DataDir
+	cfg.Gateway = n.gateway
+	cfg.Overrides = n.services.authority.TrustStores(runtimes.DefaultEnvironment()["SSL_CERT_FILE"])
 	cfg.NormalPriority = n.cfg.NormalPriority
 	cfg.HostNetwork = n.cfg.Debug
 	sb, err := sandbox.New(cfg)
@@ -324,12 +327,15 @@ func (n *Node) clusterConfig() (cluster.Config, error) {
 		MemoryBytes: uint64(n.memory()), Runtimes: n.runtimes.Names(), SandboxLevel: int(n.sandbox.Level()),
 		Labels: n.cfg.Labels, NeverVote: n.cfg.NeverVote, Network: n.networkMode(), Addresses: n.ownAddresses(), Versions: n.runtimes.Versions(),
 	}
-	c.OnWarm, c.OnPeers, c.OnBadJoin = n.onWarm, n.onPeers, n.auditBadJoin
+	c.OnWarm = n.onWarm
+	c.OnPeers = n.onPeers
+	c.OnBadJoin = n.auditBadJoin
 	c.Exit = func(reason error) {
 		n.log.Error().Err(reason).Msg("disk failed, exiting so that a restart can recover")
 		n.cfg.Exit(exitDisk)
 	}
-	c.Clock, c.Registerer = n.cfg.Clock, n.registry
+	c.Clock = n.cfg.Clock
+	c.Registerer = n.registry
 	return c, nil
 }
 
@@ -364,24 +370,37 @@ func (n *Node) openScheduler(context.Context) (err error) {
 
 func (n *Node) openExecutor(context.Context) (err error) {
 	cfg := executor.DefaultConfig()
-	cfg.DataDir, cfg.Node, cfg.Sandbox = n.cfg.DataDir, string(n.cluster.ID()), n.sandbox
-	cfg.Code, cfg.Runtimes, cfg.JavaTrust = n.blobs.OpenCode, n.runtimes.Runtimes, n.services.authority.JavaStore
-	cfg.Host, cfg.OnWarm, cfg.Meter = n.hostCall, n.announceWarm, n.metered
+	cfg.DataDir = n.cfg.DataDir
+	cfg.Node = string(n.cluster.ID())
+	cfg.Sandbox = n.sandbox
+	cfg.Code = n.blobs.OpenCode
+	cfg.Runtimes = n.runtimes.Runtimes
+	cfg.JavaTrust = n.services.authority.JavaStore
+	cfg.Host = n.hostCall
+	cfg.OnWarm = n.announceWarm
+	cfg.Meter = n.metered
 	cfg.WarmElsewhere = n.warmElsewhere
 	cfg.MeterCPU = func(key executor.Key, used time.Duration) {
 		n.meter.AddCPU(key.App, key.Function, used, n.cfg.Clock.Now())
 	}
-	cfg.Share, cfg.Budget, cfg.Attach = n.lease.Share, n.budget, n.services.interceptor.Attach
-	cfg.Unseal, cfg.Scratch = n.keys.instances.Unseal, n.quotas.Scratch
+	cfg.Share = n.lease.Share
+	cfg.Budget = n.budget
+	cfg.Attach = n.services.interceptor.Attach
+	cfg.Unseal = n.keys.instances.Unseal
+	cfg.Scratch = n.quotas.Scratch
 	cfg.Created = func(key executor.Key) int64 { return sweep.Created(n.cluster.View(), versionKey(key)) }
 	if n.otlp != nil {
 		cfg.OnLog = n.otlp.Log
 	}
-	cfg.Memory, cfg.Overcommit, cfg.MaxBody = n.memory(), !n.cfg.NoOvercommit, int(n.cfg.MaxBody)
+	cfg.Memory = n.memory()
+	cfg.Overcommit = !n.cfg.NoOvercommit
+	cfg.MaxBody = int(n.cfg.MaxBody)
 	cfg.MaxCode = n.cfg.MaxCode
 	cfg.LogBytes = n.cfg.LogBytes
 	cfg.NoHealthChecks = n.cfg.Debug
-	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
+	cfg.Logger = n.cfg.Logger
+	cfg.Registerer = n.registry
+	cfg.Clock = n.cfg.Clock
 	n.exec, err = executor.New(cfg)
 	return err
 }
@@ -400,11 +419,16 @@ func (n *Node) openLink(context.Context) error {
 	}
 	n.onClose("peer link listener", func() error { _ = l.Close(); return nil })
 	cfg := peer.DefaultConfig()
-	cfg.Self, cfg.Listener, cfg.PeerID, cfg.Handler = n.cluster.ID(), l, peerOf, n.serveLink
-	cfg.Dial, cfg.Budget = n.dialLink, n.budget
+	cfg.Self = n.cluster.ID()
+	cfg.Listener = l
+	cfg.PeerID = peerOf
+	cfg.Handler = n.serveLink
+	cfg.Dial = n.dialLink
+	cfg.Budget = n.budget
 	cfg.OnState = n.sched.SetLink
 	cfg.BodyMax = int(n.cfg.MaxBody) + 64<<10
-	cfg.Logger, cfg.Registerer = n.cfg.Logger, n.registry
+	cfg.Logger = n.cfg.Logger
+	cfg.Registerer = n.registry
 	if n.link, err = peer.New(cfg); err != nil {
 		return err
 	}
@@ -437,7 +461,9 @@ func (n *Node) testFirstBlobStore(ctx context.Context) error {
 
 func (n *Node) openBlobs(ctx context.Context) (err error) {
 	cfg := n.cfg.forBlobs()
-	cfg.Tested, cfg.EventBlobs, cfg.Registerer = n.blobStoreTested, n.events.Blobs, n.registry
+	cfg.Tested = n.blobStoreTested
+	cfg.EventBlobs = n.events.Blobs
+	cfg.Registerer = n.registry
 	cfg.Watermark = n.diskWatermark()
 	cfg.Reserved = n.events.Group().Reserved
 	if n.blobs, err = clusterstore.Open(ctx, n.cluster, cfg); err != nil {
@@ -485,40 +511,70 @@ func (n *Node) openRetirer(context.Context) error {
 
 func (n *Node) openAPI(context.Context) error {
 	cfg := api.DefaultConfig()
-	cfg.Listener, cfg.Console = n.listener, n.console
-	cfg.Node, cfg.Build = n.cfg.Name, n.cfg.Build
-	cfg.Control, cfg.Code, cfg.Invoker = n.cluster, uploads{n.quotas, n.blobs}, n.path
+	cfg.Listener = n.listener
+	cfg.Console = n.console
+	cfg.Node = n.cfg.Name
+	cfg.Build = n.cfg.Build
+	cfg.Control = n.cluster
+	cfg.Code = uploads{n.quotas, n.blobs}
+	cfg.Invoker = n.path
 	backups := &backup.Writer{
 		Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Vault: n.keys.vault, Dir: n.cfg.DataDir,
 		Describe: n.lost.Describe,
 	}
 	n.backups = backup.NewScheduler(backups, n.log)
-	cfg.Backup, cfg.Backups = backups.Backup, n.backups
-	cfg.Inspector, cfg.Members, cfg.Instances = n.inspector, n.cluster, n.instances
-	cfg.Retirer, cfg.Lost = n.retirer, n.lost
-	cfg.AccessKeys, cfg.Async, cfg.Secrets, cfg.RotateKey = n.keys.access, n.async, n.keys.secrets, n.keys.vault.Rotate
-	cfg.Events, cfg.Publisher, cfg.Notifier, cfg.Connector = n.connected, n.services.publisher, n.notifier, n.connected.Manager
-	cfg.MaxBody, cfg.MaxCode, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.MaxCode, n.cfg.DrainTimeout
-	cfg.Logger, cfg.Registry, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
-	cfg.Tables, cfg.Storage, cfg.Audit = n.services.tables, n.quotas, n.audit
+	cfg.Backup = backups.Backup
+	cfg.Backups = n.backups
+	cfg.Inspector = n.inspector
+	cfg.Members = n.cluster
+	cfg.Instances = n.instances
+	cfg.Retirer = n.retirer
+	cfg.Lost = n.lost
+	cfg.AccessKeys = n.keys.access
+	cfg.Async = n.async
+	cfg.Secrets = n.keys.secrets
+	cfg.RotateKey = n.keys.vault.Rotate
+	cfg.Events = n.connected
+	cfg.Publisher = n.services.publisher
+	cfg.Notifier = n.notifier
+	cfg.Connector = n.connected.Manager
+	cfg.MaxBody = n.cfg.MaxBody
+	cfg.MaxCode = n.cfg.MaxCode
+	cfg.DrainTimeout = n.cfg.DrainTimeout
+	cfg.Logger = n.cfg.Logger
+	cfg.Registry = n.registry
+	cfg.Clock = n.cfg.Clock
+	cfg.Tables = n.services.tables
+	cfg.Storage = n.quotas
+	cfg.Audit = n.audit
 	cfg.Typed = n.services.typed
 	cfg.Backfills = n.inspector.Backfills
-	cfg.Scanner, cfg.Durable = n.scanner, n.durable
+	cfg.Scanner = n.scanner
+	cfg.Durable = n.durable
 	if n.cfg.Debug {
 		cfg.FunctionTimeout = debugTimeout
 	}
-	cfg.Budget, cfg.MaxConns = n.budget, n.cfg.maxConnections()
+	cfg.Budget = n.budget
+	cfg.MaxConns = n.cfg.maxConnections()
 	cfg.Proxies.Networks, _ = sender.ParseNetworks(n.cfg.TrustedProxies) // Validate has checked them
 	cfg.Proxies.Headers, _ = sender.ParseHeaders(n.cfg.TrustedHeaders)
 	cfg.ConsoleURL = strings.TrimSuffix(n.cfg.ConsoleURL, "/")
 	cfg.AllowPlain, _ = sender.ParseNetworks(n.cfg.AllowPlainHTTP)
-	cfg.CA, cfg.ClusterTLS = n.keys.ca, &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: n.keys.api.Get}
-	cfg.Tokens, cfg.Fresh, cfg.AwaitApplied = n.credentials, n.checkFresh, n.cluster.AwaitApplied
+	cfg.CA = n.keys.ca
+	cfg.ClusterTLS = &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: n.keys.api.Get}
+	cfg.Tokens = n.credentials
+	cfg.Fresh = n.checkFresh
+	cfg.AwaitApplied = n.cluster.AwaitApplied
 	cfg.Services = n.services.handlers()
 	inside := n.services.interceptor
-	cfg.PublicHost, cfg.AppsDomain, cfg.FunctionKeys = n.cfg.publicHost(), n.cfg.AppsDomain, inside.Keys
+	cfg.PublicHost = n.cfg.publicHost()
+	cfg.AppsDomain = n.cfg.AppsDomain
+	cfg.FunctionKeys = inside.Keys
 	cfg.Inside = map[net.Listener]*tls.Config{inside.Plain: nil, inside.Secure: n.services.authority.TLS()}
-	cfg.HTTP, cfg.HTTPS, cfg.Certificates, cfg.ACME = n.domains.http, n.domains.https, n.domains.certificates, n.domains.acme
+	cfg.HTTP = n.domains.http
+	cfg.HTTPS = n.domains.https
+	cfg.Certificates = n.domains.certificates
+	cfg.ACME = n.domains.acme
 	cfg.Files = &static.Server{Buckets: n.services.buckets, Unpack: n.exec.Unpack}
 	if n.cfg.TLSCert != "" {
 		var err error
@@ -526,7 +582,8 @@ func (n *Node) openAPI(context.Context) error {
 			return err
 		}
 	}
-	cfg.Forward, cfg.Forwarded = n.services.voters.Forward, n.services.voters.Listener
+	cfg.Forward = n.services.voters.Forward
+	cfg.Forwarded = n.services.voters.Listener
 	s, err := api.New(cfg)
 	if err != nil {
 		return err

@@ -222,7 +222,8 @@ func (r *sandboxRunner) Start(context.Context) error {
 		return err
 	}
 	// SETUP goes out before the handshake is read, so that a runtime loads the function meanwhile.
-	r.process, r.frames = spawned.Process, NewConn(spawned.Conn, r.cfg.ConnConfig)
+	r.process = spawned.Process
+	r.frames = NewConn(spawned.Conn, r.cfg.ConnConfig)
 	if spawned.Setup != nil {
 		_ = r.frames.Setup(spawned.Setup) // Ready reports a broken connection
 	}

@@ -235,7 +235,8 @@ func (c *Conn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 	if workers := c.workers.Load(); workers != nil {
 		return workers.invoke(ctx, call)
 	}
-	session, bulkConn := c.session, (*frame.Session)(nil)
+	session := c.session
+	bulkConn := (*frame.Session)(nil)
 	if len(call.Body) >= bulkThreshold && c.supportsBulk() {
 		var err error
 		if bulkConn, err = c.bulkPool.Get(ctx); err != nil {

@@ -116,7 +116,8 @@ func (w *watchedConn) Close() error {
 
 // open connects to the socket that the handshake names and dispenses the function.
 func (c *grpcConn) open(ctx context.Context, client *plugin.Client, r *sandboxRunner) (err error) {
-	h, dir := r.handshake, r.process.Dir()
+	h := r.handshake
+	dir := r.process.Dir()
 	path := filepath.Clean(h.address)
 	if h.network != "unix" || filepath.Dir(path) != dir {
 		return handshakeError("the plugin listens on %s address %.200q; listen on a Unix socket directly in $%s", h.network, h.address, SocketDirKey)
@@ -218,7 +219,8 @@ func (c *grpcConn) invoke(req *functionpb.InvokeRequest, deadline time.Time) (*R
 		return nil, &FunctionError{Type: "ResponseTooLarge", Message: fmt.Sprintf("output of %d bytes, %d allowed", len(resp.GetPayload()), c.cfg.MaxBody)}
 	}
 	reply := &Result{Body: resp.GetPayload()}
-	reply.ContentType, reply.Attributes = resp.GetContentType(), attributeList(resp.GetAttributes())
+	reply.ContentType = resp.GetContentType()
+	reply.Attributes = attributeList(resp.GetAttributes())
 	reply.Status = uint16(min(resp.GetStatus(), math.MaxUint16))
 	reply.Stats.Run = time.Since(began)
 	return reply, nil

@@ -53,7 +53,8 @@ func (c boundedCodec) Unmarshal(data mem.BufferSlice, v any) error {
 func attributeMap(list Attributes) map[string]string {
 	m := make(map[string]string, len(list))
 	for _, a := range list {
-		name, value := validText(a.Name), validText(a.Value)
+		name := validText(a.Name)
+		value := validText(a.Value)
 		if earlier, ok := m[name]; ok {
 			value = earlier + ", " + value
 		}

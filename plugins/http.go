@@ -150,7 +150,8 @@ func (c *Call) endsConnection(method string) bool {
 // writeCallFields writes the headers of a call that is not proxied. Its caller chooses
 // the attributes, so they must not affect the framing.
 func writeCallFields(b *bytes.Buffer, call *Call) {
-	h, others := http.Header{}, map[string]string{}
+	h := http.Header{}
+	others := map[string]string{}
 	for _, a := range call.Attributes {
 		name, isHeader := strings.CutPrefix(a.Name, AttributeHeaderPrefix)
 		name = http.CanonicalHeaderKey(name)

@@ -45,7 +45,8 @@ func parseUntagged(line []byte, now time.Time) LogLine {
 	plain := LogLine{Time: now, Message: string(line)}
 	if len(line) == 0 || line[0] != '{' {
 		if m := textLevel.FindStringSubmatch(plain.Message); m != nil {
-			plain.Level, plain.Message = strings.ToLower(m[1]), plain.Message[len(m[0]):]
+			plain.Level = strings.ToLower(m[1])
+			plain.Message = plain.Message[len(m[0]):]
 		} else {
 			plain.Level = levelInText(plain.Message)
 		}
@@ -74,7 +75,8 @@ func parseUntagged(line []byte, now time.Time) LogLine {
 
 // parseForeign reads the JSON of another logger. Without a level it may be any data, and stays as it is.
 func parseForeign(l LogLine, fields map[string]json.RawMessage) LogLine {
-	if l.Level = takeLevel(fields); l.Level == "" {
+	l.Level = takeLevel(fields)
+	if l.Level == "" {
 		return l
 	}
 	for _, key := range []string{"msg", "message", "event", "Message", "@m", "@mt"} {

@@ -51,7 +51,8 @@ func newWebConn(ctx context.Context, runtime *Conn, process Process) (*webConn, 
 		return nil, fmt.Errorf("connect to the http runtime: %w", err)
 	}
 	c := &webConn{Conn: runtime, settled: make(chan struct{})}
-	c.pool.runtime, c.pool.dials = conn.(*net.UnixConn), make(chan struct{}, maxDials)
+	c.pool.runtime = conn.(*net.UnixConn)
+	c.pool.dials = make(chan struct{}, maxDials)
 	close(c.settled)
 	return c, nil
 }
@@ -73,7 +74,8 @@ func (c *webConn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	began, replayable := time.Now(), call.Replayable()
+	began := time.Now()
+	replayable := call.Replayable()
 	conn, err := c.pool.get(ctx, call.Deadline, replayable)
 	caller := ctx
 	if call.RunToEnd && err == nil {
@@ -167,7 +169,8 @@ func (x *webExchange) roundTrip(call *Call, head []byte, method string) error {
 	x.watch(x.ctx)
 	_ = x.conn.SetDeadline(call.Deadline) // reads and writes report a closed connection
 	x.conn.reader.Reset(readerFunc(x.receive))
-	upload, size := call.Upload, len(head)+len(call.Body)
+	upload := call.Upload
+	size := len(head) + len(call.Body)
 	if len(call.Body) > MaxBufferedRequest {
 		upload = &Upload{Source: bytes.NewReader(bytes.Clone(call.Body)), Length: int64(len(call.Body))}
 	} else {
@@ -192,7 +195,9 @@ func (x *webExchange) roundTrip(call *Call, head []byte, method string) error {
 		case upload == nil || upload.Length != 0:
 			return errors.New("status 101 without a request to upgrade")
 		default:
-			response.Body, response.ContentLength, x.response = io.NopCloser(x.conn.reader), -1, response
+			x.response = response
+			response.ContentLength = -1
+			response.Body = io.NopCloser(x.conn.reader)
 			x.longLived.Store(true)
 			x.startUpload(upload)
 		}
@@ -208,7 +213,8 @@ func (x *webExchange) receive(p []byte) (int, error) {
 		return 0, fmt.Errorf("the response header exceeds %d bytes", maxResponseHead)
 	}
 	n, err := x.conn.read(p, x.received > 0)
-	if x.received += n; n > 0 {
+	x.received += n
+	if n > 0 {
 		x.c.reads.Add(1)
 	}
 	return n, err
@@ -266,8 +272,11 @@ func (x *webExchange) Write(p []byte) (int, error) {
 
 // result converts the response, and either reads its body or leaves it to the stream.
 func (x *webExchange) result(call *Call) (*Result, error) {
-	response, out, cfg := x.response, &x.out, &x.c.cfg
-	out.Status, out.ContentType = uint16(response.StatusCode), response.Header.Get("Content-Type")
+	response := x.response
+	out := &x.out
+	cfg := &x.c.cfg
+	out.Status = uint16(response.StatusCode)
+	out.ContentType = response.Header.Get("Content-Type")
 	for name := range response.Trailer {
 		response.Header.Add("Trailer", name)
 	}

@@ -57,7 +57,8 @@ func (p *webPool) get(ctx context.Context, deadline time.Time, replayable bool) 
 	for s := p.pop(); s != nil; s = p.pop() {
 		s.uses++
 		worn := s.idleSince.Sub(s.opened) >= maxAge && s.uses >= minUses
-		fresh, safe := time.Since(s.idleSince) < s.maxIdle && !worn, replayable || !p.closesSilently.Load()
+		fresh := time.Since(s.idleSince) < s.maxIdle && !worn
+		safe := replayable || !p.closesSilently.Load()
 		if fresh && safe && p.usable(s, replayable) {
 			return s, nil
 		}
@@ -90,7 +91,8 @@ func (p *webPool) usable(s *serverConn, replayable bool) bool {
 		_ = s.SetReadDeadline(s.idleSince.Add(probation))
 		p.keepsAlive.Store(s.raw.Read(peek) != nil)
 	}
-	if _ = s.raw.Control(func(fd uintptr) { peek(fd) }); errors.Is(err, unix.EAGAIN) {
+	_ = s.raw.Control(func(fd uintptr) { peek(fd) })
+	if errors.Is(err, unix.EAGAIN) {
 		return true
 	}
 	p.closesSilently.Store(true)
@@ -113,7 +115,8 @@ func idleLimit(h http.Header) time.Duration {
 func (p *webPool) put(s *serverConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s.idleSince, p.idle = time.Now(), append(p.idle, s)
+	p.idle = append(p.idle, s)
+	s.idleSince = time.Now()
 	if s.expiry == nil {
 		s.expiry = time.AfterFunc(s.maxIdle, func() { p.expire(s) })
 		return
@@ -166,7 +169,8 @@ func (p *webPool) dial(ctx context.Context, deadline time.Time) (*serverConn, er
 }
 
 func (p *webPool) receive() (*serverConn, error) {
-	one, oob := make([]byte, 1), make([]byte, unix.CmsgLen(4)) // the kernel drops further descriptors
+	one := make([]byte, 1)
+	oob := make([]byte, unix.CmsgLen(4)) // the kernel drops further descriptors
 	if _, err := p.runtime.Write(one); err != nil {
 		return nil, err
 	}
@@ -247,5 +251,6 @@ func (s *serverConn) write(p []byte) (err error) {
 }
 
 func (s *serverConn) close() {
-	_, _ = s.SetLinger(-1), s.Close() // with SO_LINGER, the instance could make Close block
+	_ = s.SetLinger(-1) // with SO_LINGER, the instance could make Close block
+	_ = s.Close()
 }

@@ -64,7 +64,8 @@ type workerGrant struct {
 
 func newWorkerPool(main *Conn, setup *Setup, limit int) *workerPool {
 	p := &workerPool{main: main, setup: *setup, limit: limit, all: map[uint64]*Worker{}}
-	p.setup.Concurrency, p.setup.Env = 1, nil // a worker inherits its environment
+	p.setup.Concurrency = 1
+	p.setup.Env = nil // a worker inherits its environment
 	return p
 }
 
@@ -109,7 +110,8 @@ func (p *workerPool) invoke(ctx context.Context, call *Call) (*Result, error) {
 	const attempts = 3 // an idle worker may have died unnoticed
 	for attempt := 1; ; attempt++ {
 		w := call.Worker
-		if call.Worker = nil; w == nil {
+		call.Worker = nil
+		if w == nil {
 			var err error
 			if w, err = p.get(ctx, call.Deadline); err != nil {
 				return nil, err
@@ -262,7 +264,8 @@ func (p *workerPool) put(w *Worker) {
 		p.waiting = p.waiting[1:]
 	default:
 		w.idleSince = time.Now()
-		if p.idle = append(p.idle, w); p.ready > 1 && p.trimming == nil {
+		p.idle = append(p.idle, w)
+		if p.ready > 1 && p.trimming == nil {
 			p.trimming = time.AfterFunc(workerIdleTTL, p.trim)
 		}
 	}
@@ -361,7 +364,8 @@ func (p *workerPool) start() (w *Worker, number uint64, _ error) {
 	p.passing.Lock()
 	p.mu.Lock()
 	p.last++
-	number, p.all[p.last] = p.last, w
+	number = p.last
+	p.all[p.last] = w
 	p.mu.Unlock()
 	err = p.main.session.SendBulkConn(theirs)
 	p.passing.Unlock()
@@ -436,7 +440,8 @@ func newWorkerStream(p *workerPool, w *Worker, inner *replyStream, call *Call) *
 
 // release returns the worker, or nil if it was released before.
 func (s *workerStream) release() (w *Worker) {
-	if w, s.worker = s.worker, nil; s.timer != nil {
+	w, s.worker = s.worker, nil
+	if s.timer != nil {
 		s.timer.Stop()
 	}
 	return w
@@ -451,7 +456,8 @@ func (s *workerStream) Read(b []byte) (int, error) {
 		s.pool.put(s.release())
 	case errors.As(err, new(*ExitError)):
 		w := s.release()
-		s.stopped, err = w.exited, s.pool.explainExit(w, err)
+		s.stopped = w.exited
+		err = s.pool.explainExit(w, err)
 	}
 	return n, err
 }

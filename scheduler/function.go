@@ -66,11 +66,13 @@ func (f *function) setWarmLocked(index int32, warm bool) {
 	}
 	if !warm {
 		f.warmSet.clear(index)
-		at, last := slices.Index(f.warm, index), len(f.warm)-1
+		at := slices.Index(f.warm, index)
+		last := len(f.warm) - 1
 		f.warm[at] = f.warm[last]
 		f.warm = f.warm[:last]
 		if e := f.estimates[index]; e != nil {
-			e.instances, e.slots = 0, 0
+			e.instances = 0
+			e.slots = 0
 		}
 		return
 	}
@@ -85,7 +87,9 @@ func (f *function) refreshLocked(s *Scheduler, t *table, v *state.Version, a *st
 	if current && (f.complete || len(f.order) >= want) {
 		return
 	}
-	f.table, f.version, f.assignment = t, v, a
+	f.table = t
+	f.version = v
+	f.assignment = a
 	f.allowed = t.runners(&s.registry, v, a)
 	f.concurrency = cmp.Or(f.concurrency, int(v.Config.GetConcurrency()), state.SharedConcurrency)
 	limit := max(orderFirst, 2*want)

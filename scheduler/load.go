@@ -21,7 +21,8 @@ func ShouldTake(l capacity.Load, cpus int, force bool) bool {
 	if l.Instances == 0 {
 		return l.Busy < cpus && l.Queued < cpus*max(l.Concurrency, coldCalls)
 	}
-	b, cost := backlogOf(&l, cpus), assumed(l.Cost)
+	b := backlogOf(&l, cpus)
+	cost := assumed(l.Cost)
 	return b.delay(&cost) <= capacity.Delay
 }
 

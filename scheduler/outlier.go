@@ -49,7 +49,8 @@ type Outlier struct {
 
 // Outliers returns the outliers of the last five minutes, in no particular order.
 func (s *Scheduler) Outliers(now time.Time) (all []Outlier) {
-	nodes, at := s.registry.snapshot(), s.nanos(now)
+	nodes := s.registry.snapshot()
+	at := s.nanos(now)
 	for i := range s.shards {
 		sh := &s.shards[i]
 		sh.mu.RLock()
@@ -138,14 +139,17 @@ func (o *outliers) succeeded(d *Decision, now int64) {
 		if !n.confirmed {
 			failures = min(n.streak, o.threshold())
 		}
-		n.ejected, n.streak = false, 0
+		n.ejected = false
+		n.streak = 0
 		o.nodes = slices.DeleteFunc(o.nodes, func(n failing) bool { return n.streak == 0 && !n.recent(now) })
 	}
 	o.successes++
 	o.pause = 0
-	o.failures, o.calls = o.failures+float64(failures), o.calls+float64(failures+1)
+	o.calls = o.calls + float64(failures+1)
+	o.failures = o.failures + float64(failures)
 	if o.calls > 2*failureWindow {
-		o.failures, o.calls = o.failures/2, o.calls/2
+		o.failures = o.failures / 2
+		o.calls = o.calls / 2
 	}
 }
 
@@ -165,18 +169,24 @@ func (f *function) failedLocked(d *Decision, now int64) {
 	switch {
 	case n.ejected:
 		if d.probe && worksElsewhere {
-			n.confirmed, n.confirmedAt, n.successes = true, now, o.successes
+			n.confirmed = true
+			n.confirmedAt = now
+			n.successes = o.successes
 		}
 	case n.streak < o.threshold(), o.pause > 0 && now < o.pauseEnd:
 	case f.hasRunnersLocked(2*(o.ejected+1)) && (worksElsewhere || o.provisional() < maxProvisional):
 		// The node may have had all the calls. Ejecting it shows whether others do better.
-		n.ejected, n.successes, n.interval, n.probeAt = true, o.successes, minProbeInterval, now+int64(minProbeInterval)
+		n.ejected = true
+		n.successes = o.successes
+		n.interval = minProbeInterval
+		n.probeAt = now + int64(minProbeInterval)
 		o.ejected++
 		o.unprobed = 0
 	case worksElsewhere:
 		n.streak = 0 // half of the nodes are ejected; the next streak needs new evidence
 	default: // the version fails everywhere
-		o.nodes, o.ejected = o.nodes[:0], 0
+		o.nodes = o.nodes[:0]
+		o.ejected = 0
 		o.pause = min(max(2*o.pause, minProbeInterval), maxProbeInterval)
 		o.pauseEnd = now + int64(o.pause)
 	}
@@ -196,7 +206,8 @@ func (o *outliers) provisional() (count int) {
 func (f *function) hasRunnersLocked(want int) bool {
 	for _, n := range f.table.nodes {
 		if f.allowed.has(n.index) && n.routable() {
-			if want--; want == 0 {
+			want--
+			if want == 0 {
 				return true
 			}
 		}
@@ -210,7 +221,8 @@ func (p *placement) decideAround() (Decision, error) {
 	if d, ok := p.probe(); ok {
 		return d, nil
 	}
-	p.avoid, p.skipEjected = p.q.Avoid, true
+	p.avoid = p.q.Avoid
+	p.skipEjected = true
 	d, err := p.decide()
 	if p.q.Saturated {
 		return d, err
@@ -235,11 +247,13 @@ func (p *placement) shuns(n *node) bool {
 // probe sends the call to an ejected node that is due for one. A retry is never a probe,
 // and a call with an affinity key probes only its own node.
 func (p *placement) probe() (Decision, bool) {
-	o, self := &p.f.outliers, p.s.self
+	o := &p.f.outliers
+	self := p.s.self
 	if p.q.Avoid != "" || len(p.q.Exclude)+len(p.q.Overloaded) > 0 {
 		return Decision{}, false
 	}
-	if o.unprobed++; o.unprobed < probeEvery {
+	o.unprobed++
+	if o.unprobed < probeEvery {
 		return Decision{}, false
 	}
 	here := p.here()
@@ -262,8 +276,10 @@ func (p *placement) probe() (Decision, bool) {
 		return Decision{}, false
 	}
 	due.interval = min(2*due.interval, maxProbeInterval)
-	due.probeAt, o.unprobed = p.now+int64(due.interval), 0
+	due.probeAt = p.now + int64(due.interval)
+	o.unprobed = 0
 	d := p.to(due.index, ReasonProbe)
-	d.Force, d.probe = true, true
+	d.Force = true
+	d.probe = true
 	return d, true
 }

@@ -130,7 +130,8 @@ func (s *Scheduler) Place(q *Query) (Decision, error) {
 	if q.Pinned != "" {
 		index, ok := p.retryable(q.Pinned)
 		if q.Pinned == s.self.id {
-			index, ok = s.self.index, p.here()
+			index = s.self.index
+			ok = p.here()
 		}
 		if ok {
 			d := p.to(index, ReasonSession)
@@ -201,7 +202,8 @@ func (p *placement) keyed() bool {
 
 // decide implements the steps in the package comment.
 func (p *placement) decide() (Decision, error) {
-	self, here := p.s.self, p.here()
+	self := p.s.self
+	here := p.here()
 	if p.keyed() {
 		if index, ok := p.home(here); ok {
 			d := p.to(index, ReasonKey)

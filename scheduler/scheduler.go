@@ -71,7 +71,8 @@ func (s *Scheduler) WarmElsewhere(hash uint64) (another, earlier bool) {
 	defer f.mu.Unlock()
 	nodes := s.registry.snapshot()
 	for _, index := range f.warm {
-		n, e := nodes[index], f.estimates[index]
+		n := nodes[index]
+		e := f.estimates[index]
 		ready := (e == nil || !e.starting) && !f.outliers.isEjected(index)
 		if ready && n != s.self && n.routable() {
 			another = true
@@ -105,7 +106,8 @@ func (s *Scheduler) Sent(d Decision) {
 
 // Done records the outcome of a sent call.
 func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
-	f, at := d.function, s.nanos(now)
+	f := d.function
+	at := s.nanos(now)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	e := f.estimateLocked(d.index)
@@ -116,7 +118,8 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 		d.node.observeRoundTrip(int64(out.Hop))
 	}
 	if out.Refused {
-		e.full, e.at = true, at
+		e.full = true
+		e.at = at
 	} else {
 		d.node.progressAt.Store(at)
 	}
@@ -160,7 +163,8 @@ func (s *Scheduler) function(hash uint64) *function {
 	}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if f = sh.functions[hash]; f == nil {
+	f = sh.functions[hash]
+	if f == nil {
 		if len(sh.functions) >= s.cfg.FunctionsMax/shardCount {
 			sh.evictLocked()
 		}

@@ -43,8 +43,10 @@ func (s *Store) Usage() Usage {
 		u.Err = s.uploadErr
 	}
 	for _, e := range s.entries {
-		if u.Bytes += e.size; remote && !e.remote {
-			u.Pending, u.PendingBytes = u.Pending+1, u.PendingBytes+e.size
+		u.Bytes += e.size
+		if remote && !e.remote {
+			u.Pending = u.Pending + 1
+			u.PendingBytes = u.PendingBytes + e.size
 		}
 	}
 	return u
@@ -59,7 +61,8 @@ func (s *Store) hold(d Digest) (release func()) {
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.held[d]--; s.held[d] == 0 {
+		s.held[d]--
+		if s.held[d] == 0 {
 			delete(s.held, d)
 		}
 		if e := s.entries[d]; e != nil {
@@ -74,7 +77,8 @@ func (s *Store) cache(ctx context.Context, st *tempBlob, d Digest) error {
 	if err := st.commit(ctx, d); err != nil {
 		return err
 	}
-	if s.markRemote(d, st.size); s.room.Add(-st.size) < 0 {
+	s.markRemote(d, st.size)
+	if s.room.Add(-st.size) < 0 {
 		s.evict(0)
 	}
 	return nil
@@ -124,7 +128,8 @@ func (s *Store) evict(need int64) {
 		cached := e != nil && e.remote
 		if cached && s.held[d] == 0 && s.fs.Remove(s.path(d)) == nil {
 			delete(s.entries, d)
-			need, total = need-e.size, total-e.size
+			need = need - e.size
+			total = total - e.size
 			s.metrics.evicted.Inc()
 		}
 		s.mu.Unlock()

@@ -149,7 +149,9 @@ func (s *Store) Census(ctx context.Context, fresh bool) (_ Census, err error) {
 		if now := s.roster(ctx); !maps.Equal(now.nodes, c.roster.nodes) || now.durable != c.roster.durable || now.remote != c.roster.remote {
 			s.Wake()
 			c = new(*c)
-			c.Outdated, c.Tolerance, c.ZoneMayFail = true, 0, false
+			c.Outdated = true
+			c.Tolerance = 0
+			c.ZoneMayFail = false
 		}
 	}
 	return s.withProgress(c.Census), nil
@@ -175,7 +177,8 @@ func (s *Store) roster(ctx context.Context) roster {
 	found := make([]presence, len(members))
 	var probes sync.WaitGroup
 	for i, node := range members {
-		if found[i].Member = s.cfg.Member(node); s.liveRank(node) == 0 {
+		found[i].Member = s.cfg.Member(node)
+		if s.liveRank(node) == 0 {
 			probes.Go(func() {
 				inv, err := s.list(ctx, node, shardCount)
 				found[i].responds, found[i].epoch, found[i].full = err == nil, inv.Epoch, inv.Full
@@ -236,7 +239,8 @@ func (s *Store) take(ctx context.Context, c, last *census) error {
 	s.large.Store(len(named) > cheapCensus)
 	slices.SortFunc(named, compare)
 	named = slices.Compact(named)
-	c.Blobs, c.roster = len(named), s.roster(ctx)
+	c.Blobs = len(named)
+	c.roster = s.roster(ctx)
 	held := s.inventories(ctx, c.roster, named)
 	for node, p := range c.roster.nodes {
 		p.responds = held[node] != nil // otherwise the census would outlast the node's recovery
@@ -314,7 +318,8 @@ func (s *Store) confirmAbsent(ctx context.Context, c *census, absent []Digest) e
 	if certain {
 		c.Lost = len(absent)
 	} else if c.Unavailable = len(absent); len(absent) > 0 {
-		c.Tolerance, c.ZoneMayFail = 0, false
+		c.Tolerance = 0
+		c.ZoneMayFail = false
 	}
 	c.Absent = absent[:min(len(absent), absentMax)]
 	return nil
@@ -342,7 +347,9 @@ type holder struct {
 
 func (s *Store) newTally(c, last *census, held map[string][]bool) *tally {
 	t := &tally{census: c, store: s, last: cmp.Or(last, &census{})}
-	c.Stranded, c.short, c.unreachable = map[string]int{}, map[Digest]bool{}, map[string]time.Time{}
+	c.Stranded = map[string]int{}
+	c.short = map[Digest]bool{}
+	c.unreachable = map[string]time.Time{}
 	c.work = map[string]*[ownerCount + 1][]Digest{}
 	// A write that is newer than the census has this many replicas, less one for each node that
 	// may have taken it and then failed.
@@ -372,8 +379,10 @@ func (s *Store) newTally(c, last *census, held map[string][]bool) *tally {
 			t.targets++
 		}
 	}
-	if c.Tolerance, c.ZoneMayFail = max(recent-1, 0), recent > 1; c.roster.remote {
-		c.Tolerance, c.ZoneMayFail = math.MaxInt32, true
+	c.Tolerance, c.ZoneMayFail = max(recent-1, 0), recent > 1
+	if c.roster.remote {
+		c.Tolerance = math.MaxInt32
+		c.ZoneMayFail = true
 	}
 	return t
 }
@@ -387,8 +396,10 @@ func (t *tally) add(at int, d Digest) {
 		if h := &t.holders[i]; h.has[at] {
 			otherZone := zone != "" && h.Zone != "" && h.Zone != zone
 			spread = spread || otherZone // a node without one may be in any
-			if copies, zone = copies+1, cmp.Or(h.Zone, zone); !h.Leaving {
-				staying, heir = staying+1, h.id
+			copies, zone = copies+1, cmp.Or(h.Zone, zone)
+			if !h.Leaving {
+				staying = staying + 1
+				heir = h.id
 			}
 		} else if !h.Leaving && !h.full && !h.failing {
 			room++
@@ -398,7 +409,8 @@ func (t *tally) add(at int, d Digest) {
 		t.absent = append(t.absent, d)
 		return
 	}
-	t.Tolerance, t.ZoneMayFail = min(t.Tolerance, copies-1), t.ZoneMayFail && spread
+	t.Tolerance = min(t.Tolerance, copies-1)
+	t.ZoneMayFail = t.ZoneMayFail && spread
 	stranded := copies > staying && (t.roster.remote || staying < max(1, min(ownerCount, staying+room)))
 	atRisk := copies > staying || len(t.Unreachable) > 0
 	soleCopy := staying == 1 && !t.roster.remote
@@ -419,7 +431,8 @@ func (t *tally) add(at int, d Digest) {
 		return
 	}
 	if copies < t.Wanted {
-		if t.Short++; t.last.short[d] || len(t.last.short) == absentMax {
+		t.Short++
+		if t.last.short[d] || len(t.last.short) == absentMax {
 			t.Lasting++
 		}
 		if len(t.short) < absentMax {
@@ -460,11 +473,13 @@ func (t *tally) plan(at int, d Digest, copies int, urgent bool) {
 		case p.full:
 			continue
 		default:
-			if t.assign(node, d, copies); t.holders[i].failing {
+			t.assign(node, d, copies)
+			if t.holders[i].failing {
 				continue // it keeps trying, but another node stands in
 			}
 		}
-		if owners++; owners == ownerCount {
+		owners++
+		if owners == ownerCount {
 			return
 		}
 	}

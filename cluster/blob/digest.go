@@ -98,7 +98,8 @@ func Rank(d Digest, nodes []string) []string {
 
 // Spread reorders a ring so that it visits every zone before it returns to one.
 func Spread(ring []string, zone func(node string) string) []string {
-	turn, seen := make(map[string]int, len(ring)), map[string]int{}
+	turn := make(map[string]int, len(ring))
+	seen := map[string]int{}
 	for _, node := range ring {
 		turn[node] = seen[zone(node)]
 		seen[zone(node)]++

@@ -103,7 +103,8 @@ func (s *Store) pull(ctx context.Context, d Digest, nodes []string) error {
 			}
 			causes = append(causes, fmt.Errorf("node %s: %w", node, err))
 		}
-		if nodes = again; len(nodes) == 0 {
+		nodes = again
+		if len(nodes) == 0 {
 			break
 		}
 	}
@@ -284,8 +285,10 @@ func (r *stream) next() (err error) {
 // failOver reads the first chunk from another node. With a remote store it caches the whole
 // blob instead, because only a whole blob can be verified.
 func (r *stream) failOver() (err error) {
-	if r.local = nil; r.store.usesRemote() {
-		if r.loads++; r.loads > fetchRounds {
+	r.local = nil
+	if r.store.usesRemote() {
+		r.loads++
+		if r.loads > fetchRounds {
 			return fmt.Errorf("the cached copy in %s is damaged again and again; check the disk", r.store.cfg.Dir)
 		}
 		defer r.store.hold(r.digest)()
@@ -302,7 +305,8 @@ func (r *stream) failOver() (err error) {
 	}
 	ring := r.store.others(r.digest)
 	near := min(nearOwners, len(ring))
-	r.nodes, r.buf = slices.Clone(ring[:near]), make([]byte, r.store.cfg.ChunkSize)
+	r.nodes = slices.Clone(ring[:near])
+	r.buf = make([]byte, r.store.cfg.ChunkSize)
 	err = r.nextRemote()
 	if err != nil && r.ctx.Err() == nil && len(ring) > near {
 		// As in fetch, a non-owner may have a replica.
@@ -329,7 +333,8 @@ func (r *stream) nextRemote() error {
 			err = fmt.Errorf("%w: %d bytes at %d of %d", ErrBadChunk, n, r.offset, size)
 		}
 		if err == nil {
-			r.rest, r.size = r.buf[:n], size
+			r.rest = r.buf[:n]
+			r.size = size
 			r.offset += int64(n)
 			return nil
 		}

@@ -73,7 +73,8 @@ func (g *flights) do(ctx context.Context, key flightKey, load func(context.Conte
 	case <-ctx.Done():
 	}
 	g.mu.Lock()
-	if fl.waiters--; fl.waiters == 0 {
+	fl.waiters--
+	if fl.waiters == 0 {
 		fl.cancel()
 		// Later callers must not join a canceled load.
 		g.removeLocked(key, fl)

@@ -50,7 +50,8 @@ func (s *Store) nowhere(ctx context.Context, digests []Digest) (absent []Digest,
 						delete(left, batch[i])
 					}
 				}
-				if certain = certain && answered; len(left) == 0 {
+				certain = certain && answered
+				if len(left) == 0 {
 					cancel() // a slow node no longer matters
 				}
 				mu.Unlock()
@@ -63,7 +64,8 @@ func (s *Store) nowhere(ctx context.Context, digests []Digest) (absent []Digest,
 
 // notInRemote returns those of some blobs that the remote store lacks, in order.
 func (s *Store) notInRemote(ctx context.Context, digests []Digest) ([]Digest, error) {
-	left, prefixes := setOf(digests), []string{remoteDir}
+	left := setOf(digests)
+	prefixes := []string{remoteDir}
 	if len(digests) <= hasFew {
 		prefixes = nil
 		for _, d := range digests {

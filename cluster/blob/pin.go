@@ -25,7 +25,8 @@ const (
 func (s *Store) Pin(d Digest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.pins[d]++; s.pins[d] == 1 {
+	s.pins[d]++
+	if s.pins[d] == 1 {
 		s.unleased[d] = true
 	}
 }
@@ -34,7 +35,8 @@ func (s *Store) Pin(d Digest) {
 func (s *Store) Unpin(d Digest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.pins[d]--; s.pins[d] == 0 {
+	s.pins[d]--
+	if s.pins[d] == 0 {
 		delete(s.pins, d)
 		delete(s.unleased, d)
 	}
@@ -63,7 +65,8 @@ func (s *Store) renewLoop(ctx context.Context) {
 		pinned := slices.Collect(maps.Keys(s.unleased))
 		clear(s.unleased)
 		if time.Since(renewed) >= leaseTime/3 {
-			pinned, renewed = slices.Collect(maps.Keys(s.pins)), time.Now()
+			pinned = slices.Collect(maps.Keys(s.pins))
+			renewed = time.Now()
 		}
 		s.mu.Unlock()
 		byNode := map[string][]Digest{}

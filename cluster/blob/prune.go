@@ -53,7 +53,8 @@ func (s *Store) collectLoop(ctx context.Context) {
 // restart or another Put of the blob resets it.
 func (s *Store) Collect(ctx context.Context) (deleted int, err error) {
 	// The references are only known to be as recent as the start of the query.
-	begun, grace := time.Now(), s.cfg.GCAfter
+	begun := time.Now()
+	grace := s.cfg.GCAfter
 	if s.LowOnSpace() {
 		grace = lowDiskGrace
 	}

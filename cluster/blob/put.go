@@ -38,7 +38,8 @@ func (s *Store) PutPinned(ctx context.Context, r io.Reader) (_ Digest, _ int64, 
 		st.discard()
 		return Digest{}, 0, fmt.Errorf("put blob: %w", err)
 	}
-	d, size := st.digest(), st.size
+	d := st.digest()
+	size := st.size
 	s.Pin(d)
 	defer func() {
 		if err != nil {
@@ -77,7 +78,8 @@ func (s *Store) replicate(ctx context.Context, d Digest, size int64) error {
 	if len(candidates) == 0 {
 		candidates = []string{s.cfg.Self} // not yet a member: a cluster of one
 	}
-	need, want := s.durable(len(candidates)), min(ownerCount, len(candidates))
+	need := s.durable(len(candidates))
+	want := min(ownerCount, len(candidates))
 	// Each sender has a chunk and its encoded copy.
 	if err := budget.From(ctx).Cover(int64(3*(want-1)) * min(size, int64(s.cfg.ChunkSize))); err != nil {
 		return err
@@ -85,11 +87,13 @@ func (s *Store) replicate(ctx context.Context, d Digest, size int64) error {
 	sending, cancel := context.WithCancel(s.flights.base)
 	detach := context.AfterFunc(ctx, cancel)
 	results := make(chan error, len(candidates)) // no sender blocks
-	failed, busy := &NotDurableError{Digest: d, Need: need}, 0
+	failed := &NotDurableError{Digest: d, Need: need}
+	busy := 0
 	for failed.Have < need {
 		for len(candidates) > 0 && sending.Err() == nil && failed.Have+busy < want && (failed.Have+busy < need || s.liveRank(candidates[0]) == 0) {
 			node := candidates[0]
-			candidates, busy = candidates[1:], busy+1
+			candidates = candidates[1:]
+			busy = busy + 1
 			if !s.flights.spawn(func() { results <- s.sendTo(sending, node, d, size) }) {
 				results <- ErrClosed
 			}

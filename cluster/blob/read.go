@@ -32,9 +32,11 @@ func (c *checksums) Write(p []byte) (int, error) {
 		if filled == 0 {
 			c.blocks = append(c.blocks, 0)
 		}
-		n, last := min(len(rest), blockSize-filled), &c.blocks[len(c.blocks)-1]
+		n := min(len(rest), blockSize-filled)
+		last := &c.blocks[len(c.blocks)-1]
 		*last = updateCRC(*last, rest[:n])
-		c.size, rest = c.size+int64(n), rest[n:]
+		c.size = c.size + int64(n)
+		rest = rest[n:]
 	}
 	return len(p), nil
 }
@@ -76,7 +78,8 @@ func (r *replica) readFull(p []byte, offset int64) error {
 			return err
 		}
 		n := copy(p, data)
-		p, offset = p[n:], offset+int64(n)
+		p = p[n:]
+		offset = offset + int64(n)
 	}
 	return nil
 }
@@ -126,7 +129,8 @@ func (s *Store) readError(ctx context.Context, d Digest, err error) error {
 	default:
 		return fmt.Errorf("read blob %s: %w", d, err)
 	}
-	if lost.Unavailable = true; s.allAlive() && s.cfg.Sync(ctx) == nil {
+	lost.Unavailable = true
+	if s.allAlive() && s.cfg.Sync(ctx) == nil {
 		absent, all := s.nowhere(ctx, []Digest{d})
 		onNoNode := all && len(absent) > 0
 		if onNoNode && lost.Remote && !errors.Is(lost.Cause, ErrMismatch) {
@@ -155,7 +159,8 @@ func (s *Store) openWhole(ctx context.Context, d Digest) (*os.File, error) {
 // openLocal opens this node's replica. The first use after a restart hashes the file.
 func (s *Store) openLocal(ctx context.Context, d Digest) (*replica, error) {
 	s.mu.Lock()
-	e, closed := s.entries[d], s.closed
+	e := s.entries[d]
+	closed := s.closed
 	s.mu.Unlock()
 	switch {
 	case closed:

@@ -86,7 +86,8 @@ func (s *Store) upload(ctx context.Context, d Digest, from io.ReaderAt, size int
 	}
 	if err = s.remoteError(ctx, err); ctx.Err() == nil {
 		s.mu.Lock()
-		s.uploadErr, s.uploadTime = err, time.Now()
+		s.uploadErr = err
+		s.uploadTime = time.Now()
 		s.mu.Unlock()
 	}
 	return err
@@ -155,7 +156,8 @@ func (s *Store) fetchRemote(ctx context.Context, d Digest) error {
 		case errors.Is(err, ErrMismatch), errors.Is(err, errdefs.ErrTooLarge):
 			s.metrics.remoteErrors.Inc()
 			s.log.Error().Err(err).Str("object", name).Msg("damaged blob in the blob store")
-			lost.Path, lost.Cause = name, ErrMismatch
+			lost.Path = name
+			lost.Cause = ErrMismatch
 		case !errors.Is(err, fs.ErrNotExist): // otherwise it was collected after the listing
 			return err
 		}
@@ -175,7 +177,8 @@ func (s *Store) download(ctx context.Context, remote Remote, name string, d Dige
 		return err
 	}
 	if err := copyChecked(ctx, st, body); err != nil {
-		if st.discard(); errors.Is(err, ErrNoSpace) {
+		st.discard()
+		if errors.Is(err, ErrNoSpace) {
 			return err
 		}
 		return s.remoteError(ctx, err)
@@ -224,7 +227,8 @@ func (s *Store) CollectRemote(ctx context.Context, grace time.Duration) (int, er
 	}
 	var due []object
 	var newest object
-	garbage, room := map[copyID]time.Time{}, min(debug.SetMemoryLimit(-1)/garbageCost, maxGarbage)
+	garbage := map[copyID]time.Time{}
+	room := min(debug.SetMemoryLimit(-1)/garbageCost, maxGarbage)
 	err = remote.List(ctx, remoteDir, func(name string, size int64) bool {
 		d, id, ok := parseCopy(name)
 		if !ok {
@@ -240,14 +244,16 @@ func (s *Store) CollectRemote(ctx context.Context, grace time.Duration) (int, er
 			} else if begun.Sub(since) >= grace {
 				due = append(due, o)
 			}
-			garbage[id], room = since, room-1
+			garbage[id] = since
+			room = room - 1
 		}
 		return room > 0
 	})
 	if err != nil {
 		return 0, s.remoteError(ctx, err)
 	}
-	if s.garbage, s.collected = garbage, time.Now(); len(due) == 0 {
+	s.garbage, s.collected = garbage, time.Now()
+	if len(due) == 0 {
 		return 0, nil
 	}
 	if named, err = s.referenced(ctx); err != nil { // a listing can take long

@@ -47,16 +47,21 @@ func (s *Store) Repair(ctx context.Context) {
 		clear(s.repairs)
 	}()
 	for failures := 0; ; {
-		c, err := s.census.Load(), error(nil)
+		c := s.census.Load()
+		err := error(nil)
 		if c == nil || !c.settled || time.Since(c.begun) >= remoteCensusAge {
 			c, err = s.count(ctx)
 		}
-		wait, rest := backoff.Delay(progressEvery, s.cfg.RepairEvery, failures), 50*time.Millisecond
-		if failures++; err != nil {
+		wait := backoff.Delay(progressEvery, s.cfg.RepairEvery, failures)
+		rest := 50 * time.Millisecond
+		failures++
+		if err != nil {
 			s.log.Debug().Err(err).Msg("repair postponed")
 		} else {
 			// Counting takes at most a fifth of the time during a repair, and a twentieth otherwise.
-			failures, rest, wait = 0, max(rest, 4*c.took), max(s.cfg.RepairEvery, 20*c.took)
+			failures = 0
+			rest = max(rest, 4*c.took)
+			wait = max(s.cfg.RepairEvery, 20*c.took)
 			if s.assign(ctx, c, &workers) {
 				wait = progressEvery
 			}
@@ -85,7 +90,8 @@ func (s *Store) assign(ctx context.Context, c *census, workers *sync.WaitGroup) 
 	copied := 0
 	for node, r := range s.repairs {
 		if c.work[node] == nil {
-			r.todo, r.failure = nil, ""
+			r.todo = nil
+			r.failure = ""
 		}
 		copied += r.copied
 	}
@@ -100,7 +106,8 @@ func (s *Store) assign(ctx context.Context, c *census, workers *sync.WaitGroup) 
 			s.repairs[node] = new(repair)
 		}
 		r := s.repairs[node]
-		if r.todo, busy = slices.Concat(lists[:]...), busy || r.failure == "" && !c.roster.remote; !r.running {
+		r.todo, busy = slices.Concat(lists[:]...), busy || r.failure == "" && !c.roster.remote
+		if !r.running {
 			r.running = true
 			workers.Go(func() { s.drive(ctx, node, r) })
 		}
@@ -113,7 +120,8 @@ func (s *Store) drive(ctx context.Context, node string, r *repair) {
 	for progress := false; ; {
 		s.mu.Lock()
 		batch := r.todo[:min(len(r.todo), fetchBatch)]
-		r.todo, r.running = r.todo[len(batch):], len(batch) > 0
+		r.todo = r.todo[len(batch):]
+		r.running = len(batch) > 0
 		s.mu.Unlock()
 		if len(batch) == 0 {
 			if progress {
@@ -132,9 +140,13 @@ func (s *Store) drive(ctx context.Context, node string, r *repair) {
 				progress = true // another node can stand in
 				s.log.Warn().Str("peer", node).Str("reason", got.Failure).Msg("failed to repair blobs")
 			}
-			r.copied, r.failure, progress = r.copied+got.Copied, got.Failure, progress || got.Copied > 0
-			if batch = batch[min(max(got.Tried, 0), len(batch)):]; got.Tried <= 0 {
-				batch, r.todo = nil, nil
+			r.copied = r.copied + got.Copied
+			r.failure = got.Failure
+			progress = progress || got.Copied > 0
+			batch = batch[min(max(got.Tried, 0), len(batch)):]
+			if got.Tried <= 0 {
+				batch = nil
+				r.todo = nil
 			}
 			s.mu.Unlock()
 			backoff.Sleep(ctx, min(time.Since(begun), 10*fetchSlice)/restFraction)
@@ -163,8 +175,10 @@ func (s *Store) withProgress(c Census) Census {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for node, r := range s.repairs {
-		if c.Copied += r.copied; r.failure != "" {
-			c.Failing, c.Failure = node, fmt.Sprintf("%.300s", r.failure)
+		c.Copied += r.copied
+		if r.failure != "" {
+			c.Failing = node
+			c.Failure = fmt.Sprintf("%.300s", r.failure)
 		}
 	}
 	return c

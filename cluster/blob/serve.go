@@ -51,7 +51,8 @@ func (rx *upload) endLocked() {
 // ServeHas is the server side of Transport.Has. It resets the Config.GCAfter period of
 // each blob found, because the caller now relies on it.
 func (s *Store) ServeHas(digests []Digest) []bool {
-	has, remote := make([]bool, len(digests)), s.usesRemote()
+	has := make([]bool, len(digests))
+	remote := s.usesRemote()
 	for _, d := range digests {
 		s.onDisk(d)
 	}
@@ -199,7 +200,8 @@ func (rx *upload) addChunk(ctx context.Context, c Chunk) (next int64, err error)
 		return rx.stage.size, nil
 	}
 	st := rx.stage
-	rx.stage, rx.ended = nil, true // commit cleans up the temporary file
+	rx.stage = nil // commit cleans up the temporary file
+	rx.ended = true
 	if err := st.commit(ctx, c.Digest); err != nil {
 		return 0, err
 	}

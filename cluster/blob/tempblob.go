@@ -69,7 +69,8 @@ func (s *Store) newTempBlob(want, keepFree int64) (*tempBlob, error) {
 // checkSpace checks the free space. It is best effort, so a later write can still
 // fail with ENOSPC.
 func (s *Store) checkSpace(want, keepFree int64) error {
-	if keepFree = max(keepFree, s.cfg.FreeMin); keepFree == 0 {
+	keepFree = max(keepFree, s.cfg.FreeMin)
+	if keepFree == 0 {
 		return nil
 	}
 	free, err := s.fs.Free(s.cfg.Dir)
@@ -156,7 +157,8 @@ func (s *Store) publish(d Digest, from string, sums checksums) error {
 		if err = s.fs.MkdirAll(shard); err == nil {
 			err = s.fs.SyncDir(filepath.Dir(shard))
 		}
-		if s.shards[d[0]].Store(err == nil); err == nil {
+		s.shards[d[0]].Store(err == nil)
+		if err == nil {
 			err = s.fs.Rename(from, s.path(d))
 		}
 	}

@@ -199,13 +199,15 @@ func (f *Fleet) AwaitSettled() {
 
 func (f *Fleet) settled() error {
 	up := f.Up()
-	members, voters := 0, 0
+	members := 0
+	voters := 0
 	for i, n := range up {
 		view := n.Cluster().View()
 		if i > 0 && view.MemberCount() != members {
 			return fmt.Errorf("node %d sees %d members, another sees %d", n.Number, view.MemberCount(), members)
 		}
-		members, voters = view.MemberCount(), 0
+		members = view.MemberCount()
+		voters = 0
 		for _, m := range view.Members() {
 			if m.Role == clusterpb.Role_ROLE_VOTER {
 				voters++
@@ -291,7 +293,8 @@ func (f *Fleet) LimitMTU(n *Node) {
 // Heal undoes Isolate, Freeze and LimitMTU.
 func (f *Fleet) Heal(n *Node) {
 	f.net.mu.Lock()
-	n.link.frozen, n.link.mtu = false, 0
+	n.link.frozen = false
+	n.link.mtu = 0
 	f.net.mu.Unlock()
 	f.net.isolate(n.link, false)
 }

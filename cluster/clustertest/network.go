@@ -214,7 +214,8 @@ func (w *faultConn) Read(p []byte) (int, error) {
 
 // Write implements net.Conn. A blackholed connection discards the data.
 func (w *faultConn) Write(p []byte) (int, error) {
-	if w.checkMTU(len(p)); w.blackholed() {
+	w.checkMTU(len(p))
+	if w.blackholed() {
 		return len(p), nil
 	}
 	return w.Conn.Write(p)

@@ -45,10 +45,12 @@ func (n *Node) Config() cluster.Config {
 	if n.fleet.newPorts || n.ports[0] == "" {
 		n.ports = [2]string{network.address(n.fleet.t), network.address(n.fleet.t)}
 	}
-	cfg.Peer.Bind, cfg.Gossip.Bind = n.ports[0], n.ports[1]
+	cfg.Peer.Bind = n.ports[0]
+	cfg.Gossip.Bind = n.ports[1]
 	n.mu.Unlock()
 	if network.memory != nil {
-		cfg.Listen, cfg.ListenGossip = network.memory.Listen, network.gossip.Listen
+		cfg.Listen = network.memory.Listen
+		cfg.ListenGossip = network.gossip.Listen
 	}
 	cfg.APIAdvertise = "127.0.0.1:1"
 	cfg.Info = cluster.NodeInfo{
@@ -56,7 +58,9 @@ func (n *Node) Config() cluster.Config {
 	}
 	cfg.Timings = cluster.FastTimings()
 	// Tests share one disk and may stall each other.
-	cfg.Disk.Reserve, cfg.Disk.Low, cfg.Disk.StallMax = 0, 0, time.Minute
+	cfg.Disk.Reserve = 0
+	cfg.Disk.Low = 0
+	cfg.Disk.StallMax = time.Minute
 	cfg.Clock = n.Clock
 	cfg.Logger = n.fleet.log.With().Int("number", n.Number).Logger()
 	cfg.Dial = n.link.dial
@@ -90,7 +94,10 @@ func (n *Node) TryStart() error {
 	defer n.mu.Unlock()
 	ctx, stop := context.WithCancel(context.Background())
 	done := make(chan struct{})
-	n.cluster, n.stop, n.done, n.err = c, stop, done, nil
+	n.cluster = c
+	n.stop = stop
+	n.done = done
+	n.err = nil
 	n.link.listen(c.PeerAddress())
 	// Stop and Kill wait for this goroutine.
 	go func() {
@@ -152,7 +159,9 @@ func (n *Node) Kill() { n.shutdown(false) }
 
 func (n *Node) shutdown(graceful bool) {
 	n.mu.Lock()
-	c, stop, done := n.cluster, n.stop, n.done
+	c := n.cluster
+	stop := n.stop
+	done := n.done
 	n.stop = nil
 	n.mu.Unlock()
 	if stop == nil {

@@ -47,7 +47,8 @@ func (k streamKey) prove(c net.Conn, timeout time.Duration) error {
 // check reports whether the other end of an inbound connection knows the key.
 func (k streamKey) check(c net.Conn) bool {
 	_ = c.SetDeadline(time.Now().Add(proofTimeout)) // memberlist sets its own afterwards
-	challenge, proof := make([]byte, sha256.Size), make([]byte, sha256.Size)
+	challenge := make([]byte, sha256.Size)
+	proof := make([]byte, sha256.Size)
 	_, _ = rand.Read(challenge) // never fails
 	if _, err := c.Write(challenge); err != nil {
 		return false

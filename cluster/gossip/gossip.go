@@ -165,7 +165,8 @@ func (g *Gossip) memberlistConfig(dialCtx context.Context) (*memberlist.Config, 
 		return nil, err
 	}
 	c.Transport = transport
-	c.BindAddr, c.BindPort = host, bound
+	c.BindAddr = host
+	c.BindPort = bound
 	c.AdvertisePort = c.BindPort
 	if g.cfg.Advertise != "" {
 		if c.AdvertiseAddr, c.AdvertisePort, err = resolveAdvertise(g.cfg.Advertise, c.BindPort); err != nil {
@@ -180,10 +181,14 @@ func (g *Gossip) memberlistConfig(dialCtx context.Context) (*memberlist.Config, 
 	// NotifyAlive checks names instead. Compression gains nothing on small messages and
 	// adds attack surface.
 	c.EnableCompression = false
-	c.Delegate, c.Events, c.Alive = g.delegate(), g.delegate(), g.delegate()
+	c.Delegate = g.delegate()
+	c.Events = g.delegate()
+	c.Alive = g.delegate()
 	t := g.cfg.Timings
-	c.ProbeInterval, c.ProbeTimeout = t.Probe, t.ProbeTimeout
-	c.GossipInterval, c.PushPullInterval = t.Gossip, t.PushPull
+	c.ProbeInterval = t.Probe
+	c.ProbeTimeout = t.ProbeTimeout
+	c.GossipInterval = t.Gossip
+	c.PushPullInterval = t.PushPull
 	c.GossipToTheDeadTime = t.PushPull
 	// A clone can have the same name. Let the survivor take it over at its own address.
 	c.DeadNodeReclaimTime = t.Probe

@@ -33,7 +33,8 @@ func (g *Gossip) rotateKeys(ctx context.Context) {
 		select {
 		case key = <-g.newKey:
 			err = g.keys.AddKey(key)
-			use, retire = time.After(useKeyAfter*g.cfg.Timings.Probe), time.After(retireKeysAfter*g.cfg.Timings.Probe)
+			use = time.After(useKeyAfter * g.cfg.Timings.Probe)
+			retire = time.After(retireKeysAfter * g.cfg.Timings.Probe)
 		case <-use:
 			err = g.keys.UseKey(key)
 			wake.Up(g.rekeyed)

@@ -95,7 +95,8 @@ func (s *sockets) WriteToAddress(b []byte, a memberlist.Address) (time.Time, err
 func (s *sockets) FinalAdvertiseAddr(host string, port int) (net.IP, int, error) {
 	ip := net.ParseIP(host)
 	if host == "" {
-		ip, port = s.addr.IP, s.addr.Port
+		ip = s.addr.IP
+		port = s.addr.Port
 	}
 	if ip == nil || ip.IsUnspecified() {
 		return nil, 0, fmt.Errorf("%s has no address to advertise", s.addr)
@@ -108,6 +109,7 @@ func (s *sockets) FinalAdvertiseAddr(host string, port int) (net.IP, int, error)
 
 func (s *sockets) close() {
 	s.stop()
-	_, _ = s.tcp.Close(), s.udp.Close() // these fail only the second time
+	_ = s.tcp.Close()
+	_ = s.udp.Close() // these fail only the second time
 	s.wg.Wait()
 }

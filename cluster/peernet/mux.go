@@ -224,7 +224,8 @@ func (m *Mux) serve(raw *stranger) {
 	server := &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-			if chosen = m.pick(hello.SupportedProtos); chosen == nil {
+			chosen = m.pick(hello.SupportedProtos)
+			if chosen == nil {
 				return nil, fmt.Errorf("%w: %q", ErrUnknownProtocol, hello.SupportedProtos)
 			}
 			raw.moveTo(m.waiting.handshaking)
@@ -360,7 +361,8 @@ func (m *Mux) clientConfig(proto string, want NodeID, peer *NodeID) *tls.Config 
 	// Addresses change, so certificates hold node IDs rather than host names.
 	// VerifyConnection checks the chain and the ID.
 	cfg.InsecureSkipVerify = true
-	roots, now := cfg.RootCAs, cfg.Time
+	roots := cfg.RootCAs
+	now := cfg.Time
 	cfg.VerifyConnection = func(state tls.ConnectionState) error {
 		if err := verifyChain(state.PeerCertificates, roots, now); err != nil {
 			return err

@@ -62,8 +62,10 @@ func (m *Mux) dialDirect(ctx context.Context, addr, proto string, want NodeID) (
 	var second *peerConn
 	var dialing sync.WaitGroup
 	dialing.Go(func() {
-		if <-headStart.Done(); race.Err() == nil {
-			if second, _ = m.dialAt(race, recorded, proto, want); second != nil {
+		<-headStart.Done()
+		if race.Err() == nil {
+			second, _ = m.dialAt(race, recorded, proto, want)
+			if second != nil {
 				won()
 			}
 		}

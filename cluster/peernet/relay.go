@@ -100,7 +100,8 @@ func (m *Mux) serveRelay(ctx context.Context, from net.Conn, peers []Peer) {
 // splice copies until either connection ends, and closes both.
 func splice(to, from net.Conn) {
 	_, _ = io.Copy(to, from)
-	_, _ = to.Close(), from.Close()
+	_ = to.Close()
+	_ = from.Close()
 }
 
 func indexOf(peers []Peer, id NodeID) int {
@@ -125,8 +126,10 @@ func (m *Mux) Dial(ctx context.Context, addr, proto string, want NodeID) (PeerCo
 	var relayed *peerConn
 	var searching sync.WaitGroup
 	searching.Go(func() {
-		if <-headStart.Done(); race.Err() == nil {
-			if relayed = m.dialRelayed(race, proto, want); relayed != nil {
+		<-headStart.Done()
+		if race.Err() == nil {
+			relayed = m.dialRelayed(race, proto, want)
+			if relayed != nil {
 				won()
 			}
 		}
@@ -243,7 +246,8 @@ func (m *Mux) checkDetours(ctx context.Context, list func() []Peer) {
 				}
 				return
 			}
-			if d.over.Store(true); d.confirmed.Load() {
+			d.over.Store(true)
+			if d.confirmed.Load() {
 				m.log.Info().Str("peer", string(id)).Msg("no longer reaching peer through other nodes")
 			}
 			m.routes.mu.Lock()

@@ -62,7 +62,8 @@ func (c *stranger) moveTo(next *lobby.Lobby) {
 // trust lifts the limits for a member.
 func (c *stranger) trust() {
 	stayed := c.leave()
-	c.allowance, c.leave = math.MaxInt64, func() bool { return stayed }
+	c.allowance = math.MaxInt64
+	c.leave = func() bool { return stayed }
 }
 
 // serveAnonymous delivers a connection without a certificate, and returns once it is closed.

@@ -87,7 +87,8 @@ func ParseAuthority(chain ...[]byte) (*Authority, error) {
 		if !cert.IsCA || unnamed {
 			return nil, fmt.Errorf("parse authority certificate: %w", ErrWrongCA)
 		}
-		if a.chain = append(a.chain, cert); i >= len(chain)/2 {
+		a.chain = append(a.chain, cert)
+		if i >= len(chain)/2 {
 			a.pool.AddCert(cert)
 		}
 	}

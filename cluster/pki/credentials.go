@@ -141,7 +141,9 @@ func (c *Credentials) loadCAKeys() error {
 		return err
 	}
 	keys, err := ParseCAKeys(text, kek)
-	c.authority, c.caKeys, c.kek = c.authority.withKeyFrom(keys.AuthorityKeys...), keys.AuthorityKeys, keys.KEK
+	c.authority = c.authority.withKeyFrom(keys.AuthorityKeys...)
+	c.caKeys = keys.AuthorityKeys
+	c.kek = keys.KEK
 	return err
 }
 
@@ -245,7 +247,9 @@ func (c *Credentials) StoreCAKeys(keys CAKeys) error {
 	if err := c.writeCAKeys(all); err != nil {
 		return err
 	}
-	c.authority, c.caKeys, c.kek = c.authority.withKeyFrom(all...), all, ring
+	c.authority = c.authority.withKeyFrom(all...)
+	c.caKeys = all
+	c.kek = ring
 	return nil
 }
 
@@ -280,7 +284,9 @@ func (c *Credentials) DropKEKs(retired func(fingerprint []byte) bool) error {
 func (c *Credentials) WipeCAKeys() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.authority, c.caKeys, c.kek = c.authority.WithoutKey(), nil, nil
+	c.authority = c.authority.WithoutKey()
+	c.caKeys = nil
+	c.kek = nil
 	return errors.Join(
 		wipeFile(filepath.Join(c.dir, authorityKeyFile)),
 		wipeFile(filepath.Join(c.dir, kekFile)),

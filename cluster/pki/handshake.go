@@ -22,7 +22,8 @@ import (
 // the hash in its token.
 func (c *Credentials) TLS(now func() time.Time) *tls.Config {
 	c.mu.RLock()
-	identity, authority := c.identity, c.authority
+	identity := c.identity
+	authority := c.authority
 	c.mu.RUnlock()
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,

@@ -59,7 +59,8 @@ func Unseal(kek []byte, name string, sealed []byte) ([]byte, error) {
 	if !bytes.Equal(sealed[1:sealHeader], Fingerprint(kek)) {
 		return nil, fmt.Errorf("unseal secret: %w", ErrOtherKey)
 	}
-	nonce, ciphertext := sealed[sealHeader:sealHeader+nonceSize], sealed[sealHeader+nonceSize:]
+	nonce := sealed[sealHeader : sealHeader+nonceSize]
+	ciphertext := sealed[sealHeader+nonceSize:]
 	secret, err := aead.Open(nil, nonce, ciphertext, sealContext(sealed, name))
 	if err != nil {
 		return nil, fmt.Errorf("unseal secret: %w", ErrSealBroken)

@@ -134,7 +134,8 @@ func (q *Query[Req, Reply]) Ask(ctx context.Context, node state.NodeID, req Req)
 	if node == q.cluster.ID() {
 		reply, err = q.answer(ctx, req)
 	} else if err = q.call(ctx, node, req, func(chunk []byte) error {
-		if text = append(text, chunk...); len(text) > maxReply {
+		text = append(text, chunk...)
+		if len(text) > maxReply {
 			return fmt.Errorf("the reply to %s exceeds %d bytes", q.service, maxReply)
 		}
 		return nil

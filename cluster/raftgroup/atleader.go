@@ -28,7 +28,8 @@ type Request struct {
 // AtLeader repeats a request until an attempt succeeds, fails for good, or ctx is done, which
 // sets gaveUp. It returns the error of the last attempt.
 func (g *Group) AtLeader(ctx context.Context, r Request) (gaveUp bool, _ error) {
-	node, redirects := r.Find(), 0
+	node := r.Find()
+	redirects := 0
 	for {
 		attempt, cancel := g.WhileLeads(ctx, node, r.LongPoll)
 		retry, err := r.Attempt(attempt, node)

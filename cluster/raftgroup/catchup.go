@@ -70,7 +70,8 @@ func (t *diskTransport) fillUp(entries []*raft.Log) []*raft.Log {
 	}
 	last := t.g.raft.LastIndex()
 	for size < appendBytes && len(entries) < appendEntries {
-		index, next := entries[len(entries)-1].Index+1, &raft.Log{}
+		index := entries[len(entries)-1].Index + 1
+		next := &raft.Log{}
 		if index > last || t.g.store.GetLog(index, next) != nil {
 			break
 		}
@@ -182,7 +183,8 @@ func (t *diskTransport) receiveCopy(req raft.InstallSnapshotRequest, r io.Reader
 	case <-t.done:
 		return nil, raft.ErrTransportShutdown
 	}
-	g, start := t.g, time.Now()
+	g := t.g
+	start := time.Now()
 	if err := errors.Join(g.Halted(), CheckSpace(req.Size, g.measureDisk().free)); err != nil {
 		return nil, err
 	}

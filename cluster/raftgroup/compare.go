@@ -42,7 +42,8 @@ func (g *Group) hasher() (Hasher, bool) {
 func (g *Group) compareLoop(ctx context.Context) error {
 	h, ok := g.hasher()
 	for ok && backoff.Sleep(ctx, g.cfg.Timings.Scrub) {
-		index, voters := h.Applied(), g.otherVoters()
+		index := h.Applied()
+		voters := g.otherVoters()
 		if index == Index(g.agreed.Load()) || len(voters) == 0 {
 			continue
 		}
@@ -55,7 +56,8 @@ func (g *Group) compareLoop(ctx context.Context) error {
 
 // otherVoters returns the other voters. An observer can only name the likely ones.
 func (g *Group) otherVoters() []Server {
-	voters, observer := g.Voters(), g.RoleOf(g.cfg.ID) == Observer
+	voters := g.Voters()
+	observer := g.RoleOf(g.cfg.ID) == Observer
 	return slices.DeleteFunc(slices.Clone(g.cfg.Servers()), func(s Server) bool {
 		if observer {
 			return s.ID == g.cfg.ID || s.Recorded != Voter
@@ -78,14 +80,17 @@ func (g *Group) compare(ctx context.Context, voters []Server, index Index, hash 
 		})
 	}
 	asking.Wait()
-	m, same, leaderDiffers := &Mismatch{Index: index}, 1, false
+	m := &Mismatch{Index: index}
+	same := 1
+	leaderDiffers := false
 	for i, a := range answers {
 		switch {
 		case a == nil:
 		case a.Hash == hash:
 			same++
 		default:
-			m.Peers, leaderDiffers = append(m.Peers, voters[i].ID), leaderDiffers || a.Leads
+			m.Peers = append(m.Peers, voters[i].ID)
+			leaderDiffers = leaderDiffers || a.Leads
 		}
 	}
 	m.Outvoted = len(m.Peers) > same || len(m.Peers) == same && leaderDiffers

@@ -193,7 +193,8 @@ func (g *Group) openStores() error {
 		g.space = raftlog.NewSpace(g.cfg.Dir, g.cfg.Disk, g.log)
 	}
 	g.watch = raftlog.NewWatch(store, g.cfg.Dir, g.space, g.cfg.Exit)
-	g.watch.Written, g.watch.Full = g.metrics.write, g.metrics.diskFull
+	g.watch.Written = g.metrics.write
+	g.watch.Full = g.metrics.diskFull
 	g.watch.VoteStored = g.voteStored
 	file.OnDamage = g.watch.Fatal
 	g.store = raftlog.NewCache(g.watch, g.cfg.Limits.CacheBytes)
@@ -205,7 +206,8 @@ func (g *Group) openStores() error {
 func (g *Group) openState() error {
 	if g.cfg.DiskFSM == nil {
 		b := raftlog.NewAdapter(g.cfg.FSM)
-		g.fsm, g.applyProgress = b, b.Progress
+		g.fsm = b
+		g.applyProgress = b.Progress
 		return nil
 	}
 	b := raftlog.NewDiskAdapter(g.cfg.DiskFSM, g.retryUntilSpace)
@@ -216,7 +218,9 @@ func (g *Group) openState() error {
 	if err := b.Resume(g.snapshots, last); err != nil {
 		return err
 	}
-	g.fsm, g.disk, g.applyProgress = b, b, b.Progress
+	g.fsm = b
+	g.disk = b
+	g.applyProgress = b.Progress
 	g.space.Lend(g.copyBytes)
 	g.measureDisk()
 	g.demand.Store(&demand{capacity: g.storedCapacity()})

@@ -143,7 +143,8 @@ func (g *Group) waitApplied(ctx context.Context, index Index) error {
 	target := index
 	for {
 		applied, changed := g.applyProgress.Applied()
-		if target = g.lastSeen(applied, target); applied >= target {
+		target = g.lastSeen(applied, target)
+		if applied >= target {
 			return nil
 		}
 		select {
@@ -251,7 +252,8 @@ func (g *Group) read(after, through Index, maxBytes int) (Batch, error) {
 			return Batch{}, fmt.Errorf("read entry %d: %w", i, err)
 		}
 		if l.Type == raft.LogCommand {
-			if bytes += len(l.Data); bytes > maxBytes && len(batch.Entries) > 0 {
+			bytes += len(l.Data)
+			if bytes > maxBytes && len(batch.Entries) > 0 {
 				return batch, nil
 			}
 			batch.Entries = append(batch.Entries, raftlog.Entry{Index: i, Data: l.Data})

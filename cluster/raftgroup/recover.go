@@ -126,7 +126,8 @@ func (c *RecoverConfig) inspect() (*RecoverReport, error) {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
 	if meta != nil {
-		report.Snapshot, report.Term = Index(meta.Index), meta.Term
+		report.Snapshot = Index(meta.Index)
+		report.Term = meta.Term
 		report.Old = members(meta.Configuration)
 	}
 	first, last := logs.Bounds()
@@ -142,7 +143,8 @@ func (c *RecoverConfig) inspect() (*RecoverReport, error) {
 	if last == 0 && meta == nil {
 		return nil, fmt.Errorf("recover %s: %w", c.Dir, ErrEmpty)
 	}
-	report.First, report.Last = Index(first), Index(last)
+	report.First = Index(first)
+	report.Last = Index(last)
 	return report, report.scan(logs)
 }
 
@@ -217,7 +219,8 @@ func (c *RecoverConfig) rewrite() error {
 	halted := func() error { return nil }
 	if c.DiskFSM != nil {
 		b := raftlog.NewDiskAdapter(c.DiskFSM, func(write func() error) error { return write() })
-		fsm, halted = b, b.Err
+		fsm = b
+		halted = b.Err
 	} else {
 		fsm = raftlog.NewAdapter(c.FSM)
 	}

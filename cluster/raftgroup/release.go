@@ -29,7 +29,8 @@ func (g *Group) Release(ctx context.Context, id NodeID, dryRun bool) (Quorum, er
 			left = g.askPeers(ctx, query{Release: id, DryRun: dryRun}).Quorum
 		}
 		if left.Leader != "" {
-			if refusals++; left.Spare() >= 0 || refusals == releaseRefusals {
+			refusals++
+			if left.Spare() >= 0 || refusals == releaseRefusals {
 				return left, nil
 			}
 		}
@@ -49,7 +50,8 @@ func (g *Group) release(ctx context.Context, id NodeID, dryRun bool) (Quorum, er
 	}
 	isReleased := func(other NodeID) bool { return other == id }
 	replace := g.RoleOf(id) == Voter && slices.Contains(healthy, id)
-	healthy, voters := slices.DeleteFunc(healthy, isReleased), slices.DeleteFunc(g.Voters(), isReleased)
+	healthy = slices.DeleteFunc(healthy, isReleased)
+	voters := slices.DeleteFunc(g.Voters(), isReleased)
 	var staying []NodeID
 	for _, s := range g.cfg.Servers() {
 		if !s.Avoid && slices.Contains(healthy, s.ID) {
@@ -58,7 +60,8 @@ func (g *Group) release(ctx context.Context, id NodeID, dryRun bool) (Quorum, er
 	}
 	// A standby gets its vote first, so that the group is never less tolerant in between.
 	standby := slices.IndexFunc(staying, func(s NodeID) bool { return !slices.Contains(voters, s) })
-	if replace = replace && standby >= 0 && len(voters)%2 == 0; replace {
+	replace = replace && standby >= 0 && len(voters)%2 == 0
+	if replace {
 		voters = append(voters, staying[standby])
 	}
 	left := g.quorumOf(voters, healthy)

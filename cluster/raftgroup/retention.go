@@ -40,7 +40,8 @@ func (g *Group) firstNeeded(last uint64) uint64 {
 
 // logAllowance returns how many bytes of log may be kept for a slow member.
 func (g *Group) logAllowance(last uint64) int64 {
-	size, step := g.copySize(), g.cfg.Limits.SnapshotBytes
+	size := g.copySize()
+	step := g.cfg.Limits.SnapshotBytes
 	keepFree := max(size, g.cfg.Disk.Low)
 	if g.IsLeader() && len(g.lags.list()) > 0 { // the space for a second copy serves this recovery
 		keepFree = g.cfg.Disk.Low

@@ -121,7 +121,8 @@ func (g *Group) likelyVoters() (voters, rest []NodeID) {
 func (g *Group) askForLeader(ctx context.Context, id NodeID) {
 	s, err := g.cfg.Ask(ctx, id)
 	if !g.Trusts(id) { // it can name a voter, but cannot overrule one
-		if s.Term = 0; !g.Trusts(s.Leader) {
+		s.Term = 0
+		if !g.Trusts(s.Leader) {
 			s.Leader = ""
 		}
 	}
@@ -129,12 +130,14 @@ func (g *Group) askForLeader(ctx context.Context, id NodeID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.asking, id)
-	if delete(h.answered, id); err != nil {
+	delete(h.answered, id)
+	if err != nil {
 		return
 	}
 	h.answered[id] = time.Now()
 	if s.Leader != "" && (s.Term >= h.last.Term || time.Since(h.at) > g.cfg.Timings.Heartbeat) {
-		h.last, h.at = s, time.Now()
+		h.last = s
+		h.at = time.Now()
 	}
 }
 
@@ -157,7 +160,8 @@ func (g *Group) WhileLeads(ctx context.Context, id NodeID, longPoll bool) (conte
 			if replaced && other {
 				cancel(&NotLeaderError{ID: leader, Addr: g.server(leader).Addr})
 			}
-			if replaced = other; !backoff.Sleep(ctx, pause) {
+			replaced = other
+			if !backoff.Sleep(ctx, pause) {
 				return
 			}
 		}
@@ -171,7 +175,8 @@ func (g *Group) WhileLeads(ctx context.Context, id NodeID, longPoll bool) (conte
 // that time, so retries during an outage fail quickly.
 func (g *Group) WhileLed(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	start, limit := time.Now(), g.cfg.Timings.Leaderless
+	start := time.Now()
+	limit := g.cfg.Timings.Leaderless
 	timer := time.AfterFunc(limit/8-limit/32, func() {
 		for g.sighted(true); backoff.Sleep(ctx, limit/32); g.sighted(true) {
 			if err := g.obstacle(start); err != nil {
@@ -184,7 +189,8 @@ func (g *Group) WhileLed(ctx context.Context) (context.Context, context.CancelFu
 
 // obstacle returns the reason to give up a request that began at start, or nil.
 func (g *Group) obstacle(start time.Time) error {
-	limit, h := g.cfg.Timings.Leaderless, &g.sightings
+	limit := g.cfg.Timings.Leaderless
+	h := &g.sightings
 	leader := g.sighted(false)
 	h.mu.Lock()
 	heardAt := h.at

@@ -26,7 +26,8 @@ func (g *Group) SlowDisk() bool {
 // slowDiskLoop watches slow writes until ctx is done. It counts samples instead of adding up
 // durations, so that a process that was suspended during a write does not blame its disk.
 func (g *Group) slowDiskLoop(ctx context.Context) {
-	slow, stallMax := g.cfg.Disk.SlowWrite(), g.cfg.Disk.StallMax
+	slow := g.cfg.Disk.SlowWrite()
+	stallMax := g.cfg.Disk.StallMax
 	var samples []time.Time
 	for {
 		select {
@@ -91,7 +92,8 @@ func (g *Group) fasterVoter(ctx context.Context) NodeID {
 				return
 			}
 			if _, err := g.cfg.ask(ctx, g.server(id), query{Disk: true}); err == nil {
-				if first.CompareAndSwap(nil, &id); int(fast.Add(1)) > len(voters)/2 {
+				first.CompareAndSwap(nil, &id)
+				if int(fast.Add(1)) > len(voters)/2 {
 					cancel()
 				}
 			}
@@ -106,7 +108,8 @@ func (g *Group) fasterVoter(ctx context.Context) NodeID {
 
 // proveDisk makes a synced write, and returns an error unless this member could lead with its disk.
 func (g *Group) proveDisk() error {
-	start, slow := time.Now(), g.cfg.Disk.SlowWrite()
+	start := time.Now()
+	slow := g.cfg.Disk.SlowWrite()
 	slowDisk := g.SlowDisk() || g.watch.Stalled() >= slow
 	if slowDisk || g.abstains.Load() || g.Halted() != nil {
 		return errors.New("this member cannot take over")

@@ -68,7 +68,8 @@ func (g *Group) countsForLimit(disk diskUse) bool { return disk.free+disk.copies
 
 // rememberCapacity stores demand.capacity if it has changed by a few percent.
 func (g *Group) rememberCapacity() {
-	stored, now := g.storedCapacity(), g.demand.Load().capacity
+	stored := g.storedCapacity()
+	now := g.demand.Load().capacity
 	if g.cfg.Disk.Low > 0 && max(now-stored, stored-now) > stored/32 {
 		_ = g.file.SetUint64([]byte(capacityKey), uint64(now)) // the next second tries again
 	}

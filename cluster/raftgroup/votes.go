@@ -66,7 +66,8 @@ func planVotes(all []candidate, chosen int, replace time.Duration) (promote, dem
 	}
 	for len(keep) < wanted && len(standbys) > 0 {
 		next := slices.MinFunc(standbys, func(a, b candidate) int { return cmp.Compare(neighbors(a, keep), neighbors(b, keep)) })
-		keep, standbys = append(keep, next), slices.DeleteFunc(standbys, func(s candidate) bool { return s.ID == next.ID })
+		keep = append(keep, next)
+		standbys = slices.DeleteFunc(standbys, func(s candidate) bool { return s.ID == next.ID })
 	}
 	// Among the rest prefer live voters, even removed ones. They preserve the majority
 	// until a standby can replace them.

@@ -15,10 +15,12 @@ func neighbors(c candidate, set []candidate) (n int) {
 
 // mostCrowded returns the index of the follower with the most neighbors, the last one among equals.
 func mostCrowded(voters []candidate) int {
-	found, most := 0, -1
+	found := 0
+	most := -1
 	for i, v := range voters {
 		if n := neighbors(v, voters); !v.leader && n >= most {
-			found, most = i, n
+			found = i
+			most = n
 		}
 	}
 	return found
@@ -34,7 +36,8 @@ func spreads(c candidate, voters []candidate) bool {
 // zoneTolerance counts the zones of the voters, and reports whether a majority of them would
 // remain healthy without any one zone.
 func zoneTolerance(servers []Server, voters, healthy []NodeID) (zones int, mayFail bool) {
-	up, total := map[string]int{}, 0
+	up := map[string]int{}
+	total := 0
 	for _, s := range servers {
 		if s.Zone == "" || !slices.Contains(voters, s.ID) {
 			continue

@@ -149,7 +149,8 @@ func (l *boltLog) GetLog(index uint64, out *raft.Log) error {
 			return integrity.Damaged(l.path, "entry %d is missing or unreadable", index)
 		}
 		sum := binary.BigEndian.Uint32(e.Extensions)
-		if e.Extensions = e.Extensions[4:]; sum != entrySum(&e) {
+		e.Extensions = e.Extensions[4:]
+		if sum != entrySum(&e) {
 			return integrity.Damaged(l.path, "checksum mismatch in entry %d", index)
 		}
 		*out = e
@@ -189,7 +190,8 @@ func (l *boltLog) DeleteRange(first, last uint64) error {
 	switch {
 	case first > l.last || last < l.first:
 	case first <= l.first && last >= l.last:
-		l.first, l.last = 0, 0
+		l.first = 0
+		l.last = 0
 	case first <= l.first:
 		l.first = last + 1
 	default:
@@ -237,6 +239,7 @@ func (l *boltLog) verifyEntries() error {
 func (l *boltLog) close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.first, l.last = 0, 0
+	l.first = 0
+	l.last = 0
 	return l.db.Close()
 }

@@ -81,7 +81,9 @@ func (c *Cache) addLocked(l *raft.Log) {
 // clearLocked empties the cache. Rewrites are too rare to justify finer invalidation.
 func (c *Cache) clearLocked() {
 	clear(c.entries)
-	c.bytes, c.oldest, c.newest = 0, 0, 0
+	c.bytes = 0
+	c.oldest = 0
+	c.newest = 0
 }
 
 // DeleteRange implements raft.LogStore.

@@ -174,7 +174,8 @@ func (w *Watch) try(write func() error) error {
 		w.notFullLocked()
 	case boltfile.Full(err) && (w.fullSince.IsZero() || w.space.hadSpaceSince(w.fullSince)):
 		w.notFullLocked()
-		w.fullSince, w.overdue = start, time.AfterFunc(w.cfg.FullMax, w.checkFull)
+		w.overdue = time.AfterFunc(w.cfg.FullMax, w.checkFull)
+		w.fullSince = start
 	}
 	w.mu.Unlock()
 	if w.Written != nil {
@@ -190,7 +191,8 @@ func (w *Watch) notFullLocked() {
 	if w.overdue != nil {
 		w.overdue.Stop()
 	}
-	w.fullSince, w.overdue = time.Time{}, nil
+	w.fullSince = time.Time{}
+	w.overdue = nil
 }
 
 // Probe makes a synced write, to measure the disk.

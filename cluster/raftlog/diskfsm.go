@@ -108,11 +108,14 @@ func (a *DiskAdapter) Apply(l *raft.Log) any { return a.ApplyBatch([]*raft.Log{l
 // replays after a restart.
 func (a *DiskAdapter) ApplyBatch(logs []*raft.Log) []any {
 	results := make([]any, len(logs))
-	entries, places := make([]Entry, 0, len(logs)), make([]int, 0, len(logs))
-	known, size := a.fsm.Applied(), 0
+	entries := make([]Entry, 0, len(logs))
+	places := make([]int, 0, len(logs))
+	known := a.fsm.Applied()
+	size := 0
 	for i, l := range logs {
 		if l.Type == raft.LogCommand && Index(l.Index) > known {
-			entries, places = append(entries, Entry{Index: Index(l.Index), Data: l.Data}), append(places, i)
+			entries = append(entries, Entry{Index: Index(l.Index), Data: l.Data})
+			places = append(places, i)
 		}
 		size += len(l.Data)
 	}

@@ -69,9 +69,11 @@ func (l *entryLog) keepTail(log zerolog.Logger) {
 	}
 	s := l.segments[len(l.segments)-1]
 	kept := fmt.Sprintf("%s.tail-%d", s.file.Name(), s.next())
-	level, message := zerolog.InfoLevel, "discarding a write that a crash interrupted"
+	level := zerolog.InfoLevel
+	message := "discarding a write that a crash interrupted"
 	if rest, full := skipFrame(tail); full && !bytes.HasSuffix(tail[:len(tail)-len(rest)], make([]byte, 4)) {
-		level, message = zerolog.WarnLevel, "discarding a doubtful write at the end of the log"
+		level = zerolog.WarnLevel
+		message = "discarding a doubtful write at the end of the log"
 	}
 	// A full disk tears writes too, and must not prevent the start.
 	err := fsync.WriteFile(kept, tail)

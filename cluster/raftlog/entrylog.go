@@ -109,7 +109,8 @@ func (l *entryLog) load(path string) error {
 	if hasLaterWrite(invalid) {
 		return integrity.Damaged(path, "checksum mismatch in entry %d", s.next())
 	}
-	l.invalid, l.torn = invalid, len(invalid) > 0
+	l.torn = len(invalid) > 0
+	l.invalid = invalid
 	return nil
 }
 
@@ -139,7 +140,8 @@ func openSegment(path string) (s *segment, invalid []byte, err error) {
 
 // appendEntry appends a framed entry to the write in b.
 func appendEntry(b []byte, l *raft.Log) []byte {
-	begin, kind := len(b), byte(l.Type)
+	begin := len(b)
+	kind := byte(l.Type)
 	if begin == 0 {
 		kind |= startsWrite
 	}
@@ -262,7 +264,8 @@ func (l *entryLog) StoreLogs(entries []*raft.Log) error {
 		data = appendEntry(data, e)
 		ends[i] = end + int64(len(data))
 	}
-	if l.buffer = data; cap(data) > bufferBytes {
+	l.buffer = data
+	if cap(data) > bufferBytes {
 		l.buffer = nil
 	}
 	l.torn = true
@@ -355,7 +358,8 @@ func (l *entryLog) truncate(from uint64) error {
 		// The next write truncates the file. A restart before then brings the entries
 		// back.
 		s := l.segments[len(l.segments)-1]
-		s.ends, l.torn = s.ends[:from-s.first], true
+		s.ends = s.ends[:from-s.first]
+		l.torn = true
 	}
 	return nil
 }
@@ -366,7 +370,8 @@ func (l *entryLog) drop(i int) error {
 	if err := os.Remove(s.file.Name()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("delete log segment: %w", err)
 	}
-	if l.segments = slices.Delete(l.segments, i, i+1); len(l.segments) == 0 {
+	l.segments = slices.Delete(l.segments, i, i+1)
+	if len(l.segments) == 0 {
 		l.first = 0
 	}
 	return errors.Join(s.file.Close(), fsync.SyncDir(l.dir))

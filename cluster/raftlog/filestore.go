@@ -136,7 +136,11 @@ func (s *Store) checkComplete() error {
 		return s.missing(last+1, want.Last)
 	}
 	// Raft acknowledges the entries that it finds without writing them again.
-	s.mark.raise(func(m *mark) { m.Last, m.Snapshot, m.Votes = last, covered, s.file.stable.Writes })
+	s.mark.raise(func(m *mark) {
+		m.Last = last
+		m.Snapshot = covered
+		m.Votes = s.file.stable.Writes
+	})
 	return nil
 }
 

@@ -80,7 +80,8 @@ func (p *Progress) SinceSnapshot() (entries uint64, bytes int64) {
 func (p *Progress) resetCounts() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.count, p.bytes = 0, 0
+	p.count = 0
+	p.bytes = 0
 }
 
 // Adapter adapts an FSM to raft.FSM.

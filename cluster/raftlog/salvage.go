@@ -108,7 +108,8 @@ func (s *Salvaged) replayFile(cfg *SalvageConfig) error {
 		if err = l.GetLog(uint64(s.Kept+1), &e); err != nil {
 			break
 		}
-		if s.Kept++; e.Type == raft.LogCommand {
+		s.Kept++
+		if e.Type == raft.LogCommand {
 			cfg.FSM.Apply(s.Kept, e.Data)
 		}
 	}
@@ -132,10 +133,12 @@ func (s *Salvaged) replaySegments(cfg *SalvageConfig) error {
 			}
 			var e raft.Log
 			size, ok := decodeEntry(data[at:], &e)
-			if data = data[at+max(size, 1):]; !ok {
+			data = data[at+max(size, 1):]
+			if !ok {
 				continue
 			}
-			if s.Kept++; e.Type == raft.LogCommand && !cfg.DryRun {
+			s.Kept++
+			if e.Type == raft.LogCommand && !cfg.DryRun {
 				_, err = cfg.DiskFSM.Apply([]Entry{{Index: s.Kept, Data: e.Data}})
 			}
 		}

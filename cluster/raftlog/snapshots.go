@@ -141,7 +141,8 @@ func (s *syncingSink) Cancel() error {
 // Write implements io.Writer.
 func (s *syncingSink) Write(p []byte) (int, error) {
 	n, err := s.SnapshotSink.Write(p)
-	if s.unsynced += n; err != nil || s.unsynced < fsync.EveryBytes {
+	s.unsynced += n
+	if err != nil || s.unsynced < fsync.EveryBytes {
 		return n, err
 	}
 	s.unsynced = 0
@@ -158,7 +159,8 @@ func (s Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if err != nil {
 		// This one may just have been replaced. Only the newest must be intact.
 		_, damage := s.verifyNewest(0)
-		if damage = s.report(damage); damage != nil {
+		damage = s.report(damage)
+		if damage != nil {
 			return nil, nil, damage
 		}
 		return nil, nil, err
@@ -225,12 +227,14 @@ func (s Snapshots) verifyNewest(want uint64) (uint64, error) {
 	if err != nil {
 		return 0, integrity.ReadError(s.dir, err)
 	}
-	id, newest := "", make([]uint64, 3) // term, index, time
+	id := ""
+	newest := make([]uint64, 3) // term, index, time
 	for _, d := range dirs {
 		n := make([]uint64, 3)
 		_, err := fmt.Sscanf(d.Name(), "%d-%d-%d", &n[0], &n[1], &n[2])
 		if err == nil && filepath.Ext(d.Name()) == "" && slices.Compare(n, newest) > 0 {
-			id, newest = d.Name(), n
+			id = d.Name()
+			newest = n
 		}
 	}
 	if newest[1] < want {

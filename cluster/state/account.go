@@ -117,7 +117,8 @@ func (v *View) holding(app AppName) holding {
 func (tx txn) charge(app AppName, bytes int64, history bool) {
 	tx.held += bytes
 	h := tx.holding(app)
-	if h.app, h.bytes = app, h.bytes+bytes; history {
+	h.app, h.bytes = app, h.bytes+bytes
+	if history {
 		h.history += bytes
 	}
 	if h.bytes == 0 {
@@ -131,8 +132,10 @@ func (tx txn) charge(app AppName, bytes int64, history bool) {
 // cluster's limit. The release that records a change is no reason to refuse it, or a full app could
 // not delete a trigger.
 func (tx txn) checkAccount(before *View, cmd *clusterpb.Command) *clusterpb.Refusal {
-	app, release := appOf(cmd), cmd.GetCommitRelease().GetRelease()
-	old, now := before.holding(app), tx.holding(app)
+	app := appOf(cmd)
+	release := cmd.GetCommitRelease().GetRelease()
+	old := before.holding(app)
+	now := tx.holding(app)
 	if old == now {
 		return nil
 	}

@@ -14,7 +14,8 @@ import (
 func (v *View) AllApps() []*App {
 	apps := map[AppName]*App{}
 	for _, r := range v.allResources {
-		name, since := AppName(r.GetApp()), createdOf(r)
+		name := AppName(r.GetApp())
+		since := createdOf(r)
 		if r, ok := r.(interface{ GetUpdatedUnixMs() int64 }); ok && since == 0 {
 			since = r.GetUpdatedUnixMs()
 		}

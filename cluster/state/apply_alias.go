@@ -17,7 +17,8 @@ func (tx txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb
 	}
 	current := old.Alias(a.Name)
 	if op.GetRollback() && a.Version == 0 {
-		if a.Version = old.Previous(current); a.Version == 0 {
+		a.Version = old.Previous(current)
+		if a.Version == 0 {
 			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE,
 				"alias %q of %s has no earlier version to return to; choose one with --to", clip(string(a.Name)), key)
 		}
@@ -81,7 +82,8 @@ func (a *Alias) past() []uint64 {
 
 // rewind makes an alias that a rollback has moved forget the versions that are newer than its own, or came after it.
 func (a *Alias) rewind(old *Alias) {
-	past, own := old.past(), uint64(a.Version)
+	past := old.past()
+	own := uint64(a.Version)
 	var later []uint64
 	for i, n := range past {
 		if n == own {
@@ -123,9 +125,12 @@ func checkRevision(a *Alias, expected uint64) *clusterpb.Refusal {
 // moveAlias stores an alias in f, which must be a clone, and returns its revision. A
 // later deploy may prune a version that no longer has an alias.
 func (tx txn) moveAlias(f *Function, a *Alias) uint64 {
-	a.Revision, a.Updated, a.History = 1, tx.Time(), nil
+	a.Revision = 1
+	a.Updated = tx.Time()
+	a.History = nil
 	if old := f.Alias(a.Name); old != nil {
-		a.Revision, a.History = old.Revision+1, old.History
+		a.Revision = old.Revision + 1
+		a.History = old.History
 		if old.Other == 0 && (a.Other != 0 || a.Version != old.Version) {
 			a.History = append(slices.Clone(old.History[max(len(old.History)-int(tx.bounds.GetKeepVersions()), 0):]), uint64(old.Version))
 		}

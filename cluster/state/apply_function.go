@@ -62,7 +62,8 @@ func (tx txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Ref
 	tx.dropDeleted(key) // the function tracks its last version number itself
 	tx.pruneVersions(f)
 	tx.setFunction(f)
-	if tx.assignFirst(v); !f.Dormant() {
+	tx.assignFirst(v)
+	if !f.Dormant() {
 		tx.fitReservation(f)
 	}
 	return nil
@@ -75,10 +76,12 @@ func (v *View) Preview(op *clusterpb.Deploy) (*View, *Version, error) {
 	if res := v.Admit(cmd, nil); res != nil {
 		return nil, nil, Refused(res)
 	}
-	next, res := *v, new(clusterpb.Result)
+	next := *v
+	res := new(clusterpb.Result)
 	next.bounds = completeBounds(v.Bounds(cmd))
 	tx := txn{&next}
-	if res.Refusal = tx.deploy(op, res); res.Refusal != nil {
+	res.Refusal = tx.deploy(op, res)
+	if res.Refusal != nil {
 		return nil, nil, Refused(res)
 	}
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetName())}

@@ -112,7 +112,9 @@ func (tx txn) checkAssignment(a *Assignment) string {
 		if reason := tx.checkShare(p, v.Config); reason != "" {
 			return reason
 		}
-		instances, queue, provisioned = instances+uint64(p.Max), queue+uint64(p.Queue), provisioned+uint64(p.Provisioned)
+		instances = instances + uint64(p.Max)
+		queue = queue + uint64(p.Queue)
+		provisioned = provisioned + uint64(p.Provisioned)
 	}
 	switch {
 	case instances > uint64(v.Config.GetMaxInstances()):

@@ -26,7 +26,8 @@ func (tx txn) putAuthority(chain [][]byte) *clusterpb.Refusal {
 	if len(chain) == 0 {
 		return invalid("a CA needs a certificate")
 	}
-	old, finishes := tx.authority.GetChain(), len(chain) == 1
+	old := tx.authority.GetChain()
+	finishes := len(chain) == 1
 	if finishes != tx.RotatingCA() || old != nil && !bytes.Equal(old[len(old)/2], chain[len(chain)-1]) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT, "another request has changed the CA; see `covey status`")
 	}

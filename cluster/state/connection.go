@@ -31,7 +31,10 @@ func connectionTable() table[*clusterpb.Connection] {
 		},
 		withoutKeys: func(c *clusterpb.Connection) { c.Sealed = nil },
 		// The original cluster may still run, and the two would share their positions on the servers.
-		restored: func(c *clusterpb.Connection) { c.Paused, c.Restored = true, true },
+		restored: func(c *clusterpb.Connection) {
+			c.Paused = true
+			c.Restored = true
+		},
 	}
 }
 
@@ -84,9 +87,11 @@ func CheckNotPaused(c *clusterpb.Connection) error {
 		return nil
 	}
 	name := c.GetApp() + "/" + c.GetName()
-	err, remedy := fmt.Errorf("connection %s is %w", name, ErrPaused), "run `covey connection resume "+name+"`"
+	err := fmt.Errorf("connection %s is %w", name, ErrPaused)
+	remedy := "run `covey connection resume " + name + "`"
 	if c.GetRestored() {
-		err, remedy = fmt.Errorf("%w, because this cluster was restored from a backup", err), "once the original cluster has stopped for good, "+remedy
+		err = fmt.Errorf("%w, because this cluster was restored from a backup", err)
+		remedy = "once the original cluster has stopped for good, " + remedy
 	}
 	return errdefs.WithRemedy(err, remedy)
 }
@@ -97,7 +102,8 @@ func (tx txn) pauseConnection(op *clusterpb.PauseConnection) *clusterpb.Refusal 
 		return connectionTable().missing(&clusterpb.Connection{App: op.GetApp(), Name: op.GetName()})
 	} else if old.GetPaused() != op.GetPaused() {
 		c := proto.CloneOf(old)
-		c.Paused, c.Restored = op.GetPaused(), false
+		c.Paused = op.GetPaused()
+		c.Restored = false
 		tx.stamp(old, c)
 		connectionTable().set(tx, c)
 	}
@@ -106,7 +112,8 @@ func (tx txn) pauseConnection(op *clusterpb.PauseConnection) *clusterpb.Refusal 
 
 // admitConnection keeps a pause, and applies the separate limits of engines and receivers.
 func (tx txn) admitConnection(old, c *clusterpb.Connection) *clusterpb.Refusal {
-	c.Paused, c.Restored = old.GetPaused(), old.GetRestored()
+	c.Paused = old.GetPaused()
+	c.Restored = old.GetRestored()
 	if old != nil && IsReceiver(old) == IsReceiver(c) {
 		return nil
 	} else if old != nil {
@@ -114,9 +121,13 @@ func (tx txn) admitConnection(old, c *clusterpb.Connection) *clusterpb.Refusal {
 			return inUse(connectionTable().label(old), users, "they cannot use this kind of server, so choose another name")
 		}
 	}
-	what, perApp, total := "engines", int(tx.bounds.GetAppEngines()), int(tx.bounds.GetEngines())
+	what := "engines"
+	perApp := int(tx.bounds.GetAppEngines())
+	total := int(tx.bounds.GetEngines())
 	if IsReceiver(c) {
-		what, perApp, total = "HTTP and SMTP servers", int(tx.bounds.GetAppReceivers()), int(tx.bounds.GetReceivers())
+		what = "HTTP and SMTP servers"
+		perApp = int(tx.bounds.GetAppReceivers())
+		total = int(tx.bounds.GetReceivers())
 	}
 	count := func(app AppName) int {
 		return len(slices.DeleteFunc(slices.Collect(rows[*clusterpb.Connection](tx.View, app.keys())), func(other *clusterpb.Connection) bool { return IsReceiver(other) != IsReceiver(c) }))

@@ -85,7 +85,8 @@ func describe(before *View, cmd *clusterpb.Command, res *clusterpb.Result) *clus
 	}
 	op := m.Get(kind).Message()
 	field := func(path string) string { return strings.Join(fieldValues(op, path), ",") }
-	how.app, how.object = expand(how.app, field), expand(how.object, field)
+	how.app = expand(how.app, field)
+	how.object = expand(how.object, field)
 	if t, r := unwrap(cmp.Or(cmd.GetPut().GetResource(), cmd.GetDelete().GetResource())); t != nil {
 		how = t.describe(before, r, cmd.GetDelete() != nil)
 	}
@@ -108,7 +109,8 @@ func describe(before *View, cmd *clusterpb.Command, res *clusterpb.Result) *clus
 	r.Detail = strings.Join(details, " ")
 	if refusal := res.GetRefusal(); refusal != nil {
 		// The refusal's message is unsuitable, because it can quote any input.
-		r.Outcome, r.Reason = AuditRefused, strings.ToLower(strings.TrimPrefix(refusal.GetCode().String(), "REFUSAL_CODE_"))
+		r.Outcome = AuditRefused
+		r.Reason = strings.ToLower(strings.TrimPrefix(refusal.GetCode().String(), "REFUSAL_CODE_"))
 	}
 	if !refine(before, cmd, r) {
 		return nil
@@ -153,7 +155,8 @@ func refine(before *View, cmd *clusterpb.Command, r *clusterpb.AuditRecord) bool
 		}
 	case *clusterpb.Command_RevokeToken:
 		if token := before.Token(TokenID(op.RevokeToken.GetId())); token != nil {
-			r.App, r.Detail = string(token.App), "description="+token.Description
+			r.App = string(token.App)
+			r.Detail = "description=" + token.Description
 		} else {
 			r.Object = "token" // the caller may have sent a secret instead of an id
 		}

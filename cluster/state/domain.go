@@ -30,8 +30,13 @@ func domainTable() table[*clusterpb.Domain] {
 			}
 			return SealedCertificate + d.GetName(), &d.Certificate.SealedKey
 		},
-		withoutKeys: func(d *clusterpb.Domain) { d.Certificate, d.OrderUnixMs, d.Failures, d.LastError = nil, 0, 0, "" },
-		maintained:  true, // by the ACME client
+		withoutKeys: func(d *clusterpb.Domain) {
+			d.Certificate = nil
+			d.OrderUnixMs = 0
+			d.Failures = 0
+			d.LastError = ""
+		},
+		maintained: true, // by the ACME client
 	}
 }
 

@@ -37,6 +37,7 @@ func (v *View) Durable(app AppName, name FunctionName, qualifier string) (some, 
 		ver, err := v.Resolve(app, name, qualifier, pick)
 		return err == nil && ver.Config.GetDurable()
 	}
-	first, second := durable(0), durable(1)
+	first := durable(0)
+	second := durable(1)
 	return first || second, first && second
 }

@@ -21,7 +21,8 @@ func (v *View) RefuseFeatures(names []string) *clusterpb.Refusal {
 	var old, lacking []string
 	for m := range all(v.members, "") {
 		if missing := feature.Missing(names, m.Features); missing != nil {
-			old, lacking = append(old, string(m.ID)), union(lacking, missing)
+			old = append(old, string(m.ID))
+			lacking = union(lacking, missing)
 		}
 	}
 	if old == nil {

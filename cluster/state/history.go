@@ -37,7 +37,9 @@ func LiveOf(f *Function) *clusterpb.LiveVersion {
 	v := &clusterpb.LiveVersion{Function: string(f.Name)}
 	for _, a := range f.Aliases {
 		if a.Name == Live {
-			v.Version, v.Other, v.OtherWeight = uint64(a.Version), uint64(a.Other), a.OtherWeight
+			v.Version = uint64(a.Version)
+			v.Other = uint64(a.Other)
+			v.OtherWeight = a.OtherWeight
 		} else {
 			v.Aliases = append(v.Aliases, &clusterpb.Alias{Name: string(a.Name), Version: uint64(a.Version)})
 		}
@@ -67,7 +69,9 @@ func (tx txn) recordHistory(before *View, cmd *clusterpb.Command, res *clusterpb
 			origins := map[string]*clusterpb.Origin{}
 			maps.Copy(origins, last.GetOrigins())
 			maps.Copy(origins, r.GetOrigins())
-			r.Declared, r.Connections, r.Origins = last.GetDeclared(), last.GetConnections(), origins
+			r.Declared = last.GetDeclared()
+			r.Connections = last.GetConnections()
+			r.Origins = origins
 		}
 		tx.capture(r)
 		res.Revision = ReleaseNumber(last) + 1
@@ -117,7 +121,9 @@ func (tx txn) changedApp(before *View, cmd *clusterpb.Command) AppName {
 // capture copies what is live in r's app to r.
 func (v *View) capture(r *clusterpb.Release) {
 	app := AppName(r.GetApp())
-	r.Versions, r.Triggers, r.Sources = nil, v.Triggers(app), v.Sources(app, "")
+	r.Versions = nil
+	r.Triggers = v.Triggers(app)
+	r.Sources = v.Sources(app, "")
 	for _, f := range v.Functions(app) {
 		r.Versions = append(r.Versions, LiveOf(f))
 	}
@@ -171,8 +177,12 @@ func (tx txn) storeRelease(before *View, r *clusterpb.Release, actor *clusterpb.
 	limit := int(tx.bounds.GetReleaseBytes())
 	if proto.Size(r) > limit/2 {
 		r.Sources = nil
-		if r.Incomplete = proto.Size(r) > limit-64; r.Incomplete {
-			r.Versions, r.Triggers, r.Ended, r.Origins = nil, nil, nil, nil
+		r.Incomplete = proto.Size(r) > limit-64
+		if r.Incomplete {
+			r.Versions = nil
+			r.Triggers = nil
+			r.Ended = nil
+			r.Origins = nil
 		}
 	}
 	if proto.Size(r) > limit {

@@ -179,7 +179,9 @@ func legacyToken(t *clusterpb.Token) bool {
 }
 
 func legacyRow(r Resource) bool {
-	inApp, name, size := legacyApp(r.GetApp()), r.GetName(), proto.Size(r)
+	inApp := legacyApp(r.GetApp())
+	name := r.GetName()
+	size := proto.Size(r)
 	switch r := r.(type) {
 	case *clusterpb.Backups:
 		return size <= 256<<10

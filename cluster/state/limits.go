@@ -46,7 +46,8 @@ func override(to, from protoreflect.Message) {
 // putLimits replaces the limits of an app or a pattern. Existing functions that exceed them remain,
 // because limits are checked only on deploy and invoke.
 func (tx txn) putLimits(op *clusterpb.PutLimits) *clusterpb.Refusal {
-	name, before := AppName(op.GetApp()), *tx.View
+	name := AppName(op.GetApp())
+	before := *tx.View
 	if tx.App(name) == nil && tx.apps.Len() >= int(tx.bounds.GetApps()) {
 		return tx.tooManyApps()
 	}
@@ -75,7 +76,8 @@ func (tx txn) passOnLimits(name AppName) {
 	prefix, _ := name.Prefix()
 	for a := range all(tx.apps, prefix) {
 		changed := *a
-		if changed.Limits = tx.inherit(a.Name, a.Own); !proto.Equal(changed.Limits, a.Limits) {
+		changed.Limits = tx.inherit(a.Name, a.Own)
+		if !proto.Equal(changed.Limits, a.Limits) {
 			tx.storeApp(&changed)
 		}
 	}

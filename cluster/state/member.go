@@ -111,7 +111,8 @@ func SelectArtifact(cfg Code, os, arch string) *clusterpb.Artifact {
 			s++
 		}
 		if s > score {
-			best, score = a, s
+			best = a
+			score = s
 		}
 	}
 	return best
@@ -158,10 +159,19 @@ func (tx txn) putMember(p *clusterpb.Member) *clusterpb.Refusal {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_UPGRADE, "upgrade the node: the cluster uses %s", strings.Join(missing, ", "))
 	}
 	m := memberFromPB(p)
-	m.Role, m.Draining, m.Leaving, m.Joined, m.EventsVoter = clusterpb.Role_ROLE_OBSERVER, false, false, tx.Time(), false
+	m.Role = clusterpb.Role_ROLE_OBSERVER
+	m.Draining = false
+	m.Leaving = false
+	m.Joined = tx.Time()
+	m.EventsVoter = false
 	if old := tx.Member(id); old != nil {
-		m.Role, m.Draining, m.Leaving, m.Joined = old.Role, old.Draining, old.Leaving, old.Joined
-		m.Labels, m.NeverVote, m.EventsVoter = old.Labels, old.NeverVote, old.EventsVoter
+		m.Role = old.Role
+		m.Draining = old.Draining
+		m.Leaving = old.Leaving
+		m.Joined = old.Joined
+		m.Labels = old.Labels
+		m.NeverVote = old.NeverVote
+		m.EventsVoter = old.EventsVoter
 	} else if tx.members.Len() >= int(tx.bounds.GetMembers()) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d members", tx.bounds.GetMembers())
 	}
@@ -205,7 +215,8 @@ func (tx txn) setDraining(op *clusterpb.SetDraining) *clusterpb.Refusal {
 		}
 	}
 	return tx.changeMember(id, func(m *Member) {
-		m.Draining, m.Leaving = op.GetDraining(), op.GetDraining() && (m.Leaving || op.GetLeaving())
+		m.Draining = op.GetDraining()
+		m.Leaving = op.GetDraining() && (m.Leaving || op.GetLeaving())
 	})
 }
 
@@ -310,7 +321,8 @@ func (tx txn) eligible(cfg *clusterpb.VersionConfig) []NodeID {
 // NodeNames returns the sorted names of some members. An ID stands in for a name that is unknown or
 // not unique.
 func (v *View) NodeNames(ids []string) []string {
-	names, members := slices.Clone(ids), v.Members()
+	names := slices.Clone(ids)
+	members := v.Members()
 	for i, id := range ids {
 		m := v.Member(NodeID(id))
 		if m != nil && !slices.ContainsFunc(members, func(other *Member) bool { return other != m && other.Name == m.Name }) {

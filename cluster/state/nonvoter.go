@@ -22,11 +22,14 @@ func (v *View) FromNonVoter(node NodeID, cmd *clusterpb.Command, now time.Time) 
 	}
 	cmd.Node = string(node)
 	if cmd.Actor != nil {
-		cmd.Actor.Admin, cmd.Actor.Unverified = false, true
+		cmd.Actor.Admin = false
+		cmd.Actor.Unverified = true
 	}
 	for _, r := range cmd.GetRecordAudit().GetRecords() {
-		r.Node, r.Actor = "", cmp.Or(r.GetActor(), &clusterpb.Actor{})
-		r.Actor.Admin, r.Actor.Unverified = false, true
+		r.Actor = cmp.Or(r.GetActor(), &clusterpb.Actor{})
+		r.Node = ""
+		r.Actor.Admin = false
+		r.Actor.Unverified = true
 	}
 	// Invented functions and future hours would fill the state for good.
 	if op := cmd.GetRecordUsage(); op != nil {

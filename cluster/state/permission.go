@@ -48,7 +48,8 @@ func (v *View) Permits(app AppName, list *permission.List, q permission.Request)
 	if list != nil {
 		own := q
 		own.App = string(app) // a list may name its own app
-		if _, listed = list.Match(q); !listed && q.App == "" {
+		_, listed = list.Match(q)
+		if !listed && q.App == "" {
 			_, listed = list.Match(own)
 		}
 	}

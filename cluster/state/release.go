@@ -80,7 +80,8 @@ func (v *View) Simulate(cmd *clusterpb.Command) (*View, *clusterpb.Result, error
 	if res := v.Admit(cmd, nil); res != nil {
 		return v, res, Refused(res)
 	}
-	next, res := *v, new(clusterpb.Result)
+	next := *v
+	res := new(clusterpb.Result)
 	next.bounds = completeBounds(v.Bounds(cmd))
 	next.index |= 1 << 62 // no row that it writes has the revision of a real one
 	res.Refusal = txn{&next}.run(proto.CloneOf(cmd), res)
@@ -151,7 +152,8 @@ func (tx txn) setLive(app AppName, to *clusterpb.LiveVersion, rollback bool) *cl
 		return noFunction(key.FunctionKey())
 	}
 	f := old.clone()
-	if f.Updated = tx.Time(); key.Number == 0 {
+	f.Updated = tx.Time()
+	if key.Number == 0 {
 		bound := slices.Collect(tx.FunctionTriggers(f.Key()))
 		if len(bound) > 0 {
 			return inUse("function "+f.Key().String(), tx.triggersUsing(bound, f.App, boundFunction, string(f.Name)), "change or delete them first")
@@ -175,7 +177,8 @@ func (tx txn) setLive(app AppName, to *clusterpb.LiveVersion, rollback bool) *cl
 				return refusal
 			}
 		}
-		if tx.moveAlias(f, live); rollback {
+		tx.moveAlias(f, live)
+		if rollback {
 			live.rewind(old.Alias(Live))
 		}
 		for _, a := range to.GetAliases() {

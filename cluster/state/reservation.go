@@ -101,7 +101,8 @@ func SplitConcurrency(f *Function, r *Reservation, nodes []NodeID, settled func(
 		c := ShareChange{Node: node}
 		bound := p.bound()
 		if p.Releasing > 0 && settled(p) {
-			c.Settled, bound = p.Since, p.Share
+			c.Settled = p.Since
+			bound = p.Share
 		}
 		c.Share = min(want[node], bound)
 		free -= bound
@@ -170,7 +171,8 @@ func (r *Reservation) shares() map[NodeID]int {
 func (r *Reservation) with(changes []ShareChange, total int, index Index) (*Reservation, string) {
 	next := *r
 	next.Shares = slices.Clone(r.Shares)
-	raised, risen := false, false
+	raised := false
+	risen := false
 	for _, c := range changes {
 		p := r.Of(c.Node)
 		bound := p.bound()
@@ -188,12 +190,15 @@ func (r *Reservation) with(changes []ShareChange, total int, index Index) (*Rese
 		default:
 			n.Since = p.Since
 		}
-		raised, risen = raised || n.Share > p.Share, risen || n.bound() > bound
+		raised = raised || n.Share > p.Share
+		risen = risen || n.bound() > bound
 		next.set(n)
 	}
-	shares, bounds := 0, 0
+	shares := 0
+	bounds := 0
 	for _, p := range next.Shares {
-		shares, bounds = shares+p.Share, bounds+p.bound()
+		shares = shares + p.Share
+		bounds = bounds + p.bound()
 	}
 	switch {
 	case raised && shares > total:
@@ -299,7 +304,8 @@ func (tx txn) fitReservation(f *Function) {
 	shares := 0
 	for _, p := range r.Shares {
 		if p.Share > 0 {
-			holders, shares = append(holders, p.Node), shares+p.Share
+			holders = append(holders, p.Node)
+			shares = shares + p.Share
 		}
 	}
 	if shares == 0 {

@@ -48,8 +48,14 @@ func ReadSnapshot(r io.Reader) (*View, error) {
 func (v *View) ForNewCluster(id ClusterID) *View {
 	next := newView()
 	next.audit = v.audit
-	next.timeMs, next.clusterID, next.features, next.network = v.timeMs, id, v.features, v.network
-	next.awsSDK, next.advisories, next.voters, next.usage = v.awsSDK, v.advisories, v.voters, v.usage
+	next.timeMs = v.timeMs
+	next.clusterID = id
+	next.features = v.features
+	next.network = v.network
+	next.awsSDK = v.awsSDK
+	next.advisories = v.advisories
+	next.voters = v.voters
+	next.usage = v.usage
 	for a := range all(v.apps, "") {
 		txn{next}.storeApp(a)
 	}
@@ -82,7 +88,8 @@ func (v *View) WithBlobStore(store *clusterpb.BlobStore) *View {
 // old view can open.
 func (v *View) WithSealed(old *View) *View {
 	next := *v
-	if next.sealingKey = proto.CloneOf(old.sealingKey); next.sealingKey != nil {
+	next.sealingKey = proto.CloneOf(old.sealingKey)
+	if next.sealingKey != nil {
 		next.sealingKey.Revision = 0 // log indexes start again
 	}
 	for _, t := range tables() {
@@ -121,12 +128,19 @@ func (d *snapshotReader) read() (*View, error) {
 		return nil, &HaltError{Err: err}
 	}
 	v := newView()
-	v.index, v.timeMs = Index(head.GetIndex()), max(0, head.GetTimeUnixMs())
-	v.clusterID, v.features = ClusterID(head.GetClusterId()), head.GetFeatures()
-	v.eventsBootstrapNode, v.network, v.awsSDK = NodeID(head.GetEventsBootstrapNode()), head.GetNetwork(), head.GetAwsSdk()
-	v.advisories, v.voters = head.GetAdvisories(), head.GetVoters()
-	v.authority, v.gossipKey = head.GetAuthority(), head.GetGossipKey()
-	v.sealingKey, v.blobStore = head.GetSealingKey(), head.GetBlobStore()
+	v.index = Index(head.GetIndex())
+	v.timeMs = max(0, head.GetTimeUnixMs())
+	v.clusterID = ClusterID(head.GetClusterId())
+	v.features = head.GetFeatures()
+	v.eventsBootstrapNode = NodeID(head.GetEventsBootstrapNode())
+	v.network = head.GetNetwork()
+	v.awsSDK = head.GetAwsSdk()
+	v.advisories = head.GetAdvisories()
+	v.voters = head.GetVoters()
+	v.authority = head.GetAuthority()
+	v.gossipKey = head.GetGossipKey()
+	v.sealingKey = head.GetSealingKey()
+	v.blobStore = head.GetBlobStore()
 	if err := unknownIn(rec); err != nil {
 		return nil, err
 	}

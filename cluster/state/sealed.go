@@ -100,7 +100,8 @@ func (tx txn) mapSealed(replace func(name string, sealed []byte) []byte) {
 			visit(SealedEnv+f.Key().String(), v.Config.GetSealedEnv(), func(sealed []byte) {
 				changed := *v
 				changed.Config = proto.CloneOf(v.Config)
-				changed.Config.SealedEnv, f = sealed, f.clone()
+				changed.Config.SealedEnv = sealed
+				f = f.clone()
 				f.Versions[i] = &changed
 				tx.setFunction(f)
 			})

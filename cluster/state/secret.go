@@ -25,7 +25,8 @@ func secretTable() table[*clusterpb.Secret] {
 		max: (*clusterpb.Bounds).GetSecrets,
 		admit: func(_ txn, old, s *clusterpb.Secret) *clusterpb.Refusal {
 			if slices.Equal(old.GetSealed(), s.GetSealed()) { // the same value replaces no instances
-				s.Revision, s.UpdatedUnixMs = old.GetRevision(), old.GetUpdatedUnixMs()
+				s.Revision = old.GetRevision()
+				s.UpdatedUnixMs = old.GetUpdatedUnixMs()
 			}
 			return nil
 		},
@@ -76,11 +77,13 @@ func SecretRefs(cfg *clusterpb.VersionConfig) (refs []SecretRef) {
 		switch {
 		case renamed:
 		case ref.File:
-			ref.Name, ref.Variable = text, text+"_FILE"
+			ref.Name = text
+			ref.Variable = text + "_FILE"
 		case isEnvName(text):
 			ref.Name = text
 		default:
-			ref.Name, ref.Variable = text, ""
+			ref.Name = text
+			ref.Variable = ""
 		}
 		refs = append(refs, ref)
 	}
@@ -100,7 +103,8 @@ func VariableNames(cfg *clusterpb.VersionConfig) []string {
 
 // variables validates the names of a version's variables and secrets.
 func (p *problems) variables(cfg *clusterpb.VersionConfig) {
-	refs, names := SecretRefs(cfg), map[string]string{}
+	refs := SecretRefs(cfg)
+	names := map[string]string{}
 	p.check(len(refs) <= maxVersionSecrets, "secrets: %d, at most %d are allowed", len(refs), maxVersionSecrets)
 	for _, ref := range refs {
 		p.add(CheckSecretName(ref.Name))

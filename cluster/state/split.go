@@ -89,7 +89,8 @@ func spread(shares []NodeShare, total int, field func(*NodeShare) *int, rank fun
 	if len(shares) == 0 {
 		return
 	}
-	base, rest := total/len(shares), total%len(shares)
+	base := total / len(shares)
+	rest := total % len(shares)
 	first := make([]int, len(shares))
 	for i := range first {
 		first[i] = i
@@ -100,7 +101,8 @@ func spread(shares []NodeShare, total int, field func(*NodeShare) *int, rank fun
 		roomJ, hadJ := rank(shares[j])
 		// Cap the previous share, so that it only indicates whether it was above the
 		// even share.
-		moreI, moreJ := min(hadI, base+1), min(hadJ, base+1)
+		moreI := min(hadI, base+1)
+		moreJ := min(hadJ, base+1)
 		return cmp.Or(cmp.Compare(roomJ, roomI), cmp.Compare(moreJ, moreI))
 	})
 	for _, i := range first[:rest] {

@@ -77,7 +77,8 @@ func (s *Store) Apply(index Index, data []byte) (*clusterpb.Result, error) {
 	}
 	var next *View
 	var res *clusterpb.Result
-	if halt = guard(index, func() { next, res = base.apply(index, cmd) }); halt != nil {
+	halt = guard(index, func() { next, res = base.apply(index, cmd) })
+	if halt != nil {
 		s.halted.Store(halt)
 		return nil, halt
 	}

@@ -100,7 +100,9 @@ func noToken(id TokenID) *clusterpb.Refusal {
 func (tx txn) putToken(p *clusterpb.Token) *clusterpb.Refusal {
 	tx.expireTokens()
 	k := tokenFromPB(p)
-	k.Created, k.UsedBy, k.LastUsed = tx.Time(), nil, time.Time{}
+	k.Created = tx.Time()
+	k.UsedBy = nil
+	k.LastUsed = time.Time{}
 	if tx.Token(k.ID) != nil || k.hashed() && tx.TokenByHash(k.Hash) != nil {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "token %q, or one with the same secret, already exists", k.ID)
 	}
@@ -162,7 +164,8 @@ func (tx txn) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
 // replaces one that a wrong clock has put there.
 func (tx txn) touchTokens(op *clusterpb.TouchTokens) *clusterpb.Refusal {
 	for _, use := range op.GetUses() {
-		k, at := tx.Token(TokenID(use.GetId())), min(use.GetUnixMs(), tx.timeMs)
+		k := tx.Token(TokenID(use.GetId()))
+		at := min(use.GetUnixMs(), tx.timeMs)
 		valid := k != nil && at > 0
 		if valid && (at > millis(k.LastUsed) || millis(k.LastUsed) > tx.timeMs) {
 			used := *k
@@ -219,7 +222,8 @@ func checkToken(t *clusterpb.Token) error {
 	for _, s := range t.GetScopes() {
 		p.check(s != clusterpb.Scope_SCOPE_UNSPECIFIED && clusterpb.Scope_name[int32(s)] != "", "unknown scope %d", s)
 	}
-	hash, sealed := len(t.GetHash()), len(t.GetSealed())
+	hash := len(t.GetHash())
+	sealed := len(t.GetSealed())
 	if t.GetKind() != clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY {
 		p.check(hash == 32, "hash has %d bytes, want 32 for SHA-256", hash)
 		p.check(sealed == 0, "only access keys have a sealed secret")

@@ -52,9 +52,15 @@ func OutputOf(t *clusterpb.Trigger) string {
 // DefinitionOf returns a copy of what a trigger's author wrote, without its pause, position and timestamps.
 func DefinitionOf(t *clusterpb.Trigger) *clusterpb.Trigger {
 	t = proto.CloneOf(t)
-	t.Paused, t.PausedByHand = t.GetPaused() && !t.GetPausedByHand(), false
-	t.Revision, t.CreatedUnixMs, t.UpdatedUnixMs = 0, 0, 0
-	t.Backlog, t.BoundUnixMs, t.ResumeUnixMs, t.ByHand = "", 0, 0, false
+	t.Paused = t.GetPaused() && !t.GetPausedByHand()
+	t.PausedByHand = false
+	t.Revision = 0
+	t.CreatedUnixMs = 0
+	t.UpdatedUnixMs = 0
+	t.Backlog = ""
+	t.BoundUnixMs = 0
+	t.ResumeUnixMs = 0
+	t.ByHand = false
 	return t
 }
 
@@ -141,7 +147,8 @@ func bindings(t *clusterpb.Trigger) [][]byte {
 	if t == nil {
 		return nil
 	}
-	app, name := t.GetApp(), t.GetName()
+	app := t.GetApp()
+	name := t.GetName()
 	var from string
 	switch s := t.GetFrom().(type) {
 	case *clusterpb.Trigger_Source:

@@ -163,7 +163,8 @@ func (tx txn) addUsage(s *UsageSpan) {
 // ageUsage rolls old hours up into days and drops old days. It visits only expired
 // spans, so it is usually free.
 func (tx txn) ageUsage() {
-	hours, days := tx.cutoff(tx.bounds.GetHourlyUsageMs()), tx.cutoff(tx.bounds.GetDailyUsageMs())
+	hours := tx.cutoff(tx.bounds.GetHourlyUsageMs())
+	days := tx.cutoff(tx.bounds.GetDailyUsageMs())
 	for s := range all(tx.usage, "h") {
 		if millis(s.Start) >= hours {
 			break
@@ -182,7 +183,8 @@ func (tx txn) ageUsage() {
 // shrinkUsage reduces the spans to limit, at the cost of the accounts that have more than an equal
 // share. Oldest first, it merges their hours, then their functions, and only then drops spans.
 func (tx txn) shrinkUsage(limit int) {
-	accounts, spans := map[string]AppName{}, map[AppName]int{}
+	accounts := map[string]AppName{}
+	spans := map[AppName]int{}
 	for s := range all(tx.usage, "") {
 		app := s.Usage.GetApp()
 		if accounts[app] == "" {
@@ -192,7 +194,8 @@ func (tx txn) shrinkUsage(limit int) {
 	}
 	shrink := func(prefix string, keep func(*UsageSpan)) {
 		for s := range all(tx.usage, prefix) {
-			account, before := accounts[s.Usage.GetApp()], tx.usage.Len()
+			account := accounts[s.Usage.GetApp()]
+			before := tx.usage.Len()
 			if before <= limit {
 				return
 			}

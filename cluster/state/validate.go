@@ -83,7 +83,8 @@ func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	}
 	c.MemoryBytes = orDefault(c.MemoryBytes, DefaultMemory)
 	if c.Job {
-		c.TimeoutMs, c.Concurrency = orDefault(c.TimeoutMs, uint64(DefaultJobTimeout.Milliseconds())), orDefault(c.Concurrency, 1)
+		c.TimeoutMs = orDefault(c.TimeoutMs, uint64(DefaultJobTimeout.Milliseconds()))
+		c.Concurrency = orDefault(c.Concurrency, 1)
 	}
 	if c.Durable {
 		c.DurableTimeoutMs = orDefault(c.DurableTimeoutMs, uint64(DefaultDurableTimeout.Milliseconds()))
@@ -202,7 +203,9 @@ func between[T uint32 | uint64](p *problems, field string, n, lo, hi T) {
 // values, and do not depend on map order.
 func CheckEnv(env map[string]string) error {
 	p := new(problems)
-	size, bad, reserved := 0, "", ""
+	size := 0
+	bad := ""
+	reserved := ""
 	for k, v := range env {
 		size += len(k) + len(v)
 		switch {

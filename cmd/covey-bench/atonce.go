@@ -21,7 +21,8 @@ const atOnceRate = 5000
 func (b *bench) atOnce(kind string, calls int, wait time.Duration) step {
 	calls = b.sized(calls)
 	return step{name: "atonce " + kind, nodes: 1, run: func(ctx context.Context) error {
-		flags, port := []string{"--timeout", "2m"}, 0
+		flags := []string{"--timeout", "2m"}
+		port := 0
 		if kind == "outbound" {
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
@@ -34,7 +35,8 @@ func (b *bench) atOnce(kind string, calls int, wait time.Duration) step {
 			if err := b.cluster.approveLoopback(ctx); err != nil {
 				return err
 			}
-			flags, port = append(flags, "--set", "network="+l.Addr().String()), l.Addr().(*net.TCPAddr).Port
+			flags = append(flags, "--set", "network="+l.Addr().String())
+			port = l.Addr().(*net.TCPAddr).Port
 		}
 		w := waiters()[kind]
 		if err := b.deployWaiter(ctx, w, flags...); err != nil {
@@ -91,14 +93,16 @@ func receipts(outcomes []loadgen.Outcome) (all []receipt) {
 func overlap(calls []receipt) (peak int, at int64) {
 	var starts, ends []int64
 	for _, c := range calls {
-		starts, ends = append(starts, c.Start), append(ends, c.End)
+		starts = append(starts, c.Start)
+		ends = append(ends, c.End)
 	}
 	slices.Sort(starts)
 	slices.Sort(ends)
 	for i, start := range starts {
 		ended, _ := slices.BinarySearch(ends, start+1)
 		if running := i + 1 - ended; running > peak {
-			peak, at = running, start
+			peak = running
+			at = start
 		}
 	}
 	return peak, at
@@ -116,7 +120,8 @@ func (b *bench) manyFunctions(ctx context.Context) error {
 		warm = 0
 		for _, name := range functions {
 			if _, reply, err := timed(ctx, b.cluster.client, name); err != nil {
-				failed, example = failed+1, err
+				failed = failed + 1
+				example = err
 			} else if !reply.Cold {
 				warm++
 			}

@@ -15,7 +15,8 @@ const backlogBytes = 100
 
 // waitingBacklog drains a queue with the Node.js handler that waits, one event per call.
 func (b *bench) waitingBacklog(ctx context.Context) error {
-	on, events := b.cluster, b.sized(50_000/batchEvents)*batchEvents
+	on := b.cluster
+	events := b.sized(50_000/batchEvents) * batchEvents
 	if err := errors.Join(b.deployWaiter(ctx, waiters()["nodejs"]), on.createQueue(ctx, "backlog")); err != nil {
 		return err
 	}
@@ -27,7 +28,8 @@ func (b *bench) waitingBacklog(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	x.Name, x.note = "backlog_drain_waiting", x.note+", one per call of the Node.js handler that waits 100 ms"
+	x.Name = "backlog_drain_waiting"
+	x.note = x.note + ", one per call of the Node.js handler that waits 100 ms"
 	b.report.add(x)
 	return nil
 }
@@ -61,7 +63,10 @@ func (b *bench) backlog(ctx context.Context) error {
 	events := float64(b.plan.backlog)
 	size := row{Callers: 1, Bytes: backlogBytes}
 	add := func(name, unit string, value float64, note string) {
-		size.Name, size.Unit, size.Value, size.note = name, unit, value, note
+		size.Name = name
+		size.Unit = unit
+		size.Value = value
+		size.note = note
 		b.report.add(size)
 	}
 	add("backlog_fill", "events/s", events/filling.Seconds(), fmt.Sprintf("%d events, %d per request, sent sequentially", b.plan.backlog, batchEvents))

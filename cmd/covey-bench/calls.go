@@ -110,7 +110,8 @@ func (b *bench) calls(ctx context.Context) error {
 		return err
 	}
 	defer echo.close()
-	here, there := b.cluster.members[0], b.cluster.members[1]
+	here := b.cluster.members[0]
+	there := b.cluster.members[1]
 	const path = "/v1/functions/echo/invocations"
 	targets := []target{
 		{name: "hello", run: b.http(helloAddr, "/"), cpu: func() time.Duration { return treeCPU(hello.pid()) }},
@@ -155,7 +156,8 @@ func (b *bench) compare(ctx context.Context, targets []target, callers, bytes in
 			}
 		}
 	}
-	samples, totals := make([][]sample, len(targets)), make([]loadgen.Result, len(targets))
+	samples := make([][]sample, len(targets))
+	totals := make([]loadgen.Result, len(targets))
 	for range b.plan.rounds {
 		for i, t := range targets {
 			before := t.cpu()
@@ -170,7 +172,9 @@ func (b *bench) compare(ctx context.Context, targets []target, callers, bytes in
 				return errors.Join(fmt.Errorf("%s: no call succeeded", t.name), r.FirstError)
 			}
 			sum := &totals[i]
-			sum.Calls, sum.Errors, sum.FirstError = sum.Calls+r.Calls, sum.Errors+r.Errors, cmp.Or(sum.FirstError, r.FirstError)
+			sum.Calls = sum.Calls + r.Calls
+			sum.Errors = sum.Errors + r.Errors
+			sum.FirstError = cmp.Or(sum.FirstError, r.FirstError)
 			samples[i] = append(samples[i], sample{
 				rate: r.PerSecond(), cpu: micros(t.cpu()-before) / float64(max(r.Calls, 1)), client: micros(r.CPUPerCall()),
 				p50: micros(r.P50) / 1000, p99: micros(r.P99) / 1000,
@@ -200,7 +204,8 @@ func (b *bench) compare(ctx context.Context, targets []target, callers, bytes in
 		}
 		x.Ratio, x.CPURatio = ratios(reference, samples[i])
 		sum := totals[i]
-		x.reference, x.note = t.reference, strings.Trim(t.note+"; "+failureNote(sum.Errors, sum.Calls+sum.Errors, sum.FirstError), "; ")
+		x.reference = t.reference
+		x.note = strings.Trim(t.note+"; "+failureNote(sum.Errors, sum.Calls+sum.Errors, sum.FirstError), "; ")
 		b.report.add(x)
 	}
 	return nil

@@ -81,7 +81,8 @@ func (c *canvas) spikePanel(left, top float64, title string, rows []row) {
 	c.text(left, top+14, "name", title)
 	c.text(left+42+width, top+32, "good end", percent(rows[0].Value)+" good on Covey")
 	c.text(left, top+32, "", count(rows[0].Callers)+" calls/s")
-	left, bottom := left+42, top+50+height
+	left = left + 42
+	bottom := top + 50 + height
 	y := func(ms float64) float64 {
 		return bottom - height*math.Log(min(max(ms, minMS), maxMS)/minMS)/math.Log(maxMS/minMS)
 	}

@@ -237,12 +237,14 @@ func runObservers(ctx context.Context, args []string) error {
 	var members []*cluster.Cluster
 	for i := range *n {
 		cfg := cluster.DefaultConfig()
-		cfg.DataDir, cfg.Name = filepath.Join(*dir, fmt.Sprint(i)), fmt.Sprintf("observer-%d", i)
+		cfg.DataDir = filepath.Join(*dir, fmt.Sprint(i))
+		cfg.Name = fmt.Sprintf("observer-%d", i)
 		cfg.Peer = cluster.Endpoint{Bind: "127.0.0.1:0", Advertise: "127.0.0.1"}
 		cfg.Gossip = cluster.Endpoint{Bind: "127.0.0.1:0", Advertise: "127.0.0.1"}
 		cfg.APIAdvertise = "127.0.0.1:1"
 		cfg.Info = cluster.NodeInfo{OS: "none", Arch: "none", CPUs: 1, MemoryBytes: 1 << 30}
-		cfg.Logger, cfg.Registerer = zerolog.Nop(), prometheus.NewRegistry()
+		cfg.Logger = zerolog.Nop()
+		cfg.Registerer = prometheus.NewRegistry()
 		cfg.Exit = func(error) {}
 		if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 			return err

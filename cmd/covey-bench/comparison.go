@@ -71,7 +71,9 @@ func (b *bench) compareHosts(ctx context.Context, a app, c comparison) error {
 func (c comparison) rows(title string, rounds map[host][]round) (rows []row) {
 	for _, h := range c.hosts {
 		sorted := slices.SortedFunc(slices.Values(rounds[h]), func(a, b round) int { return cmp.Compare(a.values[0], b.values[0]) })
-		lowest, middle, highest := sorted[0], sorted[len(sorted)/2], sorted[len(sorted)-1]
+		lowest := sorted[0]
+		middle := sorted[len(sorted)/2]
+		highest := sorted[len(sorted)-1]
 		x := row{
 			Name: title + " " + string(h), Callers: c.rate, Value: middle.values[0], Unit: c.columns[0].name,
 			Series: middle.series, Cells: []cell{{"calls/s", whole(c.rate)}}, host: h, note: middle.note,
@@ -98,7 +100,8 @@ func (c comparison) losses(rounds map[host][]round) (losses []string) {
 		if col.higherIsBetter {
 			best = slices.MaxFunc(c.hosts, order)
 		}
-		ours, theirs := col.format(medianOf(rounds[onCovey], i)), col.format(medianOf(rounds[best], i))
+		ours := col.format(medianOf(rounds[onCovey], i))
+		theirs := col.format(medianOf(rounds[best], i))
 		if ours != theirs {
 			losses = append(losses, fmt.Sprintf("%s %s, against %s %s", col.name, ours, theirs, best))
 		}

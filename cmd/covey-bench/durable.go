@@ -75,7 +75,9 @@ func (b *bench) checkpoints(ctx context.Context, where string, callers int, thro
 			if err != nil {
 				return err
 			}
-			rates[i], p50[i], p99[i] = append(rates[i], r.PerSecond()), append(p50[i], micros(r.P50)/1000), append(p99[i], micros(r.P99)/1000)
+			rates[i] = append(rates[i], r.PerSecond())
+			p50[i] = append(p50[i], micros(r.P50)/1000)
+			p99[i] = append(p99[i], micros(r.P99)/1000)
 		}
 	}
 	for i, name := range []string{"conditional_write", "checkpoint"} {
@@ -89,7 +91,9 @@ func (b *bench) checkpoints(ctx context.Context, where string, callers int, thro
 
 // stepRound measures a number of writes and not a duration, so that histories are equally long on every machine.
 func stepRound(ctx context.Context, steppers []*stepper, write func(*stepper, context.Context) error) (loadgen.Result, error) {
-	took, errs, begun := make([]time.Duration, len(steppers)*stepsPerRound), make([]error, len(steppers)), time.Now()
+	took := make([]time.Duration, len(steppers)*stepsPerRound)
+	errs := make([]error, len(steppers))
+	begun := time.Now()
 	var callers sync.WaitGroup
 	for i, s := range steppers {
 		callers.Go(func() {
@@ -114,7 +118,8 @@ func (s *stepper) borrow(ctx context.Context, cl *client.Client) error {
 			return err
 		}
 		event, revision, err := cl.Item(ctx, "default", lender, s.key)
-		if s.Revision = revision; err != nil {
+		s.Revision = revision
+		if err != nil {
 			return err
 		}
 		return json.Unmarshal(event, s)

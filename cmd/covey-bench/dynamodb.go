@@ -112,7 +112,8 @@ func (d dynamoBench) compareRates(ctx context.Context) error {
 		}
 	}
 	for i, name := range []string{"puts a second", "gets a second"} {
-		dynamo, own := medianOf(rounds, 2*i), medianOf(rounds, 2*i+1)
+		dynamo := medianOf(rounds, 2*i)
+		own := medianOf(rounds, 2*i+1)
 		d.report.add(row{Name: name, Cells: []cell{{"DynamoDB's API", figure(dynamo, 0)}, {"item API", figure(own, 0)}, {"ratio", figure(dynamo/own, 2)}}})
 	}
 	return nil
@@ -200,7 +201,8 @@ func (d dynamoBench) queryTime(ctx context.Context, items int) (float64, error) 
 }
 
 func (d dynamoBench) scanAll(ctx context.Context, items int) (time.Duration, error) {
-	start, found := time.Now(), 0
+	start := time.Now()
+	found := 0
 	err := d.db.Pages(ctx, "Scan", `"TableName":"large"`, func(gjson.Result) { found++ })
 	if err == nil && found != items {
 		err = fmt.Errorf("a scan found %d of %d items", found, items)

@@ -52,7 +52,9 @@ func (b *bench) accepted(ctx context.Context, where string) error {
 			})
 		}},
 	}
-	rates, p50, p99 := make([][]float64, len(rows)), make([][]float64, len(rows)), make([][]float64, len(rows))
+	rates := make([][]float64, len(rows))
+	p50 := make([][]float64, len(rows))
+	p99 := make([][]float64, len(rows))
 	for range b.plan.rounds {
 		for i, x := range rows {
 			r, err := x.run(x.callers)
@@ -63,7 +65,8 @@ func (b *bench) accepted(ctx context.Context, where string) error {
 				return fmt.Errorf("%s %s: %w", x.name, where, err)
 			}
 			rates[i] = append(rates[i], r.PerSecond()*float64(x.events))
-			p50[i], p99[i] = append(p50[i], micros(r.P50)/1000), append(p99[i], micros(r.P99)/1000)
+			p50[i] = append(p50[i], micros(r.P50)/1000)
+			p99[i] = append(p99[i], micros(r.P99)/1000)
 		}
 	}
 	for i, x := range rows {

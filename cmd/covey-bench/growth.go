@@ -52,7 +52,8 @@ func (b *bench) growth(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	none.Ratio, grown.Ratio = 1, grown.Value/max(none.Value, 0.001)
+	none.Ratio = 1
+	grown.Ratio = grown.Value / max(none.Value, 0.001)
 	b.report.add(none, grown)
 	return nil
 }
@@ -91,7 +92,8 @@ func measureStalls(ctx context.Context, on *nodes, name, note string, action fun
 	all.Wait()
 	var took []float64
 	for _, w := range writers {
-		err, took = errors.Join(err, w.err), append(took, w.took...)
+		err = errors.Join(err, w.err)
+		took = append(took, w.took...)
 	}
 	if err != nil {
 		return row{}, err

@@ -88,7 +88,8 @@ func (a *app) assemble(ctx context.Context, parent string) (err error) {
 // shell prepares a script in the app's directory. It finds the system's interpreters, as functions do.
 func (a *app) shell(ctx context.Context, script string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "sh", "-c", script)
-	cmd.Dir, cmd.Stderr = a.dir, os.Stderr
+	cmd.Dir = a.dir
+	cmd.Stderr = os.Stderr
 	cmd.Env = []string{"PATH=vendor/bin:/usr/bin:/bin:" + deps + "/tools", "PYTHONPATH=vendor"}
 	return cmd
 }
@@ -146,7 +147,9 @@ func (b *bench) deployApp(ctx context.Context, a app, s *server) (err error) {
 		return err
 	}
 	node := b.cluster.members[0]
-	s.addr, s.pids, s.stops = node.api, []int{node.pid()}, []func(){b.cluster.stop}
+	s.addr = node.api
+	s.pids = []int{node.pid()}
+	s.stops = []func(){b.cluster.stop}
 	if err := b.runCLI(ctx, "deploy", a.dir, "--no-check"); err != nil {
 		return err
 	}
@@ -218,7 +221,8 @@ func (s *server) launchWithNginx(ctx context.Context, a app, dir string) error {
 	if err != nil {
 		return fmt.Errorf("%w; run scripts/install-bench-deps", err)
 	}
-	s.pids, s.stops = append(s.pids, p.pid()), append(s.stops, p.terminate) // a kill would leave its workers running
+	s.pids = append(s.pids, p.pid())
+	s.stops = append(s.stops, p.terminate) // a kill would leave its workers running
 	return awaitListener(ctx, s.addr)
 }
 
@@ -240,7 +244,9 @@ func (s *server) get(path string) loadgen.Load {
 // callInTurn sends some requests one after the other, and fails if one does.
 func (s *server) callInTurn(ctx context.Context, path string, calls int) (loadgen.Result, error) {
 	load := s.get(path)
-	load.Callers, load.Calls, load.Duration = 1, calls, time.Minute
+	load.Callers = 1
+	load.Calls = calls
+	load.Duration = time.Minute
 	r, err := loadgen.Run(ctx, load)
 	return r, errors.Join(err, r.FirstError)
 }

@@ -36,7 +36,8 @@ func (b *bench) images(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	zips, images := names("zip", b.plan.colds+1), names("image", b.plan.colds+1)
+	zips := names("zip", b.plan.colds+1)
+	images := names("image", b.plan.colds+1)
 	spec := wire.FunctionSpec{Runtime: "http", Command: "server hello $PORT", MemoryBytes: 64 << 20}
 	if err := b.cluster.deployAll(ctx, zips, zip, spec); err != nil {
 		return err
@@ -53,7 +54,8 @@ func (b *bench) images(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	spec.Command, spec.Artifacts = "/server hello $PORT", versions[0].Spec.Artifacts
+	spec.Command = "/server hello $PORT"
+	spec.Artifacts = versions[0].Spec.Artifacts
 	for _, name := range images {
 		if _, err := node.Deploy(ctx, "default", name, wire.DeployRequest{FunctionSpec: spec, NoCheck: true}); err != nil {
 			return err

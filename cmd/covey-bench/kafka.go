@@ -72,7 +72,8 @@ func (b *bench) kafkaRates(ctx context.Context, address string, writer *kgo.Clie
 			if last, err = b.kafkaRate(ctx, on, address, topicOf(round, i), writer); err != nil {
 				return err
 			}
-			rates[i], cpus[i] = append(rates[i], last.Value), append(cpus[i], last.CPUUS)
+			rates[i] = append(rates[i], last.Value)
+			cpus[i] = append(cpus[i], last.CPUUS)
 		}
 	}
 	bare, err := consumeBare(ctx, address, b.plan.kafkaEvents)
@@ -118,7 +119,8 @@ func (b *bench) kafkaRate(ctx context.Context, on *nodes, address, topic string,
 		}
 		return all
 	}
-	used, started := cpu(), time.Now()
+	used := cpu()
+	started := time.Now()
 	if err := writer.EndTransaction(ctx, kgo.TryCommit); err != nil {
 		return row{}, err
 	}
@@ -126,7 +128,8 @@ func (b *bench) kafkaRate(ctx context.Context, on *nodes, address, topic string,
 		left := float64(events)
 		for _, m := range on.members {
 			done, err := on.scrape(ctx, m, settledOf(topic))
-			if left -= done["done"]; err != nil {
+			left -= done["done"]
+			if err != nil {
 				return err
 			}
 		}
@@ -137,7 +140,8 @@ func (b *bench) kafkaRate(ctx context.Context, on *nodes, address, topic string,
 	}); err != nil {
 		return row{}, err
 	}
-	rate, used := float64(events)/time.Since(started).Seconds(), cpu()-used
+	rate := float64(events) / time.Since(started).Seconds()
+	used = cpu() - used
 	after, err := on.groups(ctx, on.members[0], "applied_index")
 	return row{
 		Name: "kafka_function", Unit: "events/s", Value: rate, CPUUS: micros(used) / float64(events),
@@ -192,10 +196,13 @@ func consumeBare(ctx context.Context, address string, events int) (row, error) {
 		return row{}, err
 	}
 	defer reader.Close()
-	started, used, bytes := time.Now(), treeCPU(os.Getpid()), 0
+	started := time.Now()
+	used := treeCPU(os.Getpid())
+	bytes := 0
 	for left := events; left > 0 && err == nil; {
 		fetches := reader.PollFetches(ctx)
-		err, left = fetches.Err(), left-fetches.NumRecords()
+		err = fetches.Err()
+		left = left - fetches.NumRecords()
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 			for records := range slices.Chunk(p.Records, batchEvents) {
 				batch := make([]json.RawMessage, len(records))
@@ -203,7 +210,8 @@ func consumeBare(ctx context.Context, address string, events int) (row, error) {
 					batch[i] = r.Value
 				}
 				body, failure := json.Marshal(batch)
-				bytes, err = bytes+len(body), errors.Join(err, failure)
+				bytes = bytes + len(body)
+				err = errors.Join(err, failure)
 			}
 		})
 	}
@@ -228,7 +236,8 @@ func (b *bench) kafkaBacklog(ctx context.Context, address, dir string) error {
 		}
 		return kib
 	}
-	before, peak := memory(), 0.0
+	before := memory()
+	peak := 0.0
 	if err == nil {
 		err = consumeKafka(ctx, on, address, topicOf(0, 0), sleeperFunction)
 	}

@@ -128,7 +128,8 @@ func (b *bench) compareLatency(ctx context.Context, index int, l steadyLoad) err
 		}
 		theirs = append(theirs, behindProxy)
 	}
-	covey, proxy := mediansOf(ours), mediansOf(theirs)
+	covey := mediansOf(ours)
+	proxy := mediansOf(theirs)
 	simulated := mediansOf(nil)
 	var err error
 	if index <= simulatedRows {
@@ -195,7 +196,8 @@ func (l steadyLoad) simulate(p plan, measured []delays) (medians, error) {
 		row.Kind = workload.Goroutines
 	}
 	cfg := sim.DefaultConfig()
-	cfg.Nodes, cfg.CPUs = l.nodes, latencyCPUs/l.nodes
+	cfg.Nodes = l.nodes
+	cfg.CPUs = latencyCPUs / l.nodes
 	cfg.Entries = 1
 	cfg.Warmup = float64(settling) / float64(p.steady)
 	cfg.Policy = sim.Policies()[0]

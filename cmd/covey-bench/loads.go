@@ -47,7 +47,8 @@ func (b *bench) spike(ctx context.Context, a app) error {
 				return r, errors.New(note)
 			}
 			all := summarize(outcomes)
-			r.values, r.note = []float64{all.Good, all.P50, all.P99, s.memory()}, note
+			r.values = []float64{all.Good, all.P50, all.P99, s.memory()}
+			r.note = note
 			for i := range spikeSlices {
 				r.series = append(r.series, summarize(outcomes[i*len(outcomes)/spikeSlices:(i+1)*len(outcomes)/spikeSlices]))
 			}
@@ -111,9 +112,11 @@ func (b *bench) warm(ctx context.Context, a app) error {
 			if _, err := s.callInTurn(ctx, "/hello", processes*b.sized(warmUpCalls)); err != nil {
 				return r, fmt.Errorf("warm up: %w", err)
 			}
-			calls, before := rate*warmSeconds, s.cpu()
+			calls := rate * warmSeconds
+			before := s.cpu()
 			outcomes := loadgen.Open(ctx, s.get("/hello"), loadgen.Schedule{Rate: rate, Calls: calls, Timeout: spikeTimeout})
-			used, all := s.cpu()-before, summarize(outcomes)
+			used := s.cpu() - before
+			all := summarize(outcomes)
 			r.values = []float64{micros(used) / float64(calls), all.P50, all.P99, s.memory()}
 			_, r.note = failures(outcomes)
 			return r, nil

@@ -262,7 +262,8 @@ func (b *bench) runSteps(ctx context.Context, steps []step) error {
 	for _, s := range steps {
 		part := partOf(s.name)
 		b.report.part = part
-		started, before := time.Now(), len(b.report.rows[part])
+		started := time.Now()
+		before := len(b.report.rows[part])
 		fmt.Printf("\n%s …", s.name)
 		err := b.perform(ctx, s)
 		if ctx.Err() != nil {
@@ -274,7 +275,8 @@ func (b *bench) runSteps(ctx context.Context, steps []step) error {
 			errs = append(errs, fmt.Errorf("%s: %w", s.name, err))
 			continue
 		}
-		if left[part]--; left[part] == 0 && b.document != "" {
+		left[part]--
+		if left[part] == 0 && b.document != "" {
 			errs = append(errs, b.report.writePart(b.document, part, stamp))
 		}
 	}

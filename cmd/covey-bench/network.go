@@ -59,7 +59,8 @@ func (b *bench) outbound(ctx context.Context) error {
 			return err
 		}
 		for i, r := range results {
-			connect[i], rate[i] = append(connect[i], r.ConnectMS), append(rate[i], r.MiBPerSecond)
+			connect[i] = append(connect[i], r.ConnectMS)
+			rate[i] = append(rate[i], r.MiBPerSecond)
 		}
 	}
 	starts, err := b.networkStarts(ctx)
@@ -137,7 +138,8 @@ func (b *bench) networkStarts(ctx context.Context) (ms [2][]float64, err error) 
 	var boxes [2]*sandbox.Sandbox
 	for i, g := range []*network.Gateway{nil, gateway} {
 		cfg := sandbox.DefaultConfig()
-		cfg.DataDir, cfg.Gateway = filepath.Join(b.dir, fmt.Sprint("sandbox-", i)), g
+		cfg.DataDir = filepath.Join(b.dir, fmt.Sprint("sandbox-", i))
+		cfg.Gateway = g
 		if boxes[i], err = sandbox.New(cfg); err != nil {
 			return ms, err
 		}

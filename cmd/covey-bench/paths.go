@@ -66,7 +66,8 @@ func (b *bench) paths() step {
 		for i, p := range selected {
 			load := b.invocations(here, p.runtime, payload())
 			if p.route {
-				load.Path, load.Header = "/app/default/echo", []string{"Content-Type: application/json"}
+				load.Path = "/app/default/echo"
+				load.Header = []string{"Content-Type: application/json"}
 			}
 			if p.name == slowPath {
 				load.Header = append(load.Header, "TE: trailers")
@@ -119,11 +120,14 @@ func (b *bench) deployEchoes(ctx context.Context, paths []path) error {
 
 // pathTarget picks the load generator for a transport, and names it in the row's note.
 func (b *bench) pathTarget(title string, over transport, load loadgen.Load, server *proc) target {
-	generator, generate := "loadgen", loadgen.Run
+	generator := "loadgen"
+	generate := loadgen.Run
 	if over == overHTTP2 {
-		generator, generate = "net/http's client", runHTTP2
+		generator = "net/http's client"
+		generate = runHTTP2
 	} else if _, err := exec.LookPath("wrk"); err == nil {
-		generator, generate = "wrk", b.runWrk
+		generator = "wrk"
+		generate = b.runWrk
 	}
 	if over != plain {
 		load.TLS = &tls.Config{InsecureSkipVerify: true} // the benchmark started this server on loopback
@@ -131,7 +135,8 @@ func (b *bench) pathTarget(title string, over transport, load loadgen.Load, serv
 	return target{
 		name: title + string(over), note: generator, cpu: func() time.Duration { return treeCPU(server.pid()) },
 		run: func(ctx context.Context, callers, _ int) (loadgen.Result, error) {
-			load.Callers, load.Duration = callers, time.Second // wrk cannot run for less
+			load.Callers = callers
+			load.Duration = time.Second // wrk cannot run for less
 			if over == overTLS && callers > 1 {
 				load.Duration *= 4 // the handshakes count towards the time
 			}
@@ -176,13 +181,16 @@ func (b *bench) runWrk(ctx context.Context, l loadgen.Load) (r loadgen.Result, e
 	}
 	cmd := exec.CommandContext(ctx, "wrk", append(args, scheme+l.Addr+l.Path)...)
 	out, err := cmd.CombinedOutput()
-	if out = bytes.TrimSpace(out); err == nil {
+	out = bytes.TrimSpace(out)
+	if err == nil {
 		_, err = fmt.Sscan(string(out[bytes.LastIndexByte(out, '\n')+1:]), &r.Calls, &r.Errors, &r.Elapsed, &r.P50, &r.P99)
 	}
 	if err != nil {
 		return r, fmt.Errorf("run wrk: %w: %s", err, out)
 	}
-	r.Elapsed, r.P50, r.P99 = r.Elapsed*time.Microsecond, r.P50*time.Microsecond, r.P99*time.Microsecond
+	r.Elapsed = r.Elapsed * time.Microsecond
+	r.P50 = r.P50 * time.Microsecond
+	r.P99 = r.P99 * time.Microsecond
 	r.CPU = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	if r.Errors > 0 {
 		r.FirstError = errors.New("wrk counted a socket error or a status above 399")

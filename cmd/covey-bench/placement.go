@@ -59,16 +59,20 @@ func (b *bench) sickNode(name, title string, spec wire.FunctionSpec) step {
 
 // callThrough divides twelve callers and their calls among some nodes. It returns only the counts.
 func (b *bench) callThrough(ctx context.Context, entries []*member, function, event string, calls int) (sum loadgen.Result, err error) {
-	results, errs := make([]loadgen.Result, len(entries)), make([]error, len(entries))
+	results := make([]loadgen.Result, len(entries))
+	errs := make([]error, len(entries))
 	var callers sync.WaitGroup
 	for i, m := range entries {
 		load := b.invocations(m, function, []byte(event))
-		load.Callers, load.Calls, load.Duration = 12/len(entries), calls/len(entries), 30*time.Second
+		load.Callers = 12 / len(entries)
+		load.Calls = calls / len(entries)
+		load.Duration = 30 * time.Second
 		callers.Go(func() { results[i], errs[i] = loadgen.Run(ctx, load) })
 	}
 	callers.Wait()
 	for _, r := range results {
-		sum.Calls, sum.Errors = sum.Calls+r.Calls, sum.Errors+r.Errors
+		sum.Calls = sum.Calls + r.Calls
+		sum.Errors = sum.Errors + r.Errors
 	}
 	return sum, cmp.Or(errs...)
 }

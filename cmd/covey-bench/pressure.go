@@ -29,7 +29,8 @@ const (
 // pressure lets the instances of one app outgrow the node at the same moment, while another app
 // gets steady calls. It fails if the node killed no instance, because memory then never ran short.
 func (b *bench) pressure(ctx context.Context) error {
-	on, events := b.cluster, 100 // not shrunk, because they must exceed the node's memory
+	on := b.cluster
+	events := 100 // not shrunk, because they must exceed the node's memory
 	steadyEvent := fmt.Appendf(nil, `{"growMiB":%d}`, steadyMiB)
 	if err := errors.Join(
 		on.deploy(ctx, "greedy", b.handler(), wire.FunctionSpec{Concurrency: 1, MemoryBytes: greedyLimitMiB << 20}),
@@ -107,7 +108,8 @@ func (b *bench) thumbnails(ctx context.Context) error {
 		return err
 	}
 	load := b.invocations(b.cluster.members[0], "thumbnail", photo)
-	load.Callers, load.Duration = b.sized(usualCallers), 8*b.plan.each
+	load.Callers = b.sized(usualCallers)
+	load.Duration = 8 * b.plan.each
 	load.Header = load.Header[:1] // the body is not JSON
 	r, err := loadgen.Run(ctx, load)
 	if err != nil {

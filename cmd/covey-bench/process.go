@@ -165,7 +165,8 @@ func (c *nodes) start(ctx context.Context, m *member, args ...string) error {
 	if c.cpus != nil {
 		cmd = pinned(c.cpus[slices.Index(c.members, m)], cmd.Args...)
 	}
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	if m.proc, err = start(cmd); err != nil {
 		return err
 	}
@@ -225,7 +226,8 @@ func (c *nodes) stop() {
 	if c.client != nil {
 		c.client.Close()
 	}
-	c.members, c.client = nil, nil
+	c.members = nil
+	c.client = nil
 	_ = filetree.Remove(c.dir) // the run reports what it cannot remove at its end
 }
 

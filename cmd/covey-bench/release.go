@@ -16,7 +16,8 @@ const appFunctions = 50
 // releases times `covey deploy` for an app of Python functions, each with a folder and a route. The
 // reference is one such function, changed and deployed alone.
 func (b *bench) releases(ctx context.Context) error {
-	app, file := filepath.Join(b.cluster.dir, "app"), "app: many\nfunctions:\n"
+	app := filepath.Join(b.cluster.dir, "app")
+	file := "app: many\nfunctions:\n"
 	write := func(i, edit int) error {
 		dir := filepath.Join(app, fmt.Sprint("f", i))
 		return errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "main.py"), fmt.Appendf(nil, "def handler(e, c): return %d, %d\n", i, edit), 0o644))

@@ -27,7 +27,8 @@ const (
 // repair measures how fast the objects of one node get their second copy on a node that joins. The
 // references copy the same files to the same disk, with an fsync each.
 func (b *bench) repair(ctx context.Context) error {
-	on, objects := b.cluster, b.plan.objects
+	on := b.cluster
+	objects := b.plan.objects
 	if err := on.createQueue(ctx, "unused"); err != nil { // this waits for the events group
 		return err
 	}

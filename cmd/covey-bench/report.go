@@ -84,7 +84,8 @@ func tables(rows []row) string {
 		for n < len(rows) && rows[n].cells()[1].Column == rows[0].cells()[1].Column {
 			n++
 		}
-		all, rows = append(all, table(rows[:n])), rows[n:]
+		all = append(all, table(rows[:n]))
+		rows = rows[n:]
 	}
 	return strings.Join(all, "\n")
 }
@@ -96,7 +97,8 @@ func table(rows []row) string {
 	for i, x := range rows {
 		for _, c := range x.cells() {
 			if texts[c.Column] == nil {
-				columns, texts[c.Column] = append(columns, c.Column), make([]string, len(rows))
+				columns = append(columns, c.Column)
+				texts[c.Column] = make([]string, len(rows))
 			}
 			texts[c.Column][i] = c.Text
 		}
@@ -113,9 +115,11 @@ func table(rows []row) string {
 		rule := strings.Repeat("-", width-1) + ":"
 		switch column { // a negative width aligns to the left
 		case "":
-			rule, width = strings.Repeat("-", width), -width
+			rule = strings.Repeat("-", width)
+			width = -width
 		case "note":
-			rule, width = "----", -4
+			rule = "----"
+			width = -4
 		}
 		for i, text := range append([]string{column, rule}, texts[column]...) {
 			lines[i] += fmt.Sprintf("| %*s ", width, text)

@@ -111,7 +111,8 @@ func (b *bench) subject(ctx context.Context, s subject) error {
 	if err != nil {
 		return err
 	}
-	here, spec := b.cluster.members[0], wire.FunctionSpec{Runtime: s.runtime, Command: s.command, Concurrency: 1}
+	here := b.cluster.members[0]
+	spec := wire.FunctionSpec{Runtime: s.runtime, Command: s.command, Concurrency: 1}
 	if err := b.startRates(ctx, "starts_per_second_"+s.name(), path, spec); err != nil {
 		return err
 	}
@@ -151,7 +152,8 @@ func (b *bench) subject(ctx context.Context, s subject) error {
 // startRates measures starts per second on the step's node, which must be fresh. With -baseline,
 // it first does the same on a fresh node of that binary.
 func (b *bench) startRates(ctx context.Context, name, path string, spec wire.FunctionSpec) (err error) {
-	x, old := row{Name: name, Callers: starters, Unit: "starts/s"}, 0.0
+	x := row{Name: name, Callers: starters, Unit: "starts/s"}
+	old := 0.0
 	if b.baseline != "" && slices.Contains([]string{"python", "nodejs", "lambda"}, spec.Runtime) {
 		other, err := startCluster(ctx, b.baseline, b.dir, 1)
 		if err == nil {
@@ -166,7 +168,8 @@ func (b *bench) startRates(ctx context.Context, name, path string, spec wire.Fun
 		return err
 	}
 	if old > 0 {
-		x.Ratio, x.note = x.Value/old, "the baseline binary started "+number(old)+" a second"
+		x.Ratio = x.Value / old
+		x.note = "the baseline binary started " + number(old) + " a second"
 	}
 	b.report.add(x)
 	return nil

@@ -143,7 +143,8 @@ func (b *bench) playCalls(ctx context.Context, r workload.Row, load loadgen.Load
 // occupyCPUs keeps the neighbour computing on every CPU.
 func (b *bench) occupyCPUs(ctx context.Context, length time.Duration) error {
 	load := b.invocations(b.cluster.members[0], "neighbour/busy", order(workload.Call{Run: 100 * time.Millisecond}, 0))
-	load.Callers, load.Duration = 2*runtime.NumCPU(), length
+	load.Callers = 2 * runtime.NumCPU()
+	load.Duration = length
 	r, err := loadgen.Run(ctx, load)
 	if err == nil && r.Errors > r.Calls {
 		return fmt.Errorf("most of the neighbour's calls failed: %w", r.FirstError)
@@ -153,7 +154,8 @@ func (b *bench) occupyCPUs(ctx context.Context, length time.Duration) error {
 
 // playEvents puts the calls in a queue, and then creates its trigger.
 func (b *bench) playEvents(ctx context.Context, r workload.Row) (played, error) {
-	on, w := b.cluster, r.Workload()
+	on := b.cluster
+	w := r.Workload()
 	if err := on.createQueue(ctx, "backlog"); err != nil {
 		return played{}, err
 	}

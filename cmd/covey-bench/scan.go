@@ -21,7 +21,8 @@ func (b *bench) scan(ctx context.Context) error {
 	for i := range records {
 		records[i] = osvtest.Record(fmt.Sprint("TEST-", i), "npm", fmt.Sprint("package-", i), "2.0.0", "HIGH")
 	}
-	data, code := filepath.Join(b.dir, "advisories.zip"), filepath.Join(b.dir, "packages.zip")
+	data := filepath.Join(b.dir, "advisories.zip")
+	code := filepath.Join(b.dir, "packages.zip")
 	if err := os.WriteFile(data, osvtest.Archive(records...), 0o644); err != nil {
 		return err
 	}
@@ -46,7 +47,8 @@ func (b *bench) scan(ctx context.Context) error {
 		if err := b.cluster.deploy(ctx, "packages", code, wire.FunctionSpec{Runtime: "exec", Command: "run"}); err != nil {
 			return err
 		}
-		deploys, started = append(deploys, micros(time.Since(started))/1000), time.Now()
+		deploys = append(deploys, micros(time.Since(started))/1000)
+		started = time.Now()
 		scan, err := b.cluster.client.Scan(ctx, "default", "packages", uint64(round+1))
 		if err != nil {
 			return err

@@ -93,7 +93,10 @@ func measureColds(ctx context.Context, nodes []*client.Client, names []string, f
 				return nil, err
 			}
 			if f := &all[n]; i > 0 {
-				f.cold, f.warm, f.added, f.floor = append(f.cold, first), append(f.warm, again), append(f.added, first-again), append(f.floor, bare)
+				f.cold = append(f.cold, first)
+				f.warm = append(f.warm, again)
+				f.added = append(f.added, first-again)
+				f.floor = append(f.floor, bare)
 			}
 		}
 	}

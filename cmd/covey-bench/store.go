@@ -64,7 +64,8 @@ func (b *bench) compareStores(ctx context.Context) error {
 		}
 	}
 	for i, name := range storeFigures() {
-		ours, theirs := medianOf(rounds[0], i), medianOf(rounds[1], i)
+		ours := medianOf(rounds[0], i)
+		theirs := medianOf(rounds[1], i)
 		b.report.add(row{Name: name, Cells: []cell{{"Covey", figure(ours, 1)}, {"etcd", figure(theirs, 1)}, {"ratio", figure(ours/theirs, 2)}}})
 	}
 	return nil
@@ -274,7 +275,8 @@ func (b *bench) readsOnThree(ctx context.Context, t *coveyTable) error {
 		}
 		rounds = append(rounds, round{values: []float64{idle, busy}})
 	}
-	idle, busy := medianOf(rounds, 0), medianOf(rounds, 1)
+	idle := medianOf(rounds, 0)
+	busy := medianOf(rounds, 1)
 	b.report.add(row{Name: "three nodes", Cells: []cell{{"read p99, ms", figure(idle, 2)}, {"beside writes", figure(busy, 2)}, {"ratio", figure(busy/idle, 2)}}})
 	return nil
 }

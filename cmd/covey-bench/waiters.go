@@ -154,7 +154,8 @@ func (b *bench) usageAfter(ctx context.Context, delay time.Duration) func() []ce
 	sampled := make(chan []cell, 1)
 	go func() { // ends with the sample, which the caller awaits
 		pause(ctx, delay)
-		instances, pid := "unknown", b.cluster.members[0].pid()
+		instances := "unknown"
+		pid := b.cluster.members[0].pid()
 		if list, err := b.cluster.client.Nodes(ctx); err == nil && len(list) > 0 && list[0].Error == "" {
 			instances = count(list[0].Instances)
 		}
@@ -173,7 +174,8 @@ func failures(outcomes []loadgen.Outcome) (n int, note string) {
 	var first error
 	for _, o := range outcomes {
 		if o.Err != nil {
-			if n++; first == nil {
+			n++
+			if first == nil {
 				first = o.Err
 			}
 		}

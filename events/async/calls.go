@@ -64,7 +64,8 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 	if err := c.checkFunction(ctx, call); err != nil {
 		return "", err
 	}
-	queue, m := events.Name(events.KindAsync, call.App, call.Function), call.Message(c.cfg.Clock.Now())
+	queue := events.Name(events.KindAsync, call.App, call.Function)
+	m := call.Message(c.cfg.Clock.Now())
 	if rule := c.cfg.Rules(queue); rule != nil && rule.Check != nil {
 		if invalid, err := rule.Check(ctx, m); err != nil {
 			return "", fmt.Errorf("validate event: %w", err)
@@ -82,7 +83,9 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 		if err != nil {
 			return "", fmt.Errorf("store event payload: %w", err)
 		}
-		m.Body, m.Blob, m.BlobBytes = nil, digest, size
+		m.Body = nil
+		m.Blob = digest
+		m.BlobBytes = size
 	}
 	receipts, err := c.cfg.Log.Append(ctx, &eventspb.Append{Queue: queue, Message: events.Encode(m), Dedup: call.Dedup})
 	if err != nil {
@@ -93,7 +96,8 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 
 // startExecution bypasses the queue, so that the caller learns the execution or the reason for its refusal.
 func (c *Calls) startExecution(ctx context.Context, call *dispatch.Submission) (err error) {
-	if call.Detach = true; call.Execution == "" && call.Dedup != "" && call.Dedup != "id:"+call.RequestID {
+	call.Detach = true
+	if call.Execution == "" && call.Dedup != "" && call.Dedup != "id:"+call.RequestID {
 		call.Execution = dispatch.ExecutionName(call.Dedup, nil)
 	}
 	call.Started, err = c.cfg.Invoke(ctx, &call.Call)

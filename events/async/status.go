@@ -104,9 +104,12 @@ func (c *Calls) statusOf(app string, m *eventspb.Stored) (*Status, bool) {
 	}}
 	switch m.GetState() {
 	case eventspb.State_STATE_LEASED:
-		s.Status, s.Node, s.Attempts = StatusRunning, m.GetNode(), m.GetAttempt()
+		s.Status = StatusRunning
+		s.Node = m.GetNode()
+		s.Attempts = m.GetAttempt()
 	case eventspb.State_STATE_DEAD:
-		s.Status, s.Attempts = dispatch.StatusFailed, m.GetAttempt()
+		s.Status = dispatch.StatusFailed
+		s.Attempts = m.GetAttempt()
 	case eventspb.State_STATE_DELAYED:
 		s.Next = time.UnixMilli(m.GetNotBeforeUnixMs()).UTC()
 	}
@@ -192,7 +195,8 @@ func (c *Calls) List(ctx context.Context, app string, q Query) (calls []Status, 
 			if err != nil {
 				return nil, false, fmt.Errorf("list calls in %s: %w", queue.GetQueue(), err)
 			}
-			if calls = append(calls, found...); len(calls) > limit {
+			calls = append(calls, found...)
+			if len(calls) > limit {
 				return calls[:limit], true, nil
 			}
 		}
@@ -217,7 +221,8 @@ func (c *Calls) unfinished(ctx context.Context, app string, queue *eventspb.Queu
 			return nil, err
 		}
 		for _, m := range page.GetMessages() {
-			read, req.After = read+1, m.GetSeq()
+			read = read + 1
+			req.After = m.GetSeq()
 			if s, ok := c.statusOf(app, m); ok && (!running || s.Status == StatusRunning) {
 				s.stored = nil // it holds the payload
 				calls = append(calls, *s)

@@ -209,20 +209,24 @@ func (a *Answer) denies(c Call) bool {
 // matches applies IAM's wildcards: * for any text, and ? for one character. It backtracks only to the
 // last *, so it takes at most len(pattern) × len(text) steps.
 func matches(pattern, text string) bool {
-	p, t := []rune(pattern), []rune(text)
-	star, resume := -1, 0
+	p := []rune(pattern)
+	t := []rune(text)
+	star := -1
+	resume := 0
 	i, j := 0, 0
 	for j < len(t) {
 		switch {
 		case i < len(p) && p[i] == '*':
-			star, resume = i, j
+			star = i
+			resume = j
 			i++
 		case i < len(p) && (p[i] == '?' || p[i] == t[j]):
 			i++
 			j++
 		case star >= 0:
 			resume++
-			i, j = star+1, resume
+			i = star + 1
+			j = resume
 		default:
 			return false
 		}

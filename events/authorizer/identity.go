@@ -38,7 +38,8 @@ func Identify(sources []string, header http.Header, query string) ([]string, err
 			if malformed != nil { // another parser may find the parameter in what this one has dropped
 				return nil, errors.New("the query is malformed; escape each % and ; in it")
 			}
-			place, values = "query parameter", parameters[name]
+			place = "query parameter"
+			values = parameters[name]
 		}
 		if len(values) != 1 || values[0] == "" {
 			return nil, fmt.Errorf("the request must have the %s %s, once", place, name)

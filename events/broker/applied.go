@@ -79,7 +79,8 @@ func (l *leaseManager) appended(queue string) {
 // settled removes a settled message's lease. If there is none, a previous leader
 // granted it.
 func (l *leaseManager) settled(s *eventspb.Settle) {
-	q, seq := l.queue(s.GetLease().GetQueue()), s.GetLease().GetSeq()
+	q := l.queue(s.GetLease().GetQueue())
+	seq := s.GetLease().GetSeq()
 	switch c, fence := q.leases[seq], s.GetLease().GetFence(); {
 	case c != nil && fence != 0 && fence < c.fence:
 		c.overtaken = true

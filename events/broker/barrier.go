@@ -16,7 +16,8 @@ func (l *leaseManager) checkBarrier(q *queueState) {
 	if first := l.firstBarrier(q.name); first == q.barrier {
 		l.rescan(q, first)
 	} else {
-		q.barrier, q.more = first, true
+		q.barrier = first
+		q.more = true
 	}
 }
 

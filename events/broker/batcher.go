@@ -111,7 +111,8 @@ func (b *batcher[T]) take() (batch []T) {
 		size += next.size
 		batch = append(batch, next.item)
 	}
-	if b.waiting = b.waiting[len(batch):]; len(b.waiting) == 0 {
+	b.waiting = b.waiting[len(batch):]
+	if len(b.waiting) == 0 {
 		b.waiting = nil // release the backing array
 	}
 	b.bytes -= size

@@ -129,7 +129,8 @@ func (c *Client) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*even
 	defer cancel()
 	var works []*events.Work
 	err := c.finder.poll(ctx, func(attempt context.Context, leader eventspb.EventsClient) error {
-		req, sent := proto.CloneOf(req), time.Now()
+		req := proto.CloneOf(req)
+		sent := time.Now()
 		req.Id = rand.Uint64()
 		res, err := leader.Lease(attempt, req)
 		if err == nil {
@@ -255,7 +256,8 @@ func (c *Client) AwaitDelete(ctx context.Context, keyspace, key string) error {
 			exists = res.GetItem() != nil
 			return err
 		})
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return fmt.Errorf("watch item of %s: %w", keyspace, err)
 		}
 	}

@@ -45,9 +45,11 @@ type stampingProposer struct {
 }
 
 func (p stampingProposer) propose(ctx context.Context, txns []*eventspb.Txn, urgent bool) ([]*eventspb.TxnResult, error) {
-	wall, now := p.wall.Now().UnixMilli(), p.clock.Now().UnixMilli()
+	wall := p.wall.Now().UnixMilli()
+	now := p.clock.Now().UnixMilli()
 	for _, txn := range txns {
-		txn.TimeUnixMs, txn.ClockMs = wall, now
+		txn.TimeUnixMs = wall
+		txn.ClockMs = now
 	}
 	return p.proposer.propose(ctx, txns, urgent)
 }

@@ -162,7 +162,8 @@ func (c *commitClient) markSent(batch []*pendingCommit) (txns []*eventspb.Txn, s
 			continue
 		}
 		l.sent = true
-		txns, sent = append(txns, l.txn), append(sent, l)
+		txns = append(txns, l.txn)
+		sent = append(sent, l)
 	}
 	return txns, sent
 }
@@ -194,7 +195,8 @@ func (c *commitClient) handleError(batch []*pendingCommit, err error) (again []*
 				l.err = fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
 			}
 		case idempotent(l.txn):
-			l.sent, l.maybeApplied = false, true
+			l.sent = false
+			l.maybeApplied = true
 			again = append(again, l)
 			continue
 		case errors.Is(err, errdefs.ErrOutcomeUnknown):

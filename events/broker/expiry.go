@@ -139,7 +139,8 @@ func (l *leaseManager) renew(node string, req *eventspb.RenewRequest) *eventspb.
 		}
 		c.until = l.now().Add(l.duration(c.queue.policy, time.Duration(req.GetLeaseMs())*time.Millisecond, c.queue.policy.Serve))
 		if _, length := exclusiveTimes(c.job); c.exclusive {
-			c.node, c.until = node, l.now().Add(length) // a lease from the journal has no node yet
+			c.node = node // a lease from the journal has no node yet
+			c.until = l.now().Add(length)
 		}
 		heap.Fix(&l.expiries, c.index)
 	}

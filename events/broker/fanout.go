@@ -94,7 +94,8 @@ func (f *fanout) notifyAll() {
 // trimmed.
 func (f *fanout) flushCursors() {
 	f.mu.Lock()
-	f.all, f.flush = true, true
+	f.all = true
+	f.flush = true
 	f.mu.Unlock()
 	wake.Up(f.wake)
 }
@@ -103,8 +104,12 @@ func (f *fanout) flushCursors() {
 func (f *fanout) run(ctx context.Context) {
 	for {
 		f.mu.Lock()
-		streams, all, flush := f.streams, f.all, f.flush
-		f.streams, f.all, f.flush = make(map[string]bool), false, false
+		streams := f.streams
+		all := f.all
+		flush := f.flush
+		f.streams = make(map[string]bool)
+		f.all = false
+		f.flush = false
 		f.mu.Unlock()
 		if len(streams) > 0 || all {
 			if err := f.step(ctx, func(stream string) bool { return all || streams[stream] }, flush); err != nil {
@@ -135,7 +140,8 @@ func (f *fanout) step(ctx context.Context, wanted func(stream string) bool, flus
 		return err
 	}
 	subscriptions = slices.DeleteFunc(subscriptions, func(s store.Subscription) bool { return s.Position >= s.Last })
-	read, shares := f.reader(), f.shares(subscriptions)
+	read := f.reader()
+	shares := f.shares(subscriptions)
 	var txns []*eventspb.Txn
 	for _, s := range subscriptions {
 		if !wanted(s.Stream) {
@@ -170,11 +176,13 @@ func appOf(s store.Subscription) string {
 
 // shares returns the share of each subscription's app.
 func (f *fanout) shares(subscriptions []store.Subscription) map[string]*feedShare {
-	byApp, byAccount := map[string]*feedShare{}, map[string]*feedShare{}
+	byApp := map[string]*feedShare{}
+	byAccount := map[string]*feedShare{}
 	for _, s := range subscriptions {
 		app := appOf(s)
 		if byApp[app] == nil {
-			account, full := app, false
+			account := app
+			full := false
 			if f.account != nil {
 				account, full = f.account(app)
 			}

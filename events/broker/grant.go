@@ -184,7 +184,8 @@ func (l *leaseManager) batch(q *queueState, a *leaseRequest, now time.Time) (b *
 	early = l.fill(q, n, now)
 	var followers []follower
 	if a.queue == "" {
-		if followers = l.followers(q, n-len(q.ready)); l.shouldWait(q, n-len(followers), now) {
+		followers = l.followers(q, n-len(q.ready))
+		if l.shouldWait(q, n-len(followers), now) {
 			return nil, early
 		}
 	}
@@ -201,8 +202,10 @@ func (l *leaseManager) batch(q *queueState, a *leaseRequest, now time.Time) (b *
 		if alone && len(b.GetDeliveries()) > 0 {
 			break
 		}
-		q.ready, q.bytes = q.ready[1:], q.bytes-proto.Size(s.GetMessage())
-		if b.Deliveries = append(b.Deliveries, l.grant(q, s, a, now)); alone {
+		q.ready = q.ready[1:]
+		q.bytes = q.bytes - proto.Size(s.GetMessage())
+		b.Deliveries = append(b.Deliveries, l.grant(q, s, a, now))
+		if alone {
 			break
 		}
 		open[s.GetMessage().GetKey()] = true
@@ -213,7 +216,8 @@ func (l *leaseManager) batch(q *queueState, a *leaseRequest, now time.Time) (b *
 		}
 		s, err := l.store.Message(q.name, f.seq)
 		l.report(err)
-		if open[f.key] = s.GetAttempt() == 1 && s.GetDueMs() <= now.UnixMilli() && q.leases[f.seq] == nil; open[f.key] {
+		open[f.key] = s.GetAttempt() == 1 && s.GetDueMs() <= now.UnixMilli() && q.leases[f.seq] == nil
+		if open[f.key] {
 			b.Deliveries = append(b.Deliveries, l.grant(q, s, a, now))
 		}
 	}
@@ -263,7 +267,10 @@ func (l *leaseManager) grant(q *queueState, s *eventspb.Stored, a *leaseRequest,
 	length := l.duration(q.policy, a.lease, a.queue == "")
 	if a.queue == "" && (q.policy.Exclusive || q.ordered(c.key)) {
 		l.fence++
-		c.exclusive, c.job, c.fence, a.fenced = true, q.policy.Exclusive, l.fence, now
+		c.exclusive = true
+		c.job = q.policy.Exclusive
+		c.fence = l.fence
+		a.fenced = now
 		_, length = exclusiveTimes(c.job)
 	}
 	c.until = now.Add(length)

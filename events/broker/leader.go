@@ -60,7 +60,8 @@ type leader struct {
 func newLeader(cfg leaderConfig, m *store.Store, p proposer) *leader {
 	l := &leader{cfg: cfg, store: m, proposer: p, writer: newWriter(stampingProposer{p, cfg.wall, cfg.clock}), notifier: newNotifier()}
 	l.recovered = make(chan struct{})
-	l.deletions, l.timers.armed = newNotifier(), make(chan struct{}, 1)
+	l.deletions = newNotifier()
+	l.timers.armed = make(chan struct{}, 1)
 	l.leases = newLeaseManager(l)
 	l.fanout = newFanout(l)
 	return l
@@ -140,9 +141,11 @@ func (l *leader) policiesChanged() {
 
 // commit applies transactions that nodes sent.
 func (l *leader) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.TxnResult, error) {
-	results, own := make([]*eventspb.TxnResult, len(txns)), make([]*eventspb.Txn, 0, len(txns))
+	results := make([]*eventspb.TxnResult, len(txns))
+	own := make([]*eventspb.Txn, 0, len(txns))
 	for i, txn := range txns {
-		if results[i] = refuseInvalid(txn); results[i] != nil {
+		results[i] = refuseInvalid(txn)
+		if results[i] != nil {
 			continue
 		}
 		txn = l.sanitize(txn)
@@ -161,7 +164,8 @@ func (l *leader) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.
 	}
 	for i := range results {
 		if results[i] == nil {
-			results[i], applied = applied[0], applied[1:]
+			results[i] = applied[0]
+			applied = applied[1:]
 		}
 	}
 	return results, nil
@@ -386,10 +390,12 @@ func (l *leaseManager) setState(s *eventspb.Stored) {
 	}
 	s.State = eventspb.State_STATE_READY
 	if left := s.GetDueMs() - l.now().UnixMilli(); left > 0 {
-		s.State, s.NotBeforeUnixMs = eventspb.State_STATE_DELAYED, l.wall.Now().UnixMilli()+left
+		s.State = eventspb.State_STATE_DELAYED
+		s.NotBeforeUnixMs = l.wall.Now().UnixMilli() + left
 	}
 	if q := l.queues[s.GetQueue()]; q != nil && q.leases[s.GetSeq()] != nil {
-		s.State, s.Node = eventspb.State_STATE_LEASED, q.leases[s.GetSeq()].node
+		s.Node = q.leases[s.GetSeq()].node
+		s.State = eventspb.State_STATE_LEASED
 	}
 }
 

@@ -151,7 +151,8 @@ func (l *leaseManager) run(ctx context.Context) {
 // stop unblocks all callers and closes the journal.
 func (l *leaseManager) stop() {
 	l.mu.Lock()
-	l.stopped, l.inbox = true, nil
+	l.stopped = true
+	l.inbox = nil
 	l.mu.Unlock()
 	close(l.done)
 	l.wg.Wait()
@@ -165,13 +166,16 @@ func (l *leaseManager) start() {
 	l.journal, l.journaled, err = openJournal(l.path)
 	l.report(err)
 	now := l.now()
-	l.due.Ms, l.stopping = now.UnixMilli(), now
-	l.orderQuarantine, l.jobsQuarantine = now.Add(orderedLease), now.Add(jobLease)
+	l.due.Ms = now.UnixMilli()
+	l.stopping = now
+	l.orderQuarantine = now.Add(orderedLease)
+	l.jobsQuarantine = now.Add(jobLease)
 	found, err := l.store.Queues()
 	l.report(err)
 	for _, f := range found {
 		q := l.queue(f.Queue)
-		q.inherited, q.cursor = f.Seq, f.Seq
+		q.inherited = f.Seq
+		q.cursor = f.Seq
 	}
 	l.lookAhead()
 }
@@ -206,7 +210,8 @@ func (l *leaseManager) settleJournaled() {
 	}
 	l.journaled = slices.DeleteFunc(l.journaled, func(pb *eventspb.Lease) bool {
 		if l.queue(pb.GetQueue()).policy.Exclusive {
-			pb.Exclusive, pb.Job = true, true
+			pb.Exclusive = true
+			pb.Job = true
 		}
 		if pb.GetExclusive() && !pb.GetJob() && !l.orderQuarantine.IsZero() {
 			return false
@@ -295,7 +300,8 @@ func (l *leaseManager) releaseDelayed(now time.Time) {
 func (l *leaseManager) lookAhead() {
 	next, ok, err := l.store.NextDue(l.due.Ms - 1) // NextDue excludes the given time
 	l.report(err)
-	if l.next = 0; ok {
+	l.next = 0
+	if ok {
 		l.next = next
 	}
 }

@@ -72,7 +72,8 @@ func (l *localLeases) accept(res *eventspb.LeaseResponse, sent time.Time, renewe
 	for _, b := range res.GetBatches() {
 		w := &events.Work{Queue: b.GetQueue()}
 		for _, d := range b.GetDeliveries() {
-			task, one := &events.Task{Delivery: d}, &localLease{lease: d.GetLease(), grant: l.grants.Add(1)}
+			task := &events.Task{Delivery: d}
+			one := &localLease{lease: d.GetLease(), grant: l.grants.Add(1)}
 			if renewed {
 				task.Revoked, one.revoke = context.WithCancelCause(context.Background())
 			} else {
@@ -99,7 +100,8 @@ func (l *localLeases) report(term uint64, leader string) *eventspb.HoldingRespon
 	defer l.mu.Unlock()
 	if term > l.term {
 		l.end()
-		l.term, l.leader = term, leader
+		l.term = term
+		l.leader = leader
 		l.current, l.end = context.WithCancel(context.Background())
 	}
 	l.sweepLocked()
@@ -185,7 +187,8 @@ func (l *localLeases) dropUpTo(grant uint64, cause error, leases ...*eventspb.Le
 		}
 		delete(l.held, refOf(c))
 		if one.fence != nil {
-			if one.fence.Stop(); errors.Is(cause, events.ErrLeaseLost) {
+			one.fence.Stop()
+			if errors.Is(cause, events.ErrLeaseLost) {
 				l.stopping = time.Now().Add(events.StopTime)
 			}
 		}

@@ -62,7 +62,11 @@ func (l *leaseManager) queue(name string) *queueState {
 
 // restart rescans the queue from the first message that may be delivered.
 func (l *leaseManager) restart(q *queueState) {
-	q.cursor, q.more, q.revisit, q.ready, q.bytes = 0, true, nil, nil, 0
+	q.cursor = 0
+	q.more = true
+	q.revisit = nil
+	q.ready = nil
+	q.bytes = 0
 	q.barrier = l.firstBarrier(q.name)
 	if !l.recovered {
 		q.cursor = q.inherited
@@ -92,7 +96,8 @@ func (l *leaseManager) unblock(q *queueState, key string) {
 	if key == "" {
 		return
 	}
-	if q.busyKeys[key]--; q.busyKeys[key] > 0 {
+	q.busyKeys[key]--
+	if q.busyKeys[key] > 0 {
 		return
 	}
 	delete(q.busyKeys, key)
@@ -139,7 +144,8 @@ func (l *leaseManager) scan(q *queueState) []*eventspb.Stored {
 		}
 		return []*eventspb.Stored{s}
 	}
-	if q.more = q.more && (q.barrier == 0 || q.cursor < q.barrier); !q.more {
+	q.more = q.more && (q.barrier == 0 || q.cursor < q.barrier)
+	if !q.more {
 		return nil
 	}
 	found, err := l.store.Waiting(q.name, q.cursor, scanBatch)
@@ -149,7 +155,8 @@ func (l *leaseManager) scan(q *queueState) []*eventspb.Stored {
 		return nil
 	}
 	if i := slices.IndexFunc(found, func(s *eventspb.Stored) bool { return s.GetMessage().GetBarrier() }); i >= 0 {
-		found, q.barrier = found[:i+1], found[i].GetSeq()
+		q.barrier = found[i].GetSeq()
+		found = found[:i+1]
 	}
 	q.cursor = found[len(found)-1].GetSeq()
 	return found
@@ -175,7 +182,8 @@ func (l *leaseManager) deliverable(q *queueState, s *eventspb.Stored, now time.T
 	if key == "" {
 		return true
 	}
-	if q.keyed = true; q.busyKeys[key] > 0 {
+	q.keyed = true
+	if q.busyKeys[key] > 0 {
 		return false
 	}
 	head, ok, err := l.store.Head(q.name, key)

@@ -21,7 +21,8 @@ const (
 func (b *Broker) reclaimLoop(ctx context.Context) {
 	due := time.Now().Add(reclaimEvery)
 	for backoff.Sleep(ctx, time.Second) {
-		start, tight := time.Now(), b.group.NeedsSpace()
+		start := time.Now()
+		tight := b.group.NeedsSpace()
 		if !tight && start.Before(due) {
 			continue
 		}

@@ -60,7 +60,8 @@ func Recover(ctx context.Context, cfg RecoverConfig) (out Recovered, _ error) {
 	m, err := OpenStore(cfg.Dir)
 	var damage error
 	if cfg.Alone && errors.Is(err, integrity.ErrDamaged) {
-		if damage = err; cfg.DryRun {
+		damage = err
+		if cfg.DryRun {
 			out.Salvaged, err = raftgroup.Salvage(ctx, cfg.group(nil), 0, damage)
 			return out, err
 		}

@@ -50,7 +50,8 @@ func (b *Broker) collectLeases(ctx context.Context, term uint64, adopt adoptFunc
 				b.log.Debug().Err(err).Str("peer", node).Msg("failed to collect leases from peer")
 				backoff.Sleep(asking, recoverBackoff)
 			}
-			if missing.Store(true); ctx.Err() == nil {
+			missing.Store(true)
+			if ctx.Err() == nil {
 				b.log.Info().Str("peer", node).Msg("waited out the leases of an unreachable node; ordered messages resume")
 			}
 		})

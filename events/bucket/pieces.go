@@ -38,7 +38,8 @@ func (s *Store) write(ctx context.Context, o *eventspb.Object, r io.Reader) erro
 	head, err := rest.Peek(MaxInline + 1)
 	switch {
 	case errors.Is(err, io.EOF):
-		o.Body, o.Bytes = bytes.Clone(head), int64(len(head))
+		o.Body = bytes.Clone(head)
+		o.Bytes = int64(len(head))
 		return nil
 	case err != nil: // a truncated body gives io.ErrUnexpectedEOF
 		return fmt.Errorf("read content: %w", err)
@@ -135,7 +136,8 @@ func (c *pieceReader) next() error {
 	}
 	var err error
 	c.open, err = c.blobs.Stream(c.ctx, blob.Digest(c.pieces[0].GetDigest()), c.skip)
-	c.pieces, c.skip = c.pieces[1:], 0
+	c.pieces = c.pieces[1:]
+	c.skip = 0
 	return err
 }
 

@@ -66,13 +66,18 @@ func (s *Store) Copy(ctx context.Context, from *Object, in Bucket, key string, w
 	if !ok {
 		panic("bucket: proto.Clone returned an unexpected type")
 	}
-	o.Origin, o.UploadId, o.WrittenUnixMs = "Copy", "", 0
+	o.Origin = "Copy"
+	o.UploadId = ""
+	o.WrittenUnixMs = 0
 	var condition Condition
 	if w != nil {
 		if err := w.check(); err != nil {
 			return nil, err
 		}
-		o.Headers, o.Metadata, o.Tags, condition = w.Headers, w.Metadata, w.Tags, w.If
+		o.Headers = w.Headers
+		o.Metadata = w.Metadata
+		o.Tags = w.Tags
+		condition = w.If
 	}
 	if err := checkKey(key); err != nil {
 		return nil, err
@@ -97,8 +102,10 @@ func (s *Store) SetTags(ctx context.Context, in Bucket, key string, tags map[str
 		if o == nil {
 			return ErrNotFound
 		}
-		o.Tags, o.WrittenUnixMs = tags, o.Modified.UnixMilli()
-		put.Blobs, put.BlobBytes = blobsOf(o.Object), blobBytes(o.Object)
+		o.Tags = tags
+		o.WrittenUnixMs = o.Modified.UnixMilli()
+		put.Blobs = blobsOf(o.Object)
+		put.BlobBytes = blobBytes(o.Object)
 		put.Value, err = events.EncodeValue(txn, o.Object)
 		return err
 	}, txn)

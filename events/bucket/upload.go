@@ -260,7 +260,10 @@ func (s *Store) Complete(ctx context.Context, in Bucket, u *Upload, c Completion
 	if err != nil {
 		return nil, err
 	}
-	o.Headers, o.Metadata, o.Tags, o.UploadId = u.GetHeaders(), u.GetMetadata(), u.GetTags(), u.ID
+	o.Headers = u.GetHeaders()
+	o.Metadata = u.GetMetadata()
+	o.Tags = u.GetTags()
+	o.UploadId = u.ID
 	// The parts have already been charged.
 	ctx, write := events.BeginWrite(events.WithoutQuota(ctx), in.App)
 	defer write.End()

@@ -124,7 +124,8 @@ func scalar(raw json.RawMessage) (string, error) {
 }
 
 func (e *Event) readData(members map[string]json.RawMessage) error {
-	data, encoded := members["data"], members["data_base64"]
+	data := members["data"]
+	encoded := members["data_base64"]
 	switch {
 	case data != nil && encoded != nil:
 		return errors.New("both data and data_base64 are set")
@@ -148,7 +149,8 @@ func parseBatch(body []byte) ([]Event, error) {
 	if err := json.Unmarshal(body, new([0]struct{})); err != nil { // checks that it is an array
 		return nil, fmt.Errorf("read batch of CloudEvents as JSON: %w", err)
 	}
-	events, err := []Event{}, error(nil)
+	events := []Event{}
+	err := error(nil)
 	if list := gjson.ParseBytes(body); list.IsArray() {
 		list.ForEach(func(_, raw gjson.Result) bool {
 			var e Event

@@ -108,15 +108,19 @@ func (b Broker) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcom
 	if !slices.ContainsFunc(txn.GetAppends(), b.backed) {
 		return b.Builtin.Commit(ctx, txn)
 	}
-	appends, rest := txn.GetAppends(), proto.CloneOf(txn)
-	rest.Appends, rest.Dedup = nil, "" // the built-in store would remember only some receipts
-	receipts, byName := make([]*eventspb.Receipt, len(appends)), map[string][]int{}
+	appends := txn.GetAppends()
+	rest := proto.CloneOf(txn)
+	rest.Appends = nil
+	rest.Dedup = "" // the built-in store would remember only some receipts
+	receipts := make([]*eventspb.Receipt, len(appends))
+	byName := map[string][]int{}
 	var local []int
 	for i, a := range appends {
 		if name := a.GetQueue() + a.GetStream(); b.backed(a) {
 			byName[name] = append(byName[name], i)
 		} else {
-			local, rest.Appends = append(local, i), append(rest.Appends, a)
+			local = append(local, i)
+			rest.Appends = append(rest.Appends, a)
 		}
 	}
 	for name, indexes := range byName {
@@ -158,7 +162,8 @@ func (b Broker) publish(ctx context.Context, f *Feed, txn *eventspb.Txn) (receip
 		if err := proto.Unmarshal(a.GetMessage(), m); err != nil {
 			return nil, fmt.Errorf("%w: %w", events.ErrInvalid, err)
 		}
-		if messages[i] = m; m.GetBlob() != "" {
+		messages[i] = m
+		if m.GetBlob() != "" {
 			r, err := b.Manager.cfg.Blobs.Open(ctx, m.GetBlob())
 			if err != nil {
 				return nil, err
@@ -167,7 +172,8 @@ func (b Broker) publish(ctx context.Context, f *Feed, txn *eventspb.Txn) (receip
 			if err := errors.Join(err, r.Close()); err != nil {
 				return nil, fmt.Errorf("read the payload of %s: %w", m.GetId(), err)
 			}
-			m.Blob, m.BlobBytes = "", 0
+			m.Blob = ""
+			m.BlobBytes = 0
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)

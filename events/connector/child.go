@@ -85,7 +85,8 @@ type loan struct {
 
 // startChild starts a process and gives it the connection's settings and secrets.
 func startChild(ctx context.Context, r *remote) (*child, error) {
-	app, name := r.connection.GetApp(), r.connection.GetName()
+	app := r.connection.GetApp()
+	name := r.connection.GetName()
 	c := &child{remote: r, share: budget.Share{Kind: budget.Connector, Name: app}, gone: make(chan struct{}), loans: map[uint64]*loan{}}
 	var ended context.CancelFunc
 	c.ctx, ended = context.WithCancel(context.Background())
@@ -137,7 +138,8 @@ func (c *child) call(ctx context.Context, op string, f *Feed, sink *Sink, in *en
 	if sink != nil {
 		c.mu.Lock()
 		c.lent++
-		in.Sink, c.loans[c.lent] = c.lent, l
+		in.Sink = c.lent
+		c.loans[c.lent] = l
 		c.mu.Unlock()
 		defer func() {
 			c.mu.Lock()
@@ -260,7 +262,8 @@ func (c *child) serveSink(ctx context.Context, l *loan, op string, in, out *enve
 	case op == opCheckpoint:
 		var at Checkpoint
 		at, err = l.sink.Checkpoint(ctx)
-		out.Value, out.Number = at.Value, at.Revision
+		out.Value = at.Value
+		out.Number = at.Revision
 	case op == opCommit:
 		out.Number, err = l.sink.Commit(ctx, Checkpoint{in.GetValue(), in.GetNumber()}, in.GetMessages()...)
 	case op == opBury && len(in.GetMessages()) == 1 && len(in.GetSettles()) == 1:
@@ -302,7 +305,8 @@ func (l *loan) process(ctx context.Context, in *envelope) ([]*eventspb.Settle, e
 // disarm removes from a message all that could read another app's blob, name another caller or
 // steer the delivery.
 func disarm(f *Feed, m *eventspb.Message) {
-	m.Blob, m.BlobBytes = "", 0
+	m.Blob = ""
+	m.BlobBytes = 0
 	_, named := m.Attributes[events.AttrCaller]
 	maps.DeleteFunc(m.Attributes, func(name, _ string) bool { return !events.Portable(name) })
 	if named {
@@ -349,7 +353,10 @@ func (c *child) dial(ctx context.Context, address string) (number uint64, err er
 
 // relay copies between a server and the process until either has closed its end, or ctx is done.
 func relay(ctx context.Context, server, process net.Conn) {
-	end := func() { _, _ = server.Close(), process.Close() }
+	end := func() {
+		_ = server.Close()
+		_ = process.Close()
+	}
 	defer context.AfterFunc(ctx, end)()
 	var other sync.WaitGroup
 	defer other.Wait()

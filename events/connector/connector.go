@@ -148,17 +148,28 @@ func (refusal) Unwrap() error { return events.ErrInvalid }
 func FeedOf(t *clusterpb.Trigger, s *clusterpb.Source) *Feed {
 	f := &Feed{Trigger: t, Source: s}
 	if kind, from := state.RemoteOf(t); from != nil {
-		f.Kind, f.App, f.Connection, f.Remote = kind, t.GetApp(), from.GetConnection(), from.GetName()
+		f.Kind = kind
+		f.App = t.GetApp()
+		f.Connection = from.GetConnection()
+		f.Remote = from.GetName()
 	} else if s.GetConnection() != "" {
-		f.Kind, f.App, f.Connection, f.Remote = s.GetKind(), s.GetApp(), s.GetConnection(), s.GetRemote()
+		f.Kind = s.GetKind()
+		f.App = s.GetApp()
+		f.Connection = s.GetConnection()
+		f.Remote = s.GetRemote()
 	} else {
 		return nil
 	}
-	kind, name, since := events.KindTrigger, state.BacklogOf(t), t.GetBoundUnixMs()
+	kind := events.KindTrigger
+	name := state.BacklogOf(t)
+	since := t.GetBoundUnixMs()
 	if t == nil || s.GetKind() == string(state.QueueSource) { // a queue's consumers share one position
-		kind, name, since = events.Kind(s.GetKind()), s.GetName(), s.GetCreatedUnixMs()
+		kind = events.Kind(s.GetKind())
+		name = s.GetName()
+		since = s.GetCreatedUnixMs()
 	}
-	f.Name, f.Group = events.Name(kind, f.App, name), group(f.App+"_"+name, f.Kind, since)
+	f.Name = events.Name(kind, f.App, name)
+	f.Group = group(f.App+"_"+name, f.Kind, since)
 	return f
 }
 

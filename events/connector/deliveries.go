@@ -46,7 +46,9 @@ func encodeTasks(e *envelope, tasks []*events.Task) {
 	flag := protowire.EncodeBool
 	numbers(uint64(len(tasks)))
 	for _, t := range tasks {
-		l, m, k := t.GetLease(), t.GetMessage(), t.GetMessage().GetKafka()
+		l := t.GetLease()
+		m := t.GetMessage()
+		k := t.GetMessage().GetKafka()
 		numbers(l.GetSeq(), uint64(l.GetAttempt()), flag(l.GetExclusive()), uint64(t.GetLeaseMs()), uint64(t.GetAgeMs()), uint64(m.GetTimeUnixMs()), flag(m.GetTombstone()))
 		texts(l.GetToken(), t.GetLastReason(), t.GetFailedOn(), m.GetId(), m.GetKey(), m.GetContentType())
 		b = protowire.AppendBytes(b, m.GetBody())
@@ -54,7 +56,8 @@ func encodeTasks(e *envelope, tasks []*events.Task) {
 		for name, value := range m.GetAttributes() {
 			texts(name, value)
 		}
-		if numbers(flag(k != nil)); k != nil {
+		numbers(flag(k != nil))
+		if k != nil {
 			numbers(uint64(k.GetPartition()), uint64(k.GetOffset()), flag(k.GetLogAppendTime()), flag(k.GetKey() != nil))
 			b = protowire.AppendBytes(protowire.AppendBytes(b, k.GetKey()), k.GetEnvelope())
 			numbers(uint64(len(k.GetHeaders())))
@@ -75,11 +78,25 @@ func decodeTasks(e *envelope, f *Feed) (*events.Work, error) {
 	all := make([]parts, d.count(taskObjects))
 	w := &events.Work{Queue: f.Name, Tasks: make([]*events.Task, len(all))}
 	for i := range all {
-		t, l, m, k := &all[i].delivery, &all[i].lease, &all[i].message, &all[i].kafka
+		t := &all[i].delivery
+		l := &all[i].lease
+		m := &all[i].message
+		k := &all[i].kafka
 		all[i].task.Delivery, t.Lease, t.Message, l.Queue, w.Tasks[i] = t, l, m, f.Name, &all[i].task
-		l.Seq, l.Attempt, l.Exclusive = d.number(), max(uint32(d.number()), 1), d.flag()
-		t.LeaseMs, t.AgeMs, m.TimeUnixMs, m.Tombstone = int64(d.number()), int64(d.number()), int64(d.number()), d.flag()
-		l.Token, t.LastReason, t.FailedOn, m.Id, m.Key, m.ContentType, m.Body = d.text(), d.text(), d.text(), d.text(), d.text(), d.text(), d.bytes()
+		l.Seq = d.number()
+		l.Attempt = max(uint32(d.number()), 1)
+		l.Exclusive = d.flag()
+		t.LeaseMs = int64(d.number())
+		t.AgeMs = int64(d.number())
+		m.TimeUnixMs = int64(d.number())
+		m.Tombstone = d.flag()
+		l.Token = d.text()
+		t.LastReason = d.text()
+		t.FailedOn = d.text()
+		m.Id = d.text()
+		m.Key = d.text()
+		m.ContentType = d.text()
+		m.Body = d.bytes()
 		if n := d.count(1); n > 0 {
 			for m.Attributes = make(map[string]string, n); n > 0; n-- {
 				name := d.text()
@@ -88,7 +105,12 @@ func decodeTasks(e *envelope, f *Feed) (*events.Work, error) {
 			disarm(f, m)
 		}
 		if d.flag() {
-			m.Kafka, k.Partition, k.Offset, k.LogAppendTime, k.Key, k.Envelope = k, int32(d.number()), int64(d.number()), d.flag(), d.nullable(), d.bytes()
+			m.Kafka = k
+			k.Partition = int32(d.number())
+			k.Offset = int64(d.number())
+			k.LogAppendTime = d.flag()
+			k.Key = d.nullable()
+			k.Envelope = d.bytes()
 			for range d.count(1) {
 				k.Headers = append(k.Headers, &eventspb.KafkaHeader{Name: d.text(), Value: d.nullable()})
 			}
@@ -146,7 +168,8 @@ func (d *decoder) text() string { return strings.ToValidUTF8(string(d.bytes()), 
 func (d *decoder) count(each uint64) uint64 {
 	n := d.number()
 	if n > d.objects/each {
-		d.rest, d.err = nil, errors.New("it has more objects than it announced")
+		d.rest = nil
+		d.err = errors.New("it has more objects than it announced")
 		return 0
 	}
 	d.objects -= n * each

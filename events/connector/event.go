@@ -49,7 +49,8 @@ const BindingKafka, BindingNATS Binding = "ce_", "ce-"
 // Unwrap gives m the ID, type, source and data of the CloudEvent that it carries, as a bus does. It
 // leaves any other message alone, also a malformed event. A structured event's body gets shorter.
 func Unwrap(m *eventspb.Message, b Binding) (found, structured bool) {
-	contentType, marked := m.GetContentType(), false
+	contentType := m.GetContentType()
+	marked := false
 	for name := range m.GetAttributes() {
 		marked = marked || len(name) > len(b) && strings.EqualFold(name[len(b):], "specversion")
 	}
@@ -57,10 +58,12 @@ func Unwrap(m *eventspb.Message, b Binding) (found, structured bool) {
 	if b == BindingNATS && undeclared && bytes.Contains(m.GetBody(), []byte(`"specversion"`)) {
 		contentType = cloudevent.StructuredType
 	}
-	if structured = strings.HasPrefix(strings.ToLower(contentType), "application/cloudevents+json"); !structured && !marked {
+	structured = strings.HasPrefix(strings.ToLower(contentType), "application/cloudevents+json")
+	if !structured && !marked {
 		return false, false
 	}
-	header, others := http.Header{"Content-Type": {contentType}}, events.SenderAttributes(m.GetAttributes())
+	header := http.Header{"Content-Type": {contentType}}
+	others := events.SenderAttributes(m.GetAttributes())
 	for name, a := range others {
 		rest, ok := strings.CutPrefix(strings.ToLower(name), string(b))
 		if !ok {
@@ -82,7 +85,9 @@ func Unwrap(m *eventspb.Message, b Binding) (found, structured bool) {
 		events.SetAttribute(e.Attributes, name, a)
 	}
 	m.Id, m.Key = cmp.Or(e.GetId(), m.GetId()), cmp.Or(m.GetKey(), e.GetKey())
-	m.ContentType, m.Attributes, m.Body = e.GetContentType(), e.GetAttributes(), e.GetBody()
+	m.ContentType = e.GetContentType()
+	m.Attributes = e.GetAttributes()
+	m.Body = e.GetBody()
 	return true, structured
 }
 

@@ -25,7 +25,8 @@ func incidentsOf(app string) string { return events.Name(events.KindIncident, ap
 func (m *Manager) incident(ctx context.Context, f *Feed, cause error) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	p, keyspace := problemOf(cause), incidentsOf(f.App)
+	p := problemOf(cause)
+	keyspace := incidentsOf(f.App)
 	if self := m.cfg.View().Member(m.cfg.Self()); self != nil {
 		p.Nodes = []string{self.Name}
 	}
@@ -45,7 +46,8 @@ func (m *Manager) incident(ctx context.Context, f *Feed, cause error) error {
 			log(m.monitor.overflow)
 			return nil
 		}
-		if all = append(all, p); len(all) > maxIncidents {
+		all = append(all, p)
+		if len(all) > maxIncidents {
 			all[maxIncidents].Text, all[maxIncidents].Remedy = "there were more incidents, which only the nodes' logs have", ""
 		}
 		value, _ := json.Marshal(all) // strings and times always encode
@@ -73,7 +75,8 @@ func (m *Manager) incidents(ctx context.Context, app string) (map[string][]Probl
 	for req := (&eventspb.RangeRequest{Keyspace: incidentsOf(app), Max: 1000}); ; {
 		page, err := m.cfg.Store.Range(ctx, req)
 		for _, item := range page.GetItems() {
-			all[item.GetKey()], req.After = decodeIncidents(item), item.GetKey()
+			all[item.GetKey()] = decodeIncidents(item)
+			req.After = item.GetKey()
 		}
 		if !page.GetMore() {
 			return all, err

@@ -115,7 +115,8 @@ func New(cfg Config) (*Manager, error) {
 	m := &Manager{cfg: cfg, log: cfg.Logger.With().Str("component", "connector").Logger(), clients: map[revision]*shared{}}
 	m.draining, m.drain = context.WithCancel(context.Background())
 	m.reports.byFeed = map[*Feed]*feedReport{}
-	m.checks, m.newClient = make(chan struct{}, maxChecks), m.newRemote
+	m.newClient = m.newRemote
+	m.checks = make(chan struct{}, maxChecks)
 	m.restarts = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "covey_connection_crashes_total", Help: "Times that a connection's process on this node crashed, hung or ran out of memory.",
 	}, []string{"app", "connection"})
@@ -152,7 +153,8 @@ func (m *Manager) borrow(ctx context.Context, view *state.View, app, name string
 	return s.Client, func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		s.users, s.used = s.users-1, time.Now()
+		s.users = s.users - 1
+		s.used = time.Now()
 	}, nil
 }
 
@@ -253,7 +255,8 @@ func (m *Manager) AwaitSource(ctx context.Context, key state.SourceKey, revision
 	err := errors.New("this node has not seen it yet")
 	for n := 0; err != nil && !errors.Is(err, state.ErrPaused) && backoff.Sleep(ctx, backoff.Exponential(10*time.Millisecond, time.Second, n)); n++ {
 		if s := m.cfg.View().Source(key); s.GetRevision() >= revision {
-			began, allowed := time.Now(), engineTimeout(deadline)
+			began := time.Now()
+			allowed := engineTimeout(deadline)
 			latest := m.use(ctx, s.GetApp(), s.GetConnection(), func(c Client) error {
 				_, err := c.Lag(ctx, FeedOf(nil, s))
 				return err
@@ -354,7 +357,8 @@ func (m *Manager) Lead(ctx context.Context) {
 				work.Go(func() { m.release(ctx, then, old) })
 			}
 		}
-		before, earlier = feeds, view
+		before = feeds
+		earlier = view
 		return slices.DeleteFunc(slices.Clone(feeds), func(f *Feed) bool {
 			engine := m.engineOf(view, f)
 			return engine == nil || !engine.Copies
@@ -383,7 +387,8 @@ func retryRelease(ctx context.Context, client Client, f *Feed) (err error) {
 	for n := range releaseAttempts {
 		attempt, cancel := context.WithTimeout(ctx, checkTimeout)
 		err = client.Release(attempt, f)
-		if cancel(); err == nil || !backoff.Sleep(ctx, backoff.Exponential(minRestart, maxRestart, n)) {
+		cancel()
+		if err == nil || !backoff.Sleep(ctx, backoff.Exponential(minRestart, maxRestart, n)) {
 			break
 		}
 	}
@@ -397,7 +402,8 @@ var ErrNotReleased = errors.New("it is deleted, but a replication slot is left a
 // name is empty, and then releases them. The leader tries that too, but it may change, or find the
 // app's secrets gone. Deleting reports only the failures of engines that copy.
 func (m *Manager) Deleting(ctx context.Context, view *state.View, app, name string, remove func() error) error {
-	clients, failures := map[*Feed]Client{}, map[*Feed]error{}
+	clients := map[*Feed]Client{}
+	failures := map[*Feed]error{}
 	for _, f := range m.feeds(view, app) {
 		if name != "" && f.Name != name {
 			continue
@@ -455,19 +461,24 @@ func (m *Manager) supervise(ctx, stop context.Context, wanted func(*state.View) 
 	running := map[consumer]context.CancelFunc{}
 	ended := map[string]chan struct{}{} // by group; closed when its latest consumer has returned
 	for {
-		changed, view := m.cfg.Changed(), m.cfg.View()
-		next, nextEnded := map[consumer]context.CancelFunc{}, map[string]chan struct{}{}
+		changed := m.cfg.Changed()
+		view := m.cfg.View()
+		next := map[consumer]context.CancelFunc{}
+		nextEnded := map[string]chan struct{}{}
 		for _, f := range wanted(view) {
 			if paused(view, f) != nil {
 				continue
 			}
 			c := consumer{f.Group, f.Trigger.GetRevision(), f.Source.GetRevision(), revisionOf(view, view.Connection(state.AppName(f.App), f.Connection))}
-			if next[c], nextEnded[f.Group] = running[c], ended[f.Group]; next[c] != nil {
+			next[c], nextEnded[f.Group] = running[c], ended[f.Group]
+			if next[c] != nil {
 				continue
 			}
 			own, cancel := context.WithCancel(taking)
-			previous, done := ended[f.Group], make(chan struct{})
-			next[c], nextEnded[f.Group] = cancel, done
+			previous := ended[f.Group]
+			done := make(chan struct{})
+			next[c] = cancel
+			nextEnded[f.Group] = done
 			work.Go(func() {
 				defer close(done)
 				if previous != nil {
@@ -481,7 +492,8 @@ func (m *Manager) supervise(ctx, stop context.Context, wanted func(*state.View) 
 				cancel()
 			}
 		}
-		running, ended = next, nextEnded
+		running = next
+		ended = nextEnded
 		select {
 		case <-changed:
 		case <-taking.Done():
@@ -500,7 +512,8 @@ func (m *Manager) consume(ctx, taking context.Context, f *Feed) {
 		if time.Since(began) > maxRestart {
 			failures = 0
 		}
-		if m.clearParts(f); err != nil && taking.Err() == nil {
+		m.clearParts(f)
+		if err != nil && taking.Err() == nil {
 			sink.Report("", err)
 		}
 		backoff.Sleep(taking, backoff.Jitter(backoff.Exponential(minRestart, maxRestart, failures)))

@@ -62,7 +62,8 @@ func (r *remote) start(ctx context.Context) (*child, error) {
 		}
 	}
 	r.mu.Lock()
-	crash, due := r.crash, r.crashed.Add(backoff.Exponential(minRestart, maxRestart, max(r.crashes-1, 0)))
+	crash := r.crash
+	due := r.crashed.Add(backoff.Exponential(minRestart, maxRestart, max(r.crashes-1, 0)))
 	r.mu.Unlock()
 	if time.Now().Before(due) {
 		return nil, crash
@@ -83,7 +84,9 @@ func (r *remote) noteCrash(cause error) error {
 	if time.Since(r.crashed) > crashMemory {
 		r.crashes = 0
 	}
-	r.crash, r.crashed, r.crashes = err, time.Now(), r.crashes+1
+	r.crash = err
+	r.crashed = time.Now()
+	r.crashes = r.crashes + 1
 	return err
 }
 
@@ -104,7 +107,8 @@ func (r *remote) call(ctx context.Context, op string, f *Feed, sink *Sink, in *e
 		return nil, err
 	}
 	if f != nil {
-		in.Trigger, in.Source = f.Trigger, f.Source
+		in.Trigger = f.Trigger
+		in.Source = f.Source
 	}
 	return c.call(ctx, op, f, sink, in)
 }
@@ -122,7 +126,8 @@ func (r *remote) Check(ctx context.Context, f *Feed) error {
 func (r *remote) Consume(ctx context.Context, f *Feed, sink Sink) error {
 	const part = "connector" // the engine soon clears the error of the previous Consume
 	left, crash := r.recentCrash()
-	if sink.Report(part, crash); crash != nil {
+	sink.Report(part, crash)
+	if crash != nil {
 		defer time.AfterFunc(left, func() { sink.Report(part, nil) }).Stop()
 	}
 	_, err := r.call(ctx, opConsume, f, &sink, new(envelope))

@@ -101,7 +101,8 @@ func (m *Manager) clearParts(f *Feed) {
 // report implements [Sink.Report]. It ignores a poll of a queue, whose caller gets the error.
 func (m *Manager) report(f *Feed, part string, err error) {
 	var p Problem
-	if part = printable.Text(part, maxPart); err != nil {
+	part = printable.Text(part, maxPart)
+	if err != nil {
 		p = problemOf(err)
 	}
 	m.reports.mu.Lock()

@@ -74,7 +74,8 @@ func (s *server) control(h frame.Header, _ []byte) error {
 // handle answers a call from the node.
 func (s *server) handle(call *frame.Incoming) {
 	var head frame.Invoke
-	in, out := new(envelope), new(envelope)
+	in := new(envelope)
+	out := new(envelope)
 	err := errors.Join(head.Parse(call.Head()), proto.Unmarshal(call.Body(), in))
 	if head.Remaining > 0 {
 		call.SetTimeout(head.Remaining)
@@ -97,7 +98,8 @@ func (s *server) run(ctx context.Context, op string, in, out *envelope) (err err
 		s.client.Store(&client)
 		return err
 	}
-	client, f := *s.client.Load(), FeedOf(in.GetTrigger(), in.GetSource())
+	client := *s.client.Load()
+	f := FeedOf(in.GetTrigger(), in.GetSource())
 	producer, produces := client.(Producer)
 	receiver, receives := client.(Receiver)
 	sink := (&borrowed{server: s, id: in.GetSink(), call: ctx, reported: map[string]string{}}).sink()
@@ -144,7 +146,9 @@ func (s *server) ask(ctx context.Context, op string, in *envelope, refused func(
 		if err != nil {
 			return nil, err
 		}
-		out, refusal, kind := new(envelope), new(frame.Refusal), reply.Type
+		out := new(envelope)
+		refusal := new(frame.Refusal)
+		kind := reply.Type
 		switch kind {
 		case frame.HostReply:
 			err = proto.Unmarshal(reply.Body, out)
@@ -285,7 +289,8 @@ func (b *borrowed) process(w *events.Work) ([]*eventspb.Settle, error) {
 		if len(out.GetSettles()) == 0 {
 			verdicts[i] = done
 		} else if v := out.GetSettles()[i]; v.GetVerdict() != eventspb.Verdict_VERDICT_UNSPECIFIED {
-			verdicts[i], v.Lease = v, w.Tasks[i].GetLease()
+			verdicts[i] = v
+			v.Lease = w.Tasks[i].GetLease()
 		}
 	}
 	return verdicts, nil
@@ -298,7 +303,9 @@ func (b *borrowed) currentPolicy() Policy {
 		if out, err := b.ask(context.Background(), opPolicy, new(envelope)); err == nil {
 			_ = json.Unmarshal(out.GetValue(), &b.policy) // the node has encoded it
 		}
-		b.policy.Nodes, b.fetched, b.stopping = max(b.policy.Nodes, 1), time.Now(), stopping
+		b.policy.Nodes = max(b.policy.Nodes, 1)
+		b.fetched = time.Now()
+		b.stopping = stopping
 	}
 	return b.policy
 }

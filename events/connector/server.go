@@ -101,10 +101,13 @@ func openEngine(engines []Engine, c *connectorpb.Envelope_Login, dial func(conte
 	if err != nil {
 		return nil, err
 	}
-	password, key := c.GetPassword(), c.GetKey()
-	s.Password, s.TLS = strings.TrimRight(string(password), "\r\n"), &tls.Config{MinVersion: tls.VersionTLS12}
+	password := c.GetPassword()
+	key := c.GetKey()
+	s.Password = strings.TrimRight(string(password), "\r\n")
+	s.TLS = &tls.Config{MinVersion: tls.VersionTLS12}
 	if c.GetCa() != "" {
-		if s.TLS.RootCAs = x509.NewCertPool(); !s.TLS.RootCAs.AppendCertsFromPEM([]byte(c.GetCa())) {
+		s.TLS.RootCAs = x509.NewCertPool()
+		if !s.TLS.RootCAs.AppendCertsFromPEM([]byte(c.GetCa())) {
 			return nil, errors.New("the CA is not a PEM certificate")
 		}
 	}
@@ -115,7 +118,8 @@ func openEngine(engines []Engine, c *connectorpb.Envelope_Login, dial func(conte
 		}
 		s.TLS.Certificates = []tls.Certificate{pair}
 	}
-	s.Secure, s.Dial = s.Secure || c.GetCa() != "" || key != nil, dial
+	s.Secure = s.Secure || c.GetCa() != "" || key != nil
+	s.Dial = dial
 	return engine.Open(s)
 }
 

@@ -76,7 +76,9 @@ func (m *Manager) commit(ctx context.Context, f *Feed, c Checkpoint, messages []
 			if err != nil {
 				return 0, fmt.Errorf("store a large event: %w", err)
 			}
-			one.Body, one.Blob, one.BlobBytes = nil, digest, size
+			one.Body = nil
+			one.Blob = digest
+			one.BlobBytes = size
 		}
 		txn.Appends = append(txn.Appends, &eventspb.Append{Stream: f.Name, Message: events.Encode(one)})
 	}

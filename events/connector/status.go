@@ -77,7 +77,8 @@ func (o *monitor) register(r prometheus.Registerer, log zerolog.Logger) error {
 	gauge := func(name, help string, labels ...string) *prometheus.GaugeVec {
 		return prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help + " Only the leader reports it."}, labels)
 	}
-	o.latest, o.overflow = map[string]*inquiry{}, log.Sample(&zerolog.BurstSampler{Burst: logsPerMinute, Period: time.Minute})
+	o.latest = map[string]*inquiry{}
+	o.overflow = log.Sample(&zerolog.BurstSampler{Burst: logsPerMinute, Period: time.Minute})
 	o.up = gauge("covey_connection_up", "1 if the server of a connection and all its feeds work on every node.", "app", "connection")
 	o.incidents = gauge("covey_connection_incidents", "Gaps, rewinds and other incidents of a connection that are not cleared.", "app", "connection")
 	o.lag = gauge("covey_connection_lag_events", "Events on a connection's server that are not acknowledged, by queue.", "queue")
@@ -134,7 +135,8 @@ func (m *Manager) completeFeeds(view *state.View, s *Status) (all []FeedStatus) 
 		if engine := m.engineOf(view, f); f.Connection == s.Connection.GetName() && engine != nil {
 			status := FeedStatus{Feed: f, Copies: engine.Copies}
 			if i := slices.IndexFunc(s.Feeds, func(old FeedStatus) bool { return old.Group == f.Group }); i >= 0 {
-				status.Lag, status.Problems = s.Feeds[i].Lag, slices.Clone(s.Feeds[i].Problems)
+				status.Lag = s.Feeds[i].Lag
+				status.Problems = slices.Clone(s.Feeds[i].Problems)
 			}
 			all = append(all, status)
 		}
@@ -145,7 +147,8 @@ func (m *Manager) completeFeeds(view *state.View, s *Status) (all []FeedStatus) 
 // serverStatuses returns only what the servers say. It blocks for under a second; a slower
 // server's previous status stands in, if it is recent.
 func (m *Manager) serverStatuses(ctx context.Context, app string) []Status {
-	view, o := m.cfg.View(), &m.monitor
+	view := m.cfg.View()
+	o := &m.monitor
 	connections := view.Engines(state.AppName(app))
 	inquiries := make([]*inquiry, len(connections))
 	o.mu.Lock()
@@ -158,7 +161,8 @@ func (m *Manager) serverStatuses(ctx context.Context, app string) []Status {
 		key := c.GetApp() + "/" + c.GetName()
 		if old := o.latest[key]; old == nil || !old.finished.IsZero() && time.Since(old.finished) > statusAge {
 			q := &inquiry{status: Status{Connection: c}, done: make(chan struct{})}
-			if o.latest[key] = q; old != nil && time.Since(old.finished) < maxStandIn {
+			o.latest[key] = q
+			if old != nil && time.Since(old.finished) < maxStandIn {
 				q.status = old.status
 			}
 			go m.inquire(view, q, c) // ends within statusTimeout
@@ -199,7 +203,8 @@ func (m *Manager) inquire(view *state.View, q *inquiry, c *clusterpb.Connection)
 	}
 	m.monitor.mu.Lock()
 	defer m.monitor.mu.Unlock()
-	q.status, q.finished = s, time.Now()
+	q.status = s
+	q.finished = time.Now()
 	close(q.done)
 }
 
@@ -222,7 +227,8 @@ func (f *FeedStatus) measure(ctx context.Context, client Client) {
 // Problems describes the first problems and incidents of the connection, each with a remedy.
 func (s *Status) Problems() []error {
 	app := s.Connection.GetApp()
-	name, list := app+"/"+s.Connection.GetName(), "see `covey connection list "+app+"`"
+	name := app + "/" + s.Connection.GetName()
+	list := "see `covey connection list " + app + "`"
 	clearing := "run `covey connection clear " + name + "`"
 	var problems, incidents []error
 	if s.Failure != nil && !s.Connection.GetPaused() { // the caller names the paused ones together
@@ -260,9 +266,11 @@ func (m *Manager) exportMetrics(ctx context.Context) {
 		o.lag.Reset()
 		o.retained.Reset()
 		for _, s := range all {
-			up, incidents := s.Failure == nil, 0
+			up := s.Failure == nil
+			incidents := 0
 			for _, f := range s.Feeds {
-				up, incidents = up && len(f.Problems) == 0, incidents+len(f.Incidents)
+				up = up && len(f.Problems) == 0
+				incidents = incidents + len(f.Incidents)
 				if known := s.Checked && s.Failure == nil && (f.Lag > 0 || len(f.Problems) == 0); known && f.Copies {
 					o.retained.WithLabelValues(f.Name).Set(float64(f.Lag))
 				} else if known {

@@ -69,7 +69,8 @@ func (b *batch) calls(indexes []int) (all [][]int) {
 		if n < 0 {
 			n = len(indexes)
 		}
-		all, indexes = append(all, indexes[:max(n, 1)]), indexes[max(n, 1):]
+		all = append(all, indexes[:max(n, 1)])
+		indexes = indexes[max(n, 1):]
 	}
 	return all
 }
@@ -80,7 +81,8 @@ const maxTurn = time.Second
 // deliverInTurn makes calls in order. It holds back the rest if one leaves an event unfinished,
 // because a partition's records must not overtake it, or after the given time.
 func (b *batch) deliverInTurn(ctx context.Context, calls [][]int, limit time.Duration) {
-	began, stop := time.Now(), false
+	began := time.Now()
+	stop := false
 	for _, indexes := range calls {
 		if stop {
 			for _, i := range indexes {
@@ -104,7 +106,8 @@ func (b *batch) unfinished(i int) bool {
 // deliver invokes the function with the given tasks, halving the batch if it is too
 // large for one call. If a batch fails for good, each event gets a call of its own.
 func (b *batch) deliver(ctx context.Context, indexes []int) {
-	if indexes = b.holdBack(indexes); len(indexes) == 0 {
+	indexes = b.holdBack(indexes)
+	if len(indexes) == 0 {
 		return
 	} else if b.rule.Target != nil {
 		for _, i := range indexes {
@@ -133,7 +136,8 @@ func (b *batch) deliver(ctx context.Context, indexes []int) {
 		return
 	}
 	noRetry := o.kind == permanent || o.kind == failed && b.rule.Retry.Attempts == 1
-	if o.shared = len(indexes) > 1; o.shared && noRetry {
+	o.shared = len(indexes) > 1
+	if o.shared && noRetry {
 		b.deliverInTurn(ctx, slices.Collect(slices.Chunk(indexes, 1)), math.MaxInt64) // the rest would return as a batch
 		return
 	}
@@ -190,7 +194,8 @@ func (b *batch) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 	if o, over := revokedOutcome(t.Revoked); over {
 		return o, false
 	}
-	m, attempt := t.GetMessage(), t.GetLease().GetAttempt()
+	m := t.GetMessage()
+	attempt := t.GetLease().GetAttempt()
 	retry := b.retryOf(m)
 	switch {
 	case int(attempt) > retry.Attempts:
@@ -297,7 +302,8 @@ func (b *batch) request(indexes ...int) (*plugins.Call, error) {
 		if err != nil {
 			return nil, err
 		}
-		req.Body, req.ContentType = p.Body, p.ContentType
+		req.Body = p.Body
+		req.ContentType = p.ContentType
 		req.SetAttributes(p.Attributes)
 	}
 	setFence(req, fence)
@@ -326,7 +332,8 @@ func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) ou
 	defer cancel()
 	if b.rule.Receiver != "" {
 		e := notify.EventOf(b.tasks[indexes[0]].GetMessage())
-		e.ContentType, e.Body = req.ContentType, req.Body
+		e.ContentType = req.ContentType
+		e.Body = req.Body
 		return b.d.notify(batchCtx, b.rule.App, b.rule.Receiver, e)
 	}
 	if b.rule.Job {
@@ -334,14 +341,17 @@ func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) ou
 	}
 	hold := Retry{MinBackoff: minBusyBackoff, MaxBackoff: maxBusyBackoff}
 	pressure := Retry{MinBackoff: minPressureBackoff, MaxBackoff: maxPressureBackoff}
-	avoid, kills := b.tasks[indexes[0]].GetFailedOn(), uint32(0)
+	avoid := b.tasks[indexes[0]].GetFailedOn()
+	kills := uint32(0)
 	for start, n := time.Now(), uint32(1); ; n++ {
 		o := b.d.paced(batchCtx, b.queue, func() outcome { return b.invokeOnce(batchCtx, req, avoid) })
 		if o.killedForMemory() && kills < pressureRetries {
-			if kills++; !b.d.sleep(batchCtx, pressure.delay(kills)) {
+			kills++
+			if !b.d.sleep(batchCtx, pressure.delay(kills)) {
 				return outcome{kind: notStarted, reason: o.reason, node: o.node}
 			}
-			avoid, start = o.node, time.Now()
+			avoid = o.node
+			start = time.Now()
 			continue
 		}
 		final := o.kind != notStarted || o.after == 0
@@ -452,7 +462,8 @@ func (b *batch) applyPartial(indexes []int, o outcome) {
 	named, err := format.ParseFailures(o.response.body, ids)
 	bad := outcome{kind: failed, reason: "the function listed it in batchItemFailures", response: o.response, node: o.response.node}
 	if err != nil {
-		named, bad.reason = ids, err.Error()
+		named = ids
+		bad.reason = err.Error()
 	}
 	waiting := keySet{}
 	for i, at := range indexes {

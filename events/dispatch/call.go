@@ -85,8 +85,11 @@ func (b *batch) retryOf(m *eventspb.Message) Retry {
 func callOf(rule *Rule, m *eventspb.Message) *plugins.Call {
 	call := plugins.NewCall(m.GetId(), rule.App, rule.Function, m.GetContentType(), m.GetBody())
 	attrs := m.GetAttributes()
-	call.Qualifier, call.Key = cmp.Or(rule.Qualifier, attrs[attrQualifier]), cmp.Or(attrs[attrKey], m.GetKey())
-	call.Trace, call.Caller, call.Depth = attrs[events.AttrTrace], attrs[events.AttrCaller], depthOf(m)
+	call.Qualifier = cmp.Or(rule.Qualifier, attrs[attrQualifier])
+	call.Key = cmp.Or(attrs[attrKey], m.GetKey())
+	call.Trace = attrs[events.AttrTrace]
+	call.Caller = attrs[events.AttrCaller]
+	call.Depth = depthOf(m)
 	for name, value := range attrs {
 		switch name {
 		case attrExecution:

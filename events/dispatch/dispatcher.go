@@ -126,7 +126,8 @@ func (p *pause) set(on bool) {
 	defer p.mu.Unlock()
 	switch {
 	case on && p.resumed == nil:
-		if p.resumed = make(chan struct{}); p.cancel != nil {
+		p.resumed = make(chan struct{})
+		if p.cancel != nil {
 			p.cancel()
 		}
 	case !on && p.resumed != nil:
@@ -206,7 +207,8 @@ func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
 func (d *Dispatcher) runBatch(ctx context.Context, w *events.Work) *batch {
 	kind, app, _, _ := events.Split(w.Queue) // a bad name has no rule
 	b := &batch{d: d, queue: w.Queue, kind: kind, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks))}
-	if b.rule = d.cfg.Rules(w.Queue); b.rule == nil {
+	b.rule = d.cfg.Rules(w.Queue)
+	if b.rule == nil {
 		b.rule = &Rule{App: app}
 		b.setAll(outcome{kind: notStarted, reason: "this node has no trigger for the queue"})
 	} else {

@@ -50,9 +50,11 @@ func (d *Dispatcher) Report(ctx context.Context, end Ending) ([]*eventspb.Append
 	if rule == nil {
 		return nil, nil
 	}
-	to, o := rule.OnSuccess, outcome{kind: succeeded, condition: format.Success}
+	to := rule.OnSuccess
+	o := outcome{kind: succeeded, condition: format.Success}
 	if end.Failure != nil {
-		to, o = rule.OnFailure, outcome{kind: permanent, condition: format.RetriesExhausted}
+		to = rule.OnFailure
+		o = outcome{kind: permanent, condition: format.RetriesExhausted}
 	}
 	if to == nil {
 		return nil, nil

@@ -92,7 +92,8 @@ func (p *pacers) join(queue string) *window {
 func (p *pacers) leave(queue string, w *window) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if w.users--; w.users > 0 {
+	w.users--
+	if w.users > 0 {
 		return
 	}
 	delete(p.windows, queue)
@@ -123,8 +124,11 @@ func (p *pacers) enter(w *window, front bool) (turn *list.Element) {
 func (p *pacers) exit(w *window, saturated bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if w.running--; saturated {
-		w.limited, w.limit, w.step = true, w.running, 1
+	w.running--
+	if saturated {
+		w.limited = true
+		w.limit = w.running
+		w.step = 1
 	}
 	p.serveLocked(w)
 }
@@ -142,7 +146,9 @@ func (p *pacers) serveLocked(w *window) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		step := max(min(w.step, w.waiting.Len()), 1)
-		w.timer, w.limit, w.step = nil, w.limit+step, 2*step
+		w.timer = nil
+		w.limit = w.limit + step
+		w.step = 2 * step
 		p.serveLocked(w)
 	})
 }

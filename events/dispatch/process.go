@@ -26,7 +26,8 @@ func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.S
 	b := d.runBatch(ctx, w)
 	ctx, write := events.BeginWrite(ctx, b.rule.App)
 	defer write.End()
-	verdicts, at := make([]*eventspb.Settle, len(w.Tasks)), 0
+	verdicts := make([]*eventspb.Settle, len(w.Tasks))
+	at := 0
 	settlements := b.settlements(ctx)
 	b.room.release()                // these writes settle nothing, so the quota charges them itself
 	for _, c := range settlements { // one at a time, because together they may exceed a transaction
@@ -75,7 +76,8 @@ func (d *Dispatcher) record(ctx context.Context, m *eventspb.Message, c settleme
 			return err
 		}
 	}
-	if c.settle = nil; len(c.appends)+len(c.puts) == 0 {
+	c.settle = nil
+	if len(c.appends)+len(c.puts) == 0 {
 		return nil
 	}
 	return d.commit(ctx, []settlement{c})
@@ -94,7 +96,9 @@ func DeadLetter(ctx context.Context, blobs Blobs, m *eventspb.Message, dead *eve
 			return nil, fmt.Errorf("store the payload of a dead letter: %w", err)
 		}
 		m = proto.CloneOf(m)
-		m.Body, m.Blob, m.BlobBytes = nil, digest, size
+		m.Body = nil
+		m.Blob = digest
+		m.BlobBytes = size
 	}
 	if hasLargeMetadata(m) {
 		m = &eventspb.Message{

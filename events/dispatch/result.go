@@ -74,7 +74,8 @@ func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result 
 		Accepted: time.UnixMilli(m.GetTimeUnixMs()).UTC(), Finished: now.UTC(),
 	}
 	if r.Job {
-		res.Job, res.ExitCode = true, o.exitCode()
+		res.Job = true
+		res.ExitCode = o.exitCode()
 	}
 	switch o.kind {
 	case succeeded:
@@ -83,7 +84,11 @@ func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result 
 		res.Status = StatusCancelled
 	}
 	if a := o.response; a != nil {
-		res.Version, res.Node, res.Took, res.HTTPStatus, res.ContentType = a.version, a.node, a.took, a.status, a.contentType
+		res.Version = a.version
+		res.Node = a.node
+		res.Took = a.took
+		res.HTTPStatus = a.status
+		res.ContentType = a.contentType
 		if a.failure != nil {
 			res.Error = failureBody(a.failure)
 		}
@@ -99,7 +104,8 @@ func Cancelled(r *Rule, m *eventspb.Stored, now time.Time) (*eventspb.Put, error
 	d := &eventspb.Delivery{Message: m.GetMessage(), Lease: &eventspb.Lease{Attempt: m.GetAttempt() - 1}}
 	res := resultOf(r, d, &outcome{kind: cancelled, reason: "it was cancelled"}, now)
 	if m.GetState() == eventspb.State_STATE_LEASED {
-		res.Attempts, res.Node = m.GetAttempt(), m.GetNode()
+		res.Attempts = m.GetAttempt()
+		res.Node = m.GetNode()
 	}
 	value, err := json.Marshal(res)
 	if err != nil {
@@ -131,12 +137,15 @@ func recordOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) ([]byte,
 		out.Version = "$LATEST"
 	}
 	if a := o.response; a != nil {
-		out.Status, out.Executed, out.Response = 200, strconv.FormatUint(a.version, 10), a.body
+		out.Status = 200
+		out.Executed = strconv.FormatUint(a.version, 10)
+		out.Response = a.body
 		if a.status != 0 {
 			out.Status = a.status
 		}
 		if a.failure != nil {
-			out.Error, out.Response = "Unhandled", failureBody(a.failure)
+			out.Error = "Unhandled"
+			out.Response = failureBody(a.failure)
 		}
 	}
 	return format.Destination(out)

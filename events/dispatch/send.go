@@ -33,7 +33,9 @@ func (d *Dispatcher) forward(from *Rule, to Destination, m *eventspb.Message) *e
 
 // sendLater returns the append that puts m in a rule's send queue.
 func sendLater(from *Rule, to Destination, m *eventspb.Message) *eventspb.Append {
-	m.Attributes[attrSender], m.Attributes[attrToKind], m.Attributes[attrTo] = from.sender(), to.Kind, to.Name
+	m.Attributes[attrSender] = from.sender()
+	m.Attributes[attrToKind] = to.Kind
+	m.Attributes[attrTo] = to.Name
 	return &eventspb.Append{Queue: events.Name(events.KindSend, from.App, from.recipient()), Message: events.Encode(m)}
 }
 
@@ -75,7 +77,8 @@ func (d *Dispatcher) direct(app string, to Destination, m *eventspb.Message) *ev
 // relay returns the outcome that appends a task's event to the rule's target. The append commits
 // with the settlement, so within the cluster each event moves once, and keys keep their order.
 func (b *batch) relay(ctx context.Context, i int) outcome {
-	to, from := *b.rule.Target, b.tasks[i].GetMessage()
+	to := *b.rule.Target
+	from := b.tasks[i].GetMessage()
 	if !b.d.cfg.Exists(b.rule.App, to) {
 		return outcome{kind: notStarted, reason: fmt.Sprintf("there is no %s %s", to.Kind, to.Name)}
 	}
@@ -99,7 +102,8 @@ func (b *batch) relay(ctx context.Context, i int) outcome {
 	} else if unchanged {
 		m.Tombstone = from.GetTombstone()
 		if from.GetBlob() != "" {
-			m.Blob, m.BlobBytes = from.GetBlob(), from.GetBlobBytes()
+			m.Blob = from.GetBlob()
+			m.BlobBytes = from.GetBlobBytes()
 		}
 	}
 	m.Barrier = from.GetBarrier()

@@ -36,7 +36,8 @@ func (b *batch) settlements(ctx context.Context) []settlement {
 	all := make([]settlement, 0, len(b.tasks))
 	waiting := keySet{}
 	for i, t := range b.tasks {
-		o, key := &b.outcomes[i], t.GetMessage().GetKey()
+		o := &b.outcomes[i]
+		key := t.GetMessage().GetKey()
 		if o.kind == leaseLost {
 			b.d.metrics.lost.WithLabelValues(b.queue).Inc()
 			waiting.add(key)
@@ -60,7 +61,8 @@ func (b *batch) settlements(ctx context.Context) []settlement {
 		if final(c.settle) && (c.moved != nil || b.runsOnce(t.GetMessage())) {
 			c.settle.Verdict = eventspb.Verdict_VERDICT_DONE // the event is elsewhere, or its result records the failure
 		}
-		if c.key = key; !final(c.settle) {
+		c.key = key
+		if !final(c.settle) {
 			waiting.add(key)
 		}
 		all = append(all, c)
@@ -83,7 +85,8 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 	attempt := t.GetLease().GetAttempt()
 	switch o.kind {
 	case succeeded, cancelled:
-		s.Verdict, o.condition = eventspb.Verdict_VERDICT_DONE, format.Success
+		s.Verdict = eventspb.Verdict_VERDICT_DONE
+		o.condition = format.Success
 	case heldBack:
 		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
 	case interrupted:
@@ -107,7 +110,9 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 		}
 	}
 	if b.expires(t, o, s) {
-		s.Verdict, s.DelayMs, o.condition = eventspb.Verdict_VERDICT_DEAD, 0, format.EventAgeExceeded
+		s.Verdict = eventspb.Verdict_VERDICT_DEAD
+		s.DelayMs = 0
+		o.condition = format.EventAgeExceeded
 		s.Reason = fmt.Sprintf("it has failed for its maxAge of %v; last error: %s", b.rule.Retry.MaxAge, reason)
 		if o.kind == notStarted {
 			o.kind = refused
@@ -222,7 +227,8 @@ func (b *batch) result(ctx context.Context, t *eventspb.Delivery, o *outcome, no
 	res := resultOf(b.rule, t, o, now)
 	put := &eventspb.Put{Keyspace: ResultKeyspace(b.rule.App), Key: CallID(b.queue, t.GetMessage().GetId()), TtlMs: b.rule.ResultRetention.Milliseconds()}
 	if o.response != nil {
-		res.Body, res.Bytes = o.response.body, int64(len(o.response.body))
+		res.Body = o.response.body
+		res.Bytes = int64(len(o.response.body))
 		if len(res.Body) > maxInlineResult {
 			digest, _, err := b.d.cfg.Blobs.Put(ctx, bytes.NewReader(res.Body))
 			switch res.Body = nil; {
@@ -231,7 +237,9 @@ func (b *batch) result(ctx context.Context, t *eventspb.Delivery, o *outcome, no
 			case err != nil:
 				return nil, fmt.Errorf("store function response: %w", err)
 			default:
-				res.Blob, put.Blobs, put.BlobBytes = digest, []string{digest}, uint64(res.Bytes)
+				res.Blob = digest
+				put.Blobs = []string{digest}
+				put.BlobBytes = uint64(res.Bytes)
 			}
 		}
 	}
@@ -259,6 +267,8 @@ func (d *Dispatcher) message(ctx context.Context, after *eventspb.Message, conte
 	if err != nil {
 		return nil, fmt.Errorf("store follow-up payload: %w", err)
 	}
-	m.Body, m.Blob, m.BlobBytes = nil, digest, size
+	m.Body = nil
+	m.Blob = digest
+	m.BlobBytes = size
 	return m, nil
 }

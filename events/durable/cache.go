@@ -53,7 +53,8 @@ func (c *cache) acquire(ctx context.Context, ref Ref) (*slot, error) {
 		s.lock <- struct{}{}
 		c.slots.Add(ref, s)
 	}
-	if c.mu.Unlock(); !ok {
+	c.mu.Unlock()
+	if !ok {
 		return s, nil
 	}
 	select {
@@ -74,7 +75,8 @@ func (c *cache) release(ref Ref, s *slot) {
 		c.slots.Remove(ref)
 		return
 	}
-	c.bytes, s.bytes = c.bytes-s.bytes+memoryOf(s.head), memoryOf(s.head)
+	c.bytes = c.bytes - s.bytes + memoryOf(s.head)
+	s.bytes = memoryOf(s.head)
 	for c.bytes > cacheBytes {
 		c.slots.RemoveOldest()
 	}
@@ -144,7 +146,8 @@ func (e *Engine) refresh(ctx context.Context, ref Ref, s *slot) error {
 	if f.entries != head.Entries || len(f.operations) == 0 {
 		return fmt.Errorf("the history of execution %s has %d of %d entries; it may just have been deleted", head.Name, f.entries, head.Entries)
 	}
-	s.snapshot, s.revision = f.snapshot, revision
+	s.snapshot = f.snapshot
+	s.revision = revision
 	return nil
 }
 
@@ -187,7 +190,8 @@ func (f *fold) add(item *eventspb.Item) (err error) {
 		} else if i, ok := f.index[op.Id]; ok {
 			f.operations[i] = op
 		} else {
-			f.index[op.Id], f.operations = len(f.operations), append(f.operations, op)
+			f.index[op.Id] = len(f.operations)
+			f.operations = append(f.operations, op)
 		}
 	}
 	return err

@@ -58,7 +58,9 @@ func (e *Engine) resolver(ctx context.Context, q *Checkpoint) (resolver, error) 
 		case v.Config.GetDurable():
 			t.Execution = newID(now.UnixMilli())
 		}
-		t.App, t.Function, t.Version = string(key.App), function, uint64(v.Key.Number)
+		t.App = string(key.App)
+		t.Function = function
+		t.Version = uint64(v.Key.Number)
 		return t, nil
 	}, err
 }
@@ -68,7 +70,10 @@ func repeat(earlier, t *durablepb.Target) *durablepb.Target {
 	refused := t.Version == 0 // the next repair still needs the execution
 	sameCallee := t.App == earlier.GetApp() && t.Function == earlier.GetFunction() && t.Execution != ""
 	if earlier.GetExecution() != "" && (refused || sameCallee) {
-		t.App, t.Function, t.Execution, t.Repeated = earlier.App, earlier.Function, earlier.Execution, true
+		t.App = earlier.App
+		t.Function = earlier.Function
+		t.Execution = earlier.Execution
+		t.Repeated = true
 	}
 	return t
 }
@@ -103,7 +108,8 @@ func (w *worker) childEnded(ctx context.Context, m *durablepb.Operation) (err er
 		if p.Data, err = w.Payload(ctx, p); err != nil {
 			return err
 		}
-		p.Blob, p.Offset = "", 0
+		p.Blob = ""
+		p.Offset = 0
 	}
 	return w.returned(ctx, m)
 }
@@ -134,9 +140,11 @@ func (w *worker) call(ctx context.Context, h *durablepb.Execution, op *durablepb
 	if err != nil {
 		return err
 	}
-	call, lease := w.newCall(h, op.Target, input), w.task.GetLease()
+	call := w.newCall(h, op.Target, input)
+	lease := w.task.GetLease()
 	call.RequestID = fmt.Sprintf("%s-%d", h.Id, cmp.Or(op.FirstEntry, op.Entry)) // a repetition is recognizable, also after a repair
-	call.Caller, call.Depth = versionKey(h.App, h.Function, h.Version).String(), call.Depth+1
+	call.Caller = versionKey(h.App, h.Function, h.Version).String()
+	call.Depth = call.Depth + 1
 	v, err := w.version(ctx, op.Target)
 	if err != nil {
 		return err

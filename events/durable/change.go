@@ -59,7 +59,8 @@ func decide(before snapshot, now int64, maxBytes uint64, apply rule) (*change, e
 		c.enforceLimits(maxBytes)
 	}
 	if h := c.head; h.Status == Running && h.Runnable && !h.Queued {
-		h.Queued, c.enqueue = true, true
+		h.Queued = true
+		c.enqueue = true
 	}
 	return c, nil
 }
@@ -95,12 +96,14 @@ func (c *change) edit(i int) *durablepb.Operation {
 // record appends an entry to the history. Its time defaults to now.
 func (c *change) record(e *durablepb.Entry) {
 	c.head.Entries++
-	if e.TimeMs = cmp.Or(e.TimeMs, c.now); e.Event != "" {
+	e.TimeMs = cmp.Or(e.TimeMs, c.now)
+	if e.Event != "" {
 		c.head.Events++
 		e.EventId = c.head.Events
 	}
 	if e.Operation != nil {
-		e.Operation.Entry, c.head.ProgressMs = c.head.Entries, c.now
+		e.Operation.Entry = c.head.Entries
+		c.head.ProgressMs = c.now
 		e.Operation.FirstEntry = cmp.Or(e.Operation.FirstEntry, e.Operation.Entry)
 	}
 	c.entries = append(c.entries, e)
@@ -108,8 +111,10 @@ func (c *change) record(e *durablepb.Entry) {
 
 // transition gives an operation the status Started or a final one, at the given time.
 func (c *change) transition(op *durablepb.Operation, status string, at int64) {
-	if op.Status = status; status != Started {
-		op.EndMs, op.Held = at, ""
+	op.Status = status
+	if status != Started {
+		op.EndMs = at
+		op.Held = ""
 	}
 	c.record(&durablepb.Entry{Event: eventName(op.Type, status), TimeMs: at, Operation: op})
 }
@@ -174,7 +179,8 @@ func (c *change) expire(op *durablepb.Operation) {
 	case TypeWait:
 		c.transition(op, Succeeded, at)
 	case TypeStep:
-		op.Status, op.DueMs = Ready, 0
+		op.Status = Ready
+		op.DueMs = 0
 		c.record(&durablepb.Entry{Operation: op})
 	case TypeCallback:
 		why := &Failure{Type: "Callback.Heartbeat"}
@@ -191,12 +197,19 @@ func (c *change) expire(op *durablepb.Operation) {
 // end ends the execution, after which only a repair changes it.
 func (c *change) end(status string, at int64, result *durablepb.Payload, why *Failure) {
 	if trial := c.head.Trial; trial != nil {
-		c.head.Version, c.head.Trial, c.head.Refusal = trial.Version, nil, clip("it has ended: "+cmp.Or(why.String(), status), maxReason)
+		c.head.Version = trial.Version
+		c.head.Trial = nil
+		c.head.Refusal = clip("it has ended: "+cmp.Or(why.String(), status), maxReason)
 	}
 	op := c.edit(0)
-	op.Result, op.Error, c.failure = result, why.payload(), why
+	op.Result = result
+	op.Error = why.payload()
+	c.failure = why
 	c.transition(op, status, at)
-	c.head.Status, c.head.EndMs, c.head.Invocation, c.head.Pause = status, at, nil, nil
+	c.head.Status = status
+	c.head.EndMs = at
+	c.head.Invocation = nil
+	c.head.Pause = nil
 }
 
 // enforceLimits fails an execution whose history has grown too much. The change itself is kept, so

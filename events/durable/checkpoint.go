@@ -98,7 +98,8 @@ func (q *Checkpoint) validate() error {
 func (q *Checkpoint) size() (bytes int64) {
 	for i := range q.Updates {
 		u := &q.Updates[i]
-		if bytes += events.EntryOverhead + u.Error.payload().GetSize(); u.Payload != nil {
+		bytes += events.EntryOverhead + u.Error.payload().GetSize()
+		if u.Payload != nil {
 			bytes += int64(len(*u.Payload))
 		}
 	}
@@ -109,7 +110,8 @@ func (u *Update) validate() error {
 	var p errdefs.Problems
 	p.Check(isWord(u.ID, maxName) && (u.ParentID == "" || isWord(u.ParentID, maxName)), "Id and ParentId must have 1 to 64 letters, digits, '-' and '_'")
 	p.Check(u.SubType == "" || isWord(u.SubType, 32), "SubType must have 1 to 32 letters, digits, '-' and '_'")
-	chain, callback := u.ChainedInvokeOptions, u.CallbackOptions
+	chain := u.ChainedInvokeOptions
+	callback := u.CallbackOptions
 	p.Check(isText(u.Name, 256) && isText(chain.FunctionName, 256) && isText(chain.TenantID, 256), "Name, FunctionName and TenantId must have at most 256 ASCII characters")
 	p.Check(actions[u.Type] != nil, "Type %.20q is unknown", u.Type)
 	p.Check(u.Action == actionCancel || slices.Contains(actions[TypeStep], u.Action), "Action %.20q is unknown", u.Action)
@@ -166,25 +168,31 @@ func (c *change) checkpoint(q *Checkpoint, resolve resolver) (seen uint32, err e
 		} else if err = c.judge(u); err == nil {
 			err = c.update(u, resolve)
 		}
-		if last[u.ID] = u.Action; err != nil {
+		last[u.ID] = u.Action
+		if err != nil {
 			return 0, fmt.Errorf("%s %s %s (%q): %w", u.Action, u.Type, u.ID, u.Name, err)
 		}
 	}
 	inv.Checkpoints++
-	inv.ClientToken, inv.SeenBefore, inv.Seen = q.ClientToken, inv.Seen, c.head.Entries
+	inv.ClientToken = q.ClientToken
+	inv.SeenBefore = inv.Seen
+	inv.Seen = c.head.Entries
 	inv.Yield = inv.Yield || c.head.Status == Pausing || c.now-inv.StartMs >= yieldAfter.Milliseconds()
 	if inv.Yield {
 		// Until JavaScript has the hold, another promise can begin a step while this batch is on its way.
 		mayBegin := q.IgnoresRevocation && !inv.Held
 		inv.Revoked = !mayBegin && c.betweenSteps(q.Updates)
-		inv.Held, c.head.Runnable = true, true
+		inv.Held = true
+		c.head.Runnable = true
 	}
 	return inv.SeenBefore, nil
 }
 
 // update applies one update.
 func (c *change) update(u *Update, resolve resolver) error {
-	result, failure, limit := optional(u.Payload), u.Error.payload(), int64(maxResult)
+	result := optional(u.Payload)
+	failure := u.Error.payload()
+	limit := int64(maxResult)
 	if u.Type == TypeInvoke {
 		limit = maxMessage
 	}
@@ -208,7 +216,10 @@ func (c *change) update(u *Update, resolve resolver) error {
 		c.start(op, u, resolve)
 		return nil
 	}
-	op.Result, op.Error, op.ReplayChildren, c.head.Failures = result, failure, u.ContextOptions.ReplayChildren, 0
+	op.Result = result
+	op.Error = failure
+	op.ReplayChildren = u.ContextOptions.ReplayChildren
+	c.head.Failures = 0
 	if u.Type == TypeStep {
 		op.Attempt++
 	}
@@ -220,7 +231,8 @@ func (c *change) update(u *Update, resolve resolver) error {
 	if failure == nil { // a condition was checked, and is not true yet
 		attempt = Succeeded
 	}
-	op.Status, op.DueMs = Pending, c.now+1000*u.StepOptions.NextAttemptDelaySeconds.whole()
+	op.Status = Pending
+	op.DueMs = c.now + 1000*u.StepOptions.NextAttemptDelaySeconds.whole()
 	c.record(&durablepb.Entry{Event: eventName(TypeStep, attempt), Operation: op})
 	return nil
 }
@@ -268,7 +280,8 @@ func (c *change) start(op *durablepb.Operation, u *Update, resolve resolver) {
 	case TypeWait:
 		op.DueMs = c.now + 1000*u.WaitOptions.WaitSeconds.whole()
 	case TypeCallback:
-		op.CallbackId, op.HeartbeatSeconds = callbackID(c.head, op.Id), uint32(u.CallbackOptions.HeartbeatTimeoutSeconds.whole())
+		op.CallbackId = callbackID(c.head, op.Id)
+		op.HeartbeatSeconds = uint32(u.CallbackOptions.HeartbeatTimeoutSeconds.whole())
 		if timeout := u.CallbackOptions.TimeoutSeconds.whole(); timeout > 0 {
 			op.DueMs = c.now + 1000*timeout
 		}
@@ -276,11 +289,14 @@ func (c *change) start(op *durablepb.Operation, u *Update, resolve resolver) {
 		earlier := op.Target
 		op.Target, refusal = resolve(c.head, u.ChainedInvokeOptions.FunctionName)
 		op.Target = repeat(earlier, op.Target)
-		op.Input, op.Target.TenantId = optional(u.Payload), u.ChainedInvokeOptions.TenantID
+		op.Input = optional(u.Payload)
+		op.Target.TenantId = u.ChainedInvokeOptions.TenantID
 	}
-	if c.transition(op, Started, c.now); refusal != nil {
+	c.transition(op, Started, c.now)
+	if refusal != nil {
 		op = c.edit(c.find(op.Id))
-		op.Error, c.head.Runnable = refusal.payload(), true
+		op.Error = refusal.payload()
+		c.head.Runnable = true
 		c.transition(op, Failed, c.now)
 	}
 }

@@ -68,9 +68,11 @@ func (e *Engine) update(ctx context.Context, ref Ref, apply rule) (*change, erro
 			return nil, conflict("version %d of %s is being deleted", c.head.Version, ref.Function)
 		}
 		if err == nil {
-			s.snapshot, s.revision = c.snapshot, revision
+			s.snapshot = c.snapshot
+			s.revision = revision
 		}
-		if sent = c; !isConflict(err) {
+		sent = c
+		if !isConflict(err) {
 			return c, err
 		}
 	}
@@ -118,10 +120,13 @@ func (e *Engine) commit(ctx context.Context, c *change, conditions ...*eventspb.
 	if err != nil {
 		return 0, fmt.Errorf("encode execution %s: %w", c.head.Name, err)
 	}
-	txn.Conditions, txn.Purges, txn.Appends = conditions, purges, append(txn.Appends, records...)
+	txn.Conditions = conditions
+	txn.Purges = purges
+	txn.Appends = append(txn.Appends, records...)
 	for unknown, retries := false, backoff.New(10*time.Millisecond, time.Second); ; {
 		out, err := e.cfg.Broker.Commit(ctx, txn)
-		if unknown = unknown || errors.Is(err, errdefs.ErrOutcomeUnknown); err == nil {
+		unknown = unknown || errors.Is(err, errdefs.ErrOutcomeUnknown)
+		if err == nil {
 			e.observe(c)
 			return out.GetRevision(), nil
 		} else if !unknown || isConflict(err) || errors.Is(err, events.ErrLeaseLost) {
@@ -135,7 +140,8 @@ func (e *Engine) commit(ctx context.Context, c *change, conditions ...*eventspb.
 
 // txn returns the transaction of a change, and adds its size to the head. blob is the result of spill.
 func (c *change) txn(blob *eventspb.Put) (*eventspb.Txn, error) {
-	ref, h := RefOf(c.head), c.head
+	ref := RefOf(c.head)
+	h := c.head
 	b := &builder{Txn: &eventspb.Txn{}, keyspace: ref.keyspace(), now: c.now}
 	if blob != nil {
 		b.Puts = append(b.Puts, blob)
@@ -163,7 +169,8 @@ func (c *change) txn(blob *eventspb.Put) (*eventspb.Txn, error) {
 	}
 	b.index(c.before, h)
 	head := b.put(headPrefix+h.Id, b.encode(h))
-	if head.Owns = ref.history(); c.ended() {
+	head.Owns = ref.history()
+	if c.ended() {
 		head.TtlMs = h.RetentionMs
 		b.close(c)
 	} else if at := c.timer(); at != 0 {
@@ -196,7 +203,8 @@ func (b *builder) put(key string, value []byte) *eventspb.Put {
 
 // append sends an execution a message. Like a timer's, it has the key of the head as its ID.
 func (b *builder) append(to Ref, kind events.Kind, m *eventspb.Message) {
-	m.Id, m.TimeUnixMs = headPrefix+to.ID, b.now
+	m.Id = headPrefix + to.ID
+	m.TimeUnixMs = b.now
 	b.Appends = append(b.Appends, &eventspb.Append{Queue: to.name(kind), Message: events.Encode(m)})
 }
 
@@ -217,7 +225,8 @@ func generation(h *durablepb.Execution) string {
 
 // index updates an execution's name and its keys among the open executions.
 func (b *builder) index(before, h *durablepb.Execution) {
-	old, current := openKeys(before), openKeys(h)
+	old := openKeys(before)
+	current := openKeys(h)
 	if h.EndMs != 0 {
 		b.put(namePrefix+h.Name, []byte(h.Id)).TtlMs = h.RetentionMs
 	} else if len(old) == 0 {

@@ -74,7 +74,8 @@ func (w *worker) redrive(ctx context.Context) error {
 	}
 	lease := w.task.GetLease()
 	_, err = w.update(ctx, w.ref, func(c *change) error {
-		if c.settle = done(lease); w.task.GetMessage().GetId() != letterID(c.head) {
+		c.settle = done(lease)
+		if w.task.GetMessage().GetId() != letterID(c.head) {
 			return nil // it has been resumed meanwhile
 		}
 		v, err := successor(view, c.head, "")
@@ -94,7 +95,8 @@ func (w *worker) redrive(ctx context.Context) error {
 
 // destinationRecord returns what the trigger of an execution that has just ended sends to its onSuccess or onFailure.
 func (e *Engine) destinationRecord(ctx context.Context, c *change) ([]*eventspb.Append, error) {
-	h, root := c.head, c.operations[0]
+	h := c.head
+	root := c.operations[0]
 	if !c.ended() || h.Status == Stopped || h.Queue == "" {
 		return nil, nil
 	}

@@ -145,7 +145,8 @@ func (e *Engine) Checkpoint(ctx context.Context, ref Ref, q *Checkpoint) (news P
 		}
 		seen, err = c.checkpoint(q, resolve)
 		if inv := c.head.Invocation; inv != nil && errors.Is(noRoom, events.ErrOverdrawn) {
-			inv.Revoked, c.head.Runnable = true, true // its steps may overlap forever
+			inv.Revoked = true // its steps may overlap forever
+			c.head.Runnable = true
 		}
 		return err
 	})
@@ -155,7 +156,8 @@ func (e *Engine) Checkpoint(ctx context.Context, ref Ref, q *Checkpoint) (news P
 	switch inv := c.head.Invocation; {
 	case inv == nil:
 	case !inv.Revoked:
-		if next = token(inv, inv.Checkpoints); len(q.Updates) > 0 && len(c.entries) > 0 {
+		next = token(inv, inv.Checkpoints)
+		if len(q.Updates) > 0 && len(c.entries) > 0 {
 			e.cfg.Renew(inv.RequestId)
 		}
 	case q.IgnoresRevocation:

@@ -67,12 +67,14 @@ func (f *Failure) payload() *durablepb.Payload {
 func failureOf(err error) *Failure {
 	f := &Failure{Type: "Sandbox.Failure", Message: err.Error()}
 	if e, ok := errors.AsType[*plugins.FunctionError](err); ok {
-		if f.Type, f.Message = e.Type, e.Message; e.Stack != "" {
+		f.Type, f.Message = e.Type, e.Message
+		if e.Stack != "" {
 			f.Stack = strings.Split(strings.TrimRight(fmt.Sprintf("%.8000s", e.Stack), "\n"), "\n")
 		}
 	} else if errors.Is(err, plugins.ErrTimeout) {
 		f.Type = "Sandbox.Timedout"
 	}
-	f.Type, f.Message = fmt.Sprintf("%.200s", f.Type), fmt.Sprintf("%.8000s", f.Message)
+	f.Type = fmt.Sprintf("%.200s", f.Type)
+	f.Message = fmt.Sprintf("%.8000s", f.Message)
 	return f
 }

@@ -130,7 +130,8 @@ func (n *encoder) page(s snapshot, from cursor, limit int, room int64) (Page, er
 		if hidden || uint32(i) < from.index || op.Entry <= from.seen {
 			continue
 		}
-		if room -= weight(op); len(p.Operations) == limit || room < 0 && (n.forEvent || len(p.Operations) > 0) {
+		room -= weight(op)
+		if len(p.Operations) == limit || room < 0 && (n.forEvent || len(p.Operations) > 0) {
 			if !s.ended() { // or no token could fetch the rest
 				p.NextMarker = fmt.Sprintf(cursorFormat, i, from.seen)
 			}
@@ -142,24 +143,32 @@ func (n *encoder) page(s snapshot, from cursor, limit int, room int64) (Page, er
 }
 
 func (n *encoder) operation(op *durablepb.Operation) operation {
-	out, d := operation{
+	out := operation{
 		identity: identity{op.Id, op.ParentId, op.Name, op.SubType},
 		Type:     op.Type, Status: op.Status, StartTimestamp: n.time(op.StartMs), EndTimestamp: n.time(op.EndMs),
-	}, &details{}
+	}
+	d := &details{}
 	if op.Held == "" && op.Type != TypeExecution {
-		d.Result, d.Error = n.text(op.Result), n.bytes(op.Error)
+		d.Result = n.text(op.Result)
+		d.Error = n.bytes(op.Error)
 	}
 	switch op.Type {
 	case TypeExecution:
-		out.ExecutionDetails, d.InputPayload = d, n.text(op.Input)
+		out.ExecutionDetails = d
+		d.InputPayload = n.text(op.Input)
 	case TypeContext:
-		out.ContextDetails, d.ReplayChildren = d, op.ReplayChildren
+		out.ContextDetails = d
+		d.ReplayChildren = op.ReplayChildren
 	case TypeStep:
-		out.StepDetails, d.Attempt, d.NextAttemptTimestamp = d, &op.Attempt, n.time(op.DueMs)
+		out.StepDetails = d
+		d.Attempt = &op.Attempt
+		d.NextAttemptTimestamp = n.time(op.DueMs)
 	case TypeWait:
-		out.WaitDetails, d.ScheduledEndTimestamp = d, n.time(op.DueMs)
+		out.WaitDetails = d
+		d.ScheduledEndTimestamp = n.time(op.DueMs)
 	case TypeCallback:
-		out.CallbackDetails, d.CallbackID = d, op.CallbackId
+		out.CallbackDetails = d
+		d.CallbackID = op.CallbackId
 	case TypeInvoke:
 		out.ChainedInvokeDetails = d
 	}
@@ -180,8 +189,12 @@ func (e *Engine) Describe(ctx context.Context, ref Ref, payloads bool) (Document
 	if err != nil {
 		return nil, err
 	}
-	n, x, root, d := e.encoder(ctx), s.head, s.operations[0], Summary(s.head)
-	d["Version"], d["ExecutionDataIncluded"] = strconv.FormatUint(x.Version, 10), payloads
+	n := e.encoder(ctx)
+	x := s.head
+	root := s.operations[0]
+	d := Summary(s.head)
+	d["Version"] = strconv.FormatUint(x.Version, 10)
+	d["ExecutionDataIncluded"] = payloads
 	d["DurableConfig"] = Document{"ExecutionTimeout": (x.TimeoutMs + 999) / 1000, "RetentionPeriodInDays": (x.RetentionMs + dayMs - 1) / dayMs}
 	if !s.ended() {
 		set(d, "ExpectedExecutionTimeoutTimestamp", Seconds(s.deadline()))
@@ -194,7 +207,8 @@ func (e *Engine) Describe(ctx context.Context, ref Ref, payloads bool) (Document
 	}
 	if payloads {
 		set(d, "InputPayload", n.text(root.Input))
-		if set(d, "Result", n.text(root.Result)); root.Error != nil {
+		set(d, "Result", n.text(root.Result))
+		if root.Error != nil {
 			d["Error"] = n.bytes(root.Error)
 		}
 	}
@@ -204,10 +218,12 @@ func (e *Engine) Describe(ctx context.Context, ref Ref, payloads bool) (Document
 // DescribeHistory returns the response of Lambda's GetDurableExecutionHistory, with or without the payloads.
 func (e *Engine) DescribeHistory(ctx context.Context, ref Ref, p Paging, payloads bool) (Document, error) {
 	x, entries, next, err := e.History(ctx, ref, p)
-	n, all := e.encoder(ctx), make([]Document, len(entries))
+	n := e.encoder(ctx)
+	all := make([]Document, len(entries))
 	n.bare = !payloads
 	for i, entry := range entries {
-		d, op := Document{"EventType": entry.Event, "EventId": entry.EventId, "EventTimestamp": Seconds(entry.TimeMs)}, entry.Operation
+		d := Document{"EventType": entry.Event, "EventId": entry.EventId, "EventTimestamp": Seconds(entry.TimeMs)}
+		op := entry.Operation
 		if entry.Pause != nil {
 			op = &durablepb.Operation{Id: rootID(x), Name: x.Name}
 		}
@@ -215,7 +231,8 @@ func (e *Engine) DescribeHistory(ctx context.Context, ref Ref, p Paging, payload
 		set(d, "ParentId", op.GetParentId())
 		set(d, "Name", op.GetName())
 		set(d, "SubType", op.GetSubType())
-		all[i], d[entry.Event+"Details"] = d, n.details(x, entry)
+		all[i] = d
+		d[entry.Event+"Details"] = n.details(x, entry)
 	}
 	page := Document{"Events": all}
 	set(page, "NextMarker", next)
@@ -226,18 +243,23 @@ func (e *Engine) DescribeHistory(ctx context.Context, ref Ref, p Paging, payload
 }
 
 func (n *encoder) details(x *durablepb.Execution, entry *durablepb.Entry) Document {
-	d, op, pause := Document{}, entry.Operation, entry.Pause
+	d := Document{}
+	op := entry.Operation
+	pause := entry.Pause
 	if pause.GetReason() != "" {
 		d["Reason"] = n.wrap(inline([]byte(pause.Reason)))
 	}
 	switch {
 	case entry.Event == InvocationCompleted:
-		d["StartTimestamp"], d["EndTimestamp"], d["RequestId"] = Seconds(entry.StartMs), Seconds(entry.TimeMs), entry.RequestId
+		d["StartTimestamp"] = Seconds(entry.StartMs)
+		d["EndTimestamp"] = Seconds(entry.TimeMs)
+		d["RequestId"] = entry.RequestId
 		if entry.Error != nil {
 			d["Error"] = n.wrapError(entry.Error)
 		}
 	case entry.Event == ExecutionPaused:
-		d["PauseRequestTimestamp"], d["ExecutionTimeoutPaused"] = Seconds(pause.GetRequestMs()), pause.GetTimeoutPaused()
+		d["PauseRequestTimestamp"] = Seconds(pause.GetRequestMs())
+		d["ExecutionTimeoutPaused"] = pause.GetTimeoutPaused()
 	case entry.Event == ExecutionResumed:
 		d["ResumeRequestTimestamp"] = Seconds(pause.GetRequestMs())
 	case op.GetStatus() == Started:
@@ -259,19 +281,24 @@ func (n *encoder) details(x *durablepb.Execution, entry *durablepb.Entry) Docume
 }
 
 func (n *encoder) startDetails(x *durablepb.Execution, op *durablepb.Operation) Document {
-	d, seconds := Document{}, max(op.DueMs-op.StartMs, 0)/1000
+	d := Document{}
+	seconds := max(op.DueMs-op.StartMs, 0) / 1000
 	switch t := op.Target; op.Type {
 	case TypeExecution:
-		d["Input"], d["ExecutionTimeout"] = n.wrap(op.Input), (x.TimeoutMs+999)/1000
+		d["Input"] = n.wrap(op.Input)
+		d["ExecutionTimeout"] = (x.TimeoutMs + 999) / 1000
 	case TypeWait:
-		d["Duration"], d["ScheduledEndTimestamp"] = seconds, Seconds(op.DueMs)
+		d["Duration"] = seconds
+		d["ScheduledEndTimestamp"] = Seconds(op.DueMs)
 	case TypeCallback:
 		d["CallbackId"] = op.CallbackId
 		set(d, "Timeout", seconds)
 		set(d, "HeartbeatTimeout", op.HeartbeatSeconds)
 	case TypeInvoke:
-		d["FunctionName"], d["Input"] = t.GetName(), n.wrap(op.Input)
-		if set(d, "TenantId", t.GetTenantId()); t.GetVersion() != 0 {
+		d["FunctionName"] = t.GetName()
+		d["Input"] = n.wrap(op.Input)
+		set(d, "TenantId", t.GetTenantId())
+		if t.GetVersion() != 0 {
 			d["ExecutedVersion"] = strconv.FormatUint(t.Version, 10)
 		}
 		if t.GetExecution() != "" {

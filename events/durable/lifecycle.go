@@ -25,19 +25,24 @@ type output struct {
 func (c *change) create(input []byte) {
 	op := &durablepb.Operation{Id: rootID(c.head), Name: c.head.Name, Type: TypeExecution, StartMs: c.now, Input: inline(input)}
 	c.operations = append(c.operations, op)
-	c.head.Status, c.head.StartMs, c.head.DeadlineMs, c.head.Runnable = Running, c.now, c.now+c.head.TimeoutMs, true
+	c.head.Status = Running
+	c.head.StartMs = c.now
+	c.head.DeadlineMs = c.now + c.head.TimeoutMs
+	c.head.Runnable = true
 	c.transition(op, Started, c.now)
 }
 
 // begin makes an invocation the only one that may checkpoint. If none is needed, it settles the lease
 // instead. It may be repeated while the call has not started.
 func (c *change) begin(lease *eventspb.Lease, requestID, secret string) error {
-	h, start := c.head, c.now
+	h := c.head
+	start := c.now
 	if cmp.Or(cmp.Compare(lease.GetSeq(), h.LeaseSeq), cmp.Compare(lease.GetAttempt(), h.LeaseAttempt)) < 0 {
 		return errSuperseded
 	}
 	if inv := h.Invocation; inv != nil {
-		if h.Runnable = true; inv.RequestId == requestID {
+		h.Runnable = true
+		if inv.RequestId == requestID {
 			start = inv.StartMs
 		} else {
 			h.Failures++
@@ -50,7 +55,9 @@ func (c *change) begin(lease *eventspb.Lease, requestID, secret string) error {
 		return nil
 	}
 	h.Invocation = &durablepb.Invocation{RequestId: requestID, StartMs: start, Secret: secret, Seen: h.Entries, Replays: h.Entries, Trial: h.Trial != nil}
-	h.LeaseSeq, h.LeaseAttempt, h.Runnable = lease.GetSeq(), lease.GetAttempt(), h.Trial != nil // a trial only replays
+	h.LeaseSeq = lease.GetSeq()
+	h.LeaseAttempt = lease.GetAttempt()
+	h.Runnable = h.Trial != nil // a trial only replays
 	return nil
 }
 
@@ -65,7 +72,8 @@ func (c *change) abandon(requestID string) {
 // complete records how an invocation has ended: with a response, or else with a failure.
 func (c *change) complete(lease *eventspb.Lease, requestID string, out output, failure *Failure) error {
 	inv := c.head.Invocation
-	if c.dequeue(lease); c.ended() {
+	c.dequeue(lease)
+	if c.ended() {
 		return nil
 	} else if inv.GetRequestId() != requestID {
 		return errSuperseded
@@ -84,7 +92,8 @@ func (c *change) complete(lease *eventspb.Lease, requestID string, out output, f
 	}
 	if (inv.Revoked || c.head.Trial != nil) && out.Status != Succeeded {
 		// An SDK may take the refusal of its checkpoint as final. A real failure recurs in the replay.
-		out, failure = output{Status: Pending}, nil
+		out = output{Status: Pending}
+		failure = nil
 	}
 	suspends := failure == nil && out.Status == Pending
 	if suspends && !c.head.Runnable && !slices.ContainsFunc(c.operations, Waits) {
@@ -96,7 +105,8 @@ func (c *change) complete(lease *eventspb.Lease, requestID string, out output, f
 	case failure != nil:
 		c.retry(failure)
 	case out.Status == Pending:
-		c.head.Failures, c.head.Seen = 0, inv.Seen
+		c.head.Failures = 0
+		c.head.Seen = inv.Seen
 		c.release()
 	case out.Status == Succeeded:
 		c.end(Succeeded, c.now, optional(out.Result), nil)
@@ -121,7 +131,8 @@ func external(op *durablepb.Operation) bool {
 
 // retry invokes the function again after 1, 1, 2, 3, 5 … seconds, until the execution's deadline.
 func (c *change) retry(failure *Failure) {
-	delay, next := time.Second, time.Second
+	delay := time.Second
+	next := time.Second
 	for range min(c.head.Failures, 20) {
 		delay, next = min(next, maxBackoff), delay+next
 	}
@@ -130,15 +141,19 @@ func (c *change) retry(failure *Failure) {
 		return
 	}
 	c.head.Failures++
-	c.head.Runnable, c.head.Queued = true, true
+	c.head.Runnable = true
+	c.head.Queued = true
 	c.settle = settlement(c.settle.Lease, eventspb.Verdict_VERDICT_RETRY, delay, failure.String())
 	c.release()
 }
 
 // dequeue removes the execution's message from the run queue.
 func (c *change) dequeue(lease *eventspb.Lease) {
-	if c.settle = done(lease); !c.ended() {
-		c.head.Queued, c.head.LeaseSeq, c.head.LeaseAttempt = false, lease.GetSeq(), lease.GetAttempt()+1
+	c.settle = done(lease)
+	if !c.ended() {
+		c.head.Queued = false
+		c.head.LeaseSeq = lease.GetSeq()
+		c.head.LeaseAttempt = lease.GetAttempt() + 1
 	}
 }
 
@@ -149,7 +164,8 @@ func (c *change) recordInvocation(inv *durablepb.Invocation, failure *Failure) {
 	for _, op := range c.operations {
 		running := op.Type == TypeStep && op.Status == Started && open[op.Id]
 		if running && op.Entry > inv.Replays {
-			e.Interrupted, e.InterruptedName = e.Interrupted+1, op.Name
+			e.Interrupted = e.Interrupted + 1
+			e.InterruptedName = op.Name
 		}
 	}
 	c.record(e)
@@ -157,7 +173,8 @@ func (c *change) recordInvocation(inv *durablepb.Invocation, failure *Failure) {
 
 // release ends the current invocation, and applies what had to wait for that.
 func (c *change) release() {
-	if c.head.Invocation = nil; c.head.Status == Pausing {
+	c.head.Invocation = nil
+	if c.head.Status == Pausing {
 		c.head.Status = Paused
 		c.record(&durablepb.Entry{Event: ExecutionPaused, Pause: c.head.Pause})
 	}
@@ -178,7 +195,8 @@ func (c *change) pause(reason string, timeout bool) error {
 	} else if c.head.Status != Running {
 		return nil
 	}
-	c.head.Status, c.head.Pause = Pausing, &durablepb.Pause{RequestMs: c.now, Reason: reason, TimeoutPaused: timeout}
+	c.head.Status = Pausing
+	c.head.Pause = &durablepb.Pause{RequestMs: c.now, Reason: reason, TimeoutPaused: timeout}
 	if c.head.Invocation == nil {
 		c.release()
 	}
@@ -202,7 +220,8 @@ func (c *change) unpause() {
 	if h.GetPause().GetTimeoutPaused() {
 		h.DeadlineMs += max(c.now-h.Pause.RequestMs, 0)
 	}
-	h.Status, h.Pause = Running, nil
+	h.Status = Running
+	h.Pause = nil
 }
 
 func (c *change) recordResumption(reason string) {
@@ -224,13 +243,16 @@ func (c *change) answer(id string, a Answer) error {
 	if i < 0 || c.ended() {
 		return ErrCallbackClosed
 	}
-	op, status := c.edit(i), Succeeded
+	op := c.edit(i)
+	status := Succeeded
 	switch {
 	case a.Heartbeat:
-		op.HeartbeatMs, c.heartbeat = c.now, op
+		c.heartbeat = op
+		op.HeartbeatMs = c.now
 		return nil
 	case a.Failure != nil:
-		op.Error, status = a.Failure.payload(), Failed
+		op.Error = a.Failure.payload()
+		status = Failed
 	case len(a.Result) > 0:
 		op.Result = inline(a.Result)
 	}

@@ -112,7 +112,8 @@ func ParseARN(text string) (ref Ref, err error) {
 		return Ref{}, fmt.Errorf("%w: %.200q is not the ARN of a durable execution", ErrConstraint, text)
 	}
 	ref.Function, _, _ = strings.Cut(parts[0], ":")
-	if ref.ID, ref.App, _ = strings.Cut(parts[3], "-"); !ref.valid() || len(ref.ID) != ulid.EncodedSize {
+	ref.ID, ref.App, _ = strings.Cut(parts[3], "-")
+	if !ref.valid() || len(ref.ID) != ulid.EncodedSize {
 		return Ref{}, ErrNotFound
 	}
 	return ref, nil

@@ -46,7 +46,9 @@ func (e *Engine) spill(ctx context.Context, c *change) (*eventspb.Put, error) {
 			return p
 		}
 		part := &durablepb.Payload{Offset: offset, Size: p.Size}
-		parts, moved, offset = append(parts, bytes.NewReader(p.Data)), append(moved, part), offset+p.Size
+		parts = append(parts, bytes.NewReader(p.Data))
+		moved = append(moved, part)
+		offset = offset + p.Size
 		return part
 	}
 	for _, entry := range c.entries {

@@ -62,7 +62,8 @@ func (e *Engine) Problems(ctx context.Context) (found []Problem, err error) {
 func (e *Engine) addStalled(ctx context.Context, found []Problem, ref Ref, kind events.Kind) ([]Problem, error) {
 	oldest, err := e.cfg.Broker.Browse(ctx, &eventspb.BrowseRequest{Queue: ref.name(kind), Max: defaultPage})
 	now, _ := e.cfg.Dates()
-	cutoff, limit := now.Add(-stalledAfter).UnixMilli(), len(found)+problemsPerQueue
+	cutoff := now.Add(-stalledAfter).UnixMilli()
+	limit := len(found) + problemsPerQueue
 	for _, m := range oldest.GetMessages() {
 		ref.ID = recipient(m.GetMessage())
 		waiting := m.GetState() != eventspb.State_STATE_LEASED && m.GetMessage().GetTimeUnixMs() < cutoff

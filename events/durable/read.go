@@ -88,9 +88,11 @@ func (e *Engine) History(ctx context.Context, ref Ref, p Paging) (head *durablep
 	if head, _, err = e.head(ctx, ref); err != nil {
 		return nil, nil, "", err
 	}
-	want, step := 1, 1 // the ID of the next event
+	want := 1 // the ID of the next event
+	step := 1
 	if p.Reverse {
-		want, step = int(head.Events), -1
+		want = int(head.Events)
+		step = -1
 	}
 	if p.Marker != "" {
 		if want, err = strconv.Atoi(p.Marker); err != nil || want < 1 || want > int(head.Events) {
@@ -111,7 +113,8 @@ func (e *Engine) History(ctx context.Context, ref Ref, p Paging) (head *durablep
 	}); i >= 0 {
 		page = page[:max(i, 1)]
 	}
-	if want += step * len(page); want >= 1 && want <= int(head.Events) {
+	want += step * len(page)
+	if want >= 1 && want <= int(head.Events) {
 		next = strconv.Itoa(want)
 	}
 	return head, page, next, nil
@@ -131,14 +134,16 @@ func (e *Engine) events(ctx context.Context, ref Ref, first, last uint32) (found
 		}
 		for _, item := range page.GetItems() {
 			record := &durablepb.Record{}
-			if req.After = item.GetKey(); first > last {
+			req.After = item.GetKey()
+			if first > last {
 				break
 			} else if err := decode(item, record); err != nil {
 				return nil, err
 			}
 			for _, entry := range record.GetEntries() {
 				if entry.EventId == first && first <= last {
-					found, first = append(found, entry), first+1
+					found = append(found, entry)
+					first = first + 1
 				}
 			}
 		}
@@ -271,7 +276,8 @@ func (e *Engine) openVersions(ctx context.Context, app, function string) (found 
 			return nil, 0, fmt.Errorf("decode the key %q of an open execution: %w", key, err)
 		}
 		i.prefix = openPrefix(function, i.version)
-		found, req.After = append(found, i), max(key, i.prefix+"~")
+		found = append(found, i)
+		req.After = max(key, i.prefix+"~")
 	}
 }
 
@@ -300,11 +306,13 @@ func (e *Engine) merge(ctx context.Context, indexes []index, p Paging) (batch []
 			i.function.ID = strings.TrimPrefix(item.GetKey(), i.prefix)
 			batch = append(batch, listed{i.function, item})
 		}
-		if slices.SortFunc(batch, func(a, b listed) int { return cmp.Compare(a.ID, b.ID) }); req.Reverse {
+		slices.SortFunc(batch, func(a, b listed) int { return cmp.Compare(a.ID, b.ID) })
+		if req.Reverse {
 			slices.Reverse(batch)
 		}
 		batch = slices.CompactFunc(batch, func(a, b listed) bool { return a.Ref == b.Ref }) // one on trial has two versions
-		batch, more = batch[:min(len(batch), size)], more || page.GetMore() || len(batch) > size
+		more = more || page.GetMore() || len(batch) > size
+		batch = batch[:min(len(batch), size)]
 	}
 	return batch, more, nil
 }

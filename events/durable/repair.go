@@ -86,7 +86,8 @@ func hasFailed(status string) bool { return status == Failed || status == TimedO
 
 // repair puts a version on trial.
 func (c *change) repair(v *state.Version, reason string) error {
-	h, number := c.head, uint64(v.Key.Number)
+	h := c.head
+	number := uint64(v.Key.Number)
 	trial := cmp.Or(h.Trial, &durablepb.Trial{Version: h.Version, Status: h.Status, Pause: h.Pause, Error: c.operations[0].Error})
 	switch {
 	case hasFailed(h.Status):
@@ -98,11 +99,16 @@ func (c *change) repair(v *state.Version, reason string) error {
 	}
 	c.unpause()
 	c.recordResumption(strings.TrimSuffix(fmt.Sprintf("on version %d: %s", number, reason), ": "))
-	h.FirstVersion, h.Version, h.Trial, h.Refusal = cmp.Or(h.FirstVersion, h.Version), number, trial, ""
+	h.FirstVersion = cmp.Or(h.FirstVersion, h.Version)
+	h.Version = number
+	h.Trial = trial
+	h.Refusal = ""
 	if more := int64(v.Config.GetDurableTimeoutMs()) - h.TimeoutMs; more > 0 {
-		h.TimeoutMs, h.DeadlineMs = h.TimeoutMs+more, h.DeadlineMs+more
+		h.TimeoutMs = h.TimeoutMs + more
+		h.DeadlineMs = h.DeadlineMs + more
 	}
-	h.Runnable, h.Failures = true, 0
+	h.Runnable = true
+	h.Failures = 0
 	if h.Invocation != nil {
 		h.Invocation.Yield = true
 	} else { // its message, if any, may be waiting out a backoff
@@ -119,7 +125,8 @@ func (c *change) reopen() {
 	for _, op := range c.operations {
 		newest[op.ParentId] = op.FirstEntry
 	}
-	c.head.EndMs, c.head.DeadlineMs = 0, c.now+c.head.TimeoutMs
+	c.head.EndMs = 0
+	c.head.DeadlineMs = c.now + c.head.TimeoutMs
 	reopened := map[string]bool{"": true}
 	for i, op := range c.operations {
 		fatal := hasFailed(op.Status) && reopened[op.ParentId] && op.Entry >= newest[op.ParentId]
@@ -128,9 +135,14 @@ func (c *change) reopen() {
 			continue
 		}
 		op = c.edit(i)
-		op.Status, op.EndMs, op.Attempt, op.Result, op.Error = Ready, 0, 0, nil, nil
+		op.Status = Ready
+		op.EndMs = 0
+		op.Attempt = 0
+		op.Result = nil
+		op.Error = nil
 		if op.Type == TypeExecution || op.Type == TypeContext {
-			op.Status, reopened[op.Id] = Started, true
+			op.Status = Started
+			reopened[op.Id] = true
 		}
 		c.record(&durablepb.Entry{Operation: op})
 	}
@@ -183,9 +195,11 @@ func (s snapshot) endsInBarrier(scope string) bool {
 
 // refuse ends a trial that has failed, and restores the execution's version, status and error.
 func (c *change) refuse(why *Failure) {
-	h, trial := c.head, c.head.Trial
+	h := c.head
+	trial := c.head.Trial
 	h.Refusal = clip(fmt.Sprintf("version %d cannot replay its history: %s", h.Version, why), maxReason)
-	h.Version, h.Trial = trial.Version, nil
+	h.Version = trial.Version
+	h.Trial = nil
 	if hasFailed(trial.Status) {
 		var first Failure
 		if json.Unmarshal(trial.Error.GetData(), &first) == nil { // of an error in a blob, the dead letter gets the refusal
@@ -196,7 +210,9 @@ func (c *change) refuse(why *Failure) {
 		return
 	}
 	if trial.Pause != nil {
-		h.Status, h.Pause, trial.Pause.RequestMs = Pausing, trial.Pause, c.now
+		trial.Pause.RequestMs = c.now
+		h.Pause = trial.Pause
+		h.Status = Pausing
 	}
 	c.release()
 }
@@ -205,7 +221,8 @@ func (c *change) refuse(why *Failure) {
 // each open context seem to wait, so that the replay ends there. The JavaScript SDK reports code that
 // does not fit, but lets it run on, so the hold stops the steps that it has in other places.
 func (s snapshot) forTrial() []*durablepb.Operation {
-	last, open := map[string]int{}, s.unfinished()
+	last := map[string]int{}
+	open := s.unfinished()
 	for i, op := range s.operations {
 		last[op.ParentId] = i
 	}

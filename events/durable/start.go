@@ -60,7 +60,8 @@ func (e *Engine) Invoke(ctx context.Context, v *state.Version, call *plugins.Cal
 		return nil, err
 	}
 	res := &plugins.Result{Version: head.Version, Execution: head.Name, ExecutionARN: ARN(head), Attempts: 1}
-	if res.ContentType = "application/json"; call.Detach || call.Queue != "" {
+	res.ContentType = "application/json"
+	if call.Detach || call.Queue != "" {
 		res.Body = fmt.Appendf(nil, `{"execution":%q}`, head.Name)
 		return res, nil
 	}
@@ -94,11 +95,16 @@ func busy(v *state.Version, reason string) error {
 func (e *Engine) start(ctx context.Context, v *state.Version, h *durablepb.Execution, input []byte, settle *eventspb.Settle) (_ *durablepb.Execution, created bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	h.App, h.Function, h.Version = string(v.Key.App), string(v.Key.Function), uint64(v.Key.Number)
-	h.TimeoutMs, h.RetentionMs = int64(v.Config.GetDurableTimeoutMs()), int64(v.Config.GetDurableRetentionMs())
-	h.Trace, h.Caller = clip(h.Trace, 128), clip(h.Caller, 256)
+	h.App = string(v.Key.App)
+	h.Function = string(v.Key.Function)
+	h.Version = uint64(v.Key.Number)
+	h.TimeoutMs = int64(v.Config.GetDurableTimeoutMs())
+	h.RetentionMs = int64(v.Config.GetDurableRetentionMs())
+	h.Trace = clip(h.Trace, 128)
+	h.Caller = clip(h.Caller, 256)
 	c, err := e.decide(ctx, snapshot{head: h}, func(c *change) error {
-		c.head.Id, c.settle = cmp.Or(h.Id, newID(c.now)), settle
+		c.head.Id = cmp.Or(h.Id, newID(c.now))
+		c.settle = settle
 		c.create(input)
 		return nil
 	})
@@ -106,7 +112,8 @@ func (e *Engine) start(ctx context.Context, v *state.Version, h *durablepb.Execu
 		return nil, false, err
 	}
 	c.head.Trace = e.span(c.head, "start "+h.App+"/"+h.Function, c.now, c.now, "")
-	keyspace, limit := RefOf(h).keyspace(), cmp.Or(e.limits(h.App).GetExecutions(), state.DefaultExecutions)
+	keyspace := RefOf(h).keyspace()
+	limit := cmp.Or(e.limits(h.App).GetExecutions(), state.DefaultExecutions)
 	room := uint64(limit)
 	if h.Parent != nil { // each level has more, or callers could take all the room that their calls need
 		room += uint64(h.Depth) * (room/plugins.MaxDepth + 1)
@@ -170,9 +177,11 @@ func (e *Engine) await(ctx context.Context, head *durablepb.Execution, deadline 
 	case e.draining.Err() != nil:
 		err = plugins.ErrDraining
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		class, err = plugins.ErrTimeout, plugins.ErrTimeout
+		class = plugins.ErrTimeout
+		err = plugins.ErrTimeout
 	case ctx.Err() != nil:
-		class, err = plugins.ErrCanceled, plugins.ErrCanceled
+		class = plugins.ErrCanceled
+		err = plugins.ErrCanceled
 	}
 	return errdefs.New(class, fmt.Sprintf("the execution goes on, but this call stopped waiting (%v); see `covey execution show %s %s`", err, head.Function, head.Name))
 }

@@ -47,7 +47,8 @@ func (e *Engine) Sweep(ctx context.Context, interval time.Duration) {
 		if err != nil && !failing && ctx.Err() == nil {
 			e.log.Warn().Err(err).Msg("failed to sweep durable executions; retrying")
 		}
-		if failing = err != nil; !failing && len(durable) == 0 {
+		failing = err != nil
+		if !failing && len(durable) == 0 {
 			if left, _, err := e.queues(ctx, string(events.KindRun)+"/"); err == nil && len(left) == 0 {
 				idle = view
 				e.metrics.open.Reset()
@@ -81,7 +82,8 @@ func (e *Engine) prune(ctx context.Context, view *state.View, f *state.Function)
 func (e *Engine) IfUnused(ctx context.Context, key state.VersionKey, remove func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(events.WithoutQuota(ctx), sealTime/2)
 	defer cancel()
-	f, version := Ref{App: string(key.App), Function: string(key.Function)}, uint64(key.Number)
+	f := Ref{App: string(key.App), Function: string(key.Function)}
+	version := uint64(key.Number)
 	unused := func() error {
 		page, err := e.cfg.Broker.Range(ctx, &eventspb.RangeRequest{Keyspace: openKeyspace(f.App), Prefix: openPrefix(f.Function, version), Max: 1})
 		if len(page.GetItems()) > 0 {
@@ -122,7 +124,8 @@ func (e *Engine) Reconcile(ctx context.Context, app string) error {
 	var open []index
 	for _, f := range slices.CompactFunc(slices.Clone(functions), func(a, b Ref) bool { return a.App == b.App }) {
 		found, total, err := e.openVersions(ctx, f.App, "")
-		if open = append(open, found...); err != nil {
+		open = append(open, found...)
+		if err != nil {
 			return err
 		}
 		totals[f.App] = total

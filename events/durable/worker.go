@@ -103,7 +103,8 @@ func (e *Engine) settle(ctx context.Context, s *eventspb.Settle) error {
 func (w *worker) tick(ctx context.Context) error {
 	_, err := w.update(ctx, w.ref, func(c *change) error {
 		// This node's clock may be a little behind the leader's, and the timer would not fire again.
-		c.now, c.settle = max(c.now, w.task.GetMessage().GetTimeUnixMs()), done(w.task.GetLease())
+		c.now = max(c.now, w.task.GetMessage().GetTimeUnixMs())
+		c.settle = done(w.task.GetLease())
 		c.advance()
 		return nil
 	})
@@ -171,8 +172,12 @@ func (w *worker) record(ctx context.Context, apply rule) error {
 
 func (w *worker) newCall(h *durablepb.Execution, to *durablepb.Target, body []byte) *plugins.Call {
 	call := plugins.NewCall(w.requestID, to.App, to.Function, "application/json", body)
-	call.Qualifier, call.Queue, call.Earlier = strconv.FormatUint(to.Version, 10), w.task.GetLease().GetQueue(), w.task.GetLease().GetAttempt()-1
-	call.Trace, call.Caller, call.Depth = h.Trace, h.Caller, uint8(h.Depth)
+	call.Qualifier = strconv.FormatUint(to.Version, 10)
+	call.Queue = w.task.GetLease().GetQueue()
+	call.Earlier = w.task.GetLease().GetAttempt() - 1
+	call.Trace = h.Trace
+	call.Caller = h.Caller
+	call.Depth = uint8(h.Depth)
 	return &call
 }
 

@@ -93,11 +93,17 @@ func soleVoter(dir string) (raftgroup.Config, error) {
 	var network memnet.Network
 	g := raftgroup.DefaultConfig()
 	broker.Tune(&g)
-	g.Name, g.Dir, g.ID, g.Advertise = broker.GroupName, filepath.Join(dir, "group"), "solo", network.Address()
+	g.Name = broker.GroupName
+	g.Dir = filepath.Join(dir, "group")
+	g.ID = "solo"
+	g.Advertise = network.Address()
 	g.Servers = func() []raftgroup.Server { return nil }
 	g.Exit = func(err error) { panic(err) }
-	g.ManualMembership, g.Disk.Reserve, g.Disk.Low = true, 0, 0
-	g.Timings.Scrub, g.Timings.Leaderless = time.Hour, testenv.Timeout
+	g.ManualMembership = true
+	g.Disk.Reserve = 0
+	g.Disk.Low = 0
+	g.Timings.Scrub = time.Hour
+	g.Timings.Leaderless = testenv.Timeout
 	port, err := network.Listen(g.Advertise)
 	if err != nil {
 		return g, err

@@ -31,7 +31,9 @@ func PubSub(project, subscription string, m Message) ([]byte, error) {
 // CloudStorage is like PubSub for an object change. Its data is a
 // google.events.cloud.storage.v1.StorageObjectData, in which 64-bit numbers are strings.
 func CloudStorage(o Object) ([]byte, error) {
-	generation, at, change := strconv.FormatUint(o.Revision, 10), timestamp(o.Time), "finalized"
+	generation := strconv.FormatUint(o.Revision, 10)
+	at := timestamp(o.Time)
+	change := "finalized"
 	data := map[string]any{
 		"kind": "storage#object", "id": o.Bucket + "/" + o.Key + "/" + generation, "bucket": o.Bucket, "name": o.Key,
 		"generation": generation, "metageneration": "1", "size": strconv.FormatInt(o.Size, 10), "etag": o.ETag,
@@ -45,7 +47,8 @@ func CloudStorage(o Object) ([]byte, error) {
 		data["md5Hash"] = sum
 	}
 	if !strings.HasPrefix(o.Event, "ObjectCreated") {
-		change, data["timeDeleted"] = "deleted", at
+		change = "deleted"
+		data["timeDeleted"] = at
 	}
 	return withData(cloudevent.Event{
 		ID: o.RequestID, Time: o.Time, Type: "google.cloud.storage.object.v1." + change, Subject: "objects/" + o.Key,

@@ -24,7 +24,8 @@ type kafkaRecord struct {
 func Kafka(connection, topic string, batch []*eventspb.Delivery) ([]byte, error) {
 	byPartition := map[string][]kafkaRecord{}
 	for _, d := range batch {
-		m, k := d.GetMessage(), d.GetMessage().GetKafka()
+		m := d.GetMessage()
+		k := d.GetMessage().GetKafka()
 		r := kafkaRecord{
 			Topic: topic, Partition: k.GetPartition(), Offset: k.GetOffset(), Timestamp: m.GetTimeUnixMs(),
 			TimestampType: "CREATE_TIME", Key: k.GetKey(), Value: m.GetBody(), Headers: []map[string][]int8{},

@@ -67,7 +67,8 @@ func CloudEvent(m Message) cloudevent.Event {
 		DataSchema: m.Attributes[events.AttrSchema], DataContentType: m.ContentType, Data: m.Body, Extensions: map[string]string{},
 	}
 	for name, a := range events.SenderAttributes(m.Attributes) {
-		if name = extension(name); name != "" {
+		name = extension(name)
+		if name != "" {
 			e.Extensions[name] = a.Value
 		}
 	}

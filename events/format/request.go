@@ -100,7 +100,8 @@ func newHTTPEvent(r Request) httpEvent {
 			},
 		},
 	}
-	if e.IsBase64Encoded = len(r.Body) > 0 && !textual(headers["content-type"], r.Body); e.IsBase64Encoded {
+	e.IsBase64Encoded = len(r.Body) > 0 && !textual(headers["content-type"], r.Body)
+	if e.IsBase64Encoded {
 		e.Body = base64.StdEncoding.EncodeToString(r.Body)
 	} else {
 		e.Body = string(r.Body)
@@ -126,7 +127,8 @@ func newRESTEvent(r Request) map[string]any {
 	if i := strings.IndexByte(r.Route, '/'); i >= 0 {
 		resource = r.Route[i:]
 	} else if rest := strings.TrimPrefix(r.Path, "/"); rest != "" { // a REST API's equivalent of $default
-		resource, r.Parameters = "/{proxy+}", map[string]string{"proxy": rest}
+		resource = "/{proxy+}"
+		r.Parameters = map[string]string{"proxy": rest}
 	}
 	domain, _, _ := strings.Cut(r.Host, ":")
 	prefix, _, _ := strings.Cut(domain, ".")
@@ -203,7 +205,8 @@ func httpHeaders(r Request) (headers map[string]string, cookies []string) {
 	headers = make(map[string]string, len(r.Header)+1)
 	// Sorted, so that names that differ only in case always join the same way.
 	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
-		lower, joined := strings.ToLower(name), strings.Join(r.Header[name], ",")
+		lower := strings.ToLower(name)
+		joined := strings.Join(r.Header[name], ",")
 		if lower == "cookie" {
 			for _, line := range r.Header[name] {
 				for cookie := range strings.SplitSeq(line, ";") {

@@ -49,7 +49,8 @@ func SQS(messages []Message) ([]byte, error) {
 		for name, a := range attributes {
 			v := sqsAttribute{DataType: a.Type, StringValue: &a.Value}
 			if a.Binary() {
-				v.StringValue, v.BinaryValue = nil, a.Value
+				v.StringValue = nil
+				v.BinaryValue = a.Value
 			}
 			r.MessageAttributes[name] = v
 		}
@@ -99,7 +100,8 @@ func MD5OfAttributes(all map[string]events.Attribute) string {
 	var b []byte
 	field := func(data []byte) { b = append(binary.BigEndian.AppendUint32(b, uint32(len(data))), data...) }
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		a, transport := all[name], byte(1)
+		a := all[name]
+		transport := byte(1)
 		if a.Binary() {
 			transport = 2
 		}

@@ -37,9 +37,11 @@ type TypedChange struct {
 
 // EventName returns INSERT, MODIFY or REMOVE.
 func (c Change) EventName() string {
-	created, removed := c.Old == nil, c.New == nil
+	created := c.Old == nil
+	removed := c.New == nil
 	if c.Typed != nil {
-		created, removed = c.Typed.Created, c.Typed.Removed
+		created = c.Typed.Created
+		removed = c.Typed.Removed
 	}
 	switch {
 	case removed:

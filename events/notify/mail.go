@@ -92,7 +92,8 @@ func (a *attempt) message() (*mail.Msg, error) {
 		errs = append(errs, err)
 		return strings.Join(strings.Fields(text[:min(len(text), maxLine)]), " ")
 	}
-	e, msg := a.receiver, mail.NewMsg(mail.WithNoDefaultUserAgent())
+	e := a.receiver
+	msg := mail.NewMsg(mail.WithNoDefaultUserAgent())
 	msg.Subject(line(e.GetSubject()))
 	from, to := line(e.GetFrom()), make([]string, len(e.GetTo()))
 	for i, template := range e.GetTo() {

@@ -61,7 +61,8 @@ func Parse(e *clusterpb.Connection, in setting.Input) (secret []byte, err error)
 	if err := list.Read(in); err != nil {
 		return nil, err
 	}
-	if e.Url = c.URL; !state.IsReceiver(e) {
+	e.Url = c.URL
+	if !state.IsReceiver(e) {
 		for _, s := range list[1:] {
 			if s.IsSet() {
 				return nil, fmt.Errorf("%s applies only to HTTP and SMTP connections", in.Spell(s))
@@ -86,7 +87,8 @@ func Parse(e *clusterpb.Connection, in setting.Input) (secret []byte, err error)
 	case u.Scheme == insecureSMTP && u.User != nil:
 		return nil, errors.New("a password needs TLS: use smtp:// or smtps://")
 	case isMail(u):
-		e.ContentType, e.Subject = cmp.Or(e.ContentType, "text/plain"), cmp.Or(e.Subject, "Event {{id}}")
+		e.ContentType = cmp.Or(e.ContentType, "text/plain")
+		e.Subject = cmp.Or(e.Subject, "Event {{id}}")
 	case e.From != "" || len(e.To) > 0 || e.Subject != "":
 		return nil, fmt.Errorf("%s, %s and %s apply only to SMTP connections", spell("mailFrom"), spell("mailTo"), spell("mailSubject"))
 	case e.Body != "":
@@ -95,7 +97,8 @@ func Parse(e *clusterpb.Connection, in setting.Input) (secret []byte, err error)
 	if sample, _ := new(Event).render(e.Body, e.ContentType); e.Body != "" && syntaxOf(e.ContentType) == "json" && !json.Valid([]byte(sample)) {
 		return nil, fmt.Errorf("%s is not valid JSON; fix it, or set %s", spell("body"), spell("contentType"))
 	}
-	e.Url, e.HeaderNames = u.Scheme+"://"+u.Host, slices.Sorted(maps.Keys(c.Headers))
+	e.Url = u.Scheme + "://" + u.Host
+	e.HeaderNames = slices.Sorted(maps.Keys(c.Headers))
 	for name, value := range c.Headers {
 		if strings.EqualFold(name, "Content-Type") {
 			return nil, fmt.Errorf("set Content-Type with %s", spell("contentType"))

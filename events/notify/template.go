@@ -50,11 +50,15 @@ func checkTemplate(text string) error {
 // type, so that an event cannot change the structure of the result.
 func (e *Event) render(template, contentType string) (string, error) {
 	var out strings.Builder
-	syntax, isJSON, quoted, done := syntaxOf(contentType), json.Valid(e.Body), false, 0
+	syntax := syntaxOf(contentType)
+	isJSON := json.Valid(e.Body)
+	quoted := false
+	done := 0
 	for _, at := range placeholder.FindAllStringSubmatchIndex(template, -1) {
 		literal := template[done:at[0]]
 		out.WriteString(literal)
-		quoted, done = endsQuoted(literal, quoted), at[1]
+		quoted = endsQuoted(literal, quoted)
+		done = at[1]
 		value := e.field(strings.TrimSpace(template[at[2]:at[3]]), isJSON)
 		if out.Len()+max(len(value.Raw), len(value.Str)) > maxRendered {
 			return "", fmt.Errorf("%w: the template's values exceed %d KiB", ErrUndeliverable, maxRendered>>10)

@@ -109,7 +109,8 @@ func readTree(dec decoder, path string, depth int) (any, error) {
 }
 
 func readMembers(dec decoder, path string, depth int) (any, error) {
-	members, seen := []member{}, map[string]bool{}
+	members := []member{}
+	seen := map[string]bool{}
 	for dec.More() {
 		token, err := dec.Token()
 		if err != nil {

@@ -101,7 +101,9 @@ func parseText(path string, m member) (condition, error) {
 }
 
 func parseWildcard(path, s string) (condition, error) {
-	parts, part, star := wildcard{}, strings.Builder{}, false
+	parts := wildcard{}
+	part := strings.Builder{}
+	star := false
 	for i := 0; i < len(s); i++ {
 		switch {
 		case s[i] == '*' && star:
@@ -141,9 +143,11 @@ func parseNumeric(path string, v any) (condition, error) {
 		case op == "=" && len(list) == 2:
 			return parseEqual(path, number)
 		case (op == ">" || op == ">=") && math.IsInf(r.low, 0):
-			r.low, r.openLow = n, op == ">"
+			r.low = n
+			r.openLow = op == ">"
 		case (op == "<" || op == "<=") && math.IsInf(r.high, 0):
-			r.high, r.openHigh = n, op == "<"
+			r.high = n
+			r.openHigh = op == "<"
 		default:
 			return nil, errorAt(path, usage)
 		}

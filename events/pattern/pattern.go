@@ -194,14 +194,16 @@ func (o *object) matchValue(w *work, data []byte, i, depth int) (ok bool, end in
 	case data[i] != '[':
 		return o.absentOK, skip(data, i)
 	}
-	one, all := false, true
+	one := false
+	all := true
 	i = skipSpace(data, i+1)
 	if i < len(data) && data[i] == ']' {
 		return o.absentOK, i + 1
 	}
 	for i < len(data) && data[i] != ']' {
 		ok, i = o.matchValue(w, data, i, depth+1)
-		one, all = one || ok, all && ok
+		one = one || ok
+		all = all && ok
 		i = next(data, i)
 	}
 	if o.onlyAbsence {
@@ -234,7 +236,8 @@ func (f *field) matchValues(w *work, data []byte, i, depth int) (found, ok bool,
 	for i < len(data) && data[i] != ']' {
 		var found1, ok1 bool
 		found1, ok1, i = f.matchValues(w, data, i, depth+1)
-		found, ok = found || found1, ok || ok1
+		found = found || found1
+		ok = ok || ok1
 		i = next(data, i)
 	}
 	return found, ok, min(i+1, len(data))

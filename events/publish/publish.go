@@ -100,7 +100,8 @@ func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.So
 		return nil, fmt.Errorf("publish: %w", err)
 	}
 	now := p.clock.Now()
-	appends, room := make([]*eventspb.Append, len(all)), maxInlineTotal
+	appends := make([]*eventspb.Append, len(all))
+	room := maxInlineTotal
 	for i := range all {
 		e := &all[i]
 		m, err := p.message(ctx, e, now, min(events.MaxInlineBody, room))
@@ -111,13 +112,15 @@ func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.So
 		a := &eventspb.Append{Dedup: e.Dedup}
 		appends[i] = a
 		if to.Kind != state.QueueSource {
-			a.Stream, a.Message = to.String(), events.Encode(m)
+			a.Stream = to.String()
+			a.Message = events.Encode(m)
 			continue
 		}
 		if source.GetOrdered() && m.GetKey() == "" {
 			m.Key = events.KeyOrdered
 		}
-		a.Queue, a.Message = to.String(), events.Encode(m)
+		a.Queue = to.String()
+		a.Message = events.Encode(m)
 		delay := e.Delay
 		if delay < 0 {
 			delay = time.Duration(source.GetDelayMs()) * time.Millisecond
@@ -196,7 +199,8 @@ func (p *Publisher) message(ctx context.Context, e *Event, now time.Time, limit 
 	if err != nil {
 		return nil, fmt.Errorf("store event payload: %w", err)
 	}
-	m.Blob, m.BlobBytes = digest, size
+	m.Blob = digest
+	m.BlobBytes = size
 	return m, nil
 }
 

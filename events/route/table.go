@@ -353,7 +353,8 @@ func (n *node) selectRoute(method string, m *Match) bool {
 	best := fitNone
 	for _, b := range n.routes {
 		if fit := b.fit(method); fit > best {
-			m.Route, m.names = b.route, b.names
+			m.Route = b.route
+			m.names = b.names
 			best = fit
 		}
 	}

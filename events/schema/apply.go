@@ -49,11 +49,13 @@ func (in *instance) satisfies(s *subschema) bool {
 	if s.types != nil && !slices.ContainsFunc(s.types, in.hasType) {
 		return in.fail("got %s, want %s", typeOf(in.value), strings.Join(s.types, " or "))
 	}
-	if in.nesting++; in.nesting > maxNesting {
+	in.nesting++
+	if in.nesting > maxNesting {
 		in.stop(refuse("makes the schema apply more than %d subschemas within each other", maxNesting))
 	}
 	in.spend(0, frameMemory)
-	own, outermost := in.own, in.outermost
+	own := in.own
+	outermost := in.outermost
 	in.own = len(in.evaluated)
 	if s.recursive && outermost == nil {
 		in.outermost = s
@@ -70,7 +72,8 @@ func (in *instance) satisfies(s *subschema) bool {
 	if !ok {
 		in.evaluated = in.evaluated[:in.own]
 	}
-	in.own, in.outermost = own, outermost
+	in.own = own
+	in.outermost = outermost
 	in.nesting--
 	in.memory -= frameMemory
 	return ok

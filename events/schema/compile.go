@@ -83,7 +83,9 @@ func compile(text string, stored bool) (_ *compiled, err error) {
 	for i := 0; i < len(c.links); i++ { // a link can add more
 		c.links[i]()
 	}
-	c.turns, c.widest, c.memory = newTurns(), r.widest, r.memory+c.patterns.memory+parts*partMemory
+	c.turns = newTurns()
+	c.widest = r.widest
+	c.memory = r.memory + c.patterns.memory + parts*partMemory
 	return new(c.compiled), nil
 }
 
@@ -131,13 +133,15 @@ func as[T any](s source) T {
 // get returns a member or an item, and whether it exists.
 func (s source) get(name string) (_ source, ok bool) {
 	parent := s.value
-	s.value, s.pointer = nil, s.pointer+"/"+escape(name)
+	s.value = nil
+	s.pointer = s.pointer + "/" + escape(name)
 	switch parent := parent.(type) {
 	case map[string]any:
 		s.value, ok = parent[name]
 	case []any:
 		if i, _ := strconv.Atoi(name); uint(i) < uint(len(parent)) && strconv.Itoa(i) == name {
-			s.value, ok = parent[i], true
+			s.value = parent[i]
+			ok = true
 		}
 	}
 	return s, ok
@@ -233,7 +237,8 @@ func (s source) register() source {
 	if k, ok := s.get(id); ok {
 		outer := s.base.String()
 		s.base = k.url()
-		anchors, s.base.Fragment = []string{s.base.Fragment}, ""
+		anchors = []string{s.base.Fragment}
+		s.base.Fragment = ""
 		if s.base.String() != outer {
 			s.name(s.base.String())
 		}

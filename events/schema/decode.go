@@ -43,7 +43,8 @@ func (r *run) decode(text []byte, limit int) (any, error) {
 // decodedSize returns the memory that decoding text takes. It allocates nothing, so a document
 // that does not fit is refused for free. If text is not JSON, the size covers its valid beginning.
 func decodedSize(text []byte) int64 {
-	size, quoted := int64(len(text))+valueMemory, false
+	size := int64(len(text)) + valueMemory
+	quoted := false
 	for i := 0; i < len(text); i++ {
 		switch ch := text[i]; {
 		case ch == '"':

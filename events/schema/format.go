@@ -59,12 +59,14 @@ func format(k, _ source) rule {
 		return pass
 	}
 	return on(func(in *instance, text string) bool {
-		steps, memory := 4*int64(len(text)), 2*int64(len(text))
+		steps := 4 * int64(len(text))
+		memory := 2 * int64(len(text))
 		if name == "regex" {
 			if len(text) > maxRegexp {
 				return in.fail("has %d bytes; the limit is %d", len(text), maxRegexp)
 			}
-			steps, memory = 50*steps, 1024*memory
+			steps = 50 * steps
+			memory = 1024 * memory
 		}
 		in.spend(steps, memory)
 		in.memory -= memory
@@ -127,7 +129,8 @@ func isEmail(text string) bool {
 	if literal, ok := strings.CutSuffix(domain, "]"); ok {
 		v4, is4 := strings.CutPrefix(literal, "[")
 		v6, is6 := strings.CutPrefix(literal, "[IPv6:")
-		if valid = is4 && isIPv4(v4); is6 {
+		valid = is4 && isIPv4(v4)
+		if is6 {
 			valid = isIPv6(v6)
 		}
 	}

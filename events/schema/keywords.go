@@ -131,9 +131,11 @@ func dynamicReference(k, _ source) rule {
 }
 
 func among(k source, values []any) rule {
-	types, allowed := map[string]bool{}, map[digest]bool{}
+	types := map[string]bool{}
+	allowed := map[digest]bool{}
 	for _, v := range values {
-		types[typeOf(v)], allowed[k.run.digest(v)] = true, true
+		types[typeOf(v)] = true
+		allowed[k.run.digest(v)] = true
 	}
 	whole, _ := json.Marshal(values)              // they were decoded from JSON
 	text := fmt.Sprintf("%.*s", maxReason, whole) // a copy, so that the rule does not retain the rest
@@ -254,7 +256,10 @@ func tuple(first []*subschema, rest *subschema) rule {
 }
 
 func contains(k, parent source) rule {
-	s, least, most, marks := k.subschema(), 1, math.MaxInt, k.draft >= 2020
+	s := k.subschema()
+	least := 1
+	most := math.MaxInt
+	marks := k.draft >= 2020
 	if limit, ok := parent.get("minContains"); ok && k.draft >= 2019 {
 		least = limit.count()
 	}
@@ -364,7 +369,8 @@ func (s source) programs() (all []*program) {
 }
 
 func patternProperties(k, _ source) rule {
-	all, patterns := mapOf(k, source.subschema), k.programs()
+	all := mapOf(k, source.subschema)
+	patterns := k.programs()
 	return on(func(in *instance, _ map[string]any) bool {
 		in.spend(int64(len(patterns)), 0)
 		ok := true
@@ -385,7 +391,8 @@ func additionalProperties(k, parent source) rule {
 	byName, _ := parent.get("properties")
 	byPattern, _ := parent.get("patternProperties")
 	named, _ := byName.value.(map[string]any)
-	s, patterns := k.subschema(), byPattern.programs()
+	s := k.subschema()
+	patterns := byPattern.programs()
 	return on(func(in *instance, _ map[string]any) bool {
 		return in.each(func(key any) *subschema {
 			name := key.(string)
@@ -445,7 +452,9 @@ func oneOf(k, _ source) rule {
 }
 
 func conditional(k, parent source) rule {
-	condition, then, otherwise := k.subschema(), parent.optional("then"), parent.optional("else")
+	condition := k.subschema()
+	then := parent.optional("then")
+	otherwise := parent.optional("else")
 	return func(in *instance) bool {
 		if in.try(func() bool { return in.satisfies(condition) }) {
 			return then == nil || in.satisfies(then)

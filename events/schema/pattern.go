@@ -35,7 +35,8 @@ func (p *programs) compile(text string) (*program, error) {
 		return nil, err
 	}
 	threads, memory := measure(tree)
-	if p.memory += memory; p.memory > maxPrograms {
+	p.memory += memory
+	if p.memory > maxPrograms {
 		return nil, errPrograms
 	}
 	// In ^x[a-z]{1,255}, the position decides which repetition is at work.
@@ -92,7 +93,8 @@ func measure(re *syntax.Regexp) (instructions, memory int64) {
 	memory = 128*instructions + 12*int64(len(re.Rune))
 	for _, sub := range re.Sub {
 		i, m := measure(sub)
-		instructions, memory = instructions+i, memory+m
+		instructions = instructions + i
+		memory = memory + m
 	}
 	times := int64(max(re.Min, re.Max, 1))
 	return instructions * times, memory * times

@@ -48,7 +48,8 @@ func newRun(ctx context.Context, size int) *run {
 
 // spend pays for work before it is done. It does not return if the run must stop.
 func (r *run) spend(steps, memory int64) {
-	r.steps, r.memory = r.steps+steps, r.memory+memory
+	r.steps = r.steps + steps
+	r.memory = r.memory + memory
 	switch {
 	case r.steps > r.limit:
 		r.stop(refuse("takes more than %d steps to validate; send less at once, or simplify the schema", r.limit))
@@ -87,7 +88,8 @@ func (r *run) release(keep int) {
 
 // stop ends the run if err is not nil. It panics, so that no rule can mistake that for a verdict.
 func (r *run) stop(err error) {
-	if r.stopped = err; err != nil {
+	r.stopped = err
+	if err != nil {
 		panic(err)
 	}
 }
@@ -97,6 +99,7 @@ func (r *run) end(err *error) {
 	r.release(0)
 	r.hold.Give(r.charged)
 	if r.stopped != nil {
-		_, *err = recover(), r.stopped
+		_ = recover()
+		*err = r.stopped
 	}
 }

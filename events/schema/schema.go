@@ -67,9 +67,12 @@ func (v *Validator) Validate(ctx context.Context, text string, event []byte) (er
 		return err
 	}
 	r := newRun(ctx, len(event))
-	r.hold, r.turns, r.pause = budget.From(ctx), [2]chan struct{}{s.turns, v.turns}, freeSteps
+	r.hold = budget.From(ctx)
+	r.turns = [2]chan struct{}{s.turns, v.turns}
+	r.pause = freeSteps
 	defer r.end(&err)
-	r.widest, r.tracking = s.widest, s.unevaluated
+	r.widest = s.widest
+	r.tracking = s.unevaluated
 	doc, err := r.decode(event, MaxEvent)
 	if err != nil {
 		if refused, ok := errors.AsType[*Error](err); ok {
@@ -94,7 +97,10 @@ func (v *Validator) Validate(ctx context.Context, text string, event []byte) (er
 
 // schema returns the compiled form of text.
 func (v *Validator) schema(ctx context.Context, text string) (*compiled, error) {
-	v.once.Do(func() { v.compiling, v.turns = make(chan struct{}, 1), newTurns() })
+	v.once.Do(func() {
+		v.compiling = make(chan struct{}, 1)
+		v.turns = newTurns()
+	})
 	if s, ok := v.schemas.Load(text); ok {
 		return s.(*compiled), nil
 	}
@@ -115,7 +121,8 @@ func (v *Validator) schema(ctx context.Context, text string) (*compiled, error) 
 		var largest int64
 		for text, other := range v.schemas.Range {
 			if memory := other.(*compiled).memory; memory > largest {
-				key, largest = text, memory
+				key = text
+				largest = memory
 			}
 		}
 		v.schemas.Delete(key)

@@ -68,7 +68,8 @@ func openFile(path string) (*file, uint64, error) {
 		if d.err != nil {
 			return d.err
 		}
-		if state = d.state; state.GetFormat() > fileFormat {
+		state = d.state
+		if state.GetFormat() > fileFormat {
 			return &HaltError{Err: fmt.Errorf("%w: format %d", ErrTooNew, state.GetFormat())}
 		}
 		state.Format = fileFormat

@@ -256,12 +256,14 @@ func (v *view) eachItem(keyspace uint64, req *eventspb.RangeRequest, f func(*eve
 func (st *Store) NextExpiry() (ms int64, ok bool, err error) {
 	err = st.read(func(v *view) {
 		v.each(garbage, nil, nil, func(_, _ []byte) bool {
-			ms, ok = v.state().GetClockMs(), true
+			ms = v.state().GetClockMs()
+			ok = true
 			return false
 		})
 		v.each(expiry, nil, nil, func(key, _ []byte) bool {
 			if n, _ := cutNumber(key); !ok || int64(n) < ms {
-				ms, ok = int64(n), true
+				ms = int64(n)
+				ok = true
 			}
 			return false
 		})

@@ -25,7 +25,10 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 	h.Bytes = uint64(max(l.GetBlobBytes(), 0))
 	list := q.GetWaiting()
 	if a.GetDeadReason() != "" {
-		list, h.Reason, h.Attempt, h.DueMs = q.GetDead(), a.GetDeadReason(), max(a.GetAttempt(), 1), 0
+		list = q.GetDead()
+		h.Reason = a.GetDeadReason()
+		h.Attempt = max(a.GetAttempt(), 1)
+		h.DueMs = 0
 	}
 	value := w.pack(h, a.GetMessage())
 	w.retainBlobs(h.GetBlob())
@@ -36,7 +39,10 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 
 // settle applies the verdict for a verified lease.
 func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
-	q, seq, h, msg := w.queue(s.GetLease().GetQueue()), s.GetLease().GetSeq(), c.header, c.msg
+	q := w.queue(s.GetLease().GetQueue())
+	seq := s.GetLease().GetSeq()
+	h := c.header
+	msg := c.msg
 	if h.GetAttempt() == 1 && h.GetReason() == "" && !strings.HasPrefix(s.GetLease().GetQueue(), string(events.KindAsync)+"/") {
 		h.AcceptedMs = w.state.GetClockMs() // an event's age counts from its first delivery
 	}
@@ -51,7 +57,8 @@ func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
 	case eventspb.Verdict_VERDICT_RETRY:
 		h.Attempt++
 		h.Reason, h.FailedOn = s.GetReason(), cmp.Or(s.GetFailedOn(), h.GetFailedOn())
-		if h.Lost++; !s.GetLost() {
+		h.Lost++
+		if !s.GetLost() {
 			h.Lost = 0
 		}
 		w.postpone(q.GetWaiting(), seq, h, msg, s.GetDelayMs())
@@ -130,7 +137,10 @@ func (w *writeTxn) redrive(r *eventspb.Redrive) uint64 {
 		}
 		w.removeMessage(q.GetDead(), seq, h)
 		// FailedOn stays, because it shows that the message has passed its trigger's filter.
-		h.Attempt, h.Lost, h.Reason, h.AcceptedMs = 1, 0, "", w.state.GetClockMs()
+		h.Attempt = 1
+		h.Lost = 0
+		h.Reason = ""
+		h.AcceptedMs = w.state.GetClockMs()
 		q.Last++
 		w.addMessage(q.GetWaiting(), q.GetLast(), h, append(w.withHeader(h, len(msg)), msg...))
 		moved++

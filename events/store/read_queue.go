@@ -60,7 +60,8 @@ func (v *view) messagesAfter(queue string, s *storepb.MessageList, after uint64)
 func (v *view) stored(queue string, seq uint64, value []byte) *eventspb.Stored {
 	h, data := v.unpack(messages, value)
 	if h.GetStream() != 0 {
-		if _, data = v.recordAt(h.GetStream(), h.GetPosition()); data == nil {
+		_, data = v.recordAt(h.GetStream(), h.GetPosition())
+		if data == nil {
 			v.corrupt(messages, errShort)
 		}
 	}
@@ -171,7 +172,8 @@ func (st *Store) Due(nowMs int64, after DuePoint, max int) (found []DuePoint, er
 				queues[p.messageList] = name
 			}
 			// An empty name means that the queue was purged or dropped.
-			if p.Queue = name; name != "" && !bytes.Equal(key, from) {
+			p.Queue = name
+			if name != "" && !bytes.Equal(key, from) {
 				found = append(found, p)
 			}
 			return true
@@ -192,7 +194,8 @@ func duePoint(key []byte) DuePoint {
 func (st *Store) NextDue(nowMs int64) (ms int64, ok bool, err error) {
 	err = st.read(func(v *view) {
 		v.each(due, nil, dueKey(nowMs+1, 0, 0), func(key, _ []byte) bool {
-			ms, ok = duePoint(key).Ms, true
+			ms = duePoint(key).Ms
+			ok = true
 			return false
 		})
 	})
@@ -239,10 +242,12 @@ const maxDueScan = 10_000
 func (st *Store) Inspect(prefix string, nowMs int64) (*eventspb.InspectResponse, error) {
 	res := &eventspb.InspectResponse{}
 	err := st.read(func(v *view) {
-		nowDue, seen := make(map[uint64]uint64), 0
+		nowDue := make(map[uint64]uint64)
+		seen := 0
 		v.each(due, nil, nil, func(key, _ []byte) bool {
 			p := duePoint(key)
-			if seen++; p.Ms > nowMs || seen > maxDueScan {
+			seen++
+			if p.Ms > nowMs || seen > maxDueScan {
 				return false
 			}
 			nowDue[p.messageList]++
@@ -276,7 +281,8 @@ func (v *view) inspectStream(name string) *eventspb.StreamInfo {
 	s := v.stream(name)
 	info := &eventspb.StreamInfo{Stream: name, Bytes: s.GetBytes(), Newest: s.GetLast()}
 	if s.GetFirst() <= s.GetLast() {
-		info.First, info.Last = s.GetFirst(), s.GetLast()
+		info.First = s.GetFirst()
+		info.Last = s.GetLast()
 	}
 	v.each(cursors, text(nil, name), nil, func(key, value []byte) bool {
 		_, queue := cutText(key)

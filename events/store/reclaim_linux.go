@@ -62,7 +62,8 @@ func (st *Store) reclaim(from int) (next int, err error) {
 		return -1, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	fd, size := int(f.Fd()), int64(st.file.pageSize)
+	fd := int(f.Fd())
+	size := int64(st.file.pageSize)
 	var start, end int64 // of the current run of free pages, which becomes one hole
 	defer func() { err = errors.Join(err, sparse.Punch(f, start, end-start)) }()
 	for range reclaimBatch {
@@ -77,10 +78,12 @@ func (st *Store) reclaim(from int) (next int, err error) {
 		if page == nil {
 			return -1, err
 		}
-		if from = page.ID + 1; page.Type != "free" {
+		from = page.ID + 1
+		if page.Type != "free" {
 			continue
 		}
-		if offset = int64(page.ID) * size; offset != end {
+		offset = int64(page.ID) * size
+		if offset != end {
 			if err := sparse.Punch(f, start, end-start); err != nil {
 				return -1, err
 			}

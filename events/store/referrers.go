@@ -27,7 +27,8 @@ func (st *Store) Referrers(req *eventspb.ReferrersRequest) (*eventspb.ReferrersR
 		res.Next = []byte{0}
 	}
 	for read := 0; read < referrersScan && len(res.Referrers) < referrersPage; {
-		at, from := res.Next[0], res.Next[1:]
+		at := res.Next[0]
+		from := res.Next[1:]
 		if int(at) >= len(scanned) {
 			res.Next = nil
 			break
@@ -35,7 +36,8 @@ func (st *Store) Referrers(req *eventspb.ReferrersRequest) (*eventspb.ReferrersR
 		err := st.read(func(v *view) {
 			res.Next = []byte{at + 1}
 			v.each(scanned[at], nil, from, func(key, value []byte) bool {
-				if read++; read%scanStep == 0 || len(res.Referrers) == referrersPage {
+				read++
+				if read%scanStep == 0 || len(res.Referrers) == referrersPage {
 					res.Next = append([]byte{at}, key...)
 					return false
 				}
@@ -78,7 +80,8 @@ func (v *view) referrer(b bucket, key, value []byte, wanted map[string]bool) *ev
 	if b == records {
 		r.Stream = v.streamOf(id, r.GetNumber())
 	} else if v.read(owners, number(nil, id), owner) {
-		r.Queue, r.Dead = owner.GetQueue(), owner.GetDead()
+		r.Queue = owner.GetQueue()
+		r.Dead = owner.GetDead()
 	}
 	if r.GetStream()+r.GetQueue() == "" {
 		return nil

@@ -52,7 +52,8 @@ func (st *Store) snapshot(sync bool) (*Snapshot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("snapshot event store: %w", err)
 	}
-	c.file, c.size = st.file, st.file.used(c.tx)
+	c.size = st.file.used(c.tx)
+	c.file = st.file
 	c.file.acquire()
 	return c, nil
 }

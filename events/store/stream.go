@@ -84,7 +84,10 @@ func (w *writeTxn) feed(f *eventspb.Feed) uint64 {
 			continue
 		}
 		q := w.queue(f.GetQueue())
-		h.Attempt, h.Blob, h.Stream, h.Position = 1, "", s.GetId(), p
+		h.Attempt = 1
+		h.Blob = ""
+		h.Stream = s.GetId()
+		h.Position = p
 		h.AcceptedUnixMs = min(h.GetAcceptedUnixMs(), w.wallMs)
 		w.retainRecord(s.GetId(), p)
 		q.Last++
@@ -97,7 +100,8 @@ func (w *writeTxn) feed(f *eventspb.Feed) uint64 {
 
 // retainRecord counts a queued message's reference to a record.
 func (w *writeTxn) retainRecord(stream, position uint64) {
-	key, u := seqKey(stream, position), &storepb.RefCount{}
+	key := seqKey(stream, position)
+	u := &storepb.RefCount{}
 	w.read(refCounts, key, u)
 	u.Count++
 	w.write(refCounts, key, u)
@@ -105,9 +109,11 @@ func (w *writeTxn) retainRecord(stream, position uint64) {
 
 // releaseRecord drops a reference. A trimmed record is deleted with its last reference.
 func (w *writeTxn) releaseRecord(stream, position uint64) {
-	key, u := seqKey(stream, position), &storepb.RefCount{}
+	key := seqKey(stream, position)
+	u := &storepb.RefCount{}
 	w.read(refCounts, key, u)
-	if u.Count--; u.GetCount() > 0 {
+	u.Count--
+	if u.GetCount() > 0 {
 		w.write(refCounts, key, u)
 		return
 	}
@@ -123,7 +129,8 @@ func (w *writeTxn) dropRecord(stream, position uint64) (size uint64) {
 	if h == nil {
 		return 0
 	}
-	key, u := seqKey(stream, position), &storepb.RefCount{}
+	key := seqKey(stream, position)
+	u := &storepb.RefCount{}
 	if w.read(refCounts, key, u) {
 		u.Trimmed = true
 		w.write(refCounts, key, u)
@@ -232,7 +239,8 @@ func (st *Store) Records(stream string, from uint64, max, maxBytes int) (found [
 			next = s.GetFirst()
 		}
 		v.each(records, number(nil, s.GetId()), seqKey(s.GetId(), next), func(key, value []byte) bool {
-			if maxBytes -= len(value); len(found) >= max || maxBytes < 0 && len(found) > 0 {
+			maxBytes -= len(value)
+			if len(found) >= max || maxBytes < 0 && len(found) > 0 {
 				return false
 			}
 			_, data := v.unpack(records, value)

@@ -20,7 +20,8 @@ func (w *writeTxn) fire(unixMs int64) (queues []string) {
 		if at, _ := cutNumber(key); int64(at) > unixMs {
 			return false
 		}
-		keys, queues = append(keys, key), append(queues, string(queue))
+		keys = append(keys, key)
+		queues = append(queues, string(queue))
 		return len(keys) < w.bounds.sweep
 	})
 	for i, key := range keys {
@@ -40,7 +41,8 @@ func (st *Store) NextTimer() (unixMs int64, ok bool, err error) {
 	err = st.read(func(v *view) {
 		key := v.firstKey(timers)
 		at, _ := cutNumber(key)
-		unixMs, ok = int64(at), key != nil
+		unixMs = int64(at)
+		ok = key != nil
 	})
 	return unixMs, ok, err
 }

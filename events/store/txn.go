@@ -9,7 +9,8 @@ import (
 func (w *writeTxn) entry(e Entry) []*eventspb.TxnResult {
 	results := make([]*eventspb.TxnResult, len(e.Txns))
 	for i, txn := range e.Txns {
-		w.state.ClockMs, w.wallMs = max(w.state.GetClockMs(), txn.GetClockMs()), txn.GetTimeUnixMs()
+		w.state.ClockMs = max(w.state.GetClockMs(), txn.GetClockMs())
+		w.wallMs = txn.GetTimeUnixMs()
 		w.bounds = completeBounds(txn.GetBounds())
 		if i == 0 {
 			w.cause = nil // expiry has no caller

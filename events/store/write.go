@@ -269,7 +269,8 @@ func (w *writeTxn) countBlobs(digests []string, add uint64) {
 			continue
 		}
 		n, _ := cutNumber(w.get(blobs, []byte(digest)))
-		if n += add; n == 0 {
+		n += add
+		if n == 0 {
 			w.remove(blobs, []byte(digest))
 			continue
 		}

@@ -101,7 +101,8 @@ func (b *Bindings) trigger(view *state.View, queue string) (t *clusterpb.Trigger
 			return t, kind
 		}
 		t := proto.CloneOf(b.async)
-		t.App, t.Function = app, name
+		t.App = app
+		t.Function = name
 		return t, kind
 	}
 	return nil, kind
@@ -165,7 +166,8 @@ func (b *Bindings) compile(t *clusterpb.Trigger, format string) *binding {
 		t.Batch = 1 // a batch only shares its write
 	}
 	source := b.resolve(t)
-	compiled.rule.Payload, compiled.rule.Label = payloadOf(source, format), source.kind.label
+	compiled.rule.Payload = payloadOf(source, format)
+	compiled.rule.Label = source.kind.label
 	compiled.rule.Internal = source.kind.content != nil
 	if format == "lambda" {
 		compiled.rule.Identify = source.kind.lambdaID
@@ -174,7 +176,8 @@ func (b *Bindings) compile(t *clusterpb.Trigger, format string) *binding {
 	if err != nil {
 		return &binding{err: err} // without the filter, this node cannot route the events
 	}
-	if compiled.rule.Filter = selects; selects != nil {
+	compiled.rule.Filter = selects
+	if selects != nil {
 		compiled.accept = func(m *eventspb.Message) bool {
 			ok, err := selects(m)
 			return ok || err != nil // the dispatcher dead-letters it with the reason

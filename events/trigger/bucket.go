@@ -53,9 +53,12 @@ func objectOf(t resolved, d *eventspb.Delivery, c *eventspb.Change) format.Objec
 	if proto.Unmarshal(c.GetNew().GetValue(), object) != nil {
 		object.Reset() // the rest of the event is still valid
 	}
-	o.Event, o.Revision = "ObjectCreated:"+object.GetOrigin(), c.GetNew().GetRevision()
-	o.Size, o.ETag = object.GetBytes(), object.GetEtag()
-	o.ContentType, o.Metadata = object.GetHeaders()["Content-Type"], object.GetMetadata()
+	o.Event = "ObjectCreated:" + object.GetOrigin()
+	o.Revision = c.GetNew().GetRevision()
+	o.Size = object.GetBytes()
+	o.ETag = object.GetEtag()
+	o.ContentType = object.GetHeaders()["Content-Type"]
+	o.Metadata = object.GetMetadata()
 	return o
 }
 
@@ -71,7 +74,8 @@ func objectLabel(m *eventspb.Message) (source, kind string) {
 func objectDetail(o format.Object) any {
 	object := map[string]any{"key": o.Key, "sequencer": o.Sequence}
 	if !strings.HasPrefix(o.Event, "ObjectRemoved") {
-		object["size"], object["etag"] = o.Size, o.ETag
+		object["size"] = o.Size
+		object["etag"] = o.ETag
 	}
 	return map[string]any{"bucket": map[string]string{"name": o.Bucket}, "object": object, "reason": o.Event}
 }

@@ -68,7 +68,8 @@ func Select(in setting.Input) (Kind, error) {
 		s := k.Settings()[0]
 		all = append(all, in.Spell(s))
 		if in.Has(s) {
-			selected, found = k, append(found, in.Spell(s))
+			selected = k
+			found = append(found, in.Spell(s))
 		}
 	}
 	switch len(found) {
@@ -201,7 +202,8 @@ func loopOf(view *state.View, t *clusterpb.Trigger) []string {
 	if t.GetSource() == nil || t.GetTarget() == nil || t.GetPaused() {
 		return nil
 	}
-	start, seen := nameOf(t.GetSource()), map[string]bool{}
+	start := nameOf(t.GetSource())
+	seen := map[string]bool{}
 	var follow func(to *clusterpb.SourceRef) []string
 	follow = func(to *clusterpb.SourceRef) []string {
 		name := nameOf(to)

@@ -23,7 +23,8 @@ func durablePolicy(view *state.View, kind events.Kind, app, function string) eve
 
 // startsExecutions reports whether a trigger's events may go to a durable version.
 func startsExecutions(view *state.View, t *clusterpb.Trigger) bool {
-	app, name := state.AppName(t.GetApp()), state.FunctionName(t.GetFunction())
+	app := state.AppName(t.GetApp())
+	name := state.FunctionName(t.GetFunction())
 	if f := view.Function(app, name); f != nil && t.GetAsync() != nil { // a message may name any version
 		return slices.ContainsFunc(f.Versions, func(v *state.Version) bool { return v.Config.GetDurable() })
 	}

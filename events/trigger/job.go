@@ -31,7 +31,8 @@ func (b *Bindings) jobPolicy(view *state.View, t *clusterpb.Trigger, p *events.P
 	if v == nil {
 		return
 	}
-	p.Batch, p.Window = 1, 0
+	p.Batch = 1
+	p.Window = 0
 	p.Slots = func(node string) int { return jobSlots(b.view(), v, state.NodeID(node)) }
 	if limit := int(v.Config.GetMaxInstances()); limit > 0 { // it also counts the jobs of older versions
 		p.MaxInFlight = min(p.MaxInFlight, limit)
@@ -64,7 +65,8 @@ func jobRule(view *state.View, t *clusterpb.Trigger, r *dispatch.Rule) *dispatch
 		return r
 	}
 	own := *r
-	own.Job, own.ResultRetention = true, ResultRetention
+	own.Job = true
+	own.ResultRetention = ResultRetention
 	if r.Retry.MaxAge > 0 { // or a job that fails after hours would be too old for a retry
 		own.Retry.MaxAge += time.Duration(r.Retry.Attempts) * v.Timeout()
 	}

@@ -108,11 +108,14 @@ func raw(t resolved, batch []*eventspb.Delivery) (*dispatch.Payload, error) {
 
 // batchAttributes returns what a list of payloads does not show.
 func batchAttributes(t resolved, batch []*eventspb.Delivery) map[string]string {
-	ids, keys, keyed := make([]string, len(batch)), make([]string, len(batch)), false
+	ids := make([]string, len(batch))
+	keys := make([]string, len(batch))
+	keyed := false
 	var tombstones []string
 	for i, d := range batch {
 		m := d.GetMessage()
-		if ids[i], keys[i], keyed = m.GetId(), m.GetKey(), keyed || m.GetKey() != ""; m.GetTombstone() {
+		ids[i], keys[i], keyed = m.GetId(), m.GetKey(), keyed || m.GetKey() != ""
+		if m.GetTombstone() {
 			tombstones = append(tombstones, m.GetId())
 		}
 	}
@@ -150,10 +153,12 @@ func attributes(m *eventspb.Message, key string) map[string]string {
 			out[name] = v
 		}
 	}
-	if out["event-id"] = m.GetId(); key != "" { // a sender's attribute must not replace these
+	out["event-id"] = m.GetId()
+	if key != "" { // a sender's attribute must not replace these
 		out["event-key"] = key
 	}
-	if delete(out, "event-tombstone"); m.GetTombstone() {
+	delete(out, "event-tombstone")
+	if m.GetTombstone() {
 		out["event-tombstone"] = "true"
 	}
 	return out
@@ -207,7 +212,8 @@ func cloudEvents(t resolved, batch []*eventspb.Delivery) (*dispatch.Payload, err
 	all := make([]cloudevent.Event, len(batch))
 	for i, d := range batch {
 		m := message(t, d)
-		if m.Source = d.GetMessage().GetAttributes()[events.AttrSource]; m.Source == "" {
+		m.Source = d.GetMessage().GetAttributes()[events.AttrSource]
+		if m.Source == "" {
 			m.Source = "/apps/" + t.GetApp() + "/" + t.kind.Name + "/" + t.sourceName()
 		}
 		if c := changeOf(d.GetMessage()); m.Type == "" && c != nil {

@@ -56,7 +56,8 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 		if source == nil {
 			return events.Policy{Unknown: true}
 		}
-		p.Lease, p.Attempts = millis(source.GetVisibilityTimeoutMs()), int(source.GetMaxReceives())
+		p.Lease = millis(source.GetVisibilityTimeoutMs())
+		p.Attempts = int(source.GetMaxReceives())
 	}
 	t, _ := b.trigger(view, name)
 	if t == nil {
@@ -67,18 +68,25 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 	if compiled.err != nil {
 		return events.Policy{Unknown: true}
 	}
-	p.Serve, p.Accept, p.Lease, p.Ordered = !t.GetPaused(), compiled.accept, 0, true
+	p.Serve = !t.GetPaused()
+	p.Accept = compiled.accept
+	p.Lease = 0
+	p.Ordered = true
 	p.Serve = p.Serve && !view.Connection(key.App, t.GetReceiver()).GetPaused()
-	p.Batch, p.Window, p.MaxInFlight = int(t.GetBatch()), millis(t.GetWindowMs()), int(t.GetMaxConcurrency())
+	p.Batch = int(t.GetBatch())
+	p.Window = millis(t.GetWindowMs())
+	p.MaxInFlight = int(t.GetMaxConcurrency())
 	p.Attempts = int(t.GetRetry().GetAttempts()) + spareAttempts
 	if p.MaxInFlight == 0 {
 		p.MaxInFlight = defaultInFlight(view, t)
 	}
 	if t.GetSchedule().GetNoOverlap() {
-		p.MaxInFlight, p.Serial = 1, true
+		p.MaxInFlight = 1
+		p.Serial = true
 	}
 	if startsExecutions(view, t) {
-		p.Batch, p.Window = 1, 0
+		p.Batch = 1
+		p.Window = 0
 	}
 	b.jobPolicy(view, t, &p)
 	return p
@@ -95,7 +103,8 @@ func (b *Bindings) bindOnce(view *state.View, t *clusterpb.Trigger) *binding {
 // defaultInFlight returns the in-flight limit for a trigger without maxConcurrency. It
 // grows with the nodes that can run the function, unless the function's own limits are lower.
 func defaultInFlight(view *state.View, t *clusterpb.Trigger) int {
-	nodes, batch := max(view.MemberCount(), 1), max(int(t.GetBatch()), 1)
+	nodes := max(view.MemberCount(), 1)
+	batch := max(int(t.GetBatch()), 1)
 	v, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
 	if t.GetTarget() != nil {
 		return nodes * max(forwardsPerNode, batch)

@@ -84,9 +84,11 @@ func methodAndPath(r *clusterpb.Route) setting.Text {
 	return setting.Text{
 		Get: func() string { return strings.TrimSpace(r.GetMethod() + " " + r.GetPath()) },
 		Set: func(text string) error {
-			r.Method, r.Path = "", text
+			r.Method = ""
+			r.Path = text
 			if method, path, ok := strings.Cut(text, " "); ok {
-				r.Method, r.Path = strings.ToUpper(method), strings.TrimSpace(path)
+				r.Method = strings.ToUpper(method)
+				r.Path = strings.TrimSpace(path)
 			}
 			return nil
 		},
@@ -267,7 +269,8 @@ func callsFunction(t *clusterpb.Trigger) bool {
 
 // exposure describes how a public route may expose a private one, or returns "".
 func exposure(public, private *clusterpb.Trigger) string {
-	outer, inner := routeOf(public), routeOf(private)
+	outer := routeOf(public)
+	inner := routeOf(private)
 	if public.GetRoute().GetAuth() != "public" || private.GetRoute().GetAuth() == "public" || !outer.Covers(&inner) {
 		return ""
 	}

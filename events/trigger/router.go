@@ -100,7 +100,8 @@ func (r *Router) FindRequest(view *state.View, site Site, req *http.Request, pat
 				return next, nil
 			}
 			if err != nil && !next.table.Bypasses(next.route, req.Method, path) {
-				m, err = next, nil
+				m = next
+				err = nil
 			}
 		}
 	}

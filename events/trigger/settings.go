@@ -200,7 +200,8 @@ func destinationValue(to **clusterpb.Destination) setting.Text {
 				return errors.New("a URL is stored unencrypted, so it must have no password, query or token; " +
 					"seal it with `covey connection create`, and write connection/NAME here")
 			}
-			kind, name = "url", text
+			kind = "url"
+			name = text
 		} else if name == "" || !slices.Contains([]string{"function", "queue", "topic", "bus", "stream", "connection"}, kind) {
 			return fmt.Errorf("%q: want function/NAME, queue/NAME, topic/NAME, bus/NAME, stream/NAME, connection/NAME or a URL", text)
 		}

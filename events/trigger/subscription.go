@@ -227,7 +227,8 @@ func (s *Syncer) Run(ctx context.Context) {
 		if !view.SameTriggers(done) || !view.SameFunctions(done) || time.Since(at) > resyncInterval {
 			err := s.Sync(ctx)
 			if err == nil {
-				done, at = view, time.Now()
+				done = view
+				at = time.Now()
 			} else if !failing && ctx.Err() == nil {
 				s.Logger.Warn().Err(err).Msg("failed to sync trigger subscriptions; retrying")
 			}

@@ -136,7 +136,8 @@ func (s *Store) fillDir(r Recipe, l *layer, dir string) error {
 		if err != nil {
 			return err
 		}
-		if l.Entries++; info.IsDir() || info.Sys().(*syscall.Stat_t).Nlink == 1 {
+		l.Entries++
+		if info.IsDir() || info.Sys().(*syscall.Stat_t).Nlink == 1 {
 			taken = taken.Plus(Space{Bytes: max(info.Size(), blockSize), Inodes: 1})
 			if info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
 				programs = append(programs, path)

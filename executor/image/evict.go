@@ -67,7 +67,8 @@ func (s *Store) trim(wanted Space) {
 	}
 	var kept, code int64
 	for _, l := range unused {
-		if kept += l.Bytes; l.Height > 0 {
+		kept += l.Bytes
+		if l.Height > 0 {
 			code += l.Bytes
 		}
 	}
@@ -86,7 +87,8 @@ func (s *Store) trim(wanted Space) {
 			}
 			code -= unused[name].Bytes
 		}
-		kept, inodes = kept-unused[name].Bytes, inodes+unused[name].Inodes
+		kept = kept - unused[name].Bytes
+		inodes = inodes + unused[name].Inodes
 		delete(s.layers, name)
 		// Rename under the lock, so that the layer can be unpacked again immediately.
 		trash = append(trash, s.discard(name), s.discard(name+".json"))

@@ -92,14 +92,17 @@ func parseConfig(data []byte) (img Image, diffIDs []string, err error) {
 		return img, nil, fmt.Errorf("%w: its ENV, ENTRYPOINT, CMD, WORKDIR or USER has a zero byte", ErrInvalid)
 	}
 	img = Image{Entrypoint: slices.Clip(c.Entrypoint), Cmd: slices.Clip(c.Cmd), Env: slices.Clip(c.Env), WorkingDir: c.WorkingDir, User: c.User}
-	img.Volumes, img.StopSignal = volumes, c.StopSignal
+	img.Volumes = volumes
+	img.StopSignal = c.StopSignal
 	if test := c.Healthcheck.Test; len(test) > 1 && strings.HasPrefix(test[0], "CMD") {
-		img.HealthcheckInterval, img.HealthcheckRetries = c.Healthcheck.Interval, c.Healthcheck.Retries
+		img.HealthcheckInterval = c.Healthcheck.Interval
+		img.HealthcheckRetries = c.Healthcheck.Retries
 		img.HealthcheckStartPeriod = c.Healthcheck.StartPeriod
 		if len(c.Shell) == 0 {
 			c.Shell = []string{"/bin/sh", "-c"}
 		}
-		if img.Healthcheck, img.HealthcheckTimeout = test[1:], c.Healthcheck.Timeout; test[0] == "CMD-SHELL" {
+		img.Healthcheck, img.HealthcheckTimeout = test[1:], c.Healthcheck.Timeout
+		if test[0] == "CMD-SHELL" {
 			img.Healthcheck = slices.Concat(c.Shell, test[1:])
 		}
 	}

@@ -56,12 +56,14 @@ func (s *Store) linkTree(ctx context.Context, l *layer, from, to string) error {
 		return err
 	}
 	for _, entry := range entries {
-		source, target := filepath.Join(from, entry.Name()), filepath.Join(to, entry.Name())
+		source := filepath.Join(from, entry.Name())
+		target := filepath.Join(to, entry.Name())
 		info, err := entry.Info()
 		if err != nil {
 			return err
 		}
-		l.Bytes, l.Entries = l.Bytes+info.Size(), l.Entries+1
+		l.Bytes = l.Bytes + info.Size()
+		l.Entries = l.Entries + 1
 		if below, err := os.Lstat(target); err == nil {
 			merges := info.IsDir() && below.IsDir() && !s.opaque(source)
 			if !merges {

@@ -109,9 +109,11 @@ func Open(cfg Config) (s *Store, err error) {
 	if cfg.Dir, err = filepath.Abs(cfg.Dir); err != nil {
 		return nil, err
 	}
-	mode, limits := os.FileMode(0o700), defaultLimits()
+	mode := os.FileMode(0o700)
+	limits := defaultLimits()
 	if cfg.Public {
-		mode, limits.unusedBytes = 0o711, 2<<30 // such a directory may be in memory
+		mode = 0o711
+		limits.unusedBytes = 2 << 30 // such a directory may be in memory
 	}
 	if err := errors.Join(os.MkdirAll(cfg.Dir, mode), os.Chmod(cfg.Dir, mode)); err != nil {
 		return nil, err
@@ -240,7 +242,8 @@ func (s *Store) share(ctx context.Context, key string, names []string, fill func
 // layerNames returns the directory names for a stack of blobs: 100 bits of a hash of each
 // blob's digest and the digests below it.
 func layerNames(digests []string) []string {
-	names, h := make([]string, len(digests)), sha256.New()
+	names := make([]string, len(digests))
+	h := sha256.New()
 	for i, digest := range digests {
 		fmt.Fprintf(h, "%q", digest)
 		names[i] = strings.ToLower(base32.StdEncoding.EncodeToString(h.Sum(nil))[:20])
@@ -376,7 +379,8 @@ func (s *Store) awaitTurn(ctx context.Context, app string) (end func(), _ error)
 func (s *Store) release(e *entry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e.refs--; e.refs > 0 {
+	e.refs--
+	if e.refs > 0 {
 		return
 	}
 	// Upper layers count as older, so that they are evicted before the layers they need.

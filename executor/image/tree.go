@@ -79,7 +79,8 @@ func (d *directory) checkName(name string) error {
 // the image would, so they cannot lead out of it. If the directory is missing, resolve
 // either creates it or returns nil.
 func (u *unpacker) resolve(rest string, create bool) (*directory, error) {
-	d, links := u.top, 0
+	d := u.top
+	links := 0
 	for rest != "" {
 		var name string
 		name, rest, _ = strings.Cut(rest, "/")
@@ -98,7 +99,8 @@ func (u *unpacker) resolve(rest string, create bool) (*directory, error) {
 		case f.dir != nil:
 			d = f.dir
 		case f.symlink:
-			if links++; links > maxLinks {
+			links++
+			if links > maxLinks {
 				return nil, errors.New("the path has too many symbolic links")
 			}
 			var target string
@@ -121,7 +123,8 @@ func (u *unpacker) resolve(rest string, create bool) (*directory, error) {
 }
 
 func (u *unpacker) step() error {
-	if u.steps++; u.steps > u.store.limits.steps {
+	u.steps++
+	if u.steps > u.store.limits.steps {
 		return errors.New("the layer's paths take too many steps to resolve")
 	}
 	return nil
@@ -201,7 +204,8 @@ func (s *Store) opaqueAttr() string {
 
 // addDirectory adds child to the tree in memory.
 func (u *unpacker) addDirectory(d *directory, name string, child directory) (*directory, error) {
-	child.parent, child.path = d, path.Join(d.path, name)
+	child.parent = d
+	child.path = path.Join(d.path, name)
 	if d.children == nil {
 		d.children = map[string]*directory{}
 	}
@@ -211,7 +215,8 @@ func (u *unpacker) addDirectory(d *directory, name string, child directory) (*di
 
 // remember accounts for memory. An item with many extra bytes counts as several.
 func (u *unpacker) remember(bytes int) error {
-	if u.remembered += int64(1 + bytes/256); u.remembered > u.store.limits.remembered {
+	u.remembered += int64(1 + bytes/256)
+	if u.remembered > u.store.limits.remembered {
 		return errors.New("the layer has too many directories and whiteouts")
 	}
 	return nil
@@ -249,7 +254,8 @@ func (u *unpacker) mkdir(d *directory, name string, a attrs) error {
 			return err
 		}
 	}
-	if f.dir.attrs = a; f.dir.made {
+	f.dir.attrs = a
+	if f.dir.made {
 		return nil
 	}
 	f.dir.made = true // the entry is charged already
@@ -292,7 +298,9 @@ func (u *unpacker) hide(d *directory, name string) error {
 
 // hideAll deletes what the lower layers have in d, at any depth.
 func (u *unpacker) hideAll(d *directory) error {
-	d.lowers, d.hidden, d.opaque = nil, nil, true
+	d.lowers = nil
+	d.hidden = nil
+	d.opaque = true
 	for name, child := range d.children {
 		if err := u.step(); err != nil {
 			return err

@@ -122,7 +122,8 @@ func (u *unpacker) extract(ctx context.Context, blob io.Reader) error {
 	if _, err := io.Copy(io.Discard, plain); err != nil {
 		return err
 	}
-	u.layer.DiffID, u.layer.Opaque = fmt.Sprintf("sha256:%x", sum.Sum(nil)), u.top.opaque
+	u.layer.DiffID = fmt.Sprintf("sha256:%x", sum.Sum(nil))
+	u.layer.Opaque = u.top.opaque
 	return u.finish(u.top)
 }
 
@@ -192,16 +193,20 @@ func split(name string) (parent, base string, err error) {
 
 // charge accounts for an entry before it is written.
 func (u *unpacker) charge(size int64) error {
-	l, limit := u.layer, u.store.limits
-	if l.Entries++; u.below.entries+l.Entries > limit.entries {
+	l := u.layer
+	limit := u.store.limits
+	l.Entries++
+	if u.below.entries+l.Entries > limit.entries {
 		return fmt.Errorf("the image has more than %d files", limit.entries)
 	}
-	if size = max(size, 0); size > limit.bytes-u.below.bytes-l.Bytes-blockSize {
+	size = max(size, 0)
+	if size > limit.bytes-u.below.bytes-l.Bytes-blockSize {
 		return fmt.Errorf("the image unpacks to more than %d MiB", limit.bytes>>20)
 	}
 	taken := l.space()
 	l.Inodes++
-	if l.Bytes += size + blockSize; l.Bytes <= u.reserved {
+	l.Bytes += size + blockSize
+	if l.Bytes <= u.reserved {
 		return nil
 	}
 	u.reserved = l.Bytes + reserveStep

@@ -41,7 +41,8 @@ func Keep(instances []Idle, memory int64) []bool {
 		}
 	}
 	slices.SortStableFunc(worthy, func(a, b int) int { return cmp.Compare(instances[b].Priority, instances[a].Priority) })
-	keep, room := make([]bool, len(instances)), int64(keptShare*float64(memory))
+	keep := make([]bool, len(instances))
+	room := int64(keptShare * float64(memory))
 	for _, i := range worthy {
 		if instances[i].Memory <= room {
 			keep[i] = true

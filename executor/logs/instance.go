@@ -200,7 +200,8 @@ func (l *Instance) CallError(requestID, message string) {
 		o.endEntry()
 	}
 	line := l.line(Platform, message)
-	line.RequestID, line.Level = requestID, "error"
+	line.RequestID = requestID
+	line.Level = "error"
 	l.append([]Line{line})
 }
 
@@ -222,13 +223,16 @@ func (l *Instance) parse(stream string, raw [][]byte) []Line {
 		if !used {
 			l.keepTail(parsed.Message)
 		}
-		line.Level, line.Message, line.Fields = parsed.Level, strings.ToValidUTF8(parsed.Message, "\uFFFD"), parsed.Fields
+		line.Level = parsed.Level
+		line.Message = strings.ToValidUTF8(parsed.Message, "\uFFFD")
+		line.Fields = parsed.Fields
 		switch {
 		case parsed.RequestID == "":
 		case l.calls.has(parsed.RequestID):
 			line.RequestID = parsed.RequestID
 		default:
-			line.RequestID, line.Fields = "", withField(line.Fields, "claimed_request_id", parsed.RequestID)
+			line.Fields = withField(line.Fields, "claimed_request_id", parsed.RequestID)
+			line.RequestID = ""
 		}
 		lines = append(lines, line)
 	}
@@ -411,7 +415,8 @@ func (o *output) splitLinesLocked(b []byte) {
 	if !admitted {
 		o.dropped.Add(int64(len(b)))
 		if o.handshake == nil { // otherwise the lines must still be searched
-			o.rest, b = o.rest[:0], b[bytes.LastIndexByte(b, '\n')+1:]
+			o.rest = o.rest[:0]
+			b = b[bytes.LastIndexByte(b, '\n')+1:]
 		}
 	}
 	o.rest = append(o.rest, b...)
@@ -424,13 +429,15 @@ func (o *output) splitLinesLocked(b []byte) {
 			if len(text) < maxLine {
 				break
 			}
-			n, next = maxLine, maxLine
+			n = maxLine
+			next = maxLine
 		}
 		line := bytes.TrimSuffix(text[:n], []byte("\r"))
 		text = text[next:]
 		if o.handshake != nil {
 			var found bool
-			if line, found = o.handshake(line); found {
+			line, found = o.handshake(line)
+			if found {
 				o.handshake = nil
 				if len(line) == 0 {
 					continue

@@ -52,7 +52,9 @@ func (r *roster) begin(id, trace string, depth uint8, alone bool, forget int) {
 	entry := r.running[id]
 	r.running[id] = rosterEntry{calls: entry.calls + 1, depth: max(entry.depth, depth), trace: trace}
 	r.ended = slices.Delete(r.ended, 0, forget)
-	r.latest, r.used, r.owner = depth, true, ""
+	r.latest = depth
+	r.used = true
+	r.owner = ""
 	if alone {
 		r.owner = id
 	}

@@ -104,7 +104,8 @@ func (s *Store) Maintain(now time.Time) {
 func (s *Store) function(app, name string) *functionLog {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	key, created := [2]string{app, name}, s.created(Source{App: app, Function: name})
+	key := [2]string{app, name}
+	created := s.created(Source{App: app, Function: name})
 	l := s.functions[key]
 	if l != nil && l.created == created {
 		return l
@@ -333,7 +334,9 @@ func (l *functionLog) openLocked() error {
 	if err != nil {
 		return fmt.Errorf("open log: %w", err)
 	}
-	l.file, l.last, l.size = f, newest, size
+	l.file = f
+	l.last = newest
+	l.size = size
 	return nil
 }
 
@@ -364,7 +367,9 @@ func (l *functionLog) createLocked(number uint64) error {
 	if err != nil {
 		return fmt.Errorf("create log: %w", err)
 	}
-	l.file, l.last, l.size = f, number, 0
+	l.file = f
+	l.last = number
+	l.size = 0
 	return nil
 }
 

@@ -42,7 +42,8 @@ func (l *Link) handleQuery(p packet) {
 		return
 	}
 	l.queries.Go(func() error {
-		reply, size := l.answer(query), dns.MinMsgSize
+		reply := l.answer(query)
+		size := dns.MinMsgSize
 		if edns := query.IsEdns0(); edns != nil {
 			size = min(int(edns.UDPSize()), dns.DefaultMsgSize)
 			reply.SetEdns0(dns.DefaultMsgSize, false)
@@ -59,7 +60,8 @@ func (l *Link) handleQuery(p packet) {
 func (l *Link) serveQueries(tcp *net.TCPConn) {
 	defer tcp.Close()
 	defer context.AfterFunc(l.ctx, func() { reset(tcp) })()
-	conn, b := &dns.Conn{Conn: tcp}, make([]byte, maxQuery)
+	conn := &dns.Conn{Conn: tcp}
+	b := make([]byte, maxQuery)
 	for {
 		_ = tcp.SetDeadline(time.Now().Add(2 * QueryTimeout))
 		query := new(dns.Msg)
@@ -71,7 +73,8 @@ func (l *Link) serveQueries(tcp *net.TCPConn) {
 
 func (l *Link) answer(query *dns.Msg) *dns.Msg {
 	reply := new(dns.Msg).SetReply(query)
-	reply.RecursionAvailable, reply.Compress = true, true
+	reply.RecursionAvailable = true
+	reply.Compress = true
 	if query.Opcode != dns.OpcodeQuery || len(query.Question) != 1 {
 		return reply.SetRcode(query, dns.RcodeNotImplemented)
 	}
@@ -113,7 +116,9 @@ func (l *Link) resolve(ctx context.Context, q dns.Question, name string, allowed
 		addrs, err = l.gateway.cfg.Proxy.Lookup(ctx, name)
 		for _, r := range aliases(len(addrs) > 0) {
 			if alias, ok := r.(*dns.CNAME); ok && strings.EqualFold(alias.Hdr.Name, owner) {
-				alias.Hdr.Ttl, owner, records = answerTTL, alias.Target, append(records, alias)
+				records = append(records, alias)
+				owner = alias.Target
+				alias.Hdr.Ttl = answerTTL
 			}
 		}
 		if e, ok := errors.AsType[*net.DNSError](err); ok && e.IsNotFound {
@@ -250,7 +255,8 @@ func (n *names) remember(name string, addrs []netip.Addr) {
 	var known, private bool
 	for _, a := range n.answers {
 		if a.name == name && !a.placeholder {
-			known, private = true, private || !netpolicy.Public(a.addr)
+			known = true
+			private = private || !netpolicy.Public(a.addr)
 		}
 	}
 	for _, ip := range addrs {

@@ -101,7 +101,8 @@ func (g *Gateway) acquire(app string) error {
 func (g *Gateway) release(app string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.apps[app]--; g.apps[app] == 0 {
+	g.apps[app]--
+	if g.apps[app] == 0 {
 		delete(g.apps, app)
 	}
 	g.free++
@@ -121,7 +122,8 @@ func (g *Gateway) connected(o *Owner, to netpolicy.Destination) (closed func()) 
 	return func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		if g.servers[key]--; g.servers[key] == 0 {
+		g.servers[key]--
+		if g.servers[key] == 0 {
 			delete(g.servers, key)
 		}
 	}

@@ -143,7 +143,8 @@ func (l *Link) Recheck() {
 // Close closes all connections and sockets, and waits for the link's goroutines.
 func (l *Link) Close() {
 	l.cancel()
-	_, _ = l.packets.Close(), l.diag.Close()
+	_ = l.packets.Close()
+	_ = l.diag.Close()
 	if l.listener != nil {
 		_ = l.listener.Close()
 	}
@@ -302,7 +303,8 @@ func (l *Link) report(format string, args ...any) {
 	message := fmt.Sprintf(format, args...)
 	l.mu.Lock()
 	if time.Since(l.reportedAt) > reportInterval {
-		l.reported, l.reportedAt = nil, time.Now()
+		l.reported = nil
+		l.reportedAt = time.Now()
 	}
 	fresh := len(l.reported) < maxReports && !slices.Contains(l.reported, message)
 	if fresh {
@@ -315,7 +317,8 @@ func (l *Link) report(format string, args ...any) {
 }
 
 func (l *Link) meter(sent, received int64) {
-	g, owner := l.gateway, l.owner.Load()
+	g := l.gateway
+	owner := l.owner.Load()
 	g.sent.Add(float64(sent))
 	g.received.Add(float64(received))
 	if g.cfg.Meter != nil {

@@ -95,7 +95,8 @@ func (g *Gateway) configure(fds []int) error {
 }
 
 func (g *Gateway) configureSockets(fds []int) error {
-	filter, listener := fds[filterSocket], fds[listenSocket]
+	filter := fds[filterSocket]
+	listener := fds[listenSocket]
 	if unix.SetsockoptInt(filter, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, packetQueue) != nil {
 		_ = unix.SetsockoptInt(filter, unix.SOL_SOCKET, unix.SO_RCVBUF, packetQueue) // capped by the kernel
 	}
@@ -181,13 +182,18 @@ func encodeSetup() (setup, error) {
 func encodeRoutes(family int, own string) []byte {
 	ip := netip.MustParseAddr(own)
 	header := nl.NewIfAddrmsg(family)
-	header.Index, header.Prefixlen, header.Flags = loopbackIndex, uint8(ip.BitLen()), unix.IFA_F_NODAD
+	header.Index = loopbackIndex
+	header.Prefixlen = uint8(ip.BitLen())
+	header.Flags = unix.IFA_F_NODAD
 	address := nl.NewNetlinkRequest(unix.RTM_NEWADDR, unix.NLM_F_CREATE|unix.NLM_F_EXCL)
 	address.AddData(header)
 	address.AddData(nl.NewRtAttr(unix.IFA_LOCAL, ip.AsSlice()))
 
 	local := nl.NewRtMsg()
-	local.Family, local.Table, local.Type, local.Scope = uint8(family), unix.RT_TABLE_LOCAL, unix.RTN_LOCAL, unix.RT_SCOPE_HOST
+	local.Family = uint8(family)
+	local.Table = unix.RT_TABLE_LOCAL
+	local.Type = unix.RTN_LOCAL
+	local.Scope = unix.RT_SCOPE_HOST
 	route := nl.NewNetlinkRequest(unix.RTM_NEWROUTE, unix.NLM_F_CREATE|unix.NLM_F_EXCL)
 	route.AddData(local)
 	route.AddData(nl.NewRtAttr(unix.RTA_OIF, nl.Uint32Attr(loopbackIndex)))
@@ -209,7 +215,8 @@ func rules() [][]expr.Any {
 		load := &expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: bytes}
 		return append(meta(expr.MetaKeyNFPROTO, family), equal(load, netip.MustParseAddr(address).AsSlice()[:bytes]...)...)
 	}
-	tcp, fromNode := meta(expr.MetaKeyL4PROTO, unix.IPPROTO_TCP), meta(expr.MetaKeyMARK, nl.Uint32Attr(nodeMark)...)
+	tcp := meta(expr.MetaKeyL4PROTO, unix.IPPROTO_TCP)
+	fromNode := meta(expr.MetaKeyMARK, nl.Uint32Attr(nodeMark)...)
 	notSYN := []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: tcpFlags, Len: 1},
 		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{flagSYN | flagACK}, Xor: []byte{0}},
@@ -220,7 +227,8 @@ func rules() [][]expr.Any {
 	lastHop := func(offset uint32) []expr.Any {
 		return equal(&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: 1}, 1)
 	}
-	loopback4, loopback6 := header(unix.NFPROTO_IPV4, destination4, "127.0.0.0", 1), header(unix.NFPROTO_IPV6, destination6, "::1", 16)
+	loopback4 := header(unix.NFPROTO_IPV4, destination4, "127.0.0.0", 1)
+	loopback6 := header(unix.NFPROTO_IPV6, destination6, "::1", 16)
 	ownServer := equal(&expr.Socket{Key: expr.SocketKeyTransparent, Register: 1}, 0)
 	accept := []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}}
 	toListener := []expr.Any{&expr.Immediate{Register: 1, Data: []byte{0, listenPort}}, &expr.TProxy{RegPort: 1}}

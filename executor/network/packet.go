@@ -36,11 +36,15 @@ func parsePacket(b []byte) (p packet, ok bool) {
 	var from, to netip.Addr
 	switch {
 	case len(b) >= header4 && b[0]>>4 == 4 && binary.BigEndian.Uint16(b[6:])&0x3fff == 0: // not a fragment
-		from, to = netip.AddrFrom4([4]byte(b[source4:])), netip.AddrFrom4([4]byte(b[destination4:]))
-		p.protocol, p.body = b[9], b[min(int(b[0]&0xf)*4, len(b)):]
+		from = netip.AddrFrom4([4]byte(b[source4:]))
+		to = netip.AddrFrom4([4]byte(b[destination4:]))
+		p.protocol = b[9]
+		p.body = b[min(int(b[0]&0xf)*4, len(b)):]
 	case len(b) >= header6 && b[0]>>4 == 6:
-		from, to = netip.AddrFrom16([16]byte(b[source6:])), netip.AddrFrom16([16]byte(b[destination6:]))
-		p.protocol, p.body = b[6], b[header6:]
+		from = netip.AddrFrom16([16]byte(b[source6:]))
+		to = netip.AddrFrom16([16]byte(b[destination6:]))
+		p.protocol = b[6]
+		p.body = b[header6:]
 	}
 	tcp := p.protocol == unix.IPPROTO_TCP && len(p.body) >= tcpHeader
 	udp := p.protocol == unix.IPPROTO_UDP && len(p.body) >= udpHeader && int(binary.BigEndian.Uint16(p.body[4:])) == len(p.body)
@@ -73,12 +77,14 @@ func (p packet) refusal() packet {
 	if p.protocol == unix.IPPROTO_TCP {
 		r := p.reply(unix.IPPROTO_TCP, tcpHeader)
 		binary.BigEndian.PutUint32(r.body[8:], binary.BigEndian.Uint32(p.body[4:])+1)
-		r.body[12], r.body[tcpFlags] = tcpHeader/4<<4, flagRST|flagACK
+		r.body[12] = tcpHeader / 4 << 4
+		r.body[tcpFlags] = flagRST | flagACK
 		return r
 	}
 	r := packet{endpoints{p.to, p.from}, unix.IPPROTO_ICMP, []byte{3, 3, 7: 0}}
 	if p.to.Addr().Is6() {
-		r.protocol, r.body = unix.IPPROTO_ICMPV6, []byte{1, 4, 7: 0}
+		r.protocol = unix.IPPROTO_ICMPV6
+		r.body = []byte{1, 4, 7: 0}
 	}
 	p.body = p.body[:udpHeader]
 	r.body = append(r.body, p.encode()...)
@@ -96,7 +102,8 @@ func (p packet) encode() []byte {
 		header = []byte{0x60, 4: size[0], size[1], p.protocol, hopLimit}
 	}
 	b := slices.Concat(header, addresses, p.body)
-	body, pseudoHeader := b[len(b)-len(p.body):], slices.Concat(addresses, size, []byte{0, p.protocol})
+	body := b[len(b)-len(p.body):]
+	pseudoHeader := slices.Concat(addresses, size, []byte{0, p.protocol})
 	field := body[2:4]
 	switch p.protocol {
 	case unix.IPPROTO_TCP:

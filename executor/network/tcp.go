@@ -233,8 +233,10 @@ func watch(conn *net.TCPConn, lost func()) (stop func()) {
 		}
 		retransmits := info.Retransmits > 0 && info.Unacked > 0
 		answered := info.Bytes_acked != acked || info.Last_ack_recv < uint32(probeInterval.Milliseconds())
-		if silent++; !retransmits || answered {
-			silent, acked = 0, info.Bytes_acked
+		silent++
+		if !retransmits || answered {
+			silent = 0
+			acked = info.Bytes_acked
 		}
 		if silent == maxSilent {
 			lost()

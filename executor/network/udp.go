@@ -32,7 +32,8 @@ func (l *Link) handleDatagram(p packet) {
 	u := l.datagrams[p.endpoints]
 	l.mu.Unlock()
 	if u == nil || u.ctx.Err() != nil {
-		if u = l.openUDP(p); u == nil {
+		u = l.openUDP(p)
+		if u == nil {
 			return
 		}
 	}

@@ -61,7 +61,8 @@ func (p *Pool) CheckBase(ctx context.Context, base Base) (version string, _ erro
 
 // warmPoolOf returns the processes for a function that is not an image. Their base stays until release.
 func (p *Pool) warmPoolOf(ctx context.Context, f Function) (_ *warmPool, release func(), err error) {
-	pools, release := p.warmPools, func() {}
+	pools := p.warmPools
+	release = func() {}
 	if f.Base.Name != "" {
 		var b *loadedBase
 		if b, release, err = p.acquireBase(ctx, f.Base); err != nil {
@@ -133,7 +134,8 @@ func (p *Pool) hostBase(ctx context.Context, base Base, b *loadedBase) {
 		b.version, found, err = p.detectIn(ctx, base, img, files)
 	}
 	p.mu.Lock()
-	b.err, b.warmPools = err, p.newWarmPools(found)
+	b.err = err
+	b.warmPools = p.newWarmPools(found)
 	if err != nil && p.bases[base.ID()] == b {
 		delete(p.bases, base.ID())
 	}

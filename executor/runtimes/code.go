@@ -142,7 +142,8 @@ func (p *Pool) unzip(ctx context.Context, f Function, dir string, reserve func(i
 		}
 		parts = append(parts, io.NewSectionReader(code, 0, info.Size()))
 	}
-	own, limits := parts[0], archive.DefaultLimits()
+	own := parts[0]
+	limits := archive.DefaultLimits()
 	limits.Bytes = cmp.Or(p.cfg.MaxCode, archive.MaxBytes)
 	bytes, inodes, err := archive.Measure(own, limits, parts[1:]...)
 	if err != nil {

@@ -159,7 +159,8 @@ func Detect(ctx context.Context, cfg DetectConfig) (Detected, error) {
 		cfg.preferUserPath(ctx)
 	}
 	cfg.tools.id = cfg.tools.stamp()
-	found, errs := make([]*Runtime, len(cfg.Sources)), make([]error, len(cfg.Sources))
+	found := make([]*Runtime, len(cfg.Sources))
+	errs := make([]error, len(cfg.Sources))
 	var probes sync.WaitGroup
 	for i, src := range cfg.Sources {
 		probes.Go(func() {
@@ -389,7 +390,8 @@ var (
 func Select(names []string) (selected []Source, err error) {
 	known := []string{"go", BaseSupport}
 	for _, src := range Sources() {
-		if known = append(known, src.Name); len(names) == 0 || slices.Contains(names, src.Name) {
+		known = append(known, src.Name)
+		if len(names) == 0 || slices.Contains(names, src.Name) {
 			selected = append(selected, src)
 		}
 	}

@@ -23,7 +23,8 @@ func ForImage(runtime string) string { return runtime + "-" + ImageSupport }
 func (c *DetectConfig) detectImages(ctx context.Context, found []Runtime) (images []Runtime, _ error) {
 	for _, rt := range found {
 		if rt.Images {
-			rt.Name, rt.inImage = ForImage(rt.Name), true
+			rt.Name = ForImage(rt.Name)
+			rt.inImage = true
 			images = append(images, rt)
 		}
 	}

@@ -202,12 +202,14 @@ func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 		return nil, err
 	}
 	h := &Host{Code: files.code.Path, Env: s.rt.tools.environment(), release: func() { releaseBase(); files.release() }}
-	writable, mounted := p.writable(f.Runtime), p.cfg.Sandbox.CanMount()
+	writable := p.writable(f.Runtime)
+	mounted := p.cfg.Sandbox.CanMount()
 	if writable || mounted {
 		h.Code = sandbox.TaskDir
 	}
 	if files.sdk != nil {
-		if h.SDK = files.sdk.Path; mounted {
+		h.SDK = files.sdk.Path
+		if mounted {
 			h.SDK = sandbox.RuntimeDir
 		}
 	}
@@ -239,7 +241,11 @@ func (p *Pool) spawn(ctx context.Context, h *Host, s *warmPool, spec sandbox.Spe
 		}
 	}
 	if err == nil {
-		h.Process, h.Conn, h.Stdout, h.Stderr, h.Spawned = b.process, b.conn, b.stdout, b.stderr, time.Since(begun)
+		h.Process = b.process
+		h.Conn = b.conn
+		h.Stdout = b.stdout
+		h.Stderr = b.stderr
+		h.Spawned = time.Since(begun)
 	}
 	return err
 }
@@ -250,7 +256,8 @@ func (p *Pool) processFor(ctx context.Context, s *warmPool, spec sandbox.Spec) (
 	if !p.cfg.Sandbox.CanMount() || spec.Scratch > 0 {
 		return p.start(ctx, s.rt, spec)
 	}
-	if b = s.take(spec.Memory); b == nil {
+	b = s.take(spec.Memory)
+	if b == nil {
 		if b, err = p.start(ctx, s.rt, sandbox.Spec{Memory: spec.Memory}); err != nil {
 			return nil, err
 		}

@@ -103,7 +103,8 @@ func (p *Pool) cache(ctx context.Context, rt *Runtime, f Function, in files, com
 	r := image.Recipe{App: f.App, Key: key, From: []*image.Dir{in.code}}
 	setup := &plugins.Setup{Handler: f.Handler, Code: sandbox.TaskDir, Cache: sandbox.CacheDir, Memory: prepareMemory, Concurrency: 1, Preparing: true}
 	if in.sdk != nil && rt.mustPrepare(f.Handler) { // it is on Java's class path
-		r.From, setup.Env = append(r.From, in.sdk), append(setup.Env, frame.Attribute{Name: frame.EnvProvidedDir, Value: sandbox.RuntimeDir})
+		r.From = append(r.From, in.sdk)
+		setup.Env = append(setup.Env, frame.Attribute{Name: frame.EnvProvidedDir, Value: sandbox.RuntimeDir})
 	} else {
 		in.sdk = nil
 	}
@@ -220,7 +221,8 @@ func seal(dir string) error {
 	}
 	defer root.Close()
 	var strays []string
-	uid, gid := os.Geteuid(), os.Getegid()
+	uid := os.Geteuid()
+	gid := os.Getegid()
 	err = fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err

@@ -64,9 +64,16 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, spec s
 	if b.stderr, theirs[2], err = os.Pipe(); err != nil {
 		return nil, fmt.Errorf("create stderr pipe: %w", err)
 	}
-	spec.Code, spec.Path, spec.Args, spec.Env, spec.DirEnv = rt.Program, rt.Path, rt.Args, plugins.Environment(), plugins.SocketDirKey
-	spec.Files, spec.Stdout, spec.Stderr = []*os.File{theirs[0]}, theirs[1], theirs[2]
-	spec.ReadProc, spec.AwaitsImage = rt.Native, rt.inImage && spec.Image == nil
+	spec.Code = rt.Program
+	spec.Path = rt.Path
+	spec.Args = rt.Args
+	spec.Env = plugins.Environment()
+	spec.DirEnv = plugins.SocketDirKey
+	spec.Files = []*os.File{theirs[0]}
+	spec.Stdout = theirs[1]
+	spec.Stderr = theirs[2]
+	spec.ReadProc = rt.Native
+	spec.AwaitsImage = rt.inImage && spec.Image == nil
 	if rt.HeapFlag != nil && spec.Memory > 0 {
 		spec.Args = slices.Insert(slices.Clone(rt.Args), 1, rt.HeapFlag(spec.Memory))
 	}
@@ -77,7 +84,8 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, spec s
 				return nil, fmt.Errorf("connect the runtime to process 1: %w", err)
 			}
 			copy(theirs[3+2*i:], ends[:])
-			spec.Files, *end = append(spec.Files, ends[0]), ends[1]
+			spec.Files = append(spec.Files, ends[0])
+			*end = ends[1]
 		}
 		spec.Env = append(spec.Env, initproc.Variable+"=1")
 	}
@@ -105,7 +113,9 @@ func DefaultEnvironment() map[string]string {
 	for _, bundle := range []string{"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"} {
 		if _, err := os.Stat(bundle); err == nil {
 			// Node.js and many Python libraries would otherwise trust only their own list.
-			env["SSL_CERT_FILE"], env["REQUESTS_CA_BUNDLE"], env["NODE_OPTIONS"] = bundle, bundle, "--use-openssl-ca"
+			env["SSL_CERT_FILE"] = bundle
+			env["REQUESTS_CA_BUNDLE"] = bundle
+			env["NODE_OPTIONS"] = "--use-openssl-ca"
 			break
 		}
 	}

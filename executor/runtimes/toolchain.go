@@ -63,7 +63,8 @@ func (t toolchain) environment() map[string]string {
 
 // apply gives a process the toolchain.
 func (t toolchain) apply(spec *sandbox.Spec) {
-	spec.Base, spec.ReadPaths = t.base, append(spec.ReadPaths, t.readable...)
+	spec.Base = t.base
+	spec.ReadPaths = append(spec.ReadPaths, t.readable...)
 	spec.Env = append(spec.Env, "LANG=C.UTF-8")
 	for name, value := range t.environment() {
 		spec.Env = append(spec.Env, name+"="+value)

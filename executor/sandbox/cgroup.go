@@ -106,9 +106,11 @@ func (t cgroupTree) create(name string) (*cgroup, error) {
 		// Avoid cgroup.procs: moving a whole process waits for an RCU grace period of
 		// 10 ms or more. The shim is single-threaded, so it can move itself through
 		// tasks.
-		path, flags := filepath.Join(dir, "tasks"), unix.O_WRONLY
+		path := filepath.Join(dir, "tasks")
+		flags := unix.O_WRONLY
 		if c.version == 2 {
-			path, flags = dir, unix.O_PATH|unix.O_DIRECTORY
+			path = dir
+			flags = unix.O_PATH | unix.O_DIRECTORY
 		}
 		f, err := os.OpenFile(path, flags|unix.O_CLOEXEC, 0)
 		if err != nil {
@@ -195,9 +197,11 @@ func (c *cgroup) charged() (int64, error) {
 
 // cache returns the size of the file cache, which excludes files in tmpfs.
 func (c *cgroup) cache() int64 {
-	dir, prefix := c.dirs[""], ""
+	dir := c.dirs[""]
+	prefix := ""
 	if c.version == 1 {
-		dir, prefix = c.dirs["memory"], "total_"
+		dir = c.dirs["memory"]
+		prefix = "total_"
 	}
 	n, _ := readKey(filepath.Join(dir, "memory.stat"), prefix+"inactive_file", prefix+"active_file")
 	return n
@@ -274,7 +278,8 @@ func readKey(path string, keys ...string) (sum int64, _ error) {
 			if err != nil {
 				return 0, err
 			}
-			sum, found = sum+n, found+1
+			sum = sum + n
+			found = found + 1
 		}
 	}
 	if found < len(keys) {

@@ -124,7 +124,8 @@ func parseCgroupMounts(mountinfo, own string) []cgroupMount {
 	var mounts []cgroupMount
 	for line := range strings.Lines(mountinfo) {
 		head, tail, ok := strings.Cut(line, " - ")
-		field, kind := strings.Fields(head), strings.Fields(tail)
+		field := strings.Fields(head)
+		kind := strings.Fields(tail)
 		if !ok || len(field) < 5 || len(kind) < 3 {
 			continue
 		}
@@ -137,7 +138,8 @@ func parseCgroupMounts(mountinfo, own string) []cgroupMount {
 			m.version = 1
 			for _, option := range strings.Split(kind[2], ",") {
 				if option == "cpuset" || slices.Contains(v1Controllers, option) {
-					m.controllers, key = append(m.controllers, option), option
+					m.controllers = append(m.controllers, option)
+					key = option
 				}
 			}
 		}

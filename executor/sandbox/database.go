@@ -27,7 +27,8 @@ var databaseName = sync.OnceValue(func() *regexp.Regexp {
 // or "". It looks at the open files and, if the instance has a root of its own, at the usual
 // places for data and the volumes. workDir adds the working directories to those.
 func (p *Process) WrittenDatabase(since time.Time, workDir bool, volumes ...string) string {
-	pids, left := p.living(), maxExamined
+	pids := p.living()
+	left := maxExamined
 	dirs := []string{"tmp", "data"}
 	for _, volume := range volumes {
 		dirs = append(dirs, path.Join("/", volume)[1:])

@@ -67,7 +67,8 @@ func placementOf(path string) placement {
 // the controllers. Several daemons may call it at once, also within one process.
 func claimCgroup(m cgroupMount) (string, error) {
 	p := placementOf(filepath.Join("/", strings.TrimPrefix(m.dir, m.root)))
-	base, unit := filepath.Join(m.root, p.base), filepath.Join(m.root, p.unit)
+	base := filepath.Join(m.root, p.base)
+	unit := filepath.Join(m.root, p.unit)
 	if err := unix.Access(base, unix.W_OK); err != nil {
 		return "", &os.PathError{Op: "create a cgroup in", Path: base, Err: err}
 	}
@@ -90,7 +91,8 @@ func claimCgroup(m cgroupMount) (string, error) {
 		if err != nil {
 			return "", notDelegated(err)
 		}
-		base, unit = scope, scope
+		base = scope
+		unit = scope
 	}
 	return base, handDown(unit, base)
 }

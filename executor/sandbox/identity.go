@@ -24,7 +24,8 @@ var identityFiles = []string{"passwd", "group", "hostname", "hosts", "resolv.con
 
 // writeIdentity adds the steps that create the identityFiles.
 func (p *plan) writeIdentity() {
-	s, content := p.script, p.identity()
+	s := p.script
+	content := p.identity()
 	s.mountTmpfs(identityDir, "mode=755")
 	for _, name := range identityFiles {
 		s.writeFile(identityDir+"/"+name, 0o444, content[name])
@@ -34,9 +35,11 @@ func (p *plan) writeIdentity() {
 
 // identity returns the content of the identityFiles.
 func (p *plan) identity() map[string]string {
-	uid, gid := int(p.uid), int(p.uid)
+	uid := int(p.uid)
+	gid := int(p.uid)
 	if !p.mode.uids {
-		uid, gid = os.Getuid(), os.Getgid()
+		uid = os.Getuid()
+		gid = os.Getgid()
 	}
 	var id [16]byte
 	_, _ = rand.Read(id[:]) // never fails

@@ -174,7 +174,8 @@ func (p *plan) enterImage() {
 	s.mkdirs("", []string{root, workDir, empty})
 	for i, st := range p.spec.Image.directories(dirs) {
 		s.sys("make "+dirs[i], unix.SYS_MKDIRAT, atCWD, s.str(upperDir+dirs[i]), 0o755)
-		if own(dirs[i], st.Uid, st.Gid); st.Mode&0o7777 != 0o755 {
+		own(dirs[i], st.Uid, st.Gid)
+		if st.Mode&0o7777 != 0o755 {
 			s.sys("set the mode of "+dirs[i], unix.SYS_FCHMODAT, atCWD, s.str(upperDir+dirs[i]), uintptr(st.Mode&0o7777))
 		}
 	}
@@ -202,7 +203,8 @@ func (image *Image) directories(dirs []string) []unix.Stat_t {
 	found := make([]unix.Stat_t, len(dirs))
 	layersOf := map[string][]string{} // those in which a path is a directory, so no symlink is followed
 	for i, dir := range dirs {
-		if found[i].Mode = 0o755; dir == "/tmp" || dir == "/var/tmp" {
+		found[i].Mode = 0o755
+		if dir == "/tmp" || dir == "/var/tmp" {
 			found[i].Mode = 0o1777
 		}
 		layers := image.Layers
@@ -216,7 +218,8 @@ func (image *Image) directories(dirs []string) []unix.Stat_t {
 			} else if st.Mode&unix.S_IFMT != unix.S_IFDIR {
 				break // it hides the layers below
 			}
-			if layersOf[dir] = append(layersOf[dir], layer); len(layersOf[dir]) == 1 {
+			layersOf[dir] = append(layersOf[dir], layer)
+			if len(layersOf[dir]) == 1 {
 				found[i] = st
 			}
 		}

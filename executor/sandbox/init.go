@@ -36,7 +36,8 @@ func (p *plan) forkInit() (children func()) {
 // keepSocket replaces the daemon's socket with the runtime's, so that failures are reported there.
 // It closes the other descriptors, and starts a session.
 func (p *plan) keepSocket(descriptor int) {
-	s, socket := p.script, uintptr(p.report)
+	s := p.script
+	socket := uintptr(p.report)
 	s.sys("keep the runtime's socket", unix.SYS_DUP3, uintptr(descriptor), socket, unix.O_CLOEXEC)
 	s.sys("close the first descriptors", unix.SYS_CLOSE_RANGE, 3, socket-1, 0)
 	s.sys("close the last descriptors", unix.SYS_CLOSE_RANGE, socket+1, 1<<32-1, 0)
@@ -70,7 +71,8 @@ func (p *plan) prepareInit(exit label) {
 
 // spawn adds the steps of the spawner.
 func (p *plan) spawn(exit label) {
-	s, socket := p.script, uintptr(p.report)
+	s := p.script
+	socket := uintptr(p.report)
 	const first, second = 3, 4 // the lowest free descriptors, because the runtime's files lie below the socket
 	p.keepSocket(p.add(p.spec.Spawner))
 	s.sys("open process 1", unix.SYS_PIDFD_OPEN, initproc.Pid, 0)
@@ -82,7 +84,8 @@ func (p *plan) spawn(exit label) {
 	s.sys("join process 1", unix.SYS_SETNS, first, namespaces)
 	p.confineInImage()
 
-	reply, space := s.put(make([]byte, initproc.ReportSize)), unix.CmsgSpace(2*4)
+	reply := s.put(make([]byte, initproc.ReportSize))
+	space := unix.CmsgSpace(2 * 4)
 	iov := s.words(uint64(reply), initproc.ReportSize)
 	message := s.words(0, 0, uint64(iov), 1, uint64(s.put(make([]byte, space))), uint64(space), 0) // struct msghdr
 	again := s.next()
@@ -91,7 +94,8 @@ func (p *plan) spawn(exit label) {
 	s.sys("fork for the runtime", unix.SYS_CLONE, unix.CLONE_PARENT|unix.CLONE_PARENT_SETTID|uintptr(unix.SIGCHLD), 0, reply, 0, 0).optional = true
 	fork := len(s.steps) - 1
 	sent := s.sys("report the pid", unix.SYS_WRITE, socket, reply, initproc.ReportSize)
-	sent.want, sent.target = initproc.ReportSize, again
+	sent.want = initproc.ReportSize
+	sent.target = again
 	s.sys("exit", unix.SYS_EXIT_GROUP, 0)
 
 	s.steps[fork].target = s.next()
@@ -115,7 +119,8 @@ func (p *plan) confineInImage() {
 
 // execRequest adds the steps that read an [initproc.Program] and execute it.
 func (p *plan) execRequest() {
-	s, socket := p.script, uintptr(p.report)
+	s := p.script
+	socket := uintptr(p.report)
 	calls := []uintptr{unix.SYS_SETGROUPS, unix.SYS_SETGID, unix.SYS_SETUID, unix.SYS_CHDIR, unix.SYS_EXECVE}
 	first := s.next() + label(len(calls)) + 1
 	for i := range calls {

@@ -336,7 +336,8 @@ func netnsIsEmpty() bool {
 
 // noSockets reports whether sockstat shows no sockets in use and none in TIME_WAIT.
 func noSockets(sockstat string) bool {
-	used, waiting := false, false
+	used := false
+	waiting := false
 	for line := range strings.Lines(sockstat) {
 		fields := strings.Fields(line)
 		for i := 1; i+1 < len(fields); i += 2 {

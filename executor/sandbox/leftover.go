@@ -62,7 +62,8 @@ const sharedMemory = "/dev/shm"
 // tmpfs: writes then count against the function's limit, so it can exhaust neither the
 // daemon's disk nor the node's memory.
 func (s *Sandbox) makeRunDir(shim []byte) error {
-	dir, temp := filepath.Join(s.cfg.DataDir, "run"), ""
+	dir := filepath.Join(s.cfg.DataDir, "run")
+	temp := ""
 	// A Unix socket path is limited to 107 bytes, of which go-plugin's names and ours
 	// take 30. Also, without a mount namespace, other users cannot traverse the data
 	// directory.
@@ -351,7 +352,8 @@ func killProcesses(match func(pid int) bool) (ended bool) {
 			pid, err := strconv.Atoi(entry.Name())
 			otherProcess := err == nil && pid != os.Getpid()
 			if otherProcess && match(pid) && killIf(pid, match) {
-				found, ended = true, true
+				found = true
+				ended = true
 			}
 		}
 		if !found || time.Now().After(deadline) {

@@ -99,7 +99,8 @@ func (p *Process) Mount(mounts ...Mount) error {
 // latePlan returns a plan for adding spec's overlay to the running instance.
 func (p *Process) latePlan(spec *Spec) *plan {
 	p.mu.Lock()
-	spec.TmpSize, p.layer = p.tmpSize, spec.layered()
+	p.layer = spec.layered()
+	spec.TmpSize = p.tmpSize
 	p.mu.Unlock()
 	pl := p.sandbox.planFor(p.jail, spec)
 	pl.script = newLocalScript()

@@ -37,7 +37,8 @@ func (p *plan) closeUpper() {
 }
 
 func (p *plan) mountOverlay(lower, target string) {
-	s, options := p.script, "lowerdir="+lower+",upperdir="+upperDir+",workdir="+workDir
+	s := p.script
+	options := "lowerdir=" + lower + ",upperdir=" + upperDir + ",workdir=" + workDir
 	if !p.mode.uids {
 		options += ",userxattr"
 	}
@@ -57,7 +58,8 @@ func (spec *Spec) layered() string {
 
 // addLayer adds the steps that cover the Writable mount, if there is one, with an overlay.
 func (p *plan) addLayer() {
-	s, target := p.script, p.spec.layered()
+	s := p.script
+	target := p.spec.layered()
 	if target != "" {
 		p.openUpper()
 		s.mkdirs("", []string{upperDir, workDir})
@@ -119,7 +121,8 @@ func (s *Sandbox) newOwnerMap(slot uint32) (*os.File, error) {
 	defer never.Close()
 	var pid int
 	attr := &syscall.ProcAttr{Files: []uintptr{script.Fd()}, Sys: &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWUSER, Pdeathsig: unix.SIGKILL}}
-	if s.launch.do(func() { pid, err = syscall.ForkExec(s.shimPath(), []string{shimFile}, attr) }); err != nil {
+	s.launch.do(func() { pid, err = syscall.ForkExec(s.shimPath(), []string{shimFile}, attr) })
+	if err != nil {
 		return nil, os.NewSyscallError("fork", err)
 	}
 	defer func() {

@@ -84,7 +84,8 @@ func (p *plan) awaitExec() {
 	at := len(s.steps) - 1
 	s.sys("read exec script", unix.SYS_READ, nextDescriptor, execScriptBase, scriptSize/2)
 	follow := s.sys("run exec script", unix.SYS_GETPID)
-	follow.want, follow.jump = 2, execScriptBase+scriptHeader // this process is always pid 2
+	follow.want = 2 // this process is always pid 2
+	follow.jump = execScriptBase + scriptHeader
 	s.steps[at].target = s.next()
 	s.sys("exit", unix.SYS_EXIT_GROUP, 0)
 }

@@ -75,7 +75,8 @@ func (p *plan) close() {
 // instance's files, the code, and then those used only for setup.
 func (p *plan) descriptors(null, report, exit *os.File) error {
 	p.files = make([]*os.File, 3, 16+len(p.spec.Files)) // Sandbox.fork fills in 0
-	p.files[1], p.files[2] = cmp.Or(p.spec.Stdout, null), cmp.Or(p.spec.Stderr, null)
+	p.files[1] = cmp.Or(p.spec.Stdout, null)
+	p.files[2] = cmp.Or(p.spec.Stderr, null)
 	p.files = append(p.files, p.spec.Files...)
 	p.first = len(p.files)
 	if p.spec.Code != nil {
@@ -243,7 +244,8 @@ func (p *plan) fork() error {
 	reap.want = 2 // the first child is always pid 2
 	reaped := len(s.steps) - 1
 	again := s.sys("continue reaping", unix.SYS_GETPID)
-	again.want, again.target = 1, wait // always true: an unconditional jump
+	again.want = 1 // always true: an unconditional jump
+	again.target = wait
 	s.steps[reaped].target = s.next()
 	s.sys("report exit status", unix.SYS_WRITE, 0, status, 4).optional = true
 	s.sys("exit", unix.SYS_EXIT_GROUP, 0)

@@ -64,7 +64,8 @@ func (p *Process) unenforced(now time.Time) (int64, error) {
 
 // enforceLimit measures the instance if that is due, and kills it if it exceeds its limit.
 func (p *Process) enforceLimit() {
-	limit, now := p.limit.Load(), time.Now()
+	limit := p.limit.Load()
+	now := time.Now()
 	if limit == 0 || now.Sub(p.poll.at) < p.poll.rest {
 		return
 	}
@@ -84,7 +85,8 @@ func (p *Process) enforceLimit() {
 	}
 	p.mu.Lock()
 	if !p.reaped {
-		p.state.OOM, p.state.Unmeasurable = used > limit, err
+		p.state.OOM = used > limit
+		p.state.Unmeasurable = err
 	}
 	p.mu.Unlock()
 	p.kill()

@@ -142,7 +142,8 @@ func (s *Sandbox) chooseMode(modes []mode, shim []byte) error {
 		}
 		err := s.detect(try)
 		if err != nil && !isShortage(err) && m.ownNetwork() {
-			m.hostNetwork, s.networkProblem = true, err.Error()
+			m.hostNetwork = true
+			s.networkProblem = err.Error()
 			err = s.detect(try)
 		}
 		if err == nil {
@@ -152,7 +153,8 @@ func (s *Sandbox) chooseMode(modes []mode, shim []byte) error {
 		if err = fmt.Errorf("%s: %w", m.name, err); isShortage(err) {
 			return err
 		}
-		s.networkProblem, failed = "", append(failed, err)
+		s.networkProblem = ""
+		failed = append(failed, err)
 	}
 	return errors.Join(ErrUnsupported, errors.Join(failed...))
 }
@@ -204,7 +206,8 @@ func (s *Sandbox) tryMode(m mode, shim []byte) error {
 		if err := s.tree.copySys(sys); err != nil {
 			return err
 		}
-		s.layout.overrides, s.layout.cpuset = append(s.layout.overrides, [2]string{sys, "/sys"}), s.tree.cpuset
+		s.layout.overrides = append(s.layout.overrides, [2]string{sys, "/sys"})
+		s.layout.cpuset = s.tree.cpuset
 	}
 	scratch := filepath.Join(s.runDir, rootDir)
 	launch, err := startLauncher(func() error {
@@ -357,7 +360,8 @@ func (s *Sandbox) startIn(b *jail, spec *Spec, probe bool) (_ *Process, err erro
 	}
 	pl := s.planFor(b, spec)
 	defer pl.close()
-	if p.tmpSize = spec.TmpSize; spec.Scratch == 0 {
+	p.tmpSize = spec.TmpSize
+	if spec.Scratch == 0 {
 		p.layer = spec.layered()
 	} else if pl.disk, err = p.openScratch(spec.Scratch); err != nil {
 		return nil, err

@@ -101,7 +101,8 @@ func attachLoop(file *os.File) (*os.File, error) {
 		if err = unix.IoctlLoopConfigure(int(device.Fd()), &config); err == nil {
 			return device, nil
 		}
-		if _ = device.Close(); !errors.Is(err, unix.EBUSY) {
+		_ = device.Close()
+		if !errors.Is(err, unix.EBUSY) {
 			return nil, err
 		}
 	}
@@ -135,7 +136,8 @@ func mountExt4(device string) (*os.File, error) {
 
 // mountScratch adds the steps that put /tmp on the scratch disk, and provide overlayDir.
 func (p *plan) mountScratch() {
-	s, disk := p.script, overlayDir
+	s := p.script
+	disk := overlayDir
 	s.mkdirs("", []string{disk})
 	s.moveMount("mount scratch disk", p.add(p.disk), disk)
 	s.mkdirs(disk, []string{"/tmp"})

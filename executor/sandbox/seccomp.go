@@ -84,7 +84,8 @@ func filterProgram(pretended ...uint32) []unix.SockFilter {
 			n++
 		}
 		above := unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JGT | unix.BPF_K, K: calls[n-1], Jt: 2}
-		program, calls = append(program, above, unless(unix.BPF_JGE, calls[0]), allow), calls[n:]
+		program = append(program, above, unless(unix.BPF_JGE, calls[0]), allow)
+		calls = calls[n:]
 	}
 	for _, nr := range refusedCalls {
 		program = append(program, unless(unix.BPF_JEQ, nr), ret(unix.EPERM))

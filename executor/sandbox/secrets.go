@@ -27,7 +27,8 @@ func (s *Sandbox) StageSecrets(files map[string][]byte) (_ Mount, release func()
 	if err != nil {
 		return Mount{}, nil, fmt.Errorf("write secret files: %w", err)
 	}
-	dir, release := filepath.Join(parent, "files"), func() { _ = filetree.Remove(parent) } // otherwise the next daemon does
+	dir := filepath.Join(parent, "files")
+	release = func() { _ = filetree.Remove(parent) } // otherwise the next daemon does
 	err = errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o755))
 	for name, content := range files {
 		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), content, 0o400))

@@ -69,7 +69,8 @@ func (p *Process) fileBytes(pids []int, now time.Time) (int64, error) {
 	var tmp, st unix.Stat_t
 	var space unix.Statfs_t
 	for _, dir := range []string{p.layer, sharedMemory} { // an overlay reports on its upper file system
-		path, private := fmt.Sprintf("/proc/%d/root%s", p.pid, dir), dir != "" && p.sandbox.mode.namespaces
+		path := fmt.Sprintf("/proc/%d/root%s", p.pid, dir)
+		private := dir != "" && p.sandbox.mode.namespaces
 		if private && unix.Stat(path, &tmp) == nil && unix.Statfs(path, &space) == nil {
 			const inodeSize = 1 << 10
 			sum += int64(space.Blocks-space.Bfree)*space.Bsize + int64(space.Files-space.Ffree)*inodeSize
@@ -85,11 +86,13 @@ func (p *Process) fileBytes(pids []int, now time.Time) (int64, error) {
 				sum += st.Blocks * 512
 			}
 		}
-		if left -= len(open); left < 0 {
+		left -= len(open)
+		if left < 0 {
 			break
 		}
 	}
-	p.files, p.filesDue = sum, now.Add(time.Duration(maxFiles-left)*restPerFile)
+	p.files = sum
+	p.filesDue = now.Add(time.Duration(maxFiles-left) * restPerFile)
 	return sum, nil
 }
 
@@ -104,7 +107,8 @@ func dirBytes(parent int, name string, left *int, depth int) (sum int64, _ error
 	dir := os.NewFile(uintptr(fd), name)
 	defer dir.Close()
 	names, _ := dir.Readdirnames(*left + 1) // a deleted directory is empty
-	if *left -= len(names); *left < 0 || depth > maxDepth {
+	*left -= len(names)
+	if *left < 0 || depth > maxDepth {
 		return 0, fmt.Errorf("more than %d files or %d levels", maxFiles, maxDepth)
 	}
 	for _, name := range names {
@@ -169,7 +173,8 @@ func (p *Process) Usage() Usage {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if peak > p.peakCharged {
-		p.peakCharged, p.peakUsed = peak, max(p.peakUsed, peak-c.cache())
+		p.peakCharged = peak
+		p.peakUsed = max(p.peakUsed, peak-c.cache())
 	}
 	return Usage{Peak: p.peakUsed, CPU: cpu}
 }

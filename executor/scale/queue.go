@@ -86,7 +86,8 @@ func (q *Queue) Arrivals() float64 {
 
 // Observe updates the limit. Call it at each Interval while calls wait or the version is overloaded.
 func (q *Queue) Observe(now time.Time, s Sample) {
-	unfinished, waited := s.Queued+s.Running, s.Oldest
+	unfinished := s.Queued + s.Running
+	waited := s.Oldest
 	elapsed := now.Sub(q.since)
 	if elapsed < max(period, s.Call) {
 		return
@@ -96,15 +97,19 @@ func (q *Queue) Observe(now time.Time, s Sample) {
 	q.constant = max(change, -change) <= 1 && !crowded
 	switch step := q.mark/8 + 1; {
 	case waited < Target:
-		q.rises, q.unbounded = 0, false
+		q.rises = 0
+		q.unbounded = false
 	case unfinished > q.mark+step:
-		q.rises, q.mark = q.rises+1, unfinished
+		q.rises = q.rises + 1
+		q.mark = unfinished
 	case unfinished < q.mark-step:
-		q.rises, q.mark = max(q.rises-1, 0), unfinished
+		q.rises = max(q.rises-1, 0)
+		q.mark = unfinished
 	}
 	scalingOut := s.Starting > 0 && s.Queued < awaitingStarts
 	keepingUp := change <= 1 && !crowded
-	if q.behind++; q.served == 0 || keepingUp || scalingOut {
+	q.behind++
+	if q.served == 0 || keepingUp || scalingOut {
 		q.behind = 0
 	}
 	lastingCrowd := crowded && q.behind >= 3
@@ -118,5 +123,8 @@ func (q *Queue) Observe(now time.Time, s Sample) {
 		q.limit = max(int(Target*time.Duration(q.served)/elapsed), 1)
 	}
 	q.arrivals = float64(q.arrived) / elapsed.Seconds()
-	q.since, q.previous, q.served, q.arrived = now, unfinished, 0, 0
+	q.since = now
+	q.previous = unfinished
+	q.served = 0
+	q.arrived = 0
 }

@@ -55,7 +55,8 @@ func NewWindow(concurrency int) Window {
 // Follow spares a new instance the search for a size that another of its version has found.
 func (w *Window) Follow(other *Window) {
 	if !other.computing() {
-		w.size, w.fixedUntil = min(other.size, w.ceiling, maxStep), other.fixedUntil
+		w.size = min(other.size, w.ceiling, maxStep)
+		w.fixedUntil = other.fixedUntil
 	}
 }
 
@@ -84,7 +85,8 @@ func (w *Window) Emptied() { w.emptied = !w.short }
 
 // Hold fixes the window at the given size for a while, because the instance has refused a further call.
 func (w *Window) Hold(now time.Time, size int) {
-	w.size, w.fixedUntil = max(min(size, w.size), 1), now.Add(maxHold)
+	w.size = max(min(size, w.size), 1)
+	w.fixedUntil = now.Add(maxHold)
 }
 
 // Observe adapts the window to a sample.
@@ -94,7 +96,8 @@ func (w *Window) Observe(now time.Time, in Instance, cpu CPU) {
 		in.Read = 0
 	}
 	// An instance that lags but makes progress is only busy. If it neither does that nor computes, it is blocked.
-	lags, silent := in.Lag >= MaxLag, min(in.Lag, now.Sub(w.lastProgress))
+	lags := in.Lag >= MaxLag
+	silent := min(in.Lag, now.Sub(w.lastProgress))
 	waits := in.Runnable == 0
 	blocked := silent >= MaxLag && waits
 	short := in.Memory >= shortOfMemory
@@ -139,7 +142,9 @@ func (w *Window) record(now time.Time, in Instance, cpu CPU) {
 	if in.Running < w.Limit() || elapsed > period {
 		w.lastFree = now
 	}
-	w.at, w.running, w.read = now, in.Running, in.Read
+	w.at = now
+	w.running = in.Running
+	w.read = in.Read
 }
 
 // next returns the size that follows a sample.

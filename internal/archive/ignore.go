@@ -58,10 +58,12 @@ func parsePatterns(lines []string) (patterns, error) {
 		}
 		var p pattern
 		if rest, ok := strings.CutPrefix(text, "!"); ok {
-			p.negated, text = true, rest
+			p.negated = true
+			text = rest
 		}
 		if rest, ok := strings.CutSuffix(text, "/"); ok {
-			p.dirOnly, text = true, rest
+			p.dirOnly = true
+			text = rest
 		}
 		rest, anchored := strings.CutPrefix(text, "/")
 		if rest == "" {

@@ -124,7 +124,8 @@ func checkLink(links map[string]string, name string) error {
 			at = append(at, part)
 			continue
 		}
-		if hops++; hops > maxHops {
+		hops++
+		if hops > maxHops {
 			return refuse(name, "is a circular link")
 		}
 		if strings.HasPrefix(target, "/") {

@@ -145,7 +145,8 @@ func describe(root fs.FS, name string, d fs.DirEntry) (File, error) {
 	}
 	switch mode := info.Mode(); mode.Type() {
 	case 0:
-		e.Size, e.Exec = info.Size(), mode&0o111 != 0
+		e.Size = info.Size()
+		e.Exec = mode&0o111 != 0
 		return e, nil
 	case fs.ModeSymlink:
 		e.Link, err = fs.ReadLink(root, name)

@@ -33,11 +33,13 @@ type tally struct {
 
 // add counts an entry, and those of its directories that the previous entry did not have.
 func (t *tally) add(name string, size uint64) {
-	parts, shared := strings.Split(path.Clean("/" + name)[1:], "/"), 0
+	parts := strings.Split(path.Clean("/" + name)[1:], "/")
+	shared := 0
 	for shared < min(len(parts)-1, len(t.previous)) && parts[shared] == t.previous[shared] {
 		shared++
 	}
-	if t.previous = parts; t.bytes <= t.limit {
+	t.previous = parts
+	if t.bytes <= t.limit {
 		t.bytes += min(size, t.limit) + uint64(len(parts)-shared)*entryBytes
 	}
 }

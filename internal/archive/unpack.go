@@ -130,7 +130,8 @@ func (b *boundedReader) ReadAt(p []byte, at int64) (int, error) {
 	n, err := b.r.ReadAt(p, at)
 	if !b.open {
 		b.left -= int64(len(p))
-		if b.records -= bytes.Count(p[:n], []byte("PK\x01\x02")); b.exceeded() {
+		b.records -= bytes.Count(p[:n], []byte("PK\x01\x02"))
+		if b.exceeded() {
 			return 0, errdefs.ErrTooLarge
 		}
 	}
@@ -143,7 +144,8 @@ func newPlan(zr *zip.Reader, limits Limits) (*plan, error) {
 	if err := limits.check(len(zr.File), 0); err != nil {
 		return nil, fmt.Errorf("the archive has %w", err)
 	}
-	dirs, taken := map[string]bool{".": true}, map[string]bool{}
+	dirs := map[string]bool{".": true}
+	taken := map[string]bool{}
 	for _, f := range zr.File {
 		if err := limits.check(len(dirs)-1, 0); err != nil { // one name can imply hundreds
 			return nil, fmt.Errorf("the archive has at least %w", err)
@@ -165,7 +167,8 @@ func newPlan(zr *zip.Reader, limits Limits) (*plan, error) {
 		}
 		taken[name] = true
 		addDir(dirs, path.Dir(name))
-		if p.bytes += int64(f.UncompressedSize64); f.UncompressedSize64 > uint64(limits.Bytes) || p.bytes > limits.Bytes {
+		p.bytes += int64(f.UncompressedSize64)
+		if f.UncompressedSize64 > uint64(limits.Bytes) || p.bytes > limits.Bytes {
 			return nil, fmt.Errorf("the archive has more than %s unpacked: %w", mebibytes(limits.Bytes), errdefs.ErrTooLarge)
 		}
 		if mode.Type() == fs.ModeSymlink {
@@ -295,7 +298,8 @@ func (f plannedFile) write(ctx context.Context, root *os.Root, left *int64, buff
 			return err
 		}
 		n, err := in.Read(buffer)
-		if *left -= int64(n); *left < 0 {
+		*left -= int64(n)
+		if *left < 0 {
 			return errdefs.ErrTooLarge
 		}
 		if _, err := out.Write(buffer[:n]); err != nil {

@@ -15,10 +15,12 @@ const (
 
 // New returns the ARN of a service's resource.
 func New(service, resource string) string {
-	region, account := Region, Account
+	region := Region
+	account := Account
 	switch service {
 	case "s3":
-		region, account = "", ""
+		region = ""
+		account = ""
 	case "iam", "sts":
 		region = ""
 	}
@@ -59,11 +61,14 @@ func ParseFunction(text string) (app, name, qualifier string, _ error) {
 		if len(parts) < 7 || parts[2] != "lambda" || parts[5] != "function" {
 			return bad()
 		}
-		account, parts = parts[4], parts[6:]
+		account = parts[4]
+		parts = parts[6:]
 	case len(parts) >= 3 && parts[1] == "function":
-		account, parts = parts[0], parts[2:]
+		account = parts[0]
+		parts = parts[2:]
 	case len(parts) >= 2 && IsAccount(parts[0]):
-		account, parts = parts[0], parts[1:]
+		account = parts[0]
+		parts = parts[1:]
 	}
 	if len(parts) > 2 || parts[0] == "" {
 		return bad()

@@ -35,7 +35,8 @@ func Delay(initial, limit time.Duration, n int) time.Duration {
 
 // Exponential returns initial doubled n times, capped at limit. It never overflows.
 func Exponential(initial, limit time.Duration, n int) time.Duration {
-	if n = max(n, 0); initial > limit>>n {
+	n = max(n, 0)
+	if initial > limit>>n {
 		return limit
 	}
 	return initial << n

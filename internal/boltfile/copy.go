@@ -22,7 +22,8 @@ const (
 // data in free pages. Walk must have succeeded. Unlike bbolt.Compact, Copy needs no disk space:
 // it keeps the pages in order and only renumbers them.
 func (v *Verifier) Copy(to io.Writer, size int64) error {
-	numbers, used := make([]uint64, v.pages), uint64(metaPages)
+	numbers := make([]uint64, v.pages)
+	used := uint64(metaPages)
 	for id, seen := range v.seen {
 		if seen {
 			numbers[id] = used
@@ -65,10 +66,12 @@ type commit struct{ txid, root, pages, freelist uint64 }
 
 // newMeta returns a commit's meta page.
 func (v *Verifier) newMeta(c commit) []byte {
-	page, order := make([]byte, v.pageSize), binary.NativeEndian
+	page := make([]byte, v.pageSize)
+	order := binary.NativeEndian
 	copy(page, v.meta)
 	order.PutUint64(page, c.txid%metaPages)
-	meta, sum := page[pageHeader:], fnv.New64a()
+	meta := page[pageHeader:]
+	sum := fnv.New64a()
 	order.PutUint64(meta[16:], c.root)
 	order.PutUint64(meta[32:], c.freelist)
 	order.PutUint64(meta[40:], c.pages)

@@ -151,7 +151,8 @@ func (o *outline) sumInBucket(page []byte) (sum uint64, ok bool) {
 }
 
 func (o *outline) addChildren(page []byte) (location uint64, ok bool) {
-	offset, count := uint64(len(o.children)), u16(page[10:])
+	offset := uint64(len(o.children))
+	count := u16(page[10:])
 	if len(o.children) > maxChildrenPerPage*len(o.pages) {
 		return 0, false
 	}

@@ -129,13 +129,17 @@ func (v *Verifier) readMeta() error {
 		if err := v.read(page, id); err != nil {
 			return err
 		}
-		meta, sum := page[pageHeader:], fnv.New64a()
+		meta := page[pageHeader:]
+		sum := fnv.New64a()
 		_, _ = sum.Write(meta[:metaSize-8])
 		if u64(page) != id || u16(page[8:]) != metaPage || sum.Sum64() != u64(meta[metaSize-8:]) {
 			return v.invalid(id, "checksum")
 		}
 		if txid := u64(meta[48:]); txid >= newest {
-			newest, v.pageSize, v.root, v.pages = txid, u32(meta[8:]), u64(meta[16:]), u64(meta[40:])
+			newest = txid
+			v.pageSize = u32(meta[8:])
+			v.root = u64(meta[16:])
+			v.pages = u64(meta[40:])
 			v.meta = page
 		}
 	}
@@ -149,7 +153,8 @@ func (v *Verifier) readMeta() error {
 // Walk checks that the pages form a sorted tree, so that a search finds exactly the keys
 // that visit receives. visit may be nil.
 func (v *Verifier) Walk(visit Visitor) error {
-	v.visit, v.seen = visit, make([]bool, v.pages)
+	v.visit = visit
+	v.seen = make([]bool, v.pages)
 	return v.walk(v.root, subtree{})
 }
 
@@ -211,12 +216,14 @@ func (v *Verifier) readPage(buffer []byte, id uint64) ([]byte, error) {
 
 // walkElements checks a page, or a small bucket that is stored inline in page id.
 func (v *Verifier) walkElements(id uint64, page []byte, in subtree) error {
-	kind, count := u16(page[8:]), u16(page[10:])
+	kind := u16(page[8:])
+	count := u16(page[10:])
 	if kind != leafPage && (kind != branchPage || count == 0) {
 		return v.invalid(id, "header")
 	}
 	for i := range count {
-		e, limit := element(page, i), in.limit
+		e := element(page, i)
+		limit := in.limit
 		if i+1 < count {
 			limit = element(page, i+1).key
 		}
@@ -266,12 +273,18 @@ func element(page []byte, i uint64) (e pageElement) {
 	var key, keySize, valueSize uint64
 	b := page[at:]
 	if u16(page[8:]) == branchPage {
-		key, keySize, e.child = u32(b), u32(b[4:]), u64(b[8:])
+		key = u32(b)
+		keySize = u32(b[4:])
+		e.child = u64(b[8:])
 	} else {
-		e.flags, key, keySize, valueSize = u32(b), u32(b[4:]), u32(b[8:]), u32(b[12:])
+		e.flags = u32(b)
+		key = u32(b[4:])
+		keySize = u32(b[8:])
+		valueSize = u32(b[12:])
 	}
 	if value := key + keySize; value+valueSize <= uint64(len(b)) {
-		e.key, e.value = b[key:value], b[value:value+valueSize]
+		e.key = b[key:value]
+		e.value = b[value : value+valueSize]
 	}
 	return e
 }

@@ -153,7 +153,8 @@ func (b *Budget) take(s Share, n int64) error {
 		return nil
 	}
 	b.mu.Lock()
-	held, free := b.shares[s], b.limit-b.used
+	held := b.shares[s]
+	free := b.limit - b.used
 	if s.Kind.anonymous() {
 		// Requests always leave room for connections, because a caller needs one to show its token.
 		connections := min(max(b.connections, b.limit/16), b.limit/4)
@@ -193,7 +194,8 @@ func (b *Budget) addLocked(s Share, n int64) {
 	if s.Kind.anonymous() {
 		b.anonymous += n
 	}
-	if b.shares[s] += n; b.shares[s] == 0 {
+	b.shares[s] += n
+	if b.shares[s] == 0 {
 		delete(b.shares, s)
 	}
 }

@@ -131,7 +131,8 @@ func (h *Hold) Release() {
 // ReadAll is like [io.ReadAll], but reserves its buffer as it grows. The reservation
 // includes room for one decoded copy.
 func ReadAll(ctx context.Context, r io.Reader) ([]byte, error) {
-	hold, buf := From(ctx), make([]byte, 0, 1<<10)
+	hold := From(ctx)
+	buf := make([]byte, 0, 1<<10)
 	for {
 		if len(buf) == cap(buf) {
 			if err := hold.Take(2 * int64(len(buf))); err != nil {
@@ -140,7 +141,8 @@ func ReadAll(ctx context.Context, r io.Reader) ([]byte, error) {
 			buf = append(make([]byte, 0, 2*len(buf)), buf...)
 		}
 		n, err := r.Read(buf[len(buf):cap(buf)])
-		if buf = buf[:len(buf)+n]; errors.Is(err, io.EOF) {
+		buf = buf[:len(buf)+n]
+		if errors.Is(err, io.EOF) {
 			return buf, nil
 		} else if err != nil {
 			return nil, err

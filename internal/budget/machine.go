@@ -16,7 +16,8 @@ const fallbackMemory = 4 << 30
 // Memory returns the memory that this process may use: the machine's, or the lowest
 // limit of its cgroup and that cgroup's ancestors. root is the root file system.
 func Memory(root fs.FS) int64 {
-	memory, kib := int64(fallbackMemory), int64(0)
+	memory := int64(fallbackMemory)
+	kib := int64(0)
 	if _, err := fmt.Sscanf(read(root, "proc/meminfo"), "MemTotal: %d", &kib); err == nil {
 		memory = kib << 10
 	}

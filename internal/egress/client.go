@@ -149,7 +149,8 @@ func (c *Client) Dial(ctx context.Context, address string, rules netpolicy.Polic
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrForbidden, err)
 	}
-	host, rules.Allow = strings.ToLower(strings.TrimSuffix(host, ".")), netpolicy.List{netpolicy.Internet, address}
+	host = strings.ToLower(strings.TrimSuffix(host, "."))
+	rules.Allow = netpolicy.List{netpolicy.Internet, address}
 	if err := rules.CheckLookup(host); err != nil && net.ParseIP(host) == nil && host != "localhost" {
 		return nil, fmt.Errorf("%s is %w: %w", address, ErrForbidden, err)
 	}

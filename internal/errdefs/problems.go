@@ -21,7 +21,8 @@ func (p *Problems) Err() error { return errors.Join(*p...) }
 
 // AtLeast records a problem for each integer or duration in a struct that is less than least.
 func (p *Problems) AtLeast(least any, config any) {
-	limit, v := reflect.ValueOf(least), reflect.ValueOf(config)
+	limit := reflect.ValueOf(least)
+	v := reflect.ValueOf(config)
 	for field, value := range v.Fields() {
 		if value.CanConvert(limit.Type()) {
 			ok := value.Convert(limit.Type()).Int() >= limit.Int()

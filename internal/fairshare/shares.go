@@ -88,7 +88,8 @@ func (s *Shares[K]) Want(k K, n float64, now time.Time) {
 		s.arrivals++
 		a.arrival = s.arrivals
 	}
-	a.wants, a.until = n, now.Add(requestTTL)
+	a.wants = n
+	a.until = now.Add(requestTTL)
 }
 
 func (a *account) wanting(now time.Time) bool { return a.wants > 0 && now.Before(a.until) }
@@ -109,7 +110,8 @@ func (s *Shares[K]) Len() int { return len(s.accounts) }
 // Forget drops accounts with no holdings, requests or usage. Call it periodically.
 func (s *Shares[K]) Forget(now time.Time) {
 	for k, a := range s.accounts {
-		if a.update(now); a.held == 0 && a.used < negligible && !a.wanting(now) {
+		a.update(now)
+		if a.held == 0 && a.used < negligible && !a.wanting(now) {
 			delete(s.accounts, k)
 		}
 	}
@@ -121,7 +123,9 @@ func (s *Shares[K]) Least(candidates iter.Seq[K], now time.Time) (least K, ok bo
 	lowest := math.Inf(1)
 	for k := range candidates {
 		if w := s.account(k, now).weight(0); w < lowest {
-			least, lowest, ok = k, w, true
+			least = k
+			lowest = w
+			ok = true
 		}
 	}
 	return least, ok

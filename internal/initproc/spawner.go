@@ -34,10 +34,12 @@ func (s *Spawner) Start(p *Program, output *os.File, timeout time.Duration) (pid
 	defer ends[0].Close()
 	var reply [ReportSize]byte // the spawner returns it, with the pid filled in
 	_, _, err = s.conn.WriteMsgUnix(reply[:], syscall.UnixRights(int(ends[1].Fd()), int(output.Fd())), nil)
-	if _ = ends[1].Close(); err == nil {
+	_ = ends[1].Close()
+	if err == nil {
 		_, err = io.ReadFull(s.conn, reply[:])
 	}
-	pid, errno := int(binary.LittleEndian.Uint32(reply[:])), syscall.Errno(-int64(binary.LittleEndian.Uint64(reply[8:])))
+	pid = int(binary.LittleEndian.Uint32(reply[:]))
+	errno := syscall.Errno(-int64(binary.LittleEndian.Uint64(reply[8:])))
 	if err == nil && (errno != 0 || pid == 0) {
 		err = cmp.Or(errno, syscall.EAGAIN)
 	}

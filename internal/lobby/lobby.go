@@ -37,7 +37,8 @@ func New(size int) *Lobby { return &Lobby{size: size, sources: map[netip.Addr]*s
 // Enter adds c, whose Close must not block. The caller must call leave, which reports whether c
 // was still in the lobby. Afterwards the lobby does not close c.
 func (l *Lobby) Enter(c net.Conn) (leave func() bool) {
-	addr, own := Source(c), &seat{conn: c}
+	addr := Source(c)
+	own := &seat{conn: c}
 	l.mu.Lock()
 	if l.sources[addr] == nil {
 		l.sources[addr] = &source{addr: addr}
@@ -67,7 +68,8 @@ func (l *Lobby) removeLocked(s *seat) bool {
 		return false
 	}
 	l.seats = slices.Delete(l.seats, i, i+1)
-	if s.from.seats--; s.from.seats == 0 {
+	s.from.seats--
+	if s.from.seats == 0 {
 		delete(l.sources, s.from.addr)
 	}
 	return true

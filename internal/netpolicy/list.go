@@ -84,7 +84,8 @@ func parse(text string) (e entry, ok bool) {
 		if err != nil || n == 0 || len(port) > len("65535") {
 			return e, false
 		}
-		text, e.port = host, uint16(n)
+		text = host
+		e.port = uint16(n)
 	}
 	text = strings.TrimSuffix(strings.ToLower(text), ".")
 	if text == "localhost" {

@@ -33,7 +33,8 @@ func Suggest(used []Request) List {
 	keys := map[Request][]string{}
 	for _, q := range used {
 		key := q.Key
-		if q.Key = ""; !slices.Contains(keys[q], key) {
+		q.Key = ""
+		if !slices.Contains(keys[q], key) {
 			keys[q] = append(keys[q], key)
 		}
 	}
@@ -76,7 +77,8 @@ func (l List) Unused(used []Request) (unused List) {
 				idle = append(idle, granted.Action)
 			}
 		}
-		if r.Actions = idle; len(idle) > 0 {
+		r.Actions = idle
+		if len(idle) > 0 {
 			unused = append(unused, r.String())
 		}
 	}

@@ -39,7 +39,8 @@ func Suggest(word string, known []string) string {
 	if len(word) > 100 {
 		word = word[:100] // limit the cost; no known word is this long
 	}
-	best, minDist := "", 1+len(word)/3
+	best := ""
+	minDist := 1 + len(word)/3
 	for _, k := range known {
 		if d := distance(plain(word), plain(k)); d <= minDist && (best == "" || d < distance(plain(word), plain(best))) {
 			best = k

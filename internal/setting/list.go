@@ -83,7 +83,8 @@ type Struct map[string]reflect.Value
 
 // StructOf wraps a pointer to a struct.
 func StructOf(pointer any) Struct {
-	v, fields := reflect.ValueOf(pointer).Elem(), Struct{}
+	v := reflect.ValueOf(pointer).Elem()
+	fields := Struct{}
 	for i := range v.NumField() {
 		name, _, _ := strings.Cut(v.Type().Field(i).Tag.Get("json"), ",")
 		fields[name] = v.Field(i)

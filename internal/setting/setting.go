@@ -87,7 +87,8 @@ func (b Bytes) String() string {
 	unit := ""
 	for _, next := range []string{"KiB", "MiB", "GiB"} {
 		if b > 0 && b%1024 == 0 {
-			b, unit = b/1024, next
+			b = b / 1024
+			unit = next
 		}
 	}
 	return strconv.FormatUint(uint64(b), 10) + unit
@@ -95,9 +96,11 @@ func (b Bytes) String() string {
 
 // Rounded formats a size for people, with one decimal at most: 1.5 MiB.
 func Rounded[T ~int | ~int64 | ~uint64](bytes T) string {
-	value, units := float64(bytes), []string{"B", "KiB", "MiB", "GiB", "TiB"}
+	value := float64(bytes)
+	units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
 	for value >= 1024 && len(units) > 1 {
-		value, units = value/1024, units[1:]
+		value = value / 1024
+		units = units[1:]
 	}
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + " " + units[0]
 }

@@ -57,7 +57,8 @@ func (s *Scanner) Watch(ctx context.Context, control Control, publisher Publishe
 				return
 			} else if _, err := control.Propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_PutAdvisories{PutAdvisories: done}}); err != nil {
 				s.log.Warn().Err(err).Msg("rescan was not recorded and will be repeated")
-				changed, again = nil, time.After(retryDelay)
+				changed = nil
+				again = time.After(retryDelay)
 			}
 		}
 		select {
@@ -73,7 +74,8 @@ func (s *Scanner) Watch(ctx context.Context, control Control, publisher Publishe
 func (s *Scanner) rescan(ctx context.Context, control Control, publisher Publisher, data *clusterpb.Advisories) {
 	done := map[state.VersionKey]bool{}
 	for attempt := 1; attempt <= maxAttempts; attempt++ {
-		view, before := control.View(), len(done)
+		view := control.View()
+		before := len(done)
 		var failed error
 		for _, f := range view.Functions("") {
 			for _, v := range f.Versions {
@@ -109,11 +111,14 @@ func (s *Scanner) report(ctx context.Context, view *state.View, v *state.Version
 	}
 	// If the earlier data is lost, everything counts as new.
 	earlier, _ := s.scan(ctx, view, v.Key, v.Config, data.GetRescanned())
-	if scan.Vulnerabilities = added(earlier.Vulnerabilities, scan.Vulnerabilities); len(scan.Vulnerabilities) == 0 {
+	scan.Vulnerabilities = added(earlier.Vulnerabilities, scan.Vulnerabilities)
+	if len(scan.Vulnerabilities) == 0 {
 		return nil
 	}
-	count, worst := len(scan.Vulnerabilities), scan.Vulnerabilities[0]
-	scan.Vulnerabilities, scan.Omitted = scan.Vulnerabilities[:min(count, maxInEvent)], max(count-maxInEvent, 0)
+	count := len(scan.Vulnerabilities)
+	worst := scan.Vulnerabilities[0]
+	scan.Vulnerabilities = scan.Vulnerabilities[:min(count, maxInEvent)]
+	scan.Omitted = max(count-maxInEvent, 0)
 	body, _ := json.Marshal(struct { // it holds only strings and numbers
 		Severity string `json:"severity"`
 		*wire.Scan

@@ -49,7 +49,9 @@ func Status(data []*clusterpb.AdvisoryIndex, now time.Time) (all []wire.Advisory
 	for _, e := range sbom.Ecosystems() {
 		d := wire.AdvisoryData{Ecosystem: string(e), Status: "missing"}
 		if x := IndexOf(data, d.Ecosystem); x != nil {
-			d.Status, d.Records, d.Newest = "current", x.GetRecords(), time.UnixMilli(x.GetNewestUnixMs()).UTC()
+			d.Status = "current"
+			d.Records = x.GetRecords()
+			d.Newest = time.UnixMilli(x.GetNewestUnixMs()).UTC()
 			if now.Sub(d.Newest) > maxAge {
 				d.Status = "old"
 			}
@@ -103,7 +105,8 @@ func (s *Scanner) scan(ctx context.Context, view *state.View, key state.VersionK
 					return err
 				}
 				return x.Scan(ctx, packages, func(m osv.Match) {
-					if out.Vulnerabilities = append(out.Vulnerabilities, vulnerabilityOf(m, exceptions)); len(out.Vulnerabilities) == 2*maxListed {
+					out.Vulnerabilities = append(out.Vulnerabilities, vulnerabilityOf(m, exceptions))
+					if len(out.Vulnerabilities) == 2*maxListed {
 						trim(out)
 					}
 				})
@@ -149,6 +152,7 @@ func trim(scan *wire.Scan) {
 		return cmp.Or(urgency(b)-urgency(a), cmp.Compare(b.Score, a.Score), cmp.Compare(a.Package, b.Package), cmp.Compare(a.Version, b.Version), cmp.Compare(a.ID, b.ID))
 	})
 	if extra := len(scan.Vulnerabilities) - maxListed; extra > 0 {
-		scan.Vulnerabilities, scan.Omitted = scan.Vulnerabilities[:maxListed], scan.Omitted+extra
+		scan.Vulnerabilities = scan.Vulnerabilities[:maxListed]
+		scan.Omitted = scan.Omitted + extra
 	}
 }

@@ -93,7 +93,8 @@ func (s *Scanner) read(ctx context.Context, code []*clusterpb.Artifact) (*sbom.I
 		if err != nil {
 			return nil, err
 		}
-		all.Languages, all.Incomplete = inv.Languages, cmp.Or(all.Incomplete, inv.Incomplete)
+		all.Languages = inv.Languages
+		all.Incomplete = cmp.Or(all.Incomplete, inv.Incomplete)
 		all.Add(inv.Packages)
 	}
 	return all, nil
@@ -188,7 +189,8 @@ func addProvided(inv, sdk *sbom.Inventory, languages []sbom.Ecosystem) {
 	}
 	var visible []sbom.Package
 	for _, p := range sdk.Packages {
-		if p.Provided = true; slices.Contains(languages, p.Ecosystem) && (p.Ecosystem != sbom.PyPI || !own[p.Name]) {
+		p.Provided = true
+		if slices.Contains(languages, p.Ecosystem) && (p.Ecosystem != sbom.PyPI || !own[p.Name]) {
 			visible = append(visible, p)
 		}
 	}

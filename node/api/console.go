@@ -65,7 +65,8 @@ func (s *Server) consoleOriginFor(r *http.Request) string {
 // consoleOrigin uses plain HTTP only for loopback addresses.
 func (s *Server) consoleOrigin(host string) string {
 	at := s.cfg.Console.Addr().(*net.TCPAddr)
-	if host = (&url.URL{Host: host}).Hostname(); !at.IP.IsUnspecified() && at.IP.IsLoopback() {
+	host = (&url.URL{Host: host}).Hostname()
+	if !at.IP.IsUnspecified() && at.IP.IsLoopback() {
 		host = at.IP.String()
 	}
 	scheme := "https://"

@@ -84,10 +84,12 @@ func New(cfg Config) (*Server, error) {
 
 // newServers returns a server for the API port, and one for each other listener.
 func (s *Server) newServers() []*httpserver.Server {
-	cfg, public := s.cfg.Config, *s.port
+	cfg := s.cfg.Config
+	public := *s.port
 	public.DomainsOnly = true
 	if own := cmp.Or(cfg.TLS, s.cfg.ClusterTLS); own != nil {
-		cfg.TLS, cfg.AlsoPlain = s.port.TLS(own), true
+		cfg.TLS = s.port.TLS(own)
+		cfg.AlsoPlain = true
 	}
 	all := []*httpserver.Server{httpserver.New(cfg, s.port, s.drain, s.cfg.Logger)}
 	if l := s.cfg.Console; l != nil {
@@ -104,7 +106,8 @@ func (s *Server) newServers() []*httpserver.Server {
 		all = append(all, httpserver.NewInternal(cfg, s.drain, s.cfg.Logger).OnPort(l, nil, forwardedPort{s.router}))
 	}
 	// A function may pause while it streams an object. Its connections end with its instance.
-	cfg.WriteTimeout, cfg.Linger = 15*time.Minute, 0
+	cfg.WriteTimeout = 15 * time.Minute
+	cfg.Linger = 0
 	inside := httpserver.NewInternal(cfg, s.drain, s.cfg.Logger) // functions cannot use up the clients' connections
 	for l, secure := range s.cfg.Inside {
 		all = append(all, inside.OnPort(l, secure, gateway.Inside{Router: s.router, Port: s.port}))
@@ -123,7 +126,8 @@ func (p forwardedPort) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // routes builds the handler of each subject and collects their endpoints.
 func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
-	cfg, all := s.cfg, s.ownRoutes()
+	cfg := s.cfg
+	all := s.ownRoutes()
 	bodies := &rest.Bodies{Max: cfg.MaxBody, Timeout: cfg.BodyTimeout}
 	calls := &invocation.Handler{
 		Control: cfg.Control, Tokens: cfg.Tokens, Invoker: cfg.Invoker, Async: cfg.Async, AccessKeys: cfg.AccessKeys, FunctionKeys: cfg.FunctionKeys,

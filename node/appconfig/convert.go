@@ -116,7 +116,8 @@ func provisionOf(p wire.Provision) *clusterpb.Provision {
 func provisionView(p *clusterpb.Provision) wire.Provision {
 	out := wire.Provision{Count: p.GetCount(), Days: wire.DayNames(p.GetDays()), Zone: p.GetZone()}
 	if p.GetFromMinute() != p.GetToMinute() {
-		out.From, out.To = wire.TimeOfDay(p.GetFromMinute()), wire.TimeOfDay(p.GetToMinute())
+		out.From = wire.TimeOfDay(p.GetFromMinute())
+		out.To = wire.TimeOfDay(p.GetToMinute())
 	}
 	return out
 }

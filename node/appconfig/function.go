@@ -132,7 +132,8 @@ func affinity(c *clusterpb.VersionConfig) setting.Text {
 		},
 		Set: func(text string) error {
 			_, c.AffinityHeader, _ = strings.Cut(text, ":")
-			c.Affinity, c.AffinityCookie = text != "cookie" && text != "false", text == "cookie"
+			c.Affinity = text != "cookie" && text != "false"
+			c.AffinityCookie = text == "cookie"
 			return matching(affinitySyntax, "cookie, header:NAME or key")(text)
 		},
 	}

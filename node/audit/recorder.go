@@ -86,7 +86,9 @@ func (c *Recorder) Add(r *clusterpb.AuditRecord) {
 func (c *Recorder) releaseLocked(l *limiter) {
 	if l.held != nil && len(c.pending) < state.MaxAuditBatch && l.Allow() {
 		l.held.Suppressed = l.count - 1
-		c.pending, l.held, l.count = append(c.pending, l.held), nil, 0
+		c.pending = append(c.pending, l.held)
+		l.held = nil
+		l.count = 0
 	}
 }
 
@@ -94,7 +96,8 @@ func (c *Recorder) releaseLocked(l *limiter) {
 func (c *Recorder) Run(ctx context.Context) error {
 	var batch *clusterpb.Command // keeps its id across retries
 	for running := true; running; {
-		if running = backoff.Sleep(ctx, flushEvery); !running {
+		running = backoff.Sleep(ctx, flushEvery)
+		if !running {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), flushEvery)
 			defer cancel()
@@ -122,7 +125,8 @@ func (c *Recorder) nextBatch(last bool) *clusterpb.Command {
 		if last {
 			l.SetLimit(rate.Inf)
 		}
-		if c.releaseLocked(l); l.held == nil && l.Tokens() >= burst {
+		c.releaseLocked(l)
+		if l.held == nil && l.Tokens() >= burst {
 			delete(c.actors, key)
 		}
 	}

@@ -48,7 +48,8 @@ func From(ctx context.Context) *Trail {
 // request does any work. It returns t.
 func (t *Trail) Identify(requestID string, caller auth.Principal) *Trail {
 	if t != nil {
-		t.id, t.caller = requestID, caller
+		t.id = requestID
+		t.caller = caller
 	}
 	return t
 }

@@ -98,6 +98,7 @@ func (p Principal) May(scope Action, q permission.Request) error {
 
 // Lists reports whether a listing of an app's resources includes this one. It records nothing.
 func (p Principal) Lists(kind, app, name string) bool {
-	f, q := p.Function, permission.Request{Kind: kind, App: app, Name: name, Action: permission.Describe}
+	f := p.Function
+	q := permission.Request{Kind: kind, App: app, Name: name, Action: permission.Describe}
 	return f == nil || f.guard.View().Permits(f.Version.App, state.PermissionsOf(f.Config), q) == nil
 }

@@ -45,7 +45,8 @@ func Track(ctx context.Context, caller Principal) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.id = caller.ID; w.timer == nil {
+	w.id = caller.ID
+	if w.timer == nil {
 		w.timer = time.AfterFunc(recheckEvery, w.check)
 	} else {
 		w.timer.Reset(recheckEvery)

@@ -169,7 +169,8 @@ func (b *Writer) Backup(ctx context.Context, w io.Writer, recipients []string) (
 	if err != nil {
 		return err
 	}
-	summary.Blobs, summary.Skipped = len(digests)-len(skipped), len(skipped)
+	summary.Blobs = len(digests) - len(skipped)
+	summary.Skipped = len(skipped)
 	summary.Names, summary.More = b.names(ctx, skipped)
 	return writeEnd(out, sum, summary)
 }
@@ -195,7 +196,8 @@ func (b *Writer) names(ctx context.Context, skipped []blob.Digest) (names []stri
 	if len(skipped) == 0 {
 		return nil, false
 	}
-	more, skipped = len(skipped) > maxNames, skipped[:min(len(skipped), maxNames)]
+	more = len(skipped) > maxNames
+	skipped = skipped[:min(len(skipped), maxNames)]
 	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 	defer cancel()
 	names, err := b.Describe(ctx, skipped)
@@ -205,7 +207,8 @@ func (b *Writer) names(ctx context.Context, skipped []blob.Digest) (names []stri
 			names = append(names, d.String())
 		}
 	}
-	more, names = more || len(names) > maxNames, names[:min(len(names), maxNames)]
+	more = more || len(names) > maxNames
+	names = names[:min(len(names), maxNames)]
 	for i, name := range names {
 		names[i] = name[:min(len(name), maxName)]
 	}
@@ -233,7 +236,8 @@ func writeBlobs(ctx context.Context, out *tar.Writer, batches iter.Seq[[]blob.Di
 			if err == nil {
 				err = blobs[i].write(out, d)
 				if _, lost := errors.AsType[*blob.LostError](err); lost && ctx.Err() == nil {
-					skipped, err = append(skipped, d), addBytes(out, entrySkipped+d.String(), nil)
+					skipped = append(skipped, d)
+					err = addBytes(out, entrySkipped+d.String(), nil)
 				}
 			}
 			if blobs[i].err == nil {
@@ -295,7 +299,8 @@ func (b *Writer) writeEvents(ctx context.Context, out *tar.Writer, scratch *os.F
 // addEvents stores what fetch writes in scratch, verifies it as a restore would, and writes it as one
 // tar entry. found receives the hex digest of each blob that the store references.
 func addEvents(out *tar.Writer, scratch *os.File, fetch func(io.Writer) error, found func(hex string)) error {
-	fetched, archived := crc32.NewIEEE(), crc32.NewIEEE()
+	fetched := crc32.NewIEEE()
+	archived := crc32.NewIEEE()
 	if err := fetch(io.MultiWriter(scratch, fetched)); err != nil {
 		return err
 	}

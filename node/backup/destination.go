@@ -117,12 +117,15 @@ func (d directory) put(_ context.Context, name string, write func(io.Writer) err
 	if err != nil {
 		return errdefs.WithRemedy(err, "make sure that the directory exists on that node, is writable and has room")
 	}
-	shared, unsynced := sameDisk(d.path, d.dataDir), 0
+	shared := sameDisk(d.path, d.dataDir)
+	unsynced := 0
 	err = write(io.MultiWriter(f, &meter{add: func(n int) error {
-		if unsynced += n; unsynced < fsync.EveryBytes {
+		unsynced += n
+		if unsynced < fsync.EveryBytes {
 			return nil
 		}
-		if unsynced = 0; shared && d.lowOnSpace() {
+		unsynced = 0
+		if shared && d.lowOnSpace() {
 			return fmt.Errorf("%s shares the data directory's disk, and the node needs the rest of it: %w", d.path, syscall.ENOSPC)
 		}
 		return f.Sync()

@@ -153,7 +153,8 @@ func (r *Recovered) rescue(ctx context.Context, cfg cluster.Config, blobs cluste
 		return err
 	}
 	got, err := clusterstore.Rescue(ctx, cfg, blobs, r.RecoverReport, named, dryRun)
-	if r.Running, r.Copied = got.Running, r.Copied+got.Copied; err != nil {
+	r.Running, r.Copied = got.Running, r.Copied+got.Copied
+	if err != nil {
 		return err
 	}
 	r.Lost, err = lost.Names(ctx, r.View, func(_ context.Context, req *eventspb.ReferrersRequest) (*eventspb.ReferrersResponse, error) {
@@ -180,7 +181,8 @@ func (r *Recovered) recoverGroups(ctx context.Context, cfg cluster.Config, dryRu
 		Self: raftgroup.Server{ID: r.New[0].ID, Addr: r.New[0].Addr}, Alone: len(r.Removed) == 0,
 		Backup: r.Backup + "-" + broker.GroupName, DryRun: dryRun, Logger: cfg.Logger,
 	})
-	if r.Events = events.Log; events.Salvaged != nil {
+	r.Events = events.Log
+	if events.Salvaged != nil {
 		r.Salvaged = append(r.Salvaged, events.Salvaged)
 	}
 	return err

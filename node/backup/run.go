@@ -41,7 +41,8 @@ var (
 // Run takes the backups that fall to this node, until ctx is done.
 func (s *Scheduler) Run(ctx context.Context) error {
 	for backoff.Sleep(ctx, checkEvery) {
-		row, now := own(s.cluster.View()), s.cluster.Clock().Now()
+		row := own(s.cluster.View())
+		now := s.cluster.Clock().Now()
 		writer := state.NodeID(row.GetSchedule().GetNode())
 		if writer == "" {
 			writer = s.cluster.Leader()
@@ -72,7 +73,8 @@ func (s *Scheduler) attempt(ctx context.Context, seen *clusterpb.Backups, now ti
 		if row.GetRevision() != seen.GetRevision() {
 			return errReplaced
 		}
-		row.Attempt, row.Files = file, append(trimUnfinished(row.Files), file)
+		row.Attempt = file
+		row.Files = append(trimUnfinished(row.Files), file)
 		return nil
 	}) != nil {
 		return // the next round tries again; without a quorum, the backup becomes overdue
@@ -99,7 +101,8 @@ func (s *Scheduler) attempt(ctx context.Context, seen *clusterpb.Backups, now ti
 		}
 		return err
 	})
-	result.Bytes, result.Skipped = size.Load(), skipped.Load()
+	result.Bytes = size.Load()
+	result.Skipped = skipped.Load()
 	for ctx.Err() == nil && s.finish(ctx, result, err) != nil {
 		backoff.Sleep(ctx, time.Second)
 	}
@@ -120,7 +123,8 @@ func (s *Scheduler) take(ctx context.Context, schedule *clusterpb.BackupSchedule
 	}
 	defer to.close()
 	var contents *Contents
-	sent, stored := sha256.New(), sha256.New()
+	sent := sha256.New()
+	stored := sha256.New()
 	if err := to.put(ctx, name, func(w io.Writer) error {
 		r, copied := io.Pipe()
 		var verifying errgroup.Group
@@ -165,12 +169,16 @@ func (s *Scheduler) finish(ctx context.Context, file *clusterpb.BackupFile, fail
 		if !running(row) || row.GetAttempt().GetName() != file.GetName() {
 			return errReplaced
 		}
-		if row.Attempt = file; failed != nil {
+		row.Attempt = file
+		if failed != nil {
 			row.Failure, row.Remedy = s.explain(file, "the scheduled backup failed", failed)
 			row.Failures++
 			return nil
 		}
-		row.Files[len(row.Files)-1], row.Failure, row.Remedy, row.Failures = file, "", "", 0
+		row.Files[len(row.Files)-1] = file
+		row.Failure = ""
+		row.Remedy = ""
+		row.Failures = 0
 		if good(file) {
 			row.LastGood = proto.CloneOf(file)
 			row.LastGood.Name = locate(row.GetSchedule().GetDestination(), file.GetName())

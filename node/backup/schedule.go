@@ -51,7 +51,8 @@ type Scheduler struct {
 // NewScheduler deletes what interrupted backups have left in w.Dir. Call it before the cluster runs.
 func NewScheduler(w *Writer, log zerolog.Logger) *Scheduler {
 	s := &Scheduler{writer: w, cluster: w.Cluster, log: log.With().Str("component", "backup").Logger()}
-	s.work.stall, s.testing.stall = stallTimeout, testTimeout
+	s.work.stall = stallTimeout
+	s.testing.stall = testTimeout
 	s.test = query.New(w.Cluster, "TestBackupDestination", query.Voter, testTimeout+query.Timeout, func(ctx context.Context, text string) (string, error) {
 		if err := s.testing.run(ctx, func(ctx context.Context, _ func()) error { return s.testHere(ctx, text) }); err != nil {
 			return err.Error(), nil
@@ -76,7 +77,8 @@ func (s *Scheduler) Set(ctx context.Context, in wire.BackupSchedule) error {
 	}
 	toS3 := strings.HasPrefix(in.Destination, s3store.Scheme)
 	if !toS3 {
-		if in.Destination = filepath.Clean(in.Destination); in.Node == "" {
+		in.Destination = filepath.Clean(in.Destination)
+		if in.Node == "" {
 			in.Node = string(s.defaultWriter(ctx, in.Destination))
 		}
 	}
@@ -91,9 +93,13 @@ func (s *Scheduler) Set(ctx context.Context, in wire.BackupSchedule) error {
 		}
 		moved := old.GetDestination() != in.Destination || !toS3 && old.GetNode() != in.Node
 		if moved || old.GetPaused() {
-			row.Files, row.Schedule.SinceUnixMs = nil, s.cluster.Clock().Now().UnixMilli()
+			row.Files = nil
+			row.Schedule.SinceUnixMs = s.cluster.Clock().Now().UnixMilli()
 		}
-		row.Attempt, row.Failure, row.Remedy, row.Failures = nil, "", "", 0
+		row.Attempt = nil
+		row.Failure = ""
+		row.Remedy = ""
+		row.Failures = 0
 		return nil
 	})
 }
@@ -179,7 +185,12 @@ func (s *Scheduler) Delete(ctx context.Context) error {
 		if row.GetSchedule() == nil {
 			return errdefs.New(errdefs.ErrNotFound, "there is no backup schedule")
 		}
-		row.Schedule, row.Files, row.Attempt, row.Failure, row.Remedy, row.Failures = nil, nil, nil, "", "", 0
+		row.Schedule = nil
+		row.Files = nil
+		row.Attempt = nil
+		row.Failure = ""
+		row.Remedy = ""
+		row.Failures = 0
 		return nil
 	})
 }

@@ -56,7 +56,8 @@ func good(f *clusterpb.BackupFile) bool { return f.GetFinished() && f.GetSkipped
 
 // next returns when the next backup starts.
 func next(row *clusterpb.Backups, now time.Time) time.Time {
-	last, wait := time.UnixMilli(row.GetAttempt().GetStartedUnixMs()), every(row)
+	last := time.UnixMilli(row.GetAttempt().GetStartedUnixMs())
+	wait := every(row)
 	if n := row.GetFailures(); n > 0 {
 		wait = min(wait, minRetry<<min(n-1, 10), maxRetry)
 	}
@@ -109,7 +110,8 @@ func failures(view *state.View) (all []wire.Alert) {
 
 // Problems describes what is wrong with the scheduled backups. Having no schedule is no problem.
 func Problems(view *state.View, now time.Time) []wire.Alert {
-	all, row := failures(view), own(view)
+	all := failures(view)
+	row := own(view)
 	if since, late := overdue(row, now); late {
 		remedy := "see `covey backup schedule show`"
 		if writer := state.NodeID(row.GetSchedule().GetNode()); view.Member(writer) != nil {
@@ -139,8 +141,10 @@ func LastGood(view *state.View, now time.Time) *wire.BackupFile {
 
 // Describe returns the schedule and its results.
 func (s *Scheduler) Describe(view *state.View) wire.Backups {
-	row, now := own(view), s.cluster.Clock().Now()
-	out, schedule := wire.Backups{Files: []wire.BackupFile{}, Problems: Problems(view, now)}, row.GetSchedule()
+	row := own(view)
+	now := s.cluster.Clock().Now()
+	out := wire.Backups{Files: []wire.BackupFile{}, Problems: Problems(view, now)}
+	schedule := row.GetSchedule()
 	if schedule == nil {
 		return out
 	}
@@ -189,7 +193,8 @@ func (s *Scheduler) Metrics() prometheus.Collector {
 				gauge(name, help, 0)
 			}
 		}
-		view, now := s.cluster.View(), s.cluster.Clock().Now()
+		view := s.cluster.View()
+		now := s.cluster.Clock().Now()
 		_, late := overdue(own(view), now)
 		flag("scheduled", "1 if the cluster has a backup schedule.", view.Backups().GetSchedule() != nil)
 		flag("failing", "1 if the latest scheduled backup failed or skipped data, or if the schedule cannot run.", len(failures(view)) > 0)

@@ -122,7 +122,8 @@ func read(from io.Reader, to sink) (*Contents, error) {
 			if err := r.end(in, sum.Sum(nil)); err != nil {
 				return nil, fmt.Errorf("%w: %w", ErrIncomplete, err)
 			}
-			r.contents.Functions, r.contents.Sealed = len(view.Functions("")), view.DescribeSealed()
+			r.contents.Functions = len(view.Functions(""))
+			r.contents.Sealed = view.DescribeSealed()
 			for _, c := range state.List[*clusterpb.Connection](view, "") {
 				r.contents.connections = append(r.contents.connections, c.GetApp()+"/"+c.GetName())
 			}

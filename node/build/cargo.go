@@ -42,10 +42,15 @@ func (s *Source) useCrate(ctx context.Context, dir string, opts Options) (becaus
 	if err != nil || s.asBootstrap(program, opts) {
 		return "", err
 	}
-	s.Path, m.Code, m.Runtime = program, "", cmp.Or(m.Runtime, manifest.HTTP)
+	s.Path = program
+	m.Code = ""
+	m.Runtime = cmp.Or(m.Runtime, manifest.HTTP)
 	if m.Runtime == manifest.HTTP || m.Runtime == manifest.Exec {
 		name := "target/release/" + filepath.Base(program)
-		s.Path, m.NoInstall, m.Command, m.Exclude = filepath.Join(opts.Dir, "crate"), true, name+run.args, append(slices.Clone(m.Exclude), "!/target", "!/target/**")
+		s.Path = filepath.Join(opts.Dir, "crate")
+		m.NoInstall = true
+		m.Command = name + run.args
+		m.Exclude = append(slices.Clone(m.Exclude), "!/target", "!/target/**")
 		if len(m.Include) > 0 {
 			m.Include = append(slices.Clone(m.Include), "/target")
 		}

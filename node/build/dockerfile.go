@@ -44,7 +44,8 @@ func (p *project) preferDockerfile(stated bool, err error) error {
 		return err
 	}
 	sayf(p.Output, "using the %s, because nothing else says how the project runs; to deploy its code instead, set runtime", file)
-	source, m := *p.source, *p.m
+	source := *p.source
+	m := *p.m
 	m.Image = file
 	m.Runtime = ""
 	m.Command = ""

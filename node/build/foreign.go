@@ -76,7 +76,8 @@ func (p *project) useWorker(file string) error {
 	case names != "":
 		sayf(p.Output, "warning: the Worker runs without the %s of %s", names, file)
 	}
-	p.m.Runtime, p.because = manifest.NodeJS, file+" describes a Worker"
+	p.m.Runtime = manifest.NodeJS
+	p.because = file + " describes a Worker"
 	p.source.worker = true
 	if w.Main != "" {
 		p.m.Handler = cmp.Or(p.m.Handler, strings.TrimSuffix(path.Clean(w.Main), path.Ext(w.Main))+".handler")

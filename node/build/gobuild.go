@@ -93,9 +93,11 @@ func compileCached(ctx context.Context, path, out string, p wire.Platform, opts 
 // compile builds a Go main package as a static, stripped and reproducible binary, which
 // starts quickly and runs on any node. It lacks the Git commit, which would change every function with each.
 func compile(ctx context.Context, path, out string, p wire.Platform, opts Options) error {
-	dir, pkg := path, "."
+	dir := path
+	pkg := "."
 	if filepath.Ext(path) == ".go" {
-		dir, pkg = filepath.Dir(path), filepath.Base(path)
+		dir = filepath.Dir(path)
+		pkg = filepath.Base(path)
 	}
 	mode := []string{"-trimpath", "-ldflags=-s -w"}
 	if opts.Debug {
@@ -105,7 +107,8 @@ func compile(ctx context.Context, path, out string, p wire.Platform, opts Option
 	run := func(flags ...string) error {
 		output.Reset()
 		cmd := tool(ctx, dir, slices.Concat([]string{"go", "build", "-buildvcs=false", "-o", out}, mode, flags, []string{pkg})...)
-		cmd.Stdout, cmd.Stderr = &output, &output
+		cmd.Stdout = &output
+		cmd.Stderr = &output
 		cmd.Env = append(cmd.Env, "CGO_ENABLED=0", "GOOS="+p.OS, "GOARCH="+p.Arch)
 		return cmd.Run()
 	}

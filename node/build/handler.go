@@ -23,7 +23,8 @@ func (t *target) completeEntryPoint(code *Code, m *manifest.Manifest, output io.
 		if *entry != "" {
 			sayf(output, "the command runs the Go package in %s", filepath.Join(t.path, pkg))
 		}
-		t.goBuild, *entry = pkg, strings.TrimSpace(bootstrap+" "+args)
+		t.goBuild = pkg
+		*entry = strings.TrimSpace(bootstrap + " " + args)
 	}
 	switch code.Runtime {
 	case manifest.Python:

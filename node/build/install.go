@@ -83,7 +83,8 @@ func compress(dir string, exclude ...string) error {
 // An entry appears atomically, so concurrent and interrupted deploys are safe.
 func cached(inputs []string, create func(dir string) error) (string, error) {
 	root, err := os.UserCacheDir()
-	if root = filepath.Join(root, "covey", "build"); err == nil {
+	root = filepath.Join(root, "covey", "build")
+	if err == nil {
 		err = os.MkdirAll(root, 0o700)
 	}
 	if err != nil {
@@ -103,7 +104,8 @@ func cached(inputs []string, create func(dir string) error) (string, error) {
 	for _, other := range others {
 		if info, err := other.Info(); err == nil && time.Since(info.ModTime()) > cacheTTL {
 			expired := filepath.Join(work, "expired")
-			_, _ = os.Rename(filepath.Join(root, other.Name()), expired), filetree.Remove(expired)
+			_ = os.Rename(filepath.Join(root, other.Name()), expired)
+			_ = filetree.Remove(expired)
 		}
 	}
 	if err := create(filepath.Join(work, "files")); err != nil {
@@ -126,7 +128,8 @@ func fingerprint(path string, exclude ...string) (string, error) {
 		return fmt.Sprintf("%x", sha256.Sum256(text)), err
 	}
 	err = walkProject(path, append(exclude, "node_modules", "*.egg-info", "/build/lib/"), func(f archive.File) error {
-		if fmt.Fprintln(h, f); f.Link != "" {
+		fmt.Fprintln(h, f)
+		if f.Link != "" {
 			return nil
 		}
 		text, err := os.ReadFile(filepath.Join(path, f.Name))
@@ -156,7 +159,8 @@ func walkProject(dir string, exclude []string, visit func(archive.File) error) e
 // because it may run other people's code.
 func tool(ctx context.Context, dir string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Dir, cmd.WaitDelay = dir, 5*time.Second
+	cmd.Dir = dir
+	cmd.WaitDelay = 5 * time.Second
 	ownKey := strings.HasPrefix(os.Getenv("AWS_ACCESS_KEY_ID"), accessKeyPrefix)
 	cmd.Env = slices.DeleteFunc(cmd.Environ(), func(v string) bool {
 		return strings.HasPrefix(v, "COVEY_") || ownKey && strings.HasPrefix(v, "AWS_")
@@ -170,7 +174,8 @@ func tool(ctx context.Context, dir string, args ...string) *exec.Cmd {
 // runTool runs a program in dir.
 func runTool(ctx context.Context, dir string, output io.Writer, args ...string) error {
 	cmd := tool(ctx, dir, args...)
-	cmd.Stdout, cmd.Stderr = output, output
+	cmd.Stdout = output
+	cmd.Stderr = output
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("%s: %w", args[0], err)
 	}
@@ -227,7 +232,8 @@ func expandGlobs(patterns []string) (plain []string) {
 		before, after := m[1], m[5]
 		var choices []string
 		if m[3] == "!" {
-			choices, before = []string{before + "*" + after}, strings.TrimPrefix("!"+before, "!!")
+			choices = []string{before + "*" + after}
+			before = strings.TrimPrefix("!"+before, "!!")
 		}
 		for choice := range strings.SplitSeq(strings.ReplaceAll(m[2], ",", "|")+m[4], "|") {
 			choices = append(choices, before+choice+after)

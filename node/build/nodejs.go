@@ -169,7 +169,10 @@ func findNodeProject(dir string) (*nodeProject, error) {
 		members := slices.Concat(own.Packages, texts(file, "workspaces"), texts(file, "workspaces.packages"))
 		isRoot := at == dir && (text != "" || len(members) > 0)
 		if isRoot || isMember(at, dir, members) {
-			p.root, p.workspace, p.members, pnpm = at, true, members, own
+			p.root = at
+			p.workspace = true
+			p.members = members
+			pnpm = own
 			break
 		}
 	}
@@ -229,13 +232,16 @@ func (p *nodeProject) chooseTool(top packageJSON) error {
 		case p.tool != "":
 			return inputf("%s has both %s and %s; delete the one that you do not use, or set packageManager in package.json", p.root, p.lock, l[1])
 		default:
-			p.tool, p.lock = l[0], l[1]
+			p.tool = l[0]
+			p.lock = l[1]
 		}
 	}
-	if p.tool = cmp.Or(p.tool, named); p.tool == "" && exists(filepath.Join(p.root, "pnpm-workspace.yaml")) {
+	p.tool = cmp.Or(p.tool, named)
+	if p.tool == "" && exists(filepath.Join(p.root, "pnpm-workspace.yaml")) {
 		p.tool = "pnpm"
 	}
-	if p.tool = cmp.Or(p.tool, "npm"); !slices.Contains([]string{"npm", "pnpm", "yarn"}, p.tool) {
+	p.tool = cmp.Or(p.tool, "npm")
+	if !slices.Contains([]string{"npm", "pnpm", "yarn"}, p.tool) {
 		return inputf("%s uses %s, and Covey runs only npm, pnpm and Yarn; install the packages yourself, and use --set noInstall=true", p.root, p.tool)
 	}
 	return nil
@@ -256,7 +262,8 @@ func (p *nodeProject) fingerprint() error {
 	p.sums = []string{p.tool, p.devTool, own, sum}
 	for _, path := range p.local {
 		sum, failed := fingerprint(path)
-		p.sums, err = append(p.sums, sum), cmp.Or(err, failed)
+		p.sums = append(p.sums, sum)
+		err = cmp.Or(err, failed)
 	}
 	return err
 }
@@ -265,7 +272,8 @@ func (p *nodeProject) inputs() []string { return p.sums }
 
 // install runs the project's tool in a copy of the workspace, and keeps what the package needs.
 func (p *nodeProject) install(ctx context.Context, platform wire.Platform, out string, output io.Writer) error {
-	work, base := out+"-work", p.root
+	work := out + "-work"
+	base := p.root
 	defer filetree.Remove(work) // .npmrc may contain a token
 	for _, path := range p.local {
 		for !isWithin(base, path) {
@@ -334,7 +342,8 @@ func (p *nodeProject) dropSDK() error {
 		return err
 	}
 	dependencies, _ := file["dependencies"].(map[string]any)
-	if delete(dependencies, "covey"); !p.scripted && p.devTool == "" {
+	delete(dependencies, "covey")
+	if !p.scripted && p.devTool == "" {
 		delete(file, "devDependencies")
 	}
 	edited, _ := json.Marshal(file) // it was decoded from JSON
@@ -399,7 +408,8 @@ func (p *nodeProject) installHere(ctx context.Context, platform wire.Platform, d
 			}
 		}
 	}
-	if slices.Sort(skipped); len(skipped) > 0 {
+	slices.Sort(skipped)
+	if len(skipped) > 0 {
 		how := map[string]string{"npm": "allowScripts in package.json", "pnpm": "onlyBuiltDependencies", "yarn": "dependenciesMeta in package.json, with built: true"}
 		notes += fmt.Sprintf("note: skipped the install scripts of %s; to run one, name its package under %s\n", strings.Join(slices.Compact(skipped), ", "), how[p.tool])
 	}
@@ -410,7 +420,8 @@ func (p *nodeProject) installHere(ctx context.Context, platform wire.Platform, d
 func (p *nodeProject) allows(dir string, file packageJSON) bool {
 	always, hasName := p.allowed[file.Name]
 	exactly, hasVersion := p.allowed[file.Name+"@"+file.Version]
-	named, denied := always || exactly, always != hasName || exactly != hasVersion
+	named := always || exactly
+	denied := always != hasName || exactly != hasVersion
 	// The package could claim another's name, so the name of its directory must agree.
 	return strings.HasSuffix(filepath.ToSlash(dir), "/"+nodeModules+"/"+file.Name) && named && !denied
 }
@@ -452,7 +463,8 @@ func (p *nodeProject) isCurrent() bool {
 
 // command returns the tool's command that installs exactly what is locked, and runs no script.
 func (p *nodeProject) command(platform wire.Platform, dev bool) ([]string, error) {
-	cpu, foreign := strings.Replace(platform.Arch, "amd64", "x64", 1), platform.OS != runtime.GOOS || platform.Arch != runtime.GOARCH
+	cpu := strings.Replace(platform.Arch, "amd64", "x64", 1)
+	foreign := platform.OS != runtime.GOOS || platform.Arch != runtime.GOARCH
 	target := []string{"--os=" + platform.OS, "--cpu=" + cpu, "--libc=glibc"}
 	member, _ := filepath.Rel(p.root, p.dir) // root is above it
 	lock, _ := readText(p.root, "yarn.lock")

@@ -98,9 +98,11 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 			return nil, err
 		}
 		if native && a.Arch == "" {
-			a.OS, a.Arch = p.OS, p.Arch
+			a.OS = p.OS
+			a.Arch = p.Arch
 		}
-		if all = append(all, a); !native {
+		all = append(all, a)
+		if !native {
 			break
 		}
 	}
@@ -111,8 +113,10 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 // layers get their own, unless a.Dependencies is a.Path already.
 func (t *target) pack(ctx context.Context, a *Artifact, deps []dependencies, p wire.Platform, opts Options) (native bool, err error) {
 	output := opts.Output
-	out, own := a.Path, slices.Clone(t.names)
-	if native = t.goBuild != ""; native {
+	out := a.Path
+	own := slices.Clone(t.names)
+	native = t.goBuild != ""
+	if native {
 		if err := compile(ctx, filepath.Join(t.path, t.goBuild), out+".bin", p, opts); err != nil {
 			return false, err
 		}
@@ -122,7 +126,8 @@ func (t *target) pack(ctx context.Context, a *Artifact, deps []dependencies, p w
 	}
 	var zipped, installed []*zip.File
 	if zr, ok := t.files.(*zip.Reader); ok {
-		own, zipped = nil, zr.File
+		own = nil
+		zipped = zr.File
 	}
 	for _, d := range deps {
 		dir, err := Install(ctx, d.project, d.language, t.command, p, output)
@@ -139,7 +144,8 @@ func (t *target) pack(ctx context.Context, a *Artifact, deps []dependencies, p w
 			return false, fmt.Errorf("read the build cache: %w; delete %s", err, filepath.Dir(dir))
 		}
 		defer zr.Close() // read-only
-		files, packages := &target{files: os.DirFS(dir)}, map[string]bool{}
+		files := &target{files: os.DirFS(dir)}
+		packages := map[string]bool{}
 		for _, f := range zr.File {
 			native = native || mayBeNative(archive.File{Name: f.Name, Exec: f.Mode()&0o111 != 0}) && files.isELF(f.Name)
 			packages[packageOf(f.Name)] = true

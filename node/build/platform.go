@@ -33,7 +33,8 @@ func (t *target) platform() (os, arch string, err error) {
 		if arch != "" && arch != found {
 			return "", "", nil
 		}
-		os, arch = "linux", found
+		os = "linux"
+		arch = found
 	}
 	if arch == "" {
 		return "", "", unsupported

@@ -205,9 +205,11 @@ func pythonLocks(root string) []string {
 
 // readPyproject has the project's own tool export its lock file. Without one, it reads the dependencies.
 func (p *pythonProject) readPyproject(ctx context.Context) error {
-	own, root := p.dir, pythonRoot(p.dir)
+	own := p.dir
+	root := pythonRoot(p.dir)
 	file, err := readPyproject(own)
-	if delete(file.Tool.Poetry.Dependencies, "python"); err != nil || len(file.Project.Dependencies)+len(file.Tool.Poetry.Dependencies) == 0 {
+	delete(file.Tool.Poetry.Dependencies, "python")
+	if err != nil || len(file.Project.Dependencies)+len(file.Tool.Poetry.Dependencies) == 0 {
 		return err
 	}
 	exports := map[string][][]string{
@@ -245,7 +247,8 @@ func (p *pythonProject) readPyproject(ctx context.Context) error {
 			return inputf("`%s` cannot read %s: %w\n%s%s", strings.Join(args[:2], " "), locks[0], err, said.String(), hint)
 		}
 	}
-	p.dir, p.locked = root, true // uv's paths start at the workspace
+	p.dir = root // uv's paths start at the workspace
+	p.locked = true
 	return p.parse(string(text), root, &p.requirements, 0)
 }
 
@@ -272,7 +275,8 @@ func (p *pythonProject) installWheels(ctx context.Context, platform wire.Platfor
 		return err
 	}
 	defer filetree.Remove(work) // the files may contain an index's password
-	requirements, constraints := filepath.Join(work, "requirements.txt"), filepath.Join(work, "constraints.txt")
+	requirements := filepath.Join(work, "requirements.txt")
+	constraints := filepath.Join(work, "constraints.txt")
 	if err := errors.Join(os.Mkdir(out, 0o755), os.WriteFile(filepath.Join(filepath.Dir(out), notesFile), []byte(p.note), 0o600),
 		os.WriteFile(requirements, []byte(strings.Join(p.requirements, "\n")), 0o600),
 		os.WriteFile(constraints, []byte(strings.Join(p.constraints, "\n")), 0o600)); err != nil {
@@ -374,7 +378,8 @@ func (t *target) addProjectMetadata() {
 			t.generated["bin/"+name] = fmt.Appendf(nil, "#!/usr/bin/env python3\nimport sys, %s as m\nif __name__ == '__main__': sys.exit(m.%s())\n", module, function)
 		}
 	}
-	p.Name, p.Version = cmp.Or(p.Name, file.Tool.Poetry.Name), cmp.Or(p.Version, file.Tool.Poetry.Version)
+	p.Name = cmp.Or(p.Name, file.Tool.Poetry.Name)
+	p.Version = cmp.Or(p.Version, file.Tool.Poetry.Version)
 	dir := regexp.MustCompile(`[-_.]+`).ReplaceAllString(strings.ToLower(p.Name), "_") + "-" + p.Version + ".dist-info"
 	isPackage := file.BuildSystem != nil && t.kind == directory
 	if isPackage && regexp.MustCompile(`^\w+-\w[\w.+]*-info$`).MatchString(dir) && !t.has(dir+"/METADATA") {

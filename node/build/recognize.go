@@ -30,8 +30,10 @@ type project struct {
 // recognize looks for a project that says how it is built and started, builds it, and returns a copy
 // of s with the runtime and the command. It changes nothing that the manifest states.
 func (s *Source) recognize(ctx context.Context, opts Options) (_ *Source, err error) {
-	own, m := *s, *s.Manifest
-	s, own.Manifest = &own, &m
+	own := *s
+	m := *s.Manifest
+	s = &own
+	own.Manifest = &m
 	at := s.Path
 	if m.Code != "" {
 		at = filepath.Join(s.Dir, filepath.FromSlash(m.Code))
@@ -59,9 +61,14 @@ func (s *Source) recognize(ctx context.Context, opts Options) (_ *Source, err er
 		if jarAttribute(at, "Spring-Boot-Version") != "" {
 			java = "java -Dserver.port=$PORT -jar "
 		}
-		m.Runtime, m.Command, because = manifest.HTTP, cmp.Or(m.Command, java+filepath.Base(at)), "the jar has a Main-Class"
+		m.Runtime = manifest.HTTP
+		m.Command = cmp.Or(m.Command, java+filepath.Base(at))
+		because = "the jar has a Main-Class"
 		if beside := classPath(at); beside != nil {
-			s.Path, m.Code, m.NoInstall, m.Include = filepath.Dir(at), "", true, append(beside, "/"+filepath.Base(at))
+			s.Path = filepath.Dir(at)
+			m.Code = ""
+			m.NoInstall = true
+			m.Include = append(beside, "/"+filepath.Base(at))
 		}
 	case !exists(at + "/."):
 		s.asBootstrap(at, opts)
@@ -149,7 +156,9 @@ func (s *Source) asBootstrap(path string, opts Options) bool {
 		return false // packaging reports a file that cannot be read
 	}
 	sayf(opts.Output, "runtime lambda, because %s uses Lambda's runtime API", filepath.Base(path))
-	s.Path, m.Code, m.Runtime = filepath.Join(opts.Dir, bootstrap), "", manifest.Lambda
+	s.Path = filepath.Join(opts.Dir, bootstrap)
+	m.Code = ""
+	m.Runtime = manifest.Lambda
 	return true
 }
 
@@ -175,7 +184,8 @@ func classPath(jar string) (patterns []string) {
 		return []string{"/app", "/lib", "/quarkus"}
 	}
 	for name := range strings.FieldsSeq(jarAttribute(jar, "Class-Path")) {
-		if name = filepath.Clean(name); name != "." && filepath.IsLocal(name) && exists(filepath.Join(filepath.Dir(jar), name)) {
+		name = filepath.Clean(name)
+		if name != "." && filepath.IsLocal(name) && exists(filepath.Join(filepath.Dir(jar), name)) {
 			patterns = append(patterns, "/"+name)
 		}
 	}

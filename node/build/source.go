@@ -50,7 +50,8 @@ type Source struct {
 // parallel to the app's functions. The path is empty for an image without files, and so may
 // profile be. A built file may get the manifest of the working directory; see isBuiltHere.
 func Load(path, profile string) (*manifest.App, []*Source, error) {
-	dir, app := path, &manifest.App{Functions: []manifest.Function{{Manifest: new(manifest.Manifest)}}}
+	dir := path
+	app := &manifest.App{Functions: []manifest.Function{{Manifest: new(manifest.Manifest)}}}
 	info, err := os.Stat(path)
 	switch {
 	case path == "":
@@ -202,7 +203,8 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	if code.Runtime == manifest.Static {
 		return s.site(ctx, t, opts)
 	}
-	code.Handler, code.Command = s.Manifest.Handler, s.Manifest.Command
+	code.Handler = s.Manifest.Handler
+	code.Command = s.Manifest.Command
 	if err := state.CheckEntryPoint(code.Runtime, code.Handler, code.Command); err != nil {
 		return nil, &InputError{err}
 	}
@@ -252,7 +254,8 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		return nil, err
 	}
 	if code.Runtime == manifest.Wasm {
-		code.Artifacts[0].OS, code.Artifacts[0].Arch = "", ""
+		code.Artifacts[0].OS = ""
+		code.Artifacts[0].Arch = ""
 	}
 	chosen.bind(code)
 	return code, nil
@@ -273,7 +276,8 @@ func (s *Source) Image(ctx context.Context, opts Options, from pull.Options) (*p
 	for _, p := range opts.targets("") {
 		from.Platforms = append(from.Platforms, p.OS+"/"+p.Arch)
 	}
-	from.Dir, from.Scratch = cmp.Or(s.ImageDir, s.Dir), opts.Dir
+	from.Scratch = opts.Dir
+	from.Dir = cmp.Or(s.ImageDir, s.Dir)
 	image := s.Manifest.Image
 	if isDockerfile(image) {
 		var err error

@@ -72,7 +72,8 @@ func (s *Source) target(out string) (*target, error) {
 	case filepath.Ext(at) == ".jar" && s.Manifest.Runtime != manifest.HTTP && s.Manifest.Runtime != manifest.Exec:
 		err = t.openJar(filepath.Join(out, "jar.zip"))
 	default:
-		t.kind, t.files = single, os.DirFS(filepath.Dir(at))
+		t.kind = single
+		t.files = os.DirFS(filepath.Dir(at))
 		t.names = []archive.File{{Name: filepath.Base(at), Exec: info.Mode()&0o111 != 0, Size: info.Size()}}
 	}
 	if err != nil {
@@ -88,7 +89,8 @@ func (t *target) openDir(s *Source) error {
 		return fmt.Errorf("read code: %w", err)
 	}
 	t.close = func() { _ = root.Close() } // read-only
-	t.kind, t.files = directory, root.FS()
+	t.kind = directory
+	t.files = root.FS()
 	// Exclude the manifest, so that changing a setting does not change the digest.
 	exclude := []string{"/" + manifest.FileName}
 	if s.npmProject(t) != "" {
@@ -126,7 +128,8 @@ func (t *target) openZip(name string) error {
 	if err != nil {
 		return fmt.Errorf("read code: %w", err)
 	}
-	t.zip, t.close = name, func() { _ = f.Close() } // read-only
+	t.zip = name
+	t.close = func() { _ = f.Close() } // read-only
 	size, err := f.Seek(0, io.SeekEnd)
 	if err != nil {
 		return fmt.Errorf("read code: %w", err)
@@ -138,7 +141,8 @@ func (t *target) openZip(name string) error {
 	if err != nil {
 		return t.inputError(err)
 	}
-	t.kind, t.files = zipped, zr
+	t.kind = zipped
+	t.files = zr
 	for _, entry := range zr.File {
 		mode := entry.Mode()
 		file := archive.File{Name: path.Clean(entry.Name), Exec: mode&0o111 != 0}
@@ -146,7 +150,8 @@ func (t *target) openZip(name string) error {
 		case 0:
 			t.names = append(t.names, file)
 		case fs.ModeSymlink:
-			file.Exec, file.Link = false, "somewhere" // Check verified that the link stays inside
+			file.Exec = false
+			file.Link = "somewhere" // Check verified that the link stays inside
 			t.names = append(t.names, file)
 		}
 	}

@@ -63,10 +63,12 @@ func (t *target) transpile(ctx context.Context, s *Source, code *Code, opts Opti
 		return err
 	}
 	stem, ok := nodeFile(code.Handler)
-	if stem = path.Clean(stem); !ok || code.Runtime != manifest.NodeJS && code.Runtime != manifest.Lambda {
+	stem = path.Clean(stem)
+	if !ok || code.Runtime != manifest.NodeJS && code.Runtime != manifest.Lambda {
 		return nil
 	}
-	entry, script := t.withExtension(stem, typeScriptExtensions), t.withExtension(stem, nodeExtensions)
+	entry := t.withExtension(stem, typeScriptExtensions)
+	script := t.withExtension(stem, nodeExtensions)
 	if entry == "" || s.Manifest.Build != "" && script != "" {
 		entry = script
 		file, err := readPackageJSON(t.dir)
@@ -148,7 +150,9 @@ func (t *target) bundle(ctx context.Context, s *Source, entry string, build Opti
 	isModule := byType || ext == ".mts" || ext == ".js"
 	// Top-level await is an error in CommonJS.
 	if module || isModule || len(result.Errors) > 0 {
-		opts.Outfile, opts.Format, opts.Banner = stem+".mjs", esbuild.FormatESModule, map[string]string{"js": commonJSGlobals}
+		opts.Outfile = stem + ".mjs"
+		opts.Format = esbuild.FormatESModule
+		opts.Banner = map[string]string{"js": commonJSGlobals}
 		result = esbuild.Build(opts)
 	}
 	if len(result.Errors) > 0 {

@@ -61,8 +61,11 @@ func (s *Source) withBase() *Source {
 	if _, err := language.Parse(s.Manifest.Runtime); err != nil {
 		return s
 	}
-	own, m := *s, *s.Manifest
-	own.Manifest, m.Base, m.Runtime = &m, cmp.Or(m.Base, m.Runtime), ""
+	own := *s
+	m := *s.Manifest
+	own.Manifest = &m
+	m.Base = cmp.Or(m.Base, m.Runtime)
+	m.Runtime = ""
 	return &own
 }
 
@@ -99,7 +102,8 @@ func (i interpreter) bind(code *Code) {
 		anywhere := code.Artifacts[0]
 		code.Artifacts = nil
 		for _, p := range (Options{Nodes: i.nodes}).targets("") {
-			anywhere.OS, anywhere.Arch = p.OS, p.Arch
+			anywhere.OS = p.OS
+			anywhere.Arch = p.Arch
 			code.Artifacts = append(code.Artifacts, anywhere)
 		}
 	}
@@ -118,7 +122,8 @@ func (r requirement) installed(opts Options) interpreter {
 		name, _ := language.Parse(candidate.Name) // a newer cluster may know more languages
 		fits := name.Name == r.Name && name.Variant == r.Variant && r.allows(name.Version)
 		if fits && (version == "" || semver.PyPI.Compare(name.Version, version) > 0) {
-			best, version = candidate, name.Version
+			best = candidate
+			version = name.Version
 		}
 	}
 	if version == "" {
@@ -269,7 +274,8 @@ func (r *requirement) pin(text, origin string) bool {
 	if err != nil {
 		return false
 	}
-	r.Runtime, r.origin = named, origin
+	r.Runtime = named
+	r.origin = origin
 	return true
 }
 
@@ -325,21 +331,28 @@ func (r *requirement) readRange(dir string) (err error) {
 	switch r.Name {
 	case manifest.Python:
 		file, _ := readPyproject(dir) // the installation reports a broken one
-		text, origin, syntax = file.Project.RequiresPython, "requires-python", semver.PyPI
+		text = file.Project.RequiresPython
+		origin = "requires-python"
+		syntax = semver.PyPI
 		if poetry, _ := file.Tool.Poetry.Dependencies["python"].(string); text == "" && poetry != "" {
-			text, origin = poetry, "pyproject.toml"
+			text = poetry
+			origin = "pyproject.toml"
 			if _, err := syntax.ParseConstraint(text); err != nil { // Poetry also has npm's ^ and ~
-				text, syntax = strings.ReplaceAll(text, ",", " "), semver.NPM
+				text = strings.ReplaceAll(text, ",", " ")
+				syntax = semver.NPM
 			}
 		}
 	case manifest.NodeJS:
 		file, _ := readPackageJSON(dir) // likewise
-		text, origin = excludeMajors(gjson.Get(file.text, "engines.node").String()), "engines in package.json"
+		text = excludeMajors(gjson.Get(file.text, "engines.node").String())
+		origin = "engines in package.json"
 	case "ruby":
 		file, _ := readText(dir, "Gemfile") // packaging reports the error
 		line := regexp.MustCompile(`(?m)^ruby[ (]+(['"][\d.~<>=! ]+['"][, ]*)+`).FindString(file)
 		limits := regexp.MustCompile(`[~<>=!]* *\d[\d.]*`).FindAllString(line, -1)
-		text, origin, syntax = strings.Join(limits, ", "), "the Gemfile", semver.RubyGems
+		text = strings.Join(limits, ", ")
+		origin = "the Gemfile"
+		syntax = semver.RubyGems
 	}
 	if text == "" {
 		return nil

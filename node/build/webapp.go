@@ -110,7 +110,9 @@ func (p *project) serve(command, because string) {
 	if p.m.Handler != "" {
 		return
 	}
-	p.m.Runtime, p.m.Command, p.because = manifest.HTTP, withShell(command), because
+	p.m.Runtime = manifest.HTTP
+	p.m.Command = withShell(command)
+	p.because = because
 }
 
 // withShell passes a command to a shell if it needs one.

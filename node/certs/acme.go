@@ -89,7 +89,8 @@ func NewACME(store *Store, cfg ACMEConfig) (*ACME, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read --acme-roots: %w", err)
 		}
-		if template.TrustedRoots = x509.NewCertPool(); !template.TrustedRoots.AppendCertsFromPEM(roots) {
+		template.TrustedRoots = x509.NewCertPool()
+		if !template.TrustedRoots.AppendCertsFromPEM(roots) {
 			return nil, fmt.Errorf("--acme-roots %s contains no PEM certificate", cfg.RootsFile)
 		}
 	} else if cfg.Proxy != "" {
@@ -143,10 +144,12 @@ func (a *ACME) Lead(ctx context.Context) {
 
 // next returns the domain that has been due the longest, or else how long to wait.
 func (a *ACME) next(view *state.View) (due *clusterpb.Domain, wait time.Duration) {
-	now, wait := a.store.Clock.Now(), time.Minute // the clock may jump
+	now := a.store.Clock.Now()
+	wait = time.Minute // the clock may jump
 	for d := range view.Domains() {
 		if left := time.UnixMilli(d.GetOrderUnixMs()).Sub(now); !d.GetManual() && left < wait {
-			due, wait = d, left
+			due = d
+			wait = left
 		}
 	}
 	if wait > 0 {
@@ -186,7 +189,9 @@ func (a *ACME) renew(ctx context.Context, d *clusterpb.Domain) {
 func afterOrder(d *clusterpb.Domain, cert *clusterpb.Certificate, failure error, now time.Time) *clusterpb.Domain {
 	d = proto.CloneOf(d)
 	if failure == nil {
-		d.Certificate, d.Failures, d.LastError = cert, 0, ""
+		d.Certificate = cert
+		d.Failures = 0
+		d.LastError = ""
 		d.OrderUnixMs = now.UnixMilli() + (cert.GetExpiresUnixMs()-now.UnixMilli())*2/3
 		return d
 	}

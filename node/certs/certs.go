@@ -135,13 +135,16 @@ func (s *Store) Run(ctx context.Context) error {
 	var seen *state.View
 	keys := map[string][]byte{}
 	for failing := false; ; {
-		changed, view, wait := s.Cluster.Changed(), s.Cluster.View(), time.Hour
+		changed := s.Cluster.Changed()
+		view := s.Cluster.View()
+		wait := time.Hour
 		if failing || !view.SameDomains(seen) {
 			err := s.refresh(ctx, view, keys)
 			if err != nil && !failing {
 				s.Logger.Warn().Err(err).Msg("cannot load a certificate yet")
 			}
-			if seen, failing = view, err != nil; failing {
+			seen, failing = view, err != nil
+			if failing {
 				wait = time.Second
 			}
 		}
@@ -185,7 +188,8 @@ const (
 // Problem describes what an operator must fix about a domain's certificate, or returns nil.
 // acme says whether this node was started with a CA.
 func Problem(d *clusterpb.Domain, now time.Time, acme bool) error {
-	expires, verb := time.UnixMilli(d.GetCertificate().GetExpiresUnixMs()).UTC(), "expires"
+	expires := time.UnixMilli(d.GetCertificate().GetExpiresUnixMs()).UTC()
+	verb := "expires"
 	if expires.Before(now) {
 		verb = "expired"
 	}

@@ -33,7 +33,8 @@ func (c *Client) InvokeAsync(ctx context.Context, call *Call, opts AsyncOptions)
 func (c *Client) Submit(ctx context.Context, call *Call, opts AsyncOptions) (wire.Accepted, error) {
 	req := c.invocation(call)
 	// The cluster deduplicates by request ID, so retries are safe.
-	req.invocation, req.idempotent = false, true
+	req.invocation = false
+	req.idempotent = true
 	req.header.Set(wire.HeaderAsync, "true")
 	setString(req.header, wire.HeaderIdempotencyKey, opts.Key)
 	if opts.Once {

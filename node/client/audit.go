@@ -30,7 +30,8 @@ func (c *Client) Audit(ctx context.Context, q wire.AuditQuery) (*wire.AuditRecor
 		if err := c.fetch(ctx, http.MethodGet, withQuery("/v1/audit", values), nil, &page, true); err != nil {
 			return nil, err
 		}
-		all.Items, all.More = append(all.Items, page.Items...), page.More
+		all.Items = append(all.Items, page.Items...)
+		all.More = page.More
 		if !page.More || len(page.Items) == 0 || len(all.Items) == q.Limit {
 			return all, nil
 		}

@@ -84,7 +84,8 @@ func (c *Config) Validate() error {
 
 // parseAddress turns "host:port" or a URL into a base URL without a path.
 func parseAddress(address string) (*url.URL, error) {
-	text, hasScheme := address, strings.Contains(address, "://")
+	text := address
+	hasScheme := strings.Contains(address, "://")
 	if !hasScheme {
 		text = "https://" + text
 	}

@@ -42,7 +42,8 @@ func (c *Client) EachExecution(ctx context.Context, app string, q wire.Execution
 				first = err
 			}
 		}
-		if q.Marker = page.Next; q.Marker == "" {
+		q.Marker = page.Next
+		if q.Marker == "" {
 			break
 		}
 	}

@@ -222,7 +222,8 @@ func (c *Client) removeNode(ctx context.Context, node, query string, progress fu
 		err := c.fetch(ctx, http.MethodDelete, "/v1/nodes/"+url.PathEscape(node)+query+"&begun="+strconv.FormatBool(begun), nil, &out, true)
 		switch {
 		case err == nil:
-			if node, answered, begun = out.ID, time.Now(), out.Begun; progress != nil {
+			node, answered, begun = out.ID, time.Now(), out.Begun
+			if progress != nil {
 				progress(out)
 			}
 			if out.Done {

@@ -64,7 +64,8 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 		if err == nil {
 			return nil
 		}
-		if tried = append(tried, ep); len(tried) == len(c.endpoints) {
+		tried = append(tried, ep)
+		if len(tried) == len(c.endpoints) {
 			tried = nil
 		}
 		answer := new(Error) // stays empty if no node has answered
@@ -276,7 +277,8 @@ func readProblem(resp *http.Response, address string) error {
 		e.Problem = foreignProblem(resp, address, raw)
 	}
 	if bytes.HasPrefix(raw, []byte("Client sent an HTTP request to an HTTPS server")) {
-		e.Code, e.Detail = wire.CodeBadRequest, "the node expects HTTPS; use the address https://"+address
+		e.Code = wire.CodeBadRequest
+		e.Detail = "the node expects HTTPS; use the address https://" + address
 	}
 	if e.Code == wire.CodeInternal && resp.StatusCode >= http.StatusInternalServerError {
 		e.Resend = wire.ResendIfIdempotent

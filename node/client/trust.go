@@ -60,7 +60,8 @@ func (c *Config) tlsFor(host string) *tls.Config {
 // the token, or else the system's.
 func (c *Config) verify(chain []*x509.Certificate, host string) error {
 	caHash := wire.CAHash(c.Token)
-	leaf, opts := chain[0], x509.VerifyOptions{Roots: c.Roots, Intermediates: x509.NewCertPool()}
+	leaf := chain[0]
+	opts := x509.VerifyOptions{Roots: c.Roots, Intermediates: x509.NewCertPool()}
 	for _, cert := range chain[1:] {
 		if sum := sha256.Sum256(cert.Raw); opts.Roots == nil && hex.EncodeToString(sum[:]) == caHash {
 			opts.Roots = x509.NewCertPool()

@@ -139,7 +139,8 @@ func actionLink(name string, parameters ...string) string {
 
 // confirm asks on GET, and acts on POST.
 func confirm(r *request) (*page, error) {
-	name, p := r.PathValue("action"), r.URL.Query()
+	name := r.PathValue("action")
+	p := r.URL.Query()
 	p.Del("weight")
 	if percent, err := strconv.Atoi(p.Get("percent")); name == "shift" && (percent == 100 || p.Get("from") == p.Get("to")) {
 		name = "switch"

@@ -19,12 +19,14 @@ func queues(r *request) (*page, error) {
 	r.loading.Wait()
 	var dead, waiting uint64
 	for _, q := range d.V {
-		dead, waiting = dead+q.Dead, waiting+q.Ready
+		dead = dead + q.Dead
+		waiting = waiting + q.Ready
 	}
 	p := &page{template: "queues", Section: "Queues", Command: "covey dlq list", Data: d}
 	p.Title = fmt.Sprintf("%s waiting, and %s.", plural(waiting, "message"), plural(dead, "dead letter"))
 	if d.Err != nil {
-		p.Title, p.Tone = "The queues are unavailable.", "bad"
+		p.Title = "The queues are unavailable."
+		p.Tone = "bad"
 	} else if dead > 0 {
 		p.Tone = "warn"
 	}
@@ -84,7 +86,8 @@ func nodes(r *request) (*page, error) {
 	if d.Status.Err != nil {
 		p.Title = "Nodes"
 	} else if !s.Quorum {
-		p.Title, p.Tone = fmt.Sprintf("%d of %s up, which is no quorum.", s.Alive, plural(len(d.Nodes.V), "node")), "bad"
+		p.Title = fmt.Sprintf("%d of %s up, which is no quorum.", s.Alive, plural(len(d.Nodes.V), "node"))
+		p.Tone = "bad"
 	} else if s.Alive < len(d.Nodes.V) {
 		p.Tone = "bad"
 	}
@@ -99,7 +102,8 @@ func activity(r *request) (*page, error) {
 		return nil, err
 	}
 	slices.SortFunc(records.Items, func(a, b wire.AuditRecord) int { return cmp.Compare(b.Seq, a.Seq) })
-	if query.Before = 0; records.More {
+	query.Before = 0
+	if records.More {
 		query.Before = records.Items[len(records.Items)-1].Seq
 	}
 	return &page{template: "activity", Section: "Activity", Command: "covey cluster audit", Title: "Who changed what", Data: map[string]any{"Query": query, "Records": records.Items}}, nil
@@ -120,7 +124,8 @@ func usage(r *request) (*page, error) {
 		// The prices default to AWS Lambda's for x86 in us-east-1.
 		PerGBSecond, PerMillion string
 	}
-	d.PerGBSecond, d.PerMillion = cmp.Or(r.Form.Get("gb-second"), "0.0000166667"), cmp.Or(r.Form.Get("million"), "0.20")
+	d.PerGBSecond = cmp.Or(r.Form.Get("gb-second"), "0.0000166667")
+	d.PerMillion = cmp.Or(r.Form.Get("million"), "0.20")
 	perGBSecond, _ := strconv.ParseFloat(d.PerGBSecond, 64) // the form accepts only numbers
 	perMillion, _ := strconv.ParseFloat(d.PerMillion, 64)
 	now := r.now.UTC()
@@ -129,12 +134,14 @@ func usage(r *request) (*page, error) {
 	})
 	load(r, &d.Apps, r.api.Apps)
 	r.loading.Wait()
-	byName, total := map[string]*usageRow{}, usageRow{}
+	byName := map[string]*usageRow{}
+	total := usageRow{}
 	for _, hour := range d.Report.V.Rows {
 		row := cmp.Or(byName[hour.App+"/"+hour.Function], &usageRow{App: hour.App, Function: hour.Function})
 		byName[hour.App+"/"+hour.Function] = row
 		for _, sum := range []*usageRow{row, &total} {
-			sum.Calls, sum.Traffic = sum.Calls+hour.Invocations, sum.Traffic+hour.NetworkBytesIn+hour.NetworkBytesOut
+			sum.Calls = sum.Calls + hour.Invocations
+			sum.Traffic = sum.Traffic + hour.NetworkBytesIn + hour.NetworkBytesOut
 			sum.GBSeconds += float64(hour.MemoryMiBMS) / 1024 / 1000
 			sum.Cost = sum.GBSeconds*perGBSecond + float64(sum.Calls)*perMillion/1e6
 		}

@@ -188,7 +188,8 @@ func statusOf(err error) int {
 }
 
 func (c *Console) render(w http.ResponseWriter, r *http.Request, p *page) {
-	p.URL, p.Now = r.URL.RequestURI(), c.cfg.Now()
+	p.URL = r.URL.RequestURI()
+	p.Now = c.cfg.Now()
 	var text bytes.Buffer
 	if err := c.templates()[p.template].ExecuteTemplate(&text, "layout.html", p); err != nil {
 		c.cfg.Logger.Error().Err(err).Str("page", p.template).Msg("cannot render a page of the console")

@@ -17,7 +17,8 @@ func executions(r *request) (*page, error) {
 	load(r, &d.Page, func(ctx context.Context) (wire.Executions, error) {
 		return value(r.api.Executions(ctx, d.App, d.Query))
 	})
-	if r.loading.Wait(); d.Page.Err != nil {
+	r.loading.Wait()
+	if d.Page.Err != nil {
 		return nil, d.Page.Err
 	}
 	name := d.App + "/" + d.Query.Function
@@ -40,7 +41,8 @@ func execution(r *request) (*page, error) {
 	case !x.Ended.IsZero():
 		p.Title = fmt.Sprintf("%s %s after %s.", x.Name, strings.ReplaceAll(x.Status, "_", " "), duration(x.Ended.Sub(x.Started)))
 	case x.Status == "running" && x.Failures > 0:
-		p.Title, p.Tone = fmt.Sprintf("%s is retrying after %s.", x.Name, plural(x.Failures, "failed invocation")), "warn"
+		p.Title = fmt.Sprintf("%s is retrying after %s.", x.Name, plural(x.Failures, "failed invocation"))
+		p.Tone = "warn"
 	case x.Status == "running" && len(x.Waiting) > 0:
 		p.Title = x.Name + " is waiting."
 	default:

@@ -32,7 +32,8 @@ func functions(r *request) (*page, error) {
 	r.addAddresses(d.Functions, d.Triggers.V)
 	p := &page{template: "functions", Section: "Functions", Command: "covey invocation stats", Title: plural(len(d.Functions), "function"), Data: &d}
 	if failing := slices.DeleteFunc(slices.Clone(d.Functions), func(f *functionRow) bool { return !f.Failing }); len(failing) > 0 {
-		p.Title, p.Tone = fmt.Sprintf("%s, %d failing", p.Title, len(failing)), "bad"
+		p.Title = fmt.Sprintf("%s, %d failing", p.Title, len(failing))
+		p.Tone = "bad"
 	}
 	d.Search = r.Form.Get("search")
 	d.Functions = slices.DeleteFunc(d.Functions, func(f *functionRow) bool { return !f.matches(d.Search) })
@@ -73,7 +74,8 @@ func formTime(text string) (time.Time, error) {
 }
 
 func function(r *request) (*page, error) {
-	app, name := r.PathValue("app"), r.PathValue("name")
+	app := r.PathValue("app")
+	name := r.PathValue("name")
 	f, err := r.api.Function(r.Context(), app, name)
 	if err != nil {
 		return nil, err
@@ -101,7 +103,8 @@ func function(r *request) (*page, error) {
 			return value(r.api.Invocations(ctx, wire.InvocationQuery{App: app, Function: name, Running: true}))
 		})
 	}
-	d.Status, d.Path = r.Form.Get("status"), r.Form.Get("path")
+	d.Status = r.Form.Get("status")
+	d.Path = r.Form.Get("path")
 	load(r, &d.Requests, func(ctx context.Context) (wire.Requests, error) {
 		return value(r.api.Requests(ctx, wire.RequestQuery{App: app, Function: name, Status: d.Status, Path: cmp.Or(d.Path, "/"), Limit: 15}))
 	})
@@ -128,14 +131,16 @@ func function(r *request) (*page, error) {
 				row.Share = 100 * map[uint64]float64{a.Other: a.OtherWeight, a.Version: 1 - a.OtherWeight}[v.Number]
 			}
 		}
-		if d.Traffic.mark(v.Created, fmt.Sprint("version ", v.Number)); len(d.Versions) < 10 || len(v.Aliases) > 0 {
+		d.Traffic.mark(v.Created, fmt.Sprint("version ", v.Number))
+		if len(d.Versions) < 10 || len(v.Aliases) > 0 {
 			d.Versions = append(d.Versions, row)
 		}
 	}
 	p := &page{template: "function", Section: "Functions", Command: "covey function show " + d.Function.String(), Data: &d}
 	p.Title = fmt.Sprintf("%s runs version %d.", d.Function, f.Live)
 	if d.Function.Failing {
-		p.Title, p.Tone = fmt.Sprintf("Version %d of %s is failing.", f.Live, d.Function), "bad"
+		p.Title = fmt.Sprintf("Version %d of %s is failing.", f.Live, d.Function)
+		p.Tone = "bad"
 	}
 	return p, nil
 }
@@ -166,7 +171,8 @@ func addresses(host string, triggers []wire.Trigger) (all []address) {
 			continue
 		}
 		method, path, _ := strings.Cut(t.Route, "/") // $default has neither
-		if method = strings.TrimPrefix(method, "$default"); strings.HasPrefix(path, "{") && strings.HasSuffix(path, "*}") {
+		method = strings.TrimPrefix(method, "$default")
+		if strings.HasPrefix(path, "{") && strings.HasSuffix(path, "*}") {
 			path = ""
 		}
 		hosts := t.Domains
@@ -255,7 +261,8 @@ func invocation(r *request) (*page, error) {
 	}
 	p.Title = fmt.Sprintf("A call of %s/%s took %s.", record.App, record.Function, duration(record.Took))
 	if record.Error != "" {
-		p.Title, p.Tone = fmt.Sprintf("A call of %s/%s failed after %s.", record.App, record.Function, duration(record.Took)), "bad"
+		p.Title = fmt.Sprintf("A call of %s/%s failed after %s.", record.App, record.Function, duration(record.Took))
+		p.Tone = "bad"
 	}
 	return p, nil
 }

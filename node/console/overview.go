@@ -55,17 +55,22 @@ func overview(r *request) (*page, error) {
 	p := &page{template: "overview", Section: "Overview", Command: "covey status", Title: "All is well.", Data: &d}
 	switch problems := d.Status.V.Problems; {
 	case len(problems) > 0 && problems[0].Severity == wire.Critical:
-		p.Title, p.Tone = sentence(problems[0].Text), "bad"
+		p.Title = sentence(problems[0].Text)
+		p.Tone = "bad"
 	case d.Failing != nil:
-		p.Title, p.Tone = fmt.Sprintf("%s is failing.", d.Failing), "bad"
+		p.Title = fmt.Sprintf("%s is failing.", d.Failing)
+		p.Tone = "bad"
 	case cmp.Or(d.All.Err, d.Traffic.Versions.Err) != nil || d.Status.Err != nil && !d.Status.Denied():
-		p.Title, p.Tone = "This node cannot tell how the cluster is doing.", "warn"
+		p.Title = "This node cannot tell how the cluster is doing."
+		p.Tone = "warn"
 	case len(d.Queues.V) > 0 && d.Queues.V[0].Dead > 0:
-		p.Title, p.Tone = fmt.Sprintf("%s has %s.", d.Queues.V[0].Name, plural(d.Queues.V[0].Dead, "dead letter")), "warn"
+		p.Title = fmt.Sprintf("%s has %s.", d.Queues.V[0].Name, plural(d.Queues.V[0].Dead, "dead letter"))
+		p.Tone = "warn"
 	case len(d.All.V) == 0:
 		p.Title = "The cluster is ready for its first function."
 	case len(problems) > 0:
-		p.Title, p.Tone = fmt.Sprintf("Everything works, with %s.", plural(len(problems), "warning")), "warn"
+		p.Title = fmt.Sprintf("Everything works, with %s.", plural(len(problems), "warning"))
+		p.Tone = "warn"
 	}
 	return p, nil
 }

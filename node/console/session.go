@@ -117,7 +117,8 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
 	// Anyone may post here, so read little, and parse nothing before all of it has arrived.
 	body, _ := io.ReadAll(io.LimitReader(r.Body, maxSignIn)) // a bad form has no token
 	form, _ := url.ParseQuery(string(body))
-	p, token := &page{template: "signin", Title: "Sign in"}, ""
+	p := &page{template: "signin", Title: "Sign in"}
+	token := ""
 	if r.Method == http.MethodPost {
 		token = strings.TrimSpace(form.Get("token"))
 	}
@@ -131,9 +132,11 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, Prefix, http.StatusSeeOther)
 		return
 	case r.Method == http.MethodPost:
-		p.status, p.Data = http.StatusUnauthorized, sentence(err.Error())
+		p.status = http.StatusUnauthorized
+		p.Data = sentence(err.Error())
 	case code != "":
-		p.status, p.Data = http.StatusUnauthorized, "This link has expired or was used before."
+		p.status = http.StatusUnauthorized
+		p.Data = "This link has expired or was used before."
 	}
 	c.render(w, r, p)
 }

@@ -28,13 +28,16 @@ type traffic struct {
 var ranges = map[string][2]time.Duration{"1h": {time.Hour, time.Minute}, "6h": {6 * time.Hour, 5 * time.Minute}, "24h": {24 * time.Hour, 15 * time.Minute}}
 
 func (t *traffic) load(r *request, app, function string) {
-	if t.Range = r.Form.Get("range"); ranges[t.Range][0] == 0 {
+	t.Range = r.Form.Get("range")
+	if ranges[t.Range][0] == 0 {
 		t.Range = "1h"
 	}
 	period := ranges[t.Range]
 	all := wire.HistoryQuery{App: app, Function: function, Since: r.now.Add(-period[0]).Truncate(period[1])}
-	t.query, t.now = all, r.now
-	t.query.Step, t.query.Total = period[1], true
+	t.query = all
+	t.now = r.now
+	t.query.Step = period[1]
+	t.query.Total = true
 	load(r, &t.Versions, func(ctx context.Context) (wire.History, error) { return value(r.api.History(ctx, all)) })
 	load(r, &t.Steps, func(ctx context.Context) (wire.History, error) { return value(r.api.History(ctx, t.query)) })
 }
@@ -49,7 +52,8 @@ func (t *traffic) mark(at time.Time, label string) {
 // Total adds up all versions.
 func (t *traffic) Total() (sum wire.HistoryRow) {
 	for _, r := range t.Steps.V.Rows {
-		sum.Calls, sum.Errors = sum.Calls+r.Calls, sum.Errors+r.Errors
+		sum.Calls = sum.Calls + r.Calls
+		sum.Errors = sum.Errors + r.Errors
 	}
 	return sum
 }
@@ -75,9 +79,13 @@ func (t *traffic) Charts() []chart {
 	var times, calls, errors, p50, p99 []any
 	for at := t.query.Since; !at.After(t.now); at = at.Add(t.query.Step) {
 		r, called := byStart[at.Unix()]
-		times, calls, errors = append(times, at.Unix()), append(calls, r.Calls), append(errors, r.Errors)
-		if p50, p99 = append(p50, nil), append(p99, nil); called {
-			p50[len(p50)-1], p99[len(p99)-1] = r.P50.Seconds()*1000, r.P99.Seconds()*1000
+		times = append(times, at.Unix())
+		calls = append(calls, r.Calls)
+		errors = append(errors, r.Errors)
+		p50, p99 = append(p50, nil), append(p99, nil)
+		if called {
+			p50[len(p50)-1] = r.P50.Seconds() * 1000
+			p99[len(p99)-1] = r.P99.Seconds() * 1000
 		}
 	}
 	draw := func(kind string, names []string, series ...[]any) string {
@@ -107,7 +115,8 @@ type functionRow struct {
 
 // rank returns the functions, the most troubled first.
 func (t *traffic) rank(functions []wire.Function) []*functionRow {
-	all, byName := make([]*functionRow, len(functions)), map[[2]string]*functionRow{}
+	all := make([]*functionRow, len(functions))
+	byName := map[[2]string]*functionRow{}
 	for i, f := range functions {
 		all[i] = &functionRow{Function: f}
 		byName[[2]string{f.App, f.Name}] = all[i]
@@ -123,7 +132,9 @@ func (t *traffic) rank(functions []wire.Function) []*functionRow {
 	}
 	for _, r := range t.Versions.V.Rows {
 		if f := byName[[2]string{r.App, r.Function}]; f != nil {
-			f.Calls, f.Errors, f.Cold = f.Calls+r.Calls, f.Errors+r.Errors, f.Cold+r.Cold
+			f.Calls = f.Calls + r.Calls
+			f.Errors = f.Errors + r.Errors
+			f.Cold = f.Cold + r.Cold
 			if r.Version == f.Live {
 				f.Failing = f.Failure != nil && r.Severity() == wire.Critical
 			}

@@ -19,7 +19,9 @@ const maxResponse = 8 << 20
 // newClient returns a client that calls the API within this process, on behalf of a browser.
 func newClient(api http.Handler, browser *http.Request, token string) (*client.Client, error) {
 	cfg := client.DefaultConfig()
-	cfg.Addresses, cfg.Token, cfg.Transport = []string{"127.0.0.1:1"}, token, transport{api, browser}
+	cfg.Addresses = []string{"127.0.0.1:1"}
+	cfg.Token = token
+	cfg.Transport = transport{api, browser}
 	if browser.Method != http.MethodPost {
 		cfg.MaxAttempts = 1 // a page says what is missing instead of waiting for it
 	}
@@ -38,7 +40,8 @@ func (t transport) RoundTrip(out *http.Request) (_ *http.Response, err error) {
 	defer cancel()
 	defer context.AfterFunc(out.Context(), cancel)()
 	in := out.Clone(sender.With(ctx, sender.Of(t.browser))) // for the audit log
-	in.RequestURI, in.Body = out.URL.RequestURI(), cmp.Or[io.ReadCloser](out.Body, http.NoBody)
+	in.RequestURI = out.URL.RequestURI()
+	in.Body = cmp.Or[io.ReadCloser](out.Body, http.NoBody)
 	defer in.Body.Close()
 	defer func() {
 		if cause := recover(); cause != nil { // as in net/http, it ends only this request

@@ -76,7 +76,8 @@ type Request struct {
 // Deploy checks a version against view and commits it. It blocks during the start check. Of the
 // result it sets the version's number, the scan and the warnings.
 func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (out wire.Deployed, err error) {
-	cfg, key := in.Op.GetConfig(), state.FunctionKey{App: state.AppName(in.Op.GetApp()), Name: state.FunctionName(in.Op.GetName())}
+	cfg := in.Op.GetConfig()
+	key := state.FunctionKey{App: state.AppName(in.Op.GetApp()), Name: state.FunctionName(in.Op.GetName())}
 	var result *clusterpb.Result
 	err = d.Storage.Deploy(ctx, in.Caller, string(key.App), cfg.GetArtifacts(), func() error {
 		if err := d.Secrets.SealEnv(ctx, key, cfg, in.Env); err != nil {
@@ -124,7 +125,8 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 	if now := d.View(); !proto.Equal(now.Advisories(), view.Advisories()) { // their rescan may have missed this version
 		out.Scan = d.Scanner.Scan(ctx, now, state.VersionKey{App: key.App, Function: key.Name}, cfg)
 	}
-	out.Number, out.Scan.Version = result.GetVersion(), result.GetVersion()
+	out.Number = result.GetVersion()
+	out.Scan.Version = result.GetVersion()
 	out.Warnings = slices.Concat(out.Warnings, d.runnableWarnings(cfg), databaseWarnings(cfg))
 	if cfg.GetRuntime() == "exec" && cfg.GetMinInstances() > 0 && !cfg.GetJob() {
 		out.Warnings = append(out.Warnings, "minInstances keeps sandboxes ready, but the program runs only when it is called; "+
@@ -183,7 +185,8 @@ func nodesFor(view *state.View, cfg *clusterpb.VersionConfig) (able []*state.Mem
 		if !m.Eligible(cfg) {
 			continue
 		}
-		if most = max(most, m.MemoryBytes); m.MemoryBytes >= cfg.GetMemoryBytes() {
+		most = max(most, m.MemoryBytes)
+		if m.MemoryBytes >= cfg.GetMemoryBytes() {
 			able = append(able, m)
 		}
 	}

@@ -89,7 +89,8 @@ func (p *prefetcher) fetch(ctx context.Context, view *state.View) bool {
 	}
 	had := p.have
 	p.have = make(map[string]bool, len(had))
-	all, budget := true, uint64(maxPrefetchBytes)
+	all := true
+	budget := uint64(maxPrefetchBytes)
 	if sdk := view.AWSSDK().GetDigest(); sdk != "" {
 		all = had[sdk] || p.executor.PrepareSDK(ctx, sdk) == nil // otherwise each start reports the error
 		p.have[sdk] = all

@@ -178,11 +178,14 @@ func (p *planner) verify() (*Plan, error) {
 		}
 		p.Commit.Release.Changes = append(p.Commit.Release.Changes, clip(step.Text))
 	}
-	view, op := p.Before, proto.CloneOf(p.Commit)
+	view := p.Before
+	op := proto.CloneOf(p.Commit)
 	for _, staged := range p.Staged {
 		next, result, err := view.Simulate(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: staged}})
-		if p.fail(explain(view, err, staged.GetConfig())); err == nil {
-			view, op.Versions = next, append(op.Versions, &clusterpb.LiveVersion{Function: staged.GetName(), Version: result.GetVersion()})
+		p.fail(explain(view, err, staged.GetConfig()))
+		if err == nil {
+			view = next
+			op.Versions = append(op.Versions, &clusterpb.LiveVersion{Function: staged.GetName(), Version: result.GetVersion()})
 		}
 	}
 	err := JoinProblems(p.problems)
@@ -233,7 +236,8 @@ func (p *planner) step(s wire.PlanStep, summary string) {
 	for _, c := range s.Changes {
 		parts = append(parts, c.String())
 	}
-	if s.Text = s.Action + " " + s.Kind + " " + s.Name; trigger.Lookup(s.Kind).HasSource() {
+	s.Text = s.Action + " " + s.Kind + " " + s.Name
+	if trigger.Lookup(s.Kind).HasSource() {
 		s.Text = s.Action + " " + s.Kind + "/" + s.Name
 	}
 	if s.Deletes != "" {

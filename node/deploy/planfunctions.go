@@ -40,7 +40,8 @@ func (p *planner) function(name string, in wire.AppFunction, force bool) {
 		if v == nil {
 			continue
 		}
-		if step.Changes = p.versionChanges(v, cfg, in.Env); len(step.Changes) == 0 && !p.facts.HasCode(cfg) {
+		step.Changes = p.versionChanges(v, cfg, in.Env)
+		if len(step.Changes) == 0 && !p.facts.HasCode(cfg) {
 			step.Changes = []wire.Change{{Setting: "code", From: "missing", To: codeOf(cfg)}}
 		}
 		if len(step.Changes) == 0 && len(v.Config.GetByHand()) > 0 {
@@ -66,12 +67,14 @@ func adopted() []wire.Change { return []wire.Change{{Setting: "set by", From: "h
 // useVersion plans that versions which exist get a function's calls.
 func (p *planner) useVersion(to *clusterpb.LiveVersion) {
 	name := to.GetFunction()
-	v, live := p.Version(name, to.GetVersion()), p.live(name)
+	v := p.Version(name, to.GetVersion())
+	live := p.live(name)
 	if v == nil {
 		p.fail(errdefs.New(errdefs.ErrNotFound, fmt.Sprintf("version %d of %s/%s has been deleted; deploy the files of that release instead", to.GetVersion(), p.app, name)))
 		return
 	}
-	if p.Versions[name] = to.GetVersion(); state.SameTraffic(live, to) {
+	p.Versions[name] = to.GetVersion()
+	if state.SameTraffic(live, to) {
 		return
 	}
 	step := wire.PlanStep{Action: actionOf(live != nil), Kind: "function", Name: name}

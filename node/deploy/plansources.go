@@ -19,7 +19,8 @@ import (
 
 func (p *planner) connections(spec *wire.AppSpec) {
 	for _, name := range slices.Sorted(maps.Keys(spec.Connections)) {
-		in, old := spec.Connections[name], p.Before.Connection(p.app, name)
+		in := spec.Connections[name]
+		old := p.Before.Connection(p.app, name)
 		if in.URL == "" {
 			if old == nil {
 				p.bad("app %s has no connection %s; run `covey connection create %[1]s/%[2]s URL`", p.app, name)
@@ -28,7 +29,10 @@ func (p *planner) connections(spec *wire.AppSpec) {
 		}
 		KeepConnection(p.known, &in, old)
 		c := state.Named[*clusterpb.Connection](p.app, name)
-		c.PasswordSecret, c.Ca, c.Certificate, c.KeySecret = in.PasswordSecret, in.CA, in.Certificate, in.KeySecret
+		c.PasswordSecret = in.PasswordSecret
+		c.Ca = in.CA
+		c.Certificate = in.Certificate
+		c.KeySecret = in.KeySecret
 		if _, err := notify.Parse(c, setting.StructOf(&in)); err != nil {
 			p.bad("connection %s: %v", name, err)
 		} else if state.IsReceiver(c) {
@@ -45,7 +49,8 @@ func (p *planner) connection(c *clusterpb.Connection) {
 	old := p.Before.Connection(p.app, c.GetName())
 	step := wire.PlanStep{Action: actionOf(old != nil), Kind: "connection", Name: c.GetName()}
 	if old != nil {
-		if step.Changes = connectionChanges(old, c); len(step.Changes) == 0 {
+		step.Changes = connectionChanges(old, c)
+		if len(step.Changes) == 0 {
 			return
 		} else if users := p.Before.ConnectionUsers(old); len(users) > 0 && old.GetUrl() != c.GetUrl() {
 			step.Deletes = "the positions of " + strings.Join(users, ", ") + ", unless the new URL leads to the same data"
@@ -173,6 +178,8 @@ func (p *planner) warnOfBackfills(old, s *clusterpb.Source) {
 
 // KeepAWSSettings copies from old what only AWS's APIs set.
 func KeepAWSSettings(old, s *clusterpb.Source) {
-	s.Tags, s.SqsAttributes, s.CorsXml = old.GetTags(), old.GetSqsAttributes(), old.GetCorsXml()
+	s.Tags = old.GetTags()
+	s.SqsAttributes = old.GetSqsAttributes()
+	s.CorsXml = old.GetCorsXml()
 	s.Throughput = old.GetThroughput()
 }

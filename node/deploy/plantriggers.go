@@ -75,7 +75,8 @@ func (p *planner) triggers(present, wanted []*clusterpb.Trigger) (others []*clus
 		names[t.GetName()] = true
 	}
 	for _, t := range wanted {
-		old, namesake := predecessors[t], p.Before.Trigger(p.app, t.GetName())
+		old := predecessors[t]
+		namesake := p.Before.Trigger(p.app, t.GetName())
 		if old != nil && !names[old.GetName()] {
 			p.remove(state.Named[*clusterpb.Trigger](p.app, old.GetName()))
 		}
@@ -83,7 +84,8 @@ func (p *planner) triggers(present, wanted []*clusterpb.Trigger) (others []*clus
 		if displaced := slices.Contains(unmatched, namesake); displaced && p.rollsBack() {
 			others = append(others, namesake)
 		} else if displaced {
-			step.Deletes, step.Overwrites = p.unprocessed(namesake), cmp.Or(p.madeByHand(namesake), step.Overwrites)
+			step.Deletes = p.unprocessed(namesake)
+			step.Overwrites = cmp.Or(p.madeByHand(namesake), step.Overwrites)
 		}
 		if p.leavesServer(old, t) {
 			step.Deletes = p.unprocessed(old)
@@ -111,7 +113,8 @@ func (p *planner) trigger(old, t *clusterpb.Trigger, step wire.PlanStep) {
 			if p.madeByHand(old) == "" {
 				return
 			}
-			step.Changes, step.Overwrites = adopted(), ""
+			step.Changes = adopted()
+			step.Overwrites = ""
 		}
 	}
 	step.Overwrites = cmp.Or(p.lostProtection(old, t), step.Overwrites)
@@ -243,7 +246,8 @@ func (p *planner) backlog(label, queue string, from *clusterpb.SourceRef) string
 	var waiting, dead uint64
 	for _, q := range found.GetQueues() {
 		if q.GetQueue() == queue {
-			waiting, dead = q.GetReady()+q.GetDelayed()+q.GetLeased(), q.GetDead()
+			waiting = q.GetReady() + q.GetDelayed() + q.GetLeased()
+			dead = q.GetDead()
 		}
 	}
 	if from != nil {

@@ -18,7 +18,8 @@ import (
 // PlanRollback plans the return of an app, or only of one function and its triggers, to a release.
 // The error lists every problem, for the client.
 func PlanRollback(s Situation, in wire.AppRollback) (*Plan, error) {
-	only, number := in.Only, in.To
+	only := in.Only
+	number := in.To
 	p := s.planner(only)
 	to := s.View.Release(s.App, number)
 	if number == 0 {
@@ -148,7 +149,8 @@ func (p *planner) askAboutSkipped() {
 
 // deletedSince reports whether a function of a release has been deleted with all its versions. Its name may be in use again.
 func (p *planner) deletedSince(r *clusterpb.Release, function string) bool {
-	f, live := p.Before.StoredFunction(state.FunctionKey{App: p.app, Name: state.FunctionName(function)}), state.LiveIn(r, function)
+	f := p.Before.StoredFunction(state.FunctionKey{App: p.app, Name: state.FunctionName(function)})
+	live := state.LiveIn(r, function)
 	gone := live != nil && p.Version(function, live.GetVersion()) == nil
 	return gone && (f == nil || f.Created.UnixMilli() > r.GetCreatedUnixMs())
 }
@@ -167,7 +169,8 @@ func (p *planner) restoreTriggers(to *clusterpb.Release) map[string]bool {
 			}
 		}
 		t := state.DefinitionOf(old)
-		t.ByHand, wanted = old.GetByHand(), append(wanted, t)
+		wanted = append(wanted, t)
+		t.ByHand = old.GetByHand()
 	}
 	needsName := func(t *clusterpb.Trigger) bool {
 		return slices.ContainsFunc(wanted, func(w *clusterpb.Trigger) bool { return w.GetName() == t.GetName() })
@@ -183,10 +186,14 @@ func (p *planner) restoreTriggers(to *clusterpb.Release) map[string]bool {
 	}
 	for _, t := range p.triggers(present, wanted) {
 		functions[t.GetFunction()] = true
-		kept, step := proto.CloneOf(t), wire.PlanStep{Action: "paused", Kind: "trigger", Name: t.GetName()}
+		kept := proto.CloneOf(t)
+		step := wire.PlanStep{Action: "paused", Kind: "trigger", Name: t.GetName()}
 		if needsName(t) {
-			kept.Name, kept.Backlog, kept.Revision = fmt.Sprintf("%.40s-release-%s", t.GetName(), p.last.GetName()), state.BacklogOf(t), 0
-			step.Name, step.Changes = kept.GetName(), []wire.Change{{Setting: "name", From: t.GetName(), To: kept.GetName()}}
+			kept.Name = fmt.Sprintf("%.40s-release-%s", t.GetName(), p.last.GetName())
+			kept.Backlog = state.BacklogOf(t)
+			kept.Revision = 0
+			step.Name = kept.GetName()
+			step.Changes = []wire.Change{{Setting: "name", From: t.GetName(), To: kept.GetName()}}
 		} else if t.GetPaused() || stays(t) {
 			continue
 		}

@@ -125,7 +125,8 @@ func lacksRuntime(m *state.Member, cfg *clusterpb.VersionConfig) bool {
 
 // Stranded warns of the live versions that no node can run, and of the nodes for which their runtimes have no image.
 func Stranded(view *state.View) (alerts []wire.Alert) {
-	members, bases := view.Members(), map[string]bool{}
+	members := view.Members()
+	bases := map[string]bool{}
 	for _, f := range view.Functions("") {
 		for _, ver := range f.Versions {
 			if !f.Aliased(ver.Key.Number) {

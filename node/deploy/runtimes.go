@@ -33,7 +33,8 @@ type baseReply struct{ Version, Failure string }
 // waits for that. It returns the interpreter's version. The error and the warnings are meant for the client.
 func (s *Instances) UnpackRuntime(ctx context.Context, view *state.View, r *clusterpb.Runtime) (version string, warnings []string, _ error) {
 	members := view.Members()
-	replies, errs := make([]baseReply, len(members)), make([]error, len(members))
+	replies := make([]baseReply, len(members))
+	errs := make([]error, len(members))
 	var asking errgroup.Group
 	asking.SetLimit(parallelUnpacks)
 	for i, m := range members {
@@ -111,7 +112,8 @@ func (s *Instances) TryRuntime(ctx context.Context, view *state.View, next *clus
 // standIn returns a copy of a version that nodes take for a new one, so its instance gets no calls.
 func standIn(view *state.View, ver *state.Version) *state.Version {
 	copied := *ver
-	copied.Key.Number, copied.Nonce = view.StoredFunction(ver.Key.FunctionKey()).LastVersion+1, rand.Uint64()
+	copied.Key.Number = view.StoredFunction(ver.Key.FunctionKey()).LastVersion + 1
+	copied.Nonce = rand.Uint64()
 	return &copied
 }
 

@@ -103,7 +103,8 @@ func (s *Instances) startOnAny(ctx context.Context, view *state.View, ver *state
 	able = able[:min(len(able), checkNodes)]
 	begun := time.Now()
 	for i, m := range append(able, able[0]) {
-		req, again := newStartRequest(ver), i == len(able)
+		req := newStartRequest(ver)
+		again := i == len(able)
 		if result.broken() && (again || time.Since(begun) > checkSearchTime) {
 			break
 		} else if again {
@@ -147,7 +148,8 @@ func (s *Instances) checkHere(ctx context.Context, req startRequest) (failure st
 		return "", err
 	}
 	if req.Base != nil {
-		spec.Base, spec.Disposable = *req.Base, true
+		spec.Base = *req.Base
+		spec.Disposable = true
 	}
 	err = s.Executor.Check(ctx, spec, min(req.MemoryWait, checkMemoryWait))
 	if failed, ok := errors.AsType[*executor.StartError](err); ok {

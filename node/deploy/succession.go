@@ -27,16 +27,20 @@ func (p *planner) match(present, wanted []*clusterpb.Trigger) (map[*clusterpb.Tr
 		func(t trig) string { return t.GetName() + " " + state.OutputOf(t) },
 		p.replacementOf,
 	}
-	predecessors, left := map[trig]trig{}, slices.Clone(present)
+	predecessors := map[trig]trig{}
+	left := slices.Clone(present)
 	for _, keyOf := range passes {
-		free, taken := map[string][]trig{}, map[trig]bool{}
+		free := map[string][]trig{}
+		taken := map[trig]bool{}
 		for _, old := range left {
 			free[keyOf(old)] = append(free[keyOf(old)], old)
 		}
 		delete(free, "")
 		for _, t := range wanted {
 			if key := keyOf(t); predecessors[t] == nil && len(free[key]) > 0 {
-				predecessors[t], taken[free[key][0]], free[key] = free[key][0], true, free[key][1:]
+				predecessors[t] = free[key][0]
+				taken[free[key][0]] = true
+				free[key] = free[key][1:]
 			}
 		}
 		left = slices.DeleteFunc(left, func(old trig) bool { return taken[old] })
@@ -107,7 +111,8 @@ func hasPosition(t *clusterpb.Trigger) bool { return state.InputOf(t) != "" && q
 func Inherit(view *state.View, old, t *clusterpb.Trigger, reserved map[string]bool) {
 	app := state.AppName(t.GetApp())
 	if old.GetPausedByHand() || view.Trigger(app, t.GetName()).GetPausedByHand() {
-		t.PausedByHand, t.Paused = true, true
+		t.PausedByHand = true
+		t.Paused = true
 	}
 	if old == nil {
 		for n := 0; view.BacklogTrigger(app, state.BacklogOf(t)) != nil || reserved[t.GetBacklog()]; n++ {
@@ -119,7 +124,8 @@ func Inherit(view *state.View, old, t *clusterpb.Trigger, reserved map[string]bo
 		t.Backlog = state.BacklogOf(old)
 	}
 	if state.InputOf(old) == state.InputOf(t) {
-		t.BoundUnixMs, t.ResumeUnixMs = old.GetBoundUnixMs(), old.GetResumeUnixMs()
+		t.BoundUnixMs = old.GetBoundUnixMs()
+		t.ResumeUnixMs = old.GetResumeUnixMs()
 	}
 }
 
@@ -130,7 +136,8 @@ func (p *planner) resume(t *clusterpb.Trigger, step *wire.PlanStep) {
 		return
 	}
 	if ended.GetPaused() {
-		t.PausedByHand, t.Paused = true, true
+		t.PausedByHand = true
+		t.Paused = true
 	}
 	withFunction := t.GetFunction() != "" && state.LiveIn(r, t.GetFunction()) == nil
 	if r.GetByHand() && !withFunction && !p.rollsBack() {

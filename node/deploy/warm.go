@@ -96,7 +96,8 @@ func (s *Instances) needs(ctx context.Context, move Move) map[state.NodeID]int {
 // needHere counts the instances in use. Those left over from a spike need no replacement, and
 // a version with a higher concurrency needs fewer.
 func (s *Instances) needHere(_ context.Context, req needRequest) (int, error) {
-	instances, slots := 0, 0
+	instances := 0
+	slots := 0
 	for _, in := range s.Executor.Instances() {
 		inUse := in.State == executor.StateBusy || in.State == executor.StateReady && time.Since(in.LastUsed) < inUseFor
 		if inUse && slices.Contains(req.Outgoing, in.Key) {
@@ -129,7 +130,8 @@ func spread(needs map[state.NodeID]int, runners []state.NodeID) map[state.NodeID
 	for _, node := range chosen {
 		plan[node] = needs[node]
 		if plan[node] == 0 {
-			plan[node], moved = moved[0], moved[1:]
+			plan[node] = moved[0]
+			moved = moved[1:]
 		}
 	}
 	return plan

@@ -50,9 +50,11 @@ func (f clusterFacts) names(ids ...string) string {
 }
 
 func (c *checks) availability(f clusterFacts) {
-	restart, orRecover := "start the voters that are down", "; if they were replaced while this node was down, restart it with --rejoin; if they are gone for good, see `covey cluster recover --help`"
+	restart := "start the voters that are down"
+	orRecover := "; if they were replaced while this node was down, restart it with --rejoin; if they are gone for good, see `covey cluster recover --help`"
 	if len(f.down) == 0 {
-		restart, orRecover = "no node is known to be down, so run `covey doctor` and look for a broken link or disk", ""
+		restart = "no node is known to be down, so run `covey doctor` and look for a broken link or disk"
+		orRecover = ""
 	}
 	if !f.status.Quorum {
 		c.add("quorum", wire.Critical, "no quorum: deployed functions keep working, but deploys and other changes fail", restart+orRecover)
@@ -86,7 +88,8 @@ func (c *checks) availability(f clusterFacts) {
 }
 
 func (c *checks) data(f clusterFacts) {
-	n, quorums := f.census, f.status.FaultTolerance
+	n := f.census
+	quorums := f.status.FaultTolerance
 	if f.status.Data == nil {
 		if quorums > 0 {
 			c.add("data", wire.Warning, "the copies of blobs have not been counted yet, so no node should fail", "if this lasts, run `covey cluster lost list` for the reason")

@@ -28,7 +28,8 @@ const maxPortChecks = 32
 func (in *Inspector) Status(ctx context.Context) wire.Status {
 	f := in.clusterFacts(ctx)
 	s := f.status
-	s.FaultTolerance, s.ZoneMayFail = min(s.FaultTolerance, f.census.Tolerance), s.ZoneMayFail && f.census.ZoneMayFail
+	s.FaultTolerance = min(s.FaultTolerance, f.census.Tolerance)
+	s.ZoneMayFail = s.ZoneMayFail && f.census.ZoneMayFail
 	s.RestartBlocker = restartBlocker(f)
 	s.MayRestart = s.RestartBlocker == ""
 	s.Problems = checkCluster(f).problems()
@@ -72,7 +73,8 @@ func (in *Inspector) readiness() readiness {
 }
 
 func (in *Inspector) nodeFacts(ctx context.Context) nodeFacts {
-	c, events := in.cluster, in.cfg.Events.Group()
+	c := in.cluster
+	events := in.cfg.Events.Group()
 	f := nodeFacts{
 		readiness: in.readiness(), eventsHalted: events.Halted(), leadsWithoutKeys: c.IsLeader() && !c.Authority().CanSign(),
 		diskFree: c.Group().DiskFree(), slowDisk: c.Group().SlowDisk() || events.SlowDisk(),
@@ -117,7 +119,8 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 	_, err := in.cluster.Consistent(ctx)
 	asking.Wait()
 	f.view = in.cluster.View() // includes every acknowledged write, if there is a quorum
-	f.status.Quorum, f.status.BlobStore = err == nil, in.sumBlobStore(nodes)
+	f.status.Quorum = err == nil
+	f.status.BlobStore = in.sumBlobStore(nodes)
 	f.status.Builds = builds(nodes)
 	f.status.Notes = slices.Concat(f.status.Notes, queueNotes, tableNotes)
 	for _, r := range nodes {
@@ -164,7 +167,8 @@ func (in *Inspector) quorums(ctx context.Context, s *wire.Status) {
 	asking.Wait()
 	s.Groups = []wire.GroupStatus{groupStatus("control", control), groupStatus(broker.GroupName, events)}
 	s.FaultTolerance = max(0, min(control.Spare(), events.Spare()))
-	s.Zones, s.ZoneMayFail = max(control.Zones, events.Zones), control.ZoneMayFail && events.ZoneMayFail
+	s.Zones = max(control.Zones, events.Zones)
+	s.ZoneMayFail = control.ZoneMayFail && events.ZoneMayFail
 }
 
 // connectionProblems describes the connections that are paused or do not work, and what cannot use them.

@@ -78,7 +78,8 @@ func (in *Inspector) Requests(ctx context.Context, q wire.RequestQuery) wire.Req
 }
 
 func (in *Inspector) ownRequests(q wire.RequestQuery) (all []wire.Request) {
-	status, path := strings.TrimSuffix(q.Status, "xx"), "/"+strings.TrimPrefix(q.Path, "/")
+	status := strings.TrimSuffix(q.Status, "xx")
+	path := "/" + strings.TrimPrefix(q.Path, "/")
 	matches := func(r *wire.Record) bool {
 		named := cmp.Or(q.App, r.App) == r.App && cmp.Or(q.Function, r.Function) == r.Function
 		if !named || r.Start.Before(q.Since) {
@@ -110,7 +111,8 @@ func (in *Inspector) failingVersions(ctx context.Context) (all []wire.Alert) {
 	asking.Wait()
 	slices.SortStableFunc(rows, func(a, b wire.HistoryRow) int { return cmp.Compare(b.Errors, a.Errors) })
 	for _, r := range rows {
-		f, number := in.cluster.View().Function(state.AppName(r.App), state.FunctionName(r.Function)), state.VersionNumber(r.Version)
+		f := in.cluster.View().Function(state.AppName(r.App), state.FunctionName(r.Function))
+		number := state.VersionNumber(r.Version)
 		failing := f != nil && f.Aliased(number) && r.Severity() != ""
 		if !failing || len(all) == 5 || excused[state.VersionKey{App: f.App, Function: f.Name, Number: number}] {
 			continue

@@ -25,8 +25,10 @@ func padding() string { return strings.Repeat(" ", raftgroup.FullPacket) }
 func (in *Inspector) Nodes(ctx context.Context) []wire.NodeStatus {
 	out := []wire.NodeStatus{}
 	for _, r := range in.status.All(ctx, padding()) {
-		m, s := r.Member, memberStatus(r.Member)
-		s.Leader, s.Alive = m.ID == in.cluster.Leader(), in.cluster.Alive(m.ID)
+		m := r.Member
+		s := memberStatus(r.Member)
+		s.Leader = m.ID == in.cluster.Leader()
+		s.Alive = in.cluster.Alive(m.ID)
 		s.Draining = m.Draining || s.Alive && in.cluster.Stopping(m.ID)
 		if r.Err == nil {
 			r.Reply.addTo(&s)
@@ -79,14 +81,24 @@ type nodeStatus struct {
 
 // addTo copies the figures that the node reported itself.
 func (own nodeStatus) addTo(s *wire.NodeStatus) {
-	s.Instances, s.InFlight, s.Queued, s.Functions = own.Instances, own.InFlight, own.Queued, own.Functions
-	s.MemoryUsedBytes, s.MemoryExpectedBytes, s.MemoryLimitBytes = own.Memory.Used, own.Memory.Expected, own.Memory.Limit
-	s.Index, s.Build, s.Warnings = own.Index, own.Build, own.SandboxWarnings
+	s.Instances = own.Instances
+	s.InFlight = own.InFlight
+	s.Queued = own.Queued
+	s.Functions = own.Functions
+	s.MemoryUsedBytes = own.Memory.Used
+	s.MemoryExpectedBytes = own.Memory.Expected
+	s.MemoryLimitBytes = own.Memory.Limit
+	s.Index = own.Index
+	s.Build = own.Build
+	s.Warnings = own.SandboxWarnings
 }
 
 func (in *Inspector) answerStatus(ctx context.Context, padding string) (nodeStatus, error) {
-	s, facts := in.ownStatus(), in.nodeFacts(ctx)
-	s.Padding, s.Checks, s.SandboxWarnings = padding, checkNode(&in.cfg, facts), slices.Concat(facts.sandbox.Warnings, in.cfg.Runtimes.Warnings())
+	s := in.ownStatus()
+	facts := in.nodeFacts(ctx)
+	s.Padding = padding
+	s.Checks = checkNode(&in.cfg, facts)
+	s.SandboxWarnings = slices.Concat(facts.sandbox.Warnings, in.cfg.Runtimes.Warnings())
 	s.Settled = facts.settled()
 	return s, nil
 }
@@ -102,13 +114,16 @@ func (in *Inspector) ownStatus() nodeStatus {
 		if _, ok := at[key]; !ok {
 			load := in.cfg.Executor.Load(key)
 			scaling := in.cfg.Executor.Scaling(key)
-			at[key], s.Functions = len(s.Functions), append(s.Functions, wire.Load{
+			at[key] = len(s.Functions)
+			s.Functions = append(s.Functions, wire.Load{
 				App: key.App, Function: key.Function, Version: key.Version,
 				Instances: load.Instances, Starting: load.Starting, InFlight: load.InFlight, Queued: load.Queued,
 				CPU: math.Round(100*scaling.Running) / 100, CPUWaiting: math.Round(100*scaling.Waiting) / 100,
 				ScalingReason: string(scaling.Reason), Scaling: scaling.Reason.Explain(),
 			})
-			s.Instances, s.InFlight, s.Queued = s.Instances+load.Instances, s.InFlight+load.InFlight, s.Queued+load.Queued
+			s.Instances = s.Instances + load.Instances
+			s.InFlight = s.InFlight + load.InFlight
+			s.Queued = s.Queued + load.Queued
 		}
 		return &s.Functions[at[key]]
 	}
@@ -162,7 +177,9 @@ func (in *Inspector) sumBlobStore(nodes []query.Result[nodeStatus]) *wire.BlobSt
 		if s := r.Reply.BlobStore; s == nil {
 			sum.Unreported++
 		} else {
-			sum.CachedBytes, sum.Pending, sum.PendingBytes = sum.CachedBytes+s.CachedBytes, sum.Pending+s.Pending, sum.PendingBytes+s.PendingBytes
+			sum.CachedBytes = sum.CachedBytes + s.CachedBytes
+			sum.Pending = sum.Pending + s.Pending
+			sum.PendingBytes = sum.PendingBytes + s.PendingBytes
 		}
 	}
 	return sum

@@ -47,9 +47,12 @@ func tokenProblems(tokens []*state.Token, now time.Time) (all []wire.Alert) {
 				Severity: wire.Warning, Text: fmt.Sprintf("%d more tokens in use expire within two weeks", len(due)-i), Remedy: "see `covey token list`",
 			})
 		}
-		noun, create, verb := "token", "covey token create", "expires"
+		noun := "token"
+		create := "covey token create"
+		verb := "expires"
 		if t.Kind == clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY {
-			noun, create = "access key", create+" --kind aws-key"
+			noun = "access key"
+			create = create + " --kind aws-key"
 		}
 		if t.Expired(now) {
 			verb = "expired"

@@ -19,7 +19,8 @@ import (
 // report combines the latest replies of all nodes.
 func (w *topWatch) report() wire.Top {
 	c := w.inspector.cluster
-	view, leader := c.View(), c.Leader()
+	view := c.View()
+	leader := c.Leader()
 	out := wire.Top{
 		Time: c.Clock().Now(), WindowMS: w.window.Milliseconds(), ClusterID: string(c.ClusterID()),
 		Nodes: []wire.TopNode{}, Functions: []wire.TopFunction{},
@@ -65,11 +66,14 @@ func (w *topWatch) report() wire.Top {
 // describe fills in the figures that the node reported itself.
 func (n *watched) describe(node *wire.TopNode) {
 	s := n.reply.Status
-	node.MemoryUsedBytes, node.MemoryLimitBytes = s.Memory.Used, s.Memory.Limit
-	node.Busy, node.Starting = n.reply.Busy, n.reply.Starting
+	node.MemoryUsedBytes = s.Memory.Used
+	node.MemoryLimitBytes = s.Memory.Limit
+	node.Busy = n.reply.Busy
+	node.Starting = n.reply.Starting
 	// The two counts are not read atomically, so the difference can be negative.
 	node.Idle = max(s.Instances-node.Busy, 0)
-	node.InFlight, node.Queued = s.InFlight, s.Queued
+	node.InFlight = s.InFlight
+	node.Queued = s.Queued
 	if n.cpuKnown {
 		percent := math.Round(1e3*n.cpu) / 10
 		node.CPUPercent = &percent
@@ -127,14 +131,18 @@ func (s *topSum) finish(view *state.View, key state.VersionKey) wire.TopFunction
 			}
 		}
 	}
-	f.Calls, f.Errors, f.Cold = s.counts.Calls, s.counts.Errors, s.counts.Cold
-	f.Forwarded, f.Resent = s.counts.Forwarded, s.counts.Resent
+	f.Calls = s.counts.Calls
+	f.Errors = s.counts.Errors
+	f.Cold = s.counts.Cold
+	f.Forwarded = s.counts.Forwarded
+	f.Resent = s.counts.Resent
 	if f.Calls == 0 {
 		return f
 	}
 	ratio := min(float64(f.Cold)/float64(f.Calls), 1) // the counters are not read atomically
 	f.ColdRatio = &ratio
-	f.P50MS, f.P99MS = quantileMS(&s.times, 0.5), quantileMS(&s.times, 0.99)
+	f.P50MS = quantileMS(&s.times, 0.5)
+	f.P99MS = quantileMS(&s.times, 0.99)
 	return f
 }
 
@@ -209,7 +217,8 @@ type watched struct {
 // poll queries all nodes.
 func (w *topWatch) poll(ctx context.Context) {
 	now := time.Now()
-	w.window, w.last = now.Sub(w.last), now
+	w.window = now.Sub(w.last)
+	w.last = now
 	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
 	before := w.nodes
@@ -217,7 +226,8 @@ func (w *topWatch) poll(ctx context.Context) {
 	var asking sync.WaitGroup
 	for _, m := range w.inspector.cluster.View().Members() {
 		n := cmp.Or(before[m.ID], &watched{})
-		w.nodes[m.ID], n.answered = n, false
+		w.nodes[m.ID] = n
+		n.answered = false
 		asking.Go(func() {
 			if reply, err := w.inspector.traffic.Ask(ctx, m.ID, trafficRequest{n.reply.Boot, n.reply.Sample}); err == nil {
 				n.update(reply)
@@ -234,8 +244,10 @@ func (n *watched) update(reply traffic) {
 	if !sameBoot { // the first reply of each boot contains all counters
 		n.versions = map[state.VersionKey]*invoke.VersionTraffic{}
 	}
-	n.answered, n.reply = true, reply
-	n.window, n.cpuKnown = 0, false
+	n.answered = true
+	n.reply = reply
+	n.window = 0
+	n.cpuKnown = false
 	n.changed = map[state.VersionKey]*invoke.VersionTraffic{}
 	for _, now := range reply.Versions {
 		if sameBoot {
@@ -248,7 +260,8 @@ func (n *watched) update(reply traffic) {
 	}
 	n.window = reply.Uptime - before.Uptime
 	if reply.CPUTotal > before.CPUTotal && reply.CPUBusy >= before.CPUBusy {
-		n.cpu, n.cpuKnown = float64(reply.CPUBusy-before.CPUBusy)/float64(reply.CPUTotal-before.CPUTotal), true
+		n.cpu = float64(reply.CPUBusy-before.CPUBusy) / float64(reply.CPUTotal-before.CPUTotal)
+		n.cpuKnown = true
 	}
 }
 

@@ -30,7 +30,8 @@ func hasSessions(ver *state.Version) bool {
 
 // resume reads the request's session, and returns the version that has it.
 func (r *run) resume(view *state.View, ver *state.Version) *state.Version {
-	s, call := &session{header: http.CanonicalHeaderKey(ver.Config.GetAffinityHeader())}, &r.call
+	s := &session{header: http.CanonicalHeaderKey(ver.Config.GetAffinityHeader())}
+	call := &r.call
 	r.session = s
 	call.Attributes = append(plugins.Attributes(nil), call.Attributes...) // the caller owns the array
 	for i, a := range call.Attributes {
@@ -55,7 +56,8 @@ func (r *run) resume(view *state.View, ver *state.Version) *state.Version {
 	if parts := strings.SplitN(s.tag, ".", 3); len(parts) == 3 && len(parts[2]) <= maxRecordedPath {
 		for _, v := range []*state.Version{resolve(0), resolve(1)} { // both versions of a split alias
 			if strconv.FormatUint(uint64(v.Key.Number), 10) == parts[0] {
-				s.node, call.Instance = state.NodeID(parts[1]), parts[2]
+				s.node = state.NodeID(parts[1])
+				call.Instance = parts[2]
 				return v
 			}
 		}
@@ -76,7 +78,8 @@ func (r *run) cookieName() string {
 
 // tagResponse tells the client which instance has served it.
 func (r *run) tagResponse(resp *plugins.Result) {
-	s, tag := r.session, strconv.FormatUint(resp.Version, 10)+"."+resp.Node+"."+resp.Instance
+	s := r.session
+	tag := strconv.FormatUint(resp.Version, 10) + "." + resp.Node + "." + resp.Instance
 	if s.header == "" && tag != s.tag {
 		sites := "; SameSite=Lax"
 		if r.call.Attributes.Get(plugins.AttributeHeaderPrefix+"X-Forwarded-Proto") == "https" {

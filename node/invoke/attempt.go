@@ -35,14 +35,18 @@ const (
 func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 	var exclude, crowded []state.NodeID
 	var last error
-	hops, number := 0, uint32(1)
+	hops := 0
+	number := uint32(1)
 	for len(exclude)+len(crowded) < maxSends {
 		d, err := r.place(hops, exclude, crowded)
 		if err != nil {
 			if !r.awaitShare(ctx, last) {
 				break
 			}
-			hops, exclude, crowded, last = 0, nil, nil, nil
+			hops = 0
+			exclude = nil
+			crowded = nil
+			last = nil
 			continue
 		}
 		if d.Prestart != "" {
@@ -231,12 +235,15 @@ type history struct {
 
 // send makes one attempt and records it.
 func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*plugins.Result, error) {
-	p, begun := r.path, time.Now()
+	p := r.path
+	begun := time.Now()
 	placed := d.Reason != scheduler.ReasonWait && d.Reason != scheduler.ReasonJob && d.Reason != scheduler.ReasonStopping
 	if placed {
 		p.cfg.Placer.Sent(d)
 	}
-	r.call.Version, r.call.Attempt, r.call.Force = uint64(r.target.version.Key.Number), r.call.Earlier+number, d.Force
+	r.call.Version = uint64(r.target.version.Key.Number)
+	r.call.Attempt = r.call.Earlier + number
+	r.call.Force = d.Force
 	var resp *plugins.Result
 	var load *capacity.Load
 	var err error
@@ -257,9 +264,13 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 	h := new(history)
 	rec := wire.AttemptRecord{Node: string(d.Node), Reason: d.Reason.String(), Took: wire.Duration(took), Steps: h.steps[:0]}
 	if err != nil {
-		rec.Error, rec.Started, rec.TimedOut = err.Error(), !out.Refused, errors.Is(err, plugins.ErrTimeout)
+		rec.Error = err.Error()
+		rec.Started = !out.Refused
+		rec.TimedOut = errors.Is(err, plugins.ErrTimeout)
 	} else {
-		resp.Version, resp.Node, resp.Attempts = r.call.Version, string(d.Node), int(number)
+		resp.Version = r.call.Version
+		resp.Node = string(d.Node)
+		resp.Attempts = int(number)
 		hop := took
 		for _, s := range resp.Steps {
 			hop -= s.Took
@@ -382,7 +393,8 @@ func (p *Path) local(ctx context.Context, t *target, call *plugins.Call) (*plugi
 	if exit, ok := errors.AsType[*plugins.ExitError](err); ok && !errors.Is(err, plugins.ErrNotStarted) {
 		failure := &plugins.FunctionError{Type: "Runtime.ExitError", Message: exit.Cause.Error(), Unhandled: true}
 		if process, ok := errors.AsType[*executor.Exit](exit); ok {
-			if failure.ExitCode = process.ExitCode(); process.Pressure {
+			failure.ExitCode = process.ExitCode()
+			if process.Pressure {
 				failure.Type = plugins.TypeMemoryPressure
 			}
 		}

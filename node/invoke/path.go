@@ -349,7 +349,9 @@ const consistentTimeout = time.Second
 // another node, so it tries a consistent read before reporting "not found". Without a
 // quorum, the local view decides.
 func (r *run) resolve(ctx context.Context) (*state.View, *state.Version, error) {
-	app, name, pick := state.AppName(r.call.App), state.FunctionName(r.call.Function), 0.0
+	app := state.AppName(r.call.App)
+	name := state.FunctionName(r.call.Function)
+	pick := 0.0
 	if r.call.Key == "" {
 		pick = rand.Float64()
 	} else {
@@ -430,9 +432,11 @@ func (r *run) record(resp *plugins.Result, err error) wire.Record {
 	if r.target != nil {
 		rec.Version = uint64(r.target.version.Key.Number)
 	}
-	method, path := r.call.Attributes.Get(plugins.AttributeMethod), r.call.Attributes.Get(plugins.AttributePath)
+	method := r.call.Attributes.Get(plugins.AttributeMethod)
+	path := r.call.Attributes.Get(plugins.AttributePath)
 	if r.route.Method != "" {
-		method, path = r.route.Method, r.route.Path
+		method = r.route.Method
+		path = r.route.Path
 	}
 	if method != "" {
 		path, _, _ = strings.Cut(path, "?") // a query may hold secrets
@@ -442,11 +446,14 @@ func (r *run) record(resp *plugins.Result, err error) wire.Record {
 	}
 	switch {
 	case err != nil:
-		rec.Outcome, rec.Error = "error", err.Error()
+		rec.Outcome = "error"
+		rec.Error = err.Error()
 	case resp.FunctionError != nil:
-		rec.Outcome, rec.Error = "function_error", resp.FunctionError.Error()
+		rec.Outcome = "function_error"
+		rec.Error = resp.FunctionError.Error()
 	case rec.Status >= http.StatusInternalServerError:
-		rec.Outcome, rec.Error = OutcomeStatus, fmt.Sprintf("%s %s returned %d %s", rec.Method, rec.Path, rec.Status, http.StatusText(rec.Status))
+		rec.Outcome = OutcomeStatus
+		rec.Error = fmt.Sprintf("%s %s returned %d %s", rec.Method, rec.Path, rec.Status, http.StatusText(rec.Status))
 	}
 	if resp != nil {
 		rec.BytesOut = int64(len(resp.Body))

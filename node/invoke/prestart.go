@@ -27,7 +27,8 @@ func (r *run) prestart(ctx context.Context, node state.NodeID) {
 	ctx, cancel := context.WithTimeout(ctx, prestartTimeout)
 	defer cancel()
 	call := plugins.NewCall(r.call.RequestID, r.call.App, r.call.Function, "", nil)
-	call.Version, call.Attempt = uint64(r.target.version.Key.Number), prestartAttempt
+	call.Version = uint64(r.target.version.Key.Number)
+	call.Attempt = prestartAttempt
 	resp, _ := r.path.cfg.Remote.Call(ctx, node, &call)
 	resp.Release()
 }

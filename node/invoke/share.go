@@ -56,7 +56,9 @@ func (r *run) awaitShare(ctx context.Context, last error) bool {
 // sharesMove reports whether the version's shares have changed since the call was placed, or are
 // all on their way from draining nodes to others.
 func (r *run) sharesMove() bool {
-	view, fleet, ver := r.path.cfg.View(), r.path.cfg.Fleet, r.target.version
+	view := r.path.cfg.View()
+	fleet := r.path.cfg.Fleet
+	ver := r.target.version
 	now := AssignmentOf(view, ver)
 	if now == nil || !now.Equal(r.target.assignment) {
 		return true

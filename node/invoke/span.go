@@ -19,7 +19,8 @@ func (r *run) endSpan(rec *wire.Record, resp *plugins.Result, err error) {
 	o := otlp.Outcome{Took: time.Duration(rec.Took), Attempts: len(rec.Attempts), Error: rec.Error}
 	if o.Attempts > 0 {
 		last := rec.Attempts[o.Attempts-1]
-		o.Node, o.Cold = last.Node, last.Cold
+		o.Node = last.Node
+		o.Cold = last.Cold
 		if resp != nil {
 			o.Steps = resp.Steps
 		} else if took := time.Duration(last.Took); last.Started { // a failed attempt has no steps, but the function's spans need their parent

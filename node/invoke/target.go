@@ -102,7 +102,10 @@ func SpecOn(view *state.View, node state.NodeID, ver *state.Version) (executor.S
 		}
 		share = capped(share, entered, ver.Config)
 	}
-	spec.Queue, spec.Max, spec.Min, spec.Capped = share.Queue, share.Max, share.Provisioned, limited
+	spec.Queue = share.Queue
+	spec.Max = share.Max
+	spec.Min = share.Provisioned
+	spec.Capped = limited
 	spec.Live = live(view, ver)
 	spec.Replaced = !spec.Live && passedOver(view, ver)
 	if ver.Config.GetJob() {
@@ -140,7 +143,8 @@ func passedOver(view *state.View, ver *state.Version) bool {
 
 // BaseSpec is SpecOn without the node's share, so ver need not be in the view.
 func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor.Spec, bool) {
-	member, c := view.Member(node), ver.Config
+	member := view.Member(node)
+	c := ver.Config
 	if member == nil || !member.Eligible(c) || c.GetRuntime() == state.StaticRuntime {
 		return executor.Spec{}, false
 	}

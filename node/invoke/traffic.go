@@ -196,7 +196,8 @@ func (t *Traffic) Sample(since uint64) (versions []VersionTraffic, sample uint64
 	t.sample++
 	for key, c := range t.versions {
 		if now := c.calls.Load() + c.ran.Load(); now != c.seen {
-			c.seen, c.changed = now, t.sample
+			c.seen = now
+			c.changed = t.sample
 		}
 		if c.changed <= since {
 			continue

@@ -98,7 +98,8 @@ func (a *AccessKeys) source(ctx context.Context, key *state.Token, day string) (
 
 // dayForMember consults only this node's state, so a caller cannot revive a revoked key.
 func (a *AccessKeys) dayForMember(_ context.Context, req dayRequest) (dayReply, error) {
-	kek, now := a.vault.completeKeyring(), a.vault.cluster.Clock().Now()
+	kek := a.vault.completeKeyring()
+	now := a.vault.cluster.Clock().Now()
 	if kek == nil {
 		return dayReply{}, errNoKey
 	}

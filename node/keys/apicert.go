@@ -103,7 +103,8 @@ func (c *APICertificate) due(ca *pki.Authority, names []string, now time.Time) b
 // names returns the sorted names that the certificate needs.
 func (c *APICertificate) names() (names []string) {
 	for _, name := range c.hosts() {
-		if name = CertificateName(name); name != "" && !slices.Contains(names, name) && len(names) < pki.MaxServerNames {
+		name = CertificateName(name)
+		if name != "" && !slices.Contains(names, name) && len(names) < pki.MaxServerNames {
 			names = append(names, name)
 		}
 	}
@@ -131,13 +132,15 @@ func (c *APICertificate) Run(ctx context.Context) error {
 	}
 	const minBackoff, warnAfter = 50 * time.Millisecond, 8 // a new node first has to learn of the voters
 	for failures := 0; ; {
-		wait, ca := apiCertificateCheck, c.vault.cluster.Authority()
+		wait := apiCertificateCheck
+		ca := c.vault.cluster.Authority()
 		if names := c.names(); c.due(ca, names, c.vault.cluster.Clock().Now()) {
 			if err := c.issue(ctx, ca, names); err == nil {
 				failures = 0
 			} else {
 				wait = backoff.Delay(minBackoff, apiCertificateWait, min(failures, warnAfter))
-				if failures++; failures == warnAfter {
+				failures++
+				if failures == warnAfter {
 					c.vault.log.Warn().Err(err).Msg("cannot get a certificate for the api")
 				}
 			}

@@ -83,10 +83,12 @@ func (c *CA) finish(ctx context.Context) error {
 func (c *CA) awaitNodes(ctx context.Context) []string {
 	ca := c.cluster.Authority()
 	for begun := time.Now(); ; {
-		behind, wait := []string{}, false
+		behind := []string{}
+		wait := false
 		for _, r := range c.uses.All(ctx, struct{}{}) {
 			if r.Reply != (caUse{ca.Hash(), ca.Rotating()}) {
-				behind, wait = append(behind, string(r.Member.ID)), wait || r.Err == nil || c.cluster.Alive(r.Member.ID)
+				behind = append(behind, string(r.Member.ID))
+				wait = wait || r.Err == nil || c.cluster.Alive(r.Member.ID)
 			}
 		}
 		if !wait || time.Since(begun) > switchTimeout || !backoff.Sleep(ctx, 100*time.Millisecond) {

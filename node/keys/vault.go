@@ -142,7 +142,8 @@ func askKeyHolder[Req, Reply any](ctx context.Context, v *Vault, q *query.Query[
 		if err == nil {
 			return reply, nil
 		}
-		if failed = errors.Join(failed, err); ctx.Err() != nil {
+		failed = errors.Join(failed, err)
+		if ctx.Err() != nil {
 			return none, errors.Join(failed, ctx.Err())
 		}
 	}

@@ -59,7 +59,8 @@ type Project struct {
 
 // Start deploys the function and, unless it is called only once, watches its files until ctx is done.
 func (f *Project) Start(ctx context.Context, on *Runner, watchers *errgroup.Group) error {
-	f.runner, f.followed = on, map[string]bool{}
+	f.runner = on
+	f.followed = map[string]bool{}
 	if f.Once {
 		return f.update(ctx)
 	}
@@ -110,7 +111,12 @@ func (f *Project) update(ctx context.Context) (err error) {
 	for _, m := range r.File.Functions {
 		m.Name = cmp.Or(f.Name, m.Name)
 		f.Job = m.Job
-		m.NodeSelector, m.Provisioned, m.MinInstances, m.MaxConcurrency, m.Domains = nil, nil, 0, 0, nil // they describe the real cluster
+		// These settings describe the real cluster.
+		m.NodeSelector = nil
+		m.Provisioned = nil
+		m.MinInstances = 0
+		m.MaxConcurrency = 0
+		m.Domains = nil
 		f.follow(m.Name)
 	}
 	err = f.build(ctx, r)
@@ -159,7 +165,8 @@ func (f *Project) follow(name string) {
 
 // localize removes what only the real cluster has. A laptop must not take events from its servers.
 func (f *Project) localize(spec *wire.AppSpec) {
-	spec.Connections, spec.Migration = nil, ""
+	spec.Connections = nil
+	spec.Migration = ""
 	for name, t := range spec.Triggers {
 		remote := t.Kafka+t.Jetstream+t.Postgres != "" || strings.HasPrefix(t.Function, "connection/")
 		if remote && !f.Once {
@@ -176,7 +183,8 @@ func (f *Project) localize(spec *wire.AppSpec) {
 	}
 	maps.DeleteFunc(spec.Sources, func(name string, _ wire.AppSource) bool { return strings.HasPrefix(name, "postgres/") })
 	for name, s := range spec.Sources {
-		s.Connection, s.Remote = "", ""
+		s.Connection = ""
+		s.Remote = ""
 		spec.Sources[name] = s
 	}
 	if f.Once && f.Job { // report its first failure, instead of retrying for a minute
@@ -194,7 +202,9 @@ func (f *Project) localize(spec *wire.AppSpec) {
 // provide stands in for the operators of a real cluster. It takes the secrets from the
 // environment, and approves the grants and the private destinations that the functions list.
 func (f *Project) provide(ctx context.Context, spec *wire.AppSpec) error {
-	c, secrets, private := f.runner.Client, spec.Secrets, []string(nil)
+	c := f.runner.Client
+	secrets := spec.Secrets
+	private := []string(nil)
 	for _, fn := range spec.Functions {
 		for _, rule := range permission.List(*cmp.Or(fn.Permissions, new([]string))).Rules() {
 			if rule.App != "" && rule.App != f.App {
@@ -253,7 +263,8 @@ func (f *Project) reload(ctx context.Context) error {
 // previous version.
 func (f *Project) rebuild(ctx context.Context) {
 	f.Say("rebuilding %s", cmp.Or(f.Name, f.App))
-	begin, previous := time.Now(), f.versions
+	begin := time.Now()
+	previous := f.versions
 	switch err := f.update(ctx); {
 	case ctx.Err() != nil:
 	case err != nil && previous == nil:

@@ -59,15 +59,28 @@ type Runner struct {
 
 // Start returns once the cluster accepts deploys. The Runner must be closed.
 func Start(ctx context.Context, local Config) (_ *Runner, err error) {
-	r, cfg := &Runner{created: local.Created}, node.DefaultConfig()
+	r := &Runner{created: local.Created}
+	cfg := node.DefaultConfig()
 	if cfg.DataDir, err = os.MkdirTemp("", "covey-run-"); err != nil {
 		return nil, fmt.Errorf("create data directory: %w", err)
 	}
-	cfg.Name, cfg.API, cfg.Peer, cfg.Gossip, cfg.Advertise = "local", fmt.Sprint("127.0.0.1:", local.Port), "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1"
-	cfg.Init, cfg.Fast, cfg.UnrestrictedNetwork, cfg.ShutdownDelay, cfg.DrainTimeout = true, true, true, 0, drainTimeout
-	cfg.NormalPriority, cfg.Dev = true, true
+	cfg.Name = "local"
+	cfg.API = fmt.Sprint("127.0.0.1:", local.Port)
+	cfg.Peer = "127.0.0.1:0"
+	cfg.Gossip = "127.0.0.1:0"
+	cfg.Advertise = "127.0.0.1"
+	cfg.Init = true
+	cfg.Fast = true
+	cfg.UnrestrictedNetwork = true
+	cfg.ShutdownDelay = 0
+	cfg.DrainTimeout = drainTimeout
+	cfg.NormalPriority = true
+	cfg.Dev = true
 	cfg.Debug = local.Debug
-	cfg.Program, cfg.EgressProxy, cfg.Logger, cfg.BeforeHostCall = "/proc/self/exe", local.EgressProxy, local.Logger, r.createSource
+	cfg.Program = "/proc/self/exe"
+	cfg.EgressProxy = local.EgressProxy
+	cfg.Logger = local.Logger
+	cfg.BeforeHostCall = r.createSource
 	if r.Node, err = node.Start(ctx, cfg); err != nil {
 		return nil, errors.Join(err, filetree.Remove(cfg.DataDir))
 	}
@@ -93,7 +106,8 @@ func Start(ctx context.Context, local Config) (_ *Runner, err error) {
 	}
 	if err == nil {
 		c := client.DefaultConfig()
-		c.Addresses, c.Token = []string{r.Node.APIAddr().String()}, r.Token
+		c.Addresses = []string{r.Node.APIAddr().String()}
+		c.Token = r.Token
 		r.Client, err = client.New(c)
 	}
 	if err != nil {
@@ -129,15 +143,18 @@ func (r *Runner) Follow(app, name string, show func(logs.Line)) {
 			if err != nil {
 				break
 			}
-			if show(line); line.Time.After(last) {
-				last, seen = line.Time, 0
+			show(line)
+			if line.Time.After(last) {
+				last = line.Time
+				seen = 0
 			}
 			if line.Time.Equal(last) {
 				seen++
 			}
 		}
 		for line, err := range r.Node.Logs(context.Background(), logs.Query{App: app, Function: name, Since: last}) {
-			if seen--; err == nil && seen < 0 {
+			seen--
+			if err == nil && seen < 0 {
 				show(line)
 			}
 		}

@@ -143,7 +143,8 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 	resp, err := s.node.Invoke(r.Context(), req)
 	if resp != nil {
 		defer resp.Release()
-		call.Cold, call.Steps = resp.Cold, resp.Steps
+		call.Cold = resp.Cold
+		call.Steps = resp.Steps
 	}
 	if err != nil {
 		return err
@@ -167,7 +168,8 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 	} else {
 		h.Set(wire.HeaderStart, "warm")
 	}
-	if call.Status = int(resp.Status); call.Status < 200 || call.Status > 599 {
+	call.Status = int(resp.Status)
+	if call.Status < 200 || call.Status > 599 {
 		call.Status = http.StatusOK
 	}
 	if resp.Stream == nil {
@@ -189,7 +191,8 @@ func (s *Server) proxy(w http.ResponseWriter, r *http.Request, call *Call) (err 
 		Invoke: s.node.Invoke, Bodies: &s.bodies, CheckSize: func(int) error { return nil },
 		Describe: func(h http.Header, resp *plugins.Result) {
 			h.Set(wire.HeaderRequestID, call.RequestID)
-			call.Cold, call.Steps = resp.Cold, resp.Steps
+			call.Cold = resp.Cold
+			call.Steps = resp.Steps
 			call.Bytes, _ = strconv.ParseInt(resp.Attributes.Get("Content-Length"), 10, 64)
 		},
 	}

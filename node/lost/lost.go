@@ -42,7 +42,8 @@ func (d *Data) List(ctx context.Context) (wire.LostReport, error) {
 		return wire.LostReport{}, err
 	}
 	report, err := Names(ctx, view, d.Events.Referrers, census.Absent)
-	if report.More = report.More || census.Lost+census.Unavailable > len(census.Absent); census.Unavailable > 0 {
+	report.More = report.More || census.Lost+census.Unavailable > len(census.Absent)
+	if census.Unavailable > 0 {
 		report.Unreachable = unreachable(view, census)
 	}
 	return report, err
@@ -117,11 +118,13 @@ func (d *Data) Discard(ctx context.Context) (wire.LostReport, error) {
 
 // discard removes one entry, or says why it has kept it.
 func (d *Data) discard(ctx context.Context, e entry) (remedy string, err error) {
-	r, txn := e.referrer, &eventspb.Txn{}
+	r := e.referrer
+	txn := &eventspb.Txn{}
 	switch {
 	case e.Kind == kindPackages:
 		digest, release := d.Record(ctx, e.version.Config.GetArtifacts())
-		if release(); digest != e.Digest {
+		release()
+		if digest != e.Digest {
 			return "it cannot be made again; deploy other code and delete this version", nil
 		}
 		return "", nil
@@ -142,7 +145,8 @@ func (d *Data) discard(ctx context.Context, e entry) (remedy string, err error) 
 		txn.Forgets = []*eventspb.Forget{{Stream: r.GetStream(), Position: r.GetNumber()}}
 	default:
 		txn.Conditions = []*eventspb.Condition{{Keyspace: r.GetKeyspace(), Key: r.GetKey(), Test: &eventspb.Condition_Revision{Revision: r.GetNumber()}}}
-		if txn.Deletes = []*eventspb.Delete{{Keyspace: r.GetKeyspace(), Key: r.GetKey()}}; e.Kind == "object" {
+		txn.Deletes = []*eventspb.Delete{{Keyspace: r.GetKeyspace(), Key: r.GetKey()}}
+		if e.Kind == "object" {
 			txn.Deletes[0].Emit = r.GetKeyspace()
 		}
 	}

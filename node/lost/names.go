@@ -62,7 +62,8 @@ func find(ctx context.Context, view *state.View, search Search, digests []blob.D
 			for _, r := range res.GetReferrers() {
 				found = append(found, entry{LostData: describe(r), referrer: r})
 			}
-			req.From, next = res.GetNext(), len(res.GetNext()) > 0
+			req.From = res.GetNext()
+			next = len(res.GetNext()) > 0
 		}
 	}
 	order := func(a, b entry) int {
@@ -98,7 +99,8 @@ func inState(view *state.View, digests []blob.Digest) (found []entry) {
 				e.Remedy = "an alias points to it; deploy the function again, move the alias or delete the function"
 			}
 			if !add(e, state.CodeDigests(v.Config)...) {
-				e.Kind, e.Remedy = kindPackages, ""
+				e.Kind = kindPackages
+				e.Remedy = ""
 				add(e, v.Config.GetInventory())
 			}
 		}
@@ -128,9 +130,12 @@ func describe(r *eventspb.Referrer) wire.LostData {
 	case kind == events.KindBucket:
 		d.Kind = "object"
 	case kind == events.KindExecution:
-		d.Kind, d.In, d.Name = "execution payload", "function/"+name, path.Base(d.Name)
+		d.Kind = "execution payload"
+		d.In = "function/" + name
+		d.Name = path.Base(d.Name)
 	case kind == events.KindResult:
-		d.Kind, d.In = "result", ""
+		d.Kind = "result"
+		d.In = ""
 	default: // a part of an object, or code that is not deployed yet
 		d.Kind = "upload"
 	}

@@ -121,7 +121,8 @@ func (b *Budgets) spent(ctx context.Context, from, until time.Time) map[string]s
 
 // announce publishes an app's status, and records that it has done so.
 func (b *Budgets) announce(ctx context.Context, app *state.App) error {
-	s, l := app.BudgetStatus, app.Limits
+	s := app.BudgetStatus
+	l := app.Limits
 	body, _ := json.Marshal(map[string]any{ // it holds only strings and numbers
 		"app": app.Name, "month": time.UnixMilli(s.GetUntilUnixMs() - 1).UTC().Format("2006-01"), "percent": s.GetPercent(),
 		"calls": s.GetCalls(), "gb_seconds": s.GetGbSeconds(), "budget_calls": l.GetBudgetCalls(), "budget_gb_seconds": l.GetBudgetGbSeconds(),

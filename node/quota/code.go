@@ -105,7 +105,8 @@ func (q *Quotas) Deploy(ctx context.Context, caller auth.Principal, app string, 
 			l.Size, l.UnpackedSize = sizes[l.GetDigest()].stored, sizes[l.GetDigest()].unpacked
 		}
 	}
-	need, reserving := added.unpacked, ctx
+	need := added.unpacked
+	reserving := ctx
 	if !uploaded {
 		var cancel context.CancelFunc
 		reserving, cancel = context.WithTimeout(ctx, measureTimeout)
@@ -146,7 +147,8 @@ func (q *Quotas) checkOwned(ctx context.Context, app string, digests []string) (
 
 // measureCode replaces the sizes that a caller claims, and adds up those that are new to the app.
 func (q *Quotas) measureCode(ctx context.Context, app string, sizes map[string]codeSize) (added codeSize, err error) {
-	have, limit := deployed(q.cfg.View(), app), q.Limit(app)
+	have := deployed(q.cfg.View(), app)
+	limit := q.Limit(app)
 	for digest := range sizes {
 		if size, ok := have[digest]; ok {
 			sizes[digest] = size
@@ -180,7 +182,8 @@ func (q *Quotas) measureBlob(ctx context.Context, d blob.Digest, limit uint64) (
 	if err != nil {
 		return codeSize{}, err
 	}
-	head, turn := make([]byte, 4), q.zipTurn
+	head := make([]byte, 4)
+	turn := q.zipTurn
 	if _, err := f.ReadAt(head, 0); err == nil && archive.Compressed(head) {
 		turn = q.layerTurn
 	}

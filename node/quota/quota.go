@@ -104,7 +104,8 @@ func New(cfg Config) (*Quotas, error) {
 	q := &Quotas{cfg: cfg, accounts: map[string]*account{}, refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "covey_quota_refused_total", Help: "Writes refused because they would exceed the app's storage quota.",
 	}, []string{"app"})}
-	q.zipTurn, q.layerTurn = make(chan struct{}, 1), make(chan struct{}, 1)
+	q.zipTurn = make(chan struct{}, 1)
+	q.layerTurn = make(chan struct{}, 1)
 	return q, cfg.Registerer.Register(q.refused)
 }
 
@@ -171,7 +172,8 @@ func (q *Quotas) reserve(ctx context.Context, app, keyspace string, n uint64) er
 
 // reserveBeyond is like reserve, but allows extra bytes beyond the quota.
 func (q *Quotas) reserveBeyond(ctx context.Context, app, keyspace string, n, extra uint64) error {
-	limit, arrived := q.Limit(app), time.Now()
+	limit := q.Limit(app)
+	arrived := time.Now()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	a := q.accountLocked(app)
@@ -235,10 +237,12 @@ func (q *Quotas) measure(ctx context.Context, app string, a *account) {
 	ctx, cancel := context.WithTimeout(ctx, lateCommit)
 	defer cancel()
 	q.mu.Lock()
-	begun, counted := time.Now(), a.finished
+	begun := time.Now()
+	counted := a.finished
 	q.mu.Unlock()
 	sizes, err := q.sizes(ctx, app)
-	stored, uploads := q.usageOf(app, sizes).UsedBytes, map[string]bool{}
+	stored := q.usageOf(app, sizes).UsedBytes
+	uploads := map[string]bool{}
 	for name := range sizes {
 		if events.HoldsParts(name) {
 			uploads[name] = true
@@ -247,7 +251,10 @@ func (q *Quotas) measure(ctx context.Context, app string, a *account) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if err == nil {
-		a.stored, a.measured, a.counted, a.uploads = stored, begun, counted, uploads
+		a.stored = stored
+		a.measured = begun
+		a.counted = counted
+		a.uploads = uploads
 	}
 	a.measuring.err = err
 	close(a.measuring.done)
@@ -259,7 +266,8 @@ func (q *Quotas) finish(app string, n uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	a := q.accountLocked(app)
-	a.pending, a.finished = a.pending-n, a.finished+n
+	a.pending = a.pending - n
+	a.finished = a.finished + n
 }
 
 // Admit charges a transaction to the app that it writes to. It implements broker.AdmitFunc.
@@ -364,7 +372,8 @@ func (q *Quotas) Pin(app string, pieces []*eventspb.Piece) (unpin func()) {
 			if a.readers[d] == 0 {
 				a.reading += uint64(piece.GetBytes())
 			}
-			if a.readers[d] += delta; a.readers[d] == 0 {
+			a.readers[d] += delta
+			if a.readers[d] == 0 {
 				a.reading -= uint64(piece.GetBytes())
 				delete(a.readers, d)
 			}
@@ -382,8 +391,10 @@ func (q *Quotas) admitChurn(app string, n int) bool {
 	spare := q.cfg.Blobs.Spare()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	a, now := q.accountLocked(app), time.Now()
-	a.churn, a.churnTime = a.churn*math.Exp(-now.Sub(a.churnTime).Seconds()/churnWindow.Seconds()), now
+	a := q.accountLocked(app)
+	now := time.Now()
+	a.churn = a.churn * math.Exp(-now.Sub(a.churnTime).Seconds()/churnWindow.Seconds())
+	a.churnTime = now
 	if spare > 0 && a.churn > float64(max(spare, freeChurn)) {
 		return false
 	}

@@ -62,7 +62,9 @@ func (q *Quotas) sizes(ctx context.Context, app string) (map[string]uint64, erro
 }
 
 func (q *Quotas) usageOf(app string, sizes map[string]uint64) *wire.Storage {
-	u, view, code := &wire.Storage{QuotaBytes: q.Limit(app)}, q.cfg.View(), map[string]codeSize{}
+	u := &wire.Storage{QuotaBytes: q.Limit(app)}
+	view := q.cfg.View()
+	code := map[string]codeSize{}
 	for member := range view.Sharing(state.AppName(app)) {
 		maps.Copy(code, deployed(view, string(member)))
 	}

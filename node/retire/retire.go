@@ -182,13 +182,15 @@ func (r *Retirer) Delete(ctx context.Context, node state.NodeID, force, begun bo
 // Expel removes a node without asking it anything, because it may be in an attacker's hands. Its
 // calls fail, and repair replaces its blobs from the other copies. Call it until it is done.
 func (r *Retirer) Expel(ctx context.Context, node state.NodeID) (wire.Removal, error) {
-	c, out := r.cfg.Cluster, wire.Removal{ID: string(node)}
+	c := r.cfg.Cluster
+	out := wire.Removal{ID: string(node)}
 	view, err := c.Consistent(ctx)
 	if err != nil {
 		return out, err
 	}
 	if m := view.Member(node); m != nil {
-		out.Name, out.Warnings = m.Name, dependents(view, m)
+		out.Name = m.Name
+		out.Warnings = dependents(view, m)
 		if !m.Leaving { // otherwise it could get its votes back
 			if err := r.begin(ctx, m); err != nil {
 				return out, err
@@ -201,7 +203,8 @@ func (r *Retirer) Expel(ctx context.Context, node state.NodeID) (wire.Removal, e
 // advance takes a deletion as far as it can go now.
 func (r *Retirer) advance(ctx context.Context, node state.NodeID, force, begun bool) (out wire.Removal, err error) {
 	c := r.cfg.Cluster
-	if out.ID = string(node); node != c.ID() {
+	out.ID = string(node)
+	if node != c.ID() {
 		r.served.Store(new(time.Now()))
 	}
 	view, err := c.Consistent(ctx)
@@ -216,7 +219,9 @@ func (r *Retirer) advance(ctx context.Context, node state.NodeID, force, begun b
 	if m == nil {
 		return out, cluster.ErrUnknownNode
 	}
-	out.Name, out.Warnings, out.Begun = m.Name, dependents(view, m), m.Leaving
+	out.Name = m.Name
+	out.Warnings = dependents(view, m)
+	out.Begun = m.Leaving
 	busy, askErr := r.work.Ask(ctx, node, false)
 	for _, next := range plan(situation{leaving: m.Leaving, responds: askErr == nil, alive: c.Alive(node), force: force, begun: begun}) {
 		switch next {
@@ -228,10 +233,12 @@ func (r *Retirer) advance(ctx context.Context, node state.NodeID, force, begun b
 			out.Progress, err = r.checkLoss(ctx, view, m, force)
 		case markLeaving:
 			err = r.begin(ctx, m)
-			out.Progress, out.Begun = "draining", err == nil
+			out.Progress = "draining"
+			out.Begun = err == nil
 		case awaitEmpty:
 			if out.Progress, err = r.empty(ctx, node, busy); err != nil {
-				out.Progress, err = "waiting, because "+err.Error(), nil
+				out.Progress = "waiting, because " + err.Error()
+				err = nil
 			}
 		}
 		if err != nil || out.Progress != "" {
@@ -310,7 +317,8 @@ func (r *Retirer) checkLoss(ctx context.Context, view *state.View, m *state.Memb
 	case force:
 		return "", nil
 	case err == nil && m.Leaving && len(census.Heirs) > 0:
-		if progress, _ = r.verifying(ctx, census.Heirs); progress != "" {
+		progress, _ = r.verifying(ctx, census.Heirs)
+		if progress != "" {
 			return progress, nil
 		}
 		census, err = r.cfg.Blobs.Copies(ctx, clusterstore.Exact) // they may have found damage

@@ -274,7 +274,8 @@ func (s *Session) finish(in *Incoming) {
 	in.cancel(context.Canceled)
 	in.head.Release()
 	in.body.Release()
-	in.head, in.body = nil, nil
+	in.head = nil
+	in.body = nil
 	s.unreserve(in)
 }
 

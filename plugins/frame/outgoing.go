@@ -86,7 +86,10 @@ func (p *Pool) getCall() *call {
 
 // putCall recycles c, which must have an empty woken channel and no other references.
 func (p *Pool) putCall(c *call) {
-	c.reply, c.err, c.body, c.stream = Reply{}, nil, assembly{}, nil
+	c.reply = Reply{}
+	c.err = nil
+	c.body = assembly{}
+	c.stream = nil
 	p.calls.Put(c)
 }
 
@@ -302,7 +305,8 @@ func (s *Session) readLongReply(h Header) error {
 			return nil
 		}
 		// The call stays registered until the stream ends.
-		c.stream, c.reply = stream, reply
+		c.stream = stream
+		c.reply = reply
 		c.woken <- struct{}{}
 		return nil
 	}
@@ -321,7 +325,8 @@ func (s *Session) readLongReply(h Header) error {
 	}
 	reply.body = s.cfg.Pool.Get(int(size))
 	reply.Body = reply.body.Bytes()
-	c.reply, c.body = reply, assembly{buf: reply.body}
+	c.body = assembly{buf: reply.body}
+	c.reply = reply
 	return nil
 }
 

@@ -65,7 +65,8 @@ func (s *Session) refuse(id uint64, r *Refusal) error {
 	s.w.mu.Lock()
 	backlog := s.w.accepted - s.w.flushed
 	s.w.mu.Unlock()
-	if s.unreadRefusals++; backlog <= maxBacklog {
+	s.unreadRefusals++
+	if backlog <= maxBacklog {
 		s.unreadRefusals = 0
 	}
 	if s.unreadRefusals > maxUnreadRefusals {

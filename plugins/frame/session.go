@@ -207,7 +207,8 @@ func (s *Session) SetPeerWindow(n int) { s.peerWindow.Store(int64(n)) }
 func (s *Session) Admit() {
 	s.mu.Lock()
 	held := s.held
-	s.held, s.holding = nil, false
+	s.held = nil
+	s.holding = false
 	s.mu.Unlock()
 	for _, in := range held {
 		s.start(in)
@@ -243,8 +244,11 @@ func (s *Session) fail(err error) {
 		err = fmt.Errorf("%w: %w", ErrClosed, err)
 	}
 	s.err = err
-	calls, served := s.calls, s.served
-	s.calls, s.served, s.held = nil, nil, nil
+	calls := s.calls
+	served := s.served
+	s.calls = nil
+	s.served = nil
+	s.held = nil
 	for id := range s.abandoned {
 		s.settleLocked(id)
 	}

@@ -121,7 +121,9 @@ func (s *Socket) TakeFile() *os.File {
 
 // TryWrite writes without blocking. It may return n < len(p) with a nil error.
 func (s *Socket) TryWrite(p []byte) (n int, err error) {
-	s.wp, s.wn, s.werr = p, 0, nil
+	s.wp = p
+	s.wn = 0
+	s.werr = nil
 	err = s.raw.Write(s.writeFn)
 	s.wp = nil
 	if err == nil {
@@ -161,7 +163,8 @@ func (s *Socket) Close() error {
 	for _, f := range s.files {
 		_ = f.Close()
 	}
-	s.files, s.closed = nil, true
+	s.files = nil
+	s.closed = true
 	s.mu.Unlock()
 	return s.UnixConn.Close()
 }

@@ -129,7 +129,8 @@ func (r *streamReader) Read(p []byte) (int, error) {
 	n := copy(p, first.Bytes()[r.off:])
 	r.off += n
 	if r.off == len(first.Bytes()) {
-		r.chunks, r.off = r.chunks[1:], 0
+		r.chunks = r.chunks[1:]
+		r.off = 0
 		first.Release()
 	}
 	r.queued -= n
@@ -139,7 +140,8 @@ func (r *streamReader) Read(p []byte) (int, error) {
 	// If nothing is queued, the writer may be waiting at the end of a smaller window.
 	mayBeWaiting := r.queued == 0 && r.owed >= MinWindow
 	if r.err == nil && (mayBeWaiting || r.owed >= r.s.cfg.Window/2) {
-		credit, r.owed = r.owed, 0
+		credit = r.owed
+		r.owed = 0
 	}
 	r.mu.Unlock()
 	if credit > 0 {
@@ -162,7 +164,8 @@ func (r *streamReader) Close() error {
 	for _, b := range r.chunks {
 		b.Release()
 	}
-	r.chunks, r.off = nil, 0
+	r.chunks = nil
+	r.off = 0
 	return nil
 }
 

@@ -226,8 +226,10 @@ func (w *Writer) finish(buf *Buffer, off int, files []sentFile) {
 
 // takeLocked hands the buffered frames to the flusher.
 func (w *Writer) takeLocked() (*Buffer, []sentFile) {
-	buf, files := w.buf, w.files
-	if w.buf, w.spare = w.spare, nil; w.buf == nil {
+	buf := w.buf
+	files := w.files
+	w.buf, w.spare = w.spare, nil
+	if w.buf == nil {
 		w.buf = w.pool.empty(0)
 	}
 	w.files = nil
@@ -319,12 +321,14 @@ func (w *Writer) writeAll(b []byte, files []sentFile) (n int, err error) {
 func (w *Writer) writeWithFile(b []byte, n int, f sentFile) (int, error) {
 	if n < f.off {
 		m, err := w.conn.Write(b[n:f.off])
-		if n += m; err != nil {
+		n += m
+		if err != nil {
 			return n, err
 		}
 	}
 	m, err := w.socket.writeFile(b[f.off:f.off+f.n], f.file)
-	if n += m; err == nil && m < f.n {
+	n += m
+	if err == nil && m < f.n {
 		m, err = w.conn.Write(b[n : f.off+f.n])
 		n += m
 	}

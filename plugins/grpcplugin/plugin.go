@@ -97,7 +97,8 @@ func (s *server) Invoke(ctx context.Context, req *Request) (resp *Response, _ er
 	defer func() {
 		if v := recover(); v != nil {
 			resp = errorResponse("Panic", fmt.Sprint(v))
-			resp.Error.Stack, resp.Error.Unhandled = errorText(string(debug.Stack())), true
+			resp.Error.Stack = errorText(string(debug.Stack()))
+			resp.Error.Unhandled = true
 		}
 	}()
 	resp, err := s.impl.Invoke(context.WithValue(ctx, invocationKey{}, invocation{req, &s.platform}), req)

@@ -71,7 +71,8 @@ func (p *Platform) putLocked(key string, s stored) uint64 {
 		p.items = map[string]stored{}
 	}
 	p.revision++
-	s.revision, s.modified = p.revision, time.Now()
+	s.revision = p.revision
+	s.modified = time.Now()
 	p.items[key] = s
 	return s.revision
 }
@@ -100,7 +101,9 @@ func (p *Platform) Host(_ context.Context, call *plugins.HostCall) (*plugins.Hos
 		if !exists {
 			return nil, platformError(frame.ErrorNotFound, call.Target)
 		}
-		reply.Body, reply.ContentType, reply.Attributes = item.value, item.contentType, slices.Clone(item.metadata)
+		reply.Body = item.value
+		reply.ContentType = item.contentType
+		reply.Attributes = slices.Clone(item.metadata)
 		addAttribute(frame.OptionRevision, item.revision)
 		addAttribute(frame.OptionModified, uint64(item.modified.UnixMilli()))
 		addAttribute(frame.OptionSize, uint64(len(item.value)))
@@ -127,7 +130,8 @@ func (p *Platform) listLocked(call *plugins.HostCall) (*plugins.HostReply, error
 	if len(parts) != 3 {
 		return nil, platformError(frame.ErrorInvalid, call.Target)
 	}
-	store, size := parts[0]+parts[1], p.PageSize
+	store := parts[0] + parts[1]
+	size := p.PageSize
 	if size == 0 {
 		size = 100
 	}

@@ -27,7 +27,9 @@ func testSend(t *testing.T, target Target) {
 	p := &Platform{}
 	f := target.Start(t, Options{Host: p.Host})
 	call := &plugins.Call{Body: []byte(`{"op":"send","type":"orders","data":"one egg"}`)}
-	call.RequestID, call.Attempt, call.Trace = requestID(t, 0), 1, trace
+	call.RequestID = requestID(t, 0)
+	call.Attempt = 1
+	call.Trace = trace
 	reply, err := f.Invoke(t.Context(), call)
 	if err != nil {
 		t.Fatal(err)

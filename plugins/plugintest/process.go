@@ -105,7 +105,8 @@ func (f *processFunction) instance() (*plugins.Conn, *exec.Cmd, error) {
 		f.collect(bufio.NewScanner(stderr))
 		_ = cmd.Wait()
 	})
-	f.cmd, f.conn = cmd, plugins.NewConn(local, plugins.ConnConfig{Host: f.options.Host})
+	f.cmd = cmd
+	f.conn = plugins.NewConn(local, plugins.ConnConfig{Host: f.options.Host})
 	if f.process.Setup != nil {
 		if err := f.conn.Setup(f.setup()); err != nil {
 			return nil, nil, err
@@ -117,8 +118,12 @@ func (f *processFunction) instance() (*plugins.Conn, *exec.Cmd, error) {
 // setup returns the SETUP message with the case's options applied.
 func (f *processFunction) setup() *plugins.Setup {
 	s := *f.process.Setup
-	s.App, s.Function, s.Version = "default", "conformance", 1
-	s.Timeout, s.Concurrency, s.Memory = waitTimeout, uint32(max(f.options.Concurrency, 1)), uint64(f.options.Memory)
+	s.App = "default"
+	s.Function = "conformance"
+	s.Version = 1
+	s.Timeout = waitTimeout
+	s.Concurrency = uint32(max(f.options.Concurrency, 1))
+	s.Memory = uint64(f.options.Memory)
 	s.Env = slices.Clone(s.Env)
 	for k, v := range f.options.Env {
 		s.Env = append(s.Env, frame.Attribute{Name: k, Value: v})
@@ -144,7 +149,8 @@ func (f *processFunction) Logs(requestID string) ([]plugins.LogLine, error) {
 
 func (f *processFunction) stop() {
 	f.mu.Lock()
-	cmd, conn := f.cmd, f.conn
+	cmd := f.cmd
+	conn := f.conn
 	f.mu.Unlock()
 	if cmd != nil {
 		_ = cmd.Process.Kill()

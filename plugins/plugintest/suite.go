@@ -98,8 +98,11 @@ func invokeContext(ctx context.Context, f Function, id string, in program.Input)
 		return nil, fmt.Errorf("encode input: %w", err)
 	}
 	call := &plugins.Call{Body: body}
-	call.RequestID, call.Attempt = id, 1
-	call.App, call.Function, call.Version = "default", "conformance", 1
+	call.RequestID = id
+	call.Attempt = 1
+	call.App = "default"
+	call.Function = "conformance"
+	call.Version = 1
 	reply, err := f.Invoke(ctx, call)
 	if err != nil {
 		return nil, err
@@ -148,8 +151,12 @@ func testContext(t *testing.T, target Target) {
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	call := &plugins.Call{Body: []byte(`{"op":"context"}`)}
-	call.RequestID, call.Attempt = requestID(t, 0), 3
-	call.App, call.Function, call.Version, call.Node = "default", "conformance", 1, "node-7"
+	call.RequestID = requestID(t, 0)
+	call.Attempt = 3
+	call.App = "default"
+	call.Function = "conformance"
+	call.Version = 1
+	call.Node = "node-7"
 	call.Trace = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 	call.ContentType = "application/json"
 	call.Attributes = plugins.Attributes{{Name: "http.method", Value: "PUT"}}
@@ -171,7 +178,10 @@ func testContext(t *testing.T, target Target) {
 		RemainingMS: got.RemainingMS,
 	}
 	if target.lacks(ProvidesFullContext) {
-		want.Attempt, want.Node, want.ContentType, want.Attributes = 0, "", "", nil
+		want.Attempt = 0
+		want.Node = ""
+		want.ContentType = ""
+		want.Attributes = nil
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("the handler saw (-want +got):\n%s", diff)
@@ -384,7 +394,8 @@ func testConcurrent(t *testing.T, target Target) {
 				t.Errorf("call %d: %v", i, err)
 			}
 			// Concurrent calls must not see each other's metadata.
-			id, got := requestID(t, concurrentCalls+i+1), program.Seen{}
+			id := requestID(t, concurrentCalls+i+1)
+			got := program.Seen{}
 			body, err := invoke(t, f, id, program.Input{Op: program.OpContext})
 			if err == nil {
 				err = json.Unmarshal(body, &got)

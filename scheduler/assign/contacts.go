@@ -59,7 +59,8 @@ func (c *Contacts) HasReleased(fn state.FunctionKey, id state.NodeID, since stat
 func (c *Contacts) heard(id state.NodeID, settled []settledShare) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.last[id], c.settled[id] = time.Now(), settled
+	c.last[id] = time.Now()
+	c.settled[id] = settled
 }
 
 // Snapshot implements [Config.Contacts].
@@ -90,7 +91,8 @@ func (c *Contacts) Run(ctx context.Context, released func()) {
 // followReleases pings the draining nodes that are releasing shares, until ctx is done.
 func (c *Contacts) followReleases(ctx context.Context, pinged func()) {
 	for backoff.Sleep(ctx, releasePing) {
-		changed, view := c.cluster.Changed(), c.cluster.View()
+		changed := c.cluster.Changed()
+		view := c.cluster.View()
 		releasing := slices.DeleteFunc(view.Members(), func(m *state.Member) bool {
 			releases := func(r *state.Reservation) bool { return r.Of(m.ID).Releasing > 0 }
 			return !c.cluster.Draining(m.ID) || !c.cluster.Alive(m.ID) || !slices.ContainsFunc(view.Reservations(), releases)

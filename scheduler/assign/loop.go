@@ -101,7 +101,8 @@ func (l *Loop) Run(ctx context.Context) {
 	failures := 0
 	for ctx.Err() == nil {
 		// Get the channel before the view, or a change in between would be missed.
-		changed, delay := l.cfg.Cluster.Changed(), tick
+		changed := l.cfg.Cluster.Changed()
+		delay := tick
 		began := time.Now()
 		err := r.once(ctx)
 		// Planning a large cluster takes tens of milliseconds. Limit it to a tenth of a
@@ -114,7 +115,8 @@ func (l *Loop) Run(ctx context.Context) {
 			return
 		default:
 			failures++
-			changed, delay = nil, backoff.Delay(tick/5, backoffMax, failures-1)
+			changed = nil
+			delay = backoff.Delay(tick/5, backoffMax, failures-1)
 			if failures == 1 {
 				l.log.Warn().Err(err).Msg("failed to write assignments, retrying")
 			}
@@ -155,7 +157,8 @@ type run struct {
 
 // once computes and proposes a plan if any input has changed.
 func (r *run) once(ctx context.Context) error {
-	view, now := r.cfg.Cluster.View(), time.Now()
+	view := r.cfg.Cluster.View()
+	now := time.Now()
 	live := r.liveness(view, now)
 	unreachable := unreachableMembers(view, live, now)
 	due := r.waits.observe(view, now)
@@ -184,7 +187,10 @@ func (r *run) once(ctx context.Context) error {
 		r.metrics.shares.Add(float64(len(reservations)))
 		r.log.Info().Int("changes", len(reservations)).Uint64("index", uint64(view.Index())).Msg("shares of the concurrency limit changed")
 	}
-	r.planned, r.unreachable, r.windowed, r.minute = view, unreachable, windowed(view), minute
+	r.planned = view
+	r.unreachable = unreachable
+	r.windowed = windowed(view)
+	r.minute = minute
 	return nil
 }
 

@@ -181,14 +181,17 @@ const (
 func Commands(changes []Change) []*clusterpb.Command {
 	var cmds []*clusterpb.Command
 	var op *clusterpb.PutAssignments
-	count, shares := 0, 0
+	count := 0
+	shares := 0
 	for _, c := range changes {
 		size := 0
 		if c.Put != nil {
 			size = len(c.Put.Shares)
 		}
 		if op == nil || count == batchChanges || shares+size > batchPlaces {
-			op, count, shares = new(clusterpb.PutAssignments), 0, 0
+			op = new(clusterpb.PutAssignments)
+			count = 0
+			shares = 0
 			cmds = append(cmds, &clusterpb.Command{Op: &clusterpb.Command_PutAssignments{PutAssignments: op}})
 		}
 		if c.Put != nil {
@@ -196,7 +199,8 @@ func Commands(changes []Change) []*clusterpb.Command {
 		} else {
 			op.Drop = append(op.Drop, c.Version.Ref())
 		}
-		count, shares = count+1, shares+size
+		count = count + 1
+		shares = shares + size
 	}
 	return cmds
 }

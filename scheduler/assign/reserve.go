@@ -70,7 +70,8 @@ func ReservationCommands(changes []ReservationChange) []*clusterpb.Command {
 	places := 0
 	for _, c := range changes {
 		if op == nil || len(op.Changes) == batchChanges || places+len(c.Shares) > batchPlaces {
-			op, places = new(clusterpb.PutReservations), 0
+			op = new(clusterpb.PutReservations)
+			places = 0
 			cmds = append(cmds, &clusterpb.Command{Op: &clusterpb.Command_PutReservations{PutReservations: op}})
 		}
 		p := &clusterpb.ReservationChange{App: string(c.Function.App), Function: string(c.Function.Name)}

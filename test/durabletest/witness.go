@@ -78,7 +78,9 @@ func (w *Witness) Runs(execution, step string) []Note {
 // current invocation, a repeated step is either acknowledged with a second result or fails the execution.
 func CheckSteps(notes []Note) (summary string, err error) {
 	type step struct{ execution, name string }
-	results, runs, late := map[step]string{}, 0, 0
+	results := map[step]string{}
+	runs := 0
+	late := 0
 	for _, n := range notes {
 		s := step{n.Execution, n.Step}
 		switch result, ended := results[s]; {

@@ -32,6 +32,7 @@ func Command(dir, address, controller string, properties ...string) (*exec.Cmd, 
 		os.WriteFile(filepath.Join(dir, "server.properties"), []byte(strings.Join(config, "\n")), 0o600))
 	cmd := exec.Command("java", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Xverify:none",
 		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", Jars+"/*", "kafka.Kafka", filepath.Join(dir, "server.properties"))
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	return cmd, err
 }

@@ -33,7 +33,8 @@ func Address(t testing.TB) string {
 	next.Lock()
 	defer next.Unlock()
 	for range lastPort - firstPort {
-		if next.port++; next.port > lastPort {
+		next.port++
+		if next.port > lastPort {
 			next.port = firstPort
 		}
 		lock, err := net.Listen("unix", fmt.Sprintf("@covey-test-port-%d", next.port))

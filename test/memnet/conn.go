@@ -96,7 +96,8 @@ func (c *conn) Read(b []byte) (int, error) {
 		default:
 			first := &p.segments[0]
 			n := copy(b, first.data)
-			if first.data = first.data[n:]; len(first.data) == 0 {
+			first.data = first.data[n:]
+			if len(first.data) == 0 {
 				p.segments = p.segments[1:]
 			}
 			p.unread -= n

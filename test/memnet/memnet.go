@@ -59,7 +59,9 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if l == nil || len(l.queue) == backlog {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	}
-	up, down, client := newPipe(), newPipe(), &net.TCPAddr{IP: l.addr.IP}
+	up := newPipe()
+	down := newPipe()
+	client := &net.TCPAddr{IP: l.addr.IP}
 	l.queue <- &conn{in: up, out: down, local: l.addr, remote: client}
 	return &conn{in: down, out: up, local: client, remote: l.addr}, nil
 }

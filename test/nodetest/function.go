@@ -28,7 +28,8 @@ func Deploy(t testing.TB, c *client.Client, name, program string, spec wire.Func
 	spec.Artifacts = []wire.Artifact{{OS: runtime.GOOS, Arch: runtime.GOARCH, Digest: up.Digest, Size: uint64(up.Size)}}
 	app := "default"
 	if before, after, ok := strings.Cut(name, "/"); ok {
-		app, name = before, after
+		app = before
+		name = after
 	}
 	v, err := c.Deploy(t.Context(), app, name, wire.DeployRequest{FunctionSpec: spec, NoCheck: true})
 	if err != nil {

@@ -69,12 +69,18 @@ func Start(t testing.TB, n int, options ...func(*node.Config)) *Cluster {
 func config(t testing.TB, name string, skew *clock.Skewed) node.Config {
 	cfg := node.DefaultConfig()
 	cfg.DataDir = filepath.Join(t.TempDir(), name)
-	cfg.Name, cfg.Advertise = name, "127.0.0.1"
-	cfg.API, cfg.Peer, cfg.Gossip = loopback.Address(t), loopback.Address(t), loopback.Address(t)
-	cfg.Fast, cfg.Clock = true, skew
+	cfg.Name = name
+	cfg.Advertise = "127.0.0.1"
+	cfg.API = loopback.Address(t)
+	cfg.Peer = loopback.Address(t)
+	cfg.Gossip = loopback.Address(t)
+	cfg.Fast = true
+	cfg.Clock = skew
 	cfg.Memory = 2 << 30
-	cfg.UnrestrictedNetwork, cfg.NormalPriority = true, true
-	cfg.DrainTimeout, cfg.ShutdownDelay = 5*time.Second, 0
+	cfg.UnrestrictedNetwork = true
+	cfg.NormalPriority = true
+	cfg.DrainTimeout = 5 * time.Second
+	cfg.ShutdownDelay = 0
 	cfg.Logger = Logger(t).With().Str("node_name", name).Logger().Level(zerolog.InfoLevel)
 	cfg.Exit = func(code int) { t.Errorf("%s wants to end the process with %d", name, code) }
 	return cfg
@@ -201,9 +207,11 @@ func (n *Node) Start() {
 	done := make(chan error, 1)
 	go func() { done <- started.Run(run) }() // Stop waits for it
 	n.mu.Lock()
-	n.stop, n.done = cancel, done
+	n.stop = cancel
+	n.done = done
 	n.mu.Unlock()
-	n.Config.Init, n.Config.Join = false, ""
+	n.Config.Init = false
+	n.Config.Join = ""
 	n.Config.API = started.APIAddr().String()
 	n.Config.Peer = started.Cluster().PeerAddress()
 	select {
@@ -247,7 +255,8 @@ func (n *Node) AwaitExit() error {
 func (n *Node) Stop() {
 	n.t.Helper()
 	n.mu.Lock()
-	stop, done := n.stop, n.done
+	stop := n.stop
+	done := n.done
 	n.stop = nil
 	n.mu.Unlock()
 	if stop == nil {

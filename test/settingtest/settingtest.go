@@ -51,9 +51,11 @@ func GoFields(l setting.List) string {
 		typ := fmt.Sprintf("%T", s.Get())
 		switch s.Type() {
 		case "duration":
-			name, typ = name+"MS", "uint64"
+			name = name + "MS"
+			typ = "uint64"
 		case "size":
-			name, typ = name+"Bytes", "uint64"
+			name = name + "Bytes"
+			typ = "uint64"
 		case "json":
 			typ = "json.RawMessage"
 		}

@@ -79,7 +79,8 @@ func traceChild(t *testing.T, dir string, stopped func() error) error {
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	// A traced thread looks busy, and signals to preempt it would keep it from making progress.
 	cmd.Env = append(os.Environ(), crashDirVariable+"="+dir, "GODEBUG=asyncpreemptoff=1")
-	cmd.Stdout, cmd.Stderr = &out, &out
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	cmd.ExtraFiles = []*os.File{w}
 	proceed, err := cmd.StdinPipe()
 	if err != nil {

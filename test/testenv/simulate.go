@@ -36,7 +36,8 @@ func (b *bubbleCount) add(delta int) {
 	if b.n == 0 {
 		b.procs = runtime.GOMAXPROCS(1)
 	}
-	if b.n += delta; b.n == 0 {
+	b.n += delta
+	if b.n == 0 {
 		runtime.GOMAXPROCS(b.procs)
 	}
 }

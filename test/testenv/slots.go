@@ -91,7 +91,8 @@ func (s *slots) take(t testing.TB, n int) {
 func (s *slots) declare(t testing.TB, n int) (lacks int, waits bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	name, waits := t.Name(), true
+	name := t.Name()
+	waits = true
 	for holder := range s.held {
 		waits = waits && !strings.HasPrefix(name+"/", holder+"/")
 	}
@@ -99,7 +100,8 @@ func (s *slots) declare(t testing.TB, n int) (lacks int, waits bool) {
 		s.held = map[string]int{}
 	}
 	had, known := s.held[name]
-	if s.held[name] = max(had, n); !known {
+	s.held[name] = max(had, n)
+	if !known {
 		t.Cleanup(func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()

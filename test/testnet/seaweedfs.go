@@ -21,7 +21,8 @@ const S3Key, S3Secret = "covey", "covey-test-secret"
 // one bucket, named "covey".
 func SeaweedFS(t *testing.T) string {
 	t.Helper()
-	weed, dir := testenv.Dependency(t, "seaweedfs")+"/bin/weed", t.TempDir()
+	weed := testenv.Dependency(t, "seaweedfs") + "/bin/weed"
+	dir := t.TempDir()
 	testenv.Program(t, "curl")
 	identities := `{"identities": [{"name": "test", "credentials": [{"accessKey": "` + S3Key + `", "secretKey": "` + S3Secret + `"}], "actions": ["Admin"]}]}`
 	if err := os.WriteFile(dir+"/s3.json", []byte(identities), 0o600); err != nil {
@@ -37,7 +38,9 @@ func SeaweedFS(t *testing.T) string {
 		args = append(args, "-"+flag+"="+port)
 	}
 	cmd := exec.Command(weed, args...)
-	cmd.Dir, cmd.Env, cmd.SysProcAttr = dir, []string{"HOME=" + dir, "TMPDIR=" + dir}, &syscall.SysProcAttr{}
+	cmd.Dir = dir
+	cmd.Env = []string{"HOME=" + dir, "TMPDIR=" + dir}
+	cmd.SysProcAttr = &syscall.SysProcAttr{}
 	url := "http://" + address
 	// The probe creates the bucket and waits until a volume accepts writes.
 	(&Net{t: t}).serve(cmd, "sh", "-c", `curl "$@" -X PUT "$0"; head -c 9999 /dev/zero | curl "$@" -X PUT --data-binary @- "$0/ready"`, url+"/covey",

@@ -25,7 +25,8 @@ func (n *Net) Postgres() {
 	if len(found) == 0 {
 		testenv.Missing(n.t, "PostgreSQL")
 	}
-	bin, dir := filepath.Dir(found[len(found)-1]), n.serverDir()
+	bin := filepath.Dir(found[len(found)-1])
+	dir := n.serverDir()
 	n.check(os.WriteFile(dir+"/password", []byte("postgres"), 0o644))
 	initdb := unprivileged(dir, bin+"/initdb", "-D", "data", "-U", "postgres", "--pwfile=password", "--no-sync", "--no-locale", "-E", "UTF8")
 	if out, err := initdb.CombinedOutput(); err != nil {
@@ -54,7 +55,8 @@ func (n *Net) serverDir() string {
 
 func unprivileged(dir, program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(program, args...)
-	cmd.Dir, cmd.Env = dir, []string{"PATH=/usr/bin:/bin"}
+	cmd.Dir = dir
+	cmd.Env = []string{"PATH=/usr/bin:/bin"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
 	return cmd
 }
@@ -63,7 +65,9 @@ func unprivileged(dir, program string, args ...string) *exec.Cmd {
 func (n *Net) serve(cmd *exec.Cmd, probe ...string) {
 	n.t.Helper()
 	var log bytes.Buffer
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr.Pdeathsig = &log, &log, syscall.SIGINT
+	cmd.Stdout = &log
+	cmd.Stderr = &log
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGINT
 	events := make(chan error, 2) // started, then exited
 	go func() {
 		runtime.LockOSThread() // the death signal follows the thread

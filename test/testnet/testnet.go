@@ -173,7 +173,8 @@ func (n *Net) serveDNS() {
 }
 
 func (n *Net) answer(w dns.ResponseWriter, query *dns.Msg) {
-	q, reply := query.Question[0], new(dns.Msg).SetReply(query)
+	q := query.Question[0]
+	reply := new(dns.Msg).SetReply(query)
 	reply.RecursionAvailable = true
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -183,7 +184,8 @@ func (n *Net) answer(w dns.ResponseWriter, query *dns.Msg) {
 		reply.Rcode = dns.RcodeNameError
 	}
 	for len(n.records[name]) == 1 && n.records[name][0].Header().Rrtype == dns.TypeCNAME {
-		reply.Answer, name = append(reply.Answer, n.records[name][0]), n.records[name][0].(*dns.CNAME).Target
+		reply.Answer = append(reply.Answer, n.records[name][0])
+		name = n.records[name][0].(*dns.CNAME).Target
 	}
 	for _, rr := range n.records[name] {
 		if rr.Header().Rrtype == q.Qtype {
@@ -205,7 +207,8 @@ func (n *Net) TLS(names ...string) *tls.Config {
 }
 
 func (n *Net) sign(template *x509.Certificate, key *ecdsa.PrivateKey) *x509.Certificate {
-	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(48*time.Hour)
+	template.NotBefore = time.Now().Add(-time.Hour)
+	template.NotAfter = time.Now().Add(48 * time.Hour)
 	der, err := x509.CreateCertificate(rand.Reader, template, n.ca, key.Public(), n.key)
 	n.check(err)
 	cert, err := x509.ParseCertificate(der)

@@ -30,7 +30,8 @@ func (s *Store) ring() *ring {
 	}
 	r := &ring{view: view, zones: map[string]string{}}
 	for _, m := range view.Members() {
-		if r.ids = append(r.ids, string(m.ID)); m.Role == clusterpb.Role_ROLE_VOTER {
+		r.ids = append(r.ids, string(m.ID))
+		if m.Role == clusterpb.Role_ROLE_VOTER {
 			r.voters++
 		}
 		if zone := m.Labels[state.ZoneLabel]; zone != "" {
@@ -52,7 +53,8 @@ func (s *Store) owners(d blob.Digest) []string {
 
 func (s *Store) member(node string) (m blob.Member) {
 	if record := s.cluster.View().Member(state.NodeID(node)); record != nil {
-		m.Leaving, m.Zone = record.Leaving, record.Labels[state.ZoneLabel]
+		m.Leaving = record.Leaving
+		m.Zone = record.Labels[state.ZoneLabel]
 	}
 	m.Alive, m.Since = s.cluster.AliveSince(state.NodeID(node))
 	return m

@@ -30,7 +30,8 @@ type Rescued struct {
 // looks for those of the report's view, and for eventBlobs. With dryRun it only counts them. It does
 // nothing if the cluster has an S3 store.
 func Rescue(ctx context.Context, node cluster.Config, cfg Config, report *cluster.RecoverReport, eventBlobs []string, dryRun bool) (out Rescued, _ error) {
-	view, self := report.View, string(report.New[0].ID)
+	view := report.View
+	self := string(report.New[0].ID)
 	if view.BlobStore() != nil {
 		return out, nil
 	}
@@ -39,10 +40,13 @@ func Rescue(ctx context.Context, node cluster.Config, cfg Config, report *cluste
 		return out, err
 	}
 	defer func() { _ = end() }() // they only read
-	b, peers := cfg.offline(), &transport{conn: conn}
+	b := cfg.offline()
+	peers := &transport{conn: conn}
 	out.Running = responding(ctx, peers, view, self)
 	asked := append(slices.DeleteFunc(slices.Clone(out.Running), func(id string) bool { return slices.Contains(report.Removed, state.NodeID(id)) }), self)
-	b.Self, b.Transport, b.Owners = self, peers, func(d blob.Digest) []string { return blob.Rank(d, asked) }
+	b.Self = self
+	b.Transport = peers
+	b.Owners = func(d blob.Digest) []string { return blob.Rank(d, asked) }
 	store, err := blob.Open(b)
 	if err != nil {
 		return out, err

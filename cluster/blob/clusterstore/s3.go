@@ -170,7 +170,8 @@ func (s *Store) announceCollection(ctx context.Context, remote blob.Remote) erro
 			return err
 		}
 	}
-	if s.twin.Store(twin); twin != nil {
+	s.twin.Store(twin)
+	if twin != nil {
 		return *twin
 	}
 	return nil
@@ -235,7 +236,8 @@ func (s *Store) Status() *Status {
 	if !s.usesRemote() {
 		return nil
 	}
-	own, shared := nameOf(s.cfg.URL), nameOf(s.cluster.View().BlobStore().GetUrl())
+	own := nameOf(s.cfg.URL)
+	shared := nameOf(s.cluster.View().BlobStore().GetUrl())
 	status := &Status{Usage: s.Usage(), URL: cmp.Or(shared, own) + "/" + string(s.cluster.ClusterID())}
 	if err := s.problem.Load(); err != nil && *err != nil {
 		status.Err = &blob.RemoteError{Cause: *err}

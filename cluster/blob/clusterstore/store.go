@@ -79,14 +79,23 @@ func Open(ctx context.Context, c *cluster.Cluster, cfg Config) (_ *Store, err er
 			return nil, err
 		}
 	}
-	s, b := &Store{cfg: cfg, cluster: c}, cfg.forBlob()
-	b.Self, b.Transport, b.Supervise = string(c.ID()), &transport{conn: c.Conn}, s.withQuorum
-	b.Owners, b.Referenced, b.Everywhere = s.owners, s.referenced, s.everywhere
-	b.Member, b.Voters = s.member, func() int { return s.ring().voters }
+	s := &Store{cfg: cfg, cluster: c}
+	b := cfg.forBlob()
+	b.Self = string(c.ID())
+	b.Transport = &transport{conn: c.Conn}
+	b.Supervise = s.withQuorum
+	b.Owners = s.owners
+	b.Referenced = s.referenced
+	b.Everywhere = s.everywhere
+	b.Member = s.member
+	b.Voters = func() int { return s.ring().voters }
 	b.Sync = func(ctx context.Context) error { _, err := c.Consistent(ctx); return err }
 	b.ReplaceAfter = c.GroupConfig("").Timings.Replace // as for a voter
 	b.RepairEvery = b.ReplaceAfter / 3
-	b.Remote, b.UsesRemote, b.Keep, b.MayCollect = s.remote, s.usesRemote, s.inUse, s.announceCollection
+	b.Remote = s.remote
+	b.UsesRemote = s.usesRemote
+	b.Keep = s.inUse
+	b.MayCollect = s.announceCollection
 	if s.Store, err = blob.Open(b); err != nil {
 		return nil, fmt.Errorf("open blob store: %w", err)
 	}
@@ -107,7 +116,8 @@ func (cfg Config) forBlob() blob.Config {
 	b.CacheMax = cfg.CacheMax
 	b.Watermark = cfg.Watermark
 	b.Reserved = cfg.Reserved
-	b.Logger, b.Registerer = cfg.Logger, cfg.Registerer
+	b.Logger = cfg.Logger
+	b.Registerer = cfg.Registerer
 	return b
 }
 
@@ -115,7 +125,8 @@ func (cfg Config) forBlob() blob.Config {
 func (cfg Config) offline() blob.Config {
 	const self = "offline"
 	b := cfg.forBlob()
-	b.Self, b.Transport = self, &transport{}
+	b.Self = self
+	b.Transport = &transport{}
 	b.Owners = func(blob.Digest) []string { return []string{self} }
 	b.Member = func(string) blob.Member { return blob.Member{Alive: true} }
 	b.Referenced = func(context.Context) (iter.Seq[blob.Digest], error) { return nil, errBehind }

@@ -63,7 +63,8 @@ func Parse(text string) (Location, error) {
 				return l, errors.New("the endpoint must be https://HOST[:PORT][/PATH] or http://HOST[:PORT][/PATH]")
 			}
 		case "addressing":
-			if l.addressing = map[string]minio.BucketLookupType{"virtual": minio.BucketLookupDNS, "path": minio.BucketLookupPath}[value]; l.addressing == minio.BucketLookupAuto {
+			l.addressing = map[string]minio.BucketLookupType{"virtual": minio.BucketLookupDNS, "path": minio.BucketLookupPath}[value]
+			if l.addressing == minio.BucketLookupAuto {
 				return l, fmt.Errorf("addressing %q must be virtual or path", value)
 			}
 		case "timeout":

@@ -59,7 +59,8 @@ func New(at Location) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", at, err)
 	}
-	inner.ResponseHeaderTimeout, inner.MaxResponseHeaderBytes = 0, maxHeader // watch covers the time
+	inner.ResponseHeaderTimeout = 0 // watch covers the time
+	inner.MaxResponseHeaderBytes = maxHeader
 	sources := []credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}
 	if !strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true") {
 		sources = append(sources, &credentials.IAM{Client: &http.Client{Timeout: roleTimeout}})
@@ -105,9 +106,11 @@ func (s *Store) Get(ctx context.Context, name string) (io.ReadCloser, int64, err
 func (s *Store) List(ctx context.Context, prefix string, visit func(name string, size int64) bool) error {
 	w := s.watch(ctx, "list", prefix)
 	defer w.end()
-	options, timeouts := minio.ListObjectsOptions{Prefix: w.key, Recursive: true, MaxKeys: lookupKeys, FetchOwner: new(false)}, time.Duration(lookupTimeouts)
+	options := minio.ListObjectsOptions{Prefix: w.key, Recursive: true, MaxKeys: lookupKeys, FetchOwner: new(false)}
+	timeouts := time.Duration(lookupTimeouts)
 	if strings.HasSuffix(prefix, "/") {
-		options.MaxKeys, timeouts = folderKeys, folderTimeouts
+		options.MaxKeys = folderKeys
+		timeouts = folderTimeouts
 	}
 	began := time.Now()
 	return w.retry(func() error {
@@ -121,7 +124,8 @@ func (s *Store) List(ctx context.Context, prefix string, visit func(name string,
 				return fmt.Errorf("the listing has not ended after %v", timeouts*s.at.timeout)
 			}
 			w.progress()
-			options.StartAfter, w.failing = o.Key, time.Time{}
+			options.StartAfter = o.Key
+			w.failing = time.Time{}
 			if rest, ok := strings.CutPrefix(o.Key, w.key); ok && !visit(prefix+rest, o.Size) {
 				return nil
 			}
@@ -169,7 +173,8 @@ func (s *Store) Test(ctx context.Context) (err error) {
 // Upload stores all of r and returns its size. The object appears only if r ends with io.EOF.
 // It holds one part in memory: 16 MiB, or about a thousandth of a huge object.
 func (s *Store) Upload(ctx context.Context, name string, r io.Reader) (size int64, err error) {
-	id, mark := "", rand.Text()
+	id := ""
+	mark := rand.Text()
 	request := func(ctx context.Context, do func(w *watchdog) error) error {
 		w := s.watch(ctx, "write", name)
 		defer w.end()
@@ -201,7 +206,8 @@ func (s *Store) Upload(ctx context.Context, name string, r io.Reader) (size int6
 			part, err := s.core.PutObjectPart(w.ctx, s.at.Bucket, w.key, id, len(parts)+1, w.body(bytes.NewReader(buf.Bytes()), n), n,
 				minio.PutObjectPartOptions{Sha256Hex: hex.EncodeToString(sum[:]), DisableContentSha256: true})
 			if err == nil {
-				parts, size = append(parts, minio.CompletePart{PartNumber: part.PartNumber, ETag: part.ETag}), size+n
+				parts = append(parts, minio.CompletePart{PartNumber: part.PartNumber, ETag: part.ETag})
+				size = size + n
 			}
 			return err
 		}); err != nil {

@@ -50,7 +50,8 @@ func (t transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	if object := req.Method == http.MethodGet && req.URL.RawQuery == "" && resp.StatusCode/100 == 2; !object {
 		keys, _ := strconv.Atoi(req.URL.Query().Get("max-keys")) // only a listing has it
 		d := &document{resp.Body, baseBytes + keys*bytesPerKey, baseTags + keys*tagsPerKey, errOversized}
-		if resp.Body = d; resp.StatusCode/100 != 2 {
+		resp.Body = d
+		if resp.StatusCode/100 != 2 {
 			d.excess = io.EOF // a proxy's long error page must not hide its status
 		}
 	}
@@ -63,7 +64,8 @@ func (t transport) withPath(req *http.Request) (*http.Request, error) {
 		return req, nil
 	}
 	req = req.Clone(req.Context())
-	req.URL.Path, req.URL.RawPath = t.path+req.URL.Path, t.path+req.URL.EscapedPath()
+	req.URL.RawPath = t.path + req.URL.EscapedPath()
+	req.URL.Path = t.path + req.URL.Path
 	scope := strings.Split(req.Header.Get("Authorization"), "/") // ends in REGION/s3/aws4_request, …
 	if len(scope) < 3 {
 		return req, nil // without credentials
@@ -109,7 +111,8 @@ type document struct {
 func (d *document) Read(p []byte) (n int, err error) {
 	if d.bytes >= 0 && d.tags >= 0 {
 		n, err = d.ReadCloser.Read(p)
-		d.bytes, d.tags = d.bytes-n, d.tags-bytes.Count(p[:n], []byte("<"))-bytes.Count(p[:n], []byte("="))
+		d.bytes = d.bytes - n
+		d.tags = d.tags - bytes.Count(p[:n], []byte("<")) - bytes.Count(p[:n], []byte("="))
 	}
 	if d.bytes < 0 || d.tags < 0 {
 		return n, d.excess

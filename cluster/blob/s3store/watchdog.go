@@ -73,7 +73,8 @@ func (w *watchdog) retry(do func() error) error {
 		if w.ctx.Err() != nil || !w.isPassing(err) {
 			return w.explain(err)
 		}
-		if w.refusal, w.failing = err, cmp.Or(w.failing, time.Now()); time.Since(w.failing) > w.at.timeout {
+		w.refusal, w.failing = err, cmp.Or(w.failing, time.Now())
+		if time.Since(w.failing) > w.at.timeout {
 			w.cancel(ErrStalled)
 		}
 		if !delay.Wait(w.ctx) {
@@ -131,7 +132,8 @@ func (w *watchdog) explain(err error) error {
 	case w.ctx.Err() != nil:
 		return w.ctx.Err()
 	case code == "NoSuchKey":
-		err, fix = fs.ErrNotExist, "check the URL"
+		err = fs.ErrNotExist
+		fix = "check the URL"
 	case code == "NoSuchBucket":
 		fix = "create the bucket, or correct its name"
 	case code == "InvalidAccessKeyId", code == "SignatureDoesNotMatch", code == "ExpiredToken", code == "InvalidToken":
@@ -193,7 +195,8 @@ func (d *download) open() error {
 }
 
 func (d *download) Read(p []byte) (n int, err error) {
-	began, ended := time.Now(), false
+	began := time.Now()
+	ended := false
 	d.timer.Reset(d.at.timeout - d.waited)
 	defer d.timer.Stop()
 	err = d.retry(func() (err error) {
@@ -203,15 +206,21 @@ func (d *download) Read(p []byte) (n int, err error) {
 			}
 		}
 		n, err = d.from.Read(p)
-		if ended = errors.Is(err, io.EOF); ended || n > 0 { // the next read returns the error again
+		ended = errors.Is(err, io.EOF)
+		if ended || n > 0 { // the next read returns the error again
 			return nil
 		} else if err != nil {
-			_, d.from = d.from.Close(), nil
+			_ = d.from.Close()
+			d.from = nil
 		}
 		return err
 	})
-	if d.offset, d.received, d.waited = d.offset+int64(n), d.received+n, d.waited+time.Since(began); d.received >= minProgress {
-		d.received, d.waited, d.failing, d.refusal = 0, 0, time.Time{}, nil
+	d.offset, d.received, d.waited = d.offset+int64(n), d.received+n, d.waited+time.Since(began)
+	if d.received >= minProgress {
+		d.received = 0
+		d.waited = 0
+		d.failing = time.Time{}
+		d.refusal = nil
 	}
 	if ended {
 		return n, io.EOF

@@ -43,7 +43,8 @@ func (c *Cluster) Propose(_ context.Context, cmd *clusterpb.Command) (*clusterpb
 		return refused, nil
 	}
 	c.index++
-	cmd.TimeUnixMs, cmd.Id = time.Now().UnixMilli(), fmt.Sprint(c.index)
+	cmd.TimeUnixMs = time.Now().UnixMilli()
+	cmd.Id = fmt.Sprint(c.index)
 	raw, err := state.Encode(cmd)
 	if err != nil {
 		return nil, err

@@ -133,7 +133,8 @@ func threadCPU() time.Duration {
 // lend stores the event under its execution's name, so that the benchmark can checkpoint in the
 // function's place. It keeps the invocation open until the table is deleted.
 func lend(ctx context.Context, o order) error {
-	table, name := covey.Table(covey.FromContext(ctx).Function), path.Base(path.Dir(o.DurableExecutionArn))
+	table := covey.Table(covey.FromContext(ctx).Function)
+	name := path.Base(path.Dir(o.DurableExecutionArn))
 	_, err := table.Put(ctx, name, o)
 	for err == nil {
 		time.Sleep(5 * time.Second)

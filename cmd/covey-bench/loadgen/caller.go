@@ -46,7 +46,8 @@ func dial(ctx context.Context, l *Load) (*caller, error) {
 
 // render appends l's request with the given body to buffer.
 func render(buffer []byte, l *Load, body []byte) []byte {
-	method, path := l.Method, l.Path
+	method := l.Method
+	path := l.Path
 	if method == "" {
 		method = "POST"
 	}
@@ -100,7 +101,8 @@ func (c *caller) redial(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
-	c.conn, c.r = next.conn, next.r
+	c.conn = next.conn
+	c.r = next.r
 	return true
 }
 

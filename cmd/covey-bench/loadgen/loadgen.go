@@ -99,7 +99,8 @@ func Run(ctx context.Context, l Load) (Result, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, l.Duration)
 	defer cancel()
-	cpu, start := selfCPU(), time.Now()
+	cpu := selfCPU()
+	start := time.Now()
 	var wg sync.WaitGroup
 	for i, c := range conns {
 		share := 0
@@ -133,7 +134,8 @@ func collect(r *Result, conns []*caller) {
 	}
 	r.Calls = len(took)
 	slices.Sort(took)
-	r.P50, r.P99 = Percentile(took, 0.50), Percentile(took, 0.99)
+	r.P50 = Percentile(took, 0.50)
+	r.P99 = Percentile(took, 0.99)
 }
 
 // Percentile returns the p-quantile of sorted by the nearest-rank method, or zero if it
@@ -162,7 +164,8 @@ func Measure(ctx context.Context, callers int, duration time.Duration, call func
 	defer cancel()
 	each := make([]Result, callers)
 	took := make([][]time.Duration, callers)
-	cpu, start := selfCPU(), time.Now()
+	cpu := selfCPU()
+	start := time.Now()
 	deadline := start.Add(duration)
 	var wg sync.WaitGroup
 	for i := range callers {
@@ -187,6 +190,8 @@ func Measure(ctx context.Context, callers int, duration time.Duration, call func
 	}
 	all := slices.Concat(took...)
 	slices.Sort(all)
-	r.Calls, r.P50, r.P99 = len(all), Percentile(all, 0.50), Percentile(all, 0.99)
+	r.Calls = len(all)
+	r.P50 = Percentile(all, 0.50)
+	r.P99 = Percentile(all, 0.99)
 	return r, nil
 }

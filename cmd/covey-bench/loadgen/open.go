@@ -49,9 +49,11 @@ func Replay(ctx context.Context, l Load, requests []Request, timeout time.Durati
 	p := &pool{load: &l, slots: make(chan struct{}, l.Callers)}
 	outcomes := make([]Outcome, len(requests))
 	var calls sync.WaitGroup
-	start, sent := time.Now(), 0
+	start := time.Now()
+	sent := 0
 	for ; sent < len(requests) && ctx.Err() == nil; sent++ {
-		o, request := &outcomes[sent], requests[sent]
+		o := &outcomes[sent]
+		request := requests[sent]
 		o.Due = request.Due
 		due := start.Add(o.Due)
 		time.Sleep(time.Until(due))

@@ -99,12 +99,14 @@ type leastLoaded struct{ basePolicy }
 func newLeastLoaded(*Sim) (policy, error) { return leastLoaded{}, nil }
 
 func (leastLoaded) place(s *Sim, c *call) int32 {
-	best, lowest := nowhere, int32(0)
+	best := nowhere
+	lowest := int32(0)
 	first := s.random.below(len(s.nodes))
 	for i := range s.nodes {
 		n := int32((first + i) % len(s.nodes))
 		if l := s.load(n); (best < 0 || l < lowest) && s.mayTry(c, n) {
-			if best, lowest = n, l; l == 0 {
+			best, lowest = n, l
+			if l == 0 {
 				break
 			}
 		}

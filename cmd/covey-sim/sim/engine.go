@@ -161,7 +161,8 @@ func Run(cfg Config) (*Report, error) {
 	cfg.Warm = cfg.Warm || cfg.Policy.free
 	s := &Sim{cfg: cfg, random: random(cfg.Seed)}
 	for _, f := range cfg.Workload.Functions {
-		f.Limit, f.Concurrency = max(f.Limit, f.Memory), max(f.Concurrency, 1)
+		f.Limit = max(f.Limit, f.Memory)
+		f.Concurrency = max(f.Concurrency, 1)
 		s.functions = append(s.functions, f)
 	}
 	s.nodes = make([]node, cfg.Nodes)
@@ -191,7 +192,9 @@ func Run(cfg Config) (*Report, error) {
 		s.until(int64(in.At))
 		s.now = int64(in.At)
 		c := s.call()
-		c.at, c.work, c.fn = s.now, max(int64(in.Run), 1), int32(in.Function)+s.version()
+		c.at = s.now
+		c.work = max(int64(in.Run), 1)
+		c.fn = int32(in.Function) + s.version()
 		c.wait = int64(in.Wait) + int64(float64(c.work)*s.functions[c.fn].Waits)
 		s.open++
 		s.stats.second(c).Calls++
@@ -210,14 +213,17 @@ func (s *Sim) version() int32 {
 	}
 	ready := true
 	for i := range s.nodes {
-		old, next := s.pool(&s.nodes[i], 0), s.pool(&s.nodes[i], 1)
+		old := s.pool(&s.nodes[i], 0)
+		next := s.pool(&s.nodes[i], 1)
 		if !s.deploying {
-			next.min, next.observations = len(old.all), 1 // the executor measures idle instances too
+			next.min = len(old.all) // the executor measures idle instances too
+			next.observations = 1
 			s.grow(next)
 		}
 		ready = ready && len(next.all) >= next.min
 	}
-	if s.deploying = true; ready {
+	s.deploying = true
+	if ready {
 		return 1
 	}
 	return 0
@@ -328,7 +334,8 @@ func (s *Sim) arrive(c *call) {
 			break
 		}
 	}
-	c.sends, c.soft = 0, 0
+	c.sends = 0
+	c.soft = 0
 	c.shed = false
 	s.place(c)
 }
@@ -367,11 +374,15 @@ func (s *Sim) send(c *call, to int32) {
 	if c.sends > 0 {
 		s.stats.count(s, &s.stats.forwards, 1)
 	}
-	c.node, c.broken, c.overloaded = to, false, false
+	c.node = to
+	c.broken = false
+	c.overloaded = false
 	c.tried[c.sends] = to
 	c.sends++
-	at, remote := s.now+c.delay, to != c.entry && !s.cfg.Policy.free
-	if c.delay = 0; remote {
+	at := s.now + c.delay
+	remote := to != c.entry && !s.cfg.Policy.free
+	c.delay = 0
+	if remote {
 		s.stats.count(s, &s.stats.messages, 2) // request and response
 		at += int64(s.cfg.Hop)
 	} else if at == s.now {

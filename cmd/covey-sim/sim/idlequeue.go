@@ -146,7 +146,8 @@ func (p *lateBinding) event(s *Sim, e *event) {
 		p.coming[e.node]--
 		s.send(t.call, e.node)
 	case !s.nodes[e.node].up:
-		if t.misses++; t.misses == probes && !t.bound {
+		t.misses++
+		if t.misses == probes && !t.bound {
 			t.bound = true
 			s.events.push(event{at: s.now + int64(10*time.Millisecond), kind: eventArrive, call: t.call})
 		}
@@ -181,7 +182,8 @@ func (p *lateBinding) membership(s *Sim, n int32, up bool) {
 	}
 	for r := p.waiting[n].pop(); r != nil; r = p.waiting[n].pop() {
 		t := r.note.(*ticket)
-		if t.misses++; t.misses == probes && !t.bound {
+		t.misses++
+		if t.misses == probes && !t.bound {
 			t.bound = true
 			s.events.push(event{at: s.now, kind: eventArrive, call: t.call})
 		}

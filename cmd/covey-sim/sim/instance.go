@@ -53,7 +53,8 @@ func (s *Sim) run(p *pool, in *instance, c *call, cold bool) {
 		p.cpu.Busy++
 	}
 	in.busy++
-	if in.calls++; in.calls == 1 && len(p.all) == 1 {
+	in.calls++
+	if in.calls == 1 && len(p.all) == 1 {
 		p.firstReady = s.now
 	}
 	p.inFlight++
@@ -62,7 +63,9 @@ func (s *Sim) run(p *pool, in *instance, c *call, cold bool) {
 	p.admission.Served()
 	s.recount(in)
 	f := &s.functions[p.fn]
-	c.cold, c.in, c.begun = c.cold || cold, in, s.now
+	c.cold = c.cold || cold
+	c.in = in
+	c.begun = s.now
 	c.failed = f.Memory+int64(in.busy)*f.CallMemory > f.Limit
 	in.unread.push(c)
 	s.read(in)
@@ -119,7 +122,8 @@ func (s *Sim) takeReading(in *instance) {
 	in.readEvery = min(2*max(in.readEvery, int64(scale.Interval)), int64(scale.ReadInterval))
 	s.account(in)
 	reading := in.tally.Read(clock(s.now), time.Duration(in.ran), time.Duration(in.wanted-in.ran))
-	in.ran, in.wanted = 0, 0
+	in.ran = 0
+	in.wanted = 0
 	cpus := s.cfg.CPUs
 	if s.functions[in.p.fn].Concurrency == 1 {
 		cpus = 0
@@ -137,22 +141,26 @@ func (s *Sim) inspect(in *instance) scale.Instance {
 	}
 	switch {
 	case f.Kind == workload.SyncServer:
-		if seen.Read = in.busy - in.unread.len(); seen.Read < in.busy {
+		seen.Read = in.busy - in.unread.len()
+		if seen.Read < in.busy {
 			seen.Lag = time.Duration(s.now - in.unread.oldest().begun)
 		}
 	case in.pinged == 0:
-		in.pinged, in.pong = s.now, s.now+s.backlog(in)
+		in.pong = s.now + s.backlog(in)
+		in.pinged = s.now
 	case s.now < in.pong && in.computing > 0:
 		seen.Lag = time.Duration(s.now - in.pinged)
 	default:
-		in.pinged, seen.Read = 0, in.busy
+		in.pinged = 0
+		seen.Read = in.busy
 	}
 	return seen
 }
 
 // backlog returns how long a ping waits behind the instance's calls.
 func (s *Sim) backlog(in *instance) int64 {
-	n, f := in.p.node, &s.functions[in.p.fn]
+	n := in.p.node
+	f := &s.functions[in.p.fn]
 	var work float64
 	switch {
 	case f.Kind == workload.Goroutines && in.computing >= s.cfg.CPUs:
@@ -169,13 +177,15 @@ func (s *Sim) backlog(in *instance) int64 {
 
 // finished is called when a node's job is done.
 func (s *Sim) finished(n *node, j *job) {
-	c, in := j.call, j.in
+	c := j.call
+	in := j.in
 	if c == nil {
 		s.started(n, in)
 		return
 	}
 	s.account(in)
-	if in.computing--; c.wait == 0 {
+	in.computing--
+	if c.wait == 0 {
 		s.complete(n, c)
 		return
 	}
@@ -187,14 +197,16 @@ func (s *Sim) finished(n *node, j *job) {
 // wake ends a call's wait.
 func (s *Sim) wake(n *node, c *call) {
 	last := n.waiting[len(n.waiting)-1]
-	n.waiting[c.index], last.index = last, c.index
+	n.waiting[c.index] = last
+	last.index = c.index
 	n.waiting = n.waiting[:len(n.waiting)-1]
 	s.complete(n, c)
 }
 
 // complete ends a call and frees its slot. Each call is an observation of its instance's memory.
 func (s *Sim) complete(n *node, c *call) {
-	in, p := c.in, c.in.p
+	in := c.in
+	p := c.in.p
 	c.took = s.now - c.begun
 	p.observations++
 	if !s.cfg.Warm {
@@ -202,7 +214,8 @@ func (s *Sim) complete(n *node, c *call) {
 	}
 	in.busy--
 	in.finished++
-	in.lastUsed, in.clock = s.now, n.inflation
+	in.lastUsed = s.now
+	in.clock = n.inflation
 	p.inFlight--
 	p.meanRun = average(p.meanRun, c.took)
 	in.tally.End(clock(s.now))
@@ -236,7 +249,8 @@ func (s *Sim) addInstance(in *instance) {
 	p := in.p
 	p.starting--
 	p.meanCold = average(p.meanCold, s.now-in.asked)
-	in.lastUsed, in.window = s.now, scale.NewWindow(s.functions[p.fn].Concurrency)
+	in.lastUsed = s.now
+	in.window = scale.NewWindow(s.functions[p.fn].Concurrency)
 	if len(p.all) > 0 {
 		in.window.Follow(&p.all[s.random.below(len(p.all))].window)
 	}

@@ -160,9 +160,12 @@ func (s *Sim) fail(n *node) {
 		}
 	}
 	lost = append(lost, n.waiting...)
-	n.jobs, n.waiting, n.demand = n.jobs[:0], nil, 0
+	n.jobs = n.jobs[:0]
+	n.waiting = nil
+	n.demand = 0
 	n.life++
-	n.starts.holding, n.starts.waiting = nil, nil
+	n.starts.holding = nil
+	n.starts.waiting = nil
 	for _, p := range n.pools {
 		if p == nil {
 			continue
@@ -184,7 +187,8 @@ func (s *Sim) fail(n *node) {
 		*p = pool{fn: p.fn, node: n, cpu: scale.CPU{Each: 1}}
 	}
 	s.stats.memory(s, -n.memory)
-	n.memory, n.used = 0, n.used[:0]
+	n.memory = 0
+	n.used = n.used[:0]
 	s.policy.changed(s, n)
 	for _, c := range lost {
 		c.broken = true
@@ -194,7 +198,8 @@ func (s *Sim) fail(n *node) {
 
 // recover restarts a node with no instances.
 func (s *Sim) recover(n *node) {
-	n.up, n.at = true, s.now
+	n.up = true
+	n.at = s.now
 	s.gossip.dead[n.id] = false
 	for k := range s.gossip.cuts {
 		if int32(k) == n.id {

@@ -141,7 +141,8 @@ func (p *covey) deliverGossip(s *Sim, entry, fn int32) {
 
 func (p *covey) place(s *Sim, c *call) int32 {
 	p.deliverGossip(s, c.entry, c.fn)
-	p.exclude, p.overloaded = p.exclude[:0], p.overloaded[:0]
+	p.exclude = p.exclude[:0]
+	p.overloaded = p.overloaded[:0]
 	hops := 0
 	for i, n := range c.tried[:c.sends] {
 		if c.soft&(1<<i) != 0 {
@@ -166,7 +167,8 @@ func (p *covey) place(s *Sim, c *call) int32 {
 		p.prestart(s, c, &s.nodes[p.index[d.Prestart]])
 	}
 	e.sched.Sent(d)
-	c.decision, c.force = d, d.Force
+	c.decision = d
+	c.force = d.Force
 	return p.index[d.Node]
 }
 

@@ -56,11 +56,13 @@ func (s *Sim) pool(n *node, fn int32) *pool {
 
 // peek returns a function's load on a node.
 func (s *Sim) peek(n *node, fn int32) load {
-	p, busy := n.pools[fn], n.demand+float64(s.cfg.Workload.Neighbours*s.cfg.CPUs)
+	p := n.pools[fn]
+	busy := n.demand + float64(s.cfg.Workload.Neighbours*s.cfg.CPUs)
 	if p == nil {
 		return load{Busy: int(math.Round(busy))}
 	}
-	slots, cost := s.sample(p).Slots(), p.work.Cost()
+	slots := s.sample(p).Slots()
+	cost := p.work.Cost()
 	cost.Start = time.Duration(p.meanCold)
 	return load{
 		Cost: cost, Busy: int(math.Round(busy)), InFlight: p.inFlight, Queued: p.queue.len(), Free: max(len(p.all)*slots-p.inFlight-p.queue.len(), 0),
@@ -126,7 +128,8 @@ func (s *Sim) warmInstance(p *pool) *instance {
 
 // recount updates the list of instances with a free slot.
 func (s *Sim) recount(in *instance) {
-	p, limit := in.p, in.window.Limit()
+	p := in.p
+	limit := in.window.Limit()
 	if s.fixed() {
 		limit = s.functions[p.fn].Concurrency
 	}
@@ -197,7 +200,8 @@ func (s *Sim) start(p *pool) bool {
 
 // expected returns the memory by which a node admits an instance.
 func (s *Sim) expected(n *node, fn int32) int64 {
-	f, observations := &s.functions[fn], 0
+	f := &s.functions[fn]
+	observations := 0
 	if p := n.pools[fn]; p != nil {
 		observations = p.observations
 	}
@@ -268,7 +272,9 @@ func (s *Sim) victim(n *node) (*pool, *instance, float64) {
 		}
 		worth := in.clock + float64(in.calls)*float64(p.meanCold)/1e6/(float64(in.memory)/(1<<20))
 		if worth < lowest {
-			smallest, victim, lowest = p, in, worth
+			smallest = p
+			victim = in
+			lowest = worth
 		}
 	}
 	return smallest, victim, lowest
@@ -366,10 +372,12 @@ func (q *callQueue) pop() *call {
 	q.head++
 	switch {
 	case q.head == len(q.list):
-		q.list, q.head = q.list[:0], 0
+		q.list = q.list[:0]
+		q.head = 0
 	case q.head > 64 && q.head > len(q.list)/2:
 		n := copy(q.list, q.list[q.head:])
-		q.list, q.head = q.list[:n], 0
+		q.list = q.list[:n]
+		q.head = 0
 	}
 	return c
 }

@@ -52,7 +52,8 @@ type Count struct{ Calls, Good int }
 func (r *Report) Good(from int) float64 {
 	var sum Count
 	for _, c := range r.Seconds[from:] {
-		sum.Calls, sum.Good = sum.Calls+c.Calls, sum.Good+c.Good
+		sum.Calls = sum.Calls + c.Calls
+		sum.Good = sum.Good + c.Good
 	}
 	if sum.Calls == 0 {
 		return 1
@@ -152,7 +153,9 @@ func (st *stats) sample(s *Sim) {
 	for i := range s.nodes {
 		if n := &s.nodes[i]; n.up {
 			jobs := float64(len(n.jobs))
-			sum, squares, up = sum+jobs, squares+jobs*jobs, up+1
+			sum = sum + jobs
+			squares = squares + jobs*jobs
+			up = up + 1
 		}
 	}
 	if sum > 0 {
@@ -211,7 +214,10 @@ func (st *stats) report(s *Sim) *Report {
 	r.ResponseP50 = time.Duration(1e3 * st.responses.quantile(0.5))
 	r.ResponseP99 = time.Duration(1e3 * st.responses.quantile(0.99))
 	var all, rest histogram
-	logs, functions, cold, called := 0.0, 0, 0.0, 0
+	logs := 0.0
+	functions := 0
+	cold := 0.0
+	called := 0
 	for i := range st.functions {
 		f := &st.functions[i]
 		if f.calls == 0 {
@@ -233,7 +239,9 @@ func (st *stats) report(s *Sim) *Report {
 	}
 	r.ColdFunctions = cold / float64(max(called, 1))
 	r.Geometric = math.Exp(logs / float64(max(functions, 1)))
-	r.P50, r.P99, r.P999 = all.quantile(0.5), all.quantile(0.99), all.quantile(0.999)
+	r.P50 = all.quantile(0.5)
+	r.P99 = all.quantile(0.99)
+	r.P999 = all.quantile(0.999)
 	return r
 }
 
@@ -277,7 +285,8 @@ func (h *histogram) quantile(q float64) float64 {
 	rank := uint64(math.Ceil(q * float64(h.total)))
 	var seen uint64
 	for i, n := range h.counts {
-		if seen += uint64(n); seen >= max(rank, 1) {
+		seen += uint64(n)
+		if seen >= max(rank, 1) {
 			if i == 0 {
 				return 1
 			}

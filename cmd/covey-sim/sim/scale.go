@@ -88,7 +88,8 @@ func (s *Sim) control(p *pool) {
 
 // observe takes a sample of one instance.
 func (s *Sim) observe(in *instance) {
-	p, seen := in.p, s.inspect(in)
+	p := in.p
+	seen := s.inspect(in)
 	if in.busy > 0 {
 		p.cpu.Observe(seen.Runnable)
 		s.takeReading(in)

@@ -51,9 +51,14 @@ func (c *Comparison) Collapsed() bool {
 // Simulate runs a row from cold.
 func Simulate(row workload.Row, fixed Setting) (Outcome, error) {
 	cfg := sim.DefaultConfig()
-	cfg.Workload, cfg.Policy, cfg.FixedMax = row.Workload(), sim.Policies()[0], fixed.Max
-	cfg.Nodes, cfg.CPUs, cfg.Memory = row.Nodes, row.CPUs, int64(row.CPUs)*8<<30
-	cfg.Queue, cfg.Warmup = state.DefaultQueue, 0
+	cfg.Workload = row.Workload()
+	cfg.Policy = sim.Policies()[0]
+	cfg.FixedMax = fixed.Max
+	cfg.Memory = int64(row.CPUs) * 8 << 30
+	cfg.CPUs = row.CPUs
+	cfg.Nodes = row.Nodes
+	cfg.Queue = state.DefaultQueue
+	cfg.Warmup = 0
 	for i := range cfg.Workload.Functions {
 		if fixed.Max > 0 {
 			cfg.Workload.Functions[i].Concurrency = fixed.Concurrency
@@ -89,12 +94,15 @@ func ideal(row workload.Row, fixed Setting) Outcome {
 	start := row.StartCPU + row.StartWait
 	var calls, timely, computing, running float64
 	for c := range w.Calls {
-		calls, computing, running = calls+1, computing+c.Run.Seconds(), running+(c.Run+c.Wait).Seconds()
+		calls = calls + 1
+		computing = computing + c.Run.Seconds()
+		running = running + (c.Run + c.Wait).Seconds()
 		if c.At+w.Slack >= start {
 			timely++
 		}
 	}
-	threads, slots := fixed.Concurrency, fixed.Concurrency
+	threads := fixed.Concurrency
+	slots := fixed.Concurrency
 	if row.Kind == workload.EventLoop {
 		threads = 1
 	} else if row.Kind == workload.SyncServer {

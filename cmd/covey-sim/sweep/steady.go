@@ -78,7 +78,8 @@ func Steady(o Options) (string, error) {
 // ratios returns the p99 of Covey and of least connections, as multiples of the central queue's.
 func (t traffic) ratios(s shape) (covey, rival float64, err error) {
 	cfg := sim.DefaultConfig()
-	cfg.Nodes, cfg.CPUs = s.nodes, s.cpus
+	cfg.Nodes = s.nodes
+	cfg.CPUs = s.cpus
 	cfg.Memory = int64(s.cpus) * 4 << 30
 	cfg.Queue = state.DefaultQueue
 	cfg.Warmup = 0.5

@@ -59,18 +59,26 @@ func baseCell(o Options) cell {
 
 // cells returns the variations of the base cell. They use smaller clusters to save time.
 func cells(o Options) (list []cell) {
-	size, sizes := 100, []int{3, 5, 10, 100, 300}
-	loads, ages, seeds := []float64{0.3, 0.5, 0.7, 0.9, 0.95}, []float64{0, 1, 5}, 5
+	size := 100
+	sizes := []int{3, 5, 10, 100, 300}
+	loads := []float64{0.3, 0.5, 0.7, 0.9, 0.95}
+	ages := []float64{0, 1, 5}
+	seeds := 5
 	if o.Quick {
-		size, sizes = 30, []int{3, 5, 10, 30, 100}
-		loads, seeds = []float64{0.3, 0.7, 0.9}, 1
+		size = 30
+		sizes = []int{3, 5, 10, 30, 100}
+		loads = []float64{0.3, 0.7, 0.9}
+		seeds = 1
 	}
 	if o.Huge {
 		sizes = append(sizes, 10_000)
 	}
 	add := func(group, unit string, at float64, change func(c *cell)) {
 		c := baseCell(o)
-		c.group, c.unit, c.at, c.nodes = group, unit, at, size
+		c.group = group
+		c.unit = unit
+		c.at = at
+		c.nodes = size
 		change(&c)
 		list = append(list, c)
 	}
@@ -78,7 +86,10 @@ func cells(o Options) (list []cell) {
 		add("nodes", "", float64(n), func(c *cell) { c.nodes = n })
 	}
 	for _, n := range []int{3, 5, 10, size} {
-		add("waiting handlers", "", float64(n), func(c *cell) { c.nodes, c.waiting = n, true })
+		add("waiting handlers", "", float64(n), func(c *cell) {
+			c.nodes = n
+			c.waiting = true
+		})
 	}
 	for _, l := range loads {
 		add("load", "%", 100*l, func(c *cell) { c.load = l })
@@ -124,7 +135,10 @@ func (c *cell) key() string {
 
 func (c *cell) config(quick bool) (sim.Config, error) {
 	cfg := sim.DefaultConfig()
-	cfg.Nodes, cfg.Staleness, cfg.Failures, cfg.Seed = c.nodes, c.stale, c.fails, c.seed
+	cfg.Nodes = c.nodes
+	cfg.Staleness = c.stale
+	cfg.Failures = c.fails
+	cfg.Seed = c.seed
 	cfg.Entries = min(c.nodes, 1000)
 	cfg.Warmup = 0.6 // a cold cluster under full load takes a while to stabilize
 	shape := workload.Config{
@@ -151,7 +165,8 @@ func run(o Options, list []cell) (*results, error) {
 		c := &list[i]
 		res := result{cell: *c}
 		key := c.key()
-		if res.reports = known[key]; res.reports != nil {
+		res.reports = known[key]
+		if res.reports != nil {
 			out.list = append(out.list, res)
 			continue
 		}

@@ -95,7 +95,8 @@ func (st *stream) pool(functions []int, rates []float64, levels, stays []float64
 // HeavyTail is like Azure with Pareto run times. The functions and arrivals are the
 // same, but a few calls take hundreds of times their function's mean.
 func HeavyTail(c Config) (Workload, error) {
-	c.Name, c.Runs = cmp.Or(c.Name, "heavy tail"), Pareto
+	c.Name = cmp.Or(c.Name, "heavy tail")
+	c.Runs = Pareto
 	return Azure(c)
 }
 
@@ -113,7 +114,8 @@ func Markov(c Config) (Workload, error) {
 	st, rates, _ := prepare(c)
 	const tenants = 16
 	// The time-weighted mean of the levels is 1.
-	levels, stays := []float64{0.2, 1, 4.2}, []float64{60, 30, 15}
+	levels := []float64{0.2, 1, 4.2}
+	stays := []float64{60, 30, 15}
 	members := make([][]int, tenants)
 	var large []int
 	for i, rate := range rates {

@@ -39,7 +39,8 @@ const (
 func population(c Config, r *rand.Rand) ([]Function, []float64) {
 	functions := make([]Function, c.Functions)
 	rates := popularity(c.Functions)
-	shift, turn := r.Float64(), r.Float64()
+	shift := r.Float64()
+	turn := r.Float64()
 	var busy float64
 	for i := range functions {
 		// The R2 sequence, based on the plastic number.
@@ -56,7 +57,9 @@ func population(c Config, r *rand.Rand) ([]Function, []float64) {
 		// An author leaves room, and keeps the default if that is enough.
 		f.Limit = min(max(2*f.Memory, defaultLimit), memoryMax)
 		if c.Waiting && i%2 == 1 {
-			f.Mean, f.Waits, f.Concurrency = f.Mean/(1+waits), waits, sharedConcurrency
+			f.Mean = f.Mean / (1 + waits)
+			f.Waits = waits
+			f.Concurrency = sharedConcurrency
 		}
 		busy += rates[i] * functions[i].Mean.Seconds()
 	}

@@ -71,7 +71,8 @@ func (s *source) stationary(r *rand.Rand) int {
 	}
 	x := r.Float64() * all
 	for i, stay := range s.stays {
-		if x -= stay; x < 0 {
+		x -= stay
+		if x < 0 {
 			return i
 		}
 	}
@@ -114,7 +115,8 @@ func newPicker(functions []int, weights []float64) picker {
 		}
 	}
 	for len(small) > 0 && len(large) > 0 {
-		s, l := small[len(small)-1], large[len(large)-1]
+		s := small[len(small)-1]
+		l := large[len(large)-1]
 		small = small[:len(small)-1]
 		slots[s].alias = slots[l].function
 		slots[l].part -= 1 - slots[s].part

@@ -22,7 +22,8 @@ type stream struct {
 type swing struct{ amplitude, day, mean float64 }
 
 func newSwing(amplitude float64, day, length time.Duration) swing {
-	d, l := day.Seconds(), length.Seconds()
+	d := day.Seconds()
+	l := length.Seconds()
 	mean := 1 + amplitude*d/(2*math.Pi*l)*(1-math.Cos(2*math.Pi*l/d))
 	return swing{amplitude: amplitude, day: d, mean: mean}
 }
@@ -87,11 +88,13 @@ func down(heap []event, i int) {
 	}
 	e := heap[i]
 	for {
-		smallest, best := i, e
+		smallest := i
+		best := e
 		for child := 4*i + 1; child <= 4*i+4 && child < len(heap); child++ {
 			c := heap[child]
 			if c.at < best.at || c.at == best.at && c.source < best.source {
-				smallest, best = child, c
+				smallest = child
+				best = c
 			}
 		}
 		if smallest == i {

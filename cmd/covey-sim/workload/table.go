@@ -148,8 +148,10 @@ func RandomRow(seed uint64) Row {
 		return time.Duration(float64(low) * math.Pow(float64(high)/float64(low), r.Float64()))
 	}
 	row := Row{Name: fmt.Sprint("seed ", seed), Length: time.Minute, Kind: Kind(r.IntN(5)), Load: Load(r.IntN(6)), Nodes: 1 + r.IntN(10), CPUs: 1 << r.IntN(7)}
-	if row.StartCPU = between(5*time.Millisecond, 10*time.Second); r.IntN(2) == 0 {
-		row.StartCPU, row.StartWait = 5*time.Millisecond, row.StartCPU
+	row.StartCPU = between(5*time.Millisecond, 10*time.Second)
+	if r.IntN(2) == 0 {
+		row.StartWait = row.StartCPU
+		row.StartCPU = 5 * time.Millisecond
 	}
 	row.CPU, row.Wait = between(time.Millisecond, 300*time.Millisecond), between(10*time.Millisecond, 2*time.Second)
 	switch r.IntN(4) {
@@ -160,7 +162,8 @@ func RandomRow(seed uint64) Row {
 	case 2:
 		row.Heavy = between(300*time.Millisecond, 3*time.Second)
 	}
-	cpus, utilization := float64(row.Nodes*row.CPUs), 0.1+0.7*r.Float64()
+	cpus := float64(row.Nodes * row.CPUs)
+	utilization := 0.1 + 0.7*r.Float64()
 	if row.Load == Neighbour {
 		utilization /= 2
 	}
@@ -182,7 +185,8 @@ func (row Row) Workload() Workload {
 	w := Workload{Name: row.Name, Functions: []Function{f, f}, Length: row.Length, Slack: 900 * time.Millisecond, Calls: row.calls}
 	switch row.Load {
 	case Backlog:
-		w.Events, w.Slack = true, 3*BacklogOf+row.StartCPU+row.StartWait
+		w.Events = true
+		w.Slack = 3*BacklogOf + row.StartCPU + row.StartWait
 	case Deploy:
 		w.Deploy = row.Length / 3
 	case Neighbour:

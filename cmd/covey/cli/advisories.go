@@ -150,7 +150,8 @@ func (g advisoryCommands) load(ctx context.Context, c *client.Client, files []st
 		if err == nil {
 			bar := g.reporter().Bar("read "+filepath.Base(file), int64(len(zr.File)))
 			err = b.Add(ctx, &zr.Reader, func() { _ = bar.Add(1) })
-			_, _ = bar.Finish(), zr.Close()
+			_ = bar.Finish()
+			_ = zr.Close()
 		}
 		if err != nil {
 			return fmt.Errorf("import %s: %w; the cluster's advisories are unchanged", file, err)

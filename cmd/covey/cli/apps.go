@@ -40,7 +40,8 @@ func (g appCommands) list(cmd *cobra.Command, c *client.Client, _ []string) erro
 	for _, app := range apps {
 		var used, quota string
 		if s := app.Storage; s != nil {
-			used, quota = size(s.UsedBytes), size(s.QuotaBytes)
+			used = size(s.UsedBytes)
+			quota = size(s.QuotaBytes)
 		}
 		t.row(app.Name, app.Functions, used, quota, app.Created)
 	}
@@ -148,7 +149,8 @@ that are confined to it. This cannot be undone. If it is interrupted, run it aga
 	}
 	confirm := g.confirmation(cmd)
 	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		remove, stops := c.DeleteApp, alsoStops(cmd.Context(), c, args[0], "")
+		remove := c.DeleteApp
+		stops := alsoStops(cmd.Context(), c, args[0], "")
 		if stops != "" {
 			remove = c.DeleteAppWithExecutions
 		}

@@ -62,7 +62,8 @@ the backup then carries the sealing key, encrypted to it. The rest is not encryp
 			} else if args[0] != "-" {
 				sess.say("wrote %s (%d bytes)", args[0], saved.Bytes)
 			}
-			if saved.Started = summary.Started; summary.Skipped > 0 {
+			saved.Started = summary.Started
+			if summary.Skipped > 0 {
 				listSkipped(sess, summary)
 				return errors.New("the backup has everything else and can be restored; if nodes are down, start them and back up again")
 			} else if !saved.Started.IsZero() {

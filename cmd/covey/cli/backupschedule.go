@@ -76,7 +76,8 @@ If there is a schedule, --every, --keep and --recipient default to its values.`,
 		Args: exactly(1, "a DESTINATION"),
 	}
 	cmd.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		in.Destination, in.EveryMS = args[0], every.Milliseconds()
+		in.Destination = args[0]
+		in.EveryMS = every.Milliseconds()
 		current, err := c.BackupSchedule(cmd.Context())
 		if err != nil {
 			return fmt.Errorf("read the backup schedule: %w", err)

@@ -160,6 +160,7 @@ func (s *session) chooseApp(cmd *cobra.Command, file *manifest.App) error {
 	if file.Whole && file.Name == "" && !cmd.Flags().Changed("app") {
 		return usagef("%s describes a whole app, but names none; add a line such as `app: shop`, or pass --app", manifest.FileName)
 	}
-	s.appName, s.appInFile = cmp.Or(file.Name, s.appName), file.Name != ""
+	s.appName = cmp.Or(file.Name, s.appName)
+	s.appInFile = file.Name != ""
 	return nil
 }

@@ -45,7 +45,8 @@ func (s *session) confirmation(cmd *cobra.Command) func(format string, args ...a
 
 // destructive makes cmd ask for confirmation. action is a format for its first argument.
 func (s *session) destructive(cmd *cobra.Command, action string) *cobra.Command {
-	confirm, run := s.confirmation(cmd), cmd.RunE
+	confirm := s.confirmation(cmd)
+	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := confirm(action, args[0]); err != nil {
 			return err

@@ -68,7 +68,8 @@ the headers, and never shown again. Templates can contain {{data}}, {{data.FIELD
 		for _, path := range []*string{&spec.CA, &spec.Certificate} {
 			if *path != "" {
 				text, err := os.ReadFile(*path)
-				if *path = string(text); err != nil {
+				*path = string(text)
+				if err != nil {
 					return err
 				}
 			}
@@ -154,9 +155,13 @@ func userStates(c wire.Connection, user wire.ConnectionUser) (lines []string) {
 
 // pauseConnectionCommand is `covey connection pause`, or else `resume`.
 func pauseConnectionCommand(g resourceCommands[wire.Connection], pause bool) *cobra.Command {
-	verb, change, short := "resume", (*client.Client).ResumeConnection, "Let events flow through a paused connection again"
+	verb := "resume"
+	change := (*client.Client).ResumeConnection
+	short := "Let events flow through a paused connection again"
 	if pause {
-		verb, change, short = "pause", (*client.Client).PauseConnection, "Leave a connection's server alone until you resume it"
+		verb = "pause"
+		change = (*client.Client).PauseConnection
+		short = "Leave a connection's server alone until you resume it"
 	}
 	var all bool
 	cmd := &cobra.Command{
@@ -178,7 +183,8 @@ stopped for good: otherwise the two take events from each other.`,
 		if err != nil {
 			return err
 		}
-		t, done := newTable("CONNECTION", "PAUSED"), []map[string]any{}
+		t := newTable("CONNECTION", "PAUSED")
+		done := []map[string]any{}
 		for _, one := range chosen {
 			if err := change(c, cmd.Context(), one.App, one.Name); err != nil {
 				return fmt.Errorf("%s connection %s/%s: %w", verb, one.App, one.Name, err)

@@ -243,7 +243,8 @@ func (s *session) listContexts(f *contextFile) error {
 		Current   bool     `json:"current"`
 		Addresses []string `json:"addresses"`
 	}
-	t, items := newTable("NAME", "CURRENT", "ADDRESSES"), []item{}
+	t := newTable("NAME", "CURRENT", "ADDRESSES")
+	items := []item{}
 	for _, name := range f.names() {
 		it := item{name, name == f.Current, slices.Concat(f.Contexts[name].Addresses, f.Contexts[name].Fallbacks)}
 		t.row(it.Name, it.Current, strings.Join(it.Addresses, ","))

@@ -79,7 +79,8 @@ func (l *lossyLog) flush(done func()) {
 func (l *lossyLog) take() (lines [][]byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if lines, l.queue = l.queue, nil; lines == nil {
+	lines, l.queue = l.queue, nil
+	if lines == nil {
 		l.flushed = nil
 	}
 	return lines

@@ -246,7 +246,8 @@ func nameOf(sess *session, cmd *cobra.Command, args []string, file *manifest.App
 	case len(args) > 1:
 		file.Functions[0].Name = args[0]
 	case file.Functions[0].Name == "":
-		if file.Functions[0].Name = nameOfPath(path); file.Functions[0].Name == "" {
+		file.Functions[0].Name = nameOfPath(path)
+		if file.Functions[0].Name == "" {
 			return "", usagef("%s: the function has no name: pass one before the path, or set name in %s", path, manifest.FileName)
 		}
 	}

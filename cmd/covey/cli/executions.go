@@ -298,7 +298,8 @@ Give the callback's ID, or an execution that waits for exactly one callback.`,
 				return usagef("--error needs a message")
 			} else if in.Error == "" && !in.Heartbeat {
 				result, _, err := payload.read(cmd)
-				if in.Result = string(result); err != nil {
+				in.Result = string(result)
+				if err != nil {
 					return err
 				}
 			}

@@ -39,7 +39,8 @@ func addSettings(cmd *cobra.Command, settings setting.List, common ...string) se
 		f := cmd.Flags().VarPF(flags[s.Name], s.Flag(), map[string]string{"env": "e"}[s.Name], s.Usage())
 		switch s.Type() {
 		case "bool":
-			f.NoOptDefVal, f.DefValue = "true", "false"
+			f.NoOptDefVal = "true"
+			f.DefValue = "false"
 		case "map":
 			flags[s.Name].typ = "NAME=VALUE"
 			f.Usage += " (repeatable)"

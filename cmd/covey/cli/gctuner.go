@@ -65,7 +65,8 @@ func (h *gcTuner) step() {
 		h.percent(percentFor(live))
 	case rate < quietRate:
 		// Release memory only once per idle period.
-		if h.quiet++; h.quiet == quietFor {
+		h.quiet++
+		if h.quiet == quietFor {
 			h.percent(defaultPercent)
 			h.free()
 		}

@@ -21,7 +21,8 @@ needs neither.
 
 // addHelp gives the root a help with one line for each command, and adds the topics that it mentions.
 func addHelp(root *cobra.Command) {
-	flags, settings := &cobra.Command{Use: "flags", Hidden: true}, &cobra.Command{Use: "settings", Hidden: true}
+	flags := &cobra.Command{Use: "flags", Hidden: true}
+	settings := &cobra.Command{Use: "settings", Hidden: true}
 	root.AddCommand(flags, settings)
 	standard := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {

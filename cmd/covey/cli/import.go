@@ -109,7 +109,8 @@ func projectOf(args []string) (dir string, templates []string, err error) {
 	if err != nil {
 		return "", nil, fmt.Errorf("find the project: %w", err)
 	}
-	dir, top := ".", here
+	dir = "."
+	top := here
 	for i, arg := range args {
 		if !filepath.IsAbs(arg) {
 			arg = filepath.Join(here, arg)
@@ -142,7 +143,8 @@ func (im *importer) input(cmd *cobra.Command, root *os.Root, templates []string)
 	text, err := root.ReadFile(manifest.FileName)
 	if err == nil {
 		in.Previous = cloudformation.ReadPrevious(string(text))
-		in.App, in.Skip = in.Previous.App, in.Previous.Skip
+		in.App = in.Previous.App
+		in.Skip = in.Previous.Skip
 		maps.Copy(in.Parameters, in.Previous.Parameters)
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return in, fmt.Errorf("read %s: %w", manifest.FileName, err)

@@ -37,7 +37,9 @@ An ID works with covey invocation show and covey logs --request-id.
   covey invocation list --jobs --running`,
 		Args: between(0, 1, "NAME"), ValidArgsFunction: g.functionNames(), SuggestFor: []string{"request", "calls"},
 		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, _ []string) error {
-			grouped, queued, web := failed || slow, async || jobs || running, q.Status+q.Path != ""
+			grouped := failed || slow
+			queued := async || jobs || running
+			web := q.Status+q.Path != ""
 			switch {
 			case grouped && queued, web && (grouped || queued):
 				return usagef("use only one of these sets of flags: --failed and --slow; --async, --jobs and --running; --status and --path")
@@ -46,7 +48,8 @@ An ID works with covey invocation show and covey logs --request-id.
 			case queued:
 				return g.listAsync(cmd.Context(), c, wire.InvocationQuery{App: app, Function: name, Since: q.Since, Limit: q.Limit, Jobs: jobs, Running: running})
 			}
-			q.App, q.Function = app, name
+			q.App = app
+			q.Function = name
 			return g.listRecent(cmd.Context(), c, q)
 		}),
 	}
@@ -141,7 +144,8 @@ func (g invocationCommands) show(ctx context.Context, c *client.Client, id strin
 	app := g.appName
 	record, recordErr := c.Explain(ctx, id)
 	if recordErr == nil {
-		call.Record, app = record, record.App
+		call.Record = record
+		app = record.App
 	}
 	if recordErr != nil || record.Queue != "" { // a synchronous call needs no quorum to be shown
 		in, err := c.Invocation(ctx, app, id)
@@ -227,7 +231,8 @@ the app. It covers the last hour by default, and at most the last day.`,
 		Example: "  covey invocation stats\n  covey invocation stats shop/checkout --since 6h --step 15m",
 		Args:    between(0, 1, "NAME"), ValidArgsFunction: g.functionNames(), SuggestFor: []string{"history"},
 		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, _ []string) error {
-			query.App, query.Function = app, name
+			query.App = app
+			query.Function = name
 			if name != "" {
 				query.Step = max(query.Step, time.Minute)
 			}
@@ -252,7 +257,8 @@ the app. It covers the last hour by default, and at most the last day.`,
 
 // estimate rounds a duration to two digits.
 func estimate(took wire.Duration) string {
-	d, unit := time.Duration(took), time.Microsecond
+	d := time.Duration(took)
+	unit := time.Microsecond
 	for d >= 100*unit {
 		unit *= 10
 	}

@@ -155,7 +155,8 @@ func (g invocationCommands) invokeAsync(ctx context.Context, c *client.Client, c
 		return fmt.Errorf("invoke %s/%s: %w", call.App, call.Function, err)
 	}
 	id := accepted.ID
-	if call.Execution = accepted.Execution; call.Execution != "" {
+	call.Execution = accepted.Execution
+	if call.Execution != "" {
 		id = call.Execution
 		g.say("see `covey execution show %s/%s %s`", call.App, call.Function, id)
 	}

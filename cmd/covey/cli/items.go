@@ -71,7 +71,8 @@ func tableList(sources []wire.Source) *table {
 }
 
 func (g itemCommands) list(cmd *cobra.Command, c *client.Client, e entry) error {
-	all, t := []wire.Item{}, newTable("KEY", "REVISION", "MODIFIED", "VALUE")
+	all := []wire.Item{}
+	t := newTable("KEY", "REVISION", "MODIFIED", "VALUE")
 	for after, more := "", true; more; {
 		page, err := c.Items(cmd.Context(), e.app, e.source, e.key, after, pageItems)
 		if err != nil {
@@ -84,7 +85,8 @@ func (g itemCommands) list(cmd *cobra.Command, c *client.Client, e entry) error 
 			after = item.Key
 			t.row(item.Key, item.Revision, item.Modified, shortValue(&item))
 		}
-		all, more = append(all, page.Items...), page.More
+		all = append(all, page.Items...)
+		more = page.More
 	}
 	return g.printTable(t, all)
 }
@@ -96,7 +98,8 @@ func (g itemCommands) listTyped(ctx context.Context, c *client.Client, e entry, 
 	if g.json() {
 		fmt.Fprint(out, "[")
 	}
-	after, separator := "", ""
+	after := ""
+	separator := ""
 	for {
 		for _, item := range page.Items {
 			if g.json() {

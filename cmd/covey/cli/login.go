@@ -74,7 +74,8 @@ func (s *session) login(cmd *cobra.Command, addresses []string) error {
 	if err != nil && len(addresses) == 1 {
 		s.say("note: this token may not list the other nodes; pass several addresses to keep working while one is down")
 	}
-	if stored.Addresses = c.Addresses(); inUse {
+	stored.Addresses = c.Addresses()
+	if inUse {
 		stored.CA = string(ca)
 	}
 	for _, e := range endpoints {

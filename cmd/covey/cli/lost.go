@@ -67,7 +67,8 @@ func discardLost(sess *session, cmd *cobra.Command, c *client.Client) error {
 			return fmt.Errorf("discard lost data: %w", err)
 		}
 		total += report.Discarded
-		if sess.say("discarded %d", total); report.More && report.Discarded > 0 {
+		sess.say("discarded %d", total)
+		if report.More && report.Discarded > 0 {
 			continue
 		}
 		report.Discarded = total

@@ -21,7 +21,8 @@ is cpu. It does not cover the functions. The token needs the admin scope.`,
 		Example: "  go tool pprof -top $(covey node profile rack-2)\n  covey node profile rack-2 heap",
 		Args:    between(1, 2, "a node's name or ID, and an optional kind of profile"),
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			node, kind := args[0], "cpu"
+			node := args[0]
+			kind := "cpu"
 			if len(args) > 1 {
 				kind = args[1]
 			}

@@ -235,7 +235,8 @@ func (g nodeCommands) showCommand() *cobra.Command {
 			case len(nodes) > 1:
 				return usagef("several nodes are named %s; use an ID", args[0])
 			}
-			t, list := new(table), nodeTable(nodes...).rows
+			t := new(table)
+			list := nodeTable(nodes...).rows
 			for i, column := range list[0] {
 				t.row(strings.ToLower(column), list[1][i])
 			}
@@ -249,9 +250,13 @@ func (g nodeCommands) showCommand() *cobra.Command {
 
 // drainCommand is `covey node drain` or `covey node resume`.
 func (g nodeCommands) drainCommand(drain bool) *cobra.Command {
-	verb, short, result := "resume", "Put a drained node back into service", "back in service"
+	verb := "resume"
+	short := "Put a drained node back into service"
+	result := "back in service"
 	if drain {
-		verb, short, result = "drain", "Move work off a node", "draining"
+		verb = "drain"
+		short = "Move work off a node"
+		result = "draining"
 	}
 	var deadline time.Duration
 	cmd := &cobra.Command{
@@ -304,7 +309,8 @@ func (g nodeCommands) awaitJobs(ctx context.Context, c *client.Client, node stri
 			// A new events leader reports a job as waiting until it has heard from its node.
 			now, err := c.Invocation(ctx, job.App, job.ID)
 			ended := err == nil && (now.Done() || !now.Next.IsZero() || now.Attempts > job.Attempts || now.Node != "" && now.Node != job.Node)
-			if ended = ended || errors.Is(err, client.ErrNotFound); ended {
+			ended = ended || errors.Is(err, client.ErrNotFound)
+			if ended {
 				g.say("job %s has ended on this node", job.ID)
 			}
 			return ended
@@ -408,7 +414,8 @@ then fail, and the other nodes replace its blobs from their own copies.`,
 						g.say("warning: %s", warning)
 					}
 				}
-				if last = r; !r.Done {
+				last = r
+				if !r.Done {
 					progress("node " + args[0] + ": " + r.Progress)
 				}
 			}
@@ -424,7 +431,8 @@ then fail, and the other nodes replace its blobs from their own copies.`,
 			if err != nil {
 				return fmt.Errorf("delete node %s: %w", args[0], err)
 			}
-			if g.say("deleted node %s", args[0]); g.json() {
+			g.say("deleted node %s", args[0])
+			if g.json() {
 				return g.printJSON(last)
 			}
 			return nil
@@ -456,7 +464,8 @@ both directions. It needs no quorum. If a check fails, the exit code is 1.`,
 			if err != nil {
 				return fmt.Errorf("check the nodes: %w", err)
 			}
-			t, failed := newTable("NODE", "CHECK", "RESULT", "DETAIL"), 0
+			t := newTable("NODE", "CHECK", "RESULT", "DETAIL")
+			failed := 0
 			for _, f := range findings {
 				t.row(cmp.Or(f.Node, "(cluster)"), f.Check, f.Result, f.Detail)
 				if f.Fix != "" {

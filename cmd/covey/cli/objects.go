@@ -46,7 +46,8 @@ func (g objectCommands) listCommand() *cobra.Command {
 		Args:    exactly(1, "BUCKET or BUCKET:PREFIX"), ValidArgsFunction: g.sourceNames("bucket"),
 	}
 	cmd.RunE = g.eachEntry(g.parseEntry, func(cmd *cobra.Command, c *client.Client, e entry) error {
-		objects, t := []client.ObjectInfo{}, newTable("KEY", "SIZE", "MODIFIED")
+		objects := []client.ObjectInfo{}
+		t := newTable("KEY", "SIZE", "MODIFIED")
 		for next, more := "", true; more; more = next != "" {
 			page, err := c.Objects(cmd.Context(), e.app, e.source, e.key, next, recursive)
 			if err != nil {
@@ -58,7 +59,8 @@ func (g objectCommands) listCommand() *cobra.Command {
 			for _, info := range page.Objects {
 				t.row(info.Key, size(info.Bytes), info.Modified)
 			}
-			objects, next = append(objects, page.Objects...), page.Next
+			objects = append(objects, page.Objects...)
+			next = page.Next
 		}
 		return g.printTable(t, objects)
 	})

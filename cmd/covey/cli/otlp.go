@@ -15,7 +15,8 @@ func otlpEndpoints(lookup func(string) (string, bool), log zerolog.Logger) otlp.
 		return strings.TrimSpace(value)
 	}
 	endpoint := func(signal string) string {
-		own, base := get("EXPORTER_OTLP_"+signal+"_ENDPOINT"), get("EXPORTER_OTLP_ENDPOINT")
+		own := get("EXPORTER_OTLP_" + signal + "_ENDPOINT")
+		base := get("EXPORTER_OTLP_ENDPOINT")
 		switch {
 		case strings.EqualFold(get("SDK_DISABLED"), "true"), get(signal+"_EXPORTER") == "none":
 			return ""

@@ -67,7 +67,8 @@ func (g queueCommands) resolve(ctx context.Context, c *client.Client, arg string
 	if err == nil && o.kind == "trigger" {
 		// A queue's trigger has no queue of its own. The caller's request reports any error.
 		if t, err := c.Trigger(ctx, o.app, o.name); err == nil && t.Queue != "" {
-			o.kind, o.name = "queue", t.Queue
+			o.kind = "queue"
+			o.name = t.Queue
 		}
 	}
 	if err != nil || o.kind != "" {
@@ -284,7 +285,8 @@ redelivers them after the visibility timeout.`,
 		Args:    exactly(1, "NAME"), ValidArgsFunction: g.sourceNames("queue"),
 		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 			in.Max = int32(min(limit, math.MaxInt32))
-			in.WaitMS, in.VisibilityTimeoutMS = max(wait.Milliseconds(), 0), max(lease.Milliseconds(), 0)
+			in.WaitMS = max(wait.Milliseconds(), 0)
+			in.VisibilityTimeoutMS = max(lease.Milliseconds(), 0)
 			messages, err := c.Receive(cmd.Context(), app, name, in)
 			if err != nil {
 				return fmt.Errorf("receive from %s: %w", args[0], err)

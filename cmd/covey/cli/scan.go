@@ -92,13 +92,15 @@ an alias. --app limits that to one app.`,
 		if err != nil {
 			return fmt.Errorf("scan: %w", err)
 		}
-		scans, failed := []*wire.Scan{}, 0
+		scans := []*wire.Scan{}
+		failed := 0
 		for _, v := range versions {
 			scan, err := c.Scan(cmd.Context(), v.App, v.Function, v.Number)
 			if err != nil {
 				return fmt.Errorf("scan %s/%s:%d: %w", v.App, v.Function, v.Number, err)
 			}
-			if scans = append(scans, scan); advisory.Enforce(scan, failOn) != nil {
+			scans = append(scans, scan)
+			if advisory.Enforce(scan, failOn) != nil {
 				failed++
 			}
 		}
@@ -126,7 +128,8 @@ func (g advisoryCommands) toScan(cmd *cobra.Command, c *client.Client, args []st
 		for _, a := range f.Aliases {
 			for _, n := range []uint64{a.Version, a.Other} {
 				if !seen[n] {
-					all, seen[n] = append(all, &wire.Version{App: f.App, Function: f.Name, Number: n}), true
+					all = append(all, &wire.Version{App: f.App, Function: f.Name, Number: n})
+					seen[n] = true
 				}
 			}
 		}
@@ -138,7 +141,8 @@ func (g advisoryCommands) printScans(scans []*wire.Scan) error {
 	if g.json() {
 		return g.printJSON(scans)
 	}
-	t, packages := newTable("FUNCTION", "PACKAGE", "VERSION", "ADVISORY", "SEVERITY", "FIXED", "SUMMARY"), 0
+	t := newTable("FUNCTION", "PACKAGE", "VERSION", "ADVISORY", "SEVERITY", "FIXED", "SUMMARY")
+	packages := 0
 	for _, scan := range scans {
 		name := fmt.Sprintf("%s/%s:%d", scan.App, scan.Function, scan.Version)
 		packages += scan.Packages

@@ -31,7 +31,8 @@ func (g secretCommands) withSecret(work func(ctx context.Context, c *client.Clie
 	return func(cmd *cobra.Command, args []string) error {
 		app, name, qualified := strings.Cut(args[0], "/")
 		if !qualified {
-			app, name = g.appName, args[0]
+			app = g.appName
+			name = args[0]
 		}
 		if strings.Contains(args[0], "=") {
 			return usagef("other users can read a command line; run `covey secret set NAME`, which reads the value from standard input")

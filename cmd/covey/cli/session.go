@@ -58,9 +58,11 @@ func (s *session) registerFlags(root *cobra.Command) {
 
 // target reads "[APP/]NAME[:QUALIFIER]".
 func (s *session) target(arg string) (app, name, qualifier string, err error) {
-	app, name = s.appName, arg
+	app = s.appName
+	name = arg
 	if before, after, ok := strings.Cut(arg, "/"); ok {
-		app, name = before, after
+		app = before
+		name = after
 	}
 	name, qualifier, _ = strings.Cut(name, ":")
 	incomplete := app == "" || name == "" || strings.HasSuffix(arg, ":") // as after an unset variable
@@ -143,8 +145,10 @@ func (s *session) selectCluster(cmd *cobra.Command) (to clusterContext, secure *
 	var tokenFiles []string
 	switch {
 	case stored != nil:
-		if to = *stored; len(s.addr) > 0 {
-			to.Addresses, to.Fallbacks = s.addr, nil
+		to = *stored
+		if len(s.addr) > 0 {
+			to.Addresses = s.addr
+			to.Fallbacks = nil
 		}
 	case len(s.addr) == 0:
 		if _, err := os.Stat(s.dataDir); errors.Is(err, fs.ErrNotExist) && flagGiven(cmd, "data-dir") {
@@ -166,7 +170,8 @@ func (s *session) selectCluster(cmd *cobra.Command) (to clusterContext, secure *
 			return to, nil, err
 		}
 		if current != nil {
-			if to = current.at(s.addr); to.Token == "" {
+			to = current.at(s.addr)
+			if to.Token == "" {
 				s.say("note: the current context's token goes to this address only over https")
 			}
 		}
@@ -176,15 +181,20 @@ func (s *session) selectCluster(cmd *cobra.Command) (to clusterContext, secure *
 	if err := errors.Join(tokenErr, err); err != nil {
 		return to, nil, err
 	}
-	to.Token, to.CA = cmp.Or(token, to.Token), cmp.Or(ca, to.CA)
+	to.Token = cmp.Or(token, to.Token)
+	to.CA = cmp.Or(ca, to.CA)
 	return to, secure, nil
 }
 
 // connect creates a client. secure, if not nil, replaces the CA.
 func (to clusterContext) connect(secure *tls.Config, warn func(string)) (*client.Client, error) {
 	cfg := client.DefaultConfig()
-	cfg.Addresses, cfg.Token, cfg.TLS, cfg.Warn = to.Addresses, to.Token, secure, warn
-	cfg.Fallbacks, cfg.ClusterCAOnly = to.Fallbacks, to.unknown
+	cfg.Addresses = to.Addresses
+	cfg.Token = to.Token
+	cfg.TLS = secure
+	cfg.Warn = warn
+	cfg.Fallbacks = to.Fallbacks
+	cfg.ClusterCAOnly = to.unknown
 	if to.CA != "" {
 		cfg.Roots = x509.NewCertPool()
 		cfg.Roots.AppendCertsFromPEM([]byte(to.CA)) // an empty pool rejects every server

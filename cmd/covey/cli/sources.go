@@ -25,7 +25,8 @@ func (s *session) parseOrigin(arg string, kinds []string) (o origin, err error) 
 		o.kind = parts[at]
 		parts = slices.Delete(parts, at, at+1)
 	} else if len(parts) == 3 && slices.Contains(kinds, parts[0]) { // as records and logs name a queue
-		o.kind, parts = parts[0], parts[1:]
+		o.kind = parts[0]
+		parts = parts[1:]
 	} else if len(parts) == 2 && isKind(parts[0]) {
 		return o, usagef("%s: this command takes only %s/NAME; `covey --help` lists those for other kinds, and --app names an app", arg, strings.Join(kinds, "/NAME, "))
 	}

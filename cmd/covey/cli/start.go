@@ -45,7 +45,9 @@ type daemon struct {
 // newDaemon starts from the node's defaults, so that help shows them.
 func newDaemon() *daemon {
 	d := &daemon{cfg: node.DefaultConfig()}
-	d.maxBody, d.maxCode, d.blobCache = bytesValue(d.cfg.MaxBody), bytesValue(d.cfg.MaxCode), bytesValue(d.cfg.BlobCache)
+	d.maxBody = bytesValue(d.cfg.MaxBody)
+	d.maxCode = bytesValue(d.cfg.MaxCode)
+	d.blobCache = bytesValue(d.cfg.BlobCache)
 	return d
 }
 
@@ -143,8 +145,12 @@ func (d *daemon) config(sess *session) (node.Config, error) {
 	if err := needLinux(runtime.GOOS); err != nil {
 		return cfg, err
 	}
-	cfg.DataDir, cfg.Memory, cfg.MaxBody = sess.dataDir, int64(d.memory), int64(d.maxBody)
-	cfg.InflightMemory, cfg.MaxCode, cfg.BlobCache = int64(d.inflight), int64(d.maxCode), int64(d.blobCache)
+	cfg.DataDir = sess.dataDir
+	cfg.Memory = int64(d.memory)
+	cfg.MaxBody = int64(d.maxBody)
+	cfg.InflightMemory = int64(d.inflight)
+	cfg.MaxCode = int64(d.maxCode)
+	cfg.BlobCache = int64(d.blobCache)
 	cfg.LogBytes = int64(d.logBytes)
 	var err error
 	if cfg.Labels, err = pairs("--node-label", d.labels); err != nil {
@@ -166,7 +172,8 @@ func (d *daemon) config(sess *session) (node.Config, error) {
 	}
 	cfg.Logger = out.Level(level).With().Timestamp().Logger()
 	cfg.OTLP = otlpEndpoints(sess.env.LookupEnv, cfg.Logger)
-	cfg.Build, cfg.Program = thisBuild().Version, "/proc/self/exe"
+	cfg.Build = thisBuild().Version
+	cfg.Program = "/proc/self/exe"
 	if err := cfg.Validate(); err != nil {
 		return cfg, &usageError{err}
 	}
@@ -386,7 +393,10 @@ an export line for COVEY_DATA_DIR, so that scripts can find the node's files.`,
 			if err != nil {
 				return err
 			}
-			cfg.Init, cfg.Fast, cfg.UnrestrictedNetwork, cfg.NormalPriority = true, true, true, true
+			cfg.Init = true
+			cfg.Fast = true
+			cfg.UnrestrictedNetwork = true
+			cfg.NormalPriority = true
 			cfg.ShutdownDelay = 0
 			cfg.Dev = true
 			// Unlike a real node, this one ends with its terminal.
@@ -395,10 +405,14 @@ an export line for COVEY_DATA_DIR, so that scripts can find the node's files.`,
 			return runNode(ctx, sess, cfg)
 		},
 	}
-	d.cfg.API, d.cfg.Peer, d.cfg.Gossip, d.cfg.Advertise = "127.0.0.1:7070", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1"
+	d.cfg.API = "127.0.0.1:7070"
+	d.cfg.Peer = "127.0.0.1:0"
+	d.cfg.Gossip = "127.0.0.1:0"
+	d.cfg.Advertise = "127.0.0.1"
 	d.logFlags(cmd.Flags())
 	proxyFlag(cmd.Flags(), &d.cfg.EgressProxy)
 	cmd.Flags().StringVar(&d.cfg.API, "api", d.cfg.API, "HOST:PORT of the HTTP API")
-	d.logLevel, cmd.Flag("log-level").DefValue = "warn", "warn"
+	d.logLevel = "warn"
+	cmd.Flag("log-level").DefValue = "warn"
 	return cmd
 }

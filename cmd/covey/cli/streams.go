@@ -199,7 +199,8 @@ func (p *recordPrinter) read(ctx context.Context, c *client.Client, from origin,
 		}
 		// Resume by position once there is one, since it is more precise than a time.
 		if page.Next > 0 {
-			query.From, query.Since = page.Next, time.Time{}
+			query.From = page.Next
+			query.Since = time.Time{}
 		}
 	}
 }

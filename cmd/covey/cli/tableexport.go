@@ -67,7 +67,8 @@ It needs the read scope.`,
 			if len(args) > 1 {
 				file = args[1]
 			}
-			sum, started := &transfer{App: app, Table: name}, time.Now()
+			sum := &transfer{App: app, Table: name}
+			started := time.Now()
 			err := g.writeExport(file, func(w io.Writer) error { return g.export(cmd.Context(), c, w, sum) })
 			if err != nil {
 				return fmt.Errorf("export %s: %w", args[0], err)

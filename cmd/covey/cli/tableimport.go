@@ -59,7 +59,8 @@ safe to repeat an import that has failed or was interrupted. It needs the invoke
 			}); err != nil {
 				return fmt.Errorf("import into %s: %w", args[0], err)
 			}
-			sum, started := &transfer{App: app, Table: name}, time.Now()
+			sum := &transfer{App: app, Table: name}
+			started := time.Now()
 			if err := g.importAll(cmd.Context(), c, files, sum); err != nil {
 				return err
 			}

@@ -30,7 +30,8 @@ says where its log begins. With -o json, each line is a JSON object.`,
   covey logs --level error --since 2026-12-22 --until 2026-12-23`,
 		Args: between(0, 1, "NAME"), ValidArgsFunction: sess.functionNames(),
 		RunE: sess.withName(func(cmd *cobra.Command, c *client.Client, app, name string, _ []string) error {
-			query.App, query.Function = app, name
+			query.App = app
+			query.Function = name
 			if !query.Until.IsZero() && query.Until.Before(query.Since) {
 				return usagef("--until is before --since; swap them")
 			}
@@ -62,7 +63,8 @@ func showLine(sess *session, line wire.LogLine) error {
 	if sess.json() {
 		return json.NewEncoder(sess.env.Stdout).Encode(line)
 	}
-	level, id := cmp.Or(line.Level, line.Stream), cmp.Or(line.RequestID, "-")
+	level := cmp.Or(line.Level, line.Stream)
+	id := cmp.Or(line.RequestID, "-")
 	text := strings.ReplaceAll(line.Text, "\n", "\n  ") // indent multi-line messages such as tracebacks
 	_, err := fmt.Fprintf(sess.env.Stdout, "%s %s/%s:%d %s %s %s\n", line.Time.Local().Format("2006-01-02T15:04:05.000"),
 		line.App, line.Function, line.Version, id, level, text)

@@ -50,7 +50,8 @@ type escaper struct {
 func (e *escaper) Write(p []byte) (int, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	in, out := append(e.partial, p...), make([]byte, 0, len(p))
+	in := append(e.partial, p...)
+	out := make([]byte, 0, len(p))
 	for utf8.FullRune(in) {
 		r, n := utf8.DecodeRune(in)
 		layout := r == '\n' || r == '\t' || bytes.HasPrefix(in, []byte("\r\n"))

@@ -119,7 +119,8 @@ func (g tokenCommands) createToken(cmd *cobra.Command, c *client.Client, in *tok
 		if err != nil {
 			return fmt.Errorf("create join token: %w", err)
 		}
-		secret, response = token.Token, token
+		secret = token.Token
+		response = token
 	case wire.KindAPI, wire.KindAWSKey:
 		if len(in.scopes) == 0 && in.kind == wire.KindAPI {
 			return usagef("--scope is required: read, invoke, deploy or admin")
@@ -136,7 +137,8 @@ func (g tokenCommands) createToken(cmd *cobra.Command, c *client.Client, in *tok
 		if err != nil {
 			return fmt.Errorf("create token: %w", err)
 		}
-		secret, response = token.Secret, token
+		secret = token.Secret
+		response = token
 		if in.kind == wire.KindAWSKey {
 			secret = "export AWS_ACCESS_KEY_ID=" + token.ID + "\nexport AWS_SECRET_ACCESS_KEY=" + token.Secret
 		}

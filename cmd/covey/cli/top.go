@@ -21,7 +21,8 @@ func topCommand(sess *session) *cobra.Command {
 		names = append(names, s.name)
 	}
 	var once bool
-	interval, order := time.Second, topOrder{}
+	interval := time.Second
+	order := topOrder{}
 	cmd := &cobra.Command{
 		Use:   "top",
 		Short: "Show live load and latency for nodes and functions",

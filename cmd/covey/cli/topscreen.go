@@ -46,7 +46,8 @@ type topUpdate struct {
 // watchTop runs the interactive view until the user quits or ctx is done. It always
 // restores the terminal, even after a panic.
 func watchTop(ctx context.Context, sess *session, c *client.Client, query wire.TopQuery, order topOrder) error {
-	in, out := sess.env.Stdin.(*os.File), unescaped(sess.env.Stdout).(*os.File)
+	in := sess.env.Stdin.(*os.File)
+	out := unescaped(sess.env.Stdout).(*os.File)
 	before, err := term.MakeRaw(int(in.Fd()))
 	if err != nil {
 		return fmt.Errorf("set up terminal: %w", err)
@@ -63,7 +64,8 @@ func watchTop(ctx context.Context, sess *session, c *client.Client, query wire.T
 	// or process exit.
 	go readKeys(ctx, in, keys)
 	ctx, cancel := context.WithCancel(ctx)
-	updates, ended := make(chan topUpdate), make(chan struct{})
+	updates := make(chan topUpdate)
+	ended := make(chan struct{})
 	go func() { // exits when ctx is done
 		defer close(ended)
 		followTop(ctx, c, query, updates)
@@ -163,7 +165,8 @@ func (s *topScreen) run(ctx context.Context, keys <-chan byte, updates <-chan to
 			case <-ctx.Done():
 				return ctx.Err()
 			case n := <-updates:
-				redraw, s.err = true, n.err
+				redraw = true
+				s.err = n.err
 				if n.top != nil {
 					s.top = n.top
 				}
@@ -178,7 +181,8 @@ func (s *topScreen) run(ctx context.Context, keys <-chan byte, updates <-chan to
 			case <-tick.C:
 				width, height := s.size()
 				redraw = width != s.width || height != s.height
-				s.width, s.height = width, height
+				s.width = width
+				s.height = height
 			}
 		}
 	}

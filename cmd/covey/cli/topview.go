@@ -196,7 +196,8 @@ func (o topOrder) sortFunctions(rows []wire.TopFunction) {
 // positions.
 func sortTop[T any](o topOrder, rows []T, value func(*T) float64, name func(*T) string) {
 	slices.SortStableFunc(rows, func(a, b T) int {
-		order, byName := 0, cmp.Compare(name(&a), name(&b))
+		order := 0
+		byName := cmp.Compare(name(&a), name(&b))
 		switch {
 		case value != nil:
 			order = cmp.Compare(value(&b), value(&a))

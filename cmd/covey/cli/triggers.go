@@ -147,9 +147,11 @@ func (g triggerCommands) listCommand() *cobra.Command {
 			})
 			t := newTable("TRIGGER", "SOURCE", "FUNCTION", "PAUSED", "UPDATED", "LAST RUN", "NEXT RUN")
 			for _, f := range triggers {
-				last, next := "", ""
+				last := ""
+				next := ""
 				if f.Schedule != "" {
-					last, next = cell(f.Last), cell(f.Next)
+					last = cell(f.Last)
+					next = cell(f.Next)
 				}
 				t.row(f.App+"/"+f.Name, fromText(&f.TriggerSpec), f.Function, f.Paused, f.Updated, last, next)
 			}
@@ -162,9 +164,13 @@ func (g triggerCommands) listCommand() *cobra.Command {
 }
 
 func (g triggerCommands) pauseCommand(pause bool) *cobra.Command {
-	word, short, change := "resume", "Resume a paused trigger", (*client.Client).ResumeTrigger
+	word := "resume"
+	short := "Resume a paused trigger"
+	change := (*client.Client).ResumeTrigger
 	if pause {
-		word, short, change = "pause", "Pause a trigger; events from its source are queued", (*client.Client).PauseTrigger
+		word = "pause"
+		short = "Pause a trigger; events from its source are queued"
+		change = (*client.Client).PauseTrigger
 	}
 	return g.resource().namedCommand(word, short, func(ctx context.Context, c *client.Client, app, name string) error {
 		_, err := change(c, ctx, app, name)

@@ -74,7 +74,8 @@ func (f *functionFlags) patch(unset []string) (map[string]any, error) {
 	if err := json.Unmarshal(text, &values); err != nil {
 		return nil, err
 	}
-	patch, settings := map[string]any{}, updatable(m)
+	patch := map[string]any{}
+	settings := updatable(m)
 	for _, s := range settings {
 		if given.Has(s) {
 			patch[s.Field()] = values[s.Field()]
@@ -132,9 +133,11 @@ func (g functionCommands) download(cmd *cobra.Command, c *client.Client, v *wire
 	if path == "-" {
 		return c.Download(cmd.Context(), v, arch, g.env.Stdout)
 	}
-	extension, mode := ".zip", os.FileMode(0o644)
+	extension := ".zip"
+	mode := os.FileMode(0o644)
 	if v.Spec.Runtime == manifest.Go {
-		extension, mode = "", 0o755
+		extension = ""
+		mode = 0o755
 	}
 	path = cmp.Or(path, fmt.Sprintf("%s-%d%s", v.Function, v.Number, extension))
 	if _, err := os.Lstat(path); err == nil {

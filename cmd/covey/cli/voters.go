@@ -47,7 +47,8 @@ and deletes the keys. The command refuses if the other voters would have no quor
 			if err := c.UpdateNode(cmd.Context(), args[0], in); err != nil {
 				return fmt.Errorf("update node %s: %w", args[0], err)
 			}
-			if g.say("updated node %s", args[0]); neverVote {
+			g.say("updated node %s", args[0])
+			if neverVote {
 				g.say("if it has ever voted, it knew the cluster's keys; to replace them, run `covey cluster ca rotate` and `covey secret rotate-key`")
 			}
 			if nodes, err := c.Nodes(cmd.Context()); neverVote && err == nil && len(slices.DeleteFunc(nodes, func(n wire.NodeStatus) bool { return n.NeverVote })) < 3 {

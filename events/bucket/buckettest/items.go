@@ -153,7 +153,8 @@ func (s *Items) Read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb.
 	defer cancel()
 	for {
 		s.mu.Lock()
-		all, changed := s.records[req.GetStream()], s.changed
+		all := s.records[req.GetStream()]
+		changed := s.changed
 		s.mu.Unlock()
 		from := max(req.GetFrom(), 1)
 		if int(from) <= len(all) {

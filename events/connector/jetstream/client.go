@@ -94,7 +94,8 @@ func (c *client) connect(ctx context.Context) (jetstream.JetStream, error) {
 	if c.js != nil && !c.js.Conn().IsClosed() {
 		return c.js, nil
 	}
-	s, d := c.server, &dialer{server: c.server}
+	s := c.server
+	d := &dialer{server: c.server}
 	options := []nats.Option{
 		nats.Name("covey"), nats.SetCustomDialer(d), nats.SkipHostLookup(), nats.Timeout(dialTimeout), nats.PingInterval(pingInterval),
 		nats.MaxReconnects(-1), nats.ReconnectWait(250 * time.Millisecond), nats.ErrorHandler(c.observe),

@@ -101,7 +101,8 @@ func (r *consumption) pull(ctx context.Context, a *attachment, to chan<- jetstre
 		case r.js.Conn().IsClosed():
 			return nats.ErrConnectionClosed
 		case err != nil:
-			if failures++; failures > 1 { // one may be an election, or a deleted consumer
+			failures++
+			if failures > 1 { // one may be an election, or a deleted consumer
 				r.sink.Report("", r.client.explainStream(r.feed, err))
 			}
 			backoff.Sleep(ctx, backoff.Jitter(backoff.Exponential(pullWait/10, watchInterval, failures)))
@@ -134,7 +135,8 @@ func (r *consumption) pullOnce(ctx context.Context, a *attachment, to chan<- jet
 			continue
 		}
 		r.mu.Lock()
-		r.held[m], r.bytes = true, r.bytes+weight(m)
+		r.held[m] = true
+		r.bytes = r.bytes + weight(m)
 		r.mu.Unlock()
 		to <- m
 	}
@@ -166,7 +168,9 @@ func giveBack(m jetstream.Msg) error { return m.NakWithDelay(2 * pullWait) }
 func (r *consumption) batch(ctx context.Context, received <-chan jetstream.Msg, work *sync.WaitGroup) {
 	start := func(batch ...jetstream.Msg) { work.Go(func() { r.process(ctx, batch) }) }
 	for first := range received {
-		policy, batch, bytes := r.sink.Policy(), []jetstream.Msg{first}, weight(first)
+		policy := r.sink.Policy()
+		batch := []jetstream.Msg{first}
+		bytes := weight(first)
 		window := time.After(max(policy.Window, minWindow))
 		for filling := !repeated(first); filling && len(batch) < policy.Batch; {
 			select {
@@ -177,9 +181,11 @@ func (r *consumption) batch(ctx context.Context, received <-chan jetstream.Msg, 
 					start(m)
 				case bytes+weight(m) > connector.MaxBatchBytes:
 					start(batch...)
-					batch, bytes = []jetstream.Msg{m}, weight(m)
+					batch = []jetstream.Msg{m}
+					bytes = weight(m)
 				default:
-					batch, bytes = append(batch, m), bytes+weight(m)
+					batch = append(batch, m)
+					bytes = bytes + weight(m)
 				}
 			case <-window:
 				filling = false
@@ -200,8 +206,10 @@ func repeated(m jetstream.Msg) bool {
 func (r *consumption) process(ctx context.Context, batch []jetstream.Msg) {
 	reasons := map[jetstream.Msg]string{} // why a call did not start
 	for began := time.Now(); len(batch) > 0; {
-		w, exclusive := &events.Work{Queue: r.feed.Name}, r.sink.Policy().Exclusive
-		revoked, stop := context.Background(), func() {}
+		w := &events.Work{Queue: r.feed.Name}
+		exclusive := r.sink.Policy().Exclusive
+		revoked := context.Background()
+		stop := func() {}
 		if exclusive {
 			revoked, stop = r.fence(batch[0])
 		}
@@ -210,13 +218,15 @@ func (r *consumption) process(ctx context.Context, batch []jetstream.Msg) {
 			if attempts := r.feed.Trigger.GetRetry().GetAttempts(); d.Lease.Attempt <= attempts+spareDeliveries {
 				d.Lease.Attempt = min(d.Lease.Attempt, attempts)
 			}
-			d.Lease.Exclusive, d.LastReason = exclusive, reasons[m]
+			d.Lease.Exclusive = exclusive
+			d.LastReason = reasons[m]
 			d.AgeMs += time.Since(began).Milliseconds()
 			w.Tasks = append(w.Tasks, &events.Task{Delivery: d, Revoked: revoked})
 		}
 		verdicts, err := r.sink.Process(w)
 		stop()
-		if r.sink.Report("dead letters", err); err != nil {
+		r.sink.Report("dead letters", err)
+		if err != nil {
 			verdicts = make([]*eventspb.Settle, len(batch))
 		}
 		var again []jetstream.Msg
@@ -228,16 +238,20 @@ func (r *consumption) process(ctx context.Context, batch []jetstream.Msg) {
 			case eventspb.Verdict_VERDICT_RETRY:
 				r.release(m, func() error { return m.NakWithDelay(delay) })
 			case eventspb.Verdict_VERDICT_RELEASE:
-				again, wait, reasons[m] = append(again, m), max(wait, delay), cmp.Or(verdicts[i].GetReason(), reasons[m])
+				again = append(again, m)
+				wait = max(wait, delay)
+				reasons[m] = cmp.Or(verdicts[i].GetReason(), reasons[m])
 			default:
 				if revoked.Err() != nil { // another node may have it by now
 					r.release(m, func() error { return nil })
 				} else {
-					again, wait = append(again, m), max(wait, ackWait)
+					again = append(again, m)
+					wait = max(wait, ackWait)
 				}
 			}
 		}
-		if batch = again; len(batch) > 0 && !backoff.Sleep(ctx, wait) {
+		batch = again
+		if len(batch) > 0 && !backoff.Sleep(ctx, wait) {
 			for _, m := range batch {
 				r.release(m, func() error { return giveBack(m) })
 			}

@@ -65,7 +65,8 @@ func (c *client) observe(conn *nats.Conn, _ *nats.Subscription, err error) {
 
 // permitted tests the subjects on which a consumer pulls and acknowledges, with messages that do nothing.
 func (c *client) permitted(ctx context.Context, js jetstream.JetStream, f *connector.Feed) error {
-	conn, name := js.Conn(), f.Remote+"."+f.ServerGroup()
+	conn := js.Conn()
+	name := f.Remote + "." + f.ServerGroup()
 	before := conn.LastError()
 	err := errors.Join(conn.Publish(c.api()+"CONSUMER.MSG.NEXT."+name, nil), conn.Publish("$JS.ACK."+name+".1.0.0.0.0", []byte("+WPI")), conn.FlushWithContext(ctx))
 	if last := conn.LastError(); !errors.Is(last, before) && strings.Contains(deniedSubject(last), name) {

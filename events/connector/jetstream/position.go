@@ -77,7 +77,8 @@ func (c *client) attach(ctx context.Context, js jetstream.JetStream, f *connecto
 	if a.Consumer != nil {
 		info = a.CachedInfo()
 	}
-	config, incidents := configOf(f), []error(nil)
+	config := configOf(f)
+	incidents := []error(nil)
 	if saved.Stream != 0 {
 		incidents = saved.compare(f, s, info, &config)
 	} else if unread == nil && info != nil && info.Delivered.Consumer == 0 { // it has waited for a paused trigger
@@ -100,7 +101,9 @@ func (c *client) attach(ctx context.Context, js jetstream.JetStream, f *connecto
 		_, _ = sink.Commit(brief, stored) // another node or a later round stores it
 		cancel()
 	}
-	a.config, a.maxMessage, a.checked = info.Config, int(max(js.Conn().MaxPayload(), 1)), time.Now()
+	a.config = info.Config
+	a.maxMessage = int(max(js.Conn().MaxPayload(), 1))
+	a.checked = time.Now()
 	if s.Config.MaxMsgSize > 0 {
 		a.maxMessage = min(a.maxMessage, int(s.Config.MaxMsgSize))
 	}
@@ -117,24 +120,29 @@ func (p checkpoint) compare(f *connector.Feed, s *jetstream.StreamInfo, info *je
 		incidents = append(incidents, connector.Explain(fmt.Errorf("stream %s: %s", f.Remote, fmt.Sprintf(format, args...)), remedy))
 	}
 	same := info != nil && info.Created.UnixNano() == p.Consumer
-	next.DeliverPolicy, next.OptStartTime = jetstream.DeliverAllPolicy, nil
+	next.DeliverPolicy = jetstream.DeliverAllPolicy
+	next.OptStartTime = nil
 	switch {
 	case s.Created.UnixNano() != p.Stream && !same: // some servers change that time when they restart
 		note("check whether the old one had messages that had not run", "it was replaced at %s by one that Covey now reads", s.Created.UTC().Format(time.RFC3339))
 		return incidents
 	case s.State.LastSeq < p.Floor:
 		note("find out whether the server has lost messages or was restored, and "+connector.ExpectRepeats, "it went back behind sequence %d", p.Floor)
-		next.DeliverPolicy, next.OptStartTime = jetstream.DeliverByStartTimePolicy, new(time.Unix(0, p.Newest+1).UTC())
+		next.DeliverPolicy = jetstream.DeliverByStartTimePolicy
+		next.OptStartTime = new(time.Unix(0, p.Newest+1).UTC())
 	case info == nil:
 		note(connector.ExpectRepeats, "consumer %s was deleted after sequence %d, where Covey continues", f.ServerGroup(), p.Floor)
-		next.DeliverPolicy, next.OptStartSeq = jetstream.DeliverByStartSequencePolicy, p.Floor+1
+		next.DeliverPolicy = jetstream.DeliverByStartSequencePolicy
+		next.OptStartSeq = p.Floor + 1
 	case info.Delivered.Stream < p.Floor && (!same || info.Delivered.Consumer < p.Deliveries):
 		note("if it was replaced or the server was restored, "+connector.ExpectRepeats, "consumer %s went back behind sequence %d", f.ServerGroup(), p.Floor)
 	case !same && info.Config.Description != description && info.Delivered.Stream > p.Passed+p.Holes+info.Delivered.Consumer:
 		note("publish them again if they matter", "consumer %s was replaced by one that skips messages after sequence %d", f.ServerGroup(), p.Passed)
 	}
 	if s.Config.Retention == jetstream.WorkQueuePolicy { // it allows nothing else, and keeps no acknowledged message
-		next.DeliverPolicy, next.OptStartTime, next.OptStartSeq = jetstream.DeliverAllPolicy, nil, 0
+		next.DeliverPolicy = jetstream.DeliverAllPolicy
+		next.OptStartTime = nil
+		next.OptStartSeq = 0
 	}
 	// The server moves a consumer past deleted messages, so only the number of deliveries shows them.
 	skipped := info == nil && s.Config.Retention == jetstream.LimitsPolicy
@@ -169,7 +177,8 @@ func configOf(f *connector.Feed) jetstream.ConsumerConfig {
 		AckWait: ackWait, MaxAckPending: cmp.Or(int(f.Trigger.GetMaxConcurrency()), maxPending),
 	}
 	if start := cmp.Or(f.Start(), time.Now().UnixMilli()); f.Source == nil && start > 1 {
-		config.DeliverPolicy, config.OptStartTime = jetstream.DeliverByStartTimePolicy, new(time.UnixMilli(start).UTC())
+		config.DeliverPolicy = jetstream.DeliverByStartTimePolicy
+		config.OptStartTime = new(time.UnixMilli(start).UTC())
 	}
 	if f.Source.GetOrdered() {
 		config.MaxAckPending = 1
@@ -181,7 +190,8 @@ func configOf(f *connector.Feed) jetstream.ConsumerConfig {
 func put(ctx context.Context, do func(context.Context, jetstream.ConsumerConfig) (jetstream.Consumer, error), config jetstream.ConsumerConfig) (jetstream.Consumer, error) {
 	consumer, err := do(ctx, config)
 	if codeOf(err) == codeWorkQueueStart && config.OptStartTime != nil { // it holds no processed messages for a restored trigger to skip
-		config.DeliverPolicy, config.OptStartTime = jetstream.DeliverAllPolicy, nil
+		config.DeliverPolicy = jetstream.DeliverAllPolicy
+		config.OptStartTime = nil
 		consumer, err = do(ctx, config)
 	}
 	if codeOf(err) == codeMaxAckPending {

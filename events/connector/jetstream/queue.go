@@ -55,7 +55,8 @@ func message(f *connector.Feed, subject string, header nats.Header, data []byte,
 	} else if own, has := m.Attributes[name]; has {
 		events.SetAttribute(m.Attributes, name, events.Attribute{Type: "String", Value: own})
 	}
-	m.Attributes[name], m.Attributes[events.AttrCaller] = text(subject), "connection/"+f.Connection
+	m.Attributes[name] = text(subject)
+	m.Attributes[events.AttrCaller] = "connection/" + f.Connection
 	return m
 }
 
@@ -99,7 +100,8 @@ func (c *client) Append(ctx context.Context, f *connector.Feed, txn *eventspb.Tx
 		return nil, err
 	}
 	all := make([]*nats.Msg, len(messages))
-	appends, request := txn.GetAppends(), cmp.Or(txn.GetDedup(), rand.Text())
+	appends := txn.GetAppends()
+	request := cmp.Or(txn.GetDedup(), rand.Text())
 	for i, m := range messages {
 		all[i] = &nats.Msg{Subject: subject, Data: m.GetBody(), Header: nats.Header{}}
 		m.Body = nil
@@ -115,23 +117,27 @@ func (c *client) Append(ctx context.Context, f *connector.Feed, txn *eventspb.Tx
 			return nil, fmt.Errorf("a message of over %d bytes is %w by the server; raise its max_payload", limit, connector.ErrRefused)
 		}
 	}
-	futures, sent := make([]jetstream.PubAckFuture, len(all)), time.Now()
+	futures := make([]jetstream.PubAckFuture, len(all))
+	sent := time.Now()
 	for i, m := range all {
 		if futures[i], err = js.PublishMsgAsync(m); err != nil {
 			return nil, c.explain(err)
 		}
 	}
-	receipts, refused := make([]*eventspb.Receipt, len(all)), 0
+	receipts := make([]*eventspb.Receipt, len(all))
+	refused := 0
 	for i := 0; i < len(futures); {
 		select {
 		case ack := <-futures[i].Ok():
 			receipts[i] = &eventspb.Receipt{Seq: ack.Sequence, Id: messages[i].GetId(), Duplicate: ack.Duplicate}
 			i++
 		case err = <-futures[i].Err():
-			if c.subjects.Delete(f.Group); codeOf(err) == 0 && !errors.Is(err, jetstream.ErrNoStreamResponse) {
+			c.subjects.Delete(f.Group)
+			if codeOf(err) == 0 && !errors.Is(err, jetstream.ErrNoStreamResponse) {
 				return nil, c.explain(err)
 			}
-			i, refused = i+1, refused+1
+			i = i + 1
+			refused = refused + 1
 		case <-time.After(pullWait / 10):
 			d := c.denied.Load()
 			denied := d != nil && d.at.After(sent) && d.subject == subject
@@ -185,7 +191,8 @@ func (c *client) Lease(ctx context.Context, f *connector.Feed, req *eventspb.Lea
 		}
 		c.consumers.Store(f.Group, from)
 	}
-	policy, w := sink.Policy(), &events.Work{Queue: f.Name}
+	policy := sink.Policy()
+	w := &events.Work{Queue: f.Name}
 	lease := cmp.Or(time.Duration(req.GetLeaseMs())*time.Millisecond, policy.Lease, ackWait)
 	take := func(pulled jetstream.MessageBatch, err error) error {
 		if err != nil {
@@ -193,8 +200,10 @@ func (c *client) Lease(ctx context.Context, f *connector.Feed, req *eventspb.Lea
 		}
 		for m := range pulled.Messages() {
 			d := delivery(f, m)
-			if d.LeaseMs = lease.Milliseconds(); int(d.GetLease().GetAttempt()) <= policy.Attempts {
-				w.Tasks, err = append(w.Tasks, &events.Task{Delivery: d}), errors.Join(err, m.NakWithDelay(lease))
+			d.LeaseMs = lease.Milliseconds()
+			if int(d.GetLease().GetAttempt()) <= policy.Attempts {
+				w.Tasks = append(w.Tasks, &events.Task{Delivery: d})
+				err = errors.Join(err, m.NakWithDelay(lease))
 			} else {
 				reason := fmt.Sprintf("it was received %d times without being deleted", policy.Attempts)
 				err = errors.Join(err, c.Settle(ctx, f, &eventspb.Settle{Lease: d.GetLease(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: reason}, sink))

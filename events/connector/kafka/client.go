@@ -77,7 +77,8 @@ func open(s *connector.Server) (connector.Client, error) {
 	case s.User == "" || s.Password == "":
 		return nil, errors.New("SASL needs a user and a password; use kafka://USER@HOST with --password-secret")
 	}
-	c, auth := &client{server: s}, scram.Auth{User: s.User, Pass: s.Password}
+	c := &client{server: s}
+	auth := scram.Auth{User: s.User, Pass: s.Password}
 	for _, m := range []sasl.Mechanism{auth.AsSha512Mechanism(), auth.AsSha256Mechanism(), plain.Auth{User: s.User, Pass: s.Password}.AsMechanism()} {
 		// PLAIN reveals the password, so it needs TLS or the user's consent.
 		safe := s.Secure || m.Name() != "PLAIN"

@@ -87,7 +87,8 @@ func (c *client) Consume(ctx context.Context, f *connector.Feed, sink connector.
 		share: func() int { return maxHeld / int(c.consumers.Load()) }, explain: func(err error) error { return c.explainTopic(f, err) },
 		calls: semaphore.NewWeighted(allCalls), room: make(chan struct{}, 1), partitions: map[int32]*partition{},
 	}
-	inflater, timeout := &inflater{Decompressor: s.OptValue(kgo.WithDecompressor).(kgo.Decompressor)}, sessionTimeout
+	inflater := &inflater{Decompressor: s.OptValue(kgo.WithDecompressor).(kgo.Decompressor)}
+	timeout := sessionTimeout
 	if c.longSession.Load() {
 		timeout = longSessionTimeout
 	}
@@ -237,7 +238,8 @@ func (c *consumer) awaitRoom(ctx context.Context) {
 		c.mu.Lock()
 		for _, p := range c.partitions {
 			if !p.paused && p.fullLocked() {
-				if full = true; late {
+				full = true
+				if late {
 					p.pauseLocked(true)
 				}
 			}

@@ -109,7 +109,8 @@ type problems struct {
 func (p *problems) set(part string, err error, lasts bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.until[part] = time.Now().Add(2 * watchInterval); lasts {
+	p.until[part] = time.Now().Add(2 * watchInterval)
+	if lasts {
 		p.until[part] = time.Time{}
 	}
 	p.report(part, err) // it does not block

@@ -101,7 +101,8 @@ func (p *partition) fullLocked() bool {
 
 // pauseLocked stops or resumes fetching. The client's methods do not block.
 func (p *partition) pauseLocked(pause bool) {
-	if p.paused = pause; pause {
+	p.paused = pause
+	if pause {
 		p.kafka.PauseFetchPartitions(map[string][]int32{p.feed.Remote: {p.id}})
 	} else {
 		p.kafka.ResumeFetchPartitions(map[string][]int32{p.feed.Remote: {p.id}})
@@ -134,13 +135,16 @@ func (p *partition) take(ctx context.Context) []*kgo.Record {
 }
 
 func (p *partition) takeLocked() []*kgo.Record {
-	n, bytes, limit := 0, 0, p.limitLocked()
+	n := 0
+	bytes := 0
+	limit := p.limitLocked()
 	for ; n < min(len(p.waiting), int(p.batch)) && (n == 0 || bytes+sizeOf(p.waiting[n]) <= limit); n++ {
 		bytes += sizeOf(p.waiting[n])
 	}
 	records := slices.Clone(p.waiting[:n])
 	clear(p.waiting[:n])
-	if p.waiting, p.bytes = p.waiting[n:], p.bytes-bytes; !p.fullLocked() {
+	p.waiting, p.bytes = p.waiting[n:], p.bytes-bytes
+	if !p.fullLocked() {
 		if p.paused {
 			p.pauseLocked(false)
 		}
@@ -152,12 +156,14 @@ func (p *partition) takeLocked() []*kgo.Record {
 // process delivers a batch until each record is done or dead, and reports whether it got that far.
 // After a failure, it delivers the failed record again and all that follow it.
 func (p *partition) process(ctx context.Context, records []*kgo.Record) bool {
-	tasks, last := p.tasksOf(records), records[len(records)-1]
+	tasks := p.tasksOf(records)
+	last := records[len(records)-1]
 	for began, failures := time.Now(), 0; len(tasks) > 0; {
 		verdicts, err := p.call(ctx, tasks, time.Since(began))
 		var delay time.Duration
 		if err == nil {
-			if tasks, delay = unfinished(tasks, verdicts); failures > 0 {
+			tasks, delay = unfinished(tasks, verdicts)
+			if failures > 0 {
 				p.problems.set(partName(p.id), nil, false)
 			}
 		} else if ctx.Err() == nil {
@@ -165,7 +171,8 @@ func (p *partition) process(ctx context.Context, records []*kgo.Record) bool {
 			for _, t := range tasks { // so that the function is not called forever
 				t.Lease.Attempt++
 			}
-			delay, failures = backoff.Exponential(minStoreBackoff, maxStoreBackoff, failures), failures+1
+			delay = backoff.Exponential(minStoreBackoff, maxStoreBackoff, failures)
+			failures = failures + 1
 		}
 		if len(tasks) > 0 {
 			p.mark(kgo.EpochOffset{Epoch: records[0].LeaderEpoch, Offset: int64(tasks[0].GetLease().GetSeq()) - 1})
@@ -179,11 +186,15 @@ func (p *partition) process(ctx context.Context, records []*kgo.Record) bool {
 }
 
 func (p *partition) tasksOf(records []*kgo.Record) []*events.Task {
-	all, tasks := make([]parts, len(records)), make([]*events.Task, 0, len(records))
+	all := make([]parts, len(records))
+	tasks := make([]*events.Task, 0, len(records))
 	for i, r := range records {
 		if one := &all[i]; !r.Attrs.IsControl() {
-			one.lease.Queue, one.lease.Seq, one.lease.Attempt = p.feed.Name, uint64(r.Offset)+1, 1
-			one.delivery.Lease, one.delivery.Message = &one.lease, one.messageOf(p.feed, p.identity, r)
+			one.lease.Queue = p.feed.Name
+			one.lease.Seq = uint64(r.Offset) + 1
+			one.lease.Attempt = 1
+			one.delivery.Message = one.messageOf(p.feed, p.identity, r)
+			one.delivery.Lease = &one.lease
 			one.task = events.Task{Delivery: &one.delivery, Revoked: p.revocation}
 			tasks = append(tasks, &one.task)
 		}
@@ -222,7 +233,8 @@ func unfinished(tasks []*events.Task, verdicts []*eventspb.Settle) (rest []*even
 		if v.GetFailedOn() != "" {
 			t.FailedOn = v.GetFailedOn()
 		}
-		rest, delay = append(rest, t), max(delay, time.Duration(v.GetDelayMs())*time.Millisecond)
+		rest = append(rest, t)
+		delay = max(delay, time.Duration(v.GetDelayMs())*time.Millisecond)
 	}
 	return rest, delay
 }

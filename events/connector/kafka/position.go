@@ -62,7 +62,8 @@ func (c *consumer) compare(ctx context.Context) (t *topic, saved checkpoint, err
 	next.Offsets = map[int32]int64{}
 	maps.Copy(next.Offsets, saved.Offsets)
 	for id, at := range t.committed {
-		if next.Offsets[id] = at; at < saved.Offsets[id] {
+		next.Offsets[id] = at
+		if at < saved.Offsets[id] {
 			incidents = append(incidents, connector.Explain(fmt.Errorf("group %s went back from offset %d in partition %d of topic %s", t.group, saved.Offsets[id], id, t.name),
 				"if its offsets were reset or Kafka was restored, "+connector.ExpectRepeats))
 		}
@@ -99,7 +100,8 @@ func (c *consumer) resume(ctx context.Context, all map[string]map[int32]kgo.Offs
 	if t == nil {
 		return nil, unsaved
 	}
-	assigned, changed := all[t.name], map[int32]int64{}
+	assigned := all[t.name]
+	changed := map[int32]int64{}
 	var starts map[int32]int64
 	for id := range assigned {
 		at, known := t.committed[id]
@@ -129,7 +131,8 @@ func (c *consumer) resume(ctx context.Context, all map[string]map[int32]kgo.Offs
 			assigned[id] = kgo.NewOffset().AfterMilli(c.feed.Start()) // the client looks it up once the partition works
 		}
 		if known {
-			assigned[id], changed[id] = kgo.NewOffset().At(at), at
+			assigned[id] = kgo.NewOffset().At(at)
+			changed[id] = at
 		}
 	}
 	if len(changed) > 0 {
@@ -182,7 +185,8 @@ func (c *consumer) watch(ctx context.Context, restart func(error)) {
 				c.problems.set(partName(id), connector.Explain(err, "start a broker that has a replica of it"), false)
 			}
 		}
-		if c.problems.expire(); !backoff.Sleep(ctx, watchInterval) {
+		c.problems.expire()
+		if !backoff.Sleep(ctx, watchInterval) {
 			return
 		}
 	}
@@ -194,7 +198,8 @@ func (s *session) begin(ctx context.Context, f *connector.Feed) error {
 		t, err := s.survey(ctx, f)
 		if err == nil {
 			starts := s.after(ctx, t, f.Start())
-			if maps.DeleteFunc(starts, func(id int32, _ int64) bool { _, has := t.committed[id]; return has }); len(starts) == 0 {
+			maps.DeleteFunc(starts, func(id int32, _ int64) bool { _, has := t.committed[id]; return has })
+			if len(starts) == 0 {
 				return nil
 			} else if err = s.commit(ctx, t, "", -1, starts); err == nil {
 				return nil
@@ -209,7 +214,9 @@ func (s *session) begin(ctx context.Context, f *connector.Feed) error {
 // commit stores offsets for a member of the group, or for a group that has none.
 func (s *session) commit(ctx context.Context, t *topic, member string, generation int32, offsets map[int32]int64) error {
 	req := kmsg.NewPtrOffsetCommitRequest()
-	req.Group, req.MemberID, req.Generation = t.group, member, generation
+	req.Group = t.group
+	req.MemberID = member
+	req.Generation = generation
 	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: t.name, TopicID: t.id}}
 	for id, at := range offsets {
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: id, Offset: at, LeaderEpoch: -1})

@@ -122,12 +122,18 @@ type parts struct {
 
 // messageOf is the inverse of recordOf, and also takes the records of other producers.
 func (p *parts) messageOf(f *connector.Feed, identity string, r *kgo.Record) *eventspb.Message {
-	m, k := &p.message, &p.kafka
-	m.Key, m.Body, m.TimeUnixMs, m.Tombstone = attribute(r.Key).Value, r.Value, r.Timestamp.UnixMilli(), r.Value == nil
+	m := &p.message
+	k := &p.kafka
+	m.Key = attribute(r.Key).Value
+	m.Body = r.Value
+	m.TimeUnixMs = r.Timestamp.UnixMilli()
+	m.Tombstone = r.Value == nil
 	headers := r.Headers
 	ours := len(headers) >= 2 && headers[0].Key == headerID && headers[1].Key == headerContentType
 	if ours {
-		m.Id, m.ContentType, headers = attribute(headers[0].Value).Value, attribute(headers[1].Value).Value, headers[2:]
+		m.Id = attribute(headers[0].Value).Value
+		m.ContentType = attribute(headers[1].Value).Value
+		headers = headers[2:]
 	}
 	if m.Id == "" {
 		m.Id = connector.EventID(r.Topic, identity, m.TimeUnixMs, int64(r.Partition), r.Offset)
@@ -154,7 +160,10 @@ func (p *parts) messageOf(f *connector.Feed, identity string, r *kgo.Record) *ev
 		}
 	}
 	if f.Source == nil { // a stream's events do not show where it lives
-		k.Partition, k.Offset, k.Key, k.LogAppendTime = r.Partition, r.Offset, r.Key, r.Attrs.TimestampType() == 1
+		k.Partition = r.Partition
+		k.Offset = r.Offset
+		k.Key = r.Key
+		k.LogAppendTime = r.Attrs.TimestampType() == 1
 		m.Kafka = k
 		for _, h := range r.Headers {
 			k.Headers = append(k.Headers, &eventspb.KafkaHeader{Name: strings.ToValidUTF8(h.Key, "?"), Value: h.Value})

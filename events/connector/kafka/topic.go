@@ -36,7 +36,8 @@ type topic struct {
 // describe returns a feed's topic without its offsets.
 func (s *session) describe(ctx context.Context, f *connector.Feed) (*topic, error) {
 	req := kmsg.NewPtrMetadataRequest()
-	req.Topics, req.IncludeTopicAuthorizedOperations = []kmsg.MetadataRequestTopic{{Topic: &f.Remote}}, true
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &f.Remote}}
+	req.IncludeTopicAuthorizedOperations = true
 	resp, err := req.RequestWith(ctx, s)
 	if err != nil {
 		return nil, err
@@ -56,7 +57,8 @@ func (s *session) describe(ctx context.Context, f *connector.Feed) (*topic, erro
 		t.identity = *cmp.Or(resp.ClusterID, &f.Connection) + "/" + t.name
 	}
 	for _, p := range found.Partitions {
-		if t.partitions = append(t.partitions, p.Partition); p.Leader < 0 {
+		t.partitions = append(t.partitions, p.Partition)
+		if p.Leader < 0 {
 			t.broken[p.Partition] = kerr.LeaderNotAvailable
 		}
 	}
@@ -72,7 +74,8 @@ func (s *session) authorize(ctx context.Context, f *connector.Feed) (*topic, err
 		return nil, kerr.TopicAuthorizationFailed
 	}
 	req := kmsg.NewPtrHeartbeatRequest() // it changes nothing, and needs the same permission as joining
-	req.Group, req.MemberID = t.group, "covey-check"
+	req.Group = t.group
+	req.MemberID = "covey-check"
 	resp, err := req.RequestWith(ctx, s)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
@@ -90,7 +93,8 @@ func (s *session) survey(ctx context.Context, f *connector.Feed) (*topic, error)
 		return nil, err
 	}
 	// In this order, a consumer that keeps up is never outside its partition.
-	t.first, t.committed = s.list(ctx, t, listFirst, true), map[int32]int64{}
+	t.first = s.list(ctx, t, listFirst, true)
+	t.committed = map[int32]int64{}
 	committed, err := kadm.NewClient(s.Client).FetchOffsets(ctx, t.group)
 	if err == nil {
 		err = committed.Error()
@@ -109,8 +113,10 @@ func (s *session) survey(ctx context.Context, f *connector.Feed) (*topic, error)
 
 // list looks up a timestamp in each partition that is not broken, and marks those that fail.
 func (s *session) list(ctx context.Context, t *topic, timestamp int64, committed bool) map[int32]int64 {
-	req, found := kmsg.NewPtrListOffsetsRequest(), map[int32]int64{}
-	if req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: t.name}}; committed {
+	req := kmsg.NewPtrListOffsetsRequest()
+	found := map[int32]int64{}
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: t.name}}
+	if committed {
 		req.IsolationLevel = 1
 	}
 	for _, id := range t.partitions {

@@ -84,7 +84,8 @@ type member struct {
 
 // look reads the catalog, and fails if the server cannot be used. f may be nil.
 func (s session) look(ctx context.Context, f *connector.Feed) (*catalog, error) {
-	c, name := &catalog{}, ""
+	c := &catalog{}
+	name := ""
 	if f != nil {
 		name = f.Group
 	}

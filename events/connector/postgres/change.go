@@ -86,13 +86,20 @@ func (r *relation) changes(m *record) []*change {
 	}
 	c.Omitted = slices.Clone(r.generated)
 	c.Old, c.New = r.row(c, m.before), r.row(c, m.after)
-	oldKey, newKey := r.keyOf(c.Old), r.keyOf(c.New)
+	oldKey := r.keyOf(c.Old)
+	newKey := r.keyOf(c.New)
 	if oldKey != nil && newKey != nil && text(oldKey) != text(newKey) {
 		insert := *c
-		c.Op, c.Key, c.New, insert.Op, insert.Key, insert.Old = "delete", oldKey, nil, "insert", newKey, nil
+		c.Op = "delete"
+		c.Key = oldKey
+		c.New = nil
+		insert.Op = "insert"
+		insert.Key = newKey
+		insert.Old = nil
 		return []*change{c, &insert}
 	}
-	if c.Key = newKey; newKey == nil {
+	c.Key = newKey
+	if newKey == nil {
 		c.Key = oldKey
 	}
 	return []*change{c}
@@ -103,7 +110,8 @@ func (r *relation) row(c *change, tuple []cell) row {
 	if tuple == nil {
 		return nil
 	}
-	values, room := row{}, maxRow
+	values := row{}
+	room := maxRow
 	for i, cell := range tuple {
 		name := r.columns[i].name
 		var encoded json.RawMessage
@@ -113,7 +121,8 @@ func (r *relation) row(c *change, tuple []cell) row {
 		shortKey := len(cell.data) <= maxShort && slices.Contains(r.key, name)
 		fits := len(encoded) <= room || shortKey
 		if cell.kind == null || cell.kind == present && fits {
-			values[name], room = encoded, room-len(encoded)
+			values[name] = encoded
+			room = room - len(encoded)
 		} else if !slices.Contains(c.Omitted, name) {
 			c.Omitted = append(c.Omitted, name)
 		}
@@ -166,7 +175,8 @@ func text(v any) string {
 // of a table without a primary key are in one order. The ID includes the time, because a restored
 // database uses the same positions again.
 func (c *change) message(at position, n int) *eventspb.Message {
-	c.LSN, c.Time = at.Commit.String(), time.UnixMicro(at.Micros).UTC()
+	c.LSN = at.Commit.String()
+	c.Time = time.UnixMicro(at.Micros).UTC()
 	name := c.Schema + "." + c.Table
 	key := name + "/" + text(c.Key)
 	if len(key) > maxKey {

@@ -77,7 +77,8 @@ func (c *checkpoint) pack() (changed bool) {
 	w, _ := flate.NewWriter(&b, flate.DefaultCompression) // neither the level nor the buffer can fail
 	_, _ = w.Write([]byte(plain))
 	_ = w.Close()
-	c.plain, c.packed = plain, b.Bytes()
+	c.plain = plain
+	c.packed = b.Bytes()
 	return true
 }
 

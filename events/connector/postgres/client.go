@@ -64,7 +64,11 @@ func open(s *connector.Server) (connector.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	config.User, config.Password, config.Database, config.DialFunc, config.Fallbacks = s.User, s.Password, s.Path, s.Dial, nil
+	config.User = s.User
+	config.Password = s.Password
+	config.Database = s.Path
+	config.DialFunc = s.Dial
+	config.Fallbacks = nil
 	config.LookupFunc = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil } // Dial checks the name
 	config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
 	config.RuntimeParams = map[string]string{
@@ -95,7 +99,10 @@ func open(s *connector.Server) (connector.Client, error) {
 		config.Fallbacks = append(config.Fallbacks, next)
 	}
 	first := config.Fallbacks[0]
-	config.Host, config.Port, config.TLSConfig, config.Fallbacks = first.Host, first.Port, first.TLSConfig, config.Fallbacks[1:]
+	config.Host = first.Host
+	config.Port = first.Port
+	config.TLSConfig = first.TLSConfig
+	config.Fallbacks = config.Fallbacks[1:]
 	return client{config}, nil
 }
 

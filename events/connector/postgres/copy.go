@@ -191,7 +191,8 @@ func (r *copier) receive(ctx context.Context, m *record) error {
 	reached := m.kind == begin && m.lsn >= r.Last.Commit
 	passed := m.kind == keepalive && m.lsn > r.Last.Commit
 	if r.replaying && (reached || passed) {
-		if r.replaying = false; m.lsn != r.Last.Commit || m.micros != r.Last.Micros {
+		r.replaying = false
+		if m.lsn != r.Last.Commit || m.micros != r.Last.Micros {
 			if err := r.rewind(ctx); err != nil {
 				return err
 			}
@@ -200,9 +201,11 @@ func (r *copier) receive(ctx context.Context, m *record) error {
 	}
 	switch {
 	case m.kind == begin:
-		r.tx, r.at = m, position{Commit: m.lsn, Micros: m.micros}
+		r.tx = m
+		r.at = position{Commit: m.lsn, Micros: m.micros}
 	case m.kind == commit || m.kind == keepalive && r.tx == nil:
-		if r.tx = nil; !r.replaying {
+		r.tx = nil
+		if !r.replaying {
 			r.read = max(r.read, m.lsn)
 		}
 	case m.kind == keepalive:
@@ -210,7 +213,8 @@ func (r *copier) receive(ctx context.Context, m *record) error {
 		return errMalformed
 	case m.kind == described:
 		old := r.relations[m.tables[0]]
-		r.relations[m.tables[0]], m.relation.repeated = m.relation, old != nil && slices.Equal(old.columns, m.relation.columns)
+		r.relations[m.tables[0]] = m.relation
+		m.relation.repeated = old != nil && slices.Equal(old.columns, m.relation.columns)
 		if r.tx.lsn >= r.looked {
 			return r.watch(ctx)
 		}
@@ -227,27 +231,33 @@ func (r *copier) receive(ctx context.Context, m *record) error {
 // add makes the events for an operation on a table pending, unless they are already stored. They share
 // a position, so that it does not depend on the table's key.
 func (r *copier) add(ctx context.Context, id uint32, m *record) error {
-	rel, t := r.relations[id], cmp.Or(r.tables[id], &table{})
+	rel := r.relations[id]
+	t := cmp.Or(r.tables[id], &table{})
 	if rel == nil || m.before != nil && len(m.before) != len(rel.columns) || m.after != nil && len(m.after) != len(rel.columns) {
 		return errMalformed
 	}
 	defer func() { rel.repeated = false }()
-	if r.at.Event++; !r.at.after(r.Last) {
+	r.at.Event++
+	if !r.at.after(r.Last) {
 		return nil
 	}
-	form, eras := t.KeyForm, len(t.Keys)+len(t.Generated)
+	form := t.KeyForm
+	eras := len(t.Keys) + len(t.Generated)
 	barrier := t.complete(rel, r.tx) || m.kind == emptied
 	if t.Files != nil { // the server has looked at the parent's replica identity, but the partition's counts
-		m.keyOnly, t.Emptied = t.Partial, t.Emptied || m.kind == emptied
+		m.keyOnly = t.Partial
+		t.Emptied = t.Emptied || m.kind == emptied
 	}
 	keysChanged := form != t.KeyForm || eras != len(t.Keys)+len(t.Generated)
 	r.repack = r.repack || barrier || keysChanged
 	for i, c := range rel.changes(m) {
 		event := c.message(r.at, i)
 		event.Barrier = barrier
-		r.pending, r.size = append(r.pending, event), r.size+max(connector.CommitSize(r.feed, event), len(event.GetBody()))
+		r.pending = append(r.pending, event)
+		r.size = r.size + max(connector.CommitSize(r.feed, event), len(event.GetBody()))
 	}
-	if r.Last = r.at; r.size >= connector.MaxCommit/2 { // the next operation may be two events
+	r.Last = r.at
+	if r.size >= connector.MaxCommit/2 { // the next operation may be two events
 		return r.commit(ctx)
 	}
 	return nil
@@ -256,13 +266,15 @@ func (r *copier) add(ctx context.Context, id uint32, m *record) error {
 // commit makes the checkpoint and the pending events durable, and then confirms them. After an unknown
 // outcome, the next copier finds out from the checkpoint.
 func (r *copier) commit(ctx context.Context) (err error) {
-	if r.Read = max(r.Read, r.read); r.repack {
+	r.Read = max(r.Read, r.read)
+	if r.repack {
 		r.pack()
 	}
 	if r.revision, err = r.sink.Commit(ctx, connector.Checkpoint{Value: r.encode(), Revision: r.revision}, r.pending...); err != nil {
 		return fmt.Errorf("store changes: %w", err)
 	}
-	if r.pending, r.size, r.repack = nil, 0, false; r.stream != nil {
+	r.pending, r.size, r.repack = nil, 0, false
+	if r.stream != nil {
 		r.stream.confirmed.Store(uint64(r.read))
 	}
 	return nil

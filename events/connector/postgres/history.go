@@ -26,7 +26,8 @@ func (h *history) note(e era, before, seen lsn) {
 	if len(*h) == 0 {
 		*h = history{{Names: e.Names, Numbers: e.Numbers}}
 	} else if last := (*h)[len(*h)-1]; !slices.Equal(last.Names, e.Names) {
-		if e.Before, e.Seen = before, seen; e.Numbers != nil && slices.Equal(last.Numbers, e.Numbers) {
+		e.Before, e.Seen = before, seen
+		if e.Numbers != nil && slices.Equal(last.Numbers, e.Numbers) {
 			e.Xid = 0 // the log shows a rename
 		}
 		*h = append(*h, e)

@@ -36,7 +36,8 @@ func (r *copier) watch(ctx context.Context) error {
 			failed = fmt.Errorf("%s: %w", statement, explain(err))
 		}
 	}
-	if r.sink.Report("publication", failed); len(repairs) > 0 {
+	r.sink.Report("publication", failed)
+	if len(repairs) > 0 {
 		_, err = r.observe(ctx)
 	}
 	return err
@@ -45,7 +46,8 @@ func (r *copier) watch(ctx context.Context) error {
 // repairs returns the statements that the publication needs, which is normally none. Each locks at
 // most one table, and not against reads or row writes.
 func (r *copier) repairs(c *catalog) (statements []string) {
-	name, options := r.feed.Group, "publish = 'insert, update, delete, truncate', publish_via_partition_root = true"
+	name := r.feed.Group
+	options := "publish = 'insert, update, delete, truncate', publish_via_partition_root = true"
 	if c.Version >= 180000 { // otherwise updates fail
 		options += ", publish_generated_columns = stored"
 	}
@@ -60,7 +62,8 @@ func (r *copier) repairs(c *catalog) (statements []string) {
 		// A renamed table stays until another takes its name.
 		wanted := m.Source != "" || slices.Contains(c.missing, r.tables[m.ID].Source)
 		if f.harmed() { // a migration may be about to set the replica identity of its new partition
-			if harmed[m.ID] = r.harmed[m.ID]; harmed[m.ID].IsZero() {
+			harmed[m.ID] = r.harmed[m.ID]
+			if harmed[m.ID].IsZero() {
 				harmed[m.ID] = time.Now()
 			}
 			inGrace := len(f) > 1 && time.Since(harmed[m.ID]) < watchInterval
@@ -89,13 +92,17 @@ func (r *copier) observe(ctx context.Context) (*catalog, error) {
 		if r.Publication != "" {
 			missed = append(missed, "publication "+r.feed.Group+" was altered or dropped")
 		}
-		if r.Publication = ""; c.Intact {
-			r.Publication, r.Published = c.Publication, c.At
+		r.Publication = ""
+		if c.Intact {
+			r.Publication = c.Publication
+			r.Published = c.At
 		}
 	}
-	altered, found := len(missed) > 0, map[uint32]family{}
+	altered := len(missed) > 0
+	found := map[uint32]family{}
 	for _, f := range c.families {
-		if found[f[0].ID] = f; r.tables[f[0].ID] == nil {
+		found[f[0].ID] = f
+		if r.tables[f[0].ID] == nil {
 			r.tables[f[0].ID] = &table{Late: slices.Contains(r.Sources, f[0].Source)}
 		}
 	}
@@ -107,7 +114,8 @@ func (r *copier) observe(ctx context.Context) (*catalog, error) {
 			delete(r.tables, id)
 		}
 	}
-	if slices.Sort(missed); len(missed) > 0 && r.Read != 0 {
+	slices.Sort(missed)
+	if len(missed) > 0 && r.Read != 0 {
 		err = r.incident(ctx, strings.Join(missed[:min(len(missed), 5)], ", and "))
 	}
 	if r.Sources, r.looked = r.feed.Source.GetTables(), c.At; err == nil && (r.pack() || before != text(&r.checkpoint)) {
@@ -123,13 +131,15 @@ func (r *copier) compare(ctx context.Context, t *table, f family, now lsn) (miss
 		if t.Entry != 0 {
 			missed = "table %s was dropped or has left the publication"
 		}
-		if t.Entry = 0; t.Gone == 0 {
+		t.Entry = 0
+		if t.Gone == 0 {
 			t.Gone = now
 		}
 		return missed
 	}
 	m := f[0]
-	if t.Name, t.Gone = m.Name, 0; m.Source != "" {
+	t.Name, t.Gone = m.Name, 0
+	if m.Source != "" {
 		t.Source = m.Source
 	}
 	if n := len(t.Generated); n > 0 && len(m.Generated.Names) < len(t.Generated[n-1].Names) {
@@ -145,7 +155,8 @@ func (r *copier) compare(ctx context.Context, t *table, f family, now lsn) (miss
 	} else if t.Late && m.Entry != 0 && !r.session.untouched(ctx, f) {
 		missed = "table %s was written before Covey could publish it"
 	}
-	t.Entry, t.Late = m.Entry, t.Late && m.Entry == 0
+	t.Late = t.Late && m.Entry == 0
+	t.Entry = m.Entry
 	return missed
 }
 
@@ -155,15 +166,19 @@ func (t *table) refiled(f family, read lsn) (unexplained bool) {
 	files := map[uint32]uint32{}
 	t.Partial = false
 	for _, m := range f {
-		files[m.ID], t.Partial = m.File, t.Partial || m.Kind == "r" && !m.Full
+		files[m.ID] = m.File
+		t.Partial = t.Partial || m.Kind == "r" && !m.Full
 	}
 	for id, file := range t.Files {
 		if files[id] != file {
 			t.Refiled = f[0].Seen
 		}
 	}
-	if t.Files = files; t.Refiled != 0 && read >= t.Refiled {
-		unexplained, t.Refiled, t.Emptied = !t.Emptied, 0, false
+	t.Files = files
+	if t.Refiled != 0 && read >= t.Refiled {
+		unexplained = !t.Emptied
+		t.Refiled = 0
+		t.Emptied = false
 	}
 	return unexplained
 }

@@ -18,7 +18,9 @@ type session struct{ *pgconn.PgConn }
 func (c client) connect(ctx context.Context, replication bool) (session, error) {
 	config := c.config.Copy()
 	if replication { // a new slot waits for open transactions, which blocks nothing; for the encoding, see charset
-		config.RuntimeParams["replication"], config.RuntimeParams["lock_timeout"], config.RuntimeParams["client_encoding"] = "database", "0", "SQL_ASCII"
+		config.RuntimeParams["replication"] = "database"
+		config.RuntimeParams["lock_timeout"] = "0"
+		config.RuntimeParams["client_encoding"] = "SQL_ASCII"
 	}
 	ctx, cancel := context.WithTimeout(ctx, silence)
 	defer cancel()

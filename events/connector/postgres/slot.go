@@ -78,7 +78,9 @@ func (r *copier) prepare(ctx context.Context, s session) error {
 		state.confirmed = parseLSN(created[1])
 	}
 	// A slot is normally somewhat behind, and sends the last transaction again.
-	r.System, r.read, r.replaying = server[0], state.confirmed, max(state.confirmed, r.Skip) <= r.Last.Commit
+	r.System = server[0]
+	r.read = state.confirmed
+	r.replaying = max(state.confirmed, r.Skip) <= r.Last.Commit
 	return r.commit(ctx)
 }
 

@@ -84,7 +84,8 @@ func (s session) replicate(ctx context.Context, slot string, from lsn, text char
 	if err := s.SyncConn(ctx); err != nil {
 		return err
 	}
-	conn, st := s.Conn(), &stream{records: make(chan *record)}
+	conn := s.Conn()
+	st := &stream{records: make(chan *record)}
 	send := func(m pgproto3.FrontendMessage) {
 		data, _ := m.Encode(nil) // it is small
 		_ = conn.SetWriteDeadline(time.Now().Add(silence))
@@ -111,7 +112,8 @@ func (s session) replicate(ctx context.Context, slot string, from lsn, text char
 			case <-stop:
 				stopped = true
 			}
-			status, at := []byte{'r'}, st.confirmed.Load()
+			status := []byte{'r'}
+			at := st.confirmed.Load()
 			for _, n := range []uint64{at, at, at, uint64(time.Now().UnixMicro() - epoch)} {
 				status = binary.BigEndian.AppendUint64(status, n)
 			}
@@ -150,7 +152,8 @@ type decoder struct {
 // next reads one message. It returns nil for those that do not matter.
 func (d *decoder) next() (m *record) {
 	d.left = 5
-	kind, length := d.number(1), int(d.number(4))
+	kind := d.number(1)
+	length := int(d.number(4))
 	d.left = length - 4
 	switch kind {
 	case 'd':
@@ -179,12 +182,15 @@ func (d *decoder) record() *record {
 	m := &record{kind: byte(d.number(1))}
 	switch m.kind {
 	case begin:
-		m.lsn, m.micros, m.xid = lsn(d.number(8)), int64(d.number(8))+epoch, uint32(d.number(4))
+		m.lsn = lsn(d.number(8))
+		m.micros = int64(d.number(8)) + epoch
+		m.xid = uint32(d.number(4))
 	case commit:
 		d.skip(9) // flags, and the start of the commit record
 		m.lsn = lsn(d.number(8))
 	case described:
-		m.tables, m.relation = []uint32{uint32(d.number(4))}, &relation{schema: d.name(), name: d.name()}
+		m.tables = []uint32{uint32(d.number(4))}
+		m.relation = &relation{schema: d.name(), name: d.name()}
 		d.skip(1) // the replica identity
 		for n := d.number(2); n > 0 && d.err == nil; n-- {
 			d.skip(1) // whether the column belongs to it
@@ -196,7 +202,8 @@ func (d *decoder) record() *record {
 			if which := d.number(1); which == 'N' {
 				m.after = d.tuple()
 			} else {
-				m.before, m.keyOnly = d.tuple(), which == 'K'
+				m.before = d.tuple()
+				m.keyOnly = which == 'K'
 			}
 		}
 	case emptied:
@@ -215,13 +222,16 @@ func (d *decoder) record() *record {
 func (d *decoder) tuple() []cell {
 	n := d.number(2)
 	d.require(n <= 1664) // the server's own limit
-	cells, room := make([]cell, min(n, 1664)), 2*maxRow
+	cells := make([]cell, min(n, 1664))
+	room := 2 * maxRow
 	for i := range cells {
-		if cells[i].kind = byte(d.number(1)); cells[i].kind != present {
+		cells[i].kind = byte(d.number(1))
+		if cells[i].kind != present {
 			continue
 		}
 		if size := int(d.number(4)); size <= max(min(room, maxRow), maxShort) {
-			cells[i].data, room = d.text.decode(d.bytes(size)), room-size
+			cells[i].data = d.text.decode(d.bytes(size))
+			room = room - size
 		} else {
 			cells[i].kind = 0
 			d.skip(size)

@@ -45,7 +45,8 @@ func (t *term) constantBytes() (size int) {
 		return t.constant.Size()
 	}
 	for _, operand := range t.operands {
-		if size += operand.constantBytes(); size > maxOperandBytes {
+		size += operand.constantBytes()
+		if size > maxOperandBytes {
 			break // measuring takes time too
 		}
 	}

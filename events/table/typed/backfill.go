@@ -79,7 +79,8 @@ func (b *Backfiller) Run(ctx context.Context) {
 	var checkedAt time.Time
 	for ctx.Err() == nil {
 		if time.Since(checkedAt) > recheckInterval {
-			seen, checkedAt = nil, time.Now()
+			seen = nil
+			checkedAt = time.Now()
 		}
 		view := b.store.control.View()
 		due := changedTables(seen, view)

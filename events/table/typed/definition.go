@@ -193,9 +193,11 @@ func ParseKey(texts []string) (Key, error) {
 }
 
 func parseKeyAttribute(text string) (KeyAttribute, error) {
-	name, typeName := text, "string"
+	name := text
+	typeName := "string"
 	if colon := strings.LastIndexByte(text, ':'); colon >= 0 {
-		name, typeName = text[:colon], text[colon+1:]
+		name = text[:colon]
+		typeName = text[colon+1:]
 	}
 	if name == "" || len(name) > MaxName {
 		return KeyAttribute{}, fmt.Errorf("an attribute's name must have 1 to %d bytes", MaxName)

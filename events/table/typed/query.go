@@ -56,7 +56,8 @@ type Page struct {
 // Query reads one page. It sees every write that was acknowledged before the call, also in an index. A page
 // of over 1,000 items or near its size limit takes several reads, between which other writes may happen.
 func (s *Store) Query(ctx context.Context, t *Table, q Query) (Page, error) {
-	giveUp, pause := time.Now().Add(buildPatience), backoff.New(10*time.Millisecond, 200*time.Millisecond)
+	giveUp := time.Now().Add(buildPatience)
+	pause := backoff.New(10*time.Millisecond, 200*time.Millisecond)
 	for range maxAttempts {
 		if q.Index != "" && t.Index(q.Index) == nil {
 			return Page{}, attribute.Errorf("The table does not have the specified index: %.255s", q.Index)
@@ -84,7 +85,8 @@ func (s *Store) readPage(ctx context.Context, t *Table, q Query) (Page, error) {
 		return Page{}, err
 	}
 	var page Page
-	hold, read := budget.From(ctx), 0
+	hold := budget.From(ctx)
+	read := 0
 	for {
 		req.Max = page.wanted(q.Limit)
 		res, err := s.items.Range(ctx, req)
@@ -94,7 +96,8 @@ func (s *Store) readPage(ctx context.Context, t *Table, q Query) (Page, error) {
 		if req.GetWitness() != "" && res.GetWitnessRevision() != t.revision {
 			return Page{}, errConflict
 		}
-		reserved, kept := hold.Bytes(), page.Bytes
+		reserved := hold.Bytes()
+		kept := page.Bytes
 		items, err := decodeAll(ctx, res.GetItems())
 		if err != nil {
 			return Page{}, err
@@ -170,7 +173,8 @@ func (t *Table) position(index string, item attribute.Item) attribute.Item {
 // rangeOf translates a query, whose index must exist, to stored keys.
 func (t *Table) rangeOf(q Query) (*eventspb.RangeRequest, error) {
 	req := &eventspb.RangeRequest{Keyspace: t.keyspace, Prefix: itemPrefix, Reverse: q.Reverse}
-	key, storedKey := t.Key, t.Key.itemKey
+	key := t.Key
+	storedKey := t.Key.itemKey
 	if q.Index != "" {
 		index := t.entries[slices.IndexFunc(t.entries, func(e indexEntries) bool { return e.name == q.Index })]
 		key = index.key
@@ -187,9 +191,11 @@ func (t *Table) rangeOf(q Query) (*eventspb.RangeRequest, error) {
 		}
 	}
 	req.Prefix = selected.prefix
-	req.After, req.Until = selected.low, selected.high
+	req.After = selected.low
+	req.Until = selected.high
 	if q.Reverse {
-		req.After, req.Until = selected.high, selected.low
+		req.After = selected.high
+		req.Until = selected.low
 	}
 	if q.After == nil {
 		return req, nil

@@ -50,7 +50,8 @@ func (k Key) span(prefix string, tests expression.KeyCondition) (span, error) {
 	after := s.prefix + attribute.SortKey(sort.Values[len(sort.Values)-1]) + afterAll
 	switch sort.Operator {
 	case expression.Equal, expression.Between:
-		s.low, s.high = before, after
+		s.low = before
+		s.high = after
 	case expression.Less:
 		s.high = before
 	case expression.LessOrEqual:

@@ -61,7 +61,8 @@ func (s *Store) Write(ctx context.Context, token Token, writes ...Write) ([]Resu
 	defer unlock()
 
 	writes = slices.Clone(writes)
-	hold, pause := budget.From(ctx), backoff.New(minBackoff, maxBackoff)
+	hold := budget.From(ctx)
+	pause := backoff.New(minBackoff, maxBackoff)
 	reserved := hold.Bytes()
 	for range maxAttempts {
 		results, err := s.attempt(ctx, token, writes)
@@ -184,7 +185,8 @@ func tokenName(token Token, writes []Write) *eventspb.ItemName {
 
 // transaction returns what stores the results, on condition that nothing that they rely on has changed.
 func (s *Store) transaction(token Token, writes []Write, stored []*eventspb.Item, results []Result) *eventspb.Txn {
-	txn, now := &eventspb.Txn{}, s.now()
+	txn := &eventspb.Txn{}
+	now := s.now()
 	var tables []*Table
 	for _, w := range writes {
 		if !slices.Contains(tables, w.Table) {

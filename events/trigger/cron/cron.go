@@ -85,7 +85,9 @@ func (c *cron) nextDate(wall time.Time) time.Time {
 	y, m, d := wall.Date()
 	for y <= lastYear {
 		if y < firstYear || !has(c.years[(y-firstYear)/64], (y-firstYear)%64) {
-			y, m, d = max(y+1, firstYear), time.January, 1
+			y = max(y+1, firstYear)
+			m = time.January
+			d = 1
 			continue
 		}
 		if has(c.months, int(m)) {
@@ -96,8 +98,10 @@ func (c *cron) nextDate(wall time.Time) time.Time {
 				}
 			}
 		}
-		if m, d = m+1, 1; m > time.December {
-			y, m = y+1, time.January
+		m, d = m+1, 1
+		if m > time.December {
+			y = y + 1
+			m = time.January
 		}
 	}
 	return time.Time{}
@@ -106,7 +110,8 @@ func (c *cron) nextDate(wall time.Time) time.Time {
 func monthLength(y int, m time.Month) int { return time.Date(y, m+1, 0, 0, 0, 0, 0, time.UTC).Day() }
 
 func (c *cron) matchDay(d, length, weekday int) bool {
-	day, ofWeek := c.days.match(d, length, weekday), c.weekdays.match(d, length, weekday)
+	day := c.days.match(d, length, weekday)
+	ofWeek := c.weekdays.match(d, length, weekday)
 	if c.eitherDay {
 		return day || ofWeek
 	}

@@ -196,12 +196,16 @@ func (e *entry) update(t *clusterpb.Trigger) error {
 	s := t.GetSchedule()
 	plan, err := Parse(s.GetExpression(), s.GetZone())
 	if err != nil {
-		e.trigger, e.schedule = t, nil
+		e.trigger = t
+		e.schedule = nil
 		return err
 	}
 	e.resumed = e.resumed || e.paused
-	e.trigger, e.schedule, e.paused = t, plan, t.GetPaused()
-	e.last, e.due = time.Time{}, time.Time{}
+	e.trigger = t
+	e.schedule = plan
+	e.paused = t.GetPaused()
+	e.last = time.Time{}
+	e.due = time.Time{}
 	return nil
 }
 
@@ -224,12 +228,14 @@ func LastRun(ctx context.Context, get func(ctx context.Context, keyspace, key st
 // load reads the last recorded run. If that lies in the future, either it or the clock is
 // wrong. load then rewinds the schedule to now, so that it keeps running.
 func (e *entry) load(ctx context.Context, broker Broker, now time.Time) error {
-	app, name := e.trigger.GetApp(), e.trigger.GetName()
+	app := e.trigger.GetApp()
+	name := e.trigger.GetName()
 	item, err := broker.Get(ctx, e.keyspace(), name)
 	if err != nil {
 		return fmt.Errorf("read the last run of %s/%s: %w", app, name, err)
 	}
-	if e.restore(item, now); e.last.Sub(now) <= maxSetback {
+	e.restore(item, now)
+	if e.last.Sub(now) <= maxSetback {
 		return nil
 	}
 	e.rewoundFrom[0] = e.last.UnixMilli() // replaces the earliest
@@ -309,7 +315,8 @@ func (e *entry) fire(ctx context.Context, t *Runner, now time.Time) error {
 		e.due = now.Add(24 * time.Hour) // no further runs
 		return nil
 	}
-	if e.due = e.fireTime(next); e.due.After(now) {
+	e.due = e.fireTime(next)
+	if e.due.After(now) {
 		return nil
 	}
 	// Every run up to this time is due, regardless of its jitter.

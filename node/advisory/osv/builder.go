@@ -38,12 +38,15 @@ type draft struct {
 // Add reads a zip of OSV records, and calls progress for each file. If any record is damaged,
 // it adds none.
 func (b *Builder) Add(ctx context.Context, zr *zip.Reader, progress func()) error {
-	drafts, mentions, total := map[sbom.Ecosystem]*draft{}, map[sbom.Ecosystem]int{}, 0
+	drafts := map[sbom.Ecosystem]*draft{}
+	mentions := map[sbom.Ecosystem]int{}
+	total := 0
 	for _, e := range sbom.Ecosystems() {
 		drafts[e] = &draft{Info: Info{Ecosystem: e}, order: newOrder(e)}
 	}
 	for _, f := range zr.File {
-		if progress(); path.Ext(f.Name) != ".json" || path.Base(f.Name)[0] == '.' {
+		progress()
+		if path.Ext(f.Name) != ".json" || path.Base(f.Name)[0] == '.' {
 			continue
 		}
 		r, err := readRecord(f)
@@ -80,7 +83,8 @@ func (b *Builder) Add(ctx context.Context, zr *zip.Reader, progress func()) erro
 		b.drafts = map[sbom.Ecosystem][]*draft{}
 	}
 	for e, d := range drafts {
-		d.Records, b.drafts[e] = mentions[e], append(b.drafts[e], d)
+		b.drafts[e] = append(b.drafts[e], d)
+		d.Records = mentions[e]
 	}
 	return nil
 }
@@ -128,7 +132,8 @@ func (b *Builder) Ecosystems() []sbom.Ecosystem { return slices.Sorted(maps.Keys
 // Index returns an ecosystem's index. The same records always give the same bytes.
 func (b *Builder) Index(e sbom.Ecosystem) ([]byte, error) {
 	var out bytes.Buffer
-	zw, info := zip.NewWriter(&out), Info{Format: format, Ecosystem: e}
+	zw := zip.NewWriter(&out)
+	info := Info{Format: format, Ecosystem: e}
 	for i := range buckets {
 		var lines [][]byte
 		for _, d := range b.drafts[e] {
@@ -144,7 +149,8 @@ func (b *Builder) Index(e sbom.Ecosystem) ([]byte, error) {
 		}
 	}
 	for _, d := range b.drafts[e] {
-		if info.Records += d.Records; d.Newest.After(info.Newest) {
+		info.Records += d.Records
+		if d.Newest.After(info.Newest) {
 			info.Newest = d.Newest
 		}
 	}

@@ -171,7 +171,8 @@ func groupAliases(entries []*entry) (groups [][]*entry) {
 	})
 	groupOf := map[string]int{}
 	for _, e := range entries {
-		names, i := append([]string{e.ID}, e.Aliases...), len(groups)
+		names := append([]string{e.ID}, e.Aliases...)
+		i := len(groups)
 		for _, name := range names {
 			if known, ok := groupOf[name]; ok {
 				i = min(i, known)
@@ -194,12 +195,14 @@ func (x *Index) match(group []*entry, p sbom.Package) (m Match, ok bool) {
 	for _, e := range group {
 		guessed := p.Ecosystem == sbom.Maven && !strings.Contains(p.Name, ":")
 		mavenGroup, _, _ := strings.Cut(e.Name, ":")
-		otherVendor, otherName := guessed && !strings.Contains(mavenGroup, p.Vendor), !guessed && e.Name != p.Name
+		otherVendor := guessed && !strings.Contains(mavenGroup, p.Vendor)
+		otherName := !guessed && e.Name != p.Name
 		if otherVendor || otherName {
 			continue
 		}
 		if hit, sure, fixed := x.order.affects(e, p.Version); hit {
-			ok, certain = true, certain || sure && !guessed
+			ok = true
+			certain = certain || sure && !guessed
 			if x.order.compare(fixed, m.Fixed) > 0 {
 				m.Fixed = fixed
 			}
@@ -209,7 +212,12 @@ func (x *Index) match(group []*entry, p sbom.Package) (m Match, ok bool) {
 		return m, false
 	}
 	first := group[0]
-	m.Package, m.ID, m.Summary, m.Severity, m.Score, m.Uncertain = p, first.ID, first.Summary, first.Severity, first.Score, !certain
+	m.Package = p
+	m.ID = first.ID
+	m.Summary = first.Summary
+	m.Severity = first.Severity
+	m.Score = first.Score
+	m.Uncertain = !certain
 	for _, e := range group {
 		m.Aliases = append(append(m.Aliases, e.ID), e.Aliases...)
 	}

@@ -181,7 +181,8 @@ func (o *order) spans(events []event, listed bool) (all []span) {
 		case ends && i+1 < len(valid) && e.Fixed != "" && o.compare(e.Fixed, valid[i+1].Introduced) == 0:
 			valid[i+1] = e // introduced and fixed in the same version
 		case !ends && !open:
-			all, open = append(all, span{From: e.Introduced}), true
+			all = append(all, span{From: e.Introduced})
+			open = true
 		}
 	}
 	return all

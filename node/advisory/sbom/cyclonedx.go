@@ -8,7 +8,8 @@ import (
 
 // PURL returns the package URL. A jar without a group has the type "generic".
 func (p Package) PURL() string {
-	kind, name := strings.ToLower(string(p.Ecosystem)), p.Name
+	kind := strings.ToLower(string(p.Ecosystem))
+	name := p.Name
 	switch {
 	case p.Ecosystem == Go:
 		kind = "golang"
@@ -40,7 +41,8 @@ func (inv *Inventory) CycloneDX(name, version string, created time.Time) any {
 	for i, p := range inv.Packages {
 		c := component{Type: "library", Name: p.Name, Version: p.Version, PURL: p.PURL()}
 		if group, artifact, ok := strings.Cut(p.Name, ":"); ok {
-			c.Group, c.Name = group, artifact
+			c.Group = group
+			c.Name = artifact
 		}
 		if p.Path != "" {
 			c.Properties = append(c.Properties, property{"covey:path", p.Path})

@@ -100,7 +100,8 @@ func (t *tree) apply(layer io.Reader) error {
 			if err != nil {
 				return err
 			}
-			if t.files.DeletePrefix([]byte(name + "/")); len(packages) > 0 {
+			t.files.DeletePrefix([]byte(name + "/"))
+			if len(packages) > 0 {
 				own[name] = packages
 			}
 		}
@@ -112,7 +113,8 @@ func (t *tree) packages(h *tar.Header, name string, content io.Reader, own map[s
 	switch h.Typeflag {
 	case tar.TypeLink: // pnpm and uv link to their caches
 		target := path.Clean("/" + h.Linkname)
-		if packages = own[target]; packages == nil {
+		packages = own[target]
+		if packages == nil {
 			lower, _ := t.files.Get([]byte(target + "/"))
 			packages, _ = lower.([]Package)
 		}
@@ -132,7 +134,8 @@ func (t *tree) packages(h *tar.Header, name string, content io.Reader, own map[s
 			packages = append(packages, p)
 		}
 	}
-	if t.count += len(packages); t.count > maxImagePackages || len(packages) > 0 && len(name) > maxImagePath {
+	t.count += len(packages)
+	if t.count > maxImagePackages || len(packages) > 0 && len(name) > maxImagePath {
 		return nil, fmt.Errorf("%w: it has too many packages, or too long a path", errLimit)
 	}
 	return packages, err

@@ -88,7 +88,8 @@ func (r *reader) lockFile(content io.Reader, at string) error {
 // of its parts.
 func (r *reader) pomProperties(content io.Reader, at string) error {
 	text, err := head(content, 32<<10)
-	group, artifact := field(text, "groupId="), field(text, "artifactId=")
+	group := field(text, "groupId=")
+	artifact := field(text, "artifactId=")
 	if err != nil || group == "" || artifact == "" {
 		return err
 	}

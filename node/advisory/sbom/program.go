@@ -39,10 +39,12 @@ func (r *reader) program(content io.Reader, at string) error {
 		r.window = bufio.NewReaderSize(nil, 4*maxModules)
 	}
 	r.window.Reset(content)
-	stdlib, isGo := Package{Ecosystem: Go, Name: "stdlib"}, false
+	stdlib := Package{Ecosystem: Go, Name: "stdlib"}
+	isGo := false
 	for last := false; !last; {
 		window, err := r.window.Peek(r.window.Size())
-		if last = errors.Is(err, io.EOF); err != nil && !last {
+		last = errors.Is(err, io.EOF)
+		if err != nil && !last {
 			return err
 		}
 		// Windows overlap, so each list is whole in at least one.
@@ -58,7 +60,8 @@ func (r *reader) program(content io.Reader, at string) error {
 		for _, marker := range []string{versionInELF, versionInWasm} {
 			for rest := range after(window, marker) {
 				if m := goVersion.FindSubmatch(rest[:min(len(rest), 48)]); m != nil && (len(rest) >= 48 || last) {
-					isGo, stdlib.Version = true, "v"+string(m[1])+cmp.Or(string(m[2]), ".0")
+					isGo = true
+					stdlib.Version = "v" + string(m[1]) + cmp.Or(string(m[2]), ".0")
 					if len(m[3]) > 0 {
 						stdlib.Version += "-" + string(m[3]) + "." + string(m[4])
 					}
@@ -79,7 +82,8 @@ func after(window []byte, marker string) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		for range 4 {
 			var found bool
-			if _, window, found = bytes.Cut(window, []byte(marker)); !found || !yield(window[:min(len(window), maxModules)]) {
+			_, window, found = bytes.Cut(window, []byte(marker))
+			if !found || !yield(window[:min(len(window), maxModules)]) {
 				return
 			}
 		}

@@ -127,7 +127,8 @@ func (inv *Inventory) Add(packages []Package) {
 	slices.SortStableFunc(all, order)
 	inv.Packages = slices.CompactFunc(all, func(a, b Package) bool { return order(a, b) == 0 })
 	if len(inv.Packages) > 2*maxPackages {
-		inv.Packages, inv.Incomplete = inv.Packages[:2*maxPackages], errLimit.Error()
+		inv.Packages = inv.Packages[:2*maxPackages]
+		inv.Incomplete = errLimit.Error()
 	}
 }
 
@@ -151,7 +152,9 @@ func newReader(ctx context.Context, scratch string, limit int64) *reader {
 
 // add records a package. Its texts end up on terminals, so they must be printable.
 func (r *reader) add(p Package, at string) error {
-	p.Name, p.Version, p.Vendor = clip(p.Name), clip(p.Version), clip(p.Vendor)
+	p.Name = clip(p.Name)
+	p.Version = clip(p.Version)
+	p.Vendor = clip(p.Vendor)
 	if _, ok := r.found[p]; ok || p.Name == "" {
 		return nil
 	}
@@ -185,7 +188,8 @@ func (r *reader) archive(code io.ReaderAt, size int64, at string, depth int) err
 	if r.entries > maxEntries {
 		return fmt.Errorf("%w: it has more than %d files", errLimit, maxEntries)
 	}
-	prefix, installed := strings.TrimPrefix(at+"!", "!"), false
+	prefix := strings.TrimPrefix(at+"!", "!")
+	installed := false
 	for _, f := range zr.File {
 		if !f.Mode().IsRegular() {
 			continue

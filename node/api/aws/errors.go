@@ -91,10 +91,12 @@ func (r *Request) Failure(err error) *Error {
 	if e, ok := errors.AsType[*sigv4.Error](err); ok {
 		return &Error{Code: code(string(e.Code), http.StatusForbidden), Message: e.Message}
 	}
-	f, c := rest.FailureOf(err), errUnavailable
+	f := rest.FailureOf(err)
+	c := errUnavailable
 	switch f.Code {
 	case wire.CodeUnauthenticated:
-		if c = errUnknownKey; errors.Is(err, auth.ErrExpiredKey) {
+		c = errUnknownKey
+		if errors.Is(err, auth.ErrExpiredKey) {
 			c = errExpiredKey
 		}
 	case wire.CodeDenied:
@@ -108,7 +110,8 @@ func (r *Request) Failure(err error) *Error {
 	case wire.CodeOverloaded:
 		c = errThrottled
 	case wire.CodeInternal:
-		if c = errInternal; r.HTTP.Context().Err() == nil {
+		c = errInternal
+		if r.HTTP.Context().Err() == nil {
 			r.Log.Error().Err(err).Str("operation", r.Operation).Msg("internal error")
 		}
 	}

@@ -16,7 +16,8 @@ var lambdaRoutes string
 // lambdaOperation returns the name of a request's operation, or "" if Lambda has none for it.
 func lambdaOperation(r *http.Request) (name string) {
 	segments := func(path string) []string { return strings.Split(strings.Trim(path, "/"), "/") }
-	requested, query := segments(r.URL.EscapedPath()), r.URL.Query()
+	requested := segments(r.URL.EscapedPath())
+	query := r.URL.Query()
 	for line := range strings.Lines(lambdaRoutes) {
 		route := strings.Fields(line)
 		path, parameter, _ := strings.Cut(route[2], "?")

@@ -52,7 +52,8 @@ func decodeForm(text string, into any) error {
 // find returns the parameter at a dotted path, or nil.
 func (f *form) find(path string) *form {
 	for part := range strings.SplitSeq(path, ".") {
-		if f = f.children[part]; f == nil {
+		f = f.children[part]
+		if f == nil {
 			break
 		}
 	}

@@ -78,7 +78,8 @@ func (r *Request) SourceByARN(kind state.SourceKind, prefix, text string) (state
 
 // ParseSource is like SourceByARN, but leaves it to the operation to authorize each item.
 func (r *Request) ParseSource(kind state.SourceKind, prefix, text string) (state.SourceKey, error) {
-	account, name := "", text
+	account := ""
+	name := text
 	if text == "" || strings.Contains(text, ":") {
 		var resource string
 		var isARN, found bool
@@ -99,9 +100,11 @@ func (r *Request) Attributes() map[string]string {
 
 // Attribute validates and converts a message attribute of SQS or SNS.
 func (r *Request) Attribute(name, dataType, text string, binary []byte) (events.Attribute, error) {
-	a, other := events.Attribute{Type: dataType, Value: text}, len(binary)
+	a := events.Attribute{Type: dataType, Value: text}
+	other := len(binary)
 	if a.Binary() {
-		a.Value, other = base64.StdEncoding.EncodeToString(binary), len(text)
+		a.Value = base64.StdEncoding.EncodeToString(binary)
+		other = len(text)
 	}
 	kind, _, _ := strings.Cut(dataType, ".")
 	isNumber := kind == "Number" && number.MatchString(text)

@@ -144,7 +144,8 @@ func NewServer(log zerolog.Logger, reg prometheus.Registerer, services ...*Servi
 func (s *Server) Mount(mux Mux, admit Admit) Mux {
 	for _, service := range s.Services {
 		mux[service.Name] = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-			r, p := &Request{HTTP: req, ID: rest.NewID(), service: service}, protocolOf(req)
+			r := &Request{HTTP: req, ID: rest.NewID(), service: service}
+			p := protocolOf(req)
 			r.Log = s.log.With().Str("invocation", r.ID).Logger()
 			status := http.StatusOK
 			if body, err := r.run(w, p, admit, s.Forward); errors.Is(err, errForwarded) {
@@ -214,8 +215,10 @@ func (r *Request) run(w http.ResponseWriter, p protocol, admit Admit, forward re
 // find returns the name of the requested operation. The protocol and the target's prefix
 // must match too, because several services can share a signing name.
 func (s *Service) find(p protocol, requested string) (string, error) {
-	name, ok := requested, p == query && s.Namespace != ""
-	isJSON, isCBOR := p == json10 || p == json11, p == cbor11 && s.CBOR
+	name := requested
+	ok := p == query && s.Namespace != ""
+	isJSON := p == json10 || p == json11
+	isCBOR := p == cbor11 && s.CBOR
 	if s.Target != "" && (isJSON || isCBOR) {
 		name, ok = strings.CutPrefix(requested, s.Target+".")
 	}
@@ -231,7 +234,8 @@ func (r *Request) countValues(p protocol, body []byte) (int, error) {
 	if p == query || p == cbor11 || most <= maxValues {
 		return min(most, maxValues), nil // their decoders have that limit
 	}
-	limit, tokens := cmp.Or(r.service.MaxValues, maxValues), jsontext.NewDecoder(bytes.NewBuffer(body))
+	limit := cmp.Or(r.service.MaxValues, maxValues)
+	tokens := jsontext.NewDecoder(bytes.NewBuffer(body))
 	for n := range limit {
 		if _, err := tokens.ReadToken(); err != nil {
 			return n, nil // the decoder reports a syntax error

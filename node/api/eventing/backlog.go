@@ -58,9 +58,11 @@ func (s *Messages) receive(c *rest.Request) error {
 	for _, w := range works {
 		held := map[string]bool{} // the keys whose later messages must wait too
 		for _, t := range w.Tasks {
-			release, key := &eventspb.Settle{Lease: t.GetLease(), Verdict: eventspb.Verdict_VERDICT_RELEASE}, t.GetMessage().GetKey()
+			release := &eventspb.Settle{Lease: t.GetLease(), Verdict: eventspb.Verdict_VERDICT_RELEASE}
+			key := t.GetMessage().GetKey()
 			if held[key] || t.GetMessage().GetBlobBytes() > room.all && len(out.Items) > 0 {
-				back, held[key] = append(back, release), key != ""
+				back = append(back, release)
+				held[key] = key != ""
 				continue
 			}
 			event, err := s.readEvent(ctx, t.GetMessage(), room)
@@ -68,8 +70,10 @@ func (s *Messages) receive(c *rest.Request) error {
 				back = append(back, &eventspb.Settle{Lease: t.GetLease(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: events.ReasonLost})
 				continue
 			} else if err != nil && !errors.Is(err, errdefs.ErrTooLarge) {
-				release.Reason, release.DelayMs = err.Error(), unreadableBackoff.Milliseconds()
-				back, held[key] = append(back, release), key != ""
+				release.Reason = err.Error()
+				release.DelayMs = unreadableBackoff.Milliseconds()
+				back = append(back, release)
+				held[key] = key != ""
 				continue
 			}
 			out.Items = append(out.Items, wire.Received{
@@ -189,7 +193,8 @@ func (s *Messages) backlogOf(c *rest.Request) (string, error) {
 	if s.Events == nil {
 		return "", rest.ErrNoEvents
 	}
-	kind, name := events.Kind(c.R.PathValue("waiting")), c.R.PathValue("queue")
+	kind := events.Kind(c.R.PathValue("waiting"))
+	name := c.R.PathValue("queue")
 	if !slices.Contains(queueKinds(), kind) {
 		return "", rest.NotFound("the kind of queue must be queue, trigger, async, send or run")
 	}
@@ -240,7 +245,8 @@ func (s *Messages) browse(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	out, room := wire.StoredEvents{Items: []wire.StoredEvent{}, More: page.GetMore()}, &pageBudget{each: maxListed, all: maxPage}
+	out := wire.StoredEvents{Items: []wire.StoredEvent{}, More: page.GetMore()}
+	room := &pageBudget{each: maxListed, all: maxPage}
 	for _, m := range page.GetMessages() {
 		out.Items = append(out.Items, s.storedOf(c.R.Context(), m, room))
 	}

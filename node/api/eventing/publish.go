@@ -238,7 +238,8 @@ func (s *Messages) readRecords(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	out, room := wire.StreamRecords{Items: []wire.StreamRecord{}, Next: page.GetNext()}, &pageBudget{each: maxListed, all: maxPage}
+	out := wire.StreamRecords{Items: []wire.StreamRecord{}, Next: page.GetNext()}
+	room := &pageBudget{each: maxListed, all: maxPage}
 	for _, r := range page.GetRecords() {
 		out.Items = append(out.Items, wire.StreamRecord{Position: r.GetPosition(), Event: s.eventOf(ctx, r.GetMessage(), room)})
 	}

@@ -167,7 +167,8 @@ func parseLine(text []byte) (attribute.Item, error) {
 
 // chunksOf divides the items into transactions.
 func chunksOf(puts []importedItem) (chunks [][]importedItem) {
-	start, size := 0, 0
+	start := 0
+	size := 0
 	for i, put := range puts {
 		if i > start && size+put.bytes > chunkBytes {
 			chunks = append(chunks, puts[start:i])

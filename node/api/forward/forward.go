@@ -68,8 +68,10 @@ func New(c *cluster.Cluster) (*Forwarder, error) {
 // Forward implements [rest.Forward]. It blocks until the voter has responded.
 func (f *Forwarder) Forward(w http.ResponseWriter, r *http.Request, caller auth.Principal) (served bool, _ error) {
 	view := f.cluster.View()
-	self, voters := view.Member(f.cluster.ID()), otherVoters(view.Members(), f.cluster.ID(), f.cluster.Leader(), f.cluster.Alive)
-	local, votes := caller.ID == auth.LocalID, f.cluster.HasRole(f.cluster.ID(), query.Voter)
+	self := view.Member(f.cluster.ID())
+	voters := otherVoters(view.Members(), f.cluster.ID(), f.cluster.Leader(), f.cluster.Alive)
+	local := caller.ID == auth.LocalID
+	votes := f.cluster.HasRole(f.cluster.ID(), query.Voter)
 	// The leader lets a node finish its own deletion, whose last response no other node could deliver.
 	ownDeletion := self != nil && r.Pattern == "DELETE /v1/nodes/{node}" && slices.Contains([]string{string(self.ID), self.Name}, r.PathValue("node"))
 	noVoter := self == nil || len(voters) == 0
@@ -143,7 +145,8 @@ func (f *Forwarder) dial(ctx context.Context, voters []string) (state.NodeID, ne
 				close(failed)
 				return
 			}
-			if first.Do(func() { voter, conn = state.NodeID(id), own; cancel() }); conn != own {
+			first.Do(func() { voter, conn = state.NodeID(id), own; cancel() })
+			if conn != own {
 				_ = own.Close()
 			}
 		})
@@ -151,7 +154,8 @@ func (f *Forwarder) dial(ctx context.Context, voters []string) (state.NodeID, ne
 			break
 		}
 	}
-	if dials.Wait(); conn != nil {
+	dials.Wait()
+	if conn != nil {
 		return voter, conn, nil
 	}
 	return "", nil, errdefs.New(errdefs.ErrNoLeader, fmt.Sprintf("changes need a voter, and this node cannot reach %s; use another node, and run `covey doctor`",
@@ -181,7 +185,8 @@ func (f *Forwarder) send(w http.ResponseWriter, r *http.Request, voter state.Nod
 		defer close(watched)
 		for up := false; backoff.Sleep(ctx, watchEvery); {
 			was := up
-			if up = f.cluster.Alive(voter); was && !up {
+			up = f.cluster.Alive(voter)
+			if was && !up {
 				cancel()
 			}
 		}
@@ -192,7 +197,8 @@ func (f *Forwarder) send(w http.ResponseWriter, r *http.Request, voter state.Nod
 			DisableKeepAlives: true, DisableCompression: true,
 		},
 		Rewrite: func(r *httputil.ProxyRequest) {
-			r.Out.URL.Scheme, r.Out.URL.Host = "http", string(voter)
+			r.Out.URL.Scheme = "http"
+			r.Out.URL.Host = string(voter)
 			r.Out.URL.RawQuery = r.In.URL.RawQuery // a signature may cover it
 			from := sender.Of(r.In)
 			r.Out.Header.Set(tlsHeader, strconv.FormatBool(from.TLS))

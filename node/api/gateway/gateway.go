@@ -104,7 +104,8 @@ func unambiguous(r *http.Request) error {
 	}
 	// Many frameworks join the host and the path to a URL, so the host "a/admin?" would change the path.
 	for _, c := range []byte(r.Host) {
-		letter, digit := 'a' <= c|0x20 && c|0x20 <= 'z', '0' <= c && c <= '9'
+		letter := 'a' <= c|0x20 && c|0x20 <= 'z'
+		digit := '0' <= c && c <= '9'
 		if !letter && !digit && strings.IndexByte(".:-_[]%", c) < 0 {
 			return rest.BadRequest("the host must be a name or an address, with an optional port")
 		}

@@ -32,7 +32,10 @@ import (
 }
 
 func method(rt route) string {
-	doc, params, in, header := rt.name+" "+rt.doc, "ctx context.Context", "nil", ""
+	doc := rt.name + " " + rt.doc
+	params := "ctx context.Context"
+	in := "nil"
+	header := ""
 	path := wildcard.ReplaceAllStringFunc(`"`+rt.path+`"`, func(match string) string {
 		name := strings.Trim(match, "{.}")
 		if name == "version" {
@@ -43,16 +46,19 @@ func method(rt route) string {
 		return `"+url.PathEscape(` + name + `)+"`
 	})
 	if rt.in != nil {
-		params, in = params+", in wire."+typeName(rt.in), "in"
+		params = params + ", in wire." + typeName(rt.in)
+		in = "in"
 	}
 	if rt.conditional() {
 		doc += "\nIt returns [ErrConflict] if revision is neither 0 nor the current revision."
-		params, header = params+", revision uint64", ", ifMatch(revision)..."
+		params = params + ", revision uint64"
+		header = ", ifMatch(revision)..."
 	}
 	fetch := func(out string) string {
 		return fmt.Sprintf("c.fetch(ctx, %q, %s, %s, %s, %t%s)", rt.method, strings.TrimSuffix(path, `+""`), in, out, !rt.once, header)
 	}
-	results, body := "error", "return "+fetch("nil")
+	results := "error"
+	body := "return " + fetch("nil")
 	if list, ok := rt.out.(*ast.IndexExpr); ok {
 		results = "([]wire." + typeName(list.Index) + ", error)"
 		body = "var out wire.List[wire." + typeName(list.Index) + "]\nerr := " + fetch("&out") + "\nreturn out.Items, err"

@@ -64,7 +64,8 @@ func markExperimental(doc document) {
 		for method, value := range operations {
 			if !slices.Contains(stable.Operations(), strings.ToUpper(method)+" "+path) {
 				op := value.(object)
-				op["x-experimental"], op["summary"] = true, fmt.Sprint(op["summary"], " (experimental)")
+				op["summary"] = fmt.Sprint(op["summary"], " (experimental)")
+				op["x-experimental"] = true
 			}
 		}
 	}
@@ -211,7 +212,8 @@ func (s *source) schema(e ast.Expr) object {
 }
 
 func (s *source) structSchema(t *ast.StructType) object {
-	properties, names := object{}, jsonNames(t)
+	properties := object{}
+	names := jsonNames(t)
 	var required []string
 	var comment string
 	for _, f := range t.Fields.List {
@@ -223,7 +225,8 @@ func (s *source) structSchema(t *ast.StructType) object {
 			continue
 		}
 		// A comment also describes the following fields that it names.
-		if comment = cmp.Or(f.Doc.Text(), comment); f.Doc == nil && !slices.Contains(word.FindAllString(comment, -1), f.Names[0].Name) {
+		comment = cmp.Or(f.Doc.Text(), comment)
+		if f.Doc == nil && !slices.Contains(word.FindAllString(comment, -1), f.Names[0].Name) {
 			comment = ""
 		}
 		name, options, _ := strings.Cut(tag(f, "json"), ",")
@@ -231,7 +234,8 @@ func (s *source) structSchema(t *ast.StructType) object {
 		if values := tag(f, "enum"); values != "" {
 			property["enum"] = strings.Split(values, ",")
 		}
-		if properties[name] = property; options == "" {
+		properties[name] = property
+		if options == "" {
 			required = append(required, name)
 		}
 	}

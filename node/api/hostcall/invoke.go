@@ -14,8 +14,11 @@ import (
 func requestOf(r *request) *plugins.Call {
 	// The body stays valid until Serve returns, which is after the call finishes.
 	call := plugins.NewCall("", r.on.App, r.on.Name, r.ContentType, r.Body)
-	call.Qualifier, call.Caller, call.Depth = r.qualifier, r.caller.String(), r.depth
-	call.Key, call.Trace = r.options[frame.OptionKey], r.options[frame.OptionTrace]
+	call.Qualifier = r.qualifier
+	call.Caller = r.caller.String()
+	call.Depth = r.depth
+	call.Key = r.options[frame.OptionKey]
+	call.Trace = r.options[frame.OptionTrace]
 	call.SetAttributes(r.attributes)
 	return &call
 }

@@ -109,7 +109,8 @@ func (s *Server) listItems(ctx context.Context, r *request, name, prefix string)
 			Key: item.GetKey(), Revision: item.GetRevision(), Modified: item.GetModifiedUnixMs(),
 			Size: int64(len(item.GetValue())), Value: item.GetValue(),
 		})
-		if bytes += len(item.GetValue()); bytes > pageBytes && i < len(items)-1 {
+		bytes += len(item.GetValue())
+		if bytes > pageBytes && i < len(items)-1 {
 			more = true
 			break
 		}

@@ -28,7 +28,8 @@ func (r *request) condition() (bucket.Condition, error) {
 		return nil, err
 	}
 	return func(old *bucket.Object) error {
-		isNew, unchanged := old == nil && *want == 0, old != nil && old.Revision == *want
+		isNew := old == nil && *want == 0
+		unchanged := old != nil && old.Revision == *want
 		if isNew || unchanged {
 			return nil
 		}

@@ -113,7 +113,8 @@ func (s *Server) serveBudgeted(ctx context.Context, r *request) (*plugins.HostRe
 	}
 	release := reply.Release
 	reply.Release = func() {
-		if hold.Release(); release != nil {
+		hold.Release()
+		if release != nil {
 			release()
 		}
 	}
@@ -153,7 +154,8 @@ func (s *Server) route(ctx context.Context, r *request) (*plugins.HostReply, err
 		return nil, problem(frame.ErrorUnknownOperation, "there is no host call %q here", r.Op)
 	}
 	target := r.Target
-	if r.on.Kind = "function"; op.action == permission.Invoke {
+	r.on.Kind = "function"
+	if op.action == permission.Invoke {
 		target, r.qualifier, _ = strings.Cut(target, ":")
 	} else {
 		r.on.Kind, target, _ = strings.Cut(target, "/")
@@ -166,7 +168,10 @@ func (s *Server) route(ctx context.Context, r *request) (*plugins.HostReply, err
 	case hasKey && (op.action == permission.Invoke || op.action == permission.Send):
 		return nil, problem(frame.ErrorInvalid, "a name cannot contain a slash; for another app, write NAME@APP")
 	}
-	r.on.Name, r.on.App, r.on.Key, r.on.Action = name, cmp.Or(app, r.caller.App), key, op.action
+	r.on.Name = name
+	r.on.App = cmp.Or(app, r.caller.App)
+	r.on.Key = key
+	r.on.Action = op.action
 	if err := s.cfg.Guard.Check(auth.CallerOf(r.caller), r.on); err != nil {
 		return nil, err
 	}

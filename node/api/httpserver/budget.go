@@ -64,7 +64,8 @@ func (m *headerMeter) add(p []byte, encrypted bool) {
 		return
 	}
 	// Count body bytes too. A pipelined header can start anywhere.
-	m.size, m.fields = m.size+len(p), m.fields+bytes.Count(p, []byte("\n"))
+	m.size = m.size + len(p)
+	m.fields = m.fields + bytes.Count(p, []byte("\n"))
 	m.cost = headerCost(m.size, m.fields) - freeHeader
 }
 
@@ -105,7 +106,11 @@ func (m *headerMeter) reset(closed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.hold.Release()
-	m.size, m.fields, m.cost, m.charged, m.closed = 0, 0, 0, 0, m.closed || closed
+	m.size = 0
+	m.fields = 0
+	m.cost = 0
+	m.charged = 0
+	m.closed = m.closed || closed
 	wake.Up(m.wasReset)
 }
 
@@ -114,7 +119,8 @@ func (m *headerMeter) trust() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.hold.Release()
-	m.charged, _ = 0, m.hold.Assign(budget.App, "") // an empty hold always fits
+	m.charged = 0
+	_ = m.hold.Assign(budget.App, "") // an empty hold always fits
 }
 
 type connKey struct{}
@@ -153,13 +159,15 @@ func (s *Server) serveBudgeted(w http.ResponseWriter, r *http.Request) {
 		c.requests.Add(-1)
 	}()
 	c.header.reset(false)
-	share, cost := c.shareOf(r), requestCost(r)
+	share := c.shareOf(r)
+	cost := requestCost(r)
 	if cost > 0 {
 		share = cmp.Or(s.handler.Share(r), share)
 	}
 	ctx, hold := s.cfg.Budget.Hold(r.Context(), share)
 	defer hold.Release()
-	if hold.Notify(c); hold.Trusted() {
+	hold.Notify(c)
+	if hold.Trusted() {
 		c.Trust()
 	}
 	control := http.NewResponseController(w)
@@ -173,19 +181,22 @@ func (s *Server) serveBudgeted(w http.ResponseWriter, r *http.Request) {
 	}
 	s.handler.ServeHTTP(w, r.WithContext(ctx))
 	if hold.Refused() && r.ProtoMajor == 1 && r.Header.Get("Expect") == "" {
-		if hold.Release(); hold.Take(cost) != nil { // only the header is still in memory
+		hold.Release()
+		if hold.Take(cost) != nil { // only the header is still in memory
 			_ = c.SetReadDeadline(time.Now()) // or net/http would wait for the body
 			return
 		}
 		// Many clients read the response only after they have sent the whole body. Errors
 		// here mean that the client is gone or too slow.
-		_, _ = control.SetReadDeadline(time.Now().Add(discardTimeout)), control.Flush()
+		_ = control.SetReadDeadline(time.Now().Add(discardTimeout))
+		_ = control.Flush()
 		_, _ = io.CopyN(io.Discard, r.Body, maxDiscard)
 	}
 	// After the handler, net/http keeps the request until the client has read the response and
 	// sent the rest of its body. A stranger pays for that time. A hijacked connection is closed.
 	if cost > 0 && !c.known.Load() && !c.closed.Load() {
-		_, _ = control.Flush(), r.Body.Close()
+		_ = control.Flush()
+		_ = r.Body.Close()
 	}
 }
 
@@ -208,7 +219,9 @@ func (s *Server) overloaded(w http.ResponseWriter, r *http.Request, c *conn, cos
 	w.WriteHeader(http.StatusServiceUnavailable)
 	_, _ = w.Write(body)
 	control := http.NewResponseController(w)
-	_, _, _ = control.SetReadDeadline(time.Now().Add(discardTimeout)), control.Flush(), r.Body.Close()
+	_ = control.SetReadDeadline(time.Now().Add(discardTimeout))
+	_ = control.Flush()
+	_ = r.Body.Close()
 }
 
 // growStack gives a goroutine the stack that a call needs. Each HTTP/2 request has a new one,

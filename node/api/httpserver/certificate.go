@@ -28,7 +28,8 @@ func ReloadingTLS(certFile, keyFile string, log zerolog.Logger) (*tls.Config, er
 	if err := load(); err != nil {
 		return nil, err
 	}
-	reload, failing := &rate.Sometimes{Interval: time.Second}, false
+	reload := &rate.Sometimes{Interval: time.Second}
+	failing := false
 	return &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		reload.Do(func() {
 			err := load()

@@ -108,7 +108,8 @@ func (c *fastConn) serve() error {
 		err = c.call(n)
 		c.conn.head.set(nil)
 		c.hold.Release()
-		if c.skippable = 0; c.req.http.Method == http.MethodPost {
+		c.skippable = 0
+		if c.req.http.Method == http.MethodPost {
 			c.skippable = maxLineBreaks
 		}
 		copy(c.buf, c.buf[n:c.filled])
@@ -150,7 +151,8 @@ func (c *fastConn) request() (int, error) {
 		if err != nil || n > 0 && n <= c.filled {
 			return n, err
 		}
-		if n = max(n, c.filled+1); n > len(c.buf) {
+		n = max(n, c.filled+1)
+		if n > len(c.buf) {
 			if n > maxFastRequest {
 				return 0, errSlowPath
 			}
@@ -265,7 +267,8 @@ func (c *fastConn) watchClient() {
 	}
 	c.mu.Unlock()
 	n, err := c.receive(c.peeked[:])
-	if c.peeks = n; err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+	c.peeks = n
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		c.cancel()
 	}
 }

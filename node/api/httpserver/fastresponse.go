@@ -48,7 +48,9 @@ var (
 
 // reset prepares for the next response.
 func (a *fastResponse) reset() {
-	a.out, a.held, a.framing = a.out[:0], a.held[:0], framing{missing: -1}
+	a.out = a.out[:0]
+	a.held = a.held[:0]
+	a.framing = framing{missing: -1}
 }
 
 // Header implements [http.ResponseWriter].
@@ -62,14 +64,16 @@ func (a *fastResponse) WriteHeader(status int) {
 	if a.status != 0 || status < http.StatusOK {
 		return
 	}
-	a.status, a.noBody = status, status == http.StatusNoContent || status == http.StatusNotModified
+	a.noBody = status == http.StatusNoContent || status == http.StatusNotModified
+	a.status = status
 	a.out = append(a.out, "HTTP/1.1 "...)
 	a.out = strconv.AppendInt(a.out, int64(status), 10)
 	a.out = append(a.out, ' ')
 	a.out = append(a.out, http.StatusText(status)...)
 	a.out = append(a.out, "\r\n"...)
 	dated := false
-	a.sniff, a.last = !a.noBody, a.conn.closing.Load()
+	a.sniff = !a.noBody
+	a.last = a.conn.closing.Load()
 	for name, values := range a.header {
 		first := ""
 		if len(values) > 0 {
@@ -88,9 +92,11 @@ func (a *fastResponse) WriteHeader(status int) {
 			if err != nil || a.noBody {
 				continue
 			}
-			a.missing, values = int64(n), values[:1]
+			a.missing = int64(n)
+			values = values[:1]
 		case "Content-Type":
-			if a.sniff = false; status == http.StatusNotModified {
+			a.sniff = false
+			if status == http.StatusNotModified {
 				continue
 			}
 		case "Content-Encoding":
@@ -173,7 +179,8 @@ func (a *fastResponse) Write(p []byte) (int, error) {
 	}
 	if !a.complete {
 		room := min(maxHeld-len(a.held), n)
-		if a.held, p = append(a.held, p[:room]...), p[room:]; len(p) > 0 {
+		a.held, p = append(a.held, p[:room]...), p[room:]
+		if len(p) > 0 {
 			a.completeHeader(false)
 		}
 	}
@@ -210,7 +217,8 @@ func (a *fastResponse) send() {
 	if a.err == nil && len(a.out) > 0 {
 		_, a.err = a.conn.stream.Write(a.out)
 	}
-	if a.out = a.out[:0]; cap(a.out) > 2*flushAt { // after a large header
+	a.out = a.out[:0]
+	if cap(a.out) > 2*flushAt { // after a large header
 		a.out = nil
 	}
 }
@@ -218,7 +226,8 @@ func (a *fastResponse) send() {
 // finish completes the response. An error means that the connection must close.
 func (a *fastResponse) finish() error {
 	a.WriteHeader(http.StatusOK)
-	if a.completeHeader(true); a.chunked {
+	a.completeHeader(true)
+	if a.chunked {
 		a.out = append(a.out, "0\r\n"...)
 		for name, values := range a.header {
 			name, undeclared := strings.CutPrefix(name, http.TrailerPrefix)

@@ -34,9 +34,12 @@ func (c *fastConn) handshake() error {
 	if !c.conn.owner.grow(c.conn, tlsMemory) {
 		return net.ErrClosed
 	}
-	c.conn.tls, c.conn.unread, c.filled = true, slices.Clone(c.buf[:c.filled]), 0
+	c.conn.tls = true
+	c.conn.unread = slices.Clone(c.buf[:c.filled])
+	c.filled = 0
 	secure := tls.Server(c.conn, c.s.cfg.TLS)
-	c.stream, c.readEnd = secure, time.Now().Add(min(c.s.cfg.HeaderTimeout, c.s.cfg.BodyTimeout))
+	c.stream = secure
+	c.readEnd = time.Now().Add(min(c.s.cfg.HeaderTimeout, c.s.cfg.BodyTimeout))
 	_ = c.conn.SetReadDeadline(c.readEnd) // the handshake reports a closed connection
 	if c.closing.Load() {                 // the line above may have undone wake
 		return net.ErrClosed

@@ -45,7 +45,8 @@ func (l *listener) accept() (*conn, error) {
 			return nil, err
 		}
 		counted := &conn{Conn: c, owner: l, ip: lobby.Source(c), header: headerMeter{wasReset: make(chan struct{}, 1)}}
-		counted.tls, counted.remote = l.limits.tls, otherMachine(c)
+		counted.tls = l.limits.tls
+		counted.remote = otherMachine(c)
 		counted.share = budget.Share{Kind: budget.Client, Name: counted.ip.String()}
 		_, counted.header.hold = l.limits.budget.Hold(context.Background(), counted.share)
 		counted.active.Store(int64(time.Since(l.start)))
@@ -136,7 +137,8 @@ func (c *conn) Read(p []byte) (n int, err error) {
 		return n, err
 	}
 	if c.startsHTTP2(p[:n]) {
-		if c.cleartextHTTP2.Store(true); !c.owner.grow(c, http2Memory) {
+		c.cleartextHTTP2.Store(true)
+		if !c.owner.grow(c, http2Memory) {
 			return 0, errors.Join(net.ErrClosed, c.Close())
 		}
 	}

@@ -23,8 +23,10 @@ func (s *Server) serveWatched(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		// Other callers may share the connection, so reset only the stream.
-		control, past := http.NewResponseController(w), time.Unix(1, 0)
-		_, _ = control.SetWriteDeadline(past), control.SetReadDeadline(past)
+		control := http.NewResponseController(w)
+		past := time.Unix(1, 0)
+		_ = control.SetWriteDeadline(past)
+		_ = control.SetReadDeadline(past)
 	})
 	defer watch.Stop()
 	serve := func() { s.serveBudgeted(w, r.WithContext(ctx)) }

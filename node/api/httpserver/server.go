@@ -123,7 +123,9 @@ func NewInternal(cfg Config, drain *Drain, log zerolog.Logger) *Server {
 // OnPort returns a server for another listener. It shares the limits and metrics of s.
 func (s *Server) OnPort(l net.Listener, secure *tls.Config, handler Handler) *Server {
 	cfg := s.cfg
-	cfg.Listener, cfg.TLS, cfg.AlsoPlain = l, secure, false
+	cfg.Listener = l
+	cfg.TLS = secure
+	cfg.AlsoPlain = false
 	return &Server{cfg: cfg, handler: handler, drain: s.drain, log: s.log, metrics: s.metrics, conns: s.conns}
 }
 
@@ -132,7 +134,8 @@ func (s *Server) OnPort(l net.Listener, secure *tls.Config, handler Handler) *Se
 func (s *Server) OnSidePort(l net.Listener, handler Handler) *Server {
 	other := s.OnPort(l, s.cfg.TLS, handler)
 	other.cfg.AlsoPlain = s.cfg.AlsoPlain
-	other.cfg.MaxConns, other.conns = min(max(s.cfg.MaxConns/8, minSideConns), maxSideConns), newConnTable(nil)
+	other.cfg.MaxConns = min(max(s.cfg.MaxConns/8, minSideConns), maxSideConns)
+	other.conns = newConnTable(nil)
 	other.conns.side = true
 	return other
 }

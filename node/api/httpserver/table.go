@@ -69,7 +69,9 @@ func (l *listener) grow(c *conn, memory int64) bool {
 func (l *listener) tryGrow(c *conn, memory int64) (victim *conn, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	fresh, total, size := c.memory == 0, l.limits.total, l.limits.budget.Limit()
+	fresh := c.memory == 0
+	total := l.limits.total
+	size := l.limits.budget.Limit()
 	if l.side {
 		size = int64(total) * ConnMemory
 	}
@@ -85,7 +87,9 @@ func (l *listener) tryGrow(c *conn, memory int64) (victim *conn, ok bool) {
 		return l.evictLocked(c, l.unknown), false
 	}
 	if fresh {
-		c.admitted, l.conns[c], l.unknown[c] = true, struct{}{}, struct{}{}
+		l.unknown[c] = struct{}{}
+		l.conns[c] = struct{}{}
+		c.admitted = true
 		l.perIP[c.ip]++
 		l.metrics.connections.Inc()
 	}
@@ -114,7 +118,8 @@ type strangers struct {
 func (s *strangers) addLocked(c *conn, now int64) {
 	s.memory += c.memory
 	if score := (now - c.active.Load()) / int64(time.Microsecond) * int64(c.owner.perIP[c.ip]); s.worst == nil || score > s.score {
-		s.worst, s.score = c, score
+		s.worst = c
+		s.score = score
 	}
 }
 
@@ -125,7 +130,9 @@ func (s *strangers) addLocked(c *conn, now int64) {
 func (l *listener) victimLocked(c *conn, candidates map[*conn]struct{}) *conn {
 	var waiting, served, stale strangers
 	var idle, crowded *conn
-	all, seen, now := int64(0), 0, int64(time.Since(l.start))
+	all := int64(0)
+	seen := 0
+	now := int64(time.Since(l.start))
 	for old := range candidates {
 		if old == c {
 			continue
@@ -147,7 +154,8 @@ func (l *listener) victimLocked(c *conn, candidates map[*conn]struct{}) *conn {
 		if l.perIP[old.ip] > 2*l.perIP[c.ip]+l.limits.total/16 && (crowded == nil || crowded.known.Load()) {
 			crowded = old
 		}
-		if all, seen = all+old.memory, seen+1; seen == victimSample {
+		all, seen = all+old.memory, seen+1
+		if seen == victimSample {
 			break
 		}
 	}
@@ -173,7 +181,8 @@ func (c *conn) Trust() {
 	defer c.owner.mu.Unlock()
 	c.owner.refundLocked(c)
 	if extra := c.memory - ConnMemory; extra > 0 {
-		c.memory, c.owner.memory = ConnMemory, c.owner.memory-extra
+		c.owner.memory = c.owner.memory - extra
+		c.memory = ConnMemory
 	}
 }
 
@@ -207,10 +216,12 @@ func (l *listener) removeLocked(c *conn) {
 	}
 	l.refundLocked(c)
 	delete(l.conns, c)
-	if l.perIP[c.ip]--; l.perIP[c.ip] == 0 {
+	l.perIP[c.ip]--
+	if l.perIP[c.ip] == 0 {
 		delete(l.perIP, c.ip)
 	}
-	c.memory, l.memory = 0, l.memory-c.memory
+	l.memory = l.memory - c.memory
+	c.memory = 0
 	l.metrics.connections.Dec()
 }
 

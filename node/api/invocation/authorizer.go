@@ -62,7 +62,8 @@ func (in *exchange) authorize(to *trigger.Match, path string) error {
 }
 
 func (in *exchange) authorizerEvent(to *trigger.Match, call authorizer.Call) ([]byte, error) {
-	r, q := to.Trigger.GetRoute(), proxy.NewRequest(in.r, call.Path)
+	r := to.Trigger.GetRoute()
+	q := proxy.NewRequest(in.r, call.Path)
 	request := in.lambdaRequest(to, &q, call.Path)
 	identity, err := authorizer.Identify(r.GetAuthorizer().GetIdentity(), request.Header, request.Query)
 	if err != nil {

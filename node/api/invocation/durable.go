@@ -98,11 +98,14 @@ func (q *durableRequest) authorize() (malformed error) {
 		} else {
 			q.ref, malformed = durable.ParseARN(q.r.PathValue("arn"))
 		}
-		q.app, q.name = state.AppName(q.ref.App), state.FunctionName(q.ref.Function)
+		q.app = state.AppName(q.ref.App)
+		q.name = state.FunctionName(q.ref.Function)
 	}
 	caller, err := q.admitLambda()
-	if q.caller = caller; err == nil && q.byOperator() {
-		q.denied, err = caller, caller.Allows(auth.Deploy, q.app)
+	q.caller = caller
+	if err == nil && q.byOperator() {
+		q.denied = caller
+		err = caller.Allows(auth.Deploy, q.app)
 	}
 	if err != nil {
 		return err
@@ -222,7 +225,8 @@ func (q *durableRequest) list() (any, error) {
 		NextMarker        string `json:",omitempty"`
 	}
 	page, next, err := q.s.Durable.List(q.r.Context(), string(q.app), query)
-	out.DurableExecutions, out.NextMarker = []durable.Document{}, next
+	out.DurableExecutions = []durable.Document{}
+	out.NextMarker = next
 	for _, x := range page {
 		out.DurableExecutions = append(out.DurableExecutions, durable.Summary(x))
 	}

@@ -228,7 +228,8 @@ func private(t *clusterpb.Trigger) bool {
 // route.
 func redact(t *clusterpb.Trigger, o rest.Failure) rest.Failure {
 	if !private(t) && (o.Status >= http.StatusInternalServerError || o.Status == http.StatusTooManyRequests) {
-		o.Detail, o.Function = "the request failed; its id is in the app's logs", nil
+		o.Detail = "the request failed; its id is in the app's logs"
+		o.Function = nil
 	}
 	return o
 }
@@ -269,7 +270,8 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 		return nil, in.proxy(q, req)
 	}
 	if lambda != nil {
-		request, v1 := in.lambdaRequest(to, &q, path), to.Trigger.GetRoute().GetPayload() == "1.0"
+		request := in.lambdaRequest(to, &q, path)
+		v1 := to.Trigger.GetRoute().GetPayload() == "1.0"
 		if err := in.hold().Take(format.BodyMemory(strings.Join(request.Header["Content-Type"], ","), in.body, v1)); err != nil {
 			return nil, err
 		}
@@ -277,7 +279,9 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 			request.Header.Set("Content-Length", strconv.Itoa(len(in.body)))
 		}
 		req.ContentType = "application/json"
-		in.route.Method, in.route.Path, in.route.Status = in.r.Method, path, lambda.status
+		in.route.Method = in.r.Method
+		in.route.Path = path
+		in.route.Status = lambda.status
 		encode := format.HTTP
 		if v1 {
 			encode = format.REST

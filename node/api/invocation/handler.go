@@ -183,7 +183,8 @@ func (in *exchange) callNative() (*plugins.Result, error) {
 		// The cap prevents overflow. No function runs longer anyway.
 		req.Deadline = in.begin.Add(time.Duration(min(n, int64(24*time.Hour/time.Millisecond))) * time.Millisecond)
 	}
-	req.WantLogs, req.Execution = rest.Header(r, wire.HeaderLog) == "tail", rest.Header(r, wire.HeaderExecution)
+	req.WantLogs = rest.Header(r, wire.HeaderLog) == "tail"
+	req.Execution = rest.Header(r, wire.HeaderExecution)
 	if rest.Header(r, wire.HeaderResend) == wire.ResendUnknown {
 		if err := in.checkIdempotent(req); err != nil {
 			return nil, err
@@ -273,7 +274,8 @@ func (in *exchange) invoke(req *plugins.Call) (*plugins.Result, error) {
 
 // readBody reads the request body into pooled memory.
 func (in *exchange) readBody() error {
-	if in.sc, _ = in.s.scratch.Get().(*scratch); in.sc == nil {
+	in.sc, _ = in.s.scratch.Get().(*scratch)
+	if in.sc == nil {
 		in.sc = new(scratch)
 	}
 	if in.streamBody {
@@ -297,7 +299,9 @@ func (in *exchange) newCall(caller auth.Principal) (*plugins.Call, error) {
 	}
 	req := &in.sc.req
 	*req = plugins.NewCall(in.id, string(in.app), string(in.name), rest.Header(in.r, "Content-Type"), in.body)
-	req.Trace, req.Caller, req.Key = traceparent(in.r), string(caller.ID), rest.Header(in.r, wire.HeaderKey)
+	req.Trace = traceparent(in.r)
+	req.Caller = string(caller.ID)
+	req.Key = rest.Header(in.r, wire.HeaderKey)
 	return req, nil
 }
 

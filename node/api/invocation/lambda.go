@@ -63,7 +63,8 @@ func (in *exchange) callLambda() (*plugins.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	in.app, in.name = app, name
+	in.app = app
+	in.name = name
 	caller, err := in.admitLambda()
 	if err != nil {
 		return nil, err
@@ -88,7 +89,8 @@ func (in *exchange) callLambda() (*plugins.Result, error) {
 		return nil, err
 	}
 	if f := caller.Function; f != nil {
-		req.Depth, req.Trace = f.Depth, cmp.Or(f.Trace, req.Trace)
+		req.Depth = f.Depth
+		req.Trace = cmp.Or(f.Trace, req.Trace)
 	}
 	req.Qualifier = qualifier
 	req.WantLogs = rest.Header(in.r, "X-Amz-Log-Type") == "Tail"
@@ -142,7 +144,8 @@ func (in *exchange) refuseLambda(err error) int {
 	if o.Code == wire.CodeUnauthenticated {
 		o, kind = lambdaAuthFailure(err, o)
 	} else if status, name := durableError(err); name != "" {
-		o.Status, kind = status, name
+		o.Status = status
+		kind = name
 	}
 	if o.Code == wire.CodeDenied && !auth.FromGuard(err) && in.action == "" { // the guard names the permission to add
 		o.Detail = "not authorized to perform: lambda:InvokeFunction on resource: " + string(in.app) + "/" + string(in.name)
@@ -272,9 +275,11 @@ func lambdaAuthFailure(err error, o rest.Failure) (rest.Failure, string) {
 	kind := sigv4.UnrecognizedClient
 	switch {
 	case errors.Is(err, auth.ErrNoToken):
-		kind, o.Detail = sigv4.MissingToken, "Missing Authentication Token"
+		kind = sigv4.MissingToken
+		o.Detail = "Missing Authentication Token"
 	case errors.Is(err, auth.ErrExpiredKey), errors.Is(err, auth.ErrExpiredToken):
-		kind, o.Detail = sigv4.ExpiredToken, "The security token included in the request is expired"
+		kind = sigv4.ExpiredToken
+		o.Detail = "The security token included in the request is expired"
 	case errors.Is(err, auth.ErrLostKey):
 		o.Detail = "The security token included in the request is invalid: " + auth.ErrLostKey.Error() + "; create another one."
 	default:

@@ -27,10 +27,13 @@ func (s *Handler) getAccountSettings(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	var out accountSettings
-	view, limit, usage := s.Control.View(), &out.AccountLimit, &out.AccountUsage
+	view := s.Control.View()
+	limit := &out.AccountLimit
+	usage := &out.AccountUsage
 	limit.CodeSizeUnzipped = archive.MaxBytes
 	if app := view.App(in.app); app != nil {
-		limit.TotalCodeSize, limit.ConcurrentExecutions = app.Limits.GetStorageBytes(), uint64(app.Limits.GetMaxConcurrency())
+		limit.TotalCodeSize = app.Limits.GetStorageBytes()
+		limit.ConcurrentExecutions = uint64(app.Limits.GetMaxConcurrency())
 	}
 	for _, f := range view.Functions(in.app) {
 		usage.FunctionCount++

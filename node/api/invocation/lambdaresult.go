@@ -61,13 +61,15 @@ func asFunctionError(err error) *plugins.FunctionError {
 	start, notStarted := errors.AsType[*plugins.StartError](err)
 	switch exit, exited := errors.AsType[*plugins.ExitError](err); {
 	case o.Code == wire.CodeTimeout:
-		e.Type, e.Message = "Sandbox.Timedout", fmt.Sprintf("Task timed out (%s)", o.Detail)
+		e.Type = "Sandbox.Timedout"
+		e.Message = fmt.Sprintf("Task timed out (%s)", o.Detail)
 	case o.Code == wire.CodeTooLarge:
 		e.Type = tooLarge
 	case notStarted:
 		e.Type = cmp.Or(start.Type, "Runtime.Unknown")
 	case exited:
-		e.Type, e.Message = "Runtime.ExitError", exit.Cause.Error()
+		e.Type = "Runtime.ExitError"
+		e.Message = exit.Cause.Error()
 	}
 	return e
 }
@@ -125,9 +127,11 @@ func (in *exchange) streamLambda(resp *plugins.Result) {
 		ErrorCode, ErrorDetails string `json:",omitempty"`
 		LogResult               []byte `json:",omitempty"`
 	}
-	if outcome.LogResult = resp.LogTail; err != nil {
+	outcome.LogResult = resp.LogTail
+	if err != nil {
 		e := asFunctionError(err)
-		outcome.ErrorCode, outcome.ErrorDetails = e.Type, string(lambdaErrorBody(e))
+		outcome.ErrorCode = e.Type
+		outcome.ErrorDetails = string(lambdaErrorBody(e))
 	}
 	_ = json.NewEncoder(eventWriter{in.w, "InvokeComplete", "application/json"}).Encode(outcome) // fails only if the client disconnected
 }

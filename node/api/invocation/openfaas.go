@@ -19,7 +19,8 @@ func (s *Handler) invokeOpenFaaS(w http.ResponseWriter, r *http.Request) {
 	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: callID(r)}
 	defer in.done()
 	in.openFaaSName()
-	in.shared, in.path = true, in.openFaaSPath()
+	in.path = in.openFaaSPath()
+	in.shared = true
 	h := w.Header()
 	h["X-Call-Id"] = []string{in.id}
 	h["X-Start-Time"] = []string{strconv.FormatInt(in.begin.UnixNano(), 10)}
@@ -43,7 +44,8 @@ func (in *exchange) openFaaSName() {
 	if !ok {
 		app = string(state.DefaultApp)
 	}
-	in.app, in.name = state.AppName(app), state.FunctionName(name)
+	in.app = state.AppName(app)
+	in.name = state.FunctionName(name)
 }
 
 // openFaaSPath returns the raw path after the function's name.

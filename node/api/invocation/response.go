@@ -136,8 +136,11 @@ func (in *exchange) describe(h http.Header, resp *plugins.Result, length int) {
 	text := string(b)
 
 	values := new([7]string)
-	values[0], values[1], values[2] = in.id, text[:ends[0]], resp.Node
-	values[3], values[4] = startKind(resp.Cold), text[ends[0]:ends[1]]
+	values[0] = in.id
+	values[1] = text[:ends[0]]
+	values[2] = resp.Node
+	values[3] = startKind(resp.Cold)
+	values[4] = text[ends[0]:ends[1]]
 	h[wire.HeaderRequestID] = values[0:1:1]
 	h[wire.HeaderVersion] = values[1:2:2]
 	h[wire.HeaderNode] = values[2:3:3]

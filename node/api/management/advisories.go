@@ -57,7 +57,8 @@ func (s *Functions) importAdvisories(c *rest.Request, in wire.AdvisoryImport) er
 	if err != nil {
 		return err
 	}
-	op, current := new(clusterpb.Advisories), view.Advisories().GetCurrent()
+	op := new(clusterpb.Advisories)
+	current := view.Advisories().GetCurrent()
 	for _, digest := range in.Digests {
 		x, err := s.Scanner.Describe(c.R.Context(), digest)
 		if err != nil {

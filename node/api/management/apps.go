@@ -68,7 +68,8 @@ func (s *Apps) list(c *rest.Request) error {
 		if c.Caller.Sees(a.Name) {
 			app := appView(a)
 			app.BudgetReached = a.BudgetReached(time.Now())
-			app.StateBytes, app.StateQuotaBytes = view.StateBytes(a.Name), view.StateQuota(a.Name)
+			app.StateBytes = view.StateBytes(a.Name)
+			app.StateQuotaBytes = view.StateQuota(a.Name)
 			if account := view.Account(a.Name); account != a.Name {
 				app.Account = string(account)
 			}

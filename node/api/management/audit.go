@@ -63,7 +63,8 @@ func (Audit) list(c *rest.Request) error {
 		if other, taken := named[m.Name]; taken { // a node chooses its own name, and must not pass for another
 			delete(names, other)
 		} else {
-			names[m.ID], named[m.Name] = m.Name, m.ID
+			names[m.ID] = m.Name
+			named[m.Name] = m.ID
 		}
 	}
 	out := wire.AuditRecords{Items: []wire.AuditRecord{}, More: len(records) > q.Limit}
@@ -80,9 +81,11 @@ func (Audit) list(c *rest.Request) error {
 }
 
 func auditMatches(q *wire.AuditQuery, r *clusterpb.AuditRecord) bool {
-	a, at := r.GetActor(), time.UnixMilli(r.GetTimeUnixMs())
+	a := r.GetActor()
+	at := time.UnixMilli(r.GetTimeUnixMs())
 	who := within(cmp.Or(a.GetId(), wire.Anonymous), q.Actor) || a.GetDescription() == q.Actor
-	inApp, hasOutcome := q.App == "" || q.App == r.GetApp(), q.Outcome == "" || q.Outcome == r.GetOutcome()
+	inApp := q.App == "" || q.App == r.GetApp()
+	hasOutcome := q.Outcome == "" || q.Outcome == r.GetOutcome()
 	what := inApp && hasOutcome && within(r.GetObject(), q.Object)
 	inPeriod := !at.Before(q.Since) && (q.Until.IsZero() || at.Before(q.Until))
 	when := inPeriod && (q.Before == 0 || r.GetSeq() < q.Before)

@@ -141,7 +141,8 @@ func (s *Cluster) listNodes(c *rest.Request) error {
 
 // listEndpoints serves GET /v1/endpoints.
 func (s *Cluster) listEndpoints(c *rest.Request) error {
-	voters, others := []wire.Endpoint{}, []wire.Endpoint{}
+	voters := []wire.Endpoint{}
+	others := []wire.Endpoint{}
 	for _, m := range s.Control.View().Members() {
 		endpoint := wire.Endpoint{URL: "https://" + m.APIAddress}
 		if m.Role == clusterpb.Role_ROLE_VOTER {
@@ -223,7 +224,8 @@ func (s *Cluster) removeNode(c *rest.Request) error {
 	if text := c.R.PathValue("node"); err != nil && rest.FailureOf(err).Status == http.StatusNotFound {
 		for _, gone := range s.Control.View().Tombstones() { // a deletion can be repeated
 			if string(gone.ID) == text || gone.Name == text {
-				id, err = gone.ID, nil
+				id = gone.ID
+				err = nil
 			}
 		}
 	}

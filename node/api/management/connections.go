@@ -94,15 +94,18 @@ func (s Connections) viewer(c *rest.Request) func(*state.View, *clusterpb.Connec
 		case !status.Checked:
 			out.State = "pending"
 		case status.Failure != nil:
-			out.State, out.Error = "failed", status.Failure.String()
+			out.State = "failed"
+			out.Error = status.Failure.String()
 		}
 		if err := state.CheckNotPaused(p); err != nil {
-			out.State, out.Error = "paused", err.Error()
+			out.State = "paused"
+			out.Error = err.Error()
 		}
 		for _, f := range status.Feeds {
 			user := wire.ConnectionUser{Name: f.Name, Group: f.ServerGroup(), Lag: f.Lag, Paused: f.Trigger.GetPaused()}
 			for _, p := range f.Problems {
-				user.Error, user.Problems = cmp.Or(user.Error, p.String()), append(user.Problems, wire.ConnectionProblem(p))
+				user.Error = cmp.Or(user.Error, p.String())
+				user.Problems = append(user.Problems, wire.ConnectionProblem(p))
 			}
 			for _, p := range f.Incidents {
 				user.Incidents = append(user.Incidents, wire.ConnectionProblem(p))
@@ -111,7 +114,8 @@ func (s Connections) viewer(c *rest.Request) func(*state.View, *clusterpb.Connec
 				out.State = "degraded"
 			}
 			if f.Copies {
-				user.Lag, user.RetainedBytes = 0, f.Lag
+				user.RetainedBytes = f.Lag
+				user.Lag = 0
 			}
 			out.UsedBy = append(out.UsedBy, user)
 		}
@@ -132,7 +136,10 @@ func (s Connections) put(c *rest.Request) error {
 	return putResource(c, func(p *clusterpb.Connection, in *wire.ConnectionSpec) error {
 		old := c.View().Connection(state.AppName(p.GetApp()), p.GetName())
 		deploy.KeepConnection(c.Known(), in, old)
-		p.PasswordSecret, p.Ca, p.Certificate, p.KeySecret = in.PasswordSecret, in.CA, in.Certificate, in.KeySecret
+		p.PasswordSecret = in.PasswordSecret
+		p.Ca = in.CA
+		p.Certificate = in.Certificate
+		p.KeySecret = in.KeySecret
 		secret, err := notify.Parse(p, setting.StructOf(in))
 		_ = warnIfPaused(c, state.CheckNotPaused(old))
 		switch {

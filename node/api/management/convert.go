@@ -42,7 +42,8 @@ func functionOf(f *state.Function) wire.Function {
 	for _, a := range f.Aliases {
 		if a.Name == state.Live {
 			cfg := f.Version(a.Version).Config
-			out.Live, out.Runtime = uint64(a.Version), cmp.Or(cfg.GetBase(), cfg.GetRuntime())
+			out.Live = uint64(a.Version)
+			out.Runtime = cmp.Or(cfg.GetBase(), cfg.GetRuntime())
 		}
 		out.Aliases = append(out.Aliases, aliasOf(a))
 	}

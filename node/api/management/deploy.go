@@ -52,7 +52,8 @@ func (s *Functions) update(c *rest.Request, in wire.UpdateRequest) error {
 // createVersion checks a version against view and commits it. An update passes liveRevision, and
 // fails if "live" has moved in the meantime.
 func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.DeployRequest, liveRevision uint64) error {
-	app, name := rest.AppOf(c.R), c.R.PathValue("name")
+	app := rest.AppOf(c.R)
+	name := c.R.PathValue("name")
 	if err := state.CheckEnv(in.Env); err != nil {
 		return rest.BadRequest(err.Error())
 	}
@@ -74,7 +75,8 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 		}
 		before := f.Version(live.Version)
 		env, _ := s.Secrets.Env(c.R.Context(), before) // without it, every variable shows as new
-		if changes = deploy.ConfigChanges(before.Config, env, cfg, in.Env); liveRevision != 0 {
+		changes = deploy.ConfigChanges(before.Config, env, cfg, in.Env)
+		if liveRevision != 0 {
 			cfg.ByHand = withSettings(before.Config.GetByHand(), changes)
 			warnings = deploy.ExecutionWarnings(before, changes) // a deploy has them in its plan
 		}
@@ -87,7 +89,10 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 		return err
 	}
 	// Respond from the proposal, because the local state may lag.
-	out.App, out.Function, out.Created, out.Spec = string(app), name, s.Clock.Now().UTC(), appconfig.SpecOf(cfg)
+	out.App = string(app)
+	out.Function = name
+	out.Created = s.Clock.Now().UTC()
+	out.Spec = appconfig.SpecOf(cfg)
 	out.Changes = changes
 	out.Warnings = append(out.Warnings, warnings...)
 	return c.Reply(http.StatusCreated, out)

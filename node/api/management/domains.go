@@ -71,7 +71,8 @@ func (s *Domains) view(view *state.View, d *clusterpb.Domain) wire.Domain {
 		out.Certificate = "pending"
 	}
 	if c != nil {
-		out.Issuer, out.Expires = c.GetIssuer(), time.UnixMilli(c.GetExpiresUnixMs()).UTC()
+		out.Issuer = c.GetIssuer()
+		out.Expires = time.UnixMilli(c.GetExpiresUnixMs()).UTC()
 	}
 	if at := d.GetOrderUnixMs(); at != 0 && s.ACME != nil {
 		out.NextOrder = time.UnixMilli(at).UTC()
@@ -197,7 +198,8 @@ func (s *Domains) renew(c *rest.Request) error {
 		return rest.Error(http.StatusConflict, wire.CodeConflict, "ACME is off; start every node with --acme, or use `covey domain import`")
 	}
 	return s.update(c, func(d *clusterpb.Domain) error {
-		d.Manual, d.OrderUnixMs = false, s.Clock.Now().UnixMilli()
+		d.Manual = false
+		d.OrderUnixMs = s.Clock.Now().UnixMilli()
 		return nil
 	})
 }
@@ -205,7 +207,8 @@ func (s *Domains) renew(c *rest.Request) error {
 // importCertificate serves PUT …/certificate, which also ends ACME renewals.
 func (s *Domains) importCertificate(c *rest.Request, in wire.CertificateRequest) error {
 	return s.update(c, func(d *clusterpb.Domain) (err error) {
-		d.Manual, d.OrderUnixMs = true, 0
+		d.Manual = true
+		d.OrderUnixMs = 0
 		d.Certificate, err = s.Certificates.Seal(c.R.Context(), d.GetName(), []byte(in.Chain), []byte(in.Key))
 		if errors.Is(err, certs.ErrInvalid) {
 			return rest.BadRequest(err.Error())
@@ -222,7 +225,8 @@ func (s *Domains) update(c *rest.Request, change func(*clusterpb.Domain) error) 
 		return err
 	}
 	d = proto.CloneOf(d)
-	d.Failures, d.LastError = 0, ""
+	d.Failures = 0
+	d.LastError = ""
 	if err := change(d); err != nil {
 		return err
 	}

@@ -100,7 +100,9 @@ func (s Executions) page(c *rest.Request, q durable.Query) (*wire.Executions, er
 
 // find returns the execution in the request's path.
 func (s Executions) find(c *rest.Request) (durable.Ref, error) {
-	app, function, name := string(rest.AppOf(c.R)), c.R.PathValue("name"), c.R.PathValue("execution")
+	app := string(rest.AppOf(c.R))
+	function := c.R.PathValue("name")
+	name := c.R.PathValue("execution")
 	x, err := s.Engine.Find(c.R.Context(), app, function, name)
 	if errors.Is(err, durable.ErrNotFound) {
 		err = rest.NotFound(fmt.Sprintf("%s/%s has no execution %s, or its retention has passed; see `covey execution list`", app, function, name))
@@ -176,7 +178,8 @@ func (s Executions) possible(c *rest.Request, view *state.View, function string)
 
 // open names the open executions that match q, or returns "" if there are none.
 func (s Executions) open(c *rest.Request, view *state.View, q durable.Query) (string, error) {
-	if q.Open = true; !s.possible(c, view, q.Function) {
+	q.Open = true
+	if !s.possible(c, view, q.Function) {
 		return "", nil
 	}
 	page, err := s.page(c, q)

@@ -282,7 +282,8 @@ func (s *Functions) downloadCode(c *rest.Request) error {
 		return rest.BadRequest(fmt.Sprintf("%s is a container image, which cannot be downloaded; it came from %s", v.Key, image.GetReference()))
 	}
 	if arch := c.R.URL.Query().Get("arch"); arch != "" {
-		if artifact = state.SelectArtifact(v.Config, "linux", arch); artifact == nil {
+		artifact = state.SelectArtifact(v.Config, "linux", arch)
+		if artifact == nil {
 			return rest.NotFound(fmt.Sprintf("%s has no code for %.20q", v.Key, arch))
 		}
 	}
@@ -340,8 +341,10 @@ func (s *Functions) deleteVersion(c *rest.Request) error {
 // uploadCode serves POST /v1/code. It stores the body as a blob and responds once that
 // is durable.
 func (s *Functions) uploadCode(c *rest.Request) error {
-	query, limit := c.R.URL.Query(), s.MaxCode
-	app, want := c.Caller.AppOr(query.Get("app")), query.Get("digest") // the app pays for the upload, and only it can deploy that
+	query := c.R.URL.Query()
+	limit := s.MaxCode
+	app := c.Caller.AppOr(query.Get("app")) // the app pays for the upload, and only it can deploy that
+	want := query.Get("digest")
 	switch err := state.CheckAppName(state.AppName(app)); {
 	case c.Caller.App == "" && want == "":
 		app = "" // the deploy charges it, so an operator can deploy while the event system is unavailable
@@ -396,7 +399,8 @@ func (s *Functions) missingCode(c *rest.Request) error {
 
 // listPlatforms serves GET /v1/platforms.
 func (s *Functions) listPlatforms(c *rest.Request) error {
-	all, labels := []wire.Platform{}, c.R.URL.Query()["label"]
+	all := []wire.Platform{}
+	labels := c.R.URL.Query()["label"]
 	for _, m := range s.Control.View().Members() {
 		if slices.ContainsFunc(labels, func(label string) bool {
 			name, want, _ := strings.Cut(label, "=")
@@ -409,7 +413,8 @@ func (s *Functions) listPlatforms(c *rest.Request) error {
 			return p.OS == m.OS && p.Arch == m.Arch && maps.Equal(p.Versions, m.Versions)
 		})
 		if i < 0 {
-			i, all = len(all), append(all, wire.Platform{OS: m.OS, Arch: m.Arch, Versions: m.Versions})
+			i = len(all)
+			all = append(all, wire.Platform{OS: m.OS, Arch: m.Arch, Versions: m.Versions})
 		}
 		all[i].Nodes++
 		all[i].Managed = all[i].Managed || slices.Contains(m.Runtimes, state.ManagedRuntime)

@@ -27,7 +27,8 @@ func (s *Functions) suggest(c *rest.Request) error {
 	if q.Err != nil {
 		return q.Err
 	}
-	view, live := s.Control.View(), f.Version(f.Alias(state.Live).Version).Config
+	view := s.Control.View()
+	live := f.Version(f.Alias(state.Live).Version).Config
 	records := s.Activity.Access(c.R.Context(), f.Key())
 	var out wire.Suggestion
 	var uses []access.Use
@@ -40,7 +41,8 @@ func (s *Functions) suggest(c *rest.Request) error {
 			out.Warnings = append(out.Warnings, fmt.Sprintf("%s saw more resources than it records", m.Name))
 		}
 		if m.Eligible(live) && m.Network != clusterpb.NetworkMode_NETWORK_MODE_ENFORCED {
-			networkKnown, out.Warnings = false, append(out.Warnings, fmt.Sprintf("%s cannot see connections, so there is no network list", m.Name))
+			networkKnown = false
+			out.Warnings = append(out.Warnings, fmt.Sprintf("%s cannot see connections, so there is no network list", m.Name))
 		}
 		uses = append(uses, slices.DeleteFunc(record.Uses, func(u access.Use) bool { return u.Last.Before(since) })...)
 	}
@@ -77,7 +79,9 @@ func suggestPermissions(out *wire.Suggestion, uses []access.Use, needed []permis
 			denied = append(denied, u.Request)
 		}
 	}
-	out.Permissions, out.Denied, out.Unused = permission.Suggest(needed), permission.Suggest(denied), list.Unused(needed)
+	out.Permissions = permission.Suggest(needed)
+	out.Denied = permission.Suggest(denied)
+	out.Unused = list.Unused(needed)
 }
 
 func suggestNetwork(out *wire.Suggestion, uses []access.Use, listed []string) {
@@ -97,7 +101,8 @@ func suggestNetwork(out *wire.Suggestion, uses []access.Use, listed []string) {
 	case len(out.Network) == 0:
 		out.Network = []string{netpolicy.None}
 	case netpolicy.List(out.Network).Validate() != nil:
-		out.Network, out.Warnings = nil, append(out.Warnings, "the function connects to too many destinations for a network list")
+		out.Network = nil
+		out.Warnings = append(out.Warnings, "the function connects to too many destinations for a network list")
 	}
 	for _, entry := range listed {
 		if entry != netpolicy.None {

@@ -68,7 +68,8 @@ func releaseView(r *clusterpb.Release) wire.Release {
 		out.By = r.GetActor().GetId()
 	}
 	for _, v := range r.GetVersions() {
-		if out.Versions[v.GetFunction()] = v.GetVersion(); v.GetOther() != 0 {
+		out.Versions[v.GetFunction()] = v.GetVersion()
+		if v.GetOther() != 0 {
 			out.Canaries[v.GetFunction()] = state.Traffic(v)
 		}
 	}
@@ -195,7 +196,8 @@ func (s *Releases) commit(c *rest.Request, p *deploy.Plan) error {
 		}
 		result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_CommitRelease{CommitRelease: p.Commit}})
 		if err == nil {
-			p.Release, index = result.GetRevision(), result.GetIndex()
+			p.Release = result.GetRevision()
+			index = result.GetIndex()
 			s.follow(c, p, index)
 		}
 		return err

@@ -35,7 +35,8 @@ func listResources[T state.Resource, Out any](c *rest.Request, show func(*state.
 func findResource[T state.Resource](c *rest.Request) (view *state.View, r T, err error) {
 	view = c.View()
 	want := resourceInPath[T](c)
-	if r = state.Get[T](view, state.AppName(want.GetApp()), want.GetName()); r.GetApp() != want.GetApp() {
+	r = state.Get[T](view, state.AppName(want.GetApp()), want.GetName())
+	if r.GetApp() != want.GetApp() {
 		err = rest.NotFound(fmt.Sprintf("there is no %s %s/%s", state.KindOf(want), want.GetApp(), want.GetName()))
 	}
 	return view, r, err

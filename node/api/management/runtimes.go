@@ -68,7 +68,9 @@ func (s Runtimes) install(c *rest.Request, in wire.InstallRequest) error {
 	}
 	// The same image again must cost neither the way back nor the runtime's true age.
 	if old != nil && slices.Equal(state.CodeDigests(old.GetCurrent()), state.CodeDigests(next.GetCurrent())) {
-		next.Previous, next.Current.InstalledUnixMs, in.NoCheck = old.GetPrevious(), old.GetCurrent().GetInstalledUnixMs(), true
+		next.Previous = old.GetPrevious()
+		next.Current.InstalledUnixMs = old.GetCurrent().GetInstalledUnixMs()
+		in.NoCheck = true
 	}
 	if len(s.Code.Missing(c.R.Context(), state.CodeDigests(next.GetPrevious()))) > 0 { // it would stay lost
 		next.Previous = nil
@@ -91,7 +93,8 @@ func (s Runtimes) rollback(c *rest.Request) error {
 
 // replace commits next once it has passed its checks, unless another installation has come first.
 func (s Runtimes) replace(c *rest.Request, view *state.View, next *clusterpb.Runtime, tryFunctions bool) error {
-	ctx, cmd := c.R.Context(), state.Create(next)
+	ctx := c.R.Context()
+	cmd := state.Create(next)
 	if old := view.Runtime(next.GetName()); old != nil {
 		cmd = state.PutAt(next, old.GetRevision())
 	}

@@ -89,9 +89,12 @@ func (s *Triggers) putSource(c *rest.Request, in wire.SourceSpec) error {
 		}
 	}
 	// Respond from the proposal, because the local state may lag.
-	view, now := s.Control.View(), s.Clock.Now().UTC()
+	view := s.Control.View()
+	now := s.Clock.Now().UTC()
 	out := sourceView(view, source)
-	out.Revision, out.Created, out.Updated = revision, now, now
+	out.Revision = revision
+	out.Created = now
+	out.Updated = now
 	if old := view.Source(key); old != nil {
 		out.Created = sourceView(view, old).Created
 	}
@@ -102,7 +105,8 @@ func (s *Triggers) putSource(c *rest.Request, in wire.SourceSpec) error {
 // storeSource returns the source's revision. A client may repeat a postgres source, to learn whether it
 // captures. A new revision would restart the copier, and with it the wait for a slot.
 func (s *Triggers) storeSource(c *rest.Request, source *clusterpb.Source, expected uint64) (uint64, error) {
-	key, view := rest.SourceKey(c), s.Control.View()
+	key := rest.SourceKey(c)
+	view := s.Control.View()
 	if old := view.Source(key); old != nil {
 		if key.Kind == state.PostgresSource && expected == old.GetRevision() &&
 			reflect.DeepEqual(sourceView(view, old).SourceSpec, sourceView(view, source).SourceSpec) {

@@ -33,7 +33,8 @@ func executionView(x *durablepb.Execution) wire.Execution {
 		Started: dateOf(x.StartMs), Ended: dateOf(x.EndMs), Invocation: x.GetInvocation().GetRequestId(),
 	}
 	if x.EndMs == 0 {
-		if out.Failures = x.Failures; !x.GetPause().GetTimeoutPaused() {
+		out.Failures = x.Failures
+		if !x.GetPause().GetTimeoutPaused() {
 			out.Deadline = dateOf(x.DeadlineMs)
 		}
 	}
@@ -55,7 +56,8 @@ func (s Executions) show(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	paging.Reverse, paging.Marker = true, cmp.Or(paging.Marker, fmt.Sprint(head.Events)) // the timeline ends where head does
+	paging.Reverse = true
+	paging.Marker = cmp.Or(paging.Marker, fmt.Sprint(head.Events)) // the timeline ends where head does
 	_, history, earlier, err := s.Engine.History(ctx, ref, paging)
 	if err != nil {
 		return err
@@ -110,7 +112,8 @@ func (t *timeline) add(ctx context.Context, e *durablepb.Entry) {
 func (t *timeline) addOperation(ctx context.Context, op *durablepb.Operation, at time.Time) {
 	next := t.entryOf(op)
 	if op.Status != durable.Started {
-		next.Ended, next.Attempt = at, op.Attempt
+		next.Ended = at
+		next.Attempt = op.Attempt
 	}
 	if op.Status != durable.Started || op.Type != durable.TypeStep { // a step starts with its previous attempt's outcome
 		next.ExecutionData = t.data(ctx, op, operationText)
@@ -119,7 +122,8 @@ func (t *timeline) addOperation(ctx context.Context, op *durablepb.Operation, at
 		next.Status = "failed"
 	}
 	if begun := t.latest[op.Id]; begun != nil && begun.Ended.IsZero() {
-		next.Started, next.Depth = begun.Started, begun.Depth
+		next.Started = begun.Started
+		next.Depth = begun.Depth
 		*begun = next
 		return
 	} else if next.Attempt > 1 {
@@ -127,12 +131,14 @@ func (t *timeline) addOperation(ctx context.Context, op *durablepb.Operation, at
 	}
 	place := len(t.entries)
 	if parent := t.latest[op.ParentId]; parent != nil {
-		next.Depth, place = parent.Depth+1, slices.Index(t.entries, parent)+1
+		next.Depth = parent.Depth + 1
+		place = slices.Index(t.entries, parent) + 1
 		for place < len(t.entries) && t.entries[place].Depth > parent.Depth {
 			place++
 		}
 	}
-	t.entries, t.latest[op.Id] = slices.Insert(t.entries, place, &next), &next
+	t.entries = slices.Insert(t.entries, place, &next)
+	t.latest[op.Id] = &next
 }
 
 // entryOf describes an operation, without its payloads. For a step, it names the attempt that has not ended yet.

@@ -166,7 +166,9 @@ func (s *Tokens) newSecret(c *rest.Request, in *wire.TokenRequest, token *cluste
 		secret := auth.NewToken(token.GetCaHash())
 		hash := auth.HashOf(secret)
 		in.Kind = wire.KindAPI
-		token.Id, token.Hash, token.Kind = rest.NewID(), hash[:], clusterpb.TokenKind_TOKEN_KIND_API
+		token.Id = rest.NewID()
+		token.Hash = hash[:]
+		token.Kind = clusterpb.TokenKind_TOKEN_KIND_API
 		return secret, nil
 	case wire.KindAWSKey:
 		if len(in.Scopes) == 0 {
@@ -177,7 +179,9 @@ func (s *Tokens) newSecret(c *rest.Request, in *wire.TokenRequest, token *cluste
 		if err != nil {
 			return "", err
 		}
-		token.Id, token.Sealed, token.Kind = string(id), sealed, clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY
+		token.Id = string(id)
+		token.Sealed = sealed
+		token.Kind = clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY
 		return secret, nil
 	default:
 		return "", rest.BadRequest("kind: " + in.Kind + " must be api or aws-key")

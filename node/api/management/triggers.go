@@ -94,7 +94,8 @@ func triggerView(t *clusterpb.Trigger, now time.Time) wire.Trigger {
 		App: t.GetApp(), Name: t.GetName(), Revision: t.GetRevision(),
 		Created: time.UnixMilli(t.GetCreatedUnixMs()).UTC(), Updated: time.UnixMilli(t.GetUpdatedUnixMs()).UTC(),
 	}
-	out.TriggerSpec, out.Next = deploy.SpecOfTrigger(t), trigger.NextRun(t, now)
+	out.TriggerSpec = deploy.SpecOfTrigger(t)
+	out.Next = trigger.NextRun(t, now)
 	return out
 }
 
@@ -159,7 +160,10 @@ func (s *Triggers) putTrigger(c *rest.Request, in wire.TriggerSpec) error {
 // unstamped returns a copy of t without the fields that the state machine sets.
 func unstamped(t *clusterpb.Trigger) *clusterpb.Trigger {
 	t = proto.CloneOf(t)
-	t.Revision, t.CreatedUnixMs, t.UpdatedUnixMs, t.BoundUnixMs = 0, 0, 0, 0
+	t.Revision = 0
+	t.CreatedUnixMs = 0
+	t.UpdatedUnixMs = 0
+	t.BoundUnixMs = 0
 	return t
 }
 
@@ -186,8 +190,11 @@ func (s *Triggers) commitTrigger(c *rest.Request, t *clusterpb.Trigger, expected
 		return err
 	}
 	// Respond from the proposal, because the local state may lag.
-	out, now := triggerView(t, s.Clock.Now()), s.Clock.Now().UTC()
-	out.Revision, out.Created, out.Updated = result.GetRevision(), now, now
+	out := triggerView(t, s.Clock.Now())
+	now := s.Clock.Now().UTC()
+	out.Revision = result.GetRevision()
+	out.Created = now
+	out.Updated = now
 	if old := view.Trigger(state.AppName(out.App), out.Name); old != nil {
 		out.Created = triggerView(old, s.Clock.Now()).Created
 	}
@@ -215,7 +222,8 @@ func (s *Triggers) pauseTrigger(paused bool) func(*rest.Request) error {
 			return err
 		}
 		t := unstamped(old)
-		t.Paused, t.PausedByHand = paused, paused
+		t.Paused = paused
+		t.PausedByHand = paused
 		if paused { // even a trigger that would be refused today
 			return s.commitTrigger(c, t, old.GetRevision())
 		}
@@ -260,7 +268,8 @@ func (s *Triggers) deleteTrigger(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	app, name := string(rest.AppOf(c.R)), c.R.PathValue("trigger")
+	app := string(rest.AppOf(c.R))
+	name := c.R.PathValue("trigger")
 	view, err := s.Control.Consistent(c.R.Context()) // in an older one, the name may have another trigger's backlog
 	if err != nil {
 		return err

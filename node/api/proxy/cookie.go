@@ -34,7 +34,8 @@ func confineCookie(cookie, prefix string) string {
 	kept := parts[:1]
 	for _, part := range parts[1:] {
 		name, path, _ := strings.Cut(part, "=")
-		name, path = strings.ToLower(strings.TrimSpace(name)), strings.TrimSpace(path)
+		name = strings.ToLower(strings.TrimSpace(name))
+		path = strings.TrimSpace(path)
 		switch {
 		case name == "domain":
 			continue

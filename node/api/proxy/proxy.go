@@ -72,7 +72,8 @@ type Exchange struct {
 // and an error if the caller has yet to respond.
 func (x *Exchange) Serve(w http.ResponseWriter) (status int, err error) {
 	ctx, cancel := context.WithCancel(x.In.Context())
-	x.w, x.cancel = w, cancel
+	x.w = w
+	x.cancel = cancel
 	x.proxy = httputil.ReverseProxy{
 		Rewrite: func(*httputil.ProxyRequest) {}, Transport: x, BufferPool: buffers{x.Bodies}, ErrorLog: log.New(io.Discard, "", 0),
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, cause error) { err = cause },
@@ -88,7 +89,8 @@ func (x *Exchange) Serve(w http.ResponseWriter) (status int, err error) {
 			err = cmp.Or(cause, err)
 			return
 		}
-		if status = x.download.response.StatusCode; broken && status != http.StatusSwitchingProtocols {
+		status = x.download.response.StatusCode
+		if broken && status != http.StatusSwitchingProtocols {
 			err = ErrTruncated
 		}
 	}()
@@ -98,11 +100,13 @@ func (x *Exchange) Serve(w http.ResponseWriter) (status int, err error) {
 
 // RoundTrip implements [http.RoundTripper] for Serve.
 func (x *Exchange) RoundTrip(out *http.Request) (*http.Response, error) {
-	hold, d := budget.From(out.Context()), &x.download
+	hold := budget.From(out.Context())
+	d := &x.download
 	if err := x.CheckSize(int(max(x.In.ContentLength, 0))); err != nil {
 		return nil, err
 	}
-	if x.prepare(out.Header); x.Call.Upload != nil {
+	x.prepare(out.Header)
+	if x.Call.Upload != nil {
 		if err := hold.Take(2 * copyBuffer); err != nil {
 			return nil, err
 		}
@@ -122,14 +126,16 @@ func (x *Exchange) RoundTrip(out *http.Request) (*http.Response, error) {
 	if x.Confine != nil {
 		x.Confine(h)
 	}
-	d.cancel, d.response = x.cancel, &http.Response{
+	d.response = &http.Response{
 		StatusCode: int(d.result.Status), ProtoMajor: 1, ProtoMinor: 1, Header: h, Trailer: http.Header{}, Body: d, Request: out,
 	}
+	d.cancel = x.cancel
 	if d.result.Stream != nil {
 		if err := hold.Cover(buffered + int64(copyBuffer+d.result.Window+headerMemory(d.result.Attributes))); err != nil {
 			return nil, rest.Dropped(err)
 		}
-		if x.proxy.FlushInterval = flushInterval; h["Content-Length"] == nil {
+		x.proxy.FlushInterval = flushInterval
+		if h["Content-Length"] == nil {
 			x.proxy.FlushInterval = -1
 		}
 	}
@@ -162,23 +168,30 @@ func headerMemory(fields plugins.Attributes) (n int) {
 // prepare turns the request into the call. hop has the hop-by-hop headers that
 // ReverseProxy wants to send.
 func (x *Exchange) prepare(hop http.Header) {
-	r, h, call := x.In, x.Header(), x.Call
+	r := x.In
+	h := x.Header()
+	call := x.Call
 	length := int64(len(call.Body))
 	switch protocol := hop.Get("Upgrade"); {
 	case call.Body == nil && r.ContentLength != 0:
 		length = r.ContentLength
 		x.upload = &upload{x: x, control: http.NewResponseController(x.w)}
-		x.upload.Source, x.upload.Length, call.Upload = x.upload, length, &x.upload.Upload
+		x.upload.Source = x.upload
+		x.upload.Length = length
+		call.Upload = &x.upload.Upload
 		// Waiting for an instance is not the client's fault. HTTP/2 is always full duplex.
-		_, _ = x.upload.control.SetReadDeadline(time.Time{}), x.upload.control.EnableFullDuplex()
+		_ = x.upload.control.SetReadDeadline(time.Time{})
+		_ = x.upload.control.EnableFullDuplex()
 	case protocol != "" && length == 0 && !strings.Contains(strings.ToLower(protocol), "h2"):
 		// A tunnel that speaks HTTP/2 would bypass the routes and their authentication.
 		call.Upload = new(plugins.Upload)
 		call.Upload.Source, x.download.input = io.Pipe()
-		h["Connection"], h["Upgrade"] = hop["Connection"], hop["Upgrade"]
+		h["Connection"] = hop["Connection"]
+		h["Upgrade"] = hop["Upgrade"]
 	}
 	if length < 0 {
-		h["Transfer-Encoding"], h["Trailer"] = []string{"chunked"}, slices.Sorted(maps.Keys(r.Trailer))
+		h["Transfer-Encoding"] = []string{"chunked"}
+		h["Trailer"] = slices.Sorted(maps.Keys(r.Trailer))
 	} else if length > 0 || r.Header["Content-Length"] != nil {
 		h.Set("Content-Length", strconv.FormatInt(length, 10))
 	}
@@ -187,7 +200,8 @@ func (x *Exchange) prepare(hop http.Header) {
 	if r.URL.RawQuery != "" || r.URL.ForceQuery {
 		target += "?" + r.URL.RawQuery
 	}
-	call.Proxied, call.Attributes = true, make(plugins.Attributes, 0, len(h)+3)
+	call.Proxied = true
+	call.Attributes = make(plugins.Attributes, 0, len(h)+3)
 	call.AddAttribute(plugins.AttributeMethod, r.Method)
 	call.AddAttribute(plugins.AttributePath, target)
 	call.AddAttribute(plugins.AttributeHost, r.Host)
@@ -242,15 +256,18 @@ func (u *upload) stop(responded bool) error {
 		return nil
 	}
 	u.stopped.Store(true)
-	end, http1 := time.Now(), u.x.In.ProtoMajor == 1
+	end := time.Now()
+	http1 := u.x.In.ProtoMajor == 1
 	if responded && http1 {
 		// Many clients read an early response only after they have sent the whole body.
-		end, _ = end.Add(linger), u.control.Flush()
+		end = end.Add(linger)
+		_ = u.control.Flush()
 	}
 	_ = u.control.SetReadDeadline(end)
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if _ = u.control.SetReadDeadline(end); responded {
+	_ = u.control.SetReadDeadline(end)
+	if responded {
 		_, _ = io.Copy(io.Discard, u.x.In.Body)
 	} else if http1 {
 		u.x.w.Header().Set("Connection", "close")

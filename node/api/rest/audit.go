@@ -41,7 +41,8 @@ func (c *Request) AuditDetail(detail string) { c.detail = detail }
 // AuditRead records that the caller is about to read sensitive data.
 func (c *Request) AuditRead() {
 	a := actionOf(c.R)
-	a.Verb, a.Detail = state.AuditRead, ""
+	a.Verb = state.AuditRead
+	a.Detail = ""
 	audit.From(c.R.Context()).Note(a, state.AuditOK, "")
 }
 
@@ -52,7 +53,8 @@ func (c *Request) audit(rt Route, err error) {
 	if err == nil && !change {
 		return
 	}
-	t, a := audit.From(c.R.Context()), actionOf(c.R)
+	t := audit.From(c.R.Context())
+	a := actionOf(c.R)
 	switch {
 	case rt.Path == "/" && errors.Is(err, auth.ErrNoToken) && fromAWSClient(c.R): // an unsupported operation
 	case err != nil && AuditDenial(t, a, err):
@@ -62,7 +64,8 @@ func (c *Request) audit(rt Route, err error) {
 		t.Changed(c.R.Context(), a)
 	default:
 		a.Detail = cmp.Or(c.detail, a.Detail)
-		f, outcome := FailureOf(err), state.AuditRefused
+		f := FailureOf(err)
+		outcome := state.AuditRefused
 		if f.Status >= StatusClientGone && f.Code != wire.CodeStartFailed {
 			outcome = state.AuditFailed
 		}

@@ -227,11 +227,13 @@ func RequestID(r *http.Request) string {
 func NewID() string {
 	var id ulid.ULID
 	_ = id.SetTime(uint64(time.Now().UnixMilli())) // fails in the year 10889
-	hi, lo := rand.Uint64(), rand.Uint64()
+	hi := rand.Uint64()
+	lo := rand.Uint64()
 	for i := range 8 {
 		id[6+i] = byte(hi >> (8 * i))
 	}
-	id[14], id[15] = byte(lo), byte(lo>>8)
+	id[14] = byte(lo)
+	id[15] = byte(lo >> 8)
 	var text [ulid.EncodedSize]byte
 	_ = id.MarshalTextTo(text[:]) // fails for a short buffer only
 	return string(text[:])

@@ -244,7 +244,8 @@ func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
 		var served bool
 		auth.Track(c.R.Context(), auth.Principal{}) // the voter does, and knows when the token has deleted itself
 		served, err = s.Forward(w, c.R, c.Caller)
-		if auth.Track(c.R.Context(), c.Caller); served {
+		auth.Track(c.R.Context(), c.Caller)
+		if served {
 			return // the voter has audited and counted it
 		}
 	}
@@ -372,7 +373,8 @@ func hideFunctionPath(u *url.URL) bool {
 	if strings.Contains(u.Path, "\x00") || strings.Contains(u.Path+"/", "/../") || strings.Contains(u.Path+"/", "/./") {
 		return false
 	}
-	u.Path, u.RawPath = strings.TrimSuffix(raw, PathAfter(u, 2))+"/", raw
+	u.Path = strings.TrimSuffix(raw, PathAfter(u, 2)) + "/"
+	u.RawPath = raw
 	return plainPath(u)
 }
 

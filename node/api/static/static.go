@@ -147,7 +147,8 @@ func (s *Server) open(ctx context.Context, view *state.View, t *clusterpb.Trigge
 		if v == previous {
 			break
 		}
-		if previous = v; state.IsImage(v.Config) { // it has no package
+		previous = v
+		if state.IsImage(v.Config) { // it has no package
 			continue
 		}
 		if f, err := s.openPackaged(ctx, string(v.Key.App), v.Config.GetArtifacts()[0], files.GetDir(), name); !errors.Is(err, fs.ErrNotExist) {
@@ -216,7 +217,8 @@ func (o *objectReader) Seek(offset int64, whence int) (int64, error) {
 
 func (o *objectReader) Close() (err error) {
 	if o.stream != nil {
-		err, o.stream = o.stream.Close(), nil
+		err = o.stream.Close()
+		o.stream = nil
 	}
 	return err
 }

@@ -57,7 +57,8 @@ func Parse(r *http.Request, hostBucket string, now time.Time) (Claim, error) {
 	if strings.Count(path, "/") == 1 { // botocore signs /BUCKET as /BUCKET/
 		paths = append(paths, path+"/")
 	}
-	c, header := Claim{KeyID: query.Get("AWSAccessKeyId"), Signature: query.Get("Signature")}, Headers(r)
+	c := Claim{KeyID: query.Get("AWSAccessKeyId"), Signature: query.Get("Signature")}
+	header := Headers(r)
 	for _, path := range paths {
 		// Browsers add a content type on their own. As in version 4, it is free unless signed.
 		for _, contentType := range slices.Compact([]string{header.Get("Content-Type"), ""}) {
@@ -71,7 +72,8 @@ func Parse(r *http.Request, hostBucket string, now time.Time) (Claim, error) {
 // Headers returns the headers of r, including those that presigning moved to the query.
 // Version 4 moves them in the same way.
 func Headers(r *http.Request) http.Header {
-	header, query := r.Header.Clone(), r.URL.Query()
+	header := r.Header.Clone()
+	query := r.URL.Query()
 	for _, parameter := range slices.Sorted(maps.Keys(query)) {
 		name := http.CanonicalHeaderKey(parameter)
 		isHeader := strings.HasPrefix(name, "X-Amz-") || name == "Content-Type" || name == "Content-Md5"
@@ -108,7 +110,8 @@ func subresources(query url.Values) (text string) {
 		if !query.Has(name) {
 			continue
 		}
-		text, separator = text+separator+name, "&"
+		text = text + separator + name
+		separator = "&"
 		if value := query.Get(name); value != "" {
 			text += "=" + value
 		}

@@ -215,7 +215,8 @@ func (k *chunkReader) trailers() error {
 		end := false
 		err := k.line(func(text string) bool {
 			name, value, ok := strings.Cut(text, ":")
-			name, value = strings.ToLower(strings.TrimSpace(name)), strings.TrimSpace(value)
+			name = strings.ToLower(strings.TrimSpace(name))
+			value = strings.TrimSpace(value)
 			switch {
 			case text == "":
 				end = true

@@ -138,7 +138,8 @@ func fromHeader(auth string, header http.Header) (parts, error) {
 			missing = append(missing, "Authorization header requires '"+need.name+"' parameter.")
 		}
 	}
-	basic, date := header["X-Amz-Date"], header["Date"]
+	basic := header["X-Amz-Date"]
+	date := header["Date"]
 	var err error
 	switch {
 	case len(basic) == 1:
@@ -210,7 +211,9 @@ func (c *Claim) credential(p parts) error {
 		return incomplete("Credential must have 5 slash-delimited elements, KEY/YYYYMMDD/REGION/SERVICE/" + terminator +
 			", got " + quote(p.credential) + ".")
 	}
-	c.KeyID, c.Day, c.region = fields[0], fields[1], fields[2]
+	c.KeyID = fields[0]
+	c.Day = fields[1]
+	c.region = fields[2]
 	c.timestamp = p.date.UTC().Format(basicTime)
 	switch {
 	case fields[4] != terminator:
@@ -227,9 +230,11 @@ func (c *Claim) credential(p parts) error {
 // headers parses the list of signed headers and checks that it includes the required
 // ones.
 func (c *Claim) headers(p parts) error {
-	c.list, c.names = p.signedHeaders, strings.Split(p.signedHeaders, ";")
+	c.list = p.signedHeaders
+	c.names = strings.Split(p.signedHeaders, ";")
 	for i, name := range c.names {
-		valid, inOrder := isHeaderName(name) || name == ":authority", i == 0 || c.names[i-1] < name
+		valid := isHeaderName(name) || name == ":authority"
+		inOrder := i == 0 || c.names[i-1] < name
 		if !valid || !inOrder {
 			return incomplete("SignedHeaders must be lower-case names of headers in alphabetical order, separated by ';'.")
 		}
@@ -280,8 +285,10 @@ func (c *Claim) payload(parts) error {
 
 // time rejects a signature outside its validity period, with the same messages as AWS.
 func (c *Claim) time(p parts, now time.Time) error {
-	date, text := p.date, func(t time.Time) string { return t.UTC().Format(basicTime) }
-	earliest, latest := now.Add(-Window), now.Add(Window)
+	date := p.date
+	text := func(t time.Time) string { return t.UTC().Format(basicTime) }
+	earliest := now.Add(-Window)
+	latest := now.Add(Window)
 	switch {
 	case c.service == ServiceS3 && c.presigned && now.After(date.Add(p.expires)):
 		return &Error{Code: ExpiredURL, Message: "Request has expired"}

@@ -90,10 +90,12 @@ func (t *translator) addAPI(name string, at *node) *api {
 
 // endpoint returns an endpoint, which a template may describe in several places.
 func (a *api) endpoint(at *node, method, path string) *endpoint {
-	if method = strings.ToUpper(method); method == "" || method == "X-AMAZON-APIGATEWAY-ANY-METHOD" {
+	method = strings.ToUpper(method)
+	if method == "" || method == "X-AMAZON-APIGATEWAY-ANY-METHOD" {
 		method = "ANY"
 	}
-	if path = "/" + strings.Trim(path, "/"); path == "/"+route.Default {
+	path = "/" + strings.Trim(path, "/")
+	if path == "/"+route.Default {
 		path = route.Default
 	}
 	at.t.spend(nodeCost + len(a.endpoints))
@@ -314,5 +316,6 @@ func (t *translator) functionURL(f *function, p *node) {
 	}
 	a.cors = t.corsConfiguration(p.get("Cors"))
 	e := a.endpoint(p, "ANY", route.Default)
-	e.name, e.backend = "url", &backend{f, "2.0"}
+	e.name = "url"
+	e.backend = &backend{f, "2.0"}
 }

@@ -91,7 +91,8 @@ func (z *authorizer) setIdentity(n *node) {
 }
 
 func (t *translator) completeAuthorizer(z *authorizer, a *api, parts authorizerParts) {
-	if z.payload = parts.payload.text(); z.payload == "1" || z.payload == "2" {
+	z.payload = parts.payload.text()
+	if z.payload == "1" || z.payload == "2" {
 		z.payload += ".0"
 	}
 	switch {
@@ -104,7 +105,8 @@ func (t *translator) completeAuthorizer(z *authorizer, a *api, parts authorizerP
 		z.audience = cmp.Or(parts.jwt.get("audience"), parts.jwt.get("Audience"))
 		t.settle(parts.jwt, shape{ignored: "issuer|Issuer|audience|Audience"}) // they are read once a route uses them
 	case parts.uri != nil && (z.kind == "request" || z.kind == "token"):
-		if z.function = t.functionOf(functionIn(parts.uri), parts.uri); z.function == nil {
+		z.function = t.functionOf(functionIn(parts.uri), parts.uri)
+		if z.function == nil {
 			z.close("the function of its authorizer " + z.name + " is not imported")
 		}
 	default:

@@ -26,12 +26,14 @@ var retired = regexp.MustCompile(`^(python(2\.7|3\.[678])|nodejs1[0246])$`)
 
 // code says where a function's code is, how it is built, and what runs it.
 func (t *translator) code(f *function) {
-	r, p := f.resource, f.resource.properties
+	r := f.resource
+	p := f.resource.properties
 	if p.get("PackageType").text() == "Image" {
 		t.image(f)
 		return
 	}
-	runtime, handler := p.get("Runtime").text(), p.get("Handler").text()
+	runtime := p.get("Runtime").text()
+	handler := p.get("Handler").text()
 	base := strings.TrimSuffix(strings.TrimSuffix(runtime, ".al2"), ".x")
 	if retired.MatchString(base) {
 		t.note(Differs, p.get("Runtime"), "Covey needs Python 3.9 or Node.js 18 at least, and runs a newer version than %s; to choose it, set base", runtime)
@@ -60,19 +62,23 @@ func (t *translator) code(f *function) {
 
 // location returns the path of a function's or a layer's files, and whether a tool has built them. It returns "" after a refusal.
 func (t *translator) location(r *resource, n *node) (local string, built bool) {
-	tmpl, name := r.template, "."
+	tmpl := r.template
+	name := "."
 	key := cmp.Or(n.child("S3Key"), n.child("Key"))
 	switch asset := r.metadata("aws:asset:path"); {
 	case asset != nil && !n.isScalar(): // CDK
-		name, built = asset.text(), true
+		name = asset.text()
+		built = true
 	case key != nil && t.exists(path.Dir(tmpl.file), path.Base(key.peek())): // the Serverless Framework
-		name, built = path.Base(key.peek()), true
+		name = path.Base(key.peek())
+		built = true
 	case key != nil:
 		t.refuse(n, "the code is in S3, not on this machine; import the template that the build has written, "+
 			"or put %s beside this one", path.Base(key.peek()))
 		return "", false
 	case n != nil:
-		name, built = n.text(), t.exists(path.Dir(tmpl.file), "../build.toml") || strings.Contains("/"+tmpl.file, "/.aws-sam/")
+		name = n.text()
+		built = t.exists(path.Dir(tmpl.file), "../build.toml") || strings.Contains("/"+tmpl.file, "/.aws-sam/")
 	}
 	if n.is(mapForm) {
 		t.settle(n, shape{ignored: "S3Bucket|S3Key|S3ObjectVersion|Bucket|Key|Version"})
@@ -87,7 +93,8 @@ func (t *translator) location(r *resource, n *node) (local string, built bool) {
 
 // build does for source code what `sam build` would. Covey itself installs dependencies, and compiles Go, Rust and TypeScript.
 func (t *translator) build(f *function, dir, runtime, handler string) (code, newHandler string) {
-	r, out := f.resource, path.Join(buildFolder, f.name)
+	r := f.resource
+	out := path.Join(buildFolder, f.name)
 	projects, _ := fs.Glob(t.Project, path.Join(dir, "*.[cf]sproj")) // an odd name matches nothing
 	switch method := r.metadata("BuildMethod").text(); {
 	case method == "makefile":
@@ -132,7 +139,8 @@ func (t *translator) entryPoint(r *resource, dir, handler string) string {
 
 // inline returns the folder for code that is in the template. Its name depends on the code, so no import overwrites an edit.
 func (t *translator) inline(f *function, n *node, runtime, handler string) string {
-	text, extension := n.text(), ".js"
+	text := n.text()
+	extension := ".js"
 	if strings.HasPrefix(runtime, "python") {
 		extension = ".py"
 	}
@@ -146,7 +154,8 @@ func (t *translator) inline(f *function, n *node, runtime, handler string) strin
 }
 
 func (t *translator) image(f *function) {
-	r, p := f.resource, f.resource.properties
+	r := f.resource
+	p := f.resource.properties
 	t.settle(p, shape{ignored: "Runtime Handler CodeUri"}) // from the Globals
 	reference := cmp.Or(p.get("ImageUri"), p.get("Code", "ImageUri"))
 	if context := cmp.Or(r.metadata("DockerContext"), r.metadata("aws:asset:path")); context != nil {
@@ -180,7 +189,8 @@ func (t *translator) buildImage(f *function, context *node) {
 	if _, ok := r.template.localPath(context, path.Join(context.text(), file)); !ok {
 		return
 	}
-	tag, archive := strings.ToLower(t.App+"/"+f.name), path.Join(buildFolder, f.name+".tar")
+	tag := strings.ToLower(t.App + "/" + f.name)
+	archive := path.Join(buildFolder, f.name+".tar")
 	command := fmt.Sprintf("docker build -t %s -f %s", tag, shellword.Quote(path.Join(dir, file)))
 	for _, argument := range cmp.Or(r.metadata("DockerBuildArgs"), r.metadata("aws:asset:docker-build-args")).entries() {
 		command += " --build-arg " + shellword.Quote(argument.key+"="+argument.text())

@@ -25,7 +25,8 @@ func (tmpl *template) evaluate(n *node) *node {
 	if name := intrinsicOf(n); name != "" {
 		result := tmpl.call(n, name, n.parts[0])
 		if result != nil {
-			result.parent, result.key = n.parent, n.key
+			result.parent = n.parent
+			result.key = n.key
 		}
 		return result
 	}
@@ -193,7 +194,8 @@ func split(n *node, separator, text string) *node {
 			break
 		}
 		part := n.derive(textForm, item)
-		part.parent, part.key = out, indexKey(len(out.parts))
+		part.parent = out
+		part.key = indexKey(len(out.parts))
 		out.parts = append(out.parts, part)
 	}
 	return out
@@ -331,7 +333,8 @@ func (tmpl *template) decide(n *node) string {
 		return tmpl.equals(n.parts[0])
 	case "Fn::Not", "Fn::And", "Fn::Or":
 		// One operand with this value decides the result.
-		decisive, result := strconv.FormatBool(name != "Fn::And"), strconv.FormatBool(name != "Fn::Or")
+		decisive := strconv.FormatBool(name != "Fn::And")
+		result := strconv.FormatBool(name != "Fn::Or")
 		for _, operand := range n.parts[0].parts {
 			if value := tmpl.decide(operand); value == decisive {
 				return strconv.FormatBool(name == "Fn::Or")

@@ -112,7 +112,8 @@ func convertChange(filter object) (object, error) {
 		case "eventName":
 			out["change"], err = convertLiterals(value, changeName)
 		case "userIdentity":
-			out["expired"], err = []any{true}, checkExpiry(value)
+			out["expired"] = []any{true}
+			err = checkExpiry(value)
 		case "dynamodb":
 			var images object
 			images, err = convertImages(value)

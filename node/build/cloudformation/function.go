@@ -55,7 +55,8 @@ func (t *translator) functionOf(n, owner *node) *function {
 }
 
 func (t *translator) declareFunction(r *resource) {
-	p, f := r.properties, t.addFunction(t.nameOf(r))
+	p := r.properties
+	f := t.addFunction(t.nameOf(r))
 	f.resource, r.function = r, f
 	f.settings.set("description", strings.Join(strings.Fields(p.get("Description").text()), " "))
 	f.settings.set("runtime", "lambda")
@@ -105,7 +106,8 @@ func (t *translator) setVariable(f *function, name string, n *node) {
 		f.env.put(name, value)
 		return
 	}
-	wanted, what := name, t.describeHoles(value)
+	wanted := name
+	what := t.describeHoles(value)
 	if h, ok := t.soleHole(value); ok {
 		what = h.what
 		if h.resource == nil {
@@ -167,7 +169,8 @@ func (t *translator) alias(r *resource) {
 }
 
 func (t *translator) connectFunction(r *resource) {
-	p, f := r.properties, r.function
+	p := r.properties
+	f := r.function
 	deadLetters := cmp.Or(p.get("DeadLetterQueue"), p.get("DeadLetterConfig"))
 	deadLetters.get("Type").accept("SQS", "SNS")
 	t.deadLetters(f.async, deadLetters.get("TargetArn"), f)
@@ -241,7 +244,8 @@ func (f *function) allowSend(to target) {
 
 func (t *translator) lambdaPermission(r *resource) {
 	p := r.properties
-	principal, action := p.get("Principal").symbolic(), p.get("Action").text()
+	principal := p.get("Principal").symbolic()
+	action := p.get("Action").text()
 	to, _ := parseTarget(p.get("FunctionName").symbolic(), "function")
 	forURL := p.get("FunctionUrlAuthType").accept("NONE") && action == "lambda:InvokeFunctionUrl"
 	unrestricted := len(p.parts) == 4 // any further property is a condition

@@ -22,7 +22,8 @@ func (t *translator) declareAPI(r *resource) {
 }
 
 func (t *translator) connectAPI(r *resource) {
-	p, a := r.properties, r.api
+	p := r.properties
+	a := r.api
 	if a.websocket {
 		return
 	}
@@ -41,7 +42,8 @@ func (t *translator) connectAPI(r *resource) {
 	a.cors = cmp.Or(t.samCORS(p.get("Cors")), t.corsConfiguration(p.get("CorsConfiguration")))
 	if location := p.get("DefinitionUri"); location.isScalar() {
 		if document := r.template.include(location); document != nil {
-			location.form, location.parts = document.form, document.parts // its unread nodes are now the API's
+			location.form = document.form
+			location.parts = document.parts // its unread nodes are now the API's
 			t.openAPI(r, location)
 		}
 	}
@@ -132,10 +134,15 @@ func (t *translator) apiOf(n, owner *node) *api {
 }
 
 func (t *translator) routeEvent(f *function, name string, p *node) {
-	tmpl, rest := f.resource.template, p.parent.child("Type").peek() == "Api"
-	id, implicit, payload := p.get("ApiId"), implicitHTTPAPI, cmp.Or(p.get("PayloadFormatVersion").text(), "2.0")
+	tmpl := f.resource.template
+	rest := p.parent.child("Type").peek() == "Api"
+	id := p.get("ApiId")
+	implicit := implicitHTTPAPI
+	payload := cmp.Or(p.get("PayloadFormatVersion").text(), "2.0")
 	if rest {
-		id, implicit, payload = p.get("RestApiId"), implicitRESTAPI, "1.0"
+		id = p.get("RestApiId")
+		implicit = implicitRESTAPI
+		payload = "1.0"
 	}
 	if id == nil {
 		id = tmpl.reference(p, implicit, "")
@@ -203,7 +210,8 @@ func (t *translator) method(r *resource) {
 		t.leaveOut(p, "its path is not in the imported templates; import the one that has it too")
 		return
 	}
-	e, integration := a.endpoint(r.raw, p.get("HttpMethod").text(), path), p.get("Integration")
+	e := a.endpoint(r.raw, p.get("HttpMethod").text(), path)
+	integration := p.get("Integration")
 	e.guards = append(e.guards, p)
 	t.methodAuth(e, p)
 	integration.get("ConnectionType").accept("INTERNET")
@@ -291,7 +299,8 @@ func (t *translator) routeResource(r *resource) {
 // stage makes a stage or a deployment a guard of its API.
 func (t *translator) stage(r *resource) {
 	p := r.properties
-	if r.api = t.apiOf(cmp.Or(p.get("RestApiId"), p.get("ApiId")), p); r.api != nil {
+	r.api = t.apiOf(cmp.Or(p.get("RestApiId"), p.get("ApiId")), p)
+	if r.api != nil {
 		r.api.guards = append(r.api.guards, p)
 	}
 }

@@ -229,7 +229,9 @@ func (n *node) document() *node {
 	if parsed == nil {
 		return n
 	}
-	n.form, n.value, n.parts = parsed.form, "", parsed.parts
+	n.form = parsed.form
+	n.value = ""
+	n.parts = parsed.parts
 	return n
 }
 

@@ -29,7 +29,8 @@ func operationShape() shape {
 
 // openAPI reads the document of an API. It is part of the API's properties, so anything unknown in it closes all routes.
 func (t *translator) openAPI(r *resource, document *node) {
-	if document = document.document(); document == nil {
+	document = document.document()
+	if document == nil {
 		return
 	}
 	a := r.api

@@ -163,10 +163,12 @@ func (c *converter) place(parent *node, key string, y *yaml.Node) *node {
 
 func (c *converter) scalar(n *node, y *yaml.Node) {
 	c.t.spend(len(y.Value))
-	n.form, n.value = textForm, y.Value
+	n.form = textForm
+	n.value = y.Value
 	switch y.ShortTag() {
 	case "!!null":
-		n.form, n.value = nullForm, ""
+		n.form = nullForm
+		n.value = ""
 	case "!!bool":
 		n.form = boolForm
 	case "!!int", "!!float":

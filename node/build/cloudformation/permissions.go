@@ -249,7 +249,8 @@ func (g grant) overlaps(other grant) bool {
 
 // mayOverlap reports false only if no text matches both patterns.
 func mayOverlap(a, b string) bool {
-	endA, endB := strings.IndexAny(a, "*?"), strings.IndexAny(b, "*?")
+	endA := strings.IndexAny(a, "*?")
+	endB := strings.IndexAny(b, "*?")
 	switch {
 	case endA < 0:
 		return matches(b, a)
@@ -290,7 +291,8 @@ func (t *translator) isParameterPath(name string) bool {
 
 // grantSecret lets a function read a secret or a parameter, which the user must then set.
 func (t *translator) grantSecret(f *function, g grant) {
-	name, at := secretName(g.name, g.kind), g.at
+	name := secretName(g.name, g.kind)
+	at := g.at
 	if g.kind == "parameter" && t.isParameterPath(name) {
 		return // the parameters below it need their own grant
 	}
@@ -346,7 +348,8 @@ func (t *translator) noteForeignServices(s statement) {
 			foreign = append(foreign, name)
 		}
 	}
-	if slices.Sort(foreign); len(foreign) > 0 {
+	slices.Sort(foreign)
+	if len(foreign) > 0 {
 		t.note(LeftOut, s.at, "Covey has no %s; to keep using it on AWS, give its client credentials and an endpoint", strings.Join(slices.Compact(foreign), ", "))
 	}
 }

@@ -70,11 +70,14 @@ func (tmpl *template) generatorOf(id string) (_ *resource, suffix string) {
 var generatedSuffix = regexp.MustCompile(`^(Role|Url|Alias\w*|Version\w*|\w*Stage|Deployment\w*|UsagePlan\w*|ApiKey)$`)
 
 func (tmpl *template) parameter(n, declared *node) *node {
-	t, name, typeName := tmpl.t, declared.key, declared.child("Type").peek()
+	t := tmpl.t
+	name := declared.key
+	typeName := declared.child("Type").peek()
 	value, known := t.Parameters[name]
 	if fallback := declared.child("Default"); !known && fallback.isScalar() {
 		stored := strings.HasPrefix(typeName, "AWS::SSM::Parameter::Value")
-		value, known = fallback.value, true
+		value = fallback.value
+		known = true
 		if stored && !t.noEcho[name] {
 			value = t.storedParameter(name, value)
 		}

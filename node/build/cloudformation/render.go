@@ -34,7 +34,8 @@ func (t *translator) render() string {
 		}
 		functions.put(f.name, f.settings)
 	}
-	sources, connections := &mapping{block: true}, &mapping{block: true}
+	sources := &mapping{block: true}
+	connections := &mapping{block: true}
 	for _, name := range slices.Sorted(maps.Keys(t.sources)) {
 		if indexes, ok := t.sources[name].get("indexes").(*mapping); ok {
 			t.sources[name].block = true

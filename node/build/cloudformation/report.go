@@ -60,7 +60,9 @@ func (t *translator) note(level Level, at *node, format string, args ...any) {
 	}
 	note := Note{Level: level, Text: clip(t.describeHoles(fmt.Sprintf(format, args...)))}
 	if at != nil {
-		note.File, note.Line, note.Path = at.file, at.line, clip(at.path())
+		note.File = at.file
+		note.Line = at.line
+		note.Path = clip(at.path())
 	}
 	if len(t.Notes) >= maxNotes {
 		note = Note{Level: Refused, Text: fmt.Sprintf("the report has more than %d notes; import fewer templates at once", maxNotes)}

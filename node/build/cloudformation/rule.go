@@ -67,7 +67,8 @@ func (t *translator) ruleTarget(name string, rule, n *node, to target) {
 
 // busTrigger adds a trigger for a pattern. It returns nil if no event could match it.
 func (t *translator) busTrigger(name string, rule, pattern *node, to target) *mapping {
-	bus, ok := defaultBus, true
+	bus := defaultBus
+	ok := true
 	if n := rule.get("EventBusName"); n != nil {
 		bus, ok = t.targetOf(n, rule, "bus")
 	}
@@ -100,8 +101,10 @@ func (t *translator) busTrigger(name string, rule, pattern *node, to target) *ma
 // targetRetries applies a target's policy. For a function, AWS applies it only until Lambda has accepted
 // the event, which cannot fail in Covey. The function's own settings cover its errors.
 func (t *translator) targetRetries(settings *mapping, n *node, to target) {
-	policy, deadLetters := n.get("RetryPolicy"), n.get("DeadLetterConfig")
-	retries, age := policy.get("MaximumRetryAttempts").number(-1), policy.get("MaximumEventAgeInSeconds").number(0)
+	policy := n.get("RetryPolicy")
+	deadLetters := n.get("DeadLetterConfig")
+	retries := policy.get("MaximumRetryAttempts").number(-1)
+	age := policy.get("MaximumEventAgeInSeconds").number(0)
 	if to.kind == "function" {
 		if deadLetters != nil {
 			t.leaveOut(deadLetters, "events wait in the trigger's backlog if the function is unavailable; see `covey dlq list`")

@@ -51,7 +51,8 @@ func (t *translator) addSource(r *resource) *mapping {
 func (t *translator) plainSource(r *resource) { t.addSource(r) }
 
 func (t *translator) queue(r *resource) {
-	p, settings := r.properties, t.addSource(r)
+	p := r.properties
+	settings := t.addSource(r)
 	q := &queue{
 		visibility: p.get("VisibilityTimeout").number(defaultVisibility),
 		retention:  p.get("MessageRetentionPeriod").number(defaultQueueRetention),
@@ -99,7 +100,8 @@ func (t *translator) bucket(r *resource) {
 }
 
 func (t *translator) table(r *resource) {
-	p, settings := r.properties, t.addSource(r)
+	p := r.properties
+	settings := t.addSource(r)
 	types := map[string]string{}
 	for _, attribute := range p.get("AttributeDefinitions").list() {
 		types[attribute.get("AttributeName").text()] = attribute.get("AttributeType").text()

@@ -21,9 +21,11 @@ func (t *translator) subscriptionResource(r *resource) {
 }
 
 func (t *translator) subscription(from target, p *node) {
-	protocol, endpoint := strings.ToLower(p.get("Protocol").text()), p.get("Endpoint")
+	protocol := strings.ToLower(p.get("Protocol").text())
+	endpoint := p.get("Endpoint")
 	raw := p.get("RawMessageDelivery").flag(false)
-	to, ok := target{kind: "connection"}, true
+	to := target{kind: "connection"}
+	ok := true
 	switch protocol {
 	case "lambda":
 		to, ok = t.targetOf(endpoint, p, "function")
@@ -71,7 +73,8 @@ func (t *translator) topicEvent(f *function, name string, p *node) {
 
 func (t *translator) topicTrigger(name string, from, to target, p *node) *mapping {
 	settings := t.addTrigger(name, to, "topic", from.name).settings
-	scope, policy := p.get("FilterPolicyScope").text(), p.get("FilterPolicy").document()
+	scope := p.get("FilterPolicyScope").text()
+	policy := p.get("FilterPolicy").document()
 	if policy != nil && scope == "MessageBody" {
 		settings.set("pattern", t.checkedPattern(policy, map[string]any{"detail": policy.plain()}))
 	} else if policy != nil {

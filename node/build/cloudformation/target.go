@@ -119,7 +119,8 @@ func (t *translator) nameOf(r *resource) string {
 		r.name = secretName(wanted, r.id)
 		return r.name
 	}
-	name, suffix := wanted, ""
+	name := wanted
+	suffix := ""
 	if wanted == "" {
 		name = r.id
 		if k.becomes == "bucket" {
@@ -127,7 +128,8 @@ func (t *translator) nameOf(r *resource) string {
 		}
 	}
 	if r.property("FifoQueue").flag(false) || r.property("FifoTopic").flag(false) {
-		name, suffix = strings.TrimSuffix(name, ".fifo"), ".fifo"
+		name = strings.TrimSuffix(name, ".fifo")
+		suffix = ".fifo"
 	}
 	if other := t.taken[k.becomes+"/"+wanted]; other != nil && other.property(k.nameProperty) != nil {
 		t.note(Refused, stated, "%s in %s has the same name; rename one, or import the templates as separate apps", other.id, other.template.file)
@@ -151,7 +153,8 @@ func (t *translator) claim(kind, wanted, suffix string) string {
 	if kind == "function" {
 		wanted = strings.ReplaceAll(wanted, ".", "-")
 	}
-	if wanted = strings.Trim(wanted, "-_."); wanted == "" {
+	wanted = strings.Trim(wanted, "-_.")
+	if wanted == "" {
 		wanted = kind
 	}
 	for i := 1; ; i++ {

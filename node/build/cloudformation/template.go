@@ -194,9 +194,11 @@ func (t *translator) selectResources() (selected []*resource) {
 }
 
 func (r *resource) evaluate() {
-	tmpl, raw := r.template, r.raw.get("Properties")
+	tmpl := r.template
+	raw := r.raw.get("Properties")
 	raw.dismiss()
-	if r.properties = tmpl.evaluate(raw); r.properties == nil {
+	r.properties = tmpl.evaluate(raw)
+	if r.properties == nil {
 		r.properties = r.raw.derive(mapForm, "")
 	} else if !r.properties.open(mapForm) {
 		tmpl.t.refuse(r.properties, "must be a mapping; fix the template")

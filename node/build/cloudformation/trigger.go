@@ -96,7 +96,8 @@ func (t *translator) event(f *function, n *node) {
 		p := n.get("Properties")
 		if p == nil {
 			p = n.derive(mapForm, "")
-			p.parent, p.key = n, "Properties"
+			p.parent = n
+			p.key = "Properties"
 		}
 		e.translate(t, f, n.key, p)
 		t.settle(p, e.shape)
@@ -140,7 +141,8 @@ func (t *translator) sourceMapping(f *function, name string, p, source *node) {
 		batch = 10
 	}
 	window := p.get("MaximumBatchingWindowInSeconds").number(0)
-	if batch = p.get("BatchSize").number(batch); batch > 1 {
+	batch = p.get("BatchSize").number(batch)
+	if batch > 1 {
 		settings.set("batch", batch)
 		settings.set("window", seconds(window))
 	}

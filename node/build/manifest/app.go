@@ -72,7 +72,8 @@ func ParseApp(path string, text []byte, profile string) (*App, error) {
 	if profile != "" && !slices.Contains(known, profile) {
 		return nil, &Problem{File: path, Text: fmt.Sprintf("there is no profile %q%s; add it under profiles", profile, setting.Suggest(profile, known))}
 	}
-	if a.Whole = valueOf(top, "functions") != nil; a.Whole {
+	a.Whole = valueOf(top, "functions") != nil
+	if a.Whole {
 		p.app(a, top, dir, profile)
 	} else {
 		a.Functions = []Function{{p.function(top, ""), dir}}
@@ -123,7 +124,8 @@ func (p *parser) inProfile(top *yaml.Node, profile string) (_ *yaml.Node, known 
 	}
 	top = p.without(top, "profiles")
 	p.mapping(all, "profiles", func(key, value *yaml.Node) {
-		if known = append(known, key.Value); value.Kind != yaml.MappingNode {
+		known = append(known, key.Value)
+		if value.Kind != yaml.MappingNode {
 			p.bad(value, "profile %s must be a mapping of the values to override; write {} for none", key.Value)
 		} else if key.Value == profile {
 			if functions := valueOf(top, "functions"); functions != nil { // an override may add to a folder's file
@@ -156,7 +158,8 @@ func (p *parser) app(a *App, top *yaml.Node, dir, profile string) {
 			p.bad(key, "defaults: functions cannot share %s", key.Value)
 		}
 	})
-	triggers, sources := map[string]string{}, map[string]Source{}
+	triggers := map[string]string{}
+	sources := map[string]Source{}
 	claim := func(m *Manifest, at *yaml.Node, owner string) {
 		for _, name := range slices.Sorted(maps.Keys(m.Triggers)) {
 			if other := triggers[name]; other != "" {
@@ -172,7 +175,9 @@ func (p *parser) app(a *App, top *yaml.Node, dir, profile string) {
 			}
 		}
 	}
-	a.Shared.Triggers, a.Shared.Sources, p.m = map[string]wire.TriggerSpec{}, map[string]Source{}, &a.Shared
+	a.Shared.Triggers = map[string]wire.TriggerSpec{}
+	a.Shared.Sources = map[string]Source{}
+	p.m = &a.Shared
 	if n := keys["sources"]; n != nil {
 		p.mapping(n, "sources", p.source)
 	}
@@ -212,7 +217,8 @@ func (p *parser) member(key, n, defaults *yaml.Node, dir, profile string) Functi
 			p.bad(folder, "function %s: folder: %v", key.Value, err)
 			return Function{}
 		}
-		dir, n = filepath.Join(dir, filepath.FromSlash(folder.Value)), p.without(n, "folder")
+		dir = filepath.Join(dir, filepath.FromSlash(folder.Value))
+		n = p.without(n, "folder")
 		own, err := p.folder(dir, profile)
 		if problem, ok := errors.AsType[*Problem](err); ok {
 			p.problems = append(p.problems, problem)
@@ -273,7 +279,8 @@ func (a *App) Spec() (wire.AppSpec, error) {
 	}
 	sources := a.Shared.Sources
 	if !a.Whole {
-		spec.Only, sources = a.Functions[0].Name, a.Functions[0].Sources
+		spec.Only = a.Functions[0].Name
+		sources = a.Functions[0].Sources
 	}
 	for name, s := range sources {
 		spec.Sources[name] = wire.AppSource{SourceSpec: s.Spec, Given: s.Given}
@@ -348,7 +355,8 @@ func (p *parser) without(n *yaml.Node, key string) *yaml.Node {
 // merge applies over to base as a merge patch (RFC 7396): mappings are merged by key, null
 // removes a key, and all else is replaced. It changes neither.
 func (p *parser) merge(base, over *yaml.Node, depth int) *yaml.Node {
-	if base, over = follow(base), follow(over); base.Kind != yaml.MappingNode || over.Kind != yaml.MappingNode || depth > maxDepth {
+	base, over = follow(base), follow(over)
+	if base.Kind != yaml.MappingNode || over.Kind != yaml.MappingNode || depth > maxDepth {
 		return over
 	}
 	out := p.clone(over)

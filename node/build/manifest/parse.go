@@ -138,7 +138,8 @@ func (p *parser) function(n *yaml.Node, what string) *Manifest {
 
 // durable reads a switch, or the settings that imply it.
 func (p *parser) durable(n *yaml.Node) {
-	if p.m.Durable = true; n.Kind == yaml.MappingNode {
+	p.m.Durable = true
+	if n.Kind == yaml.MappingNode {
 		p.section(n, "durable", p.m.durableSettings())
 	} else if decode(setting.Setting{Value: &p.m.Durable}, n) != nil {
 		p.bad(n, "durable: must be true, false, or settings such as {timeout: 30d, retention: 14d}")
@@ -268,7 +269,9 @@ func (p *parser) section(n *yaml.Node, what string, settings setting.List, neste
 		}
 	}
 	slices.Sort(known)
-	found, before, prefix := values{}, len(p.problems), strings.TrimPrefix(what+": ", ": ")
+	found := values{}
+	before := len(p.problems)
+	prefix := strings.TrimPrefix(what+": ", ": ")
 	p.mapping(n, cmp.Or(what, "the file"), func(key, value *yaml.Node) {
 		s, _ := settings.Find(key.Value)
 		switch {

@@ -71,8 +71,10 @@ func (a *App) settings() setting.List {
 	own := new(Manifest).Settings()
 	name, _ := own.Find("app")
 	domains, _ := own.Find("domains")
-	name.Value, name.Help = &a.Name, "name of the app"
-	domains.Value, domains.Help = &a.domains, "host names for the routes that have none, of their own or from their function"
+	name.Value = &a.Name
+	name.Help = "name of the app"
+	domains.Value = &a.domains
+	domains.Help = "host names for the routes that have none, of their own or from their function"
 	return setting.List{name, domains, {
 		Name: "secrets", Value: &a.Secrets, Validate: state.CheckSecretName, Help: "secrets that must exist, besides those that functions and connections name",
 	}, {
@@ -95,7 +97,8 @@ func connectionSettings(c *wire.ConnectionSpec) setting.List {
 func (m *Manifest) durableSettings() (nested setting.List) {
 	for _, s := range m.Settings() {
 		if key, ok := strings.CutPrefix(s.Name, "durable"); ok && key != "" {
-			s.Name, s.NoFile = strings.ToLower(key), false
+			s.Name = strings.ToLower(key)
+			s.NoFile = false
 			nested = append(nested, s)
 		}
 	}

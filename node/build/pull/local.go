@@ -35,7 +35,8 @@ var (
 
 // localPath splits PATH[:TAG], unless ref is a reference in a registry.
 func localPath(ref, dir string) (file, tag string, ok bool) {
-	ok, ref = localPrefix.MatchString(ref), localPrefix.ReplaceAllString(ref, "")
+	ok = localPrefix.MatchString(ref)
+	ref = localPrefix.ReplaceAllString(ref, "")
 	resolve := func(name string) string {
 		if filepath.IsAbs(name) {
 			return name
@@ -203,7 +204,8 @@ func (l *local) layout(tag string) (name string, root v1.Descriptor, err error) 
 			continue
 		}
 		name := cmp.Or(d.Annotations["io.containerd.image.name"], d.Annotations["org.opencontainers.image.ref.name"])
-		named[name], names = append(named[name], d), append(names, name)
+		named[name] = append(named[name], d)
+		names = append(names, name)
 	}
 	if name, err = choose(names, tag); err != nil {
 		return "", root, err
@@ -227,7 +229,8 @@ func (l *local) saved(tag string) (name string, root v1.Descriptor, err error) {
 			tags = []string{path.Base(image.Config)}
 		}
 		for i, name := range tags {
-			if named[name] = image; i == 0 || tag != "" {
+			named[name] = image
+			if i == 0 || tag != "" {
 				names = append(names, name)
 			}
 		}
@@ -235,7 +238,8 @@ func (l *local) saved(tag string) (name string, root v1.Descriptor, err error) {
 	if name, err = choose(names, tag); err != nil {
 		return "", root, err
 	}
-	image, m := named[name], v1.Manifest{SchemaVersion: 2}
+	image := named[name]
+	m := v1.Manifest{SchemaVersion: 2}
 	var config v1.ConfigFile
 	if err := l.parse(image.Config, &config); err != nil {
 		return "", root, err
@@ -272,7 +276,8 @@ func (l *local) describe(file string, kind types.MediaType, plain v1.Hash) (d v1
 	} else if !packed && plain != (v1.Hash{}) && d.Digest != plain {
 		return d, fmt.Errorf("%s is damaged: it has the digest %s instead of %s", file, d.Digest, plain)
 	}
-	d.MediaType, l.paths[d.Digest.String()] = kind, file
+	d.MediaType = kind
+	l.paths[d.Digest.String()] = file
 	return d, nil
 }
 

@@ -97,7 +97,8 @@ func Open(ctx context.Context, ref string, opts Options) (_ *Image, err error) {
 	for _, platform := range slices.Sorted(maps.Keys(s.chosen)) {
 		c := s.chosen[platform]
 		c.Image.Reference = name + "@" + root.Digest.String()
-		image.Artifacts, image.Lambda = append(image.Artifacts, c.Artifact), cmp.Or(image.Lambda, c.lambda)
+		image.Artifacts = append(image.Artifacts, c.Artifact)
+		image.Lambda = cmp.Or(image.Lambda, c.lambda)
 		image.Volumes = c.volumes
 	}
 	return image, nil
@@ -130,7 +131,8 @@ func (s *selection) wants(p *v1.Platform) bool {
 }
 
 func (s *selection) visit(ctx context.Context, d v1.Descriptor) error {
-	if s.visited++; s.visited > maxManifests {
+	s.visited++
+	if s.visited > maxManifests {
 		return fmt.Errorf("it has more than %d manifests", maxManifests)
 	}
 	var m struct {

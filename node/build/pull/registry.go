@@ -113,7 +113,8 @@ func (r *registry) RoundTrip(req *http.Request) (*http.Response, error) {
 
 // explain adds the remedy to an error.
 func (r *registry) explain(err error) error {
-	host, status := r.repo.RegistryStr(), 0
+	host := r.repo.RegistryStr()
+	status := 0
 	if answer, ok := errors.AsType[*transport.Error](err); ok {
 		status = answer.StatusCode
 	}

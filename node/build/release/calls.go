@@ -41,7 +41,8 @@ func (r *Release) selectCluster(line string) string {
 
 // callOf prefers a route to the function, then a web app's own path, and then `covey invoke`.
 func (r *Release) callOf(function string, domains []wire.Domain) string {
-	invoke, node := "covey invoke "+r.App+"/"+function, r.Client.Addresses()[0]
+	invoke := "covey invoke " + r.App + "/" + function
+	node := r.Client.Addresses()[0]
 	if version := r.Staged[function]; r.KeepLive && version != nil {
 		return fmt.Sprintf("%s:%d -d '{}'", invoke, version.Number)
 	}
@@ -66,9 +67,11 @@ func (r *Release) callOf(function string, domains []wire.Domain) string {
 // curlRoute returns the command that calls a route. A domain without a certificate may not be in
 // DNS yet, so the command then names it to a node. Parameters appear in upper case.
 func curlRoute(node, app string, t wire.TriggerSpec, domains []wire.Domain) string {
-	flags, path := "", strings.Replace(t.Route, route.Default, "/", 1)
+	flags := ""
+	path := strings.Replace(t.Route, route.Default, "/", 1)
 	if method, rest, found := strings.Cut(path, " "); found {
-		if path = rest; method != "GET" && method != "ANY" {
+		path = rest
+		if method != "GET" && method != "ANY" {
 			flags = " -X " + method
 		}
 		if method == "POST" {

@@ -164,11 +164,16 @@ func (r *Release) Build(ctx context.Context) (err error) {
 	if r.runtimes, err = r.Client.Runtimes(ctx); err != nil {
 		return err
 	}
-	r.Spec.Prune, r.Spec.Force, r.Spec.FailOn = r.Prune, r.Force, r.FailOn
-	r.Spec.Profile, r.Spec.Migration = r.Profile, r.File.Migration
+	r.Spec.Prune = r.Prune
+	r.Spec.Force = r.Force
+	r.Spec.FailOn = r.FailOn
+	r.Spec.Profile = r.Profile
+	r.Spec.Migration = r.File.Migration
 	r.Spec.Project = r.project(ctx)
-	r.code, r.Staged = map[string]*packaged{}, map[string]*wire.Deployed{}
-	sources, platforms := map[string]*build.Source{}, map[string][]wire.Platform{}
+	r.code = map[string]*packaged{}
+	r.Staged = map[string]*wire.Deployed{}
+	sources := map[string]*build.Source{}
+	platforms := map[string][]wire.Platform{}
 	commands := map[string]*sync.RWMutex{} // a build command may change any file in its directory
 	for _, src := range r.Sources {
 		selector := fmt.Sprint(src.Manifest.NodeSelector)
@@ -177,7 +182,8 @@ func (r *Release) Build(ctx context.Context) (err error) {
 				return err
 			}
 		}
-		sources[src.Manifest.Name], commands[src.Dir] = src, new(sync.RWMutex)
+		sources[src.Manifest.Name] = src
+		commands[src.Dir] = new(sync.RWMutex)
 	}
 	return r.each(ctx, max(runtime.NumCPU(), 2), slices.Sorted(maps.Keys(sources)), func(ctx context.Context, name string) error {
 		src := sources[name]
@@ -192,7 +198,9 @@ func (r *Release) Build(ctx context.Context) (err error) {
 }
 
 func (r *Release) pack(ctx context.Context, src *build.Source, nodes []wire.Platform) error {
-	p, spec, code := r.about(src.Manifest.Name), src.Manifest.FunctionSpec, new(packaged)
+	p := r.about(src.Manifest.Name)
+	spec := src.Manifest.FunctionSpec
+	code := new(packaged)
 	if spec.HealthHost == "" && spec.Health != "" {
 		spec.HealthHost = firstDomain(r.Spec.Triggers, src.Manifest.Name)
 	}
@@ -217,8 +225,12 @@ func (r *Release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 		}
 		describeImage(p, code.image, &spec)
 	} else {
-		spec.Runtime, spec.Base, spec.Handler, spec.Command = made.Runtime, made.Base, made.Handler, made.Command
-		spec.Env, spec.Artifacts = made.Env, make([]wire.Artifact, len(made.Artifacts))
+		spec.Runtime = made.Runtime
+		spec.Base = made.Base
+		spec.Handler = made.Handler
+		spec.Command = made.Command
+		spec.Env = made.Env
+		spec.Artifacts = make([]wire.Artifact, len(made.Artifacts))
 		for i, a := range made.Artifacts {
 			if spec.Artifacts[i], err = code.add(a); err != nil {
 				return err
@@ -233,7 +245,8 @@ func (r *Release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 	code.web = code.web || spec.Runtime == manifest.HTTP
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.Spec.Functions[src.Manifest.Name], r.code[src.Manifest.Name] = wire.AppFunction{FunctionSpec: spec}, code
+	r.Spec.Functions[src.Manifest.Name] = wire.AppFunction{FunctionSpec: spec}
+	r.code[src.Manifest.Name] = code
 	return nil
 }
 
@@ -243,7 +256,9 @@ func (r *Release) serveFiles(m *manifest.Manifest, singlePage bool) {
 	defer r.mu.Unlock()
 	t := wire.TriggerSpec{Function: m.Name, Route: "GET /" + m.Name + "/{path*}", StaticDir: build.SiteDir}
 	if len(m.Domains) > 0 {
-		t.Route, t.Auth, t.Domains = "GET /{path*}", "public", m.Domains
+		t.Route = "GET /{path*}"
+		t.Auth = "public"
+		t.Domains = m.Domains
 	}
 	if singlePage {
 		t.StaticFallback = "index.html"
@@ -265,7 +280,8 @@ func hashFile(path string) (wire.Blob, error) {
 // Compare gets the plan from the cluster.
 func (r *Release) Compare(ctx context.Context) (err error) {
 	if r.KeepLive { // the triggers and sources stay as they are, so they need not be possible yet
-		r.Spec.Triggers, r.Spec.Prune = nil, false
+		r.Spec.Triggers = nil
+		r.Spec.Prune = false
 	}
 	if r.Plan, err = r.Client.PlanRelease(ctx, r.App, r.Spec); err != nil {
 		if err = fmt.Errorf("deploy %s: %w", strings.TrimSuffix(r.App+"/"+r.Spec.Only, "/"), err); errors.Is(err, client.ErrInvalid) {
@@ -273,8 +289,10 @@ func (r *Release) Compare(ctx context.Context) (err error) {
 		}
 		return err
 	}
-	if r.steps = r.Plan.Steps; r.KeepLive {
-		r.Plan.Steps, r.Plan.Warnings = slices.DeleteFunc(slices.Clone(r.Plan.Steps), func(s wire.PlanStep) bool { return !r.needsVersion(s) }), nil
+	r.steps = r.Plan.Steps
+	if r.KeepLive {
+		r.Plan.Steps = slices.DeleteFunc(slices.Clone(r.Plan.Steps), func(s wire.PlanStep) bool { return !r.needsVersion(s) })
+		r.Plan.Warnings = nil
 		if r.Spec.Migration != "" {
 			r.Plan.Warnings = []string{"--keep-live does not run the migration; to run it, use `covey invoke " + r.App + "/" + r.Spec.Migration + ":VERSION --wait`"}
 		}
@@ -333,9 +351,11 @@ func (r *Release) createVersions(ctx context.Context, callable bool, selected fu
 	}
 	var sent sync.Map // digest → its upload, since functions may share code
 	return r.each(ctx, parallelStages, slices.Sorted(maps.Keys(steps)), func(ctx context.Context, name string) error {
-		p, step := r.about(name), steps[name]
+		p := r.about(name)
+		step := steps[name]
 		r.mu.Lock()
-		code, spec := r.code[name], r.Spec.Functions[name].FunctionSpec
+		code := r.code[name]
+		spec := r.Spec.Functions[name].FunctionSpec
 		r.mu.Unlock()
 		if step.Action == "new" || slices.ContainsFunc(step.Changes, func(c wire.Change) bool { return c.Setting == "code" }) || code.image != nil {
 			if err := r.send(ctx, p, code, &sent); err != nil {
@@ -355,7 +375,8 @@ func (r *Release) createVersions(ctx context.Context, callable bool, selected fu
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.Staged[name], r.Spec.Functions[name] = version, wire.AppFunction{Version: version.Number}
+		r.Staged[name] = version
+		r.Spec.Functions[name] = wire.AppFunction{Version: version.Number}
 		return nil
 	})
 }
@@ -363,7 +384,8 @@ func (r *Release) createVersions(ctx context.Context, callable bool, selected fu
 // Commit makes the plan live. Its risks must have been confirmed.
 func (r *Release) Commit(ctx context.Context) error {
 	in := wire.ReleaseRequest{AppSpec: r.Spec, Base: r.Plan.Base, NoCheck: r.NoCheck}
-	in.Force, in.FailOn = false, ""
+	in.Force = false
+	in.FailOn = ""
 	for _, s := range r.Plan.Steps {
 		if s.Risk() != "" {
 			in.Confirmed = append(in.Confirmed, s.Kind+"/"+s.Name)
@@ -386,7 +408,9 @@ func (r *Release) Commit(ctx context.Context) error {
 			r.Progress.Say("warning: %s", warning)
 		}
 	}
-	r.Plan.Release, r.Plan.Versions, r.Plan.Warnings = done.Release, done.Versions, done.Warnings
+	r.Plan.Release = done.Release
+	r.Plan.Versions = done.Versions
+	r.Plan.Warnings = done.Warnings
 	for _, s := range r.Plan.Steps {
 		if t := r.Spec.Triggers[s.Name]; s.Kind == "trigger" && t.Route != "" && !t.Paused {
 			r.Progress.Say("route %s: serving %s", s.Name, RouteAddress(r.Client, r.App, t.Route, t.Domains))

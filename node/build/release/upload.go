@@ -62,7 +62,8 @@ func uploadImage(ctx context.Context, p Progress, c *client.Client, app string, 
 			return fmt.Errorf("look up the image's layers: %w", err)
 		}
 		for i, b := range blobs {
-			what, outcome := fmt.Sprintf("layer %d/%d %.12s", i+1, len(blobs)-1, b.Digest[len("sha256:"):]), "already in the cluster"
+			what := fmt.Sprintf("layer %d/%d %.12s", i+1, len(blobs)-1, b.Digest[len("sha256:"):])
+			outcome := "already in the cluster"
 			if i == len(blobs)-1 {
 				what = "the configuration"
 			}
@@ -95,11 +96,14 @@ func describeImage(p Progress, image *pull.Image, spec *wire.FunctionSpec) {
 		var why string
 		switch {
 		case image.Lambda != "":
-			spec.Runtime, why = manifest.Lambda, "the image has "+image.Lambda
+			spec.Runtime = manifest.Lambda
+			why = "the image has " + image.Lambda
 		case spec.Job:
-			spec.Runtime, why = manifest.Exec, "a job runs to completion"
+			spec.Runtime = manifest.Exec
+			why = "a job runs to completion"
 		default:
-			spec.Runtime, why = manifest.HTTP, "the image is expected to serve HTTP"
+			spec.Runtime = manifest.HTTP
+			why = "the image is expected to serve HTTP"
 		}
 		p.Say("runtime %s, because %s; --runtime overrides that", spec.Runtime, why)
 	}

@@ -129,7 +129,8 @@ func (t Template) Make(dir string, f Function) (err error) {
 	if err := state.CheckFunctionName(state.FunctionName(f.Name)); err != nil {
 		return err
 	} else if t.Runtime == App {
-		if f.App = cmp.Or(f.App, f.Name); state.CheckAppName(state.AppName(f.App)) != nil {
+		f.App = cmp.Or(f.App, f.Name)
+		if state.CheckAppName(state.AppName(f.App)) != nil {
 			return state.CheckAppName(state.AppName(f.App))
 		}
 	}

@@ -82,7 +82,9 @@ type Vulnerability struct {
 
 // String describes the vulnerability in one line.
 func (v Vulnerability) String() string {
-	where, has, fix := "", "has", "no fix is known"
+	where := ""
+	has := "has"
+	fix := "no fix is known"
 	if v.Provided {
 		where = " (from covey runtime aws-sdk)"
 	}

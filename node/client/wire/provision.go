@@ -80,7 +80,8 @@ func DayNames(set uint32) string {
 	const weekdays = 0b0111110
 	var names []string
 	if set&weekdays == weekdays {
-		names, set = append(names, "mon-fri"), set&^weekdays
+		names = append(names, "mon-fri")
+		set = set &^ weekdays
 	}
 	for i, name := range strings.Fields(days) {
 		if set&(1<<i) != 0 {

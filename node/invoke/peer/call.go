@@ -104,7 +104,8 @@ func (p *peer) reply(answer frame.Reply, lane *frame.Session) (*plugins.Result, 
 	case frame.ResultReply:
 		r.Body = answer.Body
 		if answer.Stream != nil {
-			r.Stream, in.streamed = &stream{inner: answer.Stream, trailer: &r.Trailer}, true
+			r.Stream = &stream{inner: answer.Stream, trailer: &r.Trailer}
+			in.streamed = true
 		}
 		return r, nil
 	case frame.RefusedReply:

@@ -129,7 +129,8 @@ func (l *Link) call(ctx context.Context, node state.NodeID, call *plugins.Call) 
 	}
 	finish := func() {}
 	if call.Proxied {
-		app, withdraw := call.App, p.offer(call.Upload)
+		app := call.App
+		withdraw := p.offer(call.Upload)
 		finish = func() {
 			withdraw()
 			p.proxied.release(app)

@@ -66,15 +66,21 @@ func (c *callHead) AppendTo(b []byte) []byte {
 func (c *callHead) parse(head []byte) error {
 	d := frame.NewDecoder(head)
 	flags := d.Uint()
-	c.WantLogs, c.Force, c.Exclusive = flags&callWantsLogs != 0, flags&callForced != 0, flags&callExclusive != 0
-	if c.Proxied = flags&callProxied != 0; flags&callHasUpload != 0 {
+	c.WantLogs = flags&callWantsLogs != 0
+	c.Force = flags&callForced != 0
+	c.Exclusive = flags&callExclusive != 0
+	c.Proxied = flags&callProxied != 0
+	if flags&callHasUpload != 0 {
 		c.Upload = &plugins.Upload{ID: d.Uint(), Length: size(&d) - 1}
 	}
-	if c.Queue = ""; flags&callHasQueue != 0 {
+	c.Queue = ""
+	if flags&callHasQueue != 0 {
 		c.Queue = d.String()
 	}
-	if c.Instance, c.Session = "", 0; flags&callPinned != 0 {
-		c.Instance, c.Session = d.String(), d.Uint()
+	c.Instance, c.Session = "", 0
+	if flags&callPinned != 0 {
+		c.Instance = d.String()
+		c.Session = d.Uint()
 	}
 	return c.ParseFrom(&d)
 }
@@ -107,7 +113,9 @@ func (m *report) AppendTo(b []byte) []byte {
 	b = append(b, make([]byte, room)...)
 	b = m.appendFields(b)
 	n := uint64(len(b) - start - room)
-	b[start], b[start+1], b[start+2] = byte(n)|0x80, byte(n>>7)|0x80, byte(n>>14)
+	b[start] = byte(n) | 0x80
+	b[start+1] = byte(n>>7) | 0x80
+	b[start+2] = byte(n >> 14)
 	if m.result {
 		b = m.reply.Result.AppendTo(b)
 	}
@@ -207,7 +215,8 @@ func (m *report) parseFields(d *frame.Decoder) {
 		MemoryLimit: size(d), MemoryPeak: size(d), BytesIn: size(d), BytesOut: size(d),
 	}
 	r.LogTail = append(r.LogTail[:0], d.String()...)
-	m.details, r.Instance = d.Attributes(), d.String()
+	m.details = d.Attributes()
+	r.Instance = d.String()
 	load.Taken = count(d)
 	load.LongLived = min(count(d), load.InFlight)
 	load.Cost = capacity.Cost{

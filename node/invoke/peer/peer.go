@@ -85,7 +85,8 @@ func (p *peer) pick() *conn {
 			continue
 		}
 		if n := c.InFlight(); best == nil || n < least {
-			best, least = c, n
+			best = c
+			least = n
 		}
 	}
 	return best
@@ -105,7 +106,8 @@ func (p *peer) session(ctx context.Context, deadline time.Time) (*conn, error) {
 			p.wanted = true
 			p.signalLocked()
 		}
-		signal, broken := p.signal, p.broken
+		signal := p.signal
+		broken := p.broken
 		p.mu.Unlock()
 		// signal was read first, so any change after this check closes it.
 		if c := p.pick(); c != nil {
@@ -161,7 +163,8 @@ func (p *peer) maintain(slot int) {
 		p.attach(slot, c)
 		p.detach(slot, p.watch(c))
 		// Reset the backoff only if the connection lasted.
-		if attempt++; time.Since(began) > p.link.cfg.BackoffMax {
+		attempt++
+		if time.Since(began) > p.link.cfg.BackoffMax {
 			attempt = 0
 		}
 		if attempt > 1 && !backoff.SleepOrWake(p.ctx, p.backoff(attempt), p.wake) {

@@ -51,7 +51,8 @@ func (c *proxiedCalls) release(app string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.total--
-	if c.apps[app]--; c.apps[app] == 0 {
+	c.apps[app]--
+	if c.apps[app] == 0 {
 		delete(c.apps, app)
 	}
 }
@@ -96,7 +97,8 @@ func (u *remoteUpload) Read(p []byte) (int, error) {
 		if err != nil {
 			return 0, fmt.Errorf("fetch request body: %w", err)
 		}
-		if u.stream.inner = reply.Stream; reply.Stream == nil {
+		u.stream.inner = reply.Stream
+		if reply.Stream == nil {
 			return 0, fmt.Errorf("fetch request body: the entry node replied with %s", reply.Type)
 		}
 	}

@@ -163,12 +163,14 @@ func (n Needs) Env(v *state.Version) bool {
 // values. It may ask a voter.
 func (s *Store) Open(ctx context.Context, v *state.Version, needs Needs) (out executor.Secrets, err error) {
 	view := s.View()
-	if out.Env = map[string]string{}; needs.Env(v) {
+	out.Env = map[string]string{}
+	if needs.Env(v) {
 		if out.Env, err = s.Env(ctx, v); err != nil {
 			return out, err
 		}
 	}
-	out.Files, out.Revision = map[string][]byte{}, view.SecretsRevision(v)
+	out.Files = map[string][]byte{}
+	out.Revision = view.SecretsRevision(v)
 	for _, ref := range state.SecretRefs(v.Config) {
 		if !needs.Secret(ref) {
 			continue
@@ -190,7 +192,8 @@ func (s *Store) Open(ctx context.Context, v *state.Version, needs Needs) (out ex
 // Prefetch opens the values that a node needs, and forgets all others. It stops at the first
 // error that a retry may fix.
 func (s *Store) Prefetch(ctx context.Context, node state.NodeID) error {
-	view, keep := s.View(), map[id]bool{}
+	view := s.View()
+	keep := map[id]bool{}
 	for _, f := range view.StoredFunctions("") {
 		for _, v := range f.Versions {
 			refs := state.SecretRefs(v.Config)

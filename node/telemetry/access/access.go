@@ -73,7 +73,8 @@ type function struct {
 
 // Load reads the saved records, if there are any.
 func (l *Log) Load() {
-	l.functions, l.counts = map[state.FunctionKey]*function{}, map[state.AppName]int{}
+	l.functions = map[state.FunctionKey]*function{}
+	l.counts = map[state.AppName]int{}
 	var saved []Record
 	if text, err := integrity.ReadFile(l.Path); err != nil || json.Unmarshal(text, &saved) != nil {
 		return
@@ -112,9 +113,13 @@ func (l *Log) add(key state.FunctionKey, u Use) {
 		l.counts[""]++
 	}
 	// The strings may be parts of large requests.
-	u.Kind, u.Name, u.App, u.Key = strings.Clone(u.Kind), strings.Clone(u.Name), strings.Clone(u.App), strings.Clone(u.Key)
+	u.Kind = strings.Clone(u.Kind)
+	u.Name = strings.Clone(u.Name)
+	u.App = strings.Clone(u.App)
+	u.Key = strings.Clone(u.Key)
 	delete(f.uses, u.Request)
-	f.uses[u.Request], l.changed = u, true
+	f.uses[u.Request] = u
+	l.changed = true
 }
 
 // Of returns a function's record.
@@ -159,7 +164,8 @@ func (l *Log) prune() (records []Record, changed bool) {
 				delete(f.uses, q)
 				l.counts[key.App]--
 				l.counts[""]--
-				l.changed, f.full = true, false
+				l.changed = true
+				f.full = false
 			}
 		}
 		if len(f.uses) == 0 {
@@ -171,6 +177,7 @@ func (l *Log) prune() (records []Record, changed bool) {
 			records = append(records, l.recordLocked(key))
 		}
 	}
-	changed, l.changed = l.changed, false
+	changed = l.changed
+	l.changed = false
 	return records, changed
 }

@@ -81,7 +81,8 @@ func (h *History) Observe(r wire.Record, failed bool) {
 	} else if failed {
 		g.Shape = shapeOf(r.Error)
 	}
-	g.Latest.Error, g.Latest.Attempts = clip(r.Error), slices.Clone(r.Attempts)
+	g.Latest.Error = clip(r.Error)
+	g.Latest.Attempts = slices.Clone(r.Attempts)
 	for i, a := range r.Attempts {
 		g.Latest.Attempts[i].Error = clip(a.Error)
 	}
@@ -93,7 +94,8 @@ func (gs *groups) add(g *Group) {
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
 	key := g.key()
-	if gs.changed = true; gs.all[key] == nil {
+	gs.changed = true
+	if gs.all[key] == nil {
 		gs.makeRoomLocked(key.FunctionKey())
 		gs.all[key] = g
 		return
@@ -118,7 +120,8 @@ func (gs *groups) makeRoomLocked(f state.FunctionKey) {
 	for key, g := range gs.all {
 		for i, within := range [...]bool{key.FunctionKey() == f, key.App == f.App, true} {
 			if within {
-				if counts[i]++; oldest[i] == nil || g.Latest.Start.Before(oldest[i].Latest.Start) {
+				counts[i]++
+				if oldest[i] == nil || g.Latest.Start.Before(oldest[i].Latest.Start) {
 					oldest[i] = g
 				}
 			}
@@ -145,7 +148,8 @@ func (gs *groups) prune(now time.Time, created func(state.FunctionKey) time.Time
 		rest = append(rest, g.since(time.Time{}))
 		return false
 	})
-	changed, gs.changed = gs.changed || len(gs.all) != before, false
+	changed = gs.changed || len(gs.all) != before
+	gs.changed = false
 	return rest, changed
 }
 

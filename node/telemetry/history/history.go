@@ -152,7 +152,8 @@ func (h *History) endMinute() error {
 	m := h.sampleLocked()
 	m.file = filepath.Join(h.cfg.Dir, fmt.Sprintf("%020d.minute", now.UnixNano()))
 	if len(m.points) > 0 {
-		h.minutes, h.points = append(h.minutes, m), h.points+len(m.points)
+		h.minutes = append(h.minutes, m)
+		h.points = h.points + len(m.points)
 	}
 	h.start = now.Round(time.Second).Truncate(time.Minute) // a timer can fire just early by the wall clock
 	clear(h.open)
@@ -174,7 +175,8 @@ func (h *History) endMinute() error {
 	}
 	saved := savedMinute{Start: m.start}
 	for _, p := range m.points {
-		saved.Keys, saved.Summaries = append(saved.Keys, p.key.Value()), append(saved.Summaries, p.Summary)
+		saved.Keys = append(saved.Keys, p.key.Value())
+		saved.Summaries = append(saved.Summaries, p.Summary)
 	}
 	return errors.Join(err, h.write(m.file, saved))
 }
@@ -186,7 +188,9 @@ func (h *History) expireLocked(now time.Time) (files []string) {
 		if now.Sub(m.start).Abs() <= Retention && h.points <= maxPoints && left <= maxMinutes {
 			return false
 		}
-		files, h.points, left = append(files, m.file), h.points-len(m.points), left-1
+		files = append(files, m.file)
+		h.points = h.points - len(m.points)
+		left = left - 1
 		return true
 	})
 	return files
@@ -232,6 +236,7 @@ func (h *History) loadMinute(from *gob.Decoder, path string) error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.minutes, h.points = append(h.minutes, m), h.points+len(m.points)
+	h.minutes = append(h.minutes, m)
+	h.points = h.points + len(m.points)
 	return nil
 }

@@ -51,9 +51,12 @@ func (rs *rows) add(key RowKey, calls, errors, cold uint64) map[uint8]uint64 {
 			return nil
 		}
 		r = &Row{RowKey: key, Times: map[uint8]uint64{}}
-		rs.all, rs.byKey[key] = append(rs.all, r), r
+		rs.all = append(rs.all, r)
+		rs.byKey[key] = r
 	}
-	r.Calls, r.Errors, r.Cold = r.Calls+calls, r.Errors+errors, r.Cold+cold
+	r.Calls = r.Calls + calls
+	r.Errors = r.Errors + errors
+	r.Cold = r.Cold + cold
 	return r.Times
 }
 
@@ -73,7 +76,8 @@ func (h *History) Query(q wire.HistoryQuery) Part {
 	h.mu.Lock()
 	minutes := append(slices.Clone(h.minutes), h.sampleLocked())
 	h.mu.Unlock()
-	found, starts := rows{byKey: map[RowKey]*Row{}}, map[unique.Handle[state.VersionKey]]time.Time{}
+	found := rows{byKey: map[RowKey]*Row{}}
+	starts := map[unique.Handle[state.VersionKey]]time.Time{}
 	for _, m := range slices.Backward(minutes) { // truncation drops the oldest
 		if m.start.Before(q.Since) {
 			continue
@@ -126,7 +130,8 @@ func (s Summary) spread(into map[uint8]uint64) {
 
 // Merge combines the nodes' parts.
 func Merge(parts []Part) wire.History {
-	found, merged := rows{byKey: map[RowKey]*Row{}}, map[groupKey]*wire.CallGroup{}
+	found := rows{byKey: map[RowKey]*Row{}}
+	merged := map[groupKey]*wire.CallGroup{}
 	out := wire.History{Rows: []wire.HistoryRow{}, Groups: []wire.CallGroup{}}
 	for _, part := range parts {
 		out.Truncated = out.Truncated || part.Truncated
@@ -138,7 +143,8 @@ func Merge(parts []Part) wire.History {
 			}
 		}
 		for _, g := range part.Groups {
-			sum, r := merged[g.key()], g.Latest
+			sum := merged[g.key()]
+			r := g.Latest
 			if sum == nil {
 				sum = &wire.CallGroup{App: r.App, Function: r.Function, Version: r.Version, Failed: g.Shape != ""}
 				merged[g.key()] = sum
@@ -147,7 +153,10 @@ func Merge(parts []Part) wire.History {
 				sum.Calls += uint64(c.Calls)
 			}
 			if r.Start.After(sum.Last) {
-				sum.Last, sum.RequestID, sum.Error, sum.Took = r.Start.UTC(), r.RequestID, r.Error, r.Took
+				sum.Last = r.Start.UTC()
+				sum.RequestID = r.RequestID
+				sum.Error = r.Error
+				sum.Took = r.Took
 			}
 		}
 	}

@@ -100,7 +100,8 @@ func New(ctx context.Context, cfg Config) (*Exporter, error) {
 		}
 		p := sdktrace.NewTracerProvider(
 			sdktrace.WithResource(res), sdktrace.WithIDGenerator(ids{}), sdktrace.WithBatcher(spanExporter{out, monitorOf("traces")}))
-		e.tracer, e.shutdown = p.Tracer(scope), append(e.shutdown, p.Shutdown)
+		e.tracer = p.Tracer(scope)
+		e.shutdown = append(e.shutdown, p.Shutdown)
 	}
 	if to := cfg.Endpoints.Logs; to != "" {
 		out, err := otlploghttp.New(ctx, otlploghttp.WithEndpointURL(to))
@@ -110,7 +111,8 @@ func New(ctx context.Context, cfg Config) (*Exporter, error) {
 		}
 		p := sdklog.NewLoggerProvider(
 			sdklog.WithResource(res), sdklog.WithProcessor(sdklog.NewBatchProcessor(logExporter{out, monitorOf("logs")})))
-		e.logger, e.shutdown = p.Logger(scope), append(e.shutdown, p.Shutdown)
+		e.logger = p.Logger(scope)
+		e.shutdown = append(e.shutdown, p.Shutdown)
 	}
 	return e, nil
 }

@@ -57,7 +57,8 @@ func (e *Exporter) Start(call *plugins.Call, version uint64, start time.Time) *S
 	kind, attributes := describe(call, version)
 	_, span := e.tracer.Start(contextOf(call.Trace), call.App+"/"+call.Function,
 		trace.WithSpanKind(kind), trace.WithTimestamp(start), trace.WithAttributes(attributes...))
-	run, carrier := newSpanID(), propagation.MapCarrier{}
+	run := newSpanID()
+	carrier := propagation.MapCarrier{}
 	propagation.TraceContext{}.Inject(trace.ContextWithSpanContext(context.Background(), span.SpanContext().WithSpanID(run)), carrier)
 	call.Trace = carrier[traceparent]
 	if call.Proxied { // a web app gets exactly the headers in the attributes
@@ -132,7 +133,8 @@ func (s *Span) End(o Outcome) {
 			cold += step.Took
 		}
 	}
-	root, at := trace.ContextWithSpan(context.Background(), s.span), s.start
+	root := trace.ContextWithSpan(context.Background(), s.span)
+	at := s.start
 	var starting context.Context
 	for _, step := range o.Steps {
 		parent := root
@@ -178,7 +180,8 @@ type ids struct{}
 
 // NewIDs returns the ids of a root span.
 func (ids) NewIDs(context.Context) (id trace.TraceID, span trace.SpanID) {
-	high, low := newSpanID(), newSpanID()
+	high := newSpanID()
+	low := newSpanID()
 	return trace.TraceID(append(high[:], low[:]...)), newSpanID()
 }
 

@@ -66,16 +66,22 @@ func (s *Registry) Run(ctx context.Context, c *cluster.Cluster, deleteLogs func(
 			return nil
 		}
 	}
-	before, wait, failing, sweptLogs := c.View(), lateSweep, false, time.Now()
+	before := c.View()
+	wait := lateSweep
+	failing := false
+	sweptLogs := time.Now()
 	for timed := true; ; {
-		changed, now, began := c.Changed(), c.View(), time.Now()
+		changed := c.Changed()
+		now := c.View()
+		began := time.Now()
 		s.sweep(before, now)
 		if timed || !now.SameFunctions(before) || time.Since(sweptLogs) > maxInterval {
 			err := deleteLogs()
 			if err != nil && !failing {
 				log.Warn().Err(err).Msg("cannot delete the logs of deleted functions")
 			}
-			failing, sweptLogs = err != nil, began
+			failing = err != nil
+			sweptLogs = began
 		}
 		before = now
 		backoff.Sleep(ctx, min(restFactor*time.Since(began), lateSweep))
@@ -83,16 +89,19 @@ func (s *Registry) Run(ctx context.Context, c *cluster.Cluster, deleteLogs func(
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-			timed, wait = false, lateSweep
+			timed = false
+			wait = lateSweep
 		case <-time.After(wait):
-			timed, wait = true, min(2*wait, maxInterval)
+			timed = true
+			wait = min(2*wait, maxInterval)
 		}
 	}
 }
 
 // sweep deletes the series whose owner does not exist now, or is not the one that existed before.
 func (s *Registry) sweep(before, now *state.View) {
-	createdBefore, createdNow := owners(before), owners(now)
+	createdBefore := owners(before)
+	createdNow := owners(now)
 	for key := range s.vectors.Range {
 		v := key.(Vector)
 		for label := range labelsOf(v) {
@@ -109,7 +118,8 @@ func (s *Registry) sweep(before, now *state.View) {
 
 // labelsOf returns the names and values of the labels in use.
 func labelsOf(v Vector) map[[2]string]bool {
-	labels, series := map[[2]string]bool{}, make(chan prometheus.Metric)
+	labels := map[[2]string]bool{}
+	series := make(chan prometheus.Metric)
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		for m := range series {

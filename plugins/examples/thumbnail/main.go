@@ -74,7 +74,8 @@ func parse(payload []byte, attributes map[string]string) (request, error) {
 		}
 	}
 	if r.Width == 0 && r.Height == 0 {
-		r.Width, r.Height = 320, 320
+		r.Width = 320
+		r.Height = 320
 	}
 	if r.Quality == 0 {
 		r.Quality = 85

@@ -15,7 +15,8 @@ func orientation(file []byte) exifOrientation {
 		return 1
 	}
 	for file = file[2:]; len(file) >= 4 && file[0] == 0xff; {
-		marker, size := file[1], int(binary.BigEndian.Uint16(file[2:]))
+		marker := file[1]
+		size := int(binary.BigEndian.Uint16(file[2:]))
 		if marker == 0xda || size < 2 || len(file) < 2+size {
 			return 1 // Reached the image data, or the file is truncated.
 		}

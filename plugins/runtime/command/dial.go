@@ -8,9 +8,11 @@ import (
 // nothing listens, the node would take them for connections to its own port. It leaves
 // those with a TTL of 1 alone; see executor/network.
 func stayInside(network, _ string, conn syscall.RawConn) error {
-	level, option := syscall.IPPROTO_IP, syscall.IP_TTL
+	level := syscall.IPPROTO_IP
+	option := syscall.IP_TTL
 	if network == "tcp6" {
-		level, option = syscall.IPPROTO_IPV6, syscall.IPV6_UNICAST_HOPS
+		level = syscall.IPPROTO_IPV6
+		option = syscall.IPV6_UNICAST_HOPS
 	}
 	return conn.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), level, option, 1) })
 }

@@ -26,7 +26,8 @@ func (s *server) hasHealthCheck() bool {
 // watchHealth repeats a check until the server exits, and reports changes in the log and in marker, which is
 // container.UnhealthyFile. It leaves the server running, and the node decides whether to replace it.
 func (s *server) watchHealth(check func() error, log io.Writer, marker *os.File) {
-	period, retries := max(cmp.Or(s.web.CheckInterval, healthPeriod), healthInterval), max(cmp.Or(s.web.CheckRetries, healthRetries), 1)
+	period := max(cmp.Or(s.web.CheckInterval, healthPeriod), healthInterval)
+	retries := max(cmp.Or(s.web.CheckRetries, healthRetries), 1)
 	for failures := 0; ; {
 		select {
 		case <-s.dead:
@@ -37,7 +38,8 @@ func (s *server) watchHealth(check func() error, log io.Writer, marker *os.File)
 		case s.stopping.Load():
 			return
 		case err != nil:
-			if failures++; failures == retries {
+			failures++
+			if failures == retries {
 				_ = marker.Truncate(1) // the log still tells
 				fmt.Fprintln(log, "covey: the instance is unhealthy, because", err)
 			}
@@ -91,7 +93,8 @@ func (s *server) runHealthcheck() error {
 	defer said.Close()
 	timeout := cmp.Or(max(s.web.CheckTimeout, 0), healthTimeout)
 	check, err := s.startCheck(path, output, timeout)
-	if _ = output.Close(); err != nil {
+	_ = output.Close()
+	if err != nil {
 		return err
 	}
 	head := make(chan []byte, 1)
@@ -118,8 +121,10 @@ func (s *server) startCheck(path string, output *os.File, timeout time.Duration)
 	if s.spawner == nil {
 		check, err = s.running.start(&executable{path: path, args: s.web.Check, dir: s.program.dir}, s.apiEnv(""), []uintptr{0, output.Fd(), output.Fd()})
 	} else {
-		program, pid := s.init, 0
-		program.Path, program.Args = path, s.web.Check
+		program := s.init
+		pid := 0
+		program.Path = path
+		program.Args = s.web.Check
 		if pid, err = s.spawner.Start(&program, output, timeout); err == nil {
 			check = s.running.adopt(pid)
 		} else if pid != 0 {

@@ -88,10 +88,13 @@ func (h *host) handle(ctx context.Context, payload []byte, w io.Writer) ([]byte,
 	if h.setup.Env.Get(stdio.EnvStreamOutput) != "" {
 		r.output = w
 	}
-	if r.job = i.Attributes[frame.AttributeJob] != ""; r.job {
+	r.job = i.Attributes[frame.AttributeJob] != ""
+	if r.job {
 		stdout := h.log.Stderr(i.RequestID)
 		defer stdout.Flush()
-		r.stderr.Live, stdout.Live, r.output = true, true, jobOutput{stdout, out}
+		r.output = jobOutput{stdout, out}
+		stdout.Live = true
+		r.stderr.Live = true
 	}
 	usage, err := h.execute(ctx, r)
 	if usage != nil {

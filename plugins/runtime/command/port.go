@@ -135,7 +135,8 @@ func (s *portSearch) wanted() (at netip.AddrPort, first error) {
 		at = netip.AddrPortFrom(address, s.port)
 		conn, err := dialInside(at)
 		if err == nil {
-			if _ = conn.Close(); s.doubtful && !s.speaksHTTP(at, 0) {
+			_ = conn.Close()
+			if s.doubtful && !s.speaksHTTP(at, 0) {
 				return at, fmt.Errorf("port %d does not speak HTTP", s.port)
 			}
 			return at, nil

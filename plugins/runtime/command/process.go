@@ -131,7 +131,8 @@ func (p *process) askToStop() {
 	if p.nested {
 		target = p.pid
 	}
-	if p.stopping = true; !p.reaped {
+	p.stopping = true
+	if !p.reaped {
 		_ = syscall.Kill(target, cmp.Or(p.stop, syscall.SIGTERM)) // it may have just exited
 	}
 }

@@ -112,7 +112,8 @@ func withInterpreter(e *executable, searchPath string) (*executable, error) {
 	head := make([]byte, maxShebang)
 	if f, err := os.Open(e.path); err == nil { // a binary need not be readable
 		n, _ := f.Read(head)
-		head, _ = head[:n], f.Close()
+		head = head[:n]
+		_ = f.Close()
 	}
 	line, _, _ := strings.Cut(string(head), "\n")
 	line, script := strings.CutPrefix(line, "#!")

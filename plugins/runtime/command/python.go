@@ -26,7 +26,8 @@ func usePackages(setup *covey.Setup) error {
 		setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: strings.Trim(value, ":")})
 	}
 	for _, dir := range []string{"node_modules/.bin", "vendor/bin", "bin"} {
-		if dir = filepath.Join(setup.Code, dir); exists(dir) {
+		dir = filepath.Join(setup.Code, dir)
+		if exists(dir) {
 			set("PATH", dir+":"+setup.Env.Get("PATH"))
 		}
 	}

@@ -26,14 +26,16 @@ const (
 // awaitReady waits until the server listens and passes its health check. The node enforces
 // the start timeout.
 func (s *server) awaitReady(search *portSearch) error {
-	began, waiting := time.Now(), waitLog{output: os.Stderr}
+	began := time.Now()
+	waiting := waitLog{output: os.Stderr}
 	for {
 		waited := time.Since(began)
 		backoff := max(minPollInterval, min(waited/20, maxPollInterval), waited/100)
 		at, err := search.wanted()
 		if err != nil {
 			if other, ok := search.guess(); ok {
-				at, err = other, nil
+				at = other
+				err = nil
 			} else {
 				err = fmt.Errorf("no server is on $PORT (%d): %w; %s", search.port, err, s.portAdvice(search, waited))
 			}
@@ -84,7 +86,8 @@ type waitLog struct {
 // explain writes a reason that has changed. The pauses double, because a health check's output may differ each time.
 func (l *waitLog) explain(waited time.Duration, reason error) {
 	if text := fmt.Sprint(reason); waited > max(slowStart, 2*l.at) && text != l.reason {
-		l.reason, l.at = text, waited
+		l.reason = text
+		l.at = waited
 		fmt.Fprintln(l.output, "covey: still waiting, because", text)
 	}
 }

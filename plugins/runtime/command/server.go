@@ -105,7 +105,8 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	if s.program, err = resolve(setup, image); err != nil {
 		return nil, err
 	}
-	s.setup, s.env = setup, stdio.Base(os.Environ(), setup)
+	s.env = stdio.Base(os.Environ(), setup)
+	s.setup = setup
 	s.api.register(ctx, anyCall)
 	// The handshake is done, so the server can write straight to the instance's log.
 	if err := s.start(image); err != nil {
@@ -144,7 +145,8 @@ func (s *server) start(image *container.Config) (err error) {
 	s.init = initproc.Program{Path: s.program.path, Dir: s.program.dir, Args: s.program.args, Env: s.apiEnv("")}
 	s.init.UID, s.init.GID, s.init.Groups = image.IDs()
 	s.process = s.running.adopt(initproc.Pid)
-	s.process.stop, s.process.nested = s.program.stop, true
+	s.process.stop = s.program.stop
+	s.process.nested = true
 	if err = s.init.Start(conn); err == nil && s.web.Health == "" && s.hasHealthCheck() {
 		s.spawner, err = initproc.NewSpawner(spawner)
 	}
@@ -234,7 +236,8 @@ func (s *server) dialFor(node *net.UnixConn) {
 // exitWithServer exits this process if the server exits unexpectedly. The node then
 // fails the calls in flight.
 func (s *server) exitWithServer() {
-	if <-s.dead; !s.stopping.Load() {
+	<-s.dead
+	if !s.stopping.Load() {
 		os.Exit(s.exitCode())
 	}
 }

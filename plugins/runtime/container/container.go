@@ -75,10 +75,12 @@ func (c *Config) Enter(setup *covey.Setup) (path string, args []string, err erro
 			return "", nil, covey.Errorf("BadHandler", "command %q: %v", setup.Handler, err)
 		}
 	}
-	if args = slices.Concat(c.Entrypoint, c.Cmd); len(args) == 0 {
+	args = slices.Concat(c.Entrypoint, c.Cmd)
+	if len(args) == 0 {
 		return "", nil, covey.Errorf("NoProgram", "the image has no ENTRYPOINT or CMD; name its program with --command")
 	}
-	if c.signal = parseSignal(cmp.Or(c.StopSignal, "TERM")); c.signal == 0 {
+	c.signal = parseSignal(cmp.Or(c.StopSignal, "TERM"))
+	if c.signal == 0 {
 		return "", nil, covey.Errorf("BadImage", "the image's STOPSIGNAL %q is not a signal", c.StopSignal)
 	}
 	for _, dir := range c.Volumes {
@@ -98,7 +100,8 @@ func (c *Config) Enter(setup *covey.Setup) (path string, args []string, err erro
 		return os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may be a FIFO
 	})
 	u.groups = slices.Compact(slices.Sorted(slices.Values(append(u.groups, u.gid))))
-	if c.user = u; err == nil {
+	c.user = u
+	if err == nil {
 		err = syscall.Setgroups(u.groups)
 	}
 	if err == nil {
@@ -131,10 +134,12 @@ func (c *Config) IDs() (uid, gid int, groups []int) { return c.user.uid, c.user.
 // parseSignal accepts what Docker does, such as 3, QUIT, SIGQUIT and SIGRTMIN+3. Otherwise it returns 0.
 func parseSignal(text string) syscall.Signal {
 	const rtMin, rtMax = 34, 64
-	name, base := strings.TrimPrefix(strings.ToUpper(text), "SIG"), 0
+	name := strings.TrimPrefix(strings.ToUpper(text), "SIG")
+	base := 0
 	for prefix, number := range map[string]int{"RTMIN": rtMin, "RTMAX": rtMax} {
 		if offset, ok := strings.CutPrefix(name, prefix); ok {
-			name, base = cmp.Or(offset, "0"), number
+			name = cmp.Or(offset, "0")
+			base = number
 		}
 	}
 	if n, err := strconv.Atoi(name); err == nil && base+n > 0 && base+n <= rtMax {
@@ -212,7 +217,8 @@ const maxID = 1<<16 - 1
 // find returns the id for a name or number, and its row if there is one.
 func find(table [][]string, key string) (row []string, id int, err error) {
 	if i := slices.IndexFunc(table, func(row []string) bool { return row[0] == key || row[2] == key }); i >= 0 {
-		row, key = table[i], table[i][2]
+		row = table[i]
+		key = table[i][2]
 	}
 	if id, err = strconv.Atoi(key); err != nil {
 		return nil, 0, fmt.Errorf("no entry for %q", key)

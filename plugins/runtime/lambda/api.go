@@ -60,9 +60,11 @@ func (h *host) route(c *conn, in *bufio.Reader, r *http.Request) bool {
 	var serve func() bool
 	switch path {
 	case "ping":
-		want, serve = http.MethodGet, func() bool { return c.respond(http.StatusOK, "pong") }
+		want = http.MethodGet
+		serve = func() bool { return c.respond(http.StatusOK, "pong") }
 	case "runtime/invocation/next":
-		want, serve = http.MethodGet, func() bool { return h.serveNext(c, in) }
+		want = http.MethodGet
+		serve = func() bool { return h.serveNext(c, in) }
 	case "runtime/init/error":
 		serve = func() bool { return h.serveInitError(c, r) }
 	default:
@@ -222,7 +224,8 @@ func failureOf(typ string, body []byte) *covey.Error {
 	}
 	e := &covey.Error{Type: cmp.Or(typ, "Error"), Message: string(body)}
 	if json.Unmarshal(body, &described) == nil {
-		e.Type, e.Message = cmp.Or(described.Type, e.Type), described.Message
+		e.Type = cmp.Or(described.Type, e.Type)
+		e.Message = described.Message
 		e.Stack = cmp.Or(stack(described.StackTrace), stack(described.Trace))
 	}
 	e.Unhandled = e.Stack != "" || strings.HasPrefix(e.Type, "Runtime.") || strings.HasPrefix(e.Type, "Sandbox.")

@@ -82,7 +82,8 @@ func (h *host) match() (*call, *poll) {
 	if i < 0 {
 		return nil, nil
 	}
-	c, p := h.queue[i], h.polls[0]
+	c := h.queue[i]
+	p := h.polls[0]
 	h.queue = slices.Delete(h.queue, i, i+1)
 	h.polls = slices.Delete(h.polls, 0, 1)
 	h.running[c.RequestID] = c

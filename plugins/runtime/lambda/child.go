@@ -74,7 +74,10 @@ func newChild(j *journal) (*child, error) {
 
 // use sets the program to start.
 func (c *child) use(p *program, env []string, dir string) {
-	c.path, c.args, c.env, c.code = p.path, p.args, env, dir
+	c.path = p.path
+	c.args = p.args
+	c.env = env
+	c.code = dir
 }
 
 // start starts the program and calls ended when it exits.
@@ -113,7 +116,10 @@ func (c *child) fork() (int, error) {
 	status, _ := os.Open("/proc/" + strconv.Itoa(pid) + "/status")
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.pid, c.cpu, c.status, c.sampled = pid, 0, status, time.Time{}
+	c.pid = pid
+	c.cpu = 0
+	c.status = status
+	c.sampled = time.Time{}
 	return pid, nil
 }
 
@@ -137,7 +143,8 @@ func (c *child) wait(pid int) exit {
 		}
 		c.mu.Lock()
 		_ = c.status.Close()
-		c.pid, c.status = 0, nil
+		c.pid = 0
+		c.status = nil
 		c.mu.Unlock()
 		c.output.flush()
 		switch {
@@ -160,7 +167,8 @@ func (c *child) usage() (cpu time.Duration, peak uint64) {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(processClock(c.pid), &ts); err == nil {
 		now := time.Duration(ts.Nano())
-		cpu, c.cpu = max(now-c.cpu, 0), now
+		cpu = max(now-c.cpu, 0)
+		c.cpu = now
 	}
 	if now := time.Now(); now.Sub(c.sampled) >= sampleEvery {
 		c.sampled = now

@@ -30,7 +30,8 @@ const (
 // shareClasses returns the JVM's flags for a class path. They use an archive of the classes that the
 // handler's initialization loads (AppCDS), which it makes during preparation.
 func (p *program) shareClasses(s *covey.Setup, release int, classpath []string, main string) []string {
-	plain, own := []string{"-cp", strings.Join(classpath, ":")}, s.Env.Get("JAVA_TOOL_OPTIONS")
+	plain := []string{"-cp", strings.Join(classpath, ":")}
+	own := s.Env.Get("JAVA_TOOL_OPTIONS")
 	declined := regexp.MustCompile(`-Xshare|-XX:\S*(Archive|AOT)`).MatchString(own)
 	if s.Cache == "" || release < minClassData || declined {
 		return plain
@@ -42,7 +43,8 @@ func (p *program) shareClasses(s *covey.Setup, release int, classpath []string, 
 	var jars, folders []string
 	for _, entry := range classpath {
 		if isDir(entry) {
-			jars, folders = append(jars, folderJar(stem, len(folders))), append(folders, entry)
+			jars = append(jars, folderJar(stem, len(folders)))
+			folders = append(folders, entry)
 		} else if isFile(entry) {
 			jars = append(jars, entry)
 		}
@@ -84,7 +86,8 @@ func packFolders(stem string, folders, jars []string) error {
 		if err != nil {
 			return err
 		}
-		jar, files := zip.NewWriter(out), os.DirFS(folder)
+		jar := zip.NewWriter(out)
+		files := os.DirFS(folder)
 		err = fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
 			wanted := hidden[name] || strings.HasSuffix(name, ".class")
 			if err != nil || d.IsDir() || !wanted {
@@ -118,7 +121,8 @@ func (p *program) train(s *covey.Setup, archive string, args []string) error {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	cmd := exec.CommandContext(ctx, p.path, append([]string{"-XX:ArchiveClassesAtExit=" + archive + ".new"}, args...)...)
-	cmd.Dir, cmd.WaitDelay = s.Code, dumpTimeout
+	cmd.Dir = s.Code
+	cmd.WaitDelay = dumpTimeout
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	// AWS's SDK builds no client without a region.
 	cmd.Env = append(os.Environ(), "AWS_LAMBDA_RUNTIME_API="+api.Addr().String(), "LAMBDA_TASK_ROOT="+s.Code, "AWS_REGION=us-east-1")

@@ -27,7 +27,8 @@ func (p *program) dotnet(s *covey.Setup) error {
 	if memory := int64(s.Memory); memory > 0 { // The runtime cannot see the instance's limit.
 		p.env["DOTNET_GCHeapHardLimit"] = fmt.Sprintf("%x", min(max(memory-dotnetOverhead, memory/2), memory*90/100))
 	}
-	p.env["DOTNET_ROLL_FORWARD"], p.env["DOTNET_EnableDiagnostics"] = "Major", "0"
+	p.env["DOTNET_ROLL_FORWARD"] = "Major"
+	p.env["DOTNET_EnableDiagnostics"] = "0"
 	p.execution = cmp.Or(p.execution, string(dotnet))
 	switch {
 	case isFile(assembly + ".dll"):
@@ -81,7 +82,8 @@ func (p *program) csharpCompiler(out string) ([]string, error) {
 		all := slices.DeleteFunc(glob(root, pattern), func(dir string) bool { return major(dir) < minDotnet })
 		return slices.SortedFunc(slices.Values(all), func(a, b string) int { return major(a) - major(b) })
 	}
-	sdks, runtimes := versions("sdk/*"), versions("shared/Microsoft.NETCore.App/*")
+	sdks := versions("sdk/*")
+	runtimes := versions("shared/Microsoft.NETCore.App/*")
 	if len(sdks) == 0 || len(runtimes) == 0 {
 		return nil, invalidPackage("%s has no .NET SDK to compile Covey's Lambda client: install the SDK on the nodes, "+
 			"or deploy an executable assembly", root)

@@ -153,8 +153,10 @@ func (i *identity) environment(s *covey.Setup, p *program, api *server) []string
 	if p.image {
 		v["LAMBDA_TASK_ROOT"] = cmp.Or(v["LAMBDA_TASK_ROOT"], s.Code)
 	} else {
-		v["LAMBDA_TASK_ROOT"], v["LAMBDA_RUNTIME_DIR"] = s.Code, p.clients
-		if delete(v, envExecution); p.execution != "" {
+		v["LAMBDA_TASK_ROOT"] = s.Code
+		v["LAMBDA_RUNTIME_DIR"] = p.clients
+		delete(v, envExecution)
+		if p.execution != "" {
 			v[envExecution] = executionPrefix + p.execution
 		}
 	}
@@ -175,7 +177,8 @@ func (i *identity) environment(s *covey.Setup, p *program, api *server) []string
 // searchPaths adds the package, its layers and the cluster's packages to the program,
 // library and module paths, in Lambda's order.
 func (v variables) searchPaths(code, provided string) {
-	v["PATH"], v["LD_LIBRARY_PATH"] = "/usr/local/bin:/usr/bin:/bin", code+":"+filepath.Join(code, "lib")
+	v["PATH"] = "/usr/local/bin:/usr/bin:/bin"
+	v["LD_LIBRARY_PATH"] = code + ":" + filepath.Join(code, "lib")
 	roots := layers(code)
 	if provided != "" {
 		roots = append(roots, provided)
@@ -227,7 +230,8 @@ func xrayTrace(traceparent string) string {
 	if len(traceparent) < length || traceparent[2] != '-' || traceparent[35] != '-' || traceparent[52] != '-' {
 		return ""
 	}
-	trace, parent := traceparent[3:35], traceparent[36:52]
+	trace := traceparent[3:35]
+	parent := traceparent[36:52]
 	flags, err := strconv.ParseUint(traceparent[53:55], 16, 8)
 	if err != nil || strings.Trim(trace+parent, "0123456789abcdef") != "" {
 		return ""

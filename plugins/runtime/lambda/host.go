@@ -101,7 +101,8 @@ func (h *host) load(_ context.Context, setup *covey.Setup) (covey.RuntimeHandler
 	h.setup = setup
 	h.identity.setFunction(setup)
 	if wrapper := setup.Env.Get("AWS_LAMBDA_EXEC_WRAPPER"); wrapper != "" && program.family != provided {
-		program.path, program.args = wrapper, append([]string{wrapper}, program.args...)
+		program.path = wrapper
+		program.args = append([]string{wrapper}, program.args...)
 	}
 	h.child.use(program, h.identity.environment(setup, program, h.api), setup.Code)
 	if err := h.start(); err != nil {

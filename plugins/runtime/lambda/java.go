@@ -39,7 +39,8 @@ func (p *program) java(s *covey.Setup) error {
 	for _, root := range roots {
 		if !hasClient && len(glob(root, "java/lib/"+javaClientJar)) > 0 {
 			// As on AWS, the client's interfaces hide the package's, which may be older.
-			hasClient, classpath = true, append(glob(root, "java/lib/aws-lambda-java-core*.jar"), classpath...)
+			hasClient = true
+			classpath = append(glob(root, "java/lib/aws-lambda-java-core*.jar"), classpath...)
 		}
 		classpath = append(append(classpath, filepath.Join(root, "java")), glob(root, "java/lib/*.jar")...)
 	}
@@ -67,7 +68,8 @@ func (p *program) java(s *covey.Setup) error {
 		if err != nil {
 			return err
 		}
-		main, classpath = "CoveyLambda", append(classpath, dir)
+		main = "CoveyLambda"
+		classpath = append(classpath, dir)
 	}
 	p.path = filepath.Join(jdk.home, "bin", "java")
 	p.args = slices.Concat([]string{p.path}, javaOptions(s, jdk.release), p.shareClasses(s, jdk.release, classpath, main), []string{main, p.handler})
@@ -77,7 +79,8 @@ func (p *program) java(s *covey.Setup) error {
 // javaOptions returns the JVM's flags, which favour a fast start. Flags override
 // JAVA_TOOL_OPTIONS, so it omits those that the function sets there.
 func javaOptions(s *covey.Setup, release int) []string {
-	flags, own := []string{"-XX:-UsePerfData", "--add-opens=java.base/java.util=ALL-UNNAMED"}, s.Env.Get("JAVA_TOOL_OPTIONS")
+	flags := []string{"-XX:-UsePerfData", "--add-opens=java.base/java.util=ALL-UNNAMED"}
+	own := s.Env.Get("JAVA_TOOL_OPTIONS")
 	if release >= 24 { // It warns about every native library otherwise.
 		flags = append(flags, "--enable-native-access=ALL-UNNAMED")
 	}
@@ -122,7 +125,8 @@ func installedJDKs() (all []jdk) {
 func chooseJDK(all []jdk, needed, declared int) (jdk, error) {
 	newest := 0
 	for _, j := range all {
-		if newest = max(newest, j.release); j.release == declared && declared >= needed {
+		newest = max(newest, j.release)
+		if j.release == declared && declared >= needed {
 			return j, nil
 		}
 	}

@@ -58,7 +58,8 @@ func (h *host) exited(l *programRun, e exit) {
 		close(p.done)
 	}
 	h.polls = nil
-	polled, again := l.polled, l.served > 0 && len(h.running) == 0
+	polled := l.polled
+	again := l.served > 0 && len(h.running) == 0
 	h.mu.Unlock()
 	switch {
 	case !polled:

@@ -81,7 +81,8 @@ func (j *journal) printed(lines [][]byte) {
 func (j *journal) capture(keep bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.keep, j.last = keep, nil
+	j.keep = keep
+	j.last = nil
 }
 
 // tail returns the captured output.

@@ -203,7 +203,8 @@ func (p *program) bootstrap(s *covey.Setup) error {
 	if err != nil {
 		return err
 	}
-	if p.args = shellArgs(source); p.args != nil {
+	p.args = shellArgs(source)
+	if p.args != nil {
 		p.path = bash
 		return nil
 	}
@@ -215,7 +216,8 @@ func (p *program) bootstrap(s *covey.Setup) error {
 
 // executable configures p to run a program of the package.
 func (p *program) executable(s *covey.Setup, source string) error {
-	p.path, p.args = source, []string{source}
+	p.path = source
+	p.args = []string{source}
 	if unix.Access(source, unix.X_OK) == nil || s.Preparing {
 		return nil
 	}
@@ -250,7 +252,8 @@ func (p *program) python(s *covey.Setup) error {
 	}
 	// Import the client instead of running it as a script: only imports use cached
 	// bytecode.
-	p.path, p.args = path, []string{path, "-c", pythonStart, p.clients}
+	p.args = []string{path, "-c", pythonStart, p.clients}
+	p.path = path
 	if s.Cache != "" {
 		p.env[envPythonCache] = filepath.Join(s.Cache, pythonCacheDir)
 	}
@@ -274,7 +277,8 @@ func (p *program) node(s *covey.Setup) error {
 		return err
 	}
 	p.execution = cmp.Or(p.execution, string(nodejs))
-	p.path, p.args = path, []string{path, filepath.Join(p.clients, nodeClient)}
+	p.args = []string{path, filepath.Join(p.clients, nodeClient)}
+	p.path = path
 	if s.Memory > 0 && !strings.Contains(strings.ReplaceAll(s.Env.Get("NODE_OPTIONS"), "_", "-"), "--max-old-space-size") {
 		p.args = slices.Insert(p.args, 1, stdio.NodeHeapFlag(int64(s.Memory))) // it would take only half of a large limit
 	}
@@ -288,7 +292,8 @@ func (p *program) ruby(s *covey.Setup) error {
 	}
 	client, err := p.unpack("*.rb")
 	p.execution = cmp.Or(p.execution, string(ruby))
-	p.path, p.args = path, slices.Concat([]string{path}, client, layers(s.Code))
+	p.args = slices.Concat([]string{path}, client, layers(s.Code))
+	p.path = path
 	return err
 }
 
@@ -310,7 +315,8 @@ func prepare(s *covey.Setup, p *program, clients string) error {
 	case python:
 		// A module that does not compile is reported when it is imported.
 		cmd := exec.Command(p.path, "-c", pythonStart, clients, "--prepare", s.Code, s.Cache)
-		cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
+		cmd.Stdout = os.Stderr
+		cmd.Stderr = os.Stderr
 		if err := cmd.Run(); err != nil {
 			return fmt.Errorf("compile modules: %w", err)
 		}

@@ -100,7 +100,8 @@ func copyAndDrain(w io.Writer, r io.Reader, bounded bool) (werr, rerr error) {
 
 // trailerError returns the error in the response's trailers, or nil.
 func trailerError(r *http.Request) error {
-	typ, encoded := r.Trailer.Get(headerErrorType), r.Trailer.Get(headerErrorBody)
+	typ := r.Trailer.Get(headerErrorType)
+	encoded := r.Trailer.Get(headerErrorBody)
 	if typ == "" && encoded == "" {
 		return nil
 	}

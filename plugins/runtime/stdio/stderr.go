@@ -65,7 +65,8 @@ func (s *Stderr) Write(p []byte) (int, error) {
 		s.flush()
 		s.last = append(s.last[:0], s.line...)
 		s.line = s.line[:0]
-		if p = rest; s.Live {
+		p = rest
+		if s.Live {
 			s.flush()
 		}
 	}
@@ -91,7 +92,8 @@ func (s *Stderr) flush() {
 // Flush logs all buffered output. Use it when a call succeeds.
 func (s *Stderr) Flush() {
 	s.flush()
-	s.last, s.line = s.line, nil
+	s.last = s.line
+	s.line = nil
 	s.flush()
 }
 
@@ -109,7 +111,8 @@ type typedError struct {
 func (s *Stderr) Failure(typ, what string) *covey.Error {
 	if len(s.line) > 0 {
 		s.flush()
-		s.last, s.line = s.line, nil
+		s.last = s.line
+		s.line = nil
 	}
 	if e := parseTyped(s.last); e != nil && !s.Live {
 		s.last = nil

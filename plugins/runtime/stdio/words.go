@@ -24,13 +24,15 @@ func Words(s string) ([]string, error) {
 			word.WriteRune(c)
 			escaped = false
 		case c == '\\' && quote != '\'':
-			escaped, inWord = true, true
+			escaped = true
+			inWord = true
 		case quote != 0 && c == quote:
 			quote = 0
 		case quote != 0:
 			word.WriteRune(c)
 		case c == '\'' || c == '"':
-			quote, inWord = c, true
+			quote = c
+			inWord = true
 		case c == ' ' || c == '\t' || c == '\n':
 			if inWord {
 				words = append(words, word.String())

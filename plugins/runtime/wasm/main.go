@@ -65,7 +65,8 @@ func (h *host) load(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, 
 	}
 	own := ownMemory(s.Concurrency)
 	debug.SetMemoryLimit(int64(own))
-	h.setup, h.memory = s, newBudget(s.Memory, own)
+	h.setup = s
+	h.memory = newBudget(s.Memory, own)
 	h.config = baseConfig(args, s.Code)
 	h.env = stdio.Base(nil, s)
 	if s.Env.Get(stdio.EnvInitRun) != "" {

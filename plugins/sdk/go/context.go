@@ -118,7 +118,9 @@ func NewContext(parent context.Context, i Invocation) context.Context {
 func (i *Invocation) fill(head *frame.Invoke) {
 	i.RequestID = head.RequestID
 	i.Attempt = int(head.Attempt)
-	i.App, i.Function, i.Version = head.App, head.Function, head.Version
+	i.App = head.App
+	i.Function = head.Function
+	i.Version = head.Version
 	i.Node = head.Node
 	i.ContentType = head.ContentType
 	i.Trace = head.Trace

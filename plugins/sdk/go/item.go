@@ -88,7 +88,8 @@ func WithMetadata(name, value string) ItemOption {
 }
 
 func (s Store) callHost(ctx context.Context, op, key string, request frame.HostRequest, body []byte, options []ItemOption) (*hostReply, error) {
-	request.Op, request.Target = op, s.name+"/"+key
+	request.Op = op
+	request.Target = s.name + "/" + key
 	for _, option := range options {
 		option(&request)
 	}
@@ -101,7 +102,8 @@ func (s Store) Get(ctx context.Context, key string, options ...ItemOption) (*Ite
 	if err != nil {
 		return nil, err
 	}
-	if r.Value = r.part; r.offset < r.end {
+	r.Value = r.part
+	if r.offset < r.end {
 		r.Value = make([]byte, int64(len(r.part))+r.end-r.offset)
 		if _, err := io.ReadFull(r, r.Value); err != nil {
 			return nil, err
@@ -179,7 +181,8 @@ func (s Store) List(ctx context.Context, prefix string) iter.Seq2[*Item, error] 
 					return
 				}
 			}
-			if after = page.Next; after == "" {
+			after = page.Next
+			if after == "" {
 				return
 			}
 		}

@@ -39,8 +39,10 @@ func (s Store) Open(ctx context.Context, key string, options ...ItemOption) (r *
 	if r.Item, err = r.fetch(); err != nil {
 		return nil, err
 	}
-	r.part, r.Value = r.Value, nil
-	r.offset, r.end = r.offset+int64(len(r.part)), min(r.end, r.Size)
+	r.part = r.Value
+	r.Value = nil
+	r.offset = r.offset + int64(len(r.part))
+	r.end = min(r.end, r.Size)
 	return r, nil
 }
 
@@ -57,7 +59,8 @@ func (r *Reader) Read(p []byte) (int, error) {
 		if next.Revision != r.Revision {
 			return 0, ErrConflict
 		}
-		r.part, r.offset = next.Value, r.offset+int64(len(next.Value))
+		r.part = next.Value
+		r.offset = r.offset + int64(len(next.Value))
 	}
 	n := copy(p, r.part)
 	r.part = r.part[n:]
@@ -66,7 +69,8 @@ func (r *Reader) Read(p []byte) (int, error) {
 
 // upload writes an object in parts. It becomes visible with the last one.
 func (s Store) upload(ctx context.Context, key string, r io.Reader, contentType string, options []ItemOption) (revision uint64, err error) {
-	id, part := "", new(bytes.Buffer)
+	id := ""
+	part := new(bytes.Buffer)
 	send := func(op string, number int, body []byte) (*hostReply, error) {
 		return s.callHost(ctx, op, key, frame.HostRequest{ContentType: contentType, Attributes: frame.Attributes{
 			{Name: frame.OptionUpload, Value: id}, {Name: frame.OptionPart, Value: strconv.Itoa(number)},
@@ -89,7 +93,8 @@ func (s Store) upload(ctx context.Context, key string, r io.Reader, contentType 
 		if err != nil {
 			return 0, err
 		}
-		id, revision = reply.attributes.Get(frame.OptionUpload), reply.number(frame.OptionRevision)
+		id = reply.attributes.Get(frame.OptionUpload)
+		revision = reply.number(frame.OptionRevision)
 	}
 	return revision, nil
 }

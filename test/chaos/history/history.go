@@ -139,13 +139,15 @@ type Tally struct {
 // Tallies returns a tally per source, in order of first publish.
 func (h *History) Tallies() []*Tally {
 	var all []*Tally
-	sources, events := map[string]*Tally{}, map[string]*Tally{}
+	sources := map[string]*Tally{}
+	events := map[string]*Tally{}
 	for i := range h.Sent {
 		s := &h.Sent[i]
 		t := sources[s.Source]
 		if t == nil {
 			t = &Tally{Source: s.Source}
-			sources[s.Source], all = t, append(all, t)
+			sources[s.Source] = t
+			all = append(all, t)
 		}
 		events[s.ID] = t
 		if s.Accepted {
@@ -157,7 +159,8 @@ func (h *History) Tallies() []*Tally {
 	done := map[place]bool{}
 	for i := range h.Arrivals {
 		a := &h.Arrivals[i]
-		at, t := place{a.Subscriber, a.ID}, events[a.ID]
+		at := place{a.Subscriber, a.ID}
+		t := events[a.ID]
 		switch {
 		case t == nil || !a.Done:
 		case done[at]:

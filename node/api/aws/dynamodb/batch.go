@@ -84,7 +84,8 @@ func (s service) batchGetItem(ctx context.Context, r *aws.Request, in batchGetIn
 	for name := range in.RequestItems {
 		out.Responses[name] = nil
 	}
-	m, size := in.meter(), 0
+	m := in.meter()
+	size := 0
 	for len(gets) > 0 && size <= maxBatchGetBytes {
 		items, err := s.tables.Get(ctx, refsOf(gets)...)
 		if err != nil {
@@ -195,7 +196,8 @@ func (s service) batchWriteItem(ctx context.Context, r *aws.Request, in batchWri
 	if out.ItemCollectionMetrics, err = s.collections(ctx, in.meteredWrite, tables, writes); err != nil {
 		return nil, err
 	}
-	m, written := in.meter(), 0
+	m := in.meter()
+	written := 0
 	for first := 0; first < len(writes); {
 		t := tables[first]
 		requests := in.RequestItems[t.name]

@@ -149,7 +149,8 @@ func (s service) collections(ctx context.Context, in meteredWrite, tables []tabl
 	if in.ReturnItemCollectionMetrics != "SIZE" {
 		return nil, nil
 	}
-	all, most := map[string][]collectionMetrics{}, map[string]float64{}
+	all := map[string][]collectionMetrics{}
+	most := map[string]float64{}
 	for i, t := range tables {
 		if !slices.ContainsFunc(t.Indexes, func(index typed.Index) bool { return index.Local }) {
 			continue

@@ -41,7 +41,8 @@ func (s service) listTables(_ context.Context, r *aws.Request, in listTablesInpu
 			return nil, err
 		}
 	}
-	out, limit := &listTablesOutput{}, int(*cmp.Or(in.Limit, new(int64(maxListed))))
+	out := &listTablesOutput{}
+	limit := int(*cmp.Or(in.Limit, new(int64(maxListed))))
 	for _, source := range s.control.View().Sources(app, state.TableSource) {
 		if !typed.Is(source) || source.GetName() <= in.ExclusiveStartTableName || !mayKnow(r, state.SourceKeyOf(source)) {
 			continue

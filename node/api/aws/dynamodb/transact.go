@@ -113,7 +113,8 @@ func (s service) transactGetItems(ctx context.Context, r *aws.Request, in transa
 	if err != nil {
 		return nil, err
 	}
-	out, m := &transactGetOutput{}, in.meter()
+	out := &transactGetOutput{}
+	m := in.meter()
 	for i, get := range gets {
 		m.read(get.table, nil, items[i].Size(), transactionCost)
 		out.Responses = append(out.Responses, getItemOutput{Item: get.projection.Apply(items[i])})

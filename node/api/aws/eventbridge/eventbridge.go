@@ -48,7 +48,8 @@ func (s service) putEvents(ctx context.Context, r *aws.Request, in *putEventsReq
 		out.Entries[i] = putEventsResultEntry{ErrorCode: e.Name, ErrorMessage: e.Message}
 		*out.FailedEntryCount++
 	}
-	batches, indexes := map[state.SourceKey][]publish.Event{}, map[state.SourceKey][]int{}
+	batches := map[state.SourceKey][]publish.Event{}
+	indexes := map[state.SourceKey][]int{}
 	for i, entry := range in.Entries {
 		bus, err := r.SourceByARN(state.BusSource, "event-bus/", cmp.Or(entry.EventBusName, defaultBus))
 		if err != nil {
@@ -60,7 +61,8 @@ func (s service) putEvents(ctx context.Context, r *aws.Request, in *putEventsReq
 			continue
 		}
 		out.Entries[i].EventID = e.ID
-		batches[bus], indexes[bus] = append(batches[bus], e), append(indexes[bus], i)
+		batches[bus] = append(batches[bus], e)
+		indexes[bus] = append(indexes[bus], i)
 	}
 	for bus, batch := range batches {
 		_, err := s.publisher.Publish(ctx, bus, batch...)
@@ -93,7 +95,8 @@ func event(r *aws.Request, in putEventsRequestEntry) (publish.Event, error) {
 	case in.Time != nil:
 		e.Attributes[events.AttrTime] = time.UnixMilli(int64(*in.Time * 1000)).UTC().Format(time.RFC3339Nano)
 	}
-	e.Attributes[events.AttrSource], e.Attributes[events.AttrType] = in.Source, in.DetailType
+	e.Attributes[events.AttrSource] = in.Source
+	e.Attributes[events.AttrType] = in.DetailType
 	if len(in.Resources) > 0 {
 		list, _ := json.Marshal(in.Resources) // strings always encode
 		e.Attributes[events.AttrResources] = string(list)

@@ -167,7 +167,8 @@ func (m *model) collect(into map[string]shape, refs ...ref) {
 		}
 		s := m.Shapes[r.Shape]
 		if s.Exception {
-			s.Members, s.Required = nil, nil // Covey's errors have only a message
+			s.Members = nil
+			s.Required = nil // Covey's errors have only a message
 		}
 		into[r.Shape] = s
 		m.collect(into, s.Member, s.Key, s.Value)

@@ -63,7 +63,8 @@ func (w *writer) line(format string, args ...any) { fmt.Fprintf(&w.out, format+"
 func (w *writer) operations() {
 	w.line("\ntype operations interface {")
 	for _, name := range sorted(w.Operations) {
-		op, result := w.Operations[name], "error"
+		op := w.Operations[name]
+		result := "error"
 		if op.Output.Shape != "" {
 			result = "(*" + w.goType(op.Output) + ", error)"
 		}
@@ -99,7 +100,8 @@ func (w *writer) codes(dir string) error {
 		}
 	}
 	for _, name := range sorted(w.Shapes) {
-		s, status := w.Shapes[name], http.StatusBadRequest
+		s := w.Shapes[name]
+		status := http.StatusBadRequest
 		variable := "err" + public(strings.TrimSuffix(name, "Exception"))
 		if !s.Exception || !bytes.Contains(own, []byte(variable)) {
 			continue
@@ -124,7 +126,8 @@ func (w *writer) structure(name string, s shape) {
 	}
 	w.line("type %s struct {", private(name))
 	for _, member := range sorted(s.Members) {
-		r, option := s.Members[member], ",omitzero"
+		r := s.Members[member]
+		option := ",omitzero"
 		if slices.Contains(s.Required, member) {
 			option = ""
 		}
@@ -163,7 +166,8 @@ func (w *writer) goType(r ref) string {
 func (w *writer) validation(name string, s shape) {
 	w.line("func (v %s) Validate(c *aws.Check) {", private(name))
 	for _, member := range sorted(s.Members) {
-		m, field := w.Shapes[s.Members[member].Shape], "v."+public(member)
+		m := w.Shapes[s.Members[member].Shape]
+		field := "v." + public(member)
 		required := slices.Contains(s.Required, member)
 		nonEmptyList := m.Type == "list" && m.Min > 0
 		nilIfAbsent := m.Type == "blob" || m.Type == "integer" || nonEmptyList

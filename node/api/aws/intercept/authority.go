@@ -34,7 +34,8 @@ func NewAuthority() (*Authority, error) {
 		return nil, fmt.Errorf("generate keys: %w", err)
 	}
 	root := certificate("Covey node CA")
-	root.IsCA, root.KeyUsage = true, x509.KeyUsageCertSign
+	root.IsCA = true
+	root.KeyUsage = x509.KeyUsageCertSign
 	der, err := x509.CreateCertificate(rand.Reader, root, root, key.Public(), key)
 	if err != nil {
 		return nil, fmt.Errorf("create root certificate: %w", err)
@@ -106,7 +107,8 @@ func addJKSEntry(store []byte, alias string, der []byte) []byte {
 		return store
 	}
 	const trustedCertificate = 2
-	order, count := binary.BigEndian, store[len(jksHeader):]
+	order := binary.BigEndian
+	count := store[len(jksHeader):]
 	order.PutUint32(count, order.Uint32(count)+1)
 	store = order.AppendUint32(store[:len(store)-sha1.Size], trustedCertificate)
 	store = append(order.AppendUint16(store, uint16(len(alias))), alias...)

@@ -50,7 +50,8 @@ func (i *Interceptor) Attach(g executor.Guest) executor.Attachment {
 	id, secret, release := i.Keys.Issue(func() auth.Caller {
 		caller := auth.CallerOf(g)
 		depth, trace := g.Call()
-		caller.Depth, caller.Trace = depth+1, trace
+		caller.Depth = depth + 1
+		caller.Trace = trace
 		return caller
 	})
 	region := cmp.Or(g.Env["AWS_REGION"], g.Env["AWS_DEFAULT_REGION"], arn.Region)
@@ -130,7 +131,8 @@ func (in instance) Serves(d netpolicy.Destination) bool {
 	if d.Cluster && in.guest.Policy().Check(d) == nil {
 		return false // an admin has granted the whole API
 	}
-	host, port := d.Addr.String(), strconv.Itoa(int(d.Port))
+	host := d.Addr.String()
+	port := strconv.Itoa(int(d.Port))
 	if len(d.Names) > 0 {
 		host = d.Names[0]
 	}

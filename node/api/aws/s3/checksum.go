@@ -71,7 +71,8 @@ func (c *call) checksums(body *sigv4.Body) (*checksumReader, error) {
 			if k.name != "" {
 				return nil, refuse(http.StatusBadRequest, "InvalidRequest", "Expecting a single x-amz-checksum- header. Multiple checksum types are not allowed.")
 			}
-			k.name, k.want = strings.ToLower(algorithm), values[0]
+			k.name = strings.ToLower(algorithm)
+			k.want = values[0]
 		}
 	}
 	if trailer := c.r.Header.Get("X-Amz-Trailer"); k.name == "" && trailer != "" {
@@ -99,7 +100,8 @@ func (k *checksumReader) verify(o *eventspb.Object) error {
 	if k.sum == nil {
 		return nil
 	}
-	want, got := k.want, base64.StdEncoding.EncodeToString(k.sum.Sum(nil))
+	want := k.want
+	got := base64.StdEncoding.EncodeToString(k.sum.Sum(nil))
 	if want == "" {
 		want = k.body.Trailer.Get(checksumPrefix + k.name)
 	}
@@ -107,7 +109,8 @@ func (k *checksumReader) verify(o *eventspb.Object) error {
 		return errDigest
 	}
 	if o != nil {
-		o.ChecksumAlgorithm, o.Checksum = k.name, got
+		o.ChecksumAlgorithm = k.name
+		o.Checksum = got
 	}
 	return nil
 }
@@ -144,7 +147,8 @@ func polynomial(algorithm string) uint64 {
 // combineChecksums derives an object's checksum from those of its parts: the CRC of all data
 // if full is set, or else a checksum of checksums. It returns "" if a part lacks one.
 func combineChecksums(algorithm string, full bool, parts []*bucket.Object) string {
-	composite, crc := newChecksum(algorithm), uint64(0)
+	composite := newChecksum(algorithm)
+	crc := uint64(0)
 	for _, part := range parts {
 		if composite == nil || part.GetChecksumAlgorithm() != algorithm {
 			return ""

@@ -50,7 +50,8 @@ func conditions(h http.Header, prefix string, o *bucket.Object) error {
 // condition returns the precondition of a write or delete, from If-Match and
 // "If-None-Match: *". It returns nil if neither is set.
 func (c *call) condition() (bucket.Condition, error) {
-	match, none := c.r.Header.Get("If-Match"), c.r.Header.Get("If-None-Match")
+	match := c.r.Header.Get("If-Match")
+	none := c.r.Header.Get("If-None-Match")
 	switch {
 	case match == "" && none == "":
 		return nil, nil

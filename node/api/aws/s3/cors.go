@@ -49,7 +49,8 @@ func (c *call) allowOrigin() {
 }
 
 func (c *call) preflight() error {
-	method, rules := c.r.Header.Get("Access-Control-Request-Method"), c.corsRules()
+	method := c.r.Header.Get("Access-Control-Request-Method")
+	rules := c.corsRules()
 	if method == "" || c.r.Header.Get("Origin") == "" {
 		return refuse(http.StatusBadRequest, "BadRequest", "A preflight request needs Origin and Access-Control-Request-Method.")
 	}
@@ -69,7 +70,8 @@ func (c *call) applyCORS(rules []corsRule, method string, headers []string) bool
 	if rules == nil {
 		rules = []corsRule{anyOrigin()}
 	}
-	h, origin := c.w.Header(), c.r.Header.Get("Origin")
+	h := c.w.Header()
+	origin := c.r.Header.Get("Origin")
 	for _, rule := range rules {
 		forbidden := func(name string) bool { return !matchesAny(rule.AllowedHeader, name) }
 		if !matchesAny(rule.AllowedOrigin, origin) || !slices.Contains(rule.AllowedMethod, method) || slices.ContainsFunc(headers, forbidden) {

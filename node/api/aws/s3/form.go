@@ -98,7 +98,8 @@ func (h *formHead) Read(p []byte) (int, error) {
 func parseForm(r *http.Request, deadline time.Time) (*form, error) {
 	_, parameters, _ := mime.ParseMediaType(r.Header.Get("Content-Type")) // NextPart reports a missing boundary
 	body := &formHead{io.LimitedReader{R: r.Body, N: maxFormFields}, budget.From(r.Context()), deadline}
-	parts, fields := multipart.NewReader(body, parameters["boundary"]), http.Header{}
+	parts := multipart.NewReader(body, parameters["boundary"])
+	fields := http.Header{}
 	for {
 		part, err := parts.NextRawPart()
 		if errors.Is(err, budget.ErrExhausted) {
@@ -107,7 +108,8 @@ func parseForm(r *http.Request, deadline time.Time) (*form, error) {
 			return nil, errForm
 		}
 		if strings.EqualFold(part.FormName(), "file") {
-			body.N, body.deadline = math.MaxInt64, time.Time{}
+			body.N = math.MaxInt64
+			body.deadline = time.Time{}
 			return &form{fields: fields, file: part, maxSize: math.MaxInt64}, nil
 		}
 		value, err := io.ReadAll(part)
@@ -148,7 +150,8 @@ func (f *form) checkPolicy(bucketName string, now time.Time) error {
 	covered := []string{"Policy", "Signature", "Awsaccesskeyid", "X-Amz-Signature"}
 	for _, c := range conditions {
 		name := http.CanonicalHeaderKey(strings.TrimPrefix(c[1], "$"))
-		value, holds := f.fields.Get(name), true
+		value := f.fields.Get(name)
+		holds := true
 		switch strings.ToLower(c[0]) {
 		case "eq":
 			holds = value == c[2]
@@ -161,7 +164,8 @@ func (f *form) checkPolicy(bucketName string, now time.Time) error {
 			if _, err := fmt.Sscanf(c[1]+" "+c[2], "%d %d", &low, &high); err != nil {
 				return errPolicy
 			}
-			f.minSize, f.maxSize = max(f.minSize, low), min(f.maxSize, high)
+			f.minSize = max(f.minSize, low)
+			f.maxSize = min(f.maxSize, high)
 		default:
 			return errPolicy
 		}
@@ -231,7 +235,8 @@ func (c *call) postObject() error {
 
 // confirmForm sends the kind of response that the form asks for.
 func (c *call) confirmForm(etag string) error {
-	fields, location := c.form.fields, c.location(strings.TrimSuffix(c.r.URL.Path, "/")+"/"+c.key)
+	fields := c.form.fields
+	location := c.location(strings.TrimSuffix(c.r.URL.Path, "/") + "/" + c.key)
 	if to, err := url.Parse(cmp.Or(fields.Get("success_action_redirect"), fields.Get("redirect"))); err == nil && to.Host != "" {
 		result := url.Values{"bucket": {c.at.Name}, "key": {c.key}, "etag": {etag}}
 		to.RawQuery = strings.TrimPrefix(to.RawQuery+"&"+result.Encode(), "&")

@@ -63,7 +63,8 @@ func partSpan(o *bucket.Object, number int) (s span, count int, err error) {
 		}
 	}
 	if count == 0 {
-		count, s.length = 1, o.GetBytes()
+		count = 1
+		s.length = o.GetBytes()
 	}
 	if number > count {
 		return span{}, count, refuse(http.StatusRequestedRangeNotSatisfiable, "InvalidPartNumber", "The requested partnumber is not satisfiable")
@@ -145,7 +146,8 @@ func (c *call) send(status int, o *bucket.Object, part span) error {
 			c.status = status // the client disconnected
 			return nil
 		}
-		if left -= int64(n); left == 0 {
+		left -= int64(n)
+		if left == 0 {
 			break
 		}
 		if n, err = io.ReadAtLeast(content, buf, 1); err != nil {

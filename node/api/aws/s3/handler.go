@@ -116,7 +116,8 @@ func (c *call) ctx() context.Context { return c.r.Context() }
 // ServeHTTP implements [http.Handler].
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	begin := time.Now()
-	untimed, body := r.Body, idleio.NewReader(w, r.Body, h.cfg.IdleTimeout)
+	untimed := r.Body
+	body := idleio.NewReader(w, r.Body, h.cfg.IdleTimeout)
 	r = r.WithContext(r.Context()) // copy, because net/http inspects the original's Body afterwards
 	r.Body = io.NopCloser(body)
 	c := &call{Handler: h, w: w, r: r, untimed: untimed, id: ulid.Make().String(), status: http.StatusOK}

@@ -95,7 +95,8 @@ func (c *call) list() (*listBody, error) {
 	}
 	second := c.param("list-type") == "2"
 	if second {
-		req.After, out.Token = c.param("start-after"), c.param("continuation-token")
+		req.After = c.param("start-after")
+		out.Token = c.param("continuation-token")
 		out.StartAfter = encode(req.After)
 		if out.Token != "" {
 			after, err := base64.RawURLEncoding.DecodeString(out.Token)

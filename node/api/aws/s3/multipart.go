@@ -84,7 +84,8 @@ func (c *call) putPart(u *bucket.Upload, number int, body io.Reader, verify func
 		return c.cfg.Objects.PutPart(c.ctx(), c.at, u, number, body, verify)
 	}
 	return c.cfg.Objects.PutPart(c.ctx(), c.at, u, number, io.TeeReader(body, sum), func(o *eventspb.Object) error {
-		o.ChecksumAlgorithm, o.Checksum = u.GetChecksumAlgorithm(), base64.StdEncoding.EncodeToString(sum.Sum(nil))
+		o.ChecksumAlgorithm = u.GetChecksumAlgorithm()
+		o.Checksum = base64.StdEncoding.EncodeToString(sum.Sum(nil))
 		return verify(o)
 	})
 }
@@ -213,7 +214,8 @@ func (c *call) checkUpload(u *bucket.Upload, in completeBody, o *eventspb.Object
 	}
 	algorithm := cmp.Or(given.name, u.GetChecksumAlgorithm())
 	full := u.GetFullChecksum() || algorithm == "crc64nvme" || c.r.Header.Get("X-Amz-Checksum-Type") == "FULL_OBJECT"
-	o.ChecksumAlgorithm, o.Checksum = algorithm, combineChecksums(algorithm, full && polynomial(algorithm) != 0, parts)
+	o.ChecksumAlgorithm = algorithm
+	o.Checksum = combineChecksums(algorithm, full && polynomial(algorithm) != 0, parts)
 	if bare, _, _ := strings.Cut(o.GetChecksum(), "-"); given.want != "" && given.want != o.GetChecksum() && given.want != bare {
 		return errDigest
 	}
@@ -308,7 +310,8 @@ func (c *call) listUploads() error {
 	if err != nil {
 		return err
 	}
-	key, id := c.param("key-marker"), c.param("upload-id-marker")
+	key := c.param("key-marker")
+	id := c.param("upload-id-marker")
 	out := uploadsBody{
 		Bucket: c.at.Name, KeyMarker: encode(key), IDMarker: id, Prefix: encode(c.param("prefix")), EncodingType: kind, MaxUploads: limit,
 	}
@@ -322,7 +325,8 @@ func (c *call) listUploads() error {
 			break
 		}
 		out.Uploads = append(out.Uploads, uploadEntry{encode(u.GetKey()), u.ID, formatTime(u.Started), "STANDARD"})
-		out.NextKey, out.NextID = encode(u.GetKey()), u.ID
+		out.NextKey = encode(u.GetKey())
+		out.NextID = u.ID
 	}
 	return c.reply(http.StatusOK, out)
 }

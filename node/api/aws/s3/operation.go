@@ -44,7 +44,8 @@ func (c *call) locate(app state.AppName) {
 	c.at.App = string(cmp.Or(app, state.DefaultApp))
 	path := strings.TrimPrefix(c.r.URL.Path, "/")
 	if name := HostBucket(c.r.Host, c.cfg.PublicHost); name != "" && !auth.CarriesToken(c.r.Header.Get("Authorization")) {
-		c.at.Name, c.key = name, path
+		c.at.Name = name
+		c.key = path
 		return
 	}
 	if rest, ok := strings.CutPrefix(c.r.URL.Path, Prefix); ok { // "s3" is too short for a bucket name
@@ -77,7 +78,8 @@ func (c *call) param(name string) string { return url.Values(c.query).Get(name) 
 
 // authorize checks the caller's scope or permissions.
 func (c *call) authorize(op operation) error {
-	key, need := c.key, op.need
+	key := c.key
+	need := op.need
 	switch {
 	case c.at.Name == "" && c.principal.IsFunction():
 		return nil // ListBuckets filters its result
@@ -220,7 +222,8 @@ func (c *call) subresource() string {
 // nameOf returns S3's name for an unsupported operation.
 func (c *call) nameOf(subresource string) string {
 	name := subresources[subresource]
-	verb, target := map[string]string{"GET": "Get", "PUT": "Put", "POST": "Create", "DELETE": "Delete"}[c.r.Method], "Bucket"
+	verb := map[string]string{"GET": "Get", "PUT": "Put", "POST": "Create", "DELETE": "Delete"}[c.r.Method]
+	target := "Bucket"
 	if c.key != "" {
 		target = "Object"
 	}
@@ -228,7 +231,8 @@ func (c *call) nameOf(subresource string) string {
 	case name == "":
 		return c.r.Method + " ?" + subresource
 	case verb == "Get" && !c.has("id") && slices.Contains([]string{"analytics", "intelligent-tiering", "inventory", "metrics"}, subresource):
-		verb, name = "List", name+"s"
+		verb = "List"
+		name = name + "s"
 	case verb == "Delete" && subresource == "lifecycle":
 		return "DeleteBucketLifecycle"
 	case target == "Object" && subresource == "encryption":

@@ -22,7 +22,8 @@ func storedHeaders() []string {
 
 // objectMetadata extracts the headers and user metadata to store with an object.
 func objectMetadata(h http.Header) (headers, metadata map[string]string) {
-	headers, metadata = map[string]string{}, map[string]string{}
+	headers = map[string]string{}
+	metadata = map[string]string{}
 	for _, name := range storedHeaders() {
 		value := h.Get(name)
 		if name == "Content-Encoding" {
@@ -44,7 +45,8 @@ func objectMetadata(h http.Header) (headers, metadata map[string]string) {
 func contentEncoding(value string) string {
 	var kept []string
 	for one := range strings.SplitSeq(value, ",") {
-		if one = strings.TrimSpace(one); one != "aws-chunked" && one != "" {
+		one = strings.TrimSpace(one)
+		if one != "aws-chunked" && one != "" {
 			kept = append(kept, one)
 		}
 	}

@@ -98,7 +98,8 @@ func (s service) publishBatch(ctx context.Context, r *aws.Request, in *publishBa
 		if e, err := event(r, entry); err != nil {
 			out.Failed = append(out.Failed, batchResultErrorEntry{ID: entry.ID, Code: errInvalidParameter.Query, Message: err.Error(), SenderFault: true})
 		} else {
-			all, out.Successful = append(all, e), append(out.Successful, publishBatchResultEntry{ID: entry.ID})
+			all = append(all, e)
+			out.Successful = append(out.Successful, publishBatchResultEntry{ID: entry.ID})
 		}
 	}
 	if len(all) == 0 {

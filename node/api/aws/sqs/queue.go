@@ -122,7 +122,8 @@ func (s service) listQueues(_ context.Context, r *aws.Request, in *listQueuesReq
 	}
 	out := new(listQueuesResult)
 	for _, source := range s.control.View().Sources(key.App, key.Kind) {
-		if key.Name = source.GetName(); key.Name < in.NextToken || !strings.HasPrefix(key.Name, in.QueueNamePrefix) || !r.Caller.Lists("queue", string(key.App), key.Name) {
+		key.Name = source.GetName()
+		if key.Name < in.NextToken || !strings.HasPrefix(key.Name, in.QueueNamePrefix) || !r.Caller.Lists("queue", string(key.App), key.Name) {
 			continue
 		}
 		if len(out.QueueUrls) == int(limit) {

@@ -31,7 +31,8 @@ func (s service) receiveMessage(ctx context.Context, r *aws.Request, in *receive
 	if err != nil {
 		return nil, err
 	}
-	limit, wait := *cmp.Or(in.MaxNumberOfMessages, new(int64(1))), *cmp.Or(in.WaitTimeSeconds, new(q.number("ReceiveMessageWaitTimeSeconds")))
+	limit := *cmp.Or(in.MaxNumberOfMessages, new(int64(1)))
+	wait := *cmp.Or(in.WaitTimeSeconds, new(q.number("ReceiveMessageWaitTimeSeconds")))
 	lease := int64(q.GetVisibilityTimeoutMs())
 	if seconds := in.VisibilityTimeout; seconds != nil {
 		if err := within("VisibilityTimeout", *seconds, 0, maxVisibility); err != nil {
@@ -54,7 +55,8 @@ func (s service) receiveMessage(ctx context.Context, r *aws.Request, in *receive
 	for _, work := range works {
 		unread := map[string]error{} // by key, whose later messages must wait too
 		for _, task := range work.Tasks {
-			d, key := task.Delivery, task.GetMessage().GetKey()
+			d := task.Delivery
+			key := task.GetMessage().GetKey()
 			body, err := s.publisher.Payload(ctx, d.GetMessage(), maxMessageBytes)
 			if err = cmp.Or(unread[key], err); key != "" && !errors.Is(err, blob.ErrLost) && !errors.Is(err, errdefs.ErrTooLarge) {
 				unread[key] = err
@@ -78,7 +80,8 @@ func (s service) receiveMessage(ctx context.Context, r *aws.Request, in *receive
 // move sends a message to the queue that the redrive policy names. The deduplication key
 // makes it safe to repeat after a failure between the two steps.
 func (s service) move(ctx context.Context, q queue, p redrivePolicy, d *eventspb.Delivery, body []byte) error {
-	to, m := q.key, d.GetMessage()
+	to := q.key
+	m := d.GetMessage()
 	_, to.Name, _ = arn.Parse(p.Target, "sqs")
 	_, err := s.publisher.Publish(events.WithoutQuota(ctx), to, publish.Event{
 		ID: m.GetId(), Key: m.GetKey(), ContentType: m.GetContentType(), Attributes: m.GetAttributes(), Body: body,
@@ -99,7 +102,8 @@ func (s service) settleUndeliverable(ctx context.Context, r *aws.Request, d *eve
 	} else if errors.Is(cause, blob.ErrLost) {
 		settle.Reason = events.ReasonLost
 	} else if !errors.Is(cause, publish.ErrNoSource) {
-		settle.Verdict, settle.DelayMs = eventspb.Verdict_VERDICT_RELEASE, unreadableBackoff.Milliseconds()
+		settle.Verdict = eventspb.Verdict_VERDICT_RELEASE
+		settle.DelayMs = unreadableBackoff.Milliseconds()
 	}
 	err := s.broker.Settle(ctx, settle) // on failure, the lease expires and the message is redelivered
 	if ctx.Err() == nil {
@@ -124,7 +128,8 @@ func received(in *receiveMessageRequest, d *eventspb.Delivery, body []byte) mess
 	for name, a := range attributes {
 		v := messageAttributeValue{DataType: a.Type, StringValue: a.Value}
 		if a.Binary() {
-			v.StringValue, v.BinaryValue = "", a.Bytes()
+			v.StringValue = ""
+			v.BinaryValue = a.Bytes()
 		}
 		out.MessageAttributes[name] = v
 	}

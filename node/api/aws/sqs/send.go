@@ -51,7 +51,8 @@ func (s service) sendMessageBatch(ctx context.Context, r *aws.Request, in *sendM
 		if e, err := q.event(r, entry); err != nil {
 			out.Failed = append(out.Failed, failure(r, entry.ID, err))
 		} else {
-			all, ids = append(all, e), append(ids, entry.ID)
+			all = append(all, e)
+			ids = append(ids, entry.ID)
 		}
 	}
 	if len(all) > 0 {

@@ -53,7 +53,8 @@ func (s Signer) Sign(r *http.Request, body []byte) {
 	for _, name := range names {
 		value := r.Header.Get(name)
 		if name == "host" {
-			if value = r.Host; value == "" {
+			value = r.Host
+			if value == "" {
 				value = r.URL.Host
 			}
 		}

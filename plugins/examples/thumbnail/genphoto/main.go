@@ -63,7 +63,8 @@ func draw() image.Image {
 	img := image.NewRGBA(image.Rect(0, 0, width, height))
 	for y := range height {
 		for x := range width {
-			fx, fy := float64(x), float64(y)
+			fx := float64(x)
+			fy := float64(y)
 			p := land(fx, fy)
 			if y > horizon {
 				p = water(fx, fy)
@@ -108,22 +109,28 @@ func water(x, y float64) pixel {
 
 // fractal adds octaves of noise; the result lies between 0 and 1.
 func fractal(x, y float64, octaves int) float64 {
-	sum, amplitude, total := 0.0, 1.0, 0.0
+	sum := 0.0
+	amplitude := 1.0
+	total := 0.0
 	for range octaves {
 		sum += amplitude * noise(x, y)
 		total += amplitude
 		amplitude /= 2
-		x, y = x*2+17.3, y*2+9.1
+		x = x*2 + 17.3
+		y = y*2 + 9.1
 	}
 	return sum / total
 }
 
 // noise interpolates smoothly between random values on a grid.
 func noise(x, y float64) float64 {
-	x0, y0 := math.Floor(x), math.Floor(y)
+	x0 := math.Floor(x)
+	y0 := math.Floor(y)
 	smooth := func(t float64) float64 { return t * t * (3 - 2*t) }
-	u, v := smooth(x-x0), smooth(y-y0)
-	ix, iy := int64(x0), int64(y0)
+	u := smooth(x - x0)
+	v := smooth(y - y0)
+	ix := int64(x0)
+	iy := int64(y0)
 	top := lattice(ix, iy)*(1-u) + lattice(ix+1, iy)*u
 	bottom := lattice(ix, iy+1)*(1-u) + lattice(ix+1, iy+1)*u
 	return top*(1-v) + bottom*v

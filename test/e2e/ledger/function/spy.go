@@ -55,7 +55,8 @@ func spy(in ledger.Order) ledger.Report {
 	}
 	for _, root := range []string{r.Home, "/tmp", "/dev/shm", "/run", "/var", "/home", "/root", "/etc", "/srv", "/opt", "/work"} {
 		_ = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-			if r.Files++; r.Files > maxFiles {
+			r.Files++
+			if r.Files > maxFiles {
 				return filepath.SkipAll
 			}
 			if err == nil && d.Type().IsRegular() {

@@ -76,7 +76,8 @@ func (c Client) Pages(ctx context.Context, operation, members string, visit func
 		for _, item := range page.Get("Items").Array() {
 			visit(item)
 		}
-		if start = page.Get("LastEvaluatedKey").Raw; start == "" {
+		start = page.Get("LastEvaluatedKey").Raw
+		if start == "" {
 			return nil
 		}
 	}
