@@ -173,9 +173,11 @@ func (c *Cluster) followFrom(ctx context.Context, source state.NodeID) error {
 		}
 		watchdog.Reset(limit) // a request may have begun to wait for this very step
 		awaited.Store(false)
+		leaderless++
 		if step.GetLeader() != "" || step.GetSnapshot() != nil {
 			leaderless = 0
-		} else if leaderless++; leaderless >= maxMissedHeartbeats {
+		}
+		if leaderless >= maxMissedHeartbeats {
 			return fmt.Errorf("source %s has no leader: %w", source, ErrNoLeader)
 		}
 		idle := step.GetSnapshot() == nil && step.GetEntries() == nil

@@ -211,7 +211,9 @@ func (in *instance) addSteps(r *plugins.Result, g grant, took time.Duration) {
 	}
 	var ready, spawn, fetch time.Duration
 	if g.cold {
-		ready, spawn, fetch = part(in.readyAt.Sub(in.began)-in.fetch-in.spawn), part(in.spawn), part(in.fetch)
+		ready = part(in.readyAt.Sub(in.began) - in.fetch - in.spawn)
+		spawn = part(in.spawn)
+		fetch = part(in.fetch)
 	}
 	if queued > 0 {
 		r.AddStep(plugins.StepQueue, queued)

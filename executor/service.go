@@ -159,7 +159,10 @@ func (s *Service) ping(ctx context.Context) {
 		cancel()
 		if !errors.Is(err, context.DeadlineExceeded) {
 			late = 0
-		} else if late++; late == serviceTimeouts || late > 1 && s.process.Waiting() {
+			continue
+		}
+		late++
+		if late == serviceTimeouts || late > 1 && s.process.Waiting() {
 			s.kill(errors.New("was killed because it stopped responding"))
 		}
 	}

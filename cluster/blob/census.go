@@ -181,7 +181,9 @@ func (s *Store) roster(ctx context.Context) roster {
 		if s.liveRank(node) == 0 {
 			probes.Go(func() {
 				inv, err := s.list(ctx, node, shardCount)
-				found[i].responds, found[i].epoch, found[i].full = err == nil, inv.Epoch, inv.Full
+				found[i].responds = err == nil
+				found[i].epoch = inv.Epoch
+				found[i].full = inv.Full
 			})
 		}
 	}
@@ -317,7 +319,8 @@ func (s *Store) confirmAbsent(ctx context.Context, c *census, absent []Digest) e
 	}
 	if certain {
 		c.Lost = len(absent)
-	} else if c.Unavailable = len(absent); len(absent) > 0 {
+	} else if len(absent) > 0 {
+		c.Unavailable = len(absent)
 		c.Tolerance = 0
 		c.ZoneMayFail = false
 	}
@@ -379,7 +382,8 @@ func (s *Store) newTally(c, last *census, held map[string][]bool) *tally {
 			t.targets++
 		}
 	}
-	c.Tolerance, c.ZoneMayFail = max(recent-1, 0), recent > 1
+	c.Tolerance = max(recent-1, 0)
+	c.ZoneMayFail = recent > 1
 	if c.roster.remote {
 		c.Tolerance = math.MaxInt32
 		c.ZoneMayFail = true
@@ -396,7 +400,8 @@ func (t *tally) add(at int, d Digest) {
 		if h := &t.holders[i]; h.has[at] {
 			otherZone := zone != "" && h.Zone != "" && h.Zone != zone
 			spread = spread || otherZone // a node without one may be in any
-			copies, zone = copies+1, cmp.Or(h.Zone, zone)
+			copies = copies + 1
+			zone = cmp.Or(h.Zone, zone)
 			if !h.Leaving {
 				staying = staying + 1
 				heir = h.id

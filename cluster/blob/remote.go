@@ -252,7 +252,8 @@ func (s *Store) CollectRemote(ctx context.Context, grace time.Duration) (int, er
 	if err != nil {
 		return 0, s.remoteError(ctx, err)
 	}
-	s.garbage, s.collected = garbage, time.Now()
+	s.garbage = garbage
+	s.collected = time.Now()
 	if len(due) == 0 {
 		return 0, nil
 	}

@@ -106,7 +106,8 @@ func (s *Store) assign(ctx context.Context, c *census, workers *sync.WaitGroup) 
 			s.repairs[node] = new(repair)
 		}
 		r := s.repairs[node]
-		r.todo, busy = slices.Concat(lists[:]...), busy || r.failure == "" && !c.roster.remote
+		r.todo = slices.Concat(lists[:]...)
+		busy = busy || r.failure == "" && !c.roster.remote
 		if !r.running {
 			r.running = true
 			workers.Go(func() { s.drive(ctx, node, r) })

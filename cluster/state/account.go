@@ -117,7 +117,8 @@ func (v *View) holding(app AppName) holding {
 func (tx txn) charge(app AppName, bytes int64, history bool) {
 	tx.held += bytes
 	h := tx.holding(app)
-	h.app, h.bytes = app, h.bytes+bytes
+	h.app = app
+	h.bytes = h.bytes + bytes
 	if history {
 		h.history += bytes
 	}

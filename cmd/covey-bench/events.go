@@ -83,7 +83,8 @@ func (b *bench) accepted(ctx context.Context, where string) error {
 func eventBatch(bytes int) []wire.Publication {
 	batch := make([]wire.Publication, batchEvents)
 	for i := range batch {
-		batch[i].ContentType, batch[i].Text = "text/plain", strings.Repeat("e", bytes)
+		batch[i].ContentType = "text/plain"
+		batch[i].Text = strings.Repeat("e", bytes)
 	}
 	return batch
 }

@@ -77,7 +77,10 @@ func (b *bench) kafkaRates(ctx context.Context, address string, writer *kgo.Clie
 		}
 	}
 	bare, err := consumeBare(ctx, address, b.plan.kafkaEvents)
-	last.Bytes, last.Value, last.Ratio, last.CPUUS = bare.Bytes, median(rates[0]), median(rates[0])/bare.Value, median(cpus[0])
+	last.Bytes = bare.Bytes
+	last.Value = median(rates[0])
+	last.Ratio = median(rates[0]) / bare.Value
+	last.CPUUS = median(cpus[0])
 	b.report.add(bare, last)
 	if b.baseline != "" {
 		old := median(rates[1])

@@ -55,7 +55,8 @@ func (l *leaseManager) queue(name string) *queueState {
 	q := l.queues[name]
 	if q == nil {
 		q = &queueState{name: name, policy: l.policy(name), more: true, leases: map[uint64]*messageLease{}, busyKeys: map[string]int{}}
-		l.queues[name], q.barrier = q, l.firstBarrier(name)
+		l.queues[name] = q
+		q.barrier = l.firstBarrier(name)
 	}
 	return q
 }

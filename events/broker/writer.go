@@ -144,7 +144,8 @@ func (p *batchProposer) flush(batch []*call) {
 	results, err := p.proposer.propose(ctx, txns, p.urgent)
 	for _, c := range batch {
 		if c.err = err; err == nil {
-			c.results, results = results[:len(c.txns)], results[len(c.txns):]
+			c.results = results[:len(c.txns)]
+			results = results[len(c.txns):]
 		}
 		close(c.done)
 	}

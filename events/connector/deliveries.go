@@ -82,7 +82,11 @@ func decodeTasks(e *envelope, f *Feed) (*events.Work, error) {
 		l := &all[i].lease
 		m := &all[i].message
 		k := &all[i].kafka
-		all[i].task.Delivery, t.Lease, t.Message, l.Queue, w.Tasks[i] = t, l, m, f.Name, &all[i].task
+		w.Tasks[i] = &all[i].task
+		w.Tasks[i].Delivery = t
+		t.Lease = l
+		t.Message = m
+		l.Queue = f.Name
 		l.Seq = d.number()
 		l.Attempt = max(uint32(d.number()), 1)
 		l.Exclusive = d.flag()

@@ -68,7 +68,9 @@ func Unwrap(m *eventspb.Message, b Binding) (found, structured bool) {
 		rest, ok := strings.CutPrefix(strings.ToLower(name), string(b))
 		if !ok {
 			continue
-		} else if delete(others, name); rest == "datacontenttype" && !structured {
+		}
+		delete(others, name)
+		if rest == "datacontenttype" && !structured {
 			header.Set("Content-Type", a.Value)
 		} else if b == BindingNATS {
 			header.Set("ce-"+rest, a.Value)
@@ -84,7 +86,8 @@ func Unwrap(m *eventspb.Message, b Binding) (found, structured bool) {
 	for name, a := range others {
 		events.SetAttribute(e.Attributes, name, a)
 	}
-	m.Id, m.Key = cmp.Or(e.GetId(), m.GetId()), cmp.Or(m.GetKey(), e.GetKey())
+	m.Id = cmp.Or(e.GetId(), m.GetId())
+	m.Key = cmp.Or(m.GetKey(), e.GetKey())
 	m.ContentType = e.GetContentType()
 	m.Attributes = e.GetAttributes()
 	m.Body = e.GetBody()

@@ -48,7 +48,8 @@ func (m *Manager) incident(ctx context.Context, f *Feed, cause error) error {
 		}
 		all = append(all, p)
 		if len(all) > maxIncidents {
-			all[maxIncidents].Text, all[maxIncidents].Remedy = "there were more incidents, which only the nodes' logs have", ""
+			all[maxIncidents].Text = "there were more incidents, which only the nodes' logs have"
+			all[maxIncidents].Remedy = ""
 		}
 		value, _ := json.Marshal(all) // strings and times always encode
 		_, err = m.cfg.Store.Commit(events.WithoutQuota(ctx), &eventspb.Txn{

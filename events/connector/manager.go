@@ -470,7 +470,8 @@ func (m *Manager) supervise(ctx, stop context.Context, wanted func(*state.View) 
 				continue
 			}
 			c := consumer{f.Group, f.Trigger.GetRevision(), f.Source.GetRevision(), revisionOf(view, view.Connection(state.AppName(f.App), f.Connection))}
-			next[c], nextEnded[f.Group] = running[c], ended[f.Group]
+			next[c] = running[c]
+			nextEnded[f.Group] = ended[f.Group]
 			if next[c] != nil {
 				continue
 			}

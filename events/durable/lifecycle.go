@@ -283,7 +283,10 @@ func (c *change) returned(outcome *durablepb.Operation) {
 		})
 	}
 	op := c.edit(i)
-	if op.Result, op.Error, op.Held = outcome.Result, outcome.Error, outcome.Status; c.head.Invocation == nil {
+	op.Result = outcome.Result
+	op.Error = outcome.Error
+	op.Held = outcome.Status
+	if c.head.Invocation == nil {
 		c.expire(op)
 	} else {
 		c.record(&durablepb.Entry{Operation: op})

@@ -53,7 +53,9 @@ func (e *Engine) spill(ctx context.Context, c *change) (*eventspb.Put, error) {
 	}
 	for _, entry := range c.entries {
 		if op := entry.Operation; op != nil {
-			op.Input, op.Result, op.Error = place(op.Input), place(op.Result), place(op.Error)
+			op.Input = place(op.Input)
+			op.Result = place(op.Result)
+			op.Error = place(op.Error)
 		}
 		entry.Error = place(entry.Error)
 	}

@@ -200,7 +200,9 @@ func (e *Engine) List(ctx context.Context, app string, q Query) (page []*durable
 				return page, q.Marker, nil
 			}
 			x := &durablepb.Execution{}
-			if q.Marker, err = l.ID, decode(l.item, x); q.Open {
+			q.Marker = l.ID
+			err = decode(l.item, x)
+			if q.Open {
 				x, _, err = e.head(ctx, l.Ref)
 			}
 			if err == nil && q.matches(x) {

@@ -52,18 +52,22 @@ func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
 		w.releasePayload(h)
 	case eventspb.Verdict_VERDICT_DEAD:
 		w.removeMessage(q.GetWaiting(), seq, h)
-		h.DueMs, h.Reason, h.FailedOn = 0, s.GetReason(), cmp.Or(s.GetFailedOn(), h.GetFailedOn())
+		h.DueMs = 0
+		h.Reason = s.GetReason()
+		h.FailedOn = cmp.Or(s.GetFailedOn(), h.GetFailedOn())
 		w.addMessage(q.GetDead(), seq, h, append(w.withHeader(h, len(msg)), msg...))
 	case eventspb.Verdict_VERDICT_RETRY:
 		h.Attempt++
-		h.Reason, h.FailedOn = s.GetReason(), cmp.Or(s.GetFailedOn(), h.GetFailedOn())
+		h.Reason = s.GetReason()
+		h.FailedOn = cmp.Or(s.GetFailedOn(), h.GetFailedOn())
 		h.Lost++
 		if !s.GetLost() {
 			h.Lost = 0
 		}
 		w.postpone(q.GetWaiting(), seq, h, msg, s.GetDelayMs())
 	case eventspb.Verdict_VERDICT_RELEASE:
-		h.Reason, h.FailedOn = cmp.Or(s.GetReason(), h.GetReason()), cmp.Or(s.GetFailedOn(), h.GetFailedOn())
+		h.Reason = cmp.Or(s.GetReason(), h.GetReason())
+		h.FailedOn = cmp.Or(s.GetFailedOn(), h.GetFailedOn())
 		w.postpone(q.GetWaiting(), seq, h, msg, s.GetDelayMs())
 	}
 }

@@ -114,7 +114,9 @@ func batchAttributes(t resolved, batch []*eventspb.Delivery) map[string]string {
 	var tombstones []string
 	for i, d := range batch {
 		m := d.GetMessage()
-		ids[i], keys[i], keyed = m.GetId(), m.GetKey(), keyed || m.GetKey() != ""
+		ids[i] = m.GetId()
+		keys[i] = m.GetKey()
+		keyed = keyed || m.GetKey() != ""
 		if m.GetTombstone() {
 			tombstones = append(tombstones, m.GetId())
 		}

@@ -101,7 +101,8 @@ func parseConfig(data []byte) (img Image, diffIDs []string, err error) {
 		if len(c.Shell) == 0 {
 			c.Shell = []string{"/bin/sh", "-c"}
 		}
-		img.Healthcheck, img.HealthcheckTimeout = test[1:], c.Healthcheck.Timeout
+		img.Healthcheck = test[1:]
+		img.HealthcheckTimeout = c.Healthcheck.Timeout
 		if test[0] == "CMD-SHELL" {
 			img.Healthcheck = slices.Concat(c.Shell, test[1:])
 		}

@@ -89,7 +89,9 @@ func (p *plan) descriptors(null, report, exit *os.File) error {
 			p.first++
 		}
 	}
-	p.null, p.report, p.exit = p.add(null), p.add(report), -1
+	p.null = p.add(null)
+	p.report = p.add(report)
+	p.exit = -1
 	if exit != nil {
 		p.exit = p.add(exit)
 	}

@@ -153,7 +153,8 @@ func (r *Recovered) rescue(ctx context.Context, cfg cluster.Config, blobs cluste
 		return err
 	}
 	got, err := clusterstore.Rescue(ctx, cfg, blobs, r.RecoverReport, named, dryRun)
-	r.Running, r.Copied = got.Running, r.Copied+got.Copied
+	r.Running = got.Running
+	r.Copied = r.Copied + got.Copied
 	if err != nil {
 		return err
 	}

@@ -65,7 +65,8 @@ func Load(path, profile string) (*manifest.App, []*Source, error) {
 				return nil, nil, &InputError{err}
 			} else if m := project.Functions; !project.Whole && m[0].Image == "" {
 				// The file is all of the code, so it lies at the top of the package.
-				m[0].Code, m[0].Handler = "", strings.ReplaceAll(m[0].Handler, name, filepath.Base(path))
+				m[0].Code = ""
+				m[0].Handler = strings.ReplaceAll(m[0].Handler, name, filepath.Base(path))
 				m[0].Command = strings.ReplaceAll(m[0].Command, name, filepath.Base(path))
 				return project, []*Source{{Path: path, Dir: ".", Manifest: m[0].Manifest, borrowed: true}}, nil
 			}

@@ -143,7 +143,8 @@ func (s *Store) Run(ctx context.Context) error {
 			if err != nil && !failing {
 				s.Logger.Warn().Err(err).Msg("cannot load a certificate yet")
 			}
-			seen, failing = view, err != nil
+			seen = view
+			failing = err != nil
 			if failing {
 				wait = time.Second
 			}

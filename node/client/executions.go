@@ -38,7 +38,10 @@ func (c *Client) EachExecution(ctx context.Context, app string, q wire.Execution
 		for _, err := range errs {
 			if err == nil {
 				done++
-			} else if failed++; first == nil {
+				continue
+			}
+			failed++
+			if first == nil {
 				first = err
 			}
 		}

@@ -222,7 +222,9 @@ func (c *Client) removeNode(ctx context.Context, node, query string, progress fu
 		err := c.fetch(ctx, http.MethodDelete, "/v1/nodes/"+url.PathEscape(node)+query+"&begun="+strconv.FormatBool(begun), nil, &out, true)
 		switch {
 		case err == nil:
-			node, answered, begun = out.ID, time.Now(), out.Begun
+			node = out.ID
+			answered = time.Now()
+			begun = out.Begun
 			if progress != nil {
 				progress(out)
 			}

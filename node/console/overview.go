@@ -50,7 +50,9 @@ func overview(r *request) (*page, error) {
 	d.Queues.V = slices.DeleteFunc(d.Queues.V, func(q queueRow) bool { return q.Dead+q.Ready == 0 })
 	d.Schedules.V = slices.DeleteFunc(d.Schedules.V, func(t wire.Trigger) bool { return t.Next.IsZero() })
 	slices.SortFunc(d.Schedules.V, func(a, b wire.Trigger) int { return a.Next.Compare(b.Next) })
-	d.Functions, d.Queues.V, d.Schedules.V = first(d.Functions, overviewRows), first(d.Queues.V, overviewRows), first(d.Schedules.V, overviewRows)
+	d.Functions = first(d.Functions, overviewRows)
+	d.Queues.V = first(d.Queues.V, overviewRows)
+	d.Schedules.V = first(d.Schedules.V, overviewRows)
 
 	p := &page{template: "overview", Section: "Overview", Command: "covey status", Title: "All is well.", Data: &d}
 	switch problems := d.Status.V.Problems; {

@@ -100,9 +100,11 @@ func (q *Quotas) Deploy(ctx context.Context, caller auth.Principal, app string, 
 		return err
 	}
 	for _, a := range artifacts {
-		a.Size, a.UnpackedSize = sizes[a.GetDigest()].stored, sizes[a.GetDigest()].unpacked
+		a.Size = sizes[a.GetDigest()].stored
+		a.UnpackedSize = sizes[a.GetDigest()].unpacked
 		for _, l := range state.Parts(a) {
-			l.Size, l.UnpackedSize = sizes[l.GetDigest()].stored, sizes[l.GetDigest()].unpacked
+			l.Size = sizes[l.GetDigest()].stored
+			l.UnpackedSize = sizes[l.GetDigest()].unpacked
 		}
 	}
 	need := added.unpacked

@@ -257,7 +257,9 @@ func (r *Retirer) remove(ctx context.Context, node state.NodeID, out wire.Remova
 	if err = c.RemoveMember(ctx, node); errors.Is(err, cluster.ErrWouldLoseQuorum) {
 		out.Progress = "waiting for the other voters: " + errors.Unwrap(err).Error()
 		return out, nil
-	} else if out.Done = err == nil; out.Done && node != c.ID() {
+	}
+	out.Done = err == nil
+	if out.Done && node != c.ID() {
 		if view, err := c.Consistent(ctx); err == nil {
 			c.AwaitApplied(ctx, view.Index())
 		}

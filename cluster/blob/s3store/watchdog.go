@@ -73,7 +73,8 @@ func (w *watchdog) retry(do func() error) error {
 		if w.ctx.Err() != nil || !w.isPassing(err) {
 			return w.explain(err)
 		}
-		w.refusal, w.failing = err, cmp.Or(w.failing, time.Now())
+		w.refusal = err
+		w.failing = cmp.Or(w.failing, time.Now())
 		if time.Since(w.failing) > w.at.timeout {
 			w.cancel(ErrStalled)
 		}
@@ -215,7 +216,9 @@ func (d *download) Read(p []byte) (n int, err error) {
 		}
 		return err
 	})
-	d.offset, d.received, d.waited = d.offset+int64(n), d.received+n, d.waited+time.Since(began)
+	d.offset = d.offset + int64(n)
+	d.received = d.received + n
+	d.waited = d.waited + time.Since(began)
 	if d.received >= minProgress {
 		d.received = 0
 		d.waited = 0

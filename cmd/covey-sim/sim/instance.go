@@ -189,7 +189,8 @@ func (s *Sim) finished(n *node, j *job) {
 		s.complete(n, c)
 		return
 	}
-	c.index, n.waiting = len(n.waiting), append(n.waiting, c)
+	c.index = len(n.waiting)
+	n.waiting = append(n.waiting, c)
 	s.events.push(event{at: s.now + c.wait, kind: eventWake, node: n.id, gen: n.life, call: c})
 	s.read(in)
 }

@@ -133,7 +133,8 @@ func Table() []Row {
 		{Name: "gunicorn, long wait", Kind: SyncServer, StartCPU: 100 * ms, StartWait: s, CPU: ms, Wait: 2 * s, Load: Ramp, Rate: 10, Instances: 20},
 	}
 	for i := range rows {
-		rows[i].Nodes, rows[i].CPUs = max(rows[i].Nodes, 1), max(rows[i].CPUs, 2)
+		rows[i].Nodes = max(rows[i].Nodes, 1)
+		rows[i].CPUs = max(rows[i].CPUs, 2)
 		rows[i].Length = max(rows[i].Length, 30*s)
 	}
 	return rows

@@ -143,7 +143,8 @@ func (p *partition) takeLocked() []*kgo.Record {
 	}
 	records := slices.Clone(p.waiting[:n])
 	clear(p.waiting[:n])
-	p.waiting, p.bytes = p.waiting[n:], p.bytes-bytes
+	p.waiting = p.waiting[n:]
+	p.bytes = p.bytes - bytes
 	if !p.fullLocked() {
 		if p.paused {
 			p.pauseLocked(false)

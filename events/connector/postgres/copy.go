@@ -273,7 +273,9 @@ func (r *copier) commit(ctx context.Context) (err error) {
 	if r.revision, err = r.sink.Commit(ctx, connector.Checkpoint{Value: r.encode(), Revision: r.revision}, r.pending...); err != nil {
 		return fmt.Errorf("store changes: %w", err)
 	}
-	r.pending, r.size, r.repack = nil, 0, false
+	r.pending = nil
+	r.size = 0
+	r.repack = false
 	if r.stream != nil {
 		r.stream.confirmed.Store(uint64(r.read))
 	}

@@ -118,7 +118,9 @@ func (r *copier) observe(ctx context.Context) (*catalog, error) {
 	if len(missed) > 0 && r.Read != 0 {
 		err = r.incident(ctx, strings.Join(missed[:min(len(missed), 5)], ", and "))
 	}
-	if r.Sources, r.looked = r.feed.Source.GetTables(), c.At; err == nil && (r.pack() || before != text(&r.checkpoint)) {
+	r.Sources = r.feed.Source.GetTables()
+	r.looked = c.At
+	if err == nil && (r.pack() || before != text(&r.checkpoint)) {
 		err = r.commit(ctx)
 	}
 	return c, err
@@ -138,7 +140,8 @@ func (r *copier) compare(ctx context.Context, t *table, f family, now lsn) (miss
 		return missed
 	}
 	m := f[0]
-	t.Name, t.Gone = m.Name, 0
+	t.Name = m.Name
+	t.Gone = 0
 	if m.Source != "" {
 		t.Source = m.Source
 	}

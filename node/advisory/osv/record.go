@@ -177,7 +177,9 @@ func (o *order) spans(events []event, listed bool) (all []span) {
 	for i, e := range valid {
 		switch ends := rank(e) != 0; {
 		case ends && open:
-			all[len(all)-1].Fixed, all[len(all)-1].Last, open = e.Fixed, e.LastAffected, false
+			all[len(all)-1].Fixed = e.Fixed
+			all[len(all)-1].Last = e.LastAffected
+			open = false
 		case ends && i+1 < len(valid) && e.Fixed != "" && o.compare(e.Fixed, valid[i+1].Introduced) == 0:
 			valid[i+1] = e // introduced and fixed in the same version
 		case !ends && !open:

@@ -51,7 +51,8 @@ func (q *fastRequest) parse(c *fastConn, b []byte) (int, error) {
 	if err != nil || !smallAndPlain(r) {
 		return 0, errSlowPath // net/http produces the error response
 	}
-	r.RemoteAddr, r.TLS = c.remoteAddr, c.tls
+	r.RemoteAddr = c.remoteAddr
+	r.TLS = c.tls
 	if r.ContentLength > 0 {
 		r.Body = &q.body
 	}

@@ -179,7 +179,8 @@ func (a *fastResponse) Write(p []byte) (int, error) {
 	}
 	if !a.complete {
 		room := min(maxHeld-len(a.held), n)
-		a.held, p = append(a.held, p[:room]...), p[room:]
+		a.held = append(a.held, p[:room]...)
+		p = p[room:]
 		if len(p) > 0 {
 			a.completeHeader(false)
 		}
@@ -198,8 +199,11 @@ func (a *fastResponse) body(p []byte) {
 	}
 	if len(a.out)+len(p) <= flushAt {
 		a.out = append(a.out, p...)
-	} else if a.send(); a.err == nil {
-		_, a.err = a.conn.stream.Write(p)
+	} else {
+		a.send()
+		if a.err == nil {
+			_, a.err = a.conn.stream.Write(p)
+		}
 	}
 	if a.chunked {
 		a.out = append(a.out, "\r\n"...)

@@ -128,10 +128,12 @@ func (c *conn) Read(p []byte) (n int, err error) {
 	}
 	if len(c.unread) == 0 {
 		n, err = c.Conn.Read(p)
-	} else if n = copy(p, c.unread); n < len(c.unread) {
-		c.unread = c.unread[n:]
 	} else {
-		c.unread = nil
+		n = copy(p, c.unread)
+		c.unread = c.unread[n:]
+		if len(c.unread) == 0 {
+			c.unread = nil // an idle connection keeps no buffer
+		}
 	}
 	if n == 0 || c.requests.Load() > 0 {
 		return n, err

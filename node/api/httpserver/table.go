@@ -93,7 +93,8 @@ func (l *listener) tryGrow(c *conn, memory int64) (victim *conn, ok bool) {
 		l.perIP[c.ip]++
 		l.metrics.connections.Inc()
 	}
-	c.memory, l.memory = c.memory+memory, l.memory+memory
+	c.memory = c.memory + memory
+	l.memory = l.memory + memory
 	return nil, true
 }
 
@@ -154,7 +155,8 @@ func (l *listener) victimLocked(c *conn, candidates map[*conn]struct{}) *conn {
 		if l.perIP[old.ip] > 2*l.perIP[c.ip]+l.limits.total/16 && (crowded == nil || crowded.known.Load()) {
 			crowded = old
 		}
-		all, seen = all+old.memory, seen+1
+		all = all + old.memory
+		seen = seen + 1
 		if seen == victimSample {
 			break
 		}

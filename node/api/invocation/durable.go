@@ -272,7 +272,8 @@ func (q *durableRequest) pause() (_ any, err error) {
 		Reason                 string
 		ExecutionTimeoutPaused bool
 	}
-	if q.status, err = http.StatusAccepted, q.decode(&in); err == nil {
+	q.status = http.StatusAccepted
+	if err = q.decode(&in); err == nil {
 		_, err = q.s.Durable.Pause(q.r.Context(), q.ref, in.Reason, in.ExecutionTimeoutPaused)
 	}
 	return struct{}{}, err
@@ -280,7 +281,8 @@ func (q *durableRequest) pause() (_ any, err error) {
 
 func (q *durableRequest) resume() (_ any, err error) {
 	var in struct{ Reason string }
-	if q.status, err = http.StatusAccepted, q.decode(&in); err == nil {
+	q.status = http.StatusAccepted
+	if err = q.decode(&in); err == nil {
 		_, err = q.s.Durable.Resume(q.r.Context(), q.ref, in.Reason)
 	}
 	return struct{}{}, err

@@ -57,7 +57,8 @@ func (t *translator) functionOf(n, owner *node) *function {
 func (t *translator) declareFunction(r *resource) {
 	p := r.properties
 	f := t.addFunction(t.nameOf(r))
-	f.resource, r.function = r, f
+	f.resource = r
+	r.function = f
 	f.settings.set("description", strings.Join(strings.Fields(p.get("Description").text()), " "))
 	f.settings.set("runtime", "lambda")
 	for _, variable := range p.get("Environment", "Variables").entries() {

@@ -340,7 +340,8 @@ func mappingOf(at *yaml.Node, key string, value *yaml.Node) *yaml.Node {
 
 func (p *parser) clone(n *yaml.Node) *yaml.Node {
 	out := *follow(n)
-	out.Content, p.files[&out] = slices.Clone(out.Content), p.files[follow(n)]
+	out.Content = slices.Clone(out.Content)
+	p.files[&out] = p.files[follow(n)]
 	return &out
 }
 

@@ -209,7 +209,9 @@ func (l *local) layout(tag string) (name string, root v1.Descriptor, err error) 
 	}
 	if name, err = choose(names, tag); err != nil {
 		return "", root, err
-	} else if index.Manifests = named[name]; len(index.Manifests) == 1 {
+	}
+	index.Manifests = named[name]
+	if len(index.Manifests) == 1 {
 		return name, index.Manifests[0], nil
 	}
 	return name, l.keep(index), nil

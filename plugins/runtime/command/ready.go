@@ -42,7 +42,8 @@ func (s *server) awaitReady(search *portSearch) error {
 		}
 		if err == nil {
 			s.address.Store(&at)
-			if err, backoff = s.checkHealth(), healthInterval; err == nil {
+			backoff = healthInterval
+			if err = s.checkHealth(); err == nil {
 				if at.Port() != search.port {
 					fmt.Fprintf(os.Stderr, "covey: no web server is on $PORT (%d), so requests go to port %d; set PORT=%[2]d in env to start sooner\n", search.port, at.Port())
 					go s.preferPort(search)

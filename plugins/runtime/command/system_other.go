@@ -51,7 +51,9 @@ func awaitExit(p *process) {
 	})
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.status, p.usage, p.reaped = status, usage, true
+	p.status = status
+	p.usage = usage
+	p.reaped = true
 }
 
 func children() []int { return nil }
