@@ -237,7 +237,7 @@ func filter(t resolved) (func(*eventspb.Message) (bool, error), error) {
 		if p == nil || m.GetBlob() != "" && len(m.GetBody()) == 0 {
 			return true, nil
 		}
-		doc, err := document(t, &eventspb.Delivery{Message: m})
+		doc, err := patternDocument(t, m)
 		if err != nil {
 			return false, nil
 		}

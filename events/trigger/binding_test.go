@@ -138,6 +138,8 @@ func TestTriggerFilters(t *testing.T) {
 		wants bool
 	}{
 		{"pattern on the content", state.BusSource, order, matching(`{"source":["web"],"detail":{"total":[{"numeric":[">",100]}]}}`), true},
+		{"key", state.StreamSource, &eventspb.Message{Key: `a"b`}, matching(`{"key":["a\"b"]}`), true},
+		{"another key", state.StreamSource, &eventspb.Message{Key: "b"}, matching(`{"key":["a"]}`), false},
 		{"another source", state.BusSource, order, matching(`{"source":["shop"]}`), false},
 		{"type", state.TopicSource, order, matching(`{"detail-type":[{"prefix":"order."}]}`), true},
 		{"payload in the blob store", state.TopicSource, &eventspb.Message{Blob: "x"}, matching(`{"detail":{"total":[1]}}`), true},

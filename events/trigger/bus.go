@@ -26,8 +26,17 @@ func eventBridge(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
 	return oneByOne(t, batch, document)
 }
 
-// document returns the JSON that patterns are matched against. It uses the EventBridge
-// format for every kind of source.
+// patternDocument returns the JSON that patterns are matched against: the event's document, and its key if it has one.
+func patternDocument(t resolved, m *eventspb.Message) ([]byte, error) {
+	doc, err := document(t, &eventspb.Delivery{Message: m})
+	if err != nil || m.GetKey() == "" {
+		return doc, err
+	}
+	key, _ := json.Marshal(m.GetKey()) // a string has no error
+	return fmt.Appendf(nil, `{"key":%s,%s`, key, doc[1:]), nil
+}
+
+// document returns an event in the EventBridge format, which every kind of source can have.
 func document(t resolved, d *eventspb.Delivery) ([]byte, error) {
 	sm := message(t, d)
 	sm.Source = busSource(t, d.GetMessage())

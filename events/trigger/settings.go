@@ -132,7 +132,7 @@ func checkDelivery(t *clusterpb.Trigger) error {
 }
 
 // envelope lists the top-level fields of the events that patterns match.
-var envelope = []string{"version", "id", "detail-type", "source", "account", "time", "region", "resources", "detail"}
+var envelope = []string{"version", "id", "detail-type", "source", "account", "time", "region", "resources", "detail", "key"}
 
 // checkPattern validates a pattern. It also rejects payload fields outside "detail", a
 // common mistake that would silently match nothing.

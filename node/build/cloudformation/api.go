@@ -47,6 +47,8 @@ type endpoint struct {
 	protection
 	// anonymous overrides the API's default authorizer.
 	anonymous bool
+	// schema is the JSON Schema of request bodies, or nil.
+	schema object
 }
 
 // backend is an integration. Its function is nil if it has been reported as left out.
@@ -280,6 +282,9 @@ func (t *translator) addRoute(a *api, e *endpoint) {
 	}
 	if e.payload != "2.0" {
 		settings.set("payload", e.payload)
+	}
+	if e.schema != nil {
+		settings.set("schema", e.schema)
 	}
 	if cors := cmp.Or(a.pathCORS[e.path], a.cors); cors != nil {
 		applyCORS(settings, cors, e.method)

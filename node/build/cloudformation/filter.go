@@ -68,10 +68,14 @@ func convertFilter(kind string, filter object) (object, error) {
 	}
 	payload := map[string]string{"queue": "body", "stream": "data"}[kind]
 	return convertFields(filter, func(o object) (object, error) { return convertFilter(kind, o) }, func(out object, key string, value any) error {
-		if key != payload {
-			return fmt.Errorf("a pattern sees only the %s of a record, not its %s", payload, key)
+		switch {
+		case key == payload:
+			out["detail"] = value
+		case key == "partitionKey" && kind == "stream":
+			out["key"] = value
+		default:
+			return fmt.Errorf("a pattern cannot see the %s of a record", key)
 		}
-		out["detail"] = value
 		return nil
 	})
 }

@@ -163,6 +163,7 @@ func (t *translator) routeEvent(f *function, name string, p *node) {
 		e.backend = &backend{f, payload}
 	}
 	e.guards = append(e.guards, p.parent)
+	t.requestModel(a, e, p.get("RequestModel"))
 	auth := p.get("Auth")
 	if named := auth.get("Authorizer").text(); named == "NONE" {
 		e.anonymous = true
@@ -214,6 +215,7 @@ func (t *translator) method(r *resource) {
 	integration := p.get("Integration")
 	e.guards = append(e.guards, p)
 	t.methodAuth(e, p)
+	t.requestValidator(e, p)
 	integration.get("ConnectionType").accept("INTERNET")
 	switch typeName := integration.get("Type").text(); {
 	case strings.EqualFold(typeName, "AWS_PROXY"):

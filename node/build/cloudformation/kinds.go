@@ -228,7 +228,7 @@ func eventKinds() []kind {
 
 func apiKinds() []kind {
 	const api = "Name Description Version FailOnWarnings AlwaysDeploy OpenApiVersion Mode MergeDefinitions DisableSchemaValidation " +
-		"PropagateTags ApiKeySourceType MinimumCompressionSize BinaryMediaTypes SecurityPolicy EndpointAccessMode IpAddressType EndpointConfiguration.IpAddressType "
+		"PropagateTags ApiKeySourceType MinimumCompressionSize BinaryMediaTypes SecurityPolicy EndpointAccessMode IpAddressType EndpointConfiguration.IpAddressType Models.** "
 	const stage = "StageName Description TracingEnabled CacheClusterSize AccessLogSetting|AccessLogSettings.DestinationArn|Format " +
 		methodSettings + "DefaultRouteSettings." + routeSettings + "RouteSettings.*." + routeSettings + tags
 	const throttling = "ThrottlingBurstLimit|ThrottlingRateLimit"
@@ -236,10 +236,10 @@ func apiKinds() []kind {
 		"MethodSettings|DefaultRouteSettings." + throttling: noThrottling,
 		"RouteSettings.*." + throttling:                     noThrottling,
 		"Variables|StageVariables":                          noVariables,
-		"Models":                                            noValidation,
-		"CacheClusterEnabled":                               "Covey caches no responses, so every request calls the function; cache in the handler or in a proxy",
-		"CanarySetting":                                     noCanary,
-		"GatewayResponses":                                  noGatewayResponses,
+
+		"CacheClusterEnabled": "Covey caches no responses, so every request calls the function; cache in the handler or in a proxy",
+		"CanarySetting":       noCanary,
+		"GatewayResponses":    noGatewayResponses,
 	}
 	return []kind{
 		{
@@ -251,6 +251,14 @@ func apiKinds() []kind {
 			types: "AWS::ApiGateway::Authorizer AWS::ApiGatewayV2::Authorizer", summary: "the authorizer of routes", connect: (*translator).authorizerResource,
 			shape: shape{ignored: "AuthType AuthorizerCredentials AuthorizerCredentialsArn AuthorizerResultTtlInSeconds EnableSimpleResponses"},
 		},
+		{
+			types: "AWS::ApiGateway::Model", summary: "the schema of the routes that validate their bodies with it",
+			shape: shape{ignored: "RestApiId Name Description ContentType Schema.**"},
+		},
+		{
+			types: "AWS::ApiGateway::RequestValidator", summary: "the same; a required parameter is reported",
+			shape: shape{ignored: "RestApiId Name ValidateRequestBody ValidateRequestParameters"},
+		},
 		{types: "AWS::ApiGateway::Resource", summary: "a part of a route's path", shape: shape{ignored: "RestApiId ParentId PathPart"}},
 		{
 			types: "AWS::ApiGateway::Method", summary: "a route to a function, or the CORS settings of its path", connect: (*translator).method,
@@ -258,7 +266,6 @@ func apiKinds() []kind {
 				ignored: "OperationName RequestParameters.* MethodResponses.StatusCode MethodResponses.ResponseParameters|ResponseModels.* " +
 					"Integration.IntegrationHttpMethod|Credentials|TimeoutInMillis|PassthroughBehavior|ContentHandling|CacheKeyParameters|CacheNamespace|ResponseTransferMode " +
 					"Integration.IntegrationResponses|RequestTemplates|RequestParameters.** RequestModels.*",
-				reported: map[string]string{"RequestValidatorId": noValidation},
 			},
 		},
 		{
@@ -295,7 +302,7 @@ func remedyFor(typeName string) string {
 		{"AWS::CloudWatch:: AWS::Logs::", "use `covey logs`, and alert on Covey's metrics"},
 		{"AWS::CloudFront:: AWS::Route53:: AWS::CertificateManager::", "serve the app on a domain; see `covey domain --help`"},
 		{"AWS::ApiGateway::ApiKey AWS::ApiGateway::UsagePlan", "give callers a token of Covey, or check their keys in an authorizer"},
-		{"AWS::ApiGateway::Model AWS::ApiGateway::RequestValidator", noValidation},
+
 		{"AWS::ApiGateway::GatewayResponse", noGatewayResponses},
 		{"AWS::WAF", "put a firewall in front of the nodes"},
 		{"AWS::KMS::", "encrypt the nodes' disks"},

@@ -193,7 +193,9 @@ func (c *converter) fill(n *node, y *yaml.Node, depth int) {
 		case key.Kind != yaml.ScalarNode || hasHole(key.Value):
 			c.t.refuse(n, "has a key that is not plain text; fix the template")
 		case seen[key.Value]:
-			c.t.note(LeftOut, n.child(key.Value), "is given again on line %d, which wins as it does in SAM; delete one of them", part.line)
+			if n.path() != "Outputs" { // no output is in the result
+				c.t.note(LeftOut, n.child(key.Value), "is given again on line %d, which wins as it does in SAM; delete one of them", part.line)
+			}
 			n.parts = append(slices.DeleteFunc(n.parts, func(old *node) bool { return old.key == key.Value }), part)
 		default:
 			seen[key.Value] = true

@@ -51,9 +51,13 @@ func (t *translator) ruleTarget(name string, rule, n *node, to target) {
 		added = append(added, settings)
 	}
 	if pattern != nil {
-		if settings := t.busTrigger(name, rule, pattern, to); settings == nil {
+		settings := t.busTrigger(name, rule, pattern, to)
+		if settings != nil {
+			added = append(added, settings)
+		}
+		if settings == nil {
 			n.dismiss()
-		} else if added = append(added, settings); unwrapped {
+		} else if unwrapped {
 			settings.set("format", "raw")
 		} else if to.kind != "function" && to.kind != "bus" {
 			settings.set("format", "lambda") // the whole event, not only its detail

@@ -1,0 +1,100 @@
+package cloudformation
+
+import (
+	"cmp"
+	"encoding/json"
+	"strings"
+
+	"github.com/covey-dev/covey/events/schema"
+)
+
+// This file turns API Gateway's request validation into the schemas of routes.
+
+// modelDraft is the version of JSON Schema in which API Gateway reads every model.
+const modelDraft = "http://json-schema.org/draft-04/schema#"
+
+const noRequiredParameters = "the handler now gets requests without this parameter too; check it there"
+
+// requestModel reads the RequestModel of a SAM event, which names one of the API's Models.
+func (t *translator) requestModel(a *api, e *endpoint, n *node) {
+	t.settle(n, shape{ignored: "Required ValidateParameters"}) // the event's RequestParameters are reported
+	name := n.get("Model").text()
+	if n.get("ValidateBody").flag(false) {
+		t.useModel(e, n, a.at.child("Models").child(name))
+	}
+}
+
+// requestValidator reads the validator of an AWS::ApiGateway::Method with the properties p.
+func (t *translator) requestValidator(e *endpoint, p *node) {
+	id := p.get("RequestValidatorId")
+	if id == nil {
+		return
+	}
+	validator := id.referent()
+	if validator == nil || validator.kind == nil || validator.typeName != "AWS::ApiGateway::RequestValidator" {
+		t.leaveOut(id, "its validator is not in the imported templates, so "+noValidation)
+		return
+	}
+	if validator.properties.get("ValidateRequestParameters").flag(false) {
+		for _, parameter := range p.get("RequestParameters").entries() {
+			if parameter.flag(false) && !strings.HasPrefix(parameter.key, "method.request.path.") {
+				t.leaveOut(parameter, noRequiredParameters)
+			}
+		}
+	}
+	if !validator.properties.get("ValidateRequestBody").flag(false) {
+		return
+	}
+	models := p.get("RequestModels")
+	forJSON := cmp.Or(models.child("application/json"), models.child("$default"))
+	for _, name := range models.entries() {
+		if name == forJSON {
+			t.useModel(e, name, modelNamed(validator.template, name))
+		} else {
+			t.leaveOut(name, "a route has one schema, for JSON; check other bodies in the handler")
+		}
+	}
+}
+
+// modelNamed returns the schema of the AWS::ApiGateway::Model that n refers to or names, or nil.
+func modelNamed(tmpl *template, n *node) *node {
+	referent := n.referent()
+	for _, r := range tmpl.resources {
+		if r.kind == nil || r.typeName != "AWS::ApiGateway::Model" {
+			continue
+		}
+		if r == referent || referent == nil && r.properties.child("Name").peek() == n.peek() {
+			return r.properties.child("Schema")
+		}
+	}
+	return nil
+}
+
+// useModel makes a model the schema of an endpoint. If it cannot, it leaves out the node that asks for the model.
+func (t *translator) useModel(e *endpoint, at, model *node) {
+	model = model.document()
+	if !model.is(mapForm) {
+		t.leaveOut(at, "its model is not in the imported templates, so "+noValidation)
+		return
+	}
+	for n := range model.scalars() {
+		if !t.spend(nodeCost + len(n.value)) {
+			return
+		}
+		if hasHole(n.value) {
+			t.leaveOut(at, "its model refers to another, so "+noValidation)
+			return
+		}
+	}
+	document := model.plain().(object)
+	document["$schema"] = modelDraft
+	text, err := json.Marshal(document)
+	if err == nil {
+		err = schema.Check(string(text))
+	}
+	if err != nil {
+		t.leaveOut(at, "Covey cannot use its model (%v), so "+noValidation, err)
+		return
+	}
+	e.schema = document
+}
