@@ -163,7 +163,7 @@ func (t *translator) routeEvent(f *function, name string, p *node) {
 		e.backend = &backend{f, payload}
 	}
 	e.guards = append(e.guards, p.parent)
-	t.requestModel(a, e, p.get("RequestModel"))
+	t.requestModel(a, e, p)
 	auth := p.get("Auth")
 	if named := auth.get("Authorizer").text(); named == "NONE" {
 		e.anonymous = true

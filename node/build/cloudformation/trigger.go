@@ -80,7 +80,7 @@ func samEvents() []samEvent {
 			shape{
 				ignored: "TimeoutInMillis ResponseTransferMode RequestParameters.** Auth.InvokeRole RouteSettings." + routeSettings,
 				reported: map[string]string{
-					"RequestModel": noValidation, "RouteSettings.ThrottlingBurstLimit|ThrottlingRateLimit": noThrottling,
+					"RouteSettings.ThrottlingBurstLimit|ThrottlingRateLimit": noThrottling,
 				},
 			},
 		},

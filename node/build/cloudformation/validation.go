@@ -13,14 +13,27 @@ import (
 // modelDraft is the version of JSON Schema in which API Gateway reads every model.
 const modelDraft = "http://json-schema.org/draft-04/schema#"
 
-const noRequiredParameters = "the handler now gets requests without this parameter too; check it there"
-
-// requestModel reads the RequestModel of a SAM event, which names one of the API's Models.
-func (t *translator) requestModel(a *api, e *endpoint, n *node) {
-	t.settle(n, shape{ignored: "Required ValidateParameters"}) // the event's RequestParameters are reported
+// requestModel reads the RequestModel among the properties p of a SAM event. It names one of the API's Models.
+func (t *translator) requestModel(a *api, e *endpoint, p *node) {
+	n := p.get("RequestModel")
+	t.settle(n, shape{ignored: "Required"})
 	name := n.get("Model").text()
+	if n.get("ValidateParameters").flag(false) {
+		for _, required := range p.find([]string{"RequestParameters", "*", "Required"}) {
+			if required.flag(false) {
+				t.requiredParameter(required.parent)
+			}
+		}
+	}
 	if n.get("ValidateBody").flag(false) {
 		t.useModel(e, n, a.at.child("Models").child(name))
+	}
+}
+
+// requiredParameter reports a parameter that API Gateway insists on. A route needs those of its path anyway.
+func (t *translator) requiredParameter(n *node) {
+	if !strings.HasPrefix(n.key, "method.request.path.") {
+		t.leaveOut(n, "the handler now gets requests without this parameter too; check it there")
 	}
 }
 
@@ -37,8 +50,8 @@ func (t *translator) requestValidator(e *endpoint, p *node) {
 	}
 	if validator.properties.get("ValidateRequestParameters").flag(false) {
 		for _, parameter := range p.get("RequestParameters").entries() {
-			if parameter.flag(false) && !strings.HasPrefix(parameter.key, "method.request.path.") {
-				t.leaveOut(parameter, noRequiredParameters)
+			if parameter.flag(false) {
+				t.requiredParameter(parameter)
 			}
 		}
 	}
@@ -49,21 +62,24 @@ func (t *translator) requestValidator(e *endpoint, p *node) {
 	forJSON := cmp.Or(models.child("application/json"), models.child("$default"))
 	for _, name := range models.entries() {
 		if name == forJSON {
-			t.useModel(e, name, modelNamed(validator.template, name))
+			t.useModel(e, name, modelNamed(p.get("RestApiId").referent(), name))
 		} else {
 			t.leaveOut(name, "a route has one schema, for JSON; check other bodies in the handler")
 		}
 	}
 }
 
-// modelNamed returns the schema of the AWS::ApiGateway::Model that n refers to or names, or nil.
-func modelNamed(tmpl *template, n *node) *node {
-	referent := n.referent()
-	for _, r := range tmpl.resources {
-		if r.kind == nil || r.typeName != "AWS::ApiGateway::Model" {
+// modelNamed returns the schema of the AWS::ApiGateway::Model that n refers to, or that has this name in the API. It may return nil.
+func modelNamed(api *resource, n *node) *node {
+	isModel := func(r *resource) bool { return r != nil && r.kind != nil && r.typeName == "AWS::ApiGateway::Model" }
+	if r := n.referent(); isModel(r) {
+		return r.properties.child("Schema")
+	}
+	for _, r := range api.template.resources {
+		if !isModel(r) || r.properties.child("Name").peek() != n.peek() {
 			continue
 		}
-		if r == referent || referent == nil && r.properties.child("Name").peek() == n.peek() {
+		if r.properties.get("RestApiId").referent() == api {
 			return r.properties.child("Schema")
 		}
 	}
@@ -82,7 +98,7 @@ func (t *translator) useModel(e *endpoint, at, model *node) {
 			return
 		}
 		if hasHole(n.value) {
-			t.leaveOut(at, "its model refers to another, so "+noValidation)
+			t.leaveOut(at, "its model contains a reference, so "+noValidation)
 			return
 		}
 	}
@@ -97,4 +113,5 @@ func (t *translator) useModel(e *endpoint, at, model *node) {
 		return
 	}
 	e.schema = document
+	t.note(Differs, at, "the route refuses every request without a JSON body that fits the model, whatever its content type, and words its own error")
 }

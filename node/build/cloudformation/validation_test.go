@@ -13,12 +13,17 @@ func TestModelsBecomeSchemas(t *testing.T) {
 	}
 	expect(t, sam("M: "+model, "Model: M, Required: true, ValidateBody: true"), translated, "auth: public", "!left-out")
 	expect(t, sam("M: "+model, "Model: M"), "!schema: {", "!left-out")
+	const required = "}, RequestParameters: [method.request.header.a, {method.request.header.b: {Required: true}}], Auth: {"
+	expect(t, sam("M: "+model, "Model: M, ValidateParameters: true"+required), "header.b: the handler now gets requests without", "!header.a")
+	expect(t, sam("M: "+model, "Model: M"+required), "!left-out")
 	expect(t, sam("M: "+model, "Model: N, ValidateBody: true"), "!schema: {", "its model is not in the imported templates")
 	expect(t, sam("M: {$ref: 'https://example.com/m'}", "Model: M, ValidateBody: true"), "!schema: {", "Covey cannot use its model")
-	expect(t, sam("M: {$ref: !Sub 'https://example.com/${A}/models/N'}", "Model: M, ValidateBody: true"), "!schema: {", "its model refers to another")
+	expect(t, sam("M: {$ref: !Sub 'https://example.com/${A}/models/N'}", "Model: M, ValidateBody: true"), "!schema: {", "its model contains a reference")
 
 	method := func(validator, properties string) Input {
 		return project("t.yaml", oneFunction("", "A: {Type: AWS::ApiGateway::RestApi, Properties: {Name: a}}, "+
+			"B: {Type: AWS::ApiGateway::RestApi, Properties: {Name: b}}, "+
+			"L: {Type: AWS::ApiGateway::Model, Properties: {RestApiId: !Ref B, Name: Order, Schema: {type: array}}}, "+
 			"M: {Type: AWS::ApiGateway::Model, Properties: {RestApiId: !Ref A, Name: Order, Schema: "+model+"}}, "+
 			"V: {Type: AWS::ApiGateway::RequestValidator, Properties: {RestApiId: !Ref A, "+validator+"}}, "+
 			"P: {Type: AWS::ApiGateway::Method, Properties: {RestApiId: !Ref A, ResourceId: !GetAtt A.RootResourceId, HttpMethod: POST, "+
