@@ -12,52 +12,103 @@ import (
 )
 
 // This file decides which trigger continues the work of which, and so gets its position, backlog and pause.
+//
+// A trigger succeeds an old one with which it shares at least two of three things: its source, its function and
+// its name. If several qualify, the one that shares the most wins, and the source counts before the function.
 
-// match pairs wanted triggers with their predecessors among the present ones. It also returns the rest of those.
-func (p *planner) match(present, wanted []*clusterpb.Trigger) (map[*clusterpb.Trigger]*clusterpb.Trigger, []*clusterpb.Trigger) {
-	type trig = *clusterpb.Trigger
-	// Each pass pairs equal keys, from the closest likeness to the loosest. An empty key matches nothing.
-	passes := []func(trig) string{
-		func(t trig) string { return t.GetName() + " " + workOf(t) },
-		func(t trig) string { return workOf(t) + " " + filterOf(t) },
-		func(t trig) string { return t.GetName() + " " + state.InputOf(t) },
-		workOf,
-		p.lineageOf,
-		queueOf,
-		func(t trig) string { return t.GetName() + " " + state.OutputOf(t) },
-		p.replacementOf,
-	}
-	predecessors := map[trig]trig{}
-	left := slices.Clone(present)
-	for _, keyOf := range passes {
-		free := map[string][]trig{}
-		taken := map[trig]bool{}
-		for _, old := range left {
-			free[keyOf(old)] = append(free[keyOf(old)], old)
-		}
-		delete(free, "")
-		for _, t := range wanted {
-			if key := keyOf(t); predecessors[t] == nil && len(free[key]) > 0 {
-				predecessors[t] = free[key][0]
-				taken[free[key][0]] = true
-				free[key] = free[key][1:]
-			}
-		}
-		left = slices.DeleteFunc(left, func(old trig) bool { return taken[old] })
-	}
-	return predecessors, left
+// What a trait that two triggers share adds to their likeness. The filter only decides between candidates.
+const (
+	sourceWeight   = 8
+	functionWeight = 3
+	nameWeight     = 2
+	filterWeight   = 2
+	maxLikeness    = sourceWeight + functionWeight + nameWeight + filterWeight
+)
+
+// traits is what succession compares of a trigger.
+type traits struct {
+	trigger                        *clusterpb.Trigger
+	source, function, name, filter string
+	// identity, unless it is empty, qualifies a trigger by itself; see [planner.identityOf].
+	identity string
 }
 
-// lineageOf identifies a trigger through all its renames, for a rollback. It returns "" in a deploy.
-func (p *planner) lineageOf(t *clusterpb.Trigger) string {
-	if !p.rollsBack() || !hasPosition(t) {
-		return ""
+// likeness returns a number up to maxLikeness, or 0 if a cannot succeed b.
+func (a *traits) likeness(b *traits) (sum int) {
+	shared := 0
+	if a.source == b.source {
+		shared++
+		sum += sourceWeight
 	}
+	if a.function == b.function {
+		shared++
+		sum += functionWeight
+	}
+	if a.name == b.name {
+		shared++
+		sum += nameWeight
+	}
+	if a.filter == b.filter {
+		sum += filterWeight
+	}
+	if shared >= 2 || a.identity != "" && a.identity == b.identity {
+		return sum
+	}
+	return 0
+}
+
+// match pairs wanted triggers with their predecessors among the present ones. It also returns the rest of those.
+func (p *planner) match(present, wanted []*clusterpb.Trigger) (predecessors map[*clusterpb.Trigger]*clusterpb.Trigger, rest []*clusterpb.Trigger) {
+	predecessors = map[*clusterpb.Trigger]*clusterpb.Trigger{}
+	free := p.traitsOf(present)
+	successors := p.traitsOf(wanted)
+	for likeness := maxLikeness; likeness > 0; likeness-- {
+		for _, t := range successors {
+			if predecessors[t.trigger] != nil {
+				continue
+			}
+			if i := slices.IndexFunc(free, func(old *traits) bool { return t.likeness(old) == likeness }); i >= 0 {
+				predecessors[t.trigger] = free[i].trigger
+				free = slices.Delete(free, i, i+1)
+			}
+		}
+	}
+	for _, old := range free {
+		rest = append(rest, old.trigger)
+	}
+	return predecessors, rest
+}
+
+func (p *planner) traitsOf(triggers []*clusterpb.Trigger) (all []*traits) {
+	for _, t := range triggers {
+		all = append(all, &traits{
+			trigger: t, source: sourceOf(t), function: state.OutputOf(t), name: t.GetName(), filter: filterOf(t), identity: p.identityOf(t),
+		})
+	}
+	return all
+}
+
+// identityOf returns what identifies a trigger even if two of its traits change at once, or "".
+func (p *planner) identityOf(t *clusterpb.Trigger) string {
+	switch {
+	case state.InputOf(t) == "": // a route or a schedule has no position that it could get wrong
+		return "name " + t.GetName()
+	case queueOf(t) != "": // a queue has only one consumer
+		return "queue " + queueOf(t)
+	case p.rollsBack():
+		return p.lineageOf(t)
+	default:
+		return p.replacementOf(t)
+	}
+}
+
+// lineageOf identifies a trigger through all its renames, for a rollback.
+func (p *planner) lineageOf(t *clusterpb.Trigger) string {
 	if present := t == p.Before.Trigger(p.app, t.GetName()); !present {
 		stored := p.Before.Release(p.app, p.Restores).GetTriggers()
 		t = stored[slices.IndexFunc(stored, func(s *clusterpb.Trigger) bool { return s.GetName() == t.GetName() })]
 	}
-	return state.BacklogOf(t) + " " + state.InputOf(t)
+	return "backlog " + state.BacklogOf(t) + " " + state.InputOf(t)
 }
 
 // replacementOf identifies the events of a trigger whose function this deploy removes or adds, and returns "" for
@@ -71,7 +122,7 @@ func (p *planner) replacementOf(t *clusterpb.Trigger) string {
 	if existed == slices.Contains(declared, t.GetFunction()) {
 		return ""
 	}
-	return state.InputOf(t) + " " + filterOf(t)
+	return "events " + state.InputOf(t) + " " + filterOf(t)
 }
 
 // takeover describes what a deploy must confirm if t shares only its source with old. Otherwise it returns "".
@@ -83,11 +134,14 @@ func (p *planner) takeover(old, t *clusterpb.Trigger) string {
 	return fmt.Sprintf("trigger %s with %s, so that %s gets the position and backlog of %s", old.GetName(), t.GetName(), t.GetFunction(), old.GetFunction())
 }
 
-// workOf identifies where a trigger's events come from, and where they go.
-func workOf(t *clusterpb.Trigger) string {
+// sourceOf identifies where a trigger's events come from, be it a source, a schedule or a route.
+func sourceOf(t *clusterpb.Trigger) string {
 	route := t.GetRoute()
-	return fmt.Sprintf("%q", []any{state.InputOf(t), t.GetSchedule().GetExpression(), route.GetMethod(), route.GetDomains(), route.GetPath(), state.OutputOf(t)})
+	return fmt.Sprintf("%q", []any{state.InputOf(t), t.GetSchedule().GetExpression(), route.GetMethod(), route.GetDomains(), route.GetPath()})
 }
+
+// workOf identifies where a trigger's events come from, and where they go.
+func workOf(t *clusterpb.Trigger) string { return sourceOf(t) + " " + state.OutputOf(t) }
 
 // filterOf identifies the events that a trigger selects.
 func filterOf(t *clusterpb.Trigger) string {
