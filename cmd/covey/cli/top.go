@@ -16,10 +16,7 @@ import (
 
 // topCommand is `covey top`.
 func topCommand(sess *session) *cobra.Command {
-	var names []string
-	for _, s := range topSorts() {
-		names = append(names, s.name)
-	}
+	names := topSorts()
 	var once bool
 	interval := time.Second
 	order := topOrder{}
@@ -33,14 +30,12 @@ use with its --node-memory. For functions, the rates, COLD (calls that waited fo
 cold start), P50 and P99 cover the calls that finished in the last interval. Percentiles
 are accurate to about 6%. WARM shows ready+starting instances and the number of nodes.
 
-Press q to quit, r to reverse the order, or one of these keys to sort:
-
-    c calls/s   n name   f in flight   u queued   w warm   o cold   e errors/s   5 p50   9 p99
-
-Without a terminal, the output is plain tables. With -o json, it is one line per interval.`,
+It prints a report for each interval, until you interrupt it. With -o json, each is one line.
+For a view that stays in place, use watch, or the console.`,
 		Example: `  covey top
   covey top --sort p99 --interval 5s
   covey top --once --interval 10s
+  watch covey top --once
   covey top -o json | jq .calls_per_second`,
 		Args: none,
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
@@ -54,10 +49,7 @@ Without a terminal, the output is plain tables. With -o json, it is one line per
 			if once {
 				query.Count = 1
 			}
-			if once || sess.json() || !terminal(sess.env.Stdout) || !terminal(sess.env.Stdin) {
-				return printTop(cmd.Context(), sess, c, query, order)
-			}
-			return watchTop(cmd.Context(), sess, c, query, order)
+			return printTop(cmd.Context(), sess, c, query, order)
 		}),
 	}
 	f := cmd.Flags()
@@ -69,7 +61,7 @@ Without a terminal, the output is plain tables. With -o json, it is one line per
 	return cmd
 }
 
-// printTop prints successive reports without redrawing the screen.
+// printTop prints one report after another.
 func printTop(ctx context.Context, sess *session, c *client.Client, query wire.TopQuery, order topOrder) error {
 	first := true
 	for top, err := range c.Top(ctx, query) {
@@ -82,7 +74,7 @@ func printTop(ctx context.Context, sess *session, c *client.Client, query wire.T
 			}
 			continue
 		}
-		text := strings.Join(topLines(&top, order, 0, 0), "\n") + "\n"
+		text := strings.Join(topLines(&top, order), "\n") + "\n"
 		if !first {
 			text = "\n" + text
 		}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -18,26 +19,15 @@ type topOrder struct {
 	reverse bool
 }
 
-// topSort is a sort column's --sort name and shortcut key.
-type topSort struct {
-	name string
-	key  byte
-}
-
-// topSorts returns the sort columns. All except name sort in descending order.
-func topSorts() []topSort {
-	return []topSort{
-		{"calls", 'c'}, {"name", 'n'}, {"inflight", 'f'}, {"queued", 'u'}, {"warm", 'w'}, {"cold", 'o'}, {"errors", 'e'}, {"p50", '5'}, {"p99", '9'},
-	}
+// topSorts returns the columns that --sort accepts. All except name sort in descending order.
+func topSorts() []string {
+	return []string{"calls", "name", "inflight", "queued", "warm", "cold", "errors", "p50", "p99"}
 }
 
 // topColumn is one column of a table of rows of type T.
 type topColumn[T any] struct {
 	title string
 	left  bool
-	// priority decides which columns survive in a narrow terminal. The lowest numbers
-	// are kept.
-	priority int
 	// minWidth fits most values, so columns do not shift between reports.
 	minWidth int
 	cell     func(T) string
@@ -57,26 +47,26 @@ func nodeColumns() []topColumn[wire.TopNode] {
 		return known(func(n node) string { return strconv.Itoa(of(n)) })
 	}
 	return []topColumn[node]{
-		{"NODE", true, 0, 0, func(n node) string { return n.Name }},
-		{"STATE", true, 1, 11, topNodeState},
-		{"CPU", false, 5, 4, known(func(n node) string {
+		{"NODE", true, 0, func(n node) string { return n.Name }},
+		{"STATE", true, 11, topNodeState},
+		{"CPU", false, 4, known(func(n node) string {
 			if n.CPUPercent == nil {
 				return "-"
 			}
 			return fmt.Sprintf("%.0f%%", *n.CPUPercent)
 		})},
-		{"MEMORY", false, 7, 18, known(func(n node) string {
+		{"MEMORY", false, 18, known(func(n node) string {
 			if n.MemoryLimitBytes <= 0 {
 				return "-"
 			}
 			return size(n.MemoryUsedBytes) + "/" + size(n.MemoryLimitBytes)
 		})},
-		{"IDLE", false, 8, 0, number(func(n node) int { return n.Idle })},
-		{"BUSY", false, 6, 0, number(func(n node) int { return n.Busy })},
-		{"STARTING", false, 9, 0, number(func(n node) int { return n.Starting })},
-		{"IN FLIGHT", false, 3, 0, number(func(n node) int { return n.InFlight })},
-		{"QUEUED", false, 4, 0, number(func(n node) int { return n.Queued })},
-		{"CALLS/S", false, 2, 0, known(func(n node) string { return rateCell(n.CallsPerSecond) })},
+		{"IDLE", false, 0, number(func(n node) int { return n.Idle })},
+		{"BUSY", false, 0, number(func(n node) int { return n.Busy })},
+		{"STARTING", false, 0, number(func(n node) int { return n.Starting })},
+		{"IN FLIGHT", false, 0, number(func(n node) int { return n.InFlight })},
+		{"QUEUED", false, 0, number(func(n node) int { return n.Queued })},
+		{"CALLS/S", false, 0, known(func(n node) string { return rateCell(n.CallsPerSecond) })},
 	}
 }
 
@@ -100,27 +90,27 @@ func topNodeState(n wire.TopNode) string {
 func functionColumns() []topColumn[wire.TopFunction] {
 	type function = wire.TopFunction
 	return []topColumn[function]{
-		{"FUNCTION", true, 0, 0, func(f function) string { return fmt.Sprintf("%s/%s:%d", f.App, f.Function, f.Version) }},
-		{"ALIAS", true, 9, 0, func(f function) string { return cell(strings.Join(f.Aliases, ",")) }},
-		{"CALLS/S", false, 1, 0, func(f function) string { return rateCell(f.CallsPerSecond) }},
-		{"IN FLIGHT", false, 4, 0, func(f function) string { return strconv.Itoa(f.InFlight) }},
-		{"QUEUED", false, 5, 0, func(f function) string { return strconv.Itoa(f.Queued) }},
-		{"WARM", false, 6, 8, func(f function) string {
+		{"FUNCTION", true, 0, func(f function) string { return fmt.Sprintf("%s/%s:%d", f.App, f.Function, f.Version) }},
+		{"ALIAS", true, 0, func(f function) string { return cell(strings.Join(f.Aliases, ",")) }},
+		{"CALLS/S", false, 0, func(f function) string { return rateCell(f.CallsPerSecond) }},
+		{"IN FLIGHT", false, 0, func(f function) string { return strconv.Itoa(f.InFlight) }},
+		{"QUEUED", false, 0, func(f function) string { return strconv.Itoa(f.Queued) }},
+		{"WARM", false, 8, func(f function) string {
 			warm := strconv.Itoa(f.Instances)
 			if f.Starting > 0 {
 				warm += "+" + strconv.Itoa(f.Starting)
 			}
 			return fmt.Sprintf("%s on %d", warm, f.Nodes)
 		}},
-		{"COLD", false, 7, 5, func(f function) string {
+		{"COLD", false, 5, func(f function) string {
 			if f.ColdRatio == nil {
 				return "-"
 			}
 			return percentCell(*f.ColdRatio)
 		}},
-		{"ERRORS/S", false, 8, 0, func(f function) string { return rateCell(f.ErrorsPerSecond) }},
-		{"P50", false, 3, 8, func(f function) string { return millisCell(f.P50MS) }},
-		{"P99", false, 2, 8, func(f function) string { return millisCell(f.P99MS) }},
+		{"ERRORS/S", false, 0, func(f function) string { return rateCell(f.ErrorsPerSecond) }},
+		{"P50", false, 8, func(f function) string { return millisCell(f.P50MS) }},
+		{"P99", false, 8, func(f function) string { return millisCell(f.P99MS) }},
 	}
 }
 
@@ -211,146 +201,46 @@ func sortTop[T any](o topOrder, rows []T, value func(*T) float64, name func(*T) 
 	})
 }
 
-// topTable lays out rows within width, where 0 means unlimited. It drops columns until
-// the rest fit, and truncates the first if necessary.
-func topTable[T any](columns []topColumn[T], rows []T, width int) []string {
-	cells := make([][]string, len(rows)+1)
-	wide := make([]int, len(columns))
-	for i, c := range columns {
-		cells[0] = append(cells[0], c.title)
-		wide[i] = max(len(c.title), c.minWidth)
-		for r := range rows {
-			text := c.cell(rows[r])
-			cells[r+1] = append(cells[r+1], text)
-			wide[i] = max(wide[i], len([]rune(text)))
+// topTable lays out rows under their titles.
+func topTable[T any](columns []topColumn[T], rows []T) []string {
+	lines := make([]string, len(rows)+1)
+	for _, column := range columns {
+		cells := []string{column.title}
+		for _, row := range rows {
+			cells = append(cells, column.cell(row))
+		}
+		width := column.minWidth
+		for _, text := range cells {
+			width = max(width, utf8.RuneCountInString(text))
+		}
+		if column.left {
+			width = -width
+		}
+		for i, text := range cells {
+			lines[i] += fmt.Sprintf("%*s  ", width, text)
 		}
 	}
-	shown := fitColumns(columns, wide, width)
-	lines := make([]string, len(cells))
-	for r := range cells {
-		var b strings.Builder
-		for place, i := range shown {
-			text := cells[r][i]
-			if place > 0 {
-				b.WriteString("  ")
-			} else {
-				text = cut(text, wide[i])
-			}
-			pad := strings.Repeat(" ", max(wide[i]-len([]rune(text)), 0))
-			if columns[i].left {
-				b.WriteString(text + pad)
-			} else {
-				b.WriteString(pad + text)
-			}
-		}
-		lines[r] = strings.TrimRight(b.String(), " ")
+	for i := range lines {
+		lines[i] = strings.TrimRight(lines[i], " ")
 	}
 	return lines
 }
 
-// fitColumns selects the columns that fit and narrows the first if necessary. It favors
-// readable names over extra columns.
-func fitColumns[T any](columns []topColumn[T], wide []int, width int) (shown []int) {
-	total := -2
-	for i := range columns {
-		shown = append(shown, i)
-		total += wide[i] + 2
-	}
-	if width <= 0 {
-		return shown
-	}
-	const readable = 16
-	for total-max(wide[0]-readable, 0) > width && len(shown) > 1 {
-		drop := slices.MaxFunc(shown, func(a, b int) int { return cmp.Compare(columns[a].priority, columns[b].priority) })
-		total -= wide[drop] + 2
-		shown = slices.DeleteFunc(shown, func(i int) bool { return i == drop })
-	}
-	if total > width {
-		wide[0] = max(wide[0]-(total-width), 1)
-	}
-	return shown
-}
-
-// cut truncates text to width with an ellipsis.
-func cut(text string, width int) string {
-	runes := []rune(text)
-	if len(runes) <= width {
-		return text
-	}
-	return string(runes[:max(width-1, 0)]) + "…"
-}
-
-// topHeader returns the cluster summary, wrapped to width.
-func topHeader(top *wire.Top, width int) []string {
-	leader := cell(top.Leader)
-	if top.Leader == "" {
-		leader = "none"
-	}
-	id := top.ClusterID
-	if len(id) > 8 {
-		id = id[:8]
-	}
-	words := []string{
-		"cluster " + id, "leader " + leader, fmt.Sprintf("%d of %d nodes alive", top.Alive, len(top.Nodes)),
-		rateCell(top.CallsPerSecond) + " calls/s", fmt.Sprintf("%d in flight", top.InFlight), fmt.Sprintf("%d queued", top.Queued),
-	}
-	lines := []string{""}
-	for i, word := range words {
-		last := &lines[len(lines)-1]
-		switch {
-		case i == 0:
-			*last = word
-		case width > 0 && len([]rune(*last))+3+len([]rune(word)) > width:
-			lines = append(lines, word)
-		default:
-			*last += " · " + word
-		}
-	}
+// topLines renders a report.
+func topLines(top *wire.Top, order topOrder) []string {
+	order.sortNodes(top.Nodes)
+	order.sortFunctions(top.Functions)
+	lines := []string{fmt.Sprintf("cluster %.8s · leader %s · %d of %d nodes alive · %s calls/s · %d in flight · %d queued",
+		top.ClusterID, cell(cmp.Or(top.Leader, "none")), top.Alive, len(top.Nodes), rateCell(top.CallsPerSecond), top.InFlight, top.Queued)}
 	if len(top.Missing) > 0 {
 		lines = append(lines, "no answer from "+strings.Join(top.Missing, ", ")+": totals are incomplete")
 	}
-	if width > 0 {
-		for i := range lines {
-			lines[i] = cut(lines[i], width)
-		}
-	}
-	return lines
-}
-
-// topLines renders a report. A width or height of 0 means unlimited.
-func topLines(top *wire.Top, order topOrder, width, height int) []string {
-	order.sortNodes(top.Nodes)
-	order.sortFunctions(top.Functions)
-	lines := append(topHeader(top, width), "")
-	nodes := topTable(nodeColumns(), top.Nodes, width)
 	functions := []string{"No function was called in this interval, and none has instances."}
-	if width > 0 {
-		functions[0] = cut(functions[0], width)
-	}
 	if len(top.Functions) > 0 {
-		functions = topTable(functionColumns(), top.Functions, width)
+		functions = topTable(functionColumns(), top.Functions)
 	}
-	if height > 0 {
-		room := height - len(lines) - 1 // reserve a blank line between the tables
-		// Nodes get a third of the height, or more if the functions do not need it.
-		nodes = shorten(nodes, max(room/3, room-len(functions), 3))
-		functions = shorten(functions, max(room-len(nodes), 1))
-	}
-	lines = append(append(lines, nodes...), "")
-	lines = append(lines, functions...)
-	if height > 0 && len(lines) > height {
-		lines = lines[:height]
-	}
-	return lines
-}
-
-// shorten truncates a table and notes how many rows were omitted.
-func shorten(lines []string, limit int) []string {
-	if len(lines) <= limit {
-		return lines
-	}
-	kept := max(limit-1, 1)
-	return append(slices.Clone(lines[:kept]), fmt.Sprintf("… %d more", len(lines)-kept))
+	blank := []string{""}
+	return slices.Concat(lines, blank, topTable(nodeColumns(), top.Nodes), blank, functions)
 }
 
 func trimZero(s string) string { return strings.TrimSuffix(s, ".0") }

@@ -2,13 +2,8 @@ package cli
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 	"time"
-
-	"github.com/google/go-cmp/cmp"
 
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -46,70 +41,14 @@ func busyTop(interval string) *wire.Top {
 	}
 }
 
-// TestTopLines checks the layout at several sizes. Set UPDATE_SCRIPTS=1 to update the
-// golden files.
-func TestTopLines(t *testing.T) {
-	t.Parallel()
-	calls := topOrder{by: "calls"}
-	for _, c := range []struct {
-		name          string
-		top           *wire.Top
-		order         topOrder
-		width, height int
-	}{
-		{"plain", busyTop(""), calls, 0, 0},
-		{"width-160", busyTop(""), calls, 160, 40},
-		{"width-80", busyTop(""), calls, 80, 24},
-		{"width-40", busyTop(""), calls, 40, 24},
-		{"width-10", busyTop(""), calls, 10, 24},
-		{"height-11", busyTop(""), calls, 80, 11},
-		{"height-3", busyTop(""), calls, 80, 3},
-		{"by-p99", busyTop(""), topOrder{by: "p99"}, 80, 24},
-		{"by-name-reversed", busyTop(""), topOrder{by: "name", reverse: true}, 80, 24},
-		{"nothing", &wire.Top{Nodes: []wire.TopNode{{Name: "n", Alive: true}}, Alive: 1}, calls, 80, 24},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
-			lines := topLines(c.top, c.order, c.width, c.height)
-			if c.height > 0 && len(lines) > c.height {
-				t.Errorf("%d lines for %d", len(lines), c.height)
-			}
-			for _, line := range lines {
-				if n := len([]rune(line)); c.width > 0 && n > c.width {
-					t.Errorf("%d columns for %d: %q", n, c.width, line)
-				}
-			}
-			golden(t, "top-"+c.name+".golden", strings.Join(lines, "\n")+"\n")
-		})
-	}
-}
-
-// golden compares with a file in testdata, or rewrites it.
-func golden(t *testing.T, name, got string) {
-	t.Helper()
-	path := filepath.Join("testdata", "top", name)
-	if os.Getenv("UPDATE_SCRIPTS") != "" {
-		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if diff := cmp.Diff(string(want), got); diff != "" {
-		t.Errorf("%s (-want +got):\n%s", path, diff)
-	}
-}
-
 func TestEverySortOrdersFunctions(t *testing.T) {
 	t.Parallel()
-	for _, o := range topSorts() {
+	for _, by := range topSorts() {
 		up, down := busyTop(""), busyTop("")
-		topOrder{by: o.name}.sortFunctions(up.Functions)
-		topOrder{by: o.name, reverse: true}.sortFunctions(down.Functions)
+		topOrder{by: by}.sortFunctions(up.Functions)
+		topOrder{by: by, reverse: true}.sortFunctions(down.Functions)
 		if fmt.Sprint(up.Functions) == fmt.Sprint(down.Functions) {
-			t.Errorf("sorting by %s has no effect", o.name)
+			t.Errorf("sorting by %s has no effect", by)
 		}
 	}
 }
