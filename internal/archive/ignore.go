@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/bmatcuk/doublestar/v4"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
@@ -29,8 +29,8 @@ var alwaysIgnored = []string{
 
 // pattern is one line of an ignore file.
 type pattern struct {
-	match    *regexp.Regexp // matches paths relative to the root
-	baseOnly bool           // match applies to the last element instead
+	glob     string // matches paths relative to the root
+	baseOnly bool   // glob applies to the last element instead
 	negated  bool
 	dirOnly  bool
 }
@@ -39,7 +39,7 @@ func (p pattern) applies(name string, isDir bool) bool {
 	if p.baseOnly {
 		name = path.Base(name)
 	}
-	return (isDir || !p.dirOnly) && p.match.MatchString(name)
+	return (isDir || !p.dirOnly) && doublestar.MatchUnvalidated(p.glob, name)
 }
 
 // patterns is an ordered list in which the last match wins.
@@ -70,51 +70,26 @@ func parsePatterns(lines []string) (patterns, error) {
 			return nil, fmt.Errorf("%q is not a valid pattern", line)
 		}
 		p.baseOnly = !anchored && !strings.Contains(rest, "/")
-		re, err := regexp.Compile(globToRegexp(rest))
-		if err != nil {
-			return nil, fmt.Errorf("%q is not a valid pattern: %w", line, err)
+		p.glob = fromGitignore(rest)
+		if !doublestar.ValidatePattern(p.glob) {
+			return nil, fmt.Errorf("%q is not a valid pattern", line)
 		}
-		p.match = re
 		all = append(all, p)
 	}
 	return all, nil
 }
 
-// globToRegexp converts a glob to a regular expression.
-func globToRegexp(glob string) string {
-	var b strings.Builder
-	b.WriteString("^")
-	for glob != "" {
-		switch {
-		case strings.HasPrefix(glob, "**/"):
-			b.WriteString("(?:[^/]+/)*")
-			glob = glob[3:]
-		case glob == "**":
-			b.WriteString(".+")
-			glob = ""
-		case glob[0] == '*':
-			b.WriteString("[^/]*")
-			glob = strings.TrimLeft(glob, "*")
-		case glob[0] == '?':
-			b.WriteString("[^/]")
-			glob = glob[1:]
-		case glob[0] == '[' && len(glob) > 2 && strings.Contains(glob[2:], "]"):
-			end := strings.IndexByte(glob[2:], ']') + 2
-			class := strings.ReplaceAll(glob[1:end], `\`, `\\`)
-			if rest, ok := strings.CutPrefix(class, "!"); ok {
-				class = "^" + rest
-			}
-			b.WriteString("[" + class + "]")
-			glob = glob[end+1:]
-		case glob[0] == '\\' && len(glob) > 1:
-			b.WriteString(regexp.QuoteMeta(glob[1:2]))
-			glob = glob[2:]
-		default:
-			b.WriteString(regexp.QuoteMeta(glob[:1]))
-			glob = glob[1:]
-		}
+// fromGitignore converts a glob of git to one of doublestar. Braces and an unclosed bracket are
+// ordinary characters here, and a final /** matches only what is inside a directory.
+func fromGitignore(glob string) string {
+	glob = strings.NewReplacer(`\\`, `\\`, `\{`, `\{`, `\}`, `\}`, "{", `\{`, "}", `\}`).Replace(glob)
+	if !strings.Contains(glob, "]") {
+		glob = strings.NewReplacer(`\\`, `\\`, `\[`, `\[`, "[", `\[`).Replace(glob)
 	}
-	return b.String() + "$"
+	if strings.HasSuffix(glob, "/**") {
+		glob += "/*"
+	}
+	return glob
 }
 
 // match reports whether the patterns select the path itself. If none applies, it returns
@@ -156,18 +131,6 @@ func ReadText(root fs.FS, name string) (string, error) {
 	}
 	text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
 	return string(text), err
-}
-
-// Selects reports whether globs, such as those of a workspace, select a directory. They start at
-// the root, and a later one that begins with '!' overrides an earlier one.
-func Selects(globs []string, name string) (selected bool) {
-	for _, glob := range globs {
-		glob, negated := strings.CutPrefix(glob, "!")
-		if matched, _ := regexp.MatchString(globToRegexp(path.Clean(glob)), name); matched { // an invalid glob selects nothing
-			selected = !negated
-		}
-	}
-	return selected
 }
 
 // Matcher returns a function that reports whether the text of a .gitignore ignores a file or a folder above it.

@@ -159,7 +159,7 @@ func TestPatterns(t *testing.T) {
 			t.Errorf("%q on %q: %v", tc.pattern, tc.name, got)
 		}
 	}
-	for _, bad := range []string{"[z-a]", "/", "!"} {
+	for _, bad := range []string{"[]", "/", "!"} {
 		if _, err := parsePatterns([]string{bad}); err == nil {
 			t.Errorf("%q passes", bad)
 		}
@@ -188,7 +188,7 @@ func TestPackRefuses(t *testing.T) {
 			errdefs.ErrTooLarge, "largest paths: node_modules/big",
 		},
 		{"too many", fstest.MapFS{"a": file(""), "b": file("")}, Options{Limits: Limits{Bytes: 5, Files: 1}}, errdefs.ErrTooLarge, "2 files"},
-		{"a wrong pattern", fstest.MapFS{"a": file("")}, Options{Exclude: []string{"[z-a]"}}, nil, "[z-a]"},
+		{"a wrong pattern", fstest.MapFS{"a": file("")}, Options{Exclude: []string{"[]"}}, nil, "[]"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()

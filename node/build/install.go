@@ -10,11 +10,14 @@ import (
 	"iter"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/bmatcuk/doublestar/v4"
 
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/filetree"
@@ -214,33 +217,32 @@ func ancestors(dir string) iter.Seq[string] {
 	}
 }
 
-// isMember reports whether a workspace's patterns select dir.
-func isMember(root, dir string, patterns []string) bool {
+// isMember reports whether a workspace's patterns select dir. A later one that begins with '!' overrides an earlier one.
+func isMember(root, dir string, patterns []string) (selected bool) {
 	name, _ := filepath.Rel(root, dir) // both are absolute
-	return archive.Selects(expandGlobs(patterns), filepath.ToSlash(name))
+	for _, pattern := range patterns {
+		pattern, negated := strings.CutPrefix(pattern, "!")
+		if matchesGlob(path.Clean(pattern), filepath.ToSlash(name)) {
+			selected = !negated
+		}
+	}
+	return selected
 }
 
-// expandGlobs replaces {a,b}, @(a|b) and !(a|b) with plain patterns.
-func expandGlobs(patterns []string) (plain []string) {
-	group := regexp.MustCompile(`^(.*?)(?:\{([^{}()]*)\}|([@+*?!])\(([^{}()]*)\))(.*)$`)
-	for _, pattern := range patterns {
-		m := group.FindStringSubmatch(pattern)
-		if m == nil {
-			plain = append(plain, pattern)
-			continue
-		}
-		before, after := m[1], m[5]
-		var choices []string
-		if m[3] == "!" {
-			choices = []string{before + "*" + after}
-			before = strings.TrimPrefix("!"+before, "!!")
-		}
-		for choice := range strings.SplitSeq(strings.ReplaceAll(m[2], ",", "|")+m[4], "|") {
-			choices = append(choices, before+choice+after)
-		}
-		plain = append(plain, expandGlobs(choices)...)
+// matchesGlob adds to doublestar the groups that npm's globs have: @(a|b) is one of a and b, and
+// !(a|b) is any other name. An invalid glob matches nothing.
+func matchesGlob(glob, name string) bool {
+	m := regexp.MustCompile(`^(.*?)([@+*?!])\(([^()]*)\)(.*)$`).FindStringSubmatch(glob)
+	if m == nil {
+		matched, _ := doublestar.Match(glob, name)
+		return matched
 	}
-	return plain
+	before, after := m[1], m[4]
+	listed := matchesGlob(before+"{"+strings.ReplaceAll(m[3], "|", ",")+"}"+after, name)
+	if m[2] == "!" {
+		return !listed && matchesGlob(before+"*"+after, name)
+	}
+	return listed
 }
 
 // readText returns a text file's content, or "" if it does not exist.

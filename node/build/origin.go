@@ -1,6 +1,8 @@
 package build
 
 import (
+	"errors"
+	"io"
 	"io/fs"
 	"path/filepath"
 	"regexp"
@@ -8,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/tidwall/gjson"
+	"go.yaml.in/yaml/v3"
 )
 
 // This file checks that an installed Node.js package is the one that the project means by its name.
@@ -71,9 +74,8 @@ func (p *nodeProject) borrowsName(dir, name string) bool {
 	case strings.Count(path, nodeModules+"/") > 1 && !p.hasPlaced(path):
 		return true
 	case p.tool == "pnpm":
-		lock, _ := readText(p.root, nodeModules+"/.pnpm/lock.yaml")
-		requests := regexp.MustCompile(`(?m)^ +'?`+regexp.QuoteMeta(name)+`'?: '?([^\s(]+)`).FindAllStringSubmatch(lock, -1)
-		return lock == "" || slices.ContainsFunc(requests, func(m []string) bool { return !isRange(m[1]) })
+		lock := readYAML(p.root, nodeModules+"/.pnpm/lock.yaml")
+		return lock == nil || slices.ContainsFunc(lock, func(n *yaml.Node) bool { return asksForOtherSource(n, name) })
 	default:
 		lock, _ := readText(p.root, "yarn.lock")
 		requests := regexp.MustCompile(`(?m)^"?`+regexp.QuoteMeta(name)+`@(?:npm:)?(.*?)"?:?\r?$`).FindAllStringSubmatch(strings.ReplaceAll(lock, ", ", "\n"), -1)
@@ -100,6 +102,39 @@ func (p *nodeProject) borrowsName(dir, name string) bool {
 // hasPlaced reports whether pnpm or Yarn has recorded that it put a package at path. Otherwise it may be
 // among another package's files. Yarn 1 records no places.
 func (p *nodeProject) hasPlaced(path string) bool {
-	state, _ := readText(p.root, nodeModules+map[string]string{"pnpm": "/.modules.yaml", "yarn": "/.yarn-state.yml"}[p.tool])
-	return regexp.MustCompile(`(?m)^ +(- )?"?` + regexp.QuoteMeta(path) + `"?,?$`).MatchString(state)
+	record := map[string]string{"pnpm": "/.modules.yaml", "yarn": "/.yarn-state.yml"}[p.tool]
+	isPath := func(item *yaml.Node) bool { return item.Value == path }
+	return slices.ContainsFunc(readYAML(p.root, nodeModules+record), func(n *yaml.Node) bool {
+		return n.Kind == yaml.SequenceNode && slices.ContainsFunc(n.Content, isPath)
+	})
+}
+
+// asksForOtherSource reports whether a node of pnpm's lock file is a mapping that gives name anything but a version.
+func asksForOtherSource(n *yaml.Node, name string) bool {
+	for i := 0; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
+		version, _, _ := strings.Cut(n.Content[i+1].Value, "(") // its peers follow
+		if n.Content[i].Value == name && !isRange(version) {
+			return true
+		}
+	}
+	return false
+}
+
+// readYAML returns every node of every document in a file, or nil if the file is missing or invalid.
+func readYAML(dir, name string) (all []*yaml.Node) {
+	text, _ := readText(dir, name)
+	decoder := yaml.NewDecoder(strings.NewReader(text))
+	for {
+		document := new(yaml.Node)
+		if err := decoder.Decode(document); errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return nil
+		}
+		all = append(all, document)
+	}
+	for i := 0; i < len(all); i++ {
+		all = append(all, all[i].Content...)
+	}
+	return all
 }

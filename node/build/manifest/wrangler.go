@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"encoding/json"
 	"path"
-	"regexp"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
+	"github.com/tailscale/hujson"
 	"github.com/tidwall/gjson"
 )
 
@@ -30,10 +30,7 @@ type Worker struct {
 func ParseWrangler(file, text string) (*Worker, error) {
 	decode := toml.Unmarshal
 	if path.Ext(file) != ".toml" {
-		const quoted = `("(?:\\.|[^"\\])*")`
-		text = regexp.MustCompile(quoted+`|//.*|/\*(?s:.*?)\*/`).ReplaceAllString(text, "$1")
-		text = regexp.MustCompile(quoted+`|,\s*([}\]])`).ReplaceAllString(text, "$1$2")
-		decode = json.Unmarshal
+		decode = unmarshalJSONC
 	}
 	var values map[string]any
 	if err := decode([]byte(text), &values); err != nil {
@@ -60,4 +57,12 @@ func ParseWrangler(file, text string) (*Worker, error) {
 		}
 	}
 	return w, nil
+}
+
+func unmarshalJSONC(text []byte, into any) error {
+	plain, err := hujson.Standardize(append(text, '\n')) // a comment needs the end of its line
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(plain, into)
 }
