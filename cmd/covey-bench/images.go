@@ -70,10 +70,14 @@ func (b *bench) images(ctx context.Context) error {
 		return err
 	}
 	b.report.add(samples[0].rows("cold_start_zip", "cold_start_image", "the same web server from a zip")...)
+	fromZip := names("zip", 1)[0]
+	if err := errors.Join(b.routeTo(ctx, fromZip), b.routeTo(ctx, images[0])); err != nil {
+		return err
+	}
 	cpu := func() time.Duration { return treeCPU(here.pid()) }
 	return b.compare(ctx, []target{
-		{name: "web_zip", run: b.http(here.api, "/function/"+names("zip", 1)[0]+"/"), cpu: cpu},
-		{name: "web_image", run: b.http(here.api, "/function/"+images[0]+"/"), cpu: cpu},
+		{name: "web_zip", run: b.http(here.api, "/app/default/"+fromZip), cpu: cpu},
+		{name: "web_image", run: b.http(here.api, "/app/default/"+images[0]), cpu: cpu},
 	}, 64, 100)
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cmd/covey-bench/loadgen"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // waitEvent makes a handler wait as if for a database.
@@ -64,8 +65,19 @@ func (b *bench) deployWaiter(ctx context.Context, w waiter, flags ...string) err
 	if err := b.runCLI(ctx, slices.Concat([]string{"deploy", "wait", code, "--no-check"}, w.flags(), flags)...); err != nil {
 		return err
 	}
+	if w.runtime == "http" {
+		if err := b.routeTo(ctx, "wait"); err != nil {
+			return err
+		}
+	}
 	pause(ctx, time.Second)
 	return b.cluster.checkCold(ctx)
+}
+
+// routeTo serves a function at /app/default/NAME, to callers with a token.
+func (b *bench) routeTo(ctx context.Context, function string) error {
+	_, err := b.cluster.client.PutTrigger(ctx, "default", function, wire.TriggerSpec{Function: function, Route: "/" + function}, 0)
+	return err
 }
 
 // writeCode returns the folder or the executable that has w's program.
@@ -130,7 +142,7 @@ func (b *bench) callsTo(w waiter) loadgen.Load {
 	load := b.invocations(b.cluster.members[0], "wait", []byte(waitEvent))
 	load.Callers = spikeConnections
 	if w.runtime == "http" {
-		load.Path = "/function/wait/"
+		load.Path = "/app/default/wait"
 	}
 	return load
 }

@@ -101,9 +101,6 @@ func TestConfinedTokenReachesItsAppOnly(t *testing.T) {
 	if w := do(s, "POST", "/v1/apps/billing/functions/charge/invocations", n.billing, "x"); w.Code != http.StatusOK {
 		t.Errorf("own function: status %d", w.Code)
 	}
-	if w := do(s, "POST", "/function/charge.billing", n.billing, "x"); w.Code != http.StatusOK {
-		t.Errorf("own function, OpenFaaS style: status %d", w.Code)
-	}
 }
 
 func TestConfinedTokenSeesItsAppOnly(t *testing.T) {

@@ -172,6 +172,7 @@ func TestResentCallRunsOnlyIfIdempotent(t *testing.T) {
 func TestInvokeRefusesBadRequests(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
+	into[wire.Trigger](t, do(newServer(t, n), "PUT", "/v1/apps/default/triggers/all", n.deployer, `{"function":"echo","route":"/echo/{path*}"}`), http.StatusOK)
 	s := newServer(t, n, func(c *Config) { c.MaxBody = 10 })
 	for _, tc := range []struct {
 		name   string
@@ -185,11 +186,11 @@ func TestInvokeRefusesBadRequests(t *testing.T) {
 		{"bad timeout", native, "", []string{wire.HeaderTimeout, "soon"}, 400},
 		{"negative timeout", native, "", []string{wire.HeaderTimeout, "-1"}, 400},
 		{"huge timeout", native, "", []string{wire.HeaderTimeout, "9223372036854775807"}, 200},
-		{"dot segments", "/function/echo/../echo", "", nil, 400},
+		{"dot segments", "/app/default/echo/../echo", "", nil, 400},
 		{"empty segments", "/v1//functions/echo/invocations", "", nil, 400},
-		{"encoded dot segments", "/function/echo/%2e%2e/x", "", nil, 400},
-		{"control character", "/function/echo/%00", "", nil, 400},
-		{"dots inside a segment", "/function/echo/a..b/.well-known", "", nil, 200},
+		{"encoded dot segments", "/app/default/echo/%2e%2e/x", "", nil, 400},
+		{"control character", "/app/default/echo/%00", "", nil, 400},
+		{"dots inside a segment", "/app/default/echo/a..b/.well-known", "", nil, 200},
 	} {
 		w := do(s, "POST", tc.path, n.invoker, tc.body, tc.header...)
 		if w.Code != tc.status {
@@ -210,7 +211,7 @@ func TestInvalidRequestIDIsReplaced(t *testing.T) {
 	}
 }
 
-func TestOpenFaaSCallSeesTheRequest(t *testing.T) {
+func TestRoutedCallSeesTheRequest(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	var got plugins.Call
@@ -222,13 +223,15 @@ func TestOpenFaaSCallSeesTheRequest(t *testing.T) {
 			{Name: "location", Value: "/x"},
 			{Name: "X-Covey-Node", Value: "forged"},
 			{Name: "Connection", Value: "close"},
-			{Name: "x-call-id", Value: "forged"},
+
 			{Name: "Set-Cookie", Value: "a=1"},
 			{Name: "Set-Cookie", Value: "b=2"},
 		}
 		return resp, nil
 	}
-	w := do(newServer(t, n), "PUT", "/function/charge.billing/a/b?x=1", n.invoker, "body", "X-Call-Id", "11111111-2222-3333-4444-555555555555", "X-Custom", "v")
+	s := newServer(t, n)
+	into[wire.Trigger](t, do(s, "PUT", "/v1/apps/billing/triggers/ab", n.deployer, `{"function":"charge","route":"/a/b"}`), http.StatusOK)
+	w := do(s, "PUT", "/app/billing/a/b?x=1", n.invoker, "body", wire.HeaderRequestID, "11111111-2222-3333-4444-555555555555", "X-Custom", "v")
 	if w.Code != http.StatusCreated || w.Body.String() != "made" {
 		t.Fatalf("%d %q", w.Code, w.Body)
 	}
@@ -238,8 +241,8 @@ func TestOpenFaaSCallSeesTheRequest(t *testing.T) {
 	want := map[string]string{
 		plugins.AttributeMethod: "PUT", plugins.AttributePath: "/a/b", plugins.AttributeQuery: "x=1", plugins.AttributeHost: "example.com",
 		plugins.AttributeRemote: "192.0.2.1", plugins.AttributeHeaderPrefix + "x-custom": "v",
-		"http-header-x-call-id": "11111111-2222-3333-4444-555555555555", "http-header-x-forwarded-prefix": "/function/charge.billing",
-		"http-header-x-forwarded-for": "192.0.2.1", "http-header-x-forwarded-host": "example.com", "http-header-x-forwarded-proto": "http",
+		"http-header-x-forwarded-prefix": "/app/billing",
+		"http-header-x-forwarded-for":    "192.0.2.1", "http-header-x-forwarded-host": "example.com", "http-header-x-forwarded-proto": "http",
 	}
 	attributes := map[string]string{}
 	for _, a := range got.Attributes {
@@ -250,7 +253,7 @@ func TestOpenFaaSCallSeesTheRequest(t *testing.T) {
 	}
 	h := w.Header()
 	if h.Get("Location") != "/x" || h.Get(wire.HeaderNode) != testNode || h.Get("Connection") != "" ||
-		h.Get("X-Call-Id") != got.RequestID || h.Get("X-Duration-Seconds") == "" || h.Get("X-Start-Time") == "" ||
+		h.Get(wire.HeaderRequestID) != got.RequestID ||
 		!slices.Equal(h["Set-Cookie"], []string{"a=1", "b=2"}) {
 		t.Errorf("headers %v", h)
 	}

@@ -229,49 +229,6 @@ paths:
       summary: Keep a callback alive through the AWS Lambda API
       parameters:
       - {name: callback, in: path, required: true, schema: {type: string}}
-  /function/{name}:
-    get: &openFaaS
-      operationId: openFaaSGet
-      summary: Invoke through the OpenFaaS API
-      tags: [invocation]
-      parameters:
-      - $ref: '#/components/parameters/OpenFaaSName'
-      responses: &openFaaSResults
-        '200':
-          description: The function's response
-          content:
-            '*/*':
-              schema: {}
-        '400': {$ref: '#/components/responses/BadRequest'}
-        '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Denied'}
-        '404': {$ref: '#/components/responses/NotFound'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '429': {$ref: '#/components/responses/Busy'}
-        '500': {$ref: '#/components/responses/FunctionError'}
-        '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Timeout'}
-    post: {<<: *openFaaS, operationId: openFaaSPost, requestBody: *body}
-    put: {<<: *openFaaS, operationId: openFaaSPut, requestBody: *body}
-    patch: {<<: *openFaaS, operationId: openFaaSPatch, requestBody: *body}
-    delete: {<<: *openFaaS, operationId: openFaaSDelete, requestBody: *body}
-    head: {<<: *openFaaS, operationId: openFaaSHead}
-    options: {<<: *openFaaS, operationId: openFaaSOptions}
-  /function/{name}/{path}:
-    get: &openFaaSPath
-      operationId: openFaaSPathGet
-      summary: Invoke through the OpenFaaS API, with a path
-      tags: [invocation]
-      parameters:
-      - $ref: '#/components/parameters/OpenFaaSName'
-      - $ref: '#/components/parameters/path.path'
-      responses: *openFaaSResults
-    post: {<<: *openFaaSPath, operationId: openFaaSPathPost, requestBody: *body}
-    put: {<<: *openFaaSPath, operationId: openFaaSPathPut, requestBody: *body}
-    patch: {<<: *openFaaSPath, operationId: openFaaSPathPatch, requestBody: *body}
-    delete: {<<: *openFaaSPath, operationId: openFaaSPathDelete, requestBody: *body}
-    head: {<<: *openFaaSPath, operationId: openFaaSPathHead}
-    options: {<<: *openFaaSPath, operationId: openFaaSPathOptions}
   /app/{app}/{path}:
     get: &routed
       operationId: routedGet
@@ -455,12 +412,6 @@ components:
       name: traceparent
       in: header
       description: W3C trace context, passed on.
-      schema: {type: string}
-    OpenFaaSName:
-      name: name
-      in: path
-      required: true
-      description: The function, NAME or NAME.APP.
       schema: {type: string}
     path.app:
       name: app

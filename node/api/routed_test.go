@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -180,14 +181,16 @@ func TestEveryKindOfResponseConfinesCookies(t *testing.T) {
 	}
 	for target, path := range map[string]string{
 		"/app/default/private": "/app/default", "/app/default/files/a": "/app/default", "/app/default/fixed": "/app/default",
-		"/function/echo/a": "/function/echo", "http://Default.apps.example.:80/private": "/",
+		"http://Default.apps.example.:80/private": "/",
 	} {
 		w := do(s, "GET", target, n.invoker, "")
 		if h := w.Header(); h.Get("Set-Cookie") != "a=b; Path="+path || (h["Service-Worker-Allowed"] != nil) != (path == "/") {
 			t.Errorf("%s: %d %v", target, w.Code, h)
 		}
 	}
-	if got := do(s, "GET", "/function/echo", n.invoker, "").Header().Get("Set-Cookie"); got != "a=b; Path=/function/echo; Path=/function/echo" {
+	bare := http.Header{"Set-Cookie": {cookie}}
+	proxy.ConfineCookies(bare, "/app/default", true)
+	if got := bare.Get("Set-Cookie"); got != "a=b; Path=/app/default; Path=/app/default" {
 		t.Errorf("without a folder of its own: %s", got)
 	}
 	refused(t, do(s, "GET", "http://.apps.example/private", n.invoker, ""), http.StatusNotFound, wire.CodeNotFound)

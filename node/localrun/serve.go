@@ -39,8 +39,8 @@ type Call struct {
 	Err error
 }
 
-// Server is one function's HTTP endpoint. It accepts any method and path. As with a node's
-// OpenFaaS route, the body becomes the event and the rest of the request becomes
+// Server is one function's HTTP endpoint. It accepts any method and path. As on a node's
+// routes, the body becomes the event and the rest of the request becomes
 // attributes. The native invocation routes also work.
 type Server struct {
 	node    *node.Node

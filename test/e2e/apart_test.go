@@ -68,7 +68,7 @@ func testRevocation(t *testing.T, c *cluster) {
 	revoked := bearer()
 	open := map[string]io.ReadCloser{"WebSocket": dial(revoked)}
 	for protocol, through := range map[string]http.RoundTripper{"HTTP/1 ": new(http.Transport), "HTTP/2 ": h2} {
-		for _, path := range []string{"/app/shop/staff?do=events", "/function/web.shop?do=events", "/v1/apps/shop/functions/web/logs?follow=true"} {
+		for _, path := range []string{"/app/shop/staff?do=events", "/v1/apps/shop/functions/web/logs?follow=true"} {
 			open[protocol+path] = get(revoked, through, path)
 		}
 	}

@@ -51,7 +51,7 @@ func waysIn(app string) (lines []string) {
 	lines = append(lines, "GET /app/APP/items/admin", "HEAD /app/APP/items/admin", "OPTIONS /app/APP/items/admin", "post /app/APP/items/admin")
 	for path := range strings.FieldsSeq(fmt.Sprintf(`//app/APP/items/admin /app//APP/items/admin /%%61pp/APP/items/admin /app/%s/items/admin
 		/app/%%%x%s/items/admin /v1/apps/APP/functions/guarded/invocations /v1/functions/APP%%2Fguarded/invocations
-		/function/guarded.APP /function/APP%%2Fguarded/items/admin /app/APP/web/../../../function/guarded.APP
+		/app/APP/web/../../../v1/apps/APP/functions/guarded/invocations
 		/2015-03-31/functions/APP%%2Fguarded/invocations /2021-11-15/functions/APP%%2Fguarded/response-streaming-invocations`,
 		strings.ToUpper(app), app[0], app[1:])) {
 		lines = append(lines, "POST "+path)

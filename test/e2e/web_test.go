@@ -326,11 +326,9 @@ func testStreams(t *testing.T, sites []site) {
 }
 
 func testOtherCalls(t *testing.T, c *cluster, s site) {
-	for _, s := range []site{s, {s.addr, "/function/web.shop"}} {
-		seen := s.observe(t, "GET", "//a%2Fb", "Authorization: Bearer "+c.token+"\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n").Seen
-		if h := seen.Header; h["Authorization"] != nil || h["Upgrade"] != nil || h.Get("X-Forwarded-Prefix") != s.prefix || !strings.Contains(seen.Line, `"//a%2Fb"`) {
-			t.Errorf("through %s the server saw %+v", s.prefix, seen)
-		}
+	seen := s.observe(t, "GET", "//a%2Fb", "Authorization: Bearer "+c.token+"\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n").Seen
+	if h := seen.Header; h["Authorization"] != nil || h["Upgrade"] != nil || h.Get("X-Forwarded-Prefix") != s.prefix || !strings.Contains(seen.Line, `"//a%2Fb"`) {
+		t.Errorf("the server saw %+v", seen)
 	}
 	cl := c.client(c.nodes[1])
 	if reply, err := cl.Invoke(t.Context(), &client.Call{App: "shop", Function: "web"}); err != nil || string(reply.Body) != "body" {

@@ -93,8 +93,6 @@ func unrepeated() []string {
 		"s3 PutBucketCors", "s3 CompleteMultipartUpload",
 		// These store through the same code as a write above.
 		"POST /v1/functions/{name}/invocations", "POST /2021-11-15/functions/{name}/response-streaming-invocations",
-		"POST /function/{name}", "PUT /function/{name}", "PATCH /function/{name}",
-		"POST /function/{name}/{path}", "PUT /function/{name}/{path}", "PATCH /function/{name}/{path}",
 		"POST /app/{app}/{path}", "PUT /app/{app}/{path}", "PATCH /app/{app}/{path}", "s3 PostObject",
 		// These add to an execution's history. Package durable tests that they end at the quota.
 		"POST ~/callbacks", "POST ~/executions/{name}/{execution}/pause",

@@ -1,5 +1,5 @@
 // Package invocation turns HTTP requests into function calls. It serves the native API,
-// Lambda's Invoke, OpenFaaS's /function and the routes that apps define.
+// Lambda's Invoke and the routes that apps define.
 //
 // This code is the largest single cost of a warm call, so it avoids middleware,
 // reflection and per-request closures.
@@ -48,7 +48,7 @@ type AccessKeys interface {
 	DayKey(ctx context.Context, key *state.Token, day string) (sigv4.Key, error)
 }
 
-// Handler serves invocations through the native, Lambda and OpenFaaS APIs.
+// Handler serves invocations through the native API, Lambda's API and routes.
 // It is safe for concurrent use. api.Config documents its fields.
 type Handler struct {
 	Control      rest.Control
@@ -82,8 +82,6 @@ func (s *Handler) Routes() []rest.Route {
 		{Method: "POST", Path: "/2021-11-15/functions/{name}" + streamingSuffix, Action: auth.Invoke, Invoke: s.invokeLambda},
 		{Method: "GET", Path: "/2016-08-19/account-settings", Action: auth.Invoke, Invoke: s.getAccountSettings},
 		{Method: "GET", Path: "/2016-08-19/account-settings/", Action: auth.Invoke, Invoke: s.getAccountSettings}, // older SDKs
-		{Path: "/function/{name}", Action: auth.Invoke, Invoke: s.invokeOpenFaaS},
-		{Path: "/function/{name}/{path...}", Action: auth.Invoke, Invoke: s.invokeOpenFaaS},
 		// Invocations lists asynchronous calls. Unfinished calls come first, then those that finished since the given
 		// time, oldest first.
 		{

@@ -65,7 +65,7 @@ func (in *exchange) functionHeaders(resp *plugins.Result) int {
 	for i, a := range resp.Attributes {
 		name := http.CanonicalHeaderKey(a.Name)
 		switch {
-		case proxy.Reserved(name), name == "X-Call-Id":
+		case proxy.Reserved(name):
 		case resp.Attributes[:i].Get(a.Name) != "":
 			h[name] = append(h[name], a.Value)
 		default: // the function overrides existing values

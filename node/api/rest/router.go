@@ -367,7 +367,7 @@ func PathAfter(u *url.URL, n int) string {
 // NUL bytes are never acceptable.
 func hideFunctionPath(u *url.URL) bool {
 	raw := PathAfter(u, 0)
-	if !strings.HasPrefix(raw, "/app/") && !strings.HasPrefix(raw, "/function/") {
+	if !strings.HasPrefix(raw, "/app/") {
 		return false
 	}
 	if strings.Contains(u.Path, "\x00") || strings.Contains(u.Path+"/", "/../") || strings.Contains(u.Path+"/", "/./") {

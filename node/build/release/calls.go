@@ -33,13 +33,13 @@ func (r *Release) ShowCalls(ctx context.Context) {
 // selectCluster makes each of Covey's commands in a line go to the cluster of the deploy.
 func (r *Release) selectCluster(line string) string {
 	var pairs []string
-	for _, command := range []string{"covey token print", "covey cluster ca", "covey invoke"} {
+	for _, command := range []string{"covey token print", "covey cluster ca", "covey invoke", "covey trigger create"} {
 		pairs = append(pairs, command, command+r.ClusterFlags)
 	}
 	return strings.NewReplacer(pairs...).Replace(line)
 }
 
-// callOf prefers a route to the function, then a web app's own path, and then `covey invoke`.
+// callOf prefers a route to the function to `covey invoke`. A web app without a route first needs one.
 func (r *Release) callOf(function string, domains []wire.Domain) string {
 	invoke := "covey invoke " + r.App + "/" + function
 	node := r.Client.Addresses()[0]
@@ -55,11 +55,13 @@ func (r *Release) callOf(function string, domains []wire.Domain) string {
 			best = t
 		}
 	}
-	switch {
-	case best.Route != "":
+	if best.Route != "" {
 		return curlRoute(node, r.App, best, domains)
-	case r.code[function].web:
-		return curlNode(tokenHeader, node+"/function/"+function+"."+r.App+"/")
+	}
+	if r.code[function].web {
+		const all = "/{path*}"
+		create := fmt.Sprintf("covey trigger create %s/%s %[2]s --route '%s'", r.App, function, all)
+		return create + " && " + curlRoute(node, r.App, wire.TriggerSpec{Route: "/"}, nil)
 	}
 	return invoke + " -d '{}'"
 }

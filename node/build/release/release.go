@@ -79,7 +79,7 @@ type Release struct {
 type packaged struct {
 	files []codeFile
 	image *pull.Image
-	// web means that it takes HTTP requests without a route.
+	// web means that it takes HTTP requests rather than events.
 	web      bool
 	language string
 }
