@@ -111,7 +111,7 @@ func (k Kind) bind(t *clusterpb.Trigger) setting.List {
 	if k.HasSource() {
 		ref := &clusterpb.SourceRef{Kind: k.Name, Name: t.GetSource().GetName()}
 		t.From = &clusterpb.Trigger_Source{Source: ref}
-		list = setting.List{{Name: k.Name, Value: &ref.Name, Validate: state.CheckSourceName, Help: "name of the " + k.Name + " that supplies the events"}}
+		list = setting.List{{Name: k.Name, Value: &ref.Name, Validate: state.CheckSourceName, Help: "name of the " + k.Name + " source to take events from"}}
 	}
 	if k.trigger != nil {
 		list = append(list, k.trigger(t)...)

@@ -22,10 +22,10 @@ func remoteSettings(t *clusterpb.Trigger, kind, noun string, from *clusterpb.Rem
 		}
 		return nil
 	}
-	list := setting.List{{Name: kind, Value: setting.Text{Get: get, Set: set}, Help: noun + " that supplies the events, as CONNECTION/" + strings.ToUpper(noun)}}
+	list := setting.List{{Name: kind, Value: setting.Text{Get: get, Set: set}, Help: noun + " to take events from, as CONNECTION/" + strings.ToUpper(noun)}}
 	return append(append(list, consumerSettings(t)...), startSetting(t), setting.Setting{
 		Name: "group", Value: &from.Group, Validate: checkRemote,
-		Help: "name of the consumer group or durable consumer, which Covey continues and never deletes (default a new one)",
+		Help: "consumer group or durable consumer to use; Covey resumes from its position and never deletes it (default a new one)",
 	})
 }
 

@@ -45,18 +45,18 @@ func routeSettings(t *clusterpb.Trigger) setting.List {
 	return setting.List{
 		{Name: "route", Value: methodAndPath(r), Help: "requests to serve: [METHOD ]PATH, or $default for all that match no other route"},
 		{Name: "domains", Value: &r.Domains, Validate: state.CheckDomainName, Help: "host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one"},
-		{Name: "auth", Value: &r.Auth, Default: "private", Choices: []string{"private", "public", "webhook", "authorizer"}, Help: "whether requests need a token, nothing, a signature or the consent of a function"},
+		{Name: "auth", Value: &r.Auth, Default: "private", Choices: []string{"private", "public", "webhook", "authorizer"}, Help: "how requests are authorized: private needs a token, public nothing, webhook a signature, and authorizer asks a function"},
 		{Name: "authorizer", Value: &r.Authorizer.Function, Validate: checkFunctionRef, Help: "function that allows or denies each request, as NAME or NAME:ALIAS"},
 		{
 			Name: "authorizerType", Value: &r.Authorizer.Type, Choices: []string{authorizer.TypeRequest, authorizer.TypeToken, authorizer.TypeJWT},
-			Help: "whether the authorizer gets the request, only a token, or a token whose claims it returns; by default the request",
+			Help: "what the authorizer gets: the whole request (the default), only a token, or a JWT whose claims it returns",
 		},
 		{
 			Name: "authorizerIdentity", Value: &r.Authorizer.Identity, Validate: authorizer.CheckIdentity,
-			Help: "credentials without which a request gets 401, each as header:NAME or query:NAME; a token is by default in header:Authorization",
+			Help: "where a request must carry credentials, or else it gets 401; each is header:NAME or query:NAME, and the default for a token is header:Authorization",
 		},
-		{Name: "authorizerPayload", Value: &r.Authorizer.Payload, Choices: []string{"1.0", "2.0"}, Help: "version of the request that the authorizer gets; by default that of payload"},
-		{Name: "authorizerScopes", Value: &r.Authorizer.Scopes, Help: "scopes of which a JWT needs one"},
+		{Name: "authorizerPayload", Value: &r.Authorizer.Payload, Choices: []string{"1.0", "2.0"}, Help: "version of the event format that the authorizer gets; by default the same as the payload setting"},
+		{Name: "authorizerScopes", Value: &r.Authorizer.Scopes, Help: "accepted scopes; a JWT must have at least one of them"},
 		{Name: "webhook", Value: &r.Webhook.Scheme, Choices: []string{"github", "stripe", "slack", "hmac"}, Help: "signature scheme of the webhook"},
 		{Name: "webhookSecret", Value: &r.Webhook.Secrets, Help: "environment variables of the function that hold the signing keys"},
 		{Name: "webhookHeader", Value: &r.Webhook.Header, Help: "header that carries an hmac signature"},

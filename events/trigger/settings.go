@@ -88,7 +88,7 @@ func deliverySettings(t *clusterpb.Trigger) setting.List {
 	r := cmp.Or(t.Retry, new(clusterpb.Retry))
 	t.Retry = r
 	return setting.List{
-		{Name: "maxConcurrency", Value: &t.MaxConcurrency, Min: 1, Max: 1_000_000, Help: "limit on work in progress (events across the cluster)"},
+		{Name: "maxConcurrency", Value: &t.MaxConcurrency, Min: 1, Max: 1_000_000, Help: "concurrency limit (events being processed across the cluster)"},
 		{Name: "attempts", Value: &r.Attempts, Default: strconv.Itoa(defaultAttempts), Min: 1, Max: 1000, Help: "number of attempts before an event is dead-lettered"},
 		{Name: "minBackoff", Value: duration(&r.MinBackoffMs), Default: "10s", Max: setting.Day, Help: "minimum delay before a retry"},
 		{Name: "maxBackoff", Value: duration(&r.MaxBackoffMs), Default: setting.Millis(defaultMaxBackoff).String(), Max: setting.Day, Help: "maximum delay before a retry"},

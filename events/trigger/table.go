@@ -52,10 +52,10 @@ func tableSettings(s *clusterpb.Source) setting.List {
 		{Name: "key", Value: &s.Key, Help: "partition key and optional sort key of a typed table, each as NAME, NAME:number or NAME:binary"},
 		{
 			Name: "indexes", Value: (*setting.JSON)(&s.Indexes), Validate: checkIndexes,
-			Help: "secondary indexes of a typed table, by name; each has a key, and may have local and include",
+			Help: "secondary indexes of a typed table, by name; each has the field key, and optionally the fields local and include",
 		},
 		{Name: "expires", Value: &s.Expires, Max: typed.MaxName, Help: "attribute that holds the date when an item of a typed table expires, in seconds since 1970"},
-		{Name: "images", Value: &s.Images, Choices: images, Help: "versions of an item in the events of a typed table, which has both unless this is set"},
+		{Name: "images", Value: &s.Images, Choices: images, Help: "what a typed table's events contain: the item before and after the change (the default), one of the two, or only its keys"},
 	}...)
 }
 

@@ -3503,7 +3503,7 @@ components:
       description: AppFunction is a function of an AppSpec.
       properties:
         affinity:
-          description: Cookie or header:NAME keeps a web app's client on one instance; key sends calls with the same key to the same node.
+          description: 'Sticky routing: with cookie or header:NAME, a web app''s client stays on one instance; with key, calls with the same key go to the same node.'
           type: string
         artifacts:
           description: '`artifacts` holds the code, at most one artifact per platform.'
@@ -3559,7 +3559,7 @@ components:
           type: boolean
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max_concurrency:
-          description: Limit on work in progress (concurrent calls across the cluster; default unlimited) (at most 1000000).
+          description: '`concurrency` limit (calls running across the cluster; default unlimited) (at most 1000000).'
           minimum: 0
           type: integer
         max_instances:
@@ -3617,7 +3617,7 @@ components:
           items: {type: string}
           type: array
         start_timeout_ms:
-          description: Time for an instance to start, and up to four times that while it is busy; by default 10s, or 30s for http and lambda (at most 5m).
+          description: Time that an instance gets to start, extended up to four times as long while it is busy; by default 10s, or 30s for http and lambda (at most 5m).
           minimum: 0
           type: integer
         stop_timeout_ms:
@@ -3674,11 +3674,11 @@ components:
           items: {type: string}
           type: array
         images:
-          description: Versions of an item in the events of a typed table, which has both unless this is set (both, new, old, keys).
+          description: 'What a typed table''s events contain: the item before and after the change (the default), one of the two, or only its keys (both, new, old, keys).'
           enum: [both, new, old, keys]
           type: string
         indexes:
-          description: Secondary indexes of a typed table, by name; each has a key, and may have local and include.
+          description: Secondary indexes of a typed table, by name; each has the field key, and optionally the fields local and include.
         item_ttl_ms:
           description: Lifetime of items that are written without a TTL (at most 3650d).
           minimum: 0
@@ -4149,7 +4149,7 @@ components:
       description: DeployRequest is the body of a PUT on a function.
       properties:
         affinity:
-          description: Cookie or header:NAME keeps a web app's client on one instance; key sends calls with the same key to the same node.
+          description: 'Sticky routing: with cookie or header:NAME, a web app''s client stays on one instance; with key, calls with the same key go to the same node.'
           type: string
         artifacts:
           description: '`artifacts` holds the code, at most one artifact per platform.'
@@ -4209,7 +4209,7 @@ components:
         keep_live: {description: '`keep_live` leaves the alias "live" where it is.', type: boolean}
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max_concurrency:
-          description: Limit on work in progress (concurrent calls across the cluster; default unlimited) (at most 1000000).
+          description: '`concurrency` limit (calls running across the cluster; default unlimited) (at most 1000000).'
           minimum: 0
           type: integer
         max_instances:
@@ -4273,7 +4273,7 @@ components:
           description: '`staged` is like `keep_live`, but a new function does not appear until a release names the version.'
           type: boolean
         start_timeout_ms:
-          description: Time for an instance to start, and up to four times that while it is busy; by default 10s, or 30s for http and lambda (at most 5m).
+          description: Time that an instance gets to start, extended up to four times as long while it is busy; by default 10s, or 30s for http and lambda (at most 5m).
           minimum: 0
           type: integer
         stop_timeout_ms:
@@ -4504,7 +4504,7 @@ components:
       description: FunctionSpec defines a version. A zero field selects the default, and the default `runtime` is "go". Responses show the values of `env` as "(redacted)". `max_queued` applies across the cluster if `max_instances` is set, and otherwise per node. The `max_concurrency`, `rate` and `burst` of the "live" version apply to all versions.
       properties:
         affinity:
-          description: Cookie or header:NAME keeps a web app's client on one instance; key sends calls with the same key to the same node.
+          description: 'Sticky routing: with cookie or header:NAME, a web app''s client stays on one instance; with key, calls with the same key go to the same node.'
           type: string
         artifacts:
           description: '`artifacts` holds the code, at most one artifact per platform.'
@@ -4560,7 +4560,7 @@ components:
           type: boolean
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max_concurrency:
-          description: Limit on work in progress (concurrent calls across the cluster; default unlimited) (at most 1000000).
+          description: '`concurrency` limit (calls running across the cluster; default unlimited) (at most 1000000).'
           minimum: 0
           type: integer
         max_instances:
@@ -4618,7 +4618,7 @@ components:
           items: {type: string}
           type: array
         start_timeout_ms:
-          description: Time for an instance to start, and up to four times that while it is busy; by default 10s, or 30s for http and lambda (at most 5m).
+          description: Time that an instance gets to start, extended up to four times as long while it is busy; by default 10s, or 30s for http and lambda (at most 5m).
           minimum: 0
           type: integer
         stop_timeout_ms:
@@ -4847,7 +4847,7 @@ components:
         budget_stop: {description: Refuse calls once a monthly budget is used up., type: boolean}
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         max_concurrency:
-          description: Limit on work in progress (concurrent calls that each node accepts).
+          description: Concurrency limit (calls that each node accepts at a time).
           minimum: 0
           type: integer
         max_executions:
@@ -4872,7 +4872,7 @@ components:
         max_timeout_ms: {description: Longest timeout that a function may request., minimum: 0, type: integer}
         network: {$ref: '#/components/schemas/NetworkRules'}
         rate: {description: Maximum calls per second that each node accepts., minimum: 0, type: integer}
-        require_permissions: {description: Allow a function nothing unless it has a list of permissions., type: boolean}
+        require_permissions: {description: Deny all access to functions that list no permissions., type: boolean}
       type: object
     Load:
       description: Load is how busy one version is on one node.
@@ -5655,11 +5655,11 @@ components:
           description: Attribute that holds the date when an item of a typed table expires, in seconds since 1970.
           type: string
         images:
-          description: Versions of an item in the events of a typed table, which has both unless this is set (both, new, old, keys).
+          description: 'What a typed table''s events contain: the item before and after the change (the default), one of the two, or only its keys (both, new, old, keys).'
           enum: [both, new, old, keys]
           type: string
         indexes:
-          description: Secondary indexes of a typed table, by name; each has a key, and may have local and include.
+          description: Secondary indexes of a typed table, by name; each has the field key, and optionally the fields local and include.
         item_ttl_ms:
           description: Lifetime of items that are written without a TTL (at most 3650d).
           minimum: 0
@@ -5719,11 +5719,11 @@ components:
           description: Attribute that holds the date when an item of a typed table expires, in seconds since 1970.
           type: string
         images:
-          description: Versions of an item in the events of a typed table, which has both unless this is set (both, new, old, keys).
+          description: 'What a typed table''s events contain: the item before and after the change (the default), one of the two, or only its keys (both, new, old, keys).'
           enum: [both, new, old, keys]
           type: string
         indexes:
-          description: Secondary indexes of a typed table, by name; each has a key, and may have local and include.
+          description: Secondary indexes of a typed table, by name; each has the field key, and optionally the fields local and include.
         item_ttl_ms:
           description: Lifetime of items that are written without a TTL (at most 3650d).
           minimum: 0
@@ -6205,31 +6205,34 @@ components:
           type: integer
         attributes: {description: '`pattern` that an event''s attributes must match, as in a filter policy of SNS.'}
         auth:
-          description: Whether requests need a token, nothing, a signature or the consent of a function (private, public, webhook, authorizer; default private).
+          description: 'How requests are authorized: private needs a token, public nothing, webhook a signature, and authorizer asks a function (private, public, webhook, authorizer; default private).'
           enum: [private, public, webhook, authorizer]
           type: string
         authorizer:
           description: '`function` that allows or denies each request, as NAME or NAME:ALIAS.'
           type: string
         authorizer_identity:
-          description: Credentials without which a request gets 401, each as header:NAME or query:NAME; a token is by default in header:Authorization.
+          description: Where a request must carry credentials, or else it gets 401; each is header:NAME or query:NAME, and the default for a token is header:Authorization.
           items: {type: string}
           type: array
         authorizer_payload:
-          description: Version of the request that the authorizer gets; by default that of payload (1.0, 2.0).
+          description: Version of the event format that the authorizer gets; by default the same as the payload setting (1.0, 2.0).
           enum: ["1.0", "2.0"]
           type: string
-        authorizer_scopes: {description: Scopes of which a JWT needs one., items: {type: string}, type: array}
+        authorizer_scopes:
+          description: Accepted scopes; a JWT must have at least one of them.
+          items: {type: string}
+          type: array
         authorizer_type:
-          description: Whether the authorizer gets the request, only a token, or a token whose claims it returns; by default the request (request, token, jwt).
+          description: 'What the authorizer gets: the whole request (the default), only a token, or a JWT whose claims it returns (request, token, jwt).'
           enum: [request, token, jwt]
           type: string
         batch:
           description: Maximum number of events per call (default 1; at most 10000).
           minimum: 0
           type: integer
-        bucket: {description: Name of the bucket that supplies the events., type: string}
-        bus: {description: Name of the bus that supplies the events., type: string}
+        bucket: {description: Name of the bucket source to take events from., type: string}
+        bus: {description: Name of the bus source to take events from., type: string}
         changes:
           description: Match only these types of change (created, removed).
           items: {type: string}
@@ -6266,12 +6269,12 @@ components:
           description: '`function` to call: NAME[:QUALIFIER]. Or connection/NAME, or a source as KIND/NAME.'
           type: string
         group:
-          description: Name of the consumer group or durable consumer, which Covey continues and never deletes (default a new one).
+          description: Consumer group or durable consumer to use; Covey resumes from its position and never deletes it (default a new one).
           type: string
         input: {description: JSON text to send instead of a description of the run., type: string}
-        jetstream: {description: '`stream` that supplies the events, as CONNECTION/STREAM.', type: string}
+        jetstream: {description: '`stream` to take events from, as CONNECTION/STREAM.', type: string}
         jitter_ms: {description: Maximum random delay added to each run (at most 24h)., minimum: 0, type: integer}
-        kafka: {description: '`topic` that supplies the events, as CONNECTION/TOPIC.', type: string}
+        kafka: {description: '`topic` to take events from, as CONNECTION/TOPIC.', type: string}
         last:
           description: '`last` is when a schedule last ran. Only lists have it, and only if the event store responds.'
           format: date-time
@@ -6282,7 +6285,7 @@ components:
           type: integer
         max_backoff_ms: {description: Maximum delay before a retry (default 2m; at most 24h)., minimum: 0, type: integer}
         max_concurrency:
-          description: Limit on work in progress (events across the cluster) (at most 1000000).
+          description: Concurrency limit (events being processed across the cluster) (at most 1000000).
           minimum: 0
           type: integer
         min_backoff_ms:
@@ -6309,9 +6312,9 @@ components:
           description: Version of the lambda format; handlers for API Gateway's REST APIs need 1.0 (default 2.0) (1.0, 2.0).
           enum: ["1.0", "2.0"]
           type: string
-        postgres: {description: Name of the postgres that supplies the events., type: string}
+        postgres: {description: Name of the postgres source to take events from., type: string}
         prefix: {description: Match only keys with this prefix., type: string}
-        queue: {description: Name of the queue that supplies the events., type: string}
+        queue: {description: Name of the queue source to take events from., type: string}
         response_body: {description: Body of the static response., type: string}
         response_headers:
           additionalProperties: {type: string}
@@ -6345,10 +6348,10 @@ components:
           description: How long clients may cache a file without revalidating it (at least 1s; at most 365d).
           minimum: 0
           type: integer
-        stream: {description: Name of the stream that supplies the events., type: string}
+        stream: {description: Name of the stream source to take events from., type: string}
         suffix: {description: Match only keys with this suffix., type: string}
-        table: {description: Name of the table that supplies the events., type: string}
-        topic: {description: Name of the topic that supplies the events., type: string}
+        table: {description: Name of the table source to take events from., type: string}
+        topic: {description: Name of the topic source to take events from., type: string}
         updated: {format: date-time, type: string}
         warnings:
           description: '`warnings` is set in the response to a create or update.'
@@ -6377,31 +6380,34 @@ components:
           type: integer
         attributes: {description: '`pattern` that an event''s attributes must match, as in a filter policy of SNS.'}
         auth:
-          description: Whether requests need a token, nothing, a signature or the consent of a function (private, public, webhook, authorizer; default private).
+          description: 'How requests are authorized: private needs a token, public nothing, webhook a signature, and authorizer asks a function (private, public, webhook, authorizer; default private).'
           enum: [private, public, webhook, authorizer]
           type: string
         authorizer:
           description: '`function` that allows or denies each request, as NAME or NAME:ALIAS.'
           type: string
         authorizer_identity:
-          description: Credentials without which a request gets 401, each as header:NAME or query:NAME; a token is by default in header:Authorization.
+          description: Where a request must carry credentials, or else it gets 401; each is header:NAME or query:NAME, and the default for a token is header:Authorization.
           items: {type: string}
           type: array
         authorizer_payload:
-          description: Version of the request that the authorizer gets; by default that of payload (1.0, 2.0).
+          description: Version of the event format that the authorizer gets; by default the same as the payload setting (1.0, 2.0).
           enum: ["1.0", "2.0"]
           type: string
-        authorizer_scopes: {description: Scopes of which a JWT needs one., items: {type: string}, type: array}
+        authorizer_scopes:
+          description: Accepted scopes; a JWT must have at least one of them.
+          items: {type: string}
+          type: array
         authorizer_type:
-          description: Whether the authorizer gets the request, only a token, or a token whose claims it returns; by default the request (request, token, jwt).
+          description: 'What the authorizer gets: the whole request (the default), only a token, or a JWT whose claims it returns (request, token, jwt).'
           enum: [request, token, jwt]
           type: string
         batch:
           description: Maximum number of events per call (default 1; at most 10000).
           minimum: 0
           type: integer
-        bucket: {description: Name of the bucket that supplies the events., type: string}
-        bus: {description: Name of the bus that supplies the events., type: string}
+        bucket: {description: Name of the bucket source to take events from., type: string}
+        bus: {description: Name of the bus source to take events from., type: string}
         changes:
           description: Match only these types of change (created, removed).
           items: {type: string}
@@ -6437,19 +6443,19 @@ components:
           description: '`function` to call: NAME[:QUALIFIER]. Or connection/NAME, or a source as KIND/NAME.'
           type: string
         group:
-          description: Name of the consumer group or durable consumer, which Covey continues and never deletes (default a new one).
+          description: Consumer group or durable consumer to use; Covey resumes from its position and never deletes it (default a new one).
           type: string
         input: {description: JSON text to send instead of a description of the run., type: string}
-        jetstream: {description: '`stream` that supplies the events, as CONNECTION/STREAM.', type: string}
+        jetstream: {description: '`stream` to take events from, as CONNECTION/STREAM.', type: string}
         jitter_ms: {description: Maximum random delay added to each run (at most 24h)., minimum: 0, type: integer}
-        kafka: {description: '`topic` that supplies the events, as CONNECTION/TOPIC.', type: string}
+        kafka: {description: '`topic` to take events from, as CONNECTION/TOPIC.', type: string}
         max_age_ms:
           description: How long an event is retried after its first attempt, or an asynchronous call after it was accepted (default 6h; at most 365d).
           minimum: 0
           type: integer
         max_backoff_ms: {description: Maximum delay before a retry (default 2m; at most 24h)., minimum: 0, type: integer}
         max_concurrency:
-          description: Limit on work in progress (events across the cluster) (at most 1000000).
+          description: Concurrency limit (events being processed across the cluster) (at most 1000000).
           minimum: 0
           type: integer
         min_backoff_ms:
@@ -6471,9 +6477,9 @@ components:
           description: Version of the lambda format; handlers for API Gateway's REST APIs need 1.0 (default 2.0) (1.0, 2.0).
           enum: ["1.0", "2.0"]
           type: string
-        postgres: {description: Name of the postgres that supplies the events., type: string}
+        postgres: {description: Name of the postgres source to take events from., type: string}
         prefix: {description: Match only keys with this prefix., type: string}
-        queue: {description: Name of the queue that supplies the events., type: string}
+        queue: {description: Name of the queue source to take events from., type: string}
         response_body: {description: Body of the static response., type: string}
         response_headers:
           additionalProperties: {type: string}
@@ -6503,10 +6509,10 @@ components:
           description: How long clients may cache a file without revalidating it (at least 1s; at most 365d).
           minimum: 0
           type: integer
-        stream: {description: Name of the stream that supplies the events., type: string}
+        stream: {description: Name of the stream source to take events from., type: string}
         suffix: {description: Match only keys with this suffix., type: string}
-        table: {description: Name of the table that supplies the events., type: string}
-        topic: {description: Name of the topic that supplies the events., type: string}
+        table: {description: Name of the table source to take events from., type: string}
+        topic: {description: Name of the topic source to take events from., type: string}
         webhook:
           description: Signature scheme of the webhook (github, stripe, slack, hmac).
           enum: [github, stripe, slack, hmac]

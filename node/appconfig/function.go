@@ -57,7 +57,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		{Name: "durable", Value: &c.Durable, NoFile: true, Help: "run every call as a durable execution, which can wait for days and survives the loss of its node"},
 		{Name: "durableTimeout", Value: (*setting.Millis)(&c.DurableTimeoutMs), Max: maxDurableTimeout, NoFile: true, Help: "maximum duration of a whole execution; by default 366d"},
 		{Name: "durableRetention", Value: (*setting.Millis)(&c.DurableRetentionMs), Max: maxDurableRetention, NoFile: true, Help: "how long an execution and its name are kept after its end; by default 14d"},
-		{Name: "startTimeout", Value: (*setting.Millis)(&c.StartTimeoutMs), Max: maxStart, Help: "time for an instance to start, and up to four times that while it is busy; by default 10s, or 30s for http and lambda"},
+		{Name: "startTimeout", Value: (*setting.Millis)(&c.StartTimeoutMs), Max: maxStart, Help: "time that an instance gets to start, extended up to four times as long while it is busy; by default 10s, or 30s for http and lambda"},
 		{Name: "stopTimeout", Value: (*setting.Millis)(&c.StopTimeoutMs), Max: maxStop, Help: "time that an instance gets to exit before it is killed; by default 10s"},
 		{
 			Name: "health", Value: &c.Health, Validate: matching(healthSyntax, "a path such as /up, or none"), Keywords: setting.Schema{"pattern": healthSyntax.String()},
@@ -77,7 +77,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		{Name: "minInstances", Value: &c.MinInstances, Max: maxInstances, Help: "number of instances to keep warm across the cluster"},
 		{Name: "maxInstances", Value: &c.MaxInstances, Max: maxInstances, Help: "maximum number of instances across the cluster; by default limited by memory"},
 		{Name: "maxQueued", Value: &c.MaxQueued, Max: maxQueue, Default: strconv.Itoa(state.DefaultQueue), Help: "maximum number of calls waiting for an instance; 0 disables waiting"},
-		{Name: "maxConcurrency", Value: &c.MaxConcurrency, Max: maxClusterCalls, Help: "limit on work in progress (concurrent calls across the cluster; default unlimited)"},
+		{Name: "maxConcurrency", Value: &c.MaxConcurrency, Max: maxClusterCalls, Help: "concurrency limit (calls running across the cluster; default unlimited)"},
 		{Name: "rate", Value: &rate.PerSecond, Min: 1, Max: maxRate, Help: "maximum calls per second that each node accepts"},
 		{Name: "burst", Value: &rate.Burst, Min: 1, Max: maxRate, Help: "number of calls that the rate limit admits at once"},
 
@@ -96,7 +96,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		{
 			Name: "affinity", Value: affinity(c), Validate: affinity(new(clusterpb.VersionConfig)).Set,
 			Keywords: setting.Schema{"type": []string{"string", "boolean"}, "pattern": affinitySyntax.String()},
-			Help:     "cookie or header:NAME keeps a web app's client on one instance; key sends calls with the same key to the same node",
+			Help:     "sticky routing: with cookie or header:NAME, a web app's client stays on one instance; with key, calls with the same key go to the same node",
 		},
 	}
 }

@@ -29,15 +29,15 @@ func PlanRollback(s Situation, in wire.AppRollback) (*Plan, error) {
 	case only != "" && p.live(only) == nil:
 		return nil, errdefs.New(errdefs.ErrNotFound, fmt.Sprintf("app %s has no function %s; name the function to roll back", p.app, only))
 	case only != "" && state.LiveIn(to, only) == nil:
-		return nil, errdefs.New(errdefs.ErrConflict, fmt.Sprintf("function %s has no such earlier release among the last %d of its app; "+
-			"see `covey release list`, or return only to an older version with `covey rollback %s/%[1]s`", only, state.KeepReleases, p.app))
+		return nil, errdefs.New(errdefs.ErrConflict, fmt.Sprintf("function %s has no matching earlier release among its app's last %d releases; "+
+			"see `covey release list`, or roll back only its version with `covey rollback %s/%[1]s`", only, state.KeepReleases, p.app))
 	case to == nil && number == 0:
 		return nil, errdefs.New(errdefs.ErrConflict,
 			fmt.Sprintf("app %s has no earlier release that has not been rolled back; see `covey release list`, and choose one with --to", p.app))
 	case to == nil:
 		return nil, errdefs.New(errdefs.ErrNotFound, fmt.Sprintf("app %s has no release %d; it keeps the last %d, which `covey release list` shows", p.app, number, state.KeepReleases))
 	case to.GetIncomplete():
-		return nil, errdefs.New(errdefs.ErrConflict, "the triggers of release "+to.GetName()+" were too large to keep; deploy its files again")
+		return nil, errdefs.New(errdefs.ErrConflict, "the triggers of release "+to.GetName()+" were too large to store, so you cannot roll back to it; deploy its files again")
 	}
 	p.Restores = state.ReleaseNumber(to)
 	p.Required = to != p.last && p.last.GetRestores() != p.Restores // or the next rollback would come here again

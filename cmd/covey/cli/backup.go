@@ -65,7 +65,7 @@ the backup then carries the sealing key, encrypted to it. The rest is not encryp
 			saved.Started = summary.Started
 			if summary.Skipped > 0 {
 				listSkipped(sess, summary)
-				return errors.New("the backup has everything else and can be restored; if nodes are down, start them and back up again")
+				return errors.New("the backup skipped the data listed above, but the rest can be restored; if nodes are down, start them and back up again")
 			} else if !saved.Started.IsZero() {
 				if err := c.RecordBackup(cmd.Context(), saved); err != nil {
 					fmt.Fprintf(sess.env.Stderr, "warning: the backup is good, but `covey status` will not show it: %v\n", err)
@@ -333,7 +333,7 @@ and reports which log entries are lost.`,
 	return cmd
 }
 
-const withoutKeyHelp = "go on without the sealing key, and lose secrets, variables and access keys"
+const withoutKeyHelp = "continue without the sealing key, and lose secrets, variables and access keys"
 
 func describeSalvage(s *raftlog.Salvaged) string {
 	switch {

@@ -48,7 +48,7 @@ Both CAs work until you repeat the command with --finish, which needs every node
 
 In between, update the clients. A token names the CA that its holder trusts, so the command
 lists the tokens to replace. A stored context needs "covey cluster ca trust", and other programs
-the output of "covey cluster ca". Both steps can be repeated, which lists the tokens again.`,
+need the output of "covey cluster ca". You can repeat either step to list the tokens again.`,
 		Example: "  covey cluster ca rotate\n  covey cluster ca rotate --finish",
 		Args:    none,
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
@@ -59,7 +59,7 @@ the output of "covey cluster ca". Both steps can be repeated, which lists the to
 			return sess.showRotation(r)
 		}),
 	}
-	cmd.Flags().BoolVar(&in.Finish, "finish", false, "end the trust in the old CA; clients that were not updated can no longer connect")
+	cmd.Flags().BoolVar(&in.Finish, "finish", false, "stop trusting the old CA; clients that were not updated can no longer connect")
 	return cmd
 }
 
@@ -116,7 +116,7 @@ in place of the old one. The context keeps its token. This also works after the 
 			}
 			block, _ := pem.Decode(ca) // the client has checked it
 			if fmt.Sprintf("%x", sha256.Sum256(block.Bytes)) != args[0] {
-				return usagef("the cluster's CA has another hash; copy the one that covey cluster ca rotate prints")
+				return usagef("the hash does not match the cluster's CA; copy the one that `covey cluster ca rotate` prints")
 			} else if !inUse {
 				sess.say("context %s does not depend on the cluster's CA", name)
 				return nil

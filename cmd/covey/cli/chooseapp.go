@@ -158,7 +158,7 @@ func (s *session) chooseApp(cmd *cobra.Command, file *manifest.App) error {
 	}
 	// The environment and the config file do not count, because they apply to every project.
 	if file.Whole && file.Name == "" && !cmd.Flags().Changed("app") {
-		return usagef("%s describes a whole app, but names none; add a line such as `app: shop`, or pass --app", manifest.FileName)
+		return usagef("%s describes a whole app, but does not name it; add a line such as `app: shop`, or pass --app", manifest.FileName)
 	}
 	s.appName = cmp.Or(file.Name, s.appName)
 	s.appInFile = file.Name != ""

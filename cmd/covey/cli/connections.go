@@ -26,7 +26,7 @@ func connectionCommand(sess *session) *cobra.Command {
 	cmd := group("connection", "Manage connections to Kafka, NATS, PostgreSQL, HTTP and SMTP",
 		createConnectionCommand(sess), testConnectionCommand(g), clearConnectionCommand(g),
 		pauseConnectionCommand(g, true), pauseConnectionCommand(g, false),
-		g.listCommand("List connections, with the lag and errors of what uses them", []string{"CONNECTION", "URL", "USED BY", "LAG", "STATE"}, connectionRows),
+		g.listCommand("List connections, with the lag and errors of their triggers and sources", []string{"CONNECTION", "URL", "USED BY", "LAG", "STATE"}, connectionRows),
 		g.showCommand("Show a connection's settings, without its credentials", (*client.Client).Connection),
 		g.deleteCommand("Delete a connection that nothing uses", "", (*client.Client).DeleteConnection))
 	cmd.Long = `A connection says how to reach a server outside the cluster. Kafka, NATS and PostgreSQL hold
@@ -170,7 +170,7 @@ func pauseConnectionCommand(g resourceCommands[wire.Connection], pause bool) *co
 leaves its position on the server. A PostgreSQL server keeps its log meanwhile, so watch its disk.
 
 A restored cluster starts with all connections paused. Resume them only once the original cluster has
-stopped for good: otherwise the two take events from each other.`,
+stopped permanently: otherwise the two take events from each other.`,
 		Example: "  covey connection " + verb + " shop/db\n  covey connection " + verb + " --all",
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "include all apps")
@@ -234,7 +234,7 @@ func clearConnectionCommand(g resourceCommands[wire.Connection]) *cobra.Command 
 	})
 	cmd.Long = `An incident is something that has happened to a trigger or a source, such as records that the server
 deleted before Covey had read them. "covey status" and "covey connection list" show it until you clear
-it, although events flow again. Current problems need no clearing: they end with their cause.`
+it, even if events are flowing again. An ongoing problem needs no clearing: it disappears once its cause is fixed.`
 	return cmd
 }
 

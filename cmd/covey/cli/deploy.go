@@ -54,7 +54,7 @@ A covey.yaml with the key "functions" describes a whole app. Its deploy removes 
 and triggers that the file lacks, but never a queue, a table or another source.
 
 Flags override the covey.yaml of one function. A setting that you leave out gets its default.
-To change only some, use covey function update.`,
+To change some settings and keep the others, use covey function update.`,
 		Example: `  covey deploy                                # the app in ./covey.yaml
   covey deploy --profile staging --dry-run
   covey deploy ./resize                       # settings come from ./resize/covey.yaml

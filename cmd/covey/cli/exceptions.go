@@ -56,7 +56,7 @@ func (g advisoryCommands) createExceptionCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create ID", Short: "Accept a vulnerability in an app for a limited time",
 		Long: `Add or replace an exception. Until it expires, the advisory causes no warning, refusal or
-event in the app. ID is any of its names. The token needs the admin scope.`,
+event in the app. ID is the advisory's ID or any of its aliases. The token needs the admin scope.`,
 		Example: "  covey advisories exception create CVE-2021-23337 --app shop --expires 30d --reason unreachable",
 		Args:    exactly(1, "ID"),
 	}

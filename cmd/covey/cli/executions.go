@@ -22,17 +22,17 @@ type executionCommands struct{ *session }
 
 const resumeHelp = `Finished steps do not run again.
 
-A failed execution repeats the steps that made it fail, on the version that its call would get now.
-An open one keeps its version unless you give --version. If that version's code does not fit the
+A failed execution repeats the steps that made it fail, on the version that a new call would get.
+An open execution keeps its version unless you give --version. If that version's code does not fit the
 steps so far, the command fails, and the execution keeps its version and status.
 
-Add new steps only after those that have run.`
+When you change the code, add new steps only after those that have already run.`
 
 // command is `covey execution`.
 func (g executionCommands) command() *cobra.Command {
 	cmd := group("execution", "Inspect and control the executions of durable functions", g.listCommand(), g.showCommand(), g.callbackCommand(), g.deleteCommand(),
-		g.changeCommand("stop", "End an execution for good", "A running step is not interrupted, and finished steps are not undone.", (*client.Client).StopExecution),
-		g.changeCommand("pause", "Pause an execution", "A running invocation ends once none of its steps is running. Timers and callbacks go on.", (*client.Client).PauseExecution),
+		g.changeCommand("stop", "End an execution permanently", "A running step is not interrupted, and finished steps are not undone.", (*client.Client).StopExecution),
+		g.changeCommand("pause", "Pause an execution", "A running invocation ends once none of its steps is running. Timers and callbacks stay active.", (*client.Client).PauseExecution),
 		g.changeCommand("resume", "Resume a paused or failed execution, or move one to another version", resumeHelp, (*client.Client).ResumeExecution))
 	for _, sub := range cmd.Commands() {
 		sub.ValidArgsFunction = g.complete
@@ -212,7 +212,7 @@ func (g executionCommands) changeCommand(verb, short, more string, change execut
 	case "pause":
 		cmd.Flags().BoolVar(&in.PauseTimeout, "pause-timeout", false, "postpone the execution's timeout by the length of the pause")
 	case "resume":
-		cmd.Flags().StringVar(&in.Version, "version", "", "the version or alias to go on with")
+		cmd.Flags().StringVar(&in.Version, "version", "", "version or alias to resume on")
 		cmd.Example += " --version live\n  covey execution resume order --status failed"
 	}
 	cmd.RunE = g.withName(func(cmd *cobra.Command, c *client.Client, app, function string, args []string) error {
@@ -227,7 +227,7 @@ func (g executionCommands) changeCommand(verb, short, more string, change execut
 		if len(args) == 2 || q.Status == "" && !q.Open {
 			return usagef("give either a NAME, or select executions with --status or --open")
 		}
-		if err := confirm("%s all the selected executions of %s/%s for good", verb, app, function); err != nil {
+		if err := confirm("%s all the selected executions of %s/%s permanently", verb, app, function); err != nil {
 			return err
 		}
 		q.Function = function
@@ -316,7 +316,7 @@ Give the callback's ID, or an execution that waits for exactly one callback.`,
 	}
 	payload.registerBody(cmd)
 	cmd.Flags().StringVar(&in.Error, "error", "", "make the callback fail with this message")
-	cmd.Flags().BoolVar(&in.Heartbeat, "heartbeat", false, "only report that the work goes on")
+	cmd.Flags().BoolVar(&in.Heartbeat, "heartbeat", false, "send only a heartbeat, to report that the work is still running")
 	cmd.MarkFlagsMutuallyExclusive("data", "file", "error", "heartbeat")
 	return cmd
 }

@@ -59,9 +59,9 @@ func (g functionCommands) listCommand() *cobra.Command {
 func (g functionCommands) showCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "show [APP/]NAME", Short: "Show a function's settings, instances and problems",
-		Long: `Show a function's settings, and its instances on each node. CPU is how many CPUs they have used in the
-last few seconds, and CPU WAIT how many of their threads have waited for one. SCALING says why
-instances are starting, or what holds the next one back.`,
+		Long: `Show a function's settings, and its instances on each node. CPU is the number of CPUs that the
+instances used in the last few seconds. CPU WAIT is the number of their threads that waited for a CPU.
+SCALING says why instances are starting, or what prevents another from starting.`,
 		Example: "  covey function show hello",
 		Args:    exactly(1, "NAME"),
 		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {

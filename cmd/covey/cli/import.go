@@ -83,7 +83,7 @@ func (im *importer) run(cmd *cobra.Command, args []string) error {
 	}
 	switch {
 	case result.File == "":
-		return usagef("the import is refused, and has changed nothing")
+		return usagef("the import is refused because of the problems reported above; nothing was changed")
 	case im.dryRun && im.json():
 		return nil
 	case im.dryRun:

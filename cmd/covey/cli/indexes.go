@@ -188,7 +188,7 @@ func editIndexes(ctx context.Context, c *client.Client, o origin, edit func(*typ
 		return nil, err
 	}
 	if len(source.Key) == 0 {
-		return nil, errors.New("the table holds plain values, and only one that was created with --key has indexes")
+		return nil, errors.New("the table holds plain values; only a table that was created with --key can have indexes")
 	}
 	settings := &clusterpb.Source{Key: source.Key, Indexes: string(source.Indexes)}
 	definition, err := typed.DefinitionOf(settings)

@@ -38,7 +38,7 @@ keep anything, such as a version with an alias, it says what to do and the exit 
 		}
 		return discardLost(sess, cmd, c)
 	})
-	return group("lost", "Find the data that no reachable node has, and give it up", list, remove)
+	return group("lost", "List and delete data that no reachable node has", list, remove)
 }
 
 func listLost(sess *session, cmd *cobra.Command, c *client.Client) error {

@@ -281,8 +281,8 @@ func (g nodeCommands) drainCommand(drain bool) *cobra.Command {
 	if drain {
 		cmd.Long = `Move work off a node. Its running calls finish, and it gets no new ones.
 
-The command waits for those calls, and lists any jobs among them. If any outlast --deadline, the
-exit code is 1, and they keep running.`
+The command waits for those calls, and lists any jobs among them. If any are still running at
+--deadline, the exit code is 1, and they keep running.`
 		cmd.Example += "\n  covey node drain rack-2 --deadline 6h"
 		cmd.Flags().DurationVar(&deadline, "deadline", 15*time.Minute, "how long to wait for the node's calls and jobs; 0 does not wait")
 	}
@@ -439,7 +439,7 @@ then fail, and the other nodes replace its blobs from their own copies.`,
 		}),
 	}, "delete node %s, whose ID can never rejoin")
 	cmd.Flags().BoolVar(&force, "force", false, "delete an unreachable node even if it may hold the only copy of some data")
-	cmd.Flags().BoolVar(&now, "now", false, "ask nothing of the node, and wait for neither its calls nor its data")
+	cmd.Flags().BoolVar(&now, "now", false, "delete the node without its cooperation, and do not wait for its calls or its data")
 	return cmd
 }
 

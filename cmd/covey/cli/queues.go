@@ -22,7 +22,7 @@ type queueCommands struct{ *session }
 func queueKinds() []string { return []string{"queue", "trigger", "async", "send", "run"} }
 
 // queueHelp documents the QUEUE argument.
-const queueHelp = `QUEUE is queue/NAME, or one that Covey keeps by itself: trigger/NAME, async/FUNCTION (asynchronous
+const queueHelp = `QUEUE is queue/NAME, or a queue that Covey manages: trigger/NAME, async/FUNCTION (asynchronous
 calls), send/FUNCTION (requests to URLs) or run/FUNCTION (failed durable executions, which a redrive
 resumes). You can leave out the kind if the name is unique.`
 
@@ -117,7 +117,7 @@ func (g queueCommands) peekCommand() *cobra.Command {
 }
 
 func (g queueCommands) listDeadCommand() *cobra.Command {
-	cmd := g.browseCommand("list", "List the queues with dead letters, or those of one and why they failed", true)
+	cmd := g.browseCommand("list", "List the queues with dead letters, or one queue's dead letters", true)
 	cmd.Use = "list [[APP/]QUEUE]"
 	cmd.Example = "  covey dlq list\n  covey dlq list trigger/pack"
 	cmd.Args = between(0, 1, "at most a QUEUE")
@@ -190,7 +190,7 @@ func (g queueCommands) purgeCommandFor(what string, dead bool) *cobra.Command {
 	var confirm release.Confirm
 	cmd := g.anyQueueCommand("purge", "Delete the "+what+" of a queue", func(ctx context.Context, c *client.Client, q origin) error {
 		if !dead && q.kind != "queue" {
-			return usagef("Covey keeps this queue by itself, so you can purge only its dead letters, with `covey dlq purge`")
+			return usagef("Covey manages this queue, so you can purge only its dead letters, with `covey dlq purge`")
 		}
 		if len(seqs) > 0 {
 			what += " " + fmt.Sprint(seqs)

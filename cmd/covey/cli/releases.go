@@ -103,16 +103,16 @@ func rollbackCommand(sess *session) *cobra.Command {
 	var in wire.AppRollback
 	cmd := &cobra.Command{
 		Use: "rollback [[APP/]FUNCTION]", Short: "Undo the last deploy of an app or a function",
-		Long: `Without a function, undo what covey deploy does in this folder. If its covey.yaml describes one
+		Long: `Without a FUNCTION, undo the last deploy of this folder. If the folder's covey.yaml describes one
 function, return that function and its triggers to their previous release. Otherwise return the whole
 app, and ask before changing a function that was deployed on its own.
 
 Covey first checks that their secrets and sources exist and that the versions start, and then changes
 all at once. It deletes no data: sources keep their settings, and newer triggers are paused.
 
-With a function, move only its alias. Its triggers stay as they are.
+With a FUNCTION, move only that function's alias. Its triggers stay as they are.
 
-Another rollback goes further back. Without --to, none returns to what was rolled back before.`,
+Each further rollback goes further back. Without --to, it skips anything that was rolled back before.`,
 		Example: `  covey rollback hello
   covey rollback --app shop
   covey rollback --profile staging --to 12 --dry-run

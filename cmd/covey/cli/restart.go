@@ -13,9 +13,10 @@ import (
 func restartCommand(sess *session) *cobra.Command {
 	return &cobra.Command{
 		Use: "restart [APP/]NAME", Short: "Replace a function's instances",
-		Long: `Replace the instances of all versions of a function, without failing a call. Each node starts up to
-a quarter more, even beyond --max-instances. An old instance serves until its successor is ready, and
-then finishes its calls. If a new one fails to start, the old ones stay, and the exit code is 1.`,
+		Long: `Replace the instances of all versions of a function, without failing a call. Meanwhile, each node
+runs up to 25% more instances, even beyond --max-instances. An old instance serves until its
+replacement is ready, and then finishes its calls. If a new one fails to start, the old ones stay,
+and the exit code is 1.`,
 		Example: "  covey restart hello\n  covey restart shop/web -o json",
 		Args:    exactly(1, "a function's NAME"), ValidArgsFunction: sess.functionNames(),
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {

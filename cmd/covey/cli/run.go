@@ -163,7 +163,7 @@ func (l *runFlags) functions(sess *session, cmd *cobra.Command, paths []string) 
 			Show: runPrinter{&sess.printer}.localLog(),
 		}
 		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-			return nil, usagef("%s does not exist; covey run takes a project's folder or file, and `covey deploy --job` with `covey invoke` runs a command in the cluster", path)
+			return nil, usagef("%s does not exist; covey run takes a project's folder or file. To run a command in the cluster, use `covey deploy --job` and then `covey invoke`", path)
 		}
 		file, _, err := w.Load()
 		if err != nil {
@@ -178,7 +178,7 @@ func (l *runFlags) functions(sess *session, cmd *cobra.Command, paths []string) 
 		if !file.Whole {
 			w.Name = cmp.Or(file.Functions[0].Name, nameOfPath(path), "function")
 		} else if l.once || len(paths) > 1 {
-			return nil, usagef("%s describes a whole app, which runs alone and without --once", filepath.Join(path, manifest.FileName))
+			return nil, usagef("%s describes a whole app, so you cannot pass --once or other paths with it", filepath.Join(path, manifest.FileName))
 		}
 		if slices.ContainsFunc(all, func(other *localrun.Project) bool { return other.App == w.App && other.Name == w.Name }) {
 			return nil, usagef("two functions are named %s/%s; set name in %s", w.App, w.Name, manifest.FileName)

@@ -35,7 +35,7 @@ func (g secretCommands) withSecret(work func(ctx context.Context, c *client.Clie
 			name = args[0]
 		}
 		if strings.Contains(args[0], "=") {
-			return usagef("other users can read a command line; run `covey secret set NAME`, which reads the value from standard input")
+			return usagef("do not pass the value as an argument, because other users can see command lines; run `covey secret set NAME`, which reads the value from standard input")
 		} else if err := state.CheckSecretName(name); err != nil {
 			return &usageError{err}
 		}

@@ -28,7 +28,7 @@ func (s *session) parseOrigin(arg string, kinds []string) (o origin, err error) 
 		o.kind = parts[0]
 		parts = parts[1:]
 	} else if len(parts) == 2 && isKind(parts[0]) {
-		return o, usagef("%s: this command takes only %s/NAME; `covey --help` lists those for other kinds, and --app names an app", arg, strings.Join(kinds, "/NAME, "))
+		return o, usagef("%s: this command takes only %s/NAME; see `covey --help` for the commands of other kinds, or use --app to name an app", arg, strings.Join(kinds, "/NAME, "))
 	}
 	o.app, o.name, err = s.parseName(strings.Join(parts, "/"))
 	return o, err
@@ -122,7 +122,7 @@ func (g sourceCommands) createCommandWith(store storeFunc) *cobra.Command {
 	var replace bool
 	cmd := g.command("create", "Create a "+g.kinds[0], func(cmd *cobra.Command, c *client.Client, o origin) error {
 		if o.kind != g.kinds[0] && !strings.HasSuffix(cmd.Flags().Arg(0), o.kind+"/"+o.name) {
-			return usagef("a %s has this name; write %[1]s/%[2]s --replace to replace its settings, or %s/%[2]s", o.kind, o.name, g.kinds[0])
+			return usagef("a %s already has this name; write %[1]s/%[2]s --replace to replace its settings, or write %s/%[2]s to create a separate one", o.kind, o.name, g.kinds[0])
 		}
 		settings := trigger.Lookup(o.kind).SourceSettings()
 		for _, s := range all {

@@ -56,7 +56,7 @@ func (d *daemon) identityFlags(f *pflag.FlagSet) {
 	f.StringVar(&d.cfg.Name, "name", d.cfg.Name, "name of the node")
 	f.StringVar(&d.cfg.Peer, "peer", d.cfg.Peer, "HOST:PORT to listen on for other nodes")
 	f.StringVar(&d.cfg.Gossip, "gossip", d.cfg.Gossip, "HOST:PORT to listen on for gossip, over TCP and UDP")
-	f.StringVar(&d.cfg.Advertise, "advertise", d.cfg.Advertise, "host name or IP address at which other nodes reach this one (default the last one, or that of the route to them)")
+	f.StringVar(&d.cfg.Advertise, "advertise", d.cfg.Advertise, "host name or IP address at which other nodes reach this one (default the address used last, or else this machine's address on the route to them)")
 	for _, name := range []string{"name", "peer", "gossip", "advertise"} {
 		configurable(f, name)
 	}
@@ -85,7 +85,7 @@ func (d *daemon) domainFlags(f *pflag.FlagSet) {
 
 // blobFlags registers the flags for keeping blobs in S3.
 func (d *daemon) blobFlags(f *pflag.FlagSet) {
-	f.StringVar(&d.cfg.BlobStore, "blob-store", "", "keep the whole cluster's code and objects in an S3 store, for good: s3://BUCKET/PREFIX?endpoint=URL&region=NAME")
+	f.StringVar(&d.cfg.BlobStore, "blob-store", "", "keep the whole cluster's code and objects in an S3 store (cannot be undone): s3://BUCKET/PREFIX?endpoint=URL&region=NAME")
 	f.Var(&d.blobCache, "blob-cache", "disk space for this node's cache of the S3 store")
 	configurable(f, "blob-store")
 	configurable(f, "blob-cache")
@@ -132,7 +132,7 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	configurable(f, "function-logs")
 	f.Var(&d.inflight, "inflight-memory", "memory for requests, responses and host calls in flight (default 25% of the machine's or the cgroup's)")
 	f.IntVar(&d.cfg.MaxConnections, "max-connections", 0, "maximum number of client connections (default one per 32KiB of --inflight-memory)")
-	f.StringSliceVar(&d.cfg.AllowOutbound, "allow-outbound", nil, "private networks, such as 10.0.0.0/8, that destinations may reach")
+	f.StringSliceVar(&d.cfg.AllowOutbound, "allow-outbound", nil, "private networks, such as 10.0.0.0/8, that connections and the URL destinations of triggers may reach")
 	nodeFlags(f, &d.labels, &d.cfg.NeverVote)
 	for _, name := range []string{"api", "tls-cert", "tls-key", "drain-timeout", "node-memory", "runtimes", "max-body", "max-code", "inflight-memory", "max-connections", "allow-outbound", "node-label", "never-vote"} {
 		configurable(f, name)
@@ -198,16 +198,16 @@ func startCommand(sess *session) *cobra.Command {
 		Long: `Run a node. On SIGINT or SIGTERM it drains and stops; a second signal stops it at once.
 
 With --init, it creates a cluster, writes admin.token to the data directory and prints
-the command for other machines to join. With --join, it joins a cluster. Both count only
-while the data directory is empty. After that the node resumes from it, so the same settings
-work at every boot.
+the command for other machines to join. With --join, it joins a cluster. Both flags apply
+only if the data directory is empty. Otherwise the node resumes from that directory, so the same
+settings work at every boot.
 
 The API port serves TLS, with a certificate from the cluster's CA unless you pass --tls-cert.
 It serves plain HTTP too, but accepts credentials that way only from this machine.
 
 A function with a nodeSelector runs only on nodes with matching labels. Voters hold
-the cluster's keys; --never-vote keeps them off a machine that you trust less. Both flags count
-when the node joins. Later, use "covey node update".`,
+the cluster's keys; --never-vote keeps them off a machine that you trust less. --node-label and
+--never-vote apply only when the node joins. To change them later, use "covey node update".`,
 		Example: `  covey start --init
   covey start --join @join.token
   covey start --data-dir /srv/covey --api :8080 --advertise 10.0.0.7

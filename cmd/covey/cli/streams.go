@@ -146,7 +146,7 @@ func (g sourceCommands) readCommand() *cobra.Command {
 	if len(g.kinds) > 1 {
 		cmd.Use = "read [[APP/][KIND/]NAME...]"
 		cmd.Long = `Read the events of streams, topics or buses, or the changes to table/NAME and bucket/NAME.
-Without a name, read all that the app has now.`
+Without a name, read from all such sources that the app currently has.`
 		cmd.Example += "\n  covey stream read table/users --since 1h -o json"
 	}
 	cmd.Flags().Uint64Var(&query.From, "position", 0, "position to start reading at (default the oldest)")

@@ -49,7 +49,7 @@ says where its log begins. With -o json, each line is a JSON object.`,
 	f := cmd.Flags()
 	followFlag(cmd, &query.Follow)
 	f.StringVar(&query.RequestID, "request-id", "", "show only the lines of this call")
-	f.StringVar(&query.Level, "level", "", "lowest level to show: debug, info, warn or error; a line that states none counts as info")
+	f.StringVar(&query.Level, "level", "", "lowest level to show: debug, info, warn or error; a line without a level counts as info")
 	f.StringVar(&query.Text, "contains", "", "text that a line must contain, in any case")
 	f.IntVarP(&query.Tail, "tail", "n", 0, "show only this many of the latest lines (default all)")
 	sinceFlag(cmd, &query.Since)

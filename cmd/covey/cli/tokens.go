@@ -74,7 +74,7 @@ An API token (--kind api) grants access to the HTTP API within its scopes:
     admin   do anything
 
 It includes the hash of the cluster's CA, so covey login needs only the token and an address.
-With --only-app 'PREFIX*', a deploy token can create and delete the apps whose names start so.
+With --only-app 'PREFIX*', a deploy token can create and delete the apps whose names start with PREFIX.
 
 A join token (--kind join) lets machines join the cluster. An access key (--kind aws-key)
 signs requests from AWS clients. It is printed as shell exports, and its default scope

@@ -26,8 +26,8 @@ func (g nodeCommands) updateCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "update NODE", Short: "Change a node's labels, or bar it from voting",
-		Long: `Change a node's labels, or bar it from voting. A node cannot do either by itself after it has
-joined: its labels decide whose secrets it gets, and its vote whether it gets the cluster's keys.
+		Long: `Change a node's labels, or bar it from voting. A node cannot change either by itself after it has
+joined, because its labels decide which functions' secrets it gets, and voters get the cluster's keys.
 
 Functions whose node selectors no longer match leave the node. A barred voter hands over its votes
 and deletes the keys. The command refuses if the other voters would have no quorum.`,
@@ -52,7 +52,7 @@ and deletes the keys. The command refuses if the other voters would have no quor
 				g.say("if it has ever voted, it knew the cluster's keys; to replace them, run `covey cluster ca rotate` and `covey secret rotate-key`")
 			}
 			if nodes, err := c.Nodes(cmd.Context()); neverVote && err == nil && len(slices.DeleteFunc(nodes, func(n wire.NodeStatus) bool { return n.NeverVote })) < 3 {
-				g.say("warning: fewer than three nodes may vote, so only one will, and the cluster cannot outlast its failure")
+				g.say("warning: fewer than three nodes may vote, so only one will, and the cluster cannot survive its failure")
 			}
 			return g.printNodes(cmd, c, args[0])
 		}),
@@ -78,9 +78,9 @@ func (g nodeCommands) printNodes(cmd *cobra.Command, c *client.Client, node stri
 func (g nodeCommands) votersCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "voters 3|5|auto", Short: "Choose the number of voters",
-		Long: `Choose how many nodes vote in each Raft group. Three voters outlast one failure. Five outlast
-two at once, and every write then waits for three disks. The default, auto, means three voters
-below seven nodes, and then five.
+		Long: `Choose how many nodes vote in each Raft group. Three voters tolerate one failure. Five tolerate
+two at once, but every write then waits for three disks. The default, auto, means three voters
+in a cluster of up to six nodes, and five in a larger one.
 
 Covey picks the nodes, and spreads them over the values of the node label "zone". The votes
 move within seconds; covey status shows the result.`,

@@ -183,7 +183,7 @@ func (s *Domains) check(c *rest.Request, name, app string) error {
 		return rest.BadRequest(err.Error())
 	}
 	if owner, below := strings.CutSuffix(name, "."+s.AppsDomain); below && owner != app && !strings.HasSuffix(owner, "."+app) {
-		return rest.Error(http.StatusConflict, wire.CodeConflict, fmt.Sprintf("%s is below --apps-domain, where app %s has only %[2]s.%s", name, app, s.AppsDomain))
+		return rest.Error(http.StatusConflict, wire.CodeConflict, fmt.Sprintf("%s is below --apps-domain, where app %s may use only %[2]s.%s and its subdomains", name, app, s.AppsDomain))
 	}
 	if name == state.HostName(c.R.Host) {
 		return rest.Error(http.StatusConflict, wire.CodeConflict,

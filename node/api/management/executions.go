@@ -158,7 +158,7 @@ func (s Executions) answer(c *rest.Request) error {
 	case ref.App != string(rest.AppOf(c.R)): // the router has only authorized the path
 		return rest.NotFound("the callback belongs to app " + ref.App)
 	case in.Result != "" && in.Error != "", in.Heartbeat && (in.Result != "" || in.Error != ""):
-		return rest.BadRequest("an answer has only one of a result, an error and a heartbeat")
+		return rest.BadRequest("answer a callback with only one of result, error and heartbeat")
 	case in.Error != "":
 		answer.Failure = &durable.Failure{Message: in.Error}
 	}
@@ -231,7 +231,7 @@ func (s Executions) checkDeletion(c *rest.Request, view *state.View, function st
 		effect = "the open executions of " + names + " may call it"
 	}
 	if names != "" {
-		return rest.Error(http.StatusConflict, wire.CodeConflict, "nothing was deleted, because "+effect+"; delete again, and confirm it (in the API, with executions=true)")
+		return rest.Error(http.StatusConflict, wire.CodeConflict, "nothing was deleted, because "+effect+"; to delete anyway, repeat the command and confirm (in the API, pass executions=true)")
 	}
 	return err
 }

@@ -20,9 +20,9 @@ const (
 	provisionedHelp = "Instances to keep warm: a number, or a list of windows for certain times of the week."
 	durableHelp     = "Runs every call as a durable execution, which can wait for days: true, or a mapping of settings."
 	triggersHelp    = "The function's triggers, by name. `covey deploy` creates them and any missing sources that they refer to."
-	permissionsHelp = "What the function may do, as lines of KIND/NAME: ACTIONS. Without the list, it may use all of its app."
-	sourcesHelp     = "Settings of event sources, keyed by KIND/NAME. The file of one function changes only the settings that it gives. In an app's file, the others get their defaults."
-	functionsHelp   = "The app's functions, by name. Each has the keys of a function, or is only the path of its folder."
+	permissionsHelp = "What the function may do, as lines of KIND/NAME: ACTIONS. Without the list, it may use all of its app's resources."
+	sourcesHelp     = "Settings of event sources, keyed by KIND/NAME. In a function's file, settings that you leave out stay unchanged. In an app's file, they are reset to their defaults."
+	functionsHelp   = "The app's functions, by name. Each is either a mapping with the keys of a function, or just the path of the function's folder."
 	appTriggersHelp = "Triggers that name their recipient with `to`. They have the same keys as a function's."
 	connectionsHelp = "Connections to Kafka, NATS and PostgreSQL, by name. One without a URL, written {}, must already exist."
 	profilesHelp    = "Overrides that --profile NAME selects. Mappings are merged by key, null removes a key, and all else is replaced."
@@ -32,7 +32,7 @@ const (
 type schema = setting.Schema
 
 func folderSetting() setting.Setting {
-	return setting.Setting{Name: "folder", Value: new(string), Help: "directory in which its paths start; a covey.yaml there is read too, and functions can share it"}
+	return setting.Setting{Name: "folder", Value: new(string), Help: "directory that the function's paths are relative to; a covey.yaml there is read too, and several functions can share one directory"}
 }
 
 func fileKeys(settings setting.List) setting.List {

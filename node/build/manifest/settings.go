@@ -74,7 +74,7 @@ func (a *App) settings() setting.List {
 	name.Value = &a.Name
 	name.Help = "name of the app"
 	domains.Value = &a.domains
-	domains.Help = "host names for the routes that have none, of their own or from their function"
+	domains.Help = "default host names for routes, used if neither the route nor its function sets domains"
 	return setting.List{name, domains, {
 		Name: "secrets", Value: &a.Secrets, Validate: state.CheckSecretName, Help: "secrets that must exist, besides those that functions and connections name",
 	}, {

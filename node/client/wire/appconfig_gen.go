@@ -43,7 +43,7 @@ type FunctionSpec struct {
 	DurableTimeoutMS uint64 `json:"durable_timeout_ms,omitempty"`
 	// How long an execution and its name are kept after its end; by default 14d (at most 90d).
 	DurableRetentionMS uint64 `json:"durable_retention_ms,omitempty"`
-	// Time for an instance to start, and up to four times that while it is busy; by default 10s, or 30s for http and lambda (at most 5m).
+	// Time that an instance gets to start, extended up to four times as long while it is busy; by default 10s, or 30s for http and lambda (at most 5m).
 	StartTimeoutMS uint64 `json:"start_timeout_ms,omitempty"`
 	// Time that an instance gets to exit before it is killed; by default 10s (at most 5m).
 	StopTimeoutMS uint64 `json:"stop_timeout_ms,omitempty"`
@@ -69,7 +69,7 @@ type FunctionSpec struct {
 	MaxInstances uint32 `json:"max_instances,omitempty"`
 	// Maximum number of calls waiting for an instance; 0 disables waiting (default 10000; at most 1000000).
 	MaxQueued *uint32 `json:"max_queued,omitempty"`
-	// Limit on work in progress (concurrent calls across the cluster; default unlimited) (at most 1000000).
+	// Concurrency limit (calls running across the cluster; default unlimited) (at most 1000000).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
 	// Maximum calls per second that each node accepts (at most 1000000).
 	Rate uint32 `json:"rate,omitempty"`
@@ -79,7 +79,7 @@ type FunctionSpec struct {
 	MinSandbox string `json:"min_sandbox,omitempty" enum:"none,hidden,isolated,full"`
 	// Labels that a node must have to run the function.
 	NodeSelector map[string]string `json:"node_selector,omitempty"`
-	// Cookie or header:NAME keeps a web app's client on one instance; key sends calls with the same key to the same node.
+	// Sticky routing: with cookie or header:NAME, a web app's client stays on one instance; with key, calls with the same key go to the same node.
 	Affinity string `json:"affinity,omitempty"`
 	// Provisioned keeps instances warm on a schedule.
 	Provisioned []Provision `json:"provisioned,omitempty"`
@@ -105,7 +105,7 @@ type Limits struct {
 	MaxStorageBytes uint64 `json:"max_storage_bytes,omitempty"`
 	// Quota for the definitions of functions, triggers, releases and other resources (default 32MiB).
 	MaxStateBytes uint64 `json:"max_state_bytes,omitempty"`
-	// Limit on work in progress (concurrent calls that each node accepts).
+	// Concurrency limit (calls that each node accepts at a time).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
 	// Maximum number of open durable executions (default 1000000).
 	MaxExecutions uint32 `json:"max_executions,omitempty"`
@@ -121,7 +121,7 @@ type Limits struct {
 	BudgetGbSeconds uint32 `json:"budget_gb_seconds,omitempty"`
 	// Refuse calls once a monthly budget is used up.
 	BudgetStop bool `json:"budget_stop,omitempty"`
-	// Allow a function nothing unless it has a list of permissions.
+	// Deny all access to functions that list no permissions.
 	RequirePermissions bool           `json:"require_permissions,omitempty"`
 	Advisories         AdvisoryPolicy `json:"advisories,omitzero"`
 	Network            NetworkRules   `json:"network,omitzero"`

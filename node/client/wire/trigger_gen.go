@@ -9,7 +9,7 @@ import "encoding/json"
 type TriggerSpec struct {
 	// Function to call: NAME[:QUALIFIER]. Or connection/NAME, or a source as KIND/NAME.
 	Function string `json:"function,omitempty"`
-	// Name of the queue that supplies the events.
+	// Name of the queue source to take events from.
 	Queue string `json:"queue,omitempty"`
 	// EventBridge pattern that an event must match.
 	Pattern json.RawMessage `json:"pattern,omitempty"`
@@ -19,7 +19,7 @@ type TriggerSpec struct {
 	WindowMS uint64 `json:"window_ms,omitempty"`
 	// Event format that the function receives; auto means lambda for the lambda runtime, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).
 	Format string `json:"format,omitempty" enum:"auto,raw,lambda,cloudevents,google"`
-	// Limit on work in progress (events across the cluster) (at most 1000000).
+	// Concurrency limit (events being processed across the cluster) (at most 1000000).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
 	// Number of attempts before an event is dead-lettered (default 3; at most 1000).
 	Attempts uint32 `json:"attempts,omitempty"`
@@ -41,7 +41,7 @@ type TriggerSpec struct {
 	Paused bool `json:"paused,omitempty"`
 	// Free-form description.
 	Description string `json:"description,omitempty"`
-	// Name of the topic that supplies the events.
+	// Name of the topic source to take events from.
 	Topic string `json:"topic,omitempty"`
 	// Pattern that an event's attributes must match, as in a filter policy of SNS.
 	Attributes json.RawMessage `json:"attributes,omitempty"`
@@ -49,11 +49,11 @@ type TriggerSpec struct {
 	Envelope bool `json:"envelope,omitempty"`
 	// Where the subscription starts: now, all or an RFC 3339 time (default now).
 	Start string `json:"start,omitempty"`
-	// Name of the bus that supplies the events.
+	// Name of the bus source to take events from.
 	Bus string `json:"bus,omitempty"`
-	// Name of the stream that supplies the events.
+	// Name of the stream source to take events from.
 	Stream string `json:"stream,omitempty"`
-	// Name of the bucket that supplies the events.
+	// Name of the bucket source to take events from.
 	Bucket string `json:"bucket,omitempty"`
 	// Match only keys with this prefix.
 	Prefix string `json:"prefix,omitempty"`
@@ -61,15 +61,15 @@ type TriggerSpec struct {
 	Suffix string `json:"suffix,omitempty"`
 	// Match only these types of change (created, removed).
 	Changes []string `json:"changes,omitempty"`
-	// Name of the table that supplies the events.
+	// Name of the table source to take events from.
 	Table string `json:"table,omitempty"`
-	// Topic that supplies the events, as CONNECTION/TOPIC.
+	// Topic to take events from, as CONNECTION/TOPIC.
 	Kafka string `json:"kafka,omitempty"`
-	// Name of the consumer group or durable consumer, which Covey continues and never deletes (default a new one).
+	// Consumer group or durable consumer to use; Covey resumes from its position and never deletes it (default a new one).
 	Group string `json:"group,omitempty"`
-	// Stream that supplies the events, as CONNECTION/STREAM.
+	// Stream to take events from, as CONNECTION/STREAM.
 	Jetstream string `json:"jetstream,omitempty"`
-	// Name of the postgres that supplies the events.
+	// Name of the postgres source to take events from.
 	Postgres string `json:"postgres,omitempty"`
 	// When to run: a cron expression, rate(5 minutes) or at(2026-12-24T18:00:00).
 	Schedule string `json:"schedule,omitempty"`
@@ -87,17 +87,17 @@ type TriggerSpec struct {
 	Route string `json:"route,omitempty"`
 	// Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.
 	Domains []string `json:"domains,omitempty"`
-	// Whether requests need a token, nothing, a signature or the consent of a function (private, public, webhook, authorizer; default private).
+	// How requests are authorized: private needs a token, public nothing, webhook a signature, and authorizer asks a function (private, public, webhook, authorizer; default private).
 	Auth string `json:"auth,omitempty" enum:"private,public,webhook,authorizer"`
 	// Function that allows or denies each request, as NAME or NAME:ALIAS.
 	Authorizer string `json:"authorizer,omitempty"`
-	// Whether the authorizer gets the request, only a token, or a token whose claims it returns; by default the request (request, token, jwt).
+	// What the authorizer gets: the whole request (the default), only a token, or a JWT whose claims it returns (request, token, jwt).
 	AuthorizerType string `json:"authorizer_type,omitempty" enum:"request,token,jwt"`
-	// Credentials without which a request gets 401, each as header:NAME or query:NAME; a token is by default in header:Authorization.
+	// Where a request must carry credentials, or else it gets 401; each is header:NAME or query:NAME, and the default for a token is header:Authorization.
 	AuthorizerIdentity []string `json:"authorizer_identity,omitempty"`
-	// Version of the request that the authorizer gets; by default that of payload (1.0, 2.0).
+	// Version of the event format that the authorizer gets; by default the same as the payload setting (1.0, 2.0).
 	AuthorizerPayload string `json:"authorizer_payload,omitempty" enum:"1.0,2.0"`
-	// Scopes of which a JWT needs one.
+	// Accepted scopes; a JWT must have at least one of them.
 	AuthorizerScopes []string `json:"authorizer_scopes,omitempty"`
 	// Signature scheme of the webhook (github, stripe, slack, hmac).
 	Webhook string `json:"webhook,omitempty" enum:"github,stripe,slack,hmac"`
@@ -163,11 +163,11 @@ type SourceSpec struct {
 	ItemTTLMS uint64 `json:"item_ttl_ms,omitempty"`
 	// Partition key and optional sort key of a typed table, each as NAME, NAME:number or NAME:binary.
 	Key []string `json:"key,omitempty"`
-	// Secondary indexes of a typed table, by name; each has a key, and may have local and include.
+	// Secondary indexes of a typed table, by name; each has the field key, and optionally the fields local and include.
 	Indexes json.RawMessage `json:"indexes,omitempty"`
 	// Attribute that holds the date when an item of a typed table expires, in seconds since 1970.
 	Expires string `json:"expires,omitempty"`
-	// Versions of an item in the events of a typed table, which has both unless this is set (both, new, old, keys).
+	// What a typed table's events contain: the item before and after the change (the default), one of the two, or only its keys (both, new, old, keys).
 	Images string `json:"images,omitempty" enum:"both,new,old,keys"`
 	// Tables whose changes become events, each as TABLE or SCHEMA.TABLE.
 	Tables []string `json:"tables,omitempty"`
