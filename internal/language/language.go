@@ -8,6 +8,13 @@ import (
 	"strings"
 )
 
+// The languages that Covey has an SDK for. Go needs no interpreter, so [All] lacks it.
+const (
+	Go     = "go"
+	Python = "python"
+	NodeJS = "nodejs"
+)
+
 // Language describes an interpreter or a virtual machine.
 type Language struct {
 	// Name starts the names of its runtimes.
@@ -23,8 +30,8 @@ type Language struct {
 // All returns the table of languages. Java and .NET need their compilers, for Covey's Lambda client.
 func All() []Language {
 	return []Language{
-		{"python", []string{"python3", "--version"}, []string{"3.11", "3.12", "3.13", "3.14", "3.15"}, "python:%s-slim"},
-		{"nodejs", []string{"node", "--version"}, []string{"22", "24", "26"}, "node:%s-slim"},
+		{Python, []string{"python3", "--version"}, []string{"3.11", "3.12", "3.13", "3.14", "3.15"}, "python:%s-slim"},
+		{NodeJS, []string{"node", "--version"}, []string{"22", "24", "26"}, "node:%s-slim"},
 		{"java", []string{"java", "-Xmx32m", "--version"}, []string{"11", "17", "21", "25"}, "eclipse-temurin:%s-jdk"},
 		{"dotnet", []string{"dotnet", "--list-runtimes"}, []string{"8", "10"}, "mcr.microsoft.com/dotnet/sdk:%s.0"},
 		{"ruby", []string{"ruby", "--version"}, []string{"3.3", "3.4", "4.0"}, "ruby:%s-slim"},

@@ -1,0 +1,77 @@
+package runtimeinfo
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/internal/language"
+)
+
+// The names of the runtimes. Use them to choose a runtime, and [Of] to learn about one.
+const (
+	Go     = "go"
+	Python = language.Python
+	NodeJS = language.NodeJS
+	Lambda = "lambda"
+	Exec   = "exec"
+	HTTP   = "http"
+	Wasm   = "wasm"
+	Plugin = "plugin"
+	Static = "static"
+)
+
+// table is in display order, and never changes. It is not built by a function, because calls consult it.
+var table = []Traits{
+	{Name: Go, Code: Binary, Sharing: Shared},
+	{Name: Python, Language: language.Python, Needs: "python3 (3.9 or newer)", Prepares: true},
+	{Name: NodeJS, Language: language.NodeJS, Needs: "nodejs (18 or newer)", Prepares: true, Sharing: SharedByWorkers},
+	{Name: Lambda, Native: true, Images: true, Prepares: true, LambdaAPI: true, SlowStart: true},
+	{Name: Exec, Native: true, Command: true, Images: true, Stdio: true},
+	{Name: HTTP, Native: true, Command: true, Images: true, Prepares: true, WebServer: true, Sharing: Shared, SlowStart: true},
+	{Name: Wasm, Code: Module, Command: true, Prepares: true, Stdio: true},
+	{Name: Plugin, Native: true, Command: true, Sharing: Shared},
+	{Name: Static, Code: Site},
+}
+
+// Of returns the traits of a runtime. A name that this build does not know, such as one from
+// a newer release, has the zero value of each trait.
+func Of(name string) Traits {
+	for i := range table {
+		if table[i].Name == name {
+			return table[i]
+		}
+	}
+	return Traits{Name: name}
+}
+
+// All returns every runtime, in display order.
+func All() []Traits { return slices.Clone(table) }
+
+// Names returns the names of the runtimes that match, in display order.
+func Names(match func(Traits) bool) (names []string) {
+	for _, t := range table {
+		if match(t) {
+			names = append(names, t.Name)
+		}
+	}
+	return names
+}
+
+// Suggest is Names for advice to a user. Web servers come first, as the most likely choice.
+func Suggest(match func(Traits) bool) []string {
+	servers := Names(func(t Traits) bool { return match(t) && t.WebServer })
+	others := Names(func(t Traits) bool { return match(t) && !t.WebServer })
+	return append(servers, others...)
+}
+
+// ForImages suggests the runtimes that a container image can have.
+func ForImages() []string { return Suggest(func(t Traits) bool { return t.Images }) }
+
+// Either joins names for a message, as in "http, lambda or exec".
+func Either(names []string) string {
+	if len(names) < 2 {
+		return strings.Join(names, "")
+	}
+	last := len(names) - 1
+	return strings.Join(names[:last], ", ") + " or " + names[last]
+}

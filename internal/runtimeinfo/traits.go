@@ -1,0 +1,99 @@
+// Package runtimeinfo holds the table of runtimes, which says what is true of each. Other packages
+// ask for a trait instead of comparing a name, so a new runtime behaves well without changes there.
+//
+// The package does not know how to start a runtime, nor whether a node has it. See executor/runtimes.
+package runtimeinfo
+
+// Traits describes a runtime. The zero value of each field is the plainest case: an archive
+// with a handler, which gets one call at a time.
+type Traits struct {
+	// Name is the value of the setting runtime.
+	Name string
+	// Code is the form in which functions are deployed.
+	Code Code
+
+	// Language is set if the runtime loads handlers into an interpreter. It then equals Name,
+	// because nodes report their interpreters' versions by runtime.
+	Language string
+	// Needs tells an operator what to install for Language.
+	Needs string
+	// Native means that the runtime executes the function's files as programs of the machine. They
+	// may be in any language, so any managed runtime can be their base.
+	Native bool
+	// Command means that a function names a command, rather than a handler.
+	Command bool
+	// Images means that a function can be a container image.
+	Images bool
+	// Prepares means that the runtime can precompile code before the first start.
+	Prepares bool
+
+	// WebServer means that an instance is an HTTP server. Calls go straight to its socket, and
+	// it does not tell the node about their progress.
+	WebServer bool
+	// Stdio means that the command runs once for each call, with the payload on its standard input.
+	Stdio bool
+	// LambdaAPI means that functions are written for AWS Lambda. They expect its events, its
+	// syntax of handlers and its layout of packages.
+	LambdaAPI bool
+
+	// Sharing says whether calls share an instance, unless the function sets a concurrency.
+	Sharing Sharing
+	// SlowStart means that typical programs, such as web frameworks and the JVM, were not
+	// written with cold starts in mind.
+	SlowStart bool
+}
+
+// Code is the form of a function's code.
+type Code int
+
+const (
+	// Archive is a zip of files, which may have dependencies and layers.
+	Archive Code = iota
+	// Binary is a static Go program. The node executes it directly, without a runtime process.
+	Binary
+	// Module is a zip with a compiled module for any platform. Starts wait until the node has
+	// compiled it to machine code.
+	Module
+	// Site is a zip whose files routes serve. It never has an instance, so every node can have it.
+	// Replicas use this trait when they apply a deploy, and older builds know only one such runtime.
+	Site
+)
+
+// Sharing is a runtime's default for concurrent calls.
+type Sharing int
+
+const (
+	// Unshared gives each call an instance to itself.
+	Unshared Sharing = iota
+	// Shared is for programs that are concurrent by nature.
+	Shared
+	// SharedByWorkers shares only the instances of a Workers module. An instance that has
+	// loaded a plain handler asks for one call at a time.
+	SharedByWorkers
+)
+
+// Interpreted reports whether the runtime loads handlers into the interpreter of one language.
+func (t Traits) Interpreted() bool { return t.Language != "" }
+
+// SelfContained reports whether the code is compiled into one file, and so uses no interpreter,
+// layers or installed packages.
+func (t Traits) SelfContained() bool { return t.Code == Binary || t.Code == Module }
+
+// MayUse reports whether functions may contain code of an interpreted language.
+func (t Traits) MayUse(language string) bool {
+	if t.Interpreted() {
+		return t.Language == language
+	}
+	return !t.SelfContained()
+}
+
+// NativeCommand reports whether the function's own command starts a program of the machine.
+// The runtime cannot know which interpreter that is, nor pass flags to it.
+func (t Traits) NativeCommand() bool { return t.Native && t.Command }
+
+// ProcessPerCall reports whether each call starts a process, so that none of the function's code runs between calls.
+func (t Traits) ProcessPerCall() bool { return t.Native && t.Stdio }
+
+// OrdinaryProgram reports whether the command is a program that could also run without Covey,
+// as it would in its project's folder.
+func (t Traits) OrdinaryProgram() bool { return t.Native && (t.WebServer || t.Stdio) }
