@@ -56,7 +56,7 @@ func (s *slot) arm(limit time.Duration) {
 // failsAlone reports whether the call is a web request that a timeout only disconnects. An
 // exclusive call must have stopped before it runs elsewhere.
 func (s *slot) failsAlone() bool {
-	return s.in.spec.Runtime == plugins.RuntimeHTTP && !s.call.Exclusive
+	return s.in.spec.traits().WebServer && !s.call.Exclusive
 }
 
 // disarm stops the slot's timer and reports whether it did so in time, which decides a

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -24,7 +25,7 @@ func (e *Executor) Check(ctx context.Context, spec Spec, memoryWait time.Duratio
 		if ctx.Err() != nil {
 			return fmt.Errorf("it is still unpacking the image, so deploy again in a few minutes: %w", ctx.Err())
 		}
-	} else if spec.Runtime != runtimeGo && e.hosts != nil {
+	} else if spec.traits().Code != runtimeinfo.Binary && e.hosts != nil {
 		if dir, release, err := e.hosts.Unpack(ctx, spec.function()); err == nil {
 			defer release()
 			for _, pattern := range []string{"*.dist-info", "vendor/*.dist-info"} {

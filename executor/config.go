@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/netpolicy"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 )
@@ -236,3 +237,5 @@ func (s *Spec) Validate() error {
 	errs.Check(min(s.Concurrency, s.Queue, s.Max, s.Min) >= 0, "Concurrency, Queue, Max and Min must not be negative")
 	return errs.Err()
 }
+
+func (s *Spec) traits() runtimeinfo.Traits { return runtimeinfo.Of(s.Runtime) }

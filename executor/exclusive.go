@@ -17,7 +17,7 @@ func (in *instance) awaitStop(ctx context.Context, err error) {
 		return
 	}
 	var settled <-chan struct{}
-	if in.spec.Runtime == plugins.RuntimeHTTP { // a server does not say when it has dropped a request
+	if in.spec.traits().WebServer { // a server does not say when it has dropped a request
 		in.stop(stop{afterCalls, "it may still be processing an ordered event that timed out or was cancelled", in.spec.Timeout})
 	} else if c, ok := errors.AsType[settler](err); ok {
 		settled = c.Settled()

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -32,7 +33,7 @@ func TestExclusiveCallEndsOnlyOnceItsHandlerHasStopped(t *testing.T) {
 		{name: "it obeys a cancellation", handler: slow(time.Second / 2), cancel: 21 * time.Second, want: 21500 * time.Millisecond},
 		{name: "it ignores a cancellation", handler: hang, cancel: 21 * time.Second, want: 22 * time.Second, killed: true},
 		{name: "its stream ignores a cancellation", handler: stream, cancel: 21 * time.Second, want: 22 * time.Second, killed: true},
-		{name: "a web server cannot tell", runtime: plugins.RuntimeHTTP, handler: slow(time.Millisecond), cancel: 21 * time.Second, want: 22 * time.Second, killed: true},
+		{name: "a web server cannot tell", runtime: runtimeinfo.HTTP, handler: slow(time.Millisecond), cancel: 21 * time.Second, want: 22 * time.Second, killed: true},
 		{name: "it returns after its timeout", handler: slow(2 * time.Second), cancel: time.Hour, want: 32 * time.Second},
 		{name: "it ignores its timeout", handler: hang, cancel: time.Hour, want: neighbourDone},
 		{name: "it is cancelled after its timeout", handler: hang, cancel: 35 * time.Second, want: 36 * time.Second, killed: true},
@@ -83,7 +84,7 @@ func TestOnlyACancelledJobGetsItsStopTimeout(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		return nil, ctx.Err()
 	}
-	for runtime, h := range map[string]handler{runtimeGo: hang, plugins.RuntimeHTTP: disconnect} {
+	for runtime, h := range map[string]handler{runtimeinfo.Go: hang, runtimeinfo.HTTP: disconnect} {
 		for cause, want := range map[error]time.Duration{plugins.ErrCanceled: stopTimeout, context.Canceled: cancelGrace} {
 			t.Run(runtime+"/"+cause.Error(), func(t *testing.T) {
 				onFakes(t, func(_ *Config, l *fakeLauncher) {

@@ -23,6 +23,8 @@ import (
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/capacity"
+	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -103,7 +105,7 @@ func New(cfg Config) (*Executor, error) {
 	}
 	e, err = newExecutor(cfg, cfg.Sandbox, &processLauncher{
 		sandbox: cfg.Sandbox, code: cfg.Code, hosts: pool, host: cfg.Host, attach: cfg.Attach, maxBody: cfg.MaxBody, budget: cfg.Budget,
-		scratch: cfg.Scratch, health: checks, log: cfg.Logger, nodejs: runtimes.Detected{Runtimes: cfg.Runtimes}.Versions()["nodejs"],
+		scratch: cfg.Scratch, health: checks, log: cfg.Logger, nodejs: runtimes.Detected{Runtimes: cfg.Runtimes}.Versions()[language.NodeJS],
 	})
 	if err != nil {
 		return nil, err
@@ -380,7 +382,7 @@ func (e *Executor) Reconcile(specs []Spec) {
 // Prepare fetches and precompiles the version's code. It blocks until done, which can
 // take a minute for a large WebAssembly module.
 func (e *Executor) Prepare(ctx context.Context, spec *Spec) error {
-	if spec.Runtime != runtimeGo {
+	if spec.traits().Code != runtimeinfo.Binary {
 		if e.hosts == nil {
 			return runtimes.ErrRuntime
 		}

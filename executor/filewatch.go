@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/errdefs"
-	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/runtime/container"
 )
 
@@ -46,7 +45,7 @@ func (w *fileWatch) look() {
 		w.early.Reset(time.Second << w.looks)
 	}
 	if w.warning == nil && due && in.database != nil {
-		if path := in.database(in.began.Add(in.fetch), in.spec.Image || in.spec.Runtime == plugins.RuntimeHTTP, in.volumes...); path != "" {
+		if path := in.database(in.began.Add(in.fetch), in.spec.Image || in.spec.traits().WebServer, in.volumes...); path != "" {
 			const remedy = "keep data in a table, a bucket or PostgreSQL"
 			err := fmt.Errorf("%s/%s writes the database file %.200q, which other instances do not see and which is lost when the instance stops", p.key.App, p.key.Function, path)
 			w.warning = errdefs.WithRemedy(err, remedy)
@@ -59,7 +58,7 @@ func (w *fileWatch) look() {
 }
 
 func (w *fileWatch) lookAtHealth() {
-	if w.in.spec.Runtime != plugins.RuntimeHTTP {
+	if !w.in.spec.traits().WebServer {
 		return
 	}
 	p := w.in.p

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/keepalive"
-	"github.com/covey-dev/covey/plugins"
 )
 
 const (
@@ -111,7 +110,7 @@ func (p *pool) idleTTLLocked(in *instance, now time.Time) time.Duration {
 	last := p.instances.ready == 1
 	// A replaced version frees its connections, except for one instance for the calls that name it
 	// by number. A web app keeps none, so that the old code's timers stop too.
-	spared := last && in.calls > 0 && spec.Runtime != plugins.RuntimeHTTP
+	spared := last && in.calls > 0 && !spec.traits().WebServer
 	if p.replaced.Load() && !spared && !p.warmRequest.active(now) {
 		return min(replacedTTL, ttl)
 	}

@@ -23,15 +23,12 @@ import (
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/container"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 )
-
-// runtimeGo runs a static binary directly: one built with the Go SDK, or a stock gRPC
-// plugin. Package runtimes provides all other runtimes.
-const runtimeGo = "go"
 
 // processLauncher starts instances through go-plugin, as sandboxed processes.
 type processLauncher struct {
@@ -85,7 +82,7 @@ func (s *Spec) function() runtimes.Function {
 // here on, the process's output goes to the instance's log.
 func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, error) {
 	spawn := l.takeRuntime
-	if in.spec.Runtime == runtimeGo {
+	if in.spec.traits().Code == runtimeinfo.Binary {
 		spawn = l.execute
 	}
 	mounts, unstage, err := l.stage(in)
@@ -101,7 +98,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 			AdmitWorker: func() error { return in.p.e.lacks(l.sandbox.Shortage(0)) },
 		},
 		FlushOutput: in.log.Flush, Stdout: stdout, Stderr: stderr, TempDir: l.sandbox.TempDir(),
-		Web: in.spec.Runtime == plugins.RuntimeHTTP,
+		Web: in.spec.traits().WebServer,
 		Spawn: func(ctx context.Context, filter plugins.HandshakeFilter) (_ plugins.Spawned, err error) {
 			if sp, err = spawn(ctx, in, mounts, filter); err != nil {
 				return plugins.Spawned{}, err
@@ -251,21 +248,22 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 		Memory: uint64(spec.Memory), Timeout: spec.Timeout, Concurrency: uint32(cmp.Or(spec.Concurrency, state.SharedConcurrency)),
 	}
 	env := functionEnvironment(in, h.Env, h.Image)
+	traits := spec.traits()
 	switch {
-	case !spec.Image && !slices.Contains([]string{plugins.RuntimeHTTP, "exec", "plugin"}, spec.Runtime): // the others pass flags themselves
+	case !spec.Image && !traits.NativeCommand(): // the others pass flags themselves
 	case !l.sandbox.ShowsMemoryLimit():
 		env = withHeapFlags(env, stdio.HeapVariables(spec.Memory))
-	case spec.Memory <= smallestNodeHeap && spec.Runtime == plugins.RuntimeHTTP:
+	case spec.Memory <= smallestNodeHeap && traits.WebServer:
 		env = withHeapFlags(env, map[string]string{"NODE_OPTIONS": stdio.NodeHeapFlag(spec.Memory)})
 	}
-	if spec.Runtime == plugins.RuntimeHTTP && !spec.Image {
+	if traits.WebServer && !spec.Image {
 		env = withHeapFlags(env, youngGeneration(l.nodeVersion(spec), spec.Memory))
 	}
 	for _, pair := range env {
 		name, value, _ := strings.Cut(pair, "=")
 		setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: value})
 	}
-	if spec.Runtime == plugins.RuntimeHTTP {
+	if traits.WebServer {
 		web := container.Server{Health: spec.Health, Host: spec.HealthHost, StartTimeout: in.p.startTimeout(spec), OwnNetwork: h.Process.Network() != nil}
 		web.Trial = spec.trial
 		if h.Image != nil {
@@ -292,7 +290,7 @@ func (l *processLauncher) nodeVersion(spec *Spec) string {
 	if spec.Base.Name == "" {
 		return l.nodejs
 	}
-	if base, _ := language.Parse(spec.Base.Name); base.Name == "nodejs" {
+	if base, _ := language.Parse(spec.Base.Name); base.Name == language.NodeJS {
 		return base.Version
 	}
 	return ""
@@ -354,7 +352,7 @@ func functionEnvironment(in *instance, defaults map[string]string, img *image.Im
 		ours[container.Variable] = string(config)
 	}
 	maps.Copy(defaults, in.attached.Env)
-	if spec.Runtime == runtimeGo {
+	if spec.traits().Code == runtimeinfo.Binary {
 		// Make the garbage collector work harder before the process is OOM-killed.
 		defaults["GOMEMLIMIT"] = strconv.FormatInt(spec.Memory/10*9, 10)
 	}

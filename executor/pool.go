@@ -391,7 +391,7 @@ func (p *pool) shutdown(err error) {
 func (p *pool) markUnwanted() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.unwanted && p.spec.Load().Runtime == plugins.RuntimeHTTP {
+	if !p.unwanted && p.spec.Load().traits().WebServer {
 		p.limitUnwantedLocked()
 	}
 	p.unwanted = true

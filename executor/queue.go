@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/scale"
-	"github.com/covey-dev/covey/plugins"
 )
 
 const (
@@ -59,7 +58,7 @@ func (p *pool) shedLocked(now time.Time) {
 		q.refuse(q.head, tooManyCalls(spec))
 	}
 	awaited := 0 // calls that starting web servers will take, within their own time limit
-	if spec.Runtime == plugins.RuntimeHTTP {
+	if spec.traits().WebServer {
 		awaited = p.instances.starting * p.concurrency()
 	}
 	for p.queue.n > awaited && p.longestWaitLocked(now) > spec.queueWait() {

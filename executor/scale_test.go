@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/scale"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -153,7 +154,7 @@ func TestStatusSuggestsSharingOnlyForCallsThatWait(t *testing.T) {
 
 func TestEndlessRequestDoesNotKeepADeletedWebApp(t *testing.T) {
 	onFakes(t, func(_ *Config, l *fakeLauncher) { l.handler = slow(3 * maxDrain) }, func(t *testing.T, r *rig) {
-		spec := testSpec(func(s *Spec) { s.Runtime, s.Handler, s.Timeout = plugins.RuntimeHTTP, "server", 4*maxDrain })
+		spec := testSpec(func(s *Spec) { s.Runtime, s.Handler, s.Timeout = runtimeinfo.HTTP, "server", 4*maxDrain })
 		for _, revived := range []bool{true, false} {
 			done := r.start(t.Context(), spec, "endless")
 			if r.Reconcile(nil); revived {

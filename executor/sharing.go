@@ -6,7 +6,6 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/wake"
-	"github.com/covey-dev/covey/plugins"
 )
 
 // payloadExpansion is the memory assumed per byte of payload, which may be a compressed image. A
@@ -68,7 +67,7 @@ func (in *instance) observeLocked(now time.Time, seen scale.Instance, memory int
 	}
 	seen.Memory = float64(memory-s.idleMemory) / float64(max(in.spec.Memory-s.idleMemory, 1))
 	seen.Read = min(seen.Read, in.busy)
-	if in.spec.Runtime != plugins.RuntimeHTTP && !s.pong(now) {
+	if !in.spec.traits().WebServer && !s.pong(now) {
 		seen.Read = 0
 		seen.Lag = now.Sub(s.pinged)
 	}

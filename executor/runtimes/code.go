@@ -13,6 +13,8 @@ import (
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 )
 
 // Unpack returns the directory with a function's files, which exists until release. Without a
@@ -94,7 +96,7 @@ func (p *Pool) code(ctx context.Context, rt *Runtime, f Function, compile bool) 
 		}
 		defer files.Release()
 		shared = append(shared, files)
-		if rt == nil || rt.Name == "nodejs" || rt.mustPrepare(f.Handler) {
+		if rt == nil || !runtimeinfo.Of(rt.Name).MayUse(language.Python) || rt.mustPrepare(f.Handler) {
 			continue
 		}
 		if bytecode := p.bytecode(ctx, rt.tools, f.App, files, compile); bytecode != nil {

@@ -19,23 +19,13 @@ import (
 
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/filetree"
-	"github.com/covey-dev/covey/plugins/runtime/nodejs"
-	"github.com/covey-dev/covey/plugins/runtime/python"
-	"github.com/covey-dev/covey/plugins/runtime/stdio"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 )
 
 // Source describes how to detect and start a runtime.
 type Source struct {
-	// Name is the runtime's name.
+	// Name is the runtime's name, under which package runtimeinfo has its traits.
 	Name string
-	// Prepares is copied to [Runtime.Prepares].
-	Prepares bool
-	// Compiles is copied to [Runtime.Compiles].
-	Compiles bool
-	// Native is true if the runtime executes files of the function's package.
-	Native bool
-	// Images is copied to [Runtime.Images].
-	Images bool
 
 	// Arguments is the argv of a runtime built into the covey binary. If it is set, the
 	// fields below are unused.
@@ -113,7 +103,7 @@ type Detected struct {
 
 // Names returns the sorted runtime names that a node advertises.
 func (d Detected) Names() (names []string) {
-	for _, name := range []string{"go", BaseSupport} {
+	for _, name := range withoutSource() {
 		if d.Missing[name] == nil {
 			names = append(names, name)
 		}
@@ -173,7 +163,9 @@ func Detect(ctx context.Context, cfg DetectConfig) (Detected, error) {
 	probes.Wait()
 	d := Detected{Missing: map[string]error{}}
 	if err := sandbox.CheckExecutable(cfg.DataDir); err != nil {
-		d.Missing["go"] = err
+		for _, name := range binaries() {
+			d.Missing[name] = err
+		}
 	}
 	for i, src := range cfg.Sources {
 		if errs[i] != nil {
@@ -195,14 +187,18 @@ func Detect(ctx context.Context, cfg DetectConfig) (Detected, error) {
 
 // find returns a built-in runtime, or one that uses the first supported interpreter.
 func (c *DetectConfig) find(ctx context.Context, src Source) (*Runtime, error) {
-	if err := sandbox.CheckExecutable(c.Sandbox.CodeDir(c.DataDir)); err != nil && src.Native {
+	traits := runtimeinfo.Of(src.Name)
+	if err := sandbox.CheckExecutable(c.Sandbox.CodeDir(c.DataDir)); err != nil && traits.Native {
 		return nil, err
 	}
 	if src.Arguments != nil {
 		if c.Program == nil {
 			return nil, ErrNotInstalled
 		}
-		return &Runtime{Name: src.Name, Program: c.Program, Args: src.Arguments, Prepares: src.Prepares, Compiles: src.Compiles, Native: src.Native, Images: src.Images}, nil
+		return &Runtime{
+			Name: src.Name, Program: c.Program, Args: src.Arguments,
+			Prepares: traits.Prepares, Compiles: traits.Code == runtimeinfo.Module, Native: traits.Native, Images: traits.Images,
+		}, nil
 	}
 	dir := c.filesOf(src)
 	if err := writeFiles(dir, src.Files); err != nil {
@@ -234,7 +230,7 @@ func (c *DetectConfig) interpret(ctx context.Context, src Source, path, dir stri
 	}
 	c.compile(ctx, src, path, dir)
 	return &Runtime{
-		Name: src.Name, Path: path, Args: src.Command(path, dir), Files: dir, Prepares: src.Prepares, HeapFlag: src.HeapFlag,
+		Name: src.Name, Path: path, Args: src.Command(path, dir), Files: dir, Prepares: runtimeinfo.Of(src.Name).Prepares, HeapFlag: src.HeapFlag,
 		Version: version, tools: c.tools,
 	}, nil
 }
@@ -368,8 +364,9 @@ type Runtime struct {
 	// Version is the interpreter's version, for display.
 	Version string
 
-	tools   toolchain
-	inImage bool // this is the copy of a runtime that ForImage names
+	tools     toolchain
+	inImage   bool // this is the copy of a runtime that ForImage names
+	webServer bool // that copy runs web servers
 }
 
 var (
@@ -388,7 +385,7 @@ var (
 
 // Select returns the [Sources] with the given names, or all of them if names is empty.
 func Select(names []string) (selected []Source, err error) {
-	known := []string{"go", BaseSupport}
+	known := withoutSource()
 	for _, src := range Sources() {
 		known = append(known, src.Name)
 		if len(names) == 0 || slices.Contains(names, src.Name) {
@@ -401,24 +398,4 @@ func Select(names []string) (selected []Source, err error) {
 		}
 	}
 	return selected, nil
-}
-
-// Sources returns the supported runtimes other than "go". The covey binary itself runs
-// the ones without an interpreter (`covey host-runtime NAME`).
-func Sources() []Source {
-	return []Source{
-		{
-			Name: "python", Prepares: true, Files: python.Files(), Interpreters: python.Interpreters(),
-			Command: python.Command, Compile: python.Compile, Probe: python.Probe, Locate: python.Locate(),
-		},
-		{
-			Name: "nodejs", Prepares: true, Files: nodejs.Files(), Link: nodejs.Link, Interpreters: nodejs.Interpreters(),
-			Command: nodejs.Command, Probe: nodejs.Probe, Locate: nodejs.Locate(), HeapFlag: stdio.NodeHeapFlag,
-		},
-		{Name: "exec", Native: true, Images: true, Arguments: []string{"covey", "host-runtime", "exec"}},
-		{Name: "http", Prepares: true, Native: true, Images: true, Arguments: []string{"covey", "host-runtime", "http"}},
-		{Name: "lambda", Prepares: true, Native: true, Images: true, Arguments: []string{"covey", "host-runtime", "lambda"}},
-		{Name: "plugin", Native: true, Arguments: []string{"covey", "host-runtime", "plugin"}},
-		{Name: "wasm", Prepares: true, Compiles: true, Arguments: []string{"covey", "host-runtime", "wasm"}},
-	}
 }

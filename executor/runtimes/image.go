@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/image"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 )
 
 // ImageSupport is the name that a node advertises among its runtimes if it can run images.
@@ -23,13 +24,14 @@ func ForImage(runtime string) string { return runtime + "-" + ImageSupport }
 func (c *DetectConfig) detectImages(ctx context.Context, found []Runtime) (images []Runtime, _ error) {
 	for _, rt := range found {
 		if rt.Images {
+			rt.webServer = runtimeinfo.Of(rt.Name).WebServer
 			rt.Name = ForImage(rt.Name)
 			rt.inImage = true
 			images = append(images, rt)
 		}
 	}
 	if len(images) == 0 {
-		return nil, fmt.Errorf("%w: images need the runtime http, lambda or exec", ErrNotInstalled)
+		return nil, fmt.Errorf("%w: images need the runtime %s", ErrNotInstalled, runtimeinfo.Either(runtimeinfo.ForImages()))
 	}
 	dir := filesDir(c.DataDir, ImageSupport)
 	if err := os.MkdirAll(dir, 0o700); err != nil {

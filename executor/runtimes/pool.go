@@ -17,7 +17,7 @@ import (
 	"github.com/covey-dev/covey/executor/image"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/errdefs"
-	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 )
 
 // Config configures a Pool.
@@ -228,7 +228,7 @@ func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 // writable reports whether a runtime's functions may write to their folder. A web app may, as in an
 // image, if the node has overlays.
 func (p *Pool) writable(runtime string) bool {
-	return runtime == plugins.RuntimeHTTP && p.Has(ForImage(runtime))
+	return runtimeinfo.Of(runtime).WebServer && p.Has(ForImage(runtime))
 }
 
 // spawn gives h a process with the image, mounts and limits of spec.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/image"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/python"
@@ -58,7 +59,7 @@ func (p *Pool) Prepare(ctx context.Context, f Function) error {
 // PrepareSDK unpacks an archive of AWS's SDKs, and blocks until it is compiled for the node's own Python.
 func (p *Pool) PrepareSDK(ctx context.Context, digest string) error {
 	var rt *Runtime
-	if s := p.warmPools["python"]; s != nil {
+	if s := p.warmPools[runtimeinfo.Python]; s != nil {
 		rt = s.rt
 	}
 	sdk, err := p.code(ctx, rt, Function{SDK: digest}.sdk(), true)
@@ -85,7 +86,7 @@ func (p *Pool) Compile(ctx context.Context, f Function) error {
 
 // mustPrepare reports whether a handler's starts wait for the preparation.
 func (rt *Runtime) mustPrepare(handler string) bool {
-	return rt.Compiles || rt.Name == "lambda" && namesClass(handler)
+	return rt.Compiles || runtimeinfo.Of(rt.Name).LambdaAPI && namesClass(handler)
 }
 
 // namesClass reports whether a Lambda handler looks like Java's or .NET's. A wrong guess
@@ -152,7 +153,7 @@ func (p *Pool) bytecode(ctx context.Context, tools toolchain, app string, source
 		} else if err != nil {
 			return err
 		}
-		rt := &Runtime{Name: "python", Path: path, Args: python.CompilePackages(path, source.Path), Files: source.Path, tools: tools}
+		rt := &Runtime{Name: runtimeinfo.Python, Path: path, Args: python.CompilePackages(path, source.Path), Files: source.Path, tools: tools}
 		return p.prepare(ctx, rt, sandbox.Spec{Memory: prepareMemory}, false, func(ctx context.Context, b *prewarmed) error {
 			defer context.AfterFunc(ctx, b.process.Kill)()
 			if err := newOutput(dir, source.Size, false, reserve).copyTar(b.stdout); err != nil {

@@ -77,7 +77,7 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, spec s
 	if rt.HeapFlag != nil && spec.Memory > 0 {
 		spec.Args = slices.Insert(slices.Clone(rt.Args), 1, rt.HeapFlag(spec.Memory))
 	}
-	if rt.Name == ForImage(plugins.RuntimeHTTP) {
+	if rt.inImage && rt.webServer {
 		for i, end := range []**os.File{&spec.Init, &spec.Spawner} {
 			ends, err := initproc.SocketPair()
 			if err != nil {
