@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/filetree"
-	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/internal/language"
 )
 
 // awsModules lists the modules of AWS's SDK for JavaScript v3 that functions commonly use.
@@ -30,7 +30,7 @@ const Java = "java"
 // SDKOptions select the content of an archive of AWS's SDKs.
 type SDKOptions struct {
 	Options
-	// Languages holds any of manifest.Python, manifest.NodeJS and Java.
+	// Languages holds any of language.Python, language.NodeJS and Java.
 	Languages []string
 	// Pip and NPM add or pin packages, in the notation of those tools.
 	Pip, NPM []string
@@ -56,12 +56,12 @@ func AWSSDK(ctx context.Context, opts SDKOptions) (string, error) {
 	dir, err := cached([]string{inputs}, func(out string) error {
 		defer filetree.Remove(out) // only the zip is needed
 		err := os.MkdirAll(filepath.Join(out, "nodejs"), 0o755)
-		if slices.Contains(opts.Languages, manifest.Python) && err == nil {
+		if slices.Contains(opts.Languages, language.Python) && err == nil {
 			sayf(opts.Output, "installing boto3")
 			project := &pythonProject{dir: ".", requirements: append([]string{"boto3"}, opts.Pip...)}
 			err = project.install(ctx, p, filepath.Join(out, "python"), opts.Output)
 		}
-		if slices.Contains(opts.Languages, manifest.NodeJS) && err == nil {
+		if slices.Contains(opts.Languages, language.NodeJS) && err == nil {
 			sayf(opts.Output, "installing AWS's SDKs for JavaScript, v2 and v3")
 			dir := filepath.Join(out, "nodejs")
 			if err = os.WriteFile(filepath.Join(dir, "package.json"), npm, 0o600); err == nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/build/manifest"
 )
 
@@ -44,8 +45,8 @@ func (s *Source) useCrate(ctx context.Context, dir string, opts Options) (becaus
 	}
 	s.Path = program
 	m.Code = ""
-	m.Runtime = cmp.Or(m.Runtime, manifest.HTTP)
-	if m.Runtime == manifest.HTTP || m.Runtime == manifest.Exec {
+	m.Runtime = cmp.Or(m.Runtime, runtimeinfo.HTTP)
+	if runtimeinfo.Of(m.Runtime).OrdinaryProgram() {
 		name := "target/release/" + filepath.Base(program)
 		s.Path = filepath.Join(opts.Dir, "crate")
 		m.NoInstall = true

@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/internal/language"
 )
 
 // DebugGoFlags keeps the compiler from optimizing variables and calls away. Such a binary records it among its build settings.
@@ -25,5 +25,5 @@ func (t *target) withDebugpy(deps []dependencies, scratch string) ([]dependencie
 		return nil, err
 	}
 	err := os.WriteFile(filepath.Join(project, "requirements.txt"), []byte("debugpy>=1.8,<2\n"), 0o600)
-	return append(deps, dependencies{manifest.Python, project, debugpyFolder}), err
+	return append(deps, dependencies{language.Python, project, debugpyFolder}), err
 }

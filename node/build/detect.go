@@ -13,8 +13,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/build/manifest"
 )
 
@@ -31,13 +31,13 @@ type choice struct{ runtime, evidence string }
 // detectRuntime chooses the runtime from the files, and from the command if there is one.
 func (t *target) detectRuntime(ctx context.Context, m *manifest.Manifest, output io.Writer) (string, error) {
 	runtime, err := t.detect()
-	onlyScripts := err != nil || runtime == manifest.NodeJS && !t.has("package.json")
-	serves := runtime == manifest.Exec && (len(m.Domains) > 0 || strings.Contains(m.Command, "$PORT"))
+	onlyScripts := err != nil || runtime == runtimeinfo.NodeJS && !t.has("package.json")
+	serves := runtime == runtimeinfo.Exec && (len(m.Domains) > 0 || strings.Contains(m.Command, "$PORT"))
 	switch {
-	case m.Command != "" && (serves || !state.RunsCommand(runtime)):
+	case m.Command != "" && (serves || !runtimeinfo.Of(runtime).Command):
 		sayf(output, "runtime http, because it has a command; for a program that does not serve HTTP, set runtime: exec")
-		return manifest.HTTP, nil
-	case runtime == manifest.Go && t.kind == directory:
+		return runtimeinfo.HTTP, nil
+	case runtime == runtimeinfo.Go && t.kind == directory:
 		return t.goRuntime(ctx)
 	case m.Handler == "" && t.has("index.html") && onlyScripts:
 		return "", proposal(t.path, "index.html", "runtime: static  # publishes every file; for a function or a server, set its runtime instead")
@@ -51,11 +51,11 @@ func (t *target) goRuntime(ctx context.Context) (string, error) {
 	links := func(prefix string) bool { return strings.Contains("\n"+string(packages), "\n"+prefix) }
 	switch {
 	case links("github.com/aws/aws-lambda-go/lambda\n"):
-		return manifest.Lambda, nil
+		return runtimeinfo.Lambda, nil
 	case links("net/http\n") && !links(coveyModule+"/plugins/sdk") && !links(goPluginModule):
 		return "", proposal(t.path, "a Go program without Covey's SDK", "runtime: http  # or exec, if it is no web server")
 	}
-	return manifest.Go, nil
+	return runtimeinfo.Go, nil
 }
 
 // detect infers the runtime from the files. It fails if several runtimes match.
@@ -63,7 +63,7 @@ func (t *target) detect() (string, error) {
 	var choices []choice
 	switch t.kind {
 	case zipped:
-		return manifest.Lambda, nil // a zip is almost always a Lambda package
+		return runtimeinfo.Lambda, nil // a zip is almost always a Lambda package
 	case single:
 		choices = t.detectFile()
 	default:
@@ -100,33 +100,33 @@ func (t *target) detectFile() []choice {
 	one := func(runtime string) []choice { return []choice{{runtime, name}} }
 	switch filepath.Ext(name) {
 	case ".go":
-		return one(manifest.Go)
+		return one(runtimeinfo.Go)
 	case ".wasm":
-		return one(manifest.Wasm)
+		return one(runtimeinfo.Wasm)
 	case ".py":
 		if name == "lambda_function.py" {
-			return one(manifest.Lambda)
+			return one(runtimeinfo.Lambda)
 		}
-		return one(manifest.Python)
+		return one(runtimeinfo.Python)
 	case ".js", ".mjs", ".cjs", ".ts", ".mts", ".cts":
-		return one(manifest.NodeJS)
+		return one(runtimeinfo.NodeJS)
 	case ".rb":
 		if !t.names[0].Exec {
-			return one(manifest.Lambda)
+			return one(runtimeinfo.Lambda)
 		}
 	}
 	switch isELF := t.isELF(name); {
 	case isELF && name == bootstrap:
-		return one(manifest.Lambda)
+		return one(runtimeinfo.Lambda)
 	case isELF && linksModule(t.path, goPluginModule):
 		if _, err := inspect(t.path); err != nil {
-			return one(manifest.Plugin) // A plain `go build` links gRPC programs dynamically.
+			return one(runtimeinfo.Plugin) // A plain `go build` links gRPC programs dynamically.
 		}
-		return one(manifest.Go)
+		return one(runtimeinfo.Go)
 	case isELF && linksSDK(t.path):
-		return one(manifest.Go)
+		return one(runtimeinfo.Go)
 	case isELF || t.names[0].Exec:
-		return one(manifest.Exec)
+		return one(runtimeinfo.Exec)
 	}
 	return nil
 }
@@ -149,21 +149,21 @@ func (t *target) detectDir() []choice {
 		return ""
 	}
 	if t.has(bootstrap, "lambda_function.py", "lambda_function.rb") {
-		return []choice{{runtime: manifest.Lambda}}
+		return []choice{{runtime: runtimeinfo.Lambda}}
 	}
-	add(manifest.Go, t.goMain())
+	add(runtimeinfo.Go, t.goMain())
 	if stubs := "function_pb2_grpc.py"; t.has(stubs) {
-		add(manifest.Plugin, stubs)
+		add(runtimeinfo.Plugin, stubs)
 	} else {
-		add(manifest.Python, topmost(".py"))
+		add(runtimeinfo.Python, topmost(".py"))
 	}
 	for _, name := range []string{"package.json", "index.js", "index.mjs", "index.cjs", "index.ts", "index.mts"} {
 		if t.has(name) {
-			add(manifest.NodeJS, name)
+			add(runtimeinfo.NodeJS, name)
 			break
 		}
 	}
-	add(manifest.Wasm, topmost(".wasm"))
+	add(runtimeinfo.Wasm, topmost(".wasm"))
 	if len(choices) == 0 && !t.isUnbuilt() {
 		add(t.fallback())
 	}
@@ -183,9 +183,9 @@ func (t *target) fallback() (runtime, evidence string) {
 	})
 	switch {
 	case len(packaged) > 0:
-		return manifest.Lambda, packaged[0]
+		return runtimeinfo.Lambda, packaged[0]
 	case len(t.names) == 1 && slices.Contains(t.executables(), execProgram):
-		return manifest.Exec, execProgram
+		return runtimeinfo.Exec, execProgram
 	}
 	return "", ""
 }

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/build/manifest"
 )
 
@@ -76,7 +77,7 @@ func (p *project) useWorker(file string) error {
 	case names != "":
 		sayf(p.Output, "warning: the Worker runs without the %s of %s", names, file)
 	}
-	p.m.Runtime = manifest.NodeJS
+	p.m.Runtime = runtimeinfo.NodeJS
 	p.because = file + " describes a Worker"
 	p.source.worker = true
 	if w.Main != "" {

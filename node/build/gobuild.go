@@ -17,6 +17,8 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -142,10 +144,10 @@ func copyModule(ctx context.Context, dir, to string) error {
 	}
 	// The SDK's path is recorded in the binary, so it must be the same for each build.
 	source := sha256.New()
-	for _, part := range sdkParts(manifest.Go) {
+	for _, part := range sdkParts(language.Go) {
 		errs = append(errs, archive.Pack(source, part.files, archive.Options{}))
 	}
-	sdk, err := cached([]string{string(source.Sum(nil)), sdkModule}, func(dir string) error { return WriteSDK(dir, manifest.Go) })
+	sdk, err := cached([]string{string(source.Sum(nil)), sdkModule}, func(dir string) error { return WriteSDK(dir, language.Go) })
 	if err := errors.Join(append(errs, err)...); err != nil {
 		return err
 	}
@@ -155,9 +157,8 @@ func copyModule(ctx context.Context, dir, to string) error {
 // goProgram returns the Go package that a function's command stands for, or "", and the command's
 // arguments. The program is then packaged as "bootstrap".
 func (t *target) goProgram(runtime string, m *manifest.Manifest) (pkg, args string) {
-	runsProgram := slices.Contains([]string{manifest.Lambda, manifest.HTTP, manifest.Exec, manifest.Plugin}, runtime)
 	built := m.Build != "" || m.NoInstall || t.has(bootstrap)
-	if !runsProgram || built || t.kind != directory {
+	if !runtimeinfo.Of(runtime).Native || built || t.kind != directory {
 		return "", ""
 	}
 	command, run := strings.CutPrefix(cmp.Or(m.Command, m.Handler), "go run ")

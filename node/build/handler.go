@@ -9,15 +9,18 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/build/manifest"
 )
 
 // completeEntryPoint applies the default handler or command and checks that its file exists, so a typo
 // fails now instead of on the first call.
 func (t *target) completeEntryPoint(code *Code, m *manifest.Manifest, output io.Writer) (err error) {
+	traits := runtimeinfo.Of(code.Runtime)
 	if pkg, args := t.goProgram(code.Runtime, m); pkg != "" {
 		entry := &code.Command
-		if code.Runtime == manifest.Lambda {
+		if !traits.Command {
 			entry = &code.Handler
 		}
 		if *entry != "" {
@@ -26,14 +29,14 @@ func (t *target) completeEntryPoint(code *Code, m *manifest.Manifest, output io.
 		t.goBuild = pkg
 		*entry = strings.TrimSpace(bootstrap + " " + args)
 	}
-	switch code.Runtime {
-	case manifest.Python:
+	switch {
+	case traits.Language == language.Python:
 		code.Handler, err = t.pythonHandler(code.Handler)
-	case manifest.NodeJS:
+	case traits.Language == language.NodeJS:
 		code.Handler, err = t.nodeHandler(code.Handler)
-	case manifest.Lambda:
+	case traits.LambdaAPI:
 		code.Handler, err = t.lambdaHandler(code.Handler)
-	case manifest.Exec, manifest.HTTP, manifest.Plugin:
+	case traits.NativeCommand():
 		err = t.checkProgram(code.Runtime, code.Command, output)
 	}
 	return err
@@ -149,7 +152,7 @@ func (t *target) checkProgram(runtime, given string, output io.Writer) error {
 		return inputf("%s has no executable file: chmod +x the one to run, or name a program with --command", t.path)
 	case 1:
 		scriptInProject := len(t.names) > 1 && !t.isELF(programs[0])
-		if runtime == manifest.HTTP && scriptInProject {
+		if runtimeinfo.Of(runtime).WebServer && scriptInProject {
 			return inputf("%s: name the web app's server with --command; its only executable file, %s, may be a script for something else", t.path, programs[0])
 		}
 		if t.kind != single {

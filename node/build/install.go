@@ -21,7 +21,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/filetree"
-	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -42,16 +42,16 @@ type installer interface {
 	install(ctx context.Context, p wire.Platform, out string, output io.Writer) error
 }
 
-// Install installs the dependencies that dir declares for a language, manifest.Python or
-// manifest.NodeJS, and returns the directory that holds them: the equivalent of
+// Install installs the dependencies that dir declares for a language, language.Python or
+// language.NodeJS, and returns the directory that holds them: the equivalent of
 // site-packages or node_modules. It returns "" if there are none. The directory is in the
 // user's cache and must not be modified. Progress goes to output. If the function's command, which may be
 // empty, uses a development dependency, those are included.
-func Install(ctx context.Context, dir, language, command string, p wire.Platform, output io.Writer) (string, error) {
+func Install(ctx context.Context, dir, lang, command string, p wire.Platform, output io.Writer) (string, error) {
 	dir = realPath(dir)
 	var err error
 	var project installer
-	if language == manifest.NodeJS {
+	if lang == language.NodeJS {
 		project, err = readNodeProject(dir, command)
 	} else {
 		project, err = readPythonProject(ctx, dir)
@@ -59,7 +59,7 @@ func Install(ctx context.Context, dir, language, command string, p wire.Platform
 	if project == nil || err != nil {
 		return "", err
 	}
-	label := fmt.Sprintf("%s%s on %s/%s", language, p.Versions[language], p.OS, p.Arch)
+	label := fmt.Sprintf("%s%s on %s/%s", lang, p.Versions[lang], p.OS, p.Arch)
 	return cached(slices.Concat(project.inputs(), installVariables(ctx, project), []string{label}), func(out string) error {
 		sayf(output, "installing dependencies for %s", label)
 		if err := project.install(ctx, p, out, output); err != nil {

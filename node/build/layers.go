@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/node/build/manifest"
 )
 
@@ -66,11 +67,11 @@ func packLayer(ctx context.Context, out, dir string, opts Options) error {
 	defer t.close()
 	var deps []dependencies
 	for _, d := range []dependencies{
-		{manifest.Python, dir, "python/"},
-		{manifest.NodeJS, dir, "nodejs/node_modules/"},
-		{manifest.NodeJS, filepath.Join(dir, "nodejs"), "nodejs/node_modules/"},
+		{language.Python, dir, "python/"},
+		{language.NodeJS, dir, "nodejs/node_modules/"},
+		{language.NodeJS, filepath.Join(dir, "nodejs"), "nodejs/node_modules/"},
 	} {
-		if !exists(filepath.Join(dir, "nodejs/node_modules")) || d.language == manifest.Python {
+		if !exists(filepath.Join(dir, "nodejs/node_modules")) || d.language == language.Python {
 			deps = append(deps, d)
 		}
 	}

@@ -21,6 +21,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/filetree"
+	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -366,7 +367,7 @@ func (p *nodeProject) installHere(ctx context.Context, platform wire.Platform, d
 	// Install scripts build for the machine that runs them.
 	var local strings.Builder
 	_ = runTool(ctx, p.root, &local, "node", "--version") // the tool has found it
-	alike := platform.OS == runtime.GOOS && platform.Arch == runtime.GOARCH && strings.HasPrefix(local.String(), "v"+platform.Versions[manifest.NodeJS])
+	alike := platform.OS == runtime.GOOS && platform.Arch == runtime.GOARCH && strings.HasPrefix(local.String(), "v"+platform.Versions[language.NodeJS])
 	var skipped []string
 	packages := closure(p.dir, dev)
 	if p.root != p.dir && dev {

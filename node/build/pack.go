@@ -17,7 +17,8 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/internal/archive"
-	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -57,11 +58,12 @@ func (s *Source) npmProject(t *target) string {
 
 // dependencies lists what to install for a runtime.
 func (s *Source) dependencies(t *target, runtime string, output io.Writer) (all []dependencies) {
-	if dir := s.npmProject(t); dir != "" && runtime != manifest.Python && runtime != manifest.Wasm {
-		all = append(all, dependencies{manifest.NodeJS, dir, "node_modules/"})
+	traits := runtimeinfo.Of(runtime)
+	if dir := s.npmProject(t); dir != "" && traits.MayUse(language.NodeJS) {
+		all = append(all, dependencies{language.NodeJS, dir, "node_modules/"})
 	}
 	dir := s.project(t, "requirements.txt", "pyproject.toml", "Pipfile.lock", "pylock.toml")
-	if dir == "" || runtime == manifest.NodeJS || runtime == manifest.Wasm {
+	if dir == "" || !traits.MayUse(language.Python) {
 		return all
 	}
 	for _, f := range t.names {
@@ -71,10 +73,10 @@ func (s *Source) dependencies(t *target, runtime string, output io.Writer) (all 
 			return all
 		}
 	}
-	if runtime == manifest.Lambda {
-		return append(all, dependencies{manifest.Python, dir, ""})
+	if traits.LambdaAPI {
+		return append(all, dependencies{language.Python, dir, ""})
 	}
-	return append(all, dependencies{manifest.Python, dir, "vendor/"})
+	return append(all, dependencies{language.Python, dir, "vendor/"})
 }
 
 // archives packages the target: once if it runs anywhere, or else once per platform. An

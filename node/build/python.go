@@ -17,7 +17,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"github.com/covey-dev/covey/internal/filetree"
-	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -290,7 +290,7 @@ func (p *pythonProject) installWheels(ctx context.Context, platform wire.Platfor
 		inputs = append(inputs, "--no-deps")
 	}
 	var target []string
-	version := platform.Versions[manifest.Python]
+	version := platform.Versions[language.Python]
 	if version != "" {
 		target = append(target, "--python-version", version)
 	}

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/build/manifest"
 )
 
@@ -44,11 +45,12 @@ func (s *Source) recognize(ctx context.Context, opts Options) (_ *Source, err er
 		return nil, err
 	}
 	var because string
-	web := m.Runtime == manifest.HTTP || m.Runtime == "" && m.Handler == ""
+	stated := runtimeinfo.Of(m.Runtime)
+	web := stated.WebServer || m.Runtime == "" && m.Handler == ""
 	buildsCrate := exists(filepath.Join(at, "Cargo.toml")) && m.Build == "" && !m.NoInstall
-	runsCrate := m.Runtime == manifest.Lambda || m.Handler == "" && cargoCommand(m.Command) != nil
+	runsCrate := stated.LambdaAPI || m.Handler == "" && cargoCommand(m.Command) != nil
 	switch {
-	case m.Runtime == manifest.Static: // its code is the output of the build script
+	case stated.Code == runtimeinfo.Site: // its code is the output of the build script
 		file, err := readPackageJSON(s.Dir)
 		if err != nil {
 			return nil, err
@@ -61,7 +63,7 @@ func (s *Source) recognize(ctx context.Context, opts Options) (_ *Source, err er
 		if jarAttribute(at, "Spring-Boot-Version") != "" {
 			java = "java -Dserver.port=$PORT -jar "
 		}
-		m.Runtime = manifest.HTTP
+		m.Runtime = runtimeinfo.HTTP
 		m.Command = cmp.Or(m.Command, java+filepath.Base(at))
 		because = "the jar has a Main-Class"
 		if beside := classPath(at); beside != nil {
@@ -98,7 +100,7 @@ func (p *project) recognize(ctx context.Context) (err error) {
 	if err := p.preferDockerfile(stated, err); err != nil {
 		return err
 	}
-	if p.m.Runtime == manifest.HTTP || p.m.Runtime == "" && p.m.Command != "" {
+	if runtimeinfo.Of(p.m.Runtime).WebServer || p.m.Runtime == "" && p.m.Command != "" {
 		return p.source.runBuildScript(ctx, p.dir, p.npm, p.Options)
 	}
 	return nil
@@ -145,7 +147,7 @@ func (p *project) dependsOn(name string) bool {
 // asBootstrap makes a program the source, under the name that Lambda expects, if it is a client of Lambda's runtime API.
 func (s *Source) asBootstrap(path string, opts Options) bool {
 	m := s.Manifest
-	mayBeLambda := m.Runtime == manifest.Lambda || m.Runtime == "" && m.Handler+m.Command == ""
+	mayBeLambda := runtimeinfo.Of(m.Runtime).LambdaAPI || m.Runtime == "" && m.Handler+m.Command == ""
 	if !mayBeLambda || filepath.Base(path) == bootstrap || linksSDK(path) {
 		return false
 	} else if !(&target{files: os.DirFS(filepath.Dir(path))}).isELF(filepath.Base(path)) {
@@ -158,7 +160,7 @@ func (s *Source) asBootstrap(path string, opts Options) bool {
 	sayf(opts.Output, "runtime lambda, because %s uses Lambda's runtime API", filepath.Base(path))
 	s.Path = filepath.Join(opts.Dir, bootstrap)
 	m.Code = ""
-	m.Runtime = manifest.Lambda
+	m.Runtime = runtimeinfo.Lambda
 	return true
 }
 

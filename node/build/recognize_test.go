@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/internal/archive"
-	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -117,7 +117,7 @@ func TestCommandsSelectTheProgramToCompile(t *testing.T) {
 	defer module.close()
 	for command, want := range map[string]string{"bootstrap": ".|", "shop -v": ".|-v", "bin/api": "cmd/api|", "bin/hello": "hello|", "go run main.go b.go -v": ".|-v", "./gone.sh up": "|", "sh -c x": "|"} {
 		s.Manifest.Command = command
-		if pkg, args := module.goProgram(manifest.HTTP, s.Manifest); pkg+"|"+args != want {
+		if pkg, args := module.goProgram(runtimeinfo.HTTP, s.Manifest); pkg+"|"+args != want {
 			t.Errorf("%s: package %q, arguments %q", command, pkg, args)
 		}
 	}

@@ -1,6 +1,9 @@
 package build
 
-import "github.com/covey-dev/covey/node/build/manifest"
+import (
+	"github.com/covey-dev/covey/internal/runtimeinfo"
+	"github.com/covey-dev/covey/node/build/manifest"
+)
 
 // rule says what a standard file means. Rules read a project's configuration, and never its source code.
 type rule struct {
@@ -29,14 +32,14 @@ func rules() []rule {
 		google      = server + "functions-framework --target=NAME  # NAME is the entry point; triggers need format: google"
 	)
 	return []rule{
-		{files: "wrangler.json wrangler.jsonc wrangler.toml", runtime: manifest.NodeJS, use: (*project).useWorker},
+		{files: "wrangler.json wrangler.jsonc wrangler.toml", runtime: runtimeinfo.NodeJS, use: (*project).useWorker},
 		{files: "host.json", refuse: "an Azure Functions project, and Covey has no Azure host; call your code from a " +
 			"handler(event, context) and set runtime and handler, or set the command of a custom handler"},
-		{files: "Procfile", runtime: manifest.HTTP, use: (*project).useProcfile},
+		{files: "Procfile", runtime: runtimeinfo.HTTP, use: (*project).useProcfile},
 		{files: ".", use: (*project).refuseTemplate}, // it may be in a folder above
 		{files: "api/*.[jt]s api/*.mjs api/*.py api/*.go api/*.rb", use: (*project).refuseVercel},
-		{files: npm, runtime: manifest.HTTP, use: (*project).useStartScript},
-		{files: "*.runtimeconfig.json", runtime: manifest.HTTP, use: (*project).useASPNet},
+		{files: npm, runtime: runtimeinfo.HTTP, use: (*project).useStartScript},
+		{files: "*.runtimeconfig.json", runtime: runtimeinfo.HTTP, use: (*project).useASPNet},
 
 		{files: npm, dependency: "@google-cloud/functions-framework", propose: google},
 		{files: "main.py", dependency: "functions-framework", propose: google},

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/internal/filetree"
-	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
@@ -44,10 +44,10 @@ require (
 
 // WriteSDK replaces dir with this binary's SDK for a language: a Go module, or a directory
 // that contains the package "covey".
-func WriteSDK(dir, language string) error {
-	parts := sdkParts(language)
+func WriteSDK(dir, lang string) error {
+	parts := sdkParts(lang)
 	if parts == nil {
-		return inputf("there is no SDK for %q; choose go, python or nodejs", language)
+		return inputf("there is no SDK for %q; choose go, python or nodejs", lang)
 	}
 	if err := filetree.Remove(dir); err != nil {
 		return err
@@ -57,7 +57,7 @@ func WriteSDK(dir, language string) error {
 			return err
 		}
 	}
-	if language != manifest.Go {
+	if lang != language.Go {
 		return nil
 	}
 	if err := os.WriteFile(filepath.Join(dir, "go.mod"), []byte(sdkModule), 0o644); err != nil {
@@ -79,17 +79,17 @@ type sdkPart struct {
 
 // sdkParts returns the files of a language's SDK, or nil if it has none. Go's come from three
 // modules. The copy joins them, so that a project needs one replace line.
-func sdkParts(language string) []sdkPart {
-	switch language {
-	case manifest.Go:
+func sdkParts(lang string) []sdkPart {
+	switch lang {
+	case language.Go:
 		return []sdkPart{
 			{"plugins", plugins.GRPCSourceCode()},
 			{"plugins/frame", frame.SourceCode()},
 			{"plugins/sdk/go", covey.SourceCode()},
 		}
-	case manifest.Python:
+	case language.Python:
 		return []sdkPart{{".", python.Files()}}
-	case manifest.NodeJS:
+	case language.NodeJS:
 		return []sdkPart{{".", node.Files()}}
 	}
 	return nil

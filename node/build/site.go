@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/internal/archive"
-	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 )
 
 // SiteDir is the folder of the package that holds a static site. A route cannot serve a package's root.
@@ -47,7 +47,7 @@ func (s *Source) site(ctx context.Context, t *target, opts Options) (_ *Code, er
 		return nil, inputf("a static site is a folder, and %s is a file", t.path)
 	}
 	sayf(opts.Output, "runtime static: serving the files of %s as they are", t.path)
-	code := &Code{Runtime: manifest.Static, Static: len(s.Manifest.Triggers) == 0}
+	code := &Code{Runtime: runtimeinfo.Static, Static: len(s.Manifest.Triggers) == 0}
 	if code.Static { // otherwise the triggers name folders as they are
 		t.warnAboutGitIgnored(opts.Output)
 		if err := t.checkPublic(); err != nil {

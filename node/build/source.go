@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/build/pull"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -149,7 +151,7 @@ func (o Options) willWrite() {
 type Code struct {
 	Runtime, Base, Handler, Command string
 	Artifacts                       []Artifact
-	// Language is that of the program, such as manifest.Go, or "" if it is unknown.
+	// Language is that of the program, such as language.Go, or "" if it is unknown.
 	Language string
 	// Env holds the manifest's variables, and those of another platform's file.
 	Env map[string]string
@@ -201,7 +203,8 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 			return nil, err
 		}
 	}
-	if code.Runtime == manifest.Static {
+	traits := runtimeinfo.Of(code.Runtime)
+	if traits.Code == runtimeinfo.Site {
 		return s.site(ctx, t, opts)
 	}
 	code.Handler = s.Manifest.Handler
@@ -224,26 +227,26 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	if err := t.completeEntryPoint(code, s.Manifest, opts.Output); err != nil {
 		return nil, err
 	}
-	if len(t.layers) > 0 && (code.Runtime == manifest.Go || code.Runtime == manifest.Wasm) {
+	if len(t.layers) > 0 && traits.SelfContained() {
 		return nil, inputf("the %s runtime has no layers", code.Runtime)
 	}
 	code.Language = s.languageOf(t, code)
-	if code.Runtime == manifest.Go || t.goBuild != "" {
-		code.Language = manifest.Go
+	if traits.Code == runtimeinfo.Binary || t.goBuild != "" {
+		code.Language = language.Go
 	}
-	if code.Runtime == manifest.Go {
+	if traits.Code == runtimeinfo.Binary {
 		code.Artifacts, err = t.programs(ctx, opts)
 		return code, err
 	}
 	if err := t.transpile(ctx, s, code, opts); err != nil {
 		return nil, err
 	}
-	if code.Runtime == manifest.HTTP || code.Runtime == manifest.Exec {
+	if traits.OrdinaryProgram() {
 		t.command = code.Command
 		t.addProjectMetadata()
 	}
 	deps := s.dependencies(t, code.Runtime, opts.Output)
-	if opts.Debug && code.Language == manifest.Python {
+	if opts.Debug && code.Language == language.Python {
 		if deps, err = t.withDebugpy(deps, opts.Dir); err != nil {
 			return nil, err
 		}
@@ -254,7 +257,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	if code.Artifacts, err = t.archives(ctx, deps, opts); err != nil {
 		return nil, err
 	}
-	if code.Runtime == manifest.Wasm {
+	if traits.Code == runtimeinfo.Module {
 		code.Artifacts[0].OS = ""
 		code.Artifacts[0].Arch = ""
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/build/manifest"
 )
 
@@ -69,7 +70,7 @@ func (s *Source) target(out string) (*target, error) {
 		err = t.openDir(s)
 	case filepath.Ext(at) == ".zip":
 		err = t.openZip(at)
-	case filepath.Ext(at) == ".jar" && s.Manifest.Runtime != manifest.HTTP && s.Manifest.Runtime != manifest.Exec:
+	case filepath.Ext(at) == ".jar" && !runtimeinfo.Of(s.Manifest.Runtime).OrdinaryProgram():
 		err = t.openJar(filepath.Join(out, "jar.zip"))
 	default:
 		t.kind = single

@@ -14,7 +14,8 @@ import (
 	"github.com/tidwall/gjson"
 
 	"github.com/covey-dev/covey/internal/archive"
-	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -64,7 +65,9 @@ func (t *target) transpile(ctx context.Context, s *Source, code *Code, opts Opti
 	}
 	stem, ok := nodeFile(code.Handler)
 	stem = path.Clean(stem)
-	if !ok || code.Runtime != manifest.NodeJS && code.Runtime != manifest.Lambda {
+	traits := runtimeinfo.Of(code.Runtime)
+	loadsModules := traits.Language == language.NodeJS || traits.LambdaAPI
+	if !ok || !loadsModules {
 		return nil
 	}
 	entry := t.withExtension(stem, typeScriptExtensions)
@@ -88,7 +91,7 @@ func (t *target) transpile(ctx context.Context, s *Source, code *Code, opts Opti
 
 // hasOldNode reports whether a node runs Node.js 18 or 19.
 func hasOldNode(nodes []wire.Platform) bool {
-	return slices.ContainsFunc(nodes, func(p wire.Platform) bool { return strings.HasPrefix(p.Versions[manifest.NodeJS], "1") })
+	return slices.ContainsFunc(nodes, func(p wire.Platform) bool { return strings.HasPrefix(p.Versions[language.NodeJS], "1") })
 }
 
 // importOnly reports whether a project depends on a package that the nodes cannot require.
@@ -96,7 +99,7 @@ func importOnly(ctx context.Context, project string, opts Options) (bool, error)
 	if project == "" {
 		return false, nil
 	}
-	installed, err := Install(ctx, project, manifest.NodeJS, "", opts.targets("")[0], opts.Output)
+	installed, err := Install(ctx, project, language.NodeJS, "", opts.targets("")[0], opts.Output)
 	if err != nil {
 		return false, err
 	}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/language"
-	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -85,7 +85,7 @@ func (s *Source) chooseInterpreter(t *target, code *Code, opts Options) (interpr
 		}
 	}
 	// Nodes report only the interpreters for handlers, and with --runtimes perhaps not even those.
-	known := want.HasHandlers() && slices.ContainsFunc(opts.Nodes, func(p wire.Platform) bool { return p.Managed || p.Versions[want.Name] != "" })
+	known := runtimeinfo.Of(want.Name).Interpreted() && slices.ContainsFunc(opts.Nodes, func(p wire.Platform) bool { return p.Managed || p.Versions[want.Name] != "" })
 	if known || s.Manifest.Base != "" {
 		return interpreter{}, &InputError{want.missing(opts)}
 	}
@@ -234,16 +234,17 @@ func (r requirement) because() string {
 // requirement reads the settings first, and then the files of the function's language. Its Name is empty
 // if the function needs no interpreter.
 func (s *Source) requirement(t *target, code *Code) (requirement, error) {
+	traits := runtimeinfo.Of(code.Runtime)
 	if s.Manifest.Base != "" {
 		named, err := language.Parse(s.Manifest.Base)
-		if err == nil && language.Named(code.Runtime).HasHandlers() && named.Name != code.Runtime {
+		if err == nil && traits.Interpreted() && named.Name != traits.Language {
 			err = inputf("the handler is for %s, so it cannot run on %s; choose another runtime", code.Runtime, named)
 		}
 		return requirement{Runtime: named, origin: "the function"}, err
 	}
 	const variable = "AWS_EXECUTION_ENV"
 	name := strings.TrimSuffix(strings.TrimPrefix(s.Manifest.Env[variable], "AWS_Lambda_"), ".x")
-	if named, err := language.Parse(name); err == nil && code.Runtime == manifest.Lambda {
+	if named, err := language.Parse(name); err == nil && traits.LambdaAPI {
 		return requirement{Runtime: named, origin: variable}, nil
 	}
 	want := requirement{Runtime: language.Runtime{Language: language.Named(s.languageOf(t, code))}}
@@ -296,8 +297,8 @@ func (r *requirement) readRuntimeConfig(t *target) {
 // readVersion reads the files that name one version. A value without a version, such as "lts/*" or "system", asks for none.
 func (r *requirement) readVersion(dir string) error {
 	files := map[string][]string{
-		manifest.Python: {".python-version", "runtime.txt", "Pipfile"},
-		manifest.NodeJS: {".nvmrc", ".node-version"},
+		language.Python: {".python-version", "runtime.txt", "Pipfile"},
+		language.NodeJS: {".nvmrc", ".node-version"},
 		"ruby":          {".ruby-version"},
 		"java":          {"system.properties"},
 	}
@@ -329,7 +330,7 @@ func (r *requirement) readRange(dir string) (err error) {
 	var text, origin string
 	syntax := semver.NPM
 	switch r.Name {
-	case manifest.Python:
+	case language.Python:
 		file, _ := readPyproject(dir) // the installation reports a broken one
 		text = file.Project.RequiresPython
 		origin = "requires-python"
@@ -342,7 +343,7 @@ func (r *requirement) readRange(dir string) (err error) {
 				syntax = semver.NPM
 			}
 		}
-	case manifest.NodeJS:
+	case language.NodeJS:
 		file, _ := readPackageJSON(dir) // likewise
 		text = excludeMajors(gjson.Get(file.text, "engines.node").String())
 		origin = "engines in package.json"
@@ -379,29 +380,30 @@ func excludeMajors(text string) string {
 func (s *Source) languageOf(t *target, code *Code) string {
 	program, _, _ := strings.Cut(cmp.Or(code.Command, code.Handler), " ")
 	goPackage, _ := t.goProgram(code.Runtime, s.Manifest)
+	traits := runtimeinfo.Of(code.Runtime)
 	switch {
-	case language.Named(code.Runtime).HasHandlers():
-		return code.Runtime
-	case code.Runtime == manifest.Go, code.Runtime == manifest.Wasm, goPackage != "", t.has(bootstrap), t.isELF(program):
+	case traits.Interpreted():
+		return traits.Language
+	case traits.SelfContained(), goPackage != "", t.has(bootstrap), t.isELF(program):
 		return ""
-	case code.Runtime == manifest.Lambda:
+	case traits.LambdaAPI:
 		return t.lambdaLanguage(code.Handler)
 	}
 	programs := map[string]string{
-		"python": manifest.Python, "python3": manifest.Python, "node": manifest.NodeJS, "npm": manifest.NodeJS, "npx": manifest.NodeJS,
+		"python": language.Python, "python3": language.Python, "node": language.NodeJS, "npm": language.NodeJS, "npx": language.NodeJS,
 		"java": "java", "dotnet": "dotnet", "ruby": "ruby", "bundle": "ruby",
 	}
 	switch {
 	case programs[program] != "":
 		return programs[program]
 	case t.has("requirements.txt", "pyproject.toml", ".python-version"):
-		return manifest.Python
+		return language.Python
 	case t.has("system.properties", "pom.xml", "gradlew"):
 		return "java"
 	case t.has("Gemfile"):
 		return "ruby"
 	case t.has("package.json") && !t.has("composer.json"): // last, because other projects have one for their assets
-		return manifest.NodeJS
+		return language.NodeJS
 	}
 	return ""
 }
@@ -409,7 +411,7 @@ func (s *Source) languageOf(t *target, code *Code) string {
 // lambdaLanguage goes by the extension of the handler's file.
 func (t *target) lambdaLanguage(handler string) string {
 	extensions := map[string]string{
-		".py": manifest.Python, ".js": manifest.NodeJS, ".mjs": manifest.NodeJS, ".cjs": manifest.NodeJS, ".ts": manifest.NodeJS,
+		".py": language.Python, ".js": language.NodeJS, ".mjs": language.NodeJS, ".cjs": language.NodeJS, ".ts": language.NodeJS,
 		".rb": "ruby", ".class": "java", ".dll": "dotnet",
 	}
 	handlers := []string{handler}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -110,7 +111,7 @@ func (p *project) serve(command, because string) {
 	if p.m.Handler != "" {
 		return
 	}
-	p.m.Runtime = manifest.HTTP
+	p.m.Runtime = runtimeinfo.HTTP
 	p.m.Command = withShell(command)
 	p.because = because
 }

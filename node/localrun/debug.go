@@ -20,8 +20,8 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/node/build"
-	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/build/release"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -34,12 +34,12 @@ type debugger struct {
 	variable, value string
 }
 
-func debuggerFor(language string) (_ debugger, ok bool) {
+func debuggerFor(lang string) (_ debugger, ok bool) {
 	d, ok := map[string]debugger{
-		manifest.NodeJS: {"Node.js inspector", 9229, "NODE_OPTIONS", "--inspect=127.0.0.1:%d"},
-		manifest.Python: {"debugpy", 5678, "DEBUGPY_LISTEN_PORT", "%d"},
-		manifest.Go:     {"Delve", 2345, delveVariable, "%d"},
-	}[language]
+		language.NodeJS: {"Node.js inspector", 9229, "NODE_OPTIONS", "--inspect=127.0.0.1:%d"},
+		language.Python: {"debugpy", 5678, "DEBUGPY_LISTEN_PORT", "%d"},
+		language.Go:     {"Delve", 2345, delveVariable, "%d"},
+	}[lang]
 	return d, ok
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/runtimes"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -62,7 +63,7 @@ func TestAttributesOfARequest(t *testing.T) {
 
 func TestEveryRuntimeCanBeRunHere(t *testing.T) {
 	t.Parallel()
-	known := []string{manifest.Go}
+	known := []string{runtimeinfo.Go}
 	for _, src := range runtimes.Sources() {
 		known = append(known, src.Name)
 	}

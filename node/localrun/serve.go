@@ -16,6 +16,7 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -130,7 +131,7 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 	if err != nil {
 		return rest.Error(http.StatusServiceUnavailable, wire.CodeStartFailed, "the function has not started yet; fix it and save")
 	}
-	if version.Config.GetRuntime() == plugins.RuntimeHTTP {
+	if runtimeinfo.Of(version.Config.GetRuntime()).WebServer {
 		return s.proxy(w, r, call)
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))

@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -15,7 +15,7 @@ import (
 func (f *Project) openSite(spec *wire.AppSpec) {
 	var front *string
 	for name, t := range spec.Triggers {
-		if t.Route == "" || spec.Functions[f.Name].Runtime != manifest.Static {
+		if t.Route == "" || runtimeinfo.Of(spec.Functions[f.Name].Runtime).Code != runtimeinfo.Site {
 			continue
 		}
 		t.Auth = "public"

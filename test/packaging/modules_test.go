@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/build"
-	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/test/testnet"
 )
 
@@ -114,7 +114,7 @@ func deployable(t *testing.T, path string) string {
 	check(t, err)
 	code, err := sources[0].Make(t.Context(), build.Options{Dir: t.TempDir(), Output: t.Output()})
 	check(t, err)
-	if code.Runtime != manifest.Go {
+	if code.Runtime != runtimeinfo.Go {
 		t.Errorf("%s got the runtime %q", path, code.Runtime)
 	}
 	return code.Artifacts[0].Path

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/internal/fsync"
+	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/node/build"
-	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/build/release"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -75,7 +75,7 @@ covey run has a cluster of its own; give it --aws-sdk.`,
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
-		case slices.ContainsFunc(opts.Languages, func(l string) bool { return l != manifest.Python && l != manifest.NodeJS && l != build.Java }):
+		case slices.ContainsFunc(opts.Languages, func(l string) bool { return l != language.Python && l != language.NodeJS && l != build.Java }):
 			return usagef("--languages takes python, nodejs and java")
 		case len(args) > 0 && (save != "" || len(opts.Languages)+len(opts.Pip)+len(opts.NPM) > 0):
 			return usagef("a ZIP is installed as it is; leave out the other flags")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/appconfig"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/build/release"
@@ -140,7 +141,7 @@ func (g functionCommands) showFunction(f *wire.Function, addresses ...string) er
 // specRows shows the settings of a version.
 func specRows(t *table, s *wire.FunctionSpec) {
 	settingRows(t, appconfig.Function(new(clusterpb.VersionConfig)), s)
-	if s.Concurrency == 0 && s.Runtime == manifest.NodeJS {
+	if s.Concurrency == 0 && runtimeinfo.Of(s.Runtime).Sharing == runtimeinfo.SharedByWorkers {
 		t.row("concurrency", fmt.Sprintf("1 (%d for a Workers module)", state.SharedConcurrency))
 	} else if s.Concurrency == 0 {
 		t.row("concurrency", fmt.Sprint(state.SharedConcurrency))

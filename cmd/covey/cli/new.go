@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/node/build"
-	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/build/scaffold"
 )
 
@@ -54,7 +54,7 @@ func sdkCommand(sess *session) *cobra.Command {
 		Long: `Write this binary's SDK for go, python or nodejs to DIR/.covey/sdk, replacing any older
 copy. Projects from covey new already have one, and deploying needs none.`,
 		Example:   "  covey function sdk go\n  covey function sdk python ./hello",
-		ValidArgs: []string{manifest.Go, manifest.Python, manifest.NodeJS},
+		ValidArgs: []string{language.Go, language.Python, language.NodeJS},
 		Args:      between(1, 2, "a LANGUAGE and an optional DIR"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			dir := filepath.Join(append(args[1:], build.SDKDir)...)
@@ -62,9 +62,9 @@ copy. Projects from covey new already have one, and deploying needs none.`,
 				return err
 			}
 			sess.say("next, in the project: %s", map[string]string{
-				manifest.Go:     "go mod edit -replace github.com/covey-dev/covey=./.covey/sdk && go mod tidy",
-				manifest.Python: "export PYTHONPATH=.covey/sdk",
-				manifest.NodeJS: "npm install --save-dev ./.covey/sdk/covey",
+				language.Go:     "go mod edit -replace github.com/covey-dev/covey=./.covey/sdk && go mod tidy",
+				language.Python: "export PYTHONPATH=.covey/sdk",
+				language.NodeJS: "npm install --save-dev ./.covey/sdk/covey",
 			}[args[0]])
 			_, err := fmt.Fprintln(sess.env.Stdout, dir)
 			return err

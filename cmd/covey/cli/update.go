@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/internal/fsync"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/client"
@@ -135,7 +136,7 @@ func (g functionCommands) download(cmd *cobra.Command, c *client.Client, v *wire
 	}
 	extension := ".zip"
 	mode := os.FileMode(0o644)
-	if v.Spec.Runtime == manifest.Go {
+	if runtimeinfo.Of(v.Spec.Runtime).Code == runtimeinfo.Binary {
 		extension = ""
 		mode = 0o755
 	}

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/settingtest"
@@ -141,7 +141,7 @@ func functionSchema() schema {
 	file := objectSchema(new(Manifest).Settings(), schema{
 		"dependentRequired": map[string][]string{"burst": {"rate"}},
 		"dependentSchemas": schema{"image": schema{"properties": schema{
-			"runtime": schema{"enum": state.ImageRuntimes()}, "code": false, "layers": empty, "include": empty, "exclude": empty,
+			"runtime": schema{"enum": runtimeinfo.ForImages()}, "code": false, "layers": empty, "include": empty, "exclude": empty,
 		}}},
 	})
 	maps.Copy(file["properties"].(schema), schema{

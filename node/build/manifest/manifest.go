@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/netpolicy"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -19,26 +19,15 @@ import (
 // FileName is the manifest's name in a function's directory.
 const FileName = "covey.yaml"
 
-// The supported runtimes.
-const (
-	Go     = "go"
-	Python = "python"
-	NodeJS = "nodejs"
-	Lambda = "lambda"
-	Exec   = "exec"
-	HTTP   = "http"
-	Wasm   = "wasm"
-	Plugin = "plugin"
-)
-
-// Static is the runtime of a folder whose files are served as they are.
-const Static = state.StaticRuntime
-
-// Runtimes returns the runtime names in display order.
-func Runtimes() []string { return []string{Go, Python, NodeJS, Lambda, Exec, HTTP, Wasm, Plugin} }
+// Runtimes returns the names of the runtimes that run code, in display order.
+func Runtimes() []string {
+	return runtimeinfo.Names(func(t runtimeinfo.Traits) bool { return t.Code != runtimeinfo.Site })
+}
 
 // RuntimeChoices returns the values of the setting runtime that have no version.
-func RuntimeChoices() []string { return append(Runtimes(), Static) }
+func RuntimeChoices() []string {
+	return runtimeinfo.Names(func(runtimeinfo.Traits) bool { return true })
+}
 
 // Manifest is the content of a covey.yaml. A zero field selects the default. Settings
 // documents each field.
@@ -150,8 +139,8 @@ func (m *Manifest) check() error {
 	if m.MaxInstances > 0 && m.MinInstances > m.MaxInstances {
 		return fmt.Errorf("minInstances (%d) is greater than maxInstances (%d)", m.MinInstances, m.MaxInstances)
 	}
-	if m.Image != "" && m.Runtime != "" && !slices.Contains(state.ImageRuntimes(), m.Runtime) {
-		return fmt.Errorf("an image cannot have the runtime %s; use http, lambda or exec", m.Runtime)
+	if m.Image != "" && m.Runtime != "" && !runtimeinfo.Of(m.Runtime).Images {
+		return fmt.Errorf("an image cannot have the runtime %s; use %s", m.Runtime, runtimeinfo.Either(runtimeinfo.ForImages()))
 	}
 	if m.Image != "" && len(m.Code)+len(m.Layers)+len(m.Include)+len(m.Exclude) > 0 {
 		return errors.New("image cannot be combined with code, layers, include or exclude; build the files into the image")

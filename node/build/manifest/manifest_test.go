@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -80,7 +81,7 @@ func TestParse(t *testing.T) {
 		Name: "resize", App: "shop", Build: "pip install -t vendor -r requirements.txt", Code: "dist",
 		Include: []string{"*.py", "vendor"}, Exclude: []string{"tests/"},
 		FunctionSpec: wire.FunctionSpec{
-			Description: "makes pictures small", Runtime: Python, Handler: "main.handler",
+			Description: "makes pictures small", Runtime: runtimeinfo.Python, Handler: "main.handler",
 			MemoryBytes: 512 << 20, TimeoutMS: 90_000, StartTimeoutMS: 5000, IdleTTLMS: 600_000,
 			Concurrency: 4, MaxQueued: new(uint32), MinInstances: 1, MaxInstances: 8, MaxConcurrency: 12, Rate: 100, Burst: 200,
 			Provisioned: []wire.Provision{{Count: 4, From: "08:00", To: "18:00", Days: "mon-fri", Zone: "Europe/Berlin"}, {Count: 1}},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/schollz/progressbar/v3"
 
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -54,7 +55,8 @@ func (p Progress) Bar(what string, total int64, more ...progressbar.Option) *pro
 
 // ShowVersion prints the warnings about a new version.
 func (p Progress) ShowVersion(version *wire.Deployed) {
-	if version.Number == 1 && version.Spec.Concurrency == 0 && version.Spec.Runtime != manifest.NodeJS {
+	shared := version.Spec.Concurrency == 0 && runtimeinfo.Of(version.Spec.Runtime).Sharing != runtimeinfo.SharedByWorkers
+	if version.Number == 1 && shared {
 		p.Say("concurrent calls share an instance; `concurrency: 1` in %s, or --concurrency 1, turns that off", manifest.FileName)
 	}
 	for _, warning := range version.Warnings {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/filetree"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/build/pull"
@@ -242,7 +243,7 @@ func (r *Release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 		code.web = made.Worker
 		code.language = made.Language
 	}
-	code.web = code.web || spec.Runtime == manifest.HTTP
+	code.web = code.web || runtimeinfo.Of(spec.Runtime).WebServer
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.Spec.Functions[src.Manifest.Name] = wire.AppFunction{FunctionSpec: spec}

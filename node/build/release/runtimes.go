@@ -13,7 +13,6 @@ import (
 	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/node/build"
-	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/build/pull"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -112,8 +111,8 @@ func checkAdmin(ctx context.Context, c *client.Client) error {
 func BuildSDK(ctx context.Context, p Progress, opts build.SDKOptions) (string, error) {
 	opts.Output = p.Log
 	if len(opts.Languages) == 0 {
-		opts.Languages = slices.DeleteFunc([]string{manifest.Python, manifest.NodeJS}, func(language string) bool {
-			return len(opts.Nodes) > 0 && !slices.ContainsFunc(opts.Nodes, func(p wire.Platform) bool { return p.Versions[language] != "" })
+		opts.Languages = slices.DeleteFunc([]string{language.Python, language.NodeJS}, func(name string) bool {
+			return len(opts.Nodes) > 0 && !slices.ContainsFunc(opts.Nodes, func(p wire.Platform) bool { return p.Versions[name] != "" })
 		})
 	}
 	return build.AWSSDK(ctx, opts)

@@ -13,8 +13,8 @@ import (
 
 	"github.com/schollz/progressbar/v3"
 
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
-	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/build/pull"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -96,13 +96,13 @@ func describeImage(p Progress, image *pull.Image, spec *wire.FunctionSpec) {
 		var why string
 		switch {
 		case image.Lambda != "":
-			spec.Runtime = manifest.Lambda
+			spec.Runtime = runtimeinfo.Lambda
 			why = "the image has " + image.Lambda
 		case spec.Job:
-			spec.Runtime = manifest.Exec
+			spec.Runtime = runtimeinfo.Exec
 			why = "a job runs to completion"
 		default:
-			spec.Runtime = manifest.HTTP
+			spec.Runtime = runtimeinfo.HTTP
 			why = "the image is expected to serve HTTP"
 		}
 		p.Say("runtime %s, because %s; --runtime overrides that", spec.Runtime, why)

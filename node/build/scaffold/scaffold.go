@@ -19,6 +19,8 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/filetree"
+	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/node/build/manifest"
@@ -32,19 +34,6 @@ var schema []byte
 
 // schemaFile is where a project keeps the schema of covey.yaml for editors.
 const schemaFile = ".covey/schema.json"
-
-// sdkOf returns the language of the SDK that a template's projects get a copy of, or "".
-func sdkOf(template string) string {
-	switch template {
-	case manifest.Go, manifest.Plugin:
-		return manifest.Go
-	case manifest.NodeJS, "typescript", "durable-ts":
-		return manifest.NodeJS
-	case manifest.Python, App, "durable":
-		return manifest.Python
-	}
-	return ""
-}
 
 const (
 	// App names the template of a whole app.
@@ -63,24 +52,27 @@ type Template struct {
 	Fetch []string `json:"fetch,omitempty"`
 	// Test is the command that runs the function's test.
 	Test []string `json:"test"`
+
+	// sdk is the language of the SDK that projects get a copy of, or "".
+	sdk string
 }
 
 // Templates returns all templates.
 func Templates() []Template {
 	return []Template{
-		{manifest.Go, "Go with Covey's SDK: JSON in and out, a typed error", nil, []string{"go", "test", "./..."}},
-		{manifest.Python, "a handler in Python: handler(event, context)", nil, []string{"python3", "-m", "unittest"}},
-		{manifest.NodeJS, "an async handler for Node.js: exports.handler", nil, []string{"node", "--test"}},
-		{"typescript", "the same in TypeScript", []string{"npm", "install"}, []string{"npm", "test"}},
-		{manifest.Lambda, "an AWS Lambda handler in Python", nil, []string{"python3", "-m", "unittest"}},
-		{manifest.Exec, "a shell script that reads stdin and writes stdout", nil, []string{"sh", "test.sh"}},
-		{manifest.HTTP, "a web server that listens on $PORT, in Python", nil, []string{"python3", "-m", "unittest"}},
-		{manifest.Wasm, "a WebAssembly module (WASI), in Go", nil, []string{"go", "test", "./..."}},
-		{manifest.Plugin, "a go-plugin gRPC plugin, in Go", []string{"go", "mod", "tidy"}, []string{"go", "test", "./..."}},
-		{"durable", "a durable function in Python: steps, and a wait between them", nil, []string{"python3", "-m", "unittest"}},
-		{"durable-ts", "the same in TypeScript", []string{"npm", "install"}, []string{"npm", "test"}},
-		{JWTAuthorizer, "an authorizer for the tokens of an OpenID issuer, in Node.js", []string{"npm", "install"}, []string{"npm", "test"}},
-		{App, "a whole app in Python: two functions, routes, a queue and a table", nil, []string{"python3", "-m", "unittest"}},
+		{runtimeinfo.Go, "Go with Covey's SDK: JSON in and out, a typed error", nil, []string{"go", "test", "./..."}, language.Go},
+		{runtimeinfo.Python, "a handler in Python: handler(event, context)", nil, []string{"python3", "-m", "unittest"}, language.Python},
+		{runtimeinfo.NodeJS, "an async handler for Node.js: exports.handler", nil, []string{"node", "--test"}, language.NodeJS},
+		{"typescript", "the same in TypeScript", []string{"npm", "install"}, []string{"npm", "test"}, language.NodeJS},
+		{runtimeinfo.Lambda, "an AWS Lambda handler in Python", nil, []string{"python3", "-m", "unittest"}, ""},
+		{runtimeinfo.Exec, "a shell script that reads stdin and writes stdout", nil, []string{"sh", "test.sh"}, ""},
+		{runtimeinfo.HTTP, "a web server that listens on $PORT, in Python", nil, []string{"python3", "-m", "unittest"}, ""},
+		{runtimeinfo.Wasm, "a WebAssembly module (WASI), in Go", nil, []string{"go", "test", "./..."}, ""},
+		{runtimeinfo.Plugin, "a go-plugin gRPC plugin, in Go", []string{"go", "mod", "tidy"}, []string{"go", "test", "./..."}, language.Go},
+		{"durable", "a durable function in Python: steps, and a wait between them", nil, []string{"python3", "-m", "unittest"}, language.Python},
+		{"durable-ts", "the same in TypeScript", []string{"npm", "install"}, []string{"npm", "test"}, language.NodeJS},
+		{JWTAuthorizer, "an authorizer for the tokens of an OpenID issuer, in Node.js", []string{"npm", "install"}, []string{"npm", "test"}, ""},
+		{App, "a whole app in Python: two functions, routes, a queue and a table", nil, []string{"python3", "-m", "unittest"}, language.Python},
 	}
 }
 
@@ -155,8 +147,8 @@ func (t Template) Make(dir string, f Function) (err error) {
 	if err := errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to, schema, 0o644)); err != nil {
 		return err
 	}
-	if language := sdkOf(t.Runtime); language != "" {
-		if err := build.WriteSDK(filepath.Join(dir, build.SDKDir), language); err != nil {
+	if t.sdk != "" {
+		if err := build.WriteSDK(filepath.Join(dir, build.SDKDir), t.sdk); err != nil {
 			return err
 		}
 	}

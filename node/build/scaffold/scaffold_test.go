@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/test/testenv"
@@ -31,7 +32,7 @@ func fetchOffline(t *testing.T, template, dir string) (err error) {
 		return os.Symlink(testenv.Dependency(t, "typescript")+"/node_modules", dir+"/node_modules")
 	case JWTAuthorizer:
 		return os.Symlink(testenv.Dependency(t, "jose")+"/node_modules", dir+"/node_modules")
-	case manifest.Plugin: // use the modules that Covey is built with
+	case runtimeinfo.Plugin: // use the modules that Covey is built with
 		return exec.CommandContext(t.Context(), "sh", "-ec", `cd ../../..; cp go.sum $0; sed -i '/ v1[.]/d' $0/go.mod; sed -n '/^require (/,/^)/p' go.mod >> $0/go.mod`, dir).Run()
 	}
 	return nil
@@ -73,7 +74,7 @@ func TestIntegrationEachTemplatePassesItsOwnTestAndCanBeDeployed(t *testing.T) {
 
 func TestMakeOverwritesNothing(t *testing.T) {
 	t.Parallel()
-	tmpl, err := Find(manifest.Exec)
+	tmpl, err := Find(runtimeinfo.Exec)
 	if err != nil {
 		t.Fatal(err)
 	}
