@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/internal/permission"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
 )
 
@@ -190,7 +191,7 @@ func CheckAgainst(view *state.View, t *clusterpb.Trigger) error {
 	if err != nil {
 		return fmt.Errorf("function %s:%s: %w", t.GetFunction(), t.GetQualifier(), err)
 	}
-	if t.GetRoute().GetFiles().GetDir() != "" && v.Config.GetRuntime() == "go" {
+	if t.GetRoute().GetFiles().GetDir() != "" && runtimeinfo.Of(v.Config.GetRuntime()).Code == runtimeinfo.Binary {
 		return fmt.Errorf("function %s is a single Go binary and has no folders; use staticBucket", t.GetFunction())
 	}
 	return CheckDurable(view, t)

@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/schema"
 	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 )
 
 // AttributeIDs holds the comma-separated event IDs of a raw batch, in order, so that
@@ -49,10 +50,10 @@ func Format(view *state.View, t *clusterpb.Trigger) string {
 	return "raw"
 }
 
-// CallsLambda reports whether t's function has the lambda runtime.
+// CallsLambda reports whether t's function is written for AWS Lambda.
 func CallsLambda(view *state.View, t *clusterpb.Trigger) bool {
 	v, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
-	return err == nil && v.Config.GetRuntime() == "lambda"
+	return err == nil && runtimeinfo.Of(v.Config.GetRuntime()).LambdaAPI
 }
 
 // payloadOf returns the payload encoder for a trigger's format.

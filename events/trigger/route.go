@@ -17,8 +17,8 @@ import (
 	"github.com/covey-dev/covey/events/authorizer"
 	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/events/webhook"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
-	"github.com/covey-dev/covey/plugins"
 )
 
 // routeKind has no queue: the API finds the trigger with a Router and calls the function
@@ -248,7 +248,7 @@ func exposureWarnings(view *state.View, t *clusterpb.Trigger) []string {
 	}
 	app := state.AppName(t.GetApp())
 	v, err := view.Resolve(app, state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
-	if err != nil || v.Config.GetRuntime() != plugins.RuntimeHTTP {
+	if err != nil || !runtimeinfo.Of(v.Config.GetRuntime()).WebServer {
 		return nil
 	}
 	for other := range view.Routes(app) {

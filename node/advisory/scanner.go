@@ -23,6 +23,8 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/advisory/sbom"
 )
 
@@ -166,10 +168,7 @@ func (s *Scanner) WithInventory(ctx context.Context, view *state.View, cfg *clus
 	if err != nil {
 		return fmt.Errorf("read the code's packages: %w", err)
 	}
-	languages, known := map[string][]sbom.Ecosystem{"python": {sbom.PyPI}, "nodejs": {sbom.NPM}, "wasm": nil}[cfg.GetRuntime()]
-	if !known {
-		languages = inv.Languages
-	}
+	languages := loadable(runtimeinfo.Of(cfg.GetRuntime()), inv)
 	if sdk := view.AWSSDK(); sdk != nil && len(languages) > 0 && !state.IsImage(cfg) {
 		provided, err := s.load(ctx, sdk.GetInventory(), []*clusterpb.Artifact{{Digest: sdk.GetDigest()}})
 		if err != nil {
@@ -178,6 +177,19 @@ func (s *Scanner) WithInventory(ctx context.Context, view *state.View, cfg *clus
 		addProvided(inv, provided, languages)
 	}
 	return use(ctx, inv)
+}
+
+// loadable returns the ecosystems whose packages a function could load from outside its own code.
+func loadable(traits runtimeinfo.Traits, inv *sbom.Inventory) []sbom.Ecosystem {
+	switch {
+	case traits.Language == language.Python:
+		return []sbom.Ecosystem{sbom.PyPI}
+	case traits.Language == language.NodeJS:
+		return []sbom.Ecosystem{sbom.NPM}
+	case traits.Code == runtimeinfo.Module:
+		return nil
+	}
+	return inv.Languages
 }
 
 // addProvided adds the SDKs' packages in the given languages. A function's own Python package

@@ -17,6 +17,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -122,7 +123,7 @@ func TestRoutesAnswerAlikeOnBothPaths(t *testing.T) {
 		Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go", "http"},
 	}}}})
 	n.must(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{App: "default", Name: "web", Config: state.WithDefaults(
-		&clusterpb.VersionConfig{Runtime: plugins.RuntimeHTTP, Artifacts: []*clusterpb.Artifact{{Os: "linux", Arch: "amd64", Digest: testDigest, Size: 3}}},
+		&clusterpb.VersionConfig{Runtime: runtimeinfo.HTTP, Artifacts: []*clusterpb.Artifact{{Os: "linux", Arch: "amd64", Digest: testDigest, Size: 3}}},
 	)}}})
 	for name, spec := range map[string]string{
 		"web":  `{"function":"web","route":"/web/{path+}","auth":"public"}`,

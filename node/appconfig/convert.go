@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -17,7 +18,7 @@ func ConfigOf(spec *wire.FunctionSpec) (*clusterpb.VersionConfig, error) {
 	settings := Function(cfg)
 	err := settings.Read(setting.StructOf(spec))
 	settings.SetDefaults()
-	cfg.Runtime = cmp.Or(cfg.Runtime, "go")
+	cfg.Runtime = cmp.Or(cfg.Runtime, runtimeinfo.Go)
 	if spec.Rate == 0 && spec.Burst == 0 {
 		cfg.Rate = nil
 	}

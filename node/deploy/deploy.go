@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/advisory"
 	"github.com/covey-dev/covey/node/auth"
@@ -128,7 +129,7 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 	out.Number = result.GetVersion()
 	out.Scan.Version = result.GetVersion()
 	out.Warnings = slices.Concat(out.Warnings, d.runnableWarnings(cfg), databaseWarnings(cfg))
-	if cfg.GetRuntime() == "exec" && cfg.GetMinInstances() > 0 && !cfg.GetJob() {
+	if runtimeinfo.Of(cfg.GetRuntime()).ProcessPerCall() && cfg.GetMinInstances() > 0 && !cfg.GetJob() {
 		out.Warnings = append(out.Warnings, "minInstances keeps sandboxes ready, but the program runs only when it is called; "+
 			"run a worker as a job (job: true), from a schedule or a queue trigger")
 	}

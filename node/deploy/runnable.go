@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -20,12 +21,6 @@ const (
 	// maxStranded is how many functions the status names.
 	maxStranded = 20
 )
-
-// remedies tells operators how to install the runtimes that are not built in.
-var remedies = map[string]string{
-	"python": "install python3 (3.9 or newer) in /usr/local/bin or /usr/bin of a node and restart its daemon",
-	"nodejs": "install nodejs (18 or newer) in /usr/local/bin or /usr/bin of a node and restart its daemon",
-}
 
 // explain extends a "no node can run this" refusal with each node's reason. It returns
 // other errors unchanged.
@@ -40,8 +35,8 @@ func explain(view *state.View, err error, cfg *clusterpb.VersionConfig) error {
 		return err // an eligible node has just joined
 	}
 	text := "no node can run it; " + reasons
-	if remedy := remedies[cfg.GetRuntime()]; remedy != "" && runtime {
-		text += "; " + remedy
+	if needs := runtimeinfo.Of(cfg.GetRuntime()).Needs; needs != "" && runtime {
+		text += "; install " + needs + " in /usr/local/bin or /usr/bin of a node and restart its daemon"
 	}
 	if slices.ContainsFunc(members, func(m *state.Member) bool { return labelMismatch(m, cfg) != "" }) {
 		text += "; label a node with covey node update NODE --node-label NAME=VALUE"

@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -55,7 +56,7 @@ func newStartRequest(ver *state.Version) startRequest {
 // one. It prefers the node that will get the first call. view must contain the version, which need
 // not be committed. The error, and the warning about a node on which it failed, are meant for the client.
 func (s *Instances) CheckStart(ctx context.Context, view *state.View, ver *state.Version, able []*state.Member) (warnings []string, _ error) {
-	if ver.Config.GetRuntime() == state.StaticRuntime {
+	if runtimeinfo.Of(ver.Config.GetRuntime()).Code == runtimeinfo.Site {
 		return nil, nil
 	}
 	switch result := s.startOnAny(ctx, view, ver, able, nil); {

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/invoke"
 )
 
@@ -56,7 +57,7 @@ type needRequest struct {
 // them. view must contain the version, which need not be committed. A node that is full, fails
 // or is too slow does not prevent the move, because the move may be what repairs the function.
 func (s *Instances) Warm(ctx context.Context, view *state.View, move Move) {
-	if move.From == nil || move.To.Config.GetRuntime() == state.StaticRuntime {
+	if move.From == nil || runtimeinfo.Of(move.To.Config.GetRuntime()).Code == runtimeinfo.Site {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, warmTimeout)

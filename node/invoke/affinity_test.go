@@ -8,6 +8,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -26,7 +27,7 @@ func TestCookieLeadsToItsNodeWhileThatCanServeIt(t *testing.T) {
 		{name: "its node is unknown", tag: "1.node-z.i", moves: true},
 		{name: "nonsense", tag: "..", moves: true},
 	} {
-		w := newFixture(t, &clusterpb.VersionConfig{Runtime: plugins.RuntimeHTTP, AffinityCookie: true})
+		w := newFixture(t, &clusterpb.VersionConfig{Runtime: runtimeinfo.HTTP, AffinityCookie: true})
 		w.load.Free = 1
 		var asked string
 		w.remote = func(node state.NodeID, call *plugins.Call) (*plugins.Result, error) {

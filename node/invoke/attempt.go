@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/capacity"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -113,7 +114,7 @@ func (r *run) job(ctx context.Context) (*plugins.Result, error) {
 	case r.path.cfg.Fleet.Draining(r.path.cfg.Self):
 		return nil, plugins.ErrDraining
 	}
-	if r.target.version.Config.GetRuntime() == "exec" {
+	if runtimeinfo.Of(r.target.version.Config.GetRuntime()).ProcessPerCall() {
 		r.call.Attributes = slices.Clip(r.call.Attributes) // the caller owns the array
 		r.call.AddAttribute(frame.AttributeJob, "true")
 	}

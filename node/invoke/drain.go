@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -27,7 +28,7 @@ type connection struct {
 
 // proxy runs a proxied call, and tracks its result if that is long-lived.
 func (r *run) proxy(ctx context.Context) (*plugins.Result, error) {
-	if r.target.version.Config.GetRuntime() != plugins.RuntimeHTTP {
+	if !runtimeinfo.Of(r.target.version.Config.GetRuntime()).WebServer {
 		return nil, plugins.WithMessage(plugins.ErrNotStarted, "the function's runtime has just changed; retry")
 	}
 	ctx, cancel := context.WithCancel(ctx)

@@ -23,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/telemetry/otlp"
 	"github.com/covey-dev/covey/plugins"
@@ -269,7 +270,7 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	if ver.Config.GetRuntime() == state.StaticRuntime {
+	if runtimeinfo.Of(ver.Config.GetRuntime()).Code == runtimeinfo.Site {
 		return nil, fmt.Errorf("%w: %s is a static site, so request its files through its route", plugins.ErrNotFound, ver.Key)
 	}
 	if ver.Config.GetJob() && r.call.Queue == "" {

@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 )
@@ -145,7 +146,7 @@ func passedOver(view *state.View, ver *state.Version) bool {
 func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor.Spec, bool) {
 	member := view.Member(node)
 	c := ver.Config
-	if member == nil || !member.Eligible(c) || c.GetRuntime() == state.StaticRuntime {
+	if member == nil || !member.Eligible(c) || runtimeinfo.Of(c.GetRuntime()).Code == runtimeinfo.Site {
 		return executor.Spec{}, false
 	}
 	base, fits := BaseOn(member, view.Runtime(c.GetBase()))
@@ -350,6 +351,6 @@ func (l *limits) of(app *state.App) *appLimits {
 
 // shareable reports whether a version is a handler whose calls share an instance only if its author says so.
 func shareable(c *clusterpb.VersionConfig) bool {
-	handler := c.GetRuntime() == "nodejs" || c.GetRuntime() == "python"
+	handler := runtimeinfo.Of(c.GetRuntime()).Interpreted()
 	return handler && !c.GetJob() && !c.GetDurable()
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
@@ -17,7 +18,7 @@ import (
 // isWebApp reports whether every version that the qualifier may select is a web server.
 func (in *exchange) isWebApp(view *state.View, qualifier string) bool {
 	for _, pick := range []float64{0, 1} { // both versions of a split alias
-		if v, err := view.Resolve(in.app, in.name, qualifier, pick); err != nil || v.Config.GetRuntime() != plugins.RuntimeHTTP {
+		if v, err := view.Resolve(in.app, in.name, qualifier, pick); err != nil || !runtimeinfo.Of(v.Config.GetRuntime()).WebServer {
 			return false
 		}
 	}
