@@ -55,7 +55,7 @@ type ClientConfig struct {
 	// TempDir is where go-plugin creates a directory for each client. It must be on the
 	// same mount as Process.Dir and inaccessible to the process.
 	TempDir string
-	// Web sends calls to the instance's web server, for [RuntimeHTTP].
+	// Web sends calls to the instance's web server, for a web app.
 	Web bool
 }
 

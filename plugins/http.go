@@ -17,9 +17,6 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// RuntimeHTTP is the runtime of web apps, whose instances are HTTP servers.
-const RuntimeHTTP = "http"
-
 // These attributes describe an HTTP request. The path and the query are still encoded.
 // Each header becomes AttributeHeaderPrefix plus its name.
 const (

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 )
 
 // The defaults of durable functions and of their apps' limits. All but the timeout are AWS Lambda's.
@@ -27,7 +28,7 @@ func (p *problems) durable(cfg *clusterpb.VersionConfig) {
 	}
 	p.check(min(cfg.GetDurableTimeoutMs(), cfg.GetDurableRetentionMs()) > 0, "durableTimeout or durableRetention is missing")
 	p.check(!cfg.GetJob(), "a job cannot be durable; divide its work into steps and remove job: true")
-	p.check(cfg.GetRuntime() != "http", "a web server cannot be durable; let it invoke a durable function")
+	p.check(!runtimeinfo.Of(cfg.GetRuntime()).WebServer, "a web server cannot be durable; let it invoke a durable function")
 }
 
 // Durable reports whether some and whether all of the versions that a qualifier stands for are

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 )
 
 const (
@@ -17,9 +18,6 @@ const (
 	// MaxImageConfigBytes limits an image's configuration, which nodes read into memory.
 	MaxImageConfigBytes = 4 << 20
 )
-
-// ImageRuntimes returns the runtimes that an image can have.
-func ImageRuntimes() []string { return []string{"http", "lambda", "exec"} }
 
 // IsImage reports whether a version's code is a container image.
 func IsImage(cfg *clusterpb.VersionConfig) bool {
@@ -53,12 +51,13 @@ func PartDigests(a *clusterpb.Artifact) (digests []string) {
 
 // images validates the artifacts that are container images.
 func (p *problems) images(cfg *clusterpb.VersionConfig) {
-	p.check(cfg.GetRuntime() != ImageRuntime && (!IsImage(cfg) || slices.Contains(ImageRuntimes(), cfg.GetRuntime())),
-		"runtime is %q, but an image needs http, lambda or exec", clip(cfg.GetRuntime()))
+	traits := runtimeinfo.Of(cfg.GetRuntime())
+	p.check(cfg.GetRuntime() != ImageRuntime && (!IsImage(cfg) || traits.Images),
+		"runtime is %q, but an image needs %s", clip(cfg.GetRuntime()), runtimeinfo.Either(runtimeinfo.ForImages()))
 	for i, a := range cfg.GetArtifacts() {
 		image := a.GetImage()
 		p.check((image != nil) == IsImage(cfg), "artifacts[%d]: either all artifacts are images or none is", i)
-		archive := image == nil && cfg.GetRuntime() != "go"
+		archive := image == nil && traits.Code != runtimeinfo.Binary
 		p.check(a.GetDependencies() == nil || archive && isDigest(a.GetDependencies().GetDigest()),
 			"artifacts[%d]: only an archive can have dependencies, and they need a digest", i)
 		if image == nil {

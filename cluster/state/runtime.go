@@ -6,6 +6,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 )
 
 // ManagedRuntime is listed in Member.Runtimes by the nodes that can run managed runtimes.
@@ -56,7 +57,7 @@ func (v *View) Aliased(key VersionKey) bool {
 func (m *Member) hasRuntime(cfg *clusterpb.VersionConfig) bool {
 	has := slices.Contains(m.Runtimes, cfg.GetRuntime())
 	switch {
-	case cfg.GetRuntime() == StaticRuntime:
+	case runtimeinfo.Of(cfg.GetRuntime()).Code == runtimeinfo.Site:
 		return true
 	case IsImage(cfg):
 		return has && slices.Contains(m.Runtimes, ImageRuntime)
@@ -79,7 +80,7 @@ func (m *Member) Interpreter(wanted string) string {
 
 func (p *problems) runtime(r *clusterpb.Runtime) {
 	p.add(language.Check(r.GetName()))
-	asVersion := &clusterpb.VersionConfig{Runtime: "exec", Artifacts: r.GetCurrent().GetArtifacts()}
+	asVersion := &clusterpb.VersionConfig{Runtime: runtimeinfo.Exec, Artifacts: r.GetCurrent().GetArtifacts()}
 	p.check(IsImage(asVersion), "a runtime must be a container image")
 	p.artifacts(asVersion.GetArtifacts())
 	p.images(asVersion)
@@ -103,8 +104,8 @@ func (p *problems) base(cfg *clusterpb.VersionConfig) {
 		return
 	}
 	p.check(!IsImage(cfg), "an image has its own interpreter; remove base")
-	fitting := []string{"http", "lambda", "exec", "plugin"}
-	if base.HasHandlers() {
+	fitting := runtimeinfo.Suggest(func(t runtimeinfo.Traits) bool { return t.Native })
+	if runtimeinfo.Of(base.Name).Interpreted() {
 		fitting = append(fitting, base.Name)
 	}
 	p.check(slices.Contains(fitting, cfg.GetRuntime()), "base %s needs one of the runtimes %s", base, strings.Join(fitting, ", "))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/internal/permission"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 )
 
 // Limits on commands and on the size of the state.
@@ -48,10 +49,9 @@ const (
 // DefaultStopTimeout is Docker's. It applies to versions that set none.
 const DefaultStopTimeout = 10 * time.Second
 
-// DefaultStartTimeout returns how long a runtime's instances may take to start. Web
-// frameworks and the JVM were not written with cold starts in mind.
+// DefaultStartTimeout returns how long a runtime's instances may take to start.
 func DefaultStartTimeout(runtime string) time.Duration {
-	if runtime == "http" || runtime == "lambda" {
+	if runtimeinfo.Of(runtime).SlowStart {
 		return 30 * time.Second
 	}
 	return 10 * time.Second
@@ -61,17 +61,17 @@ func DefaultStartTimeout(runtime string) time.Duration {
 // number of calls that one connection of the data plane carries.
 const SharedConcurrency = 1000
 
-// DefaultConcurrency returns a runtime's calls per instance. Zero means SharedConcurrency, for
-// programs that are concurrent by nature. Under Node.js only a Workers module is, so an
-// instance that has loaded a plain handler asks for one call at a time.
+// DefaultConcurrency returns a runtime's calls per instance. Zero means SharedConcurrency,
+// unless the instance asks for one call at a time; see [runtimeinfo.SharedByWorkers].
 func DefaultConcurrency(runtime string) uint32 {
-	switch runtime {
-	case "go", "plugin", "nodejs":
-		return 0
-	case "http":
+	traits := runtimeinfo.Of(runtime)
+	switch {
+	case traits.Sharing == runtimeinfo.Unshared:
+		return 1
+	case traits.WebServer:
 		return 4000 // each has a connection of its own
 	}
-	return 1
+	return 0
 }
 
 // WithDefaults returns a copy of cfg with defaults filled in. The proposer of a Deploy
@@ -90,7 +90,7 @@ func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 		c.DurableTimeoutMs = orDefault(c.DurableTimeoutMs, uint64(DefaultDurableTimeout.Milliseconds()))
 		c.DurableRetentionMs = orDefault(c.DurableRetentionMs, uint64(DefaultDurableRetention.Milliseconds()))
 	}
-	if c.Runtime == "http" {
+	if runtimeinfo.Of(c.Runtime).WebServer {
 		c.TimeoutMs = orDefault(c.TimeoutMs, uint64(DefaultWebTimeout.Milliseconds()))
 	}
 	c.TimeoutMs = orDefault(c.TimeoutMs, uint64(DefaultTimeout.Milliseconds()))
@@ -120,7 +120,7 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.job(cfg)
 	p.durable(cfg)
 	p.text("health with healthHost", cfg.GetHealth()+cfg.GetHealthHost())
-	p.check(cfg.GetRuntime() == "http" || cfg.GetHealth()+cfg.GetAffinityHeader() == "" && !cfg.GetAffinityCookie(),
+	p.check(runtimeinfo.Of(cfg.GetRuntime()).WebServer || cfg.GetHealth()+cfg.GetAffinityHeader() == "" && !cfg.GetAffinityCookie(),
 		"health, and affinity by cookie or header, need the runtime http")
 	p.check(cfg.GetConcurrency() > 0 || DefaultConcurrency(cfg.GetRuntime()) == 0, "concurrency is 0, but this runtime needs at least 1")
 	p.check(cfg.MaxQueued != nil, "max_queued is missing")
@@ -138,20 +138,13 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	return p.err()
 }
 
-// StaticRuntime is the runtime of a site. Routes serve its files, and it never has an instance.
-const StaticRuntime = "static"
-
-// RunsCommand reports whether a runtime starts a program, rather than calling a handler.
-func RunsCommand(runtime string) bool {
-	return slices.Contains([]string{"http", "exec", "wasm", "plugin"}, runtime)
-}
-
 // CheckEntryPoint returns an error if a function sets the one of handler and command that its runtime does not use.
 func CheckEntryPoint(runtime, handler, command string) error {
+	runsCommand := runtimeinfo.Of(runtime).Command
 	switch {
-	case RunsCommand(runtime) && handler != "":
+	case runsCommand && handler != "":
 		return fmt.Errorf("the runtime %s runs a program; set command instead of handler", runtime)
-	case !RunsCommand(runtime) && command != "":
+	case !runsCommand && command != "":
 		return fmt.Errorf("the runtime %s has no command; set handler instead, or choose the runtime http or exec", clip(runtime))
 	}
 	return nil
@@ -162,7 +155,8 @@ func (p *problems) program(cfg *clusterpb.VersionConfig) {
 	runtime := cfg.GetRuntime()
 	p.add(CheckEntryPoint(runtime, cfg.GetHandler(), cfg.GetCommand()))
 	if cfg.GetInitRun() || cfg.GetStreamOutput() || cfg.GetOutputType() != "" {
-		p.check(runtime == "exec" || runtime == "wasm", "initRun, streamOutput and outputType need the runtime exec or wasm")
+		fitting := runtimeinfo.Suggest(func(t runtimeinfo.Traits) bool { return t.Stdio })
+		p.check(runtimeinfo.Of(runtime).Stdio, "initRun, streamOutput and outputType need the runtime %s", runtimeinfo.Either(fitting))
 	}
 	if artifacts := cfg.GetArtifacts(); cfg.GetEntrypoint() != "" && len(artifacts) > 0 {
 		p.check(artifacts[0].GetImage() != nil, "entrypoint applies only to an image; set command instead")
@@ -173,7 +167,7 @@ func (p *problems) program(cfg *clusterpb.VersionConfig) {
 func (p *problems) job(cfg *clusterpb.VersionConfig) {
 	if cfg.GetJob() {
 		p.check(cfg.GetConcurrency() == 1, "concurrency is %d, but each job has an instance to itself; set it to 1", cfg.GetConcurrency())
-		p.check(cfg.GetRuntime() != "http", "a web server cannot be a job; for a program that runs to completion, set runtime: exec")
+		p.check(!runtimeinfo.Of(cfg.GetRuntime()).WebServer, "a web server cannot be a job; for a program that runs to completion, set runtime: exec")
 	}
 }
 

@@ -92,9 +92,6 @@ func (r Runtime) Image() string {
 	return fmt.Sprintf(r.image, r.Version)
 }
 
-// HasHandlers reports whether Covey has a runtime for handlers with the name of the language.
-func (l Language) HasHandlers() bool { return l.Name == "python" || l.Name == "nodejs" }
-
 // VersionIn finds the version in the output of Probe. It returns it whole, and as a [Runtime.Version].
 // Both are empty if there is none.
 func (l Language) VersionIn(output string) (full, short string) {
