@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
@@ -23,20 +22,6 @@ func (in *exchange) isWebApp(view *state.View, qualifier string) bool {
 		}
 	}
 	return true
-}
-
-// viewWithFunction returns the local view, or a consistent one if the function may have
-// just been deployed through another node.
-func (in *exchange) viewWithFunction() *state.View {
-	view := in.s.Control.View()
-	if view.Function(in.app, in.name) == nil {
-		ctx, cancel := context.WithTimeout(in.r.Context(), time.Second)
-		defer cancel()
-		if fresh, err := in.s.Control.Consistent(ctx); err == nil {
-			return fresh
-		}
-	}
-	return view
 }
 
 // forwarded returns the request as the function sees it.
