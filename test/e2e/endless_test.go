@@ -135,6 +135,7 @@ func (w *writer) prepare() {
 	for _, kind := range []string{"queue", "table", "bucket", "topic", "bus", "stream"} {
 		w.must("PUT", "~/sources/"+kind+"/data", "{}")
 	}
+	w.must("PUT", "~/sources/table/typed", `{"key":["id"]}`)
 	for _, kind := range []string{"topic", "bus", "stream"} {
 		w.must("PUT", "~/triggers/"+kind, `{"function":"f","`+kind+`":"data"}`)
 	}

@@ -58,6 +58,7 @@ func dataWrites() []write {
 		{"POST /v1/code", "", "$N$HUGE", "", atStorage},
 		{"POST /v1/code", "/v1/code?app={app}&digest={digest}", "$N$HUGE", "", atStorage},
 		{"PUT ~/tables/{table}/items/{key}", "~/tables/data/items/$N", "$LONG", "", atStorage},
+		{"POST ~/tables/{table}/import", "~/tables/typed/import", `{"Item":{"id":{"S":"$N"},"text":{"S":"$LONG"}}}`, "", atStorage},
 		{"POST ~/sources/{kind}/{source}/events", "~/sources/queue/data/events", "$N$HUGE", "", atStorage},
 		{"POST ~/sources/{kind}/{source}/events/batch", "~/sources/stream/data/events/batch", `{"events":[{"text":"$LONG"},{"text":"$LONG"}]}`, "", atStorage},
 		{"POST ~/triggers/{trigger}/replay", "", `{"from":"all"}`, "", never},
