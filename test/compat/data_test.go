@@ -4,16 +4,21 @@ import (
 	"archive/zip"
 	"bytes"
 	"fmt"
+	"io"
 	"io/fs"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/tidwall/gjson"
+
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node"
+	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
 	"github.com/covey-dev/covey/node/backup"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -70,6 +75,7 @@ func (s *shop) use() {
 	s.useSettings()
 	s.useEvents()
 	s.useStorage()
+	s.useTypedTable()
 	s.useExecution()
 	s.useFunctions()
 }
@@ -143,6 +149,34 @@ func (s *shop) useStorage() {
 		must(t, s.GetObject(ctx, app, "files", key, &got))
 		equal(t, "object "+key, got.String(), want)
 		must(t, s.DeleteObject(ctx, app, "files", key))
+	}
+}
+
+func (s *shop) importOrder(id string, total int) {
+	line := fmt.Appendf(nil, `{"Item":{"id":{"S":%q},"customer":{"S":"ann"},"total":{"N":"%d"}}}`, id, total)
+	must(s.t, errOf(s.ImportItems(s.t.Context(), app, "orders", line, 1)))
+}
+
+// useTypedTable checks that a new item sorts among the stored entries of an index.
+func (s *shop) useTypedTable() {
+	t := s.t
+	s.importOrder("c", 20)
+	key, err := s.CreateToken(t.Context(), wire.TokenRequest{Kind: "aws-key", App: app, Scopes: []string{"read", "invoke"}})
+	must(t, err)
+	const query = `{"TableName":"orders","IndexName":"byCustomer","KeyConditionExpression":"customer = :c","ExpressionAttributeValues":{":c":{"S":"ann"}}}`
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+s.node.Config.API+"/", strings.NewReader(query))
+	must(t, err)
+	r.Header.Set("X-Amz-Target", "DynamoDB_20120810.Query")
+	r.Header.Set("Content-Type", "application/x-amz-json-1.0")
+	r.Close = true
+	sigv4test.Signer{ID: key.ID, Secret: key.Secret, Service: "dynamodb", At: s.node.Config.Clock.Now()}.Sign(r, []byte(query))
+	resp, err := http.DefaultClient.Do(r)
+	must(t, err)
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	must(t, err)
+	if ids := gjson.GetBytes(body, "Items.#.id.S").Raw; ids != `["b","c","a"]` {
+		t.Errorf("want the orders b, c and a, got %s", body)
 	}
 }
 

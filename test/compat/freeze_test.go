@@ -112,6 +112,7 @@ func (s *shop) fillApp() {
 			Sources: map[string]wire.AppSource{
 				"queue/jobs": {SourceSpec: wire.SourceSpec{Ordered: true}}, "queue/later": {}, "queue/failed": {}, "queue/done": {},
 				"stream/clicks": {}, "topic/news": {}, "bus/all": {}, "table/users": {}, "bucket/files": {},
+				"table/orders": {SourceSpec: wire.SourceSpec{Key: []string{"id"}, Indexes: []byte(`{"byCustomer":{"key":["customer","total:number"]}}`)}},
 			},
 			Triggers: map[string]wire.TriggerSpec{
 				"web":    {Function: "greet", Route: "POST /greet", Auth: "public"},
@@ -160,6 +161,8 @@ func (s *shop) fillInternalTables() {
 
 func (s *shop) fillEvents() {
 	t, ctx := s.t, s.t.Context()
+	s.importOrder("a", 100)
+	s.importOrder("b", -5)
 	s.publish("queue", "jobs", "first", large)
 	s.publish("stream", "clicks", "one", "two")
 	must(t, errOf(s.Publish(ctx, app, "queue", "later", delayed())))
