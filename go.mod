@@ -2,6 +2,8 @@ module github.com/covey-dev/covey
 
 go 1.26.0
 
+toolchain go1.26.12
+
 // Users import these modules without the requirements below; see docs/adr/0081-modules-and-releases.md.
 replace (
 	github.com/covey-dev/covey/node/client => ./node/client
