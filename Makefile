@@ -7,13 +7,14 @@ TOOL := $(GO) tool -modfile=internal/tools/go.mod
 MODULE := github.com/covey-dev/covey
 VERSION ?= $(shell git describe --tags --match 'v[0-9]*' --abbrev=12 --always --dirty 2>/dev/null || echo devel)
 LDFLAGS := -s -w -X github.com/covey-dev/covey/cmd/covey/cli.version=$(VERSION)
-# One set of build flags for every target, so that they share compiled packages.
+# One set of build flags for every target, so that they share compiled packages. The linker would
+# drop the debug information, so the compiler need not write it.
 export CGO_ENABLED := 0
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false
 export GO
 
 .DEFAULT_GOAL := help
-.PHONY: help build release examples test test-integration test-vm test-all cover check audit releasable generate freeze demo bench sim validate chaos soak clean
+.PHONY: help build release examples test test-e2e test-integration test-vm test-all cover check audit releasable generate freeze demo bench sim validate chaos soak clean
 
 help: ## print this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
@@ -32,8 +33,11 @@ examples: ## build the example functions into build/functions
 	@mkdir -p build/functions
 	$(GO) build -ldflags '-s -w' -o build/functions/ ./plugins/examples/...
 
-test: ## run the tests that need only Go (RACE=1 adds the race detector, which needs a C compiler)
+test: ## run the unit and cluster tests (RACE=1 adds the race detector, which needs a C compiler)
 	@scripts/test unit
+
+test-e2e: ## run the tests of the built binary, which also need only Go
+	@scripts/test e2e
 
 test-integration: ## run the tests that need root or other programs (run scripts/install-test-deps first)
 	@scripts/test integration
@@ -41,11 +45,11 @@ test-integration: ## run the tests that need root or other programs (run scripts
 test-vm: build ## install the .deb on emulated Debian servers, reboot them and cut their power (root; ARM64=1 adds arm64)
 	@VERSION='$(VERSION)' LDFLAGS='$(LDFLAGS)' scripts/test-vm
 
-test-all: ## run the three targets above, with the race detector; a missing requirement is a failure (root, two hours)
+test-all: ## run the four targets above, with the race detector; a missing requirement is a failure (root, two hours)
 	scripts/install-test-deps
-	CI=true $(MAKE) -j1 --keep-going test test-integration test-vm RACE=1
+	CI=true $(MAKE) -j1 --keep-going test test-e2e test-integration test-vm RACE=1
 
-cover: ## run the tests of `make test`, and print their coverage per top-level folder
+cover: ## run the tests of `make test test-e2e`, and print their coverage per top-level folder
 	@scripts/cover
 
 check: ## formatting, vet, staticcheck, house rules, compatibility, generated code is current

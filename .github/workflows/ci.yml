@@ -35,7 +35,7 @@ jobs:
         # Each night, the parts of `make test-all` run side by side.
         command: >-
           ${{ fromJSON(github.event_name == 'schedule'
-          && '["make test RACE=1", "make test-integration RACE=1", "make test-vm"]'
+          && '["make test test-e2e RACE=1", "make test-integration RACE=1", "make test-vm"]'
           || '[".ci/run"]') }}
     # The checks need root on Debian, and create namespaces, cgroups and mounts.
     container:

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 var update = flag.Bool("update", false, "rewrite the files in testdata")
@@ -180,10 +181,9 @@ func TestDamagedSnapshotsAreRefusedAndChangeNothing(t *testing.T) {
 			t.Fatalf("%s: the state changed", what)
 		}
 	}
-	for n := range len(good) {
-		refuse("cut short", good[:n])
-	}
-	for i := range good {
+	step := testenv.Size(7, 1) // the time grows with the square of the snapshot's size
+	for i := int(testenv.Seed(t) % uint64(step)); i < len(good); i += step {
+		refuse("cut short", good[:i])
 		bad := bytes.Clone(good)
 		bad[i] ^= 0x10
 		refuse("bit flipped", bad)

@@ -277,7 +277,8 @@ func TestJarLosesItsDuplicateEntries(t *testing.T) {
 	}
 }
 
-func TestGoSourceAndPrebuiltBinaries(t *testing.T) {
+// It is an integration test because it compiles the standard library for another architecture.
+func TestIntegrationGoSourceAndPrebuiltBinaries(t *testing.T) {
 	t.Parallel()
 	dir := tree(t, map[string]string{
 		"go.mod": "module example.com/f\n\ngo 1.26\n", "main.go": "package main\n\nfunc main() {}\n", "main_test.go": "package main\n",

@@ -266,6 +266,8 @@ func TestAnyValueMayHaveTheWrongType(t *testing.T) {
 	if err := yaml.Unmarshal([]byte("[null, [[]], {a: b}, x, !Ref AWS::NoValue, !ImportValue x]"), &wrong); err != nil {
 		t.Fatal(err)
 	}
+	step := testenv.Size(5, 1) // a short run tries a fifth of the values
+	offset := int(testenv.Seed(t) % 5)
 	for name := range samples {
 		var top yaml.Node
 		if err := yaml.Unmarshal([]byte(sample(t, name)), &top); err != nil {
@@ -278,6 +280,9 @@ func TestAnyValueMayHaveTheWrongType(t *testing.T) {
 					continue
 				}
 				turn++
+				if (turn+offset)%step != 0 {
+					continue
+				}
 				todo[0].Content[i] = wrong.Content[0].Content[turn%len(wrong.Content[0].Content)]
 				text, _ := yaml.Marshal(&top)
 				checkOutcome(t, string(text))

@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// TestGuideBuilds builds every complete program in docs/guides/go.md as a separate
+// TestIntegrationGuideBuilds builds every complete program in docs/guides/go.md as a separate
 // module, as a new user would, using only this repository and the module cache.
-func TestGuideBuilds(t *testing.T) {
+func TestIntegrationGuideBuilds(t *testing.T) {
 	t.Parallel()
 	root, err := filepath.Abs("../../..")
 	if err != nil {
