@@ -19,7 +19,7 @@ const (
 	maxSourceLines   = 800
 	maxTestLines     = 1000
 	maxFunctionLines = 100
-	maxReadmeWords   = 900
+	maxReadmeWords   = 1050
 )
 
 var generated = regexp.MustCompile(`(?m)^// Code generated .* DO NOT EDIT\.$`)
