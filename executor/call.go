@@ -30,6 +30,7 @@ type slot struct {
 	// timer calls expire. If it fires, the slot is never reused.
 	timer     *time.Timer
 	expired   bool          // guarded by pool.mu
+	suspects  int           // what instance.suspectsLocked returned when the call expired; guarded by pool.mu
 	longLived bool          // see markLongLived
 	begun     bool          // the call is on the instance's roster
 	meanCPU   time.Duration // of the version's recent calls
@@ -347,10 +348,14 @@ func (s *slot) timeoutError() error {
 	in := s.in
 	in.p.mu.Lock()
 	defer in.p.mu.Unlock()
-	if in.busy > 1 && in.sharing != nil && in.sharing.blocked(time.Now()) {
+	suspects := s.suspects
+	if !s.expired {
+		suspects = in.suspectsLocked()
+	}
+	if suspects > 1 {
 		return fmt.Errorf("%w after %v in an instance that had stopped responding (%d calls shared it, and any of them may have blocked it; a lower --concurrency keeps them apart); "+
 			"if the node was only busy, raise --timeout",
-			plugins.ErrTimeout, in.spec.Timeout, in.busy)
+			plugins.ErrTimeout, in.spec.Timeout, suspects)
 	}
 	return timeoutError(in.spec)
 }

@@ -29,6 +29,14 @@ func (s *sharing) blocked(now time.Time) bool {
 	return !s.pinged.IsZero() && !s.answered && now.Sub(s.pinged) >= scale.MaxLag
 }
 
+// suspectsLocked returns how many calls may have blocked the instance, or 0 if it responds.
+func (in *instance) suspectsLocked() int {
+	if in.sharing == nil || !in.sharing.blocked(time.Now()) {
+		return 0
+	}
+	return in.busy
+}
+
 // pong reports whether a ping has been answered since the previous sample, and otherwise makes sure that
 // one is under way. A ping follows the calls that were admitted before it, so its answer shows that they were read.
 func (s *sharing) pong(now time.Time) bool {

@@ -80,6 +80,7 @@ func (s *slot) expire() (killed bool) {
 	defer in.p.mu.Unlock()
 	if !s.expired {
 		s.expired = true
+		s.suspects = in.suspectsLocked() // the kill destroys the evidence
 		in.expired++
 		in.stopLocked(stop{killAfterCalls, "a call kept running after its timeout or cancellation", in.longestCall()})
 	}
