@@ -33,10 +33,10 @@ examples: ## build the example functions into build/functions
 	@mkdir -p build/functions
 	$(GO) build -ldflags '-s -w' -o build/functions/ ./plugins/examples/...
 
-test: ## run the unit and cluster tests (RACE=1 adds the race detector, which needs a C compiler)
+test: ## run the tests of each package, with only Go (RACE=1 adds the race detector, which needs a C compiler)
 	@scripts/test unit
 
-test-e2e: ## run the tests of the built binary, which also need only Go
+test-e2e: ## run the tests of whole nodes and the built binary, which also need only Go
 	@scripts/test e2e
 
 test-integration: ## run the tests that need root or other programs (run scripts/install-test-deps first)
