@@ -14,13 +14,13 @@ import (
 // This file decides which trigger continues the work of which, and so gets its position, backlog and pause.
 //
 // A trigger succeeds an old one with which it shares at least two of three things: its source, its function and
-// its name. If several qualify, the one that shares the most wins, and the source counts before the function.
+// its name. If several qualify, the same source counts first, and then how many of function, name and filter are the same.
 
-// What a trait that two triggers share adds to their likeness. The filter only decides between candidates.
+// What a trait that two triggers share adds to their likeness. No two sets of traits have the same sum.
 const (
-	sourceWeight   = 8
-	functionWeight = 3
-	nameWeight     = 2
+	sourceWeight   = 10
+	functionWeight = 4
+	nameWeight     = 3
 	filterWeight   = 2
 	maxLikeness    = sourceWeight + functionWeight + nameWeight + filterWeight
 )

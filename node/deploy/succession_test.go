@@ -24,6 +24,7 @@ func TestTheClosestTriggerTakesOver(t *testing.T) {
 		{"only the function", triggerSpecs{"b": on("clicks", "f", large)}, ""},
 		{"the source before the function", triggerSpecs{"a": on("clicks", "f", large), "b": on("sales", "f", small)}, "b"},
 		{"the function before the name", triggerSpecs{"a": on("sales", "g", large), "b": on("sales", "f", large)}, "b"},
+		{"the name before the filter", triggerSpecs{"0": on("sales", "f", large), "a": on("sales", "f", small)}, "a"},
 		{"the most in common", triggerSpecs{"a": on("sales", "g", large), "b": on("sales", "f", small)}, "a"},
 		{"the filter between equals", triggerSpecs{"b": on("sales", "f", small), "c": on("sales", "f", large)}, "c"},
 	} {
