@@ -70,6 +70,9 @@ func parsePatterns(lines []string) (patterns, error) {
 			return nil, fmt.Errorf("%q is not a valid pattern", line)
 		}
 		p.baseOnly = !anchored && !strings.Contains(rest, "/")
+		if strings.Contains(rest, "[:") && strings.Contains(rest, ":]") { // doublestar would take it for other characters
+			return nil, fmt.Errorf("%q is not a valid pattern: use a range such as [0-9] instead of a named class", line)
+		}
 		p.glob = fromGitignore(rest)
 		if !doublestar.ValidatePattern(p.glob) {
 			return nil, fmt.Errorf("%q is not a valid pattern", line)
@@ -134,7 +137,12 @@ func ReadText(root fs.FS, name string) (string, error) {
 }
 
 // Matcher returns a function that reports whether the text of a .gitignore ignores a file or a folder above it.
-func Matcher(text string) (func(name string) bool, error) {
-	ps, err := parsePatterns(strings.Split(text, "\n"))
-	return ps.covers, err
+// As in git, an invalid line matches nothing.
+func Matcher(text string) func(name string) bool {
+	var all patterns
+	for line := range strings.SplitSeq(text, "\n") {
+		parsed, _ := parsePatterns([]string{line})
+		all = append(all, parsed...)
+	}
+	return all.covers
 }

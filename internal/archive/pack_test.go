@@ -159,7 +159,7 @@ func TestPatterns(t *testing.T) {
 			t.Errorf("%q on %q: %v", tc.pattern, tc.name, got)
 		}
 	}
-	for _, bad := range []string{"[]", "/", "!"} {
+	for _, bad := range []string{"[]", "/", "!", "secret[[:digit:]].key"} {
 		if _, err := parsePatterns([]string{bad}); err == nil {
 			t.Errorf("%q passes", bad)
 		}

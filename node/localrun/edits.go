@@ -78,9 +78,9 @@ func (t *editTracker) building(before, after Snapshot, writes bool) (edited bool
 // gitIgnores applies the project's .gitignore, and reports whether it has one.
 func (t *editTracker) gitIgnores() (ignored func(path string) bool, found bool) {
 	text, _ := archive.ReadText(os.DirFS(t.dir), ".gitignore") // an unreadable one has no rules
-	matches, err := archive.Matcher(text)
+	matches := archive.Matcher(text)
 	return func(path string) bool {
 		name, _ := filepath.Rel(t.dir, path) // the watcher has joined them
-		return err == nil && matches(filepath.ToSlash(name))
+		return matches(filepath.ToSlash(name))
 	}, text != ""
 }
