@@ -52,6 +52,8 @@ type debuggers struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 	delve   sync.Once
+	// attaching has the ports, as keys, at which Delve may listen but has not resumed its program yet.
+	attaching sync.Map
 
 	mu        sync.Mutex
 	firstPort int                      // guarded by mu; 0 means the language's
@@ -219,8 +221,11 @@ func isOurs(c net.Conn) bool {
 func (d *debuggers) dial(target *atomic.Int32) net.Conn {
 	const tries, pause = 300, 100 * time.Millisecond
 	for range tries {
-		if server, err := net.Dial("tcp", loopbackAddress(int(target.Load()))); err == nil {
-			return server
+		port := int(target.Load())
+		if _, early := d.attaching.Load(port); !early {
+			if server, err := net.Dial("tcp", loopbackAddress(port)); err == nil {
+				return server
+			}
 		}
 		if !backoff.Sleep(d.ctx, pause) {
 			break

@@ -4,6 +4,7 @@ import (
 	"context"
 	"debug/buildinfo"
 	"fmt"
+	"net/rpc/jsonrpc"
 	"os"
 	"os/exec"
 	"runtime/debug"
@@ -90,7 +91,27 @@ func (d *debuggers) runDelve(pid, port int) {
 			}
 		}
 	})
+	// Delve accepts clients before --continue takes effect, which would then resume the program at their first breakpoint.
+	d.attaching.Store(port, true)
+	d.running.Go(func() {
+		defer d.attaching.Delete(port)
+		for isHalted(ctx, port) && backoff.Sleep(ctx, 50*time.Millisecond) {
+		}
+	})
 	if output, err := cmd.CombinedOutput(); err != nil && ctx.Err() == nil {
 		d.say("Delve has failed: %v: %.1000s", err, strings.TrimSpace(string(output)))
 	}
+}
+
+// isHalted reports whether the Delve at a port has yet to listen, or to resume its program.
+func isHalted(ctx context.Context, port int) bool {
+	client, err := jsonrpc.Dial("tcp", loopbackAddress(port))
+	if err != nil {
+		return true
+	}
+	defer client.Close()
+	defer context.AfterFunc(ctx, func() { _ = client.Close() })()
+	var reply struct{ State struct{ Running bool } }
+	err = client.Call("RPCServer.State", struct{ NonBlocking bool }{true}, &reply)
+	return err == nil && !reply.State.Running // a Delve that cannot say must not lock its clients out
 }
