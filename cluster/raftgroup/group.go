@@ -281,6 +281,9 @@ func (g *Group) Bootstrap() error {
 	if errors.Is(err, raft.ErrCantBootstrap) {
 		return ErrBootstrapped
 	}
+	if errors.Is(err, raft.ErrRaftShutdown) {
+		return ErrClosed
+	}
 	if err != nil {
 		return fmt.Errorf("bootstrap group %s: %w", g.cfg.Name, err)
 	}

@@ -219,7 +219,11 @@ func (b *Broker) bootstrap(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := b.group.Bootstrap(); err != nil && !errors.Is(err, raftgroup.ErrBootstrapped) {
+	err = b.group.Bootstrap()
+	if errors.Is(err, raftgroup.ErrClosed) { // Close may come during Run, and the next start tries again
+		return nil
+	}
+	if err != nil && !errors.Is(err, raftgroup.ErrBootstrapped) {
 		return err
 	}
 	if err := os.Remove(again); err != nil && !errors.Is(err, fs.ErrNotExist) {
