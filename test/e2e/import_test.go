@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -80,6 +81,7 @@ func TestIntegrationImportFromAWSTools(t *testing.T) {
 	}
 	for _, app := range apps {
 		t.Run("tokens/"+app.name, func(t *testing.T) { testTokens(t, app, issuer) })
+		t.Run("API keys/"+app.name, app.checkKeys)
 	}
 	for _, app := range apps {
 		t.Run("triggers/"+app.name, app.checkTriggers)
@@ -123,7 +125,8 @@ type importedApp struct {
 	nodes []*node
 }
 
-// importProject imports and deploys a project. It supplies only what would be downloaded: AWS's SDK, jose and the issuer's keys.
+// importProject imports and deploys a project. It supplies the API keys, and what would be downloaded:
+// AWS's SDK, jose and the issuer's keys.
 func importProject(t *testing.T, c *cluster, dir string, issuer issuer) importedApp {
 	t.Helper()
 	profile := fmt.Sprintf(`profiles:
@@ -132,11 +135,39 @@ func importProject(t *testing.T, c *cluster, dir string, issuer issuer) imported
     functions:
       login: {noInstall: true, env: {JWT_JWKS: %q}}`, testenv.Dependency(t, "dynamodb-python"), issuer.keys())
 	shell(t, `cd "$1"; "$2" import 2>report || { cat report; exit 1; }
-		if grep -E '^(Supply|Left out)' report; then cat report; exit 1; fi
+		if grep '^Left out' report; then cat report; exit 1; fi
 		cp -r "$3/node_modules" jwt-authorizer
 		printf '%s\n' "$4" >>covey.yaml`, dir, coveyBin, testenv.Dependency(t, "jose"), profile)
-	operator{t, c.nodes[0].dir}.do("deploy %s --profile offline", dir)
+	report, err := os.ReadFile(dir + "/report")
+	check(t, err)
+	secrets := regexp.MustCompile("covey secret set ([^`]+)").FindAllStringSubmatch(string(report), -1)
+	if len(secrets) != 1 {
+		t.Fatalf("the import asks for %d secrets, want that for the API keys:\n%s", len(secrets), report)
+	}
+	keys := filepath.Join(t.TempDir(), "keys")
+	check(t, os.WriteFile(keys, []byte("first, second\n"), 0o600))
+	admin := operator{t, c.nodes[0].dir}
+	admin.do("secret set %s --from-file %s", secrets[0][1], keys)
+	admin.do("deploy %s --profile offline", dir)
 	return importedApp{name: filepath.Base(dir), nodes: c.nodes}
+}
+
+func (app importedApp) checkKeys(t *testing.T) {
+	for key, want := range map[string]int{
+		"first": http.StatusOK, "second": http.StatusOK, "": http.StatusUnauthorized,
+		"third": http.StatusForbidden, "firs": http.StatusForbidden, "first, second": http.StatusForbidden,
+	} {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+app.nodes[1].api+"/app/"+app.name+"/partner/nowhere", nil)
+		check(t, err)
+		r.Header.Set("X-Api-Key", key)
+		r.Close = true
+		response, err := (&http.Client{Timeout: 3 * testenv.Timeout}).Do(r)
+		check(t, err)
+		check(t, response.Body.Close())
+		if response.StatusCode != want {
+			t.Errorf("the key %q gets status %d, want %d", key, response.StatusCode, want)
+		}
+	}
 }
 
 // request sends the target as it is, and follows redirects with the same token.

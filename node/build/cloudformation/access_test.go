@@ -29,7 +29,10 @@ func TestOnlyAnOpenRouteIsPublic(t *testing.T) {
 	for _, protected := range []Input{
 		route("Auth: {DefaultAuthorizer: AWS_IAM}", "", ""),
 		route("Auth: {DefaultAuthorizer: Missing}", "", ""),
-		route("Auth: {ApiKeyRequired: true}", "", ""),
+		route("Auth: {ApiKeyRequired: true}, ApiKeySourceType: AUTHORIZER", "", ""),
+		route("Auth: {ApiKeyRequired: true}, DefinitionBody: {x-amazon-apigateway-api-key-source: AUTHORIZER}", "", ""),
+		route("Auth: {ApiKeyRequired: true, DefaultAuthorizer: AWS_IAM}", "", ""),
+		route("Auth: {ApiKeyRequired: true, ResourcePolicy: {IpRangeWhitelist: [10.0.0.0/8]}}", "", ""),
 		route("Auth: {ResourcePolicy: {IpRangeWhitelist: [10.0.0.0/8]}}", "", ""),
 		route(fill(everyone, "'execute-api:/*/GET/b'"), "", ""),
 		route(fill(everyone, "'*', Condition: {IpAddress: {'aws:SourceIp': 10.0.0.0/8}}"), "", ""),
@@ -55,9 +58,16 @@ func TestOnlyAnOpenRouteIsPublic(t *testing.T) {
 		route("", "", fill(mapped, "MutualTlsAuthentication: {TruststoreUri: x}")),
 		project("t.yaml", oneFunction("FunctionUrlConfig: {AuthType: AWS_IAM}", "")),
 		project("t.yaml", oneFunction("", "U: {Type: AWS::Lambda::Url, Properties: {TargetFunctionArn: !Ref F, AuthType: NONE}}")),
-		project("t.yaml", "Globals: {Api: {Auth: {ApiKeyRequired: true}}}\n"+oneFunction("Events: {E: {Type: Api, Properties: {Path: /a, Method: get}}}", "")),
 	} {
 		expect(t, protected, "route:", "is private, because", "!auth: public", "!authorizer:")
+	}
+	for _, keyed := range []Input{
+		route("Auth: {ApiKeyRequired: true, UsagePlan: {CreateUsagePlan: PER_API}}, ApiKeySourceType: HEADER", "", ""),
+		route("", "Auth: {ApiKeyRequired: true}", "K: {Type: AWS::ApiGateway::ApiKey, Properties: {Value: sesame}}"),
+		route("Auth: {ApiKeyRequired: true, DefaultAuthorizer: AWS_IAM}", "Auth: {Authorizer: NONE}", ""),
+		project("t.yaml", "Globals: {Api: {Auth: {ApiKeyRequired: true}}}\n"+oneFunction("Events: {E: {Type: Api, Properties: {Path: /a, Method: get}}}", "")),
+	} {
+		expect(t, keyed, "authorizer:", "header:x-api-key", "-keys` with the enabled API keys", "!auth: public", "!left-out", "!sesame")
 	}
 }
 

@@ -22,6 +22,8 @@ type api struct {
 	// protection applies to all endpoints. Its authorizer and keyRequired are only their defaults.
 	protection
 	authorizers map[string]*authorizer
+	// keyCheck guards the endpoints that need an API key.
+	keyCheck *authorizer
 	// cors applies to the paths that pathCORS lacks.
 	cors     *mapping
 	pathCORS map[string]*mapping
@@ -86,6 +88,7 @@ func (r *resource) isAPI() bool {
 func (t *translator) addAPI(name string, at *node) *api {
 	a := &api{name: name, at: at, authorizers: map[string]*authorizer{}, pathCORS: map[string]*mapping{}}
 	a.guards = []*node{at}
+	a.keyCheck = newKeyCheck(a)
 	t.apis = append(t.apis, a)
 	return a
 }
@@ -177,10 +180,14 @@ func (e *endpoint) leftOut() bool { return e.backend == nil || e.function == nil
 
 // guardOf returns the authorizer that applies to an endpoint, or nil.
 func (a *api) guardOf(e *endpoint) *authorizer {
-	if e.authorizer == nil && !e.anonymous {
-		return a.authorizer
+	guard := e.authorizer
+	if guard == nil && !e.anonymous {
+		guard = a.authorizer
 	}
-	return e.authorizer
+	if guard == nil && a.needsKey(e) {
+		return a.keyCheck
+	}
+	return guard
 }
 
 func (a *api) isOpen(e *endpoint) bool { return a.guardOf(e) == nil && a.reasonToClose(e, nil) == "" }
@@ -293,9 +300,10 @@ func (t *translator) addRoute(a *api, e *endpoint) {
 
 // reasonToClose returns why an endpoint can neither be public nor rely on its authorizer, or "".
 func (a *api) reasonToClose(e *endpoint, guard *authorizer) string {
-	if required := cmp.Or(e.keyRequired, a.keyRequired); required != nil && *required {
-		return "it needs an API key"
-	} else if a.urlOf != nil && !a.urlOf.openURL {
+	if a.needsKey(e) && guard != a.keyCheck {
+		return "it needs an API key besides its authorizer"
+	}
+	if a.urlOf != nil && !a.urlOf.openURL {
 		a.close("no permission opens it to everyone")
 	}
 	reason := cmp.Or(e.doubt(), a.doubt())

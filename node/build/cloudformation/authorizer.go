@@ -9,7 +9,7 @@ import (
 // AuthorizerFolder is the folder, and the scaffold, of the function that checks JWTs.
 const AuthorizerFolder = "jwt-authorizer"
 
-// authorizer is a Lambda, JWT or Cognito authorizer.
+// authorizer is a Lambda, JWT or Cognito authorizer, or the check of API keys.
 type authorizer struct {
 	name string
 	at   *node
@@ -17,7 +17,7 @@ type authorizer struct {
 	kind     string
 	identity []string
 	payload  string
-	// function is nil for a JWT authorizer until a route uses it.
+	// function is nil until a route uses the authorizer, unless the template has it.
 	function *function
 	// issuer and audience are nil for a user pool.
 	issuer, audience *node
@@ -118,7 +118,11 @@ func (t *translator) completeAuthorizer(z *authorizer, a *api, parts authorizerP
 }
 
 func (t *translator) applyAuthorizer(settings *mapping, z *authorizer, e *endpoint, a *api) {
-	if z.function == nil {
+	switch {
+	case z.function != nil:
+	case z == a.keyCheck:
+		z.function = t.keyFunction(a)
+	default:
 		z.function = t.jwtFunction(z)
 	}
 	settings.set("authorizer", z.function.name)
@@ -140,18 +144,24 @@ func (t *translator) applyAuthorizer(settings *mapping, z *authorizer, e *endpoi
 	}
 }
 
+// addAuthorizerFunction adds a function for a check that API Gateway makes by itself.
+func (t *translator) addAuthorizerFunction(name, folder string) *function {
+	f := t.addFunction(name)
+	f.settings.set("runtime", "nodejs")
+	f.settings.set("code", folder)
+	f.settings.set("handler", "index.handler")
+	f.settings.set("concurrency", 1000)
+	f.settings.set("idempotent", true)
+	return f
+}
+
 // jwtFunction adds the function that checks the tokens of one issuer.
 func (t *translator) jwtFunction(z *authorizer) *function {
-	f := t.addFunction(t.claim("function", z.name, ""))
+	f := t.addAuthorizerFunction(t.claim("function", z.name, ""), AuthorizerFolder)
 	t.NeedsAuthorizer = true
 	t.note(Differs, z.at, "the function %s checks these JWTs, with the code in %s/; "+
 		"if it cannot reach the issuer, put the keys in a secret JWT_JWKS, and list that under its secrets",
 		f.name, AuthorizerFolder)
-	f.settings.set("runtime", "nodejs")
-	f.settings.set("code", AuthorizerFolder)
-	f.settings.set("handler", "index.handler")
-	f.settings.set("concurrency", 1000)
-	f.settings.set("idempotent", true)
 	audience := z.audience
 	if audience != nil {
 		audience = join(audience, ",", audience)

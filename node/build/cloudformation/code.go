@@ -148,8 +148,13 @@ func (t *translator) inline(f *function, n *node, runtime, handler string) strin
 	if stem := strings.TrimSuffix(handler, path.Ext(handler)); stem != "" && !notInName.MatchString(stem) {
 		module = stem
 	}
-	dir := fmt.Sprintf("%s/%s-%.4x", inlineFolder, f.name, sha256.Sum256([]byte(text)))
-	t.Code[path.Join(dir, module+extension)] = text
+	return t.addCode(f.name, module+extension, text)
+}
+
+// addCode has the import write a function's only file, and returns its folder.
+func (t *translator) addCode(function, file, text string) string {
+	dir := fmt.Sprintf("%s/%s-%.4x", inlineFolder, function, sha256.Sum256([]byte(text)))
+	t.Code[path.Join(dir, file)] = text
 	return dir
 }
 

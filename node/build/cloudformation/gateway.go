@@ -27,6 +27,7 @@ func (t *translator) connectAPI(r *resource) {
 	if a.websocket {
 		return
 	}
+	a.setKeySource(p.get("ApiKeySourceType"))
 	t.endpointTypes(a, p.get("EndpointConfiguration"))
 	t.apiPolicy(a, p.get("Policy"), "Statement")
 	if p.get("DisableExecuteApiEndpoint").flag(false) {
@@ -106,8 +107,9 @@ func (t *translator) endpointTypes(a *api, n *node) {
 func (t *translator) samAuth(r *resource, n *node) {
 	a := r.api
 	t.settle(n, shape{
-		ignored:  "AddDefaultAuthorizerToCorsPreflight AddApiKeyRequiredToCorsPreflight InvokeRole EnableIamAuthorizer",
-		reported: map[string]string{"UsagePlan": noThrottling},
+		ignored: "AddDefaultAuthorizerToCorsPreflight AddApiKeyRequiredToCorsPreflight InvokeRole EnableIamAuthorizer " +
+			"UsagePlan.CreateUsagePlan|UsagePlanName|Description UsagePlan.Tags.**",
+		reported: map[string]string{"UsagePlan.Quota|Throttle": noUsagePlans},
 	})
 	for _, declared := range n.get("Authorizers").entries() {
 		a.authorizers[declared.key] = t.samAuthorizer(a, declared)

@@ -228,7 +228,7 @@ func eventKinds() []kind {
 
 func apiKinds() []kind {
 	const api = "Name Description Version FailOnWarnings AlwaysDeploy OpenApiVersion Mode MergeDefinitions DisableSchemaValidation " +
-		"PropagateTags ApiKeySourceType MinimumCompressionSize BinaryMediaTypes SecurityPolicy EndpointAccessMode IpAddressType EndpointConfiguration.IpAddressType Models.** "
+		"PropagateTags MinimumCompressionSize BinaryMediaTypes SecurityPolicy EndpointAccessMode IpAddressType EndpointConfiguration.IpAddressType Models.** "
 	const stage = "StageName Description TracingEnabled CacheClusterSize AccessLogSetting|AccessLogSettings.DestinationArn|Format " +
 		methodSettings + "DefaultRouteSettings." + routeSettings + "RouteSettings.*." + routeSettings + tags
 	const throttling = "ThrottlingBurstLimit|ThrottlingRateLimit"
@@ -250,6 +250,15 @@ func apiKinds() []kind {
 		{
 			types: "AWS::ApiGateway::Authorizer AWS::ApiGatewayV2::Authorizer", summary: "the authorizer of routes", connect: (*translator).authorizerResource,
 			shape: shape{ignored: "AuthType AuthorizerCredentials AuthorizerCredentialsArn AuthorizerResultTtlInSeconds EnableSimpleResponses"},
+		},
+		{
+			types:   "AWS::ApiGateway::ApiKey AWS::ApiGateway::UsagePlan AWS::ApiGateway::UsagePlanKey",
+			summary: "a secret that you set to the keys, for an authorizer of the routes that need one",
+			shape: shape{
+				ignored: "Name Description Enabled Value CustomerId GenerateDistinctId StageKeys.RestApiId|StageName " +
+					"UsagePlanName ApiStages.ApiId|Stage KeyId KeyType UsagePlanId" + tags,
+				reported: map[string]string{"Quota|Throttle": noUsagePlans, "ApiStages.Throttle": noUsagePlans},
+			},
 		},
 		{
 			types: "AWS::ApiGateway::Model", summary: "the schema of the routes that validate their bodies with it",
@@ -301,8 +310,6 @@ func remedyFor(typeName string) string {
 		{"AWS::Cognito::", "use any issuer of JWTs, such as Keycloak or the pool on AWS"},
 		{"AWS::CloudWatch:: AWS::Logs::", "use `covey logs`, and alert on Covey's metrics"},
 		{"AWS::CloudFront:: AWS::Route53:: AWS::CertificateManager::", "serve the app on a domain; see `covey domain --help`"},
-		{"AWS::ApiGateway::ApiKey AWS::ApiGateway::UsagePlan", "give callers a token of Covey, or check their keys in an authorizer"},
-
 		{"AWS::ApiGateway::GatewayResponse", noGatewayResponses},
 		{"AWS::WAF", "put a firewall in front of the nodes"},
 		{"AWS::KMS::", "encrypt the nodes' disks"},

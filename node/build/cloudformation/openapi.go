@@ -12,7 +12,7 @@ func openAPIShape() shape {
 	return shape{
 		ignored: "openapi swagger host basePath schemes consumes produces info|tags|servers|externalDocs|definitions|parameters|responses.** " +
 			"components.schemas|responses|parameters|examples|requestBodies|headers.** paths.*.summary|description|parameters.** " +
-			extension + "binary-media-types|" + extension + "importexport-version|" + extension + "api-key-source|" +
+			extension + "binary-media-types|" + extension + "importexport-version|" +
 			extension + "minimum-compression-size " + extension + "documentation|" + extension + "request-validators.**",
 		reported: map[string]string{extension + "request-validator": noValidation, extension + "gateway-responses": noGatewayResponses},
 	}
@@ -36,6 +36,7 @@ func (t *translator) openAPI(r *resource, document *node) {
 	a := r.api
 	t.settle(document, openAPIShape())
 	t.closeFor(a, document.get(extension+"policy"), "the API has a resource policy")
+	a.setKeySource(document.get(extension + "api-key-source"))
 	if cors := document.get(extension + "cors"); cors != nil {
 		a.cors = t.corsConfiguration(cors)
 	}

@@ -75,9 +75,11 @@ files.grantPut(front);
 clicks.grantWrite(front);
 items.grantWriteData(front);
 task.grantInvoke(front);
-const { root } = new rest.LambdaRestApi(stack, 'Rest', { handler: front, proxy: false });
+const { root, deploymentStage } = new rest.LambdaRestApi(stack, 'Rest', { handler: front, proxy: false });
 root.resourceForPath('/send/{to}').addMethod('POST');
 root.resourceForPath('/seen').addMethod('GET');
+root.resourceForPath('/partner/{to}').addMethod('POST', undefined, { apiKeyRequired: true });
+new rest.UsagePlan(stack, 'Partners', { apiStages: [{ stage: deploymentStage }] }).addApiKey(new rest.ApiKey(stack, 'Partner'));
 
 const web = add('web', 'app.record');
 web.addFunctionUrl({ authType: lambda.FunctionUrlAuthType.NONE });

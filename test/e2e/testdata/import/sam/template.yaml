@@ -65,6 +65,7 @@ Resources:
       Events:
         Send: {Type: Api, Properties: {Method: post, Path: "/send/{to}"}}
         Seen: {Type: Api, Properties: {Method: get, Path: /seen}}
+        Partner: {Type: Api, Properties: {Method: post, Path: "/partner/{to}", Auth: {ApiKeyRequired: true}}}
   Web:
     Type: AWS::Serverless::Function
     Properties:

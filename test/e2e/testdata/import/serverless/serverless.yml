@@ -8,6 +8,7 @@ provider:
   memorySize: 256
   timeout: 29
   environment: {SEEN: !Ref Seen}
+  apiGateway: {apiKeys: [partner]}
   httpApi:
     authorizers:
       login: {type: jwt, identitySource: $request.header.Authorization, issuerUrl: "https://login.example.com", audience: [shop]}
@@ -37,6 +38,7 @@ functions:
     events:
       - http: POST /send/{to}
       - http: GET /seen
+      - http: {method: POST, path: "/partner/{to}", private: true}
   web:
     name: web
     handler: src/app.record
