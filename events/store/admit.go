@@ -13,7 +13,7 @@ import (
 // maxKeyPart limits names, IDs, keys and dedup keys. Two of them must fit in the 32 KiB of a bbolt key.
 const maxKeyPart = 4 << 10
 
-// Admit judges a transaction by this build's rules, and returns nil if it may enter the log. Only the
+// Admit validates a transaction against this build's limits, and returns nil if it may enter the log. Only the
 // leader calls it. Replicas check only what depends on the order of transactions: conditions and leases.
 func Admit(txn *eventspb.Txn) error {
 	if err := feature.Check(txn); err != nil {
@@ -33,7 +33,8 @@ type rules struct{ keyPart int }
 func (r rules) validate(txn *eventspb.Txn, envelopes []*storepb.Envelope) error {
 	if n := len(txn.GetDedup()); n > r.keyPart {
 		return fmt.Errorf("dedup key is %d bytes; the limit is %d", n, r.keyPart)
-	} else if n > 0 && !OnlyAppends(txn) {
+	}
+	if txn.GetDedup() != "" && !OnlyAppends(txn) {
 		return errors.New("a transaction with a dedup key may only append")
 	}
 	for i, c := range txn.GetConditions() {

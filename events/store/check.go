@@ -113,9 +113,10 @@ func (w *writeTxn) findLeased(c *eventspb.Lease) (*storepb.Header, []byte) {
 
 // OnlyAppends reports whether a transaction adds messages and does nothing else.
 func OnlyAppends(txn *eventspb.Txn) bool {
-	return len(txn.GetAppends()) > 0 && len(txn.GetConditions())+len(txn.GetSettles())+len(txn.GetPuts())+len(txn.GetDeletes())+
-		len(txn.GetSubscribes())+len(txn.GetUnsubscribes())+len(txn.GetPurges())+len(txn.GetRedrives())+len(txn.GetDrops())+
-		len(txn.GetForgets())+len(txn.GetFeeds())+len(txn.GetTrims()) == 0
+	others := len(txn.GetConditions()) + len(txn.GetSettles()) + len(txn.GetPuts()) + len(txn.GetDeletes()) +
+		len(txn.GetSubscribes()) + len(txn.GetUnsubscribes()) + len(txn.GetPurges()) + len(txn.GetRedrives()) + len(txn.GetDrops()) +
+		len(txn.GetForgets()) + len(txn.GetFeeds()) + len(txn.GetTrims())
+	return len(txn.GetAppends()) > 0 && others == 0
 }
 
 // readEnvelopes appends the envelopes of a transaction's messages to a list.

@@ -175,7 +175,7 @@ func (st *Store) Items(names []*eventspb.ItemName) (found []*eventspb.Item, err 
 // listOverhead bounds the bytes that protobuf adds to each message of a list.
 const listOverhead = 5
 
-// Range returns a page of items in key order. It may be shorter than asked for, although there are more.
+// Range returns a page of items in key order. A short page need not be the last; check More.
 func (st *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
 	res := &eventspb.RangeResponse{}
 	page := newPage(req.GetMax())

@@ -43,7 +43,8 @@ func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
 	seq := s.GetLease().GetSeq()
 	h := c.header
 	msg := c.msg
-	if h.GetAttempt() == 1 && h.GetReason() == "" && !strings.HasPrefix(s.GetLease().GetQueue(), string(events.KindAsync)+"/") {
+	firstDelivery := h.GetAttempt() == 1 && h.GetReason() == ""
+	if firstDelivery && !strings.HasPrefix(s.GetLease().GetQueue(), string(events.KindAsync)+"/") {
 		h.AcceptedMs = w.state.GetClockMs() // an event's age counts from its first delivery
 	}
 	switch s.GetVerdict() {
@@ -60,9 +61,10 @@ func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
 		h.Attempt++
 		h.Reason = s.GetReason()
 		h.FailedOn = cmp.Or(s.GetFailedOn(), h.GetFailedOn())
-		h.Lost++
-		if !s.GetLost() {
-			h.Lost = 0
+		if s.GetLost() {
+			h.Lost++
+		} else {
+			h.Lost = 0 // only consecutive losses count
 		}
 		w.postpone(q.GetWaiting(), seq, h, msg, s.GetDelayMs())
 	case eventspb.Verdict_VERDICT_RELEASE:

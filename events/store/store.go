@@ -21,7 +21,7 @@ const (
 	// maxUnsynced is the number of pending bytes that triggers a commit. A larger value
 	// makes each commit slow, and a smaller one rewrites the same pages more often.
 	maxUnsynced = 1 << 20
-	// pageWeight times as many bytes of changed pages do the same.
+	// pageWeight discounts dirty pages: they trigger a commit at pageWeight times maxUnsynced bytes.
 	pageWeight = 8
 )
 
@@ -105,13 +105,15 @@ func (st *Store) apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 	if st.pending.weight(st.file.pageSize) <= maxUnsynced {
 		return results, nil
 	}
-	if err := st.sync(); errors.Is(err, integrity.ErrDamaged) { // makeRoom reports a full disk
+	// The entries are applied even if the commit fails. If the disk stays full, makeRoom fails a later Apply.
+	if err := st.sync(); errors.Is(err, integrity.ErrDamaged) {
 		return nil, err
 	}
 	return results, nil
 }
 
-// makeRoom bounds the pending entries while commits fail. Small ones still pass, since they may free space.
+// makeRoom limits the unsynced bytes while commits fail: at twice maxUnsynced, it commits or returns the
+// error. Below that it accepts entries, because they may free space.
 func (st *Store) makeRoom(entries []Entry) error {
 	size := st.pending.weight(st.file.pageSize)
 	if size <= maxUnsynced {

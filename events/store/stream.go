@@ -240,7 +240,8 @@ func (st *Store) Records(stream string, from uint64, max, maxBytes int) (found [
 		}
 		v.each(records, number(nil, s.GetId()), seqKey(s.GetId(), next), func(key, value []byte) bool {
 			maxBytes -= len(value)
-			if len(found) >= max || maxBytes < 0 && len(found) > 0 {
+			tooLarge := maxBytes < 0 && len(found) > 0
+			if len(found) >= max || tooLarge {
 				return false
 			}
 			_, data := v.unpack(records, value)

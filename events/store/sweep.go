@@ -37,9 +37,12 @@ func (w *writeTxn) expire() {
 		return len(gone) < w.bounds.sweep
 	})
 	for _, key := range gone {
-		if _, rest := cutNumber(key); len(rest) > 0 && rest[0] == expiresItem {
+		_, rest := cutNumber(key)
+		switch {
+		case len(rest) == 0:
+		case rest[0] == expiresItem:
 			w.expireItem(rest[1:])
-		} else if len(rest) > 0 {
+		default:
 			w.remove(dedups, rest[1:])
 		}
 		w.remove(expiry, key)
@@ -103,7 +106,8 @@ func (w *writeTxn) sweepNext(budget int) (left int) {
 		done = w.sweepItems(&storepb.Keyspace{Id: id}, "", w.bounds.sweep) < w.bounds.sweep
 	case storepb.Garbage_KIND_OWNED:
 		left = budget - 1
-		if owner := (&storepb.Owner{}); w.read(owners, number(nil, l.GetKeyspace()), owner) { // or the whole keyspace is garbage
+		owner := &storepb.Owner{}
+		if w.read(owners, number(nil, l.GetKeyspace()), owner) { // a dropped keyspace has no owner, and is swept as a whole
 			left -= w.sweepItems(w.keyspace(owner.GetKeyspace()), l.GetPrefix(), budget)
 		}
 		done = left >= 0

@@ -26,7 +26,8 @@ func (w *writeTxn) fire(unixMs int64) (queues []string) {
 	})
 	for i, key := range keys {
 		at, rest := cutNumber(key)
-		if keyspace, item := cutNumber(rest); w.has(owners, number(nil, keyspace)) { // or it has been dropped
+		keyspace, item := cutNumber(rest)
+		if w.has(owners, number(nil, keyspace)) { // the timers of a dropped keyspace do not fire
 			m := &eventspb.Message{Id: string(item), TimeUnixMs: int64(at)}
 			w.enqueue(&eventspb.Append{Queue: queues[i], Message: w.encode(m)}, &storepb.Envelope{Id: m.GetId()})
 		}

@@ -67,18 +67,19 @@ func begin(tx *bbolt.Tx, path string) *writeTxn {
 func (w *writeTxn) apply(entries []Entry, hashed func(stateHash)) ([][]*eventspb.TxnResult, error) {
 	results := make([][]*eventspb.TxnResult, len(entries))
 	for i, e := range entries {
-		if w.err == nil && e.Index > w.state.GetApplied() {
-			results[i] = w.entry(e)
-			if w.flush() == nil {
-				hashed(w.hash())
-			}
+		if w.err != nil || e.Index <= w.state.GetApplied() {
+			continue
+		}
+		results[i] = w.entry(e)
+		if err := w.flush(); err == nil {
+			hashed(w.hash())
 		}
 	}
 	return results, w.err
 }
 
-// weight measures what a commit would cost, in bytes like size. A small write to a page of its own
-// counts as a part of that page, which the commit holds in memory.
+// weight estimates the cost of a commit in bytes. It also counts dirty pages, because the commit holds
+// a whole page in memory even for a small write.
 func (w *writeTxn) weight(pageSize int) int {
 	stats := w.tx.Stats()
 	return max(w.size, int(stats.GetNodeCount())*pageSize/pageWeight)
