@@ -25,7 +25,8 @@ func (l *leaseManager) refused(txn *eventspb.Txn, r *eventspb.Refusal) {
 	}
 	for _, s := range txn.GetSettles() {
 		c := l.queue(s.GetLease().GetQueue()).leases[s.GetLease().GetSeq()]
-		if c != nil && (c.settling || c.overtaken) && sameGrant(c.pb(), s.GetLease()) {
+		awaitsResult := c != nil && (c.settling || c.overtaken)
+		if awaitsResult && sameGrant(c.pb(), s.GetLease()) {
 			l.recheck(c)
 		}
 	}
@@ -81,8 +82,10 @@ func (l *leaseManager) appended(queue string) {
 func (l *leaseManager) settled(s *eventspb.Settle) {
 	q := l.queue(s.GetLease().GetQueue())
 	seq := s.GetLease().GetSeq()
-	switch c, fence := q.leases[seq], s.GetLease().GetFence(); {
-	case c != nil && fence != 0 && fence < c.fence:
+	c := q.leases[seq]
+	fence := s.GetLease().GetFence()
+	switch {
+	case c != nil && fence != 0 && fence < c.fence: // the holder of an earlier grant has settled it
 		c.overtaken = true
 	case c != nil:
 		l.drop(c)

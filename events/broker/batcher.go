@@ -15,8 +15,8 @@ const (
 	batchBytes = 256 << 10
 	// maxWorkers limits the batches in flight.
 	maxWorkers = 16
-	// linger is how long a partial batch waits for the previous one. Between close nodes that has
-	// completed by then, and between distant ones waiting for it would cost a round trip.
+	// linger is how long a partial batch waits for the previous one. On a LAN, the previous batch
+	// completes within this time. On a WAN, waiting longer would cost a round trip.
 	linger = 5 * time.Millisecond
 	// maxWaitingBytes limits the backlog of one batcher.
 	maxWaitingBytes = 16 << 20
@@ -84,7 +84,7 @@ func (b *batcher[T]) startLocked() {
 	}
 }
 
-// dueLocked reports whether the waiting items should leave beside so many batches in flight.
+// dueLocked reports whether to send the waiting items now, given the number of batches in flight.
 func (b *batcher[T]) dueLocked(inFlight int) bool {
 	return inFlight == 0 || b.bytes >= batchBytes || time.Since(b.sentAt) >= linger
 }
@@ -106,8 +106,10 @@ func (b *batcher[T]) take() (batch []T) {
 		return nil
 	}
 	size := 0
-	for len(batch) < len(b.waiting) && (len(batch) == 0 || size+b.waiting[len(batch)].size <= batchBytes) {
-		next := b.waiting[len(batch)]
+	for _, next := range b.waiting {
+		if len(batch) > 0 && size+next.size > batchBytes {
+			break
+		}
 		size += next.size
 		batch = append(batch, next.item)
 	}

@@ -153,7 +153,11 @@ func open(cfg Config) (*Broker, error) {
 	p.server = &server{broker: p}
 	p.Client = newClient(p)
 	// Only the mark proves an earlier run. The store may have written nothing before a crash, or be new after a repair.
-	if _, err := os.Stat(cfg.Group.MarkFile); os.Remove(filepath.Join(cfg.Group.Dir, idleFile)) != nil && err == nil {
+	_, err = os.Stat(cfg.Group.MarkFile)
+	ranBefore := err == nil
+	err = os.Remove(filepath.Join(cfg.Group.Dir, idleFile))
+	stoppedIdle := err == nil
+	if ranBefore && !stoppedIdle {
 		p.held.stopping = time.Now().Add(events.StopTime) // it may have crashed with calls on other nodes
 	}
 	p.clock.observe(m.ClockMs())
@@ -215,7 +219,8 @@ func (b *Broker) bootstrap(ctx context.Context) error {
 	_, err := os.Stat(again)
 	chosen := err == nil
 	if !chosen {
-		if chosen, err = b.cfg.ShouldBootstrap(ctx); err != nil || !chosen {
+		chosen, err = b.cfg.ShouldBootstrap(ctx)
+		if err != nil || !chosen {
 			return err
 		}
 	}

@@ -86,15 +86,14 @@ func (c *Client) commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outco
 	}
 	grants := c.held.grants.Load()
 	out, err := committer.send(ctx, txn)
-	if len(txn.GetSettles()) == 0 || err != nil && !errors.Is(err, events.ErrLeaseLost) {
-		return out, err
-	}
-	for _, s := range txn.GetSettles() {
-		if err == nil {
+	settles := txn.GetSettles()
+	switch {
+	case err == nil:
+		for _, s := range settles {
 			c.held.dropUpTo(grants, context.Canceled, s.GetLease())
-		} else if len(txn.GetSettles()) == 1 {
-			c.held.drop(events.ErrLeaseLost, s.GetLease())
 		}
+	case len(settles) == 1 && errors.Is(err, events.ErrLeaseLost): // of several leases, the others may still be valid
+		c.held.drop(events.ErrLeaseLost, settles[0].GetLease())
 	}
 	return out, err
 }
@@ -136,7 +135,7 @@ func (c *Client) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*even
 		if err == nil {
 			works = c.held.accept(res, sent, req.GetQueue() == "")
 		} else if errors.Is(ctx.Err(), context.Canceled) && req.GetQueue() == "" {
-			// The node is draining, and messages may be on their way to it. If this fails, they expire.
+			// The node is draining, but the leader may already have granted leases. Hand them back, or else they expire.
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTimeout)
 			defer cancel()
 			_, _ = leader.Renew(ctx, &eventspb.RenewRequest{Abandoned: req.GetId()})
@@ -183,8 +182,8 @@ func (c *Client) renewLoop(ctx context.Context) {
 				return
 			}
 		}
-		// A request to a dead leader can hang for most of an exclusive lease's hold, so an
-		// election starts the next round.
+		// A request to a dead leader can hang until an exclusive lease has almost expired, so a
+		// new leader cancels this round and the next one starts at once.
 		elected, _ := c.held.election()
 		round, cancel := context.WithCancel(ctx)
 		stop := context.AfterFunc(elected, cancel)
@@ -192,7 +191,7 @@ func (c *Client) renewLoop(ctx context.Context) {
 			c.renewAll(round, leases)
 		}
 		backoff.Sleep(round, renewEvery)
-		if !stop() {
+		if leaderChanged := !stop(); leaderChanged {
 			_, leader := c.held.election()
 			c.finder.last.Store(&leader)
 		}
@@ -208,8 +207,8 @@ func (c *Client) renewAll(ctx context.Context, leases []*eventspb.Lease) {
 	sent := time.Now()
 	res, err := c.renew(ctx, &eventspb.RenewRequest{Leases: leases})
 	if err != nil {
-		// Keep processing, as long as the holds of exclusive leases allow. The next leader will
-		// ask for this node's leases.
+		// Keep processing: the next leader will ask for this node's leases. Exclusive leases have
+		// their own timers, which revoke them.
 		c.log.Debug().Err(err).Msg("failed to renew leases")
 		return
 	}
@@ -296,7 +295,7 @@ func (c *Client) Cancel(ctx context.Context, prefix, id string) (*eventspb.Store
 	return res.GetMessage(), err
 }
 
-// Referrers is that of the leader's store.
+// Referrers calls [store.Store.Referrers] on the leader.
 func (c *Client) Referrers(ctx context.Context, req *eventspb.ReferrersRequest) (*eventspb.ReferrersResponse, error) {
 	return ask(ctx, c, "find what references blobs", eventspb.EventsClient.Referrers, req)
 }
@@ -328,7 +327,7 @@ func (c *Client) Blobs(ctx context.Context) iter.Seq2[string, error] {
 // method is a method of eventspb.EventsClient.
 type method[Req, Res any] func(eventspb.EventsClient, context.Context, Req, ...grpc.CallOption) (*Res, error)
 
-// ask calls a method on the leader, with retries. doing begins its error.
+// ask calls a method on the leader, with retries. It prefixes an error with doing.
 func ask[Req, Res any](ctx context.Context, c *Client, doing string, call method[Req, Res], req Req, options ...grpc.CallOption) (res *Res, err error) {
 	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
 		res, err = call(leader, ctx, req, options...)

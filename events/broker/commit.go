@@ -191,7 +191,8 @@ func (c *commitClient) handleError(batch []*pendingCommit, err error) (again []*
 			again = append(again, l)
 			continue
 		case errors.Is(err, errdefs.ErrOverloaded), errors.Is(err, errdefs.ErrDiskFull), errors.Is(err, events.ErrInvalid):
-			if l.err = err; l.maybeApplied {
+			l.err = err
+			if l.maybeApplied {
 				l.err = fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
 			}
 		case idempotent(l.txn):
@@ -214,7 +215,8 @@ func (c *commitClient) fail(batch []*pendingCommit, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, l := range batch {
-		if l.err = err; l.maybeApplied {
+		l.err = err
+		if l.maybeApplied {
 			l.err = fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
 		}
 		close(l.done)
@@ -230,6 +232,9 @@ func idempotent(txn *eventspb.Txn) bool {
 			return true
 		}
 	}
-	return store.OnlyAppends(txn) && (txn.GetDedup() != "" ||
-		!slices.ContainsFunc(txn.GetAppends(), func(a *eventspb.Append) bool { return a.GetDedup() == "" }))
+	if !store.OnlyAppends(txn) {
+		return false
+	}
+	lacksDedup := func(a *eventspb.Append) bool { return a.GetDedup() == "" }
+	return txn.GetDedup() != "" || !slices.ContainsFunc(txn.GetAppends(), lacksDedup)
 }

@@ -48,8 +48,8 @@ func (q *queueState) ordered(key string) bool {
 	return q.policy.Serial || q.policy.Ordered && key != ""
 }
 
-// lease leases messages to a node. A successor waits out exclusive leases from its own election
-// on, so they count from a time at which this node is known to have led.
+// lease leases messages to a node. The next leader waits one lease duration from its election. An
+// exclusive lease must therefore start at a time when a quorum still followed this leader.
 func (l *leader) lease(ctx context.Context, node string, req *eventspb.LeaseRequest) (*eventspb.LeaseResponse, error) {
 	arrived := l.cfg.clock.Now()
 	a := newLeaseRequest(node, req)
@@ -89,7 +89,8 @@ func (l *leaseManager) abandon(request uint64) {
 // also holds back newer messages.
 func (l *leaseManager) quarantined(q *queueState, s *eventspb.Stored) bool {
 	job := q.policy.Exclusive && !l.jobsQuarantine.IsZero()
-	if !job && (l.orderQuarantine.IsZero() || !q.ordered(s.GetMessage().GetKey())) {
+	ordered := !l.orderQuarantine.IsZero() && q.ordered(s.GetMessage().GetKey())
+	if !job && !ordered {
 		return false
 	}
 	oneAtATime := q.policy.Serial || job && q.policy.MaxInFlight == 1

@@ -138,7 +138,8 @@ func (l *leaseManager) renew(node string, req *eventspb.RenewRequest) *eventspb.
 			res.Cancelled = append(res.Cancelled, pb)
 		}
 		c.until = l.now().Add(l.duration(c.queue.policy, time.Duration(req.GetLeaseMs())*time.Millisecond, c.queue.policy.Serve))
-		if _, length := exclusiveTimes(c.job); c.exclusive {
+		if c.exclusive {
+			_, length := exclusiveTimes(c.job)
 			c.node = node // a lease from the journal has no node yet
 			c.until = l.now().Add(length)
 		}
@@ -166,7 +167,8 @@ func (l *leaseManager) adopt(node string, held *eventspb.Held) *messageLease {
 		queue: q, seq: pb.GetSeq(), attempt: pb.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(), node: node,
 		until: l.now().Add(l.duration(q.policy, 0, q.policy.Serve)), exclusive: pb.GetExclusive(), job: pb.GetJob(), fence: pb.GetFence(),
 	}
-	if _, length := exclusiveTimes(c.job); c.exclusive {
+	if c.exclusive {
+		_, length := exclusiveTimes(c.job)
 		c.until = l.now().Add(length)
 	}
 	if ms := held.GetRemainingMs(); ms != 0 {

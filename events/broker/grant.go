@@ -105,7 +105,7 @@ func (l *leaseManager) release(c *messageLease) {
 }
 
 // serve grants batches round-robin, which spreads even a few messages across all
-// waiting nodes. It reports whether it stopped early.
+// waiting nodes. It reports whether a scan used up its budget, so that serve must run again.
 func (l *leaseManager) serve(now time.Time) (early bool) {
 	l.refusedNode = false
 	if len(l.requests) == 0 {
@@ -150,7 +150,8 @@ func (l *leaseManager) nextBatch(a *leaseRequest, now time.Time) (b *eventspb.Ba
 		}
 		q := l.active[name]
 		if !q.hasSlot(a.node) { // the queue stays active for other nodes
-			l.refusedNode = l.refusedNode || q.more || len(q.ready)+len(q.revisit) > 0
+			mayHaveMessages := q.more || len(q.ready)+len(q.revisit) > 0
+			l.refusedNode = l.refusedNode || mayHaveMessages
 			delete(l.active, name)
 			defer l.activate(q)
 			continue
@@ -194,7 +195,10 @@ func (l *leaseManager) batch(q *queueState, a *leaseRequest, now time.Time) (b *
 	}
 	b = &eventspb.Batch{Queue: q.name}
 	open := map[string]bool{} // keys whose next message may join the batch
-	for len(q.ready) > 0 && len(b.GetDeliveries()) < n && (a.bytes < grantBytes || len(b.GetDeliveries()) == 0) {
+	for len(q.ready) > 0 && len(b.GetDeliveries()) < n {
+		if a.bytes >= grantBytes && len(b.GetDeliveries()) > 0 {
+			break // the response is full
+		}
 		s := q.ready[0]
 		// Retries are delivered alone. Otherwise a poison message would keep failing
 		// its whole batch until all of it was dead-lettered.
@@ -203,7 +207,7 @@ func (l *leaseManager) batch(q *queueState, a *leaseRequest, now time.Time) (b *
 			break
 		}
 		q.ready = q.ready[1:]
-		q.bytes = q.bytes - proto.Size(s.GetMessage())
+		q.bytes -= proto.Size(s.GetMessage())
 		b.Deliveries = append(b.Deliveries, l.grant(q, s, a, now))
 		if alone {
 			break

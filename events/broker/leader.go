@@ -48,7 +48,7 @@ type leader struct {
 	leases   *leaseManager
 	fanout   *fanout
 	notifier *notifier
-	// deletions wakes those who wait for an item to go, by keyspace and key.
+	// deletions wakes the requests that wait for an item's deletion, by keyspace and key.
 	deletions *notifier
 	timers    timers
 	// recovered is closed once the nodes have reported their leases from earlier terms.
@@ -312,7 +312,8 @@ func (l *leader) get(ctx context.Context, req *eventspb.GetRequest) (*eventspb.I
 	if err := l.proposer.readBarrier(ctx); err != nil {
 		return nil, err
 	}
-	if name := req.GetKeyspace() + "/" + req.GetKey(); req.GetWaitMs() > 0 {
+	if req.GetWaitMs() > 0 {
+		name := req.GetKeyspace() + "/" + req.GetKey()
 		deleted := l.deletions.wait(name)
 		defer func() {
 			select {

@@ -60,7 +60,7 @@ type leaseManager struct {
 	// orderQuarantine and jobsQuarantine are when the unreported exclusive leases of earlier terms
 	// expire, or zero after that.
 	orderQuarantine, jobsQuarantine time.Time
-	// stopping is when the last call ends whose node has reported that it is stopping it.
+	// stopping is when all calls will have ended that nodes reported as revoked but still running.
 	stopping time.Time
 	// fence is the latest fencing token.
 	fence uint64
@@ -213,8 +213,9 @@ func (l *leaseManager) settleJournaled() {
 			pb.Exclusive = true
 			pb.Job = true
 		}
-		if pb.GetExclusive() && !pb.GetJob() && !l.orderQuarantine.IsZero() {
-			return false
+		ordered := pb.GetExclusive() && !pb.GetJob()
+		if ordered && !l.orderQuarantine.IsZero() {
+			return false // endQuarantine tries again
 		}
 		if c := l.adopt("", &eventspb.Held{Lease: pb}); c != nil && !c.job {
 			l.settleLost(c)
@@ -232,7 +233,7 @@ func (l *leaseManager) inFlight(yield func(*eventspb.Lease) bool) {
 	}
 }
 
-// refresh reloads the policies. Queues come and go with them, so it first forgets the deleted ones.
+// refresh reloads the policies. A policy change may have deleted queues, so it first forgets those.
 func (l *leaseManager) refresh() {
 	l.forgetDeleted()
 	for _, q := range l.queues {

@@ -23,12 +23,12 @@ type localLeases struct {
 	// term is the latest term to which this node has reported its leases. Grants from
 	// earlier terms are rejected, because the new leader does not know about them.
 	term uint64
-	// leader leads that term, and current is done once a later leader has asked.
+	// leader leads that term. current is done once a later leader has asked for this node's leases.
 	leader  string
 	current context.Context
 	end     context.CancelFunc
 	held    map[messageRef]*localLease
-	// stopping is when the last call ends whose exclusive lease is no longer in held.
+	// stopping is when all calls will have ended that have lost their exclusive leases.
 	stopping time.Time
 }
 
@@ -41,7 +41,7 @@ type messageRef struct {
 // localLease is a lease held by this node.
 type localLease struct {
 	lease *eventspb.Lease
-	// grant is the count of localLeases.grants with this one.
+	// grant is the value of localLeases.grants when this lease arrived, including it.
 	grant uint64
 	// until is the expiry time, or zero if the lease is renewed automatically.
 	until  time.Time
@@ -79,7 +79,8 @@ func (l *localLeases) accept(res *eventspb.LeaseResponse, sent time.Time, renewe
 			} else {
 				one.until = time.Now().Add(time.Duration(d.GetLeaseMs()) * time.Millisecond)
 			}
-			if hold, _ := exclusiveTimes(one.lease.GetJob()); one.lease.GetExclusive() {
+			if one.lease.GetExclusive() {
+				hold, _ := exclusiveTimes(one.lease.GetJob())
 				if age >= hold {
 					one.revoke(events.ErrLeaseLost)
 				}

@@ -126,8 +126,9 @@ func (l *leader) trimBefore(s *eventspb.StreamInfo, now time.Time) (uint64, erro
 		before = at
 	}
 	count := s.GetLast() + 1 - s.GetFirst()
-	if each := s.GetBytes()/count + events.EntryOverhead; policy.MaxBytes > 0 && policy.MaxBytes/each < count {
-		before = max(before, s.GetLast()+1-policy.MaxBytes/each)
+	averageBytes := s.GetBytes()/count + events.EntryOverhead
+	if keep := policy.MaxBytes / averageBytes; policy.MaxBytes > 0 && keep < count {
+		before = max(before, s.GetLast()+1-keep)
 	}
 	for _, c := range s.GetCursors() {
 		before = min(before, c.GetPosition()+1)

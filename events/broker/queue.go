@@ -92,7 +92,7 @@ func (l *leaseManager) rescan(q *queueState, seq uint64) {
 	l.activate(q)
 }
 
-// unblock counts off one lease of a key. After the last, it rescans the key's first message.
+// unblock decrements a key's lease count. At zero, it rescans the key's first message.
 func (l *leaseManager) unblock(q *queueState, key string) {
 	if key == "" {
 		return

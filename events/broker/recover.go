@@ -73,7 +73,8 @@ func Recover(ctx context.Context, cfg RecoverConfig) (out Recovered, _ error) {
 		return out, fmt.Errorf("recover events: %w", err)
 	}
 	group := cfg.group(replica{store: m, onApplied: func([]*eventspb.Txn, []*eventspb.TxnResult) {}})
-	if err = damage; err == nil {
+	err = damage
+	if err == nil {
 		err = recoverIntact(ctx, group, &out.Log)
 	}
 	if cfg.Alone && errors.Is(err, integrity.ErrDamaged) {

@@ -85,7 +85,7 @@ func (b *Broker) fetchLeases(ctx context.Context, node string, term uint64) (*ev
 	return client.Holding(ctx, &eventspb.HoldingRequest{Term: term})
 }
 
-// markIdle spares this node's next run the assumption that it has crashed.
+// markIdle records that this node stops with no calls running. Otherwise its next run assumes a crash.
 func (b *Broker) markIdle() {
 	if r := b.held.report(0, ""); len(r.GetHeld()) == 0 && r.GetStoppingMs() == 0 {
 		_ = os.WriteFile(filepath.Join(b.cfg.Group.Dir, idleFile), nil, 0o600) // a missing file only costs time

@@ -62,16 +62,17 @@ func (w *writer) commit(ctx context.Context, txns ...*eventspb.Txn) ([]*eventspb
 // transactions bypass producers and the low-disk check.
 func freesSpace(txns []*eventspb.Txn) bool {
 	for _, t := range txns {
-		adds := len(t.GetAppends()) > 0 && len(t.GetSettles()) == 0 || len(t.GetPuts()) > len(t.GetSettles())
-		if adds && !replacesBookkeeping(t) {
+		addsMessages := len(t.GetAppends()) > 0 && len(t.GetSettles()) == 0
+		addsItems := len(t.GetPuts()) > len(t.GetSettles())
+		if (addsMessages || addsItems) && !replacesBookkeeping(t) {
 			return false
 		}
 	}
 	return true
 }
 
-// replacesBookkeeping reports whether a transaction deletes, and adds only auxiliary items. That is
-// how a typed table follows its definition, which must work in a full store: it may drop an index.
+// replacesBookkeeping reports whether a transaction deletes items and adds only auxiliary ones. A typed
+// table applies a new definition this way. That must work in a full store, because it may drop an index.
 func replacesBookkeeping(t *eventspb.Txn) bool {
 	addsData := slices.ContainsFunc(t.GetPuts(), func(p *eventspb.Put) bool { return !p.GetAuxiliary() })
 	return len(t.GetDeletes()) > 0 && len(t.GetAppends()) == 0 && !addsData
@@ -143,7 +144,8 @@ func (p *batchProposer) flush(batch []*call) {
 	defer cancel()
 	results, err := p.proposer.propose(ctx, txns, p.urgent)
 	for _, c := range batch {
-		if c.err = err; err == nil {
+		c.err = err
+		if err == nil {
 			c.results = results[:len(c.txns)]
 			results = results[len(c.txns):]
 		}
