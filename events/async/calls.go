@@ -67,9 +67,11 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 	queue := events.Name(events.KindAsync, call.App, call.Function)
 	m := call.Message(c.cfg.Clock.Now())
 	if rule := c.cfg.Rules(queue); rule != nil && rule.Check != nil {
-		if invalid, err := rule.Check(ctx, m); err != nil {
+		invalid, err := rule.Check(ctx, m)
+		if err != nil {
 			return "", fmt.Errorf("validate event: %w", err)
-		} else if invalid != nil {
+		}
+		if invalid != nil {
 			return "", fmt.Errorf("%w: %w", ErrRefused, invalid)
 		}
 	}

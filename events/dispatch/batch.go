@@ -54,23 +54,25 @@ func (b *batch) run(ctx context.Context) {
 		}
 	}
 	b.deliverInTurn(ctx, b.calls(indexes), maxTurn)
-	for _, i := range indexes { // a cancellation or lost lease overrides the outcome
-		if e, over := revokedOutcome(b.tasks[i].Revoked); over && (e.kind == leaseLost || b.outcomes[i].kind != succeeded) {
-			b.outcomes[i] = e
+	for _, i := range indexes { // a lost lease overrides any outcome, and a cancellation any but success
+		o, revoked := revokedOutcome(b.tasks[i].Revoked)
+		if revoked && (o.kind == leaseLost || b.outcomes[i].kind != succeeded) {
+			b.outcomes[i] = o
 		}
 	}
 }
 
-// calls divides tasks into calls. A retried event gets its own, or a bad one would fail the
-// others until all were dead-lettered. So does each event for a durable function.
+// calls divides tasks into calls. A retried event gets its own call, because a poison message would fail
+// the others until all were dead-lettered. Each event for a durable function gets its own call too.
 func (b *batch) calls(indexes []int) (all [][]int) {
 	for len(indexes) > 0 {
 		n := slices.IndexFunc(indexes, func(i int) bool { return b.rule.Durable || b.tasks[i].GetLease().GetAttempt() > 1 })
 		if n < 0 {
 			n = len(indexes)
 		}
-		all = append(all, indexes[:max(n, 1)])
-		indexes = indexes[max(n, 1):]
+		n = max(n, 1)
+		all = append(all, indexes[:n])
+		indexes = indexes[n:]
 	}
 	return all
 }
@@ -78,8 +80,8 @@ func (b *batch) calls(indexes []int) (all [][]int) {
 // maxTurn is how long the calls of one batch go on before the finished ones are acknowledged.
 const maxTurn = time.Second
 
-// deliverInTurn makes calls in order. It holds back the rest if one leaves an event unfinished,
-// because a partition's records must not overtake it, or after the given time.
+// deliverInTurn makes calls in order. It holds back the remaining calls once limit has passed, the node
+// drains, or a call leaves an event unfinished, which a partition's later records must not overtake.
 func (b *batch) deliverInTurn(ctx context.Context, calls [][]int, limit time.Duration) {
 	began := time.Now()
 	stop := false
@@ -109,7 +111,8 @@ func (b *batch) deliver(ctx context.Context, indexes []int) {
 	indexes = b.holdBack(indexes)
 	if len(indexes) == 0 {
 		return
-	} else if b.rule.Target != nil {
+	}
+	if b.rule.Target != nil {
 		for _, i := range indexes {
 			b.outcomes[i] = b.relay(ctx, i)
 		}
@@ -138,7 +141,8 @@ func (b *batch) deliver(ctx context.Context, indexes []int) {
 	noRetry := o.kind == permanent || o.kind == failed && b.rule.Retry.Attempts == 1
 	o.shared = len(indexes) > 1
 	if o.shared && noRetry {
-		b.deliverInTurn(ctx, slices.Collect(slices.Chunk(indexes, 1)), math.MaxInt64) // the rest would return as a batch
+		// There is no time limit, because held-back events would be redelivered as a batch and fail again.
+		b.deliverInTurn(ctx, slices.Collect(slices.Chunk(indexes, 1)), math.MaxInt64)
 		return
 	}
 	for _, i := range indexes {
@@ -149,7 +153,8 @@ func (b *batch) deliver(ctx context.Context, indexes []int) {
 	}
 }
 
-// keySet holds the keys whose later messages must wait. It never holds the empty key.
+// keySet holds the keys whose later messages must wait. The empty key maps to false, because messages
+// without a key never wait, but it still counts in the set's length.
 type keySet map[string]bool
 
 func (s keySet) add(key string) { s[key] = key != "" }
@@ -213,25 +218,31 @@ func (b *batch) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 	case b.kind != events.KindSend && depthOf(m) > plugins.MaxDepth:
 		return tooDeep(), false
 	}
-	if err := b.d.fetch(ctx, m); errors.Is(err, blob.ErrLost) {
+	err := b.d.fetch(ctx, m)
+	if errors.Is(err, blob.ErrLost) {
 		return outcome{kind: permanent, reason: events.ReasonLost}, false
-	} else if err != nil {
+	}
+	if err != nil {
 		return outcome{kind: notStarted, reason: err.Error()}, false
 	}
 	if b.rule.Filter != nil {
-		if selected, err := b.rule.Filter(m); err != nil {
+		selected, err := b.rule.Filter(m)
+		if err != nil {
 			return outcome{kind: permanent, reason: err.Error()}, false
-		} else if !selected && !matched(t.Delivery) {
+		}
+		if !selected && !matched(t.Delivery) {
 			return outcome{kind: succeeded, filtered: true}, false
 		}
 	}
 	if b.rule.Check != nil {
-		// The share of events may never have room for a large validation, which is brief.
+		// Validation is brief, but may need more memory than the share for events ever has, so charge the app's share.
 		ctx, hold := b.d.cfg.Budget.Hold(ctx, budget.Share{Kind: budget.App, Name: b.rule.App})
 		defer hold.Release()
-		if invalid, err := b.rule.Check(ctx, m); err != nil {
+		invalid, err := b.rule.Check(ctx, m)
+		if err != nil {
 			return outcome{kind: notStarted, reason: err.Error()}, false
-		} else if invalid != nil {
+		}
+		if invalid != nil {
 			return outcome{kind: permanent, reason: invalid.Error()}, false
 		}
 	}
@@ -241,7 +252,9 @@ func (b *batch) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 // matched reports whether an event has passed its trigger's filter before. The filter may have changed
 // since. A subscription applies it too, but cannot see a payload in the blob store.
 func matched(d *eventspb.Delivery) bool {
-	return d.GetPosition() != 0 && d.GetMessage().GetBlob() == "" || d.GetFailedOn() != ""
+	passedSubscription := d.GetPosition() != 0 && d.GetMessage().GetBlob() == ""
+	failedBefore := d.GetFailedOn() != ""
+	return passedSubscription || failedBefore
 }
 
 // age returns the time since an asynchronous call was accepted, or since an event's first delivery.
@@ -425,7 +438,10 @@ func (b *batch) batchContext(ctx context.Context, indexes []int) (context.Contex
 	for _, i := range indexes {
 		t := b.tasks[i]
 		revoked := func() {
-			if o, _ := revokedOutcome(t.Revoked); left.Add(-1) == 0 || o.kind == leaseLost && t.GetLease().GetExclusive() {
+			o, _ := revokedOutcome(t.Revoked)
+			remaining := left.Add(-1)
+			lostExclusive := o.kind == leaseLost && t.GetLease().GetExclusive()
+			if remaining == 0 || lostExclusive {
 				cancel(b.stopCause(ctx, t))
 			}
 		}
@@ -467,9 +483,11 @@ func (b *batch) applyPartial(indexes []int, o outcome) {
 	}
 	waiting := keySet{}
 	for i, at := range indexes {
-		switch key := b.tasks[at].GetMessage().GetKey(); {
+		key := b.tasks[at].GetMessage().GetKey()
 		// Kinesis and DynamoDB handlers stop at their first failure and list only that.
-		case err == nil && (waiting[key] || b.rule.Identify != nil && len(waiting) > 0):
+		handlerStopped := b.rule.Identify != nil && len(waiting) > 0
+		switch {
+		case err == nil && (waiting[key] || handlerStopped):
 			b.outcomes[at] = outcome{kind: heldBack}
 		case slices.Contains(named, ids[i]):
 			b.outcomes[at] = bad

@@ -22,17 +22,19 @@ func (b *batch) moveDeadLetter(ctx context.Context, c *settlement, t *eventspb.D
 	if !dead || b.rule.DeadLetter == nil || depthOf(from) > plugins.MaxDepth {
 		return nil
 	}
-	if err := b.d.fetch(ctx, from); errors.Is(err, blob.ErrLost) || hasLargeMetadata(from) {
+	err := b.d.fetch(ctx, from)
+	if errors.Is(err, blob.ErrLost) || hasLargeMetadata(from) {
 		return nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	// As on AWS, a queue's message moves unchanged, and any other event as the function got it.
 	event := &Payload{Body: from.GetBody(), ContentType: from.GetContentType()}
 	if b.kind != events.KindQueue && b.rule.Payload != nil {
-		var err error
-		if event, err = b.rule.Payload(b.queue, []*eventspb.Delivery{t}); err != nil {
-			return nil
+		event, err = b.rule.Payload(b.queue, []*eventspb.Delivery{t})
+		if err != nil {
+			return nil // it stays among the queue's own dead letters
 		}
 	}
 	m, err := b.d.message(ctx, from, event.ContentType, event.Body, b.d.cfg.Clock.Now())

@@ -65,7 +65,7 @@ func (d *Dispatcher) AwaitCalls(ctx context.Context) {
 // Pause stops or resumes the leasing of messages. Those that are leased already are processed.
 func (d *Dispatcher) Pause(on bool) { d.pause.set(on) }
 
-// Busy reports whether the node holds leased messages, or is calling a function for an engine's.
+// Busy reports whether the node holds leased messages, or is calling a function for a batch from [Dispatcher.Process].
 func (d *Dispatcher) Busy() bool {
 	d.slots.mu.Lock()
 	defer d.slots.mu.Unlock()
@@ -136,7 +136,7 @@ func (p *pause) set(on bool) {
 	}
 }
 
-// wait blocks during a pause, and returns a context that the next one cancels.
+// wait blocks during a pause, and returns a context that the next pause cancels.
 func (p *pause) wait(ctx context.Context) (context.Context, context.CancelFunc) {
 	leasing, cancel := context.WithCancel(ctx)
 	p.mu.Lock()
@@ -189,10 +189,12 @@ func brokerBackoff(n uint32) time.Duration {
 
 // work runs one batch and settles it.
 func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
-	if kind, app, _, _ := events.Split(w.Queue); kind == events.KindSend {
+	kind, app, _, _ := events.Split(w.Queue)
+	if kind == events.KindSend {
 		d.sendAll(ctx, app, w)
 		return
-	} else if kind.Durable() {
+	}
+	if kind.Durable() {
 		d.workDurable(ctx, w)
 		return
 	}

@@ -12,11 +12,11 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// Pace runs try when its queue's function has room, and again after ErrSaturated. It returns the
-// error of the last try, or ErrSaturated if the turn did not come in time.
+// Pace runs try when its queue's function has capacity, and again after ErrSaturated. It returns the
+// error of the last try, or ErrSaturated if it gave up before the first.
 type Pace func(ctx context.Context, try func() error) error
 
-// workDurable passes the messages of durable executions on.
+// workDurable passes the messages of durable executions to Config.Durable.
 func (d *Dispatcher) workDurable(ctx context.Context, w *events.Work) {
 	for _, t := range w.Tasks {
 		d.cfg.Durable(ctx, t, func(ctx context.Context, try func() error) error {
@@ -43,8 +43,8 @@ type Ending struct {
 	Payloads func() (input, result []byte, err error)
 }
 
-// Report returns the record that the queue's trigger wants for an execution's end, if any. The caller
-// commits it with that end. It takes the send queue, because the destination may be on another engine.
+// Report returns the destination record for an execution's end, if the queue's trigger has a destination. The
+// caller commits it with that end. It goes through the send queue, because the destination may be on another engine.
 func (d *Dispatcher) Report(ctx context.Context, end Ending) ([]*eventspb.Append, error) {
 	rule := d.cfg.Rules(end.Queue)
 	if rule == nil {

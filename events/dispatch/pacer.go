@@ -23,8 +23,8 @@ type pacers struct {
 }
 
 // window limits one queue's concurrent calls. It starts without a limit, shrinks to the
-// running calls at ErrSaturated, and then grows in doubling steps. It follows the clock and
-// not finished calls, because those may take minutes.
+// running calls at ErrSaturated, and then grows in doubling steps. It grows on a timer rather
+// than when calls finish, because a call may take minutes.
 type window struct {
 	// users counts the calls that are running, waiting or in between.
 	users, running int
@@ -136,8 +136,10 @@ func (p *pacers) exit(w *window, saturated bool) {
 // serveLocked gives out the turns that the window allows, and schedules its growth if calls
 // are still waiting.
 func (p *pacers) serveLocked(w *window) {
-	for ; w.running < w.limit && w.waiting.Len() > 0; w.running++ {
-		close(w.waiting.Remove(w.waiting.Front()).(chan struct{}))
+	for w.running < w.limit && w.waiting.Len() > 0 {
+		turn := w.waiting.Remove(w.waiting.Front()).(chan struct{})
+		close(turn)
+		w.running++
 	}
 	if w.waiting.Len() == 0 || w.timer != nil {
 		return
@@ -147,7 +149,7 @@ func (p *pacers) serveLocked(w *window) {
 		defer p.mu.Unlock()
 		step := max(min(w.step, w.waiting.Len()), 1)
 		w.timer = nil
-		w.limit = w.limit + step
+		w.limit += step
 		w.step = 2 * step
 		p.serveLocked(w)
 	})

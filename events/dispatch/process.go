@@ -29,7 +29,8 @@ func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.S
 	verdicts := make([]*eventspb.Settle, len(w.Tasks))
 	at := 0
 	settlements := b.settlements(ctx)
-	b.room.release()                // these writes settle nothing, so the quota charges them itself
+	// These writes settle no lease, so the broker checks them against the quota. They need no reservation.
+	b.room.release()
 	for _, c := range settlements { // one at a time, because together they may exceed a transaction
 		for w.Tasks[at].GetLease() != c.settle.GetLease() {
 			at++
@@ -61,10 +62,10 @@ func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.S
 	return verdicts, nil
 }
 
-// record stores a settlement's writes, with m as a dead letter if that is the verdict. It waits
-// for a full quota or disk, because giving up would repeat the finished calls of the whole batch.
+// record stores a settlement's writes, with m as a dead letter if that is the verdict. It retries while
+// the quota or the disk is full, because giving up would repeat the finished calls of the whole batch.
 func (d *Dispatcher) record(ctx context.Context, m *eventspb.Message, c settlement) error {
-	if c.moved != nil { // no lease fences the write
+	if c.moved != nil { // no lease prevents a second write, so deduplicate it
 		c.moved.Dedup = fmt.Sprintf("%.16x", sha256.Sum256([]byte(c.settle.GetLease().GetQueue()+" "+letterID(m, c.settle))))
 	}
 	for n := uint32(1); c.settle.GetVerdict() == eventspb.Verdict_VERDICT_DEAD; n++ {
@@ -72,7 +73,8 @@ func (d *Dispatcher) record(ctx context.Context, m *eventspb.Message, c settleme
 		if err == nil {
 			c.appends = append(c.appends, letter)
 			break
-		} else if allLost([]settlement{c}) || !backoff.Sleep(ctx, brokerBackoff(n)) {
+		}
+		if allLost([]settlement{c}) || !backoff.Sleep(ctx, brokerBackoff(n)) {
 			return err
 		}
 	}
@@ -83,7 +85,8 @@ func (d *Dispatcher) record(ctx context.Context, m *eventspb.Message, c settleme
 	return d.commit(ctx, []settlement{c})
 }
 
-// The store refuses a dead letter with a longer ID or key, or much more besides its payload.
+// The store refuses a dead letter whose ID or key exceeds maxLetterKey, or whose metadata is much larger
+// than maxLetterMetadata.
 const maxLetterKey, maxLetterMetadata = 4 << 10, 256 << 10
 
 // DeadLetter returns the append that stores a message from outside the cluster among the dead

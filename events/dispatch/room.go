@@ -12,7 +12,7 @@ import (
 type room struct {
 	mu   sync.Mutex
 	done []func() // guarded by mu
-	// refusal holds for the rest of the batch, so that no event overtakes a larger one.
+	// refusal also fails the batch's later reservations, so that a small event cannot overtake a larger one.
 	refusal error // guarded by mu
 }
 
@@ -43,7 +43,7 @@ func (r *room) release() {
 	}
 }
 
-// noRoom returns the outcome of an event that waits for storage. With a delay, it never expires.
+// noRoom returns the outcome of an event that waits for storage. Setting after exempts it from maxAge; see expires.
 func noRoom(err error) outcome {
 	return outcome{kind: notStarted, reason: err.Error(), after: minReleaseDelay}
 }

@@ -99,7 +99,8 @@ func (b *batch) relay(ctx context.Context, i int) outcome {
 	m, err := b.d.message(ctx, from, p.ContentType, p.Body, b.d.cfg.Clock.Now())
 	if err != nil {
 		return outcome{kind: notStarted, reason: err.Error()}
-	} else if unchanged {
+	}
+	if unchanged {
 		m.Tombstone = from.GetTombstone()
 		if from.GetBlob() != "" {
 			m.Blob = from.GetBlob()
@@ -184,7 +185,7 @@ func (d *Dispatcher) send(ctx context.Context, app string, t *events.Task) outco
 	return outcome{kind: succeeded, next: d.direct(app, to, next)}
 }
 
-// sendCost is about what a server can make a node hold for one request or email, until that times out.
+// sendCost estimates the memory that a slow server can tie up on a node with one request or email.
 const sendCost = 256 << 10
 
 // reserveSend waits briefly until the app may open another connection to a server outside the cluster.

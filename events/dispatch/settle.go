@@ -80,7 +80,10 @@ func (d *Dispatcher) commit(ctx context.Context, all []settlement) error {
 				return nil
 			}
 			return err
-		case allLost(all), !backoff.Sleep(stopping, brokerBackoff(n)):
+		case allLost(all):
+			return err
+		}
+		if !backoff.Sleep(stopping, brokerBackoff(n)) {
 			return err
 		}
 	}

@@ -23,7 +23,7 @@ type settlement struct {
 	settle  *eventspb.Settle
 	appends []*eventspb.Append
 	puts    []*eventspb.Put
-	// moved is the one of the appends that takes the event to the rule's DeadLetter, or nil.
+	// moved is the element of appends that takes the event to the rule's DeadLetter, or nil.
 	moved *eventspb.Append
 	// key is the message's ordering key.
 	key string
@@ -121,13 +121,12 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 	return s
 }
 
-// expires reports whether an event that has just failed would be too old at its next delivery. An
-// event is judged only then, so waiting in a backlog or behind a paused trigger never discards it.
+// expires reports whether an event that has just failed would be too old at its next delivery. The age is
+// checked only after a failure, so an event never expires in a backlog or behind a paused trigger.
 func (b *batch) expires(t *eventspb.Delivery, o *outcome, s *eventspb.Settle) bool {
 	failedAlone := o.kind == failed && !o.shared
 	refusedAgain := o.kind == notStarted && o.after == 0 && t.GetLastReason() != ""
-	own := failedAlone || refusedAgain
-	retried := own && !final(s) && b.d.draining.Err() == nil
+	retried := (failedAlone || refusedAgain) && !final(s) && b.d.draining.Err() == nil
 	if !retried || b.kind == events.KindAsync {
 		return false
 	}
@@ -231,7 +230,8 @@ func (b *batch) result(ctx context.Context, t *eventspb.Delivery, o *outcome, no
 		res.Bytes = int64(len(o.response.body))
 		if len(res.Body) > maxInlineResult {
 			digest, _, err := b.d.cfg.Blobs.Put(ctx, bytes.NewReader(res.Body))
-			switch res.Body = nil; {
+			res.Body = nil
+			switch {
 			case errors.Is(err, events.ErrQuota):
 				res.Dropped = true
 			case err != nil:
