@@ -151,7 +151,8 @@ func (c *change) checkpoint(q *Checkpoint, resolve resolver) (seen uint32, err e
 	inv := c.head.Invocation
 	if q.ClientToken != "" && q.ClientToken == inv.GetClientToken() && c.holds(q.CheckpointToken, 1) {
 		return inv.SeenBefore, nil
-	} else if !c.holds(q.CheckpointToken, 0) || inv.Revoked {
+	}
+	if !c.holds(q.CheckpointToken, 0) || inv.Revoked {
 		return 0, ErrToken
 	}
 	if inv.Held && q.IgnoresRevocation && c.beforeCall(q.Updates) { // the next invocation sends the batch again
@@ -161,11 +162,17 @@ func (c *change) checkpoint(q *Checkpoint, resolve resolver) (seen uint32, err e
 	last := make(map[string]string, len(q.Updates)) // each operation's action
 	for i := range q.Updates {
 		u := &q.Updates[i]
-		if before := last[u.ID]; c.ended() {
+		before := last[u.ID]
+		startsThenEnds := before == actionStart && u.Action != actionStart && u.Action != actionCancel
+		switch {
+		case c.ended():
 			err = invalid("an EXECUTION update must be the last of its batch")
-		} else if before != "" && (before != actionStart || u.Action == actionStart || u.Action == actionCancel) {
+		case before != "" && !startsThenEnds:
 			err = invalid("a batch may update an operation twice only to start and end a STEP or a CONTEXT")
-		} else if err = c.judge(u); err == nil {
+		default:
+			err = c.judge(u)
+		}
+		if err == nil {
 			err = c.update(u, resolve)
 		}
 		last[u.ID] = u.Action
@@ -253,7 +260,8 @@ func (c *change) operationOf(u *Update) (*durablepb.Operation, error) {
 	if i < 0 {
 		if u.Action == actionCancel {
 			return nil, invalid("it has not started")
-		} else if u.ParentID != "" && c.operations[max(c.find(u.ParentID), 0)].Type != TypeContext {
+		}
+		if u.ParentID != "" && c.operations[max(c.find(u.ParentID), 0)].Type != TypeContext {
 			return nil, invalid("its parent %s is not a CONTEXT that has started", u.ParentID)
 		}
 		op := &durablepb.Operation{Id: u.ID, ParentId: u.ParentID, Name: u.Name, Type: u.Type, SubType: u.SubType, StartMs: c.now}
@@ -261,8 +269,11 @@ func (c *change) operationOf(u *Update) (*durablepb.Operation, error) {
 		return op, nil
 	}
 	differs := func(given, stored string) bool { return given != "" && given != stored }
-	switch op := c.operations[i]; {
-	case u.Type != op.Type || differs(u.SubType, op.SubType) || differs(u.Name, op.Name) || differs(u.ParentID, op.ParentId):
+	op := c.operations[i]
+	otherType := u.Type != op.Type || differs(u.SubType, op.SubType)
+	otherIdentity := differs(u.Name, op.Name) || differs(u.ParentID, op.ParentId)
+	switch {
+	case otherType || otherIdentity:
 		return nil, invalid("this ID belongs to %s %q; code outside steps must do the same in every replay", op.Type, op.Name)
 	case op.Status == Ready, op.Status == Started && u.Action != actionStart:
 		return c.edit(i), nil

@@ -40,21 +40,23 @@ func (e *Engine) update(ctx context.Context, ref Ref, apply rule) (*change, erro
 		return nil, err
 	}
 	defer e.cache.release(ref, s)
-	var sent *change // a conflict may have been with this very change
+	var sent *change // a retried commit can conflict with its own first attempt
 	for fresh := s.revision == 0; ; fresh = true {
 		if fresh {
 			if err := e.refresh(ctx, ref, s); err != nil {
 				return nil, err
-			} else if sent != nil && slices.Contains(s.head.Changes, sent.head.Changes[0]) {
+			}
+			if sent != nil && slices.Contains(s.head.Changes, sent.head.Changes[0]) {
 				e.observe(sent)
 				return sent, nil
 			}
 		}
 		c, err := e.decide(ctx, s.snapshot, apply)
-		if err != nil || len(c.entries) == 0 && c.heartbeat == nil && proto.Equal(c.head, s.head) {
+		if err != nil || c.changesNothing(s.head) {
 			if !fresh {
-				continue // no condition would reveal a stale snapshot
-			} else if err == nil && c.settle != nil {
+				continue // the cached snapshot may be stale, and without a commit no condition checks it
+			}
+			if err == nil && c.settle != nil {
 				err = e.settle(ctx, c.settle)
 			}
 			return c, err
@@ -76,6 +78,11 @@ func (e *Engine) update(ctx context.Context, ref Ref, apply rule) (*change, erro
 			return c, err
 		}
 	}
+}
+
+// changesNothing reports whether c has nothing to write, given the stored head.
+func (c *change) changesNothing(stored *durablepb.Execution) bool {
+	return len(c.entries) == 0 && c.heartbeat == nil && proto.Equal(c.head, stored)
 }
 
 // decide applies a rule now, within the app's limits.
@@ -123,15 +130,19 @@ func (e *Engine) commit(ctx context.Context, c *change, conditions ...*eventspb.
 	txn.Conditions = conditions
 	txn.Purges = purges
 	txn.Appends = append(txn.Appends, records...)
-	for unknown, retries := false, backoff.New(10*time.Millisecond, time.Second); ; {
+	retries := backoff.New(10*time.Millisecond, time.Second)
+	unknown := false // some attempt may have been applied
+	for {
 		out, err := e.cfg.Broker.Commit(ctx, txn)
 		unknown = unknown || errors.Is(err, errdefs.ErrOutcomeUnknown)
 		if err == nil {
 			e.observe(c)
 			return out.GetRevision(), nil
-		} else if !unknown || isConflict(err) || errors.Is(err, events.ErrLeaseLost) {
+		}
+		if !unknown || isConflict(err) || errors.Is(err, events.ErrLeaseLost) {
 			return 0, err
-		} else if !errors.Is(err, errdefs.ErrOutcomeUnknown) || !retries.Wait(ctx) {
+		}
+		if !errors.Is(err, errdefs.ErrOutcomeUnknown) || !retries.Wait(ctx) {
 			abandon() // keeps the blob for a late commit
 			return 0, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
 		}

@@ -113,7 +113,7 @@ type cursor struct{ index, seen uint32 }
 
 const cursorFormat = "%d.%d"
 
-// page returns up to limit operations in about room bytes. Only an event's page may be too small for any.
+// page returns up to limit operations in about room bytes. The first operation may exceed room, except in an event.
 func (n *encoder) page(s snapshot, from cursor, limit int, room int64) (Page, error) {
 	p := Page{Operations: []operation{}}
 	closed := map[string]bool{} // the contexts that a replay does not enter
@@ -122,7 +122,8 @@ func (n *encoder) page(s snapshot, from cursor, limit int, room int64) (Page, er
 		shown = s.forTrial()
 	}
 	for i, op := range shown {
-		hidden := closed[op.ParentId] || op.Type == TypeInvoke && op.Status == Ready // the function makes a reopened call anew
+		reopened := op.Type == TypeInvoke && op.Status == Ready // the function must make the call again
+		hidden := closed[op.ParentId] || reopened
 		skipsChildren := hidden || op.EndMs != 0 && !op.ReplayChildren
 		if from.seen == 0 && op.Type == TypeContext && skipsChildren {
 			closed[op.Id] = true
@@ -131,8 +132,10 @@ func (n *encoder) page(s snapshot, from cursor, limit int, room int64) (Page, er
 			continue
 		}
 		room -= weight(op)
-		if len(p.Operations) == limit || room < 0 && (n.forEvent || len(p.Operations) > 0) {
-			if !s.ended() { // or no token could fetch the rest
+		mayEndHere := n.forEvent || len(p.Operations) > 0 // only an event's page may be empty
+		outOfRoom := room < 0 && mayEndHere
+		if len(p.Operations) == limit || outOfRoom {
+			if !s.ended() { // an ended execution has no token with which to fetch the next page
 				p.NextMarker = fmt.Sprintf(cursorFormat, i, from.seen)
 			}
 			break

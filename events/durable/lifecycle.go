@@ -75,7 +75,8 @@ func (c *change) complete(lease *eventspb.Lease, requestID string, out output, f
 	c.dequeue(lease)
 	if c.ended() {
 		return nil
-	} else if inv.GetRequestId() != requestID {
+	}
+	if inv.GetRequestId() != requestID {
 		return errSuperseded
 	}
 	if inv.Trial && c.head.Trial != nil {
@@ -99,7 +100,8 @@ func (c *change) complete(lease *eventspb.Lease, requestID string, out output, f
 	if suspends && !c.head.Runnable && !slices.ContainsFunc(c.operations, Waits) {
 		failure = &Failure{Type: "InvalidParameterValueException", Message: "Cannot return PENDING status with no pending operations."}
 	}
-	switch c.recordInvocation(inv, cmp.Or(failure, out.Error)); {
+	c.recordInvocation(inv, cmp.Or(failure, out.Error))
+	switch {
 	case failure != nil && failure.Type == "ResponseTooLarge": // each replay would return the same
 		c.end(Failed, c.now, nil, &Failure{Type: "Function.ResponseSizeTooLarge", Message: "the result is too large; keep it in a bucket, or raise `covey start --max-body`"})
 	case failure != nil:

@@ -79,8 +79,12 @@ func (e *Engine) spill(ctx context.Context, c *change) (*eventspb.Put, error) {
 func (e *Engine) Payload(ctx context.Context, p *durablepb.Payload) ([]byte, error) {
 	if p.GetSize() <= tinyPayload && p.GetBlob() == "" {
 		return p.GetData(), nil
-	} else if err := budget.From(ctx).Take(3 * p.Size); err != nil || p.Blob == "" {
+	}
+	if err := budget.From(ctx).Take(3 * p.Size); err != nil {
 		return p.Data, err
+	}
+	if p.Blob == "" {
+		return p.Data, nil
 	}
 	r, err := e.cfg.Blobs.OpenAt(ctx, p.Blob, p.Offset)
 	if err != nil {
