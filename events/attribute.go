@@ -75,7 +75,8 @@ func SenderAttributes(all map[string]string) map[string]Attribute {
 	out := map[string]Attribute{}
 	for stored, value := range all {
 		name, escaped := strings.CutPrefix(stored, valuePrefix)
-		if _, hidden := all[valuePrefix+name]; escaped || !hidden && !Internal(name) {
+		_, shadowed := all[valuePrefix+name] // then the sender's value is the escaped one
+		if escaped || !shadowed && !Internal(name) {
 			out[name] = Attribute{cmp.Or(all[typePrefix+name], "String"), value}
 		}
 	}

@@ -22,9 +22,9 @@ const (
 	KindSend Kind = "send"
 	// KindRun holds the executions of a durable function that need an invocation. Failed ones are its dead letters.
 	KindRun Kind = "run"
-	// KindTimer holds those whose timer has fired.
+	// KindTimer holds the executions whose timer has fired.
 	KindTimer Kind = "timer"
-	// KindChain holds the calls that they make of other functions, and the results.
+	// KindChain holds the calls from executions to other functions, and their results.
 	KindChain Kind = "chain"
 )
 

@@ -9,8 +9,8 @@ import (
 // ErrQuota means that a write would exceed its app's storage quota. Nothing changed.
 var ErrQuota = errors.New("storage quota exceeded")
 
-// ErrOverdrawn is the ErrQuota that [Room] returns beyond twice the quota. Even work that is
-// running must then stop.
+// ErrOverdrawn is the ErrQuota that [Room] returns when an app uses more than twice its quota.
+// Even running work must then stop.
 var ErrOverdrawn = fmt.Errorf("%w", ErrQuota)
 
 // Write spans the time from storing payloads in the blob store to committing the

@@ -245,7 +245,9 @@ func Warnings(view *state.View, t *clusterpb.Trigger) []string {
 			all = append(all, fmt.Sprintf("%s: there is no %s %s yet", at.field, at.to.GetKind(), at.to.GetName()))
 		}
 		v, err := view.Resolve(app, state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
-		if to := destination(at.to); err == nil && to != nil && to.Kind != dispatch.ToURL && at.to != t.GetDeadLetter() {
+		to := destination(at.to)
+		needsPermission := to != nil && to.Kind != dispatch.ToURL && at.to != t.GetDeadLetter()
+		if err == nil && needsPermission {
 			if err := view.Permits(app, state.PermissionsOf(v.Config), SendRequest(t.GetApp(), *to)); err != nil {
 				all = append(all, fmt.Sprintf("%s: the function may not send there: %v", at.field, err))
 			}

@@ -147,13 +147,7 @@ func differences(view *state.View, found *eventspb.InspectResponse) []*eventspb.
 		}
 	}
 	for _, q := range found.GetQueues() {
-		kind, app, name, err := events.Split(q.GetQueue())
-		gone := err == nil && kind == events.KindTrigger && view.BacklogTrigger(state.AppName(app), name) == nil
-		// A deleted function's queues stay while they hold messages, so that its dead letters can be read.
-		if (kind == events.KindAsync || kind == events.KindSend) && q.GetReady()+q.GetDelayed()+q.GetLeased()+q.GetDead() == 0 {
-			gone = view.Function(state.AppName(app), state.FunctionName(name)) == nil && (kind == events.KindAsync || view.Connection(state.AppName(app), name) == nil)
-		}
-		if key, ok := parseSourceKey(q.GetQueue()); gone || ok && view.Source(key) == nil {
+		if orphaned(view, q) {
 			drop := &eventspb.Txn{Drops: []*eventspb.Drop{{Queue: q.GetQueue()}}}
 			txns = append(txns, ifUnchanged(drop, q.GetQueue(), q.GetNewest()))
 		}
@@ -164,6 +158,24 @@ func differences(view *state.View, found *eventspb.InspectResponse) []*eventspb.
 		}
 	}
 	return txns
+}
+
+// orphaned reports whether a queue may be dropped because its trigger, function, connection or source was deleted.
+func orphaned(view *state.View, q *eventspb.QueueInfo) bool {
+	kind, appName, name, _ := events.Split(q.GetQueue()) // a bad name has no kind
+	app := state.AppName(appName)
+	// A deleted function's queues stay while they hold messages, so that its dead letters can be read.
+	empty := q.GetReady()+q.GetDelayed()+q.GetLeased()+q.GetDead() == 0
+	switch kind {
+	case events.KindTrigger:
+		return view.BacklogTrigger(app, name) == nil
+	case events.KindAsync:
+		return empty && view.Function(app, state.FunctionName(name)) == nil
+	case events.KindSend:
+		return empty && view.Function(app, state.FunctionName(name)) == nil && view.Connection(app, name) == nil
+	}
+	key, ok := parseSourceKey(q.GetQueue())
+	return ok && view.Source(key) == nil
 }
 
 // ifUnchanged makes txn fail if the queue or stream has received anything after newest,
