@@ -278,9 +278,13 @@ func (d *Dispatcher) fetch(ctx context.Context, m *eventspb.Message) error {
 		return fmt.Errorf("fetch event payload: %w", err)
 	}
 	defer func() { _ = r.Close() }()
-	body, err := io.ReadAll(io.LimitReader(r, d.cfg.MaxBody))
+	// A destination record may exceed MaxBody, because it holds both a request and its response.
+	body, err := io.ReadAll(io.LimitReader(r, m.GetBlobBytes()+1))
 	if err != nil {
 		return fmt.Errorf("read event payload: %w", err)
+	}
+	if int64(len(body)) != m.GetBlobBytes() {
+		return fmt.Errorf("%w: the event's payload does not have its %d bytes", blob.ErrLost, m.GetBlobBytes())
 	}
 	m.Body = body
 	return nil

@@ -68,8 +68,7 @@ type Config struct {
 	// value leaves the node idle while functions are blocked. A message takes another
 	// slot for each 16 KiB of its size, which bounds their memory.
 	Slots int
-	// MaxBody limits the size in bytes of a function's payload and of a stored
-	// response. The default is 6 MiB.
+	// MaxBody limits the size in bytes of a function's response. The default is 6 MiB.
 	MaxBody int64
 	// Budget bounds the memory of payloads from the blob store. Nil means unlimited.
 	Budget *budget.Budget

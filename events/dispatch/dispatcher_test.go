@@ -442,7 +442,7 @@ func TestBacklogLeavesMemoryForHostCalls(t *testing.T) {
 			time.Sleep(time.Second)
 			return &plugins.Result{}, nil
 		}
-		digest, _, _ := b.Put(t.Context(), strings.NewReader("payload"))
+		digest, _, _ := b.Put(t.Context(), strings.NewReader(strings.Repeat("x", 1<<20)))
 		for i := range 64 {
 			m := &eventspb.Message{Id: fmt.Sprint(i), Blob: digest, BlobBytes: 1 << 20, TimeUnixMs: time.Now().UnixMilli()}
 			if _, err := b.Append(t.Context(), &eventspb.Append{Queue: asyncF, Message: events.Encode(m)}); err != nil {

@@ -182,3 +182,28 @@ func TestRecordForAStreamWaitsForRoom(t *testing.T) {
 		}
 	})
 }
+
+// A record holds both the request and the response, so it can be larger than either may be.
+func TestRecordLargerThanACallArrivesWhole(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		large := `"` + strings.Repeat("x", int(b.d.cfg.MaxBody)*2/3) + `"`
+		b.blobs["in"] = []byte(large)
+		b.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+			return &plugins.Result{Body: req.Body}, nil
+		}
+		b.rule.OnSuccess = &Destination{Kind: ToURL, Name: "https://example.com/done"}
+		call := (&Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r1", App: "default", Function: "f"}}}).Message(time.Now())
+		call.Blob = "in"
+		call.BlobBytes = int64(len(large))
+		b.accept(t, call)
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		if len(b.sent) != 1 {
+			t.Fatalf("sent %d times", len(b.sent))
+		}
+		body, err := io.ReadAll(b.sent[0].Body)
+		if err != nil || strings.Count(string(body), large) != 2 {
+			t.Errorf("the record has %d bytes, and lacks the request or the response: %v", len(body), err)
+		}
+	})
+}
