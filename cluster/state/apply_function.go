@@ -53,7 +53,8 @@ func (tx txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Ref
 	})
 	f.Versions = append(f.Versions, v)
 	res.Version = uint64(f.LastVersion)
-	if !op.GetStaged() && (fresh || !op.GetKeepLive()) {
+	keepsLive := op.GetKeepLive() && !fresh // a new function has no live version to keep
+	if !op.GetStaged() && !keepsLive {
 		res.Revision = tx.moveAlias(f, &Alias{Name: Live, Version: f.LastVersion})
 	}
 	if fresh && !f.Dormant() {
@@ -193,7 +194,8 @@ func (v *View) Surplus(f *Function) []*Version { return v.surplus(f, KeepVersion
 func (v *View) surplus(f *Function, keep int) (surplus []*Version) {
 	kept := append(v.Pinned(f.Key()), f.Previous(f.Alias(Live)), f.LastVersion)
 	for _, ver := range f.Versions {
-		if len(f.Versions)-len(surplus) > keep && !slices.Contains(kept, ver.Key.Number) && !f.Aliased(ver.Key.Number) {
+		tooMany := len(f.Versions)-len(surplus) > keep
+		if tooMany && !slices.Contains(kept, ver.Key.Number) && !f.Aliased(ver.Key.Number) {
 			surplus = append(surplus, ver)
 		}
 	}

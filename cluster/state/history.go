@@ -12,7 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// This file keeps one invariant: an app's last release has its live versions and its triggers' definitions.
+// This file maintains one invariant: an app's newest release records its current live versions and trigger definitions.
 
 // MaxChanges bounds the lines that a release keeps about its changes.
 const MaxChanges = 200
@@ -60,12 +60,12 @@ func Traffic(v *clusterpb.LiveVersion) string {
 	return fmt.Sprintf("%d (%.4g%% to %d)", v.GetVersion(), 100*v.GetOtherWeight(), v.GetOther())
 }
 
-// recordHistory makes the release that follows from a command, if any does.
+// recordHistory stores a new release if a command commits one, or changes an app's live versions or triggers.
 func (tx txn) recordHistory(before *View, cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refusal {
 	if op := cmd.GetCommitRelease(); op != nil {
 		r := op.GetRelease()
 		last := tx.CurrentRelease(AppName(r.GetApp()))
-		if op.GetFunction() != "" { // others may have been deployed since its plan
+		if op.GetFunction() != "" { // other functions may have been deployed since this one was planned
 			origins := map[string]*clusterpb.Origin{}
 			maps.Copy(origins, last.GetOrigins())
 			maps.Copy(origins, r.GetOrigins())
@@ -84,7 +84,8 @@ func (tx txn) recordHistory(before *View, cmd *clusterpb.Command, res *clusterpb
 	last := tx.CurrentRelease(app)
 	r := &clusterpb.Release{App: string(app), ByHand: true, Declared: last.GetDeclared(), Connections: last.GetConnections(), Origins: maps.Clone(last.GetOrigins())}
 	tx.capture(r)
-	if len(r.GetVersions())+len(r.GetTriggers()) == 0 && len(tx.StoredFunctions(app)) == 0 { // the history must not keep a deleted app
+	nothingLive := len(r.GetVersions()) == 0 && len(r.GetTriggers()) == 0
+	if nothingLive && len(tx.StoredFunctions(app)) == 0 { // the history must not keep a deleted app
 		tx.forgetReleases(app, 0)
 		return nil
 	}
@@ -168,9 +169,12 @@ func (tx txn) storeRelease(before *View, r *clusterpb.Release, actor *clusterpb.
 		r.Actor.Description = printable(token.Description, 80)
 	}
 	for _, old := range before.Triggers(app) {
-		if t := tx.BacklogTrigger(app, BacklogOf(old)); t == nil || t != old && InputOf(t) != InputOf(old) {
+		successor := tx.BacklogTrigger(app, BacklogOf(old))
+		removed := successor == nil
+		changedInput := !removed && successor != old && InputOf(successor) != InputOf(old)
+		if removed || changedInput {
 			r.Ended = append(r.Ended, &clusterpb.EndedTrigger{
-				Name: old.GetName(), Input: InputOf(old), Output: OutputOf(old), Paused: t == nil && old.GetPausedByHand(),
+				Name: old.GetName(), Input: InputOf(old), Output: OutputOf(old), Paused: removed && old.GetPausedByHand(),
 			})
 		}
 	}

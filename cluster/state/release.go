@@ -55,7 +55,13 @@ func (v *View) Releases(app AppName) []*clusterpb.Release {
 }
 
 // CurrentRelease returns an app's newest release, or nil.
-func (v *View) CurrentRelease(app AppName) *clusterpb.Release { return append(v.Releases(app), nil)[0] }
+func (v *View) CurrentRelease(app AppName) *clusterpb.Release {
+	releases := v.Releases(app)
+	if len(releases) == 0 {
+		return nil
+	}
+	return releases[0]
+}
 
 // Fingerprint changes with an app's live versions and triggers. If function is not empty, it
 // covers only that function and its triggers, so that an app's functions can be deployed at once.
@@ -83,68 +89,119 @@ func (v *View) Simulate(cmd *clusterpb.Command) (*View, *clusterpb.Result, error
 	next := *v
 	res := new(clusterpb.Result)
 	next.bounds = completeBounds(v.Bounds(cmd))
-	next.index |= 1 << 62 // no row that it writes has the revision of a real one
+	next.index |= 1 << 62 // keeps the revisions of simulated rows apart from real ones
 	res.Refusal = txn{&next}.run(proto.CloneOf(cmd), res)
 	return &next, res, Refused(res)
 }
 
-// commitRelease adds before it removes, because each step must find what it refers to.
+// commitRelease applies all changes of a release, unless the app has changed since the plan.
 func (tx txn) commitRelease(op *clusterpb.CommitRelease) *clusterpb.Refusal {
 	app := AppName(op.GetRelease().GetApp())
 	if tx.Fingerprint(app, FunctionName(op.GetFunction())) != op.GetFingerprint() {
 		return raced(app)
 	}
-	before := len(tx.Functions(app))
+	functionsBefore := len(tx.Functions(app))
 	mostApps := int(tx.bounds.GetApps())
 	if !tx.hasLegacyMember() {
 		mostApps = max(mostApps, tx.apps.Len()) // a lowered limit refuses only new apps
 	}
+	if refusal := tx.applyChanges(app, op); refusal != nil {
+		return refusal
+	}
+	limit := int(tx.Limits(app).GetFunctions())
+	if limit > 0 && len(tx.Functions(app)) > max(limit, functionsBefore) {
+		return tooManyFunctions(app, limit)
+	}
+	if tx.apps.Len() > mostApps {
+		return tx.tooManyApps()
+	}
+	return nil
+}
+
+// applyChanges orders a release's changes so that every reference stays valid: triggers refer to
+// functions and other resources, so it writes those before the triggers, and removes them afterwards.
+func (tx txn) applyChanges(app AppName, op *clusterpb.CommitRelease) *clusterpb.Refusal {
 	for _, put := range op.GetPuts() { // two triggers may swap their queues
 		tx.indexTrigger(tx.Trigger(app, put.GetResource().GetTrigger().GetName()), nil)
 	}
-	var refusal *clusterpb.Refusal
-	write := func(r *clusterpb.Resource, triggers bool, do func() *clusterpb.Refusal) {
-		if refusal != nil {
-			return
-		}
-		if _, row := unwrap(r); row == nil || row.GetApp() != string(app) || r.GetRelease() != nil {
-			refusal = invalid("a release can change only the resources of its app")
-		} else if triggers == (r.GetTrigger() != nil) {
-			refusal = do()
-		}
+	isTrigger := func(r *clusterpb.Resource) bool { return r.GetTrigger() != nil }
+	notTrigger := func(r *clusterpb.Resource) bool { return r.GetTrigger() == nil }
+	goesLive := func(v *clusterpb.LiveVersion) bool { return v.GetVersion() != 0 }
+	isRemoved := func(v *clusterpb.LiveVersion) bool { return v.GetVersion() == 0 }
+
+	if refusal := tx.applyDeletes(app, op, isTrigger); refusal != nil {
+		return refusal
 	}
-	puts := func(triggers bool) {
-		for _, put := range op.GetPuts() {
-			write(put.GetResource(), triggers, func() *clusterpb.Refusal { return tx.putResource(put, new(clusterpb.Result)) })
-		}
+	if refusal := tx.applyPuts(app, op, notTrigger); refusal != nil {
+		return refusal
 	}
-	deletes := func(triggers bool) {
-		for _, del := range op.GetDeletes() {
-			write(del.GetResource(), triggers, func() *clusterpb.Refusal { return tx.deleteResource(del) })
-		}
+	if refusal := tx.applyVersions(app, op, goesLive); refusal != nil {
+		return refusal
 	}
-	versions := func(removed bool) {
-		for _, v := range op.GetVersions() {
-			if refusal == nil && removed == (v.GetVersion() == 0) {
-				refusal = tx.setLive(app, v, op.GetRelease().GetRestores() != 0)
-			}
-		}
+	if refusal := tx.applyPuts(app, op, isTrigger); refusal != nil {
+		return refusal
 	}
-	deletes(true)
-	puts(false)
-	versions(false)
-	puts(true)
-	versions(true)
-	deletes(false)
-	if n, limit := len(tx.Functions(app)), int(tx.Limits(app).GetFunctions()); refusal == nil && limit > 0 && n > max(limit, before) {
-		refusal = tooManyFunctions(app, limit)
-	} else if refusal == nil && tx.apps.Len() > mostApps {
-		refusal = tx.tooManyApps()
+	if refusal := tx.applyVersions(app, op, isRemoved); refusal != nil {
+		return refusal
 	}
-	return refusal
+	return tx.applyDeletes(app, op, notTrigger)
 }
 
-// setLive points Live at a version. That wakes a dormant function, with the other aliases. Number 0 makes it dormant.
+func (tx txn) applyPuts(app AppName, op *clusterpb.CommitRelease, selected func(*clusterpb.Resource) bool) *clusterpb.Refusal {
+	for _, put := range op.GetPuts() {
+		if refusal := checkReleaseMayChange(app, put.GetResource()); refusal != nil {
+			return refusal
+		}
+		if !selected(put.GetResource()) {
+			continue
+		}
+		if refusal := tx.putResource(put, new(clusterpb.Result)); refusal != nil {
+			return refusal
+		}
+	}
+	return nil
+}
+
+func (tx txn) applyDeletes(app AppName, op *clusterpb.CommitRelease, selected func(*clusterpb.Resource) bool) *clusterpb.Refusal {
+	for _, del := range op.GetDeletes() {
+		if refusal := checkReleaseMayChange(app, del.GetResource()); refusal != nil {
+			return refusal
+		}
+		if !selected(del.GetResource()) {
+			continue
+		}
+		if refusal := tx.deleteResource(del); refusal != nil {
+			return refusal
+		}
+	}
+	return nil
+}
+
+func (tx txn) applyVersions(app AppName, op *clusterpb.CommitRelease, selected func(*clusterpb.LiveVersion) bool) *clusterpb.Refusal {
+	rollback := op.GetRelease().GetRestores() != 0
+	for _, v := range op.GetVersions() {
+		if !selected(v) {
+			continue
+		}
+		if refusal := tx.setLive(app, v, rollback); refusal != nil {
+			return refusal
+		}
+	}
+	return nil
+}
+
+// checkReleaseMayChange refuses the resources of other apps, and the records of releases.
+func checkReleaseMayChange(app AppName, r *clusterpb.Resource) *clusterpb.Refusal {
+	_, row := unwrap(r)
+	ofApp := row != nil && row.GetApp() == string(app)
+	if !ofApp || r.GetRelease() != nil {
+		return invalid("a release can change only the resources of its app")
+	}
+	return nil
+}
+
+// setLive points Live at a version. If the function is dormant, it also restores the other aliases.
+// Version 0 removes all aliases, which makes the function dormant.
 func (tx txn) setLive(app AppName, to *clusterpb.LiveVersion, rollback bool) *clusterpb.Refusal {
 	key := VersionKey{App: app, Function: FunctionName(to.GetFunction()), Number: VersionNumber(to.GetVersion())}
 	old := tx.StoredFunction(key.FunctionKey())
