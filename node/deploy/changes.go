@@ -28,13 +28,14 @@ func SettingsOf(cfg *clusterpb.VersionConfig, env map[string]string) (settings m
 
 // ConfigChanges lists the settings in which two versions differ, without the values of variables.
 func ConfigChanges(before *clusterpb.VersionConfig, beforeEnv map[string]string, after *clusterpb.VersionConfig, afterEnv map[string]string) []wire.Change {
-	from, to := settingTexts(SettingsOf(before, beforeEnv)), settingTexts(SettingsOf(after, afterEnv))
-	for texts, cfg := range map[*map[string]string]*clusterpb.VersionConfig{&from: before, &to: after} {
+	textsOf := func(cfg *clusterpb.VersionConfig, env map[string]string) map[string]string {
+		texts := settingTexts(SettingsOf(cfg, env))
 		for _, a := range cfg.GetArtifacts() {
-			(*texts)["image"] = a.GetImage().GetReference()
+			texts["image"] = a.GetImage().GetReference()
 		}
+		return texts
 	}
-	all := diff(from, to)
+	all := diff(textsOf(before, beforeEnv), textsOf(after, afterEnv))
 	for i, c := range all {
 		if strings.HasPrefix(c.Setting, "env.") {
 			if c.From != "" {
@@ -72,7 +73,7 @@ func diff(from, to map[string]string) (all []wire.Change) {
 	return all
 }
 
-// shortHash stands in for a long text. It is empty if that is.
+// shortHash returns a short hash to show in place of a long text, or "" for an empty text.
 func shortHash(text string) string {
 	if text == "" {
 		return ""
@@ -111,7 +112,9 @@ func settingChanges(before, after setting.List) []wire.Change {
 	texts := func(own, other setting.List) map[string]string {
 		all := map[string]string{}
 		for _, s := range own {
-			if twin, ok := other.Find(s.Name); s.IsSet() || ok && twin.IsSet() {
+			twin, ok := other.Find(s.Name)
+			setInOther := ok && twin.IsSet()
+			if s.IsSet() || setInOther {
 				all[s.Name] = fmt.Sprint(s.Get())
 			}
 		}

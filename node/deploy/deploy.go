@@ -74,8 +74,8 @@ type Request struct {
 	Propose func(*clusterpb.Command) (*clusterpb.Result, error)
 }
 
-// Deploy checks a version against view and commits it. It blocks during the start check. Of the
-// result it sets the version's number, the scan and the warnings.
+// Deploy checks a version against view and commits it. It blocks during the start check. It sets
+// only the Number, Scan and Warnings of the result.
 func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (out wire.Deployed, err error) {
 	cfg := in.Op.GetConfig()
 	key := state.FunctionKey{App: state.AppName(in.Op.GetApp()), Name: state.FunctionName(in.Op.GetName())}
@@ -100,30 +100,35 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 		if err := CheckCode(ctx, d.Missing, cfg); err != nil {
 			return err
 		}
-		defer d.recordPackages(ctx, view, version.Key, cfg)()
+		release := d.recordPackages(ctx, view, version.Key, cfg)
+		defer release()
 		out.Scan = d.Scanner.Scan(ctx, view, version.Key, cfg)
 		if err := enforce(view, out.Scan, in.FailOn); err != nil {
 			return err
 		}
 		able, err := nodesFor(view, cfg)
-		if err == nil && !in.NoCheck {
-			out.Warnings, err = d.Instances.CheckStart(ctx, next, version, able)
+		if err != nil {
+			return err
 		}
-		if goesLive := !in.Op.GetStaged() && !in.Op.GetKeepLive(); err == nil && goesLive && !in.NoCheck {
-			d.Instances.Warm(ctx, next, ToLive(view, version))
+		if !in.NoCheck {
+			if out.Warnings, err = d.Instances.CheckStart(ctx, next, version, able); err != nil {
+				return err
+			}
+			if goesLive := !in.Op.GetStaged() && !in.Op.GetKeepLive(); goesLive {
+				d.Instances.Warm(ctx, next, ToLive(view, version))
+			}
 		}
-		if err == nil {
-			err = d.Secrets.SealEnv(ctx, key, cfg, in.Env) // the key may have been rotated during the check
+		if err := d.Secrets.SealEnv(ctx, key, cfg, in.Env); err != nil { // the key may have been rotated during the check
+			return err
 		}
-		if err == nil {
-			result, err = in.Propose(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: in.Op}})
-		}
+		result, err = in.Propose(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: in.Op}})
 		return err
 	})
 	if err != nil {
 		return out, explain(d.View(), err, cfg)
 	}
-	if now := d.View(); !proto.Equal(now.Advisories(), view.Advisories()) { // their rescan may have missed this version
+	// If the advisories were updated during the deploy, the rescan that followed may have missed this version.
+	if now := d.View(); !proto.Equal(now.Advisories(), view.Advisories()) {
 		out.Scan = d.Scanner.Scan(ctx, now, state.VersionKey{App: key.App, Function: key.Name}, cfg)
 	}
 	out.Number = result.GetVersion()
@@ -206,8 +211,9 @@ func (d *Deployer) recordPackages(ctx context.Context, view *state.View, key sta
 	sameCode := func(a, b *clusterpb.Artifact) bool {
 		return a.GetDigest() == b.GetDigest() && slices.Equal(state.PartDigests(a), state.PartDigests(b))
 	}
-	if live, err := view.Resolve(key.App, key.Function, "", 0); err == nil && live.Config.GetInventory() != "" &&
-		slices.EqualFunc(live.Config.GetArtifacts(), cfg.GetArtifacts(), sameCode) {
+	live, err := view.Resolve(key.App, key.Function, "", 0)
+	liveHasInventory := err == nil && live.Config.GetInventory() != ""
+	if liveHasInventory && slices.EqualFunc(live.Config.GetArtifacts(), cfg.GetArtifacts(), sameCode) {
 		cfg.Inventory = live.Config.GetInventory()
 		return func() {}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// origin records where a deploy comes from, and asks before it replaces one from elsewhere.
+// origin records a deploy's project and profile. If it replaces a deploy with another origin, it adds a step that the user must confirm.
 func (p *planner) origin(spec *wire.AppSpec) {
 	replaced := p.replacedOrigins(spec)
 	last := cmp.Or(replaced...).GetProject()
@@ -45,7 +45,8 @@ func (p *planner) replacedOrigins(spec *wire.AppSpec) []*clusterpb.Origin {
 	all := []*clusterpb.Origin{originIn(p.last, spec.Only)}
 	for _, name := range slices.Sorted(maps.Keys(origins)) {
 		_, listed := spec.Functions[name]
-		if listed || spec.Only == "" && slices.Contains(p.last.GetDeclared(), name) {
+		inAppFile := spec.Only == "" && slices.Contains(p.last.GetDeclared(), name)
+		if listed || inAppFile {
 			all = append(all, origins[name])
 		}
 	}

@@ -73,7 +73,7 @@ type planner struct {
 	history  []*clusterpb.Release // newest first
 	last     *clusterpb.Release   // nil for a new app
 	problems []error
-	// unavailable is the first failure to get a fact. It is no fault of the request, so it hides the problems.
+	// unavailable is the first error from facts. The request did not cause it, so verify returns it instead of the problems.
 	unavailable error
 }
 
@@ -121,8 +121,9 @@ func PlanRelease(s Situation, spec *wire.AppSpec) (*Plan, error) {
 	if spec.Only == "" {
 		p.removeRest(spec, used)
 	}
-	// A job that no release declares is left over from a first migration that failed.
-	if spec.Migration != "" && (len(p.Steps) > 0 || !slices.Contains(p.last.GetDeclared(), spec.Migration)) {
+	// If the last release does not declare the job, its first run may have failed, so it runs even if nothing else changes.
+	undeclared := !slices.Contains(p.last.GetDeclared(), spec.Migration)
+	if spec.Migration != "" && (len(p.Steps) > 0 || undeclared) {
 		p.step(wire.PlanStep{Action: "run", Kind: "migration", Name: spec.Migration}, "")
 	}
 	p.origin(spec)
@@ -146,7 +147,7 @@ func (p *planner) removeRest(spec *wire.AppSpec, used map[string]bool) {
 		}
 		p.removeFunction(f, deletes)
 	}
-	needed := map[string]bool{} // the connections of those sources
+	needed := map[string]bool{} // the connections of the sources that stay although spec does not use them
 	for _, s := range p.Before.Sources(p.app, "") {
 		if name := s.GetKind() + "/" + s.GetName(); !used[name] && !s.GetCreatedByFunction() {
 			needed[s.GetConnection()] = true
@@ -156,7 +157,7 @@ func (p *planner) removeRest(spec *wire.AppSpec, used map[string]bool) {
 	}
 	for _, c := range p.last.GetConnections() {
 		switch _, kept := spec.Connections[c.GetName()]; {
-		case kept, p.Before.Connection(p.app, c.GetName()) == nil:
+		case kept, p.Before.Connection(p.app, c.GetName()) == nil: // still declared, or already deleted
 		case needed[c.GetName()]:
 			p.Commit.Release.Connections = append(p.Commit.Release.Connections, c) // a later deploy removes it
 		default:
@@ -166,7 +167,7 @@ func (p *planner) removeRest(spec *wire.AppSpec, used map[string]bool) {
 	}
 }
 
-// verify runs the plan on a copy of the state, whose own rules find most mistakes.
+// verify completes the plan and applies it to a copy of the state, whose checks find most mistakes.
 func (p *planner) verify() (*Plan, error) {
 	if p.unavailable != nil {
 		return nil, p.unavailable
@@ -182,11 +183,12 @@ func (p *planner) verify() (*Plan, error) {
 	op := proto.CloneOf(p.Commit)
 	for _, staged := range p.Staged {
 		next, result, err := view.Simulate(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: staged}})
-		p.fail(explain(view, err, staged.GetConfig()))
-		if err == nil {
-			view = next
-			op.Versions = append(op.Versions, &clusterpb.LiveVersion{Function: staged.GetName(), Version: result.GetVersion()})
+		if err != nil {
+			p.fail(explain(view, err, staged.GetConfig()))
+			continue
 		}
+		view = next
+		op.Versions = append(op.Versions, &clusterpb.LiveVersion{Function: staged.GetName(), Version: result.GetVersion()})
 	}
 	err := JoinProblems(p.problems)
 	if err != nil {
@@ -247,7 +249,7 @@ func (p *planner) step(s wire.PlanStep, summary string) {
 	p.Steps = append(p.Steps, s)
 }
 
-// put stores a row, if nothing else has changed it in the meantime. revision is 0 for a new one.
+// put plans to store a row. The commit fails unless the row still has this revision, which is 0 for a new row.
 func (p *planner) put(row state.Resource, revision uint64) {
 	put := state.PutAt(row, revision).GetPut()
 	put.CreateOnly = revision == 0

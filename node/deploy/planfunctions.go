@@ -14,7 +14,8 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// function plans a function. Unless in names a version, it asks for one if the live ones differ, or with force.
+// function plans a function. If in names a version, that version goes live. Otherwise it reuses a live
+// version that matches in, and stages a new one if none matches or force is set.
 func (p *planner) function(name string, in wire.AppFunction, force bool) {
 	if in.Version != 0 {
 		p.useVersion(&clusterpb.LiveVersion{Function: name, Version: in.Version})
@@ -61,10 +62,10 @@ func (p *planner) function(name string, in wire.AppFunction, force bool) {
 	p.step(step, "")
 }
 
-// adopted is the change by which a file takes over what was set by hand. Its later edits then need no confirmation.
+// adopted is the change that marks manual settings as owned by covey.yaml, so that later deploys change them without asking.
 func adopted() []wire.Change { return []wire.Change{{Setting: "set by", From: "hand", To: "deploy"}} }
 
-// useVersion plans that versions which exist get a function's calls.
+// useVersion plans to route a function's calls to existing versions.
 func (p *planner) useVersion(to *clusterpb.LiveVersion) {
 	name := to.GetFunction()
 	v := p.Version(name, to.GetVersion())
@@ -91,16 +92,18 @@ func (p *planner) useVersion(to *clusterpb.LiveVersion) {
 	p.step(step, "version "+state.Traffic(to))
 }
 
-// manualChanges describes the canary, the older version that was made live again, or
-// the settings from `covey function update`, that a deploy's changes undo.
+// manualChanges describes the manual change that a deploy would overwrite, or returns "". That is a canary,
+// an older version that a user has made live again, or settings from `covey function update`.
 func (p *planner) manualChanges(live *clusterpb.LiveVersion, changes []wire.Change) string {
 	if live == nil || p.rollsBack() {
 		return ""
-	} else if live.GetOther() != 0 {
+	}
+	if live.GetOther() != 0 {
 		return fmt.Sprintf("the canary of function %s, version %s", live.GetFunction(), state.Traffic(live))
 	}
 	history := p.Before.Function(p.app, state.FunctionName(live.GetFunction())).Alias(state.Live).History
-	if slices.ContainsFunc(history, func(n uint64) bool { return n > live.GetVersion() }) { // a rollback leaves none
+	// A rollback removes the newer versions from the history, so it does not count as such a choice.
+	if slices.ContainsFunc(history, func(n uint64) bool { return n > live.GetVersion() }) {
 		return fmt.Sprintf("the choice of version %d for function %s", live.GetVersion(), live.GetFunction())
 	}
 	var settings []string

@@ -44,7 +44,7 @@ func (p *planner) connections(spec *wire.AppSpec) {
 	}
 }
 
-// connection plans that a connection to an engine is as given.
+// connection plans to create or update a connection to an engine, unless it is unchanged.
 func (p *planner) connection(c *clusterpb.Connection) {
 	old := p.Before.Connection(p.app, c.GetName())
 	step := wire.PlanStep{Action: actionOf(old != nil), Kind: "connection", Name: c.GetName()}
@@ -52,7 +52,8 @@ func (p *planner) connection(c *clusterpb.Connection) {
 		step.Changes = connectionChanges(old, c)
 		if len(step.Changes) == 0 {
 			return
-		} else if users := p.Before.ConnectionUsers(old); len(users) > 0 && old.GetUrl() != c.GetUrl() {
+		}
+		if users := p.Before.ConnectionUsers(old); len(users) > 0 && old.GetUrl() != c.GetUrl() {
 			step.Deletes = "the positions of " + strings.Join(users, ", ") + ", unless the new URL leads to the same data"
 		}
 	}
@@ -77,7 +78,9 @@ func (p *planner) sources(spec *wire.AppSpec, triggers []*clusterpb.Trigger) map
 		old := p.Before.Source(key)
 		in, listed := spec.Sources[name]
 		KeepSource(p.known, &in.SourceSpec, old)
-		if old != nil && (spec.Only != "" || !listed) { // others may share it
+		// Unless a whole app's file lists the source, omitted settings keep their values, because other functions may share it.
+		ownsSource := spec.Only == "" && listed
+		if old != nil && !ownsSource {
 			kept := trigger.SourceValues(old)
 			given := trigger.Lookup(kind).SourceSettings()
 			_ = given.Read(setting.StructOf(&in.SourceSpec)) // ParseSource validates the result
@@ -96,7 +99,8 @@ func (p *planner) sources(spec *wire.AppSpec, triggers []*clusterpb.Trigger) map
 		if err != nil {
 			p.bad("source %s: %v", name, err)
 			continue
-		} else if key.Kind == state.PostgresSource {
+		}
+		if key.Kind == state.PostgresSource {
 			p.Captures = append(p.Captures, key)
 		}
 		step := wire.PlanStep{Action: actionOf(old != nil), Kind: kind, Name: short}
@@ -157,7 +161,9 @@ func tableSummary(s *clusterpb.Source) string {
 // sourceLosses describes the data that a change of a source's settings would delete.
 func sourceLosses(old, s *clusterpb.Source) (losses []string) {
 	name := s.GetKind() + "/" + s.GetName()
-	if kept := s.GetRetentionMs(); kept != 0 && (kept < old.GetRetentionMs() || old.GetRetentionMs() == 0) {
+	kept := s.GetRetentionMs()
+	wasLonger := old.GetRetentionMs() == 0 || old.GetRetentionMs() > kept
+	if kept != 0 && wasLonger {
 		losses = append(losses, fmt.Sprintf("the events of %s that are older than %v", name, setting.Millis(kept)))
 	}
 	if s.GetExpires() != "" && s.GetExpires() != old.GetExpires() {

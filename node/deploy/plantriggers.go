@@ -66,8 +66,8 @@ func (p *planner) deployTriggers(spec *wire.AppSpec, wanted []*clusterpb.Trigger
 	}
 }
 
-// triggers plans the wanted definitions in place of the present triggers. It returns those whose work nothing
-// continues. A deploy ends such a trigger right here if another takes its name.
+// triggers plans the wanted definitions in place of the present triggers. It returns the present triggers that have
+// no successor. If a wanted trigger takes the name of one, a deploy replaces it here, and only a rollback returns it.
 func (p *planner) triggers(present, wanted []*clusterpb.Trigger) (others []*clusterpb.Trigger) {
 	predecessors, unmatched := p.match(present, wanted)
 	names := map[string]bool{}
@@ -81,9 +81,11 @@ func (p *planner) triggers(present, wanted []*clusterpb.Trigger) (others []*clus
 			p.remove(state.Named[*clusterpb.Trigger](p.app, old.GetName()))
 		}
 		step := wire.PlanStep{Action: actionOf(old != nil), Kind: "trigger", Name: t.GetName(), Overwrites: cmp.Or(p.takeover(old, t), p.madeByHand(old))}
-		if displaced := slices.Contains(unmatched, namesake); displaced && p.rollsBack() {
+		displaced := slices.Contains(unmatched, namesake)
+		switch {
+		case displaced && p.rollsBack():
 			others = append(others, namesake)
-		} else if displaced {
+		case displaced:
 			step.Deletes = p.unprocessed(namesake)
 			step.Overwrites = cmp.Or(p.madeByHand(namesake), step.Overwrites)
 		}
@@ -99,7 +101,7 @@ func (p *planner) triggers(present, wanted []*clusterpb.Trigger) (others []*clus
 	return append(others, slices.DeleteFunc(unmatched, func(t *clusterpb.Trigger) bool { return names[t.GetName()] })...)
 }
 
-// trigger plans that t takes the place of old, which may be nil.
+// trigger plans to replace old, which may be nil, with t.
 func (p *planner) trigger(old, t *clusterpb.Trigger, step wire.PlanStep) {
 	if t.GetPausedByHand() {
 		p.warn("trigger %s stays paused until `covey trigger resume %s/%[1]s`", t.GetName(), p.app)
@@ -124,7 +126,7 @@ func (p *planner) trigger(old, t *clusterpb.Trigger, step wire.PlanStep) {
 	p.step(step, strings.TrimSuffix(fmt.Sprint(from.Name, " ", from.Get(), " -> ", trigger.Target(t)), " -> "))
 }
 
-// lostProtection describes how t, in place of old, opens a route although the user has not said so, or returns "".
+// lostProtection describes how replacing old with t would make a protected route public as a side effect, or returns "".
 func (p *planner) lostProtection(old, t *clusterpb.Trigger) string {
 	if !trigger.NeedsCredentials(old) || old.GetPaused() || t.GetRoute() == nil {
 		return ""
@@ -177,8 +179,8 @@ func (p *planner) verifyTriggers(op *clusterpb.CommitRelease) {
 		written := t != p.Before.Trigger(p.app, t.GetName())
 		moves := func(v *clusterpb.LiveVersion) bool { return v.GetFunction() == t.GetFunction() }
 		// A release may remove or change a route's authorizer, and leave the route as it is.
-		worked := !written && !t.GetPaused() && trigger.CheckAuthorizer(p.Before, t) == nil
-		if err := trigger.CheckAuthorizer(p.After, t); err != nil && worked {
+		workedBefore := !written && !t.GetPaused() && trigger.CheckAuthorizer(p.Before, t) == nil
+		if err := trigger.CheckAuthorizer(p.After, t); err != nil && workedBefore {
 			p.bad("trigger %s: %v", t.GetName(), err)
 		}
 		if !written && !slices.ContainsFunc(op.GetVersions(), moves) {
@@ -235,7 +237,8 @@ func (p *planner) leavesServer(old, t *clusterpb.Trigger) bool {
 	_, from := state.RemoteOf(old)
 	ref := old.GetSource()
 	source := p.Before.Source(state.SourceKey{Kind: state.SourceKind(ref.GetKind()), App: p.app, Name: ref.GetName()})
-	onServer := from != nil || source.GetKind() == string(state.StreamSource) && source.GetConnection() != ""
+	remoteStream := source.GetKind() == string(state.StreamSource) && source.GetConnection() != ""
+	onServer := from != nil || remoteStream
 	return onServer && state.InputOf(old) != state.InputOf(t)
 }
 

@@ -24,12 +24,12 @@ import (
 const (
 	// checkNodes is how many nodes a start check tries.
 	checkNodes = 5
-	// checkSearchTime ends the search for a node after a failed start. What a machine lacks shows quickly, while
-	// a program that hangs would take its whole start timeout on each.
+	// checkSearchTime ends the search for a node after a failed start. A missing dependency fails quickly, but
+	// a program that hangs would use its whole start timeout on each node.
 	checkSearchTime = 30 * time.Second
-	// checkMemoryWait is how long it then waits for memory on the first of them.
+	// checkMemoryWait is how long a check waits for memory on the first node, after no node could try at once.
 	checkMemoryWait = 30 * time.Second
-	// checkOverhead is its time for fetching and compiling the code.
+	// checkOverhead is the time that a check allows for fetching and compiling the code.
 	checkOverhead = 5 * time.Minute
 )
 
@@ -103,12 +103,13 @@ func (s *Instances) startOnAny(ctx context.Context, view *state.View, ver *state
 	able = slices.SortedStableFunc(slices.Values(able), func(a, b *state.Member) int { return cmp.Compare(rank(a), rank(b)) })
 	able = able[:min(len(able), checkNodes)]
 	begun := time.Now()
-	for i, m := range append(able, able[0]) {
+	for i, m := range append(able, able[0]) { // the first node gets a second try, which may wait for memory
 		req := newStartRequest(ver)
 		again := i == len(able)
 		if result.broken() && (again || time.Since(begun) > checkSearchTime) {
 			break
-		} else if again {
+		}
+		if again {
 			req.MemoryWait = checkMemoryWait
 		}
 		if base, fits := invoke.BaseOn(m, patched); fits {
@@ -117,7 +118,8 @@ func (s *Instances) startOnAny(ctx context.Context, view *state.View, ver *state
 			result.obstacle = m.Name + ": the image is not for " + m.Arch
 			continue
 		}
-		defer s.Lend(m.ID, ver)()
+		endLoan := s.Lend(m.ID, ver)
+		defer endLoan()
 		switch failure, err := s.check.Ask(ctx, m.ID, req); {
 		case failure != "":
 			result.failure = cmp.Or(result.failure, fmt.Sprintf("failed to start on %s: %s", m.Name, failure))

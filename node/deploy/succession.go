@@ -51,13 +51,14 @@ func (a *traits) likeness(b *traits) (sum int) {
 	if a.filter == b.filter {
 		sum += filterWeight
 	}
-	if shared >= 2 || a.identity != "" && a.identity == b.identity {
+	sameIdentity := a.identity != "" && a.identity == b.identity
+	if shared >= 2 || sameIdentity {
 		return sum
 	}
 	return 0
 }
 
-// match pairs wanted triggers with their predecessors among the present ones. It also returns the rest of those.
+// match pairs wanted triggers with their predecessors among the present ones. It also returns the unpaired present ones.
 func (p *planner) match(present, wanted []*clusterpb.Trigger) (predecessors map[*clusterpb.Trigger]*clusterpb.Trigger, rest []*clusterpb.Trigger) {
 	predecessors = map[*clusterpb.Trigger]*clusterpb.Trigger{}
 	free := p.traitsOf(present)
@@ -183,7 +184,7 @@ func Inherit(view *state.View, old, t *clusterpb.Trigger, reserved map[string]bo
 	}
 }
 
-// resume lets a trigger that is new to its source continue where a release has ended it, if one has.
+// resume handles a trigger that is new to its source. If an earlier release removed it, it continues from where it stopped.
 func (p *planner) resume(t *clusterpb.Trigger, step *wire.PlanStep) {
 	r, ended := p.endOf(t)
 	if ended == nil {
@@ -193,8 +194,8 @@ func (p *planner) resume(t *clusterpb.Trigger, step *wire.PlanStep) {
 		t.PausedByHand = true
 		t.Paused = true
 	}
-	withFunction := t.GetFunction() != "" && state.LiveIn(r, t.GetFunction()) == nil
-	if r.GetByHand() && !withFunction && !p.rollsBack() {
+	deletedWithFunction := t.GetFunction() != "" && state.LiveIn(r, t.GetFunction()) == nil
+	if r.GetByHand() && !deletedWithFunction && !p.rollsBack() {
 		step.Overwrites = cmp.Or(step.Overwrites, "the deletion of trigger "+ended.GetName()+" by hand")
 	}
 	if !hasPosition(t) {
@@ -219,7 +220,8 @@ func (p *planner) endOf(t *clusterpb.Trigger) (*clusterpb.Release, *clusterpb.En
 		for _, ended := range r.GetEnded() {
 			sameWork := input != "" && ended.GetOutput() == state.OutputOf(t)
 			returns := ended.GetName() == t.GetName() && (p.rollsBack() || !hasPosition(t)) // its function may have been renamed
-			if ended.GetInput() != input || !sameWork && !returns {
+			matches := ended.GetInput() == input && (sameWork || returns)
+			if !matches {
 				continue
 			}
 			resumed := func(other *clusterpb.Trigger) bool {

@@ -64,7 +64,8 @@ func (s *Instances) Warm(ctx context.Context, view *state.View, move Move) {
 	defer cancel()
 	plan := spread(s.needs(ctx, move), s.runners(view, move.To))
 	for node, n := range plan {
-		defer s.Lend(node, move.To)()
+		endLoan := s.Lend(node, move.To)
+		defer endLoan()
 		if spec, _ := invoke.SpecOn(view, node, move.To); spec.Max > 0 {
 			plan[node] = min(n, spec.Max)
 		}
@@ -100,7 +101,8 @@ func (s *Instances) needHere(_ context.Context, req needRequest) (int, error) {
 	instances := 0
 	slots := 0
 	for _, in := range s.Executor.Instances() {
-		inUse := in.State == executor.StateBusy || in.State == executor.StateReady && time.Since(in.LastUsed) < inUseFor
+		recentlyUsed := in.State == executor.StateReady && time.Since(in.LastUsed) < inUseFor
+		inUse := in.State == executor.StateBusy || recentlyUsed
 		if inUse && slices.Contains(req.Outgoing, in.Key) {
 			instances++
 			slots += s.Executor.Load(in.Key).Concurrency

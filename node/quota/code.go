@@ -116,10 +116,12 @@ func (q *Quotas) Deploy(ctx context.Context, caller auth.Principal, app string, 
 		need += added.stored
 	}
 	if account := q.accountOf(app); need > 0 {
-		if err := q.reserve(reserving, account, "", need); err == nil {
+		switch err := q.reserve(reserving, account, "", need); {
+		case err == nil:
 			defer q.finish(account, need)
-		} else if uploaded || errors.Is(err, events.ErrQuota) {
+		case uploaded || errors.Is(err, events.ErrQuota):
 			return fmt.Errorf("store and unpack the code: %w", err)
+		default: // an operator may deploy while the event system is unavailable
 		}
 	}
 	if err := propose(); err != nil {
@@ -162,8 +164,9 @@ func (q *Quotas) measureCode(ctx context.Context, app string, sizes map[string]c
 		}
 		size, err := q.measureBlob(ctx, d, limit-min(limit, added.unpacked))
 		if _, missing := errors.AsType[*blob.LostError](err); missing {
-			continue // as does the check for missing code
-		} else if err != nil {
+			continue // the deploy's check for missing code reports it
+		}
+		if err != nil {
 			return added, fmt.Errorf("measure the code %s: %w", digest, err)
 		}
 		sizes[digest] = size
@@ -208,9 +211,11 @@ func (q *Quotas) Owned(ctx context.Context, app string, digests []string) (map[s
 	// Read the upload records first, because a concurrent deploy deletes them last.
 	sizes := map[string]uint64{}
 	for _, digest := range digests {
-		if item, err := q.cfg.Broker.Get(ctx, uploads(app), digest); err != nil {
+		item, err := q.cfg.Broker.Get(ctx, uploads(app), digest)
+		if err != nil {
 			return nil, err
-		} else if item != nil {
+		}
+		if item != nil {
 			sizes[digest], _ = binary.Uvarint(item.GetValue())
 		}
 	}

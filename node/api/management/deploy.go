@@ -69,7 +69,8 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 	var warnings []string
 	if f := view.Function(app, state.FunctionName(name)); f != nil {
 		live := f.Alias(state.Live)
-		if live.Other != 0 && !in.KeepLive && !in.Staged {
+		movesLive := !in.KeepLive && !in.Staged
+		if live.Other != 0 && movesLive {
 			return rest.Error(http.StatusConflict, wire.CodeConflict,
 				fmt.Sprintf("live is split between versions %d and %d; point it to one of them, or use --keep-live", live.Version, live.Other))
 		}
@@ -98,7 +99,7 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 	return c.Reply(http.StatusCreated, out)
 }
 
-// withSettings adds the names of changed settings to a list, and keeps the latest.
+// withSettings appends the names of changed settings to a copy of names. If the list gets too long, it drops the oldest.
 func withSettings(names []string, changes []wire.Change) []string {
 	const kept = 100
 	names = slices.Clone(names)

@@ -3,7 +3,6 @@
 package management
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -343,12 +342,14 @@ func (s *Functions) deleteVersion(c *rest.Request) error {
 func (s *Functions) uploadCode(c *rest.Request) error {
 	query := c.R.URL.Query()
 	limit := s.MaxCode
-	app := c.Caller.AppOr(query.Get("app")) // the app pays for the upload, and only it can deploy that
+	app := c.Caller.AppOr(query.Get("app")) // this app pays for the upload, and no other app can deploy it
 	want := query.Get("digest")
+	limitedToken := c.Caller.App != ""
+	namesOtherApp := query.Get("app") != "" && query.Get("app") != app
 	switch err := state.CheckAppName(state.AppName(app)); {
-	case c.Caller.App == "" && want == "":
+	case !limitedToken && want == "":
 		app = "" // the deploy charges it, so an operator can deploy while the event system is unavailable
-	case c.Caller.App != "" && (err != nil || cmp.Or(query.Get("app"), app) != app):
+	case limitedToken && (err != nil || namesOtherApp):
 		return fmt.Errorf("%w: it is limited to the apps %s, so name one of them with ?app=", auth.ErrDenied, c.Caller.App)
 	case err != nil:
 		return rest.BadRequest(err.Error())
@@ -393,7 +394,12 @@ func (s *Functions) missingCode(c *rest.Request) error {
 	for _, digest := range s.Code.Missing(c.R.Context(), slices.Collect(maps.Keys(owned))) {
 		delete(owned, digest) // uploading it again restores it
 	}
-	missing := slices.DeleteFunc(append([]string{}, in.Digests...), func(d string) bool { _, ok := owned[d]; return ok })
+	missing := []string{}
+	for _, digest := range in.Digests {
+		if _, ok := owned[digest]; !ok {
+			missing = append(missing, digest)
+		}
+	}
 	return c.Reply(http.StatusOK, wire.Digests{Digests: missing})
 }
 

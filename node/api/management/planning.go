@@ -61,7 +61,7 @@ func (f facts) NewDomains(t *clusterpb.Trigger) ([]string, error) {
 	return f.s.Triggers.Domains.missingFor(f.c, f.view, t)
 }
 
-// planRelease plans a deploy, and checks it with the advisories and with the servers of its connections.
+// planRelease plans a deploy. It scans the existing versions for advisories, and has the servers of connections validate the plan.
 func (s *Releases) planRelease(c *rest.Request, now deploy.Situation, spec *wire.AppSpec) (*deploy.Plan, error) {
 	p, err := deploy.PlanRelease(now, spec)
 	if err != nil {
@@ -79,17 +79,19 @@ func (s *Releases) planRelease(c *rest.Request, now deploy.Situation, spec *wire
 	return p, s.askServers(c, p)
 }
 
-// askServers checks the connections that a plan writes, and the sources and triggers that it or they affect.
+// askServers validates the connections, sources and unpaused triggers that a plan writes against their external servers.
 func (s *Releases) askServers(c *rest.Request, p *deploy.Plan) error {
 	if s.Triggers.Connector == nil {
 		return nil
 	}
 	for _, put := range p.Commit.GetPuts() {
 		var err error
-		switch r := put.GetResource(); {
+		r := put.GetResource()
+		activeTrigger := r.GetTrigger() != nil && !r.GetTrigger().GetPaused()
+		switch {
 		case r.GetConnection() != nil:
 			err = s.checkConnection(c, p, r.GetConnection())
-		case r.GetSource() != nil || r.GetTrigger() != nil && !r.GetTrigger().GetPaused():
+		case r.GetSource() != nil || activeTrigger:
 			err = s.Triggers.checkFeed(c, p.After, r.GetTrigger(), r.GetSource())
 		}
 		if err != nil {
@@ -99,7 +101,7 @@ func (s *Releases) askServers(c *rest.Request, p *deploy.Plan) error {
 	return nil
 }
 
-// checkConnection also asks the server about the sources and triggers that the plan leaves as they are.
+// checkConnection validates a new or changed connection, and the unchanged sources and triggers that use it.
 func (s *Releases) checkConnection(c *rest.Request, p *deploy.Plan, to *clusterpb.Connection) error {
 	if err := s.Triggers.Connector.Check(c.R.Context(), to); err != nil {
 		return rest.BadRequest(fmt.Sprintf("connection %s: %v", to.GetName(), err))
@@ -112,7 +114,9 @@ func (s *Releases) checkConnection(c *rest.Request, p *deploy.Plan, to *clusterp
 		}
 	}
 	for _, t := range p.Before.Triggers(app) {
-		if _, from := state.RemoteOf(t); from.GetConnection() == to.GetName() && p.After.Trigger(app, t.GetName()) == t && !t.GetPaused() {
+		_, from := state.RemoteOf(t)
+		unchanged := p.After.Trigger(app, t.GetName()) == t
+		if from.GetConnection() == to.GetName() && unchanged && !t.GetPaused() {
 			problems = append(problems, s.Triggers.checkFeed(c, p.After, unstamped(t), nil))
 		}
 	}

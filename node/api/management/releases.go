@@ -118,8 +118,11 @@ func (s *Releases) create(c *rest.Request) error {
 		return err
 	}
 	p, err := s.planRelease(c, now, &in.AppSpec)
+	// A repeated request has an outdated base too, but finds nothing left to change, and succeeds.
+	outdated := in.Base != now.Base(in.Only)
+	nothingToDo := err == nil && len(p.Steps) == 0
 	switch {
-	case in.Base != now.Base(in.Only) && (err != nil || len(p.Steps) > 0):
+	case outdated && !nothingToDo:
 		return state.Raced(now.App)
 	case err != nil:
 		return err
@@ -146,11 +149,15 @@ func (s *Releases) rollback(c *rest.Request, in wire.AppRollback) error {
 	p, err := deploy.PlanRollback(now, in)
 	if err != nil {
 		return err
-	} else if err := s.askServers(c, p); err != nil {
+	}
+	if err := s.askServers(c, p); err != nil {
 		return err
-	} else if in.DryRun {
+	}
+	if in.DryRun {
 		return c.Reply(http.StatusOK, p.Plan)
-	} else if in.Base != "" && in.Base != p.Base && len(p.Steps) > 0 {
+	}
+	outdated := in.Base != "" && in.Base != p.Base
+	if outdated && len(p.Steps) > 0 {
 		return state.Raced(now.App)
 	}
 	for _, step := range p.Steps {
@@ -185,7 +192,7 @@ func (s *Releases) warm(c *rest.Request, p *deploy.Plan) {
 	warming.Wait()
 }
 
-// commit proposes a plan's release, if it changes anything, and waits for all that follows from it.
+// commit proposes a plan's release, if it changes anything. It then updates the event system, and waits until the sources capture changes.
 func (s *Releases) commit(c *rest.Request, p *deploy.Plan) error {
 	engines := s.Triggers.Connector
 	p.Release = state.ReleaseNumber(p.Before.CurrentRelease(rest.AppOf(c.R)))
@@ -195,19 +202,24 @@ func (s *Releases) commit(c *rest.Request, p *deploy.Plan) error {
 			return nil
 		}
 		result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_CommitRelease{CommitRelease: p.Commit}})
-		if err == nil {
-			p.Release = result.GetRevision()
-			index = result.GetIndex()
-			s.follow(c, p, index)
+		if err != nil {
+			return err
 		}
-		return err
+		p.Release = result.GetRevision()
+		index = result.GetIndex()
+		s.follow(c, p, index)
+		return nil
 	}
-	// The leader releases what servers keep, but it cannot once the connection has gone too.
-	unlinks := slices.ContainsFunc(p.Commit.GetDeletes(), func(del *clusterpb.Delete) bool { return del.GetResource().GetConnection() != nil })
+	// The leader normally frees a deleted trigger's resources on the external server. It needs the connection
+	// for that, so if the release deletes a connection too, this request frees them.
+	deletesConnection := slices.ContainsFunc(p.Commit.GetDeletes(), func(del *clusterpb.Delete) bool {
+		return del.GetResource().GetConnection() != nil
+	})
 	for _, del := range p.Commit.GetDeletes() {
 		old := p.Before.Trigger(rest.AppOf(c.R), del.GetResource().GetTrigger().GetName())
 		ends := old != nil && p.After.BacklogTrigger(rest.AppOf(c.R), state.BacklogOf(old)) == nil
-		if inner := propose; ends && unlinks {
+		if ends && deletesConnection {
+			inner := propose
 			propose = func() error {
 				return deleteAndRelease(c, engines, p.Before, events.Name(events.KindTrigger, p.App, state.BacklogOf(old)), inner)
 			}
@@ -216,7 +228,8 @@ func (s *Releases) commit(c *rest.Request, p *deploy.Plan) error {
 	if err := propose(); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(p.Commit.GetVersions(), func(v *clusterpb.LiveVersion) bool { return v.GetVersion() == 0 }) {
+	removesFunction := slices.ContainsFunc(p.Commit.GetVersions(), func(v *clusterpb.LiveVersion) bool { return v.GetVersion() == 0 })
+	if removesFunction {
 		s.Executions.reconcile(c, p.Before, "")
 	}
 	for _, key := range p.Captures {
@@ -233,7 +246,7 @@ func (s *Releases) commit(c *rest.Request, p *deploy.Plan) error {
 }
 
 // follow applies a committed release to the event system.
-// After a failure the leader catches up, from the time of the commit.
+// If that fails, the leader applies it later, as of the time of the commit.
 func (s *Releases) follow(c *rest.Request, p *deploy.Plan, index uint64) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.R.Context()), time.Minute)
 	defer cancel()
