@@ -98,7 +98,9 @@ func profileFlag(cmd *cobra.Command, profile *string) {
 }
 
 func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) error {
-	if cmd.Flags().Changed("image") && len(args) == 1 && !strings.HasPrefix(args[0], ".") && !filepath.IsAbs(args[0]) {
+	// With --image, a single argument is the function's name, unless it is clearly a path.
+	onlyName := len(args) == 1 && !strings.HasPrefix(args[0], ".") && !filepath.IsAbs(args[0])
+	if cmd.Flags().Changed("image") && onlyName {
 		if _, err := os.Stat(manifest.FileName); err == nil {
 			sess.say("note: ./%s is not read; add . after the name to use it", manifest.FileName)
 		}
@@ -135,7 +137,7 @@ func clusterFlags(cmd *cobra.Command) (text string) {
 	return text
 }
 
-// run takes the steps of a release, as far as the flags allow, and prints the result.
+// run builds, plans, stages and commits a release, and prints the result. --dry-run stops after the plan, and --keep-live skips the commit.
 func (d *deployFlags) run(ctx context.Context, sess *session) error {
 	r := &release.Release{Config: d.Config}
 	defer r.Close()
@@ -228,15 +230,16 @@ func printVersion(sess *session, version *wire.Deployed) error {
 	return sess.printLine(version, "%s/%s:%d", version.App, version.Function, version.Number)
 }
 
-// nameOf returns the app of a deploy with these arguments, and names a single function. An APP/
-// prefix overrides all other names of the app.
+// nameOf returns the app to deploy to. If file describes a single function, it also sets that function's
+// name. An APP/ prefix in the arguments overrides every other way to choose the app.
 func nameOf(sess *session, cmd *cobra.Command, args []string, file *manifest.App) (app string, err error) {
+	path := args[len(args)-1]
 	if len(args) == 1 || !strings.Contains(args[0], "/") {
-		err = sess.chooseAppOf(cmd, args[len(args)-1], file)
+		if err := sess.chooseAppOf(cmd, path, file); err != nil {
+			return "", err
+		}
 	}
-	switch path := args[len(args)-1]; {
-	case err != nil:
-		return "", err
+	switch {
 	case file.Whole && len(args) > 1:
 		return "", usagef("%s describes a whole app, so leave out the name %s", filepath.Join(path, manifest.FileName), args[0])
 	case file.Whole:
@@ -257,7 +260,7 @@ func nameOf(sess *session, cmd *cobra.Command, args []string, file *manifest.App
 
 // nameOfPath returns the name of a folder or a file up to its first dot, or "" if a function cannot have that name.
 func nameOfPath(path string) string {
-	absolute, _ := filepath.Abs(path) // it was just read
+	absolute, _ := filepath.Abs(path) // cannot fail, because the caller has just read path
 	name, _, _ := strings.Cut(filepath.Base(absolute), ".")
 	if state.CheckFunctionName(state.FunctionName(name)) != nil {
 		return ""
@@ -282,11 +285,13 @@ func (f *functionFlags) load(path, profile string) (*manifest.App, []*build.Sour
 	file, sources, err := build.Load(path, profile)
 	if err != nil {
 		return nil, nil, err
-	} else if !file.Whole {
+	}
+	if !file.Whole {
 		return file, sources, f.apply(sources[0])
 	}
 	for _, s := range new(manifest.Manifest).Settings() {
-		if f.settings.Has(s) || len(f.envFiles) > 0 && s.Name == "env" {
+		fromEnvFile := s.Name == "env" && len(f.envFiles) > 0
+		if f.settings.Has(s) || fromEnvFile {
 			return nil, nil, usagef("%s applies to one function, but %s describes an app; set it under defaults, or in a profile", f.settings.Spell(s), manifest.FileName)
 		}
 	}
@@ -295,15 +300,19 @@ func (f *functionFlags) load(path, profile string) (*manifest.App, []*build.Sour
 
 func (f *functionFlags) apply(src *build.Source) error {
 	flags, err := f.override(src.Manifest)
+	if err != nil {
+		return err
+	}
+	// Paths in flags are relative to the working directory, not to covey.yaml.
 	if flags.Has(setting.Setting{Name: "image"}) {
 		src.ImageDir = "."
 	}
-	if err == nil && flags.Has(setting.Setting{Name: "layers"}) {
-		for i, layer := range src.Manifest.Layers { // a flag's paths start in the working directory
+	if flags.Has(setting.Setting{Name: "layers"}) {
+		for i, layer := range src.Manifest.Layers {
 			src.Manifest.Layers[i], _ = filepath.Abs(layer)
 		}
 	}
-	return err
+	return nil
 }
 
 // override applies the flags to m and returns them.

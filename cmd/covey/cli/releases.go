@@ -223,7 +223,7 @@ func printRelease(sess *session, plan *wire.Plan, remark string) (err error) {
 	return err
 }
 
-// showPlan prints a plan's steps and warnings, and returns what needs a confirmation.
+// showPlan prints a plan's steps and warnings, and returns the risks that the user must confirm.
 func showPlan(sess *session, plan *wire.Plan) (risks []string) {
 	for _, s := range plan.Steps {
 		sess.say("%s", s.Text)

@@ -20,7 +20,7 @@ func (r *Release) migrate(ctx context.Context) error {
 	if err := r.createVersions(ctx, isNew, func(name string) bool { return name == job }); err != nil {
 		return err
 	}
-	if isNew { // only a live function can be called, so the app has changed
+	if isNew { // the job had to go live to be callable, so the plan's base is out of date
 		if err := r.compareAgain(ctx); err != nil {
 			return err
 		}
@@ -42,7 +42,7 @@ func (r *Release) migrate(ctx context.Context) error {
 	return nil
 }
 
-// compareAgain replaces the plan with one that has no step which the user has not seen.
+// compareAgain gets a new plan. It fails if that plan has a step that the user has not seen.
 func (r *Release) compareAgain(ctx context.Context) error {
 	seen := r.Plan.Steps
 	if err := r.Compare(ctx); err != nil {
@@ -50,10 +50,12 @@ func (r *Release) compareAgain(ctx context.Context) error {
 	}
 	for _, s := range r.Plan.Steps {
 		same := func(old wire.PlanStep) bool {
-			return old.Kind+old.Name+old.Action+old.Overwrites == s.Kind+s.Name+s.Action+s.Overwrites && (old.Deletes != "" || s.Deletes == "")
+			sameStep := old.Kind+old.Name+old.Action+old.Overwrites == s.Kind+s.Name+s.Action+s.Overwrites
+			newlyDeletes := old.Deletes == "" && s.Deletes != ""
+			return sameStep && !newlyDeletes
 		}
 		if !slices.ContainsFunc(seen, same) {
-			return fmt.Errorf("app %s has changed since the plan, which lacked %q; deploy again", r.App, s.Text)
+			return fmt.Errorf("app %s has changed since the plan was made, and now also needs the step %q; deploy again", r.App, s.Text)
 		}
 	}
 	return nil
@@ -93,8 +95,8 @@ func (r *Release) awaitMigration(ctx context.Context, id string) error {
 	return nil
 }
 
-// withdraw cancels a call that has not begun, even if ctx has ended, and reports whether it did. One that
-// runs may finish, because half a migration is worse than a whole one.
+// withdraw cancels a call that has not started, even if ctx has ended, and reports whether it did. It lets
+// a running call finish, because an interrupted migration may leave the data half converted.
 func (r *Release) withdraw(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()

@@ -92,7 +92,7 @@ func (r *Release) Language(function string) string { return r.code[function].lan
 type codeFile struct {
 	wire.Blob
 	path, what string
-	// part means that the artifact has two files, of which the app may have one.
+	// part is set if the artifact is split into code and dependencies. The cluster may already have either file.
 	part bool
 }
 
@@ -159,7 +159,8 @@ func (r *Release) each(ctx context.Context, limit int, names []string, do func(c
 func (r *Release) Build(ctx context.Context) (err error) {
 	if r.Spec, err = r.File.Spec(); err != nil {
 		return &build.InputError{Err: err}
-	} else if r.dir, err = os.MkdirTemp("", "covey-deploy-"); err != nil {
+	}
+	if r.dir, err = os.MkdirTemp("", "covey-deploy-"); err != nil {
 		return fmt.Errorf("build: %w", err)
 	}
 	if r.runtimes, err = r.Client.Runtimes(ctx); err != nil {
@@ -175,7 +176,7 @@ func (r *Release) Build(ctx context.Context) (err error) {
 	r.Staged = map[string]*wire.Deployed{}
 	sources := map[string]*build.Source{}
 	platforms := map[string][]wire.Platform{}
-	commands := map[string]*sync.RWMutex{} // a build command may change any file in its directory
+	dirLocks := map[string]*sync.RWMutex{} // a build command may change any file in its directory
 	for _, src := range r.Sources {
 		selector := fmt.Sprint(src.Manifest.NodeSelector)
 		if _, known := platforms[selector]; !known {
@@ -184,20 +185,21 @@ func (r *Release) Build(ctx context.Context) (err error) {
 			}
 		}
 		sources[src.Manifest.Name] = src
-		commands[src.Dir] = new(sync.RWMutex)
+		dirLocks[src.Dir] = new(sync.RWMutex)
 	}
 	return r.each(ctx, max(runtime.NumCPU(), 2), slices.Sorted(maps.Keys(sources)), func(ctx context.Context, name string) error {
 		src := sources[name]
-		turn := commands[src.Dir].RLocker()
+		lock := dirLocks[src.Dir].RLocker()
 		if src.Manifest.Build != "" || len(src.Manifest.Env) > 0 { // a build script writes the variables into shared files
-			turn = commands[src.Dir]
+			lock = dirLocks[src.Dir]
 		}
-		turn.Lock()
-		defer turn.Unlock()
+		lock.Lock()
+		defer lock.Unlock()
 		return r.pack(ctx, src, platforms[fmt.Sprint(src.Manifest.NodeSelector)])
 	})
 }
 
+// pack builds a function's code or opens its image, and records the result in the spec.
 func (r *Release) pack(ctx context.Context, src *build.Source, nodes []wire.Platform) error {
 	p := r.about(src.Manifest.Name)
 	spec := src.Manifest.FunctionSpec
@@ -280,12 +282,13 @@ func hashFile(path string) (wire.Blob, error) {
 
 // Compare gets the plan from the cluster.
 func (r *Release) Compare(ctx context.Context) (err error) {
-	if r.KeepLive { // the triggers and sources stay as they are, so they need not be possible yet
+	if r.KeepLive { // no trigger will change, so the cluster need not validate them
 		r.Spec.Triggers = nil
 		r.Spec.Prune = false
 	}
 	if r.Plan, err = r.Client.PlanRelease(ctx, r.App, r.Spec); err != nil {
-		if err = fmt.Errorf("deploy %s: %w", strings.TrimSuffix(r.App+"/"+r.Spec.Only, "/"), err); errors.Is(err, client.ErrInvalid) {
+		err = fmt.Errorf("deploy %s: %w", strings.TrimSuffix(r.App+"/"+r.Spec.Only, "/"), err)
+		if errors.Is(err, client.ErrInvalid) {
 			return &build.InputError{Err: err}
 		}
 		return err
@@ -304,7 +307,7 @@ func (r *Release) Compare(ctx context.Context) (err error) {
 	return nil
 }
 
-// needsVersion reports whether a step is that of a function that gets a new version.
+// needsVersion reports whether a step requires a new version of a function.
 func (r *Release) needsVersion(s wire.PlanStep) bool {
 	return s.Kind == "function" && s.Action != "removed" && r.Plan.Versions[s.Name] == 0
 }
@@ -312,7 +315,8 @@ func (r *Release) needsVersion(s wire.PlanStep) bool {
 // Stage prepares the release: its new sources, its migration and its versions.
 func (r *Release) Stage(ctx context.Context) error {
 	migrates := slices.ContainsFunc(r.Plan.Steps, func(s wire.PlanStep) bool { return s.Kind == "migration" })
-	if starts := !r.NoCheck && slices.ContainsFunc(r.Plan.Steps, r.needsVersion); starts || migrates {
+	startsVersions := !r.NoCheck && slices.ContainsFunc(r.Plan.Steps, r.needsVersion)
+	if startsVersions || migrates {
 		if err := r.createSources(ctx); err != nil {
 			return err
 		}
@@ -330,7 +334,8 @@ func (r *Release) Stage(ctx context.Context) error {
 func (r *Release) createSources(ctx context.Context) error {
 	for _, s := range r.steps {
 		spec := r.Spec.Sources[s.Kind+"/"+s.Name].SourceSpec
-		if s.Action != "new" || !trigger.Lookup(s.Kind).HasSource() || spec.Connection != "" { // its connection may be new too
+		newSource := s.Action == "new" && trigger.Lookup(s.Kind).HasSource()
+		if !newSource || spec.Connection != "" { // a source's connection may not exist until the commit
 			continue
 		}
 		_, err := r.Client.CreateSource(ctx, r.App, s.Kind, s.Name, spec)
@@ -358,7 +363,8 @@ func (r *Release) createVersions(ctx context.Context, callable bool, selected fu
 		code := r.code[name]
 		spec := r.Spec.Functions[name].FunctionSpec
 		r.mu.Unlock()
-		if step.Action == "new" || slices.ContainsFunc(step.Changes, func(c wire.Change) bool { return c.Setting == "code" }) || code.image != nil {
+		codeChanged := slices.ContainsFunc(step.Changes, func(c wire.Change) bool { return c.Setting == "code" })
+		if step.Action == "new" || codeChanged || code.image != nil {
 			if err := r.send(ctx, p, code, &sent); err != nil {
 				return err
 			}
@@ -382,7 +388,7 @@ func (r *Release) createVersions(ctx context.Context, callable bool, selected fu
 	})
 }
 
-// Commit makes the plan live. Its risks must have been confirmed.
+// Commit makes the plan live. The caller must have had the user confirm the plan's risks.
 func (r *Release) Commit(ctx context.Context) error {
 	in := wire.ReleaseRequest{AppSpec: r.Spec, Base: r.Plan.Base, NoCheck: r.NoCheck}
 	in.Force = false
@@ -398,20 +404,20 @@ func (r *Release) Commit(ctx context.Context) error {
 	if len(r.Plan.Steps) > 0 && r.Sources != nil {
 		in.Commit = gitCommit(ctx, r.Sources[0].Dir)
 	}
-	waited := r.Progress.SayIfSlow("waiting for the cluster to start instances and move the traffic")
-	done, err := r.Client.CreateRelease(ctx, r.App, in)
-	waited()
+	done := r.Progress.SayIfSlow("waiting for the cluster to start instances and move the traffic")
+	committed, err := r.Client.CreateRelease(ctx, r.App, in)
+	done()
 	if err != nil {
 		return fmt.Errorf("release %s: %w", r.App, err)
 	}
-	for _, warning := range done.Warnings {
+	for _, warning := range committed.Warnings {
 		if !slices.Contains(r.Plan.Warnings, warning) {
 			r.Progress.Say("warning: %s", warning)
 		}
 	}
-	r.Plan.Release = done.Release
-	r.Plan.Versions = done.Versions
-	r.Plan.Warnings = done.Warnings
+	r.Plan.Release = committed.Release
+	r.Plan.Versions = committed.Versions
+	r.Plan.Warnings = committed.Warnings
 	for _, s := range r.Plan.Steps {
 		if t := r.Spec.Triggers[s.Name]; s.Kind == "trigger" && t.Route != "" && !t.Paused {
 			r.Progress.Say("route %s: serving %s", s.Name, RouteAddress(r.Client, r.App, t.Route, t.Domains))

@@ -60,7 +60,8 @@ func (in RuntimeInstall) Run(ctx context.Context, p Progress, c *client.Client, 
 	image, err := pull.Open(ctx, ref, in.Registry)
 	if err != nil && in.From == "" {
 		return nil, fmt.Errorf("%w; without access to the registry, save the image on another machine and run `covey runtime install %s --from FILE`", err, name)
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 	defer image.Close()
@@ -80,7 +81,8 @@ func (in RuntimeInstall) Run(ctx context.Context, p Progress, c *client.Client, 
 
 // BuildWithRuntimes is Build, and offers an admin to install each runtime that the cluster lacks.
 func (r *Release) BuildWithRuntimes(ctx context.Context, confirm Confirm) error {
-	for offered := map[string]bool{}; ; {
+	offered := map[string]bool{}
+	for {
 		err := r.Build(ctx)
 		missing, ok := errors.AsType[*build.MissingRuntimeError](err)
 		if !ok || offered[missing.Name] {
@@ -97,7 +99,7 @@ func (r *Release) BuildWithRuntimes(ctx context.Context, confirm Confirm) error 
 		if _, err := (RuntimeInstall{Registry: r.Registry}).Run(ctx, r.Progress, r.Client, missing.Name); err != nil {
 			return fmt.Errorf("%s; install %s: %w", missing.Reason, name, err)
 		}
-		r.Close()
+		r.Close() // the next Build starts from scratch
 	}
 }
 

@@ -26,8 +26,10 @@ func (r *Release) send(ctx context.Context, p Progress, code *packaged, sent *sy
 		return uploadImage(ctx, p, r.Client, r.App, code.image)
 	}
 	for _, file := range code.files {
-		once, _ := sent.LoadOrStore(file.Digest, sync.OnceValue(func() error { return r.sendFile(ctx, p, file) }))
-		if err := once.(func() error)(); err != nil {
+		// The first function that needs a file uploads it. The others wait for that upload, and share its result.
+		stored, _ := sent.LoadOrStore(file.Digest, sync.OnceValue(func() error { return r.sendFile(ctx, p, file) }))
+		sendOnce := stored.(func() error)
+		if err := sendOnce(); err != nil {
 			return fmt.Errorf("upload %s: %w", file.what, err)
 		}
 	}
@@ -38,8 +40,11 @@ func (r *Release) sendFile(ctx context.Context, p Progress, file codeFile) error
 	blob := wire.Blob{Size: file.Size} // without a digest, the upload works while the event system is down
 	if file.part {
 		missing, err := r.Client.MissingCode(ctx, r.App, []string{file.Digest})
-		if err != nil || len(missing) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(missing) == 0 {
+			return nil
 		}
 		blob = file.Blob
 	}
@@ -64,17 +69,19 @@ func uploadImage(ctx context.Context, p Progress, c *client.Client, app string, 
 		for i, b := range blobs {
 			what := fmt.Sprintf("layer %d/%d %.12s", i+1, len(blobs)-1, b.Digest[len("sha256:"):])
 			outcome := "already in the cluster"
-			if i == len(blobs)-1 {
+			isLayer := i < len(blobs)-1
+			if !isLayer {
 				what = "the configuration"
 			}
-			if slices.Contains(missing, b.Digest) && slices.Index(digests, b.Digest) == i {
+			repeated := slices.Index(digests, b.Digest) < i // an image may list a layer twice
+			if slices.Contains(missing, b.Digest) && !repeated {
 				open := func() (io.ReadCloser, error) { return image.Blob(ctx, b.Digest) }
 				if err := upload(ctx, p, c, app, b, what, open); err != nil {
 					return fmt.Errorf("copy %s: %w", what, err)
 				}
 				outcome = "uploaded"
 			}
-			if i < len(blobs)-1 {
+			if isLayer {
 				p.Say("%s (%s): %s", what, setting.Rounded(b.Size), outcome)
 			}
 		}
@@ -121,7 +128,11 @@ func upload(ctx context.Context, p Progress, c *client.Client, app string, blob 
 		source = &watchedReader{ReadCloser: r, bar: p.Bar(what, int64(blob.Size), progressbar.OptionShowBytes(true))}
 		return source, nil
 	})
-	if _, answered := errors.AsType[*client.Error](err); err != nil && !answered && source.err.Load() != nil {
+	if err == nil {
+		return nil
+	}
+	_, nodeAnswered := errors.AsType[*client.Error](err)
+	if !nodeAnswered && source.err.Load() != nil {
 		return fmt.Errorf("read it: %w; run the command again to resume there", *source.err.Load())
 	}
 	return err
