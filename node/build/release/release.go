@@ -205,7 +205,9 @@ func (r *Release) pack(ctx context.Context, src *build.Source, nodes []wire.Plat
 	spec := src.Manifest.FunctionSpec
 	code := new(packaged)
 	if spec.HealthHost == "" && spec.Health != "" {
+		r.mu.Lock() // the build of a static site adds a trigger
 		spec.HealthHost = firstDomain(r.Spec.Triggers, src.Manifest.Name)
+		r.mu.Unlock()
 	}
 	dir, err := os.MkdirTemp(r.dir, "")
 	if err != nil {
