@@ -26,6 +26,8 @@ type shop struct {
 	broker eventstest.Broker
 	// crash makes the node die between a commit and the change of the subscriptions.
 	crash bool
+	// codeLost means that no node has any code.
+	codeLost bool
 }
 
 func newShop(t *testing.T) *shop {
@@ -34,7 +36,7 @@ func newShop(t *testing.T) *shop {
 }
 
 func (*shop) Env(*state.Version) map[string]string                { return nil }
-func (*shop) HasCode(*clusterpb.VersionConfig) bool               { return true }
+func (s *shop) HasCode(*clusterpb.VersionConfig) bool             { return !s.codeLost }
 func (*shop) Executions(state.FunctionKey) (_, _ string, _ error) { return "", "", nil }
 func (*shop) NewDomains(*clusterpb.Trigger) ([]string, error)     { return nil, nil }
 
@@ -158,6 +160,27 @@ func (s *shop) deleteFunction(name string) {
 
 func (s *shop) live(function string) *clusterpb.LiveVersion {
 	return state.LiveOf(s.View().Function("shop", state.FunctionName(function)))
+}
+
+func TestPlanAsksForLostCodeWhateverElseChanges(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.deploy(appFile(1, 1, nil))
+	s.codeLost = true
+	spec := appFile(1, 1, nil)
+	f := spec.Functions["f"]
+	f.Env = map[string]string{"MODE": "new"}
+	spec.Functions["f"] = f
+	p, err := PlanRelease(s.situation(), spec)
+	s.must(err)
+	if len(p.Steps) != 2 {
+		t.Fatalf("the steps are %+v, want one for each function", p.Steps)
+	}
+	for _, step := range p.Steps {
+		if step.Changes[0].Setting != "code" {
+			t.Errorf("the changes of %s lack its code: %+v", step.Name, step.Changes)
+		}
+	}
 }
 
 func TestRollbackGoesBack(t *testing.T) {

@@ -42,8 +42,9 @@ func (p *planner) function(name string, in wire.AppFunction, force bool) {
 			continue
 		}
 		step.Changes = p.versionChanges(v, cfg, in.Env)
-		if len(step.Changes) == 0 && !p.facts.HasCode(cfg) {
-			step.Changes = []wire.Change{{Setting: "code", From: "missing", To: codeOf(cfg)}}
+		if sameCode := codeOf(v.Config) == codeOf(cfg); sameCode && !p.facts.HasCode(cfg) {
+			// A client uploads only the code that the plan lists as changed.
+			step.Changes = slices.Insert(step.Changes, 0, wire.Change{Setting: "code", From: "missing", To: codeOf(cfg)})
 		}
 		if len(step.Changes) == 0 && len(v.Config.GetByHand()) > 0 {
 			step.Changes = adopted()
