@@ -42,8 +42,9 @@ func deployCommand(sess *session) *cobra.Command {
 
 Covey prints its plan, runs the app's migration, uploads the code that has changed, and starts
 each new version. Then it changes the versions, triggers and sources all at once. If anything
-fails before that, nothing live has changed. It asks before it deletes data, or overwrites a
-canary or a change made by hand. At the end it waits until the indexes of its tables are ready.
+fails before that, the old release keeps serving; new sources and the migration's work stay. It
+asks before it deletes data, or overwrites a canary or a change made by hand. At the end it waits
+until the indexes of its tables are ready.
 
 PATH is a directory or a single file: an executable, a .wasm module, a .py, .js or .ts
 file, or an AWS Lambda zip. Covey detects the runtime, compiles the code, and installs its
@@ -205,7 +206,7 @@ func printDeployed(ctx context.Context, sess *session, r *release.Release) error
 
 // versionFlags registers the flags of the commands that create a version.
 func versionFlags(cmd *cobra.Command, keepLive, noCheck *bool) {
-	cmd.Flags().BoolVar(keepLive, "keep-live", false, "create the version, and change nothing live")
+	cmd.Flags().BoolVar(keepLive, "keep-live", false, "create the version, and leave the traffic with the live one, if there is one")
 	cmd.Flags().BoolVar(noCheck, "no-check", false, "do not start the versions before they go live")
 }
 
