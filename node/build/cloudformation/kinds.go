@@ -257,7 +257,7 @@ func apiKinds() []kind {
 			shape: shape{
 				ignored: "Name Description Enabled Value CustomerId GenerateDistinctId StageKeys.RestApiId|StageName " +
 					"UsagePlanName ApiStages.ApiId|Stage KeyId KeyType UsagePlanId" + tags,
-				reported: map[string]string{"Quota|Throttle": noUsagePlans, "ApiStages.Throttle": noUsagePlans},
+				reported: map[string]string{"Quota|Throttle": noUsagePlans, "ApiStages.Throttle.*": noUsagePlans},
 			},
 		},
 		{
