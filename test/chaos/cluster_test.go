@@ -68,7 +68,9 @@ func newCluster(t *testing.T, given conditions) *cluster {
 	}
 	testenv.Within(c.t, waitTimeout, "the first node is ready", func() error { return c.ready(first) })
 	c.readToken(first)
-	c.fill(first)
+	if c.earlierBuild == "" {
+		c.fill(first)
+	}
 	join, err := c.client(first).CreateJoinToken(t.Context(), wire.JoinTokenRequest{Uses: n})
 	if err != nil {
 		t.Fatal(err)
@@ -79,8 +81,10 @@ func newCluster(t *testing.T, given conditions) *cluster {
 		}
 	}
 	c.awaitHealthy()
-	if err := c.checkSkewable(c.nodes[n-1]); err != nil {
-		t.Fatal(err)
+	if c.earlierBuild == "" {
+		c.check(c.checkSkewable(c.nodes[n-1]))
+	} else {
+		c.fillByRequests()
 	}
 	c.net.separate(c.nodes, given.link)
 	c.writers = c.startWriters()

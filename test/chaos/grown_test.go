@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/covey-dev/covey/cmd/covey-bench/grown"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -25,6 +27,8 @@ type conditions struct {
 	link     link
 	// writes is how many items are written each second, from start to end.
 	writes int
+	// earlierBuild is the binary that founds and fills the cluster. It is "" for this build.
+	earlierBuild string
 }
 
 func smallCluster() conditions {
@@ -50,6 +54,31 @@ func (c *cluster) fill(m *machine) {
 	c.check(c.data.Fill(m.dir))
 	c.check(m.start())
 	testenv.Within(c.t, waitTimeout, "the filled node is ready", func() error { return c.ready(m) })
+}
+
+// fillByRequests sends the data through the API, so that the nodes' own build writes all of it.
+func (c *cluster) fillByRequests() {
+	c.persist("declare the sources", func(ctx context.Context) error { return grown.Declare(ctx, c.admin) })
+	requests, ctx := errgroup.WithContext(c.t.Context())
+	requests.SetLimit(maxWriters)
+	repeat := func(count int, send func(key string, value []byte) error) {
+		for n := 0; n < count && ctx.Err() == nil; n++ {
+			requests.Go(func() error { return send(grown.Key(n), grown.Value(n, 0)) })
+		}
+	}
+	repeat(c.data.Items, func(key string, value []byte) error {
+		_, err := c.admin.PutItem(ctx, grown.App, grown.Table, key, value, client.ItemWrite{})
+		return err
+	})
+	repeat(c.data.Objects, func(key string, value []byte) error {
+		open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(value)), nil }
+		return c.admin.PutObject(ctx, grown.App, grown.Bucket, key, "", open, int64(len(value)))
+	})
+	repeat(c.data.Messages, func(key string, value []byte) error {
+		_, err := c.admin.Publish(ctx, grown.App, "queue", grown.Queue, wire.Publication{Event: wire.Event{ID: key, Bytes: value}})
+		return err
+	})
+	c.check(requests.Wait())
 }
 
 func (c *cluster) check(err error) {

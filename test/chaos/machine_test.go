@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -67,7 +68,7 @@ func newMachine(c *cluster, number int) *machine {
 	t, name := c.t, fmt.Sprintf("node-%d", number)
 	t.Helper()
 	m := &machine{
-		name: name, addr: netip.AddrFrom4([4]byte{10, 99, 0, byte(10 + number)}), program: filepath.Join(c.bin, "covey"),
+		name: name, addr: netip.AddrFrom4([4]byte{10, 99, 0, byte(10 + number)}), program: cmp.Or(c.earlierBuild, c.currentBuild()),
 		dir: filepath.Join(t.TempDir(), "data"), log: filepath.Join(c.logs, name+".log"), journal: c.journal,
 		clock: filepath.Join(c.bin, name+".clock"), disk: c.disk,
 	}

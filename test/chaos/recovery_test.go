@@ -97,7 +97,7 @@ func TestIntegrationGrownCopySurvivesFaults(t *testing.T) {
 func TestIntegrationGrownClusterUpgrades(t *testing.T) {
 	previous := previousBuild(t)
 	c := newCluster(t, testenv.Size(smallCluster(), largeCluster()))
-	for _, program := range []string{previous, c.nodes[0].program} {
+	for _, program := range []string{previous, c.currentBuild()} {
 		m := c.follower()
 		c.check(m.destroy())
 		m.program = program
@@ -108,6 +108,18 @@ func TestIntegrationGrownClusterUpgrades(t *testing.T) {
 	}
 	c.checkRecovered()
 }
+
+func TestIntegrationGrownByThePreviousBuildUpgrades(t *testing.T) {
+	given := testenv.Size(smallCluster(), largeCluster())
+	given.earlierBuild = previousBuild(t)
+	c := newCluster(t, given)
+	c.awaitWrites()
+	c.rollTo(c.currentBuild())
+	c.awaitWrites()
+	c.checkRecovered()
+}
+
+func (c *cluster) currentBuild() string { return filepath.Join(c.bin, "covey") }
 
 func previousBuild(t *testing.T) string {
 	needTools(t)
