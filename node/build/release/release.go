@@ -357,7 +357,7 @@ func (r *Release) createVersions(ctx context.Context, callable bool, selected fu
 			steps[s.Name] = s
 		}
 	}
-	var sent sync.Map // digest → its upload, since functions may share code
+	var sent sync.Map // the uploads so far, since functions may share code
 	return r.each(ctx, parallelStages, slices.Sorted(maps.Keys(steps)), func(ctx context.Context, name string) error {
 		p := r.about(name)
 		step := steps[name]

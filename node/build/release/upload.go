@@ -27,7 +27,8 @@ func (r *Release) send(ctx context.Context, p Progress, code *packaged, sent *sy
 	}
 	for _, file := range code.files {
 		// The first function that needs a file uploads it. The others wait for that upload, and share its result.
-		stored, _ := sent.LoadOrStore(file.Digest, sync.OnceValue(func() error { return r.sendFile(ctx, p, file) }))
+		// Only the upload of a part records that the app owns it, so that of a whole file cannot stand in for it.
+		stored, _ := sent.LoadOrStore(fmt.Sprint(file.Digest, file.part), sync.OnceValue(func() error { return r.sendFile(ctx, p, file) }))
 		sendOnce := stored.(func() error)
 		if err := sendOnce(); err != nil {
 			return fmt.Errorf("upload %s: %w", file.what, err)
