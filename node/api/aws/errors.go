@@ -66,8 +66,9 @@ var (
 
 func code(name string, status int) Code { return Code{name, name, status} }
 
-func unsupported(service, operation string) *Error {
-	return errUnsupported.New("Covey does not support the %.64s operation %.200s.", service, operation)
+func unsupported(service, operation, remedy string) *Error {
+	text := fmt.Sprintf("Covey does not support the %.64s operation %.200s. %s", service, operation, remedy)
+	return errUnsupported.New("%s", strings.TrimSpace(text))
 }
 
 // auditDenial records err if it denies access.

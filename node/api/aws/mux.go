@@ -33,7 +33,7 @@ func Unsupported(w http.ResponseWriter, r *http.Request) {
 	}
 	// AWS's clients send the whole body before they read the response.
 	_, _ = io.CopyN(io.Discard, r.Body, maxBody)
-	p.fail(w, r, rest.NewID(), unsupported(cmp.Or(sigv4.Service(r), "AWS"), p.operation(r, head)))
+	p.fail(w, r, rest.NewID(), unsupported(cmp.Or(sigv4.Service(r), "AWS"), p.operation(r, head), ""))
 }
 
 // Deny refuses a request to any service with AccessDenied, in the request's own protocol.

@@ -55,6 +55,8 @@ type Service struct {
 	// Needs has an entry for each operation: the action that a function needs on its source, or
 	// "" if it has none.
 	Needs map[string]permission.Action
+	// Remedies says what to do instead of some operations that Covey lacks.
+	Remedies map[string]string
 	// CBOR accepts that encoding too. It suits only inputs without nested collections,
 	// because the decoder limits each collection separately.
 	CBOR bool
@@ -223,7 +225,7 @@ func (s *Service) find(p protocol, requested string) (string, error) {
 		name, ok = strings.CutPrefix(requested, s.Target+".")
 	}
 	if !ok || s.Operations[name] == nil {
-		return "", unsupported(s.Name, name)
+		return "", unsupported(s.Name, name, s.Remedies[name])
 	}
 	return name, nil
 }

@@ -32,7 +32,10 @@ var needs = map[string]permission.Action{
 
 // New returns the service. It lists the topics that view has at the time of a request.
 func New(publisher *publish.Publisher, view func() *state.View) *aws.Service {
-	return &aws.Service{Model: describe(service{publisher, view}), Needs: needs, Invalid: errInvalidParameter, NotFound: errNotFound, Denied: errAuthorizationError}
+	return &aws.Service{
+		Model: describe(service{publisher, view}), Needs: needs, Invalid: errInvalidParameter, NotFound: errNotFound, Denied: errAuthorizationError,
+		Remedies: map[string]string{"Subscribe": "Run `covey trigger create NAME TARGET --topic TOPIC`. The target is a function, queue/NAME, or connection/NAME for email and HTTP."},
+	}
 }
 
 type service struct {

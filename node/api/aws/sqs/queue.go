@@ -63,7 +63,10 @@ var needs = map[string]permission.Action{
 
 // New returns the service.
 func New(broker Broker, publisher *publish.Publisher, control rest.Control) *aws.Service {
-	return &aws.Service{Model: describe(service{broker, publisher, control}), Needs: needs, Invalid: errInvalid, NotFound: errQueueDoesNotExist}
+	return &aws.Service{
+		Model: describe(service{broker, publisher, control}), Needs: needs, Invalid: errInvalid, NotFound: errQueueDoesNotExist,
+		Remedies: map[string]string{"StartMessageMoveTask": "Run `covey trigger create move queue/TO --queue FROM`, and delete that trigger once FROM is empty."},
+	}
 }
 
 type service struct {
