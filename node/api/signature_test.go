@@ -106,6 +106,53 @@ func TestSignedRequestsInvoke(t *testing.T) {
 	}
 }
 
+func TestPrivateRoutesAdmitSignedRequests(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	keys := auth.NewFunctionKeys(&auth.Guard{View: n.View})
+	keys.SetRoot([]byte("root"))
+	s := newServer(t, n, func(c *Config) { c.FunctionKeys = keys })
+	for name, spec := range map[string]string{
+		"call":  `{"function":"echo","route":"POST /call"}`,
+		"staff": `{"route":"/staff","response_status":200,"response_body":"order"}`,
+	} {
+		into[wire.Trigger](t, do(s, "PUT", "/v1/apps/default/triggers/"+name, n.deployer, spec), http.StatusOK)
+	}
+	n.invoke = func(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
+		if req.Caller != "CVKATEST" || req.Attributes.Get("http-header-authorization") != "" {
+			t.Errorf("the function got a call from %q with %v", req.Caller, req.Attributes)
+		}
+		return echo(ctx, req)
+	}
+	right := n.accessKey("CVKATEST", "", nil, clusterpb.Scope_SCOPE_INVOKE)
+	function, secret, release := keys.Issue(func() auth.Caller {
+		return auth.Caller{Version: state.VersionKey{App: "default", Function: "f", Number: 1}, Config: new(clusterpb.VersionConfig)}
+	})
+	defer release()
+	type signer = sigv4test.Signer
+	for name, c := range map[string]struct {
+		sig  signer
+		want int
+	}{
+		"for API Gateway":      {signer{ID: "CVKATEST", Secret: right, Service: "execute-api"}, http.StatusOK},
+		"for a function URL":   {signer{ID: "CVKATEST", Secret: right, Hash: "body"}, http.StatusOK},
+		"for another service":  {signer{ID: "CVKATEST", Secret: right, Service: "ec2"}, http.StatusUnauthorized},
+		"wrong secret":         {signer{ID: "CVKATEST", Secret: "x"}, http.StatusForbidden},
+		"hash of another body": {signer{ID: "CVKATEST", Secret: right, Hash: strings.Repeat("0", 64)}, http.StatusForbidden},
+		"old":                  {signer{ID: "CVKATEST", Secret: right, At: time.Now().Add(-time.Hour)}, http.StatusForbidden},
+		"key of another app":   {signer{ID: "CVKABILL", Secret: n.accessKey("CVKABILL", "billing", nil, clusterpb.Scope_SCOPE_INVOKE)}, http.StatusForbidden},
+		"key that only reads":  {signer{ID: "CVKAREAD", Secret: n.accessKey("CVKAREAD", "", nil, clusterpb.Scope_SCOPE_READ)}, http.StatusForbidden},
+		"key of a function":    {signer{ID: function, Secret: secret}, http.StatusForbidden},
+	} {
+		for _, path := range []string{"/app/default/call", "/app/default/staff"} {
+			w := signed(s, c.sig, path, "order")
+			if served := w.Body.String() == "order"; w.Code != c.want || served != (c.want == http.StatusOK) {
+				t.Errorf("%s, %s: status %d, want %d: %s", name, path, w.Code, c.want, w.Body)
+			}
+		}
+	}
+}
+
 func TestFunctionCannotEscapeItsListsThroughLambda(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)

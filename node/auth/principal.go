@@ -187,6 +187,11 @@ func Bearer(header string) (string, bool) {
 	return header[len(scheme):], true
 }
 
+// CarriesAccessKey reports whether an Authorization header seems to be signed with an access key, other than that of an instance.
+func CarriesAccessKey(header string) bool {
+	return strings.HasPrefix(header, "AWS") && strings.Contains(header, KeyPrefix)
+}
+
 // CarriesToken reports whether an Authorization header seems to hold one of Covey's tokens,
 // valid or not.
 func CarriesToken(header string) bool {

@@ -195,7 +195,7 @@ func (in Inside) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// forOwnRoute reports whether a request without a token is for the routes of the app that sends it.
+// forOwnRoute reports whether a request without a token or an access key is for the routes of the app that sends it.
 func (in Inside) forOwnRoute(r *http.Request) bool {
 	var app string
 	if d := in.Port.Domain(r.Host); d != nil {
@@ -203,6 +203,8 @@ func (in Inside) forOwnRoute(r *http.Request) bool {
 	} else if path, ok := strings.CutPrefix(rest.PathAfter(r.URL, 0), "/app/"); ok {
 		app, _, _ = strings.Cut(path, "/")
 	}
-	hasToken := slices.ContainsFunc(r.Header["Authorization"], auth.CarriesToken)
+	hasToken := slices.ContainsFunc(r.Header["Authorization"], func(header string) bool {
+		return auth.CarriesToken(header) || auth.CarriesAccessKey(header)
+	})
 	return app != "" && !hasToken && r.RemoteAddr == intercept.AddressOf(app).String()
 }

@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"net/http"
-	"strings"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/sender"
@@ -44,7 +43,7 @@ func (p *Port) refuseExposed(w http.ResponseWriter, r *http.Request) bool {
 		err := rest.Error(http.StatusForbidden, wire.CodeTLSRequired, "this token crossed the network unencrypted, so consider replacing it. "+
 			"Use https://; `covey cluster ca` prints the CA certificate to trust."+otherwise)
 		rest.FailureOf(err).Write(w, rest.RequestID(r))
-	case strings.HasPrefix(header, "AWS") && strings.Contains(header, auth.KeyPrefix):
+	case auth.CarriesAccessKey(header):
 		aws.Deny(w, r, "Covey accepts signed requests from other machines only over TLS. "+
 			"Use an https:// endpoint, and set AWS_CA_BUNDLE to a file with the output of `covey cluster ca`."+otherwise)
 	default:

@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/keys/secrets"
 	"github.com/covey-dev/covey/plugins"
@@ -31,6 +32,9 @@ const routedPrefix = "/app/"
 
 // AttributeParameterPrefix starts the names of attributes that hold path parameters.
 const AttributeParameterPrefix = "http-parameter-"
+
+// apiGatewayService is the name under which AWS's clients sign the requests to an API's routes.
+const apiGatewayService = "execute-api"
 
 // publicCost is what a request to a public route reserves besides its body.
 const publicCost = 12 << 10
@@ -78,7 +82,7 @@ func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request, site trigge
 	}
 	if static := to.Static; static != nil {
 		if private(to.Trigger) {
-			if _, err := in.admit(); err != nil {
+			if _, err := in.admitPrivate(); err != nil {
 				in.fail(rest.FailureOf(err), err)
 				return
 			}
@@ -97,7 +101,7 @@ func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request, site trigge
 // serveFile applies the route's authentication and sends one of its static files.
 func (in *exchange) serveFile(to *trigger.Match, path string) (err error) {
 	if private(to.Trigger) {
-		_, err = in.admit()
+		_, err = in.admitPrivate()
 	} else {
 		err = in.hold().Assign(budget.Public, string(in.app))
 	}
@@ -218,7 +222,7 @@ func (o *lambdaOutput) status(resp *plugins.Result) int {
 	return reply.Status
 }
 
-// private reports whether a route needs one of Covey's tokens.
+// private reports whether a route needs one of Covey's tokens or access keys.
 func private(t *clusterpb.Trigger) bool {
 	r := t.GetRoute()
 	return r.GetAuth() != "public" && r.GetWebhook() == nil && r.GetAuthorizer() == nil
@@ -359,10 +363,11 @@ func (in *exchange) invokeRoute(t *clusterpb.Trigger, req *plugins.Call) (*plugi
 // admitRoute applies the route's authentication and reads the body.
 func (in *exchange) admitRoute(t *clusterpb.Trigger) (caller auth.Principal, err error) {
 	if private(t) {
-		if caller, err = in.admit(); err != nil {
-			return caller, err
+		caller, err = in.admitPrivate()
+		if err == nil && in.sc == nil { // the check of a signature has read the body
+			err = in.readBody()
 		}
-		return caller, in.readBody()
+		return caller, err
 	}
 	if in.s.Drain.Started() {
 		return caller, plugins.ErrDraining
@@ -374,6 +379,21 @@ func (in *exchange) admitRoute(t *clusterpb.Trigger) (caller auth.Principal, err
 		return caller, in.verify(t, w)
 	}
 	return caller, nil
+}
+
+// admitPrivate admits a request to a private route. It needs a token, or the signature of an access
+// key in its header, as AWS's clients make it for API Gateway or for a function URL.
+func (in *exchange) admitPrivate() (auth.Principal, error) {
+	service := sigv4.Service(in.r)
+	forRoute := service == apiGatewayService || service == lambdaService
+	if !forRoute || rest.Header(in.r, "Authorization") == "" {
+		return in.admit()
+	}
+	caller, err := in.verifySignature(service, nil)
+	if err != nil {
+		return caller, err
+	}
+	return caller, in.allow(caller)
 }
 
 // readPublic reads a stranger's request. The client's address pays until the body has

@@ -234,15 +234,35 @@ func (in *exchange) admit() (auth.Principal, error) {
 	if err != nil {
 		return caller, err
 	}
+	return caller, in.allow(caller)
+}
+
+// allow lets the holder of a token or an access key invoke the app's functions, if its scope permits that.
+func (in *exchange) allow(caller auth.Principal) error {
 	if err := caller.Allows(auth.Invoke, in.app); err != nil {
 		in.denied = caller
-		return caller, err
+		return err
 	}
 	if in.s.Drain.Started() {
-		return caller, plugins.ErrDraining
+		return plugins.ErrDraining
 	}
 	auth.Track(in.r.Context(), caller)
-	return caller, in.hold().Assign(budget.App, string(in.app))
+	return in.hold().Assign(budget.App, string(in.app))
+}
+
+// verifySignature authenticates a request that is signed for one of AWS's services, and reads its body.
+// It accepts the keys of functions only if it is given them.
+func (in *exchange) verifySignature(service string, functions *auth.FunctionKeys) (auth.Principal, error) {
+	verifier := auth.Verifier{
+		Credentials: func() auth.Credentials { return in.s.Tokens },
+		DayKey:      in.s.AccessKeys.DayKey, Functions: functions, Clock: in.s.Clock,
+	}
+	caller, _, err := verifier.Signed(in.r, service, func() ([]byte, error) {
+		in.streamBody = false // the signature covers it
+		err := in.readBody()
+		return in.body, err
+	})
+	return caller, err
 }
 
 func (in *exchange) hold() *budget.Hold { return budget.From(in.r.Context()) }

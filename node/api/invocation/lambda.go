@@ -234,14 +234,7 @@ func (in *exchange) admitLambda() (auth.Principal, error) {
 		in.app = cmp.Or(in.app, state.DefaultApp)
 		return in.admit()
 	}
-	verifier := auth.Verifier{
-		Credentials: func() auth.Credentials { return in.s.Tokens },
-		DayKey:      in.s.AccessKeys.DayKey, Functions: in.s.FunctionKeys, Clock: in.s.Clock,
-	}
-	caller, _, err := verifier.Signed(in.r, lambdaService, func() ([]byte, error) {
-		err := in.readBody()
-		return in.body, err
-	})
+	caller, err := in.verifySignature(lambdaService, in.s.FunctionKeys)
 	switch {
 	case err != nil:
 		return caller, err
