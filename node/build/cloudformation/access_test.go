@@ -67,7 +67,35 @@ func TestOnlyAnOpenRouteIsPublic(t *testing.T) {
 		route("Auth: {ApiKeyRequired: true, DefaultAuthorizer: AWS_IAM}", "Auth: {Authorizer: NONE}", ""),
 		project("t.yaml", "Globals: {Api: {Auth: {ApiKeyRequired: true}}}\n"+oneFunction("Events: {E: {Type: Api, Properties: {Path: /a, Method: get}}}", "")),
 	} {
-		expect(t, keyed, "authorizer:", "header:x-api-key", "-keys` with the enabled API keys", "!auth: public", "!left-out", "!sesame")
+		expect(t, keyed, "authorizer:", "header:x-api-key", "with the enabled API keys", "!auth: public", "!left-out", "!sesame")
+	}
+}
+
+func TestAnAuthorizerNeverGetsTheSecretOfAnother(t *testing.T) {
+	t.Parallel()
+	for _, auth := range []string{"ApiKeyRequired: true", "DefaultAuthorizer: Z, Authorizers: {Z: {UserPoolArn: !ImportValue pool}}"} {
+		template := func(path string) string {
+			return "Globals: {Api: {Auth: {" + auth + "}}}\n" + oneFunction("Events: {E: {Type: Api, Properties: {Path: "+path+", Method: get}}}", "")
+		}
+		in := with(project("admin.yaml", template("/admin")), map[string]string{"partner.yaml": template("/partner")})
+		owners := map[string]string{} // the template that has asked for each secret
+		for _, in.Templates = range [][]string{{"partner.yaml", "admin.yaml"}, {"admin.yaml", "partner.yaml"}, {"admin.yaml"}} {
+			asking := map[string]bool{}
+			for _, note := range Import(in).Notes {
+				secret, _, _ := strings.Cut(note.Text, "` with")
+				if note.Level != Supply {
+					continue
+				}
+				if owner := owners[secret]; owner != "" && owner != note.File {
+					t.Errorf("%s: %s is for both %s and %s", auth, secret, owner, note.File)
+				}
+				owners[secret] = note.File
+				asking[note.File] = true
+			}
+			if len(asking) != len(in.Templates) {
+				t.Errorf("%s: of %v, only %v ask for a secret", auth, in.Templates, asking)
+			}
+		}
 	}
 }
 

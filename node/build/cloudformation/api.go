@@ -281,7 +281,7 @@ func (t *translator) addRoute(a *api, e *endpoint) {
 	guard := a.guardOf(e)
 	switch reason := a.reasonToClose(e, guard); {
 	case reason != "":
-		t.note(Differs, e.at, "%s is private, because %s; callers need a token of Covey", pattern, reason)
+		t.note(Differs, e.at, "%s is private, because %s; callers need a token of Covey, or an access key to sign with", pattern, reason)
 	case guard == nil:
 		settings.set("auth", "public")
 	default:

@@ -2,6 +2,8 @@ package cloudformation
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -162,22 +164,39 @@ func (t *translator) jwtFunction(z *authorizer) *function {
 	t.note(Differs, z.at, "the function %s checks these JWTs, with the code in %s/; "+
 		"if it cannot reach the issuer, put the keys in a secret JWT_JWKS, and list that under its secrets",
 		f.name, AuthorizerFolder)
-	audience := z.audience
-	if audience != nil {
-		audience = join(audience, ",", audience)
-	}
-	for _, variable := range []struct {
-		name, what string
-		value      *node
-	}{
-		{"JWT_ISSUER", "the URL of the tokens' issuer", z.issuer},
-		{"JWT_AUDIENCE", "the client IDs that tokens may be for, separated by commas", audience},
-	} {
-		if value := variable.value.symbolic(); value != "" && !hasHole(value) {
-			f.env.set(variable.name, value)
-		} else {
-			f.addSecret(variable.name, t.askSecret(z.at, variable.name, variable.what+", for the authorizer "+z.name))
+	t.jwtAuthorizers = append(t.jwtAuthorizers, z)
+	return f
+}
+
+// setIssuers tells each JWT authorizer whose tokens to accept. What a template does not state becomes a secret.
+func (t *translator) setIssuers() {
+	for _, z := range t.jwtAuthorizers {
+		audience := z.audience
+		if audience != nil {
+			audience = join(audience, ",", audience)
+		}
+		for _, variable := range []struct {
+			name, what string
+			value      *node
+		}{
+			{"JWT_ISSUER", "the URL of the tokens' issuer", z.issuer},
+			{"JWT_AUDIENCE", "the client IDs that tokens may be for, separated by commas", audience},
+		} {
+			if value := variable.value.symbolic(); value != "" && !hasHole(value) {
+				z.function.env.set(variable.name, value)
+				continue
+			}
+			secret := variable.name
+			if len(t.jwtAuthorizers) > 1 {
+				secret += "_" + z.placeHash()
+			}
+			z.function.addSecret(variable.name, t.askSecret(z.at, secret, variable.what+", for the authorizer "+z.name))
 		}
 	}
-	return f
+}
+
+// placeHash tells apart the secrets of authorizers that have the same name. Unlike a number, it does not depend on
+// the other templates or their order, so a later import cannot give one authorizer the secret of another.
+func (z *authorizer) placeHash() string {
+	return fmt.Sprintf("%.4x", sha256.Sum256([]byte(z.at.file+" "+z.at.path()+" "+z.name)))
 }

@@ -69,6 +69,8 @@ type translator struct {
 	triggers    []*trigger
 	apis        []*api
 	connections []string
+	// jwtAuthorizers holds those that a route uses.
+	jwtAuthorizers []*authorizer
 	// denials come from the policies of resources, and apply to every function.
 	denials []statement
 	// secrets maps the name of each secret that the user must set to the value that it stands for.
@@ -129,6 +131,7 @@ func (t *translator) translate() {
 		t.settle(r.properties, r.kind.shape)
 	}
 	t.addRoutes()
+	t.setIssuers()
 	t.finishTriggers()
 	for _, f := range t.functions {
 		t.grantPolicies(f)
