@@ -153,6 +153,34 @@ func TestPrivateRoutesAdmitSignedRequests(t *testing.T) {
 	}
 }
 
+func TestSignatureCoversTheWholePathOfARoute(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	s := newServer(t, n)
+	into[wire.Trigger](t, do(s, "PUT", "/v1/apps/default/triggers/all", n.deployer, `{"function":"echo","route":"/{path*}"}`), http.StatusOK)
+	sig := sigv4test.Signer{ID: "CVKATEST", Secret: n.accessKey("CVKATEST", "", nil, clusterpb.Scope_SCOPE_INVOKE)}
+	for _, c := range []struct {
+		signed, sent string
+		want         int
+	}{
+		{"/", "/", http.StatusOK},
+		{"/a/b", "/a//b", http.StatusOK}, // AWS's signers drop empty segments
+		{"/", "/admin", http.StatusForbidden},
+		{"/", "/admin//delete", http.StatusForbidden},
+		{"/a/b%7C", "/a%2Fb|", http.StatusForbidden},
+	} {
+		captured := httptest.NewRequest("GET", "/app/default"+c.signed, nil)
+		sig.Sign(captured, nil)
+		r := httptest.NewRequest("GET", "/app/default"+c.sent, nil)
+		r.Header = captured.Header
+		w := httptest.NewRecorder()
+		s.ServeHTTP(w, r)
+		if w.Code != c.want {
+			t.Errorf("signed for %s and sent to %s: status %d, want %d", c.signed, c.sent, w.Code, c.want)
+		}
+	}
+}
+
 func TestFunctionCannotEscapeItsListsThroughLambda(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)

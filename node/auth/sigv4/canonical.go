@@ -1,6 +1,7 @@
 package sigv4
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"maps"
@@ -20,7 +21,7 @@ func (c *Claim) appendRequest(dst []byte, payload string) ([]byte, error) {
 	if c.service == ServiceS3 {
 		dst = append(dst, escapePath(c.r.URL.Path)...)
 	} else {
-		dst = appendPath(dst, c.r.URL.EscapedPath())
+		dst = appendPath(dst, cmp.Or(c.r.URL.RawPath, c.r.URL.EscapedPath())) // as sent; a router may have changed Path
 	}
 	dst = append(dst, '\n')
 	dst, err := appendQuery(dst, c.r.URL.RawQuery, c.presigned)
