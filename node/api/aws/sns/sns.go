@@ -34,7 +34,8 @@ var needs = map[string]permission.Action{
 func New(publisher *publish.Publisher, view func() *state.View) *aws.Service {
 	return &aws.Service{
 		Model: describe(service{publisher, view}), Needs: needs, Invalid: errInvalidParameter, NotFound: errNotFound, Denied: errAuthorizationError,
-		Remedies: map[string]string{"Subscribe": "Run `covey trigger create NAME TARGET --topic TOPIC`. The target is a function, queue/NAME, or connection/NAME for email and HTTP."},
+		Remedies: map[string]string{"Subscribe": "Add a trigger on the topic to the app's covey.yaml, or until the next deploy run `covey trigger create NAME TARGET --topic TOPIC`. " +
+			"The target is a function, queue/NAME, or connection/NAME for email and HTTP."},
 	}
 }
 
