@@ -33,9 +33,18 @@ func TestOnlyAnOpenRouteIsPublic(t *testing.T) {
 		route("Auth: {ApiKeyRequired: true}, DefinitionBody: {x-amazon-apigateway-api-key-source: AUTHORIZER}", "", ""),
 		route("Auth: {ApiKeyRequired: true, DefaultAuthorizer: AWS_IAM}", "", ""),
 		route("Auth: {ApiKeyRequired: true, ResourcePolicy: {IpRangeWhitelist: [10.0.0.0/8]}}", "", ""),
-		route("Auth: {ResourcePolicy: {IpRangeWhitelist: [10.0.0.0/8]}}", "", ""),
+		route("Auth: {ResourcePolicy: {IpRangeWhitelist: [nonsense]}}", "", ""),
+		route("Auth: {ResourcePolicy: {IpRangeWhitelist: []}}", "", ""),
+		route("Auth: {ResourcePolicy: {IpRangeWhitelist: [!ImportValue office]}}", "", ""),
+		route("Auth: {ResourcePolicy: {IpRangeWhitelist: [192.0.2.0/24], SourceVpcBlacklist: [a]}}", "", ""),
+		route("Auth: {ResourcePolicy: {IpRangeWhitelist: [192.0.2.0/24]}, DefaultAuthorizer: Z, Authorizers: {Z: {FunctionArn: !GetAtt F.Arn}}}", "", ""),
 		route(fill(everyone, "'execute-api:/*/GET/b'"), "", ""),
-		route(fill(everyone, "'*', Condition: {IpAddress: {'aws:SourceIp': 10.0.0.0/8}}"), "", ""),
+		route(fill(everyone, "'execute-api:/other/*/*'"), "", ""),
+		route(fill(everyone, "'*', Condition: {IpAddress: {'aws:VpcSourceIp': 10.0.0.0/8}}"), "", ""),
+		route(fill(everyone, "'*', Condition: {IpAddress: {'aws:SourceIp': 192.0.2.1}, Bool: {a: b}}"), "", ""),
+		route(fill(everyone, "'*', Condition: {DateLessThan: {'aws:CurrentTime': soon}}"), "", ""),
+		route(fill(everyone, "'*', Condition: x"), "", ""),
+		route(fill(everyone, "'*', NotResource: x"), "", ""),
 		route(fill(everyone, "'*'}, {Effect: Deny, Principal: '*', Action: '*', Resource: '*'"), "", ""),
 		route(fill(everyone, "'*'}], IpRangeBlacklist: [{a: b"), "", ""),
 		route("Auth: {Future: true}", "", ""),
@@ -60,6 +69,15 @@ func TestOnlyAnOpenRouteIsPublic(t *testing.T) {
 		project("t.yaml", oneFunction("", "U: {Type: AWS::Lambda::Url, Properties: {TargetFunctionArn: !Ref F, AuthType: NONE}}")),
 	} {
 		expect(t, protected, "route:", "is private, because", "!auth: public", "!authorizer:")
+	}
+	const allowBut = `[{"effect":"Allow"},{"effect":"Deny",`
+	for policy, want := range map[string]string{
+		"Auth: {ResourcePolicy: {IpRangeWhitelist: [192.0.2.7/24, '2001:db8::1']}}":                                    allowBut + `"notFrom":["192.0.2.0/24","2001:db8::1/128"]}]`,
+		"Auth: {ResourcePolicy: {IpRangeBlacklist: 192.0.2.1}}":                                                        allowBut + `"from":["192.0.2.1/32"]}]`,
+		fill(everyone, "'*', Condition: {IpAddress: {'aws:SourceIp': 10.0.0.0/8}}"):                                    `[{"effect":"Allow","from":["10.0.0.0/8"]}]`,
+		fill(everyone, "['execute-api:/p/*'], Condition: {DateLessThan: {'aws:CurrentTime': '2030-01-01T00:00:00Z'}}"): `"before":"2030-01-01T00:00:00Z"`,
+	} {
+		expect(t, route(policy, "Auth: {Authorizer: NONE}", ""), "authorizer: A-policy", want, "!auth: public", "!left-out")
 	}
 	for _, keyed := range []Input{
 		route("Auth: {ApiKeyRequired: true, UsagePlan: {CreateUsagePlan: PER_API}}, ApiKeySourceType: HEADER", "", ""),

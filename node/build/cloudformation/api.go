@@ -24,6 +24,9 @@ type api struct {
 	authorizers map[string]*authorizer
 	// keyCheck guards the endpoints that need an API key.
 	keyCheck *authorizer
+	// policyCheck applies the policy to all endpoints, unless that is nil.
+	policyCheck *authorizer
+	policy      []apiStatement
 	// cors applies to the paths that pathCORS lacks.
 	cors     *mapping
 	pathCORS map[string]*mapping
@@ -88,7 +91,8 @@ func (r *resource) isAPI() bool {
 func (t *translator) addAPI(name string, at *node) *api {
 	a := &api{name: name, at: at, authorizers: map[string]*authorizer{}, pathCORS: map[string]*mapping{}}
 	a.guards = []*node{at}
-	a.keyCheck = newKeyCheck(a)
+	a.keyCheck = &authorizer{name: name + "-keys", at: at, kind: "token", identity: []string{"header:x-api-key"}}
+	a.policyCheck = &authorizer{name: name + "-policy", at: at, kind: "request", payload: "1.0"}
 	t.apis = append(t.apis, a)
 	return a
 }
@@ -184,10 +188,15 @@ func (a *api) guardOf(e *endpoint) *authorizer {
 	if guard == nil && !e.anonymous {
 		guard = a.authorizer
 	}
-	if guard == nil && a.needsKey(e) {
+	switch {
+	case guard != nil:
+		return guard
+	case a.needsKey(e):
 		return a.keyCheck
+	case a.policy != nil:
+		return a.policyCheck
 	}
-	return guard
+	return nil
 }
 
 func (a *api) isOpen(e *endpoint) bool { return a.guardOf(e) == nil && a.reasonToClose(e, nil) == "" }
@@ -302,6 +311,9 @@ func (t *translator) addRoute(a *api, e *endpoint) {
 func (a *api) reasonToClose(e *endpoint, guard *authorizer) string {
 	if a.needsKey(e) && guard != a.keyCheck {
 		return "it needs an API key besides its authorizer"
+	}
+	if a.policy != nil && guard != a.policyCheck {
+		return hasPolicy + " besides the route's own check"
 	}
 	if a.urlOf != nil && !a.urlOf.openURL {
 		a.close("no permission opens it to everyone")

@@ -12,11 +12,6 @@ var apiKeyCode string
 
 const noUsagePlans = "Covey has no limits per API key; set rate and burst on the functions"
 
-// newKeyCheck returns the authorizer for the routes of an API that need a key.
-func newKeyCheck(a *api) *authorizer {
-	return &authorizer{name: a.name + "-keys", at: a.at, kind: "token", identity: []string{"header:x-api-key"}}
-}
-
 // setKeySource reads where an API finds the key of a request.
 func (a *api) setKeySource(n *node) {
 	if n != nil && !n.accept("HEADER") {

@@ -11,7 +11,7 @@ import (
 // AuthorizerFolder is the folder, and the scaffold, of the function that checks JWTs.
 const AuthorizerFolder = "jwt-authorizer"
 
-// authorizer is a Lambda, JWT or Cognito authorizer, or the check of API keys.
+// authorizer is a Lambda, JWT or Cognito authorizer, or the check of API keys or of a resource policy.
 type authorizer struct {
 	name string
 	at   *node
@@ -124,6 +124,8 @@ func (t *translator) applyAuthorizer(settings *mapping, z *authorizer, e *endpoi
 	case z.function != nil:
 	case z == a.keyCheck:
 		z.function = t.keyFunction(a)
+	case z == a.policyCheck:
+		z.function = t.policyFunction(a)
 	default:
 		z.function = t.jwtFunction(z)
 	}

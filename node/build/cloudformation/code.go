@@ -219,6 +219,7 @@ type layer struct {
 func (t *translator) layer(r *resource) {
 	local, built := t.location(r, cmp.Or(r.properties.get("ContentUri"), r.properties.get("Content")))
 	r.layer = &layer{path: local}
+	t.importedLayers = append(t.importedLayers, r)
 	switch method := r.metadata("BuildMethod").text(); {
 	case built || method == "" || local == "":
 	case method == "makefile":
@@ -246,7 +247,7 @@ var (
 func (t *translator) layers(f *function) {
 	var paths []string
 	for _, n := range f.resource.properties.get("Layers").list() {
-		if r := n.referent(); r != nil && r.layer != nil {
+		if r := t.layerOf(f, n); r != nil {
 			paths = append(paths, r.layer.path)
 			if own, _ := f.settings.get("build").(string); r.layer.build != "" {
 				f.settings.set("build", strings.TrimSuffix(r.layer.build+" && "+own, " && "))
@@ -263,6 +264,32 @@ func (t *translator) layers(f *function) {
 	f.settings.set("layers", paths)
 }
 
+// layerOf returns the imported layer that n refers to, or nil. Another template names it by its ARN, or by its logical ID in a parameter.
+func (t *translator) layerOf(f *function, n *node) *resource {
+	if r := n.referent(); r != nil && r.layer != nil {
+		return r
+	}
+	matches := func(r *resource) bool { return r.id == n.peek() }
+	arn := layerARN.FindStringSubmatch(n.peek())
+	if arn != nil {
+		matches = func(r *resource) bool { return r.properties.child("LayerName").peek() == arn[1] }
+	}
+	var found []*resource
+	for _, r := range t.importedLayers {
+		// A template refers to its own layers directly, so an ARN in it means a foreign one.
+		if t.spend(nodeCost) && r.template != f.resource.template && matches(r) {
+			found = append(found, r)
+		}
+	}
+	if len(found) != 1 {
+		return nil
+	}
+	if arn != nil {
+		t.note(Differs, n, "stands for the layer %s of %s, whatever its account and version; check that it is the same", found[0].id, found[0].raw.file)
+	}
+	return found[0]
+}
+
 // foreignLayer returns the path at which the user must put a layer that is only on AWS.
 func (t *translator) foreignLayer(n *node) string {
 	reference := t.describeHoles(n.symbolic())
@@ -275,7 +302,7 @@ func (t *translator) foreignLayer(n *node) string {
 		return local
 	}
 	if !t.exists(local + ".zip") {
-		t.note(Supply, n, "save the layer as %s.zip, from the URL that `aws lambda get-layer-version-by-arn --arn %s` prints; "+
+		t.note(Supply, n, "import the layer's template too, and name the layer by its logical ID; or save the layer as %s.zip, from the URL that `aws lambda get-layer-version-by-arn --arn %s` prints; "+
 			"or make the folder %[1]s with a requirements.txt or package.json, and import again", local, reference)
 	}
 	if strings.Contains(name, "Extension") {

@@ -2,7 +2,6 @@ package cloudformation
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 
 	"github.com/covey-dev/covey/events/route"
@@ -62,33 +61,6 @@ func (t *translator) closeFor(a *api, n *node, reason string) {
 		a.close(reason)
 	}
 	n.dismiss()
-}
-
-// apiPolicy closes an API, unless the statements under key only allow everyone to call all of it.
-func (t *translator) apiPolicy(a *api, policy *node, key string) {
-	if allowsEveryone(policy, key) {
-		policy.dismiss()
-		return
-	}
-	t.closeFor(a, policy, "the API has a resource policy")
-}
-
-func allowsEveryone(policy *node, key string) bool {
-	statements := policy.child(key)
-	if !statements.is(listForm) || len(statements.parts) != 1 {
-		return false
-	}
-	for _, part := range policy.parts {
-		if part.key != key && part.key != "Version" {
-			return false
-		}
-	}
-	s := statements.parts[0]
-	return s.is(mapForm) && len(s.parts) == 4 &&
-		s.child("Effect").peek() == "Allow" &&
-		s.child("Principal").peek() == "*" &&
-		s.child("Action").peek() == "execute-api:Invoke" &&
-		slices.Contains([]string{"*", "execute-api:/*", "execute-api:/*/*/*"}, s.child("Resource").peek())
 }
 
 func (t *translator) endpointTypes(a *api, n *node) {
@@ -177,7 +149,7 @@ func (t *translator) routeEvent(f *function, name string, p *node) {
 		e.keyRequired = new(n.flag(true))
 	}
 	auth.get("OverrideApiAuth").dismiss()
-	t.closeFor(a, auth.get("ResourcePolicy"), "the API has a resource policy")
+	t.closeFor(a, auth.get("ResourcePolicy"), hasPolicy)
 }
 
 // proxy returns the backend for an integration's URI. Unless it names a function, it leaves out the owner.

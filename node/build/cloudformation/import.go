@@ -61,6 +61,8 @@ type translator struct {
 	queues    map[string]*queue
 	// roles has those that state a name.
 	roles map[string]*role
+	// importedLayers holds the layers of all templates.
+	importedLayers []*resource
 	// stored holds the secrets and parameters of the templates.
 	stored []*resource
 	// shields holds the resources that are left out, but may protect an API.

@@ -313,3 +313,19 @@ func TestParameterPathIsNoSecret(t *testing.T) {
 	parameter := "P: {Type: AWS::SSM::Parameter, Properties: {Name: /shop/color, Type: String, Value: red}}"
 	expect(t, project("t.yaml", oneFunction(policy, parameter)), "/shop/color`", "!/shop`")
 }
+
+func TestALayerOfAnotherTemplateIsFound(t *testing.T) {
+	t.Parallel()
+	const layer = "Resources: {Shared: {Type: AWS::Serverless::LayerVersion, Properties: {LayerName: common, ContentUri: layer}}}"
+	in := with(project("t.yaml", "Parameters: {L: {Type: String}}\n"+oneFunction("Layers: [!Ref L]", "")), map[string]string{"l.yaml": layer})
+	in.Templates = append(in.Templates, "l.yaml")
+	for value, want := range map[string]string{
+		"Shared": "layers: [layer]",
+		"arn:aws:lambda:us-east-1:123456789012:layer:common:3": "stands for the layer Shared of l.yaml",
+		"arn:aws:lambda:us-east-1:123456789012:layer:Shared:3": "layers: [aws-layers/Shared-3.zip]",
+		"arn:aws:lambda:us-east-1:123456789012:layer:other:3":  "layers: [aws-layers/other-3.zip]",
+	} {
+		in.Parameters = map[string]string{"L": value}
+		expect(t, in, want)
+	}
+}

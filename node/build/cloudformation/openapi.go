@@ -35,7 +35,7 @@ func (t *translator) openAPI(r *resource, document *node) {
 	}
 	a := r.api
 	t.settle(document, openAPIShape())
-	t.closeFor(a, document.get(extension+"policy"), "the API has a resource policy")
+	t.apiPolicy(a, document.get(extension+"policy"), "Statement")
 	a.setKeySource(document.get(extension + "api-key-source"))
 	if cors := document.get(extension + "cors"); cors != nil {
 		a.cors = t.corsConfiguration(cors)
