@@ -218,17 +218,23 @@ func installCommand(t *testing.T, variable string) string {
 	return "cd /var/tmp && curl -fsS -o covey.deb " + publish(t, dir) + name + " && apt install -y --allow-downgrades ./covey.deb"
 }
 
-// fromGuide returns the first code block after a heading of the operations guide that contains text.
+// fromGuide is fromPage for the operations guide.
 func fromGuide(t *testing.T, heading, text string) string {
 	t.Helper()
-	guide, err := os.ReadFile(root + "/docs/guides/operations.md")
+	return fromPage(t, "docs/guides/operations.md", heading, text)
+}
+
+// fromPage returns the first code block after a heading of a page that contains text.
+func fromPage(t *testing.T, name, heading, text string) string {
+	t.Helper()
+	page, err := os.ReadFile(filepath.Join(root, name))
 	check(t, err)
-	_, section, _ := strings.Cut(string(guide), "# "+heading+"\n")
+	_, section, _ := strings.Cut(string(page), "# "+heading+"\n")
 	for i, block := range strings.Split(section, "```") {
 		if _, code, _ := strings.Cut(block, "\n"); i%2 == 1 && strings.Contains(code, text) {
 			return code
 		}
 	}
-	t.Fatalf("the operations guide has no code with %q under %q", text, heading)
+	t.Fatalf("%s has no code with %q under %q", name, text, heading)
 	return ""
 }
