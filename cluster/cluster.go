@@ -75,6 +75,8 @@ type Cluster struct {
 	renewal      chan struct{}
 	reconcile    chan struct{}
 	peersChanged chan struct{}
+	// firstUse holds a value while this node proposes to begin using features.
+	firstUse chan struct{}
 
 	ready     chan struct{}
 	readyOnce sync.Once
@@ -102,6 +104,7 @@ func Open(cfg Config) (*Cluster, error) {
 		renewal:      make(chan struct{}, 1),
 		reconcile:    make(chan struct{}, 1),
 		peersChanged: make(chan struct{}, 1),
+		firstUse:     make(chan struct{}, 1),
 		ready:        make(chan struct{}),
 		closing:      make(chan struct{}),
 	}

@@ -29,6 +29,16 @@ func (c *Cluster) RequireFeatures(ctx context.Context, names []string) error {
 
 // requireFeatures returns a result only if it is a refusal.
 func (c *Cluster) requireFeatures(ctx context.Context, names []string) (refused *clusterpb.Result, _ error) {
+	if feature.Missing(names, c.View().Features()) == nil {
+		return nil, nil
+	}
+	// A burst of first writes would overload the control group with the same proposal, so the callers take turns.
+	select {
+	case c.firstUse <- struct{}{}:
+		defer func() { <-c.firstUse }()
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: wait to use %s: %w", errdefs.ErrOverloaded, strings.Join(names, ", "), context.Cause(ctx))
+	}
 	first := feature.Missing(names, c.View().Features())
 	if first == nil {
 		return nil, nil

@@ -6,10 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/clustertest"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/feature"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -46,6 +49,27 @@ func TestOnlyTheLeaderJudges(t *testing.T) {
 		refused := view.Audit(func(r *clusterpb.AuditRecord) bool { return r.GetAction() == "deploy" && r.GetReason() == "invalid" })
 		if n := len(view.Functions("shop")); n != 1 || len(refused) != 2 {
 			t.Errorf("the state has %d functions and %d records of refusals, want 1 and 2", n, len(refused))
+		}
+	})
+}
+
+func TestBurstOfFirstUsesIsOneProposal(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 3)
+		fleet.AwaitSettled()
+		c := fleet.Leader().Cluster()
+		unused := feature.Missing(feature.Known(), c.View().Features())[:1]
+		before := c.View().Index()
+		var callers errgroup.Group
+		for range 200 {
+			callers.Go(func() error { return c.RequireFeatures(t.Context(), unused) })
+		}
+		if err := callers.Wait(); err != nil {
+			t.Fatal(err)
+		}
+		if entries := c.View().Index() - before; entries != 1 {
+			t.Errorf("the log has %d new entries, want 1", entries)
 		}
 	})
 }
