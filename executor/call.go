@@ -124,6 +124,9 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	}
 	resp, err := in.plane.Invoke(ctx, &s.call)
 	took := time.Since(began)
+	if g.waited > 0 && ctx.Err() != nil {
+		in.p.callerLeft(began, g.waited)
+	}
 
 	if err != nil {
 		resp = new(plugins.Result) // failed calls report usage too

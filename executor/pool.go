@@ -232,6 +232,9 @@ func (p *pool) leave(w *waiter) grant {
 	p.mu.Lock()
 	// If w has been dequeued, its grant was already sent under the lock.
 	left := p.queue.remove(w)
+	if left {
+		p.queue.policy.Left(p.waitedLocked(w.since, time.Now()))
+	}
 	p.serveLocked()
 	if p.queue.n == 0 && p.e.memory.contended.Load() > 0 {
 		p.e.memory.want(p.key, 0, time.Now())

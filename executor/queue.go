@@ -39,12 +39,27 @@ func (p *pool) admitLocked(spec *Spec, now time.Time, payload int64) error {
 }
 
 // longestWaitLocked returns how long the oldest call has waited behind other calls.
-// Waiting for the first instance does not count, because a start has its own limit.
 func (p *pool) longestWaitLocked(now time.Time) time.Duration {
-	if p.queue.n == 0 || p.instances.ready == 0 {
+	if p.queue.n == 0 {
 		return 0
 	}
-	return min(now.Sub(p.queue.head.since), now.Sub(p.queue.firstReady))
+	return p.waitedLocked(p.queue.head.since, now)
+}
+
+// waitedLocked returns how much of a wait was behind other calls.
+// Waiting for the first instance does not count, because a start has its own limit.
+func (p *pool) waitedLocked(from, until time.Time) time.Duration {
+	if p.instances.ready == 0 {
+		return 0
+	}
+	return min(until.Sub(from), until.Sub(p.queue.firstReady))
+}
+
+// callerLeft tells the policy of a call that had waited so long, and lost its caller after it began.
+func (p *pool) callerLeft(began time.Time, waited time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.queue.policy.Left(p.waitedLocked(began.Add(-waited), began))
 }
 
 // shedLocked refuses the oldest calls under overload, and those that have waited too long.

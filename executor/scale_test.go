@@ -125,6 +125,34 @@ func TestLastingOverloadIsRefusedEarly(t *testing.T) {
 	})
 }
 
+func TestOverloadIsRefusedAlthoughTimeoutsKeepTheQueueFromGrowing(t *testing.T) {
+	const service, calls = 10 * time.Millisecond, 6000
+	// With the shorter one, each call begins just before its caller leaves.
+	for _, timeout := range []time.Duration{700 * time.Millisecond, time.Second} {
+		t.Run(timeout.String(), func(t *testing.T) {
+			onFakes(t, onFourCPUs(service, true), func(t *testing.T, r *rig) {
+				spec := testSpec(func(s *Spec) { s.Max, s.Queue = 1, 10_000 })
+				var wg sync.WaitGroup
+				var answered atomic.Int32
+				for range calls {
+					wg.Go(func() {
+						ctx, cancel := context.WithTimeout(t.Context(), timeout)
+						defer cancel()
+						if err := r.call(ctx, spec, "r"); !errors.Is(err, context.DeadlineExceeded) {
+							answered.Add(1)
+						}
+					})
+					time.Sleep(service / 2)
+				}
+				wg.Wait()
+				if answered.Load() < calls*8/10 {
+					t.Errorf("at twice the capacity, %d of %d calls were answered or refused within %v", answered.Load(), calls, timeout)
+				}
+			})
+		})
+	}
+}
+
 func TestCallersWhoWaitForTheirAnswersAreNotRefused(t *testing.T) {
 	onFakes(t, onFourCPUs(200*time.Millisecond, true), func(t *testing.T, r *rig) {
 		var wg sync.WaitGroup

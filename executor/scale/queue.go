@@ -15,7 +15,7 @@ const awaitingStarts = 500
 // or at the callers, may keep it from growing.
 const crowd = 1000
 
-// late is the wait from which a call is passed over.
+// late is the wait from which calls are passed over: those that would not be answered within that time.
 const late = 3 * Target
 
 // Queue tells lasting overload from a burst. Like CoDel (RFC 8289), it leaves a queue alone until
@@ -25,11 +25,16 @@ const late = 3 * Target
 //
 // The zero value is an empty queue.
 type Queue struct {
-	// The current period.
-	since           time.Time
-	served, arrived int
+	call time.Duration // the mean, which includes the wait inside a shared instance
 
-	previous int // unfinished calls at the end of the previous period
+	// The current period.
+	since                 time.Time
+	served, arrived, left int
+
+	// abandoned counts the calls whose callers gave up after a long wait. They stay unfinished, or
+	// the callers' timeout would hide that the queue grows.
+	abandoned int
+	previous  int // unfinished calls at the end of the previous period
 	// rises counts the times that their number rose by an eighth, less the times that it fell. mark is
 	// its value at the latest of them.
 	rises, mark int
@@ -57,6 +62,13 @@ func (q *Queue) Admit(now time.Time, length int) bool {
 // Served records that a call got a slot.
 func (q *Queue) Served() { q.served++ }
 
+// Left records that a caller has given up on a call that had waited so long. The call may have begun since.
+func (q *Queue) Left(waited time.Duration) {
+	if waited >= Target {
+		q.left++
+	}
+}
+
 // Overloaded reports whether the queue is being kept short.
 func (q *Queue) Overloaded() bool { return q.limit > 0 }
 
@@ -64,7 +76,8 @@ func (q *Queue) Overloaded() bool { return q.limit > 0 }
 // of the oldest. Behind calls that are late already, they would all be late too.
 func (q *Queue) PassOver(waited, oldest time.Duration) bool {
 	starving := !q.unbounded && oldest >= 4*period
-	return waited >= late && !q.constant && !starving
+	tooLate := oldest >= late && waited >= max(late-q.call, 2*Target)
+	return tooLate && !q.constant && !starving
 }
 
 // Limit returns how many calls may wait. If more do, the caller refuses the oldest.
@@ -86,12 +99,14 @@ func (q *Queue) Arrivals() float64 {
 
 // Observe updates the limit. Call it at each Interval while calls wait or the version is overloaded.
 func (q *Queue) Observe(now time.Time, s Sample) {
-	unfinished := s.Queued + s.Running
+	q.call = s.Call
 	waited := s.Oldest
 	elapsed := now.Sub(q.since)
 	if elapsed < max(period, s.Call) {
 		return
 	}
+	q.abandoned += q.left
+	unfinished := s.Queued + s.Running + q.abandoned
 	change := unfinished - q.previous
 	crowded := s.Queued >= crowd && 8*q.arrived >= 7*q.served && q.served > 0
 	q.constant = max(change, -change) <= 1 && !crowded
@@ -100,7 +115,7 @@ func (q *Queue) Observe(now time.Time, s Sample) {
 		q.rises = 0
 		q.unbounded = false
 	case unfinished > q.mark+step:
-		q.rises = q.rises + 1
+		q.rises++
 		q.mark = unfinished
 	case unfinished < q.mark-step:
 		q.rises = max(q.rises-1, 0)
@@ -115,7 +130,8 @@ func (q *Queue) Observe(now time.Time, s Sample) {
 	lastingCrowd := crowded && q.behind >= 3
 	q.unbounded = q.unbounded || q.rises >= 3 || lastingCrowd
 	losing := q.behind >= 2 && s.Call > 0 // until a call has finished, nothing shows what the version can do
-	if q.unbounded && losing && waited >= period {
+	tooLong := waited >= period || q.left > 0
+	if q.unbounded && losing && tooLong {
 		q.filled = now
 	}
 	q.limit = 0
@@ -127,4 +143,5 @@ func (q *Queue) Observe(now time.Time, s Sample) {
 	q.previous = unfinished
 	q.served = 0
 	q.arrived = 0
+	q.left = 0
 }

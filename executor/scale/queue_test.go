@@ -75,3 +75,49 @@ func TestLateCallsKeepTheirTurnUnlessMoreKeepComing(t *testing.T) {
 		}
 	}
 }
+
+func TestCallersWhoGiveUpDoNotHideOverload(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		left   int // in each period
+		waited time.Duration
+		want   bool
+	}{
+		"most callers time out":           {400, 2 * period, true},
+		"a few callers time out":          {5, 2 * period, false},
+		"callers hang up without waiting": {400, Interval, false},
+	} {
+		var q Queue
+		now := time.Unix(0, 0)
+		q.Admit(now, 0)
+		for range 5 {
+			for range 100 {
+				q.Served()
+			}
+			for range c.left {
+				q.Left(c.waited)
+			}
+			now = now.Add(period)
+			q.Observe(now, Sample{Ready: 1, Running: 50, Queued: 800, Call: 5 * ms, Oldest: 2 * period})
+		}
+		if q.Overloaded() != c.want {
+			t.Errorf("%s: overloaded is %v", name, q.Overloaded())
+		}
+	}
+}
+
+func TestTimeInsideAnInstanceCountsTowardBeingLate(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		call, oldest time.Duration
+		want         bool
+	}{{5 * ms, period, false}, {400 * ms, period, true}, {400 * ms, 2 * Target, false}} {
+		var q Queue
+		now := time.Unix(0, 0)
+		q.Admit(now, 0)
+		q.Observe(now, Sample{Queued: 100, Call: c.call})
+		if got := q.PassOver(2*Target, c.oldest); got != c.want {
+			t.Errorf("calls of %v, behind one that has waited %v: passing over is %v", c.call, c.oldest, got)
+		}
+	}
+}
