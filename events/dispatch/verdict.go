@@ -126,8 +126,9 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 func (b *batch) expires(t *eventspb.Delivery, o *outcome, s *eventspb.Settle) bool {
 	failedAlone := o.kind == failed && !o.shared
 	refusedAgain := o.kind == notStarted && o.after == 0 && t.GetLastReason() != ""
-	retried := (failedAlone || refusedAgain) && !final(s) && b.d.draining.Err() == nil
-	if !retried || b.kind == events.KindAsync {
+	retried := (failedAlone || refusedAgain) && !final(s)
+	draining := b.d.draining.Err() != nil
+	if !retried || draining || b.kind == events.KindAsync {
 		return false
 	}
 	maxAge := b.rule.Retry.MaxAge
