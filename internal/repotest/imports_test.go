@@ -151,7 +151,7 @@ var homes = map[string][]string{
 	"github.com/spf13/cobra":                 {"cmd/covey/cli", "cmd"},
 	"github.com/knadh/koanf":                 {"cmd/covey/cli"},
 	"github.com/google/go-containerregistry": {"node/build", "cmd/covey-bench", "test"},
-	"github.com/minio/minio-go":              {"cluster/blob/s3store"},
+	"github.com/minio/minio-go":              {"cluster/blob/s3store", "node/api/aws/intercept"},
 	"github.com/nats-io":                     {"events/connector/jetstream", "test"},
 	"github.com/jackc":                       {"events/connector/postgres", "test"},
 	"deps.dev/util/semver":                   {"node/advisory/osv", "node/build"},

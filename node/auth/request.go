@@ -94,6 +94,11 @@ func (v *Verifier) signer(r *http.Request, service string) (Principal, *sigv4.Cl
 	if !sigv4.Signed(r) {
 		return fail(ErrNoToken)
 	}
+	if err := sigv4.RefuseToken(r); err != nil {
+		if id, _ := sigv4.Scope(r); !v.ofFunction(id) { // an instance may have one, for the Parameters and Secrets extension
+			return fail(err)
+		}
+	}
 	now := v.Clock.Now()
 	claim, err := sigv4.Parse(r, service, now)
 	if err != nil {

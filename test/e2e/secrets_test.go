@@ -202,3 +202,42 @@ def handler(e, c):
 	o.do("app delete default --yes")
 	o.expect(true, "[]", "secret list -o json")
 }
+
+func TestIntegrationFunctionReadsSecretsThroughTheExtension(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	c := newCluster(t, 1)
+	o := operator{t, c.nodes[0].dir}
+	c.setSecret("prod/db", secretMarker)
+	c.setSecret("other", "x")
+	o.do("bucket create files")
+	const manifest = "name: f\nsecrets: [prod/db]\ntimeout: 1m\nenv: {PARAMETERS_SECRETS_EXTENSION_HTTP_PORT: '2773'}\n"
+	dir := folder(t, "covey.yaml", manifest, "main.py", `
+import boto3, botocore.config, datetime, http.client, json, os, urllib.request
+extension = http.client.HTTPConnection("localhost:2773")
+def get(path, token=os.environ["AWS_SESSION_TOKEN"]):
+    extension.request("GET", path, headers={"X-Aws-Parameters-Secrets-Token": token})
+    response = extension.getresponse()
+    return response.status, response.read().decode()
+secret = json.loads(get("/secretsmanager/get?secretId=prod/db")[1])  # before the first call
+
+def handler(e, c):
+    datetime.datetime.strptime(secret["CreatedDate"][:19], "%Y-%m-%dT%H:%M:%S")
+    parameter = json.loads(get("/systemsmanager/parameters/get/?name=%2Fprod%2Fdb&withDecryption=true")[1])["Parameter"]
+    assert parameter["Value"] == secret["SecretString"]
+    assert get("/secretsmanager/get?secretId=prod/db", "")[0] == 401
+    assert get("/secretsmanager/get?secretId=prod/db", "wrong")[0] == 401
+    assert "AccessDenied" in get("/secretsmanager/get?secretId=other")[1]
+    assert "ResourceNotFound" in get("/secretsmanager/get?secretId=prod/db&versionStage=AWSPREVIOUS")[1]
+    assert get("/other")[0] == 404
+    for version in "s3", "s3v4":  # clients now send the token along
+        s3 = boto3.client("s3", config=botocore.config.Config(signature_version=version))
+        boto3.client("s3").put_object(Bucket="files", Key="a", Body=version.encode())
+        assert urllib.request.urlopen(s3.generate_presigned_url("get_object", {"Bucket": "files", "Key": "a"})).read() == version.encode()
+    return secret["SecretString"]
+`)
+	o.do("deploy %s --env PYTHONPATH=%s", dir, testenv.Dependency(t, "objects-python"))
+	if err := answers(t.Context(), c.client(), "f", secretMarker); err != nil {
+		t.Error(err)
+	}
+}

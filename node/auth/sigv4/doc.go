@@ -11,6 +11,6 @@
 //
 // A captured request can be replayed until it expires: five minutes after signing, or
 // at the expiry of a presigned URL. The package keeps no record of earlier requests, so
-// use TLS. Temporary credentials (X-Amz-Security-Token) and SigV4A are rejected.
+// use TLS. SigV4A is rejected. A session token is signed like any header, and proves nothing.
 // Unsigned and chunk-signed bodies are accepted only for S3, through [Claim.Body].
 package sigv4

@@ -72,12 +72,8 @@ func Parse(r *http.Request, service string, now time.Time) (*Claim, error) {
 	auth := r.Header["Authorization"]
 	c.presigned = len(auth) == 0
 	inQuery := query.Has("X-Amz-Signature") || query.Has("X-Amz-Algorithm")
-	switch {
-	case len(auth) > 1, len(auth) == 1 && inQuery:
+	if len(auth) > 1 || len(auth) == 1 && inQuery {
 		return nil, incomplete("Only one way to authenticate may be used: one Authorization header or one set of query-string parameters.")
-	case len(r.Header["X-Amz-Security-Token"]) > 0 || query.Has("X-Amz-Security-Token"):
-		return nil, &Error{Code: UnrecognizedClient, Message: "The security token included in the request is invalid. " +
-			"Access keys of this cluster have no session token: unset AWS_SESSION_TOKEN."}
 	}
 	var p parts
 	if c.presigned {
@@ -94,6 +90,16 @@ func Parse(r *http.Request, service string, now time.Time) (*Claim, error) {
 		}
 	}
 	return c, c.time(p, now)
+}
+
+// RefuseToken fails with an [*Error] if r has a session token. Call it for a key that has none.
+func RefuseToken(r *http.Request) error {
+	const name = "X-Amz-Security-Token"
+	if len(r.Header[name]) == 0 && !r.URL.Query().Has(name) {
+		return nil
+	}
+	return &Error{Code: UnrecognizedClient, Message: "The security token included in the request is invalid. " +
+		"Access keys of this cluster have no session token: unset AWS_SESSION_TOKEN."}
 }
 
 // parts holds the raw components of a signature.

@@ -44,6 +44,9 @@ func request(t testing.TB, text string) *http.Request {
 
 // verify runs every verification step.
 func verify(r *http.Request, service, secret string, body []byte, now time.Time) error {
+	if err := sigv4.RefuseToken(r); err != nil {
+		return err
+	}
 	claim, err := sigv4.Parse(r, service, now)
 	if err != nil {
 		return err

@@ -242,6 +242,7 @@ var (
 	layerARN = regexp.MustCompile(`^arn:[^:]*:lambda:[^:]*:[^:]*:layer:([\w-]+):(\d+)$`)
 	// monitoringLayer matches AWS's extensions that a handler never notices.
 	monitoringLayer = regexp.MustCompile(`:layer:LambdaInsightsExtension`)
+	secretsLayer    = regexp.MustCompile(`:layer:AWS-Parameters-and-Secrets-Lambda-Extension|/aws/service/aws-parameters-and-secrets-lambda-extension/`)
 )
 
 func (t *translator) layers(f *function) {
@@ -255,6 +256,9 @@ func (t *translator) layers(f *function) {
 			if r.layer.loose && f.env.get("PYTHONPATH") == nil {
 				f.env.set("PYTHONPATH", "/opt")
 			}
+		} else if secretsLayer.MatchString(t.describeHoles(n.peek())) {
+			n.dismiss()
+			f.enableSecretsExtension()
 		} else if monitoringLayer.MatchString(n.peek()) {
 			t.leaveOut(n, "Covey runs no extensions; use its own metrics")
 		} else {
@@ -262,6 +266,14 @@ func (t *translator) layers(f *function) {
 		}
 	}
 	f.settings.set("layers", paths)
+}
+
+// enableSecretsExtension sets the variable for which a node serves AWS's Parameters and Secrets extension.
+func (f *function) enableSecretsExtension() {
+	const name, defaultPort = "PARAMETERS_SECRETS_EXTENSION_HTTP_PORT", "2773"
+	if f.env.get(name) == nil {
+		f.env.set(name, defaultPort)
+	}
 }
 
 // layerOf returns the imported layer that n refers to, or nil. Another template names it by its ARN, or by its logical ID in a parameter.

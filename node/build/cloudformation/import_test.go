@@ -329,3 +329,16 @@ func TestALayerOfAnotherTemplateIsFound(t *testing.T) {
 		expect(t, in, want)
 	}
 }
+
+func TestSecretsExtensionNeedsNoLayer(t *testing.T) {
+	t.Parallel()
+	const port = "PARAMETERS_SECRETS_EXTENSION_HTTP_PORT"
+	for _, layer := range []string{
+		"'arn:aws:lambda:us-east-1:177933569100:layer:AWS-Parameters-and-Secrets-Lambda-Extension:2'",
+		"!Sub 'arn:aws:lambda:${AWS::Region}:177933569100:layer:AWS-Parameters-and-Secrets-Lambda-Extension-Arm64:17'",
+		"'{{resolve:ssm:/aws/service/aws-parameters-and-secrets-lambda-extension/x86/latest}}'",
+	} {
+		expect(t, project("t.yaml", oneFunction("Layers: ["+layer+"]", "")), port, "2773", "!layers:", "!left-out", "!supply")
+		expect(t, project("t.yaml", oneFunction("Layers: ["+layer+"], Environment: {Variables: {"+port+": 9000}}", "")), "9000", "!2773")
+	}
+}

@@ -9,9 +9,11 @@ package intercept
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"regexp"
 	"slices"
@@ -55,10 +57,16 @@ func (i *Interceptor) Attach(g executor.Guest) executor.Attachment {
 		return caller
 	})
 	region := cmp.Or(g.Env["AWS_REGION"], g.Env["AWS_DEFAULT_REGION"], arn.Region)
-	return executor.Attachment{Local: instance{i, g}, Release: release, Env: map[string]string{
+	env := map[string]string{
 		"AWS_ENDPOINT_URL": i.URL.String(), "AWS_ACCESS_KEY_ID": id, "AWS_SECRET_ACCESS_KEY": secret,
 		"AWS_REGION": region, "AWS_DEFAULT_REGION": region, "AWS_EC2_METADATA_DISABLED": "true",
-	}}
+	}
+	local := instance{Interceptor: i, guest: g}
+	if port := extensionPort(g.Env); port != 0 {
+		local.extension = &extension{Interceptor: i, app: g.App, port: port, keyID: id, secret: secret, token: rand.Text()}
+		env["AWS_SESSION_TOKEN"] = local.extension.token
+	}
+	return executor.Attachment{Local: local, Release: release, Env: env}
 }
 
 // WithCause makes the events of a function's requests inherit its depth and trace, so that
@@ -80,7 +88,8 @@ func (i *Interceptor) WithCause(service http.Handler) http.Handler {
 // instance implements network.Local.
 type instance struct {
 	*Interceptor
-	guest executor.Guest
+	guest     executor.Guest
+	extension *extension // nil unless the function asks for it
 }
 
 // serviceLabels matches SERVICE.REGION. A few services have two labels.
@@ -128,6 +137,9 @@ func (in instance) HasName(name string) bool {
 
 // Serves implements network.Local.
 func (in instance) Serves(d netpolicy.Destination) bool {
+	if in.extension.listensOn(netip.AddrPortFrom(d.Addr, d.Port)) {
+		return true
+	}
 	if d.Cluster && in.guest.Policy().Check(d) == nil {
 		return false // an admin has granted the whole API
 	}
@@ -155,6 +167,10 @@ func (in instance) Serves(d netpolicy.Destination) bool {
 
 // Serve implements network.Local.
 func (in instance) Serve(ctx context.Context, c net.Conn, secure bool) {
+	if to, ok := c.LocalAddr().(*net.TCPAddr); ok && in.extension.listensOn(to.AddrPort()) {
+		in.extension.serve(ctx, c)
+		return
+	}
 	l := in.Plain
 	if secure {
 		l = in.Secure
