@@ -213,7 +213,7 @@ func TestIntegrationFunctionReadsSecretsThroughTheExtension(t *testing.T) {
 	o.do("bucket create files")
 	const manifest = "name: f\nsecrets: [prod/db]\ntimeout: 1m\nenv: {PARAMETERS_SECRETS_EXTENSION_HTTP_PORT: '2773'}\n"
 	dir := folder(t, "covey.yaml", manifest, "main.py", `
-import boto3, botocore.config, datetime, http.client, json, os, urllib.request
+import boto3, botocore.config, datetime, http.client, json, os, socket, urllib.request
 extension = http.client.HTTPConnection("localhost:2773")
 def get(path, token=os.environ["AWS_SESSION_TOKEN"]):
     extension.request("GET", path, headers={"X-Aws-Parameters-Secrets-Token": token})
@@ -229,7 +229,12 @@ def handler(e, c):
     assert get("/secretsmanager/get?secretId=prod/db", "wrong")[0] == 401
     assert "AccessDenied" in get("/secretsmanager/get?secretId=other")[1]
     assert "ResourceNotFound" in get("/secretsmanager/get?secretId=prod/db&versionStage=AWSPREVIOUS")[1]
+    assert "only the current value" in get("/systemsmanager/parameters/get?name=/prod/db&version=1")[1]
     assert get("/other")[0] == 404
+    once = http.client.HTTPConnection("localhost:2773")
+    once.request("GET", "/secretsmanager/get?secretId=prod/db", headers={"X-Aws-Parameters-Secrets-Token": os.environ["AWS_SESSION_TOKEN"]})
+    once.sock.shutdown(socket.SHUT_WR)
+    assert once.getresponse().status == 200
     for version in "s3", "s3v4":  # clients now send the token along
         s3 = boto3.client("s3", config=botocore.config.Config(signature_version=version))
         boto3.client("s3").put_object(Bucket="files", Key="a", Body=version.encode())
@@ -239,5 +244,8 @@ def handler(e, c):
 	o.do("deploy %s --env PYTHONPATH=%s", dir, testenv.Dependency(t, "objects-python"))
 	if err := answers(t.Context(), c.client(), "f", secretMarker); err != nil {
 		t.Error(err)
+	}
+	for _, variable := range []string{"AWS_ENDPOINT_URL=", "PARAMETERS_SECRETS_EXTENSION_HTTP_PORT=99999"} {
+		o.expect(false, "extension is off", fmt.Sprintf("deploy %s --env PYTHONPATH=%s --env %s", dir, testenv.Dependency(t, "objects-python"), variable))
 	}
 }

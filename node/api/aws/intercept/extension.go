@@ -20,6 +20,7 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/signer"
 
+	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/arn"
 )
 
@@ -45,10 +46,15 @@ type extension struct {
 	keyID, secret, token string
 }
 
-// extensionPort returns the port that a function's variables name, or 0.
-func extensionPort(env map[string]string) uint16 {
-	port, err := strconv.ParseUint(env[portVariable], 10, 16)
-	if err != nil {
+// extensionPort returns the port that a function's variables name, or 0. It logs a value that is no port.
+func extensionPort(g executor.Guest) uint16 {
+	text := g.Env[portVariable]
+	if text == "" {
+		return 0
+	}
+	port, err := strconv.ParseUint(text, 10, 16)
+	if err != nil || port == 0 {
+		g.Log("the Parameters and Secrets extension is off, because " + portVariable + " is not a port; set it to 2773")
 		return 0
 	}
 	return uint16(port)
@@ -61,7 +67,9 @@ func (e *extension) listensOn(to netip.AddrPort) bool {
 
 // serve answers the requests of one connection, until it is closed or ctx is done.
 func (e *extension) serve(ctx context.Context, c net.Conn) {
-	server := &http.Server{Handler: e, ReadTimeout: extensionTimeout, IdleTimeout: -1, MaxHeaderBytes: maxExtensionHead}
+	// A request's own context would end when its client closes only the sending side.
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { e.answer(ctx, w, r) })
+	server := &http.Server{Handler: handler, ReadTimeout: extensionTimeout, IdleTimeout: -1, MaxHeaderBytes: maxExtensionHead}
 	listener := NewListener()
 	var accepting sync.WaitGroup
 	accepting.Go(func() { _ = server.Serve(listener) }) // it ends with ErrServerClosed
@@ -70,7 +78,7 @@ func (e *extension) serve(ctx context.Context, c net.Conn) {
 	accepting.Wait()
 }
 
-func (e *extension) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (e *extension) answer(ctx context.Context, w http.ResponseWriter, r *http.Request) {
 	if subtle.ConstantTimeCompare([]byte(r.Header.Get(tokenHeader)), []byte(e.token)) != 1 {
 		http.Error(w, "send the value of AWS_SESSION_TOKEN in the header "+tokenHeader, http.StatusUnauthorized)
 		return
@@ -80,7 +88,7 @@ func (e *extension) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "use GET /secretsmanager/get?secretId=NAME or GET /systemsmanager/parameters/get?name=NAME", http.StatusNotFound)
 		return
 	}
-	status, output, err := e.call(r.Context(), op)
+	status, output, err := e.call(ctx, op)
 	if err != nil {
 		http.Error(w, "the node did not answer; try again: "+err.Error(), http.StatusServiceUnavailable)
 		return

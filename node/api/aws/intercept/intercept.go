@@ -46,6 +46,9 @@ type Interceptor struct {
 func (i *Interceptor) Attach(g executor.Guest) executor.Attachment {
 	for _, name := range []string{"AWS_ENDPOINT_URL", "AWS_ACCESS_KEY_ID", "AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_WEB_IDENTITY_TOKEN_FILE"} {
 		if _, set := g.Env[name]; set {
+			if g.Env[portVariable] != "" {
+				g.Log("the Parameters and Secrets extension is off, because the function sets " + name + "; remove that variable, or use AWS's SDK")
+			}
 			return executor.Attachment{}
 		}
 	}
@@ -62,9 +65,10 @@ func (i *Interceptor) Attach(g executor.Guest) executor.Attachment {
 		"AWS_REGION": region, "AWS_DEFAULT_REGION": region, "AWS_EC2_METADATA_DISABLED": "true",
 	}
 	local := instance{Interceptor: i, guest: g}
-	if port := extensionPort(g.Env); port != 0 {
-		local.extension = &extension{Interceptor: i, app: g.App, port: port, keyID: id, secret: secret, token: rand.Text()}
-		env["AWS_SESSION_TOKEN"] = local.extension.token
+	if port := extensionPort(g); port != 0 {
+		token := cmp.Or(g.Env["AWS_SESSION_TOKEN"], rand.Text())
+		local.extension = &extension{Interceptor: i, app: g.App, port: port, keyID: id, secret: secret, token: token}
+		env["AWS_SESSION_TOKEN"] = token
 	}
 	return executor.Attachment{Local: local, Release: release, Env: env}
 }

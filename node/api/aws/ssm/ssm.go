@@ -100,6 +100,9 @@ func (s service) read(ctx context.Context, r *aws.Request, path string) (paramet
 	if _, resource, ok := arn.Parse(path, "ssm"); ok {
 		path = strings.TrimPrefix(resource, "parameter")
 	}
+	if strings.Contains(path, ":") {
+		return parameter{}, aws.ErrValidation.New("Covey keeps only the current value of a parameter; ask for %.200q without a version or label.", path)
+	}
 	name := strings.TrimPrefix(strings.TrimPrefix(path, "/aws/reference/secretsmanager/"), "/")
 	secret, value, err := s.store.Read(ctx, r.Caller, name)
 	if err != nil {
