@@ -49,7 +49,8 @@ func installSDKCommand(sess *session) *cobra.Command {
 		Long: `Download boto3, AWS's SDK for JavaScript v2 and the common clients of v3 with this machine's
 pip (or uv) and npm, and provide them to all Python and Node.js functions. A function's own
 packages and layers take precedence. Each install replaces the previous one, and asks first
-if that removes a package. Running instances keep what they have. The token needs the admin scope.
+if that removes a package. Running instances keep what they have until covey restart.
+The token needs the admin scope.
 
 For an offline cluster, write a ZIP with --save on another machine, and install that.
 covey run has a cluster of its own; give it --aws-sdk.`,

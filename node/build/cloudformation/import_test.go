@@ -342,3 +342,11 @@ func TestSecretsExtensionNeedsNoLayer(t *testing.T) {
 		expect(t, project("t.yaml", oneFunction("Layers: ["+layer+"], Environment: {Variables: {"+port+": 9000}}", "")), "9000", "!2773")
 	}
 }
+
+func TestTargetInAnotherRegionIsReported(t *testing.T) {
+	t.Parallel()
+	for region, want := range map[string]string{"eu-west-1": "not one in eu-west-1", "${AWS::Region}": "!one region"} {
+		events := "Events: {E: {Type: SQS, Properties: {Queue: !Sub 'arn:aws:sqs:" + region + ":${AWS::AccountId}:jobs'}}}"
+		expect(t, project("t.yaml", oneFunction(events, "")), want)
+	}
+}

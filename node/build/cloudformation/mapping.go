@@ -89,7 +89,7 @@ func (e *encoder) encode(value any) *yaml.Node {
 		return encodeList(e, v, yaml.FlowStyle)
 	case string:
 		out := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: strings.ToValidUTF8(v, "?")}
-		if strings.Contains(v, "\n") {
+		if strings.Contains(v, "\n") || v == "=" { // YAML 1.1 gives a bare = a type of its own
 			out.Style = yaml.DoubleQuotedStyle
 		}
 		return out

@@ -82,6 +82,9 @@ func (t *translator) targetOf(n, owner *node, kinds ...string) (_ target, ok boo
 			t.leaveOut(owner, "the function %s is not among those imported; import its template too", to.name)
 			return to, false
 		}
+		if region := regionOf(text); region != "" && region != arn.Region {
+			t.note(Differs, n, "a cluster has one region, so this means its own %s, not one in %s", to, region)
+		}
 		t.useSource(n, to)
 		return to, true
 	}
@@ -91,6 +94,14 @@ func (t *translator) targetOf(n, owner *node, kinds ...string) (_ target, ok boo
 	}
 	t.leaveOut(owner, "Covey cannot connect it to %s, but only to a %s; let a function do that work", what, strings.Join(kinds, ", "))
 	return to, false
+}
+
+// regionOf returns the region of an ARN, or "".
+func regionOf(text string) string {
+	if parts := strings.SplitN(text, ":", 5); len(parts) == 5 && parts[0] == "arn" {
+		return parts[3]
+	}
+	return ""
 }
 
 // useSource adds a source that the templates use, but do not define.
