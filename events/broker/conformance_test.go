@@ -5,6 +5,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventstest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // viaNode accesses a test cluster's broker through one node.
@@ -34,12 +35,12 @@ func conforms(t *testing.T, nodes int) {
 }
 
 func TestOneMemberConforms(t *testing.T) {
-	t.Parallel()
+	testenv.ParallelInRealTime(t)
 	conforms(t, 1)
 }
 
 func TestThreeMembersConform(t *testing.T) {
-	t.Parallel()
+	testenv.ParallelInRealTime(t)
 	conforms(t, 3)
 }
 

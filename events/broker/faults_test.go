@@ -243,7 +243,7 @@ func (c *testCluster) work(t *testing.T, do func()) *ledger {
 
 // TestNoLossUnderRandomFaults injects faults into a three-node cluster under load.
 func TestNoLossUnderRandomFaults(t *testing.T) {
-	t.Parallel()
+	testenv.ParallelInRealTime(t)
 	rng := rand.New(rand.NewPCG(testenv.Seed(t), 0))
 	f := newTestCluster(t, 3, clusterOptions{policy: ledgerPolicy})
 	f.work(t, func() {
@@ -299,7 +299,7 @@ func (c *testCluster) injectFault(t *testing.T, rng *rand.Rand) {
 
 // TestNothingIsLostWhileTheClusterGrows adds members under load.
 func TestNothingIsLostWhileTheClusterGrows(t *testing.T) {
-	t.Parallel()
+	testenv.ParallelInRealTime(t)
 	// On a starved machine, the control group would replace voters faster than the events group can follow.
 	keepVoters := func(c *cluster.Config) { c.Timings.Raft.Replace = time.Hour }
 	f := newTestCluster(t, 1, clusterOptions{policy: ledgerPolicy, tune: keepVoters})

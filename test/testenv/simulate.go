@@ -22,6 +22,14 @@ func FakeTime(t *testing.T, test func(*testing.T)) {
 	synctest.Test(t, test)
 }
 
+// ParallelInRealTime is t.Parallel for a test of real timers, in a package with long tests in [FakeTime].
+// With the detector, those never leave the one processor idle, so the test runs before them instead.
+func ParallelInRealTime(t *testing.T) {
+	if !raceDetector {
+		t.Parallel()
+	}
+}
+
 var bubbles bubbleCount
 
 // bubbleCount holds GOMAXPROCS at one while it is positive.
