@@ -81,6 +81,7 @@ type Cluster struct {
 	ready     chan struct{}
 	readyOnce sync.Once
 	closing   chan struct{}
+	removed   chan struct{} // closed once Run has found that this node was removed
 	closeOnce sync.Once
 	closeErr  error
 	running   atomic.Bool
@@ -107,6 +108,7 @@ func Open(cfg Config) (*Cluster, error) {
 		firstUse:     make(chan struct{}, 1),
 		ready:        make(chan struct{}),
 		closing:      make(chan struct{}),
+		removed:      make(chan struct{}),
 	}
 	// If a step fails, undo the earlier ones in reverse order.
 	var undo []func() error
@@ -328,7 +330,11 @@ func (c *Cluster) Run(ctx context.Context) error {
 	} {
 		tasks.Go(func() error { return task(work) })
 	}
-	if err := tasks.Wait(); err != nil && !errors.Is(err, context.Canceled) {
+	err = tasks.Wait()
+	if errors.Is(err, ErrRemoved) {
+		close(c.removed)
+	}
+	if err != nil && !errors.Is(err, context.Canceled) {
 		return fmt.Errorf("run cluster: %w", err)
 	}
 	return nil

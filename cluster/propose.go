@@ -91,7 +91,15 @@ func (c *Cluster) proposeUntil(ctx context.Context, command *clusterpb.Command) 
 // atLeader is [raftgroup.Group.AtLeader] for the control group.
 func (c *Cluster) atLeader(ctx context.Context, attempt func(context.Context, raftgroup.NodeID) (bool, error)) (gaveUp bool, err error) {
 	gaveUp, err = c.group.AtLeader(ctx, raftgroup.Request{
-		Find: c.likelyLeader, Attempt: attempt, Backoff: backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax),
+		Find: c.likelyLeader, Backoff: backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax),
+		Attempt: func(ctx context.Context, leader raftgroup.NodeID) (bool, error) {
+			select {
+			case <-c.removed: // peers only break its connections, which looks like a reason to retry
+				return false, ErrRemoved
+			default:
+				return attempt(ctx, leader)
+			}
+		},
 	})
 	if gaveUp {
 		err = stopReason(ctx, err)
@@ -274,6 +282,8 @@ func (c *Cluster) awaitPosition(ctx context.Context, index state.Index) error {
 		case <-changed:
 		case <-c.closing:
 			return ErrClosed
+		case <-c.removed: // it gets no more entries, not even that of its removal
+			return ErrRemoved
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -272,6 +272,24 @@ func TestRemovedNodeIsCutOff(t *testing.T) {
 	})
 }
 
+// A node that serves its own deletion must answer before it stops, although it gets no more entries.
+func TestRemovedNodeEndsItsRequests(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 2)
+		leader := fleet.Leader()
+		victim := fleet.Nodes()[1]
+		if err := leader.Cluster().RemoveMember(t.Context(), victim.Cluster().ID()); err != nil {
+			t.Fatal(err)
+		}
+		<-victim.Done()
+		leader.Kill()
+		if _, err := victim.Cluster().Consistent(t.Context()); !errors.Is(err, cluster.ErrRemoved) {
+			t.Errorf("read on the removed node: %v, want ErrRemoved", err)
+		}
+	})
+}
+
 // With one of three voters down, removing a live one is refused.
 func TestQuorumIsNotRemovedByMistake(t *testing.T) {
 	t.Parallel()
