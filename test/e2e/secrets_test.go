@@ -246,6 +246,6 @@ def handler(e, c):
 		t.Error(err)
 	}
 	for _, variable := range []string{"AWS_ENDPOINT_URL=", "PARAMETERS_SECRETS_EXTENSION_HTTP_PORT=99999"} {
-		o.expect(false, "extension is off", fmt.Sprintf("deploy %s --env PYTHONPATH=%s --env %s", dir, testenv.Dependency(t, "objects-python"), variable))
+		o.expect(false, "extension is off", "deploy %s --env PYTHONPATH=%s --env %s", dir, testenv.Dependency(t, "objects-python"), variable)
 	}
 }
