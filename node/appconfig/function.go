@@ -23,7 +23,7 @@ import (
 
 // Function declares the settings of a function, bound to c. state.View.Admit checks the
 // rules that involve several of them, and state.WithDefaults supplies the defaults that
-// depend on others.
+// depend on others. The ranges apply only to new versions, so any build may change them.
 func Function(c *clusterpb.VersionConfig) setting.List {
 	rate := cmp.Or(c.Rate, new(clusterpb.Rate))
 	return setting.List{
@@ -50,15 +50,16 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 			Help:     "what the function may connect to: internet, none, or names, wildcards, addresses and CIDR ranges, each with an optional port (default internet, unless an admin set another)",
 		},
 
-		{Name: "memory", Value: (*setting.Bytes)(&c.MemoryBytes), Min: minMemory, Max: maxMemory, Default: setting.Bytes(state.DefaultMemory).String(), Help: "memory limit of each instance"},
-		{Name: "scratch", Value: (*setting.Bytes)(&c.ScratchBytes), Min: minScratch, Max: maxScratch, Help: "disk space for each instance's temporary files, which otherwise count as its memory"},
+		// No runtime can start with less than this Min.
+		{Name: "memory", Value: (*setting.Bytes)(&c.MemoryBytes), Min: 16 << 20, Max: 1 << 40, Default: setting.Bytes(state.DefaultMemory).String(), Help: "memory limit of each instance"},
+		{Name: "scratch", Value: (*setting.Bytes)(&c.ScratchBytes), Min: 16 << 20, Max: 1 << 40, Help: "disk space for each instance's temporary files, which otherwise count as its memory"},
 		{Name: "timeout", Value: (*setting.Millis)(&c.TimeoutMs), Max: maxJobTimeout, Help: "maximum run time of a call: up to " + setting.Millis(maxTimeout).String() + " and by default 30s, or 5m for http; for a job by default 1h"},
 		{Name: "job", Value: &c.Job, Help: "run every call in the background, in an instance of its own, for up to 24 hours"},
 		{Name: "durable", Value: &c.Durable, NoFile: true, Help: "run every call as a durable execution, which can wait for days and survives the loss of its node"},
-		{Name: "durableTimeout", Value: (*setting.Millis)(&c.DurableTimeoutMs), Max: maxDurableTimeout, NoFile: true, Help: "maximum duration of a whole execution; by default 366d"},
-		{Name: "durableRetention", Value: (*setting.Millis)(&c.DurableRetentionMs), Max: maxDurableRetention, NoFile: true, Help: "how long an execution and its name are kept after its end; by default 14d"},
-		{Name: "startTimeout", Value: (*setting.Millis)(&c.StartTimeoutMs), Max: maxStart, Help: "time that an instance gets to start, extended up to four times as long while it is busy; by default 10s, or 30s for http and lambda"},
-		{Name: "stopTimeout", Value: (*setting.Millis)(&c.StopTimeoutMs), Max: maxStop, Help: "time that an instance gets to exit before it is killed; by default 10s"},
+		{Name: "durableTimeout", Value: (*setting.Millis)(&c.DurableTimeoutMs), Max: 366 * setting.Day, NoFile: true, Help: "maximum duration of a whole execution; by default 366d"},
+		{Name: "durableRetention", Value: (*setting.Millis)(&c.DurableRetentionMs), Max: 90 * setting.Day, NoFile: true, Help: "how long an execution and its name are kept after its end; by default 14d"},
+		{Name: "startTimeout", Value: (*setting.Millis)(&c.StartTimeoutMs), Max: 5 * setting.Minute, Help: "time that an instance gets to start, extended up to four times as long while it is busy; by default 10s, or 30s for http and lambda"},
+		{Name: "stopTimeout", Value: (*setting.Millis)(&c.StopTimeoutMs), Max: 5 * setting.Minute, Help: "time that an instance gets to exit before it is killed; by default 10s"},
 		{
 			Name: "health", Value: &c.Health, Validate: matching(healthSyntax, "a path such as /up, or none"), Keywords: setting.Schema{"pattern": healthSyntax.String()},
 			Help: "path that returns a status below 400 once a web server is ready, or none to ignore an image's HEALTHCHECK",
@@ -67,19 +68,19 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 			Name: "healthHost", Value: &c.HealthHost, Validate: matching(hostSyntax, "a host name"), Keywords: setting.Schema{"pattern": hostSyntax.String()},
 			Help: "host name that the health check asks for (default the function's first domain)",
 		},
-		{Name: "idleTTL", Value: (*setting.Millis)(&c.IdleTtlMs), Max: maxIdleTTL, Help: "how long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start"},
+		{Name: "idleTTL", Value: (*setting.Millis)(&c.IdleTtlMs), Max: setting.Day, Help: "how long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start"},
 		{Name: "idempotent", Value: &c.Idempotent, Help: "allow a call to be retried when its outcome is unknown"},
 		{Name: "initRun", Value: &c.InitRun, Help: "for exec and wasm, run the program once before the first call, with COVEY_INIT_RUN=1 and no input"},
 		{Name: "streamOutput", Value: &c.StreamOutput, Help: "for exec and wasm, send the output as the program writes it, with no limit on its size"},
 		{Name: "outputType", Value: &c.OutputType, Help: "for exec and wasm, the content type of the output"},
 
-		{Name: "concurrency", Value: &c.Concurrency, Min: 1, Max: maxConcurrency, Help: "number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1"},
+		{Name: "concurrency", Value: &c.Concurrency, Min: 1, Max: 10_000, Help: "number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1"},
 		{Name: "minInstances", Value: &c.MinInstances, Max: maxInstances, Help: "number of instances to keep warm across the cluster"},
 		{Name: "maxInstances", Value: &c.MaxInstances, Max: maxInstances, Help: "maximum number of instances across the cluster; by default limited by memory"},
-		{Name: "maxQueued", Value: &c.MaxQueued, Max: maxQueue, Default: strconv.Itoa(state.DefaultQueue), Help: "maximum number of calls waiting for an instance; 0 disables waiting"},
-		{Name: "maxConcurrency", Value: &c.MaxConcurrency, Max: maxClusterCalls, Help: "concurrency limit (calls running across the cluster; default unlimited)"},
-		{Name: "rate", Value: &rate.PerSecond, Min: 1, Max: maxRate, Help: "maximum calls per second that each node accepts"},
-		{Name: "burst", Value: &rate.Burst, Min: 1, Max: maxRate, Help: "number of calls that the rate limit admits at once"},
+		{Name: "maxQueued", Value: &c.MaxQueued, Max: 1_000_000, Default: strconv.Itoa(state.DefaultQueue), Help: "maximum number of calls waiting for an instance; 0 disables waiting"},
+		{Name: "maxConcurrency", Value: &c.MaxConcurrency, Max: 1_000_000, Help: "concurrency limit (calls running across the cluster; default unlimited)"},
+		{Name: "rate", Value: &rate.PerSecond, Min: 1, Max: 1_000_000, Help: "maximum calls per second that each node accepts"},
+		{Name: "burst", Value: &rate.Burst, Min: 1, Max: 1_000_000, Help: "number of calls that the rate limit admits at once"},
 
 		{
 			Name: "minSandbox", Value: sandboxLevel(&c.MinSandbox), Default: "none", Choices: sandbox.LevelNames(),

@@ -6,26 +6,11 @@ import (
 	"github.com/covey-dev/covey/internal/setting"
 )
 
-// The ranges of a function's settings. They apply only to new versions, so any build may change them.
+// The limits that checkOtherRanges shares with the declarations in Function.
 const (
-	minMemory  = 16 << 20 // no runtime can start with less
-	maxMemory  = 1 << 40
-	minScratch = 16 << 20
-	maxScratch = 1 << 40
-
-	maxTimeout          = 15 * setting.Minute // as on Lambda
-	maxJobTimeout       = 24 * setting.Hour
-	maxDurableTimeout   = 366 * setting.Day
-	maxDurableRetention = 90 * setting.Day
-	maxIdleTTL          = 24 * setting.Hour
-	maxStart            = 5 * setting.Minute
-	maxStop             = 5 * setting.Minute
-
-	maxConcurrency  = 10_000
-	maxInstances    = 100_000
-	maxQueue        = 1_000_000
-	maxClusterCalls = 1_000_000
-	maxRate         = 1_000_000
+	maxTimeout    = 15 * setting.Minute // as on Lambda
+	maxJobTimeout = 24 * setting.Hour
+	maxInstances  = 100_000
 )
 
 // CheckRanges reports every setting of a new version that its declaration does not allow. The leader

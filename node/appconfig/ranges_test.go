@@ -6,29 +6,30 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/setting"
 )
 
 func TestTheLeaderAndTheAPICheckTheSameRanges(t *testing.T) {
 	t.Parallel()
 	for words, cfg := range map[string]*clusterpb.VersionConfig{
-		"memory: must be at least":  {MemoryBytes: minMemory - 1},
-		"memory: must be at most":   {MemoryBytes: maxMemory + 1},
-		"scratch: must be at least": {ScratchBytes: minScratch - 1},
-		"scratch: must be at most":  {ScratchBytes: maxScratch + 1},
+		"memory: must be at least":  {MemoryBytes: 16<<20 - 1},
+		"memory: must be at most":   {MemoryBytes: 1<<40 + 1},
+		"scratch: must be at least": {ScratchBytes: 16<<20 - 1},
+		"scratch: must be at most":  {ScratchBytes: 1<<40 + 1},
 		"set job: true":             {TimeoutMs: maxTimeout + 1},
 		"timeout:":                  {Job: true, TimeoutMs: maxJobTimeout + 1},
-		"durableTimeout:":           {DurableTimeoutMs: maxDurableTimeout + 1},
-		"durableRetention:":         {DurableRetentionMs: maxDurableRetention + 1},
-		"idleTTL:":                  {IdleTtlMs: maxIdleTTL + 1},
-		"startTimeout:":             {StartTimeoutMs: maxStart + 1},
-		"stopTimeout:":              {StopTimeoutMs: maxStop + 1},
-		"concurrency:":              {Concurrency: maxConcurrency + 1},
+		"durableTimeout:":           {DurableTimeoutMs: 366*setting.Day + 1},
+		"durableRetention:":         {DurableRetentionMs: 90*setting.Day + 1},
+		"idleTTL:":                  {IdleTtlMs: setting.Day + 1},
+		"startTimeout:":             {StartTimeoutMs: 5*setting.Minute + 1},
+		"stopTimeout:":              {StopTimeoutMs: 5*setting.Minute + 1},
+		"concurrency:":              {Concurrency: 10_000 + 1},
 		"minInstances:":             {MinInstances: maxInstances + 1},
 		"maxInstances:":             {MaxInstances: maxInstances + 1},
-		"maxQueued:":                {MaxQueued: new(uint32(maxQueue + 1))},
-		"maxConcurrency:":           {MaxConcurrency: maxClusterCalls + 1},
-		"rate:":                     {Rate: &clusterpb.Rate{PerSecond: maxRate + 1}},
-		"burst:":                    {Rate: &clusterpb.Rate{PerSecond: 1, Burst: maxRate + 1}},
+		"maxQueued:":                {MaxQueued: new(uint32(1_000_000 + 1))},
+		"maxConcurrency:":           {MaxConcurrency: 1_000_000 + 1},
+		"rate:":                     {Rate: &clusterpb.Rate{PerSecond: 1_000_000 + 1}},
+		"burst:":                    {Rate: &clusterpb.Rate{PerSecond: 1, Burst: 1_000_000 + 1}},
 		"provisioned.count:":        {Provisioned: []*clusterpb.Provision{{Count: maxInstances + 1}}},
 		"description: has":          {Description: strings.Repeat("x", 1025)},
 	} {
@@ -39,7 +40,7 @@ func TestTheLeaderAndTheAPICheckTheSameRanges(t *testing.T) {
 			t.Errorf("the API accepts what the leader refuses with %q", words)
 		}
 	}
-	if err := CheckRanges(&clusterpb.VersionConfig{Job: true, TimeoutMs: maxJobTimeout, MemoryBytes: minMemory}); err != nil {
+	if err := CheckRanges(&clusterpb.VersionConfig{Job: true, TimeoutMs: maxJobTimeout, MemoryBytes: 16 << 20}); err != nil {
 		t.Error(err)
 	}
 }
