@@ -18,7 +18,6 @@ import (
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/events/trigger"
-	"github.com/covey-dev/covey/events/trigger/cron"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/node/keys"
@@ -151,11 +150,11 @@ func (n *Node) newNotifier(out *egress.Client) notifier {
 	}}
 }
 
-// fireSchedules enqueues scheduled runs. It runs on the control leader.
-func (n *Node) fireSchedules(ctx context.Context) {
-	t := &cron.Runner{Broker: n.events, View: n.cluster.View, Clock: n.cfg.Clock, Logger: n.log}
+// produceEvents creates the events of schedules and similar triggers. It runs on the control leader.
+func (n *Node) produceEvents(ctx context.Context) {
+	producer := trigger.Producer{Broker: n.events, View: n.cluster.View, Clock: n.cfg.Clock, Logger: n.log}
 	if n.cluster.AwaitClock(ctx) {
-		t.Run(ctx)
+		producer.Run(ctx)
 	}
 }
 

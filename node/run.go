@@ -120,7 +120,7 @@ func (n *Node) lead(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { n.contacts.Run(ctx, n.planner.Wake) })
-	wg.Go(func() { n.fireSchedules(ctx) })
+	wg.Go(func() { n.produceEvents(ctx) })
 	wg.Go(func() { n.followTriggers(ctx) })
 	wg.Go(func() { n.services.backfills.Run(ctx) })
 	wg.Go(func() { n.scanner.Watch(ctx, n.cluster, n.services.publisher) })

@@ -55,12 +55,18 @@ func (v *View) Engines(app AppName) []*clusterpb.Connection {
 	return slices.DeleteFunc(List[*clusterpb.Connection](v, app), IsReceiver)
 }
 
-// RemoteOf returns the kind and the source of a trigger that consumes from a connection, or nil.
+// RemoteOf returns the kind and the source of a trigger that consumes from a connection, or "" and nil.
+// Every field of Trigger.from that holds a Remote is such a kind.
 func RemoteOf(t *clusterpb.Trigger) (kind string, _ *clusterpb.Remote) {
-	if t.GetKafka() != nil {
-		return "kafka", t.GetKafka()
+	m := t.ProtoReflect()
+	field := m.WhichOneof(m.Descriptor().Oneofs().ByName("from"))
+	if field == nil || field.Message() == nil {
+		return "", nil
 	}
-	return "jetstream", t.GetJetstream()
+	if from, ok := m.Get(field).Message().Interface().(*clusterpb.Remote); ok {
+		return string(field.Name()), from
+	}
+	return "", nil
 }
 
 // ConnectionUsers returns the sources and triggers that name a connection, as KIND/NAME.

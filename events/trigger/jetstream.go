@@ -12,9 +12,10 @@ import (
 // jetstreamKind consumes straight from a connection's server.
 func jetstreamKind() Kind {
 	return Kind{
-		Name:    "jetstream",
-		Summary: "messages of a NATS JetStream stream",
-		Example: "nats/ORDERS",
+		Name:            "jetstream",
+		Summary:         "messages of a NATS JetStream stream",
+		Example:         "nats/ORDERS",
+		NeedsConnection: true,
 		trigger: func(t *clusterpb.Trigger) setting.List {
 			from := cmp.Or(t.GetJetstream(), new(clusterpb.Remote))
 			t.From = &clusterpb.Trigger_Jetstream{Jetstream: from}

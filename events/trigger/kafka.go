@@ -12,9 +12,10 @@ import (
 // kafkaKind consumes straight from a connection's server.
 func kafkaKind() Kind {
 	return Kind{
-		Name:    "kafka",
-		Summary: "records of a Kafka topic, in order per partition",
-		Example: "broker/clicks",
+		Name:            "kafka",
+		Summary:         "records of a Kafka topic, in order per partition",
+		Example:         "broker/clicks",
+		NeedsConnection: true,
 		trigger: func(t *clusterpb.Trigger) setting.List {
 			from := cmp.Or(t.GetKafka(), new(clusterpb.Remote))
 			t.From = &clusterpb.Trigger_Kafka{Kafka: from}

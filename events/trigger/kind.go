@@ -1,6 +1,8 @@
 package trigger
 
 import (
+	"context"
+
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -16,6 +18,8 @@ type Kind struct {
 	// Subscribes means that the source is a stream whose records are copied to each
 	// trigger's own queue. Such records can be read again and replayed.
 	Subscribes bool
+	// NeedsConnection means that the events always come from another server, through a connection.
+	NeedsConnection bool
 
 	// source declares the settings of the source. It is nil if the kind has no source
 	// that exists apart from its triggers.
@@ -26,6 +30,8 @@ type Kind struct {
 
 	// The remaining fields are optional.
 
+	// produce creates the events of all triggers of the kind, until ctx is done; see [Producer].
+	produce func(ctx context.Context, p Producer)
 	// normalize runs after the settings are read and before the defaults are applied.
 	normalize func(*clusterpb.Trigger)
 	// validate checks rules that involve several settings.

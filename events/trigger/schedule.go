@@ -2,6 +2,7 @@ package trigger
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"time"
@@ -20,6 +21,10 @@ func scheduleKind() Kind {
 		Summary: "run a function at fixed times",
 		Example: "rate(5 minutes)",
 		trigger: scheduleSettings,
+		produce: func(ctx context.Context, p Producer) {
+			runner := cron.Runner{Broker: p.Broker, View: p.View, Clock: p.Clock, Logger: p.Logger}
+			runner.Run(ctx)
+		},
 		validate: func(t *clusterpb.Trigger) error {
 			_, err := cron.Parse(t.GetSchedule().GetExpression(), t.GetSchedule().GetZone())
 			return err

@@ -16,9 +16,11 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/internal/permission"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/node/build/manifest"
 	"github.com/covey-dev/covey/node/build/release"
@@ -168,7 +170,8 @@ func (f *Project) localize(spec *wire.AppSpec) {
 	spec.Connections = nil
 	spec.Migration = ""
 	for name, t := range spec.Triggers {
-		remote := t.Kafka+t.Jetstream+t.Postgres != "" || strings.HasPrefix(t.Function, "connection/")
+		kind, _ := trigger.Select(setting.StructOf(&t)) // the deploy reports a trigger without a kind
+		remote := kind.NeedsConnection || strings.HasPrefix(t.Function, "connection/")
 		if remote && !f.Once {
 			f.Say("trigger %s does not run here, because it needs a connection", name)
 		}
@@ -181,7 +184,10 @@ func (f *Project) localize(spec *wire.AppSpec) {
 		t.Domains = nil
 		spec.Triggers[name] = t
 	}
-	maps.DeleteFunc(spec.Sources, func(name string, _ wire.AppSource) bool { return strings.HasPrefix(name, "postgres/") })
+	maps.DeleteFunc(spec.Sources, func(name string, _ wire.AppSource) bool {
+		kind, _, _ := strings.Cut(name, "/")
+		return trigger.Lookup(kind).NeedsConnection
+	})
 	for name, s := range spec.Sources {
 		s.Connection = ""
 		s.Remote = ""

@@ -215,8 +215,11 @@ func eventSource(s *wire.TriggerSpec) (trigger.Kind, string) {
 	if err != nil {
 		return trigger.Kind{Name: "unknown"}, ""
 	}
-	value, _ := fields[k.Settings()[0].Field()].Interface().(string)
-	return k, value
+	first := k.Settings()[0]
+	if first.Type() == "bool" || fields.Read(first) != nil {
+		return k, ""
+	}
+	return k, fmt.Sprint(first.Get())
 }
 
 func fromText(s *wire.TriggerSpec) string {
