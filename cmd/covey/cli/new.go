@@ -74,7 +74,10 @@ copy. Projects from covey new already have one, and deploying needs none.`,
 
 // listTemplates prints the available templates.
 func listTemplates(sess *session) error {
-	templates := scaffold.Templates()
+	templates, err := scaffold.Templates()
+	if err != nil {
+		return err
+	}
 	t := newTable("TEMPLATE", "DESCRIPTION", "TEST")
 	for _, tmpl := range templates {
 		t.row(tmpl.Runtime, tmpl.Description, strings.Join(tmpl.Test, " "))

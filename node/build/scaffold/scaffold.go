@@ -1,25 +1,26 @@
 // Package scaffold creates the directory for a new function, with working code, a
 // covey.yaml, a README and a passing test.
 //
-// The embedded templates directory has one subdirectory per runtime. Files ending in
-// ".tmpl" are rendered and lose that suffix. Other files are copied.
+// Each folder in the embedded templates directory is a template, and its template.json describes it.
+// Files ending in ".tmpl" are rendered and lose that suffix. Other files are copied.
 package scaffold
 
 import (
 	"cmp"
 	"embed"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"text/template"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/filetree"
-	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/build"
@@ -34,6 +35,9 @@ var schema []byte
 
 // schemaFile is where a project keeps the schema of covey.yaml for editors.
 const schemaFile = ".covey/schema.json"
+
+// descriptionFile holds a template's description, fetch, test and sdk. Projects do not get it.
+const descriptionFile = "template.json"
 
 const (
 	// App names the template of a whole app.
@@ -57,41 +61,51 @@ type Template struct {
 	sdk string
 }
 
-// Templates returns all templates.
-func Templates() []Template {
-	return []Template{
-		{runtimeinfo.Go, "Go with Covey's SDK: JSON in and out, a typed error", nil, []string{"go", "test", "./..."}, language.Go},
-		{runtimeinfo.Python, "a handler in Python: handler(event, context)", nil, []string{"python3", "-m", "unittest"}, language.Python},
-		{runtimeinfo.NodeJS, "an async handler for Node.js: exports.handler", nil, []string{"node", "--test"}, language.NodeJS},
-		{"typescript", "the same in TypeScript", []string{"npm", "install"}, []string{"npm", "test"}, language.NodeJS},
-		{runtimeinfo.Lambda, "an AWS Lambda handler in Python", nil, []string{"python3", "-m", "unittest"}, ""},
-		{runtimeinfo.Exec, "a shell script that reads stdin and writes stdout", nil, []string{"sh", "test.sh"}, ""},
-		{runtimeinfo.HTTP, "a web server that listens on $PORT, in Python", nil, []string{"python3", "-m", "unittest"}, ""},
-		{runtimeinfo.Wasm, "a WebAssembly module (WASI), in Go", nil, []string{"go", "test", "./..."}, ""},
-		{runtimeinfo.Plugin, "a go-plugin gRPC plugin, in Go", []string{"go", "mod", "tidy"}, []string{"go", "test", "./..."}, language.Go},
-		{"durable", "a durable function in Python: steps, and a wait between them", nil, []string{"python3", "-m", "unittest"}, language.Python},
-		{"durable-ts", "the same in TypeScript", []string{"npm", "install"}, []string{"npm", "test"}, language.NodeJS},
-		{JWTAuthorizer, "an authorizer for the tokens of an OpenID issuer, in Node.js", []string{"npm", "install"}, []string{"npm", "test"}, ""},
-		{App, "a whole app in Python: two functions, routes, a queue and a table", nil, []string{"python3", "-m", "unittest"}, language.Python},
+// Names returns the names of all templates: those of runtimes in display order, then the others by name.
+func Names() []string {
+	folders, _ := templates.ReadDir("templates") // it is embedded
+	var names []string
+	for _, folder := range folders {
+		names = append(names, folder.Name())
 	}
+	ofRuntimes := runtimeinfo.Names(func(t runtimeinfo.Traits) bool { return slices.Contains(names, t.Name) })
+	others := slices.DeleteFunc(names, func(name string) bool { return slices.Contains(ofRuntimes, name) })
+	return append(ofRuntimes, others...)
 }
 
-// Names returns the names of all templates.
-func Names() (names []string) {
-	for _, t := range Templates() {
-		names = append(names, t.Runtime)
-	}
-	return names
-}
-
-// Find returns a runtime's template, or an error that suggests valid names.
-func Find(runtime string) (Template, error) {
-	for _, t := range Templates() {
-		if t.Runtime == runtime {
-			return t, nil
+// Templates returns all templates, in the order of [Names].
+func Templates() ([]Template, error) {
+	var all []Template
+	for _, name := range Names() {
+		t, err := Find(name)
+		if err != nil {
+			return nil, err
 		}
+		all = append(all, t)
 	}
-	return Template{}, fmt.Errorf("there is no template %q%s", runtime, setting.Suggest(runtime, Names()))
+	return all, nil
+}
+
+// Find returns the template with a name, or an error that suggests valid names.
+func Find(name string) (Template, error) {
+	if !slices.Contains(Names(), name) {
+		return Template{}, fmt.Errorf("there is no template %q%s", name, setting.Suggest(name, Names()))
+	}
+	content, err := templates.ReadFile(path.Join("templates", name, descriptionFile))
+	if err != nil {
+		return Template{}, fmt.Errorf("read template: %w", err)
+	}
+	var described struct {
+		Template
+		SDK string `json:"sdk"`
+	}
+	if err := json.Unmarshal(content, &described); err != nil {
+		return Template{}, fmt.Errorf("read the %s of template %s: %w", descriptionFile, name, err)
+	}
+	t := described.Template
+	t.Runtime = name
+	t.sdk = described.SDK
+	return t, nil
 }
 
 // Function names the new function.
@@ -159,6 +173,8 @@ func (t Template) Make(dir string, f Function) (err error) {
 			return fmt.Errorf("read template: %w", err)
 		case d.IsDir():
 			return os.MkdirAll(to, 0o755)
+		case name == descriptionFile:
+			return nil
 		}
 		return write(files, name, to, f)
 	})

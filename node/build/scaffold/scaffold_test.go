@@ -24,6 +24,31 @@ func TestThereIsATemplateForEachRuntime(t *testing.T) {
 	}
 }
 
+func allTemplates(t *testing.T) []Template {
+	t.Helper()
+	all, err := Templates()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+func TestEachTemplateDescribesItselfAndKeepsThatOutOfProjects(t *testing.T) {
+	t.Parallel()
+	for _, tmpl := range allTemplates(t) {
+		if tmpl.Description == "" || len(tmpl.Test) == 0 {
+			t.Errorf("the %s of %s needs a description and a test", descriptionFile, tmpl.Runtime)
+		}
+		dir := t.TempDir()
+		if err := tmpl.Make(dir, Function{Name: "made"}); err != nil {
+			t.Errorf("%s: %v", tmpl.Runtime, err)
+		}
+		if _, err := os.Stat(filepath.Join(dir, descriptionFile)); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("a project from %s has %s: %v", tmpl.Runtime, descriptionFile, err)
+		}
+	}
+}
+
 // fetchOffline does what a template's Fetch does, without a registry.
 func fetchOffline(t *testing.T, template, dir string) (err error) {
 	t.Helper()
@@ -42,7 +67,7 @@ func TestIntegrationEachTemplatePassesItsOwnTestAndCanBeDeployed(t *testing.T) {
 	t.Setenv("GOPROXY", "off")
 	t.Setenv("PIP_NO_INDEX", "1")
 	t.Setenv("PIP_FIND_LINKS", testenv.Dependency(t, "durable-wheels"))
-	for _, tmpl := range Templates() {
+	for _, tmpl := range allTemplates(t) {
 		if tmpl.Runtime == "durable-ts" {
 			continue // it needs npm's registry
 		}
