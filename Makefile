@@ -69,7 +69,7 @@ generate: ## regenerate protobuf code, API types, OpenAPI, client methods, schem
 	$(GO) build -C internal/tools -o $(CURDIR)/build/tools/ ./protogen google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
 	PATH="$(CURDIR)/build/tools:$$PATH" protogen $$(git ls-files -co --exclude-standard '*.proto')
 	$(GO) run ./node/api/aws/gen
-	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./events/trigger ./node/appconfig ./internal/stable
+	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./internal/runtimeinfo ./events/trigger ./node/appconfig ./internal/stable
 	$(GO) run ./node/api/gen
 	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./node/build/manifest ./node/build/cloudformation ./cmd/covey/cli
 

@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
+	"github.com/covey-dev/covey/plugins/runtime/interpreter"
 )
 
 // Source describes how to detect and start a runtime.
@@ -27,27 +28,9 @@ type Source struct {
 	// Name is the runtime's name, under which package runtimeinfo has its traits.
 	Name string
 
-	// Arguments is the argv of a runtime built into the covey binary. If it is set, the
-	// fields below are unused.
+	// Arguments is the argv of a runtime built into the covey binary. If it is set, Host is unused.
 	Arguments []string
-
-	// Files holds the code that the interpreter runs.
-	Files fs.FS
-	// Link is an optional second path at which functions see Files.
-	Link string
-	// Interpreters lists absolute paths. The first that passes Probe is used.
-	Interpreters []string
-	// Locate is an argv that prints the path of the interpreter on PATH. See [DetectConfig.UserPath].
-	Locate []string
-	// Command returns the argv that runs the Files unpacked in dir.
-	Command func(interpreter, dir string) []string
-	// HeapFlag is copied to [Runtime.HeapFlag].
-	HeapFlag func(memory int64) string
-	// Compile, if set, returns an argv that precompiles the files in dir in place.
-	Compile func(interpreter, dir string) []string
-	// Probe returns an argv that prints the version and exits with 0 if the interpreter
-	// is supported.
-	Probe func(interpreter string) []string
+	interpreter.Host
 }
 
 // Links returns the symlinks, for sandbox.Config.Links, through which functions find

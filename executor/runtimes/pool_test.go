@@ -23,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
+	"github.com/covey-dev/covey/plugins/runtime/interpreter"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -344,12 +345,12 @@ func TestDetectOffersOnlyRuntimesThatStart(t *testing.T) {
 		DataDir: cfg.DataDir, Sandbox: cfg.Sandbox, Program: cfg.Runtimes[0].Program,
 		Sources: []Source{
 			{Name: "good", Arguments: cfg.Runtimes[0].Args},
-			{Name: "absent", Files: fstest.MapFS{}, Interpreters: []string{"/nowhere"}},
-			{
-				Name: "broken", Files: fstest.MapFS{}, Interpreters: []string{"/bin/sh"},
+			{Name: "absent", Host: interpreter.Host{Files: fstest.MapFS{}, Interpreters: []string{"/nowhere"}}},
+			{Name: "broken", Host: interpreter.Host{
+				Files: fstest.MapFS{}, Interpreters: []string{"/bin/sh"},
 				Probe:   func(sh string) []string { return []string{sh, "-c", "echo 1.0"} },
 				Command: func(sh, _ string) []string { return []string{sh, "-c", "echo no such module >&2; exit 1"} },
-			},
+			}},
 		},
 	})
 	if err != nil || !slices.Equal(found.Names(), []string{"go", "good"}) || !errors.Is(found.Missing["absent"], ErrNotInstalled) {
@@ -377,17 +378,17 @@ func TestDeveloperGetsTheInterpreterBehindAShim(t *testing.T) {
 	}
 	cfg := newPool(t, nil).cfg // only now, because its forks would keep the scripts open for writing
 	t.Setenv("PATH", home+"/shims")
-	src := Source{
-		Name: "tool", Files: fstest.MapFS{}, Interpreters: []string{"/nowhere"}, Locate: []string{"tool"},
+	src := Source{Name: "tool", Host: interpreter.Host{
+		Files: fstest.MapFS{}, Interpreters: []string{"/nowhere"}, Locate: []string{"tool"},
 		Probe:   func(tool string) []string { return []string{tool} },
 		Command: func(tool, _ string) []string { return []string{tool} },
-	}
+	}}
 	// Like a web app, this one finds the tool on its own PATH.
-	shell := Source{
-		Name: "shell", Files: fstest.MapFS{}, Interpreters: []string{"/bin/sh"},
+	shell := Source{Name: "shell", Host: interpreter.Host{
+		Files: fstest.MapFS{}, Interpreters: []string{"/bin/sh"},
 		Probe:   func(sh string) []string { return []string{sh, "-c", "true"} },
 		Command: func(sh, _ string) []string { return []string{sh, "-c", "tool"} },
-	}
+	}}
 	for userPath, want := range map[bool][]string{false: {"go"}, true: {"go", "shell", "tool"}} {
 		found, err := Detect(t.Context(), DetectConfig{DataDir: cfg.DataDir, Sandbox: cfg.Sandbox, Sources: []Source{src, shell}, UserPath: userPath})
 		if err != nil || !slices.Equal(found.Names(), want) {

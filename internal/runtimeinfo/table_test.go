@@ -19,6 +19,9 @@ func TestTraitsDoNotContradictEachOther(t *testing.T) {
 		if r.Interpreted() != (r.Needs != "") {
 			t.Errorf("%s must set both Language and Needs, or neither", r.Name)
 		}
+		if needsHost := r.Code == Archive || r.Code == Module; needsHost != (r.Host != "") {
+			t.Errorf("%s must have a Host, unless its Code is Binary or Site", r.Name)
+		}
 		if r.Images && !r.Native {
 			t.Errorf("%s cannot execute an image's programs unless it is Native", r.Name)
 		}

@@ -1,7 +1,7 @@
 // Package runtimeinfo holds the table of runtimes, which says what is true of each. Other packages
 // ask for a trait instead of comparing a name, so a new runtime behaves well without changes there.
 //
-// The package does not know how to start a runtime, nor whether a node has it. See executor/runtimes.
+// The package neither starts a runtime, nor knows whether a node has it. See executor/runtimes.
 package runtimeinfo
 
 // Traits describes a runtime. The zero value of each field is the plainest case: an archive
@@ -11,6 +11,11 @@ type Traits struct {
 	Name string
 	// Code is the form in which functions are deployed.
 	Code Code
+	// Host names the function in plugins/runtime through which a node starts instances, as
+	// PACKAGE.FUNCTION; `make generate` links it into the binary. With a Language, the function
+	// returns an interpreter.Host. Otherwise it takes no arguments, serves the instance and ends
+	// the process. Host is empty if Code is Binary or Site.
+	Host string
 
 	// Language is set if the runtime loads handlers into an interpreter. It then equals Name,
 	// because nodes report their interpreters' versions by runtime.
@@ -74,6 +79,9 @@ const (
 
 // Interpreted reports whether the runtime loads handlers into the interpreter of one language.
 func (t Traits) Interpreted() bool { return t.Language != "" }
+
+// BuiltIn reports whether the covey binary itself is the runtime's process, as `covey host-runtime NAME`.
+func (t Traits) BuiltIn() bool { return t.Host != "" && !t.Interpreted() }
 
 // SelfContained reports whether the code is compiled into one file, and so uses no interpreter,
 // layers or installed packages.

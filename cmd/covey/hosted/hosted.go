@@ -7,26 +7,14 @@
 // imports, which must stay few. See docs/adr/0047-hosted-runtimes.md.
 package hosted
 
-import (
-	"os"
-
-	"github.com/covey-dev/covey/plugins/runtime/command"
-	"github.com/covey-dev/covey/plugins/runtime/lambda"
-	"github.com/covey-dev/covey/plugins/runtime/wasm"
-)
+import "os"
 
 func init() {
 	if len(os.Args) != 3 || os.Args[1] != "host-runtime" {
 		return
 	}
-	run, ok := map[string]func(){
-		"exec":   command.Main,
-		"http":   command.ServerMain,
-		"lambda": lambda.Main,
-		"plugin": command.PluginMain,
-		"wasm":   wasm.Main,
-	}[os.Args[2]]
-	if !ok {
+	run := hostOf(os.Args[2])
+	if run == nil {
 		os.Stderr.WriteString("covey: there is no built-in runtime " + os.Args[2] + "\n")
 		os.Exit(2)
 	}

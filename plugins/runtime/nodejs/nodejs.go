@@ -16,16 +16,24 @@ import (
 	"io/fs"
 	"path"
 
+	"github.com/covey-dev/covey/plugins/runtime/interpreter"
+	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	"github.com/covey-dev/covey/plugins/sdk/node"
 )
 
 //go:embed js
 var program embed.FS
 
-// Link is a second mount point for Files in the sandbox. It puts the SDK on the normal
-// module resolution path, so ES modules need no hook. Before Node 22.15 that saves a
-// thread.
-const Link = "/var/node_modules"
+// Host returns what a node needs to start the runtime.
+func Host() interpreter.Host {
+	return interpreter.Host{
+		Files: Files(), Interpreters: Interpreters(), Probe: Probe, Command: Command, HeapFlag: stdio.NodeHeapFlag,
+		Locate: []string{"node", "-p", "process.execPath"},
+		// The link puts the SDK on the normal module resolution path, so ES modules need no hook.
+		// Before Node 22.15 that saves a thread.
+		Link: "/var/node_modules",
+	}
+}
 
 // Files returns the runtime's files, with main.js and the SDK directory at the root.
 func Files() fs.FS {
@@ -50,9 +58,6 @@ func Files() fs.FS {
 func Interpreters() []string {
 	return []string{"/usr/local/bin/node", "/usr/bin/node", "/usr/bin/nodejs"}
 }
-
-// Locate returns a command line that prints the path of the Node.js on PATH.
-func Locate() []string { return []string{"node", "-p", "process.execPath"} }
 
 // Command returns the command line that starts the runtime unpacked in dir.
 func Command(interpreter, dir string) []string {

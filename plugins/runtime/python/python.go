@@ -8,11 +8,21 @@ import (
 	"embed"
 	"io/fs"
 
+	"github.com/covey-dev/covey/plugins/runtime/interpreter"
 	"github.com/covey-dev/covey/plugins/sdk/python"
 )
 
 //go:embed files/main.py files/lib/covey_runtime/*.py
 var files embed.FS
+
+// Host returns what a node needs to start the runtime.
+func Host() interpreter.Host {
+	return interpreter.Host{
+		Files: Files(), Interpreters: Interpreters(), Probe: Probe, Command: Command, Compile: Compile,
+		// For a virtual environment, this is the Python which created it.
+		Locate: []string{"python3", "-I", "-c", "import sys; print(sys._base_executable)"},
+	}
+}
 
 // Files returns the runtime's files, with main.py at the root.
 func Files() fs.FS {
@@ -26,12 +36,6 @@ func Files() fs.FS {
 // Interpreters returns the candidate paths of Python, in order of preference.
 func Interpreters() []string {
 	return []string{"/usr/local/bin/python3", "/usr/bin/python3", "/bin/python3"}
-}
-
-// Locate returns a command line that prints the path of the Python on PATH. For a virtual
-// environment, that is the Python which created it.
-func Locate() []string {
-	return []string{"python3", "-I", "-c", "import sys; print(sys._base_executable)"}
 }
 
 // Command returns the command line that starts the runtime unpacked in dir.
