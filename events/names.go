@@ -42,7 +42,8 @@ const (
 const (
 	// KindResult holds the results of asynchronous calls, by request ID.
 	KindResult Kind = "result"
-	// KindLastRun holds the time of each schedule's last run, by schedule name.
+	// KindLastRun holds the position of each trigger that creates its own events, by its name.
+	// For a schedule, that is the time of its last run.
 	KindLastRun Kind = "lastrun"
 	// KindUpload holds the parts of incomplete multipart uploads.
 	KindUpload Kind = "upload"

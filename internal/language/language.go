@@ -5,6 +5,7 @@ package language
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -21,6 +22,8 @@ type Language struct {
 	Name string
 	// Probe is a command whose first line of output has the full version. Its first word is the interpreter.
 	Probe []string
+	// Launchers lists other programs that start its interpreter, such as npx.
+	Launchers []string
 	// Current lists the versions in common use, oldest first.
 	Current []string
 
@@ -30,11 +33,26 @@ type Language struct {
 // All returns the table of languages. Java and .NET need their compilers, for Covey's Lambda client.
 func All() []Language {
 	return []Language{
-		{Python, []string{"python3", "--version"}, []string{"3.11", "3.12", "3.13", "3.14", "3.15"}, "python:%s-slim"},
-		{NodeJS, []string{"node", "--version"}, []string{"22", "24", "26"}, "node:%s-slim"},
-		{"java", []string{"java", "-Xmx32m", "--version"}, []string{"11", "17", "21", "25"}, "eclipse-temurin:%s-jdk"},
-		{"dotnet", []string{"dotnet", "--list-runtimes"}, []string{"8", "10"}, "mcr.microsoft.com/dotnet/sdk:%s.0"},
-		{"ruby", []string{"ruby", "--version"}, []string{"3.3", "3.4", "4.0"}, "ruby:%s-slim"},
+		{
+			Name: Python, Probe: []string{"python3", "--version"}, Launchers: []string{"python"},
+			Current: []string{"3.11", "3.12", "3.13", "3.14", "3.15"}, image: "python:%s-slim",
+		},
+		{
+			Name: NodeJS, Probe: []string{"node", "--version"}, Launchers: []string{"npm", "npx"},
+			Current: []string{"22", "24", "26"}, image: "node:%s-slim",
+		},
+		{
+			Name: "java", Probe: []string{"java", "-Xmx32m", "--version"},
+			Current: []string{"11", "17", "21", "25"}, image: "eclipse-temurin:%s-jdk",
+		},
+		{
+			Name: "dotnet", Probe: []string{"dotnet", "--list-runtimes"},
+			Current: []string{"8", "10"}, image: "mcr.microsoft.com/dotnet/sdk:%s.0",
+		},
+		{
+			Name: "ruby", Probe: []string{"ruby", "--version"}, Launchers: []string{"bundle"},
+			Current: []string{"3.3", "3.4", "4.0"}, image: "ruby:%s-slim",
+		},
 	}
 }
 
@@ -46,6 +64,16 @@ func Named(name string) Language {
 		}
 	}
 	return Language{}
+}
+
+// StartedBy returns the name of the language whose interpreter a program is or starts, or "".
+func StartedBy(program string) string {
+	for _, l := range All() {
+		if program == l.Probe[0] || slices.Contains(l.Launchers, program) {
+			return l.Name
+		}
+	}
+	return ""
 }
 
 // Syntax is a regular expression that all names of runtimes match.

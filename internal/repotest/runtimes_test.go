@@ -18,7 +18,7 @@ import (
 var runtimeOwners = []string{
 	"internal/runtimeinfo",
 	"plugins/runtime",         // their hosts
-	"cmd/covey/hosted",        // the entry points of those
+	"cmd/covey/hosted",        // the entry points of those, generated from the table
 	"node/build/detect.go",    // how their projects look
 	"cmd/covey-bench",         // it measures particular runtimes
 	"cluster/state/statetest", // its members offer some

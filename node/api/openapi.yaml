@@ -3516,7 +3516,7 @@ components:
           description: Number of calls that the rate limit admits at once (at most 1000000).
           minimum: 0
           type: integer
-        command: {description: 'Program and arguments to run, for http, exec, wasm and plugin.', type: string}
+        command: {description: 'Program and arguments to run, for http, exec, wasm or plugin.', type: string}
         concurrency:
           description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1 (at most 10000).
           minimum: 0
@@ -4162,7 +4162,7 @@ components:
           description: Number of calls that the rate limit admits at once (at most 1000000).
           minimum: 0
           type: integer
-        command: {description: 'Program and arguments to run, for http, exec, wasm and plugin.', type: string}
+        command: {description: 'Program and arguments to run, for http, exec, wasm or plugin.', type: string}
         concurrency:
           description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1 (at most 10000).
           minimum: 0
@@ -4517,7 +4517,7 @@ components:
           description: Number of calls that the rate limit admits at once (at most 1000000).
           minimum: 0
           type: integer
-        command: {description: 'Program and arguments to run, for http, exec, wasm and plugin.', type: string}
+        command: {description: 'Program and arguments to run, for http, exec, wasm or plugin.', type: string}
         concurrency:
           description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1 (at most 10000).
           minimum: 0

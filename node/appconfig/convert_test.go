@@ -1,6 +1,7 @@
 package appconfig
 
 import (
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -28,6 +29,9 @@ func setAll(t *testing.T, settings setting.List) {
 		}
 		if err := s.Set(text); err != nil {
 			t.Fatalf("%s: %v", s.Name, err)
+		}
+		if value := reflect.ValueOf(s.Get()); s.Check() != nil && value.CanUint() { // the sample is out of its range
+			reflect.ValueOf(s.Value).Elem().SetUint(max(s.Min, s.Max))
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/internal/netpolicy"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
 )
 
@@ -26,6 +27,7 @@ import (
 // depend on others. The ranges apply only to new versions, so any build may change them.
 func Function(c *clusterpb.VersionConfig) setting.List {
 	rate := cmp.Or(c.Rate, new(clusterpb.Rate))
+	commandRuntimes := runtimeinfo.Suggest(func(t runtimeinfo.Traits) bool { return t.Command })
 	return setting.List{
 		{Name: "description", Value: &c.Description, Help: "free-form description"},
 		{Name: "labels", Value: &c.Labels, Help: "labels for your own use"},
@@ -35,7 +37,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 			Help: "language and version that the function runs on, such as python3.13 (default from the project's files)",
 		},
 		{Name: "handler", Value: &c.Handler, Help: "function to call: module.function for python and lambda, file.export for nodejs"},
-		{Name: "command", Value: &c.Command, Help: "program and arguments to run, for http, exec, wasm and plugin"},
+		{Name: "command", Value: &c.Command, Help: "program and arguments to run, for " + runtimeinfo.Either(commandRuntimes)},
 		{Name: "entrypoint", Value: &c.Entrypoint, Help: "program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments"},
 		{
 			// c holds the variables only in sealed form.

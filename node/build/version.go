@@ -389,13 +389,9 @@ func (s *Source) languageOf(t *target, code *Code) string {
 	case traits.LambdaAPI:
 		return t.lambdaLanguage(code.Handler)
 	}
-	programs := map[string]string{
-		"python": language.Python, "python3": language.Python, "node": language.NodeJS, "npm": language.NodeJS, "npx": language.NodeJS,
-		"java": "java", "dotnet": "dotnet", "ruby": "ruby", "bundle": "ruby",
-	}
-	switch {
-	case programs[program] != "":
-		return programs[program]
+	switch started := language.StartedBy(program); {
+	case started != "":
+		return started
 	case t.has("requirements.txt", "pyproject.toml", ".python-version"):
 		return language.Python
 	case t.has("system.properties", "pom.xml", "gradlew"):

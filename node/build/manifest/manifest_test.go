@@ -4,9 +4,11 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -165,7 +167,7 @@ covey.yaml:17: duplicate key "name", first used on line 1
 covey.yaml:18: handler has no value: add one or delete the line
 covey.yaml:19: include: an item must be a string: write "5", with the quotes
 covey.yaml:20: description: must be a string: write "2026", with the quotes
-covey.yaml:21: unknown key "zzz"; choose from affinity, app, base, build, burst, code, command, concurrency, description, domains, durable, entrypoint, env, exclude, handler, health, healthHost, idempotent, idleTTL, image, include, initRun, job, labels, layers, maxConcurrency, maxInstances, maxQueued, memory, minInstances, minSandbox, name, network, noInstall, nodeSelector, outputType, permissions, provisioned, rate, runtime, scratch, secretFiles, secrets, sources, startTimeout, stopTimeout, streamOutput, timeout, triggers`
+covey.yaml:21: unknown key "zzz"; choose from ` + strings.Join(slices.Sorted(maps.Keys(functionSchema()["properties"].(setting.Schema))), ", ")
 	if err == nil {
 		t.Fatal("Parse succeeded, want an error")
 	}

@@ -2,6 +2,7 @@ package manifest
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -42,7 +43,8 @@ func TestSchemaAndParserAgree(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	outOfRange := regexp.MustCompile(`(memory|scratch): "?5|(start|stop)Timeout: 1d`) // a schema cannot compare sizes or durations
+	// A schema cannot compare sizes or durations, so it may admit one that the parser finds out of range.
+	outOfRange := regexp.MustCompile(`^(f:\d+:\d+: \w+: must be at (least|most) \d+[A-Za-z]\w*, not \w+\n?)+$`)
 	values := []string{
 		"a", "Ab-9_x", "a-", "\"\"", "\"5\"", "5", "0", "-1", "1.5", "4294967295", "4294967296", "true", "null", "[]", "[a, b]", "[a, 5]", "[\"\"]", "{}",
 		"{A: 1}", "{A: x, B: true}", "{A: null}", "{A: [1]}", "{9A: 1}", "{a.b/c: x y}", "{\"a b\": x}", "{\"\": 1}", "go", "lambda", "isolated",
@@ -53,7 +55,7 @@ func TestSchemaAndParserAgree(t *testing.T) {
 	accepts := func(text string) bool {
 		_, parsed := Parse("f", []byte(text))
 		valid := schema.Validate(document(t, text))
-		if (parsed == nil) != (valid == nil) && !outOfRange.MatchString(text) {
+		if (parsed == nil) != (valid == nil) && !outOfRange.MatchString(fmt.Sprint(parsed)) {
 			t.Errorf("%s\nparser: %v\nschema: %v", text, parsed, valid)
 		}
 		return parsed == nil || valid == nil

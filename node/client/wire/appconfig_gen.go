@@ -17,7 +17,7 @@ type FunctionSpec struct {
 	Base string `json:"base,omitempty"`
 	// Function to call: module.function for python and lambda, file.export for nodejs.
 	Handler string `json:"handler,omitempty"`
-	// Program and arguments to run, for http, exec, wasm and plugin.
+	// Program and arguments to run, for http, exec, wasm or plugin.
 	Command string `json:"command,omitempty"`
 	// Program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments.
 	Entrypoint string `json:"entrypoint,omitempty"`
