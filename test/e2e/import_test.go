@@ -88,6 +88,44 @@ func TestIntegrationImportFromAWSTools(t *testing.T) {
 	}
 }
 
+// TestIntegrationImportedRoutesCallServices runs an API whose integrations need no handlers of their own.
+func TestIntegrationImportedRoutesCallServices(t *testing.T) {
+	testenv.Root(t)
+	testenv.Program(t, systemNode)
+	libraries := testenv.Dependency(t, "integrations")
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "mapped")
+	check(t, os.CopyFS(dir, os.DirFS("testdata/import/mapped")))
+	shell(t, `cd "$1"; "$2" import 2>report || { cat report; exit 1; }
+		if grep '^Left out' report; then cat report; exit 1; fi
+		cp -r "$3/node_modules" inline/integrations-*
+		echo 'profiles: {offline: {defaults: {noInstall: true, startTimeout: 2m}}}' >>covey.yaml`, dir, coveyBin, libraries)
+	c := newCluster(t, 1)
+	c.awaitHealthy(1, formTime)
+	operator{t, c.nodes[0].dir}.do("deploy %s --profile offline", dir)
+	for _, step := range []struct {
+		method, path, body string
+		status             int
+		want               string
+	}{
+		{"PUT", "/tables/Notes/1", `{"text": "say \"quail\""}`, 201, "{}"},
+		{"GET", "/tables/Notes/1", "", 200, `say "quail"`},
+		{"PUT", "/tables/Secrets/1", `{"text": "a"}`, 403, "AccessDenied"}, // the role does not cover it
+		{"PUT", "/tables/Notes/2", `{"text": `, 400, "Could not parse"},
+		{"POST", "/jobs", `{"task": "a&b <c>"}`, 200, "<MessageId>"},
+		{"GET", "/next", "", 200, "a&b <c>"},
+		{"PUT", "/files/a%20b/c+d.txt", "eggs", 200, ""},
+		{"GET", "/files/a%20b/c+d.txt", "", 200, "eggs"},
+		{"GET", "/greet/ann", "", 200, "hello ann"},
+		{"GET", "/greet/nobody", "", 404, "[404] no such person"},
+	} {
+		status, answer, err := request(t.Context(), c.nodes[0], step.method+" /app/mapped"+step.path, "", step.body)
+		if err != nil || status != step.status || !strings.Contains(answer, step.want) {
+			t.Errorf("%s %s: got %d, %s, %v; want %d and %s", step.method, step.path, status, answer, err, step.status, step.want)
+		}
+	}
+}
+
 func testUnknownProperties(t *testing.T, dir string) {
 	templates, err := cloudformation.Find(os.DirFS(dir), nil)
 	check(t, err)

@@ -60,6 +60,8 @@ type endpoint struct {
 type backend struct {
 	function *function
 	payload  string
+	// mapped means that the import has added the function; see integration.go.
+	mapped bool
 }
 
 // close records a protection that Covey cannot apply.
@@ -274,6 +276,12 @@ func (t *translator) moveBelow(a *api, prefix string) {
 	}
 }
 
+// label returns a name for the endpoint, such as get-orders-id.
+func (e *endpoint) label() string {
+	words := strings.FieldsFunc(strings.ToLower(e.method)+"/"+e.path, func(c rune) bool { return strings.ContainsRune("/{}+*$", c) })
+	return strings.Join(words, "-")
+}
+
 func (t *translator) addRoute(a *api, e *endpoint) {
 	pattern := e.method + " " + e.path
 	if e.path == route.Default && e.method != "ANY" {
@@ -281,12 +289,7 @@ func (t *translator) addRoute(a *api, e *endpoint) {
 	} else if e.method == "ANY" {
 		pattern = e.path
 	}
-	name := e.name
-	if name == "" {
-		words := strings.FieldsFunc(strings.ToLower(e.method)+"/"+e.path, func(c rune) bool { return strings.ContainsRune("/{}+*$", c) })
-		name = strings.Join(words, "-")
-	}
-	settings := t.addTrigger(name, target{"function", e.function.name}, "route", pattern).settings
+	settings := t.addTrigger(cmp.Or(e.name, e.label()), target{"function", e.function.name}, "route", pattern).settings
 	guard := a.guardOf(e)
 	switch reason := a.reasonToClose(e, guard); {
 	case reason != "":
@@ -295,6 +298,9 @@ func (t *translator) addRoute(a *api, e *endpoint) {
 		settings.set("auth", "public")
 	default:
 		t.applyAuthorizer(settings, guard, e, a)
+	}
+	if e.mapped {
+		settings.set("format", "lambda")
 	}
 	if e.payload != "2.0" {
 		settings.set("payload", e.payload)
@@ -342,5 +348,5 @@ func (t *translator) functionURL(f *function, p *node) {
 	a.cors = t.corsConfiguration(p.get("Cors"))
 	e := a.endpoint(p, "ANY", route.Default)
 	e.name = "url"
-	e.backend = &backend{f, "2.0"}
+	e.backend = &backend{function: f, payload: "2.0"}
 }

@@ -148,13 +148,18 @@ func (t *translator) applyAuthorizer(settings *mapping, z *authorizer, e *endpoi
 	}
 }
 
-// addAuthorizerFunction adds a function for a check that API Gateway makes by itself.
-func (t *translator) addAuthorizerFunction(name, folder string) *function {
+// addNodeFunction adds a function for work that API Gateway does by itself.
+func (t *translator) addNodeFunction(name, folder string) *function {
 	f := t.addFunction(name)
 	f.settings.set("runtime", "nodejs")
 	f.settings.set("code", folder)
 	f.settings.set("handler", "index.handler")
 	f.settings.set("concurrency", 1000)
+	return f
+}
+
+func (t *translator) addAuthorizerFunction(name, folder string) *function {
+	f := t.addNodeFunction(name, folder)
 	f.settings.set("idempotent", true)
 	return f
 }
@@ -190,15 +195,15 @@ func (t *translator) setIssuers() {
 			}
 			secret := variable.name
 			if len(t.jwtAuthorizers) > 1 {
-				secret += "_" + z.placeHash()
+				secret += "_" + placeHash(z.at, z.name)
 			}
 			z.function.addSecret(variable.name, t.askSecret(z.at, secret, variable.what+", for the authorizer "+z.name))
 		}
 	}
 }
 
-// placeHash tells apart the secrets of authorizers that have the same name. Unlike a number, it does not depend on
-// the other templates or their order, so a later import cannot give one authorizer the secret of another.
-func (z *authorizer) placeHash() string {
-	return fmt.Sprintf("%.4x", sha256.Sum256([]byte(z.at.file+" "+z.at.path()+" "+z.name)))
+// placeHash tells apart the secrets of things that have the same name. Unlike a number, it does not depend on
+// the other templates or their order, so a later import cannot give one of them the secret of another.
+func placeHash(at *node, name string) string {
+	return fmt.Sprintf("%.4x", sha256.Sum256([]byte(at.file+" "+at.path()+" "+name)))
 }

@@ -24,6 +24,8 @@ type function struct {
 	name string
 	// resource is nil for a function that the import adds.
 	resource *resource
+	// at is its place in a template. It is nil for an authorizer that the import adds.
+	at *node
 	// settings lacks the variables, the permissions and the triggers.
 	settings, env *mapping
 	secrets       []string
@@ -58,6 +60,7 @@ func (t *translator) declareFunction(r *resource) {
 	p := r.properties
 	f := t.addFunction(t.nameOf(r))
 	f.resource = r
+	f.at = r.raw
 	r.function = f
 	f.settings.set("description", strings.Join(strings.Fields(p.get("Description").text()), " "))
 	f.settings.set("runtime", "lambda")

@@ -134,7 +134,7 @@ func (t *translator) routeEvent(f *function, name string, p *node) {
 	}
 	e.name = name
 	if e.backend == nil { // SAM keeps an integration of the OpenAPI document
-		e.backend = &backend{f, payload}
+		e.backend = &backend{function: f, payload: payload}
 	}
 	e.guards = append(e.guards, p.parent)
 	t.requestModel(a, e, p)
@@ -154,7 +154,7 @@ func (t *translator) routeEvent(f *function, name string, p *node) {
 
 // proxy returns the backend for an integration's URI. Unless it names a function, it leaves out the owner.
 func (t *translator) proxy(uri, owner *node, payload string) *backend {
-	return &backend{t.functionOf(functionIn(uri), owner), payload}
+	return &backend{function: t.functionOf(functionIn(uri), owner), payload: payload}
 }
 
 // functionIn returns the function's ARN within an integration's or an authorizer's URI.
@@ -165,13 +165,6 @@ func functionIn(uri *node) *node {
 	}
 	rest, _, _ = strings.Cut(rest, "/")
 	return uri.derive(textForm, rest)
-}
-
-// leaveOutIntegration reports an integration that is not Lambda's proxy.
-func (t *translator) leaveOutIntegration(owner *node, typeName string) *backend {
-	t.leaveOut(owner, "a route can only pass the whole request to a function, and this integration is %s with its own mapping or service; "+
-		"do that work in a function, with the type AWS_PROXY", strings.ToUpper(typeName))
-	return new(backend)
 }
 
 func (t *translator) method(r *resource) {
@@ -200,7 +193,7 @@ func (t *translator) method(r *resource) {
 			a.pathCORS[e.path] = cmp.Or(a.pathCORS[e.path], t.mockCORS(response.get("ResponseParameters"), response.get("ResponseTemplates")))
 		}
 	default:
-		e.backend = t.leaveOutIntegration(p, typeName)
+		e.backend = t.mappedBackend(a, e.label(), integration, p)
 	}
 }
 
@@ -239,12 +232,13 @@ func (t *translator) methodAuth(e *endpoint, p *node) {
 func (t *translator) integration(r *resource) {
 	p := r.properties
 	r.backend = new(backend)
-	if t.apiOf(p.get("ApiId"), p) == nil {
+	a := t.apiOf(p.get("ApiId"), p)
+	if a == nil {
 		return
 	}
 	p.get("ConnectionType").accept("INTERNET")
 	if typeName := p.get("IntegrationType").text(); typeName != "AWS_PROXY" || p.get("IntegrationSubtype") != nil {
-		t.leaveOutIntegration(p, cmp.Or(p.get("IntegrationSubtype").peek(), typeName))
+		r.backend = t.mappedBackend(a, r.id, p, p)
 	} else {
 		r.backend = t.proxy(p.get("IntegrationUri"), p, cmp.Or(p.get("PayloadFormatVersion").text(), "2.0"))
 	}

@@ -270,7 +270,7 @@ func apiKinds() []kind {
 		},
 		{types: "AWS::ApiGateway::Resource", summary: "a part of a route's path", shape: shape{ignored: "RestApiId ParentId PathPart"}},
 		{
-			types: "AWS::ApiGateway::Method", summary: "a route to a function, or the CORS settings of its path", connect: (*translator).method,
+			types: "AWS::ApiGateway::Method", summary: "a route to a function, also for an integration with a mapping or a service, or the CORS settings of its path", connect: (*translator).method,
 			shape: shape{
 				ignored: "OperationName RequestParameters.* MethodResponses.StatusCode MethodResponses.ResponseParameters|ResponseModels.* " +
 					"Integration.IntegrationHttpMethod|Credentials|TimeoutInMillis|PassthroughBehavior|ContentHandling|CacheKeyParameters|CacheNamespace|ResponseTransferMode " +
@@ -278,7 +278,7 @@ func apiKinds() []kind {
 			},
 		},
 		{
-			types: "AWS::ApiGatewayV2::Integration", summary: "the function of routes", connect: (*translator).integration,
+			types: "AWS::ApiGatewayV2::Integration", summary: "the function of routes, which the import adds for a service or a server", connect: (*translator).integration,
 			shape: shape{ignored: "Description IntegrationMethod CredentialsArn TimeoutInMillis"},
 		},
 		{types: "AWS::ApiGatewayV2::Route", summary: "a route", connect: (*translator).routeResource, shape: shape{ignored: "OperationName"}},

@@ -23,7 +23,10 @@ func operationShape() shape {
 		ignored: "summary description operationId tags consumes produces deprecated isDefaultRoute parameters|requestBody|responses|externalDocs.** " +
 			extension + "integration.httpMethod|credentials|passthroughBehavior|timeoutInMillis|contentHandling|cacheNamespace|cacheKeyParameters|responseTransferMode " +
 			extension + "integration.responses|requestTemplates.**",
-		reported: map[string]string{extension + "request-validator": noValidation},
+		reported: map[string]string{
+			extension + "request-validator":                noValidation,
+			extension + "integration.integrationResponses": "only a method's resource has this key; in OpenAPI, write responses",
+		},
 	}
 }
 
@@ -78,7 +81,7 @@ func (t *translator) operation(a *api, e *endpoint, n *node) {
 			a.pathCORS[e.path] = cmp.Or(a.pathCORS[e.path], t.mockCORS(response.get("responseParameters"), response.get("responseTemplates")))
 		}
 	default:
-		e.backend = t.leaveOutIntegration(n, cmp.Or(integration.get("integrationSubtype").peek(), typeName))
+		e.backend = t.mappedBackend(a, e.label(), integration, n)
 	}
 	t.settle(n, operationShape())
 }

@@ -53,7 +53,7 @@ func (t *translator) grantPolicies(f *function) {
 	}
 	f.permissions = t.mergeRules(rules)
 	if len(f.permissions) > permission.MaxRules {
-		t.note(Refused, f.resource.raw, "needs %d permissions, and the limit is %d; use wildcards in its policies", len(f.permissions), permission.MaxRules)
+		t.note(Refused, f.at, "needs %d permissions, and the limit is %d; use wildcards in its policies", len(f.permissions), permission.MaxRules)
 	}
 	t.noteBlindUpdates(f)
 }

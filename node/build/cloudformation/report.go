@@ -132,6 +132,8 @@ func (t *translator) settle(n *node, s shape) {
 	}
 }
 
+const noSuchSetting = "Covey has no such setting; check that the app works without it"
+
 // reportUnread reports all that neither a translator nor a shape has accounted for.
 func (t *translator) reportUnread() {
 	for _, tmpl := range t.templates {
@@ -143,7 +145,7 @@ func (t *translator) reportUnread() {
 			}
 		}
 		for _, n := range unread {
-			t.note(LeftOut, n, "Covey has no such setting; check that the app works without it")
+			t.note(LeftOut, n, noSuchSetting)
 		}
 	}
 }

@@ -1,0 +1,198 @@
+// Runs the Velocity Template Language as API Gateway does: with the rules of Velocity 1.7, and Java's methods.
+import { Compile, parse } from 'velocityjs';
+
+import { ExactNumber, isMap, own, parseJSON, toJSON } from './json.mjs';
+
+// A template runs on its caller's data and cannot be interrupted, so it has limits. The first is API Gateway's.
+const maxIterations = 1000;
+const maxCPUMicroseconds = 1e6;
+const maxPrinted = 32 << 20;
+
+const parsed = new Map();
+
+export function render(template, variables) {
+	if (!parsed.has(template)) parsed.set(template, parse(template));
+	const interpreter = new Interpreter(parsed.get(template), { escape: false, customMethodHandlers: [javaMethods] });
+	return interpreter.render({ ...variables, util: { ...util } });
+}
+
+// Interpreter overrides the parts of velocityjs that follow JavaScript's rules.
+class Interpreter extends Compile {
+	#started = process.cpuUsage();
+	#printed = 0;
+
+	#checkLimits() {
+		if (process.cpuUsage(this.#started).user > maxCPUMicroseconds) throw new Error('a template has computed for more than a second');
+		if (this.#printed > maxPrinted) throw new Error(`a template has written more than ${maxPrinted} characters`);
+	}
+
+	getReferences(ast, isPrinted) {
+		this.#checkLimits();
+		const value = super.getReferences(ast, false);
+		if (!isPrinted) return value;
+		const text = print(value);
+		this.#printed += text.length;
+		return text;
+	}
+
+	getArray(literal) {
+		if (literal.isRange) {
+			const [from, to] = literal.value.map((end) => Number(typeof end === 'object' ? this.getReferences(end) : end));
+			checkIterations(Math.abs(to - from) + 1);
+			return super.getArray({ ...literal, value: [String(from), String(to)] });
+		}
+		return super.getArray(literal);
+	}
+
+	getExpression(ast) {
+		const operand = (i) => this.getExpression(ast.expression[i]);
+		switch (ast.type === 'math' && ast.operator) {
+			case 'not':
+				return !isTrue(operand(0));
+			case '&&':
+				return isTrue(operand(0)) && isTrue(operand(1));
+			case '||':
+				return isTrue(operand(0)) || isTrue(operand(1));
+			case '==':
+				return areEqual(operand(0), operand(1));
+			case '!=':
+				return !areEqual(operand(0), operand(1));
+			case '/': {
+				const [a, b] = [operand(0), operand(1)];
+				const whole = Number.isInteger(a) && Number.isInteger(b) && !ast.expression.some((each) => each.type === 'decimal');
+				return whole ? Math.trunc(a / b) : a / b;
+			}
+		}
+		return super.getExpression(ast);
+	}
+
+	getBlockIf(block) {
+		const not = (ast) => ({ type: 'math', operator: 'not', expression: [ast] });
+		return super.getBlockIf(block.map((ast) => (ast.condition ? { ...ast, condition: not(not(ast.condition)) } : ast)));
+	}
+
+	getBlockEach([head, ...body]) {
+		const from = this.getLiteral({ ...head.from, pos: head.pos });
+		const items = isMap(from) || Array.isArray(from) ? Object.values(from) : [];
+		checkIterations(items.length);
+		let text = '';
+		for (const [index, item] of items.entries()) {
+			this.#checkLimits();
+			const foreach = { index, count: index + 1, first: index === 0, last: index + 1 === items.length, hasNext: index + 1 < items.length };
+			text += this.eval(body, { [head.to]: item, foreach, velocityCount: foreach.count, velocityHasNext: foreach.hasNext });
+			if (this.runState.break) break;
+		}
+		this.runState.break = false;
+		return text;
+	}
+}
+
+function checkIterations(count) {
+	if (count > maxIterations) throw new Error(`a template's loop or range has ${count} items; the limit is ${maxIterations}`);
+}
+
+// print writes a value as API Gateway does.
+export function print(value) {
+	if (Array.isArray(value)) return toJSON(value);
+	if (isMap(value)) return `{${Object.entries(value).map(([key, item]) => `${key}=${print(item)}`).join(', ')}}`;
+	return String(value ?? '');
+}
+
+function isTrue(value) {
+	return value !== undefined && value !== null && value !== false;
+}
+
+// areEqual compares values of different types by their text, so a missing one equals "".
+function areEqual(a, b) {
+	const numbers = [a, b].every((value) => typeof value === 'number' || value instanceof ExactNumber);
+	return numbers ? Number(a) === Number(b) : print(a) === print(b);
+}
+
+// javaRegExp compiles a pattern of Java. It fails on syntax that would mean something else here.
+export function javaRegExp(pattern, { whole = false, global = false } = {}) {
+	const [, flags = '', source] = /^(?:\(\?([ims]+)\))?(.*)$/s.exec(pattern);
+	if (/\\[pPQAzZGhHRX]|\[[^\]]*&&/.test(source.replaceAll('\\\\', ''))) throw new Error(`JavaScript lacks some of the syntax of ${pattern}; rewrite it`);
+	return new RegExp(whole ? `(?<![^])(?:${source})(?![^])` : source, flags + (global ? 'g' : '') + (whole ? 'y' : ''));
+}
+
+const escapes = { '\b': '\\b', '\f': '\\f', '\n': '\\n', '\r': '\\r', '\t': '\\t', '"': '\\"', "'": "\\'", '\\': '\\\\', '/': '\\/' };
+
+const util = {
+	escapeJavaScript: (value) =>
+		print(value).replace(/["'\\/]|[^ -\x7f]/g, (c) => escapes[c] ?? '\\u' + c.charCodeAt(0).toString(16).toUpperCase().padStart(4, '0')),
+	parseJson: (value) => parseJSON(print(value)),
+	urlEncode: (value) => new URLSearchParams({ v: print(value) }).toString().slice('v='.length),
+	urlDecode: (value) => decodeURIComponent(print(value).replaceAll('+', ' ')),
+	base64Encode: (value) => Buffer.from(print(value)).toString('base64'),
+	base64Decode: (value) => Buffer.from(print(value), 'base64').toString(),
+};
+
+// In a replacement, Java escapes with a backslash.
+function replacement(text) {
+	return text.replace(/\\(.)|\$0/gs, (_, c) => (c === undefined ? '$&' : c.replace('$', '$$$$')));
+}
+
+function split(text, pattern, limit = 0) {
+	const parts = [];
+	let start = 0;
+	for (const match of text.matchAll(javaRegExp(pattern, { global: true }))) {
+		if (parts.length + 1 === limit) break;
+		if (match.index + match[0].length > 0) parts.push(text.slice(start, match.index));
+		start = match.index + match[0].length;
+	}
+	parts.push(text.slice(start));
+	while (text && limit === 0 && parts.at(-1) === '') parts.pop();
+	return parts;
+}
+
+// These are the methods of Java that velocityjs lacks, or that it defines otherwise.
+const methods = {
+	any: { equals: areEqual, toString: print },
+	number: { parseInt: (_, text) => Number.parseInt(text, 10) },
+	string: {
+		compareTo: (s, other) => Number(s > other) - Number(s < other),
+		contains: (s, part) => s.includes(part),
+		equalsIgnoreCase: (s, other) => s.toLowerCase() === print(other).toLowerCase(),
+		isEmpty: (s) => s === '',
+		length: (s) => s.length,
+		matches: (s, pattern) => javaRegExp(pattern, { whole: true }).test(s),
+		replace: (s, from, to) => s.replaceAll(from, () => to),
+		replaceAll: (s, pattern, to) => s.replace(javaRegExp(pattern, { global: true }), replacement(to)),
+		replaceFirst: (s, pattern, to) => s.replace(javaRegExp(pattern), replacement(to)),
+		split,
+	},
+	list: {
+		add: (list, item) => list.push(item) > 0,
+		contains: (list, item) => list.includes(item),
+		count: (list) => list.length,
+		isEmpty: (list) => list.length === 0,
+	},
+	object: {
+		containsKey: (map, key) => Object.hasOwn(map, key),
+		entrySet: (map) => Object.entries(map).map(([key, value]) => ({ key, value })),
+		get: own,
+		hasNext: (foreach) => foreach.hasNext,
+		isEmpty: (map) => Object.keys(map).length === 0,
+		keySet: (map) => Object.keys(map),
+		put,
+		putAll: (map, other) => Object.entries(other).forEach(([key, value]) => put(map, key, value)),
+		size: (map) => Object.keys(map).length,
+		values: (map) => Object.values(map),
+	},
+};
+
+function put(map, key, value) {
+	const previous = own(map, key);
+	Object.defineProperty(map, key, { value, enumerable: true, writable: true, configurable: true });
+	return previous;
+}
+
+function methodOf({ context, property }) {
+	return own(methods[Array.isArray(context) ? 'list' : typeof context], property) ?? own(methods.any, property);
+}
+
+const javaMethods = {
+	uid: 'java',
+	match: (call) => methodOf(call) !== undefined,
+	resolve: (call) => methodOf(call)(call.context, ...call.params),
+};
