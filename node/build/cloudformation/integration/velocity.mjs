@@ -19,34 +19,57 @@ export function render(template, variables) {
 // Interpreter overrides the parts of velocityjs that follow JavaScript's rules.
 class Interpreter extends Compile {
 	#started = process.cpuUsage();
-	#printed = 0;
 
-	#checkLimits() {
+	// checked returns a text, unless the template has exceeded a limit.
+	#checked(text) {
 		if (process.cpuUsage(this.#started).user > maxCPUMicroseconds) throw new Error('a template has computed for more than a second');
-		if (this.#printed > maxPrinted) throw new Error(`a template has written more than ${maxPrinted} characters`);
-	}
-
-	getReferences(ast, isPrinted) {
-		this.#checkLimits();
-		const value = super.getReferences(ast, false);
-		if (!isPrinted) return value;
-		const text = print(value);
-		this.#printed += text.length;
+		if (text.length > maxPrinted) throw new Error(`a template has written more than ${maxPrinted} characters`);
 		return text;
 	}
 
-	getArray(literal) {
-		if (literal.isRange) {
-			const [from, to] = literal.value.map((end) => Number(typeof end === 'object' ? this.getReferences(end) : end));
-			checkIterations(Math.abs(to - from) + 1);
-			return super.getArray({ ...literal, value: [String(from), String(to)] });
+	renderAstList(asts = this.asts, contextId) {
+		let text = super.renderAstList([], contextId);
+		for (const ast of asts) {
+			if (this.runState.break) break;
+			text = this.#checked(text + super.renderAstList([ast], contextId));
 		}
-		return super.getArray(literal);
+		return text;
+	}
+
+	getReferences(ast, isPrinted) {
+		const value = super.getReferences(ast, false);
+		return isPrinted ? print(value) : value;
+	}
+
+	// A map has nothing of JavaScript's prototype.
+	getAttributes(property, base, ast) {
+		const inherited = isMap(base) && property.type !== 'index' && property.id in Object.prototype && !Object.hasOwn(base, property.id);
+		const isToString = property.type === 'method' && property.id === 'toString';
+		return inherited && !isToString ? undefined : super.getAttributes(property, base, ast);
+	}
+
+	getLiteral(literal) {
+		const value = super.getLiteral(literal);
+		return literal.type === 'decimal' ? asDecimal(value) : value;
+	}
+
+	getArray(literal) {
+		if (!literal.isRange) return super.getArray(literal);
+		const [from, to] = literal.value.map((end) => Number(typeof end === 'object' ? this.getReferences(end) : end));
+		if (!Number.isSafeInteger(from) || !Number.isSafeInteger(to)) return [];
+		const length = Math.abs(to - from) + 1;
+		checkIterations(length);
+		return Array.from({ length }, (_, i) => from + i * Math.sign(to - from));
 	}
 
 	getExpression(ast) {
+		if (ast.type !== 'math') return this.getLiteral(ast);
 		const operand = (i) => this.getExpression(ast.expression[i]);
-		switch (ast.type === 'math' && ast.operator) {
+		switch (ast.operator) {
+			case 'parenthesis':
+				return operand(0);
+			case 'minus':
+				return calculate('-', 0, operand(0));
 			case 'not':
 				return !isTrue(operand(0));
 			case '&&':
@@ -57,13 +80,9 @@ class Interpreter extends Compile {
 				return areEqual(operand(0), operand(1));
 			case '!=':
 				return !areEqual(operand(0), operand(1));
-			case '/': {
-				const [a, b] = [operand(0), operand(1)];
-				const whole = Number.isInteger(a) && Number.isInteger(b) && !ast.expression.some((each) => each.type === 'decimal');
-				return whole ? Math.trunc(a / b) : a / b;
-			}
+			default:
+				return calculate(ast.operator, operand(0), operand(1));
 		}
-		return super.getExpression(ast);
 	}
 
 	getBlockIf(block) {
@@ -75,11 +94,12 @@ class Interpreter extends Compile {
 		const from = this.getLiteral({ ...head.from, pos: head.pos });
 		const items = isMap(from) || Array.isArray(from) ? Object.values(from) : [];
 		checkIterations(items.length);
+		const parent = this.getReferences({ type: 'references', id: 'foreach' });
 		let text = '';
 		for (const [index, item] of items.entries()) {
-			this.#checkLimits();
 			const foreach = { index, count: index + 1, first: index === 0, last: index + 1 === items.length, hasNext: index + 1 < items.length };
-			text += this.eval(body, { [head.to]: item, foreach, velocityCount: foreach.count, velocityHasNext: foreach.hasNext });
+			const scope = { [head.to]: item, foreach: { ...foreach, parent }, velocityCount: foreach.count, velocityHasNext: foreach.hasNext };
+			text = this.#checked(text + this.eval(body, scope));
 			if (this.runState.break) break;
 		}
 		this.runState.break = false;
@@ -102,10 +122,34 @@ function isTrue(value) {
 	return value !== undefined && value !== null && value !== false;
 }
 
+function isNumber(value) {
+	return typeof value === 'number' || value instanceof ExactNumber;
+}
+
 // areEqual compares values of different types by their text, so a missing one equals "".
 function areEqual(a, b) {
-	const numbers = [a, b].every((value) => typeof value === 'number' || value instanceof ExactNumber);
-	return numbers ? Number(a) === Number(b) : print(a) === print(b);
+	return isNumber(a) && isNumber(b) ? calculate('<=', a, b) && calculate('>=', a, b) : print(a) === print(b);
+}
+
+const operators = {
+	'+': (a, b) => a + b, '-': (a, b) => a - b, '*': (a, b) => a * b, '/': (a, b) => a / b, '%': (a, b) => a % b,
+	'<': (a, b) => a < b, '<=': (a, b) => a <= b, '>': (a, b) => a > b, '>=': (a, b) => a >= b,
+};
+
+// calculate applies an operator as Java does: exactly for whole numbers, and to no other type but for + on strings.
+function calculate(operator, a, b) {
+	if (operator === '+' && (typeof a === 'string' || typeof b === 'string')) return print(a) + print(b);
+	if (!isNumber(a) || !isNumber(b) || ('/%'.includes(operator) && Number(b) === 0)) return undefined;
+	const whole = [a, b].every((value) => /^-?\d{1,40}$/.test(print(value)));
+	const result = whole ? operators[operator](BigInt(print(a)), BigInt(print(b))) : operators[operator](Number(a), Number(b));
+	if (typeof result === 'boolean') return result;
+	if (whole) return Number.isSafeInteger(Number(result)) ? Number(result) : new ExactNumber(String(result));
+	return Number.isFinite(result) ? asDecimal(result) : undefined;
+}
+
+// asDecimal keeps a number such as 2.0 from becoming a whole one.
+function asDecimal(number) {
+	return Number.isInteger(number) ? new ExactNumber(number.toFixed(1)) : number;
 }
 
 // javaRegExp compiles a pattern of Java. It fails on syntax that would mean something else here.
@@ -163,6 +207,7 @@ const methods = {
 	},
 	list: {
 		add: (list, item) => list.push(item) > 0,
+		addAll: (list, items) => list.push(...items) > 0,
 		contains: (list, item) => list.includes(item),
 		count: (list) => list.length,
 		isEmpty: (list) => list.length === 0,
@@ -171,6 +216,7 @@ const methods = {
 		containsKey: (map, key) => Object.hasOwn(map, key),
 		entrySet: (map) => Object.entries(map).map(([key, value]) => ({ key, value })),
 		get: own,
+		getOrDefault: (map, key, byDefault) => own(map, key) ?? byDefault,
 		hasNext: (foreach) => foreach.hasNext,
 		isEmpty: (map) => Object.keys(map).length === 0,
 		keySet: (map) => Object.keys(map),

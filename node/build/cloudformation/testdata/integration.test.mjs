@@ -55,6 +55,9 @@ for (const [template, want] of [
 	[`#set($whole = 7 / 2)#set($half = 7 / 2.0)$whole $half`, '3 3.5'],
 	[`#foreach($i in [1..2])#foreach($v in $input.path('$.ship-to'))$v#end#if($foreach.hasNext()),#end#end`, 'Oslo,Oslo'],
 	[`#set($m = {})$m.put("__proto__", 1)$m.toString() $m #set($s = "a,b,c")$s.split(",", 2) $s.matches("(?i)A.*")`, '{__proto__=1} {__proto__=1} ["a","b,c"] true'],
+	[`#foreach($a in [1..3])#if($a == 2)#break#end#foreach($b in [2..1])$foreach.parent.count$b,#end#end.`, '12,11,.'],
+	[`#set($r = $input.path('$'))#if($r.none < 5 || $r.empty < 5)a#end#set($x = "v" + $r.missing + 2.0)$x$r.valueOf`, 'v2.0'],
+	[`#set($p = 10.50)#set($x = $p * 2 / 4)#set($y = 1 / 0)#set($z = -1 * $x + 1)$x $y $z`, '5.25  -4.25'],
 ]) {
 	test(`renders ${template}`, () => {
 		const exchange = new Exchange(event);
@@ -69,12 +72,15 @@ function rendered(template, body) {
 test('changes no number and no byte', () => {
 	const body = '{"id":1234567890123456789,"price":10.0,"text":"10.0 \\" 1.0"}';
 	assert.strictEqual(rendered(`$input.json('$') $input.path('$.id')`, body), body + ' 1234567890123456789');
+	const ids = '[1234567890123456789, 1234567890123456788]';
+	assert.strictEqual(rendered(`#set($l = $input.path('$'))#if($l[0] == $l[1])same#end#set($n = $l[0] + 1)$n`, ids), '1234567890123456790');
 	assert.strictEqual(rendered('$input.body', [0xff, 0]), '/wA=');
 });
 
 test('a template fails if it is too much work, or would mean something else', () => {
 	assert.throws(() => rendered(`#foreach($i in $input.path('$'))#end`, JSON.stringify(Array(1001).fill(0))), /the limit is 1000/);
 	assert.throws(() => rendered(`#set($n = $input.path('$'))#set($all = [1..$n])`, '1e12'), /the limit is 1000/);
+	assert.strictEqual(rendered(`#set($n = $input.path('$'))#set($all = [$n..$n])$all`, '1e17'), '[]');
 	assert.throws(() => rendered('#foreach($i in [1..1000])$input.body#end', 'a'.repeat(1 << 20)), /more than/);
 	assert.throws(() => rendered('#foreach($i in [1..1000]) '.repeat(4) + '#end'.repeat(4), ''), /more than a second/);
 	assert.throws(() => rendered(String.raw`$input.body.replaceAll('\p{Cntrl}', '')`, 'a'), /lacks some of the syntax/);
