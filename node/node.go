@@ -545,6 +545,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Registry = n.registry
 	cfg.Clock = n.cfg.Clock
 	cfg.Tables = n.services.tables
+	cfg.Sockets = n.services.sockets
 	cfg.Storage = n.quotas
 	cfg.Audit = n.audit
 	cfg.Typed = n.services.typed

@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/api/aws"
+	"github.com/covey-dev/covey/node/api/aws/apigateway"
 	"github.com/covey-dev/covey/node/api/aws/dynamodb"
 	"github.com/covey-dev/covey/node/api/aws/eventbridge"
 	"github.com/covey-dev/covey/node/api/aws/intercept"
@@ -27,6 +28,7 @@ import (
 	"github.com/covey-dev/covey/node/api/forward"
 	"github.com/covey-dev/covey/node/api/hostcall"
 	"github.com/covey-dev/covey/node/api/management"
+	"github.com/covey-dev/covey/node/api/socket"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/quota"
@@ -41,6 +43,7 @@ type services struct {
 	tables    *table.Store
 	typed     *typed.Store
 	backfills *typed.Backfiller
+	sockets   *socket.Hub
 	s3        *s3.Handler
 	aws       *aws.Server
 	signed    aws.Admit
@@ -100,8 +103,12 @@ func (n *Node) openServices(context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if s.sockets, err = socket.NewHub(n.cluster, n.registry); err != nil {
+		return err
+	}
 	s.signed = requests.Signed
 	s.aws, err = aws.NewServer(n.log, n.registry,
+		apigateway.New(s.sockets),
 		dynamodb.New(s.typed, n.events, s.publisher, awsControl{n.cluster}),
 		eventbridge.New(s.publisher),
 		kinesis.New(s.publisher),

@@ -944,8 +944,10 @@ type Route struct {
 	// Serve files without invoking a function.
 	Files *StaticFiles `protobuf:"bytes,81,opt,name=files,proto3" json:"files,omitempty"`
 	// The version of the lambda format: "1.0" or "2.0". Empty means 2.0.
-	Payload       string      `protobuf:"bytes,120,opt,name=payload,proto3" json:"payload,omitempty"`
-	Authorizer    *Authorizer `protobuf:"bytes,121,opt,name=authorizer,proto3" json:"authorizer,omitempty"`
+	Payload    string      `protobuf:"bytes,120,opt,name=payload,proto3" json:"payload,omitempty"`
+	Authorizer *Authorizer `protobuf:"bytes,121,opt,name=authorizer,proto3" json:"authorizer,omitempty"`
+	// Hold WebSockets, and invoke the function for each connection and message.
+	Websocket     bool `protobuf:"varint,122,opt,name=websocket,proto3" json:"websocket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1048,6 +1050,13 @@ func (x *Route) GetAuthorizer() *Authorizer {
 		return x.Authorizer
 	}
 	return nil
+}
+
+func (x *Route) GetWebsocket() bool {
+	if x != nil {
+		return x.Websocket
+	}
+	return false
 }
 
 // Authorizer is a function that decides on each request of a route.
@@ -2136,7 +2145,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\amisfire\x18\x04 \x01(\tR\amisfire\x12\x1d\n" +
 	"\n" +
 	"no_overlap\x18\x05 \x01(\bR\tnoOverlap\x12\x14\n" +
-	"\x05input\x18\x06 \x01(\tR\x05input\"\x8d\x03\n" +
+	"\x05input\x18\x06 \x01(\tR\x05input\"\xab\x03\n" +
 	"\x05Route\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
@@ -2149,7 +2158,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\apayload\x18x \x01(\tR\apayload\x12<\n" +
 	"\n" +
 	"authorizer\x18y \x01(\v2\x1c.covey.cluster.v1.AuthorizerR\n" +
-	"authorizer\"\x8a\x01\n" +
+	"authorizer\x12\x1c\n" +
+	"\twebsocket\x18z \x01(\bR\twebsocket\"\x8a\x01\n" +
 	"\n" +
 	"Authorizer\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x12\n" +

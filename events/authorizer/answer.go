@@ -136,6 +136,8 @@ type Call struct {
 	Overrides []string
 	// Path is as the client sent it, and has passed a route.Table.
 	Path string
+	// WebSocket means that the request opens one. Policies name such a call $connect.
+	WebSocket bool
 }
 
 // ARN returns the name of the call in an authorizer's event, with the path decoded.
@@ -145,6 +147,9 @@ func (c Call) ARN() string {
 }
 
 func (c Call) arn(method, path string) string {
+	if c.WebSocket {
+		return arn.New("execute-api", c.App+"/$default/$connect")
+	}
 	return arn.New("execute-api", c.App+"/$default/"+method+"/"+strings.TrimPrefix(path, "/"))
 }
 

@@ -19,10 +19,10 @@ func TokenAuthorizer(token, methodARN string) ([]byte, error) {
 }
 
 // RequestAuthorizer encodes the event of an authorizer that gets the request, in payload format 2.0, or
-// in 1.0 if v1 is set. identity holds the values of the route's identity sources.
+// in 1.0 if v1 is set or the request opens a WebSocket. identity holds the values of the route's identity sources.
 func RequestAuthorizer(r Request, methodARN string, identity []string, v1 bool) ([]byte, error) {
 	r.Body = nil
-	if !v1 {
+	if !v1 && r.Connection == nil {
 		return encode(struct {
 			httpEvent
 			Type           string   `json:"type"`
@@ -38,6 +38,9 @@ func RequestAuthorizer(r Request, methodARN string, identity []string, v1 bool) 
 		if text, _ := json.Marshal(e[name]); string(text) == "null" { // maps of strings always encode
 			e[name] = struct{}{}
 		}
+	}
+	if r.Connection != nil {
+		e["requestContext"] = connectionContext(r, "CONNECT", "$connect")
 	}
 	e["type"] = "REQUEST"
 	e["methodArn"] = methodARN

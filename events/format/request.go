@@ -33,6 +33,8 @@ type Request struct {
 	Body       []byte
 	// Authorization is nil unless the route has an authorizer.
 	Authorization *Authorization
+	// Connection is nil unless the request opens a WebSocket that the node will hold.
+	Connection *Connection
 }
 
 type httpEvent struct {

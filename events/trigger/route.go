@@ -60,6 +60,7 @@ func routeSettings(t *clusterpb.Trigger) setting.List {
 		{Name: "webhook", Value: &r.Webhook.Scheme, Choices: []string{"github", "stripe", "slack", "hmac"}, Help: "signature scheme of the webhook"},
 		{Name: "webhookSecret", Value: &r.Webhook.Secrets, Help: "environment variables of the function that hold the signing keys"},
 		{Name: "webhookHeader", Value: &r.Webhook.Header, Help: "header that carries an hmac signature"},
+		{Name: "websocket", Value: &r.Websocket, Help: "accept WebSockets, and call the function when one opens, sends a message or closes; a web app serves its own without this"},
 		{Name: "cors", Value: &r.Cors.Origins, Help: "origins that may send cross-origin requests, or * for all"},
 		{Name: "corsMethods", Value: &r.Cors.Methods, Help: "methods allowed in cross-origin requests"},
 		{Name: "corsHeaders", Value: &r.Cors.Headers, Help: "headers allowed in cross-origin requests"},
@@ -139,7 +140,7 @@ func validateRoute(t *clusterpb.Trigger) error {
 		// The names stand in for the secrets, which may arrive with a later version.
 		_, err = webhook.New(webhook.Config{Scheme: webhook.Scheme(w.GetScheme()), Header: w.GetHeader(), Secrets: w.GetSecrets()})
 	}
-	return errors.Join(pathErr, err, validateAuthorizer(r), validateFiles(r))
+	return errors.Join(pathErr, err, validateAuthorizer(r), validateFiles(r), validateWebSocket(t))
 }
 
 func validateAuthorizer(r *clusterpb.Route) error {
@@ -153,6 +154,19 @@ func validateAuthorizer(r *clusterpb.Route) error {
 		return fmt.Errorf("an authorizer of type %s has one identity source", a.GetType())
 	case a.GetType() != authorizer.TypeJWT && len(a.GetScopes()) > 0:
 		return errors.New("authorizerScopes needs authorizerType jwt")
+	}
+	return nil
+}
+
+func validateWebSocket(t *clusterpb.Trigger) error {
+	switch r := t.GetRoute(); {
+	case !r.GetWebsocket():
+	case r.GetMethod() != http.MethodGet:
+		return errors.New("a WebSocket opens with GET; write its route as GET /PATH")
+	case r.GetWebhook() != nil, r.GetResponse() != nil, r.GetFiles() != nil, t.GetSchema() != "":
+		return errors.New("a WebSocket route cannot be a webhook, or have static files, a static response or a schema")
+	case r.GetPayload() != "", t.GetFormat() != "auto" && t.GetFormat() != "lambda":
+		return errors.New("the events of a WebSocket have one format; remove format and payload")
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ const (
 	// Describe learns that a resource exists, and reads its settings.
 	Describe Action = "describe"
 	Send     Action = "send"
-	// Receive takes messages from a queue, and deletes or postpones them.
+	// Receive takes messages from a queue, and deletes or postpones them. It reads the records of a stream.
 	Receive Action = "receive"
 	// Manage creates, changes and deletes a queue or a typed table, and purges a queue. It stops, pauses, resumes and deletes a function's executions.
 	Manage Action = "manage"
@@ -37,6 +37,8 @@ const (
 	Inspect Action = "inspect"
 	// Callback answers the callbacks that they wait for.
 	Callback Action = "callback"
+	// Push sends to the WebSockets of a function's routes, describes them and closes them.
+	Push Action = "push"
 )
 
 // MaxRules and maxRule bound a list, which every node keeps in memory.
@@ -50,14 +52,16 @@ func Actions(kind string) []Action {
 	switch kind {
 	case "queue":
 		return []Action{Send, Receive, Manage, Describe}
-	case "topic", "bus", "stream", "connection":
+	case "stream":
+		return []Action{Send, Receive, Describe}
+	case "topic", "bus", "connection":
 		return []Action{Send}
 	case "table":
 		return []Action{Get, Put, Delete, Scan, Manage, Describe}
 	case "bucket":
 		return []Action{Get, Put, Delete, Scan, Describe}
 	case "function":
-		return []Action{Invoke, Inspect, Callback, Manage}
+		return []Action{Invoke, Inspect, Callback, Manage, Push}
 	}
 	return nil
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/node/api/invocation"
 	"github.com/covey-dev/covey/node/api/management"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/api/socket"
 	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
@@ -134,6 +135,8 @@ type Config struct {
 	ACME         *certs.ACME
 	// Files serves the routes that have static files.
 	Files *static.Server
+	// Sockets is required for routes with WebSockets. Draining closes them.
+	Sockets *socket.Hub
 
 	// MaxBody limits an invocation's request body in bytes, and its response if that
 	// must be buffered. Default 6 MiB, as on Lambda. Every call in flight can hold this

@@ -6366,6 +6366,9 @@ components:
           description: Environment variables of the function that hold the signing keys.
           items: {type: string}
           type: array
+        websocket:
+          description: Accept WebSockets, and call the function when one opens, sends a message or closes; a web app serves its own without this.
+          type: boolean
         window_ms: {description: How long to wait for a batch to fill (at most 5m)., minimum: 0, type: integer}
         zone: {description: 'Time zone of the schedule, such as Europe/Berlin (default UTC).', type: string}
       required: [app, name, revision, created, updated]
@@ -6522,6 +6525,9 @@ components:
           description: Environment variables of the function that hold the signing keys.
           items: {type: string}
           type: array
+        websocket:
+          description: Accept WebSockets, and call the function when one opens, sends a message or closes; a web app serves its own without this.
+          type: boolean
         window_ms: {description: How long to wait for a batch to fill (at most 5m)., minimum: 0, type: integer}
         zone: {description: 'Time zone of the schedule, such as Europe/Berlin (default UTC).', type: string}
       type: object

@@ -132,7 +132,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 	calls := &invocation.Handler{
 		Control: cfg.Control, Tokens: cfg.Tokens, Invoker: cfg.Invoker, Async: cfg.Async, AccessKeys: cfg.AccessKeys, FunctionKeys: cfg.FunctionKeys,
 		Durable: cfg.Durable, Bodies: bodies, Drain: s.drain, Metrics: metrics, Clock: cfg.Clock,
-		Secrets: cfg.Secrets, Files: cfg.Files, Audit: cfg.Audit, Logger: cfg.Logger,
+		Secrets: cfg.Secrets, Files: cfg.Files, Sockets: cfg.Sockets, Audit: cfg.Audit, Logger: cfg.Logger,
 	}
 	s.port.ServeDomain = calls.ServeDomain
 	domains := &management.Domains{Control: cfg.Control, Certificates: cfg.Certificates, TLS: cfg.TLS, ACME: cfg.ACME, AppsDomain: cfg.AppsDomain, Clock: cfg.Clock}
@@ -188,6 +188,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.port.Serv
 
 // Run serves until ctx is done and then drains; see [httpserver.Server.Run].
 func (s *Server) Run(ctx context.Context) error {
+	if hub := s.cfg.Sockets; hub != nil { // net/http neither closes nor awaits a connection that it has handed over
+		s.drain.Notify(hub.Stop)
+		defer hub.Wait()
+	}
 	group, ctx := errgroup.WithContext(ctx)
 	for _, server := range s.servers {
 		group.Go(func() error { return server.Run(ctx) })

@@ -92,17 +92,11 @@ func TestIntegrationImportFromAWSTools(t *testing.T) {
 func TestIntegrationImportedRoutesCallServices(t *testing.T) {
 	testenv.Root(t)
 	testenv.Program(t, systemNode)
-	libraries := testenv.Dependency(t, "integrations")
+	libraries := testenv.Dependency(t, "api-gateway")
 	t.Parallel()
-	dir := filepath.Join(t.TempDir(), "mapped")
-	check(t, os.CopyFS(dir, os.DirFS("testdata/import/mapped")))
-	shell(t, `cd "$1"; "$2" import 2>report || { cat report; exit 1; }
-		if grep '^Left out' report; then cat report; exit 1; fi
-		cp -r "$3/node_modules" inline/integrations-*
-		echo 'profiles: {offline: {defaults: {noInstall: true, startTimeout: 2m}}}' >>covey.yaml`, dir, coveyBin, libraries)
 	c := newCluster(t, 1)
 	c.awaitHealthy(1, formTime)
-	operator{t, c.nodes[0].dir}.do("deploy %s --profile offline", dir)
+	importWithIntegrations(t, c, "mapped", libraries, "")
 	for _, step := range []struct {
 		method, path, body string
 		status             int
@@ -124,6 +118,18 @@ func TestIntegrationImportedRoutesCallServices(t *testing.T) {
 			t.Errorf("%s %s: got %d, %s, %v; want %d and %s", step.method, step.path, status, answer, err, step.status, step.want)
 		}
 	}
+}
+
+// importWithIntegrations deploys a folder of testdata/import, of which nothing may be left out.
+func importWithIntegrations(t *testing.T, c *cluster, name, libraries, pythonPath string) {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), name)
+	check(t, os.CopyFS(dir, os.DirFS("testdata/import/"+name)))
+	shell(t, `cd "$1"; "$2" import 2>report || { cat report; exit 1; }
+		if grep '^Left out' report; then cat report; exit 1; fi
+		cp -r "$3/node_modules" inline/integrations-*
+		echo "profiles: {offline: {defaults: {noInstall: true, startTimeout: 2m, env: {PYTHONPATH: '$4'}}}}" >>covey.yaml`, dir, coveyBin, libraries, pythonPath)
+	operator{t, c.nodes[0].dir}.do("deploy %s --profile offline", dir)
 }
 
 func testUnknownProperties(t *testing.T, dir string) {

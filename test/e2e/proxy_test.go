@@ -24,6 +24,7 @@ func TestIntegrationProxies(t *testing.T) {
 			t.Run("web apps", testWebAppsBehindAProxy)
 			t.Run("backup", TestBackupRestoresIntoANewCluster)
 			t.Run("console", TestConsoleHasTheRightsOfItsToken)
+			t.Run("WebSocket API", TestIntegrationImportedWebSocketAPI)
 			t.Run("boto3", TestIntegrationBoto3Invokes)
 			t.Run("AWS services", TestIntegrationAWSServicesAndTheirEvents)
 			if program == "nginx" { // these take long

@@ -19,8 +19,9 @@ import (
 
 // Request is an authenticated request for one operation.
 type Request struct {
-	// HTTP's body has already been read.
+	// HTTP's body has already been read into Body.
 	HTTP          *http.Request
+	Body          []byte
 	ID, Operation string
 	Caller        auth.Principal
 	Log           zerolog.Logger

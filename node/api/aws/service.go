@@ -57,6 +57,9 @@ type Service struct {
 	Needs map[string]permission.Action
 	// Remedies says what to do instead of some operations that Covey lacks.
 	Remedies map[string]string
+	// Methods names the operation for each HTTP method, in a REST service with one path. Such an operation
+	// reads its input from the request.
+	Methods map[string]string
 	// CBOR accepts that encoding too. It suits only inputs without nested collections,
 	// because the decoder limits each collection separately.
 	CBOR bool
@@ -148,6 +151,9 @@ func (s *Server) Mount(mux Mux, admit Admit) Mux {
 		mux[service.Name] = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 			r := &Request{HTTP: req, ID: rest.NewID(), service: service}
 			p := protocolOf(req)
+			if service.Methods != nil { // the body and its type are the caller's own
+				p = restJSON
+			}
 			r.Log = s.log.With().Str("invocation", r.ID).Logger()
 			status := http.StatusOK
 			if body, err := r.run(w, p, admit, s.Forward); errors.Is(err, errForwarded) {
@@ -180,7 +186,8 @@ func (r *Request) run(w http.ResponseWriter, p protocol, admit Admit, forward re
 		return nil, err
 	}
 	rest.SetReadDeadline(w, time.Time{}) // a long poll can outlast it
-	if r.Operation, err = r.service.find(p, p.operation(r.HTTP, body)); err != nil {
+	r.Body = body
+	if r.Operation, err = r.service.find(p, cmp.Or(r.service.Methods[r.HTTP.Method], p.operation(r.HTTP, body))); err != nil {
 		return nil, err
 	}
 	r.forward = func() (bool, error) {
@@ -218,7 +225,7 @@ func (r *Request) run(w http.ResponseWriter, p protocol, admit Admit, forward re
 // must match too, because several services can share a signing name.
 func (s *Service) find(p protocol, requested string) (string, error) {
 	name := requested
-	ok := p == query && s.Namespace != ""
+	ok := s.Methods != nil || p == query && s.Namespace != ""
 	isJSON := p == json10 || p == json11
 	isCBOR := p == cbor11 && s.CBOR
 	if s.Target != "" && (isJSON || isCBOR) {

@@ -41,7 +41,7 @@ func (in *exchange) authorize(to *trigger.Match, path string) error {
 	if err := in.hold().Take(publicCost); err != nil {
 		return err
 	}
-	call := authorizer.Call{App: string(in.app), Method: in.r.Method, Overrides: route.Overrides(in.r), Path: path}
+	call := authorizer.Call{App: string(in.app), Method: in.r.Method, Overrides: route.Overrides(in.r), Path: path, WebSocket: in.connection != nil}
 	event, err := in.authorizerEvent(to, call)
 	if err != nil {
 		return err

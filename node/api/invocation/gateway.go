@@ -33,9 +33,6 @@ const routedPrefix = "/app/"
 // AttributeParameterPrefix starts the names of attributes that hold path parameters.
 const AttributeParameterPrefix = "http-parameter-"
 
-// apiGatewayService is the name under which AWS's clients sign the requests to an API's routes.
-const apiGatewayService = "execute-api"
-
 // publicCost is what a request to a public route reserves besides its body.
 const publicCost = 12 << 10
 
@@ -70,6 +67,10 @@ func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request, site trigge
 	}
 	to.AllowOrigin(r.Header, w.Header())
 	in.name = state.FunctionName(to.Trigger.GetFunction())
+	if to.Trigger.GetRoute().GetWebsocket() {
+		in.serveWebSocket(to)
+		return
+	}
 	if err := in.authorize(to, path); err != nil {
 		in.fail(rest.FailureOf(err), err)
 		return
@@ -307,7 +308,7 @@ func (in *exchange) lambdaRequest(to *trigger.Match, q *proxy.Request, path stri
 	return format.Request{
 		ID: in.id, Route: to.Route, API: string(in.app), Method: in.r.Method, Path: path, Query: in.r.URL.RawQuery,
 		Protocol: in.r.Proto, Host: in.r.Host, SourceIP: q.Client, Header: q.Header(), Parameters: to.Parameters,
-		Time: in.begin, Body: in.body, Authorization: in.authorization,
+		Time: in.begin, Body: in.body, Authorization: in.authorization, Connection: in.connection,
 		Spellings: func() map[string]string { return httpserver.HeaderSpellings(in.r) },
 	}
 }
@@ -385,7 +386,7 @@ func (in *exchange) admitRoute(t *clusterpb.Trigger) (caller auth.Principal, err
 // key in its header, as AWS's clients make it for API Gateway or for a function URL.
 func (in *exchange) admitPrivate() (auth.Principal, error) {
 	service := sigv4.Service(in.r)
-	forRoute := service == apiGatewayService || service == lambdaService
+	forRoute := service == sigv4.ServiceAPIGateway || service == lambdaService
 	if !forRoute || rest.Header(in.r, "Authorization") == "" {
 		return in.admit()
 	}

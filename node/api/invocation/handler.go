@@ -25,6 +25,7 @@ import (
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/api/socket"
 	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
@@ -61,6 +62,7 @@ type Handler struct {
 	FunctionKeys *auth.FunctionKeys // may be nil
 	Bodies       *rest.Bodies
 	Files        *static.Server
+	Sockets      *socket.Hub
 	Drain        *httpserver.Drain
 	Metrics      *Metrics
 	Clock        clock.Clock
@@ -132,6 +134,8 @@ type exchange struct {
 	route invoke.Route
 	// authorization is set once the route's authorizer has allowed the request.
 	authorization *format.Authorization
+	// connection is set if the request opens a WebSocket that the node will hold.
+	connection *format.Connection
 	// action is what a request does with durable executions. It is empty for a call.
 	action permission.Action
 	// execution is the one that an asynchronous call has started, if any.

@@ -7,6 +7,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -207,6 +208,9 @@ func (s *Router) Share(r *http.Request) budget.Share {
 // objectsPrefix starts the object paths that include an app.
 const objectsPrefix = "/s3/"
 
+// connectionPath matches the path of a WebSocket in API Gateway's management API, below any stage.
+var connectionPath = regexp.MustCompile(`^(/[^/]*)?/+@connections/[^/]+$`)
+
 // Service returns the handler for a request to an AWS service other than Lambda, or
 // nil. It goes by the signature, because an object can have any path.
 func (s *Router) Service(r *http.Request) http.Handler {
@@ -217,7 +221,11 @@ func (s *Router) Service(r *http.Request) http.Handler {
 		return s.Services[sigv4.ServiceS3]
 	}
 	if sigv4.Signed(r) {
-		return s.Services[sigv4.Service(r)]
+		service := sigv4.Service(r)
+		if service == sigv4.ServiceAPIGateway && !connectionPath.MatchString(r.URL.Path) {
+			return nil // it is for an app's private route
+		}
+		return s.Services[service]
 	}
 	if s.ForBucket(r) {
 		// Only S3 has version 2 signatures, but a function may get forms and preflights too.

@@ -11,6 +11,9 @@ import (
 // the body may be unsigned or signed in chunks.
 const ServiceS3 = "s3"
 
+// ServiceAPIGateway signs the requests for the routes of an API, and those for its WebSockets.
+const ServiceAPIGateway = "execute-api"
+
 // Values that S3 clients send instead of a body hash.
 const (
 	unsignedPayload  = "UNSIGNED-PAYLOAD"

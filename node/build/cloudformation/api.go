@@ -9,15 +9,15 @@ import (
 	"github.com/covey-dev/covey/events/route"
 )
 
-// api is a REST API, an HTTP API or a function's URL.
+// api is a REST API, an HTTP API, a WebSocket API or a function's URL.
 type api struct {
 	name string
 	at   *node
 	rest bool
 	// urlOf is set for a function's URL.
 	urlOf *function
-	// websocket means that it is left out.
-	websocket bool
+	// socket is set for a WebSocket API.
+	socket    *socketAPI
 	endpoints []*endpoint
 	// protection applies to all endpoints. Its authorizer and keyRequired are only their defaults.
 	protection
@@ -128,7 +128,9 @@ func (t *translator) closeGuarded(r *resource) {
 		"Resource", "Integration", "Authorizer", "DocumentationPart", "DocumentationVersion", "IntegrationResponse", "RouteResponse",
 	}
 	unknown := isGateway && !slices.Contains(harmless, name[strings.LastIndex(name, ":")+1:])
-	if unknown || strings.HasPrefix(r.typeName, "AWS::WAF") && strings.HasSuffix(r.typeName, "Association") {
+	firewall := strings.HasPrefix(r.typeName, "AWS::WAF") && strings.HasSuffix(r.typeName, "Association")
+	handshake := r.typeName == "AWS::ApiGatewayV2::Route" && r.property("RouteKey").peek() == connectKey
+	if unknown || firewall || handshake {
 		t.shields = append(t.shields, r)
 	}
 }
@@ -158,10 +160,21 @@ func (t *translator) addRoutes() {
 	for _, r := range t.shields {
 		t.applyShield(r)
 	}
-	isURL := func(a *api) bool { return a.urlOf != nil }
-	urls := slices.DeleteFunc(slices.Clone(t.apis), func(a *api) bool { return !isURL(a) })
+	// Of two APIs that share paths, the later one moves.
+	var apis, urls, sockets []*api
+	for _, a := range t.apis {
+		switch {
+		case a.urlOf != nil:
+			urls = append(urls, a)
+		case a.socket != nil:
+			t.addDispatcher(a)
+			sockets = append(sockets, a)
+		default:
+			apis = append(apis, a)
+		}
+	}
 	var served []*endpoint
-	for _, a := range append(slices.DeleteFunc(t.apis, isURL), urls...) {
+	for _, a := range slices.Concat(apis, urls, sockets) {
 		for _, e := range a.endpoints {
 			if e.backend == nil {
 				t.note(LeftOut, e.at, "%s %s has no integration; give it a function", e.method, e.path)
@@ -169,7 +182,7 @@ func (t *translator) addRoutes() {
 			t.keepProtected(a, e)
 		}
 		a.endpoints = slices.DeleteFunc(a.endpoints, (*endpoint).leftOut)
-		if isURL(a) && len(urls) > 1 || t.collides(a, served) {
+		if a.urlOf != nil && len(urls) > 1 || t.collides(a, served) {
 			t.moveBelow(a, "/"+t.claim("path", a.name, ""))
 		}
 		if t.collides(a, served) {
@@ -298,6 +311,10 @@ func (t *translator) addRoute(a *api, e *endpoint) {
 		settings.set("auth", "public")
 	default:
 		t.applyAuthorizer(settings, guard, e, a)
+	}
+	if a.socket != nil {
+		settings.set("websocket", true)
+		settings.set("cors", "*") // API Gateway admits the pages of any origin
 	}
 	if e.mapped {
 		settings.set("format", "lambda")

@@ -81,7 +81,9 @@ func (t *translator) authorizerResource(r *resource) {
 // setIdentity reads sources such as method.request.header.Authorization or $request.querystring.key.
 func (z *authorizer) setIdentity(n *node) {
 	for _, source := range splitList(n.texts()...) {
-		source = strings.TrimPrefix(strings.TrimPrefix(source, "$"), "method.")
+		for _, prefix := range []string{"$", "method.", "route."} {
+			source = strings.TrimPrefix(source, prefix)
+		}
 		if name, ok := strings.CutPrefix(source, "request.header."); ok {
 			z.identity = append(z.identity, "header:"+name)
 		} else if name, ok := strings.CutPrefix(source, "request.querystring."); ok {

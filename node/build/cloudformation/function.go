@@ -105,7 +105,7 @@ func mebibytes(n int) string {
 
 // setVariable gives a function a variable. One whose value is unknown becomes a secret, so that a deploy waits for it.
 func (t *translator) setVariable(f *function, name string, n *node) {
-	value := n.symbolic()
+	value := t.withSocketAddresses(n, n.symbolic())
 	if !hasHole(value) {
 		f.env.put(name, value)
 		return

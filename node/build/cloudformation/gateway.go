@@ -14,23 +14,23 @@ const needsIAM = "it needs IAM's signature"
 func (t *translator) declareAPI(r *resource) {
 	r.api = t.addAPI(r.id, r.properties)
 	r.api.rest = r.typeName == "AWS::Serverless::Api" || r.typeName == "AWS::ApiGateway::RestApi"
-	if protocol := r.properties.get("ProtocolType"); protocol != nil && !protocol.accept("HTTP") {
-		r.api.websocket = true
-		t.leaveOut(r.properties, "Covey has no WebSocket APIs, so all of this one is left out; serve the sockets from a web app with the runtime http")
+	if r.isSocketAPI() {
+		t.declareSocketAPI(r)
 	}
+	r.properties.get("ProtocolType").accept("HTTP")
 }
 
 func (t *translator) connectAPI(r *resource) {
 	p := r.properties
 	a := r.api
-	if a.websocket {
-		return
-	}
 	a.setKeySource(p.get("ApiKeySourceType"))
 	t.endpointTypes(a, p.get("EndpointConfiguration"))
 	t.apiPolicy(a, p.get("Policy"), "Statement")
 	if p.get("DisableExecuteApiEndpoint").flag(false) {
 		a.close("the API's public address is disabled")
+	}
+	if a.socket != nil {
+		return
 	}
 	if domain := p.get("Domain"); domain != nil {
 		if domain.child("MutualTlsAuthentication") != nil || domain.child("Policy") != nil {
@@ -96,15 +96,21 @@ func (t *translator) samAuth(r *resource, n *node) {
 // apiOf returns the API that a node refers to. Without one, it leaves out the owner.
 func (t *translator) apiOf(n, owner *node) *api {
 	r := n.referent()
-	switch {
-	case r == nil || r.api == nil:
+	if r == nil || r.api == nil {
 		t.leaveOut(owner, "belongs to an API that is not imported; import its template too")
-	case r.api.websocket:
-		owner.dismiss()
-	default:
-		return r.api
+		return nil
 	}
-	return nil
+	return r.api
+}
+
+// requestAPIOf is apiOf for what a WebSocket API cannot have.
+func (t *translator) requestAPIOf(n, owner *node) *api {
+	a := t.apiOf(n, owner)
+	if a != nil && a.socket != nil {
+		t.refuse(owner, "belongs to a WebSocket API, which has no paths; fix the template")
+		return nil
+	}
+	return a
 }
 
 func (t *translator) routeEvent(f *function, name string, p *node) {
@@ -124,7 +130,7 @@ func (t *translator) routeEvent(f *function, name string, p *node) {
 		id.dismiss()
 		id = tmpl.reference(id, named, "")
 	}
-	a := t.apiOf(id, p)
+	a := t.requestAPIOf(id, p)
 	if a == nil {
 		return
 	}
@@ -169,7 +175,7 @@ func functionIn(uri *node) *node {
 
 func (t *translator) method(r *resource) {
 	p := r.properties
-	a := t.apiOf(p.get("RestApiId"), p)
+	a := t.requestAPIOf(p.get("RestApiId"), p)
 	if a == nil {
 		return
 	}
@@ -240,6 +246,7 @@ func (t *translator) integration(r *resource) {
 	if typeName := p.get("IntegrationType").text(); typeName != "AWS_PROXY" || p.get("IntegrationSubtype") != nil {
 		r.backend = t.mappedBackend(a, r.id, p, p)
 	} else {
+		t.settle(p, shape{ignored: "PassthroughBehavior ContentHandlingStrategy"}) // they have no effect on a proxy
 		r.backend = t.proxy(p.get("IntegrationUri"), p, cmp.Or(p.get("PayloadFormatVersion").text(), "2.0"))
 	}
 }
@@ -255,6 +262,10 @@ func (t *translator) routeResource(r *resource) {
 	p := r.properties
 	a := t.apiOf(p.get("ApiId"), p)
 	if a == nil {
+		return
+	}
+	if a.socket != nil {
+		t.socketRoute(a, r)
 		return
 	}
 	method, path := splitRouteKey(p.get("RouteKey").text())

@@ -31,7 +31,7 @@ const toText = "CONVERT_TO_TEXT"
 
 // integration is what integration/index.mjs reads.
 type integration struct {
-	// Type is aws, aws_proxy, http, http_proxy or mock.
+	// Type is aws, aws_proxy, http, http_proxy or mock, or websocket for the function that chooses among Routes.
 	Type string `json:"type"`
 	// Subtype names the action of an HTTP API's integration with a service, as in SQS-SendMessage.
 	Subtype string `json:"subtype,omitempty"`
@@ -48,15 +48,21 @@ type integration struct {
 	Templates   map[string]string     `json:"templates,omitempty"`
 	Responses   []integrationResponse `json:"responses,omitempty"`
 
+	// WebSocket means that it gets the events of a WebSocket API. Selection then chooses among the Templates or the Routes.
+	WebSocket bool                   `json:"websocket,omitempty"`
+	Selection string                 `json:"selection,omitempty"`
+	Routes    map[string]socketRoute `json:"routes,omitempty"`
+
 	// callee is the function that it invokes, or nil.
 	callee *function
 }
 
-// integrationResponse is the default if it has no Pattern.
+// integrationResponse is the default if it has no Pattern. In a WebSocket API, it has a Selection instead of a Status.
 type integrationResponse struct {
 	Pattern    string            `json:"pattern,omitempty"`
 	ToText     bool              `json:"toText,omitempty"`
-	Status     int               `json:"status"`
+	Status     int               `json:"status,omitempty"`
+	Selection  string            `json:"selection,omitempty"`
 	Parameters map[string]string `json:"parameters,omitempty"`
 	Templates  map[string]string `json:"templates,omitempty"`
 }
@@ -83,6 +89,9 @@ func (t *translator) mappedBackend(a *api, label string, n, owner *node) *backen
 	obstacle := cmp.Or(t.obstacleIn(n, uri, credentials), in.setTarget(uri))
 	if obstacle == "" {
 		obstacle = cmp.Or(in.readRequest(n), in.readResponses(t, n))
+	}
+	if obstacle == "" && a.socket != nil {
+		obstacle = in.readSocketParts(t, a.socket, n)
 	}
 	if obstacle != "" {
 		t.leaveOut(owner, "Covey cannot run this integration, because %s; do that work in a function, with the type AWS_PROXY", obstacle)
@@ -125,7 +134,7 @@ func (t *translator) obstacleIn(n, uri, credentials *node) string {
 		if namedVariable.MatchString(allVariables.ReplaceAllString(scalar.value, "")) {
 			return "it uses stage variables"
 		}
-		if strings.EqualFold(scalar.key, "ContentHandling") && !scalar.accept(toText) {
+		if strings.HasPrefix(strings.ToLower(scalar.key), "contenthandling") && !scalar.accept(toText) {
 			return "it converts bodies to binary"
 		}
 		for _, h := range t.holesIn(scalar.value) {
@@ -178,12 +187,13 @@ func (in *integration) setTarget(uri *node) string {
 	}
 	actions, served := servedActions()[in.Service]
 	usesPaths := in.Service == "s3" || in.Service == "lambda"
+	listed := actions == nil || slices.Contains(actions, in.Action)
 	switch {
 	case !served:
 		return "Covey has no " + in.Service
 	case in.Service != "lambda" && hasHole(in.Path+in.Action):
 		return "its URI has a value that only AWS knows"
-	case in.Action != "" && (usesPaths || actions != nil && !slices.Contains(actions, in.Action)):
+	case in.Action != "" && (usesPaths || !listed):
 		return fmt.Sprintf("Covey has no action %s:%s", in.Service, in.Action)
 	}
 	return ""
@@ -193,14 +203,14 @@ var (
 	requestTarget  = regexp.MustCompile(`^integration\.request\.(header|querystring|path)\..+$`)
 	responseTarget = regexp.MustCompile(`^method\.response\.header\..+$`)
 	// mappingSource matches the expressions that Exchange.value evaluates.
-	mappingSource = regexp.MustCompile(`(?s)^('.*'|true|false|context\..+|method\.request\.(body.*|(header|querystring|path)\..+)|integration\.response\.(body.*|header\..+))$`)
+	mappingSource = regexp.MustCompile(`(?s)^('.*'|true|false|context\..+|(method|route)\.request\.(body.*|(header|querystring|path)\..+)|integration\.response\.(body.*|header\..+))$`)
 )
 
 // readRequest returns an obstacle, or "".
 func (in *integration) readRequest(n *node) string {
 	in.Method = strings.ToUpper(anyOf(n, "IntegrationHttpMethod IntegrationMethod httpMethod").text())
 	in.TimeoutMs = max(anyOf(n, "TimeoutInMillis timeoutInMillis").number(gatewayTimeout), minGatewayTimeout)
-	in.ToText = anyOf(n, "ContentHandling contentHandling").accept(toText)
+	in.ToText = anyOf(n, "ContentHandling ContentHandlingStrategy contentHandling").accept(toText)
 	in.Parameters = textsByKey(anyOf(n, "RequestParameters requestParameters"))
 	anyOf(n, "PayloadFormatVersion payloadFormatVersion").accept("1.0", "1")
 	if anyOf(n, "ResponseParameters responseParameters") != nil {

@@ -47,7 +47,7 @@ func TestAnIntegrationThatCannotRunIsLeftOut(t *testing.T) {
 	t.Parallel()
 	for integration, reason := range map[string]string{
 		"Type: AWS, Uri: 'arn:aws:apigateway:r:states:action/StartExecution'":                     "has no states",
-		"Type: AWS, Uri: 'arn:aws:apigateway:r:kinesis:action/GetRecords'":                        "no action kinesis:GetRecords",
+		"Type: AWS, Uri: 'arn:aws:apigateway:r:kinesis:action/SplitShard'":                        "no action kinesis:SplitShard",
 		"Type: AWS, Uri: !Sub 'arn:aws:apigateway:r:s3:path/${Key}'":                              "only AWS knows",
 		"Type: AWS, Uri: nonsense":                                                                "names no service",
 		"Type: FUTURE":                                                                            "FUTURE",
@@ -87,7 +87,7 @@ func TestAnUnknownPropertyOfAnIntegrationIsReported(t *testing.T) {
 
 func TestIntegrationMappingsBehaveAsAPIGateway(t *testing.T) {
 	node := testenv.Program(t, "node")
-	libraries := testenv.Dependency(t, "integrations")
+	libraries := testenv.Dependency(t, "api-gateway")
 	t.Parallel()
 	dir := t.TempDir()
 	for _, err := range []error{

@@ -244,7 +244,7 @@ func apiKinds() []kind {
 	return []kind{
 		{
 			types:   "AWS::Serverless::Api AWS::Serverless::HttpApi AWS::ApiGateway::RestApi AWS::ApiGatewayV2::Api",
-			summary: "routes, also from its OpenAPI document; a WebSocket API is reported",
+			summary: "routes, also from its OpenAPI document; a WebSocket API is one route, to a function that the import adds",
 			declare: (*translator).declareAPI, connect: (*translator).connectAPI, shape: shape{ignored: api + stage, reported: reported},
 		},
 		{
@@ -261,8 +261,8 @@ func apiKinds() []kind {
 			},
 		},
 		{
-			types: "AWS::ApiGateway::Model", summary: "the schema of the routes that validate their bodies with it",
-			shape: shape{ignored: "RestApiId Name Description ContentType Schema.**"},
+			types: "AWS::ApiGateway::Model AWS::ApiGatewayV2::Model", summary: "the schema of the routes that validate their bodies with it",
+			shape: shape{ignored: "RestApiId ApiId Name Description ContentType Schema.**"},
 		},
 		{
 			types: "AWS::ApiGateway::RequestValidator", summary: "the same; a required parameter is reported",
@@ -281,7 +281,15 @@ func apiKinds() []kind {
 			types: "AWS::ApiGatewayV2::Integration", summary: "the function of routes, which the import adds for a service or a server", connect: (*translator).integration,
 			shape: shape{ignored: "Description IntegrationMethod CredentialsArn TimeoutInMillis"},
 		},
-		{types: "AWS::ApiGatewayV2::Route", summary: "a route", connect: (*translator).routeResource, shape: shape{ignored: "OperationName"}},
+		{
+			types: "AWS::ApiGatewayV2::IntegrationResponse", summary: "how that function maps an answer, in a WebSocket API", declare: (*translator).integrationResponse,
+			shape: shape{ignored: "IntegrationResponseKey TemplateSelectionExpression ResponseTemplates.*"},
+		},
+		{
+			types: "AWS::ApiGatewayV2::RouteResponse", summary: "the sending of that answer to the client", declare: (*translator).routeResponse,
+			shape: shape{ignored: "RouteResponseKey"},
+		},
+		{types: "AWS::ApiGatewayV2::Route", summary: "a route, or one of those in a WebSocket API's function", connect: (*translator).routeResource, shape: shape{ignored: "OperationName"}},
 		{types: "AWS::Lambda::Url", summary: "a route for all paths", connect: (*translator).urlResource, shape: shape{ignored: "InvokeMode Qualifier"}},
 		{
 			types:   "AWS::ApiGateway::Stage AWS::ApiGatewayV2::Stage AWS::ApiGateway::Deployment AWS::ApiGatewayV2::Deployment",

@@ -76,7 +76,8 @@ func (t *translator) grantsOf(s statement) (all []grant) {
 		}
 		actions := strings.Fields(a.actions)
 		missing := slices.DeleteFunc(slices.Clone(actions), s.names)
-		if len(missing) == len(actions) {
+		needless := a.action == permission.Push && !t.hasSockets()
+		if len(missing) == len(actions) || needless {
 			continue
 		} else if !s.deny && a.needsAll() && len(missing) > 0 {
 			t.note(LeftOut, s.at, "Covey's action manage would also allow %s, so the function lacks it; allow those too if it needs it", strings.Join(missing, ", "))
@@ -134,6 +135,9 @@ func (t *translator) grantOn(s statement, a access, resource string) (_ grant, o
 	g := grant{at: s.at, kind: a.kind, name: "*", action: a.action}
 	if resource == "*" || s.deny && (resource == "" || hasHole(resource) || strings.Contains(resource, "${")) {
 		return g, true
+	}
+	if a.action == permission.Push {
+		return t.grantOnConnections(s, g, resource)
 	}
 	own := services()[slices.IndexFunc(services(), func(s service) bool { return s.kind == a.kind })]
 	parts := strings.SplitN(resource, ":", 6)
@@ -344,7 +348,8 @@ func (t *translator) noteForeignServices(s statement) {
 	var foreign []string
 	for _, action := range s.actions {
 		name, _, _ := strings.Cut(strings.ToLower(action), ":")
-		if name != "*" && !slices.Contains(strings.Fields(servedServices), name) {
+		pushes := name == "execute-api" && matches(strings.ToLower(action), strings.ToLower(manageConnections)) && t.hasSockets()
+		if name != "*" && !pushes && !slices.Contains(strings.Fields(servedServices), name) {
 			foreign = append(foreign, name)
 		}
 	}

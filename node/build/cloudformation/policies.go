@@ -27,6 +27,8 @@ func accesses() []access {
 		{"topic", permission.Send, "sns:Publish"},
 		{"bus", permission.Send, "events:PutEvents"},
 		{"stream", permission.Send, "kinesis:PutRecord kinesis:PutRecords"},
+		{"stream", permission.Receive, "kinesis:GetRecords kinesis:GetShardIterator"},
+		{"stream", permission.Describe, "kinesis:DescribeStream kinesis:ListShards"},
 		{"table", permission.Get, "dynamodb:GetItem dynamodb:BatchGetItem dynamodb:ConditionCheckItem"},
 		{"table", permission.Put, "dynamodb:PutItem dynamodb:UpdateItem dynamodb:BatchWriteItem"},
 		{"table", permission.Delete, "dynamodb:DeleteItem dynamodb:BatchWriteItem"},
@@ -45,6 +47,7 @@ func accesses() []access {
 			"lambda:SendDurableExecutionCallbackSuccess lambda:SendDurableExecutionCallbackFailure lambda:SendDurableExecutionCallbackHeartbeat",
 		},
 		{"function", permission.Manage, "lambda:StopDurableExecution"},
+		{"function", permission.Push, manageConnections},
 		{"secret", readSecret, "secretsmanager:GetSecretValue"},
 		{"parameter", readSecret, "ssm:GetParameter ssm:GetParameters ssm:GetParametersByPath"},
 	}
@@ -82,8 +85,8 @@ func policyTemplates() map[string]policyTemplate {
 		"SNSPublishMessagePolicy":               {"TopicName", "topic", "sns:Publish"},
 		"SNSCrudPolicy":                         {"TopicName", "topic", "sns:Publish"},
 		"EventBridgePutEventsPolicy":            {"EventBusName", "bus", "events:PutEvents"},
-		"KinesisCrudPolicy":                     {"StreamName", "stream", "kinesis:PutRecord"},
-		"KinesisStreamReadPolicy":               {"StreamName", "stream", ""},
+		"KinesisCrudPolicy":                     {"StreamName", "stream", "kinesis:PutRecord kinesis:GetRecords"},
+		"KinesisStreamReadPolicy":               {"StreamName", "stream", "kinesis:GetRecords"},
 		"DynamoDBCrudPolicy":                    {"TableName", "table", tableRead + tableWrite},
 		"DynamoDBReadPolicy":                    {"TableName", "table", tableRead},
 		"DynamoDBWritePolicy":                   {"TableName", "table", tableWrite},
@@ -136,12 +139,14 @@ func managedPolicies() map[string]string {
 		"AmazonS3FullAccess": "s3:*", "AmazonS3ReadOnlyAccess": bucketRead, "AWSLambdaExecute": "s3:GetObject s3:PutObject",
 		"AmazonSQSFullAccess": "sqs:*", "AmazonSQSReadOnlyAccess": "sqs:GetQueueUrl", "AWSLambdaSQSQueueExecutionRole": "sqs:ReceiveMessage",
 		"AmazonSNSFullAccess": "sns:*", "AmazonEventBridgeFullAccess": "events:*", "CloudWatchEventsFullAccess": "events:*",
-		"AmazonKinesisFullAccess": "kinesis:*", "AWSLambda_FullAccess": "lambda:*", "AWSLambdaRole": "lambda:InvokeFunction",
+		"AmazonAPIGatewayInvokeFullAccess": "execute-api:Invoke " + manageConnections,
+		"AmazonKinesisFullAccess":          "kinesis:*", "AmazonKinesisReadOnlyAccess": "kinesis:GetRecords",
+		"AWSLambda_FullAccess": "lambda:*", "AWSLambdaRole": "lambda:InvokeFunction",
 		"SecretsManagerReadWrite": "secretsmanager:*", "AmazonSSMReadOnlyAccess": "ssm:GetParameter", "AmazonSSMFullAccess": "ssm:*",
 	}
 	const needless = "AWSLambdaBasicExecutionRole AWSLambdaBasicDurableExecutionRolePolicy AWSLambdaVPCAccessExecutionRole " +
 		"AWSLambdaENIManagementAccess AWSLambdaDynamoDBExecutionRole AWSLambdaKinesisExecutionRole AWSLambdaMSKExecutionRole " +
-		"AmazonKinesisReadOnlyAccess AWSXRayDaemonWriteAccess AWSXrayWriteOnlyAccess CloudWatchLogsFullAccess " +
+		"AWSXRayDaemonWriteAccess AWSXrayWriteOnlyAccess CloudWatchLogsFullAccess " +
 		"CloudWatchLambdaInsightsExecutionRolePolicy AmazonAPIGatewayPushToCloudWatchLogs"
 	for name := range strings.FieldsSeq(needless) {
 		all[name] = ""

@@ -69,9 +69,9 @@ func (t *translator) requestValidator(e *endpoint, p *node) {
 	}
 }
 
-// modelNamed returns the schema of the AWS::ApiGateway::Model that n refers to, or that has this name in the API. It may return nil.
+// modelNamed returns the schema of the model that n refers to, or that has this name in the API. It may return nil.
 func modelNamed(api *resource, n *node) *node {
-	isModel := func(r *resource) bool { return r != nil && r.kind != nil && r.typeName == "AWS::ApiGateway::Model" }
+	isModel := func(r *resource) bool { return r != nil && r.kind != nil && strings.HasSuffix(r.typeName, "::Model") }
 	if r := n.referent(); isModel(r) {
 		return r.properties.child("Schema")
 	}
@@ -79,27 +79,35 @@ func modelNamed(api *resource, n *node) *node {
 		if !isModel(r) || r.properties.child("Name").peek() != n.peek() {
 			continue
 		}
-		if r.properties.get("RestApiId").referent() == api {
+		if anyOf(r.properties, "RestApiId ApiId").referent() == api {
 			return r.properties.child("Schema")
 		}
 	}
 	return nil
 }
 
-// useModel makes a model the schema of an endpoint. If it cannot, it leaves out the node that asks for the model.
+// useModel makes a model the schema of an endpoint.
 func (t *translator) useModel(e *endpoint, at, model *node) {
+	if document := t.schemaOf(at, model); document != nil {
+		e.schema = document
+		t.note(Differs, at, "the route refuses every request without a JSON body that fits the model, whatever its content type, and words its own error")
+	}
+}
+
+// schemaOf returns a model's JSON Schema. If it cannot, it leaves out the node that asks for the model, and returns nil.
+func (t *translator) schemaOf(at, model *node) object {
 	model = model.document()
 	if !model.is(mapForm) {
 		t.leaveOut(at, "its model is not in the imported templates, so "+noValidation)
-		return
+		return nil
 	}
 	for n := range model.scalars() {
 		if !t.spend(nodeCost + len(n.value)) {
-			return
+			return nil
 		}
 		if hasHole(n.value) {
 			t.leaveOut(at, "its model contains a reference, so "+noValidation)
-			return
+			return nil
 		}
 	}
 	document := model.plain().(object)
@@ -110,8 +118,7 @@ func (t *translator) useModel(e *endpoint, at, model *node) {
 	}
 	if err != nil {
 		t.leaveOut(at, "Covey cannot use its model (%v), so "+noValidation, err)
-		return
+		return nil
 	}
-	e.schema = document
-	t.note(Differs, at, "the route refuses every request without a JSON body that fits the model, whatever its content type, and words its own error")
+	return document
 }

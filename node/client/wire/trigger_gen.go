@@ -105,6 +105,8 @@ type TriggerSpec struct {
 	WebhookSecret []string `json:"webhook_secret,omitempty"`
 	// Header that carries an hmac signature.
 	WebhookHeader string `json:"webhook_header,omitempty"`
+	// Accept WebSockets, and call the function when one opens, sends a message or closes; a web app serves its own without this.
+	Websocket bool `json:"websocket,omitempty"`
 	// Origins that may send cross-origin requests, or * for all.
 	CORS []string `json:"cors,omitempty"`
 	// Methods allowed in cross-origin requests.

@@ -22,6 +22,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/internal/netpolicy"
@@ -106,11 +107,13 @@ var (
 	serviceHost = regexp.MustCompile(`^((([a-z0-9-]+\.)?queue|sts|iam|route53|cloudfront|budgets|waf|(` + serviceLabels + `))\.amazonaws\.com(\.cn)?|` + serviceLabels + `\.api\.aws)$`)
 	// publicHost matches the services that also serve strangers: downloads, and the keys of logins.
 	publicHost = regexp.MustCompile(`(^|\.)(s3|cognito-idp)[.-]`)
-	bucketHost = regexp.MustCompile(`\.s3(\.[a-z0-9-]+)?\.amazonaws\.com$`)
+	// connectionsHost matches the address that handlers build for the WebSockets of routes.
+	connectionsHost = regexp.MustCompile(`^` + format.WebSocketAPI + `\.execute-api\.[a-z0-9-]+\.amazonaws\.com$`)
+	bucketHost      = regexp.MustCompile(`\.s3(\.[a-z0-9-]+)?\.amazonaws\.com$`)
 )
 
 func isService(name string) bool {
-	return serviceHost.MatchString(name) && !publicHost.MatchString(name)
+	return serviceHost.MatchString(name) && !publicHost.MatchString(name) || connectionsHost.MatchString(name)
 }
 
 // standsInFor reports whether Covey replaces one of AWS's hosts. Other people's buckets stay

@@ -39,7 +39,7 @@ export class Exchange {
 		if (expression.startsWith("'")) return expression.slice(1, -1);
 		if (expression === 'true' || expression === 'false') return expression;
 		if (expression.startsWith('context.')) return asText(expression.split('.').slice(1).reduce(own, this.context));
-		const [, side, place, name] = /^(?:method\.|integration\.)?(request|response)\.(\w+)(.*)$/.exec(expression) ?? [];
+		const [, side, place, name] = /^(?:method\.|route\.|integration\.)?(request|response)\.(\w+)(.*)$/.exec(expression) ?? [];
 		const body = side === 'response' ? answer.body : this.body;
 		if (place === 'body') return name ? asText(select(parseBody(body), '$' + name)) : textOf(body);
 		if (side === 'response' && place === 'header') return answer.headers.get(name.slice(1)) ?? undefined;
@@ -54,6 +54,16 @@ export class Exchange {
 		const fill = (part) => part.replace(expression, (_, braced, bare) => this.value(braced ?? bare) ?? '');
 		if (!/^\s*[{[]/.test(text) || !isJSON(text)) return fill(text);
 		return JSON.stringify(JSON.parse(text, (_, part) => (typeof part === 'string' ? fill(part) : part)));
+	}
+
+	// select evaluates a selection expression of a WebSocket API. A body that is not JSON selects nothing.
+	select(expression = '') {
+		try {
+			return this.interpolate(expression).replaceAll('\\$', '$');
+		} catch (error) {
+			if (error instanceof Refusal) return '';
+			throw error;
+		}
 	}
 
 	// render runs a mapping template on a body.

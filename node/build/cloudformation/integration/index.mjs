@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs';
 
 import { Exchange, Refusal, notJSON, textOf } from './exchange.mjs';
-import { isJSON } from './json.mjs';
+import { isJSON, own } from './json.mjs';
 import { sendToServer, sendToService, subtypeRequest } from './send.mjs';
 import { javaRegExp, print } from './velocity.mjs';
 
@@ -20,8 +20,10 @@ export async function handler(event) {
 		const exchange = new Exchange(event);
 		if (integration.subtype) return respond(await sendToService(integration, subtypeRequest(integration.subtype, fill(exchange))));
 		if (integration.type === 'http_proxy') return respond(await sendToServer(integration, proxyRequest(exchange)));
-		return respond(mapAnswer(exchange, await send(mapRequest(exchange))));
+		const answer = await send(mapRequest(exchange));
+		return respond(integration.websocket ? mapMessage(exchange, answer) : mapAnswer(exchange, answer));
 	} catch (error) {
+		if (integration.websocket) throw new Error(error.reason ?? error.message); // the node tells the client
 		if (error instanceof Refusal) return failure(error.status, error.reason);
 		console.error(error.stack, error.cause?.message ?? ''); // its other fields may hold a secret address
 		return error.name === 'TimeoutError' ? failure(504, 'Endpoint request timed out') : failure(500, 'Internal server error');
@@ -44,7 +46,7 @@ function fill(exchange) {
 }
 
 function newRequest(exchange) {
-	const method = !integration.method || integration.method === 'ANY' ? exchange.event.httpMethod : integration.method;
+	const method = !integration.method || integration.method === 'ANY' ? (exchange.event.httpMethod ?? 'POST') : integration.method;
 	return { method, headers: new Headers(), query: new URLSearchParams(), path: new Map(), body: exchange.body };
 }
 
@@ -99,7 +101,7 @@ function mapRequest(exchange) {
 	mapParameters(exchange, request);
 	if (integration.toText) request.body = Buffer.from(textOf(request.body));
 	const templates = integration.templates ?? {};
-	const template = templateFor(templates, type) ?? templates.$default;
+	const template = (integration.selection ? own(templates, exchange.select(integration.selection)) : templateFor(templates, type)) ?? templates.$default;
 	if (template === undefined) {
 		const passes = { when_no_match: true, when_no_templates: Object.keys(templates).length === 0 };
 		if (!passes[integration.passthrough]) throw new Refusal(415, 'Unsupported Media Type');
@@ -135,6 +137,21 @@ function mapAnswer(exchange, answer) {
 	const override = exchange.context.responseOverride;
 	for (const [name, value] of Object.entries(override.header)) headers.set(name, print(value));
 	return { status: Number(override.status || response.status), headers, body };
+}
+
+// mapMessage maps an answer in a WebSocket API. It keeps a failure's status, so that $connect then refuses its client.
+function mapMessage(exchange, answer) {
+	const failed = answer.status >= 400 || answer.headers.has('x-amz-function-error');
+	const headers = new Headers();
+	if (!integration.responses) {
+		if (failed) throw new Error(`the integration failed with status ${answer.status}: ${answer.body.subarray(0, 500)}`);
+		return { status: 200, headers, body: Buffer.alloc(0) };
+	}
+	const { selection, templates = {} } = selectResponse(answer);
+	const key = selection?.replace(/\$\{?integration\.response\.statuscode\}?/i, answer.status);
+	const template = own(templates, exchange.select(key)) ?? templates.$default;
+	const status = failed && answer.status < 400 ? 502 : answer.status;
+	return { status, headers, body: template ? Buffer.from(exchange.render(template, answer.body)) : answer.body };
 }
 
 // selectResponse matches the patterns against a function's error message, or else against the status.

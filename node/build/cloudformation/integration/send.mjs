@@ -43,6 +43,13 @@ export async function sendToService(integration, request) {
 	return answer;
 }
 
+// invoke calls a function of the app. type is RequestResponse or Event.
+export function invoke({ timeoutMs }, name, event, type) {
+	const headers = new Headers({ 'content-type': 'application/json', 'x-amz-invocation-type': type });
+	const request = { method: 'POST', headers, query: new URLSearchParams(), body: Buffer.from(JSON.stringify(event)) };
+	return sendToService({ service: 'lambda', path: `2015-03-31/functions/${name}/invocations`, timeoutMs }, request);
+}
+
 // moveQueryToForm puts all parameters into the body, where SDKs have them.
 function moveQueryToForm(url, request) {
 	const isForm = request.headers.get('content-type')?.startsWith('application/x-www-form-urlencoded');
