@@ -111,7 +111,7 @@ func (n *Node) openServices(context.Context) (err error) {
 		apigateway.New(s.sockets),
 		dynamodb.New(s.typed, n.events, s.publisher, awsControl{n.cluster}),
 		eventbridge.New(s.publisher),
-		kinesis.New(s.publisher),
+		kinesis.New(s.publisher, n.connected),
 		secretsmanager.New(n.keys.secrets),
 		sns.New(s.publisher, n.cluster.View),
 		sqs.New(n.connected, s.publisher, awsControl{n.cluster}),

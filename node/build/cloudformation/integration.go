@@ -153,7 +153,7 @@ var serviceURI = regexp.MustCompile(`^arn:[^:]+:apigateway:[^:]*:([a-z0-9-]+):(a
 func servedActions() map[string][]string {
 	return map[string][]string{
 		"dynamodb": nil, "lambda": nil, "s3": nil, "sns": nil, "sqs": nil,
-		"events": {"PutEvents"}, "kinesis": {"PutRecord", "PutRecords"},
+		"events": {"PutEvents"}, "kinesis": {"PutRecord", "PutRecords", "GetShardIterator", "GetRecords", "ListShards", "DescribeStream"},
 	}
 }
 

@@ -38,13 +38,13 @@ func (v putEventsRequest) Validate(c *aws.Check) {
 }
 
 type putEventsRequestEntry struct {
-	Detail       string   `json:"Detail,omitzero"`
-	DetailType   string   `json:"DetailType,omitzero"`
-	EventBusName string   `json:"EventBusName,omitzero"`
-	Resources    []string `json:"Resources,omitzero"`
-	Source       string   `json:"Source,omitzero"`
-	Time         *float64 `json:"Time,omitzero"`
-	TraceHeader  string   `json:"TraceHeader,omitzero"`
+	Detail       string    `json:"Detail,omitzero"`
+	DetailType   string    `json:"DetailType,omitzero"`
+	EventBusName string    `json:"EventBusName,omitzero"`
+	Resources    []string  `json:"Resources,omitzero"`
+	Source       string    `json:"Source,omitzero"`
+	Time         *aws.Time `json:"Time,omitzero"`
+	TraceHeader  string    `json:"TraceHeader,omitzero"`
 }
 
 func (v putEventsRequestEntry) Validate(c *aws.Check) {

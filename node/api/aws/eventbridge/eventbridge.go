@@ -93,7 +93,7 @@ func event(r *aws.Request, in putEventsRequestEntry) (publish.Event, error) {
 	case in.Time != nil && (*in.Time < 0 || *in.Time >= maxTime):
 		return e, errInvalidArgument.New("Time must be in the years 1970 to 9999.")
 	case in.Time != nil:
-		e.Attributes[events.AttrTime] = time.UnixMilli(int64(*in.Time * 1000)).UTC().Format(time.RFC3339Nano)
+		e.Attributes[events.AttrTime] = time.UnixMilli(in.Time.UnixMilli()).UTC().Format(time.RFC3339Nano)
 	}
 	e.Attributes[events.AttrSource] = in.Source
 	e.Attributes[events.AttrType] = in.DetailType

@@ -26,7 +26,7 @@ import (
 // services lists each package with its model in botocore and its operations.
 var services = []struct{ pkg, model, operations string }{
 	{"eventbridge", "events/2015-10-07", "PutEvents"},
-	{"kinesis", "kinesis/2013-12-02", "PutRecord PutRecords"},
+	{"kinesis", "kinesis/2013-12-02", "PutRecord PutRecords GetShardIterator GetRecords ListShards DescribeStream"},
 	{"secretsmanager", "secretsmanager/2017-10-17", "GetSecretValue"},
 	{"sns", "sns/2010-03-31", "Publish PublishBatch ListTopics"},
 	{"sqs", "sqs/2012-11-05", `SendMessage SendMessageBatch ReceiveMessage DeleteMessage DeleteMessageBatch

@@ -154,7 +154,9 @@ func (w *writer) goType(r ref) string {
 		return "bool"
 	case "integer", "long":
 		return "*int64"
-	case "timestamp", "float", "double": // JSON has times in seconds since the epoch
+	case "timestamp":
+		return "*aws.Time"
+	case "float", "double":
 		return "*float64"
 	default:
 		return s.Type

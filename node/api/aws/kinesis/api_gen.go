@@ -9,6 +9,10 @@ import (
 )
 
 type operations interface {
+	describeStream(context.Context, *aws.Request, *describeStreamInput) (*describeStreamOutput, error)
+	getRecords(context.Context, *aws.Request, *getRecordsInput) (*getRecordsOutput, error)
+	getShardIterator(context.Context, *aws.Request, *getShardIteratorInput) (*getShardIteratorOutput, error)
+	listShards(context.Context, *aws.Request, *listShardsInput) (*listShardsOutput, error)
 	putRecord(context.Context, *aws.Request, *putRecordInput) (*putRecordOutput, error)
 	putRecords(context.Context, *aws.Request, *putRecordsInput) (*putRecordsOutput, error)
 }
@@ -17,8 +21,12 @@ func describe(s operations) aws.Model {
 	return aws.Model{
 		Name: "kinesis", Target: "Kinesis_20131202", Namespace: "",
 		Operations: map[string]aws.Operation{
-			"PutRecord":  aws.Bind(s.putRecord),
-			"PutRecords": aws.Bind(s.putRecords),
+			"DescribeStream":   aws.Bind(s.describeStream),
+			"GetRecords":       aws.Bind(s.getRecords),
+			"GetShardIterator": aws.Bind(s.getShardIterator),
+			"ListShards":       aws.Bind(s.listShards),
+			"PutRecord":        aws.Bind(s.putRecord),
+			"PutRecords":       aws.Bind(s.putRecords),
 		},
 	}
 }
@@ -30,6 +38,110 @@ var errDryRunOperation = aws.Code{Name: "DryRunOperationException", Query: "DryR
 var errInvalidArgument = aws.Code{Name: "InvalidArgumentException", Query: "InvalidArgumentException", Status: 400}
 
 var errResourceNotFound = aws.Code{Name: "ResourceNotFoundException", Query: "ResourceNotFoundException", Status: 400}
+
+type childShard struct {
+	HashKeyRange hashKeyRange `json:"HashKeyRange"`
+	ParentShards []string     `json:"ParentShards"`
+	ShardID      string       `json:"ShardId"`
+}
+
+type describeStreamInput struct {
+	ExclusiveStartShardID string `json:"ExclusiveStartShardId,omitzero"`
+	Limit                 *int64 `json:"Limit,omitzero"`
+	StreamARN             string `json:"StreamARN,omitzero"`
+	StreamID              string `json:"StreamId,omitzero"`
+	StreamName            string `json:"StreamName,omitzero"`
+}
+
+func (v describeStreamInput) Validate(c *aws.Check) {
+	c.Length("ExclusiveStartShardId", len([]rune(v.ExclusiveStartShardID)), 0, 128)
+	c.Length("StreamARN", len([]rune(v.StreamARN)), 0, 2048)
+	c.Length("StreamId", len([]rune(v.StreamID)), 0, 24)
+	c.Length("StreamName", len([]rune(v.StreamName)), 0, 128)
+}
+
+type describeStreamOutput struct {
+	StreamDescription streamDescription `json:"StreamDescription"`
+}
+
+type enhancedMetrics struct {
+	ShardLevelMetrics []string `json:"ShardLevelMetrics,omitzero"`
+}
+
+type getRecordsInput struct {
+	DryRun        bool   `json:"DryRun,omitzero"`
+	Limit         *int64 `json:"Limit,omitzero"`
+	ShardIterator string `json:"ShardIterator"`
+	StreamARN     string `json:"StreamARN,omitzero"`
+	StreamID      string `json:"StreamId,omitzero"`
+}
+
+func (v getRecordsInput) Validate(c *aws.Check) {
+	c.Required("ShardIterator", v.ShardIterator != "")
+	c.Length("ShardIterator", len([]rune(v.ShardIterator)), 0, 512)
+	c.Length("StreamARN", len([]rune(v.StreamARN)), 0, 2048)
+	c.Length("StreamId", len([]rune(v.StreamID)), 0, 24)
+}
+
+type getRecordsOutput struct {
+	ChildShards        []childShard `json:"ChildShards,omitzero"`
+	MillisBehindLatest *int64       `json:"MillisBehindLatest,omitzero"`
+	NextShardIterator  string       `json:"NextShardIterator,omitzero"`
+	Records            []record     `json:"Records"`
+}
+
+type getShardIteratorInput struct {
+	DryRun                 bool      `json:"DryRun,omitzero"`
+	ShardID                string    `json:"ShardId"`
+	ShardIteratorType      string    `json:"ShardIteratorType"`
+	StartingSequenceNumber string    `json:"StartingSequenceNumber,omitzero"`
+	StreamARN              string    `json:"StreamARN,omitzero"`
+	StreamID               string    `json:"StreamId,omitzero"`
+	StreamName             string    `json:"StreamName,omitzero"`
+	Timestamp              *aws.Time `json:"Timestamp,omitzero"`
+}
+
+func (v getShardIteratorInput) Validate(c *aws.Check) {
+	c.Required("ShardId", v.ShardID != "")
+	c.Length("ShardId", len([]rune(v.ShardID)), 0, 128)
+	c.Required("ShardIteratorType", v.ShardIteratorType != "")
+	c.Length("StreamARN", len([]rune(v.StreamARN)), 0, 2048)
+	c.Length("StreamId", len([]rune(v.StreamID)), 0, 24)
+	c.Length("StreamName", len([]rune(v.StreamName)), 0, 128)
+}
+
+type getShardIteratorOutput struct {
+	ShardIterator string `json:"ShardIterator,omitzero"`
+}
+
+type hashKeyRange struct {
+	EndingHashKey   string `json:"EndingHashKey"`
+	StartingHashKey string `json:"StartingHashKey"`
+}
+
+type listShardsInput struct {
+	ExclusiveStartShardID   string      `json:"ExclusiveStartShardId,omitzero"`
+	MaxResults              *int64      `json:"MaxResults,omitzero"`
+	NextToken               string      `json:"NextToken,omitzero"`
+	ShardFilter             shardFilter `json:"ShardFilter,omitzero"`
+	StreamARN               string      `json:"StreamARN,omitzero"`
+	StreamCreationTimestamp *aws.Time   `json:"StreamCreationTimestamp,omitzero"`
+	StreamID                string      `json:"StreamId,omitzero"`
+	StreamName              string      `json:"StreamName,omitzero"`
+}
+
+func (v listShardsInput) Validate(c *aws.Check) {
+	c.Length("ExclusiveStartShardId", len([]rune(v.ExclusiveStartShardID)), 0, 128)
+	c.Length("NextToken", len([]rune(v.NextToken)), 0, 1048576)
+	c.Length("StreamARN", len([]rune(v.StreamARN)), 0, 2048)
+	c.Length("StreamId", len([]rune(v.StreamID)), 0, 24)
+	c.Length("StreamName", len([]rune(v.StreamName)), 0, 128)
+}
+
+type listShardsOutput struct {
+	NextToken string  `json:"NextToken,omitzero"`
+	Shards    []shard `json:"Shards,omitzero"`
+}
 
 type putRecordInput struct {
 	Data                      []byte `json:"Data"`
@@ -105,4 +217,54 @@ type putRecordsResultEntry struct {
 	ErrorMessage   string `json:"ErrorMessage,omitzero"`
 	SequenceNumber string `json:"SequenceNumber,omitzero"`
 	ShardID        string `json:"ShardId,omitzero"`
+}
+
+type record struct {
+	ApproximateArrivalTimestamp *aws.Time `json:"ApproximateArrivalTimestamp,omitzero"`
+	Data                        []byte    `json:"Data"`
+	EncryptionType              string    `json:"EncryptionType,omitzero"`
+	PartitionKey                string    `json:"PartitionKey,omitzero"`
+	SequenceNumber              string    `json:"SequenceNumber"`
+}
+
+type sequenceNumberRange struct {
+	EndingSequenceNumber   string `json:"EndingSequenceNumber,omitzero"`
+	StartingSequenceNumber string `json:"StartingSequenceNumber"`
+}
+
+type shard struct {
+	AdjacentParentShardID string              `json:"AdjacentParentShardId,omitzero"`
+	HashKeyRange          hashKeyRange        `json:"HashKeyRange"`
+	ParentShardID         string              `json:"ParentShardId,omitzero"`
+	SequenceNumberRange   sequenceNumberRange `json:"SequenceNumberRange"`
+	ShardID               string              `json:"ShardId"`
+}
+
+type shardFilter struct {
+	ShardID   string    `json:"ShardId,omitzero"`
+	Timestamp *aws.Time `json:"Timestamp,omitzero"`
+	Type      string    `json:"Type"`
+}
+
+func (v shardFilter) Validate(c *aws.Check) {
+	c.Length("ShardId", len([]rune(v.ShardID)), 0, 128)
+	c.Required("Type", v.Type != "")
+}
+
+type streamDescription struct {
+	EncryptionType          string            `json:"EncryptionType,omitzero"`
+	EnhancedMonitoring      []enhancedMetrics `json:"EnhancedMonitoring"`
+	HasMoreShards           bool              `json:"HasMoreShards"`
+	KeyID                   string            `json:"KeyId,omitzero"`
+	RetentionPeriodHours    *int64            `json:"RetentionPeriodHours"`
+	Shards                  []shard           `json:"Shards"`
+	StreamARN               string            `json:"StreamARN"`
+	StreamCreationTimestamp *aws.Time         `json:"StreamCreationTimestamp"`
+	StreamModeDetails       streamModeDetails `json:"StreamModeDetails,omitzero"`
+	StreamName              string            `json:"StreamName"`
+	StreamStatus            string            `json:"StreamStatus"`
+}
+
+type streamModeDetails struct {
+	StreamMode string `json:"StreamMode"`
 }

@@ -1,4 +1,4 @@
-// Package kinesis writes to streams through the Amazon Kinesis API. A stream has one shard,
+// Package kinesis writes and reads streams through the Amazon Kinesis API. A stream has one shard,
 // and a record's sequence number is its position.
 package kinesis
 
@@ -7,7 +7,9 @@ import (
 	"context"
 	"strconv"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/internal/permission"
@@ -17,14 +19,44 @@ import (
 // maxRecord is Kinesis's default limit. A larger record might not fit into an invocation.
 const maxRecord = 1 << 20
 
-var needs = map[string]permission.Action{"PutRecord": permission.Send, "PutRecords": permission.Send}
-
-// New returns the service.
-func New(publisher *publish.Publisher) *aws.Service {
-	return &aws.Service{Model: describe(service{publisher}), Needs: needs, Invalid: errInvalidArgument, NotFound: errResourceNotFound, Denied: errAccessDenied, CBOR: true}
+var needs = map[string]permission.Action{
+	"PutRecord": permission.Send, "PutRecords": permission.Send,
+	"GetShardIterator": permission.Receive, "GetRecords": permission.Receive,
+	"DescribeStream": permission.Describe, "ListShards": permission.Describe,
 }
 
-type service struct{ publisher *publish.Publisher }
+// Streams reads the records of streams.
+type Streams interface {
+	Read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb.ReadResponse, error)
+	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
+}
+
+// New returns the service.
+func New(publisher *publish.Publisher, streams Streams) *aws.Service {
+	return &aws.Service{
+		Model: describe(service{publisher, streams}), Needs: needs, CBOR: true,
+		Invalid: errInvalidArgument, NotFound: errResourceNotFound, Denied: errAccessDenied,
+	}
+}
+
+type service struct {
+	publisher *publish.Publisher
+	streams   Streams
+}
+
+// open authorizes the operation on a stream that is given by its name or its ARN, and that must exist.
+func (s service) open(ctx context.Context, r *aws.Request, stream string) (state.SourceKey, *clusterpb.Source, error) {
+	key, err := r.SourceByARN(state.StreamSource, "stream/", stream)
+	if err != nil {
+		return key, nil, err
+	}
+	source, err := s.publisher.Source(ctx, key)
+	return key, source, err
+}
+
+func dryRun() error {
+	return errDryRunOperation.New("The request would have succeeded, but DryRun is set.")
+}
 
 func (s service) putRecord(ctx context.Context, r *aws.Request, in *putRecordInput) (*putRecordOutput, error) {
 	out, err := s.putRecords(ctx, r, &putRecordsInput{
@@ -39,7 +71,7 @@ func (s service) putRecord(ctx context.Context, r *aws.Request, in *putRecordInp
 
 // putRecords stores all records or none.
 func (s service) putRecords(ctx context.Context, r *aws.Request, in *putRecordsInput) (*putRecordsOutput, error) {
-	key, err := r.SourceByARN(state.StreamSource, "stream/", cmp.Or(in.StreamARN, in.StreamName))
+	key, _, err := s.open(ctx, r, cmp.Or(in.StreamARN, in.StreamName))
 	if err != nil {
 		return nil, err
 	}
@@ -51,10 +83,7 @@ func (s service) putRecords(ctx context.Context, r *aws.Request, in *putRecordsI
 		all = append(all, publish.Event{Key: record.PartitionKey, ContentType: "application/octet-stream", Body: record.Data, Attributes: r.Attributes()})
 	}
 	if in.DryRun {
-		if _, err := s.publisher.Source(ctx, key); err != nil {
-			return nil, err
-		}
-		return nil, errDryRunOperation.New("The request would have succeeded, but DryRun is set.")
+		return nil, dryRun()
 	}
 	receipts, err := s.publisher.Publish(ctx, key, all...)
 	out := &putRecordsOutput{FailedRecordCount: new(int64), EncryptionType: "NONE"}

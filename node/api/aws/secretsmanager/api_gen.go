@@ -39,11 +39,11 @@ func (v getSecretValueRequest) Validate(c *aws.Check) {
 }
 
 type getSecretValueResponse struct {
-	ARN           string   `json:"ARN,omitzero"`
-	CreatedDate   *float64 `json:"CreatedDate,omitzero"`
-	Name          string   `json:"Name,omitzero"`
-	SecretBinary  []byte   `json:"SecretBinary,omitzero"`
-	SecretString  string   `json:"SecretString,omitzero"`
-	VersionID     string   `json:"VersionId,omitzero"`
-	VersionStages []string `json:"VersionStages,omitzero"`
+	ARN           string    `json:"ARN,omitzero"`
+	CreatedDate   *aws.Time `json:"CreatedDate,omitzero"`
+	Name          string    `json:"Name,omitzero"`
+	SecretBinary  []byte    `json:"SecretBinary,omitzero"`
+	SecretString  string    `json:"SecretString,omitzero"`
+	VersionID     string    `json:"VersionId,omitzero"`
+	VersionStages []string  `json:"VersionStages,omitzero"`
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/covey-dev/covey/internal/arn"
@@ -39,7 +40,7 @@ func (s service) getSecretValue(ctx context.Context, r *aws.Request, in *getSecr
 		return nil, err
 	}
 	out := &getSecretValueResponse{
-		ARN: arn.New("secretsmanager", "secret:"+name), Name: name, CreatedDate: new(float64(secret.GetUpdatedUnixMs()) / 1000),
+		ARN: arn.New("secretsmanager", "secret:"+name), Name: name, CreatedDate: aws.TimeOf(time.UnixMilli(secret.GetUpdatedUnixMs())),
 		VersionID: fmt.Sprintf("%032d", secret.GetRevision()), VersionStages: []string{current}, // clients require 32 characters
 	}
 	otherStage := in.VersionStage != "" && in.VersionStage != current

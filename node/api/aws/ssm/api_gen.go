@@ -81,15 +81,15 @@ type getParametersResult struct {
 }
 
 type parameter struct {
-	ARN              string   `json:"ARN,omitzero"`
-	DataType         string   `json:"DataType,omitzero"`
-	LastModifiedDate *float64 `json:"LastModifiedDate,omitzero"`
-	Name             string   `json:"Name,omitzero"`
-	Selector         string   `json:"Selector,omitzero"`
-	SourceResult     string   `json:"SourceResult,omitzero"`
-	Type             string   `json:"Type,omitzero"`
-	Value            string   `json:"Value,omitzero"`
-	Version          *int64   `json:"Version,omitzero"`
+	ARN              string    `json:"ARN,omitzero"`
+	DataType         string    `json:"DataType,omitzero"`
+	LastModifiedDate *aws.Time `json:"LastModifiedDate,omitzero"`
+	Name             string    `json:"Name,omitzero"`
+	Selector         string    `json:"Selector,omitzero"`
+	SourceResult     string    `json:"SourceResult,omitzero"`
+	Type             string    `json:"Type,omitzero"`
+	Value            string    `json:"Value,omitzero"`
+	Version          *int64    `json:"Version,omitzero"`
 }
 
 type parameterStringFilter struct {

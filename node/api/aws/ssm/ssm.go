@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -113,6 +114,6 @@ func (s service) read(ctx context.Context, r *aws.Request, path string) (paramet
 	}
 	return parameter{
 		ARN: arn.New("ssm", "parameter/"+name), Name: path, Type: "SecureString", DataType: "text", Value: string(value),
-		Version: new(int64(secret.GetRevision())), LastModifiedDate: new(float64(secret.GetUpdatedUnixMs()) / 1000),
+		Version: new(int64(secret.GetRevision())), LastModifiedDate: aws.TimeOf(time.UnixMilli(secret.GetUpdatedUnixMs())),
 	}, nil
 }
