@@ -151,7 +151,10 @@ func TestNullResponseHeadersAreLeftOut(t *testing.T) {
 
 func TestPayloadV1NeedsAResponse(t *testing.T) {
 	t.Parallel()
-	for reply, valid := range map[string]bool{` {"statusCode":401}`: true, "null": false, `"text"`: false, `{"total":3}`: false, "": false} {
+	for reply, valid := range map[string]bool{
+		` {"statusCode":401}`: true, `{"body":"x","headers":{}}`: true, "{}": true,
+		"null": false, `"text"`: false, `{"total":3}`: false, `{"body":"x","total":3}`: false, `{"body":`: false, "": false,
+	} {
 		if _, err := format.ParseResponseV1([]byte(reply)); (err == nil) != valid {
 			t.Errorf("%q: got %v", reply, err)
 		}

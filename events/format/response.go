@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/tidwall/gjson"
@@ -27,6 +28,17 @@ type Response struct {
 // a 502.
 func ParseResponse(reply []byte) (Response, error) {
 	reply = bytes.TrimSpace(reply)
+	if !json.Valid(reply) && len(reply) > 0 {
+		return Response{}, fmt.Errorf("%w: it is not JSON", errReply)
+	}
+	if !describesResponse(reply) {
+		return plainResponse(reply), nil
+	}
+	return parseDescription(reply)
+}
+
+// parseDescription reads an object that describes a response.
+func parseDescription(reply []byte) (Response, error) {
 	var r struct {
 		StatusCode        json.RawMessage                   `json:"statusCode"`
 		Headers           small[map[string]json.RawMessage] `json:"headers"`
@@ -35,12 +47,7 @@ func ParseResponse(reply []byte) (Response, error) {
 		Body              *string                           `json:"body"`
 		IsBase64Encoded   bool                              `json:"isBase64Encoded"`
 	}
-	if !json.Valid(reply) && len(reply) > 0 {
-		return Response{}, fmt.Errorf("%w: it is not JSON", errReply)
-	}
-	if !describesResponse(reply) {
-		return plainResponse(reply), nil
-	}
+	r.StatusCode = json.RawMessage("200")
 	if err := json.Unmarshal(reply, &r); err != nil {
 		return Response{}, fmt.Errorf("%w: %w", errReply, err)
 	}
@@ -81,11 +88,21 @@ func ParseResponse(reply []byte) (Response, error) {
 }
 
 // ParseResponseV1 is ParseResponse for payload format 1.0, in which the output must describe a response.
+// As in a REST API, it may omit the status if it has only a response's members.
 func ParseResponseV1(reply []byte) (Response, error) {
-	if !describesResponse(bytes.TrimSpace(reply)) {
-		return Response{}, fmt.Errorf("%w: with payload 1.0, return an object with a statusCode", errReply)
+	if reply = bytes.TrimSpace(reply); describesResponse(reply) || hasOnlyResponseMembers(reply) {
+		return parseDescription(reply)
 	}
-	return ParseResponse(reply)
+	return Response{}, fmt.Errorf("%w: with payload 1.0, return an object with a statusCode", errReply)
+}
+
+func hasOnlyResponseMembers(reply []byte) bool {
+	only := bytes.HasPrefix(reply, []byte("{"))
+	gjson.ParseBytes(reply).ForEach(func(name, _ gjson.Result) bool {
+		only = only && slices.Contains([]string{"body", "headers", "multiValueHeaders", "isBase64Encoded"}, name.Str)
+		return only
+	})
+	return only
 }
 
 func describesResponse(reply []byte) bool {
