@@ -1,6 +1,7 @@
 package trigger
 
 import (
+	"fmt"
 	"strings"
 	"time"
 
@@ -72,7 +73,8 @@ func objectLabel(m *eventspb.Message) (source, kind string) {
 
 // objectDetail returns the EventBridge detail for an object change.
 func objectDetail(o format.Object) any {
-	object := map[string]any{"key": o.Key, "sequencer": o.Sequence}
+	// Typed clients insist on a string. With its padding, it sorts as text too.
+	object := map[string]any{"key": o.Key, "sequencer": fmt.Sprintf("%018d", o.Sequence)}
 	if !strings.HasPrefix(o.Event, "ObjectRemoved") {
 		object["size"] = o.Size
 		object["etag"] = o.ETag

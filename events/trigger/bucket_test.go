@@ -50,6 +50,9 @@ func TestChangesHaveRisingSequenceNumbers(t *testing.T) {
 		for i, d := range batch {
 			lambda := gjson.GetBytes(event, fmt.Sprint("Records.", i, ".", c.lambda))
 			raw := gjson.GetBytes(c.kind.content(from, d), c.raw)
+			if c.kind.Name == "bucket" && raw.Type != gjson.String {
+				t.Errorf("the sequencer %s is not a string, as S3's is", raw.Raw)
+			}
 			if lambda.Uint() != d.Position || raw.Uint() != d.Position {
 				t.Errorf("change %d of a %s has the numbers %v and %v", d.Position, c.kind.Name, lambda, raw)
 			}

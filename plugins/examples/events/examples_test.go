@@ -239,7 +239,7 @@ func TestIntegrationPhotoBecomesAThumbnail(t *testing.T) {
 		}
 		return &plugins.HostReply{Body: reply.Body, Release: reply.Release}, nil
 	})
-	run(t, f, []byte(`{"bucket":{"name":"photos"},"object":{"key":"trip/photo.jpg","size":1,"etag":"x","sequencer":1},"reason":"ObjectCreated:Put"}`))
+	run(t, f, []byte(`{"bucket":{"name":"photos"},"object":{"key":"trip/photo.jpg","size":1,"etag":"x","sequencer":"000000000000000001"},"reason":"ObjectCreated:Put"}`))
 	small, err := jpeg.DecodeConfig(bytes.NewReader(p.Get("bucket/thumbnails/trip/photo.jpg")))
 	if err != nil || max(small.Width, small.Height) != 320 {
 		t.Errorf("got a picture of %d×%d, %v", small.Width, small.Height, err)
