@@ -114,7 +114,7 @@ func TestIntegrationDotnetPackagesRunInTheSandbox(t *testing.T) {
 			$(printf ' -r:%s' $(last $root/shared/Microsoft.NETCore.App/*)/System.*.dll)`
 	runLambdaCases(t, sources(t, "dotnet"), build, "warn dotnet in f", []lambdaCase{
 		{".", "Shop::Shop.Orders::Double", `{"Count":21}`, `{"Count":42,"InTime":true}`},
-		{".", "Shop::Shop.Orders::Double", "null", "InvalidOperationException: no order"},
+		{".", "SHOP::Shop.Orders::Double", "null", "InvalidOperationException: no order"},
 		{".", "Shop::Shop.Orders::Missing", "{}", "'Shop.Orders.Missing' not found"},
 		{".", "Shop", "{}", "from Main"},
 	})

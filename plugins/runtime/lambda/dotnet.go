@@ -22,8 +22,9 @@ const (
 // dotnet configures p to run a class library (ASSEMBLY::TYPE::METHOD) with our client, or
 // an executable (ASSEMBLY), which contains AWS's.
 func (p *program) dotnet(s *covey.Setup) error {
-	name, _, library := strings.Cut(p.handler, "::")
-	assembly := filepath.Join(s.Code, strings.TrimSuffix(strings.TrimSpace(name), ".dll"))
+	name, method, library := strings.Cut(p.handler, "::")
+	name = assemblyName(s.Code, strings.TrimSuffix(strings.TrimSpace(name), ".dll"))
+	assembly := filepath.Join(s.Code, name)
 	if memory := int64(s.Memory); memory > 0 { // The runtime cannot see the instance's limit.
 		p.env["DOTNET_GCHeapHardLimit"] = fmt.Sprintf("%x", min(max(memory-dotnetOverhead, memory/2), memory*90/100))
 	}
@@ -66,8 +67,21 @@ func (p *program) dotnet(s *covey.Setup) error {
 	if deps := assembly + ".deps.json"; isFile(deps) {
 		p.args = append(p.args, "--depsfile", deps)
 	}
-	p.args = append(p.args, filepath.Join(dir, dotnetClient), p.handler)
+	p.args = append(p.args, filepath.Join(dir, dotnetClient), name+"::"+method)
 	return nil
+}
+
+// assemblyName returns an assembly's name as its file spells it, because .NET ignores the case of names.
+func assemblyName(code, name string) string {
+	if isFile(filepath.Join(code, name+".dll")) {
+		return name
+	}
+	for _, file := range glob(code, "*.dll") {
+		if spelled := strings.TrimSuffix(filepath.Base(file), ".dll"); strings.EqualFold(spelled, name) {
+			return spelled
+		}
+	}
+	return name
 }
 
 // csharpCompiler returns the command that compiles our client into out. It targets the
