@@ -39,7 +39,7 @@ type SDKOptions struct {
 // AWSSDK installs AWS's SDKs and returns the path of a zip that is laid out like a Lambda
 // layer. The zip is in the user's cache, which reuses it until the end of the month.
 func AWSSDK(ctx context.Context, opts SDKOptions) (string, error) {
-	modules := map[string]string{"aws-sdk": "2"}
+	modules := map[string]string{"aws-sdk": "2", "@aws/durable-execution-sdk-js": "latest"}
 	for name := range strings.FieldsSeq(awsModules) {
 		modules["@aws-sdk/"+name] = "3"
 	}
@@ -52,13 +52,14 @@ func AWSSDK(ctx context.Context, opts SDKOptions) (string, error) {
 	}
 	npm, _ := json.Marshal(map[string]any{"dependencies": modules}) // it holds only strings
 	p := opts.targets("")[0]
-	inputs := fmt.Sprint("aws-sdk", time.Now().Format("2006-01"), p.Versions, opts.Languages, opts.Pip, string(npm))
+	pip := pythonSDKs(p.Versions[language.Python], opts.Pip)
+	inputs := fmt.Sprint("aws-sdk", time.Now().Format("2006-01"), p.Versions, opts.Languages, pip, string(npm))
 	dir, err := cached([]string{inputs}, func(out string) error {
 		defer filetree.Remove(out) // only the zip is needed
 		err := os.MkdirAll(filepath.Join(out, "nodejs"), 0o755)
 		if slices.Contains(opts.Languages, language.Python) && err == nil {
 			sayf(opts.Output, "installing boto3")
-			project := &pythonProject{dir: ".", requirements: append([]string{"boto3"}, opts.Pip...)}
+			project := &pythonProject{dir: ".", requirements: pip}
 			err = project.install(ctx, p, filepath.Join(out, "python"), opts.Output)
 		}
 		if slices.Contains(opts.Languages, language.NodeJS) && err == nil {
@@ -82,6 +83,18 @@ func AWSSDK(ctx context.Context, opts SDKOptions) (string, error) {
 		return compress(out, "/python/bin", "/nodejs/package*.json", ".bin", "*.d.ts", "dist-types", "/nodejs/node_modules/aws-sdk/dist*")
 	})
 	return dir + ".zip", err
+}
+
+// pythonSDKs returns the requirements for a version of Python, which is empty if it is unknown. The SDK for
+// durable functions needs Python 3.11, and a newer boto3 than one that is worth pinning.
+func pythonSDKs(version string, extra []string) []string {
+	var minor int
+	_, _ = fmt.Sscanf(version, "3.%d", &minor) // it stays 0 for any other text
+	pinned := slices.ContainsFunc(extra, func(requirement string) bool { return strings.HasPrefix(requirement, "boto") })
+	if minor < 11 || pinned {
+		return append([]string{"boto3"}, extra...)
+	}
+	return append([]string{"boto3", "aws-durable-execution-sdk-python"}, extra...)
 }
 
 // SDKPackages validates a zip of SDKs, and lists AWS's packages in it as "NAME VERSION".
