@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -155,7 +156,7 @@ func explainFailure(w io.Writer, err error) {
 		fmt.Fprintln(w, "Set COVEY_TOKEN or --token-file, or run 'covey login'. On a node, root needs no token.")
 	}
 	if response.Code == wire.CodeCheckFailed {
-		fmt.Fprint(w, startAdvice(err.Error()))
+		fmt.Fprint(w, cmp.Or(startAdvice(err.Error()), "To deploy a version that does not start, pass --no-check.\n"))
 	}
 	if f := response.Problem.Error; f != nil {
 		// A JavaScript stack starts with the message, which is already printed.
@@ -174,7 +175,7 @@ func startAdvice(output string) string {
 	for _, known := range [][2]string{
 		{`No module named`, "If that is a package, list it in requirements.txt or pyproject.toml."},
 		{`Cannot find (module|package) '[^./]`, `List that package under "dependencies" in package.json; "devDependencies" are not installed.`},
-		{`HandlerNotFound`, "For a web app, set the command that starts it in covey.yaml, such as `command: flask run`."},
+		{`HandlerNotFound`, "Check the handler's name in covey.yaml. For a web app, set the command that starts it instead, such as `command: flask run`."},
 		{`NoProgram.*node_modules/\.bin|sh: .*: not found`, `If a package has that program, list it under "dependencies" in package.json, or in requirements.txt.`},
 		{`bindings file|\.node['"]`, "A native module may need its install script: name its package under allowScripts or onlyBuiltDependencies."},
 		{`(?i)read-only file system`, "A function's code is read-only. /tmp is writable, but its files are lost when the instance stops.\n" +
