@@ -25,7 +25,7 @@ func TestIntegrationImportedWebSocketAPI(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*testenv.Timeout)
 	defer cancel()
 	dial := func(n *node, user string) (*websocket.Conn, *http.Response, error) {
-		return websocket.Dial(ctx, n.url()+"/app/chat?user="+user, &websocket.DialOptions{HTTPClient: webClient()})
+		return websocket.Dial(ctx, n.url()+"/app/chat/?user="+user, &websocket.DialOptions{HTTPClient: webClient()})
 	}
 	join := func(n *node, user string) (conn *websocket.Conn) {
 		testenv.Poll(t, func() (err error) { // the first calls start instances, and may outlast a handshake

@@ -333,7 +333,7 @@ func (t *translator) addRoute(a *api, e *endpoint) {
 // reasonToClose returns why an endpoint can neither be public nor rely on its authorizer, or "".
 func (a *api) reasonToClose(e *endpoint, guard *authorizer) string {
 	if a.needsKey(e) && guard != a.keyCheck {
-		return "it needs an API key besides its authorizer"
+		return "it needs an API key besides its authorizer, and Covey then checks neither, so the handler gets no context from that"
 	}
 	if a.policy != nil && guard != a.policyCheck {
 		return hasPolicy + " besides the route's own check"

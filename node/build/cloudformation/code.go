@@ -175,7 +175,7 @@ func (t *translator) image(f *function) {
 	} else if reference == nil {
 		t.note(Refused, r.raw, "names no image; add ImageUri, or DockerContext to its Metadata")
 	}
-	for _, key := range [][2]string{{"EntryPoint", "entrypoint"}, {"Command", "command"}} {
+	for _, key := range [][2]string{{"EntryPoint", "entrypoint"}, {"Command", "handler"}} { // the handler replaces an image's CMD
 		var words []string
 		for _, word := range p.get("ImageConfig", key[0]).texts() {
 			words = append(words, shellword.Quote(word))
@@ -230,7 +230,7 @@ func (t *translator) layer(r *resource) {
 		packages, _ := fs.Glob(t.Project, path.Join(local, "*/*.py")) // the same
 		r.layer.loose = len(modules)+len(packages) > 0
 	case strings.HasPrefix(method, "nodejs"):
-		if scripts, _ := fs.Glob(t.Project, path.Join(local, "*js")); len(scripts) > 0 {
+		if scripts, _ := fs.Glob(t.Project, path.Join(local, "*.*js")); len(scripts) > 0 {
 			t.note(Differs, r.raw, "its own files are in /opt, not in /opt/nodejs; if a handler loads them, run `sam build` and import its template")
 		}
 	default:

@@ -24,6 +24,7 @@ func (t *translator) connectAPI(r *resource) {
 	p := r.properties
 	a := r.api
 	a.setKeySource(p.get("ApiKeySourceType"))
+	t.accessLog(p)
 	t.endpointTypes(a, p.get("EndpointConfiguration"))
 	t.apiPolicy(a, p.get("Policy"), "Statement")
 	if p.get("DisableExecuteApiEndpoint").flag(false) {
@@ -283,6 +284,15 @@ func (t *translator) stage(r *resource) {
 	r.api = t.apiOf(cmp.Or(p.get("RestApiId"), p.get("ApiId")), p)
 	if r.api != nil {
 		r.api.guards = append(r.api.guards, p)
+	}
+	t.accessLog(p)
+}
+
+// accessLog accounts for the setting among the properties p of an API or a stage.
+func (t *translator) accessLog(p *node) {
+	if n := anyOf(p, "AccessLogSetting AccessLogSettings"); n != nil {
+		t.settle(n, shape{ignored: "DestinationArn|Format"})
+		t.note(Differs, n, "Covey writes no access log in this format; `covey invocation list` shows recent requests, and a proxy can log them all")
 	}
 }
 

@@ -136,7 +136,7 @@ func functionKinds() []kind {
 		"FileSystemConfigs":    "Covey mounts no shared file system; use a bucket",
 		"CodeSigningConfigArn": "Covey checks no signatures; limit who has a deploy token",
 		"DeploymentPreference": noCanary,
-		"TenancyConfig":        "tenants share the function's instances; deploy an app for each tenant that needs isolation",
+		"TenancyConfig":        "tenants share the function's instances, and its context has no tenant ID; deploy an app for each tenant that needs isolation",
 	}}
 	return []kind{
 		{
@@ -229,7 +229,7 @@ func eventKinds() []kind {
 func apiKinds() []kind {
 	const api = "Name Description Version FailOnWarnings AlwaysDeploy OpenApiVersion Mode MergeDefinitions DisableSchemaValidation " +
 		"PropagateTags MinimumCompressionSize BinaryMediaTypes SecurityPolicy EndpointAccessMode IpAddressType EndpointConfiguration.IpAddressType Models.** "
-	const stage = "StageName Description TracingEnabled CacheClusterSize AccessLogSetting|AccessLogSettings.DestinationArn|Format " +
+	const stage = "StageName Description TracingEnabled CacheClusterSize " +
 		methodSettings + "DefaultRouteSettings." + routeSettings + "RouteSettings.*." + routeSettings + tags
 	const throttling = "ThrottlingBurstLimit|ThrottlingRateLimit"
 	reported := map[string]string{

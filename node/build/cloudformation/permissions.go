@@ -31,8 +31,12 @@ func (t *translator) grantPolicies(f *function) {
 		case s.doubt != "" && len(grants) > 0:
 			t.note(LeftOut, s.at, "grants nothing, because %s; write a statement without it", s.doubt)
 		default:
+			if s.tags != nil {
+				grants = t.onTagged(s, f.role, grants)
+			}
 			allowed = append(allowed, grants...)
 			t.noteForeignServices(s)
+			t.noteMissingActions(s)
 		}
 	}
 	for _, s := range f.role.statements {
@@ -47,6 +51,7 @@ func (t *translator) grantPolicies(f *function) {
 			if g.action == readSecret {
 				t.grantSecret(f, g)
 			} else {
+				t.noteUndefined(g)
 				rules = append(rules, permission.Rule{Kind: g.kind, Name: g.name, Prefix: strings.TrimSuffix(g.key, "*"), Actions: []permission.Action{g.action}})
 			}
 		}
@@ -306,7 +311,9 @@ func (t *translator) grantSecret(f *function, g grant) {
 			continue
 		}
 		at = r.raw
-		if value := r.properties.child("Value").peek(); value != "" {
+		if value := r.properties.child("Value").peek(); strings.Contains(value, "\n") { // a note has one line
+			what = "the lines of its Value"
+		} else if value != "" {
 			what = "the value " + shellword.Quote(t.describeHoles(value))
 		}
 	}
@@ -356,6 +363,24 @@ func (t *translator) noteForeignServices(s statement) {
 	slices.Sort(foreign)
 	if len(foreign) > 0 {
 		t.note(LeftOut, s.at, "Covey has no %s; to keep using it on AWS, give its client credentials and an endpoint", strings.Join(slices.Compact(foreign), ", "))
+	}
+}
+
+// noteMissingActions reports those that a statement names in full, since a wildcard says nothing of what a handler calls.
+func (t *translator) noteMissingActions(s statement) {
+	for _, action := range s.actions {
+		if remedy := missingActions()[strings.ToLower(action)]; remedy != "" {
+			t.note(LeftOut, s.at, "Covey has no %s, so a handler that calls it fails; %s", action, remedy)
+		}
+	}
+}
+
+// noteUndefined points out a permission on a source that the deploy does not create.
+func (t *translator) noteUndefined(g grant) {
+	to := target{g.kind, g.name}
+	exists := g.kind == "function" || to == defaultBus || t.sources[to.String()] != nil
+	if !exists && !strings.HasSuffix(g.name, "*") {
+		t.note(Differs, g.at, "no template defines %s; unless a handler creates it, import its template too, or add it to the file", to)
 	}
 }
 

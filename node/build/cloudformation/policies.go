@@ -59,6 +59,17 @@ func (a access) needsAll() bool { return a.action == permission.Manage }
 // servedServices lists the services whose actions need no note: Covey has them, or does their work itself.
 const servedServices = "sqs sns events kinesis dynamodb s3 lambda secretsmanager ssm logs xray kms ec2 sts"
 
+// missingActions has a remedy for those actions of served services that handlers call, but Covey lacks.
+func missingActions() map[string]string {
+	const readOnly = "functions only read secrets, so keep a value that they change in a table"
+	return map[string]string{
+		"ssm:putparameter": readOnly, "secretsmanager:putsecretvalue": readOnly, "secretsmanager:createsecret": readOnly,
+		"sts:assumerole": "give the function the permissions of that role",
+		"sns:subscribe":  "add a trigger on the topic instead",
+		"events:putrule": "add a trigger on the bus or a schedule instead",
+	}
+}
+
 const (
 	tableRead  = "dynamodb:GetItem dynamodb:Query dynamodb:Scan "
 	tableWrite = "dynamodb:PutItem dynamodb:UpdateItem dynamodb:BatchWriteItem "

@@ -14,12 +14,18 @@ type statement struct {
 	actions, resources []string
 	// doubt is the reason that an Allow grants nothing, or "".
 	doubt string
+	// tags limit an Allow to some resources.
+	tags []tagCondition
 	// opaque is the remedy for a policy that the templates do not show. It may deny anything.
 	opaque string
 }
 
 // role holds the policies of functions.
-type role struct{ statements []statement }
+type role struct {
+	statements []statement
+	// tags may be nil.
+	tags *node
+}
 
 // limit adds a permissions boundary, which may be nil.
 func (r *role) limit(boundary *node) {
@@ -46,9 +52,11 @@ func (t *translator) statement(n *node) statement {
 		resource.read = true // a missing parameter matters only if Covey has the service
 		s.resources = append(s.resources, resource.peek())
 	}
+	s.tags = tagConditions(n.child("Condition"))
 	for _, key := range []string{"Condition", "NotAction", "NotResource"} {
-		if part := n.get(key); part != nil {
-			part.dismiss()
+		part := n.get(key)
+		part.dismiss()
+		if decidable := key == "Condition" && s.tags != nil; part != nil && !decidable {
 			s.doubt = "Covey cannot apply its " + key
 		}
 	}
@@ -100,7 +108,7 @@ func (t *translator) roleOf(n *node) *role {
 
 func (t *translator) role(r *resource) {
 	p := r.properties
-	r.role = new(role)
+	r.role = &role{tags: p.child("Tags")}
 	r.role.limit(p.get("PermissionsBoundary"))
 	if name := p.get("RoleName").peek(); name != "" {
 		t.roles[name] = r.role

@@ -146,8 +146,8 @@ func (t *translator) addDispatcher(a *api) {
 		}
 	}
 	s.endpoint.backend = &backend{function: f, payload: "2.0"}
-	t.note(Differs, a.at, "clients connect to the app's address, and the function %s chooses the route of each message, with libraries from npm; "+
-		"see docs/guides/websockets.md for what differs", f.name)
+	t.note(Differs, a.at, "clients connect to the app's address, such as ws://NODE/app/%s/ with its last slash; the function %s chooses the route "+
+		"of each message, with libraries from npm; see docs/guides/websockets.md for what differs", t.App, f.name)
 }
 
 // grantOnConnections completes a grant of ManageConnections with the function of the API that an ARN names.
