@@ -10,11 +10,12 @@ import (
 
 	"github.com/covey-dev/covey/events/authorizer"
 	"github.com/covey-dev/covey/events/route"
+	"github.com/covey-dev/covey/internal/shellword"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// tokenHeader is curl's flag for a route that is not public.
+// tokenHeader is the flag for a route that is not public.
 const tokenHeader = ` -H "Authorization: Bearer $(covey token print)"`
 
 // ShowCalls ends a deploy with a command that calls each function.
@@ -56,19 +57,19 @@ func (r *Release) callOf(function string, domains []wire.Domain) string {
 		}
 	}
 	if best.Route != "" {
-		return curlRoute(node, r.App, best, domains)
+		return callRoute(node, r.App, best, domains)
 	}
 	if r.code[function].web {
 		const all = "/{path*}"
 		create := fmt.Sprintf("covey trigger create %s/%s %[2]s --route '%s'", r.App, function, all)
-		return create + " && " + curlRoute(node, r.App, wire.TriggerSpec{Route: "/"}, nil)
+		return create + " && " + callRoute(node, r.App, wire.TriggerSpec{Route: "/"}, nil)
 	}
 	return invoke + " -d '{}'"
 }
 
-// curlRoute returns the command that calls a route. A domain without a certificate may not be in
+// callRoute returns the command that calls a route. A domain without a certificate may not be in
 // DNS yet, so the command then names it to a node. Parameters appear in upper case.
-func curlRoute(node, app string, t wire.TriggerSpec, domains []wire.Domain) string {
+func callRoute(node, app string, t wire.TriggerSpec, domains []wire.Domain) string {
 	flags := ""
 	path := strings.Replace(t.Route, route.Default, "/", 1)
 	if method, rest, found := strings.Cut(path, " "); found {
@@ -86,42 +87,66 @@ func curlRoute(node, app string, t wire.TriggerSpec, domains []wire.Domain) stri
 		}
 		return strings.ToUpper(strings.Trim(parameter, "{+}"))
 	})
+	call := routeCall{flags: flags, url: node + "/app/" + app + path, ownCA: strings.HasPrefix(node, "https:")}
 	if t.Authorizer != "" {
-		flags += credentialFlags(t.AuthorizerIdentity)
+		call.addCredentials(t.AuthorizerIdentity)
 	} else if t.Auth != "public" {
-		flags += tokenHeader
+		call.flags += tokenHeader
 	}
-	if len(t.Domains) == 0 {
-		return curlNode(flags, node+"/app/"+app+path)
+	if len(t.Domains) > 0 {
+		host := strings.Replace(t.Domains[0], "*", "www", 1)
+		if slices.ContainsFunc(domains, func(d wire.Domain) bool { return d.Name == t.Domains[0] && !d.Expires.IsZero() }) {
+			call.url = "https://" + host + path
+			call.ownCA = false
+		} else {
+			call.url = node + path
+			call.flags += " -H 'Host: " + host + "'"
+		}
 	}
-	host := strings.Replace(t.Domains[0], "*", "www", 1)
-	if slices.ContainsFunc(domains, func(d wire.Domain) bool { return d.Name == t.Domains[0] && !d.Expires.IsZero() }) {
-		return "curl" + flags + " https://" + host + path
+	if t.Websocket {
+		return call.wscat()
 	}
-	return curlNode(flags+" -H 'Host: "+host+"'", node+path)
+	return call.curl()
 }
 
-// credentialFlags returns curl's flags for the places where an authorizer looks.
-func credentialFlags(identity []string) (flags string) {
+// routeCall is a request as a command line.
+type routeCall struct {
+	flags, url string
+	query      []string
+	// ownCA is set for the API's port, whose certificate is usually the cluster's own.
+	ownCA bool
+}
+
+// addCredentials fills in the places where an authorizer looks.
+func (c *routeCall) addCredentials(identity []string) {
 	if len(identity) == 0 {
 		identity = []string{authorizer.DefaultIdentity}
 	}
 	for _, source := range identity {
 		if place, name, _ := strings.Cut(source, ":"); place == "query" {
-			flags += " --url-query '" + name + "=CREDENTIALS'"
+			c.query = append(c.query, name+"=CREDENTIALS")
 		} else {
-			flags += " -H '" + name + ": CREDENTIALS'"
+			c.flags += " -H '" + name + ": CREDENTIALS'"
 		}
 	}
-	return flags
 }
 
-// curlNode returns the command for a URL on the API's port, whose certificate is usually the cluster's own.
-func curlNode(flags, url string) string {
-	if strings.HasPrefix(url, "https:") {
-		flags = " --cacert <(covey cluster ca)" + flags
+func (c routeCall) curl() string {
+	if c.ownCA {
+		c.flags = " --cacert <(covey cluster ca)" + c.flags
 	}
-	return "curl" + flags + " " + url
+	for _, parameter := range c.query {
+		c.flags += " --url-query '" + parameter + "'"
+	}
+	return "curl" + c.flags + " " + c.url
+}
+
+func (c routeCall) wscat() string {
+	if c.ownCA {
+		c.flags = " --ca <(covey cluster ca)" + c.flags
+	}
+	url := "ws" + strings.TrimPrefix(c.url, "http") + "?" + strings.Join(c.query, "&")
+	return "npx wscat" + c.flags + " -c " + shellword.Quote(strings.TrimSuffix(url, "?"))
 }
 
 // RouteAddress returns a route's address on its domains, or on the client's first node.

@@ -17,8 +17,11 @@ func TestARouteBecomesACurlCommand(t *testing.T) {
 		"curl --cacert <(covey cluster ca) -H 'Host: new.example' https://node:7070/":                                        {Route: "GET /{path*}", Auth: "public", Domains: []string{"new.example"}},
 		"curl --cacert <(covey cluster ca) -X POST -H 'Content-Type: application/json' -d '{}' https://node:7070/app/shop/a": {Route: "POST /a", Auth: "public"},
 		"curl --cacert <(covey cluster ca) -X PUT" + tokenHeader + " https://node:7070/app/shop/orders/ID":                   {Route: "PUT /orders/{id}"},
+		"npx wscat --ca <(covey cluster ca) -c 'wss://node:7070/app/shop/chat?key=CREDENTIALS'": {
+			Route: "GET /chat", Websocket: true, Authorizer: "check", AuthorizerIdentity: []string{"query:key"},
+		},
 	} {
-		if got := curlRoute("https://node:7070", "shop", spec, domains); got != want {
+		if got := callRoute("https://node:7070", "shop", spec, domains); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
