@@ -20,8 +20,8 @@ import (
 
 // awsModules lists the modules of AWS's SDK for JavaScript v3 that functions commonly use.
 // All of them together would exceed the size limit of an archive.
-const awsModules = `client-cloudwatch client-cloudwatch-logs client-dynamodb client-eventbridge client-firehose client-kinesis
-client-kms client-lambda client-s3 client-scheduler client-secrets-manager client-ses client-sesv2 client-sfn client-sns client-sqs
+const awsModules = `client-apigatewaymanagementapi client-cloudwatch client-cloudwatch-logs client-dynamodb client-eventbridge client-firehose
+client-kinesis client-kms client-lambda client-s3 client-scheduler client-secrets-manager client-ses client-sesv2 client-sfn client-sns client-sqs
 client-ssm client-sts credential-providers lib-dynamodb lib-storage s3-presigned-post s3-request-presigner util-dynamodb`
 
 // Java stands for AWS's runtime interface client for Java, which replaces Covey's own.

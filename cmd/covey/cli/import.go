@@ -99,7 +99,7 @@ func (im *importer) run(cmd *cobra.Command, args []string) error {
 		return fmt.Errorf("write the import: %w", err)
 	}
 	im.say("wrote %s for the app %s from %s; next: covey deploy", filepath.Join(dir, manifest.FileName), in.App, strings.Join(in.Templates, ", "))
-	im.say("if the handlers rely on the AWS SDK that Lambda provides, first run `covey runtime aws-sdk install`, once for the cluster")
+	im.say("if handlers in Python or JavaScript rely on the AWS SDK that Lambda provides, first run `covey runtime aws-sdk install`, once for the cluster")
 	return nil
 }
 
