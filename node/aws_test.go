@@ -19,10 +19,10 @@ type awsCaller struct {
 	signer sigv4test.Signer
 }
 
-// newAWSCaller creates an access key that is limited to an app.
-func newAWSCaller(t *testing.T, cl *client.Client, n *nodetest.Node, service, app string) awsCaller {
+// newAWSCaller creates an access key that is limited to an app, with the invoke scope and any others.
+func newAWSCaller(t *testing.T, cl *client.Client, n *nodetest.Node, service, app string, scopes ...string) awsCaller {
 	t.Helper()
-	key, err := cl.CreateToken(t.Context(), wire.TokenRequest{Kind: wire.KindAWSKey, Scopes: []string{"invoke"}, App: app})
+	key, err := cl.CreateToken(t.Context(), wire.TokenRequest{Kind: wire.KindAWSKey, Scopes: append(scopes, "invoke"), App: app})
 	if err != nil {
 		t.Fatal(err)
 	}

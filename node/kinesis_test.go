@@ -64,7 +64,7 @@ func TestKinesisReadsAStreamFromAnyPlace(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	k := kinesisClient{newAWSCaller(t, cl, c.Nodes[0], "kinesis", "shop")}
+	k := kinesisClient{newAWSCaller(t, cl, c.Nodes[0], "kinesis", "shop", "read")}
 	whileEmpty := k.iterator(`"LATEST"`)
 	k.put([]byte("first"))
 	for range 3 { // these are blobs, and fill more than a page
@@ -95,9 +95,12 @@ func TestKinesisReadsAStreamFromAnyPlace(t *testing.T) {
 		t.Errorf("the shards are %s", got)
 	}
 
-	stranger := kinesisClient{newAWSCaller(t, cl, c.Nodes[0], "kinesis", "other")}
+	stranger := kinesisClient{newAWSCaller(t, cl, c.Nodes[0], "kinesis", "other", "read")}
+	producer := kinesisClient{newAWSCaller(t, cl, c.Nodes[0], "kinesis", "shop")}
 	for want, got := range map[string]gjson.Result{
 		"AccessDenied":          stranger.call("GetRecords", `{"ShardIterator": %q}`, latest),
+		"read scope":            producer.call("GetRecords", `{"ShardIterator": %q}`, latest),
+		"HashKeyRange":          producer.call("ListShards", `{"StreamName": "log"}`),
 		"Invalid ShardIterator": k.call("GetRecords", `{"ShardIterator": "bG9n"}`),
 		"Limit is 0":            k.call("GetRecords", `{"ShardIterator": %q, "Limit": 0}`, latest),
 		"only the shard":        k.call("GetShardIterator", `{"StreamName": "log", "ShardId": "shardId-000000000001", "ShardIteratorType": "LATEST"}`),

@@ -103,7 +103,7 @@ func (n *Node) openServices(context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if s.sockets, err = socket.NewHub(n.cluster, n.registry); err != nil {
+	if s.sockets, err = socket.NewHub(n.cluster, n.budget.Limit(), n.registry); err != nil {
 		return err
 	}
 	s.signed = requests.Signed

@@ -1,18 +1,23 @@
 package node_test
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/coder/websocket"
 	"github.com/tidwall/gjson"
 
+	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/api/socket"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -29,13 +34,15 @@ type chatRoom struct {
 	closed map[string]string
 }
 
-func newChatRoom(t *testing.T, nodes int) *chatRoom {
-	c := nodetest.Start(t, nodes)
+func newChatRoom(t *testing.T, nodes int, options ...func(*node.Config)) *chatRoom {
+	c := nodetest.Start(t, nodes, options...)
 	room := &chatRoom{Client: c.Client(c.Nodes[0]), cluster: c, entry: c.Nodes[nodes-1], closed: map[string]string{}}
 	t.Cleanup(room.Close)
 	deploy(t, c, "shop/chat", "chat", wire.FunctionSpec{})
-	if _, err := room.PutSource(t.Context(), "shop", "queue", "closed", wire.SourceSpec{}, 0); err != nil {
-		t.Fatal(err)
+	for kind, name := range map[string]string{"queue": "closed", "table": "gates"} {
+		if _, err := room.PutSource(t.Context(), "shop", kind, name, wire.SourceSpec{}, 0); err != nil {
+			t.Fatal(err)
+		}
 	}
 	room.route(t, "open", wire.TriggerSpec{Auth: "public", CORS: []string{"https://friend.example"}})
 	return room
@@ -85,21 +92,27 @@ func (room *chatRoom) join(t *testing.T, target string) *chatter {
 	return c
 }
 
-// awaitClosed waits until the function has seen the end of a connection.
-func (room *chatRoom) awaitClosed(t *testing.T, c *chatter, status websocket.StatusCode) {
+// await returns what the function has reported under a key.
+func (room *chatRoom) await(t *testing.T, key string) string {
 	t.Helper()
 	testenv.Poll(t, func() error {
-		if room.closed[c.id] != "" {
+		if room.closed[key] != "" {
 			return nil
 		}
 		received, err := room.Receive(t.Context(), "shop", "closed", wire.ReceiveRequest{WaitMS: 500})
 		for _, m := range received {
-			id, status, _ := strings.Cut(m.Text, " ")
-			room.closed[id] = status
+			key, value, _ := strings.Cut(m.Text, " ")
+			room.closed[key] = value
 		}
-		return errors.Join(err, errors.New("the function has not seen the end of "+c.id))
+		return errors.Join(err, errors.New("the function has not reported "+key))
 	})
-	if got := room.closed[c.id]; got != fmt.Sprint(int(status)) {
+	return room.closed[key]
+}
+
+// awaitClosed waits until the function has seen the end of a connection.
+func (room *chatRoom) awaitClosed(t *testing.T, c *chatter, status websocket.StatusCode) {
+	t.Helper()
+	if got := room.await(t, c.id); got != fmt.Sprint(int(status)) {
 		t.Errorf("the function saw status %s, want %d", got, status)
 	}
 }
@@ -145,6 +158,7 @@ func TestWebSocketRouteCallsItsFunction(t *testing.T) {
 	room := newChatRoom(t, 1)
 	t.Run("messages", func(t *testing.T) { testWebSocketMessages(t, room) })
 	t.Run("handshakes", func(t *testing.T) { testWebSocketHandshakes(t, room) })
+	t.Run("slow handshake", func(t *testing.T) { testSlowHandshake(t, room) })
 	t.Run("changes", func(t *testing.T) { testWebSocketChanges(t, room) })
 }
 
@@ -180,6 +194,12 @@ func testWebSocketMessages(t *testing.T, room *chatRoom) {
 	greedy := room.join(t, "open")
 	greedy.send(strings.Repeat("x", socket.MaxMessage+1))
 	room.awaitClosed(t, greedy, websocket.StatusMessageTooBig)
+	flooding := room.join(t, "open")
+	pinging := flooding.CloseRead(flooding.ctx)
+	for i := 0; i < 5000 && flooding.Ping(pinging) == nil; {
+		i++
+	}
+	room.awaitClosed(t, flooding, websocket.StatusAbnormalClosure)
 	vanished := room.join(t, "open")
 	_ = vanished.CloseNow()
 	room.awaitClosed(t, vanished, websocket.StatusAbnormalClosure)
@@ -195,6 +215,7 @@ func testWebSocketHandshakes(t *testing.T, room *chatRoom) {
 		want   string
 	}{
 		{"open?do=refuse", nil, "403 members only"},
+		{"open?do=garble", nil, "502"},
 		{"open?do=fail", nil, "the request failed"},
 		{"open", origin("https://evil.example"), "may not connect"},
 		{"open", origin("null"), "may not connect"},
@@ -216,6 +237,68 @@ func testWebSocketHandshakes(t *testing.T, room *chatRoom) {
 	if status, body := signed.do("GET", "/app/shop/open", ""); status != http.StatusUpgradeRequired {
 		t.Errorf("a plain request gets %d %s", status, body)
 	}
+}
+
+// testSlowHandshake sends to a client whose CONNECT is running, and has the next one leave meanwhile.
+func testSlowHandshake(t *testing.T, room *chatRoom) {
+	app := newAWSCaller(t, room.Client, room.entry, "execute-api", "shop")
+	begin := func() (conn net.Conn, id string) {
+		conn, err := net.Dial("tcp", room.entry.Config.API)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = conn.Close() })
+		_ = conn.SetDeadline(time.Now().Add(5 * testenv.Timeout))
+		delete(room.closed, "waiting")
+		fmt.Fprint(conn, "GET /app/shop/open?do=wait HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"+
+			"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n")
+		return conn, room.await(t, "waiting")
+	}
+	finish := func(id string) {
+		if _, err := room.PutItem(t.Context(), "shop", "gates", id, []byte("open"), client.ItemWrite{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	patient, id := begin()
+	var statuses string
+	for i := range 9 {
+		status, _ := app.do("POST", "/%40connections/"+id, fmt.Sprint(i))
+		statuses += fmt.Sprint(status, " ")
+	}
+	if want := strings.Repeat("200 ", 8) + "429 "; statuses != want {
+		t.Errorf("early messages get %s, want %s", statuses, want)
+	}
+	finish(id)
+	got, err := bufio.NewReader(patient).ReadString('\x81') // the first byte of a text frame
+	if err != nil || !strings.HasPrefix(got, "HTTP/1.1 101") {
+		t.Errorf("the client got %q, %v", got, err)
+	}
+
+	hasty, id := begin()
+	_ = hasty.Close()
+	finish(id)
+	room.await(t, id)
+}
+
+func TestOneAddressCannotTakeAllWebSockets(t *testing.T) {
+	t.Parallel()
+	room := newChatRoom(t, 1, func(cfg *node.Config) { cfg.InflightMemory = 96 << 20 })
+	var first *chatter
+	for range 96 {
+		first = cmp.Or(first, room.join(t, "open"))
+	}
+	if _, refusal := room.dial(t, "open", nil); !strings.HasPrefix(refusal, "429") {
+		t.Errorf("one more connection gets %q", refusal)
+	}
+	room.route(t, "staff", wire.TriggerSpec{})
+	if _, refusal := room.dial(t, "staff", http.Header{"Authorization": {"Bearer " + room.cluster.Token}}); refusal != "" {
+		t.Errorf("a caller with a token gets %q", refusal)
+	}
+	_ = first.CloseNow()
+	testenv.Until(t, "the address may connect again", func() bool {
+		_, refusal := room.dial(t, "open", nil)
+		return refusal == ""
+	})
 }
 
 func testWebSocketChanges(t *testing.T, room *chatRoom) {

@@ -75,11 +75,11 @@ func connectionContext(r Request, eventType, routeKey string) map[string]any {
 	return context
 }
 
-// ParseConnectionResponse interprets a function's output for an event of a WebSocket. Only output with a
-// statusCode has a body. Any other stands for status 200.
-func ParseConnectionResponse(reply []byte) (Response, error) {
-	if !describesResponse(bytes.TrimSpace(reply)) {
-		return Response{Status: http.StatusOK}, nil
+// ParseMessageResponse interprets a function's output for a WebSocket's message. Unless that describes a
+// response, it has no body.
+func ParseMessageResponse(reply []byte) (Response, error) {
+	if reply = bytes.TrimSpace(reply); describesResponse(reply) || hasOnlyResponseMembers(reply) {
+		return parseDescription(reply)
 	}
-	return ParseResponse(reply)
+	return Response{Status: http.StatusOK}, nil
 }

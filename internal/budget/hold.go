@@ -108,6 +108,14 @@ func (h *Hold) Assign(kind Kind, name string) error {
 	return h.Take(n)
 }
 
+// Share returns who pays for the reservation.
+func (h *Hold) Share() Share {
+	if h == nil {
+		return Share{}
+	}
+	return h.share
+}
+
 // Bytes returns the size of the reservation.
 func (h *Hold) Bytes() int64 {
 	if h == nil {

@@ -186,11 +186,11 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 // ServeHTTP serves one request. It works without [Server.Run].
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.port.ServeHTTP(w, r) }
 
-// Run serves until ctx is done and then drains; see [httpserver.Server.Run].
+// Run serves until ctx is done and then drains; see [httpserver.Server.Run] and socket.Hub.Shutdown.
 func (s *Server) Run(ctx context.Context) error {
 	if hub := s.cfg.Sockets; hub != nil { // net/http neither closes nor awaits a connection that it has handed over
 		s.drain.Notify(hub.Stop)
-		defer hub.Wait()
+		defer hub.Shutdown()
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	for _, server := range s.servers {

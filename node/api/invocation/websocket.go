@@ -28,8 +28,10 @@ import (
 
 const (
 	// webSocketTimeout is how long a connection waits for each call, whatever its function's own timeout.
-	// It is about API Gateway's, and bounds how long a stopping node waits for its connections.
+	// It is about API Gateway's.
 	webSocketTimeout = 30 * time.Second
+	// storeTimeout is how long it may take to store a DISCONNECT. It allows for an election.
+	storeTimeout = 5 * time.Second
 	// maxWebSocketOutput fits a message of the largest size, even if JSON escapes every byte.
 	maxWebSocketOutput = 7 * socket.MaxMessage
 )
@@ -41,7 +43,9 @@ type webSocket struct {
 	// request is the handshake, from which every event takes the client and its authorization.
 	request format.Request
 	caller  string
-	conn    *socket.Connection
+	// share pays for a message once it has arrived.
+	share budget.Share
+	conn  *socket.Connection
 }
 
 var _ socket.Receiver = (*webSocket)(nil)
@@ -69,7 +73,7 @@ func (in exchange) serveWebSocket(to *trigger.Match) {
 		return
 	}
 	status, reason := ws.conn.Serve(in.w, in.r, reply.Header.Get("Sec-Websocket-Protocol"), ws)
-	ws.disconnect(context.WithoutCancel(ctx), status, reason)
+	ws.disconnect(ctx, status, reason)
 }
 
 func accepts(reply format.Response) bool { return reply.Status < http.StatusMultipleChoices }
@@ -79,6 +83,7 @@ func (in *exchange) admitWebSocket(to *trigger.Match) (*webSocket, error) {
 	if err := in.checkHandshake(); err != nil {
 		return nil, err
 	}
+	payer := in.hold().Share()
 	id := in.s.Sockets.NewID(in.name)
 	in.connection = &format.Connection{ID: string(id), Since: in.begin}
 	if err := in.authorize(to, in.path); err != nil {
@@ -88,21 +93,24 @@ func (in *exchange) admitWebSocket(to *trigger.Match) (*webSocket, error) {
 	if err != nil {
 		return nil, err
 	}
+	share := in.hold().Share()
+	if private(to.Trigger) {
+		payer = share
+	} else if err := in.hold().Assign(budget.Public, string(in.app)+" websockets"); err != nil { // they leave room for the app's requests
+		return nil, err
+	}
 	if err := in.hold().Take(socket.Memory + contextMemory(in.authorization)); err != nil {
 		return nil, err
 	}
 	q := in.forwarded(caller, in.path)
-	ws := &webSocket{s: in.s, trigger: to.Trigger, request: in.lambdaRequest(to, &q, in.path), caller: string(caller.ID)}
-	ws.conn = in.s.Sockets.Add(in.app, id, socket.Info{SourceIP: q.Client, UserAgent: in.r.UserAgent(), ConnectedAt: in.begin, LastActiveAt: in.begin})
-	if ws.conn == nil {
-		return nil, plugins.ErrDraining
-	}
-	return ws, nil
+	ws := &webSocket{s: in.s, trigger: to.Trigger, request: in.lambdaRequest(to, &q, in.path), caller: string(caller.ID), share: share}
+	ws.conn, err = in.s.Sockets.Add(in.app, id, payer, socket.Info{SourceIP: q.Client, UserAgent: in.r.UserAgent(), ConnectedAt: in.begin, LastActiveAt: in.begin})
+	return ws, err
 }
 
 func (in *exchange) checkHandshake() error {
 	upgrades := in.r.Method == http.MethodGet && httpguts.HeaderValuesContainsToken(in.r.Header["Upgrade"], "websocket")
-	if !upgrades || in.r.ContentLength != 0 {
+	if !upgrades || in.r.ContentLength != 0 || rest.Header(in.r, "Sec-Websocket-Key") == "" {
 		return rest.Error(http.StatusUpgradeRequired, wire.CodeBadRequest,
 			"this route serves only WebSockets; connect over HTTP/1.1, and let any proxy pass on the header Upgrade")
 	}
@@ -135,7 +143,7 @@ func (ws *webSocket) connect(ctx context.Context) (format.Response, error) {
 		return format.Response{}, err
 	}
 	call := ws.newCall(ws.request.ID, event)
-	return ws.invoke(ctx, &call)
+	return ws.invoke(ctx, &call, format.ParseResponseV1) // any other output refuses the client
 }
 
 // Receive implements [socket.Receiver]. The client learns of a failure as it would from API Gateway.
@@ -156,6 +164,9 @@ func (ws *webSocket) Receive(ctx context.Context, message []byte) {
 }
 
 func (ws *webSocket) deliver(ctx context.Context, r format.Request) (format.Response, error) {
+	if err := budget.From(ctx).Assign(ws.share.Kind, ws.share.Name); err != nil {
+		return format.Response{}, err
+	}
 	if err := budget.From(ctx).Take(format.BodyMemory("", r.Body, true)); err != nil {
 		return format.Response{}, err
 	}
@@ -164,7 +175,7 @@ func (ws *webSocket) deliver(ctx context.Context, r format.Request) (format.Resp
 		return format.Response{}, err
 	}
 	call := ws.newCall(r.ID, event)
-	return ws.invoke(ctx, &call)
+	return ws.invoke(ctx, &call, format.ParseMessageResponse)
 }
 
 // Current implements [socket.Receiver]. A new version of the function does not change its route.
@@ -177,21 +188,24 @@ func (ws *webSocket) Current() bool {
 	return sameTarget && !now.GetPaused() && proto.Equal(now.GetRoute(), ws.trigger.GetRoute())
 }
 
-// disconnect tells the function that the connection has closed. If that call cannot start, as when many
-// clients leave at once or the node stops, it becomes an asynchronous one.
+// disconnect tells the function that the connection has closed. If the node stops, or the call cannot start,
+// as when many clients leave at once, it stores an asynchronous call instead.
 func (ws *webSocket) disconnect(ctx context.Context, status int, reason string) {
 	r := ws.later()
 	event, _ := format.WebSocketDisconnect(r, status, reason) // the handshake's event had the same parts
-	call := ws.newCall(r.ID, event)
-	_, err := ws.invoke(ctx, &call)
-	if err == nil || rest.FailureOf(err).Resend != wire.ResendSafe {
-		return // the function's log has any other failure
+	if !ws.s.Drain.Started() {
+		call := ws.newCall(r.ID, event)
+		_, err := ws.invoke(ctx, &call, format.ParseMessageResponse)
+		if err == nil || rest.FailureOf(err).Resend != wire.ResendSafe {
+			return // the function's log has any other failure
+		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, ws.s.Bodies.Timeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 	defer cancel()
-	call = ws.newCall(r.ID, event)
+	call := ws.newCall(r.ID, event)
 	call.Deadline = time.Time{}
 	if _, err := ws.s.Async.Accept(ctx, &dispatch.Submission{Call: call}); err != nil {
+		ws.s.Sockets.CountLost()
 		ws.s.Logger.Debug().Err(err).Str("function", call.Function).Msg("the event for a closed websocket is lost")
 	}
 }
@@ -213,7 +227,9 @@ func (ws *webSocket) newCall(id string, event []byte) plugins.Call {
 }
 
 // invoke runs a call and counts it.
-func (ws *webSocket) invoke(ctx context.Context, call *plugins.Call) (reply format.Response, err error) {
+func (ws *webSocket) invoke(ctx context.Context, call *plugins.Call, parse func([]byte) (format.Response, error)) (reply format.Response, err error) {
+	ctx, cancel := ws.s.Sockets.CallContext(ctx)
+	defer cancel()
 	begin := time.Now()
 	defer func() {
 		status := reply.Status
@@ -238,15 +254,15 @@ func (ws *webSocket) invoke(ctx context.Context, call *plugins.Call) (reply form
 			return reply, err
 		}
 	}
-	return parseWebSocketOutput(ctx, output)
+	return parseWebSocketOutput(ctx, output, parse)
 }
 
-func parseWebSocketOutput(ctx context.Context, output []byte) (format.Response, error) {
+func parseWebSocketOutput(ctx context.Context, output []byte, parse func([]byte) (format.Response, error)) (format.Response, error) {
 	tooLarge := rest.Error(http.StatusBadGateway, wire.CodeFunctionError, "the function's response exceeds a message's 128 KiB")
 	if len(output) > maxWebSocketOutput {
 		return format.Response{}, tooLarge
 	}
-	reply, err := format.ParseConnectionResponse(output)
+	reply, err := parse(output)
 	switch {
 	case err != nil:
 		return reply, rest.Error(http.StatusBadGateway, wire.CodeFunctionError, err.Error())

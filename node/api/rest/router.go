@@ -209,7 +209,7 @@ func (s *Router) Share(r *http.Request) budget.Share {
 const objectsPrefix = "/s3/"
 
 // connectionPath matches the path of a WebSocket in API Gateway's management API, below any stage.
-var connectionPath = regexp.MustCompile(`^(/[^/]*)?/+@connections/[^/]+$`)
+var connectionPath = regexp.MustCompile(`^(/[^/]*)?/+@connections/.`)
 
 // Service returns the handler for a request to an AWS service other than Lambda, or
 // nil. It goes by the signature, because an object can have any path.

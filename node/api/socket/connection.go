@@ -5,12 +5,12 @@ import (
 	"errors"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
 	"github.com/coder/websocket"
 
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/budget"
 )
 
@@ -25,6 +25,8 @@ const (
 	readTimeout = 30 * time.Second
 	// writeTimeout is how long a client that has stopped reading can hold up a broadcast.
 	writeTimeout = 5 * time.Second
+	// maxControls is how many pings and pongs a client may send within pingEvery. They cost it nothing, as no call follows.
+	maxControls = 1000
 	// maxEarly is how many messages a connection keeps until its handshake has finished.
 	maxEarly = 8
 )
@@ -32,8 +34,10 @@ const (
 // Connection is one WebSocket. Its methods are safe for concurrent use.
 type Connection struct {
 	hub *Hub
-	app state.AppName
-	id  ID
+	address
+	id ID
+	// controls counts the client's pings and pongs since the last ping of ours.
+	controls atomic.Int32
 	// ending is done once the connection begins to close. Its cause is a websocket.CloseError.
 	ending context.Context
 	end    context.CancelCauseFunc
@@ -56,7 +60,11 @@ type Receiver interface {
 // handled. It returns the status and the reason of the closing. subprotocol may be empty. The caller must have
 // checked the request's origin.
 func (c *Connection) Serve(w http.ResponseWriter, r *http.Request, subprotocol string, to Receiver) (status int, reason string) {
-	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true, Subprotocols: []string{subprotocol}})
+	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{
+		InsecureSkipVerify: true, Subprotocols: []string{subprotocol},
+		OnPingReceived: func(context.Context, []byte) bool { return c.countControl() },
+		OnPongReceived: func(context.Context, []byte) { c.countControl() },
+	})
 	if err != nil { // Accept has responded
 		c.close(websocket.StatusProtocolError, "the handshake failed")
 	} else {
@@ -74,10 +82,7 @@ func (c *Connection) Serve(w http.ResponseWriter, r *http.Request, subprotocol s
 // Release forgets the connection. Call it once, when all work for the connection is done.
 func (c *Connection) Release() {
 	c.close(websocket.StatusAbnormalClosure, "")
-	c.hub.mu.Lock()
-	delete(c.hub.connections, c.id)
-	c.hub.mu.Unlock()
-	c.hub.serving.Done()
+	c.hub.remove(c)
 }
 
 // Send writes a message, as text if it is valid UTF-8. It fails with [ErrGone] or [ErrNotOpen].
@@ -143,6 +148,7 @@ func (c *Connection) receive(ctx context.Context, ws *websocket.Conn, to Receive
 	defer handling.Wait()
 	for {
 		ctx, release := budget.Fork(ctx)
+		_ = budget.From(ctx).Assign(c.payer.Kind, c.payer.Name) // an empty hold always fits
 		message, err := c.read(ctx, ws)
 		if err != nil {
 			c.fail(err)
@@ -197,6 +203,7 @@ func (c *Connection) keep(ws *websocket.Conn, to Receiver) {
 		select {
 		case <-ticker.C:
 			c.checkRoute(to)
+			c.controls.Store(0)
 			ping(ws)
 		case <-expired:
 			c.close(websocket.StatusGoingAway, "a connection lasts two hours")
@@ -217,6 +224,16 @@ func ping(ws *websocket.Conn) {
 	ctx, cancel := context.WithTimeout(context.Background(), writeTimeout)
 	defer cancel()
 	_ = ws.Ping(ctx)
+}
+
+// countControl reports whether the client is within maxControls. If not, the connection ends at once, because
+// a closing handshake would read on.
+func (c *Connection) countControl() bool {
+	within := c.controls.Add(1) <= maxControls
+	if !within {
+		c.close(websocket.StatusAbnormalClosure, "the client sends too many pings")
+	}
+	return within
 }
 
 func (c *Connection) checkRoute(to Receiver) {

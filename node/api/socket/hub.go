@@ -18,7 +18,9 @@ import (
 
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // MaxMessage limits a message in either direction, in bytes. It is API Gateway's limit.
@@ -59,11 +61,24 @@ type Info struct {
 type Hub struct {
 	cluster query.Cluster
 	command *query.Query[command, outcome]
-	serving sync.WaitGroup // counts the connections until they are released
+	lost    prometheus.Counter
+	// perAddress limits the connections of one stranger to one app. 0 means no limit.
+	perAddress int
+	serving    sync.WaitGroup // counts the connections until they are released
+	// abandoned is done once the node no longer waits for calls.
+	abandoned context.Context
+	abandon   context.CancelFunc
 
 	mu          sync.Mutex // guards the rest
 	connections map[ID]*Connection
+	addresses   map[address]int // no zero values
 	stopped     bool
+}
+
+// address is a client of an app.
+type address struct {
+	app   state.AppName
+	payer budget.Share
 }
 
 // command is for the node that has a connection. Without Send and Close, it only asks for the Info.
@@ -79,17 +94,23 @@ type outcome struct {
 	Gone, NotOpen bool
 }
 
-// NewHub returns a hub and registers its metric. Call it before the cluster runs.
-func NewHub(cluster query.Cluster, reg prometheus.Registerer) (*Hub, error) {
-	h := &Hub{cluster: cluster, connections: map[ID]*Connection{}}
+// NewHub returns a hub and registers its metrics. memory is the node's limit for requests in bytes, or 0 if it
+// has none. Call NewHub before the cluster runs.
+func NewHub(cluster query.Cluster, memory int64, reg prometheus.Registerer) (*Hub, error) {
+	// The strangers of one app get about a fifth of the memory, so one address gets about a third of that.
+	h := &Hub{cluster: cluster, perAddress: int(memory / 16 / Memory), connections: map[ID]*Connection{}, addresses: map[address]int{}}
+	h.abandoned, h.abandon = context.WithCancel(context.Background())
 	h.command = query.New(cluster, "WebSocket", query.Member, writeTimeout+query.Timeout, h.execute)
-	return h, reg.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+	h.lost = prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "covey_websocket_disconnects_lost_total", Help: "DISCONNECT events that could neither be delivered nor stored.",
+	})
+	return h, errors.Join(reg.Register(h.lost), reg.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "covey_websockets", Help: "WebSockets that this node holds for routes with websocket: true.",
 	}, func() float64 {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		return float64(len(h.connections))
-	}))
+	})))
 }
 
 // NewID returns the ID for a connection to this node.
@@ -97,19 +118,52 @@ func (h *Hub) NewID(function state.FunctionName) ID {
 	return ID(string(h.cluster.ID()) + "." + rand.Text() + "." + string(function))
 }
 
-// Add makes a connection reachable before its handshake. The caller must release it. After [Hub.Stop], it returns nil.
-func (h *Hub) Add(app state.AppName, id ID, info Info) *Connection {
+// Add makes a connection reachable before its handshake. payer is charged for its messages while they arrive.
+// Add fails if the hub has stopped, or if payer is an address that has too many connections to the app.
+// Otherwise the caller must release the connection.
+func (h *Hub) Add(app state.AppName, id ID, payer budget.Share, info Info) (*Connection, error) {
+	from := address{app, payer}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.stopped {
-		return nil
+		return nil, plugins.ErrDraining
 	}
-	c := &Connection{hub: h, app: app, id: id, info: info}
+	if payer.Kind == budget.Client && h.perAddress > 0 && h.addresses[from] >= h.perAddress {
+		return nil, fmt.Errorf("%w: %s has %d WebSockets to this app; raise --inflight-memory, or list it in --trusted-proxies if it is a proxy",
+			errdefs.ErrOverloaded, payer.Name, h.perAddress)
+	}
+	c := &Connection{hub: h, address: from, id: id, info: info}
 	c.ending, c.end = context.WithCancelCause(context.Background())
 	h.connections[id] = c
+	h.addresses[from]++
 	h.serving.Add(1)
-	return c
+	return c, nil
 }
+
+func (h *Hub) remove(c *Connection) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.connections, c.id)
+	h.addresses[c.address]--
+	if h.addresses[c.address] == 0 {
+		delete(h.addresses, c.address)
+	}
+	h.serving.Done()
+}
+
+// CallContext returns the context for a call of a connection. It outlasts the client, so that a function which
+// has accepted a connection also learns of its end. It ends with [Hub.Shutdown].
+func (h *Hub) CallContext(request context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(request))
+	stop := context.AfterFunc(h.abandoned, cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+	}
+}
+
+// CountLost records that a function will not learn of a connection's end.
+func (h *Hub) CountLost() { h.lost.Inc() }
 
 // Stop begins to close all connections, and admits no more.
 func (h *Hub) Stop() {
@@ -121,9 +175,11 @@ func (h *Hub) Stop() {
 	}
 }
 
-// Wait is Stop, but blocks until all connections are released.
-func (h *Hub) Wait() {
+// Shutdown stops the hub, abandons the calls of its connections, and blocks until those are released.
+// Clients that do not answer can delay that until ten seconds after [Hub.Stop].
+func (h *Hub) Shutdown() {
 	h.Stop()
+	h.abandon()
 	h.serving.Wait()
 }
 

@@ -129,8 +129,7 @@ func (t *translator) closeGuarded(r *resource) {
 	}
 	unknown := isGateway && !slices.Contains(harmless, name[strings.LastIndex(name, ":")+1:])
 	firewall := strings.HasPrefix(r.typeName, "AWS::WAF") && strings.HasSuffix(r.typeName, "Association")
-	handshake := r.typeName == "AWS::ApiGatewayV2::Route" && r.property("RouteKey").peek() == connectKey
-	if unknown || firewall || handshake {
+	if unknown || firewall || r.isHandshake() {
 		t.shields = append(t.shields, r)
 	}
 }
@@ -147,6 +146,9 @@ func (t *translator) applyShield(r *resource) {
 				found = true
 			}
 		}
+	}
+	if !found && r.isHandshake() {
+		t.closeSockets(r)
 	}
 	for _, a := range t.apis {
 		if !found && a.rest && strings.HasPrefix(r.typeName, "AWS::WAF") {

@@ -263,6 +263,9 @@ func (t *translator) routeResource(r *resource) {
 	p := r.properties
 	a := t.apiOf(p.get("ApiId"), p)
 	if a == nil {
+		if r.isHandshake() {
+			t.closeSockets(r)
+		}
 		return
 	}
 	if a.socket != nil {

@@ -157,9 +157,7 @@ func (t *translator) grantOn(s statement, a access, resource string) (_ grant, o
 	} else if len(parts) < 6 {
 		return g, s.deny && strings.HasPrefix(resource, "arn:aws:"+own.name+":")
 	}
-	if !s.deny && arn.IsAccount(parts[4]) && parts[4] != arn.Account {
-		t.note(Differs, s.at, "the account %s now means this app; if it was another's, remove the statement", parts[4])
-	}
+	t.noteAccount(s, parts[4])
 	name, ok := strings.CutPrefix(parts[5], own.prefix)
 	if stem, wild := strings.CutSuffix(parts[5], "*"); !ok && wild && strings.HasPrefix(own.prefix, stem) {
 		return g, true
@@ -167,6 +165,12 @@ func (t *translator) grantOn(s statement, a access, resource string) (_ grant, o
 		return g, s.deny && strings.ContainsAny(parts[5], "*?")
 	}
 	return t.scope(s, g, name)
+}
+
+func (t *translator) noteAccount(s statement, account string) {
+	if !s.deny && arn.IsAccount(account) && account != arn.Account {
+		t.note(Differs, s.at, "the account %s now means this app; if it was another's, remove the statement", account)
+	}
 }
 
 // scope completes a grant with what follows the kind in an ARN.
@@ -314,7 +318,7 @@ func (t *translator) grantSecret(f *function, g grant) {
 		if value := r.properties.child("Value").peek(); strings.Contains(value, "\n") { // a note has one line
 			what = "the lines of its Value"
 		} else if value != "" {
-			what = "the value " + shellword.Quote(t.describeHoles(value))
+			what = cmp.Or(t.addressIn(value), "the value "+shellword.Quote(t.describeHoles(value)))
 		}
 	}
 	if f.env.get(name) != nil { // the entry would set that variable too

@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/covey-dev/covey/internal/permission"
 )
 
 // This file decides a policy's conditions on tags. Covey has no tags, but the templates state them.
@@ -65,6 +67,9 @@ func (c tagCondition) holds(r *resource, caller *role) bool {
 // onTagged limits grants to the templates' resources whose tags meet a statement's conditions.
 func (t *translator) onTagged(s statement, caller *role, grants []grant) (all []grant) {
 	for _, g := range grants {
+		if g.action == permission.Push { // on AWS, its resource is not the function
+			continue
+		}
 		for _, name := range t.namesMatching(g) {
 			r := t.resourceNamed(g.kind, name)
 			fails := func(c tagCondition) bool { return !t.spend(nodeCost) || !c.holds(r, caller) }
@@ -78,7 +83,7 @@ func (t *translator) onTagged(s statement, caller *role, grants []grant) (all []
 	if len(all) > 0 {
 		t.note(Differs, s.at, "Covey has no tags, so this covers only those of the templates' resources whose tags meet its condition now")
 	} else if len(grants) > 0 {
-		t.note(LeftOut, s.at, "grants nothing, because the templates have no resource that is known to meet its Condition; write a statement without it")
+		t.note(LeftOut, s.at, "grants nothing, because the templates have no resource that is known to meet its Condition; check the tags, and import the template that has the resource too")
 	}
 	return all
 }

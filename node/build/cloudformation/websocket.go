@@ -162,6 +162,10 @@ func (t *translator) grantOnConnections(s statement, g grant, resource string) (
 	if s.deny { // it has no hole, so only a wildcard can match
 		return g, strings.ContainsAny(id, "*?")
 	}
+	methods := methodsOnConnections(id, path)
+	if methods == 0 {
+		return g, false
+	}
 	if id != "*" {
 		h, _ := t.soleHole(id)
 		if !h.resource.isSocketAPI() || h.resource.api == nil || h.resource.api.socket.endpoint.leftOut() {
@@ -170,10 +174,39 @@ func (t *translator) grantOnConnections(s statement, g grant, resource string) (
 		}
 		g.name = h.resource.api.socket.endpoint.function.name
 	}
-	if slices.ContainsFunc([]string{"POST", "GET", "DELETE"}, func(method string) bool { return strings.Contains(path+"/", "/"+method+"/") }) {
+	t.noteAccount(s, parts[4])
+	if methods < len(connectionMethods()) {
 		t.note(Differs, s.at, "Covey has one permission for connections, so the function may send to them, describe them and close them")
 	}
 	return g, true
+}
+
+func connectionMethods() []string { return []string{"POST", "GET", "DELETE"} }
+
+// methodsOnConnections counts the methods for which the end of an ARN covers the connections of some stage.
+func methodsOnConnections(id, path string) (n int) {
+	pattern := strings.TrimSuffix(id+"/"+path, "/")
+	stage, _, _ := strings.Cut(path, "/")
+	for _, method := range connectionMethods() {
+		all := id + "/" + stage + "/" + method + "/@connections"
+		if matches(pattern, all) || matches(pattern, all+"/{connectionId}") { // AWS documents the one, and its errors name the other
+			n++
+		}
+	}
+	return n
+}
+
+// closeSockets closes all WebSocket APIs, because a $connect route that may be theirs is left out.
+func (t *translator) closeSockets(route *resource) {
+	for _, a := range t.apis {
+		if a.socket != nil {
+			a.close(route.id + " may protect it")
+		}
+	}
+}
+
+func (r *resource) isHandshake() bool {
+	return r.typeName == "AWS::ApiGatewayV2::Route" && r.property("RouteKey").peek() == connectKey
 }
 
 // withSocketAddresses fills in a value's references to WebSocket APIs and their stages, so that a handler can send to its clients.
@@ -186,7 +219,7 @@ func (t *translator) withSocketAddresses(at *node, value string) string {
 		} else if !r.isSocketAPI() {
 			return placeholder
 		}
-		t.note(Differs, at, "this address of %s works only inside functions, to send to clients; clients themselves connect to the app's address", r.id)
+		t.note(Differs, at, "this reference to %s works only inside functions, to send to clients; clients themselves connect to the app's address", r.id)
 		if strings.HasSuffix(h.name, ".ApiEndpoint") {
 			return "wss://" + format.WebSocketHost
 		}

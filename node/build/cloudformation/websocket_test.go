@@ -38,6 +38,9 @@ func TestAWebSocketAPIKeepsItsProtection(t *testing.T) {
 	expect(t, withSocket("", connect, "IntegrationType: FUTURE"), "serves none of this API", "!websocket: true")
 	expect(t, withSocket("", "RouteKey: say", "IntegrationType: FUTURE"), "the route say has no integration", "websocket: true")
 
+	elsewhere := strings.Replace(socketTemplate("", connect, toF), "ApiId: !Ref W, Target", "ApiId: !ImportValue api, Target", 1)
+	expect(t, project("t.yaml", elsewhere), "R may protect it", "!auth: public")
+
 	skipped := withSocket("", connect+", AuthorizationType: AWS_IAM", toF)
 	skipped.Skip = []string{"R"}
 	expect(t, skipped, "websocket: true", "!auth: public")
@@ -69,6 +72,10 @@ func TestManageConnectionsBecomesPush(t *testing.T) {
 		statement("Allow", "arn:aws:execute-api:*:*:${W}/${S}/POST/@connections/*"): {"function/W: push", "one permission for connections"},
 		statement("Allow", "arn:aws:execute-api:*:*:*/@connections/*"):              {"function/*: push"},
 		statement("Allow", "arn:aws:execute-api:*:*:abcdefghij/*"):                  {"grants nothing on the API abcdefghij", "!: push"},
+		statement("Allow", "arn:aws:execute-api:*:*:${W}/prod/$connect"):            {"!: push"},
+		statement("Allow", "arn:aws:execute-api:*:*:${W}/prod/*/@connections/abc"):  {"!: push"},
+		statement("Allow", "arn:aws:execute-api:*:*:*/*/*/pets"):                    {"!: push"},
+		statement("Allow", "arn:aws:execute-api:*:999999999999:*"):                  {"function/*: push", "account 999999999999"},
 		statement("Allow", "arn:aws:sqs:*:*:*"):                                     {"!: push"},
 		own + ", " + statement("Deny", "arn:aws:execute-api:*:*:${W}/*/DELETE/*"):   {"no Deny", "!: push"},
 		own + ", " + statement("Deny", "arn:aws:execute-api:*"):                     {"no Deny", "!: push"},

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"path"
 	"strings"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -42,7 +41,11 @@ type service struct{ hub *socket.Hub }
 // onConnection makes an operation on the connection that ends the path, in the caller's app.
 func onConnection(do func(context.Context, *aws.Request, socket.ID) (any, error)) aws.Operation {
 	return func(ctx context.Context, r *aws.Request, _ func(any) error) (any, error) {
-		id := socket.ID(path.Base(r.HTTP.URL.Path))
+		if r.Caller.App == "" { // or the connections of every app but the default one would seem gone
+			return nil, errForbidden.New("The access key must name the connection's app; create one with --only-app.")
+		}
+		_, text, _ := strings.Cut(r.HTTP.URL.Path, "/@connections/")
+		id := socket.ID(text)
 		// An ID that another system has issued, as one from an imported table, is gone too.
 		gone := errGone.New("The connection %.200s is gone.", id)
 		if state.CheckFunctionName(id.Function()) != nil {
@@ -66,11 +69,11 @@ func (s service) post(ctx context.Context, r *aws.Request, id socket.ID) (any, e
 	if len(r.Body) > socket.MaxMessage {
 		return nil, errTooLarge.New("The message has %d bytes; the limit is %d.", len(r.Body), socket.MaxMessage)
 	}
-	return struct{}{}, s.hub.Send(ctx, aws.App(r.Caller, ""), id, r.Body)
+	return struct{}{}, s.hub.Send(ctx, r.Caller.App, id, r.Body)
 }
 
 func (s service) get(ctx context.Context, r *aws.Request, id socket.ID) (any, error) {
-	info, err := s.hub.Describe(ctx, aws.App(r.Caller, ""), id)
+	info, err := s.hub.Describe(ctx, r.Caller.App, id)
 	const iso8601 = "2006-01-02T15:04:05.000Z"
 	return map[string]any{
 		"identity":    map[string]string{"sourceIp": info.SourceIP, "userAgent": strings.ToValidUTF8(info.UserAgent, "?")},
@@ -79,5 +82,5 @@ func (s service) get(ctx context.Context, r *aws.Request, id socket.ID) (any, er
 }
 
 func (s service) delete(ctx context.Context, r *aws.Request, id socket.ID) (any, error) {
-	return struct{}{}, s.hub.Close(ctx, aws.App(r.Caller, ""), id)
+	return struct{}{}, s.hub.Close(ctx, r.Caller.App, id)
 }

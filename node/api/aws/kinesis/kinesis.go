@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/aws"
+	"github.com/covey-dev/covey/node/auth"
 )
 
 // maxRecord is Kinesis's default limit. A larger record might not fit into an invocation.
@@ -46,12 +47,24 @@ type service struct {
 
 // open authorizes the operation on a stream that is given by its name or its ARN, and that must exist.
 func (s service) open(ctx context.Context, r *aws.Request, stream string) (state.SourceKey, *clusterpb.Source, error) {
-	key, err := r.SourceByARN(state.StreamSource, "stream/", stream)
+	key, err := r.ParseSource(state.StreamSource, "stream/", stream)
 	if err != nil {
 		return key, nil, err
 	}
-	source, err := s.publisher.Source(ctx, key)
+	source, err := s.source(ctx, r, key)
 	return key, source, err
+}
+
+// source is open for a key. As in Covey's own API, a caller other than a function needs the read scope for records.
+func (s service) source(ctx context.Context, r *aws.Request, key state.SourceKey) (*clusterpb.Source, error) {
+	scope := auth.Read
+	if r.Needs() == permission.Send || r.Needs() == permission.Describe && r.Caller.Allows(auth.Invoke, key.App) == nil {
+		scope = auth.Invoke
+	}
+	if err := r.Caller.May(scope, permission.Request{Kind: string(key.Kind), App: string(key.App), Name: key.Name, Action: r.Needs()}); err != nil {
+		return nil, err
+	}
+	return s.publisher.Source(ctx, key)
 }
 
 func dryRun() error {

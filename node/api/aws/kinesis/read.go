@@ -110,10 +110,7 @@ func (s service) getRecords(ctx context.Context, r *aws.Request, in *getRecordsI
 		return nil, err
 	}
 	key := state.SourceKey{Kind: state.StreamSource, App: state.AppName(it.app), Name: it.name}
-	if err := r.May(r.Needs(), key); err != nil {
-		return nil, err
-	}
-	if _, err := s.publisher.Source(ctx, key); err != nil {
+	if _, err := s.source(ctx, r, key); err != nil {
 		return nil, err
 	}
 	limit := *cmp.Or(in.Limit, new(int64(maxRecords)))
