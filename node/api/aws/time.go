@@ -23,7 +23,7 @@ func (t Time) MarshalCBOR() ([]byte, error) { return cbor.Marshal(t.UnixMilli())
 // UnmarshalCBOR implements [cbor.Unmarshaler]. It ignores a tag, with which Java's SDKs mark the number as seconds.
 func (t *Time) UnmarshalCBOR(data []byte) error {
 	var tagged cbor.RawTag
-	if tagged.UnmarshalCBOR(data) == nil && tagged.Content != nil {
+	if cbor.Unmarshal(data, &tagged) == nil && tagged.Content != nil {
 		data = tagged.Content
 	}
 	var ms float64
