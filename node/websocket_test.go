@@ -2,13 +2,13 @@ package node_test
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -181,8 +181,10 @@ func testWebSocketMessages(t *testing.T, room *chatRoom) {
 			t.Errorf("the answer to %s is %.200s", message, got)
 		}
 	}
-	if largest := strings.Repeat("\x01", socket.MaxMessage); c.ask(largest) != largest {
-		t.Error("the largest message came back changed")
+	for range 3 {
+		if largest := strings.Repeat("\x01", socket.MaxMessage); c.ask(largest) != largest {
+			t.Error("the largest message came back changed")
+		}
 	}
 	err := c.Write(c.ctx, websocket.MessageBinary, []byte{0xff, 0})
 	if kind, got, _ := c.Read(c.ctx); err != nil || kind != websocket.MessageBinary || string(got) != "\xff\x00" {
@@ -194,12 +196,6 @@ func testWebSocketMessages(t *testing.T, room *chatRoom) {
 	greedy := room.join(t, "open")
 	greedy.send(strings.Repeat("x", socket.MaxMessage+1))
 	room.awaitClosed(t, greedy, websocket.StatusMessageTooBig)
-	flooding := room.join(t, "open")
-	pinging := flooding.CloseRead(flooding.ctx)
-	for i := 0; i < 5000 && flooding.Ping(pinging) == nil; {
-		i++
-	}
-	room.awaitClosed(t, flooding, websocket.StatusAbnormalClosure)
 	vanished := room.join(t, "open")
 	_ = vanished.CloseNow()
 	room.awaitClosed(t, vanished, websocket.StatusAbnormalClosure)
@@ -274,6 +270,12 @@ func testSlowHandshake(t *testing.T, room *chatRoom) {
 		t.Errorf("the client got %q, %v", got, err)
 	}
 
+	const emptyFirstFragment, emptyFragment = "\x01\x80\x00\x00\x00\x00", "\x00\x80\x00\x00\x00\x00"
+	_, _ = io.WriteString(patient, emptyFirstFragment+strings.Repeat(emptyFragment, socket.MaxMessage/2)) // the node may close first
+	if status := room.await(t, id); status != "1006" {
+		t.Errorf("a flood of empty fragments ends with status %s", status)
+	}
+
 	hasty, id := begin()
 	_ = hasty.Close()
 	finish(id)
@@ -283,12 +285,18 @@ func testSlowHandshake(t *testing.T, room *chatRoom) {
 func TestOneAddressCannotTakeAllWebSockets(t *testing.T) {
 	t.Parallel()
 	room := newChatRoom(t, 1, func(cfg *node.Config) { cfg.InflightMemory = 96 << 20 })
-	var first *chatter
-	for range 96 {
-		first = cmp.Or(first, room.join(t, "open"))
+	first := room.join(t, "open")
+	heavy := http.Header{"X-Padding": slices.Repeat([]string{""}, 2000)}
+	opened := 0
+	refusal := ""
+	for ; opened < 100 && refusal == ""; opened++ {
+		_, refusal = room.dial(t, "open", heavy)
 	}
-	if _, refusal := room.dial(t, "open", nil); !strings.HasPrefix(refusal, "429") {
-		t.Errorf("one more connection gets %q", refusal)
+	if opened > 40 || !strings.HasPrefix(refusal, "429") {
+		t.Errorf("connection %d with a large header gets %q", opened, refusal)
+	}
+	for refusal = ""; opened < 100 && refusal == ""; opened++ { // these take what is left
+		_, refusal = room.dial(t, "open", nil)
 	}
 	room.route(t, "staff", wire.TriggerSpec{})
 	if _, refusal := room.dial(t, "staff", http.Header{"Authorization": {"Bearer " + room.cluster.Token}}); refusal != "" {

@@ -93,10 +93,12 @@ func (in *exchange) admitWebSocket(to *trigger.Match) (*webSocket, error) {
 	if err != nil {
 		return nil, err
 	}
-	share := in.hold().Share()
+	// Strangers' connections and their messages have a share each, so that they leave room for the app's requests.
+	share := budget.Share{Kind: budget.Public, Name: string(in.app) + " messages"}
 	if private(to.Trigger) {
+		share = in.hold().Share()
 		payer = share
-	} else if err := in.hold().Assign(budget.Public, string(in.app)+" websockets"); err != nil { // they leave room for the app's requests
+	} else if err := in.hold().Assign(budget.Public, string(in.app)+" websockets"); err != nil {
 		return nil, err
 	}
 	if err := in.hold().Take(socket.Memory + contextMemory(in.authorization)); err != nil {
@@ -104,7 +106,10 @@ func (in *exchange) admitWebSocket(to *trigger.Match) (*webSocket, error) {
 	}
 	q := in.forwarded(caller, in.path)
 	ws := &webSocket{s: in.s, trigger: to.Trigger, request: in.lambdaRequest(to, &q, in.path), caller: string(caller.ID), share: share}
-	ws.conn, err = in.s.Sockets.Add(in.app, id, payer, socket.Info{SourceIP: q.Client, UserAgent: in.r.UserAgent(), ConnectedAt: in.begin, LastActiveAt: in.begin})
+	ws.conn, err = in.s.Sockets.Add(id, socket.Client{
+		App: in.app, Payer: payer, Memory: in.hold().Bytes(),
+		Info: socket.Info{SourceIP: q.Client, UserAgent: in.r.UserAgent(), ConnectedAt: in.begin, LastActiveAt: in.begin},
+	})
 	return ws, err
 }
 

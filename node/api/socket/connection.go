@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -25,8 +24,6 @@ const (
 	readTimeout = 30 * time.Second
 	// writeTimeout is how long a client that has stopped reading can hold up a broadcast.
 	writeTimeout = 5 * time.Second
-	// maxControls is how many pings and pongs a client may send within pingEvery. They cost it nothing, as no call follows.
-	maxControls = 1000
 	// maxEarly is how many messages a connection keeps until its handshake has finished.
 	maxEarly = 8
 )
@@ -35,9 +32,9 @@ const (
 type Connection struct {
 	hub *Hub
 	address
-	id ID
-	// controls counts the client's pings and pongs since the last ping of ours.
-	controls atomic.Int32
+	id     ID
+	memory int64
+	meter  meter
 	// ending is done once the connection begins to close. Its cause is a websocket.CloseError.
 	ending context.Context
 	end    context.CancelCauseFunc
@@ -60,11 +57,7 @@ type Receiver interface {
 // handled. It returns the status and the reason of the closing. subprotocol may be empty. The caller must have
 // checked the request's origin.
 func (c *Connection) Serve(w http.ResponseWriter, r *http.Request, subprotocol string, to Receiver) (status int, reason string) {
-	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{
-		InsecureSkipVerify: true, Subprotocols: []string{subprotocol},
-		OnPingReceived: func(context.Context, []byte) bool { return c.countControl() },
-		OnPongReceived: func(context.Context, []byte) { c.countControl() },
-	})
+	ws, err := websocket.Accept(meteredWriter{w, &c.meter}, r, &websocket.AcceptOptions{InsecureSkipVerify: true, Subprotocols: []string{subprotocol}})
 	if err != nil { // Accept has responded
 		c.close(websocket.StatusProtocolError, "the handshake failed")
 	} else {
@@ -176,6 +169,7 @@ func (c *Connection) read(ctx context.Context, ws *websocket.Conn) ([]byte, erro
 	c.mu.Unlock()
 	late := time.AfterFunc(readTimeout, func() { c.close(websocket.StatusPolicyViolation, "a message took too long to arrive") })
 	defer late.Stop()
+	defer c.meter.reset()
 	return budget.ReadAll(ctx, r)
 }
 
@@ -203,7 +197,7 @@ func (c *Connection) keep(ws *websocket.Conn, to Receiver) {
 		select {
 		case <-ticker.C:
 			c.checkRoute(to)
-			c.controls.Store(0)
+			c.meter.reset()
 			ping(ws)
 		case <-expired:
 			c.close(websocket.StatusGoingAway, "a connection lasts two hours")
@@ -224,16 +218,6 @@ func ping(ws *websocket.Conn) {
 	ctx, cancel := context.WithTimeout(context.Background(), writeTimeout)
 	defer cancel()
 	_ = ws.Ping(ctx)
-}
-
-// countControl reports whether the client is within maxControls. If not, the connection ends at once, because
-// a closing handshake would read on.
-func (c *Connection) countControl() bool {
-	within := c.controls.Add(1) <= maxControls
-	if !within {
-		c.close(websocket.StatusAbnormalClosure, "the client sends too many pings")
-	}
-	return within
 }
 
 func (c *Connection) checkRoute(to Receiver) {

@@ -62,8 +62,8 @@ type Hub struct {
 	cluster query.Cluster
 	command *query.Query[command, outcome]
 	lost    prometheus.Counter
-	// perAddress limits the connections of one stranger to one app. 0 means no limit.
-	perAddress int
+	// perAddress limits the bytes that one stranger's connections to one app take. 0 means no limit.
+	perAddress int64
 	serving    sync.WaitGroup // counts the connections until they are released
 	// abandoned is done once the node no longer waits for calls.
 	abandoned context.Context
@@ -71,7 +71,7 @@ type Hub struct {
 
 	mu          sync.Mutex // guards the rest
 	connections map[ID]*Connection
-	addresses   map[address]int // no zero values
+	addresses   map[address]int64 // their bytes; no zero values
 	stopped     bool
 }
 
@@ -98,7 +98,7 @@ type outcome struct {
 // has none. Call NewHub before the cluster runs.
 func NewHub(cluster query.Cluster, memory int64, reg prometheus.Registerer) (*Hub, error) {
 	// The strangers of one app get about a fifth of the memory, so one address gets about a third of that.
-	h := &Hub{cluster: cluster, perAddress: int(memory / 16 / Memory), connections: map[ID]*Connection{}, addresses: map[address]int{}}
+	h := &Hub{cluster: cluster, perAddress: memory / 16, connections: map[ID]*Connection{}, addresses: map[address]int64{}}
 	h.abandoned, h.abandon = context.WithCancel(context.Background())
 	h.command = query.New(cluster, "WebSocket", query.Member, writeTimeout+query.Timeout, h.execute)
 	h.lost = prometheus.NewCounter(prometheus.CounterOpts{
@@ -118,24 +118,33 @@ func (h *Hub) NewID(function state.FunctionName) ID {
 	return ID(string(h.cluster.ID()) + "." + rand.Text() + "." + string(function))
 }
 
-// Add makes a connection reachable before its handshake. payer is charged for its messages while they arrive.
-// Add fails if the hub has stopped, or if payer is an address that has too many connections to the app.
-// Otherwise the caller must release the connection.
-func (h *Hub) Add(app state.AppName, id ID, payer budget.Share, info Info) (*Connection, error) {
-	from := address{app, payer}
+// Client is who opens a connection.
+type Client struct {
+	App state.AppName
+	// Payer is charged for its messages while they arrive.
+	Payer budget.Share
+	// Memory is what its connection takes, in bytes.
+	Memory int64
+	Info
+}
+
+// Add makes a connection reachable before its handshake. It fails if the hub has stopped, or if the payer is
+// an address that has too many connections to the app. Otherwise the caller must release the connection.
+func (h *Hub) Add(id ID, client Client) (*Connection, error) {
+	from := address{client.App, client.Payer}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.stopped {
 		return nil, plugins.ErrDraining
 	}
-	if payer.Kind == budget.Client && h.perAddress > 0 && h.addresses[from] >= h.perAddress {
-		return nil, fmt.Errorf("%w: %s has %d WebSockets to this app; raise --inflight-memory, or list it in --trusted-proxies if it is a proxy",
-			errdefs.ErrOverloaded, payer.Name, h.perAddress)
+	if from.payer.Kind == budget.Client && h.perAddress > 0 && h.addresses[from]+client.Memory > h.perAddress {
+		return nil, fmt.Errorf("%w: %s has too many WebSockets to this app; raise --inflight-memory, or list it in --trusted-proxies if it is a proxy",
+			errdefs.ErrOverloaded, from.payer.Name)
 	}
-	c := &Connection{hub: h, address: from, id: id, info: info}
+	c := &Connection{hub: h, address: from, id: id, memory: client.Memory, info: client.Info}
 	c.ending, c.end = context.WithCancelCause(context.Background())
 	h.connections[id] = c
-	h.addresses[from]++
+	h.addresses[from] += c.memory
 	h.serving.Add(1)
 	return c, nil
 }
@@ -144,7 +153,7 @@ func (h *Hub) remove(c *Connection) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.connections, c.id)
-	h.addresses[c.address]--
+	h.addresses[c.address] -= c.memory
 	if h.addresses[c.address] == 0 {
 		delete(h.addresses, c.address)
 	}
