@@ -101,7 +101,8 @@ func Import(in Input) Result {
 		t.validate()
 	}
 	if t.refused() {
-		t.Result = Result{Notes: t.Notes}
+		// What there is to supply may change with the fix, as a secret does that stands for a missing parameter.
+		t.Result = Result{Notes: slices.DeleteFunc(t.Notes, func(n Note) bool { return n.Level == Supply })}
 	}
 	t.sortNotes()
 	return t.Result

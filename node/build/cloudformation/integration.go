@@ -147,7 +147,8 @@ func (t *translator) obstacleIn(n, uri, credentials *node) string {
 	return ""
 }
 
-var serviceURI = regexp.MustCompile(`^arn:[^:]+:apigateway:[^:]*:([a-z0-9-]+):(action|path)/(.*)$`)
+// serviceURI allows for the variable that API Gateway itself replaces.
+var serviceURI = regexp.MustCompile(`^arn:[^:]+:apigateway:(?:\$\{AWS::Region\}|[^:]*):([a-z0-9-]+):(action|path)/(.*)$`)
 
 // servedActions lists the services that an integration can call. An empty list stands for all actions that Covey has.
 func servedActions() map[string][]string {

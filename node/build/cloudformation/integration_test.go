@@ -35,6 +35,7 @@ func TestAnIntegrationBecomesAFunctionWithItsRoleAndProtection(t *testing.T) {
 	expect(t, withIntegration("ApiKeyRequired: true", toQueue), "authorizer: A-keys", "!auth: public")
 	expect(t, withIntegration("", toQueue+", Future: true"), "A-post:", "Integration.Future", "!auth: public")
 	expect(t, withIntegration("", strings.Replace(toQueue, "!GetAtt R.Arn", "'arn:aws:iam::1:role/other'", 1)), "no template defines the role", "!: send")
+	expect(t, withIntegration("", "Type: AWS, Credentials: !GetAtt R.Arn, Uri: 'arn:aws:apigateway:${AWS::Region}:sns:path//'"), "A-post:", "!left-out")
 	const toFunction = "Type: AWS, Uri: !Sub 'arn:aws:apigateway:${AWS::Region}:lambda:path/2015-03-31/functions/${F.Arn}/invocations'"
 	expect(t, withIntegration("", toFunction), "function/F: invoke", "!left-out")
 	expect(t, withIntegration("", toFunction+", Credentials: !GetAtt R.Arn"), "A-post:", "!invoke")

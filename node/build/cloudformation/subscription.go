@@ -36,7 +36,8 @@ func (t *translator) subscription(from target, p *node) {
 		endpoint.dismiss()
 	case "email", "email-json":
 		raw = protocol == "email"
-		to.name = t.askConnection(p, from.name+"-mail", "smtp://USER:PASSWORD@HOST --mail-from SENDER --mail-to "+shellword.Quote(t.describeHoles(endpoint.peek())))
+		to.name = t.askConnection(p, from.name+"-mail", "smtp://USER:PASSWORD@HOST --mail-from SENDER --mail-subject '{{subject}}' --mail-to "+
+			shellword.Quote(t.describeHoles(endpoint.peek())))
 		endpoint.dismiss()
 	default:
 		t.leaveOut(p, "Covey cannot deliver by %s; subscribe a function that does", protocol)
