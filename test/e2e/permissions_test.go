@@ -21,7 +21,10 @@ import (
 // awsOperations reads the supported operations from the source, so that a new one cannot be
 // missed. It leaves out S3's stubs for features that it lacks.
 func awsOperations(t *testing.T) map[string][]string {
-	all := map[string][]string{"lambda": {"Invoke", "InvokeWithResponseStream", "GetAccountSettings"}}
+	all := map[string][]string{
+		"lambda":                  {"Invoke", "InvokeWithResponseStream", "GetAccountSettings"},
+		"apigatewaymanagementapi": {"PostToConnection", "GetConnection", "DeleteConnection"},
+	}
 	files, _ := filepath.Glob("../../node/api/aws/*/api_gen.go")
 	for _, file := range append(files, "../../node/api/aws/s3/operation.go") {
 		service := strings.Replace(filepath.Base(filepath.Dir(file)), "eventbridge", "events", 1)

@@ -1,5 +1,6 @@
 """A function that tries every operation of the AWS APIs, and reports which ones Covey allows."""
 
+import base64
 import json
 
 import boto3
@@ -10,6 +11,7 @@ QUEUE = "/000000000000/jobs"
 VALUES = {
     "QueueUrl": QUEUE, "QueueName": "jobs", "FunctionName": "other", "UploadId": "01ARZ3NDEKTSV4RRFFQ69G5FAV",
     "CopySource": "photos/in/1", "AllowedMethods": ["GET"], "Key": "in/1", "ObjectAttributes": ["ETag"],
+    "ShardIterator": base64.urlsafe_b64encode(b"default clicks 0 0").decode().rstrip("="), "ConnectionId": "node.random.other",
 }
 OPTIONAL = {"TopicArn": "news", "StreamName": "clicks"}
 
@@ -29,7 +31,7 @@ def outcome(call, **args):
     try:
         out = call(**args)
     except ClientError as e:
-        return "denied" if e.response["Error"]["Code"].startswith(("AccessDenied", "Authorization", "403")) else "allowed"
+        return "denied" if e.response["Error"]["Code"].startswith(("AccessDenied", "Authorization", "Forbidden", "403")) else "allowed"
     if [e["Code"] for e in out.get("Errors", [])] == ["AccessDenied"]:
         return "denied"
     return "allowed " + json.dumps([b["Name"] for b in out.get("Buckets", [])] + out.get("QueueUrls", []))
