@@ -90,6 +90,9 @@ func (t *translator) mappedBackend(a *api, label string, n, owner *node) *backen
 	if obstacle == "" {
 		obstacle = cmp.Or(in.readRequest(n), in.readResponses(t, n))
 	}
+	if obstacle == "" && in.sendsSMS() {
+		obstacle = "it sends a text message to a phone"
+	}
 	if obstacle == "" && a.socket != nil {
 		obstacle = in.readSocketParts(t, a.socket, n)
 	}
@@ -223,6 +226,14 @@ func (in *integration) readRequest(n *node) string {
 	in.Passthrough = strings.ToLower(cmp.Or(anyOf(n, "PassthroughBehavior passthroughBehavior").text(), "when_no_match"))
 	in.Templates = textsByKey(anyOf(n, "RequestTemplates requestTemplates"))
 	return unknownMapping(in.Parameters, requestTarget)
+}
+
+func (in *integration) sendsSMS() bool {
+	_, mapped := in.Parameters["integration.request.querystring.PhoneNumber"]
+	for _, template := range in.Templates {
+		mapped = mapped || strings.Contains(template, "PhoneNumber=")
+	}
+	return in.Service == "sns" && mapped
 }
 
 // readResponses returns an obstacle, or "".

@@ -47,11 +47,12 @@ func TestAnIntegrationBecomesAFunctionWithItsRoleAndProtection(t *testing.T) {
 func TestAnIntegrationThatCannotRunIsLeftOut(t *testing.T) {
 	t.Parallel()
 	for integration, reason := range map[string]string{
-		"Type: AWS, Uri: 'arn:aws:apigateway:r:states:action/StartExecution'":                     "has no states",
-		"Type: AWS, Uri: 'arn:aws:apigateway:r:kinesis:action/SplitShard'":                        "no action kinesis:SplitShard",
-		"Type: AWS, Uri: !Sub 'arn:aws:apigateway:r:s3:path/${Key}'":                              "only AWS knows",
-		"Type: AWS, Uri: nonsense":                                                                "names no service",
-		"Type: FUTURE":                                                                            "FUTURE",
+		"Type: AWS, Uri: 'arn:aws:apigateway:r:states:action/StartExecution'":                       "has no states",
+		"Type: AWS, Uri: 'arn:aws:apigateway:r:kinesis:action/SplitShard'":                          "no action kinesis:SplitShard",
+		"Type: AWS, Uri: !Sub 'arn:aws:apigateway:r:s3:path/${Key}'":                                "only AWS knows",
+		"Type: AWS, Uri: 'arn:aws:apigateway:r:sns:path//', RequestTemplates: {a/b: PhoneNumber=1}": "to a phone",
+		"Type: AWS, Uri: nonsense": "names no service",
+		"Type: FUTURE":             "FUTURE",
 		"Type: HTTP, Uri: 'http://a', ConnectionType: VPC_LINK":                                   "VPC link",
 		"Type: HTTP, Uri: 'http://${stageVariables.host}'":                                        "stage variables",
 		"Type: AWS, Credentials: 'arn:aws:iam::*:user/*'":                                         "caller's credentials",
