@@ -276,24 +276,36 @@ func mayOverlap(a, b string) bool {
 // secretSuffix matches what stands for the random end of a secret's ARN.
 var secretSuffix = regexp.MustCompile(`-(\?{6}|\*)$`)
 
-// namesMatching returns the templates' resources that a grant covers.
-func (t *translator) namesMatching(g grant) (names []string) {
-	exact := g.name
-	if g.kind == "secret" {
-		exact = secretSuffix.ReplaceAllString(g.name, "")
-	}
+// resourcesMatching returns the templates' resources that a grant covers.
+func (t *translator) resourcesMatching(g grant) (all []*resource) {
 	for _, tmpl := range t.templates {
 		for _, r := range tmpl.resources {
 			ofKind := t.spend(1) && r.kind != nil && r.kind.becomes == g.kind
-			if ofKind && (matches(g.name, t.nameOf(r)) || t.nameOf(r) == exact) {
-				names = append(names, t.nameOf(r))
+			if ofKind && (matches(g.name, t.nameOf(r)) || t.nameOf(r) == g.exactName()) {
+				all = append(all, r)
 			}
 		}
 	}
-	if len(names) == 0 && g.action == readSecret && !strings.ContainsAny(exact, "*?") {
-		return []string{exact}
+	return all
+}
+
+// namesMatching returns the names of those resources. A secret that is named in full need not be among them.
+func (t *translator) namesMatching(g grant) (names []string) {
+	for _, r := range t.resourcesMatching(g) {
+		names = append(names, t.nameOf(r))
+	}
+	if len(names) == 0 && g.action == readSecret && !strings.ContainsAny(g.exactName(), "*?") {
+		return []string{g.exactName()}
 	}
 	return names
+}
+
+// exactName returns the name without what stands for the random end of a secret's ARN.
+func (g grant) exactName() string {
+	if g.kind == "secret" {
+		return secretSuffix.ReplaceAllString(g.name, "")
+	}
+	return g.name
 }
 
 // isParameterPath reports whether the templates have parameters below a name, but none of that name.

@@ -70,12 +70,11 @@ func (t *translator) onTagged(s statement, caller *role, grants []grant) (all []
 		if g.action == permission.Push { // on AWS, its resource is not the function
 			continue
 		}
-		for _, name := range t.namesMatching(g) {
-			r := t.resourceNamed(g.kind, name)
+		for _, r := range t.resourcesMatching(g) {
 			fails := func(c tagCondition) bool { return !t.spend(nodeCost) || !c.holds(r, caller) }
-			if r != nil && !slices.ContainsFunc(s.tags, fails) {
+			if !slices.ContainsFunc(s.tags, fails) {
 				one := g
-				one.name = name
+				one.name = t.nameOf(r)
 				all = append(all, one)
 			}
 		}
@@ -86,16 +85,4 @@ func (t *translator) onTagged(s statement, caller *role, grants []grant) (all []
 		t.note(LeftOut, s.at, "grants nothing, because the templates have no resource that is known to meet its Condition; check the tags, and import the template that has the resource too")
 	}
 	return all
-}
-
-// resourceNamed returns the imported resource that has a name in Covey, or nil.
-func (t *translator) resourceNamed(kind, name string) *resource {
-	for _, tmpl := range t.templates {
-		for _, r := range tmpl.resources {
-			if t.spend(1) && r.kind != nil && r.kind.becomes == kind && t.nameOf(r) == name {
-				return r
-			}
-		}
-	}
-	return nil
 }
