@@ -286,7 +286,8 @@ func TestOneAddressCannotTakeAllWebSockets(t *testing.T) {
 	t.Parallel()
 	room := newChatRoom(t, 1, func(cfg *node.Config) { cfg.InflightMemory = 96 << 20 })
 	first := room.join(t, "open")
-	heavy := http.Header{"X-Padding": slices.Repeat([]string{""}, 2000)}
+	// A public route checks no credentials, so those that a request shows must not lift the limit.
+	heavy := http.Header{"X-Padding": slices.Repeat([]string{""}, 2000), "Authorization": {"Bearer " + room.cluster.Token}}
 	opened := 0
 	refusal := ""
 	for ; opened < 100 && refusal == ""; opened++ {

@@ -19,6 +19,8 @@ import (
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/lobby"
+	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/api/socket"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -83,7 +85,6 @@ func (in *exchange) admitWebSocket(to *trigger.Match) (*webSocket, error) {
 	if err := in.checkHandshake(); err != nil {
 		return nil, err
 	}
-	payer := in.hold().Share()
 	id := in.s.Sockets.NewID(in.name)
 	in.connection = &format.Connection{ID: string(id), Since: in.begin}
 	if err := in.authorize(to, in.path); err != nil {
@@ -94,6 +95,7 @@ func (in *exchange) admitWebSocket(to *trigger.Match) (*webSocket, error) {
 		return nil, err
 	}
 	// Strangers' connections and their messages have a share each, so that they leave room for the app's requests.
+	payer := budget.Share{Kind: budget.Client, Name: lobby.Host(sender.Of(in.r).Addr).String()}
 	share := budget.Share{Kind: budget.Public, Name: string(in.app) + " messages"}
 	if private(to.Trigger) {
 		share = in.hold().Share()
