@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"encoding/base64"
 	"strings"
+
+	"github.com/covey-dev/covey/internal/asserted"
 )
 
 // Reserved attributes that preserve what an event's sender stated.
@@ -70,6 +72,9 @@ func SetAttribute(all map[string]string, name string, a Attribute) {
 	all[name] = a.Value
 }
 
+// SenderName returns the name that the sender gave to a stored attribute.
+func SenderName(stored string) string { return strings.TrimPrefix(stored, valuePrefix) }
+
 // SenderAttributes is the inverse of [SetAttribute]. It omits internal attributes.
 func SenderAttributes(all map[string]string) map[string]Attribute {
 	out := map[string]Attribute{}
@@ -78,6 +83,23 @@ func SenderAttributes(all map[string]string) map[string]Attribute {
 		_, shadowed := all[valuePrefix+name] // then the sender's value is the escaped one
 		if escaped || !shadowed && !Internal(name) {
 			out[name] = Attribute{cmp.Or(all[typePrefix+name], "String"), value}
+		}
+	}
+	return out
+}
+
+// VisibleAttributes returns the attributes of a message that its function gets. Those that
+// [SetAttribute] has escaped get [asserted.SenderPrefix].
+func VisibleAttributes(all map[string]string) map[string]string {
+	out := map[string]string{}
+	for name, value := range all {
+		if !Internal(name) {
+			out[name] = value
+		}
+	}
+	for stored, value := range all {
+		if name, escaped := strings.CutPrefix(stored, valuePrefix); escaped {
+			asserted.AddEscaped(out, name, value)
 		}
 	}
 	return out

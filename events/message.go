@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/feature"
 )
 
@@ -55,15 +56,9 @@ func validUTF8(text string) string { return strings.ToValidUTF8(text, "\uFFFD") 
 const ReservedPrefix = "covey-"
 
 // ExternalAttributes returns the attributes for an event from an external caller. It
-// records the caller and drops the attributes that callers may not set: the invocation
-// depth and the reserved ones.
+// records the caller, and renames the attributes that callers may not set: the internal ones, except for the trace.
 func ExternalAttributes(caller string, attributes map[string]string) map[string]string {
-	all := map[string]string{}
-	for name, value := range attributes {
-		if name != AttrDepth && !strings.HasPrefix(name, ReservedPrefix) {
-			all[name] = value
-		}
-	}
+	all := asserted.Escape(attributes, func(name string) bool { return Internal(name) && name != AttrTrace })
 	all[AttrCaller] = caller
 	return all
 }

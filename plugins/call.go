@@ -3,11 +3,11 @@ package plugins
 import (
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -26,7 +26,7 @@ const MaxDepth = 16
 // entry point builds it with [NewCall] and then sets the options it supports.
 type Call struct {
 	// Invoke is the part that the function sees. The platform sets its Attempt, Version,
-	// Node and Remaining for each attempt.
+	// Node and Remaining for each attempt. Add to its Attributes with Assert and Supply.
 	frame.Invoke
 	// Body is the event. It must not change until the invocation returns.
 	Body []byte
@@ -94,16 +94,18 @@ func NewCall(id, app, function, contentType string, body []byte) Call {
 // an event, and its context ends only if it must stop.
 func (c *Call) Synchronous() bool { return c.Queue == "" && !c.Exclusive }
 
-// AddAttribute appends an attribute for the function.
-func (c *Call) AddAttribute(name, value string) {
-	c.Attributes = append(c.Attributes, frame.Attribute{Name: name, Value: value})
+// Assert adds an attribute that Covey vouches for.
+func (c *Call) Assert(name asserted.Name, value string) {
+	c.Attributes = append(c.Attributes, frame.Attribute{Name: string(name), Value: value})
 }
 
-// SetAttributes replaces the call's attributes with those in m, in no particular order.
-func (c *Call) SetAttributes(m map[string]string) {
-	c.Attributes = slices.Grow(Attributes(nil), len(m))
-	for name, value := range m {
-		c.AddAttribute(name, value)
+// Supply adds a sender's attributes, in no particular order. It renames those that would pass for Covey's.
+func (c *Call) Supply(attributes map[string]string) {
+	if len(attributes) == 0 {
+		return
+	}
+	for name, value := range asserted.Escape(attributes, asserted.Reserved) {
+		c.Attributes = append(c.Attributes, frame.Attribute{Name: name, Value: value})
 	}
 }
 

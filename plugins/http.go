@@ -14,18 +14,8 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins/frame"
-)
-
-// These attributes describe an HTTP request. The path and the query are still encoded.
-// Each header becomes AttributeHeaderPrefix plus its name.
-const (
-	AttributeMethod       = "http-method"
-	AttributePath         = "http-path"
-	AttributeQuery        = "http-query"
-	AttributeHost         = "http-host"
-	AttributeRemote       = "http-remote"
-	AttributeHeaderPrefix = "http-header-"
 )
 
 // Upload is the input of a proxied call that is streamed instead of buffered. Only the
@@ -63,7 +53,7 @@ func (u *Upload) Count() int64 {
 
 // Replayable reports whether the call is an HTTP request that a proxy may send twice.
 func (c *Call) Replayable() bool {
-	switch c.Attributes.Get(AttributeMethod) {
+	switch c.Attributes.Get(asserted.Method) {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
 		return c.Upload == nil
 	}
@@ -100,9 +90,9 @@ func AppendHeader(to Attributes, prefix string, h http.Header) Attributes {
 // requestHead encodes the HTTP request in a call's attributes, without its body. Any other
 // call becomes POST /. http.Request.Write is no use here, because it re-encodes the path.
 func requestHead(call *Call) (head []byte, method string, err error) {
-	method = cmp.Or(call.Attributes.Get(AttributeMethod), http.MethodPost)
-	target := "/" + strings.TrimPrefix(call.Attributes.Get(AttributePath), "/")
-	if query := call.Attributes.Get(AttributeQuery); query != "" {
+	method = cmp.Or(call.Attributes.Get(asserted.Method), http.MethodPost)
+	target := "/" + strings.TrimPrefix(call.Attributes.Get(asserted.Path), "/")
+	if query := call.Attributes.Get(asserted.Query); query != "" {
 		target += "?" + query
 	}
 	if !httpguts.ValidHeaderFieldName(method) || strings.ContainsFunc(target, func(c rune) bool { return c <= ' ' }) {
@@ -110,10 +100,10 @@ func requestHead(call *Call) (head []byte, method string, err error) {
 	}
 	b := bytes.NewBuffer(make([]byte, 0, 1<<10))
 	b.WriteString(method + " " + target + " HTTP/1.1\r\n")
-	writeField(b, "Host", cmp.Or(call.Attributes.Get(AttributeHost), "localhost"))
+	writeField(b, "Host", cmp.Or(call.Attributes.Get(asserted.Host), "localhost"))
 	if call.Proxied {
 		for _, a := range call.Attributes {
-			if name, ok := strings.CutPrefix(a.Name, AttributeHeaderPrefix); ok {
+			if name, ok := strings.CutPrefix(a.Name, asserted.HeaderPrefix); ok {
 				writeField(b, name, a.Value)
 			}
 		}
@@ -122,6 +112,9 @@ func requestHead(call *Call) (head []byte, method string, err error) {
 	}
 	if call.endsConnection(method) {
 		writeField(b, "Connection", "close")
+	}
+	if trigger := call.Attributes.Get(asserted.Trigger); trigger != "" {
+		writeField(b, "X-Covey-Trigger", trigger)
 	}
 	writeField(b, "X-Covey-Request-Id", call.RequestID)
 	b.WriteString("\r\n")
@@ -144,15 +137,15 @@ func (c *Call) endsConnection(method string) bool {
 	return bytes.Contains(lines, []byte("HTTP/")) || bytes.Contains(lines, []byte("GET"))
 }
 
-// writeCallFields writes the headers of a call that is not proxied. Its caller chooses
-// the attributes, so they must not affect the framing.
+// writeCallFields writes the headers of a call that is not proxied. Those in its
+// attributes must not affect the framing.
 func writeCallFields(b *bytes.Buffer, call *Call) {
 	h := http.Header{}
 	others := map[string]string{}
 	for _, a := range call.Attributes {
-		name, isHeader := strings.CutPrefix(a.Name, AttributeHeaderPrefix)
+		name, isHeader := strings.CutPrefix(a.Name, asserted.HeaderPrefix)
 		name = http.CanonicalHeaderKey(name)
-		if !strings.HasPrefix(a.Name, "http-") {
+		if !asserted.DescribesRequest(a.Name) {
 			others[a.Name] = a.Value
 		} else if reserved := HopByHop(name) || name == "Host" || strings.HasPrefix(name, "X-Covey-"); isHeader && !reserved {
 			h.Add(name, a.Value)

@@ -3,6 +3,8 @@ package plugins
 import (
 	"strings"
 	"testing"
+
+	"github.com/covey-dev/covey/internal/asserted"
 )
 
 func TestABodyThatCouldPassForARequestEndsItsConnection(t *testing.T) {
@@ -24,10 +26,28 @@ func TestABodyThatCouldPassForARequestEndsItsConnection(t *testing.T) {
 		call := NewCall("id", "app", "web", "", []byte(c.body))
 		call.Proxied = true
 		call.Upload = c.upload
-		call.AddAttribute(AttributeMethod, c.method)
+		call.Assert(asserted.Method, c.method)
 		head, _, err := requestHead(&call)
 		if err != nil || strings.Contains(string(head), "\r\nConnection: close\r\n") != c.closes {
 			t.Errorf("%s: got %q, %v", c.name, head, err)
+		}
+	}
+}
+
+func TestASenderCannotChooseAWebAppsRequest(t *testing.T) {
+	t.Parallel()
+	var call Call
+	call.Supply(map[string]string{
+		"http-method": "DELETE", "http-path": "/admin", "http-query": "a", "http-host": "b", "http-header-x-forwarded-for": "c", "covey-trigger": "admin", "http-status": "d",
+	})
+	call.Assert(asserted.Trigger, "jobs")
+	head, _, err := requestHead(&call)
+	if err != nil || strings.Contains(string(head), "X-Forwarded-For") {
+		t.Fatalf("got %q, %v", head, err)
+	}
+	for _, want := range []string{"POST / HTTP/1.1\r\nHost: localhost\r\n", "\nX-Covey-Trigger: jobs\r", `"sender-http-method":"DELETE"`, `"http-status":"d"`} {
+		if !strings.Contains(string(head), want) {
+			t.Errorf("%q lacks %q", head, want)
 		}
 	}
 }

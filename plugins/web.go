@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
@@ -287,7 +288,7 @@ func (x *webExchange) result(call *Call) (*Result, error) {
 		size = 0
 	}
 	// An event has no client that would see the status, and must be retried.
-	eventFailed := response.StatusCode >= http.StatusInternalServerError && call.Attributes.Get(AttributeMethod) == ""
+	eventFailed := response.StatusCode >= http.StatusInternalServerError && call.Attributes.Get(asserted.Method) == ""
 	failed := !x.proxied && (eventFailed || response.Header.Get(headerErrorType) != "")
 	relayed := x.proxied && (size > maxBufferedResponse || out.LongLived())
 	if !failed && (size < 0 || relayed) {

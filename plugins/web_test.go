@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -70,7 +71,7 @@ func fakeServer(t *testing.T, respond func(earlier int) string) *webConn {
 func send(t *testing.T, c *webConn, method string) (string, error) {
 	call := &Call{Proxied: true, Deadline: time.Now().Add(testenv.Timeout)}
 	call.Remaining = testenv.Timeout
-	call.AddAttribute(AttributeMethod, method)
+	call.Assert(asserted.Method, method)
 	result, err := c.Invoke(t.Context(), call)
 	if err != nil {
 		return "", err
@@ -131,12 +132,12 @@ func TestOddResponsesAffectOnlyTheirOwnRequest(t *testing.T) {
 func TestAttributesCannotSmuggleARequest(t *testing.T) {
 	t.Parallel()
 	const attack = "x\r\n\r\nGET /evil HTTP/1.1"
-	for _, name := range []string{
-		AttributeMethod, AttributePath, AttributeQuery, AttributeHost, "other",
-		AttributeHeaderPrefix + "a", AttributeHeaderPrefix + attack, AttributeHeaderPrefix + "transfer-encoding",
+	for _, name := range []asserted.Name{
+		asserted.Method, asserted.Path, asserted.Query, asserted.Host, "other",
+		asserted.HeaderPrefix + "a", asserted.HeaderPrefix + attack, asserted.HeaderPrefix + "transfer-encoding",
 	} {
 		var call Call
-		call.AddAttribute(name, attack)
+		call.Assert(name, attack)
 		if head, _, _ := requestHead(&call); strings.Contains(string(head), "\nGET") || strings.Contains(string(head), "Transfer-Encoding") {
 			t.Errorf("%q produced %q", name, head)
 		}
@@ -158,7 +159,7 @@ func TestCutUploadLastsUntilTheServerResponds(t *testing.T) {
 	call := &Call{Proxied: true, RunToEnd: true, Deadline: time.Now().Add(testenv.Timeout)}
 	call.Remaining = testenv.Timeout
 	call.Upload = &Upload{Source: iotest.ErrReader(io.ErrUnexpectedEOF), Length: 100}
-	call.AddAttribute(AttributeMethod, http.MethodPost)
+	call.Assert(asserted.Method, http.MethodPost)
 	_, err := c.Invoke(t.Context(), call)
 	if !responded.Load() {
 		t.Errorf("the call ended before its handler, with %v", err)

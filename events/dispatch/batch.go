@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/notify"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/plugins"
@@ -314,16 +316,19 @@ func (b *batch) request(indexes ...int) (*plugins.Call, error) {
 		req.Depth = max(req.Depth, depthOf(d.GetMessage()))
 		req.Earlier = max(req.Earlier, d.GetLease().GetAttempt()-1)
 	}
-	if b.rule.Payload != nil {
-		p, err := b.rule.Payload(b.queue, deliveries)
-		if err != nil {
-			return nil, err
-		}
-		req.Body = p.Body
-		req.ContentType = p.ContentType
-		req.SetAttributes(p.Attributes)
+	p, err := b.payload(deliveries)
+	if err != nil {
+		return nil, err
 	}
-	setFence(req, fence)
+	req.Body = p.Body
+	req.ContentType = p.ContentType
+	req.Supply(p.Supplied)
+	for name, value := range p.Asserted {
+		req.Assert(name, value)
+	}
+	if fence != 0 {
+		req.Assert(asserted.FencingToken, strconv.FormatUint(fence, 10))
+	}
 	return req, nil
 }
 

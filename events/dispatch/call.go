@@ -2,14 +2,13 @@ package dispatch
 
 import (
 	"cmp"
-	"slices"
 	"strconv"
 	"time"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins"
-	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // These attributes carry an asynchronous call's settings. They are hidden from
@@ -19,6 +18,9 @@ const (
 	attrKey       = "covey-key"
 	attrExecution = "covey-execution"
 	attrOnce      = "covey-once"
+	// attrRoute names the route that has stored the call. Earlier builds let callers store any name
+	// that fits in a header, which a colon does not.
+	attrRoute = "covey-route:"
 	// The kind and name of an outgoing message's destination.
 	attrToKind = "covey-to-kind"
 	attrTo     = "covey-to"
@@ -40,23 +42,24 @@ type Submission struct {
 
 // Message converts the call to a queue message. RequestID must be set.
 func (c *Submission) Message(now time.Time) *eventspb.Message {
-	m := &eventspb.Message{
-		Id: c.RequestID, ContentType: c.ContentType, Body: c.Body, TimeUnixMs: now.UnixMilli(), Attributes: map[string]string{},
-	}
+	attributes := map[string]string{}
 	for _, a := range c.Attributes {
-		m.Attributes[a.Name] = a.Value
+		if a.Name != asserted.Trigger {
+			attributes[a.Name] = a.Value
+		}
+	}
+	m := &eventspb.Message{
+		Id: c.RequestID, ContentType: c.ContentType, Body: c.Body, TimeUnixMs: now.UnixMilli(), Attributes: asserted.Escape(attributes, events.Internal),
 	}
 	var once string
 	if c.Once {
 		once = "true"
 	}
 	for name, value := range map[string]string{
-		attrQualifier: c.Qualifier, attrKey: c.Key, attrExecution: c.Execution, attrOnce: once,
+		attrQualifier: c.Qualifier, attrKey: c.Key, attrExecution: c.Execution, attrOnce: once, attrRoute: c.Attributes.Get(asserted.Trigger),
 		events.AttrTrace: c.Trace, events.AttrCaller: c.Caller, events.AttrDepth: depthText(c.Depth),
 	} {
-		if value == "" {
-			delete(m.Attributes, name) // the caller may have set an attribute with this name
-		} else {
+		if value != "" {
 			m.Attributes[name] = value
 		}
 	}
@@ -81,38 +84,43 @@ func (b *batch) retryOf(m *eventspb.Message) Retry {
 	return retry
 }
 
-// callOf returns the call that delivers m to the rule's function.
+// callOf returns the call that delivers m to the rule's function, without its payload.
 func callOf(rule *Rule, m *eventspb.Message) *plugins.Call {
-	call := plugins.NewCall(m.GetId(), rule.App, rule.Function, m.GetContentType(), m.GetBody())
+	call := plugins.NewCall(m.GetId(), rule.App, rule.Function, "", nil)
 	attrs := m.GetAttributes()
 	call.Qualifier = cmp.Or(rule.Qualifier, attrs[attrQualifier])
 	call.Key = cmp.Or(attrs[attrKey], m.GetKey())
 	call.Trace = attrs[events.AttrTrace]
 	call.Caller = attrs[events.AttrCaller]
 	call.Depth = depthOf(m)
-	for name, value := range attrs {
-		switch name {
-		case attrExecution:
-			if rule.Payload == nil { // an asynchronous call
-				call.Execution = value
-			}
-		case attrQualifier, attrKey, attrOnce, events.AttrTrace, events.AttrCaller, events.AttrDepth:
-		default:
-			call.AddAttribute(name, value)
-		}
+	trigger := rule.Trigger
+	if rule.Payload == nil { // an asynchronous call
+		call.Execution = attrs[attrExecution]
+		trigger = cmp.Or(attrs[attrRoute], trigger)
+	}
+	if trigger != "" {
+		call.Assert(asserted.Trigger, trigger)
 	}
 	return &call
 }
 
-// attrFence is the attribute in which a function gets its fencing token.
-const attrFence = "fencing-token"
-
-// setFence gives a call its fencing token, unless that is 0. It drops any that a sender has set.
-func setFence(call *plugins.Call, token uint64) {
-	call.Attributes = slices.DeleteFunc(call.Attributes, func(a frame.Attribute) bool { return a.Name == attrFence })
-	if token != 0 {
-		call.AddAttribute(attrFence, strconv.FormatUint(token, 10))
+// payload returns the function's input for some of the batch's messages.
+func (b *batch) payload(deliveries []*eventspb.Delivery) (*Payload, error) {
+	if b.rule.Payload != nil {
+		return b.rule.Payload(b.queue, deliveries)
 	}
+	m := deliveries[0].GetMessage()
+	p := PayloadOf(m)
+	p.Vouch(asserted.ClientContext)
+	// The routes of earlier builds stored a job's request without attrRoute.
+	if m.GetAttributes()[attrRoute] != "" || b.rule.Job {
+		for name := range p.Supplied {
+			if asserted.DescribesRequest(name) {
+				p.Vouch(asserted.Name(name))
+			}
+		}
+	}
+	return p, nil
 }
 
 // depthOf returns the number of invocations that led to a message. An invalid value

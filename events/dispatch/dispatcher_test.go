@@ -182,7 +182,7 @@ func TestSuccessIsSettledWithItsResult(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		b.call(t, "r1", func(c *Submission) {
 			c.Qualifier, c.Trace, c.Caller, c.Key, c.Depth = "beta", "00-trace", "token", "k", 2
-			c.SetAttributes(map[string]string{"width": "200", attrExecution: "forged"})
+			c.Supply(map[string]string{"width": "200", attrExecution: "forged"})
 		})
 		synctest.Wait()
 		if left := b.left(asyncF); len(left) != 0 {
@@ -192,7 +192,7 @@ func TestSuccessIsSettledWithItsResult(t *testing.T) {
 		if req.RequestID != "r1" || req.Qualifier != "beta" || req.Trace != "00-trace" || req.Caller != "token" || req.Key != "k" || req.Depth != 2 || req.Queue != asyncF {
 			t.Errorf("request %+v", req)
 		}
-		if req.Execution != "" || len(req.Attributes) != 1 || req.Attributes.Get("width") != "200" {
+		if req.Execution != "" || len(req.Attributes) != 2 || req.Attributes.Get("sender-covey-execution") != "forged" || req.Attributes.Get("width") != "200" {
 			t.Errorf("attributes %v", req.Attributes)
 		}
 		if r := b.result(t, "r1"); r.Status != StatusSucceeded || string(r.Body) != `"ok"` || r.Attempts != 1 {

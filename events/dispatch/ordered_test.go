@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/eventstest"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -89,14 +90,14 @@ func joinIDs(separator string) func(string, []*eventspb.Delivery) (*Payload, err
 func TestLosingOneExclusiveLeaseCancelsItsBatch(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		lost, revoke := context.WithCancelCause(t.Context())
-		forged := &eventspb.Message{Id: "a", Key: "k", Attributes: map[string]string{attrFence: "99"}}
+		forged := &eventspb.Message{Id: "a", Key: "k", Attributes: map[string]string{asserted.FencingToken: "99"}}
 		work := &events.Work{Queue: queueQ, Tasks: []*events.Task{
 			{Delivery: &eventspb.Delivery{Message: forged, Lease: &eventspb.Lease{Attempt: 1, Exclusive: true, Fence: 7}}, Revoked: lost},
 			{Delivery: &eventspb.Delivery{Message: &eventspb.Message{Id: "b"}, Lease: &eventspb.Lease{Attempt: 1}}, Revoked: t.Context()},
 		}}
 		b.d.cfg.Rules = func(string) *Rule { return &Rule{App: "default", Function: "f", Retry: DefaultRetry()} }
 		b.invoke = func(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
-			if !call.Exclusive || len(call.Attributes) != 1 || call.Attributes.Get("fencing-token") != "7" {
+			if !call.Exclusive || len(call.Attributes) != 2 || call.Attributes.Get("sender-fencing-token") != "99" || call.Attributes.Get("fencing-token") != "7" {
 				t.Errorf("the call is %+v", call)
 			}
 			brief, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -118,7 +119,7 @@ func TestPartsOfABatchKeepItsFencingToken(t *testing.T) {
 		var got []string
 		b.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 			result := new(plugins.Result)
-			if got = append(got, string(req.Body)+req.Attributes.Get(attrFence)); len(req.Body) > 1 {
+			if got = append(got, string(req.Body)+req.Attributes.Get(asserted.FencingToken)); len(req.Body) > 1 {
 				result.Status = 400
 			}
 			return result, nil

@@ -6,7 +6,9 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/backoff"
 )
 
@@ -15,6 +17,8 @@ import (
 type Rule struct {
 	// App, Function and Qualifier identify the function to call.
 	App, Function, Qualifier string
+	// Trigger names the trigger. It is empty for the asynchronous calls of a function that has none for them.
+	Trigger string
 	// Receiver, if set, is the connection that gets the messages instead of a function.
 	Receiver string
 	// Target, if set, is the queue, topic, bus or stream that gets them instead.
@@ -64,7 +68,24 @@ func (r *Rule) recipient() string {
 type Payload struct {
 	Body        []byte
 	ContentType string
-	Attributes  map[string]string
+	// Asserted holds the attributes that Covey vouches for, and Supplied those of the sender.
+	Asserted map[asserted.Name]string
+	Supplied map[string]string
+}
+
+// PayloadOf returns a message as it is. All its attributes count as the sender's.
+func PayloadOf(m *eventspb.Message) *Payload {
+	return &Payload{
+		Body: m.GetBody(), ContentType: m.GetContentType(), Asserted: map[asserted.Name]string{}, Supplied: events.VisibleAttributes(m.GetAttributes()),
+	}
+}
+
+// Vouch asserts an attribute of the message, if it has it. Only Covey must be able to store that name in the message's queue.
+func (p *Payload) Vouch(name asserted.Name) {
+	if value, ok := p.Supplied[string(name)]; ok {
+		p.Asserted[name] = value
+		delete(p.Supplied, string(name))
+	}
 }
 
 // Retry is a retry policy.

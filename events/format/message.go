@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/cloudevent"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/asserted"
 )
 
 // Message is an event from a queue, topic, bus, stream or schedule. Not every format
@@ -67,7 +68,7 @@ func CloudEvent(m Message) cloudevent.Event {
 		DataSchema: m.Attributes[events.AttrSchema], DataContentType: m.ContentType, Data: m.Body, Extensions: map[string]string{},
 	}
 	for name, a := range events.SenderAttributes(m.Attributes) {
-		name = extension(name)
+		name = Extension(name)
 		if name != "" {
 			e.Extensions[name] = a.Value
 		}
@@ -118,7 +119,8 @@ func FromCloudEvent(e cloudevent.Event) *eventspb.Message {
 	return m
 }
 
-func extension(name string) string {
+// Extension returns the name of a sender's attribute in a CloudEvent, or "" if it can have none.
+func Extension(name string) string {
 	name = strings.Map(func(r rune) rune {
 		switch {
 		case 'A' <= r && r <= 'Z':
@@ -131,6 +133,8 @@ func extension(name string) string {
 	switch name {
 	case "id", "source", "specversion", "type", "subject", "time", "dataschema", "datacontenttype", "data":
 		return ""
+	case "partitionkey", "tombstone": // Covey asserts these
+		return Extension(asserted.SenderPrefix + name)
 	}
 	return name
 }

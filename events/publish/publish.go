@@ -11,6 +11,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/errdefs"
@@ -66,6 +68,8 @@ type Event struct {
 	// Dedup suppresses later events with the same value and source for
 	// events.DedupWindow.
 	Dedup string
+	// Own marks an event that Covey itself reports. On a bus, no other may have a source that starts with "covey.".
+	Own bool
 }
 
 // Publisher publishes events. It is safe for concurrent use.
@@ -104,6 +108,9 @@ func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.So
 	room := maxInlineTotal
 	for i := range all {
 		e := &all[i]
+		if err := checkSource(to.Kind, e); err != nil {
+			return nil, fmt.Errorf("publish to %s: %w", to, err)
+		}
 		m, err := p.message(ctx, e, now, min(events.MaxInlineBody, room))
 		if err != nil {
 			return nil, fmt.Errorf("publish to %s: %w", to, err)
@@ -157,10 +164,21 @@ func (p *Publisher) Source(ctx context.Context, key state.SourceKey) (*clusterpb
 	return nil, fmt.Errorf("%w: %.200s; create it with `%.200s`", ErrNoSource, key, create)
 }
 
+// checkSource rejects an event that a bus's triggers would take for one of Covey's, as EventBridge does for "aws.".
+func checkSource(to state.SourceKind, e *Event) error {
+	if source := e.Attributes[events.AttrSource]; to == state.BusSource && !e.Own && strings.HasPrefix(source, "covey.") {
+		return fmt.Errorf(`%w: the source %.80q is reserved; choose one that does not start with "covey."`, events.ErrInvalid, source)
+	}
+	return nil
+}
+
 // check rejects an event that could not be delivered unchanged.
 func check(e *Event) error {
 	if e.Delay > events.MaxDelay {
 		return fmt.Errorf("%w: the delay is %v; the limit is %v", events.ErrInvalid, e.Delay, events.MaxDelay)
+	}
+	if e.ContentType == store.ChangeType {
+		return fmt.Errorf("%w: the content type %s is reserved for changes of buckets and tables; choose another", events.ErrInvalid, e.ContentType)
 	}
 	for _, text := range [...]string{e.ID, e.Key, e.ContentType, e.Dedup} {
 		if !utf8.ValidString(text) {

@@ -210,3 +210,16 @@ func TestLargeBatchFitsOneTransaction(t *testing.T) {
 		t.Errorf("%d messages of %d bytes", len(broker.appended), size)
 	}
 }
+
+func TestSendersCannotImitateCoveysOwnEvents(t *testing.T) {
+	t.Parallel()
+	control := statetest.New(t)
+	control.Source(&clusterpb.Source{Kind: "bus", App: "shop", Name: "alerts"})
+	p := publish.New(new(fakeBroker), nil, control, clock.System{})
+	budgets := map[string]string{events.AttrSource: "covey.budgets"}
+	for _, e := range []publish.Event{{Attributes: budgets}, {Attributes: budgets, Own: true}, {ContentType: "application/x-covey-change"}} {
+		if _, err := p.Publish(t.Context(), source(state.BusSource, "alerts"), e); (err == nil) != e.Own {
+			t.Errorf("%+v: got %v", e, err)
+		}
+	}
+}

@@ -139,7 +139,7 @@ func (b *Bindings) compile(t *clusterpb.Trigger, format string) *binding {
 	r := t.GetRetry()
 	compiled := &binding{rule: &dispatch.Rule{
 		App: t.GetApp(), Function: t.GetFunction(), Qualifier: t.GetQualifier(), Receiver: t.GetReceiver(),
-		Partial: t.GetAsync() == nil && t.GetFunction() != "",
+		Trigger: t.GetName(), Partial: t.GetAsync() == nil && t.GetFunction() != "",
 		Retry: dispatch.Retry{
 			Attempts: int(r.GetAttempts()), MinBackoff: millis(r.GetMinBackoffMs()), MaxBackoff: millis(r.GetMaxBackoffMs()), MaxAge: millis(r.GetMaxAgeMs()),
 		},

@@ -202,8 +202,8 @@ func TestPayloadsHaveTheirFormat(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !json.Valid(got.Body) || !strings.Contains(string(got.Body), c.want) || got.Attributes["depth"] != "" {
-				t.Errorf("got %s with %v, want %s in it", got.Body, got.Attributes, c.want)
+			if !json.Valid(got.Body) || !strings.Contains(string(got.Body), c.want) || got.Supplied["depth"] != "" {
+				t.Errorf("got %s with %v, want %s in it", got.Body, got.Supplied, c.want)
 			}
 		})
 	}

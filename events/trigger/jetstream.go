@@ -6,6 +6,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/setting"
 )
 
@@ -16,6 +17,7 @@ func jetstreamKind() Kind {
 		Summary:         "messages of a NATS JetStream stream",
 		Example:         "nats/ORDERS",
 		NeedsConnection: true,
+		asserts:         asserted.NATSSubject,
 		trigger: func(t *clusterpb.Trigger) setting.List {
 			from := cmp.Or(t.GetJetstream(), new(clusterpb.Remote))
 			t.From = &clusterpb.Trigger_Jetstream{Jetstream: from}

@@ -6,6 +6,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/setting"
 )
 
@@ -38,6 +39,8 @@ type Kind struct {
 	validate func(*clusterpb.Trigger) error
 	// content returns an event as JSON, or nil to use the message's body.
 	content func(resolved, *eventspb.Delivery) []byte
+	// asserts is an attribute that the kind's producer writes into each message, whatever a sender says.
+	asserts asserted.Name
 	// label is dispatch.Rule.Label.
 	label func(*eventspb.Message) (source, kind string)
 	// lambda encodes a batch as AWS Lambda would. The default is EventBridge's format.

@@ -16,12 +16,9 @@ import (
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/schema"
 	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 )
-
-// AttributeIDs holds the comma-separated event IDs of a raw batch, in order, so that
-// the function can report partial failures.
-const AttributeIDs = "event-ids"
 
 // resolved is a trigger together with its kind, which is looked up once.
 type resolved struct {
@@ -83,9 +80,7 @@ func payloadOf(t resolved, format string) func(string, []*eventspb.Delivery) (*d
 // raw passes a single payload unchanged, and a batch as a JSON array.
 func raw(t resolved, batch []*eventspb.Delivery) (*dispatch.Payload, error) {
 	if t.GetBatch() <= 1 && len(batch) == 1 {
-		m := batch[0].GetMessage()
-		body, contentType := content(t, batch[0])
-		return &dispatch.Payload{Body: body, ContentType: contentType, Attributes: attributes(m, t.keyOf(m))}, nil
+		return rawEvent(t, batch[0]), nil
 	}
 	size := 1
 	for _, d := range batch {
@@ -104,11 +99,11 @@ func raw(t resolved, batch []*eventspb.Delivery) (*dispatch.Payload, error) {
 		}
 		list = append(list, body...)
 	}
-	return &dispatch.Payload{Body: append(list, ']'), ContentType: "application/json", Attributes: batchAttributes(t, batch)}, nil
+	return &dispatch.Payload{Body: append(list, ']'), ContentType: "application/json", Asserted: batchAttributes(t, batch)}, nil
 }
 
 // batchAttributes returns what a list of payloads does not show.
-func batchAttributes(t resolved, batch []*eventspb.Delivery) map[string]string {
+func batchAttributes(t resolved, batch []*eventspb.Delivery) map[asserted.Name]string {
 	ids := make([]string, len(batch))
 	keys := make([]string, len(batch))
 	keyed := false
@@ -122,13 +117,13 @@ func batchAttributes(t resolved, batch []*eventspb.Delivery) map[string]string {
 			tombstones = append(tombstones, m.GetId())
 		}
 	}
-	all := map[string]string{AttributeIDs: strings.Join(ids, ",")}
+	all := map[asserted.Name]string{asserted.EventIDs: strings.Join(ids, ",")}
 	if keyed && t.kind.content == nil { // a change names its key
 		list, _ := json.Marshal(keys) // strings always encode
-		all["event-keys"] = string(list)
+		all[asserted.EventKeys] = string(list)
 	}
 	if tombstones != nil {
-		all["event-tombstones"] = strings.Join(tombstones, ",")
+		all[asserted.EventTombstones] = strings.Join(tombstones, ",")
 	}
 	return all
 }
@@ -148,23 +143,22 @@ func content(t resolved, d *eventspb.Delivery) (body []byte, contentType string)
 	return m.GetBody(), m.GetContentType()
 }
 
-// attributes returns the message attributes that are visible to the function.
-func attributes(m *eventspb.Message, key string) map[string]string {
-	out := map[string]string{}
-	for name, v := range m.GetAttributes() {
-		if !events.Internal(name) {
-			out[name] = v
-		}
+// rawEvent returns one event with its attributes.
+func rawEvent(t resolved, d *eventspb.Delivery) *dispatch.Payload {
+	m := d.GetMessage()
+	p := dispatch.PayloadOf(m)
+	p.Body, p.ContentType = content(t, d)
+	if t.kind.asserts != "" {
+		p.Vouch(t.kind.asserts)
 	}
-	out["event-id"] = m.GetId()
-	if key != "" { // a sender's attribute must not replace these
-		out["event-key"] = key
+	p.Asserted[asserted.EventID] = m.GetId()
+	if key := t.keyOf(m); key != "" {
+		p.Asserted[asserted.EventKey] = key
 	}
-	delete(out, "event-tombstone")
 	if m.GetTombstone() {
-		out["event-tombstone"] = "true"
+		p.Asserted[asserted.EventTombstone] = "true"
 	}
-	return out
+	return p
 }
 
 // message converts a delivery for package format.
@@ -219,7 +213,7 @@ func cloudEvents(t resolved, batch []*eventspb.Delivery) (*dispatch.Payload, err
 		if m.Source == "" {
 			m.Source = "/apps/" + t.GetApp() + "/" + t.kind.Name + "/" + t.sourceName()
 		}
-		if c := changeOf(d.GetMessage()); m.Type == "" && c != nil {
+		if c := t.ownChange(d.GetMessage()); m.Type == "" && c != nil {
 			m.Type = "covey." + t.kind.Name + "." + changeType(c)
 		}
 		if m.Type == "" {
@@ -257,6 +251,14 @@ func changeOf(m *eventspb.Message) *eventspb.Change {
 		return nil
 	}
 	return c
+}
+
+// ownChange is like changeOf for any kind of source. Where senders write the messages, they also choose the content type.
+func (t resolved) ownChange(m *eventspb.Message) *eventspb.Change {
+	if t.kind.content == nil {
+		return nil
+	}
+	return changeOf(m)
 }
 
 // changeType returns the name that the "changes" setting uses for c.

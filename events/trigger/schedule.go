@@ -11,6 +11,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/trigger/cron"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/setting"
 )
 
@@ -29,6 +30,7 @@ func scheduleKind() Kind {
 			_, err := cron.Parse(t.GetSchedule().GetExpression(), t.GetSchedule().GetZone())
 			return err
 		},
+		asserts: asserted.Scheduled,
 		content: scheduledEvent,
 		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
 			return oneByOne(t, batch, func(t resolved, d *eventspb.Delivery) ([]byte, error) {
@@ -76,7 +78,7 @@ func scheduledEvent(t resolved, d *eventspb.Delivery) []byte {
 	if t.GetSchedule().GetInput() != "" {
 		return nil
 	}
-	at, err := time.Parse(time.RFC3339, m.GetAttributes()[cron.AttrScheduled])
+	at, err := time.Parse(time.RFC3339, m.GetAttributes()[asserted.Scheduled])
 	if err != nil {
 		at = time.UnixMilli(m.GetTimeUnixMs())
 	}

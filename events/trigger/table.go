@@ -113,7 +113,7 @@ func (t resolved) changedTable(c *eventspb.Change) *clusterpb.Source {
 // keyOf returns a message's key as functions see it. For a typed table that is the item's key as JSON,
 // because the stored one is a hash with control characters.
 func (t resolved) keyOf(m *eventspb.Message) string {
-	c := changeOf(m)
+	c := t.ownChange(m)
 	if c == nil || !typed.Is(t.changedTable(c)) {
 		return m.GetKey()
 	}

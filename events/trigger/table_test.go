@@ -79,7 +79,7 @@ func TestEventsOfATypedTable(t *testing.T) {
 		path := `Records.0.[eventName,dynamodb.StreamViewType,dynamodb.Keys,dynamodb.OldImage.phase,dynamodb.NewImage.paid,userIdentity.type]`
 		if c.format == "raw" {
 			path = `[change,key,old.phase,new.phase]`
-			if key := payload.Attributes["event-key"]; key != `{"buyer":"ann","placed":3}` {
+			if key := payload.Asserted["event-key"]; key != `{"buyer":"ann","placed":3}` {
 				t.Errorf("the event's key is %q", key)
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"unicode"
 
 	"golang.org/x/net/http/httpguts"
 )
@@ -105,14 +106,19 @@ func (p Proxies) removeForged(h http.Header, trusted bool) {
 	}
 }
 
-// AsCGI returns the header that CGI and WSGI take a canonical name for. They do not distinguish
-// underscores from hyphens, and PHP treats dots alike.
+// AsCGI returns the header that a canonical name passes for once it is a variable, as in CGI, WSGI
+// and the exec runtime. There, any character but a letter or a digit may be the same as a hyphen.
 func AsCGI(name string) string {
-	if !strings.ContainsAny(name, "_.") {
+	like := strings.Map(func(c rune) rune {
+		if unicode.IsLetter(c) || unicode.IsDigit(c) {
+			return c
+		}
+		return '-'
+	}, name)
+	if like == name {
 		return name
 	}
-	name = strings.ReplaceAll(name, ".", "-")
-	return http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))
+	return http.CanonicalHeaderKey(like)
 }
 
 // lastValue returns what the nearest proxy has put into a header, whether it replaces or appends.

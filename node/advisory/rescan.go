@@ -130,6 +130,7 @@ func (s *Scanner) report(ctx context.Context, view *state.View, v *state.Version
 	defer cancel()
 	_, err = publisher.Publish(ctx, state.SourceKey{Kind: state.BusSource, App: v.Key.App, Name: Bus}, publish.Event{
 		ID: id, Dedup: id, ContentType: "application/json", Body: body,
+		Own:        true,
 		Attributes: map[string]string{events.AttrSource: "covey.advisories", events.AttrType: "VulnerabilitiesFound", events.AttrSubject: v.Key.String()},
 	})
 	if err != nil && !errors.Is(err, publish.ErrNoSource) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/gateway"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -92,7 +93,7 @@ func TestAuthorizerGetsLambdasEventsAndItsContextArrives(t *testing.T) {
 		}
 	}
 
-	const header = plugins.AttributeHeaderPrefix + "x-covey-authorizer"
+	const header = asserted.HeaderPrefix + "x-covey-authorizer"
 	do(g.Server, "GET", "/app/default/admin", "own", "", "X-Covey-Authorizer", `{"principalId": "root"}`)
 	if got := g.served.Attributes.Get(header); gjson.Get(got, "principalId").Str != "ann" || !strings.Contains(got, `\u00e4nn`) {
 		t.Errorf("a function without Lambda's events got %s", got)

@@ -182,8 +182,11 @@ func TestSendersSayNothingInThePlatformsName(t *testing.T) {
 	if len(got.Items) != 2 {
 		t.Fatalf("received %+v", got)
 	}
-	for _, m := range got.Items {
-		if diff := cmp.Diff(map[string]string{events.AttrCaller: "invoker"}, m.Attributes); diff != "" {
+	for i, want := range []map[string]string{
+		{events.AttrCaller: "invoker", "sender-covey-to": "https://example.com/", "sender-depth": "0"},
+		{events.AttrCaller: "invoker", "sender-covey-to": "https://example.com/", "sender-caller": "root"},
+	} {
+		if diff := cmp.Diff(want, got.Items[i].Attributes); diff != "" {
 			t.Errorf("attributes (-want +got):\n%s", diff)
 		}
 	}

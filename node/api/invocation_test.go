@@ -15,7 +15,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/covey-dev/covey/node/api/invocation"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -239,10 +239,10 @@ func TestRoutedCallSeesTheRequest(t *testing.T) {
 		t.Errorf("request %+v", got)
 	}
 	want := map[string]string{
-		plugins.AttributeMethod: "PUT", plugins.AttributePath: "/a/b", plugins.AttributeQuery: "x=1", plugins.AttributeHost: "example.com",
-		plugins.AttributeRemote: "192.0.2.1", plugins.AttributeHeaderPrefix + "x-custom": "v",
-		"http-header-x-forwarded-prefix": "/app/billing",
-		"http-header-x-forwarded-for":    "192.0.2.1", "http-header-x-forwarded-host": "example.com", "http-header-x-forwarded-proto": "http",
+		asserted.Method: "PUT", asserted.Path: "/a/b", asserted.Query: "x=1", asserted.Host: "example.com",
+		asserted.Remote: "192.0.2.1", asserted.HeaderPrefix + "x-custom": "v",
+		"http-header-x-forwarded-prefix": "/app/billing", asserted.Trigger: "ab",
+		"http-header-x-forwarded-for": "192.0.2.1", "http-header-x-forwarded-host": "example.com", "http-header-x-forwarded-proto": "http",
 	}
 	attributes := map[string]string{}
 	for _, a := range got.Attributes {
@@ -263,7 +263,7 @@ func TestLambdaDialect(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
-		resp := answer(req, []byte(req.Attributes.Get(invocation.AttributeClientContext)+req.Qualifier))
+		resp := answer(req, []byte(req.Attributes.Get(asserted.ClientContext)+req.Qualifier))
 		if req.WantLogs {
 			resp.LogTail = []byte("tail")
 		}

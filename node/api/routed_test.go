@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
@@ -47,7 +48,7 @@ func TestRoutesKeepRawPathsAndEndToEndHeaders(t *testing.T) {
 		return resp, nil
 	}
 	w := do(s, "HEAD", "/app/default/orders/a%2F%2F|b", "own", "")
-	if seen.Get(plugins.AttributePath) != "/orders/a%2F%2F|b" || seen.Get("http-parameter-id") != "a//|b" || seen.Get("http-header-authorization") != "Bearer own" {
+	if seen.Get(asserted.Path) != "/orders/a%2F%2F|b" || seen.Get("http-parameter-id") != "a//|b" || seen.Get("http-header-authorization") != "Bearer own" {
 		t.Errorf("status %d, the function got %v", w.Code, seen)
 	}
 	if h := w.Header(); h.Get("Www-Authenticate") != "Basic" || h.Get("Content-Length") != "42" {
@@ -55,6 +56,27 @@ func TestRoutesKeepRawPathsAndEndToEndHeaders(t *testing.T) {
 	}
 	if do(s, "GET", "/app/default/orders/1", n.deployer, ""); seen.Get("http-header-authorization") != "" {
 		t.Error("Covey's token reached the function")
+	}
+}
+
+func TestACallerCannotChooseItsTriggerOrItsMethod(t *testing.T) {
+	t.Parallel()
+	s, n := newRouteServer(t)
+	var seen plugins.Attributes
+	n.invoke = func(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
+		seen = req.Attributes
+		return echo(ctx, req)
+	}
+	for _, c := range []struct{ method, path, want string }{
+		{"GET", "/app/default/orders/1", "open,GET,"},
+		{"GET", "/app/default/files/a", "lambda,,"},
+		{"POST", "/v1/functions/echo/invocations", ",,DELETE"},
+	} {
+		do(s, c.method, c.path, n.deployer, "", "X-Covey-Trigger", "private", "X-Covey-Attribute-Covey-Trigger", "private", "X-Covey-Attribute-Http-Method", "DELETE")
+		got := seen.Get("covey-trigger") + "," + seen.Get("http-method") + "," + seen.Get("sender-http-method")
+		if got != c.want || seen.Get("http-header-x-covey-trigger") != "" {
+			t.Errorf("%s: the function got %v", c.path, seen)
+		}
 	}
 }
 
@@ -67,8 +89,8 @@ func TestRoutesLeadToTheirFunctions(t *testing.T) {
 		return echo(ctx, req)
 	}
 	w := do(s, "GET", "/app/default/orders/a%20b?x=1", "", "", "Origin", "https://a.example")
-	if w.Code != http.StatusOK || seen.Function != "echo" || seen.Attributes.Get(plugins.AttributePath) != "/orders/a%20b" ||
-		seen.Attributes.Get("http-parameter-id") != "a b" || seen.Attributes.Get(plugins.AttributeQuery) != "x=1" {
+	if w.Code != http.StatusOK || seen.Function != "echo" || seen.Attributes.Get(asserted.Path) != "/orders/a%20b" ||
+		seen.Attributes.Get("http-parameter-id") != "a b" || seen.Attributes.Get(asserted.Query) != "x=1" {
 		t.Errorf("status %d, the function got %+v", w.Code, seen)
 	}
 	if got := w.Header().Get("Access-Control-Allow-Origin"); got != "https://a.example" {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -35,7 +36,7 @@ func (r *run) resume(view *state.View, ver *state.Version) *state.Version {
 	r.session = s
 	call.Attributes = append(plugins.Attributes(nil), call.Attributes...) // the caller owns the array
 	for i, a := range call.Attributes {
-		switch name, _ := strings.CutPrefix(a.Name, plugins.AttributeHeaderPrefix); {
+		switch name, _ := strings.CutPrefix(a.Name, asserted.HeaderPrefix); {
 		case s.header == "" && name == "Cookie":
 			for pair := range strings.SplitSeq(a.Value, ";") {
 				if tag, ok := strings.CutPrefix(strings.TrimSpace(pair), r.cookieName()+"="); ok && s.tag == "" {
@@ -82,7 +83,7 @@ func (r *run) tagResponse(resp *plugins.Result) {
 	tag := strconv.FormatUint(resp.Version, 10) + "." + resp.Node + "." + resp.Instance
 	if s.header == "" && tag != s.tag {
 		sites := "; SameSite=Lax"
-		if r.call.Attributes.Get(plugins.AttributeHeaderPrefix+"X-Forwarded-Proto") == "https" {
+		if r.call.Attributes.Get(asserted.HeaderPrefix+"X-Forwarded-Proto") == "https" {
 			sites = "; SameSite=None; Secure" // a login's callback comes from another site
 		}
 		resp.Attributes = append(resp.Attributes, frame.Attribute{Name: "Set-Cookie", Value: r.cookieName() + "=" + tag + "; Path=/; HttpOnly" + sites})

@@ -8,6 +8,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -38,7 +39,7 @@ func TestCookieLeadsToItsNodeWhileThatCanServeIt(t *testing.T) {
 			return &plugins.Result{Instance: call.Instance}, c.refusal
 		}
 		call := &plugins.Call{Proxied: true}
-		call.AddAttribute(plugins.AttributeHeaderPrefix+"Cookie", "a=b; covey.default.f="+c.tag)
+		call.Assert(asserted.HeaderPrefix+"Cookie", "a=b; covey.default.f="+c.tag)
 		resp, err := w.invoke(call)
 		moved := err == nil && resp.Attributes.Get("Set-Cookie") != ""
 		if c.asked != "" && asked != c.asked || moved != c.moves || (err != nil) != (c.refusal != nil && !c.moves) {

@@ -116,7 +116,7 @@ func (r *run) job(ctx context.Context) (*plugins.Result, error) {
 	}
 	if runtimeinfo.Of(r.target.version.Config.GetRuntime()).ProcessPerCall() {
 		r.call.Attributes = slices.Clip(r.call.Attributes) // the caller owns the array
-		r.call.AddAttribute(frame.AttributeJob, "true")
+		r.call.Assert(frame.AttributeJob, "true")
 	}
 	return r.sendHere(ctx, scheduler.ReasonJob, 1)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
@@ -433,8 +434,8 @@ func (r *run) record(resp *plugins.Result, err error) wire.Record {
 	if r.target != nil {
 		rec.Version = uint64(r.target.version.Key.Number)
 	}
-	method := r.call.Attributes.Get(plugins.AttributeMethod)
-	path := r.call.Attributes.Get(plugins.AttributePath)
+	method := r.call.Attributes.Get(asserted.Method)
+	path := r.call.Attributes.Get(asserted.Path)
 	if r.route.Method != "" {
 		method = r.route.Method
 		path = r.route.Path

@@ -51,7 +51,11 @@ func TestAttributesOfARequest(t *testing.T) {
 	r := httptest.NewRequest("PUT", "/a/b?c=1", nil)
 	r.Header.Set(wire.HeaderAttributePrefix+"Width", "200")
 	r.Header.Set("X-Mine", "y")
-	got := attributes(r)
+	r.Header.Set(wire.HeaderAttributePrefix+"Http-Method", "DELETE")
+	got := map[string]string{}
+	for _, a := range attributes(r) {
+		got[a.Name] = a.Value
+	}
 	if got["http-method"] != "PUT" || got["http-path"] != "/a/b" || got["http-query"] != "c=1" || got["width"] != "200" || got["http-header-x-mine"] != "y" {
 		t.Errorf("got %v", got)
 	}

@@ -140,7 +140,7 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 	}
 	req := new(plugins.NewCall(call.RequestID, s.project.App, s.project.Name, r.Header.Get("Content-Type"), body))
 	req.Trace = r.Header.Get("Traceparent")
-	req.SetAttributes(attributes(r))
+	req.Attributes = attributes(r)
 	resp, err := s.node.Invoke(r.Context(), req)
 	if resp != nil {
 		defer resp.Release()
@@ -213,18 +213,12 @@ func (f flushWriter) Write(p []byte) (int, error) {
 }
 
 // attributes returns the call attributes for a request.
-func attributes(r *http.Request) map[string]string {
-	m := map[string]string{}
+func attributes(r *http.Request) plugins.Attributes {
+	var call plugins.Call
 	if !strings.HasSuffix(r.URL.Path, "/invocations") {
 		q := proxy.NewRequest(r, rest.PathAfter(r.URL, 0))
-		for _, a := range q.Attributes() {
-			m[a.Name] = a.Value
-		}
+		call.Attributes = q.Attributes()
 	}
-	for name, values := range r.Header {
-		if attribute, ok := strings.CutPrefix(name, wire.HeaderAttributePrefix); ok && len(values) > 0 {
-			m[strings.ToLower(attribute)] = values[0]
-		}
-	}
-	return m
+	call.Supply(rest.Attributes(r))
+	return call.Attributes
 }

@@ -134,6 +134,7 @@ func (b *Budgets) announce(ctx context.Context, app *state.App) error {
 	defer cancel()
 	_, err := b.Publisher.Publish(publishing, state.SourceKey{Kind: state.BusSource, App: app.Name, Name: budgetBus}, publish.Event{
 		ID: id, Dedup: id, ContentType: "application/json", Body: body,
+		Own:        true,
 		Attributes: map[string]string{events.AttrSource: "covey.budgets", events.AttrType: "BudgetThresholdReached", events.AttrSubject: string(app.Name)},
 	})
 	if err != nil && !errors.Is(err, publish.ErrNoSource) {

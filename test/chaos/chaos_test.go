@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/events"
-	"github.com/covey-dev/covey/events/trigger/cron"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/chaos/history"
@@ -281,7 +281,7 @@ func (c *cluster) letter(q wire.QueueStatus, m *wire.StoredEvent) history.Letter
 	if l.ID = cmp.Or(e.ID, e.Key); err != nil || l.ID == "" || m.Reason == events.ReasonLost {
 		c.t.Errorf("a dead letter of %s/%s is %q: %v", q.Kind, q.Name, text, err)
 	}
-	if at := m.Attributes[cron.AttrScheduled]; at != "" {
+	if at := m.Attributes[asserted.Scheduled]; at != "" {
 		l.Subscriber, l.ID = listener, runID(l.ID, at)
 	}
 	return l

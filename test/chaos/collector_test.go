@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/covey-dev/covey/events/trigger/cron"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/test/chaos/history"
 	"github.com/covey-dev/covey/test/chaos/report"
 )
@@ -163,7 +163,7 @@ func arrivals(call *report.Call) ([]history.Arrival, error) {
 		if id == "" {
 			return nil, fmt.Errorf("event %d has no id", i)
 		}
-		if at := call.Attributes[cron.AttrScheduled]; at != "" {
+		if at := call.Attributes[asserted.Scheduled]; at != "" {
 			id = runID(id, at)
 		}
 		all[i] = history.Arrival{

@@ -19,6 +19,8 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
@@ -34,6 +36,9 @@ func message(f *connector.Feed, subject string, header nats.Header, data []byte,
 	if proto.Unmarshal(envelope, m) == nil && m.GetId() != "" && max(len(m.GetId()), len(m.GetKey())) <= maxID {
 		// Anyone who can publish can write an envelope, so it must not name a blob or steer the delivery.
 		maps.DeleteFunc(m.Attributes, func(name, _ string) bool { return !events.Portable(name) })
+		if f.Source == nil { // a queue's events do not show where it lives
+			setSubject(m, subject, false)
+		}
 		return &eventspb.Message{
 			Id: m.GetId(), Key: m.GetKey(), ContentType: m.GetContentType(), Attributes: m.GetAttributes(), TimeUnixMs: m.GetTimeUnixMs(), Body: data,
 		}
@@ -49,15 +54,26 @@ func message(f *connector.Feed, subject string, header nats.Header, data []byte,
 			events.SetAttribute(m.Attributes, text(name), events.Attribute{Type: "String", Value: value})
 		}
 	}
-	name := events.AttrSubject
-	if found, _ := connector.Unwrap(m, connector.BindingNATS); found {
-		name = "nats-subject" // the event's own subject is another matter
-	} else if own, has := m.Attributes[name]; has {
-		events.SetAttribute(m.Attributes, name, events.Attribute{Type: "String", Value: own})
-	}
-	m.Attributes[name] = text(subject)
+	cloudEvent, _ := connector.Unwrap(m, connector.BindingNATS)
+	setSubject(m, subject, cloudEvent)
 	m.Attributes[events.AttrCaller] = "connection/" + f.Connection
 	return m
+}
+
+// setSubject records the subject to which a message was published. NATS grants permissions by
+// subject, so a publisher must not claim another. A CloudEvent also keeps its own, which is another matter.
+func setSubject(m *eventspb.Message, subject string, cloudEvent bool) {
+	// Functions that get CloudEvents see only the letters and digits of a name.
+	reserved := format.Extension(asserted.NATSSubject)
+	m.Attributes = asserted.Escape(m.Attributes, func(name string) bool { return format.Extension(events.SenderName(name)) == reserved })
+	m.Attributes[asserted.NATSSubject] = text(subject)
+	if cloudEvent {
+		return
+	}
+	if own, has := m.Attributes[events.AttrSubject]; has {
+		events.SetAttribute(m.Attributes, events.AttrSubject, events.Attribute{Type: "String", Value: own})
+	}
+	m.Attributes[events.AttrSubject] = text(subject)
 }
 
 func text(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }

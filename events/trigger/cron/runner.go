@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/clock"
 )
 
@@ -391,13 +392,10 @@ func (e *entry) busy(ctx context.Context, broker Broker) (bool, error) {
 	return false, nil
 }
 
-// AttrScheduled is the attribute that holds a run's scheduled time in RFC 3339 format.
-const AttrScheduled = "scheduled"
-
 func (e *entry) event(run, now time.Time) *eventspb.Message {
 	return &eventspb.Message{
 		Id: ulid.MustNew(ulid.Timestamp(now), ulid.DefaultEntropy()).String(), TimeUnixMs: now.UnixMilli(),
 		ContentType: "application/json", Body: []byte(e.trigger.GetSchedule().GetInput()),
-		Attributes: map[string]string{AttrScheduled: run.UTC().Format(time.RFC3339), events.AttrType: "Scheduled Event"},
+		Attributes: map[string]string{asserted.Scheduled: run.UTC().Format(time.RFC3339), events.AttrType: "Scheduled Event"},
 	}
 }

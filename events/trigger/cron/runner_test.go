@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/eventstest"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -80,7 +81,7 @@ func (w *fixture) fired() []string {
 	}
 	var all []string
 	for _, m := range page.GetMessages() {
-		at, err := time.Parse(time.RFC3339, m.GetMessage().GetAttributes()[AttrScheduled])
+		at, err := time.Parse(time.RFC3339, m.GetMessage().GetAttributes()[asserted.Scheduled])
 		if err != nil {
 			w.t.Fatal(err)
 		}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"math"
 	"net/http"
 	"strconv"
@@ -153,11 +154,7 @@ func (s *Messages) publishOne(c *rest.Request) error {
 // attributesOf extracts the event's attributes from the request headers.
 func attributesOf(r *http.Request) map[string]string {
 	all := map[string]string{}
-	for name, values := range r.Header {
-		if rest, ok := strings.CutPrefix(name, wire.HeaderAttributePrefix); ok && len(values) > 0 {
-			all[strings.ToLower(rest)] = values[0]
-		}
-	}
+	maps.Copy(all, rest.Attributes(r))
 	if trace := rest.Header(r, "Traceparent"); trace != "" {
 		all[events.AttrTrace] = trace
 	}

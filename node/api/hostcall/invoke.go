@@ -19,7 +19,7 @@ func requestOf(r *request) *plugins.Call {
 	call.Depth = r.depth
 	call.Key = r.options[frame.OptionKey]
 	call.Trace = r.options[frame.OptionTrace]
-	call.SetAttributes(r.attributes)
+	call.Supply(r.attributes)
 	return &call
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -15,11 +16,10 @@ func (s *Server) send(ctx context.Context, r *request) (*plugins.HostReply, erro
 		return nil, err
 	}
 	// A function must not be able to forge the caller, depth or trace.
-	for name := range r.cause() {
-		delete(r.attributes, name)
-	}
+	cause := r.cause()
+	attributes := asserted.Escape(r.attributes, func(name string) bool { return cause[name] != "" })
 	receipts, err := s.cfg.Publisher.Publish(ctx, r.source(), publish.Event{
-		Key: r.options[frame.OptionKey], ContentType: r.ContentType, Attributes: r.attributes, Body: r.Body,
+		Key: r.options[frame.OptionKey], ContentType: r.ContentType, Attributes: attributes, Body: r.Body,
 		Delay: delay, Dedup: r.options[frame.OptionDedup],
 	})
 	if err != nil {

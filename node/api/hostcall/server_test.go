@@ -131,7 +131,7 @@ func TestEventsSayWhatCausedThem(t *testing.T) {
 	if string(m.GetBody()) != "one egg" || m.GetKey() != "k" || m.GetId() != reply.Attributes.Get(frame.OptionID) {
 		t.Errorf("got %v", m)
 	}
-	want := map[string]string{"colour": "brown", events.AttrDepth: "4", events.AttrTrace: "00-t", events.AttrCaller: "shop/f:1"}
+	want := map[string]string{"colour": "brown", events.AttrDepth: "4", events.AttrTrace: "00-t", events.AttrCaller: "shop/f:1", "sender-depth": "0", "sender-caller": "root"}
 	if diff := cmp.Diff(want, m.GetAttributes()); diff != "" {
 		t.Errorf("attributes (-want +got):\n%s", diff)
 	}
@@ -277,5 +277,14 @@ func TestItemsGetTheDefaultTTLOfTheirTable(t *testing.T) {
 		if err != nil || (item.GetExpiresUnixMs() != 0) != expires {
 			t.Errorf("%s: got %v, %v", key, item, err)
 		}
+	}
+}
+
+func TestAFunctionCannotChooseTheMethodOfItsCall(t *testing.T) {
+	t.Parallel()
+	n := open(t)
+	n.must(frame.OpSubmit, "report:live", "", "http-method", "DELETE", "covey-trigger", "admin")
+	if got := n.calls[0].Attributes; len(got) != 1 || got.Get("sender-http-method") != "DELETE" {
+		t.Errorf("got %v", got)
 	}
 }

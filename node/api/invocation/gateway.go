@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/events/schema"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/events/webhook"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/proxy"
@@ -29,9 +30,6 @@ import (
 
 // routedPrefix precedes the app's name in the paths of user-defined routes.
 const routedPrefix = "/app/"
-
-// AttributeParameterPrefix starts the names of attributes that hold path parameters.
-const AttributeParameterPrefix = "http-parameter-"
 
 // publicCost is what a request to a public route reserves besides its body.
 const publicCost = 12 << 10
@@ -271,6 +269,13 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 		}
 		q.SetAuthorizer(header)
 	}
+	if !web && lambda == nil {
+		req.Attributes = q.Attributes()
+		for name, value := range to.Parameters { // the route's author has chosen these names
+			req.Assert(asserted.Name(asserted.ParameterPrefix+strings.ToLower(name)), value)
+		}
+	}
+	req.Assert(asserted.Trigger, to.Trigger.GetName())
 	if web {
 		return nil, in.proxy(q, req)
 	}
@@ -294,11 +299,6 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 		if req.Body, err = encode(request); err != nil {
 			return nil, err
 		}
-		return in.invokeRoute(to.Trigger, req)
-	}
-	req.Attributes = q.Attributes()
-	for name, value := range to.Parameters {
-		req.AddAttribute(AttributeParameterPrefix+strings.ToLower(name), value)
 	}
 	return in.invokeRoute(to.Trigger, req)
 }

@@ -192,11 +192,7 @@ func (in *exchange) callNative() (*plugins.Result, error) {
 			return nil, err
 		}
 	}
-	for name, values := range r.Header {
-		if attribute, ok := strings.CutPrefix(name, wire.HeaderAttributePrefix); ok && len(values) > 0 {
-			req.AddAttribute(strings.ToLower(attribute), values[0])
-		}
-	}
+	req.Supply(rest.Attributes(r))
 	if err := in.checkDurable(req); err != nil {
 		return nil, err
 	}

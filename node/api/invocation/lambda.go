@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/aws"
@@ -26,10 +27,6 @@ import (
 
 // maxClientContext is Lambda's limit on X-Amz-Client-Context, in base64.
 const maxClientContext = 3583
-
-// AttributeClientContext is the attribute that holds a Lambda caller's client context
-// as JSON.
-const AttributeClientContext = "lambda-client-context"
 
 // invokeLambda serves Lambda's Invoke. As on AWS, a function error has status 200 and a
 // header, and platform errors use Lambda's exception names.
@@ -99,7 +96,7 @@ func (in *exchange) callLambda() (*plugins.Result, error) {
 		if err != nil {
 			return nil, err
 		}
-		req.AddAttribute(AttributeClientContext, clientContext)
+		req.Assert(asserted.ClientContext, clientContext)
 	}
 	req.Execution = rest.Header(in.r, "X-Amz-Durable-Execution-Name")
 	if err := in.checkDurable(req); err != nil {

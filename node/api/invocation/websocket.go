@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/lobby"
 	"github.com/covey-dev/covey/internal/sender"
@@ -228,6 +229,7 @@ func (ws *webSocket) later() format.Request {
 func (ws *webSocket) newCall(id string, event []byte) plugins.Call {
 	call := plugins.NewCall(id, ws.trigger.GetApp(), ws.trigger.GetFunction(), "application/json", event)
 	call.Qualifier = ws.trigger.GetQualifier()
+	call.Assert(asserted.Trigger, ws.trigger.GetName())
 	call.Caller = ws.caller
 	call.Deadline = time.Now().Add(webSocketTimeout)
 	return call

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
@@ -88,18 +89,18 @@ func (q *Request) Header() http.Header {
 // route needs them, so it builds no map, and all names share one allocation.
 func (q *Request) Attributes() plugins.Attributes {
 	fields := len(q.In.Header) + len(q.added)
-	all := append(make(plugins.Attributes, 0, fields+6), plugins.Attributes{
-		{Name: plugins.AttributeMethod, Value: q.In.Method},
-		{Name: plugins.AttributePath, Value: q.Path},
-		{Name: plugins.AttributeQuery, Value: q.In.URL.RawQuery},
-		{Name: plugins.AttributeHost, Value: q.In.Host},
-		{Name: plugins.AttributeRemote, Value: q.Client},
+	all := append(make(plugins.Attributes, 0, fields+7), plugins.Attributes{
+		{Name: asserted.Method, Value: q.In.Method},
+		{Name: asserted.Path, Value: q.Path},
+		{Name: asserted.Query, Value: q.In.URL.RawQuery},
+		{Name: asserted.Host, Value: q.In.Host},
+		{Name: asserted.Remote, Value: q.Client},
 	}...)
 	var names strings.Builder
 	names.Grow(32 * fields)
 	add := func(name, value string) {
 		start := names.Len()
-		names.WriteString(plugins.AttributeHeaderPrefix)
+		names.WriteString(asserted.HeaderPrefix)
 		for _, ch := range []byte(name) {
 			if 'A' <= ch && ch <= 'Z' {
 				ch += 'a' - 'A'

@@ -43,6 +43,7 @@ func TestHeadersThatAFunctionSees(t *testing.T) {
 		{"end-to-end headers", stranger, stranger, own, own},
 		{"hop-by-hop headers", stranger, stranger, http.Header{"Connection": {"x-hop, X-Forwarded-For"}, "X-Hop": {"1"}, "Proxy-Authorization": {"2"}}, nil},
 		{"Covey's headers", stranger, stranger, http.Header{"X-Covey-App": {"1"}, "X_covey_app": {"2"}}, nil},
+		{"the same variables as Covey's", stranger, stranger, http.Header{"X+covey~authorizer": {"1"}, "X-Forwarded!for": {"2"}}, nil},
 		{"Covey's token", stranger, stranger, http.Header{"Authorization": {"other", "bearer  " + auth.NewSecret()}}, nil},
 		{"Covey's token as a password", stranger, stranger, http.Header{
 			"Authorization": {"Basic " + base64.StdEncoding.EncodeToString([]byte("me:"+auth.NewSecret()))},

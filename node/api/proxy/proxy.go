@@ -21,6 +21,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/plugins"
@@ -201,11 +202,11 @@ func (x *Exchange) prepare(hop http.Header) {
 		target += "?" + r.URL.RawQuery
 	}
 	call.Proxied = true
-	call.Attributes = make(plugins.Attributes, 0, len(h)+3)
-	call.AddAttribute(plugins.AttributeMethod, r.Method)
-	call.AddAttribute(plugins.AttributePath, target)
-	call.AddAttribute(plugins.AttributeHost, r.Host)
-	call.Attributes = plugins.AppendHeader(call.Attributes, plugins.AttributeHeaderPrefix, h)
+	call.Attributes = slices.Grow(call.Attributes, len(h)+3)
+	call.Assert(asserted.Method, r.Method)
+	call.Assert(asserted.Path, target)
+	call.Assert(asserted.Host, r.Host)
+	call.Attributes = plugins.AppendHeader(call.Attributes, asserted.HeaderPrefix, h)
 }
 
 type buffers struct{ *rest.Bodies }

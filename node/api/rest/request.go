@@ -264,3 +264,16 @@ func Unbuffered(h http.Header) {
 		h.Set("X-Accel-Buffering", "no")
 	}
 }
+
+// Attributes returns the attributes that a request's sender has put in its headers, or nil.
+func Attributes(r *http.Request) (all map[string]string) {
+	for name, values := range r.Header {
+		if attribute, ok := strings.CutPrefix(name, wire.HeaderAttributePrefix); ok && len(values) > 0 {
+			if all == nil {
+				all = map[string]string{}
+			}
+			all[strings.ToLower(attribute)] = values[0]
+		}
+	}
+	return all
+}

@@ -18,6 +18,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
 	"github.com/covey-dev/covey/executor/logs"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -59,10 +60,10 @@ func TestStepsBecomeConsecutiveSpans(t *testing.T) {
 func TestAWebAppGetsOneTraceparent(t *testing.T) {
 	t.Parallel()
 	e, _ := recording()
-	const header = plugins.AttributeHeaderPrefix + "traceparent"
+	const header = asserted.HeaderPrefix + "traceparent"
 	original := plugins.Call{Proxied: true}
 	original.Trace = parent + "1"
-	original.AddAttribute(header, original.Trace)
+	original.Assert(header, original.Trace)
 	call := original
 	e.Start(&call, 1, time.Now())
 	if len(call.Attributes) != 1 || call.Attributes.Get(header) != call.Trace || call.Trace == original.Trace {

@@ -15,6 +15,7 @@ import (
 	semconv "go.opentelemetry.io/otel/semconv/v1.43.0"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -62,9 +63,9 @@ func (e *Exporter) Start(call *plugins.Call, version uint64, start time.Time) *S
 	propagation.TraceContext{}.Inject(trace.ContextWithSpanContext(context.Background(), span.SpanContext().WithSpanID(run)), carrier)
 	call.Trace = carrier[traceparent]
 	if call.Proxied { // a web app gets exactly the headers in the attributes
-		const header = plugins.AttributeHeaderPrefix + traceparent
+		const header = asserted.HeaderPrefix + traceparent
 		call.Attributes = slices.DeleteFunc(slices.Clone(call.Attributes), func(a frame.Attribute) bool { return strings.EqualFold(a.Name, header) })
-		call.AddAttribute(header, call.Trace)
+		call.Assert(header, call.Trace)
 	}
 	if !span.IsRecording() {
 		return nil
@@ -105,7 +106,7 @@ func contextOf(header string) context.Context {
 // describe applies the FaaS, HTTP and messaging conventions to a call.
 func describe(call *plugins.Call, version uint64) (trace.SpanKind, []attribute.KeyValue) {
 	all := append(identify(call.App, call.Function, version), text(semconv.FaaSInvocationIDKey, call.RequestID))
-	switch method := call.Attributes.Get(plugins.AttributeMethod); {
+	switch method := call.Attributes.Get(asserted.Method); {
 	case call.Queue != "":
 		return trace.SpanKindConsumer, append(all, semconv.FaaSTriggerPubSub,
 			semconv.MessagingSystemKey.String("covey"), semconv.MessagingOperationTypeProcess, semconv.MessagingOperationName("process"),

@@ -15,16 +15,31 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
+func TestACallerCannotPutAFencingTokenInTheClientContext(t *testing.T) {
+	t.Parallel()
+	p := startAPIDriver(t, nil)
+	call := newCall("direct", []byte(`{}`))
+	call.Assert(asserted.ClientContext, `{"custom": {"fencing-token" : "9", "a": ["fencing-token", 1e999]}, "Custom": {"b": "", "\u0046encing-token": "9"}}`)
+	out := p.send(call)
+	const want = `{"custom":{"sender-fencing-token":"9","a":["fencing-token",1e999]},"Custom":{"b":"","sender-\u0046encing-token":"9"}}`
+	if resp, _ := p.next(t); resp.Header.Get("Lambda-Runtime-Client-Context") != want {
+		t.Errorf("the headers are %v", resp.Header)
+	}
+	p.respond(t, call.RequestID, strings.NewReader(`"done"`), nil, 202)
+	<-out
+}
+
 func TestFencingTokenTravelsInTheClientContext(t *testing.T) {
 	t.Parallel()
 	p := startAPIDriver(t, nil)
 	call := newCall("ordered", []byte(`{}`))
-	call.AddAttribute("fencing-token", "17")
+	call.Assert("fencing-token", "17")
 	out := p.send(call)
 	if resp, _ := p.next(t); resp.Header.Get("Lambda-Runtime-Client-Context") != `{"custom":{"fencing-token":"17"}}` {
 		t.Errorf("the headers are %v", resp.Header)

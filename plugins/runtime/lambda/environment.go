@@ -18,17 +18,12 @@ import (
 	"unicode/utf16"
 
 	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-const (
-	defaultRegion = arn.Region
-	// attributeClientContext carries the client context from the node's Lambda routes.
-	attributeClientContext = "lambda-client-context"
-	// attributeFence carries the fencing token of an ordered event.
-	attributeFence = "fencing-token"
-)
+const defaultRegion = arn.Region
 
 // identity describes the function in Lambda's terms.
 type identity struct {
@@ -81,14 +76,39 @@ func (i *identity) appendHeaders(b []byte, c *call) []byte {
 		trace = newTrace()
 	}
 	b = append(append(b, "\r\nLambda-Runtime-Trace-Id: "...), trace...)
-	client := c.Attributes[attributeClientContext]
-	if token := c.Attributes[attributeFence]; token != "" { // a Lambda function sees no attributes
-		client = `{"custom":{"` + attributeFence + `":"` + token + `"}}`
+	client := escapeFence(c.Attributes[asserted.ClientContext])
+	if token := c.Attributes[asserted.FencingToken]; token != "" { // a Lambda function sees no attributes
+		client = `{"custom":{"` + asserted.FencingToken + `":"` + token + `"}}`
 	}
 	if t := headerJSON(client); t != "" {
 		b = append(append(b, "\r\nLambda-Runtime-Client-Context: "...), t...)
 	}
 	return append(b, "\r\n"...)
+}
+
+// escapeFence renames each key in a caller's client context that a function could take for its fencing token.
+// It works on the text, because decoders differ on repeated keys and on case. Invalid JSON becomes "".
+func escapeFence(client string) string {
+	if client == "" || !json.Valid([]byte(client)) {
+		return ""
+	}
+	var out strings.Builder
+	tokens := json.NewDecoder(strings.NewReader(client))
+	tokens.UseNumber()
+	for {
+		start := tokens.InputOffset()
+		token, err := tokens.Token()
+		if err != nil { // the end
+			return out.String()
+		}
+		end := tokens.InputOffset()
+		text := client[start:end]
+		name, _ := token.(string)
+		if strings.EqualFold(name, asserted.FencingToken) && strings.HasPrefix(strings.TrimSpace(client[end:]), ":") {
+			text = strings.Replace(text, `"`, `"`+asserted.SenderPrefix, 1)
+		}
+		out.WriteString(text)
+	}
 }
 
 // headerValue strips control characters to prevent header injection. Request ids

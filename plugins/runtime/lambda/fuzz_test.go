@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 	"unicode/utf8"
+
+	"github.com/covey-dev/covey/internal/asserted"
 )
 
 // Input from a function or its caller is untrusted.
@@ -75,7 +77,7 @@ func FuzzHeaders(f *testing.F) {
 		i := &identity{arn: "arn", timeout: time.Second}
 		c := new(call)
 		c.RequestID, c.Trace = id, trace
-		c.Attributes = map[string]string{attributeClientContext: clientContext}
+		c.Attributes = map[string]string{asserted.ClientContext: clientContext}
 		text := append(i.appendHeaders([]byte("HTTP/1.1 200 OK\r\n"), c), "\r\n"...)
 		resp, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(text)), nil)
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -35,10 +36,12 @@ func TestIntegrationWorkersModule(t *testing.T) {
 	request := func(path string) (call plugins.Call) {
 		call.Body, call.ContentType = []byte("{not JSON"), "application/json"
 		if path != "" {
-			call.SetAttributes(map[string]string{
+			for name, value := range map[asserted.Name]string{
 				"http-method": "PUT", "http-path": path, "http-query": "q=1", "http-host": "a.example", "http-remote": "192.0.2.1",
 				"http-header-x-forwarded-proto": "https", "http-header-cf-connecting-ip": "10.0.0.1", "http-header-x-name": "鶉",
-			})
+			} {
+				call.Assert(name, value)
+			}
 		}
 		return call
 	}
@@ -88,7 +91,8 @@ func TestIntegrationAWorkerGetsItsVarsAndAssets(t *testing.T) {
 	} {
 		var call plugins.Call
 		method, path, _ := strings.Cut(request, " ")
-		call.SetAttributes(map[string]string{"http-method": method, "http-path": path})
+		call.Assert(asserted.Method, method)
+		call.Assert(asserted.Path, path)
 		reply, body, err := i.invoke(t, call)
 		if err != nil {
 			t.Fatalf("%s: %v", request, err)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/internal/asserted"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
@@ -56,10 +57,15 @@ func Environment(base []string, i covey.Invocation) []string {
 	if all, err := json.Marshal(i.Attributes); err == nil {
 		add("COVEY_ATTRIBUTES", string(all))
 	}
-	for name, value := range i.Attributes {
+	for name, value := range asserted.Escape(i.Attributes, imitates) {
 		add("COVEY_ATTR_"+variable(name), value)
 	}
 	return env
+}
+
+// imitates reports whether a sender's name, such as http_method, would get the variable of one of Covey's.
+func imitates(name string) bool {
+	return !asserted.Reserved(name) && asserted.Reserved(strings.ReplaceAll(variable(name), "_", "-"))
 }
 
 // variable converts name to a valid shell variable name.

@@ -149,3 +149,15 @@ func TestEnvironmentDescribesTheCall(t *testing.T) {
 		t.Errorf("got %q, with variables that say nothing", env)
 	}
 }
+
+func TestASendersSpellingDoesNotGetCoveysVariable(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"fencing_token", "Fencing.Token", "fencing=token", "fencingétoken"} {
+		env := Environment(nil, covey.Invocation{Attributes: map[string]string{"fencing-token": "7", name: "99"}})
+		env = slices.DeleteFunc(env, func(v string) bool { return !strings.HasPrefix(v, "COVEY_ATTR_") })
+		slices.Sort(env)
+		if !slices.Equal(env, []string{"COVEY_ATTR_FENCING_TOKEN=7", "COVEY_ATTR_SENDER_FENCING_TOKEN=99"}) {
+			t.Errorf("%s: got %q", name, env)
+		}
+	}
+}
