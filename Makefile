@@ -14,7 +14,7 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false
 export GO
 
 .DEFAULT_GOAL := help
-.PHONY: help build release examples test test-e2e test-integration test-vm test-all cover check audit releasable generate freeze demo bench sim validate chaos soak clean
+.PHONY: help build release examples test test-e2e test-integration test-vm test-all stress cover check audit releasable generate freeze demo bench sim validate chaos soak clean
 
 help: ## print this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
@@ -48,6 +48,9 @@ test-vm: build ## install the .deb on emulated Debian servers, reboot them and c
 test-all: ## run the four targets above, with the race detector; a missing requirement is a failure (root, two hours)
 	scripts/install-test-deps
 	CI=true $(MAKE) -j1 --keep-going test test-e2e test-integration test-vm RACE=1
+
+stress: ## repeat each package of `make test` under load with new seeds, and keep the failures (RUNS=10, QUICK_RUNS=300, RESUME=1)
+	@scripts/test stress
 
 cover: ## run the tests of `make test test-e2e`, and print their coverage per top-level folder
 	@scripts/cover
