@@ -103,11 +103,13 @@ func TestReadsAreLinearizable(t *testing.T) {
 		var clients sync.WaitGroup
 		defer clients.Wait()
 		defer cancel()
+		seed := testenv.Seed(t)
 		for client := range 6 {
+			rng := rand.New(rand.NewPCG(seed, uint64(client)))
 			clients.Go(func() {
 				for ctx.Err() == nil {
-					time.Sleep(rand.N(200 * time.Millisecond))
-					n := fleet.Nodes()[rand.IntN(3)]
+					time.Sleep(time.Duration(rng.Int64N(int64(200 * time.Millisecond))))
+					n := fleet.Nodes()[rng.IntN(3)]
 					if client%2 == 0 {
 						h.write(t, ctx, client, n, next.Add(1))
 					} else {

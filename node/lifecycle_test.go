@@ -22,7 +22,7 @@ func config(t *testing.T) node.Config {
 	t.Helper()
 	cfg := node.DefaultConfig()
 	cfg.DataDir, cfg.Name, cfg.Advertise = filepath.Join(t.TempDir(), "data"), "solo", "127.0.0.1"
-	cfg.API, cfg.Peer, cfg.Gossip = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	cfg.API, cfg.Peer, cfg.Gossip = loopback.Address(t), loopback.Address(t), loopback.Address(t)
 	cfg.Fast, cfg.Init = true, true
 	cfg.Logger = nodetest.Logger(t).Level(zerolog.WarnLevel)
 	cfg.Exit = func(code int) { t.Errorf("wants to end the process with %d", code) }
@@ -51,7 +51,6 @@ func TestConfigReportsAllProblemsByField(t *testing.T) {
 func TestNodeThatIsClosedBeforeRunLeavesNothing(t *testing.T) {
 	t.Parallel()
 	cfg := config(t)
-	cfg.API = loopback.Address(t) // another test could take an ephemeral port
 	n, err := node.Start(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -35,6 +35,7 @@ import (
 	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/loopback"
 	"github.com/covey-dev/covey/test/nodetest"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -186,7 +187,7 @@ func (t thief) exchange(dial func() (net.Conn, error), request string) string {
 }
 
 func (t thief) poseAsLeader(proto string, dial func() (net.Conn, error)) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", loopback.Address(t))
 	if err != nil {
 		t.Fatal(err)
 	}

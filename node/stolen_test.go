@@ -126,7 +126,7 @@ func (t loot) poseAsAPI(token string, extra ...[]byte) (fooled bool) {
 // gossips reports whether a node answers a probe under the stolen gossip key.
 func (t loot) gossips(n *nodetest.Node) bool {
 	g, err := gossip.New(gossip.Config{
-		ID: n.Cluster().ID(), Boot: 99, Cluster: n.Cluster().ClusterID(), Key: t.creds.GossipKey(), Bind: "127.0.0.1:0",
+		ID: n.Cluster().ID(), Boot: 99, Cluster: n.Cluster().ClusterID(), Key: t.creds.GossipKey(), Bind: loopback.Address(t),
 		Meta: &clusterpb.GossipMeta{}, Admit: func(state.NodeID) error { return nil },
 		Known: func() map[state.NodeID][]string { return nil }, Timings: cluster.FastTimings().Gossip,
 	})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/test/loopback"
 	"github.com/covey-dev/covey/test/testenv"
 	"github.com/covey-dev/covey/test/testenv/leak"
 )
@@ -43,7 +44,7 @@ func start(t *testing.T, id state.NodeID, tune ...func(*Config)) *member {
 	t.Helper()
 	m := &member{known: map[state.NodeID]string{}, gone: map[state.NodeID]bool{}, warm: map[warmKey]bool{}}
 	m.cfg = Config{
-		ID: id, Boot: 1, Cluster: "c", Key: make([]byte, 32), Bind: "127.0.0.1:0",
+		ID: id, Boot: 1, Cluster: "c", Key: make([]byte, 32), Bind: loopback.Address(t),
 		Meta: &clusterpb.GossipMeta{PeerAddress: "peer-of-" + string(id)},
 		Admit: func(n state.NodeID) error {
 			m.mu.Lock()
@@ -273,6 +274,7 @@ func TestWarmSetsSpread(t *testing.T) {
 func TestLifeCycleInAnyOrder(t *testing.T) {
 	t.Parallel()
 	cfg := start(t, "a").cfg
+	cfg.Bind = loopback.Address(t)
 	g, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)

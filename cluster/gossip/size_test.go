@@ -3,6 +3,7 @@ package gossip
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"strconv"
 	"sync"
@@ -112,7 +113,8 @@ func TestStarvedMembersAreNotDeclaredDead(t *testing.T) {
 	inSwarm(t, 2, func(t *testing.T, s *swarm) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var starving sync.WaitGroup
-		starving.Go(func() { s.starve(ctx, 1500*time.Millisecond) })
+		rng := rand.New(rand.NewPCG(testenv.Seed(t), 0))
+		starving.Go(func() { s.starve(ctx, rng, 1500*time.Millisecond) })
 		time.Sleep(span(time.Minute))
 		s.measure(t, "starved, 1 change/s", 1, span(30*time.Second))
 		cancel()

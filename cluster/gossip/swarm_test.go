@@ -196,11 +196,11 @@ func (s *swarm) bytes() (sent, stream int64) {
 
 // starve simulates an overloaded machine until ctx is done. It pauses each member for
 // up to longest, about every three seconds.
-func (s *swarm) starve(ctx context.Context, longest time.Duration) {
+func (s *swarm) starve(ctx context.Context, rng *rand.Rand, longest time.Duration) {
 	for ctx.Err() == nil {
 		for _, p := range s.ports {
-			if now := time.Now(); rand.IntN(30) == 0 && p.Frozen.Load() < now.UnixNano() {
-				p.Frozen.Store(now.Add(rand.N(longest)).UnixNano())
+			if now := time.Now(); rng.IntN(30) == 0 && p.Frozen.Load() < now.UnixNano() {
+				p.Frozen.Store(now.Add(time.Duration(rng.Int64N(int64(longest)))).UnixNano())
 			}
 		}
 		select {

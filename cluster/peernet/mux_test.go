@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
+	"github.com/covey-dev/covey/test/loopback"
 	"github.com/covey-dev/covey/test/testca"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -26,7 +27,7 @@ func byName(c *x509.Certificate) (NodeID, error) { return NodeID(c.Subject.Commo
 // newTestMux serves on loopback as a node of the authority's cluster.
 func newTestMux(t *testing.T, ca *testca.Authority, id NodeID, tune func(*MuxConfig)) *Mux {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", loopback.Address(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -489,7 +489,7 @@ func (c *testCluster) others(not *node) []*node {
 // newTestMux serves on loopback as a node of the authority's cluster.
 func newTestMux(t *testing.T, ca *testca.Authority, id NodeID, tune func(*peernet.MuxConfig)) *peernet.Mux {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", loopback.Address(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -30,6 +30,7 @@ import (
 	"github.com/covey-dev/covey/node/telemetry/history"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/test/loopback"
 )
 
 // fakeNode stands in for a node: its control state is the real state machine
@@ -344,7 +345,7 @@ func newServer(t testing.TB, n *fakeNode, change ...func(*Config)) *Server {
 // listen runs a server on a port of its own until the test ends.
 func listen(t testing.TB, n *fakeNode, change ...func(*Config)) (s *Server, address string, stop func() error) {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	ln, err := net.Listen("tcp", loopback.Address(t))
 	if err != nil {
 		t.Fatal(err)
 	}

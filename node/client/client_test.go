@@ -82,16 +82,9 @@ func problem(status int, code wire.Code, resend wire.Resend, header ...string) f
 	}
 }
 
-// closedAddress returns an address with no listener.
-func closedAddress(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}
+// closedAddress refuses connections, because no server can listen on port 0. A port that was just
+// closed will not do: a parallel test's server may get it, and then both tests fail.
+const closedAddress = "127.0.0.1:0"
 
 func connect(t *testing.T, change func(*client.Config), addresses ...string) *client.Client {
 	t.Helper()
@@ -114,7 +107,7 @@ func call() *client.Call { return &client.Call{Function: "echo", Body: []byte("p
 func TestInvokeGoesToAnotherNodeWhenOneIsDown(t *testing.T) {
 	t.Parallel()
 	up := serve(t, ok)
-	c := connect(t, nil, closedAddress(t), up.URL, closedAddress(t))
+	c := connect(t, nil, closedAddress, up.URL, closedAddress)
 	for range 10 {
 		reply, err := c.Invoke(t.Context(), call())
 		if err != nil || string(reply.Body) != "pong" || reply.RequestID == "" {
@@ -356,7 +349,7 @@ func TestContextEndsTheRetries(t *testing.T) {
 	t.Parallel()
 	c := connect(t, func(c *client.Config) {
 		c.MaxAttempts, c.BackoffMin, c.BackoffMax = 1000, time.Hour, time.Hour
-	}, closedAddress(t))
+	}, closedAddress)
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(20*time.Millisecond, cancel)
 	if _, err := c.Invoke(ctx, call()); err == nil {

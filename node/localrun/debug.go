@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/freeport"
 	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/node/build/release"
@@ -97,9 +98,12 @@ func (d *debuggers) prepare(r *release.Release) (live func(), _ error) {
 			if err != nil {
 				return nil, err
 			}
-			if ports[target], err = freePort(); err != nil {
-				return nil, err
+			port, free, err := freeport.Reserve()
+			if err != nil {
+				return nil, fmt.Errorf("prepare the debugger: %w", err)
 			}
+			context.AfterFunc(d.ctx, free)
+			ports[target] = port
 			f.Env = withOption(f.Env, tool.variable, fmt.Sprintf(tool.value, ports[target]))
 		} else if !ok {
 			d.say("%s has no debugger, because Covey has not built it from JavaScript, Python or Go; one that it starts itself is reachable", name)
@@ -246,14 +250,6 @@ func (d *debuggers) splice(a, b net.Conn) {
 	}
 	<-ctx.Done()
 	_ = b.Close()
-}
-
-func freePort() (int, error) {
-	l, err := net.Listen("tcp", loopbackAddress(0))
-	if err != nil {
-		return 0, fmt.Errorf("find a port for the debugger: %w", err)
-	}
-	return l.Addr().(*net.TCPAddr).Port, l.Close()
 }
 
 func loopbackAddress(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }

@@ -22,6 +22,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/loopback"
 	"github.com/covey-dev/covey/test/nodetest"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -106,7 +107,7 @@ func (s standIn) attacks() map[string]func(io.Writer) {
 
 // listenAndServe runs serve for each connection until the test ends, and returns the address.
 func listenAndServe(t *testing.T, serve func(*bufio.Reader, net.Conn)) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", loopback.Address(t))
 	if err != nil {
 		t.Fatal(err)
 	}

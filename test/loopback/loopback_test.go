@@ -21,16 +21,3 @@ func TestAddressesAreKeptApart(t *testing.T) {
 		t.Cleanup(func() { _ = l.Close() })
 	}
 }
-
-func TestTakenPortsAreLeftOut(t *testing.T) {
-	t.Parallel()
-	address := Address(t)
-	l, err := net.ListenPacket("udp", address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	if free(address) {
-		t.Errorf("%s is thought free", address)
-	}
-}

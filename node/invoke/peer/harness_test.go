@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/test/loopback"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -81,14 +82,14 @@ func newNetwork() *network {
 }
 
 // listen makes a node reachable.
-func (n *network) listen(id state.NodeID) (net.Listener, error) {
+func (n *network) listen(t testing.TB, id state.NodeID) (net.Listener, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.pipes {
 		n.listeners[id] = &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 		return n.listeners[id], nil
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", loopback.Address(t))
 	if err == nil {
 		n.addresses[id] = l.Addr().String()
 	}
@@ -170,7 +171,7 @@ func (n *network) start(t testing.TB, id state.NodeID, handler Handler, change .
 
 func (n *network) startStoppable(t testing.TB, id state.NodeID, handler Handler, change ...func(*Config)) (*Link, func()) {
 	t.Helper()
-	listener, err := n.listen(id)
+	listener, err := n.listen(t, id)
 	if err != nil {
 		t.Fatal(err)
 	}

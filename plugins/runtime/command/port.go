@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/internal/freeport"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/container"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
@@ -40,27 +41,23 @@ func usualPorts() []int { return []int{80, 8080, 8000, 3000} }
 func frameworkPorts() []int { return append(usualPorts(), 5000, 7070, 4567, 9292) }
 
 // choosePort returns the function's $PORT, or else the port that its image most likely
-// serves HTTP on, or else an unused one.
-func choosePort(setup *covey.Setup, image *container.Config) (string, error) {
+// serves HTTP on, or else an unused one. Call release once the server listens.
+func choosePort(setup *covey.Setup, image *container.Config) (_ string, release func(), _ error) {
+	release = func() {}
 	if port := setup.Env.Get(envPort); port != "" {
 		_, err := strconv.ParseUint(port, 10, 16)
-		return port, err
+		return port, release, err
 	}
 	if image != nil {
 		for _, port := range usualPorts() {
 			if slices.Contains(image.Ports, port) {
-				return strconv.Itoa(port), nil
+				return strconv.Itoa(port), release, nil
 			}
 		}
-		return strconv.Itoa(append(image.Ports, 8080)[0]), nil
+		return strconv.Itoa(append(image.Ports, 8080)[0]), release, nil
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	defer l.Close()
-	_, port, err := net.SplitHostPort(l.Addr().String())
-	return port, err
+	port, release, err := freeport.Reserve() // the instance may share the machine's network
+	return strconv.Itoa(port), release, err
 }
 
 // setFrameworkPorts passes the port to Spring Boot and other frameworks that ignore $PORT.

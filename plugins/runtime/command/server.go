@@ -78,10 +78,11 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	if s.web, err = container.ServerFrom(setup); err != nil {
 		return nil, err
 	}
-	port, err := choosePort(setup, image)
+	port, release, err := choosePort(setup, image)
 	if err != nil {
 		return nil, fmt.Errorf("choose a port: %w", err)
 	}
+	defer release()
 	if needsShell(setup.Handler) {
 		return nil, covey.Errorf("BadHandler", "the command needs a shell; write it as: sh -c '%s'", strings.ReplaceAll(setup.Handler, "'", `'\''`))
 	}
