@@ -224,7 +224,7 @@ func testFidelity(t *testing.T, sites []site) {
 			got := s.observe(t, method, target, rest)
 			maps.Copy(want.Seen.Header, http.Header{
 				"X-Forwarded-For": {"127.0.0.1"}, "X-Forwarded-Proto": {"http"}, "X-Forwarded-Host": {"shop.test:8080"},
-				"X-Forwarded-Prefix": {s.prefix}, wire.HeaderRequestID: got.Header[wire.HeaderRequestID],
+				"X-Forwarded-Prefix": {s.prefix}, "X-Covey-Trigger": {"all"}, wire.HeaderRequestID: got.Header[wire.HeaderRequestID],
 			})
 			for _, name := range []string{wire.HeaderRequestID, wire.HeaderVersion, wire.HeaderNode, wire.HeaderStart, "Server-Timing"} {
 				if got.Header[name] = got.Header[name][1:]; len(got.Header[name]) == 0 {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/plugins"
@@ -87,5 +88,17 @@ func TestOpenStreamsPayForDescriptorsAndHeaders(t *testing.T) {
 		if admitted < c.least || admitted > c.most {
 			t.Errorf("%+v: admitted %d streams", c, admitted)
 		}
+	}
+}
+
+func TestAProxiedCallKeepsItsTrigger(t *testing.T) {
+	t.Parallel()
+	r := httptest.NewRequest("GET", "/", nil)
+	r.Header.Set("X-Covey-Trigger", "admin")
+	x := Exchange{Request: NewRequest(r, "/"), Call: new(plugins.Call)}
+	x.Call.Assert(asserted.Trigger, "page")
+	x.prepare(nil)
+	if got := x.Call.Attributes; got.Get(asserted.Trigger) != "page" || got.Get(asserted.HeaderPrefix+"X-Covey-Trigger") != "" {
+		t.Errorf("got %v", got)
 	}
 }
