@@ -223,3 +223,49 @@ func TestPlainPathsPassIfAllRoutersAgree(t *testing.T) {
 		}
 	})
 }
+
+func TestTakesOverFindsEveryRequestThatChangesItsRoute(t *testing.T) {
+	t.Parallel()
+	paths := []string{""}
+	for i := 0; strings.Count(paths[i], "/") < 5; i++ {
+		words := []string{"/x", "/api", "/keys", "/Keys"}
+		if strings.Count(paths[i], "/") >= 3 { // no route has a word there
+			words = words[:1]
+		}
+		for _, word := range words {
+			paths = append(paths, paths[i]+word)
+		}
+	}
+	draw := func(t *rapid.T) ([]route.Route, *route.Table) {
+		routes := drawRoutes(t)
+		for i := range routes {
+			routes[i].Guard = ""
+			routes[i].Target = routes[i].String()
+		}
+		tab, _ := route.New(routes, nil)
+		return routes, tab
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		old, before := draw(t)
+		routes, after := draw(t)
+		moves := map[[2]string]bool{}
+		for _, path := range paths {
+			for _, method := range []string{"GET", "HEAD", "POST", "PUT"} {
+				for _, path := range []string{path, path + "/"} {
+					from, _ := before.Match(method, path)
+					to, _ := after.Match(method, path)
+					if from.Route != nil && to.Route != nil {
+						moves[[2]string{from.Route.Target, to.Route.Target}] = true
+					}
+				}
+			}
+		}
+		for _, from := range old {
+			for _, to := range routes {
+				if want := moves[[2]string{from.Target, to.Target}]; after.TakesOver(&to, before, &from) != want {
+					t.Fatalf("from %s in %v to %s in %v: want %v", &from, old, &to, routes, want)
+				}
+			}
+		}
+	})
+}

@@ -110,6 +110,7 @@ type Table struct {
 	root     node
 	folded   node // the same routes without regard to case and a final slash
 	guarded  bool // some route has a guard
+	depth    int  // the most segments in a route's path
 	fallback *Route
 	cors     *CORS
 }
@@ -164,6 +165,7 @@ func (t *Table) add(r *Route) error {
 	if r.Path == Default && r.Closed { // no route is less specific
 		return nil
 	}
+	t.depth = max(t.depth, strings.Count(r.Path, "/"))
 	t.guarded = t.guarded || r.Guard != ""
 	if r.Path == Default {
 		if t.fallback != nil {

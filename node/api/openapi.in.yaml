@@ -342,6 +342,11 @@ components:
       in: header
       description: With *, the request fails with 409 if the resource exists.
       schema: {type: string}
+    X-Covey-Confirm:
+      name: X-Covey-Confirm
+      in: header
+      description: With true, the request may open a guarded route or drop an index. Otherwise that fails with 409, and the error has a risk.
+      schema: {type: boolean}
     X-Covey-Once:
       name: X-Covey-Once
       in: header

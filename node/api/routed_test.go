@@ -229,7 +229,7 @@ func TestAppsSeeTheMethodAndHostThatWereRouted(t *testing.T) {
 		"change": `{"function":"echo","route":"/items"}`,
 		"add":    `{"function":"echo","route":"POST /items","auth":"public"}`,
 	} {
-		into[wire.Trigger](t, do(s, "PUT", "/v1/apps/default/triggers/"+name, n.deployer, spec), http.StatusOK)
+		into[wire.Trigger](t, do(s, "PUT", "/v1/apps/default/triggers/"+name, n.deployer, spec, wire.HeaderConfirm, "true"), http.StatusOK)
 	}
 	for _, c := range []struct {
 		method, path, host, header, value string

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -36,7 +37,17 @@ func (c *Client) fetch(ctx context.Context, method, path string, in, out any, id
 		req.header.Set("Content-Type", "application/json")
 		req.header.Set(wire.HeaderFields, wire.FieldsOf(in).String())
 	}
-	return c.do(ctx, req, func(resp *http.Response) error { return readJSON(resp, out) })
+	read := func(resp *http.Response) error { return readJSON(resp, out) }
+	err := c.do(ctx, req, read)
+	refusal, ok := errors.AsType[*Error](err)
+	if !ok || refusal.Risk == "" || c.cfg.Confirm == nil {
+		return err
+	}
+	if err := c.cfg.Confirm(refusal.Risk); err != nil {
+		return err
+	}
+	req.header.Set(wire.HeaderConfirm, "true")
+	return c.do(ctx, req, read)
 }
 
 // Upload stores code and returns its digest. open is called for each attempt

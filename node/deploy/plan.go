@@ -201,6 +201,7 @@ func (p *planner) verify() (*Plan, error) {
 	if err := JoinProblems(p.problems); err != nil {
 		return nil, err
 	}
+	p.askAboutOpenings()
 	return &p.Plan, nil
 }
 

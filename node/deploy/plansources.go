@@ -169,6 +169,9 @@ func sourceLosses(old, s *clusterpb.Source) (losses []string) {
 	if s.GetExpires() != "" && s.GetExpires() != old.GetExpires() {
 		losses = append(losses, fmt.Sprintf("the items of %s whose %s has passed", name, s.GetExpires()))
 	}
+	for _, index := range typed.DroppedIndexes(old.GetIndexes(), s.GetIndexes()) {
+		losses = append(losses, index+" of "+name)
+	}
 	return losses
 }
 

@@ -119,26 +119,10 @@ func (p *planner) trigger(old, t *clusterpb.Trigger, step wire.PlanStep) {
 			step.Overwrites = ""
 		}
 	}
-	step.Overwrites = cmp.Or(p.lostProtection(old, t), step.Overwrites)
 	p.domains(t)
 	p.put(t, p.Before.Trigger(p.app, t.GetName()).GetRevision())
 	from := trigger.Values(t)[0]
 	p.step(step, strings.TrimSuffix(fmt.Sprint(from.Name, " ", from.Get(), " -> ", trigger.Target(t)), " -> "))
-}
-
-// lostProtection describes how replacing old with t would make a protected route public as a side effect, or returns "".
-func (p *planner) lostProtection(old, t *clusterpb.Trigger) string {
-	if !trigger.NeedsCredentials(old) || old.GetPaused() || t.GetRoute() == nil {
-		return ""
-	}
-	if t.GetPaused() {
-		if open := trigger.OpenRouteAbove(p.Before, old); open != nil {
-			return fmt.Sprintf("the protection of route %s, whose requests would go to the public route %s", old.GetName(), open.GetName())
-		}
-	} else if p.rollsBack() && !trigger.NeedsCredentials(t) {
-		return fmt.Sprintf("the protection of route %s, which would be public again", old.GetName())
-	}
-	return ""
 }
 
 // SpecOfTrigger converts a trigger's settings to their API form, defaults included.

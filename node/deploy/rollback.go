@@ -198,7 +198,6 @@ func (p *planner) restoreTriggers(to *clusterpb.Release) map[string]bool {
 			continue
 		}
 		kept.Paused = true
-		step.Overwrites = p.lostProtection(t, kept)
 		p.put(kept, kept.GetRevision())
 		p.step(step, "")
 	}

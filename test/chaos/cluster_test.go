@@ -164,6 +164,7 @@ func (c *cluster) eventsLeader() (*machine, error) {
 func (c *cluster) client(nodes ...*machine) *client.Client {
 	c.t.Helper()
 	cfg := client.DefaultConfig()
+	cfg.Confirm = func(string) error { return nil } // as with --yes
 	cfg.Token = c.token
 	for _, m := range nodes {
 		cfg.Addresses = append(cfg.Addresses, m.api())

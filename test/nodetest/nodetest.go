@@ -182,6 +182,7 @@ func (c *Cluster) Client(nodes ...*Node) *client.Client {
 		nodes = c.Nodes
 	}
 	cfg := client.DefaultConfig()
+	cfg.Confirm = func(string) error { return nil } // as with --yes
 	cfg.Token = c.Token
 	for _, n := range nodes {
 		cfg.Addresses = append(cfg.Addresses, n.APIAddr().String())

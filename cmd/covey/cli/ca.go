@@ -105,7 +105,7 @@ in place of the old one. The context keeps its token. This also works after the 
 				return err
 			}
 			// A token without a secret pins the CA, and gives nothing away.
-			c, err := clusterContext{Addresses: stored.Addresses, Fallbacks: stored.Fallbacks, Token: "covey_none_" + args[0]}.connect(nil, nil)
+			c, err := clusterContext{Addresses: stored.Addresses, Fallbacks: stored.Fallbacks, Token: "covey_none_" + args[0]}.connect(client.DefaultConfig())
 			if err != nil {
 				return err
 			}

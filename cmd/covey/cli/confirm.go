@@ -17,30 +17,47 @@ var errDeclined = errors.New("canceled; nothing was changed")
 // action, such as "delete app shop", and returns nil if the command may proceed. Without
 // --yes it asks on a terminal, and fails anywhere else.
 func (s *session) confirmation(cmd *cobra.Command) func(format string, args ...any) error {
-	yes := cmd.Flags().BoolP("yes", "y", false, yesHelp)
+	yesFlag(cmd)
+	return func(format string, args ...any) error { return s.ask(cmd, fmt.Sprintf(format, args...)) }
+}
+
+// yesFlag is all that a command needs if only the cluster knows when to ask.
+func yesFlag(cmd *cobra.Command) { cmd.Flags().BoolP("yes", "y", false, yesHelp) }
+
+// confirmationOnce is confirmation for a question that includes the cluster's, so that the user is not asked twice.
+func (s *session) confirmationOnce(cmd *cobra.Command) func(format string, args ...any) error {
+	confirm := s.confirmation(cmd)
 	return func(format string, args ...any) error {
-		action := fmt.Sprintf(format, args...)
-		switch {
-		case *yes:
-			return nil
-		case !terminal(s.env.Stdin):
-			return usagef("this would %s; pass --yes to confirm", action)
+		if err := confirm(format, args...); err != nil {
+			return err
 		}
-		fmt.Fprintf(s.env.Stderr, "This will %s. Continue? [y/N] ", action)
-		answer := make(chan string, 1)
-		go func() { // after an interrupt, it ends with the process
-			line, _ := bufio.NewReader(s.env.Stdin).ReadString('\n') // no input means no
-			answer <- strings.ToLower(strings.TrimSpace(line))
-		}()
-		select {
-		case text := <-answer:
-			if text == "y" || text == "yes" {
-				return nil
-			}
-		case <-cmd.Context().Done():
-		}
-		return errDeclined
+		return cmd.Flags().Set("yes", "true")
 	}
+}
+
+// ask returns nil if the user confirms an action.
+func (s *session) ask(cmd *cobra.Command, action string) error {
+	yes, _ := cmd.Flags().GetBool("yes") // false without the flag
+	switch {
+	case yes:
+		return nil
+	case !terminal(s.env.Stdin):
+		return usagef("this would %s; pass --yes to confirm", action)
+	}
+	fmt.Fprintf(s.env.Stderr, "This will %s. Continue? [y/N] ", action)
+	answer := make(chan string, 1)
+	go func() { // after an interrupt, it ends with the process
+		line, _ := bufio.NewReader(s.env.Stdin).ReadString('\n') // no input means no
+		answer <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case text := <-answer:
+		if text == "y" || text == "yes" {
+			return nil
+		}
+	case <-cmd.Context().Done():
+	}
+	return errDeclined
 }
 
 // destructive makes cmd ask for confirmation. action is a format for its first argument.

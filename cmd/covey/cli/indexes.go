@@ -38,12 +38,12 @@ func (g itemCommands) createCommand() *cobra.Command {
 			}
 			return o.store(ctx, c, spec, replace)
 		})
-	confirm = g.confirmation(cmd)
+	confirm = g.confirmationOnce(cmd)
 	cmd.Long = `Create a table. Without --key it holds plain values. With --key it is typed: DynamoDB's API reads
 and writes its items, and it can have indexes. The key can never change.
 
 To add or delete one index of a live table, see covey table index. With --replace, the command asks
-before it deletes an index or lets items expire, and waits until new indexes are ready.`
+before it deletes or redefines an index or lets items expire, and waits until new indexes are ready.`
 	cmd.Example += `
   covey table create sessions --key id --expires expiresAt
   covey table create orders --key buyer,placed:number --indexes '{"byPhase":{"key":["phase"]}}'`
@@ -72,14 +72,7 @@ func (g itemCommands) replaceTyped(ctx context.Context, c *client.Client, o orig
 
 // tableLosses describes what new settings would delete from a typed table.
 func tableLosses(old, spec wire.SourceSpec) (losses []string) {
-	var kept typed.Definition
-	kept.Indexes, _ = typed.ParseIndexes(string(spec.Indexes)) // the flag has checked them
-	before, _ := typed.ParseIndexes(string(old.Indexes))       // and the cluster these
-	for _, index := range before {
-		if kept.Index(index.Name) == nil {
-			losses = append(losses, "index "+index.Name)
-		}
-	}
+	losses = typed.DroppedIndexes(string(old.Indexes), string(spec.Indexes))
 	if spec.Expires != "" && spec.Expires != old.Expires {
 		losses = append(losses, fmt.Sprintf("the items whose %s has passed", spec.Expires))
 	}
@@ -140,7 +133,7 @@ func (g itemCommands) deleteIndexCommand() *cobra.Command {
 		Example: "  covey table index delete orders byPhase",
 		Args:    exactly(2, "TABLE and INDEX"), ValidArgsFunction: g.tableThenIndex,
 	}
-	confirm := g.confirmation(cmd)
+	confirm := g.confirmationOnce(cmd)
 	cmd.RunE = g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 		index := args[1]
 		_, err := editIndexes(cmd.Context(), c, origin{app, "table", name}, func(d *typed.Definition) error {

@@ -57,7 +57,7 @@ func (s *session) login(cmd *cobra.Command, addresses []string) error {
 	if stored.CA, err = s.readCA(); err != nil {
 		return err
 	}
-	c, err := stored.connect(nil, nil)
+	c, err := stored.connect(client.DefaultConfig())
 	if err != nil {
 		return err
 	}

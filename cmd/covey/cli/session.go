@@ -131,7 +131,11 @@ func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return to.connect(secure, func(text string) { s.say("warning: %s", text) })
+	cfg := client.DefaultConfig()
+	cfg.TLS = secure
+	cfg.Warn = func(text string) { s.say("warning: %s", text) }
+	cfg.Confirm = func(risk string) error { return s.ask(cmd, risk) }
+	return to.connect(cfg)
 }
 
 // selectCluster returns the addresses and the credentials that a command uses. secure is nil unless it pins a local node.
@@ -186,13 +190,10 @@ func (s *session) selectCluster(cmd *cobra.Command) (to clusterContext, secure *
 	return to, secure, nil
 }
 
-// connect creates a client. secure, if not nil, replaces the CA.
-func (to clusterContext) connect(secure *tls.Config, warn func(string)) (*client.Client, error) {
-	cfg := client.DefaultConfig()
+// connect creates a client. It adds the addresses and credentials to cfg.
+func (to clusterContext) connect(cfg client.Config) (*client.Client, error) {
 	cfg.Addresses = to.Addresses
 	cfg.Token = to.Token
-	cfg.TLS = secure
-	cfg.Warn = warn
 	cfg.Fallbacks = to.Fallbacks
 	cfg.ClusterCAOnly = to.unknown
 	if to.CA != "" {

@@ -38,6 +38,7 @@ func (g triggerCommands) createCommand() *cobra.Command {
 
 Every node serves a route, on its --domains or else under /app/APP. It needs a token unless you
 pass --auth public. A route with a static response or a bucket needs no function.
+The command asks before it lets requests of a guarded route in without that guard.
 
 Instead of a function, events can go to queue/NAME, topic/NAME, bus/NAME or stream/NAME, or to
 the HTTP or SMTP server of connection/NAME.`,
@@ -60,6 +61,7 @@ the HTTP or SMTP server of connection/NAME.`,
 	}
 	var replace bool
 	replaceFlag(cmd, &replace)
+	yesFlag(cmd)
 	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		return g.putTrigger(cmd, c, flags, args, replace)
 	})
@@ -172,13 +174,17 @@ func (g triggerCommands) pauseCommand(pause bool) *cobra.Command {
 		short = "Pause a trigger; events from its source are queued"
 		change = (*client.Client).PauseTrigger
 	}
-	return g.resource().namedCommand(word, short, func(ctx context.Context, c *client.Client, app, name string) error {
+	cmd := g.resource().namedCommand(word, short, func(ctx context.Context, c *client.Client, app, name string) error {
 		_, err := change(c, ctx, app, name)
 		if err == nil {
 			g.say("%sd %s/%s", word, app, name)
 		}
 		return err
 	})
+	if !pause { // a paused route keeps its guard
+		yesFlag(cmd)
+	}
+	return cmd
 }
 
 func (g triggerCommands) replayCommand() *cobra.Command {

@@ -85,3 +85,21 @@ func TestCommandsSayWhatTheyDoNotChangeForExecutions(t *testing.T) {
 	remedy := s.want(ExitOK, "trigger replay in", "`covey (execution resume.*?)`")
 	s.want(ExitOK, remedy[1], "")
 }
+
+func TestCommandsAskBeforeTheyOpenARoute(t *testing.T) {
+	t.Parallel()
+	const app = plainOther + "triggers: {admin: {route: '/admin/{page}', auth: %s, staticBucket: pages}}"
+	s := newShop(t)
+	asks := func(command string) {
+		t.Helper()
+		s.want(ExitUsage, command, "route admin, wh.* be public.*pass --yes")
+		s.want(ExitOK, command+" --yes", "")
+	}
+	s.want(ExitOK, s.deploy(fmt.Sprintf(app, "private")), "")
+	asks(s.deploy(fmt.Sprintf(app, "public")))
+	s.want(ExitOK, s.deploy(fmt.Sprintf(app, "private")), "")
+	asks("trigger create login --route /admin/login --auth public --set responseBody=hello")
+	s.want(ExitOK, "trigger pause login", "")
+	asks("trigger resume login")
+	asks("rollback --app shop --no-check --to 2")
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/advisory"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -125,10 +126,24 @@ func (s *Apps) remove(c *rest.Request) error {
 	if err := s.Executions.checkDeletion(c, view, ""); err != nil {
 		return err
 	}
-	if err := deleteAndRelease(c, s.Connector, view, "", func() error { return s.removeAll(c, app, view.AppDeletions(app)) }); err != nil {
+	c.ConfirmAll()
+	if err := deleteAndRelease(c, s.Connector, view, "", func() error { return s.removeAll(c, app, appDeletions(view, app)) }); err != nil {
 		return err
 	}
 	return c.NoContent()
+}
+
+// appDeletions returns the commands that delete an app. Its public routes go first, or they
+// would get the requests of the guarded ones until the deletion is complete.
+func appDeletions(view *state.View, app state.AppName) (commands []*clusterpb.Command) {
+	routes := slices.Collect(view.Routes(app))
+	if !slices.ContainsFunc(routes, trigger.NeedsCredentials) {
+		return view.AppDeletions(app)
+	}
+	for _, t := range slices.DeleteFunc(routes, trigger.NeedsCredentials) {
+		commands = append(commands, state.DeleteIfExists(state.Named[*clusterpb.Trigger](app, t.GetName())))
+	}
+	return append(commands, view.AppDeletions(app)...)
 }
 
 func (s *Apps) removeAll(c *rest.Request, app state.AppName, commands []*clusterpb.Command) error {

@@ -104,7 +104,7 @@ func (s *Functions) Routes() []rest.Route {
 		// Function describes a function.
 		{Method: "GET", Path: function, Action: auth.Read, Handle: s.describe, Out: wire.Function{}, Params: "consistent"},
 		// DeleteFunction deletes a function with its versions and aliases. It fails if a trigger or an open execution uses it.
-		{Method: "DELETE", Path: function, Action: auth.Deploy, Handle: s.deleteFunction, Params: "triggers executions"},
+		{Method: "DELETE", Path: function, Action: auth.Deploy, Handle: s.deleteFunction, Params: "triggers executions X-Covey-Confirm"},
 		// Versions lists the versions of a function, oldest first.
 		{Method: "GET", Path: function + "/versions", Action: auth.Read, Handle: s.listVersions, Out: wire.List[wire.Version]{}, Params: "consistent"},
 		// Version describes a version.

@@ -196,6 +196,7 @@ func (s *Releases) warm(c *rest.Request, p *deploy.Plan) {
 func (s *Releases) commit(c *rest.Request, p *deploy.Plan) error {
 	engines := s.Triggers.Connector
 	p.Release = state.ReleaseNumber(p.Before.CurrentRelease(rest.AppOf(c.R)))
+	c.Confirm(deploy.Risks(p.Before, p.After, rest.AppOf(c.R))) // the plan's steps name them
 	var index uint64
 	propose := func() error {
 		if !p.Required {

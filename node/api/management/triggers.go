@@ -46,6 +46,7 @@ type Triggers struct {
 func (s *Triggers) Routes() []rest.Route {
 	const source = "/v1/apps/{app}/sources/{kind}/{source}"
 	const trigger = "/v1/apps/{app}/triggers/{trigger}"
+	const conditions = "If-Match If-None-Match X-Covey-Confirm"
 	return []rest.Route{
 		// AllSources lists the sources of all apps that the caller may see.
 		{
@@ -60,9 +61,9 @@ func (s *Triggers) Routes() []rest.Route {
 		// Source describes a source.
 		{Method: "GET", Path: source, Action: auth.Read, Handle: s.getSource, Out: wire.Source{}, Params: "consistent"},
 		// PutSource creates a source or replaces its settings.
-		{Method: "PUT", Path: source, Action: auth.Deploy, Handle: rest.WithBody(s.putSource), In: wire.SourceSpec{}, Out: wire.Source{}, Params: "If-Match If-None-Match"},
+		{Method: "PUT", Path: source, Action: auth.Deploy, Handle: rest.WithBody(s.putSource), In: wire.SourceSpec{}, Out: wire.Source{}, Params: conditions},
 		// DeleteSource deletes a source and its data.
-		{Method: "DELETE", Path: source, Action: auth.Deploy, Handle: s.deleteSource, Params: "triggers"},
+		{Method: "DELETE", Path: source, Action: auth.Deploy, Handle: s.deleteSource, Params: "triggers X-Covey-Confirm"},
 		// AllTriggers lists the triggers of all apps that the caller may see.
 		{
 			Method: "GET", Path: "/v1/triggers", Action: auth.Read, On: rest.OnVisible, Handle: s.listTriggers,
@@ -76,15 +77,15 @@ func (s *Triggers) Routes() []rest.Route {
 		// Trigger describes a trigger.
 		{Method: "GET", Path: trigger, Action: auth.Read, Handle: s.getTrigger, Out: wire.Trigger{}, Params: "consistent"},
 		// PutTrigger creates or replaces a trigger.
-		{Method: "PUT", Path: trigger, Action: auth.Deploy, Handle: rest.WithBody(s.putTrigger), In: wire.TriggerSpec{}, Out: wire.Trigger{}, Params: "If-Match If-None-Match"},
+		{Method: "PUT", Path: trigger, Action: auth.Deploy, Handle: rest.WithBody(s.putTrigger), In: wire.TriggerSpec{}, Out: wire.Trigger{}, Params: conditions},
 		// DeleteTrigger deletes a trigger and its backlog.
-		{Method: "DELETE", Path: trigger, Action: auth.Deploy, Handle: s.deleteTrigger, Params: "If-Match"},
+		{Method: "DELETE", Path: trigger, Action: auth.Deploy, Handle: s.deleteTrigger, Params: "If-Match X-Covey-Confirm"},
 		// Replay replays a source's retained events to a trigger.
 		{Method: "POST", Path: trigger + "/replay", Action: auth.Deploy, Handle: rest.WithBody(s.replay), In: wire.ReplayRequest{}},
 		// PauseTrigger pauses a trigger. Its events are queued until it is resumed, which no deploy or rollback does.
 		{Method: "POST", Path: trigger + "/pause", Action: auth.Deploy, Handle: s.pauseTrigger(true), Out: wire.Trigger{}},
 		// ResumeTrigger ends a trigger's pause.
-		{Method: "POST", Path: trigger + "/resume", Action: auth.Deploy, Handle: s.pauseTrigger(false), Out: wire.Trigger{}},
+		{Method: "POST", Path: trigger + "/resume", Action: auth.Deploy, Handle: s.pauseTrigger(false), Out: wire.Trigger{}, Params: "X-Covey-Confirm"},
 	}
 }
 

@@ -65,6 +65,7 @@ type Failure struct {
 	retryAfter time.Duration
 	Function   *wire.FunctionError
 	unhandled  bool
+	risk       string // see wire.Problem
 }
 
 // FailureOf maps a Go error to an HTTP status and code. An unknown error becomes
@@ -144,6 +145,9 @@ func FailureOf(err error) Failure {
 func knownByType(err error) (Failure, bool) {
 	if e, ok := errors.AsType[*requestError](err); ok {
 		return Failure{Status: e.status, Code: e.code, Detail: e.detail, Resend: wire.ResendNo}, true
+	}
+	if e, ok := errors.AsType[*unconfirmedError](err); ok {
+		return Failure{Status: http.StatusConflict, Code: wire.CodeConflict, Detail: e.Error(), Resend: wire.ResendNo, risk: e.risk}, true
 	}
 	if e, ok := errors.AsType[*sigv4.Error](err); ok {
 		return Failure{Status: http.StatusForbidden, Code: wire.CodeUnauthenticated, Detail: e.Message, Resend: wire.ResendNo}, true
@@ -232,7 +236,7 @@ func (f Failure) Problem(id string) wire.Problem {
 	}
 	return wire.Problem{
 		Type: "urn:covey:error:" + string(f.Code), Title: title, Status: f.Status, Detail: f.Detail,
-		Code: f.Code, RequestID: id, Resend: f.Resend, Error: f.Function,
+		Code: f.Code, RequestID: id, Resend: f.Resend, Risk: f.risk, Error: f.Function,
 	}
 }
 

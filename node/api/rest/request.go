@@ -47,6 +47,9 @@ type Request struct {
 	// the request began, and written that of the request's last command.
 	writes          bool
 	before, written state.Index
+	// See Confirm and ConfirmAll.
+	confirmed   []string
+	confirmsAll bool
 }
 
 const (
@@ -158,13 +161,16 @@ func (c *Request) Commit(cmd *clusterpb.Command) error {
 
 // Propose commits a command. The command's id combines the request id with a hash of
 // its content. A retry therefore gets the original result, while different commands
-// under one request id all apply.
+// under one request id all apply. A command with [deploy.Risks] needs the client's confirmation.
 func (c *Request) Propose(cmd *clusterpb.Command) (*clusterpb.Result, error) {
 	content, err := proto.MarshalOptions{Deterministic: true}.Marshal(cmd)
 	if err != nil {
 		return nil, BadRequest("a name or a value cannot be stored: " + err.Error())
 	}
 	cmd.Id = fmt.Sprintf("%.47s/%.8x", c.ID, sha256.Sum256(append(content, c.ID...))) // at most 64 bytes
+	if err := c.checkRisks(cmd); err != nil {
+		return nil, err
+	}
 	result, err := c.router.Control.Propose(c.R.Context(), cmd)
 	if err != nil {
 		return nil, err

@@ -52,6 +52,9 @@ func (r *Release) compareAgain(ctx context.Context) error {
 		same := func(old wire.PlanStep) bool {
 			sameStep := old.Kind+old.Name+old.Action+old.Overwrites == s.Kind+s.Name+s.Action+s.Overwrites
 			newlyDeletes := old.Deletes == "" && s.Deletes != ""
+			if s.Kind == "table" { // unlike the size of a backlog, its text changes only if it loses something else
+				newlyDeletes = s.Deletes != "" && s.Deletes != old.Deletes
+			}
 			return sameStep && !newlyDeletes
 		}
 		if !slices.ContainsFunc(seen, same) {

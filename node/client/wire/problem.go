@@ -49,6 +49,9 @@ const (
 	ResendIfIdempotent Resend = "if_idempotent"
 )
 
+// HeaderConfirm, with the value true, lets a request open a guarded route or drop an index.
+const HeaderConfirm = "X-Covey-Confirm"
+
 // Problem is the error document (RFC 9457, application/problem+json).
 type Problem struct {
 	// Type is "urn:covey:error:" and the code.
@@ -60,6 +63,9 @@ type Problem struct {
 	Code      Code   `json:"code"`
 	RequestID string `json:"request_id"`
 	Resend    Resend `json:"resend" enum:"no,safe,if_idempotent"`
+	// Risk is set if the request needs a confirmation, as in "open route admin, which would be public".
+	// To give it, repeat the request with the header X-Covey-Confirm: true.
+	Risk string `json:"risk,omitempty"`
 	// Error is set only for [CodeFunctionError].
 	Error *FunctionError `json:"error,omitempty"`
 }

@@ -70,7 +70,7 @@ type PlanStep struct {
 	Changes []Change `json:"changes,omitempty"`
 	// Deletes describes the data that the step deletes, which needs a confirmation.
 	Deletes string `json:"deletes,omitempty"`
-	// Overwrites describes the canary, the change made by hand or the other project's deploy that the
+	// Overwrites describes the canary, the route's protection, the change made by hand or the other project's deploy that the
 	// step replaces, which needs a confirmation too.
 	Overwrites string `json:"overwrites,omitempty"`
 	// Text describes the step in one line.

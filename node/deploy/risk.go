@@ -1,0 +1,51 @@
+package deploy
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/table/typed"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Risks describes the guarded routes that a change of an app opens, and the indexes that it drops, as in
+// "delete index byBuyer of table/orders". No rollback undoes either, so a user must confirm them.
+func Risks(before, after *state.View, app state.AppName) (risks []string) {
+	for _, o := range trigger.Openings(before, after, app) {
+		risks = append(risks, "open "+o.String())
+	}
+	for _, s := range after.Sources(app, state.TableSource) {
+		if old := before.Source(state.SourceKeyOf(s)); old != s {
+			for _, index := range typed.DroppedIndexes(old.GetIndexes(), s.GetIndexes()) {
+				risks = append(risks, "delete "+index+" of table/"+s.GetName())
+			}
+		}
+	}
+	return risks
+}
+
+// MayHaveRisks reports whether a command can change a trigger or a table.
+func MayHaveRisks(cmd *clusterpb.Command) bool {
+	put := cmd.GetPut().GetResource()
+	writes := put.GetTrigger() != nil || put.GetSource().GetKind() == string(state.TableSource)
+	deletes := cmd.GetDelete().GetResource().GetTrigger() != nil || cmd.GetDelete().GetWithTriggers() || cmd.GetDeleteFunction().GetWithTriggers()
+	return writes || deletes || cmd.GetCommitRelease() != nil
+}
+
+// askAboutOpenings marks the steps that open a guarded route. It needs the plan's result.
+func (p *planner) askAboutOpenings() {
+	stepOf := func(t *clusterpb.Trigger) int {
+		return slices.IndexFunc(p.Steps, func(s wire.PlanStep) bool { return s.Kind == "trigger" && s.Name == t.GetName() })
+	}
+	for _, o := range trigger.Openings(p.Before, p.After, p.app) {
+		i := max(stepOf(o.Guarded), stepOf(o.Open))
+		if i < 0 { // the guarded route has moved under a new name
+			i = len(p.Steps)
+			p.step(wire.PlanStep{Action: "changed", Kind: "trigger", Name: o.Open.GetName()}, "gets requests of "+o.Guarded.GetName())
+		}
+		p.Steps[i].Overwrites = strings.TrimSuffix("the protection of "+o.String()+", and "+p.Steps[i].Overwrites, ", and ")
+	}
+}
