@@ -1071,7 +1071,11 @@ type Authorizer struct {
 	// The version of a request's event. Empty means that of the route.
 	Payload string `protobuf:"bytes,4,opt,name=payload,proto3" json:"payload,omitempty"`
 	// Type "jwt": a token needs one of these.
-	Scopes        []string `protobuf:"bytes,5,rep,name=scopes,proto3" json:"scopes,omitempty"`
+	Scopes []string `protobuf:"bytes,5,rep,name=scopes,proto3" json:"scopes,omitempty"`
+	// The stage that the function sees. Empty means that it is unknown.
+	Stage string `protobuf:"bytes,6,opt,name=stage,proto3" json:"stage,omitempty"`
+	// The beginning of the route's path, which the function does not see.
+	Prefix        string `protobuf:"bytes,7,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1139,6 +1143,20 @@ func (x *Authorizer) GetScopes() []string {
 		return x.Scopes
 	}
 	return nil
+}
+
+func (x *Authorizer) GetStage() string {
+	if x != nil {
+		return x.Stage
+	}
+	return ""
+}
+
+func (x *Authorizer) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
 }
 
 // StaticFiles names the files that a route serves. Either dir or bucket is set.
@@ -2159,14 +2177,16 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
 	"authorizer\x18y \x01(\v2\x1c.covey.cluster.v1.AuthorizerR\n" +
 	"authorizer\x12\x1c\n" +
-	"\twebsocket\x18z \x01(\bR\twebsocket\"\x8a\x01\n" +
+	"\twebsocket\x18z \x01(\bR\twebsocket\"\xb8\x01\n" +
 	"\n" +
 	"Authorizer\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x1a\n" +
 	"\bidentity\x18\x03 \x03(\tR\bidentity\x12\x18\n" +
 	"\apayload\x18\x04 \x01(\tR\apayload\x12\x16\n" +
-	"\x06scopes\x18\x05 \x03(\tR\x06scopes\"\x87\x01\n" +
+	"\x06scopes\x18\x05 \x03(\tR\x06scopes\x12\x14\n" +
+	"\x05stage\x18\x06 \x01(\tR\x05stage\x12\x16\n" +
+	"\x06prefix\x18\a \x01(\tR\x06prefix\"\x87\x01\n" +
 	"\vStaticFiles\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12\x16\n" +
 	"\x06bucket\x18\x02 \x01(\tR\x06bucket\x12\x14\n" +

@@ -6,6 +6,7 @@ package authorizer
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,6 +15,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/internal/arn"
@@ -77,7 +80,7 @@ func Parse(output []byte) (*Answer, error) {
 	var in struct {
 		IsAuthorized   *bool
 		ErrorMessage   string
-		PrincipalID    any
+		PrincipalID    json.RawMessage
 		Context        map[string]json.RawMessage
 		PolicyDocument *struct {
 			Statement oneOrMany[map[string]json.RawMessage]
@@ -87,9 +90,12 @@ func Parse(output []byte) (*Answer, error) {
 	if json.Unmarshal(output, &in) != nil {
 		return nil, malformed
 	}
+	if ambiguous(output) {
+		return nil, fmt.Errorf("%w: it repeats a member, or has text that is not Unicode; write it with a JSON library", ErrAnswer)
+	}
 	a := &Answer{Unauthorized: in.ErrorMessage == Unauthorized, Context: in.Context, simple: in.IsAuthorized}
-	if in.PrincipalID != nil {
-		a.Principal = fmt.Sprint(in.PrincipalID)
+	if json.Unmarshal(in.PrincipalID, &a.Principal) != nil {
+		a.Principal = string(in.PrincipalID) // a number keeps its digits
 	}
 	if in.PolicyDocument == nil {
 		if a.simple == nil && !a.Unauthorized {
@@ -100,12 +106,30 @@ func Parse(output []byte) (*Answer, error) {
 	a.statements = []statement{}
 	for _, members := range in.PolicyDocument.Statement {
 		s, err := parseStatement(members)
-		if err != nil {
+		if err != nil || repeatsName(members) {
 			return nil, malformed
 		}
 		a.statements = append(a.statements, s)
 	}
 	return a, nil
+}
+
+// ambiguous reports whether decoding an answer would drop a member, or make two texts equal.
+func ambiguous(output []byte) bool {
+	var top map[string]json.RawMessage
+	var nested struct{ PolicyDocument map[string]json.RawMessage }
+	_ = json.Unmarshal(output, &top) // Parse has checked both shapes
+	_ = json.Unmarshal(output, &nested)
+	return !jsontext.Value(output).IsValid() || repeatsName(top) || repeatsName(nested.PolicyDocument)
+}
+
+// repeatsName reports whether two names differ only in case, which Parse ignores outside the context.
+func repeatsName(members map[string]json.RawMessage) bool {
+	folded := map[string]bool{}
+	for name := range members {
+		folded[route.FoldCase(name)] = true
+	}
+	return len(folded) < len(members)
 }
 
 func parseStatement(members map[string]json.RawMessage) (s statement, err error) {
@@ -132,9 +156,9 @@ func parseStatement(members map[string]json.RawMessage) (s statement, err error)
 // Call is a request as a policy sees it.
 type Call struct {
 	App, Method string
-	// Overrides are the methods that the request asks an app to use instead.
-	Overrides []string
-	// Path is as the client sent it, and has passed a route.Table.
+	// Stage is $default if empty.
+	Stage string
+	// Path is escaped, and has passed a route.Table.
 	Path string
 	// WebSocket means that the request opens one. Policies name such a call $connect.
 	WebSocket bool
@@ -147,10 +171,20 @@ func (c Call) ARN() string {
 }
 
 func (c Call) arn(method, path string) string {
+	stage := arn.New("execute-api", c.App+"/"+cmp.Or(c.Stage, route.Default))
 	if c.WebSocket {
-		return arn.New("execute-api", c.App+"/$default/$connect")
+		return stage + "/$connect"
 	}
-	return arn.New("execute-api", c.App+"/$default/"+method+"/"+strings.TrimPrefix(path, "/"))
+	return stage + "/" + method + "/" + strings.TrimPrefix(path, "/")
+}
+
+// CheckStage validates the name of a stage.
+func CheckStage(name string) error {
+	const longest = 128 // as in API Gateway
+	if name != route.Default && (len(name) > longest || url.QueryEscape(name) != name) {
+		return fmt.Errorf("%.100q is not the name of a stage, such as prod", name)
+	}
+	return nil
 }
 
 // Allows reports whether the answer lets the call through. If it has both forms, both must.
@@ -159,14 +193,8 @@ func (a *Answer) Allows(c Call) bool {
 	if refused || a.statements == nil {
 		return !refused
 	}
-	path, _ := url.PathUnescape(c.Path)
-	for _, method := range append([]string{c.Method}, c.Overrides...) {
-		name := c.arn(method, path)
-		if !slices.ContainsFunc(a.statements, func(s statement) bool { return s.allows(name) }) {
-			return false
-		}
-	}
-	return !a.denies(c)
+	name := c.ARN()
+	return slices.ContainsFunc(a.statements, func(s statement) bool { return s.allows(name) }) && !a.denies(c)
 }
 
 func (s statement) allows(name string) bool {
@@ -186,7 +214,9 @@ func (a *Answer) denies(c Call) bool {
 		case s.uncertain || s.effect != "Deny":
 			return true
 		case s.invokes():
-			patterns = append(patterns, s.resources...)
+			for _, pattern := range s.resources {
+				patterns = append(patterns, pattern, c.localize(pattern))
+			}
 		}
 	}
 	if len(patterns) == 0 {
@@ -196,7 +226,7 @@ func (a *Answer) denies(c Call) bool {
 	if !complete {
 		return true
 	}
-	methods := append([]string{c.Method}, c.Overrides...)
+	methods := []string{c.Method}
 	if c.Method == http.MethodHead {
 		methods = append(methods, http.MethodGet)
 	}
@@ -209,6 +239,19 @@ func (a *Answer) denies(c Call) bool {
 		}
 	}
 	return false
+}
+
+// localize replaces the names in a pattern that Covey cannot know with those of the call: the partition, region,
+// account and ID that the API had on AWS. A Deny that spells them out would otherwise never apply.
+func (c Call) localize(pattern string) string {
+	api, _, _ := strings.Cut(pattern, "/")
+	switch {
+	case !strings.Contains(api, ":execute-api:"):
+		return pattern
+	case strings.HasSuffix(api, "*"): // it may cover further segments
+		return "*" + pattern[len(api):]
+	}
+	return arn.New("execute-api", c.App) + pattern[len(api):]
 }
 
 // matches applies IAM's wildcards: * for any text, and ? for one character. It backtracks only to the

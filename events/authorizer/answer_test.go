@@ -24,6 +24,7 @@ func rule(effect, resource, more string) string {
 func TestPolicyIsCheckedAgainstTheCall(t *testing.T) {
 	t.Parallel()
 	const condition = `, "Condition": {"IpAddress": {"aws:SourceIp": "10.0.0.0/8"}}`
+	const onAWS = "arn:aws:execute-api:eu-west-1:123456789012:"
 	all := rule("Allow", "*", "")
 	exceptAdmin := policy(all, rule("Deny", api+"GET/admin", ""), rule("Deny", api+"*/admin/*", ""))
 	for _, c := range []struct {
@@ -41,7 +42,10 @@ func TestPolicyIsCheckedAgainstTheCall(t *testing.T) {
 		{policy(rule("Allow", api+"GET/a", "")), "GET /b", false},
 		{policy(rule("Allow", api+"GET/a", "")), "POST /a", false},
 		{policy(rule("Allow", api+"GET/a", "")), "GET /A", false},
-		{policy(rule("Allow", api+"POST/*", "")), "POST /a DELETE", false},
+		{policy(all, rule("Deny", onAWS+"a1b2c3/$default/*/admin", "")), "GET /admin", false},
+		{policy(all, rule("Deny", onAWS+"a1b2c3/$default/*/admin", "")), "GET /a", true},
+		{policy(all, rule("Deny", onAWS+"*/admin", "")), "GET /admin", false},
+		{policy(rule("Allow", onAWS+"*", "")), "GET /a", false},
 		{policy(rule("Allow", strings.Replace(api, "shop", "office", 1)+"*", "")), "GET /a", false},
 		{policy(`{"Effect": "Allow", "Action": "s3:*", "Resource": "*"}`), "GET /a", false},
 		{policy(rule("Allow", "*", condition)), "GET /a", false},
@@ -62,7 +66,7 @@ func TestPolicyIsCheckedAgainstTheCall(t *testing.T) {
 			t.Fatalf("%s: %v", c.answer, err)
 		}
 		words := strings.Split(c.call, " ")
-		if got := a.Allows(Call{App: "shop", Method: words[0], Path: words[1], Overrides: words[2:]}); got != c.want {
+		if got := a.Allows(Call{App: "shop", Method: words[0], Path: words[1]}); got != c.want {
 			t.Errorf("%s allows %s: %v", c.answer, c.call, got)
 		}
 	}
@@ -72,6 +76,9 @@ func TestAnswerWithoutADecisionIsInvalid(t *testing.T) {
 	t.Parallel()
 	for _, answer := range []string{
 		``, `null`, `true`, `{}`, `{"isAuthorized": "true"}`, `{"isAuthorized": true, "context": "secret"}`, policy(`{"Effect": ["Allow"]}`),
+		`{"isAuthorized": false, "isAuthorized": true}`, `{"isAuthorized": false, "IsAuthorized": true}`, policy(rule("Deny", "*", `, "effect": "Allow"`)),
+		`{"policyDocument": {"Statement": [], "statement": []}}`, `{"isAuthorized": true, "context": {"claims": {"secret": 1, "secret": 2}}}`,
+		`{"isAuthorized": true, "principalId": "ann\ud800"}`,
 		`{"isAuthorized": true, "context": {"a": "` + strings.Repeat("secret", MaxAnswer) + `"}}`,
 	} {
 		if _, err := Parse([]byte(answer)); !errors.Is(err, ErrAnswer) || strings.Contains(err.Error(), "secret") {
@@ -93,10 +100,11 @@ func TestWildcardsMatchAsARegularExpressionDoes(t *testing.T) {
 
 func TestIdentityMustBeThereOnce(t *testing.T) {
 	t.Parallel()
-	header := http.Header{"X-Key": {"a"}, "X-Twice": {"a", "b"}}
+	header := http.Header{"X-Key": {"a"}, "X-Twice": {"a", "b"}, "X-Alike": {"a"}, "X_alike": {"b"}}
 	for sources, want := range map[string]string{
 		"header:x-key query:one": "[a 1] <nil>",
 		"header:X-Twice":         "the header X-Twice, once",
+		"header:X-Alike":         "the header X-Alike, once",
 		"query:two":              "the query parameter two, once",
 		"query:One":              "the query parameter One, once",
 	} {
@@ -104,7 +112,7 @@ func TestIdentityMustBeThereOnce(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", sources, got, want)
 		}
 	}
-	for _, query := range []string{"k=b;c&k=a", "k=b%zz&k=a"} {
+	for _, query := range []string{"k=b;c&k=a", "k=b%zz&k=a", "k=a&K=b", "k=a&k[]=b", "k=%ff"} {
 		if got, err := Identify([]string{"query:k"}, nil, query); err == nil {
 			t.Errorf("%s identifies %s", query, got)
 		}

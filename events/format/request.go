@@ -19,8 +19,9 @@ type Request struct {
 	ID       string
 	Route    string // such as GET /orders/{id}; empty means $default
 	API      string // the app or function that owns the URL
+	Stage    string // empty means $default
 	Method   string
-	Path     string // as sent, still encoded
+	Path     string // still encoded
 	Query    string // as sent, without the question mark
 	Protocol string // such as HTTP/1.1
 	Host     string
@@ -78,6 +79,16 @@ const (
 	requestTime  = "02/Jan/2006:15:04:05 -0700"
 )
 
+func (r Request) stage() string { return cmp.Or(r.Stage, defaultRoute) }
+
+// stagedPath returns the path at API Gateway's own address, where it begins with a named stage.
+func (r Request) stagedPath() string {
+	if r.stage() == defaultRoute {
+		return r.Path
+	}
+	return "/" + r.Stage + r.Path
+}
+
 // HTTP encodes a request in API Gateway's payload format 2.0, which function URLs also
 // use. Header names are lowercased, repeated values are joined with commas, cookies are
 // listed separately, and binary bodies are base64-encoded.
@@ -92,13 +103,13 @@ func newHTTPEvent(r Request) httpEvent {
 		route = defaultRoute
 	}
 	e := httpEvent{
-		Version: "2.0", RouteKey: route, RawPath: r.Path, RawQueryString: r.Query, Cookies: cookies, Headers: headers,
+		Version: "2.0", RouteKey: route, RawPath: r.stagedPath(), RawQueryString: r.Query, Cookies: cookies, Headers: headers,
 		Query: queryParameters(r.Query), PathParameters: r.Parameters,
 		RequestContext: httpContext{
 			AccountID: arn.Account, APIID: r.API, DomainName: domain, DomainPrefix: prefix, RequestID: r.ID, Authorizer: r.Authorization.inHTTP(),
-			RouteKey: route, Stage: defaultRoute, Time: r.Time.UTC().Format(requestTime), TimeEpoch: r.Time.UnixMilli(),
+			RouteKey: route, Stage: r.stage(), Time: r.Time.UTC().Format(requestTime), TimeEpoch: r.Time.UnixMilli(),
 			HTTP: httpDescription{
-				Method: r.Method, Path: r.Path, Protocol: r.Protocol, SourceIP: r.SourceIP, UserAgent: headers["user-agent"],
+				Method: r.Method, Path: r.stagedPath(), Protocol: r.Protocol, SourceIP: r.SourceIP, UserAgent: headers["user-agent"],
 			},
 		},
 	}
@@ -145,8 +156,8 @@ func newRESTEvent(r Request) map[string]any {
 		"queryStringParameters": lastValues(query), "multiValueQueryStringParameters": orNull(query),
 		"body": nil, "isBase64Encoded": false,
 		"requestContext": map[string]any{
-			"accountId": arn.Account, "apiId": r.API, "stage": defaultRoute, "domainName": domain, "domainPrefix": prefix,
-			"resourceId": cmp.Or(r.Route, defaultRoute), "resourcePath": resource, "path": r.Path, "httpMethod": r.Method,
+			"accountId": arn.Account, "apiId": r.API, "stage": r.stage(), "domainName": domain, "domainPrefix": prefix,
+			"resourceId": cmp.Or(r.Route, defaultRoute), "resourcePath": resource, "path": r.stagedPath(), "httpMethod": r.Method,
 			"protocol": r.Protocol, "identity": identity, "requestId": r.ID, "extendedRequestId": r.ID,
 			"requestTime": r.Time.UTC().Format(requestTime), "requestTimeEpoch": r.Time.UnixMilli(),
 		},

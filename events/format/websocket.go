@@ -65,7 +65,7 @@ func connectionContext(r Request, eventType, routeKey string) map[string]any {
 	context := map[string]any{
 		"eventType": eventType, "routeKey": routeKey, "messageDirection": "IN",
 		"connectionId": r.Connection.ID, "connectedAt": r.Connection.Since.UnixMilli(),
-		"apiId": WebSocketAPI, "stage": defaultRoute, "domainName": WebSocketHost,
+		"apiId": WebSocketAPI, "stage": r.stage(), "domainName": WebSocketHost,
 		"requestId": r.ID, "extendedRequestId": r.ID, "requestTime": r.Time.UTC().Format(requestTime), "requestTimeEpoch": r.Time.UnixMilli(),
 		"identity": map[string]string{"sourceIp": r.SourceIP, "userAgent": r.Header.Get("User-Agent")},
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"net/url"
 	"path"
 	"slices"
 	"strings"
@@ -57,6 +58,8 @@ func routeSettings(t *clusterpb.Trigger) setting.List {
 		},
 		{Name: "authorizerPayload", Value: &r.Authorizer.Payload, Choices: []string{"1.0", "2.0"}, Help: "version of the event format that the authorizer gets; by default the same as the payload setting"},
 		{Name: "authorizerScopes", Value: &r.Authorizer.Scopes, Help: "accepted scopes; a JWT must have at least one of them"},
+		{Name: "authorizerStage", Value: &r.Authorizer.Stage, Validate: authorizer.CheckStage, Help: "stage that the authorizer sees, as it did on AWS (default $default)"},
+		{Name: "authorizerPrefix", Value: &r.Authorizer.Prefix, Help: "first segments of the route's path, to hide from an authorizer that was written without them"},
 		{Name: "webhook", Value: &r.Webhook.Scheme, Choices: []string{"github", "stripe", "slack", "hmac"}, Help: "signature scheme of the webhook"},
 		{Name: "webhookSecret", Value: &r.Webhook.Secrets, Help: "environment variables of the function that hold the signing keys"},
 		{Name: "webhookHeader", Value: &r.Webhook.Header, Help: "header that carries an hmac signature"},
@@ -154,8 +157,16 @@ func validateAuthorizer(r *clusterpb.Route) error {
 		return fmt.Errorf("an authorizer of type %s has one identity source", a.GetType())
 	case a.GetType() != authorizer.TypeJWT && len(a.GetScopes()) > 0:
 		return errors.New("authorizerScopes needs authorizerType jwt")
+	case a.GetPrefix() != "" && !beginsWith(r.GetPath(), a.GetPrefix()):
+		return fmt.Errorf("authorizerPrefix %q must be the first segments of the route's path, such as /api, without parameters or characters that need escaping", a.GetPrefix())
 	}
 	return nil
+}
+
+// beginsWith reports whether a route's path begins with literal segments that have only one normal spelling.
+func beginsWith(path, prefix string) bool {
+	literal := strings.ReplaceAll(prefix, "/", "")
+	return url.QueryEscape(literal) == literal && !strings.HasSuffix(prefix, "/") && strings.HasPrefix(path+"/", prefix+"/")
 }
 
 func validateWebSocket(t *clusterpb.Trigger) error {
@@ -302,20 +313,6 @@ func exposure(public, private *clusterpb.Trigger) string {
 func NeedsCredentials(t *clusterpb.Trigger) bool {
 	r := t.GetRoute()
 	return r != nil && (r.GetAuth() != "public" || r.GetWebhook() != nil)
-}
-
-// OpenRouteAbove returns a route that needs no credentials and would get requests of t if that did not exist, or nil.
-func OpenRouteAbove(view *state.View, t *clusterpb.Trigger) *clusterpb.Trigger {
-	inner := routeOf(t)
-	for other := range view.Routes(state.AppName(t.GetApp())) {
-		outer := routeOf(other)
-		sharesHost := slices.ContainsFunc(hostsOf(other), func(host string) bool { return slices.Contains(hostsOf(t), host) })
-		open := !other.GetPaused() && !NeedsCredentials(other)
-		if open && sharesHost && outer.Covers(&inner) {
-			return other
-		}
-	}
-	return nil
 }
 
 // routeOf converts a trigger to a route whose target is the trigger's name.

@@ -90,21 +90,17 @@ func (r *Router) Find(view *state.View, site Site, method, path string) (*Match,
 	return &Match{Endpoint: a.endpoints[m.Route.Target], Parameters: m.Parameters(), table: a.table, route: m.Route}, nil
 }
 
-// FindRequest is Find for a request. It returns the route of the method that the function will
-// see, except for a CORS preflight that Covey answers itself or that has no route of its own.
+// FindRequest is Find for a request. It returns the route of the request's own method, except for
+// a CORS preflight that Covey answers itself, which reaches no function.
 func (r *Router) FindRequest(view *state.View, site Site, req *http.Request, path string) (*Match, error) {
-	m, err := r.Find(view, site, req.Method, path)
-	if req.Method == http.MethodOptions && req.Header.Get("Access-Control-Request-Method") != "" {
+	if req.Method == http.MethodOptions {
 		if next, missing := r.Find(view, site, req.Header.Get("Access-Control-Request-Method"), path); missing == nil {
 			if _, answered := next.Preflight(req, path); answered {
 				return next, nil
 			}
-			if err != nil && !next.table.Bypasses(next.route, req.Method, path) {
-				m = next
-				err = nil
-			}
 		}
 	}
+	m, err := r.Find(view, site, req.Method, path)
 	if err != nil {
 		return nil, err
 	}
@@ -117,6 +113,20 @@ func (r *Router) FindRequest(view *state.View, site Site, req *http.Request, pat
 		return nil, fmt.Errorf("%w: the folder's index file has a protected route; request it by its name", ErrPath)
 	}
 	return m, nil
+}
+
+// Readings returns what the route's function may take a request for; see [route.Table.Readings].
+func (m *Match) Readings(req *http.Request, path string) ([]route.Reading, error) {
+	return m.table.Readings(req.Method, path, route.Overrides(req))
+}
+
+// FileReading returns the plain request for the static file whose name is an escaped path and a suffix, such as .html.
+// ok is false if the route does not serve that request.
+func (m *Match) FileReading(path, suffix string) (_ route.Reading, ok bool) {
+	name, _ := url.PathUnescape(path) // Find has validated it
+	path = route.Escape(name + suffix)
+	file, err := m.table.Match(http.MethodGet, path)
+	return route.Reading{Method: http.MethodGet, Path: path, Parameters: file.Parameters()}, err == nil && file.Route == m.route
 }
 
 // exposesIndex reports whether a request for a static folder would get a file that a protected route names.

@@ -135,30 +135,44 @@ func TestOneRouteDoesNotOpenAnother(t *testing.T) {
 	}
 	var router trigger.Router
 	for request, want := range map[string]error{
-		"POST /api/orders":                nil,
-		"DELETE //x/api/all":              trigger.ErrPath,
-		"PUT /kv/a%3Bb/value":             nil,
-		"PUT /kv/a/VALUE":                 trigger.ErrPath,
-		"POST /api/PURGE":                 trigger.ErrPath,
-		"POST /api/purge/":                trigger.ErrPath,
-		"POST /api/paused":                trigger.ErrNotFound,
-		"POST /api/PAUSED":                trigger.ErrPath,
-		"POST /api/moved":                 nil,
-		"POST /api/undone":                nil,
-		"POST /api/one?_method=DELETE":    nil,
-		"POST /api/ALL?_method=DELETE":    trigger.ErrOverride,
-		"POST /api/all?+_method=DELETE":   trigger.ErrOverride,
-		"OPTIONS /api/all":                nil,
-		"OPTIONS /api/all?_method=DELETE": trigger.ErrOverride,
-		"GET /files/":                     nil,
-		"GET /files/staff/":               trigger.ErrPath,
-		"GET /files/staff%2F":             trigger.ErrPath,
+		"POST /api/orders":              nil,
+		"DELETE //x/api/all":            trigger.ErrPath,
+		"PUT /kv/a%3Bb/value":           nil,
+		"PUT /kv/a/VALUE":               trigger.ErrPath,
+		"POST /api/PURGE":               trigger.ErrPath,
+		"POST /api/purge/":              trigger.ErrPath,
+		"POST /api/paused":              trigger.ErrNotFound,
+		"POST /api/PAUSED":              trigger.ErrPath,
+		"POST /api/moved":               nil,
+		"POST /api/undone":              nil,
+		"POST /api/one?_method=DELETE":  nil,
+		"POST /api/ALL?_method=DELETE":  trigger.ErrOverride,
+		"POST /api/all?+_method=DELETE": trigger.ErrOverride,
+		"GET /files/":                   nil,
+		"GET /files/staff/":             trigger.ErrPath,
+		"GET /files/staff%2F":           trigger.ErrPath,
 	} {
 		method, target, _ := strings.Cut(request, " ")
 		r := httptest.NewRequest(method, target, nil)
-		r.Header.Set("Access-Control-Request-Method", "POST")
 		if _, err := router.FindRequest(store.View(), trigger.Site{App: "shop"}, r, r.URL.EscapedPath()); !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", request, err, want)
+		}
+	}
+}
+
+func TestAnnouncedMethodLeadsOnlyToAPreflightThatCoveyAnswers(t *testing.T) {
+	t.Parallel()
+	store := statetest.New(t)
+	store.Node("n")
+	store.Deploy("shop", "pack", nil)
+	store.Trigger(post("own", "/own", nil))
+	store.Trigger(post("shared", "/shared", func(t *clusterpb.Trigger) { t.GetRoute().Cors = &clusterpb.Cors{Origins: []string{"*"}} }))
+	for request, found := range map[string]bool{"/own": false, "/own https://a.example": false, "/shared": false, "/shared https://a.example": true} {
+		path, origin, _ := strings.Cut(request, " ")
+		r := httptest.NewRequest("OPTIONS", path, nil)
+		r.Header = http.Header{"Access-Control-Request-Method": {"POST"}, "Origin": {origin}}
+		if _, err := new(trigger.Router).FindRequest(store.View(), trigger.Site{App: "shop"}, r, path); (err == nil) != found {
+			t.Errorf("%s: %v", request, err)
 		}
 	}
 }

@@ -840,6 +840,7 @@ paths:
         - {$ref: '#/components/parameters/path.name'}
         - {$ref: '#/components/parameters/triggers'}
         - {$ref: '#/components/parameters/executions'}
+        - {$ref: '#/components/parameters/X-Covey-Confirm'}
       responses:
         "204": {description: Done.}
         "400": {$ref: '#/components/responses/BadRequest'}
@@ -1598,6 +1599,7 @@ paths:
         - {$ref: '#/components/parameters/path.kind'}
         - {in: path, name: source, required: true, schema: {type: string}}
         - {$ref: '#/components/parameters/triggers'}
+        - {$ref: '#/components/parameters/X-Covey-Confirm'}
       responses:
         "204": {description: Done.}
         "400": {$ref: '#/components/responses/BadRequest'}
@@ -1636,6 +1638,7 @@ paths:
         - {in: path, name: source, required: true, schema: {type: string}}
         - {$ref: '#/components/parameters/If-Match'}
         - {$ref: '#/components/parameters/If-None-Match'}
+        - {$ref: '#/components/parameters/X-Covey-Confirm'}
       requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/SourceSpec'}}}}
       responses:
         "200":
@@ -1968,6 +1971,7 @@ paths:
         - {$ref: '#/components/parameters/path.app'}
         - {in: path, name: trigger, required: true, schema: {type: string}}
         - {$ref: '#/components/parameters/If-Match'}
+        - {$ref: '#/components/parameters/X-Covey-Confirm'}
       responses:
         "204": {description: Done.}
         "400": {$ref: '#/components/responses/BadRequest'}
@@ -2005,6 +2009,7 @@ paths:
         - {in: path, name: trigger, required: true, schema: {type: string}}
         - {$ref: '#/components/parameters/If-Match'}
         - {$ref: '#/components/parameters/If-None-Match'}
+        - {$ref: '#/components/parameters/X-Covey-Confirm'}
       requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/TriggerSpec'}}}}
       responses:
         "200":
@@ -2068,6 +2073,7 @@ paths:
       parameters:
         - {$ref: '#/components/parameters/path.app'}
         - {in: path, name: trigger, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/X-Covey-Confirm'}
       responses:
         "200":
           content: {application/json: {schema: {$ref: '#/components/schemas/Trigger'}}}
@@ -3015,6 +3021,11 @@ components:
       in: header
       name: X-Covey-Async
       schema: {enum: ["true"], type: string}
+    X-Covey-Confirm:
+      description: With true, the request may open a guarded route or drop an index. Otherwise that fails with 409, and the error has a risk.
+      in: header
+      name: X-Covey-Confirm
+      schema: {type: boolean}
     X-Covey-Execution:
       description: Names the execution of a durable function. A name that is in use starts nothing.
       in: header
@@ -5164,7 +5175,7 @@ components:
           type: string
         name: {type: string}
         overwrites:
-          description: '`overwrites` describes the canary, the change made by hand or the other project''s deploy that the step replaces, which needs a confirmation too.'
+          description: '`overwrites` describes the canary, the route''s protection, the change made by hand or the other project''s deploy that the step replaces, which needs a confirmation too.'
           type: string
         text: {description: '`text` describes the step in one line.', type: string}
       required: [action, kind, name, text]
@@ -5192,6 +5203,9 @@ components:
           description: '`error` is set only for "function_error".'
         request_id: {type: string}
         resend: {$ref: '#/components/schemas/Resend', enum: ["no", safe, if_idempotent]}
+        risk:
+          description: '`risk` is set if the request needs a confirmation, as in "open route admin, which would be public". To give it, repeat the request with the header X-Covey-Confirm: true.'
+          type: string
         status: {type: integer}
         title: {type: string}
         type: {description: '`type` is "urn:covey:error:" and the code.', type: string}
@@ -6219,10 +6233,14 @@ components:
           description: Version of the event format that the authorizer gets; by default the same as the payload setting (1.0, 2.0).
           enum: ["1.0", "2.0"]
           type: string
+        authorizer_prefix:
+          description: First segments of the route's path, to hide from an authorizer that was written without them.
+          type: string
         authorizer_scopes:
           description: Accepted scopes; a JWT must have at least one of them.
           items: {type: string}
           type: array
+        authorizer_stage: {description: 'Stage that the authorizer sees, as it did on AWS (default $default).', type: string}
         authorizer_type:
           description: 'What the authorizer gets: the whole request (the default), only a token, or a JWT whose claims it returns (request, token, jwt).'
           enum: [request, token, jwt]
@@ -6397,10 +6415,14 @@ components:
           description: Version of the event format that the authorizer gets; by default the same as the payload setting (1.0, 2.0).
           enum: ["1.0", "2.0"]
           type: string
+        authorizer_prefix:
+          description: First segments of the route's path, to hide from an authorizer that was written without them.
+          type: string
         authorizer_scopes:
           description: Accepted scopes; a JWT must have at least one of them.
           items: {type: string}
           type: array
+        authorizer_stage: {description: 'Stage that the authorizer sees, as it did on AWS (default $default).', type: string}
         authorizer_type:
           description: 'What the authorizer gets: the whole request (the default), only a token, or a JWT whose claims it returns (request, token, jwt).'
           enum: [request, token, jwt]

@@ -236,7 +236,7 @@ func TestAppsSeeTheMethodAndHostThatWereRouted(t *testing.T) {
 		want                              int
 	}{
 		{"OPTIONS", "/items", "x", "Access-Control-Request-Method", "GET", 401},
-		{"OPTIONS", "/orders/1", "x", "Access-Control-Request-Method", "GET", 200}, // OPTIONS has no route
+		{"OPTIONS", "/orders/1", "x", "Access-Control-Request-Method", "GET", 405}, // OPTIONS has no route
 		{"POST", "/items", "x", "X-HTTP-Method-Override", "delete", 400},
 		{"POST", "/items", "x", "X-HTTP-Method", "GET, DELETE", 400},
 		{"POST", "/items", "x", "X-Method-Override", "GET", 200},

@@ -93,7 +93,10 @@ func TestStaticFiles(t *testing.T) {
 	expect("GET", "/folder/about", 200, "about")
 	has(expect("GET", "/folder/none", 404, ""), "Content-Length", "4")
 	expect("GET", "/staff/", 401, "")
-	expect("GET", "/staff/", 200, "home", "Authorization", "Bearer "+c.token)
+	bearer := "Bearer " + c.token
+	has(expect("GET", "/staff/", 200, "home", "Authorization", bearer), "Cache-Control", "private, no-cache")
+	has(expect("GET", "/staff/", 206, "ho", "Authorization", bearer, "Range", "bytes=0-1"), "Cache-Control", "private, no-cache")
+	has(expect("GET", "/staff/", 304, "", "Authorization", bearer, "If-None-Match", "*"), "Cache-Control", "private, no-cache")
 	expect("GET", "/anything/else", 200, "called\n")
 
 	tag := expect("GET", "/app.css", 200, "body{}").Get("ETag")

@@ -25,8 +25,24 @@ import (
 // authorizerTimeout is how long a request waits for its authorizer, whatever that function's own timeout.
 const authorizerTimeout = 30 * time.Second
 
-// authorize asks the route's authorizer, if it has one, before the request's body is read. Unless it
-// returns nil, the request must be refused.
+// normalize gives the request's path and host the spelling by which the router has matched them. An authorizer
+// compares them as text, and the route's function must get what that has seen.
+func (in *exchange) normalize() {
+	path := route.Normalize(in.path)
+	host := strings.TrimSuffix(strings.Replace(strings.ToLower(in.r.Host), ".:", ":", 1), ".")
+	if path == in.path && host == in.r.Host {
+		return
+	}
+	r := *in.r
+	r.Host = host
+	r.URL = new(*r.URL)
+	r.URL.RawPath = strings.TrimSuffix(rest.PathAfter(r.URL, 0), in.path) + path
+	in.r = &r
+	in.path = path
+}
+
+// authorize asks the route's authorizer, if it has one, before the request's body is read. That must allow every
+// reading of the request, of which most have one. Unless authorize returns nil, the request must be refused.
 func (in *exchange) authorize(to *trigger.Match, path string) error {
 	cfg := to.Trigger.GetRoute().GetAuthorizer()
 	if cfg == nil {
@@ -41,30 +57,77 @@ func (in *exchange) authorize(to *trigger.Match, path string) error {
 	if err := in.hold().Take(publicCost); err != nil {
 		return err
 	}
-	call := authorizer.Call{App: string(in.app), Method: in.r.Method, Overrides: route.Overrides(in.r), Path: path, WebSocket: in.connection != nil}
-	event, err := in.authorizerEvent(to, call)
+	readings, err := to.Readings(in.r, path)
+	if err != nil {
+		return in.noRoute(err)
+	}
+	answer, err := in.authorizeReading(to, readings[0])
 	if err != nil {
 		return err
 	}
-	answer, err := in.askAuthorizer(cfg.GetFunction(), event)
-	switch {
-	case err != nil:
-		return err
-	case answer.Unauthorized:
-		return rest.Error(http.StatusUnauthorized, wire.CodeUnauthenticated, "the route's authorizer does not accept the request's credentials")
-	case !answer.Allows(call):
-		return rest.Error(http.StatusForbidden, wire.CodeDenied, "the route's authorizer denies this request")
-	case !answer.HasScope(cfg.GetScopes()):
-		return rest.Error(http.StatusForbidden, wire.CodeDenied, "the token needs one of these scopes: "+strings.Join(cfg.GetScopes(), ", "))
+	for _, other := range readings[1:] {
+		if _, err := in.authorizeReading(to, other); err != nil {
+			return err
+		}
 	}
 	in.authorization = &format.Authorization{Principal: answer.Principal, Context: answer.Context, JWT: cfg.GetType() == authorizer.TypeJWT}
 	return nil
 }
 
-func (in *exchange) authorizerEvent(to *trigger.Match, call authorizer.Call) ([]byte, error) {
+// authorizeFile asks the route's authorizer, if it has one, about the file whose name is the request's path and a suffix.
+func (in *exchange) authorizeFile(to *trigger.Match, suffix string) error {
+	if in.authorization == nil {
+		return nil
+	}
+	reading, ok := to.FileReading(in.path, suffix)
+	if !ok {
+		return nil
+	}
+	_, err := in.authorizeReading(to, reading)
+	return err
+}
+
+// authorizeReading returns the authorizer's answer if that allows one reading of the request.
+func (in *exchange) authorizeReading(to *trigger.Match, reading route.Reading) (*authorizer.Answer, error) {
+	cfg := to.Trigger.GetRoute().GetAuthorizer()
+	call := authorizer.Call{
+		App: string(in.app), Stage: cfg.GetStage(), Method: reading.Method, Path: below(cfg.GetPrefix(), reading.Path), WebSocket: in.connection != nil,
+	}
+	event, err := in.authorizerEvent(to, call, reading.Parameters)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := in.askAuthorizer(cfg.GetFunction(), event)
+	switch {
+	case err != nil:
+		return nil, err
+	case answer.Unauthorized:
+		return nil, rest.Error(http.StatusUnauthorized, wire.CodeUnauthenticated, "the route's authorizer does not accept the request's credentials")
+	case !answer.Allows(call):
+		detail := "the route's authorizer denies this request"
+		if reading.Method != in.r.Method || reading.Path != in.path {
+			detail += fmt.Sprintf(", which can be read as %.20s %s", reading.Method, reading.Path)
+		}
+		return nil, rest.Error(http.StatusForbidden, wire.CodeDenied, detail)
+	case !answer.HasScope(cfg.GetScopes()):
+		return nil, rest.Error(http.StatusForbidden, wire.CodeDenied, "the token needs one of these scopes: "+strings.Join(cfg.GetScopes(), ", "))
+	}
+	return answer, nil
+}
+
+func below(prefix, path string) string { return cmp.Or(strings.TrimPrefix(path, prefix), "/") }
+
+func (in *exchange) authorizerEvent(to *trigger.Match, call authorizer.Call, parameters map[string]string) ([]byte, error) {
 	r := to.Trigger.GetRoute()
-	q := proxy.NewRequest(in.r, call.Path)
+	q := proxy.NewRequest(in.r, in.path)
 	request := in.lambdaRequest(to, &q, call.Path)
+	request.Method = call.Method
+	request.Stage = call.Stage
+	request.Parameters = parameters
+	request.Authorization = nil // of an earlier reading
+	if method, path, ok := strings.Cut(to.Route, " "); ok {
+		request.Route = method + " " + below(r.GetAuthorizer().GetPrefix(), path)
+	}
 	identity, err := authorizer.Identify(r.GetAuthorizer().GetIdentity(), request.Header, request.Query)
 	if err != nil {
 		return nil, rest.Error(http.StatusUnauthorized, wire.CodeUnauthenticated, err.Error())

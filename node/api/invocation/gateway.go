@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -65,6 +66,11 @@ func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request, site trigge
 	}
 	to.AllowOrigin(r.Header, w.Header())
 	in.name = state.FunctionName(to.Trigger.GetFunction())
+	in.guarded = trigger.NeedsCredentials(to.Trigger)
+	if to.Trigger.GetRoute().GetAuthorizer() != nil {
+		in.normalize()
+		path = in.path
+	}
 	if to.Trigger.GetRoute().GetWebsocket() {
 		in.serveWebSocket(to)
 		return
@@ -79,18 +85,21 @@ func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request, site trigge
 		}
 		return
 	}
-	if static := to.Static; static != nil {
+	if fixed := to.Static; fixed != nil {
 		if private(to.Trigger) {
 			if _, err := in.admitPrivate(); err != nil {
 				in.fail(rest.FailureOf(err), err)
 				return
 			}
 		}
-		copyHeader(w.Header(), static.Header)
+		copyHeader(w.Header(), fixed.Header)
+		if in.guarded {
+			rest.KeepPrivate(w.Header())
+		}
 		in.confine(w.Header())
-		w.WriteHeader(static.Status)
+		w.WriteHeader(fixed.Status)
 		if r.Method != http.MethodHead {
-			_, _ = w.Write(static.Body) // fails only if the client disconnected
+			_, _ = w.Write(fixed.Body) // fails only if the client disconnected
 		}
 		return
 	}
@@ -107,7 +116,8 @@ func (in *exchange) serveFile(to *trigger.Match, path string) (err error) {
 	if err != nil {
 		return err
 	}
-	return in.s.Files.Serve(in.w, in.r, in.route.View, to.Trigger, to.FileName(path))
+	wanted := static.Request{View: in.route.View, Route: to.Trigger, Name: to.FileName(path)}
+	return in.s.Files.Serve(in.w, in.r, wanted, func(suffix string) error { return in.authorizeFile(to, suffix) })
 }
 
 // noRoute maps a routing error to an HTTP error.

@@ -130,6 +130,8 @@ type exchange struct {
 	// function's part of the request's path.
 	shared bool
 	path   string
+	// guarded means that the request's route needs credentials.
+	guarded bool
 	// route is zero unless the request came through one of an app's routes.
 	route invoke.Route
 	// authorization is set once the route's authorizer has allowed the request.

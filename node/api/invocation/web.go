@@ -31,8 +31,12 @@ func (in *exchange) forwarded(caller auth.Principal, path string) proxy.Request 
 	return q
 }
 
-// confine keeps a response's cookies from the other apps of a shared site.
+// confine keeps a response's cookies from the other apps of a shared site, and a guarded response from shared caches.
 func (in *exchange) confine(h http.Header) {
+	// A web app knows nothing of the guard, and its framework may call every file public.
+	if in.guarded && rest.InvitesCaching(h) {
+		rest.KeepPrivate(h)
+	}
 	if in.shared && (h["Set-Cookie"] != nil || h["Service-Worker-Allowed"] != nil) {
 		q := proxy.NewRequest(in.r, in.path)
 		proxy.ConfineCookies(h, q.Prefix(), in.path == "")

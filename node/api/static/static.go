@@ -48,9 +48,22 @@ type file struct {
 	headers  map[string]string
 }
 
-// Serve responds with a file of the route t. name is the decoded path below the route. It
-// writes nothing if it returns an error.
-func (s *Server) Serve(w http.ResponseWriter, r *http.Request, view *state.View, t *clusterpb.Trigger, name string) error {
+// Request names a file of a route.
+type Request struct {
+	View  *state.View
+	Route *clusterpb.Trigger
+	// Name is the decoded path below the route.
+	Name string
+}
+
+// Serve responds with a file. If it finds that only by adding a suffix to the name, such as .html, allow
+// can refuse it. Serve writes nothing if it returns an error.
+func (s *Server) Serve(w http.ResponseWriter, r *http.Request, wanted Request, allow func(suffix string) error) error {
+	t := wanted.Route
+	name := wanted.Name
+	if trigger.NeedsCredentials(t) { // caches keep redirects and missing pages too
+		rest.KeepPrivate(w.Header())
+	}
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		w.Header().Set("Allow", "GET, HEAD")
 		return rest.Error(http.StatusMethodNotAllowed, wire.CodeMethod, "static files support only GET and HEAD")
@@ -71,10 +84,10 @@ func (s *Server) Serve(w http.ResponseWriter, r *http.Request, view *state.View,
 	candidates := []string{asFile: name, asFolder: index, asPage: name + ".html", asFallback: files.GetFallback(), asMissing: "404.html"}
 	for i, candidate := range candidates {
 		otherPage := i == asPage || i == asMissing
-		if otherPage && (files.GetBucket() != "" || routesPages(view, t.GetApp())) {
+		if otherPage && (files.GetBucket() != "" || routesPages(wanted.View, t.GetApp())) {
 			continue
 		}
-		f, err := s.open(r.Context(), view, t, candidate)
+		f, err := s.open(r.Context(), wanted.View, t, candidate)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		} else if err != nil {
@@ -88,13 +101,18 @@ func (s *Server) Serve(w http.ResponseWriter, r *http.Request, view *state.View,
 			w.WriteHeader(http.StatusMovedPermanently)
 			return nil
 		}
+		if i == asFolder || i == asPage {
+			if err := allow(strings.TrimPrefix(candidate, name)); err != nil {
+				return err
+			}
+		}
 		if i == asMissing {
 			w.Header().Set("Content-Type", "text/html; charset=utf-8")
 			w.WriteHeader(http.StatusNotFound)
 			_, _ = io.Copy(w, f) // the client may have gone
 			return nil
 		}
-		f.describe(w.Header(), t.GetRoute())
+		f.describe(w.Header(), t)
 		if strings.Contains(r.Header.Get("Range"), ",") {
 			r = r.Clone(r.Context())
 			r.Header.Del("Range") // each range would cost a request to another node
@@ -111,15 +129,18 @@ func routesPages(view *state.View, app string) bool {
 	return slices.ContainsFunc(view.Triggers(state.AppName(app)), func(t *clusterpb.Trigger) bool { return strings.Contains(t.GetRoute().GetPath(), ".html") })
 }
 
-// describe sets the response headers. An object's own headers override the route's.
-func (f *file) describe(h http.Header, route *clusterpb.Route) {
+// describe sets the response headers. An object's own headers override the route's, but not its guard.
+func (f *file) describe(h http.Header, t *clusterpb.Trigger) {
 	cache := "no-cache"
-	if age := route.GetFiles().GetMaxAgeMs(); age > 0 {
+	if age := t.GetRoute().GetFiles().GetMaxAgeMs(); age > 0 {
 		cache = "max-age=" + strconv.FormatUint(age/1000, 10)
 	}
 	h.Set("Cache-Control", cache)
 	for name, value := range f.headers {
 		h.Set(name, value)
+	}
+	if trigger.NeedsCredentials(t) {
+		rest.KeepPrivate(h)
 	}
 	if strings.HasSuffix(h.Get("Content-Type"), "/octet-stream") {
 		h.Del("Content-Type") // the default of upload tools; the extension says more

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state/statetest"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/setting"
@@ -46,9 +48,38 @@ func TestOnlyTheVisibleFilesOfTheFolderAreServed(t *testing.T) {
 		"link":           "404 404.html",
 	} {
 		w := httptest.NewRecorder()
-		err := s.Serve(w, httptest.NewRequest("GET", "/"+name, nil), c.View(), route, name)
+		err := s.Serve(w, httptest.NewRequest("GET", "/"+name, nil), Request{View: c.View(), Route: route, Name: name}, func(string) error { return nil })
 		if got := fmt.Sprintf("%d %s%s", w.Code, w.Header().Get("Location"), w.Body); err != nil || got != want {
 			t.Errorf("/%s: got %q, %v, want %q", name, got, err, want)
+		}
+		if got := w.Header().Get("Cache-Control"); !strings.HasPrefix(got, "private") {
+			t.Errorf("/%s of a private route has Cache-Control: %s", name, got)
+		}
+	}
+	denied := errors.New("denied")
+	for name, file := range map[string]string{"": "index.html", "about": "about.html", "docs/": "docs/index.html"} {
+		w := httptest.NewRecorder()
+		err := s.Serve(w, httptest.NewRequest("GET", "/"+name, nil), Request{View: c.View(), Route: route, Name: name}, func(suffix string) error {
+			if name+suffix == file {
+				return denied
+			}
+			return nil
+		})
+		if !errors.Is(err, denied) || w.Body.Len() > 0 {
+			t.Errorf("/%s gives away %s: %v", name, file, err)
+		}
+	}
+}
+
+func TestAnObjectCannotMakeAGuardedRoutePublic(t *testing.T) {
+	t.Parallel()
+	const own = `Public, s-maxage=9, private="A, B", max-age=5`
+	for auth, want := range map[string]string{"public": own, "private": "private, max-age=5", "authorizer": "private, max-age=5"} {
+		h := http.Header{}
+		f := file{headers: map[string]string{"Cache-Control": own}}
+		f.describe(h, &clusterpb.Trigger{From: &clusterpb.Trigger_Route{Route: &clusterpb.Route{Auth: auth}}})
+		if got := h.Get("Cache-Control"); got != want {
+			t.Errorf("%s: got %s, want %s", auth, got, want)
 		}
 	}
 }

@@ -99,6 +99,10 @@ type TriggerSpec struct {
 	AuthorizerPayload string `json:"authorizer_payload,omitempty" enum:"1.0,2.0"`
 	// Accepted scopes; a JWT must have at least one of them.
 	AuthorizerScopes []string `json:"authorizer_scopes,omitempty"`
+	// Stage that the authorizer sees, as it did on AWS (default $default).
+	AuthorizerStage string `json:"authorizer_stage,omitempty"`
+	// First segments of the route's path, to hide from an authorizer that was written without them.
+	AuthorizerPrefix string `json:"authorizer_prefix,omitempty"`
 	// Signature scheme of the webhook (github, stripe, slack, hmac).
 	Webhook string `json:"webhook,omitempty" enum:"github,stripe,slack,hmac"`
 	// Environment variables of the function that hold the signing keys.

@@ -14,7 +14,8 @@ export async function handler(event) {
 	const token = event.authorizationToken.replace(/^Bearer +/i, '');
 	let claims;
 	try {
-		claims = (await jwtVerify(token, keys, { issuer, algorithms, requiredClaims: ['exp'] })).payload;
+		await jwtVerify(token, keys, { issuer, algorithms, requiredClaims: ['exp'] });
+		claims = exactClaims(token);
 	} catch (error) {
 		if (isOutage(error)) throw error;
 		return refuse(error.message);
@@ -25,6 +26,13 @@ export async function handler(event) {
 	}
 	const scopes = claims.scope ?? claims.scp ?? null;
 	return { isAuthorized: true, context: { claims, scopes: typeof scopes === 'string' ? scopes.split(' ') : scopes } };
+}
+
+// exactClaims keeps an integer that JavaScript would round as a string, or two users could become one.
+function exactClaims(token) {
+	const text = Buffer.from(token.split('.')[1], 'base64url').toString();
+	const tooLong = (value) => /^-?\d+$/.test(value) && !Number.isSafeInteger(Number(value));
+	return JSON.parse(text.replace(/"(?:[^"\\]|\\.)*"|[-\d][-+.\deE]*/g, (value) => (tooLong(value) ? `"${value}"` : value)));
 }
 
 // refuse makes the route answer with status 401.

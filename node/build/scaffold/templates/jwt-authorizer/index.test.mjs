@@ -1,7 +1,7 @@
 import assert from 'node:assert';
 import test from 'node:test';
 
-import { SignJWT, UnsecuredJWT, exportJWK, generateKeyPair } from 'jose';
+import { CompactSign, SignJWT, UnsecuredJWT, exportJWK, generateKeyPair } from 'jose';
 
 const { privateKey, publicKey } = await generateKeyPair('ES256');
 process.env.JWT_ISSUER = 'https://login.example.com';
@@ -15,6 +15,13 @@ const sign = (claims, key = privateKey) => new SignJWT({ ...good, ...claims }).s
 test('passes on the claims of a good token', async () => {
 	const answer = await handler({ authorizationToken: 'Bearer ' + (await sign({})) });
 	assert.deepStrictEqual(answer, { isAuthorized: true, context: { claims: good, scopes: ['read', 'write'] } });
+});
+
+test('keeps every digit of a long number', async () => {
+	const payload = JSON.stringify(good).replace('{', '{"id":1152921504606846977,"text":"1152921504606846977",');
+	const token = await new CompactSign(Buffer.from(payload)).setProtectedHeader({ alg: 'ES256' }).sign(privateKey);
+	const answer = await handler({ authorizationToken: token });
+	assert.deepStrictEqual(answer.context.claims, { ...good, id: '1152921504606846977', text: '1152921504606846977' });
 });
 
 const bad = {
