@@ -14,6 +14,9 @@ type api struct {
 	name string
 	at   *node
 	rest bool
+	// stages holds the names of its stages, and prefix what the import has put before its paths.
+	stages []string
+	prefix string
 	// urlOf is set for a function's URL.
 	urlOf *function
 	// socket is set for a WebSocket API.
@@ -281,6 +284,7 @@ func (e *endpoint) overlaps(other *endpoint) bool {
 func (t *translator) moveBelow(a *api, prefix string) {
 	t.note(Differs, a.at, "shares paths with another API, so it is served below %s, and handlers see that prefix; "+
 		"to avoid it, give the routes their own domains in a profile", prefix)
+	a.prefix = prefix
 	for _, e := range a.endpoints {
 		cors := a.pathCORS[e.path]
 		if e.path == route.Default {
@@ -349,7 +353,28 @@ func (a *api) reasonToClose(e *endpoint, guard *authorizer) string {
 	} else if guard.kind != "jwt" && len(e.scopes) > 0 {
 		return "only a JWT authorizer can check its scopes"
 	}
+	if guard.fromTemplate {
+		reason = cmp.Or(reason, a.stageDoubt())
+	}
 	return cmp.Or(reason, guard.doubt())
+}
+
+func (a *api) addStage(name string) {
+	if name != "" && !slices.Contains(a.stages, name) {
+		a.stages = append(a.stages, name)
+	}
+}
+
+// stageDoubt returns why the API's authorizers cannot be shown the stage that they saw on AWS, or "".
+func (a *api) stageDoubt() string {
+	names := strings.Join(a.stages, " and ")
+	switch {
+	case len(a.stages) > 1:
+		return "its authorizer may tell the stages " + a.at.t.describeHoles(names) + " apart (import a template with one stage)"
+	case hasHole(names):
+		return "its authorizer may depend on the stage " + a.at.t.describeHoles(names) + " (name that with --parameter)"
+	}
+	return ""
 }
 
 func (t *translator) urlResource(r *resource) {

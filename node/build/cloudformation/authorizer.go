@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/covey-dev/covey/events/route"
+	"github.com/covey-dev/covey/internal/arn"
 )
 
 // AuthorizerFolder is the folder, and the scaffold, of the function that checks JWTs.
@@ -21,6 +24,8 @@ type authorizer struct {
 	payload  string
 	// function is nil until a route uses the authorizer, unless the template has it.
 	function *function
+	// fromTemplate means that the function was written for AWS, and so may compare the names that it saw there.
+	fromTemplate bool
 	// issuer and audience are nil for a user pool.
 	issuer, audience *node
 	// Its scopes are the default of its routes.
@@ -110,6 +115,7 @@ func (t *translator) completeAuthorizer(z *authorizer, a *api, parts authorizerP
 		t.settle(parts.jwt, shape{ignored: "issuer|Issuer|audience|Audience"}) // they are read once a route uses them
 	case parts.uri != nil && (z.kind == "request" || z.kind == "token"):
 		z.function = t.functionOf(functionIn(parts.uri), parts.uri)
+		z.fromTemplate = true
 		if z.function == nil {
 			z.close("the function of its authorizer " + z.name + " is not imported")
 		}
@@ -142,12 +148,26 @@ func (t *translator) applyAuthorizer(settings *mapping, z *authorizer, e *endpoi
 	if z.kind == "request" && z.payload != e.payload {
 		settings.set("authorizerPayload", z.payload)
 	}
+	if z.fromTemplate {
+		t.keepNames(settings, z, a)
+	}
 	for _, scopes := range [][]string{e.scopes, a.scopes, z.scopes} {
 		if len(scopes) > 0 && z.kind == "jwt" {
 			settings.set("authorizerScopes", slices.Compact(scopes))
 			break
 		}
 	}
+}
+
+// keepNames shows an authorizer the stage and the paths that it saw on AWS, and reports the names that no template has.
+func (t *translator) keepNames(settings *mapping, z *authorizer, a *api) {
+	if len(a.stages) == 0 {
+		t.note(Differs, z.at, "its API has no stage in the templates, so the authorizer sees $default; if it compares the stage, import the template that has that too")
+	} else if a.stages[0] != route.Default {
+		settings.set("authorizerStage", a.stages[0])
+	}
+	settings.set("authorizerPrefix", a.prefix)
+	t.note(Differs, z.at, "the authorizer sees the API's ID as %s, in %s and account %s; check that its code expects no others", t.App, arn.Region, arn.Account)
 }
 
 // addNodeFunction adds a function for work that API Gateway does by itself.

@@ -23,6 +23,7 @@ func (t *translator) declareAPI(r *resource) {
 func (t *translator) connectAPI(r *resource) {
 	p := r.properties
 	a := r.api
+	a.addStage(cmp.Or(p.child("StageName").peek(), r.implicitStage()))
 	a.setKeySource(p.get("ApiKeySourceType"))
 	t.accessLog(p)
 	t.endpointTypes(a, p.get("EndpointConfiguration"))
@@ -54,6 +55,17 @@ func (t *translator) connectAPI(r *resource) {
 		a.endpoint(n, method, path).backend = t.proxy(n, n, "2.0")
 	}
 	p.get("RouteSelectionExpression").accept("$request.method $request.path", "${request.method} ${request.path}")
+}
+
+// implicitStage returns the stage that an API has without naming it, or "".
+func (r *resource) implicitStage() string {
+	switch {
+	case r.id == implicitRESTAPI && r.typeName == "AWS::Serverless::Api":
+		return "Prod"
+	case r.typeName == "AWS::Serverless::HttpApi", r.properties.child("Target") != nil:
+		return route.Default
+	}
+	return ""
 }
 
 // closeFor closes an API if it has a setting.
@@ -287,6 +299,7 @@ func (t *translator) stage(r *resource) {
 	r.api = t.apiOf(cmp.Or(p.get("RestApiId"), p.get("ApiId")), p)
 	if r.api != nil {
 		r.api.guards = append(r.api.guards, p)
+		r.api.addStage(p.child("StageName").peek())
 	}
 	t.accessLog(p)
 }

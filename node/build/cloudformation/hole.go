@@ -27,6 +27,8 @@ type hole struct {
 	name string
 	// what describes the value or the mistake.
 	what string
+	// doubt says why a parameter's default does not apply.
+	doubt string
 	// resource is set for a reference to one.
 	resource *resource
 	// hidden is the value of a NoEcho parameter, if it has one. Only conditions may read it.
@@ -87,6 +89,8 @@ func (t *translator) demand(n *node, h hole) {
 	switch {
 	case h.cause == mistake:
 		t.note(Refused, n, "%s; fix the template", h.what)
+	case h.cause == missingParameter && h.doubt != "":
+		t.note(Refused, nil, "%s has no value, and its default does not apply, because %s; pass --parameter %s=VALUE", h.what, h.doubt, h.name)
 	case h.cause == missingParameter:
 		t.note(Refused, nil, "%s has no value; pass --parameter %s=VALUE", h.what, h.name)
 	case h.cause == secret:

@@ -55,6 +55,8 @@ type translator struct {
 	taken map[string]*resource
 	// usedInput has the parameters and skipped IDs that a template knows. noEcho has those that must not be recorded.
 	usedInput, noEcho map[string]bool
+	// origins says where the owner has given a parameter its value, now or in an earlier import: with fromFlag, or in a file.
+	origins map[string]string
 
 	functions []*function
 	byName    map[string]*function
@@ -84,7 +86,7 @@ func Import(in Input) Result {
 	t := &translator{
 		Input: in, work: maxWork, noted: map[Note]bool{}, kinds: map[string]*kind{}, taken: map[string]*resource{},
 		usedInput: map[string]bool{}, noEcho: map[string]bool{}, sources: map[string]*mapping{}, secrets: map[string]string{},
-		byName: map[string]*function{}, queues: map[string]*queue{}, roles: map[string]*role{},
+		byName: map[string]*function{}, queues: map[string]*queue{}, roles: map[string]*role{}, origins: map[string]string{},
 	}
 	t.Result = Result{Code: map[string]string{}, Notes: []Note{}}
 	if err := state.CheckAppName(state.AppName(in.App)); err != nil {

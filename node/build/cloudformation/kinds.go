@@ -293,7 +293,7 @@ func apiKinds() []kind {
 		{types: "AWS::Lambda::Url", summary: "a route for all paths", connect: (*translator).urlResource, shape: shape{ignored: "InvokeMode Qualifier"}},
 		{
 			types:   "AWS::ApiGateway::Stage AWS::ApiGatewayV2::Stage AWS::ApiGateway::Deployment AWS::ApiGatewayV2::Deployment",
-			summary: "nothing, since paths have no stage", connect: (*translator).stage,
+			summary: "the stage that authorizers see; paths have none", connect: (*translator).stage,
 			shape: shape{ignored: "DeploymentId AutoDeploy ClientCertificateId " + stage, reported: reported},
 		},
 		{

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -22,6 +23,8 @@ type record struct {
 	Templates  []string          `json:"templates"`
 	Parameters map[string]string `json:"parameters,omitempty"`
 	Skip       []string          `json:"skip,omitempty"`
+	// Origins says where the parameters came from that had neither their default nor a value in Parameters.
+	Origins map[string]string `json:"origins,omitempty"`
 	// Sum covers the file without this record and the profiles.
 	Sum string `json:"sum"`
 }
@@ -70,10 +73,11 @@ func (t *translator) frame(body string) string {
 	if n := t.count(LeftOut); n > 0 {
 		body = fmt.Sprintf("# Parts of the templates are left out (%d); `covey import --dry-run` lists them.\n", n) + body
 	}
-	r := record{Templates: t.Templates, Parameters: map[string]string{}, Skip: t.Skip, Sum: checksum(body)}
+	r := record{Templates: t.Templates, Parameters: map[string]string{}, Skip: t.Skip, Origins: maps.Clone(t.origins), Sum: checksum(body)}
 	for name, value := range t.Parameters {
 		if t.usedInput[name] && !t.noEcho[name] {
 			r.Parameters[name] = value
+			delete(r.Origins, name)
 		}
 	}
 	encoded, _ := json.Marshal(r) // it holds only strings

@@ -74,16 +74,16 @@ func (tmpl *template) parameter(n, declared *node) *node {
 	name := declared.key
 	typeName := declared.child("Type").peek()
 	value, known := t.Parameters[name]
-	if fallback := declared.child("Default"); !known && fallback.isScalar() {
+	if fallback, ok := tmpl.defaults[name]; !known && ok {
 		stored := strings.HasPrefix(typeName, "AWS::SSM::Parameter::Value")
-		value = fallback.value
+		value = fallback
 		known = true
 		if stored && !t.noEcho[name] {
 			value = t.storedParameter(name, value)
 		}
 	}
 	if t.noEcho[name] {
-		h := hole{cause: secret, name: name, what: "the NoEcho parameter " + name}
+		h := hole{cause: secret, name: name, what: "the NoEcho parameter " + name, doubt: tmpl.doubts[name]}
 		if known {
 			h.hidden = &value
 		}
@@ -93,7 +93,7 @@ func (tmpl *template) parameter(n, declared *node) *node {
 		if description := strings.Join(strings.Fields(declared.child("Description").peek()), " "); description != "" {
 			what += fmt.Sprintf(" (%.100s)", description)
 		}
-		return n.derive(textForm, t.placeholder(hole{cause: missingParameter, name: name, what: what}))
+		return n.derive(textForm, t.placeholder(hole{cause: missingParameter, name: name, what: what, doubt: tmpl.doubts[name]}))
 	}
 	if strings.Contains(typeName, "List") {
 		return split(n, ",", strings.ReplaceAll(value, ", ", ","))

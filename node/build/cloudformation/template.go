@@ -30,6 +30,8 @@ type template struct {
 	resources  []*resource
 	byID       map[string]*resource
 	conditions map[string]string
+	// defaults holds the value of each parameter that needs no --parameter. doubts says why another's default does not apply.
+	defaults, doubts map[string]string
 }
 
 // resource is an entry of a template's Resources.
@@ -86,6 +88,7 @@ func (t *translator) load(file string) {
 				"`aws cloudformation get-template --template-stage Processed`")
 		}
 	}
+	tmpl.chooseDefaults()
 	for _, declared := range top.get("Parameters").entries() {
 		t.usedInput[declared.key] = true
 		t.noEcho[declared.key] = declared.get("NoEcho").flag(false) || t.noEcho[declared.key]
@@ -110,6 +113,9 @@ func (tmpl *template) add(raw *node, typeName string) *resource {
 // checkAllowed refuses a value that the parameter does not allow. A misspelled one would flip conditions.
 func (tmpl *template) checkAllowed(declared *node) {
 	value, given := tmpl.t.Parameters[declared.key]
+	if !given && tmpl.t.origins[declared.key] != "" {
+		value, given = tmpl.defaults[declared.key]
+	}
 	allowed := declared.get("AllowedValues").texts()
 	single := !strings.Contains(declared.child("Type").peek(), "List") && !tmpl.t.noEcho[declared.key]
 	if checked := given && single && allowed != nil; checked && !slices.Contains(allowed, value) {
