@@ -94,7 +94,3 @@ func (c *Cluster) Submit(ctx context.Context, command *clusterpb.Command) error 
 	}
 	return state.Refused(result)
 }
-
-// Halted returns the reason this node stopped applying the log, or nil. A halted node
-// serves reads from its last state and should not be sent new work.
-func (c *Cluster) Halted() error { return c.fsm.Halted() }

@@ -46,6 +46,9 @@ type Cluster struct {
 	sighted *query.Query[string, raftgroup.Sighting]
 	roles   map[string]query.Role // By gRPC method. Read-only once Run has started.
 
+	progress *query.Query[string, raftgroup.Index] // By epoch.
+	stall    raftgroup.Stall
+
 	stopQuery   *query.Query[uint64, struct{}]
 	stopping    atomic.Bool
 	stopNotices sync.Map     // state.NodeID → stopNotice
@@ -277,6 +280,7 @@ func (c *Cluster) openRPC() (func() error, error) {
 	c.applied = query.New(c, "Applied", query.Member, AppliedTimeout, c.answerApplied)
 	c.stopQuery = query.New(c, "Stopping", query.Member, query.Timeout, c.answerStop)
 	c.sighted = query.New(c, "Sighting", query.Member, query.Timeout, c.answerSighting)
+	c.progress = query.New(c, "Progress", query.Member, c.cfg.Timings.Raft.Dial, c.answerProgress)
 	c.gossipKey = query.New(c, "GossipKey", query.Member, query.Timeout, c.answerGossipKey)
 	clusterpb.RegisterJoinServiceServer(c.joiners, &joinServer{c: c})
 	return func() error {
@@ -326,7 +330,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	for _, task := range []func(context.Context) error{
 		c.group.Run, c.gossip.Run, c.follow, c.watchState, c.watchPeers, c.syncMember,
 		c.wipeCAKeys, c.renewLoop, c.watchClock, c.watchClones, c.relay,
-		c.endIntroductions, c.expel, c.followGossipKey, c.watchRemoval, c.saveFeatures,
+		c.endIntroductions, c.expel, c.followGossipKey, c.watchRemoval, c.saveFeatures, c.watchProgress,
 	} {
 		tasks.Go(func() error { return task(work) })
 	}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"net"
+	"sync"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -58,3 +59,9 @@ func BootStatement(boot uint64, meta *clusterpb.GossipMeta) string { return boot
 
 // CertificateExpires returns when the node's certificate expires.
 func (c *Cluster) CertificateExpires() time.Time { return c.creds.Identity().Expires() }
+
+// HangState keeps the node from applying commands, until the returned function is called.
+func (c *Cluster) HangState() (release func()) {
+	c.fsm.apply.Lock()
+	return sync.OnceFunc(c.fsm.apply.Unlock)
+}

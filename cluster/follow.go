@@ -74,13 +74,14 @@ func (c *Cluster) follow(ctx context.Context) error {
 }
 
 // needsFeed reports whether this node gets no updates from Raft: it is not a Raft
-// member, or has not heard from a leader for an election timeout.
+// member, is a stuck one, or has not heard from a leader for an election timeout.
 func (c *Cluster) needsFeed() bool {
 	if c.group.IsLeader() {
 		return false
 	}
 	leader, _ := c.group.Leader()
-	return leader == "" || c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Observer
+	stuck := c.group.Stuck() != nil && c.fsm.Halted() == nil
+	return leader == "" || stuck || c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Observer
 }
 
 // pickSource returns a node to follow, other than last if possible. It prefers a live voter that
@@ -297,6 +298,9 @@ func (c *Cluster) feedTo(req *clusterpb.FollowRequest, stream grpc.ServerStreami
 	for {
 		if err := c.admit(node); err != nil {
 			return err
+		}
+		if err := c.group.Stuck(); err != nil { // its feed would look idle
+			return fmt.Errorf("feed commands: %w: %w", ErrTryAnother, err)
 		}
 		if snapshot {
 			var err error

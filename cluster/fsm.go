@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/rs/zerolog"
@@ -26,10 +27,12 @@ type fsm struct {
 	// apply serializes the two sources.
 	apply sync.Mutex
 
+	// halted is set by an unreadable snapshot. Each request with a token reads it.
+	halted atomic.Pointer[error]
+
 	mu       sync.Mutex
 	position state.Index           // Last applied index.
 	changed  chan struct{}         // Closed and replaced when position moves.
-	halted   error                 // Set by an unreadable snapshot; guarded by mu.
 	recent   [viewsKept]hashedView // By index.
 }
 
@@ -74,9 +77,10 @@ func (m *fsm) Halted() error {
 	if err := m.store.Halted(); err != nil {
 		return err
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.halted
+	if err := m.halted.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // Position returns the last applied index and a channel that is closed when it changes.
@@ -154,9 +158,7 @@ func (m *fsm) Restore(index raftgroup.Index, r io.Reader) error {
 	if errors.Is(err, state.ErrTooNew) {
 		// An error would make Raft exit the process. Stay up and serve reads instead.
 		m.log.Error().Err(err).Uint64("index", uint64(index)).Msg("state machine halted")
-		m.mu.Lock()
-		m.halted = err
-		m.mu.Unlock()
+		m.halted.Store(&err)
 		return nil
 	}
 	return err
@@ -177,8 +179,8 @@ func (m *fsm) restoreLocked(index state.Index, r io.Reader) error {
 	view := m.View()
 	index = max(index, view.Index())
 	m.copy.rewrite(index, view)
+	m.halted.Store(nil)
 	m.mu.Lock()
-	m.halted = nil
 	clear(m.recent[:])
 	m.mu.Unlock()
 	m.advance(index)

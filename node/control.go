@@ -77,6 +77,7 @@ const LocalTokenFile = "local.token"
 func (n *Node) openCredentials(context.Context) error {
 	secret, err := n.localToken(n.cluster.Authority().Hash())
 	n.credentials = auth.NewDirectory(n.cluster.View, secret)
+	n.credentials.Stale = n.cluster.Stale
 	return err
 }
 

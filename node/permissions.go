@@ -21,7 +21,7 @@ func (n *Node) openGuard(context.Context) error {
 		Exists: func(f state.FunctionKey) bool { return n.cluster.View().StoredFunction(f) != nil },
 	}
 	n.access.Load()
-	n.guard = &auth.Guard{View: n.cluster.View, Observe: n.access.Observe, Denied: n.auditDenial}
+	n.guard = &auth.Guard{View: n.cluster.View, Stale: n.cluster.Stale, Observe: n.access.Observe, Denied: n.auditDenial}
 	return nil
 }
 

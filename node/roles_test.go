@@ -43,7 +43,7 @@ import (
 // openToMembers lists the calls that a stolen non-voter can make. Review docs/threat-model.md before adding one.
 const openToMembers = `ControlService/Propose ControlService/ReadIndex ControlService/Follow ControlService/Sign ControlService/Check ControlService/Hello
 	Events/Commit Events/Lease Events/Renew Events/Read Events/Get Events/Range Events/Inspect Events/Browse Events/Cancel Events/Blobs
-	Events/Referrers Copies/Copy Blobs/Put Blobs/Get Blobs/Has Blobs/List Census Verify Applied Sighting GossipKey CA
+	Events/Referrers Copies/Copy Blobs/Put Blobs/Get Blobs/Has Blobs/List Census Verify Applied Progress Sighting GossipKey CA
 	Status Diagnose Traffic Usage History Explain Access Outliers Logs Requests Consumers Stopping Backfills WebSocket
 	Open Export FunctionRoot SignServer DayKey MatchV2`
 
@@ -246,8 +246,8 @@ func (t thief) proposeEverything() {
 	tooNew, unknown := proto.CloneOf(touch), proto.CloneOf(touch)
 	tooNew.Op = &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{Id: self, Network: 99}}}
 	unknown.ProtoReflect().SetUnknown(protowire.AppendVarint(protowire.AppendTag(nil, 9999, protowire.VarintType), 1))
-	if t.propose(tooNew) == nil || t.propose(unknown) == nil || t.voter.Halted() != nil {
-		t.Errorf("the leader took a command that it cannot apply: %v", t.voter.Halted())
+	if t.propose(tooNew) == nil || t.propose(unknown) == nil || t.voter.Group().Halted() != nil {
+		t.Errorf("the leader took a command that it cannot apply: %v", t.voter.Group().Halted())
 	}
 
 	forged := &clusterpb.AuditRecord{Actor: caller, Node: other, Action: "forged", Outcome: state.AuditOK}

@@ -11,9 +11,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/covey-dev/covey/cluster/peernet"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/quota"
 )
+
+// ErrStartAgain is wrapped by the error of [Node.Run] if the node has stopped for a repair, which [Start] makes.
+var ErrStartAgain = raftgroup.ErrConflictingLog
 
 // layer is a group of tasks that stop together. Layers stop in the reverse order of
 // their start.

@@ -15,6 +15,7 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/covey-dev/covey/cluster/peernet"
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/test/testca"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -248,6 +249,7 @@ func TestSlowHandshakeOutlivesProbe(t *testing.T) {
 	g.addresses = &addresses{servers: func() []Server {
 		return []Server{{ID: "s", Addr: server.Addr().String()}}
 	}}
+	g.applyProgress = raftlog.NewAdapter(nil).Progress
 	p := newProber(g)
 	defer p.close()
 	for range 3 {

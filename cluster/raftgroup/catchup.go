@@ -151,6 +151,9 @@ func (p *progressReader) Read(b []byte) (int, error) {
 func (t *diskTransport) handler(rpc raft.RPC) func() {
 	switch req := rpc.Command.(type) {
 	case *raft.InstallSnapshotRequest:
+		if refuse := t.g.refuseRepeat(rpc); refuse != nil {
+			return refuse
+		}
 		return func() { rpc.Respond(t.receiveCopy(*req, rpc.Reader)) }
 	case *raft.AppendEntriesRequest:
 		if n := len(req.Entries); n > 0 && req.Entries[n-1].Index <= req.LeaderCommitIndex {

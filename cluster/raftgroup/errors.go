@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
 
@@ -28,6 +29,10 @@ var (
 
 	// ErrNoSnapshot is returned when no snapshot was ever taken.
 	ErrNoSnapshot = errors.New("no snapshot")
+
+	// ErrConflictingLog is returned by Run if the member must start over. Close the group and open it
+	// again, which leads to Repair.
+	ErrConflictingLog = raftlog.ErrConflicting
 
 	// ErrNoRepair is returned by Repair if no leader removed the damaged member. Start the
 	// other nodes and try again.

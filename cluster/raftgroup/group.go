@@ -65,6 +65,10 @@ type Group struct {
 	sightings   peerSightings
 	stopQueries func()
 
+	stall         Stall
+	leaderApplied atomic.Uint64 // from the last probe, until progressLoop takes it
+	conflictAt    atomic.Uint64 // the index of a snapshot that the log conflicts with, or 0
+
 	leading   *leadership
 	running   atomic.Bool
 	closing   chan struct{} // closed when Close begins
@@ -135,7 +139,7 @@ func Open(cfg Config) (*Group, error) {
 
 func (g *Group) startRaft() (*raft.Raft, error) {
 	if g.disk == nil {
-		g.transport.serve(func(raft.RPC) func() { return nil })
+		g.transport.serve(g.refuseRepeat)
 		return raft.NewRaft(g.raftConfig(), g.fsm, g.store, g.store, g.snapshots, g.transport)
 	}
 	t := &diskTransport{transport: g.transport, g: g, receiving: make(chan struct{}, 1)}
@@ -291,7 +295,7 @@ func (g *Group) Bootstrap() error {
 }
 
 // Run runs the group's background tasks until ctx is done or the group is closed, and
-// waits for them to exit. It may be called only once.
+// waits for them to exit. It may be called only once. It also ends with ErrConflictingLog.
 func (g *Group) Run(ctx context.Context) error {
 	if !g.running.CompareAndSwap(false, true) {
 		return fmt.Errorf("run group %s: Run was already called", g.cfg.Name)
@@ -322,7 +326,9 @@ func (g *Group) Run(ctx context.Context) error {
 	})
 	work.Go(func() error { return g.leading.run(ctx, g.catchUp) })
 	work.Go(func() error { return g.snapshotLoop(ctx) })
-	work.Go(func() error { return g.stepDownLoop(ctx) })
+	work.Go(func() error { g.stepDownLoop(ctx); return nil })
+	work.Go(func() error { g.progressLoop(ctx); return nil })
+	work.Go(func() error { return g.conflictLoop(ctx) })
 	work.Go(func() error { g.slowDiskLoop(ctx); return nil })
 	work.Go(func() error { g.askLoop(ctx); return nil })
 	work.Go(func() error { return g.rejoinLoop(ctx) })

@@ -177,6 +177,9 @@ type node struct {
 	log   raftlog.LogStore // survives restarts, unless the test is about disks
 	stop  func()
 	exits chan error
+
+	ran     chan error // gets the result of Run
+	wantEnd error      // that result
 }
 
 // link is a dialed connection that the test can break.
@@ -329,16 +332,23 @@ func (nd *node) tryStart() error {
 		w.tune(&cfg)
 	}
 	nd.group, err = Open(cfg)
+	if errors.Is(err, ErrConflictingLog) {
+		if err = Repair(cfg, err); err == nil {
+			// Unlike a real state, that of a diskRecord is outside the group's directory.
+			return errors.Join(nd.mux.Close(), os.RemoveAll(filepath.Join(filepath.Dir(nd.dir), "state")), nd.tryStart())
+		}
+	}
 	if err != nil {
 		return errors.Join(err, nd.mux.Close())
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 1)
+	nd.ran = ran
 	g, mux := nd.group, nd.mux
 	go func() { ran <- g.Run(ctx) }() // nd.stop waits for it
 	nd.stop = sync.OnceFunc(func() {
 		cancel()
-		if err := errors.Join(<-ran, g.Close(), mux.Close()); err != nil {
+		if err := errors.Join(<-ran, g.Close(), mux.Close()); !errors.Is(err, nd.wantEnd) {
 			w.t.Errorf("stop %s: %v", nd.id, err)
 		}
 	})

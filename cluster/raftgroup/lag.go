@@ -117,6 +117,14 @@ func (m *lag) copyGains() bool {
 	return moves && (first || m.part() > m.furthest)
 }
 
+// copying reports whether a member is getting a copy that makes progress.
+func (l *lags) copying(id NodeID) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	m := l.members[id]
+	return m != nil && m.copyGains()
+}
+
 // list returns the members that are behind, by ID.
 func (l *lags) list() (all []Lag) {
 	l.mu.Lock()

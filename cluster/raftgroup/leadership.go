@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/wake"
@@ -153,44 +152,6 @@ func (g *Group) catchUp(ctx context.Context) error {
 		// Retry transient failures. If leadership was lost, ctx is canceled.
 		if !backoff.Sleep(ctx, g.cfg.Timings.Heartbeat/10) {
 			return ctx.Err()
-		}
-	}
-}
-
-// Halted returns the reason this member stopped applying entries, or nil. A halted
-// member can only serve reads.
-func (g *Group) Halted() error {
-	if g.disk == nil {
-		return nil
-	}
-	return g.disk.Err()
-}
-
-// stepDownLoop keeps a halted member from leading, because it would accept proposals
-// that it cannot apply. It runs until ctx is done.
-func (g *Group) stepDownLoop(ctx context.Context) error {
-	if g.disk == nil {
-		return nil
-	}
-	select {
-	case <-g.disk.Halted():
-	case <-ctx.Done():
-		return nil
-	}
-	g.log.Error().Err(g.disk.Err()).Msg("member halted")
-	tick := time.NewTicker(g.cfg.Timings.Heartbeat)
-	defer tick.Stop()
-	for {
-		if g.IsLeader() {
-			// If there is no other voter, the group stays unavailable.
-			if err := g.transfer(ctx, ""); err != nil {
-				g.log.Warn().Err(err).Msg("halted member failed to transfer leadership")
-			}
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return nil
 		}
 	}
 }

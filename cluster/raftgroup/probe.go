@@ -181,7 +181,12 @@ func (p *prober) probe(ctx context.Context, id NodeID) (health, error) {
 	if c.err != nil {
 		return health{}, c.err
 	}
-	h, err := c.probe(ctx, *p.g.demand.Load())
+	d := *p.g.demand.Load()
+	d.applied = p.g.Applied()
+	if p.g.lags.copying(id) {
+		d.applied = 0
+	}
+	h, err := c.probe(ctx, d)
 	if err != nil {
 		p.drop(id, c)
 		return health{}, err
@@ -282,7 +287,7 @@ func (p *prober) close() {
 // Quorum describes a group's voters. The zero value means that no leader responded.
 type Quorum struct {
 	Leader NodeID
-	// Healthy counts the Voters that respond to the leader and follow it.
+	// Healthy counts the Voters that respond to the leader and apply its entries.
 	Voters, Healthy int
 	// Zones counts the zones of the voters. ZoneMayFail is set if the quorum would outlast any one.
 	Zones       int

@@ -237,6 +237,11 @@ func (g *Group) Follow(ctx context.Context, after Index, maxBytes int) (Batch, e
 // read collects commands up to maxBytes. Other entries still advance Through, so that
 // the caller does not request them again.
 func (g *Group) read(after, through Index, maxBytes int) (Batch, error) {
+	if uint64(after) < g.file.Covered() {
+		if outdated, err := g.outdatedLog(); outdated || err != nil {
+			return Batch{Through: after, SnapshotNeeded: true}, nil
+		}
+	}
 	batch := Batch{Through: after}
 	bytes := 0
 	for i := after + 1; i <= through; i++ {

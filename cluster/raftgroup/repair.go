@@ -11,6 +11,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/integrity"
 )
 
@@ -37,13 +38,14 @@ func Repair(cfg Config, cause error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), cfg.Timings.Repair)
 	defer cancel()
 	for {
-		round, stop := context.WithTimeout(ctx, 2*cfg.Timings.Dial)
-		removal, ok := cfg.askLeader(round, cfg.others(), query{Remove: true})
-		stop()
-		if ok {
+		if removal, ok := cfg.askRemoval(ctx); ok {
 			kept := integrity.AsidePath(cfg.Dir)
 			if err := raftlog.StartOver(cfg.Dir, cfg.MarkFile, kept, removal.Index, removal.Term); err != nil {
 				return fmt.Errorf("%w; move it aside: %w", cause, err)
+			}
+			if errors.Is(cause, ErrConflictingLog) { // there is no fault to investigate
+				log.Warn().Msg("discarding the replica, rejoining as a non-voter")
+				return filetree.Remove(kept)
 			}
 			log.Warn().Str("kept", kept).Msg("moved the damaged replica aside, rejoining as a non-voter")
 			return nil
@@ -52,6 +54,13 @@ func Repair(cfg Config, cause error) error {
 			return fmt.Errorf("%w; %w (waited %v)", cause, ErrNoRepair, cfg.Timings.Repair)
 		}
 	}
+}
+
+// askRemoval makes one attempt to have the leader remove this member.
+func (c *Config) askRemoval(ctx context.Context) (answer, bool) {
+	ctx, cancel := context.WithTimeout(ctx, 2*c.Timings.Dial)
+	defer cancel()
+	return c.askLeader(ctx, c.others(), query{Remove: true})
 }
 
 // others returns every other node that may be the leader.

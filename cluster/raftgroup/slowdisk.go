@@ -111,7 +111,7 @@ func (g *Group) proveDisk() error {
 	start := time.Now()
 	slow := g.cfg.Disk.SlowWrite()
 	slowDisk := g.SlowDisk() || g.watch.Stalled() >= slow
-	if slowDisk || g.abstains.Load() || g.Halted() != nil {
+	if slowDisk || g.abstains.Load() || g.Stuck() != nil {
 		return errors.New("this member cannot take over")
 	}
 	if err := g.watch.Probe(); err != nil {

@@ -49,7 +49,7 @@ func (g *Group) gauges() map[string]func() float64 {
 		"state_bytes":       func() float64 { return float64(g.Storage().Size) },
 		"state_limit_bytes": func() float64 { return float64(g.Storage().Limit) },
 		"member_stalled": func() float64 {
-			return oneIf(slices.ContainsFunc(g.lags.list(), func(l Lag) bool { return l.Stalled }))
+			return oneIf(g.opened.Load() && g.Stuck() != nil || slices.ContainsFunc(g.lags.list(), func(l Lag) bool { return l.Stalled }))
 		},
 		"disk_slow": func() float64 { return oneIf(g.SlowDisk()) },
 		"log_write_hanging_seconds": func() float64 {
@@ -76,11 +76,13 @@ type demand struct {
 	size int64
 	// capacity is that of the smallest disk. A later leader assumes it for a voter that is down.
 	capacity int64
+	// applied is the leader's last applied entry, or 0 while the member must wait for a copy.
+	applied Index
 }
 
 // health is a member's response to a probe.
 type health struct {
-	lastContact time.Duration
+	lastContact time.Duration // negative unless it follows a leader
 	lastTerm    uint64
 	lastIndex   uint64
 	diskUse     // zero from an earlier build
@@ -103,10 +105,12 @@ func word(packet []byte, i int) uint64 { return binary.LittleEndian.Uint64(packe
 // byteCount is word for a size. A peer's figure cannot overflow a sum.
 func byteCount(packet []byte, i int) int64 { return int64(min(word(packet, i), 1<<60)) }
 
-func (d demand) encode() []byte { return packet(d.slowest, uint64(d.size), uint64(d.capacity)) }
+func (d demand) encode() []byte {
+	return packet(d.slowest, uint64(d.size), uint64(d.capacity), uint64(d.applied))
+}
 
 func decodeDemand(b []byte) demand {
-	return demand{slowest: word(b, 0), size: byteCount(b, 1), capacity: byteCount(b, 2)}
+	return demand{slowest: word(b, 0), size: byteCount(b, 1), capacity: byteCount(b, 2), applied: Index(word(b, 3))}
 }
 
 func (h health) encode() []byte {
@@ -124,17 +128,24 @@ func decodeHealth(b []byte) health {
 // look like a network failure.
 func (g *Group) health() health {
 	h := health{lastContact: g.lastContact(), lastTerm: g.LastTerm(), lastIndex: g.raft.LastIndex(), diskUse: *g.diskUse.Load()}
-	if g.abstains.Load() {
+	if g.abstains.Load() || g.Stuck() != nil {
 		h.lastContact = -1
 	}
 	return h
 }
 
-// LastTerm returns the term of the last entry in the log.
+// LastTerm returns the term of the last entry in the log or a snapshot. Without the latter, a member
+// that has just got a copy would not be promoted until the next write.
 func (g *Group) LastTerm() uint64 {
-	// Raft exposes it only as this string, which always parses.
-	term, _ := strconv.ParseUint(g.raft.Stats()["last_log_term"], 10, 64)
-	return term
+	stats := g.raft.Stats()
+	number := func(name string) uint64 {
+		n, _ := strconv.ParseUint(stats[name], 10, 64) // Raft exposes only these strings, which always parse
+		return n
+	}
+	if number("last_snapshot_index") > number("last_log_index") {
+		return number("last_snapshot_term")
+	}
+	return number("last_log_term")
 }
 
 // maxProbers limits probe connections. Only the leader and its predecessors open them.
@@ -153,8 +164,12 @@ func (g *Group) serveHealth(c net.Conn) {
 		if _, err := io.ReadFull(c, ask[:]); err != nil {
 			return
 		}
+		d := decodeDemand(ask[:])
 		if leader, _ := g.Leader(); caller == leader {
-			g.demand.Store(new(decodeDemand(ask[:])))
+			g.demand.Store(&d)
+		}
+		if g.Trusts(caller) { // a stuck member may not know who leads
+			g.leaderApplied.Store(uint64(d.applied))
 		}
 		if g.watch.Stalled() >= g.cfg.Disk.StallMax {
 			return // counts as unreachable, so that a standby replaces this member

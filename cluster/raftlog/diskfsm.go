@@ -88,9 +88,6 @@ func (a *DiskAdapter) halt(err error) {
 	})
 }
 
-// Halted is closed once the adapter has stopped applying entries.
-func (a *DiskAdapter) Halted() <-chan struct{} { return a.halted }
-
 // Err returns the reason for the halt, or nil.
 func (a *DiskAdapter) Err() error {
 	select {

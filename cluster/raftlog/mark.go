@@ -16,9 +16,10 @@ import (
 type phase uint64
 
 const (
-	creating  phase = iota // the files may be missing, and hold nothing yet
-	inUse                  // the files must exist
-	discarded              // a repair is moving the files aside
+	creating    phase = iota // the files may be missing, and hold nothing yet
+	inUse                    // the files must exist
+	discarded                // a repair is moving the files aside
+	conflicting              // the files are intact, but need a repair; an earlier build takes this for inUse
 )
 
 // mark is a lower bound on what a group's directory holds. Checksums cannot reveal a file
@@ -66,6 +67,9 @@ func openMark(path, dir string) (*markFile, error) {
 	}
 	if f.mark.Phase == discarded {
 		return nil, integrity.Damaged(dir, "its repair was interrupted")
+	}
+	if f.mark.Phase == conflicting {
+		return nil, fmt.Errorf("%s: %w", dir, ErrConflicting)
 	}
 	f.file, err = os.OpenFile(path, os.O_WRONLY, 0)
 	return f, err
@@ -140,6 +144,11 @@ func (s *Store) RaiseRemovedAt(index uint64) error {
 // ClearRemovedAt durably resets RemovedAt, after a recovery.
 func (s *Store) ClearRemovedAt() error {
 	return s.mark.commit(func(m *mark) { m.RemovedAt = 0 })
+}
+
+// MarkConflicting makes Open fail with ErrConflicting, until StartOver.
+func (s *Store) MarkConflicting() error {
+	return s.mark.commit(func(m *mark) { m.Phase = conflicting })
 }
 
 // Covered returns the index of the newest snapshot.

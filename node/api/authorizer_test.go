@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/node/api/aws/intercept"
 	"github.com/covey-dev/covey/node/api/gateway"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -202,5 +204,24 @@ func TestFunctionReachesOnlyTheOpenRoutesOfItsOwnApp(t *testing.T) {
 		if w.Code != c.want {
 			t.Errorf("app %s gets %d for %s, want %d: %s", c.app, w.Code, c.path, c.want, w.Body)
 		}
+	}
+}
+
+func TestStaleNodeServesOnlyPublicRoutes(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t)
+	g.answers(`{"isAuthorized": true}`)
+	caller, err := auth.Authenticate(g.cfg.Tokens, "Bearer "+g.node.invoker, g.cfg.Clock.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	g.cfg.Tokens.Stale = func() error { return errors.New("stuck") }
+	for path, want := range map[string]int{"admin/users": http.StatusServiceUnavailable, "open": http.StatusOK} {
+		if w := do(g.Server, "GET", "/app/default/"+path, "", ""); w.Code != want {
+			t.Errorf("%s: %d %s", path, w.Code, w.Body)
+		}
+	}
+	if g.cfg.Valid(caller.ID) {
+		t.Error("a token keeps its open requests")
 	}
 }

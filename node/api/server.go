@@ -57,7 +57,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	cfg.Valid = func(id state.TokenID) bool {
 		token := cfg.Tokens.Token(id)
-		return token != nil && !token.Expired(cfg.Clock.Now())
+		return token != nil && !token.Expired(cfg.Clock.Now()) && cfg.Tokens.Stale.Check() == nil
 	}
 	s := &Server{cfg: cfg, drain: httpserver.NewDrain()}
 	s.router = &rest.Router{

@@ -39,9 +39,12 @@ type Keys interface {
 	Token(id state.TokenID) *state.Token
 }
 
-// FindKey returns the access key with the given ID, or [ErrUnknownKey] or
+// FindKey returns the access key with the given ID, or [ErrUnknownKey], [ErrStale] or
 // [ErrExpiredKey]. It does not authenticate the request.
 func FindKey(keys Keys, id string, now time.Time) (*state.Token, error) {
+	if err := CheckCurrent(keys); err != nil {
+		return nil, err
+	}
 	token := keys.Token(state.TokenID(id))
 	switch {
 	case token == nil || token.Kind != clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY:

@@ -21,6 +21,8 @@ var (
 	// ErrNoVoter means that this node needs a voter to verify the access key and cannot
 	// reach one. Cached keys keep working until midnight UTC.
 	ErrNoVoter = errors.New("cannot verify the access key: no voter is reachable")
+	// ErrStale means that this node knows that it misses changes, which may include a revocation.
+	ErrStale = errors.New("this node no longer follows the cluster's state, so it cannot tell which credentials are valid; use another node, and see `covey status` there")
 	// ErrDenied means that the caller is authenticated but not authorized.
 	ErrDenied = errors.New("the token does not allow this")
 )

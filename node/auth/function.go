@@ -92,6 +92,9 @@ func (k *FunctionKeys) find(id string, presigned bool) (Principal, string, error
 	if !ok || !presigned {
 		return Principal{}, "", ErrUnknownKey
 	}
+	if err := k.guard.Stale.Check(); err != nil { // deleting the version revokes its URLs
+		return Principal{}, "", err
+	}
 	stored := k.guard.View().Version(version)
 	if stored == nil {
 		return Principal{}, "", ErrUnknownKey

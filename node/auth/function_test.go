@@ -8,6 +8,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cluster/state/statetest"
+	"github.com/covey-dev/covey/internal/permission"
 )
 
 func TestOnlyPresignedURLsOutliveAnInstance(t *testing.T) {
@@ -47,6 +48,30 @@ func TestKeyFromBeforeTheCommitWorksOnlyForItsOwnDeploy(t *testing.T) {
 		id, secret, _ := here.Issue(func() Caller { return Caller{Version: version.Key, Nonce: nonce} })
 		if _, got, err := elsewhere.find(id, true); err != nil || (got == secret) != valid {
 			t.Errorf("the URL is valid: %v, want %v: %v", got == secret, valid, err)
+		}
+	}
+}
+
+func TestStaleNodeRefusesTheURLsAndGrantsOfFunctions(t *testing.T) {
+	t.Parallel()
+	c := statetest.New(t)
+	c.Deploy("shop", "f", &clusterpb.VersionConfig{})
+	guard := &Guard{View: c.View, Stale: func() error { return errors.New("stuck") }}
+	keys := NewFunctionKeys(guard)
+	keys.SetRoot([]byte("root"))
+	caller := Caller{Version: state.VersionKey{App: "shop", Function: "f", Number: 1}}
+	id, _, release := keys.Issue(func() Caller { return caller })
+	if _, _, err := keys.find(id, false); err != nil {
+		t.Errorf("a running instance: %v", err)
+	}
+	release()
+	if _, _, err := keys.find(id, true); !errors.Is(err, ErrStale) {
+		t.Errorf("a URL: %v", err)
+	}
+	for app, refused := range map[string]bool{"shop": false, "bank": true} {
+		err := guard.Check(caller, permission.Request{Kind: "queue", App: app, Name: "q", Action: permission.Describe})
+		if errors.Is(err, ErrStale) != refused {
+			t.Errorf("a queue of %s: %v", app, err)
 		}
 	}
 }

@@ -40,14 +40,19 @@ func (c Caller) ID() state.TokenID {
 // Guard enforces the permissions of functions. It is safe for concurrent use.
 type Guard struct {
 	View func() *state.View
+	// Stale suspends what can be revoked: the grants of other apps, and presigned URLs.
+	Stale Staleness
 	// Observe, if set, is told of each generalized request and must not block.
 	Observe func(function state.FunctionKey, q permission.Request, allowed bool)
 	// Denied, if set, is told of each denial and must not block.
 	Denied func(Caller, permission.Request)
 }
 
-// Check returns an error that wraps [ErrDenied] unless the function may do q. q.App must be set.
+// Check returns an error that wraps [ErrDenied] or [ErrStale] unless the function may do q. q.App must be set.
 func (g *Guard) Check(c Caller, q permission.Request) error {
+	if err := g.Stale.Check(); err != nil && q.App != string(c.Version.App) {
+		return err
+	}
 	err := g.View().Permits(c.Version.App, state.PermissionsOf(c.Config), q)
 	if err != nil && g.Denied != nil {
 		g.Denied(c, q)

@@ -77,6 +77,8 @@ const LocalID state.TokenID = "local"
 type Directory struct {
 	// Uses collects the times at which callers authenticated with this directory.
 	Uses Uses
+	// Stale makes the directory accept only the node's own token. Set it before the first use.
+	Stale Staleness
 
 	view  func() *state.View
 	local atomic.Pointer[[]state.Token] // the newest first
@@ -114,7 +116,7 @@ func (d *Directory) TokenByHash(hash [32]byte) *state.Token {
 // Token implements [Keys].
 func (d *Directory) Token(id state.TokenID) *state.Token { return d.view().Token(id) }
 
-// Authenticate returns the principal for an Authorization header, or [ErrNoToken], [ErrBadToken] or
+// Authenticate returns the principal for an Authorization header, or [ErrNoToken], [ErrBadToken], [ErrStale] or
 // [ErrExpiredToken]. A valid token causes no allocation, except to record its use in a [Directory].
 func Authenticate(tokens Tokens, header string, now time.Time) (Principal, error) {
 	secret, ok := Bearer(header)
@@ -126,6 +128,11 @@ func Authenticate(tokens Tokens, header string, now time.Time) (Principal, error
 	}
 	hash := HashOf(secret)
 	token := tokens.TokenByHash(hash)
+	if token == nil || token.ID != LocalID { // an unknown token may be a new one
+		if err := CheckCurrent(tokens); err != nil {
+			return Principal{}, err
+		}
+	}
 	// The lookup compares hashes, so its timing reveals nothing about the secret.
 	// Comparing again guards against an implementation that matches by prefix.
 	if token == nil || subtle.ConstantTimeCompare(token.Hash[:], hash[:]) != 1 {

@@ -66,8 +66,13 @@ func (in *Inspector) Ready(context.Context) (all []wire.Check) {
 
 func (in *Inspector) readiness() readiness {
 	c := in.cluster
+	stuck := c.Group().Stuck()
+	if stuck == nil { // an observer has only its state
+		stuck = c.Stale()
+	}
 	return readiness{
-		self: c.View().Member(c.ID()), stopping: c.Stopping(c.ID()), halted: c.Halted(),
+		self: c.View().Member(c.ID()), stopping: c.Stopping(c.ID()),
+		controlStuck: stuck, eventsStuck: in.cfg.Events.Group().Stuck(),
 		controlMismatch: c.Group().Mismatch(), eventsMismatch: in.cfg.Events.Group().Mismatch(),
 	}
 }
@@ -76,7 +81,7 @@ func (in *Inspector) nodeFacts(ctx context.Context) nodeFacts {
 	c := in.cluster
 	events := in.cfg.Events.Group()
 	f := nodeFacts{
-		readiness: in.readiness(), eventsHalted: events.Halted(), leadsWithoutKeys: c.IsLeader() && !c.Authority().CanSign(),
+		readiness: in.readiness(), leadsWithoutKeys: c.IsLeader() && !c.Authority().CanSign(),
 		diskFree: c.Group().DiskFree(), slowDisk: c.Group().SlowDisk() || events.SlowDisk(),
 		clockOffset: c.ClockOffset(), detours: c.Detours(), blobStore: in.cfg.Blobs.Status(), ignoredStore: in.cfg.Blobs.IgnoredFlag(),
 		sandbox: in.cfg.Sandbox.Describe(), networkProblem: in.cfg.Sandbox.NetworkProblem(), instanceWarnings: in.cfg.Executor.Warnings(),

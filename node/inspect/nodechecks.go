@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -29,14 +30,13 @@ const (
 type readiness struct {
 	self                            *state.Member // nil unless it is a member
 	stopping                        bool
-	halted                          error
+	controlStuck, eventsStuck       error
 	controlMismatch, eventsMismatch *raftgroup.Mismatch
 }
 
 // nodeFacts is what a node knows about its own health.
 type nodeFacts struct {
 	readiness
-	eventsHalted     error
 	damagedIn        string // the directory with replaced replicas, if any
 	leadsWithoutKeys bool
 	diskFree         int64
@@ -64,9 +64,14 @@ func checkReadiness(f readiness) (c checks) {
 		c.add("draining", wire.Warning, "it is drained", "to use it again, run `covey node resume "+f.self.Name+"`")
 	}
 	c.pass("member", "it is a member of the cluster")
-	if f.halted != nil {
-		c.add("replicas", wire.Critical, "it no longer follows the cluster's state: "+f.halted.Error(), seeLog)
+	stuck := func(err error, what string) {
+		if err != nil {
+			problem, remedy := errdefs.Explain(err, seeLog+"; fix the cause and restart it, or replace the node")
+			c.add("replicas", wire.Critical, "it no longer follows "+what+": "+problem, remedy)
+		}
 	}
+	stuck(f.controlStuck, "the cluster's state")
+	stuck(f.eventsStuck, "the events group")
 	mismatch := func(m *raftgroup.Mismatch, group, dirs string) {
 		if m != nil && m.Outvoted {
 			c.add("replicas", wire.Critical, fmt.Sprintf("state hash mismatch in the %s group at index %d", group, m.Index),
@@ -82,9 +87,6 @@ func checkReadiness(f readiness) (c checks) {
 // checkNode returns all checks of one node. It is a pure function of the facts and the node's settings.
 func checkNode(cfg *Config, f nodeFacts) checks {
 	c := checkReadiness(f.readiness)
-	if f.eventsHalted != nil {
-		c.add("events", wire.Critical, "it no longer follows the events group: "+f.eventsHalted.Error(), seeLog)
-	}
 	if f.leadsWithoutKeys { // as after a recovery on a standby
 		c.add("keys", wire.Critical, "it lacks the cluster's keys, so it can neither open secrets nor admit nodes",
 			"copy keys/ca.key and keys/kek from a former voter and restart it, or restore a backup into a new cluster")

@@ -70,7 +70,7 @@ type nodeStatus struct {
 	Functions                   []wire.Load
 	SandboxWarnings             []string
 	Checks                      checks
-	// Settled means that the node has announced its features, is neither stopping nor halted, and that its
+	// Settled means that the node has announced its features, is neither stopping nor stuck, and that its
 	// replicas match the others.
 	Settled bool
 	// Padding is a copy of the request.

@@ -40,7 +40,7 @@ func (c *checks) builds(all map[string][]string) {
 
 // settled computes nodeStatus.Settled.
 func (f nodeFacts) settled() bool {
-	applies := f.halted == nil && f.eventsHalted == nil
+	applies := f.controlStuck == nil && f.eventsStuck == nil
 	matches := f.controlMismatch == nil && f.eventsMismatch == nil
 	announced := f.self != nil && slices.Equal(f.self.Features, feature.Known())
 	serves := announced && !f.stopping

@@ -251,12 +251,22 @@ func runNode(ctx context.Context, sess *session, cfg node.Config) error {
 		}
 	}
 	defer survive(sess.env.Stderr)()
+	for {
+		again, err := runNodeOnce(ctx, sess, cfg)
+		if !again || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+// runNodeOnce starts a node and runs it. again means that it has stopped for a repair.
+func runNodeOnce(ctx context.Context, sess *session, cfg node.Config) (again bool, _ error) {
 	n, err := node.Start(ctx, cfg)
 	if err != nil {
-		return fmt.Errorf("start node: %w", err)
+		return false, fmt.Errorf("start node: %w", err)
 	}
 	if err := writeAddress(cfg, n.APIAddr()); err != nil {
-		return errors.Join(err, n.Close())
+		return false, errors.Join(err, n.Close())
 	}
 	background, stop := context.WithCancel(ctx)
 	var helpers sync.WaitGroup
@@ -271,9 +281,9 @@ func runNode(ctx context.Context, sess *session, cfg node.Config) error {
 	stop() // if the node failed, announce would wait forever
 	helpers.Wait()
 	if err != nil {
-		return fmt.Errorf("run node: %w", err)
+		return errors.Is(err, node.ErrStartAgain), fmt.Errorf("run node: %w", err)
 	}
-	return nil
+	return false, nil
 }
 
 // ipv6Only reports whether the machine lacks even 127.0.0.1.

@@ -20,6 +20,7 @@ var failures = []struct {
 }{
 	{errdefs.ErrOutcomeUnknown, frame.ErrorOutcomeUnknown},
 	{auth.ErrDenied, frame.ErrorDenied},
+	{auth.ErrStale, ""},
 	{errdefs.ErrNoLeader, ""},
 	{plugins.ErrNotFound, frame.ErrorNotFound},
 	{errdefs.ErrNotFound, frame.ErrorNotFound},

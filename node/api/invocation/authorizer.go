@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
@@ -50,6 +51,9 @@ func (in *exchange) authorize(to *trigger.Match, path string) error {
 	}
 	if len(path) > authorizer.MaxPath {
 		return rest.Error(http.StatusRequestURITooLong, wire.CodeBadRequest, fmt.Sprintf("the path of this route can have %d bytes", authorizer.MaxPath))
+	}
+	if err := auth.CheckCurrent(in.s.Tokens); err != nil { // the authorizer or its keys may have been replaced
+		return err
 	}
 	if in.s.Drain.Started() {
 		return plugins.ErrDraining

@@ -427,6 +427,9 @@ func (in *exchange) readPublic() error {
 
 // verify checks the signature of a webhook with the keys in the function's environment.
 func (in *exchange) verify(t *clusterpb.Trigger, w *clusterpb.Webhook) error {
+	if err := auth.CheckCurrent(in.s.Tokens); err != nil { // a key may have been replaced
+		return err
+	}
 	version, err := in.route.View.Resolve(in.app, in.name, t.GetQualifier(), 0)
 	if err != nil {
 		return err

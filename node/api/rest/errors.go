@@ -90,6 +90,7 @@ func FailureOf(err error) Failure {
 		{auth.ErrUnknownKey, http.StatusForbidden, wire.CodeUnauthenticated, no},
 		{auth.ErrExpiredKey, http.StatusForbidden, wire.CodeUnauthenticated, no},
 		{auth.ErrLostKey, http.StatusForbidden, wire.CodeUnauthenticated, no},
+		{auth.ErrStale, http.StatusServiceUnavailable, wire.CodeUnavailable, safe},
 		{auth.ErrNoVoter, http.StatusServiceUnavailable, wire.CodeUnavailable, safe},
 		{auth.ErrDenied, http.StatusForbidden, wire.CodeDenied, no},
 		{secrets.ErrUnusable, http.StatusConflict, wire.CodeConflict, no},

@@ -92,6 +92,7 @@ var errorMappings = []struct {
 	{io.ErrUnexpectedEOF, http.StatusBadRequest, "IncompleteBody"},
 	{os.ErrDeadlineExceeded, http.StatusBadRequest, "RequestTimeout"},
 	// Retryable errors.
+	{auth.ErrStale, http.StatusServiceUnavailable, "ServiceUnavailable"},
 	{auth.ErrNoVoter, http.StatusServiceUnavailable, "ServiceUnavailable"},
 	{errdefs.ErrNoQuorum, http.StatusServiceUnavailable, "ServiceUnavailable"},
 	{errdefs.ErrNoLeader, http.StatusServiceUnavailable, "ServiceUnavailable"},
