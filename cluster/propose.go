@@ -196,7 +196,7 @@ func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (
 		}
 	}
 	propose := c.group.Propose
-	if state.IsSystemWrite(command) {
+	if state.IsSystemWrite(command) || c.View().FreesSpace(command) {
 		propose = c.group.ProposeSystem
 	}
 	response, _, err := propose(ctx, data)

@@ -108,8 +108,6 @@ type Policy struct {
 	Accept func(*eventspb.Message) bool
 	// Retention is how long a stream keeps records that every subscriber has seen.
 	Retention time.Duration
-	// MaxBytes, if set, shortens the retention of a stream that has grown beyond it.
-	MaxBytes uint64
 }
 
 var (

@@ -43,7 +43,7 @@ func (n *Node) openConnections(out *egress.Client) (err error) {
 		Process: func(ctx context.Context, w *events.Work) ([]*eventspb.Settle, error) {
 			return n.dispatch.Process(ctx, w)
 		},
-		Policy: n.eventPolicy, Store: n.events, Blobs: contentStore{n.quotas}, Logger: n.cfg.Logger, Registerer: n.registry,
+		Policy: n.triggers.Policy, Store: n.events, Blobs: contentStore{n.quotas}, Logger: n.cfg.Logger, Registerer: n.registry,
 	})
 	n.onClose("connections", n.connected.Manager.Close)
 	return err

@@ -29,7 +29,7 @@ import (
 func (n *Node) openEvents(context.Context) error {
 	n.triggers = trigger.NewBindings(n.cluster.View)
 	cfg := broker.Config{
-		Group: n.cluster.GroupConfig(broker.GroupName), Policy: n.eventPolicy, ShouldBootstrap: n.cluster.BootstrapsEvents, Live: n.livePeers,
+		Group: n.cluster.GroupConfig(broker.GroupName), Policy: n.triggers.Policy, ShouldBootstrap: n.cluster.BootstrapsEvents, Live: n.livePeers,
 		Admit: n.admitWrite, Account: func(app string) (string, bool) { return n.quotas.Account(app) },
 		Dial: func(ctx context.Context, node string) (*grpc.ClientConn, error) {
 			return n.cluster.ReadyConn(ctx, state.NodeID(node))

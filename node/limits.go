@@ -8,8 +8,6 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/budget"
@@ -60,8 +58,6 @@ const (
 	eventsHeadroom = 16 << 20
 	// minQuota is the default storage quota on a very small disk.
 	minQuota = 16 << 20
-	// minChangeBytes is what a table or bucket keeps of the change records that all triggers have read.
-	minChangeBytes = 1 << 20
 )
 
 // diskWatermark returns the free space below which the first writes, those of blobs, are refused.
@@ -90,20 +86,4 @@ func (n *Node) admitWrite(ctx context.Context, txn *eventspb.Txn) (func(), error
 		return nil, err
 	}
 	return n.quotas.Admit(ctx, txn)
-}
-
-// eventPolicy limits the change records of an app's tables and buckets to a quarter of its
-// quota, and further while the event store is almost full. They contain the old values,
-// so deleting items would otherwise free nothing.
-func (n *Node) eventPolicy(name string) events.Policy {
-	policy := n.triggers.Policy(name)
-	if kind, app, _, _ := events.Split(name); kind == events.KindTable || kind == events.KindBucket {
-		view := n.cluster.View()
-		sources := len(view.Sources(state.AppName(app), state.TableSource)) + len(view.Sources(state.AppName(app), state.BucketSource))
-		policy.MaxBytes = n.quotas.Limit(app) / 4 / uint64(max(sources, 1))
-		if store := n.events.Group().Storage(); store.AlmostFull() {
-			policy.MaxBytes = min(policy.MaxBytes, minChangeBytes)
-		}
-	}
-	return policy
 }

@@ -102,14 +102,22 @@ func TestEveryKindOfDataCountsAndCanBeDeletedOverQuota(t *testing.T) {
 			err = s.write(kind, strconv.Itoa(count))
 		}
 		s.fails(err, "--max-storage")
-		// Half of a table write is its change record, which can be trimmed at any time.
-		if count < 9 || count > 10 && kind != "table" {
+		// Half of a table write is its change record.
+		if count < 9 || count > 10 {
 			t.Errorf("%s: %d writes of 100 KiB fit in 1 MiB", kind, count)
 		}
 		s.must(s.PutLimits(t.Context(), "shop", wire.Limits{MaxStorageBytes: 1}, 0))
 		s.empty(kind, count)
 		s.must(s.PutLimits(t.Context(), "shop", wire.Limits{MaxStorageBytes: 1 << 20}, 0))
 	}
+	// The deleted items live on in the change records, until their owner gives those up.
+	s.fails(s.write("table", "again"), "shorten the retention")
+	testenv.Until(t, "the status names the table", func() bool {
+		status, err := s.Status(t.Context())
+		return err == nil && strings.Contains(strings.Join(status.Warnings, " "), "covey table create shop/data --replace --retention")
+	})
+	_, err := s.PutSource(t.Context(), "shop", "table", "data", wire.SourceSpec{RetentionMS: 1000}, 0)
+	s.must(err)
 	testenv.Eventually(t, "the table's change records are trimmed", func() error { return s.write("table", "again") })
 	s.fails(s.PutLimits(t.Context(), "shop", wire.Limits{}, 1), "someone else changed them")
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -309,6 +310,35 @@ func TestBlobsLeaveSpaceToOthers(t *testing.T) {
 	mustPut(t, s, data)
 	if n := c.staged("a"); n != 0 {
 		t.Errorf("%d staging files are left", n)
+	}
+}
+
+// fillingReader fills a disk when it is read.
+type fillingReader struct{ disk *faultFS }
+
+func (r fillingReader) Read([]byte) (int, error) {
+	r.disk.mu.Lock()
+	defer r.disk.mu.Unlock()
+	r.disk.free = 0
+	return 0, io.EOF
+}
+
+func TestNodeWithAFullDiskPassesBlobsOn(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "a", "b", "c")
+	disk := newFaultFS()
+	s := c.open("a", func(cfg *Config) { cfg.FS, cfg.FreeMin, cfg.ChunkSize = disk, 1000, 64<<10 })
+	for seed := range uint64(2) { // the disk fills during the first
+		data := content(seed, 2*spaceCheckEvery)
+		d, _, err := s.Put(t.Context(), io.MultiReader(bytes.NewReader(data[:100]), fillingReader{disk}, bytes.NewReader(data[100:])))
+		if err != nil || len(c.holders(d)) != 2 || c.staged("a") != 0 {
+			t.Fatalf("blob %d is on %v: %v", seed, c.holders(d), err)
+		}
+		mustRead(t, c.stores["b"], d, data)
+	}
+	c.setDown(true, "c")
+	if _, _, err := s.Put(t.Context(), bytes.NewReader(content(3, 300))); !errors.Is(err, ErrNotDurable) {
+		t.Errorf("with one replica: %v", err)
 	}
 }
 

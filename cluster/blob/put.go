@@ -30,26 +30,24 @@ func (s *Store) PutPinned(ctx context.Context, r io.Reader) (_ Digest, _ int64, 
 	if err := budget.From(ctx).Cover(2 * blockSize); err != nil {
 		return Digest{}, 0, err
 	}
-	st, err := s.newTempBlob(0, s.watermark())
+	in, err := s.takeIn(ctx, r)
 	if err != nil {
 		return Digest{}, 0, err
 	}
-	if err := copyChecked(ctx, st, r); err != nil {
-		st.discard()
-		return Digest{}, 0, fmt.Errorf("put blob: %w", err)
-	}
-	d := st.digest()
-	size := st.size
+	d, size := in.sum()
 	s.Pin(d)
 	defer func() {
 		if err != nil {
 			s.Unpin(d)
 		}
 	}()
-	if s.usesRemote() {
+	if st := in.staged; st == nil {
+		err = s.cfg.Supervise(ctx, func(ctx context.Context) error { return in.passOn(ctx, d) })
+	} else if s.usesRemote() {
 		err = s.putRemote(ctx, st, d)
 	} else if err = st.commit(ctx, d); err == nil {
-		err = s.cfg.Supervise(ctx, func(ctx context.Context) error { return s.replicate(ctx, d, size) })
+		send := func(ctx context.Context, node string) error { return s.sendTo(ctx, node, d, size) }
+		err = s.cfg.Supervise(ctx, func(ctx context.Context) error { return s.replicate(ctx, d, size, send) })
 	}
 	if err != nil {
 		return d, size, err
@@ -73,7 +71,7 @@ func (s *Store) staying(d Digest) []string {
 
 // replicate sends d to three nodes at once, in ring order and live ones first, and replaces those
 // that fail. It returns as soon as enough have it, so one slow node delays no write.
-func (s *Store) replicate(ctx context.Context, d Digest, size int64) error {
+func (s *Store) replicate(ctx context.Context, d Digest, size int64, send func(ctx context.Context, node string) error) error {
 	candidates := s.aliveFirst(s.staying(d))
 	if len(candidates) == 0 {
 		candidates = []string{s.cfg.Self} // not yet a member: a cluster of one
@@ -94,7 +92,7 @@ func (s *Store) replicate(ctx context.Context, d Digest, size int64) error {
 			node := candidates[0]
 			candidates = candidates[1:]
 			busy = busy + 1
-			if !s.flights.spawn(func() { results <- s.sendTo(sending, node, d, size) }) {
+			if !s.flights.spawn(func() { results <- send(sending, node) }) {
 				results <- ErrClosed
 			}
 		}
@@ -151,14 +149,17 @@ func (s *Store) sendTo(ctx context.Context, node string, d Digest, size int64) e
 	if node == s.cfg.Self {
 		return nil
 	}
-	var err error
+	return retrySend(ctx, node, func() error { return s.send(ctx, node, d, size) })
+}
+
+func retrySend(ctx context.Context, node string, send func() error) (err error) {
 	for attempt := range sendAttempts {
 		if attempt > 0 {
 			if err := retryWait(ctx, attempt); err != nil {
 				return err
 			}
 		}
-		if err = s.send(ctx, node, d, size); err == nil || ctx.Err() != nil || isPermanent(err) {
+		if err = send(); err == nil || ctx.Err() != nil || isPermanent(err) {
 			break
 		}
 	}
@@ -181,20 +182,24 @@ func retryWait(ctx context.Context, attempt int) error {
 	return nil
 }
 
-// send uploads d in chunks. The receiver returns the offset it needs, so at most one
-// redundant chunk is sent.
+// send uploads this node's replica of d.
 func (s *Store) send(ctx context.Context, node string, d Digest, size int64) error {
 	f, err := s.openLocal(ctx, d)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = f.Close() }()
+	return s.sendChunks(ctx, node, d, size, f.readFull)
+}
 
+// sendChunks uploads d in chunks. The receiver returns the offset it needs, so at most one
+// redundant chunk is sent.
+func (s *Store) sendChunks(ctx context.Context, node string, d Digest, size int64, read func(p []byte, offset int64) error) error {
 	buf := make([]byte, min(int64(s.cfg.ChunkSize), max(size, 1)))
 	var offset int64
 	for stuck := 0; stuck < sendAttempts; {
 		n := min(int64(len(buf)), size-offset)
-		if err := f.readFull(buf[:n], offset); err != nil {
+		if err := read(buf[:n], offset); err != nil {
 			return fmt.Errorf("read blob %s: %w", d, err)
 		}
 		next, err := s.putChunk(ctx, node, Chunk{Digest: d, Size: size, Offset: offset, Data: buf[:n]})

@@ -136,11 +136,13 @@ func TestCopyWaitsForRoomAndSaysSo(t *testing.T) {
 	})
 }
 
-func TestSmallestVoterLimitsTheState(t *testing.T) {
+func TestMajorityOfTheDisksLimitsTheState(t *testing.T) {
 	t.Parallel()
 	testenv.Simulate(t, func(t *testing.T) {
 		w := newGrownGroup(t, 35<<20)
 		g, small := w.leader().group, w.others(w.leader())[0]
+		tiny := w.others(w.leader())[1]
+		w.free.Store(tiny.id, 1<<20)
 		w.free.Store(small.id, 90<<20)
 		w.awaitQuorum("a warning", func(q Quorum) bool { return q.Storage.LimitedBy == small.id && q.Storage.AlmostFull() })
 		for _, step := range []struct {
@@ -154,23 +156,34 @@ func TestSmallestVoterLimitsTheState(t *testing.T) {
 			_, _, err := g.ProposeSystem(t.Context(), []byte("a="))
 			check(t, err)
 		}
-		testenv.Until(t, "all remember the disk", func() bool {
-			return !slices.ContainsFunc(w.nodes, func(nd *node) bool { return nd.group.storedCapacity()>>20 != 90 })
-		})
-		small.kill()
-		for _, nd := range w.others(small) {
-			nd.kill()
-			nd.start()
-		}
-		w.awaitQuorum("the limit of a voter that is down", func(q Quorum) bool { return q.Storage.LimitedBy == small.id && q.Storage.Missing > 0 })
-
-		// One failed disk does not stop the others, although its own files give it some capacity.
-		w.size.Store(20_000)
-		w.free.Store(small.id, 400)
-		small.start()
-		w.awaitQuorum("another limit", func(q Quorum) bool { return q.Healthy == 3 && q.Storage.LimitedBy != small.id })
+		w.free.Delete(small.id)
 		w.propose("a=2")
+
+		// A voter that is down has no room to offer.
+		small.kill()
+		w.awaitQuorum("the limit of the other two", func(q Quorum) bool { return q.Storage.LimitedBy == tiny.id && q.Storage.Missing > 0 })
 	})
+}
+
+func TestOneDiskWithoutRoomStopsNoWrites(t *testing.T) {
+	t.Parallel()
+	for size, free := range map[int64]int{35 << 20: 1 << 20, 0: 600} { // no room for a copy, and below the watermark
+		testenv.Simulate(t, func(t *testing.T) {
+			w := newGrownGroup(t, size)
+			short := w.leader()
+			w.free.Store(short.id, free)
+			named := func(q Quorum) bool { return slices.Equal(q.NoRoom, []NodeID{short.id}) }
+			w.awaitQuorum("its name", named)
+			_, _, err := short.group.Propose(t.Context(), []byte("a=1"))
+			check(t, err)
+			w.awaitQuorum("another leader", func(q Quorum) bool { return named(q) && q.Leader != short.id })
+			_, _, err = w.leader().group.Propose(t.Context(), []byte("a=2"))
+			check(t, err)
+			if _, _, err := short.group.Propose(t.Context(), []byte("a=3")); !errors.Is(err, ErrNotLeader) {
+				t.Errorf("the former leader: %v", err)
+			}
+		})
+	}
 }
 
 func TestMemberStallsUnlessItGains(t *testing.T) {
@@ -353,6 +366,8 @@ func TestCopyBelowTheWatermarkStopsNoWrites(t *testing.T) {
 		check(t, err)
 		_, err = io.CopyN(file, rand.Reader, 1<<20)
 		check(t, err, file.Sync())
+		w.free.Store(w.others(leader)[0].id, 600) // so the leader's disk decides
+		w.awaitQuorum("a full follower", func(q Quorum) bool { return len(q.NoRoom) == 1 })
 		w.free.Store(leader.id, 600)
 		testenv.Until(t, "a low disk", func() bool { return g.DiskFree() == 600 })
 		w.propose("a=1")

@@ -227,7 +227,6 @@ func (g *Group) openState() error {
 	g.applyProgress = b.Progress
 	g.space.Lend(g.copyBytes)
 	g.measureDisk()
-	g.demand.Store(&demand{capacity: g.storedCapacity()})
 	return nil
 }
 
@@ -302,6 +301,7 @@ func (g *Group) Run(ctx context.Context) error {
 	}
 	if !g.cfg.ManualMembership {
 		g.leading.add(g.manageMembers)
+		g.leading.add(g.roomLoop)
 	}
 	// Opening a DiskFSM has taken long enough, and the only voter has no leader to wait for.
 	if g.disk != nil && slices.Equal(g.Voters(), []NodeID{g.cfg.ID}) && !g.abstains.Load() {

@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -25,7 +26,7 @@ type prober struct {
 	cancel context.CancelFunc
 	dials  sync.WaitGroup
 
-	smallest atomic.Pointer[smallestDisk]
+	survey atomic.Pointer[diskSurvey]
 
 	mu       sync.Mutex
 	conns    map[NodeID]*probeConn
@@ -132,29 +133,29 @@ func (p *prober) record(id NodeID, h health) {
 	p.lastSeen[id] = time.Now()
 }
 
-// summarize finds the slowest member and the smallest disk. A member that is down counts as last seen.
+// summarize finds the slowest member and ranks the voters' disks.
 func (p *prober) summarize(members []Member) {
 	g := p.g
 	next := demand{slowest: g.raft.LastIndex(), size: g.Storage().Size}
-	var smallest *smallestDisk
+	var survey diskSurvey
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, m := range members {
 		h, seen := p.latest[m.ID]
 		if !seen { // the previous leader knew more
-			last := g.demand.Load()
-			h = health{lastIndex: last.slowest, diskUse: diskUse{free: last.capacity, capacity: last.capacity}}
+			h.lastIndex = g.demand.Load().slowest
 		}
 		next.slowest = min(next.slowest, h.lastIndex)
-		if m.Role != Voter || !g.countsForLimit(h.diskUse) {
+		if m.Role != Voter {
 			continue
 		}
-		if smallest == nil || h.capacity < smallest.capacity {
-			smallest = &smallestDisk{id: m.ID, capacity: h.capacity}
-			next.capacity = h.capacity
+		survey.voters++
+		if seen && time.Since(p.lastSeen[m.ID]) < g.cfg.Timings.RPC {
+			survey.disks = append(survey.disks, voterDisk{id: m.ID, capacity: h.capacity, low: h.low})
 		}
 	}
-	p.smallest.Store(smallest)
+	slices.SortStableFunc(survey.disks, func(a, b voterDisk) int { return cmp.Compare(b.capacity, a.capacity) })
+	p.survey.Store(&survey)
 	g.demand.Store(&next)
 }
 
@@ -295,6 +296,8 @@ type Quorum struct {
 	// Behind lists the members that are catching up. It may be set without a Leader, if there is no quorum until they have.
 	Behind  []Lag
 	Storage Storage
+	// NoRoom lists the Healthy voters that lack disk space while a majority has it. They are about to fail.
+	NoRoom []NodeID
 }
 
 // Spare returns how many more voters may fail. It is negative without a quorum.
@@ -320,6 +323,9 @@ func (g *Group) probeQuorum(ctx context.Context) (Quorum, error) {
 	q := g.quorumOf(g.Voters(), healthy)
 	q.Behind = behind
 	q.Storage = g.Storage()
+	if ids, minority := g.withoutRoom(); minority {
+		q.NoRoom = slices.DeleteFunc(ids, func(id NodeID) bool { return !slices.Contains(healthy, id) })
+	}
 	return q, nil
 }
 

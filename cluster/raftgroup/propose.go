@@ -13,7 +13,7 @@ import (
 )
 
 // Propose replicates a client write and returns the local FSM's result and the entry's
-// index. It fails while disk space is low, or the state exceeds Storage.Limit.
+// index. It fails unless a majority of the voters has room.
 // The package comment explains the errors. If
 // ctx is done first, Propose returns errdefs.ErrOutcomeUnknown, and the proposal counts against
 // the limit until Raft finishes it.

@@ -91,7 +91,7 @@ func (g *Group) fasterVoter(ctx context.Context) NodeID {
 			if id == g.cfg.ID {
 				return
 			}
-			if _, err := g.cfg.ask(ctx, g.server(id), query{Disk: true}); err == nil {
+			if g.hasFastDisk(ctx, id) {
 				first.CompareAndSwap(nil, &id)
 				if int(fast.Add(1)) > len(voters)/2 {
 					cancel()
@@ -104,6 +104,14 @@ func (g *Group) fasterVoter(ctx context.Context) NodeID {
 		return ""
 	}
 	return *first.Load()
+}
+
+// hasFastDisk asks another voter for proveDisk.
+func (g *Group) hasFastDisk(ctx context.Context, id NodeID) bool {
+	ctx, cancel := context.WithTimeout(ctx, g.cfg.Timings.Dial)
+	defer cancel()
+	_, err := g.cfg.ask(ctx, g.server(id), query{Disk: true})
+	return err == nil
 }
 
 // proveDisk makes a synced write, and returns an error unless this member could lead with its disk.

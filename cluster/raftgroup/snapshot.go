@@ -32,7 +32,6 @@ func (g *Group) snapshotLoop(ctx context.Context) error {
 func (g *Group) maintainLog(ctx context.Context) error {
 	if g.disk != nil {
 		g.measureDisk()
-		g.rememberCapacity()
 	}
 	limits := g.cfg.Limits
 	var trimming error

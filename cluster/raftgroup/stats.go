@@ -74,7 +74,7 @@ type demand struct {
 	slowest uint64
 	// size is that of the leader's DiskFSM.
 	size int64
-	// capacity is that of the smallest disk. A later leader assumes it for a voter that is down.
+	// capacity is 0, for unknown. Only an earlier build uses it, for a voter that is down.
 	capacity int64
 	// applied is the leader's last applied entry, or 0 while the member must wait for a copy.
 	applied Index
@@ -85,7 +85,8 @@ type health struct {
 	lastContact time.Duration // negative unless it follows a leader
 	lastTerm    uint64
 	lastIndex   uint64
-	diskUse     // zero from an earlier build
+	diskUse          // zero without a DiskFSM
+	low         bool // the disk is below its watermark; an earlier build does not say
 }
 
 // FullPacket is a message size that exceeds an Ethernet frame, and so reveals a wrong MTU.
@@ -114,20 +115,20 @@ func decodeDemand(b []byte) demand {
 }
 
 func (h health) encode() []byte {
-	return packet(uint64(h.lastContact), h.lastTerm, h.lastIndex, uint64(h.free), uint64(h.capacity), uint64(h.copies))
+	return packet(uint64(h.lastContact), h.lastTerm, h.lastIndex, uint64(h.free), uint64(h.capacity), uint64(h.copies), uint64(oneIf(h.low)))
 }
 
 func decodeHealth(b []byte) health {
 	return health{
 		lastContact: time.Duration(word(b, 0)), lastTerm: word(b, 1), lastIndex: word(b, 2),
-		diskUse: diskUse{free: byteCount(b, 3), capacity: byteCount(b, 4), copies: byteCount(b, 5)},
+		diskUse: diskUse{free: byteCount(b, 3), capacity: byteCount(b, 4), copies: byteCount(b, 5)}, low: word(b, 6) != 0,
 	}
 }
 
 // health returns this member's health. It avoids the disk, so that a brief stall does not
 // look like a network failure.
 func (g *Group) health() health {
-	h := health{lastContact: g.lastContact(), lastTerm: g.LastTerm(), lastIndex: g.raft.LastIndex(), diskUse: *g.diskUse.Load()}
+	h := health{lastContact: g.lastContact(), lastTerm: g.LastTerm(), lastIndex: g.raft.LastIndex(), diskUse: *g.diskUse.Load(), low: g.space.Low()}
 	if g.abstains.Load() || g.Stuck() != nil {
 		h.lastContact = -1
 	}

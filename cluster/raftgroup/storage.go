@@ -1,12 +1,15 @@
 package raftgroup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/covey-dev/covey/cluster/raftlog"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/setting"
@@ -19,15 +22,13 @@ const (
 	logShare = 4
 	// scratchDir holds the temporary copies in the group's directory.
 	scratchDir = "tmp"
-	// capacityKey holds demand.capacity in the stable store.
-	capacityKey = "SmallestDisk"
 )
 
 // Storage describes the size of a DiskFSM, in bytes.
 type Storage struct {
 	Size int64
-	// Limit is the size up to which each voter has room for a second copy, and LimitedBy the
-	// voter with the least room. If LimitedBy is empty, there is no limit.
+	// Limit is the size up to which a majority of the voters has room for a second copy, and LimitedBy
+	// the one of them with the least room. If LimitedBy is empty, there is no limit.
 	Limit     int64
 	LimitedBy NodeID
 	// Missing is how much more space that voter needs for the present size.
@@ -42,14 +43,21 @@ type diskUse struct {
 	free int64
 	// capacity adds the group's own files, since it can delete all but the state.
 	capacity int64
-	// copies is the part of those files that is about to be free again.
+	// copies is the part of those files that is about to be free again. Only an earlier leader uses it.
 	copies int64
 }
 
-// smallestDisk is the voter with the least capacity.
-type smallestDisk struct {
+// voterDisk is what a voter has last said about its disk.
+type voterDisk struct {
 	id       NodeID
-	capacity int64
+	capacity int64 // 0 without a DiskFSM
+	low      bool
+}
+
+// diskSurvey is the result of one round of probes.
+type diskSurvey struct {
+	disks  []voterDisk // of the voters that respond
+	voters int
 }
 
 // spaceFor returns the capacity that a state needs: two copies, and the log.
@@ -62,22 +70,34 @@ func (g *Group) limitOf(capacity int64) int64 {
 	return max(min(capacity/2-g.cfg.Limits.SnapshotBytes, capacity/(2*logShare+1)*logShare), 0)
 }
 
-// countsForLimit reports whether a voter's disk counts for Storage.Limit. One that something else
-// has filled is a failure, which must not stop the other voters.
-func (g *Group) countsForLimit(disk diskUse) bool { return disk.free+disk.copies > g.cfg.Disk.Low/2 }
-
-// rememberCapacity stores demand.capacity if it has changed by a few percent.
-func (g *Group) rememberCapacity() {
-	stored := g.storedCapacity()
-	now := g.demand.Load().capacity
-	if g.cfg.Disk.Low > 0 && max(now-stored, stored-now) > stored/32 {
-		_ = g.file.SetUint64([]byte(capacityKey), uint64(now)) // the next second tries again
+// voterDisks returns the disks of the voters that respond to this leader, the largest first, and
+// how many of them must have room. A voter that is down cannot stand in for a full one.
+func (g *Group) voterDisks() (disks []voterDisk, needed int) {
+	if p := g.prober.Load(); p != nil && g.cfg.Disk.Low > 0 {
+		if last := p.survey.Load(); last != nil && len(last.disks) > 0 {
+			return last.disks, min(len(last.disks), last.voters/2+1)
+		}
 	}
+	return []voterDisk{{id: g.cfg.ID}}, 1
 }
 
-func (g *Group) storedCapacity() int64 {
-	capacity, _ := g.file.GetUint64([]byte(capacityKey)) // it is in memory
-	return int64(capacity)
+func (g *Group) lacksRoom(d voterDisk) bool {
+	if d.id == g.cfg.ID {
+		d.low = g.space.Low() // more recent
+	}
+	measured := d.capacity > 0 && g.disk != nil
+	return d.low || measured && d.capacity < g.spaceFor(g.cfg.DiskFSM.Size())
+}
+
+// withoutRoom returns the voters that lack room, and whether the others are a majority.
+func (g *Group) withoutRoom() (ids []NodeID, minority bool) {
+	disks, needed := g.voterDisks()
+	for _, d := range disks {
+		if g.lacksRoom(d) {
+			ids = append(ids, d.id)
+		}
+	}
+	return ids, len(disks)-len(ids) >= needed
 }
 
 // Storage returns the state's size and, on the leader, its limit. It does not block.
@@ -86,14 +106,42 @@ func (g *Group) Storage() (s Storage) {
 		return s
 	}
 	s.Size = g.cfg.DiskFSM.Size()
-	if p := g.prober.Load(); p != nil && g.cfg.Disk.Low > 0 {
-		if disk := p.smallest.Load(); disk != nil {
-			s.Limit = g.limitOf(disk.capacity)
-			s.LimitedBy = disk.id
-			s.Missing = max(g.spaceFor(s.Size)-disk.capacity, 0)
-		}
+	disks, needed := g.voterDisks()
+	if disk := disks[needed-1]; disk.capacity > 0 {
+		s.Limit = g.limitOf(disk.capacity)
+		s.LimitedBy = disk.id
+		s.Missing = max(g.spaceFor(s.Size)-disk.capacity, 0)
 	}
 	return s
+}
+
+// roomLoop moves the leadership to a voter with room, until ctx is done. A leader needs it for copies,
+// and loses its office once its disk is full.
+func (g *Group) roomLoop(ctx context.Context) {
+	// Disks that fill together cross the line moments apart, which is no reason to hand over.
+	const patience = 3
+	for short := 0; backoff.Sleep(ctx, g.cfg.Timings.Health); {
+		short++
+		ids, minority := g.withoutRoom()
+		if !minority || !slices.Contains(ids, g.cfg.ID) {
+			short = 0
+		}
+		if short < patience {
+			continue
+		}
+		short = 0
+		heirs := g.heirs(ctx, func(s Server, h health) bool {
+			handsBack := s.Avoid || s.WrongClock
+			current := h.lastIndex+maxTrailing >= g.raft.CommitIndex()
+			return current && !handsBack && !slices.Contains(ids, s.ID)
+		})
+		for _, id := range heirs {
+			if g.hasFastDisk(ctx, id) { // a slow one would hand back too
+				_ = g.handOver(ctx, id, "its disk lacks room") // the next round tries again
+				break
+			}
+		}
+	}
 }
 
 // admitGrowth returns an error that wraps errdefs.ErrDiskFull if the state must not grow.
@@ -102,13 +150,13 @@ func (g *Group) admitGrowth() error {
 		return errdefs.WithRemedy(
 			fmt.Errorf("the %s group is %w: it stores %s, and a voter needs %s more to hold a second copy",
 				g.cfg.Name, errdefs.ErrDiskFull, setting.Rounded(s.Size), setting.Rounded(s.Missing)),
-			"delete data, or enlarge the disk that `covey status` names")
+			"delete data, shorten a retention or enlarge a disk; `covey status` says which")
 	}
-	if g.space.Low() {
+	if _, minority := g.withoutRoom(); !minority && g.IsLeader() { // a follower must name the leader instead
 		return errdefs.WithRemedy(
-			fmt.Errorf("the leader of the %s group is almost %w: it needs %s free, and has %s",
-				g.cfg.Name, errdefs.ErrDiskFull, setting.Rounded(g.cfg.Disk.Low), setting.Rounded(g.space.Free())),
-			"free some space on the node that `covey doctor` names")
+			fmt.Errorf("the %s group is almost %w: it needs %s free on a majority of its voters",
+				g.cfg.Name, errdefs.ErrDiskFull, setting.Rounded(g.cfg.Disk.Low)),
+			"free some space on the nodes that `covey status` names")
 	}
 	return nil
 }

@@ -1,9 +1,13 @@
 package state
 
-import "github.com/covey-dev/covey/cluster/clusterpb"
+import (
+	"slices"
 
-// IsSystemWrite reports whether a command deletes something or keeps the cluster running. Only
-// such commands are accepted while the leader's disk is nearly full.
+	"github.com/covey-dev/covey/cluster/clusterpb"
+)
+
+// IsSystemWrite reports whether a command deletes something or keeps the cluster running. Such
+// commands are accepted even while the disks are nearly full.
 func IsSystemWrite(cmd *clusterpb.Command) bool {
 	switch op := cmd.GetOp().(type) {
 	case *clusterpb.Command_Delete, *clusterpb.Command_DeleteFunction, *clusterpb.Command_DeleteVersion,
@@ -29,4 +33,15 @@ func IsSystemWrite(cmd *clusterpb.Command) bool {
 		return t != nil && t.isMaintained() && cmd.GetActor() == nil
 	}
 	return false
+}
+
+// FreesSpace reports whether a command shortens a source's retention or drops an index. The leader accepts
+// it on full disks, because it is their remedy. A release counts if it has such a change.
+func (v *View) FreesSpace(cmd *clusterpb.Command) bool {
+	shrinks := func(put *clusterpb.Put) bool {
+		s := put.GetResource().GetSource()
+		old := v.Source(SourceKeyOf(s))
+		return s.GetRetentionMs() < old.GetRetentionMs() || len(s.GetIndexes()) < len(old.GetIndexes())
+	}
+	return shrinks(cmd.GetPut()) || slices.ContainsFunc(cmd.GetCommitRelease().GetPuts(), shrinks)
 }

@@ -72,7 +72,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The event store has reached four fifths of its limit.
-          description: Delete data or enlarge the voters' disks, before writes fail. `covey status` names the smallest disk.
+          description: Delete data or enlarge the voters' disks, before writes fail. `covey status` names the disk that sets the limit.
 
       - alert: CoveyOutOfMemory
         expr: covey_executor_memory_queue_depth > 0

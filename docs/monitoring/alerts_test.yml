@@ -252,4 +252,4 @@ tests:
           - exp_labels: {severity: critical, job: covey, instance: a, group: events}
             exp_annotations:
               summary: The event store has reached four fifths of its limit.
-              description: Delete data or enlarge the voters' disks, before writes fail. `covey status` names the smallest disk.
+              description: Delete data or enlarge the voters' disks, before writes fail. `covey status` names the disk that sets the limit.

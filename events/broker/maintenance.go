@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
 )
@@ -124,11 +123,6 @@ func (l *leader) trimBefore(s *eventspb.StreamInfo, now time.Time) (uint64, erro
 			return 0, err
 		}
 		before = at
-	}
-	count := s.GetLast() + 1 - s.GetFirst()
-	averageBytes := s.GetBytes()/count + events.EntryOverhead
-	if keep := policy.MaxBytes / averageBytes; policy.MaxBytes > 0 && keep < count {
-		before = max(before, s.GetLast()+1-keep)
 	}
 	for _, c := range s.GetCursors() {
 		before = min(before, c.GetPosition()+1)

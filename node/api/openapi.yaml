@@ -4657,9 +4657,15 @@ components:
           description: '`behind` lists the members that respond, but are far behind the leader.'
           items: {$ref: '#/components/schemas/Lag'}
           type: array
-        healthy: {description: '`healthy` counts the voters that respond and are up to date.', type: integer}
+        healthy:
+          description: '`healthy` counts the voters that respond, apply new entries, and are not in `no_room`.'
+          type: integer
         leader: {type: string}
         name: {description: '`name` is "control" or "events".', enum: [control, events], type: string}
+        no_room:
+          description: '`no_room` has the IDs of the voters that lack disk space while a majority has it.'
+          items: {type: string}
+          type: array
         store: {$ref: '#/components/schemas/StoreStatus', description: '`store` is set for the events group.'}
         voters: {type: integer}
       required: [name, voters, healthy]
@@ -5881,9 +5887,11 @@ components:
         almost_full: {description: '`almost_full` is set from four fifths of the limit.', type: boolean}
         bytes: {type: integer}
         limit_bytes:
-          description: '`limit_bytes` is the size up to which each voter has room for a second copy.'
+          description: '`limit_bytes` is the size up to which a majority of the voters has room for a second copy.'
           type: integer
-        limited_by: {description: '`limited_by` is the ID of the voter with the least room.', type: string}
+        limited_by:
+          description: '`limited_by` is the ID of the voter in that majority with the least room.'
+          type: string
         missing_bytes:
           description: '`missing_bytes` is the disk space that this voter lacks. While it is set, the store refuses new data.'
           type: integer

@@ -9,6 +9,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/node/backup"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -23,6 +24,7 @@ type clusterFacts struct {
 	// unsettled holds the IDs of the nodes that have not reported nodeStatus.Settled.
 	unsettled []string
 	census    blob.Census
+	streams   []*eventspb.StreamInfo
 	// reported has the checks of the nodes, and what other components say about themselves.
 	reported checks
 }
@@ -30,9 +32,9 @@ type clusterFacts struct {
 // checkCluster returns all checks. It is a pure function.
 func checkCluster(f clusterFacts) (c checks) {
 	c.availability(f)
-	c.groups(f)
 	c.data(f)
 	c = append(c, f.reported...)
+	c.groups(f) // after the nodes, whose own checks name the cause
 	c.voters(f.status, f.view.Members())
 	c.builds(f.status.Builds)
 	if f.view.RotatingCA() {

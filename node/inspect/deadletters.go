@@ -13,15 +13,15 @@ import (
 // maxDeadQueues is how many queues with dead letters the status names.
 const maxDeadQueues = 10
 
-// deadLetters warns of the queues that have given up on messages.
-func (in *Inspector) deadLetters(ctx context.Context) (alerts []wire.Alert, notes []string) {
+// inspectEvents warns of the queues that have given up on messages, and returns all streams.
+func (in *Inspector) inspectEvents(ctx context.Context) (alerts []wire.Alert, notes []string, _ []*eventspb.StreamInfo) {
 	ctx, cancel := context.WithTimeout(ctx, storageTimeout)
 	defer cancel()
 	found, err := in.cfg.Events.Inspect(ctx, "")
 	if err != nil {
-		return nil, []string{"the queues could not be checked for dead letters: " + err.Error()}
+		return nil, []string{"the queues could not be checked for dead letters: " + err.Error()}, nil
 	}
-	return deadLetterAlerts(in.cluster.View(), found.GetQueues()), nil
+	return deadLetterAlerts(in.cluster.View(), found.GetQueues()), nil, found.GetStreams()
 }
 
 func deadLetterAlerts(view *state.View, queues []*eventspb.QueueInfo) (alerts []wire.Alert) {

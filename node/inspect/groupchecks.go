@@ -9,7 +9,10 @@ import (
 )
 
 func groupStatus(name string, q raftgroup.Quorum) wire.GroupStatus {
-	g := wire.GroupStatus{Name: name, Leader: string(q.Leader), Voters: q.Voters, Healthy: q.Healthy}
+	g := wire.GroupStatus{Name: name, Leader: string(q.Leader), Voters: q.Voters, Healthy: q.Healthy - len(q.NoRoom)}
+	for _, id := range q.NoRoom {
+		g.NoRoom = append(g.NoRoom, string(id))
+	}
 	if s := q.Storage; s.LimitedBy != "" {
 		g.Store = &wire.StoreStatus{Bytes: s.Size, LimitBytes: s.Limit, LimitedBy: string(s.LimitedBy), MissingBytes: s.Missing, AlmostFull: s.AlmostFull()}
 	}
@@ -27,8 +30,12 @@ func (c *checks) groups(f clusterFacts) {
 		for _, l := range g.Behind {
 			c.lag(f, g.Name, l)
 		}
+		for _, id := range g.NoRoom {
+			c.add("disk", wire.Critical, fmt.Sprintf("%s lacks disk space for the %s group, so writes depend on the other voters", f.names(id), g.Name),
+				"free some space there, enlarge its disk, or replace the node")
+		}
 		if g.Store != nil {
-			c.store(*g.Store, f.names(g.Store.LimitedBy))
+			c.store(*g.Store, f.names(g.Store.LimitedBy), retentionRemedy(f.view, f.streams, ""))
 		}
 	}
 }
@@ -51,15 +58,15 @@ func (c *checks) lag(f clusterFacts, group string, l wire.Lag) {
 	c.add("replicas", wire.Critical, fmt.Sprintf("%s is not gaining on the %s group's leader: %s", name, group, detail), remedy)
 }
 
-func (c *checks) store(s wire.StoreStatus, smallest string) {
+func (c *checks) store(s wire.StoreStatus, smallest, retention string) {
 	use := fmt.Sprintf("%s of the %s for which %s has room", setting.Rounded(s.Bytes), setting.Rounded(s.LimitBytes), smallest)
 	const deleteData = "delete data (`covey app list` shows what each app stores)"
 	switch {
 	case s.MissingBytes > 0:
-		c.add("store", wire.Critical, "the event store is full, so it refuses new data and drops change records early: it takes "+use,
-			fmt.Sprintf("%s, or give %s over %s more disk space", deleteData, smallest, setting.Rounded(s.MissingBytes)))
+		c.add("store", wire.Critical, "the event store is full, so it refuses new data: it takes "+use,
+			fmt.Sprintf("%s, or give %s over %s more disk space", deleteData, smallest, setting.Rounded(s.MissingBytes))+retention)
 	case s.AlmostFull:
-		c.add("store", wire.Warning, "the event store is almost full, so it drops change records early: it takes "+use, deleteData+", or enlarge the voters' disks")
+		c.add("store", wire.Warning, "the event store is almost full: it takes "+use, deleteData+", or enlarge the voters' disks"+retention)
 	}
 	c.pass("store", "the event store takes "+use)
 }

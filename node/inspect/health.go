@@ -109,7 +109,8 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 	view := in.cluster.View()
 	f := clusterFacts{view: view, now: in.cluster.Clock().Now(), status: in.summary(view)}
 	var nodes []query.Result[nodeStatus]
-	var connections, failing, stalled, dead, full, stuck []wire.Alert
+	var connections, failing, stalled, dead, stuck []wire.Alert
+	var stored map[string]uint64
 	var queueNotes, tableNotes []string
 	var asking sync.WaitGroup
 	asking.Go(func() { in.quorums(ctx, &f.status) })
@@ -118,8 +119,8 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 	asking.Go(func() { connections = in.connectionProblems(ctx) })
 	asking.Go(func() { failing = in.failingVersions(ctx) })
 	asking.Go(func() { stalled, f.status.Notes = in.executionProblems(ctx) })
-	asking.Go(func() { dead, queueNotes = in.deadLetters(ctx) })
-	asking.Go(func() { full = in.fullAccounts(ctx) })
+	asking.Go(func() { dead, queueNotes, f.streams = in.inspectEvents(ctx) })
+	asking.Go(func() { stored = in.stored(ctx) })
 	asking.Go(func() { stuck, tableNotes = backfillAlerts(in.Backfills(ctx)) })
 	_, err := in.cluster.Consistent(ctx)
 	asking.Wait()
@@ -145,7 +146,7 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 	f.reported.include("executions", stalled...)
 	f.reported.include("queues", dead...)
 	f.reported.include("tables", stuck...)
-	f.reported.include("quotas", full...)
+	f.reported.include("quotas", in.fullAccounts(stored, f.streams)...)
 	f.reported.include("domains", alerts(wire.Warning, "see `covey domain list`", in.cfg.Certificates.Warnings(in.cfg.ACME)...)...)
 	return f
 }
@@ -171,9 +172,9 @@ func (in *Inspector) quorums(ctx context.Context, s *wire.Status) {
 	events := in.cfg.Events.Group().Quorum(ctx)
 	asking.Wait()
 	s.Groups = []wire.GroupStatus{groupStatus("control", control), groupStatus(broker.GroupName, events)}
-	s.FaultTolerance = max(0, min(control.Spare(), events.Spare()))
+	s.FaultTolerance = max(0, min(control.Spare()-len(control.NoRoom), events.Spare()-len(events.NoRoom)))
 	s.Zones = max(control.Zones, events.Zones)
-	s.ZoneMayFail = control.ZoneMayFail && events.ZoneMayFail
+	s.ZoneMayFail = control.ZoneMayFail && events.ZoneMayFail && len(control.NoRoom)+len(events.NoRoom) == 0
 }
 
 // connectionProblems describes the connections that are paused or do not work, and what cannot use them.

@@ -133,12 +133,12 @@ func checkNode(cfg *Config, f nodeFacts) checks {
 
 // storage checks a node's disk, and the S3 store if there is one.
 func (c *checks) storage(cfg *Config, f nodeFacts) {
-	const makeRoom = "free some space; `covey app list` shows what each app stores"
+	const makeRoom = "free some space, delete data or shorten a retention; `covey app list` shows what each app stores"
 	free := fmt.Sprintf("%d MiB free in %s", f.diskFree>>20, cfg.DataDir)
 	if f.diskFree < cfg.DiskWatermark {
-		c.add("disk", wire.Critical, "its disk is full, so it refuses writes: "+free+", and it needs "+setting.Rounded(cfg.DiskWatermark), makeRoom)
+		c.add("disk", wire.Critical, "its disk is full, so it has no room for new data: "+free+", and it needs "+setting.Rounded(cfg.DiskWatermark), makeRoom)
 	} else if f.diskFree < f.standbyNeeds {
-		c.add("disk", wire.Warning, "if it becomes a voter, the event store will be full: "+free, "give it "+setting.Rounded(f.standbyNeeds-f.diskFree)+" more disk space")
+		c.add("disk", wire.Warning, "if it becomes a voter, it will lack room for the event store: "+free, "give it "+setting.Rounded(f.standbyNeeds-f.diskFree)+" more disk space")
 	} else if f.diskFree < diskWarning {
 		c.add("disk", wire.Warning, "its disk has only "+free, makeRoom)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -17,11 +18,16 @@ const (
 	storageTimeout = 2 * time.Second
 )
 
-// fullAccounts warns of the apps and patterns that have nearly used up a quota.
-func (in *Inspector) fullAccounts(ctx context.Context) (alerts []wire.Alert) {
+// stored returns the bytes of each account.
+func (in *Inspector) stored(ctx context.Context) map[string]uint64 {
 	ctx, cancel := context.WithTimeout(ctx, storageTimeout)
 	defer cancel()
 	stored, _ := in.cfg.Quotas.Stored(ctx) // the cause has an alert of its own
+	return stored
+}
+
+// fullAccounts warns of the apps and patterns that have nearly used up a quota.
+func (in *Inspector) fullAccounts(stored map[string]uint64, streams []*eventspb.StreamInfo) (alerts []wire.Alert) {
 	view := in.cluster.View()
 	if used, limit := view.ClusterState(); 100*used/limit >= fullPercent {
 		alerts = append(alerts, wire.Alert{
@@ -32,9 +38,13 @@ func (in *Inspector) fullAccounts(ctx context.Context) (alerts []wire.Alert) {
 	for _, app := range view.AllApps() {
 		warn := func(what, effect string, used, quota uint64) {
 			if percent := 100 * used / quota; percent >= fullPercent && len(alerts) < maxFull {
+				retention := ""
+				if what == "storage" {
+					retention = retentionRemedy(view, streams, app.Name)
+				}
 				alerts = append(alerts, wire.Alert{
 					Severity: wire.Warning, Text: fmt.Sprintf("app %s uses %d%% of its %s quota, beyond which %s", app.Name, percent, what, effect),
-					Remedy: fmt.Sprintf("see `covey app show '%s'`; delete what it does not need, or run `covey app limits '%[1]s' --max-%s SIZE`", app.Name, what),
+					Remedy: fmt.Sprintf("see `covey app show '%s'`; delete what it does not need, or run `covey app limits '%[1]s' --max-%s SIZE`", app.Name, what) + retention,
 				})
 			}
 		}

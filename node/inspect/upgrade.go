@@ -56,6 +56,8 @@ func restartBlocker(f clusterFacts) string {
 		switch {
 		case g.Leader == "":
 			return "the " + g.Name + " group has no leader"
+		case len(g.NoRoom) > 0:
+			return "there is too little disk space on " + f.names(g.NoRoom...)
 		case g.Healthy < g.Voters:
 			return "a voter of the " + g.Name + " group is catching up"
 		case g.Voters < 3:

@@ -155,7 +155,7 @@ func (a *account) check(app, keyspace string, n, limit, extra uint64) error {
 		if used/2 > limit && used > minOverdraft {
 			cause = events.ErrOverdrawn
 		}
-		return fmt.Errorf("%w: app %s uses %d of %d bytes and needs %d more; delete data, or run `covey app limits '%[2]s' --max-storage SIZE`",
+		return fmt.Errorf("%w: app %s uses %d of %d bytes and needs %d more; delete data, shorten the retention that `covey status` names, or run `covey app limits '%[2]s' --max-storage SIZE`",
 			cause, app, used, limit, n)
 	}
 	if len(a.uploads) >= maxUploads && events.HoldsParts(keyspace) && !a.uploads[keyspace] {

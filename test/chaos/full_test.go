@@ -24,7 +24,7 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
-// ballastBytes is the size of the items that fill a cluster. They go to a table with the default retention.
+// ballastBytes is the size of the items that fill a cluster. They go to a table that retains no changes for long.
 const ballastBytes = 50_000
 
 func TestIntegrationGrownUntilFull(t *testing.T) {
@@ -33,6 +33,8 @@ func TestIntegrationGrownUntilFull(t *testing.T) {
 	given.disk = testenv.Size[int64](700<<20, 4600<<20)
 	given.link.mbit = 1000
 	c := newCluster(t, given)
+	_, err := c.admin.PutSource(t.Context(), grown.App, "table", grown.Quiet, wire.SourceSpec{RetentionMS: 1000}, 0)
+	c.check(err)
 	ballast := c.fillUntilRefused()
 
 	// Whatever frees space goes on, beside writers that are being refused.
@@ -89,7 +91,7 @@ func inParallel(count int, do func(n int) bool) {
 	workers.Wait()
 }
 
-// fillUntilRefused writes until the store is full, and has no change records left to drop. It returns
+// fillUntilRefused writes until the store is full, and its change records have expired. It returns
 // about how many items it has written.
 func (c *cluster) fillUntilRefused() (written int) {
 	leader := c.leader()

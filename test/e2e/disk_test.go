@@ -105,6 +105,91 @@ func TestIntegrationDeletingATableFreesAFullDisk(t *testing.T) {
 	testenv.Eventually(t, "writes resume", func() error { return put("small") })
 }
 
+func TestIntegrationFullDisksDeleteNothingAndOnlyAMajorityStopsWrites(t *testing.T) {
+	testenv.Root(t)
+	t.Parallel()
+	c := &cluster{t: t}
+	for i := range 3 {
+		n := newNode(t, fmt.Sprint("node-", i+1))
+		n.mountDisk("2g")
+		if i == 0 {
+			n.start("--init")
+			c.token = adminToken(t, n)
+		} else {
+			n.start("--join", c.joinToken())
+		}
+		c.nodes = append(c.nodes, n)
+	}
+	c.awaitHealthy(3, testenv.Timeout)
+	first := c.nodes[0] // it leads both groups
+	cl := c.once(first)
+	do := func(command string) {
+		testenv.Eventually(t, command, func() error {
+			_, err := covey(append([]string{"--data-dir", first.dir}, strings.Fields(command)...)...)
+			return err
+		})
+	}
+	put := func() error {
+		_, err := cl.PutItem(t.Context(), "default", "ledger", "key", []byte(strings.Repeat(rand.Text(), 1000)), client.ItemWrite{})
+		return err
+	}
+	retainsFirst := func(table string) bool {
+		var page *wire.StreamRecords
+		testenv.Poll(t, func() (err error) {
+			page, err = cl.Read(t.Context(), "default", "table", table, client.ReadQuery{From: 1, Max: 1})
+			return err
+		})
+		return len(page.Items) == 1 && page.Items[0].Position == 1
+	}
+	do("table create ledger --retention 720h")
+	do("table create spare --retention 720h")
+	for range 100 {
+		testenv.Poll(t, put)
+	}
+
+	first.leaveFree(110 << 20)
+	c.awaitOutput(t, "node-1 lacks disk space for the events group", "status")
+	c.awaitOutput(t, "node-1 lacks disk space for the control group", "status")
+	if s, err := c.status(first); err != nil || s.FaultTolerance != 0 || s.MayRestart {
+		t.Errorf("status: %+v, %v", s, err)
+	}
+	testenv.Poll(t, put)
+	for _, command := range []string{"bucket create data", "queue create jobs", "queue send jobs -d 1", "item put spare:a 1", "item put spare:b 1"} {
+		do(command)
+	}
+	open := func() (io.ReadCloser, error) { return io.NopCloser(io.LimitReader(rand.Reader, 4<<20)), nil }
+	testenv.Poll(t, func() error { return cl.PutObject(t.Context(), "default", "data", "key", "", open, 4<<20) })
+	c.deploy("noted", wire.FunctionSpec{}, first)
+
+	c.nodes[1].leaveFree(110 << 20)
+	c.awaitOutput(t, "covey table create default/ledger --replace --retention", "status")
+	testenv.Until(t, "both groups refuse growth", func() bool {
+		full := func(err error) bool {
+			return problem(err) != nil && problem(err).Status == http.StatusInsufficientStorage
+		}
+		_, err := cl.PutSource(t.Context(), "default", "queue", rand.Text(), wire.SourceSpec{}, 0)
+		return full(err) && full(put())
+	})
+	do("table create spare --replace --retention 1s --yes")
+	testenv.Until(t, "the shorter retention applies", func() bool { return !retainsFirst("spare") })
+	if !retainsFirst("ledger") { // the same pass has looked at it
+		t.Error("change records are gone before their retention has ended")
+	}
+	for _, command := range []string{"queue purge jobs --yes", "item delete spare:a", "object delete data:key", "table delete ledger --yes"} {
+		do(command)
+	}
+}
+
+// leaveFree shrinks a disk from mountDisk, which unlike filling it takes no memory.
+func (n *node) leaveFree(bytes int64) {
+	var fs syscall.Statfs_t
+	err := syscall.Statfs(n.dir, &fs)
+	size := int64(fs.Blocks-fs.Bfree)*fs.Bsize + bytes
+	if err := errors.Join(err, syscall.Mount("tmpfs", n.dir, "tmpfs", syscall.MS_REMOUNT, fmt.Sprint("size=", size))); err != nil {
+		n.t.Fatal(err)
+	}
+}
+
 func TestIntegrationBackupOutlivesDeletesOnALowDisk(t *testing.T) {
 	testenv.Root(t)
 	t.Parallel()

@@ -162,10 +162,12 @@ type GroupStatus struct {
 	Name   string `json:"name" enum:"control,events"`
 	Leader string `json:"leader,omitempty"`
 	Voters int    `json:"voters"`
-	// Healthy counts the voters that respond and are up to date.
+	// Healthy counts the voters that respond, apply new entries, and are not in NoRoom.
 	Healthy int `json:"healthy"`
 	// Behind lists the members that respond, but are far behind the leader.
 	Behind []Lag `json:"behind,omitempty"`
+	// NoRoom has the IDs of the voters that lack disk space while a majority has it.
+	NoRoom []string `json:"no_room,omitempty"`
 	// Store is set for the events group.
 	Store *StoreStatus `json:"store,omitempty"`
 }
@@ -188,9 +190,9 @@ type Lag struct {
 // StoreStatus describes the size of the event store.
 type StoreStatus struct {
 	Bytes int64 `json:"bytes"`
-	// LimitBytes is the size up to which each voter has room for a second copy.
+	// LimitBytes is the size up to which a majority of the voters has room for a second copy.
 	LimitBytes int64 `json:"limit_bytes"`
-	// LimitedBy is the ID of the voter with the least room.
+	// LimitedBy is the ID of the voter in that majority with the least room.
 	LimitedBy string `json:"limited_by"`
 	// AlmostFull is set from four fifths of the limit.
 	AlmostFull bool `json:"almost_full,omitempty"`
