@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"path/filepath"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -120,8 +119,6 @@ func (a *DiskAdapter) Resume(s Snapshots, last uint64) error {
 	switch {
 	case has > max(Index(last), newest.index, Index(newest.Index)): // new entries would be skipped as already applied
 		return integrity.Damaged(filepath.Dir(s.dir), "the log ends at entry %d, but %s is at %d", last, a.fsm.Path(), has)
-	case newest.kind == fullState:
-		err = a.installStored(s, &newest.SnapshotMeta)
 	case has < newest.index:
 		err = a.fsm.Install(newest.index)
 	}
@@ -136,32 +133,9 @@ func (a *DiskAdapter) Resume(s Snapshots, last uint64) error {
 	return a.Discard(s)
 }
 
-// installStored installs a copy that an earlier build has stored as a snapshot, and leaves a marker in its place.
-func (a *DiskAdapter) installStored(s Snapshots, meta *raft.SnapshotMeta) error {
-	_, r, err := s.openChecked(meta.ID)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	index, err := ReadCopyHeader(r)
-	if err != nil {
-		return err
-	}
-	index = max(index, Index(meta.Index))
-	if err := a.fsm.Receive(index, r); err != nil {
-		return err
-	}
-	<-time.After(2 * time.Millisecond) // snapshot names have millisecond resolution
-	if err := s.store(meta, marker(index)); err != nil {
-		return err
-	}
-	return a.fsm.Install(index)
-}
-
 // snapshotHeader describes a DiskFSM's snapshot. It is zero if there is none.
 type snapshotHeader struct {
 	raft.SnapshotMeta
-	kind  string
 	index Index // of the state
 }
 
@@ -178,6 +152,6 @@ func (s Snapshots) newestHeader() (h snapshotHeader, _ error) {
 	}
 	defer r.Close()
 	h.SnapshotMeta = *meta
-	h.kind, h.index, err = readHeader(r)
+	_, h.index, err = readHeader(r)
 	return h, err
 }

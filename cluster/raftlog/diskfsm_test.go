@@ -40,25 +40,6 @@ func received(t *testing.T, kind string, in, at Index) (Snapshots, *diskRecord) 
 	return s, fsm
 }
 
-func TestCopyThatAnEarlierBuildStoredIsInstalled(t *testing.T) {
-	t.Parallel()
-	// The copy is slightly ahead of its snapshot's index.
-	s, fsm := received(t, fullState, 12, 9)
-	b := NewDiskAdapter(fsm, nil)
-	if err := b.Resume(s, 0); err != nil {
-		t.Fatal(err)
-	}
-	if applied, _ := b.Applied(); applied != 12 || fsm.state != "seven" {
-		t.Errorf("resumed at %d: %+v", applied, fsm)
-	}
-	if meta, err := s.Newest(); err != nil || meta.Size != HeaderSize || meta.Index != 9 {
-		t.Errorf("snapshot %+v, %v", meta, err)
-	}
-	if err := NewDiskAdapter(fsm, nil).Resume(s, 0); err != nil || fsm.restored != 1 {
-		t.Errorf("the second start restored %d times: %v", fsm.restored, err)
-	}
-}
-
 func TestLostStateIsNotTakenForAnEmptyOne(t *testing.T) {
 	t.Parallel()
 	s, fsm := received(t, markedState, 9, 9)

@@ -2,14 +2,10 @@ package state
 
 import (
 	"bytes"
-	"compress/gzip"
-	"io"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -145,39 +141,5 @@ func TestEveryBoundHasAValue(t *testing.T) {
 	}
 	if !slices.Contains(feature.Known(), boundsFeature) {
 		t.Errorf("%s is not a feature", boundsFeature)
-	}
-}
-
-// Commit 81e790ae wrote the file. It holds random commands, many of them invalid, each followed by
-// the start of the hash of the state that it led to.
-func TestLegacyLogReplaysWithItsRefusals(t *testing.T) {
-	t.Parallel()
-	packed, err := os.ReadFile("testdata/log-legacy.bin.gz")
-	if err != nil {
-		t.Fatal(err)
-	}
-	r, err := gzip.NewReader(bytes.NewReader(packed))
-	if err != nil {
-		t.Fatal(err)
-	}
-	data, err := io.ReadAll(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	next := func() []byte {
-		field, n := protowire.ConsumeBytes(data)
-		data = data[n:]
-		return field
-	}
-	for s := New(); len(data) > 0; {
-		entry := next()
-		res, err := s.Apply(s.View().Index()+1, entry)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if want := next(); !strings.HasPrefix(s.View().Hash(), string(want)) {
-			cmd, _ := decode(0, entry)
-			t.Fatalf("the state differs after %v, which returned %v", cmd, res)
-		}
 	}
 }

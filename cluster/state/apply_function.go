@@ -33,9 +33,6 @@ func (tx txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Ref
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetName())}
 	f, fresh := tx.functionToDeploy(key)
 	cfg := tx.WithNetworkRules(key.App, op.GetConfig())
-	if refusal := tx.legacyCheckNetwork(key.App, cfg); refusal != nil {
-		return refusal
-	}
 	if refusal := tx.checkPermissions(key.App, cfg); refusal != nil {
 		return refusal
 	}

@@ -101,10 +101,7 @@ func (tx txn) commitRelease(op *clusterpb.CommitRelease) *clusterpb.Refusal {
 		return raced(app)
 	}
 	functionsBefore := len(tx.Functions(app))
-	mostApps := int(tx.bounds.GetApps())
-	if !tx.hasLegacyMember() {
-		mostApps = max(mostApps, tx.apps.Len()) // a lowered limit refuses only new apps
-	}
+	mostApps := max(int(tx.bounds.GetApps()), tx.apps.Len()) // a lowered limit refuses only new apps
 	if refusal := tx.applyChanges(app, op); refusal != nil {
 		return refusal
 	}
@@ -225,9 +222,6 @@ func (tx txn) setLive(app AppName, to *clusterpb.LiveVersion, rollback bool) *cl
 		for _, n := range live.past() {
 			cfg := f.Version(VersionNumber(n)).Config
 			if refusal := tx.checkSecrets(app, cfg); refusal != nil {
-				return refusal
-			}
-			if refusal := tx.legacyCheckNetwork(app, cfg); refusal != nil {
 				return refusal
 			}
 			if refusal := tx.checkPermissions(app, cfg); refusal != nil {

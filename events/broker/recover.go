@@ -109,9 +109,7 @@ func recoverIntact(ctx context.Context, group raftgroup.RecoverConfig, log *raft
 	// An earlier repair may have left a term, which would prevent the bootstrap.
 	files, err := os.ReadDir(group.Dir)
 	for _, f := range files {
-		if f.Name() != stagedFile {
-			err = errors.Join(err, filetree.Remove(filepath.Join(group.Dir, f.Name())))
-		}
+		err = errors.Join(err, filetree.Remove(filepath.Join(group.Dir, f.Name())))
 	}
 	if err := errors.Join(err, filetree.Remove(group.MarkFile)); err != nil {
 		return err

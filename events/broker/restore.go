@@ -10,17 +10,12 @@ import (
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/events/store"
-	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/integrity"
 )
 
-const (
-	// restoredFile means that the store comes from a backup, and has no Raft group yet.
-	restoredFile = "restored"
-	// stagedFile is a backup that an earlier build has left for its first leader.
-	stagedFile = "restore"
-)
+// restoredFile means that the store comes from a backup, and has no Raft group yet.
+const restoredFile = "restored"
 
 // Restore writes and verifies the store of a new cluster's first node. r must yield the size bytes
 // of a Backup. dir is the group's directory, and must not hold a store. found receives the hex digest of each
@@ -61,11 +56,6 @@ func isRestored(dir string) bool {
 
 // checkRestored fails if a restored store would be missing, and so pass for an empty one.
 func checkRestored(dir string) error {
-	staged := filepath.Join(dir, stagedFile)
-	if _, err := os.Stat(staged); err == nil {
-		return errdefs.WithRemedy(fmt.Errorf("an earlier build has left a backup in %s", staged),
-			"restore it again into an empty data directory, or delete that file to keep this node's data")
-	}
 	path := filepath.Join(dir, stateFile)
 	if info, err := os.Stat(path); isRestored(dir) && (err != nil || info.Size() == 0) {
 		return integrity.Damaged(path, "the restored store is missing")

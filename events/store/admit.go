@@ -13,6 +13,9 @@ import (
 // maxKeyPart limits names, IDs, keys and dedup keys. Two of them must fit in the 32 KiB of a bbolt key.
 const maxKeyPart = 4 << 10
 
+// storedKeyPart is the highest maxKeyPart of any build. Never lower it.
+const storedKeyPart = 4 << 10
+
 // Admit validates a transaction against this build's limits, and returns nil if it may enter the log. Only the
 // leader calls it. Replicas check only what depends on the order of transactions: conditions and leases.
 func Admit(txn *eventspb.Txn) error {
@@ -56,7 +59,7 @@ func (r rules) validate(txn *eventspb.Txn, envelopes []*storepb.Envelope) error 
 			return fmt.Errorf("put %d: %w", i, err)
 		}
 	}
-	stored := rules{keyPart: max(r.keyPart, legacyKeyPart)} // a lowered limit must not keep an item from being deleted
+	stored := rules{keyPart: max(r.keyPart, storedKeyPart)} // a lowered limit must not keep an item from being deleted
 	for i, d := range txn.GetDeletes() {
 		if err := stored.validateItem(d.GetKeyspace(), d.GetKey(), d.GetEmit()); err != nil {
 			return fmt.Errorf("delete %d: %w", i, err)

@@ -33,12 +33,11 @@ func Bounds() *eventspb.Bounds {
 	return own
 }
 
-// Stamp prepares transactions for the log, so that replicas apply them with the given bounds and do
-// not judge them. Each must have passed Admit, or be the leader's own.
+// Stamp prepares transactions for the log, so that replicas apply them with the given bounds.
+// Each must have passed Admit, or be the leader's own.
 func Stamp(txns []*eventspb.Txn, b *eventspb.Bounds) {
-	mark := []string{admitted}
 	for _, txn := range txns {
-		txn.Features = mark
+		txn.Features = nil
 		txn.Bounds = b
 	}
 }

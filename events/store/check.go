@@ -16,9 +16,6 @@ import (
 func (w *writeTxn) check(txn *eventspb.Txn) *eventspb.Refusal {
 	var err error
 	w.envelopes, err = readEnvelopes(w.envelopes[:0], txn)
-	if err == nil {
-		err = legacyCheck(txn, w.envelopes)
-	}
 	if err != nil {
 		return &eventspb.Refusal{Code: eventspb.RefusalCode_REFUSAL_CODE_INVALID, Message: err.Error()}
 	}

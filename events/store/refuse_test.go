@@ -11,7 +11,7 @@ import (
 
 func TestRefusedTransactionChangesNothing(t *testing.T) {
 	t.Parallel()
-	long := strings.Repeat("x", max(maxKeyPart, legacyKeyPart)+1)
+	long := strings.Repeat("x", maxKeyPart+1)
 	stale, invalid := eventspb.RefusalCode_REFUSAL_CODE_LEASE, eventspb.RefusalCode_REFUSAL_CODE_INVALID
 	condition := eventspb.RefusalCode_REFUSAL_CODE_CONDITION
 	done := eventspb.Verdict_VERDICT_DONE
@@ -62,6 +62,9 @@ func TestRefusedTransactionChangesNothing(t *testing.T) {
 			tc.txn.Appends = append(tc.txn.Appends, to("q", "refused"))
 			if err := Admit(tc.txn); (err != nil) != (tc.code == invalid) {
 				t.Errorf("the leader says %v", err)
+			}
+			if tc.code == invalid {
+				return // it never reaches the log
 			}
 			res := l.apply(&eventspb.Txn{Appends: []*eventspb.Append{to("q", "b")}}, tc.txn, &eventspb.Txn{Appends: []*eventspb.Append{to("q", "c")}})
 			if got := res[1].GetRefusal(); got.GetCode() != tc.code || got.GetMessage() == "" {

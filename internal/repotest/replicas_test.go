@@ -38,7 +38,6 @@ var formatNumbers = map[string]string{
 	"events/store.maxDurationMs":    "it prevents an overflow",
 	"events/store.wallSlackMs":      "the meaning of a subscription's time",
 	"events/store.maxRefusalValue":  "it changes only the response",
-	"events/store.legacyKeyPart":    "the meaning of old entries",
 }
 
 // references maps each function and package-level value to what its declaration uses.

@@ -105,7 +105,6 @@ func (s service) configure(ctx context.Context, r *aws.Request, q queue, attribu
 			q.Ordered = value == "true"
 		case "ContentBasedDeduplication":
 			q.Deduplicate = value == "true"
-			delete(q.SqsAttributes, name) // where earlier builds kept it
 		default:
 			proto.Merge(q.Source, &clusterpb.Source{SqsAttributes: map[string]string{name: value}})
 		}
