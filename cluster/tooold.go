@@ -68,6 +68,9 @@ func (c *Config) askFeatures(ctx context.Context, creds *pki.Credentials, peer k
 	return res.GetFeatures()
 }
 
+// PeekState returns the state that a stopped node has applied. It changes nothing.
+func PeekState(dir string) (*state.View, error) { return (&dataDir{path: dir}).peekState() }
+
 // peekState reads as much of the local state as is intact, and repairs nothing. Its only error is
 // state.ErrBuildTooOld, which featuresFile misses if it is lost, or a crash came before its update.
 func (d *dataDir) peekState() (*state.View, error) {

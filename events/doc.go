@@ -17,6 +17,9 @@
 // settle leases, so a change and its event are committed atomically. An item can have a
 // timer, which appends a message at a date.
 //
+// The data of a source or a trigger is named after its incarnation, so a late operation cannot
+// reach a successor of the same name; see SourceName and docs/adr/0097-incarnations.md.
+//
 // # Guarantees
 //
 // A successful write is on disk on a majority of replicas. After an error that wraps

@@ -67,9 +67,9 @@ func Name(kind Kind, app, name string) string {
 	return string(kind) + "/" + app + "/" + name
 }
 
-// Split is the inverse of Name.
+// Split is the inverse of Name. It drops any incarnation.
 func Split(s string) (kind Kind, app, name string, err error) {
-	k, rest, ok := strings.Cut(s, "/")
+	k, rest, ok := strings.Cut(Plain(s), "/")
 	app, name, ok2 := strings.Cut(rest, "/")
 	incomplete := k == "" || app == ""
 	if !ok || !ok2 || incomplete {

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/dispatch"
@@ -30,7 +31,8 @@ func (n *Node) openEvents(context.Context) error {
 	n.triggers = trigger.NewBindings(n.cluster.View)
 	cfg := broker.Config{
 		Group: n.cluster.GroupConfig(broker.GroupName), Policy: n.triggers.Policy, ShouldBootstrap: n.cluster.BootstrapsEvents, Live: n.livePeers,
-		Admit: n.admitWrite, Account: func(app string) (string, bool) { return n.quotas.Account(app) },
+		Deleted: func(name string) bool { return events.OwnershipOf(n.cluster.View(), name) == events.Deleted },
+		Admit:   n.admitWrite, Account: func(app string) (string, bool) { return n.quotas.Account(app) },
 		Dial: func(ctx context.Context, node string) (*grpc.ClientConn, error) {
 			return n.cluster.ReadyConn(ctx, state.NodeID(node))
 		},
@@ -118,7 +120,7 @@ func (n *Node) openDispatch(context.Context) error {
 	cfg.Sender = sender
 	cfg.Rules = n.triggers.Rule
 	cfg.Exists = n.triggers.Exists
-	cfg.Queue = n.triggers.Queue
+	cfg.Source = n.triggers.Source
 	cfg.MaxBody = n.cfg.MaxBody
 	cfg.Room = n.quotas.Room
 	cfg.Logger = n.cfg.Logger

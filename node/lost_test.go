@@ -13,6 +13,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/node"
@@ -274,10 +275,11 @@ func TestSoakStatusAnswersAtOnceWithAMillionObjects(t *testing.T) {
 	for _, n := range c.Nodes {
 		n.Start()
 	}
+	files := events.SourceName(c.Nodes[0].Cluster().View().Sources("default", state.BucketSource)[0])
 	for from := 0; from < objects; from += batch {
 		txn := &eventspb.Txn{}
 		for i := from; i < from+batch; i++ {
-			txn.Puts = append(txn.Puts, &eventspb.Put{Keyspace: "bucket/default/files", Key: fmt.Sprint(i), Blobs: []string{digest(i)}})
+			txn.Puts = append(txn.Puts, &eventspb.Put{Keyspace: files, Key: fmt.Sprint(i), Blobs: []string{digest(i)}})
 		}
 		testenv.Poll(t, func() error { _, err := c.Nodes[0].Events().Commit(t.Context(), txn); return err })
 	}

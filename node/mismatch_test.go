@@ -38,7 +38,7 @@ func TestDivergedReplicaShowsInStatusReadinessAndMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	var diverged bytes.Buffer
-	index, put := st.Applied(), &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: "table/default/t", Key: "extra"}}}
+	index, put := st.Applied(), &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: "result/default/", Key: "extra"}}}
 	_, applyErr := st.Apply([]store.Entry{{Index: index + 1, Txns: []*eventspb.Txn{put}}})
 	_, err = st.WriteTo(&diverged)
 	if err := errors.Join(applyErr, err, st.Receive(index, &diverged), st.Install(index), st.Close()); err != nil {

@@ -1922,7 +1922,9 @@ type DeleteFunction struct {
 	App   string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// Also delete its triggers. Otherwise they block the deletion.
-	WithTriggers  bool `protobuf:"varint,3,opt,name=with_triggers,json=withTriggers,proto3" json:"with_triggers,omitempty"`
+	WithTriggers bool `protobuf:"varint,3,opt,name=with_triggers,json=withTriggers,proto3" json:"with_triggers,omitempty"`
+	// If set, the function must have no later version. A successor has one, since no number is used twice.
+	LastVersion   uint64 `protobuf:"varint,4,opt,name=last_version,json=lastVersion,proto3" json:"last_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1976,6 +1978,13 @@ func (x *DeleteFunction) GetWithTriggers() bool {
 		return x.WithTriggers
 	}
 	return false
+}
+
+func (x *DeleteFunction) GetLastVersion() uint64 {
+	if x != nil {
+		return x.LastVersion
+	}
+	return 0
 }
 
 // DeleteVersion removes a version that no alias refers to.
@@ -3574,11 +3583,12 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\vfingerprint\x18\x03 \x01(\x04R\vfingerprint\x129\n" +
 	"\bversions\x18\x04 \x03(\v2\x1d.covey.cluster.v1.LiveVersionR\bversions\x12)\n" +
 	"\x04puts\x18\x05 \x03(\v2\x15.covey.cluster.v1.PutR\x04puts\x122\n" +
-	"\adeletes\x18\x06 \x03(\v2\x18.covey.cluster.v1.DeleteR\adeletes\"[\n" +
+	"\adeletes\x18\x06 \x03(\v2\x18.covey.cluster.v1.DeleteR\adeletes\"~\n" +
 	"\x0eDeleteFunction\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12#\n" +
-	"\rwith_triggers\x18\x03 \x01(\bR\fwithTriggers\"G\n" +
+	"\rwith_triggers\x18\x03 \x01(\bR\fwithTriggers\x12!\n" +
+	"\flast_version\x18\x04 \x01(\x04R\vlastVersion\"G\n" +
 	"\rDeleteVersion\x126\n" +
 	"\aversion\x18\x01 \x01(\v2\x1c.covey.cluster.v1.VersionRefR\aversion\"\xd1\x01\n" +
 	"\bPutAlias\x12\x10\n" +

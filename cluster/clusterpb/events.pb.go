@@ -79,6 +79,9 @@ type Source struct {
 	Revision      uint64 `protobuf:"varint,14,opt,name=revision,proto3" json:"revision,omitempty"`
 	CreatedUnixMs int64  `protobuf:"varint,15,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
 	UpdatedUnixMs int64  `protobuf:"varint,16,opt,name=updated_unix_ms,json=updatedUnixMs,proto3" json:"updated_unix_ms,omitempty"`
+	// The log index of its creation, which tells its data from that of a deleted source with its name.
+	// It is 0 if a member did not know this field then.
+	Incarnation   uint64 `protobuf:"varint,17,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -295,6 +298,13 @@ func (x *Source) GetUpdatedUnixMs() int64 {
 	return 0
 }
 
+func (x *Source) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
 // Throughput is a table's capacity in DynamoDB's units.
 type Throughput struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -411,6 +421,8 @@ type Trigger struct {
 	UpdatedUnixMs int64  `protobuf:"varint,42,opt,name=updated_unix_ms,json=updatedUnixMs,proto3" json:"updated_unix_ms,omitempty"`
 	// When the trigger was bound to its current source.
 	BoundUnixMs int64 `protobuf:"varint,43,opt,name=bound_unix_ms,json=boundUnixMs,proto3" json:"bound_unix_ms,omitempty"`
+	// Like Source.incarnation, for its backlog. It outlasts a rename.
+	Incarnation uint64 `protobuf:"varint,47,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Names its queue and its position, if its own name does not. A renamed trigger thus keeps both.
 	Backlog string `protobuf:"bytes,44,opt,name=backlog,proto3" json:"backlog,omitempty"`
 	// Overrides start_unix_ms in a trigger that has come back. It is the time of its removal.
@@ -711,6 +723,13 @@ func (x *Trigger) GetUpdatedUnixMs() int64 {
 func (x *Trigger) GetBoundUnixMs() int64 {
 	if x != nil {
 		return x.BoundUnixMs
+	}
+	return 0
+}
+
+func (x *Trigger) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
 	}
 	return 0
 }
@@ -2060,7 +2079,7 @@ var File_cluster_clusterpb_events_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
-	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xfe\a\n" +
+	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xa0\b\n" +
 	"\x06Source\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03app\x18\x02 \x01(\tR\x03app\x12\x12\n" +
@@ -2092,7 +2111,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x06tables\x18\xca\x01 \x03(\tR\x06tables\x12\x1a\n" +
 	"\brevision\x18\x0e \x01(\x04R\brevision\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x0f \x01(\x03R\rcreatedUnixMs\x12&\n" +
-	"\x0fupdated_unix_ms\x18\x10 \x01(\x03R\rupdatedUnixMs\x1a7\n" +
+	"\x0fupdated_unix_ms\x18\x10 \x01(\x03R\rupdatedUnixMs\x12 \n" +
+	"\vincarnation\x18\x11 \x01(\x04R\vincarnation\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
@@ -2104,7 +2124,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
 	"read_units\x18\x01 \x01(\x03R\treadUnits\x12\x1f\n" +
 	"\vwrite_units\x18\x02 \x01(\x03R\n" +
-	"writeUnits\"\x8c\v\n" +
+	"writeUnits\"\xae\v\n" +
 	"\aTrigger\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -2146,7 +2166,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\brevision\x18( \x01(\x04R\brevision\x12&\n" +
 	"\x0fcreated_unix_ms\x18) \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18* \x01(\x03R\rupdatedUnixMs\x12\"\n" +
-	"\rbound_unix_ms\x18+ \x01(\x03R\vboundUnixMs\x12\x18\n" +
+	"\rbound_unix_ms\x18+ \x01(\x03R\vboundUnixMs\x12 \n" +
+	"\vincarnation\x18/ \x01(\x04R\vincarnation\x12\x18\n" +
 	"\abacklog\x18, \x01(\tR\abacklog\x12$\n" +
 	"\x0eresume_unix_ms\x18- \x01(\x03R\fresumeUnixMs\x12\x17\n" +
 	"\aby_hand\x18. \x01(\bR\x06byHandB\x06\n" +

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/feature"
 )
 
 // AllApps returns the apps that have functions, limits or any resource, sorted by name.
@@ -31,7 +32,8 @@ func (v *View) AllApps() []*App {
 }
 
 // AppDeletions returns the commands that delete an app, in order. Tokens go first, so that their
-// holders can neither interfere nor reach a later app of the same name.
+// holders can neither interfere nor reach a later app of the same name. The state refuses a
+// command whose object has changed since v, so a late one cannot reach such an app either.
 func (v *View) AppDeletions(app AppName) (commands []*clusterpb.Command) {
 	for k := range all(v.tokens, "") {
 		if k.App == app {
@@ -39,16 +41,27 @@ func (v *View) AppDeletions(app AppName) (commands []*clusterpb.Command) {
 		}
 	}
 	for f := range all(v.functions, string(app)+"/") {
-		op := &clusterpb.DeleteFunction{App: string(app), Name: string(f.Name), WithTriggers: true}
+		op := &clusterpb.DeleteFunction{App: string(app), Name: string(f.Name), WithTriggers: true, LastVersion: uint64(f.LastVersion)}
+		if v.RefuseFeatures(feature.Used(op)) != nil { // an upgrade must not block deletions
+			op.LastVersion = 0
+		}
 		commands = append(commands, &clusterpb.Command{Op: &clusterpb.Command_DeleteFunction{DeleteFunction: op}})
 	}
+	// A release has no revision. It needs no command if it goes with the last function or trigger; see recordHistory.
+	releasesFollow := len(v.StoredFunctions(app))+len(v.Triggers(app)) > 0
 	for t, r := range v.allResources {
+		if _, isRelease := r.(*clusterpb.Release); isRelease && releasesFollow {
+			continue
+		}
 		if t.belongsTo(r, app) {
-			commands = append(commands, DeleteIfExists(identity(r)))
+			cmd := DeleteStored(r)
+			cmd.GetDelete().MissingOk = true
+			commands = append(commands, cmd)
 		}
 	}
-	if v.App(app) != nil {
-		commands = append(commands, &clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{App: string(app)}}})
+	if a := v.App(app); a != nil {
+		op := &clusterpb.PutLimits{App: string(app), ExpectedRevision: a.Revision()}
+		commands = append(commands, &clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: op}})
 	}
 	return commands
 }

@@ -207,6 +207,9 @@ func (tx txn) deleteFunction(op *clusterpb.DeleteFunction) *clusterpb.Refusal {
 	if f == nil {
 		return noFunction(key)
 	}
+	if last := VersionNumber(op.GetLastVersion()); last != 0 && f.LastVersion > last {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT, "function %s was deployed again in the meantime, so it stays; to delete it too, repeat the command", key)
+	}
 	bound := slices.Collect(tx.FunctionTriggers(key))
 	if !op.GetWithTriggers() {
 		if users := tx.triggersUsing(bound, key.App, boundFunction, string(key.Name)); len(users) > 0 {

@@ -53,7 +53,7 @@ type SourceKey struct {
 	Name string
 }
 
-// String returns KIND/APP/NAME, the source's name in the event system.
+// String returns KIND/APP/NAME. Its data has the name that events.SourceName returns.
 func (k SourceKey) String() string { return string(k.Kind) + "/" + string(k.App) + "/" + k.Name }
 
 // SourceKeyOf returns the key of a source.

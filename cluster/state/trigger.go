@@ -58,6 +58,7 @@ func DefinitionOf(t *clusterpb.Trigger) *clusterpb.Trigger {
 	t.CreatedUnixMs = 0
 	t.UpdatedUnixMs = 0
 	t.Backlog = ""
+	t.Incarnation = 0
 	t.BoundUnixMs = 0
 	t.ResumeUnixMs = 0
 	t.ByHand = false

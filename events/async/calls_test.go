@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cluster/state/statetest"
 	"github.com/covey-dev/covey/events"
@@ -71,7 +72,9 @@ func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plug
 	cfg.Notify = func(context.Context, string, string, notify.Event) error { return errors.ErrUnsupported }
 	cfg.Rules = rules
 	cfg.Exists = func(string, dispatch.Destination) bool { return true }
-	cfg.Queue = func(string, string) (bool, time.Duration) { return false, 0 }
+	cfg.Source = func(app string, to dispatch.Destination) *clusterpb.Source {
+		return &clusterpb.Source{Kind: to.Kind, App: app, Name: to.Name}
+	}
 	cfg.Registerer, cfg.Logger = prometheus.NewRegistry(), zerolog.New(zerolog.NewTestWriter(t))
 	d, err := dispatch.New(cfg)
 	if err != nil {

@@ -37,6 +37,8 @@ type Config struct {
 	// Policy returns the policy for a queue or stream. The leader calls it frequently,
 	// so it must not block.
 	Policy func(name string) events.Policy
+	// Deleted, if set, reports whether a name is that of a deleted incarnation. It must be fast.
+	Deleted func(name string) bool
 	// ShouldBootstrap reports whether this node should bootstrap the group. It blocks
 	// until that is decided or ctx is done.
 	ShouldBootstrap func(ctx context.Context) (bool, error)
@@ -182,7 +184,7 @@ func (b *Broker) Register(r query.Cluster) {
 	eventspb.RegisterCopiesServer(r, &backupServer{broker: b})
 	r.Require(query.EventsVoter, eventspb.Events_Holding_FullMethodName)
 	r.Require(query.Member, eventspb.Events_Commit_FullMethodName, eventspb.Events_Lease_FullMethodName, eventspb.Events_Renew_FullMethodName,
-		eventspb.Events_Read_FullMethodName, eventspb.Events_Get_FullMethodName, eventspb.Events_Range_FullMethodName,
+		eventspb.Events_Read_FullMethodName, eventspb.Events_Get_FullMethodName, eventspb.Events_Range_FullMethodName, eventspb.Events_EndTurn_FullMethodName,
 		eventspb.Events_Inspect_FullMethodName, eventspb.Events_Browse_FullMethodName, eventspb.Events_Cancel_FullMethodName,
 		eventspb.Events_Blobs_FullMethodName, eventspb.Events_Referrers_FullMethodName, eventspb.Copies_Copy_FullMethodName)
 }
@@ -295,7 +297,7 @@ func (b *Broker) lead(ctx context.Context) {
 	term := b.group.Term()
 	l := newLeader(leaderConfig{
 		policy: b.cfg.Policy, account: b.account, wall: b.cfg.Clock, dates: b.cfg.Dates, clock: b.clock.observe(b.store.ClockMs()),
-		log: b.log, counters: b.counters, term: term,
+		log: b.log, counters: b.counters, term: term, deleted: b.cfg.Deleted,
 		almostFull: func() bool { return b.group.Storage().AlmostFull() },
 		journal:    filepath.Join(b.cfg.Group.Dir, journalFile),
 		recover: func(ctx context.Context, adopt adoptFunc, resume func()) bool {

@@ -226,7 +226,7 @@ func (c *Client) Read(ctx context.Context, req *eventspb.ReadRequest) (res *even
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read stream %s: %w", req.GetStream(), err)
+		return nil, fmt.Errorf("read stream %s: %w", events.Plain(req.GetStream()), err)
 	}
 	return res, nil
 }
@@ -234,7 +234,7 @@ func (c *Client) Read(ctx context.Context, req *eventspb.ReadRequest) (res *even
 // Get implements events.Store.
 func (c *Client) Get(ctx context.Context, keyspace, key string) (*eventspb.Item, error) {
 	req := &eventspb.GetRequest{Keyspace: keyspace, Key: key}
-	res, err := ask(ctx, c, "get item of "+keyspace, eventspb.EventsClient.Get, req)
+	res, err := ask(ctx, c, "get item of "+events.Plain(keyspace), eventspb.EventsClient.Get, req)
 	return res.GetItem(), err
 }
 
@@ -265,7 +265,7 @@ func (c *Client) AwaitDelete(ctx context.Context, keyspace, key string) error {
 
 // Range implements events.Store.
 func (c *Client) Range(ctx context.Context, req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
-	return ask(ctx, c, "list items of "+req.GetKeyspace(), eventspb.EventsClient.Range, req)
+	return ask(ctx, c, "list items of "+events.Plain(req.GetKeyspace()), eventspb.EventsClient.Range, req)
 }
 
 // maxInspection limits the description of all queues and streams, which has no pages. It allows

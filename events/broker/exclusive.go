@@ -51,6 +51,9 @@ func (q *queueState) ordered(key string) bool {
 // lease leases messages to a node. The next leader waits one lease duration from its election. An
 // exclusive lease must therefore start at a time when a quorum still followed this leader.
 func (l *leader) lease(ctx context.Context, node string, req *eventspb.LeaseRequest) (*eventspb.LeaseResponse, error) {
+	if l.isDeleted(req.GetQueue()) {
+		return nil, events.ErrDeleted
+	}
 	arrived := l.cfg.clock.Now()
 	a := newLeaseRequest(node, req)
 	batches, err := l.leases.lease(ctx, a)

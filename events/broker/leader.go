@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +21,7 @@ import (
 type leaderConfig struct {
 	account  AccountFunc // may be nil
 	policy   func(name string) events.Policy
+	deleted  func(name string) bool // may be nil
 	wall     clock.Clock
 	clock    replicatedClock
 	dates    clock.Dates // nil means that no timer fires
@@ -51,6 +53,7 @@ type leader struct {
 	// deletions wakes the requests that wait for an item's deletion, by keyspace and key.
 	deletions *notifier
 	timers    timers
+	turns     turns
 	// recovered is closed once the nodes have reported their leases from earlier terms.
 	recovered chan struct{}
 	// confirmed is a recent time, on the replicated clock, at which a quorum still followed this leader.
@@ -144,7 +147,7 @@ func (l *leader) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.
 	results := make([]*eventspb.TxnResult, len(txns))
 	own := make([]*eventspb.Txn, 0, len(txns))
 	for i, txn := range txns {
-		results[i] = refuseInvalid(txn)
+		results[i] = l.judge(txn)
 		if results[i] != nil {
 			continue
 		}
@@ -169,6 +172,25 @@ func (l *leader) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.
 		}
 	}
 	return results, nil
+}
+
+// judge returns a refusal if a transaction must stay out of the log, and otherwise nil.
+func (l *leader) judge(txn *eventspb.Txn) *eventspb.TxnResult {
+	if refusal := store.RefuseDeleted(txn, l.isDeleted); refusal != nil {
+		return &eventspb.TxnResult{Result: &eventspb.TxnResult_Refusal{Refusal: refusal}}
+	}
+	return refuseInvalid(txn)
+}
+
+func (l *leader) isDeleted(name string) bool { return l.cfg.deleted != nil && l.cfg.deleted(name) }
+
+// beginRead waits until the store has all acknowledged writes. It refuses a deleted incarnation, whose
+// data a lagging node would otherwise pass off as its successor's.
+func (l *leader) beginRead(ctx context.Context, names ...string) error {
+	if slices.ContainsFunc(names, l.isDeleted) {
+		return events.ErrDeleted
+	}
+	return l.proposer.readBarrier(ctx)
 }
 
 // sanitize returns a shallow copy of txn without leader-only operations.
@@ -275,7 +297,7 @@ func (l *leader) cancel(ctx context.Context, prefix, id string) (*eventspb.Store
 
 // read returns records, waiting if there are none yet.
 func (l *leader) read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb.ReadResponse, error) {
-	if err := l.proposer.readBarrier(ctx); err != nil {
+	if err := l.beginRead(ctx, req.GetStream()); err != nil {
 		return nil, err
 	}
 	from := max(req.GetFrom(), 1)
@@ -309,7 +331,7 @@ func (l *leader) read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb
 
 // get returns an item, after waiting for its deletion if the request asks for that.
 func (l *leader) get(ctx context.Context, req *eventspb.GetRequest) (*eventspb.Item, error) {
-	if err := l.proposer.readBarrier(ctx); err != nil {
+	if err := l.beginRead(ctx, req.GetKeyspace()); err != nil {
 		return nil, err
 	}
 	if req.GetWaitMs() > 0 {
@@ -364,7 +386,7 @@ func (l *leader) inspect(ctx context.Context, prefix string) (*eventspb.InspectR
 
 // browse returns stored messages with their lease state added.
 func (l *leader) browse(ctx context.Context, req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error) {
-	if err := l.proposer.readBarrier(ctx); err != nil {
+	if err := l.beginRead(ctx, req.GetQueue()); err != nil {
 		return nil, err
 	}
 	res, err := l.store.Browse(req)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
@@ -38,6 +39,7 @@ func newCounters() *counters {
 
 // label returns the metric label for a queue.
 func (c *counters) label(queue string) string {
+	queue = events.Plain(queue)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.named[queue] {
@@ -115,18 +117,21 @@ func (d *depthCollector) Collect(ch chan<- prometheus.Metric) {
 		return
 	}
 	slices.SortFunc(all.GetQueues(), func(a, b *eventspb.QueueInfo) int { return cmp.Compare(total(b), total(a)) })
-	for i, q := range all.GetQueues() {
-		if i >= maxQueueLabels {
-			break
+	reported := map[string]bool{}
+	for _, q := range all.GetQueues() {
+		label := events.Plain(q.GetQueue())
+		if len(reported) >= maxQueueLabels || reported[label] || l.isDeleted(q.GetQueue()) {
+			continue
 		}
+		reported[label] = true
 		for state, n := range map[string]uint64{"ready": q.GetReady(), "delayed": q.GetDelayed(), "dead": q.GetDead()} {
-			ch <- prometheus.MustNewConstMetric(d.messages, prometheus.GaugeValue, float64(n), q.GetQueue(), state)
+			ch <- prometheus.MustNewConstMetric(d.messages, prometheus.GaugeValue, float64(n), label, state)
 		}
 		age := 0.0
 		if q.GetOldestUnixMs() != 0 {
 			age = float64(max(l.cfg.wall.Now().UnixMilli()-q.GetOldestUnixMs(), 0)) / 1000
 		}
-		ch <- prometheus.MustNewConstMetric(d.oldest, prometheus.GaugeValue, age, q.GetQueue())
+		ch <- prometheus.MustNewConstMetric(d.oldest, prometheus.GaugeValue, age, label)
 	}
 }
 

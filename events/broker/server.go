@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"fmt"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -80,18 +81,22 @@ func (s *server) Get(ctx context.Context, req *eventspb.GetRequest) (*eventspb.G
 			item, err := l.get(ctx, req)
 			return &eventspb.GetResponse{Item: item}, err
 		}
-		if err := l.proposer.readBarrier(ctx); err != nil {
-			return nil, err
-		}
-		items, err := l.store.Items(req.GetNames())
-		return &eventspb.GetResponse{Items: items}, err
+		return l.getMany(ctx, req)
+	})
+}
+
+// EndTurn implements eventspb.EventsServer.
+func (s *server) EndTurn(_ context.Context, req *eventspb.EndTurnRequest) (*eventspb.EndTurnResponse, error) {
+	return onLeader(s, func(l *leader) (*eventspb.EndTurnResponse, error) {
+		l.turns.end(req.GetWriter())
+		return &eventspb.EndTurnResponse{}, nil
 	})
 }
 
 // Range implements eventspb.EventsServer.
 func (s *server) Range(ctx context.Context, req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
 	return onLeader(s, func(l *leader) (*eventspb.RangeResponse, error) {
-		if err := l.proposer.readBarrier(ctx); err != nil {
+		if err := l.beginRead(ctx, req.GetKeyspace()); err != nil {
 			return nil, err
 		}
 		return l.store.Range(req)
@@ -184,6 +189,11 @@ func (c localClient) Get(ctx context.Context, req *eventspb.GetRequest, _ ...grp
 	return c.server.Get(ctx, req)
 }
 
+// EndTurn implements eventspb.EventsClient.
+func (c localClient) EndTurn(ctx context.Context, req *eventspb.EndTurnRequest, _ ...grpc.CallOption) (*eventspb.EndTurnResponse, error) {
+	return c.server.EndTurn(ctx, req)
+}
+
 // Range implements eventspb.EventsClient.
 func (c localClient) Range(ctx context.Context, req *eventspb.RangeRequest, _ ...grpc.CallOption) (*eventspb.RangeResponse, error) {
 	return c.server.Range(ctx, req)
@@ -232,6 +242,7 @@ var errorCodec = sync.OnceValue(func() rpcerr.Codec {
 		{Reason: "OVERLOADED", Code: codes.ResourceExhausted, Err: errdefs.ErrOverloaded},
 		{Reason: "DISK_FULL", Code: codes.ResourceExhausted, Err: errdefs.ErrDiskFull},
 		{Reason: "NOT_FOUND", Code: codes.NotFound, Err: events.ErrNotFound},
+		{Reason: "DELETED", Code: codes.NotFound, Err: events.ErrDeleted},
 		{Reason: "INVALID", Code: codes.InvalidArgument, Err: events.ErrInvalid},
 		{Reason: rpcerr.NotLeader, Code: codes.Unavailable, Err: events.ErrUnavailable},
 	}}
@@ -242,6 +253,8 @@ func refusal(r *eventspb.Refusal) error {
 	switch r.GetCode() {
 	case eventspb.RefusalCode_REFUSAL_CODE_CONDITION:
 		return &events.ConditionError{Index: int(r.GetCondition()), Item: r.GetItem()}
+	case eventspb.RefusalCode_REFUSAL_CODE_DELETED:
+		return fmt.Errorf("%s: %w", r.GetMessage(), events.ErrDeleted)
 	case eventspb.RefusalCode_REFUSAL_CODE_LEASE:
 		return errdefs.New(events.ErrLeaseLost, r.GetMessage())
 	default:

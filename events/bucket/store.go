@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/clock"
@@ -49,10 +50,22 @@ func New(items events.Store, blobs Blobs, clk clock.Clock) *Store {
 }
 
 // Bucket names one bucket of an app.
-type Bucket struct{ App, Name string }
+type Bucket struct {
+	App, Name   string
+	Incarnation uint64
+}
+
+// Of returns the bucket that a source defines.
+func Of(s *clusterpb.Source) Bucket {
+	return Bucket{App: s.GetApp(), Name: s.GetName(), Incarnation: s.GetIncarnation()}
+}
+
+func (b Bucket) name(kind events.Kind) string {
+	return events.WithIncarnation(events.Name(kind, b.App, b.Name), b.Incarnation)
+}
 
 // keyspace returns the name of the bucket's keyspace and change stream.
-func (b Bucket) keyspace() string { return events.Name(events.KindBucket, b.App, b.Name) }
+func (b Bucket) keyspace() string { return b.name(events.KindBucket) }
 
 // Object is a stored object.
 type Object struct {

@@ -59,7 +59,7 @@ type Part struct {
 }
 
 // uploads returns the keyspace for a bucket's uploads.
-func (b Bucket) uploads() string { return events.Name(events.KindUpload, b.App, b.Name) }
+func (b Bucket) uploads() string { return b.name(events.KindUpload) }
 
 // parts returns the keyspace for an upload's parts. Each upload has its own, so one
 // drop removes all its parts.

@@ -67,6 +67,7 @@ func proposed(now, view *state.View, t *clusterpb.Trigger, s *clusterpb.Source) 
 	_, from := state.RemoteOf(t)
 	if old := now.BacklogTrigger(state.AppName(t.GetApp()), state.BacklogOf(t)); state.InputOf(old) == state.InputOf(t) {
 		t.BoundUnixMs = old.GetBoundUnixMs()
+		t.Incarnation = old.GetIncarnation()
 	}
 	for _, other := range view.Triggers(state.AppName(t.GetApp())) {
 		kind, was := state.RemoteOf(other)

@@ -54,7 +54,7 @@ func (b Broker) backing(name string) *Feed {
 	}
 	view := b.Manager.cfg.View()
 	kind, app, rest, _ := events.Split(name) // the broker refuses a bad name
-	if s := view.Source(state.SourceKey{Kind: state.SourceKind(kind), App: state.AppName(app), Name: rest}); s.GetConnection() != "" {
+	if s := view.Source(state.SourceKey{Kind: state.SourceKind(kind), App: state.AppName(app), Name: rest}); s.GetConnection() != "" && events.SourceName(s) == name {
 		return sourceFeed(view, s)
 	}
 	return nil
@@ -63,7 +63,7 @@ func (b Broker) backing(name string) *Feed {
 // consumesRemotely reports whether a queue is that of a trigger whose backlog is on a server.
 func (b Broker) consumesRemotely(queue string) bool {
 	_, app, _, err := events.Split(queue)
-	return err == nil && slices.ContainsFunc(b.Manager.feeds(b.Manager.cfg.View(), app), func(f *Feed) bool { return f.Name == queue })
+	return err == nil && slices.ContainsFunc(b.Manager.feeds(b.Manager.cfg.View(), app), func(f *Feed) bool { return f.StoredName() == queue })
 }
 
 // with calls do with a feed's client, whose engine may lack the operation.
@@ -259,12 +259,12 @@ func (b Broker) Inspect(ctx context.Context, prefix string) (*eventspb.InspectRe
 	}
 	for _, s := range b.Manager.serverStatuses(ctx, app) {
 		for _, f := range s.Feeds {
-			if !strings.HasPrefix(f.Name, prefix) {
+			if !strings.HasPrefix(f.StoredName(), prefix) {
 				continue
 			}
-			i, known := slices.BinarySearchFunc(found.Queues, f.Name, func(q *eventspb.QueueInfo, name string) int { return strings.Compare(q.GetQueue(), name) })
+			i, known := slices.BinarySearchFunc(found.Queues, f.StoredName(), func(q *eventspb.QueueInfo, name string) int { return strings.Compare(q.GetQueue(), name) })
 			if !known {
-				found.Queues = slices.Insert(found.Queues, i, &eventspb.QueueInfo{Queue: f.Name})
+				found.Queues = slices.Insert(found.Queues, i, &eventspb.QueueInfo{Queue: f.StoredName()})
 			}
 			found.Queues[i].Ready += f.Lag
 		}

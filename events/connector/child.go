@@ -269,7 +269,7 @@ func (c *child) serveSink(ctx context.Context, l *loan, op string, in, out *enve
 		out.Number, err = l.sink.Commit(ctx, Checkpoint{in.GetValue(), in.GetNumber()}, in.GetMessages()...)
 	case op == opBury && len(in.GetMessages()) == 1 && len(in.GetSettles()) == 1:
 		claim := in.GetSettles()[0]
-		lease := &eventspb.Lease{Queue: l.feed.Name, Seq: claim.GetLease().GetSeq(), Attempt: claim.GetLease().GetAttempt()}
+		lease := &eventspb.Lease{Queue: l.feed.StoredName(), Seq: claim.GetLease().GetSeq(), Attempt: claim.GetLease().GetAttempt()}
 		err = l.sink.Bury(ctx, in.GetMessages()[0], &eventspb.Settle{Lease: lease, Verdict: claim.GetVerdict(), Reason: printable.Text(claim.GetReason(), 4<<10)})
 	case op == opReport:
 		l.sink.Report(string(in.GetValue()), decodeError(in.GetError()))

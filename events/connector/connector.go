@@ -111,7 +111,7 @@ const MaxCheckpoint, MaxCommit = 64 << 10, 256 << 10
 
 // CommitSize returns how much of [MaxCommit] a message of f takes. A large body becomes a blob.
 func CommitSize(f *Feed, m *eventspb.Message) int {
-	n := proto.Size(m) + len(f.Name) + events.EntryOverhead
+	n := proto.Size(m) + len(f.StoredName()) + events.EntryOverhead
 	if len(m.GetBody()) > events.MaxInlineBody {
 		n -= len(m.GetBody()) - events.EntryOverhead
 	}
@@ -120,9 +120,9 @@ func CommitSize(f *Feed, m *eventspb.Message) int {
 
 // Feed is one use of a connection. It is immutable.
 type Feed struct {
-	// Name is the built-in queue that holds the feed's dead letters or, without a trigger,
-	// the source's name in the event system.
-	Name string
+	// Name is KIND/APP/NAME of the trigger or source whose position the feed has, and incarnation is its incarnation.
+	Name        string
+	incarnation uint64
 	// Kind is the kind of the source, or else of the trigger.
 	Kind            string
 	App, Connection string
@@ -135,6 +135,9 @@ type Feed struct {
 	Trigger *clusterpb.Trigger
 	Source  *clusterpb.Source
 }
+
+// StoredName names the feed's dead letters, checkpoint and copied events in the built-in store.
+func (f *Feed) StoredName() string { return events.WithIncarnation(f.Name, f.incarnation) }
 
 // ErrRefused is wrapped by the error for an operation or setting that an engine cannot honor.
 var ErrRefused error = refusal{}
@@ -163,10 +166,12 @@ func FeedOf(t *clusterpb.Trigger, s *clusterpb.Source) *Feed {
 	kind := events.KindTrigger
 	name := state.BacklogOf(t)
 	since := t.GetBoundUnixMs()
+	f.incarnation = t.GetIncarnation()
 	if t == nil || s.GetKind() == string(state.QueueSource) { // a queue's consumers share one position
 		kind = events.Kind(s.GetKind())
 		name = s.GetName()
 		since = s.GetCreatedUnixMs()
+		f.incarnation = s.GetIncarnation()
 	}
 	f.Name = events.Name(kind, f.App, name)
 	f.Group = group(f.App+"_"+name, f.Kind, since)

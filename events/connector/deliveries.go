@@ -76,7 +76,7 @@ func encodeTasks(e *envelope, tasks []*events.Task) {
 func decodeTasks(e *envelope, f *Feed) (*events.Work, error) {
 	d := &decoder{rest: e.GetTasks(), objects: uint64(e.GetObjects())}
 	all := make([]parts, d.count(taskObjects))
-	w := &events.Work{Queue: f.Name, Tasks: make([]*events.Task, len(all))}
+	w := &events.Work{Queue: f.StoredName(), Tasks: make([]*events.Task, len(all))}
 	for i := range all {
 		t := &all[i].delivery
 		l := &all[i].lease
@@ -86,7 +86,7 @@ func decodeTasks(e *envelope, f *Feed) (*events.Work, error) {
 		w.Tasks[i].Delivery = t
 		t.Lease = l
 		t.Message = m
-		l.Queue = f.Name
+		l.Queue = f.StoredName()
 		l.Seq = d.number()
 		l.Attempt = max(uint32(d.number()), 1)
 		l.Exclusive = d.flag()

@@ -23,7 +23,7 @@ func (m *Manager) sink(ctx context.Context, f *Feed) Sink {
 		Process: func(w *events.Work) ([]*eventspb.Settle, error) { return m.cfg.Process(ctx, w) },
 		Policy:  func() Policy { return m.policy(f) },
 		Checkpoint: func(ctx context.Context) (Checkpoint, error) {
-			item, err := m.cfg.Store.Get(ctx, f.Name, f.Group)
+			item, err := m.cfg.Store.Get(ctx, f.StoredName(), f.Group)
 			return Checkpoint{item.GetValue(), item.GetRevision()}, err
 		},
 		Commit: func(ctx context.Context, c Checkpoint, messages ...*eventspb.Message) (uint64, error) {
@@ -38,7 +38,7 @@ func (m *Manager) sink(ctx context.Context, f *Feed) Sink {
 }
 
 func (m *Manager) policy(f *Feed) Policy {
-	all := m.cfg.Policy(f.Name)
+	all := m.cfg.Policy(f.StoredName())
 	p := Policy{
 		Serve: all.Serve, Exclusive: all.Exclusive, Batch: all.Batch, MaxInFlight: all.MaxInFlight, Attempts: all.Attempts,
 		Window: all.Window, Lease: all.Lease, Nodes: max(m.cfg.View().MemberCount(), 1), Slots: -1,
@@ -67,8 +67,8 @@ func (m *Manager) commit(ctx context.Context, f *Feed, c Checkpoint, messages []
 	ctx, write := events.BeginWrite(ctx, f.App)
 	defer write.End()
 	txn := &eventspb.Txn{
-		Conditions: []*eventspb.Condition{{Keyspace: f.Name, Key: f.Group, Test: &eventspb.Condition_Revision{Revision: c.Revision}}},
-		Puts:       []*eventspb.Put{{Keyspace: f.Name, Key: f.Group, Value: c.Value}},
+		Conditions: []*eventspb.Condition{{Keyspace: f.StoredName(), Key: f.Group, Test: &eventspb.Condition_Revision{Revision: c.Revision}}},
+		Puts:       []*eventspb.Put{{Keyspace: f.StoredName(), Key: f.Group, Value: c.Value}},
 	}
 	for _, one := range messages {
 		if len(one.GetBody()) > events.MaxInlineBody {
@@ -80,7 +80,7 @@ func (m *Manager) commit(ctx context.Context, f *Feed, c Checkpoint, messages []
 			one.Blob = digest
 			one.BlobBytes = size
 		}
-		txn.Appends = append(txn.Appends, &eventspb.Append{Stream: f.Name, Message: events.Encode(one)})
+		txn.Appends = append(txn.Appends, &eventspb.Append{Stream: f.StoredName(), Message: events.Encode(one)})
 	}
 	outcome, err := m.cfg.Store.Commit(ctx, txn)
 	if _, lost := errors.AsType[*events.ConditionError](err); lost {

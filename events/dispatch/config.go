@@ -4,11 +4,11 @@ import (
 	"context"
 	"io"
 	"net/http"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/budget"
@@ -60,9 +60,8 @@ type Config struct {
 	Permit func(app, function string, to Destination) error
 	// Exists reports whether a destination exists in an app. It is not called for URLs.
 	Exists func(app string, to Destination) bool
-	// Queue reports whether a queue orders all its messages, including those without a key,
-	// and how long it delays new ones.
-	Queue func(app, name string) (ordered bool, delay time.Duration)
+	// Source returns the queue, topic, bus or stream that is a destination, or nil if there is none.
+	Source func(app string, to Destination) *clusterpb.Source
 
 	// Slots limits the messages in flight on this node. The default is 16,384. A low
 	// value leaves the node idle while functions are blocked. A message takes another
@@ -96,7 +95,7 @@ func (c *Config) Validate() error {
 	errs.Check(c.Room != nil, "Room: is required")
 	errs.Check(c.Rules != nil, "Rules: is required")
 	errs.Check(c.Exists != nil, "Exists: is required")
-	errs.Check(c.Queue != nil, "Queue: is required")
+	errs.Check(c.Source != nil, "Source: is required")
 	errs.Check(c.Registerer != nil, "Registerer: is required")
 	errs.Check(c.Clock != nil, "Clock: is required")
 	errs.Check(c.Slots > 0, "Slots: must be positive")

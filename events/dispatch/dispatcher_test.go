@@ -18,6 +18,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/notify"
@@ -119,7 +120,9 @@ func run(t *testing.T, test func(t *testing.T, b *fixture)) {
 		cfg.Notify = func(_ context.Context, _, receiver string, e notify.Event) error { return b.notify(receiver, e) }
 		cfg.Rules = func(queue string) *Rule { return b.rules[queue] }
 		cfg.Exists = func(_ string, to Destination) bool { return b.exists(to) }
-		cfg.Queue = func(_, name string) (bool, time.Duration) { return name == "ordered", 0 }
+		cfg.Source = func(app string, to Destination) *clusterpb.Source {
+			return &clusterpb.Source{Kind: to.Kind, App: app, Name: to.Name, Ordered: to.Name == "ordered"}
+		}
 		cfg.Room = func(context.Context, string, uint64) (func(), error) {
 			if b.full.Load() {
 				return nil, events.ErrQuota

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
@@ -36,7 +35,7 @@ func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.S
 			at++
 		}
 		err := d.record(ctx, w.Tasks[at].GetMessage(), c)
-		if errors.Is(err, events.ErrInvalid) && len(c.appends)+len(c.puts) > 0 { // it will never be accepted
+		if isRefusal(err) && len(c.appends)+len(c.puts) > 0 { // it will never be accepted
 			c = settlement{revoked: c.revoked, settle: refusedFollowUp(c.settle, err)}
 			err = d.record(ctx, w.Tasks[at].GetMessage(), c)
 		}
@@ -56,7 +55,7 @@ func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.S
 	}
 	for verdict, n := range counts {
 		if n > 0 {
-			d.metrics.settled.WithLabelValues(w.Queue, verdictName(eventspb.Verdict(verdict))).Add(n)
+			d.metrics.settled.WithLabelValues(events.Plain(w.Queue), verdictName(eventspb.Verdict(verdict))).Add(n)
 		}
 	}
 	return verdicts, nil

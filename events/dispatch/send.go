@@ -26,7 +26,9 @@ import (
 func (d *Dispatcher) forward(from *Rule, to Destination, m *eventspb.Message) *eventspb.Append {
 	inside := to.Kind != ToURL && to.Kind != ToConnection
 	if inside && d.cfg.Exists(from.App, to) && d.permit(from.App, from.sender(), to) == nil {
-		return d.direct(from.App, to, m)
+		if next := d.direct(from.App, to, m); next != nil {
+			return next
+		}
 	}
 	return sendLater(from, to, m)
 }
@@ -54,24 +56,34 @@ func (d *Dispatcher) permit(app, sender string, to Destination) error {
 	return d.cfg.Permit(app, sender, to)
 }
 
-// direct returns the append for a destination inside the cluster.
+// direct returns the append for a destination inside the cluster, or nil if that has just been deleted.
 func (d *Dispatcher) direct(app string, to Destination, m *eventspb.Message) *eventspb.Append {
-	switch to.Kind {
-	case ToFunction:
+	if to.Kind == ToFunction {
 		name, qualifier, _ := strings.Cut(to.Name, ":")
 		if qualifier != "" {
 			m.Attributes[attrQualifier] = qualifier
 		}
 		return &eventspb.Append{Queue: events.Name(events.KindAsync, app, name), Message: events.Encode(m)}
-	case ToQueue:
-		ordered, delay := d.cfg.Queue(app, to.Name)
-		if ordered && m.GetKey() == "" {
-			m.Key = events.KeyOrdered
-		}
-		return &eventspb.Append{Queue: events.Name(events.KindQueue, app, to.Name), Message: events.Encode(m), DelayMs: delay.Milliseconds()}
-	default: // topic, bus and stream match their events.Kind names
-		return &eventspb.Append{Stream: events.Name(events.Kind(to.Kind), app, to.Name), Message: events.Encode(m)}
 	}
+	source := d.cfg.Source(app, to)
+	if source == nil {
+		return nil
+	}
+	if to.Kind != ToQueue {
+		return &eventspb.Append{Stream: events.SourceName(source), Message: events.Encode(m)}
+	}
+	if source.GetOrdered() && m.GetKey() == "" {
+		m.Key = events.KeyOrdered
+	}
+	return &eventspb.Append{Queue: events.SourceName(source), Message: events.Encode(m), DelayMs: int64(source.GetDelayMs())}
+}
+
+// forwarded returns the outcome of a task that ends with the result of direct.
+func forwarded(next *eventspb.Append) outcome {
+	if next == nil {
+		return outcome{kind: notStarted, reason: "its destination has just been deleted"}
+	}
+	return outcome{kind: succeeded, next: next}
 }
 
 // relay returns the outcome that appends a task's event to the rule's target. The append commits
@@ -112,7 +124,7 @@ func (b *batch) relay(ctx context.Context, i int) outcome {
 		m.Attributes[events.AttrSource], m.Attributes[events.AttrType] = b.rule.Label(from)
 	}
 	keepIdentity(m, from)
-	return outcome{kind: succeeded, next: b.d.direct(b.rule.App, to, m)}
+	return forwarded(b.d.direct(b.rule.App, to, m))
 }
 
 // SendAttempts is the default number of attempts to reach a server outside the cluster.
@@ -182,7 +194,7 @@ func (d *Dispatcher) send(ctx context.Context, app string, t *events.Task) outco
 			next.Attributes[name] = value
 		}
 	}
-	return outcome{kind: succeeded, next: d.direct(app, to, next)}
+	return forwarded(d.direct(app, to, next))
 }
 
 // sendCost estimates the memory that a slow server can tie up on a node with one request or email.

@@ -21,7 +21,7 @@ func (d *Dispatcher) settle(ctx context.Context, queue string, all []settlement)
 		return true
 	}
 	err := d.commit(ctx, all)
-	if len(all) > 1 && (errors.Is(err, events.ErrLeaseLost) || errors.Is(err, events.ErrInvalid)) {
+	if len(all) > 1 && (errors.Is(err, events.ErrLeaseLost) || isRefusal(err)) {
 		waiting := keySet{}
 		for _, one := range all {
 			if waiting[one.key] { // it must run again after the earlier one
@@ -36,11 +36,11 @@ func (d *Dispatcher) settle(ctx context.Context, queue string, all []settlement)
 	switch {
 	case err == nil:
 		for _, c := range all {
-			d.metrics.settled.WithLabelValues(queue, verdictName(c.settle.GetVerdict())).Inc()
+			d.metrics.settled.WithLabelValues(events.Plain(queue), verdictName(c.settle.GetVerdict())).Inc()
 		}
 	case errors.Is(err, events.ErrLeaseLost):
-		d.metrics.lost.WithLabelValues(queue).Inc()
-	case errors.Is(err, events.ErrInvalid) && final(all[0].settle) && len(all[0].appends)+len(all[0].puts) > 0:
+		d.metrics.lost.WithLabelValues(events.Plain(queue)).Inc()
+	case isRefusal(err) && final(all[0].settle) && len(all[0].appends)+len(all[0].puts) > 0:
 		// The follow-up writes will never be accepted, so dead-letter the message
 		// without them.
 		d.log.Error().Err(err).Str("queue", queue).Msg("the broker refused an event's result or destination record")
@@ -49,6 +49,11 @@ func (d *Dispatcher) settle(ctx context.Context, queue string, all []settlement)
 		d.log.Warn().Err(err).Str("queue", queue).Int("messages", len(all)).Msg("events could not be settled")
 	}
 	return err == nil
+}
+
+// isRefusal reports whether the broker will never accept a transaction's writes.
+func isRefusal(err error) bool {
+	return errors.Is(err, events.ErrInvalid) || errors.Is(err, events.ErrDeleted)
 }
 
 func refusedFollowUp(s *eventspb.Settle, err error) *eventspb.Settle {
@@ -72,7 +77,7 @@ func (d *Dispatcher) commit(ctx context.Context, all []settlement) error {
 	for n := uint32(1); ; n++ {
 		err := d.apply(stopping, txn)
 		switch {
-		case err == nil, errors.Is(err, events.ErrInvalid):
+		case err == nil, isRefusal(err):
 			return err
 		case errors.Is(err, events.ErrLeaseLost):
 			if n > 1 && len(all) == 1 {

@@ -39,7 +39,7 @@ func (b *batch) settlements(ctx context.Context) []settlement {
 		o := &b.outcomes[i]
 		key := t.GetMessage().GetKey()
 		if o.kind == leaseLost {
-			b.d.metrics.lost.WithLabelValues(b.queue).Inc()
+			b.d.metrics.lost.WithLabelValues(events.Plain(b.queue)).Inc()
 			waiting.add(key)
 			continue
 		}

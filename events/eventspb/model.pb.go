@@ -2253,11 +2253,13 @@ type Txn struct {
 	// A deduplication key for append-only transactions. Within events.DedupWindow,
 	// another transaction with this key adds nothing and returns the original receipts.
 	Dedup string `protobuf:"bytes,15,opt,name=dedup,proto3" json:"dedup,omitempty"`
-	// The features that encoded values use; see events.EncodeValue. In the log, the leader's mark
-	// replaces them; see store.Stamp.
+	// The features that encoded values use; see events.EncodeValue. The log omits them.
 	Features []string `protobuf:"bytes,16,rep,name=features,proto3" json:"features,omitempty"`
 	// Only the leader sets this.
-	Bounds        *Bounds `protobuf:"bytes,40,opt,name=bounds,proto3" json:"bounds,omitempty"`
+	Bounds *Bounds `protobuf:"bytes,40,opt,name=bounds,proto3" json:"bounds,omitempty"`
+	// Moves all positions, sequence numbers, revisions and fencing tokens past those of a history that
+	// was lost; see store.Skip. Only the leader sets this.
+	SkipTo        uint64 `protobuf:"varint,41,opt,name=skip_to,json=skipTo,proto3" json:"skip_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2430,6 +2432,13 @@ func (x *Txn) GetBounds() *Bounds {
 		return x.Bounds
 	}
 	return nil
+}
+
+func (x *Txn) GetSkipTo() uint64 {
+	if x != nil {
+		return x.SkipTo
+	}
+	return 0
 }
 
 // Bounds holds the limits that decide what a transaction changes, so that every replica uses the
@@ -3133,7 +3142,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06stream\x18\x04 \x01(\tR\x06stream\x12\x10\n" +
 	"\x03key\x18\x05 \x01(\tR\x03key\x12\x16\n" +
 	"\x06number\x18\x06 \x01(\x04R\x06number\x12\x12\n" +
-	"\x04dead\x18\a \x01(\bR\x04dead\"\xd5\a\n" +
+	"\x04dead\x18\a \x01(\bR\x04dead\"\xee\a\n" +
 	"\x03Txn\x12:\n" +
 	"\n" +
 	"conditions\x18\x01 \x03(\v2\x1a.covey.events.v1.ConditionR\n" +
@@ -3161,7 +3170,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x05cause\x18\x0e \x03(\v2\x1f.covey.events.v1.Txn.CauseEntryR\x05cause\x12\x14\n" +
 	"\x05dedup\x18\x0f \x01(\tR\x05dedup\x12\x1a\n" +
 	"\bfeatures\x18\x10 \x03(\tR\bfeatures\x12/\n" +
-	"\x06bounds\x18( \x01(\v2\x17.covey.events.v1.BoundsR\x06bounds\x1a8\n" +
+	"\x06bounds\x18( \x01(\v2\x17.covey.events.v1.BoundsR\x06bounds\x12\x17\n" +
+	"\askip_to\x18) \x01(\x04R\x06skipTo\x1a8\n" +
 	"\n" +
 	"CauseEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -34,6 +34,8 @@ const (
 	RefusalCode_REFUSAL_CODE_LEASE RefusalCode = 2
 	// The transaction is malformed. Retrying will not help.
 	RefusalCode_REFUSAL_CODE_INVALID RefusalCode = 3
+	// The transaction means a source or a trigger that has been deleted.
+	RefusalCode_REFUSAL_CODE_DELETED RefusalCode = 4
 )
 
 // Enum value maps for RefusalCode.
@@ -43,12 +45,14 @@ var (
 		1: "REFUSAL_CODE_CONDITION",
 		2: "REFUSAL_CODE_LEASE",
 		3: "REFUSAL_CODE_INVALID",
+		4: "REFUSAL_CODE_DELETED",
 	}
 	RefusalCode_value = map[string]int32{
 		"REFUSAL_CODE_UNSPECIFIED": 0,
 		"REFUSAL_CODE_CONDITION":   1,
 		"REFUSAL_CODE_LEASE":       2,
 		"REFUSAL_CODE_INVALID":     3,
+		"REFUSAL_CODE_DELETED":     4,
 	}
 )
 
@@ -735,7 +739,11 @@ type GetRequest struct {
 	// How long to wait for a Delete of the item, at most events.MaxWait.
 	WaitMs int64 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// Reads these items from one version of the store, instead of the one above.
-	Names         []*ItemName `protobuf:"bytes,4,rep,name=names,proto3" json:"names,omitempty"`
+	Names []*ItemName `protobuf:"bytes,4,rep,name=names,proto3" json:"names,omitempty"`
+	// A random number, if the caller is about to change these items. If they are busy, it waits for its turn.
+	Writer uint64 `protobuf:"varint,5,opt,name=writer,proto3" json:"writer,omitempty"`
+	// The writer's last attempt lost a race, so the items are busy.
+	Conflicted    bool `protobuf:"varint,6,opt,name=conflicted,proto3" json:"conflicted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -798,6 +806,100 @@ func (x *GetRequest) GetNames() []*ItemName {
 	return nil
 }
 
+func (x *GetRequest) GetWriter() uint64 {
+	if x != nil {
+		return x.Writer
+	}
+	return 0
+}
+
+func (x *GetRequest) GetConflicted() bool {
+	if x != nil {
+		return x.Conflicted
+	}
+	return false
+}
+
+type EndTurnRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Writer        uint64                 `protobuf:"varint,1,opt,name=writer,proto3" json:"writer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndTurnRequest) Reset() {
+	*x = EndTurnRequest{}
+	mi := &file_events_eventspb_service_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndTurnRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndTurnRequest) ProtoMessage() {}
+
+func (x *EndTurnRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_service_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndTurnRequest.ProtoReflect.Descriptor instead.
+func (*EndTurnRequest) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *EndTurnRequest) GetWriter() uint64 {
+	if x != nil {
+		return x.Writer
+	}
+	return 0
+}
+
+type EndTurnResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndTurnResponse) Reset() {
+	*x = EndTurnResponse{}
+	mi := &file_events_eventspb_service_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndTurnResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndTurnResponse) ProtoMessage() {}
+
+func (x *EndTurnResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_service_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndTurnResponse.ProtoReflect.Descriptor instead.
+func (*EndTurnResponse) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{12}
+}
+
 type ItemName struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
@@ -808,7 +910,7 @@ type ItemName struct {
 
 func (x *ItemName) Reset() {
 	*x = ItemName{}
-	mi := &file_events_eventspb_service_proto_msgTypes[11]
+	mi := &file_events_eventspb_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -820,7 +922,7 @@ func (x *ItemName) String() string {
 func (*ItemName) ProtoMessage() {}
 
 func (x *ItemName) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[11]
+	mi := &file_events_eventspb_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -833,7 +935,7 @@ func (x *ItemName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemName.ProtoReflect.Descriptor instead.
 func (*ItemName) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{11}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ItemName) GetKeyspace() string {
@@ -855,14 +957,16 @@ type GetResponse struct {
 	Item  *Item                  `protobuf:"bytes,1,opt,name=item,proto3" json:"item,omitempty"` // unset when there is none
 	// One for each of the names, and empty for a missing item. The list ends early if it would
 	// exceed events.MaxGetBytes.
-	Items         []*Item `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`
+	Items []*Item `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`
+	// The writer has the turn, and should end it.
+	HasTurn       bool `protobuf:"varint,3,opt,name=has_turn,json=hasTurn,proto3" json:"has_turn,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[12]
+	mi := &file_events_eventspb_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -874,7 +978,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[12]
+	mi := &file_events_eventspb_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -887,7 +991,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{12}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetResponse) GetItem() *Item {
@@ -902,6 +1006,13 @@ func (x *GetResponse) GetItems() []*Item {
 		return x.Items
 	}
 	return nil
+}
+
+func (x *GetResponse) GetHasTurn() bool {
+	if x != nil {
+		return x.HasTurn
+	}
+	return false
 }
 
 type RangeRequest struct {
@@ -930,7 +1041,7 @@ type RangeRequest struct {
 
 func (x *RangeRequest) Reset() {
 	*x = RangeRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[13]
+	mi := &file_events_eventspb_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -942,7 +1053,7 @@ func (x *RangeRequest) String() string {
 func (*RangeRequest) ProtoMessage() {}
 
 func (x *RangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[13]
+	mi := &file_events_eventspb_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -955,7 +1066,7 @@ func (x *RangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRequest.ProtoReflect.Descriptor instead.
 func (*RangeRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{13}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RangeRequest) GetKeyspace() string {
@@ -1044,7 +1155,7 @@ type RangeResponse struct {
 
 func (x *RangeResponse) Reset() {
 	*x = RangeResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[14]
+	mi := &file_events_eventspb_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1056,7 +1167,7 @@ func (x *RangeResponse) String() string {
 func (*RangeResponse) ProtoMessage() {}
 
 func (x *RangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[14]
+	mi := &file_events_eventspb_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1069,7 +1180,7 @@ func (x *RangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeResponse.ProtoReflect.Descriptor instead.
 func (*RangeResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{14}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RangeResponse) GetItems() []*Item {
@@ -1119,7 +1230,7 @@ type InspectRequest struct {
 
 func (x *InspectRequest) Reset() {
 	*x = InspectRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[15]
+	mi := &file_events_eventspb_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1131,7 +1242,7 @@ func (x *InspectRequest) String() string {
 func (*InspectRequest) ProtoMessage() {}
 
 func (x *InspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[15]
+	mi := &file_events_eventspb_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1144,7 +1255,7 @@ func (x *InspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
 func (*InspectRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{15}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *InspectRequest) GetPrefix() string {
@@ -1173,7 +1284,7 @@ type InspectResponse struct {
 
 func (x *InspectResponse) Reset() {
 	*x = InspectResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[16]
+	mi := &file_events_eventspb_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1185,7 +1296,7 @@ func (x *InspectResponse) String() string {
 func (*InspectResponse) ProtoMessage() {}
 
 func (x *InspectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[16]
+	mi := &file_events_eventspb_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1198,7 +1309,7 @@ func (x *InspectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectResponse.ProtoReflect.Descriptor instead.
 func (*InspectResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{16}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *InspectResponse) GetQueues() []*QueueInfo {
@@ -1239,7 +1350,7 @@ type BrowseRequest struct {
 
 func (x *BrowseRequest) Reset() {
 	*x = BrowseRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[17]
+	mi := &file_events_eventspb_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1251,7 +1362,7 @@ func (x *BrowseRequest) String() string {
 func (*BrowseRequest) ProtoMessage() {}
 
 func (x *BrowseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[17]
+	mi := &file_events_eventspb_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1264,7 +1375,7 @@ func (x *BrowseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrowseRequest.ProtoReflect.Descriptor instead.
 func (*BrowseRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{17}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BrowseRequest) GetQueue() string {
@@ -1319,7 +1430,7 @@ type BrowseResponse struct {
 
 func (x *BrowseResponse) Reset() {
 	*x = BrowseResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[18]
+	mi := &file_events_eventspb_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1331,7 +1442,7 @@ func (x *BrowseResponse) String() string {
 func (*BrowseResponse) ProtoMessage() {}
 
 func (x *BrowseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[18]
+	mi := &file_events_eventspb_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1344,7 +1455,7 @@ func (x *BrowseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrowseResponse.ProtoReflect.Descriptor instead.
 func (*BrowseResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{18}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *BrowseResponse) GetMessages() []*Stored {
@@ -1372,7 +1483,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[19]
+	mi := &file_events_eventspb_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1384,7 +1495,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[19]
+	mi := &file_events_eventspb_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1397,7 +1508,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{19}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CancelRequest) GetId() string {
@@ -1424,7 +1535,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[20]
+	mi := &file_events_eventspb_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1436,7 +1547,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[20]
+	mi := &file_events_eventspb_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1449,7 +1560,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{20}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CancelResponse) GetMessage() *Stored {
@@ -1469,7 +1580,7 @@ type HoldingRequest struct {
 
 func (x *HoldingRequest) Reset() {
 	*x = HoldingRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[21]
+	mi := &file_events_eventspb_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1481,7 +1592,7 @@ func (x *HoldingRequest) String() string {
 func (*HoldingRequest) ProtoMessage() {}
 
 func (x *HoldingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[21]
+	mi := &file_events_eventspb_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1494,7 +1605,7 @@ func (x *HoldingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldingRequest.ProtoReflect.Descriptor instead.
 func (*HoldingRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{21}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *HoldingRequest) GetTerm() uint64 {
@@ -1515,7 +1626,7 @@ type HoldingResponse struct {
 
 func (x *HoldingResponse) Reset() {
 	*x = HoldingResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[22]
+	mi := &file_events_eventspb_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1527,7 +1638,7 @@ func (x *HoldingResponse) String() string {
 func (*HoldingResponse) ProtoMessage() {}
 
 func (x *HoldingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[22]
+	mi := &file_events_eventspb_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1540,7 +1651,7 @@ func (x *HoldingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldingResponse.ProtoReflect.Descriptor instead.
 func (*HoldingResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{22}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *HoldingResponse) GetHeld() []*Held {
@@ -1569,7 +1680,7 @@ type Held struct {
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_events_eventspb_service_proto_msgTypes[23]
+	mi := &file_events_eventspb_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1581,7 +1692,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[23]
+	mi := &file_events_eventspb_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1594,7 +1705,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{23}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Held) GetLease() *Lease {
@@ -1621,7 +1732,7 @@ type BlobsRequest struct {
 
 func (x *BlobsRequest) Reset() {
 	*x = BlobsRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	mi := &file_events_eventspb_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1633,7 +1744,7 @@ func (x *BlobsRequest) String() string {
 func (*BlobsRequest) ProtoMessage() {}
 
 func (x *BlobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	mi := &file_events_eventspb_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1646,7 +1757,7 @@ func (x *BlobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsRequest.ProtoReflect.Descriptor instead.
 func (*BlobsRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{24}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BlobsRequest) GetAfter() string {
@@ -1666,7 +1777,7 @@ type BlobsResponse struct {
 
 func (x *BlobsResponse) Reset() {
 	*x = BlobsResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	mi := &file_events_eventspb_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1678,7 +1789,7 @@ func (x *BlobsResponse) String() string {
 func (*BlobsResponse) ProtoMessage() {}
 
 func (x *BlobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	mi := &file_events_eventspb_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1691,7 +1802,7 @@ func (x *BlobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsResponse.ProtoReflect.Descriptor instead.
 func (*BlobsResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{25}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BlobsResponse) GetDigests() []string {
@@ -1713,7 +1824,7 @@ type ReferrersRequest struct {
 
 func (x *ReferrersRequest) Reset() {
 	*x = ReferrersRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1725,7 +1836,7 @@ func (x *ReferrersRequest) String() string {
 func (*ReferrersRequest) ProtoMessage() {}
 
 func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1738,7 +1849,7 @@ func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferrersRequest.ProtoReflect.Descriptor instead.
 func (*ReferrersRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{26}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReferrersRequest) GetBlobs() []string {
@@ -1766,7 +1877,7 @@ type ReferrersResponse struct {
 
 func (x *ReferrersResponse) Reset() {
 	*x = ReferrersResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[27]
+	mi := &file_events_eventspb_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1778,7 +1889,7 @@ func (x *ReferrersResponse) String() string {
 func (*ReferrersResponse) ProtoMessage() {}
 
 func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[27]
+	mi := &file_events_eventspb_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1791,7 +1902,7 @@ func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferrersResponse.ProtoReflect.Descriptor instead.
 func (*ReferrersResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{27}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReferrersResponse) GetReferrers() []*Referrer {
@@ -1816,7 +1927,7 @@ type CopyRequest struct {
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	mi := &file_events_eventspb_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1828,7 +1939,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	mi := &file_events_eventspb_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1841,7 +1952,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{30}
 }
 
 type CopyResponse struct {
@@ -1853,7 +1964,7 @@ type CopyResponse struct {
 
 func (x *CopyResponse) Reset() {
 	*x = CopyResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[29]
+	mi := &file_events_eventspb_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1865,7 +1976,7 @@ func (x *CopyResponse) String() string {
 func (*CopyResponse) ProtoMessage() {}
 
 func (x *CopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[29]
+	mi := &file_events_eventspb_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1878,7 +1989,7 @@ func (x *CopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyResponse.ProtoReflect.Descriptor instead.
 func (*CopyResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{29}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CopyResponse) GetData() []byte {
@@ -1933,19 +2044,27 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\await_ms\x18\x05 \x01(\x03R\x06waitMs\"U\n" +
 	"\fReadResponse\x121\n" +
 	"\arecords\x18\x01 \x03(\v2\x17.covey.events.v1.RecordR\arecords\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\x04R\x04next\"\x84\x01\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\"\xbc\x01\n" +
 	"\n" +
 	"GetRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x17\n" +
 	"\await_ms\x18\x03 \x01(\x03R\x06waitMs\x12/\n" +
-	"\x05names\x18\x04 \x03(\v2\x19.covey.events.v1.ItemNameR\x05names\"8\n" +
+	"\x05names\x18\x04 \x03(\v2\x19.covey.events.v1.ItemNameR\x05names\x12\x16\n" +
+	"\x06writer\x18\x05 \x01(\x04R\x06writer\x12\x1e\n" +
+	"\n" +
+	"conflicted\x18\x06 \x01(\bR\n" +
+	"conflicted\"(\n" +
+	"\x0eEndTurnRequest\x12\x16\n" +
+	"\x06writer\x18\x01 \x01(\x04R\x06writer\"\x11\n" +
+	"\x0fEndTurnResponse\"8\n" +
 	"\bItemName\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\tR\x03key\"e\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\"\x80\x01\n" +
 	"\vGetResponse\x12)\n" +
 	"\x04item\x18\x01 \x01(\v2\x15.covey.events.v1.ItemR\x04item\x12+\n" +
-	"\x05items\x18\x02 \x03(\v2\x15.covey.events.v1.ItemR\x05items\"\x87\x02\n" +
+	"\x05items\x18\x02 \x03(\v2\x15.covey.events.v1.ItemR\x05items\x12\x19\n" +
+	"\bhas_turn\x18\x03 \x01(\bR\ahasTurn\"\x87\x02\n" +
 	"\fRangeRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
@@ -2012,18 +2131,20 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x04next\x18\x02 \x01(\fR\x04next\"\r\n" +
 	"\vCopyRequest\"\"\n" +
 	"\fCopyResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data*y\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data*\x93\x01\n" +
 	"\vRefusalCode\x12\x1c\n" +
 	"\x18REFUSAL_CODE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REFUSAL_CODE_CONDITION\x10\x01\x12\x16\n" +
 	"\x12REFUSAL_CODE_LEASE\x10\x02\x12\x18\n" +
-	"\x14REFUSAL_CODE_INVALID\x10\x032\x80\a\n" +
+	"\x14REFUSAL_CODE_INVALID\x10\x03\x12\x18\n" +
+	"\x14REFUSAL_CODE_DELETED\x10\x042\xce\a\n" +
 	"\x06Events\x12I\n" +
 	"\x06Commit\x12\x1e.covey.events.v1.CommitRequest\x1a\x1f.covey.events.v1.CommitResponse\x12F\n" +
 	"\x05Lease\x12\x1d.covey.events.v1.LeaseRequest\x1a\x1e.covey.events.v1.LeaseResponse\x12F\n" +
 	"\x05Renew\x12\x1d.covey.events.v1.RenewRequest\x1a\x1e.covey.events.v1.RenewResponse\x12C\n" +
 	"\x04Read\x12\x1c.covey.events.v1.ReadRequest\x1a\x1d.covey.events.v1.ReadResponse\x12@\n" +
-	"\x03Get\x12\x1b.covey.events.v1.GetRequest\x1a\x1c.covey.events.v1.GetResponse\x12F\n" +
+	"\x03Get\x12\x1b.covey.events.v1.GetRequest\x1a\x1c.covey.events.v1.GetResponse\x12L\n" +
+	"\aEndTurn\x12\x1f.covey.events.v1.EndTurnRequest\x1a .covey.events.v1.EndTurnResponse\x12F\n" +
 	"\x05Range\x12\x1d.covey.events.v1.RangeRequest\x1a\x1e.covey.events.v1.RangeResponse\x12L\n" +
 	"\aInspect\x12\x1f.covey.events.v1.InspectRequest\x1a .covey.events.v1.InspectResponse\x12I\n" +
 	"\x06Browse\x12\x1e.covey.events.v1.BrowseRequest\x1a\x1f.covey.events.v1.BrowseResponse\x12I\n" +
@@ -2047,7 +2168,7 @@ func file_events_eventspb_service_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_events_eventspb_service_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.events.v1.RefusalCode
 	(*CommitRequest)(nil),     // 1: covey.events.v1.CommitRequest
@@ -2061,89 +2182,93 @@ var file_events_eventspb_service_proto_goTypes = []any{
 	(*ReadRequest)(nil),       // 9: covey.events.v1.ReadRequest
 	(*ReadResponse)(nil),      // 10: covey.events.v1.ReadResponse
 	(*GetRequest)(nil),        // 11: covey.events.v1.GetRequest
-	(*ItemName)(nil),          // 12: covey.events.v1.ItemName
-	(*GetResponse)(nil),       // 13: covey.events.v1.GetResponse
-	(*RangeRequest)(nil),      // 14: covey.events.v1.RangeRequest
-	(*RangeResponse)(nil),     // 15: covey.events.v1.RangeResponse
-	(*InspectRequest)(nil),    // 16: covey.events.v1.InspectRequest
-	(*InspectResponse)(nil),   // 17: covey.events.v1.InspectResponse
-	(*BrowseRequest)(nil),     // 18: covey.events.v1.BrowseRequest
-	(*BrowseResponse)(nil),    // 19: covey.events.v1.BrowseResponse
-	(*CancelRequest)(nil),     // 20: covey.events.v1.CancelRequest
-	(*CancelResponse)(nil),    // 21: covey.events.v1.CancelResponse
-	(*HoldingRequest)(nil),    // 22: covey.events.v1.HoldingRequest
-	(*HoldingResponse)(nil),   // 23: covey.events.v1.HoldingResponse
-	(*Held)(nil),              // 24: covey.events.v1.Held
-	(*BlobsRequest)(nil),      // 25: covey.events.v1.BlobsRequest
-	(*BlobsResponse)(nil),     // 26: covey.events.v1.BlobsResponse
-	(*ReferrersRequest)(nil),  // 27: covey.events.v1.ReferrersRequest
-	(*ReferrersResponse)(nil), // 28: covey.events.v1.ReferrersResponse
-	(*CopyRequest)(nil),       // 29: covey.events.v1.CopyRequest
-	(*CopyResponse)(nil),      // 30: covey.events.v1.CopyResponse
-	nil,                       // 31: covey.events.v1.InspectResponse.SizesEntry
-	(*Txn)(nil),               // 32: covey.events.v1.Txn
-	(*Outcome)(nil),           // 33: covey.events.v1.Outcome
-	(*Item)(nil),              // 34: covey.events.v1.Item
-	(*Batch)(nil),             // 35: covey.events.v1.Batch
-	(*Lease)(nil),             // 36: covey.events.v1.Lease
-	(*Record)(nil),            // 37: covey.events.v1.Record
-	(*QueueInfo)(nil),         // 38: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),        // 39: covey.events.v1.StreamInfo
-	(*Stored)(nil),            // 40: covey.events.v1.Stored
-	(*Referrer)(nil),          // 41: covey.events.v1.Referrer
+	(*EndTurnRequest)(nil),    // 12: covey.events.v1.EndTurnRequest
+	(*EndTurnResponse)(nil),   // 13: covey.events.v1.EndTurnResponse
+	(*ItemName)(nil),          // 14: covey.events.v1.ItemName
+	(*GetResponse)(nil),       // 15: covey.events.v1.GetResponse
+	(*RangeRequest)(nil),      // 16: covey.events.v1.RangeRequest
+	(*RangeResponse)(nil),     // 17: covey.events.v1.RangeResponse
+	(*InspectRequest)(nil),    // 18: covey.events.v1.InspectRequest
+	(*InspectResponse)(nil),   // 19: covey.events.v1.InspectResponse
+	(*BrowseRequest)(nil),     // 20: covey.events.v1.BrowseRequest
+	(*BrowseResponse)(nil),    // 21: covey.events.v1.BrowseResponse
+	(*CancelRequest)(nil),     // 22: covey.events.v1.CancelRequest
+	(*CancelResponse)(nil),    // 23: covey.events.v1.CancelResponse
+	(*HoldingRequest)(nil),    // 24: covey.events.v1.HoldingRequest
+	(*HoldingResponse)(nil),   // 25: covey.events.v1.HoldingResponse
+	(*Held)(nil),              // 26: covey.events.v1.Held
+	(*BlobsRequest)(nil),      // 27: covey.events.v1.BlobsRequest
+	(*BlobsResponse)(nil),     // 28: covey.events.v1.BlobsResponse
+	(*ReferrersRequest)(nil),  // 29: covey.events.v1.ReferrersRequest
+	(*ReferrersResponse)(nil), // 30: covey.events.v1.ReferrersResponse
+	(*CopyRequest)(nil),       // 31: covey.events.v1.CopyRequest
+	(*CopyResponse)(nil),      // 32: covey.events.v1.CopyResponse
+	nil,                       // 33: covey.events.v1.InspectResponse.SizesEntry
+	(*Txn)(nil),               // 34: covey.events.v1.Txn
+	(*Outcome)(nil),           // 35: covey.events.v1.Outcome
+	(*Item)(nil),              // 36: covey.events.v1.Item
+	(*Batch)(nil),             // 37: covey.events.v1.Batch
+	(*Lease)(nil),             // 38: covey.events.v1.Lease
+	(*Record)(nil),            // 39: covey.events.v1.Record
+	(*QueueInfo)(nil),         // 40: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),        // 41: covey.events.v1.StreamInfo
+	(*Stored)(nil),            // 42: covey.events.v1.Stored
+	(*Referrer)(nil),          // 43: covey.events.v1.Referrer
 }
 var file_events_eventspb_service_proto_depIdxs = []int32{
-	32, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
+	34, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
 	3,  // 1: covey.events.v1.CommitResponse.results:type_name -> covey.events.v1.TxnResult
-	33, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
+	35, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
 	4,  // 3: covey.events.v1.TxnResult.refusal:type_name -> covey.events.v1.Refusal
 	0,  // 4: covey.events.v1.Refusal.code:type_name -> covey.events.v1.RefusalCode
-	34, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
-	35, // 6: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
-	36, // 7: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
-	36, // 8: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
-	36, // 9: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
-	37, // 10: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
-	12, // 11: covey.events.v1.GetRequest.names:type_name -> covey.events.v1.ItemName
-	34, // 12: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
-	34, // 13: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
-	34, // 14: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
-	38, // 15: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
-	39, // 16: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
-	31, // 17: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
-	40, // 18: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
-	40, // 19: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
-	24, // 20: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
-	36, // 21: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
-	41, // 22: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
+	36, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
+	37, // 6: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
+	38, // 7: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
+	38, // 8: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
+	38, // 9: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
+	39, // 10: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
+	14, // 11: covey.events.v1.GetRequest.names:type_name -> covey.events.v1.ItemName
+	36, // 12: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
+	36, // 13: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
+	36, // 14: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
+	40, // 15: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
+	41, // 16: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
+	33, // 17: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
+	42, // 18: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
+	42, // 19: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
+	26, // 20: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
+	38, // 21: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
+	43, // 22: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
 	1,  // 23: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
 	5,  // 24: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
 	7,  // 25: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
 	9,  // 26: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
 	11, // 27: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
-	14, // 28: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
-	16, // 29: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
-	18, // 30: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
-	20, // 31: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
-	22, // 32: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
-	25, // 33: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
-	27, // 34: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
-	29, // 35: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
-	2,  // 36: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
-	6,  // 37: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
-	8,  // 38: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
-	10, // 39: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
-	13, // 40: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
-	15, // 41: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
-	17, // 42: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
-	19, // 43: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
-	21, // 44: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
-	23, // 45: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
-	26, // 46: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
-	28, // 47: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
-	30, // 48: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
-	36, // [36:49] is the sub-list for method output_type
-	23, // [23:36] is the sub-list for method input_type
+	12, // 28: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
+	16, // 29: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
+	18, // 30: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
+	20, // 31: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
+	22, // 32: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
+	24, // 33: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
+	27, // 34: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
+	29, // 35: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
+	31, // 36: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
+	2,  // 37: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
+	6,  // 38: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
+	8,  // 39: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
+	10, // 40: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
+	15, // 41: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
+	13, // 42: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
+	17, // 43: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
+	19, // 44: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
+	21, // 45: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
+	23, // 46: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
+	25, // 47: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
+	28, // 48: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
+	30, // 49: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
+	32, // 50: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
+	37, // [37:51] is the sub-list for method output_type
+	23, // [23:37] is the sub-list for method input_type
 	23, // [23:23] is the sub-list for extension type_name
 	23, // [23:23] is the sub-list for extension extendee
 	0,  // [0:23] is the sub-list for field type_name
@@ -2165,7 +2290,7 @@ func file_events_eventspb_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_service_proto_rawDesc), len(file_events_eventspb_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   31,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

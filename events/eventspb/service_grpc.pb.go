@@ -27,6 +27,7 @@ const (
 	Events_Renew_FullMethodName     = "/covey.events.v1.Events/Renew"
 	Events_Read_FullMethodName      = "/covey.events.v1.Events/Read"
 	Events_Get_FullMethodName       = "/covey.events.v1.Events/Get"
+	Events_EndTurn_FullMethodName   = "/covey.events.v1.Events/EndTurn"
 	Events_Range_FullMethodName     = "/covey.events.v1.Events/Range"
 	Events_Inspect_FullMethodName   = "/covey.events.v1.Events/Inspect"
 	Events_Browse_FullMethodName    = "/covey.events.v1.Events/Browse"
@@ -51,6 +52,8 @@ type EventsClient interface {
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error)
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (*ReadResponse, error)
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
+	// EndTurn lets the next writer of some busy items read them; see GetRequest.writer.
+	EndTurn(ctx context.Context, in *EndTurnRequest, opts ...grpc.CallOption) (*EndTurnResponse, error)
 	Range(ctx context.Context, in *RangeRequest, opts ...grpc.CallOption) (*RangeResponse, error)
 	Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (*InspectResponse, error)
 	Browse(ctx context.Context, in *BrowseRequest, opts ...grpc.CallOption) (*BrowseResponse, error)
@@ -118,6 +121,16 @@ func (c *eventsClient) Get(ctx context.Context, in *GetRequest, opts ...grpc.Cal
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetResponse)
 	err := c.cc.Invoke(ctx, Events_Get_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *eventsClient) EndTurn(ctx context.Context, in *EndTurnRequest, opts ...grpc.CallOption) (*EndTurnResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EndTurnResponse)
+	err := c.cc.Invoke(ctx, Events_EndTurn_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -209,6 +222,8 @@ type EventsServer interface {
 	Renew(context.Context, *RenewRequest) (*RenewResponse, error)
 	Read(context.Context, *ReadRequest) (*ReadResponse, error)
 	Get(context.Context, *GetRequest) (*GetResponse, error)
+	// EndTurn lets the next writer of some busy items read them; see GetRequest.writer.
+	EndTurn(context.Context, *EndTurnRequest) (*EndTurnResponse, error)
 	Range(context.Context, *RangeRequest) (*RangeResponse, error)
 	Inspect(context.Context, *InspectRequest) (*InspectResponse, error)
 	Browse(context.Context, *BrowseRequest) (*BrowseResponse, error)
@@ -246,6 +261,9 @@ func (UnimplementedEventsServer) Read(context.Context, *ReadRequest) (*ReadRespo
 }
 func (UnimplementedEventsServer) Get(context.Context, *GetRequest) (*GetResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Get not implemented")
+}
+func (UnimplementedEventsServer) EndTurn(context.Context, *EndTurnRequest) (*EndTurnResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EndTurn not implemented")
 }
 func (UnimplementedEventsServer) Range(context.Context, *RangeRequest) (*RangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Range not implemented")
@@ -375,6 +393,24 @@ func _Events_Get_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(EventsServer).Get(ctx, req.(*GetRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Events_EndTurn_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EndTurnRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(EventsServer).EndTurn(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Events_EndTurn_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(EventsServer).EndTurn(ctx, req.(*EndTurnRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -531,6 +567,10 @@ var Events_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Get",
 			Handler:    _Events_Get_Handler,
+		},
+		{
+			MethodName: "EndTurn",
+			Handler:    _Events_EndTurn_Handler,
 		},
 		{
 			MethodName: "Range",

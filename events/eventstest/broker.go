@@ -29,6 +29,7 @@ type Broker interface {
 	events.Log
 	events.Store
 	events.Inspector
+	Sizes(ctx context.Context, app string) (map[string]uint64, error)
 	// PoliciesChanged reloads the policies.
 	PoliciesChanged()
 }

@@ -103,6 +103,7 @@ func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.So
 	if err != nil {
 		return nil, fmt.Errorf("publish: %w", err)
 	}
+	name := events.SourceName(source)
 	now := p.clock.Now()
 	appends := make([]*eventspb.Append, len(all))
 	room := maxInlineTotal
@@ -119,14 +120,14 @@ func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.So
 		a := &eventspb.Append{Dedup: e.Dedup}
 		appends[i] = a
 		if to.Kind != state.QueueSource {
-			a.Stream = to.String()
+			a.Stream = name
 			a.Message = events.Encode(m)
 			continue
 		}
 		if source.GetOrdered() && m.GetKey() == "" {
 			m.Key = events.KeyOrdered
 		}
-		a.Queue = to.String()
+		a.Queue = name
 		a.Message = events.Encode(m)
 		delay := e.Delay
 		if delay < 0 {
@@ -138,7 +139,7 @@ func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.So
 	}
 	txn := &eventspb.Txn{Appends: appends}
 	if request != "" {
-		txn.Dedup = fmt.Sprintf("%s@%d/%d/%s", to, source.GetCreatedUnixMs(), len(all), request)
+		txn.Dedup = fmt.Sprintf("%s@%d/%d/%s", name, source.GetCreatedUnixMs(), len(all), request)
 	}
 	out, err := p.log.Commit(ctx, txn)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store/storepb"
 )
@@ -18,6 +19,9 @@ func (w *writeTxn) check(txn *eventspb.Txn) *eventspb.Refusal {
 	w.envelopes, err = readEnvelopes(w.envelopes[:0], txn)
 	if err != nil {
 		return &eventspb.Refusal{Code: eventspb.RefusalCode_REFUSAL_CODE_INVALID, Message: err.Error()}
+	}
+	if refusal := RefuseDeleted(txn, w.hasTombstone); refusal != nil {
+		return refusal
 	}
 	for i, c := range txn.GetConditions() {
 		if item, ok := w.evaluate(c); !ok {
@@ -34,7 +38,7 @@ func (w *writeTxn) check(txn *eventspb.Txn) *eventspb.Refusal {
 		if h == nil || w.isSettling(c) {
 			return &eventspb.Refusal{
 				Code:    eventspb.RefusalCode_REFUSAL_CODE_LEASE,
-				Message: fmt.Sprintf("the lease on message %d of %s, attempt %d, is no longer valid", c.GetSeq(), c.GetQueue(), c.GetAttempt()),
+				Message: fmt.Sprintf("the lease on message %d of %s, attempt %d, is no longer valid", c.GetSeq(), events.Plain(c.GetQueue()), c.GetAttempt()),
 			}
 		}
 		w.settling = append(w.settling, leasedMessage{c, h, msg})

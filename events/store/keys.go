@@ -20,7 +20,7 @@ const (
 	due                     // time, list, seq → empty, for delayed messages
 	cursors                 // stream name, queue name → position
 	items                   // keyspace, key → Item
-	dedups                  // queue, stream or txnOwner, dedup key → DedupEntry
+	dedups                  // queue, stream, txnOwner or tombstoneOwner, dedup key → DedupEntry
 	expiry                  // time, kind, key in items or dedups → empty
 	blobs                   // digest → reference count
 	garbage                 // list, stream or keyspace → Garbage

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"cmp"
+
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store/storepb"
 )
@@ -85,6 +87,7 @@ func (w *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
 		w.dropQueue(drop.GetQueue())
 		w.dropStream(drop.GetStream())
 		w.dropKeyspace(drop.GetKeyspace())
+		w.addTombstone(cmp.Or(drop.GetQueue(), drop.GetStream()))
 	}
 	for _, f := range txn.GetForgets() {
 		w.forget(f)

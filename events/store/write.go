@@ -223,12 +223,11 @@ func (w *writeTxn) findKeyspace(name string) *storepb.Keyspace {
 	return find[*storepb.Keyspace](w, keyspaces, name)
 }
 
-// queue returns a queue for modification. A new queue's sequence numbers start above
-// those of all dropped queues, so an old lease never matches a new message.
+// queue returns a queue for modification.
 func (w *writeTxn) queue(name string) *storepb.Queue {
 	return forUpdate(w, queues, name, func() *storepb.Queue {
 		return &storepb.Queue{
-			Id: w.newID(), Last: w.state.GetFloor(), Waiting: w.newList(name, false), Dead: w.newList(name, true),
+			Id: w.newID(), Last: w.floorOf(queues, name), Waiting: w.newList(name, false), Dead: w.newList(name, true),
 		}
 	})
 }
@@ -243,7 +242,7 @@ func (w *writeTxn) newList(queue string, dead bool) *storepb.MessageList {
 // stream returns a stream for modification.
 func (w *writeTxn) stream(name string) *storepb.Stream {
 	return forUpdate(w, streams, name, func() *storepb.Stream {
-		floor := w.state.GetFloor()
+		floor := w.floorOf(streams, name)
 		return &storepb.Stream{Id: w.newID(), First: floor + 1, Last: floor}
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/errdefs"
@@ -37,10 +38,20 @@ var (
 )
 
 // Table names one table of an app.
-type Table struct{ App, Name string }
+type Table struct {
+	App, Name   string
+	Incarnation uint64
+}
+
+// Of returns the table that a source defines.
+func Of(s *clusterpb.Source) Table {
+	return Table{App: s.GetApp(), Name: s.GetName(), Incarnation: s.GetIncarnation()}
+}
 
 // keyspace returns the name of the table's keyspace and change stream.
-func (t Table) keyspace() string { return events.Name(events.KindTable, t.App, t.Name) }
+func (t Table) keyspace() string {
+	return events.WithIncarnation(events.Name(events.KindTable, t.App, t.Name), t.Incarnation)
+}
 
 // Store holds the items of all tables. It is safe for concurrent use.
 type Store struct {

@@ -87,7 +87,7 @@ func (b *Bindings) bind(view *state.View, t *clusterpb.Trigger) *binding {
 // trigger returns the trigger that consumes a queue, if any, and the queue's kind.
 func (b *Bindings) trigger(view *state.View, queue string) (t *clusterpb.Trigger, kind events.Kind) {
 	kind, app, name, err := events.Split(queue)
-	if err != nil {
+	if err != nil || events.OwnershipOf(view, queue).Lacking() {
 		return nil, ""
 	}
 	switch kind {
@@ -125,10 +125,9 @@ func (b *Bindings) Exists(app string, to dispatch.Destination) bool {
 	return destinationExists(b.view(), state.AppName(app), &clusterpb.Destination{Kind: to.Kind, Name: to.Name})
 }
 
-// Queue implements dispatch.Config.Queue.
-func (b *Bindings) Queue(app, name string) (ordered bool, delay time.Duration) {
-	s := b.view().Source(state.SourceKey{Kind: state.QueueSource, App: state.AppName(app), Name: name})
-	return s.GetOrdered(), millis(s.GetDelayMs())
+// Source implements dispatch.Config.Source.
+func (b *Bindings) Source(app string, to dispatch.Destination) *clusterpb.Source {
+	return b.view().Source(state.SourceKey{Kind: state.SourceKind(to.Kind), App: state.AppName(app), Name: to.Name})
 }
 
 // ResultRetention is how long the result of an asynchronous call is kept.

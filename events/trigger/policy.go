@@ -38,6 +38,9 @@ func (b *Bindings) Policy(name string) events.Policy {
 	} else if kind.Durable() {
 		return durablePolicy(view, kind, app, rest)
 	}
+	if events.OwnershipOf(view, name).Lacking() {
+		return events.Policy{Unknown: true}
+	}
 	switch kind {
 	case events.KindSend:
 		return events.Policy{Serve: true, Batch: 1, MaxInFlight: view.MemberCount() * fallbackPerNode, Attempts: dispatch.SendAttempts + spareAttempts}
@@ -53,15 +56,11 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 	var p events.Policy
 	if kind == events.KindQueue {
 		source := view.Source(key)
-		if source == nil {
-			return events.Policy{Unknown: true}
-		}
 		p.Lease = millis(source.GetVisibilityTimeoutMs())
 		p.Attempts = int(source.GetMaxReceives())
 	}
 	t, _ := b.trigger(view, name)
 	if t == nil {
-		p.Unknown = kind == events.KindTrigger
 		return p
 	}
 	compiled := b.bindOnce(view, t)

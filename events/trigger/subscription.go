@@ -6,18 +6,12 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 )
-
-// queueOf returns the name of a trigger's own queue.
-func queueOf(t *clusterpb.Trigger) string {
-	return events.Name(events.KindTrigger, t.GetApp(), state.BacklogOf(t))
-}
 
 // OwnerOf splits the broker's name of a queue into the parts by which users know it. They differ
 // from those of [events.Split] if the queue's trigger was renamed.
@@ -29,20 +23,19 @@ func OwnerOf(view *state.View, queue string) (kind events.Kind, app, name string
 	return kind, app, name
 }
 
-// streamOf returns the stream that a trigger subscribes to, or "" if its kind does not
-// subscribe.
-func streamOf(t *clusterpb.Trigger) string {
-	s := t.GetSource()
-	if s == nil || !kindOf(t).Subscribes {
+// streamOf returns the stream that a trigger of a view subscribes to, or "" if it has none. It accepts nil.
+func streamOf(view *state.View, t *clusterpb.Trigger) string {
+	ref := t.GetSource()
+	if ref == nil || !kindOf(t).Subscribes {
 		return ""
 	}
-	return events.Name(events.Kind(s.GetKind()), t.GetApp(), s.GetName())
+	return events.SourceName(view.Source(state.SourceKey{Kind: state.SourceKind(ref.GetKind()), App: state.AppName(t.GetApp()), Name: ref.GetName()}))
 }
 
 // subscribe returns a trigger's subscription. Without an explicit start, it begins now
 // or, for a repair, when the trigger was bound to its source.
-func subscribe(t *clusterpb.Trigger, now bool) *eventspb.Subscribe {
-	s := &eventspb.Subscribe{Stream: streamOf(t), Queue: queueOf(t)}
+func subscribe(view *state.View, t *clusterpb.Trigger, now bool) *eventspb.Subscribe {
+	s := &eventspb.Subscribe{Stream: streamOf(view, t), Queue: events.TriggerQueue(t)}
 	switch {
 	case state.StartOf(t) > 0:
 		s.From = &eventspb.Subscribe_TimeUnixMs{TimeUnixMs: state.StartOf(t)}
@@ -54,36 +47,46 @@ func subscribe(t *clusterpb.Trigger, now bool) *eventspb.Subscribe {
 	return s
 }
 
-// ChangeTxn returns the transaction that updates the subscription of a created or
-// changed trigger, or nil if none is needed. old is nil for a new trigger.
-func ChangeTxn(old, t *clusterpb.Trigger) *eventspb.Txn {
-	if proto.Equal(old.GetSource(), t.GetSource()) && old != nil {
+// changeTxn returns the transaction that moves the subscription of a trigger of after, or nil if it stays.
+func changeTxn(before, after *state.View, t *clusterpb.Trigger) *eventspb.Txn {
+	var from string
+	if old := before.BacklogTrigger(state.AppName(t.GetApp()), state.BacklogOf(t)); old.GetIncarnation() == t.GetIncarnation() {
+		from = streamOf(before, old)
+	}
+	to := streamOf(after, t)
+	if from == to {
 		return nil
 	}
 	txn := new(eventspb.Txn)
-	if stream := streamOf(old); old != nil && stream != "" {
-		txn.Unsubscribes = append(txn.Unsubscribes, &eventspb.Unsubscribe{Stream: stream, Queue: queueOf(old)})
+	if from != "" {
+		txn.Unsubscribes = append(txn.Unsubscribes, &eventspb.Unsubscribe{Stream: from, Queue: events.TriggerQueue(t)})
 	}
-	if streamOf(t) != "" {
-		txn.Subscribes = append(txn.Subscribes, subscribe(t, true))
-	}
-	if len(txn.GetSubscribes())+len(txn.GetUnsubscribes()) == 0 {
-		return nil
+	if to != "" {
+		txn.Subscribes = append(txn.Subscribes, subscribe(after, t, true))
 	}
 	return txn
 }
 
-// Follow returns the transactions that take an app's subscriptions from one view to the next. They
-// subscribe before they drop anything.
+// Follow returns the transactions that take an app's subscriptions and data from one view to a later
+// one. They subscribe before they drop anything. However late they are, they drop nothing of a successor.
 func Follow(before, after *state.View, app state.AppName) (txns []*eventspb.Txn) {
 	for _, t := range after.Triggers(app) {
-		if txn := ChangeTxn(before.BacklogTrigger(app, state.BacklogOf(t)), t); txn != nil {
+		if txn := changeTxn(before, after, t); txn != nil {
 			txns = append(txns, txn)
 		}
 	}
 	for _, old := range before.Triggers(app) {
-		if after.BacklogTrigger(app, state.BacklogOf(old)) == nil {
-			txns = append(txns, DeleteTxn(old))
+		if queue := events.TriggerQueue(old); events.OwnershipOf(after, queue).Lacking() {
+			txn := DropTxn(queue)
+			if stream := streamOf(before, old); stream != "" {
+				txn.Unsubscribes = []*eventspb.Unsubscribe{{Stream: stream, Queue: queue}}
+			}
+			txns = append(txns, txn)
+		}
+	}
+	for _, old := range before.Sources(app, "") {
+		if name := events.SourceName(old); events.OwnershipOf(after, name).Lacking() {
+			txns = append(txns, DropTxn(name))
 		}
 	}
 	return txns
@@ -91,37 +94,18 @@ func Follow(before, after *state.View, app state.AppName) (txns []*eventspb.Txn)
 
 // ReplayTxn returns the transaction that rewinds a trigger to a time in Unix
 // milliseconds, or nil if its source does not retain events.
-func ReplayTxn(t *clusterpb.Trigger, since int64) *eventspb.Txn {
-	if streamOf(t) == "" {
+func ReplayTxn(view *state.View, t *clusterpb.Trigger, since int64) *eventspb.Txn {
+	if streamOf(view, t) == "" {
 		return nil
 	}
 	return &eventspb.Txn{Subscribes: []*eventspb.Subscribe{{
-		Stream: streamOf(t), Queue: queueOf(t), Replay: true, From: &eventspb.Subscribe_TimeUnixMs{TimeUnixMs: since},
+		Stream: streamOf(view, t), Queue: events.TriggerQueue(t), Replay: true, From: &eventspb.Subscribe_TimeUnixMs{TimeUnixMs: since},
 	}}}
 }
 
-// DeleteTxn returns the transaction that cleans up after deleted triggers.
-func DeleteTxn(all ...*clusterpb.Trigger) *eventspb.Txn {
-	txn := new(eventspb.Txn)
-	for _, t := range all {
-		if stream := streamOf(t); stream != "" {
-			txn.Unsubscribes = append(txn.Unsubscribes, &eventspb.Unsubscribe{Stream: stream, Queue: queueOf(t)})
-		}
-		txn.Drops = append(txn.Drops, &eventspb.Drop{Queue: queueOf(t), Keyspace: queueOf(t)})
-	}
-	return txn
-}
-
-// DeleteSourceTxn returns the transaction that cleans up after a deleted source and its
-// triggers.
-func DeleteSourceTxn(key state.SourceKey, triggers ...*clusterpb.Trigger) *eventspb.Txn {
-	txn := DeleteTxn(triggers...)
-	if key.Kind == state.QueueSource {
-		txn.Drops = append(txn.Drops, &eventspb.Drop{Queue: key.String(), Keyspace: key.String()})
-	} else {
-		txn.Drops = append(txn.Drops, &eventspb.Drop{Stream: key.String()}, &eventspb.Drop{Keyspace: key.String()})
-	}
-	return txn
+// DropTxn returns the transaction that removes the queue, stream and keyspace of a deleted source or trigger.
+func DropTxn(name string) *eventspb.Txn {
+	return &eventspb.Txn{Drops: []*eventspb.Drop{{Queue: name, Stream: name, Keyspace: name}}}
 }
 
 // differences returns the transactions that reconcile the broker's state with the
@@ -130,9 +114,8 @@ func differences(view *state.View, found *eventspb.InspectResponse) []*eventspb.
 	var txns []*eventspb.Txn
 	has := map[[2]string]bool{} // stream and queue
 	for _, st := range found.GetStreams() {
-		key, ok := parseSourceKey(st.GetStream())
-		if ok && view.Source(key) == nil {
-			txns = append(txns, ifUnchanged(DeleteSourceTxn(key), st.GetStream(), st.GetNewest()))
+		if events.OwnershipOf(view, st.GetStream()).Lacking() {
+			txns = append(txns, ifUnchanged(DropTxn(st.GetStream()), st.GetStream(), st.GetNewest()))
 			continue
 		}
 		for _, cursor := range st.GetCursors() {
@@ -141,20 +124,20 @@ func differences(view *state.View, found *eventspb.InspectResponse) []*eventspb.
 				continue
 			}
 			has[[2]string{st.GetStream(), cursor.GetQueue()}] = true
-			if streamOf(view.BacklogTrigger(state.AppName(app), name)) != st.GetStream() {
+			t := view.BacklogTrigger(state.AppName(app), name)
+			if events.TriggerQueue(t) != cursor.GetQueue() || streamOf(view, t) != st.GetStream() {
 				txns = append(txns, &eventspb.Txn{Unsubscribes: []*eventspb.Unsubscribe{{Stream: st.GetStream(), Queue: cursor.GetQueue()}}})
 			}
 		}
 	}
 	for _, q := range found.GetQueues() {
 		if orphaned(view, q) {
-			drop := &eventspb.Txn{Drops: []*eventspb.Drop{{Queue: q.GetQueue()}}}
-			txns = append(txns, ifUnchanged(drop, q.GetQueue(), q.GetNewest()))
+			txns = append(txns, ifUnchanged(DropTxn(q.GetQueue()), q.GetQueue(), q.GetNewest()))
 		}
 	}
 	for _, t := range view.Triggers("") {
-		if stream := streamOf(t); stream != "" && !has[[2]string{stream, queueOf(t)}] {
-			txns = append(txns, &eventspb.Txn{Subscribes: []*eventspb.Subscribe{subscribe(t, false)}})
+		if stream := streamOf(view, t); stream != "" && !has[[2]string{stream, events.TriggerQueue(t)}] {
+			txns = append(txns, &eventspb.Txn{Subscribes: []*eventspb.Subscribe{subscribe(view, t, false)}})
 		}
 	}
 	return txns
@@ -167,19 +150,16 @@ func orphaned(view *state.View, q *eventspb.QueueInfo) bool {
 	// A deleted function's queues stay while they hold messages, so that its dead letters can be read.
 	empty := q.GetReady()+q.GetDelayed()+q.GetLeased()+q.GetDead() == 0
 	switch kind {
-	case events.KindTrigger:
-		return view.BacklogTrigger(app, name) == nil
 	case events.KindAsync:
 		return empty && view.Function(app, state.FunctionName(name)) == nil
 	case events.KindSend:
 		return empty && view.Function(app, state.FunctionName(name)) == nil && view.Connection(app, name) == nil
 	}
-	key, ok := parseSourceKey(q.GetQueue())
-	return ok && view.Source(key) == nil
+	return events.OwnershipOf(view, q.GetQueue()).Lacking()
 }
 
 // ifUnchanged makes txn fail if the queue or stream has received anything after newest,
-// which means that it was recreated.
+// which means that it is in use again. That protects the names without an incarnation, such as a function's.
 func ifUnchanged(txn *eventspb.Txn, name string, newest uint64) *eventspb.Txn {
 	txn.Conditions = append(txn.Conditions, &eventspb.Condition{
 		Keyspace: name, Test: &eventspb.Condition_Newest{Newest: newest},
@@ -211,12 +191,13 @@ const (
 
 // Broker is the part of the event broker that a Syncer uses.
 type Broker interface {
+	Sizes(ctx context.Context, app string) (map[string]uint64, error)
 	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
 	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
 }
 
-// Syncer repairs subscriptions. The API commits a ChangeTxn right after it saves a
-// trigger, but the node may fail in between. The Syncer runs on the control leader and
+// Syncer repairs subscriptions and completes deletions. The API commits the result of Follow right
+// after a change, but the node may fail in between. The Syncer runs on the control leader and
 // applies the missed changes. All fields are required.
 type Syncer struct {
 	Broker Broker
@@ -261,11 +242,21 @@ func (s *Syncer) Sync(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("inspect the event broker: %w", err)
 	}
+	names, err := s.Broker.Sizes(ctx, "*") // unlike Inspect, it also lists keyspaces
+	if err != nil {
+		return fmt.Errorf("inspect the event broker: %w", err)
+	}
 	view, err := s.Fresh(ctx)
 	if err != nil {
 		return fmt.Errorf("read trigger definitions: %w", err)
 	}
-	for _, txn := range differences(view, found) {
+	txns := differences(view, found)
+	for name := range names {
+		if events.OwnershipOf(view, name) == events.Deleted {
+			txns = append(txns, DropTxn(name))
+		}
+	}
+	for _, txn := range txns {
 		if _, err := s.Broker.Commit(ctx, txn); err != nil {
 			return fmt.Errorf("update subscriptions: %w", err)
 		}

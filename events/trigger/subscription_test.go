@@ -178,20 +178,25 @@ func TestRecreatedSourceKeepsItsNewEvents(t *testing.T) {
 
 func TestOnlyANewSourceChangesSubscriptions(t *testing.T) {
 	t.Parallel()
-	from := func(kind, name string) *clusterpb.Trigger {
-		return &clusterpb.Trigger{App: "shop", Name: "a", From: &clusterpb.Trigger_Source{Source: &clusterpb.SourceRef{Kind: kind, Name: name}}}
+	c := newCluster(t)
+	moveTo := func(kind state.SourceKind, name string) *eventspb.Txn {
+		before := c.store.View()
+		c.source(kind, name)
+		moved := c.trigger("a", kind, name)
+		return changeTxn(before, c.store.View(), moved)
 	}
-	if txn := ChangeTxn(from("topic", "x"), from("topic", "x")); txn != nil {
-		t.Errorf("the same source: %v", txn)
-	}
-	if txn := ChangeTxn(nil, from("queue", "x")); txn != nil {
+	if txn := moveTo("queue", "x"); txn != nil {
 		t.Errorf("a queue: %v", txn)
+	}
+	moveTo("topic", "x")
+	if txn := moveTo("topic", "x"); txn != nil {
+		t.Errorf("the same source: %v", txn)
 	}
 	want := &eventspb.Txn{
 		Unsubscribes: []*eventspb.Unsubscribe{{Stream: "topic/shop/x", Queue: "trigger/shop/a"}},
 		Subscribes:   []*eventspb.Subscribe{{Stream: "bus/shop/y", Queue: "trigger/shop/a", From: &eventspb.Subscribe_Now{Now: true}}},
 	}
-	if txn := ChangeTxn(from("topic", "x"), from("bus", "y")); !proto.Equal(txn, want) {
+	if txn := moveTo("bus", "y"); !proto.Equal(txn, want) {
 		t.Errorf("a new source: %v", txn)
 	}
 }

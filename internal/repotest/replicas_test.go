@@ -34,6 +34,7 @@ var formatNumbers = map[string]string{
 	"events/store.sealSize":         "the format of the file",
 	"events/store.expiresItem":      "the format of the file",
 	"events/store.expiresDedup":     "the format of the file",
+	"events/store.tombstoneOwner":   "the format of the file",
 	"events/store.txnOwner":         "the format of the file",
 	"events/store.maxDurationMs":    "it prevents an overflow",
 	"events/store.wallSlackMs":      "the meaning of a subscription's time",

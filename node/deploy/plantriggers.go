@@ -209,7 +209,7 @@ func DurableWarnings(view *state.View, t *clusterpb.Trigger) (all []string) {
 // unprocessed describes what is lost with a trigger. One with a subscription can get an event at any
 // moment, so an empty backlog proves nothing.
 func (p *planner) unprocessed(t *clusterpb.Trigger) string {
-	backlog := p.backlog("trigger/"+t.GetName(), events.Name(events.KindTrigger, p.App, state.BacklogOf(t)), t.GetSource())
+	backlog := p.backlog("trigger/"+t.GetName(), events.TriggerQueue(t), t.GetSource())
 	if backlog == "" && hasPosition(t) {
 		return "any events that trigger/" + t.GetName() + " has not processed yet"
 	}

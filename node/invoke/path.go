@@ -17,6 +17,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/asserted"
@@ -424,7 +425,7 @@ func (r *run) record(resp *plugins.Result, err error) wire.Record {
 	took := time.Since(r.start)
 	rec := wire.Record{
 		RequestID: r.call.RequestID, App: r.call.App, Function: r.call.Function, Caller: r.call.Caller,
-		Queue: r.call.Queue, EarlierAttempts: r.call.Earlier,
+		Queue: events.Plain(r.call.Queue), EarlierAttempts: r.call.Earlier,
 		Entry: string(r.path.cfg.Self), Start: r.path.cfg.Clock.Now().Add(-took), Took: wire.Duration(took),
 		BytesIn: int64(len(r.call.Body)) + r.call.Upload.Count(), Keyed: r.call.Key != "", Attempts: r.attempts, Outcome: "ok",
 	}

@@ -15,7 +15,6 @@ import (
 	"io"
 	"maps"
 	"math"
-	"slices"
 	"sync"
 	"time"
 
@@ -53,6 +52,7 @@ const (
 // Broker is the part of the event broker that Quotas uses.
 type Broker interface {
 	events.Store
+	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
 	Sizes(ctx context.Context, app string) (map[string]uint64, error)
 }
 
@@ -107,26 +107,6 @@ func New(cfg Config) (*Quotas, error) {
 	q.zipTurn = make(chan struct{}, 1)
 	q.layerTurn = make(chan struct{}, 1)
 	return q, cfg.Registerer.Register(q.refused)
-}
-
-// Drop deletes the app's queues, streams and keyspaces whose names match.
-func (q *Quotas) Drop(ctx context.Context, app string, match func(name string) bool) error {
-	sizes, err := q.cfg.Broker.Sizes(ctx, app)
-	if err != nil {
-		return err
-	}
-	var drops []*eventspb.Drop
-	for name := range sizes {
-		if _, owner, _, _ := events.Split(name); owner == app && match(name) { // Sizes also accepts a pattern
-			drops = append(drops, &eventspb.Drop{Queue: name, Stream: name, Keyspace: name})
-		}
-	}
-	for batch := range slices.Chunk(drops, 100) {
-		if _, err := q.cfg.Broker.Commit(ctx, &eventspb.Txn{Drops: batch}); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (q *Quotas) accountLocked(app string) *account {

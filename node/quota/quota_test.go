@@ -25,7 +25,7 @@ import (
 
 // fixture is a broker with fixed sizes and a small disk, on which no blob is referenced.
 type fixture struct {
-	events.Store
+	Broker
 	blob.Disk
 	sizes        map[string]uint64
 	measurements atomic.Int64

@@ -87,6 +87,7 @@ func runChaos(t *testing.T, given conditions, usual time.Duration) {
 	}
 	workers.Go(func() { c.checkLinearizable(ctx) })
 	workers.Go(func() { tables.run(ctx) })
+	workers.Go(func() { c.recreateSources(ctx) })
 	locks := c.contend(ctx)
 	workers.Wait()
 	j.note("calm")

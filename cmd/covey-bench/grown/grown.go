@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -71,20 +72,31 @@ func Declare(ctx context.Context, c *client.Client) error {
 
 // Fill adds the data to a cluster's only node, which must have stopped gracefully after Declare.
 func (d Data) Fill(dataDir string) error {
+	view, err := cluster.PeekState(dataDir)
+	if err != nil {
+		return err
+	}
+	in := func(kind state.SourceKind, name string) string {
+		return events.SourceName(view.Source(state.SourceKey{Kind: kind, App: App, Name: name}))
+	}
 	dir := cluster.GroupDir(dataDir, broker.GroupName)
 	st, err := broker.OpenStore(dir)
 	if err != nil {
 		return err
 	}
-	err = errors.Join(apply(st, d.Items, item), apply(st, d.Objects, object), apply(st, d.Messages, message))
+	err = errors.Join(
+		apply(st, in(state.TableSource, Table), d.Items, item),
+		apply(st, in(state.BucketSource, Bucket), d.Objects, object),
+		apply(st, in(state.QueueSource, Queue), d.Messages, message),
+	)
 	return errors.Join(err, st.Close(), broker.MarkRestored(dir))
 }
 
-func apply(st *store.Store, count int, write func(n int) *eventspb.Txn) error {
+func apply(st *store.Store, name string, count int, write func(name string, n int) *eventspb.Txn) error {
 	for first := 0; first < count; first += perEntry {
 		entry := store.Entry{Index: st.Applied() + 1}
 		for n := first; n < min(first+perEntry, count); n++ {
-			txn := write(n)
+			txn := write(name, n)
 			txn.TimeUnixMs = time.Now().UnixMilli()
 			entry.Txns = append(entry.Txns, txn)
 		}
@@ -99,18 +111,18 @@ func apply(st *store.Store, count int, write func(n int) *eventspb.Txn) error {
 	return nil
 }
 
-func item(n int) *eventspb.Txn {
-	put := &eventspb.Put{Keyspace: events.Name(events.KindTable, App, Table), Key: Key(n), Value: Value(n, 0)}
+func item(name string, n int) *eventspb.Txn {
+	put := &eventspb.Put{Keyspace: name, Key: Key(n), Value: Value(n, 0)}
 	return &eventspb.Txn{Puts: []*eventspb.Put{put}}
 }
 
-func object(n int) *eventspb.Txn {
+func object(name string, n int) *eventspb.Txn {
 	value, _ := proto.Marshal(&eventspb.Object{Body: Value(n, 0), Bytes: ValueBytes, Etag: Key(n)}) // its strings are valid
-	put := &eventspb.Put{Keyspace: events.Name(events.KindBucket, App, Bucket), Key: Key(n), Value: value}
+	put := &eventspb.Put{Keyspace: name, Key: Key(n), Value: value}
 	return &eventspb.Txn{Puts: []*eventspb.Put{put}}
 }
 
-func message(n int) *eventspb.Txn {
+func message(name string, n int) *eventspb.Txn {
 	m := events.Encode(&eventspb.Message{Id: Key(n), Body: Value(n, 0), TimeUnixMs: time.Now().UnixMilli()})
-	return &eventspb.Txn{Appends: []*eventspb.Append{{Queue: events.Name(events.KindQueue, App, Queue), Message: m}}}
+	return &eventspb.Txn{Appends: []*eventspb.Append{{Queue: name, Message: m}}}
 }

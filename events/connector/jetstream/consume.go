@@ -206,7 +206,7 @@ func repeated(m jetstream.Msg) bool {
 func (r *consumption) process(ctx context.Context, batch []jetstream.Msg) {
 	reasons := map[jetstream.Msg]string{} // why a call did not start
 	for began := time.Now(); len(batch) > 0; {
-		w := &events.Work{Queue: r.feed.Name}
+		w := &events.Work{Queue: r.feed.StoredName()}
 		exclusive := r.sink.Policy().Exclusive
 		revoked := context.Background()
 		stop := func() {}

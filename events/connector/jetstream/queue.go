@@ -87,7 +87,7 @@ func delivery(f *connector.Feed, m jetstream.Msg) *eventspb.Delivery {
 		meta = &jetstream.MsgMetadata{NumDelivered: 1, Timestamp: time.Now()}
 	}
 	return &eventspb.Delivery{
-		Lease:   &eventspb.Lease{Queue: f.Name, Seq: meta.Sequence.Stream, Attempt: uint32(meta.NumDelivered), Token: m.Reply()},
+		Lease:   &eventspb.Lease{Queue: f.StoredName(), Seq: meta.Sequence.Stream, Attempt: uint32(meta.NumDelivered), Token: m.Reply()},
 		Message: message(f, m.Subject(), m.Headers(), m.Data(), meta.Sequence.Stream, meta.Timestamp),
 		AgeMs:   min(max(time.Since(meta.Timestamp).Milliseconds(), 0), retryingMs(f.Trigger.GetRetry(), meta.NumDelivered)),
 	}
@@ -208,7 +208,7 @@ func (c *client) Lease(ctx context.Context, f *connector.Feed, req *eventspb.Lea
 		c.consumers.Store(f.Group, from)
 	}
 	policy := sink.Policy()
-	w := &events.Work{Queue: f.Name}
+	w := &events.Work{Queue: f.StoredName()}
 	lease := cmp.Or(time.Duration(req.GetLeaseMs())*time.Millisecond, policy.Lease, ackWait)
 	take := func(pulled jetstream.MessageBatch, err error) error {
 		if err != nil {

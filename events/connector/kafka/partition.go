@@ -191,7 +191,7 @@ func (p *partition) tasksOf(records []*kgo.Record) []*events.Task {
 	tasks := make([]*events.Task, 0, len(records))
 	for i, r := range records {
 		if one := &all[i]; !r.Attrs.IsControl() {
-			one.lease.Queue = p.feed.Name
+			one.lease.Queue = p.feed.StoredName()
 			one.lease.Seq = uint64(r.Offset) + 1
 			one.lease.Attempt = 1
 			one.delivery.Message = one.messageOf(p.feed, p.identity, r)
@@ -215,7 +215,7 @@ func (p *partition) call(ctx context.Context, tasks []*events.Task, age time.Dur
 	for _, t := range tasks {
 		t.AgeMs = age.Milliseconds()
 	}
-	return p.sink.Process(&events.Work{Queue: p.feed.Name, Tasks: tasks})
+	return p.sink.Process(&events.Work{Queue: p.feed.StoredName(), Tasks: tasks})
 }
 
 // unfinished returns the tasks to deliver again, and the delay before that.

@@ -94,7 +94,10 @@ type State struct {
 	// The highest sequence number or position of any dropped queue or stream.
 	Floor uint64 `protobuf:"varint,5,opt,name=floor,proto3" json:"floor,omitempty"`
 	// The version of the file layout.
-	Format        uint32 `protobuf:"varint,6,opt,name=format,proto3" json:"format,omitempty"`
+	Format uint32 `protobuf:"varint,6,opt,name=format,proto3" json:"format,omitempty"`
+	// The latest Txn.skip_to, and the index of its entry. New sequence numbers and positions exceed it.
+	SkippedTo     uint64 `protobuf:"varint,7,opt,name=skipped_to,json=skippedTo,proto3" json:"skipped_to,omitempty"`
+	SkippedAt     uint64 `protobuf:"varint,8,opt,name=skipped_at,json=skippedAt,proto3" json:"skipped_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -167,6 +170,20 @@ func (x *State) GetFloor() uint64 {
 func (x *State) GetFormat() uint32 {
 	if x != nil {
 		return x.Format
+	}
+	return 0
+}
+
+func (x *State) GetSkippedTo() uint64 {
+	if x != nil {
+		return x.SkippedTo
+	}
+	return 0
+}
+
+func (x *State) GetSkippedAt() uint64 {
+	if x != nil {
+		return x.SkippedAt
 	}
 	return 0
 }
@@ -318,7 +335,9 @@ type Stream struct {
 	Last  uint64 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
 	Bytes uint64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The newest record's accepted_unix_ms.
-	LatestUnixMs  int64 `protobuf:"varint,9,opt,name=latest_unix_ms,json=latestUnixMs,proto3" json:"latest_unix_ms,omitempty"`
+	LatestUnixMs int64 `protobuf:"varint,9,opt,name=latest_unix_ms,json=latestUnixMs,proto3" json:"latest_unix_ms,omitempty"`
+	// How many of the positions from first to last were skipped, and have no record.
+	Skipped       uint64 `protobuf:"varint,10,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -384,6 +403,13 @@ func (x *Stream) GetBytes() uint64 {
 func (x *Stream) GetLatestUnixMs() int64 {
 	if x != nil {
 		return x.LatestUnixMs
+	}
+	return 0
+}
+
+func (x *Stream) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
 	}
 	return 0
 }
@@ -1031,14 +1057,18 @@ var File_events_store_storepb_disk_proto protoreflect.FileDescriptor
 
 const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\n" +
-	"\x1fevents/store/storepb/disk.proto\x12\x0ecovey.store.v1\x1a\x1bevents/eventspb/model.proto\"\x9f\x01\n" +
+	"\x1fevents/store/storepb/disk.proto\x12\x0ecovey.store.v1\x1a\x1bevents/eventspb/model.proto\"\xdd\x01\n" +
 	"\x05State\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x19\n" +
 	"\bclock_ms\x18\x02 \x01(\x03R\aclockMs\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x17\n" +
 	"\alast_id\x18\x04 \x01(\x04R\x06lastId\x12\x14\n" +
 	"\x05floor\x18\x05 \x01(\x04R\x05floor\x12\x16\n" +
-	"\x06format\x18\x06 \x01(\rR\x06format\"_\n" +
+	"\x06format\x18\x06 \x01(\rR\x06format\x12\x1d\n" +
+	"\n" +
+	"skipped_to\x18\a \x01(\x04R\tskippedTo\x12\x1d\n" +
+	"\n" +
+	"skipped_at\x18\b \x01(\x04R\tskippedAt\"_\n" +
 	"\vMessageList\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x14\n" +
@@ -1048,13 +1078,15 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x02id\x18\x04 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04last\x18\x01 \x01(\x04R\x04last\x125\n" +
 	"\awaiting\x18\x02 \x01(\v2\x1b.covey.store.v1.MessageListR\awaiting\x12/\n" +
-	"\x04dead\x18\x03 \x01(\v2\x1b.covey.store.v1.MessageListR\x04dead\"~\n" +
+	"\x04dead\x18\x03 \x01(\v2\x1b.covey.store.v1.MessageListR\x04dead\"\x98\x01\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\x04R\x04last\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12$\n" +
-	"\x0elatest_unix_ms\x18\t \x01(\x03R\flatestUnixMs\"d\n" +
+	"\x0elatest_unix_ms\x18\t \x01(\x03R\flatestUnixMs\x12\x18\n" +
+	"\askipped\x18\n" +
+	" \x01(\x04R\askipped\"d\n" +
 	"\bKeyspace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x14\n" +

@@ -18,7 +18,8 @@
 //
 // The node that is asked reads the items, evaluates the expressions, and commits on condition that
 // the items still have the revisions that it read. After a conflict it starts again. Expressions
-// thus never run in the replicated state, where builds could diverge.
+// thus never run in the replicated state, where builds could diverge. The writers of a busy item take
+// turns at the leader, because the nearest would otherwise win every race.
 //
 // # Changing a definition
 //

@@ -3,13 +3,14 @@ package typed
 import (
 	"errors"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // A request that DynamoDB would call invalid gets an *attribute.Error. The others are:
 var (
 	// ErrNoTable means that the table has been deleted.
-	ErrNoTable = errdefs.New(errdefs.ErrNotFound, "the table has been deleted")
+	ErrNoTable = events.ErrDeleted
 	// ErrContended means that other writers won every attempt. Nothing changed, so retry after a moment.
 	ErrContended = errdefs.New(errdefs.ErrOverloaded, "other requests keep changing the item; retry, or spread the writes over more items")
 	// ErrCanceled means that nothing was written, because a [Result] has an error.

@@ -34,12 +34,12 @@ func (e indexEntries) keyOf(item attribute.Item, itemKey string) string {
 
 // syncLayout reads a table's layout, and replaces it if it differs from the definition.
 //
-// Revisions cannot tell which of the two is newer, because a restore starts them again. The order of
-// the steps does: a definition that is read consistently after the layout is at least as new.
+// The two are in different Raft groups, so only the order of the steps tells which is newer: a
+// definition that is read consistently after the layout is at least as new.
 func (s *Store) syncLayout(ctx context.Context, source *clusterpb.Source) (*Table, error) {
 	key := state.SourceKeyOf(source)
 	for range maxAttempts {
-		stored, revision, err := s.readLayout(ctx, key.String())
+		stored, revision, err := s.readLayout(ctx, events.SourceName(source))
 		if err != nil {
 			return nil, err
 		}
@@ -87,7 +87,7 @@ func newTable(source *clusterpb.Source, stored *eventspb.TableLayout, revision u
 	if err != nil {
 		return nil, err
 	}
-	t := &Table{Definition: d, Source: source, keyspace: state.SourceKeyOf(source).String(), revision: revision}
+	t := &Table{Definition: d, Source: source, keyspace: events.SourceName(source), revision: revision}
 	t.layout = nextLayout(stored, d, source.GetCreatedUnixMs())
 	for i, index := range t.layout.GetIndexes() {
 		t.entries = append(t.entries, indexEntries{
@@ -127,8 +127,8 @@ func nextLayout(stored *eventspb.TableLayout, d Definition, created int64) *even
 // revision. Any backfill begins again. Neither a quota nor a full store refuses such a transaction.
 func (s *Store) replaceLayout(ctx context.Context, t *Table, old, next *eventspb.TableLayout) (uint64, error) {
 	txn := &eventspb.Txn{Conditions: []*eventspb.Condition{t.unchanged()}}
-	if old.GetCreatedUnixMs() != next.GetCreatedUnixMs() {
-		// The deletion of an earlier table with this name may not have removed its items yet.
+	if t.Source.GetIncarnation() == 0 && old.GetCreatedUnixMs() != next.GetCreatedUnixMs() {
+		// A table that was created during an upgrade shares its keyspace with its predecessor.
 		txn.Drops = []*eventspb.Drop{{Keyspace: t.keyspace}}
 		if _, err := s.commit(ctx, txn); err != nil {
 			return 0, err

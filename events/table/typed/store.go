@@ -9,6 +9,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/keylock"
 )
 
 // maxOpen is the number of tables at which a node forgets them all, and with them the deleted ones.
@@ -18,6 +19,7 @@ const maxOpen = 10_000
 type Items interface {
 	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
 	GetMany(ctx context.Context, names []*eventspb.ItemName) ([]*eventspb.Item, error)
+	GetForUpdate(ctx context.Context, names []*eventspb.ItemName, conflicted bool) (_ []*eventspb.Item, done func(), _ error)
 	Range(ctx context.Context, req *eventspb.RangeRequest) (*eventspb.RangeResponse, error)
 }
 
@@ -36,7 +38,9 @@ type Store struct {
 	items   Items
 	control Control
 	now     func() time.Time
-	locks   keyLocks
+	// locks makes this node's writers of an item take turns. They would otherwise spend their
+	// attempts on each other. Correctness does not depend on it.
+	locks keylock.Set
 
 	mu   sync.RWMutex
 	open map[state.SourceKey]*Table // guarded by mu
@@ -97,7 +101,7 @@ func (s *Store) load(ctx context.Context, source *clusterpb.Source) (*Table, err
 
 // sameTable reports whether now is a later or equal version of the table that was. It accepts nil.
 func sameTable(now, was *clusterpb.Source) bool {
-	return Is(now) && now.GetCreatedUnixMs() == was.GetCreatedUnixMs()
+	return Is(now) && now.GetIncarnation() == was.GetIncarnation() && now.GetCreatedUnixMs() == was.GetCreatedUnixMs()
 }
 
 // Status is the state of a table's data.

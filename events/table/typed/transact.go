@@ -18,8 +18,7 @@ import (
 )
 
 const (
-	// maxAttempts bounds the conflicts of one request. A writer on the leader's node has shorter
-	// round trips, and can win every race against one elsewhere.
+	// maxAttempts bounds the conflicts of one request.
 	maxAttempts = 30
 	// minBackoff and maxBackoff bound the pause after a conflict.
 	minBackoff, maxBackoff = 250 * time.Microsecond, 8 * time.Millisecond
@@ -54,7 +53,7 @@ func (s *Store) Write(ctx context.Context, token Token, writes ...Write) ([]Resu
 			contended = append(contended, w.ID())
 		}
 	}
-	unlock, err := s.locks.lock(ctx, contended)
+	unlock, err := s.locks.Lock(ctx, contended)
 	if err != nil {
 		return nil, ErrContended
 	}
@@ -64,8 +63,8 @@ func (s *Store) Write(ctx context.Context, token Token, writes ...Write) ([]Resu
 	hold := budget.From(ctx)
 	pause := backoff.New(minBackoff, maxBackoff)
 	reserved := hold.Bytes()
-	for range maxAttempts {
-		results, err := s.attempt(ctx, token, writes)
+	for n := range maxAttempts {
+		results, err := s.attempt(ctx, token, writes, n > 0)
 		if !errors.Is(err, errConflict) {
 			return results, err
 		}
@@ -111,11 +110,18 @@ func (s *Store) WriteEach(ctx context.Context, writes []Write, applied func(Resu
 
 // attempt reads, evaluates and commits once. It returns errConflict if it should be repeated, and
 // then has replaced any outdated tables in writes.
-func (s *Store) attempt(ctx context.Context, token Token, writes []Write) ([]Result, error) {
-	stored, earlier, err := s.readOld(ctx, token, writes)
-	switch {
-	case err != nil:
+func (s *Store) attempt(ctx context.Context, token Token, writes []Write, conflicted bool) ([]Result, error) {
+	names := namesToRead(token, writes)
+	found, done, err := s.items.GetForUpdate(ctx, names, conflicted)
+	if err != nil {
 		return nil, err
+	}
+	defer done()
+	if len(found) != len(names) {
+		return nil, errReadTooLarge
+	}
+	stored, earlier := matchOld(token, writes, found)
+	switch {
 	case earlier.GetRevision() == 0:
 	case bytes.Equal(earlier.GetValue(), token.Request):
 		return make([]Result, len(writes)), nil
@@ -151,9 +157,8 @@ func (s *Store) attempt(ctx context.Context, token Token, writes []Write) ([]Res
 	return results, err
 }
 
-// readOld returns the stored item of each write that needs it, and the token's, all from one moment.
-func (s *Store) readOld(ctx context.Context, token Token, writes []Write) (stored []*eventspb.Item, earlier *eventspb.Item, _ error) {
-	var names []*eventspb.ItemName
+// namesToRead returns the item of each write that needs it, and then the token's.
+func namesToRead(token Token, writes []Write) (names []*eventspb.ItemName) {
 	for _, w := range writes {
 		if w.readsOld() {
 			names = append(names, w.name())
@@ -162,10 +167,11 @@ func (s *Store) readOld(ctx context.Context, token Token, writes []Write) (store
 	if token.ID != "" {
 		names = append(names, tokenName(token, writes))
 	}
-	found, err := s.getAll(ctx, names)
-	if err != nil {
-		return nil, nil, err
-	}
+	return names
+}
+
+// matchOld assigns the items of namesToRead to the writes and to the token.
+func matchOld(token Token, writes []Write, found []*eventspb.Item) (stored []*eventspb.Item, earlier *eventspb.Item) {
 	stored = make([]*eventspb.Item, len(writes))
 	for i, w := range writes {
 		if w.readsOld() {
@@ -176,7 +182,7 @@ func (s *Store) readOld(ctx context.Context, token Token, writes []Write) (store
 	if token.ID != "" {
 		earlier = found[0]
 	}
-	return stored, earlier, nil
+	return stored, earlier
 }
 
 func tokenName(token Token, writes []Write) *eventspb.ItemName {

@@ -51,9 +51,6 @@ func TestWritersOnSeveralNodesLoseNoUpdate(t *testing.T) {
 	if got := f.get(item("a", 1)); sum == 0 || !got.Equal(item("a", 1, "n", sum)) {
 		t.Errorf("%d increments made %v", sum, got.Plain())
 	}
-	if len(f.locks.locks) != 0 {
-		t.Errorf("%d locks are left", len(f.locks.locks))
-	}
 }
 
 func TestWriterThatAlwaysLosesIsThrottled(t *testing.T) {

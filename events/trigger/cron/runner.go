@@ -375,7 +375,7 @@ func (e *entry) record(ctx context.Context, t *Runner, run, now time.Time) error
 }
 
 func (e *entry) queue() string {
-	return events.Name(events.KindTrigger, e.trigger.GetApp(), state.BacklogOf(e.trigger))
+	return events.TriggerQueue(e.trigger)
 }
 
 // busy reports whether an earlier run's event is still unprocessed.

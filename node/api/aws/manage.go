@@ -46,9 +46,9 @@ func (r *Request) Save(ctx context.Context, control rest.Control, s *clusterpb.S
 	return r.propose(ctx, control, state.PutAt(s, s.GetRevision()))
 }
 
-// Remove deletes the definition of a source. It fails while a trigger uses the source.
-func (r *Request) Remove(ctx context.Context, control rest.Control, key state.SourceKey) error {
-	return r.propose(ctx, control, state.Delete(&clusterpb.Source{Kind: string(key.Kind), App: string(key.App), Name: key.Name}))
+// Remove deletes the definition of a source. It fails while a trigger uses the source, or if it has changed.
+func (r *Request) Remove(ctx context.Context, control rest.Control, s *clusterpb.Source) error {
+	return r.propose(ctx, control, state.DeleteStored(s))
 }
 
 func (r *Request) propose(ctx context.Context, control rest.Control, cmd *clusterpb.Command) error {

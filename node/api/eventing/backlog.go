@@ -1,6 +1,7 @@
 package eventing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,7 +35,7 @@ func (s *Messages) receive(c *rest.Request) error {
 	if err := c.Decode(&in); err != nil {
 		return err
 	}
-	key, err := s.queueOf(c)
+	queue, err := s.queueOf(c)
 	if err != nil {
 		return err
 	}
@@ -44,7 +45,7 @@ func (s *Messages) receive(c *rest.Request) error {
 	ctx, cancel := c.UntilDrain()
 	defer cancel()
 	works, err := s.Events.Lease(ctx, &eventspb.LeaseRequest{
-		Queue: key.String(), Max: min(in.Max, defaultListed), WaitMs: min(in.WaitMS, events.MaxWait.Milliseconds()), LeaseMs: in.VisibilityTimeoutMS,
+		Queue: queue, Max: min(in.Max, defaultListed), WaitMs: min(in.WaitMS, events.MaxWait.Milliseconds()), LeaseMs: in.VisibilityTimeoutMS,
 	})
 	if err != nil {
 		return err
@@ -91,23 +92,18 @@ func (s *Messages) receive(c *rest.Request) error {
 // unreadableBackoff delays a message whose payload is unavailable.
 const unreadableBackoff = 5 * time.Second
 
-// queueOf returns the queue source in the request's path.
-func (s *Messages) queueOf(c *rest.Request) (state.SourceKey, error) {
+// queueOf returns the internal name of the queue source in the request's path.
+func (s *Messages) queueOf(c *rest.Request) (string, error) {
 	key := rest.SourceKey(c)
-	switch {
-	case s.Events == nil:
-		return key, rest.ErrNoEvents
-	case key.Kind != state.QueueSource:
-		return key, rest.BadRequest("only queues support receiving messages")
-	case s.Control.View().Source(key) == nil:
-		return key, rest.NoSource(key)
+	if key.Kind != state.QueueSource {
+		return "", rest.BadRequest("only queues support receiving messages")
 	}
-	return key, nil
+	return s.nameOf(key)
 }
 
 // settle serves POST …/settle on a queue.
 func (s *Messages) settle(c *rest.Request, in wire.SettleRequest) error {
-	key, err := s.queueOf(c)
+	queue, err := s.queueOf(c)
 	if err != nil {
 		return err
 	}
@@ -117,7 +113,7 @@ func (s *Messages) settle(c *rest.Request, in wire.SettleRequest) error {
 	}
 	settles := make([]*eventspb.Settle, len(in.Leases))
 	for i, item := range in.Leases {
-		lease := events.ParseLease(key.String(), item.Lease)
+		lease := events.ParseLease(queue, item.Lease)
 		if lease == nil {
 			return rest.BadRequest(strconv.Quote(item.Lease) + " is not a valid lease")
 		}
@@ -155,10 +151,14 @@ func (s *Messages) backlog(c *rest.Request) error {
 			return fmt.Errorf("inspect the backlog: %w", err)
 		}
 		for _, q := range found.GetQueues() {
-			out.Queues = append(out.Queues, s.queueStatus(q))
+			if events.OwnershipOf(s.Control.View(), q.GetQueue()) != events.Deleted {
+				out.Queues = append(out.Queues, s.queueStatus(q))
+			}
 		}
 		for _, st := range found.GetStreams() {
-			out.Streams = append(out.Streams, s.streamStatus(st))
+			if events.OwnershipOf(s.Control.View(), st.GetStream()) != events.Deleted {
+				out.Streams = append(out.Streams, s.streamStatus(st))
+			}
 		}
 	}
 	return c.Reply(http.StatusOK, out)
@@ -198,14 +198,11 @@ func (s *Messages) backlogOf(c *rest.Request) (string, error) {
 	if !slices.Contains(queueKinds(), kind) {
 		return "", rest.NotFound("the kind of queue must be queue, trigger, async, send or run")
 	}
-	if t := s.Control.View().Trigger(rest.AppOf(c.R), name); kind == events.KindTrigger && t != nil {
-		name = state.BacklogOf(t)
-	}
-	queue := events.Name(kind, string(rest.AppOf(c.R)), name)
-	if s.hasOwner(rest.AppOf(c.R), kind, name) {
+	if queue := ownedQueue(s.Control.View(), rest.AppOf(c.R), kind, name); queue != "" {
 		return queue, nil
 	}
-	// Messages can outlive the queue's owner.
+	// Messages can outlive their function.
+	queue := events.Name(kind, string(rest.AppOf(c.R)), events.Plain(name))
 	left, err := s.Events.Inspect(c.R.Context(), queue)
 	if err != nil {
 		return "", fmt.Errorf("look for the queue %s: %w", queue, err)
@@ -216,17 +213,23 @@ func (s *Messages) backlogOf(c *rest.Request) (string, error) {
 	return queue, nil
 }
 
-// hasOwner reports whether the source, trigger or function that owns a queue exists.
-func (s *Messages) hasOwner(app state.AppName, kind events.Kind, name string) bool {
-	view := s.Control.View()
+// ownedQueue returns the internal name of the queue of a source, trigger or function, or "" if that does not exist.
+func ownedQueue(view *state.View, app state.AppName, kind events.Kind, name string) string {
 	switch kind {
 	case events.KindQueue:
-		return view.Source(state.SourceKey{Kind: state.QueueSource, App: app, Name: name}) != nil
+		if s := view.Source(state.SourceKey{Kind: state.QueueSource, App: app, Name: name}); s != nil {
+			return events.SourceName(s)
+		}
 	case events.KindTrigger:
-		return view.BacklogTrigger(app, name) != nil
+		if t := cmp.Or(view.Trigger(app, name), view.BacklogTrigger(app, name)); t != nil {
+			return events.TriggerQueue(t)
+		}
 	default:
-		return view.Function(app, state.FunctionName(name)) != nil
+		if view.Function(app, state.FunctionName(name)) != nil {
+			return events.Name(kind, string(app), name)
+		}
 	}
+	return ""
 }
 
 // browse serves GET …/backlog/{waiting}/{queue}. It lists messages, or dead letters

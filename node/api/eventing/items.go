@@ -83,10 +83,6 @@ func (s *Items) writableSource(c *rest.Request) (*clusterpb.Source, error) {
 	return source, err
 }
 
-func plainTable(source *clusterpb.Source) table.Table {
-	return table.Table{App: source.GetApp(), Name: source.GetName()}
-}
-
 // listItems serves GET …/items, filtered by ?prefix= and starting after the key
 // ?after=.
 func (s *Items) listItems(c *rest.Request) error {
@@ -103,7 +99,7 @@ func (s *Items) listItems(c *rest.Request) error {
 	if q.Err != nil {
 		return q.Err
 	}
-	items, more, err := s.Tables.List(c.R.Context(), plainTable(source), q.Get("prefix"), q.Get("after"), int(limit))
+	items, more, err := s.Tables.List(c.R.Context(), table.Of(source), q.Get("prefix"), q.Get("after"), int(limit))
 	if err != nil {
 		return err
 	}
@@ -137,7 +133,7 @@ func (s *Items) getItem(c *rest.Request) error {
 	if typed.Is(source) {
 		return s.getTyped(c, source)
 	}
-	item, err := s.Tables.Get(c.R.Context(), plainTable(source), c.R.PathValue("key"))
+	item, err := s.Tables.Get(c.R.Context(), table.Of(source), c.R.PathValue("key"))
 	if err != nil {
 		return itemError(err)
 	}
@@ -172,7 +168,7 @@ func (s *Items) putItem(c *rest.Request) error {
 	if err != nil {
 		return rest.BodyError(err)
 	}
-	revision, err := s.Tables.Put(causedBy(c), plainTable(source), c.R.PathValue("key"), value, w)
+	revision, err := s.Tables.Put(causedBy(c), table.Of(source), c.R.PathValue("key"), value, w)
 	if err != nil {
 		return itemError(err)
 	}
@@ -190,7 +186,7 @@ func (s *Items) deleteItem(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := s.Tables.Delete(causedBy(c), plainTable(source), c.R.PathValue("key"), expected); err != nil {
+	if err := s.Tables.Delete(causedBy(c), table.Of(source), c.R.PathValue("key"), expected); err != nil {
 		return itemError(err)
 	}
 	return c.NoContent()

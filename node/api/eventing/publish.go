@@ -216,12 +216,12 @@ func (s *Messages) publish(c *rest.Request, all []publish.Event) error {
 // readRecords serves GET …/events. It starts at a position (?from=) or a time
 // (?since=), and waits up to ?wait= for the first record.
 func (s *Messages) readRecords(c *rest.Request) error {
-	key := rest.SourceKey(c)
-	if err := s.readable(key); err != nil {
+	stream, err := s.streamOf(rest.SourceKey(c))
+	if err != nil {
 		return err
 	}
 	q := c.Query()
-	req := &eventspb.ReadRequest{Stream: key.String(), From: q.Uint("from"), Max: listMax(q)}
+	req := &eventspb.ReadRequest{Stream: stream, From: q.Uint("from"), Max: listMax(q)}
 	req.WaitMs = min(q.Duration("wait", 0), events.MaxWait).Milliseconds()
 	if since := q.Time("since"); !since.IsZero() {
 		req.SinceUnixMs = since.UnixMilli()
@@ -243,17 +243,24 @@ func (s *Messages) readRecords(c *rest.Request) error {
 	return c.Reply(http.StatusOK, out)
 }
 
-// readable refuses sources that have no records.
-func (s *Messages) readable(key state.SourceKey) error {
-	switch {
-	case s.Events == nil:
-		return rest.ErrNoEvents
-	case key.Kind == state.QueueSource:
-		return rest.BadRequest("a queue cannot be read like a stream; receive its messages or list its backlog")
-	case s.Control.View().Source(key) == nil:
-		return rest.NoSource(key)
+// streamOf returns the name of a source's records in the event system.
+func (s *Messages) streamOf(key state.SourceKey) (string, error) {
+	if key.Kind == state.QueueSource {
+		return "", rest.BadRequest("a queue cannot be read like a stream; receive its messages or list its backlog")
 	}
-	return nil
+	return s.nameOf(key)
+}
+
+// nameOf returns the name of a source's data in the event system.
+func (s *Messages) nameOf(key state.SourceKey) (string, error) {
+	if s.Events == nil {
+		return "", rest.ErrNoEvents
+	}
+	source := s.Control.View().Source(key)
+	if source == nil {
+		return "", rest.NoSource(key)
+	}
+	return events.SourceName(source), nil
 }
 
 // listMax reads ?max=.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/events/table/typed"
@@ -24,21 +25,19 @@ func (s *Server) item(ctx context.Context, r *request) (*plugins.HostReply, erro
 	if typed.Is(source) {
 		return nil, problem(frame.ErrorInvalid, "table %s is typed; use a DynamoDB client, which needs no settings here", in.Name)
 	}
-	var serve func(context.Context, *request, string, string) (*plugins.HostReply, error)
+	var serve func(context.Context, *request, *clusterpb.Source, string) (*plugins.HostReply, error)
 	if in.Kind == state.TableSource {
-		serve = map[string]func(context.Context, *request, string, string) (*plugins.HostReply, error){
+		serve = map[string]func(context.Context, *request, *clusterpb.Source, string) (*plugins.HostReply, error){
 			frame.OpGet: s.getItem, frame.OpPut: s.putItem, frame.OpDelete: s.deleteItem, frame.OpList: s.listItems,
 		}[r.Op]
 	} else {
-		serve = map[string]func(context.Context, *request, string, string) (*plugins.HostReply, error){
+		serve = map[string]func(context.Context, *request, *clusterpb.Source, string) (*plugins.HostReply, error){
 			frame.OpGet: s.getObject, frame.OpPut: s.putObject, frame.OpDelete: s.deleteObject, frame.OpList: s.listObjects,
 			frame.OpUpload: s.uploadPart, frame.OpAbort: s.abortUpload,
 		}[r.Op]
 	}
-	return serve(ctx, r, in.Name, r.on.Key)
+	return serve(ctx, r, source, r.on.Key)
 }
-
-func (r *request) table(name string) table.Table { return table.Table{App: r.on.App, Name: name} }
 
 // expected returns the revision that a conditional write requires, or nil.
 func (r *request) expected() (*uint64, error) {
@@ -50,8 +49,8 @@ func (r *request) expected() (*uint64, error) {
 	return &revision, nil
 }
 
-func (s *Server) getItem(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
-	item, err := s.cfg.Tables.Get(ctx, r.table(name), key)
+func (s *Server) getItem(ctx context.Context, r *request, in *clusterpb.Source, key string) (*plugins.HostReply, error) {
+	item, err := s.cfg.Tables.Get(ctx, table.Of(in), key)
 	if err != nil {
 		return nil, err
 	}
@@ -63,42 +62,42 @@ func (s *Server) getItem(ctx context.Context, r *request, name, key string) (*pl
 	return reply, nil
 }
 
-func (s *Server) putItem(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
+func (s *Server) putItem(ctx context.Context, r *request, in *clusterpb.Source, key string) (*plugins.HostReply, error) {
 	var w table.WriteOptions
 	var err error
 	if w.If, err = r.expected(); err != nil {
 		return nil, err
 	}
-	itemTTL := time.Duration(s.cfg.View().Source(r.source()).GetTtlMs()) * time.Millisecond
+	itemTTL := time.Duration(in.GetTtlMs()) * time.Millisecond
 	if w.TTL, err = r.millis(frame.OptionTTL, itemTTL); err != nil {
 		return nil, err
 	}
 	// Copy the body: after a timeout the write may continue while another call reuses
 	// the buffer.
-	revision, err := s.cfg.Tables.Put(ctx, r.table(name), key, bytes.Clone(r.Body), w)
+	revision, err := s.cfg.Tables.Put(ctx, table.Of(in), key, bytes.Clone(r.Body), w)
 	if err != nil {
 		return nil, err
 	}
 	return newReply(frame.OptionRevision, decimal(revision)), nil
 }
 
-func (s *Server) deleteItem(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
+func (s *Server) deleteItem(ctx context.Context, r *request, in *clusterpb.Source, key string) (*plugins.HostReply, error) {
 	revision, err := r.expected()
 	if err != nil {
 		return nil, err
 	}
-	return newReply(), s.cfg.Tables.Delete(ctx, r.table(name), key, revision)
+	return newReply(), s.cfg.Tables.Delete(ctx, table.Of(in), key, revision)
 }
 
 // pageBytes is the approximate total size of the values in a page. Base64 adds a third.
 const pageBytes = 1 << 20
 
-func (s *Server) listItems(ctx context.Context, r *request, name, prefix string) (*plugins.HostReply, error) {
+func (s *Server) listItems(ctx context.Context, r *request, in *clusterpb.Source, prefix string) (*plugins.HostReply, error) {
 	limit, err := r.number(frame.OptionMax, table.MaxList)
 	if err != nil {
 		return nil, err
 	}
-	items, more, err := s.cfg.Tables.List(ctx, r.table(name), prefix, r.options[frame.OptionAfter], int(min(limit, table.MaxList)))
+	items, more, err := s.cfg.Tables.List(ctx, table.Of(in), prefix, r.options[frame.OptionAfter], int(min(limit, table.MaxList)))
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/budget"
@@ -16,10 +17,6 @@ import (
 // headerType is the stored header that holds an object's content type, as in the S3
 // API.
 const headerType = "Content-Type"
-
-func (r *request) bucket(name string) bucket.Bucket {
-	return bucket.Bucket{App: r.on.App, Name: name}
-}
 
 // condition returns the precondition of a write, or nil.
 func (r *request) condition() (bucket.Condition, error) {
@@ -37,8 +34,8 @@ func (r *request) condition() (bucket.Condition, error) {
 	}, nil
 }
 
-func (s *Server) getObject(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
-	o, err := s.cfg.Buckets.Get(ctx, r.bucket(name), key)
+func (s *Server) getObject(ctx context.Context, r *request, in *clusterpb.Source, key string) (*plugins.HostReply, error) {
+	o, err := s.cfg.Buckets.Get(ctx, bucket.Of(in), key)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +75,7 @@ func (s *Server) getObject(ctx context.Context, r *request, name, key string) (*
 	return reply, nil
 }
 
-func (s *Server) putObject(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
+func (s *Server) putObject(ctx context.Context, r *request, in *clusterpb.Source, key string) (*plugins.HostReply, error) {
 	condition, err := r.condition()
 	if err != nil {
 		return nil, err
@@ -87,9 +84,9 @@ func (s *Server) putObject(ctx context.Context, r *request, name, key string) (*
 	var u *bucket.Upload
 	if r.options[frame.OptionUpload] == "" {
 		w := bucket.WriteOptions{Headers: r.headers(), Metadata: r.attributes, If: condition}
-		o, err = s.cfg.Buckets.Put(ctx, r.bucket(name), key, bytes.NewReader(r.Body), w)
-	} else if u, err = s.putPart(ctx, r, name, key); err == nil {
-		o, err = s.cfg.Buckets.Complete(ctx, r.bucket(name), u, bucket.Completion{If: condition})
+		o, err = s.cfg.Buckets.Put(ctx, bucket.Of(in), key, bytes.NewReader(r.Body), w)
+	} else if u, err = s.putPart(ctx, r, in, key); err == nil {
+		o, err = s.cfg.Buckets.Complete(ctx, bucket.Of(in), u, bucket.Completion{If: condition})
 	}
 	if err != nil {
 		return nil, err
@@ -104,8 +101,8 @@ func (r *request) headers() map[string]string {
 	return map[string]string{headerType: r.ContentType}
 }
 
-func (s *Server) uploadPart(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
-	u, err := s.putPart(ctx, r, name, key)
+func (s *Server) uploadPart(ctx context.Context, r *request, in *clusterpb.Source, key string) (*plugins.HostReply, error) {
+	u, err := s.putPart(ctx, r, in, key)
 	if err != nil {
 		return nil, err
 	}
@@ -113,44 +110,44 @@ func (s *Server) uploadPart(ctx context.Context, r *request, name, key string) (
 }
 
 // putPart adds the body to the request's upload, or to a new one.
-func (s *Server) putPart(ctx context.Context, r *request, name, key string) (u *bucket.Upload, err error) {
+func (s *Server) putPart(ctx context.Context, r *request, in *clusterpb.Source, key string) (u *bucket.Upload, err error) {
 	number, err := r.number(frame.OptionPart, 1)
 	if err != nil {
 		return nil, err
 	}
 	if id := r.options[frame.OptionUpload]; id != "" {
-		u, err = s.cfg.Buckets.Upload(ctx, r.bucket(name), key, id)
+		u, err = s.cfg.Buckets.Upload(ctx, bucket.Of(in), key, id)
 	} else {
-		u, err = s.cfg.Buckets.Begin(ctx, r.bucket(name), &eventspb.Upload{Key: key, Headers: r.headers(), Metadata: r.attributes})
+		u, err = s.cfg.Buckets.Begin(ctx, bucket.Of(in), &eventspb.Upload{Key: key, Headers: r.headers(), Metadata: r.attributes})
 	}
 	if err == nil && len(r.Body) > 0 {
-		_, err = s.cfg.Buckets.PutPart(ctx, r.bucket(name), u, int(number), bytes.NewReader(r.Body), nil)
+		_, err = s.cfg.Buckets.PutPart(ctx, bucket.Of(in), u, int(number), bytes.NewReader(r.Body), nil)
 	}
 	return u, err
 }
 
-func (s *Server) abortUpload(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
-	u, err := s.cfg.Buckets.Upload(ctx, r.bucket(name), key, r.options[frame.OptionUpload])
+func (s *Server) abortUpload(ctx context.Context, r *request, in *clusterpb.Source, key string) (*plugins.HostReply, error) {
+	u, err := s.cfg.Buckets.Upload(ctx, bucket.Of(in), key, r.options[frame.OptionUpload])
 	if err != nil {
 		return nil, err
 	}
-	return newReply(), s.cfg.Buckets.Abort(ctx, r.bucket(name), u)
+	return newReply(), s.cfg.Buckets.Abort(ctx, bucket.Of(in), u)
 }
 
-func (s *Server) deleteObject(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
+func (s *Server) deleteObject(ctx context.Context, r *request, in *clusterpb.Source, key string) (*plugins.HostReply, error) {
 	condition, err := r.condition()
 	if err != nil {
 		return nil, err
 	}
-	return newReply(), s.cfg.Buckets.Remove(ctx, r.bucket(name), key, condition)
+	return newReply(), s.cfg.Buckets.Remove(ctx, bucket.Of(in), key, condition)
 }
 
-func (s *Server) listObjects(ctx context.Context, r *request, name, prefix string) (*plugins.HostReply, error) {
+func (s *Server) listObjects(ctx context.Context, r *request, in *clusterpb.Source, prefix string) (*plugins.HostReply, error) {
 	limit, err := r.number(frame.OptionMax, bucket.MaxList)
 	if err != nil {
 		return nil, err
 	}
-	found, err := s.cfg.Buckets.List(ctx, r.bucket(name), bucket.ListRequest{
+	found, err := s.cfg.Buckets.List(ctx, bucket.Of(in), bucket.ListRequest{
 		Prefix: prefix, After: r.options[frame.OptionAfter], Max: int(min(max(limit, 1), bucket.MaxList)),
 	})
 	if err != nil {

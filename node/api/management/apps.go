@@ -23,7 +23,7 @@ import (
 // Storage accounts for the data of apps. Package quota implements it.
 type Storage interface {
 	Usage(ctx context.Context, app string) (*wire.Storage, error)
-	// Drop deletes the app's queues, streams and keyspaces whose names match.
+	// Drop deletes the app's queues, streams and keyspaces whose names match, and whose owners are deleted.
 	Drop(ctx context.Context, app string, match func(name string) bool) error
 	// Deploy runs propose if the caller may deploy the artifacts and they fit the quota.
 	Deploy(ctx context.Context, caller auth.Principal, app string, artifacts []*clusterpb.Artifact, propose func() error) error
@@ -141,7 +141,7 @@ func appDeletions(view *state.View, app state.AppName) (commands []*clusterpb.Co
 		return view.AppDeletions(app)
 	}
 	for _, t := range slices.DeleteFunc(routes, trigger.NeedsCredentials) {
-		commands = append(commands, state.DeleteIfExists(state.Named[*clusterpb.Trigger](app, t.GetName())))
+		commands = append(commands, state.DeleteStored(t))
 	}
 	return append(commands, view.AppDeletions(app)...)
 }

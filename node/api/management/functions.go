@@ -199,16 +199,13 @@ func (s *Functions) deleteFunction(c *rest.Request) error {
 	} else if err := s.Executions.checkDeletion(c, view, string(key.Name)); err != nil {
 		return err
 	}
-	triggers := slices.Collect(view.FunctionTriggers(key))
 	_, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_DeleteFunction{DeleteFunction: &clusterpb.DeleteFunction{
 		App: string(rest.AppOf(c.R)), Name: c.R.PathValue("name"), WithTriggers: withTriggers(c),
 	}}})
 	if err != nil {
 		return err
 	}
-	if len(triggers) > 0 {
-		updateSubscriptions(c, s.Events, s.Logger, trigger.DeleteTxn(triggers...))
-	}
+	updateSubscriptions(c, s.Events, s.Logger, trigger.Follow(view, s.Control.View(), key.App))
 	s.Executions.reconcile(c, view, string(key.Name))
 	return c.NoContent()
 }

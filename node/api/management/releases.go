@@ -258,7 +258,7 @@ func (s *Releases) follow(c *rest.Request, p *deploy.Plan, index uint64) {
 			}
 		}
 	}
-	for _, txn := range trigger.Follow(p.Before, p.After, rest.AppOf(c.R)) {
+	for _, txn := range trigger.Follow(p.Before, s.Triggers.Control.View(), rest.AppOf(c.R)) {
 		if s.Triggers.Events != nil {
 			if _, err := s.Triggers.Events.Commit(ctx, txn); err != nil {
 				p.Warnings = append(p.Warnings, "the subscriptions will follow once the event system answers: "+err.Error())

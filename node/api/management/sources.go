@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"reflect"
-	"slices"
 	"strings"
 	"time"
 
@@ -76,6 +75,7 @@ func (s *Triggers) putSource(c *rest.Request, in wire.SourceSpec) error {
 	// Its slot or consumer is named after its creation. The command must not have that, or a retry would differ.
 	dated := proto.CloneOf(source)
 	dated.CreatedUnixMs = s.Control.View().Source(key).GetCreatedUnixMs()
+	dated.Incarnation = s.Control.View().Source(key).GetIncarnation()
 	if err := s.checkFeed(c, s.Control.View(), nil, dated); err != nil {
 		return err
 	}
@@ -135,13 +135,13 @@ func (s *Triggers) deleteSource(c *rest.Request) error {
 }
 
 func (s *Triggers) removeSource(c *rest.Request, key state.SourceKey) error {
-	triggers := slices.Collect(s.Control.View().SourceTriggers(key))
+	before := s.Control.View()
 	cmd := state.Delete(&clusterpb.Source{Kind: string(key.Kind), App: string(key.App), Name: key.Name})
 	cmd.GetDelete().WithTriggers = withTriggers(c)
 	if _, err := c.Propose(cmd); err != nil {
 		return err
 	}
-	updateSubscriptions(c, s.Events, s.Logger, trigger.DeleteSourceTxn(key, triggers...))
+	updateSubscriptions(c, s.Events, s.Logger, trigger.Follow(before, s.Control.View(), key.App))
 	s.dropUploads(c.R.Context(), key)
 	return nil
 }
@@ -150,7 +150,7 @@ func (s *Triggers) removeSource(c *rest.Request, key state.SourceKey) error {
 func (s *Triggers) dropUploads(ctx context.Context, key state.SourceKey) {
 	if key.Kind == state.BucketSource {
 		uploads := events.Name(events.KindUpload, string(key.App), key.Name) + "/"
-		if err := s.Storage.Drop(ctx, string(key.App), func(name string) bool { return strings.HasPrefix(name+"/", uploads) }); err != nil {
+		if err := s.Storage.Drop(ctx, string(key.App), func(name string) bool { return strings.HasPrefix(events.Plain(name)+"/", uploads) }); err != nil {
 			s.Logger.Warn().Err(err).Msg("the bucket's unfinished uploads stay until they expire")
 		}
 	}

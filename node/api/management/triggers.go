@@ -165,6 +165,7 @@ func unstamped(t *clusterpb.Trigger) *clusterpb.Trigger {
 	t.CreatedUnixMs = 0
 	t.UpdatedUnixMs = 0
 	t.BoundUnixMs = 0
+	t.Incarnation = 0
 	return t
 }
 
@@ -200,7 +201,7 @@ func (s *Triggers) commitTrigger(c *rest.Request, t *clusterpb.Trigger, expected
 		out.Created = triggerView(old, s.Clock.Now()).Created
 	}
 	out.Warnings = slices.Concat(trigger.Warnings(view, t), deploy.DurableWarnings(view, t), s.begin(c.R.Context(), t, out.Revision))
-	updateSubscriptions(c, s.Events, s.Logger, trigger.ChangeTxn(view.Trigger(state.AppName(out.App), out.Name), t))
+	updateSubscriptions(c, s.Events, s.Logger, trigger.Follow(view, s.Control.View(), rest.AppOf(c.R)))
 	c.W.Header().Set("ETag", rest.RevisionTag(out.Revision))
 	return c.Reply(http.StatusOK, out)
 }
@@ -235,7 +236,7 @@ func (s *Triggers) pauseTrigger(paused bool) func(*rest.Request) error {
 // replay serves POST …/replay, which redelivers the source's retained events in order
 // from a given time.
 func (s *Triggers) replay(c *rest.Request, in wire.ReplayRequest) error {
-	_, t, err := findResource[*clusterpb.Trigger](c)
+	view, t, err := findResource[*clusterpb.Trigger](c)
 	if err != nil {
 		return err
 	}
@@ -246,7 +247,7 @@ func (s *Triggers) replay(c *rest.Request, in wire.ReplayRequest) error {
 	if err != nil || from == 0 {
 		return rest.BadRequest("from: want all, or a time such as 2026-12-24T18:00:00Z")
 	}
-	txn := trigger.ReplayTxn(t, from)
+	txn := trigger.ReplayTxn(view, t, from)
 	if _, remote := state.RemoteOf(t); remote != nil {
 		return rest.BadRequest("replay is not supported for a connection; create a trigger with --set start=all")
 	} else if txn == nil {
@@ -271,29 +272,29 @@ func (s *Triggers) deleteTrigger(c *rest.Request) error {
 	}
 	app := string(rest.AppOf(c.R))
 	name := c.R.PathValue("trigger")
-	view, err := s.Control.Consistent(c.R.Context()) // in an older one, the name may have another trigger's backlog
+	view, err := s.Control.Consistent(c.R.Context()) // an older one may lack the trigger, whose backlog would then stay
 	if err != nil {
 		return err
 	}
-	old := view.Trigger(rest.AppOf(c.R), name)
 	cmd := state.Delete(&clusterpb.Trigger{App: app, Name: name})
 	cmd.GetDelete().ExpectedRevision = expected
 	if _, err := c.Propose(cmd); err != nil {
 		return err
 	}
-	if old != nil {
-		updateSubscriptions(c, s.Events, s.Logger, trigger.DeleteTxn(old))
-	}
+	updateSubscriptions(c, s.Events, s.Logger, trigger.Follow(view, s.Control.View(), rest.AppOf(c.R)))
 	return c.NoContent()
 }
 
-// updateSubscriptions applies a changed definition to the broker, unless txn is nil. A
-// failure only delays the change, because [trigger.Syncer] reconciles in the background.
-func updateSubscriptions(c *rest.Request, broker Broker, log zerolog.Logger, txn *eventspb.Txn) {
-	if broker == nil || txn == nil {
+// updateSubscriptions applies changed definitions to the broker. A failure only delays the
+// change, because [trigger.Syncer] reconciles in the background.
+func updateSubscriptions(c *rest.Request, broker Broker, log zerolog.Logger, txns []*eventspb.Txn) {
+	if broker == nil {
 		return
 	}
-	if _, err := broker.Commit(c.R.Context(), txn); err != nil {
-		log.Warn().Err(err).Msg("subscription update postponed")
+	for _, txn := range txns {
+		if _, err := broker.Commit(c.R.Context(), txn); err != nil {
+			log.Warn().Err(err).Msg("subscription update postponed")
+			return
+		}
 	}
 }

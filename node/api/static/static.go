@@ -156,7 +156,11 @@ func (s *Server) open(ctx context.Context, view *state.View, t *clusterpb.Trigge
 	}
 	files := t.GetRoute().GetFiles()
 	if in, prefix, _ := strings.Cut(files.GetBucket(), "/"); in != "" {
-		return s.openObject(ctx, bucket.Bucket{App: t.GetApp(), Name: in}, path.Join(prefix, name))
+		source := view.Source(state.SourceKey{Kind: state.BucketSource, App: state.AppName(t.GetApp()), Name: in})
+		if source == nil {
+			return nil, fs.ErrNotExist
+		}
+		return s.openObject(ctx, bucket.Of(source), path.Join(prefix, name))
 	}
 	// While an alias is split, pages of both versions ask for their assets.
 	var previous *state.Version

@@ -15,6 +15,7 @@ import (
 	semconv "go.opentelemetry.io/otel/semconv/v1.43.0"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -110,7 +111,7 @@ func describe(call *plugins.Call, version uint64) (trace.SpanKind, []attribute.K
 	case call.Queue != "":
 		return trace.SpanKindConsumer, append(all, semconv.FaaSTriggerPubSub,
 			semconv.MessagingSystemKey.String("covey"), semconv.MessagingOperationTypeProcess, semconv.MessagingOperationName("process"),
-			text(semconv.MessagingDestinationNameKey, call.Queue), text(semconv.MessagingMessageIDKey, call.RequestID))
+			text(semconv.MessagingDestinationNameKey, events.Plain(call.Queue)), text(semconv.MessagingMessageIDKey, call.RequestID))
 	case method != "":
 		return trace.SpanKindServer, append(all, semconv.FaaSTriggerHTTP, text(semconv.HTTPRequestMethodKey, method))
 	default:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/table/attribute"
 	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/events/trigger"
@@ -277,13 +278,12 @@ func (s service) deleteTable(ctx context.Context, r *aws.Request, in tableInput)
 	if err != nil {
 		return nil, err
 	}
-	key := state.SourceKeyOf(source)
-	if err := r.Remove(ctx, s.control, key); aws.Refused(err, clusterpb.RefusalCode_REFUSAL_CODE_IN_USE) {
+	if err := r.Remove(ctx, s.control, source); aws.Refused(err, clusterpb.RefusalCode_REFUSAL_CODE_IN_USE) {
 		return nil, errInUse.New("%v", err)
 	} else if err != nil {
 		return nil, err
 	}
-	if _, err := s.broker.Commit(ctx, trigger.DeleteSourceTxn(key)); err != nil {
+	if _, err := s.broker.Commit(ctx, trigger.DropTxn(events.SourceName(source))); err != nil {
 		r.Log.Warn().Err(err).Msg("the leader will remove the deleted table's items")
 	}
 	description.TableStatus = "DELETING"

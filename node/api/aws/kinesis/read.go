@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/internal/arn"
@@ -54,7 +56,7 @@ func parseIterator(text string) (it iterator, err error) {
 }
 
 func (s service) getShardIterator(ctx context.Context, r *aws.Request, in *getShardIteratorInput) (*getShardIteratorOutput, error) {
-	key, _, err := s.open(ctx, r, cmp.Or(in.StreamARN, in.StreamName))
+	key, source, err := s.open(ctx, r, cmp.Or(in.StreamARN, in.StreamName))
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +67,7 @@ func (s service) getShardIterator(ctx context.Context, r *aws.Request, in *getSh
 	switch in.ShardIteratorType {
 	case "TRIM_HORIZON":
 	case "LATEST":
-		it.from, err = s.end(ctx, key)
+		it.from, err = s.end(ctx, source)
 	case "AT_SEQUENCE_NUMBER":
 		it.from, err = parsePosition(in.StartingSequenceNumber)
 	case "AFTER_SEQUENCE_NUMBER":
@@ -94,10 +96,10 @@ func parsePosition(text string) (uint64, error) {
 }
 
 // end returns the position that a stream's next record will have.
-func (s service) end(ctx context.Context, key state.SourceKey) (uint64, error) {
-	found, err := s.streams.Inspect(ctx, key.String())
+func (s service) end(ctx context.Context, source *clusterpb.Source) (uint64, error) {
+	found, err := s.streams.Inspect(ctx, events.SourceName(source))
 	for _, stream := range found.GetStreams() {
-		if stream.GetStream() == key.String() {
+		if stream.GetStream() == events.SourceName(source) {
 			return stream.GetNewest() + 1, nil
 		}
 	}
@@ -110,7 +112,8 @@ func (s service) getRecords(ctx context.Context, r *aws.Request, in *getRecordsI
 		return nil, err
 	}
 	key := state.SourceKey{Kind: state.StreamSource, App: state.AppName(it.app), Name: it.name}
-	if _, err := s.source(ctx, r, key); err != nil {
+	source, err := s.source(ctx, r, key)
+	if err != nil {
 		return nil, err
 	}
 	limit := *cmp.Or(in.Limit, new(int64(maxRecords)))
@@ -119,7 +122,7 @@ func (s service) getRecords(ctx context.Context, r *aws.Request, in *getRecordsI
 	} else if in.DryRun {
 		return nil, dryRun()
 	}
-	page, err := s.streams.Read(ctx, &eventspb.ReadRequest{Stream: key.String(), From: it.from, SinceUnixMs: it.sinceMs, Max: int32(limit)})
+	page, err := s.streams.Read(ctx, &eventspb.ReadRequest{Stream: events.SourceName(source), From: it.from, SinceUnixMs: it.sinceMs, Max: int32(limit)})
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +133,7 @@ func (s service) getRecords(ctx context.Context, r *aws.Request, in *getRecordsI
 	if n := len(out.Records); n > 0 {
 		it.from = page.GetRecords()[n-1].GetPosition() + 1
 		it.sinceMs = 0
-		*out.MillisBehindLatest, err = s.behind(ctx, key, it.from)
+		*out.MillisBehindLatest, err = s.behind(ctx, source, it.from)
 	}
 	out.NextShardIterator = it.String()
 	return out, err
@@ -163,8 +166,8 @@ func (s service) records(ctx context.Context, page []*eventspb.Record) ([]record
 }
 
 // behind returns the age in milliseconds of the next record, or 0 if there is none. Readers stop at 0.
-func (s service) behind(ctx context.Context, key state.SourceKey, from uint64) (int64, error) {
-	page, err := s.streams.Read(ctx, &eventspb.ReadRequest{Stream: key.String(), From: from, Max: 1})
+func (s service) behind(ctx context.Context, source *clusterpb.Source, from uint64) (int64, error) {
+	page, err := s.streams.Read(ctx, &eventspb.ReadRequest{Stream: events.SourceName(source), From: from, Max: 1})
 	if len(page.GetRecords()) == 0 {
 		return 0, err
 	}

@@ -3,7 +3,6 @@ package s3
 import (
 	"bytes"
 	"encoding/xml"
-	"errors"
 	"io"
 	"net/http"
 
@@ -38,11 +37,17 @@ type bucketEntry struct {
 
 func (c *call) owner() owner { return owner{ID: arn.Account, DisplayName: c.at.App} }
 
-func (c *call) checkExists(b bucket.Bucket) error {
-	if ok, err := c.cfg.Buckets.Has(c.ctx(), b.App, b.Name); err != nil || ok {
+// resolve adds its incarnation to the name of a bucket.
+func (c *call) resolve(b *bucket.Bucket) error {
+	found, err := c.cfg.Buckets.Find(c.ctx(), b.App, b.Name)
+	if err != nil {
 		return err
 	}
-	return errNoBucket
+	if found == nil {
+		return errNoBucket
+	}
+	*b = *found
+	return nil
 }
 
 func (c *call) listBuckets() error {
@@ -80,18 +85,9 @@ func (c *call) deleteBucket() error {
 	if !empty {
 		return errNotEmpty
 	}
-	uploads, err := c.cfg.Objects.Uploads(c.ctx(), c.at, "")
-	if err != nil {
+	// The leader drops the unfinished uploads and the change records; see trigger.Syncer.
+	if err := c.cfg.Buckets.Delete(c.ctx(), c.at); err != nil {
 		return err
-	}
-	if err := c.cfg.Buckets.Delete(c.ctx(), c.at.App, c.at.Name); err != nil {
-		return err
-	}
-	for _, u := range uploads {
-		if err := c.cfg.Objects.Abort(c.ctx(), c.at, u); err != nil && !errors.Is(err, bucket.ErrNoUpload) {
-			c.log.Warn().Err(err).Msg("the bucket's unfinished uploads stay until they expire")
-			break
-		}
 	}
 	return c.empty(http.StatusNoContent)
 }

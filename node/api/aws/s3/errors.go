@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/errdefs"
@@ -68,6 +69,7 @@ var errorMappings = []struct {
 	code   string
 }{
 	{bucket.ErrNotFound, http.StatusNotFound, "NoSuchKey"},
+	{events.ErrDeleted, http.StatusNotFound, "NoSuchBucket"},
 	{bucket.ErrNoUpload, http.StatusNotFound, "NoSuchUpload"},
 	{bucket.ErrBadPart, http.StatusBadRequest, "InvalidPart"},
 	{bucket.ErrPartOrder, http.StatusBadRequest, "InvalidPartOrder"},

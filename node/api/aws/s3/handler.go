@@ -29,15 +29,15 @@ import (
 
 // Buckets manages bucket definitions.
 type Buckets interface {
-	// Has reports whether a bucket exists. It must see every bucket whose creation was
+	// Find returns a bucket, or nil. It must see every bucket whose creation was
 	// acknowledged by any node.
-	Has(ctx context.Context, app, name string) (bool, error)
+	Find(ctx context.Context, app, name string) (*bucket.Bucket, error)
 	// List returns an app's buckets, sorted by name.
 	List(app string) []BucketInfo
 	// Create creates a bucket or returns [ErrBucketExists].
 	Create(ctx context.Context, app, name string) error
-	// Delete deletes an empty bucket.
-	Delete(ctx context.Context, app, name string) error
+	// Delete deletes an empty bucket, but not its successor.
+	Delete(ctx context.Context, b bucket.Bucket) error
 	// CORS returns a bucket's CORS document, or "". It must not block.
 	CORS(app, name string) string
 	// SetCORS replaces that document.
@@ -186,7 +186,7 @@ func (c *call) serve() (name string, err error) {
 		return op.name, err
 	}
 	if c.at.Name != "" && op.name != "CreateBucket" {
-		if err := c.checkExists(c.at); err != nil {
+		if err := c.resolve(&c.at); err != nil {
 			return op.name, err
 		}
 	}

@@ -29,9 +29,10 @@ import (
 
 // buckets is a directory in memory.
 type buckets struct {
-	mu    sync.Mutex
-	names []string // APP/NAME
-	cors  sync.Map
+	deleted map[string]uint64 // how often
+	mu      sync.Mutex
+	names   []string // APP/NAME
+	cors    sync.Map
 }
 
 func (b *buckets) CORS(app, name string) string {
@@ -44,10 +45,13 @@ func (b *buckets) SetCORS(_ context.Context, app, name, document string) error {
 	return nil
 }
 
-func (b *buckets) Has(_ context.Context, app, name string) (bool, error) {
+func (b *buckets) Find(_ context.Context, app, name string) (*bucket.Bucket, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return slices.Contains(b.names, app+"/"+name), nil
+	if !slices.Contains(b.names, app+"/"+name) {
+		return nil, nil
+	}
+	return &bucket.Bucket{App: app, Name: name, Incarnation: b.deleted[app+"/"+name]}, nil
 }
 
 func (b *buckets) List(app string) []s3.BucketInfo {
@@ -72,10 +76,14 @@ func (b *buckets) Create(_ context.Context, app, name string) error {
 	return nil
 }
 
-func (b *buckets) Delete(_ context.Context, app, name string) error {
+func (b *buckets) Delete(_ context.Context, gone bucket.Bucket) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.names = slices.DeleteFunc(b.names, func(s string) bool { return s == app+"/"+name })
+	b.names = slices.DeleteFunc(b.names, func(s string) bool { return s == gone.App+"/"+gone.Name })
+	if b.deleted == nil {
+		b.deleted = map[string]uint64{}
+	}
+	b.deleted[gone.App+"/"+gone.Name]++
 	return nil
 }
 

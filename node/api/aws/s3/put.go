@@ -97,7 +97,7 @@ func (c *call) source() (*bucket.Object, error) {
 		return nil, err
 	}
 	from := bucket.Bucket{App: c.at.App, Name: name}
-	if err := c.checkExists(from); err != nil {
+	if err := c.resolve(&from); err != nil {
 		return nil, err
 	}
 	o, err := c.cfg.Objects.Get(c.ctx(), from, key)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/trigger"
 )
 
@@ -31,17 +32,26 @@ func bucketKey(app, name string) state.SourceKey {
 	return state.SourceKey{Kind: state.BucketSource, App: state.AppName(app), Name: name}
 }
 
-// Has implements [Buckets]. It makes a consistent read only if the local view lacks the
+// Find implements [Buckets]. It makes a consistent read only if the local view lacks the
 // bucket, so known buckets work without a control plane quorum.
-func (s Sources) Has(ctx context.Context, app, name string) (bool, error) {
-	if s.Control.View().Source(bucketKey(app, name)) != nil {
-		return true, nil
+func (s Sources) Find(ctx context.Context, app, name string) (*bucket.Bucket, error) {
+	source := s.Control.View().Source(bucketKey(app, name))
+	if source == nil {
+		var err error
+		if source, err = s.current(ctx, app, name); source == nil {
+			return nil, err
+		}
 	}
+	return new(bucket.Of(source)), nil
+}
+
+// current returns a bucket's definition from a consistent read, or nil.
+func (s Sources) current(ctx context.Context, app, name string) (*clusterpb.Source, error) {
 	view, err := s.Control.Consistent(ctx)
 	if err != nil {
-		return false, fmt.Errorf("look for bucket: %w: %w", ErrUnavailable, err)
+		return nil, fmt.Errorf("look for bucket: %w: %w", ErrUnavailable, err)
 	}
-	return view.Source(bucketKey(app, name)) != nil, nil
+	return view.Source(bucketKey(app, name)), nil
 }
 
 // List implements [Buckets].
@@ -66,8 +76,15 @@ func (s Sources) Create(ctx context.Context, app, name string) error {
 }
 
 // Delete implements [Buckets].
-func (s Sources) Delete(ctx context.Context, app, name string) error {
-	return s.propose(ctx, state.Delete(&clusterpb.Source{Kind: string(state.BucketSource), App: app, Name: name}))
+func (s Sources) Delete(ctx context.Context, b bucket.Bucket) error {
+	source, err := s.current(ctx, b.App, b.Name)
+	if err != nil {
+		return err
+	}
+	if bucket.Of(source) != b {
+		return errNoBucket
+	}
+	return s.propose(ctx, state.DeleteStored(source))
 }
 
 // CORS implements [Buckets].
@@ -77,14 +94,14 @@ func (s Sources) CORS(app, name string) string {
 
 // SetCORS implements [Buckets].
 func (s Sources) SetCORS(ctx context.Context, app, name, document string) error {
-	view, err := s.Control.Consistent(ctx)
+	source, err := s.current(ctx, app, name)
 	if err != nil {
-		return fmt.Errorf("look for bucket: %w: %w", ErrUnavailable, err)
+		return err
 	}
-	source := proto.CloneOf(view.Source(bucketKey(app, name)))
 	if source == nil {
 		return errNoBucket
 	}
+	source = proto.CloneOf(source)
 	source.CorsXml = document
 	return s.propose(ctx, state.PutAt(source, source.GetRevision()))
 }

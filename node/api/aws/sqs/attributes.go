@@ -13,6 +13,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/arn"
@@ -161,13 +162,13 @@ func (s service) getQueueAttributes(ctx context.Context, r *aws.Request, in *get
 	if err != nil {
 		return nil, err
 	}
-	found, err := s.broker.Inspect(ctx, q.key.String())
+	found, err := s.broker.Inspect(ctx, events.SourceName(q.Source))
 	if err != nil {
 		return nil, err
 	}
 	var info *eventspb.QueueInfo // the broker does not list a queue until its first message
 	for _, candidate := range found.GetQueues() {
-		if candidate.GetQueue() == q.key.String() {
+		if candidate.GetQueue() == events.SourceName(q.Source) {
 			info = candidate
 		}
 	}

@@ -220,10 +220,10 @@ func (s service) deleteQueue(ctx context.Context, r *aws.Request, in *deleteQueu
 	if err != nil {
 		return err
 	}
-	if err := r.Remove(ctx, s.control, q.key); err != nil {
+	if err := r.Remove(ctx, s.control, q.Source); err != nil {
 		return err
 	}
-	if _, err := s.broker.Commit(ctx, trigger.DeleteSourceTxn(q.key)); err != nil {
+	if _, err := s.broker.Commit(ctx, trigger.DropTxn(events.SourceName(q.Source))); err != nil {
 		r.Log.Warn().Err(err).Msg("the leader will remove the deleted queue's messages")
 	}
 	return nil
@@ -232,7 +232,7 @@ func (s service) deleteQueue(ctx context.Context, r *aws.Request, in *deleteQueu
 func (s service) purgeQueue(ctx context.Context, r *aws.Request, in *purgeQueueRequest) error {
 	q, err := s.manage(ctx, r, in.QueueURL)
 	if err == nil {
-		_, err = s.broker.Commit(ctx, &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: q.key.String()}}})
+		_, err = s.broker.Commit(ctx, &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: events.SourceName(q.Source)}}})
 	}
 	if err == nil {
 		audit.From(ctx).Changed(ctx, audit.Action{Verb: "purge", App: q.GetApp(), Object: "queue/" + q.GetName()})

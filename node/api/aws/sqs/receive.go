@@ -46,7 +46,7 @@ func (s service) receiveMessage(ctx context.Context, r *aws.Request, in *receive
 	if err := within("WaitTimeSeconds", wait, 0, maxWait); err != nil {
 		return nil, err
 	}
-	works, err := s.broker.Lease(ctx, &eventspb.LeaseRequest{Queue: q.key.String(), Max: int32(limit), WaitMs: wait * 1000, LeaseMs: lease})
+	works, err := s.broker.Lease(ctx, &eventspb.LeaseRequest{Queue: events.SourceName(q.Source), Max: int32(limit), WaitMs: wait * 1000, LeaseMs: lease})
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (q queue) leaseOf(receipt string) (*eventspb.Lease, error) {
 	if strings.HasPrefix(receipt, format.ReceiptPrefix) {
 		return nil, nil
 	}
-	if lease := events.ParseLease(q.key.String(), receipt); lease != nil {
+	if lease := events.ParseLease(events.SourceName(q.Source), receipt); lease != nil {
 		return lease, nil
 	}
 	return nil, errReceiptHandleIsInvalid.New("The receipt handle %.80q is invalid.", receipt)

@@ -1,4 +1,5 @@
-package typed
+// Package keylock provides a fair lock for each of any number of keys.
+package keylock
 
 import (
 	"context"
@@ -6,21 +7,20 @@ import (
 	"sync"
 )
 
-// keyLocks makes this node's writers of an item take turns. They would otherwise spend their
-// attempts on each other. Correctness does not depend on it. The zero value is ready.
-type keyLocks struct {
+// Set holds the locks that are in use. It is safe for concurrent use, and its zero value is ready.
+type Set struct {
 	mu    sync.Mutex
 	locks map[string]*keyLock // guarded by mu
 }
 
 type keyLock struct {
 	held  chan struct{} // holds a value while the lock is held; its waiters are served in order
-	users int           // guarded by keyLocks.mu
+	users int           // guarded by Set.mu
 }
 
-// lock takes the locks of distinct keys, in an order that all callers share, unless ctx is done first.
-func (l *keyLocks) lock(ctx context.Context, keys []string) (unlock func(), _ error) {
-	keys = slices.Sorted(slices.Values(keys))
+// Lock waits for the locks of some keys, in an order that all callers share, unless ctx is done first.
+func (l *Set) Lock(ctx context.Context, keys []string) (unlock func(), _ error) {
+	keys = slices.Compact(slices.Sorted(slices.Values(keys)))
 	var taken []*keyLock
 	unlock = func() {
 		for i, lock := range taken {
@@ -42,7 +42,7 @@ func (l *keyLocks) lock(ctx context.Context, keys []string) (unlock func(), _ er
 	return unlock, nil
 }
 
-func (l *keyLocks) enter(key string) *keyLock {
+func (l *Set) enter(key string) *keyLock {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.locks == nil {
@@ -55,7 +55,7 @@ func (l *keyLocks) enter(key string) *keyLock {
 	return l.locks[key]
 }
 
-func (l *keyLocks) leave(key string) {
+func (l *Set) leave(key string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.locks[key].users--
