@@ -22,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/integrity"
 )
@@ -109,6 +110,7 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 		Dir: dir.file(raftDir), MarkFile: GroupMark(dir.path, ControlGroup), ID: self, Advertise: address,
 		Voters: []raftgroup.Server{{ID: self, Addr: address}}, FSM: machine,
 		Backup: dir.file("raft-backup-" + time.Now().UTC().Format("20060102T150405.000")),
+		SkipTo: func(known uint64) uint64 { return clock.SkipTo(cfg.Clock.Now(), known) }, // an index is a revision
 		DryRun: dryRun, Logger: cfg.Logger,
 	}
 	inner, err := raftgroup.Recover(ctx, group)

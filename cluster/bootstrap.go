@@ -19,7 +19,9 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/integrity"
@@ -300,7 +302,14 @@ func (c *Cluster) installRestored(ctx context.Context) error {
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	err := integrity.ReadStream(path, func(r *io.SectionReader) error { return c.group.Install(ctx, r.Size(), r) })
+	err := integrity.ReadStream(path, func(r *io.SectionReader) error {
+		view, err := state.ReadSnapshot(io.NewSectionReader(r, 0, r.Size()))
+		if err != nil {
+			return err
+		}
+		after := clock.SkipTo(c.cfg.Clock.Now(), uint64(view.Index())) // an index is a revision, which clients keep
+		return c.group.Install(ctx, raftgroup.Index(after), r.Size(), r)
+	})
 	if err != nil {
 		return fmt.Errorf("install restored state: %w", err)
 	}

@@ -33,6 +33,9 @@ type RecoverConfig struct {
 	FSM raftlog.FSM
 	// DiskFSM replaces FSM for a group with on-disk state. It remains usable.
 	DiskFSM raftlog.DiskFSM
+	// SkipTo, if set, returns the index after which the log continues, given the last one that is known.
+	// It must not be set for a DiskFSM.
+	SkipTo func(known uint64) uint64
 	// Backup is the path that Dir is copied to first. It must not exist.
 	Backup string
 	// DryRun reports what would be done without changing anything.
@@ -84,7 +87,7 @@ func Recover(ctx context.Context, cfg RecoverConfig) (*RecoverReport, error) {
 // Salvage is raftlog.Salvage for a directory that Recover has found damaged.
 func Salvage(ctx context.Context, cfg RecoverConfig, applied Index, cause error) (*raftlog.Salvaged, error) {
 	return raftlog.Salvage(ctx, raftlog.SalvageConfig{
-		Config: cfg.store(), FSM: cfg.FSM, Backup: cfg.Backup, DryRun: cfg.DryRun,
+		Config: cfg.store(), FSM: cfg.FSM, Backup: cfg.Backup, DryRun: cfg.DryRun, SkipTo: cfg.SkipTo,
 		Self: raft.Server{ID: raft.ServerID(cfg.ID), Address: raft.ServerAddress(cfg.Advertise)},
 	}, applied, cause)
 }
@@ -204,7 +207,10 @@ func (c *RecoverConfig) rewrite() error {
 	if err != nil {
 		return err
 	}
-	snaps := logs.Snapshots
+	var snaps raft.SnapshotStore = logs.Snapshots
+	if c.SkipTo != nil {
+		snaps = skippingSnapshots{snaps, c.SkipTo}
+	}
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(c.ID)
 	conf.Logger = logadapt.NewHCLog(c.Logger, "raft")
@@ -232,4 +238,15 @@ func (c *RecoverConfig) rewrite() error {
 		return fmt.Errorf("recover: %w", err)
 	}
 	return nil
+}
+
+// skippingSnapshots moves a new snapshot to a later index.
+type skippingSnapshots struct {
+	raft.SnapshotStore
+	skipTo func(known uint64) uint64
+}
+
+// Create implements raft.SnapshotStore.
+func (s skippingSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, at uint64, t raft.Transport) (raft.SnapshotSink, error) {
+	return s.SnapshotStore.Create(v, s.skipTo(index), term, c, at, t)
 }

@@ -416,7 +416,7 @@ func TestLargeStateIsInstalledWhileClientsRetry(t *testing.T) {
 				return err
 			}
 			defer backup.Close()
-			err = w.leader().group.Install(t.Context(), meta.Size, backup)
+			err = w.leader().group.Install(t.Context(), 0, meta.Size, backup)
 			if err != nil && !errors.Is(err, errdefs.ErrOutcomeUnknown) && !errors.Is(err, ErrNotLeader) {
 				t.Error(err)
 			}

@@ -98,12 +98,12 @@ func (g *Group) OpenSnapshot(ctx context.Context, fresh bool) (Index, io.ReadClo
 // backup into a new group. It works only on the leader and blocks, without a timeout of
 // its own, until the state is replicated. Proposals in flight fail with
 // errdefs.ErrOutcomeUnknown. The state must be valid, because Raft panics if the FSM rejects
-// it. A DiskFSM needs Adopt instead.
-func (g *Group) Install(ctx context.Context, size int64, r io.Reader) error {
+// it. A DiskFSM needs Adopt instead. The log continues beyond the index after.
+func (g *Group) Install(ctx context.Context, after Index, size int64, r io.Reader) error {
 	if g.raft.State() != raft.Leader {
 		return fmt.Errorf("install state of %s: %w", g.cfg.Name, g.notLeader())
 	}
-	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Size: size}
+	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: uint64(after), Size: size}
 	if err := g.commitChange(ctx, func() error { return g.raft.Restore(meta, r, 0) }); err != nil {
 		return fmt.Errorf("install state of %s: %w", g.cfg.Name, err)
 	}

@@ -25,6 +25,7 @@ type SalvageConfig struct {
 	Self   raft.Server
 	Backup string // must not exist
 	DryRun bool
+	SkipTo func(known uint64) uint64 // as in raftgroup.RecoverConfig
 }
 
 // Salvaged describes what is left of a damaged group.
@@ -183,6 +184,9 @@ func (c *SalvageConfig) rebuild(old mark, index uint64) error {
 		return err
 	}
 	defer state.Release()
+	if c.SkipTo != nil {
+		index = c.SkipTo(index)
+	}
 	old.Phase = discarded
 	if err := integrity.WriteFile(c.MarkFile, old.encode()); err != nil {
 		return err

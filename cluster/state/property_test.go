@@ -393,7 +393,7 @@ func TestForNewClusterKeepsFunctionsAndDropsNodes(t *testing.T) {
 	l.ok(accessKey("key", 0))
 	old := l.view()
 	v := old.ForNewCluster("other")
-	if v.ClusterID() != "other" || v.Index() != 0 || v.MemberCount() != 0 || len(v.Tombstones()) != 0 || len(v.Assignments()) != 0 ||
+	if v.ClusterID() != "other" || v.Index() != old.Index() || v.MemberCount() != 0 || len(v.Tombstones()) != 0 || len(v.Assignments()) != 0 ||
 		v.outcomes.Len() != 0 || len(v.Tokens()) != 1 || v.Token("api") == nil {
 		t.Fatalf("the new cluster keeps something of the old nodes: %+v", v)
 	}
@@ -404,6 +404,6 @@ func TestForNewClusterKeepsFunctionsAndDropsNodes(t *testing.T) {
 	if err := s.Restore(bytes.NewReader(snapshot(t, v))); err != nil {
 		t.Fatal(err)
 	}
-	l.store, l.index = s, 0
+	l.store, l.index = s, v.Index()
 	l.ok(member("n9"))
 }

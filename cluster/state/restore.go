@@ -10,7 +10,6 @@ import (
 	"io"
 
 	"google.golang.org/protobuf/encoding/protodelim"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/internal/feature"
@@ -41,12 +40,14 @@ func ReadSnapshot(r io.Reader) (*View, error) {
 	return v, nil
 }
 
-// ForNewCluster turns a backup into the initial state of a new cluster, at index 0. It
+// ForNewCluster turns a backup into the initial state of a new cluster, whose log must go on
+// beyond its index. It
 // keeps apps, functions, resources, limits, API tokens, usage and the audit log, and drops
 // everything tied to the old nodes. It also drops sealed values, such as secrets, access keys
 // and certificates; see WithSealed.
 func (v *View) ForNewCluster(id ClusterID) *View {
 	next := newView()
+	next.index = v.index
 	next.audit = v.audit
 	next.timeMs = v.timeMs
 	next.clusterID = id
@@ -88,10 +89,7 @@ func (v *View) WithBlobStore(store *clusterpb.BlobStore) *View {
 // old view can open.
 func (v *View) WithSealed(old *View) *View {
 	next := *v
-	next.sealingKey = proto.CloneOf(old.sealingKey)
-	if next.sealingKey != nil {
-		next.sealingKey.Revision = 0 // log indexes start again
-	}
+	next.sealingKey = old.sealingKey
 	for _, t := range tables() {
 		t.restore(txn{&next}, old, true)
 	}

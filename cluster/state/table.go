@@ -239,8 +239,6 @@ func (t table[T]) restore(tx txn, old *View, withKeys bool) {
 		case t.sealed == nil:
 		case withKeys:
 			row = proto.CloneOf(row)
-			// Log indexes start again. A revision of 0 would turn off the check of conditional writes.
-			setField(row, "revision", protoreflect.ValueOfUint64(min(revisionOf(row), 1)))
 		case t.withoutKeys != nil:
 			row = proto.CloneOf(row)
 			t.withoutKeys(row)

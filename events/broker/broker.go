@@ -295,9 +295,13 @@ func (b *Broker) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) 
 // lead runs one term as leader.
 func (b *Broker) lead(ctx context.Context) {
 	term := b.group.Term()
+	skip, ok := b.awaitSkip(ctx)
+	if !ok {
+		return
+	}
 	l := newLeader(leaderConfig{
 		policy: b.cfg.Policy, account: b.account, wall: b.cfg.Clock, dates: b.cfg.Dates, clock: b.clock.observe(b.store.ClockMs()),
-		log: b.log, counters: b.counters, term: term, deleted: b.cfg.Deleted,
+		log: b.log, counters: b.counters, term: term, skip: skip, deleted: b.cfg.Deleted,
 		almostFull: func() bool { return b.group.Storage().AlmostFull() },
 		journal:    filepath.Join(b.cfg.Group.Dir, journalFile),
 		recover: func(ctx context.Context, adopt adoptFunc, resume func()) bool {

@@ -18,8 +18,6 @@ const (
 	orderedLease, jobLease = orderedHold + events.StopTime, jobHold + 10*time.Second
 	// confirmEvery is how often a leader that grants exclusive leases checks that it still leads.
 	confirmEvery = time.Second
-	// fenceBits is how many of a fencing token's bits count the grants of its term.
-	fenceBits = 40
 	// slotsRetry is how often the leader asks Policy.Slots again after it has refused a node.
 	slotsRetry = time.Second
 )

@@ -118,7 +118,7 @@ func TestLateSettlementOfAnEarlierGrantDoesNotUnblockTheKey(t *testing.T) {
 	t.Parallel()
 	inTerm(t, "k", events.Policy{Ordered: true}, nil, func(l *term) {
 		repeated := l.next(1, time.Minute)
-		l.done(&eventspb.Lease{Queue: repeated.GetQueue(), Seq: 1, Attempt: 1, Exclusive: true, Fence: 1<<fenceBits + 7})
+		l.done(&eventspb.Lease{Queue: repeated.GetQueue(), Seq: 1, Attempt: 1, Exclusive: true, Fence: store.Skip{}.FirstFence(1) + 7})
 		if early := l.next(2, 5*time.Second); early != nil {
 			l.t.Fatalf("got %v while the first message runs again", early)
 		}

@@ -33,6 +33,8 @@ type leaderConfig struct {
 	journal string
 	// term is the Raft term.
 	term uint64
+	// skip is the latest jump of the counters, as of the start of the term.
+	skip store.Skip
 	// recover collects each node's leases and passes them to adopt. It calls resume once it has
 	// waited long enough for the live nodes. It reports whether all nodes have responded.
 	recover func(ctx context.Context, adopt adoptFunc, resume func()) (complete bool)

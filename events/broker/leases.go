@@ -80,7 +80,7 @@ var errLeadershipLost = errors.New("leadership lost")
 func newLeaseManager(l *leader) *leaseManager {
 	return &leaseManager{
 		store: l.store, policy: l.cfg.policy, writer: l.writer, now: l.cfg.clock.Now, log: l.cfg.log, counters: l.cfg.counters,
-		path: l.cfg.journal, wall: l.cfg.wall, fence: l.cfg.term << fenceBits,
+		path: l.cfg.journal, wall: l.cfg.wall, fence: l.cfg.skip.FirstFence(l.cfg.term),
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
 		queues: make(map[string]*queueState), active: make(map[string]*queueState), batching: make(map[string]*queueState),
 	}

@@ -56,6 +56,11 @@ func Recover(ctx context.Context, cfg RecoverConfig) (out Recovered, _ error) {
 	if isRestored(cfg.Dir) { // its first start makes it the only voter
 		return out, nil
 	}
+	if !cfg.DryRun { // first, because a recovery may be interrupted
+		if err := markSkip(cfg.Dir); err != nil {
+			return out, fmt.Errorf("recover events: %w", err)
+		}
+	}
 	path := filepath.Join(cfg.Dir, stateFile)
 	m, err := OpenStore(cfg.Dir)
 	var damage error
@@ -111,7 +116,7 @@ func recoverIntact(ctx context.Context, group raftgroup.RecoverConfig, log *raft
 	for _, f := range files {
 		err = errors.Join(err, filetree.Remove(filepath.Join(group.Dir, f.Name())))
 	}
-	if err := errors.Join(err, filetree.Remove(group.MarkFile)); err != nil {
+	if err := errors.Join(err, filetree.Remove(group.MarkFile), markSkip(group.Dir)); err != nil {
 		return err
 	}
 	return fsync.WriteFile(filepath.Join(group.Dir, bootstrapFile), nil)

@@ -41,7 +41,7 @@ func Restore(dir string, r io.Reader, size int64, found func(digest string)) err
 	if err := store.FileBlobs(path, 0, found); err != nil {
 		return errors.Join(err, os.Remove(path))
 	}
-	return MarkRestored(dir)
+	return errors.Join(markSkip(dir), MarkRestored(dir))
 }
 
 // MarkRestored makes the next start discard the log in dir, and build a new group around the store.

@@ -32,7 +32,7 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 	}
 	value := w.pack(h, a.GetMessage())
 	w.retainBlobs(h.GetBlob())
-	q.Last++
+	q.Last = w.next(q.GetLast())
 	w.addMessage(list, q.GetLast(), h, value)
 	return w.remember(q.GetId(), a.GetDedup(), &eventspb.Receipt{Seq: q.GetLast(), Id: l.GetId()})
 }
@@ -147,7 +147,7 @@ func (w *writeTxn) redrive(r *eventspb.Redrive) uint64 {
 		h.Lost = 0
 		h.Reason = ""
 		h.AcceptedMs = w.state.GetClockMs()
-		q.Last++
+		q.Last = w.next(q.GetLast())
 		w.addMessage(q.GetWaiting(), q.GetLast(), h, append(w.withHeader(h, len(msg)), msg...))
 		moved++
 	}

@@ -17,7 +17,7 @@ func (st *Store) Sizes(app string) (map[string]uint64, error) {
 		}
 		for _, name := range v.namesOf(streams, app) {
 			s := v.stream(name)
-			sizes[name] += s.GetBytes() + (s.GetLast()+1-s.GetFirst())*events.EntryOverhead
+			sizes[name] += s.GetBytes() + (s.GetLast()+1-s.GetFirst()-s.GetSkipped())*events.EntryOverhead
 		}
 		for _, name := range v.namesOf(keyspaces, app) {
 			k := v.keyspace(name)

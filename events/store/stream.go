@@ -3,12 +3,15 @@ package store
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"sort"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store/storepb"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // record adds a message at the end of a stream.
@@ -25,7 +28,7 @@ func (w *writeTxn) record(name string, l *storepb.Envelope, msg []byte, dedup st
 	h.Bytes = uint64(max(l.GetBlobBytes(), 0))
 	value := w.pack(h, msg)
 	w.retainBlobs(h.GetBlob())
-	s.Last++
+	w.extend(s)
 	s.Bytes += h.GetBytes()
 	w.put(records, seqKey(s.GetId(), s.GetLast()), value)
 	return w.remember(s.GetId(), dedup, &eventspb.Receipt{Seq: s.GetLast(), Id: l.GetId()})
@@ -58,7 +61,7 @@ func (m Moment) Since(unixMs int64) Moment {
 func (v *view) since(s *storepb.Stream, m Moment) uint64 {
 	n := int(s.GetLast() + 1 - s.GetFirst())
 	return s.GetFirst() + uint64(sort.Search(n, func(i int) bool {
-		h, _ := v.recordAt(s.GetId(), s.GetFirst()+uint64(i))
+		h, _ := v.recordAt(s.GetId(), v.firstFrom(s, s.GetFirst()+uint64(i)))
 		return h.GetAcceptedUnixMs() >= m.UnixMs && h.GetAcceptedMs() >= m.ClockMs
 	}))
 }
@@ -90,7 +93,7 @@ func (w *writeTxn) feed(f *eventspb.Feed) uint64 {
 		h.Position = p
 		h.AcceptedUnixMs = min(h.GetAcceptedUnixMs(), w.wallMs)
 		w.retainRecord(s.GetId(), p)
-		q.Last++
+		q.Last = w.next(q.GetLast())
 		w.addMessage(q.GetWaiting(), q.GetLast(), h, w.withHeader(h, 0))
 		added++
 	}
@@ -152,8 +155,11 @@ func (w *writeTxn) trim(t *eventspb.Trim) {
 		end = min(end, binary.BigEndian.Uint64(value)+1)
 		return true
 	})
-	for ; s.GetFirst() < end; s.First++ {
+	for s.GetFirst() < end {
 		s.Bytes -= w.dropRecord(s.GetId(), s.GetFirst())
+		next := w.firstFrom(s, s.GetFirst()+1)
+		s.Skipped -= next - s.GetFirst() - 1
+		s.First = next
 	}
 }
 
@@ -227,14 +233,16 @@ func (w *writeTxn) removeCursors(match func(stream, queue string) bool) {
 
 // Records returns up to max records starting at from, and the position to resume from.
 // Only the first record may exceed maxBytes. If from has been trimmed, it starts at the
-// oldest record.
+// oldest record. If the stream has never reached from, the error wraps events.ErrInvalid.
 func (st *Store) Records(stream string, from uint64, max, maxBytes int) (found []*eventspb.Record, next uint64, err error) {
 	next = from
+	beyondEnd := false
 	err = st.read(func(v *view) {
 		s := v.stream(stream)
 		if s == nil {
 			return
 		}
+		beyondEnd = from > s.GetLast()+1 && from > v.state().GetSkippedTo()
 		if next < s.GetFirst() {
 			next = s.GetFirst()
 		}
@@ -255,6 +263,9 @@ func (st *Store) Records(stream string, from uint64, max, maxBytes int) (found [
 			return true
 		})
 	})
+	if beyondEnd {
+		return nil, from, errdefs.New(events.ErrInvalid, fmt.Sprintf("position %d is beyond the end of the stream; read from its start, or from a time", from))
+	}
 	return found, next, err
 }
 

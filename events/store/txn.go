@@ -50,6 +50,7 @@ func (w *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
 	}
 	out := &eventspb.Outcome{}
 	w.cause = txn.GetCause()
+	w.skip(txn.GetSkipTo())
 	for i, s := range txn.GetSettles() {
 		w.settle(s, w.settling[i])
 	}
