@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -78,6 +79,58 @@ func TestIntegrationUpgradeAndBack(t *testing.T) {
 	}
 	c.awaitAgreement()
 	t.Logf("%d calls and %d executions", len(made), len(waiting)+len(timed))
+}
+
+func TestIntegrationFilledClusterUpgradesUnderLoad(t *testing.T) {
+	testenv.Root(t)
+	previous := testenv.OtherBuild(t, "build-previous")
+	t.Parallel()
+	c, ctx := newClusterOf(t, previous, previous, previous), t.Context()
+	c.awaitMayRestart()
+	cl := c.client()
+	fill := func(name string, count int32) *nodetest.Writes {
+		w := nodetest.StartWrites(t, cl, name, 0)
+		w.Await(count, formTime)
+		check(t, w.Stop())
+		return w
+	}
+	replace := func(name string) *nodetest.Writes {
+		for _, kind := range []string{"table", "bucket", "queue"} {
+			check(t, cl.DeleteSource(ctx, "default", kind, name, false))
+		}
+		return fill(name, 5)
+	}
+	_, err := cl.PutSource(ctx, "default", "queue", "changes", wire.SourceSpec{}, 0)
+	check(t, err)
+	all := []*nodetest.Writes{fill("filled", 300)}
+	_, err = cl.PutTrigger(ctx, "default", "copy", wire.TriggerSpec{Function: "queue/changes", Table: "filled", Start: "all", Paused: true}, 0)
+	check(t, err)
+	for _, n := range c.nodes {
+		fill(n.name, 5)
+	}
+
+	load := nodetest.StartWrites(t, cl, "load", 50*time.Millisecond)
+	for _, n := range c.nodes {
+		c.restartWith(n, coveyBin)
+		all = append(all, replace(n.name))
+	}
+	if s := c.awaitMayRestart(); !slices.Contains(s.Features, "covey.cluster.v1.Source.incarnation") {
+		t.Errorf("the features in use are %v", s.Features)
+	}
+	_, err = cl.ResumeTrigger(ctx, "default", "copy")
+	check(t, err)
+	await(t, formTime, "the old trigger delivers its backlog", func() error {
+		backlog, err := cl.Backlog(ctx, "default")
+		if err == nil && !slices.ContainsFunc(backlog.Queues, func(q wire.QueueStatus) bool { return q.Name == "changes" && q.Ready >= 300 }) {
+			return fmt.Errorf("the queues are %+v", backlog.Queues)
+		}
+		return err
+	})
+	check(t, load.Stop())
+	for _, w := range append(all, load) {
+		w.ReadBack(testenv.Timeout)
+	}
+	c.awaitAgreement()
 }
 
 // newClusterOf starts a node for each binary.
