@@ -65,7 +65,7 @@ func deliver(t rapid.TB, rule dispatch.Rule, m *eventspb.Message, fence uint64) 
 	cfg.Log, cfg.Store = struct{ events.Log }{}, struct{ events.Store }{}
 	cfg.Blobs, cfg.Sender = struct{ dispatch.Blobs }{}, struct{ dispatch.Sender }{}
 	cfg.Notify = func(context.Context, string, string, notify.Event) error { return nil }
-	cfg.Exists, cfg.Queue = new(Bindings).Exists, new(Bindings).Queue
+	cfg.Exists, cfg.Source = new(Bindings).Exists, new(Bindings).Source
 	d, err := dispatch.New(cfg)
 	if err != nil {
 		t.Fatal(err)
