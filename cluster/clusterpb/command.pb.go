@@ -2194,9 +2194,11 @@ func (x *DeleteAlias) GetExpectedRevision() uint64 {
 // PutAssignments replaces and drops assignments. Each is revalidated when applied;
 // stale ones are skipped and listed in the result.
 type PutAssignments struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Put           []*Assignment          `protobuf:"bytes,1,rep,name=put,proto3" json:"put,omitempty"`
-	Drop          []*VersionRef          `protobuf:"bytes,2,rep,name=drop,proto3" json:"drop,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Put   []*Assignment          `protobuf:"bytes,1,rep,name=put,proto3" json:"put,omitempty"`
+	Drop  []*VersionRef          `protobuf:"bytes,2,rep,name=drop,proto3" json:"drop,omitempty"`
+	// Each replaces its function's estimate.
+	Estimates     []*Estimate `protobuf:"bytes,3,rep,name=estimates,proto3" json:"estimates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2241,6 +2243,13 @@ func (x *PutAssignments) GetPut() []*Assignment {
 func (x *PutAssignments) GetDrop() []*VersionRef {
 	if x != nil {
 		return x.Drop
+	}
+	return nil
+}
+
+func (x *PutAssignments) GetEstimates() []*Estimate {
+	if x != nil {
+		return x.Estimates
 	}
 	return nil
 }
@@ -3603,10 +3612,11 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12+\n" +
-	"\x11expected_revision\x18\x04 \x01(\x04R\x10expectedRevision\"r\n" +
+	"\x11expected_revision\x18\x04 \x01(\x04R\x10expectedRevision\"\xac\x01\n" +
 	"\x0ePutAssignments\x12.\n" +
 	"\x03put\x18\x01 \x03(\v2\x1c.covey.cluster.v1.AssignmentR\x03put\x120\n" +
-	"\x04drop\x18\x02 \x03(\v2\x1c.covey.cluster.v1.VersionRefR\x04drop\"P\n" +
+	"\x04drop\x18\x02 \x03(\v2\x1c.covey.cluster.v1.VersionRefR\x04drop\x128\n" +
+	"\testimates\x18\x03 \x03(\v2\x1a.covey.cluster.v1.EstimateR\testimates\"P\n" +
 	"\x0fPutReservations\x12=\n" +
 	"\achanges\x18\x01 \x03(\v2#.covey.cluster.v1.ReservationChangeR\achanges\"x\n" +
 	"\x11ReservationChange\x12\x10\n" +
@@ -3765,11 +3775,12 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*VersionRef)(nil),        // 54: covey.cluster.v1.VersionRef
 	(*Alias)(nil),             // 55: covey.cluster.v1.Alias
 	(*Assignment)(nil),        // 56: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 57: covey.cluster.v1.Token
-	(*Limits)(nil),            // 58: covey.cluster.v1.Limits
-	(*BudgetStatus)(nil),      // 59: covey.cluster.v1.BudgetStatus
-	(*Usage)(nil),             // 60: covey.cluster.v1.Usage
-	(*Resource)(nil),          // 61: covey.cluster.v1.Resource
+	(*Estimate)(nil),          // 57: covey.cluster.v1.Estimate
+	(*Token)(nil),             // 58: covey.cluster.v1.Token
+	(*Limits)(nil),            // 59: covey.cluster.v1.Limits
+	(*BudgetStatus)(nil),      // 60: covey.cluster.v1.BudgetStatus
+	(*Usage)(nil),             // 61: covey.cluster.v1.Usage
+	(*Resource)(nil),          // 62: covey.cluster.v1.Resource
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	41, // 0: covey.cluster.v1.Command.actor:type_name -> covey.cluster.v1.Actor
@@ -3825,22 +3836,23 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	55, // 50: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
 	56, // 51: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
 	54, // 52: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	20, // 53: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	21, // 54: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	57, // 55: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	25, // 56: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
-	58, // 57: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	59, // 58: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
-	60, // 59: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	61, // 60: covey.cluster.v1.Put.resource:type_name -> covey.cluster.v1.Resource
-	61, // 61: covey.cluster.v1.Delete.resource:type_name -> covey.cluster.v1.Resource
-	0,  // 62: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	37, // 63: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	64, // [64:64] is the sub-list for method output_type
-	64, // [64:64] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	57, // 53: covey.cluster.v1.PutAssignments.estimates:type_name -> covey.cluster.v1.Estimate
+	20, // 54: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	21, // 55: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	58, // 56: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	25, // 57: covey.cluster.v1.TouchTokens.uses:type_name -> covey.cluster.v1.TokenUse
+	59, // 58: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	60, // 59: covey.cluster.v1.PutBudgetStatus.status:type_name -> covey.cluster.v1.BudgetStatus
+	61, // 60: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	62, // 61: covey.cluster.v1.Put.resource:type_name -> covey.cluster.v1.Resource
+	62, // 62: covey.cluster.v1.Delete.resource:type_name -> covey.cluster.v1.Resource
+	0,  // 63: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	37, // 64: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	65, // [65:65] is the sub-list for method output_type
+	65, // [65:65] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }

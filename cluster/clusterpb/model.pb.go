@@ -2242,6 +2242,210 @@ func (x *Assignment) GetShares() []*NodeShare {
 	return nil
 }
 
+// Estimate is what the leader remembers of a function's traffic. It outlives instances, versions and
+// nodes. It is a hint: if it is missing or wrong, calls are only slower.
+type Estimate struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	App      string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
+	Function string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
+	// The version that gets the calls, or 0 for those of the alias live.
+	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	// How long a start takes on an idle node.
+	StartMs uint64 `protobuf:"varint,4,opt,name=start_ms,json=startMs,proto3" json:"start_ms,omitempty"`
+	// Of a finished call: its duration on an idle node, its CPU time, and the memory that it adds to a shared instance.
+	CallUs    uint64 `protobuf:"varint,5,opt,name=call_us,json=callUs,proto3" json:"call_us,omitempty"`
+	CpuUs     uint64 `protobuf:"varint,6,opt,name=cpu_us,json=cpuUs,proto3" json:"cpu_us,omitempty"`
+	CallBytes uint64 `protobuf:"varint,7,opt,name=call_bytes,json=callBytes,proto3" json:"call_bytes,omitempty"`
+	// The most used functions are prewarmed first.
+	CallsPerHour uint64 `protobuf:"varint,8,opt,name=calls_per_hour,json=callsPerHour,proto3" json:"calls_per_hour,omitempty"`
+	// The most instances that the traffic has needed lately.
+	Instances uint32 `protobuf:"varint,9,opt,name=instances,proto3" json:"instances,omitempty"`
+	// Where those instances and the spare one are prewarmed. Ascending by node.
+	Shares []*WarmShare `protobuf:"bytes,10,rep,name=shares,proto3" json:"shares,omitempty"`
+	// How long the leader remembers a need.
+	KeepMs uint64 `protobuf:"varint,11,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`
+	// When the traffic last needed about that many, if that was hours ago. Otherwise 0.
+	NeededUnixMs  int64 `protobuf:"varint,12,opt,name=needed_unix_ms,json=neededUnixMs,proto3" json:"needed_unix_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Estimate) Reset() {
+	*x = Estimate{}
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Estimate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Estimate) ProtoMessage() {}
+
+func (x *Estimate) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Estimate.ProtoReflect.Descriptor instead.
+func (*Estimate) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *Estimate) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *Estimate) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
+func (x *Estimate) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *Estimate) GetStartMs() uint64 {
+	if x != nil {
+		return x.StartMs
+	}
+	return 0
+}
+
+func (x *Estimate) GetCallUs() uint64 {
+	if x != nil {
+		return x.CallUs
+	}
+	return 0
+}
+
+func (x *Estimate) GetCpuUs() uint64 {
+	if x != nil {
+		return x.CpuUs
+	}
+	return 0
+}
+
+func (x *Estimate) GetCallBytes() uint64 {
+	if x != nil {
+		return x.CallBytes
+	}
+	return 0
+}
+
+func (x *Estimate) GetCallsPerHour() uint64 {
+	if x != nil {
+		return x.CallsPerHour
+	}
+	return 0
+}
+
+func (x *Estimate) GetInstances() uint32 {
+	if x != nil {
+		return x.Instances
+	}
+	return 0
+}
+
+func (x *Estimate) GetShares() []*WarmShare {
+	if x != nil {
+		return x.Shares
+	}
+	return nil
+}
+
+func (x *Estimate) GetKeepMs() uint64 {
+	if x != nil {
+		return x.KeepMs
+	}
+	return 0
+}
+
+func (x *Estimate) GetNeededUnixMs() int64 {
+	if x != nil {
+		return x.NeededUnixMs
+	}
+	return 0
+}
+
+// WarmShare is one node's part of an estimate.
+type WarmShare struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Node      string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Instances uint32                 `protobuf:"varint,2,opt,name=instances,proto3" json:"instances,omitempty"`
+	// The instance only stands by for the loss of another node.
+	Spare         bool `protobuf:"varint,3,opt,name=spare,proto3" json:"spare,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WarmShare) Reset() {
+	*x = WarmShare{}
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WarmShare) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WarmShare) ProtoMessage() {}
+
+func (x *WarmShare) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WarmShare.ProtoReflect.Descriptor instead.
+func (*WarmShare) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *WarmShare) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *WarmShare) GetInstances() uint32 {
+	if x != nil {
+		return x.Instances
+	}
+	return 0
+}
+
+func (x *WarmShare) GetSpare() bool {
+	if x != nil {
+		return x.Spare
+	}
+	return false
+}
+
 // Token is a credential. Only the SHA-256 of its secret is stored, except that an
 // access key's secret is encrypted so that only voters can read it.
 type Token struct {
@@ -2274,7 +2478,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2286,7 +2490,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2299,7 +2503,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{19}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Token) GetId() string {
@@ -2416,7 +2620,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2428,7 +2632,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2441,7 +2645,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{20}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Usage) GetApp() string {
@@ -2551,7 +2755,7 @@ type Reservation struct {
 
 func (x *Reservation) Reset() {
 	*x = Reservation{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2563,7 +2767,7 @@ func (x *Reservation) String() string {
 func (*Reservation) ProtoMessage() {}
 
 func (x *Reservation) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2576,7 +2780,7 @@ func (x *Reservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservation.ProtoReflect.Descriptor instead.
 func (*Reservation) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{21}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Reservation) GetApp() string {
@@ -2623,7 +2827,7 @@ type ReservedShare struct {
 
 func (x *ReservedShare) Reset() {
 	*x = ReservedShare{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2635,7 +2839,7 @@ func (x *ReservedShare) String() string {
 func (*ReservedShare) ProtoMessage() {}
 
 func (x *ReservedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2648,7 +2852,7 @@ func (x *ReservedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReservedShare.ProtoReflect.Descriptor instead.
 func (*ReservedShare) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{22}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReservedShare) GetNode() string {
@@ -2694,7 +2898,7 @@ type BlobStore struct {
 
 func (x *BlobStore) Reset() {
 	*x = BlobStore{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2706,7 +2910,7 @@ func (x *BlobStore) String() string {
 func (*BlobStore) ProtoMessage() {}
 
 func (x *BlobStore) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2719,7 +2923,7 @@ func (x *BlobStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobStore.ProtoReflect.Descriptor instead.
 func (*BlobStore) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{23}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *BlobStore) GetUrl() string {
@@ -2758,7 +2962,7 @@ type AwsSdk struct {
 
 func (x *AwsSdk) Reset() {
 	*x = AwsSdk{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2770,7 +2974,7 @@ func (x *AwsSdk) String() string {
 func (*AwsSdk) ProtoMessage() {}
 
 func (x *AwsSdk) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2783,7 +2987,7 @@ func (x *AwsSdk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwsSdk.ProtoReflect.Descriptor instead.
 func (*AwsSdk) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{24}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AwsSdk) GetDigest() string {
@@ -2822,7 +3026,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2834,7 +3038,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2847,7 +3051,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{25}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Secret) GetApp() string {
@@ -2902,7 +3106,7 @@ type SealingKey struct {
 
 func (x *SealingKey) Reset() {
 	*x = SealingKey{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2914,7 +3118,7 @@ func (x *SealingKey) String() string {
 func (*SealingKey) ProtoMessage() {}
 
 func (x *SealingKey) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2927,7 +3131,7 @@ func (x *SealingKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealingKey.ProtoReflect.Descriptor instead.
 func (*SealingKey) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{26}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SealingKey) GetCurrent() []byte {
@@ -2972,7 +3176,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2984,7 +3188,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2997,7 +3201,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{27}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Authority) GetChain() [][]byte {
@@ -3026,7 +3230,7 @@ type GossipKey struct {
 
 func (x *GossipKey) Reset() {
 	*x = GossipKey{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3038,7 +3242,7 @@ func (x *GossipKey) String() string {
 func (*GossipKey) ProtoMessage() {}
 
 func (x *GossipKey) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3051,7 +3255,7 @@ func (x *GossipKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKey.ProtoReflect.Descriptor instead.
 func (*GossipKey) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{28}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GossipKey) GetFingerprint() []byte {
@@ -3283,7 +3487,26 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\n" +
 	"everywhere\x18\x02 \x01(\bR\n" +
 	"everywhere\x123\n" +
-	"\x06shares\x18\x03 \x03(\v2\x1b.covey.cluster.v1.NodeShareR\x06shares\"\x9c\x03\n" +
+	"\x06shares\x18\x03 \x03(\v2\x1b.covey.cluster.v1.NodeShareR\x06shares\"\xf4\x02\n" +
+	"\bEstimate\x12\x10\n" +
+	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
+	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x19\n" +
+	"\bstart_ms\x18\x04 \x01(\x04R\astartMs\x12\x17\n" +
+	"\acall_us\x18\x05 \x01(\x04R\x06callUs\x12\x15\n" +
+	"\x06cpu_us\x18\x06 \x01(\x04R\x05cpuUs\x12\x1d\n" +
+	"\n" +
+	"call_bytes\x18\a \x01(\x04R\tcallBytes\x12$\n" +
+	"\x0ecalls_per_hour\x18\b \x01(\x04R\fcallsPerHour\x12\x1c\n" +
+	"\tinstances\x18\t \x01(\rR\tinstances\x123\n" +
+	"\x06shares\x18\n" +
+	" \x03(\v2\x1b.covey.cluster.v1.WarmShareR\x06shares\x12\x17\n" +
+	"\akeep_ms\x18\v \x01(\x04R\x06keepMs\x12$\n" +
+	"\x0eneeded_unix_ms\x18\f \x01(\x03R\fneededUnixMs\"S\n" +
+	"\tWarmShare\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1c\n" +
+	"\tinstances\x18\x02 \x01(\rR\tinstances\x12\x14\n" +
+	"\x05spare\x18\x03 \x01(\bR\x05spare\"\x9c\x03\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12/\n" +
@@ -3388,7 +3611,7 @@ func file_cluster_clusterpb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(Role)(0),              // 0: covey.cluster.v1.Role
 	(NetworkMode)(0),       // 1: covey.cluster.v1.NetworkMode
@@ -3413,53 +3636,56 @@ var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(*VersionRef)(nil),     // 20: covey.cluster.v1.VersionRef
 	(*NodeShare)(nil),      // 21: covey.cluster.v1.NodeShare
 	(*Assignment)(nil),     // 22: covey.cluster.v1.Assignment
-	(*Token)(nil),          // 23: covey.cluster.v1.Token
-	(*Usage)(nil),          // 24: covey.cluster.v1.Usage
-	(*Reservation)(nil),    // 25: covey.cluster.v1.Reservation
-	(*ReservedShare)(nil),  // 26: covey.cluster.v1.ReservedShare
-	(*BlobStore)(nil),      // 27: covey.cluster.v1.BlobStore
-	(*AwsSdk)(nil),         // 28: covey.cluster.v1.AwsSdk
-	(*Secret)(nil),         // 29: covey.cluster.v1.Secret
-	(*SealingKey)(nil),     // 30: covey.cluster.v1.SealingKey
-	(*Authority)(nil),      // 31: covey.cluster.v1.Authority
-	(*GossipKey)(nil),      // 32: covey.cluster.v1.GossipKey
-	nil,                    // 33: covey.cluster.v1.Member.VersionsEntry
-	nil,                    // 34: covey.cluster.v1.Member.LabelsEntry
-	nil,                    // 35: covey.cluster.v1.VersionConfig.LabelsEntry
-	nil,                    // 36: covey.cluster.v1.VersionConfig.NodeSelectorEntry
-	(*AdvisoryPolicy)(nil), // 37: covey.cluster.v1.AdvisoryPolicy
+	(*Estimate)(nil),       // 23: covey.cluster.v1.Estimate
+	(*WarmShare)(nil),      // 24: covey.cluster.v1.WarmShare
+	(*Token)(nil),          // 25: covey.cluster.v1.Token
+	(*Usage)(nil),          // 26: covey.cluster.v1.Usage
+	(*Reservation)(nil),    // 27: covey.cluster.v1.Reservation
+	(*ReservedShare)(nil),  // 28: covey.cluster.v1.ReservedShare
+	(*BlobStore)(nil),      // 29: covey.cluster.v1.BlobStore
+	(*AwsSdk)(nil),         // 30: covey.cluster.v1.AwsSdk
+	(*Secret)(nil),         // 31: covey.cluster.v1.Secret
+	(*SealingKey)(nil),     // 32: covey.cluster.v1.SealingKey
+	(*Authority)(nil),      // 33: covey.cluster.v1.Authority
+	(*GossipKey)(nil),      // 34: covey.cluster.v1.GossipKey
+	nil,                    // 35: covey.cluster.v1.Member.VersionsEntry
+	nil,                    // 36: covey.cluster.v1.Member.LabelsEntry
+	nil,                    // 37: covey.cluster.v1.VersionConfig.LabelsEntry
+	nil,                    // 38: covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	(*AdvisoryPolicy)(nil), // 39: covey.cluster.v1.AdvisoryPolicy
 }
 var file_cluster_clusterpb_model_proto_depIdxs = []int32{
-	33, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
+	35, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
 	0,  // 1: covey.cluster.v1.Member.role:type_name -> covey.cluster.v1.Role
-	34, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
+	36, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
 	1,  // 3: covey.cluster.v1.Member.network:type_name -> covey.cluster.v1.NetworkMode
 	7,  // 4: covey.cluster.v1.Artifact.image:type_name -> covey.cluster.v1.Image
 	8,  // 5: covey.cluster.v1.Artifact.dependencies:type_name -> covey.cluster.v1.Blob
 	8,  // 6: covey.cluster.v1.Image.layers:type_name -> covey.cluster.v1.Blob
-	35, // 7: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
+	37, // 7: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
 	6,  // 8: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
 	12, // 9: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
 	13, // 10: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
-	36, // 11: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	38, // 11: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
 	10, // 12: covey.cluster.v1.VersionConfig.permissions:type_name -> covey.cluster.v1.Permissions
 	9,  // 13: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
 	14, // 14: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
 	15, // 15: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
-	37, // 16: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
+	39, // 16: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
 	5,  // 17: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
 	17, // 18: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
 	18, // 19: covey.cluster.v1.App.budget_status:type_name -> covey.cluster.v1.BudgetStatus
 	20, // 20: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
 	21, // 21: covey.cluster.v1.Assignment.shares:type_name -> covey.cluster.v1.NodeShare
-	2,  // 22: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
-	3,  // 23: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
-	26, // 24: covey.cluster.v1.Reservation.shares:type_name -> covey.cluster.v1.ReservedShare
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	24, // 22: covey.cluster.v1.Estimate.shares:type_name -> covey.cluster.v1.WarmShare
+	2,  // 23: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
+	3,  // 24: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
+	28, // 25: covey.cluster.v1.Reservation.shares:type_name -> covey.cluster.v1.ReservedShare
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_model_proto_init() }
@@ -3475,7 +3701,7 @@ func file_cluster_clusterpb_model_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_model_proto_rawDesc), len(file_cluster_clusterpb_model_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   33,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

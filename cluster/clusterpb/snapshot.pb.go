@@ -43,6 +43,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Audit
 	//	*SnapshotRecord_Reservation
 	//	*SnapshotRecord_Resource
+	//	*SnapshotRecord_Estimate
 	//	*SnapshotRecord_Trailer
 	Record        isSnapshotRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
@@ -212,6 +213,15 @@ func (x *SnapshotRecord) GetResource() *Resource {
 	return nil
 }
 
+func (x *SnapshotRecord) GetEstimate() *Estimate {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Estimate); ok {
+			return x.Estimate
+		}
+	}
+	return nil
+}
+
 func (x *SnapshotRecord) GetTrailer() *SnapshotTrailer {
 	if x != nil {
 		if x, ok := x.Record.(*SnapshotRecord_Trailer); ok {
@@ -281,6 +291,10 @@ type SnapshotRecord_Resource struct {
 	Resource *Resource `protobuf:"bytes,13,opt,name=resource,proto3,oneof"`
 }
 
+type SnapshotRecord_Estimate struct {
+	Estimate *Estimate `protobuf:"bytes,14,opt,name=estimate,proto3,oneof"`
+}
+
 type SnapshotRecord_Trailer struct {
 	Trailer *SnapshotTrailer `protobuf:"bytes,15,opt,name=trailer,proto3,oneof"`
 }
@@ -312,6 +326,8 @@ func (*SnapshotRecord_Audit) isSnapshotRecord_Record() {}
 func (*SnapshotRecord_Reservation) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Resource) isSnapshotRecord_Record() {}
+
+func (*SnapshotRecord_Estimate) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Trailer) isSnapshotRecord_Record() {}
 
@@ -834,7 +850,7 @@ var File_cluster_clusterpb_snapshot_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\n" +
-	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1fcluster/clusterpb/command.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\xfa\x06\n" +
+	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1fcluster/clusterpb/command.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\xb4\a\n" +
 	"\x0eSnapshotRecord\x12:\n" +
 	"\x06header\x18\x01 \x01(\v2 .covey.cluster.v1.SnapshotHeaderH\x00R\x06header\x122\n" +
 	"\x06member\x18\x02 \x01(\v2\x18.covey.cluster.v1.MemberH\x00R\x06member\x12;\n" +
@@ -853,7 +869,8 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\aoutcome\x18\v \x01(\v2\x19.covey.cluster.v1.OutcomeH\x00R\aoutcome\x126\n" +
 	"\x05audit\x18\xaa\x01 \x01(\v2\x1d.covey.cluster.v1.AuditRecordH\x00R\x05audit\x12A\n" +
 	"\vreservation\x18\f \x01(\v2\x1d.covey.cluster.v1.ReservationH\x00R\vreservation\x128\n" +
-	"\bresource\x18\r \x01(\v2\x1a.covey.cluster.v1.ResourceH\x00R\bresource\x12=\n" +
+	"\bresource\x18\r \x01(\v2\x1a.covey.cluster.v1.ResourceH\x00R\bresource\x128\n" +
+	"\bestimate\x18\x0e \x01(\v2\x1a.covey.cluster.v1.EstimateH\x00R\bestimate\x12=\n" +
 	"\atrailer\x18\x0f \x01(\v2!.covey.cluster.v1.SnapshotTrailerH\x00R\atrailerB\b\n" +
 	"\x06record\"\x90\x05\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
@@ -933,15 +950,16 @@ var file_cluster_clusterpb_snapshot_proto_goTypes = []any{
 	(*AuditRecord)(nil),     // 13: covey.cluster.v1.AuditRecord
 	(*Reservation)(nil),     // 14: covey.cluster.v1.Reservation
 	(*Resource)(nil),        // 15: covey.cluster.v1.Resource
-	(*NetworkRules)(nil),    // 16: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),          // 17: covey.cluster.v1.AwsSdk
-	(*Advisories)(nil),      // 18: covey.cluster.v1.Advisories
-	(*SealingKey)(nil),      // 19: covey.cluster.v1.SealingKey
-	(*BlobStore)(nil),       // 20: covey.cluster.v1.BlobStore
-	(*Authority)(nil),       // 21: covey.cluster.v1.Authority
-	(*GossipKey)(nil),       // 22: covey.cluster.v1.GossipKey
-	(*Usage)(nil),           // 23: covey.cluster.v1.Usage
-	(*Result)(nil),          // 24: covey.cluster.v1.Result
+	(*Estimate)(nil),        // 16: covey.cluster.v1.Estimate
+	(*NetworkRules)(nil),    // 17: covey.cluster.v1.NetworkRules
+	(*AwsSdk)(nil),          // 18: covey.cluster.v1.AwsSdk
+	(*Advisories)(nil),      // 19: covey.cluster.v1.Advisories
+	(*SealingKey)(nil),      // 20: covey.cluster.v1.SealingKey
+	(*BlobStore)(nil),       // 21: covey.cluster.v1.BlobStore
+	(*Authority)(nil),       // 22: covey.cluster.v1.Authority
+	(*GossipKey)(nil),       // 23: covey.cluster.v1.GossipKey
+	(*Usage)(nil),           // 24: covey.cluster.v1.Usage
+	(*Result)(nil),          // 25: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: covey.cluster.v1.SnapshotRecord.header:type_name -> covey.cluster.v1.SnapshotHeader
@@ -958,21 +976,22 @@ var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	13, // 11: covey.cluster.v1.SnapshotRecord.audit:type_name -> covey.cluster.v1.AuditRecord
 	14, // 12: covey.cluster.v1.SnapshotRecord.reservation:type_name -> covey.cluster.v1.Reservation
 	15, // 13: covey.cluster.v1.SnapshotRecord.resource:type_name -> covey.cluster.v1.Resource
-	2,  // 14: covey.cluster.v1.SnapshotRecord.trailer:type_name -> covey.cluster.v1.SnapshotTrailer
-	16, // 15: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
-	17, // 16: covey.cluster.v1.SnapshotHeader.aws_sdk:type_name -> covey.cluster.v1.AwsSdk
-	18, // 17: covey.cluster.v1.SnapshotHeader.advisories:type_name -> covey.cluster.v1.Advisories
-	19, // 18: covey.cluster.v1.SnapshotHeader.sealing_key:type_name -> covey.cluster.v1.SealingKey
-	20, // 19: covey.cluster.v1.SnapshotHeader.blob_store:type_name -> covey.cluster.v1.BlobStore
-	21, // 20: covey.cluster.v1.SnapshotHeader.authority:type_name -> covey.cluster.v1.Authority
-	22, // 21: covey.cluster.v1.SnapshotHeader.gossip_key:type_name -> covey.cluster.v1.GossipKey
-	23, // 22: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
-	24, // 23: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
-	24, // [24:24] is the sub-list for method output_type
-	24, // [24:24] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	16, // 14: covey.cluster.v1.SnapshotRecord.estimate:type_name -> covey.cluster.v1.Estimate
+	2,  // 15: covey.cluster.v1.SnapshotRecord.trailer:type_name -> covey.cluster.v1.SnapshotTrailer
+	17, // 16: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
+	18, // 17: covey.cluster.v1.SnapshotHeader.aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	19, // 18: covey.cluster.v1.SnapshotHeader.advisories:type_name -> covey.cluster.v1.Advisories
+	20, // 19: covey.cluster.v1.SnapshotHeader.sealing_key:type_name -> covey.cluster.v1.SealingKey
+	21, // 20: covey.cluster.v1.SnapshotHeader.blob_store:type_name -> covey.cluster.v1.BlobStore
+	22, // 21: covey.cluster.v1.SnapshotHeader.authority:type_name -> covey.cluster.v1.Authority
+	23, // 22: covey.cluster.v1.SnapshotHeader.gossip_key:type_name -> covey.cluster.v1.GossipKey
+	24, // 23: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
+	25, // 24: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_snapshot_proto_init() }
@@ -1000,6 +1019,7 @@ func file_cluster_clusterpb_snapshot_proto_init() {
 		(*SnapshotRecord_Audit)(nil),
 		(*SnapshotRecord_Reservation)(nil),
 		(*SnapshotRecord_Resource)(nil),
+		(*SnapshotRecord_Estimate)(nil),
 		(*SnapshotRecord_Trailer)(nil),
 	}
 	type x struct{}

@@ -227,6 +227,7 @@ func (tx txn) dropFunction(f *Function) {
 		tx.dropAssignment(v.Key)
 	}
 	tx.dropReservation(key)
+	tx.estimates = tx.estimates.Delete(functionKey(key))
 	tx.functions = tx.functions.Delete(functionKey(key))
 	tx.charge(f.App, -f.weight(), false)
 	tx.rememberDeleted(f)

@@ -79,6 +79,9 @@ func (tx txn) putAssignments(op *clusterpb.PutAssignments, res *clusterpb.Result
 	for _, ref := range op.GetDrop() {
 		tx.dropAssignment(KeyOf(ref))
 	}
+	for _, e := range op.GetEstimates() {
+		tx.putEstimate(e)
+	}
 	return nil
 }
 

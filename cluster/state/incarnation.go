@@ -13,7 +13,8 @@ func incarnationFeatures() []string {
 }
 
 // FeaturesFor returns the features that the leader must require before it proposes a command. Besides
-// those that the command sets, a creation begins the use of incarnations, once all members know them.
+// those that the command sets, a creation begins the use of incarnations and a deploy that of estimates,
+// once all members know them.
 func (v *View) FeaturesFor(cmd *clusterpb.Command) []string {
 	used := feature.Used(cmd)
 	creates := slices.ContainsFunc(putsOf(cmd), func(put *clusterpb.Put) bool {
@@ -21,7 +22,10 @@ func (v *View) FeaturesFor(cmd *clusterpb.Command) []string {
 		return field != nil && old == nil
 	})
 	if creates && v.RefuseFeatures(incarnationFeatures()) == nil {
-		return union(used, incarnationFeatures())
+		used = union(used, incarnationFeatures())
+	}
+	if cmd.GetDeploy() != nil && v.RefuseFeatures(estimateFeatures()) == nil {
+		used = union(used, estimateFeatures())
 	}
 	return used
 }

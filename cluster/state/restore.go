@@ -237,6 +237,8 @@ func (tx txn) load(rec *clusterpb.SnapshotRecord) error {
 		tx.setAssignment(assignmentFromPB(r.Assignment))
 	case *clusterpb.SnapshotRecord_Reservation:
 		tx.setReservation(reservationFromPB(r.Reservation))
+	case *clusterpb.SnapshotRecord_Estimate:
+		tx.putEstimate(r.Estimate)
 	case *clusterpb.SnapshotRecord_Resource:
 		t, row := unwrap(r.Resource)
 		if t == nil {

@@ -119,6 +119,11 @@ func (v *View) smallRecords(yield func(*clusterpb.SnapshotRecord) bool) {
 			return
 		}
 	}
+	for e := range all(v.estimates, "") {
+		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Estimate{Estimate: e}}) {
+			return
+		}
+	}
 	for _, r := range v.allResources {
 		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Resource{Resource: wrap(r)}}) {
 			return
