@@ -87,6 +87,7 @@ func (p *pool) check(ctx context.Context, memoryWait time.Duration) error {
 	if err == nil {
 		g.slot.in.calls-- // it has run none
 	}
+	p.warmth.traffic = traffic{}
 	if p.spec.Load().Provisional && (err != nil || spec.Disposable) {
 		p.discardLocked()
 	}

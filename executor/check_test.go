@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/covey-dev/covey/executor/keepalive"
 )
 
 func provisional(nonce uint64) *Spec {
@@ -113,7 +115,7 @@ func TestFailedChecksLeaveNoBackoff(t *testing.T) {
 func TestCheckOfARollbackWaitsForTheRelease(t *testing.T) {
 	onFakes(t, nil, func(t *testing.T, r *rig) {
 		r.mustCheck(t, testSpec(func(s *Spec) { s.Replaced = true }))
-		time.Sleep(2 * replacedTTL)
+		time.Sleep(2 * keepalive.ReplacedTTL)
 		r.wantCold(t, testSpec(quiet), false)
 	})
 }

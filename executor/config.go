@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/netpolicy"
@@ -57,9 +58,6 @@ type Config struct {
 	// OnWarm is called when a version gains its first ready instance or loses its last.
 	// Calls are made in order, from Run's goroutine. Optional.
 	OnWarm func(key Key, warm bool)
-	// WarmElsewhere reports whether another node has an instance that can take this node's calls, and
-	// whether one of those nodes comes earlier, in an order that all share. Like Share, it runs under a lock. Optional.
-	WarmElsewhere func(Key) (another, earlier bool)
 	// MeterCPU receives the CPU time of web apps and gRPC plugins, which Meter leaves out. It must not block. Optional.
 	MeterCPU func(key Key, used time.Duration)
 	// Meter receives the usage of every call that reached an instance. It runs on the
@@ -77,6 +75,9 @@ type Config struct {
 	// memory or of the daemon's cgroup limit. Too low a value evicts instances early and refuses
 	// calls; too high a value leaves the daemon too little.
 	Memory int64
+	// MachineFull reports whether other programs have left the machine so little memory that kept instances
+	// should stop. It must be fast. Optional.
+	MachineFull func() bool
 	// Overcommit admits instances by the memory that their version was seen to use, instead of
 	// by their limit. It is the default, but has no effect unless the kernel enforces limits.
 	Overcommit bool
@@ -141,8 +142,8 @@ func (k Key) String() string {
 	return k.App + "/" + k.Function + ":" + strconv.FormatUint(k.Version, 10)
 }
 
-// Spec describes how to run a version on this node. Queue, Max and Min are this node's
-// shares and may differ between calls, as may Network, Base, SDK and Revision; the other fields are fixed for a
+// Spec describes how to run a version on this node. Queue, Max, Min and Warm are this node's
+// shares and may differ between calls, as may Estimate, Network, Base, SDK and Revision; the other fields are fixed for a
 // version. A Spec must not be modified after it is passed to the executor.
 type Spec struct {
 	Key
@@ -172,8 +173,7 @@ type Spec struct {
 	Timeout time.Duration
 	// Extension is how much [Executor.Renew] may add to that.
 	Extension time.Duration
-	// IdleTTL is how long an idle instance is kept. 0 means ten minutes, after which the last
-	// instance of a live version may stay until its memory is needed.
+	// IdleTTL is how long an idle instance is kept. 0 leaves that to [keepalive.TTL].
 	IdleTTL time.Duration
 	// StartTimeout bounds the idle time from exec to READY, including the function's
 	// initialisation; 0 means Config.StartTimeout. See LongestStart.
@@ -210,6 +210,12 @@ type Spec struct {
 	Max int
 	// Min is the number of instances kept warm even when idle.
 	Min int
+	// Warm is the number of instances that the node prewarms, if it has idle CPUs and free memory.
+	// Spare means that they only stand by for the loss of another node.
+	Warm  int
+	Spare bool
+	// Estimate is what the cluster remembers of the function. The version's own measurements override it.
+	Estimate capacity.Estimate
 
 	// Capped limits concurrent calls, across all versions, to Config.Share.
 	Capped bool

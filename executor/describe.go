@@ -3,6 +3,7 @@ package executor
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -60,6 +61,10 @@ type Scaling struct {
 	// Running and Waiting are how many of its threads have lately run, and waited for a CPU, on average.
 	Running, Waiting float64
 	Reason           scale.Reason
+	// Kept counts the idle instances that only spare later calls their start. Warmth says why the node
+	// keeps or prewarms instances, or is empty.
+	Kept   int
+	Warmth string
 }
 
 // Scaling returns the scaling policy's latest decision about a version, or the zero value if it is unknown.
@@ -70,7 +75,10 @@ func (e *Executor) Scaling(key Key) (s Scaling) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s.Running, s.Waiting = p.work.CPUs(time.Now())
+	now := time.Now()
+	s.Running, s.Waiting = p.work.CPUs(now)
+	s.Kept, _ = p.keptLocked(now)
+	s.Warmth = p.explainWarmthLocked(now, s.Kept)
 	s.Reason = cmp.Or(p.reason, scale.Enough)
 	lacksCPU := s.Reason == scale.NoCPU || s.Reason == scale.OnePerCPU
 	switch limit := p.spec.Load().Max; {
@@ -80,6 +88,27 @@ func (e *Executor) Scaling(key Key) (s Scaling) {
 		s.Reason = scale.AtMaximum
 	}
 	return s
+}
+
+// explainWarmthLocked returns Scaling.Warmth.
+func (p *pool) explainWarmthLocked(now time.Time, kept int) string {
+	wanted := p.wantedLocked(now)
+	start := p.startTimeLocked().Round(10 * time.Millisecond)
+	var why string
+	switch {
+	case p.warmth.handed.active(now):
+		why = "it takes over from a node that stops"
+	case wanted > 0 && p.spec.Load().Spare:
+		why = fmt.Sprintf("a spare stands by for the loss of a node, because a start takes %v", start)
+	case wanted > 0:
+		why = fmt.Sprintf("its traffic has needed %d here lately, and a start takes %v", wanted, start)
+	case kept > 0:
+		why = fmt.Sprintf("a start takes %v, so idle instances stay for a day unless their memory is needed", start)
+	}
+	if lacking := wanted - p.instances.ready; lacking > 0 {
+		why += fmt.Sprintf("; %d more start when CPU and memory are free", lacking)
+	}
+	return why
 }
 
 // Failure describes a version whose latest instances failed to start.

@@ -67,7 +67,7 @@ type Executor struct {
 
 	memory        *memoryBudget
 	limitMu       sync.Mutex // orders the changes to the machine's total limit
-	keeper        keeper
+	prewarming    prewarming
 	warnings      warnings
 	cpuShares     cpuShares
 	otherPrograms otherPrograms
@@ -137,6 +137,7 @@ func newExecutor(cfg Config, machine machine, launch launcher) (*Executor, error
 		wake:        make(chan struct{}, 1),
 	}
 	e.pools.Store(&map[Key]*pool{})
+	e.prewarming.open(cfg.DataDir)
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	if e.m, err = newMetrics(cfg.Registerer, e); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
@@ -342,7 +343,7 @@ func (e *Executor) dropPools(gone []*pool) {
 func (k Key) sameFunction(other Key) bool { return k.App == other.App && k.Function == other.Function }
 
 // Reconcile sets the versions that this node should run. It keeps Min instances of each
-// warm, and stops instances of other versions once they are idle. It does not block,
+// warm, prewarms up to Warm, and stops instances of other versions once they are idle. It does not block,
 // and does nothing unless Run is running.
 func (e *Executor) Reconcile(specs []Spec) {
 	if phase(e.phase.Load()) != phaseRunning {
@@ -355,7 +356,7 @@ func (e *Executor) Reconcile(specs []Spec) {
 		wanted[spec.Key] = true
 		prewarm = append(prewarm, spec.function())
 		known := (*e.pools.Load())[spec.Key] != nil
-		if spec.Min == 0 && !known {
+		if spec.Min+spec.Warm == 0 && !known {
 			continue // the first call creates the pool
 		}
 		p, err := e.pool(spec)

@@ -146,6 +146,7 @@ type instance struct {
 	calls     uint64       // total calls received
 	tally     scale.Tally
 	lastUsed  time.Time
+	idle      idleUse
 	clock     keepalive.Clock // at the last use
 }
 
@@ -206,6 +207,14 @@ func (e *Exit) ExitCode() int {
 // idleLocked reports whether the instance is ready and has no calls.
 func (in *instance) idleLocked() bool { return in.state == StateReady && in.busy == 0 }
 
+// lastCallLocked is lastUsed, or zero for a prewarmed instance that has had no call.
+func (in *instance) lastCallLocked() time.Time {
+	if in.prewarmed && in.calls == 0 {
+		return time.Time{}
+	}
+	return in.lastUsed
+}
+
 // forks reports whether the instance runs its calls in workers.
 func (in *instance) forks() bool { return in.plane.Workers() > 0 }
 
@@ -213,7 +222,10 @@ func (in *instance) forks() bool { return in.plane.Workers() > 0 }
 func (in *instance) supervise() {
 	p := in.p
 	defer in.disconnect()
-	if err := in.start(); err != nil {
+	ended := in.journalStart()
+	err := in.start()
+	ended()
+	if err != nil {
 		in.removeDead(in.startFailed(err))
 		return
 	}

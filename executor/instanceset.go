@@ -77,11 +77,11 @@ func (s *instanceSet) choose(spread int, payload int64, call time.Duration) *ins
 	return cmp.Or(healthy, unhealthy) // if a database is down, all are unhealthy, but some pages still work
 }
 
-// idlest returns the least recently used idle instance, or nil.
+// idlest returns the idle instance whose latest call is the oldest, or nil. One that was prewarmed and has had none comes first.
 func (s *instanceSet) idlest() *instance {
 	var idlest *instance
 	for in := range s.all {
-		if in.idleLocked() && (idlest == nil || in.lastUsed.Before(idlest.lastUsed)) {
+		if in.idleLocked() && (idlest == nil || in.lastCallLocked().Before(idlest.lastCallLocked())) {
 			idlest = in
 		}
 	}

@@ -1,8 +1,8 @@
 package executor
 
 import (
-	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/covey-dev/covey/executor/keepalive"
@@ -11,8 +11,11 @@ import (
 const (
 	// maintainEvery is the maintenance interval, and so the precision of idle timeouts.
 	maintainEvery = 200 * time.Millisecond
-	// replacedTTL is the idle TTL of a replaced version. It covers the nodes that learn of a deploy late.
-	replacedTTL = 2 * time.Second
+	// settleTime is how long an instance may go on working after a call without counting as one that computes.
+	settleTime = 10 * time.Second
+	// readIdleEvery is how often the node reads what an idle instance does. The second reading comes
+	// before the shortest default TTL ends.
+	readIdleEvery = keepalive.SurplusTTL - 2*settleTime
 )
 
 // maintain is Run's background loop.
@@ -25,6 +28,7 @@ func (e *Executor) maintain(ctx context.Context) {
 			return
 		case <-e.wake:
 			e.announce()
+			e.prewarm(time.Now())
 		case <-slow.C:
 			e.maintainOnce()
 		}
@@ -37,6 +41,7 @@ func (e *Executor) maintainOnce() {
 	var unused []*pool
 	apps := map[string]cpuUse{}
 	for _, p := range *e.pools.Load() {
+		p.readIdle(now)
 		if p.maintain(now, apps) {
 			unused = append(unused, p)
 		}
@@ -45,7 +50,7 @@ func (e *Executor) maintainOnce() {
 	e.divideCPUs()
 	e.otherPrograms.update(now, e.machine, e.cfg.CPUs)
 	e.startSlots.forget(now)
-	e.keepWarm(now)
+	e.prewarm(now)
 	e.pruneMemoryWaiters(now)
 	e.announce()
 	e.serveLimiters()
@@ -60,6 +65,7 @@ func (e *Executor) maintainOnce() {
 func (p *pool) maintain(now time.Time, apps map[string]cpuUse) (unused bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.neededLocked(now)
 	p.reapLocked(now)
 	p.adviseLocked(now)
 	p.replaceStaleLocked(now)
@@ -102,55 +108,95 @@ func (e *Executor) announce() {
 	}
 }
 
-// idleTTLLocked returns how long an instance may be idle. A version's last instance spares it a cold
-// start, but its others are left over from a spike.
-func (p *pool) idleTTLLocked(in *instance, now time.Time) time.Duration {
+// idleUse is the latest reading of an instance without calls. It is guarded by pool.mu.
+type idleUse struct {
+	keepalive.Use
+	at time.Time
+	// since and cpuThen are the start of the window that Use.CPU covers, and the kernel's total then.
+	since   time.Time
+	cpuThen time.Duration
+}
+
+// readIdle finds out what the pool's idle instances do, if a reading is due.
+func (p *pool) readIdle(now time.Time) {
+	var due []*instance
+	p.mu.Lock()
+	for in := range p.instances.all {
+		if in.idleLocked() && now.Sub(in.lastUsed) >= settleTime && now.Sub(in.idle.at) >= readIdleEvery {
+			due = append(due, in)
+		}
+	}
+	p.mu.Unlock()
+	for _, in := range due {
+		cpu := in.process.Usage().CPU
+		connections := in.link.Connections()
+		p.mu.Lock()
+		in.recordIdleLocked(now, cpu, connections)
+		p.mu.Unlock()
+	}
+}
+
+func (in *instance) recordIdleLocked(now time.Time, cpu time.Duration, connections int) {
+	u := &in.idle
+	if u.since.Before(in.lastUsed) {
+		*u = idleUse{since: now, cpuThen: cpu}
+	}
+	u.at = now
+	u.Use = keepalive.Use{CPU: cpu - u.cpuThen, Connections: connections}
+	if u.Costly() {
+		in.p.warmth.costly = true
+	} else if now.Sub(u.since) >= keepalive.CPUWindow {
+		in.p.warmth.costly = false
+		u.since = now
+		u.cpuThen = cpu
+	}
+}
+
+// lastLocked reports whether no other instance on this node can take the instance's calls.
+func (in *instance) lastLocked() bool { return in.p.instances.ready == 1 || in.spec.Sessions }
+
+// keptLocked reports whether the instance is idle, and exists only to spare a later call its start.
+func (in *instance) keptLocked(now time.Time) bool {
+	p := in.p
+	unused := in.prewarmed && in.calls == 0 || now.Sub(in.lastUsed) >= keepalive.InUseFor(in.lastLocked())
+	requested := p.instances.ready <= p.minInstancesLocked(now) || in.spec.IdleTTL > now.Sub(in.lastUsed)
+	return in.idleLocked() && unused && !requested
+}
+
+// expiredLocked reports whether an idle instance has outlasted its TTL.
+func (in *instance) expiredLocked(now time.Time) bool {
+	p := in.p
 	spec := p.spec.Load()
-	ttl := cmp.Or(spec.IdleTTL, defaultIdleTTL)
-	last := p.instances.ready == 1
+	idle := keepalive.Idle{
+		TTL: spec.IdleTTL, Start: p.startTimeLocked(), Last: in.lastLocked(),
+		Live: spec.Live && !p.replaced.Load() && in.outdated() == "",
+	}
+	if in.idle.at.After(in.lastUsed) {
+		idle.Use = in.idle.Use
+	}
 	// A replaced version frees its connections, except for one instance for the calls that name it
 	// by number. A web app keeps none, so that the old code's timers stop too.
-	spared := last && in.calls > 0 && !spec.traits().WebServer
-	if p.replaced.Load() && !spared && !p.warmRequest.active(now) {
-		return min(replacedTTL, ttl)
-	}
-	if last || spec.Sessions {
-		return ttl
-	}
-	return spec.surplusTTL()
+	spared := p.instances.ready == 1 && in.calls > 0 && !spec.traits().WebServer
+	idle.Replaced = p.replaced.Load() && !spared && !p.warmRequest.active(now)
+	wanted := idle.Live && p.instances.ready <= p.wantedLocked(now) // it would only be prewarmed again
+	return !wanted && now.Sub(in.lastUsed) >= keepalive.TTL(idle)
 }
 
-// surplusTTL returns how long an instance may be idle while the version has another.
-func (s *Spec) surplusTTL() time.Duration {
-	ttl := cmp.Or(s.IdleTTL, defaultIdleTTL)
-	return min(max(ttl/10, time.Minute), ttl)
-}
-
-// surplusInClusterLocked reports whether an instance that has been idle for so long can leave the version
-// to another node. The first of the warm nodes waits longer than the rest, so that one remains.
-func (p *pool) surplusInClusterLocked(idleFor time.Duration) bool {
-	spec := p.spec.Load()
-	if spec.Sessions || idleFor < spec.surplusTTL() || p.e.cfg.WarmElsewhere == nil {
-		return false
-	}
-	another, earlier := p.e.cfg.WarmElsewhere(p.key)
-	return earlier || another && idleFor >= spec.surplusTTL()*3/2
-}
-
-// reapLocked evicts instances that have been idle for too long, oldest first, down to the minimum.
+// reapLocked stops the instances that have been idle for too long, down to the minimum.
 func (p *pool) reapLocked(now time.Time) {
 	p.discardIfAbandonedLocked(now)
-	for p.instances.ready > max(p.minInstancesLocked(now), p.work.Keep(now, p.cpu.Share)) {
-		in := p.instances.idlest()
-		if in == nil {
-			return
+	least := max(p.minInstancesLocked(now), p.work.Keep(now, p.cpu.Share))
+	var expired []*instance
+	for in := range p.instances.all {
+		if p.instances.ready > least && in.idleLocked() && in.expiredLocked(now) {
+			expired = append(expired, in)
 		}
-		idleFor := now.Sub(in.lastUsed)
-		expired := idleFor >= p.idleTTLLocked(in, now) && !p.keepsLocked()
-		if !expired && !p.surplusInClusterLocked(idleFor) {
-			return
+	}
+	slices.SortFunc(expired, func(a, b *instance) int { return a.lastUsed.Compare(b.lastUsed) })
+	for _, in := range expired {
+		if p.instances.ready > least && in.expiredLocked(now) { // it may have become the last
+			p.evictLocked(in, evictIdle)
 		}
-		p.evictLocked(in, evictIdle)
 	}
 }
 
@@ -166,6 +212,7 @@ var (
 	evictIdle    = eviction{"idle", "idle", afterCalls}
 	evictMemory  = eviction{"memory", "memory was needed for another function", killAfterCalls}
 	evictScratch = eviction{"scratch", "its scratch space was needed for another function", killAfterCalls}
+	evictMachine = eviction{"machine", "other programs needed its memory", afterCalls}
 	evictShare   = eviction{"share", "memory was yielded to another function", killAfterCalls}
 )
 
@@ -192,7 +239,7 @@ func (p *pool) idlePriority(extra bool) (float64, bool) {
 	if inUse := in.calls > 0 && idleFor < inUseFor; inUse && extra && p.instances.ready == 1 {
 		return 0, false
 	}
-	if p.keepsLocked() && idleFor >= defaultIdleTTL {
+	if in.keptLocked(time.Now()) {
 		return keepalive.Demote(in.priorityLocked()), true
 	}
 	return in.priorityLocked(), true

@@ -70,6 +70,7 @@ func (in *instance) sample(s *sampler) time.Duration {
 	p.mu.Lock()
 	busy := in.busy > 0
 	finished := in.calls - uint64(in.busy)
+	kept := in.keptLocked(now)
 	p.mu.Unlock()
 	if busy && s.busyAt.IsZero() {
 		s.busyAt = s.at
@@ -85,6 +86,9 @@ func (in *instance) sample(s *sampler) time.Duration {
 	cpu := usage.CPU - s.previous.CPU
 	grown := usage.Peak > s.previous.Peak+s.previous.Peak/8
 	idle := !busy && finished == s.finished && cpu < elapsed/100
+	if kept { // its app has not asked for it
+		in.metered = usage.CPU
+	}
 	in.meterCPU(usage.CPU)
 	var use cpuUse
 	var waited time.Duration

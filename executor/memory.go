@@ -232,7 +232,7 @@ func (e *Executor) reserve(in *instance, extra bool) error {
 			})
 		}
 		var victim *instance
-		if !taken && next {
+		if !taken && next && !in.prewarmed {
 			victim = e.evictOne(extra, evictMemory, anyVersion)
 		}
 		switch {
@@ -246,7 +246,7 @@ func (e *Executor) reserve(in *instance, extra bool) error {
 		case short != nil:
 			return e.lacks(short)
 		case taken:
-		case !e.memory.overdraw(in.spec, n, time.Now()):
+		case in.prewarmed, !e.memory.overdraw(in.spec, n, time.Now()):
 			return e.noMemory(n)
 		case e.cfg.Overcommit:
 			e.limitTotal()

@@ -202,7 +202,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	memory := m.e.Memory()
 	gauge(m.used, int(memory.Used))
 	gauge(m.expected, int(memory.Expected))
-	gauge(m.kept, int(m.e.keeper.bytes.Load()))
+	gauge(m.kept, int(m.e.keptBytes()))
 	gauge(m.budget, int(memory.Limit))
 	ch <- prometheus.MustNewConstMetric(m.demand, prometheus.GaugeValue, float64(m.e.demand.Load())/milliCPU)
 	gauge(m.startQueue, m.e.startSlots.waiting())

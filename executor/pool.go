@@ -54,6 +54,7 @@ type pool struct {
 	healing healing
 	denied  denial
 	profile memoryProfile
+	warmth  warmth
 
 	cpu               scale.CPU
 	meanRun, meanCold time.Duration // moving averages, 0 while unknown
@@ -95,18 +96,20 @@ func (p *pool) adopt(spec *Spec) {
 // acquire returns a free slot, queueing for one if necessary.
 func (p *pool) acquire(ctx context.Context, req *plugins.Call) (grant, error) {
 	p.mu.Lock()
+	arrived := time.Now()
+	p.countCallLocked(arrived, req)
 	if in := p.pinnedLocked(req); in != nil {
 		defer p.mu.Unlock()
 		return p.takePinnedLocked(in, req)
 	}
-	p.work.Arrive(time.Now(), p.instances.inFlight-p.instances.longLived+1 >= p.instances.ready)
+	p.work.Arrive(arrived, p.instances.inFlight-p.instances.longLived+1 >= p.instances.ready)
 	if p.queue.n == 0 && p.closed == nil {
 		if s := p.takeFreeLocked(int64(len(req.Body))); s != nil {
 			p.mu.Unlock()
 			return grant{slot: s}, nil
 		}
 	}
-	w, err := p.enqueueLocked(time.Now(), req)
+	w, err := p.enqueueLocked(arrived, req)
 	p.mu.Unlock()
 	if err != nil {
 		return grant{}, err
@@ -148,6 +151,7 @@ func (p *pool) takeLocked(in *instance, payload int64) (s *slot) {
 	in.busy++
 	if in.busy == 1 {
 		p.cpu.Busy++
+		p.warmth.need.Busy(p.cpu.Busy)
 		wake.Up(in.woken)
 	}
 	p.instances.inFlight++
@@ -461,7 +465,7 @@ func (p *pool) load() capacity.Load {
 	}
 	slots := p.sampleLocked(time.Now()).Slots()
 	cost := p.work.Cost()
-	cost.Start = p.meanCold
+	cost.Start = cmp.Or(p.meanCold, spec.Estimate.Start)
 	return capacity.Load{
 		Instances: p.instances.ready, Starting: p.instances.starting, InFlight: p.instances.inFlight, Queued: p.queue.n,
 		Free: max(p.instances.ready*slots-p.instances.inFlight-p.queue.n, open), Full: p.queue.n >= p.queue.policy.Limit(),

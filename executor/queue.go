@@ -29,7 +29,7 @@ func (p *pool) admitLocked(spec *Spec, now time.Time, payload int64) error {
 	running := max(p.instances.inFlight, min(p.instances.ready*p.concurrency(), int(p.cpu.Share)+1))
 	slots := max(running+p.instances.starting*p.concurrency(), 1)
 	wait := p.meanRun * time.Duration(p.queue.n) / time.Duration(slots)
-	if wait > spec.queueWait() && p.longestWaitLocked(now) >= standingQueue {
+	if wait > spec.queueWait() && p.longestWaitLocked(now) >= standingQueue && !p.queue.policy.CatchingUp() {
 		return overloaded(spec, "%d waiting calls need about %v, and the limit is %v", p.queue.n, wait.Round(time.Millisecond), spec.queueWait())
 	}
 	if !p.queue.policy.Admit(now, p.queue.n) {
@@ -72,11 +72,7 @@ func (p *pool) shedLocked(now time.Time) {
 		p.m.drops.Inc()
 		q.refuse(q.head, tooManyCalls(spec))
 	}
-	awaited := 0 // calls that starting web servers will take, within their own time limit
-	if spec.traits().WebServer {
-		awaited = p.instances.starting * p.concurrency()
-	}
-	for p.queue.n > awaited && p.longestWaitLocked(now) > spec.queueWait() {
+	for !q.policy.CatchingUp() && p.longestWaitLocked(now) > spec.queueWait() {
 		p.m.drops.Inc()
 		q.refuse(q.head, overloaded(spec, "no instance became free within %v", spec.queueWait()))
 	}

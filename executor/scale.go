@@ -28,7 +28,7 @@ func (p *pool) sampleLocked(now time.Time) scale.Sample {
 	s := scale.Sample{
 		Ready: p.instances.ready, Starting: p.instances.starting, Concurrency: p.concurrency(),
 		Running: p.instances.inFlight, Queued: q.n, Arrivals: q.policy.Arrivals(),
-		Warm: now.Sub(q.firstReady), Call: p.meanRun, Start: p.meanCold, CPU: p.cpu, WarmingUp: p.work.WarmingUp(),
+		Warm: now.Sub(q.firstReady), Call: p.meanRun, Start: p.meanCold, CallCPU: p.work.Cost().CPU, CPU: p.cpu, WarmingUp: p.work.WarmingUp(),
 	}
 	if q.n > 0 {
 		s.Oldest = now.Sub(q.head.since)

@@ -241,6 +241,20 @@ func TestCallsAreNotRefusedWhileSlowStartsCatchUp(t *testing.T) {
 	})
 }
 
+func TestFirstSpikeWaitsForStartsThatTakeEveryCPU(t *testing.T) {
+	onFakes(t, func(cfg *Config, l *fakeLauncher) {
+		cfg.CPUs, l.initTime = 2, 2*time.Second
+		l.onLaunch = func(_ context.Context, _ int, f *fakeInstance) error {
+			f.set(func() { f.computing = true })
+			time.AfterFunc(l.initTime, func() { f.set(func() { f.computing = false }) })
+			return nil
+		}
+		l.handler = slow(100 * time.Millisecond)
+	}, func(t *testing.T, r *rig) {
+		r.steady(t, testSpec(func(s *Spec) { s.Queue = 10_000 }), 5*time.Millisecond, 12*time.Second)
+	})
+}
+
 // eventLoops runs calls that compute for the given time, one at a time in each instance.
 func eventLoops(took time.Duration) func(*Config, *fakeLauncher) {
 	return func(cfg *Config, l *fakeLauncher) {
@@ -276,7 +290,7 @@ func (r *rig) steady(t *testing.T, spec *Spec, gap, length time.Duration) time.D
 func TestEventLoopKeepsHeadroomUntilItsLoadFalls(t *testing.T) {
 	const call = 20 * time.Millisecond
 	onFakes(t, eventLoops(call), func(t *testing.T, r *rig) {
-		spec := testSpec(shared)
+		spec := testSpec(shared, quiet)
 		r.steady(t, spec, call*4/3, 15*time.Second)
 		mean := r.steady(t, spec, call*4/3, 15*time.Second)
 		if s := r.Scaling(spec.Key); mean > call*5/4 || s.Running < 0.5 || s.Running > 1 {
@@ -297,31 +311,6 @@ func TestScalingNamesTheLimit(t *testing.T) {
 			t.Errorf("the reason is %q", got)
 		}
 	})
-}
-
-func TestLastInstanceOfANodeStopsOnlyIfAnotherNodeIsWarm(t *testing.T) {
-	for name, c := range map[string]struct {
-		another, earlier bool
-		want             [2]int // after 75 s and after 150 s
-	}{
-		"alone":  {want: [2]int{1, 1}},
-		"first":  {another: true, want: [2]int{1, 0}},
-		"second": {another: true, earlier: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			onFakes(t, func(cfg *Config, _ *fakeLauncher) {
-				cfg.WarmElsewhere = func(Key) (bool, bool) { return c.another, c.earlier }
-			}, func(t *testing.T, r *rig) {
-				r.crowd(t, testSpec(func(s *Spec) { s.Live, s.IdleTTL = true, 0 }), 1, nil)
-				for step, want := range c.want {
-					time.Sleep(75 * time.Second)
-					if n := r.l.living(); n != want {
-						t.Errorf("step %d: %d instances, want %d", step, n, want)
-					}
-				}
-			})
-		})
-	}
 }
 
 func TestCPUTimeOfAWebAppIsMeteredOnce(t *testing.T) {

@@ -23,6 +23,9 @@ func (in *instance) launchEvicting(ctx context.Context, extra bool) (*launched, 
 		if !ok {
 			return got, err
 		}
+		if in.prewarmed {
+			return nil, fmt.Errorf("%w: %s", errNoScratch, short.Reason)
+		}
 		victim := e.evictOne(extra, evictScratch, func(other *Spec) bool {
 			competes := short.Competes == nil || short.Competes(other.App)
 			return competes && other.Scratch > 0

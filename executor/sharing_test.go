@@ -107,11 +107,11 @@ func TestTimeoutsLeaveTheConcurrencyAlone(t *testing.T) {
 	})
 }
 
-func TestInstancesOfASpikeStopEarly(t *testing.T) {
+func TestInstancesOfASpikeStopEarlyIfTheyStartQuickly(t *testing.T) {
 	onFakes(t, withHandler(byRequestID), func(t *testing.T, r *rig) {
-		spec := testSpec()
+		spec := testSpec(quiet)
 		r.crowd(t, spec, 20, nil)
-		time.Sleep(spec.IdleTTL / 5)
+		time.Sleep(2 * time.Minute)
 		if n := r.l.living(); n != 1 {
 			t.Errorf("%d instances are left", n)
 		}

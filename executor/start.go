@@ -40,6 +40,8 @@ func (d denial) recent(now time.Time) bool { return now.Before(d.until.Add(probe
 type startup struct {
 	requestedAt, began, readyAt time.Time
 	atReady                     sandbox.Usage
+	// prewarmed means that no call has asked for the instance. Its start takes only what is free.
+	prewarmed bool
 
 	spawned chan process // the launcher sends the process before it waits for the handshake
 	// The launcher takes these from the image, before it sends the process.
@@ -77,13 +79,18 @@ func (p *pool) limitLocked(spec *Spec, now time.Time) scale.Reason {
 // startLocked starts an instance on a new goroutine. If Run has stopped, it closes the
 // pool instead, and returns nil.
 func (p *pool) startLocked(spec *Spec, now time.Time) *instance {
+	return p.superviseLocked(spec, startup{requestedAt: now})
+}
+
+func (p *pool) superviseLocked(spec *Spec, s startup) *instance {
 	e := p.e
+	s.spawned = make(chan process, 1)
 	in := &instance{
 		id:       e.boot + "-" + strconv.FormatUint(e.serial.Add(1), 36),
 		p:        p,
 		spec:     spec,
-		startup:  startup{requestedAt: now, spawned: make(chan process, 1)},
-		lastUsed: now,
+		startup:  s,
+		lastUsed: s.requestedAt,
 		clock:    e.memory.clock(),
 		dead:     make(chan struct{}),
 		hurry:    make(chan struct{}, 1),
@@ -114,8 +121,17 @@ func (p *pool) markReady(in *instance) {
 	if n := p.concurrency(); n > 1 {
 		in.sharing = &sharing{window: scale.NewWindow(min(n, cmp.Or(in.plane.MaxWorkers(), n))), idleMemory: in.process.RecentMemory(), ping: make(chan struct{}, 1)}
 	}
+	// On an idle node, its threads would not have waited for a CPU.
+	alone := max(time.Since(in.began)-in.fetch-in.process.Waited(), in.atReady.CPU/time.Duration(p.e.cfg.CPUs))
+	alone = min(alone, time.Since(in.began))
+	connected := in.link.Connections() > 0
+	if in.prewarmed {
+		in.metered = in.atReady.CPU
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.warmth.start = average(p.warmth.start, alone)
+	p.warmth.costly = p.warmth.costly || connected
 	p.instances.starting--
 	if in.endingLocked() {
 		in.state = StateDraining // stopped during startup
@@ -128,7 +144,11 @@ func (p *pool) markReady(in *instance) {
 	if p.instances.ready == 1 {
 		p.queue.firstReady = now
 	}
-	p.meanCold = average(p.meanCold, now.Sub(in.requestedAt))
+	if in.prewarmed { // it has yielded to all calls, so its own time says little
+		p.meanCold = average(p.meanCold, alone)
+	} else {
+		p.meanCold = average(p.meanCold, now.Sub(in.requestedAt))
+	}
 	p.denied = denial{}
 	in.replaces.endLocked(nil)
 	p.serveLocked()
@@ -168,10 +188,13 @@ func (in *instance) start() error {
 	if err := in.unseal(); err != nil {
 		return err
 	}
-	if err := e.startSlots.enter(in.ctx, p.key); err != nil {
-		return err
+	leave := func() {}
+	if !in.prewarmed {
+		if err := e.startSlots.enter(in.ctx, p.key); err != nil {
+			return err
+		}
+		leave = sync.OnceFunc(func() { e.startSlots.leave(p.key) })
 	}
-	leave := sync.OnceFunc(func() { e.startSlots.leave(p.key) })
 	defer leave()
 	defer time.AfterFunc(startBurst, leave).Stop()
 	extra := p.holders.Add(1) > 1

@@ -40,8 +40,8 @@ func (in *instance) awaitStartTimeout(ctx context.Context, sampled func(waiting 
 	case <-ctx.Done():
 		return nil
 	}
-	// With more weight than the running instances, a start would make their calls queue for further starts.
-	proc.DivideWeight(in.p.e.cpuShares.divisor(in.p.key.App))
+	weight := in.startWeight()
+	proc.DivideWeight(weight)
 	step := max(timeout/startSamples, time.Millisecond)
 	longest := LongestStart(timeout)
 	timeout += max(0, min(in.startPeriod, longest-timeout))
@@ -55,6 +55,10 @@ func (in *instance) awaitStartTimeout(ctx context.Context, sampled func(waiting 
 		case <-ctx.Done():
 			return nil
 		}
+		if now := in.startWeight(); in.prewarmed && now != weight {
+			weight = now
+			proc.DivideWeight(weight)
+		}
 		waiting := proc.Waiting()
 		sampled(waiting)
 		if waiting {
@@ -65,4 +69,17 @@ func (in *instance) awaitStartTimeout(ctx context.Context, sampled func(waiting 
 		return fmt.Errorf("not ready within %v (startTimeout), and %w after %v", timeout, errStillBusy, longest)
 	}
 	return fmt.Errorf("not ready within %v (startTimeout)", timeout)
+}
+
+// startWeight returns the divisor of the instance's CPU weight while it starts. With more weight than the
+// running instances, a start would make their calls queue for further starts.
+func (in *instance) startWeight() int {
+	p := in.p
+	divisor := p.e.cpuShares.divisor(p.key.App)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if awaited := p.queue.n > 0 || p.warmth.handed.active(time.Now()); in.prewarmed && !awaited {
+		return divisor * prewarmDivisor
+	}
+	return divisor
 }

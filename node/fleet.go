@@ -104,15 +104,6 @@ func (n *Node) announceWarm(key executor.Key, warm bool) {
 	n.cluster.AnnounceWarm(versionKey(key).Hash(), warm)
 }
 
-// warmElsewhere is called by the executor before it keeps an idle instance. With affinity, another node cannot stand in.
-func (n *Node) warmElsewhere(key executor.Key) (another, earlier bool) {
-	v := n.cluster.View().Version(versionKey(key))
-	if v == nil || v.Config.GetAffinity() {
-		return false, false
-	}
-	return n.sched.WarmElsewhere(v.Hash)
-}
-
 func versionKey(key executor.Key) state.VersionKey {
 	return state.VersionKey{App: state.AppName(key.App), Function: state.FunctionName(key.Function), Number: state.VersionNumber(key.Version)}
 }

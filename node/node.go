@@ -60,6 +60,7 @@ import (
 	"github.com/covey-dev/covey/node/telemetry/otlp"
 	"github.com/covey-dev/covey/node/telemetry/sweep"
 	"github.com/covey-dev/covey/node/telemetry/usage"
+	"github.com/covey-dev/covey/node/warm"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/scheduler"
 	"github.com/covey-dev/covey/scheduler/assign"
@@ -110,6 +111,7 @@ type Node struct {
 	keys        keyring
 	inspector   *inspect.Inspector
 	instances   *deploy.Instances
+	keeper      *warm.Keeper
 	retirer     *retire.Retirer
 	lost        *lost.Data
 	guard       *auth.Guard
@@ -379,7 +381,7 @@ func (n *Node) openExecutor(context.Context) (err error) {
 	cfg.Host = n.hostCall
 	cfg.OnWarm = n.announceWarm
 	cfg.Meter = n.metered
-	cfg.WarmElsewhere = n.warmElsewhere
+	cfg.MachineFull = func() bool { return budget.MachineFull(os.DirFS("/")) }
 	cfg.MeterCPU = func(key executor.Key, used time.Duration) {
 		n.meter.AddCPU(key.App, key.Function, used, n.cfg.Clock.Now())
 	}
@@ -491,8 +493,10 @@ func (n *Node) openInspector(context.Context) error {
 
 func (n *Node) openRetirer(context.Context) error {
 	n.lost = &lost.Data{Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Record: n.scanner.Record}
+	// With the drain and the handover of shares, this fits into the minute that the systemd unit allows.
+	n.keeper = warm.New(warm.Config{Cluster: n.cluster, Executor: n.exec, Scheduler: n.sched, HandOverTimeout: n.cfg.DrainTimeout * 2 / 3, Logger: n.log})
 	n.retirer = retire.New(retire.Config{
-		Cluster: n.cluster, Blobs: n.blobs, Describe: n.lost.Describe, Running: n.exec.Running,
+		Cluster: n.cluster, Blobs: n.blobs, Describe: n.lost.Describe, Running: n.exec.Running, HandOver: n.keeper.AskToHandOver,
 		Entered: func() int {
 			if n.dispatch.Busy() {
 				return max(n.path.Entered(), 1)

@@ -59,7 +59,7 @@ func (l *layer) end() error {
 // called only once.
 //
 // The shutdown order is:
-//   - fail the readiness check, and give load balancers time to notice
+//   - fail the readiness check, and go on serving until other nodes are warm and load balancers have noticed
 //   - refuse new work and tell the peers, so that calls and shares go elsewhere
 //   - finish the calls in flight and those that they make, up to the drain timeout
 //   - stop the instances, and wait until the shares have moved
@@ -105,9 +105,14 @@ func (n *Node) Run(ctx context.Context) error {
 	<-ctx.Done()
 	cause := context.Cause(ctx)
 	n.log.Info().Msg("node is stopping")
-	if n.api.AnnounceStop() && n.cfg.ShutdownDelay > 0 && errors.Is(cause, context.Canceled) {
-		n.log.Info().Stringer("delay", n.cfg.ShutdownDelay).Msg("waiting for load balancers to notice")
-		<-time.After(n.cfg.ShutdownDelay)
+	watched := n.api.AnnounceStop()
+	if errors.Is(cause, context.Canceled) {
+		noticed := time.After(n.cfg.ShutdownDelay)
+		n.keeper.HandOver(context.WithoutCancel(ctx))
+		if watched && n.cfg.ShutdownDelay > 0 {
+			n.log.Info().Stringer("delay", n.cfg.ShutdownDelay).Msg("waiting for load balancers to notice")
+			<-noticed
+		}
 	}
 	n.drain()
 	err := errors.Join(front.end(), work.end(), events.end(), ground.end(), n.Close())
@@ -124,6 +129,7 @@ func (n *Node) lead(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { n.contacts.Run(ctx, n.planner.Wake) })
+	wg.Go(func() { n.keeper.Lead(ctx) })
 	wg.Go(func() { n.produceEvents(ctx) })
 	wg.Go(func() { n.followTriggers(ctx) })
 	wg.Go(func() { n.services.backfills.Run(ctx) })

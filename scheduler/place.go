@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -16,6 +17,8 @@ type Query struct {
 	Assignment *state.Assignment
 	// Local is this node's exact load for the version.
 	Local capacity.Load
+	// Start is how long the function is estimated to take to start, or 0. It applies until a node has reported that.
+	Start time.Duration
 	// Hops is how often the call has been forwarded, including refusals other than
 	// ErrOverloaded. Zero means that this is the entry node.
 	Hops int
@@ -124,6 +127,7 @@ func (s *Scheduler) Place(q *Query) (Decision, error) {
 	if q.Local.InFlight+q.Local.Queued > 0 { // fresher than the latest response
 		f.learnLocked(&q.Local)
 	}
+	f.cost.Start = cmp.Or(f.cost.Start, q.Start)
 	p := placement{s: s, t: t, f: f, q: q, now: now, cost: assumed(f.cost)}
 	// A node with few calls may have reported the cost, while others get many.
 	p.cost.Trickle = p.cost.Trickle && p.cost.IsTrickle(f.arrivals*float64(p.cost.CPU)/float64(rateWindow))

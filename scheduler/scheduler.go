@@ -63,23 +63,13 @@ func (s *Scheduler) SetWarm(id state.NodeID, hash uint64, warm bool) {
 	}
 }
 
-// WarmElsewhere reports whether another live node has an instance of a version, and whether the ID of one
-// of those sorts before this node's.
-func (s *Scheduler) WarmElsewhere(hash uint64) (another, earlier bool) {
+// IsWarm reports whether another node is known to have an instance of a version.
+func (s *Scheduler) IsWarm(id state.NodeID, hash uint64) bool {
+	n := s.registry.lookup(id)
 	f := s.function(hash)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	nodes := s.registry.snapshot()
-	for _, index := range f.warm {
-		n := nodes[index]
-		e := f.estimates[index]
-		ready := (e == nil || !e.starting) && !f.outliers.isEjected(index)
-		if ready && n != s.self && n.routable() {
-			another = true
-			earlier = earlier || n.id < s.self.id
-		}
-	}
-	return another, earlier
+	return n != nil && f.warmSet.has(n.index)
 }
 
 // Sent records that a call was sent as decided. Every Sent must be followed by one

@@ -116,15 +116,11 @@ func TestTrickleLeavesSurplusNodesIdle(t *testing.T) {
 	}
 }
 
-func TestOnlyALiveNodeCountsAsWarmElsewhere(t *testing.T) {
+func TestNodeThatHasAnsweredIsWarm(t *testing.T) {
 	t.Parallel()
 	s, v := afterCalls(t, 1, 0, hopCost)
-	if another, earlier := s.WarmElsewhere(v.Hash); !another || earlier {
-		t.Errorf("a later node is warm, but got %v, %v", another, earlier)
-	}
-	s.SetLink(nodeID(1), false)
-	if another, _ := s.WarmElsewhere(v.Hash); another {
-		t.Error("an unreachable node counts")
+	if !s.IsWarm(nodeID(1), v.Hash) || s.IsWarm("unknown", v.Hash) {
+		t.Error("only the node that has answered is warm")
 	}
 }
 

@@ -1,5 +1,5 @@
-// Package keepalive is the policy for idle instances: which ones to keep, and which one to
-// evict when memory is needed.
+// Package keepalive is the policy for idle instances: how long to keep them, which ones to start ahead
+// of their calls, and which one to evict when memory is needed.
 //
 // The package only makes decisions and has no clock, goroutines or locks.
 package keepalive

@@ -9,7 +9,7 @@
 //   - [Window]: how many calls may a shared instance run?
 //   - [Queue]: how many calls may wait? A burst waits, and lasting overload is refused.
 //
-// [Starts] combines both, and gives a [Reason].
+// [Starts] combines both, and gives a [Reason]. [Need] says how many instances to have ready next time.
 //
 // The package is pure. It has no clock, lock or I/O, and the executor and the simulator both run it.
 // For the workloads behind its rules, see docs/internals/scaling.md.

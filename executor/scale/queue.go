@@ -8,7 +8,8 @@ import (
 // period is the time over which a Queue compares arrivals and departures, unless a call takes longer.
 const period = 4 * Target
 
-// awaitingStarts is how many calls may pile up without counting as overload, while instances start.
+// awaitingStarts is how many calls may pile up while instances start, even if they seem too many for the CPUs.
+// The first calls of an instance cost far more than the later ones.
 const awaitingStarts = 500
 
 // crowd is the length from which a queue that does not drain is overload. A limit on connections, here
@@ -42,6 +43,8 @@ type Queue struct {
 	constant    bool // they have not changed, as with a fixed number of callers
 	behind      int  // periods in a row in which more calls arrived than finished
 
+	catchingUp bool // instances are starting, and the CPUs could carry the calls
+
 	limit    int       // 0 unless the version is overloaded
 	filled   time.Time // when the queue last reached that limit
 	arrivals float64
@@ -71,6 +74,10 @@ func (q *Queue) Left(waited time.Duration) {
 
 // Overloaded reports whether the queue is being kept short.
 func (q *Queue) Overloaded() bool { return q.limit > 0 }
+
+// CatchingUp reports whether instances are starting that will carry the load. Calls then wait
+// within their deadline, however long the queue is.
+func (q *Queue) CatchingUp() bool { return q.catchingUp }
 
 // PassOver reports whether newer calls should go before one that has waited so long, given the wait
 // of the oldest. Behind calls that are late already, they would all be late too.
@@ -102,6 +109,8 @@ func (q *Queue) Observe(now time.Time, s Sample) {
 	q.call = s.Call
 	waited := s.Oldest
 	elapsed := now.Sub(q.since)
+	rate := max(q.arrivals, float64(q.arrived)/max(elapsed, period).Seconds())
+	q.catchingUp = s.Starting > 0 && rate*s.CallCPU.Seconds() < s.CPU.Share
 	if elapsed < max(period, s.Call) {
 		return
 	}
@@ -121,7 +130,7 @@ func (q *Queue) Observe(now time.Time, s Sample) {
 		q.rises = max(q.rises-1, 0)
 		q.mark = unfinished
 	}
-	scalingOut := s.Starting > 0 && s.Queued < awaitingStarts
+	scalingOut := q.catchingUp || s.Starting > 0 && s.Queued < awaitingStarts
 	keepingUp := change <= 1 && !crowded
 	q.behind++
 	if q.served == 0 || keepingUp || scalingOut {

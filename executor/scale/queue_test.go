@@ -52,6 +52,26 @@ func TestLongCallsThatArriveFasterThanWindowsGrowAreNoOverload(t *testing.T) {
 	}
 }
 
+func TestStartsExcuseOnlyALoadThatTheCPUsCouldCarry(t *testing.T) {
+	t.Parallel()
+	for cpu, want := range map[time.Duration]bool{ms: false, 20 * ms: true} {
+		var q Queue
+		now := time.Unix(0, 0)
+		q.Admit(now, 0)
+		for i := 1; i <= 8; i++ {
+			for range 200 {
+				q.Admit(now, 1)
+			}
+			q.Served()
+			now = now.Add(period)
+			q.Observe(now, Sample{Ready: i, Starting: 2, Queued: 200 * i, Oldest: period, Call: 100 * ms, CallCPU: cpu, CPU: CPU{Share: 2}})
+		}
+		if q.Overloaded() != want || q.CatchingUp() == want {
+			t.Errorf("calls that compute for %v: overloaded is %v, and catching up %v", cpu, q.Overloaded(), q.CatchingUp())
+		}
+	}
+}
+
 func TestLateCallsKeepTheirTurnUnlessMoreKeepComing(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

@@ -10,6 +10,8 @@ const (
 	ForHeadroom Reason = "headroom"
 	// ForPlacement means that an entry node has asked for the instance.
 	ForPlacement Reason = "placement"
+	// ForPrewarm means that the function's traffic has needed the instance lately.
+	ForPrewarm Reason = "prewarm"
 )
 
 // The reasons to start none.

@@ -25,9 +25,9 @@ type Sample struct {
 	Events bool
 	// Full is true if the newest call exceeds the queue's configured length.
 	Full bool
-	// Call and Start are how long each takes, or zero if that is unknown.
-	Call, Start time.Duration
-	CPU         CPU
+	// Call and Start are how long each takes, and CallCPU is a call's CPU time. They are zero while unknown.
+	Call, Start, CallCPU time.Duration
+	CPU                  CPU
 
 	// [Work.Complete] sets the rest.
 	headroom  int     // the instances that the calls need

@@ -31,6 +31,14 @@ func Memory(root fs.FS) int64 {
 	return memory
 }
 
+// MachineFull reports whether less than a tenth of the machine's memory is available, counting the
+// caches that the kernel can drop. root is the root file system.
+func MachineFull(root fs.FS) bool {
+	var total, free, available int64
+	_, err := fmt.Sscanf(read(root, "proc/meminfo"), "MemTotal: %d kB\nMemFree: %d kB\nMemAvailable: %d", &total, &free, &available)
+	return err == nil && available < total/10
+}
+
 // CPUs returns the CPUs that this process may use: the available ones, or the lowest quota of its
 // cgroup and that cgroup's ancestors, rounded up.
 func CPUs(root fs.FS, available int) int {

@@ -4904,6 +4904,9 @@ components:
         function: {type: string}
         in_flight: {type: integer}
         instances: {type: integer}
+        kept:
+          description: '`kept` counts the idle instances that only spare later calls their start. They cost their app nothing, and their memory is free for others. `warmth` says why they exist.'
+          type: integer
         memory_bytes:
           description: '`memory_bytes` is the sum of the most that each instance has used.'
           minimum: 0
@@ -4918,6 +4921,9 @@ components:
           type: string
         starting: {type: integer}
         version: {minimum: 0, type: integer}
+        warmth:
+          description: '`kept` counts the idle instances that only spare later calls their start. They cost their app nothing, and their memory is free for others. `warmth` says why they exist.'
+          type: string
       required: [app, function, version, instances, starting, in_flight, queued, memory_bytes, cpu, cpu_waiting]
       type: object
     LogLine:
@@ -5118,6 +5124,9 @@ components:
         function: {type: string}
         in_flight: {type: integer}
         instances: {type: integer}
+        kept:
+          description: '`kept` counts the idle instances that only spare later calls their start. They cost their app nothing, and their memory is free for others. `warmth` says why they exist.'
+          type: integer
         memory_bytes:
           description: '`memory_bytes` is the sum of the most that each instance has used.'
           minimum: 0
@@ -5135,6 +5144,9 @@ components:
           type: string
         starting: {type: integer}
         version: {minimum: 0, type: integer}
+        warmth:
+          description: '`kept` counts the idle instances that only spare later calls their start. They cost their app nothing, and their memory is free for others. `warmth` says why they exist.'
+          type: string
       required:
         - node
         - name

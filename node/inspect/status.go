@@ -119,7 +119,7 @@ func (in *Inspector) ownStatus() nodeStatus {
 				App: key.App, Function: key.Function, Version: key.Version,
 				Instances: load.Instances, Starting: load.Starting, InFlight: load.InFlight, Queued: load.Queued,
 				CPU: math.Round(100*scaling.Running) / 100, CPUWaiting: math.Round(100*scaling.Waiting) / 100,
-				ScalingReason: string(scaling.Reason), Scaling: scaling.Reason.Explain(),
+				ScalingReason: string(scaling.Reason), Scaling: scaling.Reason.Explain(), Kept: scaling.Kept, Warmth: scaling.Warmth,
 			})
 			s.Instances = s.Instances + load.Instances
 			s.InFlight = s.InFlight + load.InFlight

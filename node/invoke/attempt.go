@@ -139,7 +139,7 @@ func (r *run) sendHere(ctx context.Context, why scheduler.Reason, number uint32)
 func (r *run) place(hops int, exclude, crowded []state.NodeID) (scheduler.Decision, error) {
 	r.query = scheduler.Query{
 		Version: r.target.version, Assignment: r.target.assignment,
-		Local: r.path.load(r.target), Hops: hops, Key: r.key, Exclude: exclude, Overloaded: crowded,
+		Local: r.path.load(r.target), Start: r.target.start, Hops: hops, Key: r.key, Exclude: exclude, Overloaded: crowded,
 		Avoid: r.avoid, Saturated: r.saturated, Shed: r.shed, Now: time.Now(),
 	}
 	if r.session != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
+	"github.com/covey-dev/covey/scheduler/assign"
 )
 
 // target caches the data derived from one version in one view, so that a warm call
@@ -27,6 +28,7 @@ type target struct {
 	name       string // of the version, "app/name:3"
 	assignment *state.Assignment
 	timeout    time.Duration
+	start      time.Duration // estimated, or 0
 	idempotent bool
 	// rate is the function's rate limit, usually nil.
 	rate *clusterpb.Rate
@@ -78,6 +80,7 @@ func newTarget(view *state.View, self state.NodeID, ver *state.Version) *target 
 	}
 	if f := view.Function(ver.Key.App, ver.Key.Function); f != nil {
 		t.rate = f.Rate()
+		t.start = assign.EstimateOf(view.Estimate(f.Key())).Start
 	}
 	if spec, ok := SpecOn(view, self, ver); ok {
 		t.spec = &spec
@@ -109,6 +112,8 @@ func SpecOn(view *state.View, node state.NodeID, ver *state.Version) (executor.S
 	spec.Capped = limited
 	spec.Live = live(view, ver)
 	spec.Replaced = !spec.Live && passedOver(view, ver)
+	spec.Estimate = assign.EstimateOf(view.Estimate(ver.Key.FunctionKey()))
+	spec.Warm, spec.Spare = assign.WarmOn(view, ver, node)
 	if ver.Config.GetJob() {
 		spec.Queue = 0 // jobs wait in the broker, where any node can take them
 	}

@@ -57,6 +57,8 @@ type Config struct {
 	// Running counts the calls that run or wait on this node's instances. Entered counts the calls and
 	// events that this node has taken on, wherever they run.
 	Running, Entered func() int
+	// HandOver blocks until other nodes have instances in place of a node's, or have had their time for that.
+	HandOver func(context.Context, state.NodeID)
 	// Notice returns how long load balancers need to notice that this node is not ready.
 	Notice func() time.Duration
 }
@@ -143,6 +145,9 @@ func (r *Retirer) ownWork(_ context.Context, closing bool) (work, error) {
 // that is possible, so that this one can be switched off.
 func (r *Retirer) Drain(ctx context.Context, node state.NodeID, on bool) error {
 	c := r.cfg.Cluster
+	if on {
+		r.cfg.HandOver(ctx, node)
+	}
 	if err := c.SetDraining(ctx, node, on); err != nil || !on {
 		return err
 	}
@@ -232,6 +237,9 @@ func (r *Retirer) advance(ctx context.Context, node state.NodeID, force, begun b
 		case checkLoss:
 			out.Progress, err = r.checkLoss(ctx, view, m, force)
 		case markLeaving:
+			if askErr == nil {
+				r.cfg.HandOver(ctx, node)
+			}
 			err = r.begin(ctx, m)
 			out.Progress = "draining"
 			out.Begun = err == nil

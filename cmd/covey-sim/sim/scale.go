@@ -19,7 +19,7 @@ func (s *Sim) sample(p *pool) scale.Sample {
 	in := scale.Sample{
 		Ready: len(p.all), Starting: p.starting, Ramping: p.ramping, Min: p.min, Concurrency: s.functions[p.fn].Concurrency,
 		Running: p.inFlight, Queued: p.queue.len(), Arrivals: p.admission.Arrivals(), Events: s.cfg.Workload.Events,
-		Call: time.Duration(p.meanRun), Start: time.Duration(p.meanCold), CPU: p.cpu, WarmingUp: p.work.WarmingUp(),
+		Call: time.Duration(p.meanRun), Start: time.Duration(p.meanCold), CallCPU: p.work.Cost().CPU, CPU: p.cpu, WarmingUp: p.work.WarmingUp(),
 	}
 	if in.Queued > 0 {
 		in.Oldest = time.Duration(s.now - p.queue.oldest().queued)

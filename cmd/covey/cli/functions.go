@@ -122,10 +122,13 @@ func (g functionCommands) showFunction(f *wire.Function, addresses ...string) er
 	if _, err := fmt.Fprintln(g.env.Stdout); err != nil {
 		return err
 	}
-	p := newTable("NODE", "VERSION", "INSTANCES", "STARTING", "IN FLIGHT", "QUEUED", "MEMORY", "CPU", "CPU WAIT", "SANDBOX", "SCALING")
-	var problems strings.Builder
+	p := newTable("NODE", "VERSION", "INSTANCES", "KEPT", "STARTING", "IN FLIGHT", "QUEUED", "MEMORY", "CPU", "CPU WAIT", "SANDBOX", "SCALING")
+	var warmth, problems strings.Builder
 	for _, at := range f.Placements {
-		p.row(at.Name, at.Version, at.Instances, at.Starting, at.InFlight, at.Queued, size(at.MemoryBytes),
+		if at.Warmth != "" {
+			fmt.Fprintf(&warmth, "\nversion %d is warm on %s: %s", at.Version, at.Name, at.Warmth)
+		}
+		p.row(at.Name, at.Version, at.Instances, at.Kept, at.Starting, at.InFlight, at.Queued, size(at.MemoryBytes),
 			fmt.Sprintf("%.2f", at.CPU), fmt.Sprintf("%.2f", at.CPUWaiting), at.Sandbox, at.Scaling)
 		if at.Problem != "" {
 			fmt.Fprintf(&problems, "\nversion %d on %s: %s\n", at.Version, at.Name, strings.TrimSpace(at.Problem))
@@ -134,7 +137,10 @@ func (g functionCommands) showFunction(f *wire.Function, addresses ...string) er
 	if err := p.write(g.env.Stdout); err != nil {
 		return err
 	}
-	_, err := io.WriteString(g.env.Stdout, problems.String())
+	if warmth.Len() > 0 {
+		warmth.WriteString("\nKept instances cost the app nothing, and their memory is free for others.\n")
+	}
+	_, err := io.WriteString(g.env.Stdout, warmth.String()+problems.String())
 	return err
 }
 

@@ -279,7 +279,8 @@ func (g nodeCommands) drainCommand(drain bool) *cobra.Command {
 		}),
 	}
 	if drain {
-		cmd.Long = `Move work off a node. Its running calls finish, and it gets no new ones.
+		cmd.Long = `Move work off a node. It serves until other nodes have started instances in place of its own.
+Then its running calls finish, and it gets no new ones.
 
 The command waits for those calls, and lists any jobs among them. If any are still running at
 --deadline, the exit code is 1, and they keep running.`

@@ -217,6 +217,10 @@ type Load struct {
 	// ScalingReason is why instances start, or what holds the next one back, such as no_cpu. Scaling says it in words.
 	ScalingReason string `json:"scaling_reason,omitempty"`
 	Scaling       string `json:"scaling,omitempty"`
+	// Kept counts the idle instances that only spare later calls their start. They cost their app nothing, and
+	// their memory is free for others. Warmth says why they exist.
+	Kept   int    `json:"kept,omitempty"`
+	Warmth string `json:"warmth,omitempty"`
 	// Problem says why instances do not start, such as a crash loop.
 	Problem string `json:"problem,omitempty"`
 }

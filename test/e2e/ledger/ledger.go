@@ -13,6 +13,8 @@ const (
 	ReleaseFile = "release"
 	// LinePrefix starts a line of the function's log that holds an Execution.
 	LinePrefix = "ledger "
+	// StartVariable names the variable that holds how long the start of an instance waits, such as "2s".
+	StartVariable = "LEDGER_START"
 )
 
 // The operations of the function.

@@ -35,7 +35,11 @@ type function struct {
 	number   atomic.Int64
 }
 
-func (f *function) open(context.Context) error {
+func (f *function) open(ctx context.Context) error {
+	delay, _ := time.ParseDuration(os.Getenv(ledger.StartVariable)) // 0 if it is not set
+	if err := wait(ctx, delay); err != nil {
+		return err
+	}
 	file, err := os.OpenFile(filepath.Join(f.home, ledger.File), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("open ledger: %w", err)
