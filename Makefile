@@ -87,12 +87,12 @@ demo: build ## three nodes on loopback, a photograph through each, the leader ki
 	@KEEP=$(KEEP) scripts/demo
 
 # The benchmarks run other people's programs, so they get a network namespace that has only loopback.
-bench: build examples ## fill docs/internals/benchmarks.md (root, 45 minutes; PARTS=spike,cold selects parts; PARTS=latency takes 75 more; QUICK=1 and ONLY=REGEXP only print)
+bench: build examples ## fill docs/internals/benchmarks.md (root, 45 minutes; PARTS=spike,cold selects parts; latency and handlers take an hour more each, and run only if named; QUICK=1, QUIET=2m and ONLY=REGEXP only print)
 	$(GO) build -ldflags '-s -w' -o build/functions/ ./cmd/covey-bench/bench-handler
 	$(GO) build -ldflags '-s -w' -o build/ ./cmd/covey-bench
 	unshare --net sh -c 'ip link set lo up && exec build/covey-bench "$$@"' - \
-		$(if $(QUICK),-quick) -parts '$(PARTS)' -only '$(value ONLY)' -baseline '$(BASELINE)' \
-		$(if $(QUICK)$(value ONLY)$(BASELINE),,-write docs/internals/benchmarks.md)
+		$(if $(QUICK),-quick) $(if $(QUIET),-quiet $(QUIET)) -parts '$(PARTS)' -only '$(value ONLY)' -baseline '$(BASELINE)' \
+		$(if $(QUICK)$(QUIET)$(value ONLY)$(BASELINE),,-write docs/internals/benchmarks.md)
 
 sim: ## fill the simulator's tables (PARTS=steady,large,sweeps,scaling,random; QUICK=1 only prints; HUGE=1 adds 10,000 nodes)
 	$(GO) run ./cmd/covey-sim -parts '$(PARTS)' $(if $(QUICK),-quick,-write docs/internals) $(if $(HUGE),-huge)

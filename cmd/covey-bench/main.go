@@ -34,6 +34,7 @@ type options struct {
 	quick           bool
 	shrink          int
 	tolerance       float64
+	quiet           time.Duration
 	parts           string
 	only            *regexp.Regexp
 	covey, baseline string
@@ -134,6 +135,7 @@ func run(args []string) (err error) {
 	flags.BoolVar(&o.quick, "quick", false, "run shortened benchmarks")
 	flags.IntVar(&o.shrink, "shrink", 1, "divide the large rates and counts by this, for a small machine")
 	flags.Float64Var(&o.tolerance, "tolerance", 0, "fail a scaling row whose good calls are more than so many points from the simulator's")
+	flags.DurationVar(&o.quiet, "quiet", defaultQuiet, "how long the handlers have no call; a short time also shortens their other waits")
 	flags.StringVar(&o.parts, "parts", "", "comma-separated parts to run")
 	only := flags.String("only", "", "run only the steps that match this regular expression, such as 'spike hono|paths go-tls'")
 	flags.StringVar(&o.covey, "covey", "bin/covey", "the binary to measure")
@@ -185,7 +187,7 @@ type step struct {
 // steps lists all steps. Those on shared nodes come last, so that the others have the machine alone.
 func (b *bench) steps() []step {
 	programs := slices.Concat(b.eachApp("spike", b.spike), b.eachApp("overload", b.overload), b.eachApp("cold", b.cold), b.eachApp("warm", b.warm))
-	return slices.Concat(b.latency(), programs, []step{
+	return slices.Concat(b.latency(), b.handlers(), programs, []step{
 		b.paths(),
 		b.atOnce("go", 5000, 6*time.Second),
 		b.atOnce("nodejs", 5000, 6*time.Second),
@@ -254,7 +256,7 @@ func (b *bench) runSteps(ctx context.Context, steps []step) error {
 		return errors.New("no step matches -parts and -only")
 	}
 	stamp := results.Stamp(ctx, ".")
-	if b.quick || b.shrink > 1 {
+	if b.quick || b.shrink > 1 || b.quiet < defaultQuiet {
 		stamp += " This run was shortened."
 	}
 	fmt.Println(stamp)

@@ -181,6 +181,15 @@ func mebibytes(kib float64) string { return count(int(math.Round(kib/1024))) + "
 // median returns the median of xs, or zero if it is empty. It does not modify xs.
 func median(xs []float64) float64 { return quantile(xs, 0.5) }
 
+// medianBy returns the median of one figure of several runs.
+func medianBy[T any](runs []T, value func(T) float64) float64 {
+	var values []float64
+	for _, run := range runs {
+		values = append(values, value(run))
+	}
+	return median(values)
+}
+
 // quantile returns the q-quantile of xs.
 func quantile(xs []float64, q float64) float64 {
 	if len(xs) == 0 {

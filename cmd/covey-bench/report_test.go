@@ -7,8 +7,12 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/cmd/covey-bench/loadgen"
 )
 
 func TestOverlapCountsOnlyCallsThatRunTogether(t *testing.T) {
@@ -67,5 +71,17 @@ func TestLossesNameTheBestHostByItsMedian(t *testing.T) {
 	})
 	if want := "App: good 50 %, against 90 % behind nginx; p50 300 ms, against 200 ms alone."; rows[0].losses != want {
 		t.Errorf("got %q, want %q", rows[0].losses, want)
+	}
+}
+
+func TestAHandlersRowNamesFailuresThatItsMediansHide(t *testing.T) {
+	t.Parallel()
+	const wait = 100 * time.Millisecond
+	good := feltOf([]loadgen.Outcome{{Took: wait + 5*time.Millisecond}, {Took: wait + time.Second}}, wait)
+	bad := feltOf([]loadgen.Outcome{{Took: wait}, {Took: wait, Err: io.EOF}}, wait)
+	got := new(realHandler).rowOf("first time", []felt{good, bad, good})
+	want := []cell{{"p50 ms", "1000"}, {"p99 ms", "1000"}, {"under 900 ms", "50 %"}, {"failed", "0"}}
+	if !slices.Equal(got.Cells[:len(want)], want) || !strings.HasPrefix(got.note, "1 of 6 calls failed") {
+		t.Errorf("got %v and the note %q", got.Cells, got.note)
 	}
 }

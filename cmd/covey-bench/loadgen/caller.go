@@ -28,6 +28,7 @@ type caller struct {
 	request []byte
 	took    []time.Duration
 	used    time.Time // when a pool got the connection back
+	closing bool      // the server ends the connection after its last response
 	errors  int
 	first   error
 }
@@ -181,6 +182,9 @@ func (c *caller) head() (status, length int, err error) {
 		}
 		if bytes.EqualFold(line, []byte("transfer-encoding: chunked\r\n")) {
 			length = chunkedLength
+		}
+		if bytes.EqualFold(line, []byte("connection: close\r\n")) {
+			c.closing = true
 		}
 		if len(line) > len(contentLength) && bytes.EqualFold(line[:len(contentLength)], contentLength) {
 			length, err = strconv.Atoi(string(bytes.TrimSpace(line[len(contentLength):])))

@@ -164,6 +164,16 @@ func TestReplaySendsEachBodyOverOneConnection(t *testing.T) {
 	}
 }
 
+func TestReplayDoesNotReuseAConnectionThatTheServerCloses(t *testing.T) {
+	t.Parallel()
+	addr := serve(t, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Connection", "close") })
+	for i, o := range Replay(t.Context(), Load{Addr: addr, Callers: 1}, make([]Request, 3), time.Minute) {
+		if o.Err != nil {
+			t.Errorf("call %d: %v", i, o.Err)
+		}
+	}
+}
+
 func TestRunSendsItsHostAndReadsChunkedResponses(t *testing.T) {
 	t.Parallel()
 	addr := serve(t, func(w http.ResponseWriter, r *http.Request) {

@@ -93,6 +93,10 @@ func (p *pool) call(ctx context.Context, payload []byte, deadline time.Time) ([]
 		c.close()
 		return nil, err
 	}
+	if c.closing {
+		c.close()
+		return body, nil
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c.used = time.Now()
