@@ -22,10 +22,17 @@ import (
 // the function's asynchronous calls.
 var ErrRefused = errdefs.New(errdefs.ErrInvalid, "invalid event for this function")
 
+// Store holds the results of calls.
+type Store interface {
+	events.Store
+	// GetMany reads items at once, with an empty Item for a missing one. It returns only the first ones if they are large.
+	GetMany(ctx context.Context, names []*eventspb.ItemName) ([]*eventspb.Item, error)
+}
+
 // Config holds the dependencies of Calls. All fields except Invoke are required.
 type Config struct {
 	Log       events.Log
-	Store     events.Store
+	Store     Store
 	Inspector events.Inspector
 	Blobs     dispatch.Blobs
 	View      func() *state.View

@@ -150,6 +150,32 @@ func echo(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 	return &plugins.Result{Result: frame.Result{ContentType: "text/plain"}, Body: req.Body}, nil
 }
 
+func TestLookupFindsUnfinishedCallsOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	o := open(t, func(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
+		if req.RequestID == "slow" {
+			<-t.Context().Done()
+		}
+		return echo(ctx, req)
+	})
+	for id, status := range map[string]string{"quick": dispatch.StatusSucceeded, "slow": StatusRunning} {
+		o.accept(id, func(c *dispatch.Submission) { c.Body = []byte(id) })
+		o.until(id, status)
+	}
+	for _, unfinished := range []bool{false, true} {
+		found, err := o.calls.Lookup(t.Context(), "default", []string{"slow", "unknown", "quick"}, unfinished)
+		if err != nil || len(found) != 3 {
+			t.Fatalf("got %v, %v", found, err)
+		}
+		if (found[0] != nil) != unfinished || found[1] != nil || string(found[2].Body) != "quick" {
+			t.Errorf("with unfinished %v, got %+v", unfinished, found)
+		}
+	}
+	if found, err := o.calls.Lookup(t.Context(), "other", []string{"slow", "quick"}, true); err != nil || found[0] != nil || found[1] != nil {
+		t.Errorf("another app sees %v, %v", found, err)
+	}
+}
+
 func TestAcceptedCallRunsAndKeepsItsResult(t *testing.T) {
 	t.Parallel()
 	o := open(t, echo)

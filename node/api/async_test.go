@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 
@@ -49,6 +50,14 @@ func (f *fakeCalls) Status(_ context.Context, app, id string) (*async.Status, er
 		}
 	}
 	return nil, events.ErrNotFound
+}
+
+func (f *fakeCalls) Lookup(ctx context.Context, app string, ids []string, _ bool) (found []*async.Status, _ error) {
+	for _, id := range ids {
+		s, _ := f.Status(ctx, app, id)
+		found = append(found, s)
+	}
+	return found, nil
 }
 
 func (f *fakeCalls) OpenResponse(_ context.Context, r *dispatch.Result) (io.ReadCloser, error) {
@@ -109,6 +118,26 @@ func TestCallsThatNobodyWaitsForAreStored(t *testing.T) {
 				t.Errorf("stored %+v, want %+v", got, c.want)
 			}
 		})
+	}
+}
+
+func TestLookupAnswersForSeveralCalls(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	s := newServer(t, n)
+	do(s, "POST", "/v1/functions/echo/invocations?async=true", n.invoker, "event", wire.HeaderRequestID, "r1")
+	const path = "/v1/apps/default/invocations/lookup"
+	got := do(s, "POST", path, n.invoker, `{"ids":["r0","r1"]}`).Body.String()
+	if strings.Count(got, `"id"`) != 1 || !strings.Contains(got, `"response":"ZXZlbnQ="`) || !strings.Contains(got, `"answered":2`) {
+		t.Errorf("got %s", got)
+	}
+	for _, ids := range []string{``, `"a b"`, strings.Repeat(`"r1",`, wire.MaxLookup) + `"r1"`} {
+		if w := do(s, "POST", path, n.invoker, `{"ids":[`+ids+`]}`); w.Code != http.StatusBadRequest {
+			t.Errorf("ids %.20s: got %d %s", ids, w.Code, w.Body)
+		}
+	}
+	if w := do(s, "POST", path, n.billing, `{"ids":["r1"]}`); w.Code != http.StatusForbidden {
+		t.Errorf("another app's token got %d %s", w.Code, w.Body)
 	}
 }
 

@@ -1353,6 +1353,26 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Returns the function's response to an asynchronous call, or 409 if there is none
       tags: [handler]
+  /v1/apps/{app}/invocations/lookup:
+    post:
+      operationId: lookUpInvocations
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/InvocationLookup'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/FoundInvocations'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns the status of several asynchronous calls, with their responses if those are small (experimental)
+      tags: [handler]
+      x-experimental: true
   /v1/apps/{app}/limits:
     put:
       operationId: putLimits
@@ -4474,6 +4494,62 @@ components:
         result: {enum: [ok, warning, failed], type: string}
       required: [node, check, result, detail]
       type: object
+    FoundInvocation:
+      description: FoundInvocation is the status of a call, with its response if that is small.
+      properties:
+        accepted: {format: date-time, type: string}
+        app: {type: string}
+        attempts: {minimum: 0, type: integer}
+        bytes:
+          description: '`http_status`, `content_type` and `bytes` describe the result, which is fetched separately.'
+          type: integer
+        content_type:
+          description: '`http_status`, `content_type` and `bytes` describe the result, which is fetched separately.'
+          type: string
+        error: {description: '`error` is the function''s own failure.'}
+        exit_code:
+          description: '`job` marks the call of a job. Once that has finished, `exit_code` is 0 if it succeeded, or else the code with which its process exited, if it did.'
+          type: integer
+        finished: {format: date-time, type: string}
+        function: {type: string}
+        http_status:
+          description: '`http_status`, `content_type` and `bytes` describe the result, which is fetched separately.'
+          type: integer
+        id: {type: string}
+        job:
+          description: '`job` marks the call of a job. Once that has finished, `exit_code` is 0 if it succeeded, or else the code with which its process exited, if it did.'
+          type: boolean
+        next: {description: '`next` is the time of the next retry.', format: date-time, type: string}
+        node:
+          description: '`node` and `took_ms` are the node and duration of the current or last attempt.'
+          type: string
+        reason: {description: '`reason` says why the last attempt failed.', type: string}
+        response:
+          contentEncoding: base64
+          description: '`response` is the response of a call that succeeded. If it is absent although it is not empty, fetch it separately.'
+          type: string
+        status: {enum: [waiting, running, succeeded, failed, cancelled], type: string}
+        took_ms:
+          description: '`node` and `took_ms` are the node and duration of the current or last attempt.'
+          type: number
+        version:
+          description: '`version` is the version of the last attempt, or 0 before the first.'
+          minimum: 0
+          type: integer
+      required: [id, app, function, status, attempts, accepted]
+      type: object
+    FoundInvocations:
+      description: FoundInvocations is the response to an InvocationLookup.
+      properties:
+        answered:
+          description: '`answered` is how many of the first IDs the response covers. If results are large, ask again for the rest.'
+          type: integer
+        found:
+          description: '`found` omits the calls that were not found.'
+          items: {$ref: '#/components/schemas/FoundInvocation'}
+          type: array
+      required: [found, answered]
+      type: object
     Function:
       description: Function describes a function and its aliases.
       properties:
@@ -4787,6 +4863,18 @@ components:
           minimum: 0
           type: integer
       required: [id, app, function, status, attempts, accepted]
+      type: object
+    InvocationLookup:
+      description: InvocationLookup asks for several asynchronous calls at once.
+      properties:
+        ids:
+          description: '`ids` names 1 to 256 calls. Those that a trigger has started are not supported.'
+          items: {type: string}
+          type: array
+        unfinished:
+          description: '`unfinished` also finds the calls that have no result, which takes longer. Those are waiting or running, or they failed because every attempt lost its node.'
+          type: boolean
+      required: [ids]
       type: object
     Invocations:
       description: Invocations is a list of calls.

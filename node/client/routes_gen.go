@@ -28,6 +28,12 @@ func (c *Client) Backlog(ctx context.Context, app string) (*wire.Backlog, error)
 	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/backlog", nil, &out, true)
 }
 
+// LookUpInvocations returns the status of several asynchronous calls, with their responses if those are small.
+func (c *Client) LookUpInvocations(ctx context.Context, app string, in wire.InvocationLookup) (*wire.FoundInvocations, error) {
+	var out wire.FoundInvocations
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/invocations/lookup", in, &out, true)
+}
+
 // Advisories describes the cluster's advisory data for each ecosystem.
 func (c *Client) Advisories(ctx context.Context) ([]wire.AdvisoryData, error) {
 	var out wire.List[wire.AdvisoryData]

@@ -3,8 +3,10 @@ package invocation
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -20,6 +22,7 @@ import (
 type Async interface {
 	Accept(ctx context.Context, call *dispatch.Submission) (id string, err error)
 	Status(ctx context.Context, app, id string) (*async.Status, error)
+	Lookup(ctx context.Context, app string, ids []string, unfinished bool) ([]*async.Status, error)
 	OpenResponse(ctx context.Context, r *dispatch.Result) (io.ReadCloser, error)
 	Cancel(ctx context.Context, app, id string) error
 	List(ctx context.Context, app string, q async.Query) (calls []async.Status, more bool, err error)
@@ -60,6 +63,31 @@ func (s *Handler) getInvocation(c *rest.Request) error {
 		return err
 	}
 	return c.Reply(http.StatusOK, invocationToWire(app, st))
+}
+
+// lookUpInvocations serves POST …/invocations/lookup.
+func (s *Handler) lookUpInvocations(c *rest.Request, in wire.InvocationLookup) error {
+	invalid := func(id string) bool { return !wire.ValidRequestID(id) }
+	if len(in.IDs) == 0 || len(in.IDs) > wire.MaxLookup || slices.ContainsFunc(in.IDs, invalid) {
+		return rest.BadRequest(fmt.Sprintf("ids must have 1 to %d request IDs", wire.MaxLookup))
+	}
+	app := rest.AppOf(c.R)
+	calls, err := s.Async.Lookup(c.R.Context(), string(app), in.IDs, in.Unfinished)
+	if err != nil {
+		return err
+	}
+	out := wire.FoundInvocations{Found: []wire.FoundInvocation{}, Answered: len(calls)}
+	for _, call := range calls {
+		if call == nil {
+			continue
+		}
+		found := wire.FoundInvocation{Invocation: invocationToWire(app, call)}
+		if call.Status == dispatch.StatusSucceeded {
+			found.Response = call.Body
+		}
+		out.Found = append(out.Found, found)
+	}
+	return c.Reply(http.StatusOK, out)
 }
 
 // getResult serves GET …/invocations/{id}/result with the function's unmodified

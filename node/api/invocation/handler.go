@@ -92,6 +92,11 @@ func (s *Handler) Routes() []rest.Route {
 		},
 		// Invocation returns the status of an asynchronous call.
 		{Method: "GET", Path: "/v1/apps/{app}/invocations/{id}", Action: auth.Invoke, Handle: s.getInvocation, Out: wire.Invocation{}},
+		// LookUpInvocations returns the status of several asynchronous calls, with their responses if those are small.
+		{
+			Method: "POST", Path: "/v1/apps/{app}/invocations/lookup", Action: auth.Invoke, Handle: rest.WithBody(s.lookUpInvocations),
+			In: wire.InvocationLookup{}, Out: wire.FoundInvocations{},
+		},
 		// InvocationResult returns the function's response to an asynchronous call, or 409 if there is none.
 		{Method: "GET", Path: "/v1/apps/{app}/invocations/{id}/result", Action: auth.Invoke, Handle: s.getResult, Out: rest.Media("*/*")},
 		// CancelInvocation cancels an asynchronous call. A waiting call will not run, and a running call is stopped.

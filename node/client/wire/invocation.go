@@ -78,3 +78,30 @@ type Invocations struct {
 	// More is set if the list was truncated.
 	More bool `json:"more,omitempty"`
 }
+
+// MaxLookup is the most IDs that an [InvocationLookup] may have.
+const MaxLookup = 256
+
+// InvocationLookup asks for several asynchronous calls at once.
+type InvocationLookup struct {
+	// IDs names 1 to 256 calls. Those that a trigger has started are not supported.
+	IDs []string `json:"ids"`
+	// Unfinished also finds the calls that have no result, which takes longer. Those are waiting or
+	// running, or they failed because every attempt lost its node.
+	Unfinished bool `json:"unfinished,omitempty"`
+}
+
+// FoundInvocations is the response to an [InvocationLookup].
+type FoundInvocations struct {
+	// Found omits the calls that were not found.
+	Found []FoundInvocation `json:"found"`
+	// Answered is how many of the first IDs the response covers. If results are large, ask again for the rest.
+	Answered int `json:"answered"`
+}
+
+// FoundInvocation is the status of a call, with its response if that is small.
+type FoundInvocation struct {
+	Invocation
+	// Response is the response of a call that succeeded. If it is absent although it is not empty, fetch it separately.
+	Response []byte `json:"response,omitempty"`
+}
