@@ -28,6 +28,9 @@ type endpoint struct {
 // avoidFor is how long a failed endpoint is tried only as a last resort.
 const avoidFor = 3 * time.Second
 
+// avoidSilentFor is added to that after a timeout, because the next try would cost as much again.
+const avoidSilentFor = time.Minute
+
 // New returns a client. It opens no connection until it is used.
 func New(cfg Config) (*Client, error) {
 	if err := cfg.Validate(); err != nil {
@@ -92,8 +95,10 @@ func (c *Client) pick(tried []*endpoint) *endpoint {
 	return oldest
 }
 
-// markFailed and markWorking record whether the endpoint is reachable.
+// markFailed, markSilent and markWorking record whether the endpoint is reachable.
 func (e *endpoint) markFailed() { e.failed.Store(time.Now().UnixNano()) }
+
+func (e *endpoint) markSilent() { e.failed.Store(time.Now().Add(avoidSilentFor).UnixNano()) }
 
 func (e *endpoint) markWorking() {
 	if e.failed.Load() != 0 {

@@ -40,6 +40,10 @@ type Config struct {
 	// DialTimeout limits each connection attempt, and so the delay that a powered-off
 	// machine adds to a call. The default is 2 s.
 	DialTimeout time.Duration
+	// ResponseTimeout, if set, limits the wait for a response to begin. The client then avoids an address
+	// that timed out for a minute, so a frozen node delays it only once. It must exceed the longest
+	// synchronous call.
+	ResponseTimeout time.Duration
 	// MaxConns bounds the connections to one address; 0 means no bound.
 	MaxConns int
 	// Warn, if set, receives the warning of a management write that succeeded, such as a node that
@@ -111,9 +115,10 @@ func parseAddress(address string) (*url.URL, error) {
 // than a node's, so the client always closes first.
 func (c *Config) transport(host string) *http.Transport {
 	return &http.Transport{
-		DialContext:         (&net.Dialer{Timeout: c.DialTimeout, KeepAlive: 15 * time.Second}).DialContext,
-		TLSClientConfig:     c.tlsFor(host),
-		TLSHandshakeTimeout: c.DialTimeout,
+		DialContext:           (&net.Dialer{Timeout: c.DialTimeout, KeepAlive: 15 * time.Second}).DialContext,
+		TLSClientConfig:       c.tlsFor(host),
+		TLSHandshakeTimeout:   c.DialTimeout,
+		ResponseHeaderTimeout: c.ResponseTimeout,
 		// 1,024 callers may each keep one connection to each node.
 		MaxIdleConnsPerHost: 1024,
 		MaxConnsPerHost:     c.MaxConns,

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptrace"
+	"os"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -175,7 +176,11 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 	}
 	resp, err := ep.http.Do(hreq)
 	if err != nil {
-		if ctx.Err() == nil {
+		switch {
+		case ctx.Err() != nil:
+		case c.cfg.ResponseTimeout > 0 && os.IsTimeout(err):
+			ep.markSilent()
+		default:
 			ep.markFailed()
 		}
 		cause := cmp.Or(errors.Unwrap(err), err) // without the method and URL that net/http adds
