@@ -117,6 +117,7 @@ func goCache() string {
 // fakeCluster serves a node's API with fixed data.
 func fakeCluster() http.Handler {
 	mux := http.NewServeMux()
+	fakeMapping(mux)
 	reply := func(pattern string, status int, value any) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, status, value) })
 	}

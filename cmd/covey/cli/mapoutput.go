@@ -1,0 +1,241 @@
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+const mapBarWidth = 20
+
+// mapOutput writes the results, the progress and the summary of `covey map`.
+type mapOutput struct {
+	*printer
+	source *mapSource
+	names  map[string]string // of nodes, by ID
+	stdout *bufio.Writer
+	meter  *meter
+	began  time.Time
+}
+
+// mapLine is what `covey map -o json` prints for an input. A success has one of Result, Text, Base64 and Output.
+type mapLine struct {
+	Line     uint32          `json:"line,omitempty"`
+	File     string          `json:"file,omitempty"`
+	Status   string          `json:"status"`
+	Result   json.RawMessage `json:"result,omitempty"`
+	Text     *string         `json:"text,omitempty"`
+	Base64   []byte          `json:"base64,omitempty"`
+	Output   string          `json:"output,omitempty"`
+	Error    string          `json:"error,omitempty"`
+	ID       string          `json:"id,omitempty"`
+	Node     string          `json:"node,omitempty"`
+	Attempts uint32          `json:"attempts,omitempty"`
+	Took     wire.Duration   `json:"took_ms,omitempty"`
+}
+
+// mapSummary is the last line that `covey map -o json` prints to standard error, before any error.
+type mapSummary struct {
+	Run       string        `json:"run"`
+	Succeeded int           `json:"succeeded"`
+	Failed    int           `json:"failed"`
+	Earlier   int           `json:"earlier"`
+	Cancelled int           `json:"cancelled"`
+	Left      int           `json:"left"`
+	Took      wire.Duration `json:"took_ms"`
+	Nodes     []mapNode     `json:"nodes"`
+}
+
+type mapNode struct {
+	Name   string        `json:"name"`
+	Calls  int           `json:"calls"`
+	Failed int           `json:"failed"`
+	Took   wire.Duration `json:"took_ms"`
+}
+
+func newMapOutput(p *printer, source *mapSource, nodeNames map[string]string) *mapOutput {
+	o := &mapOutput{printer: p, source: source, names: nodeNames, stdout: bufio.NewWriter(p.env.Stdout), meter: p.meter(), began: time.Now()}
+	if terminal(p.env.Stderr) { // also with -o json, whose results usually go to a file
+		o.meter.to.Terminal = unescaped(p.env.Stderr)
+	}
+	return o
+}
+
+// begin names the run at once, because a command that is killed cannot do that later.
+func (o *mapOutput) begin(run string) {
+	if o.source.resume == "" {
+		o.say("to continue this run after an interruption, add --resume %s", run)
+	}
+}
+
+func (o *mapOutput) result(r client.MapResult) error {
+	if r.Err != nil || terminal(o.env.Stdout) {
+		o.meter.clear()
+		defer o.stdout.Flush() // the next write returns its error
+	}
+	line := mapLine{Line: r.Number, File: r.Name, Status: wire.InvocationSucceeded}
+	if r.Call != nil {
+		line.ID = r.Call.ID
+		line.Node = cmp.Or(o.names[r.Call.Node], r.Call.Node)
+		line.Attempts = r.Call.Attempts
+		line.Took = r.Call.Took
+	}
+	switch {
+	case r.Err != nil:
+		line.Status = wire.InvocationFailed
+		line.Error = r.Err.Error()
+		o.sayFailure(line)
+	case o.source.outDir != "":
+		line.Output = o.source.resultFile(r.Name, r.Number)
+		if err := writeWhole(line.Output, r.Body); err != nil {
+			return fmt.Errorf("write a result: %w", err)
+		}
+	case !o.json():
+		return o.printResponse(r.Body)
+	case json.Valid(r.Body) && utf8.Valid(r.Body):
+		line.Result = r.Body
+	case utf8.Valid(r.Body):
+		line.Text = new(string(r.Body))
+	default:
+		line.Base64 = r.Body
+	}
+	if !o.json() {
+		return nil
+	}
+	e := json.NewEncoder(o.stdout)
+	e.SetEscapeHTML(false)
+	return e.Encode(line)
+}
+
+func (o *mapOutput) sayFailure(line mapLine) {
+	input := cmp.Or(line.File, fmt.Sprint("line ", line.Line))
+	if line.ID == "" {
+		o.say("%s: %s", input, cell(line.Error))
+		return
+	}
+	o.say("%s: %s (call %s)", input, cell(strings.TrimSpace(line.Error)), line.ID)
+}
+
+// printResponse ends a response with one newline. It puts JSON on one line, so that lines and inputs correspond.
+func (o *mapOutput) printResponse(body []byte) error {
+	body = bytes.TrimSuffix(body, []byte("\n"))
+	var compact bytes.Buffer
+	if bytes.ContainsRune(body, '\n') && json.Compact(&compact, body) == nil {
+		body = compact.Bytes()
+	}
+	_, _ = o.stdout.Write(body) // the next write returns its error
+	return o.stdout.WriteByte('\n')
+}
+
+// writeWhole gives a file its name only when it is complete, because a resumed run trusts every file that it finds.
+func writeWhole(path string, content []byte) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
+		return err
+	}
+	partial := filepath.Join(filepath.Dir(path), ".covey-partial")
+	if err := os.WriteFile(partial, content, 0o666); err != nil {
+		return err
+	}
+	return os.Rename(partial, path)
+}
+
+func (o *mapOutput) progress(p client.MapProgress) {
+	_ = o.stdout.Flush() // the next write returns its error
+	o.meter.update("%s", progressLine(o.withSkipped(p), int(o.source.total.Load()), time.Since(o.began)))
+}
+
+// withSkipped adds the inputs whose results were already in the folder.
+func (o *mapOutput) withSkipped(p client.MapProgress) client.MapProgress {
+	skipped := int(o.source.skipped.Load())
+	p.Succeeded += skipped
+	p.Earlier += skipped
+	return p
+}
+
+// progressLine draws the bar. total is 0 while it is unknown. The rate leaves out what had finished earlier.
+func progressLine(p client.MapProgress, total int, elapsed time.Duration) string {
+	done := p.Succeeded + p.Failed
+	parts := []string{fmt.Sprint(done, " done")}
+	if total > 0 {
+		filled := min(done, total) * mapBarWidth / total
+		parts[0] = fmt.Sprintf("[%s%s] %d/%d", strings.Repeat("#", filled), strings.Repeat("-", mapBarWidth-filled), done, total)
+	}
+	if p.Failed > 0 {
+		parts = append(parts, fmt.Sprint(p.Failed, " failed"))
+	}
+	switch rate := float64(done-p.Earlier) / elapsed.Seconds(); {
+	case p.Outage != nil:
+		parts = append(parts, "waiting for the cluster")
+	case rate > 0 && total > done:
+		left := time.Duration(float64(total-done)/rate+1) * time.Second
+		parts = append(parts, rateText(rate), left.String()+" left")
+	case rate > 0:
+		parts = append(parts, rateText(rate))
+	}
+	return strings.Join(parts, "  ")
+}
+
+func rateText(perSecond float64) string {
+	switch {
+	case perSecond >= 10:
+		return fmt.Sprintf("%.0f/s", perSecond)
+	case perSecond >= 1:
+		return fmt.Sprintf("%.1f/s", perSecond)
+	default:
+		return fmt.Sprintf("%.1f/min", 60*perSecond)
+	}
+}
+
+// end writes the last results, and then the summary to standard error.
+func (o *mapOutput) end(run string, p client.MapProgress) error {
+	o.meter.clear()
+	return errors.Join(o.stdout.Flush(), o.summarize(run, o.withSkipped(p)))
+}
+
+func (o *mapOutput) summarize(run string, p client.MapProgress) error {
+	summary := mapSummary{
+		Run: run, Succeeded: p.Succeeded, Failed: p.Failed, Earlier: p.Earlier, Cancelled: p.Cancelled, Left: p.Left,
+		Took: wire.Duration(time.Since(o.began)), Nodes: []mapNode{},
+	}
+	calls := 0
+	for id, share := range p.Nodes {
+		summary.Nodes = append(summary.Nodes, mapNode{cmp.Or(o.names[id], id), share.Calls, share.Failed, wire.Duration(share.Took)})
+		calls += share.Calls
+	}
+	slices.SortFunc(summary.Nodes, func(a, b mapNode) int { return cmp.Compare(a.Name, b.Name) })
+	if o.json() {
+		return json.NewEncoder(o.env.Stderr).Encode(summary)
+	}
+	o.say("%s", summary.sentence())
+	if calls == 0 {
+		return nil
+	}
+	t := newTable("NODE", "CALLS", "SHARE", "FAILED", "MEAN TIME")
+	for _, n := range summary.Nodes {
+		t.row(n.Name, n.Calls, fmt.Sprintf("%.0f%%", 100*float64(n.Calls)/float64(calls)), n.Failed, estimate(n.Took/wire.Duration(n.Calls)))
+	}
+	return t.write(o.env.Stderr)
+}
+
+func (s mapSummary) sentence() string {
+	text := fmt.Sprintf("%d succeeded and %d failed in %s", s.Succeeded, s.Failed, time.Duration(s.Took).Round(100*time.Millisecond))
+	if s.Earlier > 0 {
+		text += fmt.Sprintf("; %d had finished earlier", s.Earlier)
+	}
+	if s.Cancelled+s.Left > 0 {
+		text += fmt.Sprintf("; %d cancelled, %d left to finish", s.Cancelled, s.Left)
+	}
+	return text
+}
