@@ -87,7 +87,7 @@ demo: build ## three nodes on loopback, a photograph through each, the leader ki
 	@KEEP=$(KEEP) scripts/demo
 
 # The benchmarks run other people's programs, so they get a network namespace that has only loopback.
-bench: build examples ## fill docs/internals/benchmarks.md (root, 45 minutes; PARTS=spike,cold selects parts; latency and handlers take an hour more each, and run only if named; QUICK=1, QUIET=2m and ONLY=REGEXP only print)
+bench: build examples ## fill docs/internals/benchmarks.md (root, 45 minutes; PARTS=spike,cold selects parts; latency, handlers and batches take an hour more each, and run only if named; QUICK=1, QUIET=2m and ONLY=REGEXP only print)
 	$(GO) build -ldflags '-s -w' -o build/functions/ ./cmd/covey-bench/bench-handler
 	$(GO) build -ldflags '-s -w' -o build/ ./cmd/covey-bench
 	unshare --net sh -c 'ip link set lo up && exec build/covey-bench "$$@"' - \

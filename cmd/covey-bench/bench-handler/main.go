@@ -8,6 +8,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log"
 	"math/rand/v2"
 	"net/http"
@@ -28,6 +29,10 @@ import (
 type order struct {
 	// FailOn is the ID of a node on which the call fails at once.
 	FailOn string
+	// Task is logged when the call begins, if it is set.
+	Task string
+	// The call first waits for FetchMS milliseconds, as if for its input.
+	FetchMS int64
 	// The call uses CPUUS microseconds of CPU time, and holds HoldBytes of memory until it ends.
 	CPUUS, HoldBytes int
 	// At GrowAt, the instance takes GrowMiB of memory and keeps it.
@@ -87,6 +92,10 @@ func (h *handler) handle(ctx context.Context, o order) (receipt, error) {
 	if o.FailOn != "" && o.FailOn == r.Node {
 		return r, errors.New("this node cannot reach the database")
 	}
+	if o.Task != "" {
+		fmt.Fprintln(os.Stderr, "began", o.Task)
+	}
+	time.Sleep(time.Duration(o.FetchMS) * time.Millisecond)
 	held := bytes.Repeat([]byte{1}, o.HoldBytes)
 	defer runtime.KeepAlive(held)
 	compute(time.Duration(o.CPUUS) * time.Microsecond)
