@@ -48,5 +48,5 @@ func (p *pool) takePinnedLocked(in *instance, req *plugins.Call) (grant, error) 
 		p.m.drops.Inc()
 		return grant{}, tooManyQueued(spec)
 	}
-	return grant{slot: p.takeLocked(in, int64(len(req.Body)))}, nil
+	return grant{slot: p.takeLocked(in, demandOf(req))}, nil
 }

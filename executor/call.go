@@ -34,7 +34,8 @@ type slot struct {
 	longLived bool          // see markLongLived
 	begun     bool          // the call is on the instance's roster
 	meanCPU   time.Duration // of the version's recent calls
-	payload   int64         // in bytes
+	demand
+	crowd crowd // set for a call of a backlog
 	// functionLimiter, if not nil, is released along with the slot.
 	functionLimiter *functionLimiter
 }
@@ -142,7 +143,11 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		resp.Usage.Init = in.readyAt.Sub(in.requestedAt)
 	}
 	if err != nil {
+		seen := s.crowd // the next call may have the slot after fail
 		reported := s.fail(ctx, err, took)
+		if req.Queue != "" && !errors.Is(reported, plugins.ErrNotStarted) {
+			reported = in.blameCrowd(reported, seen)
+		}
 		if req.Exclusive && (ctx.Err() != nil || errors.Is(reported, plugins.ErrTimeout)) {
 			in.awaitStop(ctx, err)
 		}

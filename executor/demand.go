@@ -30,9 +30,9 @@ type traffic struct {
 // countCallLocked records the arrival of a call.
 func (p *pool) countCallLocked(now time.Time, req *plugins.Call) {
 	p.warmth.calls++
-	present := 1 // no caller waits for an event, so its backlog needs no instances in advance
-	if req.Synchronous() {
-		present += p.instances.inFlight - p.instances.longLived + p.queue.n
+	present := 1 // no client waits for a backlog, so it needs no instances in advance
+	if !demandOf(req).backlog {
+		present += p.instances.inFlight - p.instances.longLived - p.backlog.running + p.queue.callers()
 	}
 	p.warmth.need.Arrive(now, present, p.meanRun)
 }
@@ -83,7 +83,7 @@ func (e *Executor) demands(complete func(*pool, *capacity.Demand)) (all []capaci
 		p.neededLocked(now)
 		d := capacity.Demand{
 			App: key.App, Function: key.Function, Version: key.Version, Ready: p.instances.ready,
-			Keep: p.worthRememberingLocked(), Costly: p.warmth.costly, Estimate: capacity.Estimate{Start: p.warmth.start},
+			Keep: p.worthRememberingLocked(), Costly: p.warmth.costly, Estimate: p.estimateLocked(),
 		}
 		complete(p, &d)
 		p.mu.Unlock()

@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -14,6 +15,13 @@ var (
 	// ErrQueueFull means that the queue has reached its limit of time, bytes or calls.
 	// Retry later or on another node.
 	ErrQueueFull = fmt.Errorf("queue is full: %w", plugins.ErrNotStarted)
+
+	// ErrBacklogged is an ErrQueueFull for an event, which should wait in its own queue.
+	ErrBacklogged = plugins.WithMessage(ErrQueueFull, "enough calls are running on this node, so the event waits in its queue")
+
+	// ErrCrowded accompanies the timeout or the lack of memory of an event that ran beside too many others.
+	// Fewer run from then on, so a retry may succeed.
+	ErrCrowded = errors.New("too many calls ran at once")
 
 	// ErrNoCapacity means that the version has no instance and there is not enough
 	// memory for one, even after evicting idle instances.

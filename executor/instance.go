@@ -147,6 +147,7 @@ type instance struct {
 	tally     scale.Tally
 	lastUsed  time.Time
 	idle      idleUse
+	backlog   instanceBacklog
 	clock     keepalive.Clock // at the last use
 }
 

@@ -48,8 +48,8 @@ func (s *instanceSet) detach(in *instance) {
 }
 
 // choose returns the healthy instance with the fewest calls, among the first spread that have room for
-// a payload of the given size. It returns nil if no instance has room. call is a call's mean duration.
-func (s *instanceSet) choose(spread int, payload int64, call time.Duration) *instance {
+// the call. It returns nil if no instance has room. call is a call's mean duration.
+func (s *instanceSet) choose(spread int, d demand, call time.Duration) *instance {
 	withFewerCalls := func(a, b *instance) *instance {
 		if a == nil {
 			return b
@@ -61,7 +61,7 @@ func (s *instanceSet) choose(spread int, payload int64, call time.Duration) *ins
 	}
 	var healthy, unhealthy *instance
 	for _, in := range slices.Backward(s.open) {
-		if !in.fitsLocked(payload) || !in.hasMemoryLocked() {
+		if !in.fitsLocked(d) || !in.hasMemoryLocked() {
 			continue
 		}
 		if in.unhealthy {
@@ -75,6 +75,19 @@ func (s *instanceSet) choose(spread int, payload int64, call time.Duration) *ins
 		}
 	}
 	return cmp.Or(healthy, unhealthy) // if a database is down, all are unhealthy, but some pages still work
+}
+
+// besideBacklog returns a shared instance that would have room for a client's call without its backlog, or nil.
+func (s *instanceSet) besideBacklog(d demand, concurrency int) *instance {
+	for in := range s.all {
+		if in.state != StateReady || in.sharing == nil || in.busy >= concurrency {
+			continue
+		}
+		if in.busy-in.backlog.running < in.sharing.window.Limit() && in.fitsLocked(d) && in.hasMemoryLocked() {
+			return in
+		}
+	}
+	return nil
 }
 
 // idlest returns the idle instance whose latest call is the oldest, or nil. One that was prewarmed and has had none comes first.
@@ -98,11 +111,11 @@ func (s *instanceSet) unhealthy() *instance {
 	return nil
 }
 
-// ramping counts the instances that would take a payload of the given size once their window has grown.
-func (s *instanceSet) ramping(payload int64) (n int) {
+// ramping counts the instances that would take the call once their window has grown.
+func (s *instanceSet) ramping(d demand) (n int) {
 	for in := range s.all {
 		grows := in.state == StateReady && in.sharing != nil && in.sharing.window.Ramping()
-		if grows && in.fitsLocked(payload) {
+		if grows && in.fitsLocked(d) {
 			n++
 		}
 	}

@@ -105,17 +105,23 @@ func (in *instance) sample(s *sampler) time.Duration {
 	if in.sharing != nil {
 		cpus = p.e.cfg.CPUs
 	}
-	if in.sharing != nil && use.rate >= minShare {
+	p.mu.Lock()
+	if in.sharing != nil && use.rate >= minShare || in.backlog.running > 0 {
 		longest = scale.ReadInterval
 	}
-	p.mu.Lock()
 	in.cpu = use
-	p.work.Add(time.Now(), in.tally.Read(now, cpu, waited), cpus)
+	reading := in.tally.Read(now, cpu, waited)
+	p.work.Add(time.Now(), reading, cpus)
+	in.addReadingLocked(now, reading, usage.Peak)
+	weight := p.e.cpuShares.divisor(p.key.App)
+	if busy && in.backlog.running == in.busy {
+		weight *= backlogDivisor
+	}
 	p.updateDemandLocked()
 	p.recordLocked(usage.Peak, observations, now)
 	p.mu.Unlock()
 
-	if weight := p.e.cpuShares.divisor(p.key.App); weight != s.weight {
+	if weight != s.weight {
 		s.weight = weight
 		in.process.DivideWeight(weight)
 	}

@@ -55,6 +55,7 @@ type pool struct {
 	denied  denial
 	profile memoryProfile
 	warmth  warmth
+	backlog backlog
 
 	cpu               scale.CPU
 	meanRun, meanCold time.Duration // moving averages, 0 while unknown
@@ -97,14 +98,18 @@ func (p *pool) adopt(spec *Spec) {
 func (p *pool) acquire(ctx context.Context, req *plugins.Call) (grant, error) {
 	p.mu.Lock()
 	arrived := time.Now()
+	if req.Queue != "" && p.closed == nil && !p.backlog.policy.Admit(arrived, p.nodeLocked(arrived)) {
+		p.mu.Unlock()
+		return grant{}, ErrBacklogged
+	}
 	p.countCallLocked(arrived, req)
 	if in := p.pinnedLocked(req); in != nil {
 		defer p.mu.Unlock()
 		return p.takePinnedLocked(in, req)
 	}
 	p.work.Arrive(arrived, p.instances.inFlight-p.instances.longLived+1 >= p.instances.ready)
-	if p.queue.n == 0 && p.closed == nil {
-		if s := p.takeFreeLocked(int64(len(req.Body))); s != nil {
+	if d := demandOf(req); p.queue.ahead(d) == 0 && p.closed == nil {
+		if s := p.takeFreeLocked(d); s != nil {
 			p.mu.Unlock()
 			return grant{slot: s}, nil
 		}
@@ -117,20 +122,24 @@ func (p *pool) acquire(ctx context.Context, req *plugins.Call) (grant, error) {
 	return p.await(ctx, req.Deadline, w)
 }
 
-// takeFreeLocked takes a free slot that fits the payload size, or returns nil.
-func (p *pool) takeFreeLocked(payload int64) *slot {
-	if p.cpu.Saturated(p.instances.inFlight, p.meanRun) {
+// takeFreeLocked takes a free slot that fits the call, or returns nil.
+func (p *pool) takeFreeLocked(d demand) *slot {
+	passes := !d.backlog && p.inBacklogLocked()
+	if !passes && p.cpu.Saturated(p.instances.inFlight, p.meanRun) {
 		return nil
 	}
-	in := p.instances.choose(p.spread, payload, p.work.Cost().Call)
+	in := p.instances.choose(p.spread, d, p.work.Cost().Call)
+	if in == nil && passes {
+		in = p.instances.besideBacklog(d, p.concurrency())
+	}
 	if in == nil {
 		return nil
 	}
-	return p.takeLocked(in, payload)
+	return p.takeLocked(in, d)
 }
 
-// takeLocked takes one of the instance's slots for a call with the given payload size.
-func (p *pool) takeLocked(in *instance, payload int64) (s *slot) {
+// takeLocked takes one of the instance's slots for a call.
+func (p *pool) takeLocked(in *instance, d demand) (s *slot) {
 	if n := len(in.spare); n > 0 {
 		s = in.spare[n-1]
 		in.spare = in.spare[:n-1]
@@ -138,10 +147,17 @@ func (p *pool) takeLocked(in *instance, payload int64) (s *slot) {
 		s = &slot{in: in}
 	}
 	now := time.Now()
-	s.payload = payload
+	s.demand = d
 	s.meanCPU = p.work.Cost().CPU
 	if in.sharing != nil {
-		in.sharing.payload += payload
+		in.sharing.payload += d.payload
+	}
+	if d.backlog {
+		in.backlog.running++
+		in.backlog.most = max(in.backlog.most, in.backlog.running)
+		p.backlog.running++
+		p.backlog.latest = p.backlog.running
+		s.crowd = crowd{p.backlog.running, in.backlog.running}
 	}
 	in.calls++
 	if in.calls == 1 && p.instances.ready == 1 && p.queue.n == 0 {
@@ -151,12 +167,14 @@ func (p *pool) takeLocked(in *instance, payload int64) (s *slot) {
 	in.busy++
 	if in.busy == 1 {
 		p.cpu.Busy++
-		p.warmth.need.Busy(p.cpu.Busy)
+		p.warmth.need.Busy(min(p.cpu.Busy, p.instances.inFlight+1-p.backlog.running))
 		wake.Up(in.woken)
 	}
 	p.instances.inFlight++
 	p.changedLocked()
-	p.queue.policy.Served()
+	if !d.backlog {
+		p.queue.policy.Served()
+	}
 	p.instances.update(in)
 	p.unwanted = false // a call makes the pool wanted again
 	return s
@@ -172,14 +190,14 @@ func (p *pool) enqueueLocked(now time.Time, req *plugins.Call) (*waiter, error) 
 		p.m.crashLoop.Inc()
 		return nil, p.failing.err(p.key)
 	}
-	if err := p.admitLocked(spec, now, int64(len(req.Body))); err != nil {
+	if err := p.admitLocked(spec, now, demandOf(req)); err != nil {
 		p.m.drops.Inc()
 		return nil, err
 	}
 	w := p.e.waiters.get(now)
 	// A call queued behind running instances keeps its place even if they are evicted.
 	w.waitForMemory = req.Wait || p.instances.ready > 0
-	w.payload = int64(len(req.Body))
+	w.demand = demandOf(req)
 	w.event = req.Queue != ""
 	p.queue.push(w)
 	p.unwanted = false
@@ -236,7 +254,7 @@ func (p *pool) leave(w *waiter) grant {
 	p.mu.Lock()
 	// If w has been dequeued, its grant was already sent under the lock.
 	left := p.queue.remove(w)
-	if left {
+	if left && !w.backlog {
 		p.queue.policy.Left(p.waitedLocked(w.since, time.Now()))
 	}
 	p.serveLocked()
@@ -282,6 +300,13 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 		in.sharing.payload -= s.payload
 		in.sharing.finished++
 	}
+	if s.backlog {
+		in.backlog.running--
+		p.backlog.running--
+		if in.backlog.running == 0 && in.state == StateReady {
+			in.backlog.most = 0
+		}
+	}
 	in.spare = append(in.spare, s)
 	in.lastUsed = now
 	in.clock = p.e.memory.clock()
@@ -292,6 +317,10 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 			p.failing.succeed()
 		}
 		p.meanRun = average(p.meanRun, took)
+		in.tally.Finished(took)
+		if s.backlog {
+			in.backlog.proven = max(in.backlog.proven, s.crowd.instance)
+		}
 		if in.sharing != nil && in.busy == 0 {
 			in.sharing.window.Emptied()
 		}
@@ -320,7 +349,7 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 func (p *pool) serveLocked() {
 	for p.queue.n > 0 {
 		w := p.queue.next()
-		s := p.takeFreeLocked(w.payload)
+		s := p.takeFreeLocked(w.demand)
 		if s == nil {
 			return
 		}
@@ -468,7 +497,8 @@ func (p *pool) load() capacity.Load {
 	cost.Start = cmp.Or(p.meanCold, spec.Estimate.Start)
 	return capacity.Load{
 		Instances: p.instances.ready, Starting: p.instances.starting, InFlight: p.instances.inFlight, Queued: p.queue.n,
-		Free: max(p.instances.ready*slots-p.instances.inFlight-p.queue.n, open), Full: p.queue.n >= p.queue.policy.Limit(),
+		Free: max(p.instances.ready*slots-p.instances.inFlight-p.queue.n, open), Full: p.queue.callers() >= p.queue.policy.Limit(),
+		HeldBack:    p.backlog.policy.HeldBack(time.Now()),
 		Concurrency: slots, LongLived: p.instances.longLived, Cost: cost, Max: spec.Max, Queue: spec.Queue,
 	}
 }

@@ -21,26 +21,30 @@ const (
 func (s *Spec) queueWait() time.Duration { return max(minQueueWait, s.Timeout/2) }
 
 // admitLocked refuses a call that exceeds the queue's size or time, or that meets lasting overload.
-func (p *pool) admitLocked(spec *Spec, now time.Time, payload int64) error {
-	if p.queue.n > 0 && p.queue.bytes+payload > maxQueueBytes {
+func (p *pool) admitLocked(spec *Spec, now time.Time, d demand) error {
+	if p.queue.n > 0 && p.queue.bytes+d.payload > maxQueueBytes {
 		return overloaded(spec, "waiting calls hold %d MiB, and the limit is %d MiB", p.queue.bytes>>20, maxQueueBytes>>20)
 	}
+	if d.backlog { // its queueing slows its backlog down
+		return nil
+	}
+	callers := p.queue.callers()
 	// Calls that compute begin in bursts, so at any moment fewer may run than the CPUs can serve.
 	running := max(p.instances.inFlight, min(p.instances.ready*p.concurrency(), int(p.cpu.Share)+1))
 	slots := max(running+p.instances.starting*p.concurrency(), 1)
-	wait := p.meanRun * time.Duration(p.queue.n) / time.Duration(slots)
+	wait := p.meanRun * time.Duration(callers) / time.Duration(slots)
 	if wait > spec.queueWait() && p.longestWaitLocked(now) >= standingQueue && !p.queue.policy.CatchingUp() {
-		return overloaded(spec, "%d waiting calls need about %v, and the limit is %v", p.queue.n, wait.Round(time.Millisecond), spec.queueWait())
+		return overloaded(spec, "%d waiting calls need about %v, and the limit is %v", callers, wait.Round(time.Millisecond), spec.queueWait())
 	}
-	if !p.queue.policy.Admit(now, p.queue.n) {
+	if !p.queue.policy.Admit(now, callers) {
 		return tooManyCalls(spec)
 	}
 	return nil
 }
 
-// longestWaitLocked returns how long the oldest call has waited behind other calls.
+// longestWaitLocked returns how long the oldest call of a client has waited behind other calls.
 func (p *pool) longestWaitLocked(now time.Time) time.Duration {
-	if p.queue.n == 0 {
+	if p.queue.callers() == 0 {
 		return 0
 	}
 	return p.waitedLocked(p.queue.head.since, now)
@@ -66,9 +70,22 @@ func (p *pool) callerLeft(began time.Time, waited time.Duration) {
 func (p *pool) shedLocked(now time.Time) {
 	spec := p.spec.Load()
 	q := &p.queue
-	q.policy.Observe(now, p.sampleLocked(now))
+	s := p.sampleLocked(now)
+	s.Running -= p.backlog.running
+	s.Queued = q.callers()
+	if s.Queued == 0 {
+		s.Oldest = 0
+	}
+	q.policy.Observe(now, s)
 	q.passOver(now)
-	for q.n > q.policy.Limit() {
+	for w := q.firstBacklog; w != nil && p.waitedLocked(w.since, now) > spec.queueWait(); {
+		next := w.next
+		if w.event { // a nested call waits within its deadline
+			q.refuse(w, ErrBacklogged)
+		}
+		w = next
+	}
+	for q.callers() > q.policy.Limit() {
 		p.m.drops.Inc()
 		q.refuse(q.head, tooManyCalls(spec))
 	}
@@ -91,10 +108,10 @@ type grant struct {
 
 // waiter is a queued call. Its channel is buffered, so granting never blocks.
 type waiter struct {
-	ch         chan grant
-	since      time.Time
-	timer      *time.Timer // for the call's deadline
-	payload    int64       // in bytes
+	ch    chan grant
+	since time.Time
+	timer *time.Timer // for the call's deadline
+	demand
 	prev, next *waiter
 	queued     bool
 	event      bool // it comes from a broker
@@ -103,12 +120,14 @@ type waiter struct {
 	waitForMemory bool
 }
 
-// waitQueue holds calls in the order of their arrival. It is a linked list because any call can be cancelled.
+// waitQueue holds clients' calls and then those of backlogs, each in the order of their arrival. It is a linked
+// list because any call can be cancelled.
 // It is guarded by pool.mu.
 type waitQueue struct {
 	head, tail    *waiter
-	fresh         *waiter // the first that has not been passed over, or nil
-	n             int
+	fresh         *waiter // the first of a client that has not been passed over, or nil
+	firstBacklog  *waiter
+	n, backlog    int   // all calls, and those of backlogs
 	bytes         int64 // sum of the payloads
 	memoryWaiters int   // number with waitForMemory set
 
@@ -118,6 +137,25 @@ type waitQueue struct {
 	firstReady time.Time
 }
 
+// callers returns the number of clients' calls.
+func (q *waitQueue) callers() int { return q.n - q.backlog }
+
+// ahead returns how many calls come before a further one.
+func (q *waitQueue) ahead(d demand) int {
+	if d.backlog {
+		return q.n
+	}
+	return q.callers()
+}
+
+// nextCaller returns the client's call that follows w, or nil.
+func (w *waiter) nextCaller() *waiter {
+	if w.next == nil || w.next.backlog {
+		return nil
+	}
+	return w.next
+}
+
 // next returns the call to serve next. The queue must not be empty.
 func (q *waitQueue) next() *waiter {
 	return cmp.Or(q.fresh, q.head)
@@ -125,7 +163,7 @@ func (q *waitQueue) next() *waiter {
 
 // passOver finds the first call that the policy does not pass over.
 func (q *waitQueue) passOver(now time.Time) {
-	if q.n == 0 {
+	if q.callers() == 0 {
 		return
 	}
 	oldest := now.Sub(q.head.since)
@@ -133,22 +171,33 @@ func (q *waitQueue) passOver(now time.Time) {
 		q.fresh = q.head
 	}
 	for q.fresh != nil && q.policy.PassOver(now.Sub(q.fresh.since), oldest) {
-		q.fresh = q.fresh.next
+		q.fresh = q.fresh.nextCaller()
 	}
 }
 
-// push appends w.
+// push adds w behind the calls of its kind.
 func (q *waitQueue) push(w *waiter) {
+	w.queued = true
 	w.prev = q.tail
 	w.next = nil
-	w.queued = true
-	if q.tail == nil {
+	if w.backlog {
+		q.firstBacklog = cmp.Or(q.firstBacklog, w)
+		q.backlog++
+	} else {
+		q.fresh = cmp.Or(q.fresh, w)
+		w.next = q.firstBacklog
+	}
+	if w.next == nil {
+		q.tail = w
+	} else {
+		w.prev = w.next.prev
+		w.next.prev = w
+	}
+	if w.prev == nil {
 		q.head = w
 	} else {
-		q.tail.next = w
+		w.prev.next = w
 	}
-	q.tail = w
-	q.fresh = cmp.Or(q.fresh, w)
 	q.n++
 	q.bytes += w.payload
 	if w.waitForMemory {
@@ -190,7 +239,13 @@ func (q *waitQueue) remove(w *waiter) bool {
 		return false
 	}
 	if q.fresh == w {
-		q.fresh = w.next
+		q.fresh = w.nextCaller()
+	}
+	if q.firstBacklog == w {
+		q.firstBacklog = w.next
+	}
+	if w.backlog {
+		q.backlog--
 	}
 	if w.prev == nil {
 		q.head = w.next

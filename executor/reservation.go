@@ -105,7 +105,11 @@ func (l *functionLimiter) enter(ctx context.Context, spec *Spec, req *plugins.Ca
 	l.waiting.Store(int32(len(l.queue)))
 	l.bytes += payload
 	l.mu.Unlock()
-	err = l.await(ctx, req.Deadline, spec.queueWait(), turn)
+	limit := spec.queueWait()
+	if req.Backlog { // its caller's timeout bounds the wait
+		limit = max(limit, maxDrain)
+	}
+	err = l.await(ctx, req.Deadline, limit, turn)
 	l.mu.Lock()
 	l.bytes -= payload
 	l.mu.Unlock()

@@ -51,11 +51,15 @@ func (p *pool) scaleLocked(now time.Time) {
 	if !p.unwanted {
 		s.Min = p.minInstancesLocked(now)
 	}
+	if callers := p.queue.callers(); callers > 0 && p.backlog.running > 0 { // a backlog's CPUs count as free for them
+		s.Queued = callers
+		s.CPU.Busy = s.CPU.Busy * (s.Running - p.backlog.running) / s.Running
+	}
 	p.work.Complete(&s, now, s.Running-p.instances.longLived)
 	p.updateDemandLocked()
 	p.spread = s.Spread()
 	if s.Queued > 0 && s.Concurrency > 1 {
-		s.Ramping = p.instances.ramping(p.queue.next().payload)
+		s.Ramping = p.instances.ramping(p.queue.next().demand)
 	}
 	n, reason := scale.Starts(s)
 	p.reason = reason

@@ -85,11 +85,14 @@ func (in *instance) observeLocked(now time.Time, seen scale.Instance, memory int
 	in.p.instances.update(in)
 }
 
-// fitsLocked reports whether a call with the given payload size may join the running ones. An
-// explicit concurrency overrides the estimate.
-func (in *instance) fitsLocked(payload int64) bool {
-	if in.busy == 0 || in.spec.Concurrency > 0 {
+// fitsLocked reports whether a call may join the running ones. An explicit concurrency overrides
+// the estimate from its payload.
+func (in *instance) fitsLocked(d demand) bool {
+	switch {
+	case in.busy == 0:
 		return true
+	case d.backlog && in.backlog.running >= in.companyLocked():
+		return false
 	}
-	return (in.sharing.payload+payload)*payloadExpansion <= in.spec.Memory/2
+	return in.spec.Concurrency > 0 || (in.sharing.payload+d.payload)*payloadExpansion <= in.spec.Memory/2
 }

@@ -55,7 +55,7 @@ func (in *instance) awaitStartTimeout(ctx context.Context, sampled func(waiting 
 		case <-ctx.Done():
 			return nil
 		}
-		if now := in.startWeight(); in.prewarmed && now != weight {
+		if now := in.startWeight(); now != weight {
 			weight = now
 			proc.DivideWeight(weight)
 		}
@@ -80,6 +80,9 @@ func (in *instance) startWeight() int {
 	defer p.mu.Unlock()
 	if awaited := p.queue.n > 0 || p.warmth.handed.active(time.Now()); in.prewarmed && !awaited {
 		return divisor * prewarmDivisor
+	}
+	if p.queue.n > 0 && p.queue.callers() == 0 {
+		return divisor * backlogDivisor
 	}
 	return divisor
 }

@@ -49,6 +49,9 @@ type Call struct {
 	Caller string
 	// Queue is the queue that delivered the event. It is empty for a synchronous call.
 	Queue string
+	// Backlog marks a nested call that an event has led to. It comes after clients' calls, and waits
+	// within its deadline instead of being refused.
+	Backlog bool
 	// Exclusive means that this node holds an exclusive lease on the event, which a job requires.
 	Exclusive bool
 	// Earlier is the number of attempts in previous deliveries. Attempt continues from it.

@@ -101,6 +101,10 @@ func (e *WorkerExitError) Error() string {
 // its node ran short of memory.
 const TypeMemoryPressure = "Runtime.MemoryPressure"
 
+// TypeCrowded is the Type of the FunctionError of an event that timed out or ran out of memory because
+// its node ran too many at once.
+const TypeCrowded = "Runtime.Crowded"
+
 // replyError and callError convert an instance's failures to this package's errors.
 // failure converts in the other direction, for host calls.
 

@@ -47,6 +47,9 @@ func ShouldTakeEvent(l capacity.Load) bool {
 	return l.Queued < max(l.InFlight/2, 1)
 }
 
+// ShouldPushBack reports whether a backlog should slow down, given the load of a function that it has called.
+func ShouldPushBack(l capacity.Load) bool { return l.HeldBack || l.Queued > max(l.InFlight, 2) }
+
 // Outcome holds the measurements from one call.
 type Outcome struct {
 	// Load is the load that the node reported, or nil if it did not respond.

@@ -124,16 +124,15 @@ func (l *leaseManager) endQuarantine(now time.Time) {
 
 // hasSlot reports whether the queue's policy lets a node take another message.
 func (q *queueState) hasSlot(node string) bool {
-	if q.policy.Slots == nil {
-		return true
+	return q.policy.Slots == nil || q.held[node] < q.policy.Slots(node)
+}
+
+// countHeld adds n to the leases of a node.
+func (q *queueState) countHeld(node string, n int) {
+	q.held[node] += n
+	if q.held[node] == 0 {
+		delete(q.held, node)
 	}
-	free := q.policy.Slots(node)
-	for _, c := range q.leases {
-		if c.node == node {
-			free--
-		}
-	}
-	return free > 0
 }
 
 // awaitHolders waits until a new leader knows which nodes hold the messages of an exclusive queue,

@@ -85,6 +85,7 @@ func (h *leaseHeap) Pop() any {
 // add records a lease.
 func (l *leaseManager) add(c *messageLease) {
 	c.queue.leases[c.seq] = c
+	c.queue.countHeld(c.node, 1)
 	if c.key != "" {
 		c.queue.busyKeys[c.key]++
 	}
@@ -98,6 +99,7 @@ func (l *leaseManager) drop(c *messageLease) {
 		return
 	}
 	delete(c.queue.leases, c.seq)
+	c.queue.countHeld(c.node, -1)
 	if c.index >= 0 {
 		heap.Remove(&l.expiries, c.index)
 	}
@@ -140,6 +142,8 @@ func (l *leaseManager) renew(node string, req *eventspb.RenewRequest) *eventspb.
 		c.until = l.now().Add(l.duration(c.queue.policy, time.Duration(req.GetLeaseMs())*time.Millisecond, c.queue.policy.Serve))
 		if c.exclusive {
 			_, length := exclusiveTimes(c.job)
+			c.queue.countHeld(c.node, -1)
+			c.queue.countHeld(node, 1)
 			c.node = node // a lease from the journal has no node yet
 			c.until = l.now().Add(length)
 		}

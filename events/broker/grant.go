@@ -25,6 +25,8 @@ type leaseRequest struct {
 	// remaining and batches are how many more messages and batches the request accepts.
 	remaining, batches int
 	lease, wait        time.Duration
+	hold               map[string]int32 // see eventspb.LeaseRequest
+	defaultHold        int32
 	fenced             time.Time // when it was granted exclusive leases, or zero
 	got                []*eventspb.Batch
 	bytes              int
@@ -35,6 +37,7 @@ func newLeaseRequest(node string, req *eventspb.LeaseRequest) *leaseRequest {
 	a := &leaseRequest{
 		id: req.GetId(), wait: min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait),
 		node: node, queue: req.GetQueue(), remaining: max(int(req.GetMax()), 1), batches: int(req.GetBatches()),
+		hold: req.GetHold(), defaultHold: req.GetDefaultHold(),
 		lease: time.Duration(req.GetLeaseMs()) * time.Millisecond, reply: make(chan []*eventspb.Batch, 1),
 	}
 	if a.batches <= 0 {
@@ -149,9 +152,9 @@ func (l *leaseManager) nextBatch(a *leaseRequest, now time.Time) (b *eventspb.Ba
 			return nil, early
 		}
 		q := l.active[name]
-		if !q.hasSlot(a.node) { // the queue stays active for other nodes
+		if noSlot := !q.hasSlot(a.node); noSlot || !a.wants(q) { // the queue stays active for other nodes
 			mayHaveMessages := q.more || len(q.ready)+len(q.revisit) > 0
-			l.refusedNode = l.refusedNode || mayHaveMessages
+			l.refusedNode = l.refusedNode || noSlot && mayHaveMessages
 			delete(l.active, name)
 			defer l.activate(q)
 			continue
@@ -167,6 +170,12 @@ func (l *leaseManager) nextBatch(a *leaseRequest, now time.Time) (b *eventspb.Ba
 			defer l.activate(q)
 		}
 	}
+}
+
+// wants reports whether the request's node could soon start another batch of q.
+func (a *leaseRequest) wants(q *queueState) bool {
+	hold := int(cmp.Or(a.hold[q.name], a.defaultHold))
+	return hold == 0 || q.held[a.node] < hold*max(q.policy.Batch, 1)
 }
 
 // batch leases a batch from q, if it has deliverable messages.

@@ -38,6 +38,8 @@ type queueState struct {
 	ready  []*eventspb.Stored
 	bytes  int // total size of ready
 	leases map[uint64]*messageLease
+	// held counts the leases of each node.
+	held map[string]int
 	// busyKeys counts the leases of each key. A key has at most one batch in flight.
 	busyKeys map[string]int
 	// since is when the current batch window opened, or zero.
@@ -54,7 +56,7 @@ type queueState struct {
 func (l *leaseManager) queue(name string) *queueState {
 	q := l.queues[name]
 	if q == nil {
-		q = &queueState{name: name, policy: l.policy(name), more: true, leases: map[uint64]*messageLease{}, busyKeys: map[string]int{}}
+		q = &queueState{name: name, policy: l.policy(name), more: true, leases: map[uint64]*messageLease{}, held: map[string]int{}, busyKeys: map[string]int{}}
 		l.queues[name] = q
 		q.barrier = l.firstBarrier(name)
 	}

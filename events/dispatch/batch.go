@@ -338,6 +338,8 @@ const (
 	minBusyBackoff = 50 * time.Millisecond
 	maxBusyBackoff = 5 * time.Second
 	busyTimeout    = 30 * time.Second
+	// jobPatience replaces it for a job, which runs only on the node that holds it.
+	jobPatience = time.Second
 )
 
 // A call that is killed for its node's memory is repeated up to pressureRetries times without
@@ -358,7 +360,9 @@ func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) ou
 		e.Body = req.Body
 		return b.d.notify(batchCtx, b.rule.App, b.rule.Receiver, e)
 	}
+	patience := busyTimeout
 	if b.rule.Job {
+		patience = jobPatience
 		defer b.d.trackJob(req)()
 	}
 	hold := Retry{MinBackoff: minBusyBackoff, MaxBackoff: maxBusyBackoff}
@@ -366,8 +370,11 @@ func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) ou
 	avoid := b.tasks[indexes[0]].GetFailedOn()
 	kills := uint32(0)
 	for start, n := time.Now(), uint32(1); ; n++ {
-		o := b.d.paced(batchCtx, b.queue, func() outcome { return b.invokeOnce(batchCtx, req, avoid) })
-		if o.killedForMemory() && kills < pressureRetries {
+		o := b.d.paced(batchCtx, b.queue, patience, func() outcome { return b.invokeOnce(batchCtx, req, avoid) })
+		if o.failedWith(plugins.TypeCrowded) && b.retryOf(b.tasks[indexes[0]].GetMessage()).Attempts > 1 {
+			return outcome{kind: heldBack, reason: o.reason} // fewer run at once from now on, so this cannot go on forever
+		}
+		if o.failedWith(plugins.TypeMemoryPressure) && kills < pressureRetries {
 			kills++
 			if !b.d.sleep(batchCtx, pressure.delay(kills)) {
 				return outcome{kind: notStarted, reason: o.reason, node: o.node}
@@ -383,7 +390,10 @@ func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) ou
 			}
 			return o
 		}
-		if !b.d.sleep(batchCtx, hold.delay(n)) {
+		done := b.d.pacers.countBusy(b.queue)
+		slept := b.d.sleep(batchCtx, hold.delay(n))
+		done()
+		if !slept {
 			return o
 		}
 	}

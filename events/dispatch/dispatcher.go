@@ -88,9 +88,7 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 			return nil
 		}
 		leasing, cancel := d.pause.wait(taking)
-		works, err := d.cfg.Log.Lease(leasing, &eventspb.LeaseRequest{
-			Max: int32(free), Batches: batchesPerLease, WaitMs: events.MaxWait.Milliseconds(),
-		})
+		works, err := d.cfg.Log.Lease(leasing, d.leaseRequest(free))
 		if leasing.Err() == nil {
 			down.observe(err, &d.log)
 		}
@@ -98,7 +96,9 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 		for _, w := range works {
 			n := slotsFor(w)
 			d.slots.acquire(n)
+			done := d.pacers.countLeased(w.Queue)
 			jobs.Go(func() {
+				defer done()
 				defer d.slots.release(n)
 				d.work(ctx, w)
 			})
@@ -112,6 +112,16 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// leaseRequest asks for up to free messages, but only for those that this node can start soon.
+func (d *Dispatcher) leaseRequest(free int) *eventspb.LeaseRequest {
+	holds, waiting := d.pacers.holds()
+	wait := events.MaxWait
+	if waiting {
+		wait = lookAhead / 2
+	}
+	return &eventspb.LeaseRequest{Max: int32(free), Batches: batchesPerLease, WaitMs: wait.Milliseconds(), Hold: holds, DefaultHold: firstHold}
 }
 
 // pause interrupts the leasing. Its zero value is not paused.

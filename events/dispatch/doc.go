@@ -1,13 +1,13 @@
-// Package dispatch processes queued events. On every node it leases messages while it
-// has free slots, invokes their functions and settles them.
+// Package dispatch processes queued events. On every node it leases the messages that it
+// can start soon, invokes their functions and settles them.
 //
 // # Message lifecycle
 //
 // A message is done when its function succeeds. Failures are retried with jittered
 // exponential backoff until the message exceeds its attempts or maximum age, and is
 // dead-lettered with a reason. A call that definitely did not start does not count as
-// an attempt, and neither do the first three that are killed for a node's memory. A retry
-// prefers another node.
+// an attempt. Neither does one that failed because its node ran too many at once, nor do the first
+// three that are killed for a node's memory. A retry prefers another node.
 //
 // Results and destination records commit in the transaction that settles the
 // message. They are therefore never lost, and never written for an invalid lease.

@@ -40,8 +40,8 @@ const (
 	cancelled
 	// leaseLost means that the message was redelivered or removed.
 	leaseLost
-	// heldBack means that the message must wait for an earlier one in its batch, or for
-	// a saturated function. It does not count as an attempt.
+	// heldBack means that the message must wait for an earlier one in its batch, for
+	// a saturated function, or for less company. It does not count as an attempt.
 	heldBack
 )
 
@@ -78,9 +78,9 @@ func (o *outcome) attempts(t *eventspb.Delivery) uint32 {
 	return t.GetLease().GetAttempt()
 }
 
-// killedForMemory reports whether the call failed with plugins.TypeMemoryPressure.
-func (o *outcome) killedForMemory() bool {
-	return o.response != nil && o.response.failure != nil && o.response.failure.Type == plugins.TypeMemoryPressure
+// failedWith reports whether the call failed with a FunctionError of that type.
+func (o *outcome) failedWith(errorType string) bool {
+	return o.response != nil && o.response.failure != nil && o.response.failure.Type == errorType
 }
 
 // recursion is the condition for a message that exceeded the depth limit. Lambda has no

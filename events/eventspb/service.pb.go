@@ -338,7 +338,11 @@ type LeaseRequest struct {
 	// The maximum number of batches; 0 means no limit besides max.
 	Batches int32 `protobuf:"varint,5,opt,name=batches,proto3" json:"batches,omitempty"`
 	// A random number that identifies the request; see RenewRequest.abandoned.
-	Id            uint64 `protobuf:"varint,6,opt,name=id,proto3" json:"id,omitempty"`
+	Id uint64 `protobuf:"varint,6,opt,name=id,proto3" json:"id,omitempty"`
+	// The most batches of a served queue that the node wants to hold, including those that it has.
+	Hold map[string]int32 `protobuf:"bytes,7,rep,name=hold,proto3" json:"hold,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The same for the queues that hold lacks; 0 means no limit.
+	DefaultHold   int32 `protobuf:"varint,8,opt,name=default_hold,json=defaultHold,proto3" json:"default_hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -411,6 +415,20 @@ func (x *LeaseRequest) GetBatches() int32 {
 func (x *LeaseRequest) GetId() uint64 {
 	if x != nil {
 		return x.Id
+	}
+	return 0
+}
+
+func (x *LeaseRequest) GetHold() map[string]int32 {
+	if x != nil {
+		return x.Hold
+	}
+	return nil
+}
+
+func (x *LeaseRequest) GetDefaultHold() int32 {
+	if x != nil {
+		return x.DefaultHold
 	}
 	return 0
 }
@@ -2016,14 +2034,19 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\x0e2\x1c.covey.events.v1.RefusalCodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1c\n" +
 	"\tcondition\x18\x03 \x01(\x05R\tcondition\x12)\n" +
-	"\x04item\x18\x04 \x01(\v2\x15.covey.events.v1.ItemR\x04item\"\x94\x01\n" +
+	"\x04item\x18\x04 \x01(\v2\x15.covey.events.v1.ItemR\x04item\"\xad\x02\n" +
 	"\fLeaseRequest\x12\x10\n" +
 	"\x03max\x18\x01 \x01(\x05R\x03max\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x17\n" +
 	"\await_ms\x18\x03 \x01(\x03R\x06waitMs\x12\x19\n" +
 	"\blease_ms\x18\x04 \x01(\x03R\aleaseMs\x12\x18\n" +
 	"\abatches\x18\x05 \x01(\x05R\abatches\x12\x0e\n" +
-	"\x02id\x18\x06 \x01(\x04R\x02id\"r\n" +
+	"\x02id\x18\x06 \x01(\x04R\x02id\x12;\n" +
+	"\x04hold\x18\a \x03(\v2'.covey.events.v1.LeaseRequest.HoldEntryR\x04hold\x12!\n" +
+	"\fdefault_hold\x18\b \x01(\x05R\vdefaultHold\x1a7\n" +
+	"\tHoldEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x05R\x05value:\x028\x01\"r\n" +
 	"\rLeaseResponse\x120\n" +
 	"\abatches\x18\x01 \x03(\v2\x16.covey.events.v1.BatchR\abatches\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1b\n" +
@@ -2168,7 +2191,7 @@ func file_events_eventspb_service_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_events_eventspb_service_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.events.v1.RefusalCode
 	(*CommitRequest)(nil),     // 1: covey.events.v1.CommitRequest
@@ -2203,75 +2226,77 @@ var file_events_eventspb_service_proto_goTypes = []any{
 	(*ReferrersResponse)(nil), // 30: covey.events.v1.ReferrersResponse
 	(*CopyRequest)(nil),       // 31: covey.events.v1.CopyRequest
 	(*CopyResponse)(nil),      // 32: covey.events.v1.CopyResponse
-	nil,                       // 33: covey.events.v1.InspectResponse.SizesEntry
-	(*Txn)(nil),               // 34: covey.events.v1.Txn
-	(*Outcome)(nil),           // 35: covey.events.v1.Outcome
-	(*Item)(nil),              // 36: covey.events.v1.Item
-	(*Batch)(nil),             // 37: covey.events.v1.Batch
-	(*Lease)(nil),             // 38: covey.events.v1.Lease
-	(*Record)(nil),            // 39: covey.events.v1.Record
-	(*QueueInfo)(nil),         // 40: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),        // 41: covey.events.v1.StreamInfo
-	(*Stored)(nil),            // 42: covey.events.v1.Stored
-	(*Referrer)(nil),          // 43: covey.events.v1.Referrer
+	nil,                       // 33: covey.events.v1.LeaseRequest.HoldEntry
+	nil,                       // 34: covey.events.v1.InspectResponse.SizesEntry
+	(*Txn)(nil),               // 35: covey.events.v1.Txn
+	(*Outcome)(nil),           // 36: covey.events.v1.Outcome
+	(*Item)(nil),              // 37: covey.events.v1.Item
+	(*Batch)(nil),             // 38: covey.events.v1.Batch
+	(*Lease)(nil),             // 39: covey.events.v1.Lease
+	(*Record)(nil),            // 40: covey.events.v1.Record
+	(*QueueInfo)(nil),         // 41: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),        // 42: covey.events.v1.StreamInfo
+	(*Stored)(nil),            // 43: covey.events.v1.Stored
+	(*Referrer)(nil),          // 44: covey.events.v1.Referrer
 }
 var file_events_eventspb_service_proto_depIdxs = []int32{
-	34, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
+	35, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
 	3,  // 1: covey.events.v1.CommitResponse.results:type_name -> covey.events.v1.TxnResult
-	35, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
+	36, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
 	4,  // 3: covey.events.v1.TxnResult.refusal:type_name -> covey.events.v1.Refusal
 	0,  // 4: covey.events.v1.Refusal.code:type_name -> covey.events.v1.RefusalCode
-	36, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
-	37, // 6: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
-	38, // 7: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
-	38, // 8: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
-	38, // 9: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
-	39, // 10: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
-	14, // 11: covey.events.v1.GetRequest.names:type_name -> covey.events.v1.ItemName
-	36, // 12: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
-	36, // 13: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
-	36, // 14: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
-	40, // 15: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
-	41, // 16: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
-	33, // 17: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
-	42, // 18: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
-	42, // 19: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
-	26, // 20: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
-	38, // 21: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
-	43, // 22: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
-	1,  // 23: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
-	5,  // 24: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
-	7,  // 25: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
-	9,  // 26: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
-	11, // 27: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
-	12, // 28: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
-	16, // 29: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
-	18, // 30: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
-	20, // 31: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
-	22, // 32: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
-	24, // 33: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
-	27, // 34: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
-	29, // 35: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
-	31, // 36: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
-	2,  // 37: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
-	6,  // 38: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
-	8,  // 39: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
-	10, // 40: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
-	15, // 41: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
-	13, // 42: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
-	17, // 43: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
-	19, // 44: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
-	21, // 45: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
-	23, // 46: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
-	25, // 47: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
-	28, // 48: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
-	30, // 49: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
-	32, // 50: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
-	37, // [37:51] is the sub-list for method output_type
-	23, // [23:37] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	37, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
+	33, // 6: covey.events.v1.LeaseRequest.hold:type_name -> covey.events.v1.LeaseRequest.HoldEntry
+	38, // 7: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
+	39, // 8: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
+	39, // 9: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
+	39, // 10: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
+	40, // 11: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
+	14, // 12: covey.events.v1.GetRequest.names:type_name -> covey.events.v1.ItemName
+	37, // 13: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
+	37, // 14: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
+	37, // 15: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
+	41, // 16: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
+	42, // 17: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
+	34, // 18: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
+	43, // 19: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
+	43, // 20: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
+	26, // 21: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
+	39, // 22: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
+	44, // 23: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
+	1,  // 24: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
+	5,  // 25: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
+	7,  // 26: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
+	9,  // 27: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
+	11, // 28: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
+	12, // 29: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
+	16, // 30: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
+	18, // 31: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
+	20, // 32: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
+	22, // 33: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
+	24, // 34: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
+	27, // 35: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
+	29, // 36: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
+	31, // 37: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
+	2,  // 38: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
+	6,  // 39: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
+	8,  // 40: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
+	10, // 41: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
+	15, // 42: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
+	13, // 43: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
+	17, // 44: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
+	19, // 45: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
+	21, // 46: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
+	23, // 47: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
+	25, // 48: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
+	28, // 49: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
+	30, // 50: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
+	32, // 51: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
+	38, // [38:52] is the sub-list for method output_type
+	24, // [24:38] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_service_proto_init() }
@@ -2290,7 +2315,7 @@ func file_events_eventspb_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_service_proto_rawDesc), len(file_events_eventspb_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -9,6 +9,8 @@
 //   - [Window]: how many calls may a shared instance run?
 //   - [Queue]: how many calls may wait? A burst waits, and lasting overload is refused.
 //
+// Events can wait in their queue, so [Backlog] admits them by what whole calls have cost.
+//
 // [Starts] combines both, and gives a [Reason]. [Need] says how many instances to have ready next time.
 //
 // The package is pure. It has no clock, lock or I/O, and the executor and the simulator both run it.

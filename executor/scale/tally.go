@@ -11,6 +11,8 @@ type Reading struct {
 	ran, waited time.Duration
 
 	calls    int           // that began
+	finished int           // calls that ran to their end
+	took     time.Duration // summed over those
 	busy     time.Duration // with at least one call
 	inFlight time.Duration // summed over the calls
 	// gaps sums the squares of the computing times between two answers, in seconds. If calls only
@@ -44,6 +46,12 @@ func (t *Tally) End(now time.Time) {
 	t.sums.gaps += gap * gap
 	t.gapSince = t.at
 	t.running--
+}
+
+// Finished records that a call which has ended had run to its end, and how long it took.
+func (t *Tally) Finished(took time.Duration) {
+	t.sums.finished++
+	t.sums.took += took
 }
 
 // Running returns the number of calls that have begun and not ended.

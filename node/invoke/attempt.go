@@ -131,9 +131,13 @@ func (r *run) sendHere(ctx context.Context, why scheduler.Reason, number uint32)
 		return nil, err
 	case unknown:
 		return nil, &plugins.UnknownOutcomeError{Function: r.target.name, Err: err}
-	default:
-		return nil, r.noNodeError(err)
+	case refused:
 	}
+	if r.call.Queue != "" && errors.Is(err, executor.ErrQueueFull) {
+		r.saturated = true
+		return nil, dispatch.ErrSaturated
+	}
+	return nil, r.noNodeError(err)
 }
 
 func (r *run) place(hops int, exclude, crowded []state.NodeID) (scheduler.Decision, error) {
@@ -187,7 +191,7 @@ func (r *run) health(ctx context.Context, resp *plugins.Result, err error) sched
 	}
 	if err == nil {
 		switch failure := resp.FunctionError; {
-		case failure != nil && failure.Type == plugins.TypeMemoryPressure:
+		case failure != nil && (failure.Type == plugins.TypeMemoryPressure || failure.Type == plugins.TypeCrowded):
 			return scheduler.Inconclusive
 		case failure != nil, r.status(resp, nil) >= http.StatusInternalServerError:
 			return scheduler.Failed
@@ -261,6 +265,9 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 	if took >= scale.Target && errors.Is(err, executor.ErrQueueFull) {
 		r.shed = true
 	}
+	if r.call.Backlog && load != nil && scheduler.ShouldPushBack(*load) {
+		p.cfg.Local.PushBack(r.parent)
+	}
 	out := scheduler.Outcome{Load: load, Refused: errors.Is(err, plugins.ErrNotStarted), Health: r.health(ctx, resp, err)}
 	h := new(history)
 	rec := wire.AttemptRecord{Node: string(d.Node), Reason: d.Reason.String(), Took: wire.Duration(took), Steps: h.steps[:0]}
@@ -302,9 +309,6 @@ var errNotHere = fmt.Errorf("version may not run on this node (see `covey status
 
 // errOverloaded refuses a call that another node may serve sooner.
 var errOverloaded = fmt.Errorf("%w: %w", scheduler.ErrOverloaded, plugins.ErrNotStarted)
-
-// errBacklogged refuses an event that would only lengthen this node's queue.
-var errBacklogged = plugins.WithMessage(executor.ErrQueueFull, "enough calls are waiting on this node, so the event waits in its queue")
 
 // Serve runs a call that a peer sent, and never forwards it. It is the peer link's handler.
 // Even with an error there is a result, which carries this node's load for the version.
@@ -387,10 +391,16 @@ func (p *Path) local(ctx context.Context, t *target, call *plugins.Call) (*plugi
 		return nil, errNotHere
 	}
 	if call.Queue != "" && !t.version.Config.GetJob() && !scheduler.ShouldTakeEvent(p.load(t)) {
-		return nil, errBacklogged
+		return nil, executor.ErrBacklogged
 	}
 	resp, err := p.cfg.Local.Invoke(ctx, t.spec, call)
+	if errors.Is(err, executor.ErrBacklogged) { // that is neither a call nor a refusal
+		return nil, err
+	}
 	t.counts.ranHere(err)
+	if errors.Is(err, executor.ErrCrowded) {
+		err = &plugins.FunctionError{Type: plugins.TypeCrowded, Message: err.Error(), Unhandled: true}
+	}
 	if exit, ok := errors.AsType[*plugins.ExitError](err); ok && !errors.Is(err, plugins.ErrNotStarted) {
 		failure := &plugins.FunctionError{Type: "Runtime.ExitError", Message: exit.Cause.Error(), Unhandled: true}
 		if process, ok := errors.AsType[*executor.Exit](exit); ok {

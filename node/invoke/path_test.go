@@ -44,6 +44,8 @@ type fixture struct {
 	stopping state.NodeID
 	behind   *state.View // what this node knows, if it is not the newest
 	noQuorum error
+
+	pushedBack []executor.Key
 }
 
 func (w *fixture) view() *state.View {
@@ -112,6 +114,12 @@ func (w *fixture) Load(executor.Key) capacity.Load {
 	defer w.mu.Unlock()
 	return w.load
 }
+
+// InBacklog implements Local.
+func (w *fixture) InBacklog(key executor.Key) bool { return key.Function == "batch" }
+
+// PushBack implements Local.
+func (w *fixture) PushBack(key executor.Key) { w.pushedBack = append(w.pushedBack, key) }
 
 // Warm implements Local.
 func (w *fixture) Warm(_ *executor.Spec, instances int) error {
@@ -625,4 +633,29 @@ func TestLimitersEndWithTheirAppAndFunction(t *testing.T) {
 	kept(true)
 	w.path.cfg.View = statetest.New(t).View
 	kept(false)
+}
+
+func TestNestedCallOfABacklogSlowsItDownIfItsFunctionHasAQueue(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t, nil)
+	var marked []bool
+	w.local = func(call *plugins.Call) (*plugins.Result, error) {
+		marked = append(marked, call.Backlog)
+		return answer("local"), nil
+	}
+	for _, step := range []struct {
+		caller string
+		queued int
+	}{{"default/batch:7", 0}, {"default/web:1", 9}, {"default/batch:7", 9}} {
+		w.load = capacity.Load{Instances: 1, Free: 1, InFlight: 2, Queued: step.queued}
+		call := plugins.NewCall("", "default", "f", "", nil)
+		call.Depth, call.Caller = 1, step.caller
+		if _, err := w.path.Invoke(t.Context(), &call); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want := []executor.Key{{App: "default", Function: "batch", Version: 7}}
+	if diff := cmp.Diff([]bool{true, false, true}, marked) + cmp.Diff(want, w.pushedBack); diff != "" {
+		t.Error(diff)
+	}
 }

@@ -21,6 +21,7 @@ const (
 	callHasQueue
 	callExclusive
 	callPinned
+	callBacklog
 )
 
 var _ frame.Appender = (*callHead)(nil)
@@ -46,6 +47,9 @@ func (c *callHead) AppendTo(b []byte) []byte {
 	if c.Exclusive {
 		flags |= callExclusive
 	}
+	if c.Backlog {
+		flags |= callBacklog
+	}
 	if c.Instance != "" || c.Session != 0 {
 		flags |= callPinned
 	}
@@ -69,6 +73,7 @@ func (c *callHead) parse(head []byte) error {
 	c.WantLogs = flags&callWantsLogs != 0
 	c.Force = flags&callForced != 0
 	c.Exclusive = flags&callExclusive != 0
+	c.Backlog = flags&callBacklog != 0
 	c.Proxied = flags&callProxied != 0
 	if flags&callHasUpload != 0 {
 		c.Upload = &plugins.Upload{ID: d.Uint(), Length: size(&d) - 1}
@@ -91,6 +96,7 @@ const (
 	loadFull
 	costSerial
 	costTrickle
+	loadHeldBack
 )
 
 // wholeWeight is the encoding of a capacity.Cost.Weight of 1.
@@ -138,6 +144,9 @@ func (m *report) appendFields(b []byte) []byte {
 	}
 	if load.Full {
 		flags |= loadFull
+	}
+	if load.HeldBack {
+		flags |= loadHeldBack
 	}
 	if load.Cost.Trickle {
 		flags |= costTrickle
@@ -201,7 +210,7 @@ func (m *report) parseFields(d *frame.Decoder) {
 	r.Cold = flags&replyCold != 0
 	load := capacity.Load{
 		InFlight: count(d), Queued: count(d), Free: count(d), Instances: count(d), Starting: count(d),
-		Busy: count(d), Concurrency: count(d), Full: flags&loadFull != 0,
+		Busy: count(d), Concurrency: count(d), Full: flags&loadFull != 0, HeldBack: flags&loadHeldBack != 0,
 	}
 	if flags&replyHasLoad != 0 {
 		r.Load = &load

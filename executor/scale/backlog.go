@@ -1,0 +1,227 @@
+package scale
+
+import (
+	"math"
+	"time"
+)
+
+const (
+	// margin is how many more calls run than would keep the CPUs busy on average. It covers chance.
+	margin = 1.25
+	// perFinished is how many further calls each finished one allows, as in TCP's slow start.
+	perFinished = 4
+	// remembered is how many finished calls an earlier estimate counts as. The version may have changed.
+	remembered = 4
+	// rampTime is when calls that only wait may have doubled. From then on they double ever faster.
+	rampTime = 5 * time.Second
+	// forgetAfter is the pause after which the next backlog ramps up again, because its inputs may differ.
+	forgetAfter = time.Minute
+)
+
+// Backlog decides how many events a version runs at once on a node. An event has no caller who
+// waits for it, and it can stay in its queue. A sample would show only one phase of a call, such as the
+// fetch before the work, so Backlog goes by what whole calls have cost.
+//
+// The zero value has seen no calls.
+type Backlog struct {
+	// These sum up the readings, in seconds, and halve at the end of each epoch. took covers the finished calls.
+	finished, took, ran, waited float64
+	epoch                       epoch
+	// maxRatio bounds a call's duration in CPU times while the kernel cannot see its waits. 0 means no bound.
+	maxRatio float64
+
+	// evidence counts the calls that have finished since the latest pause, and idle how long the ramp
+	// has left CPUs unused.
+	evidence int
+	idle     time.Duration
+
+	// ceiling follows crowding and backpressure. 0 means none.
+	ceiling   float64
+	heldUntil time.Time
+
+	asked, admitted time.Time
+}
+
+// epoch is about the time of one call.
+type epoch struct {
+	since time.Time
+	used  time.Duration // that threads ran, or waited to
+}
+
+// Node describes a version's calls on its node.
+type Node struct {
+	// Running counts the backlog's calls that run or wait for an instance.
+	Running int
+	// Sample is the version's. Its CPU.Share is what the calls can use.
+	Sample
+	// Timeout is the version's.
+	Timeout time.Duration
+	// Known is what calls have cost elsewhere or before. It applies until one has finished here.
+	Known Cost
+}
+
+// Cost is the duration of a finished call on an idle node, and its CPU time. Call is 0 while they are unknown.
+type Cost struct{ Call, CPU time.Duration }
+
+// Add includes a reading of an instance. If its calls can wait for a CPU without the kernel seeing
+// it, as goroutines do, cpus is how many the version can use. Otherwise it is 0.
+func (b *Backlog) Add(now time.Time, r Reading, cpus float64) {
+	if r.busy == 0 && r.finished == 0 {
+		return
+	}
+	if b.epoch.since.IsZero() || now.Sub(b.epoch.since) > forgetAfter+b.Cost().Call {
+		b.epoch = epoch{since: now.Add(-r.busy)}
+	}
+	b.finished += float64(r.finished)
+	b.took += r.took.Seconds()
+	b.ran += r.ran.Seconds()
+	b.waited += r.waited.Seconds()
+	b.epoch.used += r.ran + r.waited
+	b.evidence = min(b.evidence+r.finished, math.MaxInt32)
+	if b.ceiling > 0 && now.After(b.heldUntil) {
+		b.ceiling += float64(r.finished) / 2
+	}
+	elapsed := now.Sub(b.epoch.since)
+	if r.finished == 0 || elapsed < max(period, seconds(b.took/b.finished)) {
+		return
+	}
+	// On saturated CPUs, each further call only makes all of them longer. Like BBR, go down until they are
+	// not, and measure again.
+	saturated := cpus > 0 && b.epoch.used.Seconds() >= 0.9*cpus*elapsed.Seconds()
+	if ratio := b.ratio(); saturated {
+		b.maxRatio = max(0.9*ratio, 1)
+	} else {
+		b.maxRatio = 0
+	}
+	b.epoch = epoch{since: now}
+	b.finished /= 2
+	b.took /= 2
+	b.ran /= 2
+	b.waited /= 2
+}
+
+// ratio returns how many calls keep one CPU busy, by Little's law.
+func (b *Backlog) ratio() float64 {
+	ratio := max((b.took-b.waited)/b.cpu(), 1)
+	if b.maxRatio > 0 {
+		return min(ratio, b.maxRatio)
+	}
+	return ratio
+}
+
+// cpu returns ran, but at least a microsecond for each call. It includes the calls that have not finished, so it errs on the safe side.
+func (b *Backlog) cpu() float64 { return max(b.ran, b.finished*1e-6) }
+
+// Cost returns what the finished calls have cost.
+func (b *Backlog) Cost() Cost {
+	if b.finished == 0 {
+		return Cost{}
+	}
+	cpu := b.cpu() / b.finished
+	return Cost{Call: seconds(cpu * b.ratio()), CPU: seconds(cpu)}
+}
+
+// Admit reports whether a further event may begin. If it may, the caller must run it.
+func (b *Backlog) Admit(now time.Time, n Node) bool {
+	paused := now.Sub(b.asked)
+	b.asked = now
+	if n.Running == 0 && paused > forgetAfter+b.Cost().Call {
+		b.evidence = 0
+		b.idle = 0
+	}
+	if now.Sub(b.heldUntil) > forgetAfter {
+		b.ceiling = 0
+	}
+	cost := b.Cost()
+	if cost.Call == 0 {
+		cost = n.Known
+	}
+	running := float64(n.Running)
+	switch {
+	case n.Running == 0:
+	case b.ceiling > 0 && running+1 > b.ceiling:
+		return false
+	case running < math.Round(n.CPU.Share):
+	case cost.Call > 0 && running >= cost.limit(n):
+		return false
+	case running >= b.ramp(cost, n.CPU.Share):
+		if n.Sample.Running > 0 && n.CPU.spare(0) >= 0.5 {
+			b.idle += min(paused, MaxLag)
+		}
+		return false
+	case now.Sub(b.admitted) < cost.gap(n.CPU.Share):
+		return false
+	}
+	b.admitted = now
+	return true
+}
+
+// limit returns how many calls keep the CPUs busy, with a margin.
+func (c Cost) limit(n Node) float64 {
+	cpus := n.CPU.Share
+	cpu := float64(max(c.CPU, time.Microsecond))
+	enough := cpus * float64(c.Call) / cpu
+	inTime := max(math.Floor(enough), cpus*float64(n.Timeout/3)/cpu) // the margin must not make them time out
+	harmless := cpus * float64(MaxLag) / cpu                         // all of them together compute that long
+	return max(min(margin*enough+0.5, inTime), harmless)
+}
+
+// gap returns the least time between two admissions. Calls that began together would also wait together
+// and then compute together, which leaves the CPUs idle in between.
+func (c Cost) gap(cpus float64) time.Duration {
+	if gap := time.Duration(float64(c.CPU) / cpus / 1.5); gap >= 2*Interval {
+		return gap
+	}
+	return 0
+}
+
+// ramp returns how many calls the evidence allows. Until one has finished, a call that waits for minutes looks
+// like one that is about to compute. So their number grows slowly at first, and reaches thousands after 17 s.
+func (b *Backlog) ramp(cost Cost, cpus float64) float64 {
+	evidence := b.evidence
+	if cost.Call > 0 && b.evidence == 0 {
+		evidence = remembered
+	}
+	t := float64(b.idle) / float64(rampTime)
+	return math.Floor(cpus*(math.Exp2(t*t)+2.5*t)+0.75) + float64(perFinished*evidence)
+}
+
+// Crowded reports whether the other calls explain why one has timed out. If so, it halves the number
+// that run at once. n.Running is how many ran beside the call, with itself.
+func (b *Backlog) Crowded(now time.Time, n Node) bool {
+	cpus := math.Round(n.CPU.Share)
+	running := float64(n.Running)
+	work := running * b.ran / max(b.finished, 1) / cpus
+	if running <= cpus || seconds(work) < n.Timeout/2 {
+		return false
+	}
+	b.lower(max(running/2, cpus), now.Add(2*n.Timeout))
+	return true
+}
+
+// PushBack lets one call fewer run than now, because a function that they call has a queue.
+func (b *Backlog) PushBack(now time.Time, running int) {
+	b.lower(max(float64(running-1), 1), now.Add(Target))
+}
+
+// HeldBack reports whether crowding or backpressure has just lowered the number of calls.
+func (b *Backlog) HeldBack(now time.Time) bool { return now.Before(b.heldUntil) }
+
+func (b *Backlog) lower(ceiling float64, until time.Time) {
+	if b.ceiling == 0 || ceiling < b.ceiling {
+		b.ceiling = ceiling
+	}
+	if until.After(b.heldUntil) {
+		b.heldUntil = until
+	}
+}
+
+// Company returns how many of a backlog's calls may share an instance. proven is the most that a finished
+// call has shared it with, counting itself, and used the fraction of its free memory that it has taken at its peak.
+func Company(proven int, used float64) int {
+	if used >= shortOfMemory {
+		return proven
+	}
+	// The first call may have loaded something that the others share, so one more is worth a try.
+	return max(int(min(float64(proven)*shortOfMemory/used, math.MaxInt32)), proven+1)
+}
