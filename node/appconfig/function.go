@@ -70,7 +70,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 			Name: "healthHost", Value: &c.HealthHost, Validate: matching(hostSyntax, "a host name"), Keywords: setting.Schema{"pattern": hostSyntax.String()},
 			Help: "host name that the health check asks for (default the function's first domain)",
 		},
-		{Name: "idleTTL", Value: (*setting.Millis)(&c.IdleTtlMs), Max: setting.Day, Help: "how long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start"},
+		{Name: "idleTTL", Value: (*setting.Millis)(&c.IdleTtlMs), Max: setting.Day, Help: "how long an idle instance is kept; by default a day if it is slow to start, unless its memory is needed"},
 		{Name: "idempotent", Value: &c.Idempotent, Help: "allow a call to be retried when its outcome is unknown"},
 		{Name: "initRun", Value: &c.InitRun, Help: "for exec and wasm, run the program once before the first call, with COVEY_INIT_RUN=1 and no input"},
 		{Name: "streamOutput", Value: &c.StreamOutput, Help: "for exec and wasm, send the output as the program writes it, with no limit on its size"},
