@@ -65,7 +65,7 @@ func (s churned) replace(round int) bool {
 	}
 	var spec wire.SourceSpec
 	if s.kind != "queue" {
-		spec.RetentionMS = time.Hour.Milliseconds()
+		spec.RetentionMS = uint64(time.Hour.Milliseconds())
 	}
 	creation := client.ErrConflict
 	for errors.Is(creation, client.ErrConflict) && ctx.Err() == nil {
