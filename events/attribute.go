@@ -50,6 +50,14 @@ func Internal(name string) bool {
 	return name == AttrDepth || name == AttrTrace || name == AttrCaller || strings.HasPrefix(name, ReservedPrefix)
 }
 
+// SourceOfBuckets is the source of a bucket's events once a trigger has moved them, as on EventBridge.
+const SourceOfBuckets = "aws.s3"
+
+// OwnSource reports whether a bus's triggers take an event with this source for one that Covey itself reports.
+func OwnSource(source string) bool {
+	return source == SourceOfBuckets || strings.HasPrefix(source, "covey.")
+}
+
 // Portable reports whether a stored attribute may come back from a server outside the cluster.
 // Other clients can write there, so they must not name a caller or steer the delivery.
 func Portable(name string) bool {

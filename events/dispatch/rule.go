@@ -25,6 +25,8 @@ type Rule struct {
 	Target *Destination
 	// Label, if set, returns the source and the type with which a message reaches the target.
 	Label func(*eventspb.Message) (source, kind string)
+	// EntersBus means that the target is a bus, and that senders may give the messages any source.
+	EntersBus bool
 	// Payload encodes a batch as the function's input. If it is nil, a single message's
 	// body is passed unchanged.
 	Payload func(queue string, batch []*eventspb.Delivery) (*Payload, error)

@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/notify"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/budget"
 )
 
@@ -124,6 +125,10 @@ func (b *batch) relay(ctx context.Context, i int) outcome {
 		m.Attributes[events.AttrSource], m.Attributes[events.AttrType] = b.rule.Label(from)
 	}
 	keepIdentity(m, from)
+	// Only a bus checks the source that a sender has chosen, and this event may not have passed one.
+	if source := m.Attributes[events.AttrSource]; b.rule.EntersBus && events.OwnSource(source) {
+		m.Attributes[events.AttrSource] = asserted.SenderPrefix + source
+	}
 	return forwarded(b.d.direct(b.rule.App, to, m))
 }
 

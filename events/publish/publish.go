@@ -11,7 +11,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -68,7 +67,7 @@ type Event struct {
 	// Dedup suppresses later events with the same value and source for
 	// events.DedupWindow.
 	Dedup string
-	// Own marks an event that Covey itself reports. On a bus, no other may have a source that starts with "covey.".
+	// Own marks an event that Covey itself reports. On a bus, no other may have an [events.OwnSource].
 	Own bool
 }
 
@@ -167,8 +166,8 @@ func (p *Publisher) Source(ctx context.Context, key state.SourceKey) (*clusterpb
 
 // checkSource rejects an event that a bus's triggers would take for one of Covey's, as EventBridge does for "aws.".
 func checkSource(to state.SourceKind, e *Event) error {
-	if source := e.Attributes[events.AttrSource]; to == state.BusSource && !e.Own && strings.HasPrefix(source, "covey.") {
-		return fmt.Errorf(`%w: the source %.80q is reserved; choose one that does not start with "covey."`, events.ErrInvalid, source)
+	if source := e.Attributes[events.AttrSource]; to == state.BusSource && !e.Own && events.OwnSource(source) {
+		return fmt.Errorf(`%w: the source %.80q is reserved for Covey's own events; choose another, such as "shop.orders"`, events.ErrInvalid, source)
 	}
 	return nil
 }

@@ -217,7 +217,8 @@ func TestSendersCannotImitateCoveysOwnEvents(t *testing.T) {
 	control.Source(&clusterpb.Source{Kind: "bus", App: "shop", Name: "alerts"})
 	p := publish.New(new(fakeBroker), nil, control, clock.System{})
 	budgets := map[string]string{events.AttrSource: "covey.budgets"}
-	for _, e := range []publish.Event{{Attributes: budgets}, {Attributes: budgets, Own: true}, {ContentType: "application/x-covey-change"}} {
+	buckets := map[string]string{events.AttrSource: "aws.s3"}
+	for _, e := range []publish.Event{{Attributes: budgets}, {Attributes: budgets, Own: true}, {Attributes: buckets}, {ContentType: "application/x-covey-change"}} {
 		if _, err := p.Publish(t.Context(), source(state.BusSource, "alerts"), e); (err == nil) != e.Own {
 			t.Errorf("%+v: got %v", e, err)
 		}

@@ -167,6 +167,8 @@ func (b *Bindings) compile(t *clusterpb.Trigger, format string) *binding {
 	source := b.resolve(t)
 	compiled.rule.Payload = payloadOf(source, format)
 	compiled.rule.Label = source.kind.label
+	trusted := source.kind.label != nil || source.kind.Name == string(state.BusSource)
+	compiled.rule.EntersBus = t.GetTarget().GetKind() == dispatch.ToBus && !trusted
 	compiled.rule.Internal = source.kind.content != nil
 	if format == "lambda" {
 		compiled.rule.Identify = source.kind.lambdaID

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
 )
@@ -66,9 +67,9 @@ func objectOf(t resolved, d *eventspb.Delivery, c *eventspb.Change) format.Objec
 // objectLabel returns the source and the detail type that S3 gives an object change on EventBridge.
 func objectLabel(m *eventspb.Message) (source, kind string) {
 	if changeOf(m).GetNew() == nil {
-		return "aws.s3", "Object Deleted"
+		return events.SourceOfBuckets, "Object Deleted"
 	}
-	return "aws.s3", "Object Created"
+	return events.SourceOfBuckets, "Object Created"
 }
 
 // objectDetail returns the EventBridge detail for an object change.

@@ -75,6 +75,21 @@ func TestBucketEventMatchesRulesForS3OnABus(t *testing.T) {
 	s.await("queue peek new", `"key":"cat"`)
 }
 
+func TestSendersCannotImitateABucketOnABus(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.want(ExitOK, s.deploy(plainOther+`triggers:
+  photos: {bucket: photos, to: bus/first}
+  sales: {topic: sales, to: bus/first}
+  onward: {bus: first, to: bus/all}
+  trusts: {bus: all, to: queue/real, pattern: {source: [aws.s3]}}
+  doubts: {bus: all, to: queue/forged, pattern: {source: [sender-aws.s3]}}`), "")
+	s.want(ExitOK, "topic publish sales -d fake --attribute source=aws.s3", "")
+	s.want(ExitOK, "object copy "+s.dir+"/covey.yaml photos:cat", "")
+	s.await("queue peek forged", "fake")
+	s.await("queue peek real", `"key":"cat"`)
+}
+
 func TestCommandsSayWhatTheyDoNotChangeForExecutions(t *testing.T) {
 	t.Parallel()
 	const app = "  order: {folder: ./f, runtime: exec, durable: true, network: [%s], triggers: {in: {stream: sales}}}"
