@@ -33,6 +33,10 @@ func (n *Node) openEvents(context.Context) error {
 		Group: n.cluster.GroupConfig(broker.GroupName), Policy: n.triggers.Policy, ShouldBootstrap: n.cluster.BootstrapsEvents, Live: n.livePeers,
 		Deleted: func(name string) bool { return events.OwnershipOf(n.cluster.View(), name) == events.Deleted },
 		Admit:   n.admitWrite, Account: func(app string) (string, bool) { return n.quotas.Account(app) },
+		RefreshPolicies: func(ctx context.Context) error {
+			_, err := n.cluster.Consistent(ctx)
+			return err
+		},
 		Dial: func(ctx context.Context, node string) (*grpc.ClientConn, error) {
 			return n.cluster.ReadyConn(ctx, state.NodeID(node))
 		},

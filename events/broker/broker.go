@@ -37,6 +37,9 @@ type Config struct {
 	// Policy returns the policy for a queue or stream. The leader calls it frequently,
 	// so it must not block.
 	Policy func(name string) events.Policy
+	// RefreshPolicies, if set, returns nil once Policy reflects every change that was acknowledged
+	// before the call. The leader trims no stream while it fails.
+	RefreshPolicies func(ctx context.Context) error
 	// Deleted, if set, reports whether a name is that of a deleted incarnation. It must be fast.
 	Deleted func(name string) bool
 	// ShouldBootstrap reports whether this node should bootstrap the group. It blocks
@@ -301,7 +304,7 @@ func (b *Broker) lead(ctx context.Context) {
 	}
 	l := newLeader(leaderConfig{
 		policy: b.cfg.Policy, account: b.account, wall: b.cfg.Clock, dates: b.cfg.Dates, clock: b.clock.observe(b.store.ClockMs()),
-		log: b.log, counters: b.counters, term: term, skip: skip, deleted: b.cfg.Deleted,
+		log: b.log, counters: b.counters, term: term, skip: skip, deleted: b.cfg.Deleted, refreshPolicies: b.cfg.RefreshPolicies,
 		almostFull: func() bool { return b.group.Storage().AlmostFull() },
 		journal:    filepath.Join(b.cfg.Group.Dir, journalFile),
 		recover: func(ctx context.Context, adopt adoptFunc, resume func()) bool {

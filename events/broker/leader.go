@@ -27,6 +27,8 @@ type leaderConfig struct {
 	dates    clock.Dates // nil means that no timer fires
 	log      zerolog.Logger
 	counters *counters
+	// refreshPolicies is Config.RefreshPolicies.
+	refreshPolicies func(context.Context) error
 	// almostFull, if set, reports whether the store is near its limit.
 	almostFull func() bool
 	// journal is the path of the lease journal, or empty for none.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -58,5 +59,57 @@ func TestNewLeaderShowsARunningJobAsRunning(t *testing.T) {
 			}
 		})
 		asking.Wait()
+	})
+}
+
+func TestLeaderTrimsOnlyByAConfirmedRetention(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		const stream = "stream/app/s"
+		m, err := store.Open(filepath.Join(t.TempDir(), "events"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer m.Close()
+		var stuck, current atomic.Bool
+		stuck.Store(true)
+		disk := &diskProposer{store: m}
+		l := newLeader(leaderConfig{
+			policy: func(string) events.Policy {
+				if current.Load() {
+					return events.Policy{Retention: 3 * time.Minute}
+				}
+				return events.Policy{Retention: time.Second}
+			},
+			refreshPolicies: func(context.Context) error {
+				if stuck.Load() {
+					return context.DeadlineExceeded
+				}
+				current.Store(true)
+				return nil
+			},
+			wall: clock.System{}, clock: replicatedClock{at: time.Now()}, log: zerolog.Nop(), counters: newCounters(), term: 1,
+			recover: func(context.Context, adoptFunc, func()) bool { return true },
+		}, m, disk)
+		disk.onApplied = l.onApplied
+		ctx, stop := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		defer running.Wait()
+		defer stop()
+		running.Go(func() { l.run(ctx) })
+		record := &eventspb.Append{Stream: stream, Message: events.Encode(&eventspb.Message{Id: "r"})}
+		if _, err := l.commit(ctx, []*eventspb.Txn{{Appends: []*eventspb.Append{record}}}); err != nil {
+			t.Fatal(err)
+		}
+		expect := func(when string, wait time.Duration, want int) {
+			time.Sleep(wait)
+			if got, _, err := m.Records(stream, 1, 10, 1<<20); len(got) != want || err != nil {
+				t.Fatalf("%s, the stream has %d records, want %d: %v", when, len(got), want, err)
+			}
+		}
+		expect("while the node is stuck", time.Minute, 1)
+		stuck.Store(false)
+		expect("once it has caught up", time.Minute, 1)
+		expect("after the longer retention", 2*time.Minute, 0)
 	})
 }

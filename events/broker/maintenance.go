@@ -2,6 +2,8 @@ package broker
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/covey-dev/covey/events/eventspb"
@@ -88,17 +90,9 @@ func (l *leader) cleanUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var trims []*eventspb.Txn
+	trims, postponed := l.confirmedTrims(ctx, all.GetStreams(), now)
 	for _, s := range all.GetStreams() {
 		aging = aging || s.GetFirst() != 0
-		before, err := l.trimBefore(s, now)
-		if err != nil {
-			return err
-		}
-		for first := s.GetFirst(); first != 0 && first < before && len(trims) < maxTrims; first += trimChunk {
-			trim := &eventspb.Trim{Stream: s.GetStream(), Before: before}
-			trims = append(trims, &eventspb.Txn{Trims: []*eventspb.Trim{trim}})
-		}
 	}
 	for _, q := range all.GetQueues() {
 		aging = aging || q.GetReady()+q.GetDelayed() > 0
@@ -107,7 +101,35 @@ func (l *leader) cleanUp(ctx context.Context) error {
 		trims = append(trims, &eventspb.Txn{})
 	}
 	_, err = l.writer.commit(ctx, trims...)
-	return err
+	return errors.Join(postponed, err)
+}
+
+// confirmedTrims returns the trims that the current policies allow. This node may not have
+// learned of a longer retention, so it catches up before it deletes anything.
+func (l *leader) confirmedTrims(ctx context.Context, streams []*eventspb.StreamInfo, now time.Time) ([]*eventspb.Txn, error) {
+	trims, err := l.trims(streams, now)
+	if len(trims) == 0 || l.cfg.refreshPolicies == nil {
+		return trims, err
+	}
+	if err := l.cfg.refreshPolicies(ctx); err != nil {
+		return nil, fmt.Errorf("confirm the retention of streams: %w", err)
+	}
+	return l.trims(streams, now)
+}
+
+// trims returns the transactions that delete expired records, by the policies that this node knows.
+func (l *leader) trims(streams []*eventspb.StreamInfo, now time.Time) (trims []*eventspb.Txn, _ error) {
+	for _, s := range streams {
+		before, err := l.trimBefore(s, now)
+		if err != nil {
+			return nil, err
+		}
+		for first := s.GetFirst(); first != 0 && first < before && len(trims) < maxTrims; first += trimChunk {
+			trim := &eventspb.Trim{Stream: s.GetStream(), Before: before}
+			trims = append(trims, &eventspb.Txn{Trims: []*eventspb.Trim{trim}})
+		}
+	}
+	return trims, nil
 }
 
 // trimBefore returns the position before which a stream's records can be deleted.
