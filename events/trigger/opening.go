@@ -79,6 +79,8 @@ func weakening(old, t *clusterpb.Trigger) string {
 		return "no longer need the scope " + strings.Join(was.GetScopes(), " or ")
 	case was.GetStage() != "" && is.GetStage() != was.GetStage():
 		return "no longer be authorized as the stage " + was.GetStage()
+	case was.GetPrefix() != "" && is.GetPrefix() != was.GetPrefix() && beginsWith(t.GetRoute().GetPath(), was.GetPrefix()):
+		return "no longer be authorized by its path below " + was.GetPrefix()
 	}
 	return ""
 }

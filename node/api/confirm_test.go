@@ -17,7 +17,8 @@ func TestEveryRequestAsksBeforeItOpensARouteOrDropsAnIndex(t *testing.T) {
 		site   = `PUT triggers/site {"function":"idem","route":"/{path*}","auth":"public"}`
 		admin  = `PUT triggers/admin {"function":"echo","route":"/admin/{path*}"`
 		login  = `PUT triggers/login {"function":"echo","route":"GET /admin/login","auth":"public"}`
-		scoped = admin + `,"authorizer":"idem","authorizer_type":"jwt","authorizer_scopes":["admin"`
+		asks   = admin + `,"authorizer":"idem"`
+		scoped = asks + `,"authorizer_type":"jwt","authorizer_scopes":["admin"`
 		table  = `PUT sources/table/orders {"key":["id"]`
 		index  = table + `,"indexes":{"byBuyer":{"key":`
 	)
@@ -35,6 +36,8 @@ func TestEveryRequestAsksBeforeItOpensARouteOrDropsAnIndex(t *testing.T) {
 		{"resume an exception", "go to route login", []string{login, "POST triggers/login/pause", "POST triggers/login/resume"}},
 		{"another guard", "authorizer idem", []string{admin + `,"authorizer":"idem"}`}},
 		{"another scope", "scope admin", []string{scoped + "]}", scoped + `,"guest"]}`}},
+		{"no stage", "stage prod", []string{asks + `,"authorizer_stage":"prod"}`, asks + "}"}},
+		{"no prefix", "path below /admin", []string{asks + `,"authorizer_prefix":"/admin"}`, asks + "}"}},
 		{"drop an index", "delete index byBuyer of table/orders", []string{index + `["buyer"]}}}`, table + "}"}},
 		{"another key", "index byBuyer", []string{index + `["buyer"]}}}`, index + `["seller"]}}}`}},
 		{"fewer attributes", "index byBuyer", []string{index + `["buyer"]}}}`, index + `["buyer"],"include":["a"]}}}`}},
