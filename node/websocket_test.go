@@ -318,6 +318,17 @@ func testWebSocketChanges(t *testing.T, room *chatRoom) {
 	if after := c.ask("version"); after == before {
 		t.Errorf("after a deploy, version %s still answers", after)
 	}
+	room.route(t, "changing", wire.TriggerSpec{Auth: "public"})
+	c.ask("id") // storing a route again does not replace it
+	if err := room.DeleteTrigger(t.Context(), "shop", "changing"); err != nil {
+		t.Fatal(err)
+	}
+	testenv.Until(t, "the entry node has lost the route", func() bool { return room.entry.Cluster().View().Trigger("shop", "changing") == nil })
+	room.route(t, "changing", wire.TriggerSpec{Auth: "public"})
+	c.send("id")
+	c.expectClose(websocket.StatusGoingAway)
+
+	c = room.join(t, "changing")
 	room.route(t, "changing", wire.TriggerSpec{Authorizer: "chat"})
 	c.send("id")
 	c.expectClose(websocket.StatusGoingAway)

@@ -192,6 +192,9 @@ func (ws *webSocket) Current() bool {
 	if now == ws.trigger {
 		return true
 	}
+	if now.GetIncarnation() != ws.trigger.GetIncarnation() { // a successor of the same name has not admitted this client
+		return false
+	}
 	sameTarget := now.GetFunction() == ws.trigger.GetFunction() && now.GetQualifier() == ws.trigger.GetQualifier()
 	return sameTarget && !now.GetPaused() && proto.Equal(now.GetRoute(), ws.trigger.GetRoute())
 }
