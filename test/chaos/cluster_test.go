@@ -63,6 +63,9 @@ func newCluster(t *testing.T, given conditions) *cluster {
 		c.nodes = append(c.nodes, newMachine(c, i+1))
 	}
 	first := c.nodes[0]
+	if c.returnsTo != "" {
+		first.program = c.returnsTo
+	}
 	if err := first.start("--init"); err != nil {
 		t.Fatal(err)
 	}

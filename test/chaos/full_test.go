@@ -32,6 +32,7 @@ func TestIntegrationGrownUntilFull(t *testing.T) {
 	given := testenv.Size(smallCluster(), largeCluster())
 	given.disk = testenv.Size[int64](700<<20, 4600<<20)
 	given.link.mbit = 1000
+	given.returnsTo = previous
 	c := newCluster(t, given)
 	_, err := c.admin.PutSource(t.Context(), grown.App, "table", grown.Quiet, wire.SourceSpec{RetentionMS: 1000}, 0)
 	c.check(err)

@@ -29,6 +29,9 @@ type conditions struct {
 	writes int
 	// earlierBuild is the binary that founds and fills the cluster. It is "" for this build.
 	earlierBuild string
+	// returnsTo is an earlier build that must be able to take over. It founds the cluster and declares
+	// the sources, because a source that this build creates uses a feature. This build does the rest.
+	returnsTo string
 }
 
 func smallCluster() conditions {
@@ -51,6 +54,7 @@ func largeCluster() conditions {
 func (c *cluster) fill(m *machine) {
 	c.persist("declare the sources", func(ctx context.Context) error { return grown.Declare(ctx, c.client(m)) })
 	m.end(syscall.SIGTERM)
+	m.program = c.currentBuild()
 	c.check(c.data.Fill(m.dir))
 	c.check(m.start())
 	testenv.Within(c.t, waitTimeout, "the filled node is ready", func() error { return c.ready(m) })

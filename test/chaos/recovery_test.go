@@ -95,9 +95,10 @@ func TestIntegrationGrownCopySurvivesFaults(t *testing.T) {
 
 // A copy passes from this build to the previous one, and back.
 func TestIntegrationGrownClusterUpgrades(t *testing.T) {
-	previous := previousBuild(t)
-	c := newCluster(t, testenv.Size(smallCluster(), largeCluster()))
-	for _, program := range []string{previous, c.currentBuild()} {
+	given := testenv.Size(smallCluster(), largeCluster())
+	given.returnsTo = previousBuild(t)
+	c := newCluster(t, given)
+	for _, program := range []string{given.returnsTo, c.currentBuild()} {
 		m := c.follower()
 		c.check(m.destroy())
 		m.program = program
