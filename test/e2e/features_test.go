@@ -56,7 +56,10 @@ func TestIntegrationNewFeaturesWaitForTheLastNode(t *testing.T) {
 	second.start()
 	c.awaitAgreement()
 	isBound := func(name string) bool { return strings.Contains(strings.ToLower(name), ".bounds") }
-	if got := slices.DeleteFunc(c.awaitMayRestart().Features, isBound); !slices.Equal(got, slices.Sorted(maps.Keys(uses))) {
+	// Creating a source begins the use of incarnations.
+	want := append(slices.Collect(maps.Keys(uses)), "covey.cluster.v1.Source.incarnation", "covey.cluster.v1.Trigger.incarnation")
+	slices.Sort(want)
+	if got := slices.DeleteFunc(c.awaitMayRestart().Features, isBound); !slices.Equal(got, want) {
 		t.Errorf("the features in use are %q", got)
 	}
 
