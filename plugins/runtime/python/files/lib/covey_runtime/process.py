@@ -11,7 +11,7 @@ import time
 
 import covey
 
-from . import loader, preload, wire, workers
+from . import loader, prewarm, wire, workers
 from .host import Node
 from .instance import Instance
 
@@ -38,7 +38,7 @@ def main():
     os.write(1, wire.HANDSHAKE)
     instance.greet()
     # The node sends nothing until it has a function for this process.
-    preload.load(lambda: select.select([sock], [], [], 0)[0])
+    prewarm.load(lambda: select.select([sock], [], [], 0)[0])
     gc.freeze()
     instance.run(lambda: _serve(instance))
 
