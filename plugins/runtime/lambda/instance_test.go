@@ -105,7 +105,7 @@ func (b *prewarmed) lines(requestID string) []plugins.LogLine {
 func (b *prewarmed) reported(t testing.TB, requestID string) {
 	t.Helper()
 	testenv.Poll(t, func() error {
-		if !strings.Contains(b.output.String(), `"REPORT RequestId: `+requestID+`\u0009`) {
+		if !strings.Contains(b.output.String(), `"REPORT RequestId: `+requestID+`\t`) {
 			return errors.New("no REPORT of " + requestID)
 		}
 		return nil

@@ -126,6 +126,8 @@ func appendJSON(b []byte, s string) []byte {
 		switch {
 		case c == '"' || c == '\\':
 			b = append(b, '\\', byte(c))
+		case c == '\t': // the node parses this escape quickly
+			b = append(b, `\t`...)
 		case c < ' ':
 			b = fmt.Appendf(b, `\u%04x`, c)
 		default:
