@@ -13,6 +13,9 @@ SLOT = 256
 _FORWARDING, _TAG = 0, 3
 # The node splits lines at 16 KiB, and only the first part would have the tag.
 _MAX_LINE = 16 * 1024 - SLOT
+# A worker waits for the supervisor with a backoff, in seconds. Without it, the workers of a spike
+# spin while the supervisor forks, and then keep it from the CPU.
+_MIN_PAUSE, _MAX_PAUSE = 0.00002, 0.02
 
 
 def tag(request_id):
@@ -116,8 +119,10 @@ class Capture:
 
     def _wait(self):
         deadline = time.monotonic() + 1  # A child process may never stop printing.
+        pause = _MIN_PAUSE
         while self._pending() and time.monotonic() < deadline:
-            time.sleep(0.00002)
+            time.sleep(pause)
+            pause = min(2 * pause, _MAX_PAUSE)
 
     # In the supervisor.
 
