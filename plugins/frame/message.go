@@ -380,6 +380,9 @@ type Setup struct {
 	Preparing bool
 	// Env is the function's whole environment.
 	Env Attributes
+	// Preload tells the process to load the function once, and fork its workers afterwards.
+	// Concurrency is then at least 2.
+	Preload bool
 }
 
 var _ Appender = (*Setup)(nil)
@@ -395,12 +398,16 @@ func (m *Setup) AppendTo(b []byte) []byte {
 	b = AppendUint(b, m.Memory)
 	b = AppendDuration(b, m.Timeout)
 	b = AppendUint(b, uint64(m.Concurrency))
-	preparing := uint64(0)
-	if m.Preparing {
-		preparing = 1
+	b = appendBool(b, m.Preparing)
+	b = AppendAttributes(b, m.Env)
+	return appendBool(b, m.Preload)
+}
+
+func appendBool(b []byte, v bool) []byte {
+	if v {
+		return AppendUint(b, 1)
 	}
-	b = AppendUint(b, preparing)
-	return AppendAttributes(b, m.Env)
+	return AppendUint(b, 0)
 }
 
 // Parse decodes body into m.
@@ -417,5 +424,6 @@ func (m *Setup) Parse(body []byte) error {
 	m.Concurrency = max(d.uint32(), 1)
 	m.Preparing = d.Uint() != 0
 	m.Env = d.Attributes()
+	m.Preload = d.Uint() != 0
 	return d.Err()
 }

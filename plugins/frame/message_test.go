@@ -35,7 +35,7 @@ func messages() map[string][2]message {
 		}, new(HostRequest)},
 		"setup": {&Setup{
 			App: "default", Function: "resize", Version: 7, Handler: "app.handle", Code: "/var/task", Cache: "/var/cache/covey", Memory: 1 << 30,
-			Timeout: time.Minute, Concurrency: 4, Preparing: true, Env: attributes,
+			Timeout: time.Minute, Concurrency: 4, Preparing: true, Env: attributes, Preload: true,
 		}, new(Setup)},
 		"host result": {&HostResult{ContentType: "a/b", Attributes: attributes}, new(HostResult)},
 	}

@@ -12,8 +12,14 @@ import (
 	"github.com/covey-dev/covey/plugins/sdk/python"
 )
 
-//go:embed files/main.py files/lib/covey_runtime/*.py
+//go:embed files/main.py files/lib/*.py files/lib/covey_runtime/*.py
 var files embed.FS
+
+//go:embed files/lib/snapshot_restore_py.py
+var snapshotHooks string
+
+// SnapshotHooks returns the module snapshot_restore_py, with which functions register SnapStart's hooks.
+func SnapshotHooks() string { return snapshotHooks }
 
 // Host returns what a node needs to start the runtime.
 func Host() interpreter.Host {

@@ -93,10 +93,10 @@ class Instance:
             self.exit_now(1)
         self.shut_down(0)
 
-    def load(self):
-        """Import the function and return its handler. On failure, tell the node and exit."""
+    def load(self, load=None):
+        """Return the handler that load returns, or import it. On failure, tell the node and exit."""
         try:
-            return loader.load(self.setup)
+            return load() if load else loader.load(self.setup)
         except SystemExit:
             raise
         except BaseException as exc:
@@ -215,6 +215,10 @@ class Instance:
     def watched(self):
         """Return whether a host call is waiting for the watcher."""
         return self._watchers > 0
+
+    def stop_reading(self):
+        """Leave the main connection to the caller. The watcher will never read it again."""
+        self._reading.acquire()
 
     def descriptors(self):
         """Return the descriptors that the instance owns."""

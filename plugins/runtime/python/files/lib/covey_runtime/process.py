@@ -11,7 +11,7 @@ import time
 
 import covey
 
-from . import loader, prewarm, wire, workers
+from . import loader, prewarm, snapshot, wire, workers
 from .host import Node
 from .instance import Instance
 
@@ -68,7 +68,9 @@ def _serve(instance):
             loader.compile_all(setup.code, setup.cache)
         instance.exit_now(0)
     loader.prepare_process(setup)
-    if setup.concurrency == 1:
+    if setup.preload:
+        snapshot.serve(instance, lambda: loader.load(setup))
+    elif setup.concurrency == 1:
         instance.start(instance.load(), began)
     else:
         workers.serve(instance, began)

@@ -187,6 +187,7 @@ class Setup:
         "concurrency",
         "preparing",
         "env",
+        "preload",
     )
 
     def __init__(self, body):
@@ -197,6 +198,7 @@ class Setup:
         self.concurrency = max(d.uint32(), 1)
         self.preparing = d.uint() != 0
         self.env = d.attributes()
+        self.preload = d.uint() != 0
 
 
 _content_type = lru_cache(maxsize=8)(string)

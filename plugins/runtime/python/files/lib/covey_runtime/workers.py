@@ -2,7 +2,8 @@
 
 Each worker loads the function for itself. A fork of a loaded module would share its connections,
 files and exit handlers, and repeat its IDs. So workers are forked from a supervisor that has run
-none of the function's code. The node talks to each directly; see "Workers" in plugins/frame/DESIGN.md.
+none of the function's code, unless the author sets preload; see snapshot.py. The node talks to each
+worker directly; see "Workers" in plugins/frame/DESIGN.md.
 
 Only loading shows whether a function is async. If it is, the first child runs all calls itself, and
 the parent just passes on its exit status.
@@ -35,8 +36,7 @@ _EMPTY_WORKER = 2800 << 10
 
 def serve(instance, began):
     """Load the function and run its calls until the node drains the instance."""
-    shared = memoryview(mmap.mmap(-1, SLOT * MAX_WORKERS))
-    slots = [shared[at : at + SLOT] for at in range(0, len(shared), SLOT)]
+    slots = output_slots()
     capture = Capture(slots.pop())
     parent, child = socket.socketpair()
     pid = os.fork()
@@ -48,21 +48,28 @@ def serve(instance, began):
             capture.close()
             _exit_like(os.waitpid(pid, 0)[1])
         size, modules = json.loads(report)
-        Supervisor(instance, slots, modules, (pid, parent, capture)).serve(_capacity(instance.setup.memory, size))
+        supervisor = Supervisor(instance, slots, _Importer(modules), (pid, parent, capture))
+        supervisor.serve(capacity(instance.setup.memory, 0, size))
         return
     parent.close()
-    before = _private_memory()
+    before = private_memory()
     handler = instance.load()
     if loader.is_async(handler):
         child.close()
         capture.close()
         instance.start(handler, began)
     else:
-        report = max(_private_memory() - before, 0), _standard_modules()
+        report = max(private_memory() - before, 0), _standard_modules()
         _become_first_worker(instance, child, capture, handler, report)
 
 
-def _private_memory():
+def output_slots():
+    """Return the memory that each worker's Capture shares with the supervisor."""
+    shared = memoryview(mmap.mmap(-1, SLOT * MAX_WORKERS))
+    return [shared[at : at + SLOT] for at in range(0, len(shared), SLOT)]
+
+
+def private_memory():
     """Return the bytes that this process uses, without mapped files."""
     try:
         with open("/proc/self/statm", "rb") as file:
@@ -72,11 +79,14 @@ def _private_memory():
     return (resident - shared) * mmap.PAGESIZE
 
 
-def _capacity(memory, module_size):
-    """Return how many workers fit into an instance, and leave a quarter of its memory to their calls."""
+def capacity(memory, shared, each):
+    """Return how many workers fit into an instance, and leave a quarter of its memory to their calls.
+
+    The module takes shared bytes once, and each bytes in every worker.
+    """
     if not memory:
         return MAX_WORKERS
-    return min(max(memory * 3 // 4 // (_EMPTY_WORKER + module_size), 1), MAX_WORKERS)
+    return min(max((memory * 3 // 4 - shared) // (_EMPTY_WORKER + each), 1), MAX_WORKERS)
 
 
 def _standard_modules():
@@ -137,14 +147,41 @@ def _tmp(pid):
     return os.path.join(os.environ.get("TMPDIR", "/tmp"), f"worker-{pid}")
 
 
+class _Importer:
+    """The source of workers that import the function themselves."""
+
+    def __init__(self, modules):
+        """modules are the standard ones that the function imports."""
+        self._modules = modules
+
+    def before_fork(self):
+        """Import the standard modules once for all further workers. They are made to be forked."""
+        if not self._modules:
+            return
+        path = sys.path
+        sys.path = [d for d in path if d.startswith(os.path.dirname(os.__file__))]  # none of the function's code
+        for name in self._modules:
+            try:
+                importlib.import_module(name)
+            except Exception:  # Each worker will try for itself.
+                pass
+        sys.path, self._modules = path, ()
+        flush()  # Each worker would repeat buffered output.
+        gc.freeze()  # A collection would copy every page that it visits.
+
+    def handler(self, worker):
+        """Return the handler of a new worker."""
+        return worker.load()
+
+
 class Supervisor:
     """Starts, kills and reaps workers, and forwards their output."""
 
-    def __init__(self, instance, slots, modules, first):
-        """modules are the standard ones that the function imports. first waits to become a worker."""
+    def __init__(self, instance, slots, source, first=None):
+        """source has the methods of _Importer. first is a child that waits to become a worker."""
         self._instance = instance
         self._slots = slots
-        self._modules = modules
+        self._source = source
         self._first = first
         self._workers = {}  # (number, socket, Capture) by pid
         self._passed = 0  # sockets that the node has sent
@@ -155,12 +192,12 @@ class Supervisor:
         self._old_wakeup = signal.set_wakeup_fd(self._wakeup[1], warn_on_full_buffer=False)
         self._old_handler = signal.signal(signal.SIGCHLD, lambda *_: None) or signal.SIG_DFL
 
-    def serve(self, capacity):
+    def serve(self, most_workers):
         """Supervise until the node has drained the instance and every worker has exited."""
         conn = self._instance.first
         self._on(conn.fd, select.EPOLLIN, self._read)
         self._on(self._wakeup[0], select.EPOLLIN, self._reap)
-        conn.send(wire.READY, wire.BULK, 0, b"", wire.uint(capacity))
+        conn.send(wire.READY, wire.BULK, 0, b"", wire.uint(most_workers))
         while self._workers or not self._draining:
             for fd, _ in self._epoll.poll():
                 if fd in self._handlers:
@@ -215,22 +252,8 @@ class Supervisor:
             socket.send_fds(sock, [b"S"], [fd])
         return pid, capture
 
-    def _preload(self):
-        """Import the standard modules once for all further workers. They are made to be forked."""
-        path = sys.path
-        sys.path = [d for d in path if d.startswith(os.path.dirname(os.__file__))]  # none of the function's code
-        for name in self._modules:
-            try:
-                importlib.import_module(name)
-            except Exception:  # Each worker will try for itself.
-                pass
-        sys.path, self._modules = path, ()
-        flush()  # Each worker would repeat buffered output.
-        gc.freeze()  # A collection would copy every page that it visits.
-
     def _fork(self, fd):
-        if self._modules:
-            self._preload()
+        self._source.before_fork()
         if not self._slots:
             raise OSError(f"an instance may have {MAX_WORKERS}")
         capture = Capture(self._slots[-1])
@@ -260,7 +283,7 @@ class Supervisor:
             os.close(other)
         worker = _connect(fd, capture, instance.setup)
         covey._host._node = Node(worker)
-        worker.run(lambda: worker.start(worker.load(), began))
+        worker.run(lambda: worker.start(self._source.handler(worker), began))
 
     def _reap(self):
         os.read(self._wakeup[0], 4096)

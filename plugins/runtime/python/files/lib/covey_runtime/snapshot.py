@@ -1,0 +1,96 @@
+"""The setting preload: the supervisor imports the function, and its workers are forks of the result.
+
+The runtime lambda uses this too. See docs/adr/0100-preload.md.
+"""
+
+import atexit
+import gc
+import sys
+import threading
+
+import covey
+
+from . import failure, inherited, loader, workers
+from .instance import flush
+
+# A worker copies the pages in which it changes a reference count. After calls to DynamoDB, that is
+# about one part in so many of what the import of boto3 took.
+_COPIED = 8
+
+
+def serve(instance, load):
+    """Call load once, and run the handler that it returns in workers until the node drains the instance."""
+    before = workers.private_memory()
+    snapshot = instance.load(lambda: _Snapshot(load()))
+    used = workers.private_memory()
+    covey._host._node.move(_Supervising)
+    instance.stop_reading()
+    capacity = workers.capacity(instance.setup.memory, used, max(used - before, 0) // _COPIED)
+    workers.Supervisor(instance, workers.output_slots(), snapshot).serve(capacity)
+
+
+class _Snapshot:
+    """The source of workers that inherit a loaded function."""
+
+    def __init__(self, handler):
+        if loader.is_async(handler):
+            advice = "preload forks workers for a plain handler, but this one is async; remove preload, and set concurrency"
+            raise covey.Error("BadHandler", advice)
+        self._handler = handler
+        _run_hooks(reversed(_hooks("get_before_snapshot")), "Runtime.BeforeSnapshotError")
+        self._loops = inherited.EventLoops()
+        _warn()
+        gc.freeze()  # A collection would copy every page that it visits.
+        gc.enable()  # The module's threads go on in this process.
+
+    def before_fork(self):
+        """Keep a worker from repeating buffered output."""
+        flush()
+
+    def handler(self, worker):
+        """Return the handler of a new worker."""
+        return worker.load(lambda: self._restore(worker))
+
+    def _restore(self, worker):
+        # The supervisor runs the module's exit handlers. Here they would remove the files of all workers.
+        atexit._clear()
+        inherited.disconnect(keep=worker.first.fd)
+        self._loops.renew()
+        inherited.reseed()
+        _run_hooks(_hooks("get_after_restore"), "Runtime.AfterRestoreError")
+        return self._handler
+
+
+class _Supervising:
+    """Takes the place of the Instance for the module's threads, because the supervisor reads its connection."""
+
+    loop = None
+
+    def watch(self, _):
+        """Refuse a host call."""
+        raise covey.Error("NoWorker", "with preload, a thread from the import cannot call Covey; start it in register_after_restore")
+
+
+def _hooks(getter):
+    module = sys.modules.get("snapshot_restore_py")
+    return list(getattr(module, getter)()) if module else []
+
+
+def _run_hooks(hooks, error_type):
+    for hook, args, kwargs in hooks:
+        try:
+            hook(*args, **kwargs)
+        except Exception as exc:
+            raise covey.Error(error_type, f"{type(exc).__name__}: {exc}", stack=failure.trace(exc)) from None
+
+
+def _warn():
+    """Name what the import has left behind that workers will lack."""
+    threads = sorted(t.name for t in threading.enumerate() if t is not threading.current_thread())
+    if threads:
+        text = f"preload: these threads do not run in workers: {', '.join(threads)}; start them in register_after_restore"
+        covey._log.write_line(30, text)
+    servers = inherited.other_servers()
+    if servers:
+        text = f"preload: workers find the connections to {', '.join(servers)} closed"
+        covey._log.write_line(30, text + "; if their client does not reconnect, connect in register_after_restore")
