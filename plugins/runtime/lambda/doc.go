@@ -12,4 +12,7 @@
 // poll. If the program exits during a call, this process exits with the same status so
 // that the node sees a crashed instance. If it exits between calls, it is restarted, as
 // on AWS.
+//
+// With preload, this process replaces itself with Python, which serves the node directly with
+// the workers of the runtime python. See preload.go.
 package lambda

@@ -188,7 +188,9 @@ func (i *identity) environment(s *covey.Setup, p *program, api *server) []string
 	v["AWS_LAMBDA_LOG_GROUP_NAME"] = "/aws/lambda/" + s.Function
 	v["AWS_LAMBDA_LOG_STREAM_NAME"] = i.began.UTC().Format("2006/01/02") + "/[" + i.version + "]" + i.stream
 	delete(v, "AWS_LAMBDA_MAX_CONCURRENCY")
-	if s.Concurrency > 1 {
+	if s.Preload { // each process runs one call at a time
+		v["AWS_LAMBDA_INITIALIZATION_TYPE"] = "snap-start"
+	} else if s.Concurrency > 1 {
 		v["AWS_LAMBDA_MAX_CONCURRENCY"] = strconv.FormatUint(uint64(s.Concurrency), 10)
 	}
 	return v.list()

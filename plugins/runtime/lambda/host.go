@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"sync"
 
+	pythonruntime "github.com/covey-dev/covey/plugins/runtime/python"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 	"github.com/covey-dev/covey/plugins/sdk/node"
 	pythonsdk "github.com/covey-dev/covey/plugins/sdk/python"
@@ -31,6 +32,7 @@ type host struct {
 	journal *journal
 	child   *child
 	clients string // directory of the fallback clients
+	plane   int    // a copy of the data plane's descriptor, for handOver; -1 if there is none
 
 	// Set by load before the program starts.
 	setup    *covey.Setup
@@ -50,7 +52,7 @@ func newHost() (*host, error) {
 	// Relaying one call at a time gains nothing from a second CPU, and the handoffs
 	// would take a third of the time.
 	runtime.GOMAXPROCS(1)
-	h := &host{journal: &journal{to: os.Stderr}, running: make(map[string]*call)}
+	h := &host{journal: &journal{to: os.Stderr}, running: make(map[string]*call), plane: copyDataPlane()}
 	var err error
 	if h.clients, err = writeClients(); err != nil {
 		return nil, err
@@ -71,7 +73,10 @@ func writeClients() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("write clients: %w", err)
 	}
-	sources := map[string]string{pythonClient: pythonSource, nodeClient: nodeSource, "covey_hold.py": pythonsdk.Hold(), "covey-hold.cjs": node.Hold()}
+	sources := map[string]string{
+		pythonClient: pythonSource, "covey_hold.py": pythonsdk.Hold(), "snapshot_restore_py.py": pythonruntime.SnapshotHooks(),
+		nodeClient: nodeSource, "covey-hold.cjs": node.Hold(),
+	}
 	for name, text := range sources {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			return "", fmt.Errorf("write clients: %w", err)
@@ -98,13 +103,22 @@ func (h *host) load(_ context.Context, setup *covey.Setup) (covey.RuntimeHandler
 	if setup.Concurrency > 1 {
 		runtime.GOMAXPROCS(min(runtime.NumCPU(), int(setup.Concurrency)))
 	}
+	if setup.Preload {
+		if err := program.preload(); err != nil {
+			return nil, err
+		}
+	}
 	h.setup = setup
 	h.identity.setFunction(setup)
 	if wrapper := setup.Env.Get("AWS_LAMBDA_EXEC_WRAPPER"); wrapper != "" && program.family != provided {
 		program.path = wrapper
 		program.args = append([]string{wrapper}, program.args...)
 	}
-	h.child.use(program, h.identity.environment(setup, program, h.api), setup.Code)
+	env := h.identity.environment(setup, program, h.api)
+	if setup.Preload {
+		return nil, h.handOver(program, env)
+	}
+	h.child.use(program, env, setup.Code)
 	if err := h.start(); err != nil {
 		return nil, err
 	}

@@ -177,6 +177,9 @@ class JSONFormatter(logging.Formatter):
     """Lambda's JSON format: one line per record, tagged with the request id."""
 
     def format(self, record):
+        return json.dumps(self.fields(record), default=str, ensure_ascii=False)
+
+    def fields(self, record):
         stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
         line = {
             "timestamp": "%s.%03dZ" % (stamp, record.msecs),
@@ -192,7 +195,7 @@ class JSONFormatter(logging.Formatter):
         for name, value in record.__dict__.items():
             if name not in RESERVED and name not in line:
                 line[name] = value
-        return json.dumps(line, default=str, ensure_ascii=False)
+        return line
 
 
 class TextFormatter(logging.Formatter):
@@ -208,14 +211,14 @@ class TextFormatter(logging.Formatter):
         return super().format(record)
 
 
-def set_up_logging():
+def set_up_logging(json_formatter=JSONFormatter):
     # On Lambda, printed lines appear in the log immediately.
     for stream in (sys.stdout, sys.stderr):
         if hasattr(stream, "reconfigure"):
             stream.reconfigure(line_buffering=True, errors="backslashreplace")
     is_json = os.environ.get("AWS_LAMBDA_LOG_FORMAT", "").upper() == "JSON"
     handler = logging.StreamHandler(sys.stdout)
-    handler.setFormatter(JSONFormatter() if is_json else TextFormatter())
+    handler.setFormatter(json_formatter() if is_json else TextFormatter())
     root = logging.getLogger()
     root.addHandler(handler)
     level = {"TRACE": "DEBUG", "FATAL": "CRITICAL"}.get(os.environ.get("AWS_LAMBDA_LOG_LEVEL", "").upper())
@@ -461,20 +464,28 @@ def read_pth_files(directories):
                     site.addpackage(directory, name, None)
 
 
-def main():
-    if sys.argv[1:2] == ["--prepare"]:
-        prepare(sys.argv[2], sys.argv[3])
-        return
+def enter_package():
+    """Sets up the package's imports. Returns the module for durable functions, or None."""
     root = os.environ["LAMBDA_TASK_ROOT"]
     hold = importlib.import_module("covey_hold") if "COVEY_DURABLE" in os.environ else None
-    sys.path[0] = root  # Replaces this file's directory.
+    clients = sys.path[0]
+    sys.path[0] = root
     cache = os.environ.pop("_COVEY_LAMBDA_PYTHON_CACHE", "")
     if cache and os.path.isdir(cache):
         use_cache(cache, root)
     read_pth_files([root] + os.environ.get("PYTHONPATH", "").split(":"))
+    sys.path.append(clients)  # AWS's runtimes include snapshot_restore_py.
     if "DEBUGPY_LISTEN_PORT" in os.environ:
         sys.path.append(root + "/.covey-debugpy")
         importlib.import_module("covey_debug")
+    return hold
+
+
+def main():
+    if sys.argv[1:2] == ["--prepare"]:
+        prepare(sys.argv[2], sys.argv[3])
+        return
+    hold = enter_package()
     handler = os.environ["_HANDLER"]
     address = os.environ["AWS_LAMBDA_RUNTIME_API"]
     count = int(os.environ.get("AWS_LAMBDA_MAX_CONCURRENCY", "1"))
