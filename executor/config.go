@@ -204,6 +204,8 @@ type Spec struct {
 	Concurrency int
 	// Shareable means that the author could raise a Concurrency of 1, so the status may suggest it.
 	Shareable bool
+	// Preload forks Python's workers after the import.
+	Preload bool
 	// Queue is the maximum number of calls waiting for a slot.
 	Queue int
 	// Max limits the instances on this node; with 0, only memory limits them.

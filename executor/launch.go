@@ -246,6 +246,7 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 	setup := &plugins.Setup{
 		App: spec.App, Function: spec.Function, Version: spec.Version, Handler: spec.Handler, Code: h.Code, Cache: h.Cache,
 		Memory: uint64(spec.Memory), Timeout: spec.Timeout, Concurrency: uint32(cmp.Or(spec.Concurrency, state.SharedConcurrency)),
+		Preload: spec.Preload,
 	}
 	env := functionEnvironment(in, h.Env, h.Image)
 	traits := spec.traits()

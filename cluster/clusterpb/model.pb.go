@@ -777,6 +777,8 @@ type VersionConfig struct {
 	TimeoutMs    uint64 `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	// Concurrent invocations per instance; 0 means automatic.
 	Concurrency uint32 `protobuf:"varint,5,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
+	// Python's workers are forked after the import.
+	Preload bool `protobuf:"varint,360,opt,name=preload,proto3" json:"preload,omitempty"`
 	// Limit on queued invocations: cluster-wide if max_instances is set, otherwise per node. Absent
 	// means the default; 0 disables queueing.
 	MaxQueued *uint32 `protobuf:"varint,6,opt,name=max_queued,json=maxQueued,proto3,oneof" json:"max_queued,omitempty"`
@@ -944,6 +946,13 @@ func (x *VersionConfig) GetConcurrency() uint32 {
 		return x.Concurrency
 	}
 	return 0
+}
+
+func (x *VersionConfig) GetPreload() bool {
+	if x != nil {
+		return x.Preload
+	}
+	return false
 }
 
 func (x *VersionConfig) GetMaxQueued() uint32 {
@@ -3328,7 +3337,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04Blob\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12#\n" +
-	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\xbf\x0e\n" +
+	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\xda\x0e\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x12\n" +
 	"\x04base\x18\x16 \x01(\tR\x04base\x12\x18\n" +
@@ -3341,7 +3350,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\fmemory_bytes\x18\x03 \x01(\x04R\vmemoryBytes\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x04 \x01(\x04R\ttimeoutMs\x12 \n" +
-	"\vconcurrency\x18\x05 \x01(\rR\vconcurrency\x12\"\n" +
+	"\vconcurrency\x18\x05 \x01(\rR\vconcurrency\x12\x19\n" +
+	"\apreload\x18\xe8\x02 \x01(\bR\apreload\x12\"\n" +
 	"\n" +
 	"max_queued\x18\x06 \x01(\rH\x00R\tmaxQueued\x88\x01\x01\x12#\n" +
 	"\rmin_instances\x18\a \x01(\rR\fminInstances\x12#\n" +

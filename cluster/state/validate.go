@@ -81,6 +81,10 @@ func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	if c == nil {
 		c = new(clusterpb.VersionConfig)
 	}
+	if c.Preload {
+		c.MemoryBytes = orDefault(c.MemoryBytes, PreloadMemory)
+		c.Concurrency = orDefault(c.Concurrency, PreloadConcurrency)
+	}
 	c.MemoryBytes = orDefault(c.MemoryBytes, DefaultMemory)
 	if c.Job {
 		c.TimeoutMs = orDefault(c.TimeoutMs, uint64(DefaultJobTimeout.Milliseconds()))
@@ -118,6 +122,7 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.program(cfg)
 	p.check(min(cfg.GetMemoryBytes(), cfg.GetTimeoutMs(), cfg.GetStartTimeoutMs()) > 0, "memory, timeout or startTimeout is missing")
 	p.job(cfg)
+	p.preload(cfg)
 	p.durable(cfg)
 	p.text("health with healthHost", cfg.GetHealth()+cfg.GetHealthHost())
 	p.check(runtimeinfo.Of(cfg.GetRuntime()).WebServer || cfg.GetHealth()+cfg.GetAffinityHeader() == "" && !cfg.GetAffinityCookie(),

@@ -43,6 +43,8 @@ type Traits struct {
 
 	// Sharing says whether calls share an instance, unless the function sets a concurrency.
 	Sharing Sharing
+	// Preloads means that the runtime can import a Python handler once, and then fork its workers.
+	Preloads bool
 	// SlowStart means that typical programs, such as web frameworks and the JVM, were not
 	// written with cold starts in mind.
 	SlowStart bool

@@ -3549,7 +3549,7 @@ components:
           type: integer
         command: {description: 'Program and arguments to run, for http, exec, wasm or plugin.', type: string}
         concurrency:
-          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1 (at most 10000).
+          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, 64 with preload, otherwise 1 (at most 10000).
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
@@ -3626,6 +3626,9 @@ components:
           description: '`permissions` lists what the function may do, such as "table/carts: [get, put]". If it is absent, the function may use its own app.'
           items: {type: string}
           type: array
+        preload:
+          description: Import a Python handler once in each instance, and fork a worker process for each concurrent call; memory is then 768MiB by default.
+          type: boolean
         provisioned:
           description: '`provisioned` keeps instances warm on a schedule.'
           items: {$ref: '#/components/schemas/Provision'}
@@ -4195,7 +4198,7 @@ components:
           type: integer
         command: {description: 'Program and arguments to run, for http, exec, wasm or plugin.', type: string}
         concurrency:
-          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1 (at most 10000).
+          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, 64 with preload, otherwise 1 (at most 10000).
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
@@ -4279,6 +4282,9 @@ components:
           description: '`permissions` lists what the function may do, such as "table/carts: [get, put]". If it is absent, the function may use its own app.'
           items: {type: string}
           type: array
+        preload:
+          description: Import a Python handler once in each instance, and fork a worker process for each concurrent call; memory is then 768MiB by default.
+          type: boolean
         provisioned:
           description: '`provisioned` keeps instances warm on a schedule.'
           items: {$ref: '#/components/schemas/Provision'}
@@ -4606,7 +4612,7 @@ components:
           type: integer
         command: {description: 'Program and arguments to run, for http, exec, wasm or plugin.', type: string}
         concurrency:
-          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1 (at most 10000).
+          description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, 64 with preload, otherwise 1 (at most 10000).
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
@@ -4683,6 +4689,9 @@ components:
           description: '`permissions` lists what the function may do, such as "table/carts: [get, put]". If it is absent, the function may use its own app.'
           items: {type: string}
           type: array
+        preload:
+          description: Import a Python handler once in each instance, and fork a worker process for each concurrent call; memory is then 768MiB by default.
+          type: boolean
         provisioned:
           description: '`provisioned` keeps instances warm on a schedule.'
           items: {$ref: '#/components/schemas/Provision'}

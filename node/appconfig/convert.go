@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -17,6 +18,9 @@ func ConfigOf(spec *wire.FunctionSpec) (*clusterpb.VersionConfig, error) {
 	cfg := &clusterpb.VersionConfig{Rate: new(clusterpb.Rate)}
 	settings := Function(cfg)
 	err := settings.Read(setting.StructOf(spec))
+	if cfg.Preload {
+		cfg.MemoryBytes = cmp.Or(cfg.MemoryBytes, state.PreloadMemory)
+	}
 	settings.SetDefaults()
 	cfg.Runtime = cmp.Or(cfg.Runtime, runtimeinfo.Go)
 	if spec.Rate == 0 && spec.Burst == 0 {

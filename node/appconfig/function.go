@@ -76,7 +76,8 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		{Name: "streamOutput", Value: &c.StreamOutput, Help: "for exec and wasm, send the output as the program writes it, with no limit on its size"},
 		{Name: "outputType", Value: &c.OutputType, Help: "for exec and wasm, the content type of the output"},
 
-		{Name: "concurrency", Value: &c.Concurrency, Min: 1, Max: 10_000, Help: "number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1"},
+		{Name: "concurrency", Value: &c.Concurrency, Min: 1, Max: 10_000, Help: "number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, 64 with preload, otherwise 1"},
+		{Name: "preload", Value: &c.Preload, Help: "import a Python handler once in each instance, and fork a worker process for each concurrent call; memory is then 768MiB by default"},
 		{Name: "minInstances", Value: &c.MinInstances, Max: maxInstances, Help: "number of instances to keep warm across the cluster"},
 		{Name: "maxInstances", Value: &c.MaxInstances, Max: maxInstances, Help: "maximum number of instances across the cluster; by default limited by memory"},
 		{Name: "maxQueued", Value: &c.MaxQueued, Max: 1_000_000, Default: strconv.Itoa(state.DefaultQueue), Help: "maximum number of calls waiting for an instance; 0 disables waiting"},

@@ -182,6 +182,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		Sessions:     hasSessions(ver),
 		Concurrency:  int(c.GetConcurrency()),
 		Shareable:    shareable(c),
+		Preload:      c.GetPreload(),
 		Source:       ver,
 		Nonce:        ver.Nonce,
 		Revision:     view.SecretsRevision(ver),

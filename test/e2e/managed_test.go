@@ -129,6 +129,7 @@ func (m *managed) addPython() {
 		m.install(false, "does not have version 3.14", "python3.14", runtime)
 		m.add(name, dir, runtime, "&lt; True ID=covey-test")
 		m.add(name+"-lambda", dir, runtime, "&lt; True ID=covey-test", "--runtime", "lambda", "--handler", "main.handler")
+		m.add(name+"-preload", dir, runtime, "&lt; True ID=covey-test", "--runtime", "lambda", "--handler", "main.handler", "--set", "preload=true")
 	}
 }
 

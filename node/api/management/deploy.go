@@ -42,7 +42,11 @@ func (s *Functions) update(c *rest.Request, in wire.UpdateRequest) error {
 	if err != nil {
 		return err
 	}
-	merged, _ := json.Marshal(mergePatch(deploy.SettingsOf(version.Config, env), in.Settings)) // both came from JSON
+	settings := version.Config
+	if _, set := in.Settings["preload"]; set {
+		settings = state.WithoutPreloadDefaults(settings)
+	}
+	merged, _ := json.Marshal(mergePatch(deploy.SettingsOf(settings, env), in.Settings)) // both came from JSON
 	if err := c.Unmarshal(merged, &next.FunctionSpec); err != nil {
 		return err
 	}

@@ -61,8 +61,10 @@ type FunctionSpec struct {
 	StreamOutput bool `json:"stream_output,omitempty"`
 	// For exec and wasm, the content type of the output.
 	OutputType string `json:"output_type,omitempty"`
-	// Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, otherwise 1 (at most 10000).
+	// Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, 64 with preload, otherwise 1 (at most 10000).
 	Concurrency uint32 `json:"concurrency,omitempty"`
+	// Import a Python handler once in each instance, and fork a worker process for each concurrent call; memory is then 768MiB by default.
+	Preload bool `json:"preload,omitempty"`
 	// Number of instances to keep warm across the cluster (at most 100000).
 	MinInstances uint32 `json:"min_instances,omitempty"`
 	// Maximum number of instances across the cluster; by default limited by memory (at most 100000).
