@@ -204,8 +204,8 @@ type Spec struct {
 	Concurrency int
 	// Shareable means that the author could raise a Concurrency of 1, so the status may suggest it.
 	Shareable bool
-	// Preload forks Python's workers after the import.
-	Preload bool
+	// Preload forks Python's workers after the import. Preloadable means that no other setting rules that out.
+	Preload, Preloadable bool
 	// Queue is the maximum number of calls waiting for a slot.
 	Queue int
 	// Max limits the instances on this node; with 0, only memory limits them.

@@ -228,6 +228,7 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 	if err != nil {
 		return nil, err
 	}
+	in.p.python.Store(h.PythonHandler)
 	if h.Image != nil {
 		in.volumes = h.Image.Volumes
 	}

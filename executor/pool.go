@@ -30,6 +30,8 @@ type pool struct {
 
 	// serial is set once an instance has asked for one call at a time.
 	serial atomic.Bool
+	// python is set once a start has found a Python handler.
+	python atomic.Bool
 	// kernelMetered is set if its instances do not report the CPU time of each call.
 	kernelMetered atomic.Bool
 	// holders counts the instances that hold memory or are trying to reserve it.

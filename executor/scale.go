@@ -213,6 +213,8 @@ func (p *pool) adviseLocked(now time.Time) {
 	waits := s.CPU.Each < 0.25
 	name := func() string { return p.key.App + "/" + p.key.Function }
 	switch unshared := spec.Shareable && s.Concurrency == 1; {
+	case queues && waits && p.preloadHelps(s):
+		p.e.warnings.note("preload "+name(), preloadAdvice(name(), s.Start))
 	case unshared && queues && waits:
 		p.e.warnings.note("sharing "+name(), errdefs.WithRemedy(
 			fmt.Errorf("calls of %s queue for instances that mostly wait, because each runs one call at a time", name()),

@@ -15,6 +15,10 @@ const (
 	PreloadMemory      = 3 * DefaultMemory
 )
 
+// MayPreload reports whether a version's other settings allow preload. For a Lambda package, they
+// may not show its language.
+func MayPreload(cfg *clusterpb.VersionConfig) bool { return preloadObstacle(cfg) == "" }
+
 // WithoutPreloadDefaults returns a copy of cfg without the default values that depend on preload, so
 // that an update of preload takes the other ones. Otherwise a Lambda function that turns it off would get 64 threads.
 func WithoutPreloadDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {

@@ -1,6 +1,7 @@
 package runtimes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/executor/image"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 )
 
@@ -153,6 +156,8 @@ type Host struct {
 	Env map[string]string
 	// Image is the process's root, or nil. With an image, the three paths are empty.
 	Image *image.Image
+	// PythonHandler means that the function's handler is in a Python module.
+	PythonHandler bool
 	// Fetched and Spawned are the times taken to get the code and the process.
 	Fetched, Spawned time.Duration
 
@@ -202,6 +207,7 @@ func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 		return nil, err
 	}
 	h := &Host{Code: files.code.Path, Env: s.rt.tools.environment(), release: func() { releaseBase(); files.release() }}
+	h.PythonHandler = f.hasPythonHandler(files.code.Path)
 	writable := p.writable(f.Runtime)
 	mounted := p.cfg.Sandbox.CanMount()
 	if writable || mounted {
@@ -223,6 +229,23 @@ func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 		return nil, err
 	}
 	return h, nil
+}
+
+// hasPythonHandler reports whether the handler is in a Python module. For a Lambda package, only its files show that.
+func (f Function) hasPythonHandler(code string) bool {
+	traits := runtimeinfo.Of(f.Runtime)
+	if !traits.LambdaAPI {
+		return traits.Language == language.Python
+	}
+	handler := cmp.Or(f.Handler, "lambda_function.lambda_handler")
+	module := strings.TrimSuffix(handler, filepath.Ext(handler))
+	root, err := os.OpenRoot(code) // the package may contain symlinks
+	if err != nil {
+		return false
+	}
+	defer root.Close()
+	_, err = root.Stat(strings.ReplaceAll(module, ".", "/") + ".py")
+	return err == nil
 }
 
 // writable reports whether a runtime's functions may write to their folder. A web app may, as in an

@@ -183,6 +183,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		Concurrency:  int(c.GetConcurrency()),
 		Shareable:    shareable(c),
 		Preload:      c.GetPreload(),
+		Preloadable:  state.MayPreload(c),
 		Source:       ver,
 		Nonce:        ver.Nonce,
 		Revision:     view.SecretsRevision(ver),

@@ -1,0 +1,25 @@
+package executor
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/covey-dev/covey/executor/scale"
+	"github.com/covey-dev/covey/internal/errdefs"
+)
+
+// slowImport is the time of a start from which the status suggests preload. Importing boto3 takes
+// twice as long, and a handler without imports starts in a tenth of it.
+const slowImport = 200 * time.Millisecond
+
+// preloadHelps reports whether the pool is starting instances that each compute the same slow import.
+func (p *pool) preloadHelps(s scale.Sample) bool {
+	possible := p.spec.Load().Preloadable && p.python.Load() && s.Concurrency == 1
+	return possible && s.Start >= slowImport && s.CPU.Starts > 0
+}
+
+func preloadAdvice(function string, start time.Duration) error {
+	return errdefs.WithRemedy(
+		fmt.Errorf("calls of %s queue for new instances, which take %v to start, because each repeats the import", function, start.Round(10*time.Millisecond)),
+		"if its handler is not async, and forks of it can share /tmp and what the import has opened, add the line `preload: true` to its covey.yaml")
+}
