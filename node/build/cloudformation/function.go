@@ -83,6 +83,7 @@ func (t *translator) declareFunction(r *resource) {
 	}
 	t.provision(f, p)
 	t.checkAlias(p.get("AutoPublishAlias"))
+	t.suggestPreload(p)
 	if n := p.get("DurableConfig"); n != nil {
 		durable := new(mapping)
 		durable.set("timeout", seconds(n.get("ExecutionTimeout").number(0)))
@@ -157,6 +158,19 @@ func (f *function) addSecret(variable, name string) {
 
 func (t *translator) provision(f *function, p *node) {
 	f.settings.set("minInstances", p.get("ProvisionedConcurrencyConfig", "ProvisionedConcurrentExecutions").number(0))
+}
+
+// suggestPreload never sets preload, because forks share /tmp and the memory limit, and SnapStart's copies do not.
+func (t *translator) suggestPreload(p *node) {
+	applyOn := p.get("SnapStart", "ApplyOn")
+	if applyOn.text() != "PublishedVersions" {
+		return
+	}
+	if strings.HasPrefix(p.get("Runtime").text(), "python") {
+		t.note(Differs, applyOn, "each instance repeats the import, and SnapStart's hooks do not run; if concurrent calls can share /tmp, set preload: true")
+	} else {
+		t.note(Differs, applyOn, "each instance repeats the initialization, and SnapStart's hooks do not run; to keep instances warm, set minInstances")
+	}
 }
 
 func (t *translator) checkAlias(n *node) {

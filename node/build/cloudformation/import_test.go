@@ -170,6 +170,17 @@ func TestAnAPIsCacheIsReported(t *testing.T) {
 	expect(t, cache("false"), "!left-out")
 }
 
+func TestSnapStartIsOnlyASuggestion(t *testing.T) {
+	t.Parallel()
+	function := func(runtime, applyOn string) Input {
+		return project("t.yaml", "Resources: {F: {Type: AWS::Serverless::Function, Properties: "+
+			"{InlineCode: x, Handler: index.handler, Runtime: "+runtime+", SnapStart: {ApplyOn: "+applyOn+"}}}}")
+	}
+	expect(t, function("python3.13", "PublishedVersions"), "set preload: true", "!  preload: true")
+	expect(t, function("python3.13", "None"), "!preload", "!SnapStart")
+	expect(t, function("java21", "PublishedVersions"), "set minInstances", "!preload")
+}
+
 func TestAStreamsTriggerRetriesPromptly(t *testing.T) {
 	t.Parallel()
 	retries := func(n string) Input {

@@ -130,7 +130,7 @@ func dataKinds() []kind {
 func functionKinds() []kind {
 	const ignored = "Architectures Tracing TracingConfig.Mode KmsKeyArn RuntimeManagementConfig.** RecursiveLoop VersionDescription " +
 		"AutoPublishCodeSha256 AutoPublishAliasAllProperties PropagateTags RolePath AssumeRolePolicyDocument.** " +
-		"LoggingConfig.LogGroup|SystemLogLevel SnapStart.ApplyOn FunctionUrlConfig.InvokeMode" + tags
+		"LoggingConfig.LogGroup|SystemLogLevel FunctionUrlConfig.InvokeMode" + tags
 	function := shape{ignored: ignored, reported: map[string]string{
 		"VpcConfig":            "the function reaches only the internet; list private addresses under network",
 		"FileSystemConfigs":    "Covey mounts no shared file system; use a bucket",
