@@ -3579,7 +3579,7 @@ components:
           type: string
         idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
         idle_ttl_ms:
-          description: How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start (at most 24h).
+          description: How long an idle instance is kept; by default a day if it is slow to start, unless its memory is needed (at most 24h).
           minimum: 0
           type: integer
         init_run:
@@ -4231,7 +4231,7 @@ components:
           type: string
         idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
         idle_ttl_ms:
-          description: How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start (at most 24h).
+          description: How long an idle instance is kept; by default a day if it is slow to start, unless its memory is needed (at most 24h).
           minimum: 0
           type: integer
         init_run:
@@ -4642,7 +4642,7 @@ components:
           type: string
         idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
         idle_ttl_ms:
-          description: How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start (at most 24h).
+          description: How long an idle instance is kept; by default a day if it is slow to start, unless its memory is needed (at most 24h).
           minimum: 0
           type: integer
         init_run:

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -55,11 +56,12 @@ func TestIntegrationNewFeaturesWaitForTheLastNode(t *testing.T) {
 	checkTooOld(t, second.dir) // it has missed the first use
 	second.start()
 	c.awaitAgreement()
-	isBound := func(name string) bool { return strings.Contains(strings.ToLower(name), ".bounds") }
+	// The leader decides by itself when it uses these.
+	automatic := regexp.MustCompile(`(?i)\.(bounds|estimate|warmshare)`).MatchString
 	// Creating a source begins the use of incarnations.
 	want := append(slices.Collect(maps.Keys(uses)), "covey.cluster.v1.Source.incarnation", "covey.cluster.v1.Trigger.incarnation")
 	slices.Sort(want)
-	if got := slices.DeleteFunc(c.awaitMayRestart().Features, isBound); !slices.Equal(got, want) {
+	if got := slices.DeleteFunc(c.awaitMayRestart().Features, automatic); !slices.Equal(got, want) {
 		t.Errorf("the features in use are %q", got)
 	}
 

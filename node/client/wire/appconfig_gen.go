@@ -51,7 +51,7 @@ type FunctionSpec struct {
 	Health string `json:"health,omitempty"`
 	// Host name that the health check asks for (default the function's first domain).
 	HealthHost string `json:"health_host,omitempty"`
-	// How long an idle instance is kept; by default 10m, or until its memory is needed if it is slow to start (at most 24h).
+	// How long an idle instance is kept; by default a day if it is slow to start, unless its memory is needed (at most 24h).
 	IdleTTLMS uint64 `json:"idle_ttl_ms,omitempty"`
 	// Allow a call to be retried when its outcome is unknown.
 	Idempotent bool `json:"idempotent,omitempty"`
