@@ -108,18 +108,20 @@ func TestMatcherAgreesWithTheNaiveOne(t *testing.T) {
 	matching, tries := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		pattern, _ := json.Marshal(drawPattern(t, 2))
-		event, _ := json.MarshalIndent(drawEvent(t, 3), "", " ")
 		p, err := Parse(pattern)
 		if err != nil {
 			t.Fatalf("parse %s: %v", pattern, err)
 		}
-		want := naive(pattern, event)
-		if got, err := p.Match(event); err != nil || got != want {
-			t.Fatalf("pattern %s\nevent %s\nmatches: %v, want %v", pattern, event, got, want)
-		}
-		tries++
-		if want {
-			matching++
+		for range 10 { // only about one event in twenty matches
+			event, _ := json.MarshalIndent(drawEvent(t, 3), "", " ")
+			want := naive(pattern, event)
+			if got, err := p.Match(event); err != nil || got != want {
+				t.Fatalf("pattern %s\nevent %s\nmatches: %v, want %v", pattern, event, got, want)
+			}
+			tries++
+			if want {
+				matching++
+			}
 		}
 	})
 	if !t.Failed() && matching == 0 {
