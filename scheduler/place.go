@@ -225,7 +225,7 @@ func (p *placement) decide() (Decision, error) {
 	case p.q.Hops >= maxForwards:
 		return Decision{}, ErrHops
 	case p.q.Shed:
-	case here && p.q.Hops > 0 && !p.q.Local.Full:
+	case here && p.q.Hops > 0 && !p.q.Local.Full && !p.warmOnlyElsewhere():
 		return p.to(self.index, ReasonKept), nil
 	}
 	if d, ok := p.soonest(here); ok {
@@ -251,6 +251,11 @@ func (p *placement) decide() (Decision, error) {
 		}
 	}
 	return Decision{}, ErrNoNode
+}
+
+// warmOnlyElsewhere reports whether this node has no instance, but another that may get the call has.
+func (p *placement) warmOnlyElsewhere() bool {
+	return p.q.Local.Instances == 0 && slices.ContainsFunc(p.f.warm, p.canForward)
 }
 
 func (p *placement) to(index int32, reason Reason) Decision {

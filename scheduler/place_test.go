@@ -260,6 +260,16 @@ func TestDrainingNodeForwards(t *testing.T) {
 	}
 }
 
+func TestCallThatFindsItsNodeDeadGoesToTheSpare(t *testing.T) {
+	t.Parallel()
+	s, v := newTest(t, 3), version("f", 0)
+	s.SetWarm(nodeID(1), v.Hash, true)
+	s.SetWarm(nodeID(2), v.Hash, true)
+	if d := mustPlace(t, s, Query{Version: v, Hops: 1, Exclude: []state.NodeID{nodeID(1)}, Start: time.Second}); d.Node != nodeID(2) {
+		t.Errorf("the call went to %s (%s)", d.Node, d.Reason)
+	}
+}
+
 func TestReceiverKeepsWhatItCanTake(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 10)
