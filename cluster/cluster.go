@@ -385,6 +385,10 @@ func (c *Cluster) Close() error {
 // member. It does not imply a quorum, which reads do not need.
 func (c *Cluster) Ready() <-chan struct{} { return c.ready }
 
+// Met returns a channel that is closed once gossip has told this node which members are alive and warm, or has
+// failed to reach any. That can take as long as a connection's timeout.
+func (c *Cluster) Met() <-chan struct{} { return c.gossip.Met() }
+
 // ID returns this node's id.
 func (c *Cluster) ID() state.NodeID { return c.id.ID }
 

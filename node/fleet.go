@@ -21,6 +21,12 @@ func (n *Node) watchFleet(ctx context.Context) error {
 		return nil
 	case <-n.cluster.Ready():
 	}
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-n.cluster.Met():
+	case <-time.After(meetTimeout):
+	}
 	n.applyFleet(n.cluster.View())
 	close(n.ready)
 
@@ -43,6 +49,10 @@ func (n *Node) watchFleet(ctx context.Context) error {
 		}
 	}
 }
+
+// meetTimeout is how long a starting node waits to hear from the others. Until it has, it would take
+// them for dead, and start its own instances of the functions that are warm there.
+const meetTimeout = 2 * time.Second
 
 // drainSweepInterval is how often a draining node stops instances that late calls have
 // started.

@@ -60,6 +60,8 @@ type Gossip struct {
 	address string
 	// signal wakes Run. It has capacity 1, so wake-ups coalesce.
 	signal chan struct{}
+	// met is closed by meet. Only Run's goroutine calls that.
+	met chan struct{}
 	// stopDial cancels outgoing connections.
 	stopDial context.CancelFunc
 
@@ -96,6 +98,7 @@ func New(cfg Config) (*Gossip, error) {
 		signal:   make(chan struct{}, 1),
 		keys:     keys,
 		newKey:   make(chan []byte),
+		met:      make(chan struct{}),
 		rekeyed:  make(chan struct{}, 1),
 		stopDial: stopDial,
 		peers:    map[state.NodeID]Peer{},
@@ -273,8 +276,22 @@ func (g *Gossip) Run(ctx context.Context) error {
 		case <-timer.C:
 			g.forgetRemoved()
 			g.rejoin(ctx)
+			g.meet()
 			timer.Reset(wait.Next())
 		}
+	}
+}
+
+// Met returns a channel that is closed once the callbacks have got what the first reachable member knows,
+// or once Run has tried in vain to reach one.
+func (g *Gossip) Met() <-chan struct{} { return g.met }
+
+func (g *Gossip) meet() {
+	select {
+	case <-g.met:
+	default:
+		g.dispatch()
+		close(g.met)
 	}
 }
 
@@ -319,6 +336,8 @@ func (g *Gossip) rejoin(ctx context.Context) {
 		}
 		if _, err := g.list.Join([]string{address}); err != nil {
 			g.log.Debug().Err(err).Str("peer", address).Msg("failed to contact missing member")
+		} else if address != g.address {
+			g.meet()
 		}
 	}
 }

@@ -271,6 +271,21 @@ func TestWarmSetsSpread(t *testing.T) {
 	})
 }
 
+func TestNodeKnowsWhatIsWarmOnceItHasMetAnother(t *testing.T) {
+	t.Parallel()
+	a := start(t, "a")
+	<-a.Met() // it has nobody to ask
+	a.AnnounceWarm(1, true)
+	b := start(t, "b", func(cfg *Config) {
+		cfg.Timings.TCP = testenv.Timeout
+		cfg.Known = func() map[state.NodeID][]string { return map[state.NodeID][]string{"a": {a.Address()}} }
+	})
+	<-b.Met()
+	if err := b.sees("a", true); err != nil || !b.isWarm("a", 1) {
+		t.Errorf("warm is %v: %v", b.isWarm("a", 1), err)
+	}
+}
+
 func TestLifeCycleInAnyOrder(t *testing.T) {
 	t.Parallel()
 	cfg := start(t, "a").cfg
