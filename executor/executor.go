@@ -138,6 +138,7 @@ func newExecutor(cfg Config, machine machine, launch launcher) (*Executor, error
 	}
 	e.pools.Store(&map[Key]*pool{})
 	e.prewarming.open(cfg.DataDir)
+	e.prewarming.unused.Store(cfg.Memory)
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	if e.m, err = newMetrics(cfg.Registerer, e); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)

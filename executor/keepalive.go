@@ -51,6 +51,7 @@ func (e *Executor) maintainOnce() {
 	e.otherPrograms.update(now, e.machine, e.cfg.CPUs)
 	e.startSlots.forget(now)
 	e.prewarm(now)
+	e.prewarming.unused.Store(e.unusedBytes())
 	e.pruneMemoryWaiters(now)
 	e.announce()
 	e.serveLimiters()

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/covey-dev/covey/executor/keepalive"
@@ -32,6 +33,8 @@ type prewarming struct {
 	dir string
 	// suspects holds the names of the files that the previous daemon left there. Such a start may be what ended it.
 	suspects sync.Map
+	// unused is the bytes that were free or only kept, at the latest maintenance.
+	unused atomic.Int64
 
 	// Only Run's goroutine uses these.
 	machineFull bool
@@ -205,6 +208,11 @@ func (e *Executor) keptBytes() (total int64) {
 		total += bytes
 	}
 	return total
+}
+
+// unusedBytes returns the memory that a start can have without evicting an instance that is in use.
+func (e *Executor) unusedBytes() int64 {
+	return max(e.memory.budget-e.memory.expected()+e.keptBytes(), 0)
 }
 
 // Takeover is a node's progress with the instances that it starts in place of another node's.

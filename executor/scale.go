@@ -31,6 +31,7 @@ func (p *pool) sampleLocked(now time.Time) scale.Sample {
 		Warm: now.Sub(q.firstReady), Call: p.meanRun, Start: p.meanCold, CallCPU: p.work.Cost().CPU, CPU: p.cpu, WarmingUp: p.work.WarmingUp(),
 	}
 	if q.n > 0 {
+		s.Evicts = p.e.prewarming.unused.Load() < p.profile.expected.Load()
 		s.Oldest = now.Sub(q.head.since)
 		s.Events = q.head.event
 	}

@@ -43,7 +43,7 @@ func (e *Executor) WarmSpare(spec *Spec, n int) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	free := max(e.memory.budget-e.memory.expected()+e.keptBytes(), 0)
+	free := e.unusedBytes()
 	p.mu.Lock()
 	n = min(n, len(p.instances.all)+int(free/p.profile.expected.Load()))
 	if p.failing.failures > 0 || p.denied.recent(time.Now()) {

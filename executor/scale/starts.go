@@ -25,6 +25,8 @@ type Sample struct {
 	Events bool
 	// Full is true if the newest call exceeds the queue's configured length.
 	Full bool
+	// Evicts is true if another instance would take the memory of one that is in use.
+	Evicts bool
 	// Call and Start are how long each takes, and CallCPU is a call's CPU time. They are zero while unknown.
 	Call, Start, CallCPU time.Duration
 	CPU                  CPU
@@ -115,8 +117,10 @@ func (s Sample) forQueue() (int, Reason) {
 // lacking returns how many instances, besides the ready ones, the queued calls could keep busy.
 func (s Sample) lacking() (int, Reason) {
 	switch {
-	case s.Ready == 0 && s.Concurrency > 1: // the first may be enough
+	case s.Ready == 0 && (s.Concurrency > 1 || s.Evicts): // the first may be enough
 		return 0, Starting
+	case s.Evicts && max(s.drain(), min(s.Oldest, s.Warm)) < s.Start: // it would come too late, and make another function cold
+		return 0, ShortWait
 	case s.Ready == 0:
 		return s.Queued, ForQueue
 	case 4*s.Ramping >= s.Ready:

@@ -21,6 +21,8 @@ func TestStarts(t *testing.T) {
 		{"a window is about to reopen", Sample{Ready: 1, Concurrency: 64, Running: 62, Queued: 2, Oldest: 50 * ms, Call: 100 * ms, CPU: idle}, 0},
 		{"the instance waits for a CPU, and so would another", Sample{Ready: 1, Concurrency: 64, headroom: 2, crowded: true, contended: true, CPU: idle}, 0},
 		{"the calls have ended", Sample{Ready: 1, Concurrency: 64, headroom: 2, CPU: idle}, 0},
+		{"a burst on a full node ends before a start would", Sample{Ready: 1, Concurrency: 1, Running: 1, Queued: 2, Call: 50 * ms, Evicts: true, CPU: idle}, 0},
+		{"a long queue on a full node", Sample{Ready: 1, Concurrency: 1, Running: 1, Queued: 30, Call: 50 * ms, Evicts: true, CPU: idle}, 2},
 		{"one quick event waits", Sample{Ready: 1, Concurrency: 1, Running: 1, Queued: 1, Events: true, Call: 2 * ms, CPU: idle}, 1},
 		{"a few of many sleeping processes have woken up", Sample{Ready: 80, Concurrency: 1, Running: 80, Queued: 200, CPU: CPU{Share: 2, Busy: 80, Each: 0.05}}, 2},
 	} {
