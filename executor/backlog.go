@@ -21,8 +21,8 @@ const backlogDivisor = 8
 // backlog is a pool's state for the calls that no client waits for. It is guarded by pool.mu.
 type backlog struct {
 	policy scale.Backlog
-	// latest is what running was when the latest call began.
-	running, latest int
+	// running counts events and nested calls. latest is what events was when the latest one began.
+	running, events, latest int
 	// company and callBytes come from the latest instance that has finished a shared call.
 	company   int
 	callBytes int64
@@ -37,16 +37,19 @@ type instanceBacklog struct {
 	running, most int
 	// proven is the first argument of scale.Company, and company its latest result or 0.
 	proven, company int
+	// unread is set if it has run a backlog's call since its latest reading.
+	unread bool
 }
 
 // demand describes the call that wants a slot.
 type demand struct {
 	payload int64 // in bytes
-	backlog bool
+	// backlog is set for an event, which comes from a broker, and for the nested calls that it leads to.
+	backlog, event bool
 }
 
 func demandOf(req *plugins.Call) demand {
-	return demand{payload: int64(len(req.Body)), backlog: req.Queue != "" || req.Backlog}
+	return demand{payload: int64(len(req.Body)), backlog: req.Queue != "" || req.Backlog, event: req.Queue != ""}
 }
 
 // nodeLocked describes the pool to scale.Backlog.
@@ -64,6 +67,10 @@ func (p *pool) nodeLocked(now time.Time) scale.Node {
 
 // addReadingLocked passes a reading of the instance on to the backlog's policy. peak is its most memory, in bytes.
 func (in *instance) addReadingLocked(now time.Time, r scale.Reading, peak int64) {
+	if !in.backlog.unread { // a client's calls may cost something else entirely
+		return
+	}
+	in.backlog.unread = in.backlog.running > 0
 	p := in.p
 	cpus := 0.0
 	if in.sharing != nil && !in.forks() {
@@ -103,9 +110,48 @@ func (p *pool) estimateLocked() capacity.Estimate {
 // inBacklogLocked reports whether most of the pool's running calls belong to a backlog.
 func (p *pool) inBacklogLocked() bool { return 2*p.backlog.running > p.instances.inFlight }
 
+// beginBacklogLocked counts a backlog's call that has just got its slot.
+func (s *slot) beginBacklogLocked() {
+	b := &s.in.p.backlog
+	b.running++
+	if s.event {
+		b.events++
+		b.latest = b.events
+	}
+	own := &s.in.backlog
+	own.running++
+	own.most = max(own.most, own.running)
+	own.unread = true
+	s.crowd = crowd{node: b.events, instance: own.running}
+}
+
+// endBacklogLocked undoes beginBacklogLocked. took is 0 unless the call ran to its end.
+func (s *slot) endBacklogLocked(took time.Duration) {
+	in := s.in
+	in.p.backlog.running--
+	if s.event {
+		in.p.backlog.events--
+	}
+	in.backlog.running--
+	if in.backlog.running == 0 && in.state == StateReady {
+		in.backlog.most = 0
+	}
+	if took > 0 {
+		in.tally.Finished(took)
+		in.backlog.proven = max(in.backlog.proven, s.crowd.instance)
+	}
+}
+
+// heldBackLocked reports whether the backlogs that call this version should slow down. A version that runs events
+// slows those down itself. If it passed the signal on, a cycle of calls would keep it alive forever.
+func (p *pool) heldBackLocked(now time.Time) bool {
+	return p.backlog.events == 0 && p.backlog.policy.HeldBack(now)
+}
+
 // crowd is the company in which a call began.
 type crowd struct {
-	// node and instance count the backlog's calls there, with this one.
+	// node counts the events there, and instance the backlog's calls, both with this one. Nested calls do not count
+	// for the node, because admission cannot lower their number, and the free retries would never end.
 	node, instance int
 }
 

@@ -155,11 +155,7 @@ func (p *pool) takeLocked(in *instance, d demand) (s *slot) {
 		in.sharing.payload += d.payload
 	}
 	if d.backlog {
-		in.backlog.running++
-		in.backlog.most = max(in.backlog.most, in.backlog.running)
-		p.backlog.running++
-		p.backlog.latest = p.backlog.running
-		s.crowd = crowd{p.backlog.running, in.backlog.running}
+		s.beginBacklogLocked()
 	}
 	in.calls++
 	if in.calls == 1 && p.instances.ready == 1 && p.queue.n == 0 {
@@ -200,7 +196,6 @@ func (p *pool) enqueueLocked(now time.Time, req *plugins.Call) (*waiter, error) 
 	// A call queued behind running instances keeps its place even if they are evicted.
 	w.waitForMemory = req.Wait || p.instances.ready > 0
 	w.demand = demandOf(req)
-	w.event = req.Queue != ""
 	p.queue.push(w)
 	p.unwanted = false
 	p.scaleLocked(now)
@@ -303,11 +298,7 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 		in.sharing.finished++
 	}
 	if s.backlog {
-		in.backlog.running--
-		p.backlog.running--
-		if in.backlog.running == 0 && in.state == StateReady {
-			in.backlog.most = 0
-		}
+		s.endBacklogLocked(took)
 	}
 	in.spare = append(in.spare, s)
 	in.lastUsed = now
@@ -319,10 +310,6 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 			p.failing.succeed()
 		}
 		p.meanRun = average(p.meanRun, took)
-		in.tally.Finished(took)
-		if s.backlog {
-			in.backlog.proven = max(in.backlog.proven, s.crowd.instance)
-		}
 		if in.sharing != nil && in.busy == 0 {
 			in.sharing.window.Emptied()
 		}
@@ -500,7 +487,7 @@ func (p *pool) load() capacity.Load {
 	return capacity.Load{
 		Instances: p.instances.ready, Starting: p.instances.starting, InFlight: p.instances.inFlight, Queued: p.queue.n,
 		Free: max(p.instances.ready*slots-p.instances.inFlight-p.queue.n, open), Full: p.queue.callers() >= p.queue.policy.Limit(),
-		HeldBack:    p.backlog.policy.HeldBack(time.Now()),
+		HeldBack:    p.heldBackLocked(time.Now()),
 		Concurrency: slots, LongLived: p.instances.longLived, Cost: cost, Max: spec.Max, Queue: spec.Queue,
 	}
 }

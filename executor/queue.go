@@ -114,7 +114,6 @@ type waiter struct {
 	demand
 	prev, next *waiter
 	queued     bool
-	event      bool // it comes from a broker
 	// waitForMemory keeps the call queued when there is no memory for an instance.
 	// Otherwise it fails fast so that it can try another node.
 	waitForMemory bool

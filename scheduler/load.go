@@ -48,7 +48,10 @@ func ShouldTakeEvent(l capacity.Load) bool {
 }
 
 // ShouldPushBack reports whether a backlog should slow down, given the load of a function that it has called.
-func ShouldPushBack(l capacity.Load) bool { return l.HeldBack || l.Queued > max(l.InFlight, 2) }
+// If the function has called itself, HeldBack is only the echo of an earlier signal.
+func ShouldPushBack(l capacity.Load, recursive bool) bool {
+	return l.HeldBack && !recursive || l.Queued > max(l.InFlight, 2)
+}
 
 // Outcome holds the measurements from one call.
 type Outcome struct {

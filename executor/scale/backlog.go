@@ -39,7 +39,11 @@ type Backlog struct {
 	ceiling   float64
 	heldUntil time.Time
 
-	asked, admitted time.Time
+	// outdated is set once the calls have taken far longer than their cost. Node.Known no longer applies then.
+	outdated bool
+
+	// progress is when a call last began or finished.
+	asked, admitted, progress time.Time
 }
 
 // epoch is about the time of one call.
@@ -63,7 +67,7 @@ type Node struct {
 // Cost is the duration of a finished call on an idle node, and its CPU time. Call is 0 while they are unknown.
 type Cost struct{ Call, CPU time.Duration }
 
-// Add includes a reading of an instance. If its calls can wait for a CPU without the kernel seeing
+// Add includes a reading of an instance that has run a backlog's calls. If its calls can wait for a CPU without the kernel seeing
 // it, as goroutines do, cpus is how many the version can use. Otherwise it is 0.
 func (b *Backlog) Add(now time.Time, r Reading, cpus float64) {
 	if r.busy == 0 && r.finished == 0 {
@@ -71,6 +75,9 @@ func (b *Backlog) Add(now time.Time, r Reading, cpus float64) {
 	}
 	if b.epoch.since.IsZero() || now.Sub(b.epoch.since) > forgetAfter+b.Cost().Call {
 		b.epoch = epoch{since: now.Add(-r.busy)}
+	}
+	if r.finished > 0 {
+		b.progress = now
 	}
 	b.finished += float64(r.finished)
 	b.took += r.took.Seconds()
@@ -124,18 +131,9 @@ func (b *Backlog) Cost() Cost {
 // Admit reports whether a further event may begin. If it may, the caller must run it.
 func (b *Backlog) Admit(now time.Time, n Node) bool {
 	paused := now.Sub(b.asked)
+	b.forget(now, n)
 	b.asked = now
-	if n.Running == 0 && paused > forgetAfter+b.Cost().Call {
-		b.evidence = 0
-		b.idle = 0
-	}
-	if now.Sub(b.heldUntil) > forgetAfter {
-		b.ceiling = 0
-	}
-	cost := b.Cost()
-	if cost.Call == 0 {
-		cost = n.Known
-	}
+	cost := b.costOr(n.Known)
 	running := float64(n.Running)
 	switch {
 	case n.Running == 0:
@@ -144,8 +142,8 @@ func (b *Backlog) Admit(now time.Time, n Node) bool {
 	case running < math.Round(n.CPU.Share):
 	case cost.Call > 0 && running >= cost.limit(n):
 		return false
-	case running >= b.ramp(cost, n.CPU.Share):
-		if n.Sample.Running > 0 && n.CPU.spare(0) >= 0.5 {
+	case running >= b.ramp(n):
+		if n.leavesCPU() {
 			b.idle += min(paused, MaxLag)
 		}
 		return false
@@ -153,8 +151,37 @@ func (b *Backlog) Admit(now time.Time, n Node) bool {
 		return false
 	}
 	b.admitted = now
+	b.progress = now
 	return true
 }
+
+// forget drops what no longer describes the calls.
+func (b *Backlog) forget(now time.Time, n Node) {
+	call := b.costOr(n.Known).Call
+	if n.Running == 0 && now.Sub(b.asked) > forgetAfter+call {
+		b.evidence = 0
+		b.idle = 0
+	}
+	if now.Sub(b.heldUntil) > forgetAfter {
+		b.ceiling = 0
+	}
+	// Otherwise a few calls that wait for an hour would block a version whose earlier calls computed.
+	overdue := call > 0 && !b.progress.IsZero() && now.Sub(b.progress) > 3*call+rampTime
+	if overdue && n.leavesCPU() {
+		*b = Backlog{ceiling: b.ceiling, heldUntil: b.heldUntil, outdated: true}
+	}
+}
+
+// costOr returns the cost of the calls that have finished here, or else known.
+func (b *Backlog) costOr(known Cost) Cost {
+	if b.finished > 0 || b.outdated {
+		return b.Cost()
+	}
+	return known
+}
+
+// leavesCPU reports whether calls are running and half a CPU is idle nevertheless.
+func (n Node) leavesCPU() bool { return n.Sample.Running > 0 && n.CPU.spare(0) >= 0.5 }
 
 // limit returns how many calls keep the CPUs busy, with a margin.
 func (c Cost) limit(n Node) float64 {
@@ -169,7 +196,7 @@ func (c Cost) limit(n Node) float64 {
 // gap returns the least time between two admissions. Calls that began together would also wait together
 // and then compute together, which leaves the CPUs idle in between.
 func (c Cost) gap(cpus float64) time.Duration {
-	if gap := time.Duration(float64(c.CPU) / cpus / 1.5); gap >= 2*Interval {
+	if gap := time.Duration(float64(c.CPU) / cpus / 1.5); gap >= 5*Interval { // a refused event is offered again only after 20 ms
 		return gap
 	}
 	return 0
@@ -177,22 +204,25 @@ func (c Cost) gap(cpus float64) time.Duration {
 
 // ramp returns how many calls the evidence allows. Until one has finished, a call that waits for minutes looks
 // like one that is about to compute. So their number grows slowly at first, and reaches thousands after 17 s.
-func (b *Backlog) ramp(cost Cost, cpus float64) float64 {
+func (b *Backlog) ramp(n Node) float64 {
 	evidence := b.evidence
-	if cost.Call > 0 && b.evidence == 0 {
-		evidence = remembered
+	if n.Known.Call > 0 && !b.outdated {
+		evidence += remembered
 	}
 	t := float64(b.idle) / float64(rampTime)
-	return math.Floor(cpus*(math.Exp2(t*t)+2.5*t)+0.75) + float64(perFinished*evidence)
+	return math.Floor(n.CPU.Share*(math.Exp2(t*t)+2.5*t)+0.75) + float64(perFinished*evidence)
 }
 
 // Crowded reports whether the other calls explain why one has timed out. If so, it halves the number
-// that run at once. n.Running is how many ran beside the call, with itself.
+// that run at once. n.Running is how many events ran beside the call, with itself.
 func (b *Backlog) Crowded(now time.Time, n Node) bool {
 	cpus := math.Round(n.CPU.Share)
 	running := float64(n.Running)
 	work := running * b.ran / max(b.finished, 1) / cpus
 	if running <= cpus || seconds(work) < n.Timeout/2 {
+		return false
+	}
+	if b.finished == 0 && n.CPU.spare(0) >= 0.5 && !b.HeldBack(now) { // all of them hang, as when a database is down
 		return false
 	}
 	b.lower(max(running/2, cpus), now.Add(2*n.Timeout))

@@ -11,7 +11,7 @@ type Reading struct {
 	ran, waited time.Duration
 
 	calls    int           // that began
-	finished int           // calls that ran to their end
+	finished int           // calls of a backlog that ran to their end
 	took     time.Duration // summed over those
 	busy     time.Duration // with at least one call
 	inFlight time.Duration // summed over the calls
@@ -48,7 +48,7 @@ func (t *Tally) End(now time.Time) {
 	t.running--
 }
 
-// Finished records that a call which has ended had run to its end, and how long it took.
+// Finished records that a backlog's call which has ended had run to its end, and how long it took.
 func (t *Tally) Finished(took time.Duration) {
 	t.sums.finished++
 	t.sums.took += took

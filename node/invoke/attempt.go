@@ -265,7 +265,8 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 	if took >= scale.Target && errors.Is(err, executor.ErrQueueFull) {
 		r.shed = true
 	}
-	if r.call.Backlog && load != nil && scheduler.ShouldPushBack(*load) {
+	recursive := r.parent.App == r.call.App && r.parent.Function == r.call.Function
+	if r.call.Backlog && load != nil && scheduler.ShouldPushBack(*load, recursive) {
 		p.cfg.Local.PushBack(r.parent)
 	}
 	out := scheduler.Outcome{Load: load, Refused: errors.Is(err, plugins.ErrNotStarted), Health: r.health(ctx, resp, err)}
