@@ -59,8 +59,8 @@ func (p *pool) nodeLocked(now time.Time) scale.Node {
 		Running: p.backlog.running + p.queue.backlog, Sample: p.sampleLocked(now), Timeout: spec.Timeout,
 		Known: scale.Cost{Call: spec.Estimate.Call, CPU: spec.Estimate.CPU},
 	}
-	if p.work.Cost().Serial { // each event loop uses one CPU, and the next one takes time to start
-		n.CPU.Share = min(n.CPU.Share, float64(p.instances.ready+1))
+	if p.work.Cost().Serial { // each event loop uses one CPU, and their number can about double during a start
+		n.CPU.Share = min(n.CPU.Share, float64(2*p.instances.ready+1))
 	}
 	return n
 }
@@ -72,14 +72,7 @@ func (in *instance) addReadingLocked(now time.Time, r scale.Reading, peak int64)
 	}
 	in.backlog.unread = in.backlog.running > 0
 	p := in.p
-	cpus := 0.0
-	if in.sharing != nil && !in.forks() {
-		cpus = p.cpu.Share
-		if p.work.Cost().Serial {
-			cpus = min(cpus, float64(max(p.instances.ready, 1)))
-		}
-	}
-	p.backlog.policy.Add(now, r, cpus)
+	p.backlog.policy.Add(now, r)
 	if b := &in.backlog; b.proven > 0 && in.sharing != nil {
 		used := max(peak-in.atReady.Peak, 1)
 		b.company = scale.Company(b.proven, float64(used)/float64(max(in.spec.Memory-in.atReady.Peak, 1)))

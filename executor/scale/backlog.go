@@ -6,8 +6,11 @@ import (
 )
 
 const (
-	// margin is how many more calls run than would keep the CPUs busy on average. It covers chance.
+	// margin is how many more calls run, and begin, than would keep the CPUs busy on average.
 	margin = 1.25
+	// maxEarly is how much work may begin ahead of that pace. Calls that began together would also wait
+	// together and then compute together, which leaves the CPUs idle in between.
+	maxEarly = 3 * time.Second
 	// perFinished is how many further calls each finished one allows, as in TCP's slow start.
 	perFinished = 4
 	// remembered is how many finished calls an earlier estimate counts as. The version may have changed.
@@ -26,9 +29,8 @@ const (
 type Backlog struct {
 	// These sum up the readings, in seconds, and halve at the end of each epoch. took covers the finished calls.
 	finished, took, ran, waited float64
-	epoch                       epoch
-	// maxRatio bounds a call's duration in CPU times while the kernel cannot see its waits. 0 means no bound.
-	maxRatio float64
+	// epoch is when they last halved. It lasts about as long as one call.
+	epoch time.Time
 
 	// evidence counts the calls that have finished since the latest pause, and idle how long the ramp
 	// has left CPUs unused.
@@ -43,13 +45,9 @@ type Backlog struct {
 	outdated bool
 
 	// progress is when a call last began or finished.
-	asked, admitted, progress time.Time
-}
-
-// epoch is about the time of one call.
-type epoch struct {
-	since time.Time
-	used  time.Duration // that threads ran, or waited to
+	asked, progress time.Time
+	// early counts the calls that have begun ahead of the pace at which the CPUs can finish them.
+	early float64
 }
 
 // Node describes a version's calls on its node.
@@ -67,15 +65,8 @@ type Node struct {
 // Cost is the duration of a finished call on an idle node, and its CPU time. Call is 0 while they are unknown.
 type Cost struct{ Call, CPU time.Duration }
 
-// Add includes a reading of an instance that has run a backlog's calls. If its calls can wait for a CPU without the kernel seeing
-// it, as goroutines do, cpus is how many the version can use. Otherwise it is 0.
-func (b *Backlog) Add(now time.Time, r Reading, cpus float64) {
-	if r.busy == 0 && r.finished == 0 {
-		return
-	}
-	if b.epoch.since.IsZero() || now.Sub(b.epoch.since) > forgetAfter+b.Cost().Call {
-		b.epoch = epoch{since: now.Add(-r.busy)}
-	}
+// Add includes a reading of an instance that has run a backlog's calls.
+func (b *Backlog) Add(now time.Time, r Reading) {
 	if r.finished > 0 {
 		b.progress = now
 	}
@@ -83,49 +74,28 @@ func (b *Backlog) Add(now time.Time, r Reading, cpus float64) {
 	b.took += r.took.Seconds()
 	b.ran += r.ran.Seconds()
 	b.waited += r.waited.Seconds()
-	b.epoch.used += r.ran + r.waited
 	b.evidence = min(b.evidence+r.finished, math.MaxInt32)
 	if b.ceiling > 0 && now.After(b.heldUntil) {
 		b.ceiling += float64(r.finished) / 2
 	}
-	elapsed := now.Sub(b.epoch.since)
-	if r.finished == 0 || elapsed < max(period, seconds(b.took/b.finished)) {
+	if r.finished == 0 || now.Sub(b.epoch) < max(period, seconds(b.took/b.finished)) {
 		return
 	}
-	// On saturated CPUs, each further call only makes all of them longer. Like BBR, go down until they are
-	// not, and measure again.
-	saturated := cpus > 0 && b.epoch.used.Seconds() >= 0.9*cpus*elapsed.Seconds()
-	if ratio := b.ratio(); saturated {
-		b.maxRatio = max(0.9*ratio, 1)
-	} else {
-		b.maxRatio = 0
-	}
-	b.epoch = epoch{since: now}
+	b.epoch = now
 	b.finished /= 2
 	b.took /= 2
 	b.ran /= 2
 	b.waited /= 2
 }
 
-// ratio returns how many calls keep one CPU busy, by Little's law.
-func (b *Backlog) ratio() float64 {
-	ratio := max((b.took-b.waited)/b.cpu(), 1)
-	if b.maxRatio > 0 {
-		return min(ratio, b.maxRatio)
-	}
-	return ratio
-}
-
-// cpu returns ran, but at least a microsecond for each call. It includes the calls that have not finished, so it errs on the safe side.
-func (b *Backlog) cpu() float64 { return max(b.ran, b.finished*1e-6) }
-
-// Cost returns what the finished calls have cost.
+// Cost returns what the finished calls have cost. Its CPU time includes that of the unfinished ones, which errs on
+// the safe side. Its duration includes the waits for a CPU that the kernel cannot see, as of goroutines.
 func (b *Backlog) Cost() Cost {
 	if b.finished == 0 {
 		return Cost{}
 	}
-	cpu := b.cpu() / b.finished
-	return Cost{Call: seconds(cpu * b.ratio()), CPU: seconds(cpu)}
+	cpu := max(seconds(b.ran/b.finished), time.Microsecond)
+	return Cost{Call: max(seconds((b.took-b.waited)/b.finished), cpu), CPU: cpu}
 }
 
 // Admit reports whether a further event may begin. If it may, the caller must run it.
@@ -134,6 +104,8 @@ func (b *Backlog) Admit(now time.Time, n Node) bool {
 	b.forget(now, n)
 	b.asked = now
 	cost := b.costOr(n.Known)
+	pace := margin * cost.rate(n.CPU.Share)
+	b.early = max(b.early-pace*paused.Seconds(), 0)
 	running := float64(n.Running)
 	switch {
 	case n.Running == 0:
@@ -147,10 +119,10 @@ func (b *Backlog) Admit(now time.Time, n Node) bool {
 			b.idle += min(paused, MaxLag)
 		}
 		return false
-	case now.Sub(b.admitted) < cost.gap(n.CPU.Share):
+	case b.early > pace*maxEarly.Seconds():
 		return false
 	}
-	b.admitted = now
+	b.early++
 	b.progress = now
 	return true
 }
@@ -186,21 +158,14 @@ func (n Node) leavesCPU() bool { return n.Sample.Running > 0 && n.CPU.spare(0) >
 // limit returns how many calls keep the CPUs busy, with a margin.
 func (c Cost) limit(n Node) float64 {
 	cpus := n.CPU.Share
-	cpu := float64(max(c.CPU, time.Microsecond))
-	enough := cpus * float64(c.Call) / cpu
-	inTime := max(math.Floor(enough), cpus*float64(n.Timeout/3)/cpu) // the margin must not make them time out
-	harmless := cpus * float64(MaxLag) / cpu                         // all of them together compute that long
+	enough := c.rate(cpus) * c.Call.Seconds()        // by Little's law
+	inTime := c.rate(cpus) * n.Timeout.Seconds() / 2 // even if all of them compute at once
+	harmless := c.rate(cpus) * MaxLag.Seconds()
 	return max(min(margin*enough+0.5, inTime), harmless)
 }
 
-// gap returns the least time between two admissions. Calls that began together would also wait together
-// and then compute together, which leaves the CPUs idle in between.
-func (c Cost) gap(cpus float64) time.Duration {
-	if gap := time.Duration(float64(c.CPU) / cpus / 1.5); gap >= 5*Interval { // a refused event is offered again only after 20 ms
-		return gap
-	}
-	return 0
-}
+// rate returns how many calls the CPUs can finish in a second.
+func (c Cost) rate(cpus float64) float64 { return cpus / max(c.CPU, time.Microsecond).Seconds() }
 
 // ramp returns how many calls the evidence allows. Until one has finished, a call that waits for minutes looks
 // like one that is about to compute. So their number grows slowly at first, and reaches thousands after 17 s.
