@@ -16,7 +16,7 @@ const (
 	// remembered is how many finished calls an earlier estimate counts as. The version may have changed.
 	remembered = 4
 	// rampTime is when calls that only wait may have doubled. From then on they double ever faster.
-	rampTime = 5 * time.Second
+	rampTime = 6 * time.Second
 	// forgetAfter is the pause after which the next backlog ramps up again, because its inputs may differ.
 	forgetAfter = time.Minute
 )
@@ -36,6 +36,7 @@ type Backlog struct {
 	// has left CPUs unused.
 	evidence int
 	idle     time.Duration
+	ramping  bool // the ramp has refused the latest event
 
 	// ceiling follows crowding and backpressure. 0 means none.
 	ceiling   float64
@@ -103,6 +104,10 @@ func (b *Backlog) Admit(now time.Time, n Node) bool {
 	paused := now.Sub(b.asked)
 	b.forget(now, n)
 	b.asked = now
+	if b.ramping && n.leavesCPU() {
+		b.idle += min(paused, MaxLag)
+	}
+	b.ramping = false
 	cost := b.costOr(n.Known)
 	pace := margin * cost.rate(n.CPU.Share)
 	b.early = max(b.early-pace*paused.Seconds(), 0)
@@ -115,9 +120,7 @@ func (b *Backlog) Admit(now time.Time, n Node) bool {
 	case cost.Call > 0 && running >= cost.limit(n):
 		return false
 	case running >= b.ramp(n):
-		if n.leavesCPU() {
-			b.idle += min(paused, MaxLag)
-		}
+		b.ramping = true
 		return false
 	case b.early > pace*maxEarly.Seconds():
 		return false
@@ -158,8 +161,8 @@ func (n Node) leavesCPU() bool { return n.Sample.Running > 0 && n.CPU.spare(0) >
 // limit returns how many calls keep the CPUs busy, with a margin.
 func (c Cost) limit(n Node) float64 {
 	cpus := n.CPU.Share
-	enough := c.rate(cpus) * c.Call.Seconds()        // by Little's law
-	inTime := c.rate(cpus) * n.Timeout.Seconds() / 2 // even if all of them compute at once
+	enough := c.rate(cpus) * c.Call.Seconds()          // by Little's law
+	inTime := c.rate(cpus) * 0.4 * n.Timeout.Seconds() // even if all of them compute at once
 	harmless := c.rate(cpus) * MaxLag.Seconds()
 	return max(min(margin*enough+0.5, inTime), harmless)
 }
@@ -168,14 +171,14 @@ func (c Cost) limit(n Node) float64 {
 func (c Cost) rate(cpus float64) float64 { return cpus / max(c.CPU, time.Microsecond).Seconds() }
 
 // ramp returns how many calls the evidence allows. Until one has finished, a call that waits for minutes looks
-// like one that is about to compute. So their number grows slowly at first, and reaches thousands after 17 s.
+// like one that is about to compute. So their number grows slowly at first, and reaches thousands after 20 s.
 func (b *Backlog) ramp(n Node) float64 {
 	evidence := b.evidence
 	if n.Known.Call > 0 && !b.outdated {
 		evidence += remembered
 	}
 	t := float64(b.idle) / float64(rampTime)
-	return math.Floor(n.CPU.Share*(math.Exp2(t*t)+2.5*t)+0.75) + float64(perFinished*evidence)
+	return math.Floor(n.CPU.Share*(math.Exp2(t*t)+3*t)+0.75) + float64(perFinished*evidence)
 }
 
 // Crowded reports whether the other calls explain why one has timed out. If so, it halves the number
