@@ -1,9 +1,11 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -79,7 +81,7 @@ func (p *fakeBroker) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*
 	end := time.Now().Add(time.Duration(req.GetWaitMs()) * time.Millisecond)
 	for {
 		p.mu.Lock()
-		works, next := p.leaseLocked(int(req.GetMax()))
+		works, next := p.leaseLocked(req)
 		changed := p.changed
 		p.mu.Unlock()
 		if len(works) > 0 || !time.Now().Before(end) {
@@ -100,8 +102,12 @@ func (p *fakeBroker) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*
 	}
 }
 
-func (p *fakeBroker) leaseLocked(limit int) (works []*events.Work, next time.Time) {
+func (p *fakeBroker) leaseLocked(req *eventspb.LeaseRequest) (works []*events.Work, next time.Time) {
+	limit := int(req.GetMax())
 	for queue, entries := range p.queues {
+		if hold := cmp.Or(req.GetHold()[queue], req.GetDefaultHold()); p.heldLocked(queue) >= int(hold)*p.batch {
+			continue
+		}
 		w := &events.Work{Queue: queue}
 		for _, e := range entries {
 			due := time.UnixMilli(e.GetNotBeforeUnixMs())
@@ -125,6 +131,23 @@ func (p *fakeBroker) leaseLocked(limit int) (works []*events.Work, next time.Tim
 		}
 	}
 	return works, next
+}
+
+func (p *fakeBroker) heldLocked(queue string) (n int) {
+	for _, e := range p.queues[queue] {
+		if e.leased {
+			n++
+		}
+	}
+	return n
+}
+
+// held returns the number of a queue's leases, once the dispatcher has come to rest.
+func (p *fakeBroker) held(queue string) int {
+	synctest.Wait()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.heldLocked(queue)
 }
 
 func (p *fakeBroker) Settle(ctx context.Context, settles ...*eventspb.Settle) error {

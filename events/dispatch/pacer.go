@@ -162,8 +162,9 @@ func (p *pacers) holds() (holds map[string]int32, waiting bool) {
 			continue
 		}
 		hold := 2*w.leased + firstHold
-		if held := w.waiting.Len() + w.busy; held > 0 || now.Sub(w.saturatedAt) < saturatedFor {
-			hold = max(w.leased-held, 0) + w.ahead(now)
+		if w.waiting.Len()+w.busy > 0 || now.Sub(w.saturatedAt) < saturatedFor {
+			// A batch that has just been leased, or is being returned, must not raise the number.
+			hold = w.running + w.ahead(now)
 			waiting = true
 		}
 		holds[queue] = int32(hold)

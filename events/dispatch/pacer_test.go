@@ -65,7 +65,7 @@ func TestBacklogScalesOutBeforeACallHasFinished(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		room.Store(300)
-		time.Sleep(time.Second / 4)
+		time.Sleep(time.Second) // the calls must first be leased
 		synctest.Wait()
 		if n := running.Load(); n != 300 {
 			t.Errorf("%d calls are running, want 300", n)
@@ -116,6 +116,60 @@ func TestKillsForMemoryUseUpNoAttempt(t *testing.T) {
 				synctest.Wait()
 				if r := b.result(t, "r"); r.Status != StatusSucceeded || r.Attempts != attempts {
 					t.Errorf("result %+v, want a success in attempt %d", r, attempts)
+				}
+			})
+		})
+	}
+}
+
+func TestNodeHoldsOnlyWhatItCanStartSoon(t *testing.T) {
+	for _, job := range []bool{false, true} {
+		t.Run(fmt.Sprint("job ", job), func(t *testing.T) {
+			run(t, func(t *testing.T, b *fixture) {
+				b.rule.Job = job
+				var room atomic.Int32
+				room.Store(50)
+				running := b.limited(&room, 10*time.Second)
+				for i := range 200 {
+					b.call(t, fmt.Sprint("r", i), nil)
+				}
+				time.Sleep(3 * time.Second) // the surplus of the ramp goes back
+				if held := b.held(asyncF); running.Load() != 50 || held > 60 {
+					t.Errorf("the node holds %d calls and runs %d", held, running.Load())
+				}
+				time.Sleep(time.Minute)
+				synctest.Wait()
+				for i := range 200 {
+					if r := b.result(t, fmt.Sprint("r", i)); r.Status != StatusSucceeded || r.Attempts != 1 {
+						t.Fatalf("result %+v", r)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestCrowdedCallUsesUpNoAttempt(t *testing.T) {
+	const crowded = 5
+	for attempts, want := range map[int]struct {
+		calls     int
+		succeeded bool
+	}{1: {1, false}, 2: {crowded + 1, true}} {
+		t.Run(fmt.Sprint(attempts, " attempts"), func(t *testing.T) {
+			run(t, func(t *testing.T, b *fixture) {
+				b.rule.Retry.Attempts = attempts
+				b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+					if b.invoked() > crowded {
+						return &plugins.Result{}, nil
+					}
+					return &plugins.Result{FunctionError: &plugins.FunctionError{Type: plugins.TypeCrowded}}, nil
+				}
+				b.call(t, "r", nil)
+				time.Sleep(time.Minute)
+				synctest.Wait()
+				r := b.result(t, "r")
+				if b.invoked() != want.calls || (r.Status == StatusSucceeded) != want.succeeded || r.Attempts != 1 {
+					t.Errorf("result %+v after %d calls", r, b.invoked())
 				}
 			})
 		})
