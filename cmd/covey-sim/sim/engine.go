@@ -97,8 +97,6 @@ const (
 	maxSends = 12
 	// retryAfter is how long a rejected client waits before retrying.
 	retryAfter = int64(time.Second)
-	// redeliverEvery makes a broker offer about 4,000 waiting events a second.
-	redeliverEvery = int64(500 * time.Microsecond)
 	// A policy returns nowhere if no node is available, and held if it has queued the
 	// call itself.
 	nowhere, held = int32(-1), int32(-2)
@@ -107,6 +105,7 @@ const (
 // call is a call in flight.
 type call struct {
 	at         int64 // first arrival time
+	fetch      int64 // time off the CPU, before the work
 	work       int64 // CPU time
 	wait       int64 // time off the CPU, after the work
 	delay      int64 // before it is sent next
@@ -131,6 +130,8 @@ type call struct {
 	bound      bool
 	decision   scheduler.Decision // of Covey's policy
 	note       any                // owned by the other policies
+	phase      phase
+	delivery   delivery // of an event
 }
 
 // Sim is one run. It is not safe for concurrent use.
@@ -146,6 +147,7 @@ type Sim struct {
 	random    random
 	stats     stats
 	gossip    gossip
+	broker    broker
 	spare     []*call
 	active    []*instance // for reuse by control
 	open      int         // unfinished calls
@@ -193,6 +195,7 @@ func Run(cfg Config) (*Report, error) {
 		s.now = int64(in.At)
 		c := s.call()
 		c.at = s.now
+		c.fetch = int64(in.Fetch)
 		c.work = max(int64(in.Run), 1)
 		c.fn = int32(in.Function) + s.version()
 		c.wait = int64(in.Wait) + int64(float64(c.work)*s.functions[c.fn].Waits)
@@ -202,7 +205,9 @@ func Run(cfg Config) (*Report, error) {
 		return true
 	})
 	s.drain()
-	return s.stats.report(s), nil
+	report := s.stats.report(s)
+	report.Backlog = s.broker.report
+	return report, nil
 }
 
 // version returns 1 once Workload.Deploy has moved the traffic. That waits until each node has as
@@ -268,7 +273,7 @@ func (s *Sim) handle(e *event) {
 	case eventCPU:
 		s.work(&s.nodes[e.node], e.gen)
 	case eventWake:
-		if n := &s.nodes[e.node]; e.gen == n.life {
+		if n := &s.nodes[e.node]; e.gen == n.life && e.call.phase != aborted {
 			s.wake(n, e.call)
 		}
 	case eventDeliver:
@@ -297,6 +302,10 @@ func (s *Sim) handle(e *event) {
 		s.tick()
 	case eventReap:
 		s.reap()
+	case eventOffer:
+		s.offerEvents()
+	case eventTimeout:
+		s.timeOut(e.call)
 	case eventPolicy:
 		s.policy.event(s, e)
 	}
@@ -360,7 +369,7 @@ func (s *Sim) place(c *call) {
 func (s *Sim) reject(c *call) {
 	switch w := &s.cfg.Workload; {
 	case w.Events && s.now-c.at < int64(w.Slack): // the broker offers it again
-		s.events.push(event{at: s.now + int64(1+s.random.below(s.open+100))*redeliverEvery, kind: eventArrive, call: c})
+		s.holdEvent(c)
 	case w.Slack > 0:
 		s.open--
 		s.spare = append(s.spare, c)
@@ -432,6 +441,10 @@ func (s *Sim) reply(c *call) {
 	}
 	s.policy.responded(s, c, false)
 	s.stats.done(s, c)
+	if s.cfg.Workload.Events {
+		s.broker.report.Last = time.Duration(s.now)
+		s.offerEvent()
+	}
 	s.open--
 	s.spare = append(s.spare, c)
 }

@@ -29,6 +29,10 @@ const (
 	eventTick
 	// eventReap: nodes stop their expired idle instances.
 	eventReap
+	// eventOffer: the dispatchers offer waiting events again.
+	eventOffer
+	// eventTimeout: an event's time is up. Ignored if it has ended.
+	eventTimeout
 	// eventPolicy belongs to the policy.
 	eventPolicy
 )

@@ -28,6 +28,7 @@ type instance struct {
 	// What happens inside.
 	unread    callQueue
 	computing int
+	holding   int     // calls that hold their memory
 	finish    float64 // of its latest job, in the node's virtual time
 	workers   int
 	pinged    int64 // when the unanswered ping was sent, or 0
@@ -38,6 +39,7 @@ type instance struct {
 	window            scale.Window
 	finished          int
 	tally             scale.Tally
+	backlog           instanceBacklog
 	readAt, readEvery int64
 
 	// What the kernel has counted since the latest reading, up to countedAt and the virtual time countedV.
@@ -45,6 +47,19 @@ type instance struct {
 	countedAt   int64
 	countedV    float64
 }
+
+// phase is what a call does in its instance.
+type phase uint8
+
+const (
+	outside phase = iota
+	unread
+	fetching
+	fetched // an event loop has yet to get back to it
+	computing
+	waiting
+	aborted
+)
 
 // run gives a call to an instance.
 func (s *Sim) run(p *pool, in *instance, c *call, cold bool) {
@@ -66,7 +81,15 @@ func (s *Sim) run(p *pool, in *instance, c *call, cold bool) {
 	c.cold = c.cold || cold
 	c.in = in
 	c.begun = s.now
-	c.failed = f.Memory+int64(in.busy)*f.CallMemory > f.Limit
+	c.phase = unread
+	if c.fetch == 0 {
+		in.holding++
+	}
+	if s.cfg.Workload.Events && !s.fixed() {
+		s.beginEvent(c)
+	} else {
+		c.failed = f.Memory+int64(in.busy)*f.CallMemory > f.Limit
+	}
 	in.unread.push(c)
 	s.read(in)
 }
@@ -88,11 +111,31 @@ func (s *Sim) read(in *instance) {
 			in.workers++
 			work += forkCost
 		}
-		s.account(in)
-		in.computing++
-		s.begin(in.p.node, job{call: c, in: in}, work)
-		in.finish = in.p.node.v + float64(work)
+		if c.fetch > 0 && c.phase == unread {
+			s.sleep(c, fetching, c.fetch)
+		} else {
+			s.compute(c, work)
+		}
 	}
+}
+
+// compute puts a call on the CPUs.
+func (s *Sim) compute(c *call, work int64) {
+	in := c.in
+	c.phase = computing
+	s.account(in)
+	in.computing++
+	s.begin(in.p.node, job{call: c, in: in}, work)
+	in.finish = in.p.node.v + float64(work)
+}
+
+// sleep makes a call wait off the CPUs.
+func (s *Sim) sleep(c *call, why phase, length int64) {
+	n := c.in.p.node
+	c.phase = why
+	c.index = len(n.waiting)
+	n.waiting = append(n.waiting, c)
+	s.events.push(event{at: s.now + length, kind: eventWake, node: n.id, gen: n.life, call: c})
 }
 
 // runnable returns how many of the instance's threads want a CPU.
@@ -129,6 +172,9 @@ func (s *Sim) takeReading(in *instance) {
 		cpus = 0
 	}
 	in.p.work.Add(clock(s.now), reading, cpus)
+	if s.cfg.Workload.Events {
+		s.addReading(in, reading)
+	}
 }
 
 // inspect returns what a real node would see of the instance.
@@ -137,7 +183,7 @@ func (s *Sim) inspect(in *instance) scale.Instance {
 	seen := scale.Instance{Running: in.busy, Finished: in.finished, Runnable: s.runnable(in), Workers: in.workers}
 	in.finished = 0
 	if f.CallMemory > 0 {
-		seen.Memory = float64(int64(in.busy)*f.CallMemory) / float64(f.Limit-f.Memory)
+		seen.Memory = float64(int64(in.holding)*f.CallMemory) / float64(f.Limit-f.Memory)
 	}
 	switch {
 	case f.Kind == workload.SyncServer:
@@ -189,19 +235,34 @@ func (s *Sim) finished(n *node, j *job) {
 		s.complete(n, c)
 		return
 	}
-	c.index = len(n.waiting)
-	n.waiting = append(n.waiting, c)
-	s.events.push(event{at: s.now + c.wait, kind: eventWake, node: n.id, gen: n.life, call: c})
+	s.sleep(c, waiting, c.wait)
 	s.read(in)
 }
 
 // wake ends a call's wait.
 func (s *Sim) wake(n *node, c *call) {
+	n.stopWaiting(c)
+	if c.phase == waiting {
+		s.complete(n, c)
+		return
+	}
+	in := c.in
+	in.holding++
+	if s.functions[c.fn].Kind == workload.EventLoop {
+		c.phase = fetched
+		in.unread.push(c)
+		s.read(in)
+	} else {
+		s.compute(c, c.work)
+	}
+	s.checkMemory(in)
+}
+
+func (n *node) stopWaiting(c *call) {
 	last := n.waiting[len(n.waiting)-1]
 	n.waiting[c.index] = last
 	last.index = c.index
 	n.waiting = n.waiting[:len(n.waiting)-1]
-	s.complete(n, c)
 }
 
 // complete ends a call and frees its slot. Each call is an observation of its instance's memory.
@@ -213,12 +274,29 @@ func (s *Sim) complete(n *node, c *call) {
 	if !s.cfg.Warm {
 		s.charge(in, s.expected(n, p.fn))
 	}
+	p.meanRun = average(p.meanRun, c.took)
+	in.tally.Finished(time.Duration(c.took))
+	in.backlog.proven = max(in.backlog.proven, c.delivery.inInstance)
+	s.release(c)
+	s.read(in)
+	s.offer(in, 0)
+	s.respond(n, c)
+}
+
+// release frees a call's slot.
+func (s *Sim) release(c *call) {
+	in := c.in
+	p := in.p
+	if c.fetch == 0 || c.phase > fetching {
+		in.holding--
+	}
+	c.phase = outside
+	delete(in.backlog.calls, c)
 	in.busy--
 	in.finished++
 	in.lastUsed = s.now
-	in.clock = n.inflation
+	in.clock = p.node.inflation
 	p.inFlight--
-	p.meanRun = average(p.meanRun, c.took)
 	in.tally.End(clock(s.now))
 	s.takeReading(in)
 	p.publish()
@@ -227,9 +305,6 @@ func (s *Sim) complete(n *node, c *call) {
 		p.cpu.Busy--
 		in.window.Emptied()
 	}
-	s.read(in)
-	s.offer(in, 0)
-	s.respond(n, c)
 }
 
 // started is called when a start has finished computing.

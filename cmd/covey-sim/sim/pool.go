@@ -9,7 +9,6 @@ import (
 	"github.com/covey-dev/covey/cmd/covey-sim/workload"
 	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/capacity"
-	"github.com/covey-dev/covey/scheduler"
 )
 
 // reapEvery is how often a node checks for expired idle instances, as in package
@@ -29,6 +28,7 @@ type pool struct {
 	inFlight int
 	min      int
 
+	backlog           poolBacklog
 	admission         scale.Queue
 	cpu               scale.CPU
 	demand            float64 // as counted in node.demand
@@ -77,7 +77,7 @@ func (s *Sim) submit(n *node, c *call) bool {
 		s.run(p, s.warmInstance(p), c, false)
 		return true
 	}
-	if s.cfg.Workload.Events && !scheduler.ShouldTakeEvent(s.peek(n, c.fn)) {
+	if s.cfg.Workload.Events && !s.admitEvent(p) {
 		return false
 	}
 	defer s.watch(p)
@@ -86,7 +86,7 @@ func (s *Sim) submit(n *node, c *call) bool {
 		s.run(p, p.choose(s.now), c, false)
 		return true
 	}
-	if !p.admission.Admit(clock(s.now), p.queue.len()) {
+	if !s.cfg.Workload.Events && !p.admission.Admit(clock(s.now), p.queue.len()) {
 		return false
 	}
 	c.queued = s.now
@@ -129,7 +129,7 @@ func (s *Sim) warmInstance(p *pool) *instance {
 // recount updates the list of instances with a free slot.
 func (s *Sim) recount(in *instance) {
 	p := in.p
-	limit := in.window.Limit()
+	limit := min(in.window.Limit(), in.company())
 	if s.fixed() {
 		limit = s.functions[p.fn].Concurrency
 	}

@@ -43,6 +43,8 @@ type Report struct {
 	Seconds []Count
 	// Instances is how many were started.
 	Instances int
+	// Backlog is set if the calls are events.
+	Backlog BacklogReport
 }
 
 // Count is a number of calls, and how many of them were answered within Workload.Slack.

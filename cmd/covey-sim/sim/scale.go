@@ -33,6 +33,9 @@ func (s *Sim) sample(p *pool) scale.Sample {
 // grow starts the instances that the policy asks for.
 func (s *Sim) grow(p *pool) {
 	in := s.sample(p)
+	if in.Events {
+		in.Ramping = p.rampingForEvents()
+	}
 	p.work.Complete(&in, clock(s.now), in.Running)
 	p.spread = in.Spread()
 	n, _ := scale.Starts(in)
@@ -72,7 +75,9 @@ func (s *Sim) control(p *pool) {
 		s.active[i], s.active[j] = s.active[j], s.active[i]
 		s.observe(s.active[i])
 	}
-	p.admission.Observe(clock(s.now), s.sample(p))
+	if !s.cfg.Workload.Events {
+		p.admission.Observe(clock(s.now), s.sample(p))
+	}
 	for in := s.sample(p); in.Queued > p.admission.Limit() || min(in.Oldest, in.Warm) > queueWait; in = s.sample(p) {
 		c := p.queue.pop()
 		c.shed = s.now-c.queued >= int64(scale.Target)

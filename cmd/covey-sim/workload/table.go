@@ -187,6 +187,7 @@ func (row Row) Workload() Workload {
 	switch row.Load {
 	case Backlog:
 		w.Events = true
+		w.Timeout = 30 * time.Second
 		w.Slack = 3*BacklogOf + row.StartCPU + row.StartWait
 	case Deploy:
 		w.Deploy = row.Length / 3

@@ -36,6 +36,8 @@ type Call struct {
 	At time.Duration
 	// Function is an index into the workload's functions.
 	Function int
+	// Fetch is how long it waits before it computes. It holds its function's CallMemory only afterwards.
+	Fetch time.Duration
 	// Run is how long it computes on a free CPU, at least a microsecond.
 	Run time.Duration
 	// Wait is how long it then waits, besides its function's Waits.
@@ -58,6 +60,8 @@ type Workload struct {
 	Slack time.Duration
 	// Events makes the calls wait in a broker until a node takes them.
 	Events bool
+	// Timeout, if set, ends an event's attempt.
+	Timeout time.Duration
 	// Deploy, if set, is when function 1 begins to replace function 0.
 	Deploy time.Duration
 	// Neighbours is the number of other apps that want every CPU of every node.
