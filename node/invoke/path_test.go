@@ -635,6 +635,14 @@ func TestLimitersEndWithTheirAppAndFunction(t *testing.T) {
 	kept(false)
 }
 
+func TestRecursiveCallDoesNotEchoBackpressure(t *testing.T) {
+	t.Parallel()
+	held := capacity.Load{HeldBack: true}
+	if scheduler.ShouldPushBack(held, true) || !scheduler.ShouldPushBack(held, false) {
+		t.Error("only another function's HeldBack should slow a backlog down")
+	}
+}
+
 func TestNestedCallOfABacklogSlowsItDownIfItsFunctionHasAQueue(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, nil)

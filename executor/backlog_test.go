@@ -1,0 +1,244 @@
+package executor
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/capacity"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// onTwoCPUs runs calls that hang, computing or waiting. Those named "quick" return at once, and those named "slow"
+// after ten seconds.
+func onTwoCPUs(t *testing.T, computing bool, test func(*testing.T, *rig)) {
+	t.Helper()
+	onFakes(t, func(cfg *Config, l *fakeLauncher) {
+		cfg.CPUs = 2
+		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+			switch call.RequestID {
+			case "quick":
+				return echo(ctx, f, call)
+			case "slow":
+				return slow(10*time.Second)(ctx, f, call)
+			}
+			f.set(func() { f.computing = computing })
+			return hang(ctx, f, call)
+		}
+	}, func(t *testing.T, r *rig) {
+		test(t, r)
+		time.Sleep(5 * time.Minute) // the remaining calls time out
+	})
+}
+
+// offer offers events for a while, as the dispatcher does. It returns the results of the admitted ones.
+func (r *rig) offer(t *testing.T, spec *Spec, id string, length time.Duration) (admitted []<-chan error) {
+	for end := time.Now().Add(length); time.Now().Before(end); {
+		req := request(id)
+		req.Queue = "async/default/hello"
+		result := r.begin(t, spec, req)
+		select {
+		case err := <-result:
+			if !errors.Is(err, ErrBacklogged) {
+				t.Fatalf("an event got %v", err)
+			}
+			time.Sleep(20 * time.Millisecond)
+		default:
+			admitted = append(admitted, result)
+		}
+	}
+	return admitted
+}
+
+// begin makes a call in the background, and returns once it is blocked or done.
+func (r *rig) begin(t *testing.T, spec *Spec, req *plugins.Call) <-chan error {
+	result := make(chan error, 1)
+	go func() {
+		_, err := r.Invoke(t.Context(), spec, req)
+		result <- err
+	}()
+	synctest.Wait()
+	return result
+}
+
+func nestedRequest(id string) *plugins.Call {
+	req := request(id)
+	req.Backlog = true
+	return req
+}
+
+func (r *rig) computeEverywhere() {
+	for _, f := range r.l.instances() {
+		f.set(func() { f.computing = true })
+	}
+}
+
+func countCrowded(results []<-chan error) (n int) {
+	for _, result := range results {
+		if errors.Is(<-result, ErrCrowded) {
+			n++
+		}
+	}
+	return n
+}
+
+func estimated(call, cpu time.Duration) func(*Spec) {
+	return func(s *Spec) { s.Estimate = capacity.Estimate{Call: call, CPU: cpu} }
+}
+
+func TestEventsAreAdmittedByTheirEstimate(t *testing.T) {
+	for name, c := range map[string]struct {
+		estimate func(*Spec)
+		want     int
+	}{
+		"none":     {estimated(0, 0), 2},
+		"computes": {estimated(time.Second, time.Second), 3},
+		"waits":    {estimated(time.Second, time.Millisecond), 18},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onTwoCPUs(t, false, func(t *testing.T, r *rig) {
+				if got := len(r.offer(t, testSpec(shared, c.estimate), "hang", 100*time.Millisecond)); got != c.want {
+					t.Errorf("%d events were admitted, want %d", got, c.want)
+				}
+			})
+		})
+	}
+}
+
+func TestOnlyABacklogsCallsMakeItsEstimate(t *testing.T) {
+	onTwoCPUs(t, false, func(t *testing.T, r *rig) {
+		spec := testSpec(shared)
+		for range 100 {
+			if err := r.call(t.Context(), spec, "quick"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		events := r.offer(t, spec, "slow", time.Millisecond)
+		if len(events) != 2 {
+			t.Errorf("%d events were admitted after a client's quick calls", len(events))
+		}
+		countCrowded(events)
+		time.Sleep(time.Second)
+		p := (*r.pools.Load())[spec.Key]
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if got := p.estimateLocked().Call.Round(time.Second); got != 10*time.Second {
+			t.Errorf("a call is estimated at %v", got)
+		}
+	})
+}
+
+func TestCrowdThatTimesOutIsHalved(t *testing.T) {
+	onTwoCPUs(t, false, func(t *testing.T, r *rig) {
+		spec := testSpec(shared, estimated(20*time.Second, time.Millisecond))
+		first := r.offer(t, spec, "hang", 100*time.Millisecond)
+		time.Sleep(time.Second)
+		r.computeEverywhere()
+		if n := countCrowded(first); n != len(first) {
+			t.Errorf("%d of %d timeouts were blamed on the crowd", n, len(first))
+		}
+		if n := len(r.offer(t, spec, "hang", 5*time.Second)); n != len(first)/2 {
+			t.Errorf("%d events were admitted after %d were too many", n, len(first))
+		}
+	})
+}
+
+func TestCrowdThatRunsOutOfMemoryIsSplit(t *testing.T) {
+	onTwoCPUs(t, false, func(t *testing.T, r *rig) {
+		spec := testSpec(shared, estimated(20*time.Second, time.Millisecond))
+		first := r.offer(t, spec, "hang", 100*time.Millisecond)
+		time.Sleep(time.Second)
+		sharing := r.l.instances()[0].peakConcurrency()
+		r.l.instances()[0].exit(sandbox.State{OOM: true})
+		if n := countCrowded(first); n != sharing || n < 2 {
+			t.Errorf("%d of %d failures were blamed on the crowd", n, sharing)
+		}
+		r.offer(t, spec, "hang", time.Second)
+		for _, f := range r.l.instances()[1:] {
+			if n := f.peakConcurrency(); n > sharing/2 {
+				t.Errorf("%d events share an instance after %d were too many", n, sharing)
+			}
+		}
+	})
+}
+
+func TestEventThatFailsByItselfIsNotCrowded(t *testing.T) {
+	for name, meanwhile := range map[string]func(*testing.T, *rig, *Spec){
+		"timeout": func(_ *testing.T, r *rig, _ *Spec) { r.computeEverywhere() },
+		"memory":  func(_ *testing.T, r *rig, _ *Spec) { r.l.instances()[0].exit(sandbox.State{OOM: true}) },
+		"timeout beside its own nested calls": func(t *testing.T, r *rig, spec *Spec) {
+			for range 10 {
+				r.begin(t, spec, nestedRequest("hang"))
+			}
+			time.Sleep(time.Second)
+			r.computeEverywhere()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onTwoCPUs(t, false, func(t *testing.T, r *rig) {
+				spec := testSpec(shared)
+				req := request("hang")
+				req.Queue = "async/default/hello"
+				result := r.begin(t, spec, req)
+				meanwhile(t, r, spec)
+				if err := <-result; err == nil || errors.Is(err, ErrCrowded) {
+					t.Errorf("got %v", err)
+				}
+			})
+		})
+	}
+}
+
+func TestClientPassesABacklogThatFillsTheCPUs(t *testing.T) {
+	onTwoCPUs(t, true, func(t *testing.T, r *rig) {
+		spec := testSpec(shared, estimated(2*time.Second, time.Second))
+		r.offer(t, spec, "hang", 2*time.Second)
+		began := time.Now()
+		if err := r.call(t.Context(), spec, "quick"); err != nil || time.Since(began) > 0 {
+			t.Errorf("got %v after %v", err, time.Since(began))
+		}
+	})
+}
+
+func TestNestedCallsOfABacklogWaitBehindClientsAndAreNotShed(t *testing.T) {
+	onTwoCPUs(t, false, func(t *testing.T, r *rig) {
+		spec := testSpec(func(s *Spec) { s.Max = 1 })
+		var wg sync.WaitGroup
+		for range 20 {
+			req := nestedRequest("slow")
+			req.Deadline = time.Now().Add(time.Hour)
+			result := r.begin(t, spec, req)
+			wg.Go(func() {
+				if err := <-result; err != nil {
+					t.Errorf("a nested call got %v", err)
+				}
+			})
+		}
+		began := time.Now()
+		if err := r.call(t.Context(), spec, "quick"); err != nil || time.Since(began) > 11*time.Second {
+			t.Errorf("a client got %v after %v", err, time.Since(began))
+		}
+		wg.Wait()
+	})
+}
+
+func TestOnlyAVersionWithoutEventsPassesBackpressureOn(t *testing.T) {
+	onTwoCPUs(t, false, func(t *testing.T, r *rig) {
+		spec := testSpec(shared)
+		r.begin(t, spec, nestedRequest("slow"))
+		r.PushBack(spec.Key)
+		if !r.InBacklog(spec.Key) || !r.Load(spec.Key).HeldBack {
+			t.Errorf("with a nested call, the load is %+v", r.Load(spec.Key))
+		}
+		time.Sleep(11 * time.Second)
+		r.offer(t, spec, "slow", time.Millisecond)
+		r.PushBack(spec.Key)
+		if r.Load(spec.Key).HeldBack {
+			t.Error("a version that runs events reports that it is held back")
+		}
+	})
+}

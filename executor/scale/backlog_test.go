@@ -1,0 +1,140 @@
+package scale
+
+import (
+	"math"
+	"testing"
+	"time"
+)
+
+// backlogNode has two CPUs, which are idle unless its calls compute.
+func backlogNode(computing bool) Node {
+	n := Node{Timeout: 30 * time.Second}
+	n.CPU = CPU{Share: 2, Busy: 1}
+	if computing {
+		n.CPU.Each = 2
+	}
+	return n
+}
+
+// fill offers events for a while, as the dispatcher does. None of them finishes.
+func fill(b *Backlog, n *Node, now *time.Time, length time.Duration) int {
+	for end := now.Add(length); now.Before(end); *now = now.Add(20 * time.Millisecond) {
+		for n.Running < 5000 && b.Admit(*now, *n) {
+			n.Running++
+			n.Sample.Running++
+		}
+	}
+	return n.Running
+}
+
+// finish reports calls that have each waited and computed that long.
+func finish(b *Backlog, now time.Time, calls int, wait, cpu time.Duration) {
+	all := time.Duration(calls)
+	b.Add(now, Reading{finished: calls, took: all * (wait + cpu), ran: all * cpu, busy: wait + cpu})
+}
+
+func TestBacklogAdmitsByCost(t *testing.T) {
+	t.Parallel()
+	const ms, s = time.Millisecond, time.Second
+	for _, c := range []struct {
+		name        string
+		finished    int
+		wait, cpu   time.Duration
+		known       Cost
+		computing   bool
+		after       time.Duration
+		least, most int
+	}{
+		{name: "unknown calls begin with one for each CPU", after: 20 * ms, least: 2, most: 2},
+		{name: "unknown calls that compute stay there", computing: true, after: time.Minute, least: 2, most: 2},
+		{name: "unknown calls that wait grow slowly", after: 2 * s, least: 3, most: 5},
+		{name: "and then reach thousands", after: 21 * s, least: 5000, most: 5000},
+		{name: "calls that compute", finished: 100, cpu: s, computing: true, after: time.Minute, least: 3, most: 3},
+		{name: "calls that wait as long", finished: 100, wait: s, cpu: s, after: s, least: 5, most: 6},
+		{name: "calls that only wait", finished: 2000, wait: s, cpu: 100 * time.Microsecond, after: 20 * ms, least: 5000, most: 5000},
+		{name: "one result is little evidence", finished: 1, wait: s, cpu: ms, after: 20 * ms, least: 6, most: 6},
+		{name: "heavy calls begin at a pace", finished: 100, wait: 10 * s, cpu: s, after: 20 * ms, least: 7, most: 8},
+		{name: "the timeout bounds their work", finished: 100, wait: 20 * s, cpu: s, after: 20 * s, least: 24, most: 24},
+		{name: "an estimate shortens the ramp", known: Cost{Call: s, CPU: ms}, after: 20 * ms, least: 18, most: 18},
+		{name: "an estimate limits", known: Cost{Call: 5 * s, CPU: 5 * s}, after: 15 * s, least: 3, most: 3},
+		{name: "results override it", known: Cost{Call: s, CPU: ms}, finished: 1, cpu: s, after: s, least: 3, most: 3},
+		{name: "a wrong estimate expires", known: Cost{Call: s, CPU: s}, after: 35 * s, least: 5000, most: 5000},
+		{name: "so do old results", finished: 100, cpu: s, after: 35 * s, least: 5000, most: 5000},
+	} {
+		var b Backlog
+		now := time.Unix(1000, 0)
+		n := backlogNode(c.computing)
+		n.Known = c.known
+		b.Admit(now, n)
+		finish(&b, now, c.finished, c.wait, c.cpu)
+		if got := fill(&b, &n, &now, c.after); got < c.least || got > c.most {
+			t.Errorf("%s: %d calls run after %v, want %d to %d", c.name, got, c.after, c.least, c.most)
+		}
+	}
+}
+
+func TestBacklogBlamesOnlyACrowdThatComputes(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name              string
+		running, finished int
+		ran               time.Duration
+		computing, want   bool
+	}{
+		{name: "a crowd", running: 60, finished: 10, ran: 10 * time.Second, computing: true, want: true},
+		{name: "a crowd without a result", running: 60, ran: time.Minute, computing: true, want: true},
+		{name: "one for each CPU", running: 2, ran: time.Minute, computing: true},
+		{name: "one hangs among healthy ones", running: 6, finished: 10, ran: 10 * time.Second, computing: true},
+		{name: "all hang", running: 1000, ran: time.Second},
+	} {
+		var b Backlog
+		now := time.Unix(1000, 0)
+		b.Add(now, Reading{finished: c.finished, ran: c.ran, took: 100 * c.ran, busy: time.Second})
+		n := backlogNode(c.computing)
+		n.Running = c.running
+		if got := b.Crowded(now, n); got != c.want {
+			t.Errorf("%s: crowded is %v", c.name, got)
+		}
+		n.Running = c.running / 2
+		if c.want && b.Admit(now, n) {
+			t.Errorf("%s: more than half as many may run", c.name)
+		}
+	}
+}
+
+func TestBacklogRecoversFromBackpressure(t *testing.T) {
+	t.Parallel()
+	var b Backlog
+	now := time.Unix(1000, 0)
+	n := backlogNode(false)
+	b.Admit(now, n)
+	b.PushBack(now, 5)
+	finish(&b, now, 100, time.Second, time.Millisecond)
+	if got := fill(&b, &n, &now, time.Second); got != 4 || b.HeldBack(now) {
+		t.Errorf("%d calls run, and held back is %v", got, b.HeldBack(now))
+	}
+	finish(&b, now, 4, time.Second, time.Millisecond)
+	if got := fill(&b, &n, &now, time.Second); got != 6 {
+		t.Errorf("%d calls run after four results, want 6", got)
+	}
+}
+
+func TestCompany(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name   string
+		proven int
+		used   float64
+		want   int
+	}{
+		{"small calls", 2, 1.0 / 128, 192},
+		{"large calls", 1, 0.25, 3},
+		{"one more is tried", 1, 0.6, 2},
+		{"short of memory", 3, 0.8, 3},
+		{"no memory", 1, 0, math.MaxInt32},
+	} {
+		if got := Company(c.proven, c.used); got != c.want {
+			t.Errorf("%s: got %d, want %d", c.name, got, c.want)
+		}
+	}
+}
