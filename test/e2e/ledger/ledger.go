@@ -38,8 +38,9 @@ type Order struct {
 	Op     string `json:"op"`
 	HoldMS int64  `json:"hold_ms,omitempty"`
 	Marker string `json:"marker,omitempty"`
-	// Then names a function to invoke with OpNote after the operation.
-	Then string `json:"then,omitempty"`
+	// Then names a function to invoke with OpNote after the operation, and ThenHoldMS is that call's HoldMS.
+	Then       string `json:"then,omitempty"`
+	ThenHoldMS int64  `json:"then_hold_ms,omitempty"`
 	// Paths are files to read, directories to list and sockets to connect to.
 	Paths []string `json:"paths,omitempty"`
 	// Secrets are strings that must not be found.

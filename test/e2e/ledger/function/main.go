@@ -69,7 +69,7 @@ func (f *function) note(ctx context.Context) (ledger.Execution, error) {
 func (f *function) handle(ctx context.Context, in ledger.Order) (any, error) {
 	out, err := f.operate(ctx, in)
 	if err == nil && in.Then != "" {
-		_, err = covey.Invoke(ctx, in.Then, fmt.Appendf(nil, `{"op":%q}`, ledger.OpNote))
+		_, err = covey.Invoke(ctx, in.Then, fmt.Appendf(nil, `{"op":%q,"hold_ms":%d}`, ledger.OpNote, in.ThenHoldMS))
 	}
 	return out, err
 }
