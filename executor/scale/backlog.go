@@ -142,7 +142,7 @@ func (b *Backlog) forget(now time.Time, n Node) {
 	}
 	// Otherwise a few calls that wait for an hour would block a version whose earlier calls computed.
 	overdue := call > 0 && !b.progress.IsZero() && now.Sub(b.progress) > 3*call+rampTime
-	if overdue && n.leavesCPU() {
+	if overdue && n.Running > 0 && n.leavesCPU() {
 		*b = Backlog{ceiling: b.ceiling, heldUntil: b.heldUntil, outdated: true}
 	}
 }
