@@ -17,6 +17,9 @@ const (
 	remembered = 4
 	// rampTime is when calls that only wait may have doubled. From then on they double ever faster.
 	rampTime = 6 * time.Second
+	// Without any result, at most unproven calls run for each CPU, until they have waited for awaitResult. That is the
+	// default timeout, so most calls show their cost before a crowd of them has begun.
+	unproven, awaitResult = 8, 30 * time.Second
 	// forgetAfter is the pause after which the next backlog ramps up again, because its inputs may differ.
 	forgetAfter = time.Minute
 )
@@ -171,14 +174,18 @@ func (c Cost) limit(n Node) float64 {
 func (c Cost) rate(cpus float64) float64 { return cpus / max(c.CPU, time.Microsecond).Seconds() }
 
 // ramp returns how many calls the evidence allows. Until one has finished, a call that waits for minutes looks
-// like one that is about to compute. So their number grows slowly at first, and reaches thousands after 20 s.
+// like one that is about to compute. So their number grows slowly at first, and reaches thousands within 30 s.
 func (b *Backlog) ramp(n Node) float64 {
 	evidence := b.evidence
 	if n.Known.Call > 0 && !b.outdated {
 		evidence += remembered
 	}
 	t := float64(b.idle) / float64(rampTime)
-	return math.Floor(n.CPU.Share*(math.Exp2(t*t)+3*t)+0.75) + float64(perFinished*evidence)
+	each := math.Exp2(t*t) + 3*t
+	if evidence == 0 && b.idle < awaitResult {
+		each = min(each, unproven)
+	}
+	return math.Floor(n.CPU.Share*each+0.75) + float64(perFinished*evidence)
 }
 
 // Crowded reports whether the other calls explain why one has timed out. If so, it halves the number

@@ -48,7 +48,8 @@ func TestBacklogAdmitsByCost(t *testing.T) {
 		{name: "unknown calls begin with one for each CPU", after: 20 * ms, least: 2, most: 2},
 		{name: "unknown calls that compute stay there", computing: true, after: time.Minute, least: 2, most: 2},
 		{name: "unknown calls that wait grow slowly", after: 2 * s, least: 3, most: 5},
-		{name: "and then reach thousands", after: 21 * s, least: 5000, most: 5000},
+		{name: "and await a result", after: 29 * s, least: 16, most: 16},
+		{name: "and then reach thousands", after: 31 * s, least: 5000, most: 5000},
 		{name: "calls that compute", finished: 100, cpu: s, computing: true, after: time.Minute, least: 3, most: 3},
 		{name: "calls that wait as long", finished: 100, wait: s, cpu: s, after: s, least: 5, most: 6},
 		{name: "calls that only wait", finished: 2000, wait: s, cpu: 100 * time.Microsecond, after: 20 * ms, least: 5000, most: 5000},
@@ -58,8 +59,8 @@ func TestBacklogAdmitsByCost(t *testing.T) {
 		{name: "an estimate shortens the ramp", known: Cost{Call: s, CPU: ms}, after: 20 * ms, least: 18, most: 18},
 		{name: "an estimate limits", known: Cost{Call: 5 * s, CPU: 5 * s}, after: 15 * s, least: 3, most: 3},
 		{name: "results override it", known: Cost{Call: s, CPU: ms}, finished: 1, cpu: s, after: s, least: 3, most: 3},
-		{name: "a wrong estimate expires", known: Cost{Call: s, CPU: s}, after: 35 * s, least: 5000, most: 5000},
-		{name: "so do old results", finished: 100, cpu: s, after: 35 * s, least: 5000, most: 5000},
+		{name: "a wrong estimate expires", known: Cost{Call: s, CPU: s}, after: 45 * s, least: 5000, most: 5000},
+		{name: "so do old results", finished: 100, cpu: s, after: 45 * s, least: 5000, most: 5000},
 	} {
 		var b Backlog
 		now := time.Unix(1000, 0)

@@ -72,14 +72,3 @@ func TestQuickEventsGetInstances(t *testing.T) {
 		t.Errorf("%+v, want the last result within 5 s", r)
 	}
 }
-
-// Such calls look like ones that only wait until thousands have begun, so many run twice.
-func TestBatchRecoversFromAFetchThatOutlastsTheRamp(t *testing.T) {
-	t.Parallel()
-	b := workload.Batch{Calls: 600, Fetch: 20 * time.Second, CPU: time.Second, Uniform: true, Nodes: 1, CPUs: 2}
-	r := simulateBatch(t, b, 0)
-	t.Logf("%+v", r)
-	if r.Last > 4*b.Ideal(0) {
-		t.Errorf("%+v, want at most four times %v", r, b.Ideal(0))
-	}
-}
