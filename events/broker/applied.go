@@ -103,6 +103,7 @@ func (l *leaseManager) settled(s *eventspb.Settle) {
 		return
 	case eventspb.Verdict_VERDICT_RELEASE:
 		l.journal.released(s.GetLease())
+		q.released[seq] = true
 	default:
 		return
 	}

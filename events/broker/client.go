@@ -174,6 +174,7 @@ func (c *Client) renew(ctx context.Context, req *eventspb.RenewRequest) (res *ev
 // requests.
 func (c *Client) renewLoop(ctx context.Context) {
 	for ctx.Err() == nil {
+		grants := c.held.grants.Load()
 		leases, others := c.held.renewals()
 		if len(leases) == 0 && !others {
 			select {
@@ -188,7 +189,7 @@ func (c *Client) renewLoop(ctx context.Context) {
 		round, cancel := context.WithCancel(ctx)
 		stop := context.AfterFunc(elected, cancel)
 		if len(leases) > 0 {
-			c.renewAll(round, leases)
+			c.renewAll(round, leases, grants)
 		}
 		backoff.Sleep(round, renewEvery)
 		if leaderChanged := !stop(); leaderChanged {
@@ -200,8 +201,8 @@ func (c *Client) renewLoop(ctx context.Context) {
 }
 
 // renewAll renews all leases in one request and revokes the tasks that were lost or
-// cancelled.
-func (c *Client) renewAll(ctx context.Context, leases []*eventspb.Lease) {
+// cancelled. It spares the grants after the given one, because a released message may have come back meanwhile.
+func (c *Client) renewAll(ctx context.Context, leases []*eventspb.Lease, grants uint64) {
 	ctx, cancel := context.WithTimeout(ctx, servedLease)
 	defer cancel()
 	sent := time.Now()
@@ -212,7 +213,7 @@ func (c *Client) renewAll(ctx context.Context, leases []*eventspb.Lease) {
 		c.log.Debug().Err(err).Msg("failed to renew leases")
 		return
 	}
-	c.held.drop(events.ErrLeaseLost, res.GetLost()...)
+	c.held.dropUpTo(grants, events.ErrLeaseLost, res.GetLost()...)
 	c.held.confirm(sent, leases)
 	c.held.cancel(res.GetCancelled()...)
 }

@@ -86,6 +86,7 @@ func (h *leaseHeap) Pop() any {
 func (l *leaseManager) add(c *messageLease) {
 	c.queue.leases[c.seq] = c
 	c.queue.countHeld(c.node, 1)
+	delete(c.queue.released, c.seq)
 	if c.key != "" {
 		c.queue.busyKeys[c.key]++
 	}
@@ -157,7 +158,7 @@ func (l *leaseManager) renew(node string, req *eventspb.RenewRequest) *eventspb.
 func (l *leaseManager) adopt(node string, held *eventspb.Held) *messageLease {
 	pb := held.GetLease()
 	q := l.queue(pb.GetQueue())
-	if q.leases[pb.GetSeq()] != nil {
+	if q.leases[pb.GetSeq()] != nil || q.released[pb.GetSeq()] {
 		return nil
 	}
 	s, err := l.store.Message(pb.GetQueue(), pb.GetSeq())

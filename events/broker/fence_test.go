@@ -199,3 +199,21 @@ func TestLateSettlementLeavesNoStateOfADeletedQueue(t *testing.T) {
 		}
 	})
 }
+
+func TestRenewalThatCrossesAReleaseCostsNoAttempt(t *testing.T) {
+	t.Parallel()
+	inTerm(t, "", events.Policy{}, &eventspb.HoldingResponse{}, func(l *term) {
+		lease := l.next(1, time.Second)
+		release := &eventspb.Settle{Lease: lease, Verdict: eventspb.Verdict_VERDICT_RELEASE}
+		if _, err := l.commit(l.t.Context(), []*eventspb.Txn{{Settles: []*eventspb.Settle{release}}}); err != nil {
+			l.t.Fatal(err)
+		}
+		var res *eventspb.RenewResponse
+		if err := l.leases.do(l.t.Context(), func() { res = l.leases.renew("worker", &eventspb.RenewRequest{Leases: []*eventspb.Lease{lease}}) }); err != nil {
+			l.t.Fatal(err)
+		}
+		if a, b := l.next(2, time.Second), l.next(3, time.Second); len(res.GetLost()) != 1 || a.GetAttempt() != 1 || b.GetAttempt() != 1 {
+			l.t.Errorf("the renewal got %v, and the next leases are %v and %v", res, a, b)
+		}
+	})
+}

@@ -40,6 +40,9 @@ type queueState struct {
 	leases map[uint64]*messageLease
 	// held counts the leases of each node.
 	held map[string]int
+	// released holds the messages that came back in this term and have no new lease. A renewal that
+	// crossed the release must not adopt one, or it would expire and lose an attempt.
+	released map[uint64]bool
 	// busyKeys counts the leases of each key. A key has at most one batch in flight.
 	busyKeys map[string]int
 	// since is when the current batch window opened, or zero.
@@ -56,7 +59,10 @@ type queueState struct {
 func (l *leaseManager) queue(name string) *queueState {
 	q := l.queues[name]
 	if q == nil {
-		q = &queueState{name: name, policy: l.policy(name), more: true, leases: map[uint64]*messageLease{}, held: map[string]int{}, busyKeys: map[string]int{}}
+		q = &queueState{
+			name: name, policy: l.policy(name), more: true,
+			leases: map[uint64]*messageLease{}, held: map[string]int{}, released: map[uint64]bool{}, busyKeys: map[string]int{},
+		}
 		l.queues[name] = q
 		q.barrier = l.firstBarrier(name)
 	}

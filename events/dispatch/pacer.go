@@ -21,7 +21,7 @@ const (
 	// lookAhead is the time for which a node leases ahead. It hides the round trip to the broker.
 	lookAhead = 100 * time.Millisecond
 	// surplusWait is how long a batch beyond those waits, before the node returns it to its queue.
-	surplusWait = 250 * time.Millisecond
+	surplusWait = time.Second
 	// saturatedFor is how long after ErrSaturated a node leases only what it can start soon.
 	saturatedFor = time.Second
 )
