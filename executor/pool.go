@@ -127,7 +127,7 @@ func (p *pool) acquire(ctx context.Context, req *plugins.Call) (grant, error) {
 // takeFreeLocked takes a free slot that fits the call, or returns nil.
 func (p *pool) takeFreeLocked(d demand) *slot {
 	passes := !d.backlog && p.inBacklogLocked()
-	if !passes && p.cpu.Saturated(p.instances.inFlight, p.meanRun) {
+	if !passes && !d.event && p.cpu.Saturated(p.instances.inFlight, p.meanRun) {
 		return nil
 	}
 	in := p.instances.choose(p.spread, d, p.work.Cost().Call)

@@ -66,6 +66,7 @@ func (p *pool) concurrency() int {
 func (in *instance) observeLocked(now time.Time, seen scale.Instance, memory int64) {
 	s := in.sharing
 	seen.Running = in.busy
+	seen.Admitted = in.busy > 0 && in.p.backlog.events == in.p.instances.inFlight
 	seen.Finished = s.finished
 	s.finished = 0
 	// WebSockets keep an instance from ever being idle, but their own memory must count before it runs out.

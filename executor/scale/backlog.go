@@ -19,7 +19,7 @@ const (
 	rampTime = 6 * time.Second
 	// Without any result, at most unproven calls run for each CPU, until they have waited for awaitResult. That is the
 	// default timeout, so most calls show their cost before a crowd of them has begun.
-	unproven, awaitResult = 8, 30 * time.Second
+	unproven, awaitResult = 5, 30 * time.Second
 	// forgetAfter is the pause after which the next backlog ramps up again, because its inputs may differ.
 	forgetAfter = time.Minute
 )
@@ -39,6 +39,7 @@ type Backlog struct {
 	// has left CPUs unused.
 	evidence int
 	idle     time.Duration
+	most     int  // that have run at once since then
 	ramping  bool // the ramp has refused the latest event
 
 	// ceiling follows crowding and backpressure. 0 means none.
@@ -122,6 +123,8 @@ func (b *Backlog) Admit(now time.Time, n Node) bool {
 	case running < math.Round(n.CPU.Share):
 	case cost.Call > 0 && running >= cost.limit(n):
 		return false
+	case n.Running >= b.most && running >= cost.few(n) && !n.leavesCPU():
+		return false // on busy CPUs, each further call would make all of them longer, and so raise the limit
 	case running >= b.ramp(n):
 		b.ramping = true
 		return false
@@ -129,6 +132,7 @@ func (b *Backlog) Admit(now time.Time, n Node) bool {
 		return false
 	}
 	b.early++
+	b.most = max(b.most, n.Running+1)
 	b.progress = now
 	return true
 }
@@ -139,6 +143,7 @@ func (b *Backlog) forget(now time.Time, n Node) {
 	if n.Running == 0 && now.Sub(b.asked) > forgetAfter+call {
 		b.evidence = 0
 		b.idle = 0
+		b.most = 0
 	}
 	if now.Sub(b.heldUntil) > forgetAfter {
 		b.ceiling = 0
@@ -164,11 +169,17 @@ func (n Node) leavesCPU() bool { return n.Sample.Running > 0 && n.CPU.spare(0) >
 // limit returns how many calls keep the CPUs busy, with a margin.
 func (c Cost) limit(n Node) float64 {
 	cpus := n.CPU.Share
-	enough := c.rate(cpus) * c.Call.Seconds()          // by Little's law
-	inTime := c.rate(cpus) * 0.4 * n.Timeout.Seconds() // even if all of them compute at once
-	harmless := c.rate(cpus) * MaxLag.Seconds()
-	return max(min(margin*enough+0.5, inTime), harmless)
+	enough := c.rate(cpus) * c.Call.Seconds() // by Little's law
+	left := min(0.4*n.Timeout.Seconds(), 0.8*(n.Timeout-c.Call+c.CPU).Seconds())
+	inTime := c.rate(cpus) * left // even if all of them compute at once
+	return max(min(margin*enough+0.5, inTime), c.harmless(cpus))
 }
+
+// harmless returns how many calls the CPUs finish so soon that they cannot crowd each other.
+func (c Cost) harmless(cpus float64) float64 { return c.rate(cpus) * MaxLag.Seconds() }
+
+// few returns how many calls may run even if no CPU is ever idle.
+func (c Cost) few(n Node) float64 { return max(margin*n.CPU.Share+0.5, c.harmless(n.CPU.Share)) }
 
 // rate returns how many calls the CPUs can finish in a second.
 func (c Cost) rate(cpus float64) float64 { return cpus / max(c.CPU, time.Microsecond).Seconds() }

@@ -17,6 +17,8 @@ type Instance struct {
 	Runnable, Workers int
 	// Memory is the fraction that it has taken of the memory that was free when it was last idle.
 	Memory float64
+	// Admitted is true if all its calls are events, which [Backlog] has already fitted to the CPUs.
+	Admitted bool
 }
 
 const (
@@ -167,7 +169,7 @@ func (w *Window) next(in Instance, cpu CPU) int {
 		// The calls that it has read do not count: a busy Node.js accepts one connection in each turn
 		// of its loop, and meanwhile serves the open ones at full speed.
 		size = min(w.size, in.Read+(used-in.Read)*31/32)
-	case cpu.spare(in.Workers) < 0.25 && !cheap:
+	case cpu.spare(in.Workers) < 0.25 && !cheap && !in.Admitted:
 		// One more than the CPUs lets short calls pass long ones that hold them all.
 		size = min(size, max(used*31/32, int(cpu.Share)+1))
 	}

@@ -180,7 +180,7 @@ func (s *Sim) takeReading(in *instance) {
 // inspect returns what a real node would see of the instance.
 func (s *Sim) inspect(in *instance) scale.Instance {
 	f := &s.functions[in.p.fn]
-	seen := scale.Instance{Running: in.busy, Finished: in.finished, Runnable: s.runnable(in), Workers: in.workers}
+	seen := scale.Instance{Running: in.busy, Finished: in.finished, Runnable: s.runnable(in), Workers: in.workers, Admitted: s.cfg.Workload.Events}
 	in.finished = 0
 	if f.CallMemory > 0 {
 		seen.Memory = float64(int64(in.holding)*f.CallMemory) / float64(f.Limit-f.Memory)

@@ -156,7 +156,7 @@ func (s *Sim) offer(in *instance, cold int64) {
 }
 
 func (s *Sim) hasSlot(p *pool) bool {
-	return len(p.free) > 0 && (s.fixed() || !p.cpu.Saturated(p.inFlight, time.Duration(p.meanRun)))
+	return len(p.free) > 0 && (s.fixed() || s.cfg.Workload.Events || !p.cpu.Saturated(p.inFlight, time.Duration(p.meanRun)))
 }
 
 // next removes the oldest queued call that the policy does not pass over, or else the oldest.

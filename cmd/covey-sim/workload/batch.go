@@ -36,7 +36,7 @@ func Batches() []Batch {
 		{Name: "long calls", Kind: Goroutines, Calls: 60, Fetch: 5 * s, CPU: 5 * s, Nodes: 1, CPUs: 2},
 		{Name: "long fetch", Kind: Goroutines, Calls: 300, Fetch: 10 * s, CPU: s, Nodes: 1, CPUs: 2, Limit: 1.5},
 		{Name: "long fetch, uniform", Kind: Goroutines, Calls: 300, Fetch: 10 * s, CPU: s, Uniform: true, Nodes: 1, CPUs: 2, Limit: 1.5},
-		{Name: "very long fetch", Kind: Goroutines, Calls: 600, Fetch: 20 * s, CPU: s, Uniform: true, Nodes: 1, CPUs: 2, Limit: 2},
+		{Name: "very long fetch", Kind: Goroutines, Calls: 600, Fetch: 20 * s, CPU: s, Uniform: true, Nodes: 1, CPUs: 2, Limit: 3.5},
 		{Name: "uniform", Kind: Goroutines, Calls: 100, Fetch: s, CPU: s, Uniform: true, Nodes: 2, CPUs: 1},
 		{Name: "fetches, 8 CPUs", Kind: Goroutines, Calls: 400, Fetch: s, CPU: s, Nodes: 1, CPUs: 8},
 		{Name: "fetches, Lambda handler", Kind: OneCall, Calls: 100, Fetch: s, CPU: s, Nodes: 1, CPUs: 2},
