@@ -106,6 +106,16 @@ func TestNoDisguiseOfADeniedRequestRunsItsHandler(t *testing.T) {
 	})
 }
 
+func TestEscapedSlashDoesNotEndTheNameOfAnApp(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t)
+	for _, target := range []string{"/app/default%2Fadmin/x", `/app/default%2Fadmin/x\y`, "/app%2Fdefault/admin/x|y", `/app/default%2Fadmin\x`} {
+		if w := do(g.Server, "GET", target, "", ""); w.Code < http.StatusBadRequest || g.served != nil {
+			t.Errorf("%s: %d %s", target, w.Code, w.Body)
+		}
+	}
+}
+
 func TestAuthorizerAndHandlerGetOneSpellingAndOneIdentity(t *testing.T) {
 	t.Parallel()
 	g := newGuarded(t)

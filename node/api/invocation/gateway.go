@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -38,7 +39,13 @@ const publicCost = 12 << 10
 // serveApp serves /app/{app}/… from the app's routes that have no domain.
 func (s *Handler) serveApp(w http.ResponseWriter, r *http.Request) {
 	app := rest.AppOf(r)
-	s.serveRoute(w, r, trigger.Site{App: app}, rest.PathAfter(r.URL, 2))
+	path := rest.PathAfter(r.URL, 2)
+	// ServeMux takes %2F for a slash in a path that net/url has to encode anew. The app would then end elsewhere than path begins.
+	if prefix, _ := url.PathUnescape(strings.TrimSuffix(rest.PathAfter(r.URL, 0), path)); prefix != routedPrefix+string(app) {
+		rest.FailureOf(rest.NotFound("no app is served at this path; the slashes around an app's name cannot be escaped")).Write(w, rest.RequestID(r))
+		return
+	}
+	s.serveRoute(w, r, trigger.Site{App: app}, path)
 }
 
 // ServeDomain serves a request from the routes that match a domain. A domain without a name
