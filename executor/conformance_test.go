@@ -116,7 +116,7 @@ func (h hostedRuntime) run(t *testing.T) {
 			if !strings.HasSuffix(t.Name(), "/context") {
 				version = versions.Add(1)
 			}
-			f := &target{e: e, spec: spec(version, o)}
+			f := newTarget(t, e, spec(version, o))
 			if o.Host != nil {
 				callers.Store(f.spec.Version, o.Host)
 			}
@@ -141,11 +141,21 @@ func packDir(t *testing.T, code fs.FS) string {
 
 // target is one version in an executor of its own.
 type target struct {
-	e    *Executor
-	spec *Spec
+	e     *Executor
+	spec  *Spec
+	queue string // of its calls; "" if they are a client's
 }
 
 var _ plugintest.Function = (*target)(nil)
+
+// newTarget sends its calls as events, because the suite expects ctx to cancel them. Calls that must all run at once
+// are a client's, because events begin only as fast as the CPUs allow.
+func newTarget(t *testing.T, e *Executor, spec *Spec) *target {
+	if strings.HasSuffix(t.Name(), "/concurrent_calls") {
+		return &target{e: e, spec: spec}
+	}
+	return &target{e: e, spec: spec, queue: "conformance"}
+}
 
 func startTarget(t *testing.T, box *sandbox.Sandbox, o plugintest.Options) *target {
 	e := newReal(t, box, func(cfg *Config) {
@@ -159,10 +169,10 @@ func startTarget(t *testing.T, box *sandbox.Sandbox, o plugintest.Options) *targ
 			}
 		}
 	})
-	return &target{e: e, spec: realSpec("conformance", func(s *Spec) {
+	return newTarget(t, e, realSpec("conformance", func(s *Spec) {
 		s.Env, s.Concurrency, s.IdleTTL = o.Env, max(o.Concurrency, 1), time.Minute
 		s.Max = min(o.Concurrency, 1)
-	}).sized(o.Memory)}
+	}).sized(o.Memory))
 }
 
 // sized sets the memory limit, if there is one.
@@ -174,9 +184,9 @@ func (s *Spec) sized(memory int64) *Spec {
 	return s
 }
 
-// Invoke runs the call through the executor. It is an event, because the suite expects ctx to cancel it.
+// Invoke runs the call through the executor.
 func (f *target) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
-	call.Queue = "conformance"
+	call.Queue = f.queue
 	return f.e.Invoke(ctx, f.spec, call)
 }
 
