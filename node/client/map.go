@@ -101,13 +101,13 @@ type MapOptions struct {
 func (o *MapOptions) validate() error {
 	var errs []error
 	if !wire.ValidRequestID(o.Run) || len(o.Run) > MaxMapRun {
-		errs = append(errs, fmt.Errorf("Run: %q must be 1 to %d letters, digits, dots, underscores or hyphens", o.Run, MaxMapRun))
+		errs = append(errs, fmt.Errorf("MapOptions.Run: %q must be 1 to %d letters, digits, dots, underscores or hyphens", o.Run, MaxMapRun))
 	}
 	if o.Parallel < 1 || o.Parallel > MaxMapParallel {
-		errs = append(errs, fmt.Errorf("Parallel: %d is not between 1 and %d", o.Parallel, MaxMapParallel))
+		errs = append(errs, fmt.Errorf("MapOptions.Parallel: %d is not between 1 and %d", o.Parallel, MaxMapParallel))
 	}
 	if o.Result == nil {
-		errs = append(errs, errors.New("Result: is required"))
+		errs = append(errs, errors.New("MapOptions.Result is required"))
 	}
 	return errors.Join(errs...)
 }
