@@ -74,7 +74,7 @@ generate: ## regenerate protobuf code, API types, OpenAPI, client methods, schem
 	$(GO) run ./node/api/aws/gen
 	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./internal/runtimeinfo ./events/trigger ./node/appconfig ./internal/stable
 	$(GO) run ./node/api/gen
-	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./node/build/manifest ./node/build/cloudformation ./cmd/covey/cli
+	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./cmd/covey/manifest ./cmd/covey/cloudformation ./cmd/covey/cli
 
 freeze: ## record the formats and the data of a release in test/compat (RELEASE=0.2; needs curl and openssl)
 	@[[ '$(RELEASE)' =~ ^[0-9]+\.[0-9]+$$ ]] || { echo 'name the release, as in make freeze RELEASE=0.2' >&2; exit 1; }

@@ -120,7 +120,7 @@ func TestImportsPointDownwards(t *testing.T) {
 func TestOnlyServersImportTheAPI(t *testing.T) {
 	t.Parallel()
 	for from, imports := range ownImports(t) {
-		serves := from == "node" || from == "node/localrun" || within(from, "node/api")
+		serves := from == "node" || within(from, "node/api")
 		if serves || !within(from, "node") {
 			continue
 		}
@@ -150,11 +150,11 @@ var homes = map[string][]string{
 	"github.com/hashicorp/go-plugin":         {"plugins", "executor", "test/fixtures"},
 	"github.com/spf13/cobra":                 {"cmd/covey/cli", "cmd"},
 	"github.com/knadh/koanf":                 {"cmd/covey/cli"},
-	"github.com/google/go-containerregistry": {"node/build", "cmd/covey-bench", "test"},
+	"github.com/google/go-containerregistry": {"cmd/covey/pull", "cmd/covey-bench", "test"},
 	"github.com/minio/minio-go":              {"cluster/blob/s3store", "node/api/aws/intercept"},
 	"github.com/nats-io":                     {"events/connector/jetstream", "test"},
 	"github.com/jackc":                       {"events/connector/postgres", "test"},
-	"deps.dev/util/semver":                   {"node/advisory/osv", "node/build"},
+	"deps.dev/util/semver":                   {"node/advisory/osv", "cmd/covey/builder"},
 	"github.com/pandatix/go-cvss":            {"node/advisory/osv"},
 	"github.com/twmb/franz-go":               {"events/connector/kafka", "cmd/covey-bench", "test"},
 	"go.opentelemetry.io":                    {"node/telemetry/otlp"},

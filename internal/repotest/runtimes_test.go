@@ -17,11 +17,11 @@ import (
 // runtimeOwners lists the folders and files that may tell runtimes apart by name.
 var runtimeOwners = []string{
 	"internal/runtimeinfo",
-	"plugins/runtime",         // their hosts
-	"cmd/covey/hosted",        // the entry points of those, generated from the table
-	"node/build/detect.go",    // how their projects look
-	"cmd/covey-bench",         // it measures particular runtimes
-	"cluster/state/statetest", // its members offer some
+	"plugins/runtime",             // their hosts
+	"cmd/covey/hosted",            // the entry points of those, generated from the table
+	"cmd/covey/builder/detect.go", // how their projects look
+	"cmd/covey-bench",             // it measures particular runtimes
+	"cluster/state/statetest",     // its members offer some
 	"test",
 }
 

@@ -155,7 +155,7 @@ func TestErrorsKeepTheirCause(t *testing.T) {
 
 // readsForeignErrors lists the files that may look into an error's text, and whose text it is.
 var readsForeignErrors = map[string]string{
-	"node/build/manifest/parse.go":         "the YAML library's",
+	"cmd/covey/manifest/parse.go":          "the YAML library's",
 	"cmd/covey/cli/release.go":             "a function's as it failed to start, for the names of sources",
 	"events/connector/jetstream/errors.go": "nats-server's, which alone names a denied subject",
 	"executor/errors.go":                   "a function's, to avoid printing it twice",

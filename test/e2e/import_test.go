@@ -16,7 +16,7 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/covey-dev/covey/node/build/cloudformation"
+	"github.com/covey-dev/covey/cmd/covey/cloudformation"
 	"github.com/covey-dev/covey/test/templatetest"
 	"github.com/covey-dev/covey/test/testenv"
 )

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/cmd/covey/builder"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
-	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/test/testnet"
 )
 
@@ -110,9 +110,9 @@ func publish(t *testing.T, proxy, dir, version string) {
 // deployable returns the program that `covey deploy` would upload for a Go function.
 func deployable(t *testing.T, path string) string {
 	t.Helper()
-	_, sources, err := build.Load(path, "")
+	_, sources, err := builder.Load(path, "")
 	check(t, err)
-	code, err := sources[0].Make(t.Context(), build.Options{Dir: t.TempDir(), Output: t.Output()})
+	code, err := sources[0].Make(t.Context(), builder.Options{Dir: t.TempDir(), Output: t.Output()})
 	check(t, err)
 	if code.Runtime != runtimeinfo.Go {
 		t.Errorf("%s got the runtime %q", path, code.Runtime)

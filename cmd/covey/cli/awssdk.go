@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/cmd/covey/builder"
+	"github.com/covey-dev/covey/cmd/covey/release"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/language"
-	"github.com/covey-dev/covey/node/build"
-	"github.com/covey-dev/covey/node/build/release"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -42,7 +42,7 @@ func awsSDKCommand(sess *session) *cobra.Command {
 }
 
 func installSDKCommand(sess *session) *cobra.Command {
-	var opts build.SDKOptions
+	var opts builder.SDKOptions
 	var save string
 	cmd := &cobra.Command{
 		Use: "install [ZIP]", Short: "Install boto3 and the SDKs for JavaScript in the cluster",
@@ -76,7 +76,7 @@ covey run has a cluster of its own; give it --aws-sdk.`,
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
-		case slices.ContainsFunc(opts.Languages, func(l string) bool { return l != language.Python && l != language.NodeJS && l != build.Java }):
+		case slices.ContainsFunc(opts.Languages, func(l string) bool { return l != language.Python && l != language.NodeJS && l != builder.Java }):
 			return usagef("--languages takes python, nodejs and java")
 		case len(args) > 0 && (save != "" || len(opts.Languages)+len(opts.Pip)+len(opts.NPM) > 0):
 			return usagef("a ZIP is installed as it is; leave out the other flags")

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/covey-dev/covey/node/build/manifest"
+	"github.com/covey-dev/covey/cmd/covey/manifest"
 )
 
 // This file chooses the app for a name without an APP/ prefix: that of --app, or else of the nearest

@@ -14,12 +14,12 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/cmd/covey/builder"
+	"github.com/covey-dev/covey/cmd/covey/manifest"
+	"github.com/covey-dev/covey/cmd/covey/pull"
+	"github.com/covey-dev/covey/cmd/covey/release"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/internal/shellword"
-	"github.com/covey-dev/covey/node/build"
-	"github.com/covey-dev/covey/node/build/manifest"
-	"github.com/covey-dev/covey/node/build/pull"
-	"github.com/covey-dev/covey/node/build/release"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -282,8 +282,8 @@ func (f *functionFlags) register(cmd *cobra.Command, settings setting.List) {
 }
 
 // load reads the app or the function at path, and applies the flags to a function's manifest.
-func (f *functionFlags) load(path, profile string) (*manifest.App, []*build.Source, error) {
-	file, sources, err := build.Load(path, profile)
+func (f *functionFlags) load(path, profile string) (*manifest.App, []*builder.Source, error) {
+	file, sources, err := builder.Load(path, profile)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -299,7 +299,7 @@ func (f *functionFlags) load(path, profile string) (*manifest.App, []*build.Sour
 	return file, sources, nil
 }
 
-func (f *functionFlags) apply(src *build.Source) error {
+func (f *functionFlags) apply(src *builder.Source) error {
 	flags, err := f.override(src.Manifest)
 	if err != nil {
 		return err

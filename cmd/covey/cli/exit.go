@@ -15,8 +15,8 @@ import (
 	"github.com/covey-dev/covey/cluster/advertise"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/cmd/covey/builder"
 	"github.com/covey-dev/covey/internal/integrity"
-	"github.com/covey-dev/covey/node/build"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -83,7 +83,7 @@ func exitCode(ctx context.Context, err error) int {
 	if _, ok := errors.AsType[*usageError](err); ok {
 		return ExitUsage
 	}
-	if _, ok := errors.AsType[*build.InputError](err); ok {
+	if _, ok := errors.AsType[*builder.InputError](err); ok {
 		return ExitUsage
 	}
 	if ctx.Err() != nil {

@@ -15,10 +15,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/cmd/covey/cloudformation"
+	"github.com/covey-dev/covey/cmd/covey/manifest"
+	"github.com/covey-dev/covey/cmd/covey/scaffold"
 	"github.com/covey-dev/covey/internal/printable"
-	"github.com/covey-dev/covey/node/build/cloudformation"
-	"github.com/covey-dev/covey/node/build/manifest"
-	"github.com/covey-dev/covey/node/build/scaffold"
 )
 
 // importer is `covey import`.

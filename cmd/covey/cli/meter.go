@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/covey-dev/covey/node/build/release"
+	"github.com/covey-dev/covey/cmd/covey/release"
 )
 
 // A terminal's line of progress changes often. A log gets a new line seldom.

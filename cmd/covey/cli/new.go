@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/cmd/covey/builder"
+	"github.com/covey-dev/covey/cmd/covey/scaffold"
 	"github.com/covey-dev/covey/internal/language"
-	"github.com/covey-dev/covey/node/build"
-	"github.com/covey-dev/covey/node/build/scaffold"
 )
 
 // newFlags holds the flags of `covey new`.
@@ -57,8 +57,8 @@ copy. Projects from covey new already have one, and deploying needs none.`,
 		ValidArgs: []string{language.Go, language.Python, language.NodeJS},
 		Args:      between(1, 2, "a LANGUAGE and an optional DIR"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			dir := filepath.Join(append(args[1:], build.SDKDir)...)
-			if err := build.WriteSDK(dir, args[0]); err != nil {
+			dir := filepath.Join(append(args[1:], builder.SDKDir)...)
+			if err := builder.WriteSDK(dir, args[0]); err != nil {
 				return err
 			}
 			sess.say("next, in the project: %s", map[string]string{

@@ -12,8 +12,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/covey-dev/covey/cmd/covey/release"
 	"github.com/covey-dev/covey/internal/setting"
-	"github.com/covey-dev/covey/node/build/release"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 

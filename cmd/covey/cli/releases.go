@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/covey-dev/covey/node/build/manifest"
-	"github.com/covey-dev/covey/node/build/release"
+	"github.com/covey-dev/covey/cmd/covey/manifest"
+	"github.com/covey-dev/covey/cmd/covey/release"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )

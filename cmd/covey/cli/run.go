@@ -21,11 +21,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/node/build"
-	"github.com/covey-dev/covey/node/build/manifest"
-	"github.com/covey-dev/covey/node/build/release"
+	"github.com/covey-dev/covey/cmd/covey/builder"
+	"github.com/covey-dev/covey/cmd/covey/localrun"
+	"github.com/covey-dev/covey/cmd/covey/manifest"
+	"github.com/covey-dev/covey/cmd/covey/release"
 	"github.com/covey-dev/covey/node/client"
-	"github.com/covey-dev/covey/node/localrun"
 )
 
 // runFlags holds the flags of `covey run`.
@@ -127,7 +127,7 @@ func runLocal(sess *session, cmd *cobra.Command, l *runFlags, paths []string) (e
 		sess.say("warning: this machine cannot enforce network rules; running as with --unrestricted-network")
 	}
 	if l.awsSDK {
-		if _, err := release.InstallSDK(ctx, sess.reporter(), runner.Client, build.SDKOptions{}, "", func(string, ...any) error { return nil }); err != nil {
+		if _, err := release.InstallSDK(ctx, sess.reporter(), runner.Client, builder.SDKOptions{}, "", func(string, ...any) error { return nil }); err != nil {
 			return err
 		}
 	}
@@ -159,7 +159,7 @@ func (l *runFlags) functions(sess *session, cmd *cobra.Command, paths []string) 
 		}
 		w := &localrun.Project{
 			Progress: sess.reporter(), App: sess.appName, Path: path, Once: l.once, LookupEnv: sess.env.LookupEnv,
-			Load: func() (*manifest.App, []*build.Source, error) { return flags.load(path, l.profile) },
+			Load: func() (*manifest.App, []*builder.Source, error) { return flags.load(path, l.profile) },
 			Show: runPrinter{&sess.printer}.localLog(),
 		}
 		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {

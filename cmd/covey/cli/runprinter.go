@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/cmd/covey/localrun"
 	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/localrun"
 	"github.com/covey-dev/covey/plugins"
 )
 

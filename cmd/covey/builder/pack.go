@@ -1,0 +1,231 @@
+package builder
+
+import (
+	"archive/zip"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// dependencies says where a language's packages are declared, and where they go.
+type dependencies struct{ language, project, into string }
+
+// project returns the directory that has one of the files: the code's, or else the
+// manifest's. It returns "" if neither does, or if nothing is to be installed.
+func (s *Source) project(t *target, files ...string) string {
+	for _, dir := range []string{t.dir, s.Dir} {
+		for _, name := range files {
+			if t.kind == directory && !s.Manifest.NoInstall && exists(filepath.Join(dir, name)) {
+				return dir
+			}
+		}
+	}
+	return ""
+}
+
+// npmProject returns the directory whose package.json replaces the developer's
+// node_modules, or "". That directory is kept if a build may have made it, unless it is part of a workspace.
+func (s *Source) npmProject(t *target) string {
+	dir := s.project(t, "package.json")
+	if dir == "" {
+		return ""
+	}
+	if (s.Manifest.Build != "" || t.dir != s.Dir) && exists(filepath.Join(t.dir, nodeModules)) {
+		if p, err := findNodeProject(dir); err != nil || p.root == p.dir {
+			return ""
+		}
+	}
+	if file, err := readPackageJSON(dir); err == nil && len(file.Dependencies)+len(file.Optional)+len(file.Dev) == 0 && !needsInstall(dir, file) {
+		return ""
+	}
+	return dir
+}
+
+// dependencies lists what to install for a runtime.
+func (s *Source) dependencies(t *target, runtime string, output io.Writer) (all []dependencies) {
+	traits := runtimeinfo.Of(runtime)
+	if dir := s.npmProject(t); dir != "" && traits.MayUse(language.NodeJS) {
+		all = append(all, dependencies{language.NodeJS, dir, "node_modules/"})
+	}
+	dir := s.project(t, "requirements.txt", "pyproject.toml", "Pipfile.lock", "pylock.toml")
+	if dir == "" || !traits.MayUse(language.Python) {
+		return all
+	}
+	for _, f := range t.names {
+		top, _, ok := strings.Cut(f.Name, ".dist-info/")
+		if ok && (s.Manifest.Build != "" || !strings.Contains(top, "/")) {
+			sayf(output, "warning: the directory already has Python packages (%s), so Covey installs none", top)
+			return all
+		}
+	}
+	if traits.LambdaAPI {
+		return append(all, dependencies{language.Python, dir, ""})
+	}
+	return append(all, dependencies{language.Python, dir, "vendor/"})
+}
+
+// archives packages the target: once if it runs anywhere, or else once per platform. An
+// existing zip without layers is used as it is, so Lambda packages run unmodified.
+func (t *target) archives(ctx context.Context, deps []dependencies, opts Options) (all []Artifact, err error) {
+	switch {
+	case t.packErr != nil:
+		return nil, t.packErr
+	case len(t.names)+len(t.generated) == 0:
+		return nil, inputf("%s: there are no files to deploy", t.path)
+	}
+	t.warnAboutSecrets(opts.Output)
+	own := Artifact{Path: t.zip}
+	if own.OS, own.Arch, err = t.platform(); err != nil || t.kind == zipped && len(t.layers)+len(deps) == 0 {
+		return []Artifact{own}, err
+	}
+	for _, p := range opts.targets(own.Arch) {
+		a := Artifact{Path: filepath.Join(opts.Dir, p.Arch+".zip"), OS: own.OS, Arch: own.Arch}
+		native, err := t.pack(ctx, &a, deps, p, opts)
+		if err != nil {
+			return nil, err
+		}
+		if native && a.Arch == "" {
+			a.OS = p.OS
+			a.Arch = p.Arch
+		}
+		all = append(all, a)
+		if !native {
+			break
+		}
+	}
+	return all, nil
+}
+
+// pack writes the archives for one platform, and reports whether it added native code. Dependencies and
+// layers get their own, unless a.Dependencies is a.Path already.
+func (t *target) pack(ctx context.Context, a *Artifact, deps []dependencies, p wire.Platform, opts Options) (native bool, err error) {
+	output := opts.Output
+	out := a.Path
+	own := slices.Clone(t.names)
+	native = t.goBuild != ""
+	if native {
+		if err := compile(ctx, filepath.Join(t.path, t.goBuild), out+".bin", p, opts); err != nil {
+			return false, err
+		}
+		if t.generated[bootstrap], err = os.ReadFile(out + ".bin"); err != nil {
+			return false, err
+		}
+	}
+	var zipped, installed []*zip.File
+	if zr, ok := t.files.(*zip.Reader); ok {
+		own = nil
+		zipped = zr.File
+	}
+	for _, d := range deps {
+		dir, err := Install(ctx, d.project, d.language, t.command, p, output)
+		if err != nil {
+			return false, err
+		} else if dir == "" {
+			continue
+		}
+		if notes, _ := readText(filepath.Dir(dir), notesFile); notes != "" {
+			sayf(output, "%s", strings.TrimSpace(notes))
+		}
+		zr, err := zip.OpenReader(dir + ".zip")
+		if err != nil {
+			return false, fmt.Errorf("read the build cache: %w; delete %s", err, filepath.Dir(dir))
+		}
+		defer zr.Close() // read-only
+		files := &target{files: os.DirFS(dir)}
+		packages := map[string]bool{}
+		for _, f := range zr.File {
+			native = native || mayBeNative(archive.File{Name: f.Name, Exec: f.Mode()&0o111 != 0}) && files.isELF(f.Name)
+			packages[packageOf(f.Name)] = true
+			f.Name = d.into + f.Name
+		}
+		installed = append(installed, zr.File...)
+		own = slices.DeleteFunc(own, func(f archive.File) bool { // stale copies
+			rest, ok := strings.CutPrefix(f.Name, d.into)
+			return ok && d.into != "" && packages[packageOf(rest)]
+		})
+	}
+	f, err := os.Create(out)
+	if err != nil {
+		return false, fmt.Errorf("pack code: %w", err)
+	}
+	w := archive.NewWriter(f)
+	for _, name := range slices.Sorted(maps.Keys(t.generated)) {
+		file := archive.File{Name: name, Exec: name == bootstrap || path.Dir(name) == "bin"}
+		if err = w.AddContent(file, bytes.NewReader(t.generated[name])); err != nil {
+			break
+		}
+	}
+	if err := errors.Join(err, w.Add(t.files, own), w.Copy(zipped), t.packDependencies(w, a, installed), w.Close(), f.Close()); err != nil {
+		return false, fmt.Errorf("pack %s: %w", t.path, err)
+	}
+	return native, nil
+}
+
+// packDependencies adds what changes less often than the code that is in w.
+func (t *target) packDependencies(w *archive.Writer, a *Artifact, installed []*zip.File) error {
+	if a.Dependencies == a.Path || len(installed)+len(t.layers) == 0 {
+		return errors.Join(w.Copy(installed), t.packLayers(w))
+	}
+	a.Dependencies = a.Path + ".dependencies"
+	f, err := os.Create(a.Dependencies)
+	if err != nil {
+		return err
+	}
+	w = w.Split(f)
+	return errors.Join(w.Copy(installed), t.packLayers(w), w.Close(), f.Close())
+}
+
+// packageOf returns the first element of a path, without a version.
+func packageOf(name string) string {
+	if end := strings.IndexAny(name, "/-"); end > 0 {
+		name = name[:end]
+	}
+	return strings.ToLower(name)
+}
+
+// maxKeyFile is the size up to which a file is searched for a private key.
+const maxKeyFile = 16 << 10
+
+// warnAboutSecrets names the files that look like credentials.
+func (t *target) warnAboutSecrets(output io.Writer) {
+	if _, err := fs.Stat(t.files, ".env"); err == nil && t.kind == directory && !t.has(".env") {
+		sayf(output, "note: .env is not packaged; --env-file sets variables from a file")
+	}
+	for _, name := range t.secrets() {
+		sayf(output, "warning: %s looks like a secret and is packaged; list it in .coveyignore to leave it out", name)
+	}
+}
+
+// secrets returns up to ten files that look like credentials. It skips dependencies, which often contain test keys.
+func (t *target) secrets() []string {
+	name := regexp.MustCompile(`(?i)^(id_(rsa|dsa|ecdsa|ed25519)|(credentials|secrets?)(\.(json|ya?ml|toml|txt|csv))?|kubeconfig|\.env\..*|.*\.(env|key|p12|pfx|jks|tfstate|tfvars|token))$`)
+	key := regexp.MustCompile(`PRIVATE KEY-----(\s|\\n)+[\w+/]|\bAKIA[A-Z2-7]{16}\b`)
+	vendored := regexp.MustCompile(`(^|/)(node_modules|vendor|site-packages|botocore)/`)
+	found := t.matching(func(f archive.File) bool {
+		if vendored.MatchString(f.Name) {
+			return false
+		}
+		var text []byte
+		if f.Size > 0 && f.Size <= maxKeyFile {
+			text, _ = fs.ReadFile(t.files, f.Name) // packing reports the error
+		}
+		mayHoldKey := bytes.Contains(text, []byte("KEY--")) || bytes.Contains(text, []byte("AKIA"))
+		return name.MatchString(path.Base(f.Name)) || mayHoldKey && key.Match(text)
+	})
+	return found[:min(len(found), 10)]
+}

@@ -1,0 +1,98 @@
+package builder
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/cmd/covey/manifest"
+)
+
+const (
+	samTemplate = `
+Globals: {Function: {Runtime: python3.12, Environment: {Variables: {A: shared, B: 1}}}}
+Resources:
+  Files: {Type: AWS::S3::Bucket}
+  Resize:
+    Type: AWS::Serverless::Function
+    Properties: {CodeUri: src/, Handler: app.run, Environment: {Variables: {A: own}}}`
+	serverlessFile = `
+provider: {name: aws, runtime: nodejs22.x}
+functions:
+  one: {handler: a.one, events: [http: GET one]}
+  two: {handler: a.two, runtime: nodejs20.x}`
+)
+
+// recognized returns the runtime, the handler, the variables and the folder that the rules give a source, or the error.
+func recognized(t *testing.T, s *Source) string {
+	s, err := s.recognize(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard})
+	if _, input := errors.AsType[*InputError](err); input {
+		return err.Error()
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprintf("[%s] %s %v %s", s.Manifest.Runtime, s.Manifest.Handler+s.Manifest.Command, s.Manifest.Env, filepath.Base(s.Path))
+}
+
+func TestStandardFilesDecide(t *testing.T) {
+	t.Parallel()
+	type files = map[string]string
+	const imports = "run `covey import`, and then `covey deploy`"
+	const bound, undecided = "main = 'w.js'\n[[kv_namespaces]]\nbinding = 'A'\n[triggers]\ncrons = ['* * * * *']", "[]  map[]"
+	for _, c := range []struct {
+		name, folder string
+		files        files
+		want         string
+	}{
+		{"SAM", "", files{"template.yaml": samTemplate, "src/app.py": ""}, imports},
+		{"SAM, a function's folder", "src", files{"template.yaml": samTemplate, "src/app.py": ""}, imports},
+		{"SAM, another folder", "tool", files{"template.yaml": samTemplate, "tool/main.py": ""}, undecided},
+		{"SAM, only some settings", "", files{"template.yaml": samTemplate, "covey.yaml": "env: {A: x}"}, imports},
+		{"SAM, imported", "src", files{"template.yaml": samTemplate, "src/covey.yaml": "runtime: lambda\nhandler: a.b"}, "[lambda] a.b map[]"},
+		{"SAM, another runtime", "", files{"template.yaml": samTemplate, "covey.yaml": "runtime: python"}, "[python]  map[]"},
+		{"another tool's template", "", files{"template.yaml": "{{ if"}, undecided},
+		{"Serverless", "", files{"serverless.yml": serverlessFile}, "run `serverless package`, `covey import`, and then"},
+		{"CDK", "", files{"cdk.json": `{"app": "node app.js"}`, "package.json": "{}"}, "run `cdk synth`, `covey import`, and then"},
+		{"Worker", "", files{"package.json": `{"scripts": {"start": "wrangler dev"}}`, "wrangler.jsonc": `/* a */ {"main": "./src/w.ts", // it's "b"
+			"kv_namespaces": [], "vars": {"URL": "http://a/*,]", "N": 1,},}`}, `[nodejs] src/w.handler map[CF_WORKER_CONFIG:{"vars":{"N":1,"URL":"http://a/*,]"}} URL:http://a/*,]]`},
+		{"Worker, bindings", "", files{"wrangler.toml": bound}, "uses kv_namespaces, triggers.crons,"},
+		{"Worker, without its bindings", "", files{"wrangler.toml": bound, "covey.yaml": "runtime: nodejs"}, "[nodejs] w.handler"},
+		{"Worker among its assets", "", files{"wrangler.toml": "main = 'w.js'\nassets.directory = '.'"}, "without the Worker's code"},
+		{"Worker, only assets", "", files{"wrangler.toml": "assets.directory = 'out'"}, "runtime: static\ncode: out"},
+		{"Azure", "", files{"host.json": "", "package.json": `{"scripts": {"start": "func start"}}`, "covey.yaml": "handler: a.b"}, "Azure Functions"},
+		{"Vercel", "", files{"api/index.py": "", "covey.yaml": "handler: api/index.handler"}, "Vercel function"},
+		{"a package named api", "", files{"api/users.py": "", "main.py": ""}, undecided},
+		{"Google", "", files{"main.py": "", "requirements.txt": "Flask\nfunctions_framework==3.*"}, "functions-framework --target=NAME"},
+		{"Django", "", files{"shop/wsgi.py": "", "pyproject.toml": "project.dependencies = ['Django>5']"}, "gunicorn shop.wsgi --threads 8\n\nAlso add gunicorn"},
+		{"WhiteNoise", "", files{"Procfile": "web: gunicorn a", "manage.py": "", "requirements.txt": "whitenoise"}, "collectstatic --noinput && exec gunicorn a'"},
+		{"WhiteNoise, collected", "", files{"Procfile": "web: gunicorn a", "manage.py": "", "requirements.txt": "whitenoise", "staticfiles/staticfiles.json": ""}, "[http] gunicorn a"},
+		{"Maven", "", files{"Procfile": "web: java -jar target/a.jar", "pom.xml": ""}, "\nbuild: mvn"},
+		{"Maven, built", "", files{"Procfile": "web: java -jar target/a.jar", "pom.xml": "", "target/a.jar": ""}, "[http] java"},
+		{"Bundler", "", files{"Procfile": "web: bundle exec puma", "Gemfile": ""}, "\nbuild: bundle"},
+		{"the nodes' gems", "", files{"Procfile": "web: bundle exec puma", "Gemfile": "", "covey.yaml": "noInstall: true"}, "[http] bundle"},
+		{"Heroku's PHP", "", files{"Procfile": "web: vendor/bin/heroku-php-nginx"}, "heroku-php-nginx, which only"},
+		{"a similar name", "", files{"main.py": "", "requirements.txt": "flask-like"}, undecided},
+		{"a handler with a start script", "", files{"package.json": `{"scripts": {"start": "node a"}}`, "covey.yaml": "handler: a.b"}, "[] a.b"},
+		{"a development server", "", files{"index.html": "", "package.json": `{"scripts": {"start": "npx vite"}, "devDependencies": {"vite": "7"}}`}, "code: dist"},
+	} {
+		s, err := loadOne(filepath.Join(tree(t, c.files), c.folder))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := recognized(t, s); !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestProposalsAreValid(t *testing.T) {
+	t.Parallel()
+	for _, r := range rules() {
+		if _, err := manifest.ParseApp(manifest.FileName, []byte(r.propose), ""); err != nil {
+			t.Errorf("%s: %v", r.propose, err)
+		}
+	}
+}

@@ -1,0 +1,101 @@
+package builder
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/covey-dev/covey/internal/filetree"
+	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
+	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/node"
+	"github.com/covey-dev/covey/plugins/sdk/python"
+)
+
+// SDKDir is where a project keeps its copy of the SDK. It is never packaged.
+const SDKDir = ".covey/sdk"
+
+// sdkModule is the go.mod of a copy. Only gRPC plugins use its requirements; without them, Go would
+// choose go-plugin's older gRPC, which cannot compile our stubs. A test compares them with our own.
+const sdkModule = "module " + coveyModule + `
+
+go 1.26.0
+
+require (
+	github.com/fatih/color v1.19.0
+	github.com/golang/protobuf v1.5.4
+	github.com/hashicorp/go-hclog v1.6.3
+	github.com/hashicorp/go-plugin v1.8.0
+	github.com/hashicorp/yamux v0.1.2
+	github.com/mattn/go-colorable v0.1.15
+	github.com/mattn/go-isatty v0.0.22
+	github.com/oklog/run v1.1.0
+	golang.org/x/net v0.60.0
+	golang.org/x/sys v0.49.0
+	golang.org/x/text v0.43.0
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20260817212433-ac3dfec99bb1
+	google.golang.org/grpc v1.85.0
+	google.golang.org/protobuf v1.36.12
+)
+`
+
+// WriteSDK replaces dir with this binary's SDK for a language: a Go module, or a directory
+// that contains the package "covey".
+func WriteSDK(dir, lang string) error {
+	parts := sdkParts(lang)
+	if parts == nil {
+		return inputf("there is no SDK for %q; choose go, python or nodejs", lang)
+	}
+	if err := filetree.Remove(dir); err != nil {
+		return err
+	}
+	for _, part := range parts {
+		if err := os.CopyFS(filepath.Join(dir, part.dir), part.files); err != nil {
+			return err
+		}
+	}
+	if lang != language.Go {
+		return nil
+	}
+	if err := os.WriteFile(filepath.Join(dir, "go.mod"), []byte(sdkModule), 0o644); err != nil {
+		return err
+	}
+	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if strings.HasSuffix(path, "_test.go") { // they import modules that the copy does not require
+			return os.Remove(path)
+		}
+		return err
+	})
+}
+
+// sdkPart is a tree of files and its place in a copy of the SDK.
+type sdkPart struct {
+	dir   string
+	files fs.FS
+}
+
+// sdkParts returns the files of a language's SDK, or nil if it has none. Go's come from three
+// modules. The copy joins them, so that a project needs one replace line.
+func sdkParts(lang string) []sdkPart {
+	switch lang {
+	case language.Go:
+		return []sdkPart{
+			{"plugins", plugins.GRPCSourceCode()},
+			{"plugins/frame", frame.SourceCode()},
+			{"plugins/sdk/go", covey.SourceCode()},
+		}
+	case language.Python:
+		return []sdkPart{{".", python.Files()}}
+	case language.NodeJS:
+		return []sdkPart{{".", node.Files()}}
+	}
+	return nil
+}
+
+// linksSDK reports whether a file is a Go program that links the SDK, as a copy or as its own module.
+func linksSDK(path string) bool {
+	return linksModule(path, coveyModule) || linksModule(path, goSDKModule)
+}

@@ -1,0 +1,440 @@
+// Package release takes an app, or one function, from its files to a cluster. It is the client's half
+// of a deploy; package deploy is the node's. Nothing live changes before Commit, which is one request.
+// A mistake in the user's files is a [builder.InputError].
+package release
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/covey-dev/covey/cmd/covey/builder"
+	"github.com/covey-dev/covey/cmd/covey/manifest"
+	"github.com/covey-dev/covey/cmd/covey/pull"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/filetree"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// parallelStages is how many functions a release uploads and starts at once.
+const parallelStages = 4
+
+// Config says what to deploy, and how.
+type Config struct {
+	Client   *client.Client
+	Progress Progress
+	App      string
+	// File and Sources come from [builder.Load], with this Profile.
+	File    *manifest.App
+	Sources []*builder.Source
+	Profile string
+	// Named means that the command names the function, so its folder does not identify it.
+	Named bool
+	// ClusterFlags is added to the commands that ShowCalls prints. It is empty, or starts with a space.
+	ClusterFlags string
+	// Platforms are the OS/ARCH targets to build for. The default is those of the nodes.
+	Platforms []string
+	Registry  pull.Options
+	// KeepLive prepares versions that will not be committed, and NoCheck does not start them.
+	KeepLive, NoCheck bool
+	// Prune, Force and FailOn are as in [wire.AppSpec].
+	Prune, Force bool
+	FailOn       string
+	// Debug and OnWrite are as in [builder.Options]. OnWrite must be safe for concurrent use.
+	Debug   bool
+	OnWrite func()
+}
+
+// Release is a deploy in progress. Set its Config, call Build, Compare, Stage and Commit in that
+// order, and then Close. The methods block, and are not safe for concurrent use.
+type Release struct {
+	Config
+	// Spec is set by Build, and may be changed before Compare.
+	Spec wire.AppSpec
+	// Plan is set by Compare. Commit adds the release and its versions.
+	Plan *wire.Plan
+	// Staged has the versions that Stage has created, by function.
+	Staged map[string]*wire.Deployed
+
+	runtimes []wire.Runtime
+	steps    []wire.PlanStep // the whole plan, even with KeepLive
+	dir      string          // holds the packages
+
+	mu   sync.Mutex           // also guards Spec and Staged while functions are processed in parallel
+	code map[string]*packaged // by function
+}
+
+// packaged is a function's code, ready for the upload.
+type packaged struct {
+	files []codeFile
+	image *pull.Image
+	// web means that it takes HTTP requests rather than events.
+	web      bool
+	language string
+}
+
+// Language returns [builder.Code.Language] for a function, after Build.
+func (r *Release) Language(function string) string { return r.code[function].language }
+
+// codeFile holds a function's code, or its dependencies.
+type codeFile struct {
+	wire.Blob
+	path, what string
+	// part is set if the artifact is split into code and dependencies. The cluster may already have either file.
+	part bool
+}
+
+// add describes the files of an artifact, and notes them for the upload.
+func (p *packaged) add(a builder.Artifact) (wire.Artifact, error) {
+	code, err := hashFile(a.Path)
+	if err != nil {
+		return wire.Artifact{}, err
+	}
+	described := wire.Artifact{OS: a.OS, Arch: a.Arch, Interpreter: a.Interpreter, Digest: code.Digest, Size: code.Size}
+	if a.Dependencies != "" {
+		dependencies, err := hashFile(a.Dependencies)
+		if err != nil {
+			return wire.Artifact{}, err
+		}
+		described.Dependencies = &dependencies
+		p.files = append(p.files, codeFile{dependencies, a.Dependencies, "dependencies", true})
+	}
+	p.files = append(p.files, codeFile{code, a.Path, "code", a.Dependencies != ""})
+	return described, nil
+}
+
+// Close deletes the packages that Build has made.
+func (r *Release) Close() {
+	for _, code := range r.code {
+		if code.image != nil {
+			code.image.Close()
+		}
+	}
+	if r.dir != "" {
+		_ = filetree.Remove(r.dir) // it is in the system's temporary directory
+	}
+}
+
+// about returns a Progress whose messages name a function, if the release has several.
+func (r *Release) about(function string) Progress {
+	if !r.File.Whole {
+		return r.Progress
+	}
+	return Progress{Log: &prefixed{mu: &r.mu, to: r.Progress.Log, prefix: function + ": "}}
+}
+
+// each calls do for some functions in parallel, and returns the first error.
+func (r *Release) each(ctx context.Context, limit int, names []string, do func(context.Context, string) error) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(limit)
+	for _, name := range names {
+		group.Go(func() error {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			err := do(ctx, name)
+			if err != nil && r.File.Whole {
+				return fmt.Errorf("function %s: %w", name, err)
+			}
+			return err
+		})
+	}
+	return group.Wait()
+}
+
+// Build packages every function, and completes the spec with the digests of the code. Go and the
+// package managers have caches, so an unchanged function costs little more than reading its files.
+func (r *Release) Build(ctx context.Context) (err error) {
+	if r.Spec, err = r.File.Spec(); err != nil {
+		return &builder.InputError{Err: err}
+	}
+	if r.dir, err = os.MkdirTemp("", "covey-deploy-"); err != nil {
+		return fmt.Errorf("build: %w", err)
+	}
+	if r.runtimes, err = r.Client.Runtimes(ctx); err != nil {
+		return err
+	}
+	r.Spec.Prune = r.Prune
+	r.Spec.Force = r.Force
+	r.Spec.FailOn = r.FailOn
+	r.Spec.Profile = r.Profile
+	r.Spec.Migration = r.File.Migration
+	r.Spec.Project = r.project(ctx)
+	r.code = map[string]*packaged{}
+	r.Staged = map[string]*wire.Deployed{}
+	sources := map[string]*builder.Source{}
+	platforms := map[string][]wire.Platform{}
+	dirLocks := map[string]*sync.RWMutex{} // a build command may change any file in its directory
+	for _, src := range r.Sources {
+		selector := fmt.Sprint(src.Manifest.NodeSelector)
+		if _, known := platforms[selector]; !known {
+			if platforms[selector], err = r.Client.Platforms(ctx, src.Manifest.NodeSelector); err != nil {
+				return err
+			}
+		}
+		sources[src.Manifest.Name] = src
+		dirLocks[src.Dir] = new(sync.RWMutex)
+	}
+	return r.each(ctx, max(runtime.NumCPU(), 2), slices.Sorted(maps.Keys(sources)), func(ctx context.Context, name string) error {
+		src := sources[name]
+		lock := dirLocks[src.Dir].RLocker()
+		if src.Manifest.Build != "" || len(src.Manifest.Env) > 0 { // a build script writes the variables into shared files
+			lock = dirLocks[src.Dir]
+		}
+		lock.Lock()
+		defer lock.Unlock()
+		return r.pack(ctx, src, platforms[fmt.Sprint(src.Manifest.NodeSelector)])
+	})
+}
+
+// pack builds a function's code or opens its image, and records the result in the spec.
+func (r *Release) pack(ctx context.Context, src *builder.Source, nodes []wire.Platform) error {
+	p := r.about(src.Manifest.Name)
+	spec := src.Manifest.FunctionSpec
+	code := new(packaged)
+	if spec.HealthHost == "" && spec.Health != "" {
+		r.mu.Lock() // the build of a static site adds a trigger
+		spec.HealthHost = firstDomain(r.Spec.Triggers, src.Manifest.Name)
+		r.mu.Unlock()
+	}
+	dir, err := os.MkdirTemp(r.dir, "")
+	if err != nil {
+		return err
+	}
+	opts := builder.Options{Nodes: nodes, Runtimes: r.runtimes, Platforms: r.Platforms, Output: p.Log, Dir: dir, Debug: r.Debug, OnWrite: r.OnWrite}
+	var made *builder.Code
+	if src.Manifest.Image == "" {
+		made, err = src.Make(ctx, opts)
+		if instead, ok := errors.AsType[*builder.DockerfileError](err); ok {
+			src = instead.Source
+		} else if err != nil {
+			return err
+		}
+	}
+	if src.Manifest.Image != "" {
+		// The image is read during the upload, when this step's context has ended.
+		if code.image, err = src.Image(context.WithoutCancel(ctx), opts, r.Registry); err != nil {
+			return err
+		}
+		describeImage(p, code.image, &spec)
+	} else {
+		spec.Runtime = made.Runtime
+		spec.Base = made.Base
+		spec.Handler = made.Handler
+		spec.Command = made.Command
+		spec.Env = made.Env
+		spec.Artifacts = make([]wire.Artifact, len(made.Artifacts))
+		for i, a := range made.Artifacts {
+			if spec.Artifacts[i], err = code.add(a); err != nil {
+				return err
+			}
+		}
+		if made.Static {
+			r.serveFiles(src.Manifest, made.SinglePage)
+		}
+		code.web = made.Worker
+		code.language = made.Language
+	}
+	code.web = code.web || runtimeinfo.Of(spec.Runtime).WebServer
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.Spec.Functions[src.Manifest.Name] = wire.AppFunction{FunctionSpec: spec}
+	r.code[src.Manifest.Name] = code
+	return nil
+}
+
+// serveFiles gives a static site its route. Only domains make it public.
+func (r *Release) serveFiles(m *manifest.Manifest, singlePage bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	t := wire.TriggerSpec{Function: m.Name, Route: "GET /" + m.Name + "/{path*}", StaticDir: builder.SiteDir}
+	if len(m.Domains) > 0 {
+		t.Route = "GET /{path*}"
+		t.Auth = "public"
+		t.Domains = m.Domains
+	}
+	if singlePage {
+		t.StaticFallback = "index.html"
+	}
+	r.Spec.Triggers[manifest.DefaultRoute(m.Name)] = t
+}
+
+func hashFile(path string) (wire.Blob, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return wire.Blob{}, fmt.Errorf("read code: %w", err)
+	}
+	defer f.Close()
+	sum := sha256.New()
+	size, err := io.Copy(sum, f)
+	return wire.Blob{Digest: fmt.Sprintf("sha256:%x", sum.Sum(nil)), Size: uint64(size)}, err
+}
+
+// Compare gets the plan from the cluster.
+func (r *Release) Compare(ctx context.Context) (err error) {
+	if r.KeepLive { // no trigger will change, so the cluster need not validate them
+		r.Spec.Triggers = nil
+		r.Spec.Prune = false
+	}
+	if r.Plan, err = r.Client.PlanRelease(ctx, r.App, r.Spec); err != nil {
+		err = fmt.Errorf("deploy %s: %w", strings.TrimSuffix(r.App+"/"+r.Spec.Only, "/"), err)
+		if errors.Is(err, client.ErrInvalid) {
+			return &builder.InputError{Err: err}
+		}
+		return err
+	}
+	r.steps = r.Plan.Steps
+	if r.KeepLive {
+		r.Plan.Steps = slices.DeleteFunc(slices.Clone(r.Plan.Steps), func(s wire.PlanStep) bool { return !r.needsVersion(s) })
+		r.Plan.Warnings = nil
+		if r.Spec.Migration != "" {
+			r.Plan.Warnings = []string{"--keep-live does not run the migration; to run it, use `covey invoke " + r.App + "/" + r.Spec.Migration + ":VERSION --wait`"}
+		}
+		for i := range r.Plan.Steps {
+			r.Plan.Steps[i].Overwrites = ""
+		}
+	}
+	return nil
+}
+
+// needsVersion reports whether a step requires a new version of a function.
+func (r *Release) needsVersion(s wire.PlanStep) bool {
+	return s.Kind == "function" && s.Action != "removed" && r.Plan.Versions[s.Name] == 0
+}
+
+// Stage prepares the release: its new sources, its migration and its versions.
+func (r *Release) Stage(ctx context.Context) error {
+	migrates := slices.ContainsFunc(r.Plan.Steps, func(s wire.PlanStep) bool { return s.Kind == "migration" })
+	startsVersions := !r.NoCheck && slices.ContainsFunc(r.Plan.Steps, r.needsVersion)
+	if startsVersions || migrates {
+		if err := r.createSources(ctx); err != nil {
+			return err
+		}
+	}
+	if migrates {
+		if err := r.migrate(ctx); err != nil {
+			return err
+		}
+	}
+	return r.createVersions(ctx, r.KeepLive, func(name string) bool { return r.Staged[name] == nil })
+}
+
+// createSources creates the plan's new sources, because a function may use one as it starts. They stay
+// even if the deploy fails, since they may have data by then.
+func (r *Release) createSources(ctx context.Context) error {
+	for _, s := range r.steps {
+		spec := r.Spec.Sources[s.Kind+"/"+s.Name].SourceSpec
+		newSource := s.Action == "new" && trigger.Lookup(s.Kind).HasSource()
+		if !newSource || spec.Connection != "" { // a source's connection may not exist until the commit
+			continue
+		}
+		_, err := r.Client.CreateSource(ctx, r.App, s.Kind, s.Name, spec)
+		if err != nil && !errors.Is(err, client.ErrConflict) { // it may have been created while the user read the plan
+			return fmt.Errorf("create %s/%s: %w", s.Kind, s.Name, err)
+		}
+	}
+	return nil
+}
+
+// createVersions uploads the selected functions that have changed, and creates their versions once
+// they have started. With callable, a new function goes live at once.
+func (r *Release) createVersions(ctx context.Context, callable bool, selected func(name string) bool) error {
+	steps := map[string]wire.PlanStep{}
+	for _, s := range r.Plan.Steps {
+		if r.needsVersion(s) && selected(s.Name) {
+			steps[s.Name] = s
+		}
+	}
+	var sent sync.Map // the uploads so far, since functions may share code
+	return r.each(ctx, parallelStages, slices.Sorted(maps.Keys(steps)), func(ctx context.Context, name string) error {
+		p := r.about(name)
+		step := steps[name]
+		r.mu.Lock()
+		code := r.code[name]
+		spec := r.Spec.Functions[name].FunctionSpec
+		r.mu.Unlock()
+		codeChanged := slices.ContainsFunc(step.Changes, func(c wire.Change) bool { return c.Setting == "code" })
+		if step.Action == "new" || codeChanged || code.image != nil {
+			if err := r.send(ctx, p, code, &sent); err != nil {
+				return err
+			}
+		}
+		in := wire.DeployRequest{FunctionSpec: spec, KeepLive: callable, Staged: !callable, NoCheck: r.NoCheck, FailOn: r.FailOn}
+		done := p.SayIfSlow("waiting for the cluster to check the new version")
+		version, err := r.Client.Deploy(ctx, r.App, name, in)
+		done()
+		if err != nil {
+			return fmt.Errorf("deploy %s/%s: %w", r.App, name, err)
+		}
+		p.ShowVersion(version)
+		if r.File.Whole {
+			p.Say("version %d is ready", version.Number)
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.Staged[name] = version
+		r.Spec.Functions[name] = wire.AppFunction{Version: version.Number}
+		return nil
+	})
+}
+
+// Commit makes the plan live. The caller must have had the user confirm the plan's risks.
+func (r *Release) Commit(ctx context.Context) error {
+	in := wire.ReleaseRequest{AppSpec: r.Spec, Base: r.Plan.Base, NoCheck: r.NoCheck}
+	in.Force = false
+	in.FailOn = ""
+	for _, s := range r.Plan.Steps {
+		if s.Risk() != "" {
+			in.Confirmed = append(in.Confirmed, s.Kind+"/"+s.Name)
+		}
+	}
+	for name, version := range r.Plan.Versions {
+		in.Functions[name] = wire.AppFunction{Version: version}
+	}
+	if len(r.Plan.Steps) > 0 && r.Sources != nil {
+		in.Commit = gitCommit(ctx, r.Sources[0].Dir)
+	}
+	done := r.Progress.SayIfSlow("waiting for the cluster to start instances and move the traffic")
+	committed, err := r.Client.CreateRelease(ctx, r.App, in)
+	done()
+	if err != nil {
+		return fmt.Errorf("release %s: %w", r.App, err)
+	}
+	for _, warning := range committed.Warnings {
+		if !slices.Contains(r.Plan.Warnings, warning) {
+			r.Progress.Say("warning: %s", warning)
+		}
+	}
+	r.Plan.Release = committed.Release
+	r.Plan.Versions = committed.Versions
+	r.Plan.Warnings = committed.Warnings
+	for _, s := range r.Plan.Steps {
+		if t := r.Spec.Triggers[s.Name]; s.Kind == "trigger" && t.Route != "" && !t.Paused {
+			r.Progress.Say("route %s: serving %s", s.Name, RouteAddress(r.Client, r.App, t.Route, t.Domains))
+		}
+	}
+	return nil
+}
+
+// firstDomain returns a host name on which a route leads to the function, or "".
+func firstDomain(triggers map[string]wire.TriggerSpec, function string) string {
+	for _, name := range slices.Sorted(maps.Keys(triggers)) {
+		t := triggers[name]
+		if to, _, _ := strings.Cut(t.Function, ":"); to == function && len(t.Domains) > 0 {
+			return strings.Replace(t.Domains[0], "*", "www", 1)
+		}
+	}
+	return ""
+}
