@@ -143,49 +143,72 @@ def handler(event, context):
 
 func TestIntegrationPythonWorkersKeepApart(t *testing.T) {
 	t.Parallel()
+	c, code, db := clusterWithPostgres(t, 300)
+	for _, module := range []string{"queries", "draws"} {
+		operator{t, c.nodes[0].dir}.do(deployWithDatabase+" --concurrency 16", module, code, db)
+		checkAnswersAndDraws(t, c.once(), module, testenv.Size(10, 200), testenv.Size(300, 10_000))
+	}
+}
+
+// Each instance holds a connection, and PostgreSQL allows 100 by default.
+func TestIntegrationManyCallersStayWithinTheConnectionsOfPostgres(t *testing.T) {
+	t.Parallel()
+	c, code, db := clusterWithPostgres(t, 100)
+	operator{t, c.nodes[0].dir}.do(deployWithDatabase, "queries", code, db)
+	checkAnswersAndDraws(t, c.once(), "queries", 100, testenv.Size(1000, 5000))
+}
+
+// deployWithDatabase takes a module, its folder and the database's address.
+const deployWithDatabase = "deploy %s %s --runtime python --handler %[1]s.handler --set network=%[3]s" +
+	" --env DATABASE=postgres://postgres:quail@%[3]s --set startTimeout=1m --timeout 2m"
+
+// clusterWithPostgres starts a node and a database. code is a folder with the modules queries and draws.
+func clusterWithPostgres(t *testing.T, maxConnections int) (c *cluster, code, addr string) {
+	t.Helper()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")
 	packages := testenv.Dependency(t, "numeric-python")
 	db, sql := startPostgres(t)
-	sql("ALTER SYSTEM SET max_connections = 300")
+	sql(fmt.Sprint("ALTER SYSTEM SET max_connections = ", maxConnections))
 	sql("ALTER ROLE postgres PASSWORD 'quail'")
 	db.restart()
 	sql("SELECT")
-	c := newCluster(t, 1)
-	code := folder(t, "queries.py", queriesAtImportTime, "draws.py", drawsAtImportTime)
+	c = newCluster(t, 1)
+	code = folder(t, "queries.py", queriesAtImportTime, "draws.py", drawsAtImportTime)
 	shell(t, `cp -r "$1"/* "$2"`, packages, code)
 	operator{t, c.nodes[0].dir}.do(approveLoopback)
-	for _, module := range []string{"queries", "draws"} {
-		operator{t, c.nodes[0].dir}.do("deploy %s %s --runtime python --handler %[1]s.handler --set network=%[3]s --env DATABASE=postgres://postgres:quail@%[3]s"+
-			" --concurrency 16 --set startTimeout=1m --timeout 2m", module, code, db.addr)
-		var callers errgroup.Group
-		callers.SetLimit(testenv.Size(10, 200))
-		var drawn sync.Map
-		cl := c.once()
-		for i := range testenv.Size(300, 10_000) {
-			callers.Go(func() error {
-				reply, err := cl.Invoke(t.Context(), &client.Call{App: "default", Function: module, ContentType: "application/json", Body: fmt.Append(nil, i)})
-				if err != nil {
-					return err
+	return c, code, db.addr
+}
+
+// checkAnswersAndDraws checks that each call gets its own answer, and that no random number repeats.
+func checkAnswersAndDraws(t *testing.T, cl *client.Client, function string, atOnce, calls int) {
+	t.Helper()
+	var callers errgroup.Group
+	callers.SetLimit(atOnce)
+	var drawn sync.Map
+	for i := range calls {
+		callers.Go(func() error {
+			reply, err := cl.Invoke(t.Context(), &client.Call{App: "default", Function: function, ContentType: "application/json", Body: fmt.Append(nil, i)})
+			if err != nil {
+				return err
+			}
+			var got struct {
+				Answer int
+				Draws  []float64
+			}
+			if err := json.Unmarshal(reply.Body, &got); err != nil || got.Answer != i {
+				return fmt.Errorf("call %d got %s", i, reply.Body)
+			}
+			for _, number := range got.Draws {
+				if _, repeated := drawn.LoadOrStore(number, true); repeated {
+					return fmt.Errorf("%v was drawn twice", number)
 				}
-				var got struct {
-					Answer int
-					Draws  []float64
-				}
-				if err := json.Unmarshal(reply.Body, &got); err != nil || got.Answer != i {
-					return fmt.Errorf("call %d got %s", i, reply.Body)
-				}
-				for _, number := range got.Draws {
-					if _, repeated := drawn.LoadOrStore(number, true); repeated {
-						return fmt.Errorf("%v was drawn twice", number)
-					}
-				}
-				return nil
-			})
-		}
-		if err := callers.Wait(); err != nil {
-			t.Errorf("%s: %v", module, err)
-		}
+			}
+			return nil
+		})
+	}
+	if err := callers.Wait(); err != nil {
+		t.Errorf("%s: %v", function, err)
 	}
 }
 
