@@ -24,6 +24,8 @@ const (
 	quietAfter = 6 * time.Hour
 	// versionFor is how long the alias live must have had no calls before another version is prewarmed instead.
 	versionFor = 10 * time.Minute
+	// pauseLag is how long after a pause the reports may still hold the calls of its triggers.
+	pauseLag = 10 * time.Second
 	// maxWarm and maxDuration bound what a node can claim.
 	maxWarm, maxDuration = 10_000, 30 * 24 * time.Hour
 )
@@ -59,6 +61,9 @@ type history struct {
 	calledAt time.Time
 	liveAt   time.Time // of the latest call of the alias live
 	other    state.VersionNumber
+	// While its triggers are paused, only the peaks after pausedAt count, which are those of direct calls.
+	paused   bool
+	pausedAt time.Time
 	// proposed is when Estimates last returned a change.
 	proposed time.Time
 }
@@ -96,7 +101,9 @@ func (l *Ledger) Estimates(r Round) (changed []*clusterpb.Estimate) {
 		h := known[f.Key()]
 		if h == nil || !h.created.Equal(f.Created) {
 			h = newHistory(f, stored, r.Now)
+			h.paused = isPaused(r.View, f) // the stored estimate has allowed for that
 		}
+		h.setPaused(isPaused(r.View, f), r.Now)
 		seen := h.record(f, reports[f.Key()], r.Now)
 		if h.calledAt.IsZero() {
 			continue
@@ -132,6 +139,15 @@ func newHistory(f *state.Function, stored *clusterpb.Estimate, now time.Time) *h
 		h.peaks = []peak{last}
 	}
 	return h
+}
+
+func (h *history) setPaused(paused bool, now time.Time) {
+	if !paused {
+		h.pausedAt = time.Time{}
+	} else if !h.paused {
+		h.pausedAt = now
+	}
+	h.paused = paused
 }
 
 // record adds a round's reports.
@@ -221,11 +237,12 @@ func (h *history) next(r *Round, f *state.Function, stored *clusterpb.Estimate, 
 
 // top returns the highest need that is still remembered.
 func (h *history) top(r *Round, f *state.Function) peak {
-	if len(h.peaks) == 0 || !prewarmed(r.View, f, r.Now) {
+	first := slices.IndexFunc(h.peaks, func(p peak) bool { return p.at.After(h.pausedAt.Add(pauseLag)) })
+	if first < 0 || !prewarmed(r.View, f, r.Now) {
 		return peak{}
 	}
 	if !h.costly {
-		return h.peaks[0]
+		return h.peaks[first]
 	}
 	one := h.peaks[len(h.peaks)-1]
 	one.instances = 1

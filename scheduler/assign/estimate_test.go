@@ -177,13 +177,18 @@ func TestFunctionWithConnectionsKeepsOneInstanceWhileItIsInUse(t *testing.T) {
 	l.want(1, "")
 }
 
-func TestPausedFunctionIsNotPrewarmed(t *testing.T) {
+func TestPausedFunctionIsPrewarmedOnlyForItsDirectCalls(t *testing.T) {
 	l := newLeader(t, nil)
 	l.round(0, on("a", 3))
 	l.Source(&clusterpb.Source{App: "shop", Kind: string(state.QueueSource), Name: "q"})
 	l.Trigger(&clusterpb.Trigger{App: "shop", Name: "t", Function: "f", From: statetest.On(state.QueueSource, "q"), Paused: true})
-	l.round(time.Second, nil)
+	l.round(time.Second, on("a", 1))
 	l.want(1, "")
+	l.round(time.Minute, on("a", 2))
+	l.want(1, "a:2")
+	l.ledger = Ledger{}
+	l.round(time.Minute, nil)
+	l.want(1, "a:2")
 }
 
 func TestQuickStartIsNotWorthAnEntry(t *testing.T) {

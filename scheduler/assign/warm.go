@@ -30,9 +30,13 @@ func WarmOn(view *state.View, ver *state.Version, node state.NodeID) (instances 
 func prewarmed(view *state.View, f *state.Function, now time.Time) bool {
 	app := view.App(f.App)
 	stopped := app != nil && app.Limits.GetBudgetStop() && app.BudgetReached(now) >= 100
+	return !stopped && !f.Version(f.Alias(state.Live).Version).Config.GetJob()
+}
+
+// isPaused reports whether a function has triggers, and all of them are paused.
+func isPaused(view *state.View, f *state.Function) bool {
 	triggers := slices.Collect(view.FunctionTriggers(f.Key()))
-	paused := len(triggers) > 0 && !slices.ContainsFunc(triggers, func(t *clusterpb.Trigger) bool { return !t.GetPaused() })
-	return !stopped && !paused && !f.Version(f.Alias(state.Live).Version).Config.GetJob()
+	return len(triggers) > 0 && !slices.ContainsFunc(triggers, func(t *clusterpb.Trigger) bool { return !t.GetPaused() })
 }
 
 // sharesOf returns the shares of an estimate, without the spare.
