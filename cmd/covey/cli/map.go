@@ -15,6 +15,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/spf13/cobra"
+	"golang.org/x/net/http/httpguts"
 
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client"
@@ -101,9 +102,10 @@ func (s *session) mapOptions(in *mapFlags, target string) (opts client.MapOption
 	if in.parallel < 1 || in.parallel > client.MaxMapParallel {
 		return opts, usagef("--parallel %d: want 1 to %d", in.parallel, client.MaxMapParallel)
 	}
-	// A resumed run takes every file for a finished input, so none may be from another run.
-	if entries, _ := os.ReadDir(in.outDir); len(entries) > 0 && in.resume == "" {
-		return opts, usagef("%s is not empty; choose another folder, or add --resume NAME to make only the missing results", in.outDir)
+	for name := range attributes {
+		if !httpguts.ValidHeaderFieldName(name) {
+			return opts, usagef("--attribute %q: a name may have only letters, digits and the punctuation of an HTTP header's name", name)
+		}
 	}
 	return client.MapOptions{
 		Call: client.Call{App: app, Function: name, Qualifier: qualifier, Attributes: attributes},
@@ -132,8 +134,11 @@ func (s *session) runMap(cmd *cobra.Command, in *mapFlags, target string, paths 
 	switch f, err := c.Function(ctx, opts.Call.App, opts.Call.Function); {
 	case err != nil && !errors.Is(err, client.ErrDenied): // a token that may only invoke can still map
 		return fmt.Errorf("map %s: %w", function, err)
-	case err == nil && opts.Call.Qualifier == "" && f.Current != nil && f.Current.Spec.Durable:
+	case err == nil && opts.Call.Qualifier == "" && isDurable(f):
 		return usagef("%s is a durable function, which covey map cannot call; start its executions with covey invoke --async", function)
+	}
+	if err := source.claimOutDir(); err != nil {
+		return err
 	}
 	// With this, a closed pipe fails a write instead of ending the process, so the waiting calls are cancelled.
 	brokenPipe := make(chan os.Signal, 1)
@@ -155,6 +160,8 @@ func (s *session) runMap(cmd *cobra.Command, in *mapFlags, target string, paths 
 	switch {
 	case cmd.Context().Err() != nil && errors.Is(err, context.Canceled):
 		return &unfinishedError{fmt.Errorf("interrupted; to continue, repeat the command with --resume %s", opts.Run)}
+	case err != nil && progress.Succeeded+progress.Failed+progress.Cancelled+progress.Left == 0:
+		return fmt.Errorf("map %s: %w", function, err)
 	case err != nil:
 		return fmt.Errorf("map %s: %w; to continue, repeat the command with --resume %s", function, err, opts.Run)
 	case progress.Failed > 0:
@@ -162,6 +169,8 @@ func (s *session) runMap(cmd *cobra.Command, in *mapFlags, target string, paths 
 	}
 	return nil
 }
+
+func isDurable(f *wire.Function) bool { return f.Current != nil && f.Current.Spec.Durable }
 
 // failedInputsError is the number of inputs that failed in a complete run.
 type failedInputsError int

@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -43,7 +44,7 @@ func openMapSource(stdin io.Reader, paths []string, flags *mapFlags) (*mapSource
 	switch {
 	case len(paths) == 0 && terminal(stdin):
 		return nil, usagef("there are no inputs; name files or a folder, or pipe lines of JSON to standard input")
-	case len(paths) == 0:
+	case len(paths) == 0, len(paths) == 1 && paths[0] == "-":
 		s.lines = stdin
 	case len(paths) == 1 && (filepath.Ext(paths[0]) == ".jsonl" || filepath.Ext(paths[0]) == ".ndjson"):
 		file, err := os.Open(paths[0])
@@ -156,6 +157,9 @@ func eachLine(r io.Reader, visit func(number uint32, line []byte, err error) boo
 		if err != nil && !errors.Is(err, io.EOF) {
 			return fmt.Errorf("read line %d: %w", number, err)
 		}
+		if number == 1 {
+			line = bytes.TrimPrefix(line, []byte("\ufeff")) // programs on Windows write a byte order mark
+		}
 		more := true
 		if len(line) > maxMapInput {
 			more = visit(number, nil, errInputTooLarge)
@@ -236,6 +240,41 @@ func (s *mapSource) loadFile(in *client.MapInput) {
 		return
 	}
 	in.Body, in.Err = os.ReadFile(in.Name)
+}
+
+// inputsFile is a hidden file in outDir that says where the inputs are. The names of the results depend on that.
+const inputsFile = ".covey-map"
+
+// claimOutDir prepares the folder of results. A resumed run takes each file there for a finished input,
+// so it refuses a folder with any other files.
+func (s *mapSource) claimOutDir() error {
+	if s.outDir == "" {
+		return nil
+	}
+	if err := os.MkdirAll(s.outDir, 0o777); err != nil {
+		return usagef("--out-dir: %w", err)
+	}
+	entries, err := os.ReadDir(s.outDir)
+	if err != nil {
+		return usagef("--out-dir: %w", err)
+	}
+	inputs := "lines"
+	if s.root != "" {
+		inputs = "files below " + s.root
+	}
+	marker := filepath.Join(s.outDir, inputsFile)
+	earlier, err := os.ReadFile(marker)
+	switch hasFiles := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != inputsFile }); {
+	case !hasFiles:
+		return os.WriteFile(marker, []byte(inputs), 0o666)
+	case err != nil:
+		return usagef("%s has files that covey map did not write; choose another folder", s.outDir)
+	case s.resume == "":
+		return usagef("%s is not empty; choose another folder, or add --resume NAME to make only the missing results", s.outDir)
+	case string(earlier) != inputs:
+		return usagef("%s has the results of %s, but these inputs are %s; name the same inputs, or choose another folder", s.outDir, earlier, inputs)
+	}
+	return nil
 }
 
 // resultFile returns where an input's result belongs in outDir: under its line's number, or its path below root.

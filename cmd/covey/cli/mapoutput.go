@@ -120,7 +120,7 @@ func (o *mapOutput) result(r client.MapResult) error {
 }
 
 func (o *mapOutput) sayFailure(line mapLine) {
-	input := cmp.Or(line.File, fmt.Sprint("line ", line.Line))
+	input := cell(cmp.Or(line.File, fmt.Sprint("line ", line.Line)))
 	if line.ID == "" {
 		o.say("%s: %s", input, cell(line.Error))
 		return
