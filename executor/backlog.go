@@ -23,6 +23,10 @@ type backlog struct {
 	policy scale.Backlog
 	// running counts events and nested calls. latest is what events was when the latest one began.
 	running, events, latest int
+	// nested counts the nested calls that run or wait, also for the function's concurrency limit.
+	nested int
+	// share is the node's part of that limit, as of the latest event.
+	share int
 	// company and callBytes come from the latest instance that has finished a shared call.
 	company   int
 	callBytes int64
@@ -56,13 +60,33 @@ func demandOf(req *plugins.Call) demand {
 func (p *pool) nodeLocked(now time.Time) scale.Node {
 	spec := p.spec.Load()
 	n := scale.Node{
-		Running: p.backlog.running + p.queue.backlog, Sample: p.sampleLocked(now), Timeout: spec.Timeout,
-		Known: scale.Cost{Call: spec.Estimate.Call, CPU: spec.Estimate.CPU},
+		Running: p.backlog.running + p.queue.backlog, Events: p.backlog.events + p.queue.events, Slots: spec.Max * p.concurrency(),
+		Sample: p.sampleLocked(now), Timeout: spec.Timeout, Known: scale.Cost{Call: spec.Estimate.Call, CPU: spec.Estimate.CPU},
+	}
+	if spec.Capped {
+		n.Slots = min(n.Slots, p.backlog.share)
 	}
 	if p.work.Cost().Serial { // each event loop uses one CPU, and their number can about double during a start
 		n.CPU.Share = min(n.CPU.Share, float64(2*p.instances.ready+1))
 	}
 	return n
+}
+
+// setShare records the node's part of the function's concurrency limit.
+func (p *pool) setShare(share int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.backlog.share = share
+}
+
+// countNested adds to the number of a backlog's nested calls.
+func (p *pool) countNested(n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.backlog.nested += n
+	if n > 0 {
+		p.backlog.policy.Nested(p.backlog.nested, p.backlog.events)
+	}
 }
 
 // addReadingLocked passes a reading of the instance on to the backlog's policy. peak is its most memory, in bytes.
@@ -150,7 +174,7 @@ type crowd struct {
 
 // blameCrowd returns the error of a failed event. It wraps ErrCrowded if the call has timed out or run
 // out of memory because too many ran at once, and fewer will run from now on.
-func (in *instance) blameCrowd(err error, seen crowd) error {
+func (in *instance) blameCrowd(err error, seen crowd, took time.Duration) error {
 	p := in.p
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -159,6 +183,7 @@ func (in *instance) blameCrowd(err error, seen crowd) error {
 	outOfMemory := exit != nil && exit.OOM && !exit.Pressure
 	n := p.nodeLocked(now)
 	n.Running = max(seen.node, p.backlog.latest)
+	n.Events = n.Running
 	seen.instance = max(seen.instance, in.backlog.most)
 	// A timeout ends a shared instance once its other calls have had their time.
 	timedOut := errors.Is(err, plugins.ErrTimeout) || exit != nil && in.expired > 0
@@ -169,6 +194,11 @@ func (in *instance) blameCrowd(err error, seen crowd) error {
 			b.crowded = seen.instance / 2
 		}
 		b.crowdedUntil = now.Add(keepalive.DefaultTTL)
+	case outOfMemory: // this input is the cause, so the others may share instances again
+		p.backlog.crowded = 0
+		p.backlog.crowdedUntil = time.Time{}
+		return err
+	case took > in.spec.Timeout/2 && p.backlog.policy.Starved(n): // its nested call may time out just before it
 	case timedOut && p.backlog.policy.Crowded(now, n):
 	default:
 		return err

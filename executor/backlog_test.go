@@ -193,6 +193,57 @@ func TestEventThatFailsByItselfIsNotCrowded(t *testing.T) {
 	}
 }
 
+func TestEventThatRunsOutOfMemoryAloneClearsItsNeighbors(t *testing.T) {
+	onTwoCPUs(t, false, func(t *testing.T, r *rig) {
+		spec := testSpec(shared, estimated(20*time.Second, time.Millisecond), func(s *Spec) { s.Max = 1 })
+		for crowded := 1; crowded > 0; {
+			events := r.offer(t, spec, "hang", 100*time.Millisecond)
+			time.Sleep(time.Second)
+			all := r.l.instances()
+			all[len(all)-1].exit(sandbox.State{OOM: true})
+			crowded = countCrowded(events)
+			time.Sleep(time.Minute)
+		}
+		r.offer(t, spec, "hang", time.Second)
+		all := r.l.instances()
+		if n := all[len(all)-1].peakConcurrency(); n < 10 {
+			t.Errorf("only %d events share an instance", n)
+		}
+	})
+}
+
+func TestEventsDoNotWaitForTheSlotsOfALimitedVersion(t *testing.T) {
+	onTwoCPUs(t, false, func(t *testing.T, r *rig) {
+		spec := testSpec(estimated(20*time.Second, time.Millisecond), func(s *Spec) { s.Max, s.Concurrency = 1, 8 })
+		if n := len(r.offer(t, spec, "hang", time.Second)); n != 8 {
+			t.Errorf("%d events were admitted to 8 slots", n)
+		}
+	})
+}
+
+func TestEventsLeaveSlotsForTheirRecursion(t *testing.T) {
+	onTwoCPUs(t, false, func(t *testing.T, r *rig) {
+		spec := testSpec(estimated(20*time.Second, time.Millisecond), func(s *Spec) { s.Max, s.Concurrency = 1, 8 })
+		first := r.offer(t, spec, "hang", time.Second)
+		for range first {
+			req := nestedRequest("quick")
+			req.Deadline = time.Now().Add(time.Hour)
+			r.begin(t, spec, req)
+		}
+		if n := countCrowded(first); n != 8 {
+			t.Errorf("%d of 8 timeouts were blamed on the crowd", n)
+		}
+		time.Sleep(10 * time.Second)
+		second := r.offer(t, spec, "hang", time.Second)
+		if len(second) != 4 {
+			t.Errorf("%d events were admitted to 8 slots, and each needs two", len(second))
+		}
+		if n := countCrowded(second); n != 0 {
+			t.Errorf("%d further timeouts were blamed on the crowd", n)
+		}
+	})
+}
+
 func TestClientPassesABacklogThatFillsTheCPUs(t *testing.T) {
 	onTwoCPUs(t, true, func(t *testing.T, r *rig) {
 		spec := testSpec(shared, estimated(2*time.Second, time.Second))

@@ -37,7 +37,7 @@ type instantInstance struct {
 }
 
 func (p *instantInstance) Ready(context.Context) error    { return nil }
-func (p *instantInstance) Waited() time.Duration          { return 0 }
+func (p *instantInstance) Waited() (_, _ time.Duration)   { return 0, 0 }
 func (p *instantInstance) ReportsUsage() bool             { return true }
 func (p *instantInstance) Drain()                         {}
 func (p *instantInstance) Wait()                          {}

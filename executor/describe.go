@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/executor/keepalive"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/scale"
 )
@@ -102,11 +103,14 @@ func (p *pool) explainWarmthLocked(now time.Time, kept int) string {
 		why = fmt.Sprintf("a spare stands by for the loss of a node, because a start takes %v", start)
 	case wanted > 0:
 		why = fmt.Sprintf("its traffic has needed %d here lately, and a start takes %v", wanted, start)
-	case kept > 0:
+	case kept > 0 && start >= keepalive.SlowStart:
 		why = fmt.Sprintf("a start takes %v, so idle instances stay for a day unless their memory is needed", start)
 	}
-	if lacking := wanted - p.instances.ready; lacking > 0 {
-		why += fmt.Sprintf("; %d more start when CPU and memory are free", lacking)
+	switch lacking := wanted - p.instances.ready; {
+	case lacking > 0 && p.failing.failures > 0:
+		why += fmt.Sprintf("; it lacks %d, and waits for a call to succeed, because a start has failed", lacking)
+	case lacking > 0:
+		why += fmt.Sprintf("; it lacks %d until CPU and memory are free", lacking)
 	}
 	return why
 }

@@ -203,9 +203,16 @@ func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*
 		if err != nil {
 			return nil, err
 		}
+		if req.Backlog && req.Queue == "" && attempt == 0 {
+			p.countNested(1)
+			defer p.countNested(-1)
+		}
 		entered, err := e.enter(ctx, spec, req)
 		if err != nil {
 			return nil, err
+		}
+		if entered != nil && req.Queue != "" {
+			p.setShare(entered.share())
 		}
 		g, err := p.acquire(ctx, req)
 		if err != nil {

@@ -186,7 +186,7 @@ func (p fakeProcess) Usage() (u sandbox.Usage) {
 	return u
 }
 
-func (p fakeProcess) Waited() time.Duration { return 0 }
+func (p fakeProcess) Waited() (total, longest time.Duration) { return 0, 0 }
 
 func (p fakeProcess) Waiting() (waiting bool) {
 	p.set(func() { waiting = !p.computing })

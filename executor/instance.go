@@ -44,7 +44,7 @@ type process interface {
 	State() sandbox.State
 	Memory() (int64, error)
 	Usage() sandbox.Usage
-	Waited() time.Duration
+	Waited() (total, longest time.Duration)
 	Waiting() bool
 	Runnable() int
 	RecentMemory() int64
@@ -398,7 +398,8 @@ func (in *instance) watch() {
 	checks := time.Tick(in.health.interval)
 	next := time.NewTimer(minSampleInterval)
 	defer next.Stop()
-	s := &sampler{interval: minSampleInterval, at: in.readyAt, previous: in.atReady, waited: in.process.Waited(), told: in.charged.Load()}
+	waited, _ := in.process.Waited()
+	s := &sampler{interval: minSampleInterval, at: in.readyAt, previous: in.atReady, waited: waited, told: in.charged.Load()}
 	files := newFileWatch(in)
 	defer files.early.Stop()
 	defer files.clearHealth()

@@ -179,6 +179,9 @@ func (in *instance) expiredLocked(now time.Time) bool {
 	// by number. A web app keeps none, so that the old code's timers stop too.
 	spared := p.instances.ready == 1 && in.calls > 0 && !spec.traits().WebServer
 	idle.Replaced = p.replaced.Load() && !spared && !p.warmRequest.active(now)
+	if p.replaced.Load() {
+		idle.TTL = min(idle.TTL, keepalive.DefaultTTL) // or each deploy would leave an instance behind for a long idleTTL
+	}
 	wanted := idle.Live && p.instances.ready <= p.wantedLocked(now) // it would only be prewarmed again
 	return !wanted && now.Sub(in.lastUsed) >= keepalive.TTL(idle)
 }

@@ -94,7 +94,8 @@ func (in *instance) sample(s *sampler) time.Duration {
 	var waited time.Duration
 	if !idle && elapsed > 0 {
 		use.rate = int64(cpu) * milliCPU * milliCPU / int64(elapsed)
-		waited = in.process.Waited() - s.waited
+		total, _ := in.process.Waited()
+		waited = total - s.waited
 		s.waited += waited
 		if cpu+waited >= elapsed/2 {
 			use.runnable = 1

@@ -127,6 +127,7 @@ type waitQueue struct {
 	fresh         *waiter // the first of a client that has not been passed over, or nil
 	firstBacklog  *waiter
 	n, backlog    int   // all calls, and those of backlogs
+	events        int   // those of backlogs that are not nested calls
 	bytes         int64 // sum of the payloads
 	memoryWaiters int   // number with waitForMemory set
 
@@ -198,6 +199,9 @@ func (q *waitQueue) push(w *waiter) {
 		w.prev.next = w
 	}
 	q.n++
+	if w.event {
+		q.events++
+	}
 	q.bytes += w.payload
 	if w.waitForMemory {
 		q.memoryWaiters++
@@ -260,6 +264,9 @@ func (q *waitQueue) remove(w *waiter) bool {
 	w.next = nil
 	w.queued = false
 	q.n--
+	if w.event {
+		q.events--
+	}
 	q.bytes -= w.payload
 	if w.waitForMemory {
 		q.memoryWaiters--

@@ -95,6 +95,9 @@ func (l *functionLimiter) enter(ctx context.Context, spec *Spec, req *plugins.Ca
 		l.running.Add(1)
 		l.mu.Unlock()
 		return nil
+	case share > 0 && spec.Queue > 0 && req.Queue != "": // here it would count as running, and a crash would cost it an attempt
+		l.mu.Unlock()
+		return ErrBacklogged
 	case share == 0 || queueFull:
 		l.mu.Unlock()
 		l.refuse("max_concurrency")

@@ -121,8 +121,9 @@ func (p *pool) markReady(in *instance) {
 	if n := p.concurrency(); n > 1 {
 		in.sharing = &sharing{window: scale.NewWindow(min(n, cmp.Or(in.plane.MaxWorkers(), n))), idleMemory: in.process.RecentMemory(), ping: make(chan struct{}, 1)}
 	}
-	// On an idle node, its threads would not have waited for a CPU.
-	alone := max(time.Since(in.began)-in.fetch-in.process.Waited(), in.atReady.CPU/time.Duration(p.e.cfg.CPUs))
+	// On an idle node, its threads would not have waited for a CPU. Their waits overlap, so only the longest counts.
+	_, waited := in.process.Waited()
+	alone := max(time.Since(in.began)-in.fetch-waited, in.atReady.CPU/time.Duration(p.e.cfg.CPUs))
 	alone = min(alone, time.Since(in.began))
 	connected := in.link.Connections() > 0
 	if in.prewarmed {

@@ -147,7 +147,7 @@ func (*Process) RecentMemory() int64 { return 0 }
 func (*Process) Unread(_, _ netip.AddrPort) int { return 0 }
 
 // Waited returns 0.
-func (*Process) Waited() time.Duration { return 0 }
+func (*Process) Waited() (total, longest time.Duration) { return 0, 0 }
 
 // AvailableCPU returns false.
 func (*Sandbox) AvailableCPU() (time.Duration, bool) { return 0, false }

@@ -211,18 +211,19 @@ func (p *Process) Runnable() (n int) {
 	return n * len(threads) / max(read, 1)
 }
 
-// Waited returns how long the instance's threads have waited for a CPU, or 0 if the kernel does not
-// count that. It reads up to 256 threads, at some microseconds each. The total falls when a thread exits.
-func (p *Process) Waited() (total time.Duration) {
+// Waited returns how long the instance's threads have waited for a CPU, together and at most, or 0 if the kernel does not
+// count that. It reads up to 256 threads, at some microseconds each. The results fall when a thread exits.
+func (p *Process) Waited() (total, longest time.Duration) {
 	var text [64]byte
 	threads := p.threads()
 	for _, tid := range threads[:min(len(threads), 256)] {
 		if fields := bytes.Fields(readThread(tid, "schedstat", text[:])); len(fields) > 1 {
 			waited, _ := strconv.ParseInt(string(fields[1]), 10, 64)
 			total += time.Duration(waited)
+			longest = max(longest, time.Duration(waited))
 		}
 	}
-	return total
+	return total, longest
 }
 
 // threads returns the ids of the instance's threads.

@@ -46,6 +46,9 @@ type Backlog struct {
 	ceiling   float64
 	heldUntil time.Time
 
+	// nested is the most calls of the same version that an event has needed at once, besides itself.
+	nested int
+
 	// outdated is set once the calls have taken far longer than their cost. Node.Known no longer applies then.
 	outdated bool
 
@@ -59,6 +62,10 @@ type Backlog struct {
 type Node struct {
 	// Running counts the backlog's calls that run or wait for an instance.
 	Running int
+	// Events counts those of them that are not nested calls.
+	Events int
+	// Slots is the most calls that the version's limits allow here, or 0 if it has none.
+	Slots int
 	// Sample is the version's. Its CPU.Share is what the calls can use.
 	Sample
 	// Timeout is the version's.
@@ -118,6 +125,8 @@ func (b *Backlog) Admit(now time.Time, n Node) bool {
 	running := float64(n.Running)
 	switch {
 	case n.Running == 0:
+	case n.Events >= b.room(n):
+		return false
 	case b.ceiling > 0 && running+1 > b.ceiling:
 		return false
 	case running < math.Round(n.CPU.Share):
@@ -137,6 +146,25 @@ func (b *Backlog) Admit(now time.Time, n Node) bool {
 	return true
 }
 
+// Nested records that so many nested calls of the version are running or waiting beside its events.
+func (b *Backlog) Nested(calls, events int) {
+	if events > 0 {
+		b.nested = max(b.nested, (calls+events-1)/events)
+	}
+}
+
+// room returns how many events fit into the version's slots. If they took those that their
+// nested calls need, all would wait for each other.
+func (b *Backlog) room(n Node) int {
+	if n.Slots == 0 {
+		return math.MaxInt
+	}
+	return max(n.Slots/(1+b.nested), 1)
+}
+
+// Starved reports whether n.Events have left too few slots for their nested calls. Admit allows fewer by now.
+func (b *Backlog) Starved(n Node) bool { return b.nested > 0 && n.Events > b.room(n) }
+
 // forget drops what no longer describes the calls.
 func (b *Backlog) forget(now time.Time, n Node) {
 	call := b.costOr(n.Known).Call
@@ -144,6 +172,7 @@ func (b *Backlog) forget(now time.Time, n Node) {
 		b.evidence = 0
 		b.idle = 0
 		b.most = 0
+		b.nested = 0
 	}
 	if now.Sub(b.heldUntil) > forgetAfter {
 		b.ceiling = 0
@@ -151,7 +180,7 @@ func (b *Backlog) forget(now time.Time, n Node) {
 	// Otherwise a few calls that wait for an hour would block a version whose earlier calls computed.
 	overdue := call > 0 && !b.progress.IsZero() && now.Sub(b.progress) > 3*call+rampTime
 	if overdue && n.Running > 0 && n.leavesCPU() {
-		*b = Backlog{ceiling: b.ceiling, heldUntil: b.heldUntil, outdated: true}
+		*b = Backlog{ceiling: b.ceiling, heldUntil: b.heldUntil, nested: b.nested, outdated: true}
 	}
 }
 

@@ -131,7 +131,10 @@ func (in *Inspector) ownStatus() nodeStatus {
 		of(instance.Key).MemoryBytes += uint64(instance.Memory)
 	}
 	for _, f := range in.cfg.Executor.Failing() {
-		of(f.Key).Problem = fmt.Sprintf("exited %d times in a row: %s", f.Failures, f.Reason)
+		of(f.Key).Problem = "exited: " + f.Reason
+		if f.Failures > 1 {
+			of(f.Key).Problem = fmt.Sprintf("exited %d times in a row: %s", f.Failures, f.Reason)
+		}
 	}
 	return s
 }

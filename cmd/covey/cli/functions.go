@@ -124,10 +124,12 @@ func (g functionCommands) showFunction(f *wire.Function, addresses ...string) er
 	}
 	p := newTable("NODE", "VERSION", "INSTANCES", "KEPT", "STARTING", "IN FLIGHT", "QUEUED", "MEMORY", "CPU", "CPU WAIT", "SANDBOX", "SCALING")
 	var warmth, problems strings.Builder
+	kept := 0
 	for _, at := range f.Placements {
 		if at.Warmth != "" {
-			fmt.Fprintf(&warmth, "\nversion %d is warm on %s: %s", at.Version, at.Name, at.Warmth)
+			fmt.Fprintf(&warmth, "\nversion %d on %s: %s", at.Version, at.Name, at.Warmth)
 		}
+		kept += at.Kept
 		p.row(at.Name, at.Version, at.Instances, at.Kept, at.Starting, at.InFlight, at.Queued, size(at.MemoryBytes),
 			fmt.Sprintf("%.2f", at.CPU), fmt.Sprintf("%.2f", at.CPUWaiting), at.Sandbox, at.Scaling)
 		if at.Problem != "" {
@@ -137,8 +139,11 @@ func (g functionCommands) showFunction(f *wire.Function, addresses ...string) er
 	if err := p.write(g.env.Stdout); err != nil {
 		return err
 	}
+	if kept > 0 {
+		warmth.WriteString("\nKept instances cost the app nothing, and their memory is free for others.")
+	}
 	if warmth.Len() > 0 {
-		warmth.WriteString("\nKept instances cost the app nothing, and their memory is free for others.\n")
+		warmth.WriteString("\n")
 	}
 	_, err := io.WriteString(g.env.Stdout, warmth.String()+problems.String())
 	return err
