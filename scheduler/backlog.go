@@ -63,7 +63,8 @@ func (b *backlog) delay(c *capacity.Cost) time.Duration {
 func (b *backlog) forCPU(c *capacity.Cost) time.Duration {
 	own := b.calls * c.Weight
 	busy := max(b.busy, own)
-	if c.Trickle && math.Round(b.calls) == 1 { // or each chance meeting would keep another node warm
+	// At low traffic, ignore one overlapping call, or it would keep a second node warm.
+	if c.Trickle && math.Round(b.calls) == 1 {
 		busy -= own
 		own = 0
 	}

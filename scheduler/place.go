@@ -218,6 +218,7 @@ func (p *placement) decide() (Decision, error) {
 	if here && p.q.Local.Free > 0 && p.option(self.index).lost <= capacity.Delay {
 		return p.to(self.index, ReasonWarm), nil
 	}
+	forwardedHere := here && p.q.Hops > 0
 	switch {
 	case len(p.q.Overloaded) > 0:
 	case here && p.q.Hops >= maxForwards:
@@ -225,7 +226,7 @@ func (p *placement) decide() (Decision, error) {
 	case p.q.Hops >= maxForwards:
 		return Decision{}, ErrHops
 	case p.q.Shed:
-	case here && p.q.Hops > 0 && !p.q.Local.Full && !p.warmOnlyElsewhere():
+	case forwardedHere && !p.q.Local.Full && !p.warmOnlyElsewhere():
 		return p.to(self.index, ReasonKept), nil
 	}
 	if d, ok := p.soonest(here); ok {

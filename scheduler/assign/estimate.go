@@ -170,7 +170,7 @@ func (h *history) record(f *state.Function, reports map[state.NodeID][]capacity.
 			} else if d.Calls > 0 {
 				h.other = number
 			}
-			if busiest == nil || d.Calls > busiest.Calls || d.Calls == busiest.Calls && d.Costly {
+			if busiest == nil || saysMore(&d, busiest) {
 				busiest = &d
 			}
 		}
@@ -189,6 +189,9 @@ func (h *history) record(f *state.Function, reports map[state.NodeID][]capacity.
 	h.peaks = slices.DeleteFunc(h.peaks, func(p peak) bool { return now.Sub(p.at) >= h.keep })
 	return seen
 }
+
+// saysMore reports whether a has had more calls than b. Among equals, one whose instances are costly to keep wins.
+func saysMore(a, b *capacity.Demand) bool { return a.Calls > b.Calls || a.Calls == b.Calls && a.Costly }
 
 // learn takes over what a node has measured.
 func (h *history) learn(d *capacity.Demand) {
@@ -258,7 +261,8 @@ func (h *history) worthWriting(old, next *clusterpb.Estimate, paused bool, now t
 	doubled := next.Instances >= 2*old.Instances+2 || old.Instances == 0 && next.Instances > 0
 	halved := next.Instances < old.Instances && 2*next.Instances <= old.Instances
 	quietChanged := (old.NeededUnixMs == 0) != (next.NeededUnixMs == 0)
-	learned := old.CallUs == 0 && next.CallUs != 0 || next.Instances > 0 && differs(old.StartMs, next.StartMs, 2)
+	firstCost := old.CallUs == 0 && next.CallUs != 0
+	learned := firstCost || next.Instances > 0 && differs(old.StartMs, next.StartMs, 2)
 	moved := old.Version != next.Version || old.KeepMs != next.KeepMs && next.Instances > 0
 	if slices.Contains([]bool{doubled, halved, quietChanged, learned, moved}, true) {
 		return true
@@ -269,7 +273,8 @@ func (h *history) worthWriting(old, next *clusterpb.Estimate, paused bool, now t
 	}
 	costsChanged := differs(old.CallUs, next.CallUs, 2) || differs(old.CpuUs, next.CpuUs, 2) || differs(old.CallBytes, next.CallBytes, 2)
 	usedMore := next.CallsPerHour > 4*old.CallsPerHour && next.Instances > 0
-	return next.Instances > old.Instances || (costsChanged || usedMore) && since >= settleEvery
+	corrects := (costsChanged || usedMore) && since >= settleEvery
+	return next.Instances > old.Instances || corrects
 }
 
 // differs reports whether one value is more than factor times the other.

@@ -156,7 +156,8 @@ func (s *Sim) offer(in *instance, cold int64) {
 }
 
 func (s *Sim) hasSlot(p *pool) bool {
-	return len(p.free) > 0 && (s.fixed() || s.cfg.Workload.Events || !p.cpu.Saturated(p.inFlight, time.Duration(p.meanRun)))
+	ignoresCPU := s.fixed() || s.cfg.Workload.Events
+	return len(p.free) > 0 && (ignoresCPU || !p.cpu.Saturated(p.inFlight, time.Duration(p.meanRun)))
 }
 
 // next removes the oldest queued call that the policy does not pass over, or else the oldest.
