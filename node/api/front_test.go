@@ -388,5 +388,5 @@ func stalled(n *fakeNode, address string) bool {
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
-	return err == nil && strings.Contains(string(text), `gateway_function_invocation_total{code="200",function_name="echo.default"} 1`)
+	return err == nil && strings.Contains(string(text), `covey_http_invocations_total{code="200",function_name="default/echo"} 1`)
 }

@@ -370,9 +370,9 @@ func TestMetricsKeepTheirNamesAndBoundTheirLabels(t *testing.T) {
 	}
 	text := do(s, "GET", "/metrics", n.reader, "").Body.String()
 	for _, want := range []string{
-		`gateway_function_invocation_total{code="200",function_name="echo.default"} 1`,
-		`gateway_function_invocation_total{code="404",function_name="unknown"} 5`,
-		`gateway_functions_seconds_count{function_name="echo.default"} 1`,
+		`covey_http_invocations_total{code="200",function_name="default/echo"} 1`,
+		`covey_http_invocations_total{code="404",function_name="unknown"} 5`,
+		`covey_http_invocation_seconds_count{function_name="default/echo"} 1`,
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %s", want)

@@ -10,11 +10,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics counts and times invocations. It uses OpenFaaS's metric names, so that
-// existing dashboards work.
+// Metrics counts and times the invocations that arrive over HTTP.
 type Metrics struct {
-	invocations *prometheus.CounterVec   // by function_name and code
-	seconds     *prometheus.HistogramVec // by function_name
+	invocations *prometheus.CounterVec   // by function and code
+	seconds     *prometheus.HistogramVec // by function
 
 	// handles caches each function's series, because a lookup by label costs half a
 	// microsecond per call. The map is copy-on-write, and mu serializes writers.
@@ -38,10 +37,10 @@ type handle struct {
 func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
 	m := &Metrics{
 		invocations: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "gateway_function_invocation_total", Help: "Invocations by function and HTTP status.",
+			Name: "covey_http_invocations_total", Help: "Invocations by function and HTTP status.",
 		}, []string{"function_name", "code"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "gateway_functions_seconds", Help: "Time from the request header to the response, by function.",
+			Name: "covey_http_invocation_seconds", Help: "Time from the request header to the response, by function.",
 			// From a warm call's overhead to the longest timeout.
 			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 300, 900},
 		}, []string{"function_name"}),
@@ -88,7 +87,7 @@ func (m *Metrics) invoked(app, name string, status int, took time.Duration) {
 // newHandle creates the series for a new combination of function and status. That is
 // rare, so copying the map is cheap.
 func (m *Metrics) newHandle(key handleKey) *handle {
-	label := key.name + "." + key.app // OpenFaaS's form, NAME.NAMESPACE
+	label := key.app + "/" + key.name
 	if key.name == "" {
 		label = "unknown"
 	}
