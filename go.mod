@@ -8,6 +8,7 @@ toolchain go1.26.12
 replace (
 	github.com/covey-dev/covey/node/client => ./node/client
 	github.com/covey-dev/covey/plugins/frame => ./plugins/frame
+	github.com/covey-dev/covey/plugins/grpcplugin => ./plugins/grpcplugin
 	github.com/covey-dev/covey/plugins/sdk/go => ./plugins/sdk/go
 )
 
@@ -23,6 +24,7 @@ require (
 	github.com/coreos/go-systemd/v22 v22.7.0
 	github.com/covey-dev/covey/node/client v0.1.0
 	github.com/covey-dev/covey/plugins/frame v0.1.0
+	github.com/covey-dev/covey/plugins/grpcplugin v0.1.0
 	github.com/covey-dev/covey/plugins/sdk/go v0.1.0
 	github.com/docker/cli v29.7.2+incompatible
 	github.com/emersion/go-sasl v0.0.0-20241020182733-b788ff22d5a6

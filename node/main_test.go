@@ -21,7 +21,7 @@ var functions string
 func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "covey-node-test-")
 	if err == nil {
-		err = testenv.Build(dir, "plugins/examples/echo", "test/fixtures/chat", "test/fixtures/conformance")
+		err = testenv.Build(dir, "plugins/examples/echo", "test/fixtures/chat", "test/fixtures/conformance", "test/fixtures/contract")
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

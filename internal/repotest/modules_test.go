@@ -11,7 +11,12 @@ import (
 var published = map[string][]string{
 	"plugins/frame":  nil,
 	"plugins/sdk/go": {module + "/plugins/frame"},
-	"node/client":    {"github.com/oklog/ulid/v2"},
+	"plugins/grpcplugin": { // go-plugin and gRPC, with theirs
+		"github.com/fatih/color", "github.com/golang/protobuf", "github.com/hashicorp/go-hclog", "github.com/hashicorp/go-plugin",
+		"github.com/hashicorp/yamux", "github.com/mattn/go-colorable", "github.com/mattn/go-isatty", "github.com/oklog/run", "golang.org/x/net",
+		"golang.org/x/sys", "golang.org/x/text", "google.golang.org/genproto/googleapis/rpc", "google.golang.org/grpc", "google.golang.org/protobuf",
+	},
+	"node/client": {"github.com/oklog/ulid/v2"},
 }
 
 // testLibraries are what their tests may add. Tests count, because a user's `go mod tidy` follows their imports.

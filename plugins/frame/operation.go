@@ -3,6 +3,9 @@ package frame
 // Host call operations. A name refers to the function's own app, unless it is followed by
 // @APP. The node checks each call against the function's permissions.
 //
+// In a typed table, KEY is a JSON object with the key's attributes, or the bare value if there is no sort key.
+// The value is the item as a JSON object. Such a table has no revisions, times to live or prefixes.
+//
 // An operation's meaning never changes; an incompatible change needs a new name.
 // Options may be added, and a node ignores unknown ones. An unknown operation fails
 // with [ErrorUnknownOperation], so that the function can fall back.

@@ -40,8 +40,11 @@ func Put(ctx context.Context, item string, value []byte) error {
 }
 
 // Call makes any platform call, and adds the invocation's request id and trace to it.
-// Here and in the shorthands above, ctx must derive from the context of [Function.Invoke].
+// Here and in the shorthands above, ctx must derive from the context of [Function.Invoke], or from [WithPlatform].
 func Call(ctx context.Context, req *functionpb.CallRequest) (*functionpb.CallResponse, error) {
+	if p, ok := ctx.Value(platformKey{}).(Platform); ok {
+		return p.call(ctx, req)
+	}
 	in, ok := ctx.Value(invocationKey{}).(invocation)
 	if !ok {
 		return nil, errors.New("call the platform: the context does not belong to an invocation")

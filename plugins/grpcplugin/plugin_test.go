@@ -12,7 +12,7 @@ func TestExampleLinksNothingElseOfCovey(t *testing.T) {
 	t.Parallel()
 	const module = "github.com/covey-dev/covey/"
 	const example = module + "plugins/examples/grpc-plugin"
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", example).Output()
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-C", "../..", "-deps", example).Output()
 	if err != nil || !strings.Contains(string(out), "github.com/hashicorp/go-plugin\n") {
 		t.Fatalf("go list does not show go-plugin: %v\n%s", err, out)
 	}

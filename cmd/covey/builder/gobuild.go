@@ -130,7 +130,7 @@ func compile(ctx context.Context, path, out string, p wire.Platform, opts Option
 }
 
 // copyModule copies dir's go.mod and go.sum to to.mod and to.sum, where Go may complete them.
-// The copy uses this binary's SDK, unless go.mod requires the SDK's own module.
+// The copy uses this binary's SDK, unless go.mod requires one of its modules.
 func copyModule(ctx context.Context, dir, to string) error {
 	var path strings.Builder
 	found := runTool(ctx, dir, &path, "go", "env", "GOMOD")
@@ -139,7 +139,7 @@ func copyModule(ctx context.Context, dir, to string) error {
 		text, err := readText(filepath.Dir(path.String()), "go"+ext)
 		errs = append(errs, err, os.WriteFile(to+ext, []byte(text), 0o600))
 	}
-	if module, err := os.ReadFile(to + ".mod"); err == nil && bytes.Contains(module, []byte(goSDKModule+" v")) {
+	if module, err := os.ReadFile(to + ".mod"); err == nil && regexp.MustCompile(regexp.QuoteMeta(coveyModule)+`/plugins/\S+ v`).Match(module) {
 		return errors.Join(errs...) // a second SDK would make the import ambiguous
 	}
 	// The SDK's path is recorded in the binary, so it must be the same for each build.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/language"
-	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/plugins/grpcplugin"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 	"github.com/covey-dev/covey/plugins/sdk/node"
 	"github.com/covey-dev/covey/plugins/sdk/python"
@@ -83,7 +83,7 @@ func sdkParts(lang string) []sdkPart {
 	switch lang {
 	case language.Go:
 		return []sdkPart{
-			{"plugins", plugins.GRPCSourceCode()},
+			{"plugins/grpcplugin", grpcplugin.SourceCode()},
 			{"plugins/frame", frame.SourceCode()},
 			{"plugins/sdk/go", covey.SourceCode()},
 		}

@@ -85,8 +85,8 @@ func (noInstances) PrepareSDK(context.Context, string) error { return nil }
 
 func (noInstances) Warm(context.Context, *state.View, deployment.Move) {}
 
-func (noInstances) CheckStart(context.Context, *state.View, *state.Version, []*state.Member) ([]string, error) {
-	return nil, nil
+func (noInstances) CheckStart(context.Context, *state.View, *state.Version, []*state.Member) (deployment.Checked, error) {
+	return deployment.Checked{}, nil
 }
 
 // eventCluster gives a script a real API, state machine and single-node broker.

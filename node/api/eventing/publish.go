@@ -320,8 +320,8 @@ func (s *Messages) renderChange(e *wire.Event, body []byte, room *pageBudget) {
 		return
 	}
 	items := trigger.TypedChange(source, change)
-	e.Key = plainJSON(items.Keys.Plain())
-	text := plainJSON(wire.TypedItemChange{
+	e.Key = typed.PlainJSON(items.Keys.Plain())
+	text := typed.PlainJSON(wire.TypedItemChange{
 		Key: items.Keys.Plain(), Change: strings.ToLower(format.Change{Typed: items}.EventName()), Expired: change.GetExpired(), Old: items.Old.Plain(), New: items.New.Plain(),
 	})
 	if int64(len(text)) > room.all {

@@ -60,7 +60,7 @@ func (s *Items) exportItems(c *rest.Request) error {
 		out.Items = append(out.Items, line)
 	}
 	if page.LastKey != nil {
-		out.Next = plainJSON(page.LastKey.Plain())
+		out.Next = typed.PlainJSON(page.LastKey.Plain())
 	}
 	return c.Reply(http.StatusOK, out)
 }

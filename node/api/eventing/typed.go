@@ -41,7 +41,7 @@ func (s *Items) listTyped(c *rest.Request, source *clusterpb.Source) error {
 	}
 	out := wire.Items{Items: []wire.Item{}, More: page.LastKey != nil, Typed: true}
 	for _, item := range page.Items {
-		out.Items = append(out.Items, wire.Item{Key: plainJSON(t.Key.Of(item).Plain()), Text: plainJSON(item.Plain())})
+		out.Items = append(out.Items, wire.Item{Key: typed.PlainJSON(t.Key.Of(item).Plain()), Text: typed.PlainJSON(item.Plain())})
 	}
 	return c.Reply(http.StatusOK, out)
 }
@@ -54,9 +54,9 @@ func (s *Items) scan(c *rest.Request, source *clusterpb.Source, limit int) (*typ
 	}
 	query := typed.Query{Limit: limit}
 	if after := c.Query().Get("after"); after != "" {
-		query.After, err = parsePlainKey(t.Key, after)
+		query.After, err = t.Key.ParsePlain(after)
 		if err != nil {
-			return nil, typed.Page{}, err
+			return nil, typed.Page{}, requestError(err)
 		}
 	}
 	page, err := s.Typed.Query(c.R.Context(), t, query)
@@ -70,9 +70,9 @@ func (s *Items) getTyped(c *rest.Request, source *clusterpb.Source) error {
 	if err != nil {
 		return err
 	}
-	key, err := parsePlainKey(t.Key, c.R.PathValue("key"))
+	key, err := t.Key.ParsePlain(c.R.PathValue("key"))
 	if err != nil {
-		return err
+		return requestError(err)
 	}
 	ref, err := t.Ref(key)
 	if err != nil {
@@ -85,7 +85,7 @@ func (s *Items) getTyped(c *rest.Request, source *clusterpb.Source) error {
 	if items[0] == nil {
 		return table.ErrNotFound
 	}
-	text := plainJSON(items[0].Plain()) + "\n"
+	text := typed.PlainJSON(items[0].Plain()) + "\n"
 	if err := budget.From(ctx).Cover(2 * int64(len(text))); err != nil {
 		return err
 	}

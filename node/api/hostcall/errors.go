@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/table/attribute"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/auth"
@@ -43,6 +44,9 @@ func failure(err error) error {
 	}
 	if _, typed := errors.AsType[*frame.Failure](err); typed {
 		return err
+	}
+	if invalid, ok := errors.AsType[*attribute.Error](err); ok {
+		return problem(frame.ErrorInvalid, "%s", invalid.Message)
 	}
 	for _, f := range failures {
 		switch {

@@ -18,12 +18,12 @@ import (
 // item serves the operations on tables and buckets.
 func (s *Server) item(ctx context.Context, r *request) (*plugins.HostReply, error) {
 	in := r.source()
-	source := s.cfg.View().Source(in)
+	source := r.in
 	if source == nil {
 		return nil, problem(frame.ErrorNotFound, "app %s has no %s %s", in.App, in.Kind, in.Name)
 	}
 	if typed.Is(source) {
-		return nil, problem(frame.ErrorInvalid, "table %s is typed; use a DynamoDB client, which needs no settings here", in.Name)
+		return s.typedItem(ctx, r, source)
 	}
 	var serve func(context.Context, *request, *clusterpb.Source, string) (*plugins.HostReply, error)
 	if in.Kind == state.TableSource {

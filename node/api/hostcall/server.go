@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/bucket"
@@ -17,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/permission"
@@ -46,6 +48,7 @@ type Config struct {
 	Calls     Calls
 	Publisher Publisher
 	Tables    *table.Store
+	Typed     *typed.Store
 	Buckets   *bucket.Store
 	// View returns the cluster state, which defines the tables and buckets.
 	View  func() *state.View
@@ -62,7 +65,8 @@ type Server struct{ cfg Config }
 // New returns a Server.
 func New(cfg Config) (*Server, error) {
 	calls := cfg.Invoker != nil && cfg.Calls != nil && cfg.MaxBody > 0
-	data := cfg.Publisher != nil && cfg.Tables != nil && cfg.Buckets != nil
+	stores := cfg.Tables != nil && cfg.Typed != nil && cfg.Buckets != nil
+	data := cfg.Publisher != nil && stores
 	checks := cfg.View != nil && cfg.Guard != nil
 	if !calls || !data || !checks {
 		return nil, errors.New("configure host calls: every field but Budget is required")
@@ -76,6 +80,8 @@ type request struct {
 	caller executor.Guest
 	// on is the parsed and authorized target.
 	on permission.Request
+	// in is the source that it names, or nil.
+	in *clusterpb.Source
 	// qualifier follows the name of a function.
 	qualifier string
 	// options control the operation. attributes are user data.
@@ -172,7 +178,8 @@ func (s *Server) route(ctx context.Context, r *request) (*plugins.HostReply, err
 	r.on.App = cmp.Or(app, r.caller.App)
 	r.on.Key = key
 	r.on.Action = op.action
-	if err := s.cfg.Guard.Check(auth.CallerOf(r.caller), r.on); err != nil {
+	r.in = s.cfg.View().Source(r.source())
+	if err := s.cfg.Guard.Check(auth.CallerOf(r.caller), permissionOf(r)); err != nil {
 		return nil, err
 	}
 	return op.serve(s, ctx, r)

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -24,6 +25,7 @@ import (
 	"github.com/covey-dev/covey/events/eventstest"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/auth"
@@ -52,16 +54,18 @@ func open(t *testing.T) *fixture {
 		{App: "shop", Kind: "queue", Name: "orders"},
 		{App: "shop", Kind: "topic", Name: "news"},
 		{App: "shop", Kind: "table", Name: "totals"},
+		{App: "shop", Kind: "table", Name: "carts", Key: []string{"buyer"}},
 		{App: "shop", Kind: "bucket", Name: "pictures"},
 		{App: "bank", Kind: "table", Name: "accounts"},
 	} {
 		store.Source(source)
 	}
-	n := &fixture{t: t, store: store, plane: eventstest.New(t, func(string) events.Policy { return events.Policy{} })}
+	plane := eventstest.New(t, nil)
+	n := &fixture{t: t, store: store, plane: plane}
 	var err error
 	n.Server, err = New(Config{
 		Invoker: n, Calls: n, Publisher: publish.New(n.plane, noBlobs{}, store, clock.System{}),
-		Tables:  table.New(n.plane),
+		Tables: table.New(n.plane), Typed: typed.New(plane, consistent{store}, time.Now),
 		Buckets: bucket.New(n.plane, buckettest.NewBlobs(), clock.System{}), View: store.View, Guard: &auth.Guard{View: store.View}, MaxBody: 6 << 20,
 	})
 	if err != nil {
@@ -69,6 +73,10 @@ func open(t *testing.T) *fixture {
 	}
 	return n
 }
+
+type consistent struct{ *statetest.Cluster }
+
+func (c consistent) Consistent(context.Context) (*state.View, error) { return c.View(), nil }
 
 type noBlobs struct{}
 
@@ -287,4 +295,19 @@ func TestAFunctionCannotChooseTheMethodOfItsCall(t *testing.T) {
 	if got := n.calls[0].Attributes; len(got) != 1 || got.Get("sender-http-method") != "DELETE" {
 		t.Errorf("got %v", got)
 	}
+}
+
+func TestPrefixOfAPermissionAppliesToAPartitionKey(t *testing.T) {
+	t.Parallel()
+	n := open(t)
+	n.must(frame.OpPut, "table/carts/bob", `{"secret":1}`)
+	n.permissions = &clusterpb.Permissions{Rules: []string{"table/carts/ann: get, put"}}
+	n.must(frame.OpPut, `table/carts/{"buyer":"anna"}`, "{}")
+	n.must(frame.OpGet, "table/carts/anna", "")
+	for _, key := range []string{"bob", `{"buyer":"bob"}`, `{"buyer":"ann","buyer":"bob"}`, `{"other":"ann"}`} {
+		_, err := n.ask(frame.OpGet, "table/carts/"+key, "")
+		n.wantFailure(frame.ErrorDenied, err)
+	}
+	_, err := n.ask(frame.OpPut, "table/carts/ann", `{"buyer":"bob"}`)
+	n.wantFailure(frame.ErrorInvalid, err)
 }

@@ -53,6 +53,9 @@ func Errorf(typ, format string, args ...any) *Error {
 // Error returns the type and the message.
 func (e *Error) Error() string { return e.Type + ": " + e.Message }
 
+// Typed returns the type and the message. Through it, the in-memory platform passes errors between the Go packages.
+func (e *Error) Typed() (errorType, message string) { return e.Type, e.Message }
+
 // Is reports whether e and target are platform errors of the same type.
 func (e *Error) Is(target error) bool {
 	t, ok := target.(*Error) //nolint:errorlint // errors.Is unwraps

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"log"
 
-	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/coveytest"
 )
 
 type order struct {
@@ -32,23 +32,20 @@ func ExampleServeJSON() {
 	covey.ServeJSON(place)
 }
 
-// A handler is an ordinary Go function, so a unit test needs no node. Its Platform gets the host calls.
+// A handler is an ordinary Go function, so a unit test needs no node. Package coveytest keeps its data in memory.
 func ExampleWithPlatform() {
-	ctx := covey.NewContext(context.Background(), covey.Invocation{RequestID: "test"})
-	ctx = covey.WithPlatform(ctx, func(_ context.Context, op, target string, _ map[string]string, payload []byte) ([]byte, map[string]string, error) {
-		fmt.Println(op, target, string(payload))
-		return nil, map[string]string{frame.OptionID: "event-1"}, nil
-	})
+	platform := coveytest.New("table/orders", "queue/shipping")
+	ctx := covey.WithPlatform(context.Background(), platform.Call)
 
-	id, err := place(ctx, order{ID: "17", Total: 120})
-	if err != nil {
-		log.Fatal(err)
+	for range 2 { // the second call is a retry
+		if _, err := place(ctx, order{ID: "17", Total: 120}); err != nil {
+			log.Fatal(err)
+		}
 	}
-	fmt.Println(id)
-	// Output:
-	// put table/orders/17 {"id":"17","total":120}
-	// send queue/shipping {"id":"17","total":120}
-	// event-1
+	for _, event := range platform.Events("queue/shipping") {
+		fmt.Println(string(event.Body))
+	}
+	// Output: {"id":"17","total":120}
 }
 
 // An error's type reaches the caller, even in another language.

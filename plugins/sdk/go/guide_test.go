@@ -25,7 +25,7 @@ func TestIntegrationGuideBuilds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	programs := regexp.MustCompile("(?s)```go(?: file=\\S+)?\n(package main\n.*?)```").FindAllSubmatch(guide, -1)
+	programs := regexp.MustCompile("(?s)```go\n(package main\n.*?)```").FindAllSubmatch(guide, -1)
 	if len(programs) < 3 {
 		t.Fatalf("found %d programs in the guide, want 3 at least", len(programs))
 	}

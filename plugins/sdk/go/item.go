@@ -20,6 +20,9 @@ type Store struct{ name string }
 
 // Table returns a key-value table. It holds values of up to 64 KiB and supports
 // conditional writes.
+//
+// In a typed table, a key is a JSON object such as {"buyer":"ann","placed":3}, or the bare value if there is no
+// sort key. A value is a struct or a map. Such a table has no revisions, times to live or prefixes.
 func Table(name string) Store { return Store{"table/" + name} }
 
 // Bucket returns an object bucket. To stream a large object, use [Store.Open], or pass an

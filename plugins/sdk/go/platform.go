@@ -5,14 +5,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"strconv"
 	"time"
 
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// Platform handles host calls in a unit test. See [WithPlatform]. op is one of the
-// names in plugins/frame/operation.go, such as "send" or "get".
+// Platform handles host calls in a unit test. Package coveytest has one that keeps its data in memory.
+// op is one of the names in plugins/frame/operation.go, such as "send" or "get". The content type
+// is the attribute "covey-content-type", in both directions.
 type Platform func(ctx context.Context, op, target string, attributes map[string]string, payload []byte) (output []byte, replyAttributes map[string]string, err error)
 
 type platformKey struct{}
@@ -68,13 +70,21 @@ func route(ctx context.Context, request *frame.HostRequest, payload []byte) (*ho
 
 // callFake sends a host call to a test's Platform.
 func callFake(ctx context.Context, p Platform, request *frame.HostRequest, payload []byte) (*hostReply, error) {
-	body, replyAttributes, err := p(ctx, request.Op, request.Target, toMap(request.Attributes), payload)
+	const contentType = "covey-content-type"
+	attributes := map[string]string{}
+	maps.Copy(attributes, toMap(request.Attributes))
+	if request.ContentType != "" {
+		attributes[contentType] = request.ContentType
+	}
+	body, replyAttributes, err := p(ctx, request.Op, request.Target, attributes, payload)
 	if err != nil {
 		return nil, err
 	}
-	reply := &hostReply{body: body}
+	reply := &hostReply{body: body, contentType: replyAttributes[contentType]}
 	for name, value := range replyAttributes {
-		reply.attributes = append(reply.attributes, frame.Attribute{Name: name, Value: value})
+		if name != contentType {
+			reply.attributes = append(reply.attributes, frame.Attribute{Name: name, Value: value})
+		}
 	}
 	return reply, nil
 }

@@ -120,6 +120,9 @@ export interface Source {
 	send(payload?: Payload, options?: EventOptions): Promise<string>;
 }
 
+/** An item's key. That of a typed table may be an object with its attributes. */
+export type Key = string | Record<string, string | number>;
+
 /** A table entry or an object. */
 export interface Item {
 	readonly key: string;
@@ -140,18 +143,18 @@ export interface Item {
 /** A table or a bucket of the function's app. */
 export interface Store {
 	/** Resolves to undefined if there is no such item. offset and length select a part of an object. */
-	get(key: string, options?: { offset?: number; length?: number }): Promise<Item | undefined>;
+	get(key: Key, options?: { offset?: number; length?: number }): Promise<Item | undefined>;
 	/**
  * Writes an item and resolves to its revision. `revision` makes the write conditional; 0 means
  * that the item must not exist. A mismatch rejects with a CoveyError of type "Conflict". A
  * table item expires after `ttl` milliseconds. `contentType` and `attributes` apply to
  * objects.
  */
-	put(key: string, value: Payload, options?: {
+	put(key: Key, value: Payload, options?: {
 		revision?: number; ttl?: number; contentType?: string; attributes?: Record<string, unknown>;
 	}): Promise<number>;
 	/** Removes an item if it exists. */
-	delete(key: string, options?: { revision?: number }): Promise<void>;
+	delete(key: Key, options?: { revision?: number }): Promise<void>;
 	/** Yields the items whose keys start with prefix, in key order. */
 	list(prefix?: string): AsyncIterable<Item>;
 }

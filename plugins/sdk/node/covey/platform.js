@@ -68,6 +68,9 @@ class Item {
 	}
 }
 
+// A typed table's key may be an object with its attributes.
+const keyText = (key) => (typeof key === 'object' ? JSON.stringify(key) : key);
+
 class Store {
 	#target;
 
@@ -78,7 +81,7 @@ class Store {
 	async get(key, { offset, length } = {}) {
 		let reply;
 		try {
-			reply = await ask('get', this.#target + key, emptyBody, [['covey-offset', offset], ['covey-length', length]]);
+			reply = await ask('get', this.#target + keyText(key), emptyBody, [['covey-offset', offset], ['covey-length', length]]);
 		} catch (err) {
 			if (err.platform && err.type === 'NotFound') {
 				return undefined;
@@ -95,14 +98,14 @@ class Store {
 
 	async put(key, value, { revision, ttl, contentType, attributes = {} } = {}) {
 		const encoded = encode(value);
-		const { metadata } = await ask('put', this.#target + key, { body: encoded.body, contentType: contentType ?? encoded.contentType }, [
+		const { metadata } = await ask('put', this.#target + keyText(key), { body: encoded.body, contentType: contentType ?? encoded.contentType }, [
 			...Object.entries(attributes), ['covey-revision', revision], ['covey-ttl', ttl],
 		]);
 		return Number(metadata['covey-revision'] ?? 0);
 	}
 
 	async delete(key, { revision } = {}) {
-		await ask('delete', this.#target + key, emptyBody, [['covey-revision', revision]]);
+		await ask('delete', this.#target + keyText(key), emptyBody, [['covey-revision', revision]]);
 	}
 
 	async* list(prefix = '') {

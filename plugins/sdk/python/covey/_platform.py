@@ -122,6 +122,11 @@ class Item(Reply):
         return self
 
 
+def _key(key):
+    """A typed table's key may be a dict of its attributes."""
+    return key if isinstance(key, str) else json.dumps(key, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
+
+
 class Store:
     """A table or a bucket."""
 
@@ -131,7 +136,7 @@ class Store:
     def _get(self, key, *, offset=None, length=None):
         """Return an Item, or None if it does not exist. offset and length select a byte range."""
         try:
-            reply = yield "get", self._target + key, b"", "", _options(None, offset=offset, length=length)
+            reply = yield "get", self._target + _key(key), b"", "", _options(None, offset=offset, length=length)
         except NotFound:
             return None
         attrs = reply.attributes
@@ -158,14 +163,14 @@ class Store:
         body, encoded = encode(value)
         ttl = None if ttl is None else int(ttl * 1000)
         options = _options(attributes, revision=revision, ttl=ttl)
-        reply = yield "put", self._target + key, body, content_type or encoded, options
+        reply = yield "put", self._target + _key(key), body, content_type or encoded, options
         return int(reply.attributes.get("covey-revision", 0))
 
     put, aput = _sync_and_async(_put)
 
     def _delete(self, key, *, revision=None):
         """Remove an item if it exists. revision works as in put."""
-        yield "delete", self._target + key, b"", "", _options(None, revision=revision)
+        yield "delete", self._target + _key(key), b"", "", _options(None, revision=revision)
 
     delete, adelete = _sync_and_async(_delete)
 
@@ -326,7 +331,10 @@ def stream(name):
 
 
 def table(name):
-    """Return a key-value table. Values can be up to 64 KiB."""
+    """Return a key-value table. Values can be up to 64 KiB.
+
+    In a typed table, a key is a dict of its attributes, or the bare value, and a value is a dict.
+    """
     return Store("table", name)
 
 

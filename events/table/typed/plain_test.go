@@ -1,10 +1,8 @@
-package eventing
+package typed
 
 import (
 	"strings"
 	"testing"
-
-	"github.com/covey-dev/covey/events/table/typed"
 )
 
 func TestPlainKeys(t *testing.T) {
@@ -26,12 +24,12 @@ func TestPlainKeys(t *testing.T) {
 		{"a,b:number", `{"a":"x"}`, `lacks b; write the key as {"a":"TEXT","b":NUMBER}`},
 		{"a,b:number", "x", "has a sort key"},
 	} {
-		key, err := typed.ParseKey(strings.Split(tc.key, ","))
+		key, err := ParseKey(strings.Split(tc.key, ","))
 		if err != nil {
 			t.Fatal(err)
 		}
-		item, err := parsePlainKey(key, tc.text)
-		got := plainJSON(item.Plain())
+		item, err := key.ParsePlain(tc.text)
+		got := PlainJSON(item.Plain())
 		if err != nil {
 			got = err.Error()
 		}
@@ -45,13 +43,13 @@ func TestPlainKeys(t *testing.T) {
 func FuzzPlainKey(f *testing.F) {
 	f.Add(`{"a":"\u0000/","b":-1e-130}`)
 	f.Add(`{"a":"é","b":9.9e125}`)
-	key, _ := typed.ParseKey([]string{"a", "b:number"})
+	key, _ := ParseKey([]string{"a", "b:number"})
 	f.Fuzz(func(t *testing.T, text string) {
-		item, err := parsePlainKey(key, text)
+		item, err := key.ParsePlain(text)
 		if err != nil {
 			return
 		}
-		if again, err := parsePlainKey(key, plainJSON(item.Plain())); err != nil || !again.Equal(item) {
+		if again, err := key.ParsePlain(PlainJSON(item.Plain())); err != nil || !again.Equal(item) {
 			t.Errorf("%v became %v, %v", item, again, err)
 		}
 	})

@@ -1,0 +1,231 @@
+// Package coveytest is a platform in memory, for testing Go handlers without a node. It has queues, topics,
+// buses, streams, tables, buckets and other functions, and serves both Go packages:
+//
+//	p := coveytest.New("table/orders", "queue/shipping")
+//	ctx := covey.WithPlatform(t.Context(), p.Call)      // or grpcplugin.WithPlatform
+//	_, err := handler(ctx, order)
+//	sent := p.Events("queue/shipping")
+//
+// The same contract tests run against it and against a real node. It has no triggers, permissions or quotas:
+// events and asynchronous calls are only recorded.
+package coveytest
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/covey-dev/covey/plugins/frame"
+	covey "github.com/covey-dev/covey/plugins/sdk/go"
+)
+
+const (
+	// contentType is the attribute in which a [covey.Platform] gets and returns it.
+	contentType = "covey-content-type"
+	// dedupWindow is how long an event's deduplication id counts.
+	dedupWindow = 10 * time.Minute
+)
+
+// Platform holds the sources and functions of one app. It is safe for concurrent use. It reads the
+// time from package time, so items expire in the fake time of testing/synctest too.
+type Platform struct {
+	mu        sync.Mutex
+	functions map[string]Handler
+	events    map[string][]Event // by source, or "function/NAME"
+	stores    map[string]*store
+	serial    uint64 // the latest revision or id
+}
+
+// Handler stands in for another function. Its error reaches the caller as that of a deployed function would.
+type Handler func(ctx context.Context, payload []byte) ([]byte, error)
+
+// Event is an event that a handler has sent, or an asynchronous call that it has made.
+type Event struct {
+	ID, Key, ContentType string
+	Body                 []byte
+	Attributes           map[string]string
+	Delay                time.Duration
+
+	dedup string
+	sent  time.Time
+}
+
+// New returns a platform with empty sources, named as in covey.yaml: "queue/NAME", "topic/NAME", "bus/NAME",
+// "stream/NAME", "table/NAME" or "bucket/NAME". As on a node, a call that names any other fails with
+// [covey.ErrNotFound]. New panics for another kind.
+func New(sources ...string) *Platform {
+	p := &Platform{functions: map[string]Handler{}, events: map[string][]Event{}, stores: map[string]*store{}}
+	for _, name := range sources {
+		switch kind, _, _ := strings.Cut(name, "/"); {
+		case isStore(kind):
+			p.stores[name] = newStore(kind)
+		case isSource(kind):
+			p.events[name] = nil
+		default:
+			panic(fmt.Sprintf("coveytest: %q is not KIND/NAME, as in table/orders", name))
+		}
+	}
+	return p
+}
+
+func isStore(kind string) bool { return kind == "table" || kind == "bucket" }
+
+func isSource(kind string) bool {
+	return slices.Contains([]string{"queue", "topic", "bus", "stream"}, kind)
+}
+
+// AddTypedTable adds a table with a partition key and an optional sort key. Each is an attribute's
+// name, which ":number" may follow.
+func (p *Platform) AddTypedTable(name string, key ...string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s := newStore("table")
+	s.key = key
+	p.stores["table/"+name] = s
+}
+
+// AddFunction lets handlers call a function. It serves all versions and aliases of the name.
+func (p *Platform) AddFunction(name string, h Handler) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.functions[name] = h
+}
+
+// Events returns what has been sent to a source, in order. For "function/NAME", it returns the asynchronous calls.
+func (p *Platform) Events(source string) []Event {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.events[source])
+}
+
+// request is a host call, whose attributes are divided into the operation's options and the user's own.
+type request struct {
+	op                  string
+	options, attributes map[string]string
+	body                []byte
+}
+
+// Call serves a host call. It is a [covey.Platform], and also suits grpcplugin.WithPlatform. It blocks
+// only while an invoked function runs.
+func (p *Platform) Call(ctx context.Context, op, target string, attributes map[string]string, payload []byte) ([]byte, map[string]string, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, nil, err
+	}
+	r := request{op: op, options: map[string]string{}, attributes: map[string]string{}, body: bytes.Clone(payload)}
+	for name, value := range attributes {
+		if strings.HasPrefix(name, frame.OptionPrefix) {
+			r.options[name] = value
+		} else {
+			r.attributes[name] = value
+		}
+	}
+	if op == frame.OpInvoke {
+		output, err := p.invoke(ctx, target, r.body)
+		return output, nil, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch op {
+	case frame.OpSubmit, frame.OpSend:
+		reply, err := p.sendLocked(r, target)
+		return nil, reply, err
+	case frame.OpGet, frame.OpPut, frame.OpDelete, frame.OpList, frame.OpUpload, frame.OpAbort:
+		kind, rest, _ := strings.Cut(target, "/")
+		name, key, _ := strings.Cut(rest, "/")
+		if !isStore(kind) {
+			return nil, nil, failure(frame.ErrorInvalid, "%s takes a table or a bucket, not %q", op, target)
+		}
+		s := p.stores[kind+"/"+name]
+		if s == nil {
+			return nil, nil, failure(frame.ErrorNotFound, "there is no %s %s; pass it to coveytest.New", kind, name)
+		}
+		p.serial++
+		return s.serve(r, key, p.serial)
+	}
+	return nil, nil, failure(frame.ErrorUnknownOperation, "there is no host call %q here", op)
+}
+
+func failure(errorType, format string, args ...any) error {
+	return &covey.Error{Type: errorType, Message: fmt.Sprintf(format, args...), Platform: true}
+}
+
+func (p *Platform) functionLocked(target string) (name string, _ Handler, _ error) {
+	name, _, _ = strings.Cut(target, ":")
+	if p.functions[name] == nil {
+		return name, nil, failure(frame.ErrorNotFound, "there is no function %s; add it with AddFunction", name)
+	}
+	return name, p.functions[name], nil
+}
+
+func (p *Platform) invoke(ctx context.Context, target string, payload []byte) ([]byte, error) {
+	p.mu.Lock()
+	_, h, err := p.functionLocked(target)
+	p.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	output, err := h(ctx, payload)
+	if err == nil {
+		return output, nil
+	}
+	// Only a type and a message cross to another process.
+	failed := &covey.Error{Type: "Error", Message: err.Error()}
+	var typed interface{ Typed() (string, string) }
+	if errors.As(err, &typed) {
+		failed.Type, failed.Message = typed.Typed()
+	}
+	return nil, failed
+}
+
+func (p *Platform) sendLocked(r request, target string) (map[string]string, error) {
+	kind, _, _ := strings.Cut(target, "/")
+	_, exists := p.events[target]
+	switch {
+	case r.op == frame.OpSubmit:
+		name, _, err := p.functionLocked(target)
+		if err != nil {
+			return nil, err
+		}
+		target = "function/" + name
+	case !isSource(kind):
+		return nil, failure(frame.ErrorInvalid, "send takes a queue, topic, bus or stream, not %q", target)
+	case !exists:
+		return nil, failure(frame.ErrorNotFound, "there is no %s; pass it to coveytest.New", target)
+	}
+	delay, err := r.number(frame.OptionDelay, 0)
+	if err != nil {
+		return nil, err
+	}
+	e := Event{
+		Key: r.options[frame.OptionKey], ContentType: r.options[contentType], Body: r.body, Attributes: r.attributes,
+		Delay: time.Duration(delay) * time.Millisecond, dedup: r.options[frame.OptionDedup], sent: time.Now(),
+	}
+	at := slices.IndexFunc(p.events[target], func(earlier Event) bool {
+		return e.dedup != "" && earlier.dedup == e.dedup && time.Since(earlier.sent) < dedupWindow
+	})
+	if at < 0 {
+		p.serial++
+		e.ID = fmt.Sprint("event-", p.serial)
+		at = len(p.events[target])
+		p.events[target] = append(p.events[target], e)
+	}
+	return map[string]string{frame.OptionID: p.events[target][at].ID, frame.OptionPosition: strconv.Itoa(at + 1)}, nil
+}
+
+// number parses an integer option, or returns otherwise if it is missing.
+func (r request) number(name string, otherwise int64) (int64, error) {
+	if r.options[name] == "" {
+		return otherwise, nil
+	}
+	n, err := strconv.ParseInt(r.options[name], 10, 64)
+	if err != nil || n < 0 {
+		return 0, failure(frame.ErrorInvalid, "%s must be a non-negative integer, not %q", name, r.options[name])
+	}
+	return n, nil
+}
