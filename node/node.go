@@ -633,6 +633,7 @@ func (n *Node) openHistory(context.Context) error {
 	n.history = history.New(history.Config{
 		Dir: filepath.Join(n.cfg.DataDir, "history"), Now: n.cfg.Clock.Now, Logger: n.log,
 		Sample: func(since uint64) ([]invoke.VersionTraffic, uint64) { return n.path.Traffic().Sample(since) },
+		Load:   func() history.Load { return inspect.LoadOf(n.exec) },
 		Exists: func(key state.VersionKey) bool { return n.cluster.View().Version(key) != nil },
 		Created: func(key state.FunctionKey) time.Time {
 			if f := n.cluster.View().Function(key.App, key.Name); f != nil {

@@ -136,7 +136,7 @@ func (s *services) handlers() aws.Mux {
 func (n *Node) openHostCalls(context.Context) (err error) {
 	s := &n.services
 	n.hostCalls, err = hostcall.New(hostcall.Config{
-		Invoker: n.path, Calls: n.async, Publisher: s.publisher, Tables: s.tables, Buckets: s.buckets,
+		Invoker: n.path, Calls: n.async, Publisher: s.publisher, Tables: s.tables, Typed: s.typed, Buckets: s.buckets,
 		View: n.cluster.View, Guard: n.guard, MaxBody: n.cfg.MaxBody, Budget: n.budget,
 	})
 	return err

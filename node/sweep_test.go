@@ -87,7 +87,7 @@ func TestADeletedAppLeavesNoLogsOrSeries(t *testing.T) {
 	s.must(err)
 	s.must(s.PutLimits(ctx, "shop", wire.Limits{MaxStorageBytes: 1 << 20}, 0))
 	s.fails(s.PutObject(ctx, "shop", "data", "big", "", zeros(2<<20), 2<<20), "quota")
-	awaitText(t, c, "/metrics", `function_name="f.shop"`, `covey_quota_refused_total{app="shop"}`, `covey_executor_concurrency_share{function="shop/f"}`,
+	awaitText(t, c, "/metrics", `covey_http_invocation_seconds_count{function_name="shop/f"}`, `covey_quota_refused_total{app="shop"}`, `covey_executor_concurrency_share{function="shop/f"}`,
 		`covey_dispatch_settled_total{queue="async/shop/f"`, `covey_events_deliveries_total{queue="queue/shop/data"}`)
 	awaitGone := func(pattern string) {
 		testenv.Poll(t, func() error {

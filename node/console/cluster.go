@@ -57,13 +57,17 @@ func nodes(r *request) (*page, error) {
 		// Columns are the nodes on the map.
 		Columns []wire.NodeStatus
 		Warm    []*warmRow
+		Traffic traffic
+		CPU     []chart
 	}
+	d.Traffic.load(r, "", "")
 	load(r, &d.Status, func(ctx context.Context) (wire.Status, error) { return value(r.api.Status(ctx)) })
 	load(r, &d.Nodes, r.api.Nodes)
 	r.loading.Wait()
 	byName := map[string]*warmRow{}
 	d.Columns = first(d.Nodes.V, 32)
 	for i, n := range d.Columns {
+		d.CPU = append(d.CPU, d.Traffic.cpuChart(n.Name))
 		for _, l := range n.Functions {
 			row := cmp.Or(byName[l.App+"/"+l.Function], &warmRow{App: l.App, Name: l.Function, Cells: make([]wire.Load, len(d.Columns))})
 			row.Cells[i].Instances += l.Instances

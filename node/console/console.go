@@ -66,7 +66,8 @@ func New(cfg Config) *Console {
 		"GET {$}": overview, "GET functions": functions, "GET functions/{app}/{name}": function, "POST functions/{app}/{name}/call": testCall,
 		"GET invocations/{id}": invocation, "GET queues": queues, "GET queues/{app}/{kind}/{name}": deadLetters,
 		"GET executions/{app}/{name}": executions, "GET executions/{app}/{name}/{execution}": execution,
-		"GET tables": tables, "GET tables/{app}/{name}": table,
+		"GET tables": tables, "GET tables/{app}/{name}": table, "GET buckets": buckets, "GET buckets/{app}/{name}": bucket,
+		"GET domains": domains, "GET secrets": secretNames,
 		"GET releases": releases, "GET nodes": nodes, "GET activity": activity, "GET usage": usage, "GET actions/{action}": confirm, "POST actions/{action}": confirm,
 	} {
 		mux.Handle(strings.Replace(pattern, " ", " "+Prefix, 1), c.signedIn(page))

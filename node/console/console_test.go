@@ -16,6 +16,7 @@ func browse(t *testing.T, target string) string {
 	t.Helper()
 	now := time.Now()
 	invoice := wire.Function{App: "shop", Name: "invoice", Runtime: "python3.13", Live: 2, Versions: 2}
+	invoice.Current = &wire.Version{Spec: wire.FunctionSpec{MaxInstances: 731, Env: map[string]string{"REGION": wire.Redacted}}}
 	orders := wire.Source{App: "shop", Name: "orders", SourceSpec: wire.SourceSpec{Key: []string{"id"}}}
 	replies := map[string]any{
 		"/v1/functions":                   wire.List[wire.Function]{Items: []wire.Function{invoice, {App: "blog", Name: "feed", Runtime: "nodejs"}}},
@@ -34,7 +35,15 @@ func browse(t *testing.T, target string) string {
 			Indexes:  []wire.IndexStatus{{Name: "byDay", State: wire.IndexReady}, {Name: "byPhase", State: wire.IndexBuilding}},
 			Backfill: &wire.Backfill{Indexes: []string{"byPhase"}, Done: 1, Items: 4, Error: "quota exceeded", Remedy: "raise it"},
 		},
+		"/v1/apps":              wire.List[wire.App]{Items: []wire.App{{Name: "shop"}}},
+		"/v1/apps/shop/secrets": wire.List[wire.Secret]{Items: []wire.Secret{{App: "shop", Name: "stripe", UsedBy: []string{"invoice"}}}},
+		"/v1/domains":           wire.List[wire.Domain]{Items: []wire.Domain{{Name: "shop.example.com", Problem: "no DNS record"}}},
+		"/v1/nodes":             wire.List[wire.NodeStatus]{Items: []wire.NodeStatus{{Name: "a"}, {Name: "b"}}},
 		"/v1/history": wire.History{
+			Loads: []wire.HistoryLoad{
+				{Node: "a", Start: now.Truncate(time.Minute), Instances: 2, MemoryBytes: 30 << 20, CPUPercent: 85},
+				{Node: "b", Start: now.Truncate(time.Minute), Instances: 3, MemoryBytes: 40 << 20, CPUPercent: 12},
+			},
 			Rows: []wire.HistoryRow{{App: "shop", Function: "invoice", Version: 2, Calls: 50, Errors: 50}},
 			Groups: []wire.CallGroup{
 				{App: "shop", Function: "invoice", Version: 1, Failed: true, Last: now, Error: "an old bug"},
@@ -58,6 +67,11 @@ func TestPagesLeadToTheFailingFunction(t *testing.T) {
 	}{
 		{"", "use a shell", []string{"KeyError", `functions/shop/invoice">Open`, `functions/blog/feed">Open`, "<h2>"}},
 		{"functions/shop/invoice", "<vat>", []string{"is failing", "KeyError: &lt;vat&gt;", "invocations/r2", "<h2>Traffic"}},
+		{"functions/shop/invoice", "<h2>Logs", []string{`?tab=overview" aria-current`, "up to 5", "up to 70 MiB"}},
+		{"functions/shop/invoice?tab=settings", "<h2>Traffic", []string{"is failing", "env REGION", "max instances", "731"}},
+		{"nodes", "up to 97", []string{"<h2>CPU", "up to 85%", "up to 12%"}},
+		{"domains", "covey.yaml", []string{"1 with a problem", "shop.example.com", "no DNS record"}},
+		{"secrets", "lacks", []string{"1 secret.", "stripe", "invoice"}},
 		{"functions", "an old bug", []string{"shop/invoice", "python3.13", "blog/feed", `href="//example.com:7070/app/blog/rss"`}},
 		{"functions?search=PYTHON", "blog/feed", []string{"shop/invoice"}},
 		{"functions?search=feed+/rss", "shop/invoice", []string{"blog/feed"}},

@@ -18,7 +18,7 @@ import (
 func formats() template.FuncMap {
 	return template.FuncMap{
 		"number": number, "duration": duration, "bytes": size, "percent": percent, "plural": plural, "link": link, "action": actionLink,
-		"join": strings.Join, "reason": reason, "sentence": sentence, "tone": statusTone,
+		"join": strings.Join, "trimPrefix": strings.TrimPrefix, "reason": reason, "sentence": sentence, "tone": statusTone,
 		"firstLine": func(text string) string {
 			line, _, _ := strings.Cut(strings.TrimPrefix(text, "function: "), "\n")
 			return fmt.Sprintf("%.200s", line)

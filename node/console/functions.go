@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/sender"
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/appconfig"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -73,6 +75,73 @@ func formTime(text string) (time.Time, error) {
 	return t, nil
 }
 
+// tab is a part of a function's page.
+type tab struct{ Name, Label string }
+
+// functionData is what a function's page shows. Only the parts of its tab are loaded.
+type functionData struct {
+	Tab      string
+	Traffic  traffic
+	Function *functionRow
+	All      part[[]wire.Version]
+	Triggers part[[]wire.Trigger]
+	Scan     part[wire.Scan]
+	Logs     part[[]wire.LogLine]
+	Jobs     part[wire.Invocations]
+	Requests part[wire.Requests]
+	Versions []versionRow
+	Settings []setting.Row
+	// Status, Path and LogFilter are the reader's filters.
+	Status, Path string
+	LogFilter    logFilter
+}
+
+// Tabs returns all of them. The first is the default.
+func (*functionData) Tabs() []tab {
+	return []tab{
+		{"overview", "Overview"},
+		{"logs", "Logs"},
+		{"requests", "Requests"},
+		{"versions", "Versions"},
+		{"triggers", "Triggers"},
+		{"settings", "Settings"},
+		{"test", "Test"},
+	}
+}
+
+// loadTab starts to fetch what only the chosen tab shows.
+func (d *functionData) loadTab(r *request, f *wire.Function) {
+	d.Tab = r.Form.Get("tab")
+	if !slices.ContainsFunc(d.Tabs(), func(t tab) bool { return t.Name == d.Tab }) {
+		d.Tab = d.Tabs()[0].Name
+	}
+	switch d.Tab {
+	case "overview":
+		if f.Current != nil && f.Current.Spec.Job {
+			load(r, &d.Jobs, func(ctx context.Context) (wire.Invocations, error) {
+				return value(r.api.Invocations(ctx, wire.InvocationQuery{App: f.App, Function: f.Name, Running: true}))
+			})
+		}
+	case "logs":
+		d.LogFilter = logFilter{Search: r.Form.Get("search"), Level: r.Form.Get("level"), From: r.Form.Get("from"), To: r.Form.Get("to")}
+		var query wire.LogQuery
+		if query, d.Logs.Err = d.LogFilter.query(f.App, f.Name); d.Logs.Err == nil {
+			r.logs(&d.Logs, query)
+		}
+	case "requests":
+		d.Status = r.Form.Get("status")
+		d.Path = r.Form.Get("path")
+		load(r, &d.Requests, func(ctx context.Context) (wire.Requests, error) {
+			return value(r.api.Requests(ctx, wire.RequestQuery{App: f.App, Function: f.Name, Status: d.Status, Path: cmp.Or(d.Path, "/"), Limit: 50}))
+		})
+	case "settings":
+		if f.Current != nil {
+			d.Settings = appconfig.Describe(&f.Current.Spec)
+		}
+		load(r, &d.Scan, func(ctx context.Context) (wire.Scan, error) { return value(r.api.Scan(ctx, f.App, f.Name, f.Live)) })
+	}
+}
+
 func function(r *request) (*page, error) {
 	app := r.PathValue("app")
 	name := r.PathValue("name")
@@ -80,39 +149,11 @@ func function(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	var d struct {
-		Traffic  traffic
-		Function *functionRow
-		All      part[[]wire.Version]
-		Triggers part[[]wire.Trigger]
-		Scan     part[wire.Scan]
-		Logs     part[[]wire.LogLine]
-		Jobs     part[wire.Invocations]
-		Requests part[wire.Requests]
-		Versions []versionRow
-		// Status, Path and LogFilter are the reader's filters.
-		Status, Path string
-		LogFilter    logFilter
-	}
+	var d functionData
 	d.Traffic.load(r, app, name)
 	load(r, &d.All, func(ctx context.Context) ([]wire.Version, error) { return r.api.Versions(ctx, app, name) })
 	load(r, &d.Triggers, func(ctx context.Context) ([]wire.Trigger, error) { return r.api.Triggers(ctx, app, name) })
-	load(r, &d.Scan, func(ctx context.Context) (wire.Scan, error) { return value(r.api.Scan(ctx, app, name, f.Live)) })
-	if f.Current != nil && f.Current.Spec.Job {
-		load(r, &d.Jobs, func(ctx context.Context) (wire.Invocations, error) {
-			return value(r.api.Invocations(ctx, wire.InvocationQuery{App: app, Function: name, Running: true}))
-		})
-	}
-	d.Status = r.Form.Get("status")
-	d.Path = r.Form.Get("path")
-	load(r, &d.Requests, func(ctx context.Context) (wire.Requests, error) {
-		return value(r.api.Requests(ctx, wire.RequestQuery{App: app, Function: name, Status: d.Status, Path: cmp.Or(d.Path, "/"), Limit: 15}))
-	})
-	d.LogFilter = logFilter{Search: r.Form.Get("search"), Level: r.Form.Get("level"), From: r.Form.Get("from"), To: r.Form.Get("to")}
-	var query wire.LogQuery
-	if query, d.Logs.Err = d.LogFilter.query(app, name); d.Logs.Err == nil {
-		r.logs(&d.Logs, query)
-	}
+	d.loadTab(r, f)
 	r.loading.Wait()
 
 	rows := d.Traffic.rank([]wire.Function{*f})

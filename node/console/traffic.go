@@ -70,16 +70,62 @@ func (t *traffic) groups(failed bool) []wire.CallGroup {
 // chart is drawn by console.js.
 type chart struct{ Name, Summary, JSON string }
 
+// starts returns the Unix time of each step.
+func (t *traffic) starts() (all []int64) {
+	for at := t.query.Since; !at.After(t.now); at = at.Add(t.query.Step) {
+		all = append(all, at.Unix())
+	}
+	return all
+}
+
+// draw returns the JSON of a chart. Each series has a value or nil for each step.
+func (t *traffic) draw(kind string, names []string, series ...any) string {
+	text, _ := json.Marshal(map[string]any{"kind": kind, "names": names, "data": append([]any{t.starts()}, series...), "marks": t.marks}) // only numbers and text
+	return string(text)
+}
+
+// loadSeries sums up a figure of the nodes for each step.
+func (t *traffic) loadSeries(value func(wire.HistoryLoad) float64) (series []float64) {
+	byStart := map[int64]float64{}
+	for _, l := range t.Steps.V.Loads {
+		byStart[l.Start.Unix()] += value(l)
+	}
+	for _, at := range t.starts() {
+		series = append(series, byStart[at])
+	}
+	return series
+}
+
+// InstanceCharts returns the charts of instances and of their memory.
+func (t *traffic) InstanceCharts() []chart {
+	instances := t.loadSeries(func(l wire.HistoryLoad) float64 { return float64(l.Instances) })
+	memory := t.loadSeries(func(l wire.HistoryLoad) float64 { return float64(l.MemoryBytes >> 20) })
+	return []chart{
+		{"Instances", fmt.Sprint("up to ", slices.Max(instances)), t.draw("instances", []string{"instances"}, instances)},
+		{"Memory", "up to " + size(int64(slices.Max(memory))<<20), t.draw("memory", []string{"memory"}, memory)},
+	}
+}
+
+// cpuChart returns the chart of a node's CPUs.
+func (t *traffic) cpuChart(node string) chart {
+	used := t.loadSeries(func(l wire.HistoryLoad) float64 {
+		if l.Node != node {
+			return 0
+		}
+		return l.CPUPercent
+	})
+	return chart{node, fmt.Sprintf("up to %.0f%%", slices.Max(used)), t.draw("cpu", []string{"CPU"}, used)}
+}
+
 // Charts returns the charts of calls, errors and latency.
 func (t *traffic) Charts() []chart {
 	byStart := map[int64]wire.HistoryRow{}
 	for _, r := range t.Steps.V.Rows {
 		byStart[r.Start.Unix()] = r
 	}
-	var times, calls, errors, p50, p99 []any
-	for at := t.query.Since; !at.After(t.now); at = at.Add(t.query.Step) {
-		r, called := byStart[at.Unix()]
-		times = append(times, at.Unix())
+	var calls, errors, p50, p99 []any
+	for _, at := range t.starts() {
+		r, called := byStart[at]
 		calls = append(calls, r.Calls)
 		errors = append(errors, r.Errors)
 		p50, p99 = append(p50, nil), append(p99, nil)
@@ -88,15 +134,11 @@ func (t *traffic) Charts() []chart {
 			p99[len(p99)-1] = r.P99.Seconds() * 1000
 		}
 	}
-	draw := func(kind string, names []string, series ...[]any) string {
-		text, _ := json.Marshal(map[string]any{"kind": kind, "names": names, "data": append([][]any{times}, series...), "marks": t.marks}) // only numbers and text
-		return string(text)
-	}
 	total := t.Total()
 	return []chart{
-		{"Calls", number(total.Calls), draw("calls", []string{"calls"}, calls)},
-		{"Errors", number(total.Errors), draw("errors", []string{"errors"}, errors)},
-		{"Latency", "p50 and p99", draw("latency", []string{"p50", "p99"}, p50, p99)},
+		{"Calls", number(total.Calls), t.draw("calls", []string{"calls"}, calls)},
+		{"Errors", number(total.Errors), t.draw("errors", []string{"errors"}, errors)},
+		{"Latency", "p50 and p99", t.draw("latency", []string{"p50", "p99"}, p50, p99)},
 	}
 }
 

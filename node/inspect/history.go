@@ -13,6 +13,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/telemetry/history"
 	"github.com/covey-dev/covey/plugins"
@@ -24,6 +25,9 @@ func (in *Inspector) History(ctx context.Context, q wire.HistoryQuery) wire.Hist
 	results := in.history.Live(ctx, q)
 	var parts []history.Part
 	for _, r := range results {
+		for i := range r.Reply.Loads {
+			r.Reply.Loads[i].Node = r.Member.Name
+		}
 		if r.Err == nil {
 			parts = append(parts, r.Reply)
 		}
@@ -31,6 +35,18 @@ func (in *Inspector) History(ctx context.Context, q wire.HistoryQuery) wire.Hist
 	out := history.Merge(parts)
 	out.Missing = query.Missing(results)
 	return out
+}
+
+// LoadOf is history.Config.Load for a node's executor.
+func LoadOf(e *executor.Executor) history.Load {
+	l := history.Load{Functions: map[state.FunctionKey]history.Level{}}
+	l.CPUBusy, l.CPUTotal = machineTicks()
+	for _, in := range e.Instances() {
+		key := state.FunctionKey{App: state.AppName(in.Key.App), Name: state.FunctionName(in.Key.Function)}
+		sum := l.Functions[key]
+		l.Functions[key] = history.Level{Instances: sum.Instances + 1, MiB: sum.MiB + uint32((in.Memory+1<<19)>>20)}
+	}
+	return l
 }
 
 // RecordsKept is the number of invocations that a node keeps for `covey invocation show`. They take a

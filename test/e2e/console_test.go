@@ -107,7 +107,7 @@ func TestConsoleHasTheRightsOfItsToken(t *testing.T) {
 	admin.expect("POST", "actions/rollback?app=default&name=noted&from=3", admin.origin, 400, "version 2 is live now")
 	admin.expect("GET", "functions/default/noted", "", 200, "runs version 2")
 	admin.expect("POST", "actions/shift"+query, admin.origin, 200, "")
-	admin.expect("GET", "functions/default/noted", "", 200, "10% of calls")
+	admin.expect("GET", "functions/default/noted?tab=versions", "", 200, "10% of calls")
 	admin.expect("POST", "actions/drain"+query, admin.origin, 200, "")
 	admin.expect("GET", "nodes", "", 200, "Stop draining")
 
@@ -134,8 +134,8 @@ func TestIntegrationConsoleLeadsFromAFailureToItsRepair(t *testing.T) {
 	testenv.Program(t, "/usr/bin/python3")
 	c := newCluster(t, 3)
 	c.awaitHealthy(3, formTime)
-	const manifest = "app: shop\nname: invoice\nidempotent: true\nmaxInstances: 3\nsources: {queue/orders: {}, table/bills: {key: [id], indexes: {byDay: {key: [day]}}}}\ntriggers:\n  bill: {queue: orders, attempts: 1}\n" +
-		"  web: {route: GET /invoices, auth: public}\n"
+	const manifest = "app: shop\nname: invoice\nidempotent: true\nmaxInstances: 3\nsources: {queue/orders: {}, bucket/scans: {}, table/bills: {key: [id], indexes: {byDay: {key: [day]}}}}\ntriggers:\n  bill: {queue: orders, attempts: 1}\n" +
+		"  web: {route: GET /invoices, auth: public}\n  www: {route: GET /www, auth: public, domains: [shop.example.com]}\n"
 	good := folder(t, "covey.yaml", manifest, "main.py", "def handler(event, context):\n    return 'billed'\n")
 	bad := folder(t, "covey.yaml", manifest, "main.py", "def handler(event, context):\n    print('\\x1b[32mbilling\\x1b[0m')\n    return {}[event.get('field', 'vat_id')]\n")
 	operator{t, c.nodes[0].dir}.do("deploy %s", good)

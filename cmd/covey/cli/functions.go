@@ -10,11 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cmd/covey/manifest"
 	"github.com/covey-dev/covey/cmd/covey/release"
-	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/appconfig"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -151,46 +148,7 @@ func (g functionCommands) showFunction(f *wire.Function, addresses ...string) er
 
 // specRows shows the settings of a version.
 func specRows(t *table, s *wire.FunctionSpec) {
-	settingRows(t, appconfig.Function(new(clusterpb.VersionConfig)), s)
-	if s.Concurrency == 0 && runtimeinfo.Of(s.Runtime).Sharing == runtimeinfo.SharedByWorkers {
-		t.row("concurrency", fmt.Sprintf("1 (%d for a Workers module)", state.SharedConcurrency))
-	} else if s.Concurrency == 0 {
-		t.row("concurrency", fmt.Sprint(state.SharedConcurrency))
-	}
-	for _, p := range s.Provisioned {
-		t.row("provisioned", windowText(p))
-	}
-	if s.Permissions != nil {
-		t.row("permissions", cmp.Or(strings.Join(*s.Permissions, "; "), "none"))
-	}
-	for _, artifact := range s.Artifacts {
-		machine := "(any platform)"
-		if artifact.OS+artifact.Arch != "" {
-			machine = artifact.OS + "/" + artifact.Arch
-		}
-		if artifact.Image == nil {
-			t.row("code "+machine, fmt.Sprintf("%s (%s)", artifact.Digest, size(artifact.Size)))
-			continue
-		}
-		t.row("image "+machine, artifact.Image.Reference)
-		for i, layer := range artifact.Image.Layers {
-			t.row(fmt.Sprintf("  layer %d", i+1), fmt.Sprintf("%s (%s)", layer.Digest, size(layer.Size)))
-		}
-	}
-}
-
-// windowText formats a provisioned concurrency window.
-func windowText(p wire.Provision) string {
-	text := strconv.FormatUint(uint64(p.Count), 10)
-	if p.From != "" {
-		text += ", " + p.From + " to " + p.To
-	}
-	for _, more := range []string{p.Days, p.Zone} {
-		if more != "" {
-			text += ", " + more
-		}
-	}
-	return text
+	t.addSettings(appconfig.Describe(s))
 }
 
 // deleteCommand is `covey function delete`.

@@ -142,25 +142,11 @@ func millis(d wire.Duration) string {
 }
 
 // settingRows adds a row for each setting, with its value from spec, a pointer to an API type.
-func settingRows(t *table, settings setting.List, spec any) {
-	fields := setting.StructOf(spec)
-	for _, s := range settings {
-		if !fields.Has(s) || fields.Read(s) != nil {
-			continue
-		}
-		label := strings.ReplaceAll(s.Flag(), "-", " ")
-		switch value := s.Get().(type) {
-		case *uint32:
-			t.row(label, *value)
-		case []string:
-			t.row(label, strings.Join(value, ", "))
-		case map[string]string:
-			for _, name := range slices.Sorted(maps.Keys(value)) {
-				t.row(label+" "+name, value[name])
-			}
-		default:
-			t.row(label, value)
-		}
+func settingRows(t *table, settings setting.List, spec any) { t.addSettings(settings.Rows(spec)) }
+
+func (t *table) addSettings(rows []setting.Row) {
+	for _, r := range rows {
+		t.row(r.Label, r.Value)
 	}
 }
 

@@ -20,10 +20,24 @@ type History struct {
 	Rows []HistoryRow `json:"rows"`
 	// Groups has the failed and the slow calls, the most frequent first.
 	Groups []CallGroup `json:"groups"`
+	// Loads has the instances of the selected functions on each node. It is set only with both a step and total.
+	// It is ordered by time and node, and omits the steps in which a node had nothing to report.
+	Loads []HistoryLoad `json:"loads,omitempty"`
 	// Truncated means that there were more than 5,000 rows, so some are missing or incomplete.
 	Truncated bool `json:"truncated,omitempty"`
 	// Missing names the nodes that did not respond. The calls that entered there are not counted.
 	Missing []string `json:"missing,omitempty"`
+}
+
+// HistoryLoad is the most that a node has had in one step. Nodes look every five seconds.
+type HistoryLoad struct {
+	// Node is its name.
+	Node        string    `json:"node"`
+	Start       time.Time `json:"start"`
+	Instances   int       `json:"instances"`
+	MemoryBytes int64     `json:"memory_bytes"`
+	// CPUPercent is the use of all the machine's CPUs, in the step's busiest minute. It is set only in a report on all apps.
+	CPUPercent float64 `json:"cpu_percent,omitempty"`
 }
 
 // HistoryRow is a version's traffic in one step. Percentiles are estimates.

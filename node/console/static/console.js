@@ -17,7 +17,12 @@ function drawChart(element) {
 	const { kind, names, data, marks } = JSON.parse(element.dataset.chart);
 	const color = (name) => getComputedStyle(element).getPropertyValue(`--${name}`);
 	const short = (n) => n.toLocaleString([], { notation: 'compact', maximumSignificantDigits: 3 });
-	const amount = (n) => kind !== 'latency' ? short(n) : n < 1000 ? `${short(n)} ms` : `${short(n / 1000)} s`;
+	const amount = {
+		latency: (n) => n < 1000 ? `${short(n)} ms` : `${short(n / 1000)} s`,
+		memory: (n) => n < 1000 ? `${short(n)} MiB` : `${short(n / 1024)} GiB`,
+		cpu: (n) => `${n}%`,
+	}[kind] ?? short;
+	const top = (max) => kind === 'cpu' ? 100 : Math.max(max * 1.1, kind === 'latency' ? 1 : 4);
 	const axis = { stroke: color('muted'), font: '12px system-ui', ticks: { show: false }, grid: { show: false } };
 	const series = (label, i) => {
 		const stroke = color(kind === 'errors' ? 'bad' : i === names.length - 1 ? 'accent' : 'edge');
@@ -48,10 +53,10 @@ function drawChart(element) {
 	const step = data[0][1] - data[0][0];
 	return new uPlot({
 		width: element.clientWidth, height: 140, padding: [8, 8, 0, 0], legend: { show: false }, cursor: { y: false, drag: { x: false } },
-		scales: { x: { range: (u, min, max) => [min - step, max + step] }, y: { range: (u, min, max) => [0, Math.max(max * 1.1, kind === 'latency' ? 1 : 4)] } },
+		scales: { x: { range: (u, min, max) => [min - step, max + step] }, y: { range: (u, min, max) => [0, top(max)] } },
 		axes: [
 			{ ...axis, size: 24, space: 70, values: (u, ticks) => ticks.map(time) },
-			{ ...axis, size: 56, grid: { stroke: color('line'), width: 1 }, values: (u, ticks) => ticks.map(amount) },
+			{ ...axis, size: 64, grid: { stroke: color('line'), width: 1 }, values: (u, ticks) => ticks.map(amount) },
 		],
 		series: [{}, ...names.map(series)],
 		hooks: { draw: [drawMarks], setCursor: [describe] },

@@ -1,5 +1,5 @@
 // Package history keeps a day of the calls that entered this node: counts and latencies per
-// version and minute, and the latest failed and slow calls.
+// version and minute, and the latest failed and slow calls. It also keeps the node's instances, their memory and its use of the CPUs.
 //
 // It samples the counters of [invoke.Traffic], so a normal call costs it nothing. The history is
 // advisory: it is bounded, a crash loses its last minute, and a damaged file is skipped.
@@ -32,7 +32,7 @@ import (
 const (
 	// Retention is how far back the history reaches.
 	Retention = 24 * time.Hour
-	// maxPoints takes 46 MiB, and holds a full day of 1,000 busy versions.
+	// maxPoints takes 46 MiB, and holds a full day of 500 busy versions with their instances.
 	maxPoints = 1_500_000
 	// maxMinutes allows for restarts and clock steps, which can repeat a minute.
 	maxMinutes = 2 * 24 * 60
@@ -57,23 +57,34 @@ type Summary struct {
 
 // minute is immutable.
 type minute struct {
-	start  time.Time
-	file   string
-	points []point
+	start      time.Time
+	file       string
+	points     []point
+	levels     []level
+	cpuPercent uint8
 }
+
+// size is what the minute counts towards maxPoints.
+func (m minute) size() int { return len(m.points) + len(m.levels) }
+
+func (m minute) empty() bool { return m.size() == 0 && m.cpuPercent == 0 }
 
 // savedMinute is the content of a minute's file.
 type savedMinute struct {
-	Start     time.Time
-	Keys      []state.VersionKey
-	Summaries []Summary
+	Start      time.Time
+	Keys       []state.VersionKey
+	Summaries  []Summary
+	Levels     map[state.FunctionKey]Level
+	CPUPercent uint8
 }
 
-// Config holds the dependencies of a History. All are required.
+// Config holds the dependencies of a History. All but Load are required.
 type Config struct {
 	Dir string
 	// Sample is [invoke.Traffic.Sample].
 	Sample func(since uint64) ([]invoke.VersionTraffic, uint64)
+	// Load returns what runs on the node now.
+	Load func() Load
 	// Exists reports whether a version is still deployed.
 	Exists func(state.VersionKey) bool
 	// Created returns when a function was created, or the zero time if it does not exist. What
@@ -95,6 +106,7 @@ type History struct {
 	open    map[state.VersionKey]*invoke.VersionTraffic // its traffic
 	last    map[state.VersionKey]*invoke.VersionTraffic // the counters at the last sample
 	sample  uint64
+	loads   loadSampler
 }
 
 // New returns an empty history. [History.Run] adds what was saved.
@@ -108,6 +120,13 @@ func New(cfg Config) *History {
 // Run loads the saved history, and then saves it every minute and when ctx is done.
 func (h *History) Run(ctx context.Context) error {
 	h.load()
+	var sampling sync.WaitGroup
+	defer sampling.Wait()
+	sampling.Go(func() {
+		for running := h.cfg.Load != nil; running; running = backoff.Sleep(ctx, loadEvery) {
+			h.sampleLoad()
+		}
+	})
 	for running := true; running; {
 		// The open minute may have ended while the node started. Only this goroutine writes h.start.
 		running = backoff.Sleep(ctx, min(h.start.Add(time.Minute).Sub(h.cfg.Now()), time.Minute))
@@ -140,6 +159,7 @@ func (h *History) sampleLocked() minute {
 		}
 		m.points = append(m.points, p)
 	}
+	h.loads.copyTo(&m)
 	return m
 }
 
@@ -151,10 +171,11 @@ func (h *History) endMinute() error {
 	h.mu.Lock()
 	m := h.sampleLocked()
 	m.file = filepath.Join(h.cfg.Dir, fmt.Sprintf("%020d.minute", now.UnixNano()))
-	if len(m.points) > 0 {
+	if !m.empty() {
 		h.minutes = append(h.minutes, m)
-		h.points = h.points + len(m.points)
+		h.points += m.size()
 	}
+	h.loads.beginMinute()
 	h.start = now.Round(time.Second).Truncate(time.Minute) // a timer can fire just early by the wall clock
 	clear(h.open)
 	maps.DeleteFunc(h.last, func(key state.VersionKey, _ *invoke.VersionTraffic) bool { return !h.cfg.Exists(key) })
@@ -170,10 +191,13 @@ func (h *History) endMinute() error {
 	if groups, changed := h.groups.prune(now, h.cfg.Created); changed {
 		err = errors.Join(err, h.write(filepath.Join(h.cfg.Dir, groupsFile), groups))
 	}
-	if len(m.points) == 0 {
+	if m.empty() {
 		return err
 	}
-	saved := savedMinute{Start: m.start}
+	saved := savedMinute{Start: m.start, Levels: map[state.FunctionKey]Level{}, CPUPercent: m.cpuPercent}
+	for _, l := range m.levels {
+		saved.Levels[l.key.Value()] = l.Level
+	}
 	for _, p := range m.points {
 		saved.Keys = append(saved.Keys, p.key.Value())
 		saved.Summaries = append(saved.Summaries, p.Summary)
@@ -189,7 +213,7 @@ func (h *History) expireLocked(now time.Time) (files []string) {
 			return false
 		}
 		files = append(files, m.file)
-		h.points = h.points - len(m.points)
+		h.points -= m.size()
 		left = left - 1
 		return true
 	})
@@ -230,13 +254,16 @@ func (h *History) loadMinute(from *gob.Decoder, path string) error {
 	} else if len(saved.Keys) != len(saved.Summaries) {
 		return errors.New("its lists differ in length")
 	}
-	m := minute{start: saved.Start, file: path, points: make([]point, len(saved.Keys))}
+	m := minute{start: saved.Start, file: path, points: make([]point, len(saved.Keys)), cpuPercent: saved.CPUPercent}
+	for key, highest := range saved.Levels {
+		m.levels = append(m.levels, level{unique.Make(key), highest})
+	}
 	for i, key := range saved.Keys {
 		m.points[i] = point{unique.Make(key), saved.Summaries[i]}
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.minutes = append(h.minutes, m)
-	h.points = h.points + len(m.points)
+	h.points += m.size()
 	return nil
 }

@@ -19,6 +19,7 @@ type Part struct {
 	Rows      []*Row
 	Groups    []Group // each with one Count, which has the total
 	Truncated bool
+	Loads     []wire.HistoryLoad
 }
 
 // Row is a version's traffic in one step.
@@ -66,9 +67,7 @@ func (h *History) Query(q wire.HistoryQuery) Part {
 	q.Since = q.Since.Truncate(time.Minute)
 	// from returns the start of a version's visible history, or the zero time if it has none.
 	from := func(key state.VersionKey) time.Time {
-		otherApp := q.App != "" && q.App != string(key.App)
-		otherFunction := q.Function != "" && q.Function != string(key.Function)
-		if otherApp || otherFunction {
+		if !selects(q, key.FunctionKey()) {
 			return time.Time{}
 		}
 		return h.cfg.Created(key.FunctionKey()).Truncate(time.Minute)
@@ -102,6 +101,9 @@ func (h *History) Query(q wire.HistoryQuery) Part {
 		}
 	}
 	out := Part{Rows: found.all, Truncated: found.truncated}
+	if q.Total && q.Step > 0 {
+		out.Loads = h.loadsOf(minutes, q)
+	}
 	h.groups.mu.Lock()
 	defer h.groups.mu.Unlock()
 	for key, g := range h.groups.all {
@@ -135,6 +137,7 @@ func Merge(parts []Part) wire.History {
 	out := wire.History{Rows: []wire.HistoryRow{}, Groups: []wire.CallGroup{}}
 	for _, part := range parts {
 		out.Truncated = out.Truncated || part.Truncated
+		out.Loads = append(out.Loads, part.Loads...)
 		for _, r := range part.Rows {
 			if times := found.add(r.RowKey, r.Calls, r.Errors, r.Cold); times != nil {
 				for bucket, n := range r.Times {
@@ -177,6 +180,7 @@ func Merge(parts []Part) wire.History {
 	slices.SortFunc(out.Rows, func(a, b wire.HistoryRow) int {
 		return cmp.Or(a.Start.Compare(b.Start), cmp.Compare(a.App, b.App), cmp.Compare(a.Function, b.Function), cmp.Compare(a.Version, b.Version))
 	})
+	slices.SortFunc(out.Loads, func(a, b wire.HistoryLoad) int { return cmp.Or(a.Start.Compare(b.Start), cmp.Compare(a.Node, b.Node)) })
 	slices.SortFunc(out.Groups, func(a, b wire.CallGroup) int { return cmp.Or(cmp.Compare(b.Calls, a.Calls), b.Last.Compare(a.Last)) })
 	out.Truncated = out.Truncated || found.truncated
 	return out

@@ -151,9 +151,9 @@ func owners(view *state.View) func(label, value string) (created int64, owned bo
 				return max(apps()[i].Created.UnixMilli(), 1), true
 			}
 			return 0, true
-		case "function_name": // OpenFaaS's NAME.APP
-			if i := strings.LastIndex(value, "."); i >= 0 {
-				return function(value[i+1:], value[:i]), true
+		case "function_name": // APP/NAME; the executor deletes the series with the label "function" itself
+			if app, name, ok := strings.Cut(value, "/"); ok {
+				return function(app, name), true
 			}
 		case "queue":
 			switch kind, app, name, _ := events.Split(value); kind {

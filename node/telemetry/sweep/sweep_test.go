@@ -20,8 +20,8 @@ func TestOnlyTheSeriesOfMissingOwnersAreSwept(t *testing.T) {
 	}{
 		{"app", "shop", true},
 		{"app", "gone", false},
-		{"function_name", "f.shop", true},
-		{"function_name", "gone.shop", false},
+		{"function_name", "shop/f", true},
+		{"function_name", "shop/gone", false},
 		{"function_name", "unknown", true},
 		{"queue", events.Name(events.KindAsync, "shop", "f"), true},
 		{"queue", events.Name(events.KindQueue, "shop", "f"), false},

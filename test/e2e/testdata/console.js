@@ -77,14 +77,30 @@ async function operate(page) {
 	for (let i = 0; i < 20 && !await page.locator('.logs', { hasText: 'Traceback' }).count(); i++) await page.reload();
 	await see('.logs', 'Traceback');
 	await inspect(page, 'invocation');
-	for (const path of ['functions', 'functions/shop/invoice', 'queues', 'queues/shop/queue/orders', 'tables', 'tables/shop/bills', 'nodes', 'activity', 'usage']) {
+	await covey('object', 'copy', `${badVersion}/main.py`, 'shop/scans:2026/<b>.py');
+	await covey('secret', 'set', 'shop/STRIPE', '--from-file', `${badVersion}/main.py`);
+	for (const [path, shows] of Object.entries({
+		functions: 'shop/invoice', queues: 'orders', 'queues/shop/queue/orders': 'KeyError', tables: 'bills', 'tables/shop/bills': 'byDay', buckets: 'shop/scans',
+		'buckets/shop/scans': '2026/', domains: 'shop.example.com', secrets: 'STRIPE', nodes: /CPU.*node-3 up to/s, activity: 'Who changed what', usage: 'invoice',
+	})) {
 		assert.equal((await open(path)).status(), 200, path);
-		if (path === 'functions/shop/invoice') await see('.logs', markup);
+		await see('main', shows);
 		await inspect(page, path.replaceAll('/', '-'));
 	}
+	await open('buckets/shop/scans');
+	await click('link', '2026/');
+	await see('tbody', '<b>.py');
 
 	await open('functions/shop/invoice');
-	await see('#instances', /MiB/);
+	const tab = (name) => page.getByRole('navigation', { name: 'Function' }).getByRole('link', { name }).click();
+	for (const [name, shows] of Object.entries({
+		Overview: /Instances up to [1-9].*Memory up to [1-9].*MiB/s, Requests: 'Recent requests', Versions: 'Shift traffic', Triggers: 'GET /invoices',
+		Settings: /max instances\s*3/, Test: 'Test call', Logs: markup,
+	})) {
+		await tab(name);
+		await see('main', shows);
+		await inspect(page, `function-${name}`);
+	}
 	await see('.logs', 'billing');
 	assert.doesNotMatch(await page.locator('.logs').innerText(), /\[3\dm/);
 	const search = async (shows) => {
@@ -113,6 +129,7 @@ async function operate(page) {
 	await inspect(page, 'confirm');
 	await click('button', 'Roll back');
 	await see('h1', 'shop/invoice runs version 1');
+	await tab('Test');
 	await click('button', 'Call the live version');
 	await see('pre', 'billed');
 	await inspect(page, 'reply');
