@@ -91,6 +91,10 @@ type StartError struct {
 	Reason string
 	// Log is the tail of the instance's output.
 	Log string
+	// OutOfMemory means that the instance exceeded its own limit.
+	OutOfMemory bool
+	// Ports are those on which a web app listened, if its time ran out.
+	Ports []uint16
 	// Err is the cause.
 	Err error
 }

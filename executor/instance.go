@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -82,6 +83,8 @@ type launched struct {
 	// hung is [plugins.Client.Hung], and database [sandbox.Process.WrittenDatabase]. Both may be nil.
 	hung     func(ctx context.Context, deadline time.Time) bool
 	database func(since time.Time, workDir bool, volumes ...string) string
+	// listeners is [sandbox.Process.Listeners], or nil.
+	listeners func() []netip.AddrPort
 	// close releases the remaining resources after the process has stopped, and
 	// waits for their output to be logged. It may be nil.
 	close func()

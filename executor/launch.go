@@ -126,15 +126,16 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 		return nil, err
 	}
 	return &launched{
-		process:  sp.process,
-		plane:    client,
-		health:   l.health,
-		hung:     client.Hung,
-		database: sp.process.WrittenDatabase,
-		dir:      sp.process.Dir(),
-		link:     sp.process.Network(),
-		fetch:    sp.fetch,
-		spawn:    sp.spawn,
+		process:   sp.process,
+		plane:     client,
+		health:    l.health,
+		hung:      client.Hung,
+		database:  sp.process.WrittenDatabase,
+		listeners: sp.process.Listeners,
+		dir:       sp.process.Dir(),
+		link:      sp.process.Network(),
+		fetch:     sp.fetch,
+		spawn:     sp.spawn,
 		close: func() {
 			in.attached.release()
 			unstage()

@@ -40,6 +40,8 @@ func (d denial) recent(now time.Time) bool { return now.Before(d.until.Add(probe
 type startup struct {
 	requestedAt, began, readyAt time.Time
 	atReady                     sandbox.Usage
+	// ports are those on which a web app listened when its time to start ran out.
+	ports []uint16
 	// prewarmed means that no call has asked for the instance. Its start takes only what is free.
 	prewarmed bool
 
@@ -230,6 +232,7 @@ func (in *instance) start() error {
 	if err = in.plane.Ready(ctx); err != nil {
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
+			in.notePorts()
 		}
 		why := ""
 		if _, died := errors.AsType[*plugins.ExitError](err); !died {
@@ -248,6 +251,15 @@ func (in *instance) start() error {
 	e.log.Debug().Str("function", p.key.String()).Str("instance", in.id).Int("pid", in.process.Pid()).
 		Float64("took_ms", time.Since(in.began).Seconds()*1e3).Msg("instance ready")
 	return nil
+}
+
+func (in *instance) notePorts() {
+	if in.listeners == nil || !in.spec.traits().WebServer {
+		return
+	}
+	for _, at := range in.listeners() {
+		in.ports = append(in.ports, at.Port())
+	}
 }
 
 // startFailed records a failed start and returns the error for the queued calls, or nil
@@ -275,9 +287,10 @@ func (in *instance) startFailed(err error) error {
 	}
 	// The reason comes from the function and is sent to other nodes, so it must be
 	// valid UTF-8.
-	cause := &StartError{Key: p.key, Reason: strings.ToValidUTF8(err.Error(), "\uFFFD"), Log: in.log.Tail(), Err: err}
+	cause := &StartError{Key: p.key, Reason: strings.ToValidUTF8(err.Error(), "\uFFFD"), Log: in.log.Tail(), Ports: in.ports, Err: err}
 	if _, died := errors.AsType[*plugins.ExitError](err); died && in.exit != nil {
 		cause.Reason = in.exit.Error()
+		cause.OutOfMemory = in.exit.OOM && !in.exit.Pressure
 		if !in.exit.OOM {
 			cause.Reason += " before it was ready"
 		}

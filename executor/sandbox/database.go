@@ -100,7 +100,8 @@ func readNames(open opener, dir string, left *int) []fs.DirEntry {
 // isDatabase also knows the headers of SQLite, DuckDB, bbolt and LMDB. name is the instance's name for file.
 func isDatabase(open opener, file, name string, info fs.FileInfo, since time.Time) bool {
 	written := info.Size() > 0 && info.ModTime().After(since) && !info.ModTime().After(time.Now())
-	if !info.Mode().IsRegular() || !written {
+	cache := strings.Contains(name, "/.cache/") // libraries keep an index of their downloads there
+	if !info.Mode().IsRegular() || !written || cache {
 		return false
 	} else if databaseName().MatchString(name) {
 		return true

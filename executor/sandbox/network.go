@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/covey-dev/covey/executor/network"
+	"github.com/covey-dev/covey/internal/procnet"
 )
 
 // NetworkProblem returns why instances share the host's network, where no rules apply. It
@@ -20,6 +21,16 @@ func (s *Sandbox) NetworkProblem() string { return s.networkProblem }
 // Network returns the instance's link, which closes when the instance exits. It is nil
 // without Config.Gateway or with a NetworkProblem.
 func (p *Process) Network() *network.Link { return p.link }
+
+// Listeners returns the addresses on which the instance accepts TCP connections. It returns none if the
+// instance shares the machine's network.
+func (p *Process) Listeners() []netip.AddrPort {
+	pids := p.living()
+	if p.link == nil || len(pids) == 0 {
+		return nil
+	}
+	return procnet.Listeners(fmt.Sprint("/proc/", pids[len(pids)-1]))
+}
 
 // Unread is [network.Link.Unread].
 func (p *Process) Unread(server, client netip.AddrPort) int { return p.link.Unread(server, client) }

@@ -143,6 +143,9 @@ func (*Process) Runnable() int { return 0 }
 // RecentMemory returns 0.
 func (*Process) RecentMemory() int64 { return 0 }
 
+// Listeners returns none.
+func (*Process) Listeners() []netip.AddrPort { return nil }
+
 // Unread returns 0.
 func (*Process) Unread(_, _ netip.AddrPort) int { return 0 }
 

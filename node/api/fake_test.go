@@ -157,8 +157,8 @@ func (n *fakeNode) TryRuntime(context.Context, *state.View, *clusterpb.Runtime) 
 	return nil, nil
 }
 
-func (n *fakeNode) CheckStart(context.Context, *state.View, *state.Version, []*state.Member) ([]string, error) {
-	return nil, nil
+func (n *fakeNode) CheckStart(context.Context, *state.View, *state.Version, []*state.Member) (deploy.Checked, error) {
+	return deploy.Checked{}, nil
 }
 
 func (n *fakeNode) Release(context.Context, state.NodeID, bool) error { return nil }

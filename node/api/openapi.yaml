@@ -4334,6 +4334,10 @@ components:
         changes: {items: {$ref: '#/components/schemas/Change'}, type: array}
         created: {format: date-time, type: string}
         function: {type: string}
+        proposal:
+          description: '`proposal` holds settings that the start check recommends.'
+          items: {$ref: '#/components/schemas/ProposedSetting'}
+          type: array
         scan: {$ref: '#/components/schemas/Scan'}
         spec: {$ref: '#/components/schemas/FunctionSpec'}
         version: {minimum: 0, type: integer}
@@ -4762,6 +4766,10 @@ components:
           description: '`groups` has the failed and the slow calls, the most frequent first.'
           items: {$ref: '#/components/schemas/CallGroup'}
           type: array
+        loads:
+          description: '`loads` has the instances of the selected functions on each node. It is set only with both a step and total. It is ordered by time and node, and omits the steps in which a node had nothing to report.'
+          items: {$ref: '#/components/schemas/HistoryLoad'}
+          type: array
         missing:
           description: '`missing` names the nodes that did not respond. The calls that entered there are not counted.'
           items: {type: string}
@@ -4774,6 +4782,18 @@ components:
           description: '`truncated` means that there were more than 5,000 rows, so some are missing or incomplete.'
           type: boolean
       required: [rows, groups]
+      type: object
+    HistoryLoad:
+      description: HistoryLoad is the most that a node has had in one step. Nodes look every five seconds.
+      properties:
+        cpu_percent:
+          description: '`cpu_percent` is the use of all the machine''s CPUs, in the step''s busiest minute. It is set only in a report on all apps.'
+          type: number
+        instances: {type: integer}
+        memory_bytes: {type: integer}
+        node: {description: '`node` is its name.', type: string}
+        start: {format: date-time, type: string}
+      required: [node, start, instances, memory_bytes]
       type: object
     HistoryRow:
       description: HistoryRow is a version's traffic in one step. Percentiles are estimates.
@@ -5316,6 +5336,10 @@ components:
         error:
           $ref: '#/components/schemas/FunctionError'
           description: '`error` is set only for "function_error".'
+        proposal:
+          description: '`proposal` may be set for "check_failed". With these settings the version would probably start.'
+          items: {$ref: '#/components/schemas/ProposedSetting'}
+          type: array
         request_id: {type: string}
         resend: {$ref: '#/components/schemas/Resend', enum: ["no", safe, if_idempotent]}
         risk:
@@ -5325,6 +5349,16 @@ components:
         title: {type: string}
         type: {description: '`type` is "urn:covey:error:" and the code.', type: string}
       required: [type, title, status, code, request_id, resend]
+      type: object
+    ProposedSetting:
+      description: ProposedSetting is a value that a function needs, judging by its files or by its start.
+      properties:
+        name:
+          description: '`name` is a key of covey.yaml, such as "memory". A variable is "env.NAME".'
+          type: string
+        reason: {type: string}
+        value: {description: '`value` is written as in covey.yaml, without quotes.', type: string}
+      required: [name, value, reason]
       type: object
     Provision:
       description: Provision keeps instances warm at certain times of the week.

@@ -38,7 +38,7 @@ type Scanner interface {
 
 // Starter starts versions ahead of their calls. [Instances] implements and documents it.
 type Starter interface {
-	CheckStart(ctx context.Context, view *state.View, version *state.Version, able []*state.Member) (warnings []string, err error)
+	CheckStart(ctx context.Context, view *state.View, version *state.Version, able []*state.Member) (Checked, error)
 	Warm(ctx context.Context, view *state.View, move Move)
 }
 
@@ -75,7 +75,7 @@ type Request struct {
 }
 
 // Deploy checks a version against view and commits it. It blocks during the start check. It sets
-// only the Number, Scan and Warnings of the result.
+// only the Number, Scan, Warnings and Proposal of the result.
 func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (out wire.Deployed, err error) {
 	cfg := in.Op.GetConfig()
 	key := state.FunctionKey{App: state.AppName(in.Op.GetApp()), Name: state.FunctionName(in.Op.GetName())}
@@ -111,9 +111,12 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 			return err
 		}
 		if !in.NoCheck {
-			if out.Warnings, err = d.Instances.CheckStart(ctx, next, version, able); err != nil {
+			checked, err := d.Instances.CheckStart(ctx, next, version, able)
+			if err != nil {
 				return err
 			}
+			out.Warnings = checked.Warnings
+			out.Proposal = checked.Proposal
 			if goesLive := !in.Op.GetStaged() && !in.Op.GetKeepLive(); goesLive {
 				d.Instances.Warm(ctx, next, ToLive(view, version))
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -31,17 +32,21 @@ type Config struct {
 // Instances prepares versions ahead of their calls, on any node. It is safe for concurrent use.
 type Instances struct {
 	Config
-	check   *query.Query[startRequest, string]
-	warm    *query.Query[startRequest, bool]
-	need    *query.Query[needRequest, int]
-	unpack  *query.Query[runtimes.Base, baseReply]
-	restart *query.Query[state.FunctionKey, wire.NodeRestart]
+	check    *query.Query[startRequest, string]
+	proposal *query.Query[uint64, []wire.ProposedSetting]
+	warm     *query.Query[startRequest, bool]
+	need     *query.Query[needRequest, int]
+	unpack   *query.Query[runtimes.Base, baseReply]
+	restart  *query.Query[state.FunctionKey, wire.NodeRestart]
+
+	proposals sync.Map // of this node's recent checks, by the version's nonce
 }
 
 // NewInstances returns Instances that also serve other nodes. Call it before the cluster runs.
 func NewInstances(cfg Config) *Instances {
 	s := &Instances{Config: cfg}
 	s.check = query.New(cfg.Cluster, "CheckStart", query.Voter, time.Hour, s.checkHere) // CheckStart sets a shorter limit
+	s.proposal = query.New(cfg.Cluster, "StartProposal", query.Voter, query.Timeout, s.proposalHere)
 	s.warm = query.New(cfg.Cluster, "Warm", query.Voter, askTimeout, s.warmHere)
 	s.need = query.New(cfg.Cluster, "InstancesInUse", query.Voter, askTimeout, s.needHere)
 	s.unpack = query.New(cfg.Cluster, "UnpackRuntime", query.Voter, unpackTimeout, s.unpackHere)

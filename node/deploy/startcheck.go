@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -52,24 +53,31 @@ func newStartRequest(ver *state.Version) startRequest {
 	return startRequest{Key: ver.Key, Nonce: ver.Nonce, Config: config}
 }
 
+// Checked is the result of a start check that has passed. It is meant for the client.
+type Checked struct {
+	// Warnings names a node on which the version failed.
+	Warnings []string
+	Proposal []wire.ProposedSetting
+}
+
 // CheckStart starts an instance of a version on one of the able nodes, of which there is at least
 // one. It prefers the node that will get the first call. view must contain the version, which need
-// not be committed. The error, and the warning about a node on which it failed, are meant for the client.
-func (s *Instances) CheckStart(ctx context.Context, view *state.View, ver *state.Version, able []*state.Member) (warnings []string, _ error) {
+// not be committed. If the version does not start, the error is a [*StartCheckError].
+func (s *Instances) CheckStart(ctx context.Context, view *state.View, ver *state.Version, able []*state.Member) (none Checked, _ error) {
 	if runtimeinfo.Of(ver.Config.GetRuntime()).Code == runtimeinfo.Site {
-		return nil, nil
+		return none, nil
 	}
 	switch result := s.startOnAny(ctx, view, ver, able, nil); {
 	case result.broken():
-		return nil, errdefs.New(ErrCheckFailed, "nothing was deployed, because the new version "+result.failure)
+		return none, &StartCheckError{"nothing was deployed, because the new version " + result.failure, result.proposal}
 	case result.failure != "":
-		return []string{"it started on another node, but " + result.failure}, nil
+		return Checked{[]string{"it started on another node, but " + result.failure}, result.proposal}, nil
 	case result.started:
-		return nil, nil
+		return Checked{Proposal: result.proposal}, nil
 	case s.Cluster.Stopping(s.Cluster.ID()):
-		return nil, plugins.ErrDraining // the client tries another node
+		return none, plugins.ErrDraining // the client tries another node
 	default:
-		return nil, errdefs.New(ErrNoNode,
+		return none, errdefs.New(ErrNoNode,
 			fmt.Sprintf("no node can start the new version now (%s); --no-check deploys it anyway", result.obstacle))
 	}
 }
@@ -77,8 +85,9 @@ func (s *Instances) CheckStart(ctx context.Context, view *state.View, ver *state
 // startResult is the outcome of a search for a node on which a version starts.
 type startResult struct {
 	started  bool
-	failure  string // describes the first start that failed, if one did
-	obstacle string // says why the last node could not try
+	failure  string                 // describes the first start that failed, if one did
+	obstacle string                 // says why the last node could not try
+	proposal []wire.ProposedSetting // of the last node that has tried
 }
 
 func (r startResult) broken() bool { return !r.started && r.failure != "" }
@@ -120,7 +129,11 @@ func (s *Instances) startOnAny(ctx context.Context, view *state.View, ver *state
 		}
 		endLoan := s.Lend(m.ID, ver)
 		defer endLoan()
-		switch failure, err := s.check.Ask(ctx, m.ID, req); {
+		failure, err := s.check.Ask(ctx, m.ID, req)
+		if err == nil && patched == nil {
+			result.proposal, _ = s.proposal.Ask(ctx, m.ID, ver.Nonce) // the check counts without it
+		}
+		switch {
 		case failure != "":
 			result.failure = cmp.Or(result.failure, fmt.Sprintf("failed to start on %s: %s", m.Name, failure))
 		case err != nil:
@@ -156,10 +169,14 @@ func (s *Instances) checkHere(ctx context.Context, req startRequest) (failure st
 	}
 	err = s.Executor.Check(ctx, spec, min(req.MemoryWait, checkMemoryWait))
 	if failed, ok := errors.AsType[*executor.StartError](err); ok {
+		s.keepProposal(&spec, failed)
 		return failed.Explain(), nil
 	}
 	if failing, ok := errors.AsType[*executor.CrashLoopError](err); ok {
 		return failing.Reason, nil
+	}
+	if err == nil {
+		s.keepProposal(&spec, nil)
 	}
 	return "", err
 }

@@ -40,20 +40,53 @@ func (t *target) detectRuntime(ctx context.Context, m *manifest.Manifest, output
 	case runtime == runtimeinfo.Go && t.kind == directory:
 		return t.goRuntime(ctx)
 	case m.Handler == "" && t.has("index.html") && onlyScripts:
-		return "", proposal(t.path, "index.html", "runtime: static  # publishes every file; for a function or a server, set its runtime instead")
+		return "", t.proposeSite()
 	}
 	return runtime, err
 }
 
+// proposeSite proposes to serve a folder's files, unless some look like a program's source.
+func (t *target) proposeSite() *Proposal {
+	made := propose(t.path, "index.html", staticSite("it has a page and no server, so its files are served as they are"))
+	page, _ := archive.ReadText(t.files, "index.html") // packaging reports the error
+	source := t.matching(func(f archive.File) bool {
+		unusedScript := topLevel(f, ".js", ".mjs", ".cjs", ".ts") && !strings.Contains(page, f.Name)
+		if unusedScript {
+			return slices.Contains([]string{"index", "server", "app", "main", "handler"}, strings.TrimSuffix(f.Name, path.Ext(f.Name)))
+		}
+		return slices.Contains(strings.Fields(".py .rb .go .rs .php .java .kt .cs .c .cpp .ex .pl .sh .sql"), path.Ext(f.Name))
+	})
+	if len(source) > 0 {
+		made.Obstacle = fmt.Sprintf("That would also serve %s. If it is private, list it in .coveyignore first. For a function or a server, set its runtime instead.", source[0])
+	}
+	return made
+}
+
+// goPackages lists the packages that a Go program links, with a line break before and after each.
+type goPackages string
+
+func listGo(ctx context.Context, dir string) goPackages {
+	packages, _ := tool(ctx, dir, "go", "list", "-e", "-deps", "-buildvcs=false").Output() // the build reports an error
+	return goPackages("\n" + string(packages))
+}
+
+func (p goPackages) have(prefix string) bool { return strings.Contains(string(p), "\n"+prefix) }
+
+func (p goPackages) useLambda() bool { return p.have("github.com/aws/aws-lambda-go/lambda\n") }
+
+// servesPlainHTTP reports whether the program links net/http, and nothing that would talk to a node.
+func (p goPackages) servesPlainHTTP() bool {
+	isFunction := p.have(coveyModule+"/plugins/sdk") || p.have(goPluginModule) || p.useLambda()
+	return p.have("net/http\n") && !isFunction
+}
+
 // goRuntime chooses a main package's runtime by the packages that Go would link.
 func (t *target) goRuntime(ctx context.Context) (string, error) {
-	packages, _ := tool(ctx, t.path, "go", "list", "-e", "-deps", "-buildvcs=false").Output() // the build reports an error
-	links := func(prefix string) bool { return strings.Contains("\n"+string(packages), "\n"+prefix) }
-	switch {
-	case links("github.com/aws/aws-lambda-go/lambda\n"):
+	switch packages := listGo(ctx, t.path); {
+	case packages.useLambda():
 		return runtimeinfo.Lambda, nil
-	case links("net/http\n") && !links(coveyModule+"/plugins/sdk") && !links(goPluginModule):
-		return "", proposal(t.path, "a Go program without Covey's SDK", "runtime: http  # or exec, if it is no web server")
+	case packages.servesPlainHTTP():
+		return "", propose(t.path, "a Go program without Covey's SDK", webServer("it links net/http; if it is no web server, choose exec"))
 	}
 	return runtimeinfo.Go, nil
 }

@@ -22,11 +22,25 @@ const builderTimeout = 20 * time.Second
 
 // DockerfileError means that a project's files do not say for sure how it runs, but that it has a
 // Dockerfile. Deploy the image of Source instead.
-type DockerfileError struct{ Source *Source }
+type DockerfileError struct {
+	Source *Source
+	// code is the project as it was given.
+	code Source
+}
 
 // Error names the file.
 func (e *DockerfileError) Error() string {
 	return e.Source.Path + " needs its " + e.Source.Manifest.Image
+}
+
+// Proposal returns how to run the project's code instead, after its image could not be built. It returns nil if
+// the project's files suggest nothing. It blocks as [Source.Make] does.
+func (e *DockerfileError) Proposal(ctx context.Context, opts Options) *Proposal {
+	code := e.code
+	code.withoutDockerfile = true
+	_, err := code.Make(ctx, opts)
+	proposal, _ := errors.AsType[*Proposal](err)
+	return proposal
 }
 
 // unsureError wraps a refusal that a Dockerfile would settle.
@@ -38,9 +52,14 @@ func (e unsureError) Unwrap() error { return e.error }
 // has decided. Otherwise it returns err, which is the result of the rules.
 func (p *project) preferDockerfile(stated bool, err error) error {
 	_, unsure := errors.AsType[unsureError](err)
-	undecided := unsure || err == nil && p.because == ""
+	_, proposed := errors.AsType[*Proposal](err)
+	noRule := err == nil && p.because == ""
+	undecided := unsure || proposed || noRule
 	file := p.find(dockerfiles)
 	if stated || !undecided || file == "" {
+		return err
+	}
+	if p.source.withoutDockerfile {
 		return err
 	}
 	sayf(p.Output, "using the %s, because nothing else says how the project runs; to deploy its code instead, set runtime", file)
@@ -52,7 +71,10 @@ func (p *project) preferDockerfile(stated bool, err error) error {
 	m.Build = ""
 	source.Manifest = &m
 	source.ImageDir = p.dir
-	return &DockerfileError{&source}
+	code := *p.source
+	code.Manifest = new(m)
+	code.Manifest.Image = ""
+	return &DockerfileError{&source, code}
 }
 
 // isDockerfile reports whether the setting image names something to build.

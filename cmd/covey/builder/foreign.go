@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/cmd/covey/manifest"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // This file applies the configuration of other platforms.
@@ -66,7 +67,8 @@ func (p *project) useWorker(file string) error {
 	private := exists(assets+"/.assetsignore") || isWithin(assets, resolve(p.dir, w.Main))
 	switch names := strings.Join(w.Unsupported, ", "); {
 	case w.Main == "" && w.Assets != "":
-		return proposal(p.dir, file+" without main", "runtime: static\ncode: "+w.Assets)
+		return propose(p.dir, file+" without main", staticSite("the Worker has no code"),
+			wire.ProposedSetting{Name: "code", Value: w.Assets, Reason: "these are its assets"})
 	case path.Ext(w.Main) == ".py":
 		return inputf("%s describes a Python Worker, which only Cloudflare runs; call your code from a handler(event, context), and set runtime: python", file)
 	case w.Assets != "" && (private || !present):

@@ -24,6 +24,8 @@ type project struct {
 	m      *manifest.Manifest
 	dir    string
 	npm    packageJSON
+	// listGo returns what the Go program in a folder links.
+	listGo func(dir string) goPackages
 	// because is the reason of the rule that has decided.
 	because string
 }
@@ -75,7 +77,7 @@ func (s *Source) recognize(ctx context.Context, opts Options) (_ *Source, err er
 	case !exists(at + "/."):
 		s.asBootstrap(at, opts)
 	default:
-		p := &project{Options: opts, source: s, m: &m, dir: at}
+		p := &project{Options: opts, source: s, m: &m, dir: at, listGo: func(dir string) goPackages { return listGo(ctx, dir) }}
 		err = p.recognize(ctx)
 		because = p.because
 	}
@@ -108,19 +110,14 @@ func (p *project) recognize(ctx context.Context) (err error) {
 
 func (p *project) apply(r rule) error {
 	switch file := p.find(r.files); {
-	case file == "", p.m.Runtime != "" && p.m.Runtime != r.runtime:
+	case file == "", p.m.Runtime != "" && p.m.Runtime != r.statable():
 	case r.dependency != "" && !p.dependsOn(r.dependency):
 	case r.use != nil:
 		return r.use(p, file)
 	case r.refuse != "":
 		return inputf("%s has %s, so it is %s", p.dir, file, r.refuse)
 	case p.m.Handler == "":
-		module := strings.ReplaceAll(strings.TrimSuffix(file, ".py"), "/", ".")
-		settings := strings.ReplaceAll(r.propose, "MODULE", module)
-		if r.needs != "" && !p.dependsOn(r.needs) {
-			settings += "\n\nAlso add " + r.needs + " to the project's dependencies, which lack it."
-		}
-		return proposal(p.dir, cmp.Or(r.dependency, file), settings)
+		return p.proposal(r, file)
 	}
 	return nil
 }

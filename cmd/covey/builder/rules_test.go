@@ -61,7 +61,7 @@ func TestStandardFilesDecide(t *testing.T) {
 		{"Worker, bindings", "", files{"wrangler.toml": bound}, "uses kv_namespaces, triggers.crons,"},
 		{"Worker, without its bindings", "", files{"wrangler.toml": bound, "covey.yaml": "runtime: nodejs"}, "[nodejs] w.handler"},
 		{"Worker among its assets", "", files{"wrangler.toml": "main = 'w.js'\nassets.directory = '.'"}, "without the Worker's code"},
-		{"Worker, only assets", "", files{"wrangler.toml": "assets.directory = 'out'"}, "runtime: static\ncode: out"},
+		{"Worker, only assets", "", files{"wrangler.toml": "assets.directory = 'out'"}, "runtime: static\n# these are its assets\ncode: out"},
 		{"Azure", "", files{"host.json": "", "package.json": `{"scripts": {"start": "func start"}}`, "covey.yaml": "handler: a.b"}, "Azure Functions"},
 		{"Vercel", "", files{"api/index.py": "", "covey.yaml": "handler: api/index.handler"}, "Vercel function"},
 		{"a package named api", "", files{"api/users.py": "", "main.py": ""}, undecided},
@@ -76,6 +76,9 @@ func TestStandardFilesDecide(t *testing.T) {
 		{"Heroku's PHP", "", files{"Procfile": "web: vendor/bin/heroku-php-nginx"}, "heroku-php-nginx, which only"},
 		{"a similar name", "", files{"main.py": "", "requirements.txt": "flask-like"}, undecided},
 		{"a handler with a start script", "", files{"package.json": `{"scripts": {"start": "node a"}}`, "covey.yaml": "handler: a.b"}, "[] a.b"},
+		{"a stated runtime", "", files{"server.js": "", "covey.yaml": "runtime: http"}, "command: node server.js"},
+		{"a stated version", "", files{"server.js": "", "covey.yaml": "base: nodejs22"}, "base: nodejs22"},
+		{"Angular", "", files{"angular.json": `{"projects": {"shop": {}}}`}, "code: dist/shop/browser"},
 		{"a development server", "", files{"index.html": "", "package.json": `{"scripts": {"start": "npx vite"}, "devDependencies": {"vite": "7"}}`}, "code: dist"},
 	} {
 		s, err := loadOne(filepath.Join(tree(t, c.files), c.folder))
@@ -88,11 +91,43 @@ func TestStandardFilesDecide(t *testing.T) {
 	}
 }
 
-func TestProposalsAreValid(t *testing.T) {
+func TestProposalsAreValidAndMakeNothingPublic(t *testing.T) {
 	t.Parallel()
+	p := &project{dir: t.TempDir(), m: new(manifest.Manifest)}
 	for _, r := range rules() {
-		if _, err := manifest.ParseApp(manifest.FileName, []byte(r.propose), ""); err != nil {
-			t.Errorf("%s: %v", r.propose, err)
+		if r.command+r.site == "" {
+			continue
+		}
+		text := p.proposal(r, "main.py").YAML()
+		if m, err := manifest.Parse(manifest.FileName, []byte(text)); err != nil || len(m.Domains)+len(m.Triggers) > 0 {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
+func TestSourceCodeIsNeverProposedAsASite(t *testing.T) {
+	t.Parallel()
+	for file, acceptable := range map[string]bool{"style.css": true, "app.js": true, "index.js": false, "lib/db.php": false, "deploy.sh": false} {
+		s, _ := loadOne(tree(t, map[string]string{"index.html": `<script src="app.js">`, file: ""}))
+		_, err := s.Make(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard})
+		if p, ok := errors.AsType[*Proposal](err); !ok || acceptable != (p.Obstacle == "") {
+			t.Errorf("with %s: %v", file, err)
+		}
+	}
+}
+
+func TestDockerfileProposesOnlyAnInterpretersCommand(t *testing.T) {
+	t.Parallel()
+	for command, want := range map[string]string{`["node", "./web.js"]`: "command: node ./web.js", "./migrate.sh": "<nil>", "node /app/web.js": "<nil>"} {
+		s, _ := loadOne(tree(t, map[string]string{"Dockerfile": "EXPOSE 80\nCMD " + command + "\n", "web.js": ""}))
+		opts := Options{Dir: t.TempDir(), Output: io.Discard}
+		_, err := s.Make(t.Context(), opts)
+		instead, ok := errors.AsType[*DockerfileError](err)
+		if !ok {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(instead.Proposal(t.Context(), opts)); !strings.Contains(got, want) {
+			t.Errorf("%s: got %s", command, got)
 		}
 	}
 }

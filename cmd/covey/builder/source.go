@@ -46,6 +46,8 @@ type Source struct {
 	borrowed bool
 	// worker comes from another platform's file; see Code.
 	worker bool
+	// withoutDockerfile means that this machine cannot build the project's image.
+	withoutDockerfile bool
 }
 
 // Load reads the app or the function at path, which need not have a manifest. The sources are

@@ -61,10 +61,11 @@ func (p *project) checkBuilt() error {
 	for _, b := range []struct{ file, output, command string }{
 		{"pom.xml", "target", "mvn -q -DskipTests package"},
 		{"gradlew", "build", "./gradlew assemble"},
-		{"Gemfile", "vendor/bundle", "bundle config set --local path vendor/bundle && bundle install  # with the nodes' Ruby and platform"},
+		{"Gemfile", "vendor/bundle", "bundle config set --local path vendor/bundle && bundle install"},
 	} {
 		if p.find(b.file) != "" && p.find(b.output+" */"+b.output) == "" {
-			return proposal(p.dir, b.file+" without "+b.output, "build: "+b.command)
+			reason := "this makes " + b.output + " on this machine, whose tools must suit the nodes"
+			return propose(p.dir, b.file+" without "+b.output, wire.ProposedSetting{Name: "build", Value: b.command, Reason: reason})
 		}
 	}
 	return nil

@@ -29,6 +29,12 @@ type deployFlags struct {
 	function functionFlags
 	dryRun   bool
 	confirm  release.Confirm
+	// canAsk is set with --yes or on a terminal.
+	canAsk bool
+	// folder is where accepted settings are saved. It is empty for a single file and for a whole app.
+	folder string
+	// accepted names the settings that have been saved there.
+	accepted []string
 }
 
 // deployCommand is `covey deploy`. Its flags cannot be set in the environment, because
@@ -50,6 +56,10 @@ PATH is a directory or a single file: an executable, a .wasm module, a .py, .js 
 file, or an AWS Lambda zip. Covey detects the runtime, compiles the code, and installs its
 packages for the nodes' platform. PATH defaults to the current directory, and NAME to the
 name in covey.yaml or else that of PATH. With --image, a single argument is the NAME.
+
+If the files only suggest how the code runs, or if its start shows that it needs more memory or
+has a fixed port, Covey proposes settings. If you accept them, or pass --yes, it saves them in
+covey.yaml and goes on. It never proposes to make anything public.
 
 A covey.yaml with the key "functions" describes a whole app. Its deploy removes the functions
 and triggers that the file lacks, but never a queue, a table or another source.
@@ -107,11 +117,8 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 		}
 		args = []string{args[0], ""}
 	}
-	var err error
-	if d.File, d.Sources, err = d.function.load(args[len(args)-1], d.Profile); err != nil {
-		return err
-	}
-	if d.App, err = nameOf(sess, cmd, args, d.File); err != nil {
+	err := d.load(sess, cmd, args)
+	if err != nil {
 		return err
 	}
 	if d.Client, err = sess.connect(cmd); err != nil {
@@ -121,7 +128,36 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 	d.Named = len(args) > 1
 	d.ClusterFlags = clusterFlags(cmd)
 	d.Progress = sess.reporter()
-	return d.run(cmd.Context(), sess)
+	yes, _ := cmd.Flags().GetBool("yes") // the flag exists
+	d.canAsk = yes || terminal(sess.env.Stdin)
+	for {
+		err := d.run(cmd.Context(), sess)
+		if proposal, ok := errors.AsType[*builder.Proposal](err); ok && d.canAsk && d.canSave(proposal) {
+			sess.say("%v", proposal.Cause)
+			err = d.offer(sess, proposal)
+		} else if ok && d.canSave(proposal) {
+			sess.say("with --yes, or on a terminal, the deploy can accept the settings that it proposes")
+		}
+		if !errors.Is(err, errAccepted) {
+			return err
+		}
+		if err := d.load(sess, cmd, args); err != nil {
+			return err
+		}
+	}
+}
+
+// load reads the files, and applies the flags.
+func (d *deployFlags) load(sess *session, cmd *cobra.Command, args []string) (err error) {
+	path := args[len(args)-1]
+	if d.File, d.Sources, err = d.function.load(path, d.Profile); err != nil {
+		return err
+	}
+	if info, err := os.Stat(path); err == nil && info.IsDir() && !d.File.Whole {
+		d.folder = path
+	}
+	d.App, err = nameOf(sess, cmd, args, d.File)
+	return err
 }
 
 // clusterFlags returns the flags by which a command has selected its cluster, quoted for a shell.
@@ -170,6 +206,9 @@ func (d *deployFlags) run(ctx context.Context, sess *session) error {
 		return err
 	}
 	if !r.KeepLive {
+		if err := d.offerAfterStart(sess, r); err != nil {
+			return err
+		}
 		if err := r.Commit(ctx); err != nil {
 			return err
 		}

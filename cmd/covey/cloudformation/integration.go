@@ -17,7 +17,7 @@ import (
 // This file turns an integration that is not Lambda's proxy into a function. Such an integration maps a
 // request with templates, and sends it to a service, a function or a server. The function gets its role.
 
-//go:embed integration/*.mjs integration/package.json
+//go:embed integration/*.mjs integration/package.json integration/package-lock.json
 var integrationCode embed.FS
 
 // API Gateway's default and minimum for the timeout, in milliseconds.

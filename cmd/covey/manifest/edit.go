@@ -1,9 +1,14 @@
 package manifest
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // SetKey replaces a top-level key in a manifest's text with block, or else appends block. It
@@ -19,6 +24,38 @@ func SetKey(text []byte, key, block string) ([]byte, error) {
 		at = []int{len(text), len(text)}
 	}
 	text = slices.Replace(text, at[0], at[1], []byte(block)...)
+	_, err := Parse(FileName, text)
+	return text, err
+}
+
+// Line returns a setting as it stands in a manifest, below its reason.
+func Line(s wire.ProposedSetting) string {
+	reason := strings.Join(strings.Fields(s.Reason), " ") // it may name a file, and a line break would end the comment
+	if variable, ok := strings.CutPrefix(s.Name, "env."); ok {
+		return fmt.Sprintf("# %s\nenv: {%s: %q}\n", reason, variable, s.Value)
+	}
+	value, _ := yaml.Marshal(s.Value) // any string can be encoded
+	return fmt.Sprintf("# %s\n%s: %s", reason, s.Name, value)
+}
+
+// Set is like [SetKey] for a proposed setting. A variable joins the others, and must be new.
+func Set(text []byte, s wire.ProposedSetting) ([]byte, error) {
+	variable, isVariable := strings.CutPrefix(s.Name, "env.")
+	if !isVariable {
+		return SetKey(text, regexp.QuoteMeta(s.Name), Line(s))
+	}
+	entry := fmt.Sprintf("%s: %q", variable, s.Value)
+	var at int
+	if flow := regexp.MustCompile(`(?m)^env:\s*\{`).FindIndex(text); flow != nil {
+		at = flow[1]
+		entry += ", "
+	} else if block := regexp.MustCompile(`(?m)^env:.*\n(?:\s*\n|\s*#.*\n)*( +)`).FindSubmatchIndex(text); block != nil {
+		at = block[1]
+		entry += "\n" + string(text[block[2]:block[3]])
+	} else {
+		return SetKey(text, "env", Line(s))
+	}
+	text = slices.Insert(slices.Clone(text), at, []byte(entry)...)
 	_, err := Parse(FileName, text)
 	return text, err
 }

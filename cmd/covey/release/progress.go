@@ -62,6 +62,9 @@ func (p Progress) ShowVersion(version *wire.Deployed) {
 	for _, warning := range version.Warnings {
 		p.Say("warning: %s", warning)
 	}
+	for _, s := range version.Proposal {
+		p.Say("warning: %s; set %s to %s", s.Reason, s.Name, s.Value)
+	}
 	p.showScan(version.Scan)
 }
 

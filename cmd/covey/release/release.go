@@ -215,9 +215,10 @@ func (r *Release) pack(ctx context.Context, src *builder.Source, nodes []wire.Pl
 	}
 	opts := builder.Options{Nodes: nodes, Runtimes: r.runtimes, Platforms: r.Platforms, Output: p.Log, Dir: dir, Debug: r.Debug, OnWrite: r.OnWrite}
 	var made *builder.Code
+	var instead *builder.DockerfileError
 	if src.Manifest.Image == "" {
 		made, err = src.Make(ctx, opts)
-		if instead, ok := errors.AsType[*builder.DockerfileError](err); ok {
+		if errors.As(err, &instead) {
 			src = instead.Source
 		} else if err != nil {
 			return err
@@ -226,7 +227,7 @@ func (r *Release) pack(ctx context.Context, src *builder.Source, nodes []wire.Pl
 	if src.Manifest.Image != "" {
 		// The image is read during the upload, when this step's context has ended.
 		if code.image, err = src.Image(context.WithoutCancel(ctx), opts, r.Registry); err != nil {
-			return err
+			return withoutImage(ctx, instead, opts, err)
 		}
 		describeImage(p, code.image, &spec)
 	} else {
@@ -376,7 +377,7 @@ func (r *Release) createVersions(ctx context.Context, callable bool, selected fu
 		version, err := r.Client.Deploy(ctx, r.App, name, in)
 		done()
 		if err != nil {
-			return fmt.Errorf("deploy %s/%s: %w", r.App, name, err)
+			return r.withProposal(name, fmt.Errorf("deploy %s/%s: %w", r.App, name, err))
 		}
 		p.ShowVersion(version)
 		if r.File.Whole {

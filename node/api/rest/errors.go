@@ -65,7 +65,9 @@ type Failure struct {
 	retryAfter time.Duration
 	Function   *wire.FunctionError
 	unhandled  bool
-	risk       string // see wire.Problem
+	// These are as in wire.Problem.
+	risk     string
+	proposal []wire.ProposedSetting
 }
 
 // FailureOf maps a Go error to an HTTP status and code. An unknown error becomes
@@ -149,6 +151,9 @@ func knownByType(err error) (Failure, bool) {
 	}
 	if e, ok := errors.AsType[*unconfirmedError](err); ok {
 		return Failure{Status: http.StatusConflict, Code: wire.CodeConflict, Detail: e.Error(), Resend: wire.ResendNo, risk: e.risk}, true
+	}
+	if e, ok := errors.AsType[*deploy.StartCheckError](err); ok {
+		return Failure{Status: http.StatusUnprocessableEntity, Code: wire.CodeCheckFailed, Detail: err.Error(), Resend: wire.ResendNo, proposal: e.Proposal}, true
 	}
 	if e, ok := errors.AsType[*sigv4.Error](err); ok {
 		return Failure{Status: http.StatusForbidden, Code: wire.CodeUnauthenticated, Detail: e.Message, Resend: wire.ResendNo}, true
@@ -237,7 +242,7 @@ func (f Failure) Problem(id string) wire.Problem {
 	}
 	return wire.Problem{
 		Type: "urn:covey:error:" + string(f.Code), Title: title, Status: f.Status, Detail: f.Detail,
-		Code: f.Code, RequestID: id, Resend: f.Resend, Risk: f.risk, Error: f.Function,
+		Code: f.Code, RequestID: id, Resend: f.Resend, Risk: f.risk, Proposal: f.proposal, Error: f.Function,
 	}
 }
 

@@ -127,6 +127,8 @@ type Deployed struct {
 	Warnings []string `json:"warnings,omitempty"`
 	Changes  []Change `json:"changes,omitempty"`
 	Scan     *Scan    `json:"scan,omitempty"`
+	// Proposal holds settings that the start check recommends.
+	Proposal []ProposedSetting `json:"proposal,omitempty"`
 }
 
 // Alias is a movable name for a version, or for a weighted pair.

@@ -66,6 +66,8 @@ type Problem struct {
 	// Risk is set if the request needs a confirmation, as in "open route admin, which would be public".
 	// To give it, repeat the request with the header X-Covey-Confirm: true.
 	Risk string `json:"risk,omitempty"`
+	// Proposal may be set for [CodeCheckFailed]. With these settings the version would probably start.
+	Proposal []ProposedSetting `json:"proposal,omitempty"`
 	// Error is set only for [CodeFunctionError].
 	Error *FunctionError `json:"error,omitempty"`
 }

@@ -2,13 +2,10 @@ package command
 
 import (
 	"cmp"
-	"encoding/binary"
-	"encoding/hex"
 	"fmt"
 	"io"
 	"net"
 	"net/netip"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -16,6 +13,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/freeport"
+	"github.com/covey-dev/covey/internal/procnet"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/container"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
@@ -27,8 +25,6 @@ const (
 	scanInterval, maxScanInterval = 200 * time.Millisecond, time.Second
 	// guessDelay is the shortest wait for $PORT once another port is open. A helper often starts first.
 	guessDelay = 2 * time.Second
-	// lowestPort excludes the node's own listeners in the instance's network.
-	lowestPort = 80
 )
 
 // hostAddress is what $HOSTNAME resolves to in the sandbox. A server that binds it means to be public.
@@ -202,11 +198,7 @@ func (s *portSearch) speaksHTTP(at netip.AddrPort, delay time.Duration) bool {
 
 // scan lists the listeners: exposed ports first, then usual ones, then the lowest.
 func (s *portSearch) scan() {
-	s.open = nil
-	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
-		text, _ := os.ReadFile(table) // IPv6 may be off
-		s.open = append(s.open, parseListeners(string(text))...)
-	}
+	s.open = procnet.Listeners("/proc/self")
 	rank := func(l netip.AddrPort) int {
 		switch port := int(l.Port()); {
 		case slices.Contains(s.exposed, port):
@@ -220,25 +212,6 @@ func (s *portSearch) scan() {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Port(), b.Port()))
 	})
 	s.scanned = time.Now()
-}
-
-// parseListeners reads a table of sockets, whose addresses are words in the machine's byte order.
-func parseListeners(table string) (all []netip.AddrPort) {
-	for line := range strings.Lines(table) {
-		const listening = "0A"
-		if fields := strings.Fields(line); len(fields) > 3 && fields[3] == listening {
-			host, digits, _ := strings.Cut(fields[1], ":")
-			b, _ := hex.DecodeString(host)
-			for i := 0; i+4 <= len(b); i += 4 {
-				binary.NativeEndian.PutUint32(b[i:], binary.BigEndian.Uint32(b[i:]))
-			}
-			address, ok := netip.AddrFromSlice(b)
-			if port, _ := strconv.ParseUint(digits, 16, 16); ok && port >= lowestPort {
-				all = append(all, netip.AddrPortFrom(address.Unmap(), uint16(port)))
-			}
-		}
-	}
-	return all
 }
 
 func dialInside(at netip.AddrPort) (net.Conn, error) {
