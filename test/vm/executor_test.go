@@ -27,16 +27,16 @@ func withCheckout(t *testing.T, slowdown int) *guest {
 	shell(t, `tar -cf "$1/covey.tar" -C "$2" executor plugins test/fixtures scripts/demo -C "$3" programs tests`, dir, root, built)
 	g.awaitLogin()
 	g.run(`sudo install -d -o admin /opt/covey; cd /opt/covey; curl -fsS ` + publish(t, dir) + `covey.tar | tar -x
-		mkdir -p bin build/functions; ln programs/cmd/covey/covey bin; ln programs/plugins/examples/thumbnail/thumbnail build/functions`)
+		mkdir -p bin build/functions; ln programs/cmd/covey/covey bin; ln programs/plugins/examples/thumbnail/{thumbnail,album/album} build/functions`)
 	return g
 }
 
 func TestVMDemo(t *testing.T) {
 	g := withCheckout(t, 2*clusterSlowdown) // its nodes share one processor
 	g.run(noNodeJS)
-	expectPart(t, "the demo passes for an ordinary user", g.run("/opt/covey/scripts/demo"), "thumbnails: ")
+	expectPart(t, "the demo passes for an ordinary user", g.run("PHOTOS=30 /opt/covey/scripts/demo"), "has its own thumbnail")
 	g.run(noUserNamespaces)
-	expectPart(t, "also without user namespaces, which it says", g.run("/opt/covey/scripts/demo 2>&1"), "user.max_user_namespaces")
+	expectPart(t, "also without user namespaces, which it says", g.run("PHOTOS=30 /opt/covey/scripts/demo 2>&1"), "user.max_user_namespaces")
 }
 
 func TestVMExecutor(t *testing.T) {

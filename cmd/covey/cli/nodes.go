@@ -155,9 +155,10 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 // listCommand is `covey node list`. Warnings go to standard error so that the table
 // stays easy to parse.
 func (g nodeCommands) listCommand() *cobra.Command {
-	return &cobra.Command{
+	var wide bool
+	cmd := &cobra.Command{
 		Use: "list", Short: "List nodes",
-		Example: "  covey node list\n  covey node list -o json",
+		Example: "  covey node list\n  covey node list --wide\n  covey node list -o json",
 		Args:    none,
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			nodes, err := c.Nodes(cmd.Context())
@@ -167,7 +168,11 @@ func (g nodeCommands) listCommand() *cobra.Command {
 			if g.json() {
 				return g.printJSON(nodes)
 			}
-			if err := nodeTable(nodes...).write(g.env.Stdout); err != nil {
+			t := shortNodeTable(nodes)
+			if wide {
+				t = nodeTable(nodes...)
+			}
+			if err := t.write(g.env.Stdout); err != nil {
 				return err
 			}
 			for _, n := range nodes {
@@ -178,6 +183,8 @@ func (g nodeCommands) listCommand() *cobra.Command {
 			return nil
 		}),
 	}
+	cmd.Flags().BoolVar(&wide, "wide", false, "also show each node's ID, version, sandbox, expected memory, runtimes and labels")
+	return cmd
 }
 
 // nodeState summarizes a node's liveness and drain state.
@@ -203,6 +210,19 @@ func nodeRole(n *wire.NodeStatus) string {
 		return n.Role + " (barred)"
 	}
 	return n.Role
+}
+
+// shortNodeTable fits 100 columns.
+func shortNodeTable(nodes []wire.NodeStatus) *table {
+	t := newTable("NAME", "STATE", "ROLE", "API", "INSTANCES", "IN FLIGHT", "MEMORY")
+	for _, n := range nodes {
+		memory := ""
+		if n.MemoryLimitBytes > 0 {
+			memory = size(n.MemoryUsedBytes) + " / " + size(n.MemoryLimitBytes)
+		}
+		t.row(n.Name, nodeState(&n), nodeRole(&n), n.API, n.Instances, n.InFlight, memory)
+	}
+	return t
 }
 
 func nodeTable(nodes ...wire.NodeStatus) *table {

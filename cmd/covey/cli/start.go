@@ -6,13 +6,11 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -20,7 +18,6 @@ import (
 	"github.com/spf13/pflag"
 
 	_ "github.com/covey-dev/covey/cmd/covey/hosted" // a node runs this binary as `covey host-runtime NAME`
-	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/node"
 )
 
@@ -238,6 +235,8 @@ the cluster's keys; --never-vote keeps them off a machine that you trust less. -
 	configurable(cmd.Flags(), "join")
 	cmd.Flags().StringSliceVar(&d.cfg.Seeds, "seed", nil, "gossip address of another node, for when all known addresses, or those in the join token, have changed (`HOST[:PORT]`, repeatable)")
 	configurable(cmd.Flags(), "seed")
+	cmd.Flags().BoolVar(&d.cfg.Dev, "dev", false, "run as a node of covey dev --nodes")
+	cmd.Flag("dev").Hidden = true
 	cmd.Flags().StringVar(&d.cfg.Rejoin, "rejoin", "", "ID and peer address of a running node, if all voters were replaced while this one was down (`ID@HOST[:PORT]`)")
 	return cmd
 }
@@ -377,52 +376,4 @@ func printJoinCommand(ctx context.Context, sess *session, n *node.Node) {
 	}
 	sess.say("run this on up to %d other machines within an hour (for more: covey token create --kind join):", joinUses)
 	fmt.Fprintf(sess.env.Stdout, "covey start --join %s\n", token)
-}
-
-// devCommand is `covey dev`. It uses ephemeral peer and gossip ports, so several can
-// run side by side.
-func devCommand(sess *session) *cobra.Command {
-	d := newDaemon()
-	cmd := &cobra.Command{
-		Use:   "dev",
-		Short: "Run a temporary single-node cluster",
-		Long: `Run a single-node cluster on loopback. Its data is deleted when it stops. Once it is
-ready, it prints export lines for COVEY_ADDR and COVEY_TOKEN. Paste them into another
-terminal to use covey or curl there. If standard error is not a terminal, it also gets
-an export line for COVEY_DATA_DIR, so that scripts can find the node's files.`,
-		Example: "  covey dev\n  covey dev --api 127.0.0.1:8080",
-		Args:    none,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			dir, err := os.MkdirTemp("", "covey-dev-")
-			if err != nil {
-				return fmt.Errorf("create data directory: %w", err)
-			}
-			defer filetree.Remove(dir)
-			sess.dataDir = dir
-			cfg, err := d.config(sess)
-			if err != nil {
-				return err
-			}
-			cfg.Init = true
-			cfg.Fast = true
-			cfg.UnrestrictedNetwork = true
-			cfg.NormalPriority = true
-			cfg.ShutdownDelay = 0
-			cfg.Dev = true
-			// Unlike a real node, this one ends with its terminal.
-			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
-			defer stop()
-			return runNode(ctx, sess, cfg)
-		},
-	}
-	d.cfg.API = "127.0.0.1:7070"
-	d.cfg.Peer = "127.0.0.1:0"
-	d.cfg.Gossip = "127.0.0.1:0"
-	d.cfg.Advertise = "127.0.0.1"
-	d.logFlags(cmd.Flags())
-	proxyFlag(cmd.Flags(), &d.cfg.EgressProxy)
-	cmd.Flags().StringVar(&d.cfg.API, "api", d.cfg.API, "HOST:PORT of the HTTP API")
-	d.logLevel = "warn"
-	cmd.Flag("log-level").DefValue = "warn"
-	return cmd
 }
