@@ -14,7 +14,7 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false
 export GO
 
 .DEFAULT_GOAL := help
-.PHONY: help build release examples test test-e2e test-integration test-vm test-all stress cover check audit releasable generate freeze demo bench sim validate chaos soak clean
+.PHONY: help build release examples test test-e2e test-integration test-vm test-all stress cover check audit releasable generate freeze demo docs bench sim validate chaos soak clean
 
 help: ## print this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
@@ -81,10 +81,13 @@ freeze: ## record the formats and the data of a release in test/compat (RELEASE=
 	@[ -z "$$(git tag -l 'v$(RELEASE).0')" ] || { echo '$(RELEASE) is released, so its records must not change; name the next release' >&2; exit 1; }
 	CI=true $(GO) test -count=1 -vet=off -ldflags='-s -w' -run '^TestIntegrationFreeze$$' ./test/compat -release '$(RELEASE)'
 
-demo: build ## three nodes on loopback, a photograph through each, the leader killed (KEEP=1 leaves them running)
+demo: build ## three nodes on loopback make 400 thumbnails while their leader is killed (KEEP=1 leaves them running)
 	@echo 'compiling the thumbnail function'
-	@scripts/compile -ldflags '-s -w' -o build/functions/ ./plugins/examples/thumbnail
+	@scripts/compile -ldflags '-s -w' -o build/functions/ ./plugins/examples/thumbnail ./plugins/examples/thumbnail/album
 	@KEEP=$(KEEP) scripts/demo
+
+docs: build/mkdocs/installed ## build the documentation as a site in build/site; a broken link fails it (needs Python and pip; SERVE=1 serves it)
+	build/mkdocs/bin/mkdocs $(if $(SERVE),serve,build) -f scripts/site/mkdocs.yml
 
 # The benchmarks run other people's programs, so they get a network namespace that has only loopback.
 bench: build examples ## fill docs/internals/benchmarks.md (root, 45 minutes; PARTS=spike,cold selects parts; latency, handlers and batches take an hour more each, and run only if named; QUICK=1, QUIET=2m and ONLY=REGEXP only print)
@@ -118,3 +121,8 @@ clean: ## remove what was built
 
 build/tools/gotestsum: internal/tools/go.mod
 	$(GO) build -modfile=$< -o $@ gotest.tools/gotestsum
+
+build/mkdocs/installed: scripts/site/requirements.txt
+	python3 -m venv build/mkdocs
+	build/mkdocs/bin/pip install --quiet --disable-pip-version-check -r $<
+	touch $@

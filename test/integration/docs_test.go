@@ -20,8 +20,8 @@ import (
 
 const root = "../.."
 
-// step matches a code block with its optional expectation, or a hidden step.
-var step = regexp.MustCompile("(?s)```([^\n]*)\n(.*?)```(?:\n<!-- expect: (.*?) -->)?|<!-- test: (.*?) -->")
+// step matches a code block with the name above it and the output below it, or a hidden step. Both are optional.
+var step = regexp.MustCompile("(?s)(?:\\*\\*`([^`\n]+)`\\*\\*\n\n)?```([^\n]*)\n(.*?)```(?:\n\nThe output includes:\n\n```text\n(.*?)\n```)?|<!-- test: (.*?) -->")
 
 // eachPage runs check as a parallel subtest for every page that users follow.
 func eachPage(t *testing.T, check func(t *testing.T, page string)) {
@@ -29,7 +29,7 @@ func eachPage(t *testing.T, check func(t *testing.T, page string)) {
 	if err != nil || len(guides) == 0 {
 		t.Fatalf("found %d guides: %v", len(guides), err)
 	}
-	for _, path := range append(guides, root+"/README.md", root+"/docs/tutorial.md") {
+	for _, path := range append(guides, root+"/README.md", root+"/docs/tutorial.md", root+"/docs/tutorial-gallery.md") {
 		t.Run(filepath.Base(path), func(t *testing.T) {
 			t.Parallel()
 			page, err := os.ReadFile(path)
@@ -45,16 +45,34 @@ func TestManifestsInDocsAreValid(t *testing.T) {
 	t.Parallel()
 	eachPage(t, func(t *testing.T, page string) {
 		for _, m := range step.FindAllStringSubmatch(page, -1) {
-			if !strings.HasPrefix(m[1], "yaml") {
+			if !strings.HasPrefix(m[2], "yaml") {
 				continue
 			}
 			dir := t.TempDir()
-			for _, folder := range regexp.MustCompile(`folder: ([\w/]+)|\./(\w+)`).FindAllStringSubmatch(m[2], -1) {
+			for _, folder := range regexp.MustCompile(`folder: ([\w/]+)|\./(\w+)`).FindAllStringSubmatch(m[3], -1) {
 				_ = os.MkdirAll(filepath.Join(dir, folder[1]+folder[2]), 0o755) // otherwise the parser complains
 			}
-			if _, err := manifest.ParseApp(filepath.Join(dir, manifest.FileName), []byte(m[2]), ""); err != nil {
-				t.Errorf("%s\n%v", m[2], err)
+			if _, err := manifest.ParseApp(filepath.Join(dir, manifest.FileName), []byte(m[3]), ""); err != nil {
+				t.Errorf("%s\n%v", m[3], err)
 			}
+		}
+	})
+}
+
+func TestReadersSeeWhatTheTestsCheck(t *testing.T) {
+	t.Parallel()
+	eachPage(t, func(t *testing.T, page string) {
+		if hidden := regexp.MustCompile("<!-- expect|```\\w+ \\w+=").FindString(page); hidden != "" {
+			t.Errorf("readers cannot see what follows %q; see doc.go", hidden)
+		}
+		checked := 0
+		for _, m := range step.FindAllStringSubmatch(page, -1) {
+			if m[4] != "" && (m[2] == "sh" || m[2] == "sh retry") {
+				checked++
+			}
+		}
+		if shown := strings.Count(page, "The output includes"); shown != checked {
+			t.Errorf("the page shows %d outputs, and the test checks %d", shown, checked)
 		}
 	})
 }
@@ -69,7 +87,7 @@ func TestIntegrationCommandsInDocsWork(t *testing.T) {
 	bin := programs(t)
 	eachPage(t, func(t *testing.T, page string) {
 		lines := []string{"source testdata/reader.sh", enterCheckout}
-		if !strings.Contains(page, "\ncovey dev\n") {
+		if !strings.Contains(page, "```sh background\ncovey dev") {
 			lines = append(lines, "background covey dev", "use_dev")
 		}
 		runScript(t, bin, strings.Join(append(lines, steps(t, page)), "\n"))
@@ -110,17 +128,20 @@ func steps(t *testing.T, page string) string {
 	var lines []string
 	quote := func(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 	for _, m := range step.FindAllStringSubmatch(page, -1) {
-		info, code, expect, hidden := m[1], m[2], m[3], m[4]
-		_, file, _ := strings.Cut(info, " file=")
+		file, info, code, hidden := m[1], m[2], m[3], m[5]
+		expect := ""
+		for line := range strings.Lines(m[4]) {
+			expect += " " + quote(outputPattern(line))
+		}
 		switch {
 		case hidden != "":
 			lines = append(lines, hidden)
 		case file != "":
 			lines = append(lines, "mkdir -p "+filepath.Dir(file), "printf %s "+quote(code)+" >"+file)
 		case info == "sh":
-			lines = append(lines, "run "+quote(code)+" "+quote(expect))
+			lines = append(lines, "run "+quote(code)+expect)
 		case info == "sh retry":
-			lines = append(lines, "retry run "+quote(code)+" "+quote(expect))
+			lines = append(lines, "retry run "+quote(code)+expect)
 		case info == "sh background":
 			lines = append(lines, "background "+code)
 		case regexp.MustCompile(`(?m)^(sudo )?covey `).MatchString(code):
@@ -128,4 +149,9 @@ func steps(t *testing.T, page string) string {
 		}
 	}
 	return strings.Join(lines, "\n")
+}
+
+// outputPattern returns the regular expression for a line of output. Spacing may differ, and … stands for any text.
+func outputPattern(line string) string {
+	return strings.ReplaceAll(regexp.MustCompile(`\s+`).ReplaceAllLiteralString(regexp.QuoteMeta(strings.TrimSpace(line)), `\s*`), "…", ".*")
 }

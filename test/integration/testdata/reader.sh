@@ -48,7 +48,7 @@ retry() {
 printed() { retry grep -oP "$1" "$log"; }
 
 # use_dev pastes the export lines of covey dev.
-use_dev() { eval "$(printed '^export COVEY_ADDR.*' && printed '^export COVEY_TOKEN.*')"; }
+use_dev() { eval "$(printed '^export COVEY_TOKEN.*' >/dev/null && printed '^export COVEY_(DEV|ADDR|TOKEN)=.*')"; }
 
 # wheels NAME takes the place of PyPI, with a directory from scripts/install-test-deps.
 wheels() { export PIP_NO_INDEX=1 UV_OFFLINE=1 {PIP,UV}_FIND_LINKS=/usr/local/share/covey-test/$1; }
@@ -92,10 +92,13 @@ mkdir "$SCRATCH/config"
 ln -s "${XDG_CONFIG_HOME:-$HOME/.config}/go" "$SCRATCH/config/go"
 export XDG_CONFIG_HOME=$SCRATCH/config
 
-# run COMMANDS TEXT runs a code block and checks that its output contains TEXT.
+# run COMMANDS PATTERN... runs a code block and checks that its output matches each pattern.
 run() {
 	printf '$ %s' "$1"
 	eval "$1" >"$SCRATCH/block.log" 2>&1
 	local status=$? # under retry, set -e is off
-	[ $status = 0 ] && { [ -z "$2" ] || grep -qaF -- "$2" "$SCRATCH/block.log"; }
+	[ $status = 0 ] || return 1
+	for pattern in "${@:2}"; do
+		grep -qaP -- "$pattern" "$SCRATCH/block.log" || { echo "the output lacks $pattern" && return 1; }
+	done
 }

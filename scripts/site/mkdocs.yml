@@ -1,0 +1,133 @@
+# The documentation as a site. `make docs` builds it into build/site.
+site_name: Covey
+site_description: Serverless functions on your own Linux machines
+repo_url: https://github.com/covey-dev/covey
+edit_uri: edit/main/docs/
+docs_dir: ../../docs
+site_dir: ../../build/site
+hooks: [hooks.py]
+
+# Any of these fails the build.
+strict: true
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+not_in_nav: /adr/0*.md
+
+theme:
+  name: material
+  custom_dir: theme
+  font: false # no requests to other sites
+  favicon: assets/icon.svg
+  icon: {logo: material/bird}
+  features: [content.code.copy, content.action.edit, navigation.footer, navigation.sections, navigation.tabs, navigation.top, search.highlight]
+  palette:
+    - {media: "(prefers-color-scheme: light)", scheme: default, primary: teal, accent: teal}
+    - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: teal, accent: teal}
+extra_css: [assets/site.css]
+
+markdown_extensions:
+  - sane_lists
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc:
+      permalink: true
+      toc_depth: 3
+      slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}} # as on GitHub
+
+nav:
+  - Start:
+      - Overview: README.md
+      - tutorial.md
+      - tutorial-gallery.md
+      - concepts.md
+      - troubleshooting.md
+      - Guarantees and limits: guarantees.md
+  - Guides:
+      - Write a function:
+          - First steps: guides/writing-functions.md
+          - Go: guides/go.md
+          - gRPC plugins: guides/grpc-plugin.md
+          - Python: guides/python.md
+          - JavaScript: guides/nodejs.md
+          - Web apps: guides/web-apps.md
+          - Container images: guides/images.md
+          - Any program: guides/exec.md
+          - WebAssembly: guides/wasm.md
+          - Dependencies: guides/dependencies.md
+          - Interpreter versions: guides/runtimes.md
+          - On your own computer: guides/local.md
+      - Move in:
+          - From AWS: guides/from-aws.md
+          - Lambda packages: guides/lambda.md
+          - Java: guides/java.md
+          - Ruby: guides/ruby.md
+          - .NET: guides/dotnet.md
+          - From other platforms: guides/other-platforms.md
+      - Run it in production:
+          - Apps and releases: guides/apps.md
+          - Calling functions: guides/calling-functions.md
+          - Scaling: guides/scaling.md
+          - Many inputs: guides/map.md
+          - Jobs: guides/jobs.md
+          - Durable functions: guides/durable-functions.md
+          - Importing once: guides/preload.md
+          - Versions and rollouts: guides/traffic.md
+          - Domains: guides/domains.md
+          - WebSockets: guides/websockets.md
+          - Authorizers: guides/authorizers.md
+          - Secrets: guides/secrets.md
+          - Permissions: guides/permissions.md
+          - Outbound network: guides/network.md
+          - Vulnerabilities: guides/advisories.md
+      - Events and data:
+          - Events and triggers: guides/events.md
+          - Tables: guides/tables.md
+          - Buckets: guides/buckets.md
+          - DynamoDB: guides/dynamodb.md
+          - Other APIs of AWS: guides/aws-services.md
+          - Connections: guides/connections.md
+          - Kafka: guides/kafka.md
+          - JetStream: guides/jetstream.md
+          - PostgreSQL: guides/postgres.md
+          - Notifications: guides/notifications.md
+      - Operate a cluster:
+          - Operations: guides/operations.md
+          - The console: guides/console.md
+          - Monitoring: guides/monitoring.md
+          - Behind a proxy: guides/proxies.md
+          - Memory and storage: guides/limits.md
+          - Storage in S3: guides/s3-storage.md
+          - The audit log: guides/audit.md
+          - Damaged disks: guides/damaged-disks.md
+          - A stolen machine: guides/stolen-machine.md
+  - Reference:
+      - Command line: reference/cli.md
+      - covey.yaml: reference/covey-yaml.md
+      - reference/packaging.md
+      - reference/releases.md
+      - reference/instances.md
+      - reference/scaling.md
+      - reference/http.md
+      - reference/delivery.md
+      - reference/limits.md
+      - reference/sandbox.md
+      - reference/nodes.md
+      - reference/metrics.md
+      - reference/import.md
+      - reference/compatibility.md
+      - threat-model.md
+      - untested.md
+      - SECURITY.md
+  - Internals:
+      - architecture.md
+      - internals/scheduling.md
+      - internals/scheduling-workloads.md
+      - internals/scaling.md
+      - internals/gossip.md
+      - internals/raft.md
+      - internals/benchmarks.md
+      - Design decisions: adr/README.md
+      - contributing.md
