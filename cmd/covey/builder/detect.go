@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -48,18 +49,44 @@ func (t *target) detectRuntime(ctx context.Context, m *manifest.Manifest, output
 // proposeSite proposes to serve a folder's files, unless some look like a program's source.
 func (t *target) proposeSite() *Proposal {
 	made := propose(t.path, "index.html", staticSite("it has a page and no server, so its files are served as they are"))
-	page, _ := archive.ReadText(t.files, "index.html") // packaging reports the error
+	loaded := t.loadedByPages()
 	source := t.matching(func(f archive.File) bool {
-		unusedScript := topLevel(f, ".js", ".mjs", ".cjs", ".ts") && !strings.Contains(page, f.Name)
-		if unusedScript {
-			return slices.Contains([]string{"index", "server", "app", "main", "handler"}, strings.TrimSuffix(f.Name, path.Ext(f.Name)))
-		}
-		return slices.Contains(strings.Fields(".py .rb .go .rs .php .java .kt .cs .c .cpp .ex .pl .sh .sql"), path.Ext(f.Name))
+		return slices.Contains(sourceExtensions, path.Ext(f.Name)) && !loaded[f.Name]
 	})
 	if len(source) > 0 {
 		made.Obstacle = fmt.Sprintf("That would also serve %s. If it is private, list it in .coveyignore first. For a function or a server, set its runtime instead.", source[0])
 	}
 	return made
+}
+
+var (
+	sourceExtensions = strings.Fields(".js .mjs .cjs .ts .py .rb .go .rs .php .java .kt .cs .c .cpp .ex .pl .cgi .sh .sql")
+	scriptName       = regexp.MustCompile(`[\w./@~-]+\.m?js\b`)
+)
+
+// loadedByPages returns the pages, and the scripts that they name directly or through other scripts.
+// Only those are known to be meant for a browser.
+func (t *target) loadedByPages() map[string]bool {
+	exists, loaded := map[string]bool{}, map[string]bool{}
+	for _, f := range t.names {
+		exists[f.Name] = true
+	}
+	var visit func(name string)
+	visit = func(name string) {
+		if loaded[name] || !exists[name] {
+			return
+		}
+		loaded[name] = true
+		text, _ := archive.ReadText(t.files, name) // packaging reports the error
+		for _, script := range scriptName.FindAllString(text, -1) {
+			visit(path.Join(path.Dir(name), script))
+			visit(path.Join(".", script))
+		}
+	}
+	for _, page := range t.matching(func(f archive.File) bool { return path.Ext(f.Name) == ".html" }) {
+		visit(page)
+	}
+	return loaded
 }
 
 // goPackages lists the packages that a Go program links, with a line break before and after each.

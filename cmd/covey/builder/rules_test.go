@@ -107,8 +107,14 @@ func TestProposalsAreValidAndMakeNothingPublic(t *testing.T) {
 
 func TestSourceCodeIsNeverProposedAsASite(t *testing.T) {
 	t.Parallel()
-	for file, acceptable := range map[string]bool{"style.css": true, "app.js": true, "index.js": false, "lib/db.php": false, "deploy.sh": false} {
-		s, _ := loadOne(tree(t, map[string]string{"index.html": `<script src="app.js">`, file: ""}))
+	for file, acceptable := range map[string]bool{
+		"style.css": true, "js/util.js": true, "vendor.js": true,
+		"index.js": false, "api.js": false, "_worker.js": false, "functions/api/util.js": false,
+		"cgi-bin/x.cgi": false, "lib/db.php": false, "deploy.sh": false,
+	} {
+		s, _ := loadOne(tree(t, map[string]string{
+			"index.html": `<script src="/vendor.js"></script><script src="js/app.js">`, "js/app.js": `import "./util.js"`, file: "",
+		}))
 		_, err := s.Make(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard})
 		if p, ok := errors.AsType[*Proposal](err); !ok || acceptable != (p.Obstacle == "") {
 			t.Errorf("with %s: %v", file, err)
