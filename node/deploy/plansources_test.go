@@ -39,9 +39,9 @@ func TestPlansOfATypedTable(t *testing.T) {
 
 	second := wire.SourceSpec{Key: key, Indexes: []byte(`{"byPhase": {"key": ["phase"]}, "byDay": {"key": ["day"], "include": []}}`)}
 	for want, table := range map[string]wire.SourceSpec{
-		"index byDay none -> [day] with only keys":                     second,
+		"index byDay unset -> [day] with only keys":                    second,
 		"queries of index byDay fail until":                            second,
-		"index byPhase [phase] -> none":                                {Key: key},
+		"index byPhase [phase] -> unset":                               {Key: key},
 		"deletes the items of table/orders whose expiresAt has passed": {Key: key, Indexes: indexes, Expires: "expiresAt"},
 		"must repeat `key: [buyer, placed:number]`":                    {},
 		"cannot change": {Key: key[:1]},

@@ -88,7 +88,7 @@ To change some settings and keep the others, use covey function update.`,
 	failOnFlag(cmd, &d.FailOn)
 	profileFlag(cmd, &d.Profile)
 	d.confirm = sess.confirmation(cmd)
-	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "print the plan, and change nothing")
+	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "build, print the plan, and change nothing in the cluster")
 	cmd.Flags().BoolVar(&d.Force, "redeploy", false, "create new versions even of unchanged functions")
 	cmd.Flags().BoolVar(&d.Prune, "prune", false, "delete the function's triggers that are not in covey.yaml")
 	cmd.Flags().StringSliceVar(&d.Platforms, "platform", nil, "OS/ARCH targets to build for (default those of the nodes)")

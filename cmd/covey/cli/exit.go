@@ -175,7 +175,7 @@ func startAdvice(output string) string {
 	for _, known := range [][2]string{
 		{`No module named`, "If that is a package, list it in requirements.txt or pyproject.toml."},
 		{`Cannot find (module|package) '[^./]`, `List that package under "dependencies" in package.json; "devDependencies" are not installed.`},
-		{`HandlerNotFound`, "Check the handler's name in covey.yaml. For a web app, set the command that starts it instead, such as `command: flask run`."},
+		{`HandlerNotFound`, "Check the handler's name in covey.yaml. For a web app, set `command` to what starts it instead."},
 		{`NoProgram.*node_modules/\.bin|sh: .*: not found`, `If a package has that program, list it under "dependencies" in package.json, or in requirements.txt.`},
 		{`bindings file|\.node['"]`, "A native module may need its install script: name its package under allowScripts or onlyBuiltDependencies."},
 		{`(?i)read-only file system`, "A function's code is read-only. /tmp is writable, but its files are lost when the instance stops.\n" +

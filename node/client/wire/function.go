@@ -107,7 +107,7 @@ func (c Change) String() string {
 	case c.To == Redacted:
 		return c.Setting + " is added"
 	}
-	return c.Setting + " " + cmp.Or(c.From, "none") + " -> " + cmp.Or(c.To, "none")
+	return c.Setting + " " + cmp.Or(c.From, "unset") + " -> " + cmp.Or(c.To, "unset")
 }
 
 // Version is one immutable version of a function.
