@@ -36,8 +36,9 @@ func testErrorsAreListed(t *testing.T, c *cluster, sites []site) {
 	c.awaitOutput(t, "PUT /cart/ returned 507", "invocation", "list", "shop/web", "--failed")
 	c.awaitOutput(t, "status 507", "invocation", "show", found.Items[0].RequestID)
 	v, _ := c.visit(t, c.token)
-	page := v.expect("GET", "functions/shop/web?status=507&search=ENVIRONMENT", "", 200, "asked for the environment")
-	if !strings.Contains(page, sites[0].addr+"/app/shop/</a>") || !strings.Contains(page, ">507<") || strings.Contains(page, ">404<") {
+	v.expect("GET", "functions/shop/web?tab=logs&search=ENVIRONMENT", "", 200, "asked for the environment")
+	page := v.expect("GET", "functions/shop/web?tab=requests&status=507", "", 200, ">507<")
+	if !strings.Contains(page, sites[0].addr+"/app/shop/</a>") || strings.Contains(page, ">404<") {
 		t.Errorf("the console lacks the address or the right requests:\n%s", page)
 	}
 }
