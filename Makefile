@@ -94,8 +94,8 @@ bench: build examples ## fill docs/internals/benchmarks.md (root, 45 minutes; PA
 	$(GO) build -ldflags '-s -w' -o build/functions/ ./cmd/covey-bench/bench-handler
 	$(GO) build -ldflags '-s -w' -o build/ ./cmd/covey-bench
 	unshare --net sh -c 'ip link set lo up && exec build/covey-bench "$$@"' - \
-		$(if $(QUICK),-quick) $(if $(QUIET),-quiet $(QUIET)) -parts '$(PARTS)' -only '$(value ONLY)' -baseline '$(BASELINE)' \
-		$(if $(QUICK)$(QUIET)$(value ONLY)$(BASELINE),,-write docs/internals/benchmarks.md)
+		$(if $(QUICK),-quick) $(if $(QUIET),-quiet $(QUIET)) $(if $(ROUNDS),-rounds $(ROUNDS)) -parts '$(PARTS)' -only '$(value ONLY)' -baseline '$(BASELINE)' \
+		$(if $(QUICK)$(QUIET)$(ROUNDS)$(value ONLY)$(BASELINE),,-write docs/internals/benchmarks.md)
 
 sim: ## fill the simulator's tables (PARTS=steady,large,sweeps,scaling,random; QUICK=1 only prints; HUGE=1 adds 10,000 nodes)
 	$(GO) run ./cmd/covey-sim -parts '$(PARTS)' $(if $(QUICK),-quick,-write docs/internals) $(if $(HUGE),-huge)

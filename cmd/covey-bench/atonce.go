@@ -45,7 +45,7 @@ func (b *bench) atOnce(kind string, calls int, wait time.Duration) step {
 		// A call that starts after the first has ended cannot raise the peak.
 		began := time.Now()
 		event := fmt.Appendf(nil, `{"ms":%d,"until":%d,"port":%d}`, wait.Milliseconds(), began.Add(wait).UnixMilli(), port)
-		load := b.invocations(b.cluster.members[0], "wait", event)
+		load := b.cluster.invocations(b.cluster.members[0], "wait", event)
 		load.Callers = calls
 		usage := b.usageAfter(ctx, wait*9/10)
 		outcomes := loadgen.Open(ctx, load, loadgen.Schedule{Rate: atOnceRate, Calls: calls, Timeout: wait + 15*time.Second})

@@ -31,7 +31,7 @@ type etcdMember struct {
 	conn         *grpc.ClientConn
 }
 
-func (b *bench) startEtcd(ctx context.Context) (replicatedStore, error) {
+func (b *bench) startEtcd(ctx context.Context) (*etcdCluster, error) {
 	dir, err := os.MkdirTemp(b.dir, "")
 	if err != nil {
 		return nil, err

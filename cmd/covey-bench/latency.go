@@ -232,8 +232,7 @@ func (l steadyLoad) checkSimulator(measured, simulated medians) error {
 // proxyCPU returns the CPU time of the daemons or proxies, without the programs behind them.
 func (s *server) proxyCPU() (sum time.Duration) {
 	for _, pid := range s.proxies {
-		_, used, _ := stat(pid)
-		sum += time.Duration(used) * time.Second / clockTicks
+		sum += processCPU(pid)
 	}
 	return sum
 }

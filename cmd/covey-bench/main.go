@@ -32,7 +32,7 @@ import (
 // options holds the command-line flags.
 type options struct {
 	quick           bool
-	shrink          int
+	shrink, rounds  int
 	tolerance       float64
 	quiet           time.Duration
 	parts           string
@@ -77,7 +77,7 @@ func (o options) plan() plan {
 		}
 	}
 	return plan{
-		timeout: 6 * time.Minute, rounds: 3, each: time.Second, steady: time.Minute, bytes: []int{100, 1 << 20}, callers: []int{1, 64},
+		timeout: 6 * time.Minute, rounds: cmp.Or(o.rounds, 3), each: time.Second, steady: time.Minute, bytes: []int{100, 1 << 20}, callers: []int{1, 64},
 		colds: 20, starts: o.sized(64), kills: 3, observers: o.sized(100), idleWindow: 5 * time.Second,
 		events: 500, backlog: o.sized(200_000), kafkaEvents: o.sized(500_000), grown: []int{3, 7}, grownBacklog: o.sized(100_000),
 		imageBytes: 256 << 20, advisories: 250_000, objects: o.sized(10_000), puts: o.sized(30_000), items: o.sized(1_000_000),
@@ -134,12 +134,13 @@ func run(args []string) (err error) {
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.BoolVar(&o.quick, "quick", false, "run shortened benchmarks")
 	flags.IntVar(&o.shrink, "shrink", 1, "divide the large rates and counts by this, for a small machine")
+	flags.IntVar(&o.rounds, "rounds", 0, "measure so many rounds instead of three, to see a small difference")
 	flags.Float64Var(&o.tolerance, "tolerance", 0, "fail a scaling row whose good calls are more than so many points from the simulator's")
 	flags.DurationVar(&o.quiet, "quiet", defaultQuiet, "how long the handlers have no call; a short time also shortens their other waits")
 	flags.StringVar(&o.parts, "parts", "", "comma-separated parts to run")
 	only := flags.String("only", "", "run only the steps that match this regular expression, such as 'spike hono|paths go-tls'")
 	flags.StringVar(&o.covey, "covey", "bin/covey", "the binary to measure")
-	flags.StringVar(&o.baseline, "baseline", "", "another binary, to compare cold starts, starts per second and Kafka's rate with")
+	flags.StringVar(&o.baseline, "baseline", "", "another binary, to compare paths, overhead, cold starts, starts per second and Kafka's rate with")
 	flags.StringVar(&o.functions, "functions", "build/functions", "directory of the built examples and bench-handler")
 	flags.StringVar(&o.out, "out", "build/bench.json", "output file for the results")
 	flags.StringVar(&o.document, "write", "", "document in which to replace the tables and charts")
@@ -189,6 +190,8 @@ func (b *bench) steps() []step {
 	programs := slices.Concat(b.eachApp("spike", b.spike), b.eachApp("overload", b.overload), b.eachApp("cold", b.cold), b.eachApp("warm", b.warm))
 	return slices.Concat(b.latency(), b.handlers(), b.batchSteps(), programs, []step{
 		b.paths(),
+		{name: "overhead lambda", nodes: 1, run: b.lambdaCost},
+		{name: "overhead idle", nodes: 3, run: b.idleCost},
 		b.atOnce("go", 5000, 6*time.Second),
 		b.atOnce("nodejs", 5000, 6*time.Second),
 		b.atOnce("asyncio", 5000, 6*time.Second),

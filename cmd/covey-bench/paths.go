@@ -58,20 +58,18 @@ func (b *bench) paths() step {
 		{"python", "Python", "python", plain, false},
 	}, func(p path) bool { return !b.wants("paths " + p.name) })
 	return step{name: "paths", nodes: 1, selected: len(selected) > 0, run: func(ctx context.Context) error {
-		if err := b.deployEchoes(ctx, selected); err != nil {
+		clusters, stop, err := b.withBaseline(ctx)
+		if err != nil {
 			return err
 		}
-		here := b.cluster.members[0]
+		defer stop()
+		for _, c := range clusters {
+			if err := b.deployEchoes(ctx, c, selected); err != nil {
+				return err
+			}
+		}
 		var targets []target
 		for i, p := range selected {
-			load := b.invocations(here, p.runtime, payload())
-			if p.route {
-				load.Path = "/app/default/echo"
-				load.Header = []string{"Content-Type: application/json"}
-			}
-			if p.name == slowPath {
-				load.Header = append(load.Header, "TE: trailers")
-			}
 			if i == 0 || p.transport != selected[i-1].transport {
 				server := "hello"
 				if p.transport != plain {
@@ -82,17 +80,19 @@ func (b *bench) paths() step {
 					return err
 				}
 				defer bare.terminate()
-				direct := load
+				direct := p.load(b.cluster)
 				direct.Addr = addr
 				t := b.pathTarget("Bare net/http", p.transport, direct, bare)
 				t.reference = true
 				targets = append(targets, t)
 			}
-			t := b.pathTarget(p.title, p.transport, load, here.proc)
-			if p.runtime == "nodejs" {
-				t.warmUps = 2 // V8 needs thousands of calls to compile the hot path
+			for j, c := range clusters {
+				t := b.pathTarget(p.title+buildName(j), p.transport, p.load(c), c.members[0].proc)
+				if p.runtime == "nodejs" {
+					t.warmUps = 2 // V8 needs thousands of calls to compile the hot path
+				}
+				targets = append(targets, t)
 			}
-			targets = append(targets, t)
 		}
 		if err := b.compare(ctx, targets, usualCallers, len(payload())); err != nil {
 			return err
@@ -101,19 +101,32 @@ func (b *bench) paths() step {
 	}}
 }
 
+// load returns the path's request to the first of the nodes.
+func (p path) load(c *nodes) loadgen.Load {
+	load := c.invocations(c.members[0], p.runtime, payload())
+	if p.route {
+		load.Path = "/app/default/echo"
+		load.Header = []string{"Content-Type: application/json"}
+	}
+	if p.name == slowPath {
+		load.Header = append(load.Header, "TE: trailers")
+	}
+	return load
+}
+
 // deployEchoes deploys an echo function under the name of each path's runtime, and the route.
-func (b *bench) deployEchoes(ctx context.Context, paths []path) error {
-	err := b.cluster.deploy(ctx, "go", b.echo, wire.FunctionSpec{})
+func (b *bench) deployEchoes(ctx context.Context, c *nodes, paths []path) error {
+	err := c.deploy(ctx, "go", b.echo, wire.FunctionSpec{})
 	for _, s := range b.subjects() {
 		if err == nil && slices.ContainsFunc(paths, func(p path) bool { return p.runtime == s.name() }) {
 			var code string
 			if code, err = b.pack(s); err == nil {
-				err = b.cluster.deploy(ctx, s.runtime, code, wire.FunctionSpec{Runtime: s.runtime, Concurrency: waiters()[s.runtime].concurrency})
+				err = c.deploy(ctx, s.runtime, code, wire.FunctionSpec{Runtime: s.runtime, Concurrency: waiters()[s.runtime].concurrency})
 			}
 		}
 	}
 	if err == nil {
-		_, err = b.cluster.client.PutTrigger(ctx, "default", "echo", wire.TriggerSpec{Function: "go", Route: "POST /echo", Auth: "public"}, 0)
+		_, err = c.client.PutTrigger(ctx, "default", "echo", wire.TriggerSpec{Function: "go", Route: "POST /echo", Auth: "public"}, 0)
 	}
 	return err
 }

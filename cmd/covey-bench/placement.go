@@ -18,7 +18,7 @@ func (b *bench) spread(ctx context.Context) error {
 	if err := errors.Join(err, b.cluster.deploy(ctx, "spin", b.handler(), wire.FunctionSpec{})); err != nil {
 		return err
 	}
-	load := b.invocations(b.cluster.members[0], "spin", []byte(`{"cpuUS":25000}`))
+	load := b.cluster.invocations(b.cluster.members[0], "spin", []byte(`{"cpuUS":25000}`))
 	load.Callers = b.sized(300)
 	outcomes := loadgen.Open(ctx, load, loadgen.Schedule{Rate: 200, Calls: load.Callers, Timeout: 30 * time.Second})
 	ran := map[string]int{}
@@ -63,7 +63,7 @@ func (b *bench) callThrough(ctx context.Context, entries []*member, function, ev
 	errs := make([]error, len(entries))
 	var callers sync.WaitGroup
 	for i, m := range entries {
-		load := b.invocations(m, function, []byte(event))
+		load := b.cluster.invocations(m, function, []byte(event))
 		load.Callers = 12 / len(entries)
 		load.Calls = calls / len(entries)
 		load.Duration = 30 * time.Second

@@ -56,7 +56,7 @@ func (b *bench) pressure(ctx context.Context) error {
 	var caller sync.WaitGroup
 	var outcomes []loadgen.Outcome
 	caller.Go(func() {
-		load := b.invocations(on.members[0], "steady/steady", steadyEvent)
+		load := b.cluster.invocations(on.members[0], "steady/steady", steadyEvent)
 		load.Callers = steadyRate
 		schedule := loadgen.Schedule{Rate: steadyRate, Calls: steadyRate * int((greedyDelay + pressureTimeout).Seconds()), Timeout: spikeTimeout}
 		outcomes = loadgen.Open(calling, load, schedule)
@@ -107,7 +107,7 @@ func (b *bench) thumbnails(ctx context.Context) error {
 	if err := b.cluster.deploy(ctx, "thumbnail", filepath.Join(b.functions, "thumbnail"), wire.FunctionSpec{}); err != nil {
 		return err
 	}
-	load := b.invocations(b.cluster.members[0], "thumbnail", photo)
+	load := b.cluster.invocations(b.cluster.members[0], "thumbnail", photo)
 	load.Callers = b.sized(usualCallers)
 	load.Duration = 8 * b.plan.each
 	load.Header = load.Header[:1] // the body is not JSON

@@ -19,6 +19,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -308,34 +310,32 @@ func pause(ctx context.Context, d time.Duration) {
 }
 
 // treeCPU returns the CPU time of a process and its running descendants.
-func treeCPU(pid int) time.Duration {
-	var sum int64
+func treeCPU(pid int) (sum time.Duration) {
 	for _, p := range append(descendants(pid), pid) {
-		_, used, _ := stat(p)
-		sum += used
+		sum += processCPU(p)
 	}
-	return time.Duration(sum) * time.Second / clockTicks
+	return sum
 }
 
-// clockTicks is USER_HZ, which is 100 on all supported Linux platforms.
-const clockTicks = 100
+// processCPU returns the CPU time of a process, or 0 if it has ended. The ticks of /proc would be too
+// coarse for an idle one. See clock_getcpuclockid(3).
+func processCPU(pid int) time.Duration {
+	const scheduled = 2
+	var used unix.Timespec
+	_ = unix.ClockGettime(^int32(pid)<<3|scheduled, &used)
+	return time.Duration(used.Nano())
+}
 
-// stat returns a process's parent and its CPU time in clock ticks.
-func stat(pid int) (parent int, used int64, ok bool) {
+// parentOf returns a process's parent.
+func parentOf(pid int) (parent int, ok bool) {
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
-		return 0, 0, false
+		return 0, false
 	}
-	// The command name may contain spaces and parentheses, so count fields from its
-	// end.
-	fields := strings.Fields(string(raw[bytes.LastIndexByte(raw, ')')+1:]))
-	if len(fields) < 13 {
-		return 0, 0, false
-	}
-	parent, _ = strconv.Atoi(fields[1])
-	user, _ := strconv.ParseInt(fields[11], 10, 64)
-	system, _ := strconv.ParseInt(fields[12], 10, 64)
-	return parent, user + system, true
+	// The command name may contain spaces and parentheses, so count fields from its end.
+	var state string
+	_, err = fmt.Sscan(string(raw[bytes.LastIndexByte(raw, ')')+1:]), &state, &parent)
+	return parent, err == nil
 }
 
 // family returns the running children of every process.
@@ -344,7 +344,7 @@ func family() map[int][]int {
 	entries, _ := os.ReadDir("/proc") // empty on other systems
 	for _, e := range entries {
 		if p, err := strconv.Atoi(e.Name()); err == nil {
-			if parent, _, ok := stat(p); ok {
+			if parent, ok := parentOf(p); ok {
 				children[parent] = append(children[parent], p)
 			}
 		}

@@ -142,7 +142,7 @@ func (b *bench) playCalls(ctx context.Context, r workload.Row, load loadgen.Load
 
 // occupyCPUs keeps the neighbour computing on every CPU.
 func (b *bench) occupyCPUs(ctx context.Context, length time.Duration) error {
-	load := b.invocations(b.cluster.members[0], "neighbour/busy", order(workload.Call{Run: 100 * time.Millisecond}, 0))
+	load := b.cluster.invocations(b.cluster.members[0], "neighbour/busy", order(workload.Call{Run: 100 * time.Millisecond}, 0))
 	load.Callers = 2 * runtime.NumCPU()
 	load.Duration = length
 	r, err := loadgen.Run(ctx, load)

@@ -49,8 +49,9 @@ func storeFigures() []string {
 // compareStores puts a table beside etcd.
 func (b *bench) compareStores(ctx context.Context) error {
 	var rounds [2][]round
+	startEtcd := func(ctx context.Context) (replicatedStore, error) { return b.startEtcd(ctx) }
 	for range b.plan.rounds {
-		for i, start := range []func(context.Context) (replicatedStore, error){b.startTable, b.startEtcd} {
+		for i, start := range []func(context.Context) (replicatedStore, error){b.startTable, startEtcd} {
 			s, err := start(ctx)
 			if err != nil {
 				return err

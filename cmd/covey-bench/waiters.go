@@ -139,7 +139,7 @@ func (b *bench) runCLI(ctx context.Context, args ...string) error {
 
 // callsTo returns an open-loop load for a deployed waiter, through the first node.
 func (b *bench) callsTo(w waiter) loadgen.Load {
-	load := b.invocations(b.cluster.members[0], "wait", []byte(waitEvent))
+	load := b.cluster.invocations(b.cluster.members[0], "wait", []byte(waitEvent))
 	load.Callers = spikeConnections
 	if w.runtime == "http" {
 		load.Path = "/app/default/wait"
@@ -148,7 +148,7 @@ func (b *bench) callsTo(w waiter) loadgen.Load {
 }
 
 // invocations returns a load of calls to a function, without callers or a duration.
-func (b *bench) invocations(m *member, name string, body []byte) loadgen.Load {
+func (c *nodes) invocations(m *member, name string, body []byte) loadgen.Load {
 	app, name := splitName(name)
 	path := "/v1/functions/" + name + "/invocations"
 	if app != "default" {
@@ -156,7 +156,7 @@ func (b *bench) invocations(m *member, name string, body []byte) loadgen.Load {
 	}
 	return loadgen.Load{
 		Addr: m.api, Path: path, Body: body, WantBody: -1,
-		Header: []string{"Authorization: Bearer " + b.cluster.token, "Content-Type: application/json"},
+		Header: []string{"Authorization: Bearer " + c.token, "Content-Type: application/json"},
 	}
 }
 
