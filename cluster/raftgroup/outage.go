@@ -19,11 +19,16 @@ const outageCheck = 50 * time.Millisecond
 // pauses only for heartbeats. See TestMemberCatchesUpAsSoonAsItReturns.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	heartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
+	if heartbeat && !confirmsRead(req) {
+		t.pacer.wait(id)
+	}
 	if heartbeat && !t.leads(id, req.Term) {
+		t.pacer.forget(id)
 		// Raft sends them until a copy to this member has ended, which would keep it from voting.
 		return raft.ErrLeadershipLost
 	}
 	request := t.acks.next()
+	sent := time.Now()
 	err := t.NetworkTransport.AppendEntries(id, target, req, resp)
 	if err == nil && resp.Success {
 		t.acks.record(NodeID(id), request)
@@ -33,6 +38,8 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 		t.endWait(id)
 	case !heartbeat && err != nil:
 		t.awaitMember(id, req.Term)
+	case !heartbeat && resp.Success:
+		t.pacer.accepted(id, sent)
 	}
 	return err
 }

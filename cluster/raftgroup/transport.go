@@ -45,6 +45,7 @@ type transport struct {
 	raft          atomic.Pointer[raftState]
 	stream        *stream
 	acks          *acks
+	pacer         heartbeatPacer
 	rpcs          chan raft.RPC
 	done          chan struct{}
 	once          sync.Once
@@ -105,6 +106,7 @@ func newTransport(cfg transportConfig) *transport {
 		abstains:      cfg.abstains,
 		stream:        cfg.stream,
 		acks:          newAcks(),
+		pacer:         heartbeatPacer{silence: cfg.timings.Heartbeat / 5},
 		rpcs:          make(chan raft.RPC),
 		done:          make(chan struct{}),
 	}
@@ -154,11 +156,15 @@ func isElection(rpc raft.RPC) bool {
 	return false
 }
 
+func confirmsRead(req *raft.AppendEntriesRequest) bool {
+	//lint:ignore SA1019 see readMarker
+	return string(req.Leader) == readMarker
+}
+
 // heartbeat runs on the connection's goroutine and may block it.
 func (t *transport) heartbeat(rpc raft.RPC) {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	//lint:ignore SA1019 see readMarker
-	if ok && string(req.Leader) == readMarker && t.confirmAlive(rpc) {
+	if ok && confirmsRead(req) && t.confirmAlive(rpc) {
 		return
 	}
 	timer := time.NewTimer(t.heartbeatWait)
