@@ -91,6 +91,10 @@ func (c *call) respond(output []byte) {
 	_ = c.in.Reply(frame.ResultReply, &c.result, output)
 }
 
+// minSampleGap is the shortest time between two readings of the process's usage. Reading it after
+// every call of a burst took a tenth of an empty handler's CPU time.
+const minSampleGap = 100 * time.Microsecond
+
 // stats returns a call's resource usage. CPU time used by concurrent calls is charged
 // to whichever finishes next, so the total matches the process's.
 func (r *runtime) stats(began time.Time) frame.Stats {
@@ -98,6 +102,11 @@ func (r *runtime) stats(began time.Time) frame.Stats {
 	if r.initTime.Load() != 0 {
 		s.Init = time.Duration(r.initTime.Swap(0))
 	}
+	ended := began.Add(s.Run).UnixNano()
+	if time.Duration(ended-r.sampledAt.Load()).Abs() < minSampleGap {
+		return s
+	}
+	r.sampledAt.Store(ended)
 	var usage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err == nil {
 		now := usage.Utime.Nano() + usage.Stime.Nano()

@@ -52,6 +52,7 @@ type runtime struct {
 	maxOutput atomic.Int64  // the node's limit; 0 until its HELLO
 	initTime  atomic.Int64  // reported with the first response
 	cpu       atomic.Int64  // CPU time already reported
+	sampledAt atomic.Int64  // when it was read, in Unix nanoseconds
 	quit      chan struct{} // closed when draining is complete
 	quitOnce  sync.Once
 
