@@ -38,7 +38,7 @@ func (c *Cluster) askIfRemoved(ctx context.Context, addresses []string) error {
 // watchRemoval notices a recovered cluster that was out of reach when this voter started. The other
 // nodes notice when the voters stop; see follow.
 func (c *Cluster) watchRemoval(ctx context.Context) error {
-	for backoff.Sleep(ctx, c.cfg.Timings.Raft.Heartbeat) {
+	for backoff.Tick(ctx, c.cfg.Timings.Raft.Heartbeat) {
 		if c.group.RoleOf(raftgroup.NodeID(c.id.ID)) != raftgroup.Voter {
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/keepalive"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 
 // maintain is Run's background loop.
 func (e *Executor) maintain(ctx context.Context) {
-	slow := time.NewTicker(maintainEvery)
+	slow := time.NewTimer(backoff.UntilTick(maintainEvery))
 	defer slow.Stop()
 	for {
 		select {
@@ -31,6 +32,7 @@ func (e *Executor) maintain(ctx context.Context) {
 			e.prewarm(time.Now())
 		case <-slow.C:
 			e.maintainOnce()
+			slow.Reset(backoff.UntilTick(maintainEvery))
 		}
 	}
 }

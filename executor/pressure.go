@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/plugins"
@@ -47,7 +48,7 @@ func (e *Executor) guardMemory(ctx context.Context) {
 		case <-time.After(wait):
 		}
 		limit, overcommitted := e.limitTotal()
-		wait = maintainEvery
+		wait = backoff.UntilTick(maintainEvery)
 		if !overcommitted {
 			continue
 		}

@@ -17,8 +17,8 @@ const (
 	// leaseTime is how long a node keeps a replica for a pin on another node. If that
 	// node cannot renew the lease, a writer's own replica still preserves the data.
 	leaseTime = 15 * time.Second
-	// leaseDelay is how soon a new pin is leased. Shorter reads need no lease.
-	leaseDelay = lowDiskGrace / 4
+	// leaseDelay is how soon a new pin is leased. Shorter reads need no lease. It must be well below lowDiskGrace.
+	leaseDelay = 200 * time.Millisecond
 )
 
 // Pin protects all replicas of d from collection until [Store.Unpin].
@@ -59,7 +59,7 @@ func (s *Store) protectedLocked(d Digest, at time.Time) bool {
 func (s *Store) renewLoop(ctx context.Context) {
 	var renewals sync.WaitGroup
 	defer renewals.Wait()
-	for renewed := time.Now(); backoff.Sleep(ctx, leaseDelay); {
+	for renewed := time.Now(); backoff.Tick(ctx, leaseDelay); {
 		s.expireUploads(time.Now())
 		s.mu.Lock()
 		pinned := slices.Collect(maps.Keys(s.unleased))

@@ -16,7 +16,7 @@ import (
 // snapshot again and again. See TestConflictingLogIsRepaired.
 func (g *Group) conflictLoop(ctx context.Context) error {
 	var checked uint64
-	for backoff.Sleep(ctx, g.cfg.Timings.Health) {
+	for backoff.Tick(ctx, g.cfg.Timings.Health) {
 		covered := g.file.Covered()
 		if covered == checked {
 			continue

@@ -91,7 +91,7 @@ func (g *Group) Waiting() bool { return g.stall.misses.Load() > 0 || g.Stuck() !
 func (g *Group) progressLoop(ctx context.Context) {
 	silent := 0
 	wasStuck := false
-	for backoff.Sleep(ctx, g.cfg.Timings.Health) {
+	for backoff.Tick(ctx, g.cfg.Timings.Health) {
 		committed := Index(g.raft.CommitIndex())
 		applied := g.Applied()
 		if g.lastSeen(applied, committed) <= applied { // the rest holds no command
@@ -126,7 +126,7 @@ func (g *Group) progressLoop(ctx context.Context) {
 // cannot apply. It runs until ctx is done.
 func (g *Group) stepDownLoop(ctx context.Context) {
 	blocked := 0
-	for backoff.Sleep(ctx, g.cfg.Timings.Health) {
+	for backoff.Tick(ctx, g.cfg.Timings.Health) {
 		stuck := g.Stuck()
 		if stuck == nil || !g.IsLeader() {
 			blocked = 0

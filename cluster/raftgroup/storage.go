@@ -120,7 +120,7 @@ func (g *Group) Storage() (s Storage) {
 func (g *Group) roomLoop(ctx context.Context) {
 	// Disks that fill together cross the line moments apart, which is no reason to hand over.
 	const patience = 3
-	for short := 0; backoff.Sleep(ctx, g.cfg.Timings.Health); {
+	for short := 0; backoff.Tick(ctx, g.cfg.Timings.Health); {
 		short++
 		ids, minority := g.withoutRoom()
 		if !minority || !slices.Contains(ids, g.cfg.ID) {

@@ -20,7 +20,7 @@ const (
 // reclaimLoop frees the disk space of deleted data until ctx is done.
 func (b *Broker) reclaimLoop(ctx context.Context) {
 	due := time.Now().Add(reclaimEvery)
-	for backoff.Sleep(ctx, time.Second) {
+	for backoff.Tick(ctx, time.Second) {
 		start := time.Now()
 		tight := b.group.NeedsSpace()
 		if !tight && start.Before(due) {

@@ -321,7 +321,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	var closer sync.WaitGroup
 	defer closer.Wait()
 	closer.Go(func() {
-		for backoff.Sleep(ctx, time.Second) {
+		for backoff.Tick(ctx, time.Second) {
 			m.closeUnused(m.cfg.View())
 		}
 	})

@@ -59,3 +59,16 @@ func SleepOrWake(ctx context.Context, d time.Duration, wake <-chan struct{}) boo
 	}
 	return true
 }
+
+// Tick waits for [UntilTick]. It returns false if ctx ends first.
+func Tick(ctx context.Context, period time.Duration) bool { return Sleep(ctx, UntilTick(period)) }
+
+// UntilTick returns the time until the clock shows a multiple of period, which is between a half and one
+// and a half periods. period must be positive.
+//
+// Loops that wait like this wake the process together (timer coalescing), and a wake-up costs far more than a
+// check that finds nothing to do. Do not use it for regular requests, which all nodes would send at once.
+func UntilTick(period time.Duration) time.Duration {
+	now := time.Now()
+	return now.Add(period).Round(period).Sub(now)
+}

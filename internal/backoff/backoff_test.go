@@ -37,3 +37,17 @@ func TestExponentialDoesNotOverflow(t *testing.T) {
 		}
 	}
 }
+
+func TestTicksCoincideAndNeverFollowEachOtherClosely(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		for _, work := range []time.Duration{0, 1, 499 * time.Millisecond, 999 * time.Millisecond, 7300 * time.Millisecond} {
+			Sleep(t.Context(), work)
+			start := time.Now()
+			Tick(t.Context(), time.Second)
+			if took := time.Since(start); time.Now().Nanosecond() != 0 || took < time.Second/2 || took > 3*time.Second/2 {
+				t.Errorf("after %v of work, the tick took %v and came at %v", work, took, time.Now())
+			}
+		}
+	})
+}

@@ -25,7 +25,7 @@ import (
 
 const (
 	// checkEvery is how often a node looks at the schedule.
-	checkEvery = 250 * time.Millisecond
+	checkEvery = 200 * time.Millisecond
 	// maxUnfinished limits the failed attempts whose remains are still to be deleted.
 	maxUnfinished = 10
 	// abandonAfter is how long canceled work may take to clean up.
@@ -40,7 +40,7 @@ var (
 
 // Run takes the backups that fall to this node, until ctx is done.
 func (s *Scheduler) Run(ctx context.Context) error {
-	for backoff.Sleep(ctx, checkEvery) {
+	for backoff.Tick(ctx, checkEvery) {
 		row := own(s.cluster.View())
 		now := s.cluster.Clock().Now()
 		writer := state.NodeID(row.GetSchedule().GetNode())
@@ -84,7 +84,7 @@ func (s *Scheduler) attempt(ctx context.Context, seen *clusterpb.Backups, now ti
 	defer watcher.Wait()
 	defer cancel()
 	watcher.Go(func() {
-		for backoff.Sleep(ctx, checkEvery) {
+		for backoff.Tick(ctx, checkEvery) {
 			if row := own(s.cluster.View()); row.GetRevision() > seen.GetRevision() && row.GetAttempt().GetName() != file.GetName() {
 				cancel()
 			}

@@ -5,6 +5,8 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 const (
@@ -42,15 +44,8 @@ func newGCTuner() *gcTuner {
 
 // run adjusts GOGC until ctx is done.
 func (h *gcTuner) run(ctx context.Context) {
-	tick := time.NewTicker(paceEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			h.step()
-		}
+	for backoff.Tick(ctx, paceEvery) {
+		h.step()
 	}
 }
 

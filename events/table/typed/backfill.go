@@ -94,7 +94,7 @@ func (b *Backfiller) Run(ctx context.Context) {
 			b.advance(ctx, key, view.Source(key))
 		}
 		if len(due) == 0 {
-			backoff.Sleep(ctx, pollInterval)
+			backoff.Tick(ctx, pollInterval)
 		}
 	}
 }
