@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -32,7 +33,8 @@ type slot struct {
 	expired   bool          // guarded by pool.mu
 	suspects  int           // what instance.suspectsLocked returned when the call expired; guarded by pool.mu
 	longLived bool          // see markLongLived
-	begun     bool          // the call is on the instance's roster
+	began     time.Time     // zero unless the call is on the instance's roster
+	initTime  time.Duration // of the instance, if this is its first call
 	meanCPU   time.Duration // of the version's recent calls
 	demand
 	crowd crowd // set for a call of a backlog
@@ -115,8 +117,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	// Arm the timer before sending, so that the call is always bounded.
 	s.fill(req, began, remaining)
 	s.call.Worker = worker
-	in.log.Begin(req.RequestID, req.Trace, req.Depth)
-	s.begun = true
+	s.begin(began, g.first)
 	s.arm(remaining)
 	if in.spec.Extension > 0 {
 		var stop func()
@@ -137,10 +138,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	in.addSteps(resp, g, took)
 	resp.Usage = plugins.Usage{
 		App: in.p.key.App, Function: in.p.key.Function, Cold: g.cold, Billed: ceilMillisecond(took),
-		MemoryLimit: in.spec.Memory, BytesIn: int64(len(req.Body)) + req.Upload.Count(),
-	}
-	if g.first {
-		resp.Usage.Init = in.readyAt.Sub(in.requestedAt)
+		MemoryLimit: in.spec.Memory, BytesIn: int64(len(req.Body)) + req.Upload.Count(), Init: s.initTime,
 	}
 	if err != nil {
 		seen := s.crowd // the next call may have the slot after fail
@@ -174,6 +172,36 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	resp.Usage.BytesOut = int64(len(resp.Body))
 	in.p.e.count(in.p, &resp.Usage, took, nil)
 	return resp, nil
+}
+
+// begin opens the call's part of the instance's log.
+func (s *slot) begin(now time.Time, first bool) {
+	in := s.in
+	s.began = now
+	s.initTime = 0
+	if first {
+		s.initTime = in.readyAt.Sub(in.requestedAt)
+	}
+	in.log.Begin(s.call.RequestID, s.call.Trace, s.call.Depth)
+	if in.spec.traits().LambdaAPI {
+		in.log.LambdaStart(s.call.RequestID)
+	}
+}
+
+// end closes the call's part of the log, if it has begun.
+func (s *slot) end(now time.Time) {
+	if s.began.IsZero() {
+		return
+	}
+	in := s.in
+	if in.spec.traits().LambdaAPI {
+		took := now.Sub(s.began)
+		in.log.LambdaEnd(s.call.RequestID, logs.Report{
+			Init: s.initTime, Duration: took, Billed: ceilMillisecond(took), Memory: in.spec.Memory, Peak: in.peak.Load(),
+		})
+	}
+	in.log.End(s.call.RequestID)
+	s.began = time.Time{}
 }
 
 // markLongLived records that the call is a WebSocket or an event stream. It is mostly idle,

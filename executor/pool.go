@@ -276,10 +276,7 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	s.functionLimiter = nil // reset before another call gets the slot
 	s.call.Body = nil
 	s.call.Upload = nil
-	if s.begun {
-		s.begun = false
-		in.log.End(s.call.RequestID)
-	}
+	s.end(now)
 	p.mu.Lock()
 	in.busy--
 	if in.busy == 0 {

@@ -3,15 +3,21 @@
 package executor
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
+	"testing/fstest"
+	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/plugins/plugintest"
+	"github.com/covey-dev/covey/plugins/plugintest/program"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -104,5 +110,47 @@ func goBuild(t *testing.T, path, pkg string, env ...string) {
 	build.Env = append(append(os.Environ(), "CGO_ENABLED=0"), env...)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build %s: %v\n%s", pkg, err, out)
+	}
+}
+
+func TestIntegrationLambdaCallLogsStartEndAndReport(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	testenv.Program(t, "python3")
+	path := packDir(t, fstest.MapFS{"app.py": {Mode: 0o644, Data: []byte(`
+import os, sys
+def handler(event, context):
+    print("plain", flush=True)
+    if context.aws_request_id == "crash":
+        os._exit(1)
+    sys.stderr.write("to stderr\n")
+    sys.stdout.write("no end")
+`)}})
+	lambda := detected(t)["lambda"]
+	e := newReal(t, newSandbox(t), func(cfg *Config) {
+		cfg.Runtimes = []runtimes.Runtime{lambda}
+		cfg.Code = func(context.Context, string) (*os.File, error) { return os.Open(path) }
+	})
+	for name, concurrency := range map[string]int{"relayed": 1, "preloaded": 2} {
+		spec := realSpec(name, func(s *Spec) {
+			s.Runtime, s.Handler, s.StartTimeout, s.IdleTTL = "lambda", "app.handler", testenv.Timeout, time.Hour
+			s.Max, s.Concurrency, s.Preload = 1, concurrency, concurrency > 1
+		}).sized(256 << 20)
+		for _, c := range []struct{ id, output, init string }{
+			{"first", `to stderr\nno end`, `\tInit Duration: \d+\.\d\d ms`},
+			{"second", `to stderr\nno end`, ""},
+			{"crash", `.*exit.*`, ""},
+		} {
+			resp, err := e.Invoke(t.Context(), spec, operation(t, c.id, program.Input{}))
+			if (err != nil) != (c.id == "crash") {
+				t.Fatalf("%s, %s: got %v", name, c.id, err)
+			}
+			resp.Release()
+			want := regexp.MustCompile(`^START RequestId: ` + c.id + ` Version: 1\nplain\n` + c.output + `\nEND RequestId: ` + c.id + `\nREPORT RequestId: ` + c.id + c.init +
+				`\tDuration: \d+\.\d\d ms\tBilled Duration: \d+ ms\tMemory Size: 256 MB\tMax Memory Used: [1-9]\d* MB$`)
+			if got := strings.Join(logged(t, e, spec.Key, c.id), "\n"); !want.MatchString(got) {
+				t.Errorf("%s: got\n%s", name, got)
+			}
+		}
 	}
 }

@@ -42,48 +42,7 @@ const tagStart, tagEnd = 0x1e, 0x1f
 
 func parseUntagged(line []byte, now time.Time) LogLine {
 	line = bytes.TrimRight(line, "\r\n")
-	text := string(line)
-	if l, ok := parseSimple(text, now); ok {
-		return l
-	}
-	return parseAny(line, LogLine{Time: now, Message: text})
-}
-
-// parseSimple parses the START, END and REPORT lines of the runtime lambda, which logs them for every
-// call. Decoding them as JSON took a seventh of the daemon's CPU time. It gives up on any other shape.
-func parseSimple(line string, now time.Time) (_ LogLine, ok bool) {
-	l := LogLine{Time: now, Level: "info"}
-	if l.Message, line, ok = cutField(line, `{"@level":"info","@message":"`); !ok {
-		return LogLine{}, false
-	}
-	if stamp, rest, ok := cutField(line, `,"@timestamp":"`); ok {
-		line = rest
-		if t, err := time.Parse(time.RFC3339Nano, stamp); err == nil {
-			l.Time = t
-		}
-	}
-	if id, rest, ok := cutField(line, `,"request_id":"`); ok {
-		line = rest
-		l.RequestID = id
-	}
-	return l, line == "}"
-}
-
-// cutField cuts prefix and the rest of a JSON string from line. It accepts only ASCII, and no escape but \t.
-func cutField(line, prefix string) (value, rest string, ok bool) {
-	if line, ok = strings.CutPrefix(line, prefix); !ok {
-		return "", "", false
-	}
-	value, rest, ok = strings.Cut(line, `"`)
-	if !ok || strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r > '~' }) {
-		return "", "", false
-	}
-	value = strings.ReplaceAll(value, `\t`, "\t")
-	return value, rest, !strings.Contains(value, `\`)
-}
-
-// parseAny parses a line of any format. plain is the result for one that has none.
-func parseAny(line []byte, plain LogLine) LogLine {
+	plain := LogLine{Time: now, Message: string(line)}
 	if len(line) == 0 || line[0] != '{' {
 		if m := textLevel.FindStringSubmatch(plain.Message); m != nil {
 			plain.Level = strings.ToLower(m[1])

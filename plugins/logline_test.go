@@ -50,38 +50,6 @@ func FuzzParseLogLine(f *testing.F) {
 	})
 }
 
-func FuzzSimpleLinesParseAsAnyOther(f *testing.F) {
-	for _, rest := range []string{
-		`START"}`, `a\tb","@timestamp":"2026-01-02T03:04:05.000006Z","request_id":"r"}`, `a","@timestamp":"late"}`, `a","request_id":"r"}`,
-		`a\\tb"}`, `a\"}`, `a\nb"}`, "\xff\"}", `a","more":1}`, `a"} `, `a","@timestamp":"\u0032"}`,
-	} {
-		f.Add(`{"@level":"info","@message":"` + rest)
-	}
-	f.Fuzz(func(t *testing.T, line string) {
-		now := time.Unix(0, 0)
-		if got, ok := parseSimple(line, now); ok {
-			if diff := cmp.Diff(parseAny([]byte(line), LogLine{Time: now, Message: line}), got); diff != "" {
-				t.Errorf("%q: %s", line, diff)
-			}
-		}
-	})
-}
-
-func BenchmarkParseReportLine(b *testing.B) {
-	line := []byte(`{"@level":"info","@message":"REPORT RequestId: 01J\tDuration: 1.00 ms\tBilled Duration: 1 ms\tMemory Size: 256 MB",` +
-		`"@timestamp":"2026-01-02T03:04:05.000006Z","request_id":"01J"}`)
-	b.Run("simple", func(b *testing.B) {
-		for b.Loop() {
-			ParseLogLine(line, time.Time{})
-		}
-	})
-	b.Run("any", func(b *testing.B) {
-		for b.Loop() {
-			parseAny(line, LogLine{Message: string(line)})
-		}
-	})
-}
-
 func TestLevelsOfTheUsualLoggers(t *testing.T) {
 	t.Parallel()
 	for want, lines := range map[string][]string{

@@ -150,9 +150,21 @@ func (l *Instance) Flush() {
 	}
 }
 
+// flushEntries is Flush, and also logs the tracebacks that were waiting for more lines.
+func (l *Instance) flushEntries() {
+	l.Flush()
+	for _, o := range l.outputs {
+		o.endEntry()
+	}
+}
+
 // append stores lines, and passes them to Config.OnLine.
 func (l *Instance) append(lines []Line) {
 	l.store(lines)
+	l.export(lines)
+}
+
+func (l *Instance) export(lines []Line) {
 	if onLine := l.into.Load().s.onLine; onLine != nil {
 		for _, line := range lines {
 			trace, _ := l.calls.find(line.RequestID)
@@ -195,10 +207,7 @@ func (l *Instance) Failure(requestID string, e *plugins.FunctionError) {
 
 // CallError logs why a call failed, after its output.
 func (l *Instance) CallError(requestID, message string) {
-	l.Flush()
-	for _, o := range l.outputs {
-		o.endEntry()
-	}
+	l.flushEntries()
 	line := l.line(Platform, message)
 	line.RequestID = requestID
 	line.Level = "error"

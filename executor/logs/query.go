@@ -113,6 +113,7 @@ type position struct {
 // read yields the lines that match q. With q.Follow, it continues until ctx is done or
 // yield returns false, or until the log ends, which it reports.
 func (l *functionLog) read(ctx context.Context, q *Query, yield func(Line, error) bool) (ended bool) {
+	l.flush()
 	var at position
 	pass := func(line Line, _ int64) bool { return ctx.Err() == nil && yield(line, nil) }
 	end, changed, err := l.end(q.Follow)

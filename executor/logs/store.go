@@ -31,6 +31,8 @@ const (
 	MinBytes = 8 * minSegment
 	// logIdle is how long a log file without new lines stays open.
 	logIdle = time.Minute
+	// maxDeferred is how many lines may wait for one write. They fit into the smallest segment.
+	maxDeferred = 48
 	// logRate and logBurst limit a function's output on one node, in bytes per second
 	// and bytes. Each line also counts lineOverhead, for what is stored with it.
 	logRate, logBurst, lineOverhead = 512 << 10, 4 << 20, 128
@@ -94,8 +96,11 @@ func Open(cfg Config) (*Store, error) {
 // Dropped returns the number of lines that were over the rate limit or could not be written.
 func (s *Store) Dropped() uint64 { return s.dropped.Load() }
 
-// Maintain reports dropped lines and closes idle files. Call it periodically.
+// Maintain writes deferred lines, reports dropped ones and closes idle files. Call it periodically.
 func (s *Store) Maintain(now time.Time) {
+	for _, l := range s.list() {
+		l.flush()
+	}
 	s.reportDropped()
 	s.closeIdle(now)
 }
@@ -196,6 +201,7 @@ func (s *Store) list() []*functionLog {
 func (s *Store) Close() error {
 	var errs []error
 	for _, l := range s.list() {
+		l.flush()
 		l.mu.Lock()
 		errs = append(errs, l.closeLocked())
 		l.mu.Unlock()
@@ -222,6 +228,8 @@ type functionLog struct {
 	changed chan struct{} // guarded by mu; closed by the next append; nil without followers
 	ended   bool          // guarded by mu; the function was deleted, or has been created
 	failing bool          // guarded by mu; the last append failed, and was logged
+
+	deferred []Line // guarded by mu; see appendLater
 }
 
 // admit reports whether the rate limit allows output of the given size, and otherwise
@@ -248,9 +256,34 @@ func (s *Store) reportDropped() {
 	}
 }
 
-// append writes lines. On error it counts and drops them, so that a full disk does not
-// stop functions.
+// appendLater keeps lines until the next append, query or [Store.Maintain]. A daemon that is killed loses
+// them, so it suits only routine lines.
+func (l *functionLog) appendLater(lines []Line) {
+	l.mu.Lock()
+	l.deferred = append(l.deferred, lines...)
+	full := len(l.deferred) >= maxDeferred
+	l.mu.Unlock()
+	if full {
+		l.flush()
+	}
+}
+
+// flush writes the deferred lines.
+func (l *functionLog) flush() { l.append(nil) }
+
+// append writes the deferred lines, and then the given ones. On error it counts and drops them, so that
+// a full disk does not stop functions.
 func (l *functionLog) append(lines []Line) {
+	defer l.s.evict()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.deferred != nil {
+		lines = append(l.deferred, lines...)
+		l.deferred = nil
+	}
+	if len(lines) == 0 || l.created == 0 || l.ended {
+		return
+	}
 	var buf bytes.Buffer
 	enc := json.NewEncoder(&buf)
 	enc.SetEscapeHTML(false)
@@ -259,12 +292,6 @@ func (l *functionLog) append(lines []Line) {
 			lines[i].Fields = nil // the only part that can fail
 			_ = enc.Encode(&lines[i])
 		}
-	}
-	defer l.s.evict()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.created == 0 || l.ended {
-		return
 	}
 	if err := l.writeLocked(buf.Bytes()); err != nil {
 		l.s.dropped.Add(uint64(len(lines)))

@@ -1,7 +1,6 @@
 package lambda
 
 import (
-	"bufio"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -48,7 +47,7 @@ func (c *conn) refuse(e *apiError) bool {
 }
 
 // route serves one request and reports whether the connection is still usable.
-func (h *host) route(c *conn, in *bufio.Reader, r *http.Request) bool {
+func (h *host) route(c *conn, r *http.Request) bool {
 	if c.foreign {
 		c.refuse(&apiError{403, "AccessDenied", "only processes in the instance's session may connect"})
 		return false
@@ -65,7 +64,7 @@ func (h *host) route(c *conn, in *bufio.Reader, r *http.Request) bool {
 		serve = func() bool { return c.respond(http.StatusOK, "pong") }
 	case "runtime/invocation/next":
 		want = http.MethodGet
-		serve = func() bool { return h.serveNext(c, in) }
+		serve = func() bool { return h.serveNext(c) }
 	case "runtime/init/error":
 		serve = func() bool { return h.serveInitError(c, r) }
 	default:
@@ -88,12 +87,12 @@ func (h *host) route(c *conn, in *bufio.Reader, r *http.Request) bool {
 
 // serveNext waits for an event while watching for the connection to close. A pipelined
 // request is not read until the poll completes.
-func (h *host) serveNext(c *conn, in *bufio.Reader) bool {
+func (h *host) serveNext(c *conn) bool {
 	p, refused := h.poll(c)
 	if refused != nil {
 		return c.refuse(refused)
 	}
-	if _, err := in.Peek(1); err != nil {
+	if _, err := c.in.Peek(1); err != nil {
 		h.removePoll(p)
 		return false
 	}
@@ -163,7 +162,7 @@ func (h *host) serveResponse(c *conn, r *http.Request, id string) bool {
 		covey.SetContentType(call.ctx, t)
 	}
 	h.complete(call, result{body: body})
-	return c.respond(http.StatusAccepted, accepted)
+	return c.acknowledge()
 }
 
 // failTruncated fails a call whose response was cut short. It waits first, because if

@@ -5,7 +5,6 @@ import (
 	"io"
 	"runtime"
 	"slices"
-	"time"
 
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
@@ -18,8 +17,7 @@ type call struct {
 	w       io.Writer // receives a streamed response; not for concurrent use
 	done    chan result
 
-	taken      time.Time // when the program received the call
-	responding bool      // guarded by host.mu; the response is being read
+	responding bool // guarded by host.mu; the response is being read
 }
 
 // result is the outcome of a call. body is empty if the response was streamed.
@@ -49,8 +47,6 @@ func (h *host) dispatch() {
 		if c == nil {
 			return
 		}
-		c.taken = time.Now()
-		h.journal.start(c)
 		err := p.conn.sendEvent(c, &h.identity)
 		close(p.done)
 		if err != nil {
@@ -160,12 +156,7 @@ func (h *host) complete(c *call, r result) {
 
 // report flushes a finished call's logs and records its resource usage.
 func (h *host) report(c *call) {
-	if c.taken.IsZero() {
-		return // It was dropped before the program saw it.
-	}
-	took := time.Since(c.taken)
 	h.child.output.flush()
 	cpu, peak := h.child.usage()
 	covey.AddUsage(c.ctx, cpu, peak)
-	h.journal.end(c, took, h.identity.takeInit(), h.setup.Memory, peak)
 }

@@ -3,17 +3,15 @@ package lambda
 import (
 	"bytes"
 	"cmp"
-	"crypto/rand"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 	"unicode/utf16"
 
@@ -27,19 +25,16 @@ const defaultRegion = arn.Region
 
 // identity describes the function in Lambda's terms.
 type identity struct {
-	began    time.Time // when the function was assigned
-	arn      string
-	version  string
-	timeout  time.Duration
-	stream   string       // log stream name; informational only
-	initTime atomic.Int64 // consumed by the first call's report
+	began   time.Time // when the function was assigned
+	arn     string
+	version string
+	timeout time.Duration
+	stream  string // log stream name; informational only
 }
 
 // prepare sets the fields that do not depend on the function.
 func (i *identity) prepare() {
-	var b [16]byte
-	_, _ = rand.Read(b[:]) // It never fails.
-	i.stream = hex.EncodeToString(b[:])
+	i.stream = fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64())
 }
 
 // setFunction sets the remaining fields.
@@ -48,17 +43,6 @@ func (i *identity) setFunction(s *covey.Setup) {
 	i.version = strconv.FormatUint(s.Version, 10)
 	i.timeout = s.Timeout
 	i.arn = arn.New("lambda", "function:"+s.Function+":"+i.version)
-}
-
-// ready records the init duration, which lasts until the program's first poll.
-func (i *identity) ready() { i.initTime.CompareAndSwap(0, int64(time.Since(i.began))) }
-
-// takeInit returns the init duration on the first call and zero afterwards.
-func (i *identity) takeInit() time.Duration {
-	if i.initTime.Load() <= 0 {
-		return 0
-	}
-	return time.Duration(i.initTime.Swap(-1))
 }
 
 // appendHeaders appends the Lambda-Runtime headers for a call.
@@ -263,9 +247,7 @@ func xrayTrace(traceparent string) string {
 
 // newTrace returns the header of a trace that is not sampled.
 func newTrace() string {
-	var id [20]byte
-	_, _ = rand.Read(id[:]) // It never fails.
-	return fmt.Sprintf("Root=1-%08x-%x;Parent=%x;Sampled=0", time.Now().Unix(), id[:12], id[12:])
+	return fmt.Sprintf("Root=1-%08x-%08x%016x;Parent=%016x;Sampled=0", time.Now().Unix(), rand.Uint32(), rand.Uint64(), rand.Uint64())
 }
 
 // headerJSON re-encodes JSON as one line of ASCII, because clients disagree on header

@@ -29,7 +29,6 @@ func TestExampleInGo(t *testing.T) {
 	if string(got) != `{"batchItemFailures":[{"itemIdentifier":"two"}]}` {
 		t.Errorf("got %s", got)
 	}
-	b.reported(t, "a")
 	if lines := messages(b.lines("a")); !strings.Contains(lines, "order booked\norder refused\n") {
 		t.Errorf("lines %q", lines)
 	}

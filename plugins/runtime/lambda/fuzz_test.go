@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-	"unicode/utf8"
 
 	"github.com/covey-dev/covey/internal/asserted"
 )
@@ -40,20 +39,6 @@ func FuzzTranslate(f *testing.F) {
 		}
 		if !bytes.Equal(line, structured) && !json.Valid(structured) {
 			t.Errorf("%q became %q", line, structured)
-		}
-	})
-}
-
-func FuzzLine(f *testing.F) {
-	f.Add("id", "a\tb\"\\\n\x7f\xff é \U0001F99C")
-	f.Fuzz(func(t *testing.T, id, message string) {
-		line := appendLine(nil, time.Time{}, id, message)
-		var got map[string]string
-		if err := json.Unmarshal(line, &got); err != nil {
-			t.Fatalf("%q: %v", line, err)
-		}
-		if want := strings.ToValidUTF8(message, "\uFFFD"); utf8.ValidString(message) && got["@message"] != want {
-			t.Errorf("got %q, want %q", got["@message"], want)
 		}
 	})
 }

@@ -2,6 +2,7 @@ package lambda
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"io"
 	"net"
@@ -114,24 +115,25 @@ func (s *server) warmUp() error {
 type conn struct {
 	net.Conn
 	server  *server
-	foreign bool   // from outside the instance
-	out     []byte // response buffer, owned by the goroutine responding to the current request
+	foreign bool // from outside the instance
+	in      *bufio.Reader
+	out     []byte // unsent responses, owned by the goroutine responding to the current request
 }
 
 // serve handles requests sequentially.
 func (c *conn) serve() {
 	defer c.server.leave(c)
 	c.foreign = !loopback.FromInstance(c.Conn)
-	in := bufio.NewReaderSize(c, readSize)
+	c.in = bufio.NewReaderSize(c, readSize)
 	for {
-		r, err := http.ReadRequest(in)
+		r, err := http.ReadRequest(c.in)
 		if err != nil {
 			return // Usually EOF. A malformed request gets no response.
 		}
 		if strings.EqualFold(r.Header.Get("Expect"), "100-continue") {
 			r.Body = &continueReader{ReadCloser: r.Body, conn: c}
 		}
-		if !c.server.host.route(c, in, r) {
+		if !c.server.host.route(c, r) {
 			return
 		}
 		// Skip any unread body to reach the next request.
@@ -160,10 +162,27 @@ func (e *continueReader) Read(p []byte) (int, error) {
 
 // respond sends a small response and reports whether the connection is still usable.
 func (c *conn) respond(status int, body string) bool {
+	c.appendResponse(status, body)
+	return c.flush() == nil
+}
+
+// acknowledge accepts a result whose body has been read. If the program has sent its next poll along, both
+// responses go out together, which saves it a wake-up.
+func (c *conn) acknowledge() bool {
+	c.appendResponse(http.StatusAccepted, accepted)
+	ahead, _ := c.in.Peek(c.in.Buffered()) // this reads nothing
+	return bytes.HasPrefix(ahead, []byte("GET /"+apiVersion+"/runtime/invocation/next ")) || c.flush() == nil
+}
+
+func (c *conn) appendResponse(status int, body string) {
 	const format = "HTTP/1.1 %d %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
-	c.out = fmt.Appendf(c.out[:0], format, status, http.StatusText(status), len(body), body)
+	c.out = fmt.Appendf(c.out, format, status, http.StatusText(status), len(body), body)
+}
+
+func (c *conn) flush() error {
 	_, err := c.Write(c.out)
-	return err == nil
+	c.out = c.out[:0]
+	return err
 }
 
 // sendEvent responds to a poll with a call.
@@ -172,15 +191,15 @@ func (c *conn) sendEvent(call *call, i *identity) error {
 	if len(payload) == 0 {
 		payload = emptyEvent
 	}
-	c.out = append(c.out[:0], "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n"...)
+	c.out = append(c.out, "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n"...)
 	c.out = i.appendHeaders(c.out, call)
 	c.out = fmt.Appendf(c.out, "Content-Length: %d\r\n\r\n", len(payload))
 	if len(payload) < joinBelow {
 		c.out = append(c.out, payload...)
-		_, err := c.Write(c.out)
-		return err
+		return c.flush()
 	}
 	buffers := net.Buffers{c.out, payload}
 	_, err := buffers.WriteTo(c.Conn)
+	c.out = c.out[:0]
 	return err
 }

@@ -30,25 +30,17 @@ const timeout = time.Minute
 type prewarmed struct {
 	conn   *plugins.Conn
 	cmd    *exec.Cmd
-	output lockedBuffer
+	output outputFile
 	once   sync.Once
 }
 
-type lockedBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
+// outputFile names the file with a process's output. No goroutine copies to it, so tests see whether a
+// call's output precedes its reply, as the node's END line requires.
+type outputFile string
 
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *lockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
+func (f outputFile) String() string {
+	text, _ := os.ReadFile(string(f)) // the test then misses its lines
+	return string(text)
 }
 
 // ownSession, in the environment, makes startPrewarmed start a session as the sandbox does.
@@ -67,8 +59,13 @@ func startPrewarmed(t testing.TB, env ...string) *prewarmed {
 	cmd.ExtraFiles = []*os.File{remote}
 	cmd.Env = append(append(process.Env, env...), "COVEY_PLUGIN=1")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: slices.Contains(env, ownSession)}
-	b := &prewarmed{cmd: cmd}
-	cmd.Stderr = &b.output
+	output, err := os.CreateTemp(t.TempDir(), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer output.Close()
+	b := &prewarmed{cmd: cmd, output: outputFile(output.Name())}
+	cmd.Stderr = output
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -99,17 +96,6 @@ func (b *prewarmed) lines(requestID string) []plugins.LogLine {
 		}
 	}
 	return out
-}
-
-// reported waits until a call's log is complete.
-func (b *prewarmed) reported(t testing.TB, requestID string) {
-	t.Helper()
-	testenv.Poll(t, func() error {
-		if !strings.Contains(b.output.String(), `"REPORT RequestId: `+requestID+`\t`) {
-			return errors.New("no REPORT of " + requestID)
-		}
-		return nil
-	})
 }
 
 func newCall(id string, body []byte) *plugins.Call {

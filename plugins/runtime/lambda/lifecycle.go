@@ -27,7 +27,6 @@ func (h *host) start() error {
 	}
 	select {
 	case <-l.ready:
-		h.identity.ready()
 		h.journal.capture(false)
 		return nil
 	case err := <-l.failed:

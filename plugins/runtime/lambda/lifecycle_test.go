@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/covey-dev/covey/plugins"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
@@ -28,8 +27,6 @@ func startWith(t testing.TB, setup *covey.Setup) *prewarmed {
 	return b
 }
 
-var timeZero time.Time
-
 // pythonSetup is a package of one Python file.
 func pythonSetup(t testing.TB, source string, env ...string) *covey.Setup {
 	t.Helper()
@@ -44,28 +41,7 @@ func nodeSetup(t testing.TB, name, source string, env ...string) *covey.Setup {
 	return setupOf(write(t, map[string]string{name: source}), "app.handler", env...)
 }
 
-func TestCallLogsStartEndAndReport(t *testing.T) {
-	t.Parallel()
-	p := startAPIDriver(t, nil)
-	for i, id := range []string{"8476a536-e9f4-11e8-9739-2dfe598c3fcd", "second"} {
-		out := p.send(newCall(id, nil))
-		p.next(t)
-		p.respond(t, id, strings.NewReader("1"), nil, 202)
-		<-out
-		init := `\tInit Duration: \d+\.\d\d ms`
-		if i > 0 {
-			init = ""
-		}
-		want := regexp.MustCompile(`^START RequestId: ` + id + ` Version: 1\nEND RequestId: ` + id + `\nREPORT RequestId: ` + id + init +
-			`\tDuration: \d+\.\d\d ms\tBilled Duration: \d+ ms\tMemory Size: 256 MB\tMax Memory Used: [1-9]\d* MB\n$`)
-		p.reported(t, id)
-		if got := messages(p.lines(id)); !want.MatchString(got) {
-			t.Errorf("got %q", got)
-		}
-	}
-}
-
-func TestIntegrationOutputAppearsBetweenStartAndEnd(t *testing.T) {
+func TestIntegrationOutputPrecedesTheReply(t *testing.T) {
 	t.Parallel()
 	b := startWith(t, pythonSetup(t, `
 import sys
@@ -77,15 +53,9 @@ def handler(event, context):
 `))
 	for i := range 20 {
 		b.invoke(t, fmt.Sprint("call-", i), nil)
-	}
-	b.reported(t, "call-19")
-	one := "START.*\nplain\nto stderr\nno end\nEND.*\nREPORT.*\n"
-	var all strings.Builder
-	for line := range strings.Lines(b.output.String()) {
-		all.WriteString(plugins.ParseLogLine([]byte(line), timeZero).Message + "\n")
-	}
-	if !regexp.MustCompile("^(" + one + "){20}$").MatchString(all.String()) {
-		t.Errorf("got\n%s", all.String())
+		if got := b.output.String(); got != strings.Repeat("plain\nto stderr\nno end\n", i+1) {
+			t.Fatalf("after call %d, got\n%s", i, got)
+		}
 	}
 }
 
@@ -104,7 +74,6 @@ def handler(event, context):
     return 1
 `))
 	b.invoke(t, "a", nil)
-	b.reported(t, "a")
 	lines := b.lines("a")
 	find := func(message string) plugins.LogLine {
 		i := slices.IndexFunc(lines, func(l plugins.LogLine) bool { return l.Message == message })
@@ -134,7 +103,6 @@ func TestIntegrationTextFormatIsLeftAlone(t *testing.T) {
 	for name, setup := range map[string]*covey.Setup{"python": python, "node": node} {
 		b := startWith(t, setup)
 		b.invoke(t, "a", nil)
-		b.reported(t, "a")
 		if got := messages(b.lines("")); !regexp.MustCompile(`(?m)^(\[WARNING\]\t\S+Z\ta|\S+Z\ta\tWARN)\tcareful$`).MatchString(got) {
 			t.Errorf("%s: got %q", name, got)
 		}

@@ -7,12 +7,10 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
-	"unicode/utf8"
 )
 
 const (
@@ -22,7 +20,7 @@ const (
 	tailSize = 4 << 10
 )
 
-// journal sends the node Lambda's START, END and REPORT lines and the program's output.
+// journal sends the node the program's output. The node itself logs Lambda's START, END and REPORT lines.
 type journal struct {
 	mu   sync.Mutex
 	to   io.Writer
@@ -31,33 +29,12 @@ type journal struct {
 	last []byte // guarded by mu; tail of the startup output
 }
 
-// start logs the START line.
-func (j *journal) start(c *call) {
-	j.note(c.RequestID, "START RequestId: "+c.RequestID+" Version: "+strconv.FormatUint(c.Version, 10))
-}
-
-// end logs the END and REPORT lines. Tools parse them, so they follow Lambda's format.
-func (j *journal) end(c *call, took, initTook time.Duration, memory, peak uint64) {
-	var b strings.Builder
-	b.WriteString("REPORT RequestId: " + c.RequestID)
-	if initTook > 0 {
-		b.WriteString("\tInit Duration: " + milliseconds(initTook) + " ms")
-	}
-	billed := (took + time.Millisecond - 1) / time.Millisecond
-	b.WriteString("\tDuration: " + milliseconds(took) + " ms\tBilled Duration: " + strconv.FormatInt(int64(billed), 10) +
-		" ms\tMemory Size: " + strconv.FormatUint(megabytes(memory), 10) +
-		" MB\tMax Memory Used: " + strconv.FormatUint((peak+1<<20-1)>>20, 10) + " MB")
-	j.note(c.RequestID, "END RequestId: "+c.RequestID, b.String())
-}
-
-// note logs messages in one write. requestID is empty outside a call.
-func (j *journal) note(requestID string, messages ...string) {
+// note logs a message of the runtime itself. requestID is empty outside a call.
+func (j *journal) note(requestID, message string) {
+	line, _ := json.Marshal(map[string]string{"@level": "info", "@message": message, "request_id": requestID}) // strings always encode
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.buf = j.buf[:0]
-	for _, message := range messages {
-		j.buf = appendLine(j.buf, time.Now(), requestID, message)
-	}
+	j.buf = append(line, '\n')
 	j.flushLocked()
 }
 
@@ -98,43 +75,6 @@ func (j *journal) flushLocked() {
 	if cap(j.buf) > 1<<20 {
 		j.buf = nil
 	}
-}
-
-// milliseconds formats d as Lambda does.
-func milliseconds(d time.Duration) string {
-	return strconv.FormatFloat(float64(d)/float64(time.Millisecond), 'f', 2, 64)
-}
-
-// appendLine appends a structured info line. It avoids encoding/json because every call
-// logs three lines.
-func appendLine(b []byte, at time.Time, requestID, message string) []byte {
-	b = append(b, `{"@level":"info","@message":`...)
-	b = appendJSON(b, message)
-	b = append(b, `,"@timestamp":"`...)
-	b = at.AppendFormat(b, lineTime)
-	b = append(b, '"')
-	if requestID != "" {
-		b = appendJSON(append(b, `,"request_id":`...), requestID)
-	}
-	return append(b, '}', '\n')
-}
-
-// appendJSON appends a JSON string.
-func appendJSON(b []byte, s string) []byte {
-	b = append(b, '"')
-	for _, c := range s { // This replaces invalid UTF-8.
-		switch {
-		case c == '"' || c == '\\':
-			b = append(b, '\\', byte(c))
-		case c == '\t': // the node parses this escape quickly
-			b = append(b, `\t`...)
-		case c < ' ':
-			b = fmt.Appendf(b, `\u%04x`, c)
-		default:
-			b = utf8.AppendRune(b, c)
-		}
-	}
-	return append(b, '"')
 }
 
 // translate converts a line in Lambda's JSON log format to the node's structured

@@ -97,8 +97,7 @@ def handler(event, context):
 	if got, want := string(b.invoke(t, "a", []byte(`{"n": 1}`))), `{"event": {"n": 1}, "client": true, "id": "a", "left": true}`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	b.reported(t, "a")
-	if got := b.lines("a"); len(got) != 4 || got[1].Message != "egg\nwith a second line" || got[1].Level != "info" {
+	if got := b.lines("a"); len(got) != 1 || got[0].Message != "egg\nwith a second line" || got[0].Level != "info" {
 		t.Errorf("lines %+v", got)
 	}
 	_, err := b.try(newCall("b", []byte(`{"fail": "x"}`)))

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -88,13 +90,12 @@ func TestIntegrationPreloadRunsConcurrentCallsInForks(t *testing.T) {
 		}
 		seen[r.Random] = true
 		id := fmt.Sprint("call-", i)
-		want := []string{"START RequestId: " + id + " Version: 1", "out of " + id, "err of " + id, "two\nlines", "unfinished", "END RequestId: " + id, "REPORT "}
-		b.reported(t, id)
+		want := []string{"out of " + id, "err of " + id, "two\nlines", "unfinished"}
 		lines := b.lines(id)
 		if !slices.EqualFunc(lines, want, func(l plugins.LogLine, start string) bool { return strings.HasPrefix(l.Message, start) }) {
 			t.Fatalf("%s has the lines %+v", id, lines)
 		}
-		if l := lines[3]; l.Level != "warn" || string(l.Fields) != `{"egg":1,"logger":"root"}` {
+		if l := lines[2]; l.Level != "warn" || string(l.Fields) != `{"egg":1,"logger":"root"}` {
 			t.Errorf("the record has the level %q and the fields %s", l.Level, l.Fields)
 		}
 	}
@@ -103,7 +104,8 @@ func TestIntegrationPreloadRunsConcurrentCallsInForks(t *testing.T) {
 func TestIntegrationPreloadLosesOnlyOneWorker(t *testing.T) {
 	t.Parallel()
 	b := startWith(t, preloaded(pythonSetup(t, forkedSource)))
-	meet := fmt.Sprintf(`{"folder": %q, "calls": 2}`, t.TempDir())
+	folder := t.TempDir()
+	meet := fmt.Sprintf(`{"folder": %q, "calls": 2}`, folder)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		if _, err := b.forked("neighbour", meet, time.Time{}); err != nil {
@@ -111,10 +113,8 @@ func TestIntegrationPreloadLosesOnlyOneWorker(t *testing.T) {
 		}
 	})
 	testenv.Poll(t, func() error {
-		if len(b.lines("neighbour")) == 0 {
-			return errors.New("the neighbour has not started")
-		}
-		return nil
+		_, err := os.Stat(filepath.Join(folder, "neighbour"))
+		return err
 	})
 	for then, want := range map[string]plugins.WorkerExitError{"segfault": {Signal: syscall.SIGSEGV}, "exit": {Code: 3}} {
 		_, err := b.forked(then, fmt.Sprintf(`{"then": %q}`, then), time.Time{})
@@ -196,15 +196,9 @@ func TestIntegrationPreloadKeepsLongLinesWhole(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	for i := range calls {
-		b.reported(t, fmt.Sprint("call-", i))
+	if n := strings.Count(b.output.String(), strings.Repeat("x", length)+"\n"); n != calls*lines {
+		t.Errorf("%d lines are whole, want %d", n, calls*lines)
 	}
-	testenv.Poll(t, func() error {
-		if n := strings.Count(b.output.String(), strings.Repeat("x", length)+"\n"); n != calls*lines {
-			return fmt.Errorf("%d lines are whole, want %d", n, calls*lines)
-		}
-		return nil
-	})
 }
 
 func TestIntegrationPreloadHidesNoModuleOfThePackage(t *testing.T) {

@@ -37,30 +37,47 @@ class Fault(Exception):
 
 
 class Connection:
-    """Sends requests one at a time. The API is on loopback and is trusted."""
+    """A connection to the API, which is on loopback and is trusted."""
 
     def __init__(self, address):
         host, _, port = address.rpartition(":")
         self.address = (host, int(port))
         self.socket = None
         self.buffer = b""
+        self.poll = self._head("GET", "/invocation/next", [])
+        self.polled = False
 
-    def request(self, method, path, body=b"", headers=()):
-        """Sends a request and returns the status, the headers in lower case, and the body."""
-        head = ["%s %s%s HTTP/1.1" % (method, API, path), "Host: %s:%d" % self.address]
-        head.extend("%s: %s" % header for header in headers)
-        if method == "POST":
-            head.append("Content-Length: %d" % len(body))
-        message = "\r\n".join(head).encode("latin-1", "replace") + b"\r\n\r\n"
+    def next(self):
+        """Waits for an event, and returns the status, the headers in lower case, and the body."""
+        if self.polled:
+            self.polled = False
+            status = self._response()[0]
+            if status >= 500:
+                raise ConnectionError("post response: the Runtime API returned %d" % status)
+        else:
+            self._send(self.poll)
+        return self._response()
+
+    def answer(self, request_id, body, content_type):
+        """Posts a result together with the next poll, which saves a round trip."""
+        headers = [("Content-Type", content_type), ("Content-Length", len(body))]
+        self._send(self._head("POST", "/invocation/%s/response" % request_id, headers), body, self.poll)
+        self.polled = True
+
+    def _head(self, method, path, headers):
+        lines = ["%s %s%s HTTP/1.1" % (method, API, path), "Host: %s:%d" % self.address]
+        lines += ["%s: %s" % header for header in headers]
+        return "\r\n".join(lines).encode("latin-1", "replace") + b"\r\n\r\n"
+
+    def _send(self, head, body=b"", after=b""):
         if self.socket is None:
             self.socket = socket.create_connection(self.address)
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if len(body) < 65536:
-            self.socket.sendall(message + body)
+            self.socket.sendall(head + body + after)
         else:
-            self.socket.sendall(message)
-            self.socket.sendall(body)
-        return self._response()
+            for part in (head, body, after):
+                self.socket.sendall(part)
 
     def _response(self):
         while b"\r\n\r\n" not in self.buffer:
@@ -94,11 +111,14 @@ class Connection:
 
     def report(self, path, error):
         """Posts an error dictionary."""
+        body = to_json(error)
         headers = [
             ("Content-Type", "application/json"),
+            ("Content-Length", len(body)),
             ("Lambda-Runtime-Function-Error-Type", one_line(error["errorType"])),
         ]
-        return self.request("POST", path, to_json(error), headers)[0]
+        self._send(self._head("POST", path, headers), body)
+        self._response()
 
 
 def one_line(text):
@@ -313,7 +333,7 @@ def serve(function, address, alone):
     """Runs calls sequentially, forever."""
     connection = Connection(address)
     while True:
-        status, headers, body = connection.request("GET", "/invocation/next")
+        status, headers, body = connection.next()
         if status != 200:
             raise ConnectionError("get next event: the Runtime API returned %d" % status)
         request_id = current.request_id = headers["lambda-runtime-aws-request-id"]
@@ -335,11 +355,7 @@ def serve(function, address, alone):
             del error, described
             continue
         del body
-        status, _, _ = connection.request(
-            "POST", "/invocation/%s/response" % request_id, answer, [("Content-Type", content_type)]
-        )
-        if status >= 500:
-            raise ConnectionError("post response: the Runtime API returned %d" % status)
+        connection.answer(request_id, answer, content_type)
         del answer
 
 

@@ -1,15 +1,13 @@
 """Runs a Python Lambda package with preload, in the workers of the runtime python.
 
 This process has replaced the relay, and speaks to the node itself. It therefore also does the
-relay's part of a call: the context of environment.go, and the log lines of logs.go.
+relay's part of a call: the context of environment.go, and the log format of logs.go.
 """
 
 import gc
 import json
-import math
 import os
 import re
-import resource
 import socket
 import sys
 import time
@@ -57,18 +55,6 @@ class Handler:
         if not self.merged:  # As on Lambda, stdout and stderr share a pipe to preserve their order.
             os.dup2(1, 2)
             self.merged = True
-        began = time.perf_counter()
-        output, request_id = context._running.instance.output, context.request_id
-        output.write_direct(note(request_id, "START RequestId: %s Version: %d" % (request_id, context.version)))
-        try:
-            return self.run(payload, context)
-        finally:
-            took = (time.perf_counter() - began) * 1000
-            client.flush()
-            output.flush()
-            output.write_direct(note(request_id, "END RequestId: " + request_id) + note(request_id, report(request_id, took)))
-
-    def run(self, payload, context):
         headers = self.headers(context)
         client.current.request_id = context.request_id
         os.environ["_X_AMZN_TRACE_ID"] = xray_trace(context.trace)
@@ -79,6 +65,8 @@ class Handler:
             described = client.describe(error, context.request_id)
             client.log_error(described)
             raise failure_of(described) from None
+        finally:
+            client.flush()
         return answer
 
     def headers(self, context):
@@ -115,19 +103,6 @@ def xray_trace(traceparent):
     if parts is None:
         return "Root=1-%08x-%s;Parent=%s;Sampled=0" % (int(time.time()), os.urandom(12).hex(), os.urandom(8).hex())
     return "Root=1-%s-%s;Parent=%s;Sampled=%d" % (*parts.group(1, 2, 3), int(parts[4], 16) & 1)
-
-
-def report(request_id, took_ms):
-    """Returns the REPORT line. Its memory is that of this worker."""
-    peak = math.ceil(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024)
-    size = os.environ.get("AWS_LAMBDA_FUNCTION_MEMORY_SIZE")
-    line = "REPORT RequestId: %s\tDuration: %.2f ms\tBilled Duration: %d ms\tMemory Size: %s MB\tMax Memory Used: %d MB"
-    return line % (request_id, took_ms, math.ceil(took_ms), size, peak)
-
-
-def note(request_id, message):
-    """Returns an info line of a call."""
-    return ('{"@level":"info","@message":%s,"request_id":%s}\n' % (json.dumps(message), json.dumps(request_id))).encode()
 
 
 def failure_of(described):

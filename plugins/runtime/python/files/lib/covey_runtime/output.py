@@ -1,6 +1,5 @@
 """Tags each line of output with its call's request id, for calls that share an instance."""
 
-import fcntl
 import os
 import select
 import sys
@@ -67,7 +66,6 @@ class Capture:
         self.readers, self.writers = zip(os.pipe(), os.pipe())
         self._rest = [b"", b""]
         self._unread = None
-        self._direct = None
         for fd in self.readers:
             os.set_blocking(fd, False)
 
@@ -87,7 +85,6 @@ class Capture:
 
     def attach(self):
         """Send this process's output to the pipes."""
-        self._direct = os.dup(1)
         for fd, writer in enumerate(self.writers, 1):
             os.dup2(writer, fd)
         self.close_writers()
@@ -102,21 +99,8 @@ class Capture:
             self.slot[_TAG + 1 : _TAG + 1 + len(prefix)] = prefix
             self.slot[_TAG] = len(prefix)
 
-    def write_direct(self, lines):
-        """Write a few short lines to the instance's stdout as they are, without waking the supervisor."""
-        fcntl.lockf(self._direct, fcntl.LOCK_EX)
-        try:
-            os.write(self._direct, lines)
-        finally:
-            fcntl.lockf(self._direct, fcntl.LOCK_UN)
-
     def end(self):
-        """Wait until the call's output has been forwarded, and stop assigning output to it."""
-        self.flush()
-        self.slot[_TAG] = 0
-
-    def flush(self):
-        """End any unfinished line, and wait until the output has been forwarded."""
+        """End any unfinished line, wait until the call's output has been forwarded, and stop assigning output to it."""
         slot = self.slot
         if self._pending() or slot[1] or slot[2]:
             self._wait()
@@ -127,6 +111,7 @@ class Capture:
                     except OSError:  # The function has closed it.
                         pass
             self._wait()
+        slot[_TAG] = 0
 
     def _pending(self):
         ready = self._unread.poll(0)
@@ -156,17 +141,8 @@ class Capture:
         self._rest[index], slot[1 + index] = rest, bool(rest)
         prefix = bytes(slot[_TAG + 1 : _TAG + 1 + slot[_TAG]])
         parts = (line[at : at + _MAX_LINE] for line in lines for at in range(0, len(line) or 1, _MAX_LINE))
-        _write_whole(1 + index, b"".join([prefix + part + b"\n" for part in parts]))
+        text = b"".join([prefix + part + b"\n" for part in parts])
+        while text:
+            text = text[os.write(1 + index, text) :]
         slot[_FORWARDING] = 0
         return data != b""
-
-
-def _write_whole(fd, text):
-    """Write to a pipe, and keep Capture.write_direct out of a write that is too long to be atomic."""
-    is_long = len(text) > select.PIPE_BUF
-    if is_long:
-        fcntl.lockf(fd, fcntl.LOCK_EX)
-    while text:
-        text = text[os.write(fd, text) :]
-    if is_long:
-        fcntl.lockf(fd, fcntl.LOCK_UN)
