@@ -145,7 +145,10 @@ func fitsDepth(v any, depth int) bool {
 
 var simpleField = regexp.MustCompile(`^[A-Za-z_]\w*$`)
 
-// changedFields returns the sorted paths of the fields that differ. It descends into maps.
+// maxMapPath limits the path of a map whose fields a mask lists. Each of them repeats it.
+const maxMapPath = 256
+
+// changedFields returns the sorted paths of the fields that differ. It descends into maps, up to maxMapPath.
 func changedFields(prefix string, before, after map[string]any) (paths []string) {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(after))
 	slices.Sort(names)
@@ -153,11 +156,11 @@ func changedFields(prefix string, before, after map[string]any) (paths []string)
 		old, had := before[name]
 		current, has := after[name]
 		if !simpleField.MatchString(name) {
-			name = "`" + strings.NewReplacer(`\`, `\\`, "`", "\\`").Replace(name) + "`"
+			name = "`" + strings.ReplaceAll(strings.ReplaceAll(name, `\`, `\\`), "`", "\\`") + "`"
 		}
 		oldMap, wasMap := old.(map[string]any)
 		currentMap, isMap := current.(map[string]any)
-		if wasMap && isMap {
+		if wasMap && isMap && len(prefix)+len(name) <= maxMapPath {
 			paths = append(paths, changedFields(prefix+name+".", oldMap, currentMap)...)
 		} else if had != has || !reflect.DeepEqual(old, current) {
 			paths = append(paths, prefix+name)
