@@ -35,6 +35,8 @@ func browse(t *testing.T, target string) string {
 			Indexes:  []wire.IndexStatus{{Name: "byDay", State: wire.IndexReady}, {Name: "byPhase", State: wire.IndexBuilding}},
 			Backfill: &wire.Backfill{Indexes: []string{"byPhase"}, Done: 1, Items: 4, Error: "quota exceeded", Remedy: "raise it"},
 		},
+		"/v1/apps/shop/sources/bucket/files": wire.Source{App: "shop", Name: "files"},
+
 		"/v1/apps":              wire.List[wire.App]{Items: []wire.App{{Name: "shop"}}},
 		"/v1/apps/shop/secrets": wire.List[wire.Secret]{Items: []wire.Secret{{App: "shop", Name: "stripe", UsedBy: []string{"invoice"}}}},
 		"/v1/domains":           wire.List[wire.Domain]{Items: []wire.Domain{{Name: "shop.example.com", Problem: "no DNS record"}}},
@@ -51,7 +53,13 @@ func browse(t *testing.T, target string) string {
 			},
 		},
 	}
-	api := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _ = json.NewEncoder(w).Encode(replies[r.URL.Path]) })
+	api := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("list-type") {
+			_, _ = w.Write([]byte("<ListBucketResult/>"))
+			return
+		}
+		_ = json.NewEncoder(w).Encode(replies[r.URL.Path])
+	})
 	c := New(Config{API: api, APIPort: "7070", Now: time.Now, Check: func(string) error { return nil }})
 	w, r := httptest.NewRecorder(), httptest.NewRequest("GET", Prefix+target, nil)
 	r.AddCookie(&http.Cookie{Name: cookieName(r), Value: c.sessions.issue("token", now.Add(time.Hour))})
@@ -103,6 +111,16 @@ func TestTablesShowTheirIndexesAndItems(t *testing.T) {
 			t.Fatalf("the pages lack %q in:\n%s", want, body)
 		}
 		body = after
+	}
+}
+
+func TestADeepPrefixDoesNotInflateABucketsPage(t *testing.T) {
+	t.Parallel()
+	if body := browse(t, "buckets/shop/files?prefix=a/b/"); !strings.Contains(body, `"?prefix=a%2f">a</a> / <a href="?prefix=a%2fb%2f">b<`) {
+		t.Errorf("the page lacks the way to its folder:\n%s", body)
+	}
+	if body := browse(t, "buckets/shop/files?prefix="+strings.Repeat("/", 4000)); len(body) > 64<<10 {
+		t.Errorf("the page has %d bytes", len(body))
 	}
 }
 

@@ -19,6 +19,9 @@ func buckets(r *request) (*page, error) {
 	return &page{template: "buckets", Section: "Buckets", Title: plural(len(d.V), "bucket") + ".", Command: "covey bucket list --all", Data: d.V}, d.Err
 }
 
+// maxFolders limits the steps to a prefix, because the link of each repeats all before it. The last takes the rest.
+const maxFolders = 16
+
 // folder is a step on the way from a bucket to the listed prefix.
 type folder struct{ Name, Prefix string }
 
@@ -35,7 +38,7 @@ func bucket(r *request) (*page, error) {
 		return nil, err
 	}
 	path := []folder{{Name: source.Name}}
-	for name := range strings.SplitAfterSeq(prefix, "/") {
+	for _, name := range strings.SplitAfterN(prefix, "/", maxFolders) {
 		if name != "" {
 			path = append(path, folder{strings.TrimSuffix(name, "/"), path[len(path)-1].Prefix + name})
 		}
