@@ -178,6 +178,11 @@ func (r Rule) Allows(q Request) bool {
 	return q.Action == Describe || slices.Contains(r.Actions, q.Action) && r.coversKey(q)
 }
 
+// HasPattern reports whether the rule selects keys by more than their start.
+func (r Rule) HasPattern() bool {
+	return r.Kind == "bucket" && (strings.Contains(r.Prefix, "*") || strings.HasSuffix(r.Prefix, "$"))
+}
+
 func (r Rule) coversKey(q Request) bool {
 	if r.Kind != "bucket" {
 		return strings.HasPrefix(q.Key, r.Prefix)
