@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cmd/covey/manifest"
 	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -49,7 +50,7 @@ func (t *translator) finish() {
 	if t.data == nil {
 		return
 	}
-	t.bundle.Bucket = t.name("-state", "")
+	t.bundle.Bucket = state.WorkerBucket(state.FunctionName(t.Function))
 	t.Implied.Sources["bucket/"+t.bundle.Bucket] = manifest.Source{}
 	t.permit("bucket/" + t.bundle.Bucket + ": get, list, put, delete")
 	t.Implied.Labels = map[string]string{dataLabel: strings.Join(slices.Compact(slices.Sorted(slices.Values(t.data))), ", ")}

@@ -54,6 +54,8 @@ func (b *buckets) Find(_ context.Context, app, name string) (*bucket.Bucket, err
 	return &bucket.Bucket{App: app, Name: name, Incarnation: b.deleted[app+"/"+name]}, nil
 }
 
+func (*buckets) HoldsWorkerData(_, _ string) bool { return false }
+
 func (b *buckets) List(app string) []s3.BucketInfo {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -101,10 +103,11 @@ func (k keys) TokenByHash(hash [32]byte) *state.Token {
 	return nil
 }
 
-// The access keys: admin, read-only, and scoped to another app.
+// The access keys: admin, read-only, invoke-only, and scoped to another app.
 const (
 	adminKey  = "CVKAADMIN"
 	readerKey = "CVKAREADER"
+	callerKey = "CVKACALLER"
 	shopKey   = "CVKASHOP"
 )
 
@@ -117,13 +120,16 @@ type server struct {
 	budget atomic.Pointer[budget.Budget]
 }
 
-func newServer(t testing.TB) *server {
+func newServer(t testing.TB) *server { return newServerOf(t, &buckets{}) }
+
+func newServerOf(t testing.TB, directory s3.Buckets) *server {
 	key := func(id state.TokenID, app state.AppName, scope clusterpb.Scope) *state.Token {
 		return &state.Token{ID: id, App: app, Kind: clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY, Scopes: []clusterpb.Scope{scope}}
 	}
 	known := keys{
 		adminKey:  key(adminKey, "", clusterpb.Scope_SCOPE_ADMIN),
 		readerKey: key(readerKey, "", clusterpb.Scope_SCOPE_READ),
+		callerKey: key(callerKey, "shop", clusterpb.Scope_SCOPE_INVOKE),
 		shopKey:   key(shopKey, "shop", clusterpb.Scope_SCOPE_DEPLOY),
 		"bearer": {
 			ID: "bearer", Kind: clusterpb.TokenKind_TOKEN_KIND_API, Hash: auth.HashOf("bearer"),
@@ -141,7 +147,7 @@ func newServer(t testing.TB) *server {
 	}
 	s := &server{t: t, items: buckettest.NewItems(), blobs: buckettest.NewBlobs()}
 	h, err := s3.New(s3.Config{
-		Objects: bucket.New(s.items, s.blobs, clock.System{}), Buckets: &buckets{}, Verifier: requests,
+		Objects: bucket.New(s.items, s.blobs, clock.System{}), Buckets: directory, Verifier: requests,
 		IdleTimeout: time.Minute, Logger: zerolog.New(zerolog.NewTestWriter(t)),
 	})
 	if err != nil {

@@ -92,7 +92,15 @@ func (c *call) authorize(op operation) error {
 }
 
 func (c *call) may(scope auth.Action, need permission.Action, bucket, key string) error {
-	return c.principal.May(scope, permission.Request{Kind: "bucket", App: c.at.App, Name: bucket, Key: key, Action: need})
+	q := permission.Request{Kind: "bucket", App: c.at.App, Name: bucket, Key: key, Action: need}
+	if err := c.principal.May(scope, q); err != nil {
+		return err
+	}
+	// Like SQL, such a write bypasses the Worker's own checks. A function has permissions instead of scopes.
+	if scope == auth.Invoke && !c.principal.IsFunction() && c.cfg.Buckets.HoldsWorkerData(c.at.App, bucket) {
+		return c.principal.May(auth.Deploy, q)
+	}
+	return nil
 }
 
 // operations maps routes to the supported operations. A route is a method, a target and

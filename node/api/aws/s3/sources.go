@@ -87,6 +87,11 @@ func (s Sources) Delete(ctx context.Context, b bucket.Bucket) error {
 	return s.propose(ctx, state.DeleteStored(source))
 }
 
+// HoldsWorkerData implements [Buckets].
+func (s Sources) HoldsWorkerData(app, name string) bool {
+	return s.Control.View().HoldsWorkerData(state.AppName(app), name)
+}
+
 // CORS implements [Buckets].
 func (s Sources) CORS(app, name string) string {
 	return s.Control.View().Source(bucketKey(app, name)).GetCorsXml()
