@@ -1,7 +1,7 @@
 // Package feature tells which builds can read a protobuf message.
 //
-// A feature is a field or an enum value that version 0.1 lacks, and has that field's or value's full
-// name. Features are found by comparing this build's descriptors with baseline.txt, so adding one
+// A feature is a field or an enum value that baseline.txt lacks, and has that field's or value's full
+// name. Features are found by comparing this build's descriptors with that list, so adding one
 // takes no declaration. Package cluster decides when one may be used; see docs/adr/0080-features.md.
 //
 // All functions are safe for concurrent use, and none blocks.
@@ -19,7 +19,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-// baseline has the sorted names that every build knows. It never changes.
+// baseline has the sorted names that every build knows. It is older than version 0.1, and never changes.
 //
 //go:embed baseline.txt
 var baseline string
