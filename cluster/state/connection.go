@@ -151,7 +151,7 @@ func (tx txn) admitConnection(old, c *clusterpb.Connection) *clusterpb.Refusal {
 	perApp := int(tx.bounds.GetAppEngines())
 	total := int(tx.bounds.GetEngines())
 	if !IsEngine(c) {
-		what = "HTTP and SMTP servers"
+		what = "AWS, HTTP and SMTP servers"
 		perApp = int(tx.bounds.GetAppReceivers())
 		total = int(tx.bounds.GetReceivers())
 	}

@@ -41,8 +41,7 @@ func ReadSnapshot(r io.Reader) (*View, error) {
 }
 
 // ForNewCluster turns a backup into the initial state of a new cluster, whose log must go on
-// beyond its index. It
-// keeps apps, functions, resources, limits, API tokens, usage and the audit log, and drops
+// beyond its index. It keeps apps, functions, resources, limits, API tokens, usage and the audit log, and drops
 // everything tied to the old nodes. It also drops sealed values, such as secrets, access keys
 // and certificates; see WithSealed.
 func (v *View) ForNewCluster(id ClusterID) *View {

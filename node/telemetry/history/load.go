@@ -62,9 +62,6 @@ func (s *loadSampler) beginMinute() { *s = loadSampler{first: s.last, last: s.la
 
 // sampleLoad adds this moment to the open minute.
 func (h *History) sampleLoad() {
-	if h.cfg.Load == nil {
-		return
-	}
 	l := h.cfg.Load()
 	h.mu.Lock()
 	defer h.mu.Unlock()
