@@ -3,54 +3,64 @@ package compat
 import (
 	"archive/zip"
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/tidwall/gjson"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
 	"github.com/covey-dev/covey/node/backup"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/passon"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestFrozenDataStillWorks(t *testing.T) {
 	t.Parallel()
 	for _, path := range frozen(t, "cluster.zip") {
-		t.Run(filepath.Base(filepath.Dir(path)), func(t *testing.T) { useCluster(t, path) })
+		release, use := filepath.Base(filepath.Dir(path)), (*shop).use
+		if release == "before-0.1" {
+			use = (*shop).useEarliest
+		}
+		t.Run(release, func(t *testing.T) { useCluster(t, path, use) })
 	}
 }
 
 // useCluster starts one node from the data directory in a cluster.zip, and one from its backup.
-func useCluster(t *testing.T, path string) {
+func useCluster(t *testing.T, path string, use func(*shop)) {
 	later := frozenAt.Add(25 * time.Hour) // the execution's timer is due
 	t.Run("data directory", func(t *testing.T) {
 		dir := unpack(t, path)
-		start(t, later, func(cfg *node.Config) string {
+		use(start(t, later, func(cfg *node.Config) string {
 			cfg.DataDir = filepath.Join(dir, "data")
 			return string(read(t, filepath.Join(dir, "token")))
-		}).use()
+		}))
 	})
 	t.Run("backup", func(t *testing.T) {
 		dir := unpack(t, path)
-		start(t, later, func(cfg *node.Config) string {
+		use(start(t, later, func(cfg *node.Config) string {
 			data, identity := read(t, filepath.Join(dir, "backup.tar")), read(t, filepath.Join(dir, "identity"))
 			restored, err := node.Restore(t.Context(), *cfg, bytes.NewReader(data), backup.RestoreOptions{Identity: identity})
 			must(t, err)
 			equal(t, "lost values and blobs", len(restored.Lost)+restored.Summary.Skipped, 0)
 			return restored.AdminToken
-		}).use()
+		}))
 	})
 }
 
@@ -72,12 +82,79 @@ func unpack(t *testing.T, path string) string {
 
 func (s *shop) use() {
 	s.cluster.AwaitVoters(1)
+	s.useCounters()
+	s.useOtherPlatforms()
+	s.usePassOn()
+	s.useEarliest()
+}
+
+// useEarliest uses what every cluster.zip has.
+func (s *shop) useEarliest() {
+	s.cluster.AwaitVoters(1)
 	s.useSettings()
 	s.useEvents()
 	s.useStorage()
 	s.useTypedTable()
 	s.useExecution()
 	s.useFunctions()
+}
+
+// useCounters checks that the other steps meet an incarnation, and a stream with a gap.
+func (s *shop) useCounters() {
+	source := s.node.Cluster().View().Source(state.SourceKey{Kind: state.StreamSource, App: app, Name: "clicks"})
+	records, err := s.Read(s.t.Context(), app, "stream", "clicks", client.ReadQuery{From: 1})
+	must(s.t, err)
+	if source.GetIncarnation() == 0 || len(records.Items) != 2 || records.Items[1].Position < uint64(frozenAt.UnixMicro()) {
+		s.t.Errorf("the stream has incarnation %d, and the records %+v", source.GetIncarnation(), records.Items)
+	}
+}
+
+func (s *shop) useOtherPlatforms() {
+	s.shows("/v1/apps/shop/triggers/exact", `"next":"2026-01-01T00:00:30`)
+	s.shows("/v1/apps/shop/triggers/gone", `"firestore":"deleted"`)
+	s.shows("/v1/apps/shop/triggers/rest", `"gateway":"rest"`, "image/*", `"streaming":true`, `"prod"`, `"/api"`)
+	s.shows("/v1/apps/shop/functions/allow", "service/ses: call")
+	s.shows("/v1/apps/office/functions/lambda", `"preload":true`)
+	s.shows("/v1/apps/office/functions/azure", `"runtime":"azure"`)
+	if _, body := s.send(s.node, "POST /app/shop/api/pets/", ""); !strings.Contains(body, "x-api-key") {
+		s.t.Errorf("a request without an API key got %s", body)
+	}
+	view := s.node.Cluster().View()
+	equal(s.t, "the Worker has its bucket", view.HoldsWorkerData("office", "workerd-state"), true)
+	for key, want := range map[string]bool{"dir/a.txt": true, "a.txt.gz": false} {
+		q := permission.Request{Kind: "bucket", App: app, Name: "files", Key: key, Action: permission.Get}
+		equal(s.t, "the grant covers "+key, view.Permits("office", &permission.List{"bucket/files@shop: get"}, q) == nil, want)
+	}
+}
+
+// usePassOn signs a request with the sealed key of the connection to AWS.
+func (s *shop) usePassOn() {
+	t, c := s.t, s.node.Cluster()
+	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Amz-Seen", r.Host+" "+r.Header.Get("Authorization"))
+	}))
+	defer echo.Close()
+	aws, err := passon.New(passon.Config{
+		View: c.View, Now: func() time.Time { return frozenAt }, Registerer: prometheus.NewRegistry(),
+		Unseal: func(_ context.Context, name string, sealed []byte) ([]byte, error) {
+			return c.KEK().Unseal(name, sealed)
+		},
+		Dial: func(ctx context.Context, _ *clusterpb.Connection, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", echo.Listener.Addr().String())
+		},
+	})
+	must(t, err)
+	defer aws.Close()
+	s.send(s.node, "POST /v1/apps/shop/connections/aws/resume", "") // a restore has paused it
+	conn, err := aws.Find(app, "ses")
+	must(t, err)
+	r := httptest.NewRequest(http.MethodGet, "/v2/email/account", nil)
+	sigv4test.Signer{ID: "function", Secret: "other", Service: "ses", At: frozenAt}.Sign(r, nil)
+	resp, err := aws.Do(conn, "ses", r, nil)
+	must(t, err)
+	defer resp.Body.Close()
+	seen, _, _ := strings.Cut(resp.Header.Get("X-Amz-Seen"), ",")
+	equal(t, "the request to AWS", seen, "aws.example AWS4-HMAC-SHA256 Credential=FROZEN/20250601/eu-west-1/ses/aws4_request")
 }
 
 func (s *shop) useSettings() {

@@ -36,7 +36,7 @@ func TestIntegrationFreeze(t *testing.T) {
 	if !t.Run("write", func(t *testing.T) { writeCluster(t, path) }) {
 		return
 	}
-	useCluster(t, path)
+	useCluster(t, path, (*shop).use)
 	writeRecords(t, dir)
 	if *release != "" && !t.Failed() {
 		target := filepath.Join("testdata", *release)
@@ -51,6 +51,8 @@ func writeCluster(t *testing.T, path string) {
 	must(t, s.RemoveNode(ctx, removed.Config.Name, false, func(wire.Removal) {}))
 	_ = removed.AwaitExit() // it reports its removal
 	s.fillApp()
+	s.publish("stream", "clicks", "one")
+	s.skipCounters()
 	// The directory then has a snapshot, and log entries that follow it.
 	_, snapshot, err := s.node.Cluster().Group().OpenSnapshot(ctx, true)
 	must(t, err)
@@ -105,6 +107,9 @@ func (s *shop) fillApp() {
 				"greet": {FunctionSpec: s.script("#!/bin/sh\necho \"$GREETING $(cat) $PASSWORD\"\n", wire.FunctionSpec{
 					Env: map[string]string{"GREETING": greeting}, Secrets: []string{"PASSWORD"}, MinInstances: 1, MaxConcurrency: 8,
 				})},
+				"allow": {FunctionSpec: s.script("#!/bin/sh\n"+`echo '{"isAuthorized":true}'`, wire.FunctionSpec{
+					Permissions: &[]string{"service/ses: call", "bucket/files/*.txt$: get"},
+				})},
 				"order": {FunctionSpec: s.script(string(read(t, "testdata/order.sh")), wire.FunctionSpec{
 					Env: map[string]string{"NOW": frozenAt.Format("20060102T150405Z")}, Durable: true, DurableTimeoutMS: 30 * 24 * 3_600_000,
 				})},
@@ -118,6 +123,12 @@ func (s *shop) fillApp() {
 				"web":    {Function: "greet", Route: "POST /greet", Auth: "public"},
 				"yearly": {Function: "greet", Schedule: "0 0 1 1 *"},
 				"news":   {Function: "greet", Topic: "news", OnSuccess: "queue/done"},
+				"exact":  {Function: "greet", Schedule: "30 0 0 1 1 *"},
+				"gone":   {Function: "greet", Table: "users", Format: "google", Firestore: "deleted"},
+				"rest": {
+					Function: "greet", Route: "POST /api/pets", Gateway: "rest", BinaryTypes: []string{"image/*"}, Streaming: true,
+					Authorizer: "allow", AuthorizerStage: "prod", AuthorizerPrefix: "/api", AuthorizerKeyCheck: "allow",
+				},
 			},
 		})
 	}
@@ -126,17 +137,28 @@ func (s *shop) fillApp() {
 	must(t, s.DeleteFunction(ctx, app, "gone"))
 }
 
+// skipCounters makes the event store's counters jump, as a recovery does. That leaves a gap in each stream.
+func (s *shop) skipCounters() {
+	s.node.Stop()
+	must(s.t, os.WriteFile(filepath.Join(s.node.Config.DataDir, "raft", "events", "skip"), nil, 0o600))
+	s.node.Start()
+	s.cluster.AwaitVoters(1)
+}
+
 func (s *shop) fillSettings() {
 	t, ctx := s.t, s.t.Context()
 	must(t, s.PutLimits(ctx, app, wire.Limits{MaxFunctions: 17}, 0))
 	must(t, s.PutNetworkRules(ctx, wire.NetworkRules{Private: []string{"10.1.0.0/16"}}))
-	must(t, s.PutGrant(ctx, wire.Grant{App: app, To: "office", Permissions: []string{"function/greet: invoke"}}))
+	must(t, s.PutGrant(ctx, wire.Grant{App: app, To: "office", Permissions: []string{"function/greet: invoke", "bucket/files/*.txt$: get"}}))
 	must(t, s.PutConnection(ctx, app, "hook", wire.ConnectionSpec{URL: "https://hook.example/secret"}))
+	must(t, s.PutConnection(ctx, app, "aws", wire.ConnectionSpec{
+		URL: "aws://eu-west-1", Service: []string{"ses"}, Endpoint: "http://aws.example", AccessKeyID: "FROZEN", SecretAccessKey: "sesame",
+	}))
 	must(t, errOf(s.CreateToken(ctx, wire.TokenRequest{Kind: "aws-key", App: app, Scopes: []string{"invoke"}, Description: "uploader"})))
 	must(t, s.RecordBackup(ctx, wire.SavedBackup{Location: "earlier.tar", Started: frozenAt, Bytes: 1}))
 }
 
-// fillInternalTables proposes the rows that would otherwise need an hour, an ACME server or an interpreter's image.
+// fillInternalTables proposes the rows that would otherwise need an hour, an ACME server or an interpreter.
 func (s *shop) fillInternalTables() {
 	t, ctx, c := s.t, s.t.Context(), s.node.Cluster()
 	must(t, c.Submit(ctx, &clusterpb.Command{Op: &clusterpb.Command_RecordUsage{RecordUsage: &clusterpb.RecordUsage{
@@ -157,6 +179,15 @@ func (s *shop) fillInternalTables() {
 			Image: &clusterpb.Image{Reference: "python", Layers: []*clusterpb.Blob{{Digest: layer.Digest, Size: layer.Size}}},
 		}},
 	}})))
+
+	code := s.script("", wire.FunctionSpec{}).Artifacts[0]
+	for _, runtime := range []string{"lambda", "workerd", "azure"} {
+		must(t, c.Submit(ctx, &clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{
+			App: "office", Name: runtime, Config: state.WithDefaults(&clusterpb.VersionConfig{
+				Runtime: runtime, Handler: "python", Preload: runtime == "lambda", Artifacts: []*clusterpb.Artifact{{Digest: code.Digest, Size: code.Size}},
+			}),
+		}}}))
+	}
 }
 
 func (s *shop) fillEvents() {
@@ -164,7 +195,7 @@ func (s *shop) fillEvents() {
 	s.importOrder("a", 100)
 	s.importOrder("b", -5)
 	s.publish("queue", "jobs", "first", large)
-	s.publish("stream", "clicks", "one", "two")
+	s.publish("stream", "clicks", "two")
 	must(t, errOf(s.Publish(ctx, app, "queue", "later", delayed())))
 	s.publish("queue", "failed", "poison")
 	must(t, s.Settle(ctx, app, "failed", wire.Settlement{Lease: s.receive("failed").Lease, Verdict: "dead", Reason: "unreadable"}))

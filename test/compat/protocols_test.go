@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/plugins/frame"
 	_ "github.com/covey-dev/covey/plugins/grpcplugin/functionpb" // the node links all other messages
 )
@@ -77,6 +78,10 @@ func peerFacts(s *source) facts {
 	s.document(f, "raft request", "cluster/raftgroup", "query")
 	s.document(f, "raft reply", "cluster/raftgroup", "answer")
 	s.document(f, "sibling request", "executor/sibling", "request")
+	s.constants(f, "executor/sibling", ` byte$`)
+	s.constants(f, "executor/network", `^Sibling`)
+	s.document(f, "event record", "internal/eventrecord", "Record")
+	s.document(f, "sql request", "node/client/wire", "SQLRequest")
 	for _, dir := range []string{"cluster", "cluster/peernet", "executor/sibling", "node", "node/api/forward"} {
 		s.constants(f, dir, `([pP]roto|Header) .*string$`)
 	}
@@ -98,13 +103,23 @@ func (f facts) addQueries(p *sourcePackage) {
 	}
 }
 
-// storedFacts covers stored JSON that cluster.zip lacks, because it needs another server.
+// storedFacts covers what cluster.zip lacks or cannot use, mostly because that needs another server or an engine.
 func storedFacts(s *source) facts {
 	f := facts{}
 	for _, engine := range []string{"kafka", "jetstream", "postgres"} {
 		s.document(f, engine+" checkpoint", "events/connector/"+engine, "checkpoint")
 	}
 	s.document(f, "postgres table", "events/connector/postgres", "table")
+	s.document(f, "aws access key", "node/passon", "accessKey")
+	s.document(f, "worker bundle", "plugins/runtime/workerd", "Bundle")
+	s.constants(f, "plugins/runtime/workerd", `^(BundleFile|Script|enginePrefix|keyObject|migratedPrefix) |\.Kind$`)
+	s.constants(f, "cmd/covey/workers", `^dataLabel `)
+	f.add("the bucket of a Worker with the longest name is %s", state.WorkerBucket(state.FunctionName(strings.Repeat("w", 63))))
+	s.constants(f, "plugins/runtime/azure", `^(LibraryDir|eventGridBus|poisonBlobs|[A-Z]\w*Variable) `)
+	s.constants(f, "events/dispatch", `^attr[A-Z]`)
+	s.constants(f, "events/broker", `^(skip|restored)File `)
+	s.constants(f, "events/store", `^(tombstoneOwner|(term|date|entry)Bits) `)
+	s.constants(f, "cluster/raftlog", `\.phase$`)
 	return f
 }
 
@@ -114,6 +129,8 @@ func pluginFacts(s *source) facts {
 	s.constants(f, "plugins/frame", `^[A-Z].*(string|\.Type|\.Flags|\.FailureKind)$`)
 	s.constants(f, "plugins/frame", `^(ProtocolVersion|HeaderSize|MaxPayload|MaxHead|PartSize) `)
 	s.document(f, "list reply", "plugins/frame", "ItemPage")
+	s.constants(f, "internal/asserted", `^[A-Z]`)
+	s.constants(f, "plugins/runtime/container", `^Peer\w*Variable `)
 	for _, message := range []frame.Appender{
 		new(frame.Header), new(frame.Greeting), new(frame.Setup), new(frame.Invoke), new(frame.Result),
 		new(frame.Failure), new(frame.Refusal), new(frame.HostRequest), new(frame.HostResult),

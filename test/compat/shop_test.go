@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/covey-dev/covey/cmd/covey/hosted" // the test binary hosts the exec runtime
+	_ "github.com/covey-dev/covey/cmd/covey/hosted" // the test binary hosts the runtimes
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node"
@@ -47,7 +47,7 @@ func start(t *testing.T, now time.Time, prepare func(*node.Config) string) *shop
 	wall := new(clock.Skewed)
 	wall.Skew(time.Until(now))
 	c := nodetest.Start(t, 1, func(cfg *node.Config) {
-		cfg.Program, cfg.Runtimes, cfg.Build, cfg.Clock = program, []string{"exec"}, "build-of-"+cfg.Name, wall
+		cfg.Program, cfg.Runtimes, cfg.Build, cfg.Clock = program, []string{"exec", "lambda", "workerd", "azure"}, "build-of-"+cfg.Name, wall
 		if prepare != nil {
 			token = prepare(cfg)
 		}

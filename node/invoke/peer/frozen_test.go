@@ -31,9 +31,9 @@ func TestFrozenEncoding(t *testing.T) {
 		want string
 	}{
 		{"call", call.AppendTo(nil), "\x58\x02\x04\x01Q\x01I\x05\x01R"},
-		{"flags of a call", []byte{callWantsLogs, callForced, callProxied, callHasUpload, callHasQueue, callExclusive, callPinned}, "\x01\x02\x04\x08\x10\x20\x40"},
+		{"flags of a call", []byte{callWantsLogs, callForced, callProxied, callHasUpload, callHasQueue, callExclusive, callPinned, callBacklog}, "\x01\x02\x04\x08\x10\x20\x40\x80"},
 		{"report", full.appendFields(nil), "\x02\x01\x02\x03\x04\x05\x06\x07\x01\x01S\x08\x09\x0a\x0b\x0c\x0d\x0e\x0f\x01L\x01\x01N\x01V\x01I"},
-		{"flags of a report", []byte{replyCold, replyHasLoad, loadFull}, "\x01\x02\x04"},
+		{"flags of a report", []byte{replyCold, replyHasLoad, loadFull, costSerial, costTrickle, loadHeldBack}, "\x01\x02\x04\x08\x10\x20"},
 	} {
 		if !strings.HasPrefix(string(c.got), c.want) {
 			t.Errorf("%s: got %x, want it to start with %x", c.name, c.got, c.want)
