@@ -40,8 +40,6 @@ type node struct {
 	// also gave Load.Taken, and the duration of a call.
 	others, taken, call atomic.Int64
 	reportedAt          atomic.Int64
-	// progressAt is when the node last answered us, or got our only call.
-	progressAt atomic.Int64
 	// sent is the CPU that our calls in flight to the node take, in milliCPU.
 	sent atomic.Int64
 	// roundTrip is in nanoseconds, or 0 before the first answer. samples counts the answers, up to steadyCalls.

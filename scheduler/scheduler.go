@@ -81,9 +81,7 @@ func (s *Scheduler) Sent(d Decision) {
 	e := f.estimateLocked(d.index)
 	e.sent++
 	f.sent++
-	if d.node.sent.Add(d.weight) == d.weight {
-		d.node.progressAt.Store(f.last)
-	}
+	d.node.sent.Add(d.weight)
 	if d.Local {
 		return
 	}
@@ -110,8 +108,6 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 	if out.Refused {
 		e.full = true
 		e.at = at
-	} else {
-		d.node.progressAt.Store(at)
 	}
 	switch out.Health {
 	case Succeeded:

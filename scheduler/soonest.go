@@ -25,7 +25,7 @@ type option struct {
 	index int32
 	backlog
 	taken int // CPUs, by other programs
-	// lost is the call's delay there. Options are compared by rank, which adds the round trip and breaks ties.
+	// lost is the call's delay there. Options are compared by rank, which adds the round trip.
 	lost, rank time.Duration
 }
 
@@ -140,11 +140,7 @@ func (p *placement) option(index int32) option {
 	beside := o.backlog
 	beside.busy = max(o.busy, o.calls*p.cost.Weight) + float64(o.taken)
 	o.lost = beside.delay(&p.cost)
-
 	o.rank = o.lost + p.hop(index)
-	if takesAll(o.busy, o.cpus) { // prefer the node that has worked longer on its next answer
-		o.rank -= scaled(min(time.Duration(p.now-n.progressAt.Load()), p.cost.CPU), 0.5/o.cpus)
-	}
 	return o
 }
 

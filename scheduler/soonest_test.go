@@ -153,22 +153,6 @@ func TestRareCallStaysOnItsBusyNode(t *testing.T) {
 	}
 }
 
-func TestOfEquallyBusyNodesTheOneThatBeganFirstWins(t *testing.T) {
-	t.Parallel()
-	const ms = time.Millisecond
-	s, v := afterCalls(t, 1, 20*ms, hopCost)
-	now := start.Add(15 * ms)
-	for range 2 {
-		s.Sent(mustPlace(t, s, Query{Version: v}))
-	}
-	for running := range 2 {
-		s.Sent(mustPlace(t, s, Query{Version: v, Local: sharedLoad(running, 20*ms), Now: now}))
-	}
-	if d := mustPlace(t, s, Query{Version: v, Local: sharedLoad(2, 20*ms), Now: now}); d.Local {
-		t.Error("the call waits behind two that have just begun")
-	}
-}
-
 func TestSearchIsShortIfCallsAlsoWait(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 20)
