@@ -143,11 +143,8 @@ func (s Sample) lacking() (int, Reason) {
 
 // tolerable returns the wait that is not worth a start.
 func (s Sample) tolerable() time.Duration {
-	switch {
-	case s.Events: // more wait in their broker
+	if s.Events { // more wait in their broker
 		return capacity.Delay / 2
-	case s.Running < s.Ready*s.Concurrency: // a window may open
-		return min(s.Start, MaxLag)
 	}
 	return min(s.Start, Interval)
 }

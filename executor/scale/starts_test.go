@@ -18,7 +18,6 @@ func TestStarts(t *testing.T) {
 	}{
 		{"a spike waits for the first shared instance", Sample{Starting: 1, Concurrency: 4000, Queued: 900, Oldest: 900 * ms, CPU: idle}, 0},
 		{"a burst meets a blocked instance", Sample{Ready: 1, Concurrency: 64, Running: 2, Queued: 40, Oldest: 10 * ms, CPU: idle}, 1},
-		{"a window is about to reopen", Sample{Ready: 1, Concurrency: 64, Running: 62, Queued: 2, Oldest: 50 * ms, Call: 100 * ms, CPU: idle}, 0},
 		{"the instance waits for a CPU, and so would another", Sample{Ready: 1, Concurrency: 64, headroom: 2, crowded: true, contended: true, CPU: idle}, 0},
 		{"the calls have ended", Sample{Ready: 1, Concurrency: 64, headroom: 2, CPU: idle}, 0},
 		{"a burst on a full node ends before a start would", Sample{Ready: 1, Concurrency: 1, Running: 1, Queued: 2, Call: 50 * ms, Evicts: true, CPU: idle}, 0},
