@@ -117,6 +117,9 @@ func TestOnlyABacklogsCallsMakeItsEstimate(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		f := r.l.instances()[0]
+		f.set(func() { f.cpu += time.Minute }) // what those calls have computed
+		time.Sleep(2 * maxSampleInterval)
 		events := r.offer(t, spec, "slow", time.Millisecond)
 		if len(events) != 2 {
 			t.Errorf("%d events were admitted after a client's quick calls", len(events))

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -137,6 +138,66 @@ func TestPageIsReportedOnceWithTheInstancesThatItNeeded(t *testing.T) {
 		}
 		if second.Calls+second.Need != 0 || r.InUse()[0].Need != 12 {
 			t.Errorf("the second is %+v, and in use are %+v", second, r.InUse())
+		}
+	})
+}
+
+func TestNeedStaysNearTheInstancesThatServed(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		calls     int
+		gap, call time.Duration
+		computing bool
+		most      int
+	}{
+		"a spike behind slow starts": {calls: 600, gap: 5 * ms, call: 100 * ms, most: 25},
+		"a page of short calls":      {calls: 12, call: 2 * ms, most: 3},
+		"a page that computes":       {calls: 30, call: 200 * ms, computing: true, most: 8},
+		"a huge burst":               {calls: 500, call: 50 * ms, most: 64},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onFakes(t, onFourCPUs(c.call, c.computing), func(t *testing.T, r *rig) {
+				r.l.initTime = time.Second
+				spec := testSpec(quiet, func(s *Spec) { s.Queue = 10_000 })
+				r.mustCall(t, spec)
+				var wg sync.WaitGroup
+				for range c.calls {
+					wg.Go(func() { r.crowd(t, spec, 1, nil) })
+					time.Sleep(c.gap)
+				}
+				wg.Wait()
+				if need := r.TakeDemand()[0].Need; need > c.most {
+					t.Errorf("%d instances would be prewarmed, and %d have served", need, r.l.living())
+				}
+			})
+		})
+	}
+}
+
+func TestStartThatHangsIsPrewarmedOnce(t *testing.T) {
+	onFakes(t, realistic, func(t *testing.T, r *rig) {
+		r.l.initTime = time.Hour
+		r.Reconcile([]Spec{remembered("hangs", 40)})
+		time.Sleep(time.Minute)
+		if starts := len(r.l.instances()); starts != 1 {
+			t.Errorf("%d starts", starts)
+		}
+	})
+}
+
+func TestScarceMemoryGoesToTheMostUsedFunctions(t *testing.T) {
+	onFakes(t, func(cfg *Config, l *fakeLauncher) { realistic(cfg, l); cfg.Memory = 8 * 128 << 20 }, func(t *testing.T, r *rig) {
+		specs := make([]Spec, 30)
+		for i := range specs {
+			specs[i] = remembered(fmt.Sprint("f", i), 1)
+			specs[i].Estimate.CallsPerHour = uint64(1000 / (i + 1))
+		}
+		r.Reconcile(specs)
+		time.Sleep(time.Minute)
+		for _, spec := range specs[:5] {
+			if r.Load(spec.Key).Instances == 0 {
+				t.Errorf("%s is cold", spec.Function)
+			}
 		}
 	})
 }

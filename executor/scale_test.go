@@ -185,6 +185,61 @@ func TestCallersWhoWaitForTheirAnswersAreNotRefused(t *testing.T) {
 	})
 }
 
+func TestFixedCallersAreServedInTurn(t *testing.T) {
+	onFakes(t, onFourCPUs(200*time.Millisecond, true), func(t *testing.T, r *rig) {
+		var wg sync.WaitGroup
+		var calls, late atomic.Int32
+		end := time.Now().Add(40 * time.Second)
+		for range 24 { // a turn takes 1.2 s
+			wg.Go(func() {
+				for began := time.Now(); began.Before(end); began = time.Now() {
+					r.crowd(t, testSpec(), 1, nil)
+					calls.Add(1)
+					if time.Since(began) > 3*time.Second {
+						late.Add(1)
+					}
+				}
+			})
+		}
+		wg.Wait()
+		if late.Load() > calls.Load()/20 {
+			t.Errorf("%d of %d calls took over 3 s on the fake clock", late.Load(), calls.Load())
+		}
+	})
+}
+
+func TestBurstIsServedBesideASteadyLoad(t *testing.T) {
+	onFakes(t, onFourCPUs(200*time.Millisecond, true), func(t *testing.T, r *rig) {
+		var wg sync.WaitGroup
+		wg.Go(func() { r.crowd(t, testSpec(), 100, nil) })
+		for range 300 {
+			time.Sleep(60 * time.Millisecond)
+			wg.Go(func() { r.crowd(t, testSpec(), 1, nil) })
+		}
+		wg.Wait()
+	})
+}
+
+func TestFixedCallersGetFewSpareEventLoops(t *testing.T) {
+	onFakes(t, func(cfg *Config, l *fakeLauncher) {
+		eventLoops(200*time.Millisecond)(cfg, l)
+		cfg.CPUs = 32
+	}, func(t *testing.T, r *rig) {
+		var wg sync.WaitGroup
+		for range 8 {
+			wg.Go(func() {
+				for range 100 {
+					r.crowd(t, testSpec(shared), 1, nil)
+				}
+			})
+		}
+		wg.Wait()
+		if n := r.l.living(); n > 13 {
+			t.Errorf("%d instances for 8 callers", n)
+		}
+	})
+}
+
 func TestStatusSuggestsSharingOnlyForCallsThatWait(t *testing.T) {
 	for _, computing := range []bool{false, true} {
 		t.Run(fmt.Sprint("computing ", computing), func(t *testing.T) {

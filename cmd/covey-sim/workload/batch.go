@@ -33,6 +33,8 @@ func Batches() []Batch {
 		{Name: "holds memory, 8 CPUs", Kind: Goroutines, Calls: 1500, Fetch: 300 * ms, CPU: 300 * ms, Memory: 40 << 20, Nodes: 1, CPUs: 8},
 		{Name: "fetches, for long", Kind: Goroutines, Calls: 1000, Fetch: s, CPU: s, Nodes: 1, CPUs: 2},
 		{Name: "computes, Go", Kind: Goroutines, Calls: 40, CPU: s, Nodes: 2, CPUs: 1},
+		{Name: "computes, for long", Kind: Goroutines, Calls: 40, CPU: 15 * s, Uniform: true, Nodes: 1, CPUs: 8},
+		{Name: "holds memory, Python", Kind: Workers, Calls: 220, Fetch: 3600 * ms, CPU: 900 * ms, Memory: 40 << 20, Uniform: true, Nodes: 1, CPUs: 2, Limit: 1.3},
 		{Name: "long calls", Kind: Goroutines, Calls: 60, Fetch: 5 * s, CPU: 5 * s, Nodes: 1, CPUs: 2},
 		{Name: "long fetch", Kind: Goroutines, Calls: 300, Fetch: 10 * s, CPU: s, Nodes: 1, CPUs: 2, Limit: 1.5},
 		{Name: "long fetch, uniform", Kind: Goroutines, Calls: 300, Fetch: 10 * s, CPU: s, Uniform: true, Nodes: 1, CPUs: 2, Limit: 1.5},
