@@ -119,7 +119,7 @@ func (t *translator) setVariables(f *function) {
 		f.env.remove(n.key)
 		h, _ := t.soleHole(value)
 		if h.secret == "" { // the functions of a stack share equal values
-			what := t.describeHoles(value)
+			what := n.tmpl.identifyHoles(value)
 			h = hole{secret: n.tmpl.prefix + n.key + "-" + shortHash(what, h.what), owner: n.tmpl, what: cmp.Or(h.what, what)}
 		}
 		t.giveSecret(f, n.key, n, h)

@@ -105,6 +105,17 @@ func (t *translator) describeHoles(text string) string {
 	})
 }
 
+// identifyHoles is like describeHoles, but tells the template's own values from those that have the same name in another.
+func (tmpl *template) identifyHoles(text string) string {
+	return holeSyntax.ReplaceAllStringFunc(text, func(placeholder string) string {
+		h, _ := tmpl.t.soleHole(placeholder)
+		if h.owner != nil && h.owner != tmpl {
+			return "${" + h.owner.stack + "." + h.name + "}"
+		}
+		return "${" + h.name + "}"
+	})
+}
+
 // demand refuses the import, because n needs the value of a hole.
 func (t *translator) demand(n *node, h hole) {
 	switch {

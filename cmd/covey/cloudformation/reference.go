@@ -139,7 +139,19 @@ func (tmpl *template) storedParameter(name, path string) string {
 	if found != nil {
 		return found.property("Value").peek()
 	}
-	return tmpl.supplied(hole{cause: external, name: name, secret: path, store: "parameter", what: "the SSM parameter " + path})
+	return tmpl.supplied(tmpl.storedAt(path, hole{cause: external, name: name, store: "parameter", what: "the SSM parameter"}))
+}
+
+// storedAt completes the hole for a value in one of the account's stores. A path with an unknown part may
+// lead elsewhere in each stack, even if they spell it alike.
+func (tmpl *template) storedAt(path string, h hole) hole {
+	h.secret = tmpl.identifyHoles(path)
+	h.what += " " + h.secret
+	if hasHole(path) {
+		h.secret = tmpl.prefix + strings.TrimLeft(h.secret, "/${")
+		h.owner = tmpl
+	}
+	return h
 }
 
 var dynamicSyntax = regexp.MustCompile(`\{\{resolve:(ssm|ssm-secure|secretsmanager):([^}]+)\}\}`)
@@ -152,20 +164,21 @@ func (tmpl *template) resolveDynamic(text string) string {
 	}
 	return dynamicSyntax.ReplaceAllStringFunc(text, func(reference string) string {
 		match := dynamicSyntax.FindStringSubmatch(reference)
-		path := t.describeHoles(match[2])
+		path := match[2]
 		if _, name, isARN := strings.Cut(path, ":secret:"); isARN {
 			path = name
 		}
 		if match[1] == "ssm" {
 			path, _, _ = strings.Cut(path, ":")
-			return tmpl.storedParameter(path, path)
+			return tmpl.storedParameter(t.describeHoles(path), path)
 		}
 		name := strings.Trim(strings.Replace(path, ":SecretString", "", 1), ":")
 		store := "secret"
 		if match[1] == "ssm-secure" {
 			store = "parameter"
 		}
-		return t.placeholder(hole{cause: secret, name: strings.ReplaceAll(name, ":", "/"), secret: name, store: store, what: "the secret " + name})
+		h := hole{cause: secret, name: strings.ReplaceAll(tmpl.identifyHoles(name), ":", "/"), store: store, what: "the secret"}
+		return t.placeholder(tmpl.storedAt(name, h))
 	})
 }
 

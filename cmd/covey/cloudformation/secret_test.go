@@ -59,3 +59,25 @@ func TestTwoDefinitionsOfAParameterAreRefused(t *testing.T) {
 	unread := strings.Replace(template, "{{resolve:ssm:/t}}", "x", 1)
 	expect(t, twoStacks(unread, unread), "refused", "the same name")
 }
+
+func TestUnknownValuesThatAreSpelledAlikeStayApart(t *testing.T) {
+	t.Parallel()
+	const database = "DB: {Type: AWS::RDS::DBInstance}"
+	for _, value := range []string{
+		"{{resolve:secretsmanager:${X}:SecretString:password}}", "{{resolve:ssm-secure:/${X}/password}}", "{{resolve:ssm:/${X}/password}}", "postgres://${X}/main",
+	} {
+		variable := func(x string) string {
+			return "Environment: {Variables: {V: !Sub '" + strings.Replace(value, "X", x, 1) + "'}}"
+		}
+		stack := oneFunction(variable("DB.MasterUserSecret.SecretArn"), database)
+		const child = "{Type: AWS::CloudFormation::Stack, Properties: {TemplateURL: db.yaml}}"
+		parent := project("t.yaml", oneFunction(variable("A.Outputs.Arn"), "A: "+child+", B: "+child+
+			", G: {Type: AWS::Serverless::Function, Properties: {CodeUri: src, Handler: app.run, "+variable("B.Outputs.Arn")+"}}"))
+		parent = with(parent, map[string]string{"db.yaml": "Resources: {" + database + "}\nOutputs: {Arn: {Value: !GetAtt DB.MasterUserSecret.SecretArn}}"})
+		for _, in := range []Input{twoStacks(stack, stack), parent} {
+			if got := transcript(Import(in)); strings.Count(got, "covey secret set") != 2 {
+				t.Errorf("%s: want two secrets in:\n%s", value, got)
+			}
+		}
+	}
+}
