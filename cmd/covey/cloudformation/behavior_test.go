@@ -184,6 +184,14 @@ func TestAProtectedEndpointLeavesTheOthersOpen(t *testing.T) {
 			cdn{"Api", []cdnEndpoint{{"ANY", "/{p+}", true}}, []cdnBehavior{{"/static/*", "bucket", false}, {"*", "api", true}}},
 			map[string]string{"GET /static": "nowhere", "GET /static/a": "bucket"},
 		},
+		"a pattern that no route expresses, before files": {
+			cdn{"Api", []cdnEndpoint{{"ANY", "/{p+}", true}}, []cdnBehavior{{"/files/*.pdf", "api", false}, {"/files/*", "bucket", false}, {"*", "api", true}}},
+			map[string]string{"GET /files/pay.pdf": "nowhere"},
+		},
+		"such a pattern in another folder": {
+			cdn{"Api", []cdnEndpoint{{"ANY", "/{p+}", true}}, []cdnBehavior{{"/pay/*.pdf", "api", false}, {"/files/*", "bucket", false}, {"*", "api", true}}},
+			map[string]string{"GET /pay/a.pdf": "nowhere", "GET /files/a.pdf": "bucket"},
+		},
 		"a protected API before files": {
 			cdn{"Api", []cdnEndpoint{{"ANY", "/{p+}", true}, {"GET", "/api/health", false}}, []cdnBehavior{{"/api*", "api", true}, {"*", "bucket", false}}},
 			map[string]string{"GET /api": "nowhere", "GET /api/a": "nowhere", "GET /api/health": "api", "GET /index.html": "bucket"},

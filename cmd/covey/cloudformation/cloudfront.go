@@ -110,9 +110,10 @@ func (t *translator) behaviors(config *node, p *protection) (all []*behavior) {
 		origin.get("OriginPath").symbolic()
 	}
 	byDefault := config.get("DefaultCacheBehavior")
-	for _, n := range slices.Concat(config.get("CacheBehaviors").list(), byDefault.list()) {
-		id := n.get("TargetOriginId").symbolic()
-		b := &behavior{at: n, origin: origins[t.describeHoles(id)], methods: []string{"GET", "HEAD"}}
+	ordered := slices.Concat(config.get("CacheBehaviors").list(), byDefault.list())
+	for i, n := range ordered {
+		id := t.describeHoles(n.get("TargetOriginId").symbolic())
+		b := &behavior{at: n, origin: origins[id], methods: []string{"GET", "HEAD"}}
 		if allowed := n.get("AllowedMethods").texts(); slices.Contains(allowed, "POST") {
 			b.methods = append(b.methods, "OPTIONS", "POST", "PUT", "PATCH", "DELETE")
 		} else if slices.Contains(allowed, "OPTIONS") {
@@ -124,7 +125,10 @@ func (t *translator) behaviors(config *node, p *protection) (all []*behavior) {
 		}
 		match := pathPattern.FindStringSubmatch(pattern)
 		if match == nil {
-			if t.describeHoles(id) != t.describeHoles(byDefault.child("TargetOriginId").peek()) {
+			diverts := func(later *node) bool {
+				return t.describeHoles(later.child("TargetOriginId").peek()) != id && mayShareRequests(pattern, later.child("PathPattern").peek())
+			}
+			if t.spend(nodeCost*len(ordered)) && slices.ContainsFunc(ordered[i+1:], diverts) {
 				t.note(Fails, n, "Covey cannot route by the pattern %s; use a path, or a folder and *", pattern)
 				p.close("the requests for " + pattern + " would reach another origin")
 			}
@@ -136,6 +140,14 @@ func (t *translator) behaviors(config *node, p *protection) (all []*behavior) {
 		all = append(all, b)
 	}
 	return all
+}
+
+// mayShareRequests compares two patterns up to their first wildcards. That of the default behavior is empty.
+func mayShareRequests(a, b string) bool {
+	start := func(pattern string) string {
+		return strings.TrimPrefix(pattern[:strings.IndexAny(pattern+"*", "*?")], "/")
+	}
+	return strings.HasPrefix(start(a), start(b)) || strings.HasPrefix(start(b), start(a))
 }
 
 var bucketHost = regexp.MustCompile(`^([\w.-]+)\.s3([.-][\w-]+)*\.amazonaws\.com$`)
@@ -190,7 +202,11 @@ func (t *translator) bucketRoutes(r *resource, b *behavior, bucket string) []sit
 
 // mayRead reports whether a policy admits the requests of a distribution to one of its origins.
 func (t *translator) mayRead(distribution *resource, origin *node, resource string) bool {
-	signs := origin.child("OriginAccessControlId").peek() != ""
+	control := origin.child("OriginAccessControlId").peek()
+	signs := control != ""
+	if r := t.resourceIn(control); r != nil {
+		signs = r.property("OriginAccessControlConfig").child("SigningBehavior").peek() != "never"
+	}
 	identity := origin.child("S3OriginConfig").child("OriginAccessIdentity").referent()
 	return t.spend(nodeCost*len(t.readers)) && slices.ContainsFunc(t.readers, func(each reader) bool {
 		bySignature := signs && (each.by == nil || each.by == distribution)

@@ -100,6 +100,8 @@ func TestCloudFrontsOriginsBecomeRoutes(t *testing.T) {
 
 func TestAProtectedDistributionStaysClosed(t *testing.T) {
 	t.Parallel()
+	unsigned := distribution("::OriginAccessControl}", "::OriginAccessControl, Properties: {OriginAccessControlConfig: {SigningBehavior: never}}}")
+	expect(t, unsigned, "it needs IAM's signature", "!auth: public, staticBucket")
 	for _, change := range [][]string{
 		{"Enabled: true", "Enabled: false"},
 		{"Enabled: true", "WebACLId: x"},
