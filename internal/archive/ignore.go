@@ -24,7 +24,7 @@ var alwaysIgnored = []string{
 	".ruff_cache/", ".tox/", ".nox/", ".ipynb_checkpoints/", ".coverage", ".next/cache/", ".direnv/", "/.covey/",
 	".idea/", ".vscode/", "*.swp", "*~", ".#*", "._*", "Thumbs.db",
 	".aws-sam/", ".serverless/", ".wrangler/", ".terraform/",
-	".env", ".env.*", ".envrc", ".dev.vars", "local.settings.json", ".npmrc", ".pypirc", ".netrc", ".git-credentials", ".ssh/", ".aws/",
+	".env", ".env.*", ".envrc", ".dev.vars", ".dev.vars.*", "local.settings.json", ".npmrc", ".pypirc", ".netrc", ".git-credentials", ".ssh/", ".aws/",
 }
 
 // pattern is one line of an ignore file.

@@ -241,7 +241,7 @@ func (t *translator) assets(from Worker, w *workerd.Worker, folder string) error
 			config[key] = text
 		}
 	}
-	own := []string{"/_headers", "/_redirects", "/.assetsignore", "/" + manifest.FileName, ".dev.vars.*"}
+	own := []string{"/_headers", "/_redirects", "/.assetsignore", "/" + manifest.FileName}
 	files, err := archive.List(root, archive.Options{Exclude: append(strings.Split(ignore, "\n"), own...)})
 	if err != nil {
 		return fmt.Errorf("its assets in %s: %w", dir, err)
@@ -250,6 +250,8 @@ func (t *translator) assets(from Worker, w *workerd.Worker, folder string) error
 		source := filepath.Join(dir, f.Name)
 		if info, err := os.Stat(source); err != nil || !info.Mode().IsRegular() {
 			continue
+		} else if f.Link != "" && !leadsToOneOf(files, dir, source) {
+			return fmt.Errorf("its assets would publish a file that is none of them, through the link %s; remove that, or copy the file", f.Name)
 		} else if source == from.Path(from.Get("main").Str) || source == filepath.Clean(from.File) || strings.HasPrefix(f.Name, "_worker.js") {
 			return fmt.Errorf("its assets would publish %s; move them to a folder of their own, or list what is private in %s", f.Name, filepath.Join(dir, ".assetsignore"))
 		}
@@ -259,4 +261,13 @@ func (t *translator) assets(from Worker, w *workerd.Worker, folder string) error
 	w.Assets = folder
 	w.AssetsConfig, err = json.Marshal(config)
 	return err
+}
+
+// leadsToOneOf reports whether a link ends at one of the sorted files of a folder.
+func leadsToOneOf(files []archive.File, dir, link string) bool {
+	dir, dirErr := filepath.EvalSymlinks(dir)
+	end, endErr := filepath.EvalSymlinks(link)
+	name, err := filepath.Rel(dir, end)
+	_, found := slices.BinarySearchFunc(files, filepath.ToSlash(name), func(f archive.File, name string) int { return strings.Compare(f.Name, name) })
+	return found && errors.Join(dirErr, endErr, err) == nil
 }

@@ -155,6 +155,21 @@ func TestAssetsFollowNoLinkOutside(t *testing.T) {
 	}
 }
 
+func TestALinkPublishesOnlyAnotherAsset(t *testing.T) {
+	for target, allowed := range map[string]bool{"index.html": true, ".dev.vars": false, ".env": false, ".git/key": false} {
+		dir, outside := t.TempDir(), t.TempDir()
+		if err := errors.Join(
+			os.WriteFile(outside+"/key", nil, 0o600), os.WriteFile(dir+"/index.html", nil, 0o600), os.WriteFile(dir+"/.dev.vars", nil, 0o600),
+			os.Symlink(outside+"/key", dir+"/.env"), os.Symlink(outside, dir+"/.git"), os.Symlink(target, dir+"/logo.png"),
+		); err != nil {
+			t.Fatal(err)
+		}
+		if _, _, err := (project{config: `"assets": {"directory": "` + dir + `"}`}).translate(t); allowed != (err == nil) {
+			t.Errorf("a link to %s: got %v", target, err)
+		}
+	}
+}
+
 func TestTriggers(t *testing.T) {
 	describe := func(triggers map[string]wire.TriggerSpec) (all []string) {
 		for _, t := range triggers {
