@@ -4,6 +4,8 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 )
@@ -34,6 +36,7 @@ type key struct {
 type keys []key
 
 // parseKeys refuses what may be a passphrase, JSON or half of an entry, because any piece of that would become a key.
+// It also refuses what only says where a key is.
 func parseKeys(ordinary, master string) (all keys, _ error) {
 	for variable, text := range map[string]string{KeysVariable: ordinary, MasterKeyVariable: master} {
 		for entry := range strings.FieldsFuncSeq(text, func(c rune) bool { return c == ',' || c == '\n' }) {
@@ -44,13 +47,16 @@ func parseKeys(ordinary, master string) (all keys, _ error) {
 			if m == nil || m[1] != "" && variable == MasterKeyVariable {
 				return nil, fmt.Errorf("%s must hold keys without spaces, quotes or brackets, separated by commas; only in %s may one be FUNCTION:KEY", variable, KeysVariable)
 			}
+			if _, err := os.Stat(m[2]); err == nil && filepath.IsAbs(m[2]) { // an older key may start with a slash too
+				return nil, fmt.Errorf("%s holds the path of a file, which anyone could guess; list it under secrets instead of secretFiles", variable)
+			}
 			all = append(all, key{hash: sha256.Sum256([]byte(m[2])), function: m[1], master: variable == MasterKeyVariable})
 		}
 	}
 	return all, nil
 }
 
-var keyEntry = regexp.MustCompile(`^(?:([\w.-]+):)?([^\s:"'{}\[\]]+)$`)
+var keyEntry = regexp.MustCompile(`^(?:([\w.-]+):)?([^\s:"'{}()<>\[\]]+)$`)
 
 // open reports whether a client's key admits it to a function.
 func (all keys) open(f *Function, given string) bool {

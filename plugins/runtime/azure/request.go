@@ -56,11 +56,7 @@ func (h *host) serve(ctx context.Context, w http.ResponseWriter, r *http.Request
 		w.WriteHeader(http.StatusNotImplemented)
 		return
 	}
-	// Azure's own authentication sets these, and the libraries believe them.
-	maps.DeleteFunc(r.Header, func(name string, _ []string) bool {
-		like := strings.ToLower(strings.ReplaceAll(name, "_", "-"))
-		return strings.HasPrefix(like, "x-ms-client-principal") || strings.HasPrefix(like, "x-ms-token-") || strings.HasPrefix(like, "x-covey-") && name != authorizerHeader
-	})
+	maps.DeleteFunc(r.Header, func(name string, _ []string) bool { return isReserved(name) && name != authorizerHeader })
 	if scheme := r.Header.Get("X-Forwarded-Proto"); scheme != "http" && scheme != "https" { // it becomes part of the URL
 		r.Header.Del("X-Forwarded-Proto")
 	}
@@ -85,6 +81,15 @@ func (h *host) serve(ctx context.Context, w http.ResponseWriter, r *http.Request
 		h.logFailure(ctx, f, err)
 		w.WriteHeader(http.StatusInternalServerError)
 	}
+}
+
+// reservedHeaders are the prefixes of those that apps believe, because only the platform sets them. In
+// X-ARR-ClientCert, Azure vouches that the client has a certificate's private key.
+var reservedHeaders = []string{"x-ms-client-principal", "x-ms-token-", "x-arr-", "x-covey-"}
+
+func isReserved(header string) bool {
+	like := strings.ToLower(strings.ReplaceAll(header, "_", "-"))
+	return slices.ContainsFunc(reservedHeaders, func(prefix string) bool { return strings.HasPrefix(like, prefix) })
 }
 
 // closeWait bounds awaitClose.

@@ -2,6 +2,7 @@ package azure
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 )
@@ -74,6 +75,19 @@ func TestAKeyOpensOnlyWhatItIsFor(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%q opens %q, want %q", given, got, want)
+		}
+	}
+}
+
+func TestThePlaceOfAKeyIsNoKey(t *testing.T) {
+	t.Parallel()
+	file := t.TempDir() + "/key"
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for text, valid := range map[string]bool{file: false, "@Microsoft.KeyVault(VaultName=shop;SecretName=key)": false, "$(KEY)": false, "<KEY>": false, "/a+b/c==": true} {
+		if _, err := parseKeys(text, ""); valid != (err == nil) {
+			t.Errorf("%s: got %v", text, err)
 		}
 	}
 }
