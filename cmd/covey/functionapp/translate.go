@@ -75,6 +75,9 @@ func Translate(in Input) (*Output, error) {
 	if len(in.App.Functions) == 0 {
 		return nil, errors.New("the app has no functions; check main in package.json, function_app.py, or the folders with a function.json")
 	}
+	if err := t.checkSecrets(); err != nil {
+		return nil, err
+	}
 	var refused, waivable []string
 	for _, f := range in.App.Functions {
 		if len(f.Problems) == 0 {
@@ -101,6 +104,20 @@ func Translate(in Input) (*Output, error) {
 	t.warnOfSharing()
 	t.warnOfSDKs()
 	return &t.Output, nil
+}
+
+// checkSecrets keeps a secret's value out of names, permissions and the deploy's output, none of which is sealed.
+func (t *translator) checkSecrets() error {
+	for _, entry := range t.Manifest.Secrets {
+		variable, _, _ := strings.Cut(entry, "=")
+		for _, f := range t.App.Functions {
+			if f.Shows(variable) {
+				return fmt.Errorf("a binding of %s has %%%s%%, so the app's sources and triggers would show that secret; move it from secrets to env in %s",
+					f.Name, variable, manifest.FileName)
+			}
+		}
+	}
+	return nil
 }
 
 func (t *translator) warnf(format string, args ...any) {

@@ -1,6 +1,7 @@
 package functionapp
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 	"testing"
@@ -95,5 +96,20 @@ func TestDocumentsAreKeyedByTheirPartition(t *testing.T) {
 	in.Sources = map[string]wire.AppSource{"table/shop.orders": {SourceSpec: wire.SourceSpec{Key: []string{"shop:number", "id"}}}}
 	if out, _ := translate(t, in); out.Implied.Env[azure.PartitionsVariable] != `{"shop.orders":"shop:number"}` {
 		t.Errorf("got %v", out.Implied.Env)
+	}
+}
+
+func TestASecretNeverBecomesAName(t *testing.T) {
+	t.Parallel()
+	in := inputOf()
+	const description = `{"Functions": [{"Name": "f", "Settings": ["shop:queue"], "Bindings": [{"Role": "trigger", "Kind": "queue", "Source": "hunter2"}]}]}`
+	if err := json.Unmarshal([]byte(description), in.App); err != nil {
+		t.Fatal(err)
+	}
+	for secret, refused := range map[string]bool{"Shop__Queue": true, "SHOP__QUEUE=other": true, "OTHER=Shop__Queue": false} {
+		in.Manifest.Secrets = []string{secret}
+		if _, err := Translate(in); refused != (err != nil) || refused && strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%s: got %v", secret, err)
+		}
 	}
 }

@@ -30,6 +30,8 @@ type Function struct {
 	// Bindings begin with the trigger, unless there are Problems.
 	Bindings []*Binding
 	Delivery Delivery
+	// Settings names those whose values have become part of its Bindings or its Problems.
+	Settings []string
 
 	route route
 }
@@ -76,6 +78,23 @@ func (f *Function) Trigger() *Binding {
 	return f.Bindings[0]
 }
 
+// Shows reports whether the function's description may contain the value of a variable.
+func (f *Function) Shows(variable string) bool {
+	return slices.ContainsFunc(f.Settings, func(name string) bool { return settingName(name) == settingName(variable) })
+}
+
+// expand is [settings.expand] for a property of the function, which it refuses if a setting has no value.
+func (f *Function) expand(s settings, property, text string) (value string, names []string) {
+	value, names = s.expand(text)
+	for _, name := range names {
+		if _, found := s[settingName(name)]; !found {
+			f.refuse("", "its %s needs the setting %s; add it to env in covey.yaml", property, name)
+			value = "unset" // one problem is enough
+		}
+	}
+	return value, names
+}
+
 func (f *Function) refuse(feature, format string, args ...any) {
 	if p := (Problem{feature, fmt.Sprintf(format, args...)}); !slices.Contains(f.Problems, p) {
 		f.Problems = append(f.Problems, p)
@@ -99,7 +118,7 @@ func describe(owner string, all []declaration, s settings) *App {
 		switch t := f.Trigger(); t.Service {
 		case "", Warmup:
 		case HTTP:
-			f.readRoute(t, s.routePrefix())
+			f.readRoute(t, s)
 		default:
 			f.TriggerName = triggerName(owner, d.Name)
 			f.Delivery = deliveryOf(t, s)

@@ -143,3 +143,15 @@ func TestAnArrayIsSeveralMessages(t *testing.T) {
 		}
 	}
 }
+
+func TestADescriptionNamesTheSettingsThatItShows(t *testing.T) {
+	t.Parallel()
+	app := appOf(t, settings{"token": "hunter2", "jobs": "work"},
+		`f {"type": "httpTrigger", "route": "hook/%TOKEN%"}, {"type": "queue", "direction": "out", "queueName": "%JOBS%", "connection": "%TOKEN%"}`)
+	if got := string(encode(app)); strings.Contains(got, "hunter2") || !strings.Contains(got, `"Settings":["JOBS"]`) {
+		t.Errorf("got %s", got)
+	}
+	if f, _ := find(routesOf(app), "GET", "/api/hook/hunter2"); f == nil {
+		t.Error("the route lacks its setting")
+	}
+}

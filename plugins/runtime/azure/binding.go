@@ -60,7 +60,8 @@ type Binding struct {
 	// Many means that the handler gets a list of events.
 	Many bool
 
-	// Route includes the app's prefix. Methods are in upper case, and none means all. AuthLevel is in lower case.
+	// Route includes the app's prefix. It keeps each %SETTING%, which may be a webhook's secret.
+	// Methods are in upper case, and none means all. AuthLevel is in lower case.
 	Route     string
 	Methods   []string
 	AuthLevel string
@@ -115,11 +116,8 @@ func (f *Function) readBindings(all []map[string]any, s settings) {
 func (r bindingReader) get(names ...string) string {
 	for _, name := range names {
 		if text := textOf(r.fields[strings.ToLower(name)]); text != "" {
-			value, missing := r.settings.expand(text)
-			for _, setting := range missing {
-				r.f.refuse("", "its %s needs the setting %s; add it to env or secrets in covey.yaml", name, setting)
-				value = "unset" // one problem is enough
-			}
+			value, used := r.f.expand(r.settings, name, text)
+			r.f.Settings = append(r.f.Settings, used...)
 			return value
 		}
 	}
@@ -221,7 +219,7 @@ func (r bindingReader) readHTTP() {
 	r.AuthLevel = strings.ToLower(cmp.Or(r.get("authLevel"), functionLevel))
 	r.Route = r.f.Name
 	if r.fields["route"] != nil {
-		r.Route = r.get("route")
+		r.Route = textOf(r.fields["route"])
 	}
 	methods, isList := r.fields["methods"].([]any)
 	if r.fields["methods"] != nil && !isList {

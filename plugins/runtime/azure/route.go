@@ -34,10 +34,11 @@ type parameter struct {
 }
 
 // readRoute parses the route of a function's trigger.
-func (f *Function) readRoute(t *Binding, prefix string) {
-	t.Route = "/" + strings.Trim(strings.Trim(prefix, "/")+"/"+strings.TrimLeft(t.Route, "/"), "/")
+func (f *Function) readRoute(t *Binding, s settings) {
+	expanded, _ := f.expand(s, "route", t.Route)
+	t.Route = "/" + strings.Trim(strings.Trim(s.routePrefix(), "/")+"/"+strings.TrimLeft(t.Route, "/"), "/")
 	var err error
-	if f.route, err = parseRoute(t.Route); err != nil {
+	if f.route, err = parseRoute(s.routePrefix() + "/" + expanded); err != nil {
 		f.refuse("", "its route %s %v", t.Route, err)
 		t.Route = "" // it matches nothing
 	}

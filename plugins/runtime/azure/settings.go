@@ -73,19 +73,19 @@ func (s settings) logLevel() string {
 	return strings.ToLower(cmp.Or(s.host("logging:logLevel:Function"), s.host("logging:logLevel:default"), "information"))
 }
 
-// expand replaces each %NAME% in a binding's value, and returns the names that have no value.
-func (s settings) expand(text string) (expanded string, missing []string) {
+// expand replaces each %NAME% in a binding's value, and returns those names.
+func (s settings) expand(text string) (expanded string, names []string) {
 	parts := strings.Split(text, "%")
 	for i := 1; i < len(parts); i += 2 {
-		value, found := s[settingName(parts[i])]
+		value := s[settingName(parts[i])]
 		if i == len(parts)-1 { // it has no closing sign
 			value = "%" + parts[i]
-		} else if !found {
-			missing = append(missing, parts[i])
+		} else {
+			names = append(names, parts[i])
 		}
 		parts[i] = value
 	}
-	return strings.Join(parts, ""), missing
+	return strings.Join(parts, ""), names
 }
 
 // parseTimeSpan reads .NET's [DAYS.]HH:MM:SS[.FRACTION]. It returns 0 for any other text.
