@@ -77,6 +77,7 @@ type Dump struct {
 var (
 	createsTable = regexp.MustCompile(`(?i)^CREATE\s+(?:VIRTUAL\s+)?TABLE\s*(?:IF\s+NOT\s+EXISTS\s*)?` + name)
 	shapesTable  = regexp.MustCompile(`(?i)^(CREATE\s+(UNIQUE\s+)?INDEX|ALTER|DROP|PRAGMA)\b`)
+	changesRows  = regexp.MustCompile(`(?i)^(?:DELETE\s+FROM|UPDATE(?:\s+OR\s+\w+)?)\s*` + name)
 	insertsRow   = regexp.MustCompile(`(?i)^(?:INSERT(?:\s+OR\s+\w+)?|REPLACE)\s+INTO\s*` + name)
 )
 
@@ -96,6 +97,7 @@ func ReadDump(script io.Reader) (_ *Dump, err error) {
 func (d *Dump) read(script io.Reader) error {
 	w := bufio.NewWriter(d.spool)
 	var at, kept int64
+	changed := map[string]bool{} // the tables whose rows a statement of d.after changes
 	for statement, err := range sqlscript.Statements(script) {
 		if err != nil {
 			return err
@@ -105,6 +107,9 @@ func (d *Dump) read(script io.Reader) error {
 			table = strings.ToLower(unquote(m))
 		}
 		if _, created := d.runs[table]; created {
+			if changed[table] {
+				return orderError(table)
+			}
 			n, _ := fmt.Fprintf(w, "%s\n;", withoutUnistr(statement)) // Flush reports the error
 			if runs := d.runs[table]; len(runs) > 0 && runs[len(runs)-1][1] == at {
 				runs[len(runs)-1][1] += int64(n)
@@ -120,6 +125,8 @@ func (d *Dump) read(script io.Reader) error {
 			return errors.New("it is mostly not tables and their rows; run it with `covey d1 execute --file`")
 		case table == "sqlite_schema" || table == "sqlite_master":
 			return errors.New("it has a virtual table in the form of sqlite3, which D1 refuses; drop that before the dump, and create it again with a migration")
+		case m != nil && d.runs[strings.ToLower(unquote(m))] != nil:
+			return orderError(unquote(m))
 		case m != nil:
 			d.before = append(d.before, statement)
 			d.tables = append(d.tables, Object{Name: unquote(m), SQL: statement})
@@ -128,12 +135,20 @@ func (d *Dump) read(script io.Reader) error {
 			d.before = append(d.before, statement)
 		default:
 			d.after = append(d.after, statement)
+			if m := changesRows.FindStringSubmatch(statement); m != nil {
+				changed[strings.ToLower(unquote(m))] = true
+			}
 		}
 	}
 	if len(d.tables) == 0 {
 		return errors.New("it creates no table; to add rows, use `covey d1 execute --file`")
 	}
 	return w.Flush()
+}
+
+// orderError refuses a script that would lose rows if it were sorted.
+func orderError(table string) error {
+	return fmt.Errorf("the rows of %s depend on the order of its statements, which an import changes; run it with `covey d1 execute --file`", table)
 }
 
 var (

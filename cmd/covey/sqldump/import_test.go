@@ -2,6 +2,7 @@ package sqldump
 
 import (
 	"context"
+	"encoding/json"
 	"strings"
 	"testing"
 
@@ -39,5 +40,36 @@ func TestADamagedDumpIsRefusedBeforeAnythingRuns(t *testing.T) {
 		if _, err := ReadDump(strings.NewReader(script)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", script, err)
 		}
+	}
+}
+
+func TestAScriptThatSortingWouldChangeIsRefused(t *testing.T) {
+	for between, refused := range map[string]bool{
+		`DELETE FROM "A"`: true, "UPDATE OR IGNORE a SET b = 0": true, "CREATE TABLE IF NOT EXISTS a (b)": true, "DELETE FROM sqlite_sequence": false,
+	} {
+		d, err := ReadDump(strings.NewReader("CREATE TABLE a (b); INSERT INTO a VALUES (1); " + between + "; INSERT INTO a VALUES (2);"))
+		if refused != (err != nil) {
+			t.Errorf("%s: got %v", between, err)
+		}
+		if err == nil {
+			_ = d.Close()
+		}
+	}
+}
+
+func TestAViewThatEndsInACommentCanBeImportedAgain(t *testing.T) {
+	db := DB(func(_ context.Context, statements ...string) ([]wire.SQLResult, error) {
+		result := wire.SQLResult{Columns: []string{"type", "name", "sql"}}
+		if strings.Contains(statements[0], "sqlite_master") {
+			result.Rows = []json.RawMessage{[]byte(`["view", "v", "CREATE VIEW v AS SELECT 1 -- one"]`)}
+		}
+		return []wire.SQLResult{result}, nil
+	})
+	var script strings.Builder
+	if err := db.Export(t.Context(), &script, func(int) {}); err != nil {
+		t.Fatal(err)
+	}
+	if err := db.Run(t.Context(), strings.NewReader(script.String()), func([]wire.SQLResult) {}); err != nil {
+		t.Errorf("%v in:\n%s", err, &script)
 	}
 }

@@ -150,6 +150,9 @@ func (db DB) Export(ctx context.Context, to io.Writer, progress func(rows int)) 
 		}
 	}
 	for _, o := range others { // a trigger must not see the rows arrive
+		if strings.Contains(o.SQL, "--") { // SQLite keeps a comment at the end of a view, which would hide the semicolon
+			o.SQL += "\n"
+		}
 		fmt.Fprintf(w, "%s;\n", o.SQL)
 	}
 	fmt.Fprintln(w, "COMMIT;")
