@@ -54,7 +54,7 @@ PATH defaults to the current directory.
 
 Tables, queues and buckets start empty, and are created when the function first uses them.
 Further paths add functions that it can call; flags apply only to the first. The triggers in
-covey.yaml work too, except schedules. Secrets come from environment variables of the same name.
+covey.yaml work too, including schedules. Secrets come from environment variables of the same name.
 
 If covey.yaml describes a whole app, all its functions run, with their routes and schedules.
 Covey replaces the functions that change, and each line of the log names its function. It never

@@ -171,3 +171,14 @@ func TestWatcherOfOneFile(t *testing.T) {
 		t.Errorf("missing file: %v", err)
 	}
 }
+
+func TestALoneFunctionKeepsItsSchedulesUnlessItIsCalledOnce(t *testing.T) {
+	t.Parallel()
+	for once, want := range map[bool]int{false: 1, true: 0} {
+		spec := wire.AppSpec{Triggers: map[string]wire.TriggerSpec{"cron": {Function: "f", Schedule: "@daily"}}}
+		(&Project{Name: "f", Once: once}).localize(&spec)
+		if len(spec.Triggers) != want {
+			t.Errorf("with Once %v: got %v", once, spec.Triggers)
+		}
+	}
+}

@@ -24,7 +24,6 @@ import (
 	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/internal/permission"
-	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -192,10 +191,9 @@ func (f *Project) localize(spec *wire.AppSpec) {
 		if remote && !f.Once {
 			f.Say("trigger %s does not run here, because it needs a connection", name)
 		}
-		loneSchedule := t.Schedule != "" && f.Name != "" && !runtimeinfo.Of(spec.Functions[f.Name].Runtime).FunctionApp // no call can stand in for its timers
 		onOtherDomain := t.Route != "" && routes[t.Route+" "+t.Function+" "+t.Auth]
 		routes[t.Route+" "+t.Function+" "+t.Auth] = true
-		if unwanted := f.Once || loneSchedule; remote || unwanted || onOtherDomain {
+		if remote || f.Once || onOtherDomain {
 			delete(spec.Triggers, name)
 			continue
 		}
