@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -16,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cmd/covey/builder"
+	"github.com/covey-dev/covey/cmd/covey/release"
 	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -156,7 +156,11 @@ func explainFailure(w io.Writer, err error) {
 		fmt.Fprintln(w, "Set COVEY_TOKEN or --token-file, or run 'covey login'. On a node, root needs no token.")
 	}
 	if response.Code == wire.CodeCheckFailed {
-		fmt.Fprint(w, cmp.Or(startAdvice(err.Error()), "To deploy a version that does not start, pass --no-check.\n"))
+		advice := startAdvice(err.Error())
+		if advice == "" && !errors.Is(err, release.ErrInspection) {
+			advice = "To deploy a version that does not start, pass --no-check.\n"
+		}
+		fmt.Fprint(w, advice)
 	}
 	if f := response.Problem.Error; f != nil {
 		// A JavaScript stack starts with the message, which is already printed.

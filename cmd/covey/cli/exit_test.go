@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/cmd/covey/release"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -30,5 +32,18 @@ func TestStackDoesNotRepeatTheMessage(t *testing.T) {
 	explainFailure(&out, err)
 	if want := "covey: " + err.Error() + "\n  at handler\n"; out.String() != want {
 		t.Errorf("got %q, want %q", &out, want)
+	}
+}
+
+func TestNoCheckIsAdvisedOnlyWhereItHelps(t *testing.T) {
+	t.Parallel()
+	failed := &client.Error{}
+	failed.Code = wire.CodeCheckFailed
+	for err, want := range map[error]bool{failed: true, errors.Join(release.ErrInspection, failed): false} {
+		var out strings.Builder
+		explainFailure(&out, err)
+		if strings.Contains(out.String(), "--no-check") != want {
+			t.Errorf("got %q", &out)
+		}
 	}
 }

@@ -11,6 +11,9 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
+// ErrInspection marks the failure of the instance that [Release.Inspect] starts. NoCheck does not skip that.
+var ErrInspection = errors.New("list the functions")
+
 // Inspect completes the spec with the triggers and sources that only a function's code knows. It uploads such
 // code, and has the cluster load it in a sandbox. That creates no version.
 func (r *Release) Inspect(ctx context.Context) error {
@@ -43,7 +46,7 @@ func (r *Release) inspect(ctx context.Context, name string) error {
 	found, err := r.Client.InspectCode(ctx, r.App, name, wire.InspectRequest{FunctionSpec: own.Complete(code.inspection.Defaults), FailOn: r.FailOn})
 	done()
 	if err != nil {
-		return r.withProposal(name, fmt.Errorf("load %s/%s: %w", r.App, name, err))
+		return r.withProposal(name, fmt.Errorf("%w of %s/%s: %w", ErrInspection, r.App, name, err))
 	}
 	secrets, err := r.Client.Secrets(ctx, r.App)
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
