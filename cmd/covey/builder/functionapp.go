@@ -64,7 +64,7 @@ func (p *project) useFunctionApp(file string) error {
 		{"PowerShell", "profile.ps1 requirements.psd1 */run.ps1"},
 		{".NET", "[^e]*.csproj e[^x]*.csproj *.fsproj */run.csx functions.metadata"}, // any language may have extensions.csproj
 	} {
-		if found := p.find(other[1]); found != "" && p.find("function_app.py package.json requirements.txt") == "" {
+		if p.find(other[1]) != "" && !p.hasScriptFunctions() {
 			return refuse("in "+other[0], "Covey runs only those in Node.js and Python")
 		}
 	}
@@ -78,6 +78,22 @@ func (p *project) useFunctionApp(file string) error {
 	p.m.Runtime = runtimeinfo.Azure
 	p.because = file + " describes an Azure function app"
 	return nil
+}
+
+// hasScriptFunctions reports whether a function app has functions in Node.js or Python. A package.json does not
+// show that, because projects in any language get their tools from npm.
+func (p *project) hasScriptFunctions() bool {
+	if p.find("function_app.py") != "" || p.dependsOn("@azure/functions") || p.dependsOn("azure-functions") {
+		return true
+	}
+	declarations, _ := fs.Glob(os.DirFS(p.dir), "*/function.json") // the pattern is valid
+	return slices.ContainsFunc(declarations, func(file string) bool {
+		text, _ := readText(p.dir, file) // packaging reports the error
+		scripts, _ := fs.Glob(os.DirFS(p.dir), path.Dir(file)+"/*")
+		return slices.ContainsFunc(append(scripts, gjson.Get(text, "scriptFile").Str), func(name string) bool {
+			return slices.Contains([]string{".js", ".cjs", ".mjs", ".py"}, path.Ext(name))
+		})
+	})
 }
 
 // openFunctionApp drops the developer's settings, and returns the app's language.
