@@ -29,7 +29,10 @@ var table = []Traits{
 	{Name: NodeJS, Host: "nodejs.Host", Language: language.NodeJS, Needs: "nodejs (18 or newer)", Prepares: true, Sharing: SharedByWorkers},
 	{Name: Lambda, Host: "lambda.Main", Native: true, Images: true, Prepares: true, LambdaAPI: true, Preloads: true, SlowStart: true},
 	{Name: Exec, Host: "command.Main", Native: true, Command: true, Images: true, Stdio: true},
-	{Name: HTTP, Host: "command.ServerMain", Native: true, Command: true, Images: true, Prepares: true, WebServer: true, Sharing: Shared, SlowStart: true},
+	{
+		Name: HTTP, Host: "command.ServerMain", Native: true, Command: true, Images: true, Prepares: true, WebServer: true, Sharing: Shared, SlowStart: true,
+		BuildScript: true,
+	},
 	{Name: Wasm, Host: "wasm.Main", Code: Module, Command: true, Prepares: true, Stdio: true},
 	{Name: Plugin, Host: "command.PluginMain", Native: true, Command: true, Sharing: Shared},
 	{
@@ -38,7 +41,7 @@ var table = []Traits{
 	},
 	{
 		Name: Azure, Host: "azure.Main", Native: true, Prepares: true, WebServer: true, HostsEvents: true, Sharing: Shared, SlowStart: true,
-		FunctionApp: true, Inspected: true, EventRecords: true,
+		FunctionApp: true, BuildScript: true, Inspected: true, EventRecords: true,
 	},
 	{Name: Static, Code: Site},
 }

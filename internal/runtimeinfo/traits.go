@@ -45,6 +45,8 @@ type Traits struct {
 	Wrangler bool
 	// FunctionApp means that the package is a project of Azure Functions, whose handler names its language.
 	FunctionApp bool
+	// BuildScript means that the package is a project's folder after its npm script build has run.
+	BuildScript bool
 	// Inspected means that only the code knows its triggers, so a deploy first asks an instance to describe it.
 	Inspected bool
 	// EventRecords means that the runtime's host converts events itself, from the form in package eventrecord.

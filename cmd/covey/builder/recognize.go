@@ -107,7 +107,8 @@ func (p *project) recognize(ctx context.Context) (err error) {
 		sayf(p.Output, "warning: the cluster cannot see that `%s` starts Google's framework, so a trigger without format: google sends events that "+
 			"a function may take for empty; make the %s line the command", p.m.Command, framework)
 	}
-	if traits := runtimeinfo.Of(p.m.Runtime); traits.WebServer && traits.Command || traits.FunctionApp || p.m.Runtime == "" && p.m.Command != "" {
+	onlyCommand := p.m.Runtime == "" && p.m.Command != "" // it is probably a web app; see detectRuntime
+	if onlyCommand || runtimeinfo.Of(p.m.Runtime).BuildScript {
 		return p.source.runBuildScript(ctx, p.dir, p.npm, p.Options)
 	}
 	return nil

@@ -156,3 +156,19 @@ func TestDockerfileProposesOnlyAnInterpretersCommand(t *testing.T) {
 		}
 	}
 }
+
+func TestACommandThatHidesGooglesFrameworkGetsAWarning(t *testing.T) {
+	t.Parallel()
+	for settings, want := range map[string]bool{
+		"command: npm start": true, "command: npm start\nenv: {FUNCTION_TARGET: f}": false, "command: node a.js": false, "name: f": false,
+	} {
+		s, err := loadOne(tree(t, map[string]string{"covey.yaml": settings, "package.json": `{"scripts": {"start": "functions-framework --target=f"}}`}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var out strings.Builder
+		if _, err := s.recognize(t.Context(), Options{Dir: t.TempDir(), Output: &out}); err != nil || strings.Contains(out.String(), "format: google") != want {
+			t.Errorf("%s: got %q, %v", settings, &out, err)
+		}
+	}
+}
