@@ -3,7 +3,6 @@ package builder
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -17,21 +16,22 @@ import (
 
 	"github.com/covey-dev/covey/cmd/covey/pull"
 	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // PackagedRuntime returns an image of a runtime that comes from npm, as a reference to a folder of the user's cache.
 // It fetches the packages for some platforms with npm, unless file names one of them. Each must have its pinned digest.
 func PackagedRuntime(ctx context.Context, r language.Runtime, file string, platforms []string, output io.Writer) (string, error) {
 	wanted := maps.Clone(r.Packages)
-	var digest string
+	var given wire.Blob
 	if file != "" {
 		var err error
-		if digest, err = digestOf(file); err != nil {
+		if given, err = HashFile(file); err != nil {
 			return "", &InputError{err}
 		}
 	}
 	maps.DeleteFunc(wanted, func(arch string, p language.Package) bool {
-		return !slices.Contains(platforms, "linux/"+arch) || file != "" && p.Digest != digest
+		return !slices.Contains(platforms, "linux/"+arch) || file != "" && p.Digest != given.Digest
 	})
 	if len(wanted) == 0 && file != "" {
 		return "", inputf("%s is not the pinned package for the nodes; make it with `npm pack %s`", file, r.Image())
@@ -75,20 +75,9 @@ func fetchPackage(ctx context.Context, p language.Package, dir string, output io
 		}
 	}
 	file := filepath.Join(dir, filepath.Base(name))
-	digest, err := digestOf(file)
-	if err == nil && digest != p.Digest {
-		err = fmt.Errorf("the registry's %s has the digest %s instead of %s", p.Spec, digest, p.Digest)
+	got, err := HashFile(file)
+	if err == nil && got.Digest != p.Digest {
+		err = fmt.Errorf("the registry's %s has the digest %s instead of %s", p.Spec, got.Digest, p.Digest)
 	}
 	return file, err
-}
-
-func digestOf(file string) (string, error) {
-	f, err := os.Open(file)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close() // read-only
-	sum := sha256.New()
-	_, err = io.Copy(sum, f)
-	return fmt.Sprintf("sha256:%x", sum.Sum(nil)), err
 }

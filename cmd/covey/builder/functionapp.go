@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/tidwall/gjson"
 
@@ -161,9 +160,9 @@ func (s *Source) inspectFunctionApp(t *target, opts Options) *Inspection {
 		if err != nil {
 			return nil, &InputError{err}
 		}
-		sayf(opts.Output, "functions:\n  %s", printable(strings.Join(out.Bindings, "\n  ")))
+		sayf(opts.Output, "functions:\n  %s", strings.Join(out.Bindings, "\n  "))
 		for _, warning := range out.Warnings {
-			sayf(opts.Output, "warning: %s", printable(warning))
+			sayf(opts.Output, "warning: %s", warning)
 		}
 		return out.Implied, nil
 	}}
@@ -182,14 +181,4 @@ func (s *Source) mentionLocalSettings(dir string, opts Options) {
 	if names != nil {
 		sayf(opts.Output, "note: %s is not deployed; if the code needs %s, list them under env or secrets in %s", localSettings, strings.Join(names, ", "), manifest.FileName)
 	}
-}
-
-// printable keeps a text that the app's code has chosen from controlling a terminal.
-func printable(text string) string {
-	return strings.Map(func(c rune) rune {
-		if c != '\n' && unicode.IsControl(c) {
-			return '?'
-		}
-		return c
-	}, text)
 }

@@ -4,6 +4,7 @@ import (
 	"archive/zip"
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -188,6 +189,18 @@ func (t *target) packDependencies(w *archive.Writer, a *Artifact, installed []*z
 	}
 	w = w.Split(f)
 	return errors.Join(w.Copy(installed), t.packLayers(w), w.Close(), f.Close())
+}
+
+// HashFile returns the digest and the size of a package.
+func HashFile(path string) (wire.Blob, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return wire.Blob{}, fmt.Errorf("read code: %w", err)
+	}
+	defer f.Close() // read-only
+	sum := sha256.New()
+	size, err := io.Copy(sum, f)
+	return wire.Blob{Digest: fmt.Sprintf("sha256:%x", sum.Sum(nil)), Size: uint64(size)}, err
 }
 
 // packageOf returns the first element of a path, without a version.

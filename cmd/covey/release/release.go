@@ -5,10 +5,8 @@ package release
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"runtime"
@@ -107,13 +105,13 @@ type codeFile struct {
 
 // add describes the files of an artifact, and notes them for the upload.
 func (p *packaged) add(a builder.Artifact) (wire.Artifact, error) {
-	code, err := hashFile(a.Path)
+	code, err := builder.HashFile(a.Path)
 	if err != nil {
 		return wire.Artifact{}, err
 	}
 	described := wire.Artifact{OS: a.OS, Arch: a.Arch, Interpreter: a.Interpreter, Digest: code.Digest, Size: code.Size}
 	if a.Dependencies != "" {
-		dependencies, err := hashFile(a.Dependencies)
+		dependencies, err := builder.HashFile(a.Dependencies)
 		if err != nil {
 			return wire.Artifact{}, err
 		}
@@ -285,17 +283,6 @@ func (r *Release) serveFiles(m *manifest.Manifest, singlePage bool) {
 		t.StaticFallback = "index.html"
 	}
 	r.Spec.Triggers[manifest.DefaultRoute(m.Name)] = t
-}
-
-func hashFile(path string) (wire.Blob, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return wire.Blob{}, fmt.Errorf("read code: %w", err)
-	}
-	defer f.Close()
-	sum := sha256.New()
-	size, err := io.Copy(sum, f)
-	return wire.Blob{Digest: fmt.Sprintf("sha256:%x", sum.Sum(nil)), Size: uint64(size)}, err
 }
 
 // Compare gets the plan from the cluster.

@@ -160,7 +160,7 @@ func InstallSDK(ctx context.Context, p Progress, c *client.Client, opts builder.
 			return nil, err
 		}
 	}
-	stored, err := hashFile(file)
+	stored, err := builder.HashFile(file)
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/covey-dev/covey/cmd/covey/builder"
 	"github.com/covey-dev/covey/cmd/covey/manifest"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -23,7 +24,7 @@ func TestSharedCodeIsUploadedOnceAsAPart(t *testing.T) {
 	if err := os.WriteFile(path, []byte("quail"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	blob, err := hashFile(path)
+	blob, err := builder.HashFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/sqlscript"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
@@ -164,7 +165,7 @@ func (h *host) migrate(ctx context.Context) error {
 			if err == nil {
 				break
 			}
-			if fromSQLite(err) && fromSQLite(before) || !pause(ctx, time.Second) {
+			if fromSQLite(err) && fromSQLite(before) || !backoff.Sleep(ctx, time.Second) {
 				return covey.Errorf("MigrationFailed", "migrate the database %s: %v", db.Name, err)
 			}
 			before = err

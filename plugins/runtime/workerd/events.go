@@ -11,7 +11,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/covey-dev/covey/internal/asserted"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
@@ -175,14 +174,4 @@ func exchange(client *http.Client, request *http.Request) (*http.Response, []byt
 func encode(value any) []byte {
 	text, _ := json.Marshal(value) // the host's own values always encode
 	return text
-}
-
-// pause waits, and reports whether ctx is still live.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }
