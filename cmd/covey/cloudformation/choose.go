@@ -132,7 +132,9 @@ func (in *Input) addStack(added Template, alone bool, environment string) (strin
 		configured = config.stacks[environment]
 	}
 	generic := stem == "template" || strings.HasPrefix(stem, "cloudformation-template")
-	if alone && path.Base(path.Dir(added.Path)) != "cdk.out" || generic && folder == "." {
+	fromCDK := path.Base(path.Dir(added.Path)) == "cdk.out"
+	nameless := generic && folder == "."
+	if nameless || alone && !fromCDK {
 		stem = in.App
 	} else if generic {
 		stem = path.Base(folder)
@@ -261,7 +263,8 @@ func (in *Input) hideIfSecret(key input, t *translator) {
 			case tmpl.parent != nil && (noEcho || looksSecret(declared.key)):
 				passed, _ := tmpl.given(declared.key)
 				certain = certain || noEcho && passed == value
-				suspect = suspect || passed == value || noEcho && strings.Contains(passed, value)
+				partOfSecret := noEcho && strings.Contains(passed, value)
+				suspect = suspect || passed == value || partOfSecret
 			}
 		}
 	}

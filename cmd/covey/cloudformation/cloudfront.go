@@ -210,7 +210,8 @@ func (t *translator) mayRead(distribution *resource, origin *node, resource stri
 	identity := origin.child("S3OriginConfig").child("OriginAccessIdentity").referent()
 	return t.spend(nodeCost*len(t.readers)) && slices.ContainsFunc(t.readers, func(each reader) bool {
 		bySignature := signs && (each.by == nil || each.by == distribution)
-		admitted := each.everyone || bySignature || identity != nil && each.by == identity
+		byIdentity := identity != nil && each.by == identity
+		admitted := each.everyone || bySignature || byIdentity
 		return admitted && !strings.Contains(each.resource, "?") && matches(each.resource, resource)
 	})
 }

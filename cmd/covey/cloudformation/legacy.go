@@ -153,7 +153,8 @@ func (t *translator) keepLegacyName(entry *manifest.Stack, derived target, wante
 	}
 	_, isSource := t.legacy.content.Sources[earlier.String()]
 	_, isFunction := t.legacy.content.Functions[earlier.name]
-	if earlier != derived && (isSource || isFunction && derived.kind == "function") {
+	existed := isSource || isFunction && derived.kind == "function"
+	if existed && earlier != derived {
 		entry.Names[derived.String()] = earlier.name
 	}
 }

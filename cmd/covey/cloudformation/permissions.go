@@ -266,7 +266,8 @@ func (t *translator) narrow(g grant, denied []grant) []grant {
 	if g.action == readSecret { // a function lists each secret in full
 		expressible = stem == g.name
 	}
-	if conflict < 0 && expressible && !strings.ContainsAny(stem, "*?") && !t.widens(g) {
+	expressible = expressible && !strings.ContainsAny(stem, "*?")
+	if conflict < 0 && expressible && !t.widens(g) {
 		return []grant{g}
 	}
 	if conflict >= 0 {

@@ -93,8 +93,9 @@ func (tmpl *template) parameter(n, declared *node) *node {
 	// The owner gives the value itself, but a default or a parent gives its path.
 	isPath := strings.HasPrefix(typeName, "AWS::SSM::Parameter::Value") && (!given || tmpl.parent != nil)
 	hidden := declared.child("NoEcho").flag(false)
+	empty := known && value == ""
 	switch {
-	case hidden && !hasHole(value) && (value != "" || !known):
+	case hidden && !hasHole(value) && !empty:
 		h.cause = secret
 		h.what = "the NoEcho parameter " + name
 		if known {

@@ -55,7 +55,8 @@ func (t *translator) claimStored(r *resource, store string, stated *node) (name 
 	}
 	r.claim = c
 	for _, other := range t.stored {
-		if t.spend(1) && other.claim.store == store && other.name == name && !c.mayShare(other.claim) {
+		sameName := other.claim.store == store && other.name == name
+		if t.spend(1) && sameName && !c.mayShare(other.claim) {
 			t.refuseCollision(r.raw, other.raw, c.derived)
 		}
 	}

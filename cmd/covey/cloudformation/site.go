@@ -193,7 +193,10 @@ func (t *translator) serveSites() {
 				own := r.below(at.prefix)
 				t.spend(16 * len(others))
 				collides := func(c claim) bool {
-					return c.site != s && c.overlaps(own) && !c.surrounds(at.prefix) && !own.surrounds(c.prefix)
+					if c.site == s || !c.overlaps(own) {
+						return false
+					}
+					return !c.surrounds(at.prefix) && !own.surrounds(c.prefix)
 				}
 				if i := slices.IndexFunc(others, collides); i >= 0 {
 					t.refuseOverlap(s, others[i].site)

@@ -123,8 +123,9 @@ func (p *Project) replace(name, text string, mode fs.FileMode) error {
 	if link := cmp.Or(p.linkIn(cloudformation.Folder), p.linkIn(path.Dir(name))); link != "" {
 		return fmt.Errorf("write %s: %s is a symbolic link, which could lead to your own files; remove it", name, link)
 	}
-	if old, err := p.root.ReadFile(name); err == nil && string(old) == text && (name == manifest.FileName || p.linkIn(name) == "") {
-		return nil // Git does not follow a link to a .gitignore
+	mayStay := name == manifest.FileName || p.linkIn(name) == "" // Git does not follow a link to a .gitignore
+	if old, err := p.root.ReadFile(name); err == nil && string(old) == text && mayStay {
+		return nil
 	}
 	draft := fmt.Sprintf("%s/draft-%d", cloudformation.Folder, os.Getpid())
 	err := errors.Join(p.root.RemoveAll(draft), p.root.MkdirAll(cloudformation.Folder, 0o755), p.root.MkdirAll(path.Dir(name), 0o755))

@@ -258,7 +258,8 @@ func (p *parser) withDefaults(function, defaults *yaml.Node) *yaml.Node {
 	out := p.subtract(function, defaults)
 	for _, key := range []string{"secrets", "permissions"} {
 		own, added := valueOf(function, key), valueOf(defaults, key)
-		if own == nil || added == nil || added.Kind != yaml.SequenceNode || len(added.Content) == 0 {
+		adds := added != nil && added.Kind == yaml.SequenceNode && len(added.Content) > 0
+		if own == nil || !adds {
 			continue
 		}
 		list := p.clone(own)

@@ -246,10 +246,12 @@ func (a *App) refuseRivals() {
 			}
 			t, other := f.Trigger(), earlier.Trigger()
 			competes := t.Kind == "queue" || t.Subscription != ""
+			sameRoute := t.Service == HTTP && other.Service == HTTP && f.route.shape == earlier.route.shape
+			sameMessages := t.Kind == other.Kind && t.Source == other.Source && t.Subscription == other.Subscription
 			switch {
-			case t.Service == HTTP && other.Service == HTTP && f.route.shape == earlier.route.shape && shareMethod(t.Methods, other.Methods):
+			case sameRoute && shareMethod(t.Methods, other.Methods):
 				f.refuse("", "its route %s is also that of %s; change one", t.Route, earlier.Name)
-			case competes && t.Kind == other.Kind && t.Source == other.Source && t.Subscription == other.Subscription:
+			case competes && sameMessages:
 				f.refuse("", "it competes with %s for the messages of %s/%s, which only one function can read", earlier.Name, t.Kind, t.Source)
 			}
 		}

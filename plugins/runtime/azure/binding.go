@@ -264,7 +264,8 @@ func (r bindingReader) leadTo(kind, name string) {
 		return
 	}
 	r.Source = sourceName(name)
-	if !isSourceName(r.Source) || strings.Contains(name, "{") || strings.HasPrefix(name, ".") || strings.HasSuffix(name, ".") {
+	lacksPart := name != strings.Trim(name, ".") // of DATABASE.CONTAINER
+	if !isSourceName(r.Source) || strings.Contains(name, "{") || lacksPart {
 		r.f.refuse("", "its binding %s names %q, and Covey needs a fixed name of 1 to %d characters", r.Name, name, maxSourceName)
 	}
 }
@@ -278,13 +279,12 @@ func sourceName(name string) string {
 }
 
 func sourceRune(c rune) rune {
-	if isLetter(c) || '0' <= c && c <= '9' || c == '_' || c == '.' {
+	switch {
+	case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '_', c == '.':
 		return c
 	}
 	return '-'
 }
-
-func isLetter(c rune) bool { return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' }
 
 func isSourceName(name string) bool {
 	return name != "" && len(name) <= maxSourceName && name == strings.Trim(strings.Map(sourceRune, name), "-_.")

@@ -182,7 +182,7 @@ func splitPath(escaped string) (segments []string, ok bool) {
 	}
 	for text := range strings.SplitSeq(escaped, "/") {
 		decoded, err := url.PathUnescape(text)
-		if err != nil || decoded == "" || decoded == "." || decoded == ".." {
+		if err != nil || slices.Contains([]string{"", ".", ".."}, decoded) {
 			return nil, false
 		}
 		segments = append(segments, strings.ReplaceAll(decoded, "/", "%2F"))
@@ -201,8 +201,11 @@ func (r route) match(path []string) (values map[string]string, ok bool) {
 	}
 	for _, s := range r.segments {
 		switch {
+		case len(path) == 0 && s.literal != "":
+			ok = false
 		case len(path) == 0:
-			ok = s.literal == "" && s.parameters[0].optional && (s.parameters[0].fallback == "" || accept(s.parameters[0], s.parameters[0].fallback))
+			p := s.parameters[0]
+			ok = p.optional && (p.fallback == "" || accept(p, p.fallback))
 		case s.parameters == nil:
 			ok = strings.EqualFold(s.literal, path[0])
 		case s.mixture.Regexp != nil:

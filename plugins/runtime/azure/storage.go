@@ -235,10 +235,14 @@ func (h *host) readDocuments(ctx context.Context, b *Binding, chosen bool) (data
 	return data{JSON: new(string(item.Value))}, nil
 }
 
-// hasValue reports whether a field of a document, or of an object in it, has a value.
-func hasValue(document map[string]any, want string) bool {
-	for _, value := range document {
-		if inner, ok := value.(map[string]any); ok && hasValue(inner, want) || !ok && textOf(value) == want {
+// hasValue reports whether a value is the wanted one or, if it is an object, has that in a field at any depth.
+func hasValue(value any, want string) bool {
+	object, ok := value.(map[string]any)
+	if !ok {
+		return textOf(value) == want
+	}
+	for _, field := range object {
+		if hasValue(field, want) {
 			return true
 		}
 	}
