@@ -161,10 +161,16 @@ func anyValues(texts map[string]string) map[string]any {
 	return all
 }
 
+// maxRequest bounds a body that is not streamed. Its copies and their garbage, in the host and the worker,
+// take about 16 times its size, and may have half of the instance's memory.
+func (h *host) maxRequest() int64 {
+	return min(cmp.Or(int64(h.setup.Memory)/32, maxBody), maxBody)
+}
+
 // exchange runs a function with a request's whole body, and writes its response.
 func (h *host) exchange(ctx context.Context, w http.ResponseWriter, r *http.Request, in *invocation) error {
 	if r.ContentLength != 0 {
-		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
+		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, h.maxRequest()))
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package azure
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -45,5 +46,17 @@ func TestAClientCannotSendWhatAzureVouchesFor(t *testing.T) {
 	h.serve(t.Context(), httptest.NewRecorder(), r)
 	if want := "map[host:example.com x-covey-authorizer:1 x-own:1]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestABodyThatWouldExhaustTheInstanceIsRefused(t *testing.T) {
+	t.Parallel()
+	h := hostOf(t, &covey.Setup{Memory: 32 << 20}, func(*httpData) {})
+	for size, want := range map[int]int{1 << 20: http.StatusNoContent, 1<<20 + 1: http.StatusRequestEntityTooLarge} {
+		w := httptest.NewRecorder()
+		h.serve(t.Context(), w, httptest.NewRequest(http.MethodPost, "/api/f", bytes.NewReader(make([]byte, size))))
+		if w.Code != want {
+			t.Errorf("%d bytes: got %d, want %d", size, w.Code, want)
+		}
 	}
 }
