@@ -28,7 +28,7 @@ func (c *Cluster) watchProgress(ctx context.Context) error {
 	var committed raftgroup.Index
 	var askedAt time.Time
 	epoch := *c.epoch.Load()
-	for backoff.Tick(ctx, c.cfg.Timings.Raft.Health) {
+	for backoff.Sleep(ctx, c.cfg.Timings.Raft.Health) {
 		if now := *c.epoch.Load(); now != epoch { // a recovery has rewritten the log
 			epoch = now
 			committed = 0
