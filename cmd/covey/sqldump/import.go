@@ -77,7 +77,9 @@ type Dump struct {
 var (
 	createsTable = regexp.MustCompile(`(?i)^CREATE\s+(?:VIRTUAL\s+)?TABLE\s*(?:IF\s+NOT\s+EXISTS\s*)?` + name)
 	shapesTable  = regexp.MustCompile(`(?i)^(CREATE\s+(UNIQUE\s+)?INDEX|ALTER|DROP|PRAGMA)\b`)
-	changesRows  = regexp.MustCompile(`(?i)^(?:DELETE\s+FROM|UPDATE(?:\s+OR\s+\w+)?)\s*` + name)
+	editsRows    = regexp.MustCompile(`(?i)^(DELETE|UPDATE|WITH)\b`)
+	editsTable   = regexp.MustCompile(`(?i)^(ALTER|DROP)\s+TABLE\b`)
+	clearsTable  = regexp.MustCompile(`(?i)^(?:DELETE\s+FROM|DROP\s+TABLE\s+IF\s+EXISTS)\s*` + name + `[\s;]*$`)
 	insertsRow   = regexp.MustCompile(`(?i)^(?:INSERT(?:\s+OR\s+\w+)?|REPLACE)\s+INTO\s*` + name)
 )
 
@@ -97,7 +99,7 @@ func ReadDump(script io.Reader) (_ *Dump, err error) {
 func (d *Dump) read(script io.Reader) error {
 	w := bufio.NewWriter(d.spool)
 	var at, kept int64
-	changed := map[string]bool{} // the tables whose rows a statement of d.after changes
+	edited := false // nothing may move ahead of such a statement
 	for statement, err := range sqlscript.Statements(script) {
 		if err != nil {
 			return err
@@ -107,7 +109,7 @@ func (d *Dump) read(script io.Reader) error {
 			table = strings.ToLower(unquote(m))
 		}
 		if _, created := d.runs[table]; created {
-			if changed[table] {
+			if edited {
 				return orderError(table)
 			}
 			n, _ := fmt.Fprintf(w, "%s\n;", withoutUnistr(statement)) // Flush reports the error
@@ -120,30 +122,39 @@ func (d *Dump) read(script io.Reader) error {
 			continue
 		}
 		kept += int64(len(statement))
+		edited = edited || d.edits(statement, at > 0)
 		switch m := createsTable.FindStringSubmatch(statement); {
 		case kept > maxSchema:
 			return errors.New("it is mostly not tables and their rows; run it with `covey d1 execute --file`")
 		case table == "sqlite_schema" || table == "sqlite_master":
 			return errors.New("it has a virtual table in the form of sqlite3, which D1 refuses; drop that before the dump, and create it again with a migration")
-		case m != nil && d.runs[strings.ToLower(unquote(m))] != nil:
+		case m != nil && (edited || d.runs[strings.ToLower(unquote(m))] != nil):
 			return orderError(unquote(m))
 		case m != nil:
 			d.before = append(d.before, statement)
 			d.tables = append(d.tables, Object{Name: unquote(m), SQL: statement})
 			d.runs[strings.ToLower(unquote(m))] = nil
-		case shapesTable.MatchString(statement):
+		case shapesTable.MatchString(statement) && !edited:
 			d.before = append(d.before, statement)
 		default:
 			d.after = append(d.after, statement)
-			if m := changesRows.FindStringSubmatch(statement); m != nil {
-				changed[strings.ToLower(unquote(m))] = true
-			}
 		}
 	}
 	if len(d.tables) == 0 {
 		return errors.New("it creates no table; to add rows, use `covey d1 execute --file`")
 	}
 	return w.Flush()
+}
+
+// edits reports whether a statement may change the rows that come before it. A dump has none, but it may
+// clear SQLite's own tables, and drop one that it is about to create.
+func (d *Dump) edits(statement string, hasRows bool) bool {
+	if m := clearsTable.FindStringSubmatch(statement); m != nil {
+		if _, created := d.runs[strings.ToLower(unquote(m))]; !created {
+			return false
+		}
+	}
+	return editsRows.MatchString(statement) || hasRows && editsTable.MatchString(statement)
 }
 
 // orderError refuses a script that would lose rows if it were sorted.
