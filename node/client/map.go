@@ -90,7 +90,8 @@ type MapOptions struct {
 	Parallel int
 	// Unordered reports results as they arrive.
 	Unordered bool
-	// Patience is how long Map waits out an outage. The default is five minutes.
+	// Patience is how long Map waits out an outage. The default is five minutes. Beyond ten, a call whose
+	// acceptance was lost in the outage may be made twice.
 	Patience time.Duration
 	// Result gets each input's outcome once, in the order of the inputs. An error ends the run.
 	Result func(MapResult) error
@@ -123,6 +124,7 @@ type mapRun struct {
 	finished chan *mapTask
 	held     atomic.Int64 // bytes of the responses in unreported tasks
 	reached  atomic.Bool  // set once the cluster has answered
+	accepted atomic.Bool  // set once it has accepted a call
 	outage   atomic.Pointer[error]
 
 	mu      sync.Mutex

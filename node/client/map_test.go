@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -287,5 +288,38 @@ func TestMapEndsIfNoInputCanSucceed(t *testing.T) {
 	q.with(func() { q.outages = 1 << 30 })
 	if _, _, err := mapTexts(t.Context(), c, client.MapOptions{Patience: time.Millisecond}, "a"); !errors.Is(err, client.ErrUnavailable) {
 		t.Errorf("in a lasting outage, got %v", err)
+	}
+}
+
+func TestMapCancelsACallWhoseAcceptanceWasLost(t *testing.T) {
+	t.Parallel()
+	q := newFakeQueue()
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	lossy := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasSuffix(r.URL.Path, "/f/invocations") {
+			q.ServeHTTP(w, r)
+			return
+		}
+		q.ServeHTTP(httptest.NewRecorder(), r)
+		interrupt()
+		panic(http.ErrAbortHandler)
+	})
+	if _, progress, err := mapTexts(ctx, mapper(t, 0, lossy), client.MapOptions{}, "wait"); err == nil || progress.Cancelled != 1 {
+		t.Errorf("got %+v, %v", progress, err)
+	}
+}
+
+func TestMapBeginsOnlyOneDurableExecution(t *testing.T) {
+	t.Parallel()
+	var begun atomic.Int32
+	durable := http.NewServeMux()
+	durable.HandleFunc("POST /v1/apps/default/functions/f/invocations", func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusAccepted)
+		_ = json.NewEncoder(w).Encode(wire.Accepted{Execution: fmt.Sprint("e-", begun.Add(1))})
+	})
+	_, _, err := mapTexts(t.Context(), mapper(t, 0, durable), client.MapOptions{}, numbers(50)...)
+	if !errors.Is(err, client.ErrInvalid) || !strings.Contains(err.Error(), "e-1") || begun.Load() != 1 {
+		t.Errorf("got %v, after %d executions", err, begun.Load())
 	}
 }

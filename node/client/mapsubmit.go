@@ -45,6 +45,12 @@ func (r *mapRun) submitAll(ctx context.Context, inputs <-chan MapInput) (read in
 				return read, err
 			}
 		}
+		// The first call goes alone, because only its answer shows whether the function is durable.
+		for ; len(batch) > 0 && !r.accepted.Load(); batch = batch[1:] {
+			if err := r.submit(ctx, batch[0]); err != nil {
+				return read, err
+			}
+		}
 		if err := inParallel(batch, func(s *submission) error { return r.submit(ctx, s) }); err != nil {
 			return read, err
 		}
@@ -160,19 +166,26 @@ func (r *mapRun) submit(ctx context.Context, s *submission) error {
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(submitGrace, stop) })()
 	s.call.RequestID = s.id // the cluster drops a duplicate for ten minutes
 	var accepted wire.Accepted
+	inDoubt := false
 	err := r.persist(ctx, func() (err error) {
 		accepted, err = r.client.Submit(sending, &s.call, AsyncOptions{})
+		inDoubt = inDoubt || sending.Err() != nil || errors.As(err, new(*UnknownOutcomeError))
 		return err
 	})
 	refusal, refused := errors.AsType[*Error](err)
 	switch {
 	case err == nil && accepted.Execution != "":
-		return fmt.Errorf("%w: %s is a durable function, whose calls have no result of their own", ErrInvalid, r.Call.Function)
+		return fmt.Errorf("%w: %s is a durable function, whose calls have no result of their own; only its execution %s has begun",
+			ErrInvalid, r.Call.Function, accepted.Execution)
 	case err == nil:
+		r.accepted.Store(true)
 		r.watch(s.mapTask)
 	case refused && (refusal.Code == wire.CodeBadRequest || refusal.Code == wire.CodeTooLarge):
 		s.Err = err
 		r.finish(s.mapTask, nil)
+	case inDoubt: // the cluster may have the call, which must then be cancelled
+		r.watch(s.mapTask)
+		return err
 	default:
 		return err
 	}
