@@ -150,14 +150,6 @@ func (l *Instance) Flush() {
 	}
 }
 
-// flushEntries is Flush, and also logs the tracebacks that were waiting for more lines.
-func (l *Instance) flushEntries() {
-	l.Flush()
-	for _, o := range l.outputs {
-		o.endEntry()
-	}
-}
-
 // append stores lines, and passes them to Config.OnLine.
 func (l *Instance) append(lines []Line) {
 	l.store(lines)
@@ -207,7 +199,10 @@ func (l *Instance) Failure(requestID string, e *plugins.FunctionError) {
 
 // CallError logs why a call failed, after its output.
 func (l *Instance) CallError(requestID, message string) {
-	l.flushEntries()
+	l.Flush()
+	for _, o := range l.outputs {
+		o.endEntry()
+	}
 	line := l.line(Platform, message)
 	line.RequestID = requestID
 	line.Level = "error"

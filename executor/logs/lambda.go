@@ -21,7 +21,12 @@ func (l *Instance) LambdaStart(requestID string) {
 
 // LambdaEnd logs the call's pending output, and then Lambda's END and REPORT lines. Call it before End.
 func (l *Instance) LambdaEnd(requestID string, r Report) {
-	l.flushEntries()
+	l.Flush()
+	for _, o := range l.outputs {
+		if o.holdsEntryOf(requestID) { // the traceback of another call may still grow
+			o.endEntry()
+		}
+	}
 	l.note(requestID, "END RequestId: "+requestID, r.line(requestID))
 }
 

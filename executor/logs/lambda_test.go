@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestLambdasLinesEncloseTheOutput(t *testing.T) {
@@ -49,4 +51,27 @@ func TestDeferredLinesReachTheDisk(t *testing.T) {
 			t.Errorf("after %s, the file has %q (%v)", name, text, err)
 		}
 	}
+}
+
+func TestEndOfOneCallSplitsNoTracebackOfAnother(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		s := testStore(t, nil)
+		l := s.Instance(testSource, "i-1")
+		w, err := l.Pipe(Stdout, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		defer w.Close()
+		l.Begin("a", "", 0)
+		l.Begin("b", "", 0)
+		fmt.Fprintln(w, "\x1eb\x1fTypeError: no")
+		l.LambdaEnd("a", Report{})
+		fmt.Fprintln(w, "\x1eb\x1f    at f (f.js:1)")
+		l.LambdaEnd("b", Report{})
+		if got := query(t, s, Query{App: testSource.App, Function: testSource.Function, RequestID: "b"}); got[0] != "TypeError: no\n    at f (f.js:1)" {
+			t.Errorf("got %q", got)
+		}
+	})
 }

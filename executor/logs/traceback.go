@@ -129,3 +129,10 @@ func (o *output) endEntry() {
 		o.open = nil
 	}
 }
+
+// holdsEntryOf reports whether an entry of a call is being held back.
+func (o *output) holdsEntryOf(requestID string) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.open != nil && o.open.RequestID == requestID
+}
