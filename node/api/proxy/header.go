@@ -166,7 +166,7 @@ func isForwarding(name string) bool {
 	case "Forwarded", "X-Real-Ip", "Client-Ip", "X-Client-Ip", "True-Client-Ip", "X-Scheme", "X-Script-Name", "X-Original-Url", "X-Rewrite-Url":
 		return true
 	}
-	return strings.HasPrefix(name, "X-Forwarded-")
+	return strings.HasPrefix(name, "X-Forwarded-") || strings.HasPrefix(name, "Cloudfront-Viewer-")
 }
 
 // Reserved reports whether a function cannot set a response header, given by its canonical

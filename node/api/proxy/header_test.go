@@ -23,7 +23,7 @@ func TestHeadersThatAFunctionSees(t *testing.T) {
 	claims := http.Header{
 		"X-Forwarded-For": {"6.6.6.6, 203.0.113.9", "10.0.0.2"}, "X-Forwarded-Proto": {"https"}, "X-Forwarded-Host": {"shop.test"},
 		"X-Forwarded-Prefix": {"/outer/"}, "Forwarded": {"for=a"}, "X-Real-Ip": {"b"}, "X_forwarded_for": {"c"}, "Script_name": {"/d"},
-		"X.forwarded.for": {"e"}, "Client-Ip": {"f"}, "X-Scheme": {"g"},
+		"X.forwarded.for": {"e"}, "Client-Ip": {"f"}, "X-Scheme": {"g"}, "Cloudfront-Viewer-Address": {"h"},
 		"X-Original-Url": {"/admin"}, "Content_type": {"text/xml"},
 	}
 	own := http.Header{"Authorization": {"Bearer covey_own"}, "Date": {"today"}, "X-Amz-Date": {"now"}}
