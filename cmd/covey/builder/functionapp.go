@@ -153,6 +153,7 @@ func (s *Source) inspectFunctionApp(t *target, opts Options) *Inspection {
 	s.mentionLocalSettings(t.dir, opts)
 	return &Inspection{Defaults: functionapp.Defaults(), Imply: func(description []byte, app *wire.AppSpec, secrets []string) (*manifest.Manifest, error) {
 		in := functionapp.Input{Manifest: s.Manifest, Sources: app.Sources, Triggers: app.Triggers, Secrets: secrets, App: new(azure.App), Uses: p.dependsOn}
+		in.RolesFile = functionapp.FindRoles(t.dir)
 		if err := json.Unmarshal(description, in.App); err != nil {
 			return nil, fmt.Errorf("read the list of the app's functions: %w", err)
 		}

@@ -40,6 +40,8 @@ type Input struct {
 	App     *azure.App
 	// Uses reports whether the project depends on a package.
 	Uses func(name string) bool
+	// RolesFile is the result of [FindRoles].
+	RolesFile string
 }
 
 // Output is the result of a translation.
@@ -75,7 +77,7 @@ func Translate(in Input) (*Output, error) {
 	if len(in.App.Functions) == 0 {
 		return nil, errors.New("the app has no functions; check main in package.json, function_app.py, or the folders with a function.json")
 	}
-	if err := t.checkSecrets(); err != nil {
+	if err := errors.Join(t.checkSecrets(), t.checkRoles()); err != nil {
 		return nil, err
 	}
 	var refused, waivable []string

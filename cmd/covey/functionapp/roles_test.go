@@ -1,0 +1,38 @@
+package functionapp
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/fstest"
+)
+
+func TestRolesOfAStaticWebAppMustBeWaived(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		folder, rule string
+		refused      bool
+	}{
+		{"", `"route": "/api/orders/*", "allowedRoles": ["admin"]`, true},
+		{"site/public/", `"route": "/*", "allowedRoles": ["authenticated"]`, true},
+		{"site/", `"route": "API*", "allowedRoles": ["admin"]`, true},
+		{"", `"route": "/api/*", "allowedRoles": ["admin", "anonymous"]`, false},
+		{"", `"route": "/api/*", "methods": ["GET"]`, false},
+		{"", `"route": "/admin/*", "allowedRoles": ["admin"]`, false},
+		{"", `"route": "/", "allowedRoles": ["admin"]`, false},
+	} {
+		root := t.TempDir()
+		site := fstest.MapFS{"api/host.json": {}, c.folder + "staticwebapp.config.json": {Data: []byte("\ufeff" + `{"routes": [{` + c.rule + `}]}`)}}
+		if err := os.CopyFS(root, site); err != nil {
+			t.Fatal(err)
+		}
+		in := inputOf(request("orders", "anonymous"), request("keyed", "function"))
+		in.RolesFile = FindRoles(filepath.Join(root, "api"))
+		if _, err := Translate(in); (err != nil) != c.refused || err != nil && !strings.Contains(err.Error(), "could call orders;") {
+			t.Errorf("%s: got %v", c.rule, err)
+		}
+		in.Manifest.Waive = []string{rolesFeature}
+		translate(t, in)
+	}
+}
