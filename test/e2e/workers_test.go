@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -260,6 +261,10 @@ func (p workerProject) dumps() {
 	const content = `SELECT count(*), sum(length(CAST(photo AS BLOB))), group_concat(DISTINCT typeof(photo)) FROM people;
 		SELECT id, hex(name), quote(substr(photo, -40)), iif(typeof(photo) = 'real', printf('%!.20e', photo), '') FROM people WHERE id < 12 OR id > 30000;
 		SELECT rowid, hex(what) FROM seen; SELECT * FROM words_node; SELECT count(*) FROM pets; SELECT count(*) FROM words('ann OR p30'); SELECT * FROM sqlite_sequence ORDER BY name; SELECT name FROM d1_migrations`
+	// At a full minute, the schedule would write its row between two transactions of the import.
+	schedule := regexp.MustCompile(`shop\.cron-\w+`).FindString(p.expect(true, "shop.cron", "trigger", "list"))
+	p.expect(true, "", "trigger", "pause", schedule)
+	defer p.expect(true, "", "trigger", "resume", schedule)
 	p.expect(true, "", "d1", "execute", "shop", "DB", `INSERT INTO people (name, photo) VALUES
 		('it''s;' || char(10, 0, 233), 9007199254740993), ('b', 0.1 + 0.2), ('c', randomblob(1500000)), ('d', hex(randomblob(900000))), ('e', x''), ('f', '7');
 		WITH n(i) AS (SELECT 1 UNION SELECT i + 1 FROM n LIMIT 30000) INSERT INTO people (name) SELECT 'p' || i FROM n;
