@@ -97,8 +97,11 @@ func (t *translator) grantsOf(s statement) (all []grant) {
 		}
 		actions := strings.Fields(a.actions)
 		missing := slices.DeleteFunc(slices.Clone(actions), s.names)
-		implied := !s.deny && slices.ContainsFunc(strings.Fields(a.impliedBy()), s.names)
-		if len(missing) == len(actions) && !implied {
+		further := a.impliedBy()
+		if s.deny {
+			further = a.includes()
+		}
+		if len(missing) == len(actions) && !slices.ContainsFunc(strings.Fields(further), s.names) {
 			continue
 		} else if !s.deny && a.needsAll() && len(missing) > 0 {
 			t.note(LeftOut, s.at, "Covey's action manage would also allow %s, so the function lacks it; allow those too if it needs it", strings.Join(missing, ", "))
@@ -211,19 +214,23 @@ func (t *translator) noteAccount(s statement, account string) {
 }
 
 // scope completes a grant with what follows the kind in an ARN.
-func (t *translator) scope(s statement, g grant, name string) (_ grant, ok bool) {
+func (t *translator) scope(s statement, g grant, pattern string) (_ grant, ok bool) {
 	if g.action == readSecret {
-		g.name = name
+		g.name = pattern
 		return g, true
 	}
-	name, rest, nested := strings.Cut(name, "/")
+	name, rest, nested := strings.Cut(pattern, "/")
 	var qualifier string
 	g.name, qualifier, _ = strings.Cut(name, ":")
 	if g.kind == "function" && !s.deny && qualifier != "" && qualifier != "*" {
 		t.note(Differs, s.at, "Covey has no permission for one alias or version, so the function may invoke all of %s", g.name)
 	}
 	onObjects := g.kind == "bucket" && g.action != permission.Scan && g.action != permission.Describe
-	switch {
+	switch stem, _, wild := strings.Cut(name, "*"); {
+	case onObjects && wild && s.deny: // a wildcard in the bucket's name may run on into the key
+		g.name = stem + "*"
+		g.key = "*" + pattern[strings.LastIndexAny(pattern, "*?/")+1:]
+		return g, true
 	case onObjects && nested:
 		g.key = rest
 		return g, rest != ""

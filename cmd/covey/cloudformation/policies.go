@@ -61,6 +61,17 @@ func (a access) impliedBy() string {
 	return ""
 }
 
+// includes returns further actions of AWS that Covey's action allows, so that a Deny of one must withhold it.
+func (a access) includes() string {
+	switch {
+	case a.kind == "queue" && a.action == permission.Receive:
+		return "sqs:DeleteMessage sqs:ChangeMessageVisibility"
+	case a.kind == "bucket" && a.action == permission.Put:
+		return "s3:AbortMultipartUpload"
+	}
+	return ""
+}
+
 // needsAll reports whether Covey's action is so much wider than each of AWS's that a policy must allow them all.
 func (a access) needsAll() bool { return a.action == permission.Manage }
 
