@@ -19,9 +19,6 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// maxDepth bounds the merging of mappings, which YAML's aliases can nest endlessly.
-const maxDepth = 8
-
 // App is the content of a covey.yaml, in one profile.
 type App struct {
 	// Name is empty if the file names no app.
@@ -139,9 +136,9 @@ func (p *parser) inProfile(top *yaml.Node, profile string) (_ *yaml.Node, known 
 		} else if key.Value == profile {
 			if functions := valueOf(top, "functions"); functions != nil { // an override may add to a folder's file
 				// Merged with themselves, the functions would lose the nulls that remove defaults.
-				top = p.merge(p.without(top, "functions"), mappingOf(functions, "functions", p.withFolders(functions)), 0)
+				top = p.merge(p.without(top, "functions"), mappingOf(functions, "functions", p.withFolders(functions)))
 			}
-			top = p.merge(top, value, 0)
+			top = p.merge(top, value)
 		}
 	})
 	return top, known
@@ -236,9 +233,9 @@ func (p *parser) member(key, n, defaults *yaml.Node, dir, profile string) Functi
 			p.bad(folder, "function %s: %v", key.Value, err)
 			return Function{}
 		}
-		n = p.merge(own, n, 0)
+		n = p.merge(own, n)
 	}
-	m := p.function(p.merge(defaults, n, 0), "function "+key.Value)
+	m := p.function(p.merge(defaults, n), "function "+key.Value)
 	m.Name = key.Value
 	return Function{m, dir}
 }
@@ -367,9 +364,9 @@ func (p *parser) without(n *yaml.Node, key string) *yaml.Node {
 
 // merge applies over to base as a merge patch (RFC 7396): mappings are merged by key, null
 // removes a key, and all else is replaced. It changes neither.
-func (p *parser) merge(base, over *yaml.Node, depth int) *yaml.Node {
+func (p *parser) merge(base, over *yaml.Node) *yaml.Node {
 	base, over = follow(base), follow(over)
-	if base.Kind != yaml.MappingNode || over.Kind != yaml.MappingNode || depth > maxDepth {
+	if base.Kind != yaml.MappingNode || over.Kind != yaml.MappingNode {
 		return over
 	}
 	out := p.clone(over)
@@ -385,7 +382,7 @@ func (p *parser) merge(base, over *yaml.Node, depth int) *yaml.Node {
 		case old == nil: // a null stays, for the next merge or for an error
 			out.Content = append(out.Content, key, value)
 		case value.ShortTag() != "!!null":
-			out.Content = append(out.Content, key, p.merge(old, value, depth+1))
+			out.Content = append(out.Content, key, p.merge(old, value))
 		}
 	}
 	return out

@@ -20,6 +20,10 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
+// maxValues bounds a file with its aliases expanded, so that code may follow them freely. A thousand functions
+// may still share a few hundred variables.
+const maxValues = 1_000_000
+
 // parser collects problems while it fills in a manifest.
 type parser struct {
 	file string
@@ -56,8 +60,15 @@ func (p *parser) document(name string, text []byte) (*yaml.Node, error) {
 	} else if err := d.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return nil, &Problem{File: name, Text: "contains more than one YAML document"}
 	}
-	for todo := []*yaml.Node{&document}; len(todo) > 0 && name != p.file; todo = append(todo[1:], todo[0].Content...) {
-		p.files[todo[0]] = name
+	values := []*yaml.Node{&document}
+	for i := 0; i < len(values); i++ {
+		if len(values) > maxValues {
+			return nil, &Problem{File: name, Text: fmt.Sprintf("has more than %d values with its aliases expanded; remove any alias that contains itself", maxValues)}
+		}
+		if name != p.file {
+			p.files[values[i]] = name
+		}
+		values = append(values, follow(values[i]).Content...)
 	}
 	return document.Content[0], nil
 }

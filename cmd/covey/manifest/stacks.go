@@ -174,7 +174,10 @@ func removedItems(translated, top *yaml.Node) (warnings []string) {
 		}
 		for _, key := range []string{"secrets", "permissions", "layers"} {
 			list := cmp.Or(valueOf(merged, key), valueOf(cmp.Or(valueOf(top, "defaults"), none), key))
-			if list == nil && key == "permissions" { // the function may then use all of its app
+			if list == nil && key == "permissions" {
+				if valueOf(pair[1], key) != nil {
+					warnings = append(warnings, fmt.Sprintf("an empty key permissions removes the translated ones, so %s may use everything in its app; to keep them, delete the key", pair[0].Value))
+				}
 				continue
 			}
 			kept := itemsOf(list)
@@ -231,22 +234,22 @@ func (p *parser) override(translated, own *yaml.Node) *yaml.Node {
 		})
 	}
 	if defaults := valueOf(own, "defaults"); defaults != nil {
-		own = p.merge(p.without(own, "defaults"), mappingOf(defaults, "defaults", p.withoutNulls(defaults, 0)), 0)
+		own = p.merge(p.without(own, "defaults"), mappingOf(defaults, "defaults", p.withoutNulls(defaults)))
 	}
-	return p.merge(translated, own, 0)
+	return p.merge(translated, own)
 }
 
 // withoutNulls returns a value without the keys that only remove something.
-func (p *parser) withoutNulls(n *yaml.Node, depth int) *yaml.Node {
+func (p *parser) withoutNulls(n *yaml.Node) *yaml.Node {
 	n = follow(n)
-	if n.Kind != yaml.MappingNode || depth > maxDepth {
+	if n.Kind != yaml.MappingNode {
 		return n
 	}
 	out := p.clone(n)
 	out.Content = nil
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		if value := follow(n.Content[i+1]); value.ShortTag() != "!!null" {
-			out.Content = append(out.Content, n.Content[i], p.withoutNulls(value, depth+1))
+			out.Content = append(out.Content, n.Content[i], p.withoutNulls(value))
 		}
 	}
 	return out

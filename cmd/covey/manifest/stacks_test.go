@@ -109,3 +109,28 @@ functions:
 		}
 	}
 }
+
+func TestAnEmptyPermissionsKeyIsReported(t *testing.T) {
+	t.Parallel()
+	const translated = "app: shop\nfunctions: {F: {code: src, permissions: []}}"
+	for _, own := range []string{"defaults:\n  permissions:\n", "functions: {F: {permissions: null}}"} {
+		result, err := ParseTranslated(FileName, []byte("stacks: {a: {template: t}}\n"+own), "", []byte(translated))
+		if err != nil || !strings.Contains(fmt.Sprint(result.Warnings), "F may use everything") {
+			t.Errorf("%q: got %q, %v", own, result.Warnings, err)
+		}
+	}
+}
+
+func TestAliasesCannotMultiplyAFile(t *testing.T) {
+	t.Parallel()
+	doubling := "defaults:\n  k0: &k0 {}\n"
+	for i := range 40 {
+		doubling += fmt.Sprintf("  k%d: &k%[1]d {a: *k%d, b: *k%[2]d}\n", i+1, i)
+	}
+	for _, own := range []string{"defaults: &d {a: *d, b: *d, c: *d}", doubling} {
+		_, err := ParseTranslated(FileName, []byte("stacks: {a: {template: t}}\n"+own), "", []byte(translation))
+		if err == nil || !strings.Contains(err.Error(), "aliases") {
+			t.Errorf("%.40q: got %.200v", own, err)
+		}
+	}
+}
