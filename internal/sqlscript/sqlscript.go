@@ -42,6 +42,22 @@ func Statements(script io.Reader) iter.Seq2[string, error] {
 	}
 }
 
+// HasQuery reports whether a statement has the keyword SELECT outside its texts, quoted names and comments.
+func HasQuery(statement string) bool {
+	data := []byte(strings.ToUpper(statement))
+	if !bytes.Contains(data, []byte("SELECT")) { // spares most rows of a dump the slower search
+		return false
+	}
+	for len(data) > 0 {
+		n, _ := token(data)
+		if string(data[:n]) == "SELECT" {
+			return true
+		}
+		data = data[n:]
+	}
+	return false
+}
+
 // split implements [bufio.SplitFunc]. A trigger has statements of its own, and ends only with "; END;".
 func split(data []byte, atEOF bool) (advance int, statement []byte, _ error) {
 	start := 0

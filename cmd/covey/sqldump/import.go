@@ -108,7 +108,9 @@ func (d *Dump) read(script io.Reader) error {
 		if m := insertsRow.FindStringSubmatch(statement[:min(len(statement), 1<<10)]); m != nil {
 			table = strings.ToLower(unquote(m))
 		}
-		if _, created := d.runs[table]; created {
+		// A statement that copies rows must see exactly those that come before it.
+		copies := (table != "" || createsTable.MatchString(statement)) && sqlscript.HasQuery(statement)
+		if _, created := d.runs[table]; created && !copies {
 			if edited {
 				return orderError(table)
 			}
@@ -122,7 +124,7 @@ func (d *Dump) read(script io.Reader) error {
 			continue
 		}
 		kept += int64(len(statement))
-		edited = edited || d.edits(statement, at > 0)
+		edited = edited || copies || d.edits(statement, at > 0)
 		switch m := createsTable.FindStringSubmatch(statement); {
 		case kept > maxSchema:
 			return errors.New("it is mostly not tables and their rows; run it with `covey d1 execute --file`")

@@ -75,3 +75,31 @@ func TestAViewThatEndsInACommentCanBeImportedAgain(t *testing.T) {
 		t.Errorf("%v in:\n%s", err, &script)
 	}
 }
+
+func TestAQueryNeverRunsBeforeTheRowsThatItReads(t *testing.T) {
+	t.Parallel()
+	const start = "CREATE TABLE a (x);CREATE TABLE b (x);INSERT INTO b VALUES (1);"
+	for rest, refused := range map[string]bool{
+		"INSERT INTO a SELECT x FROM b;DROP TABLE b;":                           false,
+		"INSERT INTO a /* b's */ VALUES ((select x FROM b));":                   false,
+		`INSERT INTO b ("select") VALUES ('a select');INSERT INTO b VALUES(2);`: false,
+		"INSERT INTO a SELECT x FROM b;INSERT INTO b VALUES (2);":               true,
+		"CREATE TABLE c AS SELECT x FROM b;DROP TABLE b;":                       true,
+	} {
+		d, err := ReadDump(strings.NewReader(start + rest))
+		if refused != (err != nil) {
+			t.Errorf("%s: got %v", rest, err)
+		}
+		if err != nil {
+			continue
+		}
+		var got strings.Builder
+		for statement := range d.statements {
+			got.WriteString(statement + ";")
+		}
+		if got.String() != start+rest {
+			t.Errorf("%s: it runs %s", rest, &got)
+		}
+		_ = d.Close()
+	}
+}
