@@ -22,11 +22,24 @@ const (
 )
 
 // FindRoles returns the path of a Static Web App's configuration that restricts its API to some roles, or "".
-// That file belongs to the site, so it looks above the function app's folder, and two levels deep beside it.
+// That file belongs to the site, so it looks two levels deep beside the function app's folder, and in each folder above.
 func FindRoles(dir string) string {
 	parent := filepath.Join(dir, "..")
+	found := rolesIn(parent, "", "*/", "*/*/")
+	if absolute, err := filepath.Abs(parent); err == nil {
+		parent = absolute
+	}
+	for found == "" && parent != filepath.Dir(parent) {
+		parent = filepath.Dir(parent)
+		found = rolesIn(parent, "")
+	}
+	return found
+}
+
+// rolesIn is [FindRoles] for the folders of parent that match some patterns.
+func rolesIn(parent string, folders ...string) string {
 	files := os.DirFS(parent)
-	for _, folder := range []string{"", "*/", "*/*/"} {
+	for _, folder := range folders {
 		names, _ := fs.Glob(files, folder+"staticwebapp.config.json") // the pattern is valid
 		for _, name := range names {
 			if info, err := fs.Stat(files, name); err != nil || !info.Mode().IsRegular() || info.Size() > maxSiteConfig {

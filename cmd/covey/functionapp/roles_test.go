@@ -36,3 +36,18 @@ func TestRolesOfAStaticWebAppMustBeWaived(t *testing.T) {
 		translate(t, in)
 	}
 }
+
+func TestRolesAreFoundAboveANestedAPI(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	site := fstest.MapFS{
+		"src/api/host.json":        {},
+		"staticwebapp.config.json": {Data: []byte(`{"routes": [{"route": "/api/*", "allowedRoles": ["admin"]}]}`)},
+	}
+	if err := os.CopyFS(root, site); err != nil {
+		t.Fatal(err)
+	}
+	if got := FindRoles(filepath.Join(root, "src", "api")); got != filepath.Join(root, "staticwebapp.config.json") {
+		t.Errorf("got %q", got)
+	}
+}
