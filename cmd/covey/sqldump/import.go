@@ -77,7 +77,7 @@ type Dump struct {
 var (
 	createsTable = regexp.MustCompile(`(?i)^CREATE\s+(?:VIRTUAL\s+)?TABLE\s*(?:IF\s+NOT\s+EXISTS\s*)?` + name)
 	shapesTable  = regexp.MustCompile(`(?i)^(CREATE\s+(UNIQUE\s+)?INDEX|ALTER|DROP|PRAGMA)\b`)
-	editsRows    = regexp.MustCompile(`(?i)^(DELETE|UPDATE|WITH)\b`)
+	editsRows    = regexp.MustCompile(`(?i)^(DELETE|UPDATE|WITH|CREATE\s+(TEMP\w*\s+)?TRIGGER)\b`)
 	editsTable   = regexp.MustCompile(`(?i)^(ALTER|DROP)\s+TABLE\b`)
 	clearsTable  = regexp.MustCompile(`(?i)^(?:DELETE\s+FROM|DROP\s+TABLE\s+IF\s+EXISTS)\s*` + name + `[\s;]*$`)
 	insertsRow   = regexp.MustCompile(`(?i)^(?:INSERT(?:\s+OR\s+\w+)?|REPLACE)\s+INTO\s*` + name)
@@ -148,8 +148,8 @@ func (d *Dump) read(script io.Reader) error {
 	return w.Flush()
 }
 
-// edits reports whether a statement may change the rows that come before it. A dump has none, but it may
-// clear SQLite's own tables, and drop one that it is about to create.
+// edits reports whether a statement may change earlier rows, or act on later ones. A dump has none among
+// its rows, but it may clear SQLite's own tables, and drop one that it is about to create.
 func (d *Dump) edits(statement string, hasRows bool) bool {
 	if m := clearsTable.FindStringSubmatch(statement); m != nil {
 		if _, created := d.runs[strings.ToLower(unquote(m))]; !created {

@@ -47,7 +47,7 @@ func TestAScriptThatSortingWouldChangeIsRefused(t *testing.T) {
 	for between, refused := range map[string]bool{
 		`DELETE FROM "A"`: true, "UPDATE OR IGNORE a SET b = 0": true, "CREATE TABLE IF NOT EXISTS a (b)": true, "DELETE FROM sqlite_sequence": false,
 		"DELETE FROM main.a": true, "WITH c AS (SELECT 1) DELETE FROM a": true, "ALTER TABLE a ADD c": true, "DROP TABLE IF EXISTS a": true,
-		`DROP TABLE IF EXISTS "c"; CREATE TABLE c (d)`: false,
+		`DROP TABLE IF EXISTS "c"; CREATE TABLE c (d)`: false, "CREATE TRIGGER t AFTER INSERT ON a BEGIN DELETE FROM a; END": true,
 	} {
 		d, err := ReadDump(strings.NewReader("CREATE TABLE a (b); INSERT INTO a VALUES (1); " + between + "; INSERT INTO a VALUES (2);"))
 		if refused != (err != nil) {
