@@ -244,6 +244,7 @@ func TestPrewarmingRespectsTheMaximumAndGivesUpAfterAFailedStart(t *testing.T) {
 		capped.Max = 2
 		r.Reconcile([]Spec{capped})
 		time.Sleep(time.Minute)
+		synctest.Wait() // orders the earlier starts before the write
 		r.l.onLaunch = func(context.Context, int, *fakeInstance) error { return errInjected }
 		r.Reconcile([]Spec{capped, remembered("broken", 5)})
 		time.Sleep(10 * time.Minute)
