@@ -51,7 +51,7 @@ func newSandbox(t testing.TB, change ...func(*sandbox.Config)) *sandbox.Sandbox 
 func newReal(t testing.TB, box *sandbox.Sandbox, change func(*Config)) *Executor {
 	t.Helper()
 	cfg := testConfig(t)
-	cfg.CPUs = DefaultConfig().CPUs
+	cfg.CPUs = max(DefaultConfig().CPUs, 2) // tests overlap two events, and a new backlog begins with one for each CPU
 	cfg.Sandbox = box
 	cfg.Code = func(_ context.Context, digest string) (*os.File, error) {
 		path, err := examples.build(digest)
