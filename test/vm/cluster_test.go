@@ -31,10 +31,8 @@ func TestVMThreeServers(t *testing.T) {
 	l.deploy("greeter", program(t, "plugins/examples/grpc-plugin"))
 	l.deploy("thumbnail", program(t, "plugins/examples/thumbnail"))
 	// A source that the current build creates uses a feature, which would prevent the downgrade.
-	for _, name := range []string{"store", "downgrade"} {
-		for _, kind := range []string{"table", "bucket", "queue"} {
-			l.covey(kind, "create", name)
-		}
+	for _, kind := range []string{"table", "bucket", "queue"} {
+		l.covey(kind, "create", "downgrade")
 	}
 	l.changeBuild(guests, current, "upgrade")
 	callThroughEach(l, guests)
@@ -44,9 +42,10 @@ func TestVMThreeServers(t *testing.T) {
 		l.awaitHealthy(guests...)
 		expect(t, "no call fails while "+g.name+" reboots", calls(), "")
 	}
-	l.survivePowerCut(guests...)
-	callThroughEach(l, guests)
 	l.changeBuild(guests, previous, "downgrade")
+	l.changeBuild(guests, current, "second-upgrade")
+	l.survivePowerCut(guests...) // its deploy ends the way back
+	callThroughEach(l, guests)
 }
 
 // provision boots a new server with the guide's user data for cloud-init, and with one setting in
