@@ -8,6 +8,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -150,19 +152,38 @@ func TestTimeoutEndsTheInstanceBeforeTheAnswer(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)
 	deploy(t, c, "f", "conformance", wire.FunctionSpec{MaxInstances: 1, TimeoutMS: 1000})
+	// The number of instances proves nothing, because the node may prewarm the next one at any moment.
+	metric := regexp.MustCompile(`covey_executor_exits_total{function="default/f",reason="ended"} (\d+)`)
+	exits := func() (sum int) {
+		for _, n := range c.Nodes {
+			page, err := readPage(c, n, "/metrics")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if m := metric.FindStringSubmatch(page); m != nil {
+				count, _ := strconv.Atoi(m[1])
+				sum += count
+			}
+		}
+		return sum
+	}
 	for entry, cl := range hosts(t, c, "f") {
+		before := exits()
 		_, err := cl.Invoke(t.Context(), order("f", program.Input{Op: program.OpHang}))
 		answer, ok := errors.AsType[*client.Error](err)
 		if !ok || answer.Status != 504 || answer.Code != wire.CodeTimeout {
 			t.Errorf("%s: %v", entry, err)
+		}
+		if exits() == before {
+			t.Errorf("%s: after the 504 the instance has not exited", entry)
 		}
 		f, err := cl.Function(t.Context(), "default", "f")
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, p := range f.Placements {
-			if p.Instances+p.InFlight > 0 {
-				t.Errorf("%s: after the 504 there are %d instances with %d calls", entry, p.Instances, p.InFlight)
+			if p.InFlight > 0 {
+				t.Errorf("%s: after the 504 there are %d calls in flight", entry, p.InFlight)
 			}
 		}
 	}
