@@ -18,7 +18,8 @@ import (
 const (
 	// Each instance of the greedy app takes greedyMiB of its limit, after greedyDelay.
 	greedyMiB, greedyLimitMiB = 52, 64
-	greedyDelay               = 10 * time.Second
+	// greedyDelay outlasts the 30 s in which a node admits only a few events while none has finished.
+	greedyDelay = 45 * time.Second
 	// The steady app's one instance is the largest on the node.
 	steadyMiB, steadyLimitMiB = 250, 320
 	steadyRate                = 200
@@ -33,7 +34,7 @@ func (b *bench) pressure(ctx context.Context) error {
 	events := 100 // not shrunk, because they must exceed the node's memory
 	steadyEvent := fmt.Appendf(nil, `{"growMiB":%d}`, steadyMiB)
 	if err := errors.Join(
-		on.deploy(ctx, "greedy", b.handler(), wire.FunctionSpec{Concurrency: 1, MemoryBytes: greedyLimitMiB << 20}),
+		on.deploy(ctx, "greedy", b.handler(), wire.FunctionSpec{Concurrency: 1, MemoryBytes: greedyLimitMiB << 20, TimeoutMS: 120_000}),
 		on.deploy(ctx, "steady/steady", b.handler(), wire.FunctionSpec{MemoryBytes: steadyLimitMiB << 20}),
 		on.createQueue(ctx, "work"), on.createQueue(ctx, "done"),
 	); err != nil {
