@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -17,9 +18,11 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestMain(m *testing.M) {
@@ -100,6 +103,51 @@ func TestStoppingNodeAnswersWhatIsOnItsWay(t *testing.T) {
 		}
 	case <-time.After(soon):
 		t.Error("the server lingers without connections")
+	}
+}
+
+// TestStoppingNodeAnswersItsLastConnections connects after the drain's own linger has passed. The
+// calls arrive once the port has closed, and their clients must learn that they did not run.
+func TestStoppingNodeAnswersItsLastConnections(t *testing.T) {
+	t.Parallel()
+	lender := httptest.NewTLSServer(http.NotFoundHandler())
+	lender.Close()
+	for name, size := range map[string]int{"fast path": 0, "slow path": 20 << 10} {
+		t.Run(name, func(t *testing.T) {
+			testenv.FakeTime(t, func(t *testing.T) {
+				n := newFakeNode(t)
+				port := bufconn.Listen(64 << 10)
+				s := newServer(t, n, func(c *Config) { c.Listener, c.TLS = port, &tls.Config{Certificates: lender.TLS.Certificates} })
+				ctx, stop := context.WithCancel(t.Context())
+				ended := make(chan error, 1)
+				go func() { ended <- s.Run(ctx) }()
+				s.Drain()
+				time.Sleep(2 * s.cfg.Linger)
+
+				plain, err := port.Dial()
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer plain.Close()
+				// In TLS 1.3, a client sends its call without waiting for the server to finish the handshake.
+				c := tls.Client(plain, &tls.Config{InsecureSkipVerify: true, VerifyConnection: func(tls.ConnectionState) error {
+					stop()
+					time.Sleep(s.cfg.Linger / 2)
+					return nil
+				}})
+				_, _ = fmt.Fprintf(c, "%sContent-Length: %d\r\n\r\n%s", n.head(""), size, strings.Repeat("x", size))
+				resp, err := http.ReadResponse(bufio.NewReader(c), nil)
+				if err != nil || resp.Header.Get(wire.HeaderError) != string(wire.CodeDraining) {
+					t.Errorf("call on the last connection: %v, %v", resp, err)
+				}
+				if _, err := port.Dial(); err == nil {
+					t.Error("the port is still open")
+				}
+				if err := <-ended; err != nil {
+					t.Error(err)
+				}
+			})
+		})
 	}
 }
 

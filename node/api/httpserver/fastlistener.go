@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // fastListener serves small HTTP/1.1 requests itself, with or without TLS. At the first
@@ -26,6 +27,10 @@ type fastListener struct {
 	done   chan struct{} // closed by Close
 	once   sync.Once
 
+	closePort func() error   // closes inner and ends accept; it is idempotent
+	accepting sync.WaitGroup // counts accept
+	newest    time.Time      // when the last connection arrived; accept owns it while it runs
+
 	closing atomic.Bool // connections close after their current call
 	conns   sync.WaitGroup
 
@@ -42,24 +47,43 @@ func newFastListener(s *Server, inner *listener, slow *http.Server) *fastListene
 		// Without this value, httputil.ReverseProxy does not abort a response that fails.
 		base: context.WithValue(context.Background(), http.ServerContextKey, slow),
 	}
-	q.conns.Go(q.accept)
+	closed := make(chan struct{})
+	q.closePort = sync.OnceValue(func() error {
+		close(closed)
+		return inner.Close()
+	})
+	q.accepting.Go(func() { q.accept(closed) })
 	return q
 }
 
-// accept accepts connections until the listener is closed.
-func (l *fastListener) accept() {
+// accept accepts connections until the port is closed.
+func (l *fastListener) accept(closed <-chan struct{}) {
 	for {
 		c, err := l.inner.accept()
 		if err == nil {
+			l.newest = time.Now()
 			l.conns.Go(func() { l.serve(c) })
 			continue
 		}
 		select {
+		case <-closed: // the error would stop net/http, which open connections may still need
+			return
+		default:
+		}
+		select {
 		case l.failed <- err: // net/http decides whether the error is temporary
-		case <-l.done:
+		case <-closed:
 			return
 		}
 	}
+}
+
+// stopAccepting closes the port, and returns the arrival time of the last connection, or zero.
+// Open connections can still move to net/http. It must precede shutdown.
+func (l *fastListener) stopAccepting() time.Time {
+	_ = l.closePort() // Close returns the error
+	l.accepting.Wait()
+	return l.newest
 }
 
 // Accept returns the next connection that needs net/http.
@@ -77,7 +101,7 @@ func (l *fastListener) Accept() (net.Conn, error) {
 // Close stops accepting. Open connections stay until shutdown.
 func (l *fastListener) Close() error {
 	l.once.Do(func() { close(l.done) })
-	return l.inner.Close()
+	return l.closePort()
 }
 
 // Addr implements [net.Listener].
@@ -110,6 +134,7 @@ func (l *fastListener) serve(nc *conn) {
 func (l *fastListener) abort() {
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
+	l.stopAccepting()
 	_ = l.Close()
 	l.shutdown(ended)
 }

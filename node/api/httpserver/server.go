@@ -64,9 +64,9 @@ type Config struct {
 	// Valid reports whether a token or access key still works. Without it, requests outlast
 	// their credentials; see [auth.Watch].
 	Valid func(state.TokenID) bool
-	// Linger is how long idle connections stay open once draining has begun. A request may
-	// already be on its way on one, and closing it would leave the client unsure whether the
-	// call ran. Default 500 ms, enough for clients and load balancers to notice the drain.
+	// Linger is how long idle connections stay open once draining has begun, and after the last one
+	// was accepted. A request may already be on its way, and closing would leave the client unsure whether
+	// the call ran. Default 500 ms, enough for clients and load balancers to notice the drain.
 	Linger time.Duration
 }
 
@@ -178,7 +178,9 @@ func (s *Server) Run(ctx context.Context) error {
 	left := s.cfg.DrainTimeout - time.Since(*s.drain.since.Load())
 	shutdown, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(left, min(s.cfg.DrainTimeout, lastResponses)))
 	defer cancel()
-	s.linger(shutdown, listener)
+	s.linger(shutdown, listener, *s.drain.since.Load())
+	newest := fast.stopAccepting()
+	s.linger(shutdown, listener, newest)
 	var ending sync.WaitGroup
 	ending.Go(func() { fast.shutdown(shutdown) }) // returns by the drain deadline
 	if err := srv.Shutdown(shutdown); err != nil {
@@ -192,10 +194,9 @@ func (s *Server) Run(ctx context.Context) error {
 	return nil
 }
 
-// linger waits until Config.Linger has passed since draining began, or until all
-// connections have closed.
-func (s *Server) linger(ctx context.Context, l *listener) {
-	ctx, cancel := context.WithDeadline(ctx, s.drain.since.Load().Add(s.cfg.Linger))
+// linger waits until Config.Linger has passed since start, or until all connections have closed.
+func (s *Server) linger(ctx context.Context, l *listener, start time.Time) {
+	ctx, cancel := context.WithDeadline(ctx, start.Add(s.cfg.Linger))
 	defer cancel()
 	for l.connections() > 0 && ctx.Err() == nil {
 		backoff.Sleep(ctx, 10*time.Millisecond)
