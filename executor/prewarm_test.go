@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/keepalive"
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -218,6 +219,38 @@ func TestPrewarmingUsesOnlyFreeMemoryAndEvictsNothing(t *testing.T) {
 			t.Errorf("%d starts", starts)
 		}
 	})
+}
+
+// A call waits for the instance that is being prewarmed. That start may not evict, but the call's own may.
+func TestCallOutlastsAPrewarmThatFindsNoRoom(t *testing.T) {
+	withDisk := func(s *Spec) { quiet(s); s.Scratch = 1 << 20 }
+	for name, roomForOne := range map[string]func(*fakeLauncher){
+		"descriptors": func(l *fakeLauncher) { l.maxInstances = 1 },
+		"scratch": func(l *fakeLauncher) {
+			l.onLaunch = func(context.Context, int, *fakeInstance) error {
+				if l.living() > 1 {
+					return &capacity.ScratchError{Reason: "the disk is full"}
+				}
+				return nil
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onFakes(t, func(cfg *Config, l *fakeLauncher) {
+				realistic(cfg, l)
+				roomForOne(l)
+				l.compiles = 2 * time.Second
+			}, func(t *testing.T, r *rig) {
+				idle, wanted := named("idle", withDisk), named("wanted", withDisk)
+				wanted.Warm = 1
+				r.mustCall(t, idle)
+				r.Reconcile([]Spec{*idle, *wanted})
+				time.Sleep(r.l.compiles / 2)
+				r.mustCall(t, wanted)
+				r.wantLiving(t, 1)
+			})
+		})
+	}
 }
 
 func TestPrewarmingWaitsForAnIdleCPU(t *testing.T) {

@@ -280,6 +280,15 @@ func (in *instance) notePorts() {
 	}
 }
 
+// refusal returns the queued calls' error after a denied start. Prewarming takes only what is free, so
+// its denial refuses no call. Those calls get their own start, which may evict.
+func (in *instance) refusal(denied error) error {
+	if in.prewarmed && !errors.Is(denied, errSealed) {
+		return nil
+	}
+	return denied
+}
+
 // startFailed records a failed start and returns the error for the queued calls, or nil
 // if they can keep waiting.
 func (in *instance) startFailed(err error) error {
@@ -295,13 +304,13 @@ func (in *instance) startFailed(err error) error {
 		p.mu.Lock()
 		p.denied = denial{until: time.Now().Add(denialBackoff), sealed: errors.Is(err, errSealed)} // calls go to other nodes meanwhile
 		p.mu.Unlock()
-		return err
+		return in.refusal(err)
 	case errors.Is(err, ErrNoCapacity):
 		p.m.starts.WithLabelValues("no_memory").Inc()
 		p.mu.Lock()
 		p.denyMemoryLocked(time.Now())
 		p.mu.Unlock()
-		return err
+		return in.refusal(err)
 	}
 	// The reason comes from the function and is sent to other nodes, so it must be
 	// valid UTF-8.
