@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/test/testenv"
@@ -38,6 +39,7 @@ type fakeLauncher struct {
 
 	cgroups      bool // which lets the executor overcommit
 	maxInstances int
+	maxDisks     int // scratch disks, one for each instance; 0 means no limit
 	workers      int // of each instance
 	serial       bool
 	silent       bool // its calls report no usage
@@ -76,6 +78,9 @@ type fakeInstance struct {
 }
 
 func (l *fakeLauncher) launch(ctx context.Context, in *instance) (*launched, error) {
+	if l.maxDisks > 0 && l.living() >= l.maxDisks {
+		return nil, &capacity.ScratchError{Reason: "the disk is full"}
+	}
 	l.mu.Lock()
 	f := &fakeInstance{l: l, n: len(l.started) + 1, id: in.id, gone: make(chan struct{}), memory: 1 << 20, drains: true}
 	l.started = append(l.started, f)

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/keepalive"
-	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -226,14 +225,7 @@ func TestCallOutlastsAPrewarmThatFindsNoRoom(t *testing.T) {
 	withDisk := func(s *Spec) { quiet(s); s.Scratch = 1 << 20 }
 	for name, roomForOne := range map[string]func(*fakeLauncher){
 		"descriptors": func(l *fakeLauncher) { l.maxInstances = 1 },
-		"scratch": func(l *fakeLauncher) {
-			l.onLaunch = func(context.Context, int, *fakeInstance) error {
-				if l.living() > 1 {
-					return &capacity.ScratchError{Reason: "the disk is full"}
-				}
-				return nil
-			}
-		},
+		"scratch":     func(l *fakeLauncher) { l.maxDisks = 1 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			onFakes(t, func(cfg *Config, l *fakeLauncher) {
