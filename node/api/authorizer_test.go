@@ -47,7 +47,7 @@ func newGuarded(t *testing.T) *guarded {
 		"static": `{"route":"/static","response_status":200,"response_body":"for staff","authorizer":"idem"}`,
 		"rest":   `{"function":"echo","route":"GET /{path*}","auth":"public"}`,
 	} {
-		into[wire.Trigger](t, do(g.Server, "PUT", "/v1/apps/default/triggers/"+name, g.node.deployer, spec), http.StatusOK)
+		into[wire.Trigger](t, do(g.Server, "PUT", "/v1/apps/default/triggers/"+name, g.node.deployer, spec, wire.HeaderConfirm, "true"), http.StatusOK)
 	}
 	g.node.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 		if req.Function == "idem" {

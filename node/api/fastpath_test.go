@@ -129,7 +129,7 @@ func TestRoutesAnswerAlikeOnBothPaths(t *testing.T) {
 		"web":  `{"function":"web","route":"/web/{path+}","auth":"public"}`,
 		"shop": `{"function":"echo","route":"$default","auth":"public","domains":["shop.example"]}`,
 	} {
-		into[wire.Trigger](t, do(s, "PUT", "/v1/apps/default/triggers/"+name, n.admin, spec), http.StatusOK)
+		into[wire.Trigger](t, do(s, "PUT", "/v1/apps/default/triggers/"+name, n.admin, spec, wire.HeaderConfirm, "true"), http.StatusOK)
 	}
 	var slowCalls atomic.Int32
 	n.invoke = func(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {

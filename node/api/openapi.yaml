@@ -5516,6 +5516,10 @@ components:
     PlanStep:
       description: PlanStep changes one part of an app.
       properties:
+        access:
+          description: '`access` says whether a new or changed route needs credentials.'
+          enum: [public, guarded]
+          type: string
         action: {enum: [new, changed, removed, paused, run], type: string}
         changes: {items: {$ref: '#/components/schemas/Change'}, type: array}
         deletes:

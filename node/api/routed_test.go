@@ -32,7 +32,7 @@ func newRouteServer(t *testing.T) (*Server, *fakeNode) {
 		"staff":   `{"route":"/staff","response_status":200,"response_body":"for staff only"}`,
 		"off":     `{"function":"echo","route":"/off","auth":"public","paused":true}`,
 	} {
-		into[wire.Trigger](t, do(s, "PUT", "/v1/apps/default/triggers/"+name, n.deployer, spec), http.StatusOK)
+		into[wire.Trigger](t, do(s, "PUT", "/v1/apps/default/triggers/"+name, n.deployer, spec, wire.HeaderConfirm, "true"), http.StatusOK)
 	}
 	return s, n
 }

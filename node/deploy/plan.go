@@ -247,6 +247,9 @@ func (p *planner) step(s wire.PlanStep, summary string) {
 		parts = append(parts, "deletes "+s.Deletes)
 	}
 	s.Text = strings.TrimSuffix(s.Text+": "+cmp.Or(strings.Join(parts, ", "), summary), ": ")
+	if s.Access != "" {
+		s.Text += " (" + s.Access + ")"
+	}
 	p.Steps = append(p.Steps, s)
 }
 

@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -38,7 +39,10 @@ func newShop(t *testing.T) *shop {
 func (*shop) Env(*state.Version) map[string]string                { return nil }
 func (s *shop) HasCode(*clusterpb.VersionConfig) bool             { return !s.codeLost }
 func (*shop) Executions(state.FunctionKey) (_, _ string, _ error) { return "", "", nil }
-func (*shop) NewDomains(*clusterpb.Trigger) ([]string, error)     { return nil, nil }
+
+func (s *shop) NewDomains(t *clusterpb.Trigger) ([]string, error) {
+	return slices.DeleteFunc(slices.Clone(t.GetRoute().GetDomains()), func(name string) bool { return s.View().Domain(name) != nil }), nil
+}
 
 func (s *shop) Inspect(prefix string) (*eventspb.InspectResponse, error) {
 	return s.broker.Inspect(s.t.Context(), prefix)

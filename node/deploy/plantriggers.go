@@ -54,7 +54,11 @@ func (p *planner) deployTriggers(spec *wire.AppSpec, wanted []*clusterpb.Trigger
 	}
 	for _, t := range p.triggers(covered, wanted) {
 		if spec.Only != "" && !spec.Prune {
-			p.warn("trigger %s is not in covey.yaml; use --prune to delete it", t.GetName())
+			stays := ""
+			if accessOf(t) == "public" {
+				stays = ", and stays public"
+			}
+			p.warn("trigger %s is not in covey.yaml%s; use --prune to delete it", t.GetName(), stays)
 			continue
 		}
 		overwrites := p.madeByHand(t)
@@ -121,8 +125,20 @@ func (p *planner) trigger(old, t *clusterpb.Trigger, step wire.PlanStep) {
 	}
 	p.domains(t)
 	p.put(t, p.Before.Trigger(p.app, t.GetName()).GetRevision())
+	step.Access = accessOf(t)
 	from := trigger.Values(t)[0]
 	p.step(step, strings.TrimSuffix(fmt.Sprint(from.Name, " ", from.Get(), " -> ", trigger.Target(t)), " -> "))
+}
+
+// accessOf returns the [wire.PlanStep.Access] of a trigger.
+func accessOf(t *clusterpb.Trigger) string {
+	switch {
+	case t.GetRoute() == nil:
+		return ""
+	case trigger.NeedsCredentials(t):
+		return "guarded"
+	}
+	return "public"
 }
 
 // SpecOfTrigger converts a trigger's settings to their API form, defaults included.

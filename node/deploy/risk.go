@@ -17,6 +17,9 @@ func Risks(before, after *state.View, app state.AppName) (risks []string) {
 	for _, o := range trigger.Openings(before, after, app) {
 		risks = append(risks, "open "+o.String())
 	}
+	for _, h := range trigger.OpenHandlers(before, after, app) {
+		risks = append(risks, "open "+h.String())
+	}
 	for _, s := range after.Sources(app, state.TableSource) {
 		if old := before.Source(state.SourceKeyOf(s)); old != s {
 			for _, index := range typed.DroppedIndexes(old.GetIndexes(), s.GetIndexes()) {
@@ -27,25 +30,36 @@ func Risks(before, after *state.View, app state.AppName) (risks []string) {
 	return risks
 }
 
-// MayHaveRisks reports whether a command can change a trigger or a table.
+// MayHaveRisks reports whether a command can change a trigger, an alias or a table.
 func MayHaveRisks(cmd *clusterpb.Command) bool {
 	put := cmd.GetPut().GetResource()
 	writes := put.GetTrigger() != nil || put.GetSource().GetKind() == string(state.TableSource)
 	deletes := cmd.GetDelete().GetResource().GetTrigger() != nil || cmd.GetDelete().GetWithTriggers() || cmd.GetDeleteFunction().GetWithTriggers()
-	return writes || deletes || cmd.GetCommitRelease() != nil
+	moves := cmd.GetCommitRelease() != nil || cmd.GetPutAlias() != nil
+	return writes || deletes || moves
 }
 
-// askAboutOpenings marks the steps that open a guarded route. It needs the plan's result.
+// askAboutOpenings marks the steps that open a guarded route or handler. It needs the plan's result.
 func (p *planner) askAboutOpenings() {
 	stepOf := func(t *clusterpb.Trigger) int {
 		return slices.IndexFunc(p.Steps, func(s wire.PlanStep) bool { return s.Kind == "trigger" && s.Name == t.GetName() })
+	}
+	mark := func(s *wire.PlanStep, opened string) {
+		s.Overwrites = strings.TrimSuffix("the protection of "+opened+", and "+s.Overwrites, ", and ")
 	}
 	for _, o := range trigger.Openings(p.Before, p.After, p.app) {
 		i := max(stepOf(o.Guarded), stepOf(o.Open))
 		if i < 0 { // the guarded route has moved under a new name
 			i = len(p.Steps)
-			p.step(wire.PlanStep{Action: "changed", Kind: "trigger", Name: o.Open.GetName()}, "gets requests of "+o.Guarded.GetName())
+			p.step(wire.PlanStep{Action: "changed", Kind: "trigger", Name: o.Open.GetName(), Access: accessOf(o.Open)}, "gets requests of "+o.Guarded.GetName())
 		}
-		p.Steps[i].Overwrites = strings.TrimSuffix("the protection of "+o.String()+", and "+p.Steps[i].Overwrites, ", and ")
+		mark(&p.Steps[i], o.String())
+	}
+	for _, h := range trigger.OpenHandlers(p.Before, p.After, p.app) {
+		for i, s := range p.Steps {
+			if s.Kind == "function" && s.Name == h.Function {
+				mark(&p.Steps[i], h.String())
+			}
+		}
 	}
 }

@@ -50,6 +50,7 @@ func (g aliasCommands) setCommand() *cobra.Command {
 			return g.showAlias(app, name, alias)
 		}),
 	}
+	yesFlag(cmd)
 	cmd.Flags().StringVar(&split, "split", "", "send a fraction of the calls to a second version (`VERSION=WEIGHT`, between 0 and 1)")
 	return cmd
 }

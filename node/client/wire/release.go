@@ -68,6 +68,8 @@ type PlanStep struct {
 	Kind    string   `json:"kind"`
 	Name    string   `json:"name"`
 	Changes []Change `json:"changes,omitempty"`
+	// Access says whether a new or changed route needs credentials.
+	Access string `json:"access,omitempty" enum:"public,guarded"`
 	// Deletes describes the data that the step deletes, which needs a confirmation.
 	Deletes string `json:"deletes,omitempty"`
 	// Overwrites describes the canary, the route's protection, the change made by hand or the other project's deploy that the
