@@ -156,7 +156,7 @@ func (b *bench) deployApp(ctx context.Context, a app, s *server) (err error) {
 	s.addr = node.api
 	s.pids = []int{node.pid()}
 	s.stops = []func(){b.cluster.stop}
-	if err := b.runCLI(ctx, "deploy", a.dir, "--no-check"); err != nil {
+	if err := b.runCLI(ctx, "deploy", a.dir, "--allow-unauthenticated", "--no-check"); err != nil {
 		return err
 	}
 	err = await(ctx, time.Minute, func() error {

@@ -138,7 +138,7 @@ func (b *bench) deployWorker(ctx context.Context, dir string, flags ...string) e
 			return err
 		}
 	}
-	cmd := exec.CommandContext(ctx, b.covey, append([]string{"deploy", "--yes", dir, "--data-dir", b.cluster.members[0].dir}, flags...)...)
+	cmd := exec.CommandContext(ctx, b.covey, append([]string{"deploy", "--yes", "--allow-unauthenticated", dir, "--data-dir", b.cluster.members[0].dir}, flags...)...)
 	cmd.Env = append(os.Environ(), "PATH="+wranglerDeps+"/bin:"+os.Getenv("PATH"))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("deploy: %w: %s", err, out)

@@ -45,7 +45,7 @@ func routeSettings(t *clusterpb.Trigger) setting.List {
 	r.Files = cmp.Or(r.Files, new(clusterpb.StaticFiles))
 	return setting.List{
 		{Name: "route", Value: methodAndPath(r), Help: "requests to serve: [METHOD ]PATH, or $default for all that match no other route"},
-		{Name: "domains", Value: &r.Domains, Validate: state.CheckDomainName, Help: "host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one"},
+		{Name: "domains", Value: &r.Domains, Validate: state.CheckDomainName, Help: "host names to serve routes on, instead of under /app/APP"},
 		{Name: "auth", Value: &r.Auth, Default: "private", Choices: []string{"private", "public", "webhook", "authorizer"}, Help: "how requests are authorized: private needs a token, public nothing, webhook a signature, and authorizer asks a function"},
 		{Name: "authorizer", Value: &r.Authorizer.Function, Validate: checkFunctionRef, Help: "function that allows or denies each request, as NAME or NAME:ALIAS"},
 		{

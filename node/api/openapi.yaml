@@ -6678,7 +6678,7 @@ components:
           type: string
         description: {description: Free-form description., type: string}
         domains:
-          description: Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.
+          description: Host names to serve routes on, instead of under /app/APP.
           items: {type: string}
           type: array
         envelope:
@@ -6877,7 +6877,7 @@ components:
           type: string
         description: {description: Free-form description., type: string}
         domains:
-          description: Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.
+          description: Host names to serve routes on, instead of under /app/APP.
           items: {type: string}
           type: array
         envelope:

@@ -79,6 +79,7 @@ nav:
           - Importing once: guides/preload.md
           - Versions and rollouts: guides/traffic.md
           - Domains: guides/domains.md
+          - What is public: guides/public.md
           - WebSockets: guides/websockets.md
           - Authorizers: guides/authorizers.md
           - Secrets: guides/secrets.md

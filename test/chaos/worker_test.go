@@ -72,7 +72,7 @@ func (w *worker) deployNext() error {
 	if err := os.WriteFile(filepath.Join(w.project, "version.js"), fmt.Appendf(nil, "globalThis.version = %d;\n", w.version), 0o644); err != nil {
 		return err
 	}
-	return w.cli("deploy", "--yes", w.project)
+	return w.cli("deploy", "--yes", "--allow-unauthenticated", w.project)
 }
 
 // call sends one request through a node, without any retry, and decodes the answer.

@@ -155,7 +155,7 @@ func (a functionApp) refusals() {
 }
 
 func (a functionApp) keys() {
-	a.expect(true, "every request to unstated, vault gets 401", "deploy", a.dir)
+	a.expect(true, "every request to unstated, vault gets 401", "deploy", a.dir, "--allow-unauthenticated")
 	a.answers("401", "GET /api/vault?code=", "")
 	a.answers("401", "GET /api/vault?code=tin", "")
 	a.expect(true, "", "secret", "set", "AZURE_FUNCTION_KEYS", "--from-file", a.write("../key", "tin, unstated:own\n"))
@@ -251,7 +251,7 @@ func (a functionApp) hangs() {
 }
 
 func (a functionApp) chain() {
-	a.expect(true, "store: Cosmos DB output writes table/shop.orders", "deploy", a.dir)
+	a.expect(true, "store: Cosmos DB output writes table/shop.orders", "deploy", a.dir, "--allow-unauthenticated")
 	if got := a.ask(2, "PUT /api/orders", `[{"id": "a", "land": "de", "item": "tea"}, {"id": "a", "land": "fr", "item": "jam"}]`); got != "202" {
 		a.Fatal(got)
 	}
@@ -266,7 +266,7 @@ func (a functionApp) chain() {
 
 // folders deploys an app with function.json, which lacks Microsoft's library.
 func (a functionApp) folders() {
-	a.expect(true, "keep: blob input reads bucket/words/{queueTrigger}", "deploy", a.dir)
+	a.expect(true, "keep: blob input reads bucket/words/{queueTrigger}", "deploy", a.dir, "--allow-unauthenticated")
 	a.expect(true, "", "object", "copy", a.write("../word", "hello"), "words:ann")
 	a.answers(`202 {"taken":"ann"}`, "GET /api/take/ann", "")
 	a.awaitSaw("hello", "hello ann", "hello ann", "hello ann")

@@ -67,7 +67,7 @@ func TestIntegrationFrameworksRunBehindTheirDomains(t *testing.T) {
 		world.SetDNS(domain, "A "+address(i+1))
 		runsOn[app] = c.id(c.nodes[i%3])
 		for _, args := range [][]string{
-			{"deploy", app + "/web", filepath.Join(dir, app), "--set", "nodeSelector." + fmt.Sprint("n=", i%3), "--env", path, "--env", pythonPath, "--set", "startTimeout=1m", "--timeout", "1m"},
+			{"deploy", app + "/web", filepath.Join(dir, app), "--allow-unauthenticated", "--set", "nodeSelector." + fmt.Sprint("n=", i%3), "--env", path, "--env", pythonPath, "--set", "startTimeout=1m", "--timeout", "1m"},
 			{"domain", "import", domain, cert, key},
 		} {
 			testenv.Poll(t, func() error { _, err := covey(append(args, "--data-dir", entry.dir)...); return err })

@@ -130,7 +130,7 @@ func importWithIntegrations(t *testing.T, c *cluster, name, libraries, pythonPat
 		if grep -E '^(Left out|Will fail)' report; then cat report; exit 1; fi
 		cp -r "$3/node_modules" .covey/import/code/integrations-*
 		echo "profiles: {offline: {defaults: {noInstall: true, startTimeout: 2m, env: {PYTHONPATH: '$4'}}}}" >>covey.yaml`, dir, coveyBin, libraries, pythonPath)
-	operator{t, c.nodes[0].dir}.do("deploy %s --profile offline", dir)
+	operator{t, c.nodes[0].dir}.do("deploy %s --profile offline --allow-unauthenticated", dir)
 }
 
 func testUnknownProperties(t *testing.T, dir string) {
@@ -201,7 +201,7 @@ func importProject(t *testing.T, c *cluster, dir string, issuer issuer) imported
 	check(t, os.WriteFile(keys, []byte("first, second\n"), 0o600))
 	admin := operator{t, c.nodes[0].dir}
 	admin.do("secret set %s --from-file %s", secrets[0][1], keys)
-	admin.do("deploy %s --profile offline", dir)
+	admin.do("deploy %s --profile offline --allow-unauthenticated", dir)
 	return importedApp{name: filepath.Base(dir), nodes: c.nodes}
 }
 

@@ -25,13 +25,13 @@ var usersPrograms = []struct{ name, tool, fetch, deploy, use, want string }{
 			sed -i '/next\/font/d; /^const geist/,/^});/d; s/${geist[A-Za-z]*.variable} //g' app/layout.tsx
 			python3 -c 'from PIL import Image; Image.linear_gradient("L").save("public/photo.png")'
 			npm install --package-lock-only --ignore-scripts --no-audit; npm ci --ignore-scripts --no-audit`,
-		deploy: "covey deploy next/web .",
+		deploy: "covey deploy next/web . --allow-unauthenticated",
 		use:    "node ../browser.js $CHROMIUM next", want: "served by",
 	},
 	{
 		name: "spring", tool: "mvn",
 		fetch:  "mvn -q -B package",
-		deploy: "covey deploy spring/web target/demo-1.jar",
+		deploy: "covey deploy spring/web target/demo-1.jar --allow-unauthenticated",
 		use:    "get spring", want: "Greetings from Spring Boot!",
 	},
 	{
@@ -43,19 +43,19 @@ var usersPrograms = []struct{ name, tool, fetch, deploy, use, want string }{
 	{
 		name: "crate", tool: "cargo",
 		fetch:  "cargo fetch",
-		deploy: "covey deploy crate/web .",
+		deploy: "covey deploy crate/web . --allow-unauthenticated",
 		use:    "get crate", want: "a page beside the program",
 	},
 	{
 		name: "gradio", tool: "/usr/bin/python3",
 		fetch:  "uv pip install -q --python /usr/bin/python3 --target ../unused -r requirements.txt",
-		deploy: "covey deploy gradio/web . --min-instances 2",
+		deploy: "covey deploy gradio/web . --min-instances 2 --allow-unauthenticated",
 		use:    "node ../browser.js $CHROMIUM gradio", want: "served by",
 	},
 	{
 		name: "pnpm", tool: "node",
 		fetch:  "pnpm install",
-		deploy: "covey deploy pnpm/web packages/api",
+		deploy: "covey deploy pnpm/web packages/api --allow-unauthenticated",
 		use:    "get pnpm", want: "back in 1m",
 	},
 }

@@ -42,7 +42,7 @@ func TestIntegrationRecognizedProjectsAnswer(t *testing.T) {
 	} {
 		t.Run(p.name, func(t *testing.T) {
 			host := p.name + ".example.com"
-			if _, err := covey("deploy", p.name+"/web", folder(t, append(p.files, "covey.yaml", "domains: ["+host+"]\n"+p.settings)...), "--data-dir", n.dir); err != nil {
+			if _, err := covey("deploy", p.name+"/web", folder(t, append(p.files, "covey.yaml", "domains: ["+host+"]\n"+p.settings)...), "--allow-unauthenticated", "--data-dir", n.dir); err != nil {
 				t.Fatal(err)
 			}
 			testenv.Poll(t, func() error {

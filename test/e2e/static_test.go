@@ -16,6 +16,7 @@ name: site
 runtime: exec
 command: /bin/echo called
 domains: [site.example]
+public: site.example/{path*} -> site
 triggers:
   folder: {route: "/folder/{path*}", auth: public, staticDir: public}
   bucket: {route: "/bucket/{path*}", auth: public, staticBucket: files/public}

@@ -129,7 +129,7 @@ func TestIntegrationWorkers(t *testing.T) {
 		p.expect(true, "", "secret", "set", name, "--from-file", "secret")
 	}
 	p.expect(true, "", "app", "limits", "default", "--private-network", postgres.addr)
-	p.expect(true, "new bucket/shop-state", "deploy")
+	p.expect(true, "new bucket/shop-state", "deploy", "--allow-unauthenticated")
 
 	// Each step leaves data for the next ones.
 	for _, step := range []struct {

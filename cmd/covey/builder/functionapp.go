@@ -39,9 +39,9 @@ var localFile = regexp.MustCompile(`(?i)(^|/)(local\.settings\b[^/]*$|__azurite_
 // Inspection is the part of a build that needs the cluster, because only the function's code knows its triggers.
 type Inspection struct {
 	// Defaults are the settings under which an instance describes the function.
-	Defaults *manifest.Manifest
+	Defaults *manifest.Implied
 	// Imply translates the instance's description. app holds what the owner states, and secrets the names of the app's.
-	Imply func(description []byte, app *wire.AppSpec, secrets []string) (*manifest.Manifest, error)
+	Imply func(description []byte, app *wire.AppSpec, secrets []string) (*manifest.Implied, error)
 }
 
 // useFunctionApp chooses the host for Azure's functions, and refuses the languages that it has no worker for.
@@ -151,9 +151,9 @@ func (t *target) asProject() *project {
 func (s *Source) inspectFunctionApp(t *target, opts Options) *Inspection {
 	p := t.asProject()
 	s.mentionLocalSettings(t.dir, opts)
-	return &Inspection{Defaults: functionapp.Defaults(), Imply: func(description []byte, app *wire.AppSpec, secrets []string) (*manifest.Manifest, error) {
+	return &Inspection{Defaults: functionapp.Defaults(), Imply: func(description []byte, app *wire.AppSpec, secrets []string) (*manifest.Implied, error) {
 		in := functionapp.Input{Manifest: s.Manifest, Sources: app.Sources, Triggers: app.Triggers, Secrets: secrets, App: new(azure.App), Uses: p.dependsOn}
-		in.RolesFile = functionapp.FindRoles(t.dir)
+		in.Roles = functionapp.FindRoles(t.dir)
 		if err := json.Unmarshal(description, in.App); err != nil {
 			return nil, fmt.Errorf("read the list of the app's functions: %w", err)
 		}

@@ -1,10 +1,7 @@
 package builder
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -57,14 +54,12 @@ func (p *Proposal) YAML() string {
 // Save adds the settings to the manifest in dir, which it creates if necessary. It keeps all other lines.
 func (p *Proposal) Save(dir string) error {
 	file := filepath.Join(dir, manifest.FileName)
-	text, err := os.ReadFile(file)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	for _, s := range p.Settings {
-		if text, err = manifest.Set(text, s); err != nil {
-			return fmt.Errorf("add %s to %s: %w", s.Name, file, err)
+	return manifest.Edit(file, func(text []byte) (_ []byte, err error) {
+		for _, s := range p.Settings {
+			if text, err = manifest.Set(text, s); err != nil {
+				return nil, fmt.Errorf("add %s to %s: %w", s.Name, file, err)
+			}
 		}
-	}
-	return os.WriteFile(file, text, 0o644)
+		return text, nil
+	})
 }

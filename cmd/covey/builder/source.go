@@ -172,7 +172,7 @@ type Code struct {
 	// Language is that of the program, such as language.Go, or "" if it is unknown.
 	Language string
 	// Implied holds what another platform's files say about the function, or is nil.
-	Implied *manifest.Manifest
+	Implied *manifest.Implied
 	// Inspection is set if the rest of that is known only to the code.
 	Inspection *Inspection
 	// Static means that SiteDir is a site that needs a route. With SinglePage, its index.html handles all other paths.

@@ -195,12 +195,13 @@ func bundleWorker(ctx context.Context, dir string, c *workers.Config, opts Optio
 }
 
 // mentionSecrets names the secrets that the Worker has in development, because Wrangler's file need not list them.
-func (s *Source) mentionSecrets(implied *manifest.Manifest, opts Options) {
+func (s *Source) mentionSecrets(implied *manifest.Implied, opts Options) {
+	complete := manifest.Manifest{FunctionSpec: s.Manifest.Complete(implied)}
 	var names []string
 	for _, file := range []string{".dev.vars", ".dev.vars.example"} {
 		text, _ := readText(filepath.Dir(s.wranglerFile), file) // it only gives a hint
 		for _, m := range regexp.MustCompile(`(?m)^(\w+) *=`).FindAllStringSubmatch(text, 100) {
-			if !s.Manifest.HasEnv(m[1]) && !implied.HasEnv(m[1]) && !slices.Contains(names, m[1]) {
+			if !complete.HasEnv(m[1]) && !slices.Contains(names, m[1]) {
 				names = append(names, m[1])
 			}
 		}

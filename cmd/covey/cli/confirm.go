@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -44,7 +45,15 @@ func (s *session) ask(cmd *cobra.Command, action string) error {
 	case !terminal(s.env.Stdin):
 		return usagef("this would %s; pass --yes to confirm", action)
 	}
-	fmt.Fprintf(s.env.Stderr, "This will %s. Continue? [y/N] ", action)
+	if !s.prompt(cmd.Context(), "This will "+action+". Continue?") {
+		return errDeclined
+	}
+	return nil
+}
+
+// prompt asks a question on the terminal, whatever the flags say, and reports whether the answer is yes.
+func (s *session) prompt(ctx context.Context, question string) bool {
+	fmt.Fprintf(s.env.Stderr, "%s [y/N] ", question)
 	answer := make(chan string, 1)
 	go func() { // after an interrupt, it ends with the process
 		line, _ := bufio.NewReader(s.env.Stdin).ReadString('\n') // no input means no
@@ -52,12 +61,10 @@ func (s *session) ask(cmd *cobra.Command, action string) error {
 	}()
 	select {
 	case text := <-answer:
-		if text == "y" || text == "yes" {
-			return nil
-		}
-	case <-cmd.Context().Done():
+		return text == "y" || text == "yes"
+	case <-ctx.Done():
+		return false
 	}
-	return errDeclined
 }
 
 // destructive makes cmd ask for confirmation. action is a format for its first argument.

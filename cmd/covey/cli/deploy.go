@@ -31,6 +31,12 @@ type deployFlags struct {
 	confirm  release.Confirm
 	// canAsk is set with --yes or on a terminal.
 	canAsk bool
+	// interactive is set on a terminal without --yes.
+	interactive bool
+	// allow is the owner's answer to the proposed routes, from the flag or the terminal, or nil.
+	allow *bool
+	// unlisted means that some proposed routes stay private.
+	unlisted bool
 	// folder is where accepted settings are saved. It is empty for a single file and for a whole app.
 	folder string
 	// accepted names the settings that have been saved there.
@@ -59,7 +65,11 @@ name in covey.yaml or else that of PATH. With --image, a single argument is the 
 
 If the files only suggest how the code runs, or if its start shows that it needs more memory or
 has a fixed port, Covey proposes settings. If you accept them, or pass --yes, it saves them in
-covey.yaml and goes on. It never proposes to make anything public.
+covey.yaml and goes on.
+
+A route that you have not written yourself, because it comes from another platform's files or
+from domains, needs a token until covey.yaml lists it under "public". The deploy shows such
+routes and asks. A script agrees with --allow-unauthenticated; --yes never adds to that list.
 
 A covey.yaml with the key "functions" describes a whole app. Its deploy removes the functions
 and triggers that the file lacks, but never a queue, a table or another source. With the key
@@ -74,7 +84,7 @@ To change some settings and keep the others, use covey function update.`,
   covey deploy shop/resize ./resize --memory 512MiB --timeout 1m --max-instances 8 --set idempotent=true
   covey deploy hello ./hello --env GREETING=hi --env-file prod.env
   covey deploy report ./report --runtime python --handler main.handler
-  covey deploy site ./site --domains www.example.com
+  covey deploy site ./site --domains www.example.com --allow-unauthenticated
   covey deploy legacy function.zip --handler lambda_function.lambda_handler
   covey deploy web --image nginx:1.27
   covey deploy . --image Dockerfile
@@ -89,6 +99,7 @@ To change some settings and keep the others, use covey function update.`,
 	failOnFlag(cmd, &d.FailOn)
 	profileFlag(cmd, &d.Profile)
 	d.confirm = sess.confirmation(cmd)
+	cmd.Flags().Bool(allowFlag, false, "make the proposed routes public, and list them in covey.yaml; with =false, keep unlisted ones private without asking")
 	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "build, print the plan, and change nothing in the cluster")
 	cmd.Flags().BoolVar(&d.Force, "redeploy", false, "create new versions even of unchanged functions")
 	cmd.Flags().BoolVar(&d.Prune, "prune", false, "delete the function's triggers that are not in covey.yaml")
@@ -131,6 +142,10 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 	d.Progress = sess.reporter()
 	yes, _ := cmd.Flags().GetBool("yes") // the flag exists
 	d.canAsk = yes || terminal(sess.env.Stdin)
+	d.interactive = d.canAsk && !yes
+	if allow, _ := cmd.Flags().GetBool(allowFlag); cmd.Flags().Changed(allowFlag) { // the flag exists
+		d.allow = &allow
+	}
 	for {
 		err := d.run(cmd.Context(), sess)
 		if proposal, ok := errors.AsType[*builder.Proposal](err); ok && d.canAsk && d.canSave(proposal) {
@@ -188,6 +203,10 @@ func (d *deployFlags) run(ctx context.Context, sess *session) error {
 	if err := r.Inspect(ctx); err != nil {
 		return err
 	}
+	agreed, err := d.publish(ctx, sess, r)
+	if err != nil {
+		return err
+	}
 	if err := r.Compare(ctx); err != nil {
 		return err
 	}
@@ -199,6 +218,7 @@ func (d *deployFlags) run(ctx context.Context, sess *session) error {
 		sess.say("warning: this deploy would %s", risk)
 		risks = append(risks, risk)
 	}
+	d.warnOfUnlisted(sess)
 	if len(r.Plan.Steps) == 0 {
 		sess.say("nothing has changed")
 	}
@@ -209,6 +229,9 @@ func (d *deployFlags) run(ctx context.Context, sess *session) error {
 		if err := d.confirm("%s", strings.Join(risks, ", and ")); err != nil {
 			return err
 		}
+	}
+	if err := d.savePublic(sess, agreed); err != nil {
+		return err
 	}
 	if err := r.Stage(ctx); err != nil {
 		return err

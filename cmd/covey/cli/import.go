@@ -40,7 +40,7 @@ It needs no cluster. If there are no stacks yet, it takes the output of sam buil
 or else template.yaml.
 
 It carries over functions, layers, APIs, authorizers, domains, CloudFront's origins, queues, topics, buses, schedules,
-buckets, streams, tables, policies and nested stacks. A route is public only if it was open to everyone on AWS.
+buckets, streams, tables, policies and nested stacks. The deploy proposes to publish the routes that were open on AWS.
 The report names what will fail and what you must supply, and counts the rest.
 
 covey.yaml is yours to edit and commit. It has the choices of these flags, but no secret's value, and your overrides.
@@ -66,7 +66,7 @@ With --dry-run, it prints a covey.yaml that needs no templates, and changes noth
 	f.StringSliceVar(&im.choices.Plain, "plain", nil, "parameter whose value may be saved in covey.yaml, although it looks like a secret (repeatable)")
 	f.StringArrayVar(&im.domains, "domain", nil, "address of an API, a function's URL or a distribution, as ID=HOST or ID=/PATH (repeatable)")
 	f.StringSliceVar(&im.choices.Skip, "skip", nil, "logical ID of a resource to leave out, or ID.EVENT for an event of a SAM function (repeatable)")
-	f.StringSliceVar(&im.choices.Waive, "waive", nil, "logical ID of a distribution or of a firewall's association, to serve its routes without that protection (repeatable)")
+	f.StringSliceVar(&im.choices.Waive, "waive", nil, "one setting of a distribution or a firewall to do without, as the report names it (repeatable)")
 	f.StringVar(&im.choices.ConfigEnv, "config-env", "", "environment of samconfig.toml to take parameters from")
 	f.StringVar(&im.architecture, "arch", runtime.GOARCH, "the nodes' architecture, amd64 or arm64, to check compiled code against")
 	f.Lookup("arch").DefValue = "that of this machine"

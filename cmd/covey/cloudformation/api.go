@@ -154,13 +154,14 @@ func (t *translator) closeGuarded(r *resource) {
 // applyShield closes the APIs that a resource refers to. A firewall for an unknown API closes all that could have one.
 func (t *translator) applyShield(r *resource) {
 	reason := fmt.Sprintf("%s (%s) protects it", r.id, r.typeName)
+	properties := r.template.evaluate(r.raw.child("Properties"))
 	if strings.HasPrefix(r.typeName, "AWS::WAF") {
-		if r.waived() {
+		names := r.unwaived(cmp.Or(properties.child("WebACLArn"), properties.child("WebACLId"), r.raw))
+		if names == nil {
 			return
 		}
-		reason += " " + r.waiver()
+		reason += " " + howToWaive(names)
 	}
-	properties := r.template.evaluate(r.raw.child("Properties"))
 	found := false
 	for n := range properties.scalars() {
 		for _, h := range t.holesIn(n.value) {
@@ -302,15 +303,15 @@ func (e requests) label() string {
 var ambiguousPath = regexp.MustCompile(`[^\w/{}+*-]|/_`)
 
 // describeRoute completes the settings of a route to an endpoint. prefix is what the route has before the endpoint's path.
-func (t *translator) describeRoute(settings *mapping, r siteRoute, prefix string) {
+func (t *translator) describeRoute(added *trigger, r siteRoute, prefix string) {
+	settings := added.settings
 	a, e := r.api, r.endpoint
 	guard := a.guardOf(e)
-	switch reason := cmp.Or(r.closed, a.reasonToClose(e, guard, r.signed)); {
-	case reason != "":
-		t.notePrivate(e.at, r, reason)
-	case guard == nil:
-		settings.set("auth", "public")
-	default:
+	reason := cmp.Or(r.closed, a.reasonToClose(e, guard, r.signed))
+	if reason != "" || guard == nil || guard == a.policyCheck { // a policy may admit nearly everyone
+		t.propose(added.name, e.at, r, reason)
+	}
+	if reason == "" && guard != nil {
 		t.applyAuthorizer(settings, guard, e, a)
 		if guard.fromTemplate {
 			settings.set("authorizerPrefix", prefix)

@@ -90,7 +90,7 @@ func (c cdn) served(fatal func(...any)) func(method, path string) string {
 		Functions map[string]struct{ Triggers triggers }
 	}
 	result := Import(c.project())
-	if err := yaml.Unmarshal([]byte(result.File), &file); err != nil || result.File == "" {
+	if err := yaml.Unmarshal([]byte(agreed(result)), &file); err != nil || result.File == "" {
 		fatal(err, transcript(result))
 	}
 	var routes []route.Route

@@ -76,6 +76,11 @@ func Choose(in Input, c Choices) ([]manifest.Stack, error) {
 	trial.Stacks = cloneStacks(in.Stacks)
 	c.apply(trial.Stacks, scope, func(input) bool { return true })
 	t := run(trial, nil)
+	if len(c.Waive) > 0 { // new waivers replace those whose settings have changed
+		for i, s := range in.Stacks {
+			in.Stacks[i].Waive = slices.DeleteFunc(s.Waive, func(name string) bool { return !t.used[input{s.Name, waiveInput, name}] })
+		}
+	}
 	for _, key := range c.apply(in.Stacks, scope, func(key input) bool { return t.used[key] }) {
 		if !c.isPlain(key.stack, key.name) {
 			in.hideIfSecret(key, t)

@@ -57,16 +57,15 @@ func (t *translator) declareDistribution(r *resource) {
 // distribute gives a distribution its routes. All APIs are complete by now.
 func (t *translator) distribute(r *resource) {
 	config := r.properties.get("DistributionConfig")
-	var p protection
-	if !config.get("Enabled").flag(true) {
-		p.close("it is disabled")
-	}
 	config.get("Staging").accept("false")
 	if restriction := config.get("Restrictions", "GeoRestriction"); restriction.get("RestrictionType").accept("none") {
 		restriction.dismiss()
 	}
 	config.get("DefaultRootObject").text()
-	behaviors := t.behaviors(config, &p)
+	behaviors, guards := t.behaviors(config)
+	if enabled := config.get("Enabled"); !enabled.flag(true) {
+		guards = append(guards, enabled)
+	}
 	for _, key := range []string{"DefaultCacheBehavior", "CacheBehaviors", "Origins"} {
 		for _, n := range config.get(key).list() {
 			dismissIfOff(n.entries())
@@ -76,12 +75,8 @@ func (t *translator) distribute(r *resource) {
 	routes := t.combine(behaviors, func(b *behavior) []siteRoute { return t.routesOf(r, b) })
 	t.closeLeaks(behaviors, routes)
 	closed := ""
-	if unread := r.properties.unread(); len(unread) > 0 {
-		_, property, _ := strings.Cut(unread[0].path(), "DistributionConfig.")
-		p.close("it has " + cmp.Or(property, unread[0].key))
-	}
-	if !r.waived() && p.closed != "" {
-		closed = "its distribution may restrict the viewers: " + p.closed + " " + r.waiver()
+	if names := r.unwaived(append(guards, r.properties.unread()...)...); names != nil {
+		closed = "its distribution may restrict the viewers " + howToWaive(names)
 	}
 	for _, added := range routes {
 		added.name = r.derivedName() + "." + added.label()
@@ -101,8 +96,9 @@ func dismissIfOff(settings []*node) {
 // pathPattern matches a path or a folder, as in /favicon.ico, api/* and /api*.
 var pathPattern = regexp.MustCompile(`^/?((?:[\w.~-]+/)*[\w.~-]*)(\*?)$`)
 
-// behaviors returns those that Covey can express, in the order in which CloudFront tries them.
-func (t *translator) behaviors(config *node, p *protection) (all []*behavior) {
+// behaviors returns those that Covey can express, in the order in which CloudFront tries them. diverted has the
+// patterns of the others whose requests would reach another origin.
+func (t *translator) behaviors(config *node) (all []*behavior, diverted []*node) {
 	origins := map[string]*node{}
 	for _, origin := range config.get("Origins").list() {
 		origins[t.describeHoles(origin.get("Id").symbolic())] = origin
@@ -130,7 +126,7 @@ func (t *translator) behaviors(config *node, p *protection) (all []*behavior) {
 			}
 			if t.spend(nodeCost*len(ordered)) && slices.ContainsFunc(ordered[i+1:], diverts) {
 				t.note(Fails, n, "Covey cannot route by the pattern %s; use a path, or a folder and *", pattern)
-				p.close("the requests for " + pattern + " would reach another origin")
+				diverted = append(diverted, n.child("PathPattern"))
 			}
 			continue
 		}
@@ -139,7 +135,7 @@ func (t *translator) behaviors(config *node, p *protection) (all []*behavior) {
 		b.exact = match[2] == ""
 		all = append(all, b)
 	}
-	return all
+	return all, diverted
 }
 
 // mayShareRequests compares two patterns up to their first wildcards. That of the default behavior is empty.

@@ -28,6 +28,8 @@ type Input struct {
 type Result struct {
 	// File is a valid covey.yaml. It is empty if a note has the level [Refused].
 	File string `json:"file,omitempty"`
+	// Proposals has the routes that check no credentials of the app's users, by name. File makes none of them public.
+	Proposals map[string]manifest.Proposal `json:"-"`
 	// Code holds the templates' inline code, by the path that File expects it at. A path depends on its content.
 	Code map[string]string `json:"code,omitempty"`
 	// Addresses says where the app serves each API.
@@ -102,7 +104,7 @@ const (
 	parameterInput = "parameter"
 	skipInput      = "resource or event"
 	domainInput    = "API, function URL or distribution"
-	waiveInput     = "distribution or firewall's association"
+	waiveInput     = "waiver"
 	nameInput      = "derived name"
 )
 
@@ -116,7 +118,7 @@ func run(in Input, legacy *Legacy) *translator {
 		byName: map[string]*function{}, queues: map[string]*queue{}, roles: map[string]*role{}, machines: map[string]map[elf.Machine]bool{},
 		passedOn: map[string]grant{},
 	}
-	t.Result = Result{Code: map[string]string{}, Notes: []Note{}}
+	t.Result = Result{Code: map[string]string{}, Proposals: map[string]manifest.Proposal{}, Notes: []Note{}}
 	if err := state.CheckAppName(state.AppName(in.App)); err != nil {
 		t.note(Refused, nil, "%v; choose another with --app", err)
 	}
@@ -199,8 +201,13 @@ func (t *translator) translate(all []kind) {
 // checkInput refuses an entry's key that has had no effect, since it is most likely misspelled.
 func (t *translator) checkInput() {
 	for _, s := range t.Stacks {
+		for _, name := range s.Waive {
+			if !t.used[input{s.Name, waiveInput, name}] {
+				t.refuseWaiver(s.Name, name, s.Waive)
+			}
+		}
 		for kind, names := range map[string][]string{
-			parameterInput: append(slices.Collect(maps.Keys(s.Parameters)), s.Secrets...), skipInput: s.Skip, waiveInput: s.Waive,
+			parameterInput: append(slices.Collect(maps.Keys(s.Parameters)), s.Secrets...), skipInput: s.Skip,
 			domainInput: slices.Collect(maps.Keys(s.Domains)), nameInput: slices.Collect(maps.Keys(s.Names)),
 		} {
 			for _, name := range names {
@@ -216,18 +223,6 @@ func (tmpl *template) use(kind, name string) { tmpl.t.used[input{tmpl.entry.Name
 
 // skips reports whether the owner has asked to leave out a resource or an event.
 func (tmpl *template) skips(id string) bool { return slices.Contains(tmpl.entry.Skip, tmpl.path+id) }
-
-// waived reports whether the owner does without the protection of a distribution or a firewall.
-func (r *resource) waived() bool {
-	id := r.template.path + r.id
-	r.template.use(waiveInput, id)
-	return slices.Contains(r.template.entry.Waive, id)
-}
-
-// waiver says how to do so.
-func (r *resource) waiver() string {
-	return fmt.Sprintf("(to do without that, pass --waive %s%s)", r.template.path, r.id)
-}
 
 // skips is that of the node's template, and notes it.
 func (t *translator) skips(id string, n *node) bool {

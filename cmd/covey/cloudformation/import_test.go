@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -54,9 +55,22 @@ func sample(t testing.TB, name string) string {
 	return string(text)
 }
 
-// transcript returns the file and the notes.
+var routeLine = regexp.MustCompile(`(?m)^( +'?([\w.-]+)'?: \{route: (?:'[^']*'|[^,}]*)(?:, domains: \[.*?\])?)(.*)$`)
+
+// agreed returns the file with auth on each route that the owner could make public by listing it.
+func agreed(r Result) string {
+	return routeLine.ReplaceAllStringFunc(r.File, func(line string) string {
+		m := routeLine.FindStringSubmatch(line)
+		if p, proposed := r.Proposals[m[2]]; !proposed || p.Guard != "" || strings.Contains(line, "authorizer:") {
+			return line
+		}
+		return m[1] + ", auth: public" + m[3]
+	})
+}
+
+// transcript returns the agreed file and the notes.
 func transcript(r Result) string {
-	text := r.File
+	text := agreed(r)
 	for _, note := range r.Notes {
 		text += fmt.Sprintf("# %s: %s\n", note.Level, note)
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/covey-dev/covey/cmd/covey/manifest"
 	"github.com/covey-dev/covey/events/route"
 )
 
@@ -237,27 +238,26 @@ func (t *translator) addRoute(s *site, r siteRoute, prefix string, hosts []strin
 	if s.api != nil && r.endpoint.at.tmpl == at.tmpl { // the API's stack can rename the trigger
 		at = r.endpoint.at
 	}
-	settings := t.addTrigger(at, r.name, to, "route", r.below(prefix).pattern()).settings
+	added := t.addTrigger(at, r.name, to, "route", r.below(prefix).pattern())
+	settings := added.settings
 	settings.set("domains", hosts)
 	if r.endpoint != nil {
 		if prefix != "" {
 			t.note(Differs, s.at, "handlers see %s before its paths, also in resource and routeKey; to avoid that, pass --domain %s=HOST", prefix, s.id())
 		}
-		t.describeRoute(settings, r, prefix+r.prefix)
+		t.describeRoute(added, r, prefix+r.prefix)
 		return
 	}
-	if r.closed == "" {
-		settings.set("auth", "public")
-	} else {
-		t.notePrivate(s.at, r, r.closed)
-	}
+	t.propose(added.name, s.at, r, r.closed)
 	for _, key := range r.files.keys {
 		settings.put(key, r.files.get(key))
 	}
 }
 
-func (t *translator) notePrivate(at *node, r siteRoute, reason string) {
-	if !r.quiet {
+// propose offers a route to the owner. A reason keeps it private.
+func (t *translator) propose(name string, at *node, r siteRoute, reason string) {
+	t.Proposals[name] = manifest.Proposal{Guard: clip(t.describeHoles(reason))}
+	if reason != "" && !r.quiet {
 		t.note(Fails, at, "the route is private, because %s; callers need a token of Covey, or an access key to sign with", reason)
 	}
 }

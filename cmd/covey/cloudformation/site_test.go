@@ -113,9 +113,9 @@ func TestAProtectedDistributionStaysClosed(t *testing.T) {
 		{"'*.css', TargetOriginId: site", "'*.css', TargetOriginId: api"},
 		{"{Id: api,", "{Id: api, OriginCustomHeaders: [{HeaderName: a, HeaderValue: b}],"},
 	} {
-		expect(t, distribution(change...), "staticBucket", "may restrict the viewers", "--waive Front", "!auth: public")
+		expect(t, distribution(change...), "staticBucket", "may restrict the viewers", "--waive Front.", "!auth: public")
 		waived := distribution(append(change, "Method: any}", "Method: any, Auth: {Authorizer: AWS_IAM}}")...)
-		waived.Stacks[0].Waive = []string{"Front"}
+		waived.Stacks[0].Waive = advisedWaivers(waived)
 		expect(t, waived, "auth: public, staticBucket", "'/api/items/{id}', domains: [shop.example], gateway")
 	}
 	for _, change := range [][]string{

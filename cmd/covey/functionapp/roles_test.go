@@ -28,12 +28,18 @@ func TestRolesOfAStaticWebAppMustBeWaived(t *testing.T) {
 			t.Fatal(err)
 		}
 		in := inputOf(request("orders", "anonymous"), request("keyed", "function"))
-		in.RolesFile = FindRoles(filepath.Join(root, "api"))
+		in.Roles = FindRoles(filepath.Join(root, "api"))
 		if _, err := Translate(in); (err != nil) != c.refused || err != nil && !strings.Contains(err.Error(), "could call orders;") {
 			t.Errorf("%s: got %v", c.rule, err)
 		}
-		in.Manifest.Waive = []string{rolesFeature}
+		for _, rule := range in.Roles {
+			in.Manifest.Waive = append(in.Manifest.Waive, rule.Name)
+		}
 		translate(t, in)
+		in.Roles = append(in.Roles, RoleRule{Name: "allowedRoles:/api/later"})
+		if _, err := Translate(in); err == nil {
+			t.Errorf("%s: its waiver covers a later rule", c.rule)
+		}
 	}
 }
 
@@ -42,12 +48,13 @@ func TestRolesAreFoundAboveANestedAPI(t *testing.T) {
 	root := t.TempDir()
 	site := fstest.MapFS{
 		"src/api/host.json":        {},
+		"src/routes.json":          {Data: []byte(`{"routes": [{"route": "/api/old", "allowedRoles": ["admin"]}]}`)},
 		"staticwebapp.config.json": {Data: []byte(`{"routes": [{"route": "/api/*", "allowedRoles": ["admin"]}]}`)},
 	}
 	if err := os.CopyFS(root, site); err != nil {
 		t.Fatal(err)
 	}
-	if got := FindRoles(filepath.Join(root, "src", "api")); got != filepath.Join(root, "staticwebapp.config.json") {
+	if got := FindRoles(filepath.Join(root, "src", "api")); len(got) != 2 || got[1] != (RoleRule{filepath.Join(root, "staticwebapp.config.json"), "allowedRoles:/api/*"}) {
 		t.Errorf("got %q", got)
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/covey-dev/covey/cmd/covey/manifest"
 	"github.com/covey-dev/covey/events/route"
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins/runtime/azure"
 )
@@ -40,20 +41,20 @@ type Input struct {
 	App     *azure.App
 	// Uses reports whether the project depends on a package.
 	Uses func(name string) bool
-	// RolesFile is the result of [FindRoles].
-	RolesFile string
+	// Roles is the result of [FindRoles].
+	Roles []RoleRule
 }
 
 // Output is the result of a translation.
 type Output struct {
-	Implied *manifest.Manifest
+	Implied *manifest.Implied
 	// Bindings has a line for each, which says where it leads.
 	Bindings, Warnings []string
 }
 
 // Defaults returns the settings with which any function app starts. Azure gives it 1.5 GB.
-func Defaults() *manifest.Manifest {
-	return &manifest.Manifest{FunctionSpec: wire.FunctionSpec{MemoryBytes: 512 << 20, StartTimeoutMS: 60_000}}
+func Defaults() *manifest.Implied {
+	return &manifest.Implied{FunctionSpec: wire.FunctionSpec{MemoryBytes: 512 << 20, StartTimeoutMS: 60_000}}
 }
 
 type translator struct {
@@ -68,7 +69,6 @@ func Translate(in Input) (*Output, error) {
 	t := &translator{Input: in, users: map[string][]*azure.Binding{}}
 	t.Implied = Defaults()
 	t.Implied.Permissions = &[]string{}
-	t.Implied.Triggers = map[string]wire.TriggerSpec{}
 	t.Implied.Sources = map[string]manifest.Source{}
 	t.Implied.TimeoutMS = milliseconds(min(cmp.Or(in.App.Timeout, 5*time.Minute), maxTimeout))
 	if in.App.Timeout > maxTimeout {
@@ -172,7 +172,7 @@ func (t *translator) trigger(f *azure.Function, b *azure.Binding) string {
 	case b.Service == azure.HTTP && f.Disabled:
 		return "is disabled"
 	case b.Service == azure.HTTP:
-		t.Implied.Triggers[manifest.DefaultRoute(t.Manifest.Name)] = wire.TriggerSpec{Route: route.Default, Auth: "public"}
+		t.propose(f, b)
 		access := map[string]string{"": "without a key", azure.KeysVariable: "with a key", azure.MasterKeyVariable: "with the master key"}
 		return fmt.Sprintf("serves %s %s %s", cmp.Or(strings.Join(b.Methods, ","), "ANY"), b.Route, access[b.KeyVariable()])
 	}
@@ -216,8 +216,23 @@ func (t *translator) trigger(f *azure.Function, b *azure.Binding) string {
 	if spec.DeadLetter != "" {
 		t.Implied.Sources[spec.DeadLetter] = manifest.Source{}
 	}
-	t.Implied.Triggers[f.TriggerName] = spec
+	t.Implied.AddTrigger(f.TriggerName, spec)
 	return fmt.Sprintf("%s trigger %s follows %s", serviceName(b.Service), f.TriggerName, from)
+}
+
+// propose adds the one route that all HTTP functions share, and records whether this one checks a key.
+func (t *translator) propose(f *azure.Function, b *azure.Binding) {
+	if t.Implied.Routes == nil {
+		t.Implied.Routes = map[string]manifest.Route{manifest.DefaultRoute(t.Manifest.Name): {Pattern: route.Default}}
+		t.Implied.Labels = map[string]string{}
+	}
+	label := trigger.KeyedLabel
+	if b.KeyVariable() == "" {
+		label = trigger.KeylessLabel
+		methods := strings.Join(slices.Sorted(slices.Values(b.Methods)), ",")
+		t.Implied.Keyless = append(t.Implied.Keyless, manifest.Handler{Name: f.Name, Route: strings.TrimSpace(methods + " " + b.Route)})
+	}
+	t.Implied.Labels[label] = strings.TrimSpace(t.Implied.Labels[label] + " " + f.Name)
 }
 
 func (t *translator) delivery(f *azure.Function) wire.TriggerSpec {
@@ -367,7 +382,7 @@ func (t *translator) keyDocuments() error {
 	}
 	if len(partitions) > 0 {
 		text, _ := json.Marshal(partitions) // it has only strings
-		t.Implied.DefaultEnv(azure.PartitionsVariable, string(text))
+		t.Implied.Env = map[string]string{azure.PartitionsVariable: string(text)}
 	}
 	return nil
 }

@@ -113,3 +113,12 @@ func TestASecretNeverBecomesAName(t *testing.T) {
 		}
 	}
 }
+
+func TestFunctionsWithoutAKeyAreNamed(t *testing.T) {
+	t.Parallel()
+	out, _ := translate(t, inputOf(request("menu", "anonymous"), request("orders", "function"), request("purge", "admin")))
+	labels := out.Implied.Labels
+	if len(out.Implied.Keyless) != 1 || labels["handlers-without-key"] != "menu" || labels["handlers-with-key"] != "orders purge" {
+		t.Errorf("got %+v", out.Implied)
+	}
+}

@@ -74,7 +74,7 @@ func (p *Project) Translate(profile, architecture string) (Translation, error) {
 	if t.File == "" {
 		return t, ErrRefused
 	}
-	result, err := manifest.ParseTranslated(p.Path(), p.Text, profile, []byte(t.File))
+	result, err := manifest.ParseTranslated(p.Path(), p.Text, profile, manifest.Translation{Text: []byte(t.File), Proposals: t.Proposals})
 	t.App = result.App
 	t.Whole = result.Text
 	t.Warnings = append(t.Warnings, result.Warnings...)

@@ -141,6 +141,12 @@ func (f *Project) update(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	for _, p := range r.File.Proposed(&r.Spec) { // the node listens only on loopback, and a browser has no token
+		r.File.Public = append(r.File.Public, p.Line)
+	}
+	if err := r.File.Publish(&r.Spec); err != nil {
+		return err
+	}
 	f.localize(&r.Spec)
 	f.openSite(&r.Spec)
 	live, err := f.runner.debuggers.prepare(r)

@@ -14,6 +14,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -36,8 +37,16 @@ type App struct {
 	Secrets     []string
 	// Migration names the job that must succeed before each release, or is empty.
 	Migration string
+	// Public has the lines under the key public, including those of the functions; see [App.Publish].
+	Public []string
+	// StatesPublic means that the file has that key, even if it is empty. With a profile, only the profile's own key counts.
+	StatesPublic bool
 
 	domains []string
+	// proposals has the routes that the owner has not written, by name.
+	proposals map[string]Proposal
+	// keyless has [Implied.Keyless] by function.
+	keyless map[string][]Handler
 }
 
 // Function is a function of an [App].
@@ -66,7 +75,7 @@ func ParseApp(path string, text []byte, profile string) (*App, error) {
 		return nil, err
 	}
 	dir := filepath.Dir(path)
-	a := &App{Dir: dir}
+	a := &App{Dir: dir, StatesPublic: statesPublic(top, profile)}
 	top, known := p.inProfile(top, profile)
 	if profile != "" && !slices.Contains(known, profile) {
 		return nil, &Problem{File: path, Text: fmt.Sprintf("there is no profile %q%s; add it under profiles", profile, setting.Suggest(profile, known))}
@@ -80,6 +89,7 @@ func ParseApp(path string, text []byte, profile string) (*App, error) {
 	default:
 		a.Functions = []Function{{p.function(top, ""), dir}}
 		a.Name = a.Functions[0].App
+		a.Public = a.Functions[0].Public
 	}
 	if len(p.problems) > 0 {
 		return nil, join(p.problems)
@@ -160,7 +170,7 @@ func (p *parser) app(a *App, top *yaml.Node, dir, profile string) {
 	keys, _ := p.section(top, "", a.settings(), "defaults", "functions", "sources", "triggers", "connections")
 	defaults := cmp.Or(keys["defaults"], &yaml.Node{Kind: yaml.MappingNode})
 	p.mapping(defaults, "defaults", func(key, _ *yaml.Node) {
-		if slices.Contains([]string{"name", "app", "triggers", "sources"}, key.Value) {
+		if slices.Contains([]string{"name", "app", "triggers", "sources", "public"}, key.Value) {
 			p.bad(key, "defaults: functions cannot share %s", key.Value)
 		}
 	})
@@ -198,6 +208,7 @@ func (p *parser) app(a *App, top *yaml.Node, dir, profile string) {
 			} else if f := p.member(key, value, defaults, dir, profile); f.Manifest != nil {
 				claim(f.Manifest, key, "function "+key.Value)
 				a.Functions = append(a.Functions, f)
+				a.Public = append(a.Public, f.Public...)
 			}
 		})
 	}
@@ -306,12 +317,11 @@ func (a *App) Spec() (wire.AppSpec, error) {
 				own.Triggers[name] = t
 			}
 		}
-		if err := own.RouteDomains(f.Name); err != nil {
-			return spec, err
-		}
-		for name, t := range own.Triggers {
-			t.Function = cmp.Or(t.Function, f.Name)
-			spec.Triggers[name] = t
+		called := own.routeDomains()
+		maps.Copy(spec.Triggers, own.Triggers)
+		_, taken := spec.Triggers[DefaultRoute(f.Name)]
+		if len(f.Domains) > 0 && !called && !taken { // a route for all paths would bypass the authentication of the others
+			a.Propose(&spec, DefaultRoute(f.Name), wire.TriggerSpec{Function: f.Name, Route: route.Default, Domains: f.Domains})
 		}
 		spec.Functions[f.Name] = wire.AppFunction{FunctionSpec: f.FunctionSpec}
 	}

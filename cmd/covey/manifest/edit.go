@@ -1,13 +1,19 @@
 package manifest
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -24,12 +30,18 @@ func replaceKey(text []byte, key, block string) []byte {
 	if len(text) > 0 && !strings.HasSuffix(string(text), "\n") {
 		text = append(text, '\n')
 	}
+	start, end := spanOf(text, key)
+	return slices.Replace(text, start, end, []byte(block)...)
+}
+
+// spanOf returns where a top-level key and its value are in a manifest's text, or else the end of the text.
+func spanOf(text []byte, key string) (start, end int) {
 	// A value continues on the lines that are indented or are items of a list.
-	at := regexp.MustCompile(`(?m)^` + key + `:.*\n((\s*\n|#.*\n)*[ \t\]-].*\n)*`).FindIndex(text)
+	at := regexp.MustCompile(`(?m)^` + key + `:.*\n((\s*\n|#.*\n)*[ \t\]-].*(\n|\z))*`).FindIndex(text)
 	if at == nil {
-		at = []int{len(text), len(text)}
+		return len(text), len(text)
 	}
-	return slices.Replace(text, at[0], at[1], []byte(block)...)
+	return at[0], at[1]
 }
 
 // Line returns a setting as it stands in a manifest, below its reason.
@@ -62,4 +74,35 @@ func Set(text []byte, s wire.ProposedSetting) ([]byte, error) {
 	text = slices.Insert(slices.Clone(text), at, []byte(entry)...)
 	_, err := Parse(FileName, text)
 	return text, err
+}
+
+// WaiveLine returns the key waive with some names, quoted where they need it.
+func WaiveLine(names []string) string {
+	text, _ := yaml.Marshal(struct { // it has only strings
+		Waive []string `yaml:"waive,flow"`
+	}{names})
+	return strings.TrimSpace(string(text))
+}
+
+// Edit replaces the manifest at path, which need not exist, with what change makes of its text. After any error,
+// the file is as it was. A link to the file stays a link.
+func Edit(path string, change func(text []byte) ([]byte, error)) error {
+	text, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if text, err = change(text); err != nil {
+		return err
+	}
+	mode := fs.FileMode(0o644)
+	if info, err := os.Stat(path); err == nil {
+		mode = info.Mode().Perm()
+	}
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target
+	}
+	return fsync.ReplaceWithMode(path, mode, func(w io.Writer) error {
+		_, err := w.Write(text)
+		return err
+	})
 }

@@ -11,8 +11,42 @@ import (
 
 // This file adds what another platform's files imply to what the owner has written, which wins.
 
+// Implied is what a translator derives for one function. It has no way to make a route public.
+type Implied struct {
+	wire.FunctionSpec
+	// Sources are keyed by KIND/NAME.
+	Sources map[string]Source
+	// Routes are proposed to the owner. They are keyed by the names of their triggers.
+	Routes map[string]Route
+	// Keyless is for a function that routes requests and checks their keys itself. It has the handlers that need
+	// no key. The owner must list each of them too.
+	Keyless []Handler
+
+	triggers map[string]wire.TriggerSpec
+}
+
+// Route names the requests that another platform sends to a function.
+type Route struct {
+	// Pattern is [METHOD ]PATH, or $default.
+	Pattern string
+	// Domains is empty for the app's default.
+	Domains []string
+}
+
+// Handler is a part of a function, and Route its [METHODS ]PATH.
+type Handler struct{ Name, Route string }
+
+// AddTrigger adds a trigger for events. It drops any route, which belongs in Routes.
+func (i *Implied) AddTrigger(name string, t wire.TriggerSpec) {
+	if i.triggers == nil {
+		i.triggers = map[string]wire.TriggerSpec{}
+	}
+	t.Route = ""
+	i.triggers[name] = t
+}
+
 // Complete returns m's settings with the implied ones that it lacks. Its secrets and permissions add to those.
-func (m *Manifest) Complete(implied *Manifest) wire.FunctionSpec {
+func (m *Manifest) Complete(implied *Implied) wire.FunctionSpec {
 	own := *m
 	own.TimeoutMS = cmp.Or(m.TimeoutMS, implied.TimeoutMS)
 	own.StartTimeoutMS = cmp.Or(m.StartTimeoutMS, implied.StartTimeoutMS)
@@ -40,21 +74,30 @@ func (m *Manifest) Complete(implied *Manifest) wire.FunctionSpec {
 }
 
 // Imply adds a function's implied triggers and sources to the app's spec, unless that has them by name. The owner's routes
-// replace all implied ones, which would bypass their authentication.
-func (a *App) Imply(spec *wire.AppSpec, function string, implied *Manifest) {
+// replace all proposed ones, which would bypass their authentication.
+func (a *App) Imply(spec *wire.AppSpec, function string, implied *Implied) {
 	routed := slices.ContainsFunc(slices.Collect(maps.Values(spec.Triggers)), func(t wire.TriggerSpec) bool {
 		to, _, _ := strings.Cut(t.Function, ":")
 		return to == function && t.Route != ""
 	})
-	for name, t := range implied.Triggers {
-		if _, stated := spec.Triggers[name]; stated || t.Route != "" && routed {
+	for name, r := range implied.Routes {
+		if _, stated := spec.Triggers[name]; stated || routed {
 			continue
 		}
-		t.Function = function
-		if t.Route != "" && len(t.Domains) == 0 {
-			t.Domains = a.domains
+		if len(r.Domains) == 0 {
+			r.Domains = a.domains
 		}
-		spec.Triggers[name] = t
+		a.Propose(spec, name, wire.TriggerSpec{Function: function, Route: r.Pattern, Domains: r.Domains})
+	}
+	if a.keyless == nil {
+		a.keyless = map[string][]Handler{}
+	}
+	a.keyless[function] = implied.Keyless
+	for name, t := range implied.triggers {
+		if _, stated := spec.Triggers[name]; !stated {
+			t.Function = function
+			spec.Triggers[name] = t
+		}
 	}
 	for name, s := range implied.Sources {
 		if _, stated := spec.Sources[name]; !stated {

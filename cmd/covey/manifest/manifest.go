@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/events/route"
-	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
@@ -47,8 +46,9 @@ type Manifest struct {
 	// Workers are paths too.
 	Workers, Waive []string
 
-	// Domains take effect through RouteDomains.
+	// Domains take effect through [App.Spec], and Public through [App.Public].
 	Domains []string
+	Public  []string
 
 	// Triggers are keyed by name, and Sources by KIND/NAME. Triggers include their defaults.
 	// A trigger's Function is empty or ":QUALIFIER", because the name can come from the
@@ -65,11 +65,8 @@ type Source struct {
 	Given []string
 }
 
-// RouteDomains applies m.Domains to the routes that have none of their own. If no route
-// calls the function, it adds a public one for all paths. Otherwise that route would
-// bypass the authentication of the others.
-func (m *Manifest) RouteDomains(function string) error {
-	called := false
+// routeDomains applies m.Domains to the routes that have none of their own, and reports whether any route calls the function.
+func (m *Manifest) routeDomains() (called bool) {
 	for name, t := range m.Triggers {
 		if t.Route != "" && len(t.Domains) == 0 {
 			t.Domains = m.Domains
@@ -78,20 +75,7 @@ func (m *Manifest) RouteDomains(function string) error {
 		calls := t.Route != "" && t.StaticDir == "" && t.StaticBucket == ""
 		called = called || calls || t.Route == route.Default
 	}
-	if called || len(m.Domains) == 0 {
-		return nil
-	}
-	name := DefaultRoute(function)
-	spec := wire.TriggerSpec{Route: route.Default, Auth: "public", Domains: m.Domains}
-	t, err := trigger.Parse("", name, "", setting.StructOf(&spec))
-	if err != nil {
-		return err
-	}
-	trigger.Values(t).CopyTo(&spec)
-	all := map[string]wire.TriggerSpec{name: spec}
-	maps.Copy(all, m.Triggers)
-	m.Triggers = all
-	return nil
+	return called
 }
 
 // DefaultRoute returns the name of the route that a function gets without declaring it.

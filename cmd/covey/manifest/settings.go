@@ -28,6 +28,7 @@ func (m *Manifest) Settings() setting.List {
 	runtime.Help += " (" + strings.Join(RuntimeChoices(), ", ") + ", or a language with its version, such as python3.13)"
 	runtime.Keywords = setting.Schema{"anyOf": []setting.Schema{{"enum": RuntimeChoices()}, {"pattern": language.Syntax}}}
 	const hostName = `^([a-z0-9][a-z0-9-]*\.)+[a-z][a-z0-9-]*$`
+	const publicLine = `/.*` + arrow + `.`
 	return slices.Concat(setting.List{
 		{
 			Name: "name", Value: &m.Name, NoFlag: true, Validate: checkName, Help: "name of the function",
@@ -40,7 +41,12 @@ func (m *Manifest) Settings() setting.List {
 		{
 			Name: "domains", Value: &m.Domains, Validate: state.CheckDomainName,
 			Keywords: setting.Schema{"pattern": hostName, "items": setting.Schema{"type": "string", "pattern": hostName}},
-			Help:     "host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one",
+			Help:     "host names to serve routes on, instead of under /app/APP; for a function without a route, the deploy proposes one",
+		},
+		{
+			Name: "public", Value: &m.Public, NoFlag: true, Validate: checkPublicLine,
+			Keywords: setting.Schema{"pattern": publicLine, "items": setting.Schema{"type": "string", "pattern": publicLine}},
+			Help:     "proposed routes that anyone may call, each as [METHOD ][HOST]/PATH -> TARGET; the others need a token",
 		},
 
 		{Name: "image", Value: &m.Image, Help: "container image to run: a reference in a registry, a docker save archive, an OCI layout, or a Dockerfile to build"},
@@ -77,7 +83,9 @@ func (a *App) settings() setting.List {
 	name.Help = "name of the app"
 	domains.Value = &a.domains
 	domains.Help = "default host names for routes, used if neither the route nor its function sets domains"
-	return setting.List{name, domains, {
+	public, _ := own.Find("public")
+	public.Value = &a.Public
+	return setting.List{name, domains, public, {
 		Name: "secrets", Value: &a.Secrets, Validate: state.CheckSecretName, Help: "secrets that must exist, besides those that functions and connections name",
 	}, {
 		Name: "migration", Value: &a.Migration, Help: "job that must succeed before each release, and before the other new versions start",

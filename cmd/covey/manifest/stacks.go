@@ -44,7 +44,7 @@ func (s *Stack) settings() setting.List {
 		{Name: "secrets", Value: &s.Secrets, Help: "parameters, exports and SSM parameters whose values are secrets of the app; conditions take them for neither empty nor their default"},
 		{Name: "domains", Value: &s.Domains, Help: "address of an API, a function's URL or a distribution, by logical ID: HOST, HOST/PATH, a URL, or /PATH below the app's"},
 		{Name: "skip", Value: &s.Skip, Help: "logical IDs to leave out; ID.EVENT is an event of a SAM function, and STACK/ID is in a nested stack"},
-		{Name: "waive", Value: &s.Waive, Help: "logical IDs of distributions, and of firewalls' associations, whose routes are served without their protection"},
+		{Name: "waive", Value: &s.Waive, Help: "settings of distributions and firewalls to do without, by the names that covey import reports"},
 		{Name: "names", Value: &s.Names, Help: "names to use instead of derived ones, by KIND/NAME, such as table/shop-Orders"},
 	}
 }
@@ -101,6 +101,14 @@ func ParseStacks(path string, text []byte) (app string, stacks []Stack, err erro
 	return a.Name, a.Stacks, join(p.problems)
 }
 
+// Translation is an app as its stacks describe it.
+type Translation struct {
+	// Text is that of a file for a whole app. It may have neither the key public nor a route with auth.
+	Text []byte
+	// Proposals has the routes that need no credentials from the app's users, by name.
+	Proposals map[string]Proposal
+}
+
 // Overridden is a translation with the owner's overrides.
 type Overridden struct {
 	App *App
@@ -111,28 +119,32 @@ type Overridden struct {
 }
 
 // ParseTranslated is [ParseApp] for a file with stacks, and their translation.
-func ParseTranslated(path string, text []byte, profile string, translation []byte) (Overridden, error) {
+func ParseTranslated(path string, text []byte, profile string, translation Translation) (Overridden, error) {
 	p := &parser{file: path, files: map[*yaml.Node]string{}}
 	dir := filepath.Dir(path)
 	own, err := p.document(path, text)
 	if err != nil {
 		return Overridden{}, err
 	}
-	translated, err := p.document(filepath.Join(dir, TranslationFile), translation)
+	translated, err := p.document(filepath.Join(dir, TranslationFile), translation.Text)
 	if err != nil {
 		return Overridden{}, err
 	}
 	original := expand(translated)
+	if public := valueOf(translated, "public"); public != nil {
+		p.bad(public, "a translation cannot set public")
+	}
+	a := &App{Dir: dir, Whole: true, StatesPublic: statesPublic(own, profile)}
 	own, _ = p.inProfile(own, profile)
+	a.proposals = p.proposalsOf(translation, translated, own)
 	top := p.override(translated, p.without(own, "stacks"))
-	a := &App{Dir: dir, Whole: true}
 	if len(p.problems) == 0 {
 		p.app(a, top, dir, profile)
 	}
 	if len(p.problems) > 0 {
 		return Overridden{}, join(p.problems)
 	}
-	top = expand(top)
+	top = p.inlinePublic(a, expand(top))
 	layOut(top, original)
 	whole, err := encode(top)
 	return Overridden{App: a, Text: whole, Warnings: removedItems(original, top)}, err

@@ -39,7 +39,7 @@ profiles:
 		if _, err := bare.Spec(); err == nil {
 			t.Error("an app without its translation could be deployed")
 		}
-		result, err := ParseTranslated(FileName, []byte(own), profile, []byte(translation))
+		result, err := ParseTranslated(FileName, []byte(own), profile, Translation{Text: []byte(translation)})
 		app, whole := result.App, result.Text
 		if err != nil {
 			t.Fatal(err)
@@ -58,7 +58,7 @@ profiles:
 			}
 		}
 	}
-	_, err := ParseTranslated(FileName, []byte("stacks: {a: {template: t}}\nfunctions: {Raed: {memory: 1GiB}}"), "", []byte(translation))
+	_, err := ParseTranslated(FileName, []byte("stacks: {a: {template: t}}\nfunctions: {Raed: {memory: 1GiB}}"), "", Translation{Text: []byte(translation)})
 	if err == nil || !strings.Contains(err.Error(), "covey.yaml:2:13: no stack has a function Raed") {
 		t.Errorf("got %v", err)
 	}
@@ -96,7 +96,7 @@ functions:
 		"defaults: {secrets: []}": "F loses K, L;",
 	} {
 		text := "# Each deploy translates the stacks.\napp: shop\nstacks: {a: {template: t}}\n" + own
-		result, err := ParseTranslated(FileName, []byte(text), "", []byte(translated))
+		result, err := ParseTranslated(FileName, []byte(text), "", Translation{Text: []byte(translated)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -114,7 +114,7 @@ func TestAnEmptyPermissionsKeyIsReported(t *testing.T) {
 	t.Parallel()
 	const translated = "app: shop\nfunctions: {F: {code: src, permissions: []}}"
 	for _, own := range []string{"defaults:\n  permissions:\n", "functions: {F: {permissions: null}}"} {
-		result, err := ParseTranslated(FileName, []byte("stacks: {a: {template: t}}\n"+own), "", []byte(translated))
+		result, err := ParseTranslated(FileName, []byte("stacks: {a: {template: t}}\n"+own), "", Translation{Text: []byte(translated)})
 		if err != nil || !strings.Contains(fmt.Sprint(result.Warnings), "F may use everything") {
 			t.Errorf("%q: got %q, %v", own, result.Warnings, err)
 		}
@@ -128,7 +128,7 @@ func TestAliasesCannotMultiplyAFile(t *testing.T) {
 		doubling += fmt.Sprintf("  k%d: &k%[1]d {a: *k%d, b: *k%[2]d}\n", i+1, i)
 	}
 	for _, own := range []string{"defaults: &d {a: *d, b: *d, c: *d}", doubling} {
-		_, err := ParseTranslated(FileName, []byte("stacks: {a: {template: t}}\n"+own), "", []byte(translation))
+		_, err := ParseTranslated(FileName, []byte("stacks: {a: {template: t}}\n"+own), "", Translation{Text: []byte(translation)})
 		if err == nil || !strings.Contains(err.Error(), "aliases") {
 			t.Errorf("%.40q: got %.200v", own, err)
 		}

@@ -57,7 +57,7 @@ type Config struct {
 	OnWrite func()
 }
 
-// Release is a deploy in progress. Set its Config, call Build, Inspect, Compare, Stage and Commit in that
+// Release is a deploy in progress. Set its Config, call Build, Inspect, Publish, Compare, Stage and Commit in that
 // order, and then Close. The methods block, and are not safe for concurrent use.
 type Release struct {
 	Config
@@ -269,20 +269,21 @@ func (r *Release) pack(ctx context.Context, src *builder.Source, nodes []wire.Pl
 	return nil
 }
 
-// serveFiles gives a static site its route. Only domains make it public.
+// serveFiles gives a static site its route. Only with domains does it propose to publish that.
 func (r *Release) serveFiles(m *manifest.Manifest, singlePage bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	t := wire.TriggerSpec{Function: m.Name, Route: "GET /" + m.Name + "/{path*}", StaticDir: builder.SiteDir}
-	if len(m.Domains) > 0 {
-		t.Route = "GET /{path*}"
-		t.Auth = "public"
-		t.Domains = m.Domains
-	}
 	if singlePage {
 		t.StaticFallback = "index.html"
 	}
-	r.Spec.Triggers[manifest.DefaultRoute(m.Name)] = t
+	if len(m.Domains) == 0 {
+		r.Spec.Triggers[manifest.DefaultRoute(m.Name)] = t
+		return
+	}
+	t.Route = "GET /{path*}"
+	t.Domains = m.Domains
+	r.File.Propose(&r.Spec, manifest.DefaultRoute(m.Name), t)
 }
 
 // Compare gets the plan from the cluster.

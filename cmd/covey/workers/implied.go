@@ -33,9 +33,9 @@ func Abandoned(before, after map[string]string) []string {
 // begin sets what every Worker implies. The times are Cloudflare's for a request's CPU and for waitUntil. The engine
 // needs up to 20 seconds to take over from a dead instance, and more than 256 MiB under heavy garbage.
 func (t *translator) begin() {
-	t.Implied = &manifest.Manifest{
+	t.Implied = &manifest.Implied{
 		FunctionSpec: wire.FunctionSpec{TimeoutMS: 30_000, StopTimeoutMS: 30_000, StartTimeoutMS: 60_000, MemoryBytes: 512 << 20, Permissions: &[]string{}},
-		Triggers:     map[string]wire.TriggerSpec{}, Sources: map[string]manifest.Source{},
+		Routes:       map[string]manifest.Route{}, Sources: map[string]manifest.Source{},
 	}
 }
 
@@ -71,7 +71,7 @@ func (t *translator) name(suffix, detail string) string {
 // triggers adds a Worker's schedules and consumers, and the routes of the first.
 func (t *translator) triggers(from Worker, first bool) {
 	add := func(name string, spec wire.TriggerSpec) {
-		t.Implied.Triggers[name] = spec
+		t.Implied.AddTrigger(name, spec)
 		t.bundle.Triggers[name] = nameOf(from)
 	}
 	for _, cron := range from.Get("triggers.crons").Array() {
@@ -79,7 +79,7 @@ func (t *translator) triggers(from Worker, first bool) {
 		if schedule := scheduleOf(cron.Str); schedule != "" {
 			add(t.name(".cron", nameOf(from)+cron.Str), wire.TriggerSpec{Schedule: schedule, Input: string(input), Attempts: 1})
 		} else {
-			t.refused["crons"] = fmt.Sprintf("%q must have five fields, and * for the day or the weekday", cron.Str)
+			t.refused["crons:"+cron.Str] = fmt.Sprintf("%q must have five fields, and * for the day or the weekday", cron.Str)
 		}
 	}
 	for _, c := range from.Get("queues.consumers").Array() {
@@ -114,8 +114,10 @@ func (t *translator) triggers(from Worker, first bool) {
 	routes := append(from.Get("routes").Array(), from.Get("route").Array()...)
 	if first {
 		t.routes(routes, from.Get("workers_dev"))
-	} else if len(routes) > 0 {
-		t.warnf("the routes of %s are not served, because only a function's first Worker gets requests", nameOf(from))
+		return
+	}
+	for _, r := range routes { // this Worker may guard paths that the first would now answer
+		t.refused["routes:"+patternOf(r)] = fmt.Sprintf("only a function's first Worker gets requests, so these would bypass %s", nameOf(from))
 	}
 }
 
@@ -137,27 +139,33 @@ func scheduleOf(cron string) string {
 // routePattern matches those that a route can express: a host or its subdomains, with a path or all below it.
 var routePattern = regexp.MustCompile(`^(?:https?://)?(\*\.|\*)?([a-z0-9][a-z0-9.-]*)((?:/[\w.~-]+)*)(/\*|/)?$`)
 
-// routes publishes the Worker where Cloudflare does. The app's own address stands for workers.dev.
+// routes proposes those on which Cloudflare serves the Worker. The app's own address stands for workers.dev.
 func (t *translator) routes(routes []gjson.Result, workersDev gjson.Result) {
 	if workersDev.Bool() || !workersDev.Exists() && len(routes) == 0 {
-		t.Implied.Triggers[manifest.DefaultRoute(t.Function)] = wire.TriggerSpec{Route: route.Default, Auth: "public"}
+		t.Implied.Routes[manifest.DefaultRoute(t.Function)] = manifest.Route{Pattern: route.Default}
 	}
 	for _, r := range routes {
-		pattern := cmp.Or(r.Get("pattern").Str, r.Str)
-		m := routePattern.FindStringSubmatch(pattern)
-		if m == nil {
-			t.refused["routes"] = fmt.Sprintf("no route of Covey matches exactly %s; declare yours under triggers", pattern)
+		if r.Get("enabled").Type == gjson.False {
 			continue
 		}
-		spec := wire.TriggerSpec{Route: cmp.Or(m[3]+m[4], "/"), Auth: "public"}
-		if spec.Route == "/*" || r.Get("custom_domain").Bool() {
-			spec.Route = route.Default
-		} else if m[4] == "/*" {
-			spec.Route = m[3] + "/{path*}"
+		t.mentionUnknown("a route", r, routeKeys)
+		pattern := patternOf(r)
+		m := routePattern.FindStringSubmatch(pattern)
+		if m == nil {
+			t.refused["routes:"+pattern] = "no route of Covey matches exactly that; declare yours under triggers"
+			continue
 		}
-		name := t.name(".route", spec.Route)
+		spec := manifest.Route{Pattern: cmp.Or(m[3]+m[4], "/")}
+		if spec.Pattern == "/*" || r.Get("custom_domain").Bool() {
+			spec.Pattern = route.Default
+		} else if m[4] == "/*" {
+			spec.Pattern = m[3] + "/{path*}"
+		}
+		name := t.name(".route", spec.Pattern)
 		hosts := map[string][]string{"": {m[2]}, "*.": {"*." + m[2]}, "*": {m[2], "*." + m[2]}}[m[1]]
-		spec.Domains = slices.Compact(slices.Sorted(slices.Values(append(hosts, t.Implied.Triggers[name].Domains...))))
-		t.Implied.Triggers[name] = spec
+		spec.Domains = slices.Compact(slices.Sorted(slices.Values(append(hosts, t.Implied.Routes[name].Domains...))))
+		t.Implied.Routes[name] = spec
 	}
 }
+
+func patternOf(r gjson.Result) string { return cmp.Or(r.Get("pattern").Str, r.Str) }

@@ -50,7 +50,7 @@ type Output struct {
 	// Files holds those of the package, by name.
 	Files map[string]File
 	// Implied holds the settings, triggers and sources, for [manifest.Manifest.Complete].
-	Implied *manifest.Manifest
+	Implied *manifest.Implied
 	// Warnings names what differs from Cloudflare.
 	Warnings []string
 }
@@ -114,8 +114,8 @@ func (t *translator) checkRefused() error {
 	if names == nil {
 		return nil
 	}
-	return fmt.Errorf("the Worker uses what Covey cannot provide:%s\nto run it without that, add `waive: [%s]` to %s",
-		strings.Join(reasons, ""), strings.Join(names, ", "), manifest.FileName)
+	return fmt.Errorf("the Worker uses what Covey cannot provide:%s\nto run it without that, add `%s` to %s",
+		strings.Join(reasons, ""), manifest.WaiveLine(names), manifest.FileName)
 }
 
 // worker adds the Worker with an index.
@@ -136,6 +136,8 @@ func (t *translator) worker(from Worker, index int) error {
 			t.refused[key] = "only Cloudflare has this feature"
 		}
 	}
+	t.mentionUnknown(filepath.Base(from.File), from.Result, fileKeys)
+	t.mentionUnknown("assets", from.Get("assets"), assetsKeys)
 	if err := t.assets(from, &w, folder+"/assets"); err != nil {
 		return err
 	}

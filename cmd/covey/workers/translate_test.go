@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidwall/gjson"
+
 	"github.com/covey-dev/covey/cmd/covey/manifest"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins/runtime/workerd"
@@ -84,12 +86,12 @@ func TestAllThatIsMissingIsRefusedAtOnce(t *testing.T) {
 		config:   `"tail_consumers": [{"service": "t"}], "containers": [], "triggers": {"crons": ["0 0 1 * 2"]}, "routes": ["a.example/x*y"]`,
 		bindings: `{"name": "AI", "type": "ai"}, {"name": "NEW", "type": "unheard_of"}, {"name": "AUTH", "type": "service", "service": "auth"}`,
 	}
-	if _, _, err := p.translate(t); err == nil || !strings.Contains(err.Error(), "waive: [AI, AUTH, NEW, crons, routes, tail_consumers]") {
+	if _, _, err := p.translate(t); err == nil || !strings.Contains(err.Error(), "waive: [AI, AUTH, NEW, 'crons:0 0 1 * 2', 'routes:a.example/x*y', tail_consumers]") {
 		t.Fatal(err)
 	}
-	p.waive = []string{"AI", "AUTH", "NEW", "crons", "routes", "tail_consumers"}
+	p.waive = []string{"AI", "AUTH", "NEW", "crons:0 0 1 * 2", "routes:a.example/x*y", "tail_consumers"}
 	out, bundle := p.must(t)
-	expect(t, []int{len(out.Warnings), len(bundle.Workers[0].Bindings), len(out.Implied.Triggers)}, "[6 0 0]")
+	expect(t, []int{len(out.Warnings), len(bundle.Workers[0].Bindings), len(triggersOf(out))}, "[6 0 0]")
 }
 
 func TestDataKeepsItsName(t *testing.T) {
@@ -170,6 +172,29 @@ func TestALinkPublishesOnlyAnotherAsset(t *testing.T) {
 	}
 }
 
+func triggersOf(out *Output) map[string]wire.TriggerSpec {
+	spec := wire.AppSpec{Triggers: map[string]wire.TriggerSpec{}, Sources: map[string]wire.AppSource{}}
+	new(manifest.App).Imply(&spec, "shop", out.Implied)
+	return spec.Triggers
+}
+
+func TestUnknownSettingsAreNamed(t *testing.T) {
+	out, _ := project{config: `"login": {}, "routes": [{"pattern": "a.example", "staff_only": true}, {"pattern": "b.example", "enabled": false}]`}.must(t)
+	if got := fmt.Sprint(out.Warnings, out.Implied.Routes); !strings.Contains(got, `["login"]`) || !strings.Contains(got, `["staff_only"]`) || strings.Contains(got, "b.example") {
+		t.Error(got)
+	}
+}
+
+func TestASecondWorkersRouteMustBeWaived(t *testing.T) {
+	in := Input{Function: "shop", EngineDate: "2026-01-01", Waive: []string{"routes"}}
+	for _, config := range []string{`"name": "shop", "route": "a.example/*"`, `"name": "login", "route": "a.example/admin/*"`} {
+		in.Workers = append(in.Workers, Worker{Config: &Config{Result: gjson.Parse(`{"compatibility_date": "2026-01-01", ` + config + "}")}})
+	}
+	if _, err := Translate(in); err == nil || !strings.Contains(err.Error(), "waive: ['routes:a.example/admin/*']") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestTriggers(t *testing.T) {
 	describe := func(triggers map[string]wire.TriggerSpec) (all []string) {
 		for _, t := range triggers {
@@ -178,17 +203,17 @@ func TestTriggers(t *testing.T) {
 		return slices.Sorted(slices.Values(all))
 	}
 	for config, want := range map[string]string{
-		``:                     "[$default public [] 0]",
+		``:                     "[$default private [] 0]",
 		`"workers_dev": false`: "[]",
-		`"routes": [{"pattern": "a.example", "custom_domain": true}, "*b.example/*", "b.example/api/*"]`: "[$default public [*.b.example a.example b.example] 0 /api/{path*} public [b.example] 0]",
+		`"routes": [{"pattern": "a.example", "custom_domain": true}, "*b.example/*", "b.example/api/*"]`: "[$default private [*.b.example a.example b.example] 0 /api/{path*} private [b.example] 0]",
 		`"workers_dev": false, "triggers": {"crons": ["0 3 * * 1", "*/5 * L * *"]}`:                      "[cron(*/5 * L * ? *) [] 1 cron(0 3 ? * 1 *) [] 1]",
 		`"workers_dev": false, "queues": {"consumers": [{"queue": "jobs", "dead_letter_queue": "bad"}]}`: "[jobs queue/bad [] 4]",
 	} {
 		out, _ := project{config: config}.must(t)
-		expect(t, describe(out.Implied.Triggers), want)
+		expect(t, describe(triggersOf(out)), want)
 	}
 
-	// The public route must not bypass one that the owner has protected.
+	// The proposed route must not bypass one that the owner has protected.
 	out, _ := project{}.must(t)
 	spec := wire.AppSpec{Triggers: map[string]wire.TriggerSpec{"own": {Function: "shop:live", Route: "/{path*}", Auth: "private"}}}
 	new(manifest.App).Imply(&spec, "shop", out.Implied)

@@ -87,7 +87,7 @@ type TriggerSpec struct {
 	Input string `json:"input,omitempty"`
 	// Requests to serve: [METHOD ]PATH, or $default for all that match no other route.
 	Route string `json:"route,omitempty"`
-	// Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.
+	// Host names to serve routes on, instead of under /app/APP.
 	Domains []string `json:"domains,omitempty"`
 	// How requests are authorized: private needs a token, public nothing, webhook a signature, and authorizer asks a function (private, public, webhook, authorizer; default private).
 	Auth string `json:"auth,omitempty" enum:"private,public,webhook,authorizer"`

@@ -1,0 +1,53 @@
+package cloudformation
+
+import (
+	"regexp"
+	"testing"
+)
+
+func advisedWaivers(in Input) (names []string) {
+	for _, m := range regexp.MustCompile(`--waive ([^\s)]+)`).FindAllStringSubmatch(transcript(Import(in)), -1) {
+		names = withItem(names, m[1])
+	}
+	return names
+}
+
+func TestAWaiverCoversOneSetting(t *testing.T) {
+	t.Parallel()
+	const rewrites = "FunctionAssociations: [{EventType: viewer-request, FunctionARN: add-index}"
+	const images = "/img/*, " + rewrites + "],"
+	waived := advisedWaivers(distribution("/img/*,", images))
+	for _, c := range []struct {
+		want    string
+		changes []string
+	}{
+		{"--waive Front.CacheBehaviors.TrustedKeyGroups@", []string{"/img/*,", images + " TrustedKeyGroups: [a],"}},
+		{"--waive Front.Future@", []string{"/img/*,", images, "Enabled: true", "Future: x"}},
+		{"--waive Front.CacheBehaviors.FunctionAssociations@", []string{"/img/*,", images, "fn*,", "fn*, " + rewrites + "],"}},
+		{"one setting with one value", []string{"/img/*,", "/paid/*, " + rewrites + "],"}},
+		{"one setting with one value", []string{"/img/*,", "/img/*, " + rewrites + ", {FunctionARN: login}],"}},
+	} {
+		in := distribution(c.changes...)
+		in.Stacks[0].Waive = waived
+		expect(t, in, c.want, "!auth: public")
+		expect(t, adding(t, in, Choices{Waive: advisedWaivers(in)}), "auth: public")
+	}
+	moved := distribution("/img/*,", images, "- {PathPattern: fn*, TargetOriginId: url}", "")
+	moved.Stacks[0].Domains = map[string]string{"F": "fn.example"}
+	moved.Stacks[0].Waive = waived
+	expect(t, moved, "auth: public")
+}
+
+func TestAFirewallIsWaivedByItsSetting(t *testing.T) {
+	t.Parallel()
+	guarded := func(acl string, waived ...string) Input {
+		in := project("t.yaml", oneFunction("Events: {E: {Type: Api, Properties: {Path: /a, Method: get}}}",
+			"W: {Type: AWS::WAFv2::WebACLAssociation, Properties: {ResourceArn: x, WebACLArn: "+acl+"}}"))
+		in.Stacks[0].Waive = waived
+		return in
+	}
+	waived := advisedWaivers(guarded("bots"))
+	expect(t, guarded("bots", waived...), "auth: public")
+	expect(t, guarded("office", waived...), "--waive W.WebACLArn@", "!auth: public")
+	expect(t, guarded("bots", "W"), "refused", "--waive W.WebACLArn@")
+}
