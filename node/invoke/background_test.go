@@ -34,3 +34,20 @@ func TestCallOutlivesItsCallersDeadline(t *testing.T) {
 		}
 	})
 }
+
+func TestResultAtTheDeadlineIsDropped(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		w := newFixture(t, nil)
+		w.load = capacity.Load{Instances: 1, Free: 1}
+		w.local = func(*plugins.Call) (*plugins.Result, error) {
+			time.Sleep(time.Second + dropWait/2)
+			return answer("interrupted"), nil
+		}
+		call := plugins.NewCall("r", "default", "f", "", nil)
+		call.Deadline = time.Now().Add(time.Second)
+		if _, err := w.path.InvokeRoute(t.Context(), &call, Route{}); !errors.Is(err, plugins.ErrTimeout) {
+			t.Errorf("got %v", err)
+		}
+	})
+}

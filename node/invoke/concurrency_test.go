@@ -112,7 +112,7 @@ func TestRateBoundsTheCallsThatEnterHere(t *testing.T) {
 	}
 	// Calls admitted by other nodes are not counted again.
 	call := &plugins.Call{Invoke: frame.Invoke{RequestID: "r", App: "default", Function: "f", Version: 1, Attempt: 1}}
-	if _, err := w.path.Serve(t.Context(), "node-b", call); err != nil {
+	if _, err := w.released(w.path.Serve(t.Context(), "node-b", call)); err != nil {
 		t.Errorf("a call from another node: %v", err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cluster/state/statetest"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -34,6 +36,9 @@ type fixture struct {
 	store *statetest.Cluster
 	path  *Path
 	sched *scheduler.Scheduler
+
+	placer  countingPlacer
+	results atomic.Int64 // not yet released
 
 	mu       sync.Mutex
 	local    func(req *plugins.Call) (*plugins.Result, error)
@@ -66,6 +71,8 @@ func newFixture(t *testing.T, config *clusterpb.VersionConfig) *fixture {
 		w.store.Node(id)
 	}
 	w.store.Deploy("default", "f", config)
+	// No test reaches this limit, but with it every call takes a place that it must free.
+	w.store.Do(&clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{App: "default", Limits: &clusterpb.Limits{MaxConcurrency: 100_000}}}})
 
 	sc := scheduler.DefaultConfig()
 	sc.Self = self
@@ -79,14 +86,16 @@ func newFixture(t *testing.T, config *clusterpb.VersionConfig) *fixture {
 	}
 	sched.SetNodes(nodes)
 	w.sched = sched
+	w.placer.Placer = sched
 	w.path, err = NewPath(Config{
-		Self: self, View: w.view, Consistent: func(context.Context) (*state.View, error) { return w.store.View(), w.noQuorum }, Placer: sched, Local: w, Remote: w, Records: NewRecords(8), Clock: clock.System{},
-		Fleet: w, Closed: func() bool { return w.stopping == self },
+		Self: self, View: w.view, Consistent: func(context.Context) (*state.View, error) { return w.store.View(), w.noQuorum }, Placer: &w.placer, Local: w, Remote: w, Records: NewRecords(8), Clock: clock.System{},
+		Budget: budget.New(1 << 30), Fleet: w, Closed: func() bool { return w.stopping == self },
 		Logs: func(state.FunctionKey, string) []byte { return []byte("log line\n") },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(w.checkLeftovers)
 	return w
 }
 
@@ -105,7 +114,7 @@ func (w *fixture) Invoke(_ context.Context, _ *executor.Spec, req *plugins.Call)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.asked = append(w.asked, fmt.Sprintf("%s/%d", self, req.Attempt))
-	return w.local(req)
+	return w.held(w.local(req))
 }
 
 // Load implements Local.
@@ -134,7 +143,7 @@ func (w *fixture) Call(_ context.Context, node state.NodeID, call *plugins.Call)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.asked = append(w.asked, fmt.Sprintf("%s/%d", node, call.Attempt))
-	return w.remote(node, call)
+	return w.held(w.remote(node, call))
 }
 
 func (w *fixture) invoke(req *plugins.Call) (*plugins.Result, error) {
@@ -658,7 +667,7 @@ func TestNestedCallOfABacklogSlowsItDownIfItsFunctionHasAQueue(t *testing.T) {
 		w.load = capacity.Load{Instances: 1, Free: 1, InFlight: 2, Queued: step.queued}
 		call := plugins.NewCall("", "default", "f", "", nil)
 		call.Depth, call.Caller = 1, step.caller
-		if _, err := w.path.Invoke(t.Context(), &call); err != nil {
+		if _, err := w.released(w.path.Invoke(t.Context(), &call)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -34,7 +34,7 @@ func TestRouteAndVersionComeFromOneRelease(t *testing.T) {
 	route := Route{View: w.view()}
 	w.store.Deploy("default", "f", nil)
 	call := plugins.NewCall("", "default", "f", "", nil)
-	if resp, err := w.path.InvokeRoute(t.Context(), &call, route); err != nil || resp.Version != 1 {
+	if resp, err := w.released(w.path.InvokeRoute(t.Context(), &call, route)); err != nil || resp.Version != 1 {
 		t.Errorf("got %+v, %v", resp, err)
 	}
 }

@@ -40,9 +40,10 @@ func TestClosedNodeServesPeersOnlyForItsOwnWork(t *testing.T) {
 	} {
 		w := newFixture(t, nil)
 		w.stopping = self
-		w.path.entered.Store(tc.entered)
+		w.path.entered.Add(tc.entered)
+		defer w.path.entered.Add(-tc.entered)
 		call := &plugins.Call{Force: true, Invoke: frame.Invoke{App: "default", Function: "f", Version: 1, Depth: tc.depth, Attempt: 1}}
-		if _, err := w.path.Serve(t.Context(), "node-b", call); !errors.Is(err, tc.want) {
+		if _, err := w.released(w.path.Serve(t.Context(), "node-b", call)); !errors.Is(err, tc.want) {
 			t.Errorf("%s: got %v, want %v", tc.name, err, tc.want)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -179,6 +181,7 @@ func (n *network) startStoppable(t testing.TB, id state.NodeID, handler Handler,
 	cfg.Self, cfg.Dial, cfg.Listener, cfg.PeerID, cfg.Handler = id, n.dial(id), listener, peerID, handler
 	cfg.BackoffMax = 100 * time.Millisecond
 	cfg.Logger = zerolog.Nop()
+	cfg.Budget = budget.New(1 << 40)
 	for _, f := range change {
 		f(&cfg)
 	}
@@ -190,14 +193,21 @@ func (n *network) startStoppable(t testing.TB, id state.NodeID, handler Handler,
 	done := make(chan error, 1)
 	go func() { done <- l.Run(ctx) }()
 	var once sync.Once
+	var peers map[state.NodeID]*peer // a stopped link forgets them
 	stop := func() {
 		once.Do(func() {
+			l.mu.RLock()
+			peers = maps.Clone(l.peers)
+			l.mu.RUnlock()
 			cancel()
 			if err := <-done; err != nil {
 				t.Errorf("Run: %v", err)
 			}
 		})
 	}
+	t.Cleanup(func() { // it polls, because callers outlive Run
+		testenv.Eventually(t, "the counters are back at zero", func() error { return l.leftovers(peers) })
+	})
 	t.Cleanup(stop)
 	testenv.Poll(t, func() error {
 		l.mu.RLock()
@@ -208,6 +218,20 @@ func (n *network) startStoppable(t testing.TB, id state.NodeID, handler Handler,
 		return nil
 	})
 	return l, stop
+}
+
+// leftovers returns an error if the link still counts a call or its bytes.
+func (l *Link) leftovers(peers map[state.NodeID]*peer) error {
+	calls := 0
+	for _, p := range peers {
+		p.proxied.mu.Lock()
+		calls += int(p.inFlight.Load()) + p.proxied.total + len(p.proxied.apps)
+		p.proxied.mu.Unlock()
+	}
+	if bytes := l.cfg.Budget.Used(); calls != 0 || bytes != 0 {
+		return fmt.Errorf("%v places and %d bytes are left over", calls, bytes)
+	}
+	return nil
 }
 
 // echo returns the body and reports the hop count in the load.
