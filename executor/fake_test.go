@@ -50,6 +50,7 @@ type fakeInstance struct {
 	l         *fakeLauncher
 	n         int
 	id        string
+	owner     *instance
 	readyErr  error
 	gone      chan struct{}
 	once      sync.Once
@@ -82,7 +83,7 @@ func (l *fakeLauncher) launch(ctx context.Context, in *instance) (*launched, err
 		return nil, &capacity.ScratchError{Reason: "the disk is full"}
 	}
 	l.mu.Lock()
-	f := &fakeInstance{l: l, n: len(l.started) + 1, id: in.id, gone: make(chan struct{}), memory: 1 << 20, drains: true}
+	f := &fakeInstance{l: l, n: len(l.started) + 1, id: in.id, owner: in, gone: make(chan struct{}), memory: 1 << 20, drains: true}
 	l.started = append(l.started, f)
 	l.mu.Unlock()
 	select {
@@ -398,14 +399,11 @@ func (r *rig) stop(t testing.TB) {
 	if n := r.l.living(); n != 0 {
 		t.Errorf("%d instances outlived Run", n)
 	}
-	if n := r.memory.expected(); n != 0 {
-		t.Errorf("%d bytes are still reserved after Run", n)
+	var instances []*instance
+	for _, f := range r.l.instances() {
+		instances = append(instances, f.owner)
 	}
-	for _, p := range *r.pools.Load() {
-		if l := p.load(); l.Instances+l.Starting+l.InFlight+l.Queued+l.Free != 0 {
-			t.Errorf("%s has a load of %+v after Run", p.key, l)
-		}
-	}
+	checkLeftovers(t, r.Executor, instances)
 }
 
 // onFakes runs a test on fakes and a fake clock.

@@ -334,6 +334,7 @@ func (in *instance) removeDead(cause error) {
 	in.replaces.endLocked(cmp.Or(cause, errStoppedEarly))
 	in.state = StateDead
 	delete(p.instances.all, in)
+	p.updateDemandLocked()
 	p.mu.Unlock()
 	if in.exit != nil {
 		in.report()

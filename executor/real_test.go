@@ -18,6 +18,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
@@ -53,6 +54,7 @@ func newReal(t testing.TB, box *sandbox.Sandbox, change func(*Config)) *Executor
 	cfg := testConfig(t)
 	cfg.CPUs = max(DefaultConfig().CPUs, 2) // tests overlap two events, and a new backlog begins with one for each CPU
 	cfg.Sandbox = box
+	cfg.Budget = budget.New(1 << 40)
 	cfg.Code = func(_ context.Context, digest string) (*os.File, error) {
 		path, err := examples.build(digest)
 		if err != nil {
@@ -75,6 +77,7 @@ func newReal(t testing.TB, box *sandbox.Sandbox, change func(*Config)) *Executor
 		if err := <-ended; err != nil {
 			t.Errorf("Run returned %v", err)
 		}
+		checkLeftovers(t, e, nil)
 	})
 	testenv.Poll(t, func() error {
 		if phase(e.phase.Load()) != phaseRunning {

@@ -77,6 +77,9 @@ func (p *pool) scaleLocked(now time.Time) {
 // updateDemandLocked passes a change in the pool's calls, their cost or its starts on to the node's demand.
 func (p *pool) updateDemandLocked() {
 	demand := int64(p.work.Demand(p.instances.inFlight-p.instances.longLived, p.cpu) * milliCPU)
+	if len(p.instances.all) == 0 { // a part of the demand only fades, and would stay in the node's if the pool were dropped
+		demand = 0
+	}
 	p.e.demand.Add(demand - p.demand)
 	p.demand = demand
 }
