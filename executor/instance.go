@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -288,6 +289,8 @@ func (in *instance) finish(how when, why string) {
 	case how == afterCalls:
 		in.plane.Drain()
 		grace = cmp.Or(in.spec.StopTimeout, drainGrace)
+	case slices.Contains([]string{evictMemory.why, evictScratch.why, evictShare.why}, why):
+		in.log.Platform("the instance was killed without its stopTimeout, and any background work is lost, because " + why)
 	}
 	if grace > 0 {
 		select {
@@ -295,6 +298,8 @@ func (in *instance) finish(how when, why string) {
 		case <-time.After(grace):
 			if why == "" {
 				why = reasonDisconnected
+			} else {
+				in.log.Platform(fmt.Sprintf("warning: the instance was killed, because it had not exited after %v; raise stopTimeout if it was still working", grace))
 			}
 		case <-in.hurry:
 		case <-in.p.e.ctx.Done():

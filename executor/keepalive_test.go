@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -72,7 +74,31 @@ func TestInstanceThatDoesNotDrainIsKilled(t *testing.T) {
 		if f := r.l.instances()[0]; !f.killed || !f.closed {
 			t.Errorf("killed %v, closed %v after the grace", f.killed, f.closed)
 		}
+		r.wantLogged(t, spec, "raise stopTimeout")
 	})
+}
+
+func TestEvictionWithoutAStopTimeoutIsLogged(t *testing.T) {
+	first, second := testSpec(), testSpec(func(s *Spec) { s.Function = "other" })
+	onFakes(t, func(cfg *Config, _ *fakeLauncher) { cfg.Memory = first.Memory }, func(t *testing.T, r *rig) {
+		for _, spec := range []*Spec{first, second} {
+			if err := r.call(t.Context(), spec, "r"); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+		}
+		r.wantLogged(t, first, "any background work is lost")
+	})
+}
+
+func (r *rig) wantLogged(t *testing.T, spec *Spec, text string) {
+	t.Helper()
+	for line := range r.Logs(t.Context(), logs.Query{App: spec.App, Function: spec.Function}) {
+		if strings.Contains(line.Message, text) {
+			return
+		}
+	}
+	t.Errorf("the log lacks %q", text)
 }
 
 func TestLowestPriorityInstanceIsEvicted(t *testing.T) {
