@@ -100,6 +100,24 @@ func (p *pool) recheckNetwork() {
 	}
 }
 
+// UpdateNetwork applies new network rules to the versions that Reconcile no longer lists. Their instances may
+// be finishing a job for a day. rules must not block.
+func (e *Executor) UpdateNetwork(rules func(*Spec) netpolicy.Policy) {
+	for _, p := range *e.pools.Load() {
+		p.mu.Lock()
+		unwanted := p.unwanted
+		p.mu.Unlock()
+		if !unwanted {
+			continue
+		}
+		old := p.spec.Load()
+		next := *old
+		next.Network = rules(old)
+		p.spec.CompareAndSwap(old, &next) // otherwise a call has brought its own
+		p.recheckNetwork()
+	}
+}
+
 // NoteConnections records for Warnings when a function without a concurrency limit has many
 // connections to one server. Web servers are made for that.
 func (e *Executor) NoteConnections(app, function string, to netpolicy.Destination, open int) {

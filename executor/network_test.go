@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/covey-dev/covey/internal/netpolicy"
 )
@@ -18,4 +19,22 @@ func TestManyConnectionsToOneServerAreReported(t *testing.T) {
 	if errs := e.Warnings(); len(errs) != 1 || !strings.Contains(errs[0].Error(), "shop/many had 90 connections open to 10.0.0.1:5432") {
 		t.Errorf("the warnings are %v", errs)
 	}
+}
+
+func TestInstanceThatOnlyFinishesItsCallGetsNewRules(t *testing.T) {
+	var b *barrier
+	onFakes(t, func(_ *Config, l *fakeLauncher) { b = newBarrier(); l.handler = b.handle }, func(t *testing.T, r *rig) {
+		result := make(chan error, 1)
+		go func() { result <- r.call(t.Context(), testSpec(), "r") }()
+		synctest.Wait()
+		r.Reconcile(nil)
+		r.UpdateNetwork(func(*Spec) netpolicy.Policy { return netpolicy.Policy{App: "stricter"} })
+		if got := r.l.instances()[0].owner.policy(); got.App != "stricter" {
+			t.Errorf("the instance has the rules %+v", got)
+		}
+		close(b.open)
+		if err := <-result; err != nil {
+			t.Error(err)
+		}
+	})
 }

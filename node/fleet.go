@@ -7,6 +7,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/internal/wake"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
@@ -70,6 +71,13 @@ func (n *Node) applyFleet(view *state.View) {
 		n.link.Forget(gone.ID)
 	}
 	n.exec.Reconcile(n.specs(view))
+	n.exec.UpdateNetwork(func(spec *executor.Spec) netpolicy.Policy {
+		app := state.AppName(spec.App)
+		if view.App(app) == nil { // deleting an app must not lift its ceiling
+			return spec.Network
+		}
+		return view.NetworkPolicy(app, spec.Source.Config)
+	})
 	n.path.DrainConnections()
 	n.dispatch.Pause(n.retirer.Follow(view))
 }
