@@ -138,8 +138,10 @@ func classifyResponse(resp *plugins.Result) outcome {
 	switch {
 	case resp.FunctionError != nil:
 		return outcome{kind: failed, reason: resp.FunctionError.Error()}
-	case resp.Status < http.StatusBadRequest:
+	case resp.Status < http.StatusMultipleChoices:
 		return outcome{kind: succeeded}
+	case resp.Status < http.StatusBadRequest: // middleware that demands HTTPS or a login keeps the event from its handler
+		return outcome{kind: permanent, reason: statusReason(int(resp.Status)) + ", and events follow no redirect; answer them with 2xx"}
 	default:
 		return classifyStatus(int(resp.Status), headerOf(resp.Attributes, "Retry-After"))
 	}

@@ -135,6 +135,8 @@ func TestOnlyAnEventsOwnFailureDeadLettersIt(t *testing.T) {
 	failure := &plugins.Result{FunctionError: &plugins.FunctionError{Type: "Bad"}}
 	rejection := new(plugins.Result)
 	rejection.Status = 400
+	redirect := new(plugins.Result)
+	redirect.Status = 302
 	for name, c := range map[string]struct {
 		attempt, attempts int
 		age               time.Duration
@@ -148,6 +150,7 @@ func TestOnlyAnEventsOwnFailureDeadLettersIt(t *testing.T) {
 		"crash":                 {3, 3, 0, nil, errors.New("the instance exited"), "a b c", "done dead done"},
 		"only attempt":          {1, 1, 0, failure, nil, "abc a b c", "done dead done"},
 		"rejection":             {1, 3, 0, rejection, nil, "abc a b c", "done dead done"},
+		"redirect":              {1, 3, 0, redirect, nil, "abc a b c", "done dead done"},
 		"old backlog":           {1, 3, year, failure, nil, "abc", "retry retry retry"},
 		"retry after a pause":   {2, 9, year, &plugins.Result{}, nil, "a b c", "done done done"},
 		"failure beyond maxAge": {2, 9, year, failure, nil, "a b", "done dead release"},
