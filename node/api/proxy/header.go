@@ -166,7 +166,15 @@ func isForwarding(name string) bool {
 	case "Forwarded", "X-Real-Ip", "Client-Ip", "X-Client-Ip", "True-Client-Ip", "X-Scheme", "X-Script-Name", "X-Original-Url", "X-Rewrite-Url":
 		return true
 	}
-	return strings.HasPrefix(name, "X-Forwarded-") || strings.HasPrefix(name, "Cloudfront-Viewer-")
+	// The front ends of other platforms set all but the first of these, so code that has moved from there trusts them.
+	for _, prefix := range [...]string{
+		"X-Forwarded-", "Cloudfront-", "X-Amzn-Oidc-", "X-Appengine-", "X-Goog-Authenticated-User-", "X-Ms-Client-Principal", "X-Vercel-Ip-", "X-Vercel-Forwarded-",
+	} {
+		if strings.HasPrefix(name, prefix) {
+			return true
+		}
+	}
+	return false
 }
 
 // Reserved reports whether a function cannot set a response header, given by its canonical

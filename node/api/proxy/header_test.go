@@ -25,6 +25,8 @@ func TestHeadersThatAFunctionSees(t *testing.T) {
 		"X-Forwarded-Prefix": {"/outer/"}, "Forwarded": {"for=a"}, "X-Real-Ip": {"b"}, "X_forwarded_for": {"c"}, "Script_name": {"/d"},
 		"X.forwarded.for": {"e"}, "Client-Ip": {"f"}, "X-Scheme": {"g"}, "Cloudfront-Viewer-Address": {"h"},
 		"X-Original-Url": {"/admin"}, "Content_type": {"text/xml"},
+		"Cloudfront-Forwarded-Proto": {"https"}, "Cloudfront-Is-Mobile-Viewer": {"true"}, "X-Amzn-Oidc-Identity": {"ann"}, "X-Appengine-Cron": {"true"},
+		"X-Goog-Authenticated-User-Email": {"ann"}, "X-Ms-Client-Principal-Name": {"ann"}, "X-Vercel-Ip-Country": {"NO"}, "X-Vercel-Forwarded-For": {"i"},
 	}
 	own := http.Header{"Authorization": {"Bearer covey_own"}, "Date": {"today"}, "X-Amz-Date": {"now"}}
 	const stranger = "192.0.2.1"
