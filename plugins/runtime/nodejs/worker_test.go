@@ -1,6 +1,7 @@
 package nodejs_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -71,5 +72,26 @@ func TestIntegrationWorkersModule(t *testing.T) {
 	}
 	if i.conn.Serial() {
 		t.Error("a Workers module asks for one request at a time")
+	}
+}
+
+func TestIntegrationWorkersModuleGetsNoForgedHeaderAndDropsNoEvent(t *testing.T) {
+	t.Parallel()
+	i := start(t, map[string]string{"index.mjs": `export default {
+		fetch: (request) => new Response('user ' + request.headers.get('cf-access-authenticated-user-email')), scheduled() {}, queue() {},
+	};`})
+	for want, attributes := range map[string]map[asserted.Name]string{
+		"user null":                      {"http-method": "GET", "http-header-cf-access-authenticated-user-email": "ann"},
+		"scheduled handler does not run": {"scheduled": "2030-01-01T00:00:00Z"},
+		"queue handler does not run":     {"event-id": "1"},
+	} {
+		var call plugins.Call
+		call.Assert(asserted.Trigger, "t")
+		for name, value := range attributes {
+			call.Assert(name, value)
+		}
+		if _, body, err := i.invoke(t, call); !strings.Contains(fmt.Sprint(string(body), err), want) {
+			t.Errorf("got %q, %v, want %q", body, err, want)
+		}
 	}
 }

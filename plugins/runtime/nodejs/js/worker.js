@@ -19,6 +19,7 @@ function handlerFor(module) {
 		background.add(settled);
 	};
 	const handler = async (_, context) => {
+		refuseEvent(module, context.attributes);
 		const request = requestOf(context);
 		const response = await module.fetch(request, env, { waitUntil, passThroughOnException() {}, props: {} });
 		if (!(response instanceof Response)) {
@@ -29,11 +30,21 @@ function handlerFor(module) {
 	return Object.assign(handler, { raw: true, workersModule: true, background });
 }
 
+// refuseEvent fails an event for which the module has a handler of its own. Otherwise fetch would acknowledge it.
+function refuseEvent(module, attributes) {
+	const isEvent = attributes['covey-trigger'] && !attributes['http-method'];
+	const name = attributes.scheduled ? 'scheduled' : 'queue';
+	if (isEvent && Object.hasOwn(module, name)) {
+		throw new TypeError(`the module's ${name} handler does not run on Node.js; add Wrangler's file, so that it runs on workerd`);
+	}
+}
+
 // requestOf rebuilds the HTTP request. A call that did not come from a route is POST /.
 function requestOf({ attributes, contentType, payload, signal }) {
 	const headers = new Headers(contentType ? { 'content-type': contentType } : {});
 	for (const [name, value] of Object.entries(attributes)) {
-		if (name.startsWith(headerPrefix)) {
+		// Workers trust Cloudflare's headers, so a client must not choose them.
+		if (name.startsWith(headerPrefix) && !name.startsWith(headerPrefix + 'cf-')) {
 			headers.set(name.slice(headerPrefix.length), Buffer.from(value).toString('latin1'));
 		}
 	}
@@ -42,7 +53,6 @@ function requestOf({ attributes, contentType, payload, signal }) {
 	const scheme = headers.get('x-forwarded-proto') === 'https' ? 'https' : 'http';
 	const body = method === 'GET' || method === 'HEAD' || payload.length === 0 ? null : payload;
 	headers.set('host', host);
-	// Workers trust this header, so a client must not choose it.
 	headers.set('cf-connecting-ip', attributes['http-remote'] ?? '127.0.0.1');
 	if (body !== null) {
 		headers.set('content-length', body.length);
