@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -95,9 +97,55 @@ func keyExample(key Key) string {
 	return "{" + strings.Join(members, ",") + "}"
 }
 
-// PlainItem returns the item that has a key, and the other attributes of a JSON object. The object may
-// repeat the key. Plain JSON has no sets or binary values, so they become lists and strings. Its error is an [*attribute.Error].
-func PlainItem(key attribute.Item, text []byte) (attribute.Item, error) {
+// PutPlain is Put for the item that has a key, and the other attributes of a JSON object. The object may repeat
+// the key. Its error is an [*attribute.Error].
+//
+// Plain JSON shows sets as lists, and binary values as strings. An attribute that has them keeps its types if the
+// object repeats it unchanged. If the object changes it, the write fails.
+func (t *Table) PutPlain(key attribute.Item, text []byte) (Write, error) {
+	item, err := plainItem(key, text)
+	if err != nil {
+		return Write{}, err
+	}
+	w, err := t.Put(item)
+	w.action = putPlainItem
+	return w, err
+}
+
+// keepTypes returns item with those attributes of old that plain JSON cannot express.
+func keepTypes(old, item attribute.Item) (attribute.Item, error) {
+	kept := maps.Clone(item)
+	for name, value := range item {
+		if !needsTypes(old[name]) {
+			continue
+		}
+		if !samePlain(old[name], value) {
+			return nil, attribute.Errorf("the attribute %s holds a set or a binary value, which plain JSON would turn into a list or a string; "+
+				"change it with a DynamoDB client", name)
+		}
+		kept[name] = old[name]
+	}
+	return kept, nil
+}
+
+// needsTypes reports whether v has a set or a binary value at any depth.
+func needsTypes(v attribute.Value) bool {
+	switch v := v.(type) {
+	case attribute.Binary, attribute.StringSet, attribute.NumberSet, attribute.BinarySet:
+		return true
+	case attribute.List:
+		return slices.ContainsFunc(v, needsTypes)
+	case attribute.Map:
+		return slices.ContainsFunc(slices.Collect(maps.Values(v)), needsTypes)
+	}
+	return false
+}
+
+func samePlain(a, b attribute.Value) bool {
+	return PlainJSON(attribute.Item{"": a}.Plain()) == PlainJSON(attribute.Item{"": b}.Plain())
+}
+
+func plainItem(key attribute.Item, text []byte) (attribute.Item, error) {
 	var members map[string]any
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
@@ -111,7 +159,7 @@ func PlainItem(key attribute.Item, text []byte) (attribute.Item, error) {
 	item := attribute.Item(value.(attribute.Map))
 	for name, want := range key {
 		got, repeated := item[name]
-		if repeated && PlainJSON(attribute.Item{name: got}.Plain()) != PlainJSON(attribute.Item{name: want}.Plain()) {
+		if repeated && !samePlain(got, want) {
 			return nil, attribute.Errorf("the value's %s differs from the key's", name)
 		}
 		item[name] = want

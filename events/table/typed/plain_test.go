@@ -3,6 +3,8 @@ package typed
 import (
 	"strings"
 	"testing"
+
+	"github.com/covey-dev/covey/events/table/attribute"
 )
 
 func TestPlainKeys(t *testing.T) {
@@ -53,4 +55,30 @@ func FuzzPlainKey(f *testing.F) {
 			t.Errorf("%v became %v, %v", item, again, err)
 		}
 	})
+}
+
+func TestPlainJSONChangesNoType(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, "")
+	key := item("ann", 1)
+	want := item("ann", 1, "state", "new")
+	want["tags"] = attribute.StringSet{"red"}
+	want["files"] = attribute.List{attribute.Map{"data": attribute.Binary("\xff")}}
+	f.put(want)
+	edit := func(from, to string) error {
+		w, err := f.table().PutPlain(key, []byte(strings.Replace(PlainJSON(f.get(key).Plain()), from, to, 1)))
+		f.must(err)
+		_, err = f.WriteEach(f.ctx, []Write{w}, nil)
+		return err
+	}
+	f.must(edit("new", "paid"))
+	want["state"] = attribute.String("paid")
+	for name, from := range map[string]string{"tags": "red", "files": "/w=="} {
+		if err := edit(from, "blue"); err == nil || !strings.Contains(err.Error(), name) {
+			t.Errorf("changing %s: %v", name, err)
+		}
+	}
+	if got := f.get(key); !attribute.Equal(attribute.Map(got), attribute.Map(want)) {
+		t.Errorf("got %#v, want %#v", got, want)
+	}
 }

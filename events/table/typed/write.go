@@ -18,6 +18,7 @@ type action int
 
 const (
 	putItem action = iota + 1
+	putPlainItem
 	updateItem
 	deleteItem
 	checkItem
@@ -99,6 +100,12 @@ func (w Write) evaluate(old attribute.Item) Result {
 	switch w.action {
 	case putItem:
 		return Result{Old: old, New: w.item, Err: w.Table.checkIndexKeys(nil, w.item)} // the table may have a new index
+	case putPlainItem:
+		item, err := keepTypes(old, w.item)
+		if err == nil {
+			err = w.Table.checkIndexKeys(nil, item)
+		}
+		return Result{Old: old, New: item, Err: err}
 	case deleteItem:
 		return Result{Old: old}
 	case checkItem:

@@ -94,11 +94,7 @@ func plainPut(ctx context.Context, t *typed.Table, key attribute.Item, value []b
 	if err := budget.From(ctx).Cover(plainExpansion * int64(len(value))); err != nil {
 		return none, err
 	}
-	item, err := typed.PlainItem(key, value)
-	if err != nil {
-		return none, err
-	}
-	return t.Put(item)
+	return t.PutPlain(key, value)
 }
 
 func (s *Server) listTyped(ctx context.Context, r *request, t *typed.Table) (*plugins.HostReply, error) {
