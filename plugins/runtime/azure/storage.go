@@ -158,7 +158,7 @@ func readRows(ctx context.Context, b *Binding) (data, error) {
 	return data{JSON: new(string(item.Value))}, nil
 }
 
-// writeRow inserts a row. As in Azure, only one with an ETag replaces another.
+// writeRow inserts a row. Only one with the ETag "*" replaces another: stored rows have no ETag, so no other can match.
 func writeRow(ctx context.Context, b *Binding, item []byte) error {
 	row := objectOf(item)
 	partition := cmp.Or(textOf(fieldOf(row, "PartitionKey")), b.Partition)
@@ -174,7 +174,9 @@ func writeRow(ctx context.Context, b *Binding, item []byte) error {
 	for field := range row {
 		switch strings.ToLower(field) {
 		case "etag", "odata.etag":
-			conditions = nil
+			if row[field] == "*" {
+				conditions = nil
+			}
 			delete(row, field)
 		case "partitionkey", "rowkey":
 			delete(row, field)
