@@ -57,6 +57,7 @@ export function own(map, key) {
 // select applies a JSONPath. One that can match several parts returns a list. Filters would run code, so they fail.
 export function select(json, path) {
 	if (path === '$') return json;
+	if (/\[\s*-\d+\s*\]|\(\)$/.test(path)) throw new Error(`the JSONPath ${path} has a negative index or a function, which are not supported`);
 	const found = isMap(json) || Array.isArray(json) ? JSONPath({ path, json, eval: false }) : [];
 	return /\*|\.\.|\[[-\d]*[:,]/.test(path) ? found : found[0];
 }

@@ -11,9 +11,16 @@ const maxPrinted = 32 << 20;
 const parsed = new Map();
 
 export function render(template, variables) {
-	if (!parsed.has(template)) parsed.set(template, parse(template));
+	if (!parsed.has(template)) parsed.set(template, refuseStop(parse(template)));
 	const interpreter = new Interpreter(parsed.get(template), { escape: false, customMethodHandlers: [javaMethods] });
 	return interpreter.render({ ...variables, util: { ...util } });
+}
+
+// refuseStop fails on #stop, which velocityjs takes for text.
+function refuseStop(asts) {
+	const text = asts.flat(Infinity).map((ast) => (typeof ast === 'string' ? ast : ' ')).join('');
+	if (/#\{?stop\b/.test(text)) throw new Error('#stop is not supported; use #if and #else');
+	return asts;
 }
 
 // Interpreter overrides the parts of velocityjs that follow JavaScript's rules.
@@ -46,6 +53,18 @@ class Interpreter extends Compile {
 		const inherited = isMap(base) && property.type !== 'index' && property.id in Object.prototype && !Object.hasOwn(base, property.id);
 		const isToString = property.type === 'method' && property.id === 'toString';
 		return inherited && !isToString ? undefined : super.getAttributes(property, base, ast);
+	}
+
+	// velocityjs calls this for a missing method, and goes on. Velocity does so for a value of the wrong type, but a
+	// method that no type has here may be one that Java has.
+	_throw(ast, { id }, kind) {
+		const known = id in String.prototype || Object.values(methods).some((type) => Object.hasOwn(type, id));
+		if (kind === 'TypeError' && !known) throw new Error(`the method ${id} is not supported; rewrite the template without it`);
+	}
+
+	getMacro(ast, body) {
+		if (!this.macrosStore[ast.id] && !this.macros[ast.id]) throw new Error(`the macro #${ast.id} is not defined before its use`);
+		return super.getMacro(ast, body);
 	}
 
 	getLiteral(literal) {

@@ -84,6 +84,12 @@ test('a template fails if it is too much work, or would mean something else', ()
 	assert.throws(() => rendered('#foreach($i in [1..1000])$input.body#end', 'a'.repeat(1 << 20)), /more than/);
 	assert.throws(() => rendered('#foreach($i in [1..1000]) '.repeat(4) + '#end'.repeat(4), ''), /more than a second/);
 	assert.throws(() => rendered(String.raw`$input.body.replaceAll('\p{Cntrl}', '')`, 'a'), /lacks some of the syntax/);
+	assert.throws(() => rendered('$input.body.hashCode()', 'a'), /hashCode is not supported/);
+	assert.throws(() => rendered('#if(true)a#stop#end b', ''), /#stop is not supported/);
+	assert.throws(() => rendered('#late()#macro(late)a#end', ''), /#late is not defined/);
+	assert.throws(() => rendered(`$input.path('$[-1]')`, '[1]'), /negative index/);
+	assert.throws(() => rendered(`$input.path('$.length()')`, '[1]'), /or a function/);
+	assert.strictEqual(rendered(`#macro(early)a#end#early()$input.path('$').trim()$missing.hashCode()`, '1'), 'a');
 });
 
 test('a body cannot choose another queue', async () => {
