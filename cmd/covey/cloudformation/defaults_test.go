@@ -91,3 +91,9 @@ func TestParametersComeFromSAMsConfiguration(t *testing.T) {
 		expect(t, in, "auth: public")
 	}
 }
+
+func TestDeduplicationByGroupIsReported(t *testing.T) {
+	t.Parallel()
+	template := oneFunction("Timeout: 3", "Q: {Type: AWS::SQS::Queue, Properties: {FifoQueue: true, DeduplicationScope: messageGroup}}")
+	expect(t, project("template.yaml", template), "fails", "set-queue-attributes")
+}

@@ -33,6 +33,8 @@ type hole struct {
 	owner *template
 	// store says where the account has it then: secret, parameter or export.
 	store string
+	// account is the region and the account of a secret that is named by its ARN.
+	account string
 	// what describes the value or the mistake. For a mistake, remedy may replace the advice to fix the template.
 	what, remedy string
 	// doubt says why a parameter's default does not apply.

@@ -61,7 +61,7 @@ func dataKinds() []kind {
 			declare: (*translator).queue,
 			shape: shape{
 				ignored: "SqsManagedSseEnabled KmsDataKeyReusePeriodSeconds ReceiveMessageWaitTimeSeconds MaximumMessageSize " +
-					"DeduplicationScope FifoThroughputLimit RedriveAllowPolicy.redrivePermission|sourceQueueArns" + tags,
+					"FifoThroughputLimit RedriveAllowPolicy.redrivePermission|sourceQueueArns" + tags,
 				reported: map[string]string{"KmsMasterKeyId": noEncryption},
 			},
 		},

@@ -166,8 +166,10 @@ func (tmpl *template) resolveDynamic(text string) string {
 	return dynamicSyntax.ReplaceAllStringFunc(text, func(reference string) string {
 		match := dynamicSyntax.FindStringSubmatch(reference)
 		path := match[2]
-		if _, name, isARN := strings.Cut(path, ":secret:"); isARN {
+		account := ""
+		if start, name, isARN := strings.Cut(path, ":secret:"); isARN {
 			path = name
+			_, account, _ = strings.Cut(tmpl.identifyHoles(start), ":secretsmanager:")
 		}
 		if match[1] == "ssm" {
 			path, _, _ = strings.Cut(path, ":")
@@ -178,7 +180,7 @@ func (tmpl *template) resolveDynamic(text string) string {
 		if match[1] == "ssm-secure" {
 			store = "parameter"
 		}
-		h := hole{cause: secret, name: strings.ReplaceAll(tmpl.identifyHoles(name), ":", "/"), store: store, what: "the secret"}
+		h := hole{cause: secret, name: strings.ReplaceAll(tmpl.identifyHoles(name), ":", "/"), store: store, account: account, what: "the secret"}
 		return t.placeholder(tmpl.storedAt(name, h))
 	})
 }

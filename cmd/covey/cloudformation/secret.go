@@ -35,6 +35,14 @@ type secretClaim struct {
 	derived target
 	// chosen means that the name comes from covey.yaml.
 	chosen bool
+	// account is that of the hole, if it has one.
+	account string
+}
+
+// sameValue reports whether both stand for one value on AWS. A name without an ARN may be in the account of any ARN.
+func (c secretClaim) sameValue(other secretClaim) bool {
+	sameAccount := c.account == other.account || c.account == "" || other.account == ""
+	return c.origin == other.origin && sameAccount
 }
 
 // mayShare reports whether the owner has given both the same name on purpose.
@@ -80,7 +88,7 @@ func (t *translator) storedAs(store, name string) (found *resource) {
 }
 
 // giveSecret lists a secret for a function, and tells the user to set it. With the variable "", the function reads
-// it through AWS's APIs. Of h, only secret, owner, store and what are needed.
+// it through AWS's APIs. Of h, only secret, owner, store, account and what are needed.
 func (t *translator) giveSecret(f *function, variable string, at *node, h hole) {
 	from := origin{h.owner, h.store, strings.TrimLeft(h.secret, "/")}
 	var name string
@@ -94,11 +102,12 @@ func (t *translator) giveSecret(f *function, variable string, at *node, h hole) 
 		}
 		name, c.chosen = at.tmpl.rename(c.derived)
 	}
+	c.account = h.account
 	if len(t.secrets[name]) == 0 {
 		t.note(Supply, at, "run `covey secret set %s/%s` with %s", t.App, name, h.what)
 	}
 	for _, other := range t.secrets[name] {
-		if t.spend(1) && other.origin != c.origin && !c.mayShare(other) {
+		if t.spend(1) && !c.sameValue(other) && !c.mayShare(other) {
 			t.refuseCollision(c.at, other.at, c.derived)
 		}
 	}

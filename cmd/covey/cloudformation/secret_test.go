@@ -81,3 +81,12 @@ func TestUnknownValuesThatAreSpelledAlikeStayApart(t *testing.T) {
 		}
 	}
 }
+
+func TestSecretsOfTwoAccountsDoNotMerge(t *testing.T) {
+	t.Parallel()
+	in := func(account string) string {
+		return oneFunction("Environment: {Variables: {V: '{{resolve:secretsmanager:arn:aws:secretsmanager:eu-west-1:"+account+":secret:db}}'}}", "")
+	}
+	expect(t, twoStacks(in("111111111111"), in("222222222222")), "refused", "`names: {secret/db: NAME}`")
+	expect(t, twoStacks(in("111111111111"), in("111111111111")), "secrets: [V=db]")
+}

@@ -70,6 +70,10 @@ func (t *translator) queue(r *resource) {
 	settings.set("delay", seconds(p.get("DelaySeconds").number(0)))
 	settings.set("visibilityTimeout", secondsUnless(q.visibility, defaultVisibility))
 	settings.set("deduplicate", p.get("ContentBasedDeduplication").flag(false))
+	if scope := p.get("DeduplicationScope"); scope.text() == "messageGroup" {
+		t.note(Fails, scope, "a message is dropped if one of another group has its deduplication ID; "+
+			"after the first deploy, set this attribute with `aws sqs set-queue-attributes`")
+	}
 }
 
 // finishQueue sets the limit of a queue that clients poll. A trigger has its own.
