@@ -229,12 +229,21 @@ func (r *reader) parser(name string, size uint64, depth int) parser {
 		return r.packageJSON
 	case base == "pom.properties" && strings.Contains(dir, "META-INF/maven/"):
 		return r.pomProperties
-	case slices.Contains([]string{".jar", ".war", ".whl", ".egg"}, ext):
+	case ext == ".gemspec" && path.Base(dir) == "specifications":
+		return unsupported("Ruby's gems")
+	case strings.HasSuffix(base, ".deps.json"):
+		return unsupported("NuGet's packages")
+	case slices.Contains([]string{".jar", ".war", ".whl", ".egg"}, ext), ext == ".zip" && depth == 1:
 		return func(content io.Reader, at string) error { return r.nested(content, at, depth+1) }
 	case size >= minProgram && ext != ".so" && !strings.Contains(base, ".so."):
 		return r.program
 	}
 	return nil
+}
+
+// unsupported returns a parser that marks the inventory as incomplete, so that no policy takes it for clean.
+func unsupported(packages string) parser {
+	return func(io.Reader, string) error { return errors.New("the scan does not cover " + packages) }
 }
 
 // file parses one entry. It returns only the errors that end the whole Read.

@@ -54,6 +54,7 @@ func TestReadFindsPackages(t *testing.T) {
 			"node_modules/a/test/package.json": `{"name":"fixture","version":"1.0.0"}`, "package.json": `{"name":"app","version":"1.0.0"}`,
 		}), []string{"pkg:npm/%40s/b@1.2.3 node_modules/a/node_modules/@s/b/package.json"}},
 		{"bundle", zipOf(files{npmLock: lock}), []string{"pkg:npm/b@1.0.0 package-lock.json"}},
+		{"zip in the code", zipOf(files{".requirements.zip": zipOf(files{"a.egg-info": "Name: a\nVersion: 1"})}), []string{"pkg:pypi/a@1 .requirements.zip!a.egg-info"}},
 		{"shaded jar", logs, []string{"pkg:maven/org.logs/logs-core@2.14.1 " + pom}},
 		{"nested jars", zipOf(files{"app.war": zipOf(files{
 			"lib/logs-core-2.14.1.jar": logs, "lib/empty-1.0.jar": "",
@@ -128,4 +129,13 @@ func FuzzParsers(f *testing.F) {
 			_ = parse(strings.NewReader(text), "file")
 		}
 	})
+}
+
+func TestPackagesOfOtherEcosystemsMakeTheListIncomplete(t *testing.T) {
+	t.Parallel()
+	for file, want := range map[string]string{"vendor/bundle/ruby/3.4.0/specifications/rack-2.0.0.gemspec": "gems", "Shop.deps.json": "NuGet"} {
+		if got := read(t, zipOf(files{file: ""})).Incomplete; !strings.Contains(got, want) {
+			t.Errorf("with %s, the reason is %q", file, got)
+		}
+	}
 }
