@@ -327,10 +327,14 @@ func (e *entry) fire(ctx context.Context, t *Runner, now time.Time) error {
 	}
 	policy := DefaultPolicy()
 	policy.Misfire = Misfire(e.trigger.GetSchedule().GetMisfire())
-	for _, run := range e.schedule.Due(e.last, until, policy) {
+	due := e.schedule.Due(e.last, until, policy)
+	for _, run := range due {
 		if err := e.record(ctx, t, run, now); err != nil {
 			return err
 		}
+	}
+	if len(due) == 0 || due[0].After(next) {
+		t.Logger.Warn().Str("trigger", e.trigger.GetApp()+"/"+e.trigger.GetName()).Time("since", next).Int("caught_up", len(due)).Msg("missed runs were dropped")
 	}
 	if until.After(e.last) {
 		e.last = until

@@ -3,7 +3,9 @@ package cron
 import (
 	"context"
 	"errors"
+	"io"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -30,6 +32,8 @@ type fixture struct {
 	down   bool // the broker is unavailable
 	// commits counts the transactions, each of which is an entry in the log.
 	commits atomic.Int64
+	logged  io.Writer       // to log
+	log     strings.Builder // may be read once the runner has stopped
 }
 
 func (w *fixture) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
@@ -53,6 +57,7 @@ func withFixture(t *testing.T, test func(t *testing.T, w *fixture)) {
 	t.Parallel()
 	testenv.FakeTime(t, func(t *testing.T) {
 		w := &fixture{t: t, store: statetest.New(t), broker: eventstest.New(t, nil)}
+		w.logged = zerolog.SyncWriter(&w.log)
 		w.store.Deploy("default", "f", nil)
 		test(t, w)
 	})
@@ -69,7 +74,7 @@ func (w *fixture) schedule(expression string, change func(*clusterpb.Trigger)) {
 
 // lead starts a Runner and returns a function that stops it.
 func (w *fixture) lead() (stop func()) {
-	ticker := &Runner{Broker: w, View: w.store.View, Clock: &w.wall, Logger: zerolog.New(zerolog.NewTestWriter(w.t))}
+	ticker := &Runner{Broker: w, View: w.store.View, Clock: &w.wall, Logger: zerolog.New(io.MultiWriter(zerolog.NewTestWriter(w.t), w.logged))}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() { ticker.Run(ctx); close(ended) }()
@@ -126,9 +131,24 @@ func TestMissedRunsFollowTheirPolicy(t *testing.T) {
 				time.Sleep(26 * time.Minute) // no leader
 				w.leadFor(4 * time.Minute)
 				w.want(want...)
+				if strings.Contains(w.log.String(), "missed runs were dropped") == (misfire == "all") {
+					t.Errorf("the log has %q", &w.log)
+				}
 			})
 		})
 	}
+}
+
+func TestAllCatchesUpWithALongOutage(t *testing.T) {
+	withFixture(t, func(t *testing.T, w *fixture) {
+		w.schedule("*/10 * * * * *", func(t *clusterpb.Trigger) { t.GetSchedule().Misfire = "all" })
+		w.leadFor(12 * time.Second)
+		time.Sleep(230 * time.Second) // no leader
+		w.leadFor(5 * time.Second)
+		if runs := w.fired(); len(runs) != 24 {
+			t.Errorf("got the runs %v", runs)
+		}
+	})
 }
 
 // leadFor runs a Runner for the given duration.

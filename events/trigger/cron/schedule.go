@@ -177,7 +177,7 @@ type Policy struct {
 }
 
 // DefaultPolicy fires the latest missed run once.
-func DefaultPolicy() Policy { return Policy{Misfire: Once, Grace: time.Minute, MaxRuns: 10} }
+func DefaultPolicy() Policy { return Policy{Misfire: Once, Grace: time.Minute, MaxRuns: maxCatchUp} }
 
 // maxCatchUp caps Policy.MaxRuns, which bounds the work in Due.
 const maxCatchUp = 1000
