@@ -1,7 +1,7 @@
 // Package otlp exports invocations as traces, and the output of functions as logs, through
 // OpenTelemetry's SDK and OTLP over HTTP.
 //
-// Callers only append to bounded queues, which drop what does not fit, so a slow or dead
+// Callers only append to bounded queues, which drop and count what does not fit, so a slow or dead
 // collector delays no call. The SDK reads its other settings, such as headers, certificates
 // and the sampler, from the standard OTEL_ variables.
 package otlp
@@ -33,6 +33,8 @@ const (
 	scope = "github.com/covey-dev/covey"
 	// flushTimeout is how long a stopping node waits for the collector.
 	flushTimeout = 2 * time.Second
+	// maxQueued is how many spans, and how many lines, may wait for their export.
+	maxQueued = 2048
 	// maxAttribute and maxBody bound, in bytes, the text that waits in a queue.
 	maxAttribute, maxBody = 1 << 10, 16 << 10
 )
@@ -79,7 +81,7 @@ func New(ctx context.Context, cfg Config) (*Exporter, error) {
 		return nil, fmt.Errorf("read OTEL_RESOURCE_ATTRIBUTES: %w", err)
 	}
 	items := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "covey_otlp_items_total", Help: "Spans and log lines sent to the OpenTelemetry collector, by result: ok or failed.",
+		Name: "covey_otlp_items_total", Help: "Spans and log lines sent to the OpenTelemetry collector, by result: ok, failed, or dropped from a full queue.",
 	}, []string{"signal", "result"})
 	if err := cfg.Registerer.Register(items); err != nil {
 		return nil, fmt.Errorf("register OTLP metrics: %w", err)
@@ -89,7 +91,8 @@ func New(ctx context.Context, cfg Config) (*Exporter, error) {
 	monitorOf := func(signal string) *monitor {
 		return &monitor{
 			aborted: aborted, ok: items.WithLabelValues(signal, "ok"), failed: items.WithLabelValues(signal, "failed"),
-			log: cfg.Logger.With().Str("component", "otlp").Str("signal", signal).Logger(),
+			dropped: items.WithLabelValues(signal, "dropped"),
+			log:     cfg.Logger.With().Str("component", "otlp").Str("signal", signal).Logger(),
 		}
 	}
 	if to := cfg.Endpoints.Traces; to != "" {
@@ -98,8 +101,9 @@ func New(ctx context.Context, cfg Config) (*Exporter, error) {
 			e.Close()
 			return nil, fmt.Errorf("configure the export of traces: %w", err)
 		}
-		p := sdktrace.NewTracerProvider(
-			sdktrace.WithResource(res), sdktrace.WithIDGenerator(ids{}), sdktrace.WithBatcher(spanExporter{out, monitorOf("traces")}))
+		m := monitorOf("traces")
+		queue := spanQueue{sdktrace.NewBatchSpanProcessor(spanExporter{out, m}, sdktrace.WithMaxQueueSize(maxQueued)), m}
+		p := sdktrace.NewTracerProvider(sdktrace.WithResource(res), sdktrace.WithIDGenerator(ids{}), sdktrace.WithSpanProcessor(queue))
 		e.tracer = p.Tracer(scope)
 		e.shutdown = append(e.shutdown, p.Shutdown)
 	}
@@ -109,8 +113,9 @@ func New(ctx context.Context, cfg Config) (*Exporter, error) {
 			e.Close()
 			return nil, fmt.Errorf("configure the export of logs: %w", err)
 		}
-		p := sdklog.NewLoggerProvider(
-			sdklog.WithResource(res), sdklog.WithProcessor(sdklog.NewBatchProcessor(logExporter{out, monitorOf("logs")})))
+		m := monitorOf("logs")
+		queue := logQueue{sdklog.NewBatchProcessor(logExporter{out, m}, sdklog.WithMaxQueueSize(maxQueued)), m}
+		p := sdklog.NewLoggerProvider(sdklog.WithResource(res), sdklog.WithProcessor(queue))
 		e.logger = p.Logger(scope)
 		e.shutdown = append(e.shutdown, p.Shutdown)
 	}
@@ -131,13 +136,57 @@ func (e *Exporter) Close() {
 // monitor counts exports and logs when they start or stop failing. Left to itself, the SDK
 // would print every failure through a global logger.
 type monitor struct {
-	aborted    context.Context
-	ok, failed prometheus.Counter
-	log        zerolog.Logger
-	failing    atomic.Bool
+	aborted             context.Context
+	ok, failed, dropped prometheus.Counter
+	log                 zerolog.Logger
+	failing             atomic.Bool
+	queued              atomic.Int64
+	dropping            atomic.Bool // since the queue was last empty
+}
+
+// admit reports whether the queue has room for an item. The SDK would drop it without telling.
+func (m *monitor) admit() bool {
+	queued := m.queued.Add(1)
+	if queued <= maxQueued {
+		return true
+	}
+	m.queued.Add(-1)
+	m.dropped.Inc()
+	if warned := m.dropping.Swap(true); !warned {
+		m.log.Warn().Msg("the collector does not keep up, dropping data")
+	}
+	return false
+}
+
+type spanQueue struct {
+	sdktrace.SpanProcessor
+	monitor *monitor
+}
+
+// OnEnd implements sdktrace.SpanProcessor.
+func (q spanQueue) OnEnd(span sdktrace.ReadOnlySpan) {
+	if span.SpanContext().IsSampled() && q.monitor.admit() {
+		q.SpanProcessor.OnEnd(span)
+	}
+}
+
+type logQueue struct {
+	sdklog.Processor
+	monitor *monitor
+}
+
+// OnEmit implements sdklog.Processor.
+func (q logQueue) OnEmit(ctx context.Context, record *sdklog.Record) error {
+	if !q.monitor.admit() {
+		return nil
+	}
+	return q.Processor.OnEmit(ctx, record)
 }
 
 func export[T any](ctx context.Context, m *monitor, send func(context.Context, []T) error, batch []T) {
+	if left := m.queued.Add(-int64(len(batch))); left == 0 {
+		m.dropping.Store(false)
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(m.aborted, cancel)()

@@ -119,6 +119,9 @@ func TestAHangingCollectorBlocksNeitherCallsNorClose(t *testing.T) {
 		e.Log(logs.Source{}, logs.Line{Message: "hello"}, call.Trace)
 	}
 	e.Close()
+	if n := strings.Count(logged.String(), "does not keep up"); n < 2 {
+		t.Errorf("want a warning of the drops of each signal, got:\n%s", &logged)
+	}
 	if n := strings.Count(logged.String(), "is failing"); n != 2 {
 		t.Errorf("want one warning for each signal, got:\n%s", &logged)
 	}
