@@ -97,13 +97,17 @@ func (s service) publishBatch(ctx context.Context, r *aws.Request, in *publishBa
 		return nil, err
 	}
 	var all []publish.Event
+	var ids []string
 	out := new(publishBatchResponse)
+	fail := func(id string, err error) {
+		out.Failed = append(out.Failed, batchResultErrorEntry{ID: id, Code: errInvalidParameter.Query, Message: err.Error(), SenderFault: true})
+	}
 	for _, entry := range entries {
 		if e, err := event(r, entry); err != nil {
-			out.Failed = append(out.Failed, batchResultErrorEntry{ID: entry.ID, Code: errInvalidParameter.Query, Message: err.Error(), SenderFault: true})
+			fail(entry.ID, err)
 		} else {
 			all = append(all, e)
-			out.Successful = append(out.Successful, publishBatchResultEntry{ID: entry.ID})
+			ids = append(ids, entry.ID)
 		}
 	}
 	if len(all) == 0 {
@@ -111,10 +115,15 @@ func (s service) publishBatch(ctx context.Context, r *aws.Request, in *publishBa
 	}
 	receipts, err := s.publisher.Publish(ctx, key, all...)
 	for i, receipt := range receipts {
-		out.Successful[i].MessageID = receipt.GetId()
-		if all[i].Key != "" {
-			out.Successful[i].SequenceNumber = format.Sequence(receipt.GetSeq())
+		if err := aws.CheckDuplicate(receipt, errInvalidParameter); err != nil {
+			fail(ids[i], err)
+			continue
 		}
+		sent := publishBatchResultEntry{ID: ids[i], MessageID: receipt.GetId()}
+		if all[i].Key != "" {
+			sent.SequenceNumber = format.Sequence(receipt.GetSeq())
+		}
+		out.Successful = append(out.Successful, sent)
 	}
 	return out, err
 }

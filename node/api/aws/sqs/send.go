@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/node/api/aws"
@@ -25,13 +26,17 @@ func (s service) sendMessage(ctx context.Context, r *aws.Request, in *sendMessag
 	if err != nil {
 		return nil, err
 	}
-	sent, err := s.send(ctx, q, e)
+	receipts, err := s.publisher.Publish(ctx, q.key, e)
+	if err != nil {
+		return nil, err
+	}
+	sent, err := resultOf(e, receipts[0])
 	if err != nil {
 		return nil, err
 	}
 	return &sendMessageResult{
-		MessageID: sent[0].MessageID, SequenceNumber: sent[0].SequenceNumber,
-		MD5OfMessageBody: sent[0].MD5OfMessageBody, MD5OfMessageAttributes: sent[0].MD5OfMessageAttributes,
+		MessageID: sent.MessageID, SequenceNumber: sent.SequenceNumber,
+		MD5OfMessageBody: sent.MD5OfMessageBody, MD5OfMessageAttributes: sent.MD5OfMessageAttributes,
 	}, nil
 }
 
@@ -55,11 +60,17 @@ func (s service) sendMessageBatch(ctx context.Context, r *aws.Request, in *sendM
 			ids = append(ids, entry.ID)
 		}
 	}
-	if len(all) > 0 {
-		out.Successful, err = s.send(ctx, q, all...)
+	if len(all) == 0 {
+		return out, nil
 	}
-	for i := range out.Successful {
-		out.Successful[i].ID = ids[i]
+	receipts, err := s.publisher.Publish(ctx, q.key, all...)
+	for i, receipt := range receipts {
+		if sent, err := resultOf(all[i], receipt); err != nil {
+			out.Failed = append(out.Failed, failure(r, ids[i], err))
+		} else {
+			sent.ID = ids[i]
+			out.Successful = append(out.Successful, sent)
+		}
 	}
 	return out, err
 }
@@ -110,17 +121,13 @@ func (q queue) event(r *aws.Request, in sendMessageBatchRequestEntry) (publish.E
 	return e, nil
 }
 
-func (s service) send(ctx context.Context, q queue, all ...publish.Event) ([]sendMessageBatchResultEntry, error) {
-	receipts, err := s.publisher.Publish(ctx, q.key, all...)
-	out := make([]sendMessageBatchResultEntry, len(receipts))
-	for i, receipt := range receipts {
-		out[i] = sendMessageBatchResultEntry{
-			MessageID: receipt.GetId(), MD5OfMessageBody: format.MD5(all[i].Body),
-			MD5OfMessageAttributes: format.MD5OfAttributes(events.SenderAttributes(all[i].Attributes)),
-		}
-		if all[i].Key != "" {
-			out[i].SequenceNumber = format.Sequence(receipt.GetSeq())
-		}
+// resultOf describes a message that was sent.
+func resultOf(e publish.Event, receipt *eventspb.Receipt) (sendMessageBatchResultEntry, error) {
+	out := sendMessageBatchResultEntry{
+		MessageID: receipt.GetId(), MD5OfMessageBody: format.MD5(e.Body), MD5OfMessageAttributes: format.MD5OfAttributes(events.SenderAttributes(e.Attributes)),
 	}
-	return out, err
+	if e.Key != "" {
+		out.SequenceNumber = format.Sequence(receipt.GetSeq())
+	}
+	return out, aws.CheckDuplicate(receipt, errInvalid)
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
@@ -294,5 +295,24 @@ func TestExhaustedBudgetIsThrottling(t *testing.T) {
 	status, out := post(t, url, "SendMessage", `{"MessageBody":"`+strings.Repeat("x", 16<<10)+`"}`)
 	if kind, _ := out["__type"].(string); status != 503 || !strings.Contains(kind, "ThrottlingException") {
 		t.Errorf("%d %v", status, out)
+	}
+}
+
+func TestDuplicateThatSQSWouldDeliverIsAnError(t *testing.T) {
+	t.Parallel()
+	for age, want := range map[time.Duration]int{0: http.StatusOK, 6 * time.Minute: http.StatusBadRequest} {
+		url, plane := start(t, true)
+		first := events.Encode(&eventspb.Message{Id: ulid.MustNewDefault(time.Now().Add(-age)).String()})
+		if _, err := (*plane).Commit(t.Context(), &eventspb.Txn{Appends: []*eventspb.Append{{Queue: "queue/default/orders", Message: first, Dedup: "d"}}}); err != nil {
+			t.Fatal(err)
+		}
+		const queue, message = `{"QueueUrl":"/default/orders",`, `"MessageBody":"x","MessageDeduplicationId":"d"}`
+		if status, out := post(t, url, "SendMessage", queue+message); status != want {
+			t.Errorf("after %v: %d %v", age, status, out)
+		}
+		_, out := post(t, url, "SendMessageBatch", queue+`"Entries":[{"Id":"a",`+message+`]}`)
+		if sent, _ := out["Successful"].([]any); (len(sent) == 1) != (want == http.StatusOK) {
+			t.Errorf("a batch after %v: %v", age, out)
+		}
 	}
 }
