@@ -46,7 +46,7 @@ type Config struct {
 	ResponseTimeout time.Duration
 	// MaxConns bounds the connections to one address; 0 means no bound.
 	MaxConns int
-	// Warn, if set, receives the warning of a management write that succeeded, such as a node that
+	// Warn, if set, receives the warning of a management request that succeeded, such as a node that
 	// has yet to apply it. It must be safe for concurrent use.
 	Warn func(text string)
 	// Confirm, if set, is asked before a request opens a guarded route or drops an index, and returns nil to go on.

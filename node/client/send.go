@@ -13,6 +13,7 @@ import (
 	"net/http/httptrace"
 	"os"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -199,9 +200,12 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 		problem.Code = wire.CodeUnavailable // the status may be a function's after all
 		return &Error{Address: ep.prefix, Problem: problem}
 	}
-	isWrite := !req.invocation && req.method != http.MethodGet
-	if text := resp.Header.Get(wire.HeaderWarning); text != "" && isWrite && c.cfg.Warn != nil {
-		c.cfg.Warn(text)
+	// A function may set any header, and Backup returns its warning.
+	returnsWarning := req.method == http.MethodGet && strings.HasPrefix(req.path, "/v1/backup?")
+	if !req.invocation && !returnsWarning && c.cfg.Warn != nil {
+		for _, text := range resp.Header.Values(wire.HeaderWarning) {
+			c.cfg.Warn(text)
+		}
 	}
 	if err := consume(resp); err != nil {
 		if _, ok := errors.AsType[*callerError](err); ok {

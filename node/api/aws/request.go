@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/base64"
 	"errors"
+	"fmt"
 	"net/http"
 	"regexp"
 	"strings"
@@ -26,6 +27,7 @@ type Request struct {
 	Caller        auth.Principal
 	Log           zerolog.Logger
 
+	warning string // see Warnf
 	service *Service
 	source  state.SourceKey // the last one that the request named
 	forward func() (served bool, err error)
@@ -43,6 +45,10 @@ func (r *Request) NeedVoter() error {
 	}
 	return err
 }
+
+// Warnf reports that a request succeeds, but does less than its caller may expect. AWS's responses have no field for
+// that, so the text goes into a header, and into the log of the calling function or else the node's. The last one counts.
+func (r *Request) Warnf(format string, args ...any) { r.warning = fmt.Sprintf(format, args...) }
 
 // App returns the app that the account in an ARN or a queue URL stands for. No account, or
 // any account number, means the caller's own app. Anything else is an app's name.

@@ -25,6 +25,7 @@ import (
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 const (
@@ -127,6 +128,7 @@ type Server struct {
 	Forward  rest.Forward
 	log      zerolog.Logger
 	requests *prometheus.CounterVec
+	warnings zerolog.Sampler // a caller can cause one with each request
 }
 
 // NewServer returns a server and registers its metric.
@@ -138,7 +140,7 @@ func NewServer(log zerolog.Logger, reg prometheus.Registerer, services ...*Servi
 			}
 		}
 	}
-	s := &Server{Services: services, log: log.With().Str("component", "aws").Logger()}
+	s := &Server{Services: services, log: log.With().Str("component", "aws").Logger(), warnings: &zerolog.BurstSampler{Burst: 10, Period: time.Minute}}
 	s.requests = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "covey_aws_requests_total", Help: "Requests to AWS services other than S3 and Lambda, by operation and HTTP status.",
 	}, []string{"service", "operation", "code"})
@@ -164,12 +166,26 @@ func (s *Server) Mount(mux Mux, admit Admit) Mux {
 				status = e.Status
 				p.fail(w, req, r.ID, e)
 			} else {
+				s.warn(w, r)
 				p.write(w, r.ID, status, body)
 			}
 			s.requests.WithLabelValues(service.Name, r.Operation, strconv.Itoa(status)).Inc()
 		})
 	}
 	return mux
+}
+
+// warn delivers the text of [Request.Warnf], if there is one.
+func (s *Server) warn(w http.ResponseWriter, r *Request) {
+	if r.warning == "" {
+		return
+	}
+	w.Header().Set(wire.HeaderWarning, r.warning)
+	if f := r.Caller.Function; f != nil && f.Log != nil {
+		f.Log("warning: " + r.Operation + ": " + r.warning)
+	} else if s.warnings.Sample(zerolog.WarnLevel) {
+		r.Log.Warn().Str("operation", r.Operation).Str("reason", r.warning).Msg("request succeeded only in part")
+	}
 }
 
 // run returns the body of the response.

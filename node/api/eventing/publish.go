@@ -235,6 +235,9 @@ func (s *Messages) readRecords(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
+	if gap := publish.Gap(req, page); gap != "" {
+		c.W.Header().Add(wire.HeaderWarning, gap)
+	}
 	out := wire.StreamRecords{Items: []wire.StreamRecord{}, Next: page.GetNext()}
 	room := &pageBudget{each: maxListed, all: maxPage}
 	for _, r := range page.GetRecords() {

@@ -138,7 +138,7 @@ func (c *Request) awaitWrites() {
 		return
 	}
 	if behind := c.router.AwaitApplied(c.R.Context(), index); len(behind) > 0 {
-		c.W.Header().Set(wire.HeaderWarning, fmt.Sprintf("the change is committed, but has not reached %.200s yet; "+
+		c.W.Header().Add(wire.HeaderWarning, fmt.Sprintf("the change is committed, but has not reached %.200s yet; "+
 			"requests there may not see it, so run `covey doctor` if this lasts", strings.Join(behind, ", ")))
 	}
 }

@@ -66,8 +66,12 @@ func (s service) putEvents(ctx context.Context, r *aws.Request, in *putEventsReq
 	}
 	for bus, batch := range batches {
 		_, err := s.publisher.Publish(ctx, bus, batch...)
+		if err == nil {
+			continue
+		}
 		// On AWS the default bus always exists, and drops the events that match no rule.
-		if err == nil || bus.Name == defaultBus && errors.Is(err, publish.ErrNoSource) {
+		if bus.Name == defaultBus && errors.Is(err, publish.ErrNoSource) {
+			r.Warnf("the events for the default bus were dropped; set EventBusName, or run `covey bus create %s/default`", bus.App)
 			continue
 		}
 		e := r.Failure(err)

@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/api/aws"
@@ -122,9 +123,14 @@ func (s service) getRecords(ctx context.Context, r *aws.Request, in *getRecordsI
 	} else if in.DryRun {
 		return nil, dryRun()
 	}
-	page, err := s.streams.Read(ctx, &eventspb.ReadRequest{Stream: events.SourceName(source), From: it.from, SinceUnixMs: it.sinceMs, Max: int32(limit)})
+	read := &eventspb.ReadRequest{Stream: events.SourceName(source), From: it.from, SinceUnixMs: it.sinceMs, Max: int32(limit)}
+	page, err := s.streams.Read(ctx, read)
 	if err != nil {
 		return nil, err
+	}
+	if gap := publish.Gap(read, page); gap != "" {
+		r.Warnf("stream %s: %s", key.Name, gap)
+		it.from = page.GetNext() // so that an empty page warns only once
 	}
 	out := &getRecordsOutput{MillisBehindLatest: new(int64)}
 	if out.Records, err = s.records(ctx, page.GetRecords()); err != nil {

@@ -97,6 +97,9 @@ func (s service) configure(ctx context.Context, r *aws.Request, q queue, attribu
 			}
 			q.MaxReceives = trigger.MaxReceives // so that the policy applies first
 		}
+		if name == "MessageRetentionPeriod" {
+			r.Warnf("MessageRetentionPeriod has no effect, because messages never expire; purge the queue to remove old ones")
+		}
 		switch name {
 		case "DelaySeconds":
 			q.DelayMs = n * 1000

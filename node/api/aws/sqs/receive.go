@@ -197,7 +197,7 @@ func (s service) changeMessageVisibility(ctx context.Context, r *aws.Request, in
 	if err != nil {
 		return err
 	}
-	return s.hide(ctx, q, in.ReceiptHandle, *in.VisibilityTimeout)
+	return s.hide(ctx, r, q, in.ReceiptHandle, *in.VisibilityTimeout)
 }
 
 func (s service) changeMessageVisibilityBatch(ctx context.Context, r *aws.Request, in *changeMessageVisibilityBatchRequest) (*changeMessageVisibilityBatchResult, error) {
@@ -211,7 +211,7 @@ func (s service) changeMessageVisibilityBatch(ctx context.Context, r *aws.Reques
 	out := new(changeMessageVisibilityBatchResult)
 	for _, e := range in.Entries {
 		// The Go SDK omits a timeout of 0.
-		if err := s.hide(ctx, q, e.ReceiptHandle, *cmp.Or(e.VisibilityTimeout, new(int64))); err != nil {
+		if err := s.hide(ctx, r, q, e.ReceiptHandle, *cmp.Or(e.VisibilityTimeout, new(int64))); err != nil {
 			out.Failed = append(out.Failed, failure(r, e.ID, err))
 		} else {
 			out.Successful = append(out.Successful, changeMessageVisibilityBatchResultEntry{ID: e.ID})
@@ -222,13 +222,17 @@ func (s service) changeMessageVisibilityBatch(ctx context.Context, r *aws.Reques
 
 // hide restarts a message's visibility timeout. A timeout of 0 returns the message to the
 // queue, or dead-letters it if it has reached the receive limit.
-func (s service) hide(ctx context.Context, q queue, receipt string, seconds int64) error {
+func (s service) hide(ctx context.Context, r *aws.Request, q queue, receipt string, seconds int64) error {
 	lease, err := q.leaseOf(receipt)
 	if err != nil {
 		return err
 	}
-	if err := within("VisibilityTimeout", seconds, 0, maxVisibility); err != nil || lease == nil {
+	if err := within("VisibilityTimeout", seconds, 0, maxVisibility); err != nil {
 		return err
+	}
+	if lease == nil {
+		r.Warnf("this has no effect on a trigger's message; fail the message to retry it, after the trigger's minBackoff")
+		return nil
 	}
 	if seconds > 0 {
 		err = s.broker.Extend(ctx, lease, time.Duration(seconds)*time.Second)
