@@ -236,6 +236,7 @@ func nameOf(s *clusterpb.SourceRef) string { return s.GetKind() + "/" + s.GetNam
 // private route that a public one may expose.
 func Warnings(view *state.View, t *clusterpb.Trigger) []string {
 	all := append(exposureWarnings(view, t), googleWarnings(view, t)...)
+	all = append(all, splitWarnings(view, t)...)
 	app := state.AppName(t.GetApp())
 	for _, at := range []struct {
 		field string

@@ -114,7 +114,7 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 	}
 	out.Number = result.GetVersion()
 	out.Scan.Version = result.GetVersion()
-	out.Warnings = slices.Concat(out.Warnings, d.runnableWarnings(cfg), databaseWarnings(cfg))
+	out.Warnings = slices.Concat(out.Warnings, d.runnableWarnings(cfg), databaseWarnings(cfg), startupWarnings(cfg, in.Env))
 	if runtimeinfo.Of(cfg.GetRuntime()).ProcessPerCall() && cfg.GetMinInstances() > 0 && !cfg.GetJob() {
 		out.Warnings = append(out.Warnings, "minInstances keeps sandboxes ready, but the program runs only when it is called; "+
 			"run a worker as a job (job: true), from a schedule or a queue trigger")

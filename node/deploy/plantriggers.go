@@ -196,6 +196,9 @@ func (p *planner) verifyTriggers(op *clusterpb.CommitRelease) {
 			}
 			warnings = append(warnings, trigger.Warnings(p.After, t)...)
 		}
+		if p.Before.Trigger(p.app, t.GetName()) == nil {
+			warnings = append(warnings, RetentionWarnings(p.After, t, state.StartOf(t), p.now)...)
+		}
 		for _, warning := range warnings {
 			p.warn("trigger %s: %s", t.GetName(), warning)
 		}
@@ -219,7 +222,28 @@ func DurableWarnings(view *state.View, t *clusterpb.Trigger) (all []string) {
 	if some && strings.Contains(t.GetRoute().GetPath(), "{") && trigger.Format(view, t) != "lambda" {
 		all = append(all, "an execution gets only the request's body; for its path, query and headers, add format: lambda")
 	}
+	if some && findSource(view, t).GetOrdered() {
+		all = append(all, "executions start in the queue's order, but then run side by side; to finish events in order, use a function that is not durable")
+	}
 	return all
+}
+
+// RetentionWarnings warns if t should get events from a time that its source no longer covers. fromMs is a
+// result of trigger.ParseStart.
+func RetentionWarnings(view *state.View, t *clusterpb.Trigger, fromMs int64, now time.Time) []string {
+	retention := time.Duration(findSource(view, t).GetRetentionMs()) * time.Millisecond
+	oldest := now.Add(-retention)
+	isTime := fromMs > 1
+	if !isTime || retention == 0 || fromMs >= oldest.UnixMilli() {
+		return nil
+	}
+	return []string{fmt.Sprintf("the events before %s may be gone, because the source's retention is %v", oldest.UTC().Format(time.RFC3339), retention)}
+}
+
+// findSource returns the source from which t takes events, or nil.
+func findSource(view *state.View, t *clusterpb.Trigger) *clusterpb.Source {
+	ref := t.GetSource()
+	return view.Source(state.SourceKey{Kind: state.SourceKind(ref.GetKind()), App: state.AppName(t.GetApp()), Name: ref.GetName()})
 }
 
 // unprocessed describes what is lost with a trigger. One with a subscription can get an event at any
@@ -235,8 +259,7 @@ func (p *planner) unprocessed(t *clusterpb.Trigger) string {
 // leavesServer reports whether t gives up the position that old has on the server of a connection.
 func (p *planner) leavesServer(old, t *clusterpb.Trigger) bool {
 	_, from := state.RemoteOf(old)
-	ref := old.GetSource()
-	source := p.Before.Source(state.SourceKey{Kind: state.SourceKind(ref.GetKind()), App: p.app, Name: ref.GetName()})
+	source := findSource(p.Before, old)
 	remoteStream := source.GetKind() == string(state.StreamSource) && source.GetConnection() != ""
 	onServer := from != nil || remoteStream
 	return onServer && state.InputOf(old) != state.InputOf(t)

@@ -6,6 +6,8 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -64,6 +66,9 @@ func (s *Functions) putAlias(c *rest.Request, in wire.AliasChange) error {
 			wire.KeepUnknown(c.Known(), &in, wire.AliasChange{
 				Version: uint64(old.Version), Other: uint64(old.Other), OtherWeight: old.OtherWeight, Description: old.Description,
 			})
+		} else if runtimeinfo.Of(f.Newest().Config.GetRuntime()).LambdaAPI {
+			c.W.Header().Add(wire.HeaderWarning, "the ARN in a handler's context ends in its version, and not in the alias as on AWS; "+
+				"if the code chooses its stage by that, use a variable instead")
 		}
 	}
 	return s.moveAlias(c, c.R.PathValue("alias"), in, expected, false)
@@ -89,8 +94,8 @@ func (s *Functions) moveAlias(c *rest.Request, name string, in wire.AliasChange,
 	})
 }
 
-// prepareTargets refuses to send an alias's calls to a version whose code no reachable node has.
-// It starts the instances that those calls need.
+// prepareTargets refuses to send an alias's calls to a version whose code no reachable node has, or
+// that would misread its events. It starts the instances that those calls need.
 func (s *Functions) prepareTargets(c *rest.Request, name string, in wire.AliasChange, rollback bool) error {
 	view, err := s.Control.Consistent(c.R.Context())
 	if err != nil {
@@ -110,6 +115,14 @@ func (s *Functions) prepareTargets(c *rest.Request, name string, in wire.AliasCh
 		if v := f.Version(n); v != nil {
 			if err := deploy.CheckCode(c.R.Context(), s.Code.Missing, v.Config); err != nil {
 				return fmt.Errorf("version %d: %w", n, err)
+			}
+		}
+	}
+	if f.Version(targets[0]) != nil && f.Version(targets[1]) != nil {
+		split := &state.Alias{Name: state.AliasName(name), Version: targets[0], Other: targets[1]}
+		for t := range view.FunctionTriggers(f.Key()) {
+			if err := trigger.CheckSplit(view, t, split); err != nil {
+				return err
 			}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -94,6 +95,11 @@ func (s *Apps) putLimits(c *rest.Request, in wire.Limits) error {
 	limits := &clusterpb.Limits{Advisories: policy, Network: networkRulesOf(in.Network)}
 	if err := errors.Join(err, appconfig.Limits(limits).Read(setting.StructOf(&in))); err != nil {
 		return rest.BadRequest(err.Error())
+	}
+	app := rest.AppOf(c.R)
+	exists := slices.ContainsFunc(c.View().AllApps(), func(a *state.App) bool { return a.Name == app })
+	if !exists && !strings.HasSuffix(string(app), "*") { // a misspelled name would leave the real app without its limits
+		c.W.Header().Add(wire.HeaderWarning, fmt.Sprintf("the app %.80q is new; if you meant another, see `covey app list`", app))
 	}
 	return c.Commit(&clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{
 		App: c.R.PathValue("app"), ExpectedRevision: expected, Limits: limits,

@@ -107,6 +107,7 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 		if liveRevision != 0 {
 			cfg.ByHand = withSettings(before.Config.GetByHand(), changes)
 			warnings = deploy.ExecutionWarnings(before, changes) // a deploy has them in its plan
+			warnings = append(warnings, deploy.UpdateWarnings(cfg, changes)...)
 		}
 	}
 	out, err := s.Deployer.Deploy(c.R.Context(), view, deploy.Request{

@@ -199,8 +199,10 @@ func (s *Triggers) commitTrigger(c *rest.Request, t *clusterpb.Trigger, expected
 	out.Updated = now
 	if old := view.Trigger(state.AppName(out.App), out.Name); old != nil {
 		out.Created = triggerView(old, s.Clock.Now()).Created
+	} else {
+		out.Warnings = deploy.RetentionWarnings(view, t, t.GetStartUnixMs(), now)
 	}
-	out.Warnings = slices.Concat(trigger.Warnings(view, t), deploy.DurableWarnings(view, t), s.begin(c.R.Context(), t, out.Revision))
+	out.Warnings = slices.Concat(out.Warnings, trigger.Warnings(view, t), deploy.DurableWarnings(view, t), s.begin(c.R.Context(), t, out.Revision))
 	updateSubscriptions(c, s.Events, s.Logger, trigger.Follow(view, s.Control.View(), rest.AppOf(c.R)))
 	c.W.Header().Set("ETag", rest.RevisionTag(out.Revision))
 	return c.Reply(http.StatusOK, out)
@@ -260,6 +262,9 @@ func (s *Triggers) replay(c *rest.Request, in wire.ReplayRequest) error {
 	if durable, _ := c.View().Durable(rest.AppOf(c.R), state.FunctionName(t.GetFunction()), t.GetQualifier()); durable {
 		c.W.Header().Set(wire.HeaderWarning, fmt.Sprintf("an event that has an execution starts no second one; "+
 			"to run the failed ones again, use `covey execution resume %s/%s --status failed`", t.GetApp(), t.GetFunction()))
+	}
+	for _, warning := range deploy.RetentionWarnings(view, t, from, s.Clock.Now()) {
+		c.W.Header().Add(wire.HeaderWarning, warning)
 	}
 	return c.NoContent()
 }
