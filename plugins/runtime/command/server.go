@@ -64,6 +64,12 @@ type Engine interface {
 	Ready(ctx context.Context, address netip.AddrPort) (covey.RuntimeHandler, error)
 }
 
+// stopWarner is an Engine that may lose work when it stops.
+type stopWarner interface {
+	// StopWarning returns a line for the function's log, or "".
+	StopWarning() string
+}
+
 // Front is an Engine that is the web server itself. Its command is a worker behind it, with which the instance exits.
 type Front interface {
 	Engine
@@ -169,6 +175,9 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 // stop returns once the server has exited.
 func (s *server) stop() {
 	s.stopping.Store(true)
+	if engine, ok := s.engine.(stopWarner); ok {
+		fmt.Fprint(os.Stderr, engine.StopWarning())
+	}
 	s.process.askToStop()
 	<-s.dead
 }

@@ -38,6 +38,9 @@ const stopMargin = 2 * time.Second
 // handoffTime is the part of the stop timeout that waitUntil cannot take.
 const handoffTime = 20 * time.Second
 
+// waitUntilTime is how long Cloudflare lets such work go on.
+const waitUntilTime = 30 * time.Second
+
 // host implements [command.Engine].
 type host struct {
 	bundle Bundle
@@ -49,6 +52,8 @@ type host struct {
 	events, web *http.Client
 	// deadline is the end of the instance's start.
 	deadline time.Time
+	// stopDelay is how long a stopping engine goes on for the work of waitUntil.
+	stopDelay time.Duration
 }
 
 // Main is the entry point of the runtime process. It does not return.
@@ -83,13 +88,23 @@ func (h *host) Configure(ctx context.Context, setup *covey.Setup, web container.
 	// Only --verbose logs the stack of an exception.
 	setup.Handler = fmt.Sprintf("workerd serve --experimental --verbose --import-path '%s' --socket-addr http=127.0.0.1:$PORT '%s'", h.code, file)
 	if h.bundle.WaitsUntil && web.StopTimeout > handoffTime { // the engine neither waits for such work, nor tells whether it has any
-		setup.Env = append(setup.Env, frame.Attribute{Name: "WORKERD_SHUTDOWN_DELAY_MS", Value: fmt.Sprint((web.StopTimeout - handoffTime).Milliseconds())})
+		h.stopDelay = web.StopTimeout - handoffTime
+		setup.Env = append(setup.Env, frame.Attribute{Name: "WORKERD_SHUTDOWN_DELAY_MS", Value: fmt.Sprint(h.stopDelay.Milliseconds())})
 		web.StopTimeout = handoffTime
 	}
 	if h.bundle.Bucket == "" {
 		return nil
 	}
 	return h.joinCluster(ctx, setup, web)
+}
+
+// StopWarning says that the stop may cut off work that Cloudflare would finish. The engine does not tell whether it has any.
+func (h *host) StopWarning() string {
+	if !h.bundle.WaitsUntil || h.stopDelay >= waitUntilTime {
+		return ""
+	}
+	return fmt.Sprintf("[WARN] covey: the instance is stopping, and loses any work of waitUntil that takes more than %v from now; "+
+		"for Cloudflare's %v, set stopTimeout: %v\n", h.stopDelay, waitUntilTime, waitUntilTime+handoffTime)
 }
 
 // takeVariables removes the function's own variables from the engine's environment, where they could reconfigure it.
