@@ -82,7 +82,7 @@ func TestIntegrationRestoredClusterStartsPaused(t *testing.T) {
 	out, err := run("sh", "-c", `"$@" 2>&1`, "sh", coveyBin, "backup", "restore", backup, "--identity", files+"/identity", "--data-dir", restored.dir,
 		"--name", restored.name, "--peer", restored.peer, "--gossip", restored.gossip, "--advertise", "127.0.0.1")
 	const warning = "paused, because this cluster was restored from a backup: default/bus, default/db, default/hook"
-	if err != nil || !strings.Contains(out, warning) {
+	if err != nil || !strings.Contains(out, warning) || !strings.Contains(out, "are valid again") {
 		t.Fatalf("the restore says %s, %v", out, err)
 	}
 	restored.start()

@@ -247,6 +247,7 @@ trial takes no events from the original cluster; see "covey connection resume".`
 			if len(restored.Paused) > 0 {
 				fmt.Fprintf(sess.env.Stderr, "warning: %s\n", backup.PausedConnections(restored.Paused))
 			}
+			fmt.Fprintln(sess.env.Stderr, "warning: tokens that were deleted after the backup are valid again; check `covey token list`")
 			sess.say("restored into %s; run covey start", cfg.DataDir)
 			return nil
 		},

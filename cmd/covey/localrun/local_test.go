@@ -182,3 +182,14 @@ func TestALoneFunctionKeepsItsSchedulesUnlessItIsCalledOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestSkippedMigrationIsNamed(t *testing.T) {
+	t.Parallel()
+	var said strings.Builder
+	p := Project{Name: "f"}
+	p.Log = &said
+	p.localize(&wire.AppSpec{Migration: "schema"})
+	if !strings.Contains(said.String(), "migration schema does not run") {
+		t.Errorf("it said %q", &said)
+	}
+}

@@ -188,6 +188,9 @@ func (f *Project) follow(name string) {
 // localize removes what only the real cluster has. A laptop must not take events from its servers.
 func (f *Project) localize(spec *wire.AppSpec) {
 	spec.Connections = nil
+	if spec.Migration != "" {
+		f.Say("migration %s does not run here", spec.Migration)
+	}
 	spec.Migration = ""
 	routes := map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(spec.Triggers)) {
