@@ -208,3 +208,55 @@ func TestIntegrationPreloadGivesBoto3AConnectionInEachWorker(t *testing.T) {
 		t.Errorf("the log warns of Covey's own API: %s", log)
 	}
 }
+
+func TestIntegrationPreloadGivesEachWorkerItsOwnDescriptors(t *testing.T) {
+	t.Parallel()
+	const calls = 4
+	f := load(t, "opened.handler", nil, preloaded)
+	wantDistinct(t, f.meetAll(calls))
+	f.drain()
+	_, out := f.ended()
+	if want := "log: import" + strings.Repeat(" call", calls) + "\n"; !strings.Contains(out, want) {
+		t.Errorf("%q lacks %q", out, want)
+	}
+	if want := "\x1ecall-0\x1fthrough a dup\n"; !strings.Contains(out, want) {
+		t.Errorf("%q lacks %q", out, want)
+	}
+}
+
+func TestIntegrationPreloadRefusesWhatWorkersWouldShare(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct{ module, opens, want string }{
+		{"io", `open(path, "w")`, "/data, open for writing"},
+		{"sqlite3", "connect(path)", "/data, open for writing"},
+		{"tempfile", `TemporaryFile("a+")`, "(deleted), open for writing"},
+		{"os", "pipe()", "(a pipe)"},
+		{"multiprocessing", "Pipe()", "one of a pair of sockets"},
+		{"select", "epoll()", "eventpoll"},
+		{"socket", `create_server(("127.0.0.1", 0))`, "listens on 127.0.0.1:"},
+		{"socket", `socket(type=socket.SOCK_DGRAM); kept.bind(("127.0.0.1", 0))`, "listens on 127.0.0.1:"},
+		{"mmap", "mmap(-1, 4096)", "a writable mapping of anonymous memory"},
+	} {
+		source := fmt.Sprintf("path = %q\nimport %s\nkept = %[2]s.%s\ndef handler(event, context): pass", t.TempDir()+"/data", tc.module, tc.opens)
+		_, err := loadSource(t, source, nil).conn.Ready(t.Context())
+		failed, ok := errors.AsType[*plugins.InitError](err)
+		if !ok || !strings.Contains(failed.Message, tc.want) || !strings.Contains(failed.Message, "register_after_restore") {
+			t.Errorf("%s.%s: got %v, want %q and a remedy", tc.module, tc.opens, err, tc.want)
+		}
+	}
+}
+
+func TestIntegrationPreloadDisablesWhatIsOpenedAfterTheImport(t *testing.T) {
+	t.Parallel()
+	f := loadSource(t, `
+import errno, os
+late = []
+os.register_at_fork(before=lambda: late.extend(os.pipe()))
+def handler(event, context):
+    try:
+        return {"wrote": os.write(late[1], b"x")}
+    except OSError as err:
+        return {"error": errno.errorcode[err.errno]}
+`, nil)
+	want(t, f.must("{}"), `{"error":"EBADF"}`)
+}

@@ -10,7 +10,7 @@ import threading
 
 import covey
 
-from . import failure, inherited, loader, workers
+from . import descriptors, failure, inherited, loader, workers
 from .instance import flush
 
 # A worker copies the pages in which it changes a reference count. After calls to DynamoDB, that is
@@ -21,7 +21,7 @@ _COPIED = 8
 def serve(instance, load):
     """Call load once, and run the handler that it returns in workers until the node drains the instance."""
     before = workers.private_memory()
-    snapshot = instance.load(lambda: _Snapshot(load()))
+    snapshot = instance.load(lambda: _Snapshot(instance, load))
     used = workers.private_memory()
     covey._host._node.move(_Supervising)
     instance.stop_reading()
@@ -32,13 +32,16 @@ def serve(instance, load):
 class _Snapshot:
     """The source of workers that inherit a loaded function."""
 
-    def __init__(self, handler):
+    def __init__(self, instance, load):
+        self._descriptors = descriptors.Descriptors()
+        handler = load()
         if loader.is_async(handler):
             advice = "preload forks workers for a plain handler, but this one is async; remove preload, and set concurrency"
             raise covey.Error("BadHandler", advice)
         self._handler = handler
         _run_hooks(reversed(_hooks("get_before_snapshot")), "Runtime.BeforeSnapshotError")
         self._loops = inherited.EventLoops()
+        self._descriptors.check({*instance.descriptors(), *instance.first.files, *self._loops.descriptors()})
         _warn()
         gc.freeze()  # A collection would copy every page that it visits.
         gc.enable()  # The module's threads go on in this process.
@@ -46,6 +49,7 @@ class _Snapshot:
     def before_fork(self):
         """Keep a worker from repeating buffered output."""
         flush()
+        self._descriptors.before_fork()
 
     def handler(self, worker):
         """Return the handler of a new worker."""
@@ -54,7 +58,7 @@ class _Snapshot:
     def _restore(self, worker):
         # The supervisor runs the module's exit handlers. Here they would remove the files of all workers.
         atexit._clear()
-        inherited.disconnect(keep=worker.first.fd)
+        self._descriptors.separate({*worker.descriptors(), *worker.output.readers, *self._loops.descriptors()})
         self._loops.renew()
         inherited.reseed()
         _run_hooks(_hooks("get_after_restore"), "Runtime.AfterRestoreError")
@@ -90,7 +94,7 @@ def _warn():
     if threads:
         text = f"preload: these threads do not run in workers: {', '.join(threads)}; start them in register_after_restore"
         covey._log.write_line(30, text)
-    servers = inherited.other_servers()
+    servers = descriptors.other_servers()
     if servers:
         text = f"preload: workers find the connections to {', '.join(servers)} closed"
         covey._log.write_line(30, text + "; if their client does not reconnect, connect in register_after_restore")
