@@ -35,14 +35,13 @@ func (a *attempt) mail(ctx context.Context) error {
 
 	var conn net.Conn = limitedConn{raw, io.LimitReader(raw, maxReplies)}
 	config := &tls.Config{ServerName: a.url.Hostname(), RootCAs: a.roots}
-	policy := mail.TLSOpportunistic
-	switch {
-	case a.url.Scheme == "smtps":
+	policy := mail.TLSMandatory
+	switch a.url.Scheme {
+	case "smtps":
 		conn = tls.Client(conn, config)
-	case a.url.Scheme == insecureSMTP:
+		policy = mail.NoTLS // it needs no STARTTLS
+	case insecureSMTP:
 		policy = mail.NoTLS
-	case a.url.User != nil:
-		policy = mail.TLSMandatory
 	}
 	options := []mail.Option{
 		mail.WithTLSPolicy(policy), mail.WithTLSConfig(config), mail.WithTimeout(sendTimeout),
@@ -53,7 +52,9 @@ func (a *attempt) mail(ctx context.Context) error {
 		return err
 	}
 	session, err := client.DialToSMTPClientWithContext(ctx)
-	if err != nil {
+	if err != nil && a.url.Scheme != insecureSMTP {
+		return fmt.Errorf("start SMTP session: %w; the nodes must trust the server's CA (SSL_CERT_FILE), and a relay without TLS needs %s://", err, insecureSMTP)
+	} else if err != nil {
 		return fmt.Errorf("start SMTP session: %w", err)
 	}
 	if err := a.logIn(session); err != nil {

@@ -241,3 +241,20 @@ func FuzzReplies(f *testing.F) {
 		})
 	})
 }
+
+func TestMailWithoutAPasswordNeedsTLSUnlessTheURLOptsOut(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	server := smtp.NewServer(smtp.BackendFunc(func(*smtp.Conn) (smtp.Session, error) { return &mailbox{received: make(chan mail.Header, 1)}, nil }))
+	go func() { _ = server.Serve(l) }() // ends with the listener
+	for scheme, refused := range map[string]bool{"smtp": true, "smtp+insecure": false} {
+		err := sender(t, mailInput(scheme+"://"+l.Addr().String())).Send(t.Context(), "shop", "e", Event{Body: []byte(`{"to":"ann@example.com"}`)})
+		if strings.Contains(fmt.Sprint(err), "needs smtp+insecure://") != refused {
+			t.Errorf("%s: got %v", scheme, err)
+		}
+	}
+}

@@ -319,6 +319,9 @@ func connectPostgres(o operator, db *engine, sql func(string) string) {
 		CREATE TABLE counters (id int PRIMARY KEY, n int); ALTER TABLE counters REPLICA IDENTITY FULL;
 		CREATE TABLE notes (id int PRIMARY KEY, body text, done bool); ALTER TABLE notes ALTER body SET STORAGE EXTERNAL`)
 	create := fmt.Sprintf("connection create db postgres+tls://ann@%s/postgres --server-ca %s/ca.pem --password-secret", db.addr, db.dir)
+	for _, options := range []string{"", "?sslmode=require"} {
+		o.expect(false, "--server-ca; or add ?sslmode=no-verify", "connection create db postgres://ann@%s/postgres%s --password-secret GOOD", db.addr, options)
+	}
 	o.expect(false, "check the user", "%s BAD", create)
 	o.expect(false, "SET wal_level = logical", "%s GOOD", create)
 	sql("ALTER SYSTEM SET wal_level = logical")
@@ -410,7 +413,7 @@ func testJobFromJetStream(o operator, js jetstream.JetStream) {
 func testAppDeletion(o operator, db *engine, sql func(string) string) {
 	sql("SET ROLE ann; CREATE TABLE brief (); ALTER TABLE brief REPLICA IDENTITY FULL")
 	o.do("secret set brief/GOOD --from-file %s/value", folder(o.t, "value", "quail"))
-	o.do("connection create brief/db postgres://ann@%s/postgres --password-secret GOOD", db.addr)
+	o.do("connection create brief/db postgres://ann@%s/postgres?sslmode=no-verify --password-secret GOOD", db.addr)
 	o.do("stream create brief/postgres/rows --connection db --tables brief")
 	sql("DROP TABLE brief; CREATE TABLE brief (); ALTER TABLE brief REPLICA IDENTITY FULL")
 	testenv.Until(o.t, "the new table is reported", func() bool {

@@ -52,7 +52,7 @@ func standIns() map[string]standIn {
 			},
 		},
 		"postgres": {
-			url: "postgres://ann@%s/db", huge: "E\x7f\xff\xff\xff", large: "N\x0f\x00\x00\x00", filler: "S\x00\x00\x00\x08a\x00b\x00",
+			url: "postgres://ann@%s/db?sslmode=disable", huge: "E\x7f\xff\xff\xff", large: "N\x0f\x00\x00\x00", filler: "S\x00\x00\x00\x08a\x00b\x00",
 			login: func(r *bufio.Reader, w io.Writer) {
 				_ = readSized(r, 4)
 				_, _ = io.WriteString(w, "R\x00\x00\x00\x08\x00\x00\x00\x00Z\x00\x00\x00\x05I")

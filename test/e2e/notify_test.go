@@ -37,7 +37,7 @@ func TestIntegrationOneEventReachesMailAndHTTP(t *testing.T) {
 	for name, flags := range map[string][]string{
 		"chat": {"http://" + chat + "/hunter2", "--body", `{"text":"Order {{data.order}}"}`},
 		"erp":  {"http://" + erp, "--header", "Authorization=hunter2"},
-		"mail": {"smtp://" + smtp, "--mail-from", "shop@example.com", "--mail-to", "{{data.to}}", "--mail-subject", "Order {{data.order}}"},
+		"mail": {"smtp+insecure://" + smtp, "--mail-from", "shop@example.com", "--mail-to", "{{data.to}}", "--mail-subject", "Order {{data.order}}"},
 	} {
 		cli(append([]string{"connection", "create", name}, flags...)...)
 		cli(append([]string{"trigger", "create", name, "connection/" + name, "--topic", "paid"}, testenv.Size([]string{"--set", "minBackoff=500ms", "--set", "maxBackoff=5s"}, nil)...)...)

@@ -57,7 +57,7 @@ func TestIntegrationRestoredClusterStartsPaused(t *testing.T) {
 	o.do("secret set GOOD --from-file %s/password", files)
 	o.do(approveLoopback)
 	releasesKeepPositions(o, bus, files+"/password")
-	o.do("connection create db postgres://postgres@%s/postgres --password-secret GOOD", db.addr)
+	o.do("connection create db postgres://postgres@%s/postgres?sslmode=disable --password-secret GOOD", db.addr)
 	o.do("connection create bus nats+tls://ann@%s --server-ca %s/ca.pem --password-secret GOOD", bus.addr, bus.dir)
 	o.do("connection create hook %s", hook.URL)
 	o.do("stream create postgres/notes --connection db --tables notes")

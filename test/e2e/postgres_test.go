@@ -216,7 +216,7 @@ func eventsEqualTheRows(t *testing.T, rounds int, kill bool) {
 		server := httptest.NewServer(got)
 		t.Cleanup(server.Close)
 		name = "pg-" + name
-		o.do("connection create %s postgres://postgres@%s/postgres --password-secret GOOD", name, db.addr)
+		o.do("connection create %s postgres://postgres@%s/postgres?sslmode=disable --password-secret GOOD", name, db.addr)
 		deploy := "deploy " + folder(t, "main.py", relay, "covey.yaml", fmt.Sprintf("name: %s\nruntime: python\nconcurrency: 4\ntimeout: 1m\nenv: {TO: '%s'}\nnetwork: ['%s']\n"+
 			"sources:\n  postgres/%[1]s: {connection: %[1]s, tables: [t]}\ntriggers:\n  %[1]s: {postgres: %[1]s, batch: 5}\n", name, server.URL, server.Listener.Addr())) + " --no-check"
 		o.do("%s", deploy)

@@ -124,7 +124,8 @@ func TestIntegrationWorkers(t *testing.T) {
 	p.expect(false, "is not the pinned package", "runtime", "install", "workerd1", "--from", "package.json")
 	p.expect(true, "1.2026", "runtime", "install", "workerd1", "--from", p.tools+"/workerd.tgz")
 	p.expect(false, "SIGNING_KEY", "deploy")
-	for name, value := range map[string]string{"SIGNING_KEY": "wax", "ORDERS": "postgres://shop:quail@" + postgres.addr + "/postgres?sslmode=require"} {
+	orders := "postgres://shop:quail@" + postgres.addr + "/postgres?sslmode=require&sslrootcert=ORDERS_CA"
+	for name, value := range map[string]string{"SIGNING_KEY": "wax", "ORDERS": orders, "ORDERS_CA": string(mustRead(t, postgres.dir+"/ca.pem"))} {
 		p.write("secret", value)
 		p.expect(true, "", "secret", "set", name, "--from-file", "secret")
 	}
@@ -153,7 +154,7 @@ func TestIntegrationWorkers(t *testing.T) {
 
 func (p workerProject) requests() {
 	// It has neither the other Worker's secret, nor the engine's access key.
-	p.answers(0, "/env", nil, `200 ["ASSETS AUTH DB FILES JOBS LIMITS NOTES ORDERS QUOTED ROOM",7,"\"é\\\n"]`)
+	p.answers(0, "/env", nil, `200 ["ASSETS AUTH DB FILES JOBS LIMITS NOTES ORDERS ORDERS_CA QUOTED ROOM",7,"\"é\\\n"]`)
 	p.answers(1, "/client", nil, `200 ["127.0.0.1",null,"object"]`, "CF-Connecting-IP", "192.0.2.1", "X-Forwarded-For", "192.0.2.1", "cf-ipcountry", "AQ")
 	p.answers(1, "/throw", nil, "500 Internal Server Error")
 	p.answers(2, "/sign", nil, `200 "order by wax for shop"`)

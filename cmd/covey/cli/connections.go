@@ -44,8 +44,9 @@ func createConnectionCommand(sess *session) *cobra.Command {
 		Long: `Create a connection. Write @FILE to read the URL from a file. An admin must first
 approve a private address, with covey app limits --private-network. The app's network ceiling applies too.
 
-A kafka, nats or postgres URL takes +tls for TLS, may list several hosts, and must not hold a
-password. The connection is stored only if a node can log in to its server.
+A kafka, nats or postgres URL may list several hosts, and must not hold a password. Kafka and NATS take
++tls for TLS. PostgreSQL has it and verifies the server, unless the URL has ?sslmode=no-verify or disable.
+The connection is stored only if a node can log in to its server.
 
 An http, https, smtp, smtps or smtp+insecure URL may hold USER:PASSWORD@. It is stored sealed with
 the headers, and never shown again. Templates can contain {{data}}, {{data.FIELD}},
@@ -105,6 +106,10 @@ AWS or at --endpoint. Covey signs their requests with the access key, which is s
 			sess.say("connection %s/%s passes on %s; a function needs a permission such as `service/%s: call`", app, name, strings.Join(parsed.GetServices(), ", "), parsed.GetServices()[0])
 		} else {
 			sess.say("connection %s/%s works", app, name)
+		}
+		scheme, _, _ := strings.Cut(spec.URL, "://")
+		if plain := scheme == "kafka" || scheme == "nats"; plain && spec.CA+spec.Certificate == "" {
+			sess.say("warning: %s:// requires no TLS, so nothing verifies the server; outside a trusted network, use %[1]s+tls://", scheme)
 		}
 		return nil
 	})

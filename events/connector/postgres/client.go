@@ -55,10 +55,12 @@ func open(s *connector.Server) (connector.Client, error) {
 		return nil, errors.New("the only option of a PostgreSQL URL is sslmode")
 	case s.User == "" || s.Path == "":
 		return nil, errors.New("the URL needs a user and a database, as in postgres://USER@HOST/DATABASE")
-	case mode == "require" && s.TLS.RootCAs == nil:
-		s.TLS.InsecureSkipVerify = true // as in libpq
+	case mode == "no-verify" && s.TLS.RootCAs != nil:
+		return nil, errors.New("sslmode=no-verify would ignore --server-ca; remove one of them")
+	case mode == "no-verify": // unlike in libpq, require verifies, because providers put it in every URL
+		s.TLS.InsecureSkipVerify = true
 	case !slices.Contains([]string{"", "disable", "require", "verify-full"}, mode):
-		return nil, fmt.Errorf("sslmode %q: want disable, require or verify-full", mode)
+		return nil, fmt.Errorf("sslmode %q: want verify-full, no-verify or disable", mode)
 	}
 	config, err := pgconn.ParseConfig((&url.URL{Scheme: "postgres", Host: "unused", RawQuery: "sslmode=disable"}).String())
 	if err != nil {
@@ -92,7 +94,7 @@ func open(s *connector.Server) (connector.Client, error) {
 			return nil, fmt.Errorf("%q is not HOST:PORT", address)
 		}
 		next := &pgconn.FallbackConfig{Host: host, Port: uint16(port)}
-		if s.Secure || mode != "" && mode != "disable" {
+		if s.Secure || mode != "disable" {
 			next.TLSConfig = s.TLS.Clone()
 			next.TLSConfig.ServerName = host
 		}

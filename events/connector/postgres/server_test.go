@@ -121,7 +121,7 @@ func (s *server) newSource(t *testing.T, options, schema string) *source {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _, _ = admin.query(context.Background(), "DROP DATABASE "+name+" WITH (FORCE)") }) // it would slow down a snapshot
-	c, err := open(&connector.Server{Addresses: []string{s.addr}, User: "postgres", Path: name, Query: url.Values{}, Dial: new(net.Dialer).DialContext})
+	c, err := open(&connector.Server{Addresses: []string{s.addr}, User: "postgres", Path: name, Query: url.Values{"sslmode": {"disable"}}, Dial: new(net.Dialer).DialContext})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/covey-dev/covey/events/connector"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // session is one connection.
@@ -55,7 +57,7 @@ func (c client) with(ctx context.Context, replication bool, do func(session) err
 // remedies holds the likely fix for an SQLSTATE.
 var remedies = map[string]string{
 	"28P01": "check the user in the URL and --password-secret",
-	"28000": "allow the nodes in pg_hba.conf, or use postgres+tls:// if the server wants TLS",
+	"28000": "allow the nodes in pg_hba.conf, or remove sslmode=disable if the server wants TLS",
 	"3D000": "check the database in the URL",
 	"42501": "the user needs GRANT CREATE ON DATABASE, and the role that owns the tables",
 	"42602": `write each table as in SQL, such as orders or shop."Order lines"`,
@@ -68,8 +70,11 @@ var remedies = map[string]string{
 func explain(err error) error {
 	if server, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return connector.Explain(server, remedies[server.Code])
+	} else if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return errdefs.WithRemedy(untrusted, "use a host name that the certificate has, and pass the server's CA with --server-ca; "+
+			"or add ?sslmode=no-verify to the URL to trust any server")
 	} else if connect, ok := errors.AsType[*pgconn.ConnectError](err); ok {
-		return connector.Explain(connect.Unwrap(), "check the address, listen_addresses, and whether the server has TLS")
+		return connector.Explain(connect.Unwrap(), "check the address and listen_addresses; a server without TLS needs postgres:// with ?sslmode=disable")
 	}
 	return err
 }

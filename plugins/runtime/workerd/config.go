@@ -243,7 +243,7 @@ func (h *host) binding(w *Worker, b Binding) (field string, value any, services 
 		options := fields("injectRequestHeaders", []capnp{fields("name", queueHeader, "value", b.Value), fields("name", delayHeader, "value", cmp.Or(b.Detail, "0"))})
 		return "queue", own, []capnp{service(own, "external", fields("address", "unix:"+h.socket(queuesSocket), "http", options))}, nil
 	case Hyperdrive:
-		db, err := parseDatabase(b.Name, h.variables[b.Name])
+		db, err := parseDatabase(b.Name, h.variables)
 		value := fields("designator", own, "database", db.name, "user", db.user, "password", db.password, "scheme", db.scheme)
 		return "hyperdrive", value, []capnp{service(own, "external", fields("address", "unix:"+h.databaseSocket(b.Name), "tcp", fields()))}, err
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -25,13 +26,13 @@ const connectTimeout = 10 * time.Second
 type database struct {
 	scheme, user, password, name string
 	host, port                   string
-	// sslMode has the meaning that it has to libpq.
-	sslMode string
+	// secure is nil if the URL turns TLS off.
+	secure *tls.Config
 }
 
-// parseDatabase reads a URL. Its errors do not quote it, because it holds a password.
-func parseDatabase(binding, text string) (database, error) {
-	u, err := url.Parse(text)
+// parseDatabase reads the URL in a binding's variable. Its errors do not quote it, because it holds a password.
+func parseDatabase(binding string, variables map[string]string) (database, error) {
+	u, err := url.Parse(variables[binding])
 	if err != nil || u.Hostname() == "" {
 		return database{}, covey.Errorf("BadBinding", "the secret %s must be a URL such as postgres://USER:PASSWORD@HOST/DATABASE", binding)
 	}
@@ -40,17 +41,41 @@ func parseDatabase(binding, text string) (database, error) {
 	switch u.Scheme {
 	case "postgres", "postgresql":
 		db.port = cmp.Or(u.Port(), "5432")
-		db.sslMode = cmp.Or(u.Query().Get("sslmode"), "prefer")
+		if db.secure, err = tlsOf(u, variables); err != nil {
+			return db, covey.Errorf("BadBinding", "the URL in %s: %v", binding, err)
+		}
 	case "mysql":
 		db.port = cmp.Or(u.Port(), "3306")
-		db.sslMode = "disable"
-		if u.RawQuery != "" {
-			return db, covey.Errorf("BadBinding", "Covey connects to MySQL without TLS, so the URL in %s can have no options", binding)
+		if u.RawQuery != "sslmode=disable" {
+			return db, covey.Errorf("BadBinding", "Covey can neither verify a MySQL server nor encrypt for it; to accept that, "+
+				"give the URL in %s the one option ?sslmode=disable", binding)
 		}
 	default:
 		return db, covey.Errorf("BadBinding", "the URL in %s must have the scheme postgres or mysql", binding)
 	}
 	return db, nil
+}
+
+// tlsOf verifies the server in every mode of libpq but disable, as Cloudflare does. Providers hand out URLs with
+// require, so that is no owner's choice to trust any server. no-verify is, and comes from node-postgres.
+func tlsOf(u *url.URL, variables map[string]string) (*tls.Config, error) {
+	config := &tls.Config{ServerName: u.Hostname()}
+	switch mode := u.Query().Get("sslmode"); mode {
+	case "disable":
+		return nil, nil
+	case "no-verify":
+		config.InsecureSkipVerify = true
+	case "", "allow", "prefer", "require", "verify-ca", "verify-full":
+	default:
+		return nil, fmt.Errorf("sslmode %.20q: want verify-full, no-verify or disable", mode)
+	}
+	if name := u.Query().Get("sslrootcert"); name != "" && name != "system" {
+		config.RootCAs = x509.NewCertPool()
+		if !config.RootCAs.AppendCertsFromPEM([]byte(variables[name])) {
+			return nil, fmt.Errorf("sslrootcert %.64q must name a secret that holds a PEM certificate, and that covey.yaml lists under secrets", name)
+		}
+	}
+	return config, nil
 }
 
 // databaseSocket has a short name whatever that of the binding.
@@ -67,7 +92,7 @@ func (h *host) serveDatabases() error {
 				continue
 			}
 			served[b.Name] = true
-			db, err := parseDatabase(b.Name, h.variables[b.Name])
+			db, err := parseDatabase(b.Name, h.variables)
 			if err != nil {
 				return err
 			}
@@ -92,7 +117,7 @@ func (db database) serve(listener net.Listener, binding string) {
 			defer client.Close()
 			server, err := db.dial()
 			if err != nil {
-				fmt.Fprintf(os.Stderr, "[ERROR] covey: connect %s to its database: %v; a private address must be under network in covey.yaml\n", binding, err)
+				fmt.Fprintf(os.Stderr, "[ERROR] covey: connect %s to its database: %v\n", binding, err)
 				return
 			}
 			go func() {
@@ -107,8 +132,11 @@ func (db database) serve(listener net.Listener, binding string) {
 // dial connects, and negotiates TLS with PostgreSQL's SSLRequest.
 func (db database) dial() (net.Conn, error) {
 	conn, err := net.DialTimeout("tcp", net.JoinHostPort(db.host, db.port), connectTimeout)
-	if err != nil || db.sslMode == "disable" {
-		return conn, err
+	if err != nil {
+		return nil, fmt.Errorf("%w; a private address must be under network in covey.yaml", err)
+	}
+	if db.secure == nil {
+		return conn, nil
 	}
 	_ = conn.SetDeadline(time.Now().Add(connectTimeout)) // the next call reports a closed connection
 	defer conn.SetDeadline(time.Time{})
@@ -116,18 +144,18 @@ func (db database) dial() (net.Conn, error) {
 	if _, err = io.WriteString(conn, "\x00\x00\x00\x08\x04\xd2\x16\x2f"); err == nil {
 		_, err = io.ReadFull(conn, answer[:])
 	}
-	optional := db.sslMode == "prefer" || db.sslMode == "allow"
 	switch {
 	case err != nil:
+		err = fmt.Errorf("%w; a private address must be under network in covey.yaml", err)
 	case answer[0] == 'S':
-		secure := tls.Client(conn, &tls.Config{ServerName: db.host, InsecureSkipVerify: optional || db.sslMode == "require"}) // as libpq does
+		secure := tls.Client(conn, db.secure)
 		if err = secure.Handshake(); err == nil {
 			return secure, nil
 		}
-	case optional:
-		return conn, nil
+		err = fmt.Errorf("%w; use a host name that the certificate has, and add sslrootcert=SECRET to the URL for a secret "+
+			"with the server's CA, or sslmode=no-verify to trust any server", err)
 	default:
-		err = errors.New("the server has no TLS, and sslmode requires it")
+		err = errors.New("the server has no TLS; turn that on, or add sslmode=disable to the URL for plain text")
 	}
 	return nil, errors.Join(err, conn.Close())
 }

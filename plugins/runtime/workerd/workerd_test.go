@@ -70,7 +70,7 @@ func TestLongLiteralsBecomeParameters(t *testing.T) {
 
 func TestAnErrorDoesNotShowADatabasesPassword(t *testing.T) {
 	for _, url := range []string{"postgres://u:hunter2@h:port/d", "redis://u:hunter2@h", "mysql://u:hunter2@h/d?ssl=true", "hunter2"} {
-		if _, err := parseDatabase("DB", url); err == nil || strings.Contains(fmt.Sprint(err), "hunter2") {
+		if _, err := parseDatabase("DB", map[string]string{"DB": url}); err == nil || strings.Contains(fmt.Sprint(err), "hunter2") {
 			t.Errorf("%s: %v", url, err)
 		}
 	}
