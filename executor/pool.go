@@ -38,6 +38,8 @@ type pool struct {
 	holders atomic.Int32
 	// replaced is Spec.Replaced as of the last Reconcile. A late call may bring an older spec.
 	replaced atomic.Bool
+	// renewed is the revision from RenewSecrets. Unlike that of spec, a late call cannot lower it.
+	renewed atomic.Uint64
 	// warm is the last value passed to OnWarm. Only Run's goroutine uses it.
 	warm bool
 
@@ -47,6 +49,7 @@ type pool struct {
 	unwanted    bool        // instances stop when idle
 	killTimer   *time.Timer // see limitUnwantedLocked
 	warmRequest warmRequest // set by Warm
+	renewedAt   time.Time   // when renewed last rose
 
 	instances instanceSet
 	queue     waitQueue

@@ -3,9 +3,12 @@ package executor
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -25,6 +28,109 @@ var (
 	// errSealed marks the other errors, after which a call can try another node.
 	errSealed = fmt.Errorf("this node cannot open the function's secrets now: %w", plugins.ErrNotStarted)
 )
+
+// slowRenewal is how long old secrets may be in use before the status says so.
+const slowRenewal = time.Minute
+
+// Holder is a version whose new calls can still get old secrets on this node.
+type Holder struct {
+	Key Key
+	// Failure is empty, or says why an instance with the new secrets has failed to start.
+	Failure string
+}
+
+// RenewSecrets replaces those instances of the selected versions whose secrets are older than revision. It does
+// not block, so repeat it until it returns no holders. Config.Unseal must already return that revision.
+func (e *Executor) RenewSecrets(selects func(*Spec) bool, revision uint64) []Holder {
+	return e.holders(selects, revision, func(p *pool) {
+		if revision > p.revision() {
+			p.failing.succeed() // the change may fix the start
+		}
+		if revision > p.renewed.Load() {
+			p.renewed.Store(revision)
+			p.renewedAt = time.Now()
+		}
+		if p.unwanted { // nothing replaces its instances, but a call could still reach a busy one
+			p.revokeLocked(revision)
+		}
+	})
+}
+
+// RevokeSecrets is RenewSecrets for a deleted secret, without which no replacement could start.
+func (e *Executor) RevokeSecrets(selects func(*Spec) bool, revision uint64) []Holder {
+	return e.holders(selects, revision, func(p *pool) { p.revokeLocked(revision) })
+}
+
+// holders calls act under the lock of each selected pool, and returns those that then have older secrets than revision.
+func (e *Executor) holders(selects func(*Spec) bool, revision uint64, act func(*pool)) (all []Holder) {
+	for _, p := range *e.pools.Load() {
+		if !selects(p.spec.Load()) {
+			continue
+		}
+		p.mu.Lock()
+		act(p)
+		if p.holdsLocked(revision) {
+			all = append(all, Holder{Key: p.key, Failure: p.renewalFailureLocked(revision)})
+		}
+		p.mu.Unlock()
+	}
+	slices.SortFunc(all, func(a, b Holder) int { return byKey(a.Key, b.Key) })
+	return all
+}
+
+func (p *pool) revokeLocked(revision uint64) {
+	for in := range p.instances.all {
+		if in.state == StateReady && in.secrets.Revision < revision {
+			in.retireLocked(reasonSecrets)
+		}
+	}
+}
+
+// revision returns that of the secrets which the pool's instances must have.
+func (p *pool) revision() uint64 { return max(p.spec.Load().Revision, p.renewed.Load()) }
+
+// holdsLocked reports whether a new call could get secrets from before a revision.
+func (p *pool) holdsLocked(revision uint64) bool {
+	for in := range p.instances.all {
+		// Until a Worker's instance exits, its siblings pass it the calls of its Durable Objects.
+		serves := in.state == StateReady || in.state == StateDraining && in.spec.traits().CachesDatabases
+		if serves && in.secrets.Revision < revision {
+			return true
+		}
+		if in.state == StateStarting && in.spec.Revision < revision { // it may have opened its secrets already
+			return true
+		}
+	}
+	return false
+}
+
+func (p *pool) renewalFailureLocked(revision uint64) string {
+	if p.failing.failures == 0 || p.failing.revision < revision {
+		return ""
+	}
+	return p.failing.reason
+}
+
+// secretWarnings names the versions that are stuck with old secrets. It omits why a start fails, which may quote one.
+func (e *Executor) secretWarnings() (errs []error) {
+	pools := *e.pools.Load()
+	for _, key := range slices.SortedFunc(maps.Keys(pools), byKey) {
+		p := pools[key]
+		p.mu.Lock()
+		fails := p.holdsLocked(p.revision()) && p.renewalFailureLocked(p.revision()) != ""
+		slow := p.holdsLocked(p.renewed.Load()) && time.Since(p.renewedAt) > slowRenewal
+		p.mu.Unlock()
+		show := fmt.Sprintf("see `covey function show %s/%s`", key.App, key.Function)
+		if fails {
+			problem := fmt.Errorf("%s still uses the old value of a secret, because new instances fail to start", key)
+			errs = append(errs, errdefs.WithRemedy(problem, show+", and run `covey secret set` with a value that works"))
+		} else if slow {
+			problem := fmt.Errorf("%s still uses the old value of a secret, because its instances are slow to start or to stop", key)
+			errs = append(errs, errdefs.WithRemedy(problem, show+"; a Worker's open connections keep an old instance for up to 15 minutes"))
+		}
+	}
+	return errs
+}
 
 // unseal sets in.secrets.
 func (in *instance) unseal() (err error) {
@@ -82,8 +188,8 @@ func (p *pool) staleLocked(in *instance) bool {
 // outdated says how a new instance would differ from this one, or returns "".
 func (in *instance) outdated() string {
 	switch spec := in.p.spec.Load(); {
-	case in.secrets.Revision < spec.Revision:
-		return "its secrets have changed"
+	case in.secrets.Revision < in.p.revision():
+		return reasonSecrets
 	case in.spec.Base.Digest != spec.Base.Digest:
 		return "its runtime has been patched"
 	}
@@ -98,7 +204,12 @@ func (p *pool) dropStaleLocked() {
 			least = in
 		}
 	}
-	if least != nil { // a job gets its whole timeout
-		least.stopLocked(stop{afterCalls, least.outdated(), max(maxDrain, least.spec.Timeout+least.spec.Extension)})
+	if least != nil {
+		least.retireLocked(least.outdated())
 	}
+}
+
+// retireLocked stops an instance after its last call. A job gets its whole timeout.
+func (in *instance) retireLocked(reason string) {
+	in.stopLocked(stop{afterCalls, reason, max(maxDrain, in.spec.Timeout+in.spec.Extension)})
 }

@@ -86,3 +86,28 @@ func TestOldInstanceDoesNotHideFailedStarts(t *testing.T) {
 		}
 	})
 }
+
+func TestRenewalOutlastsCallsWithAnOlderSpec(t *testing.T) {
+	var revision atomic.Uint64
+	onFakes(t, func(cfg *Config, _ *fakeLauncher) {
+		cfg.Unseal = func(context.Context, *Spec) (Secrets, error) { return Secrets{Revision: revision.Load()}, nil }
+	}, func(t *testing.T, r *rig) {
+		all := func(*Spec) bool { return true }
+		call := func() {
+			t.Helper()
+			if err := r.call(t.Context(), testSpec(), "x"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		call()
+		revision.Store(7)
+		if holders := r.RenewSecrets(all, 7); len(holders) != 1 {
+			t.Fatalf("at first, the holders are %v", holders)
+		}
+		call()
+		time.Sleep(3 * time.Second)
+		if holders := r.RenewSecrets(all, 7); len(holders) > 0 || len(r.l.instances()) != 2 {
+			t.Errorf("%d instances have started, and the holders are %v", len(r.l.instances()), holders)
+		}
+	})
+}

@@ -344,6 +344,7 @@ func (in *instance) startFailed(err error) error {
 	message = message + advice
 	p.mu.Lock()
 	p.failing.fail(time.Now(), in.requestedAt, cause.Type, cause.Reason)
+	p.failing.revision = max(in.spec.Revision, in.secrets.Revision)
 	failures := p.failing.failures
 	until := p.failing.until
 	p.mu.Unlock()
@@ -376,6 +377,7 @@ type crashLoop struct {
 	last              time.Time // when the last counted failure occurred
 	until             time.Time
 	errorType, reason string // of the last failure
+	revision          uint64 // of the secrets in the last failed start
 }
 
 // fail records the failure of an instance requested at the given time. Instances that

@@ -32,6 +32,7 @@ const (
 	// reasonDisconnected applies to a process that closed or corrupted its connection but kept running.
 	reasonDisconnected = "its connection to the node broke"
 	reasonPressure     = "the node ran short of memory"
+	reasonSecrets      = "its secrets have changed"
 	reasonUnwanted     = "version is no longer wanted here"
 )
 

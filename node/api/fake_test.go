@@ -137,6 +137,8 @@ func (n *fakeNode) Open(context.Context, string) (io.ReadSeekCloser, error) {
 
 func (n *fakeNode) PrepareSDK(context.Context, string) error { return nil }
 
+func (n *fakeNode) RetireSecret(context.Context, deploy.SecretChange) error { return nil }
+
 func (n *fakeNode) Restart(context.Context, state.FunctionKey) []wire.NodeRestart {
 	return []wire.NodeRestart{}
 }

@@ -1598,7 +1598,7 @@ paths:
       tags: [secrets]
   /v1/apps/{app}/secrets/{secret}:
     delete:
-      description: It fails while a version with an alias or an open execution names it.
+      description: It fails while a version with an alias or an open execution names it. It stops the instances of other versions that have it, and waits as PutSecret does.
       operationId: deleteSecret
       parameters:
         - {$ref: '#/components/parameters/path.app'}
@@ -1630,7 +1630,7 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Sets a secret, and replaces the instances that use it
+      summary: Sets a secret, and returns once no new call can get the old value
       tags: [secrets]
   /v1/apps/{app}/sources:
     get:

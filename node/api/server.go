@@ -156,7 +156,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 			Scanner: cfg.Scanner, Secrets: cfg.Secrets, MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
 		management.Runtimes{Control: cfg.Control, Code: cfg.Code, Checker: cfg.Instances, Clock: cfg.Clock},
-		&management.Secrets{Store: cfg.Secrets, Executions: executions, RotateKey: cfg.RotateKey},
+		&management.Secrets{Store: cfg.Secrets, Instances: cfg.Instances, Executions: executions, RotateKey: cfg.RotateKey},
 		management.Connections{Connector: cfg.Connector, Notifier: cfg.Notifier, PassOnProblems: cfg.PassOnProblems, Clock: cfg.Clock},
 		triggers,
 		&management.Releases{Triggers: triggers, Deployer: deployer, Executions: executions},

@@ -143,7 +143,8 @@ func (c *Client) PutGrant(ctx context.Context, g wire.Grant) error {
 	return c.fetch(ctx, http.MethodPut, appPath(g.App, "grants", g.To), g, nil, true)
 }
 
-// PutSecret sets a secret. It returns before the instances that use it have been replaced.
+// PutSecret sets a secret, and blocks until no new call can get the old value. If an instance or a node may keep
+// that, the error wraps [ErrConflict], and the new value stays stored.
 func (c *Client) PutSecret(ctx context.Context, app, name string, value []byte) error {
 	return c.fetch(ctx, http.MethodPut, appPath(app, "secrets", name), wire.SecretValue{Value: value}, nil, true)
 }

@@ -443,6 +443,7 @@ func (c *Client) Secrets(ctx context.Context, app string) ([]wire.Secret, error)
 }
 
 // DeleteSecret deletes a secret. It fails while a version with an alias or an open execution names it.
+// It stops the instances of other versions that have it, and waits as PutSecret does.
 func (c *Client) DeleteSecret(ctx context.Context, app, secret string) error {
 	return c.fetch(ctx, "DELETE", "/v1/apps/"+url.PathEscape(app)+"/secrets/"+url.PathEscape(secret), nil, nil, false)
 }

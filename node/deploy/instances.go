@@ -39,6 +39,7 @@ type Instances struct {
 	need     *query.Query[needRequest, int]
 	unpack   *query.Query[runtimes.Base, baseReply]
 	restart  *query.Query[state.FunctionKey, wire.NodeRestart]
+	retire   *query.Query[SecretChange, []executor.Holder]
 
 	proposals sync.Map // of this node's recent checks, by the version's nonce
 }
@@ -53,6 +54,7 @@ func NewInstances(cfg Config) *Instances {
 	s.need = query.New(cfg.Cluster, "InstancesInUse", query.Voter, askTimeout, s.needHere)
 	s.unpack = query.New(cfg.Cluster, "UnpackRuntime", query.Voter, unpackTimeout, s.unpackHere)
 	s.restart = query.New(cfg.Cluster, "Restart", query.Voter, restartTimeout, s.restartHere)
+	s.retire = query.New(cfg.Cluster, "RetireSecret", query.Voter, query.Timeout, s.retireHere)
 	return s
 }
 

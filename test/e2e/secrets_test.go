@@ -102,12 +102,9 @@ func TestIntegrationSecretsStaySealedThroughRotationAndRestore(t *testing.T) {
 	}
 	o.expect(true, `"resealed": 3`, "secret rotate-key -o json")
 	c.setSecret("prod/db", second)
-	await(t, formTime, "only the new value is in use", func() (err error) {
-		for i := 0; i < 60 && err == nil; i++ {
-			err = answers(t.Context(), c.once(c.nodes[i%3]), "f", plain+" "+second)
-		}
-		return err
-	})
+	for i := range 60 {
+		check(t, answers(t.Context(), c.once(c.nodes[i%3]), "f", plain+" "+second))
+	}
 	o.expect(true, `"resealed": 3`, "secret rotate-key -o json")
 	stop()
 	callers.Wait()
@@ -248,4 +245,54 @@ def handler(e, c):
 	for _, variable := range []string{"AWS_ENDPOINT_URL=", "PARAMETERS_SECRETS_EXTENSION_HTTP_PORT=99999"} {
 		o.expect(false, "extension is off", "deploy %s --env PYTHONPATH=%s --env %s", dir, testenv.Dependency(t, "objects-python"), variable)
 	}
+}
+
+func TestIntegrationSettingASecretEndsItsOldValueOrSaysWhyNot(t *testing.T) {
+	t.Parallel()
+	testenv.Program(t, "/usr/bin/python3")
+	c := newCluster(t, 3)
+	o := operator{t, c.nodes[0].dir}
+	c.awaitHealthy(3, formTime)
+	const code = "import os\nassert os.environ['KEY'] != 'bad', 'no such key'\ndef handler(e, c): return os.environ['KEY']"
+	c.setSecret("FIRST", "one")
+	c.setSecret("SECOND", "other")
+	o.do("deploy %s --min-instances 3", folder(t, "main.py", code, "covey.yaml", "name: f\nsecrets: [KEY=FIRST]\n"))
+	everywhere := func(want string) {
+		t.Helper()
+		for _, n := range c.nodes {
+			check(t, answers(t.Context(), c.once(n), "f", want))
+		}
+	}
+	everywhere("one")
+	c.setSecret("FIRST", "two")
+	everywhere("two")
+
+	const warning = "default/f:1 still uses the old value"
+	o.expect(false, "no such key", "secret set FIRST --from-file %s/v", folder(t, "v", "bad"))
+	status := func() string { return fmt.Sprint(covey("status", "--data-dir", o.dir)) }
+	await(t, formTime, "the status names the function", func() error {
+		if got := status(); !strings.Contains(got, warning) {
+			return fmt.Errorf("got %s", got)
+		}
+		return nil
+	})
+	c.setSecret("FIRST", "three")
+	everywhere("three")
+	if got := status(); strings.Contains(got, warning) {
+		t.Errorf("after the fix, the status is %s", got)
+	}
+
+	// A version without an alias can still be called.
+	o.do("deploy %s --yes", folder(t, "main.py", code, "covey.yaml", "name: f\nsecrets: [KEY=SECOND]\n"))
+	o.expect(true, "three", "invoke f:1 -d {}")
+	c.setSecret("FIRST", "four")
+	o.expect(true, "four", "invoke f:1 -d {}")
+	o.do("secret delete FIRST --yes")
+	o.expect(false, "has no secret FIRST", "invoke f:1 -d {}")
+
+	c.nodes[2].kill()
+	await(t, formTime, "an unused secret needs only a quorum", func() error {
+		return c.client().PutSecret(t.Context(), "default", "UNUSED", []byte("x"))
+	})
+	o.expect(false, c.nodes[2].name+" has not confirmed", "secret set SECOND --from-file %s/v", folder(t, "v", "five"))
 }

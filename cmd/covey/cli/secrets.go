@@ -51,7 +51,10 @@ func (g secretCommands) setCommand() *cobra.Command {
 standard input loses its newline; all else is taken as it is. No command shows the value again.
 
 A function gets the secrets that its covey.yaml lists under secrets or secretFiles. A new value
-replaces its instances gradually, without a deploy. A NAME with a slash needs the APP.`,
+replaces its instances gradually, without a deploy. A NAME with a slash needs the APP.
+
+The command returns once no new call can get the old value. It fails if a function cannot start with
+the new one, or if a node that may have the old one is unreachable. The new value stays stored.`,
 		Example: "  covey secret set shop/DB_URL\n  pass show stripe | covey secret set shop/STRIPE_KEY\n  covey secret set shop/TLS_KEY --from-file key.pem",
 		Args:    exactly(1, "NAME, without the value"), ValidArgsFunction: g.resource().names(),
 		RunE: g.withSecret(func(ctx context.Context, c *client.Client, app, name string) error {

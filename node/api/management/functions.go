@@ -51,6 +51,7 @@ type Instances interface {
 	RuntimeChecker
 	PrepareSDK(ctx context.Context, digest string) error
 	Restart(ctx context.Context, function state.FunctionKey) []wire.NodeRestart
+	RetireSecret(ctx context.Context, change deploy.SecretChange) error
 }
 
 // Functions serves functions, versions, aliases and code uploads.

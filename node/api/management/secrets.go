@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/deploy"
 	"github.com/covey-dev/covey/node/keys/secrets"
 )
 
@@ -20,6 +21,7 @@ import (
 // It is safe for concurrent use. api.Config documents its fields.
 type Secrets struct {
 	Store      *secrets.Store
+	Instances  Instances
 	Executions Executions
 	RotateKey  func(context.Context) (resealed int, err error)
 }
@@ -30,9 +32,11 @@ func (s *Secrets) Routes() []rest.Route {
 	return []rest.Route{
 		// Secrets lists an app's secrets, without their values.
 		{Method: "GET", Path: all, Action: auth.Read, Handle: s.list, Out: wire.List[wire.Secret]{}},
-		// PutSecret sets a secret, and replaces the instances that use it.
+		// PutSecret sets a secret, and returns once no new call can get the old value. If an instance or a node may keep
+		// that, it fails with a conflict, and the new value stays stored.
 		{Method: "PUT", Path: all + "/{secret}", Action: auth.Deploy, Handle: s.put, In: wire.SecretValue{}},
 		// DeleteSecret deletes a secret. It fails while a version with an alias or an open execution names it.
+		// It stops the instances of other versions that have it, and waits as PutSecret does.
 		{Method: "DELETE", Path: all + "/{secret}", Action: auth.Deploy, Handle: s.remove, Once: true},
 		// RotateKey replaces the key that seals secrets, and returns when no value uses the old one. Every voter must be
 		// reachable. It is safe to repeat after an error.
@@ -65,7 +69,7 @@ func (s *Secrets) remove(c *rest.Request) error {
 		return rest.Error(http.StatusConflict, wire.CodeConflict, fmt.Sprintf(
 			"secret %s is needed by the open executions of %s; wait, or move them with `covey execution resume --version`", name, strings.Join(users[name], ", ")))
 	}
-	return deleteResource[*clusterpb.Secret](c)
+	return s.commit(c, state.Delete(resourceInPath[*clusterpb.Secret](c)), "the secret is deleted")
 }
 
 func (s *Secrets) list(c *rest.Request) error {
@@ -81,15 +85,36 @@ func (s *Secrets) list(c *rest.Request) error {
 }
 
 func (s *Secrets) put(c *rest.Request) error {
-	return putResource(c, func(secret *clusterpb.Secret, in *wire.SecretValue) error {
-		if err := state.CheckSecretName(secret.GetName()); err != nil {
-			return rest.BadRequest(err.Error())
-		}
-		if len(in.Value) == 0 || len(in.Value) > state.MaxSecretBytes {
-			return rest.BadRequest(fmt.Sprintf("a secret must have 1 to %d bytes", state.MaxSecretBytes))
-		}
-		return s.Store.SealSecret(c.R.Context(), secret, in.Value)
-	})
+	var in wire.SecretValue
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	secret := resourceInPath[*clusterpb.Secret](c)
+	if err := state.CheckSecretName(secret.GetName()); err != nil {
+		return rest.BadRequest(err.Error())
+	}
+	if len(in.Value) == 0 || len(in.Value) > state.MaxSecretBytes {
+		return rest.BadRequest(fmt.Sprintf("a secret must have 1 to %d bytes", state.MaxSecretBytes))
+	}
+	if err := s.Store.SealSecret(c.R.Context(), secret, in.Value); err != nil {
+		return err
+	}
+	return s.commit(c, putCommand(c, secret, 0), "the new value is stored")
+}
+
+// commit changes the secret in the request's path, and waits until its old value is out of use. done describes the change.
+func (s *Secrets) commit(c *rest.Request, cmd *clusterpb.Command, done string) error {
+	result, err := c.Propose(cmd)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.UntilDrain()
+	defer cancel()
+	change := deploy.SecretChange{App: rest.AppOf(c.R), Name: c.R.PathValue("secret"), Index: state.Index(result.GetIndex())}
+	if err := s.Instances.RetireSecret(ctx, change); err != nil {
+		return rest.Error(http.StatusConflict, wire.CodeConflict, fmt.Sprintf("%s, but calls may still get the old value:\n%v", done, err))
+	}
+	return c.NoContent()
 }
 
 func (s *Secrets) rotate(c *rest.Request) error {
