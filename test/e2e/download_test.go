@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bufio"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -65,6 +66,24 @@ func TestCutDownloadsFailAndLeaveNoFile(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestBackupThatSkipsDataReplacesNoFile(t *testing.T) {
+	t.Parallel()
+	o := operator{t, newCluster(t, 1).nodes[0].dir}
+	content := strings.Repeat("x", 200_000)
+	dir := folder(t, "big", content)
+	o.do("bucket create files")
+	o.do("object copy %s/big files:big", dir)
+	o.do("backup create %s/backup", dir)
+	whole := string(mustRead(t, dir+"/backup"))
+	lost := sha256.Sum256([]byte(content))
+	check(t, os.Remove(fmt.Sprintf("%s/blobs/objects/%x/%x", o.dir, lost[:1], lost)))
+	o.expect(false, "the earlier backup stays", "backup create %s/backup", dir)
+	if string(mustRead(t, dir+"/backup")) != whole {
+		t.Error("the whole backup is gone")
+	}
+	o.expect(false, "the rest can be restored", "backup create %s/other", dir)
 }
 
 func TestDyingNodeResetsAStreamOfHTTP10(t *testing.T) {

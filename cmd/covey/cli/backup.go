@@ -35,7 +35,7 @@ func createBackupCommand(sess *session) *cobra.Command {
 if FILE is -. FILE may also be s3://BUCKET/KEY?endpoint=URL, with AWS's usual credentials.
 The file appears only when it is complete. It holds all code and objects, even if the cluster
 keeps them in an S3 store. If some of that data is unreadable, the backup holds everything else,
-and the command lists what it skipped and exits with 1.
+and the command lists what it skipped and exits with 1. Such a backup never replaces an earlier FILE.
 
 Secrets, variables and access keys stay sealed. To be able to restore them, give a --recipient:
 the backup then carries the sealing key, encrypted to it. The rest is not encrypted.`,
@@ -55,6 +55,10 @@ the backup then carries the sealing key, encrypted to it. The rest is not encryp
 					}
 					return nil
 				})
+				if err == nil && summary.Skipped > 0 && backupExists(cmd.Context(), args[0]) {
+					listSkipped(sess, summary)
+					return errors.New("the earlier backup stays, because it may have the only copy of the data listed above; back up under another name")
+				}
 				return err
 			})
 			if err != nil {
@@ -80,6 +84,24 @@ the backup then carries the sealing key, encrypted to it. The rest is not encryp
 
 func recipientFlag(cmd *cobra.Command, recipients *[]string) {
 	cmd.Flags().StringArrayVar(recipients, "recipient", nil, "age public key that can recover the sealing key (repeatable)")
+}
+
+// backupExists reports whether saveBackup would replace something.
+func backupExists(ctx context.Context, target string) bool {
+	if !strings.HasPrefix(target, s3store.Scheme) {
+		info, err := os.Stat(target)
+		return target != "-" && err == nil && info.Size() > 0
+	}
+	s, err := openS3(target)
+	if err != nil {
+		return false // saveBackup has opened it
+	}
+	defer s.Close()
+	body, _, err := s.Get(ctx, "")
+	if err == nil {
+		_ = body.Close() // nothing was read
+	}
+	return err == nil // credentials that can only write must still store a backup
 }
 
 // saveBackup stores what write produces, and returns where.

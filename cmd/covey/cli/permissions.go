@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/cmd/covey/manifest"
+	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -100,7 +102,17 @@ func writeKeys(path string, blocks []string) error {
 	if err != nil {
 		return fmt.Errorf("update %s: %w", path, err)
 	}
-	return os.WriteFile(path, text, 0o644)
+	if path, err = filepath.EvalSymlinks(path); err != nil {
+		return err
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	return fsync.ReplaceWithMode(path, info.Mode().Perm(), func(w io.Writer) error { // a full disk must not empty the file
+		_, err := w.Write(text)
+		return err
+	})
 }
 
 func (g permissionCommands) grantCommand() *cobra.Command {
