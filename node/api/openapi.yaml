@@ -1615,6 +1615,7 @@ paths:
       summary: Deletes a secret
       tags: [secrets]
     put:
+      description: If an instance or a node may keep that, it fails with a conflict, and the new value stays stored.
       operationId: putSecret
       parameters:
         - {$ref: '#/components/parameters/path.app'}
@@ -5934,9 +5935,23 @@ components:
         version: {description: '`version` is what the interpreter reports, such as 3.13.5.', type: string}
       required: [version, installed, artifacts]
       type: object
+    SQLImport:
+      description: SQLImport is a step of one transaction that is too large for a request. A database stages one import at a time, and discards it after ten minutes without a step.
+      properties:
+        id: {description: '`id` is random, has up to 64 bytes, and is the same in all steps.', type: string}
+        part: {description: '`part` is the number of parts that earlier steps have added.', type: integer}
+        statements: {description: '`statements` are the part to add.', items: {type: string}, type: array}
+        step:
+          description: '`step` is add, commit or cancel. The commit runs all parts, and then the Worker''s migrations that the database lacks.'
+          type: string
+      required: [id, step, part]
+      type: object
     SQLRequest:
       description: SQLRequest holds statements that run in one transaction.
       properties:
+        import:
+          $ref: '#/components/schemas/SQLImport'
+          description: '`import` takes the place of the other fields.'
         migrate:
           description: '`migrate` first applies the Worker''s migrations that the database lacks, each in a transaction of its own.'
           type: boolean
@@ -5958,7 +5973,11 @@ components:
       type: object
     SQLResults:
       description: SQLResults has a result for each statement.
-      properties: {results: {items: {$ref: '#/components/schemas/SQLResult'}, type: array}}
+      properties:
+        import:
+          description: '`import` is an import''s state: staged, done or canceled. It is done after a cancel that came too late.'
+          type: string
+        results: {items: {$ref: '#/components/schemas/SQLResult'}, type: array}
       required: [results]
       type: object
     SavedBackup:

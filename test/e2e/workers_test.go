@@ -266,7 +266,7 @@ func (p workerProject) dumps() {
 	const content = `SELECT count(*), sum(length(CAST(photo AS BLOB))), group_concat(DISTINCT typeof(photo)) FROM people;
 		SELECT id, hex(name), quote(substr(photo, -40)), iif(typeof(photo) = 'real', printf('%!.20e', photo), '') FROM people WHERE id < 12 OR id > 30000;
 		SELECT rowid, hex(what) FROM seen; SELECT * FROM words_node; SELECT count(*) FROM pets; SELECT count(*) FROM words('ann OR p30'); SELECT * FROM sqlite_sequence ORDER BY name; SELECT name FROM d1_migrations`
-	// At a full minute, the schedule would write its row between two transactions of the import.
+	// At a full minute, the schedule would write a row that the dump lacks.
 	schedule := regexp.MustCompile(`shop\.cron-\w+`).FindString(p.expect(true, "shop.cron", "trigger", "list"))
 	p.expect(true, "", "trigger", "pause", schedule)
 	defer p.expect(true, "", "trigger", "resume", schedule)
@@ -292,6 +292,7 @@ func (p workerProject) dumps() {
 	if after := p.expect(true, "", "d1", "execute", "shop", "DB", content); after != before {
 		p.Errorf("before the export:\n%s\nafter the import:\n%s", before, after)
 	}
+	p.imports()
 }
 
 func (p workerProject) quota() {

@@ -39,6 +39,14 @@ func (send d1Database) run(ctx context.Context, statements ...string) ([]wire.SQ
 	return out.Results, nil
 }
 
+func (send d1Database) importStep(ctx context.Context, step wire.SQLImport) (state string, _ error) {
+	out, err := send(ctx, wire.SQLRequest{Import: &step})
+	if err != nil {
+		return "", err
+	}
+	return out.Import, nil
+}
+
 // withDatabase passes work the database, and the arguments that follow.
 func (g d1Commands) withDatabase(work func(cmd *cobra.Command, db d1Database, args []string) error) runFunc {
 	return g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
@@ -137,9 +145,9 @@ func (g d1Commands) importCommand() *cobra.Command {
 		Long: `Drop all tables of a database, and run a dump of covey d1 export, wrangler d1 export or sqlite3.
 Then apply those of the Worker's migrations that the dump lacks. FILE may be gzipped, or - for standard input.
 
-A dump of up to about 5 MB and 20,000 statements is one transaction. During a larger one the Worker sees
-part of the data. Each table follows those that it refers to, but a row cannot refer to one of a later
-transaction, so in a large table that refers to itself, put the parents first.
+The dump is uploaded first, and then runs with the migrations in one transaction. If that fails, or the
+upload is interrupted, the database stays as it was. The Worker waits for the transaction, which must
+finish within the function's timeout and memory.
 
 To add to a database, use covey d1 execute --file.`,
 		Example: `  npx wrangler d1 export main --remote --output main.sql
@@ -165,14 +173,12 @@ To add to a database, use covey d1 execute --file.`,
 				Statements int `json:"statements"`
 			}
 			progress := g.meter()
-			err = sqldump.DB(db.run).Import(cmd.Context(), schema, dump, func(results []wire.SQLResult) {
-				sum.Statements += len(results)
-				progress.update("ran %d statements", sum.Statements)
+			err = sqldump.Importer(db.importStep).Replace(cmd.Context(), schema, dump, func(statements int) {
+				sum.Statements = statements
+				progress.update("uploaded %d statements", statements)
 			})
 			if progress.clear(); err != nil {
 				return err
-			} else if _, err := db(cmd.Context(), wire.SQLRequest{Migrate: true}); err != nil {
-				return fmt.Errorf("the dump is imported, but does not suit the Worker's migrations: %w", err)
 			}
 			return g.printLine(sum, "imported %d statements", sum.Statements)
 		})
@@ -186,7 +192,8 @@ func (g d1Commands) exportCommand() *cobra.Command {
 		Long: `Write a database's schema and rows as a script, which sqlite3 and Wrangler read too. Without a FILE, or
 with -, it goes to standard output. A FILE that ends in .gz is gzipped.
 
-An export is not a snapshot. If something writes meanwhile, the dump is kept, but the exit code is 1.`,
+An export is not a snapshot. If something writes meanwhile, the exit code is 1, and the dump is kept
+only if it replaces no FILE.`,
 		Example: `  covey d1 export shop DB main.sql.gz
   covey d1 export shop DB | sqlite3 copy.db`,
 		Args: between(2, 3, "a FUNCTION, a DATABASE and an optional FILE"),
@@ -196,6 +203,8 @@ An export is not a snapshot. If something writes meanwhile, the dump is kept, bu
 				Rows int `json:"rows"`
 			}
 			var changed error
+			_, missing := os.Stat(file)
+			replaces := file != "-" && missing == nil
 			progress := g.meter()
 			err := itemCommands(g).writeExport(file, func(w io.Writer) error {
 				err := sqldump.DB(db.run).Export(cmd.Context(), w, func(rows int) {
@@ -203,7 +212,9 @@ An export is not a snapshot. If something writes meanwhile, the dump is kept, bu
 						progress.update("exported %d rows", rows)
 					}
 				})
-				if errors.Is(err, sqldump.ErrChanged) {
+				if errors.Is(err, sqldump.ErrChanged) && replaces {
+					return fmt.Errorf("the earlier file stays, because %w", err)
+				} else if errors.Is(err, sqldump.ErrChanged) {
 					changed = err
 					return nil
 				}

@@ -10,7 +10,6 @@ import (
 	"iter"
 	"os"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -24,47 +23,54 @@ const maxSchema = 64 << 20
 // Run runs a script. Up to about 5 MB and 20,000 statements are one transaction; more take several. After each, it calls
 // each with their results.
 func (db DB) Run(ctx context.Context, script io.Reader, each func([]wire.SQLResult)) error {
-	return db.run(ctx, nil, sqlscript.Statements(script), each)
-}
-
-// run begins the first transaction with some statements whose results do not count.
-func (db DB) run(ctx context.Context, first []string, statements iter.Seq2[string, error], each func([]wire.SQLResult)) error {
-	batch := append([]string{deferKeys}, first...)
-	own, size, done := len(batch), 2*len(strings.Join(batch, ",,")), 0
-	flush := func() error {
-		results, err := db(ctx, batch...)
-		if err != nil && done > 0 {
-			return fmt.Errorf("the first %d statements have taken effect, but one of the next %d has failed: %w", done, len(batch)-own, err)
-		} else if err != nil {
-			return err
-		}
-		each(results[min(own, len(results)):])
-		done += len(batch) - own
-		batch = batch[:1]
-		own = 1
-		size = 0
-		return nil
-	}
-	for statement, err := range statements {
+	done := 0
+	for batch, err := range batches(sqlscript.Statements(script), batchBytes) {
 		if err != nil {
 			return fmt.Errorf("read the script, of which %d statements have taken effect: %w", done, err)
 		}
-		encoded, _ := json.Marshal(statement) // a string always encodes
-		if full := size+len(encoded) >= batchBytes || len(batch) >= batchStatements; full && len(batch) > own {
-			if err := flush(); err != nil {
-				return err
-			}
+		results, err := db(ctx, append([]string{deferKeys}, batch...)...)
+		if err != nil && done > 0 {
+			return fmt.Errorf("the first %d statements have taken effect, but one of the next %d has failed: %w", done, len(batch), err)
+		} else if err != nil {
+			return err
 		}
-		batch = append(batch, statement)
-		size += len(encoded) + 1
+		each(results[min(1, len(results)):])
+		done += len(batch)
 	}
-	if len(batch) == own {
+	if done == 0 {
 		return errors.New("there are no statements")
 	}
-	return flush()
+	return nil
 }
 
-// Dump is a script, sorted for a database that cannot turn its foreign keys off: the tables and indexes, the rows of each
+// batches groups statements up to maxBytes of JSON, or one if that is larger. It ends at the first error.
+func batches(statements iter.Seq2[string, error], maxBytes int) iter.Seq2[[]string, error] {
+	return func(yield func([]string, error) bool) {
+		var batch []string
+		size := 0
+		for statement, err := range statements {
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			encoded, _ := json.Marshal(statement) // a string always encodes
+			if full := size+len(encoded) >= maxBytes || len(batch) >= batchStatements; full && len(batch) > 0 {
+				if !yield(batch, nil) {
+					return
+				}
+				batch = nil
+				size = 0
+			}
+			batch = append(batch, statement)
+			size += len(encoded) + 1
+		}
+		if len(batch) > 0 {
+			yield(batch, nil)
+		}
+	}
+}
+
+// Dump is a script, sorted for a database whose foreign keys may be on: the tables and indexes, the rows of each
 // table after those of its parents, and then the rest. The caller must close it.
 type Dump struct {
 	before, after []string
@@ -209,15 +215,4 @@ func (d *Dump) statements(yield func(string, error) bool) {
 			return
 		}
 	}
-}
-
-// Import is [DB.Run] for a dump. The first transaction drops what [DB.Schema] has returned.
-func (db DB) Import(ctx context.Context, schema []Object, d *Dump, each func([]wire.SQLResult)) error {
-	var drops []string
-	for _, o := range slices.Backward(schema) {
-		if o.Type == "table" || o.Type == "view" { // without its indexes, dropping a table could take quadratic time
-			drops = append(drops, "DROP "+o.Type+" "+quote(o.Name))
-		}
-	}
-	return db.run(ctx, drops, d.statements, each)
 }

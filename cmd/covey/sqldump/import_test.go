@@ -3,10 +3,15 @@ package sqldump
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestADumpIsSortedForItsForeignKeys(t *testing.T) {
@@ -18,12 +23,12 @@ func TestADumpIsSortedForItsForeignKeys(t *testing.T) {
 	}
 	defer d.Close()
 	var got []string
-	db := DB(func(_ context.Context, statements ...string) ([]wire.SQLResult, error) {
-		got = append(got, statements...)
-		return nil, nil
+	send := Importer(func(_ context.Context, step wire.SQLImport) (string, error) {
+		got = append(got, step.Statements...)
+		return map[string]string{wire.SQLImportAdd: wire.SQLImportStaged, wire.SQLImportCommit: wire.SQLImportDone}[step.Step], nil
 	})
-	err = db.Import(t.Context(), []Object{{Type: "table", Name: "old"}, {Type: "index", Name: "i"}}, d, func([]wire.SQLResult) {})
-	const want = deferKeys + `|DROP table "old"|CREATE TABLE "a ""pet""" (owner REFERENCES [People])|CREATE TABLE IF NOT EXISTS people (id)|CREATE INDEX i ON people (id)|` +
+	err = send.Replace(t.Context(), []Object{{Type: "table", Name: "old"}, {Type: "index", Name: "i"}}, d, func(int) {})
+	const want = `DROP table "old"|CREATE TABLE "a ""pet""" (owner REFERENCES [People])|CREATE TABLE IF NOT EXISTS people (id)|CREATE INDEX i ON people (id)|` +
 		"INSERT INTO People VALUES ('it''s\n\\', 'unistr(''x'')')|" + `INSERT INTO "a ""pet""" VALUES (1)|INSERT INTO "a ""pet""" VALUES (2)|` +
 		`CREATE VIEW v AS SELECT 1|DELETE FROM sqlite_sequence|INSERT INTO sqlite_sequence VALUES ('people', 1)`
 	if err != nil || strings.Join(got, "|") != want {
@@ -102,4 +107,49 @@ func TestAQueryNeverRunsBeforeTheRowsThatItReads(t *testing.T) {
 		}
 		_ = d.Close()
 	}
+}
+
+func TestALostAnswerToTheCommitIsReportedTruly(t *testing.T) {
+	for afterCancel, want := range map[string]string{wire.SQLImportDone: "<nil>", wire.SQLImportCanceled: "nothing has changed", "": "either all of the dump"} {
+		testenv.FakeTime(t, func(t *testing.T) {
+			d, err := ReadDump(strings.NewReader("CREATE TABLE a (b)"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer d.Close()
+			lost := 0
+			send := Importer(func(_ context.Context, step wire.SQLImport) (string, error) {
+				if step.Step == wire.SQLImportAdd {
+					return wire.SQLImportStaged, nil
+				}
+				lost++
+				if lost <= 3 {
+					return "", errors.New("connection reset")
+				}
+				return afterCancel, nil
+			})
+			if err := send.Replace(t.Context(), nil, d, func(int) {}); !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("got %v, want %s", err, want)
+			}
+		})
+	}
+}
+
+func TestASlowExportKeepsItsDatabaseOpen(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
+		var last atomic.Int64
+		last.Store(time.Now().Unix())
+		db := DB(func(_ context.Context, statements ...string) ([]wire.SQLResult, error) {
+			if idle := time.Now().Unix() - last.Swap(time.Now().Unix()); idle >= 10 {
+				t.Errorf("the database was idle for %d seconds", idle)
+			}
+			if strings.Contains(statements[0], "sqlite_master") {
+				time.Sleep(time.Minute)
+			}
+			return []wire.SQLResult{{}}, nil
+		})
+		if err := db.Export(t.Context(), new(strings.Builder), func(int) {}); err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -14,10 +14,13 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 	"unicode/utf8"
 
 	"github.com/tidwall/gjson"
 
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -124,6 +127,7 @@ func parentsFirst(tables []Object) (ordered []Object) {
 
 // Export writes a dump, and calls progress with the rows so far. Its error may be [ErrChanged].
 func (db DB) Export(ctx context.Context, to io.Writer, progress func(rows int)) error {
+	defer db.keepOpen(ctx)()
 	const changes = "SELECT CAST(total_changes() AS TEXT)"
 	before, err := db.texts(ctx, changes)
 	if err != nil {
@@ -163,6 +167,22 @@ func (db DB) Export(ctx context.Context, to io.Writer, progress func(rows int)) 
 		return ErrChanged
 	}
 	return nil
+}
+
+// keepOpen queries the database until stop is called. The engine closes one after ten idle seconds, and then counts its
+// changes from zero, so a slow export would report a write that did not happen, or miss one.
+func (db DB) keepOpen(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var querying sync.WaitGroup
+	querying.Go(func() {
+		for backoff.Sleep(ctx, 2*time.Second) {
+			_, _ = db(ctx, "SELECT 1") // the export's own queries report any failure
+		}
+	})
+	return func() {
+		cancel()
+		querying.Wait()
+	}
 }
 
 // sequences is SQLite's table for AUTOINCREMENT.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/asserted"
@@ -30,10 +31,10 @@ func (s *Handler) runSQL(c *rest.Request) error {
 			return rest.BadRequest(fmt.Sprintf("%s has the runtime %s, which has no databases; name a Worker", name, v.Config.GetRuntime()))
 		}
 	}
-	if len(in.Statements) == 0 && !in.Migrate {
-		return rest.BadRequest("there are no statements")
+	if err := checkSQL(in); err != nil {
+		return err
 	}
-	body, _ := json.Marshal(in) // it has only strings
+	body, _ := json.Marshal(in) // it has only strings and numbers
 	call := plugins.NewCall(rest.RequestID(c.R), string(app), name, "application/json", body)
 	call.Assert(asserted.SQL, c.R.PathValue("database"))
 	result, err := s.Invoker.InvokeRoute(c.R.Context(), &call, invoke.Route{})
@@ -48,4 +49,23 @@ func (s *Handler) runSQL(c *rest.Request) error {
 		return rest.Dropped(err)
 	}
 	return c.Reply(http.StatusOK, json.RawMessage(result.Body))
+}
+
+func checkSQL(in wire.SQLRequest) error {
+	runs := len(in.Statements) > 0 || in.Migrate
+	switch {
+	case in.Import == nil && !runs:
+		return rest.BadRequest("there are no statements")
+	case in.Import == nil:
+		return nil
+	case runs:
+		return rest.BadRequest("a request with import can have neither statements nor migrate; use import.statements")
+	case in.Import.ID == "" || len(in.Import.ID) > 64:
+		return rest.BadRequest("import.id must have 1 to 64 bytes")
+	case !slices.Contains([]string{wire.SQLImportAdd, wire.SQLImportCommit, wire.SQLImportCancel}, in.Import.Step):
+		return rest.BadRequest(fmt.Sprintf("import.step %.20q: want add, commit or cancel", in.Import.Step))
+	case in.Import.Step != wire.SQLImportAdd && len(in.Import.Statements) > 0:
+		return rest.BadRequest("only the step add takes import.statements")
+	}
+	return nil
 }

@@ -18,6 +18,9 @@ import (
 //go:embed events.js
 var eventsCode string
 
+//go:embed d1.js
+var d1Code string
+
 const (
 	eventsSocket  = "events"
 	objectsFolder = "objects"
@@ -136,7 +139,11 @@ func (h *host) eventsService() capnp {
 // storageServices returns the engine's own KV, R2 and D1, as far as they are used. Their keys and paths name the data.
 func (h *host) storageServices() (all []capnp) {
 	bundled := func(kind Kind, class string, bindings ...capnp) {
-		settings := []any{"modules", []capnp{fields("name", "index.js", "bundled", fmt.Sprintf("/workerd/%s.js", kind))}, "compatibilityDate", ownDate, "bindings", bindings}
+		modules := []capnp{fields("name", "engine.js", "bundled", fmt.Sprintf("/workerd/%s.js", kind))}
+		if kind == D1 { // the first module is the main one
+			modules = slices.Insert(modules, 0, fields("name", "d1.js", "esModule", d1Code))
+		}
+		settings := []any{"modules", modules, "compatibilityDate", ownDate, "bindings", bindings}
 		if class != "" {
 			namespace := fields("className", class, "uniqueKey", "covey."+string(kind), "enableSql", true)
 			settings = append(settings, "durableObjectNamespaces", []capnp{namespace}, "durableObjectStorage", fields("localDisk", objectsService))

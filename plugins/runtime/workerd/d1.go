@@ -80,6 +80,13 @@ func statementOf(sql string) (s statement) {
 	return s
 }
 
+func statementsOf(texts []string) (statements []statement) {
+	for _, sql := range texts {
+		statements = append(statements, statementOf(sql))
+	}
+	return statements
+}
+
 // query runs statements in one transaction.
 func (h *host) query(ctx context.Context, database string, statements ...statement) ([]result, error) {
 	if len(statements) == 0 {
@@ -120,20 +127,20 @@ func (h *host) serveSQL(ctx context.Context, name string, payload []byte) ([]byt
 	var in struct {
 		Statements []string
 		Migrate    bool
+		Import     *importStep
 	}
 	if err := json.Unmarshal(payload, &in); err != nil {
 		return nil, err
+	}
+	if in.Import != nil {
+		return h.serveImport(ctx, h.bundle.Databases[i], in.Import)
 	}
 	if db := h.bundle.Databases[i]; in.Migrate && len(db.Migrations) > 0 {
 		if err := h.migrateDatabase(ctx, db); err != nil {
 			return nil, covey.Errorf("MigrationFailed", "%v", err)
 		}
 	}
-	var statements []statement
-	for _, sql := range in.Statements {
-		statements = append(statements, statementOf(sql))
-	}
-	results, err := h.query(ctx, names[i], statements...)
+	results, err := h.query(ctx, names[i], statementsOf(in.Statements)...)
 	if err != nil {
 		return nil, err
 	}
@@ -142,6 +149,38 @@ func (h *host) serveSQL(ctx context.Context, name string, payload []byte) ([]byt
 		out = append(out, map[string]any{"columns": r.Results.Columns, "rows": r.Results.Rows, "changes": r.Meta.Changes})
 	}
 	return encode(map[string]any{"results": out}), nil
+}
+
+// importStep is a wire.SQLImport.
+type importStep struct {
+	ID, Step   string
+	Part       int
+	Statements []string
+}
+
+// serveImport passes a step to d1.js. The commit brings the migrations, because their failure must undo the import too.
+func (h *host) serveImport(ctx context.Context, db Database, in *importStep) ([]byte, error) {
+	request := map[string]any{"id": in.ID, "step": in.Step, "part": in.Part, "statements": statementsOf(in.Statements)}
+	if in.Step == "commit" && len(db.Migrations) > 0 {
+		var all []map[string]any
+		for _, m := range db.Migrations {
+			statements, err := h.readMigration(db, m)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, map[string]any{"name": m.Name, "statements": statements})
+		}
+		create, list := db.migrationQueries()
+		request["migrations"] = map[string]any{"create": create, "list": list, "all": all}
+	}
+	var reply struct{ State, Error string }
+	if err := h.post(ctx, "d1:"+db.Name, "/import", request, &reply); err != nil {
+		return nil, covey.Errorf("EngineFailed", "%v; if the engine ran out of memory, raise the function's memory", err)
+	}
+	if reply.Error != "" {
+		return nil, covey.Errorf("SQLError", "%s", reply.Error)
+	}
+	return encode(map[string]any{"results": []any{}, "import": reply.State}), nil
 }
 
 // migrate applies the migrations that the databases lack. The first instance of a version does so, which is the
@@ -175,11 +214,18 @@ func (h *host) migrate(ctx context.Context) error {
 	return err
 }
 
-// migrateDatabase keeps the same table as Wrangler, so a dump from Cloudflare knows what it has.
-func (h *host) migrateDatabase(ctx context.Context, db Database) error {
-	table := `"` + strings.ReplaceAll(db.Table, `"`, `""`) + `"`
+func (db Database) quotedTable() string { return `"` + strings.ReplaceAll(db.Table, `"`, `""`) + `"` }
+
+// migrationQueries create and read the same table as Wrangler, so a dump from Cloudflare knows what it has.
+func (db Database) migrationQueries() (create, list string) {
 	const columns = "(id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT UNIQUE, applied_at TIMESTAMP DEFAULT CURRENT_TIMESTAMP NOT NULL)"
-	results, err := h.query(ctx, db.Name, statement{SQL: "CREATE TABLE IF NOT EXISTS " + table + columns}, statement{SQL: "SELECT name FROM " + table})
+	return "CREATE TABLE IF NOT EXISTS " + db.quotedTable() + columns, "SELECT name FROM " + db.quotedTable()
+}
+
+// migrateDatabase applies each migration that the database lacks in a transaction of its own.
+func (h *host) migrateDatabase(ctx context.Context, db Database) error {
+	create, list := db.migrationQueries()
+	results, err := h.query(ctx, db.Name, statement{SQL: create}, statement{SQL: list})
 	if err != nil {
 		return err
 	}
@@ -193,16 +239,9 @@ func (h *host) migrateDatabase(ctx context.Context, db Database) error {
 		if applied[m.Name] {
 			continue
 		}
-		sql, err := os.ReadFile(filepath.Join(h.code, m.File))
+		statements, err := h.readMigration(db, m)
 		if err != nil {
 			return err
-		}
-		statements := []statement{{SQL: "INSERT INTO " + table + " (name) VALUES (?)", Params: []any{m.Name}}}
-		for text, err := range sqlscript.Statements(bytes.NewReader(sql)) {
-			if err != nil {
-				return fmt.Errorf("%s: %w", m.Name, err)
-			}
-			statements = append(statements, statementOf(text))
 		}
 		if _, err := h.query(ctx, db.Name, statements...); err != nil {
 			return fmt.Errorf("%s: %w", m.Name, err)
@@ -210,4 +249,20 @@ func (h *host) migrateDatabase(ctx context.Context, db Database) error {
 		fmt.Fprintf(os.Stderr, "covey: applied the migration %s to the database %s\n", m.Name, db.Name)
 	}
 	return nil
+}
+
+// readMigration returns the statements that record and apply a migration.
+func (h *host) readMigration(db Database, m Migration) ([]statement, error) {
+	sql, err := os.ReadFile(filepath.Join(h.code, m.File))
+	if err != nil {
+		return nil, err
+	}
+	statements := []statement{{SQL: "INSERT INTO " + db.quotedTable() + " (name) VALUES (?)", Params: []any{m.Name}}}
+	for text, err := range sqlscript.Statements(bytes.NewReader(sql)) {
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", m.Name, err)
+		}
+		statements = append(statements, statementOf(text))
+	}
+	return statements, nil
 }

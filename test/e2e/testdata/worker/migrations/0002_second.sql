@@ -1,1 +1,2 @@
 ALTER TABLE people ADD town DEFAULT 'Ely';
+DELETE FROM people WHERE name = 'gone';
