@@ -185,7 +185,7 @@ func TestPluginFailuresAreTyped(t *testing.T) {
 	r := newPluginRig(t, "")
 	for payload, want := range map[string]string{
 		"error": "NoNest", "panic": "Panic", "many attributes": "Internal",
-		"huge payload": "ResourceExhausted", "huge platform call": "ResourceExhausted",
+		"huge payload": "ResponseTooLarge", "huge platform call": "ResourceExhausted",
 	} {
 		_, err := r.call(payload)
 		if got, ok := errors.AsType[*plugins.FunctionError](err); !ok || got.Type != want {

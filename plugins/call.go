@@ -183,8 +183,8 @@ func (r *Result) OnRelease(f func()) {
 	r.release = f
 }
 
-// ReadAll returns the whole output, which is valid until Release. It fails if a stream is
-// longer than limit bytes.
+// ReadAll returns the whole output, which is valid until Release. It fails with [ResponseTooLarge]
+// if a stream is longer than limit bytes.
 func (r *Result) ReadAll(limit int64) ([]byte, error) {
 	if r.Stream == nil {
 		return r.Body, nil
@@ -194,7 +194,7 @@ func (r *Result) ReadAll(limit int64) ([]byte, error) {
 		return nil, fmt.Errorf("read streamed response: %w", err)
 	}
 	if int64(len(body)) > limit {
-		return nil, fmt.Errorf("streamed response exceeds %d bytes", limit)
+		return nil, ResponseTooLarge(limit)
 	}
 	return body, nil
 }

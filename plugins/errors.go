@@ -57,6 +57,14 @@ func (e *FunctionError) Canceled() bool {
 	return e != nil && (e.Type == "Cancelled" || e.Type == "AbortError")
 }
 
+// ResponseTooLarge returns the failure of a call whose response exceeds the node's limit.
+func ResponseTooLarge(limit int64) *FunctionError {
+	return &FunctionError{Type: frame.ErrorResponseTooLarge, Message: frame.ExceedsLimit(limit)}
+}
+
+// TooLarge reports whether the response exceeded a limit, so that a retry would not help. It is false for a nil error.
+func (e *FunctionError) TooLarge() bool { return e != nil && e.Type == frame.ErrorResponseTooLarge }
+
 // InitError means that the instance failed to initialise, so no call started.
 type InitError struct {
 	Type, Message, Stack string

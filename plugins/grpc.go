@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/covey-dev/covey/plugins/frame"
@@ -199,7 +200,8 @@ func (c *grpcConn) invoke(req *functionpb.InvokeRequest, deadline time.Time) (*R
 	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
 	began := time.Now()
-	resp, err := c.function.Invoke(ctx, req, grpc.ForceCodecV2(newBoundedCodec()), grpc.MaxCallRecvMsgSize(c.cfg.MaxBody+maxMetadata))
+	var header metadata.MD
+	resp, err := c.function.Invoke(ctx, req, grpc.Header(&header), grpc.ForceCodecV2(newBoundedCodec()), grpc.MaxCallRecvMsgSize(c.cfg.MaxBody+maxMetadata))
 	if !time.Now().Before(deadline) {
 		// The handler may still be running, so the call lasts until the owner kills the instance.
 		<-c.done
@@ -208,6 +210,9 @@ func (c *grpcConn) invoke(req *functionpb.InvokeRequest, deadline time.Time) (*R
 	switch failure := resp.GetError(); {
 	case err != nil && isClosed(c.done):
 		return nil, &ExitError{Cause: errDisconnected}
+	case status.Code(err) == codes.ResourceExhausted && len(header) > 0:
+		// gRPC has refused a response that had begun. A plugin's own status with that code comes without a header.
+		return nil, ResponseTooLarge(int64(c.cfg.MaxBody))
 	case err != nil:
 		s := status.Convert(err)
 		return nil, &FunctionError{Type: s.Code().String(), Message: s.Message(), Unhandled: true}
@@ -216,7 +221,7 @@ func (c *grpcConn) invoke(req *functionpb.InvokeRequest, deadline time.Time) (*R
 			Type: cmp.Or(failure.GetType(), "Error"), Message: failure.GetMessage(), Stack: failure.GetStack(), Unhandled: failure.GetUnhandled(),
 		}
 	case len(resp.GetPayload()) > c.cfg.MaxBody:
-		return nil, &FunctionError{Type: "ResponseTooLarge", Message: fmt.Sprintf("output of %d bytes, %d allowed", len(resp.GetPayload()), c.cfg.MaxBody)}
+		return nil, ResponseTooLarge(int64(c.cfg.MaxBody))
 	}
 	reply := &Result{Body: resp.GetPayload()}
 	reply.ContentType = resp.GetContentType()

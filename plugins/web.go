@@ -217,7 +217,7 @@ func (x *webExchange) receive(p []byte) (int, error) {
 	if x.response != nil {
 		x.extend()
 	} else if x.received > maxResponseHead {
-		return 0, fmt.Errorf("the response header exceeds %d bytes", maxResponseHead)
+		return 0, fmt.Errorf("the response header exceeds %d bytes: %w", maxResponseHead, frame.ErrTooLarge)
 	}
 	n, err := x.conn.read(p, x.received > 0)
 	x.received += n
@@ -307,7 +307,7 @@ func (x *webExchange) result(call *Call) (*Result, error) {
 		text, _ := io.ReadAll(io.LimitReader(x, maxBufferedResponse)) // part of the message will do
 		return nil, serverError(response.Header, response.StatusCode, text)
 	case size > int64(cfg.MaxBody):
-		return nil, &FunctionError{Type: "ResponseTooLarge", Message: fmt.Sprintf("output of %d bytes, %d allowed; routes have no limit", size, cfg.MaxBody)}
+		return nil, ResponseTooLarge(int64(cfg.MaxBody))
 	case size > maxBufferedResponse && cfg.Reserve != nil:
 		release, err := cfg.Reserve(frame.ResultReply, nil, size)
 		if err != nil {
@@ -395,6 +395,8 @@ func (x *webExchange) classify(err error) error {
 		return frame.Canceled(context.Cause(x.ctx), x.c.settled)
 	case x.cutShort.Load():
 		return frame.Canceled(context.Canceled, x.c.settled)
+	case errors.Is(err, frame.ErrTooLarge):
+		return &FunctionError{Type: frame.ErrorResponseTooLarge, Message: err.Error()}
 	case !errors.Is(err, os.ErrDeadlineExceeded):
 	case !x.proxied:
 		return frame.Canceled(context.DeadlineExceeded, x.c.settled)

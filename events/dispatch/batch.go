@@ -432,8 +432,12 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string)
 	switch {
 	case err != nil && o.kind == succeeded:
 		o = outcome{kind: failed, reason: err.Error(), node: node}
-		if failure, ok := errors.AsType[*plugins.FunctionError](err); ok && failure.Type == plugins.TypeMemoryPressure {
+		failure, raised := errors.AsType[*plugins.FunctionError](err)
+		if raised {
 			o.response = &response{version: resp.Version, failure: failure, node: node, took: time.Since(start)}
+		}
+		if failure.TooLarge() {
+			o.kind = permanent
 		}
 	case err == nil && b.needsResponse():
 		o.response.body = bytes.Clone(body)

@@ -49,6 +49,8 @@ type fixture struct {
 	response func(*http.Request) (*egress.Response, error)
 	notify   func(receiver string, e notify.Event) error
 	exists   func(Destination) bool
+
+	blobError error // fails Put
 }
 
 // Deliver implements Invoker. The nth call runs on node "n".
@@ -76,7 +78,7 @@ func (b *fixture) Put(_ context.Context, r io.Reader) (string, int64, error) {
 	defer b.mu.Unlock()
 	digest := fmt.Sprint("blob", len(b.blobs))
 	b.blobs[digest] = body
-	return digest, int64(len(body)), err
+	return digest, int64(len(body)), errors.Join(err, b.blobError)
 }
 
 // Open implements Blobs.

@@ -136,6 +136,8 @@ func tooDeep() outcome {
 
 func classifyResponse(resp *plugins.Result) outcome {
 	switch {
+	case resp.FunctionError.TooLarge():
+		return outcome{kind: permanent, reason: resp.FunctionError.Error()}
 	case resp.FunctionError != nil:
 		return outcome{kind: failed, reason: resp.FunctionError.Error()}
 	case resp.Status < http.StatusMultipleChoices:

@@ -30,7 +30,7 @@ type Result struct {
 	Attempts uint32    `json:"attempts"`
 	Accepted time.Time `json:"accepted"`
 	Finished time.Time `json:"finished"`
-	// Reason explains why the call did not succeed.
+	// Reason explains why the call did not succeed, or why its response was dropped.
 	Reason string `json:"reason,omitempty"`
 	// Node and Took are the node and duration of the last attempt.
 	Node string        `json:"node,omitempty"`

@@ -1,11 +1,18 @@
 package dispatch
 
 import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/plugins"
 )
 
 func TestRecordOfAChangeHoldsTheEvent(t *testing.T) {
@@ -18,4 +25,41 @@ func TestRecordOfAChangeHoldsTheEvent(t *testing.T) {
 	if err != nil || !strings.Contains(string(record), `"requestPayload":{"Records":[]}`) {
 		t.Errorf("got %s, %v", record, err)
 	}
+}
+
+func TestResultThatDoesNotFitFailsOnce(t *testing.T) {
+	limit := DefaultConfig().MaxBody
+	for name, result := range map[string]plugins.Result{
+		"buffered": {FunctionError: plugins.ResponseTooLarge(limit)},
+		"streamed": {Stream: io.NopCloser(bytes.NewReader(make([]byte, limit+1)))},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, b *fixture) {
+				b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) { return new(result), nil }
+				b.rule.OnFailure = &Destination{Kind: ToTopic, Name: "failures"}
+				b.call(t, "r1", nil)
+				synctest.Wait()
+				if r := b.result(t, "r1"); r.Status != StatusFailed || r.Attempts != 1 || !strings.Contains(r.Reason, fmt.Sprint(limit)) {
+					t.Errorf("result %+v", r)
+				}
+				if records := b.streams["topic/default/failures"]; len(records) != 1 || !bytes.Contains(records[0].GetBody(), []byte("--max-body")) {
+					t.Errorf("the destination has %v", records)
+				}
+			})
+		})
+	}
+}
+
+func TestResultSaysThatItsResponseWasDropped(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+			b.blobError = events.ErrQuota
+			return &plugins.Result{Body: make([]byte, maxInlineResult+1)}, nil
+		}
+		b.call(t, "r1", nil)
+		synctest.Wait()
+		if r := b.result(t, "r1"); !r.Dropped || !strings.Contains(r.Reason, "was not kept") {
+			t.Errorf("result %+v", r)
+		}
+	})
 }

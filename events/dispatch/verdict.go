@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -235,6 +236,7 @@ func (b *batch) result(ctx context.Context, t *eventspb.Delivery, o *outcome, no
 			switch {
 			case errors.Is(err, events.ErrQuota):
 				res.Dropped = true
+				res.Reason = cmp.Or(res.Reason, fmt.Sprintf("its response of %d bytes was not kept: %v", res.Bytes, err))
 			case err != nil:
 				return nil, fmt.Errorf("store function response: %w", err)
 			default:

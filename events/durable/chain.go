@@ -1,7 +1,6 @@
 package durable
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -9,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
@@ -164,8 +164,12 @@ func (w *worker) call(ctx context.Context, h *durablepb.Execution, op *durablepb
 	switch {
 	case err != nil:
 		return err
+	case r.failure == nil && !utf8.Valid(r.body):
+		return w.returned(ctx, failed(op.Id, &Failure{
+			Type: "InvalidRequestContentException", Message: "the result of " + op.Target.Name + " is not UTF-8, so a chained call cannot return it; encode it in Base64",
+		}))
 	case r.failure == nil:
-		return w.returned(ctx, &durablepb.Operation{Id: op.Id, Status: Succeeded, Result: inline(bytes.ToValidUTF8(r.body, []byte("\uFFFD")))})
+		return w.returned(ctx, &durablepb.Operation{Id: op.Id, Status: Succeeded, Result: inline(r.body)})
 	case w.calling.Err() != nil, (unknown || broken) && lease.GetAttempt() < chainAttempts:
 		return w.settle(ctx, settlement(lease, eventspb.Verdict_VERDICT_RETRY, backoff.Exponential(time.Second, time.Minute, int(lease.GetAttempt())-1), r.failure.Error()))
 	}

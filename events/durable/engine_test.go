@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -191,6 +192,19 @@ func TestChainedCallsEndAfterTheCallersInvocation(t *testing.T) {
 	})
 }
 
+func TestChainedCallFailsOnceIfItsResultCannotBeKept(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		in.checkpoint(chained("binary", "plain"))
+		f.next(0).reply("\x89PNG")
+		in.checkpoint(chained("endless", "plain"))
+		f.next(0).reply(&plugins.Result{Stream: io.NopCloser(strings.NewReader(strings.Repeat("9", 7<<20)))})
+		f.quiet(5 * time.Second)
+		in.reply(pending)
+		f.has(f.next(0), "is not UTF-8", "--max-body")
+	})
+}
+
 func TestLargestBatchesFitAndAreReplayedInPages(t *testing.T) {
 	simulate(t, func(f *fixture) {
 		in := f.begin("a")
@@ -374,8 +388,8 @@ func TestWaitingCallersLeaveMemoryToTheirExecutions(t *testing.T) {
 		release, err := memory.Reserve(app, 15<<20)
 		f.ok(err)
 		release()
-		in.reply(&plugins.FunctionError{Type: "ResponseTooLarge"}) // which is final
+		in.reply(plugins.ResponseTooLarge(4096)) // which is final
 		f.ok(<-ended)
-		f.has(f.describe(in.ref), "--max-body")
+		f.has(f.describe(in.ref), "4096 bytes", "--max-body")
 	})
 }

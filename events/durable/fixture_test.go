@@ -180,6 +180,9 @@ func (f *fixture) Deliver(ctx context.Context, call *plugins.Call, _ string) (*p
 		if err, ok := r.(error); ok {
 			return nil, "", err
 		}
+		if result, ok := r.(*plugins.Result); ok {
+			return result, "", nil
+		}
 		return &plugins.Result{Body: []byte(r.(string))}, "", nil
 	case <-ctx.Done():
 		return nil, "", ctx.Err()

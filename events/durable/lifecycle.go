@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/events/durable/durablepb"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // maxBackoff limits the delay after an invocation that failed.
@@ -102,8 +103,8 @@ func (c *change) complete(lease *eventspb.Lease, requestID string, out output, f
 	}
 	c.recordInvocation(inv, cmp.Or(failure, out.Error))
 	switch {
-	case failure != nil && failure.Type == "ResponseTooLarge": // each replay would return the same
-		c.end(Failed, c.now, nil, &Failure{Type: "Function.ResponseSizeTooLarge", Message: "the result is too large; keep it in a bucket, or raise `covey start --max-body`"})
+	case failure != nil && failure.Type == frame.ErrorResponseTooLarge: // each replay would return the same
+		c.end(Failed, c.now, nil, &Failure{Type: "Function.ResponseSizeTooLarge", Message: failure.Message})
 	case failure != nil:
 		c.retry(failure)
 	case out.Status == Pending:

@@ -210,6 +210,9 @@ func (w *worker) deliver(ctx context.Context, call *plugins.Call) (reply, error)
 		return reply{failure: res.FunctionError, node: node}, nil
 	}
 	body, err := res.ReadAll(w.cfg.MaxBody)
+	if failure, _ := errors.AsType[*plugins.FunctionError](err); failure.TooLarge() {
+		return reply{failure: failure, node: node}, nil
+	}
 	if err == nil {
 		err = hold.Take(3 * int64(len(body)))
 	}

@@ -88,7 +88,7 @@ func (in *Incoming) Reply(t Type, head Appender, body []byte) error {
 		err = in.send(Header{Type: t, ID: in.id}, head, body)
 	}
 	if tooLarge(err) {
-		f := Failure{Kind: KindPlatform, Type: "ResponseTooLarge", Message: err.Error()}
+		f := Failure{Kind: KindPlatform, Type: ErrorResponseTooLarge, Message: err.Error()}
 		err = errors.Join(err, in.send(Header{Type: ErrorReply, ID: in.id}, nil, f.AppendTo(nil)))
 	}
 	return err
@@ -114,7 +114,11 @@ func (in *Incoming) Stream(t Type, head Appender) (*StreamWriter, error) {
 	in.s.mu.Lock()
 	in.stream = w
 	in.s.mu.Unlock()
-	return w, in.send(Header{Type: t, Flags: FlagStream, ID: in.id}, head, nil)
+	err := in.send(Header{Type: t, Flags: FlagStream, ID: in.id}, head, nil)
+	if tooLarge(err) {
+		err = errors.Join(err, w.Fail(&Failure{Kind: KindPlatform, Type: ErrorResponseTooLarge, Message: err.Error()}))
+	}
+	return w, err
 }
 
 func (in *Incoming) send(h Header, head Appender, body []byte) error {

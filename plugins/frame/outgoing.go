@@ -315,7 +315,7 @@ func (s *Session) readLongReply(h Header) error {
 		return err
 	}
 	if size > uint64(s.cfg.MaxBody) {
-		return s.rejectReply(c, "ResponseTooLarge", fmt.Sprintf("response of %d bytes, %d allowed", size, s.cfg.MaxBody))
+		return s.rejectReply(c, ErrorResponseTooLarge, ExceedsLimit(int64(s.cfg.MaxBody)))
 	}
 	s.mu.Lock()
 	err = s.reserveLocked(h.ID, h.Type, reply.Head, size)

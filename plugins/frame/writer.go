@@ -396,7 +396,7 @@ func appendMessage(b []byte, h Header, head Appender, body []byte) ([]byte, erro
 	}
 	n := len(b) - start - HeaderSize
 	if n > MaxHead {
-		return b[:start], fmt.Errorf("%w: head of %d bytes", ErrTooLarge, n)
+		return b[:start], fmt.Errorf("%w: headers and attributes of %d bytes, %d allowed", ErrTooLarge, n, MaxHead)
 	}
 	h.Head = uint16(n)
 	if n+len(body) <= MaxPayload {

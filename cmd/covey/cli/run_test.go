@@ -172,6 +172,20 @@ func TestIntegrationRunFollowsTheFiles(t *testing.T) {
 	}
 }
 
+func TestIntegrationRunAbortsAStreamThatFails(t *testing.T) {
+	t.Parallel()
+	s := startRun(t, map[string]string{"f": "#!/bin/sh\necho half\nexit 1\n", "covey.yaml": "streamOutput: true\n"})
+	s.awaitStderr("is running")
+	resp, err := http.Post(s.url, "text/plain", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if body, err := io.ReadAll(resp.Body); err == nil {
+		t.Errorf("%s with %q looks complete", resp.Status, body)
+	}
+}
+
 func TestIntegrationRunIgnoresExcludedFiles(t *testing.T) {
 	t.Parallel()
 	builds := filepath.Join(t.TempDir(), "builds")

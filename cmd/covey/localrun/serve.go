@@ -182,7 +182,10 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 	}
 	w.WriteHeader(call.Status)
 	call.Bytes, err = io.Copy(flushWriter{w, http.NewResponseController(w)}, resp.Stream)
-	return err
+	if err != nil {
+		return fmt.Errorf("%w: %w", proxy.ErrTruncated, err)
+	}
+	return nil
 }
 
 // proxy is like call, for a web app.

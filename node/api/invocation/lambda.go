@@ -122,7 +122,7 @@ func (in *exchange) collect(stream io.Reader) ([]byte, error) {
 		return nil, rest.Dropped(err)
 	}
 	if int64(len(body)) > limit {
-		return nil, &http.MaxBytesError{Limit: limit}
+		return nil, plugins.ResponseTooLarge(limit)
 	}
 	return body, nil
 }

@@ -49,10 +49,9 @@ func (in *exchange) runLambda(req *plugins.Call) (*plugins.Result, error) {
 
 // asFunctionError describes a failure with the error type that Lambda uses for it.
 func asFunctionError(err error) *plugins.FunctionError {
-	const tooLarge = "Function.ResponseSizeTooLarge"
 	if e, ok := errors.AsType[*plugins.FunctionError](err); ok {
-		if e.Type == "ResponseTooLarge" {
-			return &plugins.FunctionError{Type: tooLarge, Message: e.Message}
+		if e.TooLarge() {
+			return &plugins.FunctionError{Type: "Function.ResponseSizeTooLarge", Message: e.Message}
 		}
 		return e
 	}
@@ -63,8 +62,6 @@ func asFunctionError(err error) *plugins.FunctionError {
 	case o.Code == wire.CodeTimeout:
 		e.Type = "Sandbox.Timedout"
 		e.Message = fmt.Sprintf("Task timed out (%s)", o.Detail)
-	case o.Code == wire.CodeTooLarge:
-		e.Type = tooLarge
 	case notStarted:
 		e.Type = cmp.Or(start.Type, "Runtime.Unknown")
 	case exited:

@@ -32,8 +32,8 @@ var (
 	// ErrDraining means that the peer accepts no new calls. Try another node.
 	ErrDraining = fmt.Errorf("node is draining: %w", ErrNotStarted)
 
-	// ErrTooLarge means that a body exceeds Config.BodyMax.
-	ErrTooLarge = errors.New("body too large for the link")
+	// ErrTooLarge means that a body exceeds Config.BodyMax, or the other node's limit. Callers treat it as they do a local refusal.
+	ErrTooLarge = frame.ErrTooLarge
 
 	// ErrClosed means that this node has closed the link.
 	ErrClosed = fmt.Errorf("peer link is closed: %w", ErrNotStarted)
@@ -150,6 +150,9 @@ func encodeError(err error) wireError {
 	if refused, ok := errors.AsType[*RefusedError](err); ok {
 		return wireError{refusal: &frame.Refusal{Code: refused.Code, Message: refused.Message, RetryAfter: refused.RetryAfter}}
 	}
+	if errors.Is(err, ErrNotStarted) && errors.Is(err, ErrTooLarge) {
+		return wireError{refusal: &frame.Refusal{Code: frame.RefusedTooLarge, Message: err.Error()}}
+	}
 	if errors.Is(err, ErrNotStarted) {
 		return wireError{refusal: &frame.Refusal{Code: codeNotStarted, Message: err.Error()}}
 	}
@@ -212,6 +215,8 @@ func decodeFailure(f *frame.Failure) error {
 	}
 	remote := &RemoteError{Code: f.Type, Message: f.Message}
 	switch f.Type {
+	case frame.ErrorResponseTooLarge: // from either end of the link
+		return plugins.FunctionErrorOf(f)
 	case codeTimeout:
 		return plugins.WithMessage(errors.Join(plugins.ErrTimeout, remote), f.Message)
 	case codeExit:
@@ -225,10 +230,7 @@ func decodeFailure(f *frame.Failure) error {
 // transportError translates an error of the local session, which has already decided
 // from the bytes sent whether it wraps ErrNotStarted.
 func transportError(err error) error {
-	switch {
-	case errors.Is(err, frame.ErrTooLarge):
-		return fmt.Errorf("%w: %w", ErrTooLarge, err)
-	case errors.Is(err, frame.ErrClosed):
+	if errors.Is(err, frame.ErrClosed) {
 		return fmt.Errorf("%w: %w", ErrBroken, err)
 	}
 	return err

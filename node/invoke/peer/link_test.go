@@ -115,6 +115,36 @@ func TestBodyOverTheLimitIsRefusedHere(t *testing.T) {
 	}
 }
 
+// A limit must look the same as on one node, or the caller would try again.
+func TestLimitsKeepTheirErrorsAcrossTheLink(t *testing.T) {
+	t.Parallel()
+	n := newNetwork()
+	n.start(t, "b", func(_ context.Context, _ state.NodeID, call *plugins.Call) (*plugins.Result, error) {
+		switch string(call.Body) {
+		case "body":
+			return &plugins.Result{Body: make([]byte, 2<<20)}, nil
+		case "head":
+			return &plugins.Result{Result: frame.Result{ContentType: strings.Repeat("x", frame.MaxHead)}, Stream: io.NopCloser(strings.NewReader("x"))}, nil
+		}
+		return nil, errors.Join(frame.ErrTooLarge, ErrNotStarted)
+	})
+	a := n.start(t, "a", echo, func(c *Config) { c.BodyMax = 1 << 20 })
+	for _, part := range []string{"body", "head"} {
+		reply, err := a.Call(t.Context(), "b", newCall(part))
+		reply.Release()
+		if failure, _ := errors.AsType[*plugins.FunctionError](err); !failure.TooLarge() {
+			t.Errorf("for a response with a large %s, got %v", part, err)
+		}
+	}
+	for _, size := range []int{1, 2 << 20} { // refused there, and here
+		reply, err := a.Call(t.Context(), "b", newCall(strings.Repeat("x", size)))
+		reply.Release()
+		if !errors.Is(err, frame.ErrTooLarge) || !errors.Is(err, ErrNotStarted) {
+			t.Errorf("for a request of %d bytes, got %v", size, err)
+		}
+	}
+}
+
 func TestRefusalCarriesTheLoad(t *testing.T) {
 	t.Parallel()
 	n := newNetwork()

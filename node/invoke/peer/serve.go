@@ -188,10 +188,7 @@ func (l *Link) sendResult(in *frame.Incoming, app string, reply *plugins.Result)
 		}
 		defer release()
 	}
-	err := in.Reply(frame.ResultReply, &report{reply: reply, result: true}, reply.Body)
-	if errors.Is(err, frame.ErrTooLarge) {
-		l.sendError(in, reply, &RemoteError{Code: "response_too_large", Message: err.Error()})
-	}
+	_ = in.Reply(frame.ResultReply, &report{reply: reply, result: true}, reply.Body) // it tells the caller if the result is too large
 }
 
 // sendError completes a call with an error and the result's metadata. A failed send

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
@@ -90,7 +91,7 @@ func (r *run) outcome(ctx context.Context, p *process, copyErr error) error {
 	switch {
 	case errors.As(copyErr, &large):
 		r.stderr.Flush()
-		return covey.Errorf("ResponseTooLarge", "%v", large)
+		return covey.Errorf(frame.ErrorResponseTooLarge, "%v", large)
 	case ctx.Err() != nil:
 		r.stderr.Flush()
 		return stdio.Expired(ctx)
@@ -126,9 +127,7 @@ type collector struct {
 // tooLargeError means that the output exceeded the node's limit.
 type tooLargeError struct{ limit int64 }
 
-func (e *tooLargeError) Error() string {
-	return fmt.Sprintf("output exceeds %d bytes; set streamOutput: true to stream it", e.limit)
-}
+func (e *tooLargeError) Error() string { return frame.ExceedsLimit(e.limit) }
 
 // Write fails once the output exceeds the limit.
 func (c *collector) Write(p []byte) (int, error) {
@@ -174,10 +173,27 @@ func (p *pipe) Read(b []byte) (int, error) {
 		if n > 0 || err == nil {
 			return n, nil
 		}
-		if over || !errors.Is(err, os.ErrDeadlineExceeded) {
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			return 0, io.EOF
 		}
+		if over {
+			return p.readPending(b)
+		}
 	}
+}
+
+// readPending reads without waiting. An expired deadline does not prove that the pipe is empty: on
+// a busy machine, or beside markExited, it can expire before the read begins.
+func (p *pipe) readPending(b []byte) (n int, err error) {
+	raw, err := p.file.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	err = raw.Control(func(fd uintptr) { n, _ = syscall.Read(int(fd), b) }) // it fails only if the pipe is empty
+	if err == nil && n <= 0 {
+		return 0, io.EOF
+	}
+	return n, err
 }
 
 // markExited records that the program has exited. Only its orphans can still write.

@@ -89,32 +89,35 @@ func (h *host) handle(ctx context.Context, payload []byte, w io.Writer) ([]byte,
 		r.output = w
 	}
 	r.job = i.Attributes[frame.AttributeJob] != ""
+	job := jobOutput{result: out}
 	if r.job {
-		stdout := h.log.Stderr(i.RequestID)
-		defer stdout.Flush()
-		r.output = jobOutput{stdout, out}
-		stdout.Live = true
+		job.log = h.log.Stderr(i.RequestID)
+		defer job.log.Flush()
+		r.output = &job
+		job.log.Live = true
 		r.stderr.Live = true
 	}
 	usage, err := h.execute(ctx, r)
 	if usage != nil {
 		covey.AddUsage(ctx, time.Duration(usage.Utime.Nano()+usage.Stime.Nano()), peakMemory(usage))
 	}
+	if err == nil && job.overflow != nil {
+		return nil, covey.Errorf(frame.ErrorResponseTooLarge, "the job has exited with 0, but %v; if its standard output is only a log, redirect it with >&2", job.overflow)
+	}
 	return out.b, err
 }
 
-// jobOutput logs a job's standard output, and keeps as much as fits as its result.
+// jobOutput logs a job's standard output, and collects it as its result.
 type jobOutput struct {
-	log    *stdio.Stderr
-	result *collector
+	log      *stdio.Stderr
+	result   *collector
+	overflow error // set once the result has exceeded its limit
 }
 
-// Write never fails, because hours of progress reports must not end the job.
-func (o jobOutput) Write(p []byte) (int, error) {
-	room := int64(len(p))
-	if o.result.limit > 0 {
-		room = min(room, o.result.limit-int64(len(o.result.b)))
+// Write never fails, because hours of progress reports must not stop the job half-way.
+func (o *jobOutput) Write(p []byte) (int, error) {
+	if o.overflow == nil {
+		_, o.overflow = o.result.Write(p)
 	}
-	o.result.b = append(o.result.b, p[:room]...)
 	return o.log.Write(p)
 }

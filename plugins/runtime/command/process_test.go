@@ -204,6 +204,44 @@ func TestCancelledJobMayOutliveItsShell(t *testing.T) {
 	testenv.Poll(t, exists("/saved"))
 }
 
+func TestJobWithTooMuchOutputRunsToItsEndAndFails(t *testing.T) {
+	t.Parallel()
+	for code, tooLarge := range map[string]bool{"0": true, "3": false} {
+		_, err := invoke(t.Context(), shell(t, "printf %7000000s x; exit "+code), "", frame.Attribute{Name: frame.AttributeJob, Value: "true"})
+		if failure, _ := errors.AsType[*plugins.FunctionError](err); failure == nil || failure.TooLarge() != tooLarge {
+			t.Errorf("after exit %s, got %.300v", code, err)
+		}
+	}
+}
+
+func TestExpiredDeadlineLosesNoOutput(t *testing.T) {
+	t.Parallel()
+	p, end, err := newPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close()
+	defer syscall.Close(end)
+	var expiring sync.WaitGroup
+	defer expiring.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	expiring.Go(func() {
+		for ctx.Err() == nil {
+			p.markExited()
+		}
+	})
+	for i := range 50_000 {
+		b := []byte{0}
+		if _, err := syscall.Write(end, b); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := p.Read(b); err != nil {
+			t.Fatalf("byte %d is in the pipe, but got %v", i, err)
+		}
+	}
+}
+
 func TestEndlessOutputIsKilled(t *testing.T) {
 	t.Parallel()
 	_, err := invoke(t.Context(), shell(t, "exec yes"), "")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/asserted"
+	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
@@ -148,7 +149,7 @@ func (h *host) serveResponse(c *conn, r *http.Request, id string) bool {
 	switch {
 	case errors.Is(err, errTooLarge):
 		message := fmt.Sprintf("Exceeded maximum allowed payload size (%d bytes).", limit)
-		h.complete(call, result{err: &covey.Error{Type: "ResponseTooLarge", Message: message}})
+		h.complete(call, result{err: &covey.Error{Type: frame.ErrorResponseTooLarge, Message: frame.ExceedsLimit(limit)}})
 		return c.refuse(&apiError{413, "RequestEntityTooLarge", message})
 	case err != nil:
 		h.failTruncated(call, err)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 	"github.com/tetratelabs/wazero/experimental"
@@ -136,7 +137,7 @@ func (w *stdout) Write(p []byte) (int, error) {
 		return n, err
 	}
 	if c.maxOutput > 0 && int64(len(c.output)+len(p)) > c.maxOutput {
-		err := covey.Errorf("ResponseTooLarge", "output exceeds %d bytes; set streamOutput: true to stream it", c.maxOutput)
+		err := covey.Errorf(frame.ErrorResponseTooLarge, "%s", frame.ExceedsLimit(c.maxOutput))
 		c.abort(err)
 		return 0, err
 	}

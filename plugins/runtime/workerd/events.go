@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/internal/asserted"
+	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
@@ -166,7 +167,7 @@ func exchange(client *http.Client, request *http.Request) (*http.Response, []byt
 	defer response.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxReply+1))
 	if len(body) > maxReply {
-		return nil, nil, covey.Errorf("ResponseTooLarge", "the answer has more than %d MiB; routes have no limit", maxReply>>20)
+		return nil, nil, covey.Errorf(frame.ErrorResponseTooLarge, "the response exceeds the limit of %d MiB; put the data in a bucket, or use a route", maxReply>>20)
 	}
 	return response, body, err
 }

@@ -79,10 +79,7 @@ func (c *call) finish(output []byte, err error) {
 
 func (c *call) respond(output []byte) {
 	if limit := c.runtime.maxOutput.Load(); limit > 0 && int64(len(output)) > limit {
-		_ = c.in.Fail(nil, &frame.Failure{
-			Kind: frame.KindFunction, Type: "ResponseTooLarge",
-			Message: fmt.Sprintf("output is %d bytes, limit is %d; stream it instead", len(output), limit),
-		})
+		_ = c.in.Fail(nil, &frame.Failure{Kind: frame.KindFunction, Type: frame.ErrorResponseTooLarge, Message: frame.ExceedsLimit(limit)})
 		return
 	}
 	c.result.Stats = c.runtime.stats(c.began)

@@ -103,7 +103,8 @@ class Call {
 		}
 		const limit = this.runtime.maxOutput;
 		if (body.length * 3 > limit && Buffer.byteLength(body) > limit) {
-			throw new CoveyError('ResponseTooLarge', `output is ${Buffer.byteLength(body)} bytes, limit is ${limit}; stream it instead`);
+			throw new CoveyError('ResponseTooLarge', `the response exceeds the limit of ${limit} bytes; ` +
+				'put the data in a bucket, or raise `covey start --max-body` on every node');
 		}
 		const { response } = this.context;
 		const stats = this.runtime.stats(this.began);

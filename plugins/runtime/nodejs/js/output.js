@@ -2,6 +2,7 @@
 'use strict';
 
 const fs = require('node:fs');
+const { CoveyError } = require('./covey/errors.js');
 const { Writer } = require('./codec.js');
 const { flags, headerSize, maxPayload, types, writeHeader } = require('./frames.js');
 
@@ -86,7 +87,7 @@ class Output {
 			head(w);
 			if (w.at - start - headerSize > maxHead) {
 				w.at = start;
-				throw new RangeError('content type and attributes exceed 64 KiB');
+				throw new CoveyError('ResponseTooLarge', 'content type and attributes exceed 64 KiB');
 			}
 		}
 		return [start, w.at];

@@ -144,7 +144,10 @@ class Call:
         body, content_type = encode(output)
         instance = self.instance
         if instance.max_output and len(body) > instance.max_output:
-            message = f"output is {len(body)} bytes, limit is {instance.max_output}; stream it instead"
+            message = (
+                f"the response exceeds the limit of {instance.max_output} bytes; "
+                "put the data in a bucket, or raise `covey start --max-body` on every node"
+            )
             return wire.ERROR, 0, b"", wire.failure(wire.KIND_FUNCTION, "ResponseTooLarge", message)
         context = self.context
         head = wire.result(
@@ -185,6 +188,8 @@ class Call:
             context = self.context
             content_type = context._reply_content_type or _stream_type(first)
             head = wire.result(content_type, context._reply_status, context._reply_attributes, 0, 0, 0, 0)
+            if len(head) > wire.MAX_HEAD:
+                raise Error("ResponseTooLarge", f"attributes are {len(head)} bytes, limit is {wire.MAX_HEAD}")
             self.stream = make(self, self.instance.window)
             self.conn.send(wire.RESULT, wire.STREAM, self.id, head)
         return self.stream
