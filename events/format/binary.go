@@ -2,6 +2,7 @@ package format
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -21,6 +22,15 @@ func (r Request) binaryBody(v1 bool) bool {
 		return !utf8.Valid(r.Body)
 	}
 	return !textual(contentType, r.Body)
+}
+
+// CheckBody refuses a body that an event would damage. Only a REST API takes arbitrary bytes for text.
+func (r Request) CheckBody() error {
+	if r.Gateway != route.RESTAPI || r.binaryBody(true) || utf8.Valid(r.Body) {
+		return nil
+	}
+	return fmt.Errorf("the body is not UTF-8, and its type %.100q is not among the route's binaryTypes; add it there, or to the template's BinaryMediaTypes",
+		mediaType(r.Header.Get("Content-Type")))
 }
 
 // acceptsBinary reports whether a response in Base64 is decoded. A REST API ignores the response's own type.

@@ -5,13 +5,13 @@ import (
 	"encoding/base64"
 	"maps"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/internal/httptext"
 )
 
 // Request is an HTTP request for a function.
@@ -119,7 +119,7 @@ func newHTTPEvent(r Request) httpEvent {
 	prefix, _, _ := strings.Cut(domain, ".")
 	key := cmp.Or(r.Route, defaultRoute)
 	e := httpEvent{
-		Version: "2.0", RouteKey: key, RawPath: r.stagedPath(), RawQueryString: r.Query, Cookies: cookies, Headers: headers,
+		Version: "2.0", RouteKey: key, RawPath: r.stagedPath(), RawQueryString: httptext.UTF8(r.Query), Cookies: cookies, Headers: headers,
 		Query: queryParameters(r.Query), PathParameters: r.Parameters,
 		RequestContext: httpContext{
 			AccountID: arn.Account, APIID: r.API, DomainName: domain, DomainPrefix: prefix, RequestID: r.ID, Authorizer: r.Authorization.inHTTP(),
@@ -150,9 +150,13 @@ func newRESTEvent(r Request) map[string]any {
 		written = r.Spellings()
 	}
 	for name, values := range r.Header {
-		header[spelling(name, written[name], r.Protocol)] = values
+		texts := make([]string, len(values))
+		for i, value := range values {
+			texts[i] = httptext.UTF8(value)
+		}
+		header[spelling(name, written[name], r.Protocol)] = texts
 	}
-	query, _ := url.ParseQuery(r.Query) // malformed pairs are dropped
+	query := httptext.Query(r.Query)
 	resource := "/"
 	if i := strings.IndexByte(r.Route, '/'); i >= 0 {
 		resource = r.Route[i:]
@@ -225,11 +229,11 @@ func httpHeaders(r Request) (headers map[string]string, cookies []string) {
 	// Sorted, so that names that differ only in case always join the same way.
 	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
 		lower := strings.ToLower(name)
-		joined := strings.Join(r.Header[name], ",")
+		joined := httptext.UTF8(strings.Join(r.Header[name], ","))
 		if lower == "cookie" {
 			for _, line := range r.Header[name] {
 				for cookie := range strings.SplitSeq(line, ";") {
-					cookies = append(cookies, strings.TrimSpace(cookie))
+					cookies = append(cookies, httptext.UTF8(strings.TrimSpace(cookie)))
 				}
 			}
 			continue
@@ -246,7 +250,7 @@ func httpHeaders(r Request) (headers map[string]string, cookies []string) {
 }
 
 func queryParameters(query string) map[string]string {
-	values, _ := url.ParseQuery(query) // malformed pairs are dropped but remain in rawQueryString
+	values := httptext.Query(query)
 	parameters := make(map[string]string, len(values))
 	for name, v := range values {
 		parameters[name] = strings.Join(v, ",")

@@ -43,7 +43,8 @@ func document(t resolved, d *eventspb.Delivery) ([]byte, error) {
 	if sm.Tombstone {
 		sm.Body = []byte("null")
 	} else if len(sm.Body) == 0 || !json.Valid(sm.Body) {
-		text, err := json.Marshal(string(sm.Body))
+		body, _ := sm.Text()
+		text, err := json.Marshal(body)
 		if err != nil {
 			return nil, fmt.Errorf("encode content: %w", err)
 		}

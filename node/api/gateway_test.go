@@ -216,3 +216,36 @@ func TestGatewaySettingsMustFitTogether(t *testing.T) {
 		}
 	}
 }
+
+func TestRequestReachesItsFunctionWholeOrIsRefused(t *testing.T) {
+	t.Parallel()
+	for _, gateway := range []string{"rest", "http", "url"} {
+		g, _ := newGateway(t, `"gateway":"`+gateway+`"`, "/{id}")
+		do(g.Server, "GET", "/app/default/1?owner=ann;bob&off=10%&q=caf%E9", "", "", "Name", "caf\xe9")
+		const want = `[{"off":"10%","owner":"ann;bob","q":"caf%E9"},"café"]`
+		if got := gjson.GetBytes(g.served.Body, `[queryStringParameters,headers.?ame]`).Raw; got != want {
+			t.Errorf("%s: got %s, want %s", gateway, got, want)
+		}
+	}
+	g, _ := newGateway(t, `"gateway":"rest","binary_types":["image/png"]`, "/upload")
+	g.route(t, "plain", `"route":"/users/{name}","auth":"public"`)
+	for _, c := range []struct {
+		method, target, contentType string
+		want                        int
+	}{
+		{"POST", "/app/default/upload", "image/png", http.StatusOK},
+		{"POST", "/app/default/upload", "image/jpeg", http.StatusUnsupportedMediaType},
+		{"POST", "/app/default/users/%EF%BF%BD", "", http.StatusOK},
+		{"POST", "/app/default/users/ren%E9", "", http.StatusBadRequest},
+		{"POST", "/v1/functions/echo/invocations?qualifier=1;async=true", "", http.StatusBadRequest},
+		{"GET", "/v1/apps/default/triggers?function=a%", "", http.StatusBadRequest},
+	} {
+		if w := do(g.Server, c.method, c.target, g.node.deployer, "\xff", "Content-Type", c.contentType); w.Code != c.want {
+			t.Errorf("%+v: got %d %s", c, w.Code, w.Body)
+		}
+	}
+	do(g.Server, "GET", "/app/default/users/ann", "", "", "Name", "caf\xe9")
+	if got := g.served.Attributes.Get(asserted.HeaderPrefix + "name"); got != "café" {
+		t.Errorf("a header in Latin-1 became %q", got)
+	}
+}

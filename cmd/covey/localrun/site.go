@@ -34,6 +34,7 @@ func (s *Server) serveSite(w http.ResponseWriter, r *http.Request, path string, 
 	relay := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.SetURL(&url.URL{Scheme: "http", Host: s.node.APIAddr().String(), Path: path})
+			r.Out.URL.RawQuery = r.In.URL.RawQuery // the proxy has dropped what it cannot parse
 		},
 		ModifyResponse: func(response *http.Response) error {
 			if location, ok := strings.CutPrefix(response.Header.Get("Location"), path+"/"); ok {

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/covey-dev/covey/internal/httptext"
 )
 
 // lambdaRoutes has a line for each operation of Lambda's API: name, method and URI. Package
@@ -17,7 +19,7 @@ var lambdaRoutes string
 func lambdaOperation(r *http.Request) (name string) {
 	segments := func(path string) []string { return strings.Split(strings.Trim(path, "/"), "/") }
 	requested := segments(r.URL.EscapedPath())
-	query := r.URL.Query()
+	query := httptext.Query(r.URL.RawQuery)
 	for line := range strings.Lines(lambdaRoutes) {
 		route := strings.Fields(line)
 		path, parameter, _ := strings.Cut(route[2], "?")

@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/httptext"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/audit"
@@ -175,7 +176,7 @@ func (q *durableRequest) decode(into any) error {
 }
 
 func (q *durableRequest) paging() (durable.Paging, error) {
-	query := q.r.URL.Query()
+	query := httptext.Query(q.r.URL.RawQuery)
 	n, err := strconv.Atoi(cmp.Or(query.Get("MaxItems"), "0"))
 	if err != nil || n < 0 || n > 1000 {
 		return durable.Paging{}, fmt.Errorf("%w: MaxItems must be 0 to 1000", durable.ErrConstraint)
@@ -200,11 +201,11 @@ func (q *durableRequest) state() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.s.Durable.State(q.r.Context(), q.ref, q.r.URL.Query().Get("CheckpointToken"), p)
+	return q.s.Durable.State(q.r.Context(), q.ref, httptext.Query(q.r.URL.RawQuery).Get("CheckpointToken"), p)
 }
 
 func (q *durableRequest) get() (any, error) {
-	return q.s.Durable.Describe(q.r.Context(), q.ref, q.r.URL.Query().Get("IncludeExecutionData") != "false")
+	return q.s.Durable.Describe(q.r.Context(), q.ref, httptext.Query(q.r.URL.RawQuery).Get("IncludeExecutionData") != "false")
 }
 
 func (q *durableRequest) history() (any, error) {
@@ -212,7 +213,7 @@ func (q *durableRequest) history() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.s.Durable.DescribeHistory(q.r.Context(), q.ref, p, q.r.URL.Query().Get("IncludeExecutionData") == "true")
+	return q.s.Durable.DescribeHistory(q.r.Context(), q.ref, p, httptext.Query(q.r.URL.RawQuery).Get("IncludeExecutionData") == "true")
 }
 
 func (q *durableRequest) list() (any, error) {
@@ -234,7 +235,7 @@ func (q *durableRequest) list() (any, error) {
 }
 
 func (q *durableRequest) listQuery() (out durable.Query, err error) {
-	in := q.r.URL.Query()
+	in := httptext.Query(q.r.URL.RawQuery)
 	out = durable.Query{Function: string(q.name), Name: in.Get("DurableExecutionName"), Status: in.Get("Statuses")}
 	if !slices.Contains(append(durable.Statuses(), "DELETING", ""), out.Status) {
 		return out, fmt.Errorf("%w: the status %.20q is unknown", durable.ErrConstraint, out.Status)

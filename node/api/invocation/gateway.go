@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
@@ -204,6 +205,9 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 	if err != nil {
 		return nil, err
 	}
+	if !web && damagesParameter(to, path) {
+		return nil, rest.BadRequest("a parameter in the path is not UTF-8; encode it as UTF-8 before you escape it")
+	}
 	checkedType, err := in.checkBody(to)
 	if err != nil {
 		return nil, err
@@ -237,6 +241,9 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 	}
 	if lambda != nil {
 		request := in.lambdaRequest(to, &q, path)
+		if err := request.CheckBody(); err != nil {
+			return nil, rest.Error(http.StatusUnsupportedMediaType, wire.CodeBadRequest, err.Error())
+		}
 		lambda.request = request
 		if lambda.streaming {
 			req.Assert(asserted.Streaming, "true")
@@ -260,6 +267,17 @@ func (in *exchange) callRoute(to *trigger.Match, path string, lambda *lambdaOutp
 		}
 	}
 	return in.invokeRoute(to.Trigger, req)
+}
+
+// damagesParameter reports whether routing has replaced bytes of a parameter, so that the function could not tell two paths apart.
+func damagesParameter(to *trigger.Match, path string) bool {
+	for _, value := range to.Parameters {
+		if strings.ContainsRune(value, utf8.RuneError) {
+			text, _ := url.PathUnescape(path) // routing has checked the escapes
+			return !utf8.ValidString(text)
+		}
+	}
+	return false
 }
 
 // lambdaRequest describes the request for Lambda's formats. It has the body once that has been read.

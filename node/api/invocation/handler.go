@@ -186,7 +186,10 @@ func (in *exchange) callNative() (*plugins.Result, error) {
 	}
 	async := rest.Header(r, wire.HeaderAsync) == "true"
 	if r.URL.RawQuery != "" {
-		query := r.URL.Query()
+		query, err := rest.ParseQuery(r)
+		if err != nil {
+			return nil, err
+		}
 		req.Qualifier = query.Get("qualifier")
 		async = async || query.Get("async") == "true"
 	}

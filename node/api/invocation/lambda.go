@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/httptext"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -66,7 +67,7 @@ func (in *exchange) callLambda() (*plugins.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	if q := in.r.URL.Query().Get("Qualifier"); q != "" {
+	if q := httptext.Query(in.r.URL.RawQuery).Get("Qualifier"); q != "" {
 		if qualifier != "" && q != qualifier {
 			return nil, rest.BadRequest("the name and the query have different qualifiers")
 		}

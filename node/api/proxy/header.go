@@ -10,6 +10,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/covey-dev/covey/internal/asserted"
+	"github.com/covey-dev/covey/internal/httptext"
 	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
@@ -92,7 +93,7 @@ func (q *Request) Attributes() plugins.Attributes {
 	all := append(make(plugins.Attributes, 0, fields+7), plugins.Attributes{
 		{Name: asserted.Method, Value: q.In.Method},
 		{Name: asserted.Path, Value: q.Path},
-		{Name: asserted.Query, Value: q.In.URL.RawQuery},
+		{Name: asserted.Query, Value: httptext.UTF8(q.In.URL.RawQuery)},
 		{Name: asserted.Host, Value: q.In.Host},
 		{Name: asserted.Remote, Value: q.Client},
 	}...)
@@ -115,7 +116,7 @@ func (q *Request) Attributes() plugins.Attributes {
 			separator = "; "
 		}
 		if q.passes(name, values) {
-			add(name, strings.Join(values, separator))
+			add(name, httptext.UTF8(strings.Join(values, separator)))
 		}
 	}
 	for _, f := range q.added {

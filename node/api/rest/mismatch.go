@@ -40,7 +40,11 @@ func (s *Router) checkQuery(rt Route, c *Request) error {
 	for param := range strings.FieldsSeq(rt.Params) {
 		declared = append(declared, param[strings.LastIndex(param, ".")+1:])
 	}
-	for _, name := range slices.Sorted(maps.Keys(c.R.URL.Query())) {
+	query, err := ParseQuery(c.R)
+	if err != nil {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(query)) {
 		if !slices.Contains(declared, name) {
 			return BadRequest(s.lacks("query parameter", name))
 		}

@@ -3,6 +3,7 @@ package rest
 import (
 	"cmp"
 	"fmt"
+	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -73,4 +74,13 @@ func (q *Query) Time(key string) time.Time {
 	age, err := clock.ParseAge(q.Get(key))
 	q.Check(err == nil, "%s is neither an RFC 3339 time nor a duration", key)
 	return q.now.Add(-age)
+}
+
+// ParseQuery returns a request's parameters, or refuses it. URL.Query would omit the malformed ones.
+func ParseQuery(r *http.Request) (url.Values, error) {
+	query, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return nil, BadRequest("the query is malformed (" + err.Error() + "); escape each % and ; in it")
+	}
+	return query, nil
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/httptext"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -278,7 +279,7 @@ func Attributes(r *http.Request) (all map[string]string) {
 			if all == nil {
 				all = map[string]string{}
 			}
-			all[strings.ToLower(attribute)] = values[0]
+			all[strings.ToLower(attribute)] = httptext.UTF8(strings.Join(values, ", "))
 		}
 	}
 	return all

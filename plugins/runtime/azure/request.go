@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/asserted"
+	"github.com/covey-dev/covey/internal/httptext"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
@@ -132,11 +133,10 @@ func describeRequest(r *http.Request, params map[string]string) *httpData {
 		if name == "Cookie" {
 			separator = "; "
 		}
-		d.Headers[strings.ToLower(name)] = strings.Join(values, separator)
+		d.Headers[strings.ToLower(name)] = httptext.UTF8(strings.Join(values, separator))
 	}
 	d.Headers["host"] = r.Host
-	query, _ := url.ParseQuery(strings.ReplaceAll(r.URL.RawQuery, ";", "%3B")) // it keeps the valid pairs
-	for name, values := range query {
+	for name, values := range httptext.Query(r.URL.RawQuery) {
 		d.Query[name] = strings.Join(values, ",")
 	}
 	return d

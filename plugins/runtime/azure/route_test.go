@@ -2,6 +2,7 @@ package azure
 
 import (
 	"fmt"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"testing"
@@ -118,4 +119,13 @@ func FuzzRoute(f *testing.F) {
 			r.match(segments)
 		}
 	})
+}
+
+func TestRequestKeepsEveryParameterAndByte(t *testing.T) {
+	t.Parallel()
+	r := httptest.NewRequest("GET", "/?owner=ann;bob&off=10%", nil)
+	r.Header.Set("Name", "caf\xe9")
+	if d := describeRequest(r, nil); d.Query["owner"] != "ann;bob" || d.Query["off"] != "10%" || d.Headers["name"] != "café" {
+		t.Errorf("got %q and %q", d.Query, d.Headers)
+	}
 }

@@ -103,7 +103,7 @@ def decode(kind, annotation, datum, metadata):
     if datum is None:
         return None
     if annotation is str and isinstance(datum.value, bytes):
-        return datum.value.decode("utf-8", "replace")
+        return datum.value.decode()  # a parameter of the type bytes takes what is not UTF-8
     if annotation is bytes and isinstance(datum.value, str):
         return datum.value.encode()
     if converter is None or annotation in (str, bytes) and isinstance(datum.value, annotation):

@@ -289,7 +289,8 @@ func TestPreludeBecomesStatusAndHeaders(t *testing.T) {
 		"Lambda-Runtime-Function-Response-Mode": {"streaming"},
 		"Content-Type":                          {"application/vnd.awslambda.http-integration-response"},
 	}
-	prelude := `{"statusCode":418,"headers":{"Content-Type":"text/html","X-Count":3},"cookies":["a=1","b=2"]}` + strings.Repeat("\x00", 8)
+	prelude := `{"statusCode":418,"headers":{"Content-Type":"text/html","X-Count":9007199254740993,"Set-Cookie":["z=0"]},` +
+		`"cookies":["a=1","b=2"],"multiValueHeaders":{"set-cookie":["c=3","d=4"]}}` + strings.Repeat("\x00", 8)
 	out := p.send(newCall("a", nil))
 	p.next(t)
 	p.respond(t, "a", strings.NewReader(prelude+"<p>\x00"), header, 202)
@@ -297,7 +298,7 @@ func TestPreludeBecomesStatusAndHeaders(t *testing.T) {
 	if o.err != nil || string(o.body) != "<p>\x00" {
 		t.Fatalf("got %q, %v", o.body, o.err)
 	}
-	if o.reply.Status != 418 || o.reply.ContentType != "text/html" || o.reply.Attributes.Get("X-Count") != "3" {
+	if o.reply.Status != 418 || o.reply.ContentType != "text/html" || o.reply.Attributes.Get("X-Count") != "9007199254740993" {
 		t.Errorf("got %+v", o.reply.Result)
 	}
 	var cookies []string
@@ -306,7 +307,7 @@ func TestPreludeBecomesStatusAndHeaders(t *testing.T) {
 			cookies = append(cookies, a.Value)
 		}
 	}
-	if strings.Join(cookies, ";") != "a=1;b=2" {
+	if strings.Join(cookies, ";") != "z=0;a=1;b=2;c=3;d=4" {
 		t.Errorf("cookies %q", cookies)
 	}
 	for _, wrong := range []string{"no end", "no JSON" + strings.Repeat("\x00", 8)} {

@@ -118,10 +118,10 @@ func trailerError(r *http.Request) error {
 
 // prelude holds the HTTP status and headers of a streamed response.
 type prelude struct {
-	Status            int                 `json:"statusCode"`
-	Headers           map[string]any      `json:"headers"`
-	MultiValueHeaders map[string][]string `json:"multiValueHeaders"`
-	Cookies           []string            `json:"cookies"`
+	Status            int                        `json:"statusCode"`
+	Headers           map[string]json.RawMessage `json:"headers"`
+	MultiValueHeaders map[string][]string        `json:"multiValueHeaders"`
+	Cookies           []string                   `json:"cookies"`
 }
 
 // readPrelude consumes and applies the prelude, and returns the rest of the body.
@@ -161,13 +161,24 @@ func (p *prelude) apply(call *call) {
 		}
 		covey.SetAttribute(call.ctx, name, value)
 	}
-	for name, value := range p.Headers {
-		if value != nil {
-			set(name, fmt.Sprint(value))
+	for name, raw := range p.Headers {
+		var text string
+		var list []string
+		switch {
+		case json.Unmarshal(raw, &list) == nil: // null is an empty list
+			for _, value := range list {
+				set(name, value)
+			}
+		case json.Unmarshal(raw, &text) == nil:
+			set(name, text)
+		default: // a number keeps all its digits
+			set(name, string(raw))
 		}
 	}
 	for name, values := range p.MultiValueHeaders {
-		if value := strings.Join(values, ", "); value != "" { // [null] decodes as [""]
+		if strings.EqualFold(name, "Set-Cookie") { // a browser would keep only the first of a joined list
+			p.Cookies = append(p.Cookies, values...)
+		} else if value := strings.Join(values, ", "); value != "" { // [null] decodes as [""]
 			set(name, value)
 		}
 	}

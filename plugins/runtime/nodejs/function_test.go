@@ -123,9 +123,11 @@ func TestIntegrationErrors(t *testing.T) {
 			t.Errorf("%s: stack %s", c.how, f.Stack)
 		}
 	}
-	_, _, err := i.invoke(t, plugins.Call{Body: []byte(`{"how":`)})
-	if f, ok := errors.AsType[*plugins.FunctionError](err); !ok || f.Type != "InvalidInput" || f.Unhandled {
-		t.Errorf("broken JSON: got %v", err)
+	for _, broken := range []string{`{"how":`, "{\"how\":\"caf\xe9\"}"} {
+		_, _, err := i.invoke(t, plugins.Call{Body: []byte(broken)})
+		if f, ok := errors.AsType[*plugins.FunctionError](err); !ok || f.Type != "InvalidInput" || f.Unhandled {
+			t.Errorf("%q: got %v", broken, err)
+		}
 	}
 }
 

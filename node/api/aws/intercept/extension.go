@@ -22,6 +22,7 @@ import (
 
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/arn"
+	"github.com/covey-dev/covey/internal/httptext"
 	"github.com/covey-dev/covey/node/auth"
 )
 
@@ -111,7 +112,7 @@ type operation struct {
 
 // operationOf returns the request that one of the extension's URLs stands for.
 func operationOf(u *url.URL) (_ operation, ok bool) {
-	query := u.Query()
+	query := httptext.Query(u.RawQuery)
 	switch u.Path {
 	case "/secretsmanager/get", "/secretsmanager/get/":
 		input := map[string]string{"SecretId": query.Get("secretId")}

@@ -23,26 +23,40 @@ const text = /^text\//i;
 // Clients send these types by default, regardless of the body (for example, curl -d).
 const generic = /^application\/(?:octet-stream|x-www-form-urlencoded)\s*(?:;|$)/i;
 
+// textOf returns undefined if body is not UTF-8, because toString replaces such bytes.
+function textOf(body) {
+	const decoded = body.toString();
+	return decoded.includes('\ufffd') && !Buffer.from(decoded).equals(body) ? undefined : decoded;
+}
+
+function parse(body) {
+	const decoded = textOf(body);
+	if (decoded === undefined) {
+		throw new SyntaxError('the JSON is not in UTF-8');
+	}
+	return JSON.parse(decoded);
+}
+
 // decode parses a body as JSON if the content type is JSON or missing, and throws
-// SyntaxError if it is invalid. It returns text as a string and anything else as bytes.
+// SyntaxError if it is invalid. It returns UTF-8 text as a string and anything else as bytes.
 // A body with a generic content type is parsed as JSON if possible.
 function decode(body, contentType) {
 	if (contentType === '' || contentType === 'application/json' || json.test(contentType)) {
-		return JSON.parse(body.toString());
+		return parse(body);
 	}
 	if (text.test(contentType)) {
-		return body.toString();
+		return textOf(body) ?? body;
 	}
 	if (generic.test(contentType)) {
 		if (body[0] === 0x7b || body[0] === 0x5b) {
 			try {
-				return JSON.parse(body.toString());
+				return parse(body);
 			} catch {
 				// It only looked like JSON.
 			}
 		}
 		if (contentType.length > 24) {
-			return body.toString(); // A form.
+			return textOf(body) ?? body; // A form.
 		}
 	}
 	return body;
