@@ -262,6 +262,7 @@ func (c *Calls) appendFinished(ctx context.Context, app string, q Query, limit i
 				return calls, true, nil
 			}
 			r.Body = nil
+			r.Input = "" // a reader could guess a short payload from it
 			calls = append(calls, Status{ID: item.GetKey(), Result: *r})
 		}
 		if !page.GetMore() {

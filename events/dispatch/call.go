@@ -95,6 +95,7 @@ func callOf(rule *Rule, m *eventspb.Message) *plugins.Call {
 	call.Depth = depthOf(m)
 	trigger := rule.Trigger
 	if rule.Payload == nil { // an asynchronous call
+		call.Qualifier = cmp.Or(attrs[attrQualifier], rule.Qualifier)
 		call.Execution = attrs[attrExecution]
 		trigger = cmp.Or(attrs[attrRoute], trigger)
 	}

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -35,6 +36,8 @@ type Result struct {
 	// Node and Took are the node and duration of the last attempt.
 	Node string        `json:"node,omitempty"`
 	Took time.Duration `json:"took_ns,omitempty"`
+	// Input is the SHA-256 of the payload in hex, if the function has responded to it.
+	Input string `json:"input,omitempty"`
 	// Job marks the call of a job. ExitCode is 0 if it succeeded, and nil unless it exited.
 	Job      bool `json:"job,omitempty"`
 	ExitCode *int `json:"exit_code,omitempty"`
@@ -84,6 +87,7 @@ func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result 
 		res.Status = StatusCancelled
 	}
 	if a := o.response; a != nil {
+		res.Input = fmt.Sprintf("%x", sha256.Sum256(m.GetBody()))
 		res.Version = a.version
 		res.Node = a.node
 		res.Took = a.took
@@ -130,7 +134,7 @@ func recordOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) ([]byte,
 			out.Payload = p.Body
 		}
 	}
-	if q := m.GetAttributes()[attrQualifier]; out.Version == "" && q != "" {
+	if q := m.GetAttributes()[attrQualifier]; q != "" && (out.Version == "" || r.Payload == nil) {
 		out.Version = q
 	}
 	if out.Version == "" {

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/dispatch"
@@ -50,6 +51,10 @@ func (f *fakeCalls) Status(_ context.Context, app, id string) (*async.Status, er
 		}
 	}
 	return nil, events.ErrNotFound
+}
+
+func (*fakeCalls) Resolve(context.Context, state.FunctionKey, string, string) (*state.Version, error) {
+	return nil, plugins.ErrNotFound
 }
 
 func (f *fakeCalls) Lookup(ctx context.Context, app string, ids []string, _ bool) (found []*async.Status, _ error) {

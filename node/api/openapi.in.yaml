@@ -646,6 +646,11 @@ components:
       in: query
       description: A version number, an alias or $LATEST; default is the alias live.
       schema: {type: string}
+    earlier:
+      name: earlier
+      in: query
+      description: The IDs of the series' earlier calls, in which * stands for any text.
+      schema: {type: string}
     begun:
       name: begun
       in: query

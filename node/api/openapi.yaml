@@ -1123,6 +1123,28 @@ paths:
       summary: Suggests a function's permissions and network list from what it has used (experimental)
       tags: [functions]
       x-experimental: true
+  /v1/apps/{app}/functions/{name}/resolution:
+    get:
+      description: It is that of the series' earlier calls, or else the one that gets most of the qualifier's calls.
+      operationId: mapVersion
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/qualifier'}
+        - {$ref: '#/components/parameters/earlier'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/ResolvedVersion'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns the version for a series of asynchronous calls (experimental)
+      tags: [handler]
+      x-experimental: true
   /v1/apps/{app}/functions/{name}/restart:
     post:
       description: A node on which a new one fails to start keeps its old ones, and has an error in the list.
@@ -3178,6 +3200,11 @@ components:
       in: query
       name: delay
       schema: {type: string}
+    earlier:
+      description: The IDs of the series' earlier calls, in which * stands for any text.
+      in: query
+      name: earlier
+      schema: {type: string}
     execution.status:
       description: Only executions with this status, such as failed.
       in: query
@@ -4598,6 +4625,9 @@ components:
           description: '`http_status`, `content_type` and `bytes` describe the result, which is fetched separately.'
           type: integer
         id: {type: string}
+        input_sha256:
+          description: '`input_sha256` is the digest of the payload that the result belongs to, in hex. Compare it if you reuse IDs or keys. Lists omit it.'
+          type: string
         job:
           description: '`job` marks the call of a job. Once that has finished, `exit_code` is 0 if it succeeded, or else the code with which its process exited, if it did.'
           type: boolean
@@ -4605,7 +4635,9 @@ components:
         node:
           description: '`node` and `took_ms` are the node and duration of the current or last attempt.'
           type: string
-        reason: {description: '`reason` says why the last attempt failed.', type: string}
+        reason:
+          description: '`reason` says why the last attempt failed, or why its response was not kept.'
+          type: string
         response:
           contentEncoding: base64
           description: '`response` is the response of a call that succeeded. If it is absent although it is not empty, fetch it separately.'
@@ -5092,6 +5124,9 @@ components:
           description: '`http_status`, `content_type` and `bytes` describe the result, which is fetched separately.'
           type: integer
         id: {type: string}
+        input_sha256:
+          description: '`input_sha256` is the digest of the payload that the result belongs to, in hex. Compare it if you reuse IDs or keys. Lists omit it.'
+          type: string
         job:
           description: '`job` marks the call of a job. Once that has finished, `exit_code` is 0 if it succeeded, or else the code with which its process exited, if it did.'
           type: boolean
@@ -5099,7 +5134,9 @@ components:
         node:
           description: '`node` and `took_ms` are the node and duration of the current or last attempt.'
           type: string
-        reason: {description: '`reason` says why the last attempt failed.', type: string}
+        reason:
+          description: '`reason` says why the last attempt failed, or why its response was not kept.'
+          type: string
         status: {enum: [waiting, running, succeeded, failed, cancelled], type: string}
         took_ms:
           description: '`node` and `took_ms` are the node and duration of the current or last attempt.'
@@ -5887,6 +5924,17 @@ components:
       required: [items]
       type: object
     Resend: {description: Resend indicates whether a failed call may be retried., type: string}
+    ResolvedVersion:
+      description: ResolvedVersion is the version for a series of asynchronous calls.
+      properties:
+        created:
+          description: '`created` tells the version from another cluster''s with the same number.'
+          format: date-time
+          type: string
+        durable: {type: boolean}
+        number: {minimum: 0, type: integer}
+      required: [number, created]
+      type: object
     Revision:
       description: Revision is the response to a write.
       properties: {revision: {minimum: 0, type: integer}}

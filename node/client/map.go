@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -48,6 +49,8 @@ type MapResult struct {
 	// Name and Number are those of the input.
 	Name   string
 	Number uint32
+	// Digest is that of the input; see [MapOptions.Digest].
+	Digest [sha256.Size]byte
 	// Call is nil if the cluster never accepted the input.
 	Call *wire.Invocation
 	// Body is the function's response, unless Err is set.
@@ -85,6 +88,8 @@ type MapOptions struct {
 	// Resume adopts the calls that the run has made before, and repeats only those that were cancelled.
 	// The cluster keeps a result for a day.
 	Resume bool
+	// Version is the version of all calls. If it is 0, Map asks [Client.MapVersion] once.
+	Version uint64
 	// Parallel limits the calls that are waiting or running. If it is too low, CPUs stay idle. If it is
 	// too high, calls may wait beyond their maximum age, which is six hours by default.
 	Parallel int
@@ -155,6 +160,9 @@ func (c *Client) Map(ctx context.Context, inputs <-chan MapInput, opts MapOption
 	r := &mapRun{
 		MapOptions: opts, client: c, finished: make(chan *mapTask, MaxMapParallel),
 		unreported: make(chan struct{}, MaxMapParallel), unfinished: make(chan struct{}, opts.Parallel),
+	}
+	if err := r.resolve(ctx); err != nil {
+		return MapProgress{}, err
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -286,6 +294,9 @@ func (r *mapRun) finish(t *mapTask, found *wire.FoundInvocation) {
 	if found != nil {
 		t.Call = new(found.Invocation) // a copy, which does not keep the other responses alive
 		t.Err = failureOf(t.Call)
+		if t.Err == nil && found.Version != r.Version { // an older node lets a trigger override the call's version
+			t.Err = fmt.Errorf("it ran on version %d instead of %d; remove the qualifier from the function's async trigger", found.Version, r.Version)
+		}
 		t.Call.Error = nil // it may have a long stack
 		if size := int64(len(found.Response)); r.held.Load()+size <= maxHeldBytes {
 			r.held.Add(size)

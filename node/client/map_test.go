@@ -31,10 +31,14 @@ type fakeQueue struct {
 	outages   int      // requests that are yet to be refused
 	peak      int      // the most calls that the client had not seen finished
 	open      map[string]bool
+	version   uint64 // runs every call
 }
 
 func newFakeQueue() *fakeQueue {
-	q := &fakeQueue{calls: map[string]*wire.FoundInvocation{}, open: map[string]bool{}}
+	q := &fakeQueue{calls: map[string]*wire.FoundInvocation{}, open: map[string]bool{}, version: 1}
+	q.HandleFunc("GET /v1/apps/default/functions/f/resolution", func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(wire.ResolvedVersion{Number: q.version})
+	})
 	q.HandleFunc("POST /v1/apps/default/functions/f/invocations", q.accept)
 	q.HandleFunc("POST /v1/apps/default/invocations/lookup", q.lookUp)
 	q.HandleFunc("GET /v1/apps/default/invocations/{id}/result", func(w http.ResponseWriter, r *http.Request) {
@@ -73,7 +77,7 @@ func (q *fakeQueue) accept(w http.ResponseWriter, r *http.Request) {
 	}
 	id := r.Header.Get(wire.HeaderRequestID)
 	if q.calls[id] == nil && string(body) != "purge" {
-		q.calls[id] = &wire.FoundInvocation{Invocation: wire.Invocation{ID: id, Status: wire.InvocationWaiting, Bytes: int64(len(body))}, Response: body}
+		q.calls[id] = &wire.FoundInvocation{Invocation: wire.Invocation{ID: id, Version: q.version, Status: wire.InvocationWaiting, Bytes: int64(len(body))}, Response: body}
 		q.submitted = append(q.submitted, string(body))
 		q.open[id] = true
 		q.peak = max(q.peak, len(q.open))
@@ -252,6 +256,21 @@ func TestResumedMapGivesAChangedInputNoOldResult(t *testing.T) {
 	}
 }
 
+func TestMapTakesNoResultOfAnotherVersion(t *testing.T) {
+	t.Parallel()
+	q := newFakeQueue()
+	c := mapper(t, 0, q)
+	for _, version := range []uint64{1, 2} {
+		q.with(func() { q.version = version })
+		if _, progress, err := mapTexts(t.Context(), c, client.MapOptions{Resume: true}, "a"); err != nil || progress.Succeeded != 1 || progress.Earlier != 0 {
+			t.Errorf("version %d: got %+v, %v", version, progress, err)
+		}
+	}
+	if got, progress, err := mapTexts(t.Context(), c, client.MapOptions{Version: 3}, "a"); err != nil || progress.Failed != 1 {
+		t.Errorf("a call that ran on another version gave %q, %v", got, err)
+	}
+}
+
 func TestMapSurvivesTheLossOfItsNode(t *testing.T) {
 	t.Parallel()
 	for name, lose := range map[string]func(*http.Request){
@@ -268,7 +287,7 @@ func TestMapSurvivesTheLossOfItsNode(t *testing.T) {
 				lose(r)
 			})
 			want := numbers(50)
-			got, _, err := mapTexts(t.Context(), mapper(t, 300*time.Millisecond, lost, q), client.MapOptions{}, want...)
+			got, _, err := mapTexts(t.Context(), mapper(t, 300*time.Millisecond, lost, q), client.MapOptions{Version: 1}, want...)
 			q.with(func() {
 				if err != nil || !slices.Equal(got, want) || len(q.submitted) != len(want) {
 					t.Errorf("got %q, %v, from %d calls", got, err, len(q.submitted))
@@ -318,7 +337,7 @@ func TestMapBeginsOnlyOneDurableExecution(t *testing.T) {
 		w.WriteHeader(http.StatusAccepted)
 		_ = json.NewEncoder(w).Encode(wire.Accepted{Execution: fmt.Sprint("e-", begun.Add(1))})
 	})
-	_, _, err := mapTexts(t.Context(), mapper(t, 0, durable), client.MapOptions{}, numbers(50)...)
+	_, _, err := mapTexts(t.Context(), mapper(t, 0, durable), client.MapOptions{Version: 1}, numbers(50)...)
 	if !errors.Is(err, client.ErrInvalid) || !strings.Contains(err.Error(), "e-1") || begun.Load() != 1 {
 		t.Errorf("got %v, after %d executions", err, begun.Load())
 	}

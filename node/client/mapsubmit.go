@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"sync"
@@ -109,17 +108,14 @@ func take(ctx context.Context, semaphore chan<- struct{}, timer <-chan time.Time
 	return false
 }
 
-// prepare derives a call's ID from the run and the input, so that a resumed run finds the call without
-// a record of its own, and a changed input never gets an old result. With the number before the hash,
-// consecutive calls are neighbours in the cluster's indexes.
+// prepare builds the call for an input.
 func (r *mapRun) prepare(t *mapTask, in MapInput) *submission {
 	call := r.Call
 	call.Body = in.Body
 	call.ContentType = cmp.Or(in.ContentType, call.ContentType)
-	hash := sha256.New()
-	fmt.Fprintf(hash, "%q %q %q %q %q\n", call.Function, call.Qualifier, call.ContentType, call.Attributes, in.Name)
-	hash.Write(in.Body)
-	t.id = fmt.Sprintf("%s-%06d-%x", r.Run, in.Number, hash.Sum(nil)[:10])
+	call.Qualifier = fmt.Sprint(r.Version)
+	t.Digest = r.Digest(in)
+	t.id = r.callID(in, t.Digest)
 	return &submission{mapTask: t, call: call, firstID: t.id}
 }
 

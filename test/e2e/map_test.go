@@ -57,6 +57,65 @@ func TestMapSurvivesItsNodeAndItsOwnDeath(t *testing.T) {
 	}
 }
 
+func TestMapKeepsItsVersion(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1)
+	o := operator{t, c.nodes[0].dir}
+	deploy := func(n int) {
+		c.deploy("work", wire.FunctionSpec{MemoryBytes: 64 << 20, Env: map[string]string{"N": fmt.Sprint(n)}})
+	}
+	const note = `{"op":"note"}` + "\n"
+	dir := folder(t, "one.jsonl", note, "other.jsonl", strings.Repeat(`{"op": "note"}`+"\n", 20))
+	runsOn := func(version int, target, flags string) {
+		t.Helper()
+		out := o.do("map %s %s/other.jsonl -o json %s", target, dir, flags)
+		if n := strings.Count(out, fmt.Sprintf(`"version":%d,"node"`, version)); n < 20 {
+			t.Fatalf("map %s %s: %d of 20 results name version %d:\n%s", target, flags, n, version, out)
+		}
+	}
+	deploy(1)
+	o.do("map work %[1]s/one.jsonl --resume saved --out-dir %[1]s/out", dir)
+	running := c.startMap(c.nodes[0])
+	running.feed(1)
+	running.read(1)
+	deploy(2)
+	running.feed(1)
+	running.read(2)
+	check(t, running.stdin.Close())
+	check(t, running.cmd.Wait())
+	if call, err := c.client().Invocation(t.Context(), "", running.results[1].RequestID); err != nil || call.Version != 1 {
+		t.Fatalf("after a deploy, the run made the call %+v, %v", call, err)
+	}
+
+	runsOn(1, "work", "--resume test") // although no input is the same
+	runsOn(2, "work:2", "--resume test")
+	runsOn(2, "work", "--resume new")
+	o.expect(false, "has the results of version 1", "map work %[1]s/one.jsonl --resume new --out-dir %[1]s/out", dir)
+	runsOn(1, "work", "--resume saved --out-dir "+dir+"/out")
+	o.do("alias set work split 1 --split 2=0.6")
+	runsOn(2, "work:split", "")
+	o.do("trigger create retries work:split --set async=true")
+	runsOn(1, "work:1", "")
+
+	o.do("function delete work --triggers --yes")
+	deploy(3)
+	o.expect(false, "began on version 1", "map work %s/one.jsonl --resume test", dir)
+	o.expect(false, "without version 1", "map work %[1]s/one.jsonl --resume saved --out-dir %[1]s/out", dir)
+}
+
+func TestWaitingCallerGetsNoResultOfAnotherPayload(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1)
+	o := operator{t, c.nodes[0].dir}
+	o.do("deploy echo %s", builtExample("echo"))
+	for _, flag := range []string{"--request-id", "--idempotency-key"} {
+		for range 2 {
+			o.expect(true, "1001", "invoke echo -d 1001 --async --wait %s same", flag)
+		}
+		o.expect(false, "belongs to an earlier call", "invoke echo -d 1002 --async --wait %s same", flag)
+	}
+}
+
 // mapping is a running `covey map`. It cannot end before the test closes its input.
 type mapping struct {
 	t       testing.TB

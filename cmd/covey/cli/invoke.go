@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -171,6 +172,10 @@ func (g invocationCommands) invokeAsync(ctx context.Context, c *client.Client, c
 	done, err := c.WaitInvocation(ctx, call.App, id)
 	if err != nil {
 		return fmt.Errorf("wait for %s (the call continues): %w", id, err)
+	}
+	otherInput := done.InputSHA256 != "" && done.InputSHA256 != fmt.Sprintf("%x", sha256.Sum256(call.Body))
+	if otherInput || done.Function != call.Function {
+		return usagef("the result of %s belongs to an earlier call, with another function or payload; use a new --request-id or --idempotency-key", id)
 	}
 	return g.showResult(ctx, c, done)
 }

@@ -54,7 +54,9 @@ is named on standard error, the others go on, and the exit code is 8.
 
 Ctrl-C cancels the calls that have not begun. To continue after that or after a crash, repeat the
 command with --resume and the run's name. It prints all results again, but repeats no call that finished
-within the last day, or whose file is in --out-dir.`,
+within the last day, or whose result is in --out-dir.
+
+All calls of a run get one version, even if you deploy meanwhile or before you resume.`,
 		Example: `  seq 100 | covey map square
   covey map shop/score customers.jsonl > scores.jsonl
   covey map thumbnail photos --out-dir thumbnails --attribute width=200
@@ -131,14 +133,14 @@ func (s *session) runMap(cmd *cobra.Command, in *mapFlags, target string, paths 
 	ctx, stop := context.WithCancel(cmd.Context())
 	defer stop()
 	function := opts.Call.App + "/" + opts.Call.Function
-	switch f, err := c.Function(ctx, opts.Call.App, opts.Call.Function); {
-	case err != nil && !errors.Is(err, client.ErrDenied): // a token that may only invoke can still map
-		return fmt.Errorf("map %s: %w", function, err)
-	case err == nil && opts.Call.Qualifier == "" && isDurable(f):
-		return usagef("%s is a durable function, which covey map cannot call; start its executions with covey invoke --async", function)
+	if in.outDir != "" {
+		if source.folder, err = openMapFolder(source, opts); err != nil {
+			return err
+		}
+		defer source.folder.close()
 	}
-	if err := source.claimOutDir(); err != nil {
-		return err
+	if opts.Version, err = s.mapVersion(ctx, c, opts, source.folder); err != nil {
+		return fmt.Errorf("map %s: %w", function, err)
 	}
 	// With this, a closed pipe fails a write instead of ending the process, so the waiting calls are cancelled.
 	brokenPipe := make(chan os.Signal, 1)
@@ -149,7 +151,7 @@ func (s *session) runMap(cmd *cobra.Command, in *mapFlags, target string, paths 
 	out := newMapOutput(&s.printer, source, nodeNames(ctx, c))
 	opts.Result = out.result
 	opts.Progress = out.progress
-	out.begin(opts.Run)
+	out.begin(opts)
 	progress, err := c.Map(ctx, source.stream(ctx), opts)
 	if err == nil {
 		err = source.err
@@ -160,17 +162,50 @@ func (s *session) runMap(cmd *cobra.Command, in *mapFlags, target string, paths 
 	switch {
 	case cmd.Context().Err() != nil && errors.Is(err, context.Canceled):
 		return &unfinishedError{fmt.Errorf("interrupted; to continue, repeat the command with --resume %s", opts.Run)}
+	case errors.Is(err, client.ErrNotFound):
+		return fmt.Errorf("map %s: %w; %s", function, err, versionGone(opts.Version))
 	case err != nil && progress.Succeeded+progress.Failed+progress.Cancelled+progress.Left == 0:
 		return fmt.Errorf("map %s: %w", function, err)
 	case err != nil:
 		return fmt.Errorf("map %s: %w; to continue, repeat the command with --resume %s", function, err, opts.Run)
-	case progress.Failed > 0:
-		return failedInputsError(progress.Failed)
 	}
-	return nil
+	if source.folder != nil {
+		err = source.folder.checkLeftovers()
+	}
+	if progress.Failed > 0 {
+		return errors.Join(failedInputsError(progress.Failed), err)
+	}
+	return err
 }
 
-func isDurable(f *wire.Function) bool { return f.Current != nil && f.Current.Spec.Durable }
+// mapVersion returns the version for all calls of a run, and dedicates the folder to it. folder may be nil.
+func (s *session) mapVersion(ctx context.Context, c *client.Client, opts client.MapOptions, folder *mapFolder) (uint64, error) {
+	if folder != nil {
+		opts.Version = folder.version() // it outlasts the cluster's results
+	}
+	v, err := c.MapVersion(ctx, opts)
+	switch {
+	case opts.Version != 0 && errors.Is(err, client.ErrNotFound):
+		return 0, fmt.Errorf("%w; %s", err, versionGone(opts.Version))
+	case err != nil:
+		return 0, err
+	case v.Durable:
+		return 0, usagef("it is a durable function, which covey map cannot call; start its executions with covey invoke --async")
+	}
+	if opts.Resume {
+		if now, err := c.MapVersion(ctx, client.MapOptions{Call: opts.Call}); err == nil && now.Number != v.Number {
+			s.say("this run stays on version %d; to call version %d, start a run with a new name", v.Number, now.Number)
+		}
+	}
+	if folder != nil {
+		err = folder.claim(v)
+	}
+	return v.Number, err
+}
+
+func versionGone(version uint64) string {
+	return fmt.Sprintf("the run cannot go on without version %d, so start one with a new name and an empty folder", version)
+}
 
 // failedInputsError is the number of inputs that failed in a complete run.
 type failedInputsError int

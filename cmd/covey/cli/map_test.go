@@ -15,11 +15,13 @@ import (
 // fakeMapping serves the function batch/echo for testdata/map.txtar. It fails for the input "fail", with the quotes.
 func fakeMapping(mux *http.ServeMux) {
 	var calls sync.Map // of wire.FoundInvocation, by ID
-	mux.HandleFunc("GET /v1/apps/batch/functions/echo", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, 200, wire.Function{}) })
+	mux.HandleFunc("GET /v1/apps/batch/functions/echo/resolution", func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, 200, wire.ResolvedVersion{Number: 7})
+	})
 	mux.HandleFunc("POST /v1/apps/batch/functions/echo/invocations", func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		call := wire.FoundInvocation{Response: body, Invocation: wire.Invocation{
-			ID: r.Header.Get(wire.HeaderRequestID), Status: wire.InvocationSucceeded, Bytes: int64(len(body)), Node: "n1", Attempts: 1,
+			ID: r.Header.Get(wire.HeaderRequestID), Status: wire.InvocationSucceeded, Bytes: int64(len(body)), Node: "n1", Attempts: 1, Version: 7,
 		}}
 		if string(body) == `"fail"` {
 			call.Status, call.Reason = wire.InvocationFailed, "no luck"

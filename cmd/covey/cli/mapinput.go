@@ -31,6 +31,8 @@ type mapSource struct {
 	// root is the deepest folder that holds all paths.
 	root  string
 	close func()
+	// folder is nil without outDir.
+	folder *mapFolder
 
 	// total is the number of inputs, or 0 while that is unknown. skipped counts those whose file is in outDir.
 	total, skipped atomic.Int64
@@ -110,12 +112,12 @@ func (s *mapSource) stream(ctx context.Context) <-chan client.MapInput {
 	var read int64
 	send := func(in client.MapInput, load func(*client.MapInput)) bool {
 		read++
-		if s.hasResult(in.Name, in.Number) {
-			s.skipped.Add(1)
-			return true
-		}
 		if in.Err == nil {
 			load(&in)
+		}
+		if s.folder != nil && s.folder.reuse(in) {
+			s.skipped.Add(1)
+			return true
 		}
 		select {
 		case inputs <- in:
@@ -163,8 +165,8 @@ func eachLine(r io.Reader, visit func(number uint32, line []byte, err error) boo
 		more := true
 		if len(line) > maxMapInput {
 			more = visit(number, nil, errInputTooLarge)
-		} else if line = bytes.TrimSpace(line); len(line) > 0 {
-			more = visit(number, line, nil)
+		} else if len(bytes.TrimSpace(line)) > 0 {
+			more = visit(number, bytes.TrimRight(line, "\r\n"), nil)
 		}
 		if err != nil || !more {
 			return nil
@@ -177,6 +179,7 @@ func checkLine(in *client.MapInput) {
 	if in.ContentType != "" && !isJSONType(in.ContentType) {
 		return
 	}
+	in.Body = bytes.TrimSpace(in.Body) // in other text, a tab may end an empty column
 	if err := json.Unmarshal(in.Body, new(json.RawMessage)); err != nil {
 		in.Err = fmt.Errorf("invalid JSON: %w", err)
 	}
@@ -206,7 +209,7 @@ func (s *mapSource) eachFile(visit func(path string, err error) bool) {
 			case path == top:
 			case entry.IsDir() && (entry.Name()[0] == '.' || sameFile(path, s.outDir)):
 				return fs.SkipDir
-			case entry.Name()[0] != '.' && isRegular(path, entry):
+			case entry.Name()[0] != '.' && s.isInput(path, entry):
 				more = visit(path, nil)
 			}
 			return nil
@@ -220,13 +223,17 @@ func sameFile(a, b string) bool {
 	return errA == nil && errB == nil && os.SameFile(first, second)
 }
 
-// isRegular reports whether an entry is a regular file, or a link to one.
-func isRegular(path string, entry fs.DirEntry) bool {
+// isInput reports whether an entry is a regular file or a link. A broken link fails as an input, and
+// so does one to a folder, whose files would otherwise be missed.
+func (s *mapSource) isInput(path string, entry fs.DirEntry) bool {
 	if entry.Type()&fs.ModeSymlink == 0 {
 		return entry.Type().IsRegular()
 	}
 	info, err := os.Stat(path)
-	return err != nil || info.Mode().IsRegular() // a broken link fails as an input
+	if err == nil && info.IsDir() {
+		return !sameFile(path, s.outDir) && !slices.ContainsFunc(s.paths, func(named string) bool { return sameFile(path, named) })
+	}
+	return err != nil || info.Mode().IsRegular()
 }
 
 // loadFile reads an input's file. Its media type is that of `covey invoke --file`.
@@ -235,61 +242,12 @@ func (s *mapSource) loadFile(in *client.MapInput) {
 	if in.ContentType == "" && !strings.HasSuffix(in.Name, ".json") {
 		in.ContentType = "application/octet-stream"
 	}
-	if info, err := os.Stat(in.Name); err == nil && info.Size() > maxMapInput {
+	switch info, err := os.Stat(in.Name); {
+	case err == nil && info.IsDir():
+		in.Err = errors.New("it is a link to a folder; to follow it, name it as a PATH too")
+	case err == nil && info.Size() > maxMapInput:
 		in.Err = errInputTooLarge
-		return
+	default:
+		in.Body, in.Err = os.ReadFile(in.Name)
 	}
-	in.Body, in.Err = os.ReadFile(in.Name)
-}
-
-// inputsFile is a hidden file in outDir that says where the inputs are. The names of the results depend on that.
-const inputsFile = ".covey-map"
-
-// claimOutDir prepares the folder of results. A resumed run takes each file there for a finished input,
-// so it refuses a folder with any other files.
-func (s *mapSource) claimOutDir() error {
-	if s.outDir == "" {
-		return nil
-	}
-	if err := os.MkdirAll(s.outDir, 0o777); err != nil {
-		return usagef("--out-dir: %w", err)
-	}
-	entries, err := os.ReadDir(s.outDir)
-	if err != nil {
-		return usagef("--out-dir: %w", err)
-	}
-	inputs := "lines"
-	if s.root != "" {
-		inputs = "files below " + s.root
-	}
-	marker := filepath.Join(s.outDir, inputsFile)
-	earlier, err := os.ReadFile(marker)
-	switch hasFiles := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != inputsFile }); {
-	case !hasFiles:
-		return os.WriteFile(marker, []byte(inputs), 0o666)
-	case err != nil:
-		return usagef("%s has files that covey map did not write; choose another folder", s.outDir)
-	case s.resume == "":
-		return usagef("%s is not empty; choose another folder, or add --resume NAME to make only the missing results", s.outDir)
-	case string(earlier) != inputs:
-		return usagef("%s has the results of %s, but these inputs are %s; name the same inputs, or choose another folder", s.outDir, earlier, inputs)
-	}
-	return nil
-}
-
-// resultFile returns where an input's result belongs in outDir: under its line's number, or its path below root.
-func (s *mapSource) resultFile(name string, number uint32) string {
-	if name == "" {
-		return filepath.Join(s.outDir, fmt.Sprintf("%06d", number))
-	}
-	absolute, _ := filepath.Abs(name) // commonFolder has found the working directory
-	return filepath.Join(s.outDir, strings.TrimPrefix(absolute, s.root))
-}
-
-func (s *mapSource) hasResult(name string, number uint32) bool {
-	if s.outDir == "" || s.resume == "" {
-		return false
-	}
-	info, err := os.Stat(s.resultFile(name, number))
-	return err == nil && !info.IsDir()
 }

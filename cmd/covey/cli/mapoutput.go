@@ -7,8 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -23,11 +21,12 @@ const mapBarWidth = 20
 // mapOutput writes the results, the progress and the summary of `covey map`.
 type mapOutput struct {
 	*printer
-	source *mapSource
-	names  map[string]string // of nodes, by ID
-	stdout *bufio.Writer
-	meter  *meter
-	began  time.Time
+	source  *mapSource
+	names   map[string]string // of nodes, by ID
+	stdout  *bufio.Writer
+	meter   *meter
+	began   time.Time
+	version uint64
 }
 
 // mapLine is what `covey map -o json` prints for an input. A success has one of Result, Text, Base64 and Output.
@@ -41,6 +40,7 @@ type mapLine struct {
 	Output   string          `json:"output,omitempty"`
 	Error    string          `json:"error,omitempty"`
 	ID       string          `json:"id,omitempty"`
+	Version  uint64          `json:"version"`
 	Node     string          `json:"node,omitempty"`
 	Attempts uint32          `json:"attempts,omitempty"`
 	Took     wire.Duration   `json:"took_ms,omitempty"`
@@ -49,6 +49,7 @@ type mapLine struct {
 // mapSummary is the last line that `covey map -o json` prints to standard error, before any error.
 type mapSummary struct {
 	Run       string        `json:"run"`
+	Version   uint64        `json:"version"`
 	Succeeded int           `json:"succeeded"`
 	Failed    int           `json:"failed"`
 	Earlier   int           `json:"earlier"`
@@ -74,9 +75,10 @@ func newMapOutput(p *printer, source *mapSource, nodeNames map[string]string) *m
 }
 
 // begin names the run at once, because a command that is killed cannot do that later.
-func (o *mapOutput) begin(run string) {
+func (o *mapOutput) begin(opts client.MapOptions) {
+	o.version = opts.Version
 	if o.source.resume == "" {
-		o.say("to continue this run after an interruption, add --resume %s", run)
+		o.say("to continue this run after an interruption, add --resume %s", opts.Run)
 	}
 }
 
@@ -85,7 +87,7 @@ func (o *mapOutput) result(r client.MapResult) error {
 		o.meter.clear()
 		defer o.stdout.Flush() // the next write returns its error
 	}
-	line := mapLine{Line: r.Number, File: r.Name, Status: wire.InvocationSucceeded}
+	line := mapLine{Line: r.Number, File: r.Name, Status: wire.InvocationSucceeded, Version: o.version}
 	if r.Call != nil {
 		line.ID = r.Call.ID
 		line.Node = cmp.Or(o.names[r.Call.Node], r.Call.Node)
@@ -97,9 +99,15 @@ func (o *mapOutput) result(r client.MapResult) error {
 		line.Status = wire.InvocationFailed
 		line.Error = r.Err.Error()
 		o.sayFailure(line)
-	case o.source.outDir != "":
-		line.Output = o.source.resultFile(r.Name, r.Number)
-		if err := writeWhole(line.Output, r.Body); err != nil {
+		if o.source.folder == nil {
+			break
+		}
+		if err := o.source.folder.discard(r); err != nil {
+			return fmt.Errorf("remove an outdated result: %w", err)
+		}
+	case o.source.folder != nil:
+		var err error
+		if line.Output, err = o.source.folder.save(r); err != nil {
 			return fmt.Errorf("write a result: %w", err)
 		}
 	case !o.json():
@@ -137,18 +145,6 @@ func (o *mapOutput) printResponse(body []byte) error {
 	}
 	_, _ = o.stdout.Write(body) // the next write returns its error
 	return o.stdout.WriteByte('\n')
-}
-
-// writeWhole gives a file its name only when it is complete, because a resumed run trusts every file that it finds.
-func writeWhole(path string, content []byte) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
-		return err
-	}
-	partial := filepath.Join(filepath.Dir(path), ".covey-partial")
-	if err := os.WriteFile(partial, content, 0o666); err != nil {
-		return err
-	}
-	return os.Rename(partial, path)
 }
 
 func (o *mapOutput) progress(p client.MapProgress) {
@@ -206,7 +202,7 @@ func (o *mapOutput) end(run string, p client.MapProgress) error {
 
 func (o *mapOutput) summarize(run string, p client.MapProgress) error {
 	summary := mapSummary{
-		Run: run, Succeeded: p.Succeeded, Failed: p.Failed, Earlier: p.Earlier, Cancelled: p.Cancelled, Left: p.Left,
+		Run: run, Version: o.version, Succeeded: p.Succeeded, Failed: p.Failed, Earlier: p.Earlier, Cancelled: p.Cancelled, Left: p.Left,
 		Took: wire.Duration(time.Since(o.began)), Nodes: []mapNode{},
 	}
 	calls := 0
@@ -230,7 +226,7 @@ func (o *mapOutput) summarize(run string, p client.MapProgress) error {
 }
 
 func (s mapSummary) sentence() string {
-	text := fmt.Sprintf("%d succeeded and %d failed in %s", s.Succeeded, s.Failed, time.Duration(s.Took).Round(100*time.Millisecond))
+	text := fmt.Sprintf("%d succeeded and %d failed in %s, on version %d", s.Succeeded, s.Failed, time.Duration(s.Took).Round(100*time.Millisecond), s.Version)
 	if s.Earlier > 0 {
 		text += fmt.Sprintf("; %d had finished earlier", s.Earlier)
 	}

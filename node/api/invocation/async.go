@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -23,6 +24,7 @@ type Async interface {
 	Accept(ctx context.Context, call *dispatch.Submission) (id string, err error)
 	Status(ctx context.Context, app, id string) (*async.Status, error)
 	Lookup(ctx context.Context, app string, ids []string, unfinished bool) ([]*async.Status, error)
+	Resolve(ctx context.Context, f state.FunctionKey, qualifier, earlier string) (*state.Version, error)
 	OpenResponse(ctx context.Context, r *dispatch.Result) (io.ReadCloser, error)
 	Cancel(ctx context.Context, app, id string) error
 	List(ctx context.Context, app string, q async.Query) (calls []async.Status, more bool, err error)
@@ -90,6 +92,21 @@ func (s *Handler) lookUpInvocations(c *rest.Request, in wire.InvocationLookup) e
 	return c.Reply(http.StatusOK, out)
 }
 
+// resolveVersion serves GET …/functions/{name}/resolution.
+func (s *Handler) resolveVersion(c *rest.Request) error {
+	in := c.Query()
+	earlier := in.Get("earlier")
+	if earlier != "" && !wire.ValidRequestID(strings.ReplaceAll(earlier, "*", "x")) {
+		return rest.BadRequest("earlier must be a request ID, in which * stands for any text")
+	}
+	f := state.FunctionKey{App: rest.AppOf(c.R), Name: state.FunctionName(c.R.PathValue("name"))}
+	v, err := s.Async.Resolve(c.R.Context(), f, in.Get("qualifier"), earlier)
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, wire.ResolvedVersion{Number: uint64(v.Key.Number), Created: v.Created, Durable: v.Config.GetDurable()})
+}
+
 // getResult serves GET …/invocations/{id}/result with the function's unmodified
 // response.
 func (s *Handler) getResult(c *rest.Request) error {
@@ -152,5 +169,6 @@ func invocationToWire(app state.AppName, s *async.Status) wire.Invocation {
 		ID: s.ID, App: string(app), Function: s.Function, Version: s.Version, Status: s.Status, Attempts: s.Attempts, Reason: s.Reason,
 		Accepted: s.Accepted, Next: s.Next, Finished: s.Finished, Node: s.Node, Took: wire.Duration(s.Took),
 		HTTPStatus: s.HTTPStatus, ContentType: s.ContentType, Bytes: s.Bytes, Error: s.Error, Job: s.Job, ExitCode: s.ExitCode,
+		InputSHA256: s.Input,
 	}
 }

@@ -97,6 +97,12 @@ func (s *Handler) Routes() []rest.Route {
 			Method: "POST", Path: "/v1/apps/{app}/invocations/lookup", Action: auth.Invoke, Handle: rest.WithBody(s.lookUpInvocations),
 			In: wire.InvocationLookup{}, Out: wire.FoundInvocations{},
 		},
+		// MapVersion returns the version for a series of asynchronous calls. It is that of the series' earlier
+		// calls, or else the one that gets most of the qualifier's calls.
+		{
+			Method: "GET", Path: function + "/resolution", Action: auth.Invoke, Handle: s.resolveVersion,
+			Out: wire.ResolvedVersion{}, Params: "qualifier earlier",
+		},
 		// InvocationResult returns the function's response to an asynchronous call, or 409 if there is none.
 		{Method: "GET", Path: "/v1/apps/{app}/invocations/{id}/result", Action: auth.Invoke, Handle: s.getResult, Out: rest.Media("*/*")},
 		// CancelInvocation cancels an asynchronous call. A waiting call will not run, and a running call is stopped.

@@ -33,7 +33,7 @@ type Invocation struct {
 	Version  uint64 `json:"version,omitempty"`
 	Status   string `json:"status" enum:"waiting,running,succeeded,failed,cancelled"`
 	Attempts uint32 `json:"attempts"`
-	// Reason says why the last attempt failed.
+	// Reason says why the last attempt failed, or why its response was not kept.
 	Reason   string    `json:"reason,omitempty"`
 	Accepted time.Time `json:"accepted"`
 	// Next is the time of the next retry.
@@ -47,6 +47,8 @@ type Invocation struct {
 	HTTPStatus  int    `json:"http_status,omitempty"`
 	ContentType string `json:"content_type,omitempty"`
 	Bytes       int64  `json:"bytes,omitempty"`
+	// InputSHA256 is the digest of the payload that the result belongs to, in hex. Compare it if you reuse IDs or keys. Lists omit it.
+	InputSHA256 string `json:"input_sha256,omitempty"`
 	// Error is the function's own failure.
 	Error json.RawMessage `json:"error,omitempty"`
 	// Job marks the call of a job. Once that has finished, ExitCode is 0 if it succeeded, or
@@ -77,6 +79,14 @@ type Invocations struct {
 	List[Invocation]
 	// More is set if the list was truncated.
 	More bool `json:"more,omitempty"`
+}
+
+// ResolvedVersion is the version for a series of asynchronous calls.
+type ResolvedVersion struct {
+	Number uint64 `json:"number"`
+	// Created tells the version from another cluster's with the same number.
+	Created time.Time `json:"created"`
+	Durable bool      `json:"durable,omitempty"`
 }
 
 // MaxLookup is the most IDs that an [InvocationLookup] may have.
