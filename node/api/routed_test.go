@@ -6,10 +6,12 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/iotest"
 
 	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/node/api/proxy"
@@ -156,6 +158,19 @@ func TestStrangersLearnNothingOfFailures(t *testing.T) {
 				t.Errorf("%s: %d %s", path, w.Code, w.Body)
 			}
 		}
+	}
+}
+
+func TestStrangersLearnNothingOfAFailedStream(t *testing.T) {
+	t.Parallel()
+	s, n := newRouteServer(t)
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+		resp := answer(req, nil)
+		resp.Stream = io.NopCloser(iotest.ErrReader(&plugins.FunctionError{Type: "Boom", Message: "hunter2", Stack: "hunter2.go:7"}))
+		return resp, nil
+	}
+	if w := do(s, "GET", "/app/default/files/a", "", ""); w.Code < 500 || strings.Contains(w.Body.String(), "hunter2") {
+		t.Errorf("%d %s", w.Code, w.Body)
 	}
 }
 

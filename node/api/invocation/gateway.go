@@ -175,7 +175,7 @@ func (in *exchange) respondRoute(to *trigger.Match, path string) {
 		in.respond(resp)
 		return
 	}
-	in.respondBuffered(resp, lambda)
+	in.respondBuffered(to.Trigger, resp, lambda)
 }
 
 // private reports whether a route needs one of Covey's tokens or access keys.

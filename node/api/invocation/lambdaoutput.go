@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -25,13 +26,13 @@ type lambdaOutput struct {
 }
 
 // respondBuffered waits for the whole output, sends the response that it describes, and releases resp.
-func (in *exchange) respondBuffered(resp *plugins.Result, lambda *lambdaOutput) {
+func (in *exchange) respondBuffered(t *clusterpb.Trigger, resp *plugins.Result, lambda *lambdaOutput) {
 	defer resp.Release()
 	body := resp.Body
 	if resp.Stream != nil {
 		var err error
 		if body, err = in.collect(resp.Stream); err != nil {
-			in.fail(rest.FailureOf(err), err)
+			in.fail(redact(t, rest.FailureOf(err)), err)
 			return
 		}
 	}
