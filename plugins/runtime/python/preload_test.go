@@ -228,6 +228,8 @@ func TestIntegrationPreloadRefusesWhatWorkersWouldShare(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct{ module, opens, want string }{
 		{"io", `open(path, "w")`, "/data, open for writing"},
+		{"io", `open(path, "a+")`, "/data, open for writing"},
+		{"os", `open(path, os.O_RDWR | os.O_CREAT); os.dup2(kept, 0); os.close(kept)`, "descriptor 0 ("},
 		{"sqlite3", "connect(path)", "/data, open for writing"},
 		{"tempfile", `TemporaryFile("a+")`, "(deleted), open for writing"},
 		{"os", "pipe()", "(a pipe)"},

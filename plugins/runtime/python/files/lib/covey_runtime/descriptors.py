@@ -59,6 +59,8 @@ class Descriptors:
 
     def separate(self, own):
         """Replace all of a new worker's descriptors but those in own. Each keeps its number."""
+        if _identity(0) == self._foreign.get(0):  # The import has not redirected the input.
+            own = own | {0}
         for fd in _listed(own, self._below):
             try:
                 fresh = self._replacement(fd)
@@ -125,12 +127,12 @@ def other_servers():
 
 
 def _listed(own, below=_MAX_DESCRIPTOR):
-    """Return the open descriptors in ascending order, without the standard ones and those in own."""
+    """Return the open descriptors in ascending order, without the output and those in own."""
     try:
         numbers = sorted(int(name) for name in os.listdir("/proc/self/fd"))
     except OSError:  # Landlock hides it from a fork.
         numbers = range(below)
-    return [fd for fd in numbers if fd > 2 and fd not in own and _identity(fd)]
+    return [fd for fd in numbers if fd not in (1, 2) and fd not in own and _identity(fd)]
 
 
 def _identity(fd):
@@ -163,7 +165,8 @@ def _opener(fd):
         return _reopen
     if not stat.S_ISREG(info.st_mode) and not stat.S_ISDIR(info.st_mode):
         raise _Shared(name)
-    is_log = flags & os.O_APPEND and info.st_nlink > 0
+    only_appends = flags & (os.O_APPEND | os.O_ACCMODE) == os.O_APPEND | os.O_WRONLY
+    is_log = only_appends and info.st_nlink > 0
     if is_log or flags & os.O_ACCMODE == os.O_RDONLY:
         return _reopen
     # Even with positions of their own, workers would overwrite each other's data.
