@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/cmd/covey/manifest"
-	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -93,25 +91,17 @@ func yamlOf(s *wire.Suggestion) []string {
 }
 
 func writeKeys(path string, blocks []string) error {
-	text, err := os.ReadFile(path)
-	for _, block := range blocks {
-		if key, _, _ := strings.Cut(block, ":"); err == nil {
-			text, err = manifest.SetKey(text, key, block)
-		}
-	}
-	if err != nil {
+	if _, err := os.Stat(path); err != nil { // the folder may be the wrong one
 		return fmt.Errorf("update %s: %w", path, err)
 	}
-	if path, err = filepath.EvalSymlinks(path); err != nil {
-		return err
-	}
-	info, err := os.Stat(path)
-	if err != nil {
-		return err
-	}
-	return fsync.ReplaceWithMode(path, info.Mode().Perm(), func(w io.Writer) error { // a full disk must not empty the file
-		_, err := w.Write(text)
-		return err
+	return manifest.Edit(path, func(text []byte) (_ []byte, err error) {
+		for _, block := range blocks {
+			key, _, _ := strings.Cut(block, ":")
+			if text, err = manifest.SetKey(text, key, block); err != nil {
+				return nil, fmt.Errorf("update %s: %w", path, err)
+			}
+		}
+		return text, nil
 	})
 }
 
