@@ -267,3 +267,25 @@ func TestAWildcardCoversOnlyWhatItDoesOnAWS(t *testing.T) {
 	expect(t, allow("*Audit", unnamed), "permissions: []")
 	expect(t, allow("${OrdersAudit}*", unnamed), "permissions:\n      - table/OrdersAudit: get\n#")
 }
+
+func TestAGuardThatNeedsNoCredentialsIsOnlyProposed(t *testing.T) {
+	t.Parallel()
+	revisionOf := func(kind, auth string) (_ string, proposed bool) {
+		id := map[string]string{"Api": "RestApiId", "HttpApi": "ApiId"}[kind]
+		in := project("t.yaml", oneFunction("Events: {E: {Type: "+kind+", Properties: {Path: /a, Method: get, "+id+": !Ref A}}}",
+			"A: {Type: AWS::Serverless::"+kind+", Properties: {StageName: live, Auth: {"+auth+"}}}"))
+		expect(t, in, "authorizer:")
+		p, proposed := Import(in).Proposals["F.E"]
+		return p.Revision, proposed
+	}
+	narrow, _ := revisionOf("Api", "ResourcePolicy: {IpRangeWhitelist: [203.0.113.7]}")
+	if wide, _ := revisionOf("Api", "ResourcePolicy: {IpRangeBlacklist: [203.0.113.7]}"); wide == narrow {
+		t.Errorf("both policies have the revision %q", wide)
+	}
+	for identity, want := range map[string]bool{"": true, "Identity: {Headers: [Authorization]}": false} {
+		auth := "DefaultAuthorizer: Z, Authorizers: {Z: {FunctionArn: !GetAtt F.Arn, AuthorizerPayloadFormatVersion: '2.0', " + identity + "}}"
+		if _, proposed := revisionOf("HttpApi", auth); proposed != want {
+			t.Errorf("with %q, proposed is %t", identity, proposed)
+		}
+	}
+}

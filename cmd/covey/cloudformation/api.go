@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/covey-dev/covey/cmd/covey/manifest"
 	"github.com/covey-dev/covey/events/route"
 )
 
@@ -308,10 +309,15 @@ func (t *translator) describeRoute(added *trigger, r siteRoute, prefix string) {
 	a, e := r.api, r.endpoint
 	guard := a.guardOf(e)
 	reason := cmp.Or(r.closed, a.reasonToClose(e, guard, r.signed))
-	if reason != "" || guard == nil || guard == a.policyCheck { // a policy may admit nearly everyone
+	if reason != "" || guard == nil {
 		t.propose(added.name, e.at, r, reason)
-	}
-	if reason == "" && guard != nil {
+	} else {
+		// An authorizer that is asked even without credentials may admit anyone.
+		if guard == a.policyCheck {
+			t.Proposals[added.name] = manifest.Proposal{Revision: "@" + shortHash(a.encodePolicy())}
+		} else if guard.kind == "request" && len(guard.identity) == 0 && !a.needsKey(e) {
+			t.Proposals[added.name] = manifest.Proposal{}
+		}
 		t.applyAuthorizer(settings, guard, e, a)
 		if guard.fromTemplate {
 			settings.set("authorizerPrefix", prefix)

@@ -159,9 +159,13 @@ func timeOf(n *node) (time.Time, bool) {
 func (t *translator) policyFunction(a *api) *function {
 	name := t.claim(a.at, "function", a.policyCheck.name, "")
 	f := t.addAuthorizerFunction(name, t.addCode(name, "index.mjs", apiPolicyCode))
-	policy, _ := json.Marshal(a.policy) // its times have been parsed from this format
-	f.env.set("POLICY", string(policy))
+	f.env.set("POLICY", a.encodePolicy())
 	t.note(Differs, a.at, "the function %s applies the resource policy; if that tests addresses, it refuses private ones, "+
 		"so start nodes that are behind a proxy with --trusted-proxies", name)
 	return f
+}
+
+func (a *api) encodePolicy() string {
+	policy, _ := json.Marshal(a.policy) // its times have been parsed from this format
+	return string(policy)
 }

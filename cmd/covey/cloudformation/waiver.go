@@ -20,12 +20,7 @@ func (r *resource) unwaived(settings ...*node) (names []string) {
 		for above := n.parent; above != nil; above = above.parent {
 			parts = append(parts, cmp.Or(above.child("PathPattern"), above.child("ResourceArn"), above.child("Id")).peek())
 		}
-		var values []string
-		for value := range n.scalars() {
-			if value.key != "HeaderValue" { // it is often a secret, and the hash gets committed
-				values = append(values, strings.TrimPrefix(value.path(), n.path())+"="+n.t.describeHoles(value.value))
-			}
-		}
+		values := valuesOf(n, map[*resource]bool{})
 		slices.Sort(values)
 		name := r.template.path + r.id + "." + property + "@" + shortHash(append(values, n.t.describeHoles(strings.Join(parts, "")))...)
 		r.template.use(waiveInput, name)
@@ -34,6 +29,24 @@ func (r *resource) unwaived(settings ...*node) (names []string) {
 		}
 	}
 	return names
+}
+
+// valuesOf describes the scalars of a setting, and those of the untranslated resources that it refers to, such as the
+// code of an edge function or the rules of a firewall.
+func valuesOf(n *node, seen map[*resource]bool) (all []string) {
+	for value := range n.scalars() {
+		if value.key == "HeaderValue" { // it is often a secret, and the hash gets committed
+			continue
+		}
+		all = append(all, strings.TrimPrefix(value.path(), n.path())+"="+n.t.describeHoles(value.value))
+		for _, h := range n.t.holesIn(value.value) {
+			if r := h.resource; r != nil && r.kind == nil && !seen[r] {
+				seen[r] = true
+				all = append(all, valuesOf(r.template.evaluate(r.raw.child("Properties")), seen)...)
+			}
+		}
+	}
+	return all
 }
 
 // howToWaive returns the advice for some results of unwaived.

@@ -51,3 +51,16 @@ func TestAFirewallIsWaivedByItsSetting(t *testing.T) {
 	expect(t, guarded("office", waived...), "--waive W.WebACLArn@", "!auth: public")
 	expect(t, guarded("bots", "W"), "refused", "--waive W.WebACLArn@")
 }
+
+func TestAWaiverEndsWhenItsFunctionChanges(t *testing.T) {
+	t.Parallel()
+	withCode := func(code string) Input {
+		return distribution("Compress: true", "FunctionAssociations: [{FunctionARN: !GetAtt Edge.FunctionARN}]",
+			"  Control:", "  Edge: {Type: AWS::CloudFront::Function, Properties: {FunctionCode: "+code+"}}\n  Control:")
+	}
+	for code, want := range map[string]string{"rewrite": "auth: public", "login": "one setting with one value"} {
+		in := withCode(code)
+		in.Stacks[0].Waive = advisedWaivers(withCode("rewrite"))
+		expect(t, in, want)
+	}
+}

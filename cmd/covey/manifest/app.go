@@ -134,6 +134,7 @@ func isApp(top *yaml.Node) bool {
 
 // inProfile returns a file's top with the overrides of a profile, and the names of all.
 func (p *parser) inProfile(top *yaml.Node, profile string) (_ *yaml.Node, known []string) {
+	allowEmptyPublic(top)
 	all := valueOf(top, "profiles")
 	if all == nil {
 		return top, nil
@@ -148,6 +149,7 @@ func (p *parser) inProfile(top *yaml.Node, profile string) (_ *yaml.Node, known 
 				// Merged with themselves, the functions would lose the nulls that remove defaults.
 				top = p.merge(p.without(top, "functions"), mappingOf(functions, "functions", p.withFolders(functions)))
 			}
+			allowEmptyPublic(value)
 			top = p.merge(top, value)
 		}
 	})

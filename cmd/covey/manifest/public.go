@@ -25,6 +25,8 @@ const arrow = " -> "
 type Proposal struct {
 	// Guard describes a protection that Covey cannot apply. Unless it is empty, the route stays private even if it is listed.
 	Guard string
+	// Revision ends the route's line. It changes with the rules of its authorizer, if the translator knows those.
+	Revision string
 }
 
 // ProposedRoute is one line that the key public needs, for strangers to reach a route on one host.
@@ -54,7 +56,7 @@ func (a *App) Proposed(spec *wire.AppSpec) (all []ProposedRoute) {
 			continue
 		}
 		for _, host := range hostsOf(t) {
-			for _, line := range a.linesOn(host, t) {
+			for _, line := range a.linesOn(host, name, t) {
 				all = append(all, ProposedRoute{Proposal: a.proposals[name], Line: line, Trigger: name})
 			}
 		}
@@ -72,10 +74,10 @@ func (a *App) Publish(spec *wire.AppSpec) error {
 		}
 		var listed, unlisted []string
 		for _, host := range hostsOf(t) {
-			switch missing := slices.DeleteFunc(a.linesOn(host, t), a.Lists); {
+			switch missing := slices.DeleteFunc(a.linesOn(host, name, t), a.Lists); {
 			case len(missing) == 0:
 				listed = append(listed, host)
-			case a.Lists(lineOf(host, t)):
+			case a.Lists(a.linesOn(host, name, t)[0]):
 				return fmt.Errorf("the public route %s would also lead to these functions, which need no key and which %s does not list under public:\n  %s\n"+
 					"give them a key, or list them", name, FileName, strings.Join(missing, "\n  "))
 			default:
@@ -90,9 +92,9 @@ func (a *App) Publish(spec *wire.AppSpec) error {
 		if unlisted != nil { // a new host must not close the others
 			t.Domains = listed
 			private.Domains = unlisted
-			// No wider route can get the requests of a function's default route, and a deploy of one function would
-			// leave the extra trigger behind.
-			if name != DefaultRoute(t.Function) {
+			// A deploy that does not prune would leave this trigger behind. Its only proposed route is for all paths,
+			// so no wider one gets the requests instead.
+			if spec.Only == "" || spec.Prune {
 				spec.Triggers[fmt.Sprintf("%.48s.private-%.3x", name, sha256.Sum256([]byte(name)))] = private
 			}
 		}
@@ -116,8 +118,8 @@ func PublicLines(t wire.TriggerSpec) (all []string) {
 }
 
 // linesOn returns the line of a route on a host, and then those of the handlers behind it that check no key.
-func (a *App) linesOn(host string, t wire.TriggerSpec) []string {
-	all := []string{lineOf(host, t)}
+func (a *App) linesOn(host, name string, t wire.TriggerSpec) []string {
+	all := []string{lineOf(host, t) + a.proposals[name].Revision}
 	for _, h := range a.keyless[t.Function] {
 		all = append(all, lineOf(host, wire.TriggerSpec{Route: h.Route, Function: t.Function + "." + h.Name}))
 	}
@@ -152,6 +154,8 @@ func withoutAuthorizer(t wire.TriggerSpec) wire.TriggerSpec {
 	t.Authorizer = ""
 	t.AuthorizerType = ""
 	t.AuthorizerPayload = ""
+	t.AuthorizerStage = ""
+	t.AuthorizerPrefix = ""
 	return t
 }
 
@@ -174,6 +178,13 @@ func scopeOf(top *yaml.Node, profile string) *yaml.Node {
 func statesPublic(top *yaml.Node, profile string) bool {
 	scope := scopeOf(top, profile)
 	return scope != nil && valueOf(scope, "public") != nil
+}
+
+// allowEmptyPublic reads a key public whose last line has been deleted as an empty list.
+func allowEmptyPublic(scope *yaml.Node) {
+	if n := valueOf(scope, "public"); n != nil && n.ShortTag() == "!!null" {
+		*n = yaml.Node{Kind: yaml.SequenceNode}
+	}
 }
 
 // PublicYAML returns the key public with some lines.
@@ -226,7 +237,7 @@ func withLines(list *yaml.Node, lines []string) *yaml.Node {
 	out := &yaml.Node{Kind: yaml.SequenceNode}
 	if list != nil && list.Kind == yaml.SequenceNode {
 		out.Content = expand(list).Content
-	} else if list != nil {
+	} else if list != nil && list.ShortTag() != "!!null" {
 		out.Content = []*yaml.Node{expand(list)}
 	}
 	for _, line := range lines {
@@ -280,7 +291,7 @@ func (p *parser) proposalsOf(t Translation, translated, own *yaml.Node) map[stri
 		switch proposal, proposed := t.Proposals[name]; {
 		case auth != nil && auth.Value == "public" && slices.ContainsFunc([]string{"route", "domains", "staticBucket"}, inherited):
 			all[name] = Proposal{} // that lifts the guard, but the templates still choose what it publishes
-		case proposed && cmp.Or(auth, valueOf(override, "authorizer"), valueOf(override, "webhook")) == nil:
+		case proposed && cmp.Or(auth, valueOf(override, "authorizer"), valueOf(override, "authorizerIdentity"), valueOf(override, "webhook")) == nil:
 			all[name] = proposal
 		}
 	}
@@ -297,8 +308,12 @@ func (p *parser) inlinePublic(a *App, top *yaml.Node) *yaml.Node {
 		if n == nil {
 			continue
 		}
-		listed := len(slices.DeleteFunc(PublicLines(t), a.Lists)) == 0
-		if listed && proposal.Guard == "" && t.Authorizer == "" {
+		unlisted := slices.ContainsFunc(PublicLines(t), func(line string) bool { return !a.Lists(line + proposal.Revision) })
+		if unlisted || proposal.Guard != "" {
+			for _, key := range []string{"auth", "authorizer", "authorizerPayload", "authorizerStage", "authorizerPrefix"} {
+				n.Content = p.without(n, key).Content
+			}
+		} else if t.Authorizer == "" {
 			n.Content = p.with(n, "auth", &yaml.Node{Kind: yaml.ScalarNode, Value: "public"}).Content
 		}
 	}

@@ -43,6 +43,7 @@ func TestOnlyAListedRouteIsPublic(t *testing.T) {
 		want    string
 	}{
 		{"domains: [a.example]", nil, "$default private[a.example]"},
+		{"domains: [a.example]\npublic:\n", nil, "$default private[a.example]"},
 		{site, nil, "$default public[a.example]"},
 		{site + "triggers: {r: {route: /x}}", nil, "/x private[a.example]"},
 		{site + "triggers: {r: {route: /x, domains: [b.example]}}", nil, "/x private[b.example]"},
@@ -88,9 +89,24 @@ func TestATranslationCannotPublish(t *testing.T) {
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = published(result.App, nil)
+			if own, err := ParseApp(FileName, result.Text, ""); err != nil || published(own, nil) != got {
+				t.Errorf("%+v: without its stacks, the app differs: %v\n%s", c, err, result.Text)
+			}
 		}
 		if !strings.Contains(got, c.want) {
 			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+func TestAChangedPolicyMustBeListedAgain(t *testing.T) {
+	t.Parallel()
+	for revision, want := range map[string]string{"@1": "/x authorizer[]", "@2": "/x private[]"} {
+		text := "functions: {f: {triggers: {r: {route: /x, authorizer: policy}}}}"
+		translation := Translation{Text: []byte(text), Proposals: map[string]Proposal{"r": {Revision: revision}}}
+		result, err := ParseTranslated(FileName, []byte("stacks: {a: {template: t}}\npublic: /x -> f behind policy@1"), "", translation)
+		if err != nil || published(result.App, nil) != want {
+			t.Errorf("%s: %v, want %s", revision, err, want)
 		}
 	}
 }

@@ -28,7 +28,7 @@ func (m *Manifest) Settings() setting.List {
 	runtime.Help += " (" + strings.Join(RuntimeChoices(), ", ") + ", or a language with its version, such as python3.13)"
 	runtime.Keywords = setting.Schema{"anyOf": []setting.Schema{{"enum": RuntimeChoices()}, {"pattern": language.Syntax}}}
 	const hostName = `^([a-z0-9][a-z0-9-]*\.)+[a-z][a-z0-9-]*$`
-	const publicLine = `/.*` + arrow + `.`
+	publicLine := setting.Schema{"type": "string", "pattern": "/.*" + arrow + "."}
 	return slices.Concat(setting.List{
 		{
 			Name: "name", Value: &m.Name, NoFlag: true, Validate: checkName, Help: "name of the function",
@@ -45,7 +45,7 @@ func (m *Manifest) Settings() setting.List {
 		},
 		{
 			Name: "public", Value: &m.Public, NoFlag: true, Validate: checkPublicLine,
-			Keywords: setting.Schema{"pattern": publicLine, "items": setting.Schema{"type": "string", "pattern": publicLine}},
+			Keywords: setting.Schema{"oneOf": []setting.Schema{publicLine, {"type": "array", "items": publicLine}, {"type": "null"}}},
 			Help:     "proposed routes that anyone may call, each as [METHOD ][HOST]/PATH -> TARGET; the others need a token",
 		},
 

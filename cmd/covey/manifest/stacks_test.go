@@ -23,6 +23,7 @@ func TestOverridesReplaceTheTranslation(t *testing.T) {
 	const own = `app: shop
 stacks:
   shop: {template: t.yaml, parameters: {Size: 5}}
+public: GET /a -> Read
 defaults: {memory: 1GiB, env: {A: mine, D: null}}
 functions:
   Read: {env: {B: null}, triggers: {Read.Get: {auth: public}}}

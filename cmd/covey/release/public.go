@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/covey-dev/covey/cmd/covey/builder"
 	"github.com/covey-dev/covey/cmd/covey/manifest"
@@ -53,7 +54,8 @@ func (r *Release) Offer(ctx context.Context) (Offer, error) {
 	}
 	for _, p := range unlisted {
 		offer.Unlisted = append(offer.Unlisted, p.Line)
-		if open[p] {
+		line := strings.TrimSuffix(p.Line, p.Revision) // the cluster knows no revision
+		if open[manifest.ProposedRoute{Line: line, Trigger: p.Trigger}] {
 			offer.Live = append(offer.Live, p.Line)
 		} else if !served[p.Line] {
 			offer.New = append(offer.New, p.Line)
