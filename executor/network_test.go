@@ -12,6 +12,7 @@ import (
 func TestManyConnectionsToOneServerAreReported(t *testing.T) {
 	t.Parallel()
 	var e Executor
+	e.pools.Store(&map[Key]*pool{})
 	host := netip.MustParseAddr("10.0.0.1")
 	e.NoteConnections("shop", "few", netpolicy.Destination{Addr: host, Port: 5432}, 10)
 	e.NoteConnections("shop", "web", netpolicy.Destination{Addr: host, Port: 443}, 90)
