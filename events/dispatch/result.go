@@ -31,7 +31,7 @@ type Result struct {
 	Attempts uint32    `json:"attempts"`
 	Accepted time.Time `json:"accepted"`
 	Finished time.Time `json:"finished"`
-	// Reason explains why the call did not succeed, or why its response was dropped.
+	// Reason explains why the call did not succeed.
 	Reason string `json:"reason,omitempty"`
 	// Node and Took are the node and duration of the last attempt.
 	Node string        `json:"node,omitempty"`
@@ -50,7 +50,7 @@ type Result struct {
 	Body  []byte `json:"body,omitempty"`
 	Blob  string `json:"blob,omitempty"`
 	Bytes int64  `json:"bytes,omitempty"`
-	// Dropped means that the response did not fit in the app's storage quota.
+	// Dropped means that the response did not fit in the app's storage quota. Earlier builds stored it with StatusSucceeded.
 	Dropped bool `json:"dropped,omitempty"`
 }
 

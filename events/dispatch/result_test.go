@@ -50,7 +50,7 @@ func TestResultThatDoesNotFitFailsOnce(t *testing.T) {
 	}
 }
 
-func TestResultSaysThatItsResponseWasDropped(t *testing.T) {
+func TestCallWhoseResponseIsDroppedFailsOnce(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 			b.blobError = events.ErrQuota
@@ -58,7 +58,7 @@ func TestResultSaysThatItsResponseWasDropped(t *testing.T) {
 		}
 		b.call(t, "r1", nil)
 		synctest.Wait()
-		if r := b.result(t, "r1"); !r.Dropped || !strings.Contains(r.Reason, "was not kept") {
+		if r := b.result(t, "r1"); r.Status != StatusFailed || r.Attempts != 1 || !strings.Contains(r.Reason, "was not kept") {
 			t.Errorf("result %+v", r)
 		}
 	})

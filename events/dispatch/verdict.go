@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -235,8 +234,12 @@ func (b *batch) result(ctx context.Context, t *eventspb.Delivery, o *outcome, no
 			res.Body = nil
 			switch {
 			case errors.Is(err, events.ErrQuota):
+				// The message is still done: a retry would repeat the function's effects, and meet the same quota.
 				res.Dropped = true
-				res.Reason = cmp.Or(res.Reason, fmt.Sprintf("its response of %d bytes was not kept: %v", res.Bytes, err))
+				if res.Status == StatusSucceeded {
+					res.Status = StatusFailed
+					res.Reason = fmt.Sprintf("the function has run, but its response of %d bytes was not kept: %v", res.Bytes, err)
+				}
 			case err != nil:
 				return nil, fmt.Errorf("store function response: %w", err)
 			default:
