@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 )
 
 // SyncDir flushes a directory's entries to disk, so that creations, renames and
@@ -32,13 +33,16 @@ func Rename(from, to string) error {
 }
 
 // Replace creates or replaces path, with mode 0600, with what write produces. After an error
-// or a crash, path has either its old content or all of the new.
+// or a crash, path has either its old content or all of the new. It refuses a device, a pipe or a socket.
 func Replace(path string, write func(io.Writer) error) error {
 	return ReplaceWithMode(path, 0o600, write)
 }
 
 // ReplaceWithMode is Replace with another mode, to which the umask applies.
 func ReplaceWithMode(path string, mode os.FileMode, write func(io.Writer) error) error {
+	if isSpecial(path) {
+		return fmt.Errorf("write %s: it is not a regular file", path)
+	}
 	partial := filepath.Join(filepath.Dir(path), ".covey-"+rand.Text())
 	f, err := os.OpenFile(partial, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
@@ -55,6 +59,16 @@ func ReplaceWithMode(path string, mode os.FileMode, write func(io.Writer) error)
 		return fmt.Errorf("write %s: %w", path, err)
 	}
 	return nil
+}
+
+// isSpecial reports whether a rename would destroy something other than a file, such as /dev/null.
+// /dev/stdout is a link into /proc, and leads to a regular file if the output is redirected.
+func isSpecial(path string) bool {
+	if target, err := os.Readlink(path); err == nil && strings.HasPrefix(target, "/proc/") {
+		return true
+	}
+	info, err := os.Stat(path)
+	return err == nil && !info.Mode().IsRegular()
 }
 
 // WriteFile is Replace for content that is already in memory.
