@@ -24,6 +24,8 @@ import (
 
 // fakeLauncher starts in-memory instances and can inject failures.
 type fakeLauncher struct {
+	written func(sandbox.WrittenQuery) sandbox.Written
+
 	startPeriod time.Duration // of the image
 	// launched, if set, is called for the nth start, counting from 1. It may block.
 	onLaunch func(ctx context.Context, n int, f *fakeInstance) error
@@ -100,7 +102,7 @@ func (l *fakeLauncher) launch(ctx context.Context, in *instance) (*launched, err
 			return nil, err
 		}
 	}
-	return &launched{process: fakeProcess{f}, plane: fakePlane{f}, health: l.health, close: func() { f.set(func() { f.closed = true }) }}, nil
+	return &launched{process: fakeProcess{f}, plane: fakePlane{f}, health: l.health, written: l.written, close: func() { f.set(func() { f.closed = true }) }}, nil
 }
 
 func (l *fakeLauncher) compile(context.Context, *Spec) error {

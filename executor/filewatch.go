@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/plugins/runtime/container"
 )
@@ -14,15 +15,16 @@ import (
 // look comes after a second, and the intervals double.
 const earlyLooks = 4
 
-// fileWatch warns once an instance has written a database, which will vanish with it, and while
-// its runtime marks it as unhealthy. It belongs to the instance's supervisor.
+// fileWatch warns once an instance has written a database or an upload, which will vanish with it,
+// and while its runtime marks it as unhealthy. It belongs to the instance's supervisor.
 type fileWatch struct {
-	in      *instance
-	early   *time.Timer
-	looks   int
-	active  bool      // the previous look found that calls had run
-	at      time.Time // of the previous look
-	warning error
+	in     *instance
+	early  *time.Timer
+	looks  int
+	active bool      // the previous look found that calls had run
+	at     time.Time // of the previous look
+	found  sandbox.Written
+	logged sandbox.Written // the first of each kind
 }
 
 func newFileWatch(in *instance) *fileWatch {
@@ -31,12 +33,8 @@ func newFileWatch(in *instance) *fileWatch {
 
 // look examines the files unless the instance has been idle, and renews the warning.
 func (w *fileWatch) look() {
-	in := w.in
-	p := w.in.p
 	w.lookAtHealth()
-	p.mu.Lock()
-	used := in.busy > 0 || in.lastUsed.After(w.at)
-	p.mu.Unlock()
+	used := w.used()
 	due := w.looks < earlyLooks || used || w.active // a server may save some time after a request
 	w.at = time.Now()
 	w.active = used
@@ -44,17 +42,65 @@ func (w *fileWatch) look() {
 	if w.looks < earlyLooks {
 		w.early.Reset(time.Second << w.looks)
 	}
-	if watched := in.database != nil && !in.spec.traits().CachesDatabases; watched && due && w.warning == nil {
-		if path := in.database(in.began.Add(in.fetch), in.spec.Image || in.spec.traits().WebServer, in.volumes...); path != "" {
-			const remedy = "keep data in a table, a bucket or PostgreSQL"
-			err := fmt.Errorf("%s/%s writes the database file %.200q, which other instances do not see and which is lost when the instance stops", p.key.App, p.key.Function, path)
-			w.warning = errdefs.WithRemedy(err, remedy)
-			in.log.Platform(fmt.Sprintf("warning: %v; %s", err, remedy))
-		}
+	if due {
+		w.search()
 	}
-	if w.warning != nil {
-		p.e.warnings.note("database "+p.key.App+"/"+p.key.Function, w.warning)
+	w.warn()
+}
+
+// lastLook finds what a web server has written since the previous look, just before it is lost.
+// It does not delay an urgent kill.
+func (w *fileWatch) lastLook() {
+	w.in.p.mu.Lock()
+	urgent := w.in.stopping.when == killNow
+	w.in.p.mu.Unlock()
+	due := w.active || w.used()
+	if due && !urgent && w.in.spec.traits().WebServer {
+		w.search()
+		w.warn()
 	}
+}
+
+// used reports whether calls have run since the previous look.
+func (w *fileWatch) used() bool {
+	w.in.p.mu.Lock()
+	defer w.in.p.mu.Unlock()
+	return w.in.busy > 0 || w.in.lastUsed.After(w.at)
+}
+
+// search updates w.found. It forgets a file that has gone, such as an upload on its way to a bucket.
+func (w *fileWatch) search() {
+	in := w.in
+	traits := in.spec.traits()
+	if in.written == nil || traits.CachesDatabases || w.found.Database != "" {
+		return
+	}
+	q := sandbox.WrittenQuery{Began: in.began.Add(in.fetch), WorkDir: in.spec.Image || traits.WebServer, Volumes: in.volumes}
+	if traits.WebServer {
+		q.Ready = in.readyAt
+	}
+	w.found = in.written(q)
+}
+
+func (w *fileWatch) warn() {
+	switch {
+	case w.found.Database != "":
+		w.report("database file", w.found.Database, "keep data in a table, a bucket or PostgreSQL", &w.logged.Database)
+	case w.found.File != "":
+		w.report("file", w.found.File, "keep uploads in a bucket, and disposable files in a folder named tmp or cache", &w.logged.File)
+	}
+}
+
+// report renews the status's warning about a file, and logs it unless one of its kind has been logged.
+func (w *fileWatch) report(kind, path, remedy string, logged *string) {
+	p := w.in.p
+	function := p.key.App + "/" + p.key.Function
+	err := fmt.Errorf("%s writes the %s %.200q, which other instances do not see and which is lost when the instance stops", function, kind, path)
+	if *logged == "" {
+		*logged = path
+		w.in.log.Platform(fmt.Sprintf("warning: %v; %s", err, remedy))
+	}
+	p.e.warnings.note("files "+function, errdefs.WithRemedy(err, remedy))
 }
 
 func (w *fileWatch) lookAtHealth() {

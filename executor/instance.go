@@ -81,9 +81,9 @@ type launched struct {
 	dir     string        // the instance's private directory, whose contents are untrusted
 	// fetch and spawn are the times taken to get the code and the process.
 	fetch, spawn time.Duration
-	// hung is [plugins.Client.Hung], and database [sandbox.Process.WrittenDatabase]. Both may be nil.
-	hung     func(ctx context.Context, deadline time.Time) bool
-	database func(since time.Time, workDir bool, volumes ...string) string
+	// hung is [plugins.Client.Hung], and written [sandbox.Process.Written]. Both may be nil.
+	hung    func(ctx context.Context, deadline time.Time) bool
+	written func(sandbox.WrittenQuery) sandbox.Written
 	// listeners is [sandbox.Process.Listeners], or nil.
 	listeners func() []netip.AddrPort
 	// close releases the remaining resources after the process has stopped, and
@@ -433,6 +433,7 @@ func (in *instance) watch() {
 		case <-in.process.Done():
 			return
 		case <-in.ctx.Done():
+			files.lastLook()
 			return
 		case <-checks:
 			files.look()

@@ -175,8 +175,8 @@ func (s *warnings) forget(subject string) {
 }
 
 // Warnings describes what the node has run out of in the last five minutes: memory, descriptors,
-// process ids, user ids or connections. It also names the functions that have written a database
-// to their temporary files, that are unhealthy, or that keep an old secret. Each error has a remedy.
+// process ids, user ids or connections. It also names the functions that keep data
+// in an instance's files, that are unhealthy, or that keep an old secret. Each error has a remedy.
 func (e *Executor) Warnings() (errs []error) {
 	errs = e.secretWarnings()
 	s := &e.warnings

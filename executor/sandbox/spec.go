@@ -203,3 +203,21 @@ func (e *SetupError) Error() string { return fmt.Sprintf("%s: %v", e.Step, e.Err
 
 // Unwrap returns the errno, so that errors.Is(err, syscall.ENOEXEC) works.
 func (e *SetupError) Unwrap() error { return e.Errno }
+
+// WrittenQuery says what [Process.Written] looks for.
+type WrittenQuery struct {
+	// Began is the time after which a change of a database counts.
+	Began time.Time
+	// Ready is the same for other files, or zero to ignore them. What a start writes, the next start writes again.
+	Ready time.Time
+	// WorkDir adds the working directories to the usual places for data, and Volumes adds those of an image.
+	WorkDir bool
+	Volumes []string
+}
+
+// Written has the paths of files that will be lost with an instance. Either may be "".
+type Written struct {
+	Database string
+	// File is any other file, except for temporary ones, caches and logs.
+	File string
+}

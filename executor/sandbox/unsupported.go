@@ -119,8 +119,8 @@ func (*Process) Usage() Usage { return Usage{} }
 // Waiting returns false.
 func (*Process) Waiting() bool { return false }
 
-// WrittenDatabase returns "".
-func (*Process) WrittenDatabase(time.Time, bool, ...string) string { return "" }
+// Written finds nothing.
+func (*Process) Written(WrittenQuery) Written { return Written{} }
 
 // Expect does nothing.
 func (*Process) Expect(int64) {}

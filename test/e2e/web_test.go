@@ -150,6 +150,7 @@ func TestIntegrationWebApps(t *testing.T) {
 	t.Run("POST is never resent", func(t *testing.T) { testNoResend(t, c, sites) })
 	t.Run("timeouts and deploys", func(t *testing.T) { testLongLived(t, c, sites[1]) })
 	t.Run("sessions", func(t *testing.T) { testSessions(t, c) })
+	t.Run("uploads are reported", func(t *testing.T) { testUploadsAreReported(t, c) })
 }
 
 // transcript is what the client and the server saw of one exchange.

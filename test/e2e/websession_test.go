@@ -123,6 +123,14 @@ func testSessions(t *testing.T, c *cluster) {
 	c.awaitOutput(t, "PostgreSQL", "logs", "chat/web")
 }
 
+func testUploadsAreReported(t *testing.T, c *cluster) {
+	c.deploySite(t, "album")[0].expect(t, "GET", "keep", nil, "200 <nil>")
+	if _, err := c.client().Restart(t.Context(), "album", "web"); err != nil { // an instance that stops is searched at once
+		t.Fatal(err)
+	}
+	c.awaitOutput(t, `/cat.png", which other instances do not see`, "logs", "album/web")
+}
+
 func TestSoakHungWebServerIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, 2, func(i int) []string { return []string{"--node-label", fmt.Sprint("n=", i)} })

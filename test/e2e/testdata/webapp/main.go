@@ -58,6 +58,8 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "session": // like an MCP server
 		h.Set("Mcp-Session-Id", cmp.Or(r.Header.Get("Mcp-Session-Id"), "issued"))
 		fmt.Fprint(w, s.id, " ", r.Header.Get("Mcp-Session-Id"))
+	case "keep":
+		fmt.Fprint(w, os.WriteFile("cat.png", []byte("a picture"), 0o600))
 	case "save":
 		fmt.Fprint(w, os.WriteFile(os.TempDir()+"/notes", []byte("SQLite format 3\x00 and so on"), 0o600))
 	case "echo":
