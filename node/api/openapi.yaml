@@ -1920,6 +1920,29 @@ paths:
       summary: Writes up to 8 MiB of lines in DynamoDB's JSON export format to a typed table (experimental)
       tags: [items]
       x-experimental: true
+  /v1/apps/{app}/tables/{table}/import/check:
+    post:
+      operationId: checkImport
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: table, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/line'}
+      requestBody: {content: {application/x-ndjson: {schema: {}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/ImportCheck'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Validates the lines of an import, and writes nothing (experimental)
+      tags: [items]
+      x-experimental: true
   /v1/apps/{app}/tables/{table}/items:
     get:
       description: A typed table's are plain JSON, are in order only within a partition, and cannot be listed by prefix.
@@ -4922,6 +4945,15 @@ components:
           type: array
         reference: {description: '`reference` says where it came from, as NAME:TAG@DIGEST.', type: string}
       required: [reference, layers]
+      type: object
+    ImportCheck:
+      description: ImportCheck says what an import would do.
+      properties:
+        empty: {description: '`empty` means that the table has no items yet.', type: boolean}
+        transactions:
+          description: '`transactions` is how many the items need. A failure leaves the items of some of them written.'
+          type: integer
+      required: [transactions, empty]
       type: object
     Imported:
       description: Imported is the response to an import.

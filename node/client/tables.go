@@ -14,14 +14,23 @@ import (
 // a typed table. An error names a bad line by its number, counting from firstLine, and then no item
 // has been written. After other errors some may have been. It is safe to repeat.
 func (c *Client) ImportItems(ctx context.Context, app, table string, lines []byte, firstLine int) (*wire.Imported, error) {
+	return postLines[wire.Imported](ctx, c, appPath(app, "tables", table, "import"), lines, firstLine)
+}
+
+// CheckImport refuses the same lines as [Client.ImportItems], but writes nothing.
+func (c *Client) CheckImport(ctx context.Context, app, table string, lines []byte, firstLine int) (*wire.ImportCheck, error) {
+	return postLines[wire.ImportCheck](ctx, c, appPath(app, "tables", table, "import", "check"), lines, firstLine)
+}
+
+func postLines[T any](ctx context.Context, c *Client, path string, lines []byte, firstLine int) (*T, error) {
 	values := url.Values{}
 	setCount(values, "line", firstLine)
 	req := &request{
-		method: http.MethodPost, path: withQuery(appPath(app, "tables", table, "import"), values), idempotent: true,
+		method: http.MethodPost, path: withQuery(path, values), idempotent: true,
 		header: http.Header{"Content-Type": {"application/x-ndjson"}}, size: int64(len(lines)),
 		body: func() (io.Reader, error) { return bytes.NewReader(lines), nil },
 	}
-	var out wire.Imported
+	var out T
 	return &out, c.do(ctx, req, func(resp *http.Response) error { return readJSON(resp, &out) })
 }
 

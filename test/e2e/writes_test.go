@@ -87,7 +87,7 @@ func unrepeated() []string {
 		// These store nothing.
 		"POST ~/plan", "POST ~/missing-code", "POST ~/connections/{connection}/test", "POST ~/connections/{connection}/clear",
 		"POST ~/functions/{name}/restart", "POST ~/backlog/{waiting}/{queue}/purge", "sqs PurgeQueue", "sqs UntagQueue",
-		"POST ~/functions/{name}/inspection", "POST ~/invocations/lookup",
+		"POST ~/functions/{name}/inspection", "POST ~/invocations/lookup", "POST ~/tables/{table}/import/check",
 		// These change something that already counts, within a fixed size.
 		"POST ~/sources/{kind}/{source}/receive", "POST ~/sources/{kind}/{source}/settle", "POST ~/backlog/{waiting}/{queue}/redrive",
 		"POST ~/connections/{connection}/pause", "POST ~/connections/{connection}/resume", "PUT /v1/domains/{domain}/certificate",

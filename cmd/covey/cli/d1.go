@@ -84,7 +84,8 @@ func (g d1Commands) executeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "execute [APP/]FUNCTION DATABASE [SQL]", Short: "Run statements, and print their rows",
 		Long: `Run SQL on a database, which you name by its database_name or its binding. The statements are one
-transaction, unless they exceed about 5 MB or 20,000. The token needs the deploy scope.
+transaction. Beyond about 5 MB or 20,000 statements they need several, and a failure would leave a
+part of them applied, so the command asks first. The token needs the deploy scope.
 
 With -o json, each statement's result is one document.`,
 		Example: `  covey d1 execute shop DB 'SELECT * FROM orders LIMIT 5'
@@ -93,8 +94,11 @@ With -o json, each statement's result is one document.`,
 		RunE: g.withDatabase(func(cmd *cobra.Command, db d1Database, args []string) error {
 			var changes int64
 			var printing error
+			accept := func(transactions int) error {
+				return g.ask(cmd, fmt.Sprintf("run the script as %d transactions, so that a failure or an interrupt leaves a part of it applied", transactions))
+			}
 			run := func(script io.Reader) error {
-				return sqldump.DB(db.run).Run(cmd.Context(), script, func(results []wire.SQLResult) {
+				return sqldump.DB(db.run).Run(cmd.Context(), script, accept, func(results []wire.SQLResult) {
 					for _, result := range results {
 						changes += result.Changes
 						if printing == nil && (g.json() || len(result.Columns) > 0) {
@@ -119,6 +123,7 @@ With -o json, each statement's result is one document.`,
 		}),
 	}
 	cmd.Flags().StringVarP(&file, "file", "f", "", "file of SQL to run, or - for standard input")
+	yesFlag(cmd)
 	return cmd
 }
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -25,8 +26,10 @@ const batchBytes, batchLines = 1_000_000, 4000
 
 var errLongLine = fmt.Errorf("it is longer than %s, and an item has at most 400 KB; want one item on each line", size(wire.MaxImportBytes))
 
+var errImportInterrupted = errors.New("the import was interrupted")
+
 func (g itemCommands) importCommand() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use: "import [APP/]NAME FILE...", Short: "Read items in DynamoDB's export format into a typed table",
 		Long: `Write items to a typed table. A FILE holds DynamoDB's JSON, with one {"Item":{...}} on each line,
 and may be gzipped. It may also be - for standard input, or the directory of DynamoDB's
@@ -36,8 +39,10 @@ Each item replaces the one with its key, so of two lines with one key the later 
 table's triggers get an event for each item that is new or differs. If the table has an expiry,
 items whose date has passed vanish at once.
 
-A bad line stops the import, and the error names it. The items that were written stay. It is
-safe to repeat an import that has failed or was interrupted. It needs the invoke scope.`,
+All lines are checked before the first write, and the error names a bad one. One file of up to a few
+hundred small items is one transaction. More take several, and a failure or an interrupt leaves a
+part of them written, so the command asks first if the table has items. It is safe to repeat an
+import. It needs the invoke scope.`,
 		Example: `  covey table import orders orders.json.gz
   covey table import orders ./AWSDynamoDB/01693685827463-2d8752fd
   covey table export orders | covey table import staging/orders -`,
@@ -61,13 +66,30 @@ safe to repeat an import that has failed or was interrupted. It needs the invoke
 			}
 			sum := &transfer{App: app, Table: name}
 			started := time.Now()
-			if err := g.importAll(cmd.Context(), c, files, sum); err != nil {
+			inputs, err := importInputs(files)
+			defer closeInputs(inputs)
+			if err != nil {
+				return err
+			}
+			check, err := g.checkAll(cmd.Context(), c, inputs, sum)
+			if err != nil {
+				return &unfinishedError{fmt.Errorf("%w\nwrote nothing to %s/%s", err, app, name)}
+			}
+			if check.Transactions > 1 && !check.Empty {
+				const risk = "write to %s/%s, which has items, in %d transactions, so that a failure or an interrupt leaves a mix of old and new items"
+				if err := g.ask(cmd, fmt.Sprintf(risk, app, name, check.Transactions)); err != nil {
+					return err
+				}
+			}
+			if err := g.importAll(cmd.Context(), c, inputs, sum); err != nil {
 				return err
 			}
 			sum.TookMS = time.Since(started).Milliseconds()
 			return g.printLine(sum, "imported %s into %s/%s in %v", sum.amount(), app, name, sum.took())
 		}),
 	}
+	yesFlag(cmd)
+	return cmd
 }
 
 // importFiles checks that the arguments exist, and replaces each directory with its files of items.
@@ -122,15 +144,122 @@ type batch struct {
 	err       error
 }
 
-// importAll writes the files to the table that sum names, and counts in it. It sends one batch at a time,
+// importInput is a file of items, which an import reads twice.
+type importInput struct {
+	file string
+	// spool gets a copy of standard input or a pipe during the first reading. It is nil for a regular file.
+	spool   *os.File
+	spooled bool
+}
+
+// importInputs returns an input for each file. The caller must close them, even after an error.
+func importInputs(files []string) (inputs []*importInput, err error) {
+	for _, file := range files {
+		in := &importInput{file: file}
+		if info, statErr := os.Stat(file); file == "-" || statErr == nil && !info.Mode().IsRegular() {
+			if in.spool, err = os.CreateTemp("", "covey-import-"); err != nil {
+				return inputs, fmt.Errorf("keep a copy of %s: %w", in.name(), err)
+			}
+			_ = os.Remove(in.spool.Name()) // otherwise it stays in the temporary directory
+		}
+		inputs = append(inputs, in)
+	}
+	return inputs, nil
+}
+
+func closeInputs(inputs []*importInput) {
+	for _, in := range inputs {
+		if in.spool != nil {
+			_ = in.spool.Close() // its content is no longer needed
+		}
+	}
+}
+
+func (in *importInput) name() string {
+	if in.file == "-" {
+		return "standard input"
+	}
+	return in.file
+}
+
+func (in *importInput) read(stdin io.Reader, send func(batch) error) error {
+	if in.spooled {
+		return readBatches(io.NewSectionReader(in.spool, 0, math.MaxInt64), send)
+	}
+	from := stdin
+	if in.file != "-" {
+		f, err := os.Open(in.file)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		from = f
+	}
+	if in.spool != nil {
+		from = io.TeeReader(from, in.spool)
+		in.spooled = true
+	}
+	return readBatches(from, send)
+}
+
+// checkAll has the node validate every line for the table that sum names, and adds up the answers.
+func (g itemCommands) checkAll(ctx context.Context, c *client.Client, inputs []*importInput, sum *transfer) (all wire.ImportCheck, _ error) {
+	progress := g.meter()
+	defer progress.clear()
+	var checked uint64
+	err := g.eachBatch(ctx, inputs, func(b batch) error {
+		check, err := persist(ctx, func(ctx context.Context) (*wire.ImportCheck, error) {
+			return c.CheckImport(ctx, sum.App, sum.Table, b.lines, b.firstLine)
+		})
+		if errors.Is(err, client.ErrNotFound) { // the table has just been found
+			return fmt.Errorf("%w; if the table still exists, upgrade the node, which cannot check an import", err)
+		} else if err != nil {
+			return err
+		}
+		all.Transactions += check.Transactions
+		all.Empty = check.Empty
+		checked += uint64(bytes.Count(b.lines, []byte("\n")))
+		progress.update("checked %d lines", checked)
+		return nil
+	})
+	return all, err
+}
+
+// importAll writes the inputs to the table that sum names, and counts in it. It sends one batch at a time,
 // which keeps two lines with one key in order. The node writes a batch as several transactions at once.
-func (g itemCommands) importAll(ctx context.Context, c *client.Client, files []string, sum *transfer) error {
+func (g itemCommands) importAll(ctx context.Context, c *client.Client, inputs []*importInput, sum *transfer) error {
+	progress := g.meter()
+	defer progress.clear()
+	partial := false // a part of one more batch may be written
+	err := g.eachBatch(ctx, inputs, func(b batch) error {
+		done, err := persist(ctx, func(ctx context.Context) (*wire.Imported, error) {
+			return c.ImportItems(ctx, sum.App, sum.Table, b.lines, b.firstLine)
+		})
+		if err != nil {
+			partial = true
+			return err
+		}
+		sum.Items += done.Items
+		sum.Bytes += uint64(len(b.lines))
+		progress.update("imported %s", sum.amount())
+		return nil
+	})
+	if err == nil {
+		return nil
+	}
+	written := itemCount(sum.Items)
+	if partial {
+		written = "at least " + written
+	}
+	return &unfinishedError{fmt.Errorf("%w\nwrote %s to %s/%s; it is safe to repeat the import, with --yes", err, written, sum.App, sum.Table)}
+}
+
+// eachBatch passes the batches of all inputs to send, until that fails. Its error says where.
+func (g itemCommands) eachBatch(ctx context.Context, inputs []*importInput, send func(batch) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	batches := make(chan batch)
-	go g.readFiles(ctx, files, batches) // it ends with ctx, or with the process if it waits for standard input
-	progress := g.meter()
-	defer progress.clear()
+	go g.readInputs(ctx, inputs, batches) // it ends with ctx, or with the process if it waits for standard input
 	for {
 		var b batch
 		var more bool
@@ -140,49 +269,31 @@ func (g itemCommands) importAll(ctx context.Context, c *client.Client, files []s
 		}
 		switch {
 		case ctx.Err() != nil:
-			return importError(sum, errors.New("the import was interrupted"), false)
+			return errImportInterrupted
 		case !more:
 			return nil
 		case b.err != nil:
-			return importError(sum, fmt.Errorf("import %s: %w", b.file, b.err), false)
+			return fmt.Errorf("import %s: %w", b.file, b.err)
 		}
-		done, err := persist(ctx, func(ctx context.Context) (*wire.Imported, error) {
-			return c.ImportItems(ctx, sum.App, sum.Table, b.lines, b.firstLine)
-		})
+		err := send(b)
 		answer, answered := errors.AsType[*client.Error](err)
 		switch {
 		case answered && answer.Code == wire.CodeBadRequest:
-			return importError(sum, fmt.Errorf("import %s: %s", b.file, answer.Detail), false)
+			return fmt.Errorf("import %s: %s", b.file, answer.Detail)
 		case err != nil && ctx.Err() != nil:
-			return importError(sum, errors.New("the import was interrupted"), true)
+			return errImportInterrupted
 		case err != nil:
-			return importError(sum, fmt.Errorf("import %s from line %d: %w", b.file, b.firstLine, err), true)
+			return fmt.Errorf("import %s from line %d: %w", b.file, b.firstLine, err)
 		}
-		sum.Items += done.Items
-		sum.Bytes += uint64(len(b.lines))
-		progress.update("imported %s", sum.amount())
 	}
 }
 
-// importError adds how far the import has come. partial means that a part of one more batch may be written.
-func importError(sum *transfer, err error, partial bool) error {
-	written := itemCount(sum.Items)
-	if partial {
-		written = "at least " + written
-	}
-	return &unfinishedError{fmt.Errorf("%w\nwrote %s to %s/%s; it is safe to repeat the import", err, written, sum.App, sum.Table)}
-}
-
-// readFiles sends the batches of all files, and then closes the channel.
-func (g itemCommands) readFiles(ctx context.Context, files []string, to chan<- batch) {
+// readInputs sends the batches of all inputs, and then closes the channel.
+func (g itemCommands) readInputs(ctx context.Context, inputs []*importInput, to chan<- batch) {
 	defer close(to)
-	for _, file := range files {
-		name := file
-		if file == "-" {
-			name = "standard input"
-		}
+	for _, in := range inputs {
 		send := func(b batch) error {
-			b.file = name
+			b.file = in.name()
 			select {
 			case to <- b:
 				return nil
@@ -190,23 +301,11 @@ func (g itemCommands) readFiles(ctx context.Context, files []string, to chan<- b
 				return ctx.Err()
 			}
 		}
-		if err := g.readFile(file, send); err != nil {
+		if err := in.read(g.env.Stdin, send); err != nil {
 			_ = send(batch{err: err}) // it fails only if the import has ended
 			return
 		}
 	}
-}
-
-func (g itemCommands) readFile(file string, send func(batch) error) error {
-	if file == "-" {
-		return readBatches(g.env.Stdin, send)
-	}
-	f, err := os.Open(file)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	return readBatches(f, send)
 }
 
 // readBatches divides plain or gzipped text into batches of whole lines.

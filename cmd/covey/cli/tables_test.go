@@ -45,8 +45,14 @@ func TestLargeImportKeepsItsOrderAndLineNumbers(t *testing.T) {
 	if _, errs := covey(input.String()+"{", "table import t -"); !strings.Contains(errs, fmt.Sprintf("standard input: line %d: invalid JSON", keys*rounds+1)) {
 		t.Errorf("a bad last line gave %q", errs)
 	}
+	if out, errs := covey("", "table export t"); out != "" {
+		t.Errorf("the failed import has written %d bytes; %s", len(out), errs)
+	}
 	if out, errs := covey(input.String(), "table import t -"); !strings.Contains(out, fmt.Sprint("imported ", keys*rounds)) {
 		t.Fatalf("the repeated import gave %q, %q", out, errs)
+	}
+	if _, errs := covey(strings.ReplaceAll(input.String(), "round", "other"), "table import t -"); !strings.Contains(errs, "pass --yes") {
+		t.Errorf("an import in several transactions into a table with items gave %q", errs)
 	}
 	for line, last := range map[string]string{"item list t": `"round":2`, "table export t": `"round":{"N":"2"}`} {
 		out, errs := covey("", line)
@@ -65,7 +71,7 @@ func TestInterruptsSayWhatIsLeft(t *testing.T) {
 		ctx, interrupt := context.WithCancel(t.Context())
 		defer interrupt()
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if strings.HasSuffix(r.URL.Path, "/status") || r.URL.Query().Has("line") {
+			if strings.HasSuffix(r.URL.Path, "/status") || strings.HasSuffix(r.URL.Path, "/import") && r.URL.Query().Has("line") {
 				_, _ = io.Copy(io.Discard, r.Body)
 				interrupt()
 				<-r.Context().Done()

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"math"
 	"os"
 	"regexp"
 	"strconv"
@@ -20,11 +21,29 @@ import (
 // maxSchema bounds the bytes of a dump's statements that insert no rows, which stay in memory.
 const maxSchema = 64 << 20
 
-// Run runs a script. Up to about 5 MB and 20,000 statements are one transaction; more take several. After each, it calls
-// each with their results.
-func (db DB) Run(ctx context.Context, script io.Reader, each func([]wire.SQLResult)) error {
-	done := 0
+// Run runs a script, but only once it has read all of it. Up to about 5 MB and 20,000 statements are one transaction. More
+// take several, so Run first calls accept with their number, and returns its error. After each transaction, it calls each.
+func (db DB) Run(ctx context.Context, script io.Reader, accept func(transactions int) error, each func([]wire.SQLResult)) error {
+	var all batchSpool
+	defer all.close()
 	for batch, err := range batches(sqlscript.Statements(script), batchBytes) {
+		if err == nil {
+			err = all.add(batch)
+		}
+		if err != nil {
+			return unchanged(fmt.Errorf("read the script: %w", err))
+		}
+	}
+	if all.count == 0 {
+		return errors.New("there are no statements")
+	}
+	if all.count > 1 {
+		if err := accept(all.count); err != nil {
+			return err
+		}
+	}
+	done := 0
+	for batch, err := range all.batches {
 		if err != nil {
 			return fmt.Errorf("read the script, of which %d statements have taken effect: %w", done, err)
 		}
@@ -37,10 +56,49 @@ func (db DB) Run(ctx context.Context, script io.Reader, each func([]wire.SQLResu
 		each(results[min(1, len(results)):])
 		done += len(batch)
 	}
-	if done == 0 {
-		return errors.New("there are no statements")
-	}
 	return nil
+}
+
+// batchSpool keeps the first batch of a script in memory, and any others in a temporary file.
+type batchSpool struct {
+	count int
+	first []string
+	rest  *os.File
+}
+
+func (s *batchSpool) add(batch []string) (err error) {
+	s.count++
+	if s.count == 1 {
+		s.first = batch
+		return nil
+	}
+	if s.rest == nil {
+		if s.rest, err = os.CreateTemp("", "covey-script-"); err != nil {
+			return err
+		}
+		_ = os.Remove(s.rest.Name()) // otherwise it stays in the temporary directory
+	}
+	return json.NewEncoder(s.rest).Encode(batch)
+}
+
+func (s *batchSpool) batches(yield func([]string, error) bool) {
+	if !yield(s.first, nil) || s.rest == nil {
+		return
+	}
+	rest := json.NewDecoder(io.NewSectionReader(s.rest, 0, math.MaxInt64))
+	for range s.count - 1 {
+		var batch []string
+		err := rest.Decode(&batch)
+		if !yield(batch, err) {
+			return
+		}
+	}
+}
+
+func (s *batchSpool) close() {
+	if s.rest != nil {
+		_ = s.rest.Close() // its content is no longer needed
+	}
 }
 
 // batches groups statements up to maxBytes of JSON, or one if that is larger. It ends at the first error.

@@ -76,7 +76,7 @@ func TestAViewThatEndsInACommentCanBeImportedAgain(t *testing.T) {
 	if err := db.Export(t.Context(), &script, func(int) {}); err != nil {
 		t.Fatal(err)
 	}
-	if err := db.Run(t.Context(), strings.NewReader(script.String()), func([]wire.SQLResult) {}); err != nil {
+	if err := db.Run(t.Context(), strings.NewReader(script.String()), nil, func([]wire.SQLResult) {}); err != nil {
 		t.Errorf("%v in:\n%s", err, &script)
 	}
 }
@@ -152,4 +152,30 @@ func TestASlowExportKeepsItsDatabaseOpen(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+func TestAScriptRunsInPartsOnlyIfItIsWholeAndAccepted(t *testing.T) {
+	t.Parallel()
+	large := strings.Repeat("DELETE FROM a;", 2*batchStatements+1)
+	declined := errors.New("declined")
+	for name, tc := range map[string]struct {
+		script     string
+		answer     error
+		statements int
+	}{
+		"one transaction": {"DELETE FROM a", declined, 1},
+		"declined":        {large, declined, 0},
+		"accepted":        {large, nil, 2*batchStatements + 1},
+		"cut short":       {"BEGIN;" + large, nil, 0},
+	} {
+		ran := 0
+		db := DB(func(_ context.Context, statements ...string) ([]wire.SQLResult, error) {
+			ran += len(statements) - 1 // the first defers the foreign keys
+			return nil, nil
+		})
+		err := db.Run(t.Context(), strings.NewReader(tc.script), func(int) error { return tc.answer }, func([]wire.SQLResult) {})
+		if ran != tc.statements || (err == nil) != (ran > 0) {
+			t.Errorf("%s: %d statements have run, want %d; %v", name, ran, tc.statements, err)
+		}
+	}
 }

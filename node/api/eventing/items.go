@@ -58,6 +58,11 @@ func (s *Items) Routes() []rest.Route {
 			Method: "POST", Path: oneTable + "/import", Action: auth.Invoke, Handle: s.importItems,
 			In: rest.Media("application/x-ndjson"), Out: wire.Imported{}, Params: "line",
 		},
+		// CheckImport validates the lines of an import, and writes nothing.
+		{
+			Method: "POST", Path: oneTable + "/import/check", Action: auth.Invoke, Handle: s.checkImport,
+			In: rest.Media("application/x-ndjson"), Out: wire.ImportCheck{}, Params: "line",
+		},
 	}
 }
 

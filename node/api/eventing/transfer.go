@@ -14,6 +14,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events/table/attribute"
 	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/internal/budget"
@@ -71,21 +72,8 @@ func (s *Items) importItems(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	q := c.Query()
-	firstLine := q.Int("line", 1, 1, math.MaxInt/2)
-	if q.Err != nil {
-		return q.Err
-	}
 	ctx := causedBy(c)
-	body, err := readImport(c)
-	if err != nil {
-		return err
-	}
-	t, err := s.Typed.Open(ctx, source)
-	if err != nil {
-		return err
-	}
-	puts, lines, err := parseImport(t, body, firstLine)
+	puts, lines, err := s.itemsToImport(c, source)
 	if err != nil {
 		return err
 	}
@@ -99,6 +87,41 @@ func (s *Items) importItems(c *rest.Request) error {
 		return err
 	}
 	return c.Reply(http.StatusOK, wire.Imported{Items: lines})
+}
+
+// checkImport serves POST …/import/check.
+func (s *Items) checkImport(c *rest.Request) error {
+	source, err := s.typedSource(c)
+	if err != nil {
+		return err
+	}
+	puts, _, err := s.itemsToImport(c, source)
+	if err != nil {
+		return err
+	}
+	status, err := s.Typed.Status(c.R.Context(), source)
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, wire.ImportCheck{Transactions: len(chunksOf(puts)), Empty: status.Items == 0})
+}
+
+// itemsToImport applies parseImport to a request.
+func (s *Items) itemsToImport(c *rest.Request, source *clusterpb.Source) (puts []importedItem, lines uint64, _ error) {
+	q := c.Query()
+	firstLine := q.Int("line", 1, 1, math.MaxInt/2)
+	if q.Err != nil {
+		return nil, 0, q.Err
+	}
+	body, err := readImport(c)
+	if err != nil {
+		return nil, 0, err
+	}
+	t, err := s.Typed.Open(c.R.Context(), source)
+	if err != nil {
+		return nil, 0, err
+	}
+	return parseImport(t, body, firstLine)
 }
 
 // readImport reads the body, and reserves the memory for its items.

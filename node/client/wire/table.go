@@ -82,6 +82,14 @@ type Imported struct {
 	Items uint64 `json:"items"`
 }
 
+// ImportCheck says what an import would do.
+type ImportCheck struct {
+	// Transactions is how many the items need. A failure leaves the items of some of them written.
+	Transactions int `json:"transactions"`
+	// Empty means that the table has no items yet.
+	Empty bool `json:"empty"`
+}
+
 // ExportPage is a part of a typed table, of about 1 MiB.
 type ExportPage struct {
 	// Items holds the lines of DynamoDB's JSON export format, such as {"Item":{"id":{"S":"a"}}}.
