@@ -350,6 +350,8 @@ func (x *webExchange) Read(p []byte) (int, error) {
 	case err == nil:
 	case !errors.Is(err, io.EOF):
 		err = x.classify(err)
+	case x.endedByCrash():
+		err = &ExitError{Cause: errors.New("the server exited during its response")}
 	case !x.proxied && trailer.Get(headerErrorType) != "":
 		err = serverError(trailer, x.response.StatusCode, nil)
 	default:
@@ -357,6 +359,33 @@ func (x *webExchange) Read(p []byte) (int, error) {
 		x.finish()
 	}
 	return n, err
+}
+
+// endedByCrash is asked at the end of a body. Without a length or chunks, a body ends when the server
+// closes the connection, and a crash does that too.
+func (x *webExchange) endedByCrash() bool {
+	r := x.response
+	framed := r.ContentLength >= 0 || len(r.TransferEncoding) > 0 || r.Body == http.NoBody
+	if framed || r.StatusCode == http.StatusSwitchingProtocols {
+		return false
+	}
+	return !x.c.accepts(x.ctx) && x.c.crashed(x.ctx)
+}
+
+// accepts reports whether the server accepts an empty connection, which it does not log as a request.
+// A dying server may still be listening, but then the kernel resets the connection. This spares the
+// usual response the wait in crashed.
+func (c *webConn) accepts(ctx context.Context) bool {
+	deadline := time.Now().Add(exitWait)
+	conn, err := c.pool.dial(ctx, deadline)
+	if err != nil {
+		return false
+	}
+	defer conn.close()
+	_ = conn.SetDeadline(deadline) // the read reports a closed connection
+	_ = conn.CloseWrite()
+	_, err = conn.read(make([]byte, 1), false)
+	return err == nil || errors.Is(err, io.EOF)
 }
 
 // finish returns the connection to the pool after a complete response, if possible. Some

@@ -23,7 +23,7 @@ import (
 )
 
 // fakeServer plays the runtime and a server. respond gets the number of earlier requests on
-// the connection, and returns the raw response, or "" to hang up.
+// the connection, and returns the raw response, or "" to hang up. It also hangs up after one in HTTP/1.0.
 func fakeServer(t *testing.T, respond func(earlier int) string) *webConn {
 	t.Helper()
 	l, err1 := net.Listen("tcp", "127.0.0.1:0")
@@ -39,7 +39,8 @@ func fakeServer(t *testing.T, respond func(earlier int) string) *webConn {
 			if _, err := http.ReadRequest(r); err != nil {
 				return
 			}
-			if written, _ := io.WriteString(conn, respond(n)); written == 0 {
+			response := respond(n)
+			if written, _ := io.WriteString(conn, response); written == 0 || strings.HasPrefix(response, "HTTP/1.0") {
 				return
 			}
 		}
@@ -125,6 +126,23 @@ func TestOddResponsesAffectOnlyTheirOwnRequest(t *testing.T) {
 			if _, failed := errors.AsType[*FunctionError](err); got != tc.want || failed != (tc.want == "") {
 				t.Errorf("%s: got %q, %v", name, got, err)
 			}
+		}
+	}
+}
+
+func TestResponseWithoutALengthIsWholeOnlyIfItsServerLives(t *testing.T) {
+	t.Parallel()
+	for _, crashes := range []bool{false, true} {
+		var c atomic.Pointer[webConn]
+		c.Store(fakeServer(t, func(int) string {
+			if crashes { // the runtime can no longer connect to the server
+				_ = c.Load().pool.runtime.CloseWrite()
+			}
+			return "HTTP/1.0 200 OK\r\n\r\nsome"
+		}))
+		got, err := send(t, c.Load(), "GET")
+		if _, exited := errors.AsType[*ExitError](err); exited != crashes || !crashes && got != "some" {
+			t.Errorf("with crashes = %v: got %q, %v", crashes, got, err)
 		}
 	}
 }
