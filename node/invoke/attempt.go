@@ -399,6 +399,11 @@ func (p *Path) local(ctx context.Context, t *target, call *plugins.Call) (*plugi
 		return nil, err
 	}
 	t.counts.ranHere(err)
+	if err == nil && !call.Proxied && !validStatus(resp.Status) {
+		err = &plugins.FunctionError{Type: "InvalidStatus", Message: fmt.Sprintf("the function set the HTTP status %d; set one from 200 to 599", resp.Status)}
+		resp.Release()
+		resp = nil
+	}
 	if errors.Is(err, executor.ErrCrowded) {
 		err = &plugins.FunctionError{Type: plugins.TypeCrowded, Message: err.Error(), Unhandled: true}
 	}
@@ -421,6 +426,9 @@ func (p *Path) local(ctx context.Context, t *target, call *plugins.Call) (*plugi
 	}
 	return resp, err
 }
+
+// validStatus reports whether a function's status, which is 0 if it has set none, can end an HTTP request.
+func validStatus(status uint16) bool { return status == 0 || status >= 200 && status <= 599 }
 
 // classify reduces an attempt's outcome to either a result or a platform error. A failure
 // of the function itself is a result.

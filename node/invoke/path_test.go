@@ -181,6 +181,20 @@ func TestWarmCallRunsHere(t *testing.T) {
 	}
 }
 
+func TestInvalidStatusFailsTheCall(t *testing.T) {
+	t.Parallel()
+	for status, valid := range map[uint16]bool{0: true, 200: true, 599: true, 7: false, 101: false, 600: false} {
+		w := newFixture(t, nil)
+		w.load = capacity.Load{Instances: 1, Free: 1}
+		w.local = func(*plugins.Call) (*plugins.Result, error) {
+			return &plugins.Result{Result: frame.Result{Status: status}}, nil
+		}
+		if resp, err := w.invoke(&plugins.Call{}); err != nil || (resp.FunctionError == nil) != valid {
+			t.Errorf("status %d: got %+v, %v", status, resp, err)
+		}
+	}
+}
+
 func TestRefusedCallIsSentElsewhereAsTheSameAttempt(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, nil)

@@ -3,6 +3,7 @@ package covey
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/covey-dev/covey/plugins/frame"
@@ -147,9 +148,13 @@ func SetContentType(ctx context.Context, contentType string) {
 }
 
 // SetStatus sets the HTTP status on routes that forward it. An error status does not
-// fail the call.
+// fail such a call, but a nested call's caller gets it as an error. A status outside of
+// 200 to 599 fails any call, except for 0, which means the default.
 func SetStatus(ctx context.Context, status int) {
-	if c := fromContext(ctx); c != nil && status >= 100 && status <= 999 {
+	if status < 0 || status > math.MaxUint16 {
+		status = math.MaxUint16 // a conversion could make it valid
+	}
+	if c := fromContext(ctx); c != nil {
 		c.result.Status = uint16(status)
 	}
 }

@@ -73,8 +73,10 @@ func TestSettersFillResult(t *testing.T) {
 	t.Parallel()
 	c := &call{Context: t.Context()}
 	SetContentType(c, "image/jpeg")
+	if SetStatus(c, 1<<16+200); c.result.Status < 600 {
+		t.Errorf("an invalid status became %d, which the node would accept", c.result.Status)
+	}
 	SetStatus(c, 201)
-	SetStatus(c, 7) // Not a status.
 	SetAttribute(c, "a", "1")
 	SetAttribute(c, "a", "2")
 	want := frame.Result{ContentType: "image/jpeg", Status: 201, Attributes: frame.Attributes{{Name: "a", Value: "1"}, {Name: "a", Value: "2"}}}
