@@ -7,11 +7,12 @@ package frame
 // The value is the item as a JSON object. Such a table has no revisions, times to live or prefixes.
 //
 // An operation's meaning never changes; an incompatible change needs a new name.
-// Options may be added, and a node ignores unknown ones. An unknown operation fails
-// with [ErrorUnknownOperation], so that the function can fall back.
+// Options may be added, and a node keeps an unknown one as the user's attribute, after the prefix
+// "sender-". An unknown operation fails with [ErrorUnknownOperation], so that the function can fall back.
 const (
 	// OpInvoke calls the function Target, which may have a ":qualifier". The body,
-	// content type and attributes are passed through in both directions.
+	// content type and attributes are passed through in both directions. A status of 300
+	// or more is an error of a type such as "HTTP404", whose message is the start of the body.
 	OpInvoke = "invoke"
 	// OpSubmit is an asynchronous, durable OpInvoke. It accepts OptionKey and
 	// OptionDedup, and returns OptionID.

@@ -1,7 +1,11 @@
 package hostcall
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"net/http"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/events/dispatch"
@@ -9,6 +13,9 @@ import (
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
+
+// maxStatusText is how much of a response with an error status becomes the error's message.
+const maxStatusText = 8 << 10
 
 // requestOf builds the invocation that r requests.
 func requestOf(r *request) *plugins.Call {
@@ -47,6 +54,11 @@ func (s *Server) invoke(ctx context.Context, r *request) (*plugins.HostReply, er
 	if err != nil {
 		resp.Release()
 		return nil, err
+	}
+	if resp.Status >= http.StatusMultipleChoices { // the caller would otherwise take the body for an answer
+		defer resp.Release()
+		text := strings.ToValidUTF8(string(body[:min(len(body), maxStatusText)]), "\uFFFD")
+		return nil, &plugins.FunctionError{Type: fmt.Sprint("HTTP", resp.Status), Message: cmp.Or(text, http.StatusText(int(resp.Status)))}
 	}
 	reply := &plugins.HostReply{Body: body, Release: resp.Release}
 	reply.ContentType = resp.ContentType

@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/permission"
 	"github.com/covey-dev/covey/node/auth"
@@ -94,7 +95,7 @@ type request struct {
 func (s *Server) Serve(ctx context.Context, caller executor.Guest, call *plugins.HostCall) (*plugins.HostReply, error) {
 	r := &request{HostCall: call, caller: caller, options: map[string]string{}, depth: call.Depth + 1}
 	for _, a := range call.Attributes {
-		if strings.HasPrefix(a.Name, frame.OptionPrefix) {
+		if isOption(a.Name) {
 			r.options[a.Name] = a.Value
 			continue
 		}
@@ -103,10 +104,23 @@ func (s *Server) Serve(ctx context.Context, caller executor.Guest, call *plugins
 		}
 		r.attributes[a.Name] = a.Value
 	}
+	if r.attributes != nil { // the SDKs hide these names when they read an object
+		r.attributes = asserted.Escape(r.attributes, func(name string) bool { return strings.HasPrefix(name, frame.OptionPrefix) })
+	}
 	if call.Op != frame.OpInvoke {
 		ctx = events.WithCause(ctx, r.cause())
 	}
 	return s.serveBudgeted(ctx, r)
+}
+
+// isOption reports whether a request's attribute controls its operation. Any other is the user's, whatever its prefix.
+func isOption(name string) bool {
+	switch name {
+	case frame.OptionTrace, frame.OptionKey, frame.OptionDedup, frame.OptionDelay, frame.OptionRevision, frame.OptionTTL,
+		frame.OptionOffset, frame.OptionLength, frame.OptionAfter, frame.OptionMax, frame.OptionUpload, frame.OptionPart:
+		return true
+	}
+	return false
 }
 
 // serveBudgeted runs a call and keeps its memory reserved until the reply is released.

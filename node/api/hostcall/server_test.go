@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -87,6 +88,9 @@ func (noBlobs) Put(context.Context, io.Reader) (string, int64, error) {
 func (noBlobs) Open(context.Context, string) (io.ReadCloser, error) { return nil, errors.New("none") }
 
 func (n *fixture) Invoke(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+	if status, err := strconv.ParseUint(req.Qualifier, 10, 16); err == nil && req.Function == "status" {
+		return &plugins.Result{Result: frame.Result{Status: uint16(status)}, Body: []byte("body")}, nil
+	}
 	if req.Function == "other" {
 		return &plugins.Result{FunctionError: &plugins.FunctionError{Type: "NoWings", Message: "cannot fly"}}, nil
 	}
@@ -292,7 +296,7 @@ func TestAFunctionCannotChooseTheMethodOfItsCall(t *testing.T) {
 	t.Parallel()
 	n := open(t)
 	n.must(frame.OpSubmit, "report:live", "", "http-method", "DELETE", "covey-trigger", "admin")
-	if got := n.calls[0].Attributes; len(got) != 1 || got.Get("sender-http-method") != "DELETE" {
+	if got := n.calls[0].Attributes; len(got) != 2 || got.Get("sender-http-method") != "DELETE" || got.Get("sender-covey-trigger") != "admin" {
 		t.Errorf("got %v", got)
 	}
 }
@@ -310,4 +314,25 @@ func TestPrefixOfAPermissionAppliesToAPartitionKey(t *testing.T) {
 	}
 	_, err := n.ask(frame.OpPut, "table/carts/ann", `{"buyer":"bob"}`)
 	n.wantFailure(frame.ErrorInvalid, err)
+}
+
+func TestNestedCallFailsWithItsCalleesStatus(t *testing.T) {
+	t.Parallel()
+	n := open(t)
+	for status, fails := range map[string]bool{"0": false, "201": false, "302": true, "404": true, "500": true} {
+		_, err := n.ask(frame.OpInvoke, "status:"+status, "")
+		if named := strings.Contains(fmt.Sprint(err), "HTTP"+status+": body"); named != fails || (err != nil) != fails {
+			t.Errorf("status %s: got %v", status, err)
+		}
+	}
+}
+
+func TestAttributeThatLooksLikeAnOptionIsKept(t *testing.T) {
+	t.Parallel()
+	n := open(t)
+	n.must(frame.OpPut, "bucket/pictures/egg", "x", "covey-size", "large", "covey-colour", "brown")
+	got := n.must(frame.OpGet, "bucket/pictures/egg", "").Attributes
+	if got.Get("sender-covey-size") != "large" || got.Get("sender-covey-colour") != "brown" || got.Get(frame.OptionSize) != "1" {
+		t.Errorf("the object has the attributes %v", got)
+	}
 }

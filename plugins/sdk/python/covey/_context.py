@@ -136,7 +136,7 @@ class Context:
         self._reply_content_type = content_type
 
     def set_status(self, status):
-        """Set the HTTP status on routes that forward it. An error status does not fail the call."""
+        """Set the HTTP status on routes that forward it. A nested call's caller gets one from 300 up as an error."""
         if not 100 <= status <= 999:
             raise ValueError(f"{status} is not an HTTP status")
         self._reply_status = status
