@@ -1,6 +1,7 @@
 // Invokes other functions, and encodes and decodes payloads.
 'use strict';
 
+const { log } = require('./log.js');
 const shared = require('./shared.js');
 
 // encode returns the body and content type for a value. Values other than bytes and
@@ -34,7 +35,31 @@ function parse(body) {
 	if (decoded === undefined) {
 		throw new SyntaxError('the JSON is not in UTF-8');
 	}
-	return JSON.parse(decoded);
+	return parseText(decoded);
+}
+
+// Only an integer of 16 digits or more can exceed 2^53. This also matches within a string.
+const longInteger = /(?<![\d."])\d{16,}(?![\d.eE"])/;
+let hasWarned = false;
+
+// parseText is JSON.parse, but warns once in each process if that rounds an integer.
+function parseText(source) {
+	const value = JSON.parse(source);
+	if (!hasWarned && longInteger.test(source) && roundsAnInteger(source)) {
+		hasWarned = true;
+		log.warn('JavaScript has rounded an integer beyond 2^53 in JSON; send it as a string, or parse the raw bytes, such as context.payload');
+	}
+	return value;
+}
+
+// roundsAnInteger takes valid JSON. It drops the escapes first, because a pattern for strings with escapes could overflow the stack.
+function roundsAnInteger(source) {
+	for (const [token] of source.replace(/\\./g, '').matchAll(/"[^"]*"|[\d.eE+-]+/g)) {
+		if (/^-?\d{16,}$/.test(token) && String(Number(token)) !== token) {
+			return true;
+		}
+	}
+	return false;
 }
 
 // decode parses a body as JSON if the content type is JSON or missing, and throws
@@ -95,4 +120,4 @@ function decodeReply({ body, contentType }) {
 	}
 }
 
-module.exports = { decode, encode, invoke };
+module.exports = { decode, encode, invoke, parseText };

@@ -3,7 +3,7 @@
 
 const shared = require('./shared.js');
 const { CoveyError } = require('./errors.js');
-const { encode } = require('./invoke.js');
+const { encode, parseText } = require('./invoke.js');
 
 const emptyBody = { body: Buffer.alloc(0), contentType: '' };
 // How much of a large object one host call transfers.
@@ -60,7 +60,7 @@ class Item {
 	}
 
 	json() {
-		return JSON.parse(this.text());
+		return parseText(this.text());
 	}
 
 	text() {

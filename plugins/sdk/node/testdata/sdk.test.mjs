@@ -124,3 +124,14 @@ test('log output is human-readable outside a node', () => {
 	assert.equal(stderr, 'warn: stock is low {"item":"1"}\ninfo: x\nerror: Symbol(Symbol.iterator)\n');
 	assert.equal(typeof log.trace, 'function');
 });
+
+test('a rounded integer is reported once', (t) => {
+	const { decode } = createRequire(import.meta.url)('./node_modules/covey/invoke.js');
+	const written = t.mock.method(process.stderr, 'write', () => true).mock;
+	const parse = (text) => decode(Buffer.from(text), 'application/json');
+	parse('[9007199254740991, 0.30000000000000004, 100000000000000000000, "an \\" id 9007199254740993 in text"]');
+	assert.equal(written.callCount(), 0);
+	parse('{"id":-9007199254740993}');
+	parse('{"id":9007199254740993}');
+	assert.equal(written.callCount(), 1);
+});
