@@ -232,6 +232,7 @@ func TestIntegrationPreloadRefusesWhatWorkersWouldShare(t *testing.T) {
 		{"os", `open(path, os.O_RDWR | os.O_CREAT); os.dup2(kept, 0); os.close(kept)`, "descriptor 0 ("},
 		{"sqlite3", "connect(path)", "/data, open for writing"},
 		{"tempfile", `TemporaryFile("a+")`, "(deleted), open for writing"},
+		{"tempfile", "TemporaryDirectory()", "share the TemporaryDirectory"},
 		{"os", "pipe()", "(a pipe)"},
 		{"multiprocessing", "Pipe()", "one of a pair of sockets"},
 		{"select", "epoll()", "eventpoll"},
@@ -261,4 +262,27 @@ def handler(event, context):
         return {"error": errno.errorcode[err.errno]}
 `, nil)
 	want(t, f.must("{}"), `{"error":"EBADF"}`)
+}
+
+func TestIntegrationPreloadKeepsAndNamesAFilledTemporaryDirectory(t *testing.T) {
+	t.Parallel()
+	f := loadSource(t, `import os, tempfile, snapshot_restore_py
+folder = tempfile.TemporaryDirectory()
+model = folder.name + "/model"
+open(model, "w").close()
+def handler(event, context): pass
+@snapshot_restore_py.register_after_restore
+def own_folder():
+    global folder
+    folder = tempfile.TemporaryDirectory()
+    os.stat(model)
+`, nil)
+	if _, err := f.conn.Ready(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	f.drain()
+	f.ended()
+	if log := f.stderr.String(); !strings.Contains(log, "all workers share the TemporaryDirectory") {
+		t.Errorf("there is no warning in %q", log)
+	}
 }

@@ -1,8 +1,11 @@
 """Separates a forked worker from the state of libraries. For open files, see descriptors.py."""
 
 import gc
+import os
 import signal
 import sys
+
+import covey
 
 from . import loader
 
@@ -12,6 +15,30 @@ def reseed():
     numpy_random = sys.modules.get("numpy.random")
     if numpy_random is not None:
         numpy_random.seed()
+
+
+class TemporaryDirectories:
+    """The TemporaryDirectory objects of the import. Without preload, each worker would have its own."""
+
+    def __init__(self):
+        module = sys.modules.get("tempfile")
+        objects = gc.get_objects() if module else ()
+        found = (o for o in objects if issubclass(type(o), module.TemporaryDirectory))
+        self._all = [o for o in found if os.path.isdir(getattr(o, "name", ""))]
+
+    def check(self):
+        """Fail the start for an empty one, which can only be meant for writing. A filled one may hold a model."""
+        for directory in self._all:
+            problem = f"all workers share the TemporaryDirectory {directory.name}"
+            remedy = "create it in a hook of register_after_restore, or in the handler"
+            if not os.listdir(directory.name):
+                raise covey.Error("SharedDirectory", f"with preload, {problem}; {remedy}")
+            covey._log.write_line(30, f"preload: {problem}; if calls write there, {remedy}")
+
+    def disown(self):
+        """Keep a worker that drops such an object from deleting the files of all workers."""
+        for directory in self._all:
+            directory._finalizer.detach()
 
 
 class EventLoops:

@@ -42,6 +42,8 @@ class _Snapshot:
         _run_hooks(reversed(_hooks("get_before_snapshot")), "Runtime.BeforeSnapshotError")
         self._loops = inherited.EventLoops()
         self._descriptors.check({*instance.descriptors(), *instance.first.files, *self._loops.descriptors()})
+        self._directories = inherited.TemporaryDirectories()
+        self._directories.check()
         _warn()
         gc.freeze()  # A collection would copy every page that it visits.
         gc.enable()  # The module's threads go on in this process.
@@ -58,6 +60,7 @@ class _Snapshot:
     def _restore(self, worker):
         # The supervisor runs the module's exit handlers. Here they would remove the files of all workers.
         atexit._clear()
+        self._directories.disown()
         self._descriptors.separate({*worker.descriptors(), *worker.output.readers, *self._loops.descriptors()})
         self._loops.renew()
         inherited.reseed()
