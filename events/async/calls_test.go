@@ -250,7 +250,7 @@ func TestCancelledCallsStopOrNeverRun(t *testing.T) {
 		o.until(fmt.Sprint("r", i), StatusRunning)
 	}
 	for _, id := range []string{"r5", "r0"} {
-		if err := o.calls.Cancel(t.Context(), "default", id); err != nil {
+		if _, err := o.calls.Cancel(t.Context(), "default", id); err != nil {
 			t.Fatal(err)
 		}
 		o.until(id, dispatch.StatusCancelled)
@@ -258,8 +258,27 @@ func TestCancelledCallsStopOrNeverRun(t *testing.T) {
 	if _, ok := ran.Load("r5"); ok {
 		t.Error("a call ran although it was cancelled while it waited")
 	}
-	if err := o.calls.Cancel(t.Context(), "default", "r5"); !errors.Is(err, events.ErrNotFound) {
+	if _, err := o.calls.Cancel(t.Context(), "default", "r5"); !errors.Is(err, events.ErrNotFound) {
 		t.Errorf("cancelled again: %v", err)
+	}
+}
+
+func TestCancelSaysWhenTheNextJobMayOverlap(t *testing.T) {
+	t.Parallel()
+	for _, key := range []string{"", "photos"} {
+		o := open(t, func(context.Context, *plugins.Call) (*plugins.Result, error) {
+			<-t.Context().Done() // the job is slow to stop
+			return nil, plugins.ErrCanceled
+		})
+		job := &eventspb.Append{Queue: events.Name(events.KindAsync, "default", "f"), Message: events.Encode(&eventspb.Message{Id: "r", Key: key})}
+		if _, err := o.calls.cfg.Log.Append(t.Context(), job); err != nil {
+			t.Fatal(err)
+		}
+		o.until("r", StatusRunning)
+		o.calls.cfg.Rules = func(string) *dispatch.Rule { return &dispatch.Rule{App: "default", Function: "f", Job: true} }
+		if overlaps, err := o.calls.Cancel(t.Context(), "default", "r"); err != nil || overlaps != (key != "") {
+			t.Errorf("with the key %q: got %v, %v", key, overlaps, err)
+		}
 	}
 }
 
@@ -283,12 +302,12 @@ func TestCallLookupIgnoresOtherQueues(t *testing.T) {
 			if _, err := o.calls.cfg.Store.Commit(t.Context(), &eventspb.Txn{Appends: []*eventspb.Append{other}}); err != nil {
 				t.Fatal(err)
 			}
-			if err := o.calls.Cancel(t.Context(), "default", "r"); !errors.Is(err, events.ErrNotFound) {
+			if _, err := o.calls.Cancel(t.Context(), "default", "r"); !errors.Is(err, events.ErrNotFound) {
 				t.Errorf("cancel before there is a call: %v", err)
 			}
 			o.accept("r", nil)
 			o.until("r", StatusRunning)
-			if err := o.calls.Cancel(t.Context(), "default", "r"); err != nil {
+			if _, err := o.calls.Cancel(t.Context(), "default", "r"); err != nil {
 				t.Fatal(err)
 			}
 			o.until("r", dispatch.StatusCancelled)

@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/asserted"
 )
 
 // The states of an unfinished call. Package dispatch defines the final states.
@@ -117,44 +118,47 @@ func (c *Calls) statusOf(app string, m *eventspb.Stored) (*Status, bool) {
 }
 
 // Cancel removes a waiting call or stops a running one. It returns events.ErrNotFound
-// if the call has finished or does not exist.
-func (c *Calls) Cancel(ctx context.Context, app, id string) error {
+// if the call has finished or does not exist. A job counts as finished while it stops, so overlaps
+// is true for a running one whose key or schedule may start another meanwhile.
+func (c *Calls) Cancel(ctx context.Context, app, id string) (overlaps bool, _ error) {
 	s, err := c.Status(ctx, app, id)
 	if err != nil {
-		return err
+		return false, err
 	}
 	if s.Status != StatusWaiting && s.Status != StatusRunning {
-		return fmt.Errorf("call %s has already finished: %w", id, events.ErrNotFound)
+		return false, fmt.Errorf("call %s has already finished: %w", id, events.ErrNotFound)
 	}
 	found, err := c.cfg.Inspector.Cancel(ctx, s.stored.GetQueue(), s.stored.GetMessage().GetId())
 	if err != nil {
-		return fmt.Errorf("cancel call %s: %w", id, err)
+		return false, fmt.Errorf("cancel call %s: %w", id, err)
 	}
 	txn := new(eventspb.Txn)
 	if found.GetState() == eventspb.State_STATE_LEASED {
 		if !s.Job {
-			return nil // the lease holder writes the result
+			return false, nil // the lease holder writes the result
 		}
 		// The leader's notice would be lost with its term or with the job's node. Ending
 		// the lease is durable, and stops the job too.
 		lease := &eventspb.Lease{Queue: found.GetQueue(), Seq: found.GetSeq(), Attempt: found.GetAttempt()}
 		txn.Settles = []*eventspb.Settle{{Lease: lease, Verdict: eventspb.Verdict_VERDICT_DONE}}
+		m := s.stored.GetMessage()
+		overlaps = m.GetKey() != "" || m.GetAttributes()[asserted.Scheduled] != ""
 	}
 	put, err := dispatch.Cancelled(&dispatch.Rule{App: app, Function: s.Function, Job: s.Job}, found, c.cfg.Clock.Now())
 	if err != nil {
-		return err
+		return false, err
 	}
 	txn.Puts = []*eventspb.Put{put}
 	switch _, err := c.cfg.Store.Commit(ctx, txn); {
 	case errors.Is(err, events.ErrLeaseLost): // the attempt has just ended, perhaps because of the notice
 		if s, err := c.Status(ctx, app, id); err != nil || s.Status == dispatch.StatusCancelled {
-			return err
+			return false, err
 		}
 		return c.Cancel(ctx, app, id)
 	case err != nil:
-		return fmt.Errorf("record cancellation of %s: %w", id, err)
+		return false, fmt.Errorf("record cancellation of %s: %w", id, err)
 	}
-	return nil
+	return overlaps, nil
 }
 
 // MaxList is the maximum number of calls that List returns.

@@ -69,9 +69,9 @@ func (f *fakeCalls) OpenResponse(_ context.Context, r *dispatch.Result) (io.Read
 	return io.NopCloser(bytes.NewReader(r.Body)), nil
 }
 
-func (f *fakeCalls) Cancel(ctx context.Context, app, id string) error {
+func (f *fakeCalls) Cancel(ctx context.Context, app, id string) (bool, error) {
 	_, err := f.Status(ctx, app, id)
-	return err
+	return false, err
 }
 
 func (f *fakeCalls) List(ctx context.Context, app string, _ async.Query) (all []async.Status, more bool, err error) {

@@ -26,7 +26,7 @@ type Async interface {
 	Lookup(ctx context.Context, app string, ids []string, unfinished bool) ([]*async.Status, error)
 	Resolve(ctx context.Context, f state.FunctionKey, qualifier, earlier string) (*state.Version, error)
 	OpenResponse(ctx context.Context, r *dispatch.Result) (io.ReadCloser, error)
-	Cancel(ctx context.Context, app, id string) error
+	Cancel(ctx context.Context, app, id string) (overlaps bool, err error)
 	List(ctx context.Context, app string, q async.Query) (calls []async.Status, more bool, err error)
 }
 
@@ -136,8 +136,13 @@ func (s *Handler) getResult(c *rest.Request) error {
 
 // cancelInvocation serves DELETE …/invocations/{id}.
 func (s *Handler) cancelInvocation(c *rest.Request) error {
-	if err := s.Async.Cancel(c.R.Context(), string(rest.AppOf(c.R)), c.R.PathValue("id")); err != nil {
+	overlaps, err := s.Async.Cancel(c.R.Context(), string(rest.AppOf(c.R)), c.R.PathValue("id"))
+	if err != nil {
 		return err
+	}
+	if overlaps {
+		c.W.Header().Add(wire.HeaderWarning, "the job may run on for its stopTimeout, and the next job of its key or schedule does not wait for that; "+
+			"if the two must not overlap, pause the trigger before you cancel a job, or check the fencing token")
 	}
 	return c.NoContent()
 }
