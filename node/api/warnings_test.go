@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -35,6 +37,20 @@ func TestRequestThatDoesLessThanItSeemsWarns(t *testing.T) {
 		got := w.Header().Get(wire.HeaderWarning) + w.Body.String()
 		if w.Code >= http.StatusMultipleChoices || !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%+v: got %d %s", c, w.Code, got)
+		}
+	}
+}
+
+func TestDeletingAFunctionNamesTheCallsThatItLeaves(t *testing.T) {
+	t.Parallel()
+	for queue, want := range map[string]bool{"async/default/echo": true, "async/default/echo2": false} {
+		s, n, plane := newEventServer(t)
+		if _, err := plane.Append(t.Context(), &eventspb.Append{Queue: queue, Message: events.Encode(&eventspb.Message{Id: "r"})}); err != nil {
+			t.Fatal(err)
+		}
+		w := do(s, "DELETE", echoPath, n.admin, "")
+		if got := w.Header().Get(wire.HeaderWarning); w.Code != http.StatusNoContent || strings.Contains(got, "calls behind (1)") != want {
+			t.Errorf("with a call in %s: got %d, %q", queue, w.Code, got)
 		}
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/clock"
@@ -30,6 +31,9 @@ import (
 	"github.com/covey-dev/covey/node/deploy"
 	"github.com/covey-dev/covey/node/keys/secrets"
 )
+
+// orphansTimeout bounds the look at a deleted function's queue, because the deletion needs no event system.
+const orphansTimeout = 5 * time.Second
 
 // Code stores uploaded code.
 type Code interface {
@@ -212,7 +216,33 @@ func (s *Functions) deleteFunction(c *rest.Request) error {
 	}
 	updateSubscriptions(c, s.Events, s.Logger, trigger.Follow(view, s.Control.View(), key.App))
 	s.Executions.reconcile(c, view, string(key.Name))
+	if warning := orphanedCalls(c.R.Context(), s.Events, key); warning != "" {
+		c.W.Header().Add(wire.HeaderWarning, warning)
+	}
 	return c.NoContent()
+}
+
+// orphanedCalls returns a warning if a deleted function leaves asynchronous calls behind, or "". Its
+// queue has no incarnation, so the next function of that name would get them.
+func orphanedCalls(ctx context.Context, broker Broker, f state.FunctionKey) string {
+	if broker == nil {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, orphansTimeout)
+	defer cancel()
+	queue := events.Name(events.KindAsync, string(f.App), string(f.Name))
+	const effect = "they become dead letters, unless a new function of this name runs them first; " +
+		"to drop them, see `covey invocation list --async` and `covey invocation cancel`"
+	found, err := broker.Inspect(ctx, queue)
+	if err != nil {
+		return fmt.Sprintf("function %s may leave asynchronous calls behind (%s); %s", f.Name, rest.FailureOf(err).Detail, effect)
+	}
+	for _, q := range found.GetQueues() {
+		if n := q.GetReady() + q.GetDelayed() + q.GetLeased(); q.GetQueue() == queue && n > 0 {
+			return fmt.Sprintf("function %s leaves asynchronous calls behind (%d); %s", f.Name, n, effect)
+		}
+	}
+	return ""
 }
 
 // listVersions serves GET …/versions, oldest first.

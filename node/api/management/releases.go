@@ -258,6 +258,13 @@ func (s *Releases) follow(c *rest.Request, p *deploy.Plan, index uint64) {
 			}
 		}
 	}
+	for _, step := range p.Steps {
+		if step.Kind == "function" && step.Action == "removed" {
+			if warning := orphanedCalls(ctx, s.Triggers.Events, state.FunctionKey{App: rest.AppOf(c.R), Name: state.FunctionName(step.Name)}); warning != "" {
+				p.Warnings = append(p.Warnings, warning)
+			}
+		}
+	}
 	for _, txn := range trigger.Follow(p.Before, s.Triggers.Control.View(), rest.AppOf(c.R)) {
 		if s.Triggers.Events != nil {
 			if _, err := s.Triggers.Events.Commit(ctx, txn); err != nil {
