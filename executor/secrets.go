@@ -158,8 +158,9 @@ func (l *processLauncher) stageSecrets(in *instance) (mounts []sandbox.Mount, re
 }
 
 // replaceStaleLocked replaces up to a quarter of the instances that are outdated. Each keeps
-// serving until its replacement is ready, so a value that breaks the start causes no outage. If
-// there is no room for another instance, the old one goes first.
+// serving until its replacement is ready, so a value that breaks the start causes no outage. As in
+// a restart, one replacement may exceed the version's maximum. Only if the node has no room for
+// another instance does the old one go first.
 func (p *pool) replaceStaleLocked(now time.Time) {
 	sealed := p.denied.sealed && p.denied.recent(now)
 	if p.unwanted || p.failing.active(now) || sealed {
@@ -173,7 +174,8 @@ func (p *pool) replaceStaleLocked(now time.Time) {
 		}
 	}
 	for range (stale+3)/4 - p.instances.starting {
-		if !p.denied.recent(now) && p.mayStartLocked(spec, now) {
+		first := p.instances.starting == 0 && p.closed == nil
+		if !p.denied.recent(now) && (first || p.mayStartLocked(spec, now)) {
 			p.startLocked(spec, now)
 		} else if p.instances.starting == 0 {
 			p.dropStaleLocked()

@@ -111,3 +111,35 @@ func TestRenewalOutlastsCallsWithAnOlderSpec(t *testing.T) {
 		}
 	})
 }
+
+func TestValueThatCannotStartIsReportedAtTheMaximum(t *testing.T) {
+	const broken = 7
+	var revision atomic.Uint64
+	onFakes(t, func(cfg *Config, _ *fakeLauncher) {
+		cfg.Unseal = func(context.Context, *Spec) (Secrets, error) {
+			if revision.Load() == broken {
+				return Secrets{Revision: broken}, ErrSecrets
+			}
+			return Secrets{Revision: revision.Load()}, nil
+		}
+	}, func(t *testing.T, r *rig) {
+		spec := testSpec(func(s *Spec) { s.Max = 1 })
+		if err := r.call(t.Context(), spec, "x"); err != nil {
+			t.Fatal(err)
+		}
+		renew := func(to uint64) []Holder {
+			all := func(*Spec) bool { return true }
+			revision.Store(to)
+			r.RenewSecrets(all, to)
+			time.Sleep(3 * time.Second)
+			synctest.Wait()
+			return r.RenewSecrets(all, to)
+		}
+		if holders := renew(broken); len(holders) != 1 || holders[0].Failure == "" {
+			t.Errorf("with a value that cannot start, the holders are %v", holders)
+		}
+		if holders := renew(broken + 1); len(holders) > 0 || r.l.living() != 1 {
+			t.Errorf("with one that can, the holders are %v, and %d instances live", holders, r.l.living())
+		}
+	})
+}
