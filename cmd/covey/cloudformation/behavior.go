@@ -29,6 +29,8 @@ type behavior struct {
 	stage string
 	// signed is described at reasonToClose.
 	signed bool
+	// public means that it has routes, and that none of them has a guard.
+	public bool
 	// endpoints chooses among the API's endpoints as AWS does. closeLeaks sets it.
 	endpoints *router
 }
@@ -228,6 +230,26 @@ func (t *translator) barriers(behaviors []*behavior, routes []siteRoute) (added 
 	return added
 }
 
+// divertedNames reports the behaviors whose pattern ends within a name, if another origin would get the longer names. No
+// route can express /admin.html for /admin*. It returns the patterns of those that may be a guard for such paths.
+func (t *translator) divertedNames(behaviors []*behavior) (guards []*node) {
+	for i, b := range behaviors {
+		if b.exact || b.pattern != b.prefix || !t.spend(nodeCost+len(behaviors)) {
+			continue
+		}
+		longer := b.prefix + "~"
+		diverts := func(later *behavior) bool { return later.covers(longer) && later.origin != b.origin }
+		if behaviorFor(behaviors, longer) != b || !slices.ContainsFunc(behaviors[i+1:], diverts) {
+			continue
+		}
+		t.note(Fails, b.at, "Covey routes by whole names, so another origin would get paths such as %ss or %[1]s.html; write %[1]s/* and, if you need it, %[1]s", b.prefix)
+		if !b.public {
+			guards = append(guards, b.at.child("PathPattern"))
+		}
+	}
+	return guards
+}
+
 // private is the guard of a route that only Covey's own callers pass.
 const private = "private"
 
@@ -325,7 +347,7 @@ func (t *translator) closeLeaks(behaviors []*behavior, routes []siteRoute) {
 // If any request does that, so does one that has no other literal segments than these three have.
 func (t *translator) leaks(behaviors []*behavior, b *behavior, protected siteRoute, r *siteRoute, here *router) bool {
 	paths := examples(protected.path, r.path, b.prefix)
-	// No route can express /api/ or /apis for /api*. Another origin may get those, but not the handler that relies on the guard.
+	// No route can express /api/ or /apis for /api*. Even with a waiver, the handler that relies on the guard must not get those.
 	if r.endpoint != nil && r.endpoint.function == protected.endpoint.function {
 		paths = append(paths, examples(protected.path, r.path, b.prefix+"~")...)
 		for _, path := range paths {

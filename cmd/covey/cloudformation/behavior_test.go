@@ -153,8 +153,8 @@ func TestNoProtectedRequestReachesAPublicRoute(t *testing.T) {
 		served := c.served(t.Fatal)
 		for _, bare := range paths {
 			for _, path := range []string{cmp.Or(bare, "/"), bare + "/"} {
-				// No route can express these for /a/* and /a*, so the bucket may answer them.
-				inexpressible := path != "/" && strings.HasSuffix(path, "/") || strings.HasPrefix(path, "/ax") || strings.HasPrefix(path, "/b/ax")
+				// No route can express this for /a/*, so the bucket may answer it.
+				inexpressible := path != "/" && strings.HasSuffix(path, "/")
 				for _, method := range []string{"GET", "POST", "PUT"} {
 					if to := served(method, path); c.protects(method, path, compiled) && (to == "api" || to == "bucket" && !inexpressible) {
 						t.Fatalf("the protected %s %s reaches the %s in:\n%s", method, path, to, transcript(Import(c.project())))
@@ -193,8 +193,12 @@ func TestAProtectedEndpointLeavesTheOthersOpen(t *testing.T) {
 			map[string]string{"GET /pay/a.pdf": "nowhere", "GET /files/a.pdf": "bucket"},
 		},
 		"a protected API before files": {
-			cdn{"Api", []cdnEndpoint{{"ANY", "/{p+}", true}, {"GET", "/api/health", false}}, []cdnBehavior{{"/api*", "api", true}, {"*", "bucket", false}}},
-			map[string]string{"GET /api": "nowhere", "GET /api/a": "nowhere", "GET /api/health": "api", "GET /index.html": "bucket"},
+			cdn{"Api", []cdnEndpoint{{"ANY", "/{p+}", true}, {"GET", "/api/health", false}}, []cdnBehavior{{"/api/*", "api", true}, {"*", "bucket", false}}},
+			map[string]string{"GET /api/a": "nowhere", "GET /api/health": "api", "GET /index.html": "bucket"},
+		},
+		"a protected start of a name before files": {
+			cdn{"Api", []cdnEndpoint{{"ANY", "/{p+}", true}}, []cdnBehavior{{"/admin*", "api", true}, {"*", "bucket", false}}},
+			map[string]string{"GET /admin": "nowhere", "GET /admin.html": "nowhere"},
 		},
 	} {
 		served := c.served(t.Fatal)
@@ -204,4 +208,18 @@ func TestAProtectedEndpointLeavesTheOthersOpen(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestAPatternThatEndsWithinANameIsReported(t *testing.T) {
+	t.Parallel()
+	const note = "another origin would get paths such as /apis"
+	site := func(protected bool, byDefault string) Input {
+		return cdn{"Api", []cdnEndpoint{{"ANY", "/{p+}", protected}}, []cdnBehavior{{"/api*", "api", true}, {"*", byDefault, true}}}.project()
+	}
+	expect(t, site(false, "api"), "!"+note)
+	expect(t, site(false, "bucket"), note, "auth: public", "!--waive")
+	guarded := site(true, "bucket")
+	expect(t, guarded, note, "!auth: public", "--waive D.CacheBehaviors.PathPattern@")
+	guarded.Stacks[0].Waive = advisedWaivers(guarded)
+	expect(t, guarded, "auth: public, staticBucket")
 }

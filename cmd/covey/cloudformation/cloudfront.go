@@ -72,8 +72,13 @@ func (t *translator) distribute(r *resource) {
 		}
 	}
 	dismissIfOff(config.entries())
-	routes := t.combine(behaviors, func(b *behavior) []siteRoute { return t.routesOf(r, b) })
+	routes := t.combine(behaviors, func(b *behavior) []siteRoute {
+		own := t.routesOf(r, b)
+		b.public = len(own) > 0 && !slices.ContainsFunc(own, func(r siteRoute) bool { return r.guard() != "" })
+		return own
+	})
 	t.closeLeaks(behaviors, routes)
+	guards = append(guards, t.divertedNames(behaviors)...)
 	closed := ""
 	if names := r.unwaived(append(guards, r.properties.unread()...)...); names != nil {
 		closed = "its distribution may restrict the viewers " + howToWaive(names)
@@ -272,7 +277,31 @@ func (t *translator) apiRoutes(r *resource, b *behavior, a *api) []siteRoute {
 	b.api = a
 	b.stage = prefix
 	b.signed = a.urlOf != nil && t.mayRead(r, b.origin, target{"function", a.urlOf.name}.arn())
+	t.noteDroppedHeaders(b)
 	return t.endpointRoutes(b)
+}
+
+// forwardsAll matches the IDs of AWS's policies AllViewer, AllViewerExceptHostHeader and AllViewerAndCloudFrontHeaders-2022-06.
+var forwardsAll = regexp.MustCompile(`^(216adef6-5c7f-47e4-b989-5492eafa07d3|b689b0a8-53d0-40ab-baf2-68738e2966ac|33f36d7e-f396-46d9-90e0-52428a34d9dc)$`)
+
+// noteDroppedHeaders reports a behavior that keeps some of a viewer's headers from its API, because Covey passes them all.
+func (t *translator) noteDroppedHeaders(b *behavior) {
+	policy := b.at.child("OriginRequestPolicyId").peek()
+	all := forwardsAll.MatchString(policy) || soleText(b.at.child("ForwardedValues").child("Headers")) == "*"
+	if r := t.resourceIn(policy); r != nil {
+		headers := r.property("OriginRequestPolicyConfig").child("HeadersConfig")
+		choice := headers.child("HeaderBehavior").peek()
+		all = strings.HasPrefix(choice, "allViewer") || choice == "allExcept" && strings.EqualFold(soleText(headers.child("Headers")), "host")
+	}
+	if all {
+		return
+	}
+	// On AWS, strangers can send any header to the API's own address, unless only CloudFront may call it.
+	level := Differs
+	if b.signed {
+		level = Fails
+	}
+	t.note(level, b.at, "Covey also passes on the headers, cookies and query parameters that CloudFront drops; check that no handler of %s trusts one that a viewer can now set", b.api.name)
 }
 
 // prefixBehind returns what a request to a distribution needs before the API's paths.

@@ -101,6 +101,7 @@ func TestCloudFrontsOriginsBecomeRoutes(t *testing.T) {
 func TestAProtectedDistributionStaysClosed(t *testing.T) {
 	t.Parallel()
 	unsigned := distribution("::OriginAccessControl}", "::OriginAccessControl, Properties: {OriginAccessControlConfig: {SigningBehavior: never}}}")
+	unsigned.Stacks[0].Waive = advisedWaivers(unsigned) // for fn*
 	expect(t, unsigned, "it needs IAM's signature", "!auth: public, staticBucket")
 	for _, change := range [][]string{
 		{"Enabled: true", "Enabled: false"},
@@ -129,6 +130,39 @@ func TestAProtectedDistributionStaysClosed(t *testing.T) {
 		expect(t, distribution(change...), "does not let CloudFront read", "!auth: public, staticBucket")
 	}
 	for _, change := range [][]string{{"Principal: cloudfront.", "Principal: sns."}, {", OriginAccessControlId: !GetAtt Control.Id", ""}} {
-		expect(t, distribution(change...), "{route: 'GET /fn/{path*}', domains: [shop.example], gateway", "it needs IAM's signature")
+		in := distribution(change...)
+		in.Stacks[0].Waive = advisedWaivers(in) // for fn*
+		expect(t, in, "{route: 'GET /fn/{path*}', domains: [shop.example], gateway", "it needs IAM's signature")
+	}
+}
+
+func TestHeadersThatCloudFrontDropsAreReported(t *testing.T) {
+	t.Parallel()
+	own := func(headers string) []string {
+		return []string{
+			"fn*,", "fn*, OriginRequestPolicyId: !Ref Policy,",
+			"  Control:", "  Policy: {Type: AWS::CloudFront::OriginRequestPolicy, Properties: {OriginRequestPolicyConfig: {HeadersConfig: " + headers + "}}}\n  Control:",
+		}
+	}
+	for _, c := range []struct {
+		changes []string
+		drops   bool
+	}{
+		{nil, true},
+		{[]string{"fn*,", "fn*, OriginRequestPolicyId: b689b0a8-53d0-40ab-baf2-68738e2966ac,"}, false},
+		{[]string{"fn*,", "fn*, ForwardedValues: {Headers: ['*']},"}, false},
+		{own("{HeaderBehavior: allViewer}"), false},
+		{own("{HeaderBehavior: allExcept, Headers: [Host]}"), false},
+		{own("{HeaderBehavior: allExcept, Headers: [Host, X-User]}"), true},
+		{own("{HeaderBehavior: whitelist, Headers: [Accept]}"), true},
+	} {
+		levels := map[Level]bool{}
+		for _, n := range Import(distribution(c.changes...)).Notes {
+			levels[n.Level] = levels[n.Level] || strings.Contains(n.Text, "that CloudFront drops")
+		}
+		// Only CloudFront may call the function's URL, whereas the API is open to everyone.
+		if levels[Fails] != c.drops || !levels[Differs] {
+			t.Errorf("with %q, the notes have the levels %v", c.changes, levels)
+		}
 	}
 }

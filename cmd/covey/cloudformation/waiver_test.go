@@ -2,6 +2,7 @@ package cloudformation
 
 import (
 	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -62,5 +63,31 @@ func TestAWaiverEndsWhenItsFunctionChanges(t *testing.T) {
 		in := withCode(code)
 		in.Stacks[0].Waive = advisedWaivers(withCode("rewrite"))
 		expect(t, in, want)
+	}
+}
+
+func TestAWaiverEndsWhenTheCodeOfLambdaAtEdgeChanges(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ function, file string }{
+		"inline": {"AWS::Lambda::Function, Properties: {Runtime: nodejs22.x, Handler: index.run, Code: {ZipFile: CODE}}", "other.js"},
+		"folder": {"AWS::Serverless::Function, Properties: {Runtime: nodejs22.x, Handler: index.run, CodeUri: edge}", "edge/lib/index.js"},
+		"zip":    {"AWS::Lambda::Function, Properties: {Runtime: nodejs22.x, Handler: index.run, Code: {S3Bucket: b, S3Key: TIME/edge.zip}}", "edge.zip"},
+	} {
+		for _, skip := range [][]string{nil, {"Edge"}, {"Edge", "Current"}} {
+			build := func(code, time string) Input {
+				function := strings.NewReplacer("CODE", code, "TIME", time).Replace(c.function)
+				in := distribution("Compress: true", "LambdaFunctionAssociations: [{LambdaFunctionARN: !Ref Current}]", "  Control:",
+					"  Edge: {Type: "+function+"}\n  Current: {Type: AWS::Lambda::Version, Properties: {FunctionName: !Ref Edge}}\n  Control:")
+				in.Stacks[0].Skip = skip
+				return with(in, map[string]string{c.file: code, "edge/covey.yaml": time, "edge/node_modules/a/index.js": time})
+			}
+			for code, want := range map[string]string{"rewrite": "auth: public", "login": "one setting with one value"} {
+				t.Run(name, func(t *testing.T) {
+					in := build(code, "later")
+					in.Stacks[0].Waive = advisedWaivers(build("rewrite", "earlier"))
+					expect(t, in, want)
+				})
+			}
+		}
 	}
 }
