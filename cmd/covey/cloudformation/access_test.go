@@ -1,8 +1,11 @@
 package cloudformation
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
+
+	"github.com/covey-dev/covey/events/pattern"
 )
 
 func TestOnlyAnOpenRouteIsPublic(t *testing.T) {
@@ -232,6 +235,37 @@ func TestFiltersKeepTheirMeaningOrAreRefused(t *testing.T) {
 		in.Stacks[0].Skip = []string{"F.E"}
 		expect(t, in, "left-out: t.yaml:1: F.Events.E: covey.yaml skips", "!refused", "!triggers")
 	}
+}
+
+func TestAFilterOnAnItemKeepsItsType(t *testing.T) {
+	t.Parallel()
+	values := map[string]string{"S": `{"a":""}`, "N": `{"a":-1}`, "BOOL": `{"a":false}`, "NULL": `{"a":null}`, "absent": `{}`}
+	for _, typeName := range []string{"S", "N", "BOOL"} {
+		for _, exists := range []bool{true, false} {
+			converted, err := convertItem(object{"a": object{typeName: []any{object{"exists": exists}}}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			text, _ := json.Marshal(converted)
+			p, err := pattern.Parse(text)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for has, item := range values {
+				if got, err := p.Match([]byte(item)); err != nil || got != (exists == (has == typeName)) {
+					t.Errorf("exists: %v on %s gives %v, %v for %s", exists, typeName, got, err, item)
+				}
+			}
+		}
+	}
+	filtered := func(filter string) Input {
+		event := "{Type: DynamoDB, Properties: {Stream: !GetAtt T.Arn, FilterCriteria: {Filters: [{Pattern: '" + filter + "'}]}}}"
+		return project("t.yaml", oneFunction("Events: {E: "+event+"}", "T: {Type: AWS::Serverless::SimpleTable}"))
+	}
+	expect(t, filtered(`{"dynamodb": {"NewImage": {"a": {"S": [{"exists": false}]}}}}`), "{a: [{exists: false}, true, false, {numeric: [<, 0]}, {numeric: ['>=', 0]}, null]}")
+	expect(t, filtered(`{"dynamodb": {"NewImage": {"a": {"S": [{"exists": true}]}}}}`), `{a: [{prefix: ""}]}`)
+	expect(t, filtered(`{"dynamodb": {"NewImage": {"a": {"S": [{"anything-but": ["x"]}]}}}}`), "has another type")
+	expect(t, filtered(`{"dynamodb": {"Keys": {"id": {"S": [{"anything-but": ["x"]}]}}}}`), "!has another type")
 }
 
 func TestImagesStayInTheProject(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -47,6 +48,10 @@ func (t *translator) filterCriteria(kind string, criteria *node) any {
 		if err != nil {
 			t.refuse(n, "%v; remove that from the filter, and check it in the handler", err)
 			continue
+		}
+		if kind == "table" && excludesInImage(n) {
+			t.note(Fails, n, "in Covey, anything-but also selects the items whose attribute has another type, such as NULL; "+
+				"list the values that you want, or check the type in the handler")
 		}
 		alternatives = append(alternatives, converted)
 	}
@@ -167,11 +172,12 @@ func convertItem(item any) (object, error) {
 		case len(typed) != 1:
 			err = fmt.Errorf("the attribute %s needs exactly one type, such as S", name)
 		case typed["S"] != nil:
-			out[name] = typed["S"]
+			out[name] = keepType("S", typed["S"])
 		case typed["BOOL"] != nil:
-			out[name] = typed["BOOL"]
+			out[name] = keepType("BOOL", typed["BOOL"])
 		case typed["N"] != nil:
 			out[name], err = convertLiterals(typed["N"], numberOf)
+			out[name] = keepType("N", out[name])
 		case typed["M"] != nil:
 			out[name], err = convertItem(typed["M"])
 		default:
@@ -179,6 +185,53 @@ func convertItem(item any) (object, error) {
 		}
 		return err
 	})
+}
+
+// keepType replaces exists in a list of conditions. On AWS it asks whether the attribute has that type, so NULL counts as absent.
+func keepType(typeName string, conditions any) any {
+	list, ok := conditions.([]any)
+	if !ok {
+		return conditions
+	}
+	zero := json.Number("0")
+	valuesOfType := map[string][]any{
+		"S":    {object{"prefix": ""}},
+		"N":    {object{"numeric": []any{"<", zero}}, object{"numeric": []any{">=", zero}}},
+		"BOOL": {true, false},
+		"NULL": {nil},
+	}
+	out := []any{}
+	for _, condition := range list {
+		operator, _ := condition.(object)
+		exists, asks := operator["exists"].(bool)
+		switch {
+		case !asks || len(operator) > 1:
+			out = append(out, condition)
+		case exists:
+			out = append(out, valuesOfType[typeName]...)
+		default:
+			out = append(out, condition)
+			for _, other := range slices.Sorted(maps.Keys(valuesOfType)) {
+				if other != typeName {
+					out = append(out, valuesOfType[other]...)
+				}
+			}
+		}
+	}
+	return out
+}
+
+var (
+	imageKey       = regexp.MustCompile(`^(New|Old)Image$`)
+	anythingButKey = regexp.MustCompile(`^anything-but$`)
+)
+
+// excludesInImage reports whether a filter applies anything-but to an attribute outside the key, whose type can vary.
+func excludesInImage(n *node) bool {
+	if imageKey.MatchString(n.key) {
+		return n.hasKey(anythingButKey)
+	}
+	return n.t.spend(1) && slices.ContainsFunc(n.parts, excludesInImage)
 }
 
 func numberOf(text string) (any, error) {
