@@ -35,6 +35,8 @@ type hole struct {
 	store string
 	// account is the region and the account of a secret that is named by its ARN.
 	account string
+	// accountID is the result of statedAccount for that ARN, or for one in a policy.
+	accountID string
 	// what describes the value or the mistake. For a mistake, remedy may replace the advice to fix the template.
 	what, remedy string
 	// doubt says why a parameter's default does not apply.

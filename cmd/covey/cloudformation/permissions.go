@@ -17,6 +17,8 @@ type grant struct {
 	// name and key may have IAM's wildcards. The key is empty except for objects.
 	kind, name, key string
 	action          permission.Action
+	// accountID is the result of statedAccount for the ARN.
+	accountID string
 	// maybe means that a handler need not use the service that the grant is for.
 	maybe bool
 }
@@ -198,6 +200,7 @@ func (t *translator) grantOn(s statement, a access, resource string) (_ grant, o
 		return g, s.deny && strings.HasPrefix(resource, "arn:aws:"+own.name+":")
 	}
 	t.noteAccount(s, parts[4])
+	g.accountID = statedAccount(parts[4])
 	name, ok := strings.CutPrefix(parts[5], own.prefix)
 	if stem, wild := strings.CutSuffix(parts[5], "*"); !ok && wild && strings.HasPrefix(own.prefix, stem) {
 		return g, true

@@ -181,6 +181,8 @@ func (tmpl *template) resolveDynamic(text string) string {
 			store = "parameter"
 		}
 		h := hole{cause: secret, name: strings.ReplaceAll(tmpl.identifyHoles(name), ":", "/"), store: store, account: account, what: "the secret"}
+		_, id, _ := strings.Cut(account, ":")
+		h.accountID = statedAccount(id)
 		return t.placeholder(tmpl.storedAt(name, h))
 	})
 }

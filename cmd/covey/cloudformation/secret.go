@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/internal/shellword"
 )
 
@@ -35,14 +36,23 @@ type secretClaim struct {
 	derived target
 	// chosen means that the name comes from covey.yaml.
 	chosen bool
-	// account is that of the hole, if it has one.
-	account string
+	// account and accountID are those of the hole, if it has them.
+	account, accountID string
 }
 
 // sameValue reports whether both stand for one value on AWS. A name without an ARN may be in the account of any ARN.
 func (c secretClaim) sameValue(other secretClaim) bool {
 	sameAccount := c.account == other.account || c.account == "" || other.account == ""
-	return c.origin == other.origin && sameAccount
+	sameID := c.accountID == other.accountID || c.accountID == "" || other.accountID == ""
+	return c.origin == other.origin && sameAccount && sameID
+}
+
+// statedAccount returns the account in an ARN, unless it is a wildcard or stands for the stack's own.
+func statedAccount(account string) string {
+	if !arn.IsAccount(account) || account == arn.Account {
+		return ""
+	}
+	return account
 }
 
 // mayShare reports whether the owner has given both the same name on purpose.
@@ -88,7 +98,7 @@ func (t *translator) storedAs(store, name string) (found *resource) {
 }
 
 // giveSecret lists a secret for a function, and tells the user to set it. With the variable "", the function reads
-// it through AWS's APIs. Of h, only secret, owner, store, account and what are needed.
+// it through AWS's APIs. Of h, only secret, owner, store, the account and what are needed.
 func (t *translator) giveSecret(f *function, variable string, at *node, h hole) {
 	from := origin{h.owner, h.store, strings.TrimLeft(h.secret, "/")}
 	var name string
@@ -103,12 +113,22 @@ func (t *translator) giveSecret(f *function, variable string, at *node, h hole) 
 		name, c.chosen = at.tmpl.rename(c.derived)
 	}
 	c.account = h.account
+	c.accountID = h.accountID
 	if len(t.secrets[name]) == 0 {
 		t.note(Supply, at, "run `covey secret set %s/%s` with %s", t.App, name, h.what)
 	}
 	for _, other := range t.secrets[name] {
-		if t.spend(1) && !c.sameValue(other) && !c.mayShare(other) {
+		switch {
+		case !t.spend(1) || c.mayShare(other):
+		case !c.sameValue(other):
 			t.refuseCollision(c.at, other.at, c.derived)
+		case c.accountID != other.accountID: // the templates do not say in which account they run
+			stating := c
+			if c.accountID == "" {
+				stating = other
+			}
+			t.note(Fails, stating.at, "the secret %s stands both for that of the account %s and for the stack's own; if they are the same, "+
+				"write ${AWS::AccountId}, and otherwise rename one, or give its stack `names: {%s: NAME}`", name, stating.accountID, c.derived)
 		}
 	}
 	t.secrets[name] = append(t.secrets[name], c)
@@ -147,5 +167,5 @@ func (t *translator) grantSecret(f *function, g grant) {
 			}
 		}
 	}
-	t.giveSecret(f, "", at, hole{secret: name, store: g.kind, what: what})
+	t.giveSecret(f, "", at, hole{secret: name, store: g.kind, accountID: g.accountID, what: what})
 }

@@ -90,3 +90,32 @@ func TestSecretsOfTwoAccountsDoNotMerge(t *testing.T) {
 	expect(t, twoStacks(in("111111111111"), in("222222222222")), "refused", "`names: {secret/db: NAME}`")
 	expect(t, twoStacks(in("111111111111"), in("111111111111")), "secrets: [V=db]")
 }
+
+func TestAnAccountCountsWhereverASecretIsNamed(t *testing.T) {
+	t.Parallel()
+	const doubt = "the secret db stands both for that of the account 111111111111 and for the stack's own"
+	policy := func(account string) string {
+		return oneFunction("Policies: [AWSSecretsManagerGetSecretValuePolicy: {SecretArn: !Sub 'arn:aws:secretsmanager:eu-west-1:"+account+":secret:db'}]", "")
+	}
+	variable := func(name string) string {
+		return oneFunction("Environment: {Variables: {V: '{{resolve:secretsmanager:"+name+"}}'}}", "")
+	}
+	first, byARN := policy("111111111111"), variable("arn:aws:secretsmanager:eu-west-1:111111111111:secret:db")
+	for _, c := range []struct {
+		a, b string
+		want []string
+	}{
+		{first, policy("222222222222"), []string{"refused", "`names: {secret/db: NAME}`"}},
+		{byARN, policy("222222222222"), []string{"refused", "`names: {secret/db: NAME}`"}},
+		{byARN, variable("db"), []string{"fails: a.yaml", doubt}},
+		{variable("db"), first, []string{"fails: b.yaml", doubt}},
+		{first, policy("${AWS::AccountId}"), []string{doubt}},
+		{first, byARN, []string{"!refused", "!fails"}},
+		{variable("db"), policy("${AWS::AccountId}"), []string{"!refused", "!fails"}},
+	} {
+		in := twoStacks(c.a, c.b)
+		expect(t, in, c.want...)
+		in.Stacks[1].Names = map[string]string{"secret/db": "other"}
+		expect(t, in, "!refused", "!fails")
+	}
+}
