@@ -3,6 +3,7 @@ package deploy
 import (
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -61,6 +62,27 @@ func (p *planner) connection(c *clusterpb.Connection) {
 	}
 	p.put(proto.CloneOf(c), old.GetRevision())
 	p.step(step, c.GetUrl())
+	for _, warning := range ConnectionWarnings(c) {
+		p.warn("connection %s: %s", c.GetName(), warning)
+	}
+}
+
+// ConnectionWarnings warns of a connection to Kafka or NATS that may run without TLS.
+func ConnectionWarnings(c *clusterpb.Connection) []string {
+	scheme, rest, _ := strings.Cut(c.GetUrl(), "://")
+	if scheme != "kafka" && scheme != "nats" || c.GetCa()+c.GetCertificate() != "" {
+		return nil
+	}
+	_, options, _ := strings.Cut(rest, "?")
+	query, _ := url.ParseQuery(options) // the engine refuses a malformed one
+	exposed := "nothing verifies the server"
+	switch hasPassword := c.GetPasswordSecret() != ""; {
+	case hasPassword && strings.EqualFold(query.Get("mechanism"), "plain"):
+		exposed += ", and the credentials travel in the clear"
+	case hasPassword && scheme == "nats": // it insists on TLS
+		return nil
+	}
+	return []string{fmt.Sprintf("%s:// requires no TLS, so %s; outside a trusted network, use %[1]s+tls://", scheme, exposed)}
 }
 
 // sources plans the sources that spec lists or that its triggers use, and returns their names.

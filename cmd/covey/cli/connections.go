@@ -107,10 +107,6 @@ AWS or at --endpoint. Covey signs their requests with the access key, which is s
 		} else {
 			sess.say("connection %s/%s works", app, name)
 		}
-		scheme, _, _ := strings.Cut(spec.URL, "://")
-		if plain := scheme == "kafka" || scheme == "nats"; plain && spec.CA+spec.Certificate == "" {
-			sess.say("warning: %s:// requires no TLS, so nothing verifies the server; outside a trusted network, use %[1]s+tls://", scheme)
-		}
 		return nil
 	})
 	return cmd

@@ -54,9 +54,15 @@ type client struct {
 }
 
 func open(s *connector.Server) (connector.Client, error) {
-	domain := s.Query.Get("domain")
-	if s.Path != "" || len(s.Query) > min(len(domain), 1) || strings.ContainsAny(domain, ".*> \t\r\n") {
-		return nil, errors.New("a NATS URL has no path, and only the option ?domain=NAME")
+	valid := s.Path == ""
+	for name := range s.Query {
+		value := s.Query.Get(name)
+		isDomain := name == "domain" && value != "" && !strings.ContainsAny(value, ".*> \t\r\n")
+		isPlain := name == "mechanism" && value == "plain"
+		valid = valid && (isDomain || isPlain)
+	}
+	if !valid {
+		return nil, errors.New("a NATS URL has no path, and only the options domain=NAME and mechanism=plain")
 	}
 	return &client{server: s, turn: make(chan struct{}, 1)}, nil
 }
@@ -109,7 +115,8 @@ func (c *client) connect(ctx context.Context) (jetstream.JetStream, error) {
 	case s.Password != "":
 		options = append(options, nats.Token(s.Password))
 	}
-	if s.Secure {
+	// NATS sends a password or a token as it is, so that needs TLS or the user's consent.
+	if s.Secure || s.Password != "" && !s.Query.Has("mechanism") {
 		options = append(options, nats.Secure(s.TLS))
 	}
 	conn, err := nats.Connect(strings.Join(s.Addresses, ","), options...)

@@ -87,6 +87,8 @@ func (c *client) explain(err error) error {
 	switch code := codeOf(err); {
 	case silent:
 		remedy = "check that this is the client port of a running server, and that the user may publish to " + c.api() + ">"
+	case errors.Is(err, nats.ErrSecureConnWanted) && c.server.Password != "":
+		remedy = "the server has no TLS; turn that on or, to send the credentials in the clear, use nats://HOST?mechanism=plain"
 	case errors.Is(err, nats.ErrSecureConnWanted):
 		remedy = "the server has no TLS; use nats://"
 	case errors.Is(err, nats.ErrNoResponders), errors.Is(err, jetstream.ErrJetStreamNotEnabled), errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount):

@@ -62,6 +62,7 @@ func newRig(t *testing.T, server, account, domain string) *rig {
 		return err
 	})
 	query, _ := url.ParseQuery(domain)
+	query.Set("mechanism", "plain")
 	opened, err := open(&connector.Server{Addresses: []string{address}, User: "covey", Password: "p", Query: query, Dial: new(net.Dialer).DialContext})
 	r.must(nil, err)
 	r.client = opened.(*client)

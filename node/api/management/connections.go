@@ -173,6 +173,9 @@ func (s Connections) put(c *rest.Request) error {
 		if err := s.Connector.Check(c.R.Context(), p); err != nil {
 			return rest.BadRequest(err.Error())
 		}
+		for _, warning := range deploy.ConnectionWarnings(p) {
+			c.W.Header().Add(wire.HeaderWarning, warning)
+		}
 		return nil
 	})
 }
