@@ -246,8 +246,11 @@ func eventsEqualTheRows(t *testing.T, rounds int, kill bool) {
 		all(write)
 		n.start("--runtimes", "python")
 	}
-	if status := o.do("connection list"); strings.Contains(status, "incident") {
-		t.Error(status)
+	for line := range strings.Lines(o.do("connection list")) {
+		byMigration := strings.Contains(line, "table t was rewritten") || strings.Contains(line, "there were more incidents")
+		if strings.Contains(line, "incident") && !byMigration {
+			t.Error(line)
+		}
 	}
 	all(verify)
 }

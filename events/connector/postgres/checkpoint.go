@@ -57,8 +57,9 @@ type table struct {
 	// KeyForm is a hash of all that a message's key depends on, except the row.
 	KeyForm uint32 `json:",omitempty"`
 
-	// Files has the data file of each member of a partitioned table. Refiled is when one of them was
-	// found replaced, and Emptied means that a truncate of the whole table explains that.
+	// File is the data file of an ordinary table, and Files has that of each member of a partitioned one. Refiled
+	// is when one of them was found replaced, and Emptied means that a truncate of the whole table explains that.
+	File    uint32            `json:",omitempty"`
 	Files   map[uint32]uint32 `json:",omitempty"`
 	Refiled lsn               `json:",omitempty"`
 	Emptied bool              `json:",omitempty"`

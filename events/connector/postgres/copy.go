@@ -246,8 +246,8 @@ func (r *copier) add(ctx context.Context, id uint32, m *record) error {
 	barrier := t.complete(rel, r.tx) || m.kind == emptied
 	if t.Files != nil { // the server has looked at the parent's replica identity, but the partition's counts
 		m.keyOnly = t.Partial
-		t.Emptied = t.Emptied || m.kind == emptied
 	}
+	t.Emptied = t.Emptied || m.kind == emptied
 	keysChanged := form != t.KeyForm || eras != len(t.Keys)+len(t.Generated)
 	r.repack = r.repack || barrier || keysChanged
 	for i, c := range rel.changes(m) {

@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -33,6 +34,8 @@ func TestIntegrationSource(t *testing.T) {
 			"locks":        {"", plain + "; CREATE TABLE u (id int)", locks},
 			"tables":       {"", plain + "; CREATE TABLE u (id int)", tablesComeAndGo},
 			"partitions":   {"", "CREATE TABLE t (id int PRIMARY KEY, v int) PARTITION BY LIST (id); CREATE TABLE a PARTITION OF t FOR VALUES IN (1)", partitions},
+			"rewrites":     {"", plain, rewrites},
+			"attachments":  {"", "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE a PARTITION OF t FOR VALUES IN (0)", attachments},
 			"publications": {"", plain, publications},
 			"slots":        {"", plain, slots},
 			"values":       {"", "CREATE TABLE t (v text, id bigint PRIMARY KEY); CREATE TABLE u (id int PRIMARY KEY DEFERRABLE)", values},
@@ -79,10 +82,12 @@ func migrations(f *source) {
 		"ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (b)", "INSERT INTO t VALUES (3, 'x', 3)", "CREATE TABLE u (); ALTER TABLE u"+full)
 	f.start("t", "u") // it has to alter the publication
 	f.events("insert,t,key:{id:1},new:{a:10000000,b:700,id:1}", "insert,t,key:{id:2},new:{a:x,b:2,id:2}", "|insert,t,key:{b:3},new:{a:x,b:3,id:3}")
+	f.incident("table t was rewritten")
 	f.stop()
 	f.sql("ALTER TABLE t DROP a, DROP id", "INSERT INTO t VALUES (4)", "ALTER TABLE t RENAME b TO id", insert(5), "ALTER TABLE t ALTER id TYPE text", insert(6))
 	f.start()
 	f.events("insert,t,key:{b:4},new:{b:4}", "|"+arrives(5), "|"+arrives(6))
+	f.incident("table t was rewritten")
 	f.sql(insert(7))
 	f.events(arrives(7))
 	f.sql("ALTER TABLE t DROP CONSTRAINT t_pkey", insert(8))
@@ -186,6 +191,50 @@ func partitions(f *source) {
 	f.sql("CREATE TABLE c PARTITION OF t DEFAULT", "INSERT INTO t VALUES (3, 3)", "DELETE FROM t")
 	f.events("insert,t,key:{id:3},new:{id:3,v:3}", "delete,t,key:{id:3},old:{id:3},omitted:[v]")
 	f.status("ALTER TABLE c" + full)
+	f.finish()
+}
+
+// settled waits until the checkpoint has the data file of a table or a partition, and no verdict on it is pending.
+func (f *source) settled(name string) {
+	f.Helper()
+	file := f.sql("SELECT pg_relation_filenode('" + name + "')")
+	f.until(func() error {
+		c, _ := decodeCheckpoint(f.checkpoint.Value)
+		return errors.Join(contains(text(c.tables), ":"+file), contains(strings.Contains(text(c.tables), "Refiled"), "false"))
+	})
+}
+
+func rewrites(f *source) {
+	f.start("t")
+	f.sql("TRUNCATE t", insert(1))
+	f.events("|truncate,t", arrives(1))
+	f.settled("t")
+	f.sql("ALTER TABLE t ALTER id TYPE int USING id * 100")
+	f.until(func() error { return contains(len(f.incidents), "1") })
+	f.incident("table t was rewritten")
+	f.finish()
+}
+
+// The copier is stopped during each change, so that it finds rows in every new partition.
+func attachments(f *source) {
+	f.start("t")
+	f.sql(insert(0))
+	f.events(arrives(0))
+	f.stop()
+	f.sql("CREATE TABLE b PARTITION OF t FOR VALUES IN (1); ALTER TABLE b"+full+"; "+insert(1),
+		"CREATE TABLE c (LIKE t); ALTER TABLE c"+full, "ALTER TABLE t ATTACH PARTITION c FOR VALUES IN (2)", insert(2))
+	f.start()
+	f.events(arrives(1), arrives(2))
+	f.settled("c")
+	f.until(func() error { return contains(f.incidents, "[]") })
+	for i, between := range []string{"; ", "; COMMIT; BEGIN; "} {
+		f.stop()
+		f.sql(fmt.Sprintf(`BEGIN; CREATE TABLE "d'%d" (LIKE t); ALTER TABLE "d'%[1]d"%s; INSERT INTO "d'%[1]d" VALUES (%[1]d)%[3]s`+
+			`ALTER TABLE t ATTACH PARTITION "d'%[1]d" FOR VALUES IN (%[1]d); COMMIT`, 3+i, full, between))
+		f.start()
+		f.incident("a partition was attached to table t with rows")
+		f.settled(fmt.Sprintf(`"d''%d"`, 3+i))
+	}
 	f.finish()
 }
 

@@ -1,11 +1,15 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/covey-dev/covey/internal/errdefs"
 )
@@ -150,9 +154,7 @@ func (r *copier) compare(ctx context.Context, t *table, f family, now lsn) (miss
 	}
 	t.Keys.note(m.Key, r.looked, m.Seen)
 	t.Generated.note(m.Generated, r.looked, m.Seen)
-	if m.Kind == "p" && t.refiled(f, r.read) {
-		missed = "a partition of table %s was truncated, rewritten, detached or dropped, which PostgreSQL does not publish"
-	}
+	missed = r.compareFiles(ctx, t, f)
 	if t.Entry != 0 && t.Entry != m.Entry {
 		missed = "table %s has left the publication"
 	} else if t.Late && m.Entry != 0 && !r.session.untouched(ctx, f) {
@@ -163,27 +165,80 @@ func (r *copier) compare(ctx context.Context, t *table, f family, now lsn) (miss
 	return missed
 }
 
-// refiled reports whether a partition has lost its data file, and no truncate of the whole table is in the
-// log. The answer has to wait until the copier has read that far.
-func (t *table) refiled(f family, read lsn) (unexplained bool) {
-	files := map[uint32]uint32{}
-	t.Partial = false
-	for _, m := range f {
-		files[m.ID] = m.File
-		t.Partial = t.Partial || m.Kind == "r" && !m.Full
-	}
-	for id, file := range t.Files {
-		if files[id] != file {
-			t.Refiled = f[0].Seen
+// compareFiles is the part of compare that finds the changes of rows that PostgreSQL does not publish.
+func (r *copier) compareFiles(ctx context.Context, t *table, f family) (missed string) {
+	captured := t.Entry != 0 && r.Read != 0
+	rewritten := "table %s was rewritten, which PostgreSQL does not publish (if only by VACUUM FULL, CLUSTER or a move, nothing is lost)"
+	var replaced bool
+	if f[0].Kind == "p" {
+		rewritten = "a partition of table %s was truncated, rewritten, detached or dropped, which PostgreSQL does not publish"
+		t.Partial = slices.ContainsFunc(f, func(m *member) bool { return m.Kind == "r" && !m.Full })
+		var filled bool
+		if captured && t.Files != nil {
+			f, filled = r.session.examineNew(ctx, f, t.Files)
 		}
+		if filled {
+			missed = "a partition was attached to table %s with rows, which PostgreSQL does not publish"
+		}
+		replaced = t.notePartitions(f)
+	} else {
+		replaced = t.File != 0 && t.File != f[0].File
+		t.File = f[0].File
 	}
-	t.Files = files
-	if t.Refiled != 0 && read >= t.Refiled {
-		unexplained = !t.Emptied
+	if replaced && captured {
+		t.Refiled = f[0].Seen
+	}
+	// Only once the copier has read that far does it know whether a truncate of the whole table is in the log.
+	if t.Refiled != 0 && r.read >= t.Refiled {
+		if !t.Emptied {
+			missed = cmp.Or(missed, rewritten)
+		}
 		t.Refiled = 0
 		t.Emptied = false
 	}
-	return unexplained
+	return missed
+}
+
+// notePartitions records the members of a partitioned table, and reports whether one has lost its data file.
+func (t *table) notePartitions(f family) (replaced bool) {
+	files := map[uint32]uint32{}
+	for _, m := range f {
+		files[m.ID] = m.File
+	}
+	for id, file := range t.Files {
+		replaced = replaced || files[id] != file
+	}
+	t.Files = files
+	return replaced
+}
+
+// olderRowsSQL takes a partition's name and ID. It fails with data_exception if one of its first rows was written before it, or a
+// partitioned table above it, was attached. Any later row has an event.
+const olderRowsSQL = `BEGIN IF EXISTS (SELECT FROM (SELECT xmin AS x, cmin AS c FROM ONLY %s LIMIT 1000) r, pg_inherits i
+	WHERE inhrelid IN (SELECT relid FROM pg_partition_ancestors(%d::oid))
+	AND (age(x) > age(i.xmin) OR x = i.xmin AND c::text::bigint < i.cmin::text::bigint)) THEN RAISE data_exception; END IF; END`
+
+// examineNew reports whether a partition that is not known has brought rows with it. It returns the
+// family without the new partitions that are locked, so that the next look examines them.
+func (s session) examineNew(ctx context.Context, f family, known map[uint32]uint32) (examined family, filled bool) {
+	const dataException, noPrivilege = "22000", "42501"
+	for _, m := range f {
+		if _, old := known[m.ID]; !old && m.Kind == "r" {
+			err := s.try(ctx, "DO "+literal(fmt.Sprintf(olderRowsSQL, m.Name, m.ID)))
+			refusal, refused := errors.AsType[*pgconn.PgError](err)
+			switch {
+			case err == nil:
+			case refused && refusal.Code == dataException:
+				filled = true
+			case refused && refusal.Code == noPrivilege:
+				filled = filled || !s.untouched(ctx, family{m})
+			default:
+				continue
+			}
+		}
+		examined = append(examined, m)
+	}
+	return examined, filled
 }
 
 // untouched reports whether a table has certainly never had a row.
