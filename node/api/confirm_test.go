@@ -74,3 +74,20 @@ func TestEveryRequestAsksBeforeItOpensARouteOrDropsAnIndex(t *testing.T) {
 		})
 	}
 }
+
+func TestChangesThatOpenARouteOnlyTogetherAreReported(t *testing.T) {
+	t.Parallel()
+	const triggers = "/v1/apps/default/triggers/"
+	for route, opens := range map[string]bool{"/{path*}": true, "/shop": false} {
+		n := newFakeNode(t)
+		s := newServer(t, n)
+		into[wire.Trigger](t, do(s, "PUT", triggers+"admin", n.deployer, `{"function":"echo","route":"/admin"}`), http.StatusOK)
+		n.rival = func() {
+			into[wire.Trigger](t, do(s, "PUT", triggers+"site", n.deployer, `{"function":"idem","auth":"public","route":"`+route+`"}`), http.StatusOK)
+		}
+		w := do(s, "DELETE", triggers+"admin", n.deployer, "")
+		if got := w.Header().Get(wire.HeaderWarning); w.Code != http.StatusNoContent || strings.Contains(got, "open route admin") != opens {
+			t.Errorf("beside %s: %d with the warning %q", route, w.Code, got)
+		}
+	}
+}

@@ -44,6 +44,7 @@ type fakeNode struct {
 	secrets map[state.TokenID]string // guarded by mu; of access keys
 
 	catchUp func() // what Consistent does first, if set
+	rival   func() // what the next Propose does first, if set
 
 	dayErr error // what DayKey fails with
 
@@ -197,6 +198,10 @@ func (n *fakeNode) CreateJoinToken(_ context.Context, ttl time.Duration, uses in
 func (n *fakeNode) Propose(_ context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error) {
 	if n.propose != nil {
 		return nil, n.propose
+	}
+	if rival := n.rival; rival != nil {
+		n.rival = nil
+		rival()
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()

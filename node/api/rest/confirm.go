@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/deploy"
 )
@@ -27,24 +28,50 @@ func (c *Request) Confirm(risks []string) { c.confirmed = risks }
 func (c *Request) ConfirmAll() { c.confirmsAll = true }
 
 // checkRisks refuses a command that would open a guarded route or drop an index, unless the client has confirmed that.
-func (c *Request) checkRisks(cmd *clusterpb.Command) error {
+// It returns the state that it has judged by, or nil if there was nothing to judge.
+func (c *Request) checkRisks(cmd *clusterpb.Command) (judged *state.View, _ error) {
 	if !deploy.MayHaveRisks(cmd) || c.confirmsAll || Header(c.R, wire.HeaderConfirm) == "true" {
-		return nil
+		return nil, nil
 	}
 	before, err := c.router.Control.Consistent(c.R.Context())
 	if err != nil {
-		return err
+		return nil, err
 	}
 	after, _, refused := before.Simulate(cmd)
 	if refused != nil { // the state refuses it too, unless it is a retry, which only the state can tell
-		return nil
+		return before, nil
 	}
+	if risk := c.unconfirmed(before, after); risk != "" {
+		return nil, &unconfirmedError{risk: risk}
+	}
+	return before, nil
+}
+
+// reportRace warns of the risks that checkRisks could not see, because other commands came between judged and this one's index.
+func (c *Request) reportRace(judged *state.View, index state.Index) {
+	if judged == nil || index <= judged.Index()+1 {
+		return
+	}
+	now := c.router.Control.View()
+	if now.Index() < index {
+		var err error
+		if now, err = c.router.Control.Consistent(c.R.Context()); err != nil {
+			c.W.Header().Add(wire.HeaderWarning, "the change is committed, but was not compared with others at the same moment; check `covey trigger list`")
+			return
+		}
+	}
+	if risk := c.unconfirmed(judged, now); risk != "" {
+		c.router.Logger.Warn().Str("app", string(AppOf(c.R))).Str("risk", risk).Msg("simultaneous changes took a risk")
+		c.W.Header().Add(wire.HeaderWarning, "this change and another at the same moment are both committed, and together they "+risk+
+			"; check `covey trigger list`, and undo what you did not want")
+	}
+}
+
+// unconfirmed describes the risks between two states that the client has not confirmed. It returns "" if there are none.
+func (c *Request) unconfirmed(before, after *state.View) string {
 	risks := slices.DeleteFunc(deploy.Risks(before, after, AppOf(c.R)), func(risk string) bool { return slices.Contains(c.confirmed, risk) })
-	if len(risks) == 0 {
-		return nil
-	}
 	if more := len(risks) - maxRisks; more > 0 {
 		risks = append(risks[:maxRisks], fmt.Sprintf("make %d more such changes", more))
 	}
-	return &unconfirmedError{risk: strings.Join(risks, ", and ")}
+	return strings.Join(risks, ", and ")
 }

@@ -169,7 +169,8 @@ func (c *Request) Propose(cmd *clusterpb.Command) (*clusterpb.Result, error) {
 		return nil, BadRequest("a name or a value cannot be stored: " + err.Error())
 	}
 	cmd.Id = fmt.Sprintf("%.47s/%.8x", c.ID, sha256.Sum256(append(content, c.ID...))) // at most 64 bytes
-	if err := c.checkRisks(cmd); err != nil {
+	judged, err := c.checkRisks(cmd)
+	if err != nil {
 		return nil, err
 	}
 	result, err := c.router.Control.Propose(c.R.Context(), cmd)
@@ -180,6 +181,7 @@ func (c *Request) Propose(cmd *clusterpb.Command) (*clusterpb.Result, error) {
 		return nil, err
 	}
 	c.written = state.Index(result.GetIndex())
+	c.reportRace(judged, c.written)
 	c.W.Header().Set(wire.HeaderIndex, strconv.FormatUint(result.GetIndex(), 10))
 	return result, nil
 }
