@@ -2,9 +2,11 @@ package advisory
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/node/advisory/sbom"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -70,5 +72,25 @@ func TestOwnPythonPackagesHideTheSDKs(t *testing.T) {
 	}}, []sbom.Ecosystem{sbom.PyPI})
 	if got := fmt.Sprint(inv.Packages); got != "[{PyPI a 2   false} {PyPI b 1   true}]" {
 		t.Error(got)
+	}
+}
+
+func TestAScanNamesWhatItCannotCover(t *testing.T) {
+	t.Parallel()
+	js := []sbom.Ecosystem{sbom.NPM}
+	for _, c := range []struct {
+		image *clusterpb.Image
+		inv   sbom.Inventory
+		want  string
+	}{
+		{nil, sbom.Inventory{Languages: js, Packages: []sbom.Package{{Ecosystem: sbom.NPM}}}, "[]"},
+		{nil, sbom.Inventory{Languages: js, Packages: []sbom.Package{{Ecosystem: sbom.NPM, Provided: true}}}, "npm packages that were bundled"},
+		{nil, sbom.Inventory{Native: "a.so"}, "native code (a.so)"},
+		{new(clusterpb.Image), sbom.Inventory{}, "operating system"},
+	} {
+		cfg := &clusterpb.VersionConfig{Artifacts: []*clusterpb.Artifact{{Image: c.image}}}
+		if got := fmt.Sprint(uncovered(cfg, &c.inv)); !strings.Contains(got, c.want) {
+			t.Errorf("got %s, want %s", got, c.want)
+		}
 	}
 }

@@ -86,6 +86,7 @@ func (s *Scanner) scan(ctx context.Context, view *state.View, key state.VersionK
 		if inv.Incomplete != "" {
 			out.Unchecked = append(out.Unchecked, inv.Incomplete)
 		}
+		out.Uncovered = uncovered(cfg, inv)
 		var missing []string
 		for _, d := range Status(data, now) {
 			packages := slices.DeleteFunc(slices.Clone(inv.Packages), func(p sbom.Package) bool { return string(p.Ecosystem) != d.Ecosystem })
@@ -121,6 +122,21 @@ func (s *Scanner) scan(ctx context.Context, view *state.View, key state.VersionK
 		}
 		return nil
 	})
+}
+
+// uncovered names the parts of a version for which the scan has no metadata.
+func uncovered(cfg *clusterpb.VersionConfig, inv *sbom.Inventory) (parts []string) {
+	for _, ecosystem := range inv.Languages {
+		if !slices.ContainsFunc(inv.Packages, func(p sbom.Package) bool { return p.Ecosystem == ecosystem && !p.Provided }) {
+			parts = append(parts, fmt.Sprintf("any %s packages that were bundled or copied (the code lists none)", ecosystem))
+		}
+	}
+	if slices.ContainsFunc(cfg.GetArtifacts(), func(a *clusterpb.Artifact) bool { return a.GetImage() != nil }) {
+		parts = append(parts, "the image's operating system and native code")
+	} else if inv.Native != "" {
+		parts = append(parts, "native code ("+inv.Native+")")
+	}
+	return parts
 }
 
 func vulnerabilityOf(m osv.Match, exceptions map[string]*wire.AdvisoryException) wire.Vulnerability {

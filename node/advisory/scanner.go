@@ -96,6 +96,7 @@ func (s *Scanner) read(ctx context.Context, code []*clusterpb.Artifact) (*sbom.I
 			return nil, err
 		}
 		all.Languages = inv.Languages
+		all.Native = cmp.Or(all.Native, inv.Native)
 		all.Incomplete = cmp.Or(all.Incomplete, inv.Incomplete)
 		all.Add(inv.Packages)
 	}
@@ -112,6 +113,7 @@ func (s *Scanner) readOne(ctx context.Context, a *clusterpb.Artifact) (inv *sbom
 			part, err := sbom.Read(ctx, f, size, s.scratch)
 			if err == nil {
 				inv.Languages = slices.Compact(slices.Sorted(slices.Values(append(inv.Languages, part.Languages...))))
+				inv.Native = cmp.Or(inv.Native, part.Native)
 				inv.Incomplete = cmp.Or(inv.Incomplete, part.Incomplete)
 				inv.Add(part.Packages)
 			}

@@ -6066,7 +6066,7 @@ components:
       required: [location, started, bytes]
       type: object
     Scan:
-      description: Scan is the result of matching a version's packages against the advisories. A version is free of known vulnerabilities only if `vulnerabilities`, `unchecked` and `old` are all empty.
+      description: Scan is the result of matching a version's packages against the advisories. A version is free of known vulnerabilities only if `vulnerabilities`, `unchecked`, `old` and `uncovered` are all empty.
       properties:
         app: {type: string}
         function: {type: string}
@@ -6080,6 +6080,10 @@ components:
         packages: {description: '`packages` is the number of packages that were checked.', type: integer}
         unchecked:
           description: '`unchecked` says why some packages were not checked, and `old` which data is out of date.'
+          items: {type: string}
+          type: array
+        uncovered:
+          description: '`uncovered` names the parts that no scan can check, such as native code. They fail no threshold.'
           items: {type: string}
           type: array
         version: {minimum: 0, type: integer}

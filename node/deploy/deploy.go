@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -114,7 +115,7 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 	}
 	out.Number = result.GetVersion()
 	out.Scan.Version = result.GetVersion()
-	out.Warnings = slices.Concat(out.Warnings, d.runnableWarnings(cfg), databaseWarnings(cfg), startupWarnings(cfg, in.Env))
+	out.Warnings = slices.Concat(out.Warnings, d.runnableWarnings(cfg), databaseWarnings(cfg), startupWarnings(cfg, in.Env), scanWarnings(view, out.Scan, in.FailOn))
 	if runtimeinfo.Of(cfg.GetRuntime()).ProcessPerCall() && cfg.GetMinInstances() > 0 && !cfg.GetJob() {
 		out.Warnings = append(out.Warnings, "minInstances keeps sandboxes ready, but the program runs only when it is called; "+
 			"run a worker as a job (job: true), from a schedule or a queue trigger")
@@ -192,11 +193,22 @@ func (d *Deployer) Recheck(ctx context.Context, view *state.View, v *state.Versi
 }
 
 // Rescan applies a request's threshold for advisories, which may be empty, to a version that exists.
-func (d *Deployer) Rescan(ctx context.Context, view *state.View, v *state.Version, failOn string) error {
+func (d *Deployer) Rescan(ctx context.Context, view *state.View, v *state.Version, failOn string) (warnings []string, _ error) {
 	if failOn == "" {
+		return nil, nil
+	}
+	scan := d.Scanner.Scan(ctx, view, v.Key, v.Config)
+	return scanWarnings(view, scan, failOn), enforce(view, scan, failOn)
+}
+
+// scanWarnings names what has passed a threshold or a policy without a check. Refusing it would rule out every image and most of PyPI.
+func scanWarnings(view *state.View, scan *wire.Scan, failOn string) []string {
+	enforced := failOn != "" || view.AdvisoryPolicy(state.AppName(scan.App)).GetFailOn() != ""
+	if !enforced || len(scan.Uncovered) == 0 {
 		return nil
 	}
-	return enforce(view, d.Scanner.Scan(ctx, view, v.Key, v.Config), failOn)
+	return []string{"the check for vulnerabilities does not cover " + strings.Join(scan.Uncovered, ", or ") +
+		"; deploy a bundle with its package-lock.json, and check the rest with another scanner"}
 }
 
 // CheckCode returns an error if no reachable node has some of a version's code.

@@ -164,6 +164,9 @@ func (g advisoryCommands) printScans(scans []*wire.Scan) error {
 		if gaps := slices.Concat(scan.Unchecked, scan.Old); len(gaps) > 0 {
 			g.say("warning: %s: vulnerabilities may go unnoticed: %s", name, strings.Join(gaps, "; "))
 		}
+		if len(scan.Uncovered) > 0 {
+			g.say("note: %s: the scan does not cover %s", name, strings.Join(scan.Uncovered, ", or "))
+		}
 	}
 	g.say("packages checked: %d, vulnerabilities found: %d", packages, len(t.rows)-1)
 	if len(t.rows) == 1 {

@@ -71,6 +71,7 @@ func (r *reader) program(content io.Reader, at string) error {
 		_, _ = r.window.Discard(max(len(window)-maxModules, 0)) // the bytes are buffered
 	}
 	if !isGo {
+		r.noteNative(at)
 		return nil
 	}
 	return r.add(stdlib, at)

@@ -62,6 +62,8 @@ type Inventory struct {
 	Packages []Package `json:"packages"`
 	// Languages lists the ecosystems whose source or class files are present.
 	Languages []Ecosystem `json:"languages,omitempty"`
+	// Native is the first native library or program that is not written in Go, or empty. Its content is unknown.
+	Native string `json:"native,omitempty"`
 	// Incomplete says why packages may be missing. It is usually empty.
 	Incomplete string `json:"incomplete,omitempty"`
 }
@@ -106,7 +108,7 @@ func (r *reader) inventory(err error) (*Inventory, error) {
 	if _, local := errors.AsType[*os.PathError](err); local || r.ctx.Err() != nil {
 		return nil, fmt.Errorf("list packages: %w", cmp.Or(r.ctx.Err(), err))
 	}
-	inv := &Inventory{Languages: slices.Sorted(maps.Keys(r.languages))}
+	inv := &Inventory{Languages: slices.Sorted(maps.Keys(r.languages)), Native: r.native}
 	if err := cmp.Or(err, r.skipped); err != nil {
 		inv.Incomplete = clip(err.Error())
 	}
@@ -143,6 +145,7 @@ type reader struct {
 
 	found     map[Package]string // the values are the paths
 	languages map[Ecosystem]bool
+	native    string
 	skipped   error // about the first file that could not be read
 }
 
@@ -212,7 +215,7 @@ func (r *reader) archive(code io.ReaderAt, size int64, at string, depth int) err
 // parser reads one file, whose path is at.
 type parser func(content io.Reader, at string) error
 
-// parser returns the parser for a file, or nil. It also notes the file's language.
+// parser returns the parser for a file, or nil. It also notes the file's language, or that it is native.
 func (r *reader) parser(name string, size uint64, depth int) parser {
 	dir, base := path.Split(name)
 	switch ext := path.Ext(base); {
@@ -235,10 +238,20 @@ func (r *reader) parser(name string, size uint64, depth int) parser {
 		return unsupported("NuGet's packages")
 	case slices.Contains([]string{".jar", ".war", ".whl", ".egg"}, ext), ext == ".zip" && depth == 1:
 		return func(content io.Reader, at string) error { return r.nested(content, at, depth+1) }
-	case size >= minProgram && ext != ".so" && !strings.Contains(base, ".so."):
+	case ext == ".so" || strings.Contains(base, ".so."):
+		r.noteNative(name)
+	case size >= minProgram:
 		return r.program
+	case ext == ".node":
+		r.noteNative(name)
 	}
 	return nil
+}
+
+func (r *reader) noteNative(at string) {
+	if r.native == "" {
+		r.native = clip(cmp.Or(at, "the executable"))
+	}
 }
 
 // unsupported returns a parser that marks the inventory as incomplete, so that no policy takes it for clean.

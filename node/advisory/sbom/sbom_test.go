@@ -139,3 +139,16 @@ func TestPackagesOfOtherEcosystemsMakeTheListIncomplete(t *testing.T) {
 		}
 	}
 }
+
+func TestNativeCodeIsNoted(t *testing.T) {
+	t.Parallel()
+	foreign := "\x7fELF" + strings.Repeat(" ", minProgram)
+	for code, want := range map[string]string{
+		zipOf(files{"lib/libssl.so.1.1": ""}): "lib/libssl.so.1.1", zipOf(files{"a.node": ""}): "a.node", zipOf(files{"bootstrap": foreign}): "bootstrap",
+		foreign: "the executable", foreign + versionInELF + "\x08go1.22.1": "", zipOf(files{"a.py": "", "data": foreign[1:] + " "}): "",
+	} {
+		if got := read(t, code).Native; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

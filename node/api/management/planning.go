@@ -69,8 +69,12 @@ func (s *Releases) planRelease(c *rest.Request, now deploy.Situation, spec *wire
 	}
 	var problems []error
 	for _, name := range slices.Sorted(maps.Keys(p.Versions)) {
-		if err := s.Deployer.Rescan(c.R.Context(), p.Before, p.Version(name, p.Versions[name]), spec.FailOn); err != nil {
+		warnings, err := s.Deployer.Rescan(c.R.Context(), p.Before, p.Version(name, p.Versions[name]), spec.FailOn)
+		if err != nil {
 			problems = append(problems, err)
+		}
+		for _, warning := range warnings {
+			p.Warnings = append(p.Warnings, "function "+name+": "+warning)
 		}
 	}
 	if len(problems) > 0 {

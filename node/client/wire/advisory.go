@@ -41,7 +41,7 @@ type AdvisoryException struct {
 }
 
 // Scan is the result of matching a version's packages against the advisories. A version is
-// free of known vulnerabilities only if Vulnerabilities, Unchecked and Old are all empty.
+// free of known vulnerabilities only if Vulnerabilities, Unchecked, Old and Uncovered are all empty.
 type Scan struct {
 	App      string `json:"app"`
 	Function string `json:"function"`
@@ -55,6 +55,8 @@ type Scan struct {
 	// Unchecked says why some packages were not checked, and Old which data is out of date.
 	Unchecked []string `json:"unchecked,omitempty"`
 	Old       []string `json:"old,omitempty"`
+	// Uncovered names the parts that no scan can check, such as native code. They fail no threshold.
+	Uncovered []string `json:"uncovered,omitempty"`
 }
 
 // Vulnerability is an advisory that affects a package.
