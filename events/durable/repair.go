@@ -50,6 +50,28 @@ func (e *Engine) Repair(ctx context.Context, ref Ref, qualifier, reason string) 
 	return e.awaitTrial(ctx, x)
 }
 
+// RepairWarning says why the replay of an execution that a repair has moved may have missed code that does not fit. It
+// returns "" if there is no such doubt. The SDKs compare only the types and the names of operations.
+func (e *Engine) RepairWarning(ctx context.Context, x *durablepb.Execution) string {
+	if x.FirstVersion == 0 || x.FirstVersion == x.Version {
+		return ""
+	}
+	_, operations, err := e.Get(ctx, RefOf(x))
+	if err != nil {
+		return fmt.Sprintf("execution %s has moved to version %d, but its history could not be checked for unnamed steps; see `covey execution show %s %[1]s`", x.Name, x.Version, x.Function)
+	}
+	sdkOwned := map[string]bool{} // JavaScript gives the step in a waitForCallback no name
+	for _, op := range operations {
+		sdkOwned[op.Id] = op.SubType == "WaitForCallback"
+		hasResult := op.EndMs != 0 && (op.Type == TypeStep || op.Type == TypeInvoke)
+		if hasResult && op.Name == "" && !sdkOwned[op.ParentId] {
+			return fmt.Sprintf("execution %s has finished steps without names, so version %d gets their results by position alone; "+
+				"if it has added, removed or moved a step among them, run `covey execution stop %s %[1]s`", x.Name, x.Version, x.Function)
+		}
+	}
+	return ""
+}
+
 // successor returns the version for a repair.
 func successor(view *state.View, h *durablepb.Execution, qualifier string) (*state.Version, error) {
 	qualifier = cmp.Or(qualifier, h.Qualifier, string(state.Live))

@@ -2,6 +2,7 @@ package durable
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -393,4 +394,32 @@ func TestPauseLetsJavaScriptRecordAStepThatBeganDuringACheckpoint(t *testing.T) 
 		f.quiet(time.Second)
 		f.has(f.describe(in.ref), `"Status":"PAUSED"`)
 	})
+}
+
+func TestARepairPastUnnamedStepsWarns(t *testing.T) {
+	for want, history := range map[bool][]string{
+		true:  {"card STEP SUCCEED"},
+		false: {`card STEP SUCCEED "Name":"card"`, `ask CONTEXT START "SubType":"WaitForCallback"`, `send STEP SUCCEED "ParentId":"ask"`, "ask CONTEXT SUCCEED"},
+	} {
+		t.Run(fmt.Sprint(want), func(t *testing.T) {
+			simulate(t, func(f *fixture) {
+				in := f.begin("a")
+				warns := func() bool {
+					x, _, err := f.Get(f.Context(), in.ref)
+					f.ok(err)
+					return f.RepairWarning(f.Context(), x) != ""
+				}
+				in.checkpoint(append(history, "label STEP FAIL")...)
+				in.reply(bug)
+				f.equal(warns(), false)
+				f.deploy("order")
+				repaired := f.repair(in.ref, "")
+				f.next(0).reply(pending)
+				f.ok(repaired())
+				again := f.next(0)
+				f.equal(warns(), want)
+				again.reply(succeeded)
+			})
+		})
+	}
 }

@@ -222,10 +222,19 @@ func DurableWarnings(view *state.View, t *clusterpb.Trigger) (all []string) {
 	if some && strings.Contains(t.GetRoute().GetPath(), "{") && trigger.Format(view, t) != "lambda" {
 		all = append(all, "an execution gets only the request's body; for its path, query and headers, add format: lambda")
 	}
-	if some && findSource(view, t).GetOrdered() {
-		all = append(all, "executions start in the queue's order, but then run side by side; to finish events in order, use a function that is not durable")
+	if some && deliversInOrder(view, t) {
+		all = append(all, "executions start in the order of their events, but then run side by side; to finish events in order, use a function that is not durable")
 	}
 	return all
+}
+
+// deliversInOrder reports whether a plain function would get a trigger's events in order, whatever their senders do.
+func deliversInOrder(view *state.View, t *clusterpb.Trigger) bool {
+	switch state.SourceKind(t.GetSource().GetKind()) {
+	case state.StreamSource, state.TableSource, state.BucketSource, state.PostgresSource:
+		return true
+	}
+	return t.GetKafka() != nil || findSource(view, t).GetOrdered()
 }
 
 // RetentionWarnings warns if t should get events from a time that its source no longer covers. fromMs is a

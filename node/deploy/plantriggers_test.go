@@ -32,3 +32,18 @@ func TestDurableFunctionOnAnOrderedQueueWarns(t *testing.T) {
 		}
 	}
 }
+
+func TestDurableFunctionOnAnyOrderedSourceWarns(t *testing.T) {
+	t.Parallel()
+	c := statetest.New(t)
+	c.Deploy("shop", "f", &clusterpb.VersionConfig{Runtime: "python", Durable: true})
+	for kind, ordered := range map[string]bool{"stream": true, "table": true, "bucket": true, "postgres": true, "kafka": true, "topic": false, "bus": false} {
+		on := &clusterpb.Trigger{App: "shop", Function: "f", From: &clusterpb.Trigger_Source{Source: &clusterpb.SourceRef{Kind: kind, Name: "s"}}}
+		if kind == "kafka" {
+			on.From = &clusterpb.Trigger_Kafka{Kafka: &clusterpb.Remote{Connection: "c", Name: "s"}}
+		}
+		if got := DurableWarnings(c.View(), on); (len(got) == 1) != ordered {
+			t.Errorf("on a %s: %q", kind, got)
+		}
+	}
+}

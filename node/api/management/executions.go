@@ -131,6 +131,11 @@ func (s Executions) change(status string) func(*rest.Request) error {
 		if err != nil {
 			return err
 		}
+		if resumed := status != durable.Stopped && status != durable.Paused; resumed {
+			if warning := s.Engine.RepairWarning(c.R.Context(), x); warning != "" {
+				c.W.Header().Add(wire.HeaderWarning, warning)
+			}
+		}
 		c.AuditDetail(fmt.Sprintf("status=%s version=%d", strings.ToLower(x.Status), x.Version))
 		return c.Reply(http.StatusOK, executionView(x))
 	}
