@@ -169,6 +169,36 @@ public class Handler {
 	}
 }
 
+func TestIntegrationCoveysJavaClientRefusesAResultThatItWouldMisname(t *testing.T) {
+	t.Parallel()
+	testenv.Program(t, "javac")
+	const events = "com.amazonaws.services.lambda.runtime.events"
+	code := write(t, map[string]string{
+		"src/SQSEvent.java":         "package " + events + "; public class SQSEvent { public int[] records = {}; }",
+		"src/SQSBatchResponse.java": "package " + events + "; public class SQSBatchResponse { public int[] batchItemFailures = {}; }",
+		"Handler.java": "import " + events + `.*;
+public class Handler {
+  public SQSEvent echo(SQSEvent event) { return event; }
+  public SQSBatchResponse answer(SQSEvent event) { return new SQSBatchResponse(); }
+}`,
+	})
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", "javac -J-XX:TieredStopAtLevel=1 -d . src/*.java Handler.java")
+	cmd.Dir = code
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("compile: %v\n%s", err, out)
+	}
+	answer, echo := setupOf(code, "Handler::answer"), setupOf(code, "Handler::echo")
+	answer.Cache = prepare(t, answer)
+	if got := string(startWith(t, answer).invoke(t, "a", []byte("{}"))); got != `{"batchItemFailures":[]}` {
+		t.Errorf("got %s", got)
+	}
+	echo.Cache = prepare(t, echo)
+	_, err := startWith(t, echo).try(newCall("a", []byte("{}")))
+	if e, ok := errors.AsType[*plugins.InitError](err); !ok || !strings.Contains(e.Message, "aws-lambda-java-runtime-interface-client") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestIntegrationAWSClientOfAPackageIsPreferred(t *testing.T) {
 	t.Parallel()
 	testenv.Program(t, "node")

@@ -12,6 +12,9 @@ import java.util.*;
  */
 public final class CoveyLambda {
     private static final String AWS = "com.amazonaws.services.lambda.runtime.";
+    /** The events whose JSON has other names than their classes, such as Records. AWS's client goes by the declared type. */
+    private static final String RENAMED = "com\\.amazonaws\\.services\\..*\\.(S3EventNotification|(CloudFormationCustomResource|CloudFront|CloudWatchLogs"
+        + "|CodeCommit|Connect|Dynamodb(TimeWindow)?|Kinesis(TimeWindow)?|S3|Scheduled|SecretsManagerRotation|SNS|SQS)Event)";
     private static final String API = "http://" + System.getenv("AWS_LAMBDA_RUNTIME_API") + "/2018-06-01/runtime/";
     private static final List<String> LEVELS = List.of("TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL");
     private static final ClassLoader LOADER = ClassLoader.getSystemClassLoader();
@@ -53,6 +56,11 @@ public final class CoveyLambda {
         if (LOADER.getResource("META-INF/services/" + AWS + "CustomPojoSerializer") != null) {
             custom = Class.forName(AWS + "CustomPojoSerializer");
             serializer = ServiceLoader.load(custom).findFirst().orElse(null);
+        }
+        String returned = CoveyBeans.resolve(method.getGenericReturnType(), type).getTypeName();
+        if (serializer == null && returned.matches(RENAMED)) {
+            throw new UnsupportedOperationException("the handler returns " + returned + ", whose fields only AWS's client names as Lambda does; "
+                + "add aws-lambda-java-runtime-interface-client to the package, or return another type");
         }
     }
 
