@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
@@ -65,7 +66,7 @@ func (i *Interceptor) Attach(g executor.Guest) executor.Attachment {
 		"AWS_ENDPOINT_URL": i.URL.String(), "AWS_ACCESS_KEY_ID": id, "AWS_SECRET_ACCESS_KEY": secret,
 		"AWS_REGION": region, "AWS_DEFAULT_REGION": region, "AWS_EC2_METADATA_DISABLED": "true",
 	}
-	local := instance{Interceptor: i, guest: g}
+	local := instance{Interceptor: i, guest: g, reported: new(sync.Map)}
 	if port := extensionPort(g); port != 0 {
 		token := cmp.Or(g.Env["AWS_SESSION_TOKEN"], rand.Text())
 		local.extension = &extension{Interceptor: i, caller: auth.CallerOf(g), port: port, keyID: id, secret: secret, token: token}
@@ -95,6 +96,7 @@ type instance struct {
 	*Interceptor
 	guest     executor.Guest
 	extension *extension // nil unless the function asks for it
+	reported  *sync.Map  // the variables that reportIgnoredEndpoint has named
 }
 
 // serviceLabels matches SERVICE.REGION. A few services have two labels.
@@ -165,11 +167,45 @@ func (in instance) Serves(d netpolicy.Destination) bool {
 	if !d.Cluster && d.Addr.IsValid() {
 		return false
 	}
+	if in.standsInFor(host) {
+		in.reportIgnoredEndpoint(host)
+		return true
+	}
 	// A queue's URL names the node that reported it.
-	return in.standsInFor(host) || slices.ContainsFunc(in.View().Members(), func(m *state.Member) bool {
+	return slices.ContainsFunc(in.View().Members(), func(m *state.Member) bool {
 		apiHost, apiPort, _ := net.SplitHostPort(m.APIAddress)
 		return port == apiPort && (d.Cluster || host == apiHost)
 	})
+}
+
+// endpointVariable returns the variable that gives the service at one of AWS's hosts another endpoint.
+func endpointVariable(host string) string {
+	service, rest, _ := strings.Cut(host, ".")
+	switch {
+	case bucketHost.MatchString(host):
+		service = "s3"
+	case service == "queue" || strings.HasPrefix(rest, "queue."):
+		service = "sqs"
+	case service == "streams":
+		service = "dynamodb_streams"
+	case service == "events":
+		service = "eventbridge"
+	case service == "secretsmanager":
+		service = "secrets_manager"
+	}
+	return "AWS_ENDPOINT_URL_" + strings.ToUpper(strings.ReplaceAll(service, "-", "_"))
+}
+
+// reportIgnoredEndpoint logs, once, that a client has come to Covey although the function sends its service elsewhere.
+func (in instance) reportIgnoredEndpoint(host string) {
+	name := endpointVariable(host)
+	if endpoint := in.guest.Env[name]; endpoint == "" || strings.Contains(endpoint, host) {
+		return
+	}
+	if _, repeated := in.reported.LoadOrStore(name, true); !repeated {
+		in.guest.Log("a client has ignored " + name + " and called " + host + ", so Covey answers it instead of your endpoint; " +
+			"upgrade AWS's SDK, or pass the endpoint to the client")
+	}
 }
 
 // Serve implements network.Local.

@@ -1,8 +1,13 @@
 package intercept
 
 import (
+	"net/url"
 	"strings"
+	"sync"
 	"testing"
+
+	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/netpolicy"
 )
 
 func TestEveryServiceOfAWSIsInterceptedButNoCustomersHost(t *testing.T) {
@@ -21,5 +26,24 @@ func TestEveryServiceOfAWSIsInterceptedButNoCustomersHost(t *testing.T) {
 	}
 	if !isService("logs.us-east-1.api.aws") || isService("sqs.us-east-1.amazonaws.com.example.org") {
 		t.Error("the domain is misjudged")
+	}
+}
+
+func TestAClientThatIgnoresItsEndpointIsReportedOnce(t *testing.T) {
+	t.Parallel()
+	var lines []string
+	guest := executor.Guest{
+		Env:    map[string]string{"AWS_ENDPOINT_URL_DYNAMODB": "http://db:8000", "AWS_ENDPOINT_URL_SQS": "http://mq", "AWS_ENDPOINT_URL_SNS": "https://sns.eu-west-1.amazonaws.com"},
+		Policy: func() *netpolicy.Policy { return new(netpolicy.Policy) },
+		Log:    func(line string) { lines = append(lines, line) },
+	}
+	in := instance{Interceptor: &Interceptor{URL: &url.URL{Scheme: "http", Host: "covey:7070"}}, guest: guest, reported: new(sync.Map)}
+	for name := range strings.FieldsSeq("dynamodb.us-east-1 dynamodb.us-east-1 kinesis.us-east-1 sns.eu-west-1 eu-west-1.queue") {
+		if !in.Serves(netpolicy.Destination{Port: 443, Names: []string{name + ".amazonaws.com"}}) {
+			t.Errorf("%s is not served", name)
+		}
+	}
+	if len(lines) != 2 || !strings.Contains(lines[0], "AWS_ENDPOINT_URL_DYNAMODB") || !strings.Contains(lines[1], "AWS_ENDPOINT_URL_SQS") {
+		t.Errorf("got %q", lines)
 	}
 }
