@@ -127,6 +127,28 @@ func TestInvokeMapsErrors(t *testing.T) {
 	}
 }
 
+func TestLambdaAPIReportsAFailureStatus(t *testing.T) {
+	t.Parallel()
+	for status, fails := range map[uint16]bool{0: false, 201: false, 302: true, 404: true, 500: true} {
+		n := newFakeNode(t)
+		n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+			resp := answer(req, []byte("some text"))
+			resp.Status = status
+			return resp, nil
+		}
+		s := newServer(t, n)
+		for _, path := range []string{"/2015-03-31/functions/echo/invocations", "/2021-11-15/functions/echo/response-streaming-invocations"} {
+			w := do(s, "POST", path, n.invoker, "x")
+			body := w.Body.String()
+			flagged := w.Header().Get("X-Amz-Function-Error") != "" || strings.Contains(body, "ErrorCode")
+			named := strings.Contains(body, fmt.Sprint("HTTP", status))
+			if w.Code != http.StatusOK || flagged != fails || named != fails || !strings.Contains(body, "some text") {
+				t.Errorf("with the status %d, %s answers %d, %v, %q", status, path, w.Code, w.Header(), body)
+			}
+		}
+	}
+}
+
 func TestFunctionErrorIsToldApart(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)

@@ -88,6 +88,9 @@ func (in *exchange) respondLambda(resp *plugins.Result) {
 	} else if resp.Stream != nil {
 		body, err = in.collect(resp.Stream)
 	}
+	if err == nil {
+		err = statusError(resp.Status, body)
+	}
 	if err != nil {
 		h["X-Amz-Function-Error"] = []string{"Unhandled"} // Lambda no longer says "Handled"
 		body = lambdaErrorBody(asFunctionError(err))
@@ -101,6 +104,17 @@ func (in *exchange) respondLambda(resp *plugins.Result) {
 	in.describe(h, resp, len(body))
 	in.w.WriteHeader(http.StatusOK)
 	_, _ = in.w.Write(body) // fails only if the client disconnected
+}
+
+// statusError returns an error for a function's status of 300 or more, as a nested call does. Lambda's API has
+// no place for the status, so the client would otherwise take the body for an answer.
+func statusError(status uint16, body []byte) error {
+	const maxText = 8 << 10
+	if status < http.StatusMultipleChoices {
+		return nil
+	}
+	text := strings.ToValidUTF8(string(body[:min(len(body), maxText)]), "\uFFFD")
+	return &plugins.FunctionError{Type: fmt.Sprint("HTTP", status), Message: cmp.Or(text, http.StatusText(int(status)))}
 }
 
 func lambdaErrorBody(e *plugins.FunctionError) []byte {
@@ -119,6 +133,9 @@ func (in *exchange) streamLambda(resp *plugins.Result) {
 		// The wrapper hides WriteTo, which would make one event of a whole buffered body.
 		output := struct{ io.Reader }{cmp.Or[io.Reader](resp.Stream, bytes.NewReader(resp.Body))}
 		_, err = io.Copy(eventWriter{in.w, "PayloadChunk", "application/octet-stream"}, output)
+		if err == nil {
+			err = statusError(resp.Status, nil)
+		}
 	}
 	var outcome struct {
 		ErrorCode, ErrorDetails string `json:",omitempty"`
