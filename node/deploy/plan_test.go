@@ -333,3 +333,18 @@ func TestRenamedFunctionAndTriggerKeepTheirPosition(t *testing.T) {
 		})
 	}
 }
+
+func TestPlanDoesNotPromiseToDeleteTheCallsOfAFunction(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.deploy(appFile(1, 1, nil))
+	call := &eventspb.Append{Queue: events.Name(events.KindAsync, "shop", "g"), Message: events.Encode(&eventspb.Message{Id: "r"})}
+	_, err := s.broker.Commit(t.Context(), &eventspb.Txn{Appends: []*eventspb.Append{call}})
+	s.must(err)
+	spec := appFile(1, 1, nil)
+	delete(spec.Functions, "g")
+	const want = "delete the function that runs the calls in async/g (1 waiting, 0 dead), which stay as dead letters"
+	if got := s.deploy(spec); got != want {
+		t.Errorf("the plan asks to %s", got)
+	}
+}

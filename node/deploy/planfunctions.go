@@ -148,6 +148,10 @@ func (p *planner) unfinished(f *state.Function) string {
 	if callers != "" {
 		callers = fmt.Sprintf("function %s, which the open executions of %s may call", f.Name, callers)
 	}
-	parts := []string{open, callers, p.backlog("async/"+string(f.Name), events.Name(events.KindAsync, p.App, string(f.Name)), nil)}
+	parts := []string{open, callers}
+	// The queue outlives the function, so the plan must not promise to delete it.
+	if waiting, dead := p.count(events.Name(events.KindAsync, p.App, string(f.Name)), nil); waiting+dead > 0 {
+		parts = append(parts, fmt.Sprintf("the function that runs the calls in async/%s (%d waiting, %d dead), which stay as dead letters", f.Name, waiting, dead))
+	}
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ", and ")
 }

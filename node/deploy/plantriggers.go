@@ -276,9 +276,17 @@ func (p *planner) leavesServer(old, t *clusterpb.Trigger) bool {
 
 // backlog describes the events that wait in a queue, or in the source that feeds it. It returns "" if there are none.
 func (p *planner) backlog(label, queue string, from *clusterpb.SourceRef) string {
+	waiting, dead := p.count(queue, from)
+	if waiting+dead == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the backlog of %s (%d waiting, %d dead)", label, waiting, dead)
+}
+
+// count counts the messages of a queue. from is the source that feeds it, or nil.
+func (p *planner) count(queue string, from *clusterpb.SourceRef) (waiting, dead uint64) {
 	found, err := p.facts.Inspect(queue)
 	p.unavailable = cmp.Or(p.unavailable, err)
-	var waiting, dead uint64
 	for _, q := range found.GetQueues() {
 		if q.GetQueue() == queue {
 			waiting = q.GetReady() + q.GetDelayed() + q.GetLeased()
@@ -296,8 +304,5 @@ func (p *planner) backlog(label, queue string, from *clusterpb.SourceRef) string
 			}
 		}
 	}
-	if waiting+dead == 0 {
-		return ""
-	}
-	return fmt.Sprintf("the backlog of %s (%d waiting, %d dead)", label, waiting, dead)
+	return waiting, dead
 }
