@@ -38,8 +38,8 @@ function parse(body) {
 	return parseText(decoded);
 }
 
-// Only an integer of 16 digits or more can exceed 2^53. This also matches within a string.
-const longInteger = /(?<![\d."])\d{16,}(?![\d.eE"])/;
+// An integer beyond 2^53 is at least 9e15, so times in microseconds skip the slow check. This also matches within a string.
+const longInteger = /(?<![\d."])(?:\d{17,}|9\d{15})(?![\d.eE"])/;
 let hasWarned = false;
 
 // parseText is JSON.parse, but warns once in each process if that rounds an integer.
