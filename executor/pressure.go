@@ -168,6 +168,13 @@ func (s *warnings) note(subject string, err error) {
 	s.latest[subject] = warning{err, time.Now()}
 }
 
+func (s *warnings) has(subject string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	w, ok := s.latest[subject]
+	return ok && time.Since(w.at) <= warningFor
+}
+
 func (s *warnings) forget(subject string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

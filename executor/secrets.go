@@ -37,10 +37,13 @@ type Holder struct {
 	Key Key
 	// Failure is empty, or says why an instance with the new secrets has failed to start.
 	Failure string
+	// Untried means that the old secrets are out of use, but only because the node had no room to try the new
+	// ones first. Failure is then set too, so that an earlier build does not wait for the version.
+	Untried bool
 }
 
 // RenewSecrets replaces those instances of the selected versions whose secrets are older than revision. It does
-// not block, so repeat it until it returns no holders. Config.Unseal must already return that revision.
+// not block, so repeat it until all holders are Untried. Config.Unseal must already return that revision.
 func (e *Executor) RenewSecrets(selects func(*Spec) bool, revision uint64) []Holder {
 	return e.holders(selects, revision, func(p *pool) {
 		if revision > p.revision() {
@@ -71,6 +74,8 @@ func (e *Executor) holders(selects func(*Spec) bool, revision uint64, act func(*
 		act(p)
 		if p.holdsLocked(revision) {
 			all = append(all, Holder{Key: p.key, Failure: p.renewalFailureLocked(revision)})
+		} else if p.untriedLocked() {
+			all = append(all, Holder{Key: p.key, Failure: "the node had no room to try it", Untried: true})
 		}
 		p.mu.Unlock()
 	}
@@ -104,6 +109,25 @@ func (p *pool) holdsLocked(revision uint64) bool {
 	return false
 }
 
+// noteUntriedLocked records a warning if the version's last instance has made way for one that has yet to start with new secrets.
+func (p *pool) noteUntriedLocked() {
+	if p.instances.ready > 0 {
+		return
+	}
+	problem := fmt.Errorf("%s has stopped before a secret's new value was tried, because the node had no room for a second instance", p.key)
+	p.e.warnings.note(p.untriedSubject(), errdefs.WithRemedy(problem, "call the function to see that it starts"))
+}
+
+// untriedLocked reports whether that warning still holds, and otherwise ends it.
+func (p *pool) untriedLocked() bool {
+	if p.instances.ready > 0 {
+		p.e.warnings.forget(p.untriedSubject())
+	}
+	return p.e.warnings.has(p.untriedSubject())
+}
+
+func (p *pool) untriedSubject() string { return "untried " + p.key.String() }
+
 func (p *pool) renewalFailureLocked(revision uint64) string {
 	if p.failing.failures == 0 || p.failing.revision < revision {
 		return ""
@@ -119,6 +143,7 @@ func (e *Executor) secretWarnings() (errs []error) {
 		p.mu.Lock()
 		fails := p.holdsLocked(p.revision()) && p.renewalFailureLocked(p.revision()) != ""
 		slow := p.holdsLocked(p.renewed.Load()) && time.Since(p.renewedAt) > slowRenewal
+		p.untriedLocked() // ends a warning that no longer holds
 		p.mu.Unlock()
 		show := fmt.Sprintf("see `covey function show %s/%s`", key.App, key.Function)
 		if fails {
@@ -178,7 +203,11 @@ func (p *pool) replaceStaleLocked(now time.Time) {
 		if !p.denied.recent(now) && (first || p.mayStartLocked(spec, now)) {
 			p.startLocked(spec, now)
 		} else if p.instances.starting == 0 {
+			secrets := p.holdsLocked(p.revision()) // and not only a patched runtime
 			p.dropStaleLocked()
+			if secrets {
+				p.noteUntriedLocked()
+			}
 		}
 	}
 }

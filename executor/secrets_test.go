@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -140,6 +141,38 @@ func TestValueThatCannotStartIsReportedAtTheMaximum(t *testing.T) {
 		}
 		if holders := renew(broken + 1); len(holders) > 0 || r.l.living() != 1 {
 			t.Errorf("with one that can, the holders are %v, and %d instances live", holders, r.l.living())
+		}
+	})
+}
+
+func TestValueThatTheNodeHadNoRoomToTryIsReported(t *testing.T) {
+	var revision atomic.Uint64
+	spec := testSpec()
+	onFakes(t, func(cfg *Config, _ *fakeLauncher) {
+		cfg.Memory = spec.Memory
+		cfg.Unseal = func(context.Context, *Spec) (Secrets, error) { return Secrets{Revision: revision.Load()}, nil }
+	}, func(t *testing.T, r *rig) {
+		all := func(*Spec) bool { return true }
+		call := func() {
+			t.Helper()
+			if err := r.call(t.Context(), spec, "x"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		warned := func() bool {
+			return strings.Contains(fmt.Sprint(r.Warnings()), "before a secret's new value was tried")
+		}
+		call()
+		revision.Store(7)
+		r.RenewSecrets(all, 7)
+		time.Sleep(10 * time.Second)
+		synctest.Wait()
+		if holders := r.RenewSecrets(all, 7); len(holders) != 1 || !holders[0].Untried || !warned() {
+			t.Errorf("the holders are %v, and the warnings %v", holders, r.Warnings())
+		}
+		call()
+		if warned() || len(r.RenewSecrets(all, 7)) > 0 {
+			t.Errorf("after a start with the new value, the warnings are %v", r.Warnings())
 		}
 	})
 }

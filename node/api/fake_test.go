@@ -138,7 +138,9 @@ func (n *fakeNode) Open(context.Context, string) (io.ReadSeekCloser, error) {
 
 func (n *fakeNode) PrepareSDK(context.Context, string) error { return nil }
 
-func (n *fakeNode) RetireSecret(context.Context, deploy.SecretChange) error { return nil }
+func (n *fakeNode) RetireSecret(context.Context, deploy.SecretChange) ([]string, error) {
+	return nil, nil
+}
 
 func (n *fakeNode) Restart(context.Context, state.FunctionKey) []wire.NodeRestart {
 	return []wire.NodeRestart{}

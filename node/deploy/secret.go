@@ -31,12 +31,13 @@ type SecretChange struct {
 }
 
 // RetireSecret blocks until no new call, on any node, can get the value from before a change. Otherwise its error
-// names the versions and nodes that may still have it, each with a remedy.
-func (s *Instances) RetireSecret(ctx context.Context, change SecretChange) error {
+// names the versions and nodes that may still have it, each with a remedy. The warnings name those that have stopped without trying the new one.
+func (s *Instances) RetireSecret(ctx context.Context, change SecretChange) (warnings []string, _ error) {
 	began := time.Now()
 	answered := map[state.NodeID]time.Duration{} // since began
 	for round := 0; ; round++ {
 		var problems []string
+		warnings = nil
 		waiting := false
 		for _, r := range s.retire.Live(ctx, change) {
 			if r.Err == nil {
@@ -47,19 +48,25 @@ func (s *Instances) RetireSecret(ctx context.Context, change SecretChange) error
 					"it has the old value until it catches up, so reconnect or stop it", r.Member.Name, r.Err))
 			}
 			for _, h := range r.Reply {
+				if h.Untried {
+					warnings = append(warnings, fmt.Sprintf("%s had no room for a second instance of %s, so the old one has stopped "+
+						"before the new value was tried; call the function to see that it starts", r.Member.Name, h.Key))
+					continue
+				}
 				waiting = waiting || h.Failure == ""
 				problems = append(problems, describeHolder(h, r.Member.Name))
 			}
 		}
+		warnings = warnings[:min(len(warnings), maxHolders)]
 		if len(problems) == 0 {
-			return nil
+			return warnings, nil
 		}
 		pause := backoff.Exponential(20*time.Millisecond, 500*time.Millisecond, round)
 		if !waiting || time.Since(began) > retireTimeout || !backoff.Sleep(ctx, pause) {
 			if more := len(problems) - maxHolders; more > 0 {
 				problems = append(problems[:maxHolders], fmt.Sprintf("and %d more; see `covey status`", more))
 			}
-			return errors.New(strings.Join(problems, "\n"))
+			return warnings, errors.New(strings.Join(problems, "\n"))
 		}
 	}
 }

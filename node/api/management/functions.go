@@ -55,7 +55,7 @@ type Instances interface {
 	RuntimeChecker
 	PrepareSDK(ctx context.Context, digest string) error
 	Restart(ctx context.Context, function state.FunctionKey) []wire.NodeRestart
-	RetireSecret(ctx context.Context, change deploy.SecretChange) error
+	RetireSecret(ctx context.Context, change deploy.SecretChange) (warnings []string, err error)
 }
 
 // Functions serves functions, versions, aliases and code uploads.

@@ -111,7 +111,11 @@ func (s *Secrets) commit(c *rest.Request, cmd *clusterpb.Command, done string) e
 	ctx, cancel := c.UntilDrain()
 	defer cancel()
 	change := deploy.SecretChange{App: rest.AppOf(c.R), Name: c.R.PathValue("secret"), Index: state.Index(result.GetIndex())}
-	if err := s.Instances.RetireSecret(ctx, change); err != nil {
+	warnings, err := s.Instances.RetireSecret(ctx, change)
+	for _, warning := range warnings {
+		c.W.Header().Add(wire.HeaderWarning, warning)
+	}
+	if err != nil {
 		return rest.Error(http.StatusConflict, wire.CodeConflict, fmt.Sprintf("%s, but calls may still get the old value:\n%v", done, err))
 	}
 	return c.NoContent()
