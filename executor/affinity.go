@@ -3,6 +3,7 @@ package executor
 import (
 	"cmp"
 
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -27,26 +28,16 @@ func (p *pool) remember(session uint64, in *instance) {
 	s.recent[session] = in.id
 }
 
-// pinnedLocked returns the instance that a call asks for, or nil if there is none in service.
-func (p *pool) pinnedLocked(req *plugins.Call) *instance {
+// pinnedLocked returns the instance that a call asks for, or nil if there is none.
+func (p *pool) pinnedLocked(req *plugins.Call) *scale.Instance {
 	if req.Instance == "" && req.Session == 0 {
 		return nil
 	}
 	id := cmp.Or(req.Instance, p.sessions.recent[req.Session], p.sessions.older[req.Session])
-	for in := range p.instances.all {
-		if in.id == id && in.state == StateReady {
-			return in
+	for in := range p.instances {
+		if in.id == id {
+			return &in.Instance
 		}
 	}
 	return nil
-}
-
-// takePinnedLocked admits a call even to a full instance, up to the length of the queue. If the
-// call waited for a slot, WebSockets could keep their own pages from loading.
-func (p *pool) takePinnedLocked(in *instance, req *plugins.Call) (grant, error) {
-	if spec := p.spec.Load(); in.busy >= p.concurrency()+spec.Queue {
-		p.m.drops.Inc()
-		return grant{}, tooManyQueued(spec)
-	}
-	return grant{slot: p.takeLocked(in, demandOf(req))}, nil
 }

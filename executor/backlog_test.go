@@ -96,7 +96,7 @@ func TestEventsAreAdmittedByTheirEstimate(t *testing.T) {
 		want     int
 	}{
 		"none":     {estimated(0, 0), 2},
-		"computes": {estimated(time.Second, time.Second), 3},
+		"computes": {estimated(time.Second, time.Second), 2},
 		"waits":    {estimated(time.Second, time.Millisecond), 18},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -129,7 +129,7 @@ func TestOnlyABacklogsCallsMakeItsEstimate(t *testing.T) {
 		p := (*r.pools.Load())[spec.Key]
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if got := p.estimateLocked().Call.Round(time.Second); got != 10*time.Second {
+		if got := p.core.Estimate().Call.Round(time.Second); got != 10*time.Second {
 			t.Errorf("a call is estimated at %v", got)
 		}
 	})
@@ -224,6 +224,26 @@ func TestEventsDoNotWaitForTheSlotsOfALimitedVersion(t *testing.T) {
 	})
 }
 
+func TestEventsThatGetNoInstanceGoBack(t *testing.T) {
+	onTwoCPUs(t, false, func(t *testing.T, r *rig) {
+		r.l.maxInstances = 1
+		spec := testSpec()
+		events := r.offer(t, spec, "hang", 100*time.Millisecond)
+		time.Sleep(2 * time.Second)
+		if room := r.Room(spec); len(events) != 2 || r.Load(spec.Key).Queued > 0 || room > 0 {
+			t.Fatalf("%d events were admitted, the load is %+v, and there is room for %d", len(events), r.Load(spec.Key), room)
+		}
+	})
+}
+
+func TestNewVersionHasRoomForItsFirstEvent(t *testing.T) {
+	onTwoCPUs(t, false, func(t *testing.T, r *rig) {
+		if room := r.Room(testSpec()); room != 1 {
+			t.Errorf("room for %d events, want 1", room)
+		}
+	})
+}
+
 func TestEventsLeaveSlotsForTheirRecursion(t *testing.T) {
 	onTwoCPUs(t, false, func(t *testing.T, r *rig) {
 		spec := testSpec(estimated(20*time.Second, time.Millisecond), func(s *Spec) { s.Max, s.Concurrency = 1, 8 })
@@ -237,7 +257,7 @@ func TestEventsLeaveSlotsForTheirRecursion(t *testing.T) {
 			t.Errorf("%d of 8 timeouts were blamed on the crowd", n)
 		}
 		time.Sleep(10 * time.Second)
-		second := r.offer(t, spec, "hang", time.Second)
+		second := r.offer(t, spec, "hang", 20*time.Second) // the quick calls are no reason to begin more than two
 		if len(second) != 4 {
 			t.Errorf("%d events were admitted to 8 slots, and each needs two", len(second))
 		}
@@ -285,7 +305,7 @@ func TestOnlyAVersionWithoutEventsPassesBackpressureOn(t *testing.T) {
 		spec := testSpec(shared)
 		r.begin(t, spec, nestedRequest("slow"))
 		r.PushBack(spec.Key)
-		if !r.InBacklog(spec.Key) || !r.Load(spec.Key).HeldBack {
+		if !r.Load(spec.Key).HeldBack {
 			t.Errorf("with a nested call, the load is %+v", r.Load(spec.Key))
 		}
 		time.Sleep(11 * time.Second)

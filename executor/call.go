@@ -11,6 +11,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -25,19 +26,17 @@ const workerBackstop = 5 * plugins.WorkerGrace
 // slot is an instance's capacity for one call. Only one call uses it at a time, so its
 // fields need no lock.
 type slot struct {
+	scale.Slot
 	in *instance
 	// call is reused so that a warm call does not allocate one.
 	call plugins.Call
 	// timer calls expire. If it fires, the slot is never reused.
-	timer     *time.Timer
-	expired   bool          // guarded by pool.mu
-	suspects  int           // what instance.suspectsLocked returned when the call expired; guarded by pool.mu
-	longLived bool          // see markLongLived
-	began     time.Time     // zero unless the call is on the instance's roster
-	initTime  time.Duration // of the instance, if this is its first call
-	meanCPU   time.Duration // of the version's recent calls
-	demand
-	crowd crowd // set for a call of a backlog
+	timer    *time.Timer
+	expired  bool          // guarded by pool.mu
+	suspects int           // what instance.suspectsLocked returned when the call expired; guarded by pool.mu
+	began    time.Time     // zero unless the call is on the instance's roster
+	initTime time.Duration // of the instance, if this is its first call
+	meanCPU  time.Duration // of the version's recent calls
 	// functionLimiter, if not nil, is released along with the slot.
 	functionLimiter *functionLimiter
 }
@@ -75,7 +74,7 @@ func (s *slot) lacksWorker(err error) error {
 	if failed, ok := errors.AsType[*plugins.NoWorkerError](err); ok {
 		p.mu.Lock()
 		if in.sharing != nil {
-			in.sharing.window.Hold(time.Now(), failed.Running)
+			in.Hold(time.Now(), failed.Running)
 		}
 		p.mu.Unlock()
 		if failed.Running == 0 {
@@ -126,9 +125,6 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	}
 	resp, err := in.plane.Invoke(ctx, &s.call)
 	took := time.Since(began)
-	if g.waited > 0 && ctx.Err() != nil {
-		in.p.callerLeft(began, g.waited)
-	}
 
 	if err != nil {
 		resp = new(plugins.Result) // failed calls report usage too
@@ -141,7 +137,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		MemoryLimit: in.spec.Memory, BytesIn: int64(len(req.Body)) + req.Upload.Count(), Init: s.initTime,
 	}
 	if err != nil {
-		seen := s.crowd // the next call may have the slot after fail
+		seen := s.Slot // the next call may have the slot after fail
 		reported := s.fail(ctx, err, took)
 		if req.Queue != "" && !errors.Is(reported, plugins.ErrNotStarted) {
 			reported = in.blameCrowd(reported, seen, took)
@@ -154,6 +150,8 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	in.observe(resp, g, took)
 	if in.p.kernelMetered.Load() {
 		resp.Usage.CPU = min(s.meanCPU, took)
+	} else {
+		s.Handler = resp.Stats.Run
 	}
 	if resp.Stream != nil {
 		longLived := req.Proxied && resp.LongLived()
@@ -182,7 +180,7 @@ func (s *slot) begin(now time.Time, first bool) {
 	if first {
 		s.initTime = in.readyAt.Sub(in.requestedAt)
 	}
-	in.log.Begin(s.call.RequestID, s.call.Trace, s.call.Depth)
+	in.log.Begin(s.call.RequestID, logs.Lineage{Trace: s.call.Trace, Depth: s.call.Depth, Backlog: classOf(&s.call) != scale.Client})
 	if in.spec.traits().LambdaAPI {
 		in.log.LambdaStart(s.call.RequestID)
 	}
@@ -210,10 +208,7 @@ func (s *slot) markLongLived() {
 	p := s.in.p
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s.longLived = true
-	s.in.longLived++
-	s.in.tally.End(time.Now())
-	p.instances.longLived++
+	p.core.MarkLongLived(time.Now(), &s.Slot)
 	p.changedLocked()
 	if asked := s.in.stopping; asked.when == killAfterCalls { // it would wait for this call
 		s.in.stopLocked(stop{asked.when, asked.reason, s.in.spec.Timeout})
@@ -315,10 +310,11 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 	case failed:
 		fnErr.Message += sdkAdvice(fnErr.Message)
 		in.log.Failure(s.call.RequestID, fnErr)
-		p.release(s, time.Now(), max(took, 1))                       // a function error still counts as a completed call
 		if s.call.RunToEnd && ctx.Err() != nil && fnErr.Canceled() { // the metrics count it as cancelled
+			p.release(s, time.Now(), 0)
 			return fmt.Errorf("%w: %w", context.Canceled, err)
 		}
+		p.release(s, time.Now(), max(took, 1)) // a function error still counts as a completed call
 		return err
 	case ctx.Err() != nil && (!s.call.RunToEnd || !started):
 		s.abandon(ctx, err, func(error) {})

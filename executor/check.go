@@ -129,7 +129,7 @@ func (p *pool) check(ctx context.Context, memoryWait time.Duration) error {
 	g, err := p.acquire(ctx, call)
 	p.mu.Lock()
 	if err == nil {
-		g.slot.in.calls-- // it has run none
+		p.core.Discount(g.slot.Slot)
 	}
 	p.warmth.traffic = traffic{}
 	if p.spec.Load().Provisional && (err != nil || spec.Disposable) {
@@ -177,18 +177,19 @@ func (e *Executor) provisionalPool(p *pool, spec *Spec) (*pool, error) {
 
 // commitLocked opens a provisional pool to calls.
 func (p *pool) commitLocked(spec *Spec) {
-	for in := range p.instances.all {
+	for in := range p.instances {
 		in.log.Commit()
 	}
 	if spec.Live {
 		p.warmRequest = warmRequest{}
 	}
 	p.spec.Store(spec)
+	p.core.Configure(p.limitsLocked(time.Now()))
 }
 
 // discardIfAbandonedLocked ends a provisional pool whose deploy was not committed in time.
 func (p *pool) discardIfAbandonedLocked(now time.Time) {
-	checking := p.queue.n > 0 || p.instances.inFlight > 0
+	checking := p.core.Counts().Queued > 0 || p.core.Counts().Running > 0
 	expired := !p.warmRequest.until.IsZero() && !p.warmRequest.active(now)
 	if p.spec.Load().Provisional && expired && !checking {
 		p.discardLocked()
@@ -200,9 +201,8 @@ func (p *pool) discardLocked() {
 	if p.closed != nil {
 		return
 	}
-	p.closed = errPoolGone
-	p.queue.trim(0, errPoolGone)
-	for in := range p.instances.all {
+	p.closeLocked(errPoolGone)
+	for in := range p.instances {
 		in.stopLocked(stop{when: afterCalls, reason: "its version was not deployed here"})
 	}
 }

@@ -47,7 +47,7 @@ func (c *cpuShares) update(apps map[string]cpuUse) {
 
 // addCPUUseLocked adds the latest samples of the pool's instances to apps.
 func (p *pool) addCPUUseLocked(apps map[string]cpuUse) {
-	for in := range p.instances.all {
+	for in := range p.instances {
 		if in.cpu.rate > 0 {
 			use := apps[p.key.App]
 			apps[p.key.App] = cpuUse{use.rate + in.cpu.rate, use.runnable + in.cpu.runnable}

@@ -4,9 +4,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/keepalive"
-	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/capacity"
-	"github.com/covey-dev/covey/plugins"
 )
 
 // warmth is what a pool has learned about the instances that it should have ready. It is guarded by pool.mu.
@@ -14,12 +12,13 @@ type warmth struct {
 	start  time.Duration // a moving average, without the waits for a CPU; 0 while unknown
 	costly bool          // see keepalive.Use.Costly
 	handed warmRequest   // set by TakeOver
+	// startComputes is the latest sample of a start.
+	startComputes bool
 	traffic
 }
 
 // traffic is what a pool's calls have needed.
 type traffic struct {
-	need scale.Need
 	// calls and unreported count since the latest report. unreported is the highest need.
 	calls, unreported int
 	// recent is the highest need in the minute before recentAt.
@@ -27,26 +26,10 @@ type traffic struct {
 	recentAt time.Time
 }
 
-// countCallLocked records the arrival of a call.
-func (p *pool) countCallLocked(now time.Time, req *plugins.Call) {
-	p.warmth.calls++
-	present := 1 // no client waits for a backlog, so it needs no instances in advance
-	if !demandOf(req).backlog {
-		present += p.instances.inFlight - p.instances.longLived - p.backlog.running + p.queue.callers()
-	}
-	p.warmth.need.Arrive(now, present, p.meanRun)
-}
-
 // neededLocked returns the most instances that the calls have needed in about the last minute.
 func (p *pool) neededLocked(now time.Time) int {
 	w := &p.warmth
-	n := w.need.Take(p.sampleLocked(now), p.work.Cost(), p.e.cfg.CPUs)
-	if p.meanRun == 0 && p.instances.inFlight+p.queue.n == 0 { // its calls have failed, so nothing is left for later
-		w.need = scale.Need{}
-	}
-	if p.instances.inFlight > 0 {
-		n = max(n, 1)
-	}
+	n := p.core.TakeNeed(now)
 	w.unreported = max(w.unreported, n)
 	if n >= w.recent || now.Sub(w.recentAt) > keepalive.SurplusTTL {
 		w.recent = n
@@ -82,9 +65,10 @@ func (e *Executor) demands(complete func(*pool, *capacity.Demand)) (all []capaci
 		p.mu.Lock()
 		p.neededLocked(now)
 		d := capacity.Demand{
-			App: key.App, Function: key.Function, Version: key.Version, Ready: p.instances.ready,
-			Keep: p.worthRememberingLocked(), Costly: p.warmth.costly, Estimate: p.estimateLocked(),
+			App: key.App, Function: key.Function, Version: key.Version, Ready: p.core.Counts().Ready,
+			Keep: p.worthRememberingLocked(), Costly: p.warmth.costly, Estimate: p.core.Estimate(),
 		}
+		d.Estimate.Start = p.warmth.start
 		complete(p, &d)
 		p.mu.Unlock()
 		if d.Calls+d.Ready > 0 {

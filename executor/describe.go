@@ -44,13 +44,18 @@ func (e *Executor) Instances() []InstanceInfo {
 func (p *pool) describe(out []InstanceInfo) []InstanceInfo {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for in := range p.instances.all {
-		info := InstanceInfo{ID: in.id, Key: p.key, State: in.state, LastUsed: in.lastUsed, InFlight: in.busy, Memory: in.peak.Load()}
-		if in.state == StateReady || in.state == StateDraining {
-			info.Pid = in.process.Pid()
-		}
-		if in.state == StateReady && in.busy > 0 {
+	for in := range p.instances {
+		info := InstanceInfo{ID: in.id, Key: p.key, LastUsed: in.lastUsed, InFlight: in.Busy(), Memory: in.peak.Load()}
+		switch {
+		case in.State() == scale.StateDraining:
+			info.State = StateDraining
+		case in.Busy() > 0:
 			info.State = StateBusy
+		case in.State() == scale.StateReady:
+			info.State = StateReady
+		}
+		if info.State != StateStarting {
+			info.Pid = in.process.Pid()
 		}
 		out = append(out, info)
 	}
@@ -77,15 +82,15 @@ func (e *Executor) Scaling(key Key) (s Scaling) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	s.Running, s.Waiting = p.work.CPUs(now)
+	s.Running, s.Waiting = p.core.CPUs(now)
 	s.Kept, _ = p.keptLocked(now)
 	s.Warmth = p.explainWarmthLocked(now, s.Kept)
-	s.Reason = cmp.Or(p.reason, scale.Enough)
+	s.Reason = p.core.Reason()
 	lacksCPU := s.Reason == scale.NoCPU || s.Reason == scale.OnePerCPU
 	switch limit := p.spec.Load().Max; {
-	case p.instances.starting == 0 && p.instances.unhealthy() != nil:
+	case p.core.Counts().Starting == 0 && p.unhealthyLocked() != nil:
 		s.Reason = scale.Unhealthy
-	case lacksCPU && limit > 0 && p.instances.count() >= limit: // another node would not help
+	case lacksCPU && limit > 0 && p.core.Counts().Instances() >= limit: // another node would not help
 		s.Reason = scale.AtMaximum
 	}
 	return s
@@ -106,7 +111,7 @@ func (p *pool) explainWarmthLocked(now time.Time, kept int) string {
 	case kept > 0 && start >= keepalive.SlowStart:
 		why = fmt.Sprintf("a start takes %v, so idle instances stay for a day unless their memory is needed", start)
 	}
-	switch lacking := wanted - p.instances.ready; {
+	switch lacking := wanted - p.core.Counts().Ready; {
 	case lacking > 0 && p.failing.failures > 0:
 		why += fmt.Sprintf("; it lacks %d, and waits for a call to succeed, because a start has failed", lacking)
 	case lacking > 0:

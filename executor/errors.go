@@ -38,24 +38,11 @@ var (
 	ErrClosed = fmt.Errorf("executor is not running: %w", plugins.ErrNotStarted)
 )
 
-// overloaded returns an ErrQueueFull with the given reason and a remedy.
-func overloaded(spec *Spec, format string, args ...any) error {
-	return plugins.WithMessage(ErrQueueFull, "queue is full: "+fmt.Sprintf(format, args...)+"; retry later or "+moreCapacity(spec))
-}
-
 func moreCapacity(spec *Spec) string {
 	if spec.Max > 0 {
 		return fmt.Sprintf("raise --max-instances (this node's share is %d)", spec.Max)
 	}
 	return "add nodes, or set --min-instances if the load rises faster than instances start"
-}
-
-func tooManyCalls(spec *Spec) error {
-	return overloaded(spec, "calls keep arriving faster than they finish")
-}
-
-func tooManyQueued(spec *Spec) error {
-	return overloaded(spec, "maxQueued allows %d waiting calls on this node", spec.Queue)
 }
 
 // noMemory returns an ErrNoCapacity with the sizes involved.

@@ -375,7 +375,6 @@ func (e *Executor) Reconcile(specs []Spec) {
 		p.replaced.Store(spec.Replaced)
 		p.recheckNetwork()
 		p.markWanted()
-		p.scale()
 	}
 	for key, p := range *e.pools.Load() {
 		if !wanted[key] && !p.spec.Load().Provisional {
@@ -430,7 +429,7 @@ func (e *Executor) Running() (calls int) {
 func (e *Executor) Stopping() (instances int) {
 	for _, p := range *e.pools.Load() {
 		p.mu.Lock()
-		for in := range p.instances.all {
+		for in := range p.instances {
 			if in.stopping.when != notStopping || p.unwanted {
 				instances++
 			}

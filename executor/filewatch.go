@@ -65,7 +65,7 @@ func (w *fileWatch) lastLook() {
 func (w *fileWatch) used() bool {
 	w.in.p.mu.Lock()
 	defer w.in.p.mu.Unlock()
-	return w.in.busy > 0 || w.in.lastUsed.After(w.at)
+	return w.in.Busy() > 0 || w.in.lastUsed.After(w.at)
 }
 
 // search updates w.found. It forgets a file that has gone, such as an upload on its way to a bucket.
@@ -130,7 +130,7 @@ func (w *fileWatch) clearHealth() {
 func (w *fileWatch) setUnhealthy(unhealthy bool) (before bool) {
 	w.in.p.mu.Lock()
 	defer w.in.p.mu.Unlock()
-	before = w.in.unhealthy
-	w.in.unhealthy = unhealthy
+	before = w.in.Unhealthy
+	w.in.Unhealthy = unhealthy
 	return before
 }

@@ -24,8 +24,7 @@ import (
 // State is the lifecycle state of an instance.
 type State int
 
-// Instance states. Only Instances reports StateBusy; internally, a busy instance is
-// StateReady with a non-zero call count.
+// Instance states, as Instances reports them.
 const (
 	StateStarting State = iota
 	StateReady
@@ -137,21 +136,14 @@ type instance struct {
 	metered time.Duration // CPU time passed to Config.MeterCPU; only the supervisor uses it
 
 	// Guarded by p.mu.
-	state     State
+	scale.Instance
 	stopping  stop
-	unhealthy bool         // it fails its function's health check
 	replaces  *replacement // may be nil
 	successor *replacement // the one that is starting in its place, or nil
-	open      bool         // is in instanceSet.open
-	busy      int          // slots in use
-	longLived int          // calls that have no timeout
 	expired   int          // calls that only a kill can stop
 	spare     []*slot      // for reuse
-	calls     uint64       // total calls received
-	tally     scale.Tally
 	lastUsed  time.Time
 	idle      idleUse
-	backlog   instanceBacklog
 	clock     keepalive.Clock // at the last use
 }
 
@@ -210,11 +202,11 @@ func (e *Exit) ExitCode() int {
 }
 
 // idleLocked reports whether the instance is ready and has no calls.
-func (in *instance) idleLocked() bool { return in.state == StateReady && in.busy == 0 }
+func (in *instance) idleLocked() bool { return in.State() == scale.StateReady && in.Busy() == 0 }
 
 // lastCallLocked is lastUsed, or zero for a prewarmed instance that has had no call.
 func (in *instance) lastCallLocked() time.Time {
-	if in.prewarmed && in.calls == 0 {
+	if in.prewarmed && in.Calls() == 0 {
 		return time.Time{}
 	}
 	return in.lastUsed
@@ -240,12 +232,12 @@ func (in *instance) supervise() {
 	}
 	in.watch()
 	p.mu.Lock()
-	in.p.instances.detach(in)
+	in.detachLocked()
 	var asked stop
 	if in.endingLocked() {
 		asked = in.stopping
 	}
-	calls := in.busy
+	calls := in.Busy()
 	p.mu.Unlock()
 	if calls > 0 && asked.when == notStopping {
 		p.crashed(in.process.State())
@@ -331,15 +323,12 @@ func (in *instance) removeDead(cause error) {
 	// A crash belongs to a call. Only an instance that exits on its own before its
 	// first call counts as a failed start.
 	exitedItself := in.exit != nil && (!in.endingLocked() || in.exit.OOM)
-	crashedUnused := exitedItself && !in.exit.Pressure && in.calls == 0
-	wasStarting := in.state == StateStarting
-	if crashedUnused && !wasStarting {
+	crashedUnused := exitedItself && !in.exit.Pressure && in.Calls() == 0
+	if crashedUnused && in.State() != scale.StateStarting {
 		p.failing.fail(time.Now(), in.requestedAt, "", in.exit.Error())
 	}
 	in.replaces.endLocked(cmp.Or(cause, errStoppedEarly))
-	in.state = StateDead
-	delete(p.instances.all, in)
-	p.updateDemandLocked()
+	delete(p.instances, in)
 	p.mu.Unlock()
 	if in.exit != nil {
 		in.report()
@@ -354,7 +343,7 @@ func (in *instance) removeDead(cause error) {
 	if charged > 0 && p.e.memory.contended.Load() > 0 {
 		p.e.wakeMemoryWaiter()
 	}
-	p.reconcileQueue(cause, wasStarting)
+	p.exited(in, cause)
 }
 
 // report records the exit in the log and metrics.
@@ -476,7 +465,7 @@ func (in *instance) checkHealth(ctx context.Context) {
 	p := in.p
 	p.mu.Lock()
 	idle := in.idleLocked()
-	calls := in.calls
+	calls := in.Calls()
 	p.mu.Unlock()
 	if !idle {
 		return
@@ -486,7 +475,7 @@ func (in *instance) checkHealth(ctx context.Context) {
 	err := in.plane.Ping(attempt)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	stayedIdle := in.idleLocked() && in.calls == calls
+	stayedIdle := in.idleLocked() && in.Calls() == calls
 	if err != nil && ctx.Err() == nil && stayedIdle {
 		in.stopLocked(stop{when: killNow, reason: "health check failed: " + err.Error()})
 	}

@@ -124,7 +124,7 @@ type idleUse struct {
 func (p *pool) readIdle(now time.Time) {
 	var due []*instance
 	p.mu.Lock()
-	for in := range p.instances.all {
+	for in := range p.instances {
 		if in.idleLocked() && now.Sub(in.lastUsed) >= settleTime && now.Sub(in.idle.at) >= readIdleEvery {
 			due = append(due, in)
 		}
@@ -156,13 +156,13 @@ func (in *instance) recordIdleLocked(now time.Time, cpu time.Duration, connectio
 }
 
 // lastLocked reports whether no other instance on this node can take the instance's calls.
-func (in *instance) lastLocked() bool { return in.p.instances.ready == 1 || in.spec.Sessions }
+func (in *instance) lastLocked() bool { return in.p.core.Counts().Ready == 1 || in.spec.Sessions }
 
 // keptLocked reports whether the instance is idle, and exists only to spare a later call its start.
 func (in *instance) keptLocked(now time.Time) bool {
 	p := in.p
-	unused := in.prewarmed && in.calls == 0 || now.Sub(in.lastUsed) >= keepalive.InUseFor(in.lastLocked())
-	requested := p.instances.ready <= p.minInstancesLocked(now) || in.spec.IdleTTL > now.Sub(in.lastUsed)
+	unused := in.prewarmed && in.Calls() == 0 || now.Sub(in.lastUsed) >= keepalive.InUseFor(in.lastLocked())
+	requested := p.core.Counts().Ready <= p.minInstancesLocked(now) || in.spec.IdleTTL > now.Sub(in.lastUsed)
 	return in.idleLocked() && unused && !requested
 }
 
@@ -179,28 +179,28 @@ func (in *instance) expiredLocked(now time.Time) bool {
 	}
 	// A replaced version frees its connections, except for one instance for the calls that name it
 	// by number. A web app keeps none, so that the old code's timers stop too.
-	spared := p.instances.ready == 1 && in.calls > 0 && !spec.traits().WebServer
+	spared := p.core.Counts().Ready == 1 && in.Calls() > 0 && !spec.traits().WebServer
 	idle.Replaced = p.replaced.Load() && !spared && !p.warmRequest.active(now)
 	if p.replaced.Load() {
 		idle.TTL = min(idle.TTL, keepalive.DefaultTTL) // or each deploy would leave an instance behind for a long idleTTL
 	}
-	wanted := idle.Live && p.instances.ready <= p.wantedLocked(now) // it would only be prewarmed again
+	wanted := idle.Live && p.core.Counts().Ready <= p.wantedLocked(now) // it would only be prewarmed again
 	return !wanted && now.Sub(in.lastUsed) >= keepalive.TTL(idle)
 }
 
 // reapLocked stops the instances that have been idle for too long, down to the minimum.
 func (p *pool) reapLocked(now time.Time) {
 	p.discardIfAbandonedLocked(now)
-	least := max(p.minInstancesLocked(now), p.work.Keep(now, p.cpu.Share))
+	least := max(p.minInstancesLocked(now), p.core.Keep(now))
 	var expired []*instance
-	for in := range p.instances.all {
-		if p.instances.ready > least && in.idleLocked() && in.expiredLocked(now) {
+	for in := range p.instances {
+		if p.core.Counts().Ready > least && in.idleLocked() && in.expiredLocked(now) {
 			expired = append(expired, in)
 		}
 	}
 	slices.SortFunc(expired, func(a, b *instance) int { return a.lastUsed.Compare(b.lastUsed) })
 	for _, in := range expired {
-		if p.instances.ready > least && in.expiredLocked(now) { // it may have become the last
+		if p.core.Counts().Ready > least && in.expiredLocked(now) { // it may have become the last
 			p.evictLocked(in, evictIdle)
 		}
 	}
@@ -237,12 +237,12 @@ const inUseFor = 10 * time.Second
 func (p *pool) idlePriority(extra bool) (float64, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	in := p.instances.idlest()
-	if in == nil || p.instances.ready <= p.minInstancesLocked(time.Now()) {
+	in := p.idlestLocked()
+	if in == nil || p.core.Counts().Ready <= p.minInstancesLocked(time.Now()) {
 		return 0, false
 	}
 	idleFor := time.Since(in.lastUsed)
-	if inUse := in.calls > 0 && idleFor < inUseFor; inUse && extra && p.instances.ready == 1 {
+	if inUse := in.Calls() > 0 && idleFor < inUseFor; inUse && extra && p.core.Counts().Ready == 1 {
 		return 0, false
 	}
 	if in.keptLocked(time.Now()) {
@@ -253,7 +253,7 @@ func (p *pool) idlePriority(extra bool) (float64, bool) {
 
 // priorityLocked returns the value of keeping the instance.
 func (in *instance) priorityLocked() float64 {
-	return keepalive.Priority(in.clock, in.calls, in.p.meanCold, in.charged.Load())
+	return keepalive.Priority(in.clock, in.Calls(), in.p.core.Cost().Start, in.charged.Load())
 }
 
 // evict stops and returns the least recently used idle instance, or nil if none can be
@@ -261,8 +261,8 @@ func (in *instance) priorityLocked() float64 {
 func (p *pool) evict(why eviction) *instance {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	in := p.instances.idlest()
-	if in == nil || p.instances.ready <= p.minInstancesLocked(time.Now()) {
+	in := p.idlestLocked()
+	if in == nil || p.core.Counts().Ready <= p.minInstancesLocked(time.Now()) {
 		return nil
 	}
 	p.evictLocked(in, why)

@@ -113,7 +113,9 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 	guest := Guest{Spec: in.spec, Env: in.secrets.Env, Policy: in.policy, Call: in.log.Anonymous, Log: in.log.Notice}
 	if l.host != nil {
 		config.Host = func(ctx context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
-			call.Depth = in.log.Depth(call.RequestID)
+			parent := in.log.Lineage(call.RequestID)
+			call.Depth = parent.Depth
+			call.Backlog = parent.Backlog
 			return l.host(ctx, guest, call)
 		}
 	}

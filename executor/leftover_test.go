@@ -96,27 +96,35 @@ func (l *functionLimiter) leftovers() error {
 func (p *pool) leftovers() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	q, set, b := &p.queue, &p.instances, &p.backlog
-	return counters{
-		"queue.n": q.n, "queue.backlog": q.backlog, "queue.events": q.events, "queue.bytes": q.bytes, "queue.memoryWaiters": q.memoryWaiters,
-		"queue.head": q.head, "queue.tail": q.tail, "queue.fresh": q.fresh, "queue.firstBacklog": q.firstBacklog,
-		"instances.all": len(set.all), "instances.open": len(set.open), "instances.ready": set.ready, "instances.starting": set.starting,
-		"instances.inFlight": set.inFlight, "instances.longLived": set.longLived,
-		"backlog.running": b.running, "backlog.events": b.events, "backlog.nested": b.nested,
-		"cpu.Busy": p.cpu.Busy, "cpu.Starts": p.cpu.Starts, "holders": p.holders.Load(), "demand": p.demand,
-	}.nonzero("pool " + p.key.String())
+	c := counters{"instances": len(p.instances), "holders": p.holders.Load(), "demand": p.demand}
+	core := reflect.ValueOf(p.core).Elem()
+	c.add(core, "queue", "instances.ready", "instances.starting", "instances.running", "instances.longLived",
+		"events.running", "events.events", "events.nested", "cpu.Busy", "cpu.Starts")
+	for _, list := range []string{"all", "open"} {
+		c["instances."+list] = core.FieldByName("instances").FieldByName(list).Len()
+	}
+	c["refused"] = core.FieldByName("refused").Len()
+	return c.nonzero("pool " + p.key.String())
+}
+
+// add includes the fields of v that are not zero, by their paths. They may be unexported.
+func (c counters) add(v reflect.Value, paths ...string) {
+	for _, path := range paths {
+		field := v
+		for name := range strings.SplitSeq(path, ".") {
+			field = field.FieldByName(name)
+		}
+		if !field.IsZero() {
+			c[path] = fmt.Sprintf("%+v", field)
+		}
+	}
 }
 
 func (in *instance) leftovers() error {
 	in.p.mu.Lock()
 	defer in.p.mu.Unlock()
-	c := counters{
-		"busy": in.busy, "longLived": in.longLived, "backlog.running": in.backlog.running,
-		"tally.running": reflect.ValueOf(in.tally).FieldByName("running").Int(),
-	}
-	if in.sharing != nil {
-		c["sharing.payload"] = in.sharing.payload
-	}
+	c := counters{}
+	c.add(reflect.ValueOf(&in.Instance).Elem(), "busy", "longLived", "payload", "backlog.running", "tally.running")
 	return c.nonzero("instance " + in.id)
 }
 

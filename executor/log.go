@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/logs"
+	"github.com/covey-dev/covey/executor/scale"
 )
 
 func openLogs(cfg Config) (*logs.Store, error) {
@@ -44,9 +45,9 @@ func (e *Executor) LogBeginning(app, function string) time.Time {
 // flushLogs logs the pending output of the pool's instances.
 func (p *pool) flushLogs() {
 	p.mu.Lock()
-	started := make([]*logs.Instance, 0, len(p.instances.all))
-	for in := range p.instances.all {
-		if in.state != StateStarting { // a starting instance's pipes may not exist yet
+	started := make([]*logs.Instance, 0, len(p.instances))
+	for in := range p.instances {
+		if in.State() != scale.StateStarting { // a starting instance's pipes may not exist yet
 			started = append(started, in.log)
 		}
 	}

@@ -68,8 +68,8 @@ func (in *instance) sample(s *sampler) time.Duration {
 	p := in.p
 	now := time.Now()
 	p.mu.Lock()
-	busy := in.busy > 0
-	finished := in.calls - uint64(in.busy)
+	busy := in.Busy() > 0
+	finished := in.Calls() - uint64(in.Busy())
 	kept := in.keptLocked(now)
 	p.mu.Unlock()
 	if busy && s.busyAt.IsZero() {
@@ -101,21 +101,15 @@ func (in *instance) sample(s *sampler) time.Duration {
 			use.runnable = 1
 		}
 	}
-	cpus := 0
-	longest := maxSampleInterval
-	if in.sharing != nil {
-		cpus = p.e.cfg.CPUs
-	}
 	p.mu.Lock()
-	if in.sharing != nil && use.rate >= minShare || in.backlog.running > 0 {
+	in.cpu = use
+	longest := maxSampleInterval
+	soon := p.core.Read(now, &in.Instance, scale.Usage{Ran: cpu, Waited: waited, Peak: usage.Peak - in.atReady.Peak})
+	if soon || in.sharing != nil && use.rate >= minShare {
 		longest = scale.ReadInterval
 	}
-	in.cpu = use
-	reading := in.tally.Read(now, cpu, waited)
-	p.work.Add(time.Now(), reading, cpus)
-	in.addReadingLocked(now, reading, usage.Peak)
 	weight := p.e.cpuShares.divisor(p.key.App)
-	if busy && in.backlog.running == in.busy {
+	if in.InBacklog() {
 		weight *= backlogDivisor
 	}
 	p.updateDemandLocked()
@@ -178,8 +172,8 @@ func (e *Executor) fits(charge func() bool) bool {
 func (p *pool) overcharged() (list []*instance) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for in := range p.instances.all {
-		unmeasured := in.calls > 0 && p.profile.observations == 0
+	for in := range p.instances {
+		unmeasured := in.Calls() > 0 && p.profile.observations == 0
 		if in.idleLocked() && (unmeasured || in.charged.Load() > p.profile.expected.Load()) {
 			list = append(list, in)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/keepalive"
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/fairshare"
 )
@@ -294,7 +295,7 @@ func (in *instance) recharge(peak int64) bool {
 	p.mu.Lock()
 	want := p.profile.expected.Load()
 	// Provisioned instances of a version that has had no call would otherwise fill the node.
-	if in.calls == 0 && p.profile.observations == 0 && p.e.cfg.Overcommit {
+	if in.Calls() == 0 && p.profile.observations == 0 && p.e.cfg.Overcommit {
 		want = capacity.ExpectedMemory(in.spec.Memory, peak, 1)
 	}
 	fits := in.chargeLocked(want)
@@ -307,7 +308,8 @@ func (in *instance) recharge(peak int64) bool {
 
 // chargeLocked changes the instance's charge to n bytes, unless they do not fit.
 func (in *instance) chargeLocked(n int64) bool {
-	if change := n - in.charged.Load(); change != 0 && in.state != StateDead {
+	_, alive := in.p.instances[in]
+	if change := n - in.charged.Load(); change != 0 && alive {
 		if !in.p.e.memory.adjust(in.p.key, change, time.Now()) {
 			return false
 		}
@@ -317,10 +319,10 @@ func (in *instance) chargeLocked(n int64) bool {
 }
 
 // hasMemoryLocked reports whether the instance may take another call, which it may not if the node
-// cannot spare what the version is now expected to use. A version may always run one call.
+// cannot spare what the version is now expected to use.
 func (in *instance) hasMemoryLocked() bool {
 	want := in.p.profile.expected.Load()
-	return in.charged.Load() >= want || in.chargeLocked(want) || in.p.instances.inFlight == 0
+	return in.charged.Load() >= want || in.chargeLocked(want)
 }
 
 func anyVersion(*Spec) bool { return true }
@@ -361,7 +363,7 @@ const (
 func (p *pool) denyMemoryLocked(now time.Time) {
 	p.denied = denial{until: now.Add(denialBackoff)}
 	spec := p.spec.Load()
-	if p.queue.memoryWaiters > 0 || p.instances.ready < spec.Min {
+	if p.core.Counts().Patient > 0 || p.core.Counts().Ready < spec.Min {
 		p.e.memory.want(p.key, p.profile.expected.Load(), now)
 	}
 }
@@ -378,17 +380,17 @@ func (e *Executor) wakeMemoryWaiter() {
 		return
 	}
 	p.mu.Lock()
+	defer p.mu.Unlock()
 	p.denied.until = now // allow one probing start immediately
-	p.mu.Unlock()
-	p.scale()
+	p.scaleLocked(now)
 }
 
 // yieldLocked decides, after a call, whether the instance should stop to free memory
 // for a waiting version with lower recent usage.
 func (p *pool) yieldLocked(in *instance, now time.Time) {
-	needed := in.state == StateReady && in.busy+p.queue.n > 0 // otherwise eviction applies
-	young := now.Sub(in.readyAt) < max(minLifetime, minLifetimeFactor*p.meanCold)
-	protected := young || in.longLived > 0 || p.instances.ready <= p.spec.Load().Min
+	needed := in.State() == scale.StateReady && in.Busy()+p.core.Counts().Queued > 0 // otherwise eviction applies
+	young := now.Sub(in.readyAt) < max(minLifetime, minLifetimeFactor*p.core.Cost().Start)
+	protected := young || in.LongLived() > 0 || p.core.Counts().Ready <= p.spec.Load().Min
 	if needed && !protected && p.e.memory.yields(in, now) {
 		p.evictLocked(in, evictShare)
 	}
@@ -402,7 +404,7 @@ func (e *Executor) neverFits(p *pool) bool {
 	}
 	for _, other := range *e.pools.Load() {
 		other.mu.Lock()
-		living := len(other.instances.all) // includes stopping instances, which will free memory
+		living := len(other.instances) // includes stopping instances, which will free memory
 		other.mu.Unlock()
 		if living > other.spec.Load().Min {
 			return false

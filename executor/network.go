@@ -6,8 +6,10 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/network"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/plugins"
@@ -25,9 +27,9 @@ type Guest struct {
 	Env map[string]string
 	// Policy returns the current network rules.
 	Policy func() *netpolicy.Policy
-	// Call returns the depth and trace for a request that does not name its call. The trace is
+	// Call returns the lineage of a request that does not name its call. The trace is
 	// empty if calls overlap.
-	Call func() (depth uint8, trace string)
+	Call func() logs.Lineage
 	// Log writes a line to the function's log, within its rate limit.
 	Log func(message string)
 }
@@ -89,8 +91,8 @@ func (l *processLauncher) joinSiblings(in *instance, p *sandbox.Process) []frame
 func (p *pool) recheckNetwork() {
 	var links []*network.Link
 	p.mu.Lock()
-	for in := range p.instances.all {
-		if in.state != StateStarting && in.link != nil {
+	for in := range p.instances {
+		if in.State() != scale.StateStarting && in.link != nil {
 			links = append(links, in.link)
 		}
 	}

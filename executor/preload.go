@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
 
@@ -12,10 +11,10 @@ import (
 // twice as long, and a handler without imports starts in a tenth of it.
 const slowImport = 200 * time.Millisecond
 
-// preloadHelps reports whether the pool is starting instances that each compute the same slow import.
-func (p *pool) preloadHelps(s scale.Sample) bool {
-	possible := p.spec.Load().Preloadable && p.python.Load() && s.Concurrency == 1
-	return possible && s.Start >= slowImport && s.CPU.Starts > 0
+// preloadHelpsLocked reports whether the pool is starting instances that each compute the same slow import.
+func (p *pool) preloadHelpsLocked() bool {
+	possible := p.spec.Load().Preloadable && p.python.Load() && p.concurrency() == 1
+	return possible && p.core.Cost().Start >= slowImport && p.core.Counts().Starting > 0 && p.warmth.startComputes
 }
 
 func preloadAdvice(function string, start time.Duration) error {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/setting"
@@ -118,8 +119,8 @@ func (e *Executor) relieve(limit int64) bool {
 func (p *pool) running() (list []*instance) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for in := range p.instances.all {
-		if (in.state == StateReady || in.state == StateDraining) && !in.endingLocked() {
+	for in := range p.instances {
+		if (in.State() == scale.StateReady || in.State() == scale.StateDraining) && !in.endingLocked() {
 			list = append(list, in)
 		}
 	}

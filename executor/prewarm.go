@@ -92,7 +92,7 @@ func (p *pool) mayPrewarmLocked(now time.Time) bool {
 		return false
 	}
 	suspects := &p.e.prewarming.suspects
-	if p.instances.ready > 0 {
+	if p.core.Counts().Ready > 0 {
 		suspects.Delete(journalName(p.key))
 		p.e.warnings.forget("prewarm " + journalName(p.key))
 	} else if _, suspect := suspects.Load(journalName(p.key)); suspect {
@@ -102,7 +102,7 @@ func (p *pool) mayPrewarmLocked(now time.Time) bool {
 			"its next call starts it; if the node goes down again then, look at what its start does"))
 		return false
 	}
-	return p.mayStartLocked(spec, now)
+	return p.mayStartLocked(now)
 }
 
 // prewarm starts the instances that versions lack. Only Run's goroutine calls it.
@@ -117,11 +117,11 @@ func (e *Executor) prewarm(now time.Time) {
 	var promised int64 // bytes for the starts that have not been charged yet
 	for _, p := range *e.pools.Load() {
 		p.mu.Lock()
-		computing += p.cpu.Starts
-		promised += int64(max(len(p.instances.all)-int(p.holders.Load()), 0)) * p.profile.expected.Load()
-		if want := p.wantedLocked(now); p.instances.count() < want && p.mayPrewarmLocked(now) {
+		computing += p.core.Counts().Computing
+		promised += int64(max(len(p.instances)-int(p.holders.Load()), 0)) * p.profile.expected.Load()
+		if want := p.wantedLocked(now); p.core.Counts().Instances() < want && p.mayPrewarmLocked(now) {
 			lack := keepalive.Lack{
-				Want: want, Ready: p.instances.ready, Starting: p.instances.starting, Memory: p.profile.expected.Load(),
+				Want: want, Ready: p.core.Counts().Ready, Starting: p.core.Counts().Starting, Memory: p.profile.expected.Load(),
 				CallsPerHour: p.spec.Load().Estimate.CallsPerHour, Urgent: p.warmth.handed.active(now),
 			}
 			urgent = urgent || lack.Urgent
@@ -146,7 +146,7 @@ func (e *Executor) prewarm(now time.Time) {
 	for _, i := range keepalive.Prewarm(lacks, room) {
 		p := pools[i]
 		p.mu.Lock()
-		if p.instances.count() < p.wantedLocked(now) && p.mayPrewarmLocked(now) {
+		if p.core.Counts().Instances() < p.wantedLocked(now) && p.mayPrewarmLocked(now) {
 			p.m.scaleOuts.WithLabelValues(string(scale.ForPrewarm)).Inc()
 			p.superviseLocked(p.spec.Load(), startup{requestedAt: now, prewarmed: true})
 		}
@@ -179,7 +179,7 @@ func (e *Executor) yieldToMachine(now time.Time) bool {
 		p.mu.Lock()
 		kept, _ := p.keptLocked(now)
 		for range (kept + 9) / 10 {
-			p.evictLocked(p.instances.idlest(), evictMachine)
+			p.evictLocked(p.idlestLocked(), evictMachine)
 			p.denied = denial{until: now}
 		}
 		p.mu.Unlock()
@@ -189,13 +189,13 @@ func (e *Executor) yieldToMachine(now time.Time) bool {
 
 // keptLocked returns the number of the pool's kept instances, and their memory in bytes.
 func (p *pool) keptLocked(now time.Time) (n int, bytes int64) {
-	for in := range p.instances.all {
+	for in := range p.instances {
 		if in.keptLocked(now) {
 			n++
 			bytes += in.charged.Load()
 		}
 	}
-	return min(n, max(p.instances.ready-p.minInstancesLocked(now), 0)), bytes
+	return min(n, max(p.core.Counts().Ready-p.minInstancesLocked(now), 0)), bytes
 }
 
 // keptBytes returns the memory of all kept instances.
@@ -242,13 +242,13 @@ func (e *Executor) TakeOver(spec *Spec, n int) Takeover {
 		n += p.neededLocked(now)
 	}
 	p.warmth.handed = warmRequest{instances: n, until: now.Add(warmTTL)}
-	lacks := p.instances.ready < p.wantedLocked(now)
+	lacks := p.core.Counts().Ready < p.wantedLocked(now)
 	canStart := lacks && room.Fits(p.profile.expected.Load()) && p.mayPrewarmLocked(now)
 	switch {
-	case lacks && p.instances.starting > 0, canStart:
+	case lacks && p.core.Counts().Starting > 0, canStart:
 		e.notify()
 		return Starting
-	case p.instances.ready > 0:
+	case p.core.Counts().Ready > 0:
 		return TakenOver
 	}
 	p.warmth.handed = warmRequest{}

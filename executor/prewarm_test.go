@@ -96,10 +96,10 @@ func TestInstancesOfABurstStayForMoreThanADay(t *testing.T) {
 		for _, p := range *r.pools.Load() { // a day of maintenance would take seconds
 			p.mu.Lock()
 			p.reapLocked(time.Now().Add(24 * time.Hour))
-			afterADay := p.instances.ready
+			afterADay := p.core.Counts().Ready
 			p.reapLocked(time.Now().Add(keepalive.LongTTL))
-			if afterADay != 6 || p.instances.ready != 0 {
-				t.Errorf("%d instances after a day, and %d an hour later", afterADay, p.instances.ready)
+			if afterADay != 6 || p.core.Counts().Ready != 0 {
+				t.Errorf("%d instances after a day, and %d an hour later", afterADay, p.core.Counts().Ready)
 			}
 			p.mu.Unlock()
 		}

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -32,13 +33,13 @@ func TestQueueIsBoundedByTime(t *testing.T) {
 				}
 			})
 		}
-		time.Sleep(2 * standingQueue)
+		time.Sleep(2 * time.Second)
 		err := r.call(t.Context(), spec, "late")
-		if !errors.Is(err, ErrQueueFull) || !strings.Contains(err.Error(), "--max-instances") || time.Since(began) != 2*standingQueue {
+		if !errors.Is(err, ErrQueueFull) || !strings.Contains(err.Error(), "--max-instances") || time.Since(began) != 2*time.Second {
 			t.Errorf("a hopeless call got %v at %v, want an immediate refusal", err, time.Since(began))
 		}
 		wg.Wait()
-		if n, took := answered.Load(), time.Since(began); n < int64(minQueueWait/service) || took > minQueueWait+2*maintainEvery {
+		if n, took := answered.Load(), time.Since(began); n < int64(scale.QueueWait(spec.Timeout)/service) || took > scale.QueueWait(spec.Timeout)+2*maintainEvery {
 			t.Errorf("%d calls were answered, and the last result took %v", n, took)
 		}
 	})
@@ -46,7 +47,7 @@ func TestQueueIsBoundedByTime(t *testing.T) {
 
 func TestQueueIsBoundedByBytes(t *testing.T) {
 	onFakes(t, func(_ *Config, l *fakeLauncher) { l.initTime = time.Second }, func(t *testing.T, r *rig) {
-		spec, body := testSpec(func(s *Spec) { s.Max = 1 }), make([]byte, maxQueueBytes/32)
+		spec, body := testSpec(func(s *Spec) { s.Max = 1 }), make([]byte, scale.MaxQueueBytes/32)
 		var wg sync.WaitGroup
 		wg.Go(func() { r.crowd(t, spec, 32, body) })
 		synctest.Wait()

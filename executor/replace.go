@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/backoff"
 )
 
@@ -63,7 +64,7 @@ type healing struct {
 
 // replaceUnhealthyLocked replaces one unhealthy instance at a time.
 func (p *pool) replaceUnhealthyLocked(now time.Time) {
-	sick := p.instances.unhealthy()
+	sick := p.unhealthyLocked()
 	if sick == nil || p.unwanted || p.closed != nil {
 		return
 	}
@@ -104,8 +105,8 @@ func (e *Executor) Restart(ctx context.Context, app, function string) (replaced 
 func (p *pool) inService() (ready []*instance) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for in := range p.instances.all {
-		if in.state == StateReady {
+	for in := range p.instances {
+		if in.State() == scale.StateReady {
 			ready = append(ready, in)
 		}
 	}
@@ -117,7 +118,7 @@ func (p *pool) restart(ctx context.Context, batch []*instance) (replaced int, er
 	var started []*replacement
 	p.mu.Lock()
 	for _, in := range batch {
-		if in.state == StateReady {
+		if in.State() == scale.StateReady {
 			started = append(started, p.replaceLocked(in, "the function was restarted", time.Now()))
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -85,7 +86,7 @@ func (l *functionLimiter) enter(ctx context.Context, spec *Spec, req *plugins.Ca
 	payload := int64(len(req.Body))
 	l.mu.Lock()
 	share, err := l.shareLocked()
-	queueFull := len(l.queue) >= spec.Queue || len(l.queue) > 0 && l.bytes+payload > maxQueueBytes
+	queueFull := len(l.queue) >= spec.Queue || len(l.queue) > 0 && l.bytes+payload > scale.MaxQueueBytes
 	switch {
 	case err != nil:
 		l.mu.Unlock()
@@ -108,7 +109,7 @@ func (l *functionLimiter) enter(ctx context.Context, spec *Spec, req *plugins.Ca
 	l.waiting.Store(int32(len(l.queue)))
 	l.bytes += payload
 	l.mu.Unlock()
-	limit := spec.queueWait()
+	limit := scale.QueueWait(spec.Timeout)
 	if req.Backlog { // its caller's timeout bounds the wait
 		limit = max(limit, maxDrain)
 	}

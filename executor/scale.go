@@ -22,23 +22,26 @@ const (
 	restPerPool = 5 * time.Millisecond
 )
 
-// sampleLocked describes the pool to the scaling policy.
-func (p *pool) sampleLocked(now time.Time) scale.Sample {
-	q := &p.queue
-	s := scale.Sample{
-		Ready: p.instances.ready, Starting: p.instances.starting, Concurrency: p.concurrency(),
-		Running: p.instances.inFlight, Queued: q.n, Arrivals: q.policy.Arrivals(),
-		Warm: now.Sub(q.firstReady), Call: p.meanRun, Start: p.meanCold, CallCPU: p.work.Cost().CPU, CPU: p.cpu, WarmingUp: p.work.WarmingUp(),
+// limitsLocked returns the version's settings for its core.
+func (p *pool) limitsLocked(now time.Time) scale.Limits {
+	spec := p.spec.Load()
+	l := scale.Limits{
+		CPUs: p.e.cfg.CPUs, Concurrency: p.concurrency(), Max: spec.Max, Queue: spec.Queue, Timeout: spec.Timeout,
+		Estimate: spec.Estimate, Evicts: p.e.prewarming.unused.Load() < p.profile.expected.Load(), Leases: spec.traits().CachesDatabases,
 	}
-	if q.n > 0 {
-		s.Evicts = p.e.prewarming.unused.Load() < p.profile.expected.Load()
-		s.Oldest = now.Sub(q.head.since)
-		s.Events = q.head.event
+	if !p.unwanted {
+		l.Min = p.minInstancesLocked(now)
 	}
-	return s
+	if spec.Capped {
+		l.Reserved = int(p.share.Load())
+	}
+	if spec.Concurrency == 0 { // an explicit concurrency overrides the estimate from the payloads
+		l.Payload = spec.Memory / 2 / payloadExpansion
+	}
+	return l
 }
 
-// scale starts the instances that the policy asks for, within the hard limits.
+// scale renews the core's limits, and starts the instances that it asks for.
 func (p *pool) scale() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -46,42 +49,17 @@ func (p *pool) scale() {
 }
 
 func (p *pool) scaleLocked(now time.Time) {
-	spec := p.spec.Load()
-	s := p.sampleLocked(now)
-	s.Full = s.Queued > p.queueLimitLocked(spec)
-	if !p.unwanted {
-		s.Min = p.minInstancesLocked(now)
-	}
-	if callers := p.queue.callers(); callers > 0 && p.backlog.running > 0 { // a backlog's CPUs count as free for them
-		s.Queued = callers
-		s.CPU.Busy = s.CPU.Busy * (s.Running - p.backlog.running) / s.Running
-	}
-	p.work.Complete(&s, now, s.Running-p.instances.longLived)
-	p.updateDemandLocked()
-	p.spread = s.Spread()
-	if s.Queued > 0 && s.Concurrency > 1 {
-		s.Ramping = p.instances.ramping(p.queue.next().demand)
-	}
-	n, reason := scale.Starts(s)
-	p.reason = reason
-	for range n {
-		if limit := p.limitLocked(spec, now); limit != "" {
-			p.reason = limit
-			return
-		}
-		p.m.scaleOuts.WithLabelValues(string(reason)).Inc()
-		p.startLocked(spec, now)
-	}
+	p.core.Configure(p.limitsLocked(now))
+	p.carryOutLocked(now)
 }
 
 // updateDemandLocked passes a change in the pool's calls, their cost or its starts on to the node's demand.
 func (p *pool) updateDemandLocked() {
-	demand := int64(p.work.Demand(p.instances.inFlight-p.instances.longLived, p.cpu) * milliCPU)
-	if len(p.instances.all) == 0 { // a part of the demand only fades, and would stay in the node's if the pool were dropped
-		demand = 0
+	demand := int64(p.core.Demand() * milliCPU)
+	if demand != p.demand {
+		p.e.demand.Add(demand - p.demand)
+		p.demand = demand
 	}
-	p.e.demand.Add(demand - p.demand)
-	p.demand = demand
 }
 
 // divideCPUs tells each pool how many CPUs its app can count on.
@@ -91,7 +69,7 @@ func (e *Executor) divideCPUs() {
 	total := 0.0
 	for _, p := range pools {
 		p.mu.Lock()
-		if demand := p.cpu.Demand(); demand > 0 {
+		if demand := p.core.CPU().Demand(); demand > 0 {
 			apps[p.key.App] += demand
 			total += demand
 		}
@@ -104,7 +82,7 @@ func (e *Executor) divideCPUs() {
 			others--
 		}
 		p.mu.Lock()
-		p.cpu.Share = scale.Share(e.cfg.CPUs, total-own, others)
+		p.core.SetShare(scale.Share(e.cfg.CPUs, total-own, others))
 		p.mu.Unlock()
 	}
 }
@@ -134,8 +112,8 @@ func (p *pool) changedLocked() {
 
 // intervalsLocked returns the time between rounds after a change, and once nothing has changed for long.
 func (p *pool) intervalsLocked() (shortest, longest time.Duration) {
-	pace := scale.Pace(p.queue.n, p.instances.inFlight-p.instances.longLived, p.cpu.Share)
-	if p.queue.n > 0 || p.queue.policy.Overloaded() {
+	pace := p.core.Pace()
+	if p.core.Counts().Queued > 0 || p.core.Overloaded() {
 		return pace, scale.MaxLag
 	}
 	return max(pace, time.Duration(p.e.sampled.Load())*restPerPool), maxSampleInterval
@@ -149,14 +127,13 @@ func (p *pool) round() {
 	}
 	began := time.Now()
 	for _, in := range batch {
-		in.inspect()
+		in.Owner.(*instance).inspect()
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
 	r := &p.rounds
-	p.shedLocked(now)
-	p.serveLocked()
+	p.core.Tick(now)
 	p.scaleLocked(now)
 
 	shortest, longest := p.intervalsLocked()
@@ -167,7 +144,7 @@ func (p *pool) round() {
 		r.changed = false
 		r.interval = shortest
 	}
-	if len(batch)+p.instances.inFlight+p.queue.n == 0 && !p.queue.policy.Overloaded() {
+	if p.core.Idle() {
 		p.e.sampled.Add(-1)
 		r.interval = 0
 		return
@@ -176,22 +153,20 @@ func (p *pool) round() {
 }
 
 // beginRound returns the instances to sample. It fails if the timer was reset just as it fired.
-func (p *pool) beginRound() (active []*instance, ok bool) {
+func (p *pool) beginRound() (_ []*scale.Instance, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.rounds.running || p.rounds.interval == 0 {
 		return nil, false
 	}
 	p.rounds.running = true
-	active = p.instances.active()
-	rand.Shuffle(len(active), func(i, j int) { active[i], active[j] = active[j], active[i] })
-	return active[:min(len(active), scale.Batch(p.e.cfg.CPUs))], true
+	return p.core.ToObserve(nil, rand.IntN), true
 }
 
 // inspect takes a sample of the instance.
 func (in *instance) inspect() {
 	p := in.p
-	seen := scale.Instance{Runnable: in.process.Runnable()}
+	seen := scale.Observation{Runnable: in.process.Runnable()}
 	var memory int64
 	if in.sharing != nil {
 		memory = in.process.RecentMemory()
@@ -200,30 +175,27 @@ func (in *instance) inspect() {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if in.busy > 0 {
-		p.cpu.Observe(seen.Runnable)
+	now := time.Now()
+	if in.sharing != nil && in.State() == scale.StateReady {
+		in.completeLocked(now, &seen, memory)
 	}
-	if in.sharing != nil && in.state == StateReady {
-		in.observeLocked(time.Now(), seen, memory)
-	}
+	p.core.Observe(now, &in.Instance, seen)
 }
 
 // adviseLocked tells `covey status` why the pool's calls wait or are refused.
 func (p *pool) adviseLocked(now time.Time) {
-	s := p.sampleLocked(now)
-	overloaded := p.queue.policy.Overloaded()
 	spec := p.spec.Load()
-	queues := s.Ready > 0 && s.Queued > 1 && min(s.Oldest, s.Warm) >= scale.MaxLag
-	waits := s.CPU.Each < 0.25
+	queues := p.core.Counts().Queued > 1 && p.core.Waited(now) >= scale.MaxLag
+	waits := p.core.CPU().Each < 0.25
 	name := func() string { return p.key.App + "/" + p.key.Function }
-	switch unshared := spec.Shareable && s.Concurrency == 1; {
-	case queues && waits && p.preloadHelps(s):
-		p.e.warnings.note("preload "+name(), preloadAdvice(name(), s.Start))
+	switch unshared := spec.Shareable && p.concurrency() == 1; {
+	case queues && waits && p.preloadHelpsLocked():
+		p.e.warnings.note("preload "+name(), preloadAdvice(name(), p.core.Cost().Start))
 	case unshared && queues && waits:
 		p.e.warnings.note("sharing "+name(), errdefs.WithRemedy(
 			fmt.Errorf("calls of %s queue for instances that mostly wait, because each runs one call at a time", name()),
 			"if neither it nor its libraries keep a call's state in globals, files or a single database connection, add the line `concurrency: 64` to its covey.yaml"))
-	case overloaded:
+	case p.core.Overloaded():
 		p.e.warnings.note("overload "+name(), errdefs.WithRemedy(
 			fmt.Errorf("%s got more calls than the node could serve, and the rest were passed on or refused", name()), moreCapacity(spec)))
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -84,8 +85,8 @@ func (e *Executor) holders(selects func(*Spec) bool, revision uint64, act func(*
 }
 
 func (p *pool) revokeLocked(revision uint64) {
-	for in := range p.instances.all {
-		if in.state == StateReady && in.secrets.Revision < revision {
+	for in := range p.instances {
+		if in.State() == scale.StateReady && in.secrets.Revision < revision {
 			in.retireLocked(reasonSecrets)
 		}
 	}
@@ -96,13 +97,13 @@ func (p *pool) revision() uint64 { return max(p.spec.Load().Revision, p.renewed.
 
 // holdsLocked reports whether a new call could get secrets from before a revision.
 func (p *pool) holdsLocked(revision uint64) bool {
-	for in := range p.instances.all {
+	for in := range p.instances {
 		// Until a Worker's instance exits, its siblings pass it the calls of its Durable Objects.
-		serves := in.state == StateReady || in.state == StateDraining && in.spec.traits().CachesDatabases
+		serves := in.State() == scale.StateReady || in.State() == scale.StateDraining && in.spec.traits().CachesDatabases
 		if serves && in.secrets.Revision < revision {
 			return true
 		}
-		if in.state == StateStarting && in.spec.Revision < revision { // it may have opened its secrets already
+		if in.State() == scale.StateStarting && in.spec.Revision < revision { // it may have opened its secrets already
 			return true
 		}
 	}
@@ -111,7 +112,7 @@ func (p *pool) holdsLocked(revision uint64) bool {
 
 // noteUntriedLocked records a warning if the version's last instance has made way for one that has yet to start with new secrets.
 func (p *pool) noteUntriedLocked() {
-	if p.instances.ready > 0 {
+	if p.core.Counts().Ready > 0 {
 		return
 	}
 	problem := fmt.Errorf("%s has stopped before a secret's new value was tried, because the node had no room for a second instance", p.key)
@@ -120,7 +121,7 @@ func (p *pool) noteUntriedLocked() {
 
 // untriedLocked reports whether that warning still holds, and otherwise ends it.
 func (p *pool) untriedLocked() bool {
-	if p.instances.ready > 0 {
+	if p.core.Counts().Ready > 0 {
 		p.e.warnings.forget(p.untriedSubject())
 	}
 	return p.e.warnings.has(p.untriedSubject())
@@ -193,16 +194,16 @@ func (p *pool) replaceStaleLocked(now time.Time) {
 	}
 	spec := p.spec.Load()
 	stale := 0
-	for in := range p.instances.all {
+	for in := range p.instances {
 		if p.staleLocked(in) {
 			stale++
 		}
 	}
-	for range (stale+3)/4 - p.instances.starting {
-		first := p.instances.starting == 0 && p.closed == nil
-		if !p.denied.recent(now) && (first || p.mayStartLocked(spec, now)) {
+	for range (stale+3)/4 - p.core.Counts().Starting {
+		first := p.core.Counts().Starting == 0 && p.closed == nil
+		if !p.denied.recent(now) && (first || p.mayStartLocked(now)) {
 			p.startLocked(spec, now)
-		} else if p.instances.starting == 0 {
+		} else if p.core.Counts().Starting == 0 {
 			secrets := p.holdsLocked(p.revision()) // and not only a patched runtime
 			p.dropStaleLocked()
 			if secrets {
@@ -213,7 +214,7 @@ func (p *pool) replaceStaleLocked(now time.Time) {
 }
 
 func (p *pool) staleLocked(in *instance) bool {
-	return in.state == StateReady && in.outdated() != ""
+	return in.State() == scale.StateReady && in.outdated() != ""
 }
 
 // outdated says how a new instance would differ from this one, or returns "".
@@ -230,8 +231,8 @@ func (in *instance) outdated() string {
 // dropStaleLocked takes the least busy stale instance out of service. It stops after its last call.
 func (p *pool) dropStaleLocked() {
 	var least *instance
-	for in := range p.instances.all {
-		if p.staleLocked(in) && (least == nil || in.busy < least.busy) {
+	for in := range p.instances {
+		if p.staleLocked(in) && (least == nil || in.Busy() < least.Busy()) {
 			least = in
 		}
 	}

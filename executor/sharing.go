@@ -14,9 +14,6 @@ const payloadExpansion = 64
 
 // sharing is the state of an instance that runs several calls at once. It is guarded by pool.mu.
 type sharing struct {
-	window     scale.Window
-	finished   int   // calls since the latest sample
-	payload    int64 // bytes of the running calls
 	idleMemory int64 // bytes in use when it was last seen idle
 
 	ping     chan struct{} // asks instance.probe for a ping
@@ -34,7 +31,7 @@ func (in *instance) suspectsLocked() int {
 	if in.sharing == nil || !in.sharing.blocked(time.Now()) {
 		return 0
 	}
-	return in.busy
+	return in.Busy()
 }
 
 // pong reports whether a ping has been answered since the previous sample, and otherwise makes sure that
@@ -62,38 +59,17 @@ func (p *pool) concurrency() int {
 	return state.SharedConcurrency
 }
 
-// observeLocked completes a sample and gives it to the window. memory is the bytes in use.
-func (in *instance) observeLocked(now time.Time, seen scale.Instance, memory int64) {
+// completeLocked adds to a sample what the instance's memory and its pings show. memory is the bytes in use.
+func (in *instance) completeLocked(now time.Time, seen *scale.Observation, memory int64) {
 	s := in.sharing
-	seen.Running = in.busy
-	seen.Admitted = in.busy > 0 && in.p.backlog.events == in.p.instances.inFlight
-	seen.Finished = s.finished
-	s.finished = 0
 	// WebSockets keep an instance from ever being idle, but their own memory must count before it runs out.
-	idle := in.busy == 0 || in.busy == in.longLived && memory < in.spec.Memory/2
+	idle := in.Busy() == 0 || in.Busy() == in.LongLived() && memory < in.spec.Memory/2
 	if idle || memory < s.idleMemory {
 		s.idleMemory = memory
 	}
 	seen.Memory = float64(memory-s.idleMemory) / float64(max(in.spec.Memory-s.idleMemory, 1))
-	seen.Read = min(seen.Read, in.busy)
 	if !in.spec.traits().WebServer && !s.pong(now) {
 		seen.Read = 0
 		seen.Lag = now.Sub(s.pinged)
 	}
-	s.window.Observe(now, seen, in.p.cpu)
-	seen.Running = in.tally.Running()
-	in.p.work.Observe(seen)
-	in.p.instances.update(in)
-}
-
-// fitsLocked reports whether a call may join the running ones. An explicit concurrency overrides
-// the estimate from its payload.
-func (in *instance) fitsLocked(d demand) bool {
-	switch {
-	case in.busy == 0:
-		return true
-	case d.backlog && in.backlog.running >= in.companyLocked():
-		return false
-	}
-	return in.spec.Concurrency > 0 || (in.sharing.payload+d.payload)*payloadExpansion <= in.spec.Memory/2
 }

@@ -54,29 +54,17 @@ type startup struct {
 	sibling     *sibling.Instance // nil unless it is a web server with its own network
 }
 
-// busyEngine is how many calls each of a Worker's instances must run before their number can exceed that of the CPUs by more than one.
-const busyEngine = 64
-
-// hasEnoughEnginesLocked reports whether another instance of a Worker would only do harm. On an overloaded
-// machine they lag as if they were blocked. But each new one renews a lease in the bucket, so dozens
-// would delay each other until all have lost their leases.
-func (p *pool) hasEnoughEnginesLocked(spec *Spec) bool {
-	count := p.instances.count()
-	if count <= p.e.cfg.CPUs || count < spec.Min {
-		return false
-	}
-	return spec.traits().CachesDatabases && p.instances.inFlight < count*min(busyEngine, p.concurrency()/2)
+// mayStartLocked reports whether the hard limits allow another instance.
+func (p *pool) mayStartLocked(now time.Time) bool {
+	return p.limitLocked(now) == "" && p.core.Limit() == ""
 }
 
-// mayStartLocked reports whether the hard limits allow another instance.
-func (p *pool) mayStartLocked(spec *Spec, now time.Time) bool { return p.limitLocked(spec, now) == "" }
-
-// limitLocked returns the hard limit that forbids another instance, or "".
-func (p *pool) limitLocked(spec *Spec, now time.Time) scale.Reason {
-	count := p.instances.count()
-	failFast := count == 0 && p.queue.n > 0 && p.queue.memoryWaiters == 0 // the calls can try another node
+// limitLocked returns what keeps the node from starting another instance, or "".
+func (p *pool) limitLocked(now time.Time) scale.Reason {
+	counts := p.core.Counts()
+	failFast := counts.Instances() == 0 && counts.Queued > 0 && counts.Patient == 0 // the calls can try another node
 	backingOff := !failFast && now.Before(p.denied.until)
-	probing := p.instances.starting > 0 && p.denied.recent(now)
+	probing := counts.Starting > 0 && p.denied.recent(now)
 	denied := backingOff || probing
 	switch {
 	case p.closed != nil:
@@ -87,11 +75,6 @@ func (p *pool) limitLocked(spec *Spec, now time.Time) scale.Reason {
 		return scale.NoRoom
 	case p.failing.active(now):
 		return scale.FailedStarts
-	// Up to Max draining instances may finish their calls beside their replacements.
-	case spec.Max > 0 && max(count, len(p.instances.all)/2) >= spec.Max:
-		return scale.AtMaximum
-	case p.hasEnoughEnginesLocked(spec):
-		return scale.OnePerCPU
 	}
 	return ""
 }
@@ -120,12 +103,12 @@ func (p *pool) superviseLocked(spec *Spec, s startup) *instance {
 	in.log = e.logs.Instance(p.key.logSource(), in.id)
 	if !e.spawn(in.supervise) {
 		in.cancel()
-		p.closed = ErrClosed
-		p.queue.trim(0, ErrClosed)
+		p.closeLocked(ErrClosed)
 		return nil
 	}
-	p.instances.add(in)
-	p.cpu.Starts++
+	in.Owner = in
+	p.instances[in] = struct{}{}
+	p.core.Start(&in.Instance)
 	p.updateDemandLocked()
 	return in
 }
@@ -138,9 +121,11 @@ func (p *pool) markReady(in *instance) {
 	p.kernelMetered.Store(!in.plane.ReportsUsage())
 	in.atReady = in.process.Usage()
 	in.observePeak(in.atReady.Peak)
-	if n := p.concurrency(); n > 1 {
-		in.sharing = &sharing{window: scale.NewWindow(min(n, cmp.Or(in.plane.MaxWorkers(), n))), idleMemory: in.process.RecentMemory(), ping: make(chan struct{}, 1)}
+	n := p.concurrency()
+	if n > 1 {
+		in.sharing = &sharing{idleMemory: in.process.RecentMemory(), ping: make(chan struct{}, 1)}
 	}
+	started := scale.Startup{Concurrency: min(n, cmp.Or(in.plane.MaxWorkers(), n)), Window: 1, Memory: in.spec.Memory - in.atReady.Peak}
 	// On an idle node, its threads would not have waited for a CPU. Their waits overlap, so only the longest counts.
 	_, waited := in.process.Waited()
 	alone := max(time.Since(in.began)-in.fetch-waited, in.atReady.CPU/time.Duration(p.e.cfg.CPUs))
@@ -151,49 +136,29 @@ func (p *pool) markReady(in *instance) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.warmth.start = average(p.warmth.start, alone)
+	p.warmth.start = scale.Average(p.warmth.start, alone)
 	p.warmth.costly = p.warmth.costly || connected
-	p.instances.starting--
-	if in.endingLocked() {
-		in.state = StateDraining // stopped during startup
+	now := time.Now()
+	if in.endingLocked() { // stopped during startup
+		p.core.Retire(&in.Instance)
 		return
 	}
-	now := time.Now()
 	in.readyAt = now
 	in.lastUsed = now
-	p.instances.attach(in)
-	if p.instances.ready == 1 {
-		p.queue.firstReady = now
-	}
+	started.Took = now.Sub(in.requestedAt)
 	if in.prewarmed { // it has yielded to all calls, so its own time says little
-		p.meanCold = average(p.meanCold, alone)
-	} else {
-		p.meanCold = average(p.meanCold, now.Sub(in.requestedAt))
+		started.Took = alone
 	}
+	p.core.Configure(p.limitsLocked(now)) // it may have asked for one call at a time
+	p.core.Ready(now, &in.Instance, started)
 	p.denied = denial{}
 	in.replaces.endLocked(nil)
-	p.serveLocked()
-	p.queue.keepAll() // the rest are now queued behind running calls
 	if !p.staleLocked(in) {
 		p.dropStaleLocked()
 	}
+	p.carryOutLocked(now)
 	p.stopIfUnwantedLocked(in)
-	p.scaleLocked(now)
 	p.e.notify()
-}
-
-// startDemand counts one start in scale.CPU.Starts while it computes.
-type startDemand struct {
-	p       *pool
-	counted int
-}
-
-func (d *startDemand) set(n int) {
-	d.p.mu.Lock()
-	defer d.p.mu.Unlock()
-	d.p.cpu.Starts += n - d.counted
-	d.p.updateDemandLocked()
-	d.counted = n
 }
 
 // start launches the instance and waits for READY. On error, no process is left
@@ -201,8 +166,6 @@ func (d *startDemand) set(n int) {
 func (in *instance) start() error {
 	p := in.p
 	e := in.p.e
-	demand := startDemand{p: p, counted: 1}
-	defer demand.set(0)
 	if err := e.launch.compile(in.ctx, in.spec); err != nil {
 		return fmt.Errorf("launch: %w", err)
 	}
@@ -224,13 +187,14 @@ func (in *instance) start() error {
 		return err
 	}
 	sampled := func(waiting bool) {
-		if !waiting {
-			demand.set(1)
-			return
+		if waiting {
+			leave()
 		}
-		demand.set(0)
-		leave()
-		p.scale()
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.warmth.startComputes = !waiting
+		p.core.SetComputing(&in.Instance, !waiting)
+		p.carryOutLocked(time.Now())
 	}
 
 	ctx, cancel := context.WithCancelCause(in.ctx)
@@ -289,29 +253,33 @@ func (in *instance) refusal(denied error) error {
 	return denied
 }
 
+// excuse handles a failed start that is not the function's fault. It returns the error for the
+// queued calls, or nil if they can keep waiting.
+func (in *instance) excuse(err error) (excused bool, _ error) {
+	p := in.p
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case in.ctx.Err() != nil:
+		return true, p.closed
+	case errors.Is(err, errSealed), errors.Is(err, errNoScratch):
+		p.denied = denial{until: time.Now().Add(denialBackoff), sealed: errors.Is(err, errSealed)} // calls go to other nodes meanwhile
+		return true, in.refusal(err)
+	case errors.Is(err, ErrNoCapacity):
+		p.m.starts.WithLabelValues("no_memory").Inc()
+		p.denyMemoryLocked(time.Now())
+		return true, in.refusal(err)
+	}
+	return false, nil
+}
+
 // startFailed records a failed start and returns the error for the queued calls, or nil
 // if they can keep waiting.
 func (in *instance) startFailed(err error) error {
-	p := in.p
-	p.mu.Lock()
-	closed := p.closed
-	stopped := in.endingLocked()
-	p.mu.Unlock()
-	switch {
-	case stopped || in.ctx.Err() != nil: // not the function's fault
-		return closed
-	case errors.Is(err, errSealed), errors.Is(err, errNoScratch):
-		p.mu.Lock()
-		p.denied = denial{until: time.Now().Add(denialBackoff), sealed: errors.Is(err, errSealed)} // calls go to other nodes meanwhile
-		p.mu.Unlock()
-		return in.refusal(err)
-	case errors.Is(err, ErrNoCapacity):
-		p.m.starts.WithLabelValues("no_memory").Inc()
-		p.mu.Lock()
-		p.denyMemoryLocked(time.Now())
-		p.mu.Unlock()
-		return in.refusal(err)
+	if excused, refusal := in.excuse(err); excused {
+		return refusal
 	}
+	p := in.p
 	// The reason comes from the function and is sent to other nodes, so it must be
 	// valid UTF-8.
 	cause := &StartError{Key: p.key, Reason: strings.ToValidUTF8(err.Error(), "\uFFFD"), Log: in.log.Tail(), Ports: in.ports, Err: err}

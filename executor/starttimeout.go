@@ -78,10 +78,10 @@ func (in *instance) startWeight() int {
 	divisor := p.e.cpuShares.divisor(p.key.App)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if awaited := p.queue.n > 0 || p.warmth.handed.active(time.Now()); in.prewarmed && !awaited {
+	if awaited := p.core.Counts().Queued > 0 || p.warmth.handed.active(time.Now()); in.prewarmed && !awaited {
 		return divisor * prewarmDivisor
 	}
-	if p.queue.n > 0 && p.queue.callers() == 0 {
+	if p.core.Counts().Queued > 0 && p.core.Counts().Clients == 0 {
 		return divisor * backlogDivisor
 	}
 	return divisor

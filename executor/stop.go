@@ -3,6 +3,8 @@ package executor
 import (
 	"context"
 	"time"
+
+	"github.com/covey-dev/covey/executor/scale"
 )
 
 // when says how soon an instance stops. A later value overrides an earlier one.
@@ -45,11 +47,18 @@ func (in *instance) stopLocked(s stop) {
 	if s.when > in.stopping.when {
 		in.stopping = s
 	}
-	in.p.instances.detach(in)
+	in.detachLocked()
 	in.endIfDueLocked()
 	if s.within > 0 {
 		timer := time.AfterFunc(s.within, func() { in.stop(stop{when: killNow, reason: s.reason}) })
 		context.AfterFunc(in.ctx, func() { timer.Stop() })
+	}
+}
+
+// detachLocked takes an instance out of service without affecting its running calls. One that is starting still counts.
+func (in *instance) detachLocked() {
+	if in.State() == scale.StateReady {
+		in.p.core.Retire(&in.Instance)
 	}
 }
 
@@ -62,7 +71,7 @@ func (in *instance) stop(s stop) {
 
 // endIfDueLocked tells the supervisor to end the process, if the time for that has come.
 func (in *instance) endIfDueLocked() {
-	if w := in.stopping.when; w == killNow || w != notStopping && in.busy <= in.expired {
+	if w := in.stopping.when; w == killNow || w != notStopping && in.Busy() <= in.expired {
 		in.cancel()
 	}
 }

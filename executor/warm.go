@@ -27,7 +27,7 @@ func (e *Executor) Warm(spec *Spec, n int) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now := time.Now(); p.instances.count() < n && p.mayStartLocked(spec, now) {
+	if now := time.Now(); p.core.Counts().Instances() < n && p.mayStartLocked(now) {
 		p.unwanted = false
 		p.m.scaleOuts.WithLabelValues(string(scale.ForPlacement)).Inc()
 		p.startLocked(spec, now)
@@ -45,9 +45,9 @@ func (e *Executor) WarmSpare(spec *Spec, n int) (done bool, err error) {
 	}
 	free := e.unusedBytes()
 	p.mu.Lock()
-	n = min(n, len(p.instances.all)+int(free/p.profile.expected.Load()))
+	n = min(n, len(p.instances)+int(free/p.profile.expected.Load()))
 	if p.failing.failures > 0 || p.denied.recent(time.Now()) {
-		n = min(n, p.instances.ready)
+		n = min(n, p.core.Counts().Ready)
 	}
 	p.mu.Unlock()
 	p.requestWarm(n)
@@ -58,17 +58,11 @@ func (e *Executor) WarmSpare(spec *Spec, n int) (done bool, err error) {
 // requestWarm announces calls, and starts n instances for them.
 func (p *pool) requestWarm(n int) {
 	p.mu.Lock()
-	p.warmRequest = warmRequest{instances: n, until: time.Now().Add(warmTTL)}
-	p.unwanted = false
-	p.mu.Unlock()
-	p.scale()
-}
-
-// endWarm leaves the number of instances to the calls that have now arrived.
-func (p *pool) endWarm() {
-	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.warmRequest = warmRequest{}
+	now := time.Now()
+	p.warmRequest = warmRequest{instances: n, until: now.Add(warmTTL)}
+	p.unwanted = false
+	p.scaleLocked(now)
 }
 
 // minInstancesLocked returns the number of instances to keep even when idle.

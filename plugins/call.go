@@ -258,8 +258,10 @@ type HostCall struct {
 	frame.HostRequest
 	// Body is valid until the handler returns.
 	Body []byte
-	// Depth is the depth of the call that made the request. The executor sets it.
-	Depth uint8
+	// Depth is the depth of the call that made the request, and Backlog is true if no client waits
+	// for that call. The executor sets both.
+	Depth   uint8
+	Backlog bool
 }
 
 // OpInvoke is the host call that invokes another function of the same app. Package frame has the others.

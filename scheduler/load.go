@@ -34,19 +34,6 @@ func ShouldPrestart(l capacity.Load, cpus int) bool {
 	return needed && l.Busy < max(cpus, 1) && !l.Full
 }
 
-// coldEvents is how many events may wait for a version's first instance on a node.
-const coldEvents = 4
-
-// ShouldTakeEvent reports whether a node should accept a call that can wait in its broker
-// instead. Events keep the node's queue long enough to start instances, and short enough that
-// a synchronous call waits for no more than about one run.
-func ShouldTakeEvent(l capacity.Load) bool {
-	if l.Instances == 0 {
-		return l.Queued < coldEvents
-	}
-	return l.Queued < max(l.InFlight/2, 1)
-}
-
 // ShouldPushBack reports whether a backlog should slow down, given the load of a function that it has called.
 // If the function has called itself, HeldBack is only the echo of an earlier signal.
 func ShouldPushBack(l capacity.Load, recursive bool) bool {

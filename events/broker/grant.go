@@ -111,9 +111,6 @@ func (l *leaseManager) release(c *messageLease) {
 // waiting nodes. It reports whether a scan used up its budget, so that serve must run again.
 func (l *leaseManager) serve(now time.Time) (early bool) {
 	l.refusedNode = false
-	if len(l.requests) == 0 {
-		return false
-	}
 	for given := true; given; {
 		given = false
 		for _, a := range l.requests {

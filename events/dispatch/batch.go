@@ -29,6 +29,7 @@ type batch struct {
 	queue string
 	kind  events.Kind
 	rule  *Rule
+	stay  stay
 	tasks []*events.Task
 	// outcomes is parallel to tasks.
 	outcomes []outcome
@@ -340,8 +341,6 @@ const (
 	minBusyBackoff = 50 * time.Millisecond
 	maxBusyBackoff = 5 * time.Second
 	busyTimeout    = 30 * time.Second
-	// jobPatience replaces it for a job, which runs only on the node that holds it.
-	jobPatience = time.Second
 )
 
 // A call that is killed for its node's memory is repeated up to pressureRetries times without
@@ -352,7 +351,7 @@ const (
 )
 
 // invoke notifies the receiver or calls the function. It retries a busy function for up
-// to busyTimeout, but releases a job, because another node may have room for it.
+// to busyTimeout, but releases a job, because another node may have room for it, and a batch that may not stay.
 func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) outcome {
 	batchCtx, cancel := b.batchContext(ctx, indexes)
 	defer cancel()
@@ -362,18 +361,23 @@ func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) ou
 		e.Body = req.Body
 		return b.d.notify(batchCtx, b.rule.App, b.rule.Receiver, e)
 	}
-	patience := busyTimeout
 	if b.rule.Job {
-		patience = jobPatience
 		defer b.d.trackJob(req)()
+	}
+	attempts := b.retryOf(b.tasks[indexes[0]].GetMessage()).Attempts
+	if b.stay == stayIfSoon && attempts == 1 {
+		b.stay = stayNever
 	}
 	hold := Retry{MinBackoff: minBusyBackoff, MaxBackoff: maxBusyBackoff}
 	pressure := Retry{MinBackoff: minPressureBackoff, MaxBackoff: maxPressureBackoff}
 	avoid := b.tasks[indexes[0]].GetFailedOn()
 	kills := uint32(0)
 	for start, n := time.Now(), uint32(1); ; n++ {
-		o := b.d.paced(batchCtx, b.queue, patience, func() outcome { return b.invokeOnce(batchCtx, req, avoid) })
-		if o.failedWith(plugins.TypeCrowded) && b.retryOf(b.tasks[indexes[0]].GetMessage()).Attempts > 1 {
+		o := b.d.paced(batchCtx, b.queue, b.stay, func() outcome { return b.invokeOnce(batchCtx, req, avoid) })
+		if o.kind != notStarted && o.kind != heldBack {
+			b.stay = stayUntilTurn // the rest of a batch that has failed would only fail together again
+		}
+		if o.failedWith(plugins.TypeCrowded) && attempts > 1 {
 			return outcome{kind: heldBack, reason: o.reason} // fewer run at once from now on, so this cannot go on forever
 		}
 		if o.failedWith(plugins.TypeMemoryPressure) && kills < pressureRetries {
@@ -385,8 +389,8 @@ func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) ou
 			start = time.Now()
 			continue
 		}
-		final := o.kind != notStarted || o.after == 0
-		if final || b.rule.Job || time.Since(start) > busyTimeout {
+		mayWait := !b.rule.Job && b.stay != stayNever && time.Since(start) <= busyTimeout
+		if !o.busy() || !mayWait {
 			if ctx.Err() != nil && o.kind == failed {
 				return outcome{kind: interrupted, reason: "its node stopped while it ran"}
 			}

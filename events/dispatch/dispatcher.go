@@ -116,10 +116,10 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 
 // leaseRequest asks for up to free messages, but only for those that this node can start soon.
 func (d *Dispatcher) leaseRequest(free int) *eventspb.LeaseRequest {
-	holds, waiting := d.pacers.holds()
+	holds, limited := d.pacers.holds()
 	wait := events.MaxWait
-	if waiting {
-		wait = lookAhead / 2
+	if limited {
+		wait = askEvery
 	}
 	return &eventspb.LeaseRequest{Max: int32(free), Batches: batchesPerLease, WaitMs: wait.Milliseconds(), Hold: holds, DefaultHold: firstHold}
 }
@@ -208,7 +208,7 @@ func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
 		d.workDurable(ctx, w)
 		return
 	}
-	b := d.runBatch(ctx, w)
+	b := d.runBatch(ctx, w, stayIfSoon)
 	defer b.room.release()
 	ctx, write := events.BeginWrite(ctx, b.rule.App)
 	defer write.End()
@@ -216,9 +216,9 @@ func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
 }
 
 // runBatch determines the outcome of each task of a batch.
-func (d *Dispatcher) runBatch(ctx context.Context, w *events.Work) *batch {
+func (d *Dispatcher) runBatch(ctx context.Context, w *events.Work, stay stay) *batch {
 	kind, app, _, _ := events.Split(w.Queue) // a bad name has no rule
-	b := &batch{d: d, queue: w.Queue, kind: kind, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks))}
+	b := &batch{d: d, queue: w.Queue, kind: kind, stay: stay, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks))}
 	b.rule = d.cfg.Rules(w.Queue)
 	if b.rule == nil {
 		b.rule = &Rule{App: app}

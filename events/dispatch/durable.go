@@ -3,7 +3,6 @@ package dispatch
 import (
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 
 	"github.com/covey-dev/covey/events"
@@ -21,11 +20,11 @@ func (d *Dispatcher) workDurable(ctx context.Context, w *events.Work) {
 	for _, t := range w.Tasks {
 		d.cfg.Durable(ctx, t, func(ctx context.Context, try func() error) error {
 			err := ErrSaturated
-			d.paced(ctx, w.Queue, busyTimeout, func() outcome {
+			d.paced(ctx, w.Queue, stayIfSoon, func() outcome {
 				d.calls.Add(1)
 				defer d.calls.Add(-1)
 				err = try()
-				return outcome{saturated: errors.Is(err, ErrSaturated)}
+				return outcome{saturated: saturation(err)}
 			})
 			return err
 		})

@@ -111,7 +111,7 @@ func TestLosingOneExclusiveLeaseCancelsItsBatch(t *testing.T) {
 			}
 			return nil, context.Canceled
 		}
-		if got := b.d.runBatch(t.Context(), work).outcomes; got[0].kind != leaseLost || got[1].kind != failed {
+		if got := b.d.runBatch(t.Context(), work, stayUntilTurn).outcomes; got[0].kind != leaseLost || got[1].kind != failed {
 			t.Errorf("the outcomes are %+v", got)
 		}
 	})

@@ -63,8 +63,8 @@ type outcome struct {
 	shared bool
 	// node is where the call failed, if known.
 	node string
-	// saturated means that the Invoker returned ErrSaturated.
-	saturated bool
+	// saturated is set if the Invoker returned ErrSaturated.
+	saturated *SaturatedError
 	// next is written with the settlement.
 	next *eventspb.Append
 }
@@ -77,6 +77,9 @@ func (o *outcome) attempts(t *eventspb.Delivery) uint32 {
 	}
 	return t.GetLease().GetAttempt()
 }
+
+// busy reports whether a limit has refused the call for a while.
+func (o *outcome) busy() bool { return o.kind == notStarted && o.after > 0 }
 
 // failedWith reports whether the call failed with a FunctionError of that type.
 func (o *outcome) failedWith(errorType string) bool {
@@ -111,7 +114,7 @@ func classify(resp *plugins.Result, err error) outcome {
 	case errors.Is(err, frame.ErrTooLarge) && errors.Is(err, plugins.ErrNotStarted):
 		return outcome{kind: permanent, reason: err.Error(), tooLarge: true}
 	case errors.Is(err, ErrSaturated):
-		return outcome{kind: heldBack, saturated: true}
+		return outcome{kind: heldBack, saturated: saturation(err)}
 	case isBusy:
 		return outcome{kind: notStarted, reason: err.Error(), after: busy.RetryAfter}
 	case notUp, errors.Is(err, plugins.ErrDraining), errors.Is(err, plugins.ErrNotStarted):

@@ -13,63 +13,90 @@ import (
 // call did not start. An Invoker returns it to slow a backlog down.
 var ErrSaturated = errors.New("the function has enough calls waiting")
 
+// SaturatedError is an ErrSaturated that lets a node find room without holding a message to try.
+type SaturatedError struct {
+	// Room returns how many further calls of the function this node would begin now. It must be fast,
+	// and safe for concurrent use.
+	Room func() int
+}
+
+// Error returns the text of ErrSaturated.
+func (e *SaturatedError) Error() string { return ErrSaturated.Error() }
+
+// Unwrap returns ErrSaturated.
+func (e *SaturatedError) Unwrap() error { return ErrSaturated }
+
 const (
 	// growEvery is how often a window that holds calls back is widened.
 	growEvery = 20 * time.Millisecond
 	// firstHold is how many batches of a queue a node leases before it knows how many it can run.
 	firstHold = 2
-	// lookAhead is the time for which a node leases ahead. It hides the round trip to the broker.
-	lookAhead = 100 * time.Millisecond
-	// surplusWait is how long a batch beyond those waits, before the node returns it to its queue.
-	surplusWait = time.Second
-	// saturatedFor is how long after ErrSaturated a node leases only what it can start soon.
+	// lookAhead is the time for which a node leases ahead, to hide a commit and a round trip to the broker.
+	// Those take about 5 ms, so longer calls lose under 3 % without it.
+	lookAhead = 200 * time.Millisecond
+	// askEvery is how often a node that has had to refuse a call tells the broker how many it wants.
+	askEvery = 50 * time.Millisecond
+	// saturatedFor is how long a refusal limits a node that has no calls, or cannot ask for room.
 	saturatedFor = time.Second
 )
 
-// pacers holds a window for each queue that has calls in progress. A backlog thus waits in its own
-// queue, and not in the executors', where it would crowd out synchronous calls.
+// pacers holds a window for each queue that has calls in progress, or has just had one refused. A backlog thus
+// waits in its own queue. On a node it would be bound there before its cost is known, and lose attempts in a crash.
 type pacers struct {
 	mu      sync.Mutex
 	windows map[string]*window // guarded by mu, as are their fields
 }
 
-// window limits one queue's concurrent calls. It starts without a limit, shrinks to the
-// running calls at ErrSaturated, and then grows in doubling steps. It grows on a timer rather
-// than when calls finish, because a call may take minutes.
+// window limits one queue's concurrent calls. It starts without a limit, and shrinks to the running calls at a
+// refusal. It then grows with the node's room, and in doubling steps while calls wait in line. It does
+// not wait for calls to finish, because one may take minutes.
 type window struct {
 	// users counts the calls that are running, waiting or in between, and the leased batches.
 	users, running int
 	// leased counts the batches that the node holds. busy counts those whose function has refused them for a while.
 	leased, busy int
-	saturatedAt  time.Time // zero while the window has no limit
+	saturatedAt  time.Time  // zero while the window has no limit
+	room         func() int // from the latest refusal; may be nil
 	limit, step  int
 	waiting      list.List   // of *turn
 	timer        *time.Timer // set while growth is scheduled
-	// begun counts the calls that have begun. It decays within lookAhead, and begunAt is its latest update.
-	begun   float64
-	begunAt time.Time
+	// finished counts the calls before the latest that has finished, at finishedAt. It decays within lookAhead.
+	finished   float64
+	finishedAt time.Time
 }
+
+// stay says how long a batch may stay on a node that cannot begin it.
+type stay int
+
+const (
+	// stayUntilTurn is for a batch that has begun, or that an engine outside the cluster holds.
+	stayUntilTurn stay = iota
+	// stayIfSoon holds it only while it should begin within lookAhead.
+	stayIfSoon
+	// stayNever is for a batch that would fail for good if its node crashed.
+	stayNever
+)
 
 // turn is a place in line. Its channel has a capacity of 1, and receives false if the batch should go back to its queue.
 type turn struct {
 	granted chan bool
-	since   time.Time
+	stay    stay
 }
 
-// paced makes a call when its queue's window has room, and repeats it after ErrSaturated. It
-// holds the messages back after patience, or once ctx is done or the node drains.
-func (d *Dispatcher) paced(ctx context.Context, queue string, patience time.Duration, call func() outcome) outcome {
+// paced makes a call when its queue's window has room, and repeats it after ErrSaturated. It holds
+// the messages back if they may not stay, after busyTimeout, or once ctx is done or the node drains.
+func (d *Dispatcher) paced(ctx context.Context, queue string, stay stay, call func() outcome) outcome {
 	p := &d.pacers
 	w := p.join(queue)
 	defer p.leave(queue, w)
-	giveUp := time.Now().Add(patience)
+	giveUp := time.Now().Add(busyTimeout)
 	for again := false; ; again = true {
-		if place := p.enter(w, again); place != nil && !d.await(ctx, w, place, giveUp) {
+		if place := p.enter(w, stay, again); place != nil && !d.await(ctx, w, place, giveUp) {
 			return outcome{kind: heldBack}
 		}
 		o := call()
-		p.exit(w, &o)
-		if !o.saturated || !time.Now().Before(giveUp) {
+		p.exit(w, stay, &o)
+		if o.saturated == nil || stay == stayNever || !time.Now().Before(giveUp) {
 			return o
 		}
 	}
@@ -117,7 +144,12 @@ func (p *pacers) leave(queue string, w *window) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	w.users--
-	if w.users > 0 {
+	p.forgetLocked(queue, w)
+}
+
+// forgetLocked drops an unused window, unless its refusal still applies. The node would lease the same messages again at once.
+func (p *pacers) forgetLocked(queue string, w *window) {
+	if w.users > 0 || time.Since(w.saturatedAt) < saturatedFor {
 		return
 	}
 	delete(p.windows, queue)
@@ -151,81 +183,114 @@ func (p *pacers) count(queue string, field func(*window) *int) (done func()) {
 }
 
 // holds returns how many batches of each queue the node should hold: those that run, and those that it can
-// start soon. waiting reports that some wait, so that the numbers may rise without a new lease.
-func (p *pacers) holds() (holds map[string]int32, waiting bool) {
+// start soon. limited reports that some queue has a limit, which may rise without a new lease.
+func (p *pacers) holds() (holds map[string]int32, limited bool) {
+	rooms := p.askForRoom()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	holds = make(map[string]int32, len(p.windows))
 	now := time.Now()
 	for queue, w := range p.windows {
-		if w.leased == 0 {
-			continue
+		if w.room == nil && w.waiting.Len() == 0 && now.Sub(w.saturatedAt) >= saturatedFor {
+			w.saturatedAt = time.Time{}
 		}
 		hold := 2*w.leased + firstHold
-		if w.waiting.Len()+w.busy > 0 || now.Sub(w.saturatedAt) < saturatedFor {
-			// A batch that has just been leased, or is being returned, must not raise the number.
-			hold = w.running + w.ahead(now)
-			waiting = true
+		switch {
+		case w.busy > 0:
+			hold = w.running
+			limited = true
+		case !w.saturatedAt.IsZero():
+			w.limit = max(w.limit, w.running+rooms[w])
+			p.serveLocked(w)
+			hold = w.limit + w.ahead(now)
+			limited = true
+		}
+		if hold == 0 {
+			hold = -1 // 0 would mean the default
 		}
 		holds[queue] = int32(hold)
 	}
-	return holds, waiting
+	return holds, limited
 }
 
-// ahead returns how many batches may wait: one, and twice those that have begun lately, so that their number can grow.
-func (w *window) ahead(now time.Time) int { return 1 + int(2*w.addBegun(now, 0)) }
+// askForRoom returns the node's room for each window that can ask for it. It drops the windows that have expired.
+func (p *pacers) askForRoom() map[*window]int {
+	askers := map[*window]func() int{}
+	p.mu.Lock()
+	for queue, w := range p.windows {
+		if w.room != nil {
+			askers[w] = w.room
+		}
+		p.forgetLocked(queue, w)
+	}
+	p.mu.Unlock()
+	rooms := make(map[*window]int, len(askers))
+	for w, room := range askers {
+		rooms[w] = room()
+	}
+	return rooms
+}
 
-func (w *window) addBegun(now time.Time, n float64) float64 {
-	w.begun = max(w.begun*math.Exp(-float64(now.Sub(w.begunAt))/float64(lookAhead))+n, 0)
-	w.begunAt = now
-	return w.begun
+// ahead returns how many batches may wait: as many as have finished within lookAhead. That is a guess
+// about the next inputs, so it ends as soon as none has finished for that long.
+func (w *window) ahead(now time.Time) int {
+	if now.Sub(w.finishedAt) > lookAhead {
+		return 0
+	}
+	return int(w.finished)
 }
 
 // enter takes a turn and returns nil, or else returns a place in line. A call that was
 // refused goes to the front.
-func (p *pacers) enter(w *window, front bool) (place *list.Element) {
+func (p *pacers) enter(w *window, stay stay, front bool) (place *list.Element) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := time.Now()
 	if w.saturatedAt.IsZero() || w.running < w.limit {
 		w.running++
-		w.addBegun(now, 1)
 		return nil
 	}
-	t := &turn{granted: make(chan bool, 1), since: now}
+	t := &turn{granted: make(chan bool, 1), stay: stay}
 	if front {
 		place = w.waiting.PushFront(t)
 	} else {
 		place = w.waiting.PushBack(t)
 	}
+	w.returnSurplusLocked(time.Now())
 	p.serveLocked(w)
 	return place
 }
 
 // exit ends a turn.
-func (p *pacers) exit(w *window, o *outcome) {
+func (p *pacers) exit(w *window, stay stay, o *outcome) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
 	w.running--
-	if o.saturated || o.kind == notStarted {
-		w.addBegun(now, -1)
-	}
-	if o.saturated {
-		w.saturatedAt = now
-		w.limit = w.running
-		w.step = 1
+	switch {
+	case o.saturated != nil:
+		w.shrinkLocked(now, o.saturated.Room)
+	case o.busy() && stay == stayNever:
+		w.shrinkLocked(now, nil)
+	case o.kind != notStarted && stay != stayNever:
+		w.finished = (w.finished + 1) * math.Exp(-float64(now.Sub(w.finishedAt))/float64(lookAhead))
+		w.finishedAt = now
 	}
 	p.serveLocked(w)
 }
 
+func (w *window) shrinkLocked(now time.Time, room func() int) {
+	w.saturatedAt = now
+	w.room = room
+	w.limit = w.running
+	w.step = 1
+}
+
 // serveLocked gives out the turns that the window allows, and schedules its growth if calls
-// are still waiting.
+// are still waiting. Each growth also offers a call to the other nodes.
 func (p *pacers) serveLocked(w *window) {
 	for w.running < w.limit && w.waiting.Len() > 0 {
 		w.waiting.Remove(w.waiting.Front()).(*turn).granted <- true
 		w.running++
-		w.addBegun(time.Now(), 1)
 	}
 	if w.waiting.Len() == 0 || w.timer != nil {
 		return
@@ -234,22 +299,35 @@ func (p *pacers) serveLocked(w *window) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		w.returnSurplusLocked(time.Now())
-		step := max(min(w.step, w.waiting.Len()), 1)
+		step := min(w.step, w.waiting.Len())
 		w.timer = nil
 		w.limit += step
-		w.step = 2 * step
+		w.step = max(2*step, 1)
 		p.serveLocked(w)
 	})
 }
 
-// returnSurplusLocked ends the wait of the leased batches that the node cannot start soon. A crash would
-// cost each of them an attempt. An engine outside the cluster bounds its own batches.
+// returnSurplusLocked ends the wait of the newest batches that the node cannot begin soon.
 func (w *window) returnSurplusLocked(now time.Time) {
-	for w.leased > 0 && w.waiting.Len() > w.ahead(now) {
-		last := w.waiting.Back()
-		if now.Sub(last.Value.(*turn).since) < surplusWait {
+	ahead := w.ahead(now)
+	for place := w.waiting.Back(); place != nil; {
+		t := place.Value.(*turn)
+		previous := place.Prev()
+		switch {
+		case t.stay == stayNever, t.stay == stayIfSoon && w.waiting.Len() > ahead:
+			w.waiting.Remove(place)
+			t.granted <- false
+		case w.waiting.Len() <= ahead:
 			return
 		}
-		w.waiting.Remove(last).(*turn).granted <- false
+		place = previous
 	}
+}
+
+// saturation returns the SaturatedError that err is or stands for, or nil.
+func saturation(err error) *SaturatedError {
+	if saturated, ok := errors.AsType[*SaturatedError](err); ok || !errors.Is(err, ErrSaturated) {
+		return saturated
+	}
+	return new(SaturatedError)
 }

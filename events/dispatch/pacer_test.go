@@ -14,6 +14,10 @@ import (
 
 // limited makes f take at most *room calls at once, each for took. It returns the running calls.
 func (b *fixture) limited(room *atomic.Int32, took time.Duration) *atomic.Int32 {
+	return b.limitedBy(room, func() time.Duration { return took })
+}
+
+func (b *fixture) limitedBy(room *atomic.Int32, took func() time.Duration) *atomic.Int32 {
 	running := new(atomic.Int32)
 	b.invoke = func(ctx context.Context, _ *plugins.Call) (*plugins.Result, error) {
 		b.mu.Lock()
@@ -23,11 +27,11 @@ func (b *fixture) limited(room *atomic.Int32, took time.Duration) *atomic.Int32 
 		}
 		b.mu.Unlock()
 		if full {
-			return nil, ErrSaturated
+			return nil, &SaturatedError{Room: func() int { return max(int(room.Load()-running.Load()), 0) }}
 		}
 		defer running.Add(-1)
 		select {
-		case <-time.After(took):
+		case <-time.After(took()):
 		case <-ctx.Done():
 		}
 		return &plugins.Result{}, nil
@@ -133,8 +137,9 @@ func TestNodeHoldsOnlyWhatItCanStartSoon(t *testing.T) {
 				for i := range 200 {
 					b.call(t, fmt.Sprint("r", i), nil)
 				}
-				time.Sleep(3 * time.Second) // the surplus of the ramp goes back
-				if held := b.held(asyncF); running.Load() != 50 || held > 60 {
+				time.Sleep(lookAhead) // the surplus of the ramp goes back
+				synctest.Wait()
+				if held := b.held(asyncF); running.Load() != 50 || held != 50 {
 					t.Errorf("the node holds %d calls and runs %d", held, running.Load())
 				}
 				time.Sleep(time.Minute)
@@ -147,6 +152,56 @@ func TestNodeHoldsOnlyWhatItCanStartSoon(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestWhatQuickCallsHaveLeasedAheadGoesBackBehindALongOne(t *testing.T) {
+	for attempts, leasesAhead := range map[int]bool{1: false, 3: true} {
+		t.Run(fmt.Sprint(attempts, " attempts"), func(t *testing.T) {
+			run(t, func(t *testing.T, b *fixture) {
+				b.rule.Retry.Attempts = attempts
+				var room atomic.Int32
+				room.Store(1)
+				var took atomic.Int64
+				took.Store(int64(10 * time.Millisecond))
+				running := b.limitedBy(&room, func() time.Duration { return time.Duration(took.Load()) })
+				for i := range 300 {
+					b.call(t, fmt.Sprint("r", i), nil)
+				}
+				time.Sleep(time.Second + time.Millisecond)
+				synctest.Wait()
+				if held := b.held(asyncF); (held > 1) != leasesAhead {
+					t.Errorf("the node holds %d quick calls", held)
+				}
+				took.Store(int64(time.Minute))
+				time.Sleep(lookAhead + 3*growEvery)
+				asked := b.invoked()
+				for range 100 {
+					synctest.Wait()
+					if held := b.held(asyncF); held != 1 || running.Load() != 1 || b.invoked() != asked {
+						t.Fatalf("the node holds %d calls, runs %d, and has tried %d more", held, running.Load(), b.invoked()-asked)
+					}
+					time.Sleep(130 * time.Millisecond)
+				}
+			})
+		})
+	}
+}
+
+func TestOnlyAttemptDoesNotWaitOnTheNodeForABusyFunction(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.rule.Retry.Attempts = 1
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+			return nil, &plugins.BusyError{RetryAfter: time.Second}
+		}
+		for i := range 300 {
+			b.call(t, fmt.Sprint("r", i), nil)
+		}
+		time.Sleep(10 * time.Second)
+		synctest.Wait()
+		if held := b.held(asyncF); held > 0 || b.invoked() > 50 {
+			t.Errorf("the node holds %d calls, and has tried %d", held, b.invoked())
+		}
+	})
 }
 
 func TestCrowdedCallUsesUpNoAttempt(t *testing.T) {

@@ -22,7 +22,7 @@ import (
 // has a nil verdict. After an error, the caller must acknowledge nothing. Process is safe for
 // concurrent use, and the caller bounds how many batches it holds.
 func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.Settle, error) {
-	b := d.runBatch(ctx, w)
+	b := d.runBatch(ctx, w, stayUntilTurn)
 	ctx, write := events.BeginWrite(ctx, b.rule.App)
 	defer write.End()
 	verdicts := make([]*eventspb.Settle, len(w.Tasks))

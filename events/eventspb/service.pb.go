@@ -340,6 +340,7 @@ type LeaseRequest struct {
 	// A random number that identifies the request; see RenewRequest.abandoned.
 	Id uint64 `protobuf:"varint,6,opt,name=id,proto3" json:"id,omitempty"`
 	// The most batches of a served queue that the node wants to hold, including those that it has.
+	// A negative number means none.
 	Hold map[string]int32 `protobuf:"bytes,7,rep,name=hold,proto3" json:"hold,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The same for the queues that hold lacks; 0 means no limit.
 	DefaultHold   int32 `protobuf:"varint,8,opt,name=default_hold,json=defaultHold,proto3" json:"default_hold,omitempty"`

@@ -96,7 +96,7 @@ func (l *Instance) store(lines []Line) {
 }
 
 // Begin marks the start of a call. Pending output belongs to earlier calls.
-func (l *Instance) Begin(requestID, trace string, depth uint8) {
+func (l *Instance) Begin(requestID string, of Lineage) {
 	l.turn.Lock()
 	defer l.turn.Unlock()
 	idle, ended, read := l.calls.pending()
@@ -105,7 +105,7 @@ func (l *Instance) Begin(requestID, trace string, depth uint8) {
 	} else {
 		ended = 0
 	}
-	l.calls.begin(requestID, trace, depth, idle, ended)
+	l.calls.begin(requestID, of, idle, ended)
 }
 
 // End marks the end of a call.
@@ -114,11 +114,12 @@ func (l *Instance) End(requestID string) { l.calls.end(requestID) }
 // Running returns the number of calls that have begun and not ended.
 func (l *Instance) Running() int { return l.calls.count() }
 
-// Depth returns the depth of a running call, and for any other id the greatest that could apply.
-func (l *Instance) Depth(requestID string) uint8 { return l.calls.depth(requestID) }
+// Lineage returns that of a running call. For any other id, it has the greatest depth that could apply,
+// and is a backlog's only if all running calls are.
+func (l *Instance) Lineage(requestID string) Lineage { return l.calls.lineage(requestID) }
 
-// Anonymous returns the depth and the trace for a request of the instance that names no call.
-func (l *Instance) Anonymous() (depth uint8, trace string) { return l.calls.anonymous() }
+// Anonymous returns the lineage of a request of the instance that names no call.
+func (l *Instance) Anonymous() Lineage { return l.calls.lineage("") }
 
 // Sync logs everything that finished calls have printed.
 func (l *Instance) Sync() {

@@ -36,7 +36,7 @@ func TestOutputBelongsToItsOwnCall(t *testing.T) {
 			for _, step := range c.steps {
 				switch step[0] {
 				case '+':
-					l.Begin(step[1:], "", 0)
+					l.Begin(step[1:], Lineage{})
 				case '-':
 					l.calls.end(step[1:])
 				default:
@@ -84,18 +84,35 @@ func TestOutputHasARateLimitPerFunction(t *testing.T) {
 func TestInventedRequestIDDoesNotResetTheDepth(t *testing.T) {
 	t.Parallel()
 	l := testStore(t, nil).Instance(testSource, "i")
-	l.Begin("finished", "", 0)
-	l.Begin("deep", "", 9)
-	l.Begin("shallow", "", 2)
+	l.Begin("finished", Lineage{})
+	l.Begin("deep", Lineage{Depth: 9})
+	l.Begin("shallow", Lineage{Depth: 2})
 	l.calls.end("finished")
 	for id, want := range map[string]uint8{"deep": 9, "shallow": 2, "invented": 9, "finished": 9, "": 9} {
-		if got := l.calls.depth(id); got != want {
+		if got := l.Lineage(id).Depth; got != want {
 			t.Errorf("depth of %q is %d, want %d", id, got, want)
 		}
 	}
 	l.calls.end("deep")
 	l.calls.end("shallow")
-	if got := l.calls.depth(""); got != 2 {
+	if got := l.Lineage("").Depth; got != 2 {
 		t.Errorf("depth of work after the response is %d, want 2", got)
+	}
+}
+
+func TestRequestHasThePriorityOfItsOwnCall(t *testing.T) {
+	t.Parallel()
+	l := testStore(t, nil).Instance(testSource, "i")
+	l.Begin("client", Lineage{})
+	l.Begin("event 1", Lineage{Backlog: true})
+	l.Begin("event 2", Lineage{Backlog: true})
+	for id, want := range map[string]bool{"client": false, "event 1": true, "": false} {
+		if got := l.Lineage(id).Backlog; got != want {
+			t.Errorf("a request of %q belongs to a backlog: %v", id, got)
+		}
+	}
+	l.calls.end("client")
+	if !l.Anonymous().Backlog {
+		t.Error("with only events running, a request that names no call goes first")
 	}
 }

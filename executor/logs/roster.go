@@ -16,19 +16,33 @@ type roster struct {
 	mu      sync.Mutex
 	running map[string]rosterEntry // guarded by mu
 	ended   []endedCall            // guarded by mu; calls whose output may be unread
-	latest  uint8                  // guarded by mu; depth of the newest call
+	latest  Lineage                // guarded by mu; of the newest call
 	used    bool                   // guarded by mu; the instance has had a call
 	// owner is the call that plain output belongs to. It is empty if calls have
 	// overlapped since the instance was last idle.
 	owner string // guarded by mu
 }
 
+// Lineage is what the calls and events that a call causes inherit from it.
+type Lineage struct {
+	Trace string
+	// Depth counts the invocations that led to the call.
+	Depth uint8
+	// Backlog means that no client waits for it.
+	Backlog bool
+}
+
+// join returns the lineage of something that either call may have caused. The greater depth keeps a function from
+// escaping loop detection, and a client's priority keeps a client from waiting behind a backlog.
+func (l Lineage) join(other Lineage) Lineage {
+	return Lineage{Trace: other.Trace, Depth: max(l.Depth, other.Depth), Backlog: l.Backlog && other.Backlog}
+}
+
 // rosterEntry describes the running calls with one id. Callers may choose ids, so there
 // can be several.
 type rosterEntry struct {
 	calls int
-	depth uint8
-	trace string
+	Lineage
 }
 
 type endedCall struct{ id, trace string }
@@ -43,16 +57,19 @@ func (r *roster) pending() (idle bool, ended int, read bool) {
 }
 
 // begin adds a call, and forgets the given number of ended calls.
-func (r *roster) begin(id, trace string, depth uint8, alone bool, forget int) {
+func (r *roster) begin(id string, of Lineage, alone bool, forget int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.running == nil {
 		r.running = map[string]rosterEntry{}
 	}
-	entry := r.running[id]
-	r.running[id] = rosterEntry{calls: entry.calls + 1, depth: max(entry.depth, depth), trace: trace}
+	r.latest = of
+	entry, shared := r.running[id]
+	if shared {
+		of = entry.join(of)
+	}
+	r.running[id] = rosterEntry{calls: entry.calls + 1, Lineage: of}
 	r.ended = slices.Delete(r.ended, 0, forget)
-	r.latest = depth
 	r.used = true
 	r.owner = ""
 	if alone {
@@ -64,7 +81,7 @@ func (r *roster) end(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	entry := r.running[id]
-	r.ended = append(r.ended, endedCall{id, entry.trace})
+	r.ended = append(r.ended, endedCall{id, entry.Trace})
 	if entry.calls > 1 {
 		entry.calls--
 		r.running[id] = entry
@@ -108,7 +125,7 @@ func (r *roster) find(id string) (trace string, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if entry, ok := r.running[id]; ok {
-		return entry.trace, true
+		return entry.Trace, true
 	}
 	for _, call := range slices.Backward(r.ended) {
 		if call.id == id {
@@ -118,24 +135,19 @@ func (r *roster) find(id string) (trace string, ok bool) {
 	return "", false
 }
 
-// depth returns the depth of a running call. Any other id gets the greatest depth that
-// could apply, so a function cannot escape loop detection by inventing one.
-func (r *roster) depth(id string) uint8 {
+// lineage returns that of a running call. Any other id gets that of all calls that could apply, so a
+// function gains nothing by inventing one. Its trace is empty if calls overlap.
+func (r *roster) lineage(id string) Lineage {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if entry, ok := r.running[id]; ok {
-		return entry.depth
+		return entry.Lineage
 	}
-	deepest := r.latest
+	all := r.latest
+	all.Backlog = all.Backlog || len(r.running) > 0 // a call that has ended waits for nothing
 	for _, entry := range r.running {
-		deepest = max(deepest, entry.depth)
+		all = all.join(entry.Lineage)
 	}
-	return deepest
-}
-
-func (r *roster) anonymous() (depth uint8, trace string) {
-	depth = r.depth("")
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return depth, r.running[r.owner].trace
+	all.Trace = r.running[r.owner].Trace
+	return all
 }

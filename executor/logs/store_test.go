@@ -290,7 +290,7 @@ func TestFlushLogsPendingOutput(t *testing.T) {
 	l, w := opened(t, s, nil)
 	for i := range 300 {
 		id := fmt.Sprint("r-", i)
-		l.Begin(id, "", 0)
+		l.Begin(id, Lineage{})
 		if _, err := fmt.Fprintln(w, "said in", id); err != nil {
 			t.Fatal(err)
 		}

@@ -1,13 +1,23 @@
 package scale
 
 import (
+	"cmp"
 	"math"
 	"time"
+
+	"github.com/covey-dev/covey/internal/capacity"
 )
 
 const (
-	// margin is how many more calls run, and begin, than would keep the CPUs busy on average.
+	// margin is how much faster calls may begin than the CPUs can finish them.
 	margin = 1.25
+	// spread is how many standard deviations of the waiting calls run besides their mean. One time in 15, more are waiting.
+	spread = 1.5
+	// minWait is the part of a call's wait that does not count. Its runtime may need that long for a pipe or a lock.
+	minWait = capacity.Delay / 2
+	// busyHandover is how long a node that lacks CPU may take to pass on a call and read its result. The leader
+	// of a cluster was seen to take 10 to 20 ms on average, on one CPU.
+	busyHandover = MaxLag / 4
 	// maxEarly is how much work may begin ahead of that pace. Calls that began together would also wait
 	// together and then compute together, which leaves the CPUs idle in between.
 	maxEarly = 3 * time.Second
@@ -32,6 +42,8 @@ const (
 type Backlog struct {
 	// These sum up the readings, in seconds, and halve at the end of each epoch. took covers the finished calls.
 	finished, took, ran, waited float64
+	// shortest is the duration of the quickest call that has not timed itself, or 0. It doubles then.
+	shortest time.Duration
 	// epoch is when they last halved. It lasts about as long as one call.
 	epoch time.Time
 
@@ -39,8 +51,10 @@ type Backlog struct {
 	// has left CPUs unused.
 	evidence int
 	idle     time.Duration
-	most     int  // that have run at once since then
 	ramping  bool // the ramp has refused the latest event
+	// wait is the part of a call's duration for which it needs no CPU. Calls also wait for each other where the
+	// kernel cannot see it, as goroutines do. So this rises only by the time for which a CPU is seen idle.
+	wait time.Duration
 
 	// ceiling follows crowding and backpressure. 0 means none.
 	ceiling   float64
@@ -66,8 +80,8 @@ type Node struct {
 	Events int
 	// Slots is the most calls that the version's limits allow here, or 0 if it has none.
 	Slots int
-	// Sample is the version's. Its CPU.Share is what the calls can use.
-	Sample
+	// CPU is the version's. Its Share is what the calls can use.
+	CPU CPU
 	// Timeout is the version's.
 	Timeout time.Duration
 	// Known is what calls have cost elsewhere or before. It applies until one has finished here.
@@ -98,6 +112,7 @@ func (b *Backlog) Add(now time.Time, r Reading) {
 	b.took /= 2
 	b.ran /= 2
 	b.waited /= 2
+	b.shortest *= 2
 }
 
 // Cost returns what the finished calls have cost. Its CPU time includes that of the unfinished ones, which errs on
@@ -110,40 +125,44 @@ func (b *Backlog) Cost() Cost {
 	return Cost{Call: max(seconds((b.took-b.waited)/b.finished), cpu), CPU: cpu}
 }
 
-// Admit reports whether a further event may begin. If it may, the caller must run it.
-func (b *Backlog) Admit(now time.Time, n Node) bool {
+// Room returns how many further events may begin.
+func (b *Backlog) Room(now time.Time, n Node) int {
 	paused := now.Sub(b.asked)
 	b.forget(now, n)
 	b.asked = now
-	if b.ramping && n.leavesCPU() {
-		b.idle += min(paused, MaxLag)
+	var idle time.Duration
+	if n.leavesCPU() {
+		idle = min(paused, MaxLag)
 	}
-	b.ramping = false
+	if b.ramping {
+		b.idle += idle
+	}
 	cost := b.costOr(n.Known)
+	b.wait += idle
+	if cost.Call > 0 {
+		b.wait = min(b.wait, 2*cost.wait()) // unfinished calls make that too small for a while
+	}
 	pace := margin * cost.rate(n.CPU.Share)
 	b.early = max(b.early-pace*paused.Seconds(), 0)
+
 	running := float64(n.Running)
-	switch {
-	case n.Running == 0:
-	case n.Events >= b.room(n):
-		return false
-	case b.ceiling > 0 && running+1 > b.ceiling:
-		return false
-	case running < math.Round(n.CPU.Share):
-	case cost.Call > 0 && running >= cost.limit(n):
-		return false
-	case n.Running >= b.most && running >= cost.few(n) && !n.leavesCPU():
-		return false // on busy CPUs, each further call would make all of them longer, and so raise the limit
-	case running >= b.ramp(n):
-		b.ramping = true
-		return false
-	case b.early > pace*maxEarly.Seconds():
-		return false
+	limit := running + math.Floor(pace*maxEarly.Seconds()-b.early) + 1
+	if cost.Call > 0 {
+		limit = min(limit, b.limit(cost, n))
 	}
+	ramp := b.ramp(n)
+	b.ramping = ramp <= running && running < limit
+	limit = max(min(limit, ramp), math.Round(n.CPU.Share))
+	if b.ceiling > 0 {
+		limit = min(limit, math.Floor(b.ceiling))
+	}
+	return max(min(int(limit)-n.Running, b.slots(n)-n.Events), 0)
+}
+
+// Admit records that an event begins, for which there was room.
+func (b *Backlog) Admit(now time.Time) {
 	b.early++
-	b.most = max(b.most, n.Running+1)
 	b.progress = now
-	return true
 }
 
 // Nested records that so many nested calls of the version are running or waiting beside its events.
@@ -153,17 +172,17 @@ func (b *Backlog) Nested(calls, events int) {
 	}
 }
 
-// room returns how many events fit into the version's slots. If they took those that their
+// slots returns how many events fit into the version's slots. If they took those that their
 // nested calls need, all would wait for each other.
-func (b *Backlog) room(n Node) int {
+func (b *Backlog) slots(n Node) int {
 	if n.Slots == 0 {
 		return math.MaxInt
 	}
 	return max(n.Slots/(1+b.nested), 1)
 }
 
-// Starved reports whether n.Events have left too few slots for their nested calls. Admit allows fewer by now.
-func (b *Backlog) Starved(n Node) bool { return b.nested > 0 && n.Events > b.room(n) }
+// Starved reports whether n.Events have left too few slots for their nested calls. Room allows fewer by now.
+func (b *Backlog) Starved(n Node) bool { return b.nested > 0 && n.Events > b.slots(n) }
 
 // forget drops what no longer describes the calls.
 func (b *Backlog) forget(now time.Time, n Node) {
@@ -171,7 +190,6 @@ func (b *Backlog) forget(now time.Time, n Node) {
 	if n.Running == 0 && now.Sub(b.asked) > forgetAfter+call {
 		b.evidence = 0
 		b.idle = 0
-		b.most = 0
 		b.nested = 0
 	}
 	if now.Sub(b.heldUntil) > forgetAfter {
@@ -193,22 +211,27 @@ func (b *Backlog) costOr(known Cost) Cost {
 }
 
 // leavesCPU reports whether calls are running and half a CPU is idle nevertheless.
-func (n Node) leavesCPU() bool { return n.Sample.Running > 0 && n.CPU.spare(0) >= 0.5 }
+func (n Node) leavesCPU() bool { return n.CPU.Busy > 0 && n.CPU.spare(0) >= 0.5 }
 
-// limit returns how many calls keep the CPUs busy, with a margin.
-func (c Cost) limit(n Node) float64 {
-	cpus := n.CPU.Share
-	enough := c.rate(cpus) * c.Call.Seconds() // by Little's law
-	left := min(0.4*n.Timeout.Seconds(), 0.8*(n.Timeout-c.Call+c.CPU).Seconds())
-	inTime := c.rate(cpus) * left // even if all of them compute at once
-	return max(min(margin*enough+0.5, inTime), c.harmless(cpus))
+// own returns how much of a call's duration was not the node's doing, for a call that has not timed itself. The node's delays
+// only add, so short calls go by the quickest, as in TCP Vegas.
+func (b *Backlog) own(took time.Duration) time.Duration {
+	b.shortest = min(cmp.Or(b.shortest, took), took)
+	return max(took-busyHandover, b.shortest-capacity.Delay, 0)
 }
 
-// harmless returns how many calls the CPUs finish so soon that they cannot crowd each other.
-func (c Cost) harmless(cpus float64) float64 { return c.rate(cpus) * MaxLag.Seconds() }
+// wait returns the time for which a call needs no CPU.
+func (c Cost) wait() time.Duration { return max(c.Call-c.CPU-minWait, 0) }
 
-// few returns how many calls may run even if no CPU is ever idle.
-func (c Cost) few(n Node) float64 { return max(margin*n.CPU.Share+0.5, c.harmless(n.CPU.Share)) }
+// limit returns how many calls keep the CPUs busy: one for each, and those that wait meanwhile. How
+// cheap the calls are does not matter, because the next ones may not be.
+func (b *Backlog) limit(c Cost, n Node) float64 {
+	cpus := n.CPU.Share
+	waiting := c.rate(cpus) * min(b.wait, c.wait()).Seconds() // by Little's law
+	left := min(0.4*n.Timeout.Seconds(), 0.8*(n.Timeout-c.Call+c.CPU).Seconds())
+	inTime := c.rate(cpus) * left // even if all of them compute at once
+	return min(math.Round(cpus+waiting+spread*math.Sqrt(waiting)), math.Ceil(inTime))
+}
 
 // rate returns how many calls the CPUs can finish in a second.
 func (c Cost) rate(cpus float64) float64 { return cpus / max(c.CPU, time.Microsecond).Seconds() }
@@ -261,9 +284,9 @@ func (b *Backlog) lower(ceiling float64, until time.Time) {
 	}
 }
 
-// Company returns how many of a backlog's calls may share an instance. proven is the most that a finished
+// company returns how many of a backlog's calls may share an instance. proven is the most that a finished
 // call has shared it with, counting itself, and used the fraction of its free memory that it has taken at its peak.
-func Company(proven int, used float64) int {
+func company(proven int, used float64) int {
 	if used >= shortOfMemory {
 		return proven
 	}

@@ -19,9 +19,9 @@ func backlogNode(computing bool) Node {
 // fill offers events for a while, as the dispatcher does. None of them finishes.
 func fill(b *Backlog, n *Node, now *time.Time, length time.Duration) int {
 	for end := now.Add(length); now.Before(end); *now = now.Add(20 * time.Millisecond) {
-		for n.Running < 5000 && b.Admit(*now, *n) {
+		for n.Running < 5000 && b.Room(*now, *n) > 0 {
+			b.Admit(*now)
 			n.Running++
-			n.Sample.Running++
 		}
 	}
 	return n.Running
@@ -42,6 +42,7 @@ func TestBacklogAdmitsByCost(t *testing.T) {
 		wait, cpu   time.Duration
 		known       Cost
 		computing   bool
+		seen        bool // the CPUs have been idle during a wait
 		after       time.Duration
 		least, most int
 	}{
@@ -50,16 +51,17 @@ func TestBacklogAdmitsByCost(t *testing.T) {
 		{name: "unknown calls that wait grow slowly", after: 2 * s, least: 3, most: 5},
 		{name: "and await a result", after: 29 * s, least: 10, most: 10},
 		{name: "and then reach thousands", after: 31 * s, least: 5000, most: 5000},
-		{name: "calls that compute", finished: 100, cpu: s, computing: true, after: time.Minute, least: 3, most: 3},
-		{name: "calls that only seem to wait, inside their instance", finished: 100, wait: 5 * s, cpu: s, computing: true, after: time.Minute, least: 3, most: 3},
+		{name: "calls that compute", finished: 100, cpu: s, computing: true, after: time.Minute, least: 2, most: 2},
+		{name: "calls that only seem to wait, inside their instance", finished: 100, wait: 5 * s, cpu: s, computing: true, after: time.Minute, least: 2, most: 2},
+		{name: "cheap calls are no reason to begin many", finished: 2000, wait: ms, cpu: 50 * time.Microsecond, after: s, least: 2, most: 2},
 		{name: "calls that wait as long", finished: 100, wait: s, cpu: s, after: s, least: 5, most: 6},
-		{name: "calls that only wait", finished: 2000, wait: s, cpu: 100 * time.Microsecond, after: 20 * ms, least: 5000, most: 5000},
+		{name: "calls that only wait", finished: 2000, wait: s, cpu: 100 * time.Microsecond, after: 200 * ms, least: 5000, most: 5000},
 		{name: "one result is little evidence", finished: 1, wait: s, cpu: ms, after: 20 * ms, least: 6, most: 6},
-		{name: "heavy calls begin at a pace", finished: 100, wait: 10 * s, cpu: s, after: 20 * ms, least: 7, most: 8},
+		{name: "heavy calls begin at a pace", finished: 100, wait: 10 * s, cpu: s, seen: true, after: 20 * ms, least: 7, most: 8},
 		{name: "the timeout bounds their work", finished: 100, wait: 20 * s, cpu: s, after: 20 * s, least: 16, most: 16},
 		{name: "an estimate shortens the ramp", known: Cost{Call: s, CPU: ms}, after: 20 * ms, least: 18, most: 18},
-		{name: "an estimate limits", known: Cost{Call: 5 * s, CPU: 5 * s}, after: 15 * s, least: 3, most: 3},
-		{name: "results override it", known: Cost{Call: s, CPU: ms}, finished: 1, cpu: s, after: s, least: 3, most: 3},
+		{name: "an estimate limits", known: Cost{Call: 5 * s, CPU: 5 * s}, after: 15 * s, least: 2, most: 2},
+		{name: "results override it", known: Cost{Call: s, CPU: ms}, finished: 1, cpu: s, after: s, least: 2, most: 2},
 		{name: "a wrong estimate expires", known: Cost{Call: s, CPU: s}, after: 45 * s, least: 5000, most: 5000},
 		{name: "so do old results", finished: 100, cpu: s, after: 45 * s, least: 5000, most: 5000},
 	} {
@@ -67,10 +69,50 @@ func TestBacklogAdmitsByCost(t *testing.T) {
 		now := time.Unix(1000, 0)
 		n := backlogNode(c.computing)
 		n.Known = c.known
-		b.Admit(now, n)
+		b.Room(now, n)
 		finish(&b, now, c.finished, c.wait, c.cpu)
+		if c.seen {
+			b.wait = c.wait
+		}
 		if got := fill(&b, &n, &now, c.after); got < c.least || got > c.most {
 			t.Errorf("%s: %d calls run after %v, want %d to %d", c.name, got, c.after, c.least, c.most)
+		}
+	}
+}
+
+func TestOnlyTheirOwnWaitsLetCheapCallsRunTogether(t *testing.T) {
+	t.Parallel()
+	const cpu = 100 * time.Microsecond
+	for name, c := range map[string]struct {
+		handler, quickest, others time.Duration
+		many                      bool
+	}{
+		"empty calls on a busy node":           {cpu, 40 * ms, 40 * ms, false},
+		"calls that query a database":          {3 * ms, 4 * ms, 4 * ms, true},
+		"empty requests on a busy node":        {0, ms, 20 * ms, false},
+		"requests that all query a database":   {0, 5 * ms, 8 * ms, true},
+		"requests of which most wait for long": {0, ms, 50 * ms, true},
+	} {
+		now := time.Unix(1000, 0)
+		p := NewPool(Limits{CPUs: 2, Concurrency: 1000, Timeout: 30 * time.Second})
+		in := new(Instance)
+		p.Start(in)
+		p.Ready(now, in, Startup{Concurrency: 1000, Window: 1000, Memory: 1 << 30})
+		for i := range 100 {
+			took := c.others
+			if i%20 == 0 {
+				took = c.quickest
+			}
+			d, _ := p.Arrive(now, &Call{Class: Event})
+			now = now.Add(took)
+			p.Observe(now, in, Observation{Read: 1})
+			p.Room(now)
+			d.Slot.Handler = c.handler
+			p.Finish(now, d.Slot, took)
+			p.Read(now, in, Usage{Ran: cpu})
+		}
+		if room := p.Room(now); room > 20 != c.many || !c.many && room != 2 {
+			t.Errorf("%s: room for %d", name, room)
 		}
 	}
 }
@@ -98,7 +140,7 @@ func TestBacklogBlamesOnlyACrowdThatComputes(t *testing.T) {
 			t.Errorf("%s: crowded is %v", c.name, got)
 		}
 		n.Running = c.running / 2
-		if c.want && b.Admit(now, n) {
+		if c.want && b.Room(now, n) > 0 {
 			t.Errorf("%s: more than half as many may run", c.name)
 		}
 	}
@@ -109,7 +151,7 @@ func TestBacklogRecoversFromBackpressure(t *testing.T) {
 	var b Backlog
 	now := time.Unix(1000, 0)
 	n := backlogNode(false)
-	b.Admit(now, n)
+	b.Room(now, n)
 	b.PushBack(now, 5)
 	finish(&b, now, 100, time.Second, time.Millisecond)
 	if got := fill(&b, &n, &now, time.Second); got != 4 || b.HeldBack(now) {
@@ -135,7 +177,7 @@ func TestCompany(t *testing.T) {
 		{"short of memory", 3, 0.8, 3},
 		{"no memory", 1, 0, math.MaxInt32},
 	} {
-		if got := Company(c.proven, c.used); got != c.want {
+		if got := company(c.proven, c.used); got != c.want {
 			t.Errorf("%s: got %d, want %d", c.name, got, c.want)
 		}
 	}

@@ -1,27 +1,24 @@
-// Package scale is the scaling policy for one version on one node. It has two duties.
+// Package scale decides how the calls of one version run on one node. A [Pool] owns the version's queue, its
+// slots and its controllers. It takes events, and returns grants, refusals and starts. It has no clock,
+// lock or I/O: the executor and the simulator both drive it, and keep processes, memory and health to themselves.
 //
-// Below capacity, no call should wait beside an idle CPU. [Work] follows the kernel's totals of
-// time run and time waited, and says how many instances keep headroom before any queue forms.
+// Below capacity, no call should wait beside an idle CPU. [Work] follows the kernel's totals of time run and
+// time waited, and says how many event loops keep headroom before any queue forms.
 //
-// At capacity, a new instance brings no CPU. A spike cannot wait for totals, so these go by samples of
-// demand: the number of threads that run or wait for a CPU, as in the load average.
+// At capacity, a new instance brings no CPU. A spike cannot wait for totals, so [CPU] goes by samples of
+// demand: the number of threads that run or wait for a CPU, as in the load average. Within that:
 //
-//   - [Window]: how many calls may a shared instance run?
-//   - [Queue]: how many calls may wait? A burst waits, and lasting overload is refused.
+//   - [Window] says how many calls a shared instance may run.
+//   - Instances start for the rate of arrivals, by Little's law.
+//   - A burst waits. If calls keep arriving faster than they begin, the queue is kept short.
 //
-// Events can wait in their queue, so [Backlog] admits them by what whole calls have cost.
+// Events can wait in their broker, so [Backlog] admits them by what whole calls have cost.
+// [Need] says how many instances to have ready next time.
 //
-// [Starts] combines both, and gives a [Reason]. [Need] says how many instances to have ready next time.
-//
-// The package is pure. It has no clock, lock or I/O, and the executor and the simulator both run it.
-// For the workloads behind its rules, see docs/internals/scaling.md.
+// For the workloads behind the rules, and the source of each constant, see docs/internals/scaling.md.
 package scale
 
-import (
-	"time"
-
-	"github.com/covey-dev/covey/internal/capacity"
-)
+import "github.com/covey-dev/covey/internal/capacity"
 
 const (
 	// Interval is how often the caller takes samples while calls wait.
@@ -32,20 +29,9 @@ const (
 	Target = 25 * Interval
 	// ReadInterval is the longest time between two readings of a shared instance that gets calls.
 	ReadInterval = 2 * Target
+
+	// period is the time over which rates are measured, unless a call takes longer.
+	period = 4 * Target
+	// manyCalls is the number for each CPU from which the samples are more frequent, because the windows grow.
+	manyCalls = 8
 )
-
-// Pace returns the time between two rounds of samples. They cost CPU time, so they are rare while
-// the version has few calls.
-func Pace(queued, running int, cpus float64) time.Duration {
-	switch {
-	case queued > 0:
-		return Interval
-	case float64(running) > 8*cpus:
-		return MaxLag / 4
-	}
-	return MaxLag
-}
-
-// Batch returns how many of a version's busy instances the caller samples at each interval. It
-// must choose them at random, because instances that began together also compute and wait together.
-func Batch(cpus int) int { return max(cpus, 2) }

@@ -37,16 +37,16 @@ func (n *Need) Busy(instances int) { n.busy = max(n.busy, instances) }
 
 // Take returns the most instances that the calls have needed since the previous Take. Until a call has
 // finished, it returns at most 1, and keeps the rest for later.
-func (n *Need) Take(s Sample, cost capacity.Cost, cpus int) int {
-	if s.Call == 0 {
+func (n *Need) Take(s sample, cost capacity.Cost, cpus int) int {
+	if s.call == 0 {
 		return min(n.calls, 1)
 	}
-	calls := ceil(float64(n.calls) / float64(1+Interval/s.Call)) // a wait that short is not worth a start
-	instances := ceil(float64(calls) / float64(s.Concurrency))
-	if s.Concurrency > 1 { // an event loop needs company long before it is full
+	calls := ceil(float64(n.calls) / float64(1+Interval/s.call)) // a wait that short is not worth a start
+	instances := ceil(float64(calls) / float64(s.concurrency))
+	if s.concurrency > 1 { // an event loop needs company long before it is full
 		instances = max(instances, n.busy)
 	}
-	instances = min(instances, max(2*s.Ready, firstRound*cpus)) // one huge burst must not fill the node
+	instances = min(instances, max(2*s.ready, firstRound*cpus)) // one huge burst must not fill the node
 	if cost.CPU > 0 {                                           // by Little's law, more would only wait for a CPU
 		alone := float64(cost.Call)*(1-cost.Weight) + float64(cost.CPU)
 		instances = min(instances, ceil(float64(cpus)*alone/float64(cost.CPU))+1)

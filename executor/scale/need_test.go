@@ -35,12 +35,12 @@ func TestNeed(t *testing.T) {
 			n.Arrive(now, present, c.call)
 			now = now.Add(c.gap)
 		}
-		s := Sample{Ready: 1, Concurrency: max(c.concurrency, 1)}
+		s := sample{ready: 1, concurrency: max(c.concurrency, 1)}
 		cost := capacity.Cost{Call: c.call, CPU: c.cpu, Weight: float64(c.cpu) / float64(c.call)}
 		if early := n.Take(s, capacity.Cost{}, 2); early != 1 {
 			t.Errorf("%s: %d before any call has finished", c.name, early)
 		}
-		s.Call = c.call
+		s.call = c.call
 		if got, again := n.Take(s, cost, 2), n.Take(s, cost, 2); got != c.want || again != 0 {
 			t.Errorf("%s: got %d and then %d, want %d and 0", c.name, got, again, c.want)
 		}

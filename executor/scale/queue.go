@@ -1,156 +1,173 @@
 package scale
 
 import (
-	"math"
+	"cmp"
 	"time"
 )
 
-// period is the time over which a Queue compares arrivals and departures, unless a call takes longer.
-const period = 4 * Target
+// Class says who waits for a call, and so gives its priority.
+type Class uint8
 
-// awaitingStarts is how many calls may pile up while instances start, even if they seem too many for the CPUs.
-// The first calls of an instance cost far more than the later ones.
-const awaitingStarts = 500
+// The classes. Clients go first. The other two make up a backlog.
+const (
+	// Client is a call that a client waits for, directly or through other calls.
+	Client Class = iota
+	// Event comes from a broker, in which it can also wait.
+	Event
+	// Nested is a call that an event has led to.
+	Nested
+)
 
-// crowd is the length from which a queue that does not drain is overload. A limit on connections, here
-// or at the callers, may keep it from growing.
-const crowd = 1000
+// Call is a request for a slot.
+type Call struct {
+	// Owner is for the driver.
+	Owner any
+	Class Class
+	// Payload is the size of its body, in bytes.
+	Payload int64
+	// Pinned, if set and in service, gets the call even if it is full.
+	Pinned *Instance
+	// Patient keeps the call queued if there is no memory for an instance. Otherwise it should try another node.
+	Patient bool
 
-// late is the wait from which calls are passed over: those that would not be answered within that time.
-const late = 3 * Target
-
-// Queue tells lasting overload from a burst. Like CoDel (RFC 8289), it leaves a queue alone until
-// that has stood for a while, and then keeps it near Target. A standing queue is not enough, though:
-// a batch drains by itself, and callers who wait for their answers slow down by themselves. Only
-// overload makes a queue grow again and again, or keeps a crowd in it.
-//
-// The zero value is an empty queue.
-type Queue struct {
-	call time.Duration // the mean, which includes the wait inside a shared instance
-
-	// The current period.
-	since                 time.Time
-	served, arrived, left int
-
-	// abandoned counts the calls whose callers gave up after a long wait. They stay unfinished, or
-	// the callers' timeout would hide that the queue grows.
-	abandoned int
-	previous  int // unfinished calls at the end of the previous period
-	// rises counts the times that their number rose by an eighth, less the times that it fell. mark is
-	// its value at the latest of them.
-	rises, mark int
-	unbounded   bool // they have risen so often that new calls evidently do not wait for old ones
-	constant    bool // they have not changed, as with a fixed number of callers
-	behind      int  // periods in a row in which more calls arrived than finished
-
-	catchingUp bool // instances are starting, and the CPUs could carry the calls
-
-	limit    int       // 0 unless the version is overloaded
-	filled   time.Time // when the queue last reached that limit
-	arrivals float64
+	since      time.Time
+	prev, next *Call
+	queued     bool
 }
 
-// Admit reports whether a call may join the given number of waiting calls.
-func (q *Queue) Admit(now time.Time, length int) bool {
-	if length == 0 && q.limit == 0 {
-		*q = Queue{since: now}
+// Slot is a running call's place in an instance. The driver must pass it to [Pool.Finish] once.
+type Slot struct {
+	Instance *Instance
+	// Cold is true if the instance became ready while the call waited, and First if this is also its first call.
+	Cold, First bool
+	// Handler is how long the call has run by the instance's own clock. The driver sets it, if it is known.
+	Handler time.Duration
+
+	class     Class
+	longLived bool
+	payload   int64
+	crowd     crowd
+}
+
+// waitQueue holds clients' calls and then those of backlogs, each in the order of their arrival. It is a linked
+// list because any call can be cancelled.
+type waitQueue struct {
+	head, tail   *Call
+	fresh        *Call // the first of a client that has not been passed over, or nil
+	firstBacklog *Call
+	// n counts all calls, and the others those of backlogs, the events and the patient ones.
+	n, backlog, events, patient int
+	bytes                       int64 // sum of the payloads
+}
+
+func (q *waitQueue) clients() int { return q.n - q.backlog }
+
+// ahead returns how many calls come before a further one.
+func (q *waitQueue) ahead(class Class) int {
+	if class == Client {
+		return q.clients()
 	}
-	if length > 0 && length+1 >= q.Limit() {
-		q.filled = now
+	return q.n
+}
+
+// next returns the call to serve next. The queue must not be empty.
+func (q *waitQueue) next() *Call { return cmp.Or(q.fresh, q.head) }
+
+// nextClient returns the client's call that follows c, or nil.
+func (c *Call) nextClient() *Call {
+	if c.next == nil || c.next.Class != Client {
+		return nil
 	}
-	q.arrived++
-	return length < q.Limit()
+	return c.next
 }
 
-// Served records that a call got a slot.
-func (q *Queue) Served() { q.served++ }
-
-// Left records that a caller has given up on a call that had waited so long. The call may have begun since.
-func (q *Queue) Left(waited time.Duration) {
-	if waited >= Target {
-		q.left++
-	}
-}
-
-// Overloaded reports whether the queue is being kept short.
-func (q *Queue) Overloaded() bool { return q.limit > 0 }
-
-// CatchingUp reports whether instances are starting that will carry the load. Calls then wait
-// within their deadline, however long the queue is.
-func (q *Queue) CatchingUp() bool { return q.catchingUp }
-
-// PassOver reports whether newer calls should go before one that has waited so long, given the wait
-// of the oldest. Behind calls that are late already, they would all be late too.
-func (q *Queue) PassOver(waited, oldest time.Duration) bool {
-	starving := !q.unbounded && oldest >= 4*period
-	tooLate := oldest >= late && waited >= max(late-q.call, 2*Target)
-	return tooLate && !q.constant && !starving
-}
-
-// Limit returns how many calls may wait. If more do, the caller refuses the oldest.
-func (q *Queue) Limit() int {
-	if !q.Overloaded() {
-		return math.MaxInt
-	}
-	return q.limit
-}
-
-// Arrivals returns the calls a second in the latest period, refused ones included. It is 0 unless
-// they are known to arrive whether or not others finish.
-func (q *Queue) Arrivals() float64 {
-	if !q.unbounded && !q.Overloaded() {
-		return 0
-	}
-	return q.arrivals
-}
-
-// Observe updates the limit. Call it at each Interval while calls wait or the version is overloaded.
-func (q *Queue) Observe(now time.Time, s Sample) {
-	q.call = s.Call
-	waited := s.Oldest
-	elapsed := now.Sub(q.since)
-	rate := max(q.arrivals, float64(q.arrived)/max(elapsed, period).Seconds())
-	q.catchingUp = s.Starting > 0 && rate*s.CallCPU.Seconds() < s.CPU.Share
-	if elapsed < max(period, s.Call) {
+// passOver lets newer calls go before those that are late already, or restores their order.
+func (q *waitQueue) passOver(now time.Time, newestFirst bool) {
+	if q.clients() == 0 {
 		return
 	}
-	q.abandoned += q.left
-	unfinished := s.Queued + s.Running + q.abandoned
-	change := unfinished - q.previous
-	crowded := s.Queued >= crowd && 8*q.arrived >= 7*q.served && q.served > 0
-	q.constant = max(change, -change) <= 1 && !crowded
-	switch step := q.mark/8 + 1; {
-	case waited < Target:
-		q.rises = 0
-		q.unbounded = false
-	case unfinished > q.mark+step:
-		q.rises++
-		q.mark = unfinished
-	case unfinished < q.mark-step:
-		q.rises = max(q.rises-1, 0)
-		q.mark = unfinished
+	if !newestFirst || now.Sub(q.head.since) < late {
+		q.fresh = q.head
+		return
 	}
-	scalingOut := q.catchingUp || s.Starting > 0 && s.Queued < awaitingStarts
-	keepingUp := change <= 1 && !crowded
-	q.behind++
-	if q.served == 0 || keepingUp || scalingOut {
-		q.behind = 0
+	for q.fresh != nil && now.Sub(q.fresh.since) >= late-Target {
+		q.fresh = q.fresh.nextClient()
 	}
-	lastingCrowd := crowded && q.behind >= 3
-	q.unbounded = q.unbounded || q.rises >= 3 || lastingCrowd
-	losing := q.behind >= 2 && s.Call > 0 // until a call has finished, nothing shows what the version can do
-	tooLong := waited >= period || q.left > 0
-	if q.unbounded && losing && tooLong {
-		q.filled = now
+}
+
+// push adds c behind the calls of its kind.
+func (q *waitQueue) push(c *Call) {
+	c.queued = true
+	c.prev = q.tail
+	c.next = nil
+	if c.Class == Client {
+		q.fresh = cmp.Or(q.fresh, c)
+		c.next = q.firstBacklog
+	} else {
+		q.firstBacklog = cmp.Or(q.firstBacklog, c)
 	}
-	q.limit = 0
-	if now.Sub(q.filled) < 2*elapsed {
-		q.limit = max(int(Target*time.Duration(q.served)/elapsed), 1)
+	if c.next == nil {
+		q.tail = c
+	} else {
+		c.prev = c.next.prev
+		c.next.prev = c
 	}
-	q.arrivals = float64(q.arrived) / elapsed.Seconds()
-	q.since = now
-	q.previous = unfinished
-	q.served = 0
-	q.arrived = 0
-	q.left = 0
+	if c.prev == nil {
+		q.head = c
+	} else {
+		c.prev.next = c
+	}
+	q.count(c, 1)
+}
+
+// remove unlinks c, and reports whether it was queued.
+func (q *waitQueue) remove(c *Call) bool {
+	if !c.queued {
+		return false
+	}
+	if q.fresh == c {
+		q.fresh = c.nextClient()
+	}
+	if q.firstBacklog == c {
+		q.firstBacklog = c.next
+	}
+	if c.prev == nil {
+		q.head = c.next
+	} else {
+		c.prev.next = c.next
+	}
+	if c.next == nil {
+		q.tail = c.prev
+	} else {
+		c.next.prev = c.prev
+	}
+	c.prev = nil
+	c.next = nil
+	c.queued = false
+	q.count(c, -1)
+	return true
+}
+
+func (q *waitQueue) count(c *Call, n int) {
+	q.n += n
+	q.bytes += int64(n) * c.Payload
+	if c.Class != Client {
+		q.backlog += n
+	}
+	if c.Class == Event {
+		q.events += n
+	}
+	if c.Patient {
+		q.patient += n
+	}
+}
+
+// makePatient makes every call wait for memory.
+func (q *waitQueue) makePatient() {
+	for c := q.head; q.patient < q.n; c = c.next {
+		if !c.Patient {
+			c.Patient = true
+			q.patient++
+		}
+	}
 }

@@ -4,64 +4,116 @@ import (
 	"cmp"
 	"math"
 	"time"
-
-	"github.com/covey-dev/covey/internal/capacity"
 )
 
-// Sample describes a version on a node.
-type Sample struct {
-	// Ready and Starting count instances. Ramping counts the ready ones whose Window is ramping.
-	Ready, Starting, Ramping int
-	// Min is the number of instances to keep, and Concurrency the most calls that each may run.
-	Min, Concurrency int
-	// WarmingUp is [Work.WarmingUp].
-	WarmingUp bool
-	// Running and Queued count calls. Arrivals is [Queue.Arrivals].
-	Running, Queued int
-	Arrivals        float64
-	// Oldest is the age of the oldest queued call, and Warm how long there has been an instance that has had a call.
-	Oldest, Warm time.Duration
-	// Events is true if that call is an event, of which a node queues only a few.
-	Events bool
-	// Full is true if the newest call exceeds the queue's configured length.
-	Full bool
-	// Evicts is true if another instance would take the memory of one that is in use.
-	Evicts bool
-	// Call and Start are how long each takes, and CallCPU is a call's CPU time. They are zero while unknown.
-	Call, Start, CallCPU time.Duration
-	CPU                  CPU
+const (
+	// firstRound is how many instances may start at once for each CPU. Beyond that, a round of starts at
+	// most doubles their number, as TCP's slow start does. It is the only constant here that the simulator chose.
+	firstRound = 16
+	// safety is the β of the square-root staffing rule. At 2, one call in 37 finds every slot taken
+	// (Halfin and Whitt, "Heavy-Traffic Limits for Queues with Many Exponential Servers", 1981).
+	safety = 2
+	// overdue is how many times their mean make calls long. One in 55 exponential durations exceeds that.
+	overdue = 4
+	// busyEngine is how many calls each instance with Limits.Leases must run before their number can
+	// exceed that of the CPUs by more than one.
+	busyEngine = 64
+)
 
-	// [Work.Complete] sets the rest.
+// sample describes a pool to the controllers.
+type sample struct {
+	// ready and starting count instances. ramping counts the ready ones whose Window is ramping.
+	ready, starting, ramping int
+	min, concurrency         int
+	evicts, warmingUp        bool
+	// running and queued count calls, and arrivals is their recent rate for each second.
+	running, queued int
+	arrivals        float64
+	// oldest is the age of the first queued call, and warm how long there has been an instance that has had a call.
+	oldest, warm time.Duration
+	// events is true if that call is an event, and full if the queue exceeds its configured length.
+	events, full bool
+	// call and start are the mean duration of each, and callCPU is the CPU time of a call. They are zero while unknown.
+	call, callCPU, start time.Duration
+	// stalled is how long calls have been running without one of them ending.
+	stalled time.Duration
+	cpu     CPU
+
+	// Work.complete sets the rest.
 	headroom  int     // the instances that the calls need
 	limited   bool    // they would need more than the CPUs allow
 	crowded   bool    // a call has just left no instance idle
-	contended bool    // its threads often wait for a CPU, so none is idle
 	computing float64 // running calls that compute, or wait to
 }
 
-// firstRound is how many instances may start at once for each CPU. Beyond that, a round of starts at
-// most doubles their number, because the queue that grows during a slow start overstates the need.
-const firstRound = 16
+func (p *Pool) sample(now time.Time) sample {
+	s := sample{
+		ready: p.instances.ready, starting: p.instances.starting, min: p.limits.Min, concurrency: p.limits.Concurrency,
+		evicts: p.limits.Evicts, warmingUp: p.work.WarmingUp(), running: p.instances.running, queued: p.queue.n,
+		warm: now.Sub(p.firstReady), call: p.meanRun, start: p.meanCold, callCPU: p.work.Cost().CPU, cpu: p.cpu,
+	}
+	if s.queued > 0 {
+		s.arrivals = p.arrivals.perSecond(now)
+		s.oldest = now.Sub(p.queue.head.since)
+		s.events = p.queue.head.Class == Event
+		s.full = s.queued > p.queueLimit()
+	}
+	if p.computing() > 0 {
+		s.stalled = now.Sub(p.progress)
+	}
+	return s
+}
 
-// Starts returns how many more instances should start now, and why. The caller applies the hard limits:
-// the version's maximum, the node's memory, and the backoff after failed starts.
-func Starts(s Sample) (int, Reason) {
-	have := s.Ready + s.Starting
-	if n := min(s.Min-have, ceil(s.CPU.Share)-s.CPU.Starts); n > 0 {
+// decideStarts returns how many more instances should start now, and why. It also divides the calls anew.
+func (p *Pool) decideStarts(now time.Time) (int, Reason) {
+	s := p.sample(now)
+	if clients := p.queue.clients(); clients > 0 && p.events.running > 0 { // a backlog's CPUs count as free for them
+		s.queued = clients
+		s.cpu.Busy = s.cpu.Busy * (s.running - p.events.running) / s.running
+	}
+	p.work.complete(&s, now, p.computing())
+	if s.queued > 0 && s.concurrency > 1 {
+		s.ramping = p.ramping(now, p.queue.next())
+	}
+	p.spread = s.spread()
+	return s.starts()
+}
+
+// Limit returns the setting that forbids another instance, or "".
+func (p *Pool) Limit() Reason {
+	l := &p.limits
+	count := p.instances.ready + p.instances.starting
+	// Up to Max draining instances may finish their calls beside their replacements.
+	if l.Max > 0 && max(count, len(p.instances.all)/2) >= l.Max {
+		return AtMaximum
+	}
+	// On an overloaded machine, engines lag as if they were blocked. But each new one renews a lease in
+	// the bucket, so dozens would delay each other until all have lost their leases.
+	surplus := count > l.CPUs && count >= l.Min
+	if l.Leases && surplus && p.instances.running < count*min(busyEngine, l.Concurrency/2) {
+		return OnePerCPU
+	}
+	return ""
+}
+
+// starts returns how many more instances should start, within the spare CPU.
+func (s sample) starts() (int, Reason) {
+	have := s.ready + s.starting
+	if n := min(s.min-have, ceil(s.cpu.Share)-s.cpu.Starts); n > 0 {
 		return n, ForMinimum
 	}
 	n, reason := s.forQueue()
 	if n > 0 {
 		return n, reason
 	}
-	lacksHeadroom := s.Ready > 0 && s.headroom > have && s.crowded
-	if n := min(s.headroom-have, ceil(s.CPU.spare(0))-s.CPU.Starts); lacksHeadroom && !s.contended && n > 0 {
+	lacksHeadroom := s.ready > 0 && s.headroom > have && s.crowded
+	if n := min(s.headroom-have, ceil(s.cpu.spare(0))-s.cpu.Starts); lacksHeadroom && n > 0 {
 		return n, ForHeadroom
 	}
 	switch {
-	case s.Starting > 0:
+	case s.starting > 0:
 		return 0, Starting
-	case lacksHeadroom, s.computing > s.CPU.Share:
+	case lacksHeadroom, s.computing > s.cpu.Share:
 		return 0, NoCPU
 	case s.limited && reason == Enough:
 		return 0, OnePerCPU
@@ -69,107 +121,107 @@ func Starts(s Sample) (int, Reason) {
 	return 0, reason
 }
 
-// Spread returns among how many instances the calls are divided. The others get a call only when
-// those are full, so that surplus instances go idle and stop.
-func (s Sample) Spread() int {
-	if s.Concurrency == 1 {
-		return 1
-	}
-	return max(s.headroom, int(s.computing), s.Min, 1)
-}
-
 // forQueue returns how many instances should start for the queued calls.
-func (s Sample) forQueue() (int, Reason) {
-	round := max(s.Ready, int(firstRound*s.CPU.Share))
+func (s sample) forQueue() (int, Reason) {
+	round := max(s.ready, int(firstRound*s.cpu.Share))
 	switch {
-	case s.Queued == 0:
+	case s.queued == 0:
 		return 0, Enough
-	case s.Ready+s.Starting == 0:
+	case s.ready+s.starting == 0:
 		return 1, ForQueue
-	case s.Full && s.Starting < round && !s.CPU.Saturated(s.Running, s.Call):
+	case s.full && s.starting < round && !s.cpu.Saturated(s.running, s.call):
 		return 1, ForQueue // a cold start is better than a refusal
+	case s.ready == 0 && (s.concurrency > 1 || s.evicts): // the first may be enough
+		return 0, Starting
+	case s.ramping > 0 && 4*s.ramping >= s.ready:
+		return 0, Ramping
 	}
-	spare := s.CPU.spare(0)
-	if min(s.Oldest, s.Warm) >= max(period, 8*s.drain()) { // one more lets short calls pass long ones that hold every CPU
+	spare := s.cpu.spare(0)
+	if s.oldest >= period && s.stalled >= max(period, overdue*s.call) { // one more lets short calls pass long ones that hold every CPU
 		spare += 0.5
 	}
 	if spare <= 0 {
 		return 0, NoCPU
 	}
-	lacking, reason := s.lacking()
-	if lacking == 0 {
-		return 0, reason
+	wanted := min(ceil(s.lackingSlots()/float64(s.perInstance())), round)
+	if wanted <= 0 {
+		return 0, ShortWait
 	}
-	if s.Concurrency > 1 && s.Oldest < Target { // the few calls of a blocked instance understate what a new one takes
-		round = s.Ready
+	if s.concurrency > 1 && s.oldest < Target { // the few calls of a blocked instance understate what a new one takes
+		wanted = min(wanted, s.ready)
 	}
-	wanted := min(lacking, round)
 	// Each will want as much CPU as the others, which a single sample may have caught in a pause.
-	if each := max(s.CPU.Each, s.CPU.usual); s.Ready > 0 && float64(wanted)*each > spare {
+	if each := max(s.cpu.Each, s.cpu.usual); s.ready > 0 && float64(wanted)*each > spare {
 		wanted = ceil(spare / each)
 	}
-	if n := min(wanted-s.Starting, ceil(spare)-s.CPU.Starts); n > 0 {
+	if n := min(wanted-s.starting, ceil(spare)-s.cpu.Starts); n > 0 {
 		return n, ForQueue
 	}
 	return 0, Starting
 }
 
-// lacking returns how many instances, besides the ready ones, the queued calls could keep busy.
-func (s Sample) lacking() (int, Reason) {
-	switch {
-	case s.Ready == 0 && (s.Concurrency > 1 || s.Evicts): // the first may be enough
-		return 0, Starting
-	case s.Evicts && max(s.drain(), min(s.Oldest, s.Warm)) < s.Start: // it would come too late, and make another function cold
-		return 0, ShortWait
-	case s.Ready == 0:
-		return s.Queued, ForQueue
-	case 4*s.Ramping >= s.Ready:
-		return 0, Ramping
+// lackingSlots returns how many calls should run besides the running ones. By Little's law, the load is the
+// duration of a call times the rate that serves the arrivals, and works off the queue in about the time of a start.
+func (s sample) lackingSlots() float64 {
+	queued := float64(s.queued)
+	if s.call == 0 || s.ready == 0 || s.events { // Backlog has admitted the events in order to run them
+		return queued
 	}
-	slots := float64(s.Queued)
-	if s.Call > 0 {
-		if max(s.drain(), min(s.Oldest, s.Warm)) < s.tolerable() {
-			return 0, ShortWait
-		}
-		if !s.Events { // a slot serves several short calls in the time that a start takes
-			slots *= min(1, float64(s.Call)/float64(s.Start))
-		}
-		if s.Arrivals > 0 && !s.Events { // by Little's law, and a third more to work off the queue
-			slots = max(s.Arrivals*s.Call.Seconds()*4/3-float64(s.Running), 1)
-		}
+	drain := max(s.start, Target)
+	load := (s.arrivals + queued/drain.Seconds()) * max(s.call, s.stalled).Seconds()
+	if !s.evicts { // spare slots would make another function cold
+		load += safety * math.Sqrt(load)
 	}
-	return ceil(slots / float64(s.perInstance())), ForQueue
+	return min(load-float64(s.running), queued)
 }
 
-// tolerable returns the wait that is not worth a start.
-func (s Sample) tolerable() time.Duration {
-	if s.Events { // more wait in their broker
-		return capacity.Delay / 2
-	}
-	return min(s.Start, Interval)
+// catchingUp reports whether instances are starting, and the CPUs could carry the arrivals. Calls then
+// wait within their deadline, however long the queue is.
+func (s sample) catchingUp() bool {
+	return s.starting > 0 && s.arrivals*s.callCPU.Seconds() < s.cpu.Share
 }
 
-// Slots returns how many calls placement may expect an instance to take. That is its concurrency, until
+// spread returns among how many instances the calls are divided. The others get a call only when
+// those are full, so that surplus instances go idle and stop.
+func (s sample) spread() int {
+	if s.concurrency == 1 {
+		return 1
+	}
+	return max(s.headroom, int(s.computing), s.min, 1)
+}
+
+// slots returns how many calls placement may expect an instance to take. That is its concurrency, until
 // a standing queue shows that it takes fewer.
-func (s Sample) Slots() int {
-	standing := min(s.Oldest, s.Warm) >= Target
+func (s sample) slots() int {
+	standing := min(s.oldest, s.warm) >= Target
 	switch {
-	case s.Ready == 0: // a start elsewhere would take as long
-		standing = s.Oldest >= period
-	case s.Ready == 1 && s.WarmingUp: // a few calls that were passed over make Oldest overstate its shortfall
-		standing = min(s.Warm, cmp.Or(s.drain(), s.Oldest)) >= warmUpTime
+	case s.ready == 0: // a start elsewhere would take as long
+		standing = s.oldest >= period
+	case s.ready == 1 && s.warmingUp: // a few calls that were passed over make oldest overstate its shortfall
+		drain := s.call * time.Duration(s.queued) / time.Duration(max(s.running, 1))
+		standing = min(s.warm, cmp.Or(drain, s.oldest)) >= warmUpTime
 	}
 	if standing {
 		return s.perInstance()
 	}
-	return s.Concurrency
+	return s.concurrency
 }
 
-// drain returns how long the queue would last without more slots.
-func (s Sample) drain() time.Duration {
-	return s.Call * time.Duration(s.Queued) / time.Duration(max(s.Running, 1))
+func (s sample) perInstance() int { return min(max(s.running/max(s.ready, 1), 1), s.concurrency) }
+
+// rate is a moving average of events for each second, over about one period.
+type rate struct {
+	at    time.Time
+	value float64
 }
 
-func (s Sample) perInstance() int { return min(max(s.Running/max(s.Ready, 1), 1), s.Concurrency) }
+func (r *rate) add(now time.Time) {
+	r.value = r.perSecond(now) + 1/period.Seconds()
+	r.at = now
+}
+
+func (r *rate) perSecond(now time.Time) float64 {
+	return r.value * math.Exp(-float64(now.Sub(r.at))/float64(period))
+}
 
 func ceil(x float64) int { return int(math.Ceil(x)) }

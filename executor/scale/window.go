@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Instance is a sample of an instance whose calls share it.
-type Instance struct {
+// Observation is a sample of an instance. For one that runs one call at a time, only Runnable counts.
+type Observation struct {
 	// Running counts its calls, and Finished those that have ended since the previous sample.
 	Running, Finished int
 	// Read is how many of the running calls it has just shown to have read, and Lag is how long that
@@ -22,7 +22,7 @@ type Instance struct {
 }
 
 const (
-	// shortOfMemory is the Instance.Memory that leaves the rest for the running calls to finish.
+	// shortOfMemory is the Observation.Memory that leaves the rest for the running calls to finish.
 	shortOfMemory = 0.75
 	// warmUpTime lets an instance warm up and work off the calls that waited for its start.
 	warmUpTime = 10 * Target
@@ -49,15 +49,10 @@ type Window struct {
 	fullUntil, fixedUntil      time.Time
 }
 
-// NewWindow returns the window of a new instance that may run up to concurrency calls.
-func NewWindow(concurrency int) Window {
-	return Window{ceiling: concurrency, size: 1}
-}
-
 // Follow spares a new instance the search for a size that another of its version has found.
 func (w *Window) Follow(other *Window) {
 	if !other.computing() {
-		w.size = min(other.size, w.ceiling, maxStep)
+		w.size = max(min(other.size, w.ceiling, maxStep), w.size)
 		w.fixedUntil = other.fixedUntil
 	}
 }
@@ -92,7 +87,7 @@ func (w *Window) Hold(now time.Time, size int) {
 }
 
 // Observe adapts the window to a sample.
-func (w *Window) Observe(now time.Time, in Instance, cpu CPU) {
+func (w *Window) Observe(now time.Time, in Observation, cpu CPU) {
 	w.record(now, in, cpu)
 	if w.closed && in.Lag == 0 { // so late an answer says nothing about the calls that came since
 		in.Read = 0
@@ -131,7 +126,7 @@ func (w *Window) Observe(now time.Time, in Instance, cpu CPU) {
 }
 
 // record adds a sample to the window's history.
-func (w *Window) record(now time.Time, in Instance, cpu CPU) {
+func (w *Window) record(now time.Time, in Observation, cpu CPU) {
 	elapsed := now.Sub(w.at)
 	kept := math.Exp(-float64(elapsed) / float64(Target))
 	w.begun = kept*w.begun + float64(in.Running-w.running+in.Finished)
@@ -150,7 +145,7 @@ func (w *Window) record(now time.Time, in Instance, cpu CPU) {
 }
 
 // next returns the size that follows a sample.
-func (w *Window) next(in Instance, cpu CPU) int {
+func (w *Window) next(in Observation, cpu CPU) int {
 	used := in.Running
 	growth := 4.0
 	if w.computing() || in.Lag > 0 {

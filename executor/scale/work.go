@@ -33,10 +33,9 @@ type Work struct {
 	running, waiting, beyond average
 	extra                    float64 // beyond, as of the latest sample
 
-	crowdedAt time.Time
-	bursts    bursts
-	evidence  int // that the version is serial
-	cost      capacity.Cost
+	arrivedAt, crowdedAt time.Time
+	evidence             int // that the version is serial
+	cost                 capacity.Cost
 }
 
 // Arrive records the arrival of a call. crowded means that it leaves no instance idle.
@@ -44,14 +43,12 @@ func (w *Work) Arrive(now time.Time, crowded bool) {
 	if crowded {
 		w.crowdedAt = now
 	}
-	// Calls that arrive at random are a sixteenth of their mean gap apart too rarely to matter.
-	gap := min(w.cost.CPU, time.Duration(float64(memory)/(16*max(w.calls, 1))))
-	w.bursts.arrive(now, w.cost.CPU, gap)
+	w.arrivedAt = now
 }
 
 // Keep returns how many instances should stay even if they are idle, because they would only start again.
 func (w *Work) Keep(now time.Time, cpus float64) int {
-	if n, _ := w.headroom(now, cpus); n > 1 && now.Sub(w.bursts.latest) < period {
+	if n, _ := w.headroom(now, cpus); n > 1 && now.Sub(w.arrivedAt) < period {
 		return n
 	}
 	return 0
@@ -73,8 +70,6 @@ func (w *Work) Add(now time.Time, r Reading, cpus int) {
 	w.calls = kept*w.calls + float64(r.calls)
 	w.busy = kept*w.busy + r.busy.Seconds()
 	w.inFlight = kept*w.inFlight + r.inFlight.Seconds()
-	w.bursts.count *= kept
-	w.bursts.waited *= kept
 	w.gaps = kept*w.gaps + r.gaps
 	w.ran = kept*w.ran + r.ran.Seconds()
 	w.waited = kept*w.waited + r.waited.Seconds()
@@ -118,7 +113,7 @@ func (w *Work) wanted(cpus int) float64 {
 }
 
 // Observe learns whether the version is serial, from a sample of an instance with several calls.
-func (w *Work) Observe(in Instance) {
+func (w *Work) Observe(in Observation) {
 	switch unread := in.Lag > 0; {
 	case in.Running < 2:
 	case in.Runnable == 1 && unread: // an event loop
@@ -148,13 +143,12 @@ func (w *Work) CPUs(now time.Time) (running, waiting float64) {
 	return w.running.cpus(now), w.waiting.cpus(now)
 }
 
-// Complete adds to a sample what [Starts] and [Sample.Spread] need to know. calls excludes long-lived ones.
-func (w *Work) Complete(s *Sample, now time.Time, calls int) {
-	s.headroom, s.limited = w.headroom(now, s.CPU.Share)
+// complete adds to a sample what its starts and spread need to know. calls excludes long-lived ones.
+func (w *Work) complete(s *sample, now time.Time, calls int) {
+	s.headroom, s.limited = w.headroom(now, s.cpu.Share)
 	w.extra = w.beyond.cpus(now)
 	w.cost.Trickle = w.cost.IsTrickle(w.running.cpus(now))
 	s.crowded = now.Sub(w.crowdedAt) < period
-	s.contended = w.waited > w.ran/2
 	s.computing = float64(calls) * w.cost.Weight
 }
 
@@ -171,16 +165,15 @@ func (w *Work) headroom(now time.Time, cpus float64) (instances int, limited boo
 		left = max(left, w.gaps/(2*w.occupied))
 	}
 	most := max(int(math.Round(cpus)), 1)
-	if uneven := left > 4*call; uneven { // these let short calls pass long ones that hold every CPU
+	if uneven := left > overdue*call; uneven { // these let short calls pass long ones that hold every CPU
 		most += 2
 	}
-	least := w.bursts.instances(w.calls, w.kept(now))
 	blocked := 1.0 // by Erlang's B formula
 	for n := 1; n <= most; n++ {
 		blocked = load * blocked / (float64(n) + load*blocked)
 		idle := float64(n) - load
 		allBusy := float64(n) * blocked / (idle + load*blocked) // by his C formula
-		if n >= least && idle > 0 && allBusy*left/min(idle, 1) <= capacity.Delay.Seconds() {
+		if idle > 0 && allBusy*left/min(idle, 1) <= capacity.Delay.Seconds() {
 			return n, false
 		}
 	}

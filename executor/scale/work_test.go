@@ -52,11 +52,11 @@ func (c traffic) play(w *Work) time.Time {
 
 func TestHeadroom(t *testing.T) {
 	t.Parallel()
-	eventLoop := Instance{Running: 2, Lag: ms, Runnable: 1}
+	eventLoop := Observation{Running: 2, Lag: ms, Runnable: 1}
 	rendering := traffic{gap: 25 * ms, cpu: 20 * ms}
 	for _, c := range []struct {
 		name string
-		seen Instance
+		seen Observation
 		traffic
 		cpus float64
 		want int
@@ -72,11 +72,10 @@ func TestHeadroom(t *testing.T) {
 		{"calls that wait", eventLoop, traffic{gap: 2 * ms, cpu: ms / 2, wait: 100 * ms}, 8, 1},
 		{"calls that wait, with pauses for garbage", eventLoop, traffic{gap: 2 * ms, cpu: ms / 4, heavy: 40 * ms, wait: 10 * ms}, 8, 1},
 		{"bursts that wait", eventLoop, traffic{gap: time.Second, burst: 30, cpu: ms / 4, wait: 50 * ms}, 8, 1},
-		{"bursts that compute a little", eventLoop, traffic{gap: time.Second, burst: 30, cpu: ms, wait: 50 * ms}, 8, 2},
 		{"rare bursts", eventLoop, traffic{gap: 10 * time.Second, burst: 30, cpu: ms, wait: 50 * ms}, 8, 1},
 		{"a few long calls", eventLoop, traffic{gap: 16 * ms, cpu: 2 * ms, heavy: 300 * ms, instances: 3}, 2, 3},
-		{"threads", Instance{Running: 2, Runnable: 2}, rendering, 2, 1},
-		{"threads under an interpreter's lock", Instance{Running: 2, Runnable: 1}, rendering, 2, 2},
+		{"threads", Observation{Running: 2, Runnable: 2}, rendering, 2, 1},
+		{"threads under an interpreter's lock", Observation{Running: 2, Runnable: 1}, rendering, 2, 2},
 	} {
 		var w Work
 		for range proof {
@@ -103,7 +102,7 @@ func TestWeightTellsComputingFromWaiting(t *testing.T) {
 		"wait":                      {traffic{gap: 5 * ms, cpu: ms, wait: 100 * ms}, 0.009, 0.02},
 	} {
 		var w Work
-		w.Observe(Instance{Running: 2, Lag: ms, Runnable: 1})
+		w.Observe(Observation{Running: 2, Lag: ms, Runnable: 1})
 		c.play(&w)
 		if got := w.Cost(); got.Weight < c.low || got.Weight > c.high || (got.CPU-c.cpu).Abs() > c.cpu/10 {
 			t.Errorf("calls that %s cost %+v", name, got)
@@ -130,7 +129,7 @@ func TestStalledDatabaseAddsNoInstances(t *testing.T) {
 	t.Parallel()
 	var w Work
 	var tally Tally
-	w.Observe(Instance{Running: 2, Lag: ms, Runnable: 1})
+	w.Observe(Observation{Running: 2, Lag: ms, Runnable: 1})
 	now := traffic{gap: 25 * ms, cpu: 5 * ms}.play(&w)
 	tally.Begin(now)
 	for range 30 {
@@ -162,7 +161,7 @@ func TestDemandIncludesCPUTimeThatNoCallExplains(t *testing.T) {
 			now = now.Add(ReadInterval)
 			w.Add(now, tally.Read(now, 6*ReadInterval, 0), 8)
 		}
-		w.Complete(new(Sample), now, calls)
+		w.complete(new(sample), now, calls)
 		if got := w.Demand(calls, CPU{}); math.Round(got) != 6 {
 			t.Errorf("%s: a demand of %.1f CPUs, want 6", name, got)
 		}

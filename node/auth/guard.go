@@ -19,6 +19,8 @@ type Caller struct {
 	// Depth and Trace apply to the invocations and events that the request causes.
 	Depth uint8
 	Trace string
+	// Backlog means that no client waits for the request, nor for the calls that it causes.
+	Backlog bool
 	// Nonce is that of the version. Only [FunctionKeys.Issue] needs it.
 	Nonce uint64
 	// Log, if set, writes to the function's log.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"slices"
 	"time"
@@ -96,13 +97,33 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 // starve all others.
 func (r *run) wait(ctx context.Context, last error, number uint32) (*plugins.Result, error) {
 	if r.saturated && number == 1 {
-		return nil, dispatch.ErrSaturated
+		return nil, r.path.saturated(&r.call)
 	}
 	if !errors.Is(last, executor.ErrNoCapacity) || r.target.spec == nil || r.abandoned(ctx) {
 		return nil, r.noNodeError(last)
 	}
 	r.call.Wait = true
 	return r.sendHere(ctx, scheduler.ReasonWait, number)
+}
+
+// saturated returns the error for an event that every node has had enough of. The dispatcher may ask for
+// room until the backlog ends, so each answer is for the version and the share that would get the event by then.
+func (p *Path) saturated(call *plugins.Call) error {
+	app := state.AppName(call.App)
+	name := state.FunctionName(call.Function)
+	qualifier := call.Qualifier
+	return &dispatch.SaturatedError{Room: func() int {
+		view := p.cfg.View()
+		ver, err := view.Resolve(app, name, qualifier, rand.Float64())
+		if err != nil {
+			return 0
+		}
+		t := p.tables.find(view, ver)
+		if t.spec == nil {
+			return 0
+		}
+		return p.cfg.Local.Room(t.spec)
+	}}
 }
 
 // job runs a job. It stays on the node that holds its lease, so that it depends on no other
@@ -135,7 +156,7 @@ func (r *run) sendHere(ctx context.Context, why scheduler.Reason, number uint32)
 	}
 	if r.call.Queue != "" && errors.Is(err, executor.ErrQueueFull) {
 		r.saturated = true
-		return nil, dispatch.ErrSaturated
+		return nil, r.path.saturated(&r.call)
 	}
 	return nil, r.noNodeError(err)
 }
@@ -265,9 +286,8 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 	if took >= scale.Target && errors.Is(err, executor.ErrQueueFull) {
 		r.shed = true
 	}
-	recursive := r.parent.App == r.call.App && r.parent.Function == r.call.Function
-	if r.call.Backlog && load != nil && scheduler.ShouldPushBack(*load, recursive) {
-		p.cfg.Local.PushBack(r.parent)
+	if r.call.Backlog && load != nil {
+		r.pushBack(*load)
 	}
 	out := scheduler.Outcome{Load: load, Refused: errors.Is(err, plugins.ErrNotStarted), Health: r.health(ctx, resp, err)}
 	h := new(history)
@@ -302,6 +322,15 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 	}
 	r.attempts = append(r.attempts, rec)
 	return resp, err
+}
+
+// pushBack slows down the backlog that has made a nested call, if the called function's load asks for that.
+func (r *run) pushBack(load capacity.Load) {
+	parent := callerOf(&r.call)
+	recursive := parent.App == r.call.App && parent.Function == r.call.Function
+	if scheduler.ShouldPushBack(load, recursive) {
+		r.path.cfg.Local.PushBack(parent)
+	}
 }
 
 // errNotHere refuses a call for a version that this node does not know yet, or
@@ -390,9 +419,6 @@ func full(l *capacity.Load, spec *executor.Spec) bool {
 func (p *Path) local(ctx context.Context, t *target, call *plugins.Call) (*plugins.Result, error) {
 	if t.spec == nil {
 		return nil, errNotHere
-	}
-	if call.Queue != "" && !t.version.Config.GetJob() && !scheduler.ShouldTakeEvent(p.load(t)) {
-		return nil, executor.ErrBacklogged
 	}
 	resp, err := p.cfg.Local.Invoke(ctx, t.spec, call)
 	if errors.Is(err, executor.ErrBacklogged) { // that is neither a call nor a refusal

@@ -70,13 +70,30 @@ func TestEventsLeaveTheQueueToSynchronousCalls(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, nil)
 	w.load = capacity.Load{Instances: 2, InFlight: 2, Queued: 1}
+	w.local = func(call *plugins.Call) (*plugins.Result, error) {
+		if call.Queue != "" {
+			return nil, executor.ErrBacklogged
+		}
+		return answer("local"), nil
+	}
 	w.remote = func(_ state.NodeID, call *plugins.Call) (*plugins.Result, error) {
 		w.mu.Unlock()
 		defer w.mu.Lock()
 		return w.path.Serve(t.Context(), self, call) // each peer is as busy as this node
 	}
-	if _, _, err := w.path.Deliver(t.Context(), event(), ""); !errors.Is(err, dispatch.ErrSaturated) {
-		t.Errorf("the event got %v, want ErrSaturated", err)
+	_, _, err := w.path.Deliver(t.Context(), event(), "")
+	saturated, ok := errors.AsType[*dispatch.SaturatedError](err)
+	if !ok || saturated.Room() != 0 {
+		t.Fatalf("the event got %v, want a SaturatedError without room", err)
+	}
+	w.load.Free = 3
+	if room := saturated.Room(); room != 3 {
+		t.Errorf("room for %d events, want 3", room)
+	}
+	refusedBy := w.roomOf
+	w.store.Deploy("default", "f", nil)
+	if room := saturated.Room(); room != 3 || w.roomOf == refusedBy {
+		t.Errorf("after a deploy, %v has room for %d events, want 3 of the new version", w.roomOf, room)
 	}
 	if rec, ok := w.path.cfg.Records.Find("e"); ok {
 		t.Errorf("the waiting event counts as a call: %+v", rec)

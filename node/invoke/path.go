@@ -58,7 +58,7 @@ type Local interface {
 	Invoke(ctx context.Context, spec *executor.Spec, req *plugins.Call) (*plugins.Result, error)
 	Load(key executor.Key) capacity.Load
 	Warm(spec *executor.Spec, instances int) error
-	InBacklog(key executor.Key) bool
+	Room(spec *executor.Spec) int
 	PushBack(key executor.Key)
 }
 
@@ -254,8 +254,6 @@ type run struct {
 	avoid     state.NodeID
 	saturated bool
 	shed      bool // see scheduler.Query.Shed
-	// parent is the version that has made a nested call.
-	parent executor.Key
 	// shareWait is nil until the call has had to wait for a share.
 	shareWait *shareWait
 
@@ -297,10 +295,6 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	leave, err := p.limits.enter(app, r.target.name)
 	if err != nil {
 		return nil, err
-	}
-	if nested(&r.call) {
-		r.parent = callerOf(&r.call)
-		r.call.Backlog = p.cfg.Local.InBacklog(r.parent)
 	}
 	r.call.Deadline = r.finalDeadline()
 	r.call.Timeout = r.target.timeout

@@ -51,6 +51,7 @@ type fixture struct {
 	noQuorum error
 
 	pushedBack []executor.Key
+	roomOf     executor.Key // from the latest call of Room
 }
 
 func (w *fixture) view() *state.View {
@@ -124,8 +125,11 @@ func (w *fixture) Load(executor.Key) capacity.Load {
 	return w.load
 }
 
-// InBacklog implements Local.
-func (w *fixture) InBacklog(key executor.Key) bool { return key.Function == "batch" }
+// Room implements Local.
+func (w *fixture) Room(spec *executor.Spec) int {
+	w.roomOf = spec.Key
+	return w.Load(spec.Key).Free
+}
 
 // PushBack implements Local.
 func (w *fixture) PushBack(key executor.Key) { w.pushedBack = append(w.pushedBack, key) }
@@ -681,6 +685,7 @@ func TestNestedCallOfABacklogSlowsItDownIfItsFunctionHasAQueue(t *testing.T) {
 		w.load = capacity.Load{Instances: 1, Free: 1, InFlight: 2, Queued: step.queued}
 		call := plugins.NewCall("", "default", "f", "", nil)
 		call.Depth, call.Caller = 1, step.caller
+		call.Backlog = step.caller == "default/batch:7"
 		if _, err := w.released(w.path.Invoke(t.Context(), &call)); err != nil {
 			t.Fatal(err)
 		}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -34,43 +35,89 @@ func submitBacklog(t *testing.T, cl *client.Client, n int, order ledger.Order) (
 // must be shown as waiting, and must not lose an attempt when their node dies.
 func TestBacklogWaitsInItsQueue(t *testing.T) {
 	t.Parallel()
-	// One call runs, a few wait for its instance, and the node has leased one ahead.
-	const calls, held = 40, 8
-	c := newCluster(t, 1)
-	c.deploy("work", wire.FunctionSpec{MemoryBytes: 64 << 20, TimeoutMS: 600_000, MaxInstances: 1, Concurrency: 1})
-	cl := c.client()
-	ids := submitBacklog(t, cl, calls, ledger.Order{Op: ledger.OpHold})
-	settled := func(retriedAtLeast int) (retried int) {
-		await(t, time.Minute, "only a few calls are shown as running", func() error {
-			running := 0
-			retried = 0
-			for _, id := range ids {
-				in, err := cl.Invocation(t.Context(), "default", id)
-				if err != nil {
-					return err
-				}
-				first := uint32(0)
-				if in.Status == wire.InvocationRunning {
-					running++
-					first = 1
-				}
-				if in.Attempts > first {
-					retried++
-				}
+	for _, attempts := range []uint32{1, 3} {
+		t.Run(fmt.Sprint(attempts, " attempts"), func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t, 1)
+			c.deploy("work", wire.FunctionSpec{MemoryBytes: 64 << 20, TimeoutMS: 600_000, MaxInstances: 1, Concurrency: 1})
+			cl := c.client()
+			if _, err := cl.PutTrigger(t.Context(), "default", "work", wire.TriggerSpec{Async: true, Function: "work", Attempts: attempts}, 0); err != nil {
+				t.Fatal(err)
 			}
-			if running == 0 || running > held || retried < retriedAtLeast {
-				return fmt.Errorf("%d are running, and %d have lost an attempt", running, retried)
-			}
-			return nil
+			ids := submitBacklog(t, cl, 40, ledger.Order{Op: ledger.OpHold})
+			awaitOneRunning(t, cl, ids, 0)
+			c.nodes[0].kill()
+			c.nodes[0].start()
+			awaitOneRunning(t, cl, ids, 1)
 		})
-		return retried
 	}
-	settled(0)
-	c.nodes[0].kill()
-	c.nodes[0].start()
-	if retried := settled(1); retried > calls/4 {
-		t.Errorf("%d of %d calls have lost an attempt", retried, calls)
+}
+
+// awaitOneRunning waits until one of the calls is shown as running, and so many have lost an attempt.
+func awaitOneRunning(t *testing.T, cl *client.Client, ids []string, wantLost int) {
+	t.Helper()
+	await(t, time.Minute, "one call is shown as running", func() error {
+		running, lost := 0, 0
+		for _, id := range ids {
+			in, err := cl.Invocation(t.Context(), "default", id)
+			if err != nil {
+				return err
+			}
+			current := uint32(0)
+			if in.Status == wire.InvocationRunning {
+				running++
+				current = 1
+			}
+			if in.Attempts > current {
+				lost++
+			}
+		}
+		if running != 1 || lost != wantLost {
+			return fmt.Errorf("%d are running, and %d have lost an attempt", running, lost)
+		}
+		return nil
+	})
+}
+
+// TestNestedCallOfAClientPassesABacklog lets a function that mostly runs events call one that has a single slot.
+// The events' calls would never free that slot.
+func TestNestedCallOfAClientPassesABacklog(t *testing.T) {
+	t.Parallel()
+	const forever, events = 600_000, 2
+	c := newCluster(t, 1)
+	c.deploy("work", wire.FunctionSpec{MemoryBytes: 64 << 20, TimeoutMS: forever, MaxInstances: 1})
+	c.deploy("store", wire.FunctionSpec{MemoryBytes: 64 << 20, TimeoutMS: forever, MaxInstances: 1, Concurrency: 1})
+	cl := c.client()
+	awaitCalls := func(running, queued int) {
+		await(t, time.Minute, "the calls have arrived", func() error {
+			nodes, err := c.list(c.nodes[0])
+			if err == nil && (nodes[0].InFlight != running || nodes[0].Queued != queued) {
+				return fmt.Errorf("%d run and %d wait, want %d and %d", nodes[0].InFlight, nodes[0].Queued, running, queued)
+			}
+			return err
+		})
 	}
+	var callers sync.WaitGroup
+	defer callers.Wait()
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	holding, release := context.WithCancel(ctx)
+	defer release()
+	callers.Go(func() { _, _ = call(holding, cl, "store", ledger.Order{Op: ledger.OpNote, HoldMS: forever}, nil) })
+	awaitCalls(1, 0)
+	submitBacklog(t, cl, events, ledger.Order{Op: ledger.OpNote, Then: "store", ThenHoldMS: forever})
+	awaitCalls(1+events, events)
+	answered := make(chan error, 1)
+	callers.Go(func() {
+		_, err := call(ctx, cl, "work", ledger.Order{Op: ledger.OpNote, Then: "store"}, nil)
+		answered <- err
+	})
+	awaitCalls(2+events, 1+events)
+	release()
+	if err := <-answered; err != nil {
+		t.Errorf("the client got %v", err)
+	}
+	c.nodes[0].kill() // a stop would wait for the events
 }
 
 // TestNestedCallsOfABacklogAreNotRefused is the tutorial's gallery: each event has one attempt, and

@@ -3,15 +3,13 @@ package sim
 import (
 	"cmp"
 	"maps"
-	"math"
 	"slices"
 	"time"
 
 	"github.com/covey-dev/covey/executor/scale"
-	"github.com/covey-dev/covey/scheduler"
 )
 
-// This file models events: the dispatcher's pacer, and the executor's use of scale.Backlog.
+// This file models events: their broker, their retries and their failures.
 
 const (
 	// offerEvery is how often the pacer widens its window, as in package dispatch.
@@ -40,20 +38,6 @@ type broker struct {
 // delivery is an event's history.
 type delivery struct {
 	runs, failures int
-	// onNode and inInstance count the calls that ran when it began, with itself.
-	onNode, inInstance int
-}
-
-// poolBacklog and instanceBacklog have the fields of their namesakes in package executor.
-type poolBacklog struct {
-	policy                   scale.Backlog
-	latest, company, crowded int
-}
-
-type instanceBacklog struct {
-	calls map[*call]int // with the order of their beginning
-	// peak is the most calls that have held their memory at once.
-	proven, company, peak int
 }
 
 // holdEvent returns an event to the broker.
@@ -85,38 +69,18 @@ func (s *Sim) offerEvent() {
 	}
 }
 
-// admitEvent reports whether a pool takes a further event.
-func (s *Sim) admitEvent(p *pool) bool {
-	if !scheduler.ShouldTakeEvent(s.peek(p.node, p.fn)) {
-		return false
-	}
-	return s.fixed() || p.backlog.policy.Admit(clock(s.now), s.describe(p))
-}
-
-// describe describes a pool to scale.Backlog.
-func (s *Sim) describe(p *pool) scale.Node {
-	n := scale.Node{Running: p.inFlight + p.queue.len(), Sample: s.sample(p), Timeout: s.cfg.Workload.Timeout}
-	if p.work.Cost().Serial {
-		n.CPU.Share = min(n.CPU.Share, float64(2*len(p.all)+1))
-	}
-	return n
-}
-
 // beginEvent records that an event has got its slot.
 func (s *Sim) beginEvent(c *call) {
 	in := c.in
-	p := in.p
-	if in.backlog.calls == nil {
-		in.backlog.calls = map[*call]int{}
+	if in.events == nil {
+		in.events = map[*call]uint64{}
 	}
-	in.backlog.calls[c] = int(in.calls)
-	in.backlog.peak = max(in.backlog.peak, in.holding)
-	p.backlog.latest = p.inFlight
-	c.delivery.onNode = p.inFlight
-	c.delivery.inInstance = in.busy
+	s.serial++
+	in.events[c] = s.serial
+	in.peak = max(in.peak, in.holding)
 	c.delivery.runs++
 	report := &s.broker.report
-	report.Most = max(report.Most, p.inFlight)
+	report.Most = max(report.Most, in.p.Counts().Running)
 	if c.delivery.runs == 2 {
 		report.Repeated++
 	}
@@ -127,52 +91,17 @@ func (s *Sim) beginEvent(c *call) {
 	}
 }
 
-// addReading passes a reading of an instance on to scale.Backlog and scale.Company.
-func (s *Sim) addReading(in *instance, r scale.Reading) {
-	p := in.p
-	f := &s.functions[p.fn]
-	p.backlog.policy.Add(clock(s.now), r)
-	if b := &in.backlog; b.proven > 0 && f.Concurrency > 1 {
-		used := max(int64(b.peak)*f.CallMemory, 1)
-		b.company = scale.Company(b.proven, float64(used)/float64(max(f.Limit-f.Memory, 1)))
-		p.backlog.company = b.company
-	}
-}
-
-// company returns how many events may share the instance.
-func (in *instance) company() int {
-	b := &in.p.backlog
-	return min(cmp.Or(in.backlog.company, b.company, math.MaxInt), cmp.Or(b.crowded, math.MaxInt))
-}
-
-// rampingForEvents counts the instances that would take an event once their window has grown.
-func (p *pool) rampingForEvents() (n int) {
-	if p.ramping == 0 {
-		return 0
-	}
-	for _, in := range p.all {
-		if in.window.Ramping() && in.busy < in.company() {
-			n++
-		}
-	}
-	return n
-}
-
 // checkMemory kills an instance whose events hold more than its limit.
 func (s *Sim) checkMemory(in *instance) {
 	p := in.p
 	f := &s.functions[p.fn]
-	in.backlog.peak = max(in.backlog.peak, in.holding)
-	if len(in.backlog.calls) == 0 || f.Memory+int64(in.holding)*f.CallMemory <= f.Limit {
+	in.peak = max(in.peak, in.holding)
+	if len(in.events) == 0 || f.Memory+int64(in.holding)*f.CallMemory <= f.Limit {
 		return
 	}
-	crowded := in.busy > 1
-	if crowded {
-		p.backlog.crowded = min(in.busy/2, cmp.Or(p.backlog.crowded, math.MaxInt))
-	}
-	calls := in.backlog.calls
-	for _, c := range slices.SortedFunc(maps.Keys(calls), func(a, b *call) int { return calls[a] - calls[b] }) {
-		s.abort(c, crowded)
+	p.Retire(&in.Instance)
+	for _, c := range slices.SortedFunc(maps.Keys(in.events), func(a, b *call) int { return cmp.Compare(in.events[a], in.events[b]) }) {
+		s.abort(c, scale.Failure{OutOfMemory: true})
 	}
 	s.stop(p, in)
 	s.grow(p)
@@ -184,15 +113,13 @@ func (s *Sim) timeOut(c *call) {
 		return
 	}
 	in := c.in
-	n := s.describe(in.p)
-	n.Running = max(c.delivery.onNode, in.p.backlog.latest)
-	s.abort(c, in.p.backlog.policy.Crowded(clock(s.now), n))
+	s.abort(c, scale.Failure{TimedOut: true})
 	s.read(in)
 	s.offer(in, 0)
 }
 
 // abort takes an event out of its instance, and retries it. If it was crowded, that costs no attempt.
-func (s *Sim) abort(c *call, crowded bool) {
+func (s *Sim) abort(c *call, why scale.Failure) {
 	in := c.in
 	n := in.p.node
 	switch c.phase {
@@ -208,7 +135,9 @@ func (s *Sim) abort(c *call, crowded bool) {
 		q.list = slices.DeleteFunc(q.list[q.head:], func(other *call) bool { return other == c })
 		q.head = 0
 	}
-	s.release(c)
+	s.release(c, 0)
+	why.Took = time.Duration(s.now - c.begun)
+	crowded := in.p.Crowded(clock(s.now), c.slot, why)
 	s.policy.responded(s, c, false)
 	retry := *c // pending events still point to c
 	c.phase = aborted

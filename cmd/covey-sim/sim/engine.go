@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cmd/covey-sim/workload"
+	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/scheduler"
 )
 
@@ -110,6 +111,8 @@ type call struct {
 	wait       int64 // time off the CPU, after the work
 	delay      int64 // before it is sent next
 	begun      int64 // when it got its slot
+	request    scale.Call
+	slot       scale.Slot
 	in         *instance
 	took       int64
 	queued     int64 // when it started waiting for a slot
@@ -149,8 +152,8 @@ type Sim struct {
 	gossip    gossip
 	broker    broker
 	spare     []*call
-	active    []*instance // for reuse by control
-	open      int         // unfinished calls
+	active    []*scale.Instance // for reuse by control
+	open      int               // unfinished calls
 	ended     bool
 	deploying bool
 }

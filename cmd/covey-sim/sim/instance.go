@@ -16,16 +16,16 @@ const (
 
 // instance is one execution environment.
 type instance struct {
+	scale.Instance
 	p        *pool
 	memory   int64 // what it is charged
-	busy     int
-	calls    uint64
 	lastUsed int64
 	asked    int64 // when the start was requested
 	began    int64 // when the start began
 	clock    float64
 
 	// What happens inside.
+	running   int // calls
 	unread    callQueue
 	computing int
 	holding   int     // calls that hold their memory
@@ -34,12 +34,10 @@ type instance struct {
 	pinged    int64 // when the unanswered ping was sent, or 0
 	pong      int64 // when it is answered
 
-	// What the node knows.
-	open              bool
-	window            scale.Window
-	finished          int
-	tally             scale.Tally
-	backlog           instanceBacklog
+	// events holds its running events, with the order of their beginning. peak is the most that have held their memory at once.
+	events map[*call]uint64
+	peak   int
+
 	readAt, readEvery int64
 
 	// What the kernel has counted since the latest reading, up to countedAt and the virtual time countedV.
@@ -61,24 +59,26 @@ const (
 	aborted
 )
 
-// run gives a call to an instance.
-func (s *Sim) run(p *pool, in *instance, c *call, cold bool) {
-	if in.busy == 0 {
+// newInstance adds a starting instance to the pool.
+func (s *Sim) newInstance(p *pool) *instance {
+	in := &instance{p: p, asked: s.now, lastUsed: s.now, clock: p.node.inflation}
+	in.Owner = in
+	p.Start(&in.Instance)
+	return in
+}
+
+// run gives a call to the instance of its slot.
+func (s *Sim) run(c *call, slot scale.Slot) {
+	in := slot.Instance.Owner.(*instance)
+	p := in.p
+	if in.running == 0 {
 		s.stats.busyMemory(s, in.memory)
-		p.cpu.Busy++
 	}
-	in.busy++
-	in.calls++
-	if in.calls == 1 && len(p.all) == 1 {
-		p.firstReady = s.now
-	}
-	p.inFlight++
+	in.running++
 	p.publish()
-	in.tally.Begin(clock(s.now))
-	p.admission.Served()
-	s.recount(in)
 	f := &s.functions[p.fn]
-	c.cold = c.cold || cold
+	c.cold = c.cold || slot.Cold
+	c.slot = slot
 	c.in = in
 	c.begun = s.now
 	c.phase = unread
@@ -88,7 +88,7 @@ func (s *Sim) run(p *pool, in *instance, c *call, cold bool) {
 	if s.cfg.Workload.Events && !s.fixed() {
 		s.beginEvent(c)
 	} else {
-		c.failed = f.Memory+int64(in.busy)*f.CallMemory > f.Limit
+		c.failed = f.Memory+int64(in.running)*f.CallMemory > f.Limit
 	}
 	in.unread.push(c)
 	s.read(in)
@@ -98,7 +98,7 @@ func (s *Sim) run(p *pool, in *instance, c *call, cold bool) {
 func (s *Sim) read(in *instance) {
 	kind := s.functions[in.p.fn].Kind
 	for in.unread.len() > 0 {
-		begun := in.busy - in.unread.len()
+		begun := in.running - in.unread.len()
 		if kind == workload.EventLoop && in.computing > 0 {
 			return
 		}
@@ -164,31 +164,23 @@ func (s *Sim) takeReading(in *instance) {
 	in.readAt = s.now
 	in.readEvery = min(2*max(in.readEvery, int64(scale.Interval)), int64(scale.ReadInterval))
 	s.account(in)
-	reading := in.tally.Read(clock(s.now), time.Duration(in.ran), time.Duration(in.wanted-in.ran))
+	peak := int64(in.peak) * s.functions[in.p.fn].CallMemory
+	in.p.Read(clock(s.now), &in.Instance, scale.Usage{Ran: time.Duration(in.ran), Waited: time.Duration(in.wanted - in.ran), Peak: peak})
 	in.ran = 0
 	in.wanted = 0
-	cpus := s.cfg.CPUs
-	if s.functions[in.p.fn].Concurrency == 1 {
-		cpus = 0
-	}
-	in.p.work.Add(clock(s.now), reading, cpus)
-	if s.cfg.Workload.Events {
-		s.addReading(in, reading)
-	}
 }
 
 // inspect returns what a real node would see of the instance.
-func (s *Sim) inspect(in *instance) scale.Instance {
+func (s *Sim) inspect(in *instance) scale.Observation {
 	f := &s.functions[in.p.fn]
-	seen := scale.Instance{Running: in.busy, Finished: in.finished, Runnable: s.runnable(in), Workers: in.workers, Admitted: s.cfg.Workload.Events}
-	in.finished = 0
+	seen := scale.Observation{Runnable: s.runnable(in), Workers: in.workers}
 	if f.CallMemory > 0 {
 		seen.Memory = float64(int64(in.holding)*f.CallMemory) / float64(f.Limit-f.Memory)
 	}
 	switch {
 	case f.Kind == workload.SyncServer:
-		seen.Read = in.busy - in.unread.len()
-		if seen.Read < in.busy {
+		seen.Read = in.running - in.unread.len()
+		if seen.Read < in.running {
 			seen.Lag = time.Duration(s.now - in.unread.oldest().begun)
 		}
 	case in.pinged == 0:
@@ -198,7 +190,7 @@ func (s *Sim) inspect(in *instance) scale.Instance {
 		seen.Lag = time.Duration(s.now - in.pinged)
 	default:
 		in.pinged = 0
-		seen.Read = in.busy
+		seen.Read = in.running
 	}
 	return seen
 }
@@ -274,42 +266,44 @@ func (s *Sim) complete(n *node, c *call) {
 	if !s.cfg.Warm {
 		s.charge(in, s.expected(n, p.fn))
 	}
-	p.meanRun = average(p.meanRun, c.took)
-	in.tally.Finished(time.Duration(c.took))
-	in.backlog.proven = max(in.backlog.proven, c.delivery.inInstance)
-	s.release(c)
+	s.release(c, time.Duration(max(c.took, 1)))
 	s.read(in)
 	s.offer(in, 0)
 	s.respond(n, c)
 }
 
-// release frees a call's slot.
-func (s *Sim) release(c *call) {
+// offer gives the instance's free slots to queued calls. cold is its start time if it is new.
+func (s *Sim) offer(in *instance, cold int64) {
+	s.carryOut(in.p)
+	if in.Busy() < s.functions[in.p.fn].Concurrency {
+		s.policy.freed(s, in.p, cold)
+	}
+}
+
+// release frees a call's slot. took is 0 unless it has run to its end.
+func (s *Sim) release(c *call, took time.Duration) {
 	in := c.in
 	p := in.p
 	if c.fetch == 0 || c.phase > fetching {
 		in.holding--
 	}
 	c.phase = outside
-	delete(in.backlog.calls, c)
-	in.busy--
-	in.finished++
+	delete(in.events, c)
+	in.running--
 	in.lastUsed = s.now
 	in.clock = p.node.inflation
-	p.inFlight--
-	in.tally.End(clock(s.now))
+	c.slot.Handler = took
+	p.Finish(clock(s.now), c.slot, took)
 	s.takeReading(in)
 	p.publish()
-	if in.busy == 0 {
+	if in.running == 0 {
 		s.stats.busyMemory(s, -in.memory)
-		p.cpu.Busy--
-		in.window.Emptied()
 	}
 }
 
 // started is called when a start has finished computing.
 func (s *Sim) started(n *node, in *instance) {
-	in.p.cpu.Starts--
+	in.p.SetComputing(&in.Instance, false)
 	in.p.publish()
 	s.leave(n, in)
 	if wait := int64(s.functions[in.p.fn].ColdWait); wait > 0 {
@@ -323,25 +317,28 @@ func (s *Sim) started(n *node, in *instance) {
 // addInstance puts a started instance into service and gives it any queued calls.
 func (s *Sim) addInstance(in *instance) {
 	p := in.p
-	p.starting--
-	p.meanCold = average(p.meanCold, s.now-in.asked)
-	in.lastUsed = s.now
-	in.window = scale.NewWindow(s.functions[p.fn].Concurrency)
-	if len(p.all) > 0 {
-		in.window.Follow(&p.all[s.random.below(len(p.all))].window)
-	}
-	if in.window.Ramping() {
-		p.ramping++
-	}
-	p.all = append(p.all, in)
+	s.ready(in)
 	if !p.listed {
 		p.listed = true
 		p.node.used = append(p.node.used, p)
 	}
 	if len(p.all) == 1 {
-		p.firstReady = s.now
 		s.announce(p, true)
 	}
+	p.Configure(s.limits(p))
 	s.offer(in, s.now-in.asked)
 	s.grow(p)
+}
+
+// ready tells the pool that an instance takes calls.
+func (s *Sim) ready(in *instance) {
+	p := in.p
+	f := &s.functions[p.fn]
+	started := scale.Startup{Took: time.Duration(s.now - in.asked), Concurrency: f.Concurrency, Window: 1, Memory: f.Limit - f.Memory}
+	if s.fixed() {
+		started.Window = f.Concurrency
+	}
+	in.lastUsed = s.now
+	p.Ready(clock(s.now), &in.Instance, started)
+	p.all = append(p.all, in)
 }

@@ -2,11 +2,12 @@ package sim
 
 import (
 	"cmp"
+	"errors"
 	"math"
 	"slices"
-
-	"github.com/covey-dev/covey/executor/scale"
 )
+
+var errNodeFailed = errors.New("the node has failed")
 
 // node is a simulated machine. Running jobs share its CPUs equally, using at most one
 // each. All jobs advance at the same rate, so one virtual clock per node determines
@@ -170,21 +171,22 @@ func (s *Sim) fail(n *node) {
 		if p == nil {
 			continue
 		}
-		for c := p.queue.pop(); c != nil; c = p.queue.pop() {
-			lost = append(lost, c)
+		for range p.RefuseAll(errNodeFailed) {
+			d, _ := p.Next(clock(s.now))
+			lost = append(lost, d.Call.Owner.(*call))
 		}
 		for _, in := range p.all {
 			for c := in.unread.pop(); c != nil; c = in.unread.pop() {
 				lost = append(lost, c)
 			}
-			if in.busy > 0 {
+			if in.running > 0 {
 				s.stats.busyMemory(s, -in.memory)
 			}
 		}
 		if len(p.all) > 0 {
 			s.announce(p, false)
 		}
-		*p = pool{fn: p.fn, node: n, cpu: scale.CPU{Each: 1}}
+		s.reset(p)
 	}
 	s.stats.memory(s, -n.memory)
 	n.memory = 0

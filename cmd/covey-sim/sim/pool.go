@@ -1,12 +1,11 @@
 package sim
 
 import (
+	"errors"
 	"math"
 	"slices"
-	"sort"
 	"time"
 
-	"github.com/covey-dev/covey/cmd/covey-sim/workload"
 	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/capacity"
 )
@@ -15,31 +14,21 @@ import (
 // executor.
 const reapEvery = int64(200 * time.Millisecond)
 
-// pool holds one function's instances and queued calls on one node. It models the
-// executor's pool.
+var errNoMemory = errors.New("no memory for an instance")
+
+// pool drives the scale.Pool of one function on one node, as package executor does. It keeps the
+// instances' processes and memory.
 type pool struct {
+	*scale.Pool
 	fn   int32
 	node *node
 
-	all      []*instance // ready instances
-	free     []*instance // those with a free slot, most recently full last
-	queue    callQueue
-	starting int
-	inFlight int
-	min      int
-
-	backlog           poolBacklog
-	admission         scale.Queue
-	cpu               scale.CPU
-	demand            float64 // as counted in node.demand
-	ramping           int
-	work              scale.Work
-	spread            int
-	meanRun, meanCold int64
-	firstReady        int64
-	sampleAt          int64 // of the next sample, or 0
-	observations      int   // of its instances' memory
-	listed            bool  // in node.used
+	all          []*instance // ready instances
+	min          int
+	demand       float64 // as counted in node.demand
+	sampleAt     int64   // of the next sample, or 0
+	observations int     // of its instances' memory
+	listed       bool    // in node.used
 }
 
 // load is a node's load for one function.
@@ -48,136 +37,144 @@ type load = capacity.Load
 func (s *Sim) pool(n *node, fn int32) *pool {
 	p := n.pools[fn]
 	if p == nil {
-		p = &pool{fn: fn, node: n, cpu: scale.CPU{Each: 1}}
+		p = &pool{fn: fn, node: n}
+		s.reset(p)
 		n.pools[fn] = p
 	}
 	return p
 }
 
+// reset makes p a pool without calls and instances.
+func (s *Sim) reset(p *pool) {
+	*p = pool{fn: p.fn, node: p.node}
+	p.Pool = scale.NewPool(s.limits(p))
+	neighbours := s.cfg.Workload.Neighbours
+	p.SetShare(scale.Share(s.cfg.CPUs, float64(neighbours*s.cfg.CPUs), neighbours))
+	if s.fixed() { // no call waits for a CPU
+		p.SetShare(math.MaxInt32)
+	}
+}
+
+func (s *Sim) limits(p *pool) scale.Limits {
+	n := p.node
+	l := scale.Limits{
+		CPUs: s.cfg.CPUs, Concurrency: s.functions[p.fn].Concurrency, Min: p.min, Queue: s.cfg.Queue, Timeout: s.cfg.Workload.Timeout,
+		Evicts: n.memory+s.expected(n, p.fn) > n.budget,
+	}
+	if s.fixed() { // the calls are divided among all instances
+		l.Min = len(p.all)
+	}
+	return l
+}
+
 // peek returns a function's load on a node.
-func (s *Sim) peek(n *node, fn int32) load {
-	p := n.pools[fn]
-	busy := n.demand + float64(s.cfg.Workload.Neighbours*s.cfg.CPUs)
-	if p == nil {
-		return load{Busy: int(math.Round(busy))}
+func (s *Sim) peek(n *node, fn int32) (l load) {
+	if p := n.pools[fn]; p != nil {
+		l = p.Load(clock(s.now))
 	}
-	slots := s.sample(p).Slots()
-	cost := p.work.Cost()
-	cost.Start = time.Duration(p.meanCold)
-	return load{
-		Cost: cost, Busy: int(math.Round(busy)), InFlight: p.inFlight, Queued: p.queue.len(), Free: max(len(p.all)*slots-p.inFlight-p.queue.len(), 0),
-		Instances: len(p.all), Starting: p.starting, Concurrency: slots, Full: p.queue.len() >= p.admission.Limit(),
-	}
+	l.Busy = int(math.Round(n.demand + float64(s.cfg.Workload.Neighbours*s.cfg.CPUs)))
+	return l
 }
 
 // submit gives a call to a node and reports whether the node accepted it.
 func (s *Sim) submit(n *node, c *call) bool {
 	p := s.pool(n, c.fn)
-	if s.cfg.Warm {
-		s.run(p, s.warmInstance(p), c, false)
-		return true
+	c.request = scale.Call{Owner: c}
+	if s.cfg.Workload.Events {
+		c.request.Class = scale.Event
 	}
-	if s.cfg.Workload.Events && !s.admitEvent(p) {
-		return false
-	}
-	defer s.watch(p)
-	p.work.Arrive(clock(s.now), p.inFlight+1 >= len(p.all))
-	if p.queue.len() == 0 && s.hasSlot(p) {
-		s.run(p, p.choose(s.now), c, false)
-		return true
-	}
-	if !s.cfg.Workload.Events && !p.admission.Admit(clock(s.now), p.queue.len()) {
+	if s.fixed() && !s.prepareFixed(p, c) {
 		return false
 	}
 	c.queued = s.now
-	p.queue.push(c)
-	s.grow(p)
-	slots := (len(p.all) + p.starting) * s.functions[c.fn].Concurrency
-	if slots == 0 || p.inFlight+p.queue.len() > slots+s.cfg.Queue {
-		p.queue.popNewest()
+	d, decided := p.Arrive(clock(s.now), &c.request)
+	switch {
+	case d.Err != nil:
 		return false
+	case decided:
+		s.run(c, d.Slot)
+	default:
+		s.grow(p)
+	}
+	if !s.cfg.Warm {
+		s.watch(p)
 	}
 	return true
 }
 
-// choose returns the instance for the next call, as package executor does.
-func (p *pool) choose(now int64) (best *instance) {
-	ahead := func(in *instance) float64 { return in.tally.Ahead(clock(now), p.work.Cost().Call) }
-	for i, in := range slices.Backward(p.free) {
-		if best == nil || ahead(in) < ahead(best) {
-			best = in
-		}
-		if in.busy == 0 || len(p.free)-i >= p.spread {
-			break
-		}
+// grow renews the pool's limits, and starts the instances that it asks for.
+func (s *Sim) grow(p *pool) {
+	if s.cfg.FixedMax > 0 {
+		s.growFixed(p)
 	}
-	return best
+	p.Configure(s.limits(p))
+	s.carryOut(p)
 }
 
-// warmInstance returns the instance of a fixed pool that has the fewest calls. It creates them at their first use.
-func (s *Sim) warmInstance(p *pool) *instance {
-	p.spread = len(p.all)
-	best := p.choose(s.now)
-	lacksLoop := s.functions[p.fn].Kind == workload.EventLoop && len(p.all) < s.cfg.CPUs
-	if best == nil || best.busy > 0 && lacksLoop {
-		best = &instance{p: p}
-		p.all = append(p.all, best)
+// carryOut acts on the decisions that the latest events have made due.
+func (s *Sim) carryOut(p *pool) {
+	now := clock(s.now)
+	for d, ok := p.Next(now); ok; d, ok = p.Next(now) {
+		switch {
+		case d.Err != nil:
+			s.refuse(p, d.Call.Owner.(*call))
+		case d.Call != nil:
+			s.run(d.Call.Owner.(*call), d.Slot)
+		case s.fixed() || !s.start(p):
+			p.Decline(scale.NoRoom)
+		}
 	}
-	return best
+	if counts := p.Counts(); counts.Instances() == 0 && counts.Queued > 0 { // no memory
+		p.RefuseAll(errNoMemory)
+		s.carryOut(p)
+	}
+	p.publish()
 }
 
-// recount updates the list of instances with a free slot.
-func (s *Sim) recount(in *instance) {
-	p := in.p
-	limit := min(in.window.Limit(), in.company())
-	if s.fixed() {
-		limit = s.functions[p.fn].Concurrency
+// refuse returns a queued call to its entry node.
+func (s *Sim) refuse(p *pool, c *call) {
+	c.shed = s.now-c.queued >= int64(scale.Target)
+	c.load = s.peek(p.node, p.fn)
+	s.stats.count(s, &s.stats.refusals, 1)
+	s.back(c, eventRefused)
+}
+
+// publish updates the node's demand after a change to the pool's calls or starts.
+func (p *pool) publish() {
+	demand := p.Demand()
+	p.node.demand += demand - p.demand
+	p.demand = demand
+}
+
+// watch schedules the pool's next round of samples.
+func (s *Sim) watch(p *pool) {
+	at := s.now + int64(p.Pace())
+	if p.sampleAt == 0 || at < p.sampleAt {
+		p.sampleAt = at
+		s.events.push(event{at: at, kind: eventSample, pool: p})
 	}
-	switch open := in.busy < limit; {
-	case open == in.open:
+}
+
+// control is the executor's round of samples.
+func (s *Sim) control(p *pool) {
+	if s.now != p.sampleAt { // an earlier round has replaced it, or the node has failed
 		return
-	case open:
-		p.free = append(p.free, in)
-	case p.free[len(p.free)-1] == in:
-		p.free = p.free[:len(p.free)-1]
-	default:
-		p.free = slices.DeleteFunc(p.free, func(other *instance) bool { return other == in })
 	}
-	in.open = !in.open
-}
-
-// offer gives the instance's free slots to queued calls. cold is its start time if it is new.
-func (s *Sim) offer(in *instance, cold int64) {
-	s.recount(in)
-	s.serveQueue(in.p, cold)
-	if in.open {
-		s.policy.freed(s, in.p, cold)
+	p.sampleAt = 0
+	s.active = p.ToObserve(s.active[:0], s.random.below)
+	for _, sampled := range s.active {
+		in := sampled.Owner.(*instance)
+		if in.Busy() > 0 {
+			s.takeReading(in)
+		}
+		if !s.fixed() {
+			p.Observe(clock(s.now), sampled, s.inspect(in))
+		}
 	}
-}
-
-func (s *Sim) hasSlot(p *pool) bool {
-	ignoresCPU := s.fixed() || s.cfg.Workload.Events
-	return len(p.free) > 0 && (ignoresCPU || !p.cpu.Saturated(p.inFlight, time.Duration(p.meanRun)))
-}
-
-// next removes the oldest queued call that the policy does not pass over, or else the oldest.
-func (p *pool) next(now int64) *call {
-	q := &p.queue
-	oldest := time.Duration(now - q.oldest().queued)
-	i := sort.Search(q.len(), func(i int) bool { return !p.admission.PassOver(time.Duration(now-q.list[q.head+i].queued), oldest) })
-	if i == 0 || i == q.len() {
-		return q.pop()
-	}
-	c := q.list[q.head+i]
-	q.list = slices.Delete(q.list, q.head+i, q.head+i+1)
-	return c
-}
-
-// serveQueue gives free slots to queued calls.
-func (s *Sim) serveQueue(p *pool, cold int64) {
-	for p.queue.len() > 0 && s.hasSlot(p) {
-		c := p.next(s.now)
-		s.run(p, p.choose(s.now), c, cold > 0)
+	p.Tick(clock(s.now))
+	s.grow(p)
+	if !p.Idle() {
+		s.watch(p)
 	}
 }
 
@@ -185,14 +182,12 @@ func (s *Sim) serveQueue(p *pool, cold int64) {
 func (s *Sim) start(p *pool) bool {
 	n := p.node
 	memory := s.expected(n, p.fn)
-	atMax := s.cfg.FixedMax > 0 && len(p.all)+p.starting >= s.cfg.FixedMax
+	atMax := s.cfg.FixedMax > 0 && p.Counts().Instances() >= s.cfg.FixedMax
 	if atMax || !s.makeRoom(n, memory) {
 		return false
 	}
-	p.starting++
 	s.stats.count(s, &s.stats.starts, 1)
-	in := &instance{p: p, asked: s.now, lastUsed: s.now, clock: n.inflation}
-	p.cpu.Starts++
+	in := s.newInstance(p)
 	p.publish()
 	s.charge(in, memory)
 	s.queue(n, in)
@@ -215,7 +210,7 @@ func (s *Sim) charge(in *instance, memory int64) {
 	in.memory = memory
 	in.p.node.memory += change
 	s.stats.memory(s, change)
-	if in.busy > 0 {
+	if in.running > 0 {
 		s.stats.busyMemory(s, change)
 	}
 }
@@ -237,14 +232,6 @@ func (s *Sim) arm(n *node) {
 	if len(n.jobs) > 0 {
 		s.events.push(event{at: max(n.next(), s.now), kind: eventCPU, node: n.id, gen: n.gen})
 	}
-}
-
-// average moves mean an eighth of the way to a new value.
-func average(mean, value int64) int64 {
-	if mean == 0 {
-		return value
-	}
-	return mean + (value-mean)/8
 }
 
 // makeRoom evicts idle instances in priority order until a node has that much memory free.
@@ -271,7 +258,7 @@ func (s *Sim) victim(n *node) (*pool, *instance, float64) {
 		if in == nil || len(p.all) <= p.min {
 			continue
 		}
-		worth := in.clock + float64(in.calls)*float64(p.meanCold)/1e6/(float64(in.memory)/(1<<20))
+		worth := in.clock + float64(in.Calls())*float64(p.Cost().Start)/1e6/(float64(in.memory)/(1<<20))
 		if worth < lowest {
 			smallest = p
 			victim = in
@@ -282,14 +269,13 @@ func (s *Sim) victim(n *node) (*pool, *instance, float64) {
 }
 
 // idlest returns the least recently used idle instance.
-func (p *pool) idlest() *instance {
-	// The free slots are in the order of their last use.
-	for _, in := range p.free {
-		if in.busy == 0 {
-			return in
+func (p *pool) idlest() (idlest *instance) {
+	for _, in := range p.all {
+		if in.Busy() == 0 && (idlest == nil || in.lastUsed < idlest.lastUsed) {
+			idlest = in
 		}
 	}
-	return nil
+	return idlest
 }
 
 // stop stops an idle instance.
@@ -297,10 +283,8 @@ func (s *Sim) stop(p *pool, in *instance) {
 	n := p.node
 	s.charge(in, 0)
 	p.all = remove(p.all, in)
-	if in.window.Ramping() {
-		p.ramping--
-	}
-	p.free = slices.DeleteFunc(p.free, func(i *instance) bool { return i == in })
+	p.Exit(&in.Instance)
+	p.publish()
 	if len(p.all) == 0 {
 		s.announce(p, false)
 		p.listed = false
@@ -357,12 +341,6 @@ type callQueue struct {
 func (q *callQueue) len() int      { return len(q.list) - q.head }
 func (q *callQueue) oldest() *call { return q.list[q.head] }
 func (q *callQueue) push(c *call)  { q.list = append(q.list, c) }
-
-func (q *callQueue) popNewest() *call {
-	c := q.list[len(q.list)-1]
-	q.list = q.list[:len(q.list)-1]
-	return c
-}
 
 func (q *callQueue) pop() *call {
 	if q.len() == 0 {

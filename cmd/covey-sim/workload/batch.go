@@ -13,6 +13,9 @@ type Batch struct {
 	// A call waits for Fetch, and then computes for CPU while it holds Memory bytes.
 	Fetch, CPU time.Duration
 	Memory     int64
+	// Quick further calls come first, and only compute for QuickCPU.
+	Quick    int
+	QuickCPU time.Duration
 	// Uniform gives all calls the same times. Otherwise they vary evenly by up to half.
 	Uniform bool
 	// Nodes and CPUs describe the cluster.
@@ -42,6 +45,9 @@ func Batches() []Batch {
 		{Name: "uniform", Kind: Goroutines, Calls: 100, Fetch: s, CPU: s, Uniform: true, Nodes: 2, CPUs: 1},
 		{Name: "fetches, 8 CPUs", Kind: Goroutines, Calls: 400, Fetch: s, CPU: s, Nodes: 1, CPUs: 8},
 		{Name: "fetches, Lambda handler", Kind: OneCall, Calls: 100, Fetch: s, CPU: s, Nodes: 1, CPUs: 2},
+		{Name: "scans", Kind: Workers, Quick: 600, QuickCPU: 10 * ms, Calls: 6, CPU: 8 * s, Uniform: true, Nodes: 2, CPUs: 1, Limit: 1.05},
+		{Name: "scans, Go", Kind: Goroutines, Quick: 600, QuickCPU: 10 * ms, Calls: 6, CPU: 8 * s, Uniform: true, Nodes: 2, CPUs: 1, Limit: 1.05},
+		{Name: "cached scans", Kind: Workers, Quick: 2000, QuickCPU: ms / 20, Calls: 48, CPU: 8 * s, Uniform: true, Nodes: 3, CPUs: 4, Limit: 1.05},
 		{Name: "fetches, event loop", Kind: EventLoop, Calls: 400, Fetch: s, CPU: 300 * ms, Nodes: 1, CPUs: 2},
 	}
 }
@@ -59,6 +65,11 @@ func (b Batch) Workload(seed uint64) Workload {
 				return d
 			}
 			return time.Duration(float64(d) * (0.5 + r.Float64()))
+		}
+		for range b.Quick {
+			if !yield(Call{Run: b.QuickCPU}) {
+				return
+			}
 		}
 		for range b.Calls {
 			if !yield(Call{Fetch: around(b.Fetch), Run: around(b.CPU)}) {

@@ -122,7 +122,7 @@ func Table() []Row {
 		{Name: "Lambda handler, waiting start", Kind: OneCall, StartCPU: 20 * ms, StartWait: 10 * s, CPU: ms, Wait: s, Rate: 20, Instances: 100},
 		{Name: "Lambda handler, waiting start, quick", Kind: OneCall, StartCPU: 5 * ms, StartWait: 2 * s, CPU: 3 * ms, Rate: 170, Instances: 32},
 		{Name: "Lambda handler, waiting start, overload", Kind: OneCall, StartCPU: 5 * ms, StartWait: 2 * s, CPU: 200 * ms, Load: Overload, Rate: 20, Instances: 32},
-		{Name: "Lambda handler, waiting start, long wait", Kind: OneCall, StartCPU: 5 * ms, StartWait: 3 * s, CPU: 4 * ms, Wait: 1700 * ms, Rate: 60, Instances: 220},
+		{Name: "Lambda handler, waiting start, long wait", Kind: OneCall, StartCPU: 5 * ms, StartWait: 3 * s, CPU: 4 * ms, Wait: 1700 * ms, Rate: 60, Instances: 300},
 		{Name: "Lambda handler, overload", Kind: OneCall, StartCPU: 300 * ms, CPU: 50 * ms, Load: Overload, Rate: 80, Instances: 4},
 		{Name: "Lambda handler, neighbour", Kind: OneCall, StartCPU: 60 * ms, CPU: 400 * ms, Load: Neighbour, Rate: 5, Instances: 2},
 		{Name: "Lambda handler, backlog", Kind: OneCall, StartCPU: 300 * ms, CPU: 200 * us, Wait: 15 * ms, Load: Backlog, Rate: 1500, Instances: 40},

@@ -24,6 +24,7 @@ func requestOf(r *request) *plugins.Call {
 	call.Qualifier = r.qualifier
 	call.Caller = r.caller.String()
 	call.Depth = r.depth
+	call.Backlog = r.Backlog
 	call.Key = r.options[frame.OptionKey]
 	call.Trace = r.options[frame.OptionTrace]
 	call.Supply(r.attributes)

@@ -88,6 +88,7 @@ func (in *exchange) callLambda() (*plugins.Result, error) {
 	}
 	if f := caller.Function; f != nil {
 		req.Depth = f.Depth
+		req.Backlog = f.Backlog
 		req.Trace = cmp.Or(f.Trace, req.Trace)
 	}
 	req.Qualifier = qualifier

@@ -56,9 +56,10 @@ func (i *Interceptor) Attach(g executor.Guest) executor.Attachment {
 	}
 	id, secret, release := i.Keys.Issue(func() auth.Caller {
 		caller := auth.CallerOf(g)
-		depth, trace := g.Call()
-		caller.Depth = depth + 1
-		caller.Trace = trace
+		parent := g.Call()
+		caller.Depth = parent.Depth + 1
+		caller.Trace = parent.Trace
+		caller.Backlog = parent.Backlog
 		return caller
 	})
 	region := cmp.Or(g.Env["AWS_REGION"], g.Env["AWS_DEFAULT_REGION"], arn.Region)

@@ -1,0 +1,202 @@
+package scale
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+)
+
+var errClosed = errors.New("closed")
+
+// driver reports random events to a pool, and keeps its own account of what the pool has decided.
+type driver struct {
+	*Pool
+	now       time.Time
+	waiting   []*Call
+	running   []Slot
+	instances []*Instance
+	ends      map[*Call]int
+}
+
+func pick[T any](t *rapid.T, list []T) int {
+	if len(list) == 0 {
+		t.Skip()
+	}
+	return rapid.IntRange(0, len(list)-1).Draw(t, "index")
+}
+
+func duration(t *rapid.T) time.Duration {
+	return rapid.SampledFrom([]time.Duration{0, ms, Interval, MaxLag, period, 20 * time.Second}).Draw(t, "duration")
+}
+
+func (d *driver) instance(t *rapid.T, states ...State) *Instance {
+	in := d.instances[pick(t, d.instances)]
+	if !slices.Contains(states, in.State()) {
+		t.Skip()
+	}
+	return in
+}
+
+func (d *driver) start() {
+	in := new(Instance)
+	d.instances = append(d.instances, in)
+	d.Start(in)
+}
+
+// end records a call's grant or refusal.
+func (d *driver) end(t *rapid.T, decision Decision) {
+	c := decision.Call
+	d.ends[c]++
+	d.waiting = slices.DeleteFunc(d.waiting, func(other *Call) bool { return other == c })
+	if decision.Err != nil {
+		return
+	}
+	in := decision.Slot.Instance
+	d.running = append(d.running, decision.Slot)
+	most := d.limits.Concurrency
+	if in == c.Pinned {
+		most += d.limits.Queue
+	} else if in.Busy() > 1 && d.limits.Payload > 0 && in.payload > d.limits.Payload {
+		t.Fatalf("an instance has got %d bytes", in.payload)
+	}
+	if in.State() != StateReady || in.Busy() > most {
+		t.Fatalf("an instance in state %d has got its call number %d", in.State(), in.Busy())
+	}
+	if c.Class != Client && c.Pinned == nil && d.Counts().Clients > 0 {
+		t.Fatal("a backlog's call has passed a client's")
+	}
+}
+
+// carryOut takes the decisions that are due.
+func (d *driver) carryOut(t *rapid.T, mayStart bool) {
+	for decision, ok := d.Next(d.now); ok; decision, ok = d.Next(d.now) {
+		switch {
+		case decision.Call != nil:
+			d.end(t, decision)
+		case mayStart:
+			d.start()
+			if most := d.limits.Max; most > 0 && d.Counts().Instances() > most {
+				t.Fatalf("%d instances, and the maximum is %d", d.Counts().Instances(), most)
+			}
+		default:
+			d.Decline(NoRoom)
+		}
+	}
+}
+
+func (d *driver) arrive(t *rapid.T) {
+	c := &Call{
+		Class: Class(rapid.IntRange(0, 2).Draw(t, "class")), Patient: rapid.Bool().Draw(t, "patient"),
+		Payload: rapid.SampledFrom([]int64{0, 1 << 10, MaxQueueBytes / 3}).Draw(t, "payload"),
+	}
+	if len(d.instances) > 0 && rapid.IntRange(0, 9).Draw(t, "pinned") == 0 {
+		c.Pinned = d.instances[pick(t, d.instances)]
+	}
+	d.ends[c] = 0
+	if decision, decided := d.Arrive(d.now, c); decided {
+		d.end(t, decision)
+		return
+	}
+	d.waiting = append(d.waiting, c)
+	d.carryOut(t, rapid.Bool().Draw(t, "may start"))
+	if d.queue.n > d.queueLimit() || d.queue.bytes > MaxQueueBytes {
+		t.Fatalf("%d calls with %d bytes wait, and the limit is %d", d.queue.n, d.queue.bytes, d.queueLimit())
+	}
+	if most := d.limits.Max * d.limits.Concurrency; most > 0 && d.events.events+d.queue.events > most {
+		t.Fatalf("%d events run and %d wait for %d slots", d.events.events, d.queue.events, most)
+	}
+}
+
+func (d *driver) actions() map[string]func(*rapid.T) {
+	return map[string]func(*rapid.T){
+		"arrive": d.arrive,
+		"burst": func(t *rapid.T) {
+			for range 5 {
+				d.arrive(t)
+			}
+		},
+		"cancel": func(t *rapid.T) {
+			c := d.waiting[pick(t, d.waiting)]
+			if d.Cancel(c) {
+				d.end(t, Decision{Call: c, Err: errClosed})
+			}
+		},
+		"finish": func(t *rapid.T) {
+			i := pick(t, d.running)
+			s := d.running[i]
+			d.running = slices.Delete(d.running, i, i+1)
+			d.Finish(d.now, s, duration(t))
+			if s.class == Event {
+				d.Crowded(d.now, s, Failure{OutOfMemory: rapid.Bool().Draw(t, "memory"), TimedOut: rapid.Bool().Draw(t, "timeout")})
+			}
+		},
+		"upgrade": func(t *rapid.T) {
+			if s := &d.running[pick(t, d.running)]; !s.longLived {
+				d.MarkLongLived(d.now, s)
+			}
+		},
+		"ready": func(t *rapid.T) {
+			window := rapid.IntRange(1, d.limits.Concurrency).Draw(t, "window")
+			d.Ready(d.now, d.instance(t, StateStarting), Startup{Took: duration(t), Concurrency: d.limits.Concurrency, Window: window})
+		},
+		"start waits": func(t *rapid.T) { d.SetComputing(d.instance(t, StateStarting), false) },
+		"retire":      func(t *rapid.T) { d.Retire(d.instance(t, StateStarting, StateReady)) },
+		"exit":        func(t *rapid.T) { d.Exit(d.instance(t, StateStarting, StateReady, StateDraining)) },
+		"observe": func(t *rapid.T) {
+			in := d.instances[pick(t, d.instances)]
+			d.Observe(d.now, in, Observation{
+				Runnable: rapid.IntRange(0, 3).Draw(t, "runnable"), Read: rapid.IntRange(0, 9).Draw(t, "read"),
+				Lag: duration(t), Memory: rapid.Float64Range(0, 1).Draw(t, "memory"),
+			})
+			d.Read(d.now, in, Usage{Ran: duration(t), Waited: duration(t)})
+		},
+		"tick": func(t *rapid.T) {
+			d.now = d.now.Add(duration(t))
+			d.Tick(d.now)
+		},
+		"push back": func(*rapid.T) { d.PushBack(d.now) },
+		"no memory": func(*rapid.T) { d.RefuseImpatient(errClosed) },
+		"carry out": func(t *rapid.T) {
+			d.carryOut(t, rapid.Bool().Draw(t, "may start"))
+			if c := d.Counts(); c.Queued != len(d.waiting) || c.Running != len(d.running) {
+				t.Fatalf("the pool has %+v, but %d calls wait and %d run", c, len(d.waiting), len(d.running))
+			}
+			if d.queue.n > 0 && len(d.running) == 0 && len(d.Pool.instances.open) > 0 {
+				t.Fatal("a call waits beside an idle instance")
+			}
+		},
+	}
+}
+
+func TestEveryCallEndsOnceWithinTheLimits(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		d := &driver{now: time.Unix(1, 0), ends: map[*Call]int{}, Pool: NewPool(Limits{
+			CPUs: rapid.IntRange(1, 4).Draw(t, "CPUs"), Concurrency: rapid.SampledFrom([]int{1, 2, 64}).Draw(t, "concurrency"),
+			Min: rapid.IntRange(0, 2).Draw(t, "min"), Max: rapid.IntRange(0, 4).Draw(t, "max"), Queue: rapid.IntRange(0, 12).Draw(t, "queue"),
+			Payload: rapid.SampledFrom([]int64{0, 2 << 10}).Draw(t, "payload"), Evicts: rapid.Bool().Draw(t, "evicts"), Timeout: 30 * time.Second,
+		})}
+		t.Repeat(d.actions())
+
+		d.RefuseAll(errClosed)
+		for _, in := range d.instances {
+			d.Exit(in)
+		}
+		d.carryOut(t, false)
+		for _, s := range d.running {
+			d.Finish(d.now, s, 0)
+		}
+		for c, n := range d.ends {
+			if n != 1 {
+				t.Fatalf("a call of class %d has ended %d times", c.Class, n)
+			}
+		}
+		left := []int{d.cpu.Busy, d.events.running, d.events.events, d.Pool.instances.longLived, len(d.Pool.instances.open)}
+		if d.Counts() != (Counts{}) || d.queue != (waitQueue{}) || slices.Max(left) != 0 || slices.Min(left) != 0 {
+			t.Fatalf("left over: %+v, %+v, %v", d.Counts(), d.queue, left)
+		}
+	})
+}
