@@ -184,7 +184,7 @@ func (b *bench) batchOnCovey(ctx context.Context, l batch, events []string) (bat
 	}
 	b.cluster = &nodes{covey: b.covey, dir: dir, cpus: []string{"0", "1"}}
 	defer b.cluster.stop()
-	if err := b.deployBatch(ctx, l); err != nil {
+	if err := b.deployBatch(ctx, l, batchTask); err != nil {
 		return batchRun{}, err
 	}
 	entry, err := b.cluster.clientOf(b.cluster.members[0])
@@ -215,7 +215,8 @@ func (b *bench) batchOnCovey(ctx context.Context, l batch, events []string) (bat
 	return run, errors.Join(err, idle.firstError)
 }
 
-func (b *bench) deployBatch(ctx context.Context, l batch) error {
+// deployBatch starts the nodes and deploys the function. python is its code for that runtime.
+func (b *bench) deployBatch(ctx context.Context, l batch, python string) error {
 	size := 2
 	if l.late {
 		size = 1
@@ -225,7 +226,7 @@ func (b *bench) deployBatch(ctx context.Context, l batch) error {
 	}
 	program := waiter{runtime: l.runtime}
 	if l.runtime == "python" {
-		program.files = map[string]string{"main.py": batchTask}
+		program.files = map[string]string{"main.py": python}
 	}
 	code, err := b.writeCode(program)
 	if err != nil {

@@ -27,8 +27,8 @@ import (
 
 // order is a call's event. Times are Unix milliseconds.
 type order struct {
-	// FailOn is the ID of a node on which the call fails at once.
-	FailOn string
+	// FailOn is the ID of a node on which the call fails at once. On SlowOn, it computes twice as long.
+	FailOn, SlowOn string
 	// Task is logged when the call begins, if it is set.
 	Task string
 	// The call first waits for FetchMS milliseconds, as if for its input.
@@ -98,6 +98,9 @@ func (h *handler) handle(ctx context.Context, o order) (receipt, error) {
 	time.Sleep(time.Duration(o.FetchMS) * time.Millisecond)
 	held := bytes.Repeat([]byte{1}, o.HoldBytes)
 	defer runtime.KeepAlive(held)
+	if o.SlowOn != "" && o.SlowOn == r.Node {
+		o.CPUUS *= 2
+	}
 	compute(time.Duration(o.CPUUS) * time.Microsecond)
 	if o.GrowMiB > 0 {
 		time.Sleep(time.Until(time.UnixMilli(o.GrowAt)))
