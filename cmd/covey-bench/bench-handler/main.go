@@ -123,14 +123,15 @@ func (h *handler) handle(ctx context.Context, o order) (receipt, error) {
 // locking each to a thread would change how they are scheduled. So it reads the thread's clock, and
 // ignores a step in which that jumped because the goroutine was preempted.
 func compute(left time.Duration) {
-	for left > 0 {
-		before := threadCPU()
+	for before := threadCPU(); left > 0; {
 		for range 2000 {
 			rand.Uint64()
 		}
-		if used := threadCPU() - before; used > 0 && used < time.Millisecond {
+		now := threadCPU()
+		if used := now - before; used > 0 && used < time.Millisecond {
 			left -= used
 		}
+		before = now
 	}
 }
 
