@@ -41,13 +41,6 @@ func (e *Executor) PushBack(key Key) {
 	}
 }
 
-// setShare records the node's part of the function's concurrency limit.
-func (p *pool) setShare(share int) {
-	if p.share.Swap(int64(share)) != int64(share) {
-		p.scale()
-	}
-}
-
 // countNested adds to the number of a backlog's nested calls.
 func (p *pool) countNested(n int) {
 	p.mu.Lock()

@@ -116,7 +116,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	// Arm the timer before sending, so that the call is always bounded.
 	s.fill(req, began, remaining)
 	s.call.Worker = worker
-	s.begin(began, g.first)
+	s.begin(began)
 	s.arm(remaining)
 	if in.spec.Extension > 0 {
 		var stop func()
@@ -130,10 +130,10 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		resp = new(plugins.Result) // failed calls report usage too
 	}
 	resp.Instance = in.id
-	resp.Cold = g.cold
+	resp.Cold = s.Cold
 	in.addSteps(resp, g, took)
 	resp.Usage = plugins.Usage{
-		App: in.p.key.App, Function: in.p.key.Function, Cold: g.cold, Billed: ceilMillisecond(took),
+		App: in.p.key.App, Function: in.p.key.Function, Cold: s.Cold, Billed: ceilMillisecond(took),
 		MemoryLimit: in.spec.Memory, BytesIn: int64(len(req.Body)) + req.Upload.Count(), Init: s.initTime,
 	}
 	if err != nil {
@@ -173,11 +173,11 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 }
 
 // begin opens the call's part of the instance's log.
-func (s *slot) begin(now time.Time, first bool) {
+func (s *slot) begin(now time.Time) {
 	in := s.in
 	s.began = now
 	s.initTime = 0
-	if first {
+	if s.First {
 		s.initTime = in.readyAt.Sub(in.requestedAt)
 	}
 	in.log.Begin(s.call.RequestID, logs.Lineage{Trace: s.call.Trace, Depth: s.call.Depth, Backlog: classOf(&s.call) != scale.Client})
@@ -242,7 +242,7 @@ func (in *instance) addSteps(r *plugins.Result, g grant, took time.Duration) {
 		return d
 	}
 	var ready, spawn, fetch time.Duration
-	if g.cold {
+	if g.slot.Cold {
 		ready = part(in.readyAt.Sub(in.began) - in.fetch - in.spawn)
 		spawn = part(in.spawn)
 		fetch = part(in.fetch)
@@ -250,7 +250,7 @@ func (in *instance) addSteps(r *plugins.Result, g grant, took time.Duration) {
 	if queued > 0 {
 		r.AddStep(plugins.StepQueue, queued)
 	}
-	if g.cold {
+	if g.slot.Cold {
 		initTime := min(max(r.Stats.Init, 0), ready)
 		r.AddStep(plugins.StepFetch, fetch)
 		r.AddStep(plugins.StepSpawn, spawn)
@@ -265,7 +265,7 @@ func (in *instance) observe(r *plugins.Result, g grant, took time.Duration) {
 	in.observePeak(int64(min(r.Stats.PeakMemory, 1<<62)))
 	r.Usage.MemoryPeak = in.peak.Load()
 	r.Usage.CPU = min(max(r.Stats.CPU, 0), took*time.Duration(runtime.NumCPU()))
-	if g.first {
+	if g.slot.First {
 		in.p.e.m.started(in.spec.Runtime, r.Steps)
 	}
 }

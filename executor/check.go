@@ -44,7 +44,7 @@ func (e *Executor) Inspect(ctx context.Context, spec Spec, memoryWait time.Durat
 	}()
 	call := plugins.NewCall("", spec.App, spec.Function, "", nil)
 	call.Assert(asserted.Inspect, "true")
-	g, err := p.acquire(ctx, &call)
+	g, err := p.acquire(ctx, &call, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +126,7 @@ func (p *pool) check(ctx context.Context, memoryWait time.Duration) error {
 	if call.Wait {
 		call.Deadline = time.Now().Add(memoryWait + LongestStart(p.startTimeout(spec)))
 	}
-	g, err := p.acquire(ctx, call)
+	g, err := p.acquire(ctx, call, 0)
 	p.mu.Lock()
 	if err == nil {
 		p.core.Discount(g.slot.Slot)
@@ -189,7 +189,8 @@ func (p *pool) commitLocked(spec *Spec) {
 
 // discardIfAbandonedLocked ends a provisional pool whose deploy was not committed in time.
 func (p *pool) discardIfAbandonedLocked(now time.Time) {
-	checking := p.core.Counts().Queued > 0 || p.core.Counts().Running > 0
+	counts := p.core.Counts()
+	checking := counts.Queued+counts.Running > 0
 	expired := !p.warmRequest.until.IsZero() && !p.warmRequest.active(now)
 	if p.spec.Load().Provisional && expired && !checking {
 		p.discardLocked()

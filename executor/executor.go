@@ -70,6 +70,7 @@ type Executor struct {
 	prewarming    prewarming
 	warnings      warnings
 	cpuShares     cpuShares
+	appDemand     atomic.Pointer[appDemand]
 	otherPrograms otherPrograms
 	startSlots    startLimiter // limits concurrent starts
 	waiters       waiters
@@ -137,6 +138,7 @@ func newExecutor(cfg Config, machine machine, launch launcher) (*Executor, error
 		wake:        make(chan struct{}, 1),
 	}
 	e.pools.Store(&map[Key]*pool{})
+	e.appDemand.Store(new(appDemand))
 	e.prewarming.open(cfg.DataDir)
 	e.prewarming.unused.Store(cfg.Memory)
 	e.ctx, e.cancel = context.WithCancel(context.Background())
@@ -211,10 +213,11 @@ func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*
 		if err != nil {
 			return nil, err
 		}
+		share := 0
 		if entered != nil && req.Queue != "" {
-			p.setShare(entered.share())
+			share = entered.share()
 		}
-		g, err := p.acquire(ctx, req)
+		g, err := p.acquire(ctx, req, share)
 		if err != nil {
 			entered.leave()
 		}

@@ -42,14 +42,15 @@ func (e *Executor) maintainOnce() {
 	now := time.Now()
 	var unused []*pool
 	apps := map[string]cpuUse{}
+	demand := &appDemand{apps: map[string]float64{}}
 	for _, p := range *e.pools.Load() {
 		p.readIdle(now)
-		if p.maintain(now, apps) {
+		if p.maintain(now, apps, demand) {
 			unused = append(unused, p)
 		}
 	}
 	e.cpuShares.update(apps)
-	e.divideCPUs()
+	e.appDemand.Store(demand)
 	e.otherPrograms.update(now, e.machine, e.cfg.CPUs)
 	e.startSlots.forget(now)
 	e.prewarm(now)
@@ -63,9 +64,9 @@ func (e *Executor) maintainOnce() {
 	}
 }
 
-// maintain does the pool's periodic work, and adds its use of the CPUs to apps. It reports whether
+// maintain does the pool's periodic work, and adds its use of the CPUs to apps and demand. It reports whether
 // Run can remove the pool.
-func (p *pool) maintain(now time.Time, apps map[string]cpuUse) (unused bool) {
+func (p *pool) maintain(now time.Time, apps map[string]cpuUse, demand *appDemand) (unused bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.neededLocked(now)
@@ -75,6 +76,7 @@ func (p *pool) maintain(now time.Time, apps map[string]cpuUse) (unused bool) {
 	p.replaceUnhealthyLocked(now)
 	p.scaleLocked(now)
 	p.addCPUUseLocked(apps)
+	demand.add(p.key.App, p.core.CPU().Demand())
 	return p.dropIfUnusedLocked()
 }
 

@@ -98,7 +98,8 @@ func (p *pool) leftovers() error {
 	defer p.mu.Unlock()
 	c := counters{"instances": len(p.instances), "holders": p.holders.Load(), "demand": p.demand}
 	core := reflect.ValueOf(p.core).Elem()
-	c.add(core, "queue", "instances.ready", "instances.starting", "instances.running", "instances.longLived",
+	c.add(core, "queue.clients.len", "queue.backlog.len", "queue.fresh", "queue.events", "queue.patient", "queue.bytes")
+	c.add(core, "instances.ready", "instances.starting", "instances.running", "instances.longLived",
 		"events.running", "events.events", "events.nested", "cpu.Busy", "cpu.Starts")
 	for _, list := range []string{"all", "open"} {
 		c["instances."+list] = core.FieldByName("instances").FieldByName(list).Len()

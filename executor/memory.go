@@ -363,7 +363,7 @@ const (
 func (p *pool) denyMemoryLocked(now time.Time) {
 	p.denied = denial{until: now.Add(denialBackoff)}
 	spec := p.spec.Load()
-	if p.core.Counts().Patient > 0 || p.core.Counts().Ready < spec.Min {
+	if counts := p.core.Counts(); counts.Patient > 0 || counts.Ready < spec.Min {
 		p.e.memory.want(p.key, p.profile.expected.Load(), now)
 	}
 }

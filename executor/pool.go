@@ -34,8 +34,6 @@ type pool struct {
 	replaced atomic.Bool
 	// renewed is the revision from RenewSecrets. Unlike that of spec, a late call cannot lower it.
 	renewed atomic.Uint64
-	// share is the node's part of the function's concurrency limit, as of the latest event.
-	share atomic.Int64
 	// warm is the last value passed to OnWarm. Only Run's goroutine uses it.
 	warm bool
 
@@ -57,6 +55,7 @@ type pool struct {
 	profile memoryProfile
 	warmth  warmth
 	rounds  rounds
+	share   int   // the node's part of the function's concurrency limit, as of the latest event
 	demand  int64 // its part of Executor.demand
 }
 

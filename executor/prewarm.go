@@ -117,11 +117,12 @@ func (e *Executor) prewarm(now time.Time) {
 	var promised int64 // bytes for the starts that have not been charged yet
 	for _, p := range *e.pools.Load() {
 		p.mu.Lock()
-		computing += p.core.Counts().Computing
+		counts := p.core.Counts()
+		computing += counts.Computing
 		promised += int64(max(len(p.instances)-int(p.holders.Load()), 0)) * p.profile.expected.Load()
-		if want := p.wantedLocked(now); p.core.Counts().Instances() < want && p.mayPrewarmLocked(now) {
+		if want := p.wantedLocked(now); counts.Instances() < want && p.mayPrewarmLocked(now) {
 			lack := keepalive.Lack{
-				Want: want, Ready: p.core.Counts().Ready, Starting: p.core.Counts().Starting, Memory: p.profile.expected.Load(),
+				Want: want, Ready: counts.Ready, Starting: counts.Starting, Memory: p.profile.expected.Load(),
 				CallsPerHour: p.spec.Load().Estimate.CallsPerHour, Urgent: p.warmth.handed.active(now),
 			}
 			urgent = urgent || lack.Urgent

@@ -20,9 +20,6 @@ type grant struct {
 	err  error
 	// waited is the total time spent waiting.
 	waited time.Duration
-	// cold is true if the instance became ready during the wait, and first if this is
-	// its first call.
-	cold, first bool
 }
 
 // waiter is a call that wants a slot. Its channel is buffered, so granting never blocks.
@@ -57,12 +54,17 @@ func classOf(req *plugins.Call) scale.Class {
 	return scale.Client
 }
 
-// acquire returns a free slot, queueing for one if necessary.
-func (p *pool) acquire(ctx context.Context, req *plugins.Call) (grant, error) {
+// acquire returns a free slot, queueing for one if necessary. For an event of a function with a
+// concurrency limit, share is the node's part of that, and otherwise 0.
+func (p *pool) acquire(ctx context.Context, req *plugins.Call, share int) (grant, error) {
 	w := p.e.waiters.get(req)
 	defer p.e.waiters.pool.Put(w)
 	p.mu.Lock()
 	now := time.Now()
+	if share > 0 && share != p.share {
+		p.share = share
+		p.scaleLocked(now)
+	}
 	g, decided := p.arriveLocked(now, req, w)
 	p.mu.Unlock()
 	if !decided {
@@ -131,7 +133,7 @@ func (p *pool) grantLocked(d scale.Decision) grant {
 	wake.Up(in.woken)
 	p.unwanted = false
 	p.changedLocked()
-	return grant{slot: s, cold: s.Cold, first: s.First}
+	return grant{slot: s}
 }
 
 // refusal converts an error of scale.Pool to one for the caller. Those that the executor gave it pass unchanged.

@@ -26,14 +26,14 @@ const (
 func (p *pool) limitsLocked(now time.Time) scale.Limits {
 	spec := p.spec.Load()
 	l := scale.Limits{
-		CPUs: p.e.cfg.CPUs, Concurrency: p.concurrency(), Max: spec.Max, Queue: spec.Queue, Timeout: spec.Timeout,
+		CPUs: p.e.cfg.CPUs, Share: p.e.shareOf(p.key.App), Concurrency: p.concurrency(), Max: spec.Max, Queue: spec.Queue, Timeout: spec.Timeout,
 		Estimate: spec.Estimate, Evicts: p.e.prewarming.unused.Load() < p.profile.expected.Load(), Leases: spec.traits().CachesDatabases,
 	}
 	if !p.unwanted {
 		l.Min = p.minInstancesLocked(now)
 	}
 	if spec.Capped {
-		l.Reserved = int(p.share.Load())
+		l.Reserved = p.share
 	}
 	if spec.Concurrency == 0 { // an explicit concurrency overrides the estimate from the payloads
 		l.Payload = spec.Memory / 2 / payloadExpansion
@@ -41,13 +41,7 @@ func (p *pool) limitsLocked(now time.Time) scale.Limits {
 	return l
 }
 
-// scale renews the core's limits, and starts the instances that it asks for.
-func (p *pool) scale() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.scaleLocked(time.Now())
-}
-
+// scaleLocked renews the core's limits, and starts the instances that it asks for.
 func (p *pool) scaleLocked(now time.Time) {
 	p.core.Configure(p.limitsLocked(now))
 	p.carryOutLocked(now)
@@ -62,29 +56,28 @@ func (p *pool) updateDemandLocked() {
 	}
 }
 
-// divideCPUs tells each pool how many CPUs its app can count on.
-func (e *Executor) divideCPUs() {
-	pools := *e.pools.Load()
-	apps := map[string]float64{}
-	total := 0.0
-	for _, p := range pools {
-		p.mu.Lock()
-		if demand := p.core.CPU().Demand(); demand > 0 {
-			apps[p.key.App] += demand
-			total += demand
-		}
-		p.mu.Unlock()
+// appDemand is how many CPUs each busy app wanted at the latest maintenance.
+type appDemand struct {
+	apps  map[string]float64
+	total float64
+}
+
+func (d *appDemand) add(app string, cpus float64) {
+	if cpus > 0 {
+		d.apps[app] += cpus
+		d.total += cpus
 	}
-	for _, p := range pools {
-		own := apps[p.key.App]
-		others := len(apps)
-		if own > 0 {
-			others--
-		}
-		p.mu.Lock()
-		p.core.SetShare(scale.Share(e.cfg.CPUs, total-own, others))
-		p.mu.Unlock()
+}
+
+// shareOf returns how many CPUs an app can count on.
+func (e *Executor) shareOf(app string) float64 {
+	d := e.appDemand.Load()
+	own, busy := d.apps[app]
+	others := len(d.apps)
+	if busy {
+		others--
 	}
+	return scale.Share(e.cfg.CPUs, d.total-own, others)
 }
 
 // rounds times a pool's rounds of samples. It is guarded by pool.mu.

@@ -94,7 +94,7 @@ func TestOnlyTheirOwnWaitsLetCheapCallsRunTogether(t *testing.T) {
 		"requests of which most wait for long": {0, ms, 50 * ms, true},
 	} {
 		now := time.Unix(1000, 0)
-		p := NewPool(Limits{CPUs: 2, Concurrency: 1000, Timeout: 30 * time.Second})
+		p := NewPool(Limits{CPUs: 2, Share: 2, Concurrency: 1000, Timeout: 30 * time.Second})
 		in := new(Instance)
 		p.Start(in)
 		p.Ready(now, in, Startup{Concurrency: 1000, Window: 1000, Memory: 1 << 30})

@@ -58,10 +58,10 @@ type Failure struct {
 // in their broker, so the number grows while the answer leaves CPUs idle.
 func (p *Pool) Room(now time.Time) int {
 	// Enough may wait to make instances start, and so few that a crash costs little.
-	places := max(p.instances.running/2, int(p.cpu.Share)) - p.queue.n
+	places := max(p.instances.running/2, int(p.cpu.Share)) - p.queue.len()
 	room := p.events.policy.Room(now, p.node())
 	for _, in := range p.instances.open {
-		if p.queue.n > 0 || places >= room {
+		if p.queue.len() > 0 || places >= room {
 			break
 		}
 		places += in.window.Limit() - in.busy
@@ -136,7 +136,7 @@ func (p *Pool) returnEvents(now time.Time) {
 func (p *Pool) node() Node {
 	l := &p.limits
 	n := Node{
-		Running: p.events.running + p.queue.backlog, Events: p.events.events + p.queue.events, Slots: l.Max * l.Concurrency,
+		Running: p.events.running + p.queue.backlog.Len(), Events: p.events.events + p.queue.events, Slots: l.Max * l.Concurrency,
 		CPU: p.cpu, Timeout: l.Timeout, Known: Cost{Call: l.Estimate.Call, CPU: l.Estimate.CPU},
 	}
 	if l.Reserved > 0 {

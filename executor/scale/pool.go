@@ -22,6 +22,8 @@ func QueueWait(timeout time.Duration) time.Duration { return max(minQueueWait, t
 type Limits struct {
 	// CPUs is the node's number, and Concurrency the most calls that an instance may run. Both must be positive.
 	CPUs, Concurrency int
+	// Share is the CPUs that the version can count on. See [Share].
+	Share float64
 	// Min is the number of instances to keep, and Max the most that may run, or 0 if only memory limits them.
 	Min, Max int
 	// Queue is how many calls may wait beyond those that an instance will take once it has started or ramped up.
@@ -92,17 +94,15 @@ type Decision struct {
 
 // NewPool returns a pool without calls and instances.
 func NewPool(limits Limits) *Pool {
-	return &Pool{limits: limits, cpu: CPU{Share: float64(limits.CPUs), Each: 1}, reason: Enough}
+	return &Pool{limits: limits, cpu: CPU{Share: limits.Share, Each: 1}, reason: Enough}
 }
 
 // Configure replaces the limits. Higher ones apply at once, and lower ones as instances exit.
 func (p *Pool) Configure(limits Limits) {
 	p.limits = limits
+	p.cpu.Share = limits.Share
 	p.resize = true
 }
-
-// SetShare sets the CPUs that the version can count on. See [Share].
-func (p *Pool) SetShare(cpus float64) { p.cpu.Share = cpus }
 
 // Arrive grants, refuses or queues a call. If decided is false, the call waits, and must not change
 // until Next returns it or Cancel removes it. A refusal is [ErrBacklogged] or a [*QueueFullError].
@@ -193,11 +193,11 @@ func (p *Pool) Tick(now time.Time) {
 	limit := QueueWait(p.limits.Timeout)
 	p.overload.observe(now, s)
 	p.queue.passOver(now, p.overload.newestFirst)
-	for p.queue.clients() > p.overload.room() {
-		p.refuse(p.queue.head, errOverloaded)
+	for p.queue.clients.Len() > p.overload.room() {
+		p.refuse(p.queue.first(), errOverloaded)
 	}
 	for p.longestWait(now) > limit && !s.catchingUp() {
-		p.refuse(p.queue.head, &QueueFullError{fmt.Sprintf("no instance became free within %v", limit)})
+		p.refuse(p.queue.first(), &QueueFullError{fmt.Sprintf("no instance became free within %v", limit)})
 	}
 }
 
@@ -234,8 +234,8 @@ func (p *Pool) Next(now time.Time) (Decision, bool) {
 			return Decision{Start: p.reason}, true
 		}
 	}
-	if p.trim && p.queue.n > p.queueLimit() { // only now, because each start has made room
-		c := p.queue.tail
+	if p.trim && p.queue.len() > p.queueLimit() { // only now, because each start has made room
+		c := p.queue.last()
 		p.queue.remove(c)
 		return Decision{Call: c, Err: p.tooManyQueued()}, true
 	}
@@ -254,7 +254,7 @@ func (p *Pool) Decline(why Reason) {
 func (p *Pool) countArrival(now time.Time, c *Call) {
 	present := 1 // no client waits for a backlog, so it needs no instances in advance
 	if c.Class == Client {
-		present += p.computing() - p.events.running + p.queue.clients()
+		present += p.computing() - p.events.running + p.queue.clients.Len()
 		p.overload.arrived++
 	}
 	p.need.Arrive(now, present, p.meanRun)
@@ -267,7 +267,7 @@ func (p *Pool) countArrival(now time.Time, c *Call) {
 // serve grants the next waiting call, if a slot fits it. It skips none for its size, or small calls
 // could starve a large one that needs an instance to itself.
 func (p *Pool) serve(now time.Time) (Decision, bool) {
-	if p.queue.n == 0 {
+	if p.queue.len() == 0 {
 		return Decision{}, false
 	}
 	c := p.queue.next()
@@ -290,7 +290,7 @@ func (p *Pool) take(now time.Time, in *Instance, c *Call) Slot {
 	} else {
 		p.beginBacklog(&s)
 	}
-	if in.calls == 0 && p.instances.ready == 1 && p.queue.n == 0 {
+	if in.calls == 0 && p.instances.ready == 1 && p.queue.len() == 0 {
 		p.firstReady = now
 	}
 	if p.computing() == 0 {
@@ -311,13 +311,13 @@ func (p *Pool) take(now time.Time, in *Instance, c *Call) Slot {
 
 // admitToQueue refuses a call that exceeds the queue's size or time, or that meets lasting overload.
 func (p *Pool) admitToQueue(now time.Time, c *Call) error {
-	if q := &p.queue; q.n > 0 && q.bytes+c.Payload > MaxQueueBytes {
+	if q := &p.queue; q.len() > 0 && q.bytes+c.Payload > MaxQueueBytes {
 		return &QueueFullError{fmt.Sprintf("waiting calls hold %d MiB, and the limit is %d MiB", q.bytes>>20, MaxQueueBytes>>20)}
 	}
 	if c.Class != Client { // its queueing slows its backlog down
 		return nil
 	}
-	clients := p.queue.clients()
+	clients := p.queue.clients.Len()
 	if clients >= p.overload.room() {
 		return errOverloaded
 	}
@@ -347,10 +347,10 @@ func (p *Pool) tooManyQueued() error {
 
 // longestWait returns how long the oldest call of a client has waited behind other calls.
 func (p *Pool) longestWait(now time.Time) time.Duration {
-	if p.queue.clients() == 0 {
+	if p.queue.clients.Len() == 0 {
 		return 0
 	}
-	return p.waited(now, p.queue.head)
+	return p.waited(now, p.queue.first())
 }
 
 // waited returns how long a call has waited behind other calls.
@@ -368,13 +368,11 @@ func (p *Pool) refuse(c *Call, err error) {
 }
 
 func (p *Pool) refuseIf(err error, refused func(*Call) bool) (n int) {
-	for c := p.queue.head; c != nil; {
-		next := c.next
+	for c := range p.queue.all {
 		if refused(c) {
 			p.refuse(c, err)
 			n++
 		}
-		c = next
 	}
 	return n
 }

@@ -102,8 +102,8 @@ func (d *driver) arrive(t *rapid.T) {
 	}
 	d.waiting = append(d.waiting, c)
 	d.carryOut(t, rapid.Bool().Draw(t, "may start"))
-	if d.queue.n > d.queueLimit() || d.queue.bytes > MaxQueueBytes {
-		t.Fatalf("%d calls with %d bytes wait, and the limit is %d", d.queue.n, d.queue.bytes, d.queueLimit())
+	if d.queue.len() > d.queueLimit() || d.queue.bytes > MaxQueueBytes {
+		t.Fatalf("%d calls with %d bytes wait, and the limit is %d", d.queue.len(), d.queue.bytes, d.queueLimit())
 	}
 	if most := d.limits.Max * d.limits.Concurrency; most > 0 && d.events.events+d.queue.events > most {
 		t.Fatalf("%d events run and %d wait for %d slots", d.events.events, d.queue.events, most)
@@ -164,7 +164,7 @@ func (d *driver) actions() map[string]func(*rapid.T) {
 			if c := d.Counts(); c.Queued != len(d.waiting) || c.Running != len(d.running) {
 				t.Fatalf("the pool has %+v, but %d calls wait and %d run", c, len(d.waiting), len(d.running))
 			}
-			if d.queue.n > 0 && len(d.running) == 0 && len(d.Pool.instances.open) > 0 {
+			if d.queue.len() > 0 && len(d.running) == 0 && len(d.Pool.instances.open) > 0 {
 				t.Fatal("a call waits beside an idle instance")
 			}
 		},
@@ -174,8 +174,9 @@ func (d *driver) actions() map[string]func(*rapid.T) {
 func TestEveryCallEndsOnceWithinTheLimits(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
+		cpus := rapid.IntRange(1, 4).Draw(t, "CPUs")
 		d := &driver{now: time.Unix(1, 0), ends: map[*Call]int{}, Pool: NewPool(Limits{
-			CPUs: rapid.IntRange(1, 4).Draw(t, "CPUs"), Concurrency: rapid.SampledFrom([]int{1, 2, 64}).Draw(t, "concurrency"),
+			CPUs: cpus, Share: float64(cpus), Concurrency: rapid.SampledFrom([]int{1, 2, 64}).Draw(t, "concurrency"),
 			Min: rapid.IntRange(0, 2).Draw(t, "min"), Max: rapid.IntRange(0, 4).Draw(t, "max"), Queue: rapid.IntRange(0, 12).Draw(t, "queue"),
 			Payload: rapid.SampledFrom([]int64{0, 2 << 10}).Draw(t, "payload"), Evicts: rapid.Bool().Draw(t, "evicts"), Timeout: 30 * time.Second,
 		})}
@@ -194,9 +195,9 @@ func TestEveryCallEndsOnceWithinTheLimits(t *testing.T) {
 				t.Fatalf("a call of class %d has ended %d times", c.Class, n)
 			}
 		}
-		left := []int{d.cpu.Busy, d.events.running, d.events.events, d.Pool.instances.longLived, len(d.Pool.instances.open)}
-		if d.Counts() != (Counts{}) || d.queue != (waitQueue{}) || slices.Max(left) != 0 || slices.Min(left) != 0 {
-			t.Fatalf("left over: %+v, %+v, %v", d.Counts(), d.queue, left)
+		left := []int{d.queue.events, d.cpu.Busy, d.events.running, d.events.events, d.Pool.instances.longLived, len(d.Pool.instances.open)}
+		if d.Counts() != (Counts{}) || d.queue.bytes != 0 || d.queue.fresh != nil || slices.Max(left) != 0 || slices.Min(left) != 0 {
+			t.Fatalf("left over: %+v, %d bytes, %v", d.Counts(), d.queue.bytes, left)
 		}
 	})
 }

@@ -2,6 +2,7 @@ package scale
 
 import (
 	"cmp"
+	"container/list"
 	"time"
 )
 
@@ -30,9 +31,8 @@ type Call struct {
 	// Patient keeps the call queued if there is no memory for an instance. Otherwise it should try another node.
 	Patient bool
 
-	since      time.Time
-	prev, next *Call
-	queued     bool
+	since time.Time
+	place *list.Element // nil unless it waits
 }
 
 // Slot is a running call's place in an instance. The driver must pass it to [Pool.Finish] once.
@@ -49,111 +49,90 @@ type Slot struct {
 	crowd     crowd
 }
 
-// waitQueue holds clients' calls and then those of backlogs, each in the order of their arrival. It is a linked
-// list because any call can be cancelled.
+// waitQueue holds clients' calls and those of backlogs, each in the order of their arrival.
 type waitQueue struct {
-	head, tail   *Call
-	fresh        *Call // the first of a client that has not been passed over, or nil
-	firstBacklog *Call
-	// n counts all calls, and the others those of backlogs, the events and the patient ones.
-	n, backlog, events, patient int
-	bytes                       int64 // sum of the payloads
+	clients, backlog list.List     // of *Call
+	fresh            *list.Element // the first of clients that has not been passed over, or nil
+	// events and patient count the calls that are so.
+	events, patient int
+	bytes           int64 // sum of the payloads
 }
 
-func (q *waitQueue) clients() int { return q.n - q.backlog }
+func (q *waitQueue) len() int { return q.clients.Len() + q.backlog.Len() }
 
 // ahead returns how many calls come before a further one.
 func (q *waitQueue) ahead(class Class) int {
 	if class == Client {
-		return q.clients()
+		return q.clients.Len()
 	}
-	return q.n
+	return q.len()
 }
 
-// next returns the call to serve next. The queue must not be empty.
-func (q *waitQueue) next() *Call { return cmp.Or(q.fresh, q.head) }
+// first, next and last return the oldest call of the highest class, the one to serve, and the one to refuse
+// if there are too many. The queue must not be empty.
+func (q *waitQueue) first() *Call { return callAt(cmp.Or(q.clients.Front(), q.backlog.Front())) }
+func (q *waitQueue) next() *Call  { return callAt(cmp.Or(q.fresh, q.first().place)) }
+func (q *waitQueue) last() *Call  { return callAt(cmp.Or(q.backlog.Back(), q.clients.Back())) }
 
-// nextClient returns the client's call that follows c, or nil.
-func (c *Call) nextClient() *Call {
-	if c.next == nil || c.next.Class != Client {
-		return nil
+func callAt(place *list.Element) *Call { return place.Value.(*Call) }
+
+// all yields the calls. The loop may remove the one that it has.
+func (q *waitQueue) all(yield func(*Call) bool) {
+	for _, place := range [...]*list.Element{q.clients.Front(), q.backlog.Front()} {
+		for place != nil {
+			c := callAt(place)
+			place = place.Next()
+			if !yield(c) {
+				return
+			}
+		}
 	}
-	return c.next
 }
 
 // passOver lets newer calls go before those that are late already, or restores their order.
 func (q *waitQueue) passOver(now time.Time, newestFirst bool) {
-	if q.clients() == 0 {
+	oldest := q.clients.Front()
+	if oldest == nil || !newestFirst || now.Sub(callAt(oldest).since) < late {
+		q.fresh = oldest
 		return
 	}
-	if !newestFirst || now.Sub(q.head.since) < late {
-		q.fresh = q.head
-		return
-	}
-	for q.fresh != nil && now.Sub(q.fresh.since) >= late-Target {
-		q.fresh = q.fresh.nextClient()
+	for q.fresh != nil && now.Sub(callAt(q.fresh).since) >= late-Target {
+		q.fresh = q.fresh.Next()
 	}
 }
 
 // push adds c behind the calls of its kind.
 func (q *waitQueue) push(c *Call) {
-	c.queued = true
-	c.prev = q.tail
-	c.next = nil
+	c.place = q.listOf(c).PushBack(c)
 	if c.Class == Client {
-		q.fresh = cmp.Or(q.fresh, c)
-		c.next = q.firstBacklog
-	} else {
-		q.firstBacklog = cmp.Or(q.firstBacklog, c)
-	}
-	if c.next == nil {
-		q.tail = c
-	} else {
-		c.prev = c.next.prev
-		c.next.prev = c
-	}
-	if c.prev == nil {
-		q.head = c
-	} else {
-		c.prev.next = c
+		q.fresh = cmp.Or(q.fresh, c.place)
 	}
 	q.count(c, 1)
 }
 
-// remove unlinks c, and reports whether it was queued.
+// remove takes c out, and reports whether it was queued.
 func (q *waitQueue) remove(c *Call) bool {
-	if !c.queued {
+	if c.place == nil {
 		return false
 	}
-	if q.fresh == c {
-		q.fresh = c.nextClient()
+	if q.fresh == c.place {
+		q.fresh = c.place.Next()
 	}
-	if q.firstBacklog == c {
-		q.firstBacklog = c.next
-	}
-	if c.prev == nil {
-		q.head = c.next
-	} else {
-		c.prev.next = c.next
-	}
-	if c.next == nil {
-		q.tail = c.prev
-	} else {
-		c.next.prev = c.prev
-	}
-	c.prev = nil
-	c.next = nil
-	c.queued = false
+	q.listOf(c).Remove(c.place)
+	c.place = nil
 	q.count(c, -1)
 	return true
 }
 
-func (q *waitQueue) count(c *Call, n int) {
-	q.n += n
-	q.bytes += int64(n) * c.Payload
-	if c.Class != Client {
-		q.backlog += n
+func (q *waitQueue) listOf(c *Call) *list.List {
+	if c.Class == Client {
+		return &q.clients
 	}
+	return &q.backlog
+}
+
+func (q *waitQueue) count(c *Call, n int) {
+	q.bytes += int64(n) * c.Payload
 	if c.Class == Event {
 		q.events += n
 	}
@@ -164,10 +143,10 @@ func (q *waitQueue) count(c *Call, n int) {
 
 // makePatient makes every call wait for memory.
 func (q *waitQueue) makePatient() {
-	for c := q.head; q.patient < q.n; c = c.next {
-		if !c.Patient {
+	if q.patient < q.len() {
+		for c := range q.all {
 			c.Patient = true
-			q.patient++
 		}
+		q.patient = q.len()
 	}
 }

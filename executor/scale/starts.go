@@ -49,13 +49,13 @@ type sample struct {
 func (p *Pool) sample(now time.Time) sample {
 	s := sample{
 		ready: p.instances.ready, starting: p.instances.starting, min: p.limits.Min, concurrency: p.limits.Concurrency,
-		evicts: p.limits.Evicts, warmingUp: p.work.WarmingUp(), running: p.instances.running, queued: p.queue.n,
+		evicts: p.limits.Evicts, warmingUp: p.work.WarmingUp(), running: p.instances.running, queued: p.queue.len(),
 		warm: now.Sub(p.firstReady), call: p.meanRun, start: p.meanCold, callCPU: p.work.Cost().CPU, cpu: p.cpu,
 	}
 	if s.queued > 0 {
 		s.arrivals = p.arrivals.perSecond(now)
-		s.oldest = now.Sub(p.queue.head.since)
-		s.events = p.queue.head.Class == Event
+		s.oldest = now.Sub(p.queue.first().since)
+		s.events = p.queue.first().Class == Event
 		s.full = s.queued > p.queueLimit()
 	}
 	if p.computing() > 0 {
@@ -67,7 +67,7 @@ func (p *Pool) sample(now time.Time) sample {
 // decideStarts returns how many more instances should start now, and why. It also divides the calls anew.
 func (p *Pool) decideStarts(now time.Time) (int, Reason) {
 	s := p.sample(now)
-	if clients := p.queue.clients(); clients > 0 && p.events.running > 0 { // a backlog's CPUs count as free for them
+	if clients := p.queue.clients.Len(); clients > 0 && p.events.running > 0 { // a backlog's CPUs count as free for them
 		s.queued = clients
 		s.cpu.Busy = s.cpu.Busy * (s.running - p.events.running) / s.running
 	}

@@ -24,7 +24,7 @@ func (c Counts) Instances() int { return c.Ready + c.Starting }
 func (p *Pool) Counts() Counts {
 	return Counts{
 		Ready: p.instances.ready, Starting: p.instances.starting, Computing: p.cpu.Starts,
-		Running: p.instances.running, Queued: p.queue.n, Clients: p.queue.clients(), Patient: p.queue.patient,
+		Running: p.instances.running, Queued: p.queue.len(), Clients: p.queue.clients.Len(), Patient: p.queue.patient,
 	}
 }
 
@@ -32,13 +32,13 @@ func (p *Pool) Counts() Counts {
 func (p *Pool) Load(now time.Time) capacity.Load {
 	set := &p.instances
 	open := len(set.open)
-	if p.queue.n > 0 {
+	if p.queue.len() > 0 {
 		open = 0
 	}
 	slots := p.sample(now).slots()
 	return capacity.Load{
-		Instances: set.ready, Starting: set.starting, InFlight: set.running, LongLived: set.longLived, Queued: p.queue.n,
-		Free: max(set.ready*slots-set.running-p.queue.n, open), Full: p.queue.clients() >= p.overload.room(),
+		Instances: set.ready, Starting: set.starting, InFlight: set.running, LongLived: set.longLived, Queued: p.queue.len(),
+		Free: max(set.ready*slots-set.running-p.queue.len(), open), Full: p.queue.clients.Len() >= p.overload.room(),
 		HeldBack: p.heldBack(now), Concurrency: slots, Cost: p.Cost(), Max: p.limits.Max, Queue: p.limits.Queue,
 	}
 }
@@ -72,10 +72,10 @@ func (p *Pool) Overloaded() bool { return p.overload.limit > 0 }
 
 // Waited returns how long the first call in the queue has waited behind other calls, or 0 if none waits.
 func (p *Pool) Waited(now time.Time) time.Duration {
-	if p.queue.n == 0 {
+	if p.queue.len() == 0 {
 		return 0
 	}
-	return p.waited(now, p.queue.head)
+	return p.waited(now, p.queue.first())
 }
 
 // Keep returns how many instances should stay even if they are idle, because they would only start again.
@@ -84,7 +84,7 @@ func (p *Pool) Keep(now time.Time) int { return p.work.Keep(now, p.cpu.Share) }
 // TakeNeed returns the most instances that the calls have needed since the previous TakeNeed.
 func (p *Pool) TakeNeed(now time.Time) int {
 	n := p.need.Take(p.sample(now), p.work.Cost(), p.limits.CPUs)
-	if p.meanRun == 0 && p.instances.running+p.queue.n == 0 { // its calls have failed, so nothing is left for later
+	if p.meanRun == 0 && p.instances.running+p.queue.len() == 0 { // its calls have failed, so nothing is left for later
 		p.need = Need{}
 	}
 	return max(n, min(p.instances.running, 1))
@@ -94,7 +94,7 @@ func (p *Pool) TakeNeed(now time.Time) int {
 // the version has few calls.
 func (p *Pool) Pace() time.Duration {
 	switch {
-	case p.queue.n > 0:
+	case p.queue.len() > 0:
 		return Interval
 	case float64(p.computing()) > manyCalls*p.cpu.Share:
 		return MaxLag / 4
@@ -122,5 +122,5 @@ func (p *Pool) ToObserve(list []*Instance, random func(n int) int) []*Instance {
 
 // Idle reports whether the pool needs no rounds until its next call.
 func (p *Pool) Idle() bool {
-	return p.instances.running+p.queue.n == 0 && len(p.instances.open) == p.instances.ready && !p.Overloaded()
+	return p.instances.running+p.queue.len() == 0 && len(p.instances.open) == p.instances.ready && !p.Overloaded()
 }

@@ -25,7 +25,6 @@ type instance struct {
 	clock    float64
 
 	// What happens inside.
-	running   int // calls
 	unread    callQueue
 	computing int
 	holding   int     // calls that hold their memory
@@ -71,10 +70,9 @@ func (s *Sim) newInstance(p *pool) *instance {
 func (s *Sim) run(c *call, slot scale.Slot) {
 	in := slot.Instance.Owner.(*instance)
 	p := in.p
-	if in.running == 0 {
+	if in.Busy() == 1 {
 		s.stats.busyMemory(s, in.memory)
 	}
-	in.running++
 	p.publish()
 	f := &s.functions[p.fn]
 	c.cold = c.cold || slot.Cold
@@ -88,7 +86,7 @@ func (s *Sim) run(c *call, slot scale.Slot) {
 	if s.cfg.Workload.Events && !s.fixed() {
 		s.beginEvent(c)
 	} else {
-		c.failed = f.Memory+int64(in.running)*f.CallMemory > f.Limit
+		c.failed = f.Memory+int64(in.Busy())*f.CallMemory > f.Limit
 	}
 	in.unread.push(c)
 	s.read(in)
@@ -98,7 +96,7 @@ func (s *Sim) run(c *call, slot scale.Slot) {
 func (s *Sim) read(in *instance) {
 	kind := s.functions[in.p.fn].Kind
 	for in.unread.len() > 0 {
-		begun := in.running - in.unread.len()
+		begun := in.Busy() - in.unread.len()
 		if kind == workload.EventLoop && in.computing > 0 {
 			return
 		}
@@ -179,8 +177,8 @@ func (s *Sim) inspect(in *instance) scale.Observation {
 	}
 	switch {
 	case f.Kind == workload.SyncServer:
-		seen.Read = in.running - in.unread.len()
-		if seen.Read < in.running {
+		seen.Read = in.Busy() - in.unread.len()
+		if seen.Read < in.Busy() {
 			seen.Lag = time.Duration(s.now - in.unread.oldest().begun)
 		}
 	case in.pinged == 0:
@@ -190,7 +188,7 @@ func (s *Sim) inspect(in *instance) scale.Observation {
 		seen.Lag = time.Duration(s.now - in.pinged)
 	default:
 		in.pinged = 0
-		seen.Read = in.running
+		seen.Read = in.Busy()
 	}
 	return seen
 }
@@ -289,14 +287,13 @@ func (s *Sim) release(c *call, took time.Duration) {
 	}
 	c.phase = outside
 	delete(in.events, c)
-	in.running--
 	in.lastUsed = s.now
 	in.clock = p.node.inflation
 	c.slot.Handler = took
 	p.Finish(clock(s.now), c.slot, took)
 	s.takeReading(in)
 	p.publish()
-	if in.running == 0 {
+	if in.Busy() == 0 {
 		s.stats.busyMemory(s, -in.memory)
 	}
 }

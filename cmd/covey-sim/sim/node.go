@@ -179,7 +179,7 @@ func (s *Sim) fail(n *node) {
 			for c := in.unread.pop(); c != nil; c = in.unread.pop() {
 				lost = append(lost, c)
 			}
-			if in.running > 0 {
+			if in.Busy() > 0 {
 				s.stats.busyMemory(s, -in.memory)
 			}
 		}

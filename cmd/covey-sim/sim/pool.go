@@ -48,21 +48,18 @@ func (s *Sim) pool(n *node, fn int32) *pool {
 func (s *Sim) reset(p *pool) {
 	*p = pool{fn: p.fn, node: p.node}
 	p.Pool = scale.NewPool(s.limits(p))
-	neighbours := s.cfg.Workload.Neighbours
-	p.SetShare(scale.Share(s.cfg.CPUs, float64(neighbours*s.cfg.CPUs), neighbours))
-	if s.fixed() { // no call waits for a CPU
-		p.SetShare(math.MaxInt32)
-	}
 }
 
 func (s *Sim) limits(p *pool) scale.Limits {
 	n := p.node
+	neighbours := s.cfg.Workload.Neighbours
 	l := scale.Limits{
 		CPUs: s.cfg.CPUs, Concurrency: s.functions[p.fn].Concurrency, Min: p.min, Queue: s.cfg.Queue, Timeout: s.cfg.Workload.Timeout,
-		Evicts: n.memory+s.expected(n, p.fn) > n.budget,
+		Share: scale.Share(s.cfg.CPUs, float64(neighbours*s.cfg.CPUs), neighbours), Evicts: n.memory+s.expected(n, p.fn) > n.budget,
 	}
-	if s.fixed() { // the calls are divided among all instances
+	if s.fixed() { // the calls are divided among all instances, and none waits for a CPU
 		l.Min = len(p.all)
+		l.Share = math.MaxInt32
 	}
 	return l
 }
@@ -210,7 +207,7 @@ func (s *Sim) charge(in *instance, memory int64) {
 	in.memory = memory
 	in.p.node.memory += change
 	s.stats.memory(s, change)
-	if in.running > 0 {
+	if in.Busy() > 0 {
 		s.stats.busyMemory(s, change)
 	}
 }
