@@ -231,7 +231,7 @@ func (c *Cluster) servers() []raftgroup.Server {
 			addr = c.peerAddress
 		}
 		servers = append(servers, raftgroup.Server{
-			ID: raftgroup.NodeID(m.ID), Addr: addr, Avoid: m.Draining || m.NeverVote || addr == "", NeverVote: m.NeverVote,
+			ID: raftgroup.NodeID(m.ID), Addr: addr, Avoid: m.Draining || !m.MayVote() || addr == "", NeverVote: !m.MayVote(),
 			Recorded: groupRole(m.Role), WrongClock: c.clock.suspect(m.ID), Zone: m.Labels["zone"],
 		})
 	}
@@ -247,11 +247,11 @@ func peerAddress(m *state.Member, peers map[state.NodeID]gossip.Peer) string {
 	return m.PeerAddress
 }
 
-// knownGossip returns every member's gossip addresses, for rejoining: the one in the
-// replicated state and the last one seen, which may be newer.
+// knownGossip returns every permanent member's gossip addresses, for rejoining: the one in the
+// replicated state and the last one seen, which may be newer. An ephemeral node is the one to call.
 func (c *Cluster) knownGossip() map[state.NodeID][]string {
 	known := map[state.NodeID][]string{}
-	for _, m := range c.View().Members() {
+	for _, m := range c.View().PermanentMembers() {
 		if m.GossipAddress != "" {
 			known[m.ID] = append(known[m.ID], m.GossipAddress)
 		}

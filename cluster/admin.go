@@ -19,10 +19,21 @@ const tokenAddresses = 5
 // CreateJoinToken creates a join token that is valid for ttl and admits up to uses
 // machines (0 means unlimited). The cluster stores only a hash of its secret.
 func (c *Cluster) CreateJoinToken(ctx context.Context, ttl time.Duration, uses int) (string, error) {
+	return c.createJoinToken(ctx, ttl, uses, false)
+}
+
+// CreateEphemeralToken is like CreateJoinToken, but its nodes are ephemeral, and uses limits how
+// many of them are members at a time.
+func (c *Cluster) CreateEphemeralToken(ctx context.Context, ttl time.Duration, uses int) (string, error) {
+	return c.createJoinToken(ctx, ttl, uses, true)
+}
+
+func (c *Cluster) createJoinToken(ctx context.Context, ttl time.Duration, uses int, ephemeral bool) (string, error) {
 	if ttl <= 0 || uses < 0 {
 		return "", fmt.Errorf("create join token: ttl %v or uses %d is out of range", ttl, uses)
 	}
-	token, command := newJoinToken(c.Authority(), c.joinAddresses(), c.clock.Now().Add(ttl), uses)
+	terms := &clusterpb.Token{ExpiresUnixMs: c.clock.Now().Add(ttl).UnixMilli(), Uses: uint32(uses), Ephemeral: ephemeral}
+	token, command := newJoinToken(c.Authority(), c.joinAddresses(), terms)
 	if err := c.Submit(ctx, command); err != nil {
 		return "", fmt.Errorf("create join token: %w", err)
 	}
@@ -60,9 +71,7 @@ func (c *Cluster) SetDraining(ctx context.Context, node state.NodeID, draining b
 func (c *Cluster) RemoveMember(ctx context.Context, node state.NodeID) error {
 	err := c.Release(ctx, node, false)
 	if err == nil {
-		err = c.Submit(ctx, &clusterpb.Command{Op: &clusterpb.Command_RemoveMember{
-			RemoveMember: &clusterpb.RemoveMember{Id: string(node)},
-		}})
+		err = c.Submit(ctx, removal(node))
 	}
 	if err != nil && (node != c.id.ID || !errors.Is(err, ErrRemoved)) {
 		return fmt.Errorf("remove node %s: %w", node, err)

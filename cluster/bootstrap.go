@@ -188,7 +188,7 @@ func firstCommands(cfg Config, authority *pki.Authority, result *InitResult) (_ 
 		return nil, err
 	}
 	if portOf(address) != "0" {
-		token, command := newJoinToken(authority, []string{address}, cfg.Clock.Now().Add(firstJoinTokenTTL), 0)
+		token, command := newJoinToken(authority, []string{address}, &clusterpb.Token{ExpiresUnixMs: cfg.Clock.Now().Add(firstJoinTokenTTL).UnixMilli()})
 		result.JoinToken = token
 		commands = append(commands, command)
 	}
@@ -198,18 +198,22 @@ func firstCommands(cfg Config, authority *pki.Authority, result *InitResult) (_ 
 	return commands, nil
 }
 
-// newJoinToken returns a join token and the command that registers it.
-func newJoinToken(authority *pki.Authority, addresses []string, expires time.Time, uses int) (string, *clusterpb.Command) {
+// newJoinToken completes a record that has the terms of a join token. It returns the token and the
+// command that registers it.
+func newJoinToken(authority *pki.Authority, addresses []string, record *clusterpb.Token) (string, *clusterpb.Command) {
 	token := pki.JoinToken{
 		CAHash: authority.Hash(), Cluster: authority.Cluster(), Addresses: addresses,
 		ID: state.TokenID(ulid.Make().String()), Secret: pki.NewSecret(),
 	}
-	return token.String(), &clusterpb.Command{Op: &clusterpb.Command_PutToken{PutToken: &clusterpb.PutToken{
-		Token: &clusterpb.Token{
-			Id: string(token.ID), Hash: secretHash(token.Secret), Kind: clusterpb.TokenKind_TOKEN_KIND_JOIN,
-			Description: "join token", ExpiresUnixMs: expires.UnixMilli(), Uses: uint32(uses), CaHash: token.CAHash,
-		},
-	}}}
+	record.Id = string(token.ID)
+	record.Hash = secretHash(token.Secret)
+	record.Kind = clusterpb.TokenKind_TOKEN_KIND_JOIN
+	record.CaHash = token.CAHash
+	record.Description = "join token"
+	if record.GetEphemeral() {
+		record.Description = "join token for ephemeral nodes"
+	}
+	return token.String(), &clusterpb.Command{Op: &clusterpb.Command_PutToken{PutToken: &clusterpb.PutToken{Token: record}}}
 }
 
 // secretHash returns the hash that the state stores in place of a secret.
@@ -263,9 +267,9 @@ func (d *dataDir) clearPending() error {
 }
 
 // clearAttempt deletes what an interrupted Init left in a directory without an identity.
-// Its bootstrap marker would make a joining node start a second Raft log.
+// Its bootstrap marker would make a joining node start a second Raft log. Forget leaves a marker too.
 func (d *dataDir) clearAttempt() error {
-	return errors.Join(d.clearPending(), filetree.Remove(d.file(keysDir)))
+	return errors.Join(d.clearPending(), filetree.Remove(d.file(keysDir)), filetree.Remove(d.file(departedFile)))
 }
 
 // commitPending commits the commands left by a bootstrap or recovery. It runs on the

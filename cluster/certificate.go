@@ -106,11 +106,14 @@ func (c *Cluster) askMember(ctx context.Context, address string) (_ *clusterpb.R
 		peer = state.NodeID(id)
 		return err
 	})
-	if err != nil {
-		return nil, false, err
-	}
 	voter = c.HasRole(peer, query.Voter)
+	// A node without a state yet knows only the permanent nodes that its join has named.
+	credible := voter || c.introduced(peer)
 	switch removal := res.GetRemoval(); {
+	case errors.Is(err, errNotMember) && c.id.Ephemeral && credible:
+		return nil, false, c.departed()
+	case err != nil:
+		return nil, false, err
 	case removal == nil:
 		return res, voter, nil
 	case voter || c.Authority().VerifyRemoval(c.id.ID, removal):

@@ -265,6 +265,7 @@ func (c *Cluster) openGroup() (func() error, error) {
 		}
 	}
 	g.LeaderWork(c.lead)
+	g.LeaderWork(c.removeVanished)
 	return g.Close, nil
 }
 
@@ -291,7 +292,7 @@ func (c *Cluster) openRPC() (func() error, error) {
 }
 
 // Run runs the node's background tasks. When ctx is done it transfers leadership,
-// leaves gossip and waits for its goroutines to exit. It returns ErrRemoved if the node
+// leaves gossip and waits for its goroutines to exit. An ephemeral node also departs. It returns ErrRemoved if the node
 // was removed. Run may be called only once.
 func (c *Cluster) Run(ctx context.Context) error {
 	if !c.running.CompareAndSwap(false, true) {
@@ -317,6 +318,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			c.announceShutdown()
+			c.depart()
 		case <-c.closing:
 		case <-work.Done():
 		}
@@ -338,7 +340,8 @@ func (c *Cluster) Run(ctx context.Context) error {
 	if errors.Is(err, ErrRemoved) {
 		close(c.removed)
 	}
-	if err != nil && !errors.Is(err, context.Canceled) {
+	departedByChoice := ctx.Err() != nil && errors.Is(err, ErrDeparted)
+	if err != nil && !errors.Is(err, context.Canceled) && !departedByChoice {
 		return fmt.Errorf("run cluster: %w", err)
 	}
 	return nil

@@ -163,6 +163,10 @@ type Timings struct {
 	Renew time.Duration
 	// LeaveTimeout limits each step of a graceful shutdown.
 	LeaveTimeout time.Duration
+	// Vanished is how long an ephemeral node may be away before the leader removes it.
+	Vanished time.Duration
+	// Rekey is how long the gossip key stays in use after an ephemeral node has departed.
+	Rekey time.Duration
 }
 
 // DefaultTimings returns timings for real networks.
@@ -179,6 +183,8 @@ func DefaultTimings() Timings {
 		Clock:        30 * time.Second,
 		Renew:        time.Hour,
 		LeaveTimeout: 2 * time.Second,
+		Vanished:     3 * time.Minute,
+		Rekey:        time.Minute,
 	}
 }
 
@@ -207,6 +213,8 @@ func FastTimings() Timings {
 	t.Reconcile = 300 * time.Millisecond
 	t.Clock = time.Second
 	t.LeaveTimeout = 500 * time.Millisecond
+	t.Vanished = 10 * time.Second
+	t.Rekey = 5 * time.Second
 	return t
 }
 

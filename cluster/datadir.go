@@ -54,11 +54,13 @@ type identity struct {
 	ID      state.NodeID    `json:"id"`
 	Cluster state.ClusterID `json:"cluster"`
 	Created time.Time       `json:"created"`
+	// Ephemeral repeats what the join token has decided. The cluster goes by the state.
+	Ephemeral bool `json:"ephemeral,omitempty"`
 }
 
 // IDIn returns the ID of the cluster that a data directory belongs to. It returns
 // ErrNotInitialized if no Init, Join or Restore has completed there, and ErrRemoved if a member has
-// told the node so. It takes no lock.
+// told the node so or it has departed. It takes no lock.
 func IDIn(path string) (state.ClusterID, error) {
 	dir := &dataDir{path: path}
 	id, err := dir.identity()

@@ -10,7 +10,8 @@
 // A data directory is created once, by Init (a new cluster), Join (a new member) or
 // Restore (a new cluster from a backup). From then on Open resumes it. A node that
 // cannot find its peers keeps trying and never bootstraps a cluster of its own. Run
-// runs the node's background tasks until its context is done.
+// runs the node's background tasks until its context is done. An ephemeral node then departs,
+// and after Forget its directory can Join again.
 //
 // # Reads and writes
 //

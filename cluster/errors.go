@@ -21,6 +21,13 @@ var (
 	// barred. Wipe its data directory and join again.
 	ErrRemoved = errdefs.New(errdefs.ErrConflict, "node was removed from the cluster")
 
+	// ErrDeparted means that an ephemeral node has left the cluster, or was removed while it was
+	// away. It wraps ErrRemoved. After [Forget], the machine can join again.
+	ErrDeparted = errdefs.New(ErrRemoved, "ephemeral node is no longer a member")
+
+	// errNotMember is a voter's answer to a key that is neither a member's nor barred.
+	errNotMember = errors.New("node is not a member")
+
 	// ErrWouldLoseQuorum means that a node was not removed because too few of the
 	// remaining voters are alive. Restore one of them first.
 	ErrWouldLoseQuorum = errdefs.New(errdefs.ErrConflict, "the remaining voters would have no quorum")
@@ -81,6 +88,7 @@ func errorCodec() rpcerr.Codec {
 		{Reason: "OUTCOME_UNKNOWN", Code: codes.Aborted, Err: errdefs.ErrOutcomeUnknown},
 		{Reason: "DISK_FULL", Code: codes.ResourceExhausted, Err: errdefs.ErrDiskFull},
 		{Reason: "REMOVED", Code: codes.PermissionDenied, Err: ErrRemoved},
+		{Reason: "NOT_MEMBER", Code: codes.NotFound, Err: errNotMember},
 		{Reason: "NOT_HERE", Code: codes.FailedPrecondition, Err: ErrTryAnother},
 		{Reason: "BAD_CREDENTIAL", Code: codes.Unauthenticated, Err: ErrBadCredential},
 		{Reason: "NO_DIAL_BACK", Code: codes.FailedPrecondition, Err: ErrNoDialBack},

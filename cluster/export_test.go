@@ -65,3 +65,6 @@ func (c *Cluster) HangState() (release func()) {
 	c.fsm.apply.Lock()
 	return sync.OnceFunc(c.fsm.apply.Unlock)
 }
+
+// GossipPeers returns how many other nodes gossip remembers.
+func (c *Cluster) GossipPeers() int { return len(c.gossip.Peers()) }

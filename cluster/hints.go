@@ -24,11 +24,16 @@ func authentic(node state.NodeID, boot uint64, meta *clusterpb.GossipMeta) bool 
 }
 
 // reconcileGossipKey runs on the leader. It replaces the gossip key after a node was removed, or if
-// the key may have been lost with the previous leader. Only its fingerprint enters the log.
+// the key may have been lost with the previous leader. After a departure it waits for
+// Timings.Rekey, so that others can share the change. Only the key's fingerprint enters the log.
 func (c *Cluster) reconcileGossipKey(ctx context.Context) {
 	view := c.View()
 	current := view.GossipKey()
-	if _, err := c.answerGossipKey(ctx, current.GetFingerprint()); int(current.GetRemoved()) == view.RemovedCount() && (current == nil || err == nil) {
+	_, err := c.answerGossipKey(ctx, current.GetFingerprint())
+	lost := err != nil && current.GetFingerprint() != nil
+	exposed := view.GossipKeyExposed()
+	due := !exposed.IsZero() && c.clock.Now().Sub(exposed).Abs() >= c.cfg.Timings.Rekey
+	if !lost && !due && int(current.GetRemoved()) == view.RemovedCount() {
 		return
 	}
 	key := pki.NewSymmetricKey()

@@ -90,7 +90,7 @@ func join(ctx context.Context, cfg Config, text string) error {
 		}
 		switch waited := time.Since(start); {
 		case errors.Is(err, ErrNoDialBack) && waited > cfg.Timings.Propose: // a single dial can fail by chance
-			return fmt.Errorf("%w; open that port in the firewall, or set advertise to an address that the other nodes reach", err)
+			return fmt.Errorf("%w; open that port in the firewall, or set advertise to an address that the other nodes reach; a machine behind NAT needs a VPN, such as WireGuard or Tailscale", err)
 		case waited > joinTimeout:
 			return fmt.Errorf("%w; check that the cluster has a quorum, that its peer port is open, and that it advertises addresses that this machine reaches; if the token's nodes have been replaced, name a running one with --seed", err)
 		}
@@ -234,7 +234,7 @@ func (d *dataDir) completeJoin(cfg Config, token pki.JoinToken, key *ecdsa.Priva
 	if err := d.setEpoch(res.GetEpoch()); err != nil {
 		return err
 	}
-	if err := d.setIdentity(identity{ID: node, Cluster: token.Cluster, Created: cfg.Clock.Now()}); err != nil {
+	if err := d.setIdentity(identity{ID: node, Cluster: token.Cluster, Created: cfg.Clock.Now(), Ephemeral: res.GetEphemeral()}); err != nil {
 		return err
 	}
 	// The key is now stored with its certificate.

@@ -88,23 +88,28 @@ func (c *Cluster) syncMember(ctx context.Context) error {
 // watchState reacts to membership changes. It marks this node ready, closes connections
 // to removed nodes, and returns ErrRemoved if this node was removed.
 func (c *Cluster) watchState(ctx context.Context) error {
-	for {
+	for listed := false; ; {
 		_, changed := c.fsm.Position()
 		view := c.View()
 		if view.Removed(c.id.ID) && !c.group.IsLeader() {
 			return fmt.Errorf("node %s: %w", c.id.ID, ErrRemoved)
+		}
+		if listed && c.id.Ephemeral && view.Member(c.id.ID) == nil {
+			return c.departed()
 		}
 		// The cluster began to use a feature while this node was on its way back to an older build.
 		if err := c.fsm.Halted(); errors.Is(err, state.ErrBuildTooOld) {
 			return err
 		}
 		if view.Member(c.id.ID) != nil {
+			listed = true
 			c.readyOnce.Do(func() {
 				c.fsm.sync() // a node that has served once can do so after a power cut, without a quorum
 				close(c.ready)
 			})
 		}
-		c.conns.keep(func(node state.NodeID) bool { return !view.Removed(node) })
+		c.conns.keep(func(node state.NodeID) bool { return c.admit(node) == nil })
+		c.forgetStops(view)
 		c.Authority() // follows a rotation
 		if int(view.GossipKey().GetRemoved()) != view.RemovedCount() {
 			wake.Up(c.reconcile)
@@ -224,20 +229,19 @@ func (c *Cluster) watchPeers(ctx context.Context) error {
 }
 
 // known returns the contents for peers.json. A member that gossip has not seen since
-// startup keeps its entry, which may be newer than the state.
+// startup keeps its entry, which may be newer than the state. Ephemeral nodes have none: without
+// a tombstone, it would introduce one that has departed.
 func (c *Cluster) known(peers []Peer) []knownPeer {
 	gossiped := c.gossip.Peers()
 	view := c.View()
 	written := c.dir.peers()
 	var known []knownPeer
 	for _, p := range peers {
-		if p.Self {
+		m := view.Member(p.ID)
+		if p.Self || m == nil || m.Ephemeral() {
 			continue
 		}
-		k := knownPeer{ID: p.ID, Peer: p.PeerAddress}
-		if m := view.Member(p.ID); m != nil {
-			k.Gossip = m.GossipAddress
-		}
+		k := knownPeer{ID: p.ID, Peer: p.PeerAddress, Gossip: m.GossipAddress}
 		if h, ok := gossiped[p.ID]; ok {
 			k.Gossip = h.Address
 		} else if i := slices.IndexFunc(written, func(w knownPeer) bool { return w.ID == p.ID }); i >= 0 {

@@ -14,8 +14,11 @@ import (
 	"github.com/covey-dev/covey/internal/fsync"
 )
 
-// removedFile records a removal that this node's own state may never show.
-const removedFile = "removed"
+// These files record a removal or a departure that this node's own state may never show.
+const (
+	removedFile  = "removed"
+	departedFile = "departed"
+)
 
 // askIfRemoved asks members that this node has no contact with whether they have removed it. Having
 // a leader proves nothing, because the voters that a recovery has removed can elect one among
@@ -58,8 +61,11 @@ func (c *Cluster) watchRemoval(ctx context.Context) error {
 // markRemoved keeps the node from starting again, even where no member can tell it why.
 func (d *dataDir) markRemoved() error { return fsync.WriteFile(d.file(removedFile), nil) }
 
-// checkNotRemoved returns ErrRemoved after markRemoved.
+// checkNotRemoved returns ErrRemoved after markRemoved, and ErrDeparted after a departure.
 func (d *dataDir) checkNotRemoved() error {
+	if _, err := os.Stat(d.file(departedFile)); err == nil {
+		return fmt.Errorf("%s: %w", d.path, ErrDeparted)
+	}
 	if _, err := os.Stat(d.file(removedFile)); err == nil {
 		return fmt.Errorf("%s: %w", d.file(removedFile), ErrRemoved)
 	}

@@ -111,6 +111,7 @@ func (s *joinServer) Join(ctx context.Context, req *clusterpb.JoinRequest) (*clu
 		ClusterId:   string(s.c.id.Cluster),
 		Members:     s.c.seedMembers(),
 		Epoch:       *s.c.epoch.Load(),
+		Ephemeral:   res.GetEphemeral(),
 	}, nil
 }
 

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
@@ -44,7 +46,7 @@ func (c *Cluster) sign(ctx context.Context, req *clusterpb.SignRequest) (*cluste
 // askAnother reports whether another voter might succeed after err.
 func askAnother(err error) bool {
 	refused := errors.Is(err, ErrBadCredential) || errors.Is(err, ErrRemoved) || errors.Is(err, ErrDenied)
-	return !refused && !errors.Is(err, ErrNoDialBack)
+	return !refused && !errors.Is(err, ErrNoDialBack) && !errors.Is(err, errNotMember)
 }
 
 // signers returns the other voters, the leader first.
@@ -68,10 +70,9 @@ func (c *Cluster) signers() []state.NodeID {
 func (c *Cluster) signHere(ctx context.Context, req *clusterpb.SignRequest) (*clusterpb.SignResponse, error) {
 	switch kind := req.GetKind().(type) {
 	case *clusterpb.SignRequest_Join:
-		certificate, err := c.signJoin(ctx, kind.Join)
-		return &clusterpb.SignResponse{Certificate: certificate}, err
+		return c.signJoin(ctx, kind.Join)
 	case *clusterpb.SignRequest_Renew:
-		return c.signRenewal(kind.Renew)
+		return c.signRenewal(ctx, kind.Renew)
 	default:
 		return nil, fmt.Errorf("sign: unknown request: %w", ErrDenied)
 	}
@@ -80,7 +81,7 @@ func (c *Cluster) signHere(ctx context.Context, req *clusterpb.SignRequest) (*cl
 // signJoin adds a member and issues its certificate. Every step is idempotent, and a
 // token use is counted once per node. The node ID is derived from the key, so a token
 // cannot be used to impersonate a member.
-func (c *Cluster) signJoin(ctx context.Context, req *clusterpb.JoinRequest) ([]byte, error) {
+func (c *Cluster) signJoin(ctx context.Context, req *clusterpb.JoinRequest) (*clusterpb.SignResponse, error) {
 	node, err := pki.Requester(req.GetCsr())
 	if err != nil {
 		return nil, fmt.Errorf("join: %w: %w", ErrBadCredential, err)
@@ -106,10 +107,15 @@ func (c *Cluster) signJoin(ctx context.Context, req *clusterpb.JoinRequest) ([]b
 			return nil, err
 		}
 	}
+	member := proto.CloneOf(req.GetMember())
+	member.Ephemeral = token.Ephemeral
+	if old := view.Member(node); old != nil {
+		member.Ephemeral = old.Ephemeral()
+	}
 	ctx = WithActor(ctx, func() *clusterpb.Actor { return &clusterpb.Actor{Id: string(token.ID)} })
 	for _, command := range []*clusterpb.Command{
 		{Op: &clusterpb.Command_UseJoinToken{UseJoinToken: &clusterpb.UseJoinToken{Id: req.GetTokenId(), Node: string(node)}}},
-		{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: req.GetMember()}}},
+		{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: member}}},
 	} {
 		if command.GetPutMember() != nil && view.Member(node) != nil {
 			break // a retry; or a replay, which must not change the member's address
@@ -122,21 +128,30 @@ func (c *Cluster) signJoin(ctx context.Context, req *clusterpb.JoinRequest) ([]b
 			return nil, fmt.Errorf("join: %w: %w", ErrBadCredential, err)
 		}
 	}
-	c.log.Info().Str("peer", string(node)).Msg("node joined")
-	return c.issue(req.GetCsr(), node)
+	c.log.Info().Str("peer", string(node)).Str("name", member.GetName()).Str("token", string(token.ID)).Msg("node joined")
+	certificate, err := c.issue(req.GetCsr(), node)
+	return &clusterpb.SignResponse{Certificate: certificate, Ephemeral: member.GetEphemeral()}, err
 }
 
 // signRenewal renews the certificate of a member, or certifies that the node was removed.
-func (c *Cluster) signRenewal(req *clusterpb.RenewRequest) (*clusterpb.SignResponse, error) {
+func (c *Cluster) signRenewal(ctx context.Context, req *clusterpb.RenewRequest) (*clusterpb.SignResponse, error) {
 	node, err := pki.Requester(req.GetCsr())
+	if err != nil {
+		return nil, fmt.Errorf("renew: %w: %w", ErrBadCredential, err)
+	}
+	if errors.Is(c.admit(node), ErrUnknownNode) { // it may have just joined
+		if _, err := c.Consistent(ctx); err != nil {
+			return nil, fmt.Errorf("renew: look for node %s: %w", node, ErrTryAnother)
+		}
+	}
 	res := new(clusterpb.SignResponse)
-	switch view := c.View(); {
-	case err != nil:
-		err = fmt.Errorf("renew: %w: %w", ErrBadCredential, err)
-	case errors.Is(c.admit(node), ErrRemoved):
+	switch err = c.admit(node); {
+	case errors.Is(err, ErrRemoved):
 		res.Removal, err = c.Authority().SignRemoval(node)
-	case view.Member(node) == nil:
-		err = fmt.Errorf("renew: node %s is not a member: %w", node, ErrTryAnother)
+	case err != nil:
+		err = fmt.Errorf("renew %s: %w", node, errNotMember)
+	case c.View().Member(node) == nil:
+		err = fmt.Errorf("renew: node %s is not in the state yet: %w", node, ErrTryAnother)
 	default:
 		res.Certificate, err = c.issue(req.GetCsr(), node)
 	}
@@ -155,12 +170,12 @@ func (c *Cluster) issue(csr []byte, node state.NodeID) ([]byte, error) {
 	return certificate, nil
 }
 
-// seedMembers returns the members that a new node should contact, voters first.
+// seedMembers returns the permanent members that a new node should contact, voters first.
 func (c *Cluster) seedMembers() []*clusterpb.Member {
 	var known []*clusterpb.Member
 	peers := c.gossip.Peers()
 	for _, voting := range []bool{true, false} {
-		for _, m := range c.View().Members() {
+		for _, m := range c.View().PermanentMembers() {
 			if (m.Role == clusterpb.Role_ROLE_VOTER) != voting || len(known) >= maxSeedMembers {
 				continue
 			}

@@ -29,6 +29,15 @@ func (c *Cluster) answerStop(ctx context.Context, boot uint64) (struct{}, error)
 	return struct{}{}, nil
 }
 
+// forgetStops drops the notices of nodes that are no longer members.
+func (c *Cluster) forgetStops(view *state.View) {
+	for node := range c.stopNotices.Range {
+		if view.Member(node.(state.NodeID)) == nil {
+			c.stopNotices.Delete(node)
+		}
+	}
+}
+
 // Stopping reports whether a node has announced its stop and has not returned since. It does not block.
 func (c *Cluster) Stopping(node state.NodeID) bool {
 	if node == c.id.ID {

@@ -67,9 +67,7 @@ func (n *Node) applyFleet(view *state.View) {
 		nodes = append(nodes, scheduler.Node{Member: m, Usable: m.ID == n.cluster.ID() || n.cluster.Alive(m.ID) && !n.cluster.Draining(m.ID)})
 	}
 	n.sched.SetNodes(nodes)
-	for _, gone := range view.Tombstones() {
-		n.link.Forget(gone.ID)
-	}
+	n.link.Keep(func(node state.NodeID) bool { return view.Member(node) != nil })
 	n.exec.Reconcile(n.specs(view))
 	n.exec.UpdateNetwork(func(spec *executor.Spec) netpolicy.Policy {
 		app := state.AppName(spec.App)

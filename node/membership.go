@@ -15,10 +15,23 @@ import (
 )
 
 // checkDataDir decides whether this start creates, joins or resumes a cluster, and at which address.
-// It runs first and changes nothing, so that a node that cannot start fails at once.
+// It runs first, so that a node that cannot start fails at once. It changes nothing, except to
+// forget a departed node.
 func (n *Node) checkDataDir(ctx context.Context) error {
 	id, err := cluster.IDIn(n.cfg.DataDir)
 	token, tokenErr := readJoinToken(n.cfg.Join)
+	if errors.Is(err, cluster.ErrDeparted) && n.cfg.Join != "" {
+		if tokenErr != nil {
+			return tokenErr
+		} else if token.Cluster != id {
+			return fmt.Errorf("%s %w, %s; to join, use an empty data directory", n.cfg.DataDir, cluster.ErrForeign, id)
+		}
+		if err := cluster.Forget(n.cfg.DataDir); err != nil {
+			return err
+		}
+		n.log.Info().Msg("joining again as a new ephemeral node")
+		err = cluster.ErrNotInitialized
+	}
 	switch {
 	case err == nil:
 		if err := cluster.CheckBuild(ctx, n.cfg.forCluster()); err != nil {

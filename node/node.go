@@ -156,6 +156,14 @@ func (n *Node) onClose(name string, do func() error) {
 // blocks for up to about a minute. The node serves nothing until Run. The
 // caller must run or close it.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
+	n, err := start(ctx, cfg)
+	if errors.Is(err, cluster.ErrDeparted) { // it may only just have learned that
+		return start(ctx, cfg)
+	}
+	return n, err
+}
+
+func start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("node configuration: %w", err)
 	}

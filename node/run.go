@@ -10,14 +10,18 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/peernet"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/quota"
 )
 
-// ErrStartAgain is wrapped by the error of [Node.Run] if the node has stopped for a repair, which [Start] makes.
-var ErrStartAgain = raftgroup.ErrConflictingLog
+// StartsAgain reports whether [Start] mends the error with which [Node.Run] has returned. It
+// repairs a log, or joins a departed ephemeral node again.
+func StartsAgain(err error) bool {
+	return errors.Is(err, raftgroup.ErrConflictingLog) || errors.Is(err, cluster.ErrDeparted)
+}
 
 // layer is a group of tasks that stop together. Layers stop in the reverse order of
 // their start.

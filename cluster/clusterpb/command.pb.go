@@ -1288,8 +1288,10 @@ func (x *BootstrapCluster) GetClusterId() string {
 
 // PutMember adds a node as an observer, or updates what it reports about itself.
 type PutMember struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Member        *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Member *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	// Refuses a node that is not a member. The leader sets it for an ephemeral node, which may have just departed.
+	Existing      bool `protobuf:"varint,450,opt,name=existing,proto3" json:"existing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1331,7 +1333,15 @@ func (x *PutMember) GetMember() *Member {
 	return nil
 }
 
-// RemoveMember removes a node and permanently bars its ID.
+func (x *PutMember) GetExisting() bool {
+	if x != nil {
+		return x.Existing
+	}
+	return false
+}
+
+// RemoveMember removes a node and permanently bars its ID. An ephemeral node that no admin is
+// deleting departs instead, and leaves no record.
 type RemoveMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3545,9 +3555,10 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x0edaily_usage_ms\x18, \x01(\x03R\fdailyUsageMs\"7\n" +
 	"\x10BootstrapCluster\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\tR\tclusterIdJ\x04\b\x02\x10\x03\"=\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterIdJ\x04\b\x02\x10\x03\"Z\n" +
 	"\tPutMember\x120\n" +
-	"\x06member\x18\x01 \x01(\v2\x18.covey.cluster.v1.MemberR\x06member\"\x1e\n" +
+	"\x06member\x18\x01 \x01(\v2\x18.covey.cluster.v1.MemberR\x06member\x12\x1b\n" +
+	"\bexisting\x18\xc2\x03 \x01(\bR\bexisting\"\x1e\n" +
 	"\fRemoveMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"O\n" +
 	"\x0fPauseConnection\x12\x10\n" +

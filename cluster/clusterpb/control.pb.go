@@ -105,7 +105,9 @@ type JoinResponse struct {
 	// Members to contact first.
 	Members []*Member `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
 	// Identifies the log's history; see FollowRequest.
-	Epoch         string `protobuf:"bytes,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Epoch string `protobuf:"bytes,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// See Member.ephemeral.
+	Ephemeral     bool `protobuf:"varint,450,opt,name=ephemeral,proto3" json:"ephemeral,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -180,6 +182,13 @@ func (x *JoinResponse) GetEpoch() string {
 		return x.Epoch
 	}
 	return ""
+}
+
+func (x *JoinResponse) GetEphemeral() bool {
+	if x != nil {
+		return x.Ephemeral
+	}
+	return false
 }
 
 // RenewRequest comes from a node, whose ID derives from the key in the request.
@@ -812,7 +821,9 @@ type SignResponse struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Certificate []byte                 `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	// For a node that was removed, the CA's signature of that fact replaces the certificate.
-	Removal       []byte `protobuf:"bytes,240,opt,name=removal,proto3" json:"removal,omitempty"`
+	Removal []byte `protobuf:"bytes,240,opt,name=removal,proto3" json:"removal,omitempty"`
+	// For a join; see Member.ephemeral.
+	Ephemeral     bool `protobuf:"varint,450,opt,name=ephemeral,proto3" json:"ephemeral,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -859,6 +870,13 @@ func (x *SignResponse) GetRemoval() []byte {
 		return x.Removal
 	}
 	return nil
+}
+
+func (x *SignResponse) GetEphemeral() bool {
+	if x != nil {
+		return x.Ephemeral
+	}
+	return false
 }
 
 // StoreCAKeysRequest carries the CA key and the key-encryption key.
@@ -1582,7 +1600,7 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\tR\x06secret\x12\x10\n" +
 	"\x03csr\x18\x03 \x01(\fR\x03csr\x120\n" +
-	"\x06member\x18\x04 \x01(\v2\x18.covey.cluster.v1.MemberR\x06member\"\xd6\x01\n" +
+	"\x06member\x18\x04 \x01(\v2\x18.covey.cluster.v1.MemberR\x06member\"\xf5\x01\n" +
 	"\fJoinResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x1c\n" +
 	"\tauthority\x18\x02 \x03(\fR\tauthority\x12\x1d\n" +
@@ -1591,7 +1609,8 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x122\n" +
 	"\amembers\x18\x05 \x03(\v2\x18.covey.cluster.v1.MemberR\amembers\x12\x14\n" +
-	"\x05epoch\x18\x06 \x01(\tR\x05epoch\" \n" +
+	"\x05epoch\x18\x06 \x01(\tR\x05epoch\x12\x1d\n" +
+	"\tephemeral\x18\xc2\x03 \x01(\bR\tephemeral\" \n" +
 	"\fRenewRequest\x12\x10\n" +
 	"\x03csr\x18\x01 \x01(\fR\x03csr\"\xbd\x01\n" +
 	"\rRenewResponse\x12 \n" +
@@ -1625,10 +1644,11 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\vSignRequest\x123\n" +
 	"\x04join\x18\x01 \x01(\v2\x1d.covey.cluster.v1.JoinRequestH\x00R\x04join\x126\n" +
 	"\x05renew\x18\x02 \x01(\v2\x1e.covey.cluster.v1.RenewRequestH\x00R\x05renewB\x06\n" +
-	"\x04kind\"K\n" +
+	"\x04kind\"j\n" +
 	"\fSignResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x19\n" +
-	"\aremoval\x18\xf0\x01 \x01(\fR\aremoval\"K\n" +
+	"\aremoval\x18\xf0\x01 \x01(\fR\aremoval\x12\x1d\n" +
+	"\tephemeral\x18\xc2\x03 \x01(\bR\tephemeral\"K\n" +
 	"\x12StoreCAKeysRequest\x12#\n" +
 	"\rauthority_key\x18\x01 \x01(\fR\fauthorityKey\x12\x10\n" +
 	"\x03kek\x18\x02 \x01(\fR\x03kek\"\x15\n" +

@@ -277,6 +277,8 @@ type Member struct {
 	Labels map[string]string `protobuf:"bytes,16,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The node must not vote in any group. It changes like the labels.
 	NeverVote bool `protobuf:"varint,260,opt,name=never_vote,json=neverVote,proto3" json:"never_vote,omitempty"`
+	// The node only computes. Its join token decides that, for good.
+	Ephemeral bool `protobuf:"varint,450,opt,name=ephemeral,proto3" json:"ephemeral,omitempty"`
 	// Set by SetEventsVoter only.
 	EventsVoter bool        `protobuf:"varint,261,opt,name=events_voter,json=eventsVoter,proto3" json:"events_voter,omitempty"`
 	Network     NetworkMode `protobuf:"varint,60,opt,name=network,proto3,enum=covey.cluster.v1.NetworkMode" json:"network,omitempty"`
@@ -445,6 +447,13 @@ func (x *Member) GetLabels() map[string]string {
 func (x *Member) GetNeverVote() bool {
 	if x != nil {
 		return x.NeverVote
+	}
+	return false
+}
+
+func (x *Member) GetEphemeral() bool {
+	if x != nil {
+		return x.Ephemeral
 	}
 	return false
 }
@@ -2472,6 +2481,8 @@ type Token struct {
 	ExpiresUnixMs int64 `protobuf:"varint,8,opt,name=expires_unix_ms,json=expiresUnixMs,proto3" json:"expires_unix_ms,omitempty"`
 	// The hash of the CA that the token's text names, in hex. Empty for an access key.
 	CaHash string `protobuf:"bytes,240,opt,name=ca_hash,json=caHash,proto3" json:"ca_hash,omitempty"`
+	// The nodes that join with it are ephemeral, and give their use back when they depart. Join tokens only.
+	Ephemeral bool `protobuf:"varint,450,opt,name=ephemeral,proto3" json:"ephemeral,omitempty"`
 	// Number of nodes that may join with it; 0 means unlimited. Join tokens only.
 	Uses uint32 `protobuf:"varint,9,opt,name=uses,proto3" json:"uses,omitempty"`
 	// Nodes that joined with it, if uses is bounded.
@@ -2576,6 +2587,13 @@ func (x *Token) GetCaHash() string {
 		return x.CaHash
 	}
 	return ""
+}
+
+func (x *Token) GetEphemeral() bool {
+	if x != nil {
+		return x.Ephemeral
+	}
+	return false
 }
 
 func (x *Token) GetUses() uint32 {
@@ -3232,9 +3250,11 @@ type GossipKey struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Fingerprint []byte                 `protobuf:"bytes,1,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	// How many nodes had been removed when the key was created. None of them knows it.
-	Removed       uint32 `protobuf:"varint,2,opt,name=removed,proto3" json:"removed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Removed uint32 `protobuf:"varint,2,opt,name=removed,proto3" json:"removed,omitempty"`
+	// When the first ephemeral node that knows the key departed, or 0. Set by the state machine.
+	DepartedUnixMs int64 `protobuf:"varint,450,opt,name=departed_unix_ms,json=departedUnixMs,proto3" json:"departed_unix_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GossipKey) Reset() {
@@ -3281,11 +3301,18 @@ func (x *GossipKey) GetRemoved() uint32 {
 	return 0
 }
 
+func (x *GossipKey) GetDepartedUnixMs() int64 {
+	if x != nil {
+		return x.DepartedUnixMs
+	}
+	return 0
+}
+
 var File_cluster_clusterpb_model_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\n" +
-	"\x1dcluster/clusterpb/model.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\"\xf2\x06\n" +
+	"\x1dcluster/clusterpb/model.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\"\x91\a\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -3308,7 +3335,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x0ejoined_unix_ms\x18\x0f \x01(\x03R\fjoinedUnixMs\x12<\n" +
 	"\x06labels\x18\x10 \x03(\v2$.covey.cluster.v1.Member.LabelsEntryR\x06labels\x12\x1e\n" +
 	"\n" +
-	"never_vote\x18\x84\x02 \x01(\bR\tneverVote\x12\"\n" +
+	"never_vote\x18\x84\x02 \x01(\bR\tneverVote\x12\x1d\n" +
+	"\tephemeral\x18\xc2\x03 \x01(\bR\tephemeral\x12\"\n" +
 	"\fevents_voter\x18\x85\x02 \x01(\bR\veventsVoter\x127\n" +
 	"\anetwork\x18< \x01(\x0e2\x1d.covey.cluster.v1.NetworkModeR\anetwork\x12\x1c\n" +
 	"\taddresses\x18= \x03(\tR\taddresses\x1a;\n" +
@@ -3516,7 +3544,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\tWarmShare\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1c\n" +
 	"\tinstances\x18\x02 \x01(\rR\tinstances\x12\x14\n" +
-	"\x05spare\x18\x03 \x01(\bR\x05spare\"\x9c\x03\n" +
+	"\x05spare\x18\x03 \x01(\bR\x05spare\"\xbb\x03\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12/\n" +
@@ -3526,7 +3554,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\vdescription\x18\x06 \x01(\tR\vdescription\x12&\n" +
 	"\x0fcreated_unix_ms\x18\a \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fexpires_unix_ms\x18\b \x01(\x03R\rexpiresUnixMs\x12\x18\n" +
-	"\aca_hash\x18\xf0\x01 \x01(\tR\x06caHash\x12\x12\n" +
+	"\aca_hash\x18\xf0\x01 \x01(\tR\x06caHash\x12\x1d\n" +
+	"\tephemeral\x18\xc2\x03 \x01(\bR\tephemeral\x12\x12\n" +
 	"\x04uses\x18\t \x01(\rR\x04uses\x12\x17\n" +
 	"\aused_by\x18\n" +
 	" \x03(\tR\x06usedBy\x12\x16\n" +
@@ -3581,10 +3610,11 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\aretired\x18\x04 \x03(\fR\aretired\"I\n" +
 	"\tAuthority\x12\x14\n" +
 	"\x05chain\x18\x01 \x03(\fR\x05chain\x12&\n" +
-	"\x0fchanged_unix_ms\x18\x02 \x01(\x03R\rchangedUnixMs\"G\n" +
+	"\x0fchanged_unix_ms\x18\x02 \x01(\x03R\rchangedUnixMs\"r\n" +
 	"\tGossipKey\x12 \n" +
 	"\vfingerprint\x18\x01 \x01(\fR\vfingerprint\x12\x18\n" +
-	"\aremoved\x18\x02 \x01(\rR\aremoved*Q\n" +
+	"\aremoved\x18\x02 \x01(\rR\aremoved\x12)\n" +
+	"\x10departed_unix_ms\x18\xc2\x03 \x01(\x03R\x0edepartedUnixMs*Q\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rROLE_OBSERVER\x10\x01\x12\x10\n" +

@@ -109,6 +109,17 @@ func (f *Fleet) Bootstrap() *Node {
 // Join creates and starts another node.
 func (f *Fleet) Join() *Node {
 	f.t.Helper()
+	return f.join((*cluster.Cluster).CreateJoinToken)
+}
+
+// JoinEphemeral creates and starts an ephemeral node.
+func (f *Fleet) JoinEphemeral() *Node {
+	f.t.Helper()
+	return f.join((*cluster.Cluster).CreateEphemeralToken)
+}
+
+func (f *Fleet) join(create func(*cluster.Cluster, context.Context, time.Duration, int) (string, error)) *Node {
+	f.t.Helper()
 	var token string
 	testenv.Eventually(f.t, "create a join token", func() (err error) {
 		up := f.Up()
@@ -117,10 +128,16 @@ func (f *Fleet) Join() *Node {
 		}
 		ctx, cancel := context.WithTimeout(f.t.Context(), 5*time.Second)
 		defer cancel()
-		token, err = up[max(slices.IndexFunc(up, func(n *Node) bool { return n.Cluster().KEK() != nil }), 0)].Cluster().CreateJoinToken(ctx, time.Hour, 1)
+		voter := up[max(slices.IndexFunc(up, func(n *Node) bool { return n.Cluster().KEK() != nil }), 0)]
+		token, err = create(voter.Cluster(), ctx, time.Hour, 1)
 		return err
 	})
-	n := f.add()
+	return f.JoinWith(f.add(), token)
+}
+
+// JoinWith joins an uninitialized node with a token, and starts it.
+func (f *Fleet) JoinWith(n *Node, token string) *Node {
+	f.t.Helper()
 	ctx, cancel := context.WithTimeout(f.t.Context(), testenv.Timeout)
 	defer cancel()
 	if err := cluster.Join(ctx, n.Config(), token); err != nil {
@@ -216,7 +233,7 @@ func (f *Fleet) settled() error {
 				return fmt.Errorf("node %d has no address for %s", n.Number, m.ID)
 			}
 		}
-		if want := wantVoters(members); voters != want {
+		if want := wantVoters(len(view.PermanentMembers())); voters != want {
 			return fmt.Errorf("node %d sees %d voters among %d members, want %d", n.Number, voters, members, want)
 		}
 		if n.Cluster().Leader() == "" {

@@ -18,7 +18,7 @@ func (v *View) RotatingCA() bool { return len(v.authority.GetChain()) > 1 }
 // GossipKey returns nil until the first node is removed. The caller must not modify the result.
 func (v *View) GossipKey() *clusterpb.GossipKey { return v.gossipKey }
 
-// RemovedCount returns how many nodes have ever been removed.
+// RemovedCount returns how many nodes have ever been barred. Departed ones do not count.
 func (v *View) RemovedCount() int { return v.removed.Len() }
 
 // putAuthority begins a rotation from the current CA, or finishes the one that has begun.

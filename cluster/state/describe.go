@@ -35,7 +35,7 @@ var descriptions = map[protoreflect.Name]description{
 	"update_member":     {"update", "", "node/${id}", "set_labels remove_labels never_vote"},
 	"set_voters":        {"put", "", "voters", "voters"},
 	"pause_connection":  {"pause", "${app}", "connection/${name}", ""},
-	"put_token":         {"create", "${token.app}", "token/${token.id}", "token.kind token.scopes token.uses token.description"},
+	"put_token":         {"create", "${token.app}", "token/${token.id}", "token.kind token.ephemeral token.scopes token.uses token.description"},
 	"revoke_token":      {"delete", "", "token/${id}", ""},
 	"put_network_rules": {"put", "", "network", "default ceiling private"},
 	"record_collection": bookkeeping,
@@ -136,7 +136,16 @@ func refine(before *View, cmd *clusterpb.Command, r *clusterpb.AuditRecord) bool
 	}
 	switch op := cmd.GetOp().(type) {
 	case *clusterpb.Command_PutMember: // a member describes itself again at each start
+		if op.PutMember.GetMember().GetEphemeral() {
+			r.Action = auditArrive
+		}
 		return before.Member(NodeID(op.PutMember.GetMember().GetId())) == nil
+	case *clusterpb.Command_RemoveMember:
+		m := before.Member(NodeID(node))
+		if m != nil && m.Ephemeral() && !m.Leaving {
+			r.Action = auditDepart
+		}
+		return m != nil || cmd.GetActor() != nil // the leader and a departing node may both propose it
 	case *clusterpb.Command_UseJoinToken: // PutMember follows
 		return r.GetOutcome() != AuditOK
 	case *clusterpb.Command_PutAdvisories: // otherwise it ends a rescan

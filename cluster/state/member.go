@@ -46,8 +46,8 @@ type Member struct {
 	Role clusterpb.Role
 	// EventsVoter is set while the node votes in the events group, and shortly before and after.
 	EventsVoter bool
-	// NeverVote bars the node from voting, and so from the cluster's keys.
-	NeverVote bool
+	// Kind limits the node's role, and says whether it stores data.
+	Kind NodeKind
 	// Draining members get no shares.
 	Draining bool
 	// Leaving members are being deleted. They are also draining, and get no new blobs.
@@ -127,7 +127,7 @@ func memberFromPB(p *clusterpb.Member) *Member {
 		Runtimes: p.GetRuntimes(), SandboxLevel: int(p.GetSandboxLevel()), Network: p.GetNetwork(), Addresses: p.GetAddresses(),
 		Role: p.GetRole(), Draining: p.GetDraining(), Leaving: p.GetLeaving(), Features: p.GetFeatures(),
 		Labels: p.GetLabels(), Versions: p.GetVersions(), Joined: fromMillis(p.GetJoinedUnixMs()),
-		EventsVoter: p.GetEventsVoter(), NeverVote: p.GetNeverVote(),
+		EventsVoter: p.GetEventsVoter(), Kind: kindOf(p),
 	}
 }
 
@@ -138,7 +138,8 @@ func (m *Member) toPB() *clusterpb.Member {
 		Os: m.OS, Arch: m.Arch, Cpus: uint32(m.CPUs), MemoryBytes: m.MemoryBytes,
 		Runtimes: m.Runtimes, SandboxLevel: uint32(m.SandboxLevel), Network: m.Network, Addresses: m.Addresses,
 		Role: m.Role, Draining: m.Draining, Leaving: m.Leaving, Features: m.Features, JoinedUnixMs: millis(m.Joined),
-		Labels: m.Labels, Versions: m.Versions, EventsVoter: m.EventsVoter, NeverVote: m.NeverVote,
+		Labels: m.Labels, Versions: m.Versions, EventsVoter: m.EventsVoter,
+		NeverVote: m.Kind == NonVotingNode, Ephemeral: m.Ephemeral(),
 	}
 }
 
@@ -149,8 +150,12 @@ func noMember(id NodeID) *clusterpb.Refusal {
 
 // putMember adds or updates a node. It always refuses a removed ID, so that a wiped or
 // stolen disk cannot vote twice.
-func (tx txn) putMember(p *clusterpb.Member) *clusterpb.Refusal {
+func (tx txn) putMember(op *clusterpb.PutMember) *clusterpb.Refusal {
+	p := op.GetMember()
 	id := NodeID(p.GetId())
+	if op.GetExisting() && tx.Member(id) == nil {
+		return noMember(id)
+	}
 	if tx.Removed(id) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_REMOVED,
 			"node id %s was removed from this cluster and cannot be reused: join with an empty data directory", id)
@@ -170,7 +175,7 @@ func (tx txn) putMember(p *clusterpb.Member) *clusterpb.Refusal {
 		m.Leaving = old.Leaving
 		m.Joined = old.Joined
 		m.Labels = old.Labels
-		m.NeverVote = old.NeverVote
+		m.Kind = old.Kind
 		m.EventsVoter = old.EventsVoter
 	} else if tx.members.Len() >= int(tx.bounds.GetMembers()) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d members", tx.bounds.GetMembers())
@@ -179,7 +184,7 @@ func (tx txn) putMember(p *clusterpb.Member) *clusterpb.Refusal {
 	return nil
 }
 
-// removeMember removes a node and is idempotent. The node's shares harmlessly remain in
+// removeMember removes a node, and is idempotent for one that it bars. The node's shares harmlessly remain in
 // assignments until the planner recomputes them.
 func (tx txn) removeMember(id NodeID) *clusterpb.Refusal {
 	m := tx.Member(id)
@@ -190,7 +195,11 @@ func (tx txn) removeMember(id NodeID) *clusterpb.Refusal {
 		return noMember(id)
 	}
 	tx.members = tx.members.Delete([]byte(id))
-	tx.removed = tx.removed.Insert([]byte(id), &Tombstone{ID: id, Name: m.Name, Removed: tx.Time()})
+	if m.Ephemeral() && !m.Leaving {
+		tx.depart(id)
+	} else {
+		tx.removed = tx.removed.Insert([]byte(id), &Tombstone{ID: id, Name: m.Name, Removed: tx.Time()})
+	}
 	// A removed node cannot connect, so it sends no more usage reports.
 	tx.marks = tx.marks.DeletePrefix([]byte(string(id) + "/"))
 	return nil
@@ -222,11 +231,11 @@ func (tx txn) setDraining(op *clusterpb.SetDraining) *clusterpb.Refusal {
 
 // checkOtherVoter refuses unless another node can take a node's vote.
 func (tx txn) checkOtherVoter(id NodeID) *clusterpb.Refusal {
-	others := slices.DeleteFunc(tx.Members(), func(m *Member) bool { return m.ID == id || m.Leaving })
+	others := slices.DeleteFunc(tx.PermanentMembers(), func(m *Member) bool { return m.ID == id || m.Leaving })
 	switch {
 	case len(others) == 0:
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "no other node would be left; join one first")
-	case !slices.ContainsFunc(others, func(m *Member) bool { return !m.NeverVote }):
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "no other permanent node would be left; join one first")
+	case !slices.ContainsFunc(others, (*Member).MayVote):
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "no other node may vote; join one, or run `covey node update %s --never-vote=false`", others[0].Name)
 	}
 	return nil
@@ -244,8 +253,14 @@ func (tx txn) updateMember(op *clusterpb.UpdateMember) *clusterpb.Refusal {
 	if limit := int(tx.bounds.GetNodeLabels()); len(m.Labels) > max(limit, len(old.Labels)) {
 		return invalid("labels: %d labels, at most %d are allowed", len(m.Labels), limit)
 	}
-	if op.NeverVote != nil {
-		m.NeverVote = op.GetNeverVote()
+	switch {
+	case op.NeverVote == nil:
+	case m.Ephemeral():
+		return invalid("%s is ephemeral, so it never votes; to keep the machine, join it with a token that is not ephemeral", m.Name)
+	case op.GetNeverVote():
+		m.Kind = NonVotingNode
+	default:
+		m.Kind = VotingNode
 	}
 	tx.setMember(&m)
 	if op.GetNeverVote() {

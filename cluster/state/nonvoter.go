@@ -21,6 +21,9 @@ func (v *View) FromNonVoter(node NodeID, cmd *clusterpb.Command, now time.Time) 
 		return errors.New("only a voter may propose this command")
 	}
 	cmd.Node = string(node)
+	if op := cmd.GetPutMember(); op != nil { // after its departure, it could add itself as a permanent node
+		op.Existing = m.Ephemeral()
+	}
 	if cmd.Actor != nil {
 		cmd.Actor.Admin = false
 		cmd.Actor.Unverified = true
@@ -59,8 +62,8 @@ func (v *View) nonVoterMay(m *Member, cmd *clusterpb.Command) bool {
 		return op.RecordUsage.GetNode() == self
 	case *clusterpb.Command_SetEventsVoter:
 		return m.EventsVoter
-	case *clusterpb.Command_RemoveMember: // an admin has begun its deletion
-		return op.RemoveMember.GetId() == self && m.Leaving
+	case *clusterpb.Command_RemoveMember: // an admin has begun its deletion, or it departs
+		return op.RemoveMember.GetId() == self && (m.Leaving || m.Ephemeral())
 	case *clusterpb.Command_Put:
 		if _, r := unwrap(op.Put.GetResource()); r != nil {
 			if row, ok := r.(*clusterpb.Backups); ok {

@@ -28,6 +28,8 @@ type Token struct {
 	LastUsed time.Time
 	// CAHash names the CA that the holder of an API or join token trusts.
 	CAHash string
+	// Ephemeral makes the nodes that join with it ephemeral. Each gives its use back when it departs.
+	Ephemeral bool
 	// Uses is how many nodes may join with it; 0 means any number.
 	Uses int
 	// UsedBy lists the nodes that joined with the token. It is kept only if Uses is
@@ -58,7 +60,7 @@ func tokenFromPB(p *clusterpb.Token) *Token {
 	k := &Token{
 		ID: TokenID(p.GetId()), Kind: p.GetKind(), Scopes: p.GetScopes(), App: AppName(p.GetApp()),
 		Description: p.GetDescription(), Created: fromMillis(p.GetCreatedUnixMs()),
-		Expires: fromMillis(p.GetExpiresUnixMs()), Uses: int(p.GetUses()),
+		Expires: fromMillis(p.GetExpiresUnixMs()), Uses: int(p.GetUses()), Ephemeral: p.GetEphemeral(),
 		Sealed: p.GetSealed(), LastUsed: fromMillis(p.GetLastUsedUnixMs()), CAHash: p.GetCaHash(),
 	}
 	copy(k.Hash[:], p.GetHash())
@@ -72,7 +74,7 @@ func (k *Token) toPB() *clusterpb.Token {
 	p := &clusterpb.Token{
 		Id: string(k.ID), Sealed: k.Sealed, Kind: k.Kind, Scopes: k.Scopes, App: string(k.App),
 		Description: k.Description, CreatedUnixMs: millis(k.Created), ExpiresUnixMs: millis(k.Expires),
-		Uses: uint32(k.Uses), LastUsedUnixMs: millis(k.LastUsed), CaHash: k.CAHash,
+		Uses: uint32(k.Uses), LastUsedUnixMs: millis(k.LastUsed), CaHash: k.CAHash, Ephemeral: k.Ephemeral,
 	}
 	if k.hashed() {
 		p.Hash = k.Hash[:]
@@ -148,6 +150,8 @@ func (tx txn) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXPIRED, "the join token expired at %s", k.Expires.Format("2006-01-02 15:04:05Z"))
 	case slices.Contains(k.UsedBy, node):
 		return nil
+	case !k.Admits(node) && k.Ephemeral:
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the join token admits %d nodes at a time; wait until one has left, or create a token without --uses", k.Uses)
 	case !k.Admits(node):
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXPIRED, "the join token has reached its limit of %d uses; create another with `covey token create --kind join --uses N`", k.Uses)
 	}
@@ -222,6 +226,7 @@ func checkToken(t *clusterpb.Token) error {
 	for _, s := range t.GetScopes() {
 		p.check(s != clusterpb.Scope_SCOPE_UNSPECIFIED && clusterpb.Scope_name[int32(s)] != "", "unknown scope %d", s)
 	}
+	p.check(!t.GetEphemeral() || t.GetKind() == clusterpb.TokenKind_TOKEN_KIND_JOIN, "only a join token can be ephemeral")
 	hash := len(t.GetHash())
 	sealed := len(t.GetSealed())
 	if t.GetKind() != clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY {

@@ -197,6 +197,10 @@ func (n *fakeNode) CreateJoinToken(_ context.Context, ttl time.Duration, uses in
 	return fmt.Sprintf("K10-%v-%d", ttl, uses), nil
 }
 
+func (n *fakeNode) CreateEphemeralToken(_ context.Context, ttl time.Duration, uses int) (string, error) {
+	return fmt.Sprintf("K10-ephemeral-%v-%d", ttl, uses), nil
+}
+
 func (n *fakeNode) Propose(_ context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error) {
 	if n.propose != nil {
 		return nil, n.propose

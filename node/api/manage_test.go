@@ -258,6 +258,13 @@ func TestTokensAreMadeShownOnceAndRevoked(t *testing.T) {
 	if join.Token != "K10-1h0m0s-2" {
 		t.Errorf("join token %q", join.Token)
 	}
+	join = into[wire.JoinToken](t, do(s, "POST", "/v1/join-tokens", n.admin, `{"ephemeral":true}`), http.StatusCreated)
+	if join.Token != "K10-ephemeral-24h0m0s-0" {
+		t.Errorf("ephemeral token %q", join.Token)
+	}
+	if w := do(s, "POST", "/v1/join-tokens", n.admin, `{"ttl_ms":2592000000}`); w.Code != http.StatusBadRequest {
+		t.Errorf("a token for 30 days must not be cut short in silence: %d", w.Code)
+	}
 }
 
 func TestNodesAreFoundByIDOrName(t *testing.T) {

@@ -5235,8 +5235,15 @@ components:
     JoinTokenRequest:
       description: JoinTokenRequest asks for a token that lets machines join the cluster.
       properties:
-        ttl_ms: {description: '`ttl_ms` is its lifetime; default one hour.', type: integer}
-        uses: {description: '`uses` is how many nodes may join with it; default one.', type: integer}
+        ephemeral:
+          description: '`ephemeral` admits nodes that only compute. They hold no data, and leave the cluster when they stop.'
+          type: boolean
+        ttl_ms:
+          description: '`ttl_ms` is its lifetime; default one hour, or a day if it is ephemeral.'
+          type: integer
+        uses:
+          description: '`uses` is how many nodes may join with it; default one. For an ephemeral token, it is how many may be members at a time; default any number.'
+          type: integer
       type: object
     Lag:
       description: Lag describes a member of a Raft group that is catching up.
@@ -5400,6 +5407,7 @@ components:
         app: {type: string}
         created: {format: date-time, type: string}
         description: {type: string}
+        ephemeral: {description: '`ephemeral` marks a join token for ephemeral nodes.', type: boolean}
         expires: {description: '`expires` is zero if the token never expires.', format: date-time, type: string}
         id: {type: string}
         kind: {type: string}
@@ -5471,7 +5479,7 @@ components:
         os: {type: string}
         peer: {description: '`api`, `peer` and `gossip` are the advertised addresses.', type: string}
         queued: {type: integer}
-        role: {description: '`role` is "voter", "standby" or "observer".', type: string}
+        role: {description: '`role` is "voter", "standby", "observer" or "ephemeral".', type: string}
         runtimes: {items: {type: string}, type: array}
         sandbox:
           description: '`sandbox` is the node''s sandbox level. `warnings` lists missing capabilities.'
@@ -6269,7 +6277,9 @@ components:
     Status:
       description: Status describes the cluster as seen by the responding node.
       properties:
-        alive: {description: '`voters`, `standbys`, `observers` and `alive` count nodes.', type: integer}
+        alive:
+          description: '`voters`, `standbys`, `observers`, `ephemeral` and `alive` count nodes.'
+          type: integer
         apps: {type: integer}
         blob_store:
           $ref: '#/components/schemas/BlobStoreStatus'
@@ -6286,6 +6296,9 @@ components:
         data:
           $ref: '#/components/schemas/DataStatus'
           description: '`data` is absent if the leader could not count the copies in time.'
+        ephemeral:
+          description: '`voters`, `standbys`, `observers`, `ephemeral` and `alive` count nodes.'
+          type: integer
         fault_tolerance:
           description: '`fault_tolerance` is how many more nodes may fail, whichever they are, before one of the `groups` loses its quorum or a blob its last copy.'
           type: integer
@@ -6313,7 +6326,9 @@ components:
           description: '`notes` mention what is no problem of the cluster, such as a durable execution that has failed.'
           items: {type: string}
           type: array
-        observers: {description: '`voters`, `standbys`, `observers` and `alive` count nodes.', type: integer}
+        observers:
+          description: '`voters`, `standbys`, `observers`, `ephemeral` and `alive` count nodes.'
+          type: integer
         problems:
           description: '`problems` lists what is wrong, the most urgent first. `warnings` has the same as lines of text.'
           items: {$ref: '#/components/schemas/Alert'}
@@ -6323,9 +6338,13 @@ components:
           description: '`may_restart` reports whether any one node can restart now without an interruption. If not, `restart_blocker` says why.'
           type: string
         role: {type: string}
-        standbys: {description: '`voters`, `standbys`, `observers` and `alive` count nodes.', type: integer}
+        standbys:
+          description: '`voters`, `standbys`, `observers`, `ephemeral` and `alive` count nodes.'
+          type: integer
         started: {format: date-time, type: string}
-        voters: {description: '`voters`, `standbys`, `observers` and `alive` count nodes.', type: integer}
+        voters:
+          description: '`voters`, `standbys`, `observers`, `ephemeral` and `alive` count nodes.'
+          type: integer
         warnings:
           description: '`problems` lists what is wrong, the most urgent first. `warnings` has the same as lines of text.'
           items: {type: string}
@@ -6556,6 +6575,7 @@ components:
         app: {type: string}
         created: {format: date-time, type: string}
         description: {type: string}
+        ephemeral: {description: '`ephemeral` marks a join token for ephemeral nodes.', type: boolean}
         expires: {description: '`expires` is zero if the token never expires.', format: date-time, type: string}
         id: {type: string}
         kind: {type: string}

@@ -35,7 +35,7 @@ func checkCluster(f clusterFacts) (c checks) {
 	c.data(f)
 	c = append(c, f.reported...)
 	c.groups(f) // after the nodes, whose own checks name the cause
-	c.voters(f.status, f.view.Members())
+	c.voters(f.status, f.view.PermanentMembers())
 	c.builds(f.status.Builds)
 	if f.view.RotatingCA() {
 		began := time.UnixMilli(f.view.Authority().GetChangedUnixMs()).UTC().Format(time.DateOnly)
@@ -121,7 +121,7 @@ func (c *checks) data(f clusterFacts) {
 func (c *checks) voters(s wire.Status, members []*state.Member) {
 	mayVote := 0
 	for _, m := range members {
-		if !m.NeverVote {
+		if m.MayVote() {
 			mayVote++
 		} else if m.Role == clusterpb.Role_ROLE_VOTER || m.EventsVoter {
 			c.add("voters", wire.Warning, m.Name+" is barred from voting, but still votes", "if this lasts, join a node that can take its vote")

@@ -169,7 +169,7 @@ func ignoredFlags(cfg *Config, self *state.Member) (flags string) {
 			flags += " --node-label " + name + "=" + cfg.Labels[name]
 		}
 	}
-	if cfg.NeverVote && !self.NeverVote {
+	if cfg.NeverVote && self.MayVote() {
 		flags += " --never-vote"
 	}
 	return flags

@@ -50,15 +50,18 @@ func (in *Inspector) Nodes(ctx context.Context) []wire.NodeStatus {
 // memberStatus returns the part of a node's status that is in the replicated state.
 func memberStatus(m *state.Member) wire.NodeStatus {
 	return wire.NodeStatus{
-		ID: string(m.ID), Name: m.Name, Role: roleName(m.Role), NeverVote: m.NeverVote, Draining: m.Draining, Leaving: m.Leaving,
+		ID: string(m.ID), Name: m.Name, Role: roleName(m), NeverVote: m.Kind == state.NonVotingNode, Draining: m.Draining, Leaving: m.Leaving,
 		API: m.APIAddress, Peer: m.PeerAddress, Gossip: m.GossipAddress, OS: m.OS, Arch: m.Arch, CPUs: m.CPUs,
 		Runtimes: withVersions(m.Runtimes, m.Versions), Sandbox: sandbox.Level(m.SandboxLevel).String(), MemoryBytes: int64(m.MemoryBytes), Joined: m.Joined,
 		Labels: m.Labels, Network: strings.ToLower(strings.TrimPrefix(m.Network.String(), "NETWORK_MODE_")),
 	}
 }
 
-func roleName(r clusterpb.Role) string {
-	return strings.ToLower(strings.TrimPrefix(r.String(), "ROLE_"))
+func roleName(m *state.Member) string {
+	if m.Ephemeral() {
+		return wire.RoleEphemeral
+	}
+	return strings.ToLower(strings.TrimPrefix(m.Role.String(), "ROLE_"))
 }
 
 // nodeStatus is what a node reports about itself.
@@ -151,10 +154,12 @@ func (in *Inspector) summary(view *state.View) wire.Status {
 		if string(m.ID) == s.Leader {
 			s.LeaderName = m.Name
 		}
-		switch m.Role {
-		case clusterpb.Role_ROLE_VOTER:
+		switch {
+		case m.Ephemeral():
+			s.Ephemeral++
+		case m.Role == clusterpb.Role_ROLE_VOTER:
 			s.Voters++
-		case clusterpb.Role_ROLE_STANDBY:
+		case m.Role == clusterpb.Role_ROLE_STANDBY:
 			s.Standbys++
 		default:
 			s.Observers++
@@ -163,7 +168,7 @@ func (in *Inspector) summary(view *state.View) wire.Status {
 			s.Alive++
 		}
 		if m.ID == in.cluster.ID() {
-			s.Role = roleName(m.Role)
+			s.Role = roleName(m)
 		}
 	}
 	return s
@@ -177,9 +182,9 @@ func (in *Inspector) sumBlobStore(nodes []query.Result[nodeStatus]) *wire.BlobSt
 	}
 	sum := &wire.BlobStoreStatus{URL: own.URL}
 	for _, r := range nodes {
-		if s := r.Reply.BlobStore; s == nil {
+		if s := r.Reply.BlobStore; s == nil && !r.Member.Ephemeral() {
 			sum.Unreported++
-		} else {
+		} else if s != nil {
 			sum.CachedBytes = sum.CachedBytes + s.CachedBytes
 			sum.Pending = sum.Pending + s.Pending
 			sum.PendingBytes = sum.PendingBytes + s.PendingBytes

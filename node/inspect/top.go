@@ -31,7 +31,7 @@ func (w *topWatch) report() wire.Top {
 			out.Leader = m.Name
 		}
 		node := wire.TopNode{
-			ID: string(m.ID), Name: m.Name, Role: roleName(m.Role), Leader: m.ID == leader,
+			ID: string(m.ID), Name: m.Name, Role: roleName(m), Leader: m.ID == leader,
 			Alive: c.Alive(m.ID), Draining: m.Draining,
 		}
 		if node.Alive {

@@ -158,7 +158,7 @@ func (r *Retirer) Drain(ctx context.Context, node state.NodeID, on bool) error {
 	if err := c.SetDraining(ctx, node, on); err != nil || !on {
 		return err
 	}
-	members := c.View().Members()
+	members := c.View().PermanentMembers()
 	if len(members) > 1 && !slices.ContainsFunc(members, func(m *state.Member) bool { return m.ID != node && m.Role == clusterpb.Role_ROLE_VOTER }) {
 		if err := c.Release(ctx, node, false); !errors.Is(err, cluster.ErrWouldLoseQuorum) {
 			return err
@@ -287,13 +287,13 @@ func (r *Retirer) Release(ctx context.Context, node state.NodeID, dryRun bool) e
 	c := r.cfg.Cluster
 	view := c.View()
 	var down []string
-	for _, other := range view.Members() {
+	for _, other := range view.PermanentMembers() {
 		if other.ID != node && !c.Alive(other.ID) {
 			down = append(down, string(other.ID))
 		}
 	}
 	// If no other node may vote, the state refuses the change, and says why.
-	if !slices.ContainsFunc(view.Members(), func(m *state.Member) bool { return m.ID != node && !m.NeverVote }) {
+	if !slices.ContainsFunc(view.Members(), func(m *state.Member) bool { return m.ID != node && m.MayVote() }) {
 		return nil
 	}
 	for begun := time.Now(); ; {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client"
@@ -89,6 +90,17 @@ func config(t testing.TB, name string, skew *clock.Skewed) node.Config {
 // Add starts one more node.
 func (c *Cluster) Add() *Node {
 	c.t.Helper()
+	return c.add(c.JoinToken)
+}
+
+// AddEphemeral starts an ephemeral node. Its Stop departs, and its next Start joins with a new ID.
+func (c *Cluster) AddEphemeral() *Node {
+	c.t.Helper()
+	return c.add(func() string { return c.token((*cluster.Cluster).CreateEphemeralToken) })
+}
+
+func (c *Cluster) add(token func() string) *Node {
+	c.t.Helper()
 	testenv.Nodes(c.t, len(c.Nodes)+1)
 	skew := &clock.Skewed{}
 	n := &Node{Config: config(c.t, fmt.Sprintf("node-%d", len(c.Nodes)+1), skew), Clock: skew, t: c.t}
@@ -98,7 +110,7 @@ func (c *Cluster) Add() *Node {
 	if len(c.Nodes) == 0 {
 		n.Config.Init = true
 	} else {
-		n.Config.Join = c.JoinToken()
+		n.Config.Join = token()
 	}
 	n.Start()
 	if len(c.Nodes) == 0 {
@@ -115,10 +127,15 @@ func (c *Cluster) Add() *Node {
 }
 
 // JoinToken creates a join token on the leader, and waits for one.
-func (c *Cluster) JoinToken() (token string) {
+func (c *Cluster) JoinToken() string {
+	c.t.Helper()
+	return c.token((*cluster.Cluster).CreateJoinToken)
+}
+
+func (c *Cluster) token(create func(*cluster.Cluster, context.Context, time.Duration, int) (string, error)) (token string) {
 	c.t.Helper()
 	testenv.Eventually(c.t, "create a join token", func() (err error) {
-		token, err = c.Leader().Cluster().CreateJoinToken(c.t.Context(), time.Hour, 0)
+		token, err = create(c.Leader().Cluster(), c.t.Context(), time.Hour, 0)
 		return err
 	})
 	return token
@@ -212,7 +229,9 @@ func (n *Node) Start() {
 	n.done = done
 	n.mu.Unlock()
 	n.Config.Init = false
-	n.Config.Join = ""
+	if !started.Cluster().Ephemeral() {
+		n.Config.Join = ""
+	}
 	n.Config.API = started.APIAddr().String()
 	n.Config.Peer = started.Cluster().PeerAddress()
 	select {

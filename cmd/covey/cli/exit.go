@@ -124,6 +124,10 @@ func explainFailure(w io.Writer, err error) {
 			"Otherwise pass the authority that signed the node's certificate with --ca FILE, and a name from the certificate with --addr.")
 		return
 	}
+	if errors.Is(err, cluster.ErrDeparted) {
+		fmt.Fprintln(w, "An ephemeral node joins anew each time. Start it with --join and a token from 'covey token create --kind join --ephemeral'.")
+		return
+	}
 	if errors.Is(err, cluster.ErrRemoved) {
 		fmt.Fprintln(w, "This node was deleted with 'covey node delete' or 'covey cluster recover', and its ID can never rejoin. The machine can be\n"+
 			"switched off. To use it again, move its data directory aside and start it with a new join token, and without init.")

@@ -197,7 +197,8 @@ func startCommand(sess *session) *cobra.Command {
 With --init, it creates a cluster, writes admin.token to the data directory and prints
 the command for other machines to join. With --join, it joins a cluster. Both flags apply
 only if the data directory is empty. Otherwise the node resumes from that directory, so the same
-settings work at every boot.
+settings work at every boot. With a token from "covey token create --kind join --ephemeral", the node
+only computes. It leaves the cluster when it stops, and uses the token again at its next start.
 
 The API port serves TLS, with a certificate from the cluster's CA unless you pass --tls-cert.
 It serves plain HTTP too, but accepts credentials that way only from this machine.
@@ -258,7 +259,7 @@ func runNode(ctx context.Context, sess *session, cfg node.Config) error {
 	}
 }
 
-// runNodeOnce starts a node and runs it. again means that it has stopped for a repair.
+// runNodeOnce starts a node and runs it. again means that the next start mends why it has stopped.
 func runNodeOnce(ctx context.Context, sess *session, cfg node.Config) (again bool, _ error) {
 	n, err := node.Start(ctx, cfg)
 	if err != nil {
@@ -280,7 +281,7 @@ func runNodeOnce(ctx context.Context, sess *session, cfg node.Config) (again boo
 	stop() // if the node failed, announce would wait forever
 	helpers.Wait()
 	if err != nil {
-		return errors.Is(err, node.ErrStartAgain), fmt.Errorf("run node: %w", err)
+		return node.StartsAgain(err), fmt.Errorf("run node: %w", err)
 	}
 	return false, nil
 }

@@ -54,6 +54,7 @@ type tokenRequest struct {
 	ttl         time.Duration
 	forever     bool
 	uses        int
+	ephemeral   bool
 	description string
 }
 
@@ -76,10 +77,14 @@ An API token (--kind api) grants access to the HTTP API within its scopes:
 It includes the hash of the cluster's CA, so covey login needs only the token and an address.
 With --only-app 'PREFIX*', a deploy token can create and delete the apps whose names start with PREFIX.
 
-A join token (--kind join) lets machines join the cluster. An access key (--kind aws-key)
-signs requests from AWS clients. It is printed as shell exports, and its default scope
-is invoke.`,
+A join token (--kind join) lets machines join the cluster. With --ephemeral, it is for rented or
+borrowed machines: they run functions, hold no data, and can be switched off at any time. They
+need the token at each start.
+
+An access key (--kind aws-key) signs requests from AWS clients. It is printed as shell exports,
+and its default scope is invoke.`,
 		Example: `  covey token create --kind join
+  covey token create --kind join --ephemeral --ttl 12h
   covey token create --scope invoke --only-app shop --ttl 720h
   covey token create --scope deploy --only-app 'shop-pr-*'
   eval "$(covey token create --kind aws-key)"`,
@@ -90,9 +95,10 @@ is invoke.`,
 	f.StringVar(&in.kind, "kind", wire.KindAPI, "kind of token: api, join or aws-key")
 	f.StringSliceVar(&in.scopes, "scope", nil, "scopes of an API token or access key: read, invoke, deploy, admin")
 	f.StringVar(&in.app, "only-app", "", "restrict the API token or access key to this app, or an API token to the apps PREFIX*")
-	f.Var((*ageValue)(&in.ttl), "ttl", "time until it expires (default 90 days, or 1 hour for a join token)")
+	f.Var((*ageValue)(&in.ttl), "ttl", "time until it expires (default 90 days; 1 hour for a join token, or 1 day if it is ephemeral)")
 	f.BoolVar(&in.forever, "forever", false, "create an API token or access key that never expires")
-	f.IntVar(&in.uses, "uses", 0, "number of nodes that can use the join token (default 1)")
+	f.IntVar(&in.uses, "uses", 0, "number of nodes that can use the join token (default 1); if it is ephemeral, at a time (default any)")
+	f.BoolVar(&in.ephemeral, "ephemeral", false, "the join token admits nodes that only compute, and leave when they stop")
 	f.StringVar(&in.description, "description", "", "free-form description")
 	completeFlag(cmd, "kind", wire.KindAPI, wire.KindJoin, wire.KindAWSKey)
 	completeFlag(cmd, "scope", "read", "invoke", "deploy", "admin")
@@ -115,7 +121,7 @@ func (g tokenCommands) createToken(cmd *cobra.Command, c *client.Client, in *tok
 		if len(in.scopes) > 0 || in.app != "" || in.forever {
 			return usagef("--scope, --only-app and --forever apply only to API tokens and access keys")
 		}
-		token, err := c.CreateJoinToken(cmd.Context(), wire.JoinTokenRequest{TTLMS: ttl, Uses: in.uses})
+		token, err := c.CreateJoinToken(cmd.Context(), wire.JoinTokenRequest{TTLMS: ttl, Uses: in.uses, Ephemeral: in.ephemeral})
 		if err != nil {
 			return fmt.Errorf("create join token: %w", err)
 		}
@@ -127,6 +133,8 @@ func (g tokenCommands) createToken(cmd *cobra.Command, c *client.Client, in *tok
 		}
 		if in.uses != 0 {
 			return usagef("--uses applies only to join tokens")
+		} else if in.ephemeral {
+			return usagef("--ephemeral applies only to join tokens; add --kind join")
 		}
 		if in.forever {
 			ttl = -1

@@ -79,7 +79,7 @@ func (f *Forwarder) Forward(w http.ResponseWriter, r *http.Request, caller auth.
 	if noVoter || forwarded || caller.IsFunction() {
 		return false, nil
 	}
-	keepsVote := votes && !self.Draining && !self.NeverVote
+	keepsVote := votes && !self.Draining && self.MayVote()
 	switch {
 	case keepsVote, ownDeletion && self.Leaving:
 		return false, nil
@@ -109,7 +109,7 @@ func otherVoters(members []*state.Member, self, leader state.NodeID, alive func(
 		switch {
 		case !alive(m.ID):
 			return 3
-		case m.Draining || m.NeverVote:
+		case m.Draining || !m.MayVote():
 			return 2
 		case m.ID != leader:
 			return 1

@@ -30,6 +30,7 @@ type Health interface {
 // Members admits nodes to the cluster. Package cluster documents the methods.
 type Members interface {
 	CreateJoinToken(ctx context.Context, ttl time.Duration, uses int) (string, error)
+	CreateEphemeralToken(ctx context.Context, ttl time.Duration, uses int) (string, error)
 }
 
 // Retirer takes nodes out of service. Package retire implements and documents it.
@@ -147,7 +148,7 @@ func (s *Cluster) listEndpoints(c *rest.Request) error {
 		endpoint := wire.Endpoint{URL: "https://" + m.APIAddress}
 		if m.Role == clusterpb.Role_ROLE_VOTER {
 			voters = append(voters, endpoint)
-		} else if !m.NeverVote {
+		} else if m.MayVote() {
 			others = append(others, endpoint)
 		}
 	}

@@ -79,6 +79,9 @@ const (
 	defaultJoinTTL = time.Hour
 	// maxJoinTTL is the longest lifetime of a join token.
 	maxJoinTTL = 7 * 24 * time.Hour
+	// An ephemeral node needs its token at each start. The maximum is that of Tailscale's keys.
+	defaultEphemeralTTL = 24 * time.Hour
+	maxEphemeralTTL     = 90 * 24 * time.Hour
 )
 
 // serveCA serves GET /v1/ca. Every TLS handshake reveals the same certificate.
@@ -97,7 +100,7 @@ func (s *Tokens) rotateCA(c *rest.Request, in wire.CARotationRequest) error {
 	view := c.View()
 	out.Tokens = []wire.Token{}
 	for _, t := range view.Tokens() {
-		usedUp := t.Uses > 0 && len(t.UsedBy) >= t.Uses
+		usedUp := !t.Ephemeral && t.Uses > 0 && len(t.UsedBy) >= t.Uses
 		namesOldCA := t.Kind != clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY && t.CAHash != out.Hash
 		if namesOldCA && !usedUp && !t.Expired(s.Clock.Now()) {
 			out.Tokens = append(out.Tokens, tokenOf(t))
@@ -199,11 +202,16 @@ func (s *Tokens) createJoinToken(c *rest.Request, in wire.JoinTokenRequest) erro
 	if in.TTLMS < 0 || in.Uses < 0 {
 		return rest.BadRequest("ttl_ms and uses must not be negative")
 	}
-	ttl := defaultJoinTTL
-	if in.TTLMS > 0 {
-		ttl = min(time.Duration(in.TTLMS)*time.Millisecond, maxJoinTTL)
+	create, ttl, longest, uses := s.Members.CreateJoinToken, defaultJoinTTL, maxJoinTTL, max(in.Uses, 1)
+	if in.Ephemeral {
+		create, ttl, longest, uses = s.Members.CreateEphemeralToken, defaultEphemeralTTL, maxEphemeralTTL, in.Uses
 	}
-	token, err := s.Members.CreateJoinToken(c.R.Context(), ttl, max(in.Uses, 1))
+	if in.TTLMS > longest.Milliseconds() {
+		return rest.BadRequest(fmt.Sprintf("this kind of join token lasts %d days at most", longest/(24*time.Hour)))
+	} else if in.TTLMS > 0 {
+		ttl = time.Duration(in.TTLMS) * time.Millisecond
+	}
+	token, err := create(c.R.Context(), ttl, uses)
 	if err != nil {
 		return err
 	}
@@ -215,7 +223,7 @@ func (s *Tokens) createJoinToken(c *rest.Request, in wire.JoinTokenRequest) erro
 func tokenOf(t *state.Token) wire.Token {
 	out := wire.Token{
 		ID: string(t.ID), Kind: wire.KindAPI, Description: t.Description, App: string(t.App),
-		Created: t.Created, Expires: t.Expires, LastUsed: t.LastUsed, Uses: t.Uses, Used: len(t.UsedBy),
+		Created: t.Created, Expires: t.Expires, LastUsed: t.LastUsed, Uses: t.Uses, Used: len(t.UsedBy), Ephemeral: t.Ephemeral,
 	}
 	switch t.Kind {
 	case clusterpb.TokenKind_TOKEN_KIND_JOIN:

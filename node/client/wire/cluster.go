@@ -13,11 +13,14 @@ type NodeUpdate struct {
 	NeverVote *bool `json:"never_vote,omitempty"`
 }
 
+// RoleEphemeral is the role of a node that only computes, and whose absence is no fault.
+const RoleEphemeral = "ephemeral"
+
 // NodeStatus describes one node.
 type NodeStatus struct {
 	ID   string `json:"id"`
 	Name string `json:"name"`
-	// Role is "voter", "standby" or "observer".
+	// Role is "voter", "standby", "observer" or "ephemeral".
 	Role   string `json:"role"`
 	Leader bool   `json:"leader"`
 	// NeverVote means that the node is barred from voting.
@@ -88,10 +91,11 @@ type Status struct {
 	ZoneMayFail bool `json:"zone_may_fail"`
 	// ChosenVoters is the number of voters that an operator chose, or 0.
 	ChosenVoters int `json:"chosen_voters,omitempty"`
-	// Voters, Standbys, Observers and Alive count nodes.
+	// Voters, Standbys, Observers, Ephemeral and Alive count nodes.
 	Voters    int `json:"voters"`
 	Standbys  int `json:"standbys"`
 	Observers int `json:"observers"`
+	Ephemeral int `json:"ephemeral,omitempty"`
 	Alive     int `json:"alive"`
 
 	Index     uint64    `json:"index"`
@@ -293,6 +297,8 @@ type Token struct {
 	// Uses is how many nodes may join with a join token, Used how many did.
 	Uses int `json:"uses,omitempty"`
 	Used int `json:"used,omitempty"`
+	// Ephemeral marks a join token for ephemeral nodes.
+	Ephemeral bool `json:"ephemeral,omitempty"`
 }
 
 // NewToken is the response to [TokenRequest], and the only place where Secret appears.
@@ -332,10 +338,13 @@ type CARotation struct {
 
 // JoinTokenRequest asks for a token that lets machines join the cluster.
 type JoinTokenRequest struct {
-	// TTLMS is its lifetime; default one hour.
+	// TTLMS is its lifetime; default one hour, or a day if it is ephemeral.
 	TTLMS int64 `json:"ttl_ms,omitempty"`
-	// Uses is how many nodes may join with it; default one.
+	// Uses is how many nodes may join with it; default one. For an ephemeral token, it is how many may
+	// be members at a time; default any number.
 	Uses int `json:"uses,omitempty"`
+	// Ephemeral admits nodes that only compute. They hold no data, and leave the cluster when they stop.
+	Ephemeral bool `json:"ephemeral,omitempty"`
 }
 
 // JoinToken is the response to [JoinTokenRequest].

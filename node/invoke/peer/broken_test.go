@@ -67,7 +67,7 @@ func TestNodeThatWasNeverThereIsDown(t *testing.T) {
 		t.Errorf("got %v, want ErrUnreachable", err)
 	}
 	st.wait(t, "ghost:false")
-	a.Forget("ghost")
+	a.Keep(func(node state.NodeID) bool { return node != "ghost" })
 	if _, err := a.Call(t.Context(), "a", newCall("x")); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("a call to itself: got %v", err)
 	}

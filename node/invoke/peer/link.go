@@ -159,15 +159,19 @@ func (l *Link) Wake(node state.NodeID) {
 	wake.Up(p.wake)
 }
 
-// Forget closes the link to a node that has left the cluster. A later call would create
+// Keep closes the links to the nodes for which member returns false. A later call would create
 // a new link.
-func (l *Link) Forget(node state.NodeID) {
+func (l *Link) Keep(member func(state.NodeID) bool) {
 	l.mu.Lock()
-	p := l.peers[node]
-	delete(l.peers, node)
+	peers := maps.Clone(l.peers)
 	l.mu.Unlock()
-	if p != nil {
-		p.close()
+	for node, p := range peers {
+		if !member(node) {
+			l.mu.Lock()
+			delete(l.peers, node)
+			l.mu.Unlock()
+			p.close()
+		}
 	}
 }
 
