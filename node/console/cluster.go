@@ -92,7 +92,7 @@ func nodes(r *request) (*page, error) {
 	} else if !s.Quorum {
 		p.Title = fmt.Sprintf("%d of %s up, which is no quorum.", s.Alive, plural(len(d.Nodes.V), "node"))
 		p.Tone = "bad"
-	} else if s.Alive < len(d.Nodes.V) {
+	} else if slices.ContainsFunc(d.Nodes.V, func(n wire.NodeStatus) bool { return !n.Alive && n.Role != wire.RoleEphemeral }) {
 		p.Tone = "bad"
 	}
 	return p, d.Nodes.Err

@@ -16,6 +16,9 @@ const restartTimeout = 30 * time.Minute
 func (s *Instances) Restart(ctx context.Context, function state.FunctionKey) []wire.NodeRestart {
 	nodes := []wire.NodeRestart{}
 	for _, r := range s.restart.Live(ctx, function) {
+		if r.Member.Ephemeral() && !s.Cluster.Alive(r.Member.ID) {
+			continue
+		}
 		node := r.Reply
 		node.Node = r.Member.Name
 		if r.Err != nil {

@@ -31,7 +31,8 @@ type SecretChange struct {
 }
 
 // RetireSecret blocks until no new call, on any node, can get the value from before a change. Otherwise its error
-// names the versions and nodes that may still have it, each with a remedy. The warnings name those that have stopped without trying the new one.
+// names the versions and nodes that may still have it, each with a remedy. The warnings name those that have stopped without trying the new one,
+// and ephemeral nodes that are away.
 func (s *Instances) RetireSecret(ctx context.Context, change SecretChange) (warnings []string, _ error) {
 	began := time.Now()
 	answered := map[state.NodeID]time.Duration{} // since began
@@ -42,7 +43,12 @@ func (s *Instances) RetireSecret(ctx context.Context, change SecretChange) (warn
 		for _, r := range s.retire.Live(ctx, change) {
 			if r.Err == nil {
 				answered[r.Member.ID] = time.Since(began)
-			} else if change.concerns(s.Cluster.View(), r.Member.ID) {
+			} else if !change.concerns(s.Cluster.View(), r.Member.ID) {
+				continue
+			} else if r.Member.Ephemeral() && !s.Cluster.Alive(r.Member.ID) {
+				warnings = append(warnings, fmt.Sprintf("ephemeral node %s is away, and gets no calls from the others; "+
+					"if it is running, it has the old value until it reconnects", r.Member.Name))
+			} else {
 				waiting = waiting || time.Since(began)-answered[r.Member.ID] < silenceTimeout
 				problems = append(problems, fmt.Sprintf("%s has not confirmed the change (%v); if it is running, "+
 					"it has the old value until it catches up, so reconnect or stop it", r.Member.Name, r.Err))

@@ -105,14 +105,16 @@ func (s *Instances) search(ctx context.Context, view *state.View, ver *state.Ver
 	defer cancel()
 	runners := s.runners(view, ver)
 	rank := func(m *state.Member) int {
-		if i := slices.Index(runners, m.ID); i >= 0 {
-			return i
-		}
+		i := slices.Index(runners, m.ID)
 		switch {
 		case !s.Cluster.Alive(m.ID):
-			return len(runners) + 2
+			return len(runners) + 3
 		case s.Cluster.Draining(m.ID):
+			return len(runners) + 2
+		case m.Ephemeral(): // one that has just vanished would hold up the deploy
 			return len(runners) + 1
+		case i >= 0:
+			return i
 		}
 		return len(runners)
 	}

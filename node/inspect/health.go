@@ -46,7 +46,7 @@ func (in *Inspector) Diagnose(ctx context.Context) []wire.Finding {
 		ctx := context.WithoutCancel(ctx)
 		c := checkCluster(in.clusterFacts(ctx))
 		for _, r := range in.ports.All(ctx, struct{}{}) {
-			if r.Err != nil {
+			if r.Err != nil && !in.away(r.Member) {
 				r.Reply.add("ports", wire.Critical, "it does not answer "+in.cfg.Name+" at "+r.Member.PeerAddress, "start it, or run `covey doctor` there")
 			}
 			c = append(c, r.Reply.of(r.Member.Name)...)
@@ -130,16 +130,26 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 	f.status.BlobStore = in.sumBlobStore(nodes)
 	f.status.Builds = builds(nodes)
 	f.status.Notes = slices.Concat(f.status.Notes, queueNotes, tableNotes)
+	var away []string
 	for _, r := range nodes {
+		f.reported = append(f.reported, r.Reply.Checks.of(r.Member.Name)...)
+		if r.Member.Ephemeral() {
+			if r.Err != nil {
+				away = append(away, string(r.Member.ID))
+			}
+			continue
+		}
 		if r.Err != nil || !r.Reply.Settled {
 			f.unsettled = append(f.unsettled, string(r.Member.ID))
 		}
-		f.reported = append(f.reported, r.Reply.Checks.of(r.Member.Name)...)
 		if !in.cluster.Alive(r.Member.ID) { // it may have gone down during the query
 			f.down = append(f.down, string(r.Member.ID))
 		} else if r.Err != nil && !errors.Is(r.Err, query.ErrDown) {
 			f.silent = append(f.silent, string(r.Member.ID))
 		}
+	}
+	if away != nil {
+		f.status.Notes = append(f.status.Notes, "ephemeral nodes do not answer, and will be removed unless they return: "+f.names(away...))
 	}
 	f.reported.include("functions", append(deploy.Stranded(f.view), failing...)...)
 	f.reported.include("connections", append(connections, passedOn...)...)
@@ -210,12 +220,15 @@ func (in *Inspector) passOnProblems(ctx context.Context) (all []wire.Alert) {
 	return all
 }
 
+// away reports whether a member is ephemeral and down, which is no fault.
+func (in *Inspector) away(m *state.Member) bool { return m.Ephemeral() && !in.cluster.Alive(m.ID) }
+
 // checkPorts contacts the members that follow this one, so that together the nodes check
 // each port in both directions.
 func (in *Inspector) checkPorts(ctx context.Context, _ struct{}) (found checks, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, query.Timeout)
 	defer cancel()
-	members := in.cluster.View().Members()
+	members := slices.DeleteFunc(in.cluster.View().Members(), in.away)
 	self := slices.IndexFunc(members, func(m *state.Member) bool { return m.ID == in.cluster.ID() })
 	peers := slices.Concat(members[self+1:], members[:max(self, 0)])
 	results := make([][]cluster.PortCheck, min(len(peers), maxPortChecks))

@@ -64,7 +64,7 @@ func restartBlocker(f clusterFacts) string {
 			return "with fewer than three voters, restarting one interrupts the service"
 		}
 	}
-	members := f.view.Members()
+	members := f.view.PermanentMembers()
 	drained := slices.DeleteFunc(slices.Clone(members), func(m *state.Member) bool { return !m.Draining })
 	if len(drained) > 0 && len(members)-len(drained) < 2 {
 		return "fewer than two nodes take calls; resume a drained one"

@@ -73,6 +73,7 @@ func (c *CA) finish(ctx context.Context) error {
 	case !view.RotatingCA():
 		return nil
 	}
+	c.cluster.RemoveAbsent(ctx)
 	if behind := c.awaitNodes(ctx); len(behind) > 0 {
 		return errdefs.New(errdefs.ErrConflict, "not every node uses the new CA yet; start or delete "+strings.Join(behind, ", "))
 	}

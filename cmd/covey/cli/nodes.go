@@ -125,7 +125,11 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 	if s.Data != nil || s.Quorum {
 		t.row("data", s.Data.String())
 	}
-	t.row("nodes", fmt.Sprintf("%d alive: %d voters, %d standbys, %d observers", s.Alive, s.Voters, s.Standbys, s.Observers))
+	nodes := fmt.Sprintf("%d alive: %d voters, %d standbys, %d observers", s.Alive, s.Voters, s.Standbys, s.Observers)
+	if s.Ephemeral > 0 {
+		nodes += fmt.Sprintf(", %d ephemeral", s.Ephemeral)
+	}
+	t.row("nodes", nodes)
 	t.row("functions", fmt.Sprintf("%d in %d apps", s.Functions, s.Apps))
 	if b := s.BlobStore; b != nil {
 		t.row("blob store", fmt.Sprintf("%s, %s cached", b.URL, size(b.CachedBytes)))
@@ -190,6 +194,8 @@ func (g nodeCommands) listCommand() *cobra.Command {
 // nodeState summarizes a node's liveness and drain state.
 func nodeState(n *wire.NodeStatus) string {
 	switch {
+	case !n.Alive && n.Error != "" && n.Role == wire.RoleEphemeral:
+		return "away"
 	case !n.Alive && n.Error != "":
 		return "unreachable"
 	case !n.Alive || n.Error != "":

@@ -74,6 +74,8 @@ func nodeColumns() []topColumn[wire.TopNode] {
 // gossip but did not respond.
 func topNodeState(n wire.TopNode) string {
 	switch {
+	case !n.Alive && n.Role == wire.RoleEphemeral:
+		return "away"
 	case !n.Alive:
 		return "unreachable"
 	case n.Error != "":
