@@ -23,7 +23,7 @@ type Survivor struct {
 	Groups map[string]*clusterpb.GroupPosition
 }
 
-// Survey returns those members of a view that respond to the stopped node self. It blocks for a few
+// Survey returns those permanent members of a view that respond to the stopped node self. It blocks for a few
 // seconds if any does not.
 func Survey(ctx context.Context, cfg Config, view *state.View, self state.NodeID) ([]Survivor, error) {
 	conn, end, err := Survivors(cfg, view)
@@ -33,7 +33,7 @@ func Survey(ctx context.Context, cfg Config, view *state.View, self state.NodeID
 	defer func() { _ = end() }() // they only read
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
-	members := slices.DeleteFunc(view.Members(), func(m *state.Member) bool { return m.ID == self })
+	members := slices.DeleteFunc(view.PermanentMembers(), func(m *state.Member) bool { return m.ID == self })
 	found := make([]Survivor, len(members))
 	var asking sync.WaitGroup
 	for i, m := range members {

@@ -98,7 +98,7 @@ type Config struct {
 	// BlobStore is the URL of an S3-compatible store for code, layers, objects and large payloads.
 	// The first node that has one sets it for the whole cluster, for good.
 	BlobStore string
-	// BlobCache is the size in bytes of this node's cache of that store. A low value makes reads
+	// BlobCache is the size in bytes of this node's cache of that store, or of all blobs on an ephemeral node. A low value makes reads
 	// wait for the store.
 	BlobCache int64
 

@@ -106,7 +106,7 @@ func (n *Node) onPeers(peers []cluster.Peer) {
 	}
 	wake.Up(n.changed)
 	n.planner.Wake()
-	n.blobs.Wake()
+	n.blobs.FollowPeers(peers)
 }
 
 // onWarm is called by the cluster, once it runs, when another node's set of warm

@@ -44,7 +44,7 @@ func (s *Store) Usage() Usage {
 	}
 	for _, e := range s.entries {
 		u.Bytes += e.size
-		if remote && !e.remote {
+		if remote && !s.dispensableLocked(e) {
 			u.Pending = u.Pending + 1
 			u.PendingBytes = u.PendingBytes + e.size
 		}
@@ -71,18 +71,29 @@ func (s *Store) hold(d Digest) (release func()) {
 	}
 }
 
-// cache commits a staged blob that the remote store has, and evicts others to make room.
+// cache commits a staged blob that the remote store has.
 func (s *Store) cache(ctx context.Context, st *tempBlob, d Digest) error {
 	defer s.hold(d)()
 	if err := st.commit(ctx, d); err != nil {
 		return err
 	}
 	s.markRemote(d, st.size)
-	if s.room.Add(-st.size) < 0 {
-		s.evict(0)
-	}
 	return nil
 }
+
+// makeRoom accounts for a blob that was just cached, and evicts others if the cache is full.
+func (s *Store) makeRoom(d Digest, size int64) {
+	defer s.hold(d)()
+	if s.room.Add(-size) < 0 {
+		s.evict(0)
+	}
+}
+
+// diskIsCache reports whether writes are durable without this node's disk.
+func (s *Store) diskIsCache() bool { return s.cfg.CacheOnly || s.usesRemote() }
+
+// dispensableLocked reports whether nothing depends on a local blob.
+func (s *Store) dispensableLocked(e *entry) bool { return s.cfg.CacheOnly || e.remote }
 
 // markRemote records that the remote store has a copy of d, and reports whether its size is right.
 func (s *Store) markRemote(d Digest, size int64) bool {
@@ -106,9 +117,9 @@ func (s *Store) unmarkRemote(d Digest) {
 }
 
 // evict deletes the least recently used blobs until the cache fits Config.CacheMax and has shrunk
-// by at least need bytes. It spares Config.Keep, and every blob that the remote store may lack.
+// by at least need bytes. It spares Config.Keep, and every blob that is not dispensable.
 func (s *Store) evict(need int64) {
-	if !s.usesRemote() {
+	if !s.diskIsCache() {
 		return
 	}
 	s.evicting.Lock()
@@ -125,7 +136,7 @@ func (s *Store) evict(need int64) {
 		// As in remove, unlink under the mutex. A file that returns after a crash does no harm.
 		s.mu.Lock()
 		e := s.entries[d]
-		cached := e != nil && e.remote
+		cached := e != nil && s.dispensableLocked(e)
 		if cached && s.held[d] == 0 && s.fs.Remove(s.path(d)) == nil {
 			delete(s.entries, d)
 			need = need - e.size
@@ -149,7 +160,7 @@ func (s *Store) evictable(need int64) (order []Digest) {
 	used := map[Digest]int64{}
 	s.mu.Lock()
 	for d, e := range s.entries {
-		if e.remote {
+		if s.dispensableLocked(e) {
 			used[d] = e.used
 		}
 	}
@@ -166,7 +177,7 @@ func (s *Store) evictable(need int64) (order []Digest) {
 
 func (s *Store) migrateLoop(ctx context.Context) {
 	for ok := true; ok; ok = backoff.Sleep(ctx, migrateEvery) {
-		if !s.usesRemote() {
+		if !s.diskIsCache() {
 			continue
 		}
 		err := s.Migrate(ctx)
@@ -222,9 +233,9 @@ func (s *Store) Migrate(ctx context.Context) error {
 	return uploads.Wait()
 }
 
-// pending returns the local blobs that are not known to be in the remote store, in random order.
+// pending returns the local blobs that await migration, in random order.
 func (s *Store) pending() []Digest {
-	return s.digests(func(_ Digest, e *entry) bool { return !e.remote })
+	return s.digests(func(_ Digest, e *entry) bool { return !s.dispensableLocked(e) })
 }
 
 // markListed marks the local blobs that the remote store lists under prefix.

@@ -66,11 +66,15 @@ type Config struct {
 	// Self is this node's ID, as it appears in Owners. Required.
 	Self string
 
+	// CacheOnly means that this node is not in Owners, and that no replica on its disk counts.
+	// It needs Keep and CacheMax.
+	CacheOnly bool
+
 	// Transport reaches the other nodes. Required.
 	Transport Transport
 
-	// Owners returns all members in preference order for d; the first three that are not
-	// leaving own it. It must not block. See Rank. Required.
+	// Owners returns all members that store blobs, in preference order for d; the first three
+	// that are not leaving own it. It must not block. See Rank. Required.
 	Owners func(d Digest) []string
 
 	// Member describes a node, and must not block. Required.
@@ -96,7 +100,7 @@ type Config struct {
 	Everywhere func() iter.Seq[Digest]
 
 	// Remote connects to the remote store. It is called for each operation, while UsesRemote
-	// returns true. Nil keeps blobs on the nodes, and then the next four fields are unused.
+	// returns true. Nil keeps blobs on the nodes, and then the next two fields are unused.
 	Remote func(context.Context) (Remote, error)
 	// UsesRemote reports whether the cluster has a remote store. It must not block.
 	UsesRemote func() bool
@@ -187,8 +191,9 @@ func (c *Config) Validate() error {
 	errs.Check(c.Owners != nil, "Owners: missing")
 	errs.Check(c.Member != nil, "Member: missing")
 	errs.Check(c.Referenced != nil, "Referenced: missing")
-	complete := c.UsesRemote != nil && c.Keep != nil && c.CacheMax > 0
-	errs.Check(c.Remote == nil || complete, "Remote: needs UsesRemote, Keep and CacheMax")
+	hasCache := c.Keep != nil && c.CacheMax > 0
+	errs.Check(c.Remote == nil || c.UsesRemote != nil && hasCache, "Remote: needs UsesRemote, Keep and CacheMax")
+	errs.Check(!c.CacheOnly || hasCache, "CacheOnly: needs Keep and CacheMax")
 	errs.Check(c.ChunkSize > 0 && c.ChunkSize <= ChunkMax, "ChunkSize: %d is not in 1..%d", c.ChunkSize, ChunkMax)
 	errs.Check(c.SizeMax > 0, "SizeMax: %d is not positive", c.SizeMax)
 	errs.Check(c.FreeMin >= 0, "FreeMin: %d is negative", c.FreeMin)

@@ -21,6 +21,9 @@
 // A blob is lost only if every member says that it has no replica. While any does not
 // respond, the blob is unavailable. See docs/adr/0055-counting-copies.md.
 //
+// A node with [Config.CacheOnly] is not a member in this sense. It reads and writes through the
+// owners, and the other nodes never ask it anything.
+//
 // With a [Remote], that store replaces the replicas. Put returns once the blob is there, and the
 // disk is a cache that evicts only what the remote store has. See docs/adr/0041-s3-blob-store.md.
 //

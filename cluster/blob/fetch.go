@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"slices"
 	"sync"
 
@@ -44,8 +45,12 @@ func (s *Store) fetch(ctx context.Context, d Digest) error {
 
 // others returns the other nodes in d's ring, live ones first.
 func (s *Store) others(d Digest) []string {
+	order := s.cfg.Owners(d)
+	if s.cfg.CacheOnly { // many such nodes start together, and would all fetch the same code from its first owner
+		rand.Shuffle(min(len(order), ownerCount), func(i, j int) { order[i], order[j] = order[j], order[i] })
+	}
 	var ring []string
-	for _, node := range s.aliveFirst(s.cfg.Owners(d)) {
+	for _, node := range s.aliveFirst(order) {
 		if node != s.cfg.Self {
 			ring = append(ring, node)
 		}

@@ -8,9 +8,12 @@ import (
 )
 
 // Missing returns those of some blobs that neither a reachable node nor the remote store has. If
-// that store is down, it assumes that it has them. It blocks unless this node has them all.
+// that store is down, it assumes that it has them. It blocks unless this node stores them all.
 func (s *Store) Missing(ctx context.Context, digests []Digest) []Digest {
-	missing := slices.DeleteFunc(slices.Clone(digests), s.onDisk)
+	missing := slices.Clone(digests)
+	if !s.cfg.CacheOnly { // its cache may have the remains of a failed write, or what the owners have collected
+		missing = slices.DeleteFunc(missing, s.onDisk)
+	}
 	if len(missing) > 0 {
 		missing, _ = s.nowhere(ctx, missing)
 	}

@@ -64,7 +64,7 @@ func (in *intake) Write(p []byte) (n int, err error) {
 func (in *intake) leaveDisk(cause error) error {
 	s := in.store
 	nodes := len(s.staying(Digest{}))
-	othersSuffice := s.usesRemote() || nodes > s.durable(nodes)
+	othersSuffice := s.diskIsCache() || nodes > s.durable(nodes)
 	if !errors.Is(cause, ErrNoSpace) || !othersSuffice {
 		return cause
 	}

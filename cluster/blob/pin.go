@@ -39,8 +39,32 @@ func (s *Store) Unpin(d Digest) {
 	if s.pins[d] == 0 {
 		delete(s.pins, d)
 		delete(s.unleased, d)
+		delete(s.sentTo, d)
 	}
 	s.touchLocked(d)
+}
+
+// noteSent records the result of sending d to a node, and returns it.
+func (s *Store) noteSent(d Digest, node string, err error) error {
+	if err != nil || !s.cfg.CacheOnly {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.pins[d] > 0 && !slices.Contains(s.sentTo[d], node) {
+		s.sentTo[d] = append(s.sentTo[d], node)
+	}
+	return nil
+}
+
+// Orphaned reports whether a write in progress has sent d only to nodes that are now leaving or gone.
+// Repair moves only referenced blobs, so the write must fail. Without Config.CacheOnly it
+// returns false, because the writer's own replica counts.
+func (s *Store) Orphaned(d Digest) bool {
+	s.mu.Lock()
+	nodes := slices.Clone(s.sentTo[d])
+	s.mu.Unlock()
+	return len(nodes) > 0 && !slices.ContainsFunc(s.staying(d), func(node string) bool { return slices.Contains(nodes, node) })
 }
 
 // lease keeps d for leaseTime on behalf of another node.

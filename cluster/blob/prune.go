@@ -143,10 +143,12 @@ func (s *Store) PruneReplicas(ctx context.Context) (dropped int, err error) {
 			continue
 		}
 		ring := s.staying(d)
-		if len(ring) < ownerCount || slices.Contains(ring[:ownerCount], s.cfg.Self) {
+		owners := ring[:min(len(ring), ownerCount)]
+		extra := len(owners) == ownerCount && !slices.Contains(owners, s.cfg.Self)
+		if !extra && !s.cfg.CacheOnly {
 			continue
 		}
-		for _, node := range ring[:ownerCount] {
+		for _, node := range owners {
 			asked[node] = append(asked[node], d)
 			missing[d]++
 		}

@@ -35,6 +35,7 @@ func (s *Store) PutPinned(ctx context.Context, r io.Reader) (_ Digest, _ int64, 
 		return Digest{}, 0, err
 	}
 	d, size := in.sum()
+	defer s.hold(d)()
 	s.Pin(d)
 	defer func() {
 		if err != nil {
@@ -73,13 +74,17 @@ func (s *Store) staying(d Digest) []string {
 // that fail. It returns as soon as enough have it, so one slow node delays no write.
 func (s *Store) replicate(ctx context.Context, d Digest, size int64, send func(ctx context.Context, node string) error) error {
 	candidates := s.aliveFirst(s.staying(d))
-	if len(candidates) == 0 {
+	if len(candidates) == 0 && !s.cfg.CacheOnly {
 		candidates = []string{s.cfg.Self} // not yet a member: a cluster of one
 	}
 	need := s.durable(len(candidates))
 	want := min(ownerCount, len(candidates))
 	// Each sender has a chunk and its encoded copy.
-	if err := budget.From(ctx).Cover(int64(3*(want-1)) * min(size, int64(s.cfg.ChunkSize))); err != nil {
+	senders := want - 1
+	if s.cfg.CacheOnly {
+		senders = want
+	}
+	if err := budget.From(ctx).Cover(int64(3*senders) * min(size, int64(s.cfg.ChunkSize))); err != nil {
 		return err
 	}
 	sending, cancel := context.WithCancel(s.flights.base)
@@ -92,7 +97,7 @@ func (s *Store) replicate(ctx context.Context, d Digest, size int64, send func(c
 			node := candidates[0]
 			candidates = candidates[1:]
 			busy = busy + 1
-			if !s.flights.spawn(func() { results <- send(sending, node) }) {
+			if !s.flights.spawn(func() { results <- s.noteSent(d, node, send(sending, node)) }) {
 				results <- ErrClosed
 			}
 		}

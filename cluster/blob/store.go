@@ -74,7 +74,9 @@ type Store struct {
 	leases map[Digest]time.Time
 	// unleased holds the pins that other nodes have not been told about.
 	unleased map[Digest]bool
-	closed   bool
+	// sentTo holds the nodes that have acknowledged each pinned blob, with Config.CacheOnly.
+	sentTo map[Digest][]string
+	closed bool
 	// started is when Open found blobs, whose leases were lost in the restart.
 	started time.Time
 }
@@ -115,6 +117,7 @@ func Open(cfg Config) (*Store, error) {
 		held:     map[Digest]int{},
 		pins:     map[Digest]int{},
 		unleased: map[Digest]bool{},
+		sentTo:   map[Digest][]string{},
 		leases:   map[Digest]time.Time{},
 	}
 	s.flights.init()

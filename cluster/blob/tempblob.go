@@ -146,6 +146,9 @@ func (st *tempBlob) commit(ctx context.Context, d Digest) error {
 	if err := s.publish(d, st.file.Name(), st.sums); err != nil {
 		return fmt.Errorf("commit blob %s: %w", d, diskError(err))
 	}
+	if s.diskIsCache() {
+		s.makeRoom(d, st.size)
+	}
 	return nil
 }
 

@@ -162,7 +162,7 @@ func (r *Recovered) rescue(ctx context.Context, cfg cluster.Config, blobs cluste
 		return events.Referrers(req)
 	}, got.Absent)
 	var others []string
-	for _, m := range r.View.Members() {
+	for _, m := range r.View.PermanentMembers() {
 		if m.ID != state.NodeID(r.New[0].ID) && !slices.Contains(r.Removed, m.ID) && !slices.Contains(r.Running, string(m.ID)) {
 			others = append(others, string(m.ID))
 		}

@@ -82,6 +82,9 @@ func (s *Scheduler) Set(ctx context.Context, in wire.BackupSchedule) error {
 			in.Node = string(s.defaultWriter(ctx, in.Destination))
 		}
 	}
+	if m := s.cluster.View().Member(state.NodeID(in.Node)); m != nil && m.Ephemeral() {
+		return errdefs.New(errdefs.ErrInvalid, m.Name+" is ephemeral, so backups cannot depend on it; choose a permanent node with --node")
+	}
 	if err := s.testWriters(ctx, in); err != nil {
 		return err
 	}

@@ -110,7 +110,7 @@ func (c *checks) data(f clusterFacts) {
 	case n.Short == 0, n.Lasting == 0 && n.Tolerance >= quorums: // writes in progress
 	case len(n.Full) > 0:
 		c.add("data", wire.Warning, short+", and there is no room on "+f.names(n.Full...), "free some disk space there, or join another node")
-	case f.view.MemberCount()-len(n.Unreachable) < n.Wanted:
+	case len(f.view.PermanentMembers())-len(n.Unreachable) < n.Wanted:
 		c.add("data", wire.Warning, short, "start "+f.names(n.Unreachable...)+", or join another node")
 	default:
 		c.add("data", wire.Warning, short, "keep all nodes running until repair has made them")

@@ -15,6 +15,8 @@ type situation struct {
 	leaving, responds, alive bool
 	// force and begun are the arguments of [Retirer.Delete].
 	force, begun bool
+	// ephemeral means that the node has no data to lose.
+	ephemeral bool
 }
 
 // step is a part of a deletion. It fails, or reports progress, or lets the next step run.
@@ -40,6 +42,10 @@ func plan(s situation) []step {
 		return []step{markLeaving}
 	case mayReturn:
 		return []step{awaitResponse}
+	case s.ephemeral && s.leaving:
+		return nil
+	case s.ephemeral:
+		return []step{markLeaving}
 	case s.leaving:
 		return []step{checkLoss}
 	default:

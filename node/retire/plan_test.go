@@ -23,6 +23,8 @@ func TestDeletionTakesTheSafeStep(t *testing.T) {
 		{"force does not wait for it", situation{alive: true, force: true}, []step{checkLoss, markLeaving}},
 		{"a dead node is checked before anything changes", situation{}, []step{checkLoss, markLeaving}},
 		{"a node that dies halfway is checked too", situation{leaving: true, begun: true}, []step{checkLoss}},
+		{"a dead ephemeral node has nothing to lose", situation{ephemeral: true}, []step{markLeaving}},
+		{"nor has one that dies halfway", situation{ephemeral: true, leaving: true, begun: true}, nil},
 		{"a resumption overrules force", situation{responds: true, begun: true, force: true}, []step{refuseResumed}},
 	} {
 		if got := plan(tc.now); !slices.Equal(got, tc.want) {

@@ -9,6 +9,8 @@
 //  4. Wait until repair has copied its blobs to the nodes that stay. If that leaves one copy, read it.
 //  5. Have it refuse its clients' calls, and wait for those that it has forwarded.
 //  6. Count the blobs once more, move its votes, and remove it.
+//
+// An ephemeral node has no blobs that count, so its deletion never waits for any.
 package retire
 
 import (
@@ -70,8 +72,8 @@ type Retirer struct {
 	cfg    Config
 	work   *query.Query[bool, work]
 	verify *query.Query[struct{}, int]
-	// anyLeaving and selfLeaving are when this node saw the deletion of any node begin, and its
-	// own. They are nil without one.
+	// anyLeaving and selfLeaving are when this node saw the deletion of any permanent node begin, and
+	// its own. They are nil without one.
 	anyLeaving, selfLeaving atomic.Pointer[time.Time]
 	// served is when this node last worked on another's deletion.
 	served atomic.Pointer[time.Time]
@@ -106,10 +108,18 @@ func New(cfg Config) *Retirer {
 func (r *Retirer) Closed() bool { return r.closed.Load() || r.cfg.Cluster.Stopping(r.cfg.Cluster.ID()) }
 
 // Admit refuses to commit an object on a node whose deletion is imminent. The first pieces of a long
-// upload may be on this node alone, and no census sees them before the commit.
+// upload may be on this node alone, and no census sees them before the commit. For the same reason, an
+// ephemeral node refuses an object if all the nodes that got one of its pieces are being deleted.
 func (r *Retirer) Admit(txn *eventspb.Txn) error {
 	if r.sealed.Load() && slices.ContainsFunc(txn.GetPuts(), func(p *eventspb.Put) bool { return len(p.GetBlobs()) > 0 }) {
 		return errdefs.New(events.ErrUnavailable, "this node is being deleted; write through another")
+	}
+	for _, put := range txn.GetPuts() {
+		for _, hex := range put.GetBlobs() {
+			if d, err := blob.ParseDigest(blob.DigestPrefix + hex); err == nil && r.cfg.Blobs.Orphaned(d) {
+				return errdefs.New(events.ErrUnavailable, "the nodes that stored this upload were deleted meanwhile; upload it again")
+			}
+		}
 	}
 	return nil
 }
@@ -117,7 +127,7 @@ func (r *Retirer) Admit(txn *eventspb.Txn) error {
 // Follow reports whether this node is leaving, and reopens it if not. Call it when the state changes.
 func (r *Retirer) Follow(view *state.View) (leaving bool) {
 	self := view.Member(r.cfg.Cluster.ID())
-	if slices.ContainsFunc(view.Members(), func(m *state.Member) bool { return m.Leaving }) {
+	if slices.ContainsFunc(view.Members(), func(m *state.Member) bool { return m.Leaving && !m.Ephemeral() }) {
 		r.anyLeaving.CompareAndSwap(nil, new(time.Now()))
 	} else {
 		r.anyLeaving.Store(nil)
@@ -235,7 +245,8 @@ func (r *Retirer) advance(ctx context.Context, node state.NodeID, force, begun b
 	out.Warnings = dependents(view, m)
 	out.Begun = m.Leaving
 	busy, askErr := r.work.Ask(ctx, node, false)
-	for _, next := range plan(situation{leaving: m.Leaving, responds: askErr == nil, alive: c.Alive(node), force: force, begun: begun}) {
+	now := situation{leaving: m.Leaving, responds: askErr == nil, alive: c.Alive(node), force: force, begun: begun, ephemeral: m.Ephemeral()}
+	for _, next := range plan(now) {
 		switch next {
 		case refuseResumed:
 			err = errdefs.New(errdefs.ErrConflict, "`covey node resume` has canceled the deletion")
@@ -251,7 +262,7 @@ func (r *Retirer) advance(ctx context.Context, node state.NodeID, force, begun b
 			out.Progress = "draining"
 			out.Begun = err == nil
 		case awaitEmpty:
-			if out.Progress, err = r.empty(ctx, node, busy); err != nil {
+			if out.Progress, err = r.empty(ctx, m, busy); err != nil {
 				out.Progress = "waiting, because " + err.Error()
 				err = nil
 			}
@@ -259,6 +270,9 @@ func (r *Retirer) advance(ctx context.Context, node state.NodeID, force, begun b
 		if err != nil || out.Progress != "" {
 			return out, err
 		}
+	}
+	if m.Ephemeral() {
+		return r.remove(ctx, node, out)
 	}
 	if census, err := r.cfg.Blobs.Copies(ctx, clusterstore.Summary); err == nil && census.Lost+census.Unavailable > 0 {
 		out.Warnings = append(out.Warnings, "some data has no intact copy on a reachable node; see `covey cluster lost list`")
@@ -355,20 +369,20 @@ func (r *Retirer) checkLoss(ctx context.Context, view *state.View, m *state.Memb
 }
 
 // empty returns what a running node still does or holds, or "" once it can be removed.
-func (r *Retirer) empty(ctx context.Context, node state.NodeID, busy work) (progress string, _ error) {
+func (r *Retirer) empty(ctx context.Context, m *state.Member, busy work) (progress string, _ error) {
 	if busy.Running > 0 {
 		return fmt.Sprintf("waiting for running calls: %d left", busy.Running), nil
 	}
 	if busy.Stopping > 0 {
 		return busy.stopping(), nil
 	}
-	if progress, err := r.moving(ctx, node, clusterstore.Summary); progress != "" || err != nil {
+	if progress, err := r.moving(ctx, m, clusterstore.Summary); progress != "" || err != nil {
 		return progress, err
 	}
-	if served := r.served.Load(); node == r.cfg.Cluster.ID() && served != nil && time.Since(*served) < 2*replyAfter {
+	if served := r.served.Load(); m.ID == r.cfg.Cluster.ID() && served != nil && time.Since(*served) < 2*replyAfter {
 		return "waiting for the other deletions that it serves", nil
 	}
-	switch busy, err := r.work.Ask(ctx, node, true); {
+	switch busy, err := r.work.Ask(ctx, m.ID, true); {
 	case err != nil:
 		return "it does not respond", nil
 	case !busy.Closed:
@@ -378,18 +392,22 @@ func (r *Retirer) empty(ctx context.Context, node state.NodeID, busy work) (prog
 	case busy.Stopping > 0:
 		return busy.stopping(), nil
 	}
-	return r.moving(ctx, node, clusterstore.Exact) // it can commit nothing that this would miss
+	return r.moving(ctx, m, clusterstore.Exact) // it can commit nothing that this would miss
 }
 
 // moving describes the blobs that still depend on a node, or returns "" if none does.
-func (r *Retirer) moving(ctx context.Context, node state.NodeID, detail clusterstore.Detail) (progress string, _ error) {
+func (r *Retirer) moving(ctx context.Context, m *state.Member, detail clusterstore.Detail) (progress string, _ error) {
+	if m.Ephemeral() {
+		return "", nil
+	}
+	node := m.ID
 	census, err := r.cfg.Blobs.Copies(ctx, detail)
 	left, counted := census.Stranded[string(node)]
 	switch {
 	case err != nil:
 		return "", err
 	case !counted && detail == clusterstore.Summary:
-		return r.moving(ctx, node, clusterstore.Exact)
+		return r.moving(ctx, m, clusterstore.Exact)
 	case !counted:
 		return "it does not list its blobs to the leader; see its log, or stop it and repeat the command", nil
 	case left == 0:

@@ -15,7 +15,7 @@ import (
 	"github.com/covey-dev/covey/internal/errdefs"
 )
 
-// ring is what one view says about the members.
+// ring is what one view says about the permanent members. Ephemeral ones are unknown to the blob store.
 type ring struct {
 	view   *state.View
 	ids    []string
@@ -29,7 +29,7 @@ func (s *Store) ring() *ring {
 		return r
 	}
 	r := &ring{view: view, zones: map[string]string{}}
-	for _, m := range view.Members() {
+	for _, m := range view.PermanentMembers() {
 		r.ids = append(r.ids, string(m.ID))
 		if m.Role == clusterpb.Role_ROLE_VOTER {
 			r.voters++
@@ -58,6 +58,15 @@ func (s *Store) member(node string) (m blob.Member) {
 	}
 	m.Alive, m.Since = s.cluster.AliveSince(state.NodeID(node))
 	return m
+}
+
+// FollowPeers makes repair count again if a permanent member has changed since the last call.
+func (s *Store) FollowPeers(peers []cluster.Peer) {
+	ids := s.ring().ids
+	permanent := slices.DeleteFunc(slices.Clone(peers), func(p cluster.Peer) bool { return !slices.Contains(ids, string(p.ID)) })
+	if before := s.peers.Swap(&permanent); before == nil || !slices.Equal(*before, permanent) {
+		s.Wake()
+	}
 }
 
 // censusTimeout allows for a census of many millions of blobs.

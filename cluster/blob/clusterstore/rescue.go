@@ -22,7 +22,7 @@ type Rescued struct {
 	Absent []blob.Digest
 	// Copied counts those that only removed nodes have.
 	Copied int
-	// Running lists the other members that responded.
+	// Running lists the other permanent members that responded.
 	Running []string
 }
 
@@ -77,11 +77,11 @@ func Rescue(ctx context.Context, node cluster.Config, cfg Config, report *cluste
 	return out, nil
 }
 
-// responding returns the other members whose blob stores respond.
+// responding returns the other permanent members whose blob stores respond.
 func responding(ctx context.Context, peers *transport, view *state.View, self string) []string {
 	ctx, cancel := context.WithTimeout(ctx, survivorTimeout)
 	defer cancel()
-	members := view.Members()
+	members := view.PermanentMembers()
 	ids := make([]string, len(members))
 	var asking sync.WaitGroup
 	for i, m := range members {

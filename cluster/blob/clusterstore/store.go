@@ -63,6 +63,7 @@ type Store struct {
 	cluster *cluster.Cluster
 	census  *query.Query[Detail, blob.Census]
 	members atomic.Pointer[ring]
+	peers   atomic.Pointer[[]cluster.Peer] // the permanent ones, at the last FollowPeers
 
 	connecting singleflight.Group
 	client     atomic.Pointer[s3store.Store] // set once the S3 store has shown the cluster's marker
@@ -82,6 +83,7 @@ func Open(ctx context.Context, c *cluster.Cluster, cfg Config) (_ *Store, err er
 	s := &Store{cfg: cfg, cluster: c}
 	b := cfg.forBlob()
 	b.Self = string(c.ID())
+	b.CacheOnly = c.Ephemeral()
 	b.Transport = &transport{conn: c.Conn}
 	b.Supervise = s.withQuorum
 	b.Owners = s.owners

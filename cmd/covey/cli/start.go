@@ -83,7 +83,7 @@ func (d *daemon) domainFlags(f *pflag.FlagSet) {
 // blobFlags registers the flags for keeping blobs in S3.
 func (d *daemon) blobFlags(f *pflag.FlagSet) {
 	f.StringVar(&d.cfg.BlobStore, "blob-store", "", "keep the whole cluster's code and objects in an S3 store (cannot be undone): s3://BUCKET/PREFIX?endpoint=URL&region=NAME")
-	f.Var(&d.blobCache, "blob-cache", "disk space for this node's cache of the S3 store")
+	f.Var(&d.blobCache, "blob-cache", "disk space for cached blobs, with an S3 store or on an ephemeral node")
 	configurable(f, "blob-store")
 	configurable(f, "blob-cache")
 }
