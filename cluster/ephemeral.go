@@ -109,7 +109,8 @@ func (c *Cluster) absent() (members []*state.Member) {
 
 // removeUnreachable removes those of the members that do not answer, since gossip is only a hint.
 func (c *Cluster) removeUnreachable(ctx context.Context, members []*state.Member) {
-	ctx = context.WithValue(ctx, actorKey{}, nil) // it is the cluster's own decision
+	// It is the cluster's own decision. A removal in a node's own name would mean that the node has stopped.
+	ctx = context.WithValue(context.WithValue(ctx, actorKey{}, nil), originKey{}, nil)
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	for _, m := range members {

@@ -1,29 +1,17 @@
 package scheduler
 
-import (
-	"testing"
+import "testing"
 
-	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/state/statetest"
-)
-
-func TestDeletedVersionsAreForgottenAfterTheirCalls(t *testing.T) {
+func TestVersionsForgetRemovedNodes(t *testing.T) {
 	t.Parallel()
-	c, cfg := statetest.New(t), DefaultConfig()
-	c.Deploy("shop", "cart", &clusterpb.VersionConfig{})
-	cfg.Self = "n1"
-	s, err := New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	hash := c.View().Function("shop", "cart").Versions[0].Hash
-	stored, deleted, running := s.function(hash), s.function(1), s.function(2)
-	running.sent = 1
-	s.ForgetDeleted(c.View())
-	if s.function(hash) != stored || s.function(2) != running {
-		t.Error("the scheduler forgot a version that is in use")
-	}
-	if s.function(1) == deleted {
-		t.Error("the scheduler remembers a deleted version")
+	s, v := newTest(t, 4), version("web", 0)
+	q := Query{Version: v, Assignment: assign(v, 3), Now: start}
+	d := mustPlace(t, s, q)
+	s.Sent(d)
+	s.Done(d, Outcome{Health: Failed}, start)
+	s.SetWarm(nodeID(3), v.Hash, true)
+	s.SetNodes(members(3))
+	if f := s.function(v.Hash); len(f.estimates)+len(f.warm)+len(f.outliers.nodes) > 0 {
+		t.Errorf("estimates %v, warm nodes %v, outliers %v", f.estimates, f.warm, f.outliers.nodes)
 	}
 }

@@ -158,6 +158,7 @@ func (s *Scheduler) SetNodes(nodes []Node) {
 	for i, m := range old.members {
 		if m != nil && !present[int32(i)] {
 			old.nodes[i].usable.Store(false)
+			s.forgetNode(int32(i))
 			same = false
 		}
 	}

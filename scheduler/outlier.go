@@ -121,6 +121,14 @@ func (o *outliers) isEjected(index int32) bool {
 	return n != nil && n.ejected
 }
 
+// forget drops a node's record.
+func (o *outliers) forget(index int32) {
+	if o.isEjected(index) {
+		o.ejected--
+	}
+	o.nodes = slices.DeleteFunc(o.nodes, func(n failing) bool { return n.index == index })
+}
+
 // threshold returns the streak that ejects a node.
 func (o *outliers) threshold() int {
 	return max(minStreak, int(math.Ceil(math.Log(streakChance)/math.Log(o.failures/(o.calls+1)))))

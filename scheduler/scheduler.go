@@ -180,6 +180,24 @@ func (s *Scheduler) ForgetDeleted(view *state.View) {
 	}
 }
 
+// forgetNode drops what each version knows about a node that is no longer a member.
+func (s *Scheduler) forgetNode(index int32) {
+	for i := range s.shards {
+		sh := &s.shards[i]
+		sh.mu.RLock()
+		for _, f := range sh.functions {
+			f.mu.Lock()
+			f.setWarmLocked(index, false)
+			f.outliers.forget(index)
+			if e := f.estimates[index]; e != nil && e.sent == 0 {
+				delete(f.estimates, index)
+			}
+			f.mu.Unlock()
+		}
+		sh.mu.RUnlock()
+	}
+}
+
 // evictLocked drops the least recently used quarter of the functions with no calls in
 // flight. A caller that still holds one can safely keep using it.
 func (sh *shard) evictLocked() {

@@ -186,7 +186,7 @@ func (tx txn) putMember(op *clusterpb.PutMember) *clusterpb.Refusal {
 
 // removeMember removes a node, and is idempotent for one that it bars. The node's shares harmlessly remain in
 // assignments until the planner recomputes them.
-func (tx txn) removeMember(id NodeID) *clusterpb.Refusal {
+func (tx txn) removeMember(id, proposer NodeID) *clusterpb.Refusal {
 	m := tx.Member(id)
 	if m == nil {
 		if tx.Removed(id) {
@@ -199,6 +199,9 @@ func (tx txn) removeMember(id NodeID) *clusterpb.Refusal {
 		tx.depart(id)
 	} else {
 		tx.removed = tx.removed.Insert([]byte(id), &Tombstone{ID: id, Name: m.Name, Removed: tx.Time()})
+	}
+	if m.Ephemeral() {
+		tx.reclaimShares(id, proposer == id && !m.Leaving)
 	}
 	// A removed node cannot connect, so it sends no more usage reports.
 	tx.marks = tx.marks.DeletePrefix([]byte(string(id) + "/"))
@@ -324,13 +327,7 @@ func checkMember(m *clusterpb.Member) error {
 
 // eligible returns the members that may get a share of a version, sorted by ID.
 func (tx txn) eligible(cfg *clusterpb.VersionConfig) []NodeID {
-	var ids []NodeID
-	for m := range all(tx.members, "") {
-		if !m.Draining && m.Eligible(cfg) {
-			ids = append(ids, m.ID)
-		}
-	}
-	return ids
+	return ShareHolders(slices.DeleteFunc(tx.Members(), func(m *Member) bool { return m.Draining || !m.Eligible(cfg) }))
 }
 
 // NodeNames returns the sorted names of some members. An ID stands in for a name that is unknown or

@@ -68,19 +68,21 @@ func (f *Function) Rate() *clusterpb.Rate { return f.live().Config.GetRate() }
 // live returns the primary version of the Live alias.
 func (f *Function) live() *Version { return f.Version(f.Alias(Live).Version) }
 
-// Runners returns the members that may run at least one aliased version of f. They must
-// be eligible and, if the version has a max, have a share.
+// Runners returns the members that share f's concurrency limit, sorted by ID. They are the [ShareHolders]
+// of its aliased versions. They must be eligible and, if the version has a max, have a share.
 func (v *View) Runners(f *Function, members []*Member) []NodeID {
 	var ids []NodeID
-	for _, m := range members {
-		if slices.ContainsFunc(f.Versions, func(ver *Version) bool {
-			_, assigned := v.Share(ver.Key, m.ID)
-			return assigned && f.Aliased(ver.Key.Number) && m.Eligible(ver.Config)
-		}) {
-			ids = append(ids, m.ID)
+	for _, ver := range f.Versions {
+		if !f.Aliased(ver.Key.Number) {
+			continue
 		}
+		ids = append(ids, ShareHolders(slices.DeleteFunc(slices.Clone(members), func(m *Member) bool {
+			_, assigned := v.Share(ver.Key, m.ID)
+			return !assigned || !m.Eligible(ver.Config)
+		}))...)
 	}
-	return ids
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }
 
 // SplitConcurrency returns the changes that move a reservation as close to even shares as
@@ -319,6 +321,26 @@ func (tx txn) fitReservation(f *Function) {
 		}
 	}
 	tx.setReservation(r)
+}
+
+// reclaimShares takes the shares of a removed node. A node that has stopped runs nothing, so its
+// shares are free at once. Any other may be cut off and still run calls, so the planner waits as usual.
+func (tx txn) reclaimShares(node NodeID, stopped bool) {
+	for r := range all(tx.reservations, "") {
+		p := r.Of(node)
+		switch {
+		case stopped && p.bound() > 0:
+			p = ReservedShare{Node: node}
+		case p.Share > 0:
+			p = ReservedShare{Node: node, Releasing: p.bound(), Since: tx.index}
+		default:
+			continue
+		}
+		next := *r
+		next.Shares = slices.Clone(r.Shares)
+		next.set(p)
+		tx.setReservation(&next)
+	}
 }
 
 // activeMembers yields the members that are not draining.

@@ -57,6 +57,18 @@ func Split(v *Version, nodes []NodeID, prev []NodeShare, provisioned int) []Node
 	return shares
 }
 
+// ShareHolders returns those that get the shares, of the members that can run a version. Ephemeral
+// nodes get them only if no permanent one can, because a share is unusable for a while after its node vanishes.
+func ShareHolders(able []*Member) (ids []NodeID) {
+	allEphemeral := !slices.ContainsFunc(able, func(m *Member) bool { return !m.Ephemeral() })
+	for _, m := range able {
+		if allEphemeral || !m.Ephemeral() {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
 // preference orders nodes by rendezvous hashing. The order is deterministic and differs
 // for each hash.
 func preference(hash uint64, nodes []NodeID) []NodeID {

@@ -9,6 +9,7 @@ package warm
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -89,6 +90,7 @@ func (k *Keeper) Lead(ctx context.Context) {
 			}
 		}
 		view := c.View()
+		maps.DeleteFunc(answered, func(node state.NodeID, _ time.Time) bool { return view.Member(node) == nil })
 		changed := ledger.Estimates(assign.Round{
 			View: view, Now: time.Now(), Reports: reports, Gone: gone,
 			Runners: func(ver *state.Version) []state.NodeID { return k.runners(view, ver) },

@@ -20,8 +20,6 @@ const (
 	contactTimeout = 3 * time.Second
 	// releasePing replaces it for a draining node that is releasing a share, because calls wait for that.
 	releasePing = 100 * time.Millisecond
-	// maxConcurrentPings limits the pings in flight.
-	maxConcurrentPings = 32
 )
 
 // Contacts records each member's latest response to the leader's pings. The planner relies on
@@ -80,6 +78,7 @@ func (c *Contacts) Run(ctx context.Context, released func()) {
 	defer tick.Stop()
 	for {
 		c.pingAll(ctx, c.cluster.View().Members())
+		c.forgetRemoved(c.cluster.View())
 		select {
 		case <-ctx.Done():
 			return
@@ -106,13 +105,22 @@ func (c *Contacts) followReleases(ctx context.Context, pinged func()) {
 	}
 }
 
+func (c *Contacts) forgetRemoved(view *state.View) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id := range c.last {
+		if view.Member(id) == nil {
+			delete(c.last, id)
+			delete(c.settled, id)
+		}
+	}
+}
+
+// pingAll pings the members at once. In batches, the timeouts of a hundred vanished nodes would make the others seem unreachable.
 func (c *Contacts) pingAll(ctx context.Context, members []*state.Member) {
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, maxConcurrentPings) // bounds the goroutines below
 	for _, m := range members {
-		slots <- struct{}{}
 		wg.Go(func() {
-			defer func() { <-slots }()
 			// Any error counts as no response. The planner decides when a node is unreachable.
 			if settled, err := c.ping.Ask(ctx, m.ID, struct{}{}); err == nil {
 				c.heard(m.ID, settled)

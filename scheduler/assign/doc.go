@@ -19,6 +19,8 @@
 //   - A concurrency limit is split evenly among the live members that may run the
 //     function. Capacity taken from a node is reassigned once the node confirms its
 //     release, or once its calls must have finished; see ReserveLease.
+//   - Ephemeral members get shares and provisioned instances only while no live permanent
+//     member may run the version.
 //   - A member that the leader has not heard from for 15s, or that is stopping, loses
 //     its shares, unless no other member could take them.
 //

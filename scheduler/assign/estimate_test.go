@@ -199,3 +199,18 @@ func TestQuickStartIsNotWorthAnEntry(t *testing.T) {
 		t.Errorf("%d entries", l.entries)
 	}
 }
+
+func TestEstimateForgetsRemovedNodes(t *testing.T) {
+	l := newLeader(t, nil)
+	l.round(0, on("a", 3))
+	l.want(1, "a:3")
+	l.gone = map[state.NodeID]bool{"a": true, "b": true, "c": true}
+	l.Do(&clusterpb.Command{Op: &clusterpb.Command_RemoveMember{RemoveMember: &clusterpb.RemoveMember{Id: "a"}}})
+	l.round(time.Second, nil)
+	if e := l.View().Estimate(state.FunctionKey{App: "shop", Name: "f"}); len(e.GetShares()) > 0 {
+		t.Errorf("the estimate is %v", e)
+	}
+	l.gone["b"] = false
+	l.round(time.Second, nil)
+	l.want(1, "b:3")
+}

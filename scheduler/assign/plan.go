@@ -86,16 +86,17 @@ func (p *planner) version(v *state.Version, provisioned int) (Change, bool) {
 	return Change{Version: v.Key, Put: next}, old == nil || !old.Equal(next)
 }
 
-// nodes returns the live, eligible members. If there are none, it returns the
+// nodes returns the [state.ShareHolders] among the live, eligible members. If there are none, it returns the
 // unreachable ones that already have a share.
 func (p *planner) nodes(cfg *clusterpb.VersionConfig, old *state.Assignment) []state.NodeID {
-	var live, holders []state.NodeID
+	var live []*state.Member
+	var holders []state.NodeID
 	for _, m := range p.members {
 		if !m.Eligible(cfg) {
 			continue
 		}
 		if !m.unreachable {
-			live = append(live, m.ID)
+			live = append(live, m.Member)
 			continue
 		}
 		if old != nil {
@@ -105,7 +106,7 @@ func (p *planner) nodes(cfg *clusterpb.VersionConfig, old *state.Assignment) []s
 		}
 	}
 	if len(live) > 0 {
-		return live
+		return state.ShareHolders(live)
 	}
 	return holders
 }

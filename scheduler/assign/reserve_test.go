@@ -58,7 +58,13 @@ func TestMaxConcurrencyIsNeverExceeded(t *testing.T) {
 		workers := make([]*worker, rapid.IntRange(1, 5).Draw(t, "nodes"))
 		for i := range workers {
 			workers[i] = &worker{id: fmt.Sprint("n", i+1)}
-			if err := s.node(workers[i].id, "amd64", "go"); err != nil {
+			err := error(nil)
+			if rapid.Bool().Draw(t, "ephemeral") {
+				err = s.ephemeral(workers[i].id, "amd64")
+			} else {
+				err = s.node(workers[i].id, "amd64", "go")
+			}
+			if err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -70,7 +76,12 @@ func TestMaxConcurrencyIsNeverExceeded(t *testing.T) {
 		deploy()
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
 			w := workers[rapid.IntRange(0, len(workers)-1).Draw(t, "node")]
-			switch rapid.IntRange(0, 9).Draw(t, "step") {
+			switch rapid.IntRange(0, 11).Draw(t, "step") {
+			case 10: // it goes on running its calls
+				_ = s.remove(w.id)
+			case 11:
+				w.begun, w.share = nil, 0
+				_ = s.depart(w.id)
 			case 0, 1:
 				w.cut = !w.cut
 				_ = s.setUnreachable(w.id, w.cut)

@@ -1,6 +1,8 @@
 package assign
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -85,6 +87,19 @@ func (s *scenario) node(id string, arch string, runtimes ...string) error {
 	_, err := s.do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
 		Id: id, Os: "linux", Arch: arch, Runtimes: runtimes,
 	}}}})
+	return err
+}
+
+func (s *scenario) ephemeral(id, arch string) error {
+	_, err := s.do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
+		Id: id, Os: "linux", Arch: arch, Runtimes: []string{"go"}, Ephemeral: true,
+	}}}})
+	return err
+}
+
+// depart removes a node at its own request.
+func (s *scenario) depart(id string) error {
+	_, err := s.do(&clusterpb.Command{Node: id, Op: &clusterpb.Command_RemoveMember{RemoveMember: &clusterpb.RemoveMember{Id: id}}})
 	return err
 }
 
@@ -229,6 +244,12 @@ func (s *scenario) step(t *testing.T, line string) string {
 				err = e
 			}
 		}
+	case "ephemeral":
+		for _, id := range args {
+			err = errors.Join(err, s.ephemeral(id, cmp.Or(options["arch"], "amd64")))
+		}
+	case "depart":
+		err = s.depart(args[0])
 	case "deploy":
 		err = s.deployWith(args[0], options["arch"], number("max", 0), number("queue", state.DefaultQueue), number("min", 0),
 			number("maxConcurrency", 0))

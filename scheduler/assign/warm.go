@@ -70,7 +70,9 @@ func placeWarm(r *Round, f *state.Function, e *clusterpb.Estimate, wanted map[st
 		}
 	}
 	if len(p.shares) == 0 { // the nodes that had them may return
-		return stored.GetShares()
+		return slices.DeleteFunc(slices.Clone(stored.GetShares()), func(s *clusterpb.WarmShare) bool {
+			return r.View.Member(state.NodeID(s.GetNode())) == nil
+		})
 	}
 	var shares []*clusterpb.WarmShare
 	for node, n := range p.shares {
