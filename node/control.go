@@ -30,11 +30,10 @@ func (c awsControl) Propose(ctx context.Context, cmd *clusterpb.Command) (*clust
 	return result, err
 }
 
-// commitUsage commits a closed hour. The hour doubles as the report's sequence number,
-// because the hours of one boot are committed in order.
+// commitUsage commits a closed hour, or a part of one. The journal commits those of one boot in order.
 func (n *Node) commitUsage(ctx context.Context, h usage.Hour) error {
 	cmd := &clusterpb.RecordUsage{
-		Node: string(n.cluster.ID()), Boot: h.Boot, Seq: uint64(h.Start / 3600), HourUnixMs: h.Start * 1000,
+		Node: string(n.cluster.ID()), Boot: h.Boot, Seq: h.Seq(), HourUnixMs: time.Unix(h.Start, 0).Truncate(time.Hour).UnixMilli(),
 	}
 	for _, r := range h.Rows {
 		cmd.Usage = append(cmd.Usage, usageToPB(r))

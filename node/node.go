@@ -177,7 +177,7 @@ func start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, log: cfg.Logger.With().Str("component", "node").Logger(),
-		registry: &sweep.Registry{Registry: prometheus.NewRegistry()}, records: invoke.NewRecords(inspect.RecordsKept), meter: usage.NewMeter(),
+		registry: &sweep.Registry{Registry: prometheus.NewRegistry()}, records: invoke.NewRecords(inspect.RecordsKept),
 		changed: make(chan struct{}, 1), ready: make(chan struct{}),
 	}
 	for _, open := range []func(context.Context) error{
@@ -185,7 +185,7 @@ func start(ctx context.Context, cfg Config) (*Node, error) {
 		n.testFirstBlobStore, n.openMetrics, n.openBudget, n.openGateway, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials,
 		n.openPlanner, n.openOTLP, n.openAudit, n.openGuard, n.openKeys, n.openHistory,
 		n.openEvents, n.openBlobs, n.openQuotas, n.openCertificates, n.openInterceptor,
-		n.openScheduler, n.openSiblings, n.openExecutor, n.openUsage, n.openLink, n.openDurable, n.openDispatch, n.openServices, n.openHostCalls,
+		n.openScheduler, n.openSiblings, n.openUsage, n.openExecutor, n.openLink, n.openDurable, n.openDispatch, n.openServices, n.openHostCalls,
 		n.openInspector, n.openRetirer, n.openAPI,
 	} {
 		if err := open(ctx); err != nil {
@@ -419,9 +419,14 @@ func (n *Node) openExecutor(context.Context) (err error) {
 }
 
 func (n *Node) openUsage(context.Context) (err error) {
-	n.journal, err = usage.Open(usage.Config{
-		Dir: n.cfg.DataDir, Boot: n.cluster.Boot(), Commit: n.commitUsage, Clock: n.cfg.Clock, Logger: n.log,
-	}, n.meter)
+	cfg := usage.Config{Dir: n.cfg.DataDir, Boot: n.cluster.Boot(), Commit: n.commitUsage, Clock: n.cfg.Clock, Logger: n.log}
+	period := time.Hour
+	if n.cluster.Ephemeral() {
+		cfg.Ephemeral = n.cluster.ID()
+		period = usage.EphemeralPeriod
+	}
+	n.meter = usage.NewMeter(period)
+	n.journal, err = usage.Open(cfg, n.meter)
 	return err
 }
 

@@ -78,6 +78,7 @@ func (n *Node) Run(ctx context.Context) error {
 	events := newLayer(fail)
 	events.run("events", n.events.Run)
 	events.run("policies", n.watchPolicies)
+	events.run("usage", n.journal.Run) // after the last instance has exited, and before a departure
 	work := newLayer(fail)
 	work.run("blobs", n.blobs.Run)
 	work.run("executor", n.exec.Run)
@@ -85,7 +86,6 @@ func (n *Node) Run(ctx context.Context) error {
 	work.run("siblings", n.siblings.Run)
 	work.run("lease", n.lease.Run)
 	work.run("audit", n.audit.Run)
-	work.run("usage", n.journal.Run)
 	work.run("history", n.history.Run)
 	work.run("access", n.access.Run)
 	work.run("sweep", func(ctx context.Context) error { return n.registry.Run(ctx, n.cluster, n.forgetDeleted, n.log) })

@@ -3,6 +3,7 @@ package usage
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,7 +17,9 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/integrity"
 )
@@ -29,17 +32,26 @@ const (
 	closeDelay = 2 * time.Minute
 	// compactAt is the journal's size in bytes that triggers a rewrite.
 	compactAt = 4 << 20
+	// lastCommitTimeout is how long a stopping ephemeral node tries to commit.
+	lastCommitTimeout = 2 * time.Second
 )
 
-// Hour is one node's usage during one hour of one boot.
+// Hour is one node's usage during one hour of one boot, or during a part of that hour.
 type Hour struct {
-	// Boot counts the daemon's starts. Together with the node's id and Start, it
+	// Boot counts the daemon's starts. Together with the node's id and Seq, it
 	// deduplicates commits.
 	Boot uint64 `json:"boot"`
 	// Start is the hour's start in seconds since 1970.
 	Start int64 `json:"hour"`
-	Rows  []Row `json:"rows"`
+	// Seconds is its length. An older build's journal has 0, for an hour.
+	Seconds int64 `json:"seconds,omitempty"`
+	Rows    []Row `json:"rows"`
+	// SentBy is the ephemeral node that may have committed it, if any.
+	SentBy state.NodeID `json:"sent_by,omitempty"`
 }
+
+// Seq increases with each hour of one boot.
+func (h Hour) Seq() uint64 { return uint64(h.Start / cmp.Or(h.Seconds, 3600)) }
 
 // Config configures a Journal.
 type Config struct {
@@ -47,6 +59,8 @@ type Config struct {
 	Dir string
 	// Boot must increase with every start of the daemon.
 	Boot uint64
+	// Ephemeral is the node's ID if it is ephemeral, and otherwise empty.
+	Ephemeral state.NodeID
 	// Commit stores a closed hour in the cluster. It must be idempotent, because it is
 	// retried after errors and crashes.
 	Commit func(ctx context.Context, h Hour) error
@@ -77,7 +91,9 @@ func Open(cfg Config, m *Meter) (*Journal, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read usage journal: %w", err)
 	}
-	j.past = past
+	// The cluster recognizes a repeated commit only from the same node, and a departed one returns
+	// as another. Losing minutes is better than billing them twice.
+	j.past = slices.DeleteFunc(past, func(h Hour) bool { return h.SentBy != "" && h.SentBy != cfg.Ephemeral })
 	if err := j.rewrite(); err != nil {
 		return nil, err
 	}
@@ -110,7 +126,8 @@ func read(path string, log zerolog.Logger) ([]Hour, error) {
 	return hours, lines.Err()
 }
 
-// Run flushes and commits until ctx is done, then flushes one last time.
+// Run flushes and commits until ctx is done, then flushes one last time. An ephemeral node also
+// commits its open hours then, so nothing may add to the meter any more.
 func (j *Journal) Run(ctx context.Context) error {
 	tick := time.NewTicker(flushEvery)
 	defer tick.Stop()
@@ -118,7 +135,7 @@ func (j *Journal) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
-			return j.flush()
+			return j.stop()
 		case <-tick.C:
 		}
 		err := errors.Join(j.flush(), j.commitClosed(ctx))
@@ -131,6 +148,22 @@ func (j *Journal) Run(ctx context.Context) error {
 			}
 		}
 	}
+}
+
+func (j *Journal) stop() error {
+	err := j.flush()
+	if j.cfg.Ephemeral == "" {
+		return err
+	}
+	for _, h := range j.open() {
+		j.close(h)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), lastCommitTimeout)
+	defer cancel()
+	if err := j.commitPast(ctx); err != nil {
+		j.cfg.Logger.Warn().Err(err).Msg("usage not committed before the departure")
+	}
+	return err
 }
 
 // flush appends the open hours' counters to the journal and syncs it.
@@ -165,7 +198,7 @@ func (j *Journal) open() []Hour {
 	for _, r := range j.meter.Rows() {
 		h := byHour[r.Hour]
 		if h == nil {
-			h = &Hour{Boot: j.cfg.Boot, Start: r.Hour}
+			h = &Hour{Boot: j.cfg.Boot, Start: r.Hour, Seconds: int64(j.meter.period / time.Second)}
 			byHour[r.Hour] = h
 			order = append(order, r.Hour)
 		}
@@ -183,15 +216,19 @@ func (j *Journal) open() []Hour {
 func (j *Journal) commitClosed(ctx context.Context) error {
 	now := j.cfg.Clock.Now()
 	for _, h := range j.open() {
-		if now.After(time.Unix(h.Start, 0).Add(time.Hour + closeDelay)) {
+		if now.After(time.Unix(h.Start, 0).Add(j.meter.period + closeDelay)) {
 			j.close(h)
 		}
 	}
+	return j.commitPast(ctx)
+}
+
+func (j *Journal) commitPast(ctx context.Context) error {
 	committed := false
 	for len(j.past) > 0 {
 		h := j.past[0]
 		if len(h.Rows) > 0 {
-			if err := j.cfg.Commit(ctx, h); err != nil {
+			if err := j.commitOldest(ctx); err != nil {
 				return fmt.Errorf("commit usage of hour %d: %w", h.Start, err)
 			}
 		}
@@ -203,6 +240,29 @@ func (j *Journal) commitClosed(ctx context.Context) error {
 	if !committed {
 		return nil
 	}
+	return j.rewrite()
+}
+
+// commitOldest commits the first past hour. An ephemeral node first records the attempt; see Open.
+func (j *Journal) commitOldest(ctx context.Context) error {
+	h := j.past[0]
+	if h.SentBy == j.cfg.Ephemeral { // the node is permanent, or has recorded an earlier attempt
+		return j.cfg.Commit(ctx, h)
+	}
+	err := j.markOldest(j.cfg.Ephemeral)
+	if err == nil {
+		err = j.cfg.Commit(ctx, h)
+	}
+	if err != nil && !errors.Is(err, errdefs.ErrOutcomeUnknown) {
+		return errors.Join(err, j.markOldest(""))
+	}
+	return err
+}
+
+func (j *Journal) markOldest(sentBy state.NodeID) error {
+	j.mu.Lock()
+	j.past[0].SentBy = sentBy
+	j.mu.Unlock()
 	return j.rewrite()
 }
 
@@ -240,14 +300,17 @@ func encode(hours []Hour) ([]byte, error) {
 	return lines.Bytes(), nil
 }
 
-// Rows returns the uncommitted usage of an app, or of all apps if app is empty. It is
-// safe for concurrent use.
+// Rows returns the uncommitted usage of an app, or of all apps if app is empty. A function may have
+// several rows for one hour. It is safe for concurrent use.
 func (j *Journal) Rows(app string) []Row {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	rows := j.meter.Rows()
 	for _, h := range j.past {
 		rows = append(rows, h.Rows...)
+	}
+	for i := range rows {
+		rows[i].Hour -= rows[i].Hour % 3600
 	}
 	return slices.DeleteFunc(rows, func(r Row) bool { return app != "" && r.App != app })
 }

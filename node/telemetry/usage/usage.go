@@ -1,7 +1,7 @@
 // Package usage meters the resources that functions consume on one node. It counts
 // finished invocations per function and hour, and syncs the counters to a local journal
 // every ten seconds. It commits each completed hour to the cluster with an idempotent
-// command.
+// command. An ephemeral node commits every three minutes instead, and when it stops.
 //
 // It computes no prices and queries no other nodes. Package node combines the committed
 // and uncommitted hours for `covey app usage`.
@@ -21,11 +21,15 @@ import (
 // metered, because an hour must fit in one command.
 const maxNamed, maxRows = 10_000, 15_000
 
+// EphemeralPeriod is the period of an ephemeral node's meter. A longer one loses more when the
+// node vanishes, and a shorter one adds commands to the log.
+const EphemeralPeriod = 3 * time.Minute
+
 // Row is one function's usage in one hour. Its counters are monotonic.
 type Row struct {
 	App      string `json:"app"`
 	Function string `json:"function"`
-	// Hour is the start of the hour, in seconds since 1970.
+	// Hour is the start of the hour, or in a [Meter] that of its period, in seconds since 1970.
 	Hour        int64  `json:"hour"`
 	Invocations uint64 `json:"invocations"`
 	Errors      uint64 `json:"errors"`
@@ -57,21 +61,22 @@ type key struct {
 
 // Meter accumulates usage. It is safe for concurrent use.
 type Meter struct {
+	period time.Duration // of a row
 	// rows is copy-on-write, so adding to an existing row takes no lock.
 	rows atomic.Pointer[map[key]*counters]
 	mu   sync.Mutex // held while rows is replaced
 }
 
-// NewMeter returns an empty meter.
-func NewMeter() *Meter {
-	m := &Meter{}
+// NewMeter returns an empty meter, whose rows each cover a period. That must divide an hour.
+func NewMeter(period time.Duration) *Meter {
+	m := &Meter{period: period}
 	m.rows.Store(&map[key]*counters{})
 	return m
 }
 
 // Add counts one invocation that ended at now. It does not block.
 func (m *Meter) Add(s plugins.Usage, now time.Time) {
-	c := m.counters(key{s.App, s.Function, now.Truncate(time.Hour).Unix()})
+	c := m.counters(key{s.App, s.Function, now.Truncate(m.period).Unix()})
 	billed := uint64(s.Billed.Milliseconds())
 	c.invocations.Add(1)
 	c.billedMS.Add(billed)
@@ -90,12 +95,12 @@ func (m *Meter) Add(s plugins.Usage, now time.Time) {
 
 // AddCPU counts CPU time that belongs to no single invocation. It does not block.
 func (m *Meter) AddCPU(app, function string, used time.Duration, now time.Time) {
-	m.counters(key{app, function, now.Truncate(time.Hour).Unix()}).cpuUS.Add(uint64(used.Microseconds()))
+	m.counters(key{app, function, now.Truncate(m.period).Unix()}).cpuUS.Add(uint64(used.Microseconds()))
 }
 
 // AddNetwork counts bytes on a function's outbound connections. It does not block.
 func (m *Meter) AddNetwork(app, function string, sent, received int64, now time.Time) {
-	c := m.counters(key{app, function, now.Truncate(time.Hour).Unix()})
+	c := m.counters(key{app, function, now.Truncate(m.period).Unix()})
 	c.networkOut.Add(uint64(sent))
 	c.networkIn.Add(uint64(received))
 }

@@ -28,7 +28,7 @@ func sample(fn string) plugins.Usage {
 
 func TestMeterAddsUpFromManyGoroutines(t *testing.T) {
 	t.Parallel()
-	m := NewMeter()
+	m := NewMeter(time.Hour)
 	now := time.Unix(7200, 0)
 	var wg sync.WaitGroup
 	for range 8 {
@@ -96,7 +96,7 @@ func (l *ledger) total() (n uint64) {
 
 func openJournal(t *testing.T, dir string, boot uint64, l *ledger) (*Journal, *Meter) {
 	t.Helper()
-	m := NewMeter()
+	m := NewMeter(time.Hour)
 	j, err := Open(Config{Dir: dir, Boot: boot, Commit: l.commit, Clock: clock.System{}, Logger: zerolog.New(zerolog.NewTestWriter(t))}, m)
 	if err != nil {
 		t.Fatal(err)
@@ -204,7 +204,7 @@ func TestJournalStaysSmall(t *testing.T) {
 }
 
 func BenchmarkAdd(b *testing.B) {
-	m := NewMeter()
+	m := NewMeter(time.Hour)
 	now := time.Now()
 	s := sample("a")
 	b.ReportAllocs()
@@ -218,7 +218,7 @@ func BenchmarkAdd(b *testing.B) {
 func TestMeterBoundsItsRows(t *testing.T) {
 	t.Parallel()
 	for before, want := range map[int]int{maxNamed: maxNamed + 1, maxRows: maxRows} {
-		m, rows, now := NewMeter(), map[key]*counters{}, time.Now()
+		m, rows, now := NewMeter(time.Hour), map[key]*counters{}, time.Now()
 		for i := range before {
 			rows[key{hour: int64(i)}] = &counters{}
 		}
