@@ -140,7 +140,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		seen := s.Slot // the next call may have the slot after fail
 		reported := s.fail(ctx, err, took)
 		if req.Queue != "" && !errors.Is(reported, plugins.ErrNotStarted) {
-			reported = in.blameCrowd(reported, seen, took)
+			reported = in.blameStop(req.RequestID, in.blameCrowd(reported, seen, took))
 		}
 		if req.Exclusive && (ctx.Err() != nil || errors.Is(reported, plugins.ErrTimeout)) {
 			in.awaitStop(ctx, err)

@@ -196,7 +196,7 @@ func (e *Executor) close() {
 //
 // An error that wraps plugins.ErrNotStarted means that the call did not start. The
 // other errors are *plugins.FunctionError, plugins.ErrTimeout, *plugins.ExitError if the
-// instance died during the call, and ctx's error.
+// instance died during the call, plugins.ErrInterrupted if Drain ended an event's call, and ctx's error.
 func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*plugins.Result, error) {
 	// A slot's instance may have died unnoticed. The call has not started in that case,
 	// so try another slot.

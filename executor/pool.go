@@ -134,7 +134,7 @@ func (p *pool) shutdown(err error) {
 		if errors.Is(err, ErrDraining) && in.idleLocked() {
 			how = afterCalls // until the executor closes
 		}
-		in.stopLocked(stop{when: how, reason: "node is stopping"})
+		in.stopLocked(stop{when: how, reason: reasonNodeStops})
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/scale"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // when says how soon an instance stops. A later value overrides an earlier one.
@@ -34,6 +35,7 @@ const (
 	// reasonDisconnected applies to a process that closed or corrupted its connection but kept running.
 	reasonDisconnected = "its connection to the node broke"
 	reasonPressure     = "the node ran short of memory"
+	reasonNodeStops    = "node is stopping"
 	reasonSecrets      = "its secrets have changed"
 	reasonUnwanted     = "version is no longer wanted here"
 )
@@ -79,6 +81,20 @@ func (in *instance) endIfDueLocked() {
 // endingLocked reports whether the supervisor has been told to end the process.
 func (in *instance) endingLocked() bool {
 	return in.stopping.when != notStopping && in.ctx.Err() != nil
+}
+
+// blameStop returns plugins.ErrInterrupted if the node's stop is killing the instance, and otherwise the
+// error of the event's call. A kill can look like a crash, a broken connection or the function's own error.
+func (in *instance) blameStop(requestID string, err error) error {
+	in.p.mu.Lock()
+	killed := in.stopping.when == killNow && in.stopping.reason == reasonNodeStops
+	in.p.mu.Unlock()
+	if !killed {
+		return err
+	}
+	<-in.dead // the event is delivered again at once
+	in.log.CallError(requestID, "the call was interrupted: "+plugins.ErrInterrupted.Error())
+	return plugins.ErrInterrupted
 }
 
 // expire gives up on a call that is still running. Only killing the process can stop

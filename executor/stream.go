@@ -73,8 +73,12 @@ func (st *stream) finish(err error) {
 	switch {
 	case !errors.Is(err, io.EOF):
 		aborted := abortedStream{error: err, inner: st.inner}
+		event, id := s.call.Queue != "", s.call.RequestID // the next call may have the slot after fail
 		if st.err = s.fail(st.ctx, aborted, took); st.exclusive && (st.ctx.Err() != nil || errors.Is(st.err, plugins.ErrTimeout)) {
 			s.in.awaitStop(st.ctx, aborted)
+		}
+		if event {
+			st.err = s.in.blameStop(id, st.err)
 		}
 	case s.disarm():
 		s.in.p.release(s, time.Now(), max(took, 1))

@@ -16,6 +16,9 @@ var (
 	ErrTimeout = errors.New("invocation timed out")
 	// ErrDraining means that this node accepts no new calls. Try another node.
 	ErrDraining = errors.New("node is draining")
+	// ErrInterrupted means that a node has ended the call of an event because it is stopping. The
+	// call may have begun, but is not to blame. A function cannot cause this error.
+	ErrInterrupted = errors.New("its node was stopped while it ran")
 	// ErrTooDeep means that the call exceeds MaxDepth, most likely because of a loop.
 	ErrTooDeep = errors.New("invocation depth limit reached")
 	// ErrJob means that the function is a job, and the call was synchronous.

@@ -138,6 +138,9 @@ func (b *batch) deliver(ctx context.Context, indexes []int) {
 		return
 	}
 	o := b.invoke(ctx, req, indexes)
+	if ctx.Err() != nil && o.kind == failed {
+		o = outcome{kind: interrupted, reason: plugins.ErrInterrupted.Error(), node: o.node}
+	}
 	if half := len(indexes) / 2; o.tooLarge && half > 0 {
 		b.deliver(ctx, indexes[:half])
 		b.deliver(ctx, indexes[half:])
@@ -391,9 +394,6 @@ func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) ou
 		}
 		mayWait := !b.rule.Job && b.stay != stayNever && time.Since(start) <= busyTimeout
 		if !o.busy() || !mayWait {
-			if ctx.Err() != nil && o.kind == failed {
-				return outcome{kind: interrupted, reason: "its node stopped while it ran"}
-			}
 			return o
 		}
 		done := b.d.pacers.countBusy(b.queue)
@@ -422,7 +422,7 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string)
 	resp, node, err := b.d.cfg.Invoker.Deliver(ctx, req, avoid)
 	defer resp.Release()
 	o := classify(resp, err)
-	if _, notUp := errors.AsType[*plugins.StartError](err); notUp || o.kind == failed {
+	if _, notUp := errors.AsType[*plugins.StartError](err); notUp || o.kind == failed || o.kind == interrupted {
 		o.node = node
 	}
 	if err != nil {
@@ -434,6 +434,9 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string)
 	}
 	body, err := resp.ReadAll(b.d.cfg.MaxBody)
 	switch {
+	case errors.Is(err, plugins.ErrInterrupted):
+		o = classify(nil, err)
+		o.node = node
 	case err != nil && o.kind == succeeded:
 		o = outcome{kind: failed, reason: err.Error(), node: node}
 		failure, raised := errors.AsType[*plugins.FunctionError](err)

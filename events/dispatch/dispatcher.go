@@ -73,7 +73,7 @@ func (d *Dispatcher) Busy() bool {
 }
 
 // Run leases and processes messages until ctx is done. It then cancels running calls,
-// settles them as failed attempts, and returns when nothing is in flight.
+// hands their messages back, and returns when nothing is in flight.
 func (d *Dispatcher) Run(ctx context.Context) error {
 	var jobs sync.WaitGroup
 	defer jobs.Wait()
@@ -212,7 +212,7 @@ func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
 	defer b.room.release()
 	ctx, write := events.BeginWrite(ctx, b.rule.App)
 	defer write.End()
-	d.settle(ctx, b.queue, b.settlements(ctx))
+	b.finish(ctx)
 }
 
 // runBatch determines the outcome of each task of a batch.

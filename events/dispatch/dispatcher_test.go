@@ -434,6 +434,32 @@ func TestStopReleasesMessages(t *testing.T) {
 	})
 }
 
+func TestInterruptedCallUsesUpNoAttempt(t *testing.T) {
+	const stops = 5
+	for attempts, want := range map[int]struct {
+		calls          int
+		status, reason string
+	}{1: {1, StatusFailed, plugins.ErrInterrupted.Error()}, 2: {stops + 1, StatusSucceeded, ""}} {
+		t.Run(fmt.Sprint(attempts, " attempts"), func(t *testing.T) {
+			run(t, func(t *testing.T, b *fixture) {
+				b.rule.Retry.Attempts = attempts
+				b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+					if b.invoked() > stops {
+						return &plugins.Result{}, nil
+					}
+					return nil, plugins.ErrInterrupted
+				}
+				b.call(t, "r", nil)
+				synctest.Wait() // no time passes
+				r := b.result(t, "r")
+				if b.invoked() != want.calls || r.Status != want.status || r.Reason != want.reason || r.Attempts != 1 {
+					t.Errorf("result %+v after %d calls", r, b.invoked())
+				}
+			})
+		})
+	}
+}
+
 func TestBacklogLeavesMemoryForHostCalls(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {

@@ -9,6 +9,9 @@
 // an attempt. Neither does one that failed because its node ran too many at once, nor do the first
 // three that are killed for a node's memory. A retry prefers another node.
 //
+// A call that a node's planned stop interrupts is delivered again at once, as the same attempt.
+// With a single attempt it fails instead, because it may have begun.
+//
 // Results and destination records commit in the transaction that settles the
 // message. They are therefore never lost, and never written for an invalid lease.
 //

@@ -34,7 +34,8 @@ const (
 	// refused means that the message was not delivered because it exceeded the age,
 	// attempt or depth limit.
 	refused
-	// interrupted means that this node shut down during the call.
+	// interrupted means that a planned stop ended the call, of this node or of the one that ran it.
+	// It counts as an attempt only if the message must not run twice.
 	interrupted
 	// cancelled means that a user cancelled the message.
 	cancelled
@@ -115,6 +116,8 @@ func classify(resp *plugins.Result, err error) outcome {
 		return outcome{kind: permanent, reason: err.Error(), tooLarge: true}
 	case errors.Is(err, ErrSaturated):
 		return outcome{kind: heldBack, saturated: saturation(err)}
+	case errors.Is(err, plugins.ErrInterrupted):
+		return outcome{kind: interrupted, reason: plugins.ErrInterrupted.Error()}
 	case isBusy:
 		return outcome{kind: notStarted, reason: err.Error(), after: busy.RetryAfter}
 	case notUp, errors.Is(err, plugins.ErrDraining), errors.Is(err, plugins.ErrNotStarted):

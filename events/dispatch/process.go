@@ -81,6 +81,8 @@ func (d *Dispatcher) record(ctx context.Context, m *eventspb.Message, c settleme
 	if len(c.appends)+len(c.puts) == 0 {
 		return nil
 	}
+	ctx, release := withGrace(ctx)
+	defer release()
 	return d.commit(ctx, []settlement{c})
 }
 

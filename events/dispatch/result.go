@@ -73,7 +73,7 @@ const maxInlineResult = events.MaxInlineBody / 2
 func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result {
 	m := t.GetMessage()
 	res := &Result{
-		Function: r.Function, Status: StatusFailed, Attempts: o.attempts(t), Reason: o.reason,
+		Function: r.Function, Status: StatusFailed, Attempts: o.attempts(t), Reason: o.reason, Node: o.node,
 		Accepted: time.UnixMilli(m.GetTimeUnixMs()).UTC(), Finished: now.UTC(),
 	}
 	if r.Job {

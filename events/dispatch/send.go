@@ -168,7 +168,7 @@ func (d *Dispatcher) sendAll(ctx context.Context, app string, w *events.Work) {
 		})
 	}
 	sending.Wait()
-	d.settle(ctx, w.Queue, b.settlements(ctx))
+	b.finish(ctx)
 }
 
 // send sends a message to its URL or receiver, or forwards it if its destination now exists.

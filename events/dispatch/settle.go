@@ -14,6 +14,24 @@ import (
 // simply expire.
 const stopGrace = 3 * time.Second
 
+// withGrace returns a context that ends stopGrace after ctx does.
+func withGrace(ctx context.Context) (_ context.Context, release func()) {
+	writing, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(stopGrace, cancel) })
+	return writing, func() {
+		stop()
+		cancel()
+	}
+}
+
+// finish settles a batch that has run. A node that stops meanwhile still stores the results, or
+// finished calls would lose an attempt and run again.
+func (b *batch) finish(ctx context.Context) {
+	ctx, release := withGrace(ctx)
+	defer release()
+	b.d.settle(ctx, b.queue, b.settlements(ctx))
+}
+
 // settle settles a batch in one transaction. If that is refused, it settles each
 // message separately. It reports whether all were settled.
 func (d *Dispatcher) settle(ctx context.Context, queue string, all []settlement) bool {
@@ -63,9 +81,6 @@ func refusedFollowUp(s *eventspb.Settle, err error) *eventspb.Settle {
 // commit retries while the leases may still be valid, because giving up would repeat
 // finished work.
 func (d *Dispatcher) commit(ctx context.Context, all []settlement) error {
-	stopping, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopGrace, cancel) })()
 	txn := &eventspb.Txn{}
 	for _, c := range all {
 		if c.settle != nil { // see Process
@@ -75,7 +90,7 @@ func (d *Dispatcher) commit(ctx context.Context, all []settlement) error {
 		txn.Puts = append(txn.Puts, c.puts...)
 	}
 	for n := uint32(1); ; n++ {
-		err := d.apply(stopping, txn)
+		err := d.apply(ctx, txn)
 		switch {
 		case err == nil, isRefusal(err):
 			return err
@@ -88,7 +103,7 @@ func (d *Dispatcher) commit(ctx context.Context, all []settlement) error {
 		case allLost(all):
 			return err
 		}
-		if !backoff.Sleep(stopping, brokerBackoff(n)) {
+		if !backoff.Sleep(ctx, brokerBackoff(n)) {
 			return err
 		}
 	}

@@ -90,7 +90,11 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 	case heldBack:
 		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
 	case interrupted:
-		s.Verdict = eventspb.Verdict_VERDICT_RETRY
+		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
+		if b.retryOf(t.GetMessage()).Attempts == 1 {
+			s.Verdict = eventspb.Verdict_VERDICT_DEAD
+			o.condition = format.RetriesExhausted
+		}
 	case notStarted:
 		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
 		if b.d.draining.Err() == nil { // when draining, let another node take it immediately

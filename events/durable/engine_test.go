@@ -140,6 +140,25 @@ func TestFailedInvocationsAreReportedAndRepeatedUntilTheTimeout(t *testing.T) {
 	})
 }
 
+func TestStoppingNodesDelayNoExecution(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		for range 2 * chainAttempts {
+			in.reply(plugins.ErrInterrupted)
+			in = f.next(0)
+		}
+		found, err := f.Problems(f.Context())
+		f.equal([]any{len(found), err}, []any{0, nil})
+		in.checkpoint(chained("p", "plain"))
+		for range 2 * chainAttempts {
+			f.next(0).reply(plugins.ErrInterrupted)
+		}
+		f.next(0).reply("8")
+		in.reply(pending)
+		f.has(f.next(0), `"Result":"8"`)
+	})
+}
+
 func TestHandlerWithoutTheSDKFailsAtOnce(t *testing.T) {
 	simulate(t, func(f *fixture) {
 		f.begin("a").reply(`"hello"`)

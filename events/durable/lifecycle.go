@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/events/durable/durablepb"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
@@ -67,6 +68,14 @@ func (c *change) abandon(requestID string) {
 	if c.head.GetInvocation().GetRequestId() == requestID {
 		c.head.Runnable = true
 		c.release()
+	}
+}
+
+// interrupt ends an invocation that a node's stop has cut short. That is no failure of the execution.
+func (c *change) interrupt(requestID string) {
+	if inv := c.head.Invocation; inv.GetRequestId() == requestID && !c.ended() {
+		c.recordInvocation(inv, failureOf(plugins.ErrInterrupted))
+		c.abandon(requestID)
 	}
 }
 

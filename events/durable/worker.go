@@ -60,7 +60,11 @@ func (e *Engine) Work(ctx context.Context, task *events.Task, pace dispatch.Pace
 		return
 	}
 	if kind == events.KindRun { // if this fails, the next invocation records this one as lost
-		_, _ = e.update(writing, w.ref, func(c *change) error { c.abandon(w.requestID); return nil })
+		undo := (*change).abandon
+		if errors.Is(err, plugins.ErrInterrupted) {
+			undo = (*change).interrupt
+		}
+		_, _ = e.update(writing, w.ref, func(c *change) error { undo(c, w.requestID); return nil })
 	}
 	for retries := backoff.New(100*time.Millisecond, 2*time.Second); ; {
 		if err := e.settle(writing, w.verdict(err)); err == nil || errors.Is(err, events.ErrLeaseLost) || !retries.Wait(writing) {
@@ -77,7 +81,7 @@ func (w *worker) verdict(err error) *eventspb.Settle {
 	case errors.Is(err, errSuperseded):
 		// After an election, two nodes can hold the same attempt. Releases would make them take turns forever.
 		return settlement(lease, eventspb.Verdict_VERDICT_RETRY, 0, err.Error())
-	case errors.Is(err, dispatch.ErrSaturated), errors.Is(err, plugins.ErrDraining):
+	case errors.Is(err, dispatch.ErrSaturated), errors.Is(err, plugins.ErrDraining), errors.Is(err, plugins.ErrInterrupted):
 		return settlement(lease, eventspb.Verdict_VERDICT_RELEASE, 0, "")
 	case w.task.GetLastReason() == "":
 		return settlement(lease, eventspb.Verdict_VERDICT_RELEASE, dispatch.ReleaseDelay(0), err.Error())
@@ -188,8 +192,19 @@ type reply struct {
 	node    string
 }
 
-// deliver makes a call. An error means that the call has not started, and is not to blame.
+// deliver makes a call. An error means that the call is not to blame: it has not started, or a
+// node's stop has interrupted it.
 func (w *worker) deliver(ctx context.Context, call *plugins.Call) (reply, error) {
+	r, err := w.send(ctx, call)
+	stopsHere := w.calling.Err() != nil && w.task.Revoked.Err() == nil
+	if r.failure != nil && (stopsHere || errors.Is(r.failure, plugins.ErrInterrupted)) {
+		return reply{}, plugins.ErrInterrupted
+	}
+	return r, err
+}
+
+// send makes a call. An error means that it has not started.
+func (w *worker) send(ctx context.Context, call *plugins.Call) (reply, error) {
 	// A waiting call must not take the app's share, which the checkpoints of running ones need.
 	hold := budget.From(ctx)
 	hold.Release()

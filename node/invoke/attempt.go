@@ -40,6 +40,9 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 	hops := 0
 	number := uint32(1)
 	for len(exclude)+len(crowded) < maxSends {
+		if r.call.Queue != "" && r.path.cfg.Closed() {
+			return nil, plugins.ErrDraining // an event that began elsewhere now would only be interrupted
+		}
 		d, err := r.place(hops, exclude, crowded)
 		if err != nil {
 			if !r.awaitShare(ctx, last) {
@@ -198,6 +201,8 @@ func (r *run) retryVerdict(ctx context.Context, err error) verdict {
 		return final
 	case tooLarge(err):
 		return final
+	case errors.Is(err, plugins.ErrInterrupted): // its trigger decides whether the event may run again
+		return final
 	case errors.Is(err, plugins.ErrNotStarted), startFailed(err): // machines differ
 		return refused
 	default:
@@ -219,7 +224,7 @@ func (r *run) health(ctx context.Context, resp *plugins.Result, err error) sched
 		}
 		return scheduler.Succeeded
 	}
-	if errors.Is(err, plugins.ErrNotStarted) && !startFailed(err) {
+	if errors.Is(err, plugins.ErrInterrupted) || errors.Is(err, plugins.ErrNotStarted) && !startFailed(err) {
 		return scheduler.Inconclusive
 	}
 	return scheduler.Failed

@@ -30,6 +30,7 @@ func TestWhichOutcomesEjectANode(t *testing.T) {
 		{name: "unknown outcome", err: errors.New("lost"), ejects: true},
 		{name: "failed start", err: &executor.StartError{Err: &plugins.InitError{}}, ejects: true},
 		{name: "status 404", status: frame.Result{Status: 404}},
+		{name: "its node stops", err: plugins.ErrInterrupted},
 		{name: "full queue", err: executor.ErrQueueFull},
 		{name: "memory pressure", err: &plugins.FunctionError{Type: plugins.TypeMemoryPressure}},
 	} {

@@ -77,6 +77,7 @@ const (
 	codeTimeout        = "timeout"
 	codeExit           = "exit"
 	codeCancelled      = "cancelled"
+	codeInterrupted    = "interrupted"
 	codeInternal       = "internal"
 	// codeTrailer is not an error. It ends a stream successfully, with HTTP trailers.
 	codeTrailer = "trailer"
@@ -169,6 +170,8 @@ func failureCode(err error) string {
 		return codeExit
 	}
 	switch {
+	case errors.Is(err, plugins.ErrInterrupted):
+		return codeInterrupted
 	case errors.Is(err, plugins.ErrTimeout), errors.Is(err, context.DeadlineExceeded):
 		return codeTimeout
 	case errors.Is(err, context.Canceled):
@@ -219,6 +222,8 @@ func decodeFailure(f *frame.Failure) error {
 		return plugins.FunctionErrorOf(f)
 	case codeTimeout:
 		return plugins.WithMessage(errors.Join(plugins.ErrTimeout, remote), f.Message)
+	case codeInterrupted:
+		return plugins.WithMessage(errors.Join(plugins.ErrInterrupted, remote), f.Message)
 	case codeExit:
 		return &plugins.ExitError{Cause: remote}
 	case codeCancelled:

@@ -50,6 +50,7 @@ func TestSentinelsSurviveTheWire(t *testing.T) {
 		{ErrDraining, true},
 		{scheduler.ErrOverloaded, true},
 		{plugins.ErrTimeout, false},
+		{plugins.ErrInterrupted, false},
 		{context.Canceled, false},
 	} {
 		t.Run(tc.err.Error(), func(t *testing.T) {
