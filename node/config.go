@@ -122,7 +122,8 @@ type Config struct {
 	// needs to notice. The default of 7 s covers HAProxy's three checks, 2 s apart.
 	ShutdownDelay time.Duration
 	// DrainTimeout is how long a stopping node waits for running calls. A low value
-	// fails calls at every restart, and a high one lets a stuck function delay it.
+	// fails calls at every restart, and a high one lets a stuck function delay it. Zero means
+	// 30 s, or 10 s on an ephemeral node, which counts it from the start of its stop.
 	DrainTimeout time.Duration
 	// Memory is the budget for instances, in bytes. Zero means 80% of the node's
 	// memory. A high value risks swapping and OOM kills, and a low one queues calls
@@ -208,7 +209,6 @@ func DefaultConfig() Config {
 		Peer:          fmt.Sprintf(":%d", DefaultPeerPort),
 		Gossip:        fmt.Sprintf(":%d", DefaultGossipPort),
 		ShutdownDelay: 7 * time.Second,
-		DrainTimeout:  30 * time.Second,
 		BlobCache:     10 << 30,
 		MaxBody:       6 << 20,
 		MaxCode:       archive.MaxBytes,
@@ -284,7 +284,7 @@ func (c *Config) Validate() error {
 		bad("blob-store", "%v", err)
 	}
 	errs.Check(c.BlobCache > 0, "blob-cache: must be positive")
-	errs.Check(c.DrainTimeout > 0, "drain-timeout: must be positive")
+	errs.Check(c.DrainTimeout >= 0, "drain-timeout: must not be negative")
 	errs.Check(c.Memory >= 0, "node-memory: must not be negative")
 	for _, network := range c.AllowOutbound {
 		if _, err := netip.ParsePrefix(network); err != nil {

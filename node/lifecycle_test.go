@@ -31,7 +31,7 @@ func config(t *testing.T) node.Config {
 
 func TestConfigReportsAllProblemsByField(t *testing.T) {
 	t.Parallel()
-	cfg := node.Config{Name: "with space", API: "nowhere", Init: true, Join: "token", TLSCert: "cert", Advertise: "host:1", Memory: -1}
+	cfg := node.Config{Name: "with space", API: "nowhere", Init: true, Join: "token", TLSCert: "cert", Advertise: "host:1", Memory: -1, DrainTimeout: -1}
 	err := cfg.Validate()
 	if err == nil {
 		t.Fatal("accepted")

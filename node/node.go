@@ -511,7 +511,7 @@ func (n *Node) openInspector(context.Context) error {
 func (n *Node) openRetirer(context.Context) error {
 	n.lost = &lost.Data{Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Record: n.scanner.Record}
 	// With the drain, the stop of instances and the handover of shares, this fits into the 90 s that the systemd unit allows.
-	n.keeper = warm.New(warm.Config{Cluster: n.cluster, Executor: n.exec, Scheduler: n.sched, HandOverTimeout: n.cfg.DrainTimeout * 2 / 3, Logger: n.log})
+	n.keeper = warm.New(warm.Config{Cluster: n.cluster, Executor: n.exec, Scheduler: n.sched, HandOverTimeout: n.drainTimeout() * 2 / 3, Logger: n.log})
 	n.retirer = retire.New(retire.Config{
 		Cluster: n.cluster, Blobs: n.blobs, Describe: n.lost.Describe, Running: n.exec.Running, Stopping: n.exec.Stopping, HandOver: n.keeper.AskToHandOver,
 		Entered: func() int {
@@ -561,7 +561,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Connector = n.connected.Manager
 	cfg.MaxBody = n.cfg.MaxBody
 	cfg.MaxCode = n.cfg.MaxCode
-	cfg.DrainTimeout = n.cfg.DrainTimeout
+	cfg.DrainTimeout = n.drainTimeout()
 	cfg.Logger = n.cfg.Logger
 	cfg.Registry = n.registry
 	cfg.Clock = n.cfg.Clock

@@ -66,9 +66,12 @@ func (l *layer) end() error {
 //   - fail the readiness check, and go on serving until other nodes are warm and load balancers have noticed
 //   - refuse new work and tell the peers, so that calls and shares go elsewhere
 //   - finish the calls in flight and those that they make, up to the drain timeout
-//   - stop the instances, for as long again at most, and wait until the shares have moved
+//   - hand back the events whose calls are still running
+//   - stop the instances, for as long again at most, while the shares move
 //   - hand over both leaderships and leave gossip, which spares the peers a timeout
 //   - close Raft and the stores
+//
+// A node that finds itself departed skips the waiting.
 func (n *Node) Run(ctx context.Context) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -100,9 +103,10 @@ func (n *Node) Run(ctx context.Context) error {
 	work.run("function keys", n.keys.instances.FollowRoot)
 	work.run("secrets", n.keys.instances.Prefetch)
 	work.run("certificates", n.domains.certificates.Run)
+	deliveries := newLayer(fail)
+	deliveries.run("dispatch", n.whenReady(n.dispatch.Run))
+	deliveries.run("connections", n.whenReady(n.connected.Manager.Run))
 	front := newLayer(fail)
-	front.run("dispatch", n.whenReady(n.dispatch.Run))
-	front.run("connections", n.whenReady(n.connected.Manager.Run))
 	front.run("backups", n.whenReady(n.backups.Run))
 	front.run("api", n.whenReady(n.api.Run))
 	n.log.Info().Str("api", n.listener.Addr().String()).Str("sandbox", n.sandbox.Level().String()).Msg("node is up")
@@ -110,17 +114,18 @@ func (n *Node) Run(ctx context.Context) error {
 	<-ctx.Done()
 	cause := context.Cause(ctx)
 	n.log.Info().Msg("node is stopping")
-	watched := n.api.AnnounceStop()
-	if errors.Is(cause, context.Canceled) {
-		noticed := time.After(n.cfg.ShutdownDelay)
-		n.keeper.HandOver(context.WithoutCancel(ctx))
-		if watched && n.cfg.ShutdownDelay > 0 {
-			n.log.Info().Stringer("delay", n.cfg.ShutdownDelay).Msg("waiting for load balancers to notice")
-			<-noticed
-		}
+	switch {
+	case errors.Is(cause, cluster.ErrDeparted):
+		n.abandon()
+		work.stop() // kills the instances, and ends the calls on other nodes
+	case errors.Is(cause, context.Canceled):
+		n.drain(n.giveNotice(), deliveries.stop)
+	default:
+		n.api.AnnounceStop()
+		n.drain(n.drainTimeout(), deliveries.stop)
 	}
-	n.drain()
-	err := errors.Join(front.end(), work.end(), events.end(), ground.end(), n.Close())
+	deliveries.stop() // it ends alongside the API
+	err := errors.Join(front.end(), deliveries.end(), work.end(), events.end(), ground.end(), n.Close())
 	if cause != nil && !errors.Is(cause, context.Canceled) {
 		err = errors.Join(cause, err)
 	}
