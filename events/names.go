@@ -42,6 +42,8 @@ const (
 const (
 	// KindResult holds the results of asynchronous calls, by request ID.
 	KindResult Kind = "result"
+	// KindLog holds the last log lines of the events and asynchronous calls that have failed for good.
+	KindLog Kind = "log"
 	// KindLastRun holds the position of each trigger that creates its own events, by its name.
 	// For a schedule, that is the time of its last run.
 	KindLastRun Kind = "lastrun"

@@ -458,6 +458,7 @@ func (n *Node) openLink(context.Context) error {
 		Logs: func(key state.FunctionKey, requestID string) []byte {
 			return inspect.LogTail(n.exec, key, requestID, n.cfg.Clock.Now())
 		},
+		LastLines: func(key state.FunctionKey, requestID string) []byte { return n.inspector.LastLines(key, requestID) },
 	})
 	if err != nil {
 		return err

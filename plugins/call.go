@@ -146,7 +146,7 @@ type Result struct {
 	Steps []Step
 	// Usage is what the call consumed. For a stream it covers the time until the first byte.
 	Usage Usage
-	// LogTail is the end of the call's log, if Call.WantLogs was set.
+	// LogTail is the end of the call's log, if Call.WantLogs was set. An event's call that has failed has it encoded.
 	LogTail []byte
 	// Load is the load that a peer reported with its result or refusal, or nil.
 	Load *capacity.Load

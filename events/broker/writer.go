@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -63,12 +64,22 @@ func (w *writer) commit(ctx context.Context, txns ...*eventspb.Txn) ([]*eventspb
 func freesSpace(txns []*eventspb.Txn) bool {
 	for _, t := range txns {
 		addsMessages := len(t.GetAppends()) > 0 && len(t.GetSettles()) == 0
-		addsItems := len(t.GetPuts()) > len(t.GetSettles())
+		addsItems := len(t.GetPuts())-lastLines(t) > len(t.GetSettles())
 		if (addsMessages || addsItems) && !replacesBookkeeping(t) {
 			return false
 		}
 	}
 	return true
+}
+
+// lastLines counts the items with log lines that accompany a transaction's dead letters, at most one for each settlement.
+func lastLines(t *eventspb.Txn) (n int) {
+	for _, p := range t.GetPuts() {
+		if strings.HasPrefix(p.GetKeyspace(), string(events.KindLog)+"/") {
+			n++
+		}
+	}
+	return min(n, len(t.GetSettles()))
 }
 
 // replacesBookkeeping reports whether a transaction deletes items and adds only auxiliary ones. A typed

@@ -139,7 +139,7 @@ func (b *batch) deliver(ctx context.Context, indexes []int) {
 	}
 	o := b.invoke(ctx, req, indexes)
 	if ctx.Err() != nil && o.kind == failed {
-		o = outcome{kind: interrupted, reason: plugins.ErrInterrupted.Error(), node: o.node}
+		o = outcome{kind: interrupted, reason: plugins.ErrInterrupted.Error(), node: o.node, lastLines: o.lastLines}
 	}
 	if half := len(indexes) / 2; o.tooLarge && half > 0 {
 		b.deliver(ctx, indexes[:half])
@@ -425,6 +425,7 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string)
 	if _, notUp := errors.AsType[*plugins.StartError](err); notUp || o.kind == failed || o.kind == interrupted {
 		o.node = node
 	}
+	o.lastLines = keepLines(req, resp)
 	if err != nil {
 		return o
 	}

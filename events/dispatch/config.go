@@ -23,6 +23,7 @@ type Invoker interface {
 	// Deliver makes a call, if possible on another node than avoid. It also returns the last
 	// node that it tried, if any. It returns ErrSaturated if the function has enough calls.
 	// It returns from an exclusive call, or releases its result, only once the handler has stopped.
+	// A call that has failed may have a result with a LogTail, even after an error.
 	// If the cause of ctx is plugins.ErrCanceled, the handler may take its stop timeout for that.
 	Deliver(ctx context.Context, req *plugins.Call, avoid string) (resp *plugins.Result, node string, err error)
 }

@@ -64,6 +64,8 @@ type outcome struct {
 	shared bool
 	// node is where the call failed, if known.
 	node string
+	// lastLines is the item that keeps the end of a failed call's log, if there is one.
+	lastLines *eventspb.Put
 	// saturated is set if the Invoker returned ErrSaturated.
 	saturated *SaturatedError
 	// next is written with the settlement.

@@ -163,6 +163,9 @@ func (b *batch) followUp(ctx context.Context, c *settlement, t *eventspb.Deliver
 	if o.next != nil {
 		c.appends = append(c.appends, o.next)
 	}
+	if o.lastLines != nil && c.settle.GetVerdict() == eventspb.Verdict_VERDICT_DEAD {
+		c.puts = append(c.puts, o.lastLines)
+	}
 	if err := b.moveDeadLetter(ctx, c, t); err != nil {
 		return err
 	}

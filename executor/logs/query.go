@@ -48,12 +48,14 @@ type Query struct {
 	Level, Text string
 	// Tail limits the existing lines to the last Tail matches; 0 means no limit.
 	Tail int
+	// Window, if set, limits the search to that many bytes at the end of the log, or to its last two segments.
+	Window int64
 	// Follow streams new lines until the context is done.
 	Follow bool
 }
 
-// match reports whether l satisfies the query.
-func (q *Query) match(l *Line) bool {
+// Match reports whether l satisfies the query.
+func (q *Query) Match(l *Line) bool {
 	switch {
 	case q.Version != 0 && q.Version != l.Version,
 		q.RequestID != "" && q.RequestID != l.RequestID,
@@ -117,8 +119,11 @@ func (l *functionLog) read(ctx context.Context, q *Query, yield func(Line, error
 	var at position
 	pass := func(line Line, _ int64) bool { return ctx.Err() == nil && yield(line, nil) }
 	end, changed, err := l.end(q.Follow)
+	if q.Window > 0 {
+		at = l.rewind(end, q.Window)
+	}
 	if err == nil && q.Tail > 0 {
-		at, err = l.tailStart(ctx, end, q)
+		at, err = l.tailStart(ctx, at, end, q)
 	}
 	// end and changed are read atomically, so a line appended during the scan is not
 	// missed.
@@ -139,6 +144,18 @@ func (l *functionLog) read(ctx context.Context, q *Query, yield func(Line, error
 		yield(Line{}, fmt.Errorf("read log: %w", err))
 	}
 	return false
+}
+
+// rewind returns the position n bytes before end, but none before the previous segment. It may be within a line.
+func (l *functionLog) rewind(end position, n int64) position {
+	if end.offset >= n {
+		return position{end.segment, end.offset - n}
+	}
+	previous, err := os.Stat(l.path(end.segment - 1))
+	if err != nil {
+		return position{end.segment, 0}
+	}
+	return position{end.segment - 1, max(previous.Size()+end.offset-n, 0)}
 }
 
 var errLogEnded = errors.New("the log has ended")

@@ -9,7 +9,7 @@ func TestLogQueryFiltersByLevelAndText(t *testing.T) {
 	for q, want := range map[Query]string{{}: "abcd", {Level: "info"}: "bcd", {Level: "error"}: "d", {Text: "TIMEOUT"}: "bc", {Level: "warn", Text: "timeout"}: "c"} {
 		got := ""
 		for _, l := range lines {
-			if q.match(&l) {
+			if q.Match(&l) {
 				got += l.Message[:1]
 			}
 		}

@@ -35,11 +35,7 @@ func (l *functionLog) scan(ctx context.Context, at, end position, q *Query, visi
 	}
 	s := newScanner(q)
 	for _, number := range numbers {
-		var from int64
-		if number == at.segment {
-			from = at.offset
-		}
-		more, err := s.scanFile(l.path(number), from, end.within(number), visit)
+		more, err := s.scanFile(l.path(number), at.from(number), end.within(number), visit)
 		if err != nil || !more || ctx.Err() != nil {
 			return at, false, err
 		}
@@ -47,9 +43,9 @@ func (l *functionLog) scan(ctx context.Context, at, end position, q *Query, visi
 	return end, true, nil
 }
 
-// tailStart returns the position from which q.Tail lines match. It reads the newest segment first.
-func (l *functionLog) tailStart(ctx context.Context, end position, q *Query) (position, error) {
-	numbers, err := l.segmentsFor(q, position{}, end)
+// tailStart returns the position after at from which q.Tail lines match. It reads the newest segment first.
+func (l *functionLog) tailStart(ctx context.Context, at, end position, q *Query) (position, error) {
+	numbers, err := l.segmentsFor(q, at, end)
 	if err != nil {
 		return position{}, err
 	}
@@ -58,7 +54,7 @@ func (l *functionLog) tailStart(ctx context.Context, end position, q *Query) (po
 	missing := q.Tail
 	for _, number := range slices.Backward(numbers) {
 		var offsets []int64
-		_, err := s.scanFile(l.path(number), 0, end.within(number), func(_ Line, offset int64) bool {
+		_, err := s.scanFile(l.path(number), at.from(number), end.within(number), func(_ Line, offset int64) bool {
 			offsets = append(offsets, offset)
 			return true
 		})
@@ -71,6 +67,14 @@ func (l *functionLog) tailStart(ctx context.Context, end position, q *Query) (po
 		}
 	}
 	return start, nil
+}
+
+// from returns where a segment begins for a reader that starts at p.
+func (p position) from(segment uint64) int64 {
+	if segment == p.segment {
+		return p.offset
+	}
+	return 0
 }
 
 // within returns where a segment ends for a reader that stops at p.
@@ -204,7 +208,7 @@ func (s *scanner) scanBlock(block []byte, offset int64, visit visitor) bool {
 			continue
 		}
 		var line Line
-		if json.Unmarshal(raw, &line) == nil && s.q.match(&line) && !visit(line, offset+int64(start)) {
+		if json.Unmarshal(raw, &line) == nil && s.q.Match(&line) && !visit(line, offset+int64(start)) {
 			return false
 		}
 	}

@@ -7,6 +7,19 @@ import (
 	"time"
 )
 
+func TestWindowLimitsTheSearchToTheEndOfTheLog(t *testing.T) {
+	t.Parallel()
+	s := testStore(t, func(c *Config) { c.Bytes = 1 << 20 })
+	log := s.function("default", "hello")
+	for n := range 100 { // several segments, so that some windows span two
+		log.append([]Line{{Time: time.Now(), Version: 1, Message: fmt.Sprintf("%01000d", n)}})
+		got := query(t, s, Query{App: "default", Function: "hello", Tail: 10, Window: 4000})
+		if len(got) != min(n+1, 3) {
+			t.Fatalf("found %d of %d lines", len(got), n+1)
+		}
+	}
+}
+
 // BenchmarkSearchGibibyte compares a search for one request with grep's, on the same files in the page cache.
 func BenchmarkSearchGibibyte(b *testing.B) {
 	const batches, batch = 4200, 1000 // of about 256 bytes each

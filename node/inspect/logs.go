@@ -11,6 +11,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/internal/printable"
@@ -38,28 +39,55 @@ type peerLogQuery struct {
 }
 
 // Logs merges the lines of all nodes by time or, with Follow, yields them as they arrive. It adds a
-// warning for each node whose lines may be missing, or has deleted some. Its memory is bounded.
+// warning for each node whose lines may be missing, or has deleted some. For a node that is gone,
+// it has the last lines of failed calls; see lastlines.go. Its memory is bounded.
 func (in *Inspector) Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wire.LogLine, error] {
 	return func(yield func(wire.LogLine, error) bool) {
+		view := in.cluster.View()
+		kept := sync.OnceValue(func() keptCalls { return in.readKept(ctx, view, query) })
 		var sources []logSource
 		for _, p := range in.cluster.Peers() {
-			sources = append(sources, func(ctx context.Context, add func(wire.LogLine) bool) {
-				if err := in.readLogs(ctx, p.ID, query, add); err != nil && ctx.Err() == nil {
-					in.cfg.Logger.Debug().Str("peer", string(p.ID)).Err(err).Msg("reading a peer's logs failed")
-					add(in.missingLogs(&p, query))
-				}
-			})
+			sources = append(sources, func(ctx context.Context, add func(wire.LogLine) bool) { in.peerLogs(ctx, &p, query, kept, add) })
+		}
+		left := lastRemoval(view)
+		missed := mayHaveLines(view, query, left)
+		if missed && in.cluster.Clock().Now().Sub(left) < dispatch.LastLinesRetention {
+			sources = append(sources, func(_ context.Context, add func(wire.LogLine) bool) { in.formerLogs(view, query, kept(), add) })
 		}
 		lines := combine(ctx, sources, query.Follow)
 		if query.Tail > 0 && !query.Follow {
 			lines = lastLines(lines, query.Tail)
 		}
+		found := false
 		for line := range lines {
+			found = true
 			if !yield(line, nil) {
 				return
 			}
 		}
+		if missed && !found && ctx.Err() == nil {
+			yield(warning(query, left, "no lines were found, but a node left the cluster at this time, and took its logs with it"), nil)
+		}
 	}
+}
+
+// peerLogs passes on a member's lines. If it does not respond, the lines that the cluster has kept take their place.
+func (in *Inspector) peerLogs(ctx context.Context, p *cluster.Peer, query wire.LogQuery, kept func() keptCalls, add func(wire.LogLine) bool) {
+	responded := false
+	err := in.readLogs(ctx, p.ID, query, func(line wire.LogLine) bool {
+		responded = true
+		return add(line)
+	})
+	if err == nil || ctx.Err() != nil {
+		return
+	}
+	in.cfg.Logger.Debug().Str("peer", string(p.ID)).Err(err).Msg("reading a peer's logs failed")
+	if !responded {
+		for _, line := range kept().lines(query, func(node state.NodeID) bool { return node == p.ID }) {
+			add(line)
+		}
+	}
+	add(in.missingLogs(p, query))
 }
 
 // missingLogs returns the warning line for a node that did not respond. It has the
@@ -161,15 +189,8 @@ func (in *Inspector) functionLogs(ctx context.Context, query wire.LogQuery, add 
 			return
 		}
 	}
-	q := logs.Query{
-		App: query.App, Function: query.Function, RequestID: query.RequestID, Since: query.Since, Until: query.Until,
-		Tail: query.Tail, Follow: query.Follow, Level: query.Level, Text: query.Text,
-	}
-	for l, err := range in.cfg.Executor.Logs(ctx, q) {
-		line := wire.LogLine{
-			Time: l.Time, App: query.App, Function: query.Function, Version: l.Version,
-			Instance: l.Instance, RequestID: l.RequestID, Stream: l.Stream, Level: l.Level, Text: textOf(l),
-		}
+	for l, err := range in.cfg.Executor.Logs(ctx, storeQuery(query)) {
+		line := lineToWire(query.App, query.Function, l)
 		if err != nil {
 			in.cfg.Logger.Warn().Str("function", query.App+"/"+query.Function).Err(err).Msg("cannot read function log")
 			line = warning(query, in.cluster.Clock().Now(), "lines of node "+in.cfg.Name+" may be missing: it cannot read them; see its own log")
@@ -177,6 +198,20 @@ func (in *Inspector) functionLogs(ctx context.Context, query wire.LogQuery, add 
 		if !add(line) {
 			return
 		}
+	}
+}
+
+func storeQuery(q wire.LogQuery) logs.Query {
+	return logs.Query{
+		App: q.App, Function: q.Function, RequestID: q.RequestID, Since: q.Since, Until: q.Until,
+		Tail: q.Tail, Follow: q.Follow, Level: q.Level, Text: q.Text,
+	}
+}
+
+func lineToWire(app, function string, l logs.Line) wire.LogLine {
+	return wire.LogLine{
+		Time: l.Time, App: app, Function: function, Version: l.Version,
+		Instance: l.Instance, RequestID: l.RequestID, Stream: l.Stream, Level: l.Level, Text: textOf(l),
 	}
 }
 

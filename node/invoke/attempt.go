@@ -281,12 +281,13 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 	if d.Local {
 		resp, err = p.local(ctx, r.target, &r.call)
 		load = new(p.load(r.target))
-	} else {
-		if resp, err = p.cfg.Remote.Call(ctx, d.Node, &r.call); resp != nil {
-			load = resp.Load
-		}
-		resp, err = classify(resp, err)
+	} else if resp, err = p.cfg.Remote.Call(ctx, d.Node, &r.call); resp != nil {
+		load = resp.Load
 	}
+	if err != nil && resp != nil && len(resp.LogTail) > 0 {
+		r.lastLines = resp.LogTail
+	}
+	resp, err = classify(resp, err)
 	took := time.Since(begun)
 	if took >= scale.Target && errors.Is(err, executor.ErrQueueFull) {
 		r.shed = true
@@ -455,7 +456,22 @@ func (p *Path) local(ctx context.Context, t *target, call *plugins.Call) (*plugi
 	if err == nil && call.WantLogs && p.cfg.Logs != nil {
 		resp.LogTail = p.cfg.Logs(t.version.Key.FunctionKey(), call.RequestID)
 	}
+	// The lines travel with the outcome, because this node may be gone before anyone asks for them.
+	if call.Queue != "" && !call.Replay && p.cfg.LastLines != nil && ranAndFailed(resp, err) {
+		if resp == nil {
+			resp = new(plugins.Result)
+		}
+		resp.LogTail = p.cfg.LastLines(t.version.Key.FunctionKey(), call.RequestID)
+	}
 	return resp, err
+}
+
+// ranAndFailed reports whether an event's call has reached its function, and has not succeeded.
+func ranAndFailed(resp *plugins.Result, err error) bool {
+	if err != nil {
+		return !errors.Is(err, plugins.ErrNotStarted)
+	}
+	return resp.FunctionError != nil || resp.Status >= http.StatusMultipleChoices
 }
 
 // validStatus reports whether a function's status, which is 0 if it has set none, can end an HTTP request.

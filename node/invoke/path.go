@@ -92,8 +92,10 @@ type Config struct {
 	// Notable also receives the records of failed and slow calls. It must not block.
 	Notable func(r wire.Record, failed bool)
 	// Logs returns the last lines of a call that ran on this node.
-	Logs  func(key state.FunctionKey, requestID string) []byte
-	Clock clock.Clock
+	Logs func(key state.FunctionKey, requestID string) []byte
+	// LastLines is like Logs, for an event's call that has failed. It encodes the lines for [dispatch.LastLinesKeyspace].
+	LastLines func(key state.FunctionKey, requestID string) []byte
+	Clock     clock.Clock
 	// Status returns the HTTP status for one of Invoke's errors. The default is always 500.
 	Status func(error) int
 	// Tracer exports the spans of each invocation that entered here.
@@ -191,6 +193,9 @@ func (p *Path) Deliver(ctx context.Context, call *plugins.Call, avoid string) (r
 	if n := len(r.attempts); n > 0 {
 		node = r.attempts[n-1].Node
 	}
+	if err != nil && r.lastLines != nil {
+		resp = &plugins.Result{LogTail: r.lastLines}
+	}
 	return resp, node, err
 }
 
@@ -254,6 +259,8 @@ type run struct {
 	avoid     state.NodeID
 	saturated bool
 	shed      bool // see scheduler.Query.Shed
+	// lastLines is the LogTail of an event's last attempt, if that ended with an error instead of a result.
+	lastLines []byte
 	// shareWait is nil until the call has had to wait for a share.
 	shareWait *shareWait
 

@@ -164,12 +164,34 @@ func (g invocationCommands) show(ctx context.Context, c *client.Client, id strin
 	names := nodeNames(ctx, c)
 	if call.Invocation != nil {
 		call.Invocation.Node = cmp.Or(names[call.Invocation.Node], call.Invocation.Node)
-		if err := g.showInvocation(call.Invocation); err != nil || call.Record == nil {
+		if err := g.showInvocation(call.Invocation); err != nil {
+			return err
+		}
+		if err := g.showLastLines(ctx, c, call.Invocation); err != nil || call.Record == nil {
 			return err
 		}
 		fmt.Fprintln(g.env.Stdout)
 	}
 	return timeline(g.env.Stdout, record, names)
+}
+
+// showLastLines prints the end of a failed call's log, if the caller may read it.
+func (g invocationCommands) showLastLines(ctx context.Context, c *client.Client, in *wire.Invocation) error {
+	if in.Status != wire.InvocationFailed {
+		return nil
+	}
+	gap := "\n"
+	for line, err := range c.Logs(ctx, wire.LogQuery{App: in.App, Function: in.Function, RequestID: in.ID, Tail: 10}) {
+		if err != nil {
+			break // the status is complete without them
+		}
+		fmt.Fprint(g.env.Stdout, gap)
+		gap = ""
+		if err := showLine(g.session, line); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // showInvocation prints a call's status as a table.

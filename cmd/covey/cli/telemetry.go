@@ -21,7 +21,8 @@ func logsCommand(sess *session) *cobra.Command {
 		Short: "Show function logs",
 		Long: `Show the logs of one function, or of all functions in the app, oldest first. Logs remain
 available after an instance stops. If a node has deleted lines that the query would cover, a warning
-says where its log begins. With -o json, each line is a JSON object.`,
+says where its log begins. Logs leave the cluster with their node, except for the last lines of events
+and asynchronous calls that have failed. With -o json, each line is a JSON object.`,
 		Example: `  covey logs hello
   covey logs hello --follow
   covey logs --level error --contains timeout
