@@ -24,3 +24,6 @@ func (n *Node) Events() *broker.Broker { return n.events }
 
 // Executor returns the node's executor.
 func (n *Node) Executor() *executor.Executor { return n.exec }
+
+// StopLeasing leaves the events to other nodes, which may still forward their calls to this one.
+func (n *Node) StopLeasing() { n.dispatch.Drain() }
