@@ -123,7 +123,7 @@ type Config struct {
 	ShutdownDelay time.Duration
 	// DrainTimeout is how long a stopping node waits for running calls. A low value
 	// fails calls at every restart, and a high one lets a stuck function delay it. Zero means
-	// 30 s, or 10 s on an ephemeral node, which counts it from the start of its stop.
+	// 30 s, or 8 s on an ephemeral node, which counts it from the start of its stop.
 	DrainTimeout time.Duration
 	// Memory is the budget for instances, in bytes. Zero means 80% of the node's
 	// memory. A high value risks swapping and OOM kills, and a low one queues calls

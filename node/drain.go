@@ -21,7 +21,7 @@ const (
 	//	 2 s  to report usage
 	//	 4 s  to leave gossip and the cluster
 	//	 2 s  to export traces
-	permanentDrainTimeout, ephemeralDrainTimeout = 30 * time.Second, 10 * time.Second
+	permanentDrainTimeout, ephemeralDrainTimeout = 30 * time.Second, 8 * time.Second
 	// handOverTimeout is how long an idle, stopping node waits for the rest of the cluster. It allows for an election.
 	handOverTimeout = 5 * time.Second
 	// drainPoll is how often a stopping node checks its progress.

@@ -143,7 +143,7 @@ func refine(before *View, cmd *clusterpb.Command, r *clusterpb.AuditRecord) bool
 	case *clusterpb.Command_RemoveMember:
 		m := before.Member(NodeID(node))
 		if m != nil && m.Ephemeral() && !m.Leaving {
-			r.Action = auditDepart
+			r.Action = AuditDepart
 		}
 		return m != nil || cmd.GetActor() != nil // the leader and a departing node may both propose it
 	case *clusterpb.Command_UseJoinToken: // PutMember follows

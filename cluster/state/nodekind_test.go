@@ -38,7 +38,7 @@ func TestDepartedNodesLeaveNothingBehind(t *testing.T) {
 	visits := l.view().Audit(func(r *clusterpb.AuditRecord) bool {
 		return r.GetObject() != "token/rented" && r.GetOutcome() == AuditOK
 	})
-	if len(visits) > 202 || visits[0].GetAction() != auditDepart || visits[1].GetAction() != auditArrive {
+	if len(visits) > 202 || visits[0].GetAction() != AuditDepart || visits[1].GetAction() != auditArrive {
 		t.Errorf("%d audit records, the newest being %v", len(visits), visits[:2])
 	}
 }

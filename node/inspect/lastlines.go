@@ -179,7 +179,7 @@ func (in *Inspector) formerLogs(view *state.View, query wire.LogQuery, kept kept
 
 // lastRemoval returns when a node last left the cluster, or the zero time. Only the audit log remembers ephemeral nodes.
 func lastRemoval(view *state.View) (last time.Time) {
-	if departures := view.Audit(func(r *clusterpb.AuditRecord) bool { return r.GetAction() == "depart" }); len(departures) > 0 {
+	if departures := view.Audit(func(r *clusterpb.AuditRecord) bool { return r.GetAction() == state.AuditDepart }); len(departures) > 0 {
 		last = time.UnixMilli(departures[0].GetTimeUnixMs())
 	}
 	for _, t := range view.Tombstones() {

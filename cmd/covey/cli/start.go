@@ -112,7 +112,7 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	configurable(f, "tls-name")
 	f.StringSliceVar(&d.cfg.AllowPlainHTTP, "allow-plain-http", nil, "addresses or networks, such as 10.0.0.0/8, that may send credentials without TLS")
 	configurable(f, "allow-plain-http")
-	f.DurationVar(&d.cfg.DrainTimeout, "drain-timeout", 0, "how long to wait for running calls during shutdown (default 30s, or 10s on an ephemeral node)")
+	f.DurationVar(&d.cfg.DrainTimeout, "drain-timeout", 0, "how long to wait for running calls during shutdown (default 30s, or 8s on an ephemeral node)")
 	f.DurationVar(&d.cfg.ShutdownDelay, "shutdown-delay", d.cfg.ShutdownDelay, "how long to keep serving while /readyz tells a load balancer that the node is stopping")
 	configurable(f, "shutdown-delay")
 	f.StringSliceVar(&d.cfg.TrustedProxies, "trusted-proxies", nil, "addresses or networks of proxies that vouch for a client's address and scheme, in X-Forwarded-For and X-Forwarded-Proto")
