@@ -226,5 +226,18 @@ func Survivors(cfg Config, view *state.View) (conn func(context.Context, state.N
 	conns := newConnections(func(ctx context.Context, id state.NodeID) (net.Conn, error) {
 		return mux.Dial(ctx, view.Member(id).PeerAddress, rpcProto, raftgroup.NodeID(id))
 	})
-	return conns.ready, func() error { return errors.Join(conns.Close(), mux.Close()) }, nil
+	// A node that is taken for dead loses its vote and its data, so a slow one gets more time than usual.
+	patiently := func(ctx context.Context, id state.NodeID) (*grpc.ClientConn, error) {
+		ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+		defer cancel()
+		for {
+			began := time.Now()
+			conn, err := conns.ready(ctx, id)
+			refused := time.Since(began) < readyTimeout
+			if err == nil || refused || ctx.Err() != nil {
+				return conn, err
+			}
+		}
+	}
+	return patiently, func() error { return errors.Join(conns.Close(), mux.Close()) }, nil
 }
