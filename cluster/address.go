@@ -247,11 +247,16 @@ func peerAddress(m *state.Member, peers map[state.NodeID]gossip.Peer) string {
 	return m.PeerAddress
 }
 
-// knownGossip returns every permanent member's gossip addresses, for rejoining: the one in the
-// replicated state and the last one seen, which may be newer. An ephemeral node is the one to call.
+// knownGossip returns the members' gossip addresses, for rejoining: the one in the
+// replicated state and the last one seen, which may be newer.
 func (c *Cluster) knownGossip() map[state.NodeID][]string {
 	known := map[state.NodeID][]string{}
-	for _, m := range c.View().PermanentMembers() {
+	for _, m := range c.View().Members() {
+		// Gossip ignores a node that the state does not list yet, so each is called until it has been seen.
+		// After that, an ephemeral node must call, or the vanished ones would take up the rounds.
+		if _, seen := c.gossip.Peer(m.ID); seen && m.Ephemeral() {
+			continue
+		}
 		if m.GossipAddress != "" {
 			known[m.ID] = append(known[m.ID], m.GossipAddress)
 		}
