@@ -101,7 +101,7 @@ func (tx txn) functionToDeploy(key FunctionKey) (f *Function, fresh bool) {
 }
 
 // checkDeploy runs the checks that depend on the state: the expected version, the
-// limits, and that a member can run the code.
+// limits, and that a member can run the code, unless the version waits for one.
 func (tx txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f *Function, fresh bool) *clusterpb.Refusal {
 	if want := op.GetExpectedVersion(); want != 0 && want != uint64(f.LastVersion) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT,
@@ -139,6 +139,7 @@ func (tx txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f 
 			float64(cfg.GetTimeoutMs())/1000, f.App, float64(limits.GetTimeoutMs())/1000)
 	case cfg.GetBase() != "" && tx.Runtime(cfg.GetBase()) == nil:
 		return invalid("the cluster has no runtime %s; an admin can add it with `covey runtime install %[1]s`", cfg.GetBase())
+	case op.GetMayWait() && tx.Unmatched(cfg):
 	case tx.members.Len() > 0 && !tx.runnable(cfg):
 		labels := ""
 		if len(cfg.GetNodeSelector()) > 0 {

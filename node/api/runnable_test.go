@@ -52,18 +52,18 @@ func TestDeployThatNoNodeCanRunSaysWhatEachLacks(t *testing.T) {
 	}
 }
 
-func TestDeployThatNoNodeHasTheLabelsForSaysWhichLack(t *testing.T) {
+func TestDeployThatNoNodeHasTheLabelsForWarns(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	n.label("two", map[string]string{"disk": "hdd", "zone": "a"})
 	s := newServer(t, n)
 	w := do(s, "PUT", echoPath, n.deployer, deployable("go", `"node_selector":{"disk":"ssd","zone":"a"},`))
-	refused(t, w, http.StatusUnprocessableEntity, wire.CodeNoNode)
-	want := "no node can run it; one: no label disk=ssd, no label zone=a; two: label disk=hdd, and the function wants disk=ssd; " +
-		"label a node with covey node update NODE --node-label NAME=VALUE"
-	if !strings.Contains(w.Body.String(), want) {
+	want := "no node with disk=ssd and zone=a is up, so its start was not checked"
+	if w.Code != http.StatusCreated || !strings.Contains(w.Body.String(), want) {
 		t.Errorf("got %s\nwant %s", w.Body, want)
 	}
+	w = do(s, "PUT", echoPath, n.deployer, deployable("python", `"node_selector":{"disk":"hdd"},`))
+	refused(t, w, http.StatusUnprocessableEntity, wire.CodeNoNode)
 	n.label("two", map[string]string{"disk": "ssd", "zone": "a"})
 	w = do(s, "PUT", echoPath, n.deployer, deployable("go", `"node_selector":{"disk":"ssd"},"affinity":"key",`))
 	if got := w.Body.String(); w.Code != http.StatusCreated || !strings.Contains(got, `"node_selector":{"disk":"ssd"},"affinity":"key"`) ||

@@ -89,7 +89,9 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 		}
 		defer c.release()
 		out.Scan = c.scan
-		if !in.NoCheck {
+		if len(c.able) == 0 {
+			out.Warnings = unchecked(cfg)
+		} else if !in.NoCheck {
 			checked, err := d.Instances.CheckStart(ctx, c.view, c.version, c.able)
 			if err != nil {
 				return err
@@ -146,6 +148,7 @@ func (d *Deployer) admit(ctx context.Context, view *state.View, in Request) (c c
 			return c, &http.MaxBytesError{Limit: d.MaxCode}
 		}
 	}
+	in.Op.MayWait = view.MayWait(cfg)
 	if err := in.setNonce(); err != nil {
 		return c, err
 	}
@@ -178,18 +181,16 @@ func (r *Request) setNonce() error {
 }
 
 // Recheck verifies that an older version can still run. If start is set, it starts an instance.
-func (d *Deployer) Recheck(ctx context.Context, view *state.View, v *state.Version, start bool) error {
+func (d *Deployer) Recheck(ctx context.Context, view *state.View, v *state.Version, start bool) (warnings []string, _ error) {
 	able, err := nodesFor(view, v.Config)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := CheckCode(ctx, d.Missing, v.Config); err != nil {
-		return err
+	if err := CheckCode(ctx, d.Missing, v.Config); err != nil || !start {
+		return nil, err
 	}
-	if start {
-		_, err = d.Instances.CheckStart(ctx, view, v, able)
-	}
-	return err
+	checked, err := d.Instances.CheckStart(ctx, view, v, able)
+	return checked.Warnings, err
 }
 
 // Rescan applies a request's threshold for advisories, which may be empty, to a version that exists.
@@ -220,8 +221,11 @@ func CheckCode(ctx context.Context, missing func(context.Context, []string) []st
 }
 
 // nodesFor returns the eligible nodes that have enough memory for one instance, or an error
-// if there are none.
+// if there are none. A version whose selector matches no member gets neither, because it waits for one.
 func nodesFor(view *state.View, cfg *clusterpb.VersionConfig) (able []*state.Member, err error) {
+	if view.Unmatched(cfg) {
+		return nil, nil
+	}
 	var most uint64
 	for _, m := range view.Members() {
 		if !m.Eligible(cfg) {

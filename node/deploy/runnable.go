@@ -119,6 +119,7 @@ func lacksRuntime(m *state.Member, cfg *clusterpb.VersionConfig) bool {
 }
 
 // Stranded warns of the live versions that no node can run, and of the nodes for which their runtimes have no image.
+// A version whose selector matches no member is not stranded: it waits for machines.
 func Stranded(view *state.View) (alerts []wire.Alert) {
 	members := view.Members()
 	bases := map[string]bool{}
@@ -128,7 +129,7 @@ func Stranded(view *state.View) (alerts []wire.Alert) {
 				continue
 			}
 			bases[ver.Config.GetBase()] = true
-			if slices.ContainsFunc(members, func(m *state.Member) bool { return m.Eligible(ver.Config) }) {
+			if view.Unmatched(ver.Config) || slices.ContainsFunc(members, func(m *state.Member) bool { return m.Eligible(ver.Config) }) {
 				continue
 			}
 			reasons, _, _ := groupByReason(members, ver.Config)

@@ -95,6 +95,8 @@ func (s *Instances) TryRuntime(ctx context.Context, view *state.View, next *clus
 			result := s.startOnAny(ctx, view, standIn(view, ver), able, next)
 			switch {
 			case result.started:
+			case result.failure == "" && result.absent:
+				warnings[i] = fmt.Sprintf("%s was not tried, because no node with %s is up", ver.Key, state.Selector(ver.Config))
 			case result.failure == "":
 				return notInstalled("no node can try %s now (%s); --no-check installs it anyway", ver.Key, result.obstacle)
 			case s.startOnAny(ctx, view, standIn(view, ver), able, view.Runtime(next.GetName())).broken():

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
@@ -55,14 +56,14 @@ func newStartRequest(ver *state.Version) startRequest {
 
 // Checked is the result of a start check that has passed. It is meant for the client.
 type Checked struct {
-	// Warnings names a node on which the version failed.
+	// Warnings names a node on which the version failed, or says that no node was there to try it.
 	Warnings []string
 	Proposal []wire.ProposedSetting
 }
 
-// CheckStart starts an instance of a version on one of the able nodes, of which there is at least
-// one. It prefers the node that will get the first call. view must contain the version, which need
-// not be committed. If the version does not start, the error is a [*StartCheckError].
+// CheckStart starts an instance of a version on one of the able nodes. It prefers the node that will get the
+// first call. view must contain the version, which need not be committed. If the version does not start, the error
+// is a [*StartCheckError]. A version with a node selector passes with a warning while none of those nodes is up.
 func (s *Instances) CheckStart(ctx context.Context, view *state.View, ver *state.Version, able []*state.Member) (none Checked, _ error) {
 	if runtimeinfo.Of(ver.Config.GetRuntime()).Code == runtimeinfo.Site {
 		return none, nil
@@ -76,15 +77,24 @@ func (s *Instances) CheckStart(ctx context.Context, view *state.View, ver *state
 		return Checked{Proposal: result.proposal}, nil
 	case s.Cluster.Stopping(s.Cluster.ID()):
 		return none, plugins.ErrDraining // the client tries another node
+	case result.absent:
+		return Checked{Warnings: unchecked(ver.Config)}, nil
 	default:
 		return none, errdefs.New(ErrNoNode,
 			fmt.Sprintf("no node can start the new version now (%s); --no-check deploys it anyway", result.obstacle))
 	}
 }
 
+// unchecked returns the warning for a version that waits for a node.
+func unchecked(cfg *clusterpb.VersionConfig) []string {
+	return []string{"no node with " + state.Selector(cfg) + " is up, so its start was not checked; " +
+		"until one joins, its asynchronous calls and events wait, and other calls fail"}
+}
+
 // startResult is the outcome of a search for a node on which a version starts.
 type startResult struct {
 	started  bool
+	absent   bool                   // the version has a node selector, and none of its nodes is up
 	failure  string                 // describes the first start that failed, if one did
 	obstacle string                 // says why the last node could not try
 	proposal []wire.ProposedSetting // of the last node that has tried
@@ -101,6 +111,9 @@ func (s *Instances) startOnAny(ctx context.Context, view *state.View, ver *state
 type startFunc func(context.Context, state.NodeID, startRequest) (failure string, _ error)
 
 func (s *Instances) search(ctx context.Context, view *state.View, ver *state.Version, able []*state.Member, patched *clusterpb.Runtime, start startFunc) (result startResult) {
+	if s.allAbsent(ver, able) {
+		return startResult{absent: true, obstacle: "no node with " + state.Selector(ver.Config) + " is up"}
+	}
 	ctx, cancel := context.WithTimeout(ctx, checkOverhead+executor.LongestStart(time.Duration(ver.Config.GetStartTimeoutMs())*time.Millisecond))
 	defer cancel()
 	runners := s.runners(view, ver)
@@ -121,6 +134,7 @@ func (s *Instances) search(ctx context.Context, view *state.View, ver *state.Ver
 	able = slices.SortedStableFunc(slices.Values(able), func(a, b *state.Member) int { return cmp.Compare(rank(a), rank(b)) })
 	able = able[:min(len(able), checkNodes)]
 	begun := time.Now()
+	present := slices.Clone(able)
 	for i, m := range append(able, able[0]) { // the first node gets a second try, which may wait for memory
 		req := newStartRequest(ver)
 		again := i == len(able)
@@ -139,6 +153,9 @@ func (s *Instances) search(ctx context.Context, view *state.View, ver *state.Ver
 		endLoan := s.Lend(m.ID, ver)
 		defer endLoan()
 		failure, err := start(ctx, m.ID, req)
+		if m.Ephemeral() && errors.Is(err, cluster.ErrUnreachable) { // gossip takes some seconds to notice
+			present = slices.DeleteFunc(present, func(other *state.Member) bool { return other == m })
+		}
 		if err == nil && patched == nil {
 			result.proposal, _ = s.proposal.Ask(ctx, m.ID, ver.Nonce) // the check counts without it
 		}
@@ -152,7 +169,14 @@ func (s *Instances) search(ctx context.Context, view *state.View, ver *state.Ver
 			return result
 		}
 	}
+	result.absent = s.allAbsent(ver, present)
 	return result
+}
+
+// allAbsent reports whether a version has a node selector, and each of its able nodes is down or stopping.
+func (s *Instances) allAbsent(ver *state.Version, able []*state.Member) bool {
+	up := func(m *state.Member) bool { return s.Cluster.Alive(m.ID) && !s.Cluster.Stopping(m.ID) }
+	return len(ver.Config.GetNodeSelector()) > 0 && !slices.ContainsFunc(able, up)
 }
 
 // runners returns the nodes that may get a version's calls. Until gossip reports an instance, every

@@ -197,9 +197,15 @@ func rollbackRelease(sess *session, cmd *cobra.Command, c *client.Client, in wir
 	}
 	in.To = plan.Restores // with the release named, a repeated request cannot go back twice
 	in.Base = plan.Base
+	shown := plan.Warnings
 	plan, err = c.RollbackApp(cmd.Context(), sess.appName, in)
 	if err != nil {
 		return fmt.Errorf("roll back %s: %w", subject, err)
+	}
+	for _, warning := range plan.Warnings {
+		if !slices.Contains(shown, warning) { // a dry run has no start checks
+			sess.say("warning: %s", warning)
+		}
 	}
 	defer queueCommands{sess}.mentionDeadLetters(cmd.Context(), c, sess.appName)
 	if in.Only != "" {

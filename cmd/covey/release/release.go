@@ -202,7 +202,14 @@ func (r *Release) Build(ctx context.Context) (err error) {
 		}
 		lock.Lock()
 		defer lock.Unlock()
-		return r.pack(ctx, src, platforms[fmt.Sprint(src.Manifest.NodeSelector)])
+		nodes := platforms[fmt.Sprint(src.Manifest.NodeSelector)]
+		if len(nodes) == 0 && len(src.Manifest.NodeSelector) > 0 {
+			var err error
+			if nodes, err = r.expectedPlatforms(ctx, src.Manifest); err != nil {
+				return err
+			}
+		}
+		return r.pack(ctx, src, nodes)
 	})
 }
 

@@ -167,13 +167,22 @@ func (s *Releases) rollback(c *rest.Request, in wire.AppRollback) error {
 	}
 	checks, ctx := errgroup.WithContext(c.R.Context())
 	checks.SetLimit(parallelChecks)
-	for _, v := range p.Commit.GetVersions() {
+	warnings := make([][]string, len(p.Commit.GetVersions()))
+	for i, v := range p.Commit.GetVersions() {
 		if version := p.Version(v.GetFunction(), v.GetVersion()); version != nil {
-			checks.Go(func() error { return s.Deployer.Recheck(ctx, p.Before, version, !in.NoCheck) })
+			checks.Go(func() (err error) {
+				warnings[i], err = s.Deployer.Recheck(ctx, p.Before, version, !in.NoCheck)
+				return err
+			})
 		}
 	}
 	if err := checks.Wait(); err != nil {
 		return err
+	}
+	for i, v := range p.Commit.GetVersions() {
+		for _, warning := range warnings[i] {
+			p.Warnings = append(p.Warnings, "function "+v.GetFunction()+": "+warning)
+		}
 	}
 	if !in.NoCheck {
 		s.warm(c, p)

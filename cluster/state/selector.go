@@ -1,0 +1,51 @@
+package state
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+)
+
+// Selector returns a version's node selector as "NAME=VALUE and NAME=VALUE", or "" if it has none.
+func Selector(cfg *clusterpb.VersionConfig) string {
+	var labels []string
+	for _, name := range slices.Sorted(maps.Keys(cfg.GetNodeSelector())) {
+		labels = append(labels, name+"="+cfg.GetNodeSelector()[name])
+	}
+	return strings.Join(labels, " and ")
+}
+
+// Unmatched reports whether a version has a node selector that matches no member. Such a version
+// waits for machines, and nothing is known about them yet.
+func (v *View) Unmatched(cfg *clusterpb.VersionConfig) bool {
+	return v.noneSelected(cfg, func(*Member) bool { return true })
+}
+
+// MayWait returns the value of Deploy.may_wait. It disregards ephemeral nodes, because they may depart
+// before the commit. Otherwise the field stays unset, so that a deploy works during an upgrade.
+func (v *View) MayWait(cfg *clusterpb.VersionConfig) bool {
+	return v.noneSelected(cfg, func(m *Member) bool { return !m.Ephemeral() })
+}
+
+// Awaits reports whether a version has a node selector, and none of the members that are available can run it.
+func (v *View) Awaits(cfg *clusterpb.VersionConfig, available func(NodeID) bool) bool {
+	return v.noneSelected(cfg, func(m *Member) bool { return m.Eligible(cfg) && available(m.ID) })
+}
+
+// noneSelected reports whether cfg has a node selector, and it matches no member that counts.
+func (v *View) noneSelected(cfg *clusterpb.VersionConfig, counts func(*Member) bool) bool {
+	if len(cfg.GetNodeSelector()) == 0 {
+		return false
+	}
+	for m := range all(v.members, "") {
+		if m.matchesSelector(cfg) && counts(m) {
+			return false
+		}
+	}
+	return true
+}
+
+// SameMembers reports whether no member has joined, changed or left between two views.
+func (v *View) SameMembers(other *View) bool { return v.members == other.members }
