@@ -79,7 +79,7 @@ func (n *Node) livePeers() []string {
 func (n *Node) watchPolicies(ctx context.Context) error {
 	seen := n.cluster.View()
 	return n.cluster.Watch(ctx, 0, func(view *state.View) bool {
-		if !view.SameTriggers(seen) || !view.SameFunctions(seen) || view.MemberCount() != seen.MemberCount() {
+		if !view.SameTriggers(seen) || !view.SameFunctions(seen) || !view.SameMembers(seen) {
 			seen = view
 			n.events.PoliciesChanged()
 		}

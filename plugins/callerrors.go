@@ -35,6 +35,8 @@ type BusyError struct {
 	Reason string
 	// RetryAfter is how long the caller should wait before retrying.
 	RetryAfter time.Duration
+	// Absent means that the function has a node selector, and that none of its nodes is up.
+	Absent bool
 }
 
 func (e *BusyError) Error() string {

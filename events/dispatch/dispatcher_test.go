@@ -334,6 +334,25 @@ func TestUnstartedCallsUseNoAttempts(t *testing.T) {
 	})
 }
 
+func TestOldCallBeginsSoonAfterItsNodeHasJoined(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.rule.Retry.Attempts = 1 // such a call waits in its queue, and not on a node
+		joined := time.Now().Add(10 * time.Minute)
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+			if time.Now().Before(joined) {
+				return nil, &plugins.BusyError{RetryAfter: time.Second, Absent: true}
+			}
+			return &plugins.Result{}, nil
+		}
+		b.call(t, "r1", nil)
+		time.Sleep(15 * time.Minute)
+		synctest.Wait()
+		if r := b.result(t, "r1"); r.Status != StatusSucceeded || r.Attempts != 1 || r.Finished.Sub(joined) > maxAbsentDelay {
+			t.Errorf("result %+v", r)
+		}
+	})
+}
+
 func TestOldMessagesAreDeadLettered(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		b.rule.OnFailure = &Destination{Kind: ToQueue, Name: "late"}

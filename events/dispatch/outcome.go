@@ -58,6 +58,8 @@ type outcome struct {
 	// filtered means that the trigger's filter rejected the message, so there are no
 	// follow-up writes.
 	filtered bool
+	// absent means that the function waits for a node to join.
+	absent bool
 	// tooLarge means that the payload does not fit in one call.
 	tooLarge bool
 	// shared means that the call had other events too, which may have caused its failure.
@@ -121,7 +123,7 @@ func classify(resp *plugins.Result, err error) outcome {
 	case errors.Is(err, plugins.ErrInterrupted):
 		return outcome{kind: interrupted, reason: plugins.ErrInterrupted.Error()}
 	case isBusy:
-		return outcome{kind: notStarted, reason: err.Error(), after: busy.RetryAfter}
+		return outcome{kind: notStarted, reason: err.Error(), after: busy.RetryAfter, absent: busy.Absent}
 	case notUp, errors.Is(err, plugins.ErrDraining), errors.Is(err, plugins.ErrNotStarted):
 		return outcome{kind: notStarted, reason: err.Error()}
 	case errors.Is(err, errdefs.ErrInvalid): // a durable function has refused its input

@@ -127,6 +127,8 @@ type Destination struct{ Kind, Name string }
 const (
 	minReleaseDelay = 500 * time.Millisecond
 	maxReleaseDelay = time.Minute
+	// maxAbsentDelay applies while the function waits for a node, which should not be idle once it has joined.
+	maxAbsentDelay = 5 * time.Second
 )
 
 // delay returns the backoff after the nth failed attempt. It is random between the

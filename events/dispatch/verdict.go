@@ -98,7 +98,11 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 	case notStarted:
 		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
 		if b.d.draining.Err() == nil { // when draining, let another node take it immediately
-			s.DelayMs = max(o.after, ReleaseDelay(b.age(t))).Milliseconds()
+			delay := ReleaseDelay(b.age(t))
+			if o.absent {
+				delay = min(delay, maxAbsentDelay)
+			}
+			s.DelayMs = max(o.after, delay).Milliseconds()
 		}
 	case failed:
 		if int(attempt) < b.retryOf(t.GetMessage()).Attempts {

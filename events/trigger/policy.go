@@ -88,6 +88,9 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 		p.Window = 0
 	}
 	b.jobPolicy(view, t, &p)
+	if awaitsNode(view, t) {
+		p.Slots = func(string) int { return 0 }
+	}
 	return p
 }
 

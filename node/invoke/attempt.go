@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/scheduler"
+	"github.com/covey-dev/covey/scheduler/assign"
 )
 
 // Limits on the attempts of one invocation.
@@ -250,11 +251,30 @@ func (r *run) noNodeError(last error) error {
 	if loop, ok := errors.AsType[*executor.CrashLoopError](last); ok {
 		return loop
 	}
+	cfg := r.target.version.Config
+	view := r.path.cfg.View()
+	if awaited := assign.Awaited(view, r.path.cfg.Fleet, cfg); awaited != "" {
+		absent := assign.Absent(view, r.path.cfg.Fleet, cfg)
+		return &plugins.BusyError{Function: r.target.name, Reason: "it needs " + awaited, RetryAfter: retryAfter, Absent: absent}
+	}
 	reason := "no live node may run it; see `covey status`"
+	if selector := state.Selector(cfg); selector != "" { // gossip may not have noticed yet that they are gone
+		reason = "no live node with " + selector + " may run it; see `covey status`"
+	}
 	if last != nil {
 		reason = last.Error()
 	}
 	return &plugins.BusyError{Function: r.target.name, Reason: reason, RetryAfter: retryAfter}
+}
+
+// waitsForMachine reports whether an event was refused, and its function selects no permanent node. That
+// happens while there is none, but also just after one has vanished, and until a new one has its shares.
+func (r *run) waitsForMachine(err error) bool {
+	if err == nil || r.call.Queue == "" || r.target == nil {
+		return false
+	}
+	_, busy := errors.AsType[*plugins.BusyError](err)
+	return busy && r.path.cfg.View().MayWait(r.target.version.Config)
 }
 
 // history is preallocated space for the record of a call with one attempt, the common

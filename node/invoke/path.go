@@ -208,7 +208,7 @@ func (p *Path) run(ctx context.Context, r *run) (*plugins.Result, error) {
 	} else {
 		p.entered.Add(-1)
 	}
-	if r.saturated && errors.Is(err, dispatch.ErrSaturated) {
+	if r.saturated && errors.Is(err, dispatch.ErrSaturated) || r.waitsForMachine(err) {
 		return nil, err // the event only waits longer, which is not a failed call
 	}
 	rec := r.record(resp, err)

@@ -33,6 +33,9 @@ func (r *run) awaitShare(ctx context.Context, last error) bool {
 	if tried == nil || tried.Everywhere || r.call.Queue != "" { // an event waits in its queue
 		return false
 	}
+	if assign.Absent(r.path.cfg.View(), r.path.cfg.Fleet, r.target.version.Config) { // no node could take a share
+		return false
+	}
 	if r.shareWait == nil {
 		r.shareWait = &shareWait{backoff.New(minShareBackoff, maxShareBackoff), time.Now().Add(settleTime)}
 	}

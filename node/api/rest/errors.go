@@ -165,8 +165,12 @@ func knownByType(err error) (Failure, bool) {
 		}, true
 	}
 	if e, ok := errors.AsType[*plugins.BusyError](err); ok {
+		resend := wire.ResendSafe
+		if e.Absent { // no machine will join within a client's retries
+			resend = wire.ResendNo
+		}
 		return Failure{
-			Status: http.StatusTooManyRequests, Code: wire.CodeBusy, Detail: e.Error(), Resend: wire.ResendSafe,
+			Status: http.StatusTooManyRequests, Code: wire.CodeBusy, Detail: e.Error(), Resend: resend,
 			retryAfter: max(e.RetryAfter, time.Second),
 		}, true
 	}
