@@ -19,6 +19,9 @@ const (
 	refreshEvery = time.Hour
 	// settleEvery is the shortest time between two writes that only correct its costs or its use.
 	settleEvery = 10 * time.Minute
+	// repriceEvery replaces both for a CPU time that is far off, as after a batch's first quick inputs, because
+	// autoscalers act on it. Differences below cpuNoise do not count.
+	repriceEvery, cpuNoise = 30 * time.Second, 10 * time.Millisecond
 	// quietAfter is when the leader writes down that a need has passed. A new leader would otherwise begin
 	// the day anew, and a machine that restarts every night would never forget.
 	quietAfter = 6 * time.Hour
@@ -268,6 +271,10 @@ func (h *history) worthWriting(old, next *clusterpb.Estimate, paused bool, now t
 		return true
 	}
 	since := now.Sub(h.proposed)
+	noise := uint64(cpuNoise.Microseconds())
+	if since >= repriceEvery && differs(old.CpuUs+noise, next.CpuUs+noise, 2) {
+		return true
+	}
 	if !paused && since < refreshEvery {
 		return false
 	}

@@ -95,6 +95,20 @@ func TestSteadyLoadAddsNoEntries(t *testing.T) {
 	}
 }
 
+func TestCPUTimeIsCorrectedDuringABatch(t *testing.T) {
+	l := newLeader(t, nil)
+	l.report.Estimate.CPU = time.Millisecond
+	l.round(0, on("a", 2))
+	l.report.Estimate.CPU = time.Second
+	for range 20 {
+		l.round(3*time.Second, on("a", 2))
+	}
+	got := EstimateOf(l.View().Estimate(state.FunctionKey{App: "shop", Name: "f"})).CPU
+	if got != time.Second || l.entries != 2 {
+		t.Errorf("a call costs %v after %d entries", got, l.entries)
+	}
+}
+
 func TestPeakIsRememberedForMoreThanADay(t *testing.T) {
 	l := newLeader(t, nil)
 	l.round(0, on("a", 20))
