@@ -501,7 +501,7 @@ func (n *Node) openInspector(context.Context) error {
 		Cluster: n.cluster, Events: n.events, Blobs: n.blobs, Connections: n.connected.Manager, Certificates: n.domains.certificates,
 		Sandbox: n.sandbox, Runtimes: n.runtimes, Executor: n.exec, Traffic: n.path.Traffic(), Durable: n.durable, Backfills: n.services.backfills,
 		Records: n.records, History: n.history, Journal: n.journal, Access: n.access, Quotas: n.quotas, Logger: n.log,
-		PassOnProblems: n.services.passOnProblems,
+		PassOnProblems: n.services.passOnProblems, Triggers: n.triggers,
 	})
 	n.instances = deploy.NewInstances(deploy.Config{
 		Cluster: n.cluster, Executor: n.exec, Scheduler: n.sched, Lend: n.keys.vault.Lend, Logger: n.log,
@@ -538,6 +538,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Node = n.cfg.Name
 	cfg.Build = n.cfg.Build
 	cfg.Control = n.cluster
+	cfg.Awaited = func(v *state.Version) string { return assign.Awaited(n.cluster.View(), n.cluster, v.Config) }
 	cfg.Code = uploads{n.quotas, n.blobs}
 	cfg.Invoker = n.path
 	backups := &backup.Writer{
@@ -613,7 +614,7 @@ func (n *Node) openAPI(context.Context) error {
 		return err
 	}
 	n.api = s
-	return errors.Join(n.registry.Register(n.backups.Metrics()), n.registry.Register(n.inspector.TokenMetrics()))
+	return errors.Join(n.registry.Register(n.backups.Metrics()), n.registry.Register(n.inspector.TokenMetrics()), n.registry.Register(n.inspector.WorkMetrics()))
 }
 
 // openRuntimes detects the available runtimes before the cluster advertises them.

@@ -107,18 +107,10 @@ func (d *depthCollector) Describe(ch chan<- *prometheus.Desc) {
 // queues.
 func (d *depthCollector) Collect(ch chan<- prometheus.Metric) {
 	l := d.broker.leading.Load()
-	if l == nil {
-		return
-	}
-	now := l.cfg.clock.Now().UnixMilli()
-	all, err := l.store.Inspect("", now)
-	if err != nil {
-		l.leases.report(err)
-		return
-	}
-	slices.SortFunc(all.GetQueues(), func(a, b *eventspb.QueueInfo) int { return cmp.Compare(total(b), total(a)) })
+	queues, _ := l.depths()
+	slices.SortFunc(queues, func(a, b *eventspb.QueueInfo) int { return cmp.Compare(total(b), total(a)) })
 	reported := map[string]bool{}
-	for _, q := range all.GetQueues() {
+	for _, q := range queues {
 		label := events.Plain(q.GetQueue())
 		if len(reported) >= maxQueueLabels || reported[label] || l.isDeleted(q.GetQueue()) {
 			continue
@@ -133,6 +125,22 @@ func (d *depthCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 		ch <- prometheus.MustNewConstMetric(d.oldest, prometheus.GaugeValue, age, label)
 	}
+}
+
+// Depths returns all queues, or false unless this node leads. It asks no other node, and counts leased messages as ready.
+func (b *Broker) Depths() ([]*eventspb.QueueInfo, bool) { return b.leading.Load().depths() }
+
+// depths implements Depths. l may be nil.
+func (l *leader) depths() ([]*eventspb.QueueInfo, bool) {
+	if l == nil {
+		return nil, false
+	}
+	all, err := l.store.Inspect("", l.cfg.clock.Now().UnixMilli())
+	if err != nil {
+		l.leases.report(err)
+		return nil, false
+	}
+	return all.GetQueues(), true
 }
 
 func total(q *eventspb.QueueInfo) uint64 { return q.GetReady() + q.GetDelayed() + q.GetDead() }

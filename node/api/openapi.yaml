@@ -4714,6 +4714,9 @@ components:
           type: array
         updated: {format: date-time, type: string}
         versions: {type: integer}
+        waits_for:
+          description: '`waits_for` is set while no node that the current version selects is up, as in "a node with pool=rented". Lists omit it.'
+          type: string
       required: [app, name, latest, live, versions, updated]
       type: object
     FunctionError:
@@ -5973,6 +5976,9 @@ components:
           type: string
         durable: {type: boolean}
         number: {minimum: 0, type: integer}
+        waits_for:
+          description: '`waits_for` is set while no node that the version selects is up, as in "a node with pool=rented".'
+          type: string
       required: [number, created]
       type: object
     Revision:

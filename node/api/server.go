@@ -132,7 +132,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 	calls := &invocation.Handler{
 		Control: cfg.Control, Tokens: cfg.Tokens, Invoker: cfg.Invoker, Async: cfg.Async, AccessKeys: cfg.AccessKeys, FunctionKeys: cfg.FunctionKeys,
 		Durable: cfg.Durable, Bodies: bodies, Drain: s.drain, Metrics: metrics, Clock: cfg.Clock,
-		Secrets: cfg.Secrets, Files: cfg.Files, Sockets: cfg.Sockets, Audit: cfg.Audit, Logger: cfg.Logger,
+		Secrets: cfg.Secrets, Files: cfg.Files, Sockets: cfg.Sockets, Audit: cfg.Audit, Logger: cfg.Logger, Awaited: cfg.Awaited,
 	}
 	s.port.ServeDomain = calls.ServeDomain
 	domains := &management.Domains{Control: cfg.Control, Certificates: cfg.Certificates, TLS: cfg.TLS, ACME: cfg.ACME, AppsDomain: cfg.AppsDomain, Clock: cfg.Clock}
@@ -151,7 +151,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 		management.Audit{},
 		&management.Apps{Control: cfg.Control, Storage: cfg.Storage, Connector: cfg.Connector, Executions: executions},
 		&management.Functions{
-			Control: cfg.Control, Code: cfg.Code, Events: cfg.Events,
+			Control: cfg.Control, Code: cfg.Code, Events: cfg.Events, Awaited: cfg.Awaited,
 			Instances: cfg.Instances, Health: cfg.Inspector, Activity: cfg.Inspector, Deployer: deployer, Executions: executions,
 			Scanner: cfg.Scanner, Secrets: cfg.Secrets, MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
 		},

@@ -68,6 +68,8 @@ type MapProgress struct {
 	Nodes map[string]MapShare
 	// Outage is the error that Map is waiting out, or nil.
 	Outage error
+	// WaitsFor is set while no node can run the calls, as in "a node with pool=rented". Map waits for one without a limit.
+	WaitsFor string
 	// After an early end, Cancelled counts the calls that Map has cancelled, and Left those that may go on.
 	Cancelled, Left int
 }
@@ -131,6 +133,7 @@ type mapRun struct {
 	reached  atomic.Bool  // set once the cluster has answered
 	accepted atomic.Bool  // set once it has accepted a call
 	outage   atomic.Pointer[error]
+	waitsFor atomic.Pointer[string]
 
 	mu      sync.Mutex
 	pending []*mapTask // the calls that the cluster may have, oldest first
@@ -237,6 +240,9 @@ func (r *mapRun) showProgress(p MapProgress) {
 	p.Nodes = maps.Clone(p.Nodes)
 	if outage := r.outage.Load(); outage != nil {
 		p.Outage = *outage
+	}
+	if node := r.waitsFor.Load(); node != nil {
+		p.WaitsFor = *node
 	}
 	r.Progress(p)
 }

@@ -33,21 +33,38 @@ func (r *mapRun) watch(t *mapTask) {
 // poll collects results until ctx ends or an error ends the run.
 func (r *mapRun) poll(ctx context.Context) error {
 	swept := time.Now()
+	stalled := true // no call has finished since the last sweep
 	for pause := minPollInterval; sleep(ctx, pause); {
 		sweep := time.Since(swept) >= sweepInterval
 		finished, err := r.pollOnce(ctx, sweep)
 		if err != nil {
 			return err
 		}
-		if sweep {
-			swept = time.Now()
-		}
 		pause = min(pause*3/2, maxMapPoll)
 		if finished > 0 {
 			pause = minPollInterval
+			stalled = false
+			r.waitsFor.Store(nil)
+		}
+		if sweep {
+			if stalled {
+				r.explainStall(ctx)
+			}
+			stalled = true
+			swept = time.Now()
 		}
 	}
 	return ctx.Err()
+}
+
+// explainStall finds out whether the calls wait for a node. It ignores errors, because the run does not depend on the answer.
+func (r *mapRun) explainStall(ctx context.Context) {
+	if r.Progress == nil || len(r.watched()) == 0 {
+		return
+	}
+	if v, err := r.client.MapVersion(ctx, r.MapOptions); err == nil {
+		r.waitsFor.Store(&v.WaitsFor)
+	}
 }
 
 func (r *mapRun) pollOnce(ctx context.Context, sweep bool) (finished int, _ error) {

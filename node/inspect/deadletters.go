@@ -13,7 +13,7 @@ import (
 // maxDeadQueues is how many queues with dead letters the status names.
 const maxDeadQueues = 10
 
-// inspectEvents warns of the queues that have given up on messages, and returns all streams.
+// inspectEvents warns of the queues that have given up on messages, notes the calls that wait for a node, and returns all streams.
 func (in *Inspector) inspectEvents(ctx context.Context) (alerts []wire.Alert, notes []string, _ []*eventspb.StreamInfo) {
 	ctx, cancel := context.WithTimeout(ctx, storageTimeout)
 	defer cancel()
@@ -21,7 +21,9 @@ func (in *Inspector) inspectEvents(ctx context.Context) (alerts []wire.Alert, no
 	if err != nil {
 		return nil, []string{"the queues could not be checked for dead letters: " + err.Error()}, nil
 	}
-	return deadLetterAlerts(in.cluster.View(), found.GetQueues()), nil, found.GetStreams()
+	view := in.cluster.View()
+	notes = awaitingNotes(view, in.cluster, in.cfg.Triggers.DueCalls(view, found.GetQueues()))
+	return deadLetterAlerts(view, found.GetQueues()), notes, found.GetStreams()
 }
 
 func deadLetterAlerts(view *state.View, queues []*eventspb.QueueInfo) (alerts []wire.Alert) {

@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/telemetry/history"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/scheduler/assign"
 )
 
 // History merges the histories of the nodes that respond.
@@ -131,6 +132,9 @@ func (in *Inspector) failingVersions(ctx context.Context) (all []wire.Alert) {
 		number := state.VersionNumber(r.Version)
 		failing := f != nil && f.Aliased(number) && r.Severity() != ""
 		if !failing || len(all) == 5 || excused[state.VersionKey{App: f.App, Function: f.Name, Number: number}] {
+			continue
+		}
+		if assign.Absent(in.cluster.View(), in.cluster, f.Version(number).Config) {
 			continue
 		}
 		a := wire.Alert{

@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/events/table/typed"
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
@@ -50,6 +51,7 @@ type Config struct {
 
 	Cluster        *cluster.Cluster
 	Events         *broker.Broker
+	Triggers       *trigger.Bindings
 	Durable        *durable.Engine
 	Backfills      *typed.Backfiller
 	Quotas         *quota.Quotas

@@ -106,6 +106,9 @@ func (g functionCommands) showFunction(f *wire.Function, addresses ...string) er
 		specRows(t, &v.Spec)
 		t.row("deployed", v.Created)
 	}
+	if f.WaitsFor != "" {
+		t.row("waiting for", f.WaitsFor)
+	}
 	if err := t.write(g.env.Stdout); err != nil {
 		return err
 	}

@@ -148,7 +148,7 @@ func (s *session) runMap(cmd *cobra.Command, in *mapFlags, target string, paths 
 	defer signal.Stop(brokenPipe)
 	defer debug.SetGCPercent(debug.SetGCPercent(mapGCPercent))
 
-	out := newMapOutput(&s.printer, source, nodeNames(ctx, c))
+	out := newMapOutput(&s.printer, source, func() map[string]string { return nodeNames(ctx, c) })
 	opts.Result = out.result
 	opts.Progress = out.progress
 	out.begin(opts)

@@ -54,6 +54,7 @@ func TestProgressLineShowsRateFailuresAndTimeLeft(t *testing.T) {
 		{client.MapProgress{Succeeded: 248, Failed: 2}, 1000, "[#####---------------] 250/1000  2 failed  25/s  31s left"},
 		{client.MapProgress{Succeeded: 500, Earlier: 450}, 1000, "[##########----------] 500/1000  5.0/s  1m41s left"},
 		{client.MapProgress{Succeeded: 5, Outage: io.EOF}, 4, "[####################] 5/4  waiting for the cluster"},
+		{client.MapProgress{Succeeded: 5, WaitsFor: "a node with pool=rented"}, 0, "5 done  waiting for a node with pool=rented"},
 	} {
 		if got := progressLine(c.progress, c.total, 10*time.Second); got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -21,12 +22,16 @@ const mapBarWidth = 20
 // mapOutput writes the results, the progress and the summary of `covey map`.
 type mapOutput struct {
 	*printer
-	source  *mapSource
-	names   map[string]string // of nodes, by ID
-	stdout  *bufio.Writer
-	meter   *meter
-	began   time.Time
-	version uint64
+	source *mapSource
+	names  map[string]string // of nodes, by ID
+	// listNodes returns the names of the present nodes.
+	listNodes func() map[string]string
+	// waitsFor is that of the last progress.
+	waitsFor string
+	stdout   *bufio.Writer
+	meter    *meter
+	began    time.Time
+	version  uint64
 }
 
 // mapLine is what `covey map -o json` prints for an input. A success has one of Result, Text, Base64 and Output.
@@ -66,8 +71,8 @@ type mapNode struct {
 	Took   wire.Duration `json:"took_ms"`
 }
 
-func newMapOutput(p *printer, source *mapSource, nodeNames map[string]string) *mapOutput {
-	o := &mapOutput{printer: p, source: source, names: nodeNames, stdout: bufio.NewWriter(p.env.Stdout), meter: p.meter(), began: time.Now()}
+func newMapOutput(p *printer, source *mapSource, listNodes func() map[string]string) *mapOutput {
+	o := &mapOutput{printer: p, source: source, names: listNodes(), listNodes: listNodes, stdout: bufio.NewWriter(p.env.Stdout), meter: p.meter(), began: time.Now()}
 	if terminal(p.env.Stderr) { // also with -o json, whose results usually go to a file
 		o.meter.to.Terminal = unescaped(p.env.Stderr)
 	}
@@ -90,7 +95,7 @@ func (o *mapOutput) result(r client.MapResult) error {
 	line := mapLine{Line: r.Number, File: r.Name, Status: wire.InvocationSucceeded, Version: o.version}
 	if r.Call != nil {
 		line.ID = r.Call.ID
-		line.Node = cmp.Or(o.names[r.Call.Node], r.Call.Node)
+		line.Node = o.nodeName(r.Call.Node)
 		line.Attempts = r.Call.Attempts
 		line.Took = r.Call.Took
 	}
@@ -127,6 +132,15 @@ func (o *mapOutput) result(r client.MapResult) error {
 	return e.Encode(line)
 }
 
+// nodeName returns a node's name, or else its ID. It asks the cluster once about a node that has joined during the run.
+func (o *mapOutput) nodeName(id string) string {
+	if _, known := o.names[id]; !known && id != "" {
+		o.names[id] = id
+		maps.Copy(o.names, o.listNodes())
+	}
+	return o.names[id]
+}
+
 func (o *mapOutput) sayFailure(line mapLine) {
 	input := cell(cmp.Or(line.File, fmt.Sprint("line ", line.Line)))
 	if line.ID == "" {
@@ -149,6 +163,11 @@ func (o *mapOutput) printResponse(body []byte) error {
 
 func (o *mapOutput) progress(p client.MapProgress) {
 	_ = o.stdout.Flush() // the next write returns its error
+	if p.WaitsFor != "" && p.WaitsFor != o.waitsFor {
+		o.meter.clear()
+		o.say("waiting for %s", cell(p.WaitsFor))
+	}
+	o.waitsFor = p.WaitsFor
 	o.meter.update("%s", progressLine(o.withSkipped(p), int(o.source.total.Load()), time.Since(o.began)))
 }
 
@@ -174,6 +193,8 @@ func progressLine(p client.MapProgress, total int, elapsed time.Duration) string
 	switch rate := float64(done-p.Earlier) / elapsed.Seconds(); {
 	case p.Outage != nil:
 		parts = append(parts, "waiting for the cluster")
+	case p.WaitsFor != "":
+		parts = append(parts, "waiting for "+cell(p.WaitsFor))
 	case rate > 0 && total > done:
 		left := time.Duration(float64(total-done)/rate+1) * time.Second
 		parts = append(parts, rateText(rate), left.String()+" left")
@@ -207,7 +228,7 @@ func (o *mapOutput) summarize(run string, p client.MapProgress) error {
 	}
 	calls := 0
 	for id, share := range p.Nodes {
-		summary.Nodes = append(summary.Nodes, mapNode{cmp.Or(o.names[id], id), share.Calls, share.Failed, wire.Duration(share.Took)})
+		summary.Nodes = append(summary.Nodes, mapNode{o.nodeName(id), share.Calls, share.Failed, wire.Duration(share.Took)})
 		calls += share.Calls
 	}
 	slices.SortFunc(summary.Nodes, func(a, b mapNode) int { return cmp.Compare(a.Name, b.Name) })

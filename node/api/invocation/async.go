@@ -104,7 +104,7 @@ func (s *Handler) resolveVersion(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	return c.Reply(http.StatusOK, wire.ResolvedVersion{Number: uint64(v.Key.Number), Created: v.Created, Durable: v.Config.GetDurable()})
+	return c.Reply(http.StatusOK, wire.ResolvedVersion{Number: uint64(v.Key.Number), Created: v.Created, Durable: v.Config.GetDurable(), WaitsFor: s.Awaited(v)})
 }
 
 // getResult serves GET …/invocations/{id}/result with the function's unmodified

@@ -56,6 +56,7 @@ type Handler struct {
 	Tokens       auth.Credentials
 	Invoker      Invoker
 	Async        Async
+	Awaited      func(*state.Version) string
 	Durable      *durable.Engine
 	AccessKeys   AccessKeys
 	Secrets      *secrets.Store

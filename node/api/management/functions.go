@@ -67,6 +67,7 @@ type Functions struct {
 	Secrets     *secrets.Store
 	Deployer    *deploy.Deployer
 	Instances   Instances
+	Awaited     func(*state.Version) string
 	Health      Health
 	Activity    Activity
 	Events      Broker
@@ -187,6 +188,7 @@ func (s *Functions) describe(c *rest.Request) error {
 		if v := f.Version(live.Version); v != nil {
 			current := versionOf(f, v)
 			out.Current = &current
+			out.WaitsFor = s.Awaited(v)
 		}
 	}
 	for _, node := range s.Health.Nodes(c.R.Context()) {

@@ -176,6 +176,8 @@ type Function struct {
 	Runtime string `json:"runtime,omitempty"`
 	// Current is the version that unqualified calls run. Lists omit it.
 	Current *Version `json:"current,omitempty"`
+	// WaitsFor is set while no node that the current version selects is up, as in "a node with pool=rented". Lists omit it.
+	WaitsFor string `json:"waits_for,omitempty"`
 	// Placements are the nodes that have instances. Lists omit them.
 	Placements []Placement `json:"placements,omitempty"`
 	// Shares divide the concurrency limit among nodes. Lists omit them.

@@ -87,6 +87,8 @@ type ResolvedVersion struct {
 	// Created tells the version from another cluster's with the same number.
 	Created time.Time `json:"created"`
 	Durable bool      `json:"durable,omitempty"`
+	// WaitsFor is set while no node that the version selects is up, as in "a node with pool=rented".
+	WaitsFor string `json:"waits_for,omitempty"`
 }
 
 // MaxLookup is the most IDs that an [InvocationLookup] may have.
