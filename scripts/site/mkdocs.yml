@@ -100,6 +100,7 @@ nav:
           - Notifications: guides/notifications.md
       - Operate a cluster:
           - Operations: guides/operations.md
+          - Rented machines: guides/rented-machines.md
           - The console: guides/console.md
           - Monitoring: guides/monitoring.md
           - Behind a proxy: guides/proxies.md
