@@ -119,10 +119,18 @@ func (c *Cluster) DialLasting(ctx context.Context, node state.NodeID, proto stri
 
 // relay routes around broken links until ctx is done. Gossip probes through third nodes, so it
 // knows a node to be alive as long as a relay could help.
+//
+// Ephemeral nodes take no part. When many join at once their dials are slow, and a search for
+// relays would multiply the handshakes that make them so.
 func (c *Cluster) relay(ctx context.Context) error {
+	if c.id.Ephemeral {
+		return nil
+	}
 	err := c.mux.Relay(ctx, func() (peers []peernet.Peer) {
 		for _, s := range c.servers() {
-			if id := state.NodeID(s.ID); id != c.id.ID && c.seenAlive(id) {
+			m := c.View().Member(state.NodeID(s.ID))
+			permanent := m != nil && !m.Ephemeral()
+			if permanent && m.ID != c.id.ID && c.seenAlive(m.ID) {
 				peers = append(peers, peernet.Peer{ID: s.ID, Addr: s.Addr})
 			}
 		}

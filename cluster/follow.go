@@ -90,7 +90,7 @@ func (c *Cluster) pickSource(last state.NodeID) state.NodeID {
 	view := c.View()
 	leader := c.Leader()
 	var followers, leading, silent, rest []state.NodeID
-	for _, m := range view.Members() {
+	for _, m := range view.PermanentMembers() {
 		switch {
 		case m.ID == c.id.ID || m.ID == last:
 		case m.Role != clusterpb.Role_ROLE_VOTER:

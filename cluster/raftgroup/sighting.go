@@ -105,13 +105,14 @@ func (g *Group) askLoop(ctx context.Context) {
 	}
 }
 
-// likelyVoters splits the other nodes into those that probably vote and the rest.
+// likelyVoters splits the other nodes into those that probably vote and the rest that may. Asking
+// the others at random would connect every ephemeral node to every other.
 func (g *Group) likelyVoters() (voters, rest []NodeID) {
 	known := g.Voters()
 	for _, s := range g.cfg.others() {
 		if slices.Contains(known, s.ID) || s.Recorded == Voter {
 			voters = append(voters, s.ID)
-		} else {
+		} else if !s.NeverVote {
 			rest = append(rest, s.ID)
 		}
 	}
