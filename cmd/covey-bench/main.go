@@ -209,6 +209,7 @@ func (b *bench) steps() []step {
 		{name: "scan", nodes: 1, run: b.scan},
 		{name: "growth", nodes: 1, run: b.growth},
 		{name: "repair", nodes: 1, run: b.repair},
+		{name: "ephemeral", nodes: 3, run: b.ephemeral},
 		{name: "events alone", nodes: 1, run: func(ctx context.Context) error { return b.accepted(ctx, "on one node") }},
 		{name: "store etcd", nodes: noNodes, run: b.compareStores, timeout: 3 * b.plan.timeout},
 		{name: "store grown", nodes: 1, run: b.grownStore, timeout: 3 * b.plan.timeout},

@@ -85,6 +85,7 @@ type nodes struct {
 	// cpus holds the CPUs of each member, as taskset takes them. If it is nil, the members share all.
 	cpus    []string
 	members []*member
+	ports   []int
 	token   string
 	client  *client.Client
 }
@@ -110,13 +111,9 @@ func startCluster(ctx context.Context, covey, parent string, n int, flags ...str
 // grow adds nodes until there are n.
 func (c *nodes) grow(ctx context.Context, n int, flags ...string) error {
 	for i := len(c.members); i < n; i++ {
-		m := &member{name: fmt.Sprintf("node-%d", i+1), dir: filepath.Join(c.dir, fmt.Sprintf("node-%d", i+1))}
-		for _, addr := range []*string{&m.api, &m.peer, &m.gossip} {
-			port, err := freePort()
-			if err != nil {
-				return err
-			}
-			*addr = fmt.Sprintf("127.0.0.1:%d", port)
+		m, err := c.add()
+		if err != nil {
+			return err
 		}
 		args := append([]string{"--init"}, flags...)
 		if i > 0 {
@@ -126,7 +123,6 @@ func (c *nodes) grow(ctx context.Context, n int, flags ...string) error {
 			}
 			args = []string{"--join", token.Token}
 		}
-		c.members = append(c.members, m)
 		if err := c.start(ctx, m, args...); err != nil {
 			return err
 		}
@@ -150,6 +146,26 @@ func (c *nodes) grow(ctx context.Context, n int, flags ...string) error {
 		}
 	}
 	return nil
+}
+
+// add appends a member that has not started yet.
+func (c *nodes) add() (*member, error) {
+	name := fmt.Sprintf("node-%d", len(c.members)+1)
+	m := &member{name: name, dir: filepath.Join(c.dir, name)}
+	for _, addr := range []*string{&m.api, &m.peer, &m.gossip} {
+		for *addr == "" {
+			port, err := freePort()
+			if err != nil {
+				return nil, err
+			}
+			if !slices.Contains(c.ports, port) { // a member that has not started has not bound its ports
+				c.ports = append(c.ports, port)
+				*addr = fmt.Sprintf("127.0.0.1:%d", port)
+			}
+		}
+	}
+	c.members = append(c.members, m)
+	return m, nil
 }
 
 // start starts or restarts a node and waits until its API accepts connections.
