@@ -65,6 +65,23 @@ func TestEphemeralNodeDepartsAndJoinsAgain(t *testing.T) {
 	}
 }
 
+func TestReplacementWaitsForThePlaceOfAVanishedNode(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 1)
+		token, err := fleet.Leader().Cluster().CreateEphemeralToken(t.Context(), time.Hour, 1)
+		check(t, err)
+		first := fleet.JoinWith(fleet.Empty(), token)
+		replacement := fleet.Empty()
+		// After ErrBadCredential, systemd would not start the node again.
+		if err := cluster.Join(t.Context(), replacement.Config(), token); err == nil || errors.Is(err, cluster.ErrBadCredential) {
+			t.Fatalf("join while the token's only node runs: %v", err)
+		}
+		first.Kill()
+		fleet.JoinWith(replacement, token)
+	})
+}
+
 func TestSuspendedEphemeralNodeLearnsOfItsRemoval(t *testing.T) {
 	t.Parallel()
 	testenv.Simulate(t, func(t *testing.T) {

@@ -28,6 +28,10 @@ var (
 	// errNotMember is a voter's answer to a key that is neither a member's nor barred.
 	errNotMember = errors.New("node is not a member")
 
+	// errNoRoom means that an ephemeral node can join only once another has departed. Unlike
+	// ErrBadCredential, it is a reason to try again.
+	errNoRoom = errors.New("no room for another ephemeral node")
+
 	// ErrWouldLoseQuorum means that a node was not removed because too few of the
 	// remaining voters are alive. Restore one of them first.
 	ErrWouldLoseQuorum = errdefs.New(errdefs.ErrConflict, "the remaining voters would have no quorum")
@@ -89,6 +93,7 @@ func errorCodec() rpcerr.Codec {
 		{Reason: "DISK_FULL", Code: codes.ResourceExhausted, Err: errdefs.ErrDiskFull},
 		{Reason: "REMOVED", Code: codes.PermissionDenied, Err: ErrRemoved},
 		{Reason: "NOT_MEMBER", Code: codes.NotFound, Err: errNotMember},
+		{Reason: "NO_ROOM", Code: codes.ResourceExhausted, Err: errNoRoom},
 		{Reason: "NOT_HERE", Code: codes.FailedPrecondition, Err: ErrTryAnother},
 		{Reason: "BAD_CREDENTIAL", Code: codes.Unauthenticated, Err: ErrBadCredential},
 		{Reason: "NO_DIAL_BACK", Code: codes.FailedPrecondition, Err: ErrNoDialBack},

@@ -91,6 +91,8 @@ func join(ctx context.Context, cfg Config, text string) error {
 		switch waited := time.Since(start); {
 		case errors.Is(err, ErrNoDialBack) && waited > cfg.Timings.Propose: // a single dial can fail by chance
 			return fmt.Errorf("%w; open that port in the firewall, or set advertise to an address that the other nodes reach; a machine behind NAT needs a VPN, such as WireGuard or Tailscale", err)
+		case errors.Is(err, errNoRoom) && waited > joinTimeout:
+			return fmt.Errorf("%w; a machine that has vanished keeps its place for some minutes, so try again, or create a token with more --uses", err)
 		case waited > joinTimeout:
 			return fmt.Errorf("%w; check that the cluster has a quorum, that its peer port is open, and that it advertises addresses that this machine reaches; if the token's nodes have been replaced, name a running one with --seed", err)
 		}
@@ -191,7 +193,7 @@ func tryJoin(ctx context.Context, cfg Config, token pki.JoinToken, req *clusterp
 		switch {
 		case err == nil:
 			return res, nil
-		case errors.Is(err, ErrBadCredential), errors.Is(err, ErrRemoved):
+		case errors.Is(err, ErrBadCredential), errors.Is(err, ErrRemoved), errors.Is(err, errNoRoom):
 			return nil, err
 		case errors.Is(err, ErrForeign):
 			foreign = append(foreign, err)

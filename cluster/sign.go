@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -45,8 +46,8 @@ func (c *Cluster) sign(ctx context.Context, req *clusterpb.SignRequest) (*cluste
 
 // askAnother reports whether another voter might succeed after err.
 func askAnother(err error) bool {
-	refused := errors.Is(err, ErrBadCredential) || errors.Is(err, ErrRemoved) || errors.Is(err, ErrDenied)
-	return !refused && !errors.Is(err, ErrNoDialBack) && !errors.Is(err, errNotMember)
+	refusals := []error{ErrBadCredential, ErrRemoved, ErrDenied, ErrNoDialBack, errNotMember, errNoRoom}
+	return !slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) })
 }
 
 // signers returns the other voters, the leader first.
@@ -100,8 +101,12 @@ func (c *Cluster) signJoin(ctx context.Context, req *clusterpb.JoinRequest) (*cl
 		}
 		return nil, fmt.Errorf("join: unknown token: %w", ErrBadCredential)
 	}
+	expired := token.Expired(c.clock.Now())
+	if token.Ephemeral && !expired && !token.Admits(node) { // the node will keep asking, which must not fill the log
+		return nil, fmt.Errorf("join: %w: the token admits %d at a time", errNoRoom, token.Uses)
+	}
 	// Dial before the token is used up, and never for a token that the state is about to refuse.
-	if token.Admits(node) && !token.Expired(c.clock.Now()) {
+	if token.Admits(node) && !expired {
 		if err := c.dialBack(ctx, req.GetMember()); err != nil {
 			c.log.Warn().Err(err).Str("peer", string(node)).Msg("refused a join")
 			return nil, err
@@ -124,7 +129,10 @@ func (c *Cluster) signJoin(ctx context.Context, req *clusterpb.JoinRequest) (*cl
 		if err != nil {
 			return nil, fmt.Errorf("join: %w", err)
 		}
-		if err := state.Refused(result); err != nil {
+		switch err := state.Refused(result); {
+		case token.Ephemeral && result.GetRefusal().GetCode() == clusterpb.RefusalCode_REFUSAL_CODE_LIMIT:
+			return nil, fmt.Errorf("join: %w: %w", errNoRoom, err)
+		case err != nil:
 			return nil, fmt.Errorf("join: %w: %w", ErrBadCredential, err)
 		}
 	}
