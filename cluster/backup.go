@@ -155,7 +155,7 @@ func appliedView(dir *dataDir, scratch string, log zerolog.Logger) *state.View {
 }
 
 // salvage rebuilds a damaged control group from the local copy of the state and what is left
-// of the log. It refuses if the cluster has other nodes, because they have better copies.
+// of the log. It refuses if the cluster has other permanent nodes, because they have better copies.
 func salvage(ctx context.Context, dir *dataDir, scratch string, group raftgroup.RecoverConfig, damage error) (*RecoverReport, error) {
 	// The members are known only after the replay, so try it on a copy first.
 	if err := os.CopyFS(scratch, os.DirFS(dir.file(copyDir))); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -167,7 +167,7 @@ func salvage(ctx context.Context, dir *dataDir, scratch string, group raftgroup.
 	if err != nil {
 		return nil, err
 	}
-	if view.MemberCount() != 1 || view.Member(state.NodeID(group.ID)) == nil {
+	if len(view.PermanentMembers()) != 1 || view.Member(state.NodeID(group.ID)) == nil {
 		return nil, damage
 	}
 	// The salvaged state may end before another node joined.
@@ -177,6 +177,10 @@ func salvage(ctx context.Context, dir *dataDir, scratch string, group raftgroup.
 		}
 	}
 	if !group.DryRun {
+		// Ephemeral nodes may have applied entries that are now lost.
+		if err := dir.setEpoch(uuid.NewString()); err != nil {
+			return nil, err
+		}
 		if salvaged, _, err = salvageInto(ctx, dir.file(copyDir), group, damage); err != nil {
 			return nil, err
 		}

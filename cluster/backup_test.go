@@ -201,6 +201,22 @@ func TestSalvageReplaysTheSnapshotAndTheLog(t *testing.T) {
 	})
 }
 
+func TestEphemeralNodeHoldsUpNoSalvage(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 1)
+		n, rented := fleet.Nodes()[0], fleet.JoinEphemeral()
+		n.Kill()
+		check(t, os.Truncate(cluster.GroupMark(n.Dir(), "control"), 3))
+		if report, err := cluster.Recover(t.Context(), n.Config(), false); err != nil || len(report.Salvaged) != 1 {
+			t.Fatalf("recover: %+v, %v", report, err)
+		}
+		n.Start()
+		testenv.Eventually(t, "write", func() error { return clustertest.PutValue(t.Context(), n, "later", 4) })
+		testenv.Until(t, "the ephemeral node follows", func() bool { return clustertest.ValueOf(rented.Cluster().View(), "later") == 4 })
+	})
+}
+
 // The state ends before the second node joined, so only the log or peers.json knows of it.
 func TestSalvageRefusesAMemberOfALargerCluster(t *testing.T) {
 	t.Parallel()
