@@ -114,7 +114,7 @@ chaos: ## check that nothing is lost to kills, partitions, damaged files or wron
 
 soak: ## run the tests at full size, then eight hours of chaos (root; COVEY_CHAOS_TIME=1h makes it two)
 	COVEY_SOAK=1 RAPID_CHECKS=10000 $(GO) test -timeout 24h -count=1 -p 1 ./cluster/... ./cmd/... ./events/... ./executor/... ./internal/... $(MODULE)/node/... ./scheduler/... ./test/e2e
-	COVEY_SOAK=1 COVEY_CHAOS_TIME=30m $(GO) test -timeout 4h -count=1 -v -run 'Grown|LargeCluster|FiveHundred' ./test/chaos
+	COVEY_SOAK=1 COVEY_CHAOS_TIME=30m $(GO) test -timeout 4h -count=1 -v -run 'Grown|LargeCluster|LeaveNothingBehind' ./test/chaos
 	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4h} $(MAKE) chaos
 
 clean: ## remove what was built

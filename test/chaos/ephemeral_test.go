@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +20,8 @@ import (
 	"time"
 
 	corecluster "github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cmd/covey-bench/grown"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -236,7 +239,8 @@ func TestIntegrationEphemeralNodesLoseNoEvent(t *testing.T) {
 // footprint is what a server keeps.
 type footprint struct{ Series, Goroutines, HeapKiB, StateBytes int }
 
-func (r *rental) footprint(m *machine) (f footprint) {
+// footprint fails if the server names a departed node anywhere but in the audit log.
+func (r *rental) footprint(m *machine) (f footprint, _ error) {
 	text, err := r.ask(m, "/metrics")
 	r.check(err)
 	for line := range strings.Lines(text) {
@@ -253,14 +257,19 @@ func (r *rental) footprint(m *machine) (f footprint) {
 	r.check(err)
 	var snapshot bytes.Buffer
 	r.check(view.Snapshot(&snapshot))
-	f.StateBytes = snapshot.Len()
-	return f
+	f.StateBytes = snapshot.Len() // this includes the results of recent commands, which expire
+	audit := fmt.Sprint(view.Audit(func(*clusterpb.AuditRecord) bool { return true }))
+	for _, id := range regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}`).FindAllString(snapshot.String()+text, -1) {
+		inAudit := strings.Count(audit, id)
+		if view.Member(state.NodeID(id)) == nil && strings.Count(snapshot.String()+text, id) > inAudit {
+			return f, fmt.Errorf("the state or the metrics of %s name the departed node %s", m.name, id)
+		}
+	}
+	return f, nil
 }
 
-func TestSoakFiveHundredEphemeralNodesLeaveNothingBehind(t *testing.T) {
-	if !testenv.Soak() {
-		t.Skip("it takes ten minutes; see make soak")
-	}
+// With 500 nodes, in make soak, it takes ten minutes.
+func TestIntegrationEphemeralNodesLeaveNothingBehind(t *testing.T) {
 	r := newRental(t, 10)
 	visit := func(times int) (servers []footprint) {
 		var machines sync.WaitGroup
@@ -282,10 +291,25 @@ func TestSoakFiveHundredEphemeralNodesLeaveNothingBehind(t *testing.T) {
 		}
 		machines.Wait()
 		r.awaitStatus(0)
+		testenv.Within(t, time.Minute, "the shares are gone", func() error {
+			for _, m := range r.nodes {
+				if _, err := r.footprint(m); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
 		for _, m := range r.nodes {
-			servers = append(servers, r.footprint(m))
+			f, err := r.footprint(m)
+			r.check(err)
+			servers = append(servers, f)
 		}
 		return servers
+	}
+	if !testenv.Soak() {
+		t.Logf("after 20: %+v", visit(2))
+		r.reportCrashes()
+		return
 	}
 	before := visit(12) // these fill their pool of the audit log
 	after := visit(38)
