@@ -182,7 +182,7 @@ func (c *Cluster) openFSM() (func() error, error) {
 	if m.View().Removed(c.id.ID) {
 		return nil, errors.Join(fmt.Errorf("node %s: %w", c.id.ID, ErrRemoved), m.Close())
 	}
-	if err := c.creds.LostCAKey(); err != nil && m.View().MemberCount() == 1 {
+	if err := c.creds.LostCAKey(); err != nil && len(m.View().PermanentMembers()) == 1 {
 		return nil, errors.Join(err, m.Close()) // no other node can send it again
 	}
 	c.fsm = m

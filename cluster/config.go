@@ -163,6 +163,8 @@ type Timings struct {
 	Renew time.Duration
 	// LeaveTimeout limits each step of a graceful shutdown.
 	LeaveTimeout time.Duration
+	// Depart is how long a stopping ephemeral node tries to remove itself.
+	Depart time.Duration
 	// Vanished is how long an ephemeral node may be away before the leader removes it.
 	Vanished time.Duration
 	// Rekey is how long the gossip key stays in use after an ephemeral node has departed.
@@ -183,6 +185,7 @@ func DefaultTimings() Timings {
 		Clock:        30 * time.Second,
 		Renew:        time.Hour,
 		LeaveTimeout: 2 * time.Second,
+		Depart:       2 * time.Second,
 		Vanished:     3 * time.Minute,
 		Rekey:        time.Minute,
 	}
@@ -213,6 +216,7 @@ func FastTimings() Timings {
 	t.Reconcile = 300 * time.Millisecond
 	t.Clock = time.Second
 	t.LeaveTimeout = 500 * time.Millisecond
+	t.Depart = t.RPC
 	t.Vanished = 10 * time.Second
 	t.Rekey = 5 * time.Second
 	return t

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/feature"
 	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/fsync"
 )
@@ -31,7 +32,7 @@ func (c *Cluster) depart() {
 			c.log.Warn().Err(err).Msg("failed to record the departure")
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), c.cfg.Timings.LeaveTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), c.cfg.Timings.Depart)
 	defer cancel()
 	// Unlike Propose, this does not wait for the entry, which the node may no longer get.
 	if _, err := c.proposeUntil(ctx, c.complete(removal(c.id.ID))); err != nil {
@@ -96,6 +97,21 @@ func (c *Cluster) removeVanished(ctx context.Context) {
 // member. It works on a voter, and blocks for a few seconds at most. It only logs a failure, which
 // that change then reports.
 func (c *Cluster) RemoveAbsent(ctx context.Context) { c.removeUnreachable(ctx, c.absent()) }
+
+// removeAbsentWithout removes the members that lack some features, if all of those are ephemeral and away.
+func (c *Cluster) removeAbsentWithout(ctx context.Context, features []string) {
+	var lacking []*state.Member
+	for _, m := range c.View().Members() {
+		if feature.Missing(features, m.Features) == nil {
+			continue
+		}
+		if !m.Ephemeral() || c.Alive(m.ID) {
+			return
+		}
+		lacking = append(lacking, m)
+	}
+	c.removeUnreachable(ctx, lacking)
+}
 
 // absent returns the ephemeral members that gossip does not know to be alive.
 func (c *Cluster) absent() (members []*state.Member) {

@@ -173,6 +173,9 @@ func TestAbsentEphemeralNodeHoldsUpNoUpgrade(t *testing.T) {
 		if err := server.RequireFeatures(t.Context(), unused); !errors.Is(err, errdefs.ErrConflict) {
 			t.Errorf("a permanent node lacks the feature: %v", err)
 		}
+		if server.View().Member(rented.Cluster().ID()) == nil {
+			t.Error("the ephemeral node was removed in vain")
+		}
 		check(t, server.RemoveMember(t.Context(), other.Cluster().ID()))
 		check(t, server.RequireFeatures(t.Context(), unused))
 	})

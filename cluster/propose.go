@@ -190,9 +190,7 @@ func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (
 	}
 	if op := command.GetRequireFeatures(); op != nil {
 		// A request that would change nothing stays out of the log, which retries would otherwise fill.
-		if c.View().RefuseFeatures(op.GetNames()) != nil {
-			c.RemoveAbsent(ctx)
-		}
+		c.removeAbsentWithout(ctx, op.GetNames())
 		view := c.View()
 		if refusal := view.RefuseFeatures(op.GetNames()); refusal != nil || feature.Missing(op.GetNames(), view.Features()) == nil {
 			return &clusterpb.Result{Refusal: refusal}, nil

@@ -63,11 +63,11 @@ func (d *dataDir) markRemoved() error { return fsync.WriteFile(d.file(removedFil
 
 // checkNotRemoved returns ErrRemoved after markRemoved, and ErrDeparted after a departure.
 func (d *dataDir) checkNotRemoved() error {
-	if _, err := os.Stat(d.file(departedFile)); err == nil {
-		return fmt.Errorf("%s: %w", d.path, ErrDeparted)
-	}
 	if _, err := os.Stat(d.file(removedFile)); err == nil {
 		return fmt.Errorf("%s: %w", d.file(removedFile), ErrRemoved)
+	}
+	if _, err := os.Stat(d.file(departedFile)); err == nil {
+		return fmt.Errorf("%s: %w", d.path, ErrDeparted)
 	}
 	return nil
 }

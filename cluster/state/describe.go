@@ -145,7 +145,10 @@ func refine(before *View, cmd *clusterpb.Command, r *clusterpb.AuditRecord) bool
 		if m != nil && m.Ephemeral() && !m.Leaving {
 			r.Action = AuditDepart
 		}
-		return m != nil || cmd.GetActor() != nil // the leader and a departing node may both propose it
+		// The leader and a departing node may both propose it.
+		gone := m == nil && !before.Removed(NodeID(node))
+		byNode := cmd.GetActor() == nil && cmd.GetNode() != ""
+		return !gone || !byNode
 	case *clusterpb.Command_UseJoinToken: // PutMember follows
 		return r.GetOutcome() != AuditOK
 	case *clusterpb.Command_PutAdvisories: // otherwise it ends a rescan

@@ -124,6 +124,10 @@ func explainFailure(w io.Writer, err error) {
 			"Otherwise pass the authority that signed the node's certificate with --ca FILE, and a name from the certificate with --addr.")
 		return
 	}
+	if errors.Is(err, cluster.ErrBadCredential) {
+		fmt.Fprintln(w, "Create a new token with 'covey token create --kind join', and add --ephemeral for a machine that only computes.")
+		return
+	}
 	if errors.Is(err, cluster.ErrDeparted) {
 		fmt.Fprintln(w, "An ephemeral node joins anew each time. Start it with --join and a token from 'covey token create --kind join --ephemeral'.")
 		return
