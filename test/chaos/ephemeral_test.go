@@ -19,6 +19,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/encoding/protodelim"
+	"google.golang.org/protobuf/proto"
+
 	corecluster "github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
@@ -239,7 +242,7 @@ func TestIntegrationEphemeralNodesLoseNoEvent(t *testing.T) {
 // footprint is what a server keeps.
 type footprint struct{ Series, Goroutines, HeapKiB, StateBytes int }
 
-// footprint fails if the server names a departed node anywhere but in the audit log.
+// footprint fails if the server names a departed node in its state or its metrics.
 func (r *rental) footprint(m *machine) (f footprint, _ error) {
 	text, err := r.ask(m, "/metrics")
 	r.check(err)
@@ -257,12 +260,20 @@ func (r *rental) footprint(m *machine) (f footprint, _ error) {
 	r.check(err)
 	var snapshot bytes.Buffer
 	r.check(view.Snapshot(&snapshot))
-	f.StateBytes = snapshot.Len() // this includes the results of recent commands, which expire
-	audit := fmt.Sprint(view.Audit(func(*clusterpb.AuditRecord) bool { return true }))
-	for _, id := range regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}`).FindAllString(snapshot.String()+text, -1) {
-		inAudit := strings.Count(audit, id)
-		if view.Member(state.NodeID(id)) == nil && strings.Count(snapshot.String()+text, id) > inAudit {
-			return f, fmt.Errorf("the state or the metrics of %s name the departed node %s", m.name, id)
+	kept := slices.Collect(strings.Lines(text))
+	for record := new(clusterpb.SnapshotRecord); protodelim.UnmarshalFrom(&snapshot, record) == nil; {
+		if record.GetOutcome() == nil && record.GetAudit() == nil { // these expire, or have a bounded pool
+			f.StateBytes += proto.Size(record)
+			kept = append(kept, record.String())
+		}
+	}
+	if f.StateBytes == 0 {
+		return f, errors.New("the snapshot has no records")
+	}
+	nodeID := regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}`)
+	for _, line := range kept {
+		if slices.ContainsFunc(nodeID.FindAllString(line, -1), func(id string) bool { return view.Member(state.NodeID(id)) == nil }) {
+			return f, fmt.Errorf("%s names a departed node: %.500s", m.name, line)
 		}
 	}
 	return f, nil
@@ -318,7 +329,7 @@ func TestIntegrationEphemeralNodesLeaveNothingBehind(t *testing.T) {
 	const more = 380
 	for i, b := range before {
 		a := after[i]
-		if a.Series-b.Series > more/4 || a.Goroutines-b.Goroutines > more/4 {
+		if a.StateBytes-b.StateBytes > 10*more || a.Series-b.Series > more/4 || a.Goroutines-b.Goroutines > more/4 {
 			t.Errorf("%s has grown from %+v to %+v", r.nodes[i].name, b, a)
 		}
 	}
