@@ -186,10 +186,20 @@ func (in *instance) start() error {
 		p.holders.Add(-1)
 		return err
 	}
+	sampled := func(waiting bool) {
+		if waiting {
+			leave()
+		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.warmth.startComputes = !waiting
+		p.core.SetComputing(&in.Instance, !waiting)
+		p.carryOutLocked(time.Now())
+	}
 
 	ctx, cancel := context.WithCancelCause(in.ctx)
 	var watcher sync.WaitGroup
-	watcher.Go(func() { cancel(in.awaitStartTimeout(ctx, leave)) })
+	watcher.Go(func() { cancel(in.awaitStartTimeout(ctx, sampled)) })
 	defer watcher.Wait()
 	defer cancel(nil)
 	in.began = time.Now()

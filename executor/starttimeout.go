@@ -26,11 +26,11 @@ func LongestStart(timeout time.Duration) time.Duration {
 }
 
 // awaitStartTimeout returns an error when the instance has had its time to start, or nil when ctx is done.
-// Its samples come more often early in the start. It calls waits at each one that finds the start waiting.
+// It reports its samples, which come more often early in the start.
 //
 // Only idle time counts towards the timeout. Killing an instance that is slow because the node is
 // busy would waste its work, and its replacement would be no faster.
-func (in *instance) awaitStartTimeout(ctx context.Context, waits func()) error {
+func (in *instance) awaitStartTimeout(ctx context.Context, sampled func(waiting bool)) error {
 	timeout := in.p.startTimeout(in.spec)
 	var proc process
 	select {
@@ -40,7 +40,7 @@ func (in *instance) awaitStartTimeout(ctx context.Context, waits func()) error {
 	case <-ctx.Done():
 		return nil
 	}
-	weight := in.sampleStart(false)
+	weight := in.startWeight()
 	proc.DivideWeight(weight)
 	step := max(timeout/startSamples, time.Millisecond)
 	longest := LongestStart(timeout)
@@ -55,13 +55,13 @@ func (in *instance) awaitStartTimeout(ctx context.Context, waits func()) error {
 		case <-ctx.Done():
 			return nil
 		}
-		waiting := proc.Waiting()
-		if now := in.sampleStart(waiting); now != weight {
+		if now := in.startWeight(); now != weight {
 			weight = now
 			proc.DivideWeight(weight)
 		}
+		waiting := proc.Waiting()
+		sampled(waiting)
 		if waiting {
-			waits()
 			idle += interval
 		}
 	}
@@ -71,21 +71,17 @@ func (in *instance) awaitStartTimeout(ctx context.Context, waits func()) error {
 	return fmt.Errorf("not ready within %v (startTimeout)", timeout)
 }
 
-// sampleStart tells the core whether the start waits, and returns the divisor of its CPU weight. With more
-// weight than the running instances, a start would make their calls queue for further starts.
-func (in *instance) sampleStart(waiting bool) int {
+// startWeight returns the divisor of the instance's CPU weight while it starts. With more weight than the
+// running instances, a start would make their calls queue for further starts.
+func (in *instance) startWeight() int {
 	p := in.p
 	divisor := p.e.cpuShares.divisor(p.key.App)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.warmth.startComputes = !waiting
-	p.core.SetComputing(&in.Instance, !waiting)
-	p.carryOutLocked(time.Now())
-	counts := p.core.Counts()
-	if awaited := counts.Queued > 0 || p.warmth.handed.active(time.Now()); in.prewarmed && !awaited {
+	if awaited := p.core.Counts().Queued > 0 || p.warmth.handed.active(time.Now()); in.prewarmed && !awaited {
 		return divisor * prewarmDivisor
 	}
-	if counts.Queued > 0 && counts.Clients == 0 {
+	if p.core.Counts().Queued > 0 && p.core.Counts().Clients == 0 {
 		return divisor * backlogDivisor
 	}
 	return divisor
