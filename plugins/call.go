@@ -30,6 +30,8 @@ type Call struct {
 	frame.Invoke
 	// Body is the event. It must not change until the invocation returns.
 	Body []byte
+	// Input, if set, replaces the Body of an asynchronous call. Only a runtime with the trait LargePayloads takes it.
+	Input *Input
 	// Proxied marks a client's request to a web app. Its attributes hold the exact headers
 	// to send, and the version's timeout limits inactivity instead of the whole call.
 	Proxied bool

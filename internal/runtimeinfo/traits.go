@@ -63,6 +63,8 @@ type Traits struct {
 	Sharing Sharing
 	// Preloads means that the runtime can import a Python handler once, and then fork its workers.
 	Preloads bool
+	// LargePayloads means that a handler can read an asynchronous call's payload from a file, whatever its size.
+	LargePayloads bool
 	// SlowStart means that typical programs, such as web frameworks and the JVM, were not
 	// written with cold starts in mind.
 	SlowStart bool

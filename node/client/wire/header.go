@@ -38,6 +38,9 @@ const (
 	// HeaderOnce, set to "true", gives a queued asynchronous call one attempt, which must begin
 	// within a minute. The call leaves no dead letter.
 	HeaderOnce = "X-Covey-Once"
+	// HeaderOutput names the object in which an asynchronous call stores its response, as BUCKET:KEY with
+	// the key escaped as in a URL's query. See [Submission.Output].
+	HeaderOutput = "X-Covey-Output"
 	// HeaderIdempotencyKey deduplicates asynchronous calls for ten minutes.
 	HeaderIdempotencyKey = "Idempotency-Key"
 	// HeaderExecution names the execution that a call of a durable function starts. The response has it too.

@@ -47,6 +47,10 @@ type Invocation struct {
 	HTTPStatus  int    `json:"http_status,omitempty"`
 	ContentType string `json:"content_type,omitempty"`
 	Bytes       int64  `json:"bytes,omitempty"`
+	// Dropped means that the function has run, but its response did not fit in the app's storage. Bytes is then its least size.
+	Dropped bool `json:"dropped,omitempty"`
+	// Output is the object that has the response, if the call has asked for that.
+	Output *ObjectRef `json:"output,omitempty"`
 	// InputSHA256 is the digest of the payload that the result belongs to, in hex. Compare it if you reuse IDs or keys. Lists omit it.
 	InputSHA256 string `json:"input_sha256,omitempty"`
 	// Error is the function's own failure.
@@ -87,6 +91,8 @@ type ResolvedVersion struct {
 	// Created tells the version from another cluster's with the same number.
 	Created time.Time `json:"created"`
 	Durable bool      `json:"durable,omitempty"`
+	// MaxPayload is the largest payload in bytes that the version takes, or 0 if only the app's quota limits it.
+	MaxPayload int64 `json:"max_payload,omitempty"`
 	// WaitsFor is set while no node that the version selects is up, as in "a node with pool=rented".
 	WaitsFor string `json:"waits_for,omitempty"`
 }
@@ -101,6 +107,12 @@ type InvocationLookup struct {
 	// Unfinished also finds the calls that have no result, which takes longer. Those are waiting or
 	// running, or they failed because every attempt lost its node.
 	Unfinished bool `json:"unfinished,omitempty"`
+	// Function asks for that function's [CallBacklog] too. IDs may then be empty.
+	Function string `json:"function,omitempty"`
+	// Upcoming is how many more calls of Function the caller is about to make. They count as waiting work in the
+	// metrics for some seconds, or until the next lookup with the same Run.
+	Upcoming int    `json:"upcoming,omitempty"`
+	Run      string `json:"run,omitempty"`
 }
 
 // FoundInvocations is the response to an [InvocationLookup].
@@ -109,6 +121,8 @@ type FoundInvocations struct {
 	Found []FoundInvocation `json:"found"`
 	// Answered is how many of the first IDs the response covers. If results are large, ask again for the rest.
 	Answered int `json:"answered"`
+	// Backlog is set if the lookup names a function.
+	Backlog *CallBacklog `json:"backlog,omitempty"`
 }
 
 // FoundInvocation is the status of a call, with its response if that is small.

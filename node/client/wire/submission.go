@@ -1,0 +1,72 @@
+package wire
+
+// The limits of [Submissions]. A call with a larger payload takes a request of its own.
+const (
+	MaxSubmissions    = 256
+	MaxSubmittedBody  = 32 << 10
+	MaxSubmittedBytes = 256 << 10
+)
+
+// Submissions are asynchronous calls of one function, which are stored together. A durable function refuses them.
+type Submissions struct {
+	// Key deduplicates the request for ten minutes. The IDs of the calls do not, so a call may be repeated under its ID.
+	Key string `json:"key"`
+	// Qualifier is a version number, an alias or "$LATEST"; empty means "live".
+	Qualifier string `json:"qualifier,omitempty"`
+	// Attributes is metadata for all calls.
+	Attributes map[string]string `json:"attributes,omitempty"`
+	// Calls has 1 to 256 calls, whose payloads have at most 256 KiB together.
+	Calls []Submission `json:"calls"`
+}
+
+// Submission is one of [Submissions].
+type Submission struct {
+	// ID is the call's request ID.
+	ID string `json:"id"`
+	// ContentType is that of the payload. The default is "application/json".
+	ContentType string `json:"content_type,omitempty"`
+	// Body is the payload, of at most 32 KiB.
+	Body []byte `json:"body,omitempty"`
+	// Input replaces Body with the data of an object, which the caller must be allowed to read.
+	Input *ObjectRef `json:"input,omitempty"`
+	// Output is where a successful call stores its response. The caller must be allowed to write there.
+	Output *ObjectRef `json:"output,omitempty"`
+}
+
+// ObjectRef names an object in a bucket of the function's app.
+type ObjectRef struct {
+	Bucket string `json:"bucket"`
+	Key    string `json:"key"`
+	// ETag, if an input has one, fails the call unless the object still has it.
+	ETag string `json:"etag,omitempty"`
+}
+
+// Submitted confirms that all [Submissions] are durable, except for those that it lists.
+type Submitted struct {
+	// Refused has the calls that are at fault themselves, such as one whose payload does not match the function's schema.
+	Refused []RefusedSubmission `json:"refused,omitempty"`
+}
+
+// RefusedSubmission is a call that will not run.
+type RefusedSubmission struct {
+	ID     string `json:"id"`
+	Reason string `json:"reason"`
+}
+
+// InvocationRelease names finished calls whose outcomes the caller has saved. Their results and
+// dead letters are deleted. Unknown and unfinished calls are ignored.
+type InvocationRelease struct {
+	// IDs names 1 to 256 calls.
+	IDs []string `json:"ids"`
+}
+
+// CallBacklog describes all asynchronous calls of a function, so that a caller can send as many as the cluster takes.
+type CallBacklog struct {
+	// Running counts the calls that nodes have taken, Waiting those that are ready for a node, and Delayed those that wait for a retry.
+	Running int `json:"running"`
+	Waiting int `json:"waiting"`
+	Delayed int `json:"delayed"`
+	// UsedBytes is about how much the app stores, and QuotaBytes how much it may.
+	UsedBytes  int64 `json:"used_bytes"`
+	QuotaBytes int64 `json:"quota_bytes"`
+}
