@@ -21,6 +21,8 @@ type AsyncOptions struct {
 	Key string
 	// Once keeps the invocation from running later; see [wire.HeaderOnce].
 	Once bool
+	// Output names the object in which a successful call stores its response.
+	Output *wire.ObjectRef
 }
 
 // InvokeAsync enqueues an invocation and returns its ID.
@@ -39,6 +41,9 @@ func (c *Client) Submit(ctx context.Context, call *Call, opts AsyncOptions) (wir
 	setString(req.header, wire.HeaderIdempotencyKey, opts.Key)
 	if opts.Once {
 		req.header.Set(wire.HeaderOnce, "true")
+	}
+	if to := opts.Output; to != nil {
+		req.header.Set(wire.HeaderOutput, to.Bucket+":"+url.QueryEscape(to.Key))
 	}
 	var out wire.Accepted
 	err := c.do(ctx, req, func(resp *http.Response) error {

@@ -21,6 +21,9 @@ type Call struct {
 	Qualifier string
 	// Body is the event.
 	Body []byte
+	// Open, if set, replaces Body with Size bytes that are streamed. It is called for each attempt.
+	Open func() (io.ReadCloser, error)
+	Size int64
 	// ContentType of the body; default "application/json".
 	ContentType string
 	// RequestID is generated if empty. See [wire.ValidRequestID].
@@ -94,12 +97,23 @@ func (c *Client) InvokeTo(ctx context.Context, call *Call, w io.Writer) (*Reply,
 	return reply, nil
 }
 
+// confirmAbove is the size above which a payload waits until the node asks for it. A node that refuses a
+// call closes the connection, and a client that is still sending would see only a broken pipe.
+const confirmAbove = 1 << 20
+
 // invocation builds the request for a call.
 func (c *Client) invocation(call *Call) *request {
 	req := &request{
 		method: http.MethodPost, id: call.RequestID, invocation: true, header: http.Header{},
 		path: functionPath(cmp.Or(call.App, "default"), call.Function, "invocations"),
 		body: func() (io.Reader, error) { return bytes.NewReader(call.Body), nil }, size: int64(len(call.Body)),
+	}
+	if call.Open != nil {
+		req.body = func() (io.Reader, error) { return call.Open() } // the transport closes it
+		req.size = call.Size
+	}
+	if req.size > confirmAbove {
+		req.header.Set("Expect", "100-continue")
 	}
 	if call.Qualifier != "" {
 		req.path += "?qualifier=" + url.QueryEscape(call.Qualifier)
