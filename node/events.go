@@ -139,6 +139,7 @@ func (n *Node) openDispatch(context.Context) error {
 	n.async, err = async.New(async.Config{
 		Log: n.events, Store: n.events, Inspector: n.events, Blobs: contentStore{n.quotas},
 		View: n.cluster.View, Fresh: n.cluster.Consistent, Rules: n.triggers.Rule, Clock: n.cfg.Clock, Invoke: n.path.Invoke,
+		Storage: n.quotas.Estimate,
 	})
 	return err
 }

@@ -29,7 +29,7 @@ type Store interface {
 	GetMany(ctx context.Context, names []*eventspb.ItemName) ([]*eventspb.Item, error)
 }
 
-// Config holds the dependencies of Calls. All fields except Invoke are required.
+// Config holds the dependencies of Calls. All fields except Storage and Invoke are required.
 type Config struct {
 	Log       events.Log
 	Store     Store
@@ -43,6 +43,8 @@ type Config struct {
 	// up front.
 	Rules func(queue string) *dispatch.Rule
 	Clock clock.Clock
+	// Storage estimates the bytes that an app stores, and returns its quota. It must not block.
+	Storage func(app string) (used, quota uint64)
 	// Invoke makes a detached call of a durable function. If it is nil, such calls are queued like others.
 	Invoke func(context.Context, *plugins.Call) (*plugins.Result, error)
 }

@@ -61,7 +61,7 @@ func (c *Calls) findQueued(ctx context.Context, app string, ids []string, found 
 			}
 			for _, m := range page.GetMessages() {
 				if s, ok := c.statusOf(app, m); ok {
-					s.stored = nil // it holds the payload
+					m.Message = nil // it holds the payload
 					found[i] = s
 				}
 			}

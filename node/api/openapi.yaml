@@ -1188,6 +1188,26 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Moves an alias back to the version that it had before
       tags: [aliases]
+  /v1/apps/{app}/functions/{name}/submissions:
+    post:
+      operationId: submitInvocations
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.name'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/Submissions'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Submitted'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Stores several small asynchronous calls of a function at once (experimental)
+      tags: [handler]
+      x-experimental: true
   /v1/apps/{app}/functions/{name}/versions:
     get:
       operationId: versions
@@ -1438,6 +1458,24 @@ paths:
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
       summary: Returns the status of several asynchronous calls, with their responses if those are small (experimental)
+      tags: [handler]
+      x-experimental: true
+  /v1/apps/{app}/invocations/release:
+    post:
+      operationId: releaseInvocations
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/InvocationRelease'}}}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes the results and dead letters of finished asynchronous calls (experimental)
       tags: [handler]
       x-experimental: true
   /v1/apps/{app}/limits:
@@ -4084,6 +4122,26 @@ components:
           description: '`finish` ends the trust in the old CA. Without it, a rotation begins unless one is unfinished.'
           type: boolean
       type: object
+    CallBacklog:
+      description: CallBacklog describes all asynchronous calls of a function, so that a caller can send as many as the cluster takes.
+      properties:
+        delayed:
+          description: '`running` counts the calls that nodes have taken, `waiting` those that are ready for a node, and `delayed` those that wait for a retry.'
+          type: integer
+        quota_bytes:
+          description: '`used_bytes` is about how much the app stores, and `quota_bytes` how much it may.'
+          type: integer
+        running:
+          description: '`running` counts the calls that nodes have taken, `waiting` those that are ready for a node, and `delayed` those that wait for a retry.'
+          type: integer
+        used_bytes:
+          description: '`used_bytes` is about how much the app stores, and `quota_bytes` how much it may.'
+          type: integer
+        waiting:
+          description: '`running` counts the calls that nodes have taken, `waiting` those that are ready for a node, and `delayed` those that wait for a retry.'
+          type: integer
+      required: [running, waiting, delayed, used_bytes, quota_bytes]
+      type: object
     CallGroup:
       description: CallGroup counts a version's calls that failed alike, or that took at least a second.
       properties:
@@ -4638,6 +4696,9 @@ components:
         content_type:
           description: '`http_status`, `content_type` and `bytes` describe the result, which is fetched separately.'
           type: string
+        dropped:
+          description: '`dropped` means that the function has run, but its response did not fit in the app''s storage. `bytes` is then its least size.'
+          type: boolean
         error: {description: '`error` is the function''s own failure.'}
         exit_code:
           description: '`job` marks the call of a job. Once that has finished, `exit_code` is 0 if it succeeded, or else the code with which its process exited, if it did.'
@@ -4658,6 +4719,9 @@ components:
         node:
           description: '`node` and `took_ms` are the node and duration of the current or last attempt.'
           type: string
+        output:
+          $ref: '#/components/schemas/ObjectRef'
+          description: '`output` is the object that has the response, if the call has asked for that.'
         reason:
           description: '`reason` says why the last attempt failed, or why its response was not kept.'
           type: string
@@ -4681,6 +4745,9 @@ components:
         answered:
           description: '`answered` is how many of the first IDs the response covers. If results are large, ask again for the rest.'
           type: integer
+        backlog:
+          $ref: '#/components/schemas/CallBacklog'
+          description: '`backlog` is set if the lookup names a function.'
         found:
           description: '`found` omits the calls that were not found.'
           items: {$ref: '#/components/schemas/FoundInvocation'}
@@ -5149,6 +5216,9 @@ components:
         content_type:
           description: '`http_status`, `content_type` and `bytes` describe the result, which is fetched separately.'
           type: string
+        dropped:
+          description: '`dropped` means that the function has run, but its response did not fit in the app''s storage. `bytes` is then its least size.'
+          type: boolean
         error: {description: '`error` is the function''s own failure.'}
         exit_code:
           description: '`job` marks the call of a job. Once that has finished, `exit_code` is 0 if it succeeded, or else the code with which its process exited, if it did.'
@@ -5169,6 +5239,9 @@ components:
         node:
           description: '`node` and `took_ms` are the node and duration of the current or last attempt.'
           type: string
+        output:
+          $ref: '#/components/schemas/ObjectRef'
+          description: '`output` is the object that has the response, if the call has asked for that.'
         reason:
           description: '`reason` says why the last attempt failed, or why its response was not kept.'
           type: string
@@ -5185,13 +5258,27 @@ components:
     InvocationLookup:
       description: InvocationLookup asks for several asynchronous calls at once.
       properties:
+        function:
+          description: '`function` asks for that function''s CallBacklog too. `ids` may then be empty.'
+          type: string
         ids:
           description: '`ids` names 1 to 256 calls. Those that a trigger has started are not supported.'
           items: {type: string}
           type: array
+        run:
+          description: '`upcoming` is how many more calls of `function` the caller is about to make. They count as waiting work in the metrics for some seconds, or until the next lookup with the same `run`.'
+          type: string
         unfinished:
           description: '`unfinished` also finds the calls that have no result, which takes longer. Those are waiting or running, or they failed because every attempt lost its node.'
           type: boolean
+        upcoming:
+          description: '`upcoming` is how many more calls of `function` the caller is about to make. They count as waiting work in the metrics for some seconds, or until the next lookup with the same `run`.'
+          type: integer
+      required: [ids]
+      type: object
+    InvocationRelease:
+      description: InvocationRelease names finished calls whose outcomes the caller has saved. Their results and dead letters are deleted. Unknown and unfinished calls are ignored.
+      properties: {ids: {description: '`ids` names 1 to 256 calls.', items: {type: string}, type: array}}
       required: [ids]
       type: object
     Invocations:
@@ -5525,6 +5612,16 @@ components:
         remove_labels: {items: {type: string}, type: array}
         set_labels: {additionalProperties: {type: string}, type: object}
       type: object
+    ObjectRef:
+      description: ObjectRef names an object in a bucket of the function's app.
+      properties:
+        bucket: {type: string}
+        etag:
+          description: '`etag`, if an input has one, fails the call unless the object still has it.'
+          type: string
+        key: {type: string}
+      required: [bucket, key]
+      type: object
     Placement:
       description: Placement is a function's current load on one node.
       properties:
@@ -5847,6 +5944,11 @@ components:
         - attempts
         - usage
       type: object
+    RefusedSubmission:
+      description: RefusedSubmission is a call that will not run.
+      properties: {id: {type: string}, reason: {type: string}}
+      required: [id, reason]
+      type: object
     Release:
       description: Release is what was live in an app after a change to its live versions or its triggers.
       properties:
@@ -5975,6 +6077,9 @@ components:
           format: date-time
           type: string
         durable: {type: boolean}
+        max_payload:
+          description: '`max_payload` is the largest payload in bytes that the version takes, or 0 if only the app''s quota limits it.'
+          type: integer
         number: {minimum: 0, type: integer}
         waits_for:
           description: '`waits_for` is set while no node that the version selects is up, as in "a node with pool=rented".'
@@ -6500,6 +6605,49 @@ components:
           description: '`triggers` maps each trigger to the last position that it has read.'
           type: object
       required: [kind, name, first, last, bytes]
+      type: object
+    Submission:
+      description: Submission is one of Submissions.
+      properties:
+        body: {contentEncoding: base64, description: '`body` is the payload, of at most 32 KiB.', type: string}
+        content_type:
+          description: '`content_type` is that of the payload. The default is "application/json".'
+          type: string
+        id: {description: '`id` is the call''s request `id`.', type: string}
+        input:
+          $ref: '#/components/schemas/ObjectRef'
+          description: '`input` replaces `body` with the data of an object, which the caller must be allowed to read.'
+        output:
+          $ref: '#/components/schemas/ObjectRef'
+          description: '`output` is where a successful call stores its response. The caller must be allowed to write there.'
+      required: [id]
+      type: object
+    Submissions:
+      description: Submissions are asynchronous calls of one function, which are stored together. A durable function refuses them.
+      properties:
+        attributes:
+          additionalProperties: {type: string}
+          description: '`attributes` is metadata for all calls.'
+          type: object
+        calls:
+          description: '`calls` has 1 to 256 calls, whose payloads have at most 256 KiB together.'
+          items: {$ref: '#/components/schemas/Submission'}
+          type: array
+        key:
+          description: '`key` deduplicates the request for ten minutes. The IDs of the calls do not, so a call may be repeated under its ID.'
+          type: string
+        qualifier:
+          description: '`qualifier` is a version number, an alias or "$LATEST"; empty means "live".'
+          type: string
+      required: [key, calls]
+      type: object
+    Submitted:
+      description: Submitted confirms that all Submissions are durable, except for those that it lists.
+      properties:
+        refused:
+          description: '`refused` has the calls that are at fault themselves, such as one whose payload does not match the function''s schema.'
+          items: {$ref: '#/components/schemas/RefusedSubmission'}
+          type: array
       type: object
     Suggestion:
       description: Suggestion holds the lists that cover what a function was seen to do.

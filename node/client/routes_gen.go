@@ -34,6 +34,17 @@ func (c *Client) LookUpInvocations(ctx context.Context, app string, in wire.Invo
 	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/invocations/lookup", in, &out, true)
 }
 
+// SubmitInvocations stores several small asynchronous calls of a function at once.
+func (c *Client) SubmitInvocations(ctx context.Context, app, name string, in wire.Submissions) (*wire.Submitted, error) {
+	var out wire.Submitted
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/submissions", in, &out, true)
+}
+
+// ReleaseInvocations deletes the results and dead letters of finished asynchronous calls.
+func (c *Client) ReleaseInvocations(ctx context.Context, app string, in wire.InvocationRelease) error {
+	return c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/invocations/release", in, nil, true)
+}
+
 // RunSQL runs statements on a D1 database of a Worker, which it names by the database or by its binding. It needs
 // the deploy scope, because it bypasses the Worker's own checks.
 func (c *Client) RunSQL(ctx context.Context, app, name, database string, in wire.SQLRequest) (*wire.SQLResults, error) {

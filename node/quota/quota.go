@@ -295,15 +295,8 @@ func (q *Quotas) Room(ctx context.Context, app string, bytes uint64) (done func(
 // Account implements broker.AccountFunc, with the limit of Room. It answers from the last
 // measurement, and renews that in the background.
 func (q *Quotas) Account(app string) (account string, full bool) {
-	account = q.accountOf(app)
-	limit := q.Limit(account)
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	a := q.accountLocked(account)
-	if time.Since(a.measured) > maxAge {
-		q.beginMeasureLocked(context.Background(), account, 0)
-	}
-	return account, a.used()/3*2 > limit
+	used, limit := q.Estimate(app)
+	return q.accountOf(app), used/3*2 > limit
 }
 
 // Put stores a blob for the [events.Write] in ctx, and charges its bytes as they arrive.

@@ -3,10 +3,8 @@ package invocation
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -21,6 +19,7 @@ import (
 
 // Async stores and tracks asynchronous calls. [async.Calls] implements it.
 type Async interface {
+	Bulk
 	Accept(ctx context.Context, call *dispatch.Submission) (id string, err error)
 	Status(ctx context.Context, app, id string) (*async.Status, error)
 	Lookup(ctx context.Context, app string, ids []string, unfinished bool) ([]*async.Status, error)
@@ -69,16 +68,22 @@ func (s *Handler) getInvocation(c *rest.Request) error {
 
 // lookUpInvocations serves POST …/invocations/lookup.
 func (s *Handler) lookUpInvocations(c *rest.Request, in wire.InvocationLookup) error {
-	invalid := func(id string) bool { return !wire.ValidRequestID(id) }
-	if len(in.IDs) == 0 || len(in.IDs) > wire.MaxLookup || slices.ContainsFunc(in.IDs, invalid) {
-		return rest.BadRequest(fmt.Sprintf("ids must have 1 to %d request IDs", wire.MaxLookup))
+	backlog, err := s.backlog(c, in)
+	if err != nil {
+		return err
+	}
+	if backlog != nil && len(in.IDs) == 0 {
+		return c.Reply(http.StatusOK, wire.FoundInvocations{Found: []wire.FoundInvocation{}, Backlog: backlog})
+	}
+	if err := checkIDs(in.IDs); err != nil {
+		return err
 	}
 	app := rest.AppOf(c.R)
 	calls, err := s.Async.Lookup(c.R.Context(), string(app), in.IDs, in.Unfinished)
 	if err != nil {
 		return err
 	}
-	out := wire.FoundInvocations{Found: []wire.FoundInvocation{}, Answered: len(calls)}
+	out := wire.FoundInvocations{Found: []wire.FoundInvocation{}, Answered: len(calls), Backlog: backlog}
 	for _, call := range calls {
 		if call == nil {
 			continue

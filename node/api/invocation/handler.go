@@ -98,6 +98,16 @@ func (s *Handler) Routes() []rest.Route {
 			Method: "POST", Path: "/v1/apps/{app}/invocations/lookup", Action: auth.Invoke, Handle: rest.WithBody(s.lookUpInvocations),
 			In: wire.InvocationLookup{}, Out: wire.FoundInvocations{},
 		},
+		// SubmitInvocations stores several small asynchronous calls of a function at once.
+		{
+			Method: "POST", Path: function + "/submissions", Action: auth.Invoke, Handle: rest.WithBody(s.submitInvocations),
+			In: wire.Submissions{}, Out: wire.Submitted{},
+		},
+		// ReleaseInvocations deletes the results and dead letters of finished asynchronous calls.
+		{
+			Method: "POST", Path: "/v1/apps/{app}/invocations/release", Action: auth.Invoke, Handle: rest.WithBody(s.releaseInvocations),
+			In: wire.InvocationRelease{},
+		},
 		// MapVersion returns the version for a series of asynchronous calls. It is that of the series' earlier
 		// calls, or else the one that gets most of the qualifier's calls.
 		{

@@ -1,0 +1,167 @@
+package async
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/plugins/frame"
+)
+
+// errDurable refuses calls in bulk, because each would start an execution, which has no result to look up.
+var errDurable = errdefs.New(errdefs.ErrInvalid, "a durable function takes one call at a time")
+
+// maxBulkBytes leaves room in a transaction for the fields besides its appends.
+const maxBulkBytes = events.MaxTxnBytes - 8<<10
+
+// AcceptAll stores calls in one transaction. They must have the same function and qualifier, and inline payloads.
+// refused[i] is set if calls[i] is at fault itself, and the others are stored without it. Within events.DedupWindow,
+// another request with the same key adds nothing. calls must not be empty, and their Dedup is ignored.
+func (c *Calls) AcceptAll(ctx context.Context, key string, calls []*dispatch.Submission) (refused []error, _ error) {
+	first := calls[0]
+	if err := c.checkFunction(ctx, first); err != nil {
+		return nil, err
+	}
+	if _, durable := c.cfg.View().Durable(state.AppName(first.App), state.FunctionName(first.Function), first.Qualifier); durable {
+		return nil, errDurable
+	}
+	queue := events.Name(events.KindAsync, first.App, first.Function)
+	rule := c.cfg.Rules(queue)
+	now := c.cfg.Clock.Now()
+	// The keys of all transactions share one namespace.
+	txn := &eventspb.Txn{Dedup: fmt.Sprintf("%s/%.16x", queue, sha256.Sum256([]byte(key)))}
+	refused = make([]error, len(calls))
+	size := 0
+	for i, call := range calls {
+		m := call.Message(now)
+		var err error
+		if refused[i], err = c.checkMessage(ctx, first.App, rule, m); err != nil {
+			return nil, err
+		}
+		if refused[i] != nil {
+			continue
+		}
+		next := &eventspb.Append{Queue: queue, Message: events.Encode(m)}
+		size += proto.Size(next)
+		if size > maxBulkBytes {
+			return nil, fmt.Errorf("%w: with their attributes, the calls exceed %d bytes; submit fewer at once", frame.ErrTooLarge, maxBulkBytes)
+		}
+		txn.Appends = append(txn.Appends, next)
+	}
+	if len(txn.GetAppends()) == 0 {
+		return refused, nil
+	}
+	if _, err := c.cfg.Store.Commit(ctx, txn); err != nil {
+		return nil, fmt.Errorf("accept calls of %s/%s: %w", first.App, first.Function, err)
+	}
+	return refused, nil
+}
+
+// checkMessage returns why a call's payload is unacceptable, or an error if that cannot be decided now. rule may be nil.
+func (c *Calls) checkMessage(ctx context.Context, app string, rule *dispatch.Rule, m *eventspb.Message) (refused, _ error) {
+	if err := c.cfg.View().App(state.AppName(app)).CheckBody(len(m.GetBody())); err != nil {
+		return fmt.Errorf("%w: %w", frame.ErrTooLarge, err), nil
+	}
+	if rule == nil || rule.Check == nil {
+		return nil, nil
+	}
+	invalid, err := rule.Check(ctx, m)
+	if err != nil {
+		return nil, fmt.Errorf("validate event: %w", err)
+	}
+	if invalid != nil {
+		return fmt.Errorf("%w: %w", ErrRefused, invalid), nil
+	}
+	return nil, nil
+}
+
+// releaseRounds bounds how many dead letters with the same ID a release deletes.
+const releaseRounds = 8
+
+// Release deletes the results and the dead letters of finished calls, and ignores other IDs. It works
+// when the app's quota is full. Only the calls that have failed, or have no result, take a search.
+func (c *Calls) Release(ctx context.Context, app string, ids []string) error {
+	txn := new(eventspb.Txn)
+	var unsure []string // these may have a dead letter
+	for len(ids) > 0 {
+		found, err := c.Lookup(ctx, app, ids, false)
+		if err != nil {
+			return err
+		}
+		for i, s := range found {
+			if s != nil {
+				txn.Deletes = append(txn.Deletes, &eventspb.Delete{Keyspace: dispatch.ResultKeyspace(app), Key: ids[i]})
+			}
+			if s == nil || s.Status == dispatch.StatusFailed {
+				unsure = append(unsure, ids[i])
+			}
+		}
+		ids = ids[len(found):]
+	}
+	// A search finds one dead letter, but a call that was submitted twice has two.
+	for range releaseRounds {
+		var err error
+		if unsure, err = c.addDeadLetters(ctx, txn, app, unsure); err != nil {
+			return err
+		}
+		if len(txn.GetDeletes()) == 0 {
+			break
+		}
+		if _, err := c.cfg.Store.Commit(ctx, txn); err != nil {
+			return fmt.Errorf("release calls: %w", err)
+		}
+		txn = new(eventspb.Txn)
+	}
+	return nil
+}
+
+// addDeadLetters makes txn delete a dead letter of each call that has one, and returns their IDs.
+func (c *Calls) addDeadLetters(ctx context.Context, txn *eventspb.Txn, app string, ids []string) (dead []string, _ error) {
+	queued := make([]*Status, len(ids))
+	if err := c.findQueued(ctx, app, ids, queued); err != nil {
+		return nil, err
+	}
+	for i, s := range queued {
+		if s == nil || s.Status != dispatch.StatusFailed {
+			continue
+		}
+		dead = append(dead, ids[i])
+		txn.Purges = append(txn.Purges, &eventspb.Purge{Queue: s.stored.GetQueue(), Dead: true, Seqs: []uint64{s.stored.GetSeq()}})
+		// The call may have failed since its result was looked up.
+		txn.Deletes = append(txn.Deletes, &eventspb.Delete{Keyspace: dispatch.ResultKeyspace(app), Key: ids[i]})
+	}
+	return dead, nil
+}
+
+// Backlog describes a function's unfinished calls, and its app's storage.
+type Backlog struct {
+	Running, Waiting, Delayed uint64
+	UsedBytes, QuotaBytes     uint64
+}
+
+// Backlog returns the counts of a function's queue, which are 0 if it does not exist.
+func (c *Calls) Backlog(ctx context.Context, f state.FunctionKey) (Backlog, error) {
+	var b Backlog
+	queue := events.Name(events.KindAsync, string(f.App), string(f.Name))
+	info, err := c.cfg.Inspector.Inspect(ctx, queue)
+	if err != nil && !errors.Is(err, events.ErrNotFound) {
+		return b, fmt.Errorf("count the calls of %s: %w", f, err)
+	}
+	for _, q := range info.GetQueues() {
+		if q.GetQueue() == queue {
+			b = Backlog{Running: q.GetLeased(), Waiting: q.GetReady(), Delayed: q.GetDelayed()}
+		}
+	}
+	if c.cfg.Storage != nil {
+		b.UsedBytes, b.QuotaBytes = c.cfg.Storage(string(f.App))
+	}
+	return b, nil
+}
