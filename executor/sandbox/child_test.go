@@ -44,6 +44,7 @@ func childPrograms() map[string]func() {
 		"suicide":   childSuicide,
 		"forbidden": childForbidden,
 		"proc":      childProc,
+		"input":     childInput,
 	}
 }
 

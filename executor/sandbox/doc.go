@@ -9,9 +9,9 @@
 //
 //   - runs under its own uid, with no capabilities and no way to gain any;
 //   - inherits only the descriptors and environment in its Spec;
-//   - sees only its private directory, a private /tmp, read-only system directories and
-//     its own processes, and not the daemon's data or other instances' files, sockets,
-//     memory, environments or descriptors;
+//   - sees only its private directory, a private /tmp, read-only system directories, its
+//     own payloads (input.go) and its own processes, and not the daemon's data or other
+//     instances' files, sockets, memory, environments or descriptors;
 //   - has its own network, which it can leave only through Config.Gateway;
 //   - has limits on memory, processes and descriptors;
 //   - is killed entirely when its main process exits, on Kill, or when the daemon dies,

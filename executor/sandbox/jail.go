@@ -25,6 +25,7 @@ import (
 type jail struct {
 	slot   uint32
 	dir    string
+	inputs string   // see input.go; "" if unavailable
 	cgroup *cgroup  // nil if unavailable
 	net    *os.File // nil if unavailable
 	parked *Process // if not nil, it owns the jail
@@ -204,6 +205,7 @@ func (p *jailPool) create() (*jail, error) {
 		p.discard(next)
 		return nil, err
 	}
+	next.inputs = s.makeInputDir(slot)
 	if next.cgroup, err = s.tree.create(filepath.Base(next.dir)); err != nil {
 		p.discard(next)
 		return nil, err
@@ -253,6 +255,9 @@ func (p *jailPool) discard(old *jail) {
 	}
 	_ = old.owners.Swap(nil).Close() // it may be nil
 	old.cgroup.remove()
+	if old.inputs != "" {
+		_ = filetree.Remove(old.inputs) // otherwise the next daemon does
+	}
 	if old.dir != "" {
 		if err := filetree.Remove(old.dir); err != nil {
 			// Leak the slot rather than expose its files to the next instance.

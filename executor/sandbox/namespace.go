@@ -61,7 +61,7 @@ var (
 // includes an empty runDir in which to mount the private directory.
 func hostLayout(runDir, dataDir string, links [][2]string) rootLayout {
 	l := rootLayout{proc: hostProcMasks()}
-	l.mkdir("/proc", "/sys", "/tmp", identityDir, sharedMemory, TaskDir, CacheDir, OptDir, RuntimeDir, SecretsDir, BaseDir, stagingDir)
+	l.mkdir("/proc", "/sys", "/tmp", identityDir, sharedMemory, TaskDir, CacheDir, OptDir, RuntimeDir, SecretsDir, BaseDir, stagingDir, inputMount)
 	if !inTmp(runDir) {
 		l.mkdir(runDir)
 	}

@@ -21,6 +21,7 @@ type plan struct {
 	mode    mode
 	spec    *Spec
 	dir     string // the private directory, the same path inside and outside
+	inputs  string // the jail's directory for payloads, or ""
 	uid     uint32
 	root    string // where to build the root; "" in template mode
 	layout  *rootLayout
@@ -355,6 +356,9 @@ func (p *plan) landlockRules() landlockRules {
 		r.read = append(r.read, "/proc")
 	}
 	r.read = append(r.read, p.spec.ReadPaths...)
+	if p.inputs != "" {
+		r.read = append(r.read, p.inputs)
+	}
 	r.write = append(r.write, visibleNodes...)
 	r.write = append(r.write, p.spec.WritePaths...)
 	if p.spec.Path != "" {

@@ -22,6 +22,13 @@ func (p *plan) attach() error {
 		return err
 	}
 	s.moveMount("mount private directory", p.own(dir), p.dir)
+	if p.inputs != "" {
+		inputs, err := openTree(p.inputs, readOnly)
+		if err != nil {
+			return err
+		}
+		s.moveMount("mount payloads", p.own(inputs), inputMount)
+	}
 	for _, v := range p.bindMounts() {
 		info, err := os.Stat(v.path)
 		if err != nil {
@@ -92,6 +99,9 @@ func (p *plan) buildRoot() error {
 	s.mountProc(p.root+"/proc", layout.proc)
 	p.mountTmp(p.root)
 	s.bind(p.dir, p.root+p.dir, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
+	if p.inputs != "" {
+		s.bind(p.inputs, p.root+inputMount, readOnly)
+	}
 	for _, v := range p.bindMounts() {
 		s.bind(v.path, p.root+v.path, v.attrs)
 	}

@@ -29,6 +29,7 @@ type Sandbox struct {
 	log         zerolog.Logger
 	id          string // hash of the data directory
 	runDir      string
+	inputRoot   string   // see input.go
 	lock        *os.File // holds the lock on runDir
 	mode        mode
 	tree        cgroupTree
@@ -196,6 +197,9 @@ func (s *Sandbox) tryMode(m mode, shim []byte) error {
 		return err
 	}
 	s.dropSecrets()
+	if err := s.makeInputRoot(); err != nil {
+		return err
+	}
 	s.layout = hostLayout(s.runDir, s.cfg.DataDir, s.cfg.Links)
 	if m.ownNetwork() {
 		if err := s.layout.override(s.runDir, s.cfg.Overrides); err != nil {
@@ -253,6 +257,9 @@ func (s *Sandbox) dropMode() {
 	if s.launch != nil {
 		s.launch.close()
 		s.launch = nil
+	}
+	if s.inputRoot != "" {
+		s.dropInputs()
 	}
 	s.removeRunDir()
 }
@@ -377,7 +384,7 @@ func (s *Sandbox) startIn(b *jail, spec *Spec, probe bool) (_ *Process, err erro
 // planFor returns a plan, with no steps yet, for running spec in a jail.
 func (s *Sandbox) planFor(b *jail, spec *Spec) *plan {
 	pl := &plan{
-		mode: s.mode, spec: spec, dir: b.dir, uid: s.slots.uid(b.slot), layout: &s.layout,
+		mode: s.mode, spec: spec, dir: b.dir, inputs: b.inputs, uid: s.slots.uid(b.slot), layout: &s.layout,
 		filter: s.filter, cgroup: b.cgroup, network: b.net, slot: b.slot, slotOffset: s.slots.offset,
 		normalPriority: s.cfg.NormalPriority, openMount: func(m Mount) (*os.File, error) { return s.openMount(b, m) },
 	}

@@ -154,3 +154,6 @@ func (*Process) Waited() (total, longest time.Duration) { return 0, 0 }
 
 // AvailableCPU returns false.
 func (*Sandbox) AvailableCPU() (time.Duration, bool) { return 0, false }
+
+// CreateInput returns ErrUnsupported.
+func (*Process) CreateInput() (*os.File, string, error) { return nil, "", ErrUnsupported }
