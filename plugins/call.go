@@ -99,6 +99,9 @@ func NewCall(id, app, function, contentType string, body []byte) Call {
 // an event, and its context ends only if it must stop.
 func (c *Call) Synchronous() bool { return c.Queue == "" && !c.Exclusive }
 
+// BytesIn returns the size of the payload. Of an Upload, it counts what has been read so far.
+func (c *Call) BytesIn() int64 { return int64(len(c.Body)) + c.Input.Bytes() + c.Upload.Count() }
+
 // Assert adds an attribute that Covey vouches for.
 func (c *Call) Assert(name asserted.Name, value string) {
 	c.Attributes = append(c.Attributes, frame.Attribute{Name: string(name), Value: value})

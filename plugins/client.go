@@ -163,6 +163,9 @@ func (c *Client) ReportsUsage() bool { return c.protocol == c.runner.frames }
 // Serial is [Conn.Serial].
 func (c *Client) Serial() bool { return c.runner.frames.Serial() }
 
+// TakesInputFiles is [Conn.TakesInputFiles].
+func (c *Client) TakesInputFiles() bool { return c.runner.frames.TakesInputFiles() }
+
 // MaxWorkers is [Conn.MaxWorkers].
 func (c *Client) MaxWorkers() int { return c.runner.frames.MaxWorkers() }
 

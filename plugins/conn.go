@@ -276,6 +276,13 @@ func (c *Conn) supportsBulk() bool {
 	return c.greeted && c.hello.Attributes.Get(frame.BulkAttribute) != frame.NoBulk
 }
 
+// TakesInputFiles reports whether the instance understands [frame.Invoke.InputFile]. It is false before its HELLO.
+func (c *Conn) TakesInputFiles() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.hello.Attributes.Get(frame.InputAttribute) != ""
+}
+
 // openBulkConn creates a connection and sends its other end to the instance.
 func (c *Conn) openBulkConn(context.Context) (*frame.Session, error) {
 	conn, file, err := frame.SocketPair()

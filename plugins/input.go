@@ -14,8 +14,11 @@ type Piece struct {
 	Bytes  int64
 }
 
-// Bytes returns the size of the payload.
+// Bytes returns the size of the payload, or 0 if in is nil.
 func (in *Input) Bytes() (n int64) {
+	if in == nil {
+		return 0
+	}
 	for _, p := range in.Pieces {
 		n += p.Bytes
 	}

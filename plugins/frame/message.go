@@ -27,6 +27,10 @@ type Invoke struct {
 	// Depth is the nesting depth of function-to-function calls.
 	Depth      uint8
 	Attributes Attributes
+	// LargeOutput means that an output above the node's MaxBody should be streamed instead of refused.
+	LargeOutput bool
+	// InputFile, if set, replaces the body. It is the path of a read-only file, which exists until the call ends.
+	InputFile string
 }
 
 var _ Appender = (*Invoke)(nil)
@@ -43,7 +47,11 @@ func (m *Invoke) AppendTo(b []byte) []byte {
 	b = AppendString(b, m.ContentType)
 	b = AppendString(b, m.Trace)
 	b = AppendUint(b, uint64(m.Depth))
-	return AppendAttributes(b, m.Attributes)
+	b = AppendAttributes(b, m.Attributes)
+	if !m.LargeOutput && m.InputFile == "" {
+		return b
+	}
+	return AppendString(appendBool(b, m.LargeOutput), m.InputFile)
 }
 
 // Parse decodes head into m. The strings do not share memory with head.
@@ -65,6 +73,8 @@ func (m *Invoke) ParseFrom(d *Decoder) error {
 	m.Trace = d.String()
 	m.Depth = uint8(min(d.Uint(), math.MaxUint8))
 	m.Attributes = d.Attributes()
+	m.LargeOutput = d.Uint() != 0
+	m.InputFile = d.String()
 	return d.Err()
 }
 
@@ -256,6 +266,10 @@ const (
 	BulkAttribute = "bulk"
 	NoBulk        = "0"
 )
+
+// InputAttribute is in the Greeting of a side that takes payloads by reference, with the value "1". An
+// older one would ignore the reference, and run the call with an empty body.
+const InputAttribute = "input"
 
 var _ Appender = (*Greeting)(nil)
 

@@ -65,7 +65,11 @@ func cases() []testCase {
 
 // Run runs every case that applies to the target as a subtest of t.
 func Run(t *testing.T, target Target) {
-	for _, c := range append(cases(), platformCases()...) {
+	all := append(cases(), platformCases()...)
+	if target.LargePayloads {
+		all = append(all, testCase{"input file", "", testInputFile}, testCase{"unlimited output", "", testUnlimitedOutput})
+	}
+	for _, c := range all {
 		if target.lacks(c.needs) {
 			continue
 		}
@@ -97,7 +101,11 @@ func invokeContext(ctx context.Context, f Function, id string, in program.Input)
 	if err != nil {
 		return nil, fmt.Errorf("encode input: %w", err)
 	}
-	call := &plugins.Call{Body: body}
+	return send(ctx, f, id, &plugins.Call{Body: body})
+}
+
+// send completes a call, runs it and returns the whole output.
+func send(ctx context.Context, f Function, id string, call *plugins.Call) ([]byte, error) {
 	call.RequestID = id
 	call.Attempt = 1
 	call.App = "default"

@@ -63,4 +63,6 @@ type Target struct {
 	Start func(t *testing.T, o Options) Function
 	// Lacks lists the host's missing capabilities. Cases that need them are not run.
 	Lacks []Capability
+	// LargePayloads adds the cases whose calls set InputFile and LargeOutput. It is the runtime's trait of that name.
+	LargePayloads bool
 }

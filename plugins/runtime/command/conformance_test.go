@@ -20,6 +20,7 @@ func target(t *testing.T, env frame.Attributes) plugintest.Target {
 		Setup:   &plugins.Setup{Code: conformance(t), Handler: "conformance", Env: env},
 	})
 	target.Lacks = append(target.Lacks, plugintest.ReachesPlatform)
+	target.LargePayloads = true
 	return target
 }
 

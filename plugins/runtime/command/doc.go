@@ -1,5 +1,6 @@
 // Package command implements the runtimes that run any program. With exec, each call starts
-// a process that reads the event from stdin and writes the response to stdout.
+// a process that reads the event from stdin and writes the response to stdout. Stdin is always a
+// seekable file. An asynchronous call's output is streamed once it exceeds the node's limit.
 //
 // [stdio.Words] splits the function's command. The program is in the code
 // or on the node. The default is the only executable file in the code. The working

@@ -28,11 +28,13 @@ const (
 
 // run holds the environment and I/O of one call's process.
 type run struct {
-	env    []string
-	input  []byte
-	stderr *stdio.Stderr
-	output io.Writer
-	job    bool // the node decides how long it may take to stop
+	env   []string
+	input []byte
+	// inputPath, if set, names a file that replaces input.
+	inputPath string
+	stderr    *stdio.Stderr
+	output    io.Writer
+	job       bool // the node decides how long it may take to stop
 }
 
 // buffers pools the buffers for copying output.
@@ -41,7 +43,7 @@ var buffers = sync.Pool{New: func() any { b := make([]byte, copyBuffer); return 
 // execute runs the program to completion. It returns the resource usage, which is nil
 // if the process did not start, and the call's error.
 func (h *host) execute(ctx context.Context, r *run) (*syscall.Rusage, error) {
-	stdin, err := inputFile(r.input)
+	stdin, err := r.stdin()
 	if err != nil {
 		return nil, fmt.Errorf("create stdin: %w", err)
 	}
@@ -85,6 +87,14 @@ func (h *host) execute(ctx context.Context, r *run) (*syscall.Rusage, error) {
 	return &p.usage, r.outcome(ctx, p, copyErr)
 }
 
+// stdin opens the payload. It is a file at every size, so that the program can seek in it and reopen it as /dev/stdin.
+func (r *run) stdin() (*os.File, error) {
+	if r.inputPath != "" {
+		return os.Open(r.inputPath)
+	}
+	return inputFile(r.input)
+}
+
 // outcome returns the call's error, if any, after its process has exited.
 func (r *run) outcome(ctx context.Context, p *process, copyErr error) error {
 	var large *tooLargeError
@@ -122,6 +132,9 @@ func copyAll(to io.Writer, from io.Reader) error {
 type collector struct {
 	limit int64 // zero for no limit
 	b     []byte
+	// stream, if set, gets all of an output that exceeds the limit.
+	stream    io.Writer
+	streaming bool
 }
 
 // tooLargeError means that the output exceeded the node's limit.
@@ -129,13 +142,24 @@ type tooLargeError struct{ limit int64 }
 
 func (e *tooLargeError) Error() string { return frame.ExceedsLimit(e.limit) }
 
-// Write fails once the output exceeds the limit.
+// Write switches to the stream once the output exceeds the limit, and fails if there is none.
 func (c *collector) Write(p []byte) (int, error) {
-	if c.limit > 0 && int64(len(c.b)+len(p)) > c.limit {
+	switch {
+	case c.streaming:
+		return c.stream.Write(p)
+	case c.limit == 0 || int64(len(c.b)+len(p)) <= c.limit:
+		c.b = append(c.b, p...)
+		return len(p), nil
+	case c.stream == nil:
 		return 0, &tooLargeError{limit: c.limit}
 	}
-	c.b = append(c.b, p...)
-	return len(p), nil
+	buffered := c.b
+	c.b = nil
+	c.streaming = true
+	if _, err := c.stream.Write(buffered); err != nil {
+		return 0, err
+	}
+	return c.stream.Write(p)
 }
 
 // pipe is the read end of a program's output. It returns EOF when all writers have

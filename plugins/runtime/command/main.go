@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"os"
@@ -84,7 +85,10 @@ func (h *host) handle(ctx context.Context, payload []byte, w io.Writer) ([]byte,
 		covey.SetContentType(ctx, t)
 	}
 	out := &collector{limit: covey.MaxOutput(ctx)}
-	r := &run{env: stdio.Environment(h.apiEnv(i.RequestID), i), input: payload, stderr: h.log.Stderr(i.RequestID), output: out}
+	if covey.LargeOutput(ctx) {
+		out.stream = w
+	}
+	r := &run{env: stdio.Environment(h.apiEnv(i.RequestID), i), input: payload, inputPath: covey.InputFile(ctx), stderr: h.log.Stderr(i.RequestID), output: out}
 	if h.setup.Env.Get(stdio.EnvStreamOutput) != "" {
 		r.output = w
 	}
@@ -101,23 +105,21 @@ func (h *host) handle(ctx context.Context, payload []byte, w io.Writer) ([]byte,
 	if usage != nil {
 		covey.AddUsage(ctx, time.Duration(usage.Utime.Nano()+usage.Stime.Nano()), peakMemory(usage))
 	}
-	if err == nil && job.overflow != nil {
-		return nil, covey.Errorf(frame.ErrorResponseTooLarge, "the job has exited with 0, but %v; if its standard output is only a log, redirect it with >&2", job.overflow)
-	}
 	return out.b, err
 }
 
-// jobOutput logs a job's standard output, and collects it as its result.
+// jobOutput passes a job's standard output on as its result, and also logs it while it is text.
 type jobOutput struct {
-	log      *stdio.Stderr
-	result   *collector
-	overflow error // set once the result has exceeded its limit
+	log    *stdio.Stderr
+	result io.Writer
+	binary bool // the output has had a zero byte, so it would only flood the log
 }
 
-// Write never fails, because hours of progress reports must not stop the job half-way.
+// Write implements [io.Writer].
 func (o *jobOutput) Write(p []byte) (int, error) {
-	if o.overflow == nil {
-		_, o.overflow = o.result.Write(p)
+	o.binary = o.binary || bytes.IndexByte(p, 0) >= 0
+	if !o.binary {
+		_, _ = o.log.Write(p) // it never fails
 	}
-	return o.log.Write(p)
+	return o.result.Write(p)
 }

@@ -204,12 +204,20 @@ func TestCancelledJobMayOutliveItsShell(t *testing.T) {
 	testenv.Poll(t, exists("/saved"))
 }
 
-func TestJobWithTooMuchOutputRunsToItsEndAndFails(t *testing.T) {
+func TestJobStreamsALargeOutputAndStillReportsItsExit(t *testing.T) {
 	t.Parallel()
-	for code, tooLarge := range map[string]bool{"0": true, "3": false} {
-		_, err := invoke(t.Context(), shell(t, "printf %7000000s x; exit "+code), "", frame.Attribute{Name: frame.AttributeJob, Value: "true"})
-		if failure, _ := errors.AsType[*plugins.FunctionError](err); failure == nil || failure.TooLarge() != tooLarge {
-			t.Errorf("after exit %s, got %.300v", code, err)
+	for _, code := range []int{0, 3} {
+		call := &plugins.Call{Invoke: frame.Invoke{RequestID: "job", LargeOutput: true}}
+		call.Assert(frame.AttributeJob, "true")
+		reply, err := shell(t, "head -c 7000000 /dev/zero; exit "+strconv.Itoa(code)).Invoke(t.Context(), call)
+		if err != nil {
+			t.Fatal(err)
+		}
+		output, err := reply.ReadAll(1 << 30)
+		reply.Release()
+		failure, failed := errors.AsType[*plugins.FunctionError](err)
+		if code == 0 && len(output) != 7000000 || code != 0 && (!failed || failure.ExitCode != code) {
+			t.Errorf("after exit %d, got %d bytes and %v", code, len(output), err)
 		}
 	}
 }

@@ -61,7 +61,9 @@ func TestIntegrationConformance(t *testing.T) {
 	for _, form := range []string{"cjs", "esm"} {
 		t.Run(form, func(t *testing.T) {
 			t.Parallel()
-			plugintest.Run(t, plugintest.ProcessTarget(process(t, "testdata/conformance/"+form)))
+			target := plugintest.ProcessTarget(process(t, "testdata/conformance/"+form))
+			target.LargePayloads = true
+			plugintest.Run(t, target)
 		})
 	}
 }

@@ -67,12 +67,14 @@ func target(t *testing.T, folder, handler string) plugintest.Target {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return plugintest.ProcessTarget(plugintest.Process{
+	target := plugintest.ProcessTarget(plugintest.Process{
 		Command: python.Command(interpreter, install(t)),
 		// The workers of the concurrent calls meet there.
 		Env:   []string{"TMPDIR=" + t.TempDir()},
 		Setup: &plugins.Setup{Code: code, Handler: handler, Env: frame.Attributes{{Name: "TZ", Value: "UTC"}}},
 	})
+	target.LargePayloads = true
+	return target
 }
 
 // TestIntegrationConformance runs the whole suite against a function with plain handlers.

@@ -19,6 +19,9 @@ type exchange struct {
 	began    time.Time
 	usedCPU  time.Duration // reported through AddUsage
 	usedPeak uint64
+	// inputFile and largeOutput come from frame.Invoke.
+	inputFile   string
+	largeOutput bool
 }
 
 // handle serves one INVOKE frame.
@@ -39,6 +42,17 @@ func (r *runtime) handle(in *frame.Incoming) {
 	c.invocation.fill(&head)
 	// The handler may keep its payload, so it cannot be a reused buffer.
 	c.payload = in.TakeBody()
+	c.inputFile = head.InputFile
+	c.largeOutput = head.LargeOutput
+	if c.inputFile != "" {
+		mapped, err := mapFile(c.inputFile)
+		if err != nil {
+			_ = in.Refuse(nil, &frame.Refusal{Code: "no_input", Message: err.Error()})
+			return
+		}
+		defer func() { _ = syscall.Munmap(mapped) }() // it fails only for an empty file
+		c.payload = mapped
+	}
 	output, err := c.invoke()
 	c.finish(output, err)
 }
@@ -79,13 +93,23 @@ func (c *call) finish(output []byte, err error) {
 
 func (c *call) respond(output []byte) {
 	if limit := c.runtime.maxOutput.Load(); limit > 0 && int64(len(output)) > limit {
-		_ = c.in.Fail(nil, &frame.Failure{Kind: frame.KindFunction, Type: frame.ErrorResponseTooLarge, Message: frame.ExceedsLimit(limit)})
+		c.respondLarge(output, limit)
 		return
 	}
 	c.result.Stats = c.runtime.stats(c.began)
 	c.result.Stats.CPU += c.usedCPU
 	c.result.Stats.PeakMemory = max(c.result.Stats.PeakMemory, c.usedPeak)
 	_ = c.in.Reply(frame.ResultReply, &c.result, output)
+}
+
+// respondLarge streams an output that exceeds the node's limit, if the call allows that.
+func (c *call) respondLarge(output []byte, limit int64) {
+	if !c.largeOutput {
+		_ = c.in.Fail(nil, &frame.Failure{Kind: frame.KindFunction, Type: frame.ErrorResponseTooLarge, Message: frame.ExceedsLimit(limit)})
+		return
+	}
+	_, err := (*streamWriter)(c).Write(output)
+	c.finish(nil, err)
 }
 
 // minSampleGap is the shortest time between two readings of the process's usage. Reading it after

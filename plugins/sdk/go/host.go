@@ -57,6 +57,20 @@ func MaxOutput(ctx context.Context) int64 {
 	return c.runtime.maxOutput.Load()
 }
 
+// InputFile tells a runtime the path of the file that its handler's payload maps, or "" if the payload is in memory.
+func InputFile(ctx context.Context) string {
+	if c := fromContext(ctx); c != nil {
+		return c.inputFile
+	}
+	return ""
+}
+
+// LargeOutput tells a runtime whether to stream an output that exceeds [MaxOutput], instead of failing the call.
+func LargeOutput(ctx context.Context) bool {
+	c := fromContext(ctx)
+	return c != nil && c.largeOutput
+}
+
 // HostCall makes an arbitrary host call on behalf of the call in ctx. It is meant for
 // runtimes; functions should use the typed API.
 func HostCall(ctx context.Context, request *frame.HostRequest, payload []byte) ([]byte, frame.HostResult, error) {

@@ -141,6 +141,7 @@ func (r *runtime) open() error {
 	return r.session.Send(frame.Hello, &frame.Greeting{
 		MinVersion: frame.ProtocolVersion, MaxVersion: frame.ProtocolVersion,
 		Window: frame.DefaultWindow, MaxBody: maxPayload, Agent: agent,
+		Attributes: frame.Attributes{{Name: frame.InputAttribute, Value: "1"}},
 	}, nil)
 }
 

@@ -44,6 +44,10 @@ func OnShutdown(f func()) Option {
 // modify its output after returning. It must be safe for concurrent use unless the
 // function's concurrency is 1. If its error wraps an *[Error], the caller
 // receives that type.
+//
+// An asynchronous call's payload and output may have any size. A payload above the node's limit for
+// synchronous calls (6 MiB by default) is a mapped file, which takes no memory of its own. It is valid
+// only until the call ends, so copy what you keep of it.
 func Serve(handler func(ctx context.Context, payload []byte) ([]byte, error), opts ...Option) {
 	serve(func(c *call) ([]byte, error) { return handler(c, c.payload) }, opts)
 }

@@ -41,6 +41,7 @@ class Call {
 		head.attributes = attributesOf(head.attributes);
 		head.payload = body;
 		this.context = new Context(head);
+		this.largeOutput = head.largeOutput;
 		this.streaming = false;
 		this.credit = 0;
 		this.wake = null; // resumes a stream that is waiting for credit
@@ -103,6 +104,11 @@ class Call {
 		}
 		const limit = this.runtime.maxOutput;
 		if (body.length * 3 > limit && Buffer.byteLength(body) > limit) {
+			if (this.largeOutput) {
+				this.streaming = true;
+				this.stream([body], contentType);
+				return;
+			}
 			throw new CoveyError('ResponseTooLarge', `the response exceeds the limit of ${limit} bytes; ` +
 				'put the data in a bucket, or raise `covey start --max-body` on every node');
 		}
@@ -134,14 +140,14 @@ class Call {
 	}
 
 	// stream sends the chunks of an iterable, with backpressure.
-	async stream(iterable) {
+	async stream(iterable, contentType) {
 		let begun = false;
 		try {
 			for await (const piece of iterable) {
 				const bytes = bytesOf(piece);
 				if (!begun) {
 					begun = true;
-					this.begin(typeof piece === 'string' ? 'text/plain; charset=utf-8' : 'application/octet-stream');
+					this.begin(contentType ?? (typeof piece === 'string' ? 'text/plain; charset=utf-8' : 'application/octet-stream'));
 				}
 				const wait = this.send(bytes);
 				if (wait !== undefined) {
@@ -204,13 +210,17 @@ class Call {
 	}
 }
 
+function eventOf({ payload, contentType }) {
+	const empty = payload.length === 0 && (contentType === '' || contentType.startsWith('application/json'));
+	return empty ? {} : decode(payload, contentType);
+}
+
 // runHandler runs in the call's async context.
 function runHandler(call) {
 	const { context, runtime: { handler } } = call;
 	let event;
 	try {
-		const empty = context.payload.length === 0 && (context.contentType === '' || context.contentType.startsWith('application/json'));
-		event = empty || handler.raw === true ? {} : decode(context.payload, context.contentType);
+		event = handler.raw === true ? {} : eventOf(context);
 	} catch (err) {
 		call.fail(new CoveyError('InvalidInput', err.message), kinds.function);
 		return;

@@ -156,7 +156,7 @@ function readInvoke(r) {
 	return {
 		requestId, attempt, remaining,
 		app: r.string(), function: r.string(), version: r.uint(), node: r.string(), contentType: r.string(),
-		trace: r.string(), depth: r.uint(), attributes: r.attributes(),
+		trace: r.string(), depth: r.uint(), attributes: r.attributes(), largeOutput: r.uint() !== 0, inputFile: r.string(),
 	};
 }
 

@@ -49,7 +49,7 @@ class Runtime {
 		this.session.output.message(types.hello, 0, (w) => codec.writeGreeting(w, {
 			minVersion: version, maxVersion: version, window, maxBody, agent: 'covey-runtime-nodejs/1',
 			// Node cannot receive descriptors.
-			attributes: [['bulk', '0']],
+			attributes: [['bulk', '0'], ['input', '1']],
 		}), null);
 	}
 

@@ -11,7 +11,9 @@ const maxTimerMs = 2 ** 31 - 1;
 class Context {
 	#abort;
 	#stop;
+	#inputFile;
 	#log;
+	#payload;
 	#timer;
 
 	constructor(fields = {}) {
@@ -26,8 +28,30 @@ class Context {
 		this.trace = fields.trace ?? '';
 		this.depth = fields.depth ?? 0;
 		this.attributes = fields.attributes ?? {};
-		this.payload = fields.payload;
+		this.#inputFile = fields.inputFile;
+		this.#payload = fields.inputFile ? undefined : fields.payload;
 		this.response = { contentType: '', status: 0, attributes: [] };
+	}
+
+	// A large payload is in a file, and is loaded only if the handler asks for all of it.
+	get payload() {
+		if (this.#payload === undefined && this.#inputFile) {
+			this.#payload = require('node:fs').readFileSync(this.#inputFile);
+		}
+		return this.#payload;
+	}
+
+	set payload(value) {
+		this.#inputFile = undefined;
+		this.#payload = value;
+	}
+
+	input({ start = 0, end = Infinity } = {}) {
+		if (this.#inputFile) {
+			return require('node:fs').createReadStream(this.#inputFile, { start, end, highWaterMark: 256 << 10 });
+		}
+		const range = Buffer.from(this.#payload ?? '').subarray(start, end + 1);
+		return require('node:stream').Readable.from(range.length > 0 ? [range] : [], { objectMode: false });
 	}
 
 	// The SDK for durable execution reads Lambda's name.

@@ -54,8 +54,13 @@ export class Context {
 	readonly depth: number;
 	/** Request metadata, such as the HTTP method and path. */
 	readonly attributes: Record<string, string>;
-	/** The raw input. */
+	/** The raw input, in memory. */
 	readonly payload: Buffer;
+	/**
+	 * Streams the raw input, or its bytes from `start` to `end` inclusive. With `handler.raw = true`, an
+	 * asynchronous call's input is never loaded, so it may be far larger than the function's memory.
+	 */
+	input(range?: { start?: number; end?: number }): import('node:stream').Readable;
 	/** Aborts when the caller disconnects, or the call is cancelled or times out. After a disconnect, the handler may still finish. */
 	readonly signal: AbortSignal;
 	/** A logger that tags its lines with this call's request id. */

@@ -13,7 +13,7 @@ The package needs only the standard library and works without a node: create a C
 (see covey.testing for host calls).
 """
 
-from ._context import Context, current, raw
+from ._context import Context, as_file, current, raw
 from ._errors import Cancelled, Conflict, Error, NotFound, NotStarted
 from ._host import Reply, ainvoke, invoke
 from ._log import LogHandler
@@ -33,6 +33,7 @@ __all__ = [
     "Source",
     "Store",
     "ainvoke",
+    "as_file",
     "asubmit",
     "bucket",
     "bus",

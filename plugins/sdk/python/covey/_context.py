@@ -24,6 +24,15 @@ def raw(handler):
     return handler
 
 
+def as_file(handler):
+    """Decorate a handler to receive its event as a seekable binary file, which is not loaded into memory.
+
+    An asynchronous call's payload may then be far larger than the function's memory. A test passes any open file.
+    """
+    handler.__covey_raw__ = "file"
+    return handler
+
+
 class Context:
     """The request metadata, deadline and response metadata of one call."""
 
@@ -40,7 +49,9 @@ class Context:
         "version",
         "_deadline",
         "_event",
+        "_input_file",
         "_is_cancelled",
+        "_large_output",
         "_payload",
         "_reply_attributes",
         "_reply_content_type",
@@ -84,6 +95,8 @@ class Context:
         """Request metadata, such as the HTTP method and path."""
         self._deadline = None if timeout is None else time.monotonic() + timeout
         self._payload = payload
+        self._input_file = ""
+        self._large_output = False
         self._event = None
         self._is_cancelled = False
         self._reply_content_type = ""
@@ -98,7 +111,10 @@ class Context:
 
     @property
     def payload(self):
-        """The raw bytes of the event."""
+        """The raw bytes of the event. For a payload that may not fit in memory, see as_file."""
+        if self._input_file and not self._payload:
+            with open(self._input_file, "rb") as file:
+                self._payload = file.read()
         if type(self._payload) is not bytes:
             self._payload = bytes(self._payload)
         return self._payload

@@ -8,9 +8,10 @@ from concurrent.futures import Future, ThreadPoolExecutor
 
 from covey import Cancelled
 from covey._context import _current
+from covey._host import encode
 
 from . import wire
-from .call import encode_chunk, event
+from .call import blocks, encode_chunk, event, is_file, stream_type
 from .output import tag_streams
 
 
@@ -92,17 +93,23 @@ async def settle(call, output, began):
     if hasattr(output, "__anext__"):
         try:
             async for chunk in output:
-                await call.open_stream(chunk, AsyncStream).write(chunk)
+                await call.open_stream(stream_type(chunk), AsyncStream).write(chunk)
         finally:
             close = getattr(output, "aclose", None)
             if close is not None:
                 await close()
         return call.end_of_stream()
+    if is_file(output):
+        output = blocks(output)
     if hasattr(output, "__next__"):
         for chunk in output:
-            await call.open_stream(chunk, AsyncStream).write(chunk)
+            await call.open_stream(stream_type(chunk), AsyncStream).write(chunk)
         return call.end_of_stream()
-    return call.respond(output, began)
+    body, content_type = encode(output)
+    if call.must_stream(body):
+        await call.open_stream(content_type, AsyncStream).write(body)
+        return call.end_of_stream()
+    return call.respond(body, content_type, began)
 
 
 class AsyncStream:

@@ -1,6 +1,8 @@
 """Runs one call, from its INVOKE frame to its response."""
 
+import io
 import json
+import os
 import threading
 import time
 from functools import lru_cache
@@ -15,6 +17,7 @@ _new_context = Context.__new__
 _decode = json.JSONDecoder().decode
 # Result types that cannot be generators or awaitables.
 _PLAIN = frozenset((dict, list, str, bytes, int, float, bool, type(None)))
+_BLOCK = 256 << 10
 _END = (wire.CHUNK, wire.REPLY | wire.END, b"", b"")
 
 
@@ -22,7 +25,8 @@ _END = (wire.CHUNK, wire.REPLY | wire.END, b"", b"")
 def _parse_rest(data):
     """Decode the fields after the deadline, which consecutive calls usually share."""
     d = wire.Decoder(data)
-    return d.string(), d.string(), d.uint(), d.string(), d.string(), d.string(), min(d.uint(), 255), d.attributes()
+    call = d.string(), d.string(), d.uint(), d.string(), d.string(), d.string(), min(d.uint(), 255), d.attributes()
+    return call, d.uint() != 0, d.string()
 
 
 def parse_context(head, body):
@@ -33,7 +37,8 @@ def parse_context(head, body):
     c.attempt = d.uint32()
     remaining = d.duration()
     c._deadline = time.monotonic() + remaining if remaining else None
-    c.app, c.function, c.version, c.node, c.content_type, c.trace, c.depth, attributes = _parse_rest(d.rest())
+    call, c._large_output, c._input_file = _parse_rest(d.rest())
+    c.app, c.function, c.version, c.node, c.content_type, c.trace, c.depth, attributes = call
     c.attributes = dict(attributes)
     c._payload = body
     c._event = None
@@ -51,9 +56,9 @@ def event(context, raw=False):
     A payload declared as JSON must parse. One with no content type, or with curl's default
     form type, is parsed as JSON if possible. Anything else is passed as bytes.
     """
-    payload = context._payload
     if raw:
-        return context.payload
+        return _open_payload(context) if raw == "file" else context.payload
+    payload = context.payload if context._input_file else context._payload
     if not payload:
         return None
     kind = context.content_type
@@ -70,6 +75,33 @@ def event(context, raw=False):
         except ValueError:
             pass
     return context.payload
+
+
+def _open_payload(context):
+    """Return the payload as a file. A small one gets a descriptor too, which a subprocess can inherit."""
+    if context._input_file:
+        return open(context._input_file, "rb")
+    fd = os.memfd_create("payload")
+    with open(fd, "wb", closefd=False) as file:
+        file.write(context._payload)
+    os.lseek(fd, 0, os.SEEK_SET)
+    return open(fd, "rb")
+
+
+def is_file(output):
+    """Return whether a handler's result is a binary file, whose lines could be of any length."""
+    file = getattr(output, "file", output)  # tempfile wraps its files
+    return isinstance(file, io.IOBase) and not isinstance(file, io.TextIOBase)
+
+
+def blocks(file):
+    """Yield the rest of a binary file, and close it."""
+    read = getattr(file, "read1", file.read)  # read would wait until a pipe has filled the block
+    try:
+        while block := read(_BLOCK):
+            yield block
+    finally:
+        file.close()
 
 
 class Call:
@@ -126,12 +158,14 @@ class Call:
                 raise Cancelled()
             output = handler(event(context, raw), context)
             if type(output) in _PLAIN:
-                return self.respond(output, began)
+                return self._respond_or_stream(output, began)
+            if is_file(output):
+                output = blocks(output)
             if hasattr(output, "__next__"):
                 return self._run_stream(output)
             if hasattr(output, "__await__") or hasattr(output, "__anext__"):
                 return self.instance.background().run(self, output, began)
-            return self.respond(output, began)
+            return self._respond_or_stream(output, began)
         except SystemExit:
             raise
         except BaseException as exc:
@@ -139,9 +173,19 @@ class Call:
         finally:
             _current.reset(token)
 
-    def respond(self, output, began):
-        """Return the final frame for a handler that returned output."""
+    def _respond_or_stream(self, output, began):
         body, content_type = encode(output)
+        if self.must_stream(body):
+            self.open_stream(content_type, Stream).write(body)
+            return _END
+        return self.respond(body, content_type, began)
+
+    def must_stream(self, body):
+        """Return whether body is too large for one reply, and the call takes it as a stream."""
+        return self.context._large_output and 0 < self.instance.max_output < len(body)
+
+    def respond(self, body, content_type, began):
+        """Return the final frame for a handler's encoded output."""
         instance = self.instance
         if instance.max_output and len(body) > instance.max_output:
             message = (
@@ -169,7 +213,7 @@ class Call:
     def _run_stream(self, chunks):
         try:
             for chunk in chunks:
-                self.open_stream(chunk, Stream).write(chunk)
+                self.open_stream(stream_type(chunk), Stream).write(chunk)
         finally:
             close = getattr(chunks, "close", None)
             if close is not None:
@@ -179,14 +223,14 @@ class Call:
     def end_of_stream(self):
         """Return the frame that closes the stream, or an empty response if it had no chunks."""
         if self.stream is None:
-            return self.respond(b"", time.perf_counter())
+            return self.respond(b"", "", time.perf_counter())
         return _END
 
-    def open_stream(self, first, make):
-        """Return the response stream, opening it if needed. The first chunk sets the default content type."""
+    def open_stream(self, default_type, make):
+        """Return the response stream, opening it if needed."""
         if self.stream is None:
             context = self.context
-            content_type = context._reply_content_type or _stream_type(first)
+            content_type = context._reply_content_type or default_type
             head = wire.result(content_type, context._reply_status, context._reply_attributes, 0, 0, 0, 0)
             if len(head) > wire.MAX_HEAD:
                 raise Error("ResponseTooLarge", f"attributes are {len(head)} bytes, limit is {wire.MAX_HEAD}")
@@ -195,7 +239,8 @@ class Call:
         return self.stream
 
 
-def _stream_type(chunk):
+def stream_type(chunk):
+    """Return the default content type of a stream that starts with chunk."""
     if isinstance(chunk, str):
         return "text/plain; charset=utf-8"
     if isinstance(chunk, (bytes, bytearray, memoryview)):

@@ -68,7 +68,7 @@ class Instance:
 
     def greet(self):
         """Send HELLO. A worker has its connection to itself, and so needs no bulk connections."""
-        self.first.send(wire.HELLO, 0, 0, wire.greeting(WINDOW, AGENT, self.output and [("bulk", "0")]))
+        self.first.send(wire.HELLO, 0, 0, wire.greeting(WINDOW, AGENT, [("input", "1")] + ([("bulk", "0")] if self.output else [])))
 
     def wait_for_setup(self):
         """Return the node's SETUP, or None if the connection closes first."""
