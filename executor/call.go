@@ -37,6 +37,8 @@ type slot struct {
 	began    time.Time     // zero unless the call is on the instance's roster
 	initTime time.Duration // of the instance, if this is its first call
 	meanCPU  time.Duration // of the version's recent calls
+	// inputFile is the node's path of the call's payload, or "".
+	inputFile string
 	// functionLimiter, if not nil, is released along with the slot.
 	functionLimiter *functionLimiter
 }
@@ -102,12 +104,11 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		in.p.release(s, began, 0)
 		return nil, fmt.Errorf("call %s: %w: %w", in.p.key, context.DeadlineExceeded, plugins.ErrNotStarted)
 	}
-	var worker *plugins.Worker
-	if in.forks() { // the wait for a worker is no part of the function's time
-		var err error
-		if worker, err = in.plane.Claim(ctx, req.Deadline); err != nil {
-			return nil, s.lacksWorker(err)
-		}
+	inputFile, worker, err := s.prepare(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	if req.Input != nil || in.forks() { // neither wait is part of the function's time
 		now := time.Now()
 		g.waited += now.Sub(began)
 		began = now
@@ -116,6 +117,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	// Arm the timer before sending, so that the call is always bounded.
 	s.fill(req, began, remaining)
 	s.call.Worker = worker
+	s.call.InputFile = inputFile
 	s.begin(began)
 	s.arm(remaining)
 	if in.spec.Extension > 0 {
@@ -134,7 +136,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	in.addSteps(resp, g, took)
 	resp.Usage = plugins.Usage{
 		App: in.p.key.App, Function: in.p.key.Function, Cold: s.Cold, Billed: ceilMillisecond(took),
-		MemoryLimit: in.spec.Memory, BytesIn: int64(len(req.Body)) + req.Upload.Count(), Init: s.initTime,
+		MemoryLimit: in.spec.Memory, BytesIn: req.BytesIn(), Init: s.initTime,
 	}
 	if err != nil {
 		seen := s.Slot // the next call may have the slot after fail
@@ -170,6 +172,21 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	resp.Usage.BytesOut = int64(len(resp.Body))
 	in.p.e.count(in.p, &resp.Usage, took, nil)
 	return resp, nil
+}
+
+// prepare gets the file of the call's payload and its worker, if it needs them. After an error, the slot has been released.
+func (s *slot) prepare(ctx context.Context, req *plugins.Call) (inputFile string, worker *plugins.Worker, err error) {
+	if req.Input != nil {
+		if inputFile, err = s.fetchInput(ctx, req); err != nil {
+			return "", nil, err
+		}
+	}
+	if s.in.forks() {
+		if worker, err = s.in.plane.Claim(ctx, req.Deadline); err != nil {
+			return "", nil, s.lacksWorker(err)
+		}
+	}
+	return inputFile, worker, nil
 }
 
 // begin opens the call's part of the instance's log.
@@ -228,6 +245,7 @@ func (s *slot) fill(call *plugins.Call, now time.Time, remaining time.Duration) 
 	c.Attempt = max(call.Attempt, 1)
 	c.Remaining = remaining
 	c.Deadline = now.Add(remaining)
+	c.LargeOutput = !call.Synchronous() && s.in.spec.traits().LargePayloads
 	c.RunToEnd = call.Synchronous() && s.in.spec.Extension == 0
 }
 

@@ -39,6 +39,8 @@ type Config struct {
 	// Code verifies and opens the artifact with the given digest: a binary for "go", an
 	// archive for other runtimes. The executor closes the file. Required.
 	Code func(ctx context.Context, digest string) (*os.File, error)
+	// Input fetches the payloads that calls pass by reference. If nil, such calls are refused.
+	Input InputFunc
 	// Runtimes lists the available runtimes other than "go". See [runtimes.Detect].
 	Runtimes []runtimes.Runtime
 	// JavaTrust is [runtimes.Config.JavaTrust].

@@ -35,7 +35,7 @@ func TestConformance(t *testing.T) {
 	box := newSandbox(t)
 	// Grouped, so that the sandbox is closed after the parallel cases.
 	t.Run("suite", func(t *testing.T) {
-		plugintest.Run(t, plugintest.Target{Start: func(t *testing.T, o plugintest.Options) plugintest.Function {
+		plugintest.Run(t, plugintest.Target{LargePayloads: true, Start: func(t *testing.T, o plugintest.Options) plugintest.Function {
 			return startTarget(t, box, o)
 		}})
 	})
@@ -111,7 +111,7 @@ func (h hostedRuntime) run(t *testing.T) {
 	}
 	e.Reconcile([]Spec{*first})
 	t.Run("suite", func(t *testing.T) {
-		plugintest.Run(t, plugintest.Target{Lacks: h.lacks, Start: func(t *testing.T, o plugintest.Options) plugintest.Function {
+		plugintest.Run(t, plugintest.Target{Lacks: h.lacks, LargePayloads: first.traits().LargePayloads, Start: func(t *testing.T, o plugintest.Options) plugintest.Function {
 			version := first.Version // expected by the context case
 			if !strings.HasSuffix(t.Name(), "/context") {
 				version = versions.Add(1)
@@ -149,9 +149,9 @@ type target struct {
 var _ plugintest.Function = (*target)(nil)
 
 // newTarget sends its calls as events, because the suite expects ctx to cancel them. Calls that must all run at once
-// are a client's, because events begin only as fast as the CPUs allow.
+// are a client's, because events begin only as fast as the CPUs allow. So are those whose output has a limit.
 func newTarget(t *testing.T, e *Executor, spec *Spec) *target {
-	if strings.HasSuffix(t.Name(), "/concurrent_calls") {
+	if strings.HasSuffix(t.Name(), "/concurrent_calls") || strings.HasSuffix(t.Name(), "/too_large_output") {
 		return &target{e: e, spec: spec}
 	}
 	return &target{e: e, spec: spec, queue: "conformance"}
@@ -187,6 +187,13 @@ func (s *Spec) sized(memory int64) *Spec {
 // Invoke runs the call through the executor.
 func (f *target) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
 	call.Queue = f.queue
+	if call.InputFile != "" {
+		data, err := os.ReadFile(call.InputFile)
+		if err != nil {
+			return nil, err
+		}
+		call.Input = storedInput(data)
+	}
 	return f.e.Invoke(ctx, f.spec, call)
 }
 

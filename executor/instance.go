@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -85,6 +86,9 @@ type launched struct {
 	written func(sandbox.WrittenQuery) sandbox.Written
 	// listeners is [sandbox.Process.Listeners], or nil.
 	listeners func() []netip.AddrPort
+	// createInput is [sandbox.Process.CreateInput], and takesInputFiles [plugins.Client.TakesInputFiles]. Both may be nil.
+	createInput     func() (*os.File, string, error)
+	takesInputFiles func() bool
 	// close releases the remaining resources after the process has stopped, and
 	// waits for their output to be logged. It may be nil.
 	close func()

@@ -141,6 +141,9 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 		link:      sp.process.Network(),
 		fetch:     sp.fetch,
 		spawn:     sp.spawn,
+
+		createInput:     sp.process.CreateInput,
+		takesInputFiles: client.TakesInputFiles,
 		close: func() {
 			in.attached.release()
 			in.sibling.Leave()

@@ -199,6 +199,8 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	s.functionLimiter = nil // reset before another call gets the slot
 	s.call.Body = nil
 	s.call.Upload = nil
+	s.call.Input = nil
+	s.removeInput()
 	s.end(now)
 	p.mu.Lock()
 	p.core.Finish(now, s.Slot, took)

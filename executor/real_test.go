@@ -54,6 +54,7 @@ func newReal(t testing.TB, box *sandbox.Sandbox, change func(*Config)) *Executor
 	cfg := testConfig(t)
 	cfg.CPUs = max(DefaultConfig().CPUs, 2) // tests overlap two events, and a new backlog begins with one for each CPU
 	cfg.Sandbox = box
+	cfg.Input = fetchStored
 	cfg.Budget = budget.New(1 << 40)
 	cfg.Code = func(_ context.Context, digest string) (*os.File, error) {
 		path, err := examples.build(digest)

@@ -386,6 +386,7 @@ func (n *Node) openExecutor(context.Context) (err error) {
 	cfg.Node = string(n.cluster.ID())
 	cfg.Sandbox = n.sandbox
 	cfg.Code = n.blobs.OpenCode
+	cfg.Input = invoke.NewInputs(n.blobs).Fetch
 	cfg.Runtimes = n.runtimes.Runtimes
 	cfg.JavaTrust = n.services.authority.JavaStore
 	cfg.Host = n.hostCall

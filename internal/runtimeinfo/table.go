@@ -24,11 +24,11 @@ const (
 
 // table is in display order, and never changes. It is not built by a function, because calls consult it.
 var table = []Traits{
-	{Name: Go, Code: Binary, Sharing: Shared},
-	{Name: Python, Host: "python.Host", Language: language.Python, Needs: "python3 (3.9 or newer)", Prepares: true, Preloads: true},
-	{Name: NodeJS, Host: "nodejs.Host", Language: language.NodeJS, Needs: "nodejs (18 or newer)", Prepares: true, Sharing: SharedByWorkers},
+	{Name: Go, Code: Binary, Sharing: Shared, LargePayloads: true},
+	{Name: Python, Host: "python.Host", Language: language.Python, Needs: "python3 (3.9 or newer)", Prepares: true, Preloads: true, LargePayloads: true},
+	{Name: NodeJS, Host: "nodejs.Host", Language: language.NodeJS, Needs: "nodejs (18 or newer)", Prepares: true, Sharing: SharedByWorkers, LargePayloads: true},
 	{Name: Lambda, Host: "lambda.Main", Native: true, Images: true, Prepares: true, LambdaAPI: true, Preloads: true, SlowStart: true},
-	{Name: Exec, Host: "command.Main", Native: true, Command: true, Images: true, Stdio: true},
+	{Name: Exec, Host: "command.Main", Native: true, Command: true, Images: true, Stdio: true, LargePayloads: true},
 	{
 		Name: HTTP, Host: "command.ServerMain", Native: true, Command: true, Images: true, Prepares: true, WebServer: true, Sharing: Shared, SlowStart: true,
 		BuildScript: true,

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/executor"
@@ -200,7 +201,7 @@ func (r *run) retryVerdict(ctx context.Context, err error) verdict {
 		return answered
 	case r.abandoned(ctx), errors.Is(err, plugins.ErrTimeout):
 		return final
-	case tooLarge(err):
+	case tooLarge(err), lostInput(err):
 		return final
 	case errors.Is(err, plugins.ErrInterrupted): // its trigger decides whether the event may run again
 		return final
@@ -242,6 +243,9 @@ func startFailed(err error) bool {
 func tooLarge(err error) bool {
 	return errors.Is(err, frame.ErrTooLarge) && errors.Is(err, plugins.ErrNotStarted)
 }
+
+// lostInput reports whether a call was refused because no node has its payload. Lost code fails a start instead.
+func lostInput(err error) bool { return errors.Is(err, blob.ErrLost) && !startFailed(err) }
 
 // noNodeError returns the error for a call with no node left to try.
 func (r *run) noNodeError(last error) error {

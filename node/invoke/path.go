@@ -332,7 +332,7 @@ func (r *run) admit(app *state.App, t *target) error {
 	if !r.call.Replay { // its execution has been admitted
 		if err := r.path.limits.allow(t); err != nil {
 			return err
-		} else if err := app.CheckBody(len(r.call.Body)); err != nil {
+		} else if err := app.CheckBody(len(r.call.Body) + int(r.call.Input.Bytes())); err != nil {
 			return fmt.Errorf("%w: %w: %w", plugins.ErrNotStarted, frame.ErrTooLarge, err)
 		}
 	}
@@ -396,10 +396,10 @@ func (r *run) resolve(ctx context.Context) (*state.View, *state.Version, error) 
 }
 
 // finalDeadline returns the caller's deadline, or else one that allows for maxWait plus
-// the function's timeout.
+// the function's timeout and the fetch of its payload.
 func (r *run) finalDeadline() time.Time {
 	start := time.Duration(r.target.version.Config.GetStartTimeoutMs()) * time.Millisecond
-	d := r.start.Add(r.target.timeout + max(maxWait, start+maxWait/2, executor.LongestStart(start)))
+	d := r.start.Add(r.target.timeout + fetchTime(r.call.Input) + max(maxWait, start+maxWait/2, executor.LongestStart(start)))
 	if own := r.call.Deadline; !own.IsZero() && own.Before(d) {
 		return own
 	}
@@ -436,7 +436,7 @@ func (r *run) record(resp *plugins.Result, err error) wire.Record {
 		RequestID: r.call.RequestID, App: r.call.App, Function: r.call.Function, Caller: r.call.Caller,
 		Queue: events.Plain(r.call.Queue), EarlierAttempts: r.call.Earlier,
 		Entry: string(r.path.cfg.Self), Start: r.path.cfg.Clock.Now().Add(-took), Took: wire.Duration(took),
-		BytesIn: int64(len(r.call.Body)) + r.call.Upload.Count(), Keyed: r.call.Key != "", Attempts: r.attempts, Outcome: "ok",
+		BytesIn: r.call.BytesIn(), Keyed: r.call.Key != "", Attempts: r.attempts, Outcome: "ok",
 	}
 	if r.attempts == nil {
 		rec.Attempts = []wire.AttemptRecord{} // the API promises a list

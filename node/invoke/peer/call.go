@@ -22,6 +22,9 @@ func (p *peer) call(ctx context.Context, call *plugins.Call) (*plugins.Result, e
 	if err != nil {
 		return nil, err
 	}
+	if call.Input != nil && !c.takesInputs.Load() {
+		return nil, errOldPeer
+	}
 	s := c.Session
 	var lane *frame.Session
 	if len(call.Body) >= p.link.cfg.LargeBody {
@@ -49,7 +52,7 @@ func (p *peer) call(ctx context.Context, call *plugins.Call) (*plugins.Result, e
 	if call.RunToEnd {
 		send = s.CallToEnd // only the peer knows whether the call has begun
 	}
-	answer, err := send(ctx, giveUp, frame.InvokeCall, (*callHead)(call), call.Body)
+	answer, err := send(ctx, giveUp, frame.InvokeCall, (*callHead)(call), bodyOf(call))
 	if err != nil {
 		if call.Exclusive {
 			p.link.awaitStop(s, err)

@@ -27,27 +27,30 @@ func (l *Link) greeting() *frame.Greeting {
 	return &frame.Greeting{
 		MinVersion: versionLeast, MaxVersion: versionGreatest,
 		Window: frame.DefaultWindow, MaxBody: uint64(l.cfg.BodyMax), Agent: "covey-node",
+		Attributes: frame.Attributes{{Name: frame.InputAttribute, Value: "1"}},
 	}
 }
 
-// negotiate parses the peer's HELLO and returns the version to use.
-func negotiate(head []byte) (uint32, error) {
-	var g frame.Greeting
+// negotiate parses the peer's HELLO and checks that both nodes support a version.
+func negotiate(head []byte) (*frame.Greeting, error) {
+	g := new(frame.Greeting)
 	if err := g.Parse(head); err != nil {
-		return 0, fmt.Errorf("read HELLO: %w", err)
+		return nil, fmt.Errorf("read HELLO: %w", err)
 	}
 	version := min(g.MaxVersion, versionGreatest)
 	if version < max(g.MinVersion, versionLeast) {
-		return 0, fmt.Errorf("peer speaks link versions %d to %d, this node %d to %d",
+		return nil, fmt.Errorf("peer speaks link versions %d to %d, this node %d to %d",
 			g.MinVersion, g.MaxVersion, versionLeast, versionGreatest)
 	}
-	return version, nil
+	return g, nil
 }
 
 // conn is an outbound connection.
 type conn struct {
 	*frame.Session
 	draining atomic.Bool
+	// takesInputs is set by the HELLO of a peer that understands callHasInput.
+	takesInputs atomic.Bool
 	// closing is set when an idle connection is closing and takes no more calls.
 	closing atomic.Bool
 	greeted chan struct{}
@@ -124,9 +127,11 @@ func (p *peer) serve(in *frame.Incoming) {
 func (p *peer) control(c *conn, h frame.Header, payload []byte) error {
 	switch h.Type {
 	case frame.Hello:
-		if _, err := negotiate(payload[:h.Head]); err != nil {
+		hello, err := negotiate(payload[:h.Head])
+		if err != nil {
 			return err
 		}
+		c.takesInputs.Store(hello.Attributes.Get(frame.InputAttribute) != "")
 		select {
 		case <-c.greeted:
 			return fmt.Errorf("%w: second HELLO", frame.ErrProtocol)

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/plugins"
@@ -74,6 +75,7 @@ const (
 	codeStart          = "start_failed"
 	codeCrashLoop      = "crash_loop"
 	codeNotStarted     = "not_started"
+	codeLostInput      = "lost_input"
 	codeTimeout        = "timeout"
 	codeExit           = "exit"
 	codeCancelled      = "cancelled"
@@ -107,6 +109,7 @@ var refusals = [...]struct {
 	{executor.ErrClosed, codeNotRunning},
 	{ErrDraining, codeDraining},
 	{scheduler.ErrOverloaded, codeCrowded},
+	{blob.ErrLost, codeLostInput},
 }
 
 // wireError is an encoded error. Exactly one of refusal and failure is set.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -49,6 +50,7 @@ func TestSentinelsSurviveTheWire(t *testing.T) {
 		{executor.ErrClosed, true},
 		{ErrDraining, true},
 		{scheduler.ErrOverloaded, true},
+		{blob.ErrLost, true},
 		{plugins.ErrTimeout, false},
 		{plugins.ErrInterrupted, false},
 		{context.Canceled, false},

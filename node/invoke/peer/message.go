@@ -22,6 +22,7 @@ const (
 	callExclusive
 	callPinned
 	callBacklog
+	callHasInput // the frame's body lists its pieces; see input.go
 )
 
 var _ frame.Appender = (*callHead)(nil)
@@ -50,6 +51,9 @@ func (c *callHead) AppendTo(b []byte) []byte {
 	if c.Backlog {
 		flags |= callBacklog
 	}
+	if c.Input != nil {
+		flags |= callHasInput
+	}
 	if c.Instance != "" || c.Session != 0 {
 		flags |= callPinned
 	}
@@ -77,6 +81,10 @@ func (c *callHead) parse(head []byte) error {
 	c.Proxied = flags&callProxied != 0
 	if flags&callHasUpload != 0 {
 		c.Upload = &plugins.Upload{ID: d.Uint(), Length: size(&d) - 1}
+	}
+	c.Input = nil
+	if flags&callHasInput != 0 {
+		c.Input = new(plugins.Input)
 	}
 	c.Queue = ""
 	if flags&callHasQueue != 0 {

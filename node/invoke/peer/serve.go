@@ -134,14 +134,13 @@ func (l *Link) handle(caller *tether, in *frame.Incoming) {
 		return
 	}
 	call := new(plugins.Call)
-	if err := (*callHead)(call).parse(in.Head()); err != nil {
+	if err := errors.Join((*callHead)(call).parse(in.Head()), setBody(call, in.Body())); err != nil {
 		l.sendError(in, nil, &RefusedError{Code: "malformed", Message: err.Error()})
 		return
 	}
 	if call.Remaining > 0 {
 		call.Deadline = time.Now().Add(call.Remaining)
 	}
-	call.Body = in.Body()
 	if call.Proxied || call.Upload != nil {
 		cost := l.cfg.Budget.DescriptorCost()
 		if u := call.Upload; u != nil {

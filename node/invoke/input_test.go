@@ -1,0 +1,68 @@
+package invoke
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// textBlobs is a store in which each blob is a text. Only a pinned blob can be read.
+type textBlobs struct {
+	texts map[blob.Digest]string
+	pins  map[blob.Digest]int
+	spare int64
+}
+
+func (b *textBlobs) Pin(d blob.Digest)   { b.pins[d]++ }
+func (b *textBlobs) Unpin(d blob.Digest) { b.pins[d]-- }
+func (b *textBlobs) Spare() int64        { return b.spare }
+
+func (b *textBlobs) Stream(_ context.Context, d blob.Digest, _ int64) (io.ReadCloser, error) {
+	text, ok := b.texts[d]
+	if !ok || b.pins[d] == 0 {
+		return nil, &blob.LostError{}
+	}
+	return io.NopCloser(strings.NewReader(text)), nil
+}
+
+func TestFetchJoinsPiecesOrSaysWhyNot(t *testing.T) {
+	t.Parallel()
+	one := plugins.Piece{Digest: [32]byte{1}, Bytes: 3}
+	two := plugins.Piece{Digest: [32]byte{2}, Bytes: 4}
+	for _, tc := range []struct {
+		name      string
+		pieces    []plugins.Piece
+		cancelled bool
+		want      error
+	}{
+		{name: "intact", pieces: []plugins.Piece{one, two, one}},
+		{name: "no room", pieces: []plugins.Piece{two, two, two}, want: blob.ErrNoSpace},
+		{name: "lost piece", pieces: []plugins.Piece{one, {Bytes: 1}}, want: blob.ErrLost},
+		{name: "wrong size", pieces: []plugins.Piece{{Digest: two.Digest, Bytes: 3}}, want: blob.ErrLost},
+		{name: "cancelled", pieces: []plugins.Piece{one}, cancelled: true, want: context.Canceled},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+			blobs := &textBlobs{texts: map[blob.Digest]string{one.Digest: "one", two.Digest: "-two"}, pins: map[blob.Digest]int{}, spare: 10}
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			if tc.cancelled {
+				cancel()
+			}
+			inputs := NewInputs(blobs)
+			var file strings.Builder
+			err := inputs.Fetch(ctx, &plugins.Input{Pieces: tc.pieces}, &file)
+			if !errors.Is(err, tc.want) || err == nil && file.String() != "one-twoone" {
+				t.Errorf("got %q and %v, want %v", file.String(), err, tc.want)
+			}
+			if n := inputs.unwritten.Load(); n != 0 || blobs.pins[one.Digest] != 0 {
+				t.Errorf("%d bytes stay reserved, and the pins are %v", n, blobs.pins)
+			}
+		})
+	}
+}

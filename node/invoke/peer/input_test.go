@@ -1,0 +1,73 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
+)
+
+// callWithInput has more pieces than fit in a frame's head.
+func callWithInput() *plugins.Call {
+	call := newCall("")
+	call.Input = new(plugins.Input)
+	for i := range 3000 {
+		call.Input.Pieces = append(call.Input.Pieces, plugins.Piece{Digest: [32]byte{byte(i), 31: byte(i >> 8)}, Bytes: int64(i) << 24})
+	}
+	return call
+}
+
+func TestInputCrossesTheLinkByReference(t *testing.T) {
+	t.Parallel()
+	n := newNetwork()
+	n.start(t, "b", func(_ context.Context, _ state.NodeID, got *plugins.Call) (*plugins.Result, error) {
+		if diff := cmp.Diff(callWithInput().Input, got.Input); diff != "" || len(got.Body) > 0 {
+			t.Errorf("the peer got a body of %d bytes, and the input differs by %s", len(got.Body), diff)
+		}
+		return new(plugins.Result), nil
+	})
+	reply, err := n.start(t, "a", echo).Call(t.Context(), "b", callWithInput())
+	if err != nil {
+		t.Fatal(err)
+	}
+	reply.Release()
+}
+
+func TestOlderPeerGetsNoCallWithAnInput(t *testing.T) {
+	t.Parallel()
+	n := newNetwork()
+	listener, err := n.listen(t, "old")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan struct{})
+	t.Cleanup(func() { _ = listener.Close(); <-ended })
+	go func() {
+		defer close(ended)
+		conn, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		_, _ = peerID(conn)
+		session := frame.NewSession(conn, frame.SessionConfig{
+			Control: func(frame.Header, []byte) error { return nil },
+			Handler: func(in *frame.Incoming) {
+				if in.Type() == frame.InvokeCall {
+					t.Error("the older peer got the call")
+				}
+				_ = in.Reply(frame.HostReply, nil, nil)
+			},
+		})
+		_ = session.Send(frame.Hello, &frame.Greeting{MinVersion: 1, MaxVersion: 1, Window: frame.DefaultWindow}, nil)
+		_ = session.Run()
+	}()
+	link := n.start(t, "a", echo, func(cfg *Config) { cfg.Conns = 1 })
+	if _, err := link.Call(t.Context(), "old", callWithInput()); !errors.Is(err, errOldPeer) || !errors.Is(err, ErrNotStarted) {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}
