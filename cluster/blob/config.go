@@ -152,8 +152,8 @@ type Config struct {
 	// time that a count takes. Default 10s.
 	RepairEvery time.Duration
 
-	// GCAfter is how long an unreferenced blob is kept. It must exceed the time between
-	// a Put and the command that references the digest. Default 24h.
+	// GCAfter is how long an unreferenced blob is kept at most. Only a pin protects one
+	// until its reference is committed. Default 24h.
 	GCAfter time.Duration
 
 	// ScrubEvery is the interval between scrubs. Default 24h.

@@ -15,8 +15,8 @@
 // A blob's owners are the first three nodes in an injected ring order. One node takes a [Census]
 // of the replicas, and has owners fetch what they lack. It replaces an owner that is leaving, is
 // full or has been unreachable for 30 s. Replicas on other nodes are caches and are kept only for
-// code. Unreferenced blobs are deleted after a day, or within seconds if the disk is low. All
-// periods use the monotonic clock. A daily scrub rereads every file, and quarantines corrupt ones.
+// code. Unreferenced blobs are deleted after a day, or within seconds if they take 64 MiB or the disk is low.
+// All periods use the monotonic clock. A daily scrub rereads every file, and quarantines corrupt ones.
 //
 // A blob is lost only if every member says that it has no replica. While any does not
 // respond, the blob is unavailable. See docs/adr/0055-counting-copies.md.

@@ -13,19 +13,16 @@ import (
 // collectsPerGrace is the number of collections per Config.GCAfter.
 const collectsPerGrace = 24
 
-// collectLoop runs garbage collection periodically, and every second while the disk is low.
+// collectLoop runs garbage collection periodically, and up to every second while the disk is low or many bytes are new.
 func (s *Store) collectLoop(ctx context.Context) {
 	tick := time.NewTicker(max(s.cfg.GCAfter/collectsPerGrace, time.Second))
 	defer tick.Stop()
 	urgent := time.NewTimer(time.Second)
 	defer urgent.Stop()
-	if s.cfg.Watermark == 0 {
-		urgent.Stop()
-	}
 	for {
 		select {
 		case begun := <-urgent.C:
-			if s.LowOnSpace() {
+			if s.collectsEarly() {
 				_, _ = s.Collect(ctx) // the periodic run reports lasting errors
 			}
 			urgent.Reset(min(max(time.Second, 4*time.Since(begun)), time.Minute))
@@ -50,38 +47,34 @@ func (s *Store) collectLoop(ctx context.Context) {
 
 // Collect deletes blobs that have been unreferenced for Config.GCAfter and returns
 // their number. The period starts when a collection first finds a blob unreferenced. A
-// restart or another Put of the blob resets it.
+// restart or another Put of the blob resets it. It lasts only seconds while the disk is low, or there is much garbage.
 func (s *Store) Collect(ctx context.Context) (deleted int, err error) {
 	// The references are only known to be as recent as the start of the query.
 	begun := time.Now()
-	grace := s.cfg.GCAfter
-	if s.LowOnSpace() {
-		grace = lowDiskGrace
-	}
+	var deleting time.Duration
+	defer func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.turnover.ended = time.Now()
+		if err == nil { // a wait for a leader says nothing about the cost
+			s.turnover.took = s.turnover.ended.Sub(begun) - deleting
+		}
+	}()
 	named, err := s.referenced(ctx)
 	if err != nil {
 		return 0, err
 	}
-	now := time.Now()
-	var due []Digest
-	s.mu.Lock()
-	maps.DeleteFunc(s.leases, func(_ Digest, at time.Time) bool { return begun.Sub(at) >= leaseTime })
-	for d, e := range s.entries {
-		switch {
-		case named[d]:
-			// A deploy can name an old digest without uploading it, after the remote copies are collected.
-			e.remote = e.remote && e.unreferenced.IsZero()
-			e.unreferenced = time.Time{}
-		case e.unreferenced.IsZero():
-			e.unreferenced = now
-		case begun.Sub(e.unreferenced) >= grace:
-			due = append(due, d)
-		}
+	garbage, much := s.markGarbage(named, begun)
+	grace := s.cfg.GCAfter
+	if s.LowOnSpace() {
+		grace = lowDiskGrace
+	} else if much {
+		grace = min(grace, promptGrace)
 	}
-	s.mu.Unlock()
-
+	marked := time.Now()
+	defer func() { deleting = time.Since(marked) }()
 	var errs []error
-	for _, d := range due {
+	for _, d := range garbage {
 		ok, err := s.remove(d, begun, grace)
 		if ok {
 			deleted++
@@ -93,6 +86,40 @@ func (s *Store) Collect(ctx context.Context) (deleted int, err error) {
 		s.log.Info().Int("count", deleted).Msg("deleted unreferenced blobs")
 	}
 	return deleted, errors.Join(errs...)
+}
+
+// markGarbage notes which blobs a listing that began at begun lacks, and returns those that an earlier one
+// lacked too. much reports whether the unreferenced blobs are large enough for promptGrace.
+func (s *Store) markGarbage(named map[Digest]bool, begun time.Time) (garbage []Digest, much bool) {
+	now := time.Now()
+	var unreferenced, recent int64
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.leases, func(_ Digest, at time.Time) bool { return begun.Sub(at) >= leaseTime })
+	for d, e := range s.entries {
+		if named[d] {
+			// A deploy can name an old digest without uploading it, after the remote copies are collected.
+			e.remote = e.remote && e.unreferenced.IsZero()
+			e.unreferenced = time.Time{}
+			if now.Sub(e.stored) < newFor {
+				recent += e.size
+			}
+			continue
+		}
+		unreferenced += e.size
+		if e.unreferenced.IsZero() {
+			e.unreferenced = now
+		} else {
+			garbage = append(garbage, d)
+		}
+	}
+	much = unreferenced >= s.muchGarbage
+	s.turnover.suspect = recent + unreferenced
+	s.turnover.references = len(named)
+	if much {
+		s.turnover.changed = now
+	}
+	return garbage, much
 }
 
 // remove deletes d unless it was requested after it became due. It unlinks under the

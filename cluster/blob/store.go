@@ -56,7 +56,11 @@ type Store struct {
 	garbage    map[copyID]time.Time
 	collected  time.Time
 
-	mu sync.Mutex
+	// muchGarbage is the constant of the same name. Tests lower it.
+	muchGarbage int64
+
+	mu       sync.Mutex
+	turnover turnover
 	// held counts the calls that are about to open each blob.
 	held map[Digest]int
 	// migrateErr and uploadErr are the results of the last migration and the last upload.
@@ -90,6 +94,8 @@ type entry struct {
 	unreferenced time.Time
 	// remote is set once this process has seen the blob in the remote store.
 	remote bool
+	// stored is when the file was written.
+	stored time.Time
 	// checked is when this process last wrote or read the whole file.
 	checked time.Time
 	// used is the time of the last use, in Unix nanoseconds.
@@ -120,6 +126,7 @@ func Open(cfg Config) (*Store, error) {
 		sentTo:   map[Digest][]string{},
 		leases:   map[Digest]time.Time{},
 	}
+	s.muchGarbage = muchGarbage
 	s.flights.init()
 	s.buffers.New = func() any { return new(make([]byte, cfg.ChunkSize)) }
 	s.epoch.Store(rand.Uint64())
@@ -205,8 +212,9 @@ func (s *Store) index() error {
 				s.log.Warn().Str("file", file.Name()).Msg("ignoring unexpected file in blob store")
 				continue
 			}
-			s.entries[d] = &entry{size: info.Size(), used: info.ModTime().UnixNano()}
+			s.entries[d] = &entry{size: info.Size(), stored: info.ModTime(), used: info.ModTime().UnixNano()}
 			s.started = time.Now()
+			s.turnover.add(info.Size(), s.started)
 		}
 	}
 	return nil

@@ -173,11 +173,12 @@ func (s *Store) publish(d Digest, from string, sums checksums) error {
 		// it.
 		return errors.Join(err, s.fs.Remove(s.path(d)))
 	}
-	e := &entry{size: sums.size, checked: time.Now()}
+	e := &entry{size: sums.size, stored: time.Now(), checked: time.Now()}
 	e.sums.Store(&sums)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.entries[d] = e
+	s.turnover.add(e.size, e.stored)
 	return nil
 }
 

@@ -1,0 +1,60 @@
+package blob
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/test/testenv"
+)
+
+func TestMuchGarbageIsCollectedPromptly(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		const much = 4 * bytesPerReference
+		c := newCluster(t, "a", "b")
+		for _, node := range c.order {
+			s := c.open(node, func(cfg *Config) { cfg.ChunkSize = much })
+			s.muchGarbage = much
+			go func() { _ = s.Run(t.Context()) }()
+		}
+		s := c.stores["a"]
+		little := mustPut(t, s, content(1, 10))
+		result := mustPut(t, s, content(2, much))
+		c.reference(result)
+		time.Sleep(2 * leaseTime) // fake time
+		if len(c.holders(little)) != 2 || len(c.holders(result)) != 2 {
+			t.Fatalf("little garbage is on %v, and the result on %v", c.holders(little), c.holders(result))
+		}
+		upload, _, err := s.PutPinned(t.Context(), bytes.NewReader(content(3, 10)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.unreference(result)
+		time.Sleep(3 * promptGrace)
+		if len(c.holders(result)) != 0 || len(c.holders(upload)) != 2 {
+			t.Errorf("the freed result is on %v, and the upload on %v", c.holders(result), c.holders(upload))
+		}
+	})
+}
+
+func TestEarlyCollectionMustBeWorthItsCost(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	ago := func(seconds time.Duration) time.Time { return now.Add(-seconds * time.Second) }
+	for name, c := range map[string]struct {
+		turnover
+		want bool
+	}{
+		"many new bytes":            {turnover{suspect: 1 << 30, changed: now, ended: ago(1)}, true},
+		"few new bytes":             {turnover{suspect: 1 << 20, changed: now, ended: ago(100)}, false},
+		"a million references":      {turnover{suspect: 1 << 30, references: 1e6, changed: now, ended: ago(100)}, false},
+		"soon after a slow listing": {turnover{suspect: 1 << 40, changed: now, ended: ago(10), took: time.Second}, false},
+		"long after a slow listing": {turnover{suspect: 1 << 40, references: 1e6, changed: now, ended: ago(20), took: time.Second}, true},
+		"a quiet store":             {turnover{suspect: 1 << 30, changed: ago(600), ended: ago(100)}, false},
+	} {
+		if got := c.due(now, muchGarbage); got != c.want {
+			t.Errorf("%s: due is %v", name, got)
+		}
+	}
+}
