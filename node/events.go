@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/events/trigger"
@@ -31,7 +32,7 @@ func (n *Node) openEvents(context.Context) error {
 	n.triggers = trigger.NewBindings(n.cluster.View)
 	cfg := broker.Config{
 		Group: n.cluster.GroupConfig(broker.GroupName), Policy: n.triggers.Policy, ShouldBootstrap: n.cluster.BootstrapsEvents, Live: n.livePeers,
-		Deleted: func(name string) bool { return events.OwnershipOf(n.cluster.View(), name) == events.Deleted },
+		Deleted: n.deleted,
 		Admit:   n.admitWrite, Account: func(app string) (string, bool) { return n.quotas.Account(app) },
 		RefreshPolicies: func(ctx context.Context) error {
 			_, err := n.cluster.Consistent(ctx)
@@ -55,6 +56,11 @@ func (n *Node) openEvents(context.Context) error {
 	n.events = p
 	n.onClose("events", p.Close)
 	return nil
+}
+
+// deleted reports whether the owner of a queue, stream or keyspace is known to be deleted.
+func (n *Node) deleted(name string) bool {
+	return events.OwnershipOf(n.cluster.View(), name) == events.Deleted
 }
 
 // followTriggers keeps subscriptions in sync with the triggers. It runs on the control
@@ -114,6 +120,7 @@ func (n *Node) openDispatch(context.Context) error {
 	if err := n.openPassOn(sender); err != nil {
 		return err
 	}
+	n.services.buckets = bucket.New(n.events, n.quotas, n.cfg.Clock)
 	cfg := dispatch.DefaultConfig()
 	n.notifier = n.newNotifier(sender)
 	cfg.Budget = n.budget
@@ -124,6 +131,8 @@ func (n *Node) openDispatch(context.Context) error {
 	cfg.Store = n.connected
 	cfg.Invoker = n.path
 	cfg.Blobs = contentStore{n.quotas}
+	cfg.Objects = n.services.buckets
+	cfg.Deleted = n.deleted
 	cfg.Sender = sender
 	cfg.Rules = n.triggers.Rule
 	cfg.Exists = n.triggers.Exists
@@ -139,6 +148,7 @@ func (n *Node) openDispatch(context.Context) error {
 	n.async, err = async.New(async.Config{
 		Log: n.events, Store: n.events, Inspector: n.events, Blobs: contentStore{n.quotas},
 		View: n.cluster.View, Fresh: n.cluster.Consistent, Rules: n.triggers.Rule, Clock: n.cfg.Clock, Invoke: n.path.Invoke,
+		Objects: n.services.buckets, Fits: n.quotas.Fits, MaxBody: n.cfg.MaxBody,
 		Storage: n.quotas.Estimate,
 	})
 	return err

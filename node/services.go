@@ -89,7 +89,6 @@ func (c *Config) publicHost() string {
 func (n *Node) openServices(context.Context) (err error) {
 	s := &n.services
 	s.publisher = publish.New(n.connected, contentStore{n.quotas}, n.cluster, n.cfg.Clock)
-	s.buckets = bucket.New(n.events, n.quotas, n.cfg.Clock)
 	s.tables = table.New(n.events)
 	s.typed = typed.New(n.events, n.cluster, n.cluster.Clock().Now)
 	s.backfills = typed.NewBackfiller(s.typed, n.log)

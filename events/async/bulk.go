@@ -41,6 +41,9 @@ func (c *Calls) AcceptAll(ctx context.Context, key string, calls []*dispatch.Sub
 	refused = make([]error, len(calls))
 	size := 0
 	for i, call := range calls {
+		if err := c.bindObjects(ctx, call); err != nil {
+			return nil, err
+		}
 		m := call.Message(now)
 		var err error
 		if refused[i], err = c.checkMessage(ctx, first.App, rule, m); err != nil {
@@ -70,7 +73,10 @@ func (c *Calls) checkMessage(ctx context.Context, app string, rule *dispatch.Rul
 	if err := c.cfg.View().App(state.AppName(app)).CheckBody(len(m.GetBody())); err != nil {
 		return fmt.Errorf("%w: %w", frame.ErrTooLarge, err), nil
 	}
-	if rule == nil || rule.Check == nil {
+	if err := checkKeys(m); err != nil {
+		return err, nil
+	}
+	if rule == nil || rule.Check == nil || m.GetInput() != nil { // the dispatcher checks an object's data
 		return nil, nil
 	}
 	invalid, err := rule.Check(ctx, m)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/clock"
@@ -45,6 +46,12 @@ type Config struct {
 	Clock clock.Clock
 	// Storage estimates the bytes that an app stores, and returns its quota. It must not block.
 	Storage func(app string) (used, quota uint64)
+	// Objects holds large payloads and results. With Fits and MaxBody, it is needed only for those.
+	Objects *bucket.Store
+	// Fits returns an error unless an app's quota has room for a payload.
+	Fits func(ctx context.Context, app string, bytes uint64) error
+	// MaxBody is the largest payload in memory, in bytes.
+	MaxBody int64
 	// Invoke makes a detached call of a durable function. If it is nil, such calls are queued like others.
 	Invoke func(context.Context, *plugins.Call) (*plugins.Result, error)
 }
@@ -74,8 +81,24 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 		return "", err
 	}
 	queue := events.Name(events.KindAsync, call.App, call.Function)
+	_, durable := c.cfg.View().Durable(state.AppName(call.App), state.FunctionName(call.Function), call.Qualifier)
+	if durable && call.To != nil {
+		return "", errdefs.New(errdefs.ErrInvalid, "a durable function cannot store its response in a bucket")
+	}
+	if err := c.bindObjects(ctx, call); err != nil {
+		return "", err
+	}
+	rule := c.cfg.Rules(queue)
+	if call.Stream != nil {
+		if err := c.admitStream(ctx, call, rule, durable); err != nil {
+			return "", err
+		}
+	}
 	m := call.Message(c.cfg.Clock.Now())
-	if rule := c.cfg.Rules(queue); rule != nil && rule.Check != nil {
+	if err := checkKeys(m); err != nil {
+		return "", err
+	}
+	if rule != nil && rule.Check != nil {
 		invalid, err := rule.Check(ctx, m)
 		if err != nil {
 			return "", fmt.Errorf("validate event: %w", err)
@@ -84,12 +107,16 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 			return "", fmt.Errorf("%w: %w", ErrRefused, invalid)
 		}
 	}
-	if _, durable := c.cfg.View().Durable(state.AppName(call.App), state.FunctionName(call.Function), call.Qualifier); durable && c.cfg.Invoke != nil {
+	if durable && c.cfg.Invoke != nil {
 		return call.RequestID, c.startExecution(ctx, call)
 	}
 	ctx, write := events.BeginWrite(ctx, call.App)
 	defer write.End()
-	if len(call.Body) > events.MaxInlineBody {
+	if call.Stream != nil {
+		if err := c.storeStream(ctx, m, call.Stream); err != nil {
+			return "", err
+		}
+	} else if len(call.Body) > events.MaxInlineBody {
 		digest, size, err := c.cfg.Blobs.Put(ctx, bytes.NewReader(call.Body))
 		if err != nil {
 			return "", fmt.Errorf("store event payload: %w", err)
@@ -137,9 +164,15 @@ func (c *Calls) checkFunction(ctx context.Context, call *dispatch.Submission) er
 }
 
 // OpenResponse opens the function's response body. The caller must close it.
-func (c *Calls) OpenResponse(ctx context.Context, r *dispatch.Result) (io.ReadCloser, error) {
+func (c *Calls) OpenResponse(ctx context.Context, app string, r *dispatch.Result) (io.ReadCloser, error) {
 	if r.Dropped {
 		return nil, fmt.Errorf("the response of %d bytes was not kept: %w", r.Bytes, events.ErrQuota)
+	}
+	if to := r.Output; to != nil {
+		return nil, errdefs.New(errdefs.ErrConflict, fmt.Sprintf("the response is the object %q in bucket %s; read it there", to.Key, to.Bucket))
+	}
+	if len(r.Pieces) > 0 {
+		return c.cfg.Objects.ReadData(ctx, app, &eventspb.Object{Bytes: r.Bytes, Pieces: r.Pieces}), nil
 	}
 	if r.Blob == "" {
 		return io.NopCloser(bytes.NewReader(r.Body)), nil

@@ -183,7 +183,7 @@ func TestAcceptedCallRunsAndKeepsItsResult(t *testing.T) {
 	for id, body := range map[string]string{"small": "event", "large": large} {
 		o.accept(id, func(c *dispatch.Submission) { c.Body = []byte(body) })
 		s := o.until(id, dispatch.StatusSucceeded)
-		r, err := o.calls.OpenResponse(t.Context(), &s.Result)
+		r, err := o.calls.OpenResponse(t.Context(), "default", &s.Result)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -266,6 +266,7 @@ func (c *Calls) appendFinished(ctx context.Context, app string, q Query, limit i
 				return calls, true, nil
 			}
 			r.Body = nil
+			r.Pieces = nil
 			r.Input = "" // a reader could guess a short payload from it
 			calls = append(calls, Status{ID: item.GetKey(), Result: *r})
 		}

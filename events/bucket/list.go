@@ -46,7 +46,7 @@ func (s *Store) List(ctx context.Context, in Bucket, req ListRequest) (*Listing,
 	after := l.start()
 	for {
 		items, err := s.items.Range(ctx, &eventspb.RangeRequest{
-			Keyspace: in.keyspace(), Prefix: req.Prefix, Delimiter: req.Delimiter, After: after, Max: int32(left + 1),
+			Keyspace: in.StoredName(), Prefix: req.Prefix, Delimiter: req.Delimiter, After: after, Max: int32(left + 1),
 		})
 		if err != nil {
 			return nil, fmt.Errorf("list objects: %w", err)

@@ -31,6 +31,16 @@ const (
 
 var errTooLarge = errdefs.New(errdefs.ErrTooLarge, "the object is too large")
 
+// WriteData stores data as that of an object, but in no bucket. The caller must commit a reference to the
+// pieces before the [events.Write] in ctx ends.
+func (s *Store) WriteData(ctx context.Context, r io.Reader) (*eventspb.Object, error) {
+	o := new(eventspb.Object)
+	if err := s.write(ctx, o, r); err != nil {
+		return nil, err
+	}
+	return o, nil
+}
+
 // write stores the data and records its location in o. After an error the stored pieces
 // are unreferenced, so the blob store eventually deletes them.
 func (s *Store) write(ctx context.Context, o *eventspb.Object, r io.Reader) error {
@@ -71,10 +81,10 @@ func (s *Store) piece(ctx context.Context, r io.Reader) (*eventspb.Piece, error)
 	return &eventspb.Piece{Digest: d[:], Bytes: size}, nil
 }
 
-// blobsOf returns the digests of the blobs that an object references.
-func blobsOf(o *eventspb.Object) []string {
-	names := make([]string, len(o.GetPieces()))
-	for i, piece := range o.GetPieces() {
+// Digests returns the digests of pieces in hex.
+func Digests(pieces []*eventspb.Piece) []string {
+	names := make([]string, len(pieces))
+	for i, piece := range pieces {
 		names[i] = fmt.Sprintf("%x", piece.GetDigest())
 	}
 	return names
@@ -86,13 +96,26 @@ func blobBytes(o *eventspb.Object) uint64 { return uint64(o.GetBytes()) - uint64
 // Read returns a reader for length bytes of o, starting at offset. The caller must
 // close it. Overwriting the object does not affect the reader.
 func (s *Store) Read(ctx context.Context, o *Object, offset, length int64) io.ReadCloser {
+	_, app, _, _ := events.Split(o.keyspace)
+	return s.read(ctx, app, o.Object, offset, length)
+}
+
+// ReadData is like [Store.Read] for all of some data that an app has stored.
+func (s *Store) ReadData(ctx context.Context, app string, o *eventspb.Object) io.ReadCloser {
+	return s.read(ctx, app, o, 0, o.GetBytes())
+}
+
+// Pin keeps an app's data readable on all nodes until unpin is called, even if its object is deleted.
+func (s *Store) Pin(app string, o *eventspb.Object) (unpin func()) {
+	return sync.OnceFunc(s.blobs.Pin(app, o.GetPieces()))
+}
+
+func (s *Store) read(ctx context.Context, app string, o *eventspb.Object, offset, length int64) io.ReadCloser {
 	if len(o.GetPieces()) == 0 {
 		body := o.GetBody()[min(offset, int64(len(o.GetBody()))):]
 		return io.NopCloser(bytes.NewReader(body[:min(length, int64(len(body)))]))
 	}
-	_, app, _, _ := events.Split(o.keyspace)
-	unpin := sync.OnceFunc(s.blobs.Pin(app, o.GetPieces()))
-	return &pieceReader{ctx: ctx, blobs: s.blobs, pieces: o.GetPieces(), skip: offset, left: length, unpin: unpin}
+	return &pieceReader{ctx: ctx, blobs: s.blobs, pieces: o.GetPieces(), skip: offset, left: length, unpin: s.Pin(app, o)}
 }
 
 // pieceReader reads consecutive pieces as one stream.

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
@@ -35,7 +37,7 @@ const attempts = 8
 
 // Put creates or replaces an object with the data from body.
 func (s *Store) Put(ctx context.Context, in Bucket, key string, body io.Reader, w WriteOptions) (*Object, error) {
-	if err := errors.Join(checkKey(key), w.check()); err != nil {
+	if err := errors.Join(CheckKey(key), w.check()); err != nil {
 		return nil, err
 	}
 	if w.If != nil { // fail before the client uploads the body
@@ -45,12 +47,10 @@ func (s *Store) Put(ctx context.Context, in Bucket, key string, body io.Reader, 
 	}
 	ctx, write := events.BeginWrite(ctx, in.App)
 	defer write.End()
-	sum := md5.New() //nolint:gosec // see above
-	o := &eventspb.Object{Origin: "Put", Headers: w.Headers, Metadata: w.Metadata, Tags: w.Tags}
-	if err := s.write(ctx, o, io.TeeReader(body, sum)); err != nil {
+	o, err := s.writeWhole(ctx, body, w)
+	if err != nil {
 		return nil, err
 	}
-	o.Etag = fmt.Sprintf("%x", sum.Sum(nil))
 	if w.Check != nil {
 		if err := w.Check(o); err != nil {
 			return nil, err
@@ -61,6 +61,32 @@ func (s *Store) Put(ctx context.Context, in Bucket, key string, body io.Reader, 
 		return s.commit(events.AsUpkeep(ctx), in, key, o, w.If, &eventspb.Txn{})
 	}
 	return stored, err
+}
+
+// Prepare stores an object's data, and returns the write that creates the object and its change record.
+// The caller must commit it before the [events.Write] in ctx ends. A content type that S3 would refuse is omitted.
+func (s *Store) Prepare(ctx context.Context, in Bucket, key string, body io.Reader, contentType string) (*eventspb.Object, *eventspb.Put, error) {
+	w := WriteOptions{Headers: map[string]string{"Content-Type": contentType}}
+	if contentType == "" || strings.ContainsFunc(contentType, unicode.IsControl) || w.check() != nil {
+		w.Headers = nil
+	}
+	o, err := s.writeWhole(ctx, body, w)
+	if err != nil {
+		return nil, nil, err
+	}
+	put, err := putOf(new(eventspb.Txn), in, key, o) // o uses no field that a build could lack
+	return o, put, err
+}
+
+// writeWhole stores the data of an object that has no parts.
+func (s *Store) writeWhole(ctx context.Context, body io.Reader, w WriteOptions) (*eventspb.Object, error) {
+	sum := md5.New() //nolint:gosec // see above
+	o := &eventspb.Object{Origin: "Put", Headers: w.Headers, Metadata: w.Metadata, Tags: w.Tags}
+	if err := s.write(ctx, o, io.TeeReader(body, sum)); err != nil {
+		return nil, err
+	}
+	o.Etag = fmt.Sprintf("%x", sum.Sum(nil))
+	return o, nil
 }
 
 // addsNothing reports whether o is small, and replaces an object that is no smaller. Only its change record then needs room.
@@ -92,7 +118,7 @@ func (s *Store) Copy(ctx context.Context, from *Object, in Bucket, key string, w
 		o.Tags = w.Tags
 		condition = w.If
 	}
-	if err := checkKey(key); err != nil {
+	if err := CheckKey(key); err != nil {
 		return nil, err
 	}
 	txn := &eventspb.Txn{}
@@ -109,7 +135,7 @@ func (s *Store) Copy(ctx context.Context, from *Object, in Bucket, key string, w
 // SetTags replaces an object's tags. It keeps the modification time and emits no event, so
 // a function can tag the object that triggered it.
 func (s *Store) SetTags(ctx context.Context, in Bucket, key string, tags map[string]string) error {
-	put := &eventspb.Put{Keyspace: in.keyspace(), Key: key}
+	put := &eventspb.Put{Keyspace: in.StoredName(), Key: key}
 	txn := &eventspb.Txn{Puts: []*eventspb.Put{put}}
 	_, err := s.commitIf(ctx, in, key, func(o *Object) (err error) {
 		if o == nil {
@@ -117,7 +143,7 @@ func (s *Store) SetTags(ctx context.Context, in Bucket, key string, tags map[str
 		}
 		o.Tags = tags
 		o.WrittenUnixMs = o.Modified.UnixMilli()
-		put.Blobs = blobsOf(o.Object)
+		put.Blobs = Digests(o.Object.GetPieces())
 		put.BlobBytes = blobBytes(o.Object)
 		put.Value, err = events.EncodeValue(txn, o.Object)
 		return err
@@ -143,6 +169,20 @@ func (w *WriteOptions) check() error {
 
 // commit adds the object's item to txn and commits it.
 func (s *Store) commit(ctx context.Context, in Bucket, key string, o *eventspb.Object, condition Condition, txn *eventspb.Txn) (*Object, error) {
+	put, err := putOf(txn, in, key, o)
+	if err != nil {
+		return nil, err
+	}
+	txn.Puts = append(txn.Puts, put)
+	outcome, err := s.commitIf(ctx, in, key, condition, txn)
+	if err != nil {
+		return nil, err
+	}
+	return &Object{Object: o, Key: key, Modified: s.clock.Now().UTC(), Revision: outcome.GetRevision(), keyspace: in.StoredName()}, nil
+}
+
+// putOf returns the write of an object's item, and notes its features in txn.
+func putOf(txn *eventspb.Txn, in Bucket, key string, o *eventspb.Object) (*eventspb.Put, error) {
 	value, err := events.EncodeValue(txn, o)
 	if err != nil {
 		return nil, fmt.Errorf("encode object: %w", err)
@@ -150,20 +190,15 @@ func (s *Store) commit(ctx context.Context, in Bucket, key string, o *eventspb.O
 	if len(value) > events.MaxInlineBody {
 		return nil, errTooLarge
 	}
-	txn.Puts = append(txn.Puts, &eventspb.Put{Keyspace: in.keyspace(), Key: key, Value: value, Emit: in.keyspace(), Blobs: blobsOf(o), BlobBytes: blobBytes(o)})
-	outcome, err := s.commitIf(ctx, in, key, condition, txn)
-	if err != nil {
-		return nil, err
-	}
-	return &Object{Object: o, Key: key, Modified: s.clock.Now().UTC(), Revision: outcome.GetRevision(), keyspace: in.keyspace()}, nil
+	return &eventspb.Put{Keyspace: in.StoredName(), Key: key, Value: value, Emit: in.StoredName(), Blobs: Digests(o.GetPieces()), BlobBytes: blobBytes(o)}, nil
 }
 
 // Remove deletes one object if a condition holds for it.
 func (s *Store) Remove(ctx context.Context, in Bucket, key string, condition Condition) error {
-	if err := checkKey(key); err != nil {
+	if err := CheckKey(key); err != nil {
 		return err
 	}
-	txn := &eventspb.Txn{Deletes: []*eventspb.Delete{{Keyspace: in.keyspace(), Key: key, Emit: in.keyspace()}}}
+	txn := &eventspb.Txn{Deletes: []*eventspb.Delete{{Keyspace: in.StoredName(), Key: key, Emit: in.StoredName()}}}
 	_, err := s.commitIf(ctx, in, key, condition, txn)
 	return err
 }
@@ -186,7 +221,7 @@ func (s *Store) commitIf(ctx context.Context, in Bucket, key string, condition C
 				revision = old.Revision
 			}
 			txn.Conditions = append(txn.Conditions[:given:given], &eventspb.Condition{
-				Keyspace: in.keyspace(), Key: key, Test: &eventspb.Condition_Revision{Revision: revision},
+				Keyspace: in.StoredName(), Key: key, Test: &eventspb.Condition_Revision{Revision: revision},
 			})
 		}
 		outcome, err := s.items.Commit(ctx, txn)

@@ -64,8 +64,8 @@ func (b Bucket) name(kind events.Kind) string {
 	return events.WithIncarnation(events.Name(kind, b.App, b.Name), b.Incarnation)
 }
 
-// keyspace returns the name of the bucket's keyspace and change stream.
-func (b Bucket) keyspace() string { return b.name(events.KindBucket) }
+// StoredName returns the name of the bucket's keyspace and change stream.
+func (b Bucket) StoredName() string { return b.name(events.KindBucket) }
 
 // Object is a stored object.
 type Object struct {
@@ -80,7 +80,7 @@ type Object struct {
 }
 
 // In reports whether an object from [Store.Get] belongs to b.
-func (o *Object) In(b Bucket) bool { return o.keyspace == b.keyspace() }
+func (o *Object) In(b Bucket) bool { return o.keyspace == b.StoredName() }
 
 var (
 	// ErrNotFound means that the object does not exist.
@@ -97,8 +97,8 @@ var (
 	ErrConflict = errdefs.New(errdefs.ErrConflict, "the object is being modified concurrently")
 )
 
-// checkKey rejects keys that cannot be stored.
-func checkKey(key string) error {
+// CheckKey rejects keys that cannot be stored.
+func CheckKey(key string) error {
 	badLength := key == "" || len(key) > MaxKey
 	if badLength || !utf8.ValidString(key) || strings.ContainsRune(key, 0) {
 		return ErrBadKey
@@ -108,10 +108,10 @@ func checkKey(key string) error {
 
 // Get returns an object's metadata, or [ErrNotFound].
 func (s *Store) Get(ctx context.Context, in Bucket, key string) (*Object, error) {
-	if err := checkKey(key); err != nil {
+	if err := CheckKey(key); err != nil {
 		return nil, err
 	}
-	item, err := s.items.Get(ctx, in.keyspace(), key)
+	item, err := s.items.Get(ctx, in.StoredName(), key)
 	if err != nil {
 		return nil, fmt.Errorf("get object: %w", err)
 	}
@@ -120,7 +120,7 @@ func (s *Store) Get(ctx context.Context, in Bucket, key string) (*Object, error)
 	}
 	o, err := objectOf(item)
 	if err == nil {
-		o.keyspace = in.keyspace()
+		o.keyspace = in.StoredName()
 	}
 	return o, err
 }
@@ -151,10 +151,10 @@ func (s *Store) Delete(ctx context.Context, in Bucket, keys ...string) error {
 		n := min(len(keys), deleteBatch)
 		txn := &eventspb.Txn{}
 		for _, key := range keys[:n] {
-			if err := checkKey(key); err != nil {
+			if err := CheckKey(key); err != nil {
 				return err
 			}
-			txn.Deletes = append(txn.Deletes, &eventspb.Delete{Keyspace: in.keyspace(), Key: key, Emit: in.keyspace()})
+			txn.Deletes = append(txn.Deletes, &eventspb.Delete{Keyspace: in.StoredName(), Key: key, Emit: in.StoredName()})
 		}
 		if _, err := s.items.Commit(ctx, txn); err != nil {
 			return fmt.Errorf("delete objects: %w", err)
@@ -166,7 +166,7 @@ func (s *Store) Delete(ctx context.Context, in Bucket, keys ...string) error {
 
 // Empty reports whether a bucket has no objects. Unfinished uploads do not count.
 func (s *Store) Empty(ctx context.Context, in Bucket) (bool, error) {
-	page, err := s.items.Range(ctx, &eventspb.RangeRequest{Keyspace: in.keyspace(), Max: 1, KeysOnly: true})
+	page, err := s.items.Range(ctx, &eventspb.RangeRequest{Keyspace: in.StoredName(), Max: 1, KeysOnly: true})
 	if err != nil {
 		return false, fmt.Errorf("check whether bucket is empty: %w", err)
 	}

@@ -71,7 +71,7 @@ func partKey(number int) string { return fmt.Sprintf("%05d", number) }
 // Begin starts a multipart upload, which expires after a week.
 func (s *Store) Begin(ctx context.Context, in Bucket, upload *eventspb.Upload) (*Upload, error) {
 	w := WriteOptions{Headers: upload.GetHeaders(), Metadata: upload.GetMetadata()}
-	if err := errors.Join(checkKey(upload.GetKey()), w.check()); err != nil {
+	if err := errors.Join(CheckKey(upload.GetKey()), w.check()); err != nil {
 		return nil, err
 	}
 	txn := &eventspb.Txn{}
@@ -165,7 +165,7 @@ func (s *Store) PutPart(ctx context.Context, in Bucket, u *Upload, number int, b
 	if err != nil {
 		return nil, fmt.Errorf("encode part: %w", err)
 	}
-	txn.Puts = []*eventspb.Put{{Keyspace: in.parts(u.ID), Key: partKey(number), Value: value, DeadlineMs: u.expires, Blobs: blobsOf(o), BlobBytes: blobBytes(o)}}
+	txn.Puts = []*eventspb.Put{{Keyspace: in.parts(u.ID), Key: partKey(number), Value: value, DeadlineMs: u.expires, Blobs: Digests(o.GetPieces()), BlobBytes: blobBytes(o)}}
 	if _, err := s.items.Commit(ctx, txn); err != nil {
 		return nil, uploadError("store part", err)
 	}

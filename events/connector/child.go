@@ -308,6 +308,10 @@ func (l *loan) process(ctx context.Context, in *envelope) ([]*eventspb.Settle, e
 func disarm(f *Feed, m *eventspb.Message) {
 	m.Blob = ""
 	m.BlobBytes = 0
+	m.Pieces = nil
+	m.Sha256 = nil
+	m.Input = nil
+	m.Output = nil
 	m.Id = strings.ReplaceAll(m.Id, ",", "_") // or it would shift the other IDs in a batch's list
 	_, named := m.Attributes[events.AttrCaller]
 	maps.DeleteFunc(m.Attributes, func(name, _ string) bool { return !events.Portable(name) })

@@ -34,6 +34,19 @@ type batch struct {
 	// outcomes is parallel to tasks.
 	outcomes []outcome
 	room     room
+	// large holds the payloads that stay in the blob store, by their message.
+	large map[*eventspb.Message]*plugins.Input
+	// storing is the context for storing responses. It has no budget, whose refusal would waste a finished call.
+	storing context.Context
+	// onEnd releases the inputs and the stored responses.
+	onEnd []func()
+}
+
+// end releases what the batch has kept for its settlements.
+func (b *batch) end() {
+	for _, f := range b.onEnd {
+		f()
+	}
 }
 
 // setAll gives every task the same outcome.
@@ -226,7 +239,10 @@ func (b *batch) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 	case b.kind != events.KindSend && depthOf(m) > plugins.MaxDepth:
 		return tooDeep(), false
 	}
-	err := b.d.fetch(ctx, m)
+	err := b.load(ctx, m)
+	if _, unusable := errors.AsType[*unusableError](err); unusable {
+		return outcome{kind: permanent, reason: err.Error()}, false
+	}
 	if errors.Is(err, blob.ErrLost) {
 		return outcome{kind: permanent, reason: events.ReasonLost}, false
 	}
@@ -327,6 +343,7 @@ func (b *batch) request(indexes ...int) (*plugins.Call, error) {
 		return nil, err
 	}
 	req.Body = p.Body
+	req.Input = b.large[deliveries[0].GetMessage()]
 	req.ContentType = p.ContentType
 	req.Supply(p.Supplied)
 	for name, value := range p.Asserted {
@@ -374,9 +391,10 @@ func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) ou
 	hold := Retry{MinBackoff: minBusyBackoff, MaxBackoff: maxBusyBackoff}
 	pressure := Retry{MinBackoff: minPressureBackoff, MaxBackoff: maxPressureBackoff}
 	avoid := b.tasks[indexes[0]].GetFailedOn()
+	to := b.tasks[indexes[0]].GetMessage().GetOutput()
 	kills := uint32(0)
 	for start, n := time.Now(), uint32(1); ; n++ {
-		o := b.d.paced(batchCtx, b.queue, b.stay, func() outcome { return b.invokeOnce(batchCtx, req, avoid) })
+		o := b.d.paced(batchCtx, b.queue, b.stay, func() outcome { return b.invokeOnce(batchCtx, req, avoid, to) })
 		if o.kind != notStarted && o.kind != heldBack {
 			b.stay = stayUntilTurn // the rest of a batch that has failed would only fail together again
 		}
@@ -414,16 +432,20 @@ func (d *Dispatcher) sleep(ctx context.Context, delay time.Duration) bool {
 	return backoff.Sleep(ctx, delay)
 }
 
-// invokeOnce makes one call and copies the parts of the response that are needed later.
-func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string) outcome {
+// invokeOnce makes one call and copies the parts of the response that are needed later. to is the call's output, or nil.
+func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string, to *eventspb.ObjectName) outcome {
 	b.d.calls.Add(1)
 	defer b.d.calls.Add(-1)
 	start := time.Now()
 	resp, node, err := b.d.cfg.Invoker.Deliver(ctx, req, avoid)
 	defer resp.Release()
 	o := classify(resp, err)
-	if _, notUp := errors.AsType[*plugins.StartError](err); notUp || o.kind == failed || o.kind == interrupted {
+	_, notUp := errors.AsType[*plugins.StartError](err)
+	if notUp || o.kind == failed || o.kind == interrupted {
 		o.node = node
+	}
+	if req.Input != nil && !notUp && errors.Is(err, blob.ErrLost) { // a start fails for lost code instead
+		o = outcome{kind: permanent, reason: events.ReasonLost}
 	}
 	o.lastLines = keepLines(req, resp)
 	if err != nil {
@@ -431,9 +453,10 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string)
 	}
 	o.response = &response{
 		version: resp.Version, status: int(resp.Status), contentType: resp.ContentType,
-		failure: resp.FunctionError, node: resp.Node, took: time.Since(start), execution: resp.Execution != "",
+		failure: resp.FunctionError, node: resp.Node, execution: resp.Execution != "",
 	}
-	body, err := resp.ReadAll(b.d.cfg.MaxBody)
+	err = b.readResponse(resp, o.response, o.kind == succeeded, to)
+	o.response.took = time.Since(start)
 	switch {
 	case errors.Is(err, plugins.ErrInterrupted):
 		o = classify(nil, err)
@@ -444,11 +467,9 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string)
 		if raised {
 			o.response = &response{version: resp.Version, failure: failure, node: node, took: time.Since(start)}
 		}
-		if failure.TooLarge() {
+		if _, unusable := errors.AsType[*unusableError](err); unusable || failure.TooLarge() {
 			o.kind = permanent
 		}
-	case err == nil && b.needsResponse():
-		o.response.body = bytes.Clone(body)
 	}
 	return o
 }

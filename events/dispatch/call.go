@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"cmp"
+	"io"
 	"strconv"
 	"time"
 
@@ -36,6 +37,12 @@ type Submission struct {
 	// Once is for a call that must not run later, such as a migration. It gets one attempt, which
 	// must begin within onceMaxAge, and it leaves no dead letter to redrive.
 	Once bool
+	// Stream, if set, replaces Body. Size is its length, or -1 if that is unknown.
+	Stream io.Reader
+	Size   int64
+	// From, if set, is the object whose data replaces Body, and To is the object that gets the response.
+	// The submitter must have authorized both.
+	From, To *eventspb.ObjectName
 	// Started is set once the call has been accepted, if it has started a durable execution instead of being queued.
 	Started *plugins.Result
 }
@@ -50,6 +57,7 @@ func (c *Submission) Message(now time.Time) *eventspb.Message {
 	}
 	m := &eventspb.Message{
 		Id: c.RequestID, ContentType: c.ContentType, Body: c.Body, TimeUnixMs: now.UnixMilli(), Attributes: asserted.Escape(attributes, events.Internal),
+		Input: c.From, Output: c.To,
 	}
 	var once string
 	if c.Once {

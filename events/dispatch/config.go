@@ -10,6 +10,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
@@ -47,6 +48,10 @@ type Config struct {
 	Invoker Invoker
 	Blobs   Blobs
 	Sender  Sender
+	// Objects holds large payloads and results, and the objects that calls name. Without it, MaxBody limits them all.
+	Objects *bucket.Store
+	// Deleted reports whether a bucket, given by its stored name, is known to be deleted. By default, none is.
+	Deleted func(name string) bool
 	// Room holds back forwarded events while their app is full. By default, none is.
 	Room events.Room
 	// Notify sends an event to one of an app's receivers. See [notify.Sender.Send].
@@ -68,7 +73,7 @@ type Config struct {
 	// value leaves the node idle while functions are blocked. A message takes another
 	// slot for each 16 KiB of its size, which bounds their memory.
 	Slots int
-	// MaxBody limits the size in bytes of a function's response. The default is 6 MiB.
+	// MaxBody limits the size in bytes of a payload or a response in memory. The default is 6 MiB.
 	MaxBody int64
 	// Budget bounds the memory of payloads from the blob store. Nil means unlimited.
 	Budget *budget.Budget
@@ -81,7 +86,8 @@ type Config struct {
 // DefaultConfig returns the default settings, without dependencies.
 func DefaultConfig() Config {
 	unlimited := func(context.Context, string, uint64) (func(), error) { return func() {}, nil }
-	return Config{Room: unlimited, Slots: 16384, MaxBody: 6 << 20, Logger: zerolog.Nop(), Clock: clock.System{}}
+	never := func(string) bool { return false }
+	return Config{Room: unlimited, Deleted: never, Slots: 16384, MaxBody: 6 << 20, Logger: zerolog.Nop(), Clock: clock.System{}}
 }
 
 // Validate reports all invalid fields.
@@ -94,6 +100,7 @@ func (c *Config) Validate() error {
 	errs.Check(c.Sender != nil, "Sender: is required")
 	errs.Check(c.Notify != nil, "Notify: is required")
 	errs.Check(c.Room != nil, "Room: is required")
+	errs.Check(c.Deleted != nil, "Deleted: is required")
 	errs.Check(c.Rules != nil, "Rules: is required")
 	errs.Check(c.Exists != nil, "Exists: is required")
 	errs.Check(c.Source != nil, "Source: is required")

@@ -22,6 +22,9 @@ func (b *batch) moveDeadLetter(ctx context.Context, c *settlement, t *eventspb.D
 	if !dead || b.rule.DeadLetter == nil || depthOf(from) > plugins.MaxDepth {
 		return nil
 	}
+	if byReference(from) {
+		return nil // a queue's consumers could not get the payload
+	}
 	err := b.d.fetch(ctx, from)
 	if errors.Is(err, blob.ErrLost) || hasLargeMetadata(from) {
 		return nil

@@ -209,16 +209,18 @@ func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
 		return
 	}
 	b := d.runBatch(ctx, w, stayIfSoon)
+	defer b.end()
 	defer b.room.release()
 	ctx, write := events.BeginWrite(ctx, b.rule.App)
 	defer write.End()
 	b.finish(ctx)
 }
 
-// runBatch determines the outcome of each task of a batch.
+// runBatch determines the outcome of each task of a batch. The caller must end the batch.
 func (d *Dispatcher) runBatch(ctx context.Context, w *events.Work, stay stay) *batch {
 	kind, app, _, _ := events.Split(w.Queue) // a bad name has no rule
 	b := &batch{d: d, queue: w.Queue, kind: kind, stay: stay, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks))}
+	b.storing = ctx
 	b.rule = d.cfg.Rules(w.Queue)
 	if b.rule == nil {
 		b.rule = &Rule{App: app}

@@ -20,6 +20,8 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/events/bucket/buckettest"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/budget"
@@ -51,6 +53,9 @@ type fixture struct {
 	exists   func(Destination) bool
 
 	blobError error // fails Put
+
+	objects *bucket.Store
+	pieces  *buckettest.Blobs
 }
 
 // Deliver implements Invoker. The nth call runs on node "n".
@@ -131,6 +136,10 @@ func run(t *testing.T, test func(t *testing.T, b *fixture)) {
 			}
 			return func() {}, nil
 		}
+		b.pieces = buckettest.NewBlobs()
+		b.objects = bucket.New(buckettest.NewItems(), b.pieces, cfg.Clock)
+		cfg.Objects = b.objects
+		cfg.Deleted = func(name string) bool { return name == "bucket/default/gone" }
 		cfg.Registerer = prometheus.NewRegistry()
 		cfg.Budget, cfg.Slots = budget.New(128<<20), testSlots
 		d, err := New(cfg)

@@ -104,6 +104,8 @@ type response struct {
 	failure     *plugins.FunctionError
 	node        string
 	took        time.Duration
+	// stored, if set, replaces body.
+	stored *stored
 	// execution means that the call has only started a durable execution.
 	execution bool
 }

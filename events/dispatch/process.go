@@ -23,6 +23,7 @@ import (
 // concurrent use, and the caller bounds how many batches it holds.
 func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.Settle, error) {
 	b := d.runBatch(ctx, w, stayUntilTurn)
+	defer b.end()
 	ctx, write := events.BeginWrite(ctx, b.rule.App)
 	defer write.End()
 	verdicts := make([]*eventspb.Settle, len(w.Tasks))

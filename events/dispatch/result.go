@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -50,8 +51,38 @@ type Result struct {
 	Body  []byte `json:"body,omitempty"`
 	Blob  string `json:"blob,omitempty"`
 	Bytes int64  `json:"bytes,omitempty"`
+	// Pieces replaces Blob for a response that needs several, and SHA256 is then its digest in hex.
+	Pieces []*eventspb.Piece `json:"pieces,omitempty"`
+	SHA256 string            `json:"sha256,omitempty"`
+	// Output is the object that has the response instead.
+	Output *Output `json:"output,omitempty"`
 	// Dropped means that the response did not fit in the app's storage quota. Earlier builds stored it with StatusSucceeded.
 	Dropped bool `json:"dropped,omitempty"`
+}
+
+// Output is the object that a call has written.
+type Output struct {
+	Bucket string `json:"bucket"`
+	Key    string `json:"key"`
+	ETag   string `json:"etag"`
+}
+
+// Digest returns the SHA-256 of the response in hex, unless that is dropped or in an object.
+func (r *Result) Digest() string {
+	if digest := cmp.Or(r.SHA256, r.Blob); digest != "" {
+		return digest
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(r.Body))
+}
+
+// drop records that the quota has refused the response. The message is still done: a retry would repeat
+// the function's effects, and meet the same quota.
+func (r *Result) drop(cause error) {
+	r.Dropped = true
+	if r.Status == StatusSucceeded {
+		r.Status = StatusFailed
+		r.Reason = fmt.Sprintf("the function has run, but its response of %d bytes was not kept: %v", r.Bytes, cause)
+	}
 }
 
 // ResultKeyspace returns the keyspace for an app's call results.
@@ -87,7 +118,7 @@ func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result 
 		res.Status = StatusCancelled
 	}
 	if a := o.response; a != nil {
-		res.Input = fmt.Sprintf("%x", sha256.Sum256(m.GetBody()))
+		res.Input = inputDigest(m)
 		res.Version = a.version
 		res.Node = a.node
 		res.Took = a.took
@@ -128,6 +159,9 @@ func recordOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) ([]byte,
 		RequestID: m.GetId(), Function: r.recipient(), Version: r.Qualifier, Condition: o.condition,
 		Attempts: int(o.attempts(t)), Time: now, Payload: m.GetBody(),
 	}
+	if byReference(m) && len(m.GetBody()) == 0 {
+		out.Payload = standIn(m.GetBlobBytes(), m.GetInput())
+	}
 	if r.Internal {
 		out.Payload = nil // the record is still worth sending if the event cannot be encoded
 		if p, err := r.Payload("", []*eventspb.Delivery{t}); err == nil {
@@ -144,6 +178,11 @@ func recordOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) ([]byte,
 		out.Status = 200
 		out.Executed = strconv.FormatUint(a.version, 10)
 		out.Response = a.body
+		if s := a.stored; s != nil && s.dropped != nil {
+			out.Response = standIn(s.bytes, nil)
+		} else if s != nil {
+			out.Response = standIn(s.bytes, m.GetOutput())
+		}
 		if a.status != 0 {
 			out.Status = a.status
 		}

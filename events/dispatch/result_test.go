@@ -7,6 +7,7 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -31,7 +32,7 @@ func TestResultThatDoesNotFitFailsOnce(t *testing.T) {
 	limit := DefaultConfig().MaxBody
 	for name, result := range map[string]plugins.Result{
 		"buffered": {FunctionError: plugins.ResponseTooLarge(limit)},
-		"streamed": {Stream: io.NopCloser(bytes.NewReader(make([]byte, limit+1)))},
+		"streamed": {Stream: io.NopCloser(iotest.ErrReader(plugins.ResponseTooLarge(limit)))},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(t *testing.T, b *fixture) {

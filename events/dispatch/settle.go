@@ -88,6 +88,9 @@ func (d *Dispatcher) commit(ctx context.Context, all []settlement) error {
 		}
 		txn.Appends = append(txn.Appends, c.appends...)
 		txn.Puts = append(txn.Puts, c.puts...)
+		if c.cause != nil { // only an asynchronous call has one, and it is alone in its batch
+			txn.Cause = c.cause
+		}
 	}
 	for n := uint32(1); ; n++ {
 		err := d.apply(ctx, txn)

@@ -25,6 +25,8 @@ type settlement struct {
 	puts    []*eventspb.Put
 	// moved is the element of appends that takes the event to the rule's DeadLetter, or nil.
 	moved *eventspb.Append
+	// cause is set if puts has the call's output, for whose event it is.
+	cause map[string]string
 	// key is the message's ordering key.
 	key string
 	// revoked is the task's Revoked context.
@@ -190,6 +192,10 @@ func (b *batch) followUp(ctx context.Context, c *settlement, t *eventspb.Deliver
 			return err
 		}
 		c.puts = append(c.puts, put)
+		if a := o.response; a != nil && a.stored != nil && a.stored.output != nil {
+			c.puts = append(c.puts, a.stored.output)
+			c.cause = causeOf(t.GetMessage())
+		}
 	}
 	if o.kind == cancelled || depthOf(t.GetMessage()) > plugins.MaxDepth {
 		return nil // a destination record could continue the loop
@@ -237,7 +243,9 @@ func (d *Dispatcher) recordMessage(ctx context.Context, rule *Rule, t *eventspb.
 func (b *batch) result(ctx context.Context, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Put, error) {
 	res := resultOf(b.rule, t, o, now)
 	put := &eventspb.Put{Keyspace: ResultKeyspace(b.rule.App), Key: CallID(b.queue, t.GetMessage().GetId()), TtlMs: b.rule.ResultRetention.Milliseconds()}
-	if o.response != nil {
+	if o.response != nil && o.response.stored != nil {
+		o.response.stored.describe(res, put, t.GetMessage().GetOutput())
+	} else if o.response != nil {
 		res.Body = o.response.body
 		res.Bytes = int64(len(o.response.body))
 		if len(res.Body) > maxInlineResult {
@@ -245,12 +253,7 @@ func (b *batch) result(ctx context.Context, t *eventspb.Delivery, o *outcome, no
 			res.Body = nil
 			switch {
 			case errors.Is(err, events.ErrQuota):
-				// The message is still done: a retry would repeat the function's effects, and meet the same quota.
-				res.Dropped = true
-				if res.Status == StatusSucceeded {
-					res.Status = StatusFailed
-					res.Reason = fmt.Sprintf("the function has run, but its response of %d bytes was not kept: %v", res.Bytes, err)
-				}
+				res.drop(err)
 			case err != nil:
 				return nil, fmt.Errorf("store function response: %w", err)
 			default:

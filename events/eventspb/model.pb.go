@@ -167,7 +167,16 @@ type Message struct {
 	// Set if a kafka trigger consumed the message.
 	Kafka *KafkaRecord `protobuf:"bytes,210,opt,name=kafka,proto3" json:"kafka,omitempty"`
 	// The value is null, which deletes the key.
-	Tombstone     bool `protobuf:"varint,211,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
+	Tombstone bool `protobuf:"varint,211,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
+	// The remaining fields are only for asynchronous calls.
+	// A payload that may be too large for memory replaces blob. blob_bytes is its whole size.
+	Pieces []*Piece `protobuf:"bytes,490,rep,name=pieces,proto3" json:"pieces,omitempty"`
+	// The SHA-256 of all pieces together.
+	Sha256 []byte `protobuf:"bytes,491,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	// The object whose data is the payload. The message does not keep it from being deleted.
+	Input *ObjectName `protobuf:"bytes,492,opt,name=input,proto3" json:"input,omitempty"`
+	// The object that gets the response of a successful call.
+	Output        *ObjectName `protobuf:"bytes,493,opt,name=output,proto3" json:"output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -279,6 +288,104 @@ func (x *Message) GetTombstone() bool {
 	return false
 }
 
+func (x *Message) GetPieces() []*Piece {
+	if x != nil {
+		return x.Pieces
+	}
+	return nil
+}
+
+func (x *Message) GetSha256() []byte {
+	if x != nil {
+		return x.Sha256
+	}
+	return nil
+}
+
+func (x *Message) GetInput() *ObjectName {
+	if x != nil {
+		return x.Input
+	}
+	return nil
+}
+
+func (x *Message) GetOutput() *ObjectName {
+	if x != nil {
+		return x.Output
+	}
+	return nil
+}
+
+// ObjectName names an object in a bucket of the message's app.
+type ObjectName struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Bucket      string                 `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	Incarnation uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Key         string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	// The ETag that an input must have, without quotes. Empty accepts any.
+	Etag          string `protobuf:"bytes,4,opt,name=etag,proto3" json:"etag,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObjectName) Reset() {
+	*x = ObjectName{}
+	mi := &file_events_eventspb_model_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObjectName) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObjectName) ProtoMessage() {}
+
+func (x *ObjectName) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObjectName.ProtoReflect.Descriptor instead.
+func (*ObjectName) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ObjectName) GetBucket() string {
+	if x != nil {
+		return x.Bucket
+	}
+	return ""
+}
+
+func (x *ObjectName) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *ObjectName) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *ObjectName) GetEtag() string {
+	if x != nil {
+		return x.Etag
+	}
+	return ""
+}
+
 // KafkaRecord is what a Kafka record has besides its value and timestamp.
 type KafkaRecord struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -296,7 +403,7 @@ type KafkaRecord struct {
 
 func (x *KafkaRecord) Reset() {
 	*x = KafkaRecord{}
-	mi := &file_events_eventspb_model_proto_msgTypes[1]
+	mi := &file_events_eventspb_model_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -308,7 +415,7 @@ func (x *KafkaRecord) String() string {
 func (*KafkaRecord) ProtoMessage() {}
 
 func (x *KafkaRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[1]
+	mi := &file_events_eventspb_model_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -321,7 +428,7 @@ func (x *KafkaRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaRecord.ProtoReflect.Descriptor instead.
 func (*KafkaRecord) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{1}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *KafkaRecord) GetPartition() int32 {
@@ -376,7 +483,7 @@ type KafkaHeader struct {
 
 func (x *KafkaHeader) Reset() {
 	*x = KafkaHeader{}
-	mi := &file_events_eventspb_model_proto_msgTypes[2]
+	mi := &file_events_eventspb_model_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -388,7 +495,7 @@ func (x *KafkaHeader) String() string {
 func (*KafkaHeader) ProtoMessage() {}
 
 func (x *KafkaHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[2]
+	mi := &file_events_eventspb_model_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -401,7 +508,7 @@ func (x *KafkaHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaHeader.ProtoReflect.Descriptor instead.
 func (*KafkaHeader) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{2}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *KafkaHeader) GetName() string {
@@ -440,7 +547,7 @@ type Append struct {
 
 func (x *Append) Reset() {
 	*x = Append{}
-	mi := &file_events_eventspb_model_proto_msgTypes[3]
+	mi := &file_events_eventspb_model_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -452,7 +559,7 @@ func (x *Append) String() string {
 func (*Append) ProtoMessage() {}
 
 func (x *Append) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[3]
+	mi := &file_events_eventspb_model_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -465,7 +572,7 @@ func (x *Append) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Append.ProtoReflect.Descriptor instead.
 func (*Append) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{3}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Append) GetQueue() string {
@@ -531,7 +638,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_events_eventspb_model_proto_msgTypes[4]
+	mi := &file_events_eventspb_model_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -543,7 +650,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[4]
+	mi := &file_events_eventspb_model_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -556,7 +663,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{4}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Receipt) GetSeq() uint64 {
@@ -601,7 +708,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_events_eventspb_model_proto_msgTypes[5]
+	mi := &file_events_eventspb_model_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -613,7 +720,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[5]
+	mi := &file_events_eventspb_model_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -626,7 +733,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{5}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Lease) GetQueue() string {
@@ -698,7 +805,7 @@ type Settle struct {
 
 func (x *Settle) Reset() {
 	*x = Settle{}
-	mi := &file_events_eventspb_model_proto_msgTypes[6]
+	mi := &file_events_eventspb_model_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -710,7 +817,7 @@ func (x *Settle) String() string {
 func (*Settle) ProtoMessage() {}
 
 func (x *Settle) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[6]
+	mi := &file_events_eventspb_model_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -723,7 +830,7 @@ func (x *Settle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settle.ProtoReflect.Descriptor instead.
 func (*Settle) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{6}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Settle) GetLease() *Lease {
@@ -790,7 +897,7 @@ type Delivery struct {
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_events_eventspb_model_proto_msgTypes[7]
+	mi := &file_events_eventspb_model_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +909,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[7]
+	mi := &file_events_eventspb_model_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +922,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{7}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Delivery) GetLease() *Lease {
@@ -878,7 +985,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_events_eventspb_model_proto_msgTypes[8]
+	mi := &file_events_eventspb_model_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -890,7 +997,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[8]
+	mi := &file_events_eventspb_model_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -903,7 +1010,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{8}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Batch) GetQueue() string {
@@ -931,7 +1038,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_events_eventspb_model_proto_msgTypes[9]
+	mi := &file_events_eventspb_model_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -943,7 +1050,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[9]
+	mi := &file_events_eventspb_model_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -956,7 +1063,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{9}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Record) GetPosition() uint64 {
@@ -995,7 +1102,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_events_eventspb_model_proto_msgTypes[10]
+	mi := &file_events_eventspb_model_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1007,7 +1114,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[10]
+	mi := &file_events_eventspb_model_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1020,7 +1127,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{10}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Item) GetKey() string {
@@ -1099,7 +1206,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_events_eventspb_model_proto_msgTypes[11]
+	mi := &file_events_eventspb_model_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1111,7 +1218,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[11]
+	mi := &file_events_eventspb_model_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1124,7 +1231,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{11}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Condition) GetKeyspace() string {
@@ -1265,7 +1372,7 @@ type Put struct {
 
 func (x *Put) Reset() {
 	*x = Put{}
-	mi := &file_events_eventspb_model_proto_msgTypes[12]
+	mi := &file_events_eventspb_model_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1277,7 +1384,7 @@ func (x *Put) String() string {
 func (*Put) ProtoMessage() {}
 
 func (x *Put) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[12]
+	mi := &file_events_eventspb_model_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1290,7 +1397,7 @@ func (x *Put) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Put.ProtoReflect.Descriptor instead.
 func (*Put) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{12}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Put) GetKeyspace() string {
@@ -1389,7 +1496,7 @@ type Timer struct {
 
 func (x *Timer) Reset() {
 	*x = Timer{}
-	mi := &file_events_eventspb_model_proto_msgTypes[13]
+	mi := &file_events_eventspb_model_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1401,7 +1508,7 @@ func (x *Timer) String() string {
 func (*Timer) ProtoMessage() {}
 
 func (x *Timer) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[13]
+	mi := &file_events_eventspb_model_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1414,7 +1521,7 @@ func (x *Timer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timer.ProtoReflect.Descriptor instead.
 func (*Timer) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{13}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Timer) GetUnixMs() int64 {
@@ -1443,7 +1550,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_events_eventspb_model_proto_msgTypes[14]
+	mi := &file_events_eventspb_model_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1562,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[14]
+	mi := &file_events_eventspb_model_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1575,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{14}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Delete) GetKeyspace() string {
@@ -1507,7 +1614,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_events_eventspb_model_proto_msgTypes[15]
+	mi := &file_events_eventspb_model_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1519,7 +1626,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[15]
+	mi := &file_events_eventspb_model_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1532,7 +1639,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{15}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Change) GetKeyspace() string {
@@ -1590,7 +1697,7 @@ type Subscribe struct {
 
 func (x *Subscribe) Reset() {
 	*x = Subscribe{}
-	mi := &file_events_eventspb_model_proto_msgTypes[16]
+	mi := &file_events_eventspb_model_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1602,7 +1709,7 @@ func (x *Subscribe) String() string {
 func (*Subscribe) ProtoMessage() {}
 
 func (x *Subscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[16]
+	mi := &file_events_eventspb_model_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1615,7 +1722,7 @@ func (x *Subscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscribe.ProtoReflect.Descriptor instead.
 func (*Subscribe) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{16}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Subscribe) GetStream() string {
@@ -1709,7 +1816,7 @@ type Unsubscribe struct {
 
 func (x *Unsubscribe) Reset() {
 	*x = Unsubscribe{}
-	mi := &file_events_eventspb_model_proto_msgTypes[17]
+	mi := &file_events_eventspb_model_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1721,7 +1828,7 @@ func (x *Unsubscribe) String() string {
 func (*Unsubscribe) ProtoMessage() {}
 
 func (x *Unsubscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[17]
+	mi := &file_events_eventspb_model_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1734,7 +1841,7 @@ func (x *Unsubscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unsubscribe.ProtoReflect.Descriptor instead.
 func (*Unsubscribe) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{17}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Unsubscribe) GetStream() string {
@@ -1767,7 +1874,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_events_eventspb_model_proto_msgTypes[18]
+	mi := &file_events_eventspb_model_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1779,7 +1886,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[18]
+	mi := &file_events_eventspb_model_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1792,7 +1899,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{18}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Purge) GetQueue() string {
@@ -1837,7 +1944,7 @@ type Redrive struct {
 
 func (x *Redrive) Reset() {
 	*x = Redrive{}
-	mi := &file_events_eventspb_model_proto_msgTypes[19]
+	mi := &file_events_eventspb_model_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1849,7 +1956,7 @@ func (x *Redrive) String() string {
 func (*Redrive) ProtoMessage() {}
 
 func (x *Redrive) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[19]
+	mi := &file_events_eventspb_model_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1862,7 +1969,7 @@ func (x *Redrive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redrive.ProtoReflect.Descriptor instead.
 func (*Redrive) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{19}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Redrive) GetQueue() string {
@@ -1896,7 +2003,7 @@ type Feed struct {
 
 func (x *Feed) Reset() {
 	*x = Feed{}
-	mi := &file_events_eventspb_model_proto_msgTypes[20]
+	mi := &file_events_eventspb_model_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1908,7 +2015,7 @@ func (x *Feed) String() string {
 func (*Feed) ProtoMessage() {}
 
 func (x *Feed) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[20]
+	mi := &file_events_eventspb_model_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1921,7 +2028,7 @@ func (x *Feed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Feed.ProtoReflect.Descriptor instead.
 func (*Feed) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{20}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Feed) GetStream() string {
@@ -1971,7 +2078,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_events_eventspb_model_proto_msgTypes[21]
+	mi := &file_events_eventspb_model_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1983,7 +2090,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[21]
+	mi := &file_events_eventspb_model_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1996,7 +2103,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{21}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Trim) GetStream() string {
@@ -2025,7 +2132,7 @@ type Drop struct {
 
 func (x *Drop) Reset() {
 	*x = Drop{}
-	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	mi := &file_events_eventspb_model_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2037,7 +2144,7 @@ func (x *Drop) String() string {
 func (*Drop) ProtoMessage() {}
 
 func (x *Drop) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	mi := &file_events_eventspb_model_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2050,7 +2157,7 @@ func (x *Drop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drop.ProtoReflect.Descriptor instead.
 func (*Drop) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{22}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Drop) GetQueue() string {
@@ -2085,7 +2192,7 @@ type Forget struct {
 
 func (x *Forget) Reset() {
 	*x = Forget{}
-	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	mi := &file_events_eventspb_model_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2097,7 +2204,7 @@ func (x *Forget) String() string {
 func (*Forget) ProtoMessage() {}
 
 func (x *Forget) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	mi := &file_events_eventspb_model_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2110,7 +2217,7 @@ func (x *Forget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forget.ProtoReflect.Descriptor instead.
 func (*Forget) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{23}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Forget) GetStream() string {
@@ -2147,7 +2254,7 @@ type Referrer struct {
 
 func (x *Referrer) Reset() {
 	*x = Referrer{}
-	mi := &file_events_eventspb_model_proto_msgTypes[24]
+	mi := &file_events_eventspb_model_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2159,7 +2266,7 @@ func (x *Referrer) String() string {
 func (*Referrer) ProtoMessage() {}
 
 func (x *Referrer) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[24]
+	mi := &file_events_eventspb_model_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2172,7 +2279,7 @@ func (x *Referrer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Referrer.ProtoReflect.Descriptor instead.
 func (*Referrer) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{24}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Referrer) GetBlob() string {
@@ -2266,7 +2373,7 @@ type Txn struct {
 
 func (x *Txn) Reset() {
 	*x = Txn{}
-	mi := &file_events_eventspb_model_proto_msgTypes[25]
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2278,7 +2385,7 @@ func (x *Txn) String() string {
 func (*Txn) ProtoMessage() {}
 
 func (x *Txn) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[25]
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2291,7 +2398,7 @@ func (x *Txn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Txn.ProtoReflect.Descriptor instead.
 func (*Txn) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{25}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Txn) GetConditions() []*Condition {
@@ -2457,7 +2564,7 @@ type Bounds struct {
 
 func (x *Bounds) Reset() {
 	*x = Bounds{}
-	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2469,7 +2576,7 @@ func (x *Bounds) String() string {
 func (*Bounds) ProtoMessage() {}
 
 func (x *Bounds) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2482,7 +2589,7 @@ func (x *Bounds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bounds.ProtoReflect.Descriptor instead.
 func (*Bounds) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Bounds) GetDedupMs() int64 {
@@ -2523,7 +2630,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_events_eventspb_model_proto_msgTypes[27]
+	mi := &file_events_eventspb_model_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2535,7 +2642,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[27]
+	mi := &file_events_eventspb_model_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2548,7 +2655,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Outcome) GetReceipts() []*Receipt {
@@ -2599,7 +2706,7 @@ type QueueInfo struct {
 
 func (x *QueueInfo) Reset() {
 	*x = QueueInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[28]
+	mi := &file_events_eventspb_model_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2611,7 +2718,7 @@ func (x *QueueInfo) String() string {
 func (*QueueInfo) ProtoMessage() {}
 
 func (x *QueueInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[28]
+	mi := &file_events_eventspb_model_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2624,7 +2731,7 @@ func (x *QueueInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueInfo.ProtoReflect.Descriptor instead.
 func (*QueueInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{28}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *QueueInfo) GetQueue() string {
@@ -2700,7 +2807,7 @@ type StreamInfo struct {
 
 func (x *StreamInfo) Reset() {
 	*x = StreamInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[29]
+	mi := &file_events_eventspb_model_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2712,7 +2819,7 @@ func (x *StreamInfo) String() string {
 func (*StreamInfo) ProtoMessage() {}
 
 func (x *StreamInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[29]
+	mi := &file_events_eventspb_model_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2725,7 +2832,7 @@ func (x *StreamInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamInfo.ProtoReflect.Descriptor instead.
 func (*StreamInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{29}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *StreamInfo) GetStream() string {
@@ -2782,7 +2889,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	mi := &file_events_eventspb_model_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2794,7 +2901,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	mi := &file_events_eventspb_model_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2807,7 +2914,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Cursor) GetQueue() string {
@@ -2853,7 +2960,7 @@ type Stored struct {
 
 func (x *Stored) Reset() {
 	*x = Stored{}
-	mi := &file_events_eventspb_model_proto_msgTypes[31]
+	mi := &file_events_eventspb_model_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2865,7 +2972,7 @@ func (x *Stored) String() string {
 func (*Stored) ProtoMessage() {}
 
 func (x *Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[31]
+	mi := &file_events_eventspb_model_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2878,7 +2985,7 @@ func (x *Stored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stored.ProtoReflect.Descriptor instead.
 func (*Stored) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{31}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Stored) GetQueue() string {
@@ -2976,7 +3083,7 @@ var File_events_eventspb_model_proto protoreflect.FileDescriptor
 
 const file_events_eventspb_model_proto_rawDesc = "" +
 	"\n" +
-	"\x1bevents/eventspb/model.proto\x12\x0fcovey.events.v1\"\xae\x03\n" +
+	"\x1bevents/eventspb/model.proto\x12\x0fcovey.events.v1\x1a\x1cevents/eventspb/object.proto\"\xe2\x04\n" +
 	"\aMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12!\n" +
@@ -2992,10 +3099,20 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"timeUnixMs\x12\x18\n" +
 	"\abarrier\x18\t \x01(\bR\abarrier\x123\n" +
 	"\x05kafka\x18\xd2\x01 \x01(\v2\x1c.covey.events.v1.KafkaRecordR\x05kafka\x12\x1d\n" +
-	"\ttombstone\x18\xd3\x01 \x01(\bR\ttombstone\x1a=\n" +
+	"\ttombstone\x18\xd3\x01 \x01(\bR\ttombstone\x12/\n" +
+	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\x12\x17\n" +
+	"\x06sha256\x18\xeb\x03 \x01(\fR\x06sha256\x122\n" +
+	"\x05input\x18\xec\x03 \x01(\v2\x1b.covey.events.v1.ObjectNameR\x05input\x124\n" +
+	"\x06output\x18\xed\x03 \x01(\v2\x1b.covey.events.v1.ObjectNameR\x06output\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd1\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"l\n" +
+	"\n" +
+	"ObjectName\x12\x16\n" +
+	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12\x12\n" +
+	"\x04etag\x18\x04 \x01(\tR\x04etag\"\xd1\x01\n" +
 	"\vKafkaRecord\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x10\n" +
@@ -3248,82 +3365,87 @@ func file_events_eventspb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_events_eventspb_model_proto_goTypes = []any{
 	(Verdict)(0),        // 0: covey.events.v1.Verdict
 	(State)(0),          // 1: covey.events.v1.State
 	(*Message)(nil),     // 2: covey.events.v1.Message
-	(*KafkaRecord)(nil), // 3: covey.events.v1.KafkaRecord
-	(*KafkaHeader)(nil), // 4: covey.events.v1.KafkaHeader
-	(*Append)(nil),      // 5: covey.events.v1.Append
-	(*Receipt)(nil),     // 6: covey.events.v1.Receipt
-	(*Lease)(nil),       // 7: covey.events.v1.Lease
-	(*Settle)(nil),      // 8: covey.events.v1.Settle
-	(*Delivery)(nil),    // 9: covey.events.v1.Delivery
-	(*Batch)(nil),       // 10: covey.events.v1.Batch
-	(*Record)(nil),      // 11: covey.events.v1.Record
-	(*Item)(nil),        // 12: covey.events.v1.Item
-	(*Condition)(nil),   // 13: covey.events.v1.Condition
-	(*Put)(nil),         // 14: covey.events.v1.Put
-	(*Timer)(nil),       // 15: covey.events.v1.Timer
-	(*Delete)(nil),      // 16: covey.events.v1.Delete
-	(*Change)(nil),      // 17: covey.events.v1.Change
-	(*Subscribe)(nil),   // 18: covey.events.v1.Subscribe
-	(*Unsubscribe)(nil), // 19: covey.events.v1.Unsubscribe
-	(*Purge)(nil),       // 20: covey.events.v1.Purge
-	(*Redrive)(nil),     // 21: covey.events.v1.Redrive
-	(*Feed)(nil),        // 22: covey.events.v1.Feed
-	(*Trim)(nil),        // 23: covey.events.v1.Trim
-	(*Drop)(nil),        // 24: covey.events.v1.Drop
-	(*Forget)(nil),      // 25: covey.events.v1.Forget
-	(*Referrer)(nil),    // 26: covey.events.v1.Referrer
-	(*Txn)(nil),         // 27: covey.events.v1.Txn
-	(*Bounds)(nil),      // 28: covey.events.v1.Bounds
-	(*Outcome)(nil),     // 29: covey.events.v1.Outcome
-	(*QueueInfo)(nil),   // 30: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),  // 31: covey.events.v1.StreamInfo
-	(*Cursor)(nil),      // 32: covey.events.v1.Cursor
-	(*Stored)(nil),      // 33: covey.events.v1.Stored
-	nil,                 // 34: covey.events.v1.Message.AttributesEntry
-	nil,                 // 35: covey.events.v1.Txn.CauseEntry
+	(*ObjectName)(nil),  // 3: covey.events.v1.ObjectName
+	(*KafkaRecord)(nil), // 4: covey.events.v1.KafkaRecord
+	(*KafkaHeader)(nil), // 5: covey.events.v1.KafkaHeader
+	(*Append)(nil),      // 6: covey.events.v1.Append
+	(*Receipt)(nil),     // 7: covey.events.v1.Receipt
+	(*Lease)(nil),       // 8: covey.events.v1.Lease
+	(*Settle)(nil),      // 9: covey.events.v1.Settle
+	(*Delivery)(nil),    // 10: covey.events.v1.Delivery
+	(*Batch)(nil),       // 11: covey.events.v1.Batch
+	(*Record)(nil),      // 12: covey.events.v1.Record
+	(*Item)(nil),        // 13: covey.events.v1.Item
+	(*Condition)(nil),   // 14: covey.events.v1.Condition
+	(*Put)(nil),         // 15: covey.events.v1.Put
+	(*Timer)(nil),       // 16: covey.events.v1.Timer
+	(*Delete)(nil),      // 17: covey.events.v1.Delete
+	(*Change)(nil),      // 18: covey.events.v1.Change
+	(*Subscribe)(nil),   // 19: covey.events.v1.Subscribe
+	(*Unsubscribe)(nil), // 20: covey.events.v1.Unsubscribe
+	(*Purge)(nil),       // 21: covey.events.v1.Purge
+	(*Redrive)(nil),     // 22: covey.events.v1.Redrive
+	(*Feed)(nil),        // 23: covey.events.v1.Feed
+	(*Trim)(nil),        // 24: covey.events.v1.Trim
+	(*Drop)(nil),        // 25: covey.events.v1.Drop
+	(*Forget)(nil),      // 26: covey.events.v1.Forget
+	(*Referrer)(nil),    // 27: covey.events.v1.Referrer
+	(*Txn)(nil),         // 28: covey.events.v1.Txn
+	(*Bounds)(nil),      // 29: covey.events.v1.Bounds
+	(*Outcome)(nil),     // 30: covey.events.v1.Outcome
+	(*QueueInfo)(nil),   // 31: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),  // 32: covey.events.v1.StreamInfo
+	(*Cursor)(nil),      // 33: covey.events.v1.Cursor
+	(*Stored)(nil),      // 34: covey.events.v1.Stored
+	nil,                 // 35: covey.events.v1.Message.AttributesEntry
+	nil,                 // 36: covey.events.v1.Txn.CauseEntry
+	(*Piece)(nil),       // 37: covey.events.v1.Piece
 }
 var file_events_eventspb_model_proto_depIdxs = []int32{
-	34, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
-	3,  // 1: covey.events.v1.Message.kafka:type_name -> covey.events.v1.KafkaRecord
-	4,  // 2: covey.events.v1.KafkaRecord.headers:type_name -> covey.events.v1.KafkaHeader
-	7,  // 3: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
-	0,  // 4: covey.events.v1.Settle.verdict:type_name -> covey.events.v1.Verdict
-	7,  // 5: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
-	2,  // 6: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
-	9,  // 7: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
-	2,  // 8: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
-	15, // 9: covey.events.v1.Put.timer:type_name -> covey.events.v1.Timer
-	12, // 10: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
-	12, // 11: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
-	13, // 12: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
-	8,  // 13: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
-	14, // 14: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
-	16, // 15: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
-	5,  // 16: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
-	18, // 17: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
-	19, // 18: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
-	20, // 19: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
-	21, // 20: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
-	24, // 21: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
-	25, // 22: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
-	22, // 23: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
-	23, // 24: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
-	35, // 25: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
-	28, // 26: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
-	6,  // 27: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
-	32, // 28: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
-	1,  // 29: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
-	2,  // 30: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
-	31, // [31:31] is the sub-list for method output_type
-	31, // [31:31] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	35, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
+	4,  // 1: covey.events.v1.Message.kafka:type_name -> covey.events.v1.KafkaRecord
+	37, // 2: covey.events.v1.Message.pieces:type_name -> covey.events.v1.Piece
+	3,  // 3: covey.events.v1.Message.input:type_name -> covey.events.v1.ObjectName
+	3,  // 4: covey.events.v1.Message.output:type_name -> covey.events.v1.ObjectName
+	5,  // 5: covey.events.v1.KafkaRecord.headers:type_name -> covey.events.v1.KafkaHeader
+	8,  // 6: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
+	0,  // 7: covey.events.v1.Settle.verdict:type_name -> covey.events.v1.Verdict
+	8,  // 8: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
+	2,  // 9: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
+	10, // 10: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
+	2,  // 11: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
+	16, // 12: covey.events.v1.Put.timer:type_name -> covey.events.v1.Timer
+	13, // 13: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
+	13, // 14: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
+	14, // 15: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
+	9,  // 16: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
+	15, // 17: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
+	17, // 18: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
+	6,  // 19: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
+	19, // 20: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
+	20, // 21: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
+	21, // 22: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
+	22, // 23: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
+	25, // 24: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
+	26, // 25: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
+	23, // 26: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
+	24, // 27: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
+	36, // 28: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
+	29, // 29: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
+	7,  // 30: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
+	33, // 31: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
+	1,  // 32: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
+	2,  // 33: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
+	34, // [34:34] is the sub-list for method output_type
+	34, // [34:34] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_model_proto_init() }
@@ -3331,14 +3453,15 @@ func file_events_eventspb_model_proto_init() {
 	if File_events_eventspb_model_proto != nil {
 		return
 	}
-	file_events_eventspb_model_proto_msgTypes[11].OneofWrappers = []any{
+	file_events_eventspb_object_proto_init()
+	file_events_eventspb_model_proto_msgTypes[12].OneofWrappers = []any{
 		(*Condition_Revision)(nil),
 		(*Condition_Below)(nil),
 		(*Condition_Exists)(nil),
 		(*Condition_Newest)(nil),
 		(*Condition_Fewer)(nil),
 	}
-	file_events_eventspb_model_proto_msgTypes[16].OneofWrappers = []any{
+	file_events_eventspb_model_proto_msgTypes[17].OneofWrappers = []any{
 		(*Subscribe_Now)(nil),
 		(*Subscribe_Position)(nil),
 		(*Subscribe_TimeUnixMs)(nil),
@@ -3349,7 +3472,7 @@ func file_events_eventspb_model_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_model_proto_rawDesc), len(file_events_eventspb_model_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   34,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

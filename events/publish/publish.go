@@ -225,10 +225,10 @@ func (p *Publisher) message(ctx context.Context, e *Event, now time.Time, limit 
 // Payload returns a message's payload, reading it from the blob store if necessary. It
 // returns errdefs.ErrTooLarge for a blob of more than limit bytes.
 func (p *Publisher) Payload(ctx context.Context, m *eventspb.Message, limit int64) ([]byte, error) {
-	if m.GetBlob() == "" {
+	if m.GetBlob() == "" && len(m.GetPieces()) == 0 {
 		return m.GetBody(), nil
 	}
-	if m.GetBlobBytes() > limit {
+	if m.GetBlobBytes() > limit || len(m.GetPieces()) > 0 {
 		return nil, fmt.Errorf("the payload is %w", errdefs.ErrTooLarge)
 	}
 	if err := budget.From(ctx).Take(m.GetBlobBytes()); err != nil {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"strings"
@@ -115,6 +116,11 @@ func (r rules) validateAppend(a *eventspb.Append, l *storepb.Envelope) error {
 	}
 	if b := l.GetBlob(); b != "" && !validDigest(b) {
 		return fmt.Errorf("%.80q is not a hex SHA-256 digest", b)
+	}
+	for _, piece := range l.GetPieces() {
+		if len(piece.GetDigest()) != sha256.Size || a.GetQueue() == "" {
+			return errors.New("a piece needs a SHA-256 digest, and a message in a queue")
+		}
 	}
 	return nil
 }

@@ -108,4 +108,5 @@ func (w *writeTxn) releasePayload(h *storepb.Header) {
 		return
 	}
 	w.releaseBlobs(h.GetBlob())
+	w.releaseBlobs(h.GetPieces()...)
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"encoding/hex"
 	"strings"
 
 	"github.com/covey-dev/covey/events"
@@ -23,6 +24,9 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 		Barrier: l.GetBarrier(), Attempt: 1, DueMs: w.after(a.GetDelayMs()),
 	}
 	h.Bytes = uint64(max(l.GetBlobBytes(), 0))
+	for _, piece := range l.GetPieces() {
+		h.Pieces = append(h.Pieces, hex.EncodeToString(piece.GetDigest()))
+	}
 	list := q.GetWaiting()
 	if a.GetDeadReason() != "" {
 		list = q.GetDead()
@@ -32,6 +36,7 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 	}
 	value := w.pack(h, a.GetMessage())
 	w.retainBlobs(h.GetBlob())
+	w.retainBlobs(h.GetPieces()...)
 	q.Last = w.next(q.GetLast())
 	w.addMessage(list, q.GetLast(), h, value)
 	return w.remember(q.GetId(), a.GetDedup(), &eventspb.Receipt{Seq: q.GetLast(), Id: l.GetId()})

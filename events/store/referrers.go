@@ -72,10 +72,14 @@ func (v *view) referrer(b bucket, key, value []byte, wanted map[string]bool) *ev
 	if h.GetStream() != 0 {
 		h, _ = v.recordAt(h.GetStream(), h.GetPosition())
 	}
-	if !wanted[h.GetBlob()] {
+	blob := h.GetBlob()
+	if i := slices.IndexFunc(h.GetPieces(), func(digest string) bool { return wanted[digest] }); i >= 0 {
+		blob = h.GetPieces()[i]
+	}
+	if !wanted[blob] {
 		return nil
 	}
-	r := &eventspb.Referrer{Blob: h.GetBlob(), Key: h.GetId()}
+	r := &eventspb.Referrer{Blob: blob, Key: h.GetId()}
 	r.Number, _ = cutNumber(rest)
 	if b == records {
 		r.Stream = v.streamOf(id, r.GetNumber())

@@ -65,7 +65,9 @@ func (f *fakeCalls) Lookup(ctx context.Context, app string, ids []string, _ bool
 	return found, nil
 }
 
-func (f *fakeCalls) OpenResponse(_ context.Context, r *dispatch.Result) (io.ReadCloser, error) {
+func (*fakeCalls) MaxPayload(*state.Version) int64 { return 0 }
+
+func (f *fakeCalls) OpenResponse(_ context.Context, _ string, r *dispatch.Result) (io.ReadCloser, error) {
 	return io.NopCloser(bytes.NewReader(r.Body)), nil
 }
 

@@ -103,6 +103,18 @@ func (p Principal) May(scope Action, q permission.Request) error {
 	return p.Allows(scope, state.AppName(q.App))
 }
 
+// MayWriteObject is May for a write to a bucket. Like SQL, a write to a Worker's data bypasses the Worker's
+// own checks, so it needs the deploy scope. A function has permissions instead of scopes.
+func (p Principal) MayWriteObject(q permission.Request, workerData bool) error {
+	if err := p.May(Invoke, q); err != nil {
+		return err
+	}
+	if workerData && !p.IsFunction() {
+		return p.May(Deploy, q)
+	}
+	return nil
+}
+
 // Lists reports whether a listing of an app's resources includes this one. It records nothing.
 func (p Principal) Lists(kind, app, name string) bool {
 	f := p.Function

@@ -119,6 +119,7 @@ func (c *Config) transport(host string) *http.Transport {
 		TLSClientConfig:       c.tlsFor(host),
 		TLSHandshakeTimeout:   c.DialTimeout,
 		ResponseHeaderTimeout: c.ResponseTimeout,
+		ExpectContinueTimeout: c.DialTimeout,
 		// 1,024 callers may each keep one connection to each node.
 		MaxIdleConnsPerHost: 1024,
 		MaxConnsPerHost:     c.MaxConns,

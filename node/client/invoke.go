@@ -108,8 +108,14 @@ func (c *Client) invocation(call *Call) *request {
 		path: functionPath(cmp.Or(call.App, "default"), call.Function, "invocations"),
 		body: func() (io.Reader, error) { return bytes.NewReader(call.Body), nil }, size: int64(len(call.Body)),
 	}
-	if call.Open != nil {
-		req.body = func() (io.Reader, error) { return call.Open() } // the transport closes it
+	if call.Open != nil && call.Size != 0 {
+		req.body = func() (io.Reader, error) {
+			body, err := call.Open() // the transport closes it
+			if err != nil {
+				return nil, &callerError{err: err}
+			}
+			return body, nil
+		}
 		req.size = call.Size
 	}
 	if req.size > confirmAbove {

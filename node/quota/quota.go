@@ -25,6 +25,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 const (
@@ -290,6 +291,23 @@ func (q *Quotas) Room(ctx context.Context, app string, bytes uint64) (done func(
 		return nil, err
 	}
 	return func() { q.finish(app, bytes) }, nil
+}
+
+// Fits returns an error unless an app has room for a payload now. It wraps errdefs.ErrTooLarge if
+// deleting data would not help, and otherwise [events.ErrQuota]. It reserves nothing.
+func (q *Quotas) Fits(ctx context.Context, app string, bytes uint64) error {
+	app = q.accountOf(app)
+	if u := q.usageOf(app, nil); bytes > u.QuotaBytes-min(u.QuotaBytes, u.CodeBytes) {
+		return errdefs.New(errdefs.ErrTooLarge, fmt.Sprintf("the payload has %d bytes, but app %s may store %d, of which its code takes %d; run `covey app limits '%[2]s' --max-storage SIZE`",
+			bytes, app, u.QuotaBytes, u.CodeBytes))
+	}
+	if err := q.reserve(ctx, app, "", bytes); err != nil {
+		return err
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.accountLocked(app).pending -= bytes
+	return nil
 }
 
 // Account implements broker.AccountFunc, with the limit of Room. It answers from the last

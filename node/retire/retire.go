@@ -23,6 +23,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/blob/clusterstore"
@@ -30,6 +32,7 @@ import (
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/errdefs"
@@ -111,17 +114,33 @@ func (r *Retirer) Closed() bool { return r.closed.Load() || r.cfg.Cluster.Stoppi
 // upload may be on this node alone, and no census sees them before the commit. For the same reason, an
 // ephemeral node refuses an object if all the nodes that got one of its pieces are being deleted.
 func (r *Retirer) Admit(txn *eventspb.Txn) error {
-	if r.sealed.Load() && slices.ContainsFunc(txn.GetPuts(), func(p *eventspb.Put) bool { return len(p.GetBlobs()) > 0 }) {
-		return errdefs.New(events.ErrUnavailable, "this node is being deleted; write through another")
+	sealed := r.sealed.Load()
+	if !sealed && !r.cfg.Cluster.Ephemeral() {
+		return nil
 	}
-	for _, put := range txn.GetPuts() {
-		for _, hex := range put.GetBlobs() {
-			if d, err := blob.ParseDigest(blob.DigestPrefix + hex); err == nil && r.cfg.Blobs.Orphaned(d) {
-				return errdefs.New(events.ErrUnavailable, "the nodes that stored this upload were deleted meanwhile; upload it again")
-			}
+	for _, hex := range uploadedBlobs(txn) {
+		if sealed {
+			return errdefs.New(events.ErrUnavailable, "this node is being deleted; write through another")
+		}
+		if d, err := blob.ParseDigest(blob.DigestPrefix + hex); err == nil && r.cfg.Blobs.Orphaned(d) {
+			return errdefs.New(events.ErrUnavailable, "the nodes that stored this upload were deleted meanwhile; upload it again")
 		}
 	}
 	return nil
+}
+
+// uploadedBlobs returns the blobs of a transaction's items, and the pieces of its messages.
+func uploadedBlobs(txn *eventspb.Txn) (digests []string) {
+	for _, put := range txn.GetPuts() {
+		digests = append(digests, put.GetBlobs()...)
+	}
+	for _, a := range txn.GetAppends() {
+		m := new(eventspb.Message)
+		if proto.Unmarshal(a.GetMessage(), m) == nil { // the store refuses the others
+			digests = append(digests, bucket.Digests(m.GetPieces())...)
+		}
+	}
+	return digests
 }
 
 // Follow reports whether this node is leaving, and reopens it if not. Call it when the state changes.

@@ -258,9 +258,7 @@ func (in *payloadFlags) read(cmd *cobra.Command) (body []byte, contentType strin
 	case cmd.Flags().Changed("data"):
 		return []byte(in.data), contentType, nil
 	case in.file != "" && in.file != "-":
-		if contentType == "" && !strings.HasSuffix(in.file, ".json") {
-			contentType = "application/octet-stream"
-		}
+		contentType = in.fileType()
 		body, err = os.ReadFile(in.file)
 		if err != nil {
 			return nil, "", usagef("read event: %w", err)
@@ -273,6 +271,14 @@ func (in *payloadFlags) read(cmd *cobra.Command) (body []byte, contentType strin
 		return nil, "", fmt.Errorf("read event from standard input: %w", err)
 	}
 	return body, contentType, nil
+}
+
+// fileType returns the media type of a payload in a file.
+func (in *payloadFlags) fileType() string {
+	if in.contentType == "" && !strings.HasSuffix(in.file, ".json") {
+		return "application/octet-stream"
+	}
+	return in.contentType
 }
 
 // pairs parses NAME=VALUE items. Later items override earlier ones.

@@ -7,6 +7,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"os"
 	"strings"
 	"time"
 
@@ -79,11 +81,11 @@ func (g invocationCommands) invoke(cmd *cobra.Command, in *invokeFlags, target s
 	if err != nil {
 		return err
 	}
-	body, contentType, err := in.read(cmd)
-	if err != nil {
+	call := &client.Call{App: app, Function: name, Qualifier: qualifier, RequestID: in.requestID, Key: in.key, Logs: in.logs, Execution: in.execution}
+	if err := in.setPayload(cmd, call); err != nil {
 		return err
 	}
-	attributes, err := pairs("--attribute", in.attributes)
+	call.Attributes, err = pairs("--attribute", in.attributes)
 	if err != nil {
 		return err
 	}
@@ -97,10 +99,6 @@ func (g invocationCommands) invoke(cmd *cobra.Command, in *invokeFlags, target s
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, in.timeout)
 		defer cancel()
-	}
-	call := &client.Call{
-		App: app, Function: name, Qualifier: qualifier, Body: body, ContentType: contentType,
-		RequestID: in.requestID, Key: in.key, Attributes: attributes, Logs: in.logs, Execution: in.execution,
 	}
 	if in.async {
 		return g.invokeAsync(ctx, c, call, in)
@@ -127,6 +125,38 @@ func (g invocationCommands) invoke(cmd *cobra.Command, in *invokeFlags, target s
 		return g.showReply(reply, cmp.Or(nodeNames(ctx, c)[reply.Node], reply.Node))
 	}
 	return nil
+}
+
+// streamFileAbove is the size above which a payload is read from its file as it is sent.
+const streamFileAbove = 1 << 20
+
+// setPayload gives a call the payload and its media type.
+func (in *invokeFlags) setPayload(cmd *cobra.Command, call *client.Call) (err error) {
+	info, err := os.Stat(in.file)
+	large := err == nil && info.Mode().IsRegular() && info.Size() > streamFileAbove
+	if !large || in.file == "-" || cmd.Flags().Changed("data") {
+		call.Body, call.ContentType, err = in.read(cmd)
+		return err
+	}
+	call.ContentType = in.fileType()
+	call.Size = info.Size()
+	call.Open = func() (io.ReadCloser, error) { return os.Open(in.file) }
+	return nil
+}
+
+// payloadDigest returns the SHA-256 of a call's payload in hex.
+func payloadDigest(call *client.Call) (string, error) {
+	if call.Open == nil {
+		return fmt.Sprintf("%x", sha256.Sum256(call.Body)), nil
+	}
+	r, err := call.Open()
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = r.Close() }() // read only
+	sum := sha256.New()
+	_, err = io.Copy(sum, r)
+	return fmt.Sprintf("%x", sum.Sum(nil)), err
 }
 
 // showReply prints the call's metadata to standard error.
@@ -169,11 +199,15 @@ func (g invocationCommands) invokeAsync(ctx context.Context, c *client.Client, c
 		executionCommands(g).sayGoesOn(ctx, c, call, err)
 		return err
 	}
+	digest, err := payloadDigest(call)
+	if err != nil {
+		return fmt.Errorf("read the payload of %s again (the call continues): %w", id, err)
+	}
 	done, err := c.WaitInvocation(ctx, call.App, id)
 	if err != nil {
 		return fmt.Errorf("wait for %s (the call continues): %w", id, err)
 	}
-	otherInput := done.InputSHA256 != "" && done.InputSHA256 != fmt.Sprintf("%x", sha256.Sum256(call.Body))
+	otherInput := done.InputSHA256 != "" && done.InputSHA256 != digest
 	if otherInput || done.Function != call.Function {
 		return usagef("the result of %s belongs to an earlier call, with another function or payload; use a new --request-id or --idempotency-key", id)
 	}

@@ -553,6 +553,7 @@ type Envelope struct {
 	Blob          string                 `protobuf:"bytes,6,opt,name=blob,proto3" json:"blob,omitempty"`
 	BlobBytes     int64                  `protobuf:"varint,7,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`
 	Barrier       bool                   `protobuf:"varint,9,opt,name=barrier,proto3" json:"barrier,omitempty"`
+	Pieces        []*eventspb.Piece      `protobuf:"bytes,490,rep,name=pieces,proto3" json:"pieces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -622,6 +623,13 @@ func (x *Envelope) GetBarrier() bool {
 	return false
 }
 
+func (x *Envelope) GetPieces() []*eventspb.Piece {
+	if x != nil {
+		return x.Pieces
+	}
+	return nil
+}
+
 // Header precedes each stored message, so that most operations need not decode it.
 type Header struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -634,8 +642,10 @@ type Header struct {
 	// The size of the encoded message and its blob.
 	Bytes uint64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The blob that the message references, unless a stream record holds the message.
-	Blob    string `protobuf:"bytes,5,opt,name=blob,proto3" json:"blob,omitempty"`
-	Barrier bool   `protobuf:"varint,14,opt,name=barrier,proto3" json:"barrier,omitempty"`
+	Blob string `protobuf:"bytes,5,opt,name=blob,proto3" json:"blob,omitempty"`
+	// The hex SHA-256 of each piece that a queued message references.
+	Pieces  []string `protobuf:"bytes,490,rep,name=pieces,proto3" json:"pieces,omitempty"`
+	Barrier bool     `protobuf:"varint,14,opt,name=barrier,proto3" json:"barrier,omitempty"`
 	// The remaining fields apply only to queued messages.
 	Attempt uint32 `protobuf:"varint,6,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// When the delay ends, on the replicated clock.
@@ -722,6 +732,13 @@ func (x *Header) GetBlob() string {
 		return x.Blob
 	}
 	return ""
+}
+
+func (x *Header) GetPieces() []string {
+	if x != nil {
+		return x.Pieces
+	}
+	return nil
 }
 
 func (x *Header) GetBarrier() bool {
@@ -1057,7 +1074,7 @@ var File_events_store_storepb_disk_proto protoreflect.FileDescriptor
 
 const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\n" +
-	"\x1fevents/store/storepb/disk.proto\x12\x0ecovey.store.v1\x1a\x1bevents/eventspb/model.proto\"\xdd\x01\n" +
+	"\x1fevents/store/storepb/disk.proto\x12\x0ecovey.store.v1\x1a\x1bevents/eventspb/model.proto\x1a\x1cevents/eventspb/object.proto\"\xdd\x01\n" +
 	"\x05State\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x19\n" +
 	"\bclock_ms\x18\x02 \x01(\x03R\aclockMs\x12\x1a\n" +
@@ -1095,14 +1112,15 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x05Owner\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x1a\n" +
-	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\"y\n" +
+	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\"\xaa\x01\n" +
 	"\bEnvelope\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x12\n" +
 	"\x04blob\x18\x06 \x01(\tR\x04blob\x12\x1d\n" +
 	"\n" +
 	"blob_bytes\x18\a \x01(\x03R\tblobBytes\x12\x18\n" +
-	"\abarrier\x18\t \x01(\bR\abarrier\"\xe7\x02\n" +
+	"\abarrier\x18\t \x01(\bR\abarrier\x12/\n" +
+	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\"\x80\x03\n" +
 	"\x06Header\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12(\n" +
@@ -1110,7 +1128,8 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\vaccepted_ms\x18\b \x01(\x03R\n" +
 	"acceptedMs\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12\x12\n" +
-	"\x04blob\x18\x05 \x01(\tR\x04blob\x12\x18\n" +
+	"\x04blob\x18\x05 \x01(\tR\x04blob\x12\x17\n" +
+	"\x06pieces\x18\xea\x03 \x03(\tR\x06pieces\x12\x18\n" +
 	"\abarrier\x18\x0e \x01(\bR\abarrier\x12\x18\n" +
 	"\aattempt\x18\x06 \x01(\rR\aattempt\x12\x15\n" +
 	"\x06due_ms\x18\a \x01(\x03R\x05dueMs\x12\x16\n" +
@@ -1176,22 +1195,24 @@ var file_events_store_storepb_disk_proto_goTypes = []any{
 	(*Item)(nil),             // 10: covey.store.v1.Item
 	(*DedupEntry)(nil),       // 11: covey.store.v1.DedupEntry
 	(*Garbage)(nil),          // 12: covey.store.v1.Garbage
-	(*eventspb.Item)(nil),    // 13: covey.events.v1.Item
-	(*eventspb.Timer)(nil),   // 14: covey.events.v1.Timer
-	(*eventspb.Receipt)(nil), // 15: covey.events.v1.Receipt
+	(*eventspb.Piece)(nil),   // 13: covey.events.v1.Piece
+	(*eventspb.Item)(nil),    // 14: covey.events.v1.Item
+	(*eventspb.Timer)(nil),   // 15: covey.events.v1.Timer
+	(*eventspb.Receipt)(nil), // 16: covey.events.v1.Receipt
 }
 var file_events_store_storepb_disk_proto_depIdxs = []int32{
 	2,  // 0: covey.store.v1.Queue.waiting:type_name -> covey.store.v1.MessageList
 	2,  // 1: covey.store.v1.Queue.dead:type_name -> covey.store.v1.MessageList
-	13, // 2: covey.store.v1.Item.item:type_name -> covey.events.v1.Item
-	14, // 3: covey.store.v1.Item.timer:type_name -> covey.events.v1.Timer
-	15, // 4: covey.store.v1.DedupEntry.receipts:type_name -> covey.events.v1.Receipt
-	0,  // 5: covey.store.v1.Garbage.kind:type_name -> covey.store.v1.Garbage.Kind
-	6,  // [6:6] is the sub-list for method output_type
-	6,  // [6:6] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	13, // 2: covey.store.v1.Envelope.pieces:type_name -> covey.events.v1.Piece
+	14, // 3: covey.store.v1.Item.item:type_name -> covey.events.v1.Item
+	15, // 4: covey.store.v1.Item.timer:type_name -> covey.events.v1.Timer
+	16, // 5: covey.store.v1.DedupEntry.receipts:type_name -> covey.events.v1.Receipt
+	0,  // 6: covey.store.v1.Garbage.kind:type_name -> covey.store.v1.Garbage.Kind
+	7,  // [7:7] is the sub-list for method output_type
+	7,  // [7:7] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_events_store_storepb_disk_proto_init() }

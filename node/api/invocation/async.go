@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -24,14 +25,38 @@ type Async interface {
 	Status(ctx context.Context, app, id string) (*async.Status, error)
 	Lookup(ctx context.Context, app string, ids []string, unfinished bool) ([]*async.Status, error)
 	Resolve(ctx context.Context, f state.FunctionKey, qualifier, earlier string) (*state.Version, error)
-	OpenResponse(ctx context.Context, r *dispatch.Result) (io.ReadCloser, error)
+	MaxPayload(v *state.Version) int64
+	OpenResponse(ctx context.Context, app string, r *dispatch.Result) (io.ReadCloser, error)
 	Cancel(ctx context.Context, app, id string) (overlaps bool, err error)
 	List(ctx context.Context, app string, q async.Query) (calls []async.Status, more bool, err error)
 }
 
 // enqueue stores a call to run asynchronously and returns its id.
 func (in *exchange) enqueue(req *plugins.Call) (string, error) {
-	call := &dispatch.Submission{Call: *req, Dedup: rest.Header(in.r, wire.HeaderIdempotencyKey)}
+	return in.accept(&dispatch.Submission{Call: *req})
+}
+
+// enqueueNative is enqueue for the native API, whose calls may have a streamed payload and an output.
+func (in *exchange) enqueueNative(req *plugins.Call, caller auth.Principal) (string, error) {
+	call := &dispatch.Submission{Call: *req}
+	output, err := outputOf(in.r)
+	if err != nil {
+		return in.id, err
+	}
+	if err := in.s.nameObjects(call, caller, nil, output); err != nil {
+		in.denied = caller
+		return in.id, err
+	}
+	if in.streamBody {
+		call.Stream = &steadyBody{w: in.w, body: in.r.Body, idle: in.s.Bodies.Timeout}
+		call.Size = in.r.ContentLength
+	}
+	return in.accept(call)
+}
+
+// accept applies the request's options to a call, and stores it.
+func (in *exchange) accept(call *dispatch.Submission) (string, error) {
+	call.Dedup = rest.Header(in.r, wire.HeaderIdempotencyKey)
 	call.Once = rest.Header(in.r, wire.HeaderOnce) == "true"
 	if call.Dedup == "" && rest.Header(in.r, wire.HeaderRequestID) == in.id {
 		call.Dedup = "id:" + in.id // a client's retry has the same id
@@ -109,7 +134,9 @@ func (s *Handler) resolveVersion(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	return c.Reply(http.StatusOK, wire.ResolvedVersion{Number: uint64(v.Key.Number), Created: v.Created, Durable: v.Config.GetDurable(), WaitsFor: s.Awaited(v)})
+	return c.Reply(http.StatusOK, wire.ResolvedVersion{
+		Number: uint64(v.Key.Number), Created: v.Created, Durable: v.Config.GetDurable(), MaxPayload: s.Async.MaxPayload(v), WaitsFor: s.Awaited(v),
+	})
 }
 
 // getResult serves GET …/invocations/{id}/result with the function's unmodified
@@ -122,7 +149,8 @@ func (s *Handler) getResult(c *rest.Request) error {
 	if st.Status != dispatch.StatusSucceeded {
 		return rest.Error(http.StatusConflict, wire.CodeConflict, "there is no result: the call is "+st.Status)
 	}
-	body, err := s.Async.OpenResponse(c.R.Context(), &st.Result)
+	rest.SetReadDeadline(c.W, time.Time{}) // its end would cancel a long download
+	body, err := s.Async.OpenResponse(c.R.Context(), string(rest.AppOf(c.R)), &st.Result)
 	if err != nil {
 		return err
 	}
@@ -134,6 +162,7 @@ func (s *Handler) getResult(c *rest.Request) error {
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Content-Length", strconv.FormatInt(st.Bytes, 10))
 	h.Set(wire.HeaderLength, h.Get("Content-Length"))
+	h.Set(wire.HeaderDigest, "sha256:"+st.Digest())
 	c.W.WriteHeader(http.StatusOK)
 	_, _ = io.Copy(c.W, body) // the client detects truncation by Content-Length
 	return nil
@@ -175,10 +204,14 @@ func (s *Handler) listInvocations(c *rest.Request) error {
 }
 
 func invocationToWire(app state.AppName, s *async.Status) wire.Invocation {
+	var output *wire.ObjectRef
+	if to := s.Output; to != nil {
+		output = &wire.ObjectRef{Bucket: to.Bucket, Key: to.Key, ETag: to.ETag}
+	}
 	return wire.Invocation{
 		ID: s.ID, App: string(app), Function: s.Function, Version: s.Version, Status: s.Status, Attempts: s.Attempts, Reason: s.Reason,
 		Accepted: s.Accepted, Next: s.Next, Finished: s.Finished, Node: s.Node, Took: wire.Duration(s.Took),
 		HTTPStatus: s.HTTPStatus, ContentType: s.ContentType, Bytes: s.Bytes, Error: s.Error, Job: s.Job, ExitCode: s.ExitCode,
-		InputSHA256: s.Input,
+		InputSHA256: s.Input, Dropped: s.Dropped, Output: output,
 	}
 }

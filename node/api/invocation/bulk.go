@@ -76,6 +76,9 @@ func (s *Handler) submit(c *rest.Request, in wire.Submissions) (refused []error,
 		call.RequestID = one.ID
 		call.ContentType = cmp.Or(one.ContentType, "application/json")
 		call.Body = one.Body
+		if err := s.nameObjects(call, c.Caller, one.Input, one.Output); err != nil {
+			return nil, err
+		}
 		calls[i] = call
 	}
 	return s.Async.AcceptAll(c.R.Context(), in.Key, calls)
@@ -97,8 +100,6 @@ func checkSubmissions(in wire.Submissions) error {
 			return rest.BadRequest(fmt.Sprintf("the id of call %d is not a request ID", i))
 		case !httpguts.ValidHeaderFieldValue(call.ContentType):
 			return rest.BadRequest(fmt.Sprintf("the content type of call %d is not valid in a header", i))
-		case call.Input != nil || call.Output != nil:
-			return rest.BadRequest("input and output are not implemented")
 		case len(call.Body) > wire.MaxSubmittedBody || total > wire.MaxSubmittedBytes:
 			return rest.Error(http.StatusRequestEntityTooLarge, wire.CodeTooLarge,
 				fmt.Sprintf("a payload may have %d bytes, and all together %d; give a larger one a request of its own", wire.MaxSubmittedBody, wire.MaxSubmittedBytes))

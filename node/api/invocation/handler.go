@@ -152,7 +152,7 @@ type exchange struct {
 	name  state.FunctionName
 	sc    *scratch
 	body  []byte
-	// streamBody leaves the request body unread, for a web app.
+	// streamBody leaves the request body unread, for a web app or a large asynchronous call.
 	streamBody bool
 	// shared means that other apps have the same host or parent domain. path is then the
 	// function's part of the request's path.
@@ -197,19 +197,25 @@ func (in *exchange) callNative() (*plugins.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	req, err := in.newCall(caller)
-	if err != nil {
-		return nil, err
-	}
 	async := rest.Header(r, wire.HeaderAsync) == "true"
+	var qualifier string
 	if r.URL.RawQuery != "" {
 		query, err := rest.ParseQuery(r)
 		if err != nil {
 			return nil, err
 		}
-		req.Qualifier = query.Get("qualifier")
+		qualifier = query.Get("qualifier")
 		async = async || query.Get("async") == "true"
 	}
+	if !async && rest.Header(r, wire.HeaderOutput) != "" {
+		return nil, rest.BadRequest(wire.HeaderOutput + " needs an asynchronous call")
+	}
+	in.streamBody = async && (r.ContentLength < 0 || r.ContentLength > min(streamAbove, in.s.Bodies.Max))
+	req, err := in.newCall(caller)
+	if err != nil {
+		return nil, err
+	}
+	req.Qualifier = qualifier
 	if ms := rest.Header(r, wire.HeaderTimeout); ms != "" {
 		n, err := strconv.ParseInt(ms, 10, 64)
 		if err != nil || n <= 0 {
@@ -230,7 +236,7 @@ func (in *exchange) callNative() (*plugins.Result, error) {
 		return nil, err
 	}
 	if async {
-		in.id, err = in.enqueue(req)
+		in.id, err = in.enqueueNative(req, caller)
 		return nil, err
 	}
 	resp, err := in.invoke(req)

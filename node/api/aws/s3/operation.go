@@ -93,14 +93,10 @@ func (c *call) authorize(op operation) error {
 
 func (c *call) may(scope auth.Action, need permission.Action, bucket, key string) error {
 	q := permission.Request{Kind: "bucket", App: c.at.App, Name: bucket, Key: key, Action: need}
-	if err := c.principal.May(scope, q); err != nil {
-		return err
+	if scope == auth.Invoke {
+		return c.principal.MayWriteObject(q, c.cfg.Buckets.HoldsWorkerData(c.at.App, bucket))
 	}
-	// Like SQL, such a write bypasses the Worker's own checks. A function has permissions instead of scopes.
-	if scope == auth.Invoke && !c.principal.IsFunction() && c.cfg.Buckets.HoldsWorkerData(c.at.App, bucket) {
-		return c.principal.May(auth.Deploy, q)
-	}
-	return nil
+	return c.principal.May(scope, q)
 }
 
 // operations maps routes to the supported operations. A route is a method, a target and

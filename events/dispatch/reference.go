@@ -1,0 +1,277 @@
+package dispatch
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// unusableError says why no attempt can have the object that a call names.
+type unusableError struct{ reason string }
+
+func (e *unusableError) Error() string { return e.reason }
+
+// byReference reports whether a message's payload is in pieces or in an object, and so may be too large for memory.
+func byReference(m *eventspb.Message) bool { return len(m.GetPieces()) > 0 || m.GetInput() != nil }
+
+// load prepares a message's payload. It reads a small one into the message's Body, and adds a large one to b.large.
+func (b *batch) load(ctx context.Context, m *eventspb.Message) error {
+	if !byReference(m) && m.GetOutput() == nil {
+		return b.d.fetch(ctx, m)
+	}
+	if b.kind != events.KindAsync || b.d.cfg.Objects == nil {
+		return &unusableError{"only an asynchronous call can have its payload or its response by reference"}
+	}
+	if err := b.checkBucket("output", m.GetOutput()); err != nil {
+		return err
+	}
+	if !byReference(m) {
+		return b.d.fetch(ctx, m)
+	}
+	data, err := b.findPayload(ctx, m)
+	if err != nil {
+		return err
+	}
+	if data.GetBytes() <= b.d.cfg.MaxBody {
+		m.Body, err = b.readPayload(ctx, data)
+		return err
+	}
+	if b.rule.Check != nil || b.rule.Filter != nil || b.rule.Durable {
+		return &unusableError{fmt.Sprintf("the payload has %d bytes, but a function that is durable or has a schema takes at most %d", data.GetBytes(), b.d.cfg.MaxBody)}
+	}
+	input := new(plugins.Input)
+	for _, p := range data.GetPieces() {
+		input.Pieces = append(input.Pieces, plugins.Piece{Digest: [sha256.Size]byte(p.GetDigest()), Bytes: p.GetBytes()})
+	}
+	if b.large == nil {
+		b.large = map[*eventspb.Message]*plugins.Input{}
+	}
+	b.large[m] = input
+	return nil
+}
+
+// findPayload returns the data that a message refers to. An object's data stays readable until the batch ends.
+func (b *batch) findPayload(ctx context.Context, m *eventspb.Message) (*eventspb.Object, error) {
+	name := m.GetInput()
+	if name == nil {
+		return &eventspb.Object{Bytes: m.GetBlobBytes(), Pieces: m.GetPieces()}, nil
+	}
+	if err := b.checkBucket("input", name); err != nil {
+		return nil, err
+	}
+	o, err := b.d.cfg.Objects.Get(ctx, b.bucketOf(name), name.GetKey())
+	switch {
+	case errors.Is(err, bucket.ErrNotFound), errors.Is(err, events.ErrDeleted):
+		return nil, &unusableError{fmt.Sprintf("its input, %q in bucket %s, does not exist", name.GetKey(), name.GetBucket())}
+	case err != nil:
+		return nil, fmt.Errorf("find the call's input: %w", err)
+	case name.GetEtag() != "" && name.GetEtag() != o.GetEtag():
+		return nil, &unusableError{fmt.Sprintf("its input, %q in bucket %s, has changed: its ETag is now %s", name.GetKey(), name.GetBucket(), o.GetEtag())}
+	}
+	b.onEnd = append(b.onEnd, b.d.cfg.Objects.Pin(b.rule.App, o.Object))
+	return o.Object, nil
+}
+
+// readPayload reads data that fits in memory.
+func (b *batch) readPayload(ctx context.Context, data *eventspb.Object) ([]byte, error) {
+	if err := budget.From(ctx).Take(2 * data.GetBytes()); err != nil { // the call holds an encoded copy
+		return nil, err
+	}
+	r := b.d.cfg.Objects.ReadData(ctx, b.rule.App, data)
+	defer func() { _ = r.Close() }()
+	body := make([]byte, data.GetBytes())
+	if _, err := io.ReadFull(r, body); err != nil {
+		return nil, fmt.Errorf("read event payload: %w", err)
+	}
+	return body, nil
+}
+
+func (b *batch) bucketOf(name *eventspb.ObjectName) bucket.Bucket {
+	return bucket.Bucket{App: b.rule.App, Name: name.GetBucket(), Incarnation: name.GetIncarnation()}
+}
+
+// checkBucket returns an error if the bucket of a call's input or output is known to be deleted. name may be nil.
+func (b *batch) checkBucket(role string, name *eventspb.ObjectName) error {
+	if name == nil || !b.d.cfg.Deleted(b.bucketOf(name).StoredName()) {
+		return nil
+	}
+	return &unusableError{fmt.Sprintf("the bucket %s of its %s was deleted after the call was submitted", name.GetBucket(), role)}
+}
+
+// inputDigest returns the SHA-256 of a message's payload in hex. It returns "" for an object that this node has not read.
+func inputDigest(m *eventspb.Message) string {
+	switch {
+	case len(m.GetSha256()) > 0:
+		return fmt.Sprintf("%x", m.GetSha256())
+	case m.GetInput() != nil && len(m.GetBody()) == 0:
+		return ""
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(m.GetBody()))
+}
+
+// standIn returns what a destination record holds instead of data that is too large, or in an object. name may be nil.
+func standIn(size int64, name *eventspb.ObjectName) []byte {
+	var doc struct {
+		Omitted struct {
+			Bytes  int64  `json:"bytes,omitempty"`
+			Bucket string `json:"bucket,omitempty"`
+			Key    string `json:"key,omitempty"`
+		} `json:"omitted"`
+	}
+	doc.Omitted.Bytes = size
+	doc.Omitted.Bucket = name.GetBucket()
+	doc.Omitted.Key = name.GetKey()
+	text, _ := json.Marshal(doc) // strings and numbers always encode
+	return text
+}
+
+// maxBuffered is the largest streamed response that a batch keeps in memory, unless it needs the bytes themselves.
+const maxBuffered = 256 << 10
+
+// stored is a response that went to the blob store while it arrived.
+type stored struct {
+	// data is nil if dropped is set.
+	data *eventspb.Object
+	// sha256 is the digest of the whole response in hex.
+	sha256 string
+	bytes  int64
+	// output is the write that makes the data the call's output, if it has one.
+	output *eventspb.Put
+	// dropped is the quota's refusal.
+	dropped error
+}
+
+// readResponse reads a call's response into a. The response of a call that has succeeded may have any size if it
+// is stored as a result. An error means that the call has not delivered all of it.
+func (b *batch) readResponse(resp *plugins.Result, a *response, ok bool, to *eventspb.ObjectName) error {
+	storable := ok && b.rule.ResultRetention > 0 && !b.rule.Partial && b.d.cfg.Objects != nil
+	if !storable || resp.Stream == nil && to == nil {
+		body, err := resp.ReadAll(b.d.cfg.MaxBody)
+		if err == nil && b.needsResponse() {
+			a.body = bytes.Clone(body)
+		}
+		return err
+	}
+	var rest io.Reader = bytes.NewReader(resp.Body)
+	if resp.Stream != nil {
+		rest = resp.Stream
+	}
+	if to == nil {
+		limit := min(maxBuffered, b.d.cfg.MaxBody)
+		if b.rule.OnSuccess != nil {
+			limit = b.d.cfg.MaxBody
+		}
+		head, err := io.ReadAll(io.LimitReader(rest, limit+1))
+		if err != nil {
+			return fmt.Errorf("read streamed response: %w", err)
+		}
+		if int64(len(head)) <= limit {
+			a.body = head
+			return nil
+		}
+		rest = io.MultiReader(bytes.NewReader(head), rest)
+	}
+	var err error
+	a.stored, err = b.storeResponse(rest, a.contentType, to)
+	return err
+}
+
+// storeResponse streams a response to the blob store, where it stays until the batch ends. to may be nil.
+func (b *batch) storeResponse(r io.Reader, contentType string, to *eventspb.ObjectName) (*stored, error) {
+	ctx, write := events.BeginWrite(b.storing, b.rule.App)
+	source := &countingReader{r: r}
+	s := new(stored)
+	var err error
+	if to != nil {
+		s.data, s.output, err = b.d.cfg.Objects.Prepare(ctx, b.bucketOf(to), to.GetKey(), source, contentType)
+	} else {
+		sum := sha256.New()
+		s.data, err = b.d.cfg.Objects.WriteData(ctx, io.TeeReader(source, sum))
+		s.sha256 = fmt.Sprintf("%x", sum.Sum(nil))
+	}
+	if err == nil {
+		s.bytes = source.n
+		b.onEnd = append(b.onEnd, write.End)
+		return s, b.checkBucket("output", to)
+	}
+	write.End()
+	if errors.Is(err, events.ErrQuota) {
+		// Let the function finish. A job must not stop half-way because its output has no room.
+		_, _ = io.Copy(io.Discard, source) // source keeps the error
+	}
+	switch {
+	case source.err != nil:
+		return nil, fmt.Errorf("read streamed response: %w", source.err)
+	case errors.Is(err, events.ErrQuota):
+		return &stored{bytes: source.n, dropped: err}, nil
+	}
+	return nil, fmt.Errorf("store function response: %w", err)
+}
+
+// countingReader counts the bytes of a stream, and keeps its first failure.
+type countingReader struct {
+	r   io.Reader
+	n   int64
+	err error
+}
+
+func (c *countingReader) Read(p []byte) (int, error) {
+	if c.err != nil {
+		return 0, errStreamFailed
+	}
+	n, err := c.r.Read(p)
+	c.n += int64(n)
+	if err != nil && err != io.EOF { //nolint:errorlint // a failure that wraps io.EOF is not the end
+		c.err = err
+		return n, errStreamFailed
+	}
+	return n, err
+}
+
+// errStreamFailed hides a stream's failure from the blob store, which could mistake it for the end of the data.
+var errStreamFailed = errors.New("the stream has failed")
+
+// describe completes a result and its write with a stored response.
+func (s *stored) describe(res *Result, put *eventspb.Put, to *eventspb.ObjectName) {
+	res.Bytes = s.bytes
+	pieces := s.data.GetPieces()
+	switch {
+	case s.dropped != nil:
+		res.drop(s.dropped)
+		return
+	case s.output != nil:
+		res.Output = &Output{Bucket: to.GetBucket(), Key: to.GetKey(), ETag: s.data.GetEtag()}
+		return
+	case len(pieces) == 0:
+		res.Body = s.data.GetBody()
+		return
+	case len(pieces) == 1: // earlier builds can read this
+		res.Blob = s.sha256
+	default:
+		res.Pieces = pieces
+		res.SHA256 = s.sha256
+	}
+	put.Blobs = bucket.Digests(pieces)
+	put.BlobBytes = uint64(s.bytes)
+}
+
+// causeOf returns the attributes for the bucket's event about a call's output.
+func causeOf(m *eventspb.Message) map[string]string {
+	cause := map[string]string{events.AttrDepth: depthText(depthOf(m) + 1)}
+	for _, name := range []string{events.AttrTrace, events.AttrCaller} {
+		if value := m.GetAttributes()[name]; value != "" {
+			cause[name] = value
+		}
+	}
+	return cause
+}
