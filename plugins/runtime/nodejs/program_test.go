@@ -53,6 +53,8 @@ func goldens(t *testing.T) map[string]string {
 			RequestID: "r-1", Attempt: 2, Remaining: 1500*time.Millisecond + time.Microsecond, App: "default", Function: "vögel", Version: 300,
 			Node: "node-7", ContentType: "application/json", Trace: "00-4bf9", Depth: 3,
 			Attributes: frame.Attributes{{Name: "http.method", Value: "PUT"}, {Name: "http.method", Value: "GET"}},
+
+			LargeOutput: true, InputFile: "/dev/payloads/a",
 		},
 		"greeting": &frame.Greeting{
 			MinVersion: 1, MaxVersion: 2, Window: 1 << 20, MaxBody: 1 << 33, Agent: "test/1",
