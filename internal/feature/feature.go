@@ -81,7 +81,8 @@ var own = sync.OnceValue(func() *finder { return &finder{features: Known()} })
 // finder looks only into the fields that can lead to a feature, because every event passes it.
 type finder struct {
 	features []string // sorted
-	fields   sync.Map // of each message descriptor
+	// fields and nested cache fieldsOf and nestedOf by message descriptor.
+	fields, nested sync.Map
 }
 
 func (f *finder) used(m proto.Message) []string {
@@ -156,15 +157,39 @@ func (f *finder) reaches(field protoreflect.FieldDescriptor, seen map[protorefle
 // Check returns an error if m has a field or an enum value, at any depth, that this build does not know.
 func Check(m proto.Message) error { return check(m.ProtoReflect()) }
 
-func check(m protoreflect.Message) (err error) {
+func check(m protoreflect.Message) error {
 	if len(m.GetUnknown()) > 0 {
 		return fmt.Errorf("unknown field in %s", m.Descriptor().FullName())
 	}
-	m.Range(func(field protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		err = eachValue(field, v, checkValue)
-		return err == nil
-	})
-	return err
+	// Every event passes here on every replica, and Range would also read each string and number.
+	for _, field := range own().nestedOf(m.Descriptor()) {
+		if !m.Has(field) {
+			continue
+		}
+		if err := eachValue(field, m.Get(field), checkValue); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// nestedOf returns the fields of a message that hold messages or enum values.
+func (f *finder) nestedOf(m protoreflect.MessageDescriptor) (fields []protoreflect.FieldDescriptor) {
+	if cached, ok := f.nested.Load(m); ok {
+		return cached.([]protoreflect.FieldDescriptor)
+	}
+	for i := range m.Fields().Len() {
+		field := m.Fields().Get(i)
+		value := field
+		if field.IsMap() {
+			value = field.MapValue()
+		}
+		if value.Message() != nil || value.Enum() != nil {
+			fields = append(fields, field)
+		}
+	}
+	f.nested.Store(m, fields)
+	return fields
 }
 
 func checkValue(field protoreflect.FieldDescriptor, v protoreflect.Value) error {
