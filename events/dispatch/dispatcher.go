@@ -75,8 +75,8 @@ func (d *Dispatcher) Busy() bool {
 // Run leases and processes messages until ctx is done. It then cancels running calls,
 // hands their messages back, and returns when nothing is in flight.
 func (d *Dispatcher) Run(ctx context.Context) error {
-	var jobs sync.WaitGroup
-	defer jobs.Wait()
+	jobs := newWorkers()
+	defer jobs.wait()
 	defer d.drain()
 	taking, stop := context.WithCancel(ctx)
 	defer stop()
@@ -97,7 +97,7 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 			n := slotsFor(w)
 			d.slots.acquire(n)
 			done := d.pacers.countLeased(w.Queue)
-			jobs.Go(func() {
+			jobs.run(func() {
 				defer done()
 				defer d.slots.release(n)
 				d.work(ctx, w)

@@ -63,6 +63,7 @@ type window struct {
 	// finished counts the calls before the latest that has finished, at finishedAt. It decays within lookAhead.
 	finished   float64
 	finishedAt time.Time
+	group      *group // nil unless finished calls wait for others
 }
 
 // stay says how long a batch may stay on a node that cannot begin it.

@@ -29,7 +29,7 @@ func withGrace(ctx context.Context) (_ context.Context, release func()) {
 func (b *batch) finish(ctx context.Context) {
 	ctx, release := withGrace(ctx)
 	defer release()
-	b.d.settle(ctx, b.queue, b.settlements(ctx))
+	b.d.settleInGroup(ctx, b.queue, b.settlements(ctx))
 }
 
 // settle settles a batch in one transaction. If that is refused, it settles each
