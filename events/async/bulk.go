@@ -3,7 +3,7 @@ package async
 import (
 	"context"
 	"crypto/sha256"
-	"errors"
+	"encoding/binary"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
@@ -93,20 +93,20 @@ func (c *Calls) checkMessage(ctx context.Context, app string, rule *dispatch.Rul
 const releaseRounds = 8
 
 // Release deletes the results and the dead letters of finished calls, and ignores other IDs. It works
-// when the app's quota is full. Only the calls that have failed, or have no result, take a search.
+// when the app's quota is full. A call that has succeeded takes no search.
 func (c *Calls) Release(ctx context.Context, app string, ids []string) error {
 	txn := new(eventspb.Txn)
 	var unsure []string // these may have a dead letter
 	for len(ids) > 0 {
-		found, err := c.Lookup(ctx, app, ids, false)
+		found, err := c.results(ctx, app, ids)
 		if err != nil {
 			return err
 		}
-		for i, s := range found {
-			if s != nil {
+		for i, item := range found {
+			if len(item.GetValue()) > 0 {
 				txn.Deletes = append(txn.Deletes, &eventspb.Delete{Keyspace: dispatch.ResultKeyspace(app), Key: ids[i]})
 			}
-			if s == nil || s.Status == dispatch.StatusFailed {
+			if !dispatch.Succeeded(item) {
 				unsure = append(unsure, ids[i])
 			}
 		}
@@ -153,19 +153,19 @@ type Backlog struct {
 	UsedBytes, QuotaBytes     uint64
 }
 
-// Backlog returns the counts of a function's queue, which are 0 if it does not exist.
-func (c *Calls) Backlog(ctx context.Context, f state.FunctionKey) (Backlog, error) {
-	var b Backlog
-	queue := events.Name(events.KindAsync, string(f.App), string(f.Name))
-	info, err := c.cfg.Inspector.Inspect(ctx, queue)
-	if err != nil && !errors.Is(err, events.ErrNotFound) {
-		return b, fmt.Errorf("count the calls of %s: %w", f, err)
+// Backlog returns the counts of a function's queue, which are 0 if it does not exist. It also announces that
+// a run, which may be unnamed, is about to make so many more calls. Those count as waiting work in the metrics.
+func (c *Calls) Backlog(ctx context.Context, f state.FunctionKey, run string, upcoming uint64) (Backlog, error) {
+	var announced *eventspb.Upcoming
+	if run != "" || upcoming > 0 {
+		sum := sha256.Sum256([]byte(run))
+		announced = &eventspb.Upcoming{Sender: binary.BigEndian.Uint64(sum[:]), Messages: upcoming}
 	}
-	for _, q := range info.GetQueues() {
-		if q.GetQueue() == queue {
-			b = Backlog{Running: q.GetLeased(), Waiting: q.GetReady(), Delayed: q.GetDelayed()}
-		}
+	q, err := c.cfg.Store.Announce(ctx, events.Name(events.KindAsync, string(f.App), string(f.Name)), announced)
+	if err != nil {
+		return Backlog{}, fmt.Errorf("count the calls of %s: %w", f, err)
 	}
+	b := Backlog{Running: q.GetLeased(), Waiting: q.GetReady(), Delayed: q.GetDelayed()}
 	if c.cfg.Storage != nil {
 		b.UsedBytes, b.QuotaBytes = c.cfg.Storage(string(f.App))
 	}

@@ -28,6 +28,8 @@ type Store interface {
 	events.Store
 	// GetMany reads items at once, with an empty Item for a missing one. It returns only the first ones if they are large.
 	GetMany(ctx context.Context, names []*eventspb.ItemName) ([]*eventspb.Item, error)
+	// Announce describes a queue, or returns nil if it does not exist. upcoming may be nil.
+	Announce(ctx context.Context, queue string, upcoming *eventspb.Upcoming) (*eventspb.QueueInfo, error)
 }
 
 // Config holds the dependencies of Calls. All fields except Storage and Invoke are required.

@@ -28,13 +28,9 @@ func (c *Calls) Lookup(ctx context.Context, app string, ids []string, unfinished
 			return nil, err
 		}
 	}
-	names := make([]*eventspb.ItemName, len(ids))
-	for i, id := range ids {
-		names[i] = &eventspb.ItemName{Keyspace: dispatch.ResultKeyspace(app), Key: id}
-	}
-	items, err := c.cfg.Store.GetMany(ctx, names)
+	items, err := c.results(ctx, app, ids)
 	if err != nil {
-		return nil, fmt.Errorf("find results: %w", err)
+		return nil, err
 	}
 	for i, item := range items {
 		if len(item.GetValue()) == 0 {
@@ -47,6 +43,20 @@ func (c *Calls) Lookup(ctx context.Context, app string, ids []string, unfinished
 		found[i] = &Status{ID: ids[i], Result: *r}
 	}
 	return found[:len(items)], nil
+}
+
+// results returns the stored results of the first calls, with an empty item for a missing one.
+func (c *Calls) results(ctx context.Context, app string, ids []string) ([]*eventspb.Item, error) {
+	keyspace := dispatch.ResultKeyspace(app)
+	names := make([]*eventspb.ItemName, len(ids))
+	for i, id := range ids {
+		names[i] = &eventspb.ItemName{Keyspace: keyspace, Key: id}
+	}
+	items, err := c.cfg.Store.GetMany(ctx, names)
+	if err != nil {
+		return nil, fmt.Errorf("find results: %w", err)
+	}
+	return items, nil
 }
 
 // findQueued sets found[i] if the call ids[i] is in a function's queue, or among its dead letters.

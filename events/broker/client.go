@@ -278,6 +278,18 @@ func (c *Client) Inspect(ctx context.Context, prefix string) (*eventspb.InspectR
 	return ask(ctx, c, "inspect events", eventspb.EventsClient.Inspect, &eventspb.InspectRequest{Prefix: prefix}, grpc.MaxCallRecvMsgSize(maxInspection))
 }
 
+// Announce describes one queue, or returns nil if it does not exist. If upcoming is set, the leader notes it for the metrics.
+func (c *Client) Announce(ctx context.Context, queue string, upcoming *eventspb.Upcoming) (*eventspb.QueueInfo, error) {
+	req := &eventspb.InspectRequest{Prefix: queue, Upcoming: upcoming}
+	res, err := ask(ctx, c, "inspect queue", eventspb.EventsClient.Inspect, req, grpc.MaxCallRecvMsgSize(maxInspection))
+	for _, q := range res.GetQueues() {
+		if q.GetQueue() == queue {
+			return q, nil
+		}
+	}
+	return nil, err
+}
+
 // Sizes returns the bytes that an app stores, by queue, stream or keyspace name.
 func (c *Client) Sizes(ctx context.Context, app string) (map[string]uint64, error) {
 	req := &eventspb.InspectRequest{SizesOf: app}

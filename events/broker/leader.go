@@ -58,6 +58,7 @@ type leader struct {
 	deletions *notifier
 	timers    timers
 	turns     turns
+	upcoming  upcoming
 	// recovered is closed once the nodes have reported their leases from earlier terms.
 	recovered chan struct{}
 	// confirmed is a recent time, on the replicated clock, at which a quorum still followed this leader.

@@ -119,6 +119,9 @@ func (d *depthCollector) Collect(ch chan<- prometheus.Metric) {
 		for state, n := range map[string]uint64{"ready": q.GetReady(), "delayed": q.GetDelayed(), "dead": q.GetDead()} {
 			ch <- prometheus.MustNewConstMetric(d.messages, prometheus.GaugeValue, float64(n), label, state)
 		}
+		if n := q.GetUpcoming(); n > 0 {
+			ch <- prometheus.MustNewConstMetric(d.messages, prometheus.GaugeValue, float64(n), label, "upcoming")
+		}
 		age := 0.0
 		if q.GetOldestUnixMs() != 0 {
 			age = float64(max(l.cfg.wall.Now().UnixMilli()-q.GetOldestUnixMs(), 0)) / 1000
@@ -135,10 +138,14 @@ func (l *leader) depths() ([]*eventspb.QueueInfo, bool) {
 	if l == nil {
 		return nil, false
 	}
-	all, err := l.store.Inspect("", l.cfg.clock.Now().UnixMilli())
+	now := l.cfg.clock.Now()
+	all, err := l.store.Inspect("", now.UnixMilli())
 	if err != nil {
 		l.leases.report(err)
 		return nil, false
+	}
+	for _, q := range all.GetQueues() {
+		q.Upcoming = l.upcoming.count(q.GetQueue(), now)
 	}
 	return all.GetQueues(), true
 }

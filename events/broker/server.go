@@ -107,7 +107,12 @@ func (s *server) Range(ctx context.Context, req *eventspb.RangeRequest) (*events
 func (s *server) Inspect(ctx context.Context, req *eventspb.InspectRequest) (*eventspb.InspectResponse, error) {
 	return onLeader(s, func(l *leader) (*eventspb.InspectResponse, error) {
 		if req.GetSizesOf() == "" {
-			return l.inspect(ctx, req.GetPrefix())
+			res, err := l.inspect(ctx, req.GetPrefix())
+			queues := res.GetQueues() // sorted, so an exact match comes first
+			if req.GetUpcoming() != nil && len(queues) > 0 && queues[0].GetQueue() == req.GetPrefix() {
+				l.upcoming.announce(req.GetPrefix(), req.GetUpcoming(), l.cfg.clock.Now())
+			}
+			return res, err
 		}
 		if err := l.proposer.readBarrier(ctx); err != nil {
 			return nil, err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -54,7 +55,7 @@ func (l *leader) getMany(ctx context.Context, req *eventspb.GetRequest) (*events
 	for i, name := range req.GetNames() {
 		keyspaces[i] = name.GetKeyspace()
 	}
-	if err := l.beginRead(ctx, keyspaces...); err != nil { // before the turn, which it would only prolong
+	if err := l.beginRead(ctx, slices.Compact(keyspaces)...); err != nil { // before the turn, which it would only prolong
 		return nil, err
 	}
 	hasTurn, err := l.turns.await(ctx, req)

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/json"
@@ -95,6 +96,13 @@ func ReadResult(item *eventspb.Item) (*Result, error) {
 		return nil, fmt.Errorf("read result %s: %w", item.GetKey(), err)
 	}
 	return r, nil
+}
+
+// Succeeded reports whether a stored result has StatusSucceeded, without decoding the response. item may be empty.
+func Succeeded(item *eventspb.Item) bool {
+	// JSON escapes the quotes within a string, and no object precedes the status.
+	_, status, _ := bytes.Cut(item.GetValue(), []byte(`"status":"`))
+	return bytes.HasPrefix(status, []byte(StatusSucceeded+`"`))
 }
 
 // maxInlineResult is the largest response stored inline. It leaves room for base64 and

@@ -2699,7 +2699,9 @@ type QueueInfo struct {
 	OldestUnixMs int64  `protobuf:"varint,6,opt,name=oldest_unix_ms,json=oldestUnixMs,proto3" json:"oldest_unix_ms,omitempty"`
 	Bytes        uint64 `protobuf:"varint,7,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The last sequence number assigned, even if that message is gone.
-	Newest        uint64 `protobuf:"varint,8,opt,name=newest,proto3" json:"newest,omitempty"`
+	Newest uint64 `protobuf:"varint,8,opt,name=newest,proto3" json:"newest,omitempty"`
+	// The messages that senders have announced. Only the leader's own metrics have it.
+	Upcoming      uint64 `protobuf:"varint,500,opt,name=upcoming,proto3" json:"upcoming,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2786,6 +2788,13 @@ func (x *QueueInfo) GetBytes() uint64 {
 func (x *QueueInfo) GetNewest() uint64 {
 	if x != nil {
 		return x.Newest
+	}
+	return 0
+}
+
+func (x *QueueInfo) GetUpcoming() uint64 {
+	if x != nil {
+		return x.Upcoming
 	}
 	return 0
 }
@@ -3301,7 +3310,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\breceipts\x18\x01 \x03(\v2\x18.covey.events.v1.ReceiptR\breceipts\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05moved\x18\x03 \x01(\x04R\x05moved\x12\x14\n" +
-	"\x05fired\x18\x04 \x03(\tR\x05fired\"\xd1\x01\n" +
+	"\x05fired\x18\x04 \x03(\tR\x05fired\"\xee\x01\n" +
 	"\tQueueInfo\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\x04R\x05ready\x12\x18\n" +
@@ -3310,7 +3319,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x04dead\x18\x05 \x01(\x04R\x04dead\x12$\n" +
 	"\x0eoldest_unix_ms\x18\x06 \x01(\x03R\foldestUnixMs\x12\x14\n" +
 	"\x05bytes\x18\a \x01(\x04R\x05bytes\x12\x16\n" +
-	"\x06newest\x18\b \x01(\x04R\x06newest\"\xaf\x01\n" +
+	"\x06newest\x18\b \x01(\x04R\x06newest\x12\x1b\n" +
+	"\bupcoming\x18\xf4\x03 \x01(\x04R\bupcoming\"\xaf\x01\n" +
 	"\n" +
 	"StreamInfo\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x14\n" +

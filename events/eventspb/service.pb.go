@@ -1242,7 +1242,9 @@ type InspectRequest struct {
 	// Selects queues and streams by name prefix.
 	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// If set, the response holds only the sizes of this app's data.
-	SizesOf       string `protobuf:"bytes,2,opt,name=sizes_of,json=sizesOf,proto3" json:"sizes_of,omitempty"`
+	SizesOf string `protobuf:"bytes,2,opt,name=sizes_of,json=sizesOf,proto3" json:"sizes_of,omitempty"`
+	// Announces messages for the queue whose name is prefix, if it exists. An older leader ignores it.
+	Upcoming      *Upcoming `protobuf:"bytes,500,opt,name=upcoming,proto3" json:"upcoming,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1291,6 +1293,67 @@ func (x *InspectRequest) GetSizesOf() string {
 	return ""
 }
 
+func (x *InspectRequest) GetUpcoming() *Upcoming {
+	if x != nil {
+		return x.Upcoming
+	}
+	return nil
+}
+
+// Upcoming is how many more messages a sender is about to append. They count in the metrics for some
+// seconds, or until the sender's next announcement.
+type Upcoming struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sender        uint64                 `protobuf:"varint,1,opt,name=sender,proto3" json:"sender,omitempty"`
+	Messages      uint64                 `protobuf:"varint,2,opt,name=messages,proto3" json:"messages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Upcoming) Reset() {
+	*x = Upcoming{}
+	mi := &file_events_eventspb_service_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Upcoming) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Upcoming) ProtoMessage() {}
+
+func (x *Upcoming) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_service_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Upcoming.ProtoReflect.Descriptor instead.
+func (*Upcoming) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *Upcoming) GetSender() uint64 {
+	if x != nil {
+		return x.Sender
+	}
+	return 0
+}
+
+func (x *Upcoming) GetMessages() uint64 {
+	if x != nil {
+		return x.Messages
+	}
+	return 0
+}
+
 type InspectResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Queues  []*QueueInfo           `protobuf:"bytes,1,rep,name=queues,proto3" json:"queues,omitempty"`
@@ -1303,7 +1366,7 @@ type InspectResponse struct {
 
 func (x *InspectResponse) Reset() {
 	*x = InspectResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[18]
+	mi := &file_events_eventspb_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1315,7 +1378,7 @@ func (x *InspectResponse) String() string {
 func (*InspectResponse) ProtoMessage() {}
 
 func (x *InspectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[18]
+	mi := &file_events_eventspb_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1328,7 +1391,7 @@ func (x *InspectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectResponse.ProtoReflect.Descriptor instead.
 func (*InspectResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{18}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *InspectResponse) GetQueues() []*QueueInfo {
@@ -1369,7 +1432,7 @@ type BrowseRequest struct {
 
 func (x *BrowseRequest) Reset() {
 	*x = BrowseRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[19]
+	mi := &file_events_eventspb_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1381,7 +1444,7 @@ func (x *BrowseRequest) String() string {
 func (*BrowseRequest) ProtoMessage() {}
 
 func (x *BrowseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[19]
+	mi := &file_events_eventspb_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1394,7 +1457,7 @@ func (x *BrowseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrowseRequest.ProtoReflect.Descriptor instead.
 func (*BrowseRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{19}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *BrowseRequest) GetQueue() string {
@@ -1449,7 +1512,7 @@ type BrowseResponse struct {
 
 func (x *BrowseResponse) Reset() {
 	*x = BrowseResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[20]
+	mi := &file_events_eventspb_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1461,7 +1524,7 @@ func (x *BrowseResponse) String() string {
 func (*BrowseResponse) ProtoMessage() {}
 
 func (x *BrowseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[20]
+	mi := &file_events_eventspb_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1474,7 +1537,7 @@ func (x *BrowseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrowseResponse.ProtoReflect.Descriptor instead.
 func (*BrowseResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{20}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BrowseResponse) GetMessages() []*Stored {
@@ -1502,7 +1565,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[21]
+	mi := &file_events_eventspb_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1514,7 +1577,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[21]
+	mi := &file_events_eventspb_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1527,7 +1590,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{21}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CancelRequest) GetId() string {
@@ -1554,7 +1617,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[22]
+	mi := &file_events_eventspb_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1566,7 +1629,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[22]
+	mi := &file_events_eventspb_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1579,7 +1642,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{22}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CancelResponse) GetMessage() *Stored {
@@ -1599,7 +1662,7 @@ type HoldingRequest struct {
 
 func (x *HoldingRequest) Reset() {
 	*x = HoldingRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[23]
+	mi := &file_events_eventspb_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1611,7 +1674,7 @@ func (x *HoldingRequest) String() string {
 func (*HoldingRequest) ProtoMessage() {}
 
 func (x *HoldingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[23]
+	mi := &file_events_eventspb_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1624,7 +1687,7 @@ func (x *HoldingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldingRequest.ProtoReflect.Descriptor instead.
 func (*HoldingRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{23}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *HoldingRequest) GetTerm() uint64 {
@@ -1645,7 +1708,7 @@ type HoldingResponse struct {
 
 func (x *HoldingResponse) Reset() {
 	*x = HoldingResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	mi := &file_events_eventspb_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1657,7 +1720,7 @@ func (x *HoldingResponse) String() string {
 func (*HoldingResponse) ProtoMessage() {}
 
 func (x *HoldingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	mi := &file_events_eventspb_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1670,7 +1733,7 @@ func (x *HoldingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldingResponse.ProtoReflect.Descriptor instead.
 func (*HoldingResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{24}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HoldingResponse) GetHeld() []*Held {
@@ -1699,7 +1762,7 @@ type Held struct {
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	mi := &file_events_eventspb_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1711,7 +1774,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	mi := &file_events_eventspb_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1724,7 +1787,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{25}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Held) GetLease() *Lease {
@@ -1751,7 +1814,7 @@ type BlobsRequest struct {
 
 func (x *BlobsRequest) Reset() {
 	*x = BlobsRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	mi := &file_events_eventspb_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1763,7 +1826,7 @@ func (x *BlobsRequest) String() string {
 func (*BlobsRequest) ProtoMessage() {}
 
 func (x *BlobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	mi := &file_events_eventspb_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1776,7 +1839,7 @@ func (x *BlobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsRequest.ProtoReflect.Descriptor instead.
 func (*BlobsRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{26}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BlobsRequest) GetAfter() string {
@@ -1796,7 +1859,7 @@ type BlobsResponse struct {
 
 func (x *BlobsResponse) Reset() {
 	*x = BlobsResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[27]
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1808,7 +1871,7 @@ func (x *BlobsResponse) String() string {
 func (*BlobsResponse) ProtoMessage() {}
 
 func (x *BlobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[27]
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1821,7 +1884,7 @@ func (x *BlobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsResponse.ProtoReflect.Descriptor instead.
 func (*BlobsResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{27}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BlobsResponse) GetDigests() []string {
@@ -1843,7 +1906,7 @@ type ReferrersRequest struct {
 
 func (x *ReferrersRequest) Reset() {
 	*x = ReferrersRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	mi := &file_events_eventspb_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1855,7 +1918,7 @@ func (x *ReferrersRequest) String() string {
 func (*ReferrersRequest) ProtoMessage() {}
 
 func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	mi := &file_events_eventspb_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1868,7 +1931,7 @@ func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferrersRequest.ProtoReflect.Descriptor instead.
 func (*ReferrersRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReferrersRequest) GetBlobs() []string {
@@ -1896,7 +1959,7 @@ type ReferrersResponse struct {
 
 func (x *ReferrersResponse) Reset() {
 	*x = ReferrersResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[29]
+	mi := &file_events_eventspb_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1908,7 +1971,7 @@ func (x *ReferrersResponse) String() string {
 func (*ReferrersResponse) ProtoMessage() {}
 
 func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[29]
+	mi := &file_events_eventspb_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1921,7 +1984,7 @@ func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferrersResponse.ProtoReflect.Descriptor instead.
 func (*ReferrersResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{29}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReferrersResponse) GetReferrers() []*Referrer {
@@ -1946,7 +2009,7 @@ type CopyRequest struct {
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[30]
+	mi := &file_events_eventspb_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1958,7 +2021,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[30]
+	mi := &file_events_eventspb_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1971,7 +2034,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{30}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{31}
 }
 
 type CopyResponse struct {
@@ -1983,7 +2046,7 @@ type CopyResponse struct {
 
 func (x *CopyResponse) Reset() {
 	*x = CopyResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[31]
+	mi := &file_events_eventspb_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1995,7 +2058,7 @@ func (x *CopyResponse) String() string {
 func (*CopyResponse) ProtoMessage() {}
 
 func (x *CopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[31]
+	mi := &file_events_eventspb_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2008,7 +2071,7 @@ func (x *CopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyResponse.ProtoReflect.Descriptor instead.
 func (*CopyResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{31}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CopyResponse) GetData() []byte {
@@ -2107,10 +2170,14 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x05total\x18\x03 \x01(\x04R\x05total\x12\x1f\n" +
 	"\vtotal_bytes\x18\x04 \x01(\x04R\n" +
 	"totalBytes\x12)\n" +
-	"\x10witness_revision\x18\x05 \x01(\x04R\x0fwitnessRevision\"C\n" +
+	"\x10witness_revision\x18\x05 \x01(\x04R\x0fwitnessRevision\"{\n" +
 	"\x0eInspectRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x19\n" +
-	"\bsizes_of\x18\x02 \x01(\tR\asizesOf\"\xf9\x01\n" +
+	"\bsizes_of\x18\x02 \x01(\tR\asizesOf\x126\n" +
+	"\bupcoming\x18\xf4\x03 \x01(\v2\x19.covey.events.v1.UpcomingR\bupcoming\">\n" +
+	"\bUpcoming\x12\x16\n" +
+	"\x06sender\x18\x01 \x01(\x04R\x06sender\x12\x1a\n" +
+	"\bmessages\x18\x02 \x01(\x04R\bmessages\"\xf9\x01\n" +
 	"\x0fInspectResponse\x122\n" +
 	"\x06queues\x18\x01 \x03(\v2\x1a.covey.events.v1.QueueInfoR\x06queues\x125\n" +
 	"\astreams\x18\x02 \x03(\v2\x1b.covey.events.v1.StreamInfoR\astreams\x12A\n" +
@@ -2192,7 +2259,7 @@ func file_events_eventspb_service_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_events_eventspb_service_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.events.v1.RefusalCode
 	(*CommitRequest)(nil),     // 1: covey.events.v1.CommitRequest
@@ -2213,91 +2280,93 @@ var file_events_eventspb_service_proto_goTypes = []any{
 	(*RangeRequest)(nil),      // 16: covey.events.v1.RangeRequest
 	(*RangeResponse)(nil),     // 17: covey.events.v1.RangeResponse
 	(*InspectRequest)(nil),    // 18: covey.events.v1.InspectRequest
-	(*InspectResponse)(nil),   // 19: covey.events.v1.InspectResponse
-	(*BrowseRequest)(nil),     // 20: covey.events.v1.BrowseRequest
-	(*BrowseResponse)(nil),    // 21: covey.events.v1.BrowseResponse
-	(*CancelRequest)(nil),     // 22: covey.events.v1.CancelRequest
-	(*CancelResponse)(nil),    // 23: covey.events.v1.CancelResponse
-	(*HoldingRequest)(nil),    // 24: covey.events.v1.HoldingRequest
-	(*HoldingResponse)(nil),   // 25: covey.events.v1.HoldingResponse
-	(*Held)(nil),              // 26: covey.events.v1.Held
-	(*BlobsRequest)(nil),      // 27: covey.events.v1.BlobsRequest
-	(*BlobsResponse)(nil),     // 28: covey.events.v1.BlobsResponse
-	(*ReferrersRequest)(nil),  // 29: covey.events.v1.ReferrersRequest
-	(*ReferrersResponse)(nil), // 30: covey.events.v1.ReferrersResponse
-	(*CopyRequest)(nil),       // 31: covey.events.v1.CopyRequest
-	(*CopyResponse)(nil),      // 32: covey.events.v1.CopyResponse
-	nil,                       // 33: covey.events.v1.LeaseRequest.HoldEntry
-	nil,                       // 34: covey.events.v1.InspectResponse.SizesEntry
-	(*Txn)(nil),               // 35: covey.events.v1.Txn
-	(*Outcome)(nil),           // 36: covey.events.v1.Outcome
-	(*Item)(nil),              // 37: covey.events.v1.Item
-	(*Batch)(nil),             // 38: covey.events.v1.Batch
-	(*Lease)(nil),             // 39: covey.events.v1.Lease
-	(*Record)(nil),            // 40: covey.events.v1.Record
-	(*QueueInfo)(nil),         // 41: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),        // 42: covey.events.v1.StreamInfo
-	(*Stored)(nil),            // 43: covey.events.v1.Stored
-	(*Referrer)(nil),          // 44: covey.events.v1.Referrer
+	(*Upcoming)(nil),          // 19: covey.events.v1.Upcoming
+	(*InspectResponse)(nil),   // 20: covey.events.v1.InspectResponse
+	(*BrowseRequest)(nil),     // 21: covey.events.v1.BrowseRequest
+	(*BrowseResponse)(nil),    // 22: covey.events.v1.BrowseResponse
+	(*CancelRequest)(nil),     // 23: covey.events.v1.CancelRequest
+	(*CancelResponse)(nil),    // 24: covey.events.v1.CancelResponse
+	(*HoldingRequest)(nil),    // 25: covey.events.v1.HoldingRequest
+	(*HoldingResponse)(nil),   // 26: covey.events.v1.HoldingResponse
+	(*Held)(nil),              // 27: covey.events.v1.Held
+	(*BlobsRequest)(nil),      // 28: covey.events.v1.BlobsRequest
+	(*BlobsResponse)(nil),     // 29: covey.events.v1.BlobsResponse
+	(*ReferrersRequest)(nil),  // 30: covey.events.v1.ReferrersRequest
+	(*ReferrersResponse)(nil), // 31: covey.events.v1.ReferrersResponse
+	(*CopyRequest)(nil),       // 32: covey.events.v1.CopyRequest
+	(*CopyResponse)(nil),      // 33: covey.events.v1.CopyResponse
+	nil,                       // 34: covey.events.v1.LeaseRequest.HoldEntry
+	nil,                       // 35: covey.events.v1.InspectResponse.SizesEntry
+	(*Txn)(nil),               // 36: covey.events.v1.Txn
+	(*Outcome)(nil),           // 37: covey.events.v1.Outcome
+	(*Item)(nil),              // 38: covey.events.v1.Item
+	(*Batch)(nil),             // 39: covey.events.v1.Batch
+	(*Lease)(nil),             // 40: covey.events.v1.Lease
+	(*Record)(nil),            // 41: covey.events.v1.Record
+	(*QueueInfo)(nil),         // 42: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),        // 43: covey.events.v1.StreamInfo
+	(*Stored)(nil),            // 44: covey.events.v1.Stored
+	(*Referrer)(nil),          // 45: covey.events.v1.Referrer
 }
 var file_events_eventspb_service_proto_depIdxs = []int32{
-	35, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
+	36, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
 	3,  // 1: covey.events.v1.CommitResponse.results:type_name -> covey.events.v1.TxnResult
-	36, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
+	37, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
 	4,  // 3: covey.events.v1.TxnResult.refusal:type_name -> covey.events.v1.Refusal
 	0,  // 4: covey.events.v1.Refusal.code:type_name -> covey.events.v1.RefusalCode
-	37, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
-	33, // 6: covey.events.v1.LeaseRequest.hold:type_name -> covey.events.v1.LeaseRequest.HoldEntry
-	38, // 7: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
-	39, // 8: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
-	39, // 9: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
-	39, // 10: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
-	40, // 11: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
+	38, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
+	34, // 6: covey.events.v1.LeaseRequest.hold:type_name -> covey.events.v1.LeaseRequest.HoldEntry
+	39, // 7: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
+	40, // 8: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
+	40, // 9: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
+	40, // 10: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
+	41, // 11: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
 	14, // 12: covey.events.v1.GetRequest.names:type_name -> covey.events.v1.ItemName
-	37, // 13: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
-	37, // 14: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
-	37, // 15: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
-	41, // 16: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
-	42, // 17: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
-	34, // 18: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
-	43, // 19: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
-	43, // 20: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
-	26, // 21: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
-	39, // 22: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
-	44, // 23: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
-	1,  // 24: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
-	5,  // 25: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
-	7,  // 26: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
-	9,  // 27: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
-	11, // 28: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
-	12, // 29: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
-	16, // 30: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
-	18, // 31: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
-	20, // 32: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
-	22, // 33: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
-	24, // 34: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
-	27, // 35: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
-	29, // 36: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
-	31, // 37: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
-	2,  // 38: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
-	6,  // 39: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
-	8,  // 40: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
-	10, // 41: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
-	15, // 42: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
-	13, // 43: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
-	17, // 44: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
-	19, // 45: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
-	21, // 46: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
-	23, // 47: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
-	25, // 48: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
-	28, // 49: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
-	30, // 50: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
-	32, // 51: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
-	38, // [38:52] is the sub-list for method output_type
-	24, // [24:38] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	38, // 13: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
+	38, // 14: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
+	38, // 15: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
+	19, // 16: covey.events.v1.InspectRequest.upcoming:type_name -> covey.events.v1.Upcoming
+	42, // 17: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
+	43, // 18: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
+	35, // 19: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
+	44, // 20: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
+	44, // 21: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
+	27, // 22: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
+	40, // 23: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
+	45, // 24: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
+	1,  // 25: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
+	5,  // 26: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
+	7,  // 27: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
+	9,  // 28: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
+	11, // 29: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
+	12, // 30: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
+	16, // 31: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
+	18, // 32: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
+	21, // 33: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
+	23, // 34: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
+	25, // 35: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
+	28, // 36: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
+	30, // 37: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
+	32, // 38: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
+	2,  // 39: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
+	6,  // 40: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
+	8,  // 41: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
+	10, // 42: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
+	15, // 43: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
+	13, // 44: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
+	17, // 45: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
+	20, // 46: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
+	22, // 47: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
+	24, // 48: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
+	26, // 49: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
+	29, // 50: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
+	31, // 51: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
+	33, // 52: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
+	39, // [39:53] is the sub-list for method output_type
+	25, // [25:39] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_service_proto_init() }
@@ -2316,7 +2385,7 @@ func file_events_eventspb_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_service_proto_rawDesc), len(file_events_eventspb_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   34,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -157,8 +157,12 @@ func (st *Store) Item(keyspace, key string) (found *eventspb.Item, err error) {
 func (st *Store) Items(names []*eventspb.ItemName) (found []*eventspb.Item, err error) {
 	err = st.read(func(v *view) {
 		size := 0
-		for _, name := range names {
-			item := v.item(v.keyspace(name.GetKeyspace()).GetId(), name.GetKey()).GetItem()
+		var keyspace uint64
+		for i, name := range names {
+			if i == 0 || name.GetKeyspace() != names[i-1].GetKeyspace() {
+				keyspace = v.keyspace(name.GetKeyspace()).GetId()
+			}
+			item := v.item(keyspace, name.GetKey()).GetItem()
 			if item == nil {
 				item = &eventspb.Item{}
 			}

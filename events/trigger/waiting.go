@@ -28,12 +28,12 @@ func awaitsNode(view *state.View, t *clusterpb.Trigger) bool {
 	return !slices.ContainsFunc(versions, func(v *state.Version) bool { return v == nil || !view.Awaits(v.Config, anyNode) })
 }
 
-// DueCalls returns how many calls it takes to process the ready and leased messages of queues. It attributes
-// them to the version that each queue calls by default, and leaves out paused triggers.
+// DueCalls returns how many calls it takes to process the ready, leased and announced messages of queues. It
+// attributes them to the version that each queue calls by default, and leaves out paused triggers.
 func (b *Bindings) DueCalls(view *state.View, queues []*eventspb.QueueInfo) map[state.VersionKey]uint64 {
 	calls := map[state.VersionKey]uint64{}
 	for _, q := range queues {
-		messages := q.GetReady() + q.GetLeased()
+		messages := q.GetReady() + q.GetLeased() + q.GetUpcoming()
 		if messages == 0 {
 			continue
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/node/api/invocation"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -22,6 +23,8 @@ import (
 
 // fakeCalls records accepted calls and completes them immediately by echoing the event.
 type fakeCalls struct {
+	invocation.Bulk // package node tests it
+
 	mu       sync.Mutex
 	accepted []dispatch.Submission // guarded by mu
 	refuse   error

@@ -24,7 +24,7 @@ const (
 // WorkMetrics returns a collector for each function's waiting work. Only the events leader reports it.
 func (in *Inspector) WorkMetrics() prometheus.Collector {
 	work := prometheus.NewDesc("covey_waiting_work_cpu_seconds",
-		"Estimated CPU time of a function's asynchronous calls and events that are due or running. Reported by the events leader.", []string{"function"}, nil)
+		"Estimated CPU time of a function's asynchronous calls and events that are announced, due or running. Reported by the events leader.", []string{"function"}, nil)
 	return prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
 		queues, leads := in.cfg.Events.Depths()
 		if !leads {

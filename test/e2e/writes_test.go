@@ -64,6 +64,7 @@ func dataWrites() []write {
 		{"POST ~/triggers/{trigger}/replay", "", `{"from":"all"}`, "", never},
 		{"POST ~/functions/{name}/invocations", "", "$N$HUGE", asynchronous, atStorage},
 		{"POST ~/functions/{name}/invocations", "~/functions/durable/invocations", `"$N$HUGE"`, asynchronous, atStorage},
+		{"POST ~/functions/{name}/submissions", "", `{"key":"$N","calls":[{"id":"a$N","body":"$LONG"},{"id":"b$N","body":"$LONG"}]}`, "", atStorage},
 		{"POST /2015-03-31/functions/{name}/invocations", "/2015-03-31/functions/{app}:function:f/invocations", `"$N$HUGE"`, "X-Amz-Invocation-Type: Event", atStorage},
 		{"sqs SendMessage", "", `{` + queueJSON + `,"MessageBody":"$N$HUGE"}`, "", atStorage},
 		{"sqs SendMessageBatch", "", `{` + queueJSON + `,"Entries":[{"Id":"a","MessageBody":"$N$HUGE"}]}`, "", atStorage},
@@ -87,7 +88,7 @@ func unrepeated() []string {
 		// These store nothing.
 		"POST ~/plan", "POST ~/missing-code", "POST ~/connections/{connection}/test", "POST ~/connections/{connection}/clear",
 		"POST ~/functions/{name}/restart", "POST ~/backlog/{waiting}/{queue}/purge", "sqs PurgeQueue", "sqs UntagQueue",
-		"POST ~/functions/{name}/inspection", "POST ~/invocations/lookup", "POST ~/tables/{table}/import/check",
+		"POST ~/functions/{name}/inspection", "POST ~/invocations/lookup", "POST ~/invocations/release", "POST ~/tables/{table}/import/check",
 		// These change something that already counts, within a fixed size.
 		"POST ~/sources/{kind}/{source}/receive", "POST ~/sources/{kind}/{source}/settle", "POST ~/backlog/{waiting}/{queue}/redrive",
 		"POST ~/connections/{connection}/pause", "POST ~/connections/{connection}/resume", "PUT /v1/domains/{domain}/certificate",

@@ -24,7 +24,7 @@ import (
 type Bulk interface {
 	AcceptAll(ctx context.Context, key string, calls []*dispatch.Submission) (refused []error, err error)
 	Release(ctx context.Context, app string, ids []string) error
-	Backlog(ctx context.Context, f state.FunctionKey) (async.Backlog, error)
+	Backlog(ctx context.Context, f state.FunctionKey, run string, upcoming uint64) (async.Backlog, error)
 }
 
 // maxRefusal limits the reason for refusing one call, which may quote its payload.
@@ -157,7 +157,11 @@ func (s *Handler) backlog(c *rest.Request, in wire.InvocationLookup) (*wire.Call
 	if in.Function == "" {
 		return nil, nil
 	}
-	b, err := s.Async.Backlog(c.R.Context(), state.FunctionKey{App: rest.AppOf(c.R), Name: state.FunctionName(in.Function)})
+	if in.Upcoming < 0 {
+		return nil, rest.BadRequest("upcoming must not be negative")
+	}
+	f := state.FunctionKey{App: rest.AppOf(c.R), Name: state.FunctionName(in.Function)}
+	b, err := s.Async.Backlog(c.R.Context(), f, in.Run, uint64(in.Upcoming))
 	if err != nil {
 		return nil, err
 	}
