@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
@@ -14,7 +16,7 @@ const (
 	groupFor = lookAhead / 10
 	// minLine is how many calls must wait on the node. With fewer, it may soon need the next leases.
 	minLine = 8
-	// maxGroup and maxGroupedBytes, which limits each member's items, keep a group within events.MaxTxnBytes.
+	// maxGroup and maxGroupedBytes, which limits each member's result, keep a group within events.MaxTxnBytes.
 	maxGroup, maxGroupedBytes = 64, 4 << 10
 )
 
@@ -46,18 +48,13 @@ func (d *Dispatcher) settleInGroup(ctx context.Context, queue string, all []sett
 	}
 }
 
-// groupable reports whether c is small, and no other message waits for it.
+// groupable reports whether c writes at most a small result, and no other message waits for it.
+// An output needs a transaction of its own, which names the cause of its event.
 func (c *settlement) groupable() bool {
-	size := 0
-	for _, put := range c.puts {
-		size += len(put.GetKey()) + len(put.GetValue())
-		if len(put.GetBlobs()) > 0 {
-			return false
-		}
-	}
 	done := c.settle.GetVerdict() == eventspb.Verdict_VERDICT_DONE
 	independent := c.key == "" && len(c.appends) == 0
-	return done && independent && size <= maxGroupedBytes
+	small := len(c.puts) == 0 || len(c.puts) == 1 && proto.Size(c.puts[0]) <= maxGroupedBytes
+	return done && independent && small
 }
 
 // joinGroup adds c to its queue's open group, or opens one. It returns nil if c should commit alone.
