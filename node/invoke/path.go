@@ -211,6 +211,20 @@ func (p *Path) run(ctx context.Context, r *run) (*plugins.Result, error) {
 	if r.saturated && errors.Is(err, dispatch.ErrSaturated) || r.waitsForMachine(err) {
 		return nil, err // the event only waits longer, which is not a failed call
 	}
+	if resp != nil && resp.Stream != nil && !r.call.Synchronous() {
+		r.reportAfterStream(ctx, resp)
+		return resp, err
+	}
+	r.report(ctx, resp, err)
+	if err != nil {
+		p.delayRefusal(ctx, &r.call, err)
+	}
+	return resp, err
+}
+
+// report adds a finished invocation to the records, the counters and the trace.
+func (r *run) report(ctx context.Context, resp *plugins.Result, err error) {
+	p := r.path
 	rec := r.record(resp, err)
 	rec.Disconnected = r.call.Synchronous() && ctx.Err() != nil
 	r.endSpan(&rec, resp, err)
@@ -223,10 +237,6 @@ func (p *Path) run(ctx context.Context, r *run) (*plugins.Result, error) {
 		}
 	}
 	p.cfg.Records.Add(rec)
-	if err != nil {
-		p.delayRefusal(ctx, &r.call, err)
-	}
-	return resp, err
 }
 
 // delayRefusal slows down callers that ignore Retry-After. A refusal costs about as
@@ -261,6 +271,8 @@ type run struct {
 	shed      bool // see scheduler.Query.Shed
 	// lastLines is the LogTail of an event's last attempt, if that ended with an error instead of a result.
 	lastLines []byte
+	// streamed is the size of an event's streamed output.
+	streamed int64
 	// shareWait is nil until the call has had to wait for a share.
 	shareWait *shareWait
 
@@ -468,7 +480,7 @@ func (r *run) record(resp *plugins.Result, err error) wire.Record {
 		rec.Error = fmt.Sprintf("%s %s returned %d %s", rec.Method, rec.Path, rec.Status, http.StatusText(rec.Status))
 	}
 	if resp != nil {
-		rec.BytesOut = int64(len(resp.Body))
+		rec.BytesOut = int64(len(resp.Body)) + r.streamed
 		rec.Usage = wire.Usage{
 			Billed: wire.Duration(resp.Usage.Billed), Init: wire.Duration(resp.Usage.Init), CPU: wire.Duration(resp.Usage.CPU),
 			MemoryLimit: resp.Usage.MemoryLimit, MemoryPeak: resp.Usage.MemoryPeak,

@@ -1,0 +1,37 @@
+package invoke
+
+import (
+	"io"
+	"strings"
+	"testing"
+	"testing/iotest"
+
+	"github.com/covey-dev/covey/internal/capacity"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins"
+)
+
+func TestEventThatFailsAfterItsFirstOutputIsRecordedAsFailed(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t, nil)
+	w.load = capacity.Load{Instances: 1, Free: 1}
+	var failures []wire.Record
+	w.path.cfg.Notable = func(r wire.Record, failed bool) {
+		if failed {
+			failures = append(failures, r)
+		}
+	}
+	w.local = func(*plugins.Call) (*plugins.Result, error) {
+		output := io.MultiReader(strings.NewReader("part"), iotest.ErrReader(&plugins.FunctionError{Type: "ExitCode"}))
+		return &plugins.Result{Stream: io.NopCloser(output)}, nil
+	}
+	resp, _, err := w.path.Deliver(t.Context(), event(), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, _ = resp.ReadAll(100)
+	resp.Release()
+	if len(failures) != 1 || failures[0].Outcome != "function_error" || failures[0].BytesOut != 4 {
+		t.Errorf("recorded %+v", failures)
+	}
+}
