@@ -18,9 +18,9 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
-// TestMapOfMoreBytesThanTheQuota passes 10 GiB through three nodes with a quota of 4 GiB, while a node and
+// TestIntegrationMapOfMoreBytesThanTheQuota passes 10 GiB through three nodes with a quota of 4 GiB, while a node and
 // the command are killed. Without COVEY_SOAK it has 1/64 of that size.
-func TestMapOfMoreBytesThanTheQuota(t *testing.T) {
+func TestIntegrationMapOfMoreBytesThanTheQuota(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
 	gib := testenv.Size[int64](1<<30/64, 1<<30)
@@ -269,8 +269,8 @@ func diskUse(dir string) (bytes int64) {
 	return bytes
 }
 
-// TestInvokeStreamsAPayloadOfSeveralPieces also reads the result through a node that did not take the call.
-func TestInvokeStreamsAPayloadOfSeveralPieces(t *testing.T) {
+// TestIntegrationInvokeStreamsAPayloadOfSeveralPieces also reads the result through a node that did not take the call.
+func TestIntegrationInvokeStreamsAPayloadOfSeveralPieces(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
 	c := newCluster(t, 2)

@@ -113,12 +113,13 @@ func TestIntegrationResultIsWholeOrAnError(t *testing.T) {
 				r.check(entry+" InvokeWithResponseStream", r.lambdaStream, p.streams)
 				r.check(entry+" nested call", r.nested, false)
 			}
-			r.check("asynchronous call", r.async, false)
-			r.check("map", r.mapped, false)
+			stored := p.streams || runtimeinfo.Of(p.runtime).LargePayloads // those stream a large response by themselves
+			r.check("asynchronous call", r.async, stored)
+			r.check("map", r.mapped, stored)
 			if !web {
 				project.expect(true, "", append(deploy, "--set=job=true")...)
-				r.check("job", r.async, false)
-				r.check("map of a job", r.mapped, false)
+				r.check("job", r.async, stored)
+				r.check("map of a job", r.mapped, stored)
 			}
 			project.expect(true, "", "app", "delete", name, "--yes")
 		})
