@@ -19,6 +19,7 @@ const (
 	attrKey       = "covey-key"
 	attrExecution = "covey-execution"
 	attrOnce      = "covey-once"
+	attrWatched   = "covey-watched"
 	// attrRoute names the route that has stored the call. Earlier builds let callers store any name
 	// that fits in a header, which a colon does not.
 	attrRoute = "covey-route:"
@@ -37,6 +38,8 @@ type Submission struct {
 	// Once is for a call that must not run later, such as a migration. It gets one attempt, which
 	// must begin within onceMaxAge, and it leaves no dead letter to redrive.
 	Once bool
+	// Watched means that someone waits for the result, so the default backoff is too long.
+	Watched bool
 	// Stream, if set, replaces Body. Size is its length, or -1 if that is unknown.
 	Stream io.Reader
 	Size   int64
@@ -59,12 +62,14 @@ func (c *Submission) Message(now time.Time) *eventspb.Message {
 		Id: c.RequestID, ContentType: c.ContentType, Body: c.Body, TimeUnixMs: now.UnixMilli(), Attributes: asserted.Escape(attributes, events.Internal),
 		Input: c.From, Output: c.To,
 	}
-	var once string
 	if c.Once {
-		once = "true"
+		m.Attributes[attrOnce] = "true"
+	}
+	if c.Watched {
+		m.Attributes[attrWatched] = "true"
 	}
 	for name, value := range map[string]string{
-		attrQualifier: c.Qualifier, attrKey: c.Key, attrExecution: c.Execution, attrOnce: once, attrRoute: c.Attributes.Get(asserted.Trigger),
+		attrQualifier: c.Qualifier, attrKey: c.Key, attrExecution: c.Execution, attrRoute: c.Attributes.Get(asserted.Trigger),
 		events.AttrTrace: c.Trace, events.AttrCaller: c.Caller, events.AttrDepth: depthText(c.Depth),
 	} {
 		if value != "" {
@@ -77,6 +82,9 @@ func (c *Submission) Message(now time.Time) *eventspb.Message {
 // onceMaxAge outlasts the 40 s for which a new leader holds back the jobs that wait.
 const onceMaxAge = time.Minute
 
+// watchedBackoff replaces the default minimum backoff of a watched call. Three attempts then take seconds instead of a minute.
+const watchedBackoff = 500 * time.Millisecond
+
 // runsOnce reports whether m is a call with [Submission.Once].
 func (b *batch) runsOnce(m *eventspb.Message) bool {
 	return b.kind == events.KindAsync && m.GetAttributes()[attrOnce] != ""
@@ -88,6 +96,10 @@ func (b *batch) retryOf(m *eventspb.Message) Retry {
 	if b.runsOnce(m) {
 		retry.Attempts = 1
 		retry.MaxAge = onceMaxAge
+	}
+	watched := b.kind == events.KindAsync && m.GetAttributes()[attrWatched] != ""
+	if watched && retry.MinBackoff == DefaultRetry().MinBackoff {
+		retry.MinBackoff = watchedBackoff
 	}
 	return retry
 }

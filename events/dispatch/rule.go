@@ -134,7 +134,7 @@ const (
 // delay returns the backoff after the nth failed attempt. It is random between the
 // minimum and a doubling upper bound, so messages that failed together are not retried
 // together.
-func (r *Retry) delay(n uint32) time.Duration {
+func (r Retry) delay(n uint32) time.Duration {
 	bound := backoff.Exponential(r.MinBackoff, r.MaxBackoff, int(n))
 	return r.MinBackoff + rand.N(max(bound-r.MinBackoff, 1))
 }

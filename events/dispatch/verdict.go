@@ -109,7 +109,7 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 	case failed:
 		if int(attempt) < b.retryOf(t.GetMessage()).Attempts {
 			s.Verdict = eventspb.Verdict_VERDICT_RETRY
-			s.DelayMs = max(o.after, b.rule.Retry.delay(attempt)).Milliseconds()
+			s.DelayMs = max(o.after, b.retryOf(t.GetMessage()).delay(attempt)).Milliseconds()
 			break
 		}
 		fallthrough

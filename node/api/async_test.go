@@ -56,7 +56,7 @@ func (f *fakeCalls) Status(_ context.Context, app, id string) (*async.Status, er
 	return nil, events.ErrNotFound
 }
 
-func (*fakeCalls) Resolve(context.Context, state.FunctionKey, string, string) (*state.Version, error) {
+func (*fakeCalls) Resolve(context.Context, state.FunctionKey, string) (*state.Version, error) {
 	return nil, plugins.ErrNotFound
 }
 

@@ -1125,13 +1125,12 @@ paths:
       x-experimental: true
   /v1/apps/{app}/functions/{name}/resolution:
     get:
-      description: It is that of the series' earlier calls, or else the one that gets most of the qualifier's calls.
+      description: It is the one that gets most of the qualifier's calls.
       operationId: mapVersion
       parameters:
         - {$ref: '#/components/parameters/path.app'}
         - {$ref: '#/components/parameters/path.name'}
         - {$ref: '#/components/parameters/qualifier'}
-        - {$ref: '#/components/parameters/earlier'}
       responses:
         "200":
           content: {application/json: {schema: {$ref: '#/components/schemas/ResolvedVersion'}}}
@@ -6072,6 +6071,7 @@ components:
     ResolvedVersion:
       description: ResolvedVersion is the version for a series of asynchronous calls.
       properties:
+        cluster: {description: '`cluster` is the cluster''s ID.', type: string}
         created:
           description: '`created` tells the version from another cluster''s with the same number.'
           format: date-time
@@ -6084,7 +6084,7 @@ components:
         waits_for:
           description: '`waits_for` is set while no node that the version selects is up, as in "a node with pool=rented".'
           type: string
-      required: [number, created]
+      required: [number, cluster, created]
       type: object
     Revision:
       description: Revision is the response to a write.
@@ -6639,6 +6639,9 @@ components:
         qualifier:
           description: '`qualifier` is a version number, an alias or "$LATEST"; empty means "live".'
           type: string
+        watched:
+          description: '`watched` makes the retries quick, as the header X-Covey-`watched` does.'
+          type: boolean
       required: [key, calls]
       type: object
     Submitted:

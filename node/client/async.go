@@ -21,6 +21,8 @@ type AsyncOptions struct {
 	Key string
 	// Once keeps the invocation from running later; see [wire.HeaderOnce].
 	Once bool
+	// Watched makes the retries quick; see [wire.HeaderWatched].
+	Watched bool
 	// Output names the object in which a successful call stores its response.
 	Output *wire.ObjectRef
 }
@@ -39,6 +41,9 @@ func (c *Client) Submit(ctx context.Context, call *Call, opts AsyncOptions) (wir
 	req.idempotent = true
 	req.header.Set(wire.HeaderAsync, "true")
 	setString(req.header, wire.HeaderIdempotencyKey, opts.Key)
+	if opts.Watched {
+		req.header.Set(wire.HeaderWatched, "true")
+	}
 	if opts.Once {
 		req.header.Set(wire.HeaderOnce, "true")
 	}

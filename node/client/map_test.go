@@ -2,16 +2,19 @@ package client_test
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -19,28 +22,40 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// fakeQueue is the asynchronous API of a cluster. An input's text decides what becomes of its call:
-// "fail", "refuse", "purge", "wait" and "run" do that, and any other is echoed. A large one needs a fetch.
+// fakeQueue is the asynchronous API of a cluster. An input's text decides what becomes of its call: one that has
+// "fail" or is "refuse", "purge", "wait" or "run" does that, and any other is echoed. A large one needs a fetch.
 type fakeQueue struct {
 	http.ServeMux
 
 	mu        sync.Mutex
 	calls     map[string]*wire.FoundInvocation
+	keys      map[string]bool
 	submitted []string // the inputs, without duplicates
 	released  bool     // calls no longer wait or run
+	fixed     bool     // calls no longer fail
 	outages   int      // requests that are yet to be refused
 	peak      int      // the most calls that the client had not seen finished
 	open      map[string]bool
 	version   uint64 // runs every call
+	// quota limits the bytes of calls, and stored is the most that they have had.
+	quota, stored int64
+	drops         int // responses that are yet to be dropped
 }
 
 func newFakeQueue() *fakeQueue {
-	q := &fakeQueue{calls: map[string]*wire.FoundInvocation{}, open: map[string]bool{}, version: 1}
+	q := &fakeQueue{calls: map[string]*wire.FoundInvocation{}, keys: map[string]bool{}, open: map[string]bool{}, version: 1, quota: 1 << 30}
 	q.HandleFunc("GET /v1/apps/default/functions/f/resolution", func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(wire.ResolvedVersion{Number: q.version})
 	})
-	q.HandleFunc("POST /v1/apps/default/functions/f/invocations", q.accept)
+	q.HandleFunc("POST /v1/apps/default/functions/f/invocations", q.acceptOne)
+	q.HandleFunc("POST /v1/apps/default/functions/f/submissions", q.acceptMany)
 	q.HandleFunc("POST /v1/apps/default/invocations/lookup", q.lookUp)
+	q.HandleFunc("POST /v1/apps/default/invocations/release", func(w http.ResponseWriter, r *http.Request) {
+		var in wire.InvocationRelease
+		_ = json.NewDecoder(r.Body).Decode(&in)
+		maps.DeleteFunc(q.calls, func(id string, call *wire.FoundInvocation) bool { return call.Done() && slices.Contains(in.IDs, id) })
+		w.WriteHeader(http.StatusNoContent)
+	})
 	q.HandleFunc("GET /v1/apps/default/invocations/{id}/result", func(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write(q.calls[r.PathValue("id")].Response)
 	})
@@ -69,21 +84,58 @@ func (q *fakeQueue) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	q.ServeMux.ServeHTTP(w, r)
 }
 
-func (q *fakeQueue) accept(w http.ResponseWriter, r *http.Request) {
-	body, err := io.ReadAll(r.Body)
-	if err != nil || string(body) == "refuse" {
-		refuseWith(w, 400, wire.CodeBadRequest)
+func (q *fakeQueue) used() (bytes int64) {
+	for _, call := range q.calls {
+		bytes += call.Bytes
+	}
+	return bytes
+}
+
+func (q *fakeQueue) accept(id string, body []byte) {
+	if string(body) == "purge" {
 		return
 	}
-	id := r.Header.Get(wire.HeaderRequestID)
-	if q.calls[id] == nil && string(body) != "purge" {
-		q.calls[id] = &wire.FoundInvocation{Invocation: wire.Invocation{ID: id, Version: q.version, Status: wire.InvocationWaiting, Bytes: int64(len(body))}, Response: body}
-		q.submitted = append(q.submitted, string(body))
-		q.open[id] = true
-		q.peak = max(q.peak, len(q.open))
+	q.calls[id] = &wire.FoundInvocation{Response: body, Invocation: wire.Invocation{
+		ID: id, Version: q.version, Status: wire.InvocationWaiting, Bytes: int64(len(body)), InputSHA256: fmt.Sprintf("%x", sha256.Sum256(body)),
+	}}
+	q.submitted = append(q.submitted, string(body))
+	q.open[id] = true
+	q.peak = max(q.peak, len(q.open))
+	q.stored = max(q.stored, q.used())
+}
+
+func (q *fakeQueue) acceptOne(w http.ResponseWriter, r *http.Request) {
+	body, err := io.ReadAll(r.Body)
+	key := r.Header.Get(wire.HeaderIdempotencyKey)
+	switch {
+	case err != nil:
+		refuseWith(w, 400, wire.CodeBadRequest)
+		return
+	case q.keys[key]:
+	case q.used()+int64(len(body)) > q.quota:
+		refuseWith(w, 403, wire.CodeLimit)
+		return
+	default:
+		q.keys[key] = true
+		q.accept(r.Header.Get(wire.HeaderRequestID), body)
 	}
 	w.WriteHeader(http.StatusAccepted)
-	_ = json.NewEncoder(w).Encode(wire.Accepted{ID: id})
+	_ = json.NewEncoder(w).Encode(wire.Accepted{})
+}
+
+func (q *fakeQueue) acceptMany(w http.ResponseWriter, r *http.Request) {
+	var in wire.Submissions
+	_ = json.NewDecoder(r.Body).Decode(&in)
+	var out wire.Submitted
+	for _, call := range in.Calls {
+		if string(call.Body) == "refuse" {
+			out.Refused = append(out.Refused, wire.RefusedSubmission{ID: call.ID, Reason: "no"})
+		} else if !q.keys[in.Key] {
+			q.accept(call.ID, call.Body)
+		}
+	}
+	q.keys[in.Key] = true
+	_ = json.NewEncoder(w).Encode(out)
 }
 
 func (q *fakeQueue) lookUp(w http.ResponseWriter, r *http.Request) {
@@ -99,8 +151,11 @@ func (q *fakeQueue) lookUp(w http.ResponseWriter, r *http.Request) {
 		case call.Done(), input == "wait" && !q.released:
 		case input == "run" && !q.released:
 			call.Status = wire.InvocationRunning
-		case input == "fail":
+		case strings.Contains(input, "fail") && !q.fixed:
 			call.Status, call.Node, call.Error = wire.InvocationFailed, "n2", []byte(`{"errorType":"Oops","errorMessage":"no luck"}`)
+		case q.drops > 0:
+			q.drops--
+			call.Status, call.Dropped = wire.InvocationFailed, true
 		default:
 			call.Status, call.Node = wire.InvocationSucceeded, "n1"
 		}
@@ -115,7 +170,17 @@ func (q *fakeQueue) lookUp(w http.ResponseWriter, r *http.Request) {
 			out.Found = append(out.Found, found)
 		}
 	}
+	out.Backlog = &wire.CallBacklog{Running: q.count(wire.InvocationRunning), Waiting: q.count(wire.InvocationWaiting), UsedBytes: q.used(), QuotaBytes: q.quota}
 	_ = json.NewEncoder(w).Encode(out)
+}
+
+func (q *fakeQueue) count(status string) (n int) {
+	for _, call := range q.calls {
+		if call.Status == status {
+			n++
+		}
+	}
+	return n
 }
 
 func (q *fakeQueue) with(change func()) {
@@ -162,6 +227,9 @@ func mapTexts(ctx context.Context, c *client.Client, opts client.MapOptions, tex
 		if r.Err != nil {
 			r.Body = fmt.Appendf(nil, "%d: %.29v", r.Number, r.Err)
 		}
+		if r.File != "" {
+			r.Body, _ = os.ReadFile(r.File)
+		}
 		got = append(got, string(r.Body))
 		return nil
 	}
@@ -192,7 +260,7 @@ func TestMapKeepsTheOrderAndItsLimit(t *testing.T) {
 func TestMapGoesOnAfterFailedInputs(t *testing.T) {
 	t.Parallel()
 	got, progress, err := mapTexts(t.Context(), mapper(t, 0, newFakeQueue()), client.MapOptions{}, "fail", "a", "bad", "refuse", "purge", "b")
-	want := []string{"1: function error: Oops: no luck", "a", "3: unexpected EOF", "4: bad_request: ", "5: not found: the cluster no lon", "b"}
+	want := []string{"1: function error: Oops: no luck", "a", "3: unexpected EOF", "4: invalid request: no", "5: not found: the cluster no lon", "b"}
 	if err != nil || !slices.Equal(got, want) || progress.Failed != 4 || progress.Succeeded != 2 || progress.Nodes["n2"].Failed != 1 {
 		t.Errorf("got %q, %+v, %v", got, progress, err)
 	}
@@ -280,8 +348,13 @@ func TestMapSurvivesTheLossOfItsNode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			q := newFakeQueue()
-			q.outages = 20
-			lost := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			var once sync.Once
+			lost := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if strings.HasSuffix(r.URL.Path, "/lookup") {
+					q.ServeHTTP(w, r)
+					return
+				}
+				defer once.Do(func() { q.with(func() { q.outages = 20 }) })
 				q.ServeHTTP(httptest.NewRecorder(), r) // only the response is lost
 				_, _ = io.Copy(io.Discard, r.Body)
 				lose(r)
@@ -316,7 +389,7 @@ func TestMapCancelsACallWhoseAcceptanceWasLost(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	lossy := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !strings.HasSuffix(r.URL.Path, "/f/invocations") {
+		if !strings.HasSuffix(r.URL.Path, "/f/submissions") {
 			q.ServeHTTP(w, r)
 			return
 		}
@@ -329,16 +402,118 @@ func TestMapCancelsACallWhoseAcceptanceWasLost(t *testing.T) {
 	}
 }
 
-func TestMapBeginsOnlyOneDurableExecution(t *testing.T) {
+func saves() error { return nil }
+
+func TestMapStaysWithinHalfOfTheQuotaAndFreesIt(t *testing.T) {
 	t.Parallel()
-	var begun atomic.Int32
-	durable := http.NewServeMux()
-	durable.HandleFunc("POST /v1/apps/default/functions/f/invocations", func(w http.ResponseWriter, _ *http.Request) {
-		w.WriteHeader(http.StatusAccepted)
-		_ = json.NewEncoder(w).Encode(wire.Accepted{Execution: fmt.Sprint("e-", begun.Add(1))})
-	})
-	_, _, err := mapTexts(t.Context(), mapper(t, 0, durable), client.MapOptions{Version: 1}, numbers(50)...)
-	if !errors.Is(err, client.ErrInvalid) || !strings.Contains(err.Error(), "e-1") || begun.Load() != 1 {
-		t.Errorf("got %v, after %d executions", err, begun.Load())
+	q := newFakeQueue()
+	q.quota = 8 << 20
+	var want []string
+	for i := range 40 {
+		want = append(want, strings.Repeat(fmt.Sprint(i%10), 400<<10))
+	}
+	want[7] = strings.Repeat("x", 6<<20) // it goes alone, and comes back as a file
+	texts := append(slices.Clone(want), strings.Repeat("y", 9<<20))
+	dir := t.TempDir()
+	got, progress, err := mapTexts(t.Context(), mapper(t, 0, q), client.MapOptions{Sync: saves, TempDir: dir}, texts...)
+	if err != nil || !slices.Equal(got[:40], want) || got[40] != "41: limit: " || progress.Failed != 1 {
+		t.Fatalf("got %d results, %+v, %v", len(got), progress, err)
+	}
+	left, _ := os.ReadDir(dir)
+	if q.stored != 6<<20 || len(q.calls) > 0 || len(left) > 0 {
+		t.Errorf("the cluster had up to %d bytes; %d calls and %d files are left", q.stored, len(q.calls), len(left))
+	}
+}
+
+func TestMapReleasesNothingThatIsNotSaved(t *testing.T) {
+	t.Parallel()
+	q := newFakeQueue()
+	_, _, err := mapTexts(t.Context(), mapper(t, 0, q), client.MapOptions{Sync: func() error { return syscall.ENOSPC }}, "a", "b")
+	if !errors.Is(err, syscall.ENOSPC) || len(q.calls) != 2 {
+		t.Errorf("got %v, and %d results are left", err, len(q.calls))
+	}
+}
+
+func TestMapRepeatsACallWhoseResponseWasDropped(t *testing.T) {
+	t.Parallel()
+	for drops, failed := range []int{0, 0, 0, 1} {
+		q := newFakeQueue()
+		q.drops = drops
+		_, progress, err := mapTexts(t.Context(), mapper(t, 0, q), client.MapOptions{}, "a")
+		if err != nil || progress.Failed != failed || len(q.submitted) != min(drops+1, 3) {
+			t.Errorf("after %d drops, got %+v, %v from %d calls", drops, progress, err, len(q.submitted))
+		}
+	}
+}
+
+func TestMapFailsAnInputThatChangesOrVanishes(t *testing.T) {
+	t.Parallel()
+	inputs := make(chan client.MapInput, 5)
+	for _, text := range []string{"same", "diff", "cut", "longer", ""} {
+		inputs <- client.MapInput{Name: text + ".txt", Size: 4, SHA256: sha256.Sum256([]byte("same")), Open: func() (io.ReadCloser, error) {
+			if text == "" {
+				return nil, os.ErrNotExist
+			}
+			return io.NopCloser(strings.NewReader(text)), nil
+		}}
+	}
+	close(inputs)
+	var got []string
+	_, err := mapper(t, 0, newFakeQueue()).Map(t.Context(), inputs, client.MapOptions{Call: client.Call{Function: "f"}, Run: "run", Result: func(r client.MapResult) error {
+		got = append(got, fmt.Sprintf("%.14v", r.Err))
+		return nil
+	}})
+	if want := []string{"<nil>", "it has changed", "it has changed", "it has changed", "file does not "}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
+
+// Quick inputs widen the window, which the slow ones after them would fill for hours.
+func TestMapWithdrawsWhatItHasQueuedTooEarly(t *testing.T) {
+	t.Parallel()
+	q := newFakeQueue()
+	want := append(numbers(200), slices.Repeat([]string{"wait"}, 200)...)
+	overfull := false
+	opts := client.MapOptions{Progress: func(p client.MapProgress) {
+		q.with(func() {
+			waiting := q.count(wire.InvocationWaiting)
+			overfull = overfull || p.Succeeded >= 200 && len(q.submitted) > 200
+			q.released = q.released || overfull && waiting < 24
+		})
+	}}
+	got, progress, err := mapTexts(t.Context(), mapper(t, 0, q), opts, want...)
+	if err != nil || !slices.Equal(got, want) || progress.Succeeded != len(want) {
+		t.Errorf("got %d results, %+v, %v", len(got), progress, err)
+	}
+}
+
+func TestBadInputOfABatchFailsAlone(t *testing.T) {
+	t.Parallel()
+	q := newFakeQueue()
+	got, _, err := mapTexts(t.Context(), mapper(t, 0, q), client.MapOptions{Batch: 3, Sync: saves}, "1", "[2]", "3", "4", `"fail"`, "{", "7")
+	want := []string{"1", "[2]", "3", "4", "5: function error: Oops: no luck", "6: an input in a batch must be J", "7"}
+	slices.Sort(q.submitted)
+	calls := []string{`["fail"]`, "[1,[2],3]", `[4,"fail"]`, "[4]", "[7]"}
+	if err != nil || !slices.Equal(got, want) || !slices.Equal(q.submitted, calls) || len(q.calls) > 0 {
+		t.Errorf("got %q, %v, from the calls %q, of which %d are left", got, err, q.submitted, len(q.calls))
+	}
+}
+
+func TestMapStopsIfItsFirstInputsFail(t *testing.T) {
+	t.Parallel()
+	q := newFakeQueue()
+	c := mapper(t, 0, q)
+	texts := slices.Repeat([]string{"fail"}, 400)
+	got, _, err := mapTexts(t.Context(), c, client.MapOptions{StopAfter: 10}, texts...)
+	if !errors.Is(err, client.ErrFirstFailed) || len(got) != len(q.submitted) || len(got) > 50 {
+		t.Fatalf("got %d results of %d calls, %v", len(got), len(q.submitted), err)
+	}
+	q.with(func() { q.fixed, q.version = true, 2 })
+	if got, _, err = mapTexts(t.Context(), c, client.MapOptions{StopAfter: 10, Resume: true, Retry: true}, texts...); err != nil || !slices.Equal(got, texts) {
+		t.Errorf("the retry got %q, %v", got, err)
+	}
+	texts[9] = "good"
+	if got, _, err = mapTexts(t.Context(), mapper(t, 0, newFakeQueue()), client.MapOptions{StopAfter: 10}, texts...); err != nil || len(got) != len(texts) {
+		t.Errorf("with a success among the first, got %d results, %v", len(got), err)
 	}
 }

@@ -1,204 +1,333 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
 const (
-	// Map polls every minPollInterval while results arrive, and otherwise backs off to maxMapPoll.
-	maxMapPoll = 250 * time.Millisecond
+	// While results arrive, Map polls every minPollInterval, and more often at the start of a run, which
+	// may be short. Otherwise it backs off to maxMapPoll.
+	minMapPoll, maxMapPoll = 2 * time.Millisecond, 250 * time.Millisecond
 	// Calls finish roughly in order, so a poll ends at the first page without a result. A sweep reads all pages.
-	sweepInterval = time.Second
+	sweepInterval = 500 * time.Millisecond
 	// searchedOldest is how many of the oldest calls a sweep searches in the queue too. A call that was
 	// purged, or that lost its node on every attempt, never gets a result, and becomes the oldest.
 	searchedOldest = 8
-	// cancelTimeout limits the cancelling of all waiting calls.
-	cancelTimeout = time.Minute
+	// After overfullSweeps with far more calls than its window, a run withdraws the newest. Without that, a
+	// thousand slow inputs that follow quick ones would keep other callers waiting, and could expire.
+	overfullSweeps, minWithdrawn = 4, 16
+	// cleanUpTimeout limits the cancelling and releasing after an early end.
+	cleanUpTimeout = time.Minute
 )
 
-// watch adds a call to those that are polled.
-func (r *mapRun) watch(t *mapTask) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.pending = append(r.pending, t)
+// mapPoller is the state of a run's polling.
+type mapPoller struct {
+	timer        <-chan time.Time // nil unless a poll is scheduled
+	polling      bool
+	pause        time.Duration
+	began, swept time.Time
+	// moved is set if a call has finished since the last sweep.
+	moved    bool
+	overfull int
+	waitsFor string
+	// warned is set once Failure has had an attempt.
+	warned bool
 }
 
-// poll collects results until ctx ends or an error ends the run.
-func (r *mapRun) poll(ctx context.Context) error {
-	swept := time.Now()
-	stalled := true // no call has finished since the last sweep
-	for pause := minPollInterval; sleep(ctx, pause); {
-		sweep := time.Since(swept) >= sweepInterval
-		finished, err := r.pollOnce(ctx, sweep)
+// mapPoll is one round of requests about the pending calls. Its worker owns it.
+type mapPoll struct {
+	ids            []string
+	upcoming       int
+	sweep, explain bool
+	withdraw       []string
+
+	mapFound
+	// missing has the calls that the cluster no longer has.
+	missing  map[string]bool
+	waitsFor string
+}
+
+type mapFound struct {
+	calls   map[string]*wire.FoundInvocation
+	backlog wire.CallBacklog
+}
+
+// watch adds a call to those that are polled.
+func (r *mapRun) watch(c *mapCall) {
+	if len(r.pending) == 0 {
+		r.poller.pause = r.poller.shortestPause()
+		r.poller.timer = nil
+	}
+	r.pending = append(r.pending, c)
+}
+
+func (p *mapPoller) shortestPause() time.Duration {
+	return min(max(time.Since(p.began)/50, minMapPoll), minPollInterval)
+}
+
+// schedulePoll also polls without pending calls, if fresh ones wait for room.
+func (r *mapRun) schedulePoll() {
+	if p := &r.poller; p.timer == nil && !p.polling && len(r.pending)+len(r.fresh) > 0 {
+		p.timer = time.After(p.pause)
+	}
+}
+
+func (r *mapRun) poll(ctx context.Context) {
+	p := &r.poller
+	p.timer = nil
+	p.polling = true
+	poll := &mapPoll{ids: idsOf(r.pending), upcoming: len(r.fresh), sweep: time.Since(p.swept) >= sweepInterval}
+	if r.Total != nil && r.inputs != nil {
+		poll.upcoming += max(r.Total()-r.read, 0) / max(r.Batch, 1)
+	}
+	if poll.sweep {
+		poll.explain = !p.moved && len(r.pending) > 0
+		poll.withdraw = idsOf(r.overflow())
+		p.moved = false
+		p.swept = time.Now()
+	}
+	r.spawn(func() func() error {
+		err := r.ask(ctx, poll)
+		return func() error {
+			p.polling = false
+			if err == nil {
+				r.applyPoll(poll)
+			}
+			return err
+		}
+	})
+}
+
+// overflow returns the calls to withdraw in this sweep.
+func (r *mapRun) overflow() []*mapCall {
+	size := r.window.size(true)
+	if len(r.pending) < 2*size+minWithdrawn {
+		r.poller.overfull = 0
+		return nil
+	}
+	r.poller.overfull++
+	if r.poller.overfull < overfullSweeps {
+		return nil
+	}
+	newest := r.pending[max(size, len(r.pending)-wire.MaxLookup):]
+	for _, c := range newest {
+		c.withdrawn = true
+	}
+	return newest
+}
+
+// ask makes the requests of a poll.
+func (r *mapRun) ask(ctx context.Context, poll *mapPoll) (err error) {
+	if _, err := r.cancelWaiting(ctx, poll.withdraw); err != nil && !transient(err) {
+		return err
+	}
+	first := min(len(poll.ids), wire.MaxLookup)
+	poll.mapFound, err = r.lookUp(ctx, wire.InvocationLookup{IDs: poll.ids[:first], Function: r.Call.Function, Run: r.Run, Upcoming: poll.upcoming})
+	if err != nil {
+		return err
+	}
+	last := len(poll.calls)
+	for page := range slices.Chunk(poll.ids[first:], wire.MaxLookup) {
+		if last == 0 && !poll.sweep {
+			break
+		}
+		found, err := r.lookUp(ctx, wire.InvocationLookup{IDs: page})
 		if err != nil {
 			return err
 		}
-		pause = min(pause*3/2, maxMapPoll)
-		if finished > 0 {
-			pause = minPollInterval
-			stalled = false
-			r.waitsFor.Store(nil)
-		}
-		if sweep {
-			if stalled {
-				r.explainStall(ctx)
-			}
-			stalled = true
-			swept = time.Now()
+		last = len(found.calls)
+		maps.Copy(poll.calls, found.calls)
+	}
+	if !poll.sweep {
+		return nil
+	}
+	if poll.explain {
+		if v, err := r.client.MapVersion(ctx, r.MapOptions); err == nil { // the run does not depend on the answer
+			poll.waitsFor = v.WaitsFor
 		}
 	}
-	return ctx.Err()
+	return r.searchOldest(ctx, poll)
 }
 
-// explainStall finds out whether the calls wait for a node. It ignores errors, because the run does not depend on the answer.
-func (r *mapRun) explainStall(ctx context.Context) {
-	if r.Progress == nil || len(r.watched()) == 0 {
-		return
-	}
-	if v, err := r.client.MapVersion(ctx, r.MapOptions); err == nil {
-		r.waitsFor.Store(&v.WaitsFor)
-	}
-}
-
-func (r *mapRun) pollOnce(ctx context.Context, sweep bool) (finished int, _ error) {
-	for page := range slices.Chunk(r.watched(), wire.MaxLookup) {
-		n, err := r.collect(ctx, page, false)
+// searchOldest looks in the queue for the oldest calls that have no result, until it finds an unfinished one.
+func (r *mapRun) searchOldest(ctx context.Context, poll *mapPoll) error {
+	poll.missing = map[string]bool{}
+	unseen := slices.DeleteFunc(slices.Clone(poll.ids), func(id string) bool { return poll.calls[id] != nil })
+	for page := range slices.Chunk(unseen, searchedOldest) {
+		found, err := r.lookUp(ctx, wire.InvocationLookup{IDs: page, Unfinished: true})
 		if err != nil {
-			return 0, err
+			return err
 		}
-		finished += n
-		if n == 0 && !sweep {
+		maps.Copy(poll.calls, found.calls)
+		unfinished := false
+		for _, id := range page {
+			call := found.calls[id]
+			poll.missing[id] = call == nil
+			unfinished = unfinished || call != nil && !call.Done()
+		}
+		if unfinished {
 			break
 		}
 	}
-	if !sweep {
-		return finished, nil
-	}
-	for page := range slices.Chunk(r.watched(), searchedOldest) {
-		n, err := r.collect(ctx, page, true)
-		if err != nil || n < len(page) {
-			return finished + n, err
+	return nil
+}
+
+func (r *mapRun) applyPoll(poll *mapPoll) {
+	p := &r.poller
+	ended, cancelled := 0, 0
+	r.pending = slices.DeleteFunc(r.pending, func(c *mapCall) bool {
+		status := poll.calls[c.id]
+		switch {
+		case poll.missing[c.id] && c.withdrawn: // its cancellation was cut off before it left a result
+			r.repeat(c)
+		case poll.missing[c.id]:
+			r.complete(c, MapResult{Err: fmt.Errorf("%w: the cluster no longer has call %s; its queue may have been purged", ErrNotFound, c.id)})
+		case status == nil:
+			return false
+		case !status.Done():
+			r.warnOfAttempt(c, &status.Invocation)
+			return false
+		default:
+			if status.Status == wire.InvocationCancelled {
+				cancelled++
+			}
+			r.ended(c, status)
 		}
+		ended++
+		return true
+	})
+	r.window.observe(poll.backlog, ended-cancelled, len(poll.ids)-ended, time.Now())
+	p.pause = min(p.pause*3/2, maxMapPoll)
+	if poll.explain {
+		p.waitsFor = poll.waitsFor
 	}
-	return finished, nil
+	if ended > cancelled {
+		p.pause = p.shortestPause()
+		p.moved = true
+		p.waitsFor = ""
+	}
 }
 
-// watched returns the pending calls, oldest first.
-func (r *mapRun) watched() []*mapTask {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.Clone(r.pending)
+// warnOfAttempt reports the run's first failed attempt, because the call's retries take a while.
+func (r *mapRun) warnOfAttempt(c *mapCall, status *wire.Invocation) {
+	known := r.poller.warned || r.progress.Failed > 0
+	hasFailed := status.Reason != "" && status.Attempts > 0
+	if r.Failure == nil || known || !hasFailed {
+		return
+	}
+	r.poller.warned = true
+	attempt := c.items[0].MapResult
+	attempt.Call = status
+	attempt.Err = failureOf(status)
+	r.Failure(attempt, false)
 }
 
-// collect finishes those of the tasks whose calls have ended, and returns their number.
-func (r *mapRun) collect(ctx context.Context, tasks []*mapTask, search bool) (int, error) {
-	found, err := r.lookUp(ctx, idsOf(tasks), search)
-	if err != nil {
-		return 0, err
+// find returns the finished calls among ids. With search, it looks for the others in their queue.
+func (r *mapRun) find(ctx context.Context, ids []string, search bool) (map[string]*wire.FoundInvocation, error) {
+	found, err := r.lookUp(ctx, wire.InvocationLookup{IDs: ids})
+	if err != nil || !search {
+		return found.calls, err
 	}
-	ended := map[*mapTask]bool{}
-	for _, t := range tasks {
-		switch call := found[t.id]; {
-		case call == nil && search:
-			t.Err = fmt.Errorf("%w: the cluster no longer has call %s; its queue may have been purged", ErrNotFound, t.id)
-		case call == nil || !call.Done():
-			continue
-		}
-		ended[t] = true
-		r.finish(t, found[t.id])
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.pending = slices.DeleteFunc(r.pending, func(t *mapTask) bool { return ended[t] })
-	return len(ended), nil
+	unseen := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return found.calls[id] != nil })
+	queued, err := r.lookUp(ctx, wire.InvocationLookup{IDs: unseen, Unfinished: true})
+	maps.Copy(found.calls, queued.calls)
+	return found.calls, err
 }
 
-func idsOf(tasks []*mapTask) []string {
-	ids := make([]string, len(tasks))
-	for i, t := range tasks {
-		ids[i] = t.id
-	}
-	return ids
-}
-
-// lookUp returns the finished calls among ids. With search, it looks for the others in their queue.
-func (r *mapRun) lookUp(ctx context.Context, ids []string, search bool) (map[string]*wire.FoundInvocation, error) {
-	found := map[string]*wire.FoundInvocation{}
-	if err := r.lookUpInto(ctx, found, wire.InvocationLookup{IDs: ids}); err != nil || !search {
-		return found, err
-	}
-	missing := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return found[id] != nil })
-	return found, r.lookUpInto(ctx, found, wire.InvocationLookup{IDs: missing, Unfinished: true})
-}
-
-func (r *mapRun) lookUpInto(ctx context.Context, found map[string]*wire.FoundInvocation, lookup wire.InvocationLookup) error {
-	for len(lookup.IDs) > 0 {
+// lookUp repeats a lookup until the responses cover all of it.
+func (r *mapRun) lookUp(ctx context.Context, lookup wire.InvocationLookup) (mapFound, error) {
+	found := mapFound{calls: map[string]*wire.FoundInvocation{}}
+	for len(lookup.IDs) > 0 || lookup.Function != "" {
 		var page *wire.FoundInvocations
 		err := r.persist(ctx, func() (err error) {
 			page, err = r.client.LookUpInvocations(ctx, r.Call.App, lookup)
 			return err
 		})
 		if err != nil {
-			return fmt.Errorf("look for results: %w", err)
+			return found, fmt.Errorf("look for results: %w", err)
 		}
-		if page.Answered < 1 || page.Answered > len(lookup.IDs) {
-			return fmt.Errorf("look for results: the response covers %d of %d calls", page.Answered, len(lookup.IDs))
+		if page.Answered < min(len(lookup.IDs), 1) || page.Answered > len(lookup.IDs) {
+			return found, fmt.Errorf("look for results: the response covers %d of %d calls", page.Answered, len(lookup.IDs))
+		}
+		if lookup.Function != "" {
+			if page.Backlog == nil {
+				return found, errors.New("look for results: the node is older than this client; upgrade it")
+			}
+			found.backlog = *page.Backlog
 		}
 		for i := range page.Found {
-			found[page.Found[i].ID] = &page.Found[i]
+			found.calls[page.Found[i].ID] = &page.Found[i]
 		}
-		lookup.IDs = lookup.IDs[page.Answered:]
+		lookup = wire.InvocationLookup{IDs: lookup.IDs[page.Answered:], Unfinished: lookup.Unfinished}
 	}
-	return nil
+	return found, nil
 }
 
-// cancelWaiting cancels the calls that are not running, oldest first, because those are the next to begin.
+// cancelWaiting cancels those of the calls that are not running, and returns the last status of all that the cluster has.
 // A call that begins between its lookup and its cancellation is stopped.
-func (r *mapRun) cancelWaiting(ctx context.Context, progress *MapProgress) error {
-	ctx, stop := context.WithTimeout(ctx, cancelTimeout)
-	defer stop()
-	for page := range slices.Chunk(r.watched(), mapRequests) {
-		found, err := r.lookUp(ctx, idsOf(page), true)
+func (r *mapRun) cancelWaiting(ctx context.Context, ids []string) (map[string]*wire.FoundInvocation, error) {
+	all := map[string]*wire.FoundInvocation{}
+	for page := range slices.Chunk(ids, 4*mapRequests) {
+		found, err := r.find(ctx, page, true)
 		if err != nil {
-			return fmt.Errorf("cancel waiting calls: %w", err)
+			return all, err
 		}
-		var waiting []string
-		for _, t := range page {
-			switch call := found[t.id]; {
-			case call == nil:
-				progress.Left--
-			case call.Done():
-				progress.Left--
-				t.Call = &call.Invocation
-				t.Err = failureOf(t.Call)
-				progress.count(t)
-			case call.Status == wire.InvocationWaiting:
-				waiting = append(waiting, t.id)
+		maps.Copy(all, found)
+		errs := make([]error, len(page))
+		var cancels sync.WaitGroup
+		for i, id := range page {
+			if call := found[id]; call != nil && call.Status == wire.InvocationWaiting {
+				cancels.Go(func() {
+					switch err := r.client.CancelInvocation(ctx, r.Call.App, id); {
+					case err == nil:
+						call.Status = wire.InvocationCancelled
+					case !errors.Is(err, ErrNotFound): // then it has just finished
+						errs[i] = err
+					}
+				})
 			}
 		}
-		var cancelled atomic.Int64
-		err = inParallel(waiting, func(id string) error {
-			err := r.client.CancelInvocation(ctx, r.Call.App, id)
-			if err == nil {
-				cancelled.Add(1)
-			}
-			if errors.Is(err, ErrNotFound) { // it has just finished
-				return nil
-			}
-			return err
-		})
-		progress.Cancelled += int(cancelled.Load())
-		progress.Left -= int(cancelled.Load())
-		if err != nil {
-			return fmt.Errorf("cancel waiting calls: %w", err)
+		cancels.Wait()
+		if err := cmp.Or(errs...); err != nil {
+			return all, fmt.Errorf("cancel waiting calls: %w", err)
 		}
 	}
-	return nil
+	return all, nil
+}
+
+// cleanUp cancels the waiting calls of a run that has ended early, oldest first, because those are the next
+// to begin. It then releases them, and what the caller has received.
+func (r *mapRun) cleanUp(ctx context.Context) error {
+	ctx, stop := context.WithTimeout(ctx, cleanUpTimeout)
+	defer stop()
+	found, err := r.cancelWaiting(ctx, idsOf(r.pending))
+	for _, c := range r.pending {
+		switch call := found[c.id]; {
+		case call == nil && err != nil, call != nil && !call.Done():
+			continue
+		case call == nil:
+		case call.Status == wire.InvocationCancelled:
+			r.progress.Cancelled++
+			r.releases = append(r.releases, c)
+		default:
+			r.progress.countCall(&call.Invocation)
+			for range c.items {
+				r.progress.count(failureOf(&call.Invocation), false)
+			}
+		}
+		r.progress.Left--
+	}
+	if err == nil {
+		_ = r.syncAndRelease(ctx, idsOf(r.releases)) // the results expire, and a resumed run releases them
+	}
+	return err
 }

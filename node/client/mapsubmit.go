@@ -5,210 +5,305 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
+	"io"
+	"slices"
 	"time"
 
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
 const (
-	// A batch of inputs is complete at wire.MaxLookup inputs, at maxBatchBytes, or batchLinger after its first.
-	maxBatchBytes = 8 << 20
-	batchLinger   = 5 * time.Millisecond
-	// mapRequests is how many calls Map submits or cancels at once. The cluster syncs them together.
-	mapRequests = 64
+	// submitLinger is how long a small input waits for others to share its request.
+	submitLinger = 2 * time.Millisecond
+	// mapRequests is how many requests of one kind Map has under way.
+	mapRequests = 16
+	// maxUploading is the size of the uploads beyond which no other begins, so that the first can soon run.
+	maxUploading = 64 << 20
 	// submitGrace is how long a submission may go on after the run has ended. One that is cut off
 	// could be accepted after Map has looked for calls to cancel.
 	submitGrace = 5 * time.Second
+	// fullPatience outlasts the age of a node's measurement of the storage.
+	fullPatience = 5 * time.Second
 )
 
-// submission is a task that still has its input.
-type submission struct {
-	*mapTask
-	call Call
-	// firstID is the ID of the input's first call, and cancelled counts the calls that were cancelled.
-	firstID   string
-	cancelled int
+// mapSender is the state of a run's submissions.
+type mapSender struct {
+	// requests, calls and bytes count what is under way.
+	requests, calls int
+	bytes           int64
+	linger          <-chan time.Time // nil once the fresh calls have waited long enough
+	serial          int              // of the last request
+	// unknown counts the latest calls that a resumed run has looked for in vain.
+	unknown   int
+	fullSince time.Time
 }
 
-// submitAll makes a call for each input, and returns their number.
-func (r *mapRun) submitAll(ctx context.Context, inputs <-chan MapInput) (read int, err error) {
-	for more := true; more; {
-		var batch []*submission
-		batch, more = r.readBatch(ctx, inputs, &read)
-		if ctx.Err() != nil {
-			return read, ctx.Err()
-		}
-		if r.Resume {
-			if batch, err = r.adopt(ctx, batch); err != nil {
-				return read, err
-			}
-		}
-		// The first call goes alone, because only its answer shows whether the function is durable.
-		for ; len(batch) > 0 && !r.accepted.Load(); batch = batch[1:] {
-			if err := r.submit(ctx, batch[0]); err != nil {
-				return read, err
-			}
-		}
-		if err := inParallel(batch, func(s *submission) error { return r.submit(ctx, s) }); err != nil {
-			return read, err
-		}
+// enqueue adds a call to the fresh ones.
+func (r *mapRun) enqueue(items []*mapItem, in MapInput) {
+	in.ContentType = cmp.Or(in.ContentType, r.Call.ContentType)
+	r.memory += int64(len(in.Body))
+	if len(r.fresh) == 0 {
+		r.sender.linger = time.After(submitLinger)
 	}
-	return read, nil
-}
-
-// readBatch takes inputs while there is room for them, and adds their number to read.
-func (r *mapRun) readBatch(ctx context.Context, inputs <-chan MapInput, read *int) (batch []*submission, more bool) {
-	var linger <-chan time.Time
-	for size := 0; len(batch) < wire.MaxLookup && size < maxBatchBytes; {
-		if !take(ctx, r.unreported, linger) {
-			break
-		}
-		if !take(ctx, r.unfinished, linger) {
-			<-r.unreported
-			break
-		}
-		var in MapInput
-		received := false
-		more = true
-		select {
-		case in, more = <-inputs:
-			received = more
-		case <-linger:
-		case <-ctx.Done():
-		}
-		if !received {
-			<-r.unreported
-			<-r.unfinished
-			return batch, more
-		}
-		t := &mapTask{MapResult: MapResult{Name: in.Name, Number: in.Number, Err: in.Err}, position: *read}
-		*read++
-		if in.Err != nil {
-			r.finish(t, nil)
-			continue
-		}
-		if linger == nil {
-			linger = time.After(batchLinger)
-		}
-		batch = append(batch, r.prepare(t, in))
-		size += len(in.Body)
+	first := r.callID(items, in.Output)
+	id := first
+	for n := 1; r.unreleased[id]; n++ { // the same input has come twice
+		id = fmt.Sprint(first, ".", n)
 	}
-	return batch, true
+	r.unreleased[id] = true
+	r.putFresh(&mapCall{id: id, items: items, input: in, unsure: r.Resume})
 }
 
-// take puts a token into a semaphore, unless ctx or the timer ends first.
-func take(ctx context.Context, semaphore chan<- struct{}, timer <-chan time.Time) bool {
-	select {
-	case semaphore <- struct{}{}:
-		return true
-	case <-timer:
-	case <-ctx.Done():
-	}
-	return false
+func (r *mapRun) putFresh(c *mapCall) {
+	at, _ := slices.BinarySearchFunc(r.fresh, c, func(a, b *mapCall) int { return cmp.Compare(a.items[0].position, b.items[0].position) })
+	r.fresh = slices.Insert(r.fresh, at, c)
 }
 
-// prepare builds the call for an input.
-func (r *mapRun) prepare(t *mapTask, in MapInput) *submission {
-	call := r.Call
-	call.Body = in.Body
-	call.ContentType = cmp.Or(in.ContentType, call.ContentType)
-	call.Qualifier = fmt.Sprint(r.Version)
-	t.Digest = r.Digest(in)
-	t.id = r.callID(in, t.Digest)
-	return &submission{mapTask: t, call: call, firstID: t.id}
-}
-
-// adopt takes over the calls that the run has made before, and returns the inputs that need one.
-func (r *mapRun) adopt(ctx context.Context, batch []*submission) (fresh []*submission, _ error) {
-	for len(batch) > 0 {
-		ids := make([]string, len(batch))
-		for i, s := range batch {
-			ids[i] = s.id
+// submit starts requests for the fresh calls that fit in the window.
+func (r *mapRun) submit(ctx context.Context) error {
+	for len(r.fresh) > 0 && r.sender.requests < mapRequests && r.sender.bytes < maxUploading {
+		if r.sender.linger != nil && len(r.fresh) < wire.MaxSubmissions && r.wantsInput() {
+			return nil
 		}
-		found, err := r.lookUp(ctx, ids, true)
-		if err != nil {
-			return nil, err
+		idle := r.idle()
+		if full, err := r.outputsFull(); full {
+			return err
 		}
-		var again []*submission
-		for _, s := range batch {
-			switch call := found[s.id]; {
-			case call == nil:
-				fresh = append(fresh, s)
-			case call.Status == wire.InvocationCancelled:
-				// The cluster would take a call with the same ID for a duplicate, and keep showing the old result.
-				s.cancelled++
-				s.id = fmt.Sprint(s.firstID, ".", s.cancelled)
-				again = append(again, s)
-			case call.Done():
-				s.earlier = true
-				r.finish(s.mapTask, call)
-			default:
-				r.watch(s.mapTask)
-			}
+		calls := r.nextRequest(idle)
+		if len(calls) == 0 {
+			return nil
 		}
-		batch = again
-	}
-	return fresh, nil
-}
-
-// submit makes one call. It fails only if other inputs would fail too.
-func (r *mapRun) submit(ctx context.Context, s *submission) error {
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	sending, stop := context.WithCancel(context.WithoutCancel(ctx))
-	defer stop()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(submitGrace, stop) })()
-	s.call.RequestID = s.id // the cluster drops a duplicate for ten minutes
-	var accepted wire.Accepted
-	inDoubt := false
-	err := r.persist(ctx, func() (err error) {
-		accepted, err = r.client.Submit(sending, &s.call, AsyncOptions{})
-		inDoubt = inDoubt || sending.Err() != nil || errors.As(err, new(*UnknownOutcomeError))
-		return err
-	})
-	refusal, refused := errors.AsType[*Error](err)
-	switch {
-	case err == nil && accepted.Execution != "":
-		return fmt.Errorf("%w: %s is a durable function, whose calls have no result of their own; only its execution %s has begun",
-			ErrInvalid, r.Call.Function, accepted.Execution)
-	case err == nil:
-		r.accepted.Store(true)
-		r.watch(s.mapTask)
-	case refused && (refusal.Code == wire.CodeBadRequest || refusal.Code == wire.CodeTooLarge):
-		s.Err = err
-		r.finish(s.mapTask, nil)
-	case inDoubt: // the cluster may have the call, which must then be cancelled
-		r.watch(s.mapTask)
-		return err
-	default:
-		return err
+		r.send(ctx, calls, idle)
 	}
 	return nil
 }
 
-// inParallel does the work for each item, and returns the first error. It starts no more after that.
-func inParallel[T any](items []T, work func(T) error) error {
-	slots := make(chan struct{}, mapRequests)
-	first := make(chan error, 1)
-	var workers sync.WaitGroup
-	for _, item := range items {
-		slots <- struct{}{}
-		if len(first) > 0 {
+// outputsFull reports whether results in a bucket would take the app's last room. If that lasts, it returns an error too.
+func (r *mapRun) outputsFull() (bool, error) {
+	next := r.fresh[0]
+	if next.input.Output == nil || next.unsure || r.window.room() > 0 {
+		r.sender.fullSince = time.Time{}
+		return false, nil
+	}
+	if r.sender.fullSince.IsZero() || !r.idle() {
+		r.sender.fullSince = time.Now()
+	}
+	if time.Since(r.sender.fullSince) < fullPatience {
+		return true, nil
+	}
+	return true, fmt.Errorf("the app stores %d of its %d bytes, and more results would leave no room for its other writes; delete data, or run `covey app limits %s --max-storage SIZE`",
+		r.window.backlog.UsedBytes, r.window.backlog.QuotaBytes, r.Call.App)
+}
+
+// nextRequest takes the first fresh calls that can share a request. If the run is idle, the first goes whatever its size.
+func (r *mapRun) nextRequest(idle bool) []*mapCall {
+	most := min(r.window.size(r.succeeded)-r.unfinished(), wire.MaxSubmissions, len(r.fresh))
+	first := r.fresh[0]
+	var n, bytes int
+	for ; n < most && r.fresh[n].unsure == first.unsure; n++ {
+		c := r.fresh[n]
+		if c.unsure {
+			continue
+		}
+		bytes += r.messageBytes(c)
+		shares := first.small() && c.small() && bytes <= wire.MaxSubmittedBytes
+		if n > 0 && !shares {
 			break
 		}
-		workers.Go(func() {
-			defer func() { <-slots }()
-			if err := work(item); err != nil {
-				select {
-				case first <- err:
-				default:
-				}
-			}
-		})
+		charge := r.window.estimate(&c.input)
+		if c.alone {
+			charge.expected = r.window.backlog.QuotaBytes
+		}
+		forced := idle && n == 0
+		if !forced && !r.window.fits(charge.expected) {
+			break
+		}
+		r.window.charge(c, mapCharge{expected: charge.expected})
 	}
-	workers.Wait()
-	close(first)
-	return <-first
+	calls := slices.Clone(r.fresh[:n])
+	r.fresh = slices.Delete(r.fresh, 0, n)
+	return calls
+}
+
+// messageBytes returns about the size of a small call in the queue.
+func (r *mapRun) messageBytes(c *mapCall) int {
+	const fields = 256
+	n := fields + len(c.input.ContentType) + len(c.input.Body)
+	for name, value := range r.Call.Attributes {
+		n += len(name) + len(value)
+	}
+	for _, object := range [...]*wire.ObjectRef{c.input.Object, c.input.Output} {
+		if object != nil {
+			n += fields + len(object.Key)
+		}
+	}
+	return n
+}
+
+// small reports whether the call can share a request.
+func (c *mapCall) small() bool {
+	return c.input.Open == nil && len(c.input.Body) <= wire.MaxSubmittedBody
+}
+
+// send starts a request that submits the calls, or looks for them.
+func (r *mapRun) send(ctx context.Context, calls []*mapCall, alone bool) {
+	var bytes int64
+	var work func() func() error
+	r.sender.serial++
+	key := fmt.Sprint(r.nonce, "-", r.sender.serial)
+	switch c := calls[0]; {
+	case c.unsure:
+		// An earlier command was at most MaxMapParallel calls ahead of its last report, and searching is slow.
+		search := r.sender.unknown < MaxMapParallel || !r.Resume
+		work = func() func() error { return r.adopt(ctx, calls, search) }
+	case c.small():
+		work = func() func() error { return r.submitTogether(ctx, calls, key, alone) }
+	default:
+		bytes = c.input.bytes()
+		key = fmt.Sprint(r.nonce, "-", c.id, "-", c.repeats)
+		work = func() func() error { return r.upload(ctx, c, key, alone) }
+	}
+	r.sender.requests++
+	r.sender.calls += len(calls)
+	r.sender.bytes += bytes
+	r.spawn(func() func() error {
+		apply := work()
+		return func() error {
+			r.sender.requests--
+			r.sender.calls -= len(calls)
+			r.sender.bytes -= bytes
+			return apply()
+		}
+	})
+}
+
+// adopt takes over the calls that the cluster has, and returns the others to the fresh ones.
+func (r *mapRun) adopt(ctx context.Context, calls []*mapCall, search bool) (apply func() error) {
+	found, err := r.find(ctx, idsOf(calls), search)
+	return func() error {
+		if err != nil {
+			return err
+		}
+		for _, c := range calls {
+			c.unsure = false
+			status := found[c.id]
+			if status == nil {
+				r.sender.unknown++
+				r.putFresh(c)
+				continue
+			}
+			r.sender.unknown = 0
+			c.adopted = true
+			r.window.charge(c, r.window.estimate(&c.input))
+			if !status.Done() {
+				r.watch(c)
+				continue
+			}
+			c.earlier = true
+			r.ended(c, status)
+		}
+		return nil
+	}
+}
+
+func (r *mapRun) submitTogether(ctx context.Context, calls []*mapCall, key string, alone bool) (apply func() error) {
+	in := wire.Submissions{Key: key, Qualifier: fmt.Sprint(r.Version), Attributes: r.Call.Attributes, Watched: true}
+	for _, c := range calls {
+		in.Calls = append(in.Calls, wire.Submission{ID: c.id, ContentType: c.input.ContentType, Body: c.input.Body, Input: c.input.Object, Output: c.input.Output})
+	}
+	var out *wire.Submitted
+	inDoubt, err := r.persistSubmission(ctx, func(ctx context.Context) (err error) {
+		out, err = r.client.SubmitInvocations(ctx, r.Call.App, r.Call.Function, in)
+		return err
+	})
+	return func() error {
+		if err != nil {
+			return r.notAccepted(calls, err, inDoubt, alone)
+		}
+		for _, c := range calls {
+			if at := slices.IndexFunc(out.Refused, func(s wire.RefusedSubmission) bool { return s.ID == c.id }); at >= 0 {
+				r.complete(c, MapResult{Err: fmt.Errorf("%w: %s", ErrInvalid, out.Refused[at].Reason)})
+				continue
+			}
+			r.accepted(c)
+		}
+		return nil
+	}
+}
+
+// errInputChanged fails an input whose file another program is writing.
+var errInputChanged = errors.New("it has changed while it was being read")
+
+// upload submits a call with a large payload.
+func (r *mapRun) upload(ctx context.Context, c *mapCall, key string, alone bool) (apply func() error) {
+	call := r.Call
+	call.Qualifier = fmt.Sprint(r.Version)
+	call.RequestID = c.id
+	call.ContentType = c.input.ContentType
+	call.Size = c.input.bytes()
+	var unreadable error
+	inDoubt, err := r.persistSubmission(ctx, func(ctx context.Context) error {
+		t := newTransfer(ctx, &r.sent)
+		call.Open = func() (io.ReadCloser, error) { return t.open(&c.input) }
+		_, err := r.client.Submit(t.ctx, &call, AsyncOptions{Key: key, Watched: true, Output: c.input.Output})
+		unreadable, err = t.end(err)
+		return err
+	})
+	return func() error {
+		tooLarge := refusedWith(err, wire.CodeLimit) && alone
+		switch {
+		case unreadable != nil:
+			r.complete(c, MapResult{Err: unreadable})
+		case err == nil:
+			r.accepted(c)
+		case tooLarge, refusedWith(err, wire.CodeBadRequest, wire.CodeTooLarge):
+			r.complete(c, MapResult{Err: err})
+		default:
+			return r.notAccepted([]*mapCall{c}, err, inDoubt, alone)
+		}
+		return nil
+	}
+}
+
+// persistSubmission is like persist, and reports whether the cluster may have accepted a request that has failed.
+func (r *mapRun) persistSubmission(ctx context.Context, request func(context.Context) error) (inDoubt bool, _ error) {
+	sending, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(submitGrace, stop) })()
+	err := r.persist(ctx, func() error {
+		err := request(sending)
+		inDoubt = inDoubt || sending.Err() != nil || errors.As(err, new(*UnknownOutcomeError))
+		return err
+	})
+	return inDoubt, err
+}
+
+func (r *mapRun) accepted(c *mapCall) {
+	r.window.charge(c, mapCharge{stored: r.window.estimate(&c.input).stored, expected: c.charge.expected})
+	r.watch(c)
+}
+
+// notAccepted returns the error that ends the run, unless the run's own calls may have filled the quota.
+func (r *mapRun) notAccepted(calls []*mapCall, err error, inDoubt, alone bool) error {
+	if refusedWith(err, wire.CodeLimit) && (!alone || len(calls) > 1) {
+		calls[0].alone = true
+		for _, c := range calls {
+			c.unsure = true // an attempt whose response was lost may have been accepted
+			r.window.charge(c, mapCharge{})
+			r.putFresh(c)
+		}
+		return nil
+	}
+	if inDoubt { // the calls must be cancelled
+		r.pending = append(r.pending, calls...)
+	}
+	return err
+}
+
+func idsOf(calls []*mapCall) []string {
+	ids := make([]string, len(calls))
+	for i, c := range calls {
+		ids[i] = c.id
+	}
+	return ids
 }

@@ -99,7 +99,7 @@ func TestMapKeepsItsVersion(t *testing.T) {
 
 	o.do("function delete work --triggers --yes")
 	deploy(3)
-	o.expect(false, "began on version 1", "map work %s/one.jsonl --resume test", dir)
+	o.expect(false, "without version 1", "map work %s/one.jsonl --resume test", dir)
 	o.expect(false, "without version 1", "map work %[1]s/one.jsonl --resume saved --out-dir %[1]s/out", dir)
 }
 

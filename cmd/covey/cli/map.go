@@ -27,40 +27,47 @@ const (
 	mapResponseTimeout = 20 * time.Second
 	// mapGCPercent keeps the command well below 100 MiB while results pile up behind a slow input.
 	mapGCPercent = 50
+	// mapStopAfter is how many first inputs must fail for the run to stop.
+	mapStopAfter = 10
 )
 
 type mapFlags struct {
-	outDir, resume, contentType string
-	attributes                  []string
-	parallel                    int
-	unordered                   bool
+	outDir, resume, retry, contentType string
+	attributes                         []string
+	parallel, batch                    int
+	unordered                          bool
+	// outPrefix is set if outDir is in a bucket.
+	outPrefix *entry
 }
 
 // mapCommand is `covey map`.
 func mapCommand(sess *session) *cobra.Command {
 	in := &mapFlags{}
 	cmd := &cobra.Command{
-		Use:   "map [APP/]NAME[:QUALIFIER] [PATH...]",
-		Short: "Call a function for each line of JSON or each file",
+		Use:   "map [APP/]NAME[:QUALIFIER] [PATH... | BUCKET:PREFIX]",
+		Short: "Call a function for each line of JSON, file or object",
 		Long: `Call a function once for each input, across the cluster. The inputs are the lines of JSON on
 standard input, or in a single PATH that ends in .jsonl or .ndjson. With other PATHs, each file is
-an input, and a folder stands for all files below it that are not hidden.
+an input, and a folder stands for all files below it that are not hidden. With BUCKET:PREFIX, each
+object is an input. Files and objects may have any size that fits in the app's storage.
 
 The results go to standard output in the order of the inputs, each followed by a newline. With -o json,
-each input gets a line with its name and its result or error. With --out-dir, each result is a file.
+each input gets a line with its name and its result or error. With --out-dir, each result is a file
+or an object.
 
 The calls are asynchronous, so Covey retries them, and they outlive a node. An input that still fails
-is named on standard error, the others go on, and the exit code is 8.
+is named on standard error, the others go on, and the exit code is 8. If the first ten all fail, the
+run stops. After a fix, --retry calls the new version for the inputs that have no result.
 
 Ctrl-C cancels the calls that have not begun. To continue after that or after a crash, repeat the
-command with --resume and the run's name. It prints all results again, but repeats no call that finished
-within the last day, or whose result is in --out-dir.
-
-All calls of a run get one version, even if you deploy meanwhile or before you resume.`,
+command with --resume and the run's name, on the same computer. It prints all results again, but
+repeats no call that has finished. Without --retry, all calls of a run get one version.`,
 		Example: `  seq 100 | covey map square
   covey map shop/score customers.jsonl > scores.jsonl
   covey map thumbnail photos --out-dir thumbnails --attribute width=200
-  covey map shop/score customers.jsonl --resume december -o json > scores.jsonl`,
+  covey map transcode videos:raw/ --out-dir videos:small/
+  covey map embed sentences.jsonl --batch 32 > vectors.jsonl
+  covey map shop/score customers.jsonl --retry december -o json > scores.jsonl`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return usagef("%s takes NAME and any PATHs, got 0 arguments", cmd.CommandPath())
@@ -77,9 +84,11 @@ All calls of a run get one version, even if you deploy meanwhile or before you r
 		RunE:       func(cmd *cobra.Command, args []string) error { return sess.runMap(cmd, in, args[0], args[1:]) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&in.outDir, "out-dir", "", "write each result to a file in this `FOLDER`, named after its input")
+	f.StringVar(&in.outDir, "out-dir", "", "write each result to a file in this `FOLDER` or BUCKET:PREFIX, named after its input")
 	f.StringVar(&in.resume, "resume", "", "continue the run with this `NAME`, or start one if there is none")
-	f.IntVarP(&in.parallel, "parallel", "j", client.DefaultMapParallel, "the most calls that wait or run at a time")
+	f.StringVar(&in.retry, "retry", "", "continue the run with this `NAME` on the current version, and repeat its failed inputs")
+	f.IntVar(&in.batch, "batch", 0, "give each call an array of up to `N` inputs; it returns an array of results")
+	f.IntVarP(&in.parallel, "parallel", "j", 0, "make at most `N` calls at a time (default: as many as the cluster takes)")
 	f.BoolVar(&in.unordered, "unordered", false, "print each result as soon as it arrives")
 	f.StringVar(&in.contentType, "content-type", "", "media type of the payload")
 	f.StringArrayVar(&in.attributes, "attribute", nil, "metadata to send with the payload (`NAME=VALUE`, repeatable)")
@@ -88,7 +97,7 @@ All calls of a run get one version, even if you deploy meanwhile or before you r
 }
 
 // mapOptions checks the command line.
-func (s *session) mapOptions(in *mapFlags, target string) (opts client.MapOptions, _ error) {
+func (s *session) mapOptions(cmd *cobra.Command, in *mapFlags, target string) (opts client.MapOptions, _ error) {
 	app, name, qualifier, err := s.target(target)
 	if err != nil {
 		return opts, err
@@ -97,12 +106,24 @@ func (s *session) mapOptions(in *mapFlags, target string) (opts client.MapOption
 	if err != nil {
 		return opts, err
 	}
-	run := cmp.Or(in.resume, ulid.Make().String())
+	run := cmp.Or(in.resume, in.retry, ulid.Make().String())
 	if !wire.ValidRequestID(run) || len(run) > client.MaxMapRun {
-		return opts, usagef("--resume %q: want up to %d letters, digits, dots, underscores and hyphens", run, client.MaxMapRun)
+		return opts, usagef("the run's name is %q; want up to %d letters, digits, dots, underscores and hyphens", run, client.MaxMapRun)
 	}
-	if in.parallel < 1 || in.parallel > client.MaxMapParallel {
+	if in.retry != "" && in.retry != run {
+		return opts, usagef("--resume and --retry name different runs; give only one of them")
+	}
+	if cmd.Flags().Changed("parallel") && (in.parallel < 1 || in.parallel > client.MaxMapParallel) {
 		return opts, usagef("--parallel %d: want 1 to %d", in.parallel, client.MaxMapParallel)
+	}
+	if cmd.Flags().Changed("batch") && (in.batch < 1 || in.batch > client.MaxMapBatch) {
+		return opts, usagef("--batch %d: want 1 to %d", in.batch, client.MaxMapBatch)
+	}
+	if in.outPrefix, err = s.mapPrefix(in.outDir, app); err != nil {
+		return opts, err
+	}
+	if out := in.outPrefix; out != nil && out.key != "" {
+		out.key = strings.TrimSuffix(out.key, "/") + "/"
 	}
 	for name := range attributes {
 		if !httpguts.ValidHeaderFieldName(name) {
@@ -111,16 +132,17 @@ func (s *session) mapOptions(in *mapFlags, target string) (opts client.MapOption
 	}
 	return client.MapOptions{
 		Call: client.Call{App: app, Function: name, Qualifier: qualifier, Attributes: attributes},
-		Run:  run, Resume: in.resume != "", Parallel: in.parallel, Unordered: in.unordered || in.outDir != "",
+		Run:  run, Resume: in.resume+in.retry != "", Retry: in.retry != "",
+		Parallel: in.parallel, Batch: in.batch, Unordered: in.unordered || in.outDir != "",
 	}, nil
 }
 
 func (s *session) runMap(cmd *cobra.Command, in *mapFlags, target string, paths []string) error {
-	opts, err := s.mapOptions(in, target)
+	opts, err := s.mapOptions(cmd, in, target)
 	if err != nil {
 		return err
 	}
-	source, err := openMapSource(cmd.InOrStdin(), paths, in)
+	source, err := s.openMapSource(cmd.InOrStdin(), paths, in, opts.Call.App)
 	if err != nil {
 		return err
 	}
@@ -133,78 +155,107 @@ func (s *session) runMap(cmd *cobra.Command, in *mapFlags, target string, paths 
 	ctx, stop := context.WithCancel(cmd.Context())
 	defer stop()
 	function := opts.Call.App + "/" + opts.Call.Function
-	if in.outDir != "" {
-		if source.folder, err = openMapFolder(source, opts); err != nil {
-			return err
-		}
-		defer source.folder.close()
-	}
-	if opts.Version, err = s.mapVersion(ctx, c, opts, source.folder); err != nil {
+	store, err := s.beginMap(ctx, c, source, &opts)
+	if err != nil {
 		return fmt.Errorf("map %s: %w", function, err)
 	}
+	defer store.close()
 	// With this, a closed pipe fails a write instead of ending the process, so the waiting calls are cancelled.
 	brokenPipe := make(chan os.Signal, 1)
 	signal.Notify(brokenPipe, syscall.SIGPIPE)
 	defer signal.Stop(brokenPipe)
 	defer debug.SetGCPercent(debug.SetGCPercent(mapGCPercent))
 
-	out := newMapOutput(&s.printer, source, func() map[string]string { return nodeNames(ctx, c) })
-	opts.Result = out.result
+	out := newMapOutput(ctx, &s.printer, c, store)
+	opts.Result = func(r client.MapResult) error { return out.result(ctx, r) }
+	opts.Failure = out.failures.add
 	opts.Progress = out.progress
-	out.begin(opts)
-	progress, err := c.Map(ctx, source.stream(ctx), opts)
+	opts.Total = func() int { return int(source.total.Load()) }
+	if store.mayStopEarly() {
+		opts.StopAfter = mapStopAfter
+	}
+	if !opts.Resume { // a command that is killed cannot say this later
+		s.say("to continue this run after an interruption, add --resume %s", opts.Run)
+	}
+	progress, err := c.Map(ctx, source.stream(ctx, store.prepare), opts)
 	if err == nil {
 		err = source.err
 	}
-	if ended := out.end(opts.Run, progress); err == nil {
+	if ended := out.end(opts.Run, progress, err == nil); err == nil {
 		err = ended
 	}
-	switch {
-	case cmd.Context().Err() != nil && errors.Is(err, context.Canceled):
-		return &unfinishedError{fmt.Errorf("interrupted; to continue, repeat the command with --resume %s", opts.Run)}
-	case errors.Is(err, client.ErrNotFound):
-		return fmt.Errorf("map %s: %w; %s", function, err, versionGone(opts.Version))
-	case err != nil && progress.Succeeded+progress.Failed+progress.Cancelled+progress.Left == 0:
-		return fmt.Errorf("map %s: %w", function, err)
-	case err != nil:
-		return fmt.Errorf("map %s: %w; to continue, repeat the command with --resume %s", function, err, opts.Run)
+	if err != nil {
+		return explainEarlyEnd(cmd.Context(), err, &opts, progress)
 	}
-	if source.folder != nil {
-		err = source.folder.checkLeftovers()
-	}
+	err = store.checkLeftovers(ctx)
 	if progress.Failed > 0 {
-		return errors.Join(failedInputsError(progress.Failed), err)
+		return errors.Join(fmt.Errorf("%w; after a fix, repeat the command with --retry %s", failedInputsError(progress.Failed), opts.Run), err)
 	}
 	return err
 }
 
-// mapVersion returns the version for all calls of a run, and dedicates the folder to it. folder may be nil.
-func (s *session) mapVersion(ctx context.Context, c *client.Client, opts client.MapOptions, folder *mapFolder) (uint64, error) {
-	if folder != nil {
-		opts.Version = folder.version() // it outlasts the cluster's results
+// explainEarlyEnd adds how to go on to the error that has ended a run.
+func explainEarlyEnd(ctx context.Context, err error, opts *client.MapOptions, progress client.MapProgress) error {
+	function := opts.Call.App + "/" + opts.Call.Function
+	next := "--resume " + opts.Run
+	if opts.Retry {
+		next = "--retry " + opts.Run
 	}
-	v, err := c.MapVersion(ctx, opts)
 	switch {
-	case opts.Version != 0 && errors.Is(err, client.ErrNotFound):
-		return 0, fmt.Errorf("%w; %s", err, versionGone(opts.Version))
-	case err != nil:
-		return 0, err
-	case v.Durable:
-		return 0, usagef("it is a durable function, which covey map cannot call; start its executions with covey invoke --async")
+	case ctx.Err() != nil && errors.Is(err, context.Canceled):
+		return &unfinishedError{fmt.Errorf("interrupted; to continue, repeat the command with %s", next)}
+	case errors.Is(err, client.ErrFirstFailed):
+		return fmt.Errorf("%w, and the run has stopped because the first %d all did; after a fix, repeat the command with --retry %s, or go on as it is with --resume %[3]s",
+			failedInputsError(progress.Failed), mapStopAfter, opts.Run)
+	case errors.Is(err, client.ErrNotFound):
+		return fmt.Errorf("map %s: %w; %s", function, err, versionGone(opts))
+	case progress.Succeeded+progress.Failed+progress.Cancelled+progress.Left == 0:
+		return fmt.Errorf("map %s: %w", function, err)
 	}
-	if opts.Resume {
-		if now, err := c.MapVersion(ctx, client.MapOptions{Call: opts.Call}); err == nil && now.Number != v.Number {
-			s.say("this run stays on version %d; to call version %d, start a run with a new name", v.Number, now.Number)
-		}
-	}
-	if folder != nil {
-		err = folder.claim(v)
-	}
-	return v.Number, err
+	return fmt.Errorf("map %s: %w; to continue, repeat the command with %s", function, err, next)
 }
 
-func versionGone(version uint64) string {
-	return fmt.Sprintf("the run cannot go on without version %d, so start one with a new name and an empty folder", version)
+// beginMap counts the inputs, opens what the run saves to, and sets the version of all its calls.
+func (s *session) beginMap(ctx context.Context, c *client.Client, source *mapSource, opts *client.MapOptions) (_ *mapStore, err error) {
+	v, err := c.MapVersion(ctx, *opts)
+	if err != nil {
+		return nil, err
+	}
+	if err := source.count(ctx, c); err != nil {
+		return nil, err
+	}
+	store, err := s.openMapStore(ctx, c, source, opts, v.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			store.close()
+		}
+	}()
+	opts.Version = store.version()
+	if now := v.Number; opts.Version != 0 && opts.Version != now {
+		v, err = c.MapVersion(ctx, *opts)
+		if errors.Is(err, client.ErrNotFound) {
+			return nil, fmt.Errorf("%w; %s", err, versionGone(opts))
+		}
+		if err != nil {
+			return nil, err
+		}
+		s.say("this run stays on version %d; to go on with version %d, use --retry %s", v.Number, now, opts.Run)
+	}
+	if v.Durable {
+		return nil, usagef("it is a durable function, which covey map cannot call; start its executions with covey invoke --async")
+	}
+	source.maxPayload = v.MaxPayload
+	if err := store.claim(v); err != nil {
+		return nil, err
+	}
+	return store, nil
+}
+
+func versionGone(opts *client.MapOptions) string {
+	return fmt.Sprintf("the run cannot go on without version %d; to go on with the current one, use --retry %s", opts.Version, opts.Run)
 }
 
 // failedInputsError is the number of inputs that failed in a complete run.

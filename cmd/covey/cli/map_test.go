@@ -1,10 +1,17 @@
 package cli
 
 import (
+	"bytes"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,27 +19,41 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// fakeMapping serves the function batch/echo for testdata/map.txtar. It fails for the input "fail", with the quotes.
+// fakeMapping serves the functions batch/echo and batch/other for testdata/map.txtar. On version 7 they fail
+// for an input that has "fail", and on version 8 they do not. The qualifier "$LATEST" moves them to that.
 func fakeMapping(mux *http.ServeMux) {
 	var calls sync.Map // of wire.FoundInvocation, by ID
-	mux.HandleFunc("GET /v1/apps/batch/functions/echo/resolution", func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, 200, wire.ResolvedVersion{Number: 7})
-	})
-	mux.HandleFunc("POST /v1/apps/batch/functions/echo/invocations", func(w http.ResponseWriter, r *http.Request) {
-		body, _ := io.ReadAll(r.Body)
-		call := wire.FoundInvocation{Response: body, Invocation: wire.Invocation{
-			ID: r.Header.Get(wire.HeaderRequestID), Status: wire.InvocationSucceeded, Bytes: int64(len(body)), Node: "n1", Attempts: 1, Version: 7,
-		}}
-		if string(body) == `"fail"` {
-			call.Status, call.Reason = wire.InvocationFailed, "no luck"
+	var fixed atomic.Bool
+	for _, name := range []string{"echo", "other"} {
+		mux.HandleFunc("GET /v1/apps/batch/functions/"+name+"/resolution", func(w http.ResponseWriter, r *http.Request) {
+			qualifier := r.URL.Query().Get("qualifier")
+			fixed.CompareAndSwap(false, qualifier == "$LATEST")
+			v := wire.ResolvedVersion{Number: 7}
+			if fixed.Load() && qualifier != "7" {
+				v.Number = 8
+			}
+			writeJSON(w, 200, v)
+		})
+	}
+	mux.HandleFunc("POST /v1/apps/batch/functions/echo/submissions", func(w http.ResponseWriter, r *http.Request) {
+		var in wire.Submissions
+		_ = json.NewDecoder(r.Body).Decode(&in)
+		version, _ := strconv.ParseUint(in.Qualifier, 10, 64)
+		for _, one := range in.Calls {
+			call := wire.FoundInvocation{Response: one.Body, Invocation: wire.Invocation{
+				ID: one.ID, App: "batch", Function: "echo", Status: wire.InvocationSucceeded, Bytes: int64(len(one.Body)), Node: "n1", Attempts: 1, Version: version,
+			}}
+			if bytes.Contains(one.Body, []byte("fail")) && version == 7 {
+				call.Status, call.Reason = wire.InvocationFailed, "no luck"
+			}
+			calls.Store(call.ID, call)
 		}
-		calls.Store(call.ID, call)
-		writeJSON(w, http.StatusAccepted, wire.Accepted{ID: call.ID})
+		writeJSON(w, 200, wire.Submitted{})
 	})
 	mux.HandleFunc("POST /v1/apps/batch/invocations/lookup", func(w http.ResponseWriter, r *http.Request) {
 		var in wire.InvocationLookup
 		_ = json.NewDecoder(r.Body).Decode(&in)
-		out := wire.FoundInvocations{Answered: len(in.IDs)}
+		out := wire.FoundInvocations{Answered: len(in.IDs), Backlog: &wire.CallBacklog{QuotaBytes: 1 << 30}}
 		for _, id := range in.IDs {
 			if call, ok := calls.Load(id); ok {
 				out.Found = append(out.Found, call.(wire.FoundInvocation))
@@ -40,6 +61,53 @@ func fakeMapping(mux *http.ServeMux) {
 		}
 		writeJSON(w, 200, out)
 	})
+	mux.HandleFunc("POST /v1/apps/batch/invocations/release", func(w http.ResponseWriter, r *http.Request) {
+		var in wire.InvocationRelease
+		_ = json.NewDecoder(r.Body).Decode(&in)
+		for _, id := range in.IDs {
+			calls.Delete(id)
+		}
+		w.WriteHeader(http.StatusNoContent)
+	})
+}
+
+func TestJournalKeepsWhatPrecedesATornRecord(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "journal")
+	add := func(key string) *mapJournal {
+		j, err := openJournal(path, 0o600)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(j.close)
+		if err := errors.Join(j.begin(mapOrigin{Run: key}), j.append(mapRecord{Key: []byte(key), Bytes: 3}, strings.NewReader("a\nb")), j.sync()); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := openJournal(path, 0o600); !errors.Is(err, errJournalLocked) {
+			t.Errorf("a second run got %v", err)
+		}
+		return j
+	}
+	first := add("one")
+	first.close()
+	add("two").close()
+	whole, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for cut := first.size; cut < int64(len(whole)); cut += 7 {
+		if err := os.WriteFile(path, whole[:cut], 0o600); err != nil {
+			t.Fatal(err)
+		}
+		add("three").close()
+		j := add("four")
+		for key, want := range map[string]bool{"one": true, "two": false, "three": true} {
+			if record, result := j.find([]byte(key)); (record != nil) != want || want && sumOf(result) != sumOf(strings.NewReader("a\nb")) {
+				t.Errorf("after a cut at %d, %s has the record %+v", cut, key, record)
+			}
+		}
+		j.close()
+	}
 }
 
 func TestProgressLineShowsRateFailuresAndTimeLeft(t *testing.T) {

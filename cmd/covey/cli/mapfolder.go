@@ -1,238 +1,151 @@
 package cli
 
 import (
-	"bufio"
-	"crypto/sha256"
-	"encoding/binary"
-	"encoding/json"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
+	"strings"
+	"sync"
 	"syscall"
-	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/covey-dev/covey/node/client"
-	"github.com/covey-dev/covey/node/client/wire"
 )
 
 const (
-	// journalFile has a line with the folder's mapOrigin, and then a line with the fingerprint of each saved result.
 	journalFile = ".covey-map"
-	// partialFile holds a result until it is complete.
-	partialFile = ".covey-partial"
+	// syncsAtOnce lets the file system commit many results together.
+	syncsAtOnce = 64
 )
 
-// mapOrigin says what has made the results in a folder.
-type mapOrigin struct {
-	Run       string    `json:"run"`
-	Function  string    `json:"function"`
-	Qualifier string    `json:"qualifier,omitempty"`
-	Version   uint64    `json:"version"`
-	Created   time.Time `json:"created"`
-	// Inputs says where the inputs are. The names of the results depend on that.
-	Inputs string `json:"inputs"`
-}
-
-// mapFolder is the --out-dir of `covey map`. It holds the results of one version. A file counts as an input's
-// result only if the journal has the fingerprint of both, so a crash at any moment can only cause a repeated call.
+// mapFolder is an --out-dir on this computer. It holds its own journal.
 type mapFolder struct {
-	dir, root string
-	opts      client.MapOptions
-	journal   *os.File
-	origin    mapOrigin
-	// earlier is nil if the folder had no results.
-	earlier *mapOrigin
-	saved   []uint64 // the journal's fingerprints, sorted
-	// wanted has a hash of the path of each input's result. The goroutine that reads the inputs owns it until they end.
-	wanted []uint64
+	dir string
+
+	mu       sync.Mutex
+	unsynced []string // paths of results
 }
 
-// openMapFolder creates and locks the folder. It refuses one with results that the run cannot continue.
-func openMapFolder(source *mapSource, opts client.MapOptions) (*mapFolder, error) {
-	f := &mapFolder{dir: source.outDir, root: source.root, opts: opts, origin: mapOrigin{
-		Run: opts.Run, Function: opts.Call.App + "/" + opts.Call.Function, Qualifier: opts.Call.Qualifier, Inputs: "lines",
-	}}
-	if f.root != "" {
-		f.origin.Inputs = "files below " + f.root
-	}
+var _ mapDestination = (*mapFolder)(nil)
+
+// open creates the folder and its journal, unless it has files of another program.
+func (f *mapFolder) open() (_ *mapJournal, hasResults bool, _ error) {
 	if err := os.MkdirAll(f.dir, 0o777); err != nil {
-		return nil, usagef("--out-dir: %w", err)
+		return nil, false, usagef("--out-dir: %w", err)
 	}
 	entries, err := os.ReadDir(f.dir)
 	if err != nil {
-		return nil, usagef("--out-dir: %w", err)
+		return nil, false, usagef("--out-dir: %w", err)
 	}
-	hasFiles := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != journalFile })
-	if hasFiles {
-		if err := f.readJournal(); err != nil {
-			return nil, err
-		}
+	hasResults = slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !strings.HasPrefix(e.Name(), journalFile) })
+	path := filepath.Join(f.dir, journalFile)
+	if _, err := os.Stat(path); err != nil && hasResults {
+		return nil, false, usagef("%s has files that covey map did not write; choose another --out-dir", f.dir)
 	}
-	f.journal, err = os.OpenFile(filepath.Join(f.dir, journalFile), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o666)
-	if err != nil {
-		return nil, usagef("--out-dir: %w", err)
-	}
-	// Any other error means that the file system has no locks.
-	if err := syscall.Flock(int(f.journal.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
-		f.close()
-		return nil, usagef("another covey map is writing to %s; wait for it, or choose another folder", f.dir)
-	}
-	return f, nil
+	journal, err := openJournal(path, 0o666)
+	return journal, hasResults, err
 }
 
-func (f *mapFolder) close() { _ = f.journal.Close() } // a lost fingerprint only repeats a call
+func (f *mapFolder) locate(name string) string { return filepath.Join(f.dir, name) }
 
-func (f *mapFolder) readJournal() error {
-	file, err := os.Open(filepath.Join(f.dir, journalFile))
+// isResultName reports whether a name, which may be an object's key, is that of one file below the folder.
+func isResultName(name string) bool {
+	return filepath.IsLocal(name) && filepath.Clean(name) == name && !strings.HasPrefix(name, journalFile)
+}
+
+func (f *mapFolder) prepare(name string, in *client.MapInput) {
+	if in.Err == nil && !isResultName(name) {
+		in.Err = fmt.Errorf("its result cannot be the file %q; use a bucket as --out-dir", name)
+	}
+}
+
+func (f *mapFolder) holds(name, sum string) bool {
+	file, err := os.Open(f.locate(name))
 	if err != nil {
-		return usagef("%s has files that covey map did not write; choose another folder", f.dir)
+		return false
 	}
 	defer file.Close()
-	lines := bufio.NewScanner(file)
-	lines.Scan()
-	f.earlier = new(mapOrigin)
-	switch err := json.Unmarshal(lines.Bytes(), f.earlier); {
-	case err != nil:
-		return usagef("%s does not say which function and inputs its results belong to; choose another folder", file.Name())
-	case !f.opts.Resume:
-		return usagef("%s is not empty; choose another folder, or add --resume %s to make only the missing results", f.dir, f.earlier.Run)
-	case f.earlier.Function != f.origin.Function:
-		return usagef("%s has the results of the function %s; choose another folder", f.dir, f.earlier.Function)
-	case f.earlier.Inputs != f.origin.Inputs:
-		return usagef("%s has the results of %s, but these inputs are %s; name the same inputs, or choose another folder", f.dir, f.earlier.Inputs, f.origin.Inputs)
-	}
-	for lines.Scan() {
-		if n, err := strconv.ParseUint(lines.Text(), 16, 64); err == nil { // a crash may have torn a line
-			f.saved = append(f.saved, n)
-		}
-	}
-	slices.Sort(f.saved)
-	if err := lines.Err(); err != nil {
-		return fmt.Errorf("read %s: %w", file.Name(), err)
-	}
-	return nil
+	return sumOf(file) == sum
 }
 
-// version returns the version with which this run has begun to fill the folder, or 0.
-func (f *mapFolder) version() uint64 {
-	if f.earlier == nil || f.earlier.Run != f.origin.Run || f.earlier.Qualifier != f.origin.Qualifier {
-		return 0
-	}
-	return f.earlier.Version
-}
-
-// claim dedicates an empty folder to a version, and refuses one with the results of another.
-func (f *mapFolder) claim(v *wire.ResolvedVersion) error {
-	switch {
-	case f.earlier == nil:
-	case f.earlier.Version != v.Number:
-		return usagef("%s has the results of version %d, but this run would call version %d; choose another folder, or name %s:%[2]d",
-			f.dir, f.earlier.Version, v.Number, f.origin.Function)
-	case !f.earlier.Created.Equal(v.Created):
-		return usagef("%s has the results of another cluster's %s; choose another folder", f.dir, f.origin.Function)
-	default:
-		return nil
-	}
-	f.origin.Version = v.Number
-	f.origin.Created = v.Created
-	if err := f.journal.Truncate(0); err != nil {
-		return err
-	}
-	if err := json.NewEncoder(f.journal).Encode(f.origin); err != nil {
-		return err
-	}
-	return f.journal.Sync()
-}
-
-// path returns where an input's result belongs: under its line's number, or its path below root.
-func (f *mapFolder) path(name string, number uint32) string {
-	if name == "" {
-		return filepath.Join(f.dir, fmt.Sprintf("%06d", number))
-	}
-	absolute, _ := filepath.Abs(name) // commonFolder has found the working directory
-	return filepath.Join(f.dir, absolute[len(f.root):])
-}
-
-// reuse notes that the run has an input, and reports whether the folder has its result.
-func (f *mapFolder) reuse(in client.MapInput) bool {
-	if f.earlier == nil {
-		return false
-	}
-	path := f.path(in.Name, in.Number)
-	f.wanted = append(f.wanted, shortHash([]byte(path)))
-	result, err := os.ReadFile(path)
-	if err != nil || in.Err != nil {
-		return false
-	}
-	_, found := slices.BinarySearch(f.saved, resultFingerprint(f.opts.Digest(in), result))
-	return found
-}
-
-// save writes a result, and returns its path. The file gets that name only when it is complete.
-func (f *mapFolder) save(r client.MapResult) (string, error) {
-	path := f.path(r.Name, r.Number)
+// save gives the file its name only when it is complete.
+func (f *mapFolder) save(name string, r client.MapResult) (string, error) {
+	path := f.locate(name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
 		return "", err
 	}
-	partial := filepath.Join(filepath.Dir(path), partialFile)
-	if err := os.WriteFile(partial, r.Body, 0o666); err != nil {
+	if r.File == "" {
+		r.File = filepath.Join(f.dir, journalFile+partialSuffix, "result")
+		if err := os.WriteFile(r.File, r.Body, 0o666); err != nil {
+			return "", err
+		}
+	}
+	if err := os.Rename(r.File, path); err != nil {
 		return "", err
 	}
-	if _, err := fmt.Fprintf(f.journal, "%016x\n", resultFingerprint(r.Digest, r.Body)); err != nil {
-		return "", err
-	}
-	return path, os.Rename(partial, path)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.unsynced = append(f.unsynced, path)
+	return fmt.Sprintf("%x", r.SHA256), nil
 }
 
-// discard removes the file of an input that has failed. It is the result of what that input was earlier.
-func (f *mapFolder) discard(r client.MapResult) error {
-	path := f.path(r.Name, r.Number)
-	if info, err := os.Lstat(path); err == nil && !info.IsDir() {
-		return os.Remove(path)
+func (f *mapFolder) remove(_ context.Context, name string) error {
+	if info, err := os.Lstat(f.locate(name)); err == nil && !info.IsDir() && isResultName(name) {
+		return os.Remove(f.locate(name))
 	}
 	return nil
 }
 
-// checkLeftovers fails if, after a complete run, the folder has visible files that belong to none of its inputs.
-func (f *mapFolder) checkLeftovers() error {
-	if f.earlier == nil {
-		return nil
-	}
-	slices.Sort(f.wanted)
-	const maxNamed = 10
-	var named []string
-	count := 0
-	top := f.dir + string(filepath.Separator) // this follows a link
-	err := filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || path == top {
+// each skips hidden files.
+func (f *mapFolder) each(_ context.Context, visit func(name string)) error {
+	return fs.WalkDir(os.DirFS(f.dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || name == "." {
 			return err
 		}
 		hidden := entry.Name()[0] == '.'
 		if hidden && entry.IsDir() {
 			return fs.SkipDir
 		}
-		if _, wanted := slices.BinarySearch(f.wanted, shortHash([]byte(path))); !wanted && !hidden && !entry.IsDir() {
-			count++
-			named = append(named, path)[:min(count, maxNamed)]
+		if !hidden && !entry.IsDir() {
+			visit(name)
 		}
 		return nil
 	})
-	if err != nil || count == 0 {
-		return err
+}
+
+func (f *mapFolder) sync() error {
+	f.mu.Lock()
+	files := f.unsynced
+	f.unsynced = nil
+	f.mu.Unlock()
+	paths := map[string]bool{}
+	for _, path := range files {
+		paths[path] = true
+		paths[filepath.Dir(path)] = true
 	}
-	return usagef("%s also has files that belong to none of these inputs (%d, beginning with %q); delete them, or choose another folder", f.dir, count, named)
-}
-
-func resultFingerprint(input [sha256.Size]byte, result []byte) uint64 {
-	return shortHash(fmt.Appendf(input[:], "%x", sha256.Sum256(result)))
-}
-
-// shortHash keeps the journal of a million results within 8 MB of memory.
-func shortHash(data []byte) uint64 {
-	sum := sha256.Sum256(data)
-	return binary.BigEndian.Uint64(sum[:])
+	var syncs errgroup.Group
+	syncs.SetLimit(syncsAtOnce)
+	for path := range paths {
+		syncs.Go(func() error {
+			file, err := os.Open(path)
+			if errors.Is(err, fs.ErrNotExist) { // the user has taken it
+				return nil
+			}
+			if err != nil {
+				return err
+			}
+			defer file.Close()
+			// Some network file systems cannot sync a folder.
+			if err := file.Sync(); err != nil && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
+				return err
+			}
+			return nil
+		})
+	}
+	return syncs.Wait()
 }

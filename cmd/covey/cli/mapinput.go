@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,38 +15,49 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"unicode/utf8"
 
 	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// maxMapInput is the largest line or file that `covey map` reads. A cluster's own limit is usually lower.
-const maxMapInput = 64 << 20
+// maxMapLine is the longest line or pipe that `covey map` reads, since it holds those in memory. A file may have any size.
+const maxMapLine = 64 << 20
 
-var errInputTooLarge = fmt.Errorf("it is larger than %s", size(maxMapInput))
+var errLineTooLong = fmt.Errorf("it is larger than %s; make it a file of its own", size(maxMapLine))
 
-// mapSource reads the inputs of `covey map`: either lines, or the files at and below paths.
+// mapSource reads the inputs of `covey map`: lines, the files at and below paths, or the objects below a prefix.
 type mapSource struct {
 	*mapFlags
-	lines io.Reader
-	paths []string
-	// root is the deepest folder that holds all paths.
+	lines  io.Reader
+	paths  []string
+	prefix *entry
+	client *client.Client
+	// root is the deepest folder that holds all paths, or BUCKET: and the prefix up to its last slash.
 	root  string
 	close func()
-	// folder is nil without outDir.
-	folder *mapFolder
+	// maxPayload is that of the run's version; see [wire.ResolvedVersion].
+	maxPayload int64
 
-	// total is the number of inputs, or 0 while that is unknown. skipped counts those whose file is in outDir.
-	total, skipped atomic.Int64
+	// total is the number of inputs, or 0 while that is unknown.
+	total atomic.Int64
 	// err is why the inputs ended early. Read it only after the stream is closed.
 	err error
 }
 
-// openMapSource also counts the inputs, unless they come from a pipe.
-func openMapSource(stdin io.Reader, paths []string, flags *mapFlags) (*mapSource, error) {
+// openMapSource checks the paths of the inputs.
+func (sess *session) openMapSource(stdin io.Reader, paths []string, flags *mapFlags, app string) (_ *mapSource, err error) {
 	s := &mapSource{mapFlags: flags, close: func() {}}
+	if len(paths) == 1 {
+		if s.prefix, err = sess.mapPrefix(paths[0], app); err != nil {
+			return nil, err
+		}
+	}
 	switch {
+	case s.prefix != nil:
+		s.root = s.prefix.source + ":" + s.prefix.key[:strings.LastIndexByte(s.prefix.key, '/')+1]
 	case len(paths) == 0 && terminal(stdin):
-		return nil, usagef("there are no inputs; name files or a folder, or pipe lines of JSON to standard input")
+		return nil, usagef("there are no inputs; name files, a folder or BUCKET:PREFIX, or pipe lines of JSON to standard input")
 	case len(paths) == 0, len(paths) == 1 && paths[0] == "-":
 		s.lines = stdin
 	case len(paths) == 1 && (filepath.Ext(paths[0]) == ".jsonl" || filepath.Ext(paths[0]) == ".ndjson"):
@@ -57,16 +69,55 @@ func openMapSource(stdin io.Reader, paths []string, flags *mapFlags) (*mapSource
 		s.close = func() { _ = file.Close() }
 	default:
 		s.paths = paths
-		var err error
 		if s.root, err = commonFolder(paths); err != nil {
 			return nil, usagef("read inputs: %w", err)
 		}
-		s.eachFile(func(string, error) bool { s.total.Add(1); return true })
 	}
+	if flags.batch > 0 && (s.prefix != nil || flags.outPrefix != nil) {
+		return nil, usagef("--batch joins inputs and divides results on this computer, so neither can be in a bucket")
+	}
+	return s, nil
+}
+
+// count finds the number of inputs, unless they come from a pipe.
+func (s *mapSource) count(ctx context.Context, c *client.Client) error {
+	s.client = c
 	if file, ok := s.lines.(*os.File); ok {
 		s.total.Store(countLines(file))
 	}
-	return s, nil
+	s.eachFile(func(string, error) bool { s.total.Add(1); return true })
+	if s.prefix == nil {
+		return nil
+	}
+	if err := s.eachInputObject(ctx, func(client.MapInput) bool { s.total.Add(1); return true }); err != nil {
+		return err
+	}
+	if s.total.Load() == 0 {
+		return usagef("the bucket %s has no inputs whose keys begin with %q", s.prefix.source, s.prefix.key)
+	}
+	return nil
+}
+
+func (s *mapSource) description() string {
+	switch {
+	case s.prefix != nil:
+		return "objects below " + s.root
+	case s.root != "":
+		return "files below " + s.root
+	}
+	return "lines"
+}
+
+// resultName returns the name of an input's result: its line's number, or its path below root.
+func (s *mapSource) resultName(name string, number uint32) string {
+	if name == "" {
+		return fmt.Sprintf("%06d", number)
+	}
+	if s.prefix != nil {
+		return name[len(s.root):]
+	}
+	absolute, _ := filepath.Abs(name) // commonFolder has found the working directory
+	return strings.TrimPrefix(absolute[len(s.root):], "/")
 }
 
 // commonFolder returns the absolute path of the deepest folder that is or holds each of the paths.
@@ -106,19 +157,16 @@ func countLines(file *os.File) (n int64) {
 	return n
 }
 
-// stream sends the inputs until they or ctx end.
-func (s *mapSource) stream(ctx context.Context) <-chan client.MapInput {
+// stream sends the inputs until they or ctx end. Each passes through prepare first.
+func (s *mapSource) stream(ctx context.Context, prepare func(*client.MapInput)) <-chan client.MapInput {
 	inputs := make(chan client.MapInput)
 	var read int64
-	send := func(in client.MapInput, load func(*client.MapInput)) bool {
+	send := func(in client.MapInput) bool {
 		read++
-		if in.Err == nil {
-			load(&in)
+		if in.Err == nil && s.batch > 0 {
+			asElement(&in)
 		}
-		if s.folder != nil && s.folder.reuse(in) {
-			s.skipped.Add(1)
-			return true
-		}
+		prepare(&in)
 		select {
 		case inputs <- in:
 			return true
@@ -129,11 +177,24 @@ func (s *mapSource) stream(ctx context.Context) <-chan client.MapInput {
 	// Nothing waits for this goroutine after an interrupt, because a read of standard input cannot be cancelled.
 	go func() {
 		defer close(inputs)
-		if s.lines == nil {
-			s.eachFile(func(path string, err error) bool { return send(client.MapInput{Name: path, Err: err}, s.loadFile) })
-		} else {
+		switch {
+		case s.prefix != nil:
+			s.err = s.eachInputObject(ctx, send)
+		case s.lines != nil:
 			s.err = eachLine(s.lines, func(number uint32, line []byte, err error) bool {
-				return send(client.MapInput{Number: number, Body: line, ContentType: s.contentType, Err: err}, checkLine)
+				in := client.MapInput{Number: number, Body: line, ContentType: s.contentType, Err: err}
+				if err == nil {
+					checkLine(&in)
+				}
+				return send(in)
+			})
+		default:
+			s.eachFile(func(path string, err error) bool {
+				in := client.MapInput{Name: path, ContentType: s.typeOf(path), Err: err}
+				if err == nil {
+					in.Err = s.loadFile(&in)
+				}
+				return send(in)
 			})
 		}
 		if ctx.Err() == nil {
@@ -141,6 +202,29 @@ func (s *mapSource) stream(ctx context.Context) <-chan client.MapInput {
 		}
 	}()
 	return inputs
+}
+
+// eachInputObject skips the run's own results.
+func (s *mapSource) eachInputObject(ctx context.Context, visit func(client.MapInput) bool) error {
+	return eachObject(ctx, s.client, *s.prefix, func(o client.ObjectInfo) bool {
+		if out := s.outPrefix; out != nil && out.source == s.prefix.source && strings.HasPrefix(o.Key, out.key) {
+			return true
+		}
+		object := &wire.ObjectRef{Bucket: s.prefix.source, Key: o.Key, ETag: o.ETag}
+		return visit(client.MapInput{Name: object.Bucket + ":" + o.Key, Object: object, Size: o.Bytes, ContentType: s.typeOf(o.Key)})
+	})
+}
+
+// asElement makes an input an element of an array: JSON as it is, and other text as a string.
+func asElement(in *client.MapInput) {
+	if in.ContentType == "" || isJSONType(in.ContentType) {
+		return
+	}
+	if !utf8.Valid(in.Body) {
+		in.Err = errors.New("with --batch, an input must be JSON or text")
+		return
+	}
+	in.Body, in.Err = json.Marshal(string(in.Body))
 }
 
 // eachLine visits the lines that are not blank, until visit returns false. A line that is too long comes as an error.
@@ -152,7 +236,7 @@ func eachLine(r io.Reader, visit func(number uint32, line []byte, err error) boo
 		for errors.Is(err, bufio.ErrBufferFull) {
 			var part []byte
 			part, err = lines.ReadSlice('\n')
-			if len(line) <= maxMapInput {
+			if len(line) <= maxMapLine {
 				line = append(line, part...)
 			}
 		}
@@ -163,8 +247,8 @@ func eachLine(r io.Reader, visit func(number uint32, line []byte, err error) boo
 			line = bytes.TrimPrefix(line, []byte("\ufeff")) // programs on Windows write a byte order mark
 		}
 		more := true
-		if len(line) > maxMapInput {
-			more = visit(number, nil, errInputTooLarge)
+		if len(line) > maxMapLine {
+			more = visit(number, nil, errLineTooLong)
 		} else if len(bytes.TrimSpace(line)) > 0 {
 			more = visit(number, bytes.TrimRight(line, "\r\n"), nil)
 		}
@@ -236,18 +320,42 @@ func (s *mapSource) isInput(path string, entry fs.DirEntry) bool {
 	return err != nil || info.Mode().IsRegular()
 }
 
-// loadFile reads an input's file. Its media type is that of `covey invoke --file`.
-func (s *mapSource) loadFile(in *client.MapInput) {
-	in.ContentType = s.contentType
-	if in.ContentType == "" && !strings.HasSuffix(in.Name, ".json") {
-		in.ContentType = "application/octet-stream"
+// typeOf returns the media type of a file or an object, which is that of `covey invoke --file`.
+func (s *mapSource) typeOf(name string) string {
+	if s.contentType == "" && !strings.HasSuffix(name, ".json") {
+		return "application/octet-stream"
 	}
-	switch info, err := os.Stat(in.Name); {
-	case err == nil && info.IsDir():
-		in.Err = errors.New("it is a link to a folder; to follow it, name it as a PATH too")
-	case err == nil && info.Size() > maxMapInput:
-		in.Err = errInputTooLarge
-	default:
-		in.Body, in.Err = os.ReadFile(in.Name)
+	return s.contentType
+}
+
+// loadFile reads a small file. Of a large one it keeps only the digest.
+func (s *mapSource) loadFile(in *client.MapInput) error {
+	path := in.Name
+	file, err := os.Open(path)
+	if err != nil {
+		return err
 	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	if info.IsDir() {
+		return errors.New("it is a link to a folder; to follow it, name it as a PATH too")
+	}
+	if s.maxPayload > 0 && info.Size() > s.maxPayload {
+		return fmt.Errorf("it is larger than the %s that this function takes; any size needs the runtime exec, python, nodejs or go, no schema, and no limit on the app's payloads", size(s.maxPayload))
+	}
+	if info.Mode().IsRegular() && info.Size() > wire.MaxSubmittedBody && s.batch == 0 {
+		hash := sha256.New()
+		in.Size, err = io.Copy(hash, file)
+		hash.Sum(in.SHA256[:0])
+		in.Open = func() (io.ReadCloser, error) { return os.Open(path) }
+		return err
+	}
+	if in.Body, err = io.ReadAll(io.LimitReader(file, maxMapLine+1)); len(in.Body) > maxMapLine {
+		in.Body = nil
+		return fmt.Errorf("it is larger than %s, which is the limit for a pipe and with --batch", size(maxMapLine))
+	}
+	return err
 }

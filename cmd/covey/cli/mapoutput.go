@@ -4,10 +4,14 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -17,13 +21,19 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-const mapBarWidth = 20
+const (
+	mapBarWidth = 20
+	// maxParsedResult is the largest result that `covey map` looks into before it prints it.
+	maxParsedResult = 16 << 20
+)
 
 // mapOutput writes the results, the progress and the summary of `covey map`.
 type mapOutput struct {
 	*printer
-	source *mapSource
-	names  map[string]string // of nodes, by ID
+	source   *mapSource
+	store    *mapStore
+	failures mapFailures
+	names    map[string]string // of nodes, by ID
 	// listNodes returns the names of the present nodes.
 	listNodes func() map[string]string
 	// waitsFor is that of the last progress.
@@ -32,23 +42,31 @@ type mapOutput struct {
 	meter    *meter
 	began    time.Time
 	version  uint64
+	// interactive is set if the results go to a terminal, which they share with the progress.
+	interactive bool
 }
 
 // mapLine is what `covey map -o json` prints for an input. A success has one of Result, Text, Base64 and Output.
 type mapLine struct {
-	Line     uint32          `json:"line,omitempty"`
-	File     string          `json:"file,omitempty"`
-	Status   string          `json:"status"`
-	Result   json.RawMessage `json:"result,omitempty"`
-	Text     *string         `json:"text,omitempty"`
-	Base64   []byte          `json:"base64,omitempty"`
-	Output   string          `json:"output,omitempty"`
-	Error    string          `json:"error,omitempty"`
-	ID       string          `json:"id,omitempty"`
-	Version  uint64          `json:"version"`
-	Node     string          `json:"node,omitempty"`
-	Attempts uint32          `json:"attempts,omitempty"`
-	Took     wire.Duration   `json:"took_ms,omitempty"`
+	Line   uint32          `json:"line,omitempty"`
+	File   string          `json:"file,omitempty"`
+	Status string          `json:"status"`
+	Result json.RawMessage `json:"result,omitempty"`
+	Text   *string         `json:"text,omitempty"`
+	Base64 []byte          `json:"base64,omitempty"`
+	Output string          `json:"output,omitempty"`
+	mapOutcome
+}
+
+// mapOutcome describes an input's call.
+type mapOutcome struct {
+	Error     string        `json:"error,omitempty"`
+	ErrorType string        `json:"error_type,omitempty"`
+	ID        string        `json:"id,omitempty"`
+	Version   uint64        `json:"version"`
+	Node      string        `json:"node,omitempty"`
+	Attempts  uint32        `json:"attempts,omitempty"`
+	Took      wire.Duration `json:"took_ms,omitempty"`
 }
 
 // mapSummary is the last line that `covey map -o json` prints to standard error, before any error.
@@ -61,7 +79,9 @@ type mapSummary struct {
 	Cancelled int           `json:"cancelled"`
 	Left      int           `json:"left"`
 	Took      wire.Duration `json:"took_ms"`
-	Nodes     []mapNode     `json:"nodes"`
+	// Complete means that every input has had its outcome.
+	Complete bool      `json:"complete"`
+	Nodes    []mapNode `json:"nodes"`
 }
 
 type mapNode struct {
@@ -71,58 +91,100 @@ type mapNode struct {
 	Took   wire.Duration `json:"took_ms"`
 }
 
-func newMapOutput(p *printer, source *mapSource, listNodes func() map[string]string) *mapOutput {
-	o := &mapOutput{printer: p, source: source, names: listNodes(), listNodes: listNodes, stdout: bufio.NewWriter(p.env.Stdout), meter: p.meter(), began: time.Now()}
+func newMapOutput(ctx context.Context, p *printer, c *client.Client, store *mapStore) *mapOutput {
+	o := &mapOutput{
+		printer: p, source: store.source, store: store, names: nodeNames(ctx, c), listNodes: func() map[string]string { return nodeNames(ctx, c) },
+		stdout: bufio.NewWriter(p.env.Stdout), meter: p.meter(), began: time.Now(), version: store.opts.Version,
+	}
 	if terminal(p.env.Stderr) { // also with -o json, whose results usually go to a file
 		o.meter.to.Terminal = unescaped(p.env.Stderr)
 	}
+	o.failures = mapFailures{say: o.note, log: func(call *wire.Invocation) []string { return lastLogLines(ctx, c, call) }}
+	o.interactive = terminal(p.env.Stdout)
+	store.say = o.note
 	return o
 }
 
-// begin names the run at once, because a command that is killed cannot do that later.
-func (o *mapOutput) begin(opts client.MapOptions) {
-	o.version = opts.Version
-	if o.source.resume == "" {
-		o.say("to continue this run after an interruption, add --resume %s", opts.Run)
-	}
+// note writes a line to standard error, in place of the progress.
+func (o *mapOutput) note(format string, args ...any) {
+	o.meter.clear()
+	o.say(format, args...)
 }
 
-func (o *mapOutput) result(r client.MapResult) error {
-	if r.Err != nil || terminal(o.env.Stdout) {
+// result saves an input's outcome, and prints it.
+func (o *mapOutput) result(ctx context.Context, r client.MapResult) (err error) {
+	line := mapLine{Line: r.Number, File: r.Name, Status: wire.InvocationSucceeded}
+	response := io.NewSectionReader(bytes.NewReader(r.Body), 0, int64(len(r.Body)))
+	if r.File != "" && o.store.to == nil {
+		file, err := os.Open(r.File)
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		response = io.NewSectionReader(file, 0, r.Call.Bytes)
+	}
+	switch {
+	case r.Saved && r.Err == nil && o.store.to != nil:
+		return nil
+	case r.Saved:
+		line.mapOutcome, response, err = o.store.load(r)
+		if err == nil && o.store.to != nil {
+			err = o.store.to.remove(ctx, o.source.resultName(r.Name, r.Number))
+		}
+	default:
+		line.mapOutcome = o.outcomeOf(r)
+		line.Output, err = o.store.save(ctx, r, line.mapOutcome, response)
+	}
+	if err != nil {
+		return fmt.Errorf("save a result: %w", err)
+	}
+	if r.Err != nil {
+		line.Status = wire.InvocationFailed
+	}
+	if r.Err != nil || o.store.to != nil {
+		response = nil
+	}
+	if o.interactive && (o.json() || response != nil) {
 		o.meter.clear()
 		defer o.stdout.Flush() // the next write returns its error
 	}
-	line := mapLine{Line: r.Number, File: r.Name, Status: wire.InvocationSucceeded, Version: o.version}
+	return o.print(line, response)
+}
+
+func (o *mapOutput) outcomeOf(r client.MapResult) mapOutcome {
+	outcome := mapOutcome{Version: o.version}
 	if r.Call != nil {
-		line.ID = r.Call.ID
-		line.Node = o.nodeName(r.Call.Node)
-		line.Attempts = r.Call.Attempts
-		line.Took = r.Call.Took
+		outcome = mapOutcome{ID: r.Call.ID, Version: cmp.Or(r.Call.Version, o.version), Node: o.nodeName(r.Call.Node), Attempts: r.Call.Attempts, Took: r.Call.Took}
 	}
-	switch {
-	case r.Err != nil:
-		line.Status = wire.InvocationFailed
-		line.Error = r.Err.Error()
-		o.sayFailure(line)
-		if o.source.folder == nil {
-			break
+	if r.Err != nil {
+		outcome.Error = fmt.Sprintf("%.2000s", r.Err.Error())
+	}
+	if raised, ok := errors.AsType[*client.Error](r.Err); ok && raised.Problem.Error != nil {
+		outcome.ErrorType = raised.Problem.Error.Type
+	}
+	return outcome
+}
+
+// print writes an input's line or its response, which may be nil.
+func (o *mapOutput) print(line mapLine, response *io.SectionReader) error {
+	if response != nil && response.Size() > maxParsedResult {
+		return o.printLarge(line, response)
+	}
+	if response != nil {
+		body := make([]byte, response.Size())
+		if _, err := io.ReadFull(response, body); err != nil {
+			return err
 		}
-		if err := o.source.folder.discard(r); err != nil {
-			return fmt.Errorf("remove an outdated result: %w", err)
+		switch {
+		case !o.json():
+			return o.printResponse(body)
+		case !utf8.Valid(body):
+			line.Base64 = body
+		case json.Valid(body):
+			line.Result = body
+		default:
+			line.Text = new(string(body))
 		}
-	case o.source.folder != nil:
-		var err error
-		if line.Output, err = o.source.folder.save(r); err != nil {
-			return fmt.Errorf("write a result: %w", err)
-		}
-	case !o.json():
-		return o.printResponse(r.Body)
-	case json.Valid(r.Body) && utf8.Valid(r.Body):
-		line.Result = r.Body
-	case utf8.Valid(r.Body):
-		line.Text = new(string(r.Body))
-	default:
-		line.Base64 = r.Body
 	}
 	if !o.json() {
 		return nil
@@ -132,6 +194,32 @@ func (o *mapOutput) result(r client.MapResult) error {
 	return e.Encode(line)
 }
 
+// printLarge streams a response, as it is or in base64. A write to o.stdout returns the error of any earlier one.
+func (o *mapOutput) printLarge(line mapLine, response *io.SectionReader) error {
+	if !o.json() {
+		var last [1]byte
+		if _, err := response.ReadAt(last[:], response.Size()-1); err != nil {
+			return err
+		}
+		if _, err := io.Copy(o.stdout, response); err != nil || last[0] == '\n' {
+			return err
+		}
+		return o.stdout.WriteByte('\n')
+	}
+	head, err := json.Marshal(line)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(o.stdout, `%s,"base64":"`, bytes.TrimSuffix(head, []byte("}")))
+	encoder := base64.NewEncoder(base64.StdEncoding, o.stdout)
+	if _, err := io.Copy(encoder, response); err != nil {
+		return err
+	}
+	_ = encoder.Close()
+	_, err = o.stdout.WriteString("\"}\n")
+	return err
+}
+
 // nodeName returns a node's name, or else its ID. It asks the cluster once about a node that has joined during the run.
 func (o *mapOutput) nodeName(id string) string {
 	if _, known := o.names[id]; !known && id != "" {
@@ -139,15 +227,6 @@ func (o *mapOutput) nodeName(id string) string {
 		maps.Copy(o.names, o.listNodes())
 	}
 	return o.names[id]
-}
-
-func (o *mapOutput) sayFailure(line mapLine) {
-	input := cell(cmp.Or(line.File, fmt.Sprint("line ", line.Line)))
-	if line.ID == "" {
-		o.say("%s: %s", input, cell(line.Error))
-		return
-	}
-	o.say("%s: %s (call %s)", input, cell(strings.TrimSpace(line.Error)), line.ID)
 }
 
 // printResponse ends a response with one newline. It puts JSON on one line, so that lines and inputs correspond.
@@ -164,19 +243,10 @@ func (o *mapOutput) printResponse(body []byte) error {
 func (o *mapOutput) progress(p client.MapProgress) {
 	_ = o.stdout.Flush() // the next write returns its error
 	if p.WaitsFor != "" && p.WaitsFor != o.waitsFor {
-		o.meter.clear()
-		o.say("waiting for %s", cell(p.WaitsFor))
+		o.note("waiting for %s", cell(p.WaitsFor))
 	}
 	o.waitsFor = p.WaitsFor
-	o.meter.update("%s", progressLine(o.withSkipped(p), int(o.source.total.Load()), time.Since(o.began)))
-}
-
-// withSkipped adds the inputs whose results were already in the folder.
-func (o *mapOutput) withSkipped(p client.MapProgress) client.MapProgress {
-	skipped := int(o.source.skipped.Load())
-	p.Succeeded += skipped
-	p.Earlier += skipped
-	return p
+	o.meter.update("%s", progressLine(p, int(o.source.total.Load()), time.Since(o.began)))
 }
 
 // progressLine draws the bar. total is 0 while it is unknown. The rate leaves out what had finished earlier.
@@ -201,6 +271,9 @@ func progressLine(p client.MapProgress, total int, elapsed time.Duration) string
 	case rate > 0:
 		parts = append(parts, rateText(rate))
 	}
+	if p.Sent+p.Received >= 1<<20 {
+		parts = append(parts, size(p.Sent)+" up", size(p.Received)+" down")
+	}
 	return strings.Join(parts, "  ")
 }
 
@@ -216,15 +289,17 @@ func rateText(perSecond float64) string {
 }
 
 // end writes the last results, and then the summary to standard error.
-func (o *mapOutput) end(run string, p client.MapProgress) error {
+func (o *mapOutput) end(run string, p client.MapProgress, complete bool) error {
 	o.meter.clear()
-	return errors.Join(o.stdout.Flush(), o.summarize(run, o.withSkipped(p)))
+	err := o.stdout.Flush()
+	o.failures.summarize()
+	return errors.Join(err, o.summarize(run, p, complete))
 }
 
-func (o *mapOutput) summarize(run string, p client.MapProgress) error {
+func (o *mapOutput) summarize(run string, p client.MapProgress, complete bool) error {
 	summary := mapSummary{
 		Run: run, Version: o.version, Succeeded: p.Succeeded, Failed: p.Failed, Earlier: p.Earlier, Cancelled: p.Cancelled, Left: p.Left,
-		Took: wire.Duration(time.Since(o.began)), Nodes: []mapNode{},
+		Took: wire.Duration(time.Since(o.began)), Complete: complete, Nodes: []mapNode{},
 	}
 	calls := 0
 	for id, share := range p.Nodes {

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -24,7 +23,7 @@ type Async interface {
 	Accept(ctx context.Context, call *dispatch.Submission) (id string, err error)
 	Status(ctx context.Context, app, id string) (*async.Status, error)
 	Lookup(ctx context.Context, app string, ids []string, unfinished bool) ([]*async.Status, error)
-	Resolve(ctx context.Context, f state.FunctionKey, qualifier, earlier string) (*state.Version, error)
+	Resolve(ctx context.Context, f state.FunctionKey, qualifier string) (*state.Version, error)
 	MaxPayload(v *state.Version) int64
 	OpenResponse(ctx context.Context, app string, r *dispatch.Result) (io.ReadCloser, error)
 	Cancel(ctx context.Context, app, id string) (overlaps bool, err error)
@@ -58,6 +57,7 @@ func (in *exchange) enqueueNative(req *plugins.Call, caller auth.Principal) (str
 func (in *exchange) accept(call *dispatch.Submission) (string, error) {
 	call.Dedup = rest.Header(in.r, wire.HeaderIdempotencyKey)
 	call.Once = rest.Header(in.r, wire.HeaderOnce) == "true"
+	call.Watched = rest.Header(in.r, wire.HeaderWatched) == "true"
 	if call.Dedup == "" && rest.Header(in.r, wire.HeaderRequestID) == in.id {
 		call.Dedup = "id:" + in.id // a client's retry has the same id
 	}
@@ -124,18 +124,14 @@ func (s *Handler) lookUpInvocations(c *rest.Request, in wire.InvocationLookup) e
 
 // resolveVersion serves GET …/functions/{name}/resolution.
 func (s *Handler) resolveVersion(c *rest.Request) error {
-	in := c.Query()
-	earlier := in.Get("earlier")
-	if earlier != "" && !wire.ValidRequestID(strings.ReplaceAll(earlier, "*", "x")) {
-		return rest.BadRequest("earlier must be a request ID, in which * stands for any text")
-	}
 	f := state.FunctionKey{App: rest.AppOf(c.R), Name: state.FunctionName(c.R.PathValue("name"))}
-	v, err := s.Async.Resolve(c.R.Context(), f, in.Get("qualifier"), earlier)
+	v, err := s.Async.Resolve(c.R.Context(), f, c.Query().Get("qualifier"))
 	if err != nil {
 		return err
 	}
 	return c.Reply(http.StatusOK, wire.ResolvedVersion{
-		Number: uint64(v.Key.Number), Created: v.Created, Durable: v.Config.GetDurable(), MaxPayload: s.Async.MaxPayload(v), WaitsFor: s.Awaited(v),
+		Number: uint64(v.Key.Number), Cluster: string(s.Control.View().ClusterID()), Created: v.Created, Durable: v.Config.GetDurable(),
+		MaxPayload: s.Async.MaxPayload(v), WaitsFor: s.Awaited(v),
 	})
 }
 

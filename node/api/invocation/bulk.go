@@ -72,7 +72,7 @@ func (s *Handler) submit(c *rest.Request, in wire.Submissions) (refused []error,
 	shared.Supply(attributes)
 	calls := make([]*dispatch.Submission, len(in.Calls))
 	for i, one := range in.Calls {
-		call := &dispatch.Submission{Call: shared}
+		call := &dispatch.Submission{Call: shared, Watched: in.Watched}
 		call.RequestID = one.ID
 		call.ContentType = cmp.Or(one.ContentType, "application/json")
 		call.Body = one.Body

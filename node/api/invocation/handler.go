@@ -108,11 +108,10 @@ func (s *Handler) Routes() []rest.Route {
 			Method: "POST", Path: "/v1/apps/{app}/invocations/release", Action: auth.Invoke, Handle: rest.WithBody(s.releaseInvocations),
 			In: wire.InvocationRelease{},
 		},
-		// MapVersion returns the version for a series of asynchronous calls. It is that of the series' earlier
-		// calls, or else the one that gets most of the qualifier's calls.
+		// MapVersion returns the version for a series of asynchronous calls. It is the one that gets most of the qualifier's calls.
 		{
 			Method: "GET", Path: function + "/resolution", Action: auth.Invoke, Handle: s.resolveVersion,
-			Out: wire.ResolvedVersion{}, Params: "qualifier earlier",
+			Out: wire.ResolvedVersion{}, Params: "qualifier",
 		},
 		// InvocationResult returns the function's response to an asynchronous call, or 409 if there is none.
 		{Method: "GET", Path: "/v1/apps/{app}/invocations/{id}/result", Action: auth.Invoke, Handle: s.getResult, Out: rest.Media("*/*")},

@@ -38,6 +38,9 @@ const (
 	// HeaderOnce, set to "true", gives a queued asynchronous call one attempt, which must begin
 	// within a minute. The call leaves no dead letter.
 	HeaderOnce = "X-Covey-Once"
+	// HeaderWatched, set to "true", says that someone waits for an asynchronous call. Its retries then
+	// begin within two seconds, unless the function has a backoff of its own.
+	HeaderWatched = "X-Covey-Watched"
 	// HeaderOutput names the object in which an asynchronous call stores its response, as BUCKET:KEY with
 	// the key escaped as in a URL's query. See [Submission.Output].
 	HeaderOutput = "X-Covey-Output"

@@ -88,6 +88,8 @@ type Invocations struct {
 // ResolvedVersion is the version for a series of asynchronous calls.
 type ResolvedVersion struct {
 	Number uint64 `json:"number"`
+	// Cluster is the cluster's ID.
+	Cluster string `json:"cluster"`
 	// Created tells the version from another cluster's with the same number.
 	Created time.Time `json:"created"`
 	Durable bool      `json:"durable,omitempty"`

@@ -15,6 +15,8 @@ type Submissions struct {
 	Qualifier string `json:"qualifier,omitempty"`
 	// Attributes is metadata for all calls.
 	Attributes map[string]string `json:"attributes,omitempty"`
+	// Watched makes the retries quick, as the header X-Covey-Watched does.
+	Watched bool `json:"watched,omitempty"`
 	// Calls has 1 to 256 calls, whose payloads have at most 256 KiB together.
 	Calls []Submission `json:"calls"`
 }

@@ -47,3 +47,12 @@ __all__ = [
     "topic",
 ]
 __version__ = "0.1.0"
+
+
+def __getattr__(name):
+    # Functions do not need map, whose imports would slow every cold start. It is not in __all__, where it would hide the builtin.
+    if name == "map":
+        from ._map import map
+
+        return map
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

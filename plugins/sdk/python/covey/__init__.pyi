@@ -3,8 +3,9 @@
 
 import io
 import logging
+import os
 import threading
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Generator, Iterable, Iterator, Mapping
 from typing import Any, TypeVar
 
 from typing_extensions import Self
@@ -224,3 +225,14 @@ def bus(name: str) -> Source: ...
 def stream(name: str) -> Source: ...
 def table(name: str) -> Store: ...
 def bucket(name: str) -> Bucket: ...
+def map(
+    name: str,
+    inputs: Iterable[Any] | os.PathLike[str],
+    *,
+    batch: int | None = None,
+    resume: str | None = None,
+    retry: str | None = None,
+    return_exceptions: bool = False,
+    progress: bool | None = None,
+    flags: Iterable[str] = (),
+) -> Generator[Any, None, None]: ...

@@ -1,0 +1,102 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"sync/atomic"
+	"time"
+)
+
+// stallTimeout is how long a transfer may stand still. A frozen node neither answers nor closes its connections.
+const stallTimeout = time.Minute
+
+var errStalled = errors.New("the transfer has stalled")
+
+// transfer watches one upload or download of a map. It counts the bytes, notices a stall, and
+// tells the failures of this computer's files from those of the cluster.
+type transfer struct {
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	stalled *time.Timer
+	count   *atomic.Int64
+}
+
+// localError is a failure to read an input or to write a response.
+type localError struct{ error }
+
+// newTransfer begins a transfer, which must use the transfer's ctx and call end.
+func newTransfer(ctx context.Context, count *atomic.Int64) *transfer {
+	t := &transfer{count: count}
+	t.ctx, t.cancel = context.WithCancelCause(ctx)
+	t.stalled = time.AfterFunc(stallTimeout, func() { t.cancel(errStalled) })
+	return t
+}
+
+// moved notes n bytes, and ends the transfer if err is a local failure.
+func (t *transfer) moved(n int, err error) {
+	t.stalled.Reset(stallTimeout)
+	t.count.Add(int64(n))
+	if err != nil && !errors.Is(err, io.EOF) {
+		t.cancel(localError{err})
+	}
+}
+
+// end takes the request's error. It returns a local failure, or else the error, which is transient if the transfer was cut.
+func (t *transfer) end(err error) (local, remote error) {
+	t.stalled.Stop()
+	cause := context.Cause(t.ctx)
+	t.cancel(nil)
+	if failure, ok := errors.AsType[localError](cause); ok && err != nil {
+		return failure.error, nil
+	}
+	if err != nil && errors.Is(cause, errStalled) {
+		return nil, &UnknownOutcomeError{Err: cause}
+	}
+	if _, truncated := errors.AsType[*callerError](err); truncated {
+		return nil, &UnknownOutcomeError{Err: err}
+	}
+	return nil, err
+}
+
+// open returns a reader of exactly the bytes that an input has announced.
+func (t *transfer) open(in *MapInput) (io.ReadCloser, error) {
+	payload := io.NopCloser(bytes.NewReader(in.Body))
+	if in.Open != nil {
+		var err error
+		if payload, err = in.Open(); err != nil {
+			t.moved(0, err)
+			return nil, err
+		}
+	}
+	return &transferReader{ReadCloser: payload, transfer: t, left: in.bytes()}, nil
+}
+
+type transferReader struct {
+	io.ReadCloser
+	transfer *transfer
+	left     int64
+}
+
+func (r *transferReader) Read(p []byte) (int, error) {
+	n, err := r.ReadCloser.Read(p)
+	r.left -= int64(n)
+	if r.left < 0 || r.left > 0 && errors.Is(err, io.EOF) {
+		n = 0
+		err = errInputChanged
+	}
+	r.transfer.moved(n, err)
+	return n, err
+}
+
+type transferWriter struct {
+	to       io.Writer
+	transfer *transfer
+}
+
+func (w transferWriter) Write(p []byte) (int, error) {
+	n, err := w.to.Write(p)
+	w.transfer.moved(n, err)
+	return n, err
+}
