@@ -74,6 +74,7 @@ nav:
           - Calling functions: guides/calling-functions.md
           - Scaling: guides/scaling.md
           - Many inputs: guides/map.md
+          - Videos: guides/videos.md
           - Jobs: guides/jobs.md
           - Durable functions: guides/durable-functions.md
           - Importing once: guides/preload.md

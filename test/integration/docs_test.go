@@ -80,7 +80,7 @@ func TestReadersSeeWhatTheTestsCheck(t *testing.T) {
 func TestIntegrationCommandsInDocsWork(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
-	for _, program := range []string{"ip", "curl", "openssl", "age-keygen", "pdftotext", "/usr/bin/node"} {
+	for _, program := range []string{"ip", "curl", "openssl", "age-keygen", "pdftotext", "/usr/bin/ffmpeg", "/usr/bin/node"} {
 		testenv.Program(t, program)
 	}
 	testenv.Program(t, "/usr/bin/python3", "-c", "import grpc, grpc_tools")
