@@ -211,8 +211,6 @@ func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
 	b := d.runBatch(ctx, w, stayIfSoon)
 	defer b.end()
 	defer b.room.release()
-	ctx, write := events.BeginWrite(ctx, b.rule.App)
-	defer write.End()
 	b.finish(ctx)
 }
 

@@ -29,6 +29,9 @@ func withGrace(ctx context.Context) (_ context.Context, release func()) {
 func (b *batch) finish(ctx context.Context) {
 	ctx, release := withGrace(ctx)
 	defer release()
+	// The write must end before its context, or the quota would take it for one that may still commit.
+	ctx, write := events.BeginWrite(ctx, b.rule.App)
+	defer write.End()
 	b.d.settleInGroup(ctx, b.queue, b.settlements(ctx))
 }
 
