@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -84,7 +83,7 @@ func failureOf(call *wire.Invocation) error {
 	}
 	var raised wire.FunctionError
 	if json.Unmarshal(call.Error, &raised) != nil || raised.Message == "" {
-		raised = wire.FunctionError{Message: cmp.Or(strings.TrimPrefix(call.Reason, "function: "), call.Status)}
+		raised = wire.FunctionError{Message: cmp.Or(call.Reason, call.Status)}
 	}
 	brief := &wire.FunctionError{Type: fmt.Sprintf("%.100s", raised.Type), Message: fmt.Sprintf("%.1000s", raised.Message)}
 	return &Error{Problem: wire.Problem{Code: wire.CodeFunctionError, Error: brief}}

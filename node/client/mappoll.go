@@ -227,7 +227,7 @@ func (r *mapRun) warnOfAttempt(c *mapCall, status *wire.Invocation) {
 	r.poller.warned = true
 	attempt := c.items[0].MapResult
 	attempt.Call = status
-	attempt.Err = failureOf(status)
+	attempt.Err = errors.New(status.Reason)
 	r.Failure(attempt, false)
 }
 

@@ -65,7 +65,7 @@ func TestMapKeepsItsVersion(t *testing.T) {
 		c.deploy("work", wire.FunctionSpec{MemoryBytes: 64 << 20, Env: map[string]string{"N": fmt.Sprint(n)}})
 	}
 	const note = `{"op":"note"}` + "\n"
-	dir := folder(t, "one.jsonl", note, "other.jsonl", strings.Repeat(`{"op": "note"}`+"\n", 20))
+	dir := folder(t, "one.jsonl", note, "two.jsonl", note+note, "other.jsonl", strings.Repeat(`{"op": "note"}`+"\n", 20))
 	runsOn := func(version int, target, flags string) {
 		t.Helper()
 		out := o.do("map %s %s/other.jsonl -o json %s", target, dir, flags)
@@ -83,8 +83,8 @@ func TestMapKeepsItsVersion(t *testing.T) {
 	running.read(2)
 	check(t, running.stdin.Close())
 	check(t, running.cmd.Wait())
-	if call, err := c.client().Invocation(t.Context(), "", running.results[1].RequestID); err != nil || call.Version != 1 {
-		t.Fatalf("after a deploy, the run made the call %+v, %v", call, err)
+	if out := o.do("map work %s/two.jsonl --resume test -o json", dir); strings.Count(out, `"version":1,"node"`) != 2 || !strings.Contains(out, running.results[1].Instance) {
+		t.Fatalf("after a deploy, the run had the results:\n%s", out)
 	}
 
 	runsOn(1, "work", "--resume test") // although no input is the same
@@ -154,11 +154,13 @@ func (c *cluster) startMap(through *node) *mapping {
 }
 
 // feed writes n more inputs in the background.
-func (m *mapping) feed(n int) {
+func (m *mapping) feed(n int) { m.feedLines(strings.Repeat(`{"op":"note"}`+"\n", n)) }
+
+func (m *mapping) feedLines(lines string) {
 	m.feeders.Go(func() {
 		m.writing.Lock()
 		defer m.writing.Unlock()
-		_, _ = io.WriteString(m.stdin, strings.Repeat(`{"op":"note"}`+"\n", n)) // the test may kill the reader
+		_, _ = io.WriteString(m.stdin, lines) // the test may kill the reader
 	})
 }
 

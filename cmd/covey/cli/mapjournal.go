@@ -16,6 +16,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/covey-dev/covey/internal/filetree"
 )
 
 const (
@@ -140,7 +142,7 @@ func (j *mapJournal) forget() {
 
 // begin removes what a crash has left, and records the origin of the coming results.
 func (j *mapJournal) begin(origin mapOrigin) error {
-	if err := errors.Join(j.file.Truncate(j.size), os.RemoveAll(j.partialDir())); err != nil {
+	if err := errors.Join(j.file.Truncate(j.size), filetree.Remove(j.partialDir())); err != nil {
 		return err
 	}
 	if err := os.Mkdir(j.partialDir(), 0o777); err != nil {
@@ -271,7 +273,7 @@ func pruneJournals(dir string, now time.Time) {
 			continue
 		}
 		if syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) == nil {
-			_ = os.RemoveAll(path + partialSuffix)
+			_ = filetree.Remove(path + partialSuffix)
 			_ = os.Remove(path)
 		}
 		_ = file.Close()
