@@ -43,7 +43,7 @@ from main import handler
 events = [json.loads(line) for line in sys.stdin]
 if sys.argv[1] == "ray":
     import ray
-    ray.init(num_cpus=2, include_dashboard=False, _node_ip_address="127.0.0.1", logging_level="error")
+    ray.init(num_cpus=2, include_dashboard=False, _node_ip_address="127.0.0.1", logging_level="error", log_to_driver=False)
     task = ray.remote(handler)
     run = lambda inputs: ray.get([task.remote(e) for e in inputs])
 else:

@@ -29,6 +29,7 @@ type mapWindow struct {
 	// polls are those of the last waitingTime, and recent counts the calls that they have found finished.
 	polls  []mapPollCount
 	recent int
+	began  time.Time
 
 	charged mapCharge
 	// surplus is how much larger than their payloads the recent responses have been, at most.
@@ -56,17 +57,23 @@ func (w *mapWindow) observe(backlog wire.CallBacklog, finished, unfinished int, 
 	for _, p := range w.polls {
 		w.recent += p.finished
 	}
+	if w.began.IsZero() {
+		w.began = now
+	}
+	if age := now.Sub(w.began); age < waitingTime { // a short run cannot wait for the window to double five times
+		w.recent = int(time.Duration(w.recent) * waitingTime / max(age, waitingTime/16))
+	}
 }
 
 // size returns how many unfinished calls the run may have. It grows by half with each poll while the
-// cluster takes all calls. Calls that wait for a retry make room only once the function has succeeded,
-// or a handler that always fails would get all inputs at once.
+// cluster takes all calls. Finished calls and those that wait for a retry make room only once the function
+// has succeeded, or a handler that always fails would get all inputs at once.
 func (w *mapWindow) size(succeeded bool) int {
 	taken := w.backlog.Running
 	if succeeded {
-		taken = max(taken, w.taken)
+		taken = max(taken, w.taken) + w.recent
 	}
-	return min(taken+minWaiting+w.backlog.Running/2+w.recent, w.limit)
+	return min(taken+minWaiting+w.backlog.Running/2, w.limit)
 }
 
 // room returns the bytes that the run and the app's other writes can still share, counting those of the run.
