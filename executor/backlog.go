@@ -29,6 +29,9 @@ func (e *Executor) Room(spec *Spec) int {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.unpreparedLocked() {
+		return 0
+	}
 	return min(p.core.Room(time.Now()), free)
 }
 

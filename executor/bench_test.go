@@ -22,7 +22,7 @@ import (
 // measures only the executor.
 type instantLauncher struct{}
 
-func (l *instantLauncher) compile(context.Context, *Spec) error { return nil }
+func (l *instantLauncher) hold(context.Context, *Spec) (func(), error) { return func() {}, nil }
 
 func (l *instantLauncher) launch(context.Context, *instance) (*launched, error) {
 	p := &instantInstance{gone: make(chan struct{})}

@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"github.com/covey-dev/covey/internal/asserted"
-	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -62,32 +60,13 @@ func (e *Executor) Inspect(ctx context.Context, spec Spec, memoryWait time.Durat
 
 // check is Check, and also returns the version's pool.
 func (e *Executor) check(ctx context.Context, spec Spec, memoryWait time.Duration) (*pool, error) {
-	var packages []string
-	// Keep unpacking out of the start timeout. The start reports any error.
-	if spec.Image {
-		_ = e.Prepare(ctx, &spec)
-		if ctx.Err() != nil {
-			return nil, fmt.Errorf("it is still unpacking the image, so deploy again in a few minutes: %w", ctx.Err())
-		}
-	} else if spec.traits().Code != runtimeinfo.Binary && e.hosts != nil {
-		if dir, release, err := e.hosts.Unpack(ctx, spec.function()); err == nil {
-			defer release()
-			for _, pattern := range []string{"*.dist-info", "vendor/*.dist-info"} {
-				found, _ := filepath.Glob(filepath.Join(dir, pattern)) // the pattern is valid
-				packages = append(packages, found...)
-			}
-		}
+	release, err := e.hold(ctx, &spec, func() {})
+	if err == nil {
+		defer release()
+	} else if ctx.Err() != nil {
+		return nil, fmt.Errorf("it is still preparing the code, so deploy again in a few minutes: %w", ctx.Err())
 	}
-	p, err := e.checkOnce(ctx, spec, memoryWait)
-	// Large Python packages may start in time only from bytecode, which takes too long to
-	// compile before every check.
-	if errors.Is(err, errStillBusy) && len(packages) > 0 && e.Prepare(ctx, &spec) == nil {
-		return e.checkOnce(ctx, spec, memoryWait)
-	}
-	return p, err
-}
-
-func (e *Executor) checkOnce(ctx context.Context, spec Spec, memoryWait time.Duration) (*pool, error) {
+	// The start reports any other error.
 	spec.trial = true
 	spec.Queue = max(spec.Queue, 1)
 	for {
@@ -126,8 +105,12 @@ func (p *pool) check(ctx context.Context, memoryWait time.Duration) error {
 	if call.Wait {
 		call.Deadline = time.Now().Add(memoryWait + LongestStart(p.startTimeout(spec)))
 	}
+	p.mu.Lock()
+	p.checks++
+	p.mu.Unlock()
 	g, err := p.acquire(ctx, call, 0)
 	p.mu.Lock()
+	p.checks--
 	if err == nil {
 		p.core.Discount(g.slot.Slot)
 	}

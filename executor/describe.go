@@ -129,6 +129,8 @@ type Failure struct {
 	Until time.Time
 	// Reason describes the last failure.
 	Reason string
+	// Unprepared means that the node could not prepare the code, so no instance ran.
+	Unprepared bool
 }
 
 // Failing lists the versions whose instances are failing, sorted by key.
@@ -138,7 +140,7 @@ func (e *Executor) Failing() []Failure {
 	for _, p := range *e.pools.Load() {
 		p.mu.Lock()
 		if b := &p.failing; b.failures > 0 && !p.spec.Load().Provisional {
-			f := Failure{Key: p.key, Failures: b.failures, Reason: b.reason}
+			f := Failure{Key: p.key, Failures: b.failures, Reason: b.reason, Unprepared: b.unprepared}
 			if b.active(now) {
 				f.Until = b.until.Round(0)
 			}

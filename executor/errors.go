@@ -27,6 +27,10 @@ var (
 	// memory for one, even after evicting idle instances.
 	ErrNoCapacity = fmt.Errorf("no memory for another instance: %w", plugins.ErrNotStarted)
 
+	// ErrPreparing means that the node has no instance, and is still fetching, unpacking or compiling the
+	// code. It goes on with that. Retry later or on another node.
+	ErrPreparing = fmt.Errorf("the node is still preparing the code: %w", plugins.ErrNotStarted)
+
 	// ErrMaxConcurrency means that this node's share of the function's concurrency limit
 	// is in use. Retry later or on another node.
 	ErrMaxConcurrency = fmt.Errorf("this node's share of the concurrency limit (maxConcurrency) is in use: %w", plugins.ErrNotStarted)
@@ -82,6 +86,11 @@ type StartError struct {
 	OutOfMemory bool
 	// Ports are those on which a web app listened, if its time ran out.
 	Ports []uint16
+	// Memory is the most that it had used, in bytes, if its time ran out. StillBusy means that it was working until then.
+	Memory    int64
+	StillBusy bool
+	// Download is as in [Started].
+	Download string
 	// Err is the cause.
 	Err error
 }

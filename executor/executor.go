@@ -75,6 +75,7 @@ type Executor struct {
 	startSlots    startLimiter // limits concurrent starts
 	waiters       waiters
 	renewals      sync.Map      // of *renewal, by request ID
+	preparations  sync.Map      // a set of the *preparation that are slow
 	serial        atomic.Uint64 // last instance number
 	boot          string        // keeps instance ids unique across restarts
 
@@ -497,7 +498,7 @@ func poll(ctx context.Context, done func() bool) error {
 func (e *Executor) Load(key Key) (l capacity.Load) {
 	p := (*e.pools.Load())[key]
 	if p != nil {
-		l = p.load()
+		l = p.offeredLoad()
 	}
 	l.Busy = int((e.demand.Load() + milliCPU/2) / milliCPU)
 	l.Taken = int(e.otherPrograms.taken.Load())

@@ -38,6 +38,8 @@ type fakeLauncher struct {
 	initTime time.Duration
 	compiles time.Duration // how long that takes
 	fetches  time.Duration // likewise
+	compiled time.Time     // guarded by mu; when the first preparation ends
+	holdErr  error
 
 	cgroups      bool // which lets the executor overcommit
 	maxInstances int
@@ -105,9 +107,22 @@ func (l *fakeLauncher) launch(ctx context.Context, in *instance) (*launched, err
 	return &launched{process: fakeProcess{f}, plane: fakePlane{f}, health: l.health, written: l.written, close: func() { f.set(func() { f.closed = true }) }}, nil
 }
 
-func (l *fakeLauncher) compile(context.Context, *Spec) error {
-	time.Sleep(l.compiles)
-	return nil
+func (l *fakeLauncher) hold(ctx context.Context, _ *Spec) (func(), error) {
+	if l.compiles == 0 {
+		return func() {}, l.holdErr
+	}
+	l.mu.Lock()
+	if l.compiled.IsZero() {
+		l.compiled = time.Now().Add(l.compiles)
+	}
+	left := time.Until(l.compiled)
+	l.mu.Unlock()
+	select {
+	case <-time.After(left):
+		return func() {}, l.holdErr
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 func (l *fakeLauncher) limitsMemory() bool { return l.cgroups }

@@ -96,8 +96,8 @@ type launched struct {
 
 // launcher starts instances. Tests replace it to inject failures.
 type launcher interface {
-	// compile does one-time work for a version. It is not subject to the start timeout.
-	compile(ctx context.Context, spec *Spec) error
+	// hold prepares a version's code, and keeps it until release. It is not subject to the start timeout.
+	hold(ctx context.Context, spec *Spec) (release func(), _ error)
 	launch(ctx context.Context, in *instance) (*launched, error)
 	// limitsMemory reports whether the kernel enforces memory limits.
 	limitsMemory() bool
@@ -131,13 +131,14 @@ type instance struct {
 	hurry  chan struct{} // cuts its stop timeout short
 	exit   *Exit         // set before dead is closed; nil if the process never ran
 
-	sharing *sharing      // nil if it runs one call at a time; set before it is ready
-	woken   chan struct{} // tells the supervisor that the instance has had a call
-	charged atomic.Int64  // bytes of the memory budget; once it is ready, written under p.mu
-	probing atomic.Bool   // see replaceIfHung
-	cpu     cpuUse        // guarded by pool.mu
-	peak    atomic.Int64  // highest memory reading
-	metered time.Duration // CPU time passed to Config.MeterCPU; only the supervisor uses it
+	sharing   *sharing               // nil if it runs one call at a time; set before it is ready
+	woken     chan struct{}          // tells the supervisor that the instance has had a call
+	charged   atomic.Int64           // bytes of the memory budget; once it is ready, written under p.mu
+	modelHost atomic.Pointer[string] // see noteLookup
+	probing   atomic.Bool            // see replaceIfHung
+	cpu       cpuUse                 // guarded by pool.mu
+	peak      atomic.Int64           // highest memory reading
+	metered   time.Duration          // CPU time passed to Config.MeterCPU; only the supervisor uses it
 
 	// Guarded by p.mu.
 	scale.Instance
@@ -223,10 +224,7 @@ func (in *instance) forks() bool { return in.plane.Workers() > 0 }
 func (in *instance) supervise() {
 	p := in.p
 	defer in.disconnect()
-	ended := in.journalStart()
-	err := in.start()
-	ended()
-	if err != nil {
+	if err := in.prepareAndStart(); err != nil {
 		in.removeDead(in.startFailed(err))
 		return
 	}

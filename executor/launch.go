@@ -65,11 +65,15 @@ type spawned struct {
 	fetch, spawn time.Duration // time taken to get the code and the process
 }
 
-func (l *processLauncher) compile(ctx context.Context, spec *Spec) error {
-	if l.hosts == nil {
-		return nil
+func (l *processLauncher) hold(ctx context.Context, spec *Spec) (release func(), _ error) {
+	if spec.traits().Code != runtimeinfo.Binary {
+		return l.hosts.Hold(ctx, spec.function())
 	}
-	return l.hosts.Compile(ctx, spec.function())
+	code, err := l.code(ctx, spec.Digest)
+	if err != nil {
+		return nil, fmt.Errorf("open code: %w", err)
+	}
+	return func() { _ = code.Close() }, nil // read only
 }
 
 // function describes the version to package runtimes.

@@ -55,7 +55,7 @@ func (in *instance) policy() *netpolicy.Policy { return &in.p.spec.Load().Networ
 func (in *instance) networkOwner() network.Owner {
 	owner := network.Owner{
 		App: in.spec.App, Function: in.spec.Function,
-		Policy: in.policy, Local: in.attached.Local, Log: in.log.Notice,
+		Policy: in.policy, Local: in.attached.Local, Log: in.log.Notice, Lookup: in.noteLookup,
 	}
 	if in.sibling != nil {
 		owner.Sibling = in.sibling.Dial

@@ -49,6 +49,9 @@ type pool struct {
 	instances map[*instance]struct{} // those that are not dead
 	sessions  sessions
 
+	// preparing counts the starts whose preparation is slow, and checks the start checks that wait for an instance.
+	preparing, checks int
+
 	failing crashLoop
 	healing healing
 	denied  denial

@@ -231,11 +231,11 @@ func TestCallOutlastsAPrewarmThatFindsNoRoom(t *testing.T) {
 			onFakes(t, func(cfg *Config, l *fakeLauncher) {
 				realistic(cfg, l)
 				roomForOne(l)
-				l.compiles = 2 * time.Second
 			}, func(t *testing.T, r *rig) {
 				idle, wanted := named("idle", withDisk), named("wanted", withDisk)
 				wanted.Warm = 1
 				r.mustCall(t, idle)
+				r.l.compiles = time.Second
 				r.Reconcile([]Spec{*idle, *wanted})
 				time.Sleep(r.l.compiles / 2)
 				r.mustCall(t, wanted)

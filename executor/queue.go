@@ -83,6 +83,9 @@ func (p *pool) arriveLocked(now time.Time, req *plugins.Call, w *waiter) (_ gran
 		p.m.crashLoop.Inc()
 		return grant{err: p.failing.err(p.key)}, true
 	}
+	if p.unpreparedLocked() && !req.Wait {
+		return grant{err: p.errPreparing()}, true
+	}
 	w.call.Pinned = p.pinnedLocked(req)
 	d, decided := p.core.Arrive(now, &w.call)
 	if d.Err == nil {

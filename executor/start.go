@@ -40,7 +40,9 @@ func (d denial) recent(now time.Time) bool { return now.Before(d.until.Add(probe
 // startup is what the start of an instance produces. It does not change once the instance is ready.
 type startup struct {
 	requestedAt, began, readyAt time.Time
-	atReady                     sandbox.Usage
+	preparedIn                  time.Duration
+	// atReady is the usage when it was ready, or when its time to start ran out.
+	atReady sandbox.Usage
 	// ports are those on which a web app listened when its time to start ran out.
 	ports []uint16
 	// prewarmed means that no call has asked for the instance. Its start takes only what is free.
@@ -145,8 +147,8 @@ func (p *pool) markReady(in *instance) {
 	}
 	in.readyAt = now
 	in.lastUsed = now
-	started.Took = now.Sub(in.requestedAt)
-	if in.prewarmed { // it has yielded to all calls, so its own time says little
+	started.Took = now.Sub(in.requestedAt) - in.preparedIn // later starts need no preparation
+	if in.prewarmed {                                      // it has yielded to all calls, so its own time says little
 		started.Took = alone
 	}
 	p.core.Configure(p.limitsLocked(now)) // it may have asked for one call at a time
@@ -166,9 +168,6 @@ func (p *pool) markReady(in *instance) {
 func (in *instance) start() error {
 	p := in.p
 	e := in.p.e
-	if err := e.launch.compile(in.ctx, in.spec); err != nil {
-		return fmt.Errorf("launch: %w", err)
-	}
 	if err := in.unseal(); err != nil {
 		return err
 	}
@@ -215,6 +214,7 @@ func (in *instance) start() error {
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
 			in.notePorts()
+			in.atReady = in.process.Usage()
 		}
 		why := ""
 		if _, died := errors.AsType[*plugins.ExitError](err); !died {
@@ -283,6 +283,8 @@ func (in *instance) startFailed(err error) error {
 	// The reason comes from the function and is sent to other nodes, so it must be
 	// valid UTF-8.
 	cause := &StartError{Key: p.key, Reason: strings.ToValidUTF8(err.Error(), "\uFFFD"), Log: in.log.Tail(), Ports: in.ports, Err: err}
+	cause.Memory = in.atReady.Peak
+	cause.StillBusy = errors.Is(err, errStillBusy)
 	if _, died := errors.AsType[*plugins.ExitError](err); died && in.exit != nil {
 		cause.Reason = in.exit.Error()
 		cause.OutOfMemory = in.exit.OOM && !in.exit.Pressure
@@ -307,11 +309,13 @@ func (in *instance) startFailed(err error) error {
 			cause.Log += merged
 		}
 	}
+	cause.Download = cmp.Or(in.lookedUp(), modelHostIn(cause.Reason+cause.Log))
 	advice := sdkAdvice(cause.Reason + cause.Log)
 	cause.Reason = cause.Reason + advice
 	message = message + advice
 	p.mu.Lock()
 	p.failing.fail(time.Now(), in.requestedAt, cause.Type, cause.Reason)
+	p.failing.unprepared = errors.Is(err, errUnprepared)
 	p.failing.revision = max(in.spec.Revision, in.secrets.Revision)
 	failures := p.failing.failures
 	until := p.failing.until
@@ -345,6 +349,7 @@ type crashLoop struct {
 	last              time.Time // when the last counted failure occurred
 	until             time.Time
 	errorType, reason string // of the last failure
+	unprepared        bool   // whether that came before the start
 	revision          uint64 // of the secrets in the last failed start
 }
 
@@ -354,6 +359,7 @@ type crashLoop struct {
 func (c *crashLoop) fail(now, asked time.Time, errorType, reason string) {
 	c.errorType = errorType
 	c.reason = reason
+	c.unprepared = false
 	if !c.last.IsZero() && asked.Before(c.last) {
 		return
 	}

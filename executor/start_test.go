@@ -66,15 +66,6 @@ func TestFailedStartFailsQueuedCalls(t *testing.T) {
 	}
 }
 
-func TestCompilingMayTakeLongerThanAStart(t *testing.T) {
-	onFakes(t, func(_ *Config, l *fakeLauncher) { l.compiles = 30 * time.Second }, func(t *testing.T, r *rig) {
-		spec := testSpec(func(s *Spec) { s.StartTimeout, s.Timeout = 5*time.Second, time.Minute })
-		if err := r.call(t.Context(), spec, "r"); err != nil {
-			t.Error(err)
-		}
-	})
-}
-
 func TestStartTimeoutCountsOnlyIdleTime(t *testing.T) {
 	const s = time.Second
 	for _, c := range []struct {
@@ -82,13 +73,13 @@ func TestStartTimeoutCountsOnlyIdleTime(t *testing.T) {
 		fetch, busy, idle, period, took time.Duration
 		reason                          string
 	}{
-		{name: "large code", fetch: 9 * s, idle: 9 * s, took: 18 * s},
+		{name: "slow spawn", fetch: 9 * s, idle: 9 * s, took: 18 * s},
 		{name: "busy node", busy: 30 * s, idle: 9 * s, took: 39 * s},
 		{name: "hangs after its imports", busy: 15 * s, idle: time.Hour, took: 25 * s, reason: "not ready within 10s (startTimeout)"},
 		{name: "start period", idle: 25 * s, period: 20 * s, took: 25 * s},
 		{name: "endless start period", idle: time.Hour, period: time.Hour, took: 40 * s, reason: "not ready within 40s (startTimeout)"},
 		{name: "spins", busy: time.Hour, took: 40 * s, reason: "still busy after 40s"},
-		{name: "fetch hangs", fetch: time.Hour, took: 10 * s, reason: "unpacking the code"},
+		{name: "spawn hangs", fetch: time.Hour, took: 10 * s, reason: "creating its process"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			onFakes(t, func(_ *Config, l *fakeLauncher) {

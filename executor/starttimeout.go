@@ -14,6 +14,8 @@ const (
 	busyFactor, maxBusyStart = 4, 5 * time.Minute
 	// startSamples is how often an instance is sampled within its start timeout.
 	startSamples = 50
+	// progressBytes is the growth of an instance's memory that counts as work. A download mostly waits.
+	progressBytes = 256 << 10
 )
 
 // errStillBusy means that an instance was working on its start until its time ran out.
@@ -35,8 +37,8 @@ func (in *instance) awaitStartTimeout(ctx context.Context, sampled func(waiting 
 	var proc process
 	select {
 	case proc = <-in.spawned:
-	case <-time.After(timeout): // unpacking goes on, while the calls try another node
-		return fmt.Errorf("not ready within %v (startTimeout): the node is still fetching or unpacking the code", timeout)
+	case <-time.After(timeout):
+		return fmt.Errorf("not ready within %v (startTimeout): the node is still creating its process", timeout)
 	case <-ctx.Done():
 		return nil
 	}
@@ -47,6 +49,7 @@ func (in *instance) awaitStartTimeout(ctx context.Context, sampled func(waiting 
 	timeout += max(0, min(in.startPeriod, longest-timeout))
 	began := time.Now()
 	var idle time.Duration
+	var memory int64
 	for idle < timeout && time.Since(began) < longest {
 		elapsed := time.Since(began)
 		interval := min(max(elapsed/2, 2*scale.Interval), step, timeout-idle, longest-elapsed)
@@ -61,7 +64,12 @@ func (in *instance) awaitStartTimeout(ctx context.Context, sampled func(waiting 
 		}
 		waiting := proc.Waiting()
 		sampled(waiting)
-		if waiting {
+		if !waiting {
+			continue
+		}
+		if used := proc.RecentMemory(); used >= memory+progressBytes {
+			memory = used
+		} else {
 			idle += interval
 		}
 	}

@@ -150,8 +150,8 @@ func (p *placement) send(o *option, here bool) Decision {
 	d := p.to(o.index, ReasonSoonest)
 	if o.instances == 0 {
 		d.Reason = ReasonStart
-		// The first instance of an image starts sooner on a busy node that has its layers.
-		d.Force = len(p.f.warm) == 0 && state.IsImage(p.q.Version.Config)
+		// The first instance of large code starts sooner on a busy node that has its parts.
+		d.Force = len(p.f.warm) == 0 && state.IsLarge(p.q.Version.Config)
 	} else if e := p.f.estimates[o.index]; e != nil && o.delay(&p.cost) > capacity.Delay {
 		d.Force = e.others < 1 || p.now-e.at < int64(max(p.cost.CPU, p.cost.Call/8))
 	}

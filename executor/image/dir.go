@@ -19,6 +19,8 @@ type Recipe struct {
 	// Key and From together must determine the content. The store evicts the directory before those in From.
 	Key  string
 	From []*Dir
+	// Compiles makes a [Progress] call the work [Compiling].
+	Compiles bool
 	// Fill writes to an empty directory, which is then renamed. It calls reserve before each
 	// write, with the space that this adds. An error that wraps [ErrInvalid] is remembered for a while.
 	Fill func(ctx context.Context, dir string, reserve func(Space) error) error
@@ -54,6 +56,16 @@ func (r Recipe) names() (names []string) {
 	return append(names, layerNames(append(slices.Clip(names), "made "+r.Key))[len(names)])
 }
 
+func (r Recipe) step() Step {
+	switch {
+	case r.Compiles:
+		return Compiling
+	case len(r.From) > 0:
+		return Assembling
+	}
+	return Unpacking
+}
+
 // Make returns a recipe's directory, which the caller must release. Concurrent callers share
 // one filling, which continues if they cancel.
 func (s *Store) Make(ctx context.Context, r Recipe) (*Dir, error) {
@@ -62,6 +74,7 @@ func (s *Store) Make(ctx context.Context, r Recipe) (*Dir, error) {
 	}
 	names := r.names()
 	name := names[len(names)-1]
+	s.follow(ctx, r.step(), name)
 	e, err := s.share(ctx, name, names, func(*entry) error {
 		// Code has an account of its own, so that it need not take turns with the app's images.
 		_, err := s.layer(r.App+"/code", name, func(l *layer) error {

@@ -91,6 +91,8 @@ type layer struct {
 	ready chan struct{} // closed when the fields above and err are set
 	err   error
 	used  uint64 // guarded by Store.mu
+	// partial is the directory that is being filled. It is guarded by Store.mu.
+	partial string
 }
 
 func (l *layer) space() Space { return Space{Bytes: l.Bytes, Inodes: l.Inodes} }
@@ -186,7 +188,9 @@ func (s *Store) acquire(ctx context.Context, app, config string, layers []string
 		stacked = append(slices.Clip(layers), "merged "+config)
 	}
 	layers = slices.Clone(layers)
-	e, err := s.share(ctx, config+" "+strings.Join(stacked, " "), layerNames(stacked), func(e *entry) (err error) {
+	names := layerNames(stacked)
+	s.follow(ctx, Unpacking, names...)
+	e, err := s.share(ctx, config+" "+strings.Join(stacked, " "), names, func(e *entry) (err error) {
 		e.image, err = s.fill(app, config, layers, e.names)
 		if err == nil && finish != nil {
 			err = s.merge(&e.image, e.names[len(layers)], finish)
@@ -333,6 +337,9 @@ func (s *Store) create(l *layer, name string, fill func(dir string) error) error
 		return err
 	}
 	defer s.remove(partial)
+	s.mu.Lock()
+	l.partial = partial
+	s.mu.Unlock()
 	if err := fill(partial); err != nil {
 		return err
 	}

@@ -52,6 +52,8 @@ type Owner struct {
 	Policy func() *netpolicy.Policy
 	// Log writes a line to the function's log.
 	Log func(message string)
+	// Lookup, if set, is told each name that the instance asks for. It must not block.
+	Lookup func(name string)
 	// Local may be nil.
 	Local Local
 	// Sibling connects to the instance that a name in SiblingDomain stands for, if it belongs

@@ -89,6 +89,9 @@ func (l *Link) answer(query *dns.Msg) *dns.Msg {
 	defer cancel()
 	q := query.Question[0]
 	name := strings.ToLower(strings.TrimSuffix(q.Name, "."))
+	if owner.Lookup != nil {
+		owner.Lookup(name)
+	}
 	switch refusal := owner.Policy().CheckLookup(name); {
 	case !netpolicy.ValidName(name), refusal != nil && q.Qtype == dns.TypePTR: // reverse lookups are rarely deliberate
 		reply.Rcode = dns.RcodeNameError

@@ -39,8 +39,9 @@ func (p *Pool) Unpack(ctx context.Context, f Function) (dir string, release func
 // files are the directories of a function that is not an image. sdk and cache may be nil.
 type files struct{ code, sdk, cache *image.Dir }
 
-// filesOf returns what an instance needs. Unless compile is set, it leaves out what is not compiled yet.
-func (p *Pool) filesOf(ctx context.Context, rt *Runtime, f Function, compile bool) (out files, err error) {
+// filesOf returns what an instance needs. It leaves out what is not compiled yet, and is beyond the effort.
+func (p *Pool) filesOf(ctx context.Context, rt *Runtime, f Function, effort effort) (out files, err error) {
+	compile := effort != compileNothing
 	if out.code, err = p.code(ctx, rt, f, compile); err != nil {
 		return out, err
 	}
@@ -51,7 +52,7 @@ func (p *Pool) filesOf(ctx context.Context, rt *Runtime, f Function, compile boo
 		}
 	}
 	if rt.Prepares && p.cfg.Sandbox.CanMount() && ctx.Err() == nil {
-		out.cache = p.cache(ctx, rt, f, out, compile)
+		out.cache = p.cache(ctx, rt, f, out, effort)
 	}
 	if ctx.Err() != nil {
 		out.release()

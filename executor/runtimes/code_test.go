@@ -11,10 +11,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/fstest"
 
+	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -88,6 +90,43 @@ def handler(event, context): pass
 	p, _ = runPool(t, cfg)
 	if p.mustPrepare(t, f); len(p.copies(t, "part.")) != 3 || len(p.copies(t, "boto.")) != 3 {
 		t.Errorf("got %v and %v, want bytecode for each Python", p.copies(t, "part."), p.copies(t, "boto."))
+	}
+}
+
+func TestIntegrationStartWaitsForTheBytecodeOfPackages(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	testenv.Program(t, "/usr/bin/python3")
+	cfg := newPool(t, map[string]fs.FS{
+		"own":      fstest.MapFS{"main.py": {}},
+		"bundle":   fstest.MapFS{"main.py": {}, "lib-1.dist-info/METADATA": {}},
+		"packages": fstest.MapFS{"vendor/part.py": {}, "vendor/part-1.dist-info/METADATA": {}},
+		"weights":  fstest.MapFS{"model/weights.bin": {}},
+	}).cfg
+	if cfg.DataDir = t.TempDir(); !cfg.Sandbox.CanMount() {
+		testenv.Missing(t, "mount namespaces")
+	}
+	found, err := Detect(t.Context(), DetectConfig{DataDir: cfg.DataDir, Sandbox: cfg.Sandbox, Sources: Sources()[:1]})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg.Runtimes = found.Runtimes
+	var compilers atomic.Int32
+	cfg.Charge = func(*sandbox.Process) { compilers.Add(1) }
+	p, stop := runPool(t, cfg)
+	for _, own := range []string{"own", "own", "bundle"} {
+		release, err := p.Hold(t.Context(), Function{Runtime: "python", Digest: own, Parts: []string{"packages", "weights"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		release()
+		if parts, cache := len(p.copies(t, "part.")), len(p.copies(t, "main.cpython")); parts != 2 || (cache == 1) != (own == "bundle") {
+			t.Errorf("%s: got %d files of the dependency, and %d of its own bytecode", own, parts, cache)
+		}
+	}
+	stop()
+	if n := compilers.Load(); n != 2 {
+		t.Errorf("%d compilers ran, want one for the dependency and one for the bundle", n)
 	}
 }
 

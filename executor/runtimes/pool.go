@@ -190,8 +190,8 @@ type Function struct {
 }
 
 // Take returns a prewarmed or new runtime process, with the code mounted and its memory
-// limited. It blocks while the code is fetched, unpacked and, if the runtime requires it,
-// compiled. On error it releases everything. The caller sets the process's CPU weight.
+// limited. Unless [Pool.Hold] has the code, it blocks while that is fetched, unpacked and, if the runtime
+// requires it, compiled. On error it releases everything. The caller sets the process's CPU weight.
 func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 	if f.Image {
 		return p.takeImage(ctx, f)
@@ -201,7 +201,11 @@ func (p *Pool) Take(ctx context.Context, f Function) (_ *Host, err error) {
 	if err != nil {
 		return nil, err
 	}
-	files, err := p.filesOf(ctx, s.rt, f, s.rt.Compiles)
+	effort := compileNothing
+	if s.rt.Compiles {
+		effort = compileAll
+	}
+	files, err := p.filesOf(ctx, s.rt, f, effort)
 	if err != nil {
 		releaseBase()
 		return nil, err

@@ -7,12 +7,14 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/covey-dev/covey/executor/image"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -20,7 +22,7 @@ import (
 )
 
 const (
-	// prepareTimeout bounds a preparation. Compiling the largest module that fits
+	// prepareTimeout bounds a preparation that shows no progress. Compiling the largest module that fits
 	// into an archive takes about a minute on a slow machine.
 	prepareTimeout = 3 * time.Minute
 	// For headStart, a preparation that no start waits for divides its CPU weight by backgroundDivisor.
@@ -32,6 +34,8 @@ const (
 	// maxStderrTail limits the output logged for a failed preparation.
 	maxStderrTail = 2 << 10
 )
+
+var errStalled = errors.New("the compiler makes no progress")
 
 // Prepare unpacks the code and precompiles it if the runtime supports that. It blocks
 // until done. A failure to precompile is only logged, because instances can run without
@@ -49,7 +53,7 @@ func (p *Pool) Prepare(ctx context.Context, f Function) error {
 		return err
 	}
 	defer releaseBase()
-	files, err := p.filesOf(ctx, s.rt, f, true)
+	files, err := p.filesOf(ctx, s.rt, f, compileAll)
 	if err == nil {
 		files.release()
 	}
@@ -70,18 +74,57 @@ func (p *Pool) PrepareSDK(ctx context.Context, digest string) error {
 	return context.Cause(ctx)
 }
 
-// Compile calls Prepare if that may take longer than a start is allowed to: for an image, a
-// runtime with Compiles set, or a Lambda client that must be compiled. It also loads the base.
-func (p *Pool) Compile(ctx context.Context, f Function) error {
-	if f.Base.Name != "" {
-		if _, err := p.CheckBase(ctx, f.Base); err != nil {
-			return err
+// Hold does all the work that a start must wait for, and keeps the result until release, so that Take
+// finds it. It fetches and unpacks the base and the image or package, and compiles the dependencies.
+// If that has been done, it takes microseconds. An [image.Progress] in ctx follows the work.
+//
+// It leaves the function's own files to Prepare, unless they too are slow to compile.
+func (p *Pool) Hold(ctx context.Context, f Function) (release func(), _ error) {
+	if f.Image {
+		img, err := p.acquireImage(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+		return img.Release, nil
+	}
+	s, releaseBase, err := p.warmPoolOf(ctx, f)
+	if err != nil {
+		return nil, err
+	}
+	files, err := p.filesOf(ctx, s.rt, f, compileForStart)
+	if err != nil {
+		releaseBase()
+		return nil, err
+	}
+	return func() { files.release(); releaseBase() }, nil
+}
+
+// effort says what to compile, unless it has been compiled already.
+type effort int
+
+const (
+	compileNothing effort = iota
+	compileForStart
+	compileAll
+)
+
+// startNeedsCache reports whether starts wait for what the runtime prepares from a function's own files.
+func (rt *Runtime) startNeedsCache(f Function, code string) bool {
+	return rt.mustPrepare(f.Handler) || runtimeinfo.Of(rt.Name).MayUse(language.Python) && bundlesPackages(code)
+}
+
+// bundlesPackages reports whether a function's own files include Python packages, as those of a zip for Lambda do.
+// The files of its parts are hard links.
+func bundlesPackages(code string) bool {
+	for _, pattern := range []string{"*.dist-info/METADATA", "vendor/*.dist-info/METADATA"} {
+		found, _ := filepath.Glob(filepath.Join(code, pattern)) // the pattern is valid
+		for _, path := range found {
+			if info, err := os.Lstat(path); err == nil && info.Sys().(*syscall.Stat_t).Nlink == 1 {
+				return true
+			}
 		}
 	}
-	if s := p.warmPools[f.Runtime]; s == nil || !f.Image && !s.rt.mustPrepare(f.Handler) {
-		return nil
-	}
-	return p.Prepare(ctx, f)
+	return false
 }
 
 // mustPrepare reports whether a handler's starts wait for the preparation.
@@ -99,9 +142,9 @@ func namesClass(handler string) bool {
 
 // cache returns what a runtime prepares for a function, or nil. That may run the function's
 // code, so no other app gets the result.
-func (p *Pool) cache(ctx context.Context, rt *Runtime, f Function, in files, compile bool) *image.Dir {
+func (p *Pool) cache(ctx context.Context, rt *Runtime, f Function, in files, effort effort) *image.Dir {
 	key := fmt.Sprintf("cache %q", []string{f.App, f.Handler, rt.Name, rt.tools.id, fileStamp(rt.Program.Stat())})
-	r := image.Recipe{App: f.App, Key: key, From: []*image.Dir{in.code}}
+	r := image.Recipe{App: f.App, Key: key, From: []*image.Dir{in.code}, Compiles: true}
 	setup := &plugins.Setup{Handler: f.Handler, Code: sandbox.TaskDir, Cache: sandbox.CacheDir, Memory: prepareMemory, Concurrency: 1, Preparing: true}
 	if in.sdk != nil && rt.mustPrepare(f.Handler) { // it is on Java's class path
 		r.From = append(r.From, in.sdk)
@@ -109,11 +152,17 @@ func (p *Pool) cache(ctx context.Context, rt *Runtime, f Function, in files, com
 	} else {
 		in.sdk = nil
 	}
-	if !compile {
-		return p.images.Find(r)
+	if found := p.images.Find(r); found != nil || effort == compileNothing {
+		return found
+	}
+	urgent := rt.startNeedsCache(f, in.code.Path)
+	if !urgent && effort == compileForStart {
+		return nil
 	}
 	r.Fill = func(ctx context.Context, dir string, reserve func(image.Space) error) error {
-		return p.prepare(ctx, rt, sandbox.Spec{}, rt.mustPrepare(f.Handler), func(ctx context.Context, b *prewarmed) error {
+		ctx, cancel := context.WithTimeout(ctx, headStart+prepareTimeout)
+		defer cancel()
+		return p.prepare(ctx, rt, sandbox.Spec{}, urgent, func(ctx context.Context, b *prewarmed) error {
 			out := newOutput(dir, in.code.Size, rt.mustPrepare(f.Handler), reserve)
 			if err := errors.Join(b.process.Limit(prepareMemory), b.process.Mount(in.mounts(false)...)); err != nil {
 				return err
@@ -142,11 +191,14 @@ func (p *Pool) cache(ctx context.Context, rt *Runtime, f Function, in files, com
 // bytecode returns the __pycache__ directories for the modules in source, or nil. All apps share them, so the
 // compiler sees no other files and runs none of these.
 func (p *Pool) bytecode(ctx context.Context, tools toolchain, app string, source *image.Dir, compile bool) *image.Dir {
-	r := image.Recipe{App: app, Key: "bytecode " + tools.id, From: []*image.Dir{source}}
+	r := image.Recipe{App: app, Key: "bytecode " + tools.id, From: []*image.Dir{source}, Compiles: true}
 	if !compile {
 		return p.images.Find(r)
 	}
 	r.Fill = func(ctx context.Context, dir string, reserve func(image.Space) error) error {
+		if !hasModules(source.Path) {
+			return nil
+		}
 		path, _, err := tools.probe(ctx, p.cfg.Sandbox, []string{"python3", "--version"})
 		if errors.Is(err, ErrCode) { // there is no Python
 			return nil
@@ -154,10 +206,18 @@ func (p *Pool) bytecode(ctx context.Context, tools toolchain, app string, source
 			return err
 		}
 		rt := &Runtime{Name: runtimeinfo.Python, Path: path, Args: python.CompilePackages(path, source.Path), Files: source.Path, tools: tools}
-		return p.prepare(ctx, rt, sandbox.Spec{Memory: prepareMemory}, false, func(ctx context.Context, b *prewarmed) error {
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		stalled := time.AfterFunc(prepareTimeout, func() { cancel(errStalled) })
+		defer stalled.Stop()
+		progressed := func(more image.Space) error {
+			stalled.Reset(prepareTimeout)
+			return reserve(more)
+		}
+		return p.prepare(ctx, rt, sandbox.Spec{Memory: prepareMemory}, true, func(ctx context.Context, b *prewarmed) error {
 			defer context.AfterFunc(ctx, b.process.Kill)()
-			if err := newOutput(dir, source.Size, false, reserve).copyTar(b.stdout); err != nil {
-				return err
+			if err := newOutput(dir, source.Size, false, progressed).copyTar(b.stdout); err != nil {
+				return errors.Join(err, context.Cause(ctx))
 			}
 			return b.finish(ctx)
 		})
@@ -166,10 +226,25 @@ func (p *Pool) bytecode(ctx context.Context, tools toolchain, app string, source
 	return dir
 }
 
+// hasModules reports whether a directory has a file that [python.CompilePackages] would compile.
+func hasModules(dir string) (found bool) {
+	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error { // the store's own directory is readable
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && d.Name() == "node_modules":
+			return fs.SkipDir
+		case d.Type().IsRegular() && strings.HasSuffix(d.Name(), ".py"):
+			found = true
+			return fs.SkipAll
+		}
+		return nil
+	})
+	return found
+}
+
 // prepare calls work with a process that has the limits of a preparation, and logs a failure.
 func (p *Pool) prepare(ctx context.Context, rt *Runtime, spec sandbox.Spec, urgent bool, work func(context.Context, *prewarmed) error) error {
-	ctx, cancel := context.WithTimeout(ctx, headStart+prepareTimeout)
-	defer cancel()
 	b, err := p.start(ctx, rt, spec)
 	if err != nil {
 		return err

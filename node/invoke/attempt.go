@@ -41,13 +41,18 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 	var last error
 	hops := 0
 	number := uint32(1)
-	for len(exclude)+len(crowded) < maxSends {
+	for {
 		if r.call.Queue != "" && r.path.cfg.Closed() {
 			return nil, plugins.ErrDraining // an event that began elsewhere now would only be interrupted
 		}
-		d, err := r.place(hops, exclude, crowded)
+		var d scheduler.Decision
+		err := scheduler.ErrNoNode
+		exhausted := len(exclude)+len(crowded) >= maxSends
+		if !exhausted {
+			d, err = r.place(hops, exclude, crowded)
+		}
 		if err != nil {
-			if !r.awaitShare(ctx, last) {
+			if !r.awaitNode(ctx, last, exhausted) {
 				break
 			}
 			hops = 0
@@ -75,6 +80,12 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 			}
 			number++
 		case refused:
+		}
+		if errors.Is(err, executor.ErrPreparing) { // it costs no hop, or a few new nodes would hide the ready ones
+			r.preparing = err
+			r.saturated = r.saturated || r.call.Queue != ""
+			exclude = append(exclude, d.Node)
+			continue
 		}
 		if !startFailed(last) { // its output tells the caller more than a later refusal
 			last = err
@@ -159,7 +170,7 @@ func (r *run) sendHere(ctx context.Context, why scheduler.Reason, number uint32)
 		return nil, &plugins.UnknownOutcomeError{Function: r.target.name, Err: err}
 	case refused:
 	}
-	if r.call.Queue != "" && errors.Is(err, executor.ErrQueueFull) {
+	if r.call.Queue != "" && (errors.Is(err, executor.ErrQueueFull) || errors.Is(err, executor.ErrPreparing)) {
 		r.saturated = true
 		return nil, r.path.saturated(&r.call)
 	}
@@ -265,6 +276,9 @@ func (r *run) noNodeError(last error) error {
 	if selector := state.Selector(cfg); selector != "" { // gossip may not have noticed yet that they are gone
 		reason = "no live node with " + selector + " may run it; see `covey status`"
 	}
+	if r.preparing != nil && !refusedByHolder(last) {
+		last = r.preparing
+	}
 	if last != nil {
 		reason = last.Error()
 	}
@@ -347,6 +361,9 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 	if placed {
 		p.cfg.Placer.Done(d, out, begun.Add(took))
 	}
+	if r.preparationWait != nil && errors.Is(err, executor.ErrPreparing) { // the first round is on record
+		return resp, err
+	}
 	if r.attempts == nil {
 		r.attempts = h.attempts[:0]
 	}
@@ -381,7 +398,7 @@ func (p *Path) Serve(ctx context.Context, _ state.NodeID, call *plugins.Call) (*
 	key := state.VersionKey{App: state.AppName(call.App), Function: state.FunctionName(call.Function), Number: state.VersionNumber(call.Version)}
 	ver := view.Version(key)
 	if ver == nil && call.Force {
-		view = p.awaitImage(ctx, view, key)
+		view = p.awaitLarge(ctx, view, key)
 		ver = view.Version(key)
 	}
 	if ver == nil {
@@ -405,16 +422,16 @@ func (p *Path) Serve(ctx context.Context, _ state.NodeID, call *plugins.Call) (*
 	return resp, err
 }
 
-// imageCatchUp limits how long a forwarded call waits for this node to apply a deploy.
-const imageCatchUp = 250 * time.Millisecond
+// largeCatchUp limits how long a forwarded call waits for this node to apply a deploy.
+const largeCatchUp = 250 * time.Millisecond
 
-// awaitImage returns a newer view if the version may be an image that was just deployed.
-// Refusing its first call would send that call to a node without the layers.
-func (p *Path) awaitImage(ctx context.Context, view *state.View, key state.VersionKey) *state.View {
-	if f := view.Function(key.App, key.Function); f != nil && (f.LastVersion >= key.Number || !state.IsImage(f.Newest().Config)) {
+// awaitLarge returns a newer view if the version may be large code that was just deployed.
+// Refusing its first call would send that call to a node without its parts.
+func (p *Path) awaitLarge(ctx context.Context, view *state.View, key state.VersionKey) *state.View {
+	if f := view.Function(key.App, key.Function); f != nil && (f.LastVersion >= key.Number || !state.IsLarge(f.Newest().Config)) {
 		return view
 	}
-	ctx, cancel := context.WithTimeout(ctx, imageCatchUp)
+	ctx, cancel := context.WithTimeout(ctx, largeCatchUp)
 	defer cancel()
 	if fresh, err := p.cfg.Consistent(ctx); err == nil {
 		return fresh
@@ -451,7 +468,7 @@ func (p *Path) local(ctx context.Context, t *target, call *plugins.Call) (*plugi
 		return nil, errNotHere
 	}
 	resp, err := p.cfg.Local.Invoke(ctx, t.spec, call)
-	if errors.Is(err, executor.ErrBacklogged) { // that is neither a call nor a refusal
+	if errors.Is(err, executor.ErrBacklogged) || errors.Is(err, executor.ErrPreparing) { // that is neither a call nor a refusal
 		return nil, err
 	}
 	t.counts.ranHere(err)

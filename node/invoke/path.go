@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/asserted"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
@@ -275,6 +276,10 @@ type run struct {
 	streamed int64
 	// shareWait is nil until the call has had to wait for a share.
 	shareWait *shareWait
+	// preparing is the refusal of a node that is preparing the code, if the latest round has met one.
+	// preparationWait is nil until the call has had to wait for that.
+	preparing       error
+	preparationWait *backoff.Backoff
 
 	// query is a field so that it needs no allocation of its own.
 	query scheduler.Query

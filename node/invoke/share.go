@@ -47,6 +47,11 @@ func (r *run) awaitShare(ctx context.Context, last error) bool {
 	if time.Since(r.start) > maxWait || !r.shareWait.Wait(ctx) || r.abandoned(ctx) {
 		return false
 	}
+	return r.refreshTarget()
+}
+
+// refreshTarget finds the call's version in the latest view, and reports whether it still exists.
+func (r *run) refreshTarget() bool {
 	view := r.path.cfg.View()
 	ver := view.Version(r.target.version.Key)
 	if ver == nil {

@@ -68,6 +68,7 @@ func (e *RemoteError) Error() string { return "other node (" + e.Code + "): " + 
 const (
 	codeQueueFull      = "queue_full"
 	codeNoCapacity     = "no_capacity"
+	codePreparing      = "preparing"
 	codeMaxConcurrency = "max_concurrency"
 	codeDraining       = frame.RefusedDraining
 	codeNotRunning     = "not_running"
@@ -104,6 +105,7 @@ var refusals = [...]struct {
 }{
 	{executor.ErrQueueFull, codeQueueFull},
 	{executor.ErrNoCapacity, codeNoCapacity},
+	{executor.ErrPreparing, codePreparing},
 	{executor.ErrMaxConcurrency, codeMaxConcurrency},
 	{executor.ErrDraining, codeDraining},
 	{executor.ErrClosed, codeNotRunning},

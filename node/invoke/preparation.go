@@ -1,0 +1,37 @@
+package invoke
+
+import (
+	"context"
+	"time"
+
+	"github.com/covey-dev/covey/internal/backoff"
+)
+
+// minPreparationBackoff and maxPreparationBackoff bound the pauses of a call that waits for a node to prepare its code.
+const minPreparationBackoff, maxPreparationBackoff = 100 * time.Millisecond, time.Second
+
+// awaitNode pauses a call that no node has taken, if one may take it soon. It reports whether to place the call
+// again. last is the last refusal, if any, and exhausted means that the call has been sent to too many nodes.
+func (r *run) awaitNode(ctx context.Context, last error, exhausted bool) bool {
+	if r.preparing != nil && !refusedByHolder(last) {
+		return r.awaitPreparation(ctx)
+	}
+	return !exhausted && r.awaitShare(ctx, last)
+}
+
+// awaitPreparation is awaitNode while nodes prepare the code. The call waits here, and not in the queue
+// of one of them, so that the first to be ready gets it.
+func (r *run) awaitPreparation(ctx context.Context) bool {
+	if r.call.Queue != "" { // an event waits in its queue
+		return false
+	}
+	if r.preparationWait == nil {
+		r.preparationWait = new(backoff.New(minPreparationBackoff, maxPreparationBackoff))
+	}
+	late := time.Since(r.start) > maxWait || time.Until(r.call.Deadline) < maxPreparationBackoff // a timeout would not say why
+	if late || !r.preparationWait.Wait(ctx) || !r.refreshTarget() {
+		return false
+	}
+	r.preparing = nil
+	return true
+}
