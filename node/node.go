@@ -539,7 +539,12 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Node = n.cfg.Name
 	cfg.Build = n.cfg.Build
 	cfg.Control = n.cluster
-	cfg.Awaited = func(v *state.Version) string { return assign.Awaited(n.cluster.View(), n.cluster, v.Config) }
+	cfg.Awaited = func(ctx context.Context, v *state.Version) string {
+		if node := assign.Awaited(n.cluster.View(), n.cluster, v.Config); node != "" {
+			return node
+		}
+		return n.instances.Awaited(ctx, v)
+	}
 	cfg.Code = uploads{n.quotas, n.blobs}
 	cfg.Invoker = n.path
 	backups := &backup.Writer{

@@ -56,8 +56,8 @@ type Config struct {
 	Code    management.Code
 	Invoker invocation.Invoker
 	Async   invocation.Async
-	// Awaited returns what assign.Awaited says of a version. By default, no version waits for a node.
-	Awaited func(*state.Version) string
+	// Awaited returns what the calls of a version wait for: a node, or its preparation. By default, no version waits for a node.
+	Awaited func(context.Context, *state.Version) string
 	// Durable serves durable executions. It is nil if the node has no events.
 	Durable    *durable.Engine
 	Inspector  Inspector
@@ -173,7 +173,7 @@ func DefaultConfig() Config {
 		Config:       httpserver.DefaultConfig(),
 		Logger:       zerolog.Nop(),
 		Clock:        clock.System{},
-		Awaited:      func(*state.Version) string { return "" },
+		Awaited:      func(context.Context, *state.Version) string { return "" },
 	}
 }
 

@@ -138,6 +138,10 @@ func (n *fakeNode) Open(context.Context, string) (io.ReadSeekCloser, error) {
 
 func (n *fakeNode) PrepareSDK(context.Context, string) error { return nil }
 
+func (n *fakeNode) Preparations(context.Context, state.FunctionKey) []wire.Preparation {
+	return []wire.Preparation{}
+}
+
 func (n *fakeNode) RetireSecret(context.Context, deploy.SecretChange) ([]string, error) {
 	return nil, nil
 }

@@ -1123,6 +1123,29 @@ paths:
       summary: Suggests a function's permissions and network list from what it has used (experimental)
       tags: [functions]
       x-experimental: true
+  /v1/apps/{app}/functions/{name}/preparations:
+    get:
+      description: That may be for a deploy that has not finished, even the first.
+      operationId: preparations
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.name'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Preparation'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the nodes that are fetching, unpacking or compiling the code of a function (experimental)
+      tags: [functions]
+      x-experimental: true
   /v1/apps/{app}/functions/{name}/resolution:
     get:
       description: It is the one that gets most of the qualifier's calls.
@@ -5410,6 +5433,9 @@ components:
           description: '`memory_bytes` is the sum of the most that each instance has used.'
           minimum: 0
           type: integer
+        preparing:
+          description: '`preparing` is set while the node fetches, unpacks or compiles the code. It names the step and its progress.'
+          type: string
         problem: {description: '`problem` says why instances do not start, such as a crash loop.', type: string}
         queued: {type: integer}
         scaling:
@@ -5643,6 +5669,9 @@ components:
           type: integer
         name: {type: string}
         node: {type: string}
+        preparing:
+          description: '`preparing` is set while the node fetches, unpacks or compiles the code. It names the step and its progress.'
+          type: string
         problem: {description: '`problem` says why instances do not start, such as a crash loop.', type: string}
         queued: {type: integer}
         sandbox: {type: string}
@@ -5724,6 +5753,15 @@ components:
           description: '`versions` holds the interpreters'' versions by runtime, such as "3.11" for "python" and "20" for "nodejs".'
           type: object
       required: [os, arch, nodes]
+      type: object
+    Preparation:
+      description: Preparation describes a node that has been fetching, unpacking or compiling a version's code for some seconds.
+      properties:
+        name: {type: string}
+        node: {type: string}
+        progress: {description: '`progress` names the step, with its files and bytes so far.', type: string}
+        version: {minimum: 0, type: integer}
+      required: [node, name, version, progress]
       type: object
     Problem:
       description: Problem is the error document (RFC 9457, application/problem+json).
@@ -6082,7 +6120,7 @@ components:
           type: integer
         number: {minimum: 0, type: integer}
         waits_for:
-          description: '`waits_for` is set while no node that the version selects is up, as in "a node with pool=rented".'
+          description: '`waits_for` is set while no node that the version selects is up, as in "a node with pool=rented", or while none has prepared its code.'
           type: string
       required: [number, cluster, created]
       type: object

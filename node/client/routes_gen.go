@@ -325,6 +325,14 @@ func (c *Client) InspectCode(ctx context.Context, app, name string, in wire.Insp
 	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/inspection", in, &out, true)
 }
 
+// Preparations lists the nodes that are fetching, unpacking or compiling the code of a function. That may
+// be for a deploy that has not finished, even the first.
+func (c *Client) Preparations(ctx context.Context, app, name string) ([]wire.Preparation, error) {
+	var out wire.List[wire.Preparation]
+	err := c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/preparations", nil, &out, true)
+	return out.Items, err
+}
+
 // Restart replaces a function's instances without failing a call, and returns once the new ones are ready. A node
 // on which a new one fails to start keeps its old ones, and has an error in the list.
 func (c *Client) Restart(ctx context.Context, app, name string) ([]wire.NodeRestart, error) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/status"
@@ -31,8 +32,6 @@ const (
 	checkSearchTime = 30 * time.Second
 	// checkMemoryWait is how long a check waits for memory on the first node, after no node could try at once.
 	checkMemoryWait = 30 * time.Second
-	// checkOverhead is the time that a check allows for fetching and compiling the code.
-	checkOverhead = 5 * time.Minute
 )
 
 // startRequest asks a node to start a version, which need not be committed yet.
@@ -70,11 +69,12 @@ func (s *Instances) CheckStart(ctx context.Context, view *state.View, ver *state
 	}
 	switch result := s.startOnAny(ctx, view, ver, able, nil); {
 	case result.broken():
-		return none, &StartCheckError{"nothing was deployed, because the new version " + result.failure, result.proposal}
+		lines := append([]string{"nothing was deployed, because the new version " + result.failure}, result.advice...)
+		return none, &StartCheckError{strings.Join(lines, "\n"), result.proposal}
 	case result.failure != "":
-		return Checked{[]string{"it started on another node, but " + result.failure}, result.proposal}, nil
+		return Checked{append(result.advice, "it started on another node, but "+result.failure), result.proposal}, nil
 	case result.started:
-		return Checked{Proposal: result.proposal}, nil
+		return Checked{result.advice, result.proposal}, nil
 	case s.Cluster.Stopping(s.Cluster.ID()):
 		return none, plugins.ErrDraining // the client tries another node
 	case result.absent:
@@ -98,6 +98,7 @@ type startResult struct {
 	failure  string                 // describes the first start that failed, if one did
 	obstacle string                 // says why the last node could not try
 	proposal []wire.ProposedSetting // of the last node that has tried
+	advice   []string               // likewise
 }
 
 func (r startResult) broken() bool { return !r.started && r.failure != "" }
@@ -114,7 +115,7 @@ func (s *Instances) search(ctx context.Context, view *state.View, ver *state.Ver
 	if s.allAbsent(ver, able) {
 		return startResult{absent: true, obstacle: "no node with " + state.Selector(ver.Config) + " is up"}
 	}
-	ctx, cancel := context.WithTimeout(ctx, checkOverhead+executor.LongestStart(time.Duration(ver.Config.GetStartTimeoutMs())*time.Millisecond))
+	ctx, cancel := context.WithTimeout(ctx, executor.LongestPreparation+executor.LongestStart(time.Duration(ver.Config.GetStartTimeoutMs())*time.Millisecond))
 	defer cancel()
 	runners := s.runners(view, ver)
 	rank := func(m *state.Member) int {
@@ -138,7 +139,8 @@ func (s *Instances) search(ctx context.Context, view *state.View, ver *state.Ver
 	for i, m := range append(able, able[0]) { // the first node gets a second try, which may wait for memory
 		req := newStartRequest(ver)
 		again := i == len(able)
-		if result.broken() && (again || time.Since(begun) > checkSearchTime) {
+		explained := len(result.proposal) > 0 // another node would prepare the code, only to fail in the same way
+		if result.broken() && (again || explained || time.Since(begun) > checkSearchTime) {
 			break
 		}
 		if again {
@@ -158,6 +160,7 @@ func (s *Instances) search(ctx context.Context, view *state.View, ver *state.Ver
 		}
 		if err == nil && patched == nil {
 			result.proposal, _ = s.proposal.Ask(ctx, m.ID, ver.Nonce) // the check counts without it
+			result.advice, _ = s.advice.Ask(ctx, m.ID, ver.Nonce)
 		}
 		switch {
 		case failure != "":
@@ -208,14 +211,14 @@ func (s *Instances) startHere(ctx context.Context, req startRequest, start func(
 	}
 	err = start(spec, min(req.MemoryWait, checkMemoryWait))
 	if failed, ok := errors.AsType[*executor.StartError](err); ok {
-		s.keepProposal(&spec, failed)
+		s.keepFindings(view, &spec, failed)
 		return failed.Explain(), nil
 	}
 	if failing, ok := errors.AsType[*executor.CrashLoopError](err); ok {
 		return failing.Reason, nil
 	}
 	if err == nil {
-		s.keepProposal(&spec, nil)
+		s.keepFindings(view, &spec, nil)
 	}
 	return "", err
 }

@@ -18,10 +18,12 @@ import (
 )
 
 const (
-	// warmTimeout is how long traffic waits for the instances of a new version.
+	// warmTimeout is how long traffic waits for the instances of a new version, once their nodes have prepared it.
 	warmTimeout = time.Minute
 	// warmPoll is how often Warm asks for progress, which also renews its request.
 	warmPoll = 100 * time.Millisecond
+	// progressPoll is how often it asks whether the nodes are still preparing the code.
+	progressPoll = 5 * time.Second
 	// askTimeout bounds a request to one node. None of them waits for a start.
 	askTimeout = 2 * time.Second
 	// inUseFor is how long after its last call an instance counts as needed.
@@ -60,7 +62,7 @@ func (s *Instances) Warm(ctx context.Context, view *state.View, move Move) {
 	if move.From == nil || runtimeinfo.Of(move.To.Config.GetRuntime()).Code == runtimeinfo.Site {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, warmTimeout)
+	ctx, cancel := context.WithTimeout(ctx, executor.LongestPreparation)
 	defer cancel()
 	plan := spread(s.needs(ctx, move), s.runners(view, move.To))
 	for node, n := range plan {
@@ -70,8 +72,16 @@ func (s *Instances) Warm(ctx context.Context, view *state.View, move Move) {
 			plan[node] = min(n, spec.Max)
 		}
 	}
+	prepared := time.Now()
+	asked := prepared
 	for !s.warmOnce(ctx, move.To, plan) {
-		if !backoff.Sleep(ctx, warmPoll) {
+		if time.Since(asked) > progressPoll {
+			if s.anyPrepares(ctx, move.To, plan) {
+				prepared = time.Now()
+			}
+			asked = time.Now()
+		}
+		if time.Since(prepared) > warmTimeout || !backoff.Sleep(ctx, warmPoll) {
 			s.Logger.Warn().Str("function", move.To.Key.String()).Msg("stopped waiting for the instances of a new version")
 			return
 		}

@@ -129,7 +129,7 @@ func (in *Inspector) clusterFacts(ctx context.Context) clusterFacts {
 	f.status.Quorum = err == nil
 	f.status.BlobStore = in.sumBlobStore(nodes)
 	f.status.Builds = builds(nodes)
-	f.status.Notes = slices.Concat(f.status.Notes, queueNotes, tableNotes)
+	f.status.Notes = slices.Concat(f.status.Notes, queueNotes, tableNotes, preparingNotes(nodes))
 	var away []string
 	for _, r := range nodes {
 		f.reported = append(f.reported, r.Reply.Checks.of(r.Member.Name)...)

@@ -133,10 +133,17 @@ func (in *Inspector) ownStatus() nodeStatus {
 	for _, instance := range in.cfg.Executor.Instances() {
 		of(instance.Key).MemoryBytes += uint64(instance.Memory)
 	}
+	for _, p := range in.cfg.Executor.Preparations() {
+		of(p.Key).Preparing = p.Progress
+	}
 	for _, f := range in.cfg.Executor.Failing() {
-		of(f.Key).Problem = "exited: " + f.Reason
-		if f.Failures > 1 {
+		switch {
+		case f.Unprepared:
+			of(f.Key).Problem = f.Reason
+		case f.Failures > 1:
 			of(f.Key).Problem = fmt.Sprintf("exited %d times in a row: %s", f.Failures, f.Reason)
+		default:
+			of(f.Key).Problem = "exited: " + f.Reason
 		}
 	}
 	return s

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/scheduler/assign"
 )
@@ -63,6 +64,22 @@ func awaitingNotes(view *state.View, fleet assign.Fleet, due map[state.VersionKe
 	slices.Sort(notes)
 	if more := len(notes) - maxAwaiting; more > 0 {
 		notes = append(notes[:maxAwaiting], fmt.Sprintf("%d more functions have calls that wait for a node", more))
+	}
+	return notes
+}
+
+// preparingNotes names the nodes that are preparing a version's code, and how far they are.
+func preparingNotes(nodes []query.Result[nodeStatus]) (notes []string) {
+	for _, r := range nodes {
+		for _, f := range r.Reply.Functions {
+			if f.Preparing != "" {
+				notes = append(notes, fmt.Sprintf("node %s is preparing function %s/%s:%d: %s", r.Member.Name, f.App, f.Function, f.Version, f.Preparing))
+			}
+		}
+	}
+	slices.Sort(notes)
+	if more := len(notes) - maxAwaiting; more > 0 {
+		notes = append(notes[:maxAwaiting], fmt.Sprintf("%d more preparations are running", more))
 	}
 	return notes
 }

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -27,6 +28,7 @@ func TestIntegrationDeployAcceptsItsProposals(t *testing.T) {
 		},
 		"tight": {[]string{"main.py", "model = b'm' * (210 << 20)\ndef handler(e, c):\n    return len(b'w' * (64 << 20)) and 'served'\n"}, []string{"memory: 512MiB"}},
 		"large": {[]string{"main.py", "model = b'm' * (300 << 20)\ndef handler(e, c):\n    return 'served'\n"}, []string{"memory: 1GiB"}},
+		"huge":  {[]string{"main.py", "model = b'm' * (800 << 20)\ndef handler(e, c):\n    return 'served'\n"}, []string{"memory: 2GiB"}},
 	} {
 		dir := folder(t, project.files...)
 		manifest := func() string {
@@ -50,5 +52,24 @@ func TestIntegrationDeployAcceptsItsProposals(t *testing.T) {
 	}
 	if triggers := c.covey("trigger", "list", "--data-dir", c.nodes[0].dir); strings.Contains(triggers, "public") {
 		t.Errorf("a proposal has made something public:\n%s", triggers)
+	}
+}
+
+func TestIntegrationDeploySaysHowToPackageAModel(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	testenv.Program(t, "/usr/bin/python3")
+	c := newCluster(t, 1)
+	for name, start := range map[string]string{
+		"fails":  "raise OSError('could not connect to https://huggingface.co')",
+		"caches": "import os\nos.mkdir(os.environ['HOME'] + '/.cache')\nopen(os.environ['HOME'] + '/.cache/model', 'wb').write(b'm' * (20 << 20))",
+	} {
+		dir := folder(t, "main.py", start+"\ndef handler(e, c): pass\n")
+		cmd := exec.CommandContext(t.Context(), coveyBin, "deploy", name, dir, "--data-dir", c.nodes[0].dir)
+		cmd.Env = environment()
+		said, err := cmd.CombinedOutput()
+		if (err != nil) != (name == "fails") || !strings.Contains(string(said), "hf download NAME --local-dir model") {
+			t.Errorf("%s: got %v, and the deploy said %s", name, err, said)
+		}
 	}
 }

@@ -129,6 +129,9 @@ func (g functionCommands) showFunction(f *wire.Function, addresses ...string) er
 		if at.Warmth != "" {
 			fmt.Fprintf(&warmth, "\nversion %d on %s: %s", at.Version, at.Name, at.Warmth)
 		}
+		if at.Preparing != "" {
+			fmt.Fprintf(&warmth, "\nversion %d on %s: preparing the code: %s", at.Version, at.Name, at.Preparing)
+		}
 		kept += at.Kept
 		p.row(at.Name, at.Version, at.Instances, at.Kept, at.Starting, at.InFlight, at.Queued, size(at.MemoryBytes),
 			fmt.Sprintf("%.2f", at.CPU), fmt.Sprintf("%.2f", at.CPUWaiting), at.Sandbox, at.Scaling)

@@ -49,6 +49,8 @@ type Config struct {
 	Registry  pull.Options
 	// KeepLive prepares versions that will not be committed, and NoCheck does not start them.
 	KeepLive, NoCheck bool
+	// RaiseMemory means that the manifest's memory is this deploy's own guess, which a start check may replace.
+	RaiseMemory bool
 	// Prune, Force and FailOn are as in [wire.AppSpec].
 	Prune, Force bool
 	FailOn       string
@@ -413,7 +415,9 @@ func (r *Release) createVersions(ctx context.Context, callable bool, selected fu
 		}
 		in := wire.DeployRequest{FunctionSpec: spec, KeepLive: callable, Staged: !callable, NoCheck: r.NoCheck, FailOn: r.FailOn}
 		done := p.SayIfSlow("waiting for the cluster to check the new version")
+		stop := r.showPreparations(ctx, name)
 		version, err := r.Client.Deploy(ctx, r.App, name, in)
+		stop()
 		done()
 		if err != nil {
 			return r.withProposal(name, fmt.Errorf("deploy %s/%s: %w", r.App, name, err))
@@ -447,7 +451,9 @@ func (r *Release) Commit(ctx context.Context) error {
 		in.Commit = gitCommit(ctx, r.Sources[0].Dir)
 	}
 	done := r.Progress.SayIfSlow("waiting for the cluster to start instances and move the traffic")
+	stop := r.showPreparations(ctx, slices.Sorted(maps.Keys(r.Staged))...)
 	committed, err := r.Client.CreateRelease(ctx, r.App, in)
+	stop()
 	done()
 	if err != nil {
 		return fmt.Errorf("release %s: %w", r.App, err)

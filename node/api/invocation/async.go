@@ -131,7 +131,7 @@ func (s *Handler) resolveVersion(c *rest.Request) error {
 	}
 	return c.Reply(http.StatusOK, wire.ResolvedVersion{
 		Number: uint64(v.Key.Number), Cluster: string(s.Control.View().ClusterID()), Created: v.Created, Durable: v.Config.GetDurable(),
-		MaxPayload: s.Async.MaxPayload(v), WaitsFor: s.Awaited(v),
+		MaxPayload: s.Async.MaxPayload(v), WaitsFor: s.Awaited(c.R.Context(), v),
 	})
 }
 

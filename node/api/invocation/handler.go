@@ -56,7 +56,7 @@ type Handler struct {
 	Tokens       auth.Credentials
 	Invoker      Invoker
 	Async        Async
-	Awaited      func(*state.Version) string
+	Awaited      func(context.Context, *state.Version) string
 	Durable      *durable.Engine
 	AccessKeys   AccessKeys
 	Secrets      *secrets.Store

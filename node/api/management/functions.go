@@ -54,6 +54,7 @@ type Instances interface {
 	deploy.Inspector
 	RuntimeChecker
 	PrepareSDK(ctx context.Context, digest string) error
+	Preparations(ctx context.Context, function state.FunctionKey) []wire.Preparation
 	Restart(ctx context.Context, function state.FunctionKey) []wire.NodeRestart
 	RetireSecret(ctx context.Context, change deploy.SecretChange) (warnings []string, err error)
 }
@@ -67,7 +68,7 @@ type Functions struct {
 	Secrets     *secrets.Store
 	Deployer    *deploy.Deployer
 	Instances   Instances
-	Awaited     func(*state.Version) string
+	Awaited     func(context.Context, *state.Version) string
 	Health      Health
 	Activity    Activity
 	Events      Broker
@@ -102,6 +103,9 @@ func (s *Functions) Routes() []rest.Route {
 		// InspectCode loads uploaded code in a sandbox, and returns its runtime's description of it. It creates no
 		// version, and fails like a deploy. Only the runtime azure describes its code.
 		{Method: "POST", Path: function + "/inspection", Action: auth.Deploy, Handle: rest.WithBody(s.inspect), In: wire.InspectRequest{}, Out: wire.Inspection{}},
+		// Preparations lists the nodes that are fetching, unpacking or compiling the code of a function. That may
+		// be for a deploy that has not finished, even the first.
+		{Method: "GET", Path: function + "/preparations", Action: auth.Read, Handle: s.listPreparations, Out: wire.List[wire.Preparation]{}},
 		// Restart replaces a function's instances without failing a call, and returns once the new ones are ready. A node
 		// on which a new one fails to start keeps its old ones, and has an error in the list.
 		{Method: "POST", Path: function + "/restart", Action: auth.Deploy, Handle: s.restart, Out: wire.List[wire.NodeRestart]{}},
@@ -176,6 +180,12 @@ func findFunction(c *rest.Request) (*state.Function, error) {
 	return f, nil
 }
 
+// listPreparations serves GET on a function's preparations.
+func (s *Functions) listPreparations(c *rest.Request) error {
+	key := state.FunctionKey{App: rest.AppOf(c.R), Name: state.FunctionName(c.R.PathValue("name"))}
+	return c.Reply(http.StatusOK, wire.List[wire.Preparation]{Items: s.Instances.Preparations(c.R.Context(), key)})
+}
+
 // describe serves GET on a function with its configuration and current instances.
 func (s *Functions) describe(c *rest.Request) error {
 	f, err := findFunction(c)
@@ -188,7 +198,7 @@ func (s *Functions) describe(c *rest.Request) error {
 		if v := f.Version(live.Version); v != nil {
 			current := versionOf(f, v)
 			out.Current = &current
-			out.WaitsFor = s.Awaited(v)
+			out.WaitsFor = s.Awaited(c.R.Context(), v)
 		}
 	}
 	for _, node := range s.Health.Nodes(c.R.Context()) {

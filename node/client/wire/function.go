@@ -225,8 +225,19 @@ type Load struct {
 	// their memory is free for others. Warmth says why they exist.
 	Kept   int    `json:"kept,omitempty"`
 	Warmth string `json:"warmth,omitempty"`
+	// Preparing is set while the node fetches, unpacks or compiles the code. It names the step and its progress.
+	Preparing string `json:"preparing,omitempty"`
 	// Problem says why instances do not start, such as a crash loop.
 	Problem string `json:"problem,omitempty"`
+}
+
+// Preparation describes a node that has been fetching, unpacking or compiling a version's code for some seconds.
+type Preparation struct {
+	Node    string `json:"node"`
+	Name    string `json:"name"`
+	Version uint64 `json:"version"`
+	// Progress names the step, with its files and bytes so far.
+	Progress string `json:"progress"`
 }
 
 // Upload is the response to a code upload.

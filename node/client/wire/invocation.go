@@ -95,7 +95,8 @@ type ResolvedVersion struct {
 	Durable bool      `json:"durable,omitempty"`
 	// MaxPayload is the largest payload in bytes that the version takes, or 0 if only the app's quota limits it.
 	MaxPayload int64 `json:"max_payload,omitempty"`
-	// WaitsFor is set while no node that the version selects is up, as in "a node with pool=rented".
+	// WaitsFor is set while no node that the version selects is up, as in "a node with pool=rented",
+	// or while none has prepared its code.
 	WaitsFor string `json:"waits_for,omitempty"`
 }
 
