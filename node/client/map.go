@@ -120,7 +120,7 @@ type MapOptions struct {
 	// Unordered reports results as they arrive.
 	Unordered bool
 	// StopAfter, if not 0, ends the run with [ErrFirstFailed] if that many first inputs have failed and none
-	// has succeeded. Saved inputs do not count. The inputs that Map has already read still get their outcome.
+	// has succeeded. Saved inputs do not count. Map makes no more calls, and waits for those that it has made.
 	StopAfter int
 	// Patience is how long Map waits out an outage. The default is five minutes. Beyond ten, a call whose
 	// acceptance was lost in the outage may be made twice.

@@ -517,3 +517,35 @@ func TestMapStopsIfItsFirstInputsFail(t *testing.T) {
 		t.Errorf("with a success among the first, got %d results, %v", len(got), err)
 	}
 }
+
+func TestStoppedMapDoesNotTryEachInputOfItsBatches(t *testing.T) {
+	t.Parallel()
+	for _, inputs := range []int{100, 1000} { // the first batches hold all inputs, or only some
+		q := newFakeQueue()
+		texts := slices.Repeat([]string{`"fail"`}, inputs)
+		opts := client.MapOptions{StopAfter: 10, Batch: 100, Parallel: 4, Sync: saves}
+		got, progress, err := mapTexts(t.Context(), mapper(t, 0, q), opts, texts...)
+		if !errors.Is(err, client.ErrFirstFailed) || len(got) != progress.Failed || len(q.submitted) > 50 || len(q.calls) > 0 {
+			t.Errorf("got %d of %d results from %d calls, of which %d are left: %+v, %v", len(got), inputs, len(q.submitted), len(q.calls), progress, err)
+		}
+	}
+}
+
+func TestInterruptThatEndsTheInputsIsNoSuccess(t *testing.T) {
+	t.Parallel()
+	c := mapper(t, 0, newFakeQueue())
+	for range 20 { // Map may notice either first
+		ctx, interrupt := context.WithCancel(t.Context())
+		inputs := make(chan client.MapInput, 1)
+		inputs <- client.MapInput{Number: 1, Saved: true}
+		_, err := c.Map(ctx, inputs, client.MapOptions{Call: client.Call{Function: "f"}, Run: "run", Result: func(client.MapResult) error {
+			interrupt()
+			close(inputs)
+			return nil
+		}})
+		interrupt()
+		if !errors.Is(err, context.Canceled) {
+			t.Fatalf("got %v", err)
+		}
+	}
+}

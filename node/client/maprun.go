@@ -135,7 +135,7 @@ func (r *mapRun) begin(ctx context.Context) error {
 	return err
 }
 
-// loop returns once every input is reported and released.
+// loop returns once every input is reported and released, or a run that has stopped has no calls left.
 func (r *mapRun) loop(ctx context.Context) error {
 	tick := time.NewTicker(progressInterval)
 	defer tick.Stop()
@@ -144,8 +144,8 @@ func (r *mapRun) loop(ctx context.Context) error {
 			return err
 		}
 		exhausted := r.inputs == nil && r.reported == r.read
-		if exhausted && len(r.releases) == 0 && !r.releasing {
-			return nil
+		if (exhausted || r.stopped) && r.idle() {
+			return ctx.Err() // an interrupt may be why the inputs have ended
 		}
 		var inputs <-chan MapInput
 		if r.wantsInput() {
@@ -274,9 +274,10 @@ func (r *mapRun) finish(item *mapItem, earlier bool) {
 	}
 }
 
-// hasMore reports whether some inputs may be unread.
+// hasMore reports whether some inputs may be unread, or have no call yet.
 func (r *mapRun) hasMore() bool {
-	return r.inputs != nil && (r.Total == nil || r.Total() != r.read)
+	unread := r.inputs != nil && (r.Total == nil || r.Total() != r.read)
+	return unread || len(r.fresh) > 0
 }
 
 func (p *MapProgress) count(failure error, earlier bool) {

@@ -61,6 +61,9 @@ func (r *mapRun) putFresh(c *mapCall) {
 
 // submit starts requests for the fresh calls that fit in the window.
 func (r *mapRun) submit(ctx context.Context) error {
+	if r.stopped { // a few failed batches leave thousands of fresh calls
+		return nil
+	}
 	for len(r.fresh) > 0 && r.sender.requests < mapRequests && r.sender.bytes < maxUploading {
 		if r.sender.linger != nil && len(r.fresh) < wire.MaxSubmissions && r.wantsInput() {
 			return nil
