@@ -465,6 +465,7 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string,
 		o = outcome{kind: failed, reason: err.Error(), node: node}
 		failure, raised := errors.AsType[*plugins.FunctionError](err)
 		if raised {
+			o.reason = failure.Error()
 			o.response = &response{version: resp.Version, failure: failure, node: node, took: time.Since(start)}
 		}
 		if _, unusable := errors.AsType[*unusableError](err); unusable || failure.TooLarge() {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -96,6 +97,9 @@ func TestStreamThatFailsIsAFailedAttempt(t *testing.T) {
 				r := b.result(t, "r1")
 				if r.Status != StatusFailed || r.Attempts != 3 || r.Dropped || !strings.Contains(r.Reason, "half-way") || b.item(outputItem) != nil {
 					t.Errorf("result %+v, output %v", r, b.item(outputItem))
+				}
+				if _, raised := errors.AsType[*plugins.FunctionError](c.err); raised && r.Reason != c.err.Error() {
+					t.Errorf("the reason is %q, and not that of a call that fails at once", r.Reason)
 				}
 			})
 		})

@@ -549,3 +549,27 @@ func TestInterruptThatEndsTheInputsIsNoSuccess(t *testing.T) {
 		}
 	}
 }
+
+func TestFirstAttemptIsWordedLikeTheFailure(t *testing.T) {
+	t.Parallel()
+	q := newFakeQueue()
+	var attempt error
+	opts := client.MapOptions{
+		Progress: func(client.MapProgress) {
+			q.with(func() {
+				for _, call := range q.calls {
+					call.Attempts = 1
+					call.Reason = "function: Oops: no luck"
+				}
+			})
+		},
+		Failure: func(r client.MapResult, _ bool) {
+			attempt = r.Err
+			q.with(func() { q.released = true })
+		},
+	}
+	_, _, err := mapTexts(t.Context(), mapper(t, 0, q), opts, "wait")
+	if err != nil || fmt.Sprint(attempt) != "function error: Oops: no luck" {
+		t.Errorf("got %q, %v", attempt, err)
+	}
+}
