@@ -573,3 +573,20 @@ func TestFirstAttemptIsWordedLikeTheFailure(t *testing.T) {
 		t.Errorf("got %q, %v", attempt, err)
 	}
 }
+
+func TestMapStopsIfItsBucketTakesNoMoreResults(t *testing.T) {
+	t.Parallel()
+	q := newFakeQueue()
+	q.drops = 1 << 20
+	q.quota = 8 << 10
+	inputs := make(chan client.MapInput, 40)
+	for i := range cap(inputs) {
+		inputs <- client.MapInput{Number: uint32(i + 1), Output: &wire.ObjectRef{Bucket: "b", Key: fmt.Sprint(i)}}
+	}
+	close(inputs)
+	opts := client.MapOptions{Call: client.Call{Function: "f"}, Run: "run", Parallel: 2, Sync: saves, Result: func(client.MapResult) error { return nil }}
+	progress, err := mapper(t, 0, q).Map(t.Context(), inputs, opts)
+	if !strings.Contains(fmt.Sprint(err), "--max-storage") || progress.Failed > 20 {
+		t.Errorf("got %+v, %v", progress, err)
+	}
+}

@@ -34,8 +34,12 @@ func (r *mapRun) ended(c *mapCall, found *wire.FoundInvocation) {
 	held := mapCharge{stored: status.Bytes, expected: status.Bytes + callOverhead}
 	switch {
 	case failure != nil: // its dead letter keeps the payload
+		if status.Dropped && c.input.Output != nil && !c.earlier {
+			r.sender.dropped++
+		}
 		r.complete(c, MapResult{Err: failure})
 	case status.Output != nil:
+		r.sender.dropped = 0
 		r.window.charge(c, mapCharge{})
 		r.complete(c, MapResult{})
 	case int64(len(found.Response)) == status.Bytes && r.memory+status.Bytes < 2*maxMapMemory:

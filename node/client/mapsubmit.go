@@ -24,6 +24,8 @@ const (
 	submitGrace = 5 * time.Second
 	// fullPatience outlasts the age of a node's measurement of the storage.
 	fullPatience = 5 * time.Second
+	// maxDropped is how many results in a row a bucket may have no room for. One may just be too large.
+	maxDropped = 10
 )
 
 // mapSender is the state of a run's submissions.
@@ -36,6 +38,8 @@ type mapSender struct {
 	// unknown counts the latest calls that a resumed run has looked for in vain.
 	unknown   int
 	fullSince time.Time
+	// dropped counts the inputs that have failed for lack of room since a bucket last took a result.
+	dropped int
 }
 
 // enqueue adds a call to the fresh ones.
@@ -83,6 +87,12 @@ func (r *mapRun) submit(ctx context.Context) error {
 
 // outputsFull reports whether results in a bucket would take the app's last room. If that lasts, it returns an error too.
 func (r *mapRun) outputsFull() (bool, error) {
+	if r.sender.dropped >= maxDropped { // each further input would run in vain, and fill the quota meanwhile
+		if !r.idle() {
+			return true, nil
+		}
+		return true, r.fullError()
+	}
 	next := r.fresh[0]
 	if next.input.Output == nil || next.unsure || r.window.room() > 0 {
 		r.sender.fullSince = time.Time{}
@@ -94,7 +104,11 @@ func (r *mapRun) outputsFull() (bool, error) {
 	if time.Since(r.sender.fullSince) < fullPatience {
 		return true, nil
 	}
-	return true, fmt.Errorf("the app stores %d of its %d bytes, and more results would leave no room for its other writes; delete data, or run `covey app limits %s --max-storage SIZE`",
+	return true, r.fullError()
+}
+
+func (r *mapRun) fullError() error {
+	return fmt.Errorf("the app stores %d of its %d bytes, and more results would leave no room for its other writes; delete data, or run `covey app limits %s --max-storage SIZE`",
 		r.window.backlog.UsedBytes, r.window.backlog.QuotaBytes, r.Call.App)
 }
 
