@@ -43,6 +43,9 @@ func fakeMapping(mux *http.ServeMux) {
 			call := wire.FoundInvocation{Response: one.Body, Invocation: wire.Invocation{
 				ID: one.ID, App: "batch", Function: "echo", Status: wire.InvocationSucceeded, Bytes: int64(len(one.Body)), Node: "n1", Attempts: 1, Version: version,
 			}}
+			if one.ContentType == "text/plain" {
+				call.ContentType = one.ContentType
+			}
 			if bytes.Contains(one.Body, []byte("fail")) && version == 7 {
 				call.Status, call.Reason = wire.InvocationFailed, "no luck"
 			}

@@ -67,6 +67,8 @@ type mapOutcome struct {
 	Node      string        `json:"node,omitempty"`
 	Attempts  uint32        `json:"attempts,omitempty"`
 	Took      wire.Duration `json:"took_ms,omitempty"`
+	// ContentType is that of the response, unless the input was part of a batch.
+	ContentType string `json:"content_type,omitempty"`
 }
 
 // mapSummary is the last line that `covey map -o json` prints to standard error, before any error.
@@ -156,6 +158,9 @@ func (o *mapOutput) outcomeOf(r client.MapResult) mapOutcome {
 	if r.Call != nil {
 		outcome = mapOutcome{ID: r.Call.ID, Version: cmp.Or(r.Call.Version, o.version), Node: o.nodeName(r.Call.Node), Attempts: r.Call.Attempts, Took: r.Call.Took}
 	}
+	if r.Call != nil && r.Err == nil && o.source.batch == 0 {
+		outcome.ContentType = fmt.Sprintf("%.200s", r.Call.ContentType)
+	}
 	if r.Err != nil {
 		outcome.Error = fmt.Sprintf("%.2000s", r.Err.Error())
 	}
@@ -180,7 +185,7 @@ func (o *mapOutput) print(line mapLine, response *io.SectionReader) error {
 			return o.printResponse(body)
 		case !utf8.Valid(body):
 			line.Base64 = body
-		case json.Valid(body):
+		case json.Valid(body) && !strings.HasPrefix(line.ContentType, "text/"): // the string "12" is no number
 			line.Result = body
 		default:
 			line.Text = new(string(body))

@@ -55,7 +55,7 @@ def _result_of(line):
     data = base64.b64decode(line["base64"])
     try:  # the command does not look into a large result
         data = data.decode()
-        return json.loads(data)
+        return data if line.get("content_type", "").startswith("text/") else json.loads(data)
     except ValueError:
         return data
 
