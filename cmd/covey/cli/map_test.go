@@ -64,6 +64,11 @@ func fakeMapping(mux *http.ServeMux) {
 		}
 		writeJSON(w, 200, out)
 	})
+	mux.HandleFunc("GET /v1/apps/batch/functions/echo/logs", func(w http.ResponseWriter, _ *http.Request) {
+		for _, line := range []wire.LogLine{{Version: 6, Text: "an old mistake"}, {Version: 7, Text: "a new mistake"}} {
+			_ = json.NewEncoder(w).Encode(line)
+		}
+	})
 	mux.HandleFunc("POST /v1/apps/batch/invocations/release", func(w http.ResponseWriter, r *http.Request) {
 		var in wire.InvocationRelease
 		_ = json.NewDecoder(r.Body).Decode(&in)

@@ -87,15 +87,18 @@ func (f *mapFailures) summarize() {
 	}
 }
 
-// lastLogLines returns the end of a call's log, or nothing if the token may not read it.
-func lastLogLines(ctx context.Context, c *client.Client, call *wire.Invocation) (lines []string) {
+// lastLogLines returns the end of a call's log, or nothing if the token may not read it. A retry's call
+// has the ID of the one that it repeats, so the lines of other versions would show an error that has been fixed.
+func lastLogLines(ctx context.Context, c *client.Client, call *wire.Invocation, version uint64) (lines []string) {
 	ctx, cancel := context.WithTimeout(ctx, mapLogTimeout)
 	defer cancel()
 	for line, err := range c.Logs(ctx, wire.LogQuery{App: call.App, Function: call.Function, RequestID: call.ID, Tail: mapLogLines}) {
 		if err != nil {
 			break
 		}
-		lines = append(lines, strings.Split(strings.TrimRight(line.Text, "\n"), "\n")...)
+		if line.Version == version {
+			lines = append(lines, strings.Split(strings.TrimRight(line.Text, "\n"), "\n")...)
+		}
 	}
 	return lines[max(len(lines)-mapLogLines, 0):]
 }

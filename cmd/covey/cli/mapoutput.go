@@ -101,7 +101,7 @@ func newMapOutput(ctx context.Context, p *printer, c *client.Client, store *mapS
 	if terminal(p.env.Stderr) { // also with -o json, whose results usually go to a file
 		o.meter.to.Terminal = unescaped(p.env.Stderr)
 	}
-	o.failures = mapFailures{say: o.note, log: func(call *wire.Invocation) []string { return lastLogLines(ctx, c, call) }}
+	o.failures = mapFailures{say: o.note, log: func(call *wire.Invocation) []string { return lastLogLines(ctx, c, call, o.version) }}
 	o.interactive = terminal(p.env.Stdout)
 	store.say = o.note
 	return o
