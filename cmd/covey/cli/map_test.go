@@ -137,3 +137,14 @@ func TestProgressLineShowsRateFailuresAndTimeLeft(t *testing.T) {
 		}
 	}
 }
+
+func TestKeyThatIsNoFileBelowTheFolderFailsAlone(t *testing.T) {
+	t.Parallel()
+	for _, key := range []string{"", ".", "../a", "/a", "a//b", "a/", journalFile} {
+		var in client.MapInput
+		new(mapFolder).prepare(key, &in)
+		if in.Err == nil {
+			t.Errorf("%q may name a result", key)
+		}
+	}
+}

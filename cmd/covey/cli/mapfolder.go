@@ -55,7 +55,7 @@ func (f *mapFolder) locate(name string) string { return filepath.Join(f.dir, nam
 
 // isResultName reports whether a name, which may be an object's key, is that of one file below the folder.
 func isResultName(name string) bool {
-	return filepath.IsLocal(name) && filepath.Clean(name) == name && !strings.HasPrefix(name, journalFile)
+	return filepath.IsLocal(name) && filepath.Clean(name) == name && name != "." && !strings.HasPrefix(name, journalFile)
 }
 
 func (f *mapFolder) prepare(name string, in *client.MapInput) {
