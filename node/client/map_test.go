@@ -520,12 +520,12 @@ func TestMapStopsIfItsFirstInputsFail(t *testing.T) {
 
 func TestStoppedMapDoesNotTryEachInputOfItsBatches(t *testing.T) {
 	t.Parallel()
-	for _, inputs := range []int{100, 1000} { // the first batches hold all inputs, or only some
+	for _, inputs := range []int{100, 101, 1000} { // the last of 101 fails before its turn, which never comes
 		q := newFakeQueue()
 		texts := slices.Repeat([]string{`"fail"`}, inputs)
 		opts := client.MapOptions{StopAfter: 10, Batch: 100, Parallel: 4, Sync: saves}
 		got, progress, err := mapTexts(t.Context(), mapper(t, 0, q), opts, texts...)
-		if !errors.Is(err, client.ErrFirstFailed) || len(got) != progress.Failed || len(q.submitted) > 50 || len(q.calls) > 0 {
+		if !errors.Is(err, client.ErrFirstFailed) || len(got) < 10 || len(q.submitted) > 50 || len(q.calls) > 0 {
 			t.Errorf("got %d of %d results from %d calls, of which %d are left: %+v, %v", len(got), inputs, len(q.submitted), len(q.calls), progress, err)
 		}
 	}

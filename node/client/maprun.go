@@ -178,6 +178,9 @@ func (r *mapRun) advance(ctx context.Context) error {
 	if err := r.report(); err != nil {
 		return err
 	}
+	if r.stopped && r.idle() {
+		r.discardFailures()
+	}
 	r.download(ctx)
 	r.release(ctx)
 	if err := r.submit(ctx); err != nil {
@@ -322,6 +325,16 @@ func (r *mapRun) report() error {
 		}
 	}
 	return nil
+}
+
+// discardFailures releases the failed calls whose turn will not come, or they would stay as dead letters.
+func (r *mapRun) discardFailures() {
+	for _, item := range r.finished {
+		if item.Err != nil && item.from != nil {
+			r.discard(item.from)
+			item.from = nil
+		}
+	}
 }
 
 func (item *mapItem) removeFile() {
