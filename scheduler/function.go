@@ -95,7 +95,7 @@ func (f *function) refreshLocked(s *Scheduler, t *table, v *state.Version, a *st
 	limit := max(orderFirst, 2*want)
 	f.order = f.order[:0]
 	f.complete = true
-	t.ring.walk(v.PlacementHash(), len(t.nodes), func(index int32) bool {
+	t.ring.walk(v.RingHash(), len(t.nodes), func(index int32) bool {
 		if t.places != nil {
 			index = t.places[index]
 		}

@@ -168,7 +168,7 @@ func (s *Scheduler) Runners(v *state.Version, a *state.Assignment) []state.NodeI
 	t := s.table.Load()
 	allowed := t.runners(&s.registry, v, a)
 	var ids []state.NodeID
-	t.ring.walk(v.PlacementHash(), len(t.nodes), func(index int32) bool {
+	t.ring.walk(v.RingHash(), len(t.nodes), func(index int32) bool {
 		n := t.nodes[index]
 		reachable := n == s.self || n.routable()
 		if allowed.has(index) && n.usable.Load() && reachable {

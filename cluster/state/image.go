@@ -24,10 +24,10 @@ func IsImage(cfg *clusterpb.VersionConfig) bool {
 	return len(cfg.GetArtifacts()) > 0 && cfg.GetArtifacts()[0].GetImage() != nil
 }
 
-// PlacementHash determines which nodes a version prefers. All large versions of a function
-// prefer the same nodes, because those already have most of its parts.
+// PlacementHash determines which nodes a version prefers. All versions of an image function
+// prefer the same nodes, because those already have most of its layers.
 func (v *Version) PlacementHash() uint64 {
-	if IsLarge(v.Config) {
+	if IsImage(v.Config) {
 		return VersionKey{App: v.Key.App, Function: v.Key.Function}.Hash()
 	}
 	return v.Hash

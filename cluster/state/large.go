@@ -20,3 +20,12 @@ func IsLarge(cfg *clusterpb.VersionConfig) bool {
 	artifacts := cfg.GetArtifacts()
 	return IsImage(cfg) || len(artifacts) > 0 && StoredSize(artifacts[0]) >= largePackage
 }
+
+// RingHash is [Version.PlacementHash] for calls. It treats a large package like an image. [Split] must not,
+// because replicas of every build have to agree on its result.
+func (v *Version) RingHash() uint64 {
+	if IsLarge(v.Config) {
+		return VersionKey{App: v.Key.App, Function: v.Key.Function}.Hash()
+	}
+	return v.Hash
+}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/dispatch"
@@ -12,6 +11,7 @@ import (
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // preparingFixture has nodes that refuse calls until ready returns true for them.
@@ -31,7 +31,7 @@ func preparingFixture(t *testing.T, ready func(*fixture, state.NodeID) bool) *fi
 func TestCallGoesToTheFirstNodeThatHasPreparedItsCode(t *testing.T) {
 	t.Parallel()
 	for _, refusals := range []int{0, 5 * maxSends} {
-		synctest.Test(t, func(t *testing.T) {
+		testenv.FakeTime(t, func(t *testing.T) {
 			w := preparingFixture(t, func(w *fixture, node state.NodeID) bool { return node == "node-c" && len(w.asked) > refusals })
 			resp, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{RequestID: "r"}})
 			if err != nil || resp.Node != "node-c" || resp.Attempts != 1 {
@@ -46,7 +46,7 @@ func TestCallGoesToTheFirstNodeThatHasPreparedItsCode(t *testing.T) {
 
 func TestCallSaysThatItHasWaitedForAPreparation(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		w := preparingFixture(t, func(*fixture, state.NodeID) bool { return false })
 		_, err := w.invoke(&plugins.Call{})
 		if busy, ok := errors.AsType[*plugins.BusyError](err); !ok || !strings.Contains(busy.Reason, "still preparing") {
