@@ -93,8 +93,6 @@ type Config struct {
 	StartTimeout time.Duration
 	// MaxBody limits an event or buffered response, in bytes. The default is 6 MiB.
 	MaxBody int
-	// MaxCode limits the unpacked size of a function, in bytes. 0 means 2 GiB.
-	MaxCode int64
 	// Budget bounds the memory of host calls and incoming results. Nil means unlimited.
 	Budget *budget.Budget
 	// LogBytes limits the logs of all functions on disk. 0 means a twentieth of the disk, up to 1 GiB.
@@ -162,7 +160,7 @@ type Spec struct {
 	// Digest identifies the code for Config.Code.
 	Digest string
 	// Image is true if Digest identifies the configuration of a container image, whose
-	// layers are Parts, lowest first. Otherwise Parts may hold an archive of dependencies.
+	// layers are Parts, lowest first. Otherwise Parts are the further archives of a package.
 	Image bool
 	Parts []string
 	// Base is the managed runtime, if there is one. The executor gracefully replaces instances that have another.

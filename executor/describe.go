@@ -152,8 +152,11 @@ func (e *Executor) Failing() []Failure {
 	return out
 }
 
+// SpareDisk returns the bytes that new code may take on this node's disk.
+func (e *Executor) SpareDisk() uint64 { return e.hosts.SpareDisk() }
+
 // Unpack returns the directory with a package's files, which exists until release.
 // Instances share it, so the caller must not modify it.
-func (e *Executor) Unpack(ctx context.Context, app, digest string, dependencies ...string) (dir string, release func(), err error) {
-	return e.hosts.Unpack(ctx, runtimes.Function{App: app, Digest: digest, Parts: dependencies})
+func (e *Executor) Unpack(ctx context.Context, app, digest string, parts ...string) (dir string, release func(), err error) {
+	return e.hosts.Unpack(ctx, runtimes.Function{App: app, Digest: digest, Parts: parts})
 }

@@ -22,7 +22,6 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/runtimes"
-	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/internal/errdefs"
@@ -135,8 +134,6 @@ type Config struct {
 	// MaxBody is the largest request and response body in bytes of a
 	// synchronous call.
 	MaxBody int64
-	// MaxCode is the largest function in bytes, packed or unpacked. It does not apply to images.
-	MaxCode int64
 	// LogBytes is the disk space for the logs of all functions. 0 means a twentieth of the disk, up to 1 GiB.
 	LogBytes int64
 	// InflightMemory bounds the bytes that the daemon holds for requests, responses and
@@ -211,7 +208,6 @@ func DefaultConfig() Config {
 		ShutdownDelay: 7 * time.Second,
 		BlobCache:     10 << 30,
 		MaxBody:       6 << 20,
-		MaxCode:       archive.MaxBytes,
 		Logger:        zerolog.Nop(),
 		Clock:         clock.System{},
 		Exit:          os.Exit,
@@ -307,9 +303,6 @@ func (c *Config) Validate() error {
 	errs.Check(c.MaxConnections >= 0, "max-connections: must not be negative")
 	if c.LogBytes != 0 && c.LogBytes < logs.MinBytes {
 		bad("function-logs", "must be at least %v", setting.Bytes(logs.MinBytes))
-	}
-	if c.MaxCode <= 0 || c.MaxCode > archive.MaxPacked {
-		bad("max-code", "must be positive, and at most %d GiB", archive.MaxPacked>>30)
 	}
 	errs.Check(c.MaxBody > 0, "max-body: must be positive")
 	return errs.Err()

@@ -409,7 +409,6 @@ func (n *Node) openExecutor(context.Context) (err error) {
 	cfg.Memory = n.memory()
 	cfg.Overcommit = !n.cfg.NoOvercommit
 	cfg.MaxBody = int(n.cfg.MaxBody)
-	cfg.MaxCode = n.cfg.MaxCode
 	cfg.LogBytes = n.cfg.LogBytes
 	cfg.NoHealthChecks = n.cfg.Debug
 	cfg.Logger = n.cfg.Logger
@@ -568,7 +567,6 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Notifier = n.notifier
 	cfg.Connector = n.connected.Manager
 	cfg.MaxBody = n.cfg.MaxBody
-	cfg.MaxCode = n.cfg.MaxCode
 	cfg.DrainTimeout = n.drainTimeout()
 	cfg.Logger = n.cfg.Logger
 	cfg.Registry = n.registry

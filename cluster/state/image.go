@@ -11,10 +11,10 @@ const (
 	// ImageRuntime is listed in Member.Runtimes by the nodes that can run container images.
 	// No version has it as its runtime.
 	ImageRuntime = "image"
-	// MaxLayers limits the layers of an image, as in Docker.
+	// MaxLayers limits the layers of an image, as in Docker, and the parts of a package.
 	MaxLayers = 127
-	// MaxLayerBytes limits the stored size of one layer.
-	MaxLayerBytes = 4 << 30
+	// MaxBlobBytes is the most that the blob store takes in one piece, such as a layer or a part.
+	MaxBlobBytes = 4 << 30
 	// MaxImageConfigBytes limits an image's configuration, which nodes read into memory.
 	MaxImageConfigBytes = 4 << 20
 )
@@ -33,12 +33,15 @@ func (v *Version) PlacementHash() uint64 {
 	return v.Hash
 }
 
-// Parts returns an artifact's other blobs: the layers of an image, lowest first, or the dependencies of a package.
+// Parts returns an artifact's other blobs: the layers of an image, lowest first, or the parts of a package.
 func Parts(a *clusterpb.Artifact) []*clusterpb.Blob {
 	if a.GetDependencies() != nil {
 		return []*clusterpb.Blob{a.GetDependencies()}
 	}
-	return a.GetImage().GetLayers()
+	if a.GetImage() != nil {
+		return a.GetImage().GetLayers()
+	}
+	return a.GetParts()
 }
 
 // PartDigests returns the digests of [Parts].
@@ -49,7 +52,7 @@ func PartDigests(a *clusterpb.Artifact) (digests []string) {
 	return digests
 }
 
-// images validates the artifacts that are container images.
+// images validates the artifacts that are container images, and the parts of the others.
 func (p *problems) images(cfg *clusterpb.VersionConfig) {
 	traits := runtimeinfo.Of(cfg.GetRuntime())
 	p.check(cfg.GetRuntime() != ImageRuntime && (!IsImage(cfg) || traits.Images),
@@ -60,6 +63,12 @@ func (p *problems) images(cfg *clusterpb.VersionConfig) {
 		archive := image == nil && traits.Code != runtimeinfo.Binary
 		p.check(a.GetDependencies() == nil || archive && isDigest(a.GetDependencies().GetDigest()),
 			"artifacts[%d]: only an archive can have dependencies, and they need a digest", i)
+		if parts := a.GetParts(); len(parts) > 0 {
+			p.check(archive && a.GetDependencies() == nil, "artifacts[%d]: only an archive without dependencies can have parts", i)
+			between(p, "the number of the package's parts", uint64(len(parts)), 1, MaxLayers)
+			bad := slices.IndexFunc(parts, func(b *clusterpb.Blob) bool { return !isDigest(b.GetDigest()) })
+			p.check(bad < 0, "artifacts[%d]: the digest of parts[%d] is not a sha256 in hexadecimal", i, bad)
+		}
 		if image == nil {
 			continue
 		}

@@ -2,6 +2,8 @@ package image
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -9,7 +11,10 @@ import (
 	"sync"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/covey-dev/covey/internal/etxtbsy"
+	"github.com/covey-dev/covey/internal/filetree"
 )
 
 // Recipe describes a directory that the caller fills, such as unpacked or compiled code.
@@ -120,7 +125,66 @@ func (s *Store) Find(r Recipe) *Dir {
 
 // Link adds the files of d to a directory that is being filled, as hard links. They replace what is in their way.
 func (s *Store) Link(ctx context.Context, d *Dir, to string) error {
-	return s.linkTree(ctx, new(layer), d.Path, to)
+	return linkDir(ctx, d.Path, to, true)
+}
+
+// Join is like [Store.Link], but fails with fs.ErrExist if something is in the way.
+func (s *Store) Join(ctx context.Context, d *Dir, to string) error {
+	return linkDir(ctx, d.Path, to, false)
+}
+
+// linkDir follows no link. Each new version waits for it, so it makes only one system call for each file.
+func linkDir(ctx context.Context, from, to string, replace bool) error {
+	source, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer source.Close() // read only
+	target, err := os.Open(to)
+	if err != nil {
+		return err
+	}
+	defer target.Close() // read only
+	entries, err := source.ReadDir(-1)
+	if err := errors.Join(err, ctx.Err()); err != nil {
+		return err
+	}
+	var dirs []string
+	for _, entry := range entries {
+		err := linkEntry(source, target, entry)
+		if replace && errors.Is(err, fs.ErrExist) {
+			err = errors.Join(filetree.Remove(filepath.Join(to, entry.Name())), linkEntry(source, target, entry))
+		}
+		if err != nil {
+			return fmt.Errorf("link %q: %w", entry.Name(), err)
+		}
+		if entry.IsDir() {
+			dirs = append(dirs, entry.Name())
+		}
+	}
+	_, _ = source.Close(), target.Close() // a deep tree must not use up the descriptors
+	for _, name := range dirs {
+		if err := linkDir(ctx, filepath.Join(from, name), filepath.Join(to, name), replace); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// linkEntry links a file into target, or makes a directory there unless it has one.
+func linkEntry(source, target *os.File, entry fs.DirEntry) error {
+	if !entry.IsDir() {
+		return unix.Linkat(int(source.Fd()), entry.Name(), int(target.Fd()), entry.Name(), 0)
+	}
+	path := filepath.Join(target.Name(), entry.Name())
+	err := os.Mkdir(path, 0o755)
+	if err == nil {
+		return os.Chmod(path, 0o755) // regardless of the umask
+	}
+	if info, statErr := os.Lstat(path); statErr == nil && info.IsDir() {
+		return nil
+	}
+	return err
 }
 
 // fillDir follows a recipe, and charges l for the files that it does not share.

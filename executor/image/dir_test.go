@@ -138,3 +138,24 @@ func TestManySmallDirectoriesCannotFillTheDisk(t *testing.T) {
 		}
 	}
 }
+
+func TestUnusedDirsKeepFewLinks(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	part := f.make("part", 1)
+	var versions []*Dir
+	for _, key := range []string{"v1", "v2", "v3"} {
+		d := f.make(key, smallCode, part)
+		f.mu.Lock()
+		f.layers[d.names[len(d.names)-1]].Entries += maxUnusedLinks / 2
+		f.mu.Unlock()
+		versions = append(versions, d)
+	}
+	part.Release()
+	for _, d := range versions {
+		d.Release()
+	}
+	if f.trim(Space{}); exists(versions[0]) || !exists(versions[2]) || !exists(part) {
+		t.Errorf("the oldest version exists: %v, the newest: %v, the part: %v", exists(versions[0]), exists(versions[2]), exists(part))
+	}
+}

@@ -25,6 +25,9 @@ const (
 	smallCode = 8 << 20
 	// maxUnusedImages bounds the parsed configs that no instance is using.
 	maxUnusedImages = 64
+	// maxUnusedLinks bounds the hard links in unused directories. Each old version of a function
+	// with PyTorch has 50,000, whose directories take 30 MiB and are quickly made again.
+	maxUnusedLinks = 100_000
 	// collectEvery is how soon the store notices that something else has filled the disk.
 	collectEvery = 30 * time.Second
 )
@@ -65,11 +68,12 @@ func (s *Store) trim(wanted Space) {
 			idle = append(idle, key)
 		}
 	}
-	var kept, code int64
+	var kept, code, links int64
 	for _, l := range unused {
 		kept += l.Bytes
 		if l.Height > 0 {
 			code += l.Bytes
+			links += l.Entries - l.Inodes
 		}
 	}
 	allowed := min(s.limits.unusedBytes, (free+kept-keepFree-wanted.Bytes)/2)
@@ -78,14 +82,20 @@ func (s *Store) trim(wanted Space) {
 		return cmp.Or(cmp.Compare(unused[a].used, unused[b].used), unused[b].Height-unused[a].Height)
 	}
 	for _, name := range slices.SortedFunc(maps.Keys(unused), older) {
-		if kept <= allowed && inodes >= 2*keepInodes+wanted.Inodes {
+		fits := kept <= allowed && inodes >= 2*keepInodes+wanted.Inodes
+		if fits && links <= maxUnusedLinks {
 			break
+		}
+		linked := unused[name].Height > 0 && unused[name].Entries > unused[name].Inodes
+		if fits && !linked {
+			continue
 		}
 		if unused[name].Height > 0 {
 			if code <= smallCode {
 				continue
 			}
 			code -= unused[name].Bytes
+			links -= unused[name].Entries - unused[name].Inodes
 		}
 		kept = kept - unused[name].Bytes
 		inodes = inodes + unused[name].Inodes
@@ -102,6 +112,25 @@ func (s *Store) trim(wanted Space) {
 	}
 	s.mu.Unlock()
 	s.remove(trash...)
+}
+
+// Spare returns the bytes that the disk would have for new layers after evicting the unused ones.
+func (s *Store) Spare() uint64 {
+	free, _ := s.free()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	unused := maps.Clone(s.layers)
+	for _, e := range s.images {
+		if e.refs > 0 {
+			for _, name := range e.names {
+				delete(unused, name)
+			}
+		}
+	}
+	for _, l := range unused {
+		free += l.Bytes
+	}
+	return uint64(max(free-keepFree, 0))
 }
 
 // reserve checks that a layer that has taken some space may take more, and evicts unused

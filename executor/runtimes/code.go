@@ -1,13 +1,14 @@
 package runtimes
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/covey-dev/covey/executor/image"
 	"github.com/covey-dev/covey/executor/sandbox"
@@ -35,6 +36,9 @@ func (p *Pool) Unpack(ctx context.Context, f Function) (dir string, release func
 	}
 	return code.Path, code.Release, nil
 }
+
+// SpareDisk returns the bytes that new code may take.
+func (p *Pool) SpareDisk() uint64 { return p.images.Spare() }
 
 // files are the directories of a function that is not an image. sdk and cache may be nil.
 type files struct{ code, sdk, cache *image.Dir }
@@ -86,74 +90,81 @@ func (f files) mounts(writable bool) []sandbox.Mount {
 // sdk describes AWS's SDKs as the dependencies of a package without files.
 func (f Function) sdk() Function { return Function{Handler: f.Handler, Parts: []string{f.SDK}} }
 
-// code returns a directory with a function's own files and hard links to its dependencies. Those come with their
+// code returns a directory with a function's own files and hard links to its parts. Those come with their
 // bytecode for rt, which may be nil. Unless compile is set, it leaves out bytecode that does not exist yet.
 func (p *Pool) code(ctx context.Context, rt *Runtime, f Function, compile bool) (*image.Dir, error) {
-	var shared []*image.Dir
+	var parts, compiled []*image.Dir
 	for _, digest := range f.Parts {
 		files, err := p.code(ctx, nil, Function{App: f.App, Digest: digest}, false)
 		if err != nil {
 			return nil, err
 		}
 		defer files.Release()
-		shared = append(shared, files)
+		parts = append(parts, files)
 		if rt == nil || !runtimeinfo.Of(rt.Name).MayUse(language.Python) || rt.mustPrepare(f.Handler) {
 			continue
 		}
 		if bytecode := p.bytecode(ctx, rt.tools, f.App, files, compile); bytecode != nil {
 			defer bytecode.Release()
 			if !bytecode.Empty {
-				shared = append(shared, bytecode)
+				compiled = append(compiled, bytecode)
 			}
 		}
 	}
+	shared := slices.Concat(parts, compiled)
 	if f.Digest == "" && len(shared) == 1 {
 		return p.code(ctx, nil, Function{Digest: f.Parts[0]}, false)
 	}
-	fill := func(ctx context.Context, dir string, reserve func(image.Space) error) (err error) {
+	fill := func(ctx context.Context, dir string, reserve func(image.Space) error) error {
 		if f.Digest != "" || len(shared) == 0 {
-			err = p.unzip(ctx, f, dir, reserve)
+			if err := p.unzip(ctx, f.Digest, dir, reserve); err != nil || len(shared) == 0 {
+				return err
+			}
 		}
-		for i := 0; i < len(shared) && err == nil; i++ {
-			err = p.images.Link(ctx, shared[i], dir)
-		}
-		return err
+		return p.link(ctx, dir, parts, compiled)
 	}
-	dir, err := p.images.Make(ctx, image.Recipe{App: f.App, Key: fmt.Sprint("code ", f.Digest, " ", p.cfg.MaxCode), From: shared, Fill: fill})
-	switch {
-	case errors.Is(err, errdefs.ErrTooLarge):
-		return nil, fmt.Errorf("%w: %w; leave files out with .coveyignore, or raise the nodes' --max-code", ErrCode, err)
-	case errors.Is(err, archive.ErrNotZip), errors.Is(err, archive.ErrRefused):
+	dir, err := p.images.Make(ctx, image.Recipe{App: f.App, Key: "code " + f.Digest, From: shared, Fill: fill})
+	if errors.Is(err, errdefs.ErrTooLarge) || errors.Is(err, archive.ErrNotZip) || errors.Is(err, archive.ErrRefused) {
 		return nil, fmt.Errorf("%w: %w", ErrCode, err)
 	}
 	return dir, err
 }
 
-// unzip writes a function's own files to dir. It checks them together with the dependencies, because
-// links that are harmless in each archive may lead out of the two.
-func (p *Pool) unzip(ctx context.Context, f Function, dir string, reserve func(image.Space) error) error {
-	var parts []*io.SectionReader
-	for _, digest := range append([]string{f.Digest}, f.Parts...) {
-		code, err := p.cfg.Code(ctx, digest)
-		if err != nil {
-			return fmt.Errorf("open code: %w", err)
+// link adds the parts of a package and their bytecode to dir, and checks the whole. It reads no archive.
+func (p *Pool) link(ctx context.Context, dir string, parts, compiled []*image.Dir) error {
+	for _, part := range parts {
+		if err := p.images.Join(ctx, part, dir); errors.Is(err, fs.ErrExist) {
+			return fmt.Errorf("two parts of the package have the same path: %w: %w", err, archive.ErrRefused)
+		} else if err != nil {
+			return err
 		}
-		defer code.Close() // read only
-		info, err := code.Stat()
-		if err != nil {
-			return fmt.Errorf("open code: %w", err)
-		}
-		parts = append(parts, io.NewSectionReader(code, 0, info.Size()))
 	}
-	own := parts[0]
-	limits := archive.DefaultLimits()
-	limits.Bytes = cmp.Or(p.cfg.MaxCode, archive.MaxBytes)
-	bytes, inodes, err := archive.Measure(own, limits, parts[1:]...)
+	for _, bytecode := range compiled {
+		if err := p.images.Link(ctx, bytecode, dir); err != nil {
+			return err
+		}
+	}
+	return archive.CheckLinks(os.DirFS(dir))
+}
+
+// unzip writes the files of one archive to dir. It reserves the sizes that the archive declares, and no file can exceed its own.
+func (p *Pool) unzip(ctx context.Context, digest, dir string, reserve func(image.Space) error) error {
+	code, err := p.cfg.Code(ctx, digest)
+	if err != nil {
+		return fmt.Errorf("open code: %w", err)
+	}
+	defer code.Close() // read only
+	info, err := code.Stat()
+	if err != nil {
+		return fmt.Errorf("open code: %w", err)
+	}
+	content := io.NewSectionReader(code, 0, info.Size())
+	bytes, inodes, err := archive.Measure(content, archive.DefaultLimits())
 	if err != nil {
 		return err
 	}
 	if err := errors.Join(reserve(image.Space{Bytes: bytes, Inodes: inodes}), os.Remove(dir)); err != nil {
 		return fmt.Errorf("unpack code: %w", err)
 	}
-	return archive.Unpack(ctx, own, own.Size(), dir, limits)
+	return archive.Unpack(ctx, content, content.Size(), dir, archive.Limits{Bytes: bytes, Files: archive.MaxFiles})
 }

@@ -38,9 +38,7 @@ type Config struct {
 	Runtimes []Runtime
 	// JavaTrust, if set, turns a PEM bundle into a Java key store that also has the node's own authority.
 	JavaTrust func(bundle []byte) []byte
-	// MaxCode limits the unpacked size of a function, in bytes. 0 means archive.MaxBytes.
-	MaxCode int64
-	Logger  zerolog.Logger
+	Logger    zerolog.Logger
 }
 
 // Validate returns all configuration errors, joined.

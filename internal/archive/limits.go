@@ -3,6 +3,7 @@ package archive
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"strings"
 	"unicode/utf8"
@@ -12,10 +13,11 @@ import (
 
 // Default limits.
 const (
-	// MaxBytes is the default limit on a function's unpacked size, and MaxPacked the most that an operator can allow.
-	MaxBytes, MaxPacked = 2 << 30, 16 << 30
-	maxFiles            = 100_000
-	maxName             = 1024
+	// MaxFiles limits the entries of one archive, whose directory a node reads into memory. A package may have many archives.
+	MaxFiles = 100_000
+	// maxBytes only keeps sums from overflowing. The quota and the disk limit what is unpacked.
+	maxBytes = 1 << 50
+	maxName  = 1024
 	// maxPart is Linux's limit on one path element.
 	maxPart = 255
 	// maxLink limits the length of a symbolic link's target.
@@ -32,8 +34,8 @@ type Limits struct {
 	Files int
 }
 
-// DefaultLimits returns the limits that apply to deploys.
-func DefaultLimits() Limits { return Limits{Bytes: MaxBytes, Files: maxFiles} }
+// DefaultLimits returns the limits that nodes apply to each archive.
+func DefaultLimits() Limits { return Limits{Bytes: maxBytes, Files: MaxFiles} }
 
 var (
 	// ErrRefused means that an archive or directory has a forbidden entry, such as an
@@ -94,6 +96,27 @@ func clean(name string) (string, error) {
 
 // maxHops limits the links followed while resolving a path, as in Linux.
 const maxHops = 40
+
+// CheckLinks verifies that no symbolic link leads out of root. Links that are harmless in each
+// of two archives may lead out of a directory that has both.
+func CheckLinks(root fs.FS) error {
+	links := map[string]string{}
+	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
+		if err == nil && d.Type() == fs.ModeSymlink {
+			links[name], err = fs.ReadLink(root, name)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for name := range links {
+		if err := checkLink(links, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // checkLink verifies that a symbolic link stays within the root. It resolves the target
 // through links, the map of all links, because ".." after a link cannot be resolved

@@ -2,13 +2,11 @@ package archive
 
 import (
 	"archive/zip"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"iter"
-	"maps"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -16,8 +14,15 @@ import (
 	"github.com/klauspost/compress/flate"
 )
 
-// level is the deflate level. Changing it changes every digest.
-const level = 6
+// Changing any of these changes digests.
+const (
+	// level is the deflate level.
+	level = 6
+	// A file of at least minProbed bytes is deflated only if probeBytes of it shrink.
+	minProbed, probeBytes = 128 << 10, 16 << 10
+	// maxDeflated is the size from which a file is stored as it is. Deflating PyTorch's libraries would take minutes.
+	maxDeflated = 32 << 20
+)
 
 // epoch is the timestamp of every entry, the earliest that zip supports.
 var epoch = time.Date(1980, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -31,8 +36,6 @@ type Options struct {
 	// Exclude lists patterns to omit. They apply after the defaults and the ignore
 	// file. A leading '!' negates a pattern.
 	Exclude []string
-	// Limits default to what any cluster can accept.
-	Limits Limits
 	// Anywhere lets [List] return links that point outside, for a directory that is not packed.
 	Anywhere bool
 }
@@ -49,7 +52,7 @@ type File struct {
 }
 
 // Pack writes root as a zip file, omitting empty directories. Symbolic links are
-// preserved and must point inside root. Limits are checked before anything is written.
+// preserved and must point inside root. That is checked before anything is written.
 func Pack(w io.Writer, root fs.FS, opts Options) error {
 	files, err := List(root, opts)
 	if err != nil {
@@ -112,7 +115,6 @@ func List(root fs.FS, opts Options) ([]File, error) {
 		}
 	}
 	slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Name, b.Name) })
-	errs = append(errs, opts.check(files))
 	return files, errors.Join(errs...)
 }
 
@@ -156,70 +158,23 @@ func describe(root fs.FS, name string, d fs.DirEntry) (File, error) {
 	}
 }
 
-// check enforces the limits. Its error lists the largest paths.
-func (o Options) check(files []File) error {
-	limits := o.Limits
-	if limits == (Limits{}) {
-		limits = Limits{Bytes: MaxPacked, Files: maxFiles}
-	}
-	var total int64
-	parts := map[string]int64{}
-	for _, e := range files {
-		total += e.Size
-		parts[topLevels(e.Name)] += e.Size
-	}
-	err := limits.check(len(files), total)
-	if err == nil {
-		return nil
-	}
-	names := make([]string, 0, len(parts))
-	for name := range parts {
-		names = append(names, name)
-	}
-	slices.SortFunc(names, func(a, b string) int {
-		if parts[a] != parts[b] {
-			return int(min(max(parts[b]-parts[a], -1), 1))
-		}
-		return strings.Compare(a, b)
-	})
-	const maxShown = 3
-	for i, name := range names[:min(len(names), maxShown)] {
-		names[i] = name + " " + mebibytes(parts[name])
-	}
-	return fmt.Errorf("the directory has %w; largest paths: %s", err, strings.Join(names[:min(len(names), maxShown)], ", "))
-}
-
-// topLevels returns the first two elements of a path, a useful unit for a user to
-// exclude.
-func topLevels(name string) string {
-	parts := strings.SplitN(name, "/", 3)
-	return path.Join(parts[:min(len(parts), 2)]...)
-}
-
 // Writer writes a reproducible zip file. It is not safe for concurrent use.
 type Writer struct {
 	zip    *zip.Writer
 	buffer []byte
-	sizes  map[string]int64 // of the entries so far
+	names  map[string]bool // of the entries so far
+	prober *flate.Writer   // nil until it is needed
 }
 
 // NewWriter returns a Writer, which the caller must close.
 func NewWriter(w io.Writer) *Writer {
-	zw := &Writer{zip.NewWriter(w), make([]byte, 64<<10), map[string]int64{}}
+	zw := &Writer{zip: zip.NewWriter(w), buffer: make([]byte, 64<<10), names: map[string]bool{}}
 	compressor, _ := flate.NewWriter(nil, level) // the level is valid
 	zw.zip.RegisterCompressor(zip.Deflate, func(w io.Writer) (io.WriteCloser, error) {
 		compressor.Reset(w)
 		return compressor, nil
 	})
 	return zw
-}
-
-// Split returns a Writer for another zip that is unpacked together with this one. The two share
-// their names and limits.
-func (w *Writer) Split(to io.Writer) *Writer {
-	other := NewWriter(to)
-	other.sizes = w.sizes
-	return other
 }
 
 // Close completes the zip file. It does not close the underlying writer.
@@ -236,26 +191,19 @@ func (w *Writer) Add(root fs.FS, files []File) error {
 }
 
 // Copy adds entries of other archives without recompressing them, unless their names are
-// taken. It fails if the result exceeds the default limits.
+// taken.
 func (w *Writer) Copy(entries []*zip.File) error {
 	for _, e := range entries {
-		if _, taken := w.sizes[e.Name]; taken {
+		if w.names[e.Name] {
 			continue
 		}
-		w.sizes[e.Name] = int64(e.UncompressedSize64)
+		w.names[e.Name] = true
 		if err := w.zip.Copy(e); err != nil {
 			return err
 		}
 	}
-	var all []File
-	for name, size := range w.sizes {
-		all = append(all, File{Name: name, Size: size})
-	}
-	return Options{}.check(all)
+	return nil
 }
-
-// Names returns the names of the entries so far, in no particular order.
-func (w *Writer) Names() iter.Seq[string] { return maps.Keys(w.sizes) }
 
 // add writes one file or link from root.
 func (w *Writer) add(root fs.FS, e File) error {
@@ -283,7 +231,10 @@ func (w *Writer) AddContent(e File, content io.Reader) error {
 	default:
 		h.SetMode(0o444)
 	}
-	w.sizes[e.Name] = e.Size
+	if !w.worthDeflating(content, e.Size) {
+		h.Method = zip.Store
+	}
+	w.names[e.Name] = true
 	out, err := w.zip.CreateHeader(h)
 	if err != nil {
 		return err
@@ -302,6 +253,27 @@ func (w *Writer) AddContent(e File, content io.Reader) error {
 			return err
 		}
 	}
+}
+
+// worthDeflating is false for a huge file, and if a sample shrinks by less than an eighth, as weights and media do.
+// The sample is from the middle, because such a file may start with a header of text.
+func (w *Writer) worthDeflating(content io.Reader, size int64) bool {
+	file, ok := content.(io.ReaderAt)
+	if !ok || size < minProbed || size >= maxDeflated {
+		return size < maxDeflated
+	}
+	sample := w.buffer[:probeBytes]
+	if _, err := file.ReadAt(sample, size/2); err != nil {
+		return true // reading the content reports it
+	}
+	if w.prober == nil {
+		w.prober, _ = flate.NewWriter(nil, flate.BestSpeed) // the level is valid
+	}
+	var packed bytes.Buffer
+	w.prober.Reset(&packed)
+	_, _ = w.prober.Write(sample) // a Buffer never fails
+	_ = w.prober.Close()
+	return packed.Len() < probeBytes-probeBytes/8
 }
 
 // Join writes one zip with the entries of several.

@@ -3,6 +3,7 @@ package archive
 import (
 	"archive/zip"
 	"bytes"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -14,8 +15,6 @@ import (
 	"testing"
 	"testing/fstest"
 	"time"
-
-	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // pack packs a directory or fails the test.
@@ -181,13 +180,6 @@ func TestPackRefuses(t *testing.T) {
 		{"a circle", fstest.MapFS{"a": link("b"), "b": link("a")}, Options{}, ErrRefused, "circular"},
 		{"a pipe", fstest.MapFS{"p": {Mode: fs.ModeNamedPipe}}, Options{}, ErrRefused, `"p"`},
 		{"a backslash", fstest.MapFS{`a\b`: file("")}, Options{}, ErrRefused, "backslash"},
-		{
-			"too much",
-			fstest.MapFS{"node_modules/big/a": file("12345"), "main.js": file("1")},
-			Options{Limits: Limits{Bytes: 5, Files: 10}},
-			errdefs.ErrTooLarge, "largest paths: node_modules/big",
-		},
-		{"too many", fstest.MapFS{"a": file(""), "b": file("")}, Options{Limits: Limits{Bytes: 5, Files: 1}}, errdefs.ErrTooLarge, "2 files"},
 		{"a wrong pattern", fstest.MapFS{"a": file("")}, Options{Exclude: []string{"[]"}}, nil, "[]"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -228,5 +220,24 @@ func TestPackFile(t *testing.T) {
 	directory := pack(t, fstest.MapFS{"tool": {Data: []byte("#!/bin/sh"), Mode: 0o755}}, Options{})
 	if !bytes.Equal(b.Bytes(), directory) {
 		t.Error("PackFile and Pack produce different archives")
+	}
+}
+
+func TestOnlyWhatShrinksIsDeflated(t *testing.T) {
+	t.Parallel()
+	root := fstest.MapFS{"huge": {Data: make([]byte, maxDeflated)}, "random": {Data: make([]byte, minProbed)}, "text": {Data: make([]byte, minProbed)}}
+	_, _ = rand.Read(root["random"].Data)
+	var b bytes.Buffer
+	if err := Pack(&b, root, Options{}); err != nil {
+		t.Fatal(err)
+	}
+	zr, err := Open(bytes.NewReader(b.Bytes()), int64(b.Len()), DefaultLimits())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range zr.File {
+		if deflated := f.CompressedSize64 != f.UncompressedSize64; deflated != (f.Name == "text") {
+			t.Errorf("%s is deflated: %v", f.Name, deflated)
+		}
 	}
 }

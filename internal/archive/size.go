@@ -25,6 +25,15 @@ func UnpackedSize(ctx context.Context, r io.ReaderAt, size int64, limit uint64) 
 	return t.bytes, ctx.Err()
 }
 
+// SizeOf returns what [UnpackedSize] would for a zip of files.
+func SizeOf(files []File) uint64 {
+	t := &tally{limit: 1 << 62}
+	for _, f := range files {
+		t.add(f.Name, uint64(f.Size)+uint64(len(f.Link)))
+	}
+	return t.bytes
+}
+
 // tally adds up the entries of an archive.
 type tally struct {
 	bytes, limit uint64

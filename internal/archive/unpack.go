@@ -39,13 +39,9 @@ func Check(r io.ReaderAt, size int64, limits Limits) error {
 	return err
 }
 
-// Measure is [Check] for an archive that will share a directory with others. It returns the
-// disk space and the inodes that this archive alone takes when it is unpacked.
-func Measure(r *io.SectionReader, limits Limits, others ...*io.SectionReader) (bytes, inodes int64, _ error) {
+// Measure is like [Check], and returns the disk space and the inodes that the archive takes when it is unpacked.
+func Measure(r *io.SectionReader, limits Limits) (bytes, inodes int64, _ error) {
 	p, err := read(r, r.Size(), limits)
-	if err == nil && len(others) > 0 {
-		_, err = read(r, r.Size(), limits, others...)
-	}
 	if err != nil {
 		return 0, 0, err
 	}
@@ -80,17 +76,10 @@ func Unpack(ctx context.Context, r io.ReaderAt, size int64, dir string, limits L
 }
 
 // read opens an archive and checks it.
-func read(r io.ReaderAt, size int64, limits Limits, others ...*io.SectionReader) (*plan, error) {
+func read(r io.ReaderAt, size int64, limits Limits) (*plan, error) {
 	zr, err := Open(r, size, limits)
 	if err != nil {
 		return nil, err
-	}
-	for _, other := range others { // one plan checks the names and links of all
-		more, err := Open(other, other.Size(), limits)
-		if err != nil {
-			return nil, err
-		}
-		zr.File = append(zr.File, more.File...)
 	}
 	return newPlan(zr, limits)
 }

@@ -346,7 +346,7 @@ func FuzzUnpack(f *testing.F) {
 			t.Fatal(err)
 		}
 		defer root.Close()
-		if err := Pack(io.Discard, root.FS(), Options{Limits: limits}); err != nil {
+		if err := Pack(io.Discard, root.FS(), Options{}); err != nil {
 			t.Errorf("repack: %v", err)
 		}
 		err = fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error {

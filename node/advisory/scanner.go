@@ -14,6 +14,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -34,8 +35,10 @@ const (
 	maxJobs = 2
 	// jobTimeout limits a job, including that wait.
 	jobTimeout = time.Minute
-	// imageTimeout replaces it for recording an image, which can have gigabytes.
-	imageTimeout = 5 * time.Minute
+	// partsTimeout replaces it for recording code with layers or parts, which can have gigabytes.
+	partsTimeout = 5 * time.Minute
+	// maxRemembered limits the parts and the packages, counted together, that a Scanner remembers. Each takes about 200 bytes.
+	maxRemembered = 20_000
 )
 
 // Blobs is the part of the blob store that a Scanner needs.
@@ -52,6 +55,10 @@ type Scanner struct {
 	clock        clock.Clock
 	log          zerolog.Logger
 	reads, scans *semaphore.Weighted
+
+	mu         sync.Mutex
+	parts      map[string]*sbom.Inventory // by digest; the values never change
+	remembered int                        // see maxRemembered
 }
 
 // NewScanner returns a Scanner that keeps temporary files in the directory scratch.
@@ -66,8 +73,8 @@ func NewScanner(blobs Blobs, scratch string, clock clock.Clock, log zerolog.Logg
 // state refers to it. If that fails, the digest is empty, and each scan reads the code itself.
 func (s *Scanner) Record(ctx context.Context, code []*clusterpb.Artifact) (digest string, release func()) {
 	timeout := jobTimeout
-	if len(code) > 0 && code[0].GetImage() != nil {
-		timeout = imageTimeout
+	if len(code) > 0 && len(state.Parts(code[0])) > 0 {
+		timeout = partsTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -107,22 +114,50 @@ func (s *Scanner) readOne(ctx context.Context, a *clusterpb.Artifact) (inv *sbom
 	if a.GetImage() != nil {
 		return sbom.ReadImage(ctx, state.PartDigests(a), func(digest string) (io.ReadCloser, error) { return s.openFile(ctx, digest) }, s.scratch)
 	}
-	inv = new(sbom.Inventory)
-	for _, digest := range append([]string{a.GetDigest()}, state.PartDigests(a)...) {
-		err = s.open(ctx, digest, func(f *os.File, size int64) error {
-			part, err := sbom.Read(ctx, f, size, s.scratch)
-			if err == nil {
-				inv.Languages = slices.Compact(slices.Sorted(slices.Values(append(inv.Languages, part.Languages...))))
-				inv.Native = cmp.Or(inv.Native, part.Native)
-				inv.Incomplete = cmp.Or(inv.Incomplete, part.Incomplete)
-				inv.Add(part.Packages)
-			}
-			return err
-		})
+	if inv, err = s.readArchive(ctx, a.GetDigest()); err != nil {
+		return nil, err
+	}
+	for _, digest := range state.PartDigests(a) {
+		part, err := s.readPart(ctx, digest)
 		if err != nil {
 			return nil, err
 		}
+		inv.Languages = slices.Compact(slices.Sorted(slices.Values(append(inv.Languages, part.Languages...))))
+		inv.Native = cmp.Or(inv.Native, part.Native)
+		inv.Incomplete = cmp.Or(inv.Incomplete, part.Incomplete)
+		inv.Add(part.Packages)
 	}
+	return inv, nil
+}
+
+func (s *Scanner) readArchive(ctx context.Context, digest string) (inv *sbom.Inventory, err error) {
+	err = s.open(ctx, digest, func(f *os.File, size int64) error {
+		inv, err = sbom.Read(ctx, f, size, s.scratch)
+		return err
+	})
+	return inv, err
+}
+
+// readPart is readArchive for what the next version will probably have too. The caller must not modify the result.
+func (s *Scanner) readPart(ctx context.Context, digest string) (*sbom.Inventory, error) {
+	s.mu.Lock()
+	inv := s.parts[digest]
+	s.mu.Unlock()
+	if inv != nil {
+		return inv, nil
+	}
+	inv, err := s.readArchive(ctx, digest)
+	if err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.parts == nil || s.remembered > maxRemembered {
+		s.parts = map[string]*sbom.Inventory{}
+		s.remembered = 0
+	}
+	s.parts[digest] = inv
+	s.remembered += 1 + len(inv.Packages)
 	return inv, nil
 }
 

@@ -147,8 +147,6 @@ type Config struct {
 	// must be buffered. Default 6 MiB, as on Lambda. Every call in flight can hold this
 	// much memory.
 	MaxBody int64
-	// MaxCode is the largest upload in bytes. Default 256 MiB.
-	MaxCode int64
 
 	// Node and Build are the node's name and version, for error messages.
 	Node, Build string
@@ -169,7 +167,6 @@ func DefaultConfig() Config {
 		Fresh:        func(context.Context) error { return nil },
 		AwaitApplied: func(context.Context, state.Index) []string { return nil },
 		MaxBody:      6 << 20,
-		MaxCode:      256 << 20,
 		Config:       httpserver.DefaultConfig(),
 		Logger:       zerolog.Nop(),
 		Clock:        clock.System{},
@@ -192,7 +189,6 @@ func (c *Config) Validate() error {
 	errs.Check(c.Registry != nil, "Registry: is required")
 	errs.Check(c.Clock != nil, "Clock: is required")
 	errs.Check(c.MaxBody > 0, "MaxBody: must be positive")
-	errs.Check(c.MaxCode > 0, "MaxCode: must be positive")
 	errs.Check(c.MaxHeader > 0, "MaxHeader: must be positive")
 	errs.Check(c.HeaderTimeout > 0, "HeaderTimeout: must be positive")
 	errs.Check(c.BodyTimeout > 0, "BodyTimeout: must be positive")

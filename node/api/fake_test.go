@@ -417,6 +417,12 @@ func (*fakeNode) Missing(context.Context, []string) []string { return nil }
 
 func (*fakeNode) Owned(context.Context, string, []string) (map[string]uint64, error) { return nil, nil }
 
+func (*fakeNode) CodeRoom(context.Context, string, []wire.CodeSize) (wire.CodeRoom, error) {
+	return wire.CodeRoom{}, nil
+}
+
+func (*fakeNode) SpareDisk(context.Context) *uint64 { return nil }
+
 type noBackups struct{}
 
 func (noBackups) Describe(*state.View) wire.Backups              { return wire.Backups{Files: []wire.BackupFile{}} }

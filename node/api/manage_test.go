@@ -311,12 +311,11 @@ func TestExplainHidesOtherApps(t *testing.T) {
 func TestUploadAndBackup(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	s := newServer(t, n, func(c *Config) { c.MaxCode = 100 })
+	s := newServer(t, n)
 	up := into[wire.Upload](t, do(s, "POST", "/v1/code", n.deployer, "binary"), http.StatusCreated)
 	if up.Size != 6 || string(n.uploaded) != "binary" {
 		t.Errorf("uploaded %+v, %q", up, n.uploaded)
 	}
-	refused(t, do(s, "POST", "/v1/code", n.deployer, strings.Repeat("x", 101)), 413, wire.CodeTooLarge)
 	refused(t, do(s, "POST", "/v1/code", n.deployer, ""), 400, wire.CodeBadRequest)
 	if w := do(s, "GET", "/v1/backup", n.admin, ""); w.Code != 200 || w.Body.String() != "backup" {
 		t.Errorf("backup: %d %q", w.Code, w.Body)

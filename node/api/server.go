@@ -138,7 +138,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 	domains := &management.Domains{Control: cfg.Control, Certificates: cfg.Certificates, TLS: cfg.TLS, ACME: cfg.ACME, AppsDomain: cfg.AppsDomain, Clock: cfg.Clock}
 	deployer := &deploy.Deployer{
 		View: cfg.Control.View, Storage: cfg.Storage, Scanner: cfg.Scanner, Secrets: cfg.Secrets, Instances: cfg.Instances,
-		Inspector: cfg.Instances, Missing: cfg.Code.Missing, MaxCode: cfg.MaxCode, FunctionTimeout: cfg.FunctionTimeout,
+		Inspector: cfg.Instances, Missing: cfg.Code.Missing, FunctionTimeout: cfg.FunctionTimeout,
 	}
 	triggers := &management.Triggers{
 		Control: cfg.Control, Events: cfg.Events, Storage: cfg.Storage, Domains: domains, Connector: cfg.Connector, Clock: cfg.Clock, Logger: cfg.Logger,
@@ -153,7 +153,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 		&management.Functions{
 			Control: cfg.Control, Code: cfg.Code, Events: cfg.Events, Awaited: cfg.Awaited,
 			Instances: cfg.Instances, Health: cfg.Inspector, Activity: cfg.Inspector, Deployer: deployer, Executions: executions,
-			Scanner: cfg.Scanner, Secrets: cfg.Secrets, MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
+			Scanner: cfg.Scanner, Secrets: cfg.Secrets, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
 		management.Runtimes{Control: cfg.Control, Code: cfg.Code, Checker: cfg.Instances, Clock: cfg.Clock},
 		&management.Secrets{Store: cfg.Secrets, Instances: cfg.Instances, Executions: executions, RotateKey: cfg.RotateKey},

@@ -47,6 +47,7 @@ func ArtifactsOf(artifacts []wire.Artifact) (all []*clusterpb.Artifact) {
 		if a.Dependencies != nil {
 			out.Dependencies = &clusterpb.Blob{Digest: a.Dependencies.Digest, Size: a.Dependencies.Size}
 		}
+		out.Parts = blobsOf(a.Parts)
 		all = append(all, out)
 	}
 	return all
@@ -80,6 +81,7 @@ func ArtifactViews(artifacts []*clusterpb.Artifact) []wire.Artifact {
 		if d := a.GetDependencies(); d != nil {
 			out.Dependencies = &wire.Blob{Digest: d.GetDigest(), Size: d.GetSize()}
 		}
+		out.Parts = blobViews(a.GetParts())
 		all = append(all, out)
 	}
 	return all
@@ -89,22 +91,28 @@ func imageOf(image *wire.Image) *clusterpb.Image {
 	if image == nil {
 		return nil
 	}
-	out := &clusterpb.Image{Reference: image.Reference}
-	for _, l := range image.Layers {
-		out.Layers = append(out.Layers, &clusterpb.Blob{Digest: l.Digest, Size: l.Size})
-	}
-	return out
+	return &clusterpb.Image{Reference: image.Reference, Layers: blobsOf(image.Layers)}
 }
 
 func imageView(image *clusterpb.Image) *wire.Image {
 	if image == nil {
 		return nil
 	}
-	out := &wire.Image{Reference: image.GetReference()}
-	for _, l := range image.GetLayers() {
-		out.Layers = append(out.Layers, wire.Blob{Digest: l.GetDigest(), Size: l.GetSize()})
+	return &wire.Image{Reference: image.GetReference(), Layers: blobViews(image.GetLayers())}
+}
+
+func blobsOf(blobs []wire.Blob) (all []*clusterpb.Blob) {
+	for _, b := range blobs {
+		all = append(all, &clusterpb.Blob{Digest: b.Digest, Size: b.Size})
 	}
-	return out
+	return all
+}
+
+func blobViews(blobs []*clusterpb.Blob) (all []wire.Blob) {
+	for _, b := range blobs {
+		all = append(all, wire.Blob{Digest: b.GetDigest(), Size: b.GetSize()})
+	}
+	return all
 }
 
 // provisionOf is the inverse of provisionView. It ignores invalid fields.

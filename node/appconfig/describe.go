@@ -35,6 +35,13 @@ func Describe(s *wire.FunctionSpec) []setting.Row {
 		}
 		if artifact.Image == nil {
 			add("code "+machine, fmt.Sprintf("%s (%s)", artifact.Digest, setting.Rounded(artifact.Size)))
+			if len(artifact.Parts) > 0 {
+				var size uint64
+				for _, part := range artifact.Parts {
+					size += part.Size
+				}
+				add("  parts", fmt.Sprintf("%d more (%s)", len(artifact.Parts), setting.Rounded(size)))
+			}
 			continue
 		}
 		add("image "+machine, artifact.Image.Reference)

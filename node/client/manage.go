@@ -78,6 +78,13 @@ func (c *Client) MissingCode(ctx context.Context, app string, digests []string) 
 	return out.Digests, err
 }
 
+// CodeRoom says whether archives would fit the app's quota and a node's disk.
+func (c *Client) CodeRoom(ctx context.Context, app string, archives []wire.CodeSize) (*wire.CodeRoom, error) {
+	var out wire.CodeRoom
+	err := c.fetch(ctx, http.MethodPost, appPath(app, "code-room"), wire.CodeSizes{Archives: archives}, &out, true)
+	return &out, err
+}
+
 // Platforms lists the platforms of the nodes with the given labels, the most common first.
 func (c *Client) Platforms(ctx context.Context, labels map[string]string) ([]wire.Platform, error) {
 	query := url.Values{}

@@ -8,7 +8,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -53,8 +52,6 @@ type Deployer struct {
 	Inspector Inspector
 	// Missing returns those digests that no reachable node has.
 	Missing func(ctx context.Context, digests []string) []string
-	// MaxCode is the largest artifact, in bytes.
-	MaxCode int64
 	// FunctionTimeout, if set, replaces the timeout of each new version.
 	FunctionTimeout time.Duration
 }
@@ -142,11 +139,6 @@ func (d *Deployer) admit(ctx context.Context, view *state.View, in Request) (c c
 	key := state.FunctionKey{App: state.AppName(in.Op.GetApp()), Name: state.FunctionName(in.Op.GetName())}
 	if err := d.Secrets.SealEnv(ctx, key, cfg, in.Env); err != nil {
 		return c, err
-	}
-	for _, a := range cfg.GetArtifacts() { // an upload may be as large as an image's layer
-		if a.GetSize()+a.GetDependencies().GetSize() > uint64(d.MaxCode) {
-			return c, &http.MaxBytesError{Limit: d.MaxCode}
-		}
 	}
 	in.Op.MayWait = view.MayWait(cfg)
 	if err := in.setNonce(); err != nil {

@@ -38,6 +38,7 @@ type Instances struct {
 	need     *query.Query[needRequest, int]
 	unpack   *query.Query[runtimes.Base, baseReply]
 	restart  *query.Query[state.FunctionKey, wire.NodeRestart]
+	spare    *query.Query[struct{}, uint64]
 	retire   *query.Query[SecretChange, []executor.Holder]
 
 	findings sync.Map // of this node's recent checks, by the version's nonce
@@ -55,6 +56,7 @@ func NewInstances(cfg Config) *Instances {
 	s.need = query.New(cfg.Cluster, "InstancesInUse", query.Voter, askTimeout, s.needHere)
 	s.unpack = query.New(cfg.Cluster, "UnpackRuntime", query.Voter, unpackTimeout, s.unpackHere)
 	s.restart = query.New(cfg.Cluster, "Restart", query.Voter, restartTimeout, s.restartHere)
+	s.spare = query.New(cfg.Cluster, "SpareDisk", query.Voter, query.Timeout, s.spareHere)
 	s.retire = query.New(cfg.Cluster, "RetireSecret", query.Voter, query.Timeout, s.retireHere)
 	return s
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 const (
@@ -131,6 +132,36 @@ func (q *Quotas) Deploy(ctx context.Context, caller auth.Principal, app string, 
 		_, _ = q.cfg.Broker.Commit(ctx, &eventspb.Txn{Deletes: batch}) // otherwise the records expire
 	}
 	return nil
+}
+
+// CodeRoom adds up what archives of the claimed sizes would add to an app. It leaves out DiskFree.
+func (q *Quotas) CodeRoom(ctx context.Context, app string, archives []wire.CodeSize) (room wire.CodeRoom, _ error) {
+	claimed := map[string]wire.CodeSize{}
+	for _, a := range archives {
+		claimed[a.Digest] = a
+	}
+	owned, err := q.Owned(ctx, app, slices.Collect(maps.Keys(claimed)))
+	if err != nil {
+		return room, err
+	}
+	have := deployed(q.cfg.View(), app)
+	var added codeSize
+	for digest, a := range claimed {
+		if _, ok := owned[digest]; !ok {
+			added.stored += a.Size
+		}
+		if _, ok := have[digest]; !ok {
+			added.unpacked += a.Unpacked
+		}
+	}
+	usage, err := q.Usage(ctx, q.accountOf(app))
+	if err != nil {
+		return room, err
+	}
+	room.QuotaNeeded = added.stored + added.unpacked
+	room.QuotaFree = usage.QuotaBytes - min(usage.QuotaBytes, usage.UsedBytes)
+	room.DiskNeeded = added.stored + 2*added.unpacked // an app's files may take half of the spare space
+	return room, nil
 }
 
 // checkOwned accepts only code that the app has uploaded or deployed. It returns the deletions of

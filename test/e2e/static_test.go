@@ -27,6 +27,7 @@ triggers:
 
 func TestStaticFiles(t *testing.T) {
 	t.Parallel()
+	// A node still starts with --max-code, which has no effect.
 	c, dir := newClusterWith(t, 1, func(int) []string { return []string{"--runtimes", "exec", "--max-code", "1MiB"} }), t.TempDir()
 	n := c.nodes[0]
 	large := strings.Repeat("0123456789", 20_000)
@@ -117,10 +118,11 @@ func TestStaticFiles(t *testing.T) {
 	expect("GET", "/folder/about.html", 401, "")
 	expect("GET", "/folder/about", 404, "")
 
+	c.covey("app", "limits", "default", "--max-storage", "2MiB", "--data-dir", n.dir)
 	if err := os.WriteFile(filepath.Join(dir, "public/zeros"), make([]byte, 2<<20), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := covey("deploy", dir, "--data-dir", n.dir); err == nil || !strings.Contains(err.Error(), "--max-code") {
+	if _, err := covey("deploy", dir, "--data-dir", n.dir); err == nil || !strings.Contains(err.Error(), "--max-storage") {
 		t.Errorf("files that are small only while packed: %v", err)
 	}
 }

@@ -86,7 +86,7 @@ func dataWrites() []write {
 func unrepeated() []string {
 	return []string{
 		// These store nothing.
-		"POST ~/plan", "POST ~/missing-code", "POST ~/connections/{connection}/test", "POST ~/connections/{connection}/clear",
+		"POST ~/plan", "POST ~/missing-code", "POST ~/code-room", "POST ~/connections/{connection}/test", "POST ~/connections/{connection}/clear",
 		"POST ~/functions/{name}/restart", "POST ~/backlog/{waiting}/{queue}/purge", "sqs PurgeQueue", "sqs UntagQueue",
 		"POST ~/functions/{name}/inspection", "POST ~/invocations/lookup", "POST ~/invocations/release", "POST ~/tables/{table}/import/check",
 		// These change something that already counts, within a fixed size.

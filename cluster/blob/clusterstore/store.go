@@ -275,7 +275,10 @@ func (s *Store) inUse() iter.Seq[blob.Digest] {
 		for _, ver := range f.Versions {
 			for _, a := range ver.Config.GetArtifacts() {
 				if f.Aliased(ver.Key.Number) {
-					digests = append(digests, a.GetDigest(), a.GetDependencies().GetDigest())
+					digests = append(digests, a.GetDigest())
+				}
+				if f.Aliased(ver.Key.Number) && a.GetImage() == nil {
+					digests = append(digests, state.PartDigests(a)...)
 				}
 			}
 		}

@@ -38,7 +38,10 @@ func (e *DockerfileError) Error() string {
 func (e *DockerfileError) Proposal(ctx context.Context, opts Options) *Proposal {
 	code := e.code
 	code.withoutDockerfile = true
-	_, err := code.Make(ctx, opts)
+	made, err := code.Make(ctx, opts)
+	if err == nil {
+		made.Close()
+	}
 	proposal, _ := errors.AsType[*Proposal](err)
 	return proposal
 }

@@ -120,7 +120,7 @@ func (t *target) lambdaHandler(given string) (string, error) {
 	if t.kind == directory && t.isUnbuilt() && !t.has(bootstrap) {
 		return "", inputf("%s holds source code; build the project, and deploy its jar, zip or publish directory with --handler", t.path)
 	}
-	if t.has(bootstrap) || t.layers[layerDir+bootstrap] != nil || given != "" {
+	if t.has(bootstrap) || t.layers[layerDir+bootstrap].Name != "" || given != "" {
 		return given, nil
 	}
 	if t.has("lambda_function.py", "lambda_function.rb") {

@@ -3,7 +3,9 @@ package builder
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -65,18 +67,47 @@ func Install(ctx context.Context, dir, lang, command string, p wire.Platform, ou
 		if err := project.install(ctx, p, out, output); err != nil {
 			return fmt.Errorf("install dependencies for %s: %w; to deploy packages that you installed yourself, use --set noInstall=true", label, err)
 		}
-		return compress(out, append([]string{".pnpm-workspace-state*"}, stateFiles...)...)
+		_, err := listInstalled(out)
+		return err
 	})
 }
 
-// compress writes dir.zip, whose entries each deploy copies without compressing them again.
+// installation lists a directory from [Install]. The cache keeps it, because listing 40,000 files takes a second.
+type installation struct {
+	// ID changes if the same requirements are installed again, which may give other versions.
+	ID     string
+	Files  []archive.File
+	Native bool
+}
+
+// listInstalled returns the list of a directory from [Install].
+func listInstalled(dir string) (list installation, err error) {
+	if text, err := os.ReadFile(dir + ".json"); err == nil && json.Unmarshal(text, &list) == nil {
+		return list, nil
+	}
+	t := &target{files: os.DirFS(dir)}
+	list = installation{ID: rand.Text()}
+	if list.Files, err = archive.List(t.files, installedFiles(append([]string{".pnpm-workspace-state*"}, stateFiles...)...)); err != nil {
+		return list, fmt.Errorf("pack dependencies: %w", err)
+	}
+	list.Native = slices.ContainsFunc(list.Files, func(f archive.File) bool { return mayBeNative(f) && t.isELF(f.Name) })
+	text, _ := json.Marshal(list) // it holds only strings and numbers
+	remember(dir+".json", text)
+	return list, nil
+}
+
+// installedFiles selects what a package manager has written, without its own state.
+func installedFiles(exclude ...string) archive.Options {
+	return archive.Options{Exclude: append([]string{"!*", "__pycache__", "/.lock"}, exclude...)}
+}
+
+// compress writes dir.zip.
 func compress(dir string, exclude ...string) error {
 	f, err := os.Create(dir + ".zip")
 	if err != nil {
 		return err
 	}
-	err = archive.Pack(f, os.DirFS(dir), archive.Options{Exclude: append([]string{"!*", "__pycache__", "/.lock"}, exclude...)})
-	if err := errors.Join(err, f.Close()); err != nil {
+	if err := errors.Join(archive.Pack(f, os.DirFS(dir), installedFiles(exclude...)), f.Close()); err != nil {
 		return fmt.Errorf("pack dependencies: %w", err)
 	}
 	return nil

@@ -28,6 +28,7 @@ func makeFor(t *testing.T, dir string, nodes ...wire.Platform) (*Code, string) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, &output)
 	}
+	t.Cleanup(code.Close)
 	return code, output.String()
 }
 
@@ -35,8 +36,13 @@ func makeFor(t *testing.T, dir string, nodes ...wire.Platform) (*Code, string) {
 func unzip(t *testing.T, a Artifact) string {
 	t.Helper()
 	var parts []io.ReadSeeker
-	for _, path := range slices.DeleteFunc([]string{a.Path, a.Dependencies}, func(path string) bool { return path == "" }) {
-		content, err := os.ReadFile(path)
+	for _, part := range append(a.Parts, Part{Open: func() (io.ReadCloser, error) { return os.Open(a.Path) }}) {
+		r, err := part.Open()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+		content, err := io.ReadAll(r)
 		if err != nil {
 			t.Fatal(err)
 		}

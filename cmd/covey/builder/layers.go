@@ -3,7 +3,6 @@ package builder
 import (
 	"archive/zip"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"path"
@@ -22,49 +21,56 @@ const layerDir = "opt/"
 
 // addLayers opens the manifest's layers until t is closed.
 func (s *Source) addLayers(ctx context.Context, t *target, opts Options) error {
-	t.layers = map[string]*zip.File{}
-	for i, name := range s.Manifest.Layers {
+	t.layers = map[string]entry{}
+	for _, name := range s.Manifest.Layers {
 		if strings.HasPrefix(name, "arn:") {
 			return inputf("layer %s: download it (`aws lambda get-layer-version-by-arn`) and give the zip's path", name)
 		}
-		file := resolve(s.Dir, name)
-		if exists(file + "/.") {
-			dir := file
-			file = filepath.Join(opts.Dir, fmt.Sprintf("layer-%d.zip", i))
-			if err := packLayer(ctx, file, dir, opts); err != nil {
-				return fmt.Errorf("layer %s: %w", name, err)
-			}
-		}
-		zr, err := zip.OpenReader(file)
+		entries, closeLayer, err := openLayer(ctx, resolve(s.Dir, name), opts)
 		if err != nil {
-			return inputf("layer %s: %w", name, err)
+			return fmt.Errorf("layer %s: %w", name, err)
 		}
 		closeOthers := t.close
-		t.close = func() { closeOthers(); _ = zr.Close() } // read-only
-		for _, f := range zr.File {
-			if !filepath.IsLocal(f.Name) {
-				return inputf("layer %s: %q is outside the layer", name, f.Name)
-			} else if !f.Mode().IsDir() {
-				if dir, extension := path.Split(path.Clean(f.Name)); dir == "extensions/" {
-					fmt.Fprintf(opts.Output, "warning: the extension %q of layer %s will not run, because Covey has no Lambda extensions\n", extension, name)
-				}
-				f.Name = layerDir + path.Clean(f.Name)
-				t.layers[f.Name] = f
+		t.close = func() { closeOthers(); closeLayer() }
+		for _, e := range entries {
+			if !filepath.IsLocal(e.Name) {
+				return inputf("layer %s: %q is outside the layer", name, e.Name)
 			}
+			if dir, extension := path.Split(path.Clean(e.Name)); dir == "extensions/" {
+				fmt.Fprintf(opts.Output, "warning: the extension %q of layer %s will not run, because Covey has no Lambda extensions\n", extension, name)
+			}
+			e.Name = layerDir + path.Clean(e.Name)
+			t.layers[e.Name] = e
 		}
 	}
 	return nil
 }
 
-// packLayer packs a directory. Like `sam build`, it puts the dependencies that the directory
+// openLayer lists the files of a zip or a directory, which can be read until closeLayer.
+func openLayer(ctx context.Context, file string, opts Options) (entries []entry, closeLayer func(), _ error) {
+	if exists(file + "/.") {
+		return openLayerDir(ctx, file, opts)
+	}
+	zr, err := zip.OpenReader(file)
+	if err != nil {
+		return nil, nil, &InputError{err}
+	}
+	for _, f := range zr.File {
+		if !f.Mode().IsDir() {
+			entries = append(entries, zipEntry(f, file))
+		}
+	}
+	return entries, func() { _ = zr.Close() }, nil // read-only
+}
+
+// openLayerDir is openLayer for a directory. Like `sam build`, it puts the dependencies that the directory
 // declares where the languages look for them.
-func packLayer(ctx context.Context, out, dir string, opts Options) error {
+func openLayerDir(ctx context.Context, dir string, opts Options) (_ []entry, closeLayer func(), _ error) {
 	s := &Source{Path: dir, Dir: dir, Manifest: new(manifest.Manifest)}
 	t, err := s.target(opts.Dir)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
-	defer t.close()
 	var deps []dependencies
 	for _, d := range []dependencies{
 		{language.Python, dir, "python/"},
@@ -76,36 +82,39 @@ func packLayer(ctx context.Context, out, dir string, opts Options) error {
 		}
 	}
 	if t.packErr != nil {
-		return t.packErr
+		t.close()
+		return nil, nil, t.packErr
 	}
-	_, err = t.pack(ctx, &Artifact{Path: out, Dependencies: out}, deps, opts.targets("")[0], opts)
-	return err
+	own, installed, _, err := t.collect(ctx, deps, opts.targets("")[0], opts.Output)
+	if err != nil {
+		t.close()
+		return nil, nil, err
+	}
+	return append(own, installed...), t.close, nil
 }
 
 // nodePackage matches the files of an npm package in the code or its layers.
 var nodePackage = regexp.MustCompile(`^(opt/nodejs/(?:node\d+/)?)?node_modules/((?:@[^/]+/)?[^/.@][^/]*)(?:/|$)`)
 
-// packLayers adds the layers' files. It links their npm packages into the code's
+// layerEntries returns the layers' files. It links their npm packages into the code's
 // node_modules, because ES modules ignore NODE_PATH.
-func (t *target) packLayers(w *archive.Writer) error {
+func (t *target) layerEntries(own, installed []entry) (all []entry) {
 	if len(t.layers) == 0 {
 		return nil
 	}
 	linked := map[string]bool{}
-	for name := range w.Names() {
-		if m := nodePackage.FindStringSubmatch(name); m != nil && m[1] == "" {
+	for _, e := range slices.Concat(own, installed) {
+		if m := nodePackage.FindStringSubmatch(e.Name); m != nil && m[1] == "" {
 			linked[m[2]] = true
 		}
 	}
-	var files []*zip.File
-	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(t.layers)) {
-		files = append(files, t.layers[name])
+		all = append(all, t.layers[name])
 		if m := nodePackage.FindStringSubmatch(name); m != nil && m[1] != "" && !linked[m[2]] {
 			linked[m[2]] = true
 			link := strings.Repeat("../", 1+strings.Count(m[2], "/")) + m[1] + "node_modules/" + m[2]
-			errs = append(errs, w.Add(nil, []archive.File{{Name: "node_modules/" + m[2], Link: link}}))
+			all = append(all, entry{File: archive.File{Name: "node_modules/" + m[2], Link: link}})
 		}
 	}
-	return errors.Join(append(errs, w.Copy(files))...)
+	return all
 }

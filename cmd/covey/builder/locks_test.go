@@ -282,7 +282,7 @@ func TestIntegrationPythonPackagesAreThoseOfTheProjectsTool(t *testing.T) {
 			}
 			// A change to the code leaves the dependencies' archive as it is.
 			save(t, dir, "main.py", "")
-			if again, _ := makeFor(t, dir); sh(t, dir, "cmp "+again.Artifacts[0].Dependencies+" "+code.Artifacts[0].Dependencies) != "" || len(listZip(t, again.Artifacts[0].Path)) > 4 {
+			if again, _ := makeFor(t, dir); again.Artifacts[0].Parts[0].Blob != code.Artifacts[0].Parts[0].Blob || len(listZip(t, again.Artifacts[0].Path)) > 4 {
 				t.Errorf("the code has %q", listZip(t, again.Artifacts[0].Path))
 			}
 			save(t, dir, "pyproject.toml", strings.Replace(project, "'quail'", "'quail>=2'", 1))

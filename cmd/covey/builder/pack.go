@@ -16,6 +16,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/language"
@@ -91,7 +92,10 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 	}
 	t.warnAboutSecrets(opts.Output)
 	own := Artifact{Path: t.zip}
-	if own.OS, own.Arch, err = t.platform(); err != nil || t.kind == zipped && len(t.layers)+len(deps) == 0 {
+	if own.OS, own.Arch, err = t.platform(); err != nil || t.zip != "" && len(t.layers)+len(deps) == 0 {
+		if err == nil {
+			own.describe(t.entries(), nil)
+		}
 		return []Artifact{own}, err
 	}
 	for _, p := range opts.targets(own.Arch) {
@@ -112,55 +116,29 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 	return all, nil
 }
 
-// pack writes the archives for one platform, and reports whether it added native code. Dependencies and
-// layers get their own, unless a.Dependencies is a.Path already.
+// pack writes the archives for one platform, and reports whether it added native code.
 func (t *target) pack(ctx context.Context, a *Artifact, deps []dependencies, p wire.Platform, opts Options) (native bool, err error) {
-	output := opts.Output
-	out := a.Path
-	own := slices.Clone(t.names)
-	native = t.goBuild != ""
-	if native {
-		if err := compile(ctx, filepath.Join(t.path, t.goBuild), out+".bin", p, opts); err != nil {
+	if t.goBuild != "" {
+		if err := compile(ctx, filepath.Join(t.path, t.goBuild), a.Path+".bin", p, opts); err != nil {
 			return false, err
 		}
-		if t.generated[bootstrap], err = os.ReadFile(out + ".bin"); err != nil {
+		if t.generated[bootstrap], err = os.ReadFile(a.Path + ".bin"); err != nil {
 			return false, err
 		}
 	}
-	var zipped, installed []*zip.File
-	if zr, ok := t.files.(*zip.Reader); ok {
-		own = nil
-		zipped = zr.File
+	own, installed, native, err := t.collect(ctx, deps, p, opts.Output)
+	if err != nil {
+		return false, err
 	}
-	for _, d := range deps {
-		dir, err := Install(ctx, d.project, d.language, t.command, p, output)
-		if err != nil {
-			return false, err
-		} else if dir == "" {
-			continue
-		}
-		if notes, _ := readText(filepath.Dir(dir), notesFile); notes != "" {
-			sayf(output, "%s", strings.TrimSpace(notes))
-		}
-		zr, err := zip.OpenReader(dir + ".zip")
-		if err != nil {
-			return false, fmt.Errorf("read the build cache: %w; delete %s", err, filepath.Dir(dir))
-		}
-		defer zr.Close() // read-only
-		files := &target{files: os.DirFS(dir)}
-		packages := map[string]bool{}
-		for _, f := range zr.File {
-			native = native || mayBeNative(archive.File{Name: f.Name, Exec: f.Mode()&0o111 != 0}) && files.isELF(f.Name)
-			packages[packageOf(f.Name)] = true
-			f.Name = d.into + f.Name
-		}
-		installed = append(installed, zr.File...)
-		own = slices.DeleteFunc(own, func(f archive.File) bool { // stale copies
-			rest, ok := strings.CutPrefix(f.Name, d.into)
-			return ok && d.into != "" && packages[packageOf(rest)]
-		})
+	code, groups, err := split(own, installed)
+	if err != nil {
+		return false, t.inputError(err)
 	}
-	f, err := os.Create(out)
+	a.describe(code, groups)
+	if a.Parts, err = packParts(ctx, groups, opts, time.Now()); err != nil {
+		return false, fmt.Errorf("pack %s: %w", t.path, err)
+	}
+	f, err := os.Create(a.Path)
 	if err != nil {
 		return false, fmt.Errorf("pack code: %w", err)
 	}
@@ -171,24 +149,77 @@ func (t *target) pack(ctx context.Context, a *Artifact, deps []dependencies, p w
 			break
 		}
 	}
-	if err := errors.Join(err, w.Add(t.files, own), w.Copy(zipped), t.packDependencies(w, a, installed), w.Close(), f.Close()); err != nil {
+	for i := 0; i < len(code) && err == nil; i++ {
+		err = code[i].addTo(w)
+	}
+	if err := errors.Join(err, w.Close(), f.Close()); err != nil {
 		return false, fmt.Errorf("pack %s: %w", t.path, err)
 	}
-	return native, nil
+	return native || t.goBuild != "", nil
 }
 
-// packDependencies adds what changes less often than the code that is in w.
-func (t *target) packDependencies(w *archive.Writer, a *Artifact, installed []*zip.File) error {
-	if a.Dependencies == a.Path || len(installed)+len(t.layers) == 0 {
-		return errors.Join(w.Copy(installed), t.packLayers(w))
+// entries returns the target's own files.
+func (t *target) entries() (all []entry) {
+	if zr, ok := t.files.(*zip.Reader); ok {
+		for _, f := range zr.File {
+			all = append(all, zipEntry(f, t.path))
+		}
+		return all
 	}
-	a.Dependencies = a.Path + ".dependencies"
-	f, err := os.Create(a.Dependencies)
-	if err != nil {
-		return err
+	from := &fileSet{path: t.dir, files: t.files}
+	for _, f := range t.names {
+		all = append(all, from.entry(f, t.into))
 	}
-	w = w.Split(f)
-	return errors.Join(w.Copy(installed), t.packLayers(w), w.Close(), f.Close())
+	return all
+}
+
+// collect installs the dependencies. It returns the target's own files and those of the dependencies and the layers,
+// and reports whether the dependencies have native code. Of the files with one name, the package gets the first.
+func (t *target) collect(ctx context.Context, deps []dependencies, p wire.Platform, output io.Writer) (own, installed []entry, native bool, _ error) {
+	own = t.entries()
+	for _, d := range deps {
+		dir, err := Install(ctx, d.project, d.language, t.command, p, output)
+		if err != nil {
+			return nil, nil, false, err
+		} else if dir == "" {
+			continue
+		}
+		if notes, _ := readText(filepath.Dir(dir), notesFile); notes != "" {
+			sayf(output, "%s", strings.TrimSpace(notes))
+		}
+		list, err := listInstalled(dir)
+		if err != nil {
+			return nil, nil, false, fmt.Errorf("read the build cache: %w; delete %s", err, filepath.Dir(dir))
+		}
+		native = native || list.Native
+		from := &fileSet{path: dir, files: os.DirFS(dir), id: list.ID}
+		packages := map[string]bool{}
+		for _, f := range list.Files {
+			packages[packageOf(f.Name)] = true
+			installed = append(installed, from.entry(f, d.into))
+		}
+		own = slices.DeleteFunc(own, func(e entry) bool { // stale copies
+			rest, ok := strings.CutPrefix(e.Name, d.into)
+			return ok && d.into != "" && e.zipped == nil && packages[packageOf(rest)]
+		})
+	}
+	installed = append(installed, t.layerEntries(own, installed)...)
+	taken := map[string]bool{}
+	for name := range t.generated {
+		taken[name] = true
+	}
+	return withoutTaken(own, taken), withoutTaken(installed, taken), native, nil
+}
+
+// withoutTaken drops the entries whose names are taken, and takes those of the others.
+func withoutTaken(entries []entry, taken map[string]bool) (kept []entry) {
+	for _, e := range entries {
+		if !taken[e.Name] {
+			taken[e.Name] = true
+			kept = append(kept, e)
+		}
+	}
+	return kept
 }
 
 // HashFile returns the digest and the size of a package.

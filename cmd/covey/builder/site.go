@@ -3,9 +3,7 @@ package builder
 import (
 	"context"
 	"io"
-	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -54,14 +52,7 @@ func (s *Source) site(ctx context.Context, t *target, opts Options) (_ *Code, er
 			return nil, err
 		}
 		code.SinglePage = s.Manifest.Code != "" && len(t.matching(func(f archive.File) bool { return path.Ext(f.Name) == ".html" })) == 1
-		root := filepath.Join(opts.Dir, "site")
-		for i, f := range t.names {
-			if err := copyFile(t.path, filepath.Join(root, SiteDir), f); err != nil {
-				return nil, err
-			}
-			t.names[i].Name = SiteDir + "/" + f.Name
-		}
-		t.files = os.DirFS(root)
+		t.into = SiteDir + "/"
 	}
 	code.Artifacts, err = t.archives(ctx, nil, opts)
 	return code, err

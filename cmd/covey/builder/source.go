@@ -144,6 +144,8 @@ type Options struct {
 	Output io.Writer
 	// Dir is the output directory. The caller deletes it.
 	Dir string
+	// Packing, if set, is called before that many bytes are packed. It returns a function for the progress, which must be safe for concurrent use.
+	Packing func(total int64) (advance func(bytes int64))
 	// OnWrite, if set, is called before a tool may write into the project's folder.
 	OnWrite func()
 	// Debug keeps a Go program's symbols, and adds debugpy to a Python function.
@@ -177,13 +179,28 @@ type Code struct {
 	Inspection *Inspection
 	// Static means that SiteDir is a site that needs a route. With SinglePage, its index.html handles all other paths.
 	Static, SinglePage bool
+
+	close func() // may be nil
+}
+
+// Close releases the files that the artifacts' parts are read from.
+func (c *Code) Close() {
+	if c.close != nil {
+		c.close()
+	}
 }
 
 // Artifact is code for one platform.
 type Artifact struct {
 	Path string
-	// Dependencies is the path of a second archive, which nodes unpack together with the first, or "".
-	Dependencies string
+	// Parts are further archives, which nodes unpack together with the first.
+	Parts []Part
+	// Unpacked is the disk space of the files in Path, or 0 if that is unknown.
+	Unpacked uint64
+	// Folders has the bytes of the package's files, by the first two elements of their paths.
+	Folders map[string]uint64
+	// Advice says how to make the package much smaller, or is empty.
+	Advice string
 	// OS and Arch use Go's names. Empty means any.
 	OS, Arch string
 	// Interpreter is [wire.Artifact.Interpreter].
@@ -191,7 +208,7 @@ type Artifact struct {
 }
 
 // Make builds and packages the function. User errors, other than a failed build, are of
-// type *InputError. A *DockerfileError asks for [Source.Image] instead.
+// type *InputError. A *DockerfileError asks for [Source.Image] instead. The caller closes the result.
 func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	if err := opts.check(); err != nil {
 		return nil, err
@@ -214,7 +231,17 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { t.close() }()
+	code, err := s.makeTarget(ctx, t, opts)
+	if err != nil {
+		t.close()
+		return nil, err
+	}
+	code.close = t.close
+	return code, nil
+}
+
+// makeTarget chooses the runtime and the entry point for t, and packages it.
+func (s *Source) makeTarget(ctx context.Context, t *target, opts Options) (_ *Code, err error) {
 	code := &Code{Runtime: s.Manifest.Runtime}
 	if code.Runtime == "" {
 		if code.Runtime, err = t.detectRuntime(ctx, s.Manifest, opts.Output); err != nil {

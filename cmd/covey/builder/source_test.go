@@ -324,7 +324,7 @@ func TestSizeLimitIsCheckedBeforePacking(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = loadAndMake(t, dir, flags{})
-	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), "model.bin 17408 MiB") || !strings.Contains(err.Error(), ".coveyignore") {
+	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), "model.bin has 17 GiB") || !strings.Contains(err.Error(), ".coveyignore") {
 		t.Errorf("got %v", err)
 	}
 }

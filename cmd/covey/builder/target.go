@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cmd/covey/manifest"
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/errdefs"
@@ -24,7 +25,7 @@ type target struct {
 	path string
 	// dir is path or, for a file, its parent.
 	dir string
-	// zip is the archive to upload if the target is one.
+	// zip is the archive to upload if the target is one, and a node can take it in one piece.
 	zip string
 	// generated holds compiler output to package, by name.
 	generated map[string][]byte
@@ -34,7 +35,9 @@ type target struct {
 	names []archive.File
 	kind  kind
 	// layers holds the files of the function's layers, by their names in the package.
-	layers map[string]*zip.File
+	layers map[string]entry
+	// into is the directory of the package that gets the files, with a final slash, or "".
+	into string
 	// goBuild is the Go package that becomes the program, relative to path, or "".
 	goBuild string
 	// command is that of a web app or an exec function.
@@ -135,7 +138,9 @@ func (t *target) openZip(name string) error {
 	if err != nil {
 		return fmt.Errorf("read code: %w", err)
 	}
-	if err := archive.Check(f, size, archive.Limits{Bytes: archive.MaxPacked, Files: archive.DefaultLimits().Files}); err != nil {
+	if err := archive.Check(f, size, archive.DefaultLimits()); errors.Is(err, errdefs.ErrTooLarge) || size > state.MaxBlobBytes {
+		t.zip = "" // it needs several parts, which nodes check
+	} else if err != nil {
 		return t.inputError(err)
 	}
 	zr, err := zip.NewReader(f, size)
@@ -163,9 +168,6 @@ func (t *target) openZip(name string) error {
 func (t *target) inputError(err error) error {
 	if err == nil {
 		return nil
-	}
-	if errors.Is(err, errdefs.ErrTooLarge) {
-		return inputf("%s: %w (leave files out with .coveyignore)", t.path, err)
 	}
 	return inputf("%s: %w", t.path, err)
 }

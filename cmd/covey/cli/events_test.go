@@ -81,6 +81,8 @@ type unused struct {
 
 type noInstances struct{ management.Instances }
 
+func (noInstances) SpareDisk(context.Context) *uint64 { return nil }
+
 func (noInstances) PrepareSDK(context.Context, string) error { return nil }
 
 func (noInstances) Warm(context.Context, *state.View, deployment.Move) {}

@@ -30,7 +30,6 @@ type daemon struct {
 	cfg       node.Config
 	memory    bytesValue
 	maxBody   bytesValue
-	maxCode   bytesValue
 	inflight  bytesValue
 	blobCache bytesValue
 	logBytes  bytesValue
@@ -43,7 +42,6 @@ type daemon struct {
 func newDaemon() *daemon {
 	d := &daemon{cfg: node.DefaultConfig()}
 	d.maxBody = bytesValue(d.cfg.MaxBody)
-	d.maxCode = bytesValue(d.cfg.MaxCode)
 	d.blobCache = bytesValue(d.cfg.BlobCache)
 	return d
 }
@@ -124,7 +122,8 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	f.Var(&d.memory, "node-memory", "memory available to functions on this node (default 80% of its memory)")
 	f.StringSliceVar(&d.cfg.Runtimes, "runtimes", nil, "runtimes to offer besides go (default all that work on this machine)")
 	f.Var(&d.maxBody, "max-body", "maximum size of a call's request or response")
-	f.Var(&d.maxCode, "max-code", "maximum unpacked size of a function with its dependencies")
+	f.Var(new(bytesValue), "max-code", "has no effect; the quota and the disk limit a function's size")
+	f.Lookup("max-code").Hidden = true // nodes whose configuration has it must still start
 	f.Var(&d.logBytes, "function-logs", "disk space for the logs of all functions on this node (default 5% of the disk, up to 1GiB)")
 	configurable(f, "function-logs")
 	f.Var(&d.inflight, "inflight-memory", "memory for requests, responses and host calls in flight (default 25% of the machine's or the cgroup's)")
@@ -146,7 +145,6 @@ func (d *daemon) config(sess *session) (node.Config, error) {
 	cfg.Memory = int64(d.memory)
 	cfg.MaxBody = int64(d.maxBody)
 	cfg.InflightMemory = int64(d.inflight)
-	cfg.MaxCode = int64(d.maxCode)
 	cfg.BlobCache = int64(d.blobCache)
 	cfg.LogBytes = int64(d.logBytes)
 	var err error

@@ -189,8 +189,8 @@ func (s *selection) add(ctx context.Context, m *v1.Manifest) error {
 			return fmt.Errorf("layer %d has the type %.100q; only tar archives, plain or with gzip or zstd, are supported", i+1, l.MediaType)
 		case l.Digest.Algorithm != "sha256":
 			return fmt.Errorf("layer %d has no sha256 digest", i+1)
-		case l.Size <= 0 || l.Size > state.MaxLayerBytes:
-			return fmt.Errorf("layer %d has %d bytes, and the limit is %d GiB; split that step of its build", i+1, l.Size, state.MaxLayerBytes>>30)
+		case l.Size <= 0 || l.Size > state.MaxBlobBytes:
+			return fmt.Errorf("layer %d has %d bytes, and the limit is %d GiB; split that step of its build", i+1, l.Size, state.MaxBlobBytes>>30)
 		}
 		image.Layers = append(image.Layers, wire.Blob{Digest: l.Digest.String(), Size: uint64(l.Size)})
 	}

@@ -37,6 +37,9 @@ func (r *Release) Inspects() bool {
 
 func (r *Release) inspect(ctx context.Context, name string) error {
 	p, code := r.about(name), r.code[name]
+	if err := r.checkRoom(ctx, name); err != nil {
+		return err
+	}
 	if err := r.send(ctx, p, code, &r.sent); err != nil {
 		return err
 	}

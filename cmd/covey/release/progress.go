@@ -13,11 +13,18 @@ import (
 
 	"github.com/covey-dev/covey/cmd/covey/manifest"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// maxWarnings limits the vulnerabilities that a deploy prints.
-const maxWarnings = 10
+const (
+	// maxWarnings limits the vulnerabilities that a deploy prints.
+	maxWarnings = 10
+	// minPacking is the size from which a deploy says that it is packing.
+	minPacking = 64 << 20
+	// progressStep is how many bytes of an upload get a line in the log.
+	progressStep = 512 << 20
+)
 
 // Progress tells the user what a deploy is doing.
 type Progress struct {
@@ -51,6 +58,16 @@ func (p Progress) SayIfSlow(text string) (done func()) {
 func (p Progress) Bar(what string, total int64, more ...progressbar.Option) *progressbar.ProgressBar {
 	return progressbar.NewOptions64(total, append(more, progressbar.OptionSetWriter(cmp.Or(p.Terminal, io.Discard)),
 		progressbar.OptionSetDescription(what), progressbar.OptionClearOnFinish(), progressbar.OptionThrottle(100*time.Millisecond))...)
+}
+
+// packing implements [builder.Options.Packing].
+func (p Progress) packing(total int64) (advance func(int64)) {
+	if total < minPacking {
+		return func(int64) {}
+	}
+	p.Say("packing %s", setting.Rounded(uint64(total)))
+	bar := p.Bar("packing", total, progressbar.OptionShowBytes(true))
+	return func(bytes int64) { _ = bar.Add64(bytes) } // a display error must not fail the build
 }
 
 // ShowVersion prints the warnings about a new version.

@@ -85,6 +85,8 @@ type Release struct {
 // packaged is a function's code, ready for the upload.
 type packaged struct {
 	files []codeFile
+	// Either made or image is set.
+	made  *builder.Code
 	image *pull.Image
 	// web means that it takes HTTP requests rather than events.
 	web      bool
@@ -97,38 +99,13 @@ type packaged struct {
 // Language returns [builder.Code.Language] for a function, after Build.
 func (r *Release) Language(function string) string { return r.code[function].language }
 
-// codeFile holds a function's code, or its dependencies.
-type codeFile struct {
-	wire.Blob
-	path, what string
-	// part is set if the artifact is split into code and dependencies. The cluster may already have either file.
-	part bool
-}
-
-// add describes the files of an artifact, and notes them for the upload.
-func (p *packaged) add(a builder.Artifact) (wire.Artifact, error) {
-	code, err := builder.HashFile(a.Path)
-	if err != nil {
-		return wire.Artifact{}, err
-	}
-	described := wire.Artifact{OS: a.OS, Arch: a.Arch, Interpreter: a.Interpreter, Digest: code.Digest, Size: code.Size}
-	if a.Dependencies != "" {
-		dependencies, err := builder.HashFile(a.Dependencies)
-		if err != nil {
-			return wire.Artifact{}, err
-		}
-		described.Dependencies = &dependencies
-		p.files = append(p.files, codeFile{dependencies, a.Dependencies, "dependencies", true})
-	}
-	p.files = append(p.files, codeFile{code, a.Path, "code", a.Dependencies != ""})
-	return described, nil
-}
-
 // Close deletes the packages that Build has made.
 func (r *Release) Close() {
 	for _, code := range r.code {
 		if code.image != nil {
 			code.image.Close()
+		} else {
+			code.made.Close()
 		}
 	}
 	if r.dir != "" {
@@ -229,7 +206,7 @@ func (r *Release) pack(ctx context.Context, src *builder.Source, nodes []wire.Pl
 	if err != nil {
 		return err
 	}
-	opts := builder.Options{Nodes: nodes, Runtimes: r.runtimes, Platforms: r.Platforms, Output: p.Log, Dir: dir, Debug: r.Debug, OnWrite: r.OnWrite}
+	opts := builder.Options{Nodes: nodes, Runtimes: r.runtimes, Platforms: r.Platforms, Output: p.Log, Dir: dir, Debug: r.Debug, OnWrite: r.OnWrite, Packing: p.packing}
 	var made *builder.Code
 	var instead *builder.DockerfileError
 	if src.Manifest.Image == "" {
@@ -260,12 +237,14 @@ func (r *Release) pack(ctx context.Context, src *builder.Source, nodes []wire.Pl
 		spec.Artifacts = make([]wire.Artifact, len(made.Artifacts))
 		for i, a := range made.Artifacts {
 			if spec.Artifacts[i], err = code.add(a); err != nil {
+				made.Close()
 				return err
 			}
 		}
 		if made.Static {
 			r.serveFiles(src.Manifest, made.SinglePage)
 		}
+		code.made = made
 		code.language = made.Language
 		code.inspection = made.Inspection
 		code.manifest = src.Manifest
@@ -394,21 +373,28 @@ func (r *Release) createSources(ctx context.Context) error {
 // createVersions uploads the selected functions that have changed, and creates their versions once
 // they have started. With callable, a new function goes live at once.
 func (r *Release) createVersions(ctx context.Context, callable bool, selected func(name string) bool) error {
-	steps := map[string]wire.PlanStep{}
+	var names, newCode []string
 	for _, s := range r.Plan.Steps {
-		if r.needsVersion(s) && selected(s.Name) {
-			steps[s.Name] = s
+		if !r.needsVersion(s) || !selected(s.Name) {
+			continue
+		}
+		names = append(names, s.Name)
+		codeChanged := slices.ContainsFunc(s.Changes, func(c wire.Change) bool { return c.Setting == "code" })
+		if s.Action == "new" || codeChanged || r.code[s.Name].image != nil {
+			newCode = append(newCode, s.Name)
 		}
 	}
-	return r.each(ctx, parallelStages, slices.Sorted(maps.Keys(steps)), func(ctx context.Context, name string) error {
+	if err := r.checkRoom(ctx, newCode...); err != nil {
+		return err
+	}
+	slices.Sort(names)
+	return r.each(ctx, parallelStages, slices.Compact(names), func(ctx context.Context, name string) error {
 		p := r.about(name)
-		step := steps[name]
 		r.mu.Lock()
 		code := r.code[name]
 		spec := r.Spec.Functions[name].FunctionSpec
 		r.mu.Unlock()
-		codeChanged := slices.ContainsFunc(step.Changes, func(c wire.Change) bool { return c.Setting == "code" })
-		if step.Action == "new" || codeChanged || code.image != nil {
+		if slices.Contains(newCode, name) {
 			if err := r.send(ctx, p, code, &r.sent); err != nil {
 				return err
 			}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/schollz/progressbar/v3"
 
+	"github.com/covey-dev/covey/cmd/covey/builder"
 	"github.com/covey-dev/covey/cmd/covey/pull"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
@@ -20,39 +21,97 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
+// codeFile is one archive or program of a function.
+type codeFile struct {
+	builder.Part
+	// part is set if the artifact has several archives. The cluster may already have any of them.
+	part bool
+}
+
+// add describes the archives of an artifact, and notes them for the upload.
+func (p *packaged) add(a builder.Artifact) (wire.Artifact, error) {
+	code, err := builder.HashFile(a.Path)
+	if err != nil {
+		return wire.Artifact{}, err
+	}
+	described := wire.Artifact{OS: a.OS, Arch: a.Arch, Interpreter: a.Interpreter, Digest: code.Digest, Size: code.Size}
+	for _, part := range a.Parts {
+		described.Parts = append(described.Parts, part.Blob)
+		p.files = append(p.files, codeFile{part, true})
+	}
+	if len(a.Parts) == 1 { // older nodes know this field too
+		described.Dependencies = &described.Parts[0]
+		described.Parts = nil
+	}
+	open := func() (io.ReadCloser, error) { return os.Open(a.Path) }
+	p.files = append(p.files, codeFile{builder.Part{Blob: code, Unpacked: a.Unpacked, What: "code", Open: open}, len(a.Parts) > 0})
+	return described, nil
+}
+
 // send uploads the parts of a function's code that the app lacks.
 func (r *Release) send(ctx context.Context, p Progress, code *packaged, sent *sync.Map) error {
 	if code.image != nil {
 		return uploadImage(ctx, p, r.Client, r.App, code.image)
 	}
-	for _, file := range code.files {
+	files, err := r.missing(ctx, code.files)
+	if err != nil {
+		return fmt.Errorf("look up the parts of the code: %w", err)
+	}
+	sizes := map[string]uint64{} // by What
+	var total, done uint64
+	for _, file := range files {
+		sizes[file.What] += file.Size
+		total += file.Size
+	}
+	for _, file := range files {
 		// The first function that needs a file uploads it. The others wait for that upload, and share its result.
 		// Only the upload of a part records that the app owns it, so that of a whole file cannot stand in for it.
-		stored, _ := sent.LoadOrStore(fmt.Sprint(file.Digest, file.part), sync.OnceValue(func() error { return r.sendFile(ctx, p, file) }))
+		stored, _ := sent.LoadOrStore(fmt.Sprint(file.Digest, file.part), sync.OnceValue(func() error {
+			if size := sizes[file.What]; size > 0 && (file.part || r.File.Whole) {
+				p.Say("uploading %s of %s", setting.Rounded(size), file.What)
+				delete(sizes, file.What)
+			}
+			blob := file.Blob
+			if !file.part {
+				blob.Digest = "" // without a digest, the upload works while the event system is down
+			}
+			return upload(ctx, p, r.Client, r.App, blob, file.What, file.Open)
+		}))
 		sendOnce := stored.(func() error)
 		if err := sendOnce(); err != nil {
-			return fmt.Errorf("upload %s: %w", file.what, err)
+			return fmt.Errorf("upload %s: %w", file.What, err)
 		}
+		if (done+file.Size)/progressStep > done/progressStep {
+			p.Say("uploaded %s of %s", setting.Rounded(done+file.Size), setting.Rounded(total))
+		}
+		done += file.Size
 	}
 	return nil
 }
 
-func (r *Release) sendFile(ctx context.Context, p Progress, file codeFile) error {
-	blob := wire.Blob{Size: file.Size} // without a digest, the upload works while the event system is down
-	if file.part {
-		missing, err := r.Client.MissingCode(ctx, r.App, []string{file.Digest})
-		if err != nil {
-			return err
+// missing returns the files without the parts that the app has.
+func (r *Release) missing(ctx context.Context, files []codeFile) ([]codeFile, error) {
+	var digests []string
+	for _, file := range files {
+		if file.part {
+			digests = append(digests, file.Digest)
 		}
-		if len(missing) == 0 {
-			return nil
+	}
+	if len(digests) == 0 {
+		return files, nil
+	}
+	absent, err := r.Client.MissingCode(ctx, r.App, digests)
+	if err != nil {
+		return nil, err
+	}
+	var needed []codeFile
+	for _, file := range files {
+		if !file.part || slices.Contains(absent, file.Digest) {
+			needed = append(needed, file)
+			absent = slices.DeleteFunc(absent, func(digest string) bool { return digest == file.Digest }) // platforms may share it
 		}
-		blob = file.Blob
 	}
-	if file.part || r.File.Whole {
-		p.Say("uploading %s of %s", setting.Rounded(file.Size), file.what)
-	}
-	return upload(ctx, p, r.Client, r.App, blob, file.what, func() (io.ReadCloser, error) { return os.Open(file.path) })
+	return needed, nil
 }
 
 // uploadImage copies the blobs that the app lacks to the cluster.

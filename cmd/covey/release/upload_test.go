@@ -49,7 +49,7 @@ func TestSharedCodeIsUploadedOnceAsAPart(t *testing.T) {
 	}
 	var sent sync.Map
 	for _, part := range []bool{false, true, true} {
-		code := &packaged{files: []codeFile{{Blob: blob, path: path, what: "code", part: part}}}
+		code := &packaged{files: []codeFile{{builder.Part{Blob: blob, What: "code", Open: func() (io.ReadCloser, error) { return os.Open(path) }}, part}}}
 		if err := r.send(t.Context(), Progress{Log: io.Discard}, code, &sent); err != nil {
 			t.Fatal(err)
 		}

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/api/rest"
 )
 
@@ -30,7 +30,7 @@ func (s *Handler) getAccountSettings(w http.ResponseWriter, r *http.Request) {
 	view := s.Control.View()
 	limit := &out.AccountLimit
 	usage := &out.AccountUsage
-	limit.CodeSizeUnzipped = archive.MaxBytes
+	limit.CodeSizeUnzipped = state.MaxBlobBytes // of one file
 	if app := view.App(in.app); app != nil {
 		limit.TotalCodeSize = app.Limits.GetStorageBytes()
 		limit.ConcurrentExecutions = uint64(app.Limits.GetMaxConcurrency())

@@ -42,6 +42,8 @@ type Code interface {
 	PutCode(ctx context.Context, app, want string, r io.Reader) (digest string, size int64, err error)
 	// Owned returns the sizes of those digests that an app has uploaded or deployed.
 	Owned(ctx context.Context, app string, digests []string) (map[string]uint64, error)
+	// CodeRoom completes all fields but DiskFree.
+	CodeRoom(ctx context.Context, app string, archives []wire.CodeSize) (wire.CodeRoom, error)
 	// Missing returns those digests that no reachable node has.
 	Missing(ctx context.Context, digests []string) []string
 	// Open returns stored code, after verifying it.
@@ -55,6 +57,7 @@ type Instances interface {
 	RuntimeChecker
 	PrepareSDK(ctx context.Context, digest string) error
 	Preparations(ctx context.Context, function state.FunctionKey) []wire.Preparation
+	SpareDisk(ctx context.Context) *uint64
 	Restart(ctx context.Context, function state.FunctionKey) []wire.NodeRestart
 	RetireSecret(ctx context.Context, change deploy.SecretChange) (warnings []string, err error)
 }
@@ -73,7 +76,6 @@ type Functions struct {
 	Activity    Activity
 	Events      Broker
 	Executions  Executions
-	MaxCode     int64
 	BodyTimeout time.Duration
 	Clock       clock.Clock
 	Logger      zerolog.Logger
@@ -142,7 +144,7 @@ func (s *Functions) Routes() []rest.Route {
 			Out: wire.List[wire.Platform]{}, Params: "label",
 		},
 		// Upload stores code durably. A token for a prefix of apps must name the app. Each blob of an image, or of
-		// code with dependencies, needs app and digest. It may then have 4 GiB, and waits an hour for its deploy.
+		// code with parts, needs app and digest, and then waits an hour for its deploy. A blob may have 4 GiB.
 		{
 			Method: "POST", Path: "/v1/code", Action: auth.Deploy, On: rest.OnVisible, Unaudited: true, Handle: s.uploadCode,
 			In: rest.Media("*/*"), Out: wire.Upload{}, Status: 201, Params: "app digest",
@@ -151,6 +153,11 @@ func (s *Functions) Routes() []rest.Route {
 		{
 			Method: "POST", Path: "/v1/apps/{app}/missing-code", Action: auth.Deploy, Unaudited: true, Handle: s.missingCode,
 			In: wire.Digests{}, Out: wire.Digests{},
+		},
+		// CodeRoom says whether up to 2,048 archives would fit the app's quota and a node's disk. It reserves nothing.
+		{
+			Method: "POST", Path: "/v1/apps/{app}/code-room", Action: auth.Deploy, Unaudited: true, Handle: s.codeRoom,
+			In: wire.CodeSizes{}, Out: wire.CodeRoom{},
 		},
 		// AWSSDK describes the SDKs that nodes provide to functions. It is empty if there are none.
 		{Method: "GET", Path: "/v1/aws-sdk", Action: auth.Read, On: rest.OnVisible, Handle: s.getAWSSDK, Out: wire.AWSSDK{}},
@@ -337,22 +344,26 @@ func (s *Functions) downloadCode(c *rest.Request) error {
 	}
 	defer code.Close() // read-only
 	c.W.Header().Set("Content-Type", "application/octet-stream")
-	if artifact.GetDependencies() == nil {
+	if len(state.Parts(artifact)) == 0 {
 		c.W.Header().Set(wire.HeaderDigest, artifact.GetDigest())
 		http.ServeContent(c.W, c.R, "", time.Time{}, code)
 		return nil
 	}
-	dependencies, err := s.Code.Open(c.R.Context(), artifact.GetDependencies().GetDigest())
-	if err != nil {
-		return fmt.Errorf("open dependencies: %w", err)
+	parts := []io.ReadSeeker{code}
+	for _, digest := range state.PartDigests(artifact) {
+		part, err := s.Code.Open(c.R.Context(), digest)
+		if err != nil {
+			return fmt.Errorf("open a part of the code: %w", err)
+		}
+		defer part.Close() // read-only
+		parts = append(parts, part)
 	}
-	defer dependencies.Close() // read-only
 	sum := sha256.New()
-	if err := archive.Join(sum, code, dependencies); err != nil {
-		return fmt.Errorf("join the code with its dependencies: %w", err)
+	if err := archive.Join(sum, parts...); err != nil {
+		return fmt.Errorf("join the parts of the code: %w", err)
 	}
 	c.W.Header().Set(wire.HeaderDigest, fmt.Sprintf("sha256:%x", sum.Sum(nil)))
-	if archive.Join(c.W, code, dependencies) != nil {
+	if archive.Join(c.W, parts...) != nil {
 		panic(http.ErrAbortHandler) // the client must not take a part for the whole
 	}
 	return nil
@@ -385,7 +396,7 @@ func (s *Functions) deleteVersion(c *rest.Request) error {
 // is durable.
 func (s *Functions) uploadCode(c *rest.Request) error {
 	query := c.R.URL.Query()
-	limit := s.MaxCode
+	const limit = state.MaxBlobBytes
 	app := c.Caller.AppOr(query.Get("app")) // this app pays for the upload, and no other app can deploy it
 	want := query.Get("digest")
 	limitedToken := c.Caller.App != ""
@@ -401,7 +412,6 @@ func (s *Functions) uploadCode(c *rest.Request) error {
 		if _, err := blob.ParseDigest(want); err != nil {
 			return rest.BadRequest(err.Error())
 		}
-		limit = state.MaxLayerBytes
 	}
 	if c.R.ContentLength > limit {
 		return &http.MaxBytesError{Limit: limit}
@@ -445,6 +455,24 @@ func (s *Functions) missingCode(c *rest.Request) error {
 		}
 	}
 	return c.Reply(http.StatusOK, wire.Digests{Digests: missing})
+}
+
+// codeRoom serves POST …/code-room.
+func (s *Functions) codeRoom(c *rest.Request) error {
+	var in wire.CodeSizes
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	room, err := s.Code.CodeRoom(c.R.Context(), string(rest.AppOf(c.R)), in.Archives)
+	if err != nil {
+		return err
+	}
+	// Every node takes small code, even on a low disk, so an edit need not wait for their answers.
+	const smallCode = 16 << 20
+	if room.DiskNeeded > smallCode {
+		room.DiskFree = s.Instances.SpareDisk(c.R.Context())
+	}
+	return c.Reply(http.StatusOK, room)
 }
 
 // listPlatforms serves GET /v1/platforms.

@@ -36,7 +36,7 @@ const responseMemory = 64 << 10
 type Server struct {
 	Buckets *bucket.Store
 	// Unpack returns the directory with a package's files, which exists until release.
-	Unpack func(ctx context.Context, app, digest string, dependencies ...string) (dir string, release func(), err error)
+	Unpack func(ctx context.Context, app, digest string, parts ...string) (dir string, release func(), err error)
 }
 
 // file is an open file with its metadata.
@@ -202,7 +202,7 @@ func (s *Server) openPackaged(ctx context.Context, app string, code *clusterpb.A
 	if err != nil || !info.Mode().IsRegular() {
 		return nil, errors.Join(cmp.Or(err, fs.ErrNotExist), f.Close())
 	}
-	tag := sha256.Sum256([]byte(path.Join(code.GetDigest(), code.GetDependencies().GetDigest(), folder, name)))
+	tag := sha256.Sum256([]byte(path.Join(code.GetDigest(), path.Join(state.PartDigests(code)...), folder, name)))
 	return &file{ReadSeekCloser: f, size: info.Size(), etag: hex.EncodeToString(tag[:16])}, nil
 }
 

@@ -22,6 +22,8 @@ type Artifact struct {
 	Image *Image `json:"image,omitempty"`
 	// Dependencies is a second zip, which nodes unpack together with the code. Upload both with their digests.
 	Dependencies *Blob `json:"dependencies,omitempty"`
+	// Parts replaces Dependencies if there are several such zips, up to 127. No file may be in two of them.
+	Parts []Blob `json:"parts,omitempty"`
 }
 
 // Image is a container image for one platform.
@@ -41,6 +43,29 @@ type Blob struct {
 // Digests is a list of blobs.
 type Digests struct {
 	Digests []string `json:"digests"`
+}
+
+// CodeSizes describes code before its upload.
+type CodeSizes struct {
+	Archives []CodeSize `json:"archives"`
+}
+
+// CodeSize has the sizes of one archive, in bytes.
+type CodeSize struct {
+	Digest string `json:"digest"`
+	Size   uint64 `json:"size"`
+	// Unpacked includes 4 KiB for each file and directory.
+	Unpacked uint64 `json:"unpacked"`
+}
+
+// CodeRoom says whether code fits. It counts only what the app does not have yet, in bytes.
+type CodeRoom struct {
+	QuotaNeeded uint64 `json:"quota_needed"`
+	QuotaFree   uint64 `json:"quota_free"`
+	// DiskNeeded is the spare disk space that a node needs to store and unpack the code.
+	DiskNeeded uint64 `json:"disk_needed"`
+	// DiskFree is the most that any node has. It is absent if a node did not answer, or if little is needed.
+	DiskFree *uint64 `json:"disk_free,omitempty"`
 }
 
 // AWSSDK is the archive of AWS's SDKs that nodes provide to all functions.
