@@ -514,6 +514,27 @@ paths:
       summary: Answers a callback (experimental)
       tags: [executions]
       x-experimental: true
+  /v1/apps/{app}/code-room:
+    post:
+      description: It reserves nothing.
+      operationId: codeRoom
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/CodeSizes'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/CodeRoom'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Says whether up to 2,048 archives would fit the app's quota and a node's disk (experimental)
+      tags: [functions]
+      x-experimental: true
   /v1/apps/{app}/connections:
     get:
       operationId: connections
@@ -2421,7 +2442,7 @@ paths:
       x-experimental: true
   /v1/code:
     post:
-      description: A token for a prefix of apps must name the app. Each blob of an image, or of code with dependencies, needs app and digest. It may then have 4 GiB, and waits an hour for its deploy.
+      description: A token for a prefix of apps must name the app. Each blob of an image, or of code with parts, needs app and digest, and then waits an hour for its deploy. A blob may have 4 GiB.
       operationId: upload
       parameters:
         - {$ref: '#/components/parameters/app'}
@@ -3953,6 +3974,10 @@ components:
           description: '`interpreter` limits the code to the nodes whose own interpreter has this version, such as python3.11.'
           type: string
         os: {description: '`os` and `arch` are Go''s names; empty means any.', type: string}
+        parts:
+          description: '`parts` replaces `dependencies` if there are several such zips, up to 127. No file may be in two of them.'
+          items: {$ref: '#/components/schemas/Blob'}
+          type: array
         size: {minimum: 0, type: integer}
       required: [digest, size]
       type: object
@@ -4211,6 +4236,34 @@ components:
     Code:
       description: Code is the stable name of an error. Clients switch on it, never on the text.
       type: string
+    CodeRoom:
+      description: CodeRoom says whether code fits. It counts only what the app does not have yet, in bytes.
+      properties:
+        disk_free:
+          description: '`disk_free` is the most that any node has. It is absent if a node did not answer, or if little is needed.'
+          minimum: 0
+          type: integer
+        disk_needed:
+          description: '`disk_needed` is the spare disk space that a node needs to store and unpack the code.'
+          minimum: 0
+          type: integer
+        quota_free: {minimum: 0, type: integer}
+        quota_needed: {minimum: 0, type: integer}
+      required: [quota_needed, quota_free, disk_needed]
+      type: object
+    CodeSize:
+      description: CodeSize has the sizes of one archive, in bytes.
+      properties:
+        digest: {type: string}
+        size: {minimum: 0, type: integer}
+        unpacked: {description: '`unpacked` includes 4 KiB for each file and directory.', minimum: 0, type: integer}
+      required: [digest, size, unpacked]
+      type: object
+    CodeSizes:
+      description: CodeSizes describes code before its upload.
+      properties: {archives: {items: {$ref: '#/components/schemas/CodeSize'}, type: array}}
+      required: [archives]
+      type: object
     Connection:
       description: Connection is a server outside the cluster, as the answering node has last seen it.
       properties:
