@@ -63,7 +63,7 @@ func (c *cluster) newestCode(function string) wire.Artifact {
 
 func TestEditBesideWeightsUploadsAndChargesOnlyTheCode(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1)
+	c := newClusterWith(t, 1, func(int) []string { return []string{"--runtimes", "exec"} })
 	o := operator{t, c.nodes[0].dir}
 	const script = "#!/bin/sh\necho %d $(cat model/*.bin | wc -c) $(sha256sum <model/a.bin)"
 	dir := folder(t, "run", fmt.Sprintf(script, 1), "covey.yaml", "runtime: exec\ntimeout: 5m\n")
@@ -76,7 +76,7 @@ func TestEditBesideWeightsUploadsAndChargesOnlyTheCode(t *testing.T) {
 	}
 
 	// The quota has room for the weights once, packed and unpacked.
-	o.do("app create default")
+	o.do("deploy f %s --runtime exec", folder(t, "run", "#!/bin/sh"))
 	o.do("app limits default --max-storage %dMiB", 3*size>>20)
 	said := o.mapSays(false, "--max-storage", "deploy f %s --yes", dir)
 	if !strings.Contains(said, "model/a.bin") || strings.Contains(said, "uploading") {
@@ -146,7 +146,7 @@ func TestIntegrationPackageBeyondTheDiskIsRefusedBeforeItsUpload(t *testing.T) {
 	n := newNode(t, "node-1")
 	n.mountDisk("512m")
 	n.start("--init")
-	dir := folder(t, "run", "#!/bin/sh", "covey.yaml", "runtime: exec", "zeros", "")
+	dir := folder(t, "run", "#!/bin/sh", "covey.yaml", "runtime: exec\ncommand: ./run", "zeros", "")
 	check(t, os.Truncate(dir+"/zeros", 200<<20))
 	said := operator{t, n.dir}.mapSays(false, "of disk on a node", "deploy f %s --yes", dir)
 	if !strings.Contains(said, "zeros 200") || strings.Contains(said, "uploading") {
