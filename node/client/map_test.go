@@ -550,7 +550,7 @@ func TestInterruptThatEndsTheInputsIsNoSuccess(t *testing.T) {
 	}
 }
 
-func TestFirstAttemptIsWordedLikeTheFailure(t *testing.T) {
+func TestMapReportsAFailedAttemptAtOnce(t *testing.T) {
 	t.Parallel()
 	q := newFakeQueue()
 	var attempt error
@@ -569,7 +569,7 @@ func TestFirstAttemptIsWordedLikeTheFailure(t *testing.T) {
 		},
 	}
 	_, _, err := mapTexts(t.Context(), mapper(t, 0, q), opts, "wait")
-	if err != nil || fmt.Sprint(attempt) != "function error: Oops: no luck" {
+	if err != nil || fmt.Sprint(attempt) != "function: Oops: no luck" {
 		t.Errorf("got %q, %v", attempt, err)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -229,9 +228,6 @@ func (r *mapRun) warnOfAttempt(c *mapCall, status *wire.Invocation) {
 	attempt := c.items[0].MapResult
 	attempt.Call = status
 	attempt.Err = errors.New(status.Reason)
-	if raised, ok := strings.CutPrefix(status.Reason, "function: "); ok { // only a finished call has the error's fields
-		attempt.Err = fmt.Errorf("%w: %s", ErrFunction, raised)
-	}
 	r.Failure(attempt, false)
 }
 
