@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/executor/scale"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -326,7 +327,7 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 		}
 		return timeout
 	case failed:
-		fnErr.Message += sdkAdvice(fnErr.Message)
+		fnErr.Message += sdkAdvice(fnErr.Message) + in.explainKill()
 		in.log.Failure(s.call.RequestID, fnErr)
 		if s.call.RunToEnd && ctx.Err() != nil && fnErr.Canceled() { // the metrics count it as cancelled
 			p.release(s, time.Now(), 0)
@@ -378,6 +379,26 @@ func (s *slot) workerExited(worker *plugins.WorkerExitError) error {
 	in.log.CallError(s.call.RequestID, exit.Error())
 	in.p.release(s, time.Now(), 0)
 	return &plugins.ExitError{Cause: exit}
+}
+
+// explainKill returns what to add to a handler's error if the kernel has killed one of the instance's processes
+// for memory, or "". It then replaces the instance, so that the kill explains no later error.
+func (in *instance) explainKill() string {
+	state := in.process.State()
+	if !state.OOM {
+		return ""
+	}
+	files := in.process.FileMemory()
+	in.p.crashed(state)
+	in.stop(stop{when: afterCalls, reason: "one of its processes ran out of memory"})
+	if state.Pressure {
+		return "; one of the instance's processes was killed because the node ran out of memory, so retry the call"
+	}
+	text := fmt.Sprintf("; one of the instance's processes ran out of memory, at the limit of %v", setting.Bytes(in.spec.Memory))
+	if files < in.spec.Memory/10 {
+		return text + "; raise --memory"
+	}
+	return text + fmt.Sprintf(", of which files in /tmp take %d MiB; raise --memory, or set scratch to keep them on disk", files>>20)
 }
 
 // timeOut ends a call that ran out of time. If the instance has no other calls, its

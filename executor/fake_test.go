@@ -70,9 +70,10 @@ type fakeInstance struct {
 	calls   int           // guarded by mu
 	killed  bool
 
-	changed   time.Time     // guarded by mu; cpu is complete up to then
-	loop      bool          // guarded by mu; it computes on one thread
-	computing bool          // guarded by mu
+	changed   time.Time // guarded by mu; cpu is complete up to then
+	loop      bool      // guarded by mu; it computes on one thread
+	computing bool      // guarded by mu
+	threaded  bool
 	blocked   bool          // guarded by mu; it answers no pings
 	lag       time.Duration // guarded by mu; for how long a web server has left its calls unread
 	weight    int           // guarded by mu
@@ -226,6 +227,13 @@ func (p fakeProcess) Runnable() (n int) {
 	})
 	return n
 }
+
+func (p fakeProcess) Threaded(string) (threaded bool) {
+	p.set(func() { threaded = p.threaded })
+	return threaded
+}
+
+func (fakeProcess) FileMemory() int64 { return 0 }
 
 func (p fakeProcess) RecentMemory() int64 { return p.Usage().Peak }
 

@@ -49,6 +49,8 @@ type process interface {
 	Waited() (total, longest time.Duration)
 	Waiting() bool
 	Runnable() int
+	Threaded(program string) bool
+	FileMemory() int64
 	RecentMemory() int64
 	Expect(memory int64)
 	DivideWeight(n int)
@@ -398,6 +400,7 @@ func (in *instance) watch() {
 	checks := time.Tick(in.health.interval)
 	next := time.NewTimer(minSampleInterval)
 	defer next.Stop()
+	in.lookForThreads()
 	waited, _ := in.process.Waited()
 	s := &sampler{interval: minSampleInterval, at: in.readyAt, previous: in.atReady, waited: waited, told: in.charged.Load()}
 	files := newFileWatch(in)

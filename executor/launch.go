@@ -374,6 +374,7 @@ func functionEnvironment(in *instance, defaults map[string]string, img *image.Im
 		ours[container.Variable] = string(config)
 	}
 	maps.Copy(defaults, in.attached.Env)
+	sizeThreadPools(spec, defaults, own)
 	if spec.traits().Code == runtimeinfo.Binary {
 		// Make the garbage collector work harder before the process is OOM-killed.
 		defaults["GOMEMLIMIT"] = strconv.FormatInt(spec.Memory/10*9, 10)

@@ -26,6 +26,8 @@ type pool struct {
 	serial atomic.Bool
 	// python is set once a start has found a Python handler.
 	python atomic.Bool
+	// threaded is set once an import has left threads.
+	threaded atomic.Bool
 	// kernelMetered is set if its instances do not report the CPU time of each call.
 	kernelMetered atomic.Bool
 	// holders counts the instances that hold memory or are trying to reserve it.

@@ -11,10 +11,19 @@ import (
 // twice as long, and a handler without imports starts in a tenth of it.
 const slowImport = 200 * time.Millisecond
 
+// lookForThreads notes whether a slow import has left threads, which its forks would lack.
+func (in *instance) lookForThreads() {
+	if in.spec.Preloadable && in.readyAt.Sub(in.began) >= slowImport && in.process.Threaded("python") {
+		in.p.threaded.Store(true)
+	}
+}
+
 // preloadHelpsLocked reports whether the pool is starting instances that each compute the same slow import.
 func (p *pool) preloadHelpsLocked() bool {
-	possible := p.spec.Load().Preloadable && p.python.Load() && p.concurrency() == 1
-	return possible && p.core.Cost().Start >= slowImport && p.core.Counts().Starting > 0 && p.warmth.startComputes
+	forkable := p.spec.Load().Preloadable && p.python.Load() && !p.threaded.Load()
+	slow := p.core.Cost().Start >= slowImport && p.warmth.startComputes
+	repeated := p.concurrency() == 1 && p.core.Counts().Starting > 0
+	return forkable && slow && repeated
 }
 
 func preloadAdvice(function string, start time.Duration) error {

@@ -10,13 +10,14 @@ import (
 
 func TestStatusSuggestsPreloadForASlowPythonImport(t *testing.T) {
 	for _, c := range []struct {
-		name                   string
-		start                  time.Duration
-		python, computes, want bool
+		name                             string
+		start                            time.Duration
+		python, computes, threaded, want bool
 	}{
 		{name: "slow import", start: time.Second, python: true, computes: true, want: true},
 		{name: "quick import", start: 50 * time.Millisecond, python: true, computes: true},
 		{name: "start that waits", start: time.Second, python: true},
+		{name: "import that starts threads", start: time.Second, python: true, computes: true, threaded: true},
 		{name: "other language", start: time.Second, computes: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -24,7 +25,7 @@ func TestStatusSuggestsPreloadForASlowPythonImport(t *testing.T) {
 				onFourCPUs(100*time.Millisecond, false)(cfg, l)
 				l.initTime = c.start
 				l.onLaunch = func(_ context.Context, _ int, f *fakeInstance) error {
-					f.set(func() { f.computing = c.computes })
+					f.set(func() { f.computing, f.threaded = c.computes, c.threaded })
 					return nil
 				}
 			}, func(t *testing.T, r *rig) {

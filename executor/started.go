@@ -19,7 +19,7 @@ const (
 )
 
 // modelHost matches the servers from which libraries download a model that is loaded by name.
-var modelHost = regexp.MustCompile(`\b(huggingface\.co|hf\.co|download\.pytorch\.org|openaipublic\.azureedge\.net)\b`)
+var modelHost = regexp.MustCompile(`\b(huggingface\.co|hf\.co|openaipublic\.azureedge\.net)\b`)
 
 // Started is what the start of an instance has shown.
 type Started struct {

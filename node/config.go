@@ -22,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/logs"
 	"github.com/covey-dev/covey/executor/runtimes"
+	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/internal/errdefs"
@@ -148,6 +149,8 @@ type Config struct {
 	// AllowOutbound lists the private networks, such as 10.0.0.0/8, that destinations may
 	// reach. Any caller with the deploy scope can make the node send requests there.
 	AllowOutbound []string
+	// VisiblePaths are further files and directories of this machine that all functions may read.
+	VisiblePaths []string
 	// EgressProxy is the URL of an HTTP proxy through which functions and
 	// destinations reach public addresses.
 	EgressProxy string
@@ -282,6 +285,11 @@ func (c *Config) Validate() error {
 	errs.Check(c.BlobCache > 0, "blob-cache: must be positive")
 	errs.Check(c.DrainTimeout >= 0, "drain-timeout: must not be negative")
 	errs.Check(c.Memory >= 0, "node-memory: must not be negative")
+	for _, path := range c.VisiblePaths {
+		if err := sandbox.CheckVisiblePath(path, c.DataDir, c.TLSKey); err != nil {
+			errs = append(errs, fmt.Errorf("visible-path: %w", err))
+		}
+	}
 	for _, network := range c.AllowOutbound {
 		if _, err := netip.ParsePrefix(network); err != nil {
 			bad("allow-outbound", "%q is not a network such as 10.0.0.0/8", network)

@@ -248,6 +248,7 @@ func (n *Node) openSandbox(context.Context) (err error) {
 	cfg.Overrides = n.services.authority.TrustStores(runtimes.DefaultEnvironment()["SSL_CERT_FILE"])
 	cfg.NormalPriority = n.cfg.NormalPriority
 	cfg.HostNetwork = n.cfg.Debug
+	cfg.VisiblePaths = n.cfg.VisiblePaths
 	sb, err := sandbox.New(cfg)
 	if err != nil {
 		return fmt.Errorf("prepare sandbox: %w", err)

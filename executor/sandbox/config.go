@@ -37,6 +37,10 @@ type Config struct {
 	// ignored without a mount namespace.
 	Links [][2]string
 
+	// VisiblePaths are further files and directories of the host that instances see, read-only and at the
+	// same place. Images do not. See [CheckVisiblePath].
+	VisiblePaths []string
+
 	// Overrides replaces the content of visible host files, by path without symlinks. It
 	// applies only to instances that have their own network. They see each file's directory as
 	// it was when the sandbox was created.
@@ -71,6 +75,11 @@ func (c Config) Validate() error {
 	errs.Check(c.UIDBase >= 1000, "UIDBase %d is below 1000, the range reserved for system users", c.UIDBase)
 	if c.UIDCount == 0 || uint64(c.UIDBase)+uint64(c.UIDCount) >= 1<<32-1 {
 		errs = append(errs, fmt.Errorf("UIDCount %d does not form a valid range of user ids", c.UIDCount))
+	}
+	for _, path := range c.VisiblePaths {
+		if err := CheckVisiblePath(path, c.DataDir, c.RunDir); err != nil {
+			errs = append(errs, fmt.Errorf("VisiblePaths: %w", err))
+		}
 	}
 	return errs.Err()
 }

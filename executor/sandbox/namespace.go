@@ -31,35 +31,9 @@ type rootLayout struct {
 	overrides [][2]string // directories that appear at another path: source, path
 }
 
-// visibleDirs returns the host directories that instances see, if they exist.
-func visibleDirs() []string {
-	var settings []string // without them, Java has no TLS and PHP has no extensions
-	for _, pattern := range []string{"/etc/java*", "/etc/php/*/cli", "/etc/php/*/mods-available", "/etc/php.d"} {
-		found, _ := filepath.Glob(pattern)
-		settings = append(settings, found...)
-	}
-	return slices.Concat(settings, systemDirs, trustDirs, []string{"/nix/store", "/etc/alternatives", "/var/lib/gems"})
-}
-
-var (
-	// systemDirs hold the programs and libraries of a machine, or of a Spec.Base.
-	systemDirs = []string{"/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32"}
-	// trustDirs hold a machine's certificate authorities.
-	trustDirs = []string{"/etc/ssl", "/etc/pki", "/etc/ca-certificates", "/etc/crypto-policies", "/var/lib/ca-certificates"}
-)
-
-// Other host paths visible to instances, if they exist.
-var (
-	visibleFiles = []string{
-		"/etc/os-release", "/etc/timezone",
-		"/etc/ld.so.cache", "/etc/localtime", "/etc/services", "/etc/protocols", "/etc/mime.types",
-	}
-	visibleNodes = []string{"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"}
-)
-
 // hostLayout inspects the host and returns the root layout for all instances. It
 // includes an empty runDir in which to mount the private directory.
-func hostLayout(runDir, dataDir string, links [][2]string) rootLayout {
+func hostLayout(runDir string, cfg Config) rootLayout {
 	l := rootLayout{proc: hostProcMasks()}
 	l.mkdir("/proc", "/sys", "/tmp", identityDir, sharedMemory, TaskDir, CacheDir, OptDir, RuntimeDir, SecretsDir, BaseDir, stagingDir, inputMount)
 	if !inTmp(runDir) {
@@ -88,6 +62,16 @@ func hostLayout(runDir, dataDir string, links [][2]string) rootLayout {
 			l.files = append(l.files, file)
 		}
 	}
+	for _, path := range cfg.VisiblePaths {
+		if l.visible(path) || l.linked(path) {
+			continue
+		}
+		l.mkdir(filepath.Dir(path))
+		if info, err := os.Stat(path); err == nil && info.IsDir() {
+			l.mkdir(path)
+		}
+		l.binds = append(l.binds, path)
+	}
 	for _, node := range visibleNodes {
 		if _, err := os.Stat(node); err == nil {
 			l.nodes = append(l.nodes, node)
@@ -97,7 +81,7 @@ func hostLayout(runDir, dataDir string, links [][2]string) rootLayout {
 		l.links = append(l.links, [2]string{identityDir + "/" + name, "/etc/" + name})
 	}
 	phpSessions := [2]string{"/tmp", "/var/lib/php/sessions"} // Debian's PHP has this path built in
-	for _, link := range append(slices.Clip(links), phpSessions) {
+	for _, link := range append(slices.Clip(cfg.Links), phpSessions) {
 		l.mkdir(filepath.Dir(link[1]))
 		l.links = append(l.links, link)
 	}
@@ -105,7 +89,7 @@ func hostLayout(runDir, dataDir string, links [][2]string) rootLayout {
 		[2]string{"/proc/self/fd", "/dev/fd"}, [2]string{"/proc/self/fd/0", "/dev/stdin"},
 		[2]string{"/proc/self/fd/1", "/dev/stdout"}, [2]string{"/proc/self/fd/2", "/dev/stderr"},
 		[2]string{"/proc/self/fd/2", "/dev/console"}, [2]string{"/proc/self/mounts", "/etc/mtab"})
-	if !slices.Contains(l.dirs, "/var/tmp") && !strings.HasPrefix(dataDir, "/var/tmp/") { // or it must hold mount points
+	if !slices.Contains(l.dirs, "/var/tmp") && !strings.HasPrefix(cfg.DataDir, "/var/tmp/") { // or it must hold mount points
 		l.links = append(l.links, [2]string{"/tmp", "/var/tmp"})
 	}
 	return l
@@ -326,6 +310,11 @@ func (l *rootLayout) visible(path string) bool {
 	return slices.Contains(l.files, path)
 }
 
+// linked reports whether the layout has a symlink at or above path, such as /lib.
+func (l *rootLayout) linked(path string) bool {
+	return slices.ContainsFunc(l.links, func(link [2]string) bool { return within(path, link[1]) })
+}
+
 // makeTarget creates a mount point under root directly, without a script.
 func makeTarget(root, path string, dir bool) error {
 	target := filepath.Join(root, path)
@@ -340,4 +329,13 @@ func makeTarget(root, path string, dir bool) error {
 		return err
 	}
 	return f.Close()
+}
+
+// Unseen returns the settings of packages that were installed after the sandbox was created. Instances see
+// those packages' programs, but not these directories.
+func (s *Sandbox) Unseen() []string {
+	if !s.mode.namespaces {
+		return nil
+	}
+	return slices.DeleteFunc(installedSettings(), func(dir string) bool { return s.layout.visible(dir) || !isDir(dir) })
 }

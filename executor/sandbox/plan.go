@@ -347,6 +347,7 @@ func (p *plan) landlockRules() landlockRules {
 	r := landlockRules{abi: landlockABI(), write: []string{p.dir}}
 	r.read = append(r.read, visibleDirs()...)
 	r.read = append(r.read, visibleFiles...)
+	r.read = append(r.read, p.layout.binds...)
 	for _, name := range identityFiles {
 		r.read = append(r.read, "/etc/"+name)
 	}

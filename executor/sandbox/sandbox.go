@@ -200,7 +200,7 @@ func (s *Sandbox) tryMode(m mode, shim []byte) error {
 	if err := s.makeInputRoot(); err != nil {
 		return err
 	}
-	s.layout = hostLayout(s.runDir, s.cfg.DataDir, s.cfg.Links)
+	s.layout = hostLayout(s.runDir, s.cfg)
 	if m.ownNetwork() {
 		if err := s.layout.override(s.runDir, s.cfg.Overrides); err != nil {
 			return err

@@ -175,7 +175,7 @@ func TestLocalScriptRunsInTheCaller(t *testing.T) {
 func TestPrivilegesAreDroppedInOrder(t *testing.T) {
 	t.Parallel()
 	for _, m := range []mode{modesFor(0)[0], modesFor(nobody)[0], {name: "root without namespaces", uids: true, seccomp: true}} {
-		layout := hostLayout("/run/covey", "/var/lib/covey", nil)
+		layout := hostLayout("/run/covey", Config{DataDir: "/var/lib/covey"})
 		p := &plan{
 			mode: m, spec: &Spec{Instance: "x", Path: "/bin/true", NoFile: 10, Pids: 10}, dir: os.TempDir(), uid: 700000,
 			root: "/run/covey/.root", layout: &layout, filter: filterProgram(),
@@ -253,7 +253,7 @@ func TestLocalScriptKeepsItsDataWhileItRuns(t *testing.T) {
 func TestVarTmpIsALinkUnlessItHasTheDataDirectory(t *testing.T) {
 	t.Parallel()
 	for dataDir, want := range map[string]bool{"/var/lib/covey": true, "/var/tmp/covey": false} {
-		if got := slices.Contains(hostLayout("/dev/shm/covey", dataDir, nil).links, [2]string{"/tmp", "/var/tmp"}); got != want {
+		if got := slices.Contains(hostLayout("/dev/shm/covey", Config{DataDir: dataDir}).links, [2]string{"/tmp", "/var/tmp"}); got != want {
 			t.Errorf("with %s, it is a link: %v", dataDir, got)
 		}
 	}

@@ -98,6 +98,9 @@ func (*Process) Limit(int64) error { return ErrUnsupported }
 // CheckExecutable returns ErrUnsupported.
 func CheckExecutable(string) error { return ErrUnsupported }
 
+// Unseen returns nil.
+func (*Sandbox) Unseen() []string { return nil }
+
 // NetworkProblem returns "".
 func (*Sandbox) NetworkProblem() string { return "" }
 
@@ -136,6 +139,12 @@ func (*Process) GiveSecrets([]Mount, int, int) error { return ErrUnsupported }
 
 // Open returns ErrUnsupported.
 func (*Process) Open(string) (*os.File, error) { return nil, ErrUnsupported }
+
+// Threaded returns false.
+func (*Process) Threaded(string) bool { return false }
+
+// FileMemory returns 0.
+func (*Process) FileMemory() int64 { return 0 }
 
 // Runnable returns 0.
 func (*Process) Runnable() int { return 0 }

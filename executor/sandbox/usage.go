@@ -226,6 +226,32 @@ func (p *Process) Waited() (total, longest time.Duration) {
 	return total, longest
 }
 
+// Threaded reports whether a process of the instance whose name begins with program has several threads.
+func (p *Process) Threaded(program string) bool {
+	return slices.ContainsFunc(p.living(), func(pid int) bool {
+		var name [16]byte
+		if !bytes.HasPrefix(readThread(strconv.Itoa(pid), "comm", name[:]), []byte(program)) {
+			return false
+		}
+		tasks, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid)) // it may have exited
+		return len(tasks) > 1
+	})
+}
+
+// FileMemory returns the bytes of the instance's memory that are files, such as those in /tmp, or 0 if that is unknown.
+func (p *Process) FileMemory() int64 {
+	c := p.jail.cgroup
+	if c == nil {
+		return 0
+	}
+	dir, key := c.dirs[""], "shmem"
+	if c.version == 1 {
+		dir, key = c.dirs["memory"], "total_shmem"
+	}
+	n, _ := readKey(filepath.Join(dir, "memory.stat"), key)
+	return n
+}
+
 // threads returns the ids of the instance's threads.
 func (p *Process) threads() (tids []string) {
 	if c := p.jail.cgroup; c != nil {

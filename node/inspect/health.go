@@ -84,7 +84,8 @@ func (in *Inspector) nodeFacts(ctx context.Context) nodeFacts {
 		readiness: in.readiness(), leadsWithoutKeys: c.IsLeader() && !c.Authority().CanSign(),
 		diskFree: c.Group().DiskFree(), slowDisk: c.Group().SlowDisk() || events.SlowDisk(),
 		clockOffset: c.ClockOffset(), detours: c.Detours(), blobStore: in.cfg.Blobs.Status(), ignoredStore: in.cfg.Blobs.IgnoredFlag(),
-		sandbox: in.cfg.Sandbox.Describe(), networkProblem: in.cfg.Sandbox.NetworkProblem(), instanceWarnings: in.cfg.Executor.Warnings(),
+		sandbox: in.cfg.Sandbox.Describe(), networkProblem: in.cfg.Sandbox.NetworkProblem(), unseen: in.cfg.Sandbox.Unseen(),
+		instanceWarnings: in.cfg.Executor.Warnings(),
 	}
 	if events.RoleOf(raftgroup.NodeID(c.ID())) == raftgroup.Standby {
 		f.standbyNeeds = events.Reserved()

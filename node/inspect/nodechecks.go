@@ -48,6 +48,7 @@ type nodeFacts struct {
 	blobStore        *clusterstore.Status
 	sandbox          sandbox.Description
 	networkProblem   string
+	unseen           []string
 	instanceWarnings []error
 	ignoredStore     error
 }
@@ -108,6 +109,9 @@ func checkNode(cfg *Config, f nodeFacts) checks {
 	if flags := ignoredFlags(cfg, f.self); flags != "" {
 		c.add("settings", wire.Warning, "it ignores"+flags+", because only an admin can change that after the join",
 			"run `covey node update "+f.self.Name+flags+"`, or correct the node's configuration")
+	}
+	if len(f.unseen) > 0 {
+		c.add("sandbox", wire.Warning, "its functions lack the settings of packages that were installed after its start: "+strings.Join(f.unseen, ", "), "restart the node")
 	}
 	if f.networkProblem != "" {
 		severity := wire.Critical

@@ -10,7 +10,7 @@ import threading
 
 import covey
 
-from . import descriptors, failure, inherited, loader, workers
+from . import descriptors, failure, inherited, loader, threads, workers
 from .instance import flush
 
 # A worker copies the pages in which it changes a reference count. After calls to DynamoDB, that is
@@ -44,6 +44,7 @@ class _Snapshot:
         self._descriptors.check({*instance.descriptors(), *instance.first.files, *self._loops.descriptors()})
         self._directories = inherited.TemporaryDirectories()
         self._directories.check()
+        threads.check()
         _warn()
         gc.freeze()  # A collection would copy every page that it visits.
         gc.enable()  # The module's threads go on in this process.
@@ -93,9 +94,9 @@ def _run_hooks(hooks, error_type):
 
 def _warn():
     """Name what the import has left behind that workers will lack."""
-    threads = sorted(t.name for t in threading.enumerate() if t is not threading.current_thread())
-    if threads:
-        text = f"preload: these threads do not run in workers: {', '.join(threads)}; start them in register_after_restore"
+    names = sorted(t.name for t in threading.enumerate() if t is not threading.current_thread())
+    if names:
+        text = f"preload: these threads do not run in workers: {', '.join(names)}; start them in register_after_restore"
         covey._log.write_line(30, text)
     servers = descriptors.other_servers()
     if servers:
