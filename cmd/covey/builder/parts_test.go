@@ -142,7 +142,7 @@ func TestIntegrationAdvisedCPUBuildIsInstalled(t *testing.T) {
 	if len(lines) != 3 {
 		t.Fatalf("the advice is %q", a.Advice)
 	}
-	option, _, _ := strings.Cut(lines[1], "https:")
+	option, _, _ := strings.Cut(lines[1], "URL")
 	dir := tree(t, map[string]string{"main.py": "def handler(e, c): pass", "requirements.txt": "models\n" + option + cpu.url + "/simple\n" + lines[2]})
 	code, said := makeFor(t, dir)
 	deployed := unzip(t, code.Artifacts[0])

@@ -171,7 +171,7 @@ func (a *Artifact) describe(code []entry, parts []group) {
 		}
 	}
 	if gpuBytes > 0 && torch != "" {
-		a.Advice = fmt.Sprintf("functions get no GPU, but %s of the packages are for one; for PyTorch's CPU build, add these lines to requirements.txt:\n"+
-			"  --extra-index-url https://download.pytorch.org/whl/cpu\n  torch==%s+cpu", setting.Rounded(gpuBytes), torch)
+		a.Advice = fmt.Sprintf("functions get no GPU, but %s of the packages are for one; for PyTorch's CPU build, add these lines to requirements.txt, "+
+			"with the URL that pytorch.org/get-started gives for Linux and the CPU:\n  --extra-index-url URL\n  torch==%s+cpu", setting.Rounded(gpuBytes), torch)
 	}
 }
