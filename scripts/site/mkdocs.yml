@@ -75,6 +75,7 @@ nav:
           - Scaling: guides/scaling.md
           - Many inputs: guides/map.md
           - Videos: guides/videos.md
+          - Models: guides/models.md
           - Jobs: guides/jobs.md
           - Durable functions: guides/durable-functions.md
           - Importing once: guides/preload.md

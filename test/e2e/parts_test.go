@@ -211,6 +211,7 @@ print(json.dumps(main.handler(None, None)))`)
 	if slices.Max(twenty) > slices.Max(one)*11/10 {
 		t.Error("twenty versions take over a tenth more disk than one")
 	}
+	c.checkWhisper(t)
 }
 
 // diskUsed returns the KiB in each node's directory. A file with several links counts once.
