@@ -144,7 +144,7 @@ func (p *Pool) link(ctx context.Context, dir string, parts, compiled []*image.Di
 			return err
 		}
 	}
-	return archive.CheckLinks(os.DirFS(dir))
+	return archive.CheckLinks(os.DirFS(dir), archive.MaxFiles)
 }
 
 // unzip writes the files of one archive to dir. It reserves the sizes that the archive declares, and no file can exceed its own.

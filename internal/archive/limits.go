@@ -98,13 +98,17 @@ func clean(name string) (string, error) {
 const maxHops = 40
 
 // CheckLinks verifies that no symbolic link leads out of root. Links that are harmless in each
-// of two archives may lead out of a directory that has both.
-func CheckLinks(root fs.FS) error {
+// of two archives may lead out of a directory that has both. It holds all links in memory, so it refuses more than most.
+func CheckLinks(root fs.FS, most int) error {
 	links := map[string]string{}
 	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
-		if err == nil && d.Type() == fs.ModeSymlink {
-			links[name], err = fs.ReadLink(root, name)
+		if err != nil || d.Type() != fs.ModeSymlink {
+			return err
 		}
+		if len(links) == most {
+			return fmt.Errorf("the package has more than %d symbolic links: %w", most, errdefs.ErrTooLarge)
+		}
+		links[name], err = fs.ReadLink(root, name)
 		return err
 	})
 	if err != nil {
