@@ -414,9 +414,13 @@ func (s *slot) timeOut() error {
 	return err
 }
 
-// timeoutError says when another call may be to blame.
+// timeoutError says when the memory limit or another call may be to blame.
 func (s *slot) timeoutError() error {
 	in := s.in
+	if state := in.process.State(); state.OOM && !state.Pressure { // a pool of processes waits forever for a killed one
+		return fmt.Errorf("%w after %v; one of the instance's processes ran out of memory, at the limit of %v; raise --memory",
+			plugins.ErrTimeout, in.spec.Timeout, setting.Bytes(in.spec.Memory))
+	}
 	in.p.mu.Lock()
 	defer in.p.mu.Unlock()
 	suspects := s.suspects

@@ -29,6 +29,20 @@ func hang(_ context.Context, f *fakeInstance, _ *plugins.Call) (*plugins.Result,
 	return nil, plugins.ErrClosed
 }
 
+func TestTimeoutNamesTheMemoryLimitIfAChildWasKilled(t *testing.T) {
+	onFakes(t, func(cfg *Config, l *fakeLauncher) {
+		withHandler(hang)(cfg, l)
+		l.onLaunch = func(_ context.Context, _ int, f *fakeInstance) error {
+			f.set(func() { f.state.OOM = true })
+			return nil
+		}
+	}, func(t *testing.T, r *rig) {
+		if err := r.call(t.Context(), testSpec(), "r"); !errors.Is(err, plugins.ErrTimeout) || !strings.Contains(err.Error(), "raise --memory") {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
 func TestTimeoutKillsInstanceBeforeReturning(t *testing.T) {
 	cases := []struct {
 		name     string
