@@ -35,12 +35,16 @@ func Describe(s *wire.FunctionSpec) []setting.Row {
 		}
 		if artifact.Image == nil {
 			add("code "+machine, fmt.Sprintf("%s (%s)", artifact.Digest, setting.Rounded(artifact.Size)))
-			if len(artifact.Parts) > 0 {
+			parts := artifact.Parts
+			if artifact.Dependencies != nil {
+				parts = []wire.Blob{*artifact.Dependencies}
+			}
+			if len(parts) > 0 {
 				var size uint64
-				for _, part := range artifact.Parts {
+				for _, part := range parts {
 					size += part.Size
 				}
-				add("  parts", fmt.Sprintf("%d more (%s)", len(artifact.Parts), setting.Rounded(size)))
+				add("  parts", fmt.Sprintf("%d more (%s)", len(parts), setting.Rounded(size)))
 			}
 			continue
 		}
