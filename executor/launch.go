@@ -360,6 +360,9 @@ func functionEnvironment(in *instance, defaults map[string]string, img *image.Im
 		"COVEY_VERSION":               strconv.FormatUint(spec.Version, 10),
 		"COVEY_FUNCTION_MEMORY_BYTES": strconv.FormatInt(spec.Memory, 10),
 	}
+	if spec.trial && spec.Preload { // the runtime then refuses what it otherwise warns of
+		ours["COVEY_START_CHECK"] = "1"
+	}
 	if img != nil {
 		defaults = map[string]string{"PATH": container.DefaultPath, "HOSTNAME": sandbox.Hostname}
 		for _, pair := range img.Env {

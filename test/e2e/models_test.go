@@ -132,6 +132,8 @@ func TestIntegrationOneLayerOwnsTheCPUs(t *testing.T) {
 		o.expect(true, c.want, "invoke f%d -d 1", i)
 	}
 	o.expect(false, "native threads", "deploy stray %s --set preload=true", project("lib.stray()"))
+	o.do("deploy stray %s --set preload=true --no-check", project("lib.stray()")) // like a version from before the check
+	o.expect(true, "team of 1", "invoke stray -d 1")
 }
 
 func TestIntegrationEmbeddingsOnONNXRuntimeAreThoseOutside(t *testing.T) {

@@ -11,28 +11,35 @@ import covey
 
 # jemalloc, which PyArrow and Polars bring, does without its thread in a fork.
 _HARMLESS = {"jemalloc_bg_thd"}
-# How long a thread may take to exit once its library has ended it, in seconds.
-_EXIT_TIME = 3
+# How long a thread may take to exit once its library has ended it, in seconds. Only a warning depends on the second.
+_EXIT_TIME, _BRIEF_EXIT_TIME = 3, 0.2
 _OMP_PAUSE_SOFT = 1
 
 
 def check():
-    """End the pools that their libraries can start again, and fail if other native threads remain."""
+    """End the pools that their libraries can start again. If other native threads remain, fail a deploy's start check.
+
+    Other starts only warn, because a version that is live may never wait for those threads.
+    """
+    strict = os.environ.pop("COVEY_START_CHECK", None)
     if not _native():
         return
     _pause_openmp()
     if (child := os.fork()) == 0:  # OpenBLAS ends its pool before a fork
         os._exit(0)
     os.waitpid(child, 0)
-    deadline = time.monotonic() + _EXIT_TIME
+    deadline = time.monotonic() + (_EXIT_TIME if strict else _BRIEF_EXIT_TIME)
     while (names := _native()) and time.monotonic() < deadline:
         time.sleep(0.01)
-    if names:
-        raise covey.Error(
-            "NativeThreads",
-            f"the import has started native threads ({', '.join(sorted(set(names)))}), for which a call under preload could wait forever; "
-            "remove preload, make the library use one thread, or first use it in register_after_restore",
-        )
+    if not names:
+        return
+    problem = (
+        f"the import has started native threads ({', '.join(sorted(set(names)))}), for which a call under preload could wait forever; "
+        "remove preload, make the library use one thread, or first use it in register_after_restore"
+    )
+    if strict:
+        raise covey.Error("NativeThreads", problem)
+    covey._log.write_line(30, f"preload: {problem}")
 
 
 def _native():
