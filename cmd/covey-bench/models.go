@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -158,12 +159,13 @@ func (b *bench) modelOnCovey(ctx context.Context, w modelWork, code string) (run
 	if err := b.runCLI(ctx, "deploy", "task", code, "--yes"); err != nil {
 		return run, err
 	}
-	args := []string{"map", "task", "--data-dir", b.cluster.members[0].dir}
+	args := []string{"map", "task", "-o", "json", "--data-dir", b.cluster.members[0].dir}
 	if w.batch > 0 {
 		args = append(args, "--batch", fmt.Sprint(w.batch))
 	}
+	var said bytes.Buffer
 	mapOver := func(lines []string) error {
-		var said bytes.Buffer
+		said.Reset()
 		cmd := exec.CommandContext(ctx, b.covey, args...)
 		cmd.Stdin = strings.NewReader(strings.Join(lines, "\n"))
 		cmd.Stderr = &said
@@ -173,18 +175,22 @@ func (b *bench) modelOnCovey(ctx context.Context, w modelWork, code string) (run
 		return nil
 	}
 	lines := w.lines()
-	pause(ctx, modelSettling)
 	peak := watchMemory(ctx)
-	err = mapOver(lines[:4*max(w.batch, 1)])
+	err = await(ctx, batchLimit, func() error { // the second node first prepares the code
+		if err := mapOver(lines[:4*max(w.batch, 1)]); err != nil {
+			return err
+		}
+		if strings.Count(said.String(), `"calls":`) < 2 {
+			return errors.New("only one node has run calls")
+		}
+		return nil
+	})
 	began := time.Now()
 	if err == nil {
 		err = mapOver(lines)
 	}
 	return modelRun{time.Since(began).Seconds(), peak()}, err
 }
-
-// modelSettling lets the second node prepare the code.
-const modelSettling = 10 * time.Second
 
 func modelOnRay(ctx context.Context, w modelWork, code string) (modelRun, error) {
 	cmd := exec.CommandContext(ctx, "taskset", "-c", "0,1", "/usr/bin/python3", "-B", "-c", modelDriver, fmt.Sprint(w.batch))
