@@ -163,7 +163,7 @@ func downloadAdvice(evidence string) []string {
 		return nil
 	}
 	return []string{"its start seems to download a model (" + evidence + "), so each instance would fetch and hold its own copy; " +
-		"run `hf download NAME --local-dir model` in the function's folder, and load the model by that path; see docs/guides/models.md"}
+		"run `hf download NAME --local-dir model` in the function's folder, and load the model by that path; if you have done so, set HF_HUB_OFFLINE=1; see docs/guides/models.md"}
 }
 
 // findingsOf returns those of the latest check of the version with a nonce.
