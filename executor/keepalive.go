@@ -244,7 +244,8 @@ func (p *pool) idlePriority(extra bool) (float64, bool) {
 		return 0, false
 	}
 	idleFor := time.Since(in.lastUsed)
-	if inUse := in.Calls() > 0 && idleFor < inUseFor; inUse && extra && p.core.Counts().Ready == 1 {
+	inUse := in.Calls() > 0 && idleFor < inUseFor
+	if inUse && extra && p.core.Counts().Ready == 1 {
 		return 0, false
 	}
 	if in.keptLocked(time.Now()) {

@@ -154,7 +154,8 @@ type stored struct {
 // readResponse reads a call's response into a. The response of a call that has succeeded may have any size if it
 // is stored as a result. An error means that the call has not delivered all of it.
 func (b *batch) readResponse(resp *plugins.Result, a *response, ok bool, to *eventspb.ObjectName) error {
-	storable := ok && b.rule.ResultRetention > 0 && !b.rule.Partial && b.d.cfg.Objects != nil
+	isResult := b.rule.ResultRetention > 0 && !b.rule.Partial
+	storable := ok && isResult && b.d.cfg.Objects != nil
 	if !storable || resp.Stream == nil && to == nil {
 		body, err := resp.ReadAll(b.d.cfg.MaxBody)
 		if err == nil && b.needsResponse() {

@@ -201,7 +201,8 @@ func (r *mapRun) discard(c *mapCall) {
 // release starts to delete outcomes from the cluster. It waits for more of them while the run has other work.
 func (r *mapRun) release(ctx context.Context) {
 	last := r.inputs == nil && r.reported == r.read
-	due := r.releaseDue || last || len(r.fresh) > 0 && r.unfinished() == 0
+	blocked := len(r.fresh) > 0 && r.unfinished() == 0
+	due := r.releaseDue || last || blocked
 	if r.releasing || len(r.releases) == 0 || !due {
 		return
 	}

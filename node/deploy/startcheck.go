@@ -140,7 +140,8 @@ func (s *Instances) search(ctx context.Context, view *state.View, ver *state.Ver
 		req := newStartRequest(ver)
 		again := i == len(able)
 		explained := len(result.proposal) > 0 // another node would prepare the code, only to fail in the same way
-		if result.broken() && (again || explained || time.Since(begun) > checkSearchTime) {
+		enough := again || explained || time.Since(begun) > checkSearchTime
+		if result.broken() && enough {
 			break
 		}
 		if again {

@@ -498,7 +498,8 @@ func (p *Path) local(ctx context.Context, t *target, call *plugins.Call) (*plugi
 		resp.LogTail = p.cfg.Logs(t.version.Key.FunctionKey(), call.RequestID)
 	}
 	// The lines travel with the outcome, because this node may be gone before anyone asks for them.
-	if call.Queue != "" && !call.Replay && p.cfg.LastLines != nil && ranAndFailed(resp, err) {
+	plainEvent := call.Queue != "" && !call.Replay
+	if plainEvent && p.cfg.LastLines != nil && ranAndFailed(resp, err) {
 		if resp == nil {
 			resp = new(plugins.Result)
 		}

@@ -200,7 +200,8 @@ func (t *target) collect(ctx context.Context, deps []dependencies, p wire.Platfo
 		}
 		own = slices.DeleteFunc(own, func(e entry) bool { // stale copies
 			rest, ok := strings.CutPrefix(e.Name, d.into)
-			return ok && d.into != "" && e.zipped == nil && packages[packageOf(rest)]
+			vendored := ok && d.into != ""
+			return vendored && e.zipped == nil && packages[packageOf(rest)]
 		})
 	}
 	installed = append(installed, t.layerEntries(own, installed)...)

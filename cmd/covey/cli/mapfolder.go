@@ -55,7 +55,8 @@ func (f *mapFolder) locate(name string) string { return filepath.Join(f.dir, nam
 
 // isResultName reports whether a name, which may be an object's key, is that of one file below the folder.
 func isResultName(name string) bool {
-	return filepath.IsLocal(name) && filepath.Clean(name) == name && name != "." && !strings.HasPrefix(name, journalFile)
+	below := filepath.IsLocal(name) && filepath.Clean(name) == name && name != "."
+	return below && !strings.HasPrefix(name, journalFile)
 }
 
 func (f *mapFolder) prepare(name string, in *client.MapInput) {

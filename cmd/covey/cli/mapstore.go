@@ -125,7 +125,8 @@ func (m *mapStore) checkEarlier(hasResults bool) error {
 		return nil
 	}
 	if !hasResults { // at most it has failures, which matter only to the same run
-		same := m.earlier != nil && m.earlier.Run == origin.Run && m.earlier.Function == origin.Function && m.earlier.Inputs == origin.Inputs
+		sameName := m.earlier != nil && m.earlier.Run == origin.Run
+		same := sameName && m.earlier.Function == origin.Function && m.earlier.Inputs == origin.Inputs
 		if !same && m.journal != nil {
 			m.journal.forget()
 			m.earlier = nil
