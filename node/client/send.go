@@ -166,14 +166,20 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 	// written is set once the last byte has been written. Before that, the node lacks
 	// the full body and cannot have started the function.
 	var written atomic.Bool
+	var withheld *withheldBody // nil unless the body waits for 100 Continue
 	trace := &httptrace.ClientTrace{WroteRequest: func(info httptrace.WroteRequestInfo) {
-		if info.Err == nil {
+		if info.Err == nil && (withheld == nil || withheld.read.Load()) {
 			written.Store(true)
 		}
 	}}
 	hreq, err := c.build(httptrace.WithClientTrace(ctx, trace), ep, req, repeated)
 	if err != nil {
 		return err
+	}
+	if hreq.Header.Get("Expect") != "" {
+		withheld = &withheldBody{ReadCloser: hreq.Body}
+		hreq.Body = withheld
+		hreq.GetBody = nil // its copy would go unnoticed
 	}
 	resp, err := ep.http.Do(hreq)
 	if err != nil {
@@ -217,6 +223,18 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 		return &sendError{started: true, err: fmt.Errorf("read response from %s: %w", ep.prefix, err)}
 	}
 	return nil
+}
+
+// withheldBody notes whether it has been read. net/http reports a request as written
+// also if it has skipped the body, because the connection closed before 100 Continue.
+type withheldBody struct {
+	io.ReadCloser
+	read atomic.Bool
+}
+
+func (b *withheldBody) Read(p []byte) (int, error) {
+	b.read.Store(true)
+	return b.ReadCloser.Read(p)
 }
 
 // build creates the HTTP request for one attempt. Only build sets the token, and
