@@ -44,7 +44,7 @@ import (
 const openToMembers = `ControlService/Propose ControlService/ReadIndex ControlService/Follow ControlService/Sign ControlService/Check ControlService/Hello
 	Events/Commit Events/Lease Events/Renew Events/Read Events/Get Events/EndTurn Events/Range Events/Inspect Events/Browse Events/Cancel Events/Blobs
 	Events/Referrers Copies/Copy Blobs/Put Blobs/Get Blobs/Has Blobs/List Census Verify Applied Progress Sighting GossipKey CA
-	Status Diagnose Traffic Usage History Explain Access Outliers Logs Requests Consumers Stopping TakeOver Backfills WebSocket PassOn
+	Status Diagnose Traffic Usage History Explain Access Outliers Logs Requests Consumers Stopping TakeOver Backfills WebSocket PassOn Preparations
 	Open Export FunctionRoot SignServer DayKey MatchV2`
 
 // thief makes calls to a voter with the credentials of a standby.

@@ -149,7 +149,10 @@ func TestFunctionSeesNothingOfTheNodeOrOfOthers(t *testing.T) {
 	if !slices.Contains(got.Reached, open) || !slices.Contains(got.Found, ownLedger) {
 		t.Fatalf("the spy does not find what is there: %+v", got)
 	}
-	got.Found = slices.DeleteFunc(got.Found, func(path string) bool { return path == ownLedger })
+	got.Found = slices.DeleteFunc(got.Found, func(path string) bool {
+		knowsFileTypes, _ := filepath.Match("/etc/ImageMagick-*/mime.xml", path) // it has the first line of a PGP key
+		return path == ownLedger || knowsFileTypes
+	})
 	namespaces := got.Processes > 0 && got.Processes <= 3 // under landlock, it cannot list /proc at all
 	for _, path := range got.Reached {
 		if path == open || onlyLeadsHome(path, &got) {
