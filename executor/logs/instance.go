@@ -48,8 +48,9 @@ type Instance struct {
 	outputs, writers []*output // with and without a pipe; set before the process runs
 	readers          sync.WaitGroup
 
-	mu    sync.Mutex
-	early []byte // guarded by mu; tail of the output before the first call
+	mu     sync.Mutex
+	early  []byte        // guarded by mu; tail of the output before the first call
+	report workerdReport // guarded by mu
 
 	heldMu sync.Mutex
 	held   []Line // guarded by heldMu; see Commit
@@ -225,12 +226,15 @@ func (l *Instance) parse(stream string, raw [][]byte) []Line {
 	for _, b := range raw {
 		line := l.line(stream, "")
 		parsed := plugins.ParseLogLine(b, line.Time)
-		if !used {
-			l.keepTail(parsed.Message)
-		}
 		line.Level = parsed.Level
 		line.Message = strings.ToValidUTF8(parsed.Message, "\uFFFD")
 		line.Fields = parsed.Fields
+		if !l.keepsEngineLine(&line) {
+			continue
+		}
+		if !used {
+			l.keepTail(line.Message)
+		}
 		switch {
 		case parsed.RequestID == "":
 		case l.calls.has(parsed.RequestID):
