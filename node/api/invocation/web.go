@@ -47,8 +47,10 @@ func (in *exchange) confine(h http.Header) {
 // yet to respond. The receiver is a copy, which keeps other exchanges off the heap.
 func (in exchange) proxy(q proxy.Request, call *plugins.Call) error {
 	app := in.s.Control.View().App(in.app)
+	v, err := in.route.View.Resolve(in.app, in.name, call.Qualifier, 0)
+	isWorker := err == nil && runtimeinfo.Of(v.Config.GetRuntime()).Wrangler
 	x := proxy.Exchange{
-		Request: q, Call: call, Bodies: in.s.Bodies, Confine: in.confine,
+		Request: q, Call: call, Bodies: in.s.Bodies, Confine: in.confine, Compress: isWorker,
 		Invoke: func(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
 			return in.s.Invoker.InvokeRoute(ctx, call, in.route)
 		},

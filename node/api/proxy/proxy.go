@@ -46,7 +46,7 @@ func Buffered(r *http.Request) bool {
 	return r.ContentLength >= 0 && r.ContentLength <= plugins.MaxBufferedRequest
 }
 
-// Exchange proxies one request to a web app. All exported fields but Confine are required.
+// Exchange proxies one request to a web app. All exported fields but Confine and Compress are required.
 type Exchange struct {
 	Request
 	// Call names the function. If it has no Body, the request's body is streamed.
@@ -57,6 +57,8 @@ type Exchange struct {
 	Describe func(http.Header, *plugins.Result)
 	// Confine, if set, may change the header that the web app sent.
 	Confine func(http.Header)
+	// Compress means that the web app leaves compression to its platform.
+	Compress bool
 	// CheckSize returns an error if a request body of that size is too large.
 	CheckSize func(int) error
 	// Bodies supplies buffers, and limits how long an upload may stall.
@@ -148,6 +150,9 @@ func (x *Exchange) RoundTrip(out *http.Request) (*http.Response, error) {
 	x.Describe(ours, d.result)
 	if x.proxy.FlushInterval < 0 && x.sender.Proxied() {
 		rest.Unbuffered(h)
+	}
+	if x.Compress {
+		compress(x.In, d.response)
 	}
 	ours["Content-Type"] = nil // keeps net/http from guessing one
 	if d.response.StatusCode == http.StatusSwitchingProtocols {

@@ -42,7 +42,7 @@ func TestCompressionKeepsCachesAndRangesRight(t *testing.T) {
 	}{
 		"browser":      {packed, 200, "gzip", `W/"tag"`, accept},
 		"plain client": {get("app.js"), 200, "", `"tag"`, accept},
-		"refusal":      {get("app.js", accept, "gzip;q=0"), 200, "", `W/"tag"`, accept},
+		"refusal":      {get("app.js", accept, "gzip;q=0"), 200, "", `"tag"`, accept},
 		"revalidation": {get("app.js", accept, browser, "If-None-Match", `W/"tag"`), 304, "", `W/"tag"`, accept},
 		"range":        {get("app.js", accept, browser, "Range", "bytes=0-5"), 206, "", `"tag"`, accept},
 		"resumed gzip": {get("app.js", accept, browser, "Range", "bytes=9-", "If-Range", `W/"tag"`), 200, "", `"tag"`, accept},
