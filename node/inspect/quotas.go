@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -38,13 +39,18 @@ func (in *Inspector) fullAccounts(stored map[string]uint64, streams []*eventspb.
 	for _, app := range view.AllApps() {
 		warn := func(what, effect string, used, quota uint64) {
 			if percent := 100 * used / quota; percent >= fullPercent && len(alerts) < maxFull {
-				retention := ""
+				raise := fmt.Sprintf("run `covey app limits '%s' --max-%s SIZE`", app.Name, what)
+				remedy := fmt.Sprintf("see `covey app show '%s'`; delete what it does not need, or %s", app.Name, raise)
 				if what == "storage" {
-					retention = retentionRemedy(view, streams, app.Name)
+					if hasWorkerData(view, app.Name) {
+						remedy = fmt.Sprintf("%s, because deleting from a Worker's D1, KV or Durable Objects frees no space, and fails at the quota; "+
+							"for other data that you could delete, see `covey app show '%s'`", raise, app.Name)
+					}
+					remedy += retentionRemedy(view, streams, app.Name)
 				}
 				alerts = append(alerts, wire.Alert{
 					Severity: wire.Warning, Text: fmt.Sprintf("app %s uses %d%% of its %s quota, beyond which %s", app.Name, percent, what, effect),
-					Remedy: fmt.Sprintf("see `covey app show '%s'`; delete what it does not need, or run `covey app limits '%[1]s' --max-%s SIZE`", app.Name, what) + retention,
+					Remedy: remedy,
 				})
 			}
 		}
@@ -54,4 +60,19 @@ func (in *Inspector) fullAccounts(stored map[string]uint64, streams []*eventspb.
 		}
 	}
 	return alerts
+}
+
+// hasWorkerData reports whether a Worker keeps data in an account. See docs/adr/0108-siblings.md.
+func hasWorkerData(view *state.View, account state.AppName) bool {
+	for _, app := range view.AllApps() {
+		if view.Account(app.Name) != account {
+			continue
+		}
+		for _, bucket := range view.Sources(app.Name, state.BucketSource) {
+			if view.HoldsWorkerData(app.Name, bucket.GetName()) {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -307,4 +307,16 @@ func (p workerProject) quota() {
 	p.awaitAnswer("/people", "200 30006")
 	p.awaitAnswer("/note", `200 "of 2"`)
 	p.awaitAnswer("/file", "200 9437184")
+
+	// The status names the only remedy for a database.
+	const remove = "DELETE FROM pets"
+	p.expect(false, "", "d1", "execute", "shop", "DB", remove)
+	testenv.Eventually(p, "the remedy", func() error {
+		if status, _ := p.try("status"); !strings.Contains(status, "--max-storage SIZE`, because deleting from a Worker's D1") {
+			return fmt.Errorf("got %s", status)
+		}
+		return nil
+	})
+	p.expect(true, "", "app", "limits", "default", "--max-storage", "1GiB")
+	p.awaitRows(testenv.Timeout, remove+"; SELECT count(*) || ' pets' FROM pets", "0 pets")
 }
