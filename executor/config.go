@@ -199,6 +199,8 @@ type Spec struct {
 	// Disposable ends a provisional version as soon as its check has passed.
 	Disposable bool
 	Nonce      uint64
+	// Created is when the version was committed, or zero.
+	Created time.Time
 	// trial is set for the instance that Check starts.
 	trial bool
 

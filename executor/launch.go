@@ -286,6 +286,8 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 		if traits.HostsEvents {
 			web.Own = slices.Sorted(maps.Keys(in.secrets.Env))
 			web.Provided = in.attached.Env
+			web.Nonce = spec.Nonce
+			web.Created = spec.Created
 			web.StopTimeout = cmp.Or(spec.StopTimeout, state.DefaultStopTimeout)
 		}
 		if h.Image != nil {

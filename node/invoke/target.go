@@ -186,6 +186,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		Preloadable:  state.MayPreload(c),
 		Source:       ver,
 		Nonce:        ver.Nonce,
+		Created:      ver.Created,
 		Revision:     view.SecretsRevision(ver),
 		Network:      view.NetworkPolicy(ver.Key.App, c),
 		MinLevel:     sandbox.Level(c.GetMinSandbox()),

@@ -54,6 +54,14 @@ func (t *translator) binding(from Worker, w *workerd.Worker, entry gjson.Result,
 		b.Detail = map[string]string{"text_blob": "text", "data_blob": "data", "wasm_module": "wasmModule"}[kind]
 	case "assets":
 		b.Kind = workerd.Assets
+	case "version_metadata":
+		b.Kind = workerd.Version
+	case "send_email":
+		b.Kind = workerd.Email
+		t.warnf("each call of %s.send() will fail, because Covey sends no mail", b.Name)
+	case "ratelimit":
+		t.rateLimit(w, b.Name, entry)
+		return nil
 	case "kv_namespace":
 		return t.store(w, b.Name, workerd.KV, cmp.Or(declared.Get("id").Str, unnamed))
 	case "r2_bucket":
@@ -90,6 +98,21 @@ func (t *translator) binding(from Worker, w *workerd.Worker, entry gjson.Result,
 	}
 	w.Bindings = append(w.Bindings, b)
 	return nil
+}
+
+// rateLimit adds a binding to the engine's counters, which a Worker calls by RPC.
+func (t *translator) rateLimit(w *workerd.Worker, binding string, entry gjson.Result) {
+	const rpcDate = "2024-04-03"
+	byDate := w.CompatibilityDate >= rpcDate && !slices.Contains(w.CompatibilityFlags, "no_rpc")
+	if !byDate && !slices.Contains(w.CompatibilityFlags, "rpc") {
+		t.refused[binding] = fmt.Sprintf("a rate limit needs the compatibility date %s, or the compatibility flag rpc", rpcDate)
+		return
+	}
+	settings, _ := json.Marshal(map[string]any{ // these types always encode
+		"namespace": entry.Get("namespace_id").String(), "limit": entry.Get("simple.limit").Int(), "period": entry.Get("simple.period").Int(),
+	})
+	w.Bindings = append(w.Bindings, workerd.Binding{Name: binding, Kind: workerd.RateLimit, Value: string(settings)})
+	t.warnf("each instance counts the rate limit %s separately, so more instances admit more calls", binding)
 }
 
 // store adds a binding to data.

@@ -94,6 +94,18 @@ func TestAllThatIsMissingIsRefusedAtOnce(t *testing.T) {
 	expect(t, []int{len(out.Warnings), len(bundle.Workers[0].Bindings), len(triggersOf(out))}, "[6 0 0]")
 }
 
+func TestTheEnginesOwnBindingsNeedNoWaiverAndNoData(t *testing.T) {
+	p := project{bindings: `{"name": "V", "type": "version_metadata"}, {"name": "MAIL", "type": "send_email"},
+		{"name": "L", "type": "ratelimit", "namespace_id": "7", "simple": {"limit": 5, "period": 10}}`}
+	out, bundle := p.must(t)
+	expect(t, bundle.Workers[0].Bindings, `[{V version   []} {MAIL email   []} {L ratelimit {"limit":5,"namespace":"7","period":10}  []}]`)
+	expect(t, []any{len(out.Warnings), bundle.Bucket}, "[2 ]")
+	p.config = `"compatibility_date": "2023-01-01"`
+	if _, _, err := p.translate(t); err == nil || !strings.Contains(err.Error(), "L: a rate limit needs") {
+		t.Errorf("without RPC: %v", err)
+	}
+}
+
 func TestDataKeepsItsName(t *testing.T) {
 	const bound = `{"name": "C", "type": "durable_object_namespace", "class_name": "%s"}`
 	const created = `{"tag": "1", "new_sqlite_classes": ["Old"]}`

@@ -66,8 +66,9 @@ func (s *server) awaitReady(search *portSearch) error {
 }
 
 // settle keeps a server that opens its port and then fails from replacing a working version.
+// An engine needs no pause, because its Ready asks it.
 func (s *server) settle() error {
-	if !s.web.Trial {
+	if !s.web.Trial || s.engine != nil {
 		return nil
 	}
 	select {

@@ -60,7 +60,8 @@ type Engine interface {
 	// Configure puts the server's command in setup.Handler, where $PORT stands for its port. It may change
 	// the variables. ctx carries host calls until the instance exits.
 	Configure(ctx context.Context, setup *covey.Setup, web container.Server) error
-	// Ready is called once the server listens. It returns the handler of the calls that are no route's requests.
+	// Ready is called once the server listens, and waits until it has loaded the function. It returns the handler
+	// of the calls that are no route's requests. If the server exits meanwhile, so does the instance.
 	Ready(ctx context.Context, address netip.AddrPort) (covey.RuntimeHandler, error)
 }
 

@@ -35,6 +35,9 @@ type Server struct {
 	Provided map[string]string
 	// StopTimeout is how long the instance may take to exit.
 	StopTimeout time.Duration
+	// Nonce tells the version from others that had its number. Created is zero until its deploy has stored it.
+	Nonce   uint64
+	Created time.Time
 }
 
 // Variable encodes s. It must be the last variable with its name in SETUP.

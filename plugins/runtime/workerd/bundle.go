@@ -64,6 +64,9 @@ const (
 	Service    Kind = "service"    // a Worker; Detail may name its entrypoint
 	Queue      Kind = "queue"      // the queue; Detail may have the default delay in seconds
 	Hyperdrive Kind = "hyperdrive" // nothing; the function's variable of the same name has the database's URL
+	RateLimit  Kind = "ratelimit"  // the namespace, limit and period, as JSON
+	Version    Kind = "version"    // nothing
+	Email      Kind = "email"      // nothing
 )
 
 // Binding is a member of a Worker's env.

@@ -21,6 +21,12 @@ var eventsCode string
 //go:embed d1.js
 var d1Code string
 
+//go:embed cache.js
+var cacheCode string
+
+//go:embed email.js
+var emailCode string
+
 const (
 	eventsSocket  = "events"
 	objectsFolder = "objects"
@@ -28,6 +34,10 @@ const (
 	objectsService = "do-storage"
 	// ownDate is the compatibility date of the Workers that Covey adds.
 	ownDate = "2026-01-01"
+	// ownFolder holds the modules of those Workers. The node's log knows their exceptions by it.
+	ownFolder = "covey-internal/"
+	// emailModule is the name under which the engine looks for email.js.
+	emailModule = "cloudflare-internal:email"
 )
 
 // forgeable lists headers that Cloudflare sets, and that Workers therefore trust. The node sees to those that start with Cf-.
@@ -88,6 +98,7 @@ func (h *host) config() (string, error) {
 		// The node applies the function's network list.
 		service("internet", "network", fields("allow", []string{"public", "private"}, "deny", []string{"unix", "unix-abstract"}, "tlsOptions", fields("trustBrowserCas", true))),
 		service(objectsService, "disk", fields("path", filepath.Join(h.dir, objectsFolder), "writable", true)),
+		service(cacheFolder, "cache", fields("path", h.cache.dir)),
 		h.eventsService(),
 	}
 	services = append(services, h.storageServices()...)
@@ -107,7 +118,8 @@ func (h *host) config() (string, error) {
 			"http", fields("forwardedProtoHeader", "X-Forwarded-Proto", "injectRequestHeaders", removed)),
 		fields("name", eventsSocket, "service", "covey", "address", "unix:"+h.socket(eventsSocket), "http", fields()),
 	}
-	config := fields("services", services, "sockets", sockets, "logging", fields("structuredLogging", true))
+	email := fields("modules", []capnp{fields("name", emailModule, "internal", true, "esModule", emailCode)})
+	config := fields("services", services, "sockets", sockets, "extensions", []capnp{email}, "logging", fields("structuredLogging", true))
 	return fmt.Sprintf("using Workerd = import \"/workerd/workerd.capnp\";\nconst config :Workerd.Config = %s;\n", config), nil
 }
 
@@ -121,7 +133,7 @@ func entry(w *Worker) string {
 
 // eventsService returns Covey's own Worker. It has a socket of its own, because in front of every request it would double their cost.
 func (h *host) eventsService() capnp {
-	var bindings []capnp
+	bindings := []capnp{fields("name", "CACHE", "service", cacheFolder), fields("name", "CACHE_ALLOWANCE", "json", fmt.Sprint(h.cache.allowance()))}
 	for _, w := range h.bundle.Workers {
 		if len(w.Modules) > 0 {
 			bindings = append(bindings, fields("name", "worker:"+w.Name, "service", "worker:"+w.Name))
@@ -131,17 +143,19 @@ func (h *host) eventsService() capnp {
 		bindings = append(bindings, fields("name", "d1:"+db.Name, "service", withProps("d1", "database", db.Name)))
 	}
 	return service("covey", "worker", fields(
-		"modules", []capnp{fields("name", "events.js", "esModule", eventsCode)}, "bindings", bindings,
+		"modules", []capnp{ownModule("events.js", eventsCode), ownModule("cache.js", cacheCode)}, "bindings", bindings,
 		"compatibilityDate", ownDate, "compatibilityFlags", []string{"service_binding_extra_handlers"},
 	))
 }
 
-// storageServices returns the engine's own KV, R2 and D1, as far as they are used. Their keys and paths name the data.
+func ownModule(name, code string) capnp { return fields("name", ownFolder+name, "esModule", code) }
+
+// storageServices returns the engine's own KV, R2, D1 and rate limits, as far as they are used. Their keys and paths name the data.
 func (h *host) storageServices() (all []capnp) {
 	bundled := func(kind Kind, class string, bindings ...capnp) {
-		modules := []capnp{fields("name", "engine.js", "bundled", fmt.Sprintf("/workerd/%s.js", kind))}
+		modules := []capnp{fields("name", ownFolder+"engine.js", "bundled", fmt.Sprintf("/workerd/%s.js", kind))}
 		if kind == D1 { // the first module is the main one
-			modules = slices.Insert(modules, 0, fields("name", "d1.js", "esModule", d1Code))
+			modules = slices.Insert(modules, 0, ownModule("d1.js", d1Code))
 		}
 		settings := []any{"modules", modules, "compatibilityDate", ownDate, "bindings", bindings}
 		if class != "" {
@@ -164,6 +178,9 @@ func (h *host) storageServices() (all []capnp) {
 	}
 	if h.bundle.Has(D1) {
 		bundled(D1, "D1Database", fields("name", "DATABASE", "durableObjectNamespace", "D1Database"))
+	}
+	if h.bundle.Has(RateLimit) {
+		bundled(RateLimit, "")
 	}
 	return all
 }
@@ -242,6 +259,12 @@ func (h *host) binding(w *Worker, b Binding) (field string, value any, services 
 	case D1:
 		fetcher := fields("name", "fetcher", "service", withProps("d1", "database", b.Value))
 		return "wrapped", fields("moduleName", "cloudflare-internal:d1-api", "innerBindings", []capnp{fetcher}), nil, nil
+	case RateLimit:
+		return "service", fields("name", string(RateLimit), "entrypoint", "RateLimit", "props", fields("json", b.Value)), nil, nil
+	case Version:
+		return "json", h.version, nil, nil
+	case Email:
+		return "wrapped", fields("moduleName", emailModule, "entrypoint", "sender", "innerBindings", []capnp{fields("name", "name", "text", b.Name)}), nil, nil
 	case Object:
 		return "durableObjectNamespace", fields("className", b.Detail, "serviceName", "worker:"+b.Value), nil, nil
 	case Service:

@@ -1,5 +1,7 @@
 // Covey's own Worker. The host posts events here, because only a binding can call a Worker's scheduled and queue handlers.
 
+export { cache } from './cache.js';
+
 const decoders = {
 	json: (body) => ({ body: JSON.parse(body) }),
 	text: (body) => ({ body }),
@@ -11,6 +13,8 @@ export default {
 	async fetch(request, env) {
 		const target = env[decodeURIComponent(request.headers.get('Covey-Binding'))];
 		switch (new URL(request.url).pathname) {
+			case '/ready':
+				return Response.json(true);
 			case '/scheduled': {
 				const { cron, time } = await request.json();
 				return Response.json(await target.scheduled({ cron, scheduledTime: new Date(time) }));
@@ -23,13 +27,5 @@ export default {
 			default:
 				return target.fetch(request); // a query of D1
 		}
-	},
-};
-
-// The Cache API accepts every response, and never has one. Cloudflare's does the same outside a zone.
-export const cache = {
-	async fetch(request) {
-		await request.body?.pipeTo(new WritableStream());
-		return new Response(null, { status: { GET: 504, PUT: 204 }[request.method] ?? 404, headers: { 'CF-Cache-Status': 'MISS' } });
 	},
 };

@@ -8,6 +8,8 @@ package workerd
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,6 +22,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/command"
 	"github.com/covey-dev/covey/plugins/runtime/container"
@@ -48,6 +51,9 @@ type host struct {
 	code, dir string
 	// variables are the function's own.
 	variables map[string]string
+	// version is the value of a version_metadata binding.
+	version string
+	cache   *cache
 	// events reaches events.js, and web the first Worker.
 	events, web *http.Client
 	// deadline is the end of the instance's start.
@@ -73,6 +79,11 @@ func (h *host) Configure(ctx context.Context, setup *covey.Setup, web container.
 	if h.dir, err = os.MkdirTemp("", "workerd-"); err != nil {
 		return err
 	}
+	if h.cache, err = newCache(filepath.Join(h.dir, cacheFolder), setup.Memory); err != nil {
+		return err
+	}
+	go h.cache.run(ctx)
+	h.version = describeVersion(setup, web)
 	h.takeVariables(setup, web)
 	if err := h.serveBindings(ctx); err != nil {
 		return err
@@ -105,6 +116,20 @@ func (h *host) StopWarning() string {
 	}
 	return fmt.Sprintf("[WARN] covey: the instance is stopping, and loses any work of waitUntil that takes more than %v from now; "+
 		"for Cloudflare's %v, set stopTimeout: %v\n", h.stopDelay, waitUntilTime, waitUntilTime+handoffTime)
+}
+
+// describeVersion returns Cloudflare's metadata as JSON. Its IDs are UUIDs.
+func describeVersion(setup *covey.Setup, web container.Server) string {
+	sum := sha256.Sum256(encode([]any{setup.App, setup.Function, setup.Version, web.Nonce}))
+	created := web.Created
+	if created.IsZero() { // the deploy is under way
+		created = time.Now()
+	}
+	return string(encode(map[string]string{
+		"id":        fmt.Sprintf("%x-%x-4%.3s-8%.3s-%x", sum[:4], sum[4:6], hex.EncodeToString(sum[6:8]), hex.EncodeToString(sum[8:10]), sum[10:16]),
+		"tag":       fmt.Sprint("v", setup.Version),
+		"timestamp": created.UTC().Format("2006-01-02T15:04:05.000Z"),
+	}))
 }
 
 // takeVariables removes the function's own variables from the engine's environment, where they could reconfigure it.
@@ -163,7 +188,21 @@ func clusterKey(ctx context.Context, bucket covey.Store) (string, error) {
 func (h *host) Ready(ctx context.Context, address netip.AddrPort) (covey.RuntimeHandler, error) {
 	h.events = clientOf("unix", h.socket(eventsSocket))
 	h.web = clientOf("tcp", address.String())
+	if err := h.awaitLoaded(ctx); err != nil {
+		return nil, err
+	}
 	return h.handle, h.migrate(ctx)
+}
+
+// awaitLoaded waits for an answer of events.js. The engine opens its ports before it loads the Workers, but
+// answers only once all have loaded. If one throws, the engine exits. The node enforces the start timeout.
+func (h *host) awaitLoaded(ctx context.Context) error {
+	for retries := backoff.New(time.Millisecond, 100*time.Millisecond); ; {
+		err := h.post(ctx, "", "/ready", nil, new(bool))
+		if err == nil || !retries.Wait(ctx) { // the socket may not be open yet
+			return err
+		}
+	}
 }
 
 func (h *host) socket(name string) string { return filepath.Join(h.dir, name+".sock") }
