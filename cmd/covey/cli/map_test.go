@@ -148,3 +148,23 @@ func TestKeyThatIsNoFileBelowTheFolderFailsAlone(t *testing.T) {
 		}
 	}
 }
+
+func TestMediaTypeSelectsTheFieldOfAResponse(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ contentType, body, want string }{
+		{"application/json", "12", `"result":12`},
+		{"application/json", "{", `"text":"{"`},
+		{"text/plain; charset=utf-8", "12", `"text":"12"`},
+		{"application/octet-stream", "12", `"base64":"MTI="`},
+		{"application/octet-stream", "", `"text":""`},
+		{"", "12", `"result":12`},
+		{"", "twelve", `"text":"twelve"`},
+		{"", "\xff", `"base64":"/w=="`},
+	} {
+		line := mapLine{mapOutcome: mapOutcome{ContentType: c.contentType}}
+		line.setResponse([]byte(c.body))
+		if got, err := json.Marshal(line); err != nil || !strings.Contains(string(got), c.want) {
+			t.Errorf("%q of the type %q gives %s, %v; want %s", c.body, c.contentType, got, err, c.want)
+		}
+	}
+}

@@ -180,16 +180,10 @@ func (o *mapOutput) print(line mapLine, response *io.SectionReader) error {
 		if _, err := io.ReadFull(response, body); err != nil {
 			return err
 		}
-		switch {
-		case !o.json():
+		if !o.json() {
 			return o.printResponse(body)
-		case !utf8.Valid(body):
-			line.Base64 = body
-		case json.Valid(body) && !strings.HasPrefix(line.ContentType, "text/"): // the string "12" is no number
-			line.Result = body
-		default:
-			line.Text = new(string(body))
 		}
+		line.setResponse(body)
 	}
 	if !o.json() {
 		return nil
@@ -197,6 +191,21 @@ func (o *mapOutput) print(line mapLine, response *io.SectionReader) error {
 	e := json.NewEncoder(o.stdout)
 	e.SetEscapeHTML(false)
 	return e.Encode(line)
+}
+
+// setResponse puts a response into the field for its media type. Only without a type does the content decide,
+// because Lambda's runtimes and most programs name none for their JSON.
+func (l *mapLine) setResponse(body []byte) {
+	mayBeJSON := l.ContentType == "" || isJSONType(l.ContentType)
+	mayBeText := mayBeJSON || strings.HasPrefix(l.ContentType, "text/") || len(body) == 0 // an empty base64 would be omitted
+	switch {
+	case !mayBeText || !utf8.Valid(body):
+		l.Base64 = body
+	case mayBeJSON && json.Valid(body):
+		l.Result = body
+	default:
+		l.Text = new(string(body))
+	}
 }
 
 // printLarge streams a response, as it is or in base64. A write to o.stdout returns the error of any earlier one.

@@ -19,7 +19,8 @@ def map(name, inputs, *, batch=None, resume=None, retry=None, return_exceptions=
     finds the cluster as usual. The run begins with the iteration, and closing the generator cancels the waiting calls.
 
     inputs is an iterable of values that JSON can encode. It may also be a pathlib.Path, or a list of them:
-    each file at or below those is then an input. A result is its JSON value, or else a str or bytes.
+    each file at or below those is then an input. A result is a JSON value, a str or bytes, as its content type says.
+    Without a type, as from a program or a handler that returns bytes, it is the first of these that fits.
 
     A failed input raises covey.Error in its turn, which ends the run. With return_exceptions, the error is
     yielded instead. A run that cannot go on raises covey.Error with platform set.
@@ -53,11 +54,16 @@ def _result_of(line):
     if "base64" not in line:
         return next(line[field] for field in ("result", "text", "output") if field in line)
     data = base64.b64decode(line["base64"])
+    kind = line.get("content_type", "").partition(";")[0]
     try:  # the command does not look into a large result
-        data = data.decode()
-        return data if line.get("content_type", "").startswith("text/") else json.loads(data)
+        if kind.startswith("text/"):
+            return data.decode()
+        if not kind or kind.endswith(("/json", "+json")):
+            data = data.decode()
+            return json.loads(data)
     except ValueError:
-        return data
+        pass
+    return data
 
 
 def _error_of(line):
