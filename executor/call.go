@@ -417,9 +417,14 @@ func (s *slot) timeOut() error {
 // timeoutError says when the memory limit or another call may be to blame.
 func (s *slot) timeoutError() error {
 	in := s.in
-	if state := in.process.State(); state.OOM && !state.Pressure { // a pool of processes waits forever for a killed one
+	state := in.process.State()
+	if state.OOM && !state.Pressure { // a pool of processes waits forever for a killed one
 		return fmt.Errorf("%w after %v; one of the instance's processes ran out of memory, at the limit of %v; raise --memory",
 			plugins.ErrTimeout, in.spec.Timeout, setting.Bytes(in.spec.Memory))
+	}
+	if state.Thrashed > 0 { // the kernel evicts a browser's code before it kills it
+		return fmt.Errorf("%w after %v; the instance's programs and files do not fit in its %v of memory, so it has read %d MiB of them again; raise --memory",
+			plugins.ErrTimeout, in.spec.Timeout, setting.Bytes(in.spec.Memory), state.Thrashed>>20)
 	}
 	in.p.mu.Lock()
 	defer in.p.mu.Unlock()

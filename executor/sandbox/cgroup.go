@@ -246,6 +246,28 @@ func (c *cgroup) oom() (killed, belowLimit bool) {
 	return true, c.peak() < limit-limit/64
 }
 
+// thrashed returns how many bytes of its files the cgroup has read again after its own memory limit had evicted them.
+// It returns 0 unless that is more than the limit, because a few such reads are usual.
+func (c *cgroup) thrashed() int64 {
+	dir, limitFile := c.dirs[""], "memory.max"
+	if c.version == 1 {
+		dir, limitFile = c.dirs["memory"], "memory.limit_in_bytes"
+	}
+	limit, err := readInt(filepath.Join(dir, limitFile))
+	if err != nil {
+		return 0
+	}
+	charged, _ := c.charged()
+	if max(charged, c.peak()) < limit-limit/64 { // the machine has evicted them
+		return 0
+	}
+	pages, _ := readKey(filepath.Join(dir, "memory.stat"), "workingset_refault_file") // since Linux 5.9
+	if read := pages * int64(os.Getpagesize()); read > limit {
+		return read
+	}
+	return 0
+}
+
 // writeFile writes an existing control file. It omits O_CREATE and O_TRUNC, which
 // cgroupfs does not need and which would hide a wrong path.
 func writeFile(path, value string) error {

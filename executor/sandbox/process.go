@@ -66,8 +66,8 @@ func (p *Process) Dir() string { return p.jail.dir }
 // The private directory may exist a little longer.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// State returns the exit state of the main process. Until it exits, only OOM and Pressure are
-// current.
+// State returns the exit state of the main process. Until it exits, only OOM, Pressure and
+// Thrashed are current.
 func (p *Process) State() State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -75,6 +75,7 @@ func (p *Process) State() State {
 		oom, pressure := p.jail.cgroup.oom()
 		p.state.OOM = p.state.OOM || oom
 		p.state.Pressure = pressure
+		p.state.Thrashed = p.jail.cgroup.thrashed()
 	}
 	return p.state
 }
@@ -132,6 +133,7 @@ func (p *Process) reap() {
 	if p.jail.cgroup != nil {
 		final.Peak = p.jail.cgroup.peak()
 		final.OOM, final.Pressure = p.jail.cgroup.oom()
+		final.Thrashed = p.jail.cgroup.thrashed()
 	}
 	p.sweep()
 	var usage unix.Rusage

@@ -162,6 +162,9 @@ type State struct {
 	OOM bool
 	// Pressure is true if that was for lack of memory on the node, below the instance's own limit.
 	Pressure bool
+	// Thrashed counts the bytes of files that the instance has read again, because its memory limit could not
+	// hold them. It is 0 if they are few, or unknown.
+	Thrashed int64
 	// Unmeasurable, if set, is why polling could not measure the instance, and therefore killed it.
 	Unmeasurable error
 	// CPUTime and Peak are the final readings for the whole instance.

@@ -95,6 +95,24 @@ def handler(event, context):
 	o.expect(false, "128MiB", "invoke command -d 1")
 }
 
+func TestIntegrationTimeoutNamesTheMemoryThatFilesLacked(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	testenv.Program(t, "/usr/bin/python3")
+	o := operator{t, newCluster(t, 1).nodes[0].dir}
+	// The file stands for a large program. Once the handler has dropped it from the cache, its pages are charged to the instance.
+	o.do("deploy reader %s --memory 48MiB --timeout 10s", folder(t, "program", strings.Repeat("x", 44<<20), "main.py", `import os
+def handler(event, context):
+    with open("program", "rb", buffering=0) as program:
+        os.fsync(program.fileno())
+        os.posix_fadvise(program.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        while True:
+            if not program.read(1 << 20):
+                program.seek(0)
+`))
+	o.expect(false, "do not fit in its 48MiB of memory", "invoke reader -d 1")
+}
+
 // teamSource computes with OpenMP, and can start a thread that a fork lacks.
 const teamSource = `#include <omp.h>
 #include <pthread.h>

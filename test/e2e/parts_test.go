@@ -163,9 +163,12 @@ func TestSoakEditsBesidePyTorchAreSmall(t *testing.T) {
 	python := testenv.Program(t, "/usr/bin/python3")
 	c := newCluster(t, 3)
 	c.awaitHealthy(3, formTime)
-	const main = `from sentence_transformers import SentenceTransformer
+	const main = `import time
+began = time.monotonic()
+from sentence_transformers import SentenceTransformer
 model = SentenceTransformer("model")
-def handler(event, context): return {"edit": %d, "vector": model.encode("A covey of quail").tolist()}
+start = time.monotonic() - began
+def handler(event, context): return {"edit": %d, "start": start, "vector": model.encode("A covey of quail").tolist()}
 `
 	dir := folder(t, "requirements.txt", "sentence-transformers\n", "main.py", fmt.Sprintf(main, 0))
 	platforms, err := c.client().Platforms(t.Context(), nil)
@@ -178,6 +181,7 @@ import main
 print(json.dumps(main.handler(None, None)))`)
 	type answer struct {
 		Edit   int
+		Start  float64 // seconds
 		Vector []float64
 	}
 	var want answer
@@ -191,6 +195,7 @@ print(json.dumps(main.handler(None, None)))`)
 		out, _ = slowly(t, coveyBin, "invoke", "embed", "-d", "{}", "--data-dir", c.nodes[0].dir)
 		var got answer
 		check(t, json.Unmarshal([]byte(out), &got))
+		t.Logf("the start of edit %d took %.1fs", edit, got.Start)
 		near := func(a, b float64) bool { return math.Abs(a-b) < 1e-5 }
 		if got.Edit != edit || len(got.Vector) != 384 || !slices.EqualFunc(got.Vector, want.Vector, near) {
 			t.Fatalf("edit %d: got %v, want %v", edit, got, want)
