@@ -536,6 +536,7 @@ func (b *batch) applyPartial(indexes []int, o outcome) {
 		named = ids
 		bad.reason = err.Error()
 	}
+	delays := format.ParseRetryDelays(o.response.body)
 	waiting := keySet{}
 	for i, at := range indexes {
 		key := b.tasks[at].GetMessage().GetKey()
@@ -545,6 +546,7 @@ func (b *batch) applyPartial(indexes []int, o outcome) {
 		case err == nil && (waiting[key] || handlerStopped):
 			b.outcomes[at] = outcome{kind: heldBack}
 		case slices.Contains(named, ids[i]):
+			bad.after, bad.exactly = delays[ids[i]]
 			b.outcomes[at] = bad
 			waiting.add(key)
 		}

@@ -262,3 +262,28 @@ func TestSlotsLimitConcurrency(t *testing.T) {
 		}
 	})
 }
+
+func TestFailedMessageWaitsAsLongAsItAsks(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+			if b.invoked() > 1 {
+				return &plugins.Result{}, nil
+			}
+			return &plugins.Result{Body: []byte(`{"batchItemFailures":[{"itemIdentifier":"a","delaySeconds":7200},
+				{"itemIdentifier":"b","delaySeconds":5},{"itemIdentifier":"c","delaySeconds":"soon"}]}`)}, nil
+		}
+		began := time.Now()
+		b.batches(t, func(r *Rule) { r.Retry.MinBackoff, r.Retry.MaxBackoff = time.Minute, time.Minute })
+		for i, next := range []struct {
+			id    string
+			after time.Duration
+		}{{"b", 5 * time.Second}, {"c", time.Minute}, {"a", 2 * time.Hour}} {
+			time.Sleep(time.Until(began.Add(next.after - time.Second)))
+			early := b.invoked() > i+1
+			time.Sleep(3 * time.Second)
+			if calls := b.requests(); early || len(calls) != i+2 || string(calls[i+1].Body) != next.id {
+				t.Fatalf("%s did not return after %v; there are %d calls", next.id, next.after, len(calls))
+			}
+		}
+	})
+}

@@ -50,8 +50,9 @@ const (
 type outcome struct {
 	kind   kind
 	reason string
-	// after is the minimum delay before the next attempt.
-	after time.Duration
+	// after is the minimum delay before the next attempt. With exactly, it replaces the backoff.
+	after   time.Duration
+	exactly bool
 	// condition is the Lambda condition for the destination record.
 	condition format.Condition
 	response  *response

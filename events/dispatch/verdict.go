@@ -110,6 +110,9 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 		if int(attempt) < b.retryOf(t.GetMessage()).Attempts {
 			s.Verdict = eventspb.Verdict_VERDICT_RETRY
 			s.DelayMs = max(o.after, b.retryOf(t.GetMessage()).delay(attempt)).Milliseconds()
+			if o.exactly {
+				s.DelayMs = o.after.Milliseconds()
+			}
 			break
 		}
 		fallthrough

@@ -210,3 +210,28 @@ func ParseFailures(reply []byte, batch []string) (failed []string, err error) {
 	}
 	return failed, nil
 }
+
+// maxRetryDelay is the longest delay that a failed message may ask for.
+const maxRetryDelay = 24 * time.Hour
+
+// ParseRetryDelays returns the delays that the items of a partial batch response ask for in "delaySeconds", by ID.
+// That is an extension of Lambda's format. It ignores a value that is no such number.
+func ParseRetryDelays(reply []byte) map[string]time.Duration {
+	if !bytes.Contains(reply, []byte("delaySeconds")) {
+		return nil
+	}
+	var r struct {
+		Failures small[[]struct {
+			ID    itemID          `json:"itemIdentifier"`
+			Delay json.RawMessage `json:"delaySeconds"`
+		}] `json:"batchItemFailures"`
+	}
+	_ = json.Unmarshal(reply, &r) // ParseFailures reports that
+	delays := map[string]time.Duration{}
+	for _, f := range r.Failures.value {
+		if seconds, err := strconv.ParseUint(string(f.Delay), 10, 32); err == nil {
+			delays[string(f.ID)] = min(time.Duration(seconds)*time.Second, maxRetryDelay)
+		}
+	}
+	return delays
+}

@@ -26,8 +26,21 @@ type outcome struct {
 
 	AckAll        bool
 	ExplicitAcks  []string
-	RetryBatch    struct{ Retry bool }
-	RetryMessages []struct{ MsgID string }
+	RetryBatch    retry
+	RetryMessages []retry
+}
+
+// retry is a handler's request to get a message, or all, again.
+type retry struct {
+	MsgID        string
+	Retry        bool // only for all
+	DelaySeconds *int
+}
+
+// failure is an item of a partial batch response.
+type failure struct {
+	ID           string `json:"itemIdentifier"`
+	DelaySeconds *int   `json:"delaySeconds,omitempty"`
 }
 
 // handle runs a call that is no route's request.
@@ -90,10 +103,10 @@ func (h *host) consume(ctx context.Context, worker string, batch sqsEvent) ([]by
 	if err := h.post(ctx, worker, "/queue", map[string]any{"queue": source[strings.LastIndex(source, ":")+1:], "messages": messages}, &result); err != nil {
 		return nil, err
 	}
-	failures := []map[string]string{}
+	failures := []failure{}
 	for _, r := range batch.Records {
 		if result.retries(r.MessageID) {
-			failures = append(failures, map[string]string{"itemIdentifier": r.MessageID})
+			failures = append(failures, failure{ID: r.MessageID, DelaySeconds: result.delay(r.MessageID)})
 		}
 	}
 	return encode(map[string]any{"batchItemFailures": failures}), nil
@@ -104,10 +117,18 @@ func (o *outcome) retries(id string) bool {
 	switch {
 	case slices.Contains(o.ExplicitAcks, id):
 		return false
-	case slices.ContainsFunc(o.RetryMessages, func(m struct{ MsgID string }) bool { return m.MsgID == id }), o.RetryBatch.Retry:
+	case slices.ContainsFunc(o.RetryMessages, func(m retry) bool { return m.MsgID == id }), o.RetryBatch.Retry:
 		return true
 	}
 	return !o.AckAll && o.Outcome != "ok"
+}
+
+// delay returns the seconds that the handler has asked for, by the same rule. Nil leaves them to the consumer's retry_delay.
+func (o *outcome) delay(id string) *int {
+	if i := slices.IndexFunc(o.RetryMessages, func(m retry) bool { return m.MsgID == id }); i >= 0 {
+		return o.RetryMessages[i].DelaySeconds
+	}
+	return o.RetryBatch.DelaySeconds
 }
 
 // fetch sends any other call to the first Worker, as a web app would get it.
