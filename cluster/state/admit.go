@@ -82,6 +82,7 @@ func (p *problems) command(v *View, cmd *clusterpb.Command) {
 	case *clusterpb.Command_Deploy:
 		p.functionKey(v, op.Deploy.GetApp(), op.Deploy.GetName())
 		p.add(validate(op.Deploy.GetConfig()))
+		p.workerDeploy(v, op.Deploy)
 	case *clusterpb.Command_CommitRelease:
 		p.release(v, op.CommitRelease)
 	case *clusterpb.Command_PutAlias:
@@ -159,6 +160,8 @@ func (p *problems) release(v *View, op *clusterpb.CommitRelease) {
 	}
 	for _, live := range op.GetVersions() {
 		p.weight(live.GetOther(), live.GetOtherWeight())
+		f := v.StoredFunction(FunctionKey{App: AppName(op.GetRelease().GetApp()), Name: FunctionName(live.GetFunction())})
+		p.workerSplit(f, VersionNumber(live.GetVersion()), VersionNumber(live.GetOther()))
 	}
 	for _, put := range op.GetPuts() {
 		p.resource(v, put.GetResource())
@@ -170,6 +173,7 @@ func (p *problems) alias(v *View, op *clusterpb.PutAlias) {
 	var old *Alias
 	if f := v.Function(AppName(op.GetApp()), FunctionName(op.GetFunction())); f != nil {
 		old = f.Alias(AliasName(a.GetName()))
+		p.workerAlias(f, a)
 	}
 	if old == nil {
 		p.add(CheckAliasName(AliasName(a.GetName())))
@@ -200,8 +204,12 @@ func (p *problems) resource(v *View, wrapped *clusterpb.Resource) {
 			p.add(checkRowName(r))
 		}
 	}
-	if !onlyPauses(old, r) {
-		p.row(r)
+	if onlyPauses(old, r) {
+		return
+	}
+	p.row(r)
+	if trigger, ok := r.(*clusterpb.Trigger); ok {
+		p.workerTrigger(v, trigger)
 	}
 }
 

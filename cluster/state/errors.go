@@ -16,6 +16,9 @@ var (
 	ErrNoVersion = errdefs.New(errdefs.ErrNotFound, "no such version")
 	// ErrNoAlias is returned by Resolve for an unknown alias.
 	ErrNoAlias = errdefs.New(errdefs.ErrNotFound, "no such alias")
+	// ErrSidelined is returned by Resolve for a version that is [View.Sidelined].
+	ErrSidelined = errdefs.New(errdefs.ErrNotFound, "that version is not live, and a Worker with state runs only its live version; "+
+		"name the function without an alias or a number, or return to the version with `covey rollback --to`")
 	// ErrUndecodable is wrapped by the HaltError for a corrupt command or snapshot.
 	ErrUndecodable = errors.New("undecodable")
 	// ErrTooNew is wrapped by the HaltError for a command or snapshot written by a

@@ -241,12 +241,23 @@ func (a *App) toPB() *clusterpb.App {
 // Resolve returns the version to invoke. The qualifier is Latest, a version number, an
 // alias, or empty for Live. pick, in [0, 1), deterministically chooses within a
 // weighted pair. Resolve does not allocate, even when it returns ErrNoFunction,
-// ErrNoVersion or ErrNoAlias.
+// ErrNoVersion, ErrNoAlias or ErrSidelined.
 func (v *View) Resolve(app AppName, name FunctionName, qualifier string, pick float64) (*Version, error) {
 	f := v.Function(app, name)
 	if f == nil {
 		return nil, ErrNoFunction
 	}
+	ver, err := f.resolve(qualifier, pick)
+	switch {
+	case err != nil || !v.Sidelined(ver):
+		return ver, err
+	case qualifier == "" || AliasName(qualifier) == Live: // an earlier build has allowed this split
+		return f.Version(f.Alias(Live).Version), nil
+	}
+	return nil, ErrSidelined
+}
+
+func (f *Function) resolve(qualifier string, pick float64) (*Version, error) {
 	if qualifier == Latest {
 		return f.Newest(), nil
 	}
