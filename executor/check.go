@@ -113,6 +113,7 @@ func (p *pool) check(ctx context.Context, memoryWait time.Duration) error {
 	p.checks--
 	if err == nil {
 		p.core.Discount(g.slot.Slot)
+		p.warmRequest.until = time.Now().Add(warmTTL) // or it could be stopped as sidelined before the request below
 	}
 	p.warmth.traffic = traffic{}
 	if p.spec.Load().Provisional && (err != nil || spec.Disposable) {

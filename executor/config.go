@@ -72,6 +72,9 @@ type Config struct {
 	// was created, or 0 if it does not exist or the version belongs to an earlier one. Version 0
 	// matches any. It must not block. If it is nil, all functions exist.
 	Created func(Key) int64
+	// IsLive reports whether a version with Spec.OwnsData is its function's live one. It runs under a lock, so it must be
+	// fast and must not call the executor. If it is nil, all are.
+	IsLive func(Key) bool
 	// OnLog receives each line that an instance adds to its log, with the traceparent of the
 	// line's call, if any. It must not block. Optional.
 	OnLog func(source logs.Source, line logs.Line, trace string)
@@ -190,6 +193,8 @@ type Spec struct {
 	Health, HealthHost string
 	// Sessions means that clients depend on the memory of particular instances.
 	Sessions bool
+	// OwnsData means that instances run code for their siblings, until they have handed their data over.
+	OwnsData bool
 	// Live means that an alias or a trigger leads to the version, and Replaced that a deploy or a
 	// rollback has passed over it. Both can change.
 	Live, Replaced bool

@@ -122,6 +122,9 @@ func newExecutor(cfg Config, machine machine, launch launcher) (*Executor, error
 	if cfg.Created == nil {
 		cfg.Created = func(Key) int64 { return 1 }
 	}
+	if cfg.IsLive == nil {
+		cfg.IsLive = func(Key) bool { return true }
+	}
 	store, err := openLogs(cfg)
 	if err != nil {
 		return nil, err

@@ -25,6 +25,7 @@ import (
 // fakeLauncher starts in-memory instances and can inject failures.
 type fakeLauncher struct {
 	written func(sandbox.WrittenQuery) sandbox.Written
+	hung    func(context.Context, time.Time) bool
 
 	startPeriod time.Duration // of the image
 	// launched, if set, is called for the nth start, counting from 1. It may block.
@@ -105,7 +106,7 @@ func (l *fakeLauncher) launch(ctx context.Context, in *instance) (*launched, err
 			return nil, err
 		}
 	}
-	return &launched{process: fakeProcess{f}, plane: fakePlane{f}, health: l.health, written: l.written, close: func() { f.set(func() { f.closed = true }) }}, nil
+	return &launched{process: fakeProcess{f}, plane: fakePlane{f}, health: l.health, written: l.written, hung: l.hung, close: func() { f.set(func() { f.closed = true }) }}, nil
 }
 
 func (l *fakeLauncher) hold(ctx context.Context, _ *Spec) (func(), error) {

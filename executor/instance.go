@@ -134,6 +134,7 @@ type instance struct {
 	exit   *Exit         // set before dead is closed; nil if the process never ran
 
 	sharing   *sharing               // nil if it runs one call at a time; set before it is ready
+	handover  *handover              // nil without Spec.OwnsData
 	woken     chan struct{}          // tells the supervisor that the instance has had a call
 	charged   atomic.Int64           // bytes of the memory budget; once it is ready, written under p.mu
 	modelHost atomic.Pointer[string] // see noteLookup
@@ -396,6 +397,9 @@ func (in *instance) watch() {
 	ctx, cancel := context.WithCancel(in.ctx)
 	defer cancel()
 	probing.Go(func() { in.probe(ctx) })
+	if in.handover != nil {
+		probing.Go(func() { in.handOver(ctx) })
+	}
 
 	checks := time.Tick(in.health.interval)
 	next := time.NewTimer(minSampleInterval)
@@ -444,11 +448,13 @@ func (in *instance) probe(ctx context.Context) {
 	if in.sharing != nil {
 		asked = in.sharing.ping
 	}
+	var stall stall
 	for checks := time.Tick(in.health.interval); ctx.Err() == nil; {
 		select {
 		case <-ctx.Done():
 		case <-checks:
 			in.checkHealth(ctx)
+			in.replaceIfBlocked(ctx, &stall)
 		case <-asked:
 			attempt, cancel := context.WithTimeout(ctx, defaultHealth().timeout)
 			_ = in.plane.Ping(attempt) // an error is an answer too
@@ -484,18 +490,4 @@ func (in *instance) checkHealth(ctx context.Context) {
 	if err != nil && ctx.Err() == nil && stayedIdle {
 		in.stopLocked(stop{when: killNow, reason: "health check failed: " + err.Error()})
 	}
-}
-
-// replaceIfHung probes a web server after a request has timed out. A visitor who finds a slow page
-// must not be able to end the other visitors' connections.
-func (in *instance) replaceIfHung() {
-	if in.hung == nil || in.probing.Swap(true) {
-		return
-	}
-	in.p.e.spawn(func() {
-		defer in.probing.Store(false)
-		if in.hung(in.ctx, time.Now().Add(in.health.timeout)) {
-			in.stop(stop{when: killNow, reason: fmt.Sprintf("a request timed out, and the server then answered nothing for %v", in.health.timeout)})
-		}
-	})
 }

@@ -70,6 +70,7 @@ func (p *pool) maintain(now time.Time, apps map[string]cpuUse, demand *appDemand
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.neededLocked(now)
+	p.retireSidelinedLocked(now)
 	p.reapLocked(now)
 	p.adviseLocked(now)
 	p.replaceStaleLocked(now)

@@ -85,7 +85,7 @@ func (p *pool) wantedLocked(now time.Time) int {
 // mayPrewarmLocked reports whether the pool may prewarm an instance, given that the node has room.
 func (p *pool) mayPrewarmLocked(now time.Time) bool {
 	spec := p.spec.Load()
-	if p.unwanted || spec.Provisional || p.replaced.Load() {
+	if p.unwanted || spec.Provisional || p.replaced.Load() || p.sidelined() {
 		return false
 	}
 	if p.failing.failures > 0 || now.Before(p.denied.until.Add(prewarmRest)) {

@@ -79,6 +79,9 @@ func (p *pool) arriveLocked(now time.Time, req *plugins.Call, w *waiter) (_ gran
 	if p.closed != nil {
 		return grant{err: p.closed}, true
 	}
+	if p.barredLocked(now) {
+		return grant{err: errSidelined}, true
+	}
 	if p.failing.active(now) && p.core.Counts().Instances() == 0 {
 		p.m.crashLoop.Inc()
 		return grant{err: p.failing.err(p.key)}, true

@@ -82,8 +82,8 @@ func (p *pool) replaceUnhealthyLocked(now time.Time) {
 }
 
 // Restart replaces the instances of all versions of a function on this node, a quarter at a time, and
-// returns how many it has replaced. It blocks until the new ones are ready; the old ones then finish
-// their calls. If a new one fails to start, Restart fails, and the remaining old ones keep serving.
+// returns how many it has replaced. It blocks until the new ones are ready, and own any data; the old ones
+// then finish their calls. If a new one fails to start, Restart fails, and the remaining old ones keep serving.
 func (e *Executor) Restart(ctx context.Context, app, function string) (replaced int, err error) {
 	for key, p := range *e.pools.Load() {
 		if key.App != app || key.Function != function {
@@ -96,6 +96,9 @@ func (e *Executor) Restart(ctx context.Context, app, function string) (replaced 
 			if err != nil {
 				return replaced, fmt.Errorf("replace an instance of %v: %w", key, err)
 			}
+		}
+		if err := p.awaitHandovers(ctx, old); err != nil {
+			return replaced, fmt.Errorf("wait for the objects of %v to move: %w", key, err)
 		}
 	}
 	return replaced, nil

@@ -98,8 +98,7 @@ func (p *pool) revision() uint64 { return max(p.spec.Load().Revision, p.renewed.
 // holdsLocked reports whether a new call could get secrets from before a revision.
 func (p *pool) holdsLocked(revision uint64) bool {
 	for in := range p.instances {
-		// Until a Worker's instance exits, its siblings pass it the calls of its Durable Objects.
-		serves := in.State() == scale.StateReady || in.State() == scale.StateDraining && in.spec.traits().CachesDatabases
+		serves := in.State() == scale.StateReady || in.State() == scale.StateDraining && in.ownsDataLocked()
 		if serves && in.secrets.Revision < revision {
 			return true
 		}
@@ -152,7 +151,7 @@ func (e *Executor) secretWarnings() (errs []error) {
 			errs = append(errs, errdefs.WithRemedy(problem, show+", and run `covey secret set` with a value that works"))
 		} else if slow {
 			problem := fmt.Errorf("%s still uses the old value of a secret, because its instances are slow to start or to stop", key)
-			errs = append(errs, errdefs.WithRemedy(problem, show+"; a Worker's open connections keep an old instance for up to 15 minutes"))
+			errs = append(errs, errdefs.WithRemedy(problem, show))
 		}
 	}
 	return errs

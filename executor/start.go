@@ -101,6 +101,9 @@ func (p *pool) superviseLocked(spec *Spec, s startup) *instance {
 		hurry:    make(chan struct{}, 1),
 		woken:    make(chan struct{}, 1),
 	}
+	if spec.OwnsData {
+		in.handover = newHandover()
+	}
 	in.ctx, in.cancel = context.WithCancel(e.ctx)
 	in.log = e.logs.Instance(p.key.logSource(), in.id)
 	if !e.spawn(in.supervise) {

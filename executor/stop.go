@@ -30,6 +30,9 @@ type stop struct {
 	within time.Duration
 }
 
+// ConnectionDrain is how long a WebSocket or an event stream may stay open once no new request could reach its instance.
+const ConnectionDrain = 30 * time.Second
+
 // Reasons that more than one place knows.
 const (
 	// reasonDisconnected applies to a process that closed or corrupted its connection but kept running.
@@ -51,6 +54,9 @@ func (in *instance) stopLocked(s stop) {
 	}
 	in.detachLocked()
 	in.endIfDueLocked()
+	if in.handover != nil {
+		in.handover.begin.due()
+	}
 	if s.within > 0 {
 		timer := time.AfterFunc(s.within, func() { in.stop(stop{when: killNow, reason: s.reason}) })
 		context.AfterFunc(in.ctx, func() { timer.Stop() })

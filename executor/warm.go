@@ -27,7 +27,7 @@ func (e *Executor) Warm(spec *Spec, n int) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now := time.Now(); p.core.Counts().Instances() < n && p.mayStartLocked(now) {
+	if now := time.Now(); p.core.Counts().Instances() < n && p.mayStartLocked(now) && !p.barredLocked(now) {
 		p.unwanted = false
 		p.m.scaleOuts.WithLabelValues(string(scale.ForPlacement)).Inc()
 		p.startLocked(spec, now)
@@ -68,6 +68,9 @@ func (p *pool) requestWarm(n int) {
 // minInstancesLocked returns the number of instances to keep even when idle.
 func (p *pool) minInstancesLocked(now time.Time) int {
 	n := p.spec.Load().Min
+	if p.sidelined() {
+		n = 0
+	}
 	if p.warmRequest.active(now) {
 		n = max(n, p.warmRequest.instances)
 	}

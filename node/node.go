@@ -404,6 +404,7 @@ func (n *Node) openExecutor(context.Context) (err error) {
 	cfg.Unseal = n.keys.instances.Unseal
 	cfg.Scratch = n.quotas.Scratch
 	cfg.Created = func(key executor.Key) int64 { return sweep.Created(n.cluster.View(), versionKey(key)) }
+	cfg.IsLive = func(key executor.Key) bool { return n.cluster.View().IsLive(versionKey(key)) }
 	if n.otlp != nil {
 		cfg.OnLog = n.otlp.Log
 	}

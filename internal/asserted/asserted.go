@@ -43,6 +43,8 @@ const (
 	SQL = prefix + "sql"
 	// Inspect asks a runtime to describe the function's code. Only a deploy makes such a call.
 	Inspect = prefix + "inspect"
+	// HandOver asks an instance to pass its data on to its siblings. Only its own node makes such a call.
+	HandOver = prefix + "hand-over"
 	// Records is "true" if the call's body is a list of eventrecord.Record.
 	Records = prefix + "records"
 	// FencingToken grows with each exclusive lease.

@@ -174,6 +174,8 @@ func (n *fakeNode) CheckStart(context.Context, *state.View, *state.Version, []*s
 	return deploy.Checked{}, nil
 }
 
+func (n *fakeNode) AwaitHandover(context.Context, deploy.Handover) ([]string, error) { return nil, nil }
+
 func (n *fakeNode) Release(context.Context, state.NodeID, bool) error { return nil }
 
 func (n *fakeNode) Drain(_ context.Context, id state.NodeID, on bool) error {

@@ -40,6 +40,7 @@ type Scanner interface {
 type Starter interface {
 	CheckStart(ctx context.Context, view *state.View, version *state.Version, able []*state.Member) (Checked, error)
 	Warm(ctx context.Context, view *state.View, move Move)
+	AwaitHandover(ctx context.Context, h Handover) (warnings []string, err error)
 }
 
 // Deployer creates versions. All its fields but the last are required. It is safe for concurrent use.
@@ -107,6 +108,13 @@ func (d *Deployer) Deploy(ctx context.Context, view *state.View, in Request) (ou
 	})
 	if err != nil {
 		return out, explain(d.View(), err, cfg)
+	}
+	if !in.Op.GetStaged() && !in.Op.GetKeepLive() {
+		warnings, err := d.HandOver(ctx, view, state.Index(result.GetIndex()), key.App, key.Name)
+		if err != nil {
+			return out, err
+		}
+		out.Warnings = append(out.Warnings, warnings...)
 	}
 	// If the advisories were updated during the deploy, the rescan that followed may have missed this version.
 	if now := d.View(); !proto.Equal(now.Advisories(), view.Advisories()) {

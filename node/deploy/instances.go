@@ -40,6 +40,7 @@ type Instances struct {
 	restart  *query.Query[state.FunctionKey, wire.NodeRestart]
 	spare    *query.Query[struct{}, uint64]
 	retire   *query.Query[SecretChange, []executor.Holder]
+	handOver *query.Query[Handover, []executor.Key]
 
 	findings sync.Map // of this node's recent checks, by the version's nonce
 }
@@ -58,6 +59,7 @@ func NewInstances(cfg Config) *Instances {
 	s.restart = query.New(cfg.Cluster, "Restart", query.Voter, restartTimeout, s.restartHere)
 	s.spare = query.New(cfg.Cluster, "SpareDisk", query.Voter, query.Timeout, s.spareHere)
 	s.retire = query.New(cfg.Cluster, "RetireSecret", query.Voter, query.Timeout, s.retireHere)
+	s.handOver = query.New(cfg.Cluster, "MoveObjects", query.Voter, query.Timeout, s.handOverHere)
 	return s
 }
 

@@ -81,7 +81,7 @@ func (s *Instances) unpackHere(ctx context.Context, base runtimes.Base) (baseRep
 // TryRuntime starts each live version that uses a runtime on its next image, and stops it again. A version
 // that fails on the present image too gets a warning, so that it cannot keep the others from a patch.
 func (s *Instances) TryRuntime(ctx context.Context, view *state.View, next *clusterpb.Runtime) (warnings []string, _ error) {
-	users := slices.DeleteFunc(view.RuntimeUsers(next.GetName()), func(v *state.Version) bool { return !view.Aliased(v.Key) })
+	users := slices.DeleteFunc(view.RuntimeUsers(next.GetName()), func(v *state.Version) bool { return !view.Aliased(v.Key) || view.Sidelined(v) })
 	warnings = make([]string, len(users))
 	trials, ctx := errgroup.WithContext(ctx)
 	trials.SetLimit(parallelTrials)

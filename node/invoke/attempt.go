@@ -45,6 +45,10 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 		if r.call.Queue != "" && r.path.cfg.Closed() {
 			return nil, plugins.ErrDraining // an event that began elsewhere now would only be interrupted
 		}
+		if r.followLive() {
+			exclude = nil
+			crowded = nil
+		}
 		var d scheduler.Decision
 		err := scheduler.ErrNoNode
 		exhausted := len(exclude)+len(crowded) >= maxSends

@@ -64,7 +64,7 @@ func (p *Path) track(c *connection) (forget func()) {
 	}
 }
 
-// DrainConnections gives each WebSocket and event stream its function's timeout to finish,
+// DrainConnections gives each WebSocket and event stream [executor.ConnectionDrain] to finish,
 // if its version has been replaced or its node is draining. Call it when the state changes.
 func (p *Path) DrainConnections() {
 	p.connections.mu.Lock()
@@ -95,7 +95,7 @@ func (p *Path) outdated(view *state.View, c *connection) bool {
 func (c *connection) setDrainingLocked(on bool) {
 	switch {
 	case on && c.drain == nil:
-		c.drain = time.AfterFunc(c.version.Timeout(), c.close)
+		c.drain = time.AfterFunc(executor.ConnectionDrain, c.close)
 	case !on && c.drain != nil:
 		c.drain.Stop()
 		c.drain = nil
@@ -128,4 +128,21 @@ func (r *run) stoppingNode(exclude []state.NodeID) (found state.NodeID) {
 		}
 	}
 	return found
+}
+
+// followLive moves a call that has not started to the live version, if a deploy has sidelined its own. It reports
+// whether it has. A call that names its version is refused by the nodes instead.
+func (r *run) followLive() bool {
+	old := r.target.version
+	if !state.OwnsData(old.Config) {
+		return false
+	}
+	view := r.path.cfg.View()
+	live, err := view.Resolve(old.Key.App, old.Key.Function, r.call.Qualifier, 0)
+	if err != nil || !view.Sidelined(old) || live.Config.GetRuntime() != old.Config.GetRuntime() {
+		return false
+	}
+	r.target = r.path.tables.find(view, live)
+	r.call.Timeout = r.target.timeout
+	return true
 }

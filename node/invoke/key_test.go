@@ -7,8 +7,10 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/scheduler"
 )
 
 // split deploys a second version and gives it a fraction of the "live" traffic.
@@ -80,5 +82,27 @@ func TestKeysAreHashedForEver(t *testing.T) {
 	}
 	if keyOf("a", "b", "c") == keyOf("a", "c", "b") || pickOf(math.MaxUint64) >= 1 || pickOf(0) != 0 {
 		t.Error("hashes collide or picks are out of range")
+	}
+}
+
+func TestRefusedCallOfAWorkerWithStateFollowsADeploy(t *testing.T) {
+	t.Parallel()
+	config := &clusterpb.VersionConfig{Runtime: runtimeinfo.Workerd, Labels: map[string]string{state.WorkerDataLabel: "Durable Objects a"}}
+	w := newFixture(t, nil)
+	w.store.Do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
+		Id: string(self), Name: string(self), Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{runtimeinfo.Workerd},
+		SandboxLevel: 3, PeerAddress: "127.0.0.1:1", ApiAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",
+	}}}})
+	w.sched.SetNodes([]scheduler.Node{{Member: w.store.View().Member(self), Usable: true}})
+	w.store.Deploy("default", "f", config)
+	w.local = func(call *plugins.Call) (*plugins.Result, error) {
+		if call.Version > 2 {
+			return answer("new"), nil
+		}
+		w.store.Deploy("default", "f", config)
+		return nil, plugins.ErrNotStarted
+	}
+	if resp, err := w.invoke(&plugins.Call{}); err != nil || resp.Version != 3 {
+		t.Errorf("got %+v, %v", resp, err)
 	}
 }

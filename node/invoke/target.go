@@ -110,7 +110,7 @@ func SpecOn(view *state.View, node state.NodeID, ver *state.Version) (executor.S
 	spec.Max = share.Max
 	spec.Min = share.Provisioned
 	spec.Capped = limited
-	spec.Live = live(view, ver)
+	spec.Live = live(view, ver) && !view.Sidelined(ver)
 	spec.Replaced = !spec.Live && passedOver(view, ver)
 	spec.Estimate = assign.EstimateOf(view.Estimate(ver.Key.FunctionKey()))
 	spec.Warm, spec.Spare = assign.WarmOn(view, ver, node)
@@ -179,6 +179,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		Scratch:      int64(c.GetScratchBytes()),
 		Health:       c.GetHealth(),
 		HealthHost:   c.GetHealthHost(),
+		OwnsData:     state.OwnsData(c),
 		Sessions:     hasSessions(ver),
 		Concurrency:  int(c.GetConcurrency()),
 		Shareable:    shareable(c),

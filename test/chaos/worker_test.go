@@ -30,7 +30,7 @@ type worker struct {
 	// tools has Wrangler, Node.js and the engine, and project is a copy of the Worker's folder.
 	tools, project string
 	version        int
-	// patient outwaits the Worker's timeout, so that a call ends as it would for a user.
+	// patient outwaits the longest fault, so that a call ends as it would for a user.
 	patient *http.Client
 }
 

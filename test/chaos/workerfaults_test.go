@@ -101,6 +101,11 @@ func (w *worker) faults(random *rand.Rand) []workerFault {
 			w.check(w.deployNext())
 			return func() {}
 		}},
+		{"rollback", 0, func(engine, []*machine) func() {
+			w.check(w.deployNext())
+			w.check(w.cli("rollback", "shop/ledger", "--yes"))
+			return func() {}
+		}},
 	}
 	random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	all = slices.DeleteFunc(all, func(f workerFault) bool { return !isChosen(f.name) })
@@ -236,7 +241,7 @@ func (a *appenders) endure(f workerFault) {
 	wait(a.t.Context(), f.length)
 	undo()
 	a.journal.note("%s: over", f.name)
-	if f.name == "deploy" {
+	if f.name == "deploy" || f.name == "rollback" {
 		testenv.Within(a.t, waitTimeout, "the old instances stop", func() error {
 			for _, e := range a.engines() {
 				if slices.ContainsFunc(before, func(old engine) bool { return old.PID == e.PID }) {

@@ -386,7 +386,7 @@ func testLongLived(t *testing.T, c *cluster, s site) {
 	c.deploySite(t, "shop", "--timeout", "1s", "--set", "idleTTL=1s")
 	testenv.Until(t, "the entry node knows the new version", func() bool { return cmp.Or(version(), old) != old })
 	if err := echo(first, 1); err != nil {
-		t.Errorf("a WebSocket did not get its timeout to finish after a deploy: %v", err)
+		t.Errorf("a WebSocket did not get time to finish after a deploy: %v", err)
 	}
 	// On a busy machine any request may miss so short a timeout, hence the retries.
 	var second *websocket.Conn

@@ -18,7 +18,7 @@ import (
 )
 
 // dataLabel is the label of a version that lists its data.
-const dataLabel = "worker-data"
+const dataLabel = state.WorkerDataLabel
 
 // Data describes the namespaces, buckets, databases and classes of a version with some labels.
 func Data(labels map[string]string) []string {
@@ -30,11 +30,11 @@ func Abandoned(before, after map[string]string) []string {
 	return slices.DeleteFunc(Data(before), func(name string) bool { return slices.Contains(Data(after), name) })
 }
 
-// begin sets what every Worker implies. The times are Cloudflare's for a request's CPU and for waitUntil. The engine
+// begin sets what every Worker implies. The times are Cloudflare's for a cron or queue handler and for waitUntil. The engine
 // needs up to 20 seconds to take over from a dead instance, and more than 256 MiB under heavy garbage.
 func (t *translator) begin() {
 	t.Implied = &manifest.Implied{
-		FunctionSpec: wire.FunctionSpec{TimeoutMS: 30_000, StopTimeoutMS: 30_000, StartTimeoutMS: 60_000, MemoryBytes: 512 << 20, Permissions: &[]string{}},
+		FunctionSpec: wire.FunctionSpec{TimeoutMS: 15 * 60_000, StopTimeoutMS: 30_000, StartTimeoutMS: 60_000, MemoryBytes: 512 << 20, Permissions: &[]string{}},
 		Routes:       map[string]manifest.Route{}, Sources: map[string]manifest.Source{},
 	}
 }

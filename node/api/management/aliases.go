@@ -88,6 +88,13 @@ func (s *Functions) moveAlias(c *rest.Request, name string, in wire.AliasChange,
 	if err != nil {
 		return err
 	}
+	warnings, err := s.Deployer.HandOver(c.R.Context(), s.Control.View(), state.Index(result.GetIndex()), rest.AppOf(c.R), state.FunctionName(c.R.PathValue("name")))
+	if err != nil {
+		return err
+	}
+	for _, warning := range warnings {
+		c.W.Header().Add(wire.HeaderWarning, warning)
+	}
 	return s.replyAlias(c, wire.Alias{
 		Name: name, Version: result.GetVersion(), Other: in.Other, OtherWeight: in.OtherWeight,
 		Description: in.Description, Revision: result.GetRevision(), Updated: s.Clock.Now().UTC(),

@@ -242,6 +242,9 @@ func (s *Releases) commit(c *rest.Request, p *deploy.Plan) error {
 	if removesFunction {
 		s.Executions.reconcile(c, p.Before, "")
 	}
+	if err := s.handOver(c, p, state.Index(index)); err != nil {
+		return err
+	}
 	for _, key := range p.Captures {
 		revision := p.Before.Source(key).GetRevision()
 		if p.After.Source(key).GetRevision() != revision {
@@ -253,6 +256,21 @@ func (s *Releases) commit(c *rest.Request, p *deploy.Plan) error {
 		}
 	}
 	return c.Reply(http.StatusOK, p.Plan)
+}
+
+// handOver waits until the objects of a plan's Workers have moved. It includes those that stay as they are, so that a repeated request waits too.
+func (s *Releases) handOver(c *rest.Request, p *deploy.Plan, index state.Index) error {
+	var names []state.FunctionName
+	for name := range p.Versions {
+		names = append(names, state.FunctionName(name))
+	}
+	for _, v := range p.Commit.GetVersions() {
+		names = append(names, state.FunctionName(v.GetFunction()))
+	}
+	slices.Sort(names)
+	warnings, err := s.Deployer.HandOver(c.R.Context(), p.Before, max(index, p.Before.Index()), rest.AppOf(c.R), slices.Compact(names)...)
+	p.Warnings = append(p.Warnings, warnings...)
+	return err
 }
 
 // follow applies a committed release to the event system.

@@ -169,8 +169,9 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	handler, err := s.engine.Ready(ctx, *s.address.Load())
 	if err != nil { // the node would kill it, and the live version would wait for the data that it holds
 		s.stop()
+		return nil, err
 	}
-	return handler, err
+	return s.withHandOver(handler), nil
 }
 
 // stop returns once the server has exited.

@@ -38,6 +38,9 @@ const (
 // stopMargin is the part of the stop timeout that the engine does not get, so that it exits before it is killed.
 const stopMargin = 2 * time.Second
 
+// maxEngineStop is the longest stop that the engine accepts.
+const maxEngineStop = time.Hour
+
 // handoffTime is the part of the stop timeout that waitUntil cannot take.
 const handoffTime = 20 * time.Second
 
@@ -98,6 +101,9 @@ func (h *host) Configure(ctx context.Context, setup *covey.Setup, web container.
 	}
 	// Only --verbose logs the stack of an exception.
 	setup.Handler = fmt.Sprintf("workerd serve --experimental --verbose --import-path '%s' --socket-addr http=127.0.0.1:$PORT '%s'", h.code, file)
+	if h.bundle.HasObjects() { // they would run the old code during a delay
+		h.bundle.WaitsUntil = false
+	}
 	if h.bundle.WaitsUntil && web.StopTimeout > handoffTime { // the engine neither waits for such work, nor tells whether it has any
 		h.stopDelay = web.StopTimeout - handoffTime
 		setup.Env = append(setup.Env, frame.Attribute{Name: "WORKERD_SHUTDOWN_DELAY_MS", Value: fmt.Sprint(h.stopDelay.Milliseconds())})
@@ -161,11 +167,21 @@ func (h *host) joinCluster(ctx context.Context, setup *covey.Setup, web containe
 	for name, value := range map[string]string{
 		"WORKERD_CLUSTER_KEY":             key,
 		"WORKERD_CLUSTER_BUCKET":          "s3://" + h.bundle.Bucket + "/" + enginePrefix,
-		"WORKERD_CLUSTER_STOP_TIMEOUT_MS": fmt.Sprint(max(web.StopTimeout-stopMargin, web.StopTimeout/2).Milliseconds()),
+		"WORKERD_CLUSTER_STOP_TIMEOUT_MS": fmt.Sprint(h.engineStopTime(setup.Timeout, web.StopTimeout).Milliseconds()),
 	} {
 		setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: value})
 	}
 	return nil
+}
+
+// engineStopTime returns how long the engine may take to stop. One with objects is signalled while it still has calls, and
+// cuts those off after nine tenths of this time. The node limits its handover.
+func (h *host) engineStopTime(timeout, stopTimeout time.Duration) time.Duration {
+	idle := max(stopTimeout-stopMargin, stopTimeout/2)
+	if !h.bundle.HasObjects() {
+		return idle
+	}
+	return min(max(idle, (timeout+stopMargin)*10/9), maxEngineStop)
 }
 
 // clusterKey returns the secret that all instances share, and creates it if this is the first.

@@ -1,0 +1,155 @@
+package executor
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/covey-dev/covey/internal/asserted"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
+	"github.com/covey-dev/covey/plugins"
+)
+
+func ownsData(s *Spec) {
+	s.Runtime = runtimeinfo.Workerd
+	s.OwnsData = true
+	s.Concurrency = 100
+	s.Timeout = 15 * time.Minute
+	s.StopTimeout = 30 * time.Second
+	s.Min = 1
+}
+
+// owners fakes engines whose handover takes a time. A route's request opens a WebSocket, and other calls take ten minutes.
+func owners(handover time.Duration, replaced *atomic.Bool) func(*Config, *fakeLauncher) {
+	return func(cfg *Config, l *fakeLauncher) {
+		cfg.IsLive = func(Key) bool { return !replaced.Load() }
+		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+			if call.Attributes.Get(asserted.HandOver) != "" {
+				return slow(handover)(ctx, f, call)
+			} else if !call.Proxied {
+				return slow(10*time.Minute)(ctx, f, call)
+			}
+			from, to := io.Pipe()
+			socket := &fakeStream{Reader: from, settled: make(chan struct{})}
+			close(socket.settled)
+			context.AfterFunc(ctx, func() { to.CloseWithError(ctx.Err()) })
+			result := &plugins.Result{Stream: socket}
+			result.Status = http.StatusSwitchingProtocols
+			return result, nil
+		}
+	}
+}
+
+// longCall begins a call, and returns its outcome.
+func (r *rig) longCall(t *testing.T, spec *Spec) <-chan error {
+	outcome := make(chan error, 1)
+	go func() { outcome <- r.call(t.Context(), spec, "long") }()
+	time.Sleep(time.Second)
+	synctest.Wait()
+	return outcome
+}
+
+func TestReplacedOwnerHandsOverWhileItsCallFinishes(t *testing.T) {
+	var replaced atomic.Bool
+	onFakes(t, owners(5*time.Second, &replaced), func(t *testing.T, r *rig) {
+		spec := testSpec(ownsData)
+		outcome := r.longCall(t, spec)
+		replaced.Store(true)
+		if got := r.HandOver(spec.App, spec.Function); len(got) != 1 {
+			t.Errorf("before the handover, the owners are %v", got)
+		}
+		time.Sleep(6 * time.Second)
+		if got := r.HandOver(spec.App, spec.Function); len(got) != 0 {
+			t.Errorf("after the handover, the owners are %v", got)
+		}
+		if err := r.call(t.Context(), spec, "late"); !errors.Is(err, plugins.ErrNotStarted) {
+			t.Errorf("a late call got %v", err)
+		}
+		if err := <-outcome; err != nil {
+			t.Errorf("the running call got %v", err)
+		}
+		time.Sleep(time.Minute)
+		if started := len(r.l.instances()); started != 1 || r.l.living() != 0 {
+			t.Errorf("%d instances have started, and %d are left", started, r.l.living())
+		}
+	})
+}
+
+func TestOwnerThatKeepsItsDataIsKilled(t *testing.T) {
+	var replaced atomic.Bool
+	onFakes(t, owners(time.Hour, &replaced), func(t *testing.T, r *rig) {
+		spec := testSpec(ownsData)
+		outcome := r.longCall(t, spec)
+		replaced.Store(true)
+		time.Sleep(spec.StopTimeout + time.Second)
+		if r.l.living() != 0 || <-outcome == nil {
+			t.Error("the instance is still running")
+		}
+	})
+}
+
+func TestRestartOfAnOwnerEndsWebSocketsAndWaitsForTheHandover(t *testing.T) {
+	onFakes(t, owners(5*time.Second, new(atomic.Bool)), func(t *testing.T, r *rig) {
+		spec := testSpec(ownsData)
+		outcome := r.longCall(t, spec)
+		socket, err := r.Invoke(t.Context(), spec, &plugins.Call{Proxied: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var closed atomic.Bool
+		go func() {
+			_, _ = io.Copy(io.Discard, socket.Stream)
+			closed.Store(true)
+		}()
+		began := time.Now()
+		_, err = r.Restart(t.Context(), spec.App, spec.Function)
+		if took := time.Since(began); err != nil || took < 5*time.Second || took > 6*time.Second || !closed.Load() {
+			t.Errorf("got %v after %v, and the WebSocket's end is %v", err, took, closed.Load())
+		}
+		if err := <-outcome; err != nil {
+			t.Errorf("the running call got %v", err)
+		}
+	})
+}
+
+func TestCheckedOwnerStopsUnlessItGoesLive(t *testing.T) {
+	var notLive atomic.Bool
+	notLive.Store(true)
+	onFakes(t, owners(0, &notLive), func(t *testing.T, r *rig) {
+		if err := r.Check(t.Context(), *testSpec(ownsData), 0); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(warmTTL - time.Second)
+		waiting := r.l.living()
+		time.Sleep(2 * time.Second)
+		if waiting != 1 || r.l.living() != 0 {
+			t.Errorf("%d instances waited for the release, and %d are left", waiting, r.l.living())
+		}
+	})
+}
+
+func TestBlockedServerIsReplacedBeforeItsTimeout(t *testing.T) {
+	for name, blocked := range map[string]bool{"blocked": true, "slow": false} {
+		t.Run(name, func(t *testing.T) {
+			onFakes(t, func(_ *Config, l *fakeLauncher) {
+				l.handler = slow(10 * time.Minute)
+				l.health = defaultHealth()
+				l.hung = func(context.Context, time.Time) bool { return blocked }
+			}, func(t *testing.T, r *rig) {
+				outcome := r.longCall(t, testSpec(ownsData, func(s *Spec) { s.Runtime, s.OwnsData = runtimeinfo.HTTP, false }))
+				time.Sleep(time.Minute)
+				if started := len(r.l.instances()); (started == 2) != blocked {
+					t.Errorf("%d instances have started", started)
+				}
+				if err := <-outcome; err != nil {
+					t.Errorf("the running call got %v", err)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,65 @@
+package executor
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/covey-dev/covey/executor/scale"
+)
+
+// probeAfter is how long a web server may finish none of its calls before it is probed. It is what Cloudflare
+// allows a Worker in CPU time.
+const probeAfter = 30 * time.Second
+
+// stall is the time during which a web server has had calls, and finished none.
+type stall struct{ since time.Time }
+
+// replaceIfBlocked replaces a web server that has stalled and fails a probe. The server may only be computing,
+// so its calls keep their timeout.
+func (in *instance) replaceIfBlocked(ctx context.Context, s *stall) {
+	if in.hung == nil || in.spec.Sessions { // a slow page must not cost the sessions
+		return
+	}
+	p := in.p
+	p.mu.Lock()
+	working := in.State() == scale.StateReady && in.Busy() > in.LongLived()
+	blocksOthers := working && (p.concurrency() > 1 || in.spec.OwnsData)
+	finished := in.lastUsed.After(s.since)
+	p.mu.Unlock()
+	if !blocksOthers {
+		s.since = time.Time{}
+		return
+	}
+	if finished {
+		s.since = time.Now()
+	}
+	if time.Since(s.since) < probeAfter {
+		return
+	}
+	s.since = time.Now()
+	if !in.hung(ctx, s.since.Add(in.health.timeout)) {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if in.State() == scale.StateReady && p.closed == nil {
+		in.log.Platform(fmt.Sprintf("starting a replacement, because the server has finished no request for %v, and answers no probe", probeAfter))
+		p.replaceLocked(in, "it was blocked", time.Now())
+	}
+}
+
+// replaceIfHung probes a web server after a request has timed out. A visitor who finds a slow page
+// must not be able to end the other visitors' connections.
+func (in *instance) replaceIfHung() {
+	handsOver := in.handover != nil && in.handover.begin.Err() != nil // so it accepts no probe
+	if in.hung == nil || handsOver || in.probing.Swap(true) {
+		return
+	}
+	in.p.e.spawn(func() {
+		defer in.probing.Store(false)
+		if in.hung(in.ctx, time.Now().Add(in.health.timeout)) {
+			in.stop(stop{when: killNow, reason: fmt.Sprintf("a request timed out, and the server then answered nothing for %v", in.health.timeout)})
+		}
+	})
+}

@@ -1,0 +1,1 @@
+minInstances: 3
