@@ -55,8 +55,8 @@ func (p workerProject) compresses(script string) {
 }
 
 func (p workerProject) caches() {
-	// An entry may be lost while instances join.
-	testenv.Eventually(p, "a hit on every node", func() error {
+	// The engine stores nothing in its first half minute.
+	testenv.Within(p, 2*testenv.Timeout, "a hit on every node", func() error {
 		p.answers(0, "/store?5", nil, "200 null")
 		for node := range 3 {
 			if got, _ := p.fetch(node, "/match?5", nil); got != "200 5" {
@@ -67,6 +67,13 @@ func (p workerProject) caches() {
 	})
 	p.answers(0, "/store?40000000", nil, "200 null")
 	p.answers(0, "/match?40000000", nil, "200 null")
+	// Two such entries exceed what an instance keeps.
+	testenv.Eventually(p, "an eviction", func() error {
+		if got, _ := p.fetch(0, "/evict?17000000", nil); got != "200 [null,17000001]" {
+			return fmt.Errorf("got %s", got)
+		}
+		return nil
+	})
 }
 
 func (p workerProject) logsExceptions() {

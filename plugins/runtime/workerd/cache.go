@@ -3,10 +3,12 @@ package workerd
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/hex"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -21,11 +23,13 @@ const (
 	cacheParts = 8
 	// cachePage is the unit in which files take space. cache.js counts it too.
 	cachePage = 4096
-	// trimInterval is the period for which cache.js grants its allowance.
-	trimInterval = time.Second
+	// trimInterval can be long, because only the entries of other instances cause a trim.
+	trimInterval = 5 * time.Second
 )
 
-// cache is the folder in which the engine keeps the entries of the Cache API. The engine never evicts one.
+// cache is the folder in which the engine keeps the entries of the Cache API. The engine never evicts one, so
+// cache.js evicts what its instance has stored. In a cluster of the engine, entries live on any instance and outlast
+// the one that stored them. The trim removes those as a last resort, because the engine logs each file that it misses.
 type cache struct {
 	dir   string
 	limit int64
@@ -51,7 +55,7 @@ func newCache(dir string, memory uint64) (*cache, error) {
 	return c, nil
 }
 
-// allowance is the size of the largest entry, and how many bytes an instance may add between two trims.
+// allowance is how many bytes cache.js keeps. The rest of the limit is for an uneven share of a cluster's entries.
 func (c *cache) allowance() int64 { return c.limit / 2 }
 
 // run keeps the cache within its limit until ctx ends.
@@ -90,9 +94,11 @@ func (c *cache) trim() {
 		}
 		if info.IsDir() {
 			c.folders[path] = info.ModTime()
-			if named := len(info.Name()) == 2*sha256.Size; !named { // only the folders of caches.open can pile up
-				return nil
-			}
+		}
+		// The engine needs its locks, and all folders but those of caches.open, which have a digest as their name.
+		lasting := info.IsDir() && len(info.Name()) != hex.EncodedLen(sha256.Size)
+		if lasting || strings.HasSuffix(path, "lock") {
+			return nil
 		}
 		size := (info.Size()/cachePage + 1) * cachePage
 		entries = append(entries, entry{path, size, info.ModTime()})

@@ -1,49 +1,56 @@
-// Stands in front of the engine's cache, which has no limit. The host trims that once a second, and this bounds what
-// arrives meanwhile. A cache may drop any entry, so only a failure to delete reaches the Worker.
+// Stands in front of the engine's cache, which has no limit, and evicts the oldest entries that this instance has stored.
+// A cache may drop any entry, so only a failure to delete reaches the Worker.
 
 // Each entry takes at least a page.
 const PAGE = 4096;
+// This header holds the name of caches.open.
+const NAMESPACE = 'CF-Cache-Namespace';
 
-let second = 0;
-let written = 0;
+// The size of each entry, oldest first. A key is the JSON of a namespace and a URL.
+const sizes = new Map();
+let total = 0;
 
-// Counts bytes towards this second's allowance, and reports whether they fit.
-function admit(bytes, allowance) {
-	const now = Math.floor(Date.now() / 1000);
-	if (now !== second) {
-		second = now;
-		written = 0;
-	}
-	if (written + bytes > allowance) return false;
-	written += bytes;
-	return true;
+function forget(key) {
+	total -= sizes.get(key) ?? 0;
+	sizes.delete(key);
 }
 
-async function put(request, { CACHE, CACHE_ALLOWANCE }) {
+async function evict({ CACHE, CACHE_BYTES }) {
+	while (total > CACHE_BYTES) {
+		const [key] = sizes.keys();
+		forget(key);
+		const [namespace, url] = JSON.parse(key);
+		await CACHE.fetch(url, { method: 'PURGE', headers: namespace === null ? {} : { [NAMESPACE]: namespace } }).catch(() => null);
+	}
+}
+
+async function put(request, env) {
+	const key = JSON.stringify([request.headers.get(NAMESPACE), request.url]);
 	const reader = request.body.getReader();
-	let size = 0;
+	let size = PAGE + 2 * key.length;
 	const body = new ReadableStream({
 		async pull(controller) {
 			const { done, value } = await reader.read();
 			if (done) return controller.close();
 			size += value.length;
-			if (size > CACHE_ALLOWANCE || !admit(value.length, CACHE_ALLOWANCE)) throw new Error('the Cache API has dropped an entry that is too large, or one of too many');
+			if (size > env.CACHE_BYTES) throw new Error(`the Cache API stores no entry of more than ${env.CACHE_BYTES} bytes`);
 			controller.enqueue(value);
 		},
 	});
-	const response = admit(PAGE, CACHE_ALLOWANCE) ? await CACHE.fetch(request, { body }).catch(() => null) : null;
+	const response = await env.CACHE.fetch(request, { body }).catch(() => null);
 	while (!(await reader.read()).done); // otherwise the Worker's put would fail
-	return new Response(null, { status: response?.status === 204 ? 204 : 413 });
-}
-
-async function match(request, { CACHE }) {
-	const response = await CACHE.fetch(request).catch(() => null);
-	return response?.headers.has('CF-Cache-Status') ? response : new Response(null, { status: 504, headers: { 'CF-Cache-Status': 'MISS' } });
+	if (response?.status !== 204 || size > env.CACHE_BYTES) return new Response(null, { status: 413 });
+	forget(key);
+	sizes.set(key, size);
+	total += size;
+	await evict(env);
+	return response;
 }
 
 export const cache = {
 	fetch(request, env) {
 		if (request.method === 'PUT') return put(request, env);
-		return request.method === 'GET' ? match(request, env) : env.CACHE.fetch(request);
+		if (request.method !== 'GET') return env.CACHE.fetch(request);
+		return env.CACHE.fetch(request).catch(() => new Response(null, { status: 504, headers: { 'CF-Cache-Status': 'MISS' } }));
 	},
 };

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 )
@@ -24,15 +25,16 @@ func TestTheCacheDropsItsOldestEntries(t *testing.T) {
 			}
 		}
 	}
-	add("a", "b")
+	digest := func(digit string) string { return strings.Repeat(digit, 64) }
+	add("0.lock", digest("a"), digest("b"))
 	if c.trim(); c.changed() {
 		t.Error("an idle cache counts as changed")
 	}
-	if add("c", "d", "e"); !c.changed() {
+	if add(digest("c"), digest("d"), digest("e")); !c.changed() {
 		t.Error("new entries go unnoticed")
 	}
 	c.trim()
-	if left, err := os.ReadDir(dir); fmt.Sprint(left) != "[- c - d - e]" {
+	if left, err := os.ReadDir(dir); fmt.Sprint(left) != fmt.Sprintf("[- 0.lock - %s - %s - %s]", digest("c"), digest("d"), digest("e")) {
 		t.Errorf("got %v, %v", left, err)
 	}
 }

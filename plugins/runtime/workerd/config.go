@@ -133,7 +133,7 @@ func entry(w *Worker) string {
 
 // eventsService returns Covey's own Worker. It has a socket of its own, because in front of every request it would double their cost.
 func (h *host) eventsService() capnp {
-	bindings := []capnp{fields("name", "CACHE", "service", cacheFolder), fields("name", "CACHE_ALLOWANCE", "json", fmt.Sprint(h.cache.allowance()))}
+	bindings := []capnp{fields("name", "CACHE", "service", cacheFolder), fields("name", "CACHE_BYTES", "json", fmt.Sprint(h.cache.allowance()))}
 	for _, w := range h.bundle.Workers {
 		if len(w.Modules) > 0 {
 			bindings = append(bindings, fields("name", "worker:"+w.Name, "service", "worker:"+w.Name))

@@ -21,6 +21,11 @@ const pages = {
 	},
 	store: (size) => caches.default.put(`http://cache/${size}`, new Response(new Uint8Array(size), { headers: { 'Cache-Control': 'max-age=3600' } })),
 	match: async (size) => (await (await caches.default.match(`http://cache/${size}`))?.bytes())?.length,
+	async evict(size) {
+		await pages.store(size);
+		await pages.store(size + 1);
+		return [await pages.match(size), await pages.match(size + 1)];
+	},
 	throw: () => fail('a request'),
 	later: (_, env, ctx) => ctx.waitUntil(scheduler.wait(1).then(() => fail('waitUntil'))),
 	object: (_, env) => env.ROOM.getByName('hall').enter(),
