@@ -992,7 +992,10 @@ type Route struct {
 	// Format lambda: forward the function's output as it arrives, instead of parsing it.
 	Streaming bool `protobuf:"varint,124,opt,name=streaming,proto3" json:"streaming,omitempty"`
 	// Gateway "rest": the media types whose bodies travel as Base64.
-	BinaryTypes   []string `protobuf:"bytes,125,rep,name=binary_types,json=binaryTypes,proto3" json:"binary_types,omitempty"`
+	BinaryTypes []string `protobuf:"bytes,125,rep,name=binary_types,json=binaryTypes,proto3" json:"binary_types,omitempty"`
+	// Format lambda: the wider route that events name, and whose path parameters they have.
+	// Empty means this one.
+	EventRoute    string `protobuf:"bytes,540,opt,name=event_route,json=eventRoute,proto3" json:"event_route,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1123,6 +1126,13 @@ func (x *Route) GetBinaryTypes() []string {
 		return x.BinaryTypes
 	}
 	return nil
+}
+
+func (x *Route) GetEventRoute() string {
+	if x != nil {
+		return x.EventRoute
+	}
+	return ""
 }
 
 // Authorizer is a function that decides on each request of a route.
@@ -2260,7 +2270,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
 	"no_overlap\x18\x05 \x01(\bR\tnoOverlap\x12\x14\n" +
 	"\x05input\x18\x06 \x01(\tR\x05input\x12\x18\n" +
-	"\aseconds\x18\a \x01(\bR\aseconds\"\x86\x04\n" +
+	"\aseconds\x18\a \x01(\bR\aseconds\"\xa8\x04\n" +
 	"\x05Route\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
@@ -2277,7 +2287,9 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\twebsocket\x18z \x01(\bR\twebsocket\x12\x18\n" +
 	"\agateway\x18{ \x01(\tR\agateway\x12\x1c\n" +
 	"\tstreaming\x18| \x01(\bR\tstreaming\x12!\n" +
-	"\fbinary_types\x18} \x03(\tR\vbinaryTypes\"\xd5\x01\n" +
+	"\fbinary_types\x18} \x03(\tR\vbinaryTypes\x12 \n" +
+	"\vevent_route\x18\x9c\x04 \x01(\tR\n" +
+	"eventRoute\"\xd5\x01\n" +
 	"\n" +
 	"Authorizer\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x12\n" +

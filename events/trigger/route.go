@@ -87,6 +87,7 @@ func routeSettings(t *clusterpb.Trigger) setting.List {
 			Help: "treat paths, cookies and bodies as this AWS front end does: a REST API, an HTTP API or a function URL",
 		},
 		{Name: "binaryTypes", Value: &r.BinaryTypes, Validate: checkMediaType, Help: "media types, such as image/* or */*, whose bodies travel in Base64 with gateway rest"},
+		{Name: "eventRoute", Value: &r.EventRoute, Help: "wider route that Lambda events name, and whose path parameters they have, as METHOD PATH or $default"},
 		{Name: "streaming", Value: &r.Streaming, Help: "forward a Lambda function's output as it arrives, instead of reading it as a JSON response"},
 	}
 }
@@ -150,7 +151,19 @@ func validateRoute(t *clusterpb.Trigger) error {
 		// The names stand in for the secrets, which may arrive with a later version.
 		_, err = webhook.New(webhook.Config{Scheme: webhook.Scheme(w.GetScheme()), Header: w.GetHeader(), Secrets: w.GetSecrets()})
 	}
-	return errors.Join(pathErr, err, validateAuthorizer(r), validateFiles(r), validateWebSocket(t), validateGateway(t))
+	return errors.Join(pathErr, err, validateAuthorizer(r), validateFiles(r), validateWebSocket(t), validateGateway(t), validateEventRoute(t))
+}
+
+func validateEventRoute(t *clusterpb.Trigger) error {
+	origin := t.GetRoute().GetEventRoute()
+	if origin == "" {
+		return nil
+	}
+	own := routeOf(t)
+	if _, ok := route.AsSeenBy(origin, own.String(), nil); !ok {
+		return fmt.Errorf("eventRoute %.200q must match all requests of %s; write it as METHOD PATH, or as $default", origin, &own)
+	}
+	return nil
 }
 
 func validateGateway(t *clusterpb.Trigger) error {

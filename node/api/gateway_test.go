@@ -90,6 +90,9 @@ func TestEventsAreThoseOfTheRoutesGateway(t *testing.T) {
 		{formRecord, url, "/b", "multipart/form-data; boundary=x", body, `["dGV4dA==",true]`},
 		{streamRecord, url, "/b", "text/plain", body, `["text",false]`},
 
+		{awsGuide, url + `,"event_route":"$default"`, "/map/1.png", "", `[rawPath,routeKey,pathParameters]`, `["/map/1.png","$default"]`},
+		{awsGuide, rest + `,"event_route":"ANY /{all+}"`, "/files", "", `[resource,pathParameters]`, `["/{all+}",{"all":"files"}]`},
+
 		{"ADR 0105", v2, "/a%3Fb%23c%2561%0A%20", "", `rawPath`, `"/a%3Fb%23c%2561%0A%20"`},
 		{"ADR 0105", rest, "///files", "", `[requestContext.path,headers.X-Forwarded-Prefix]`, `["/files","/app/default"]`},
 		{"ADR 0105", `"payload":"1.0"`, "/a%20b/", "", paths, `["/{proxy+}","/a%20b/","a b/"]`},
@@ -101,6 +104,20 @@ func TestEventsAreThoseOfTheRoutesGateway(t *testing.T) {
 		} else if got := gjson.GetBytes(g.served.Body, c.fields).Raw; got != c.want {
 			t.Errorf("%s with %s: got %s, but %s has %s", c.target, c.settings, got, c.source, c.want)
 		}
+	}
+}
+
+func TestAnAuthorizerAndItsFunctionSeeTheSameEventRoute(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t)
+	g.answers(`{"isAuthorized": true}`)
+	g.route(t, "wide", `"route":"POST /wide/{rest+}","event_route":"ANY /{proxy+}","gateway":"http","authorizer":"idem"`)
+	if w := do(g.Server, "POST", "/app/default/wide/a/b", "own", ""); w.Code != http.StatusOK {
+		t.Fatalf("%d %s", w.Code, w.Body)
+	}
+	const fields, want = `[routeKey,pathParameters]`, `["ANY /{proxy+}",{"proxy":"wide/a/b"}]`
+	if asked, served := g.asked.Get(fields).Raw, gjson.GetBytes(g.served.Body, fields).Raw; asked != want || served != want {
+		t.Errorf("the authorizer got %s, and the function %s", asked, served)
 	}
 }
 
@@ -205,6 +222,7 @@ func TestGatewaySettingsMustFitTogether(t *testing.T) {
 		`"binary_types":["image/png"]`:                      "needs gateway rest",
 		`"gateway":"rest","binary_types":["png"]`:           "must be a media type",
 		`"gateway":"rest","payload":"2.0"`:                  "remove payload",
+		`"event_route":"GET /old"`:                          "must match all requests of GET /new",
 		`"streaming":true,"format":"raw"`:                   "remove format",
 		`"gateway":"http","websocket":true`:                 "neither gateway nor streaming",
 		`"authorizer_key_check":"idem"`:                     "set authorizer",

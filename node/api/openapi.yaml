@@ -7055,6 +7055,9 @@ components:
         envelope:
           description: Deliver the document that SNS sends to a queue, or that DynamoDB sends to Kinesis.
           type: boolean
+        event_route:
+          description: Wider route that Lambda events name, and whose path parameters they have, as METHOD PATH or $default.
+          type: string
         firestore:
           description: Match only the changes of this event of `firestore`, which the format google then sends; written means all (written, created, updated, deleted).
           enum: [written, created, updated, deleted]
@@ -7254,6 +7257,9 @@ components:
         envelope:
           description: Deliver the document that SNS sends to a queue, or that DynamoDB sends to Kinesis.
           type: boolean
+        event_route:
+          description: Wider route that Lambda events name, and whose path parameters they have, as METHOD PATH or $default.
+          type: string
         firestore:
           description: Match only the changes of this event of `firestore`, which the format google then sends; written means all (written, created, updated, deleted).
           enum: [written, created, updated, deleted]

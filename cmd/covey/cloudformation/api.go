@@ -334,7 +334,11 @@ func (t *translator) describeRoute(added *trigger, r siteRoute, prefix string) {
 	if e.schema != nil {
 		settings.set("schema", e.schema)
 	}
-	if cors := cmp.Or(a.pathCORS[e.path], a.cors); cors != nil {
+	cors := cmp.Or(a.pathCORS[e.path], a.cors, r.cors)
+	if r.overridesCORS {
+		cors = cmp.Or(r.cors, cors)
+	}
+	if cors != nil {
 		applyCORS(settings, cors, r.method)
 	}
 }

@@ -59,48 +59,47 @@ func isGreedy(path string) bool {
 	return path == route.Default || strings.HasSuffix(path, "+}") || strings.HasSuffix(path, "*}")
 }
 
-// restrict returns the part of a route's path that the behavior takes, or "". lost is a parameter that the behavior's own path replaces.
-func (b *behavior) restrict(path string) (part, lost string) {
+// restrict returns the part of a route's path that the behavior takes, or "".
+func (b *behavior) restrict(path string) string {
 	if b.covers(path) {
-		return path, ""
+		return path
 	}
+	var lost bool // the behavior's own path replaces a parameter
 	rest := segments(path)
 	for _, folder := range segments(b.prefix) {
 		switch {
 		case len(rest) == 0:
-			return "", ""
+			return ""
 		case isGreedy(rest[0]) && b.exact:
-			return b.path(), lost
+			return b.path()
 		case isGreedy(rest[0]) && b.covers(b.prefix):
-			return b.prefix + "/" + strings.Replace(rest[0], "+", "*", 1), lost
+			return b.prefix + "/" + strings.Replace(rest[0], "+", "*", 1)
 		case isGreedy(rest[0]):
-			return b.prefix + "/" + rest[0], lost
+			return b.prefix + "/" + rest[0]
 		case strings.HasPrefix(rest[0], "{"):
-			lost = rest[0]
+			lost = true
 		case rest[0] != folder:
-			return "", ""
+			return ""
 		}
 		rest = rest[1:]
 	}
 	folder := cmp.Or(b.prefix, "/")
 	switch {
 	case len(rest) > 0 && !b.exact:
-		return b.prefix + "/" + strings.Join(rest, "/"), lost
+		return b.prefix + "/" + strings.Join(rest, "/")
 	case len(rest) > 0 && !strings.HasSuffix(rest[0], "*}"):
-		return "", ""
-	case lost != "" && !b.covers(folder):
-		return "", ""
+		return ""
+	case lost && !b.covers(folder):
+		return ""
 	}
-	return folder, lost // with a final slash, /api/* reaches the endpoint /api
+	return folder // with a final slash, /api/* reaches the endpoint /api
 }
 
 // endpointRoutes returns the routes of a behavior to the endpoints of its API.
 func (t *translator) endpointRoutes(b *behavior) (routes []siteRoute) {
 	for _, e := range b.api.endpoints {
 		added := siteRoute{requests: e.below(b.stage), api: b.api, endpoint: e, prefix: b.stage, signed: b.signed}
-		whole := added.path
-		var lost string
-		added.path, lost = b.restrict(whole)
+		added.path = b.restrict(added.path)
 		readOnly := !slices.Contains(b.methods, "POST")
 		if readOnly && added.method == "ANY" {
 			added.method = "GET"
@@ -109,12 +108,6 @@ func (t *translator) endpointRoutes(b *behavior) (routes []siteRoute) {
 		forbidden := readOnly && !slices.Contains([]string{"GET", "HEAD", "OPTIONS"}, added.method)
 		if added.path == "" || forbidden {
 			continue
-		}
-		if lost != "" {
-			t.note(Fails, b.at, "the handler of %s does not get the parameter %s, because its route is now %s; give the API a host name with --domain %s=HOST, and call that",
-				e.path, lost, added.path, b.api.site.id())
-		} else if added.path != whole && strings.HasSuffix(whole, "+}") {
-			t.note(Differs, b.at, "the handler of %s now gets only what follows %s in its path parameter", e.path, b.prefix)
 		}
 		routes = append(routes, added)
 	}

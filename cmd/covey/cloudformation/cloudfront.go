@@ -24,9 +24,15 @@ func distributionKinds() []kind {
 			declare: (*translator).declareDistribution,
 			shape: shape{
 				ignored: "DistributionConfig.Comment|HttpVersion|IPV6Enabled|PriceClass|ViewerCertificate|Logging|CustomErrorResponses.** " +
-					behaviors + "CachePolicyId|OriginRequestPolicyId|ForwardedValues|CachedMethods|Compress|DefaultTTL|MaxTTL|MinTTL|ViewerProtocolPolicy|SmoothStreaming.** " +
+					behaviors + "CachePolicyId|OriginRequestPolicyId|ResponseHeadersPolicyId|ForwardedValues|CachedMethods|Compress|DefaultTTL|MaxTTL|MinTTL|ViewerProtocolPolicy|SmoothStreaming.** " +
 					origins + "CustomOriginConfig|S3OriginConfig|ConnectionAttempts|ConnectionTimeout|OriginShield|OriginAccessControlId.**" + tags,
-				reported: map[string]string{behaviors + "ResponseHeadersPolicyId": "Covey adds no headers to responses; set them in the handler, on the objects or in a proxy"},
+			},
+		},
+		{
+			types: "AWS::CloudFront::ResponseHeadersPolicy", summary: "`cors` on the routes of the behaviors that use it",
+			shape: shape{
+				ignored:  "ResponseHeadersPolicyConfig.Name|Comment|CorsConfig|ServerTimingHeadersConfig.**",
+				reported: map[string]string{"ResponseHeadersPolicyConfig.SecurityHeadersConfig|CustomHeadersConfig|RemoveHeadersConfig": noHeaders},
 			},
 		},
 		{
@@ -74,6 +80,11 @@ func (t *translator) distribute(r *resource) {
 	dismissIfOff(config.entries())
 	routes := t.combine(behaviors, func(b *behavior) []siteRoute {
 		own := t.routesOf(r, b)
+		cors, overrides := t.behaviorCORS(b.at.child("ResponseHeadersPolicyId"))
+		for i := range own {
+			own[i].cors = cors
+			own[i].overridesCORS = overrides
+		}
 		b.public = len(own) > 0 && !slices.ContainsFunc(own, func(r siteRoute) bool { return r.guard() != "" })
 		return own
 	})

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/covey-dev/covey/events/route"
 )
 
 // corsPolicy holds the values of CORS's response headers.
@@ -96,6 +98,68 @@ func (t *translator) corsConfiguration(n *node) *mapping {
 		}
 	}
 	return t.corsSettings(n, c)
+}
+
+// The IDs of AWS's response headers policies.
+const (
+	simpleCORS                = "60669652-455b-4ae9-85a4-c4c02393f86c"
+	simpleCORSWithSecurity    = "e61eb60c-9c35-4d20-a928-2b84e02af89c"
+	preflightCORS             = "5cc3b908-e619-4b99-88e5-2cf7f45965bd"
+	preflightCORSWithSecurity = "eaab4381-ed33-4a86-88ca-d9558dc6cd63"
+	onlySecurity              = "67f7725c-6f97-4210-82d7-5512b31e9d03"
+)
+
+// behaviorCORS reads the response headers policy with an ID. overrides means that it replaces the origin's headers.
+func (t *translator) behaviorCORS(id *node) (settings *mapping, overrides bool) {
+	if r := t.resourceIn(id.peek()); r != nil && r.typeName == "AWS::CloudFront::ResponseHeadersPolicy" {
+		config := r.property("ResponseHeadersPolicyConfig").child("CorsConfig")
+		return t.policyCORS(config), config.get("OriginOverride").flag(false)
+	}
+	if slices.Contains([]string{simpleCORSWithSecurity, preflightCORSWithSecurity, onlySecurity}, id.peek()) {
+		t.note(LeftOut, id, noHeaders)
+	}
+	switch id.peek() {
+	case "", onlySecurity:
+	case simpleCORS, simpleCORSWithSecurity:
+		settings = t.corsSettings(id, corsPolicy{origins: []string{"*"}})
+	case preflightCORS, preflightCORSWithSecurity:
+		settings = t.corsSettings(id, corsPolicy{origins: []string{"*"}, expose: []string{"*"}})
+	default:
+		t.note(Fails, id, "its policy is in no imported template; if that has CORS, import its stack too, or set cors on the routes")
+	}
+	return settings, false
+}
+
+// policyCORS reads the CorsConfig of a response headers policy, which may be nil.
+func (t *translator) policyCORS(config *node) *mapping {
+	items := func(key string) (all []string) {
+		for _, item := range config.get(key, "Items").list() {
+			all = append(all, item.symbolic())
+		}
+		return all
+	}
+	c := corsPolicy{
+		methods: items("AccessControlAllowMethods"), headers: items("AccessControlAllowHeaders"), expose: items("AccessControlExposeHeaders"),
+		credentials: config.get("AccessControlAllowCredentials").flag(false), maxAge: config.get("AccessControlMaxAgeSec").number(0),
+	}
+	if slices.Contains(c.methods, "ALL") {
+		c.methods = nil
+	}
+	if slices.ContainsFunc(c.headers, func(name string) bool { return strings.Contains(name, "*") }) { // browsers know no patterns
+		c.headers = nil
+	}
+	for _, origin := range items("AccessControlAllowOrigins") {
+		spellings := []string{origin}
+		if origin != "*" && !strings.Contains(origin, "://") {
+			spellings = []string{"https://" + origin, "http://" + origin}
+		}
+		if hasHole(origin) || (&route.CORS{Origins: spellings}).Validate() != nil {
+			t.note(Fails, config, "Covey cannot allow the origin %s; set cors on the routes, as in https://example.com or https://*.example.com", origin)
+			continue
+		}
+		c.origins = append(c.origins, spellings...)
+	}
+	return t.corsSettings(config, c)
 }
 
 // furtherOrigin matches how CDK and the Serverless Framework allow more than one origin in a response template.

@@ -26,6 +26,7 @@ const (
 	noThrottling = "Covey has no limits per API; set rate and burst on the functions"
 	noValidation = "the handler now gets invalid requests too; add a schema to the route"
 	noVariables  = "Covey has no stage variables; use the function's variables"
+	noHeaders    = "Covey changes only the CORS headers of responses; set others in the handler, on the objects or in a proxy"
 	noCanary     = "a deploy switches at once; for a canary, see `covey alias set --help`"
 )
 

@@ -65,6 +65,9 @@ type siteRoute struct {
 	quiet  bool
 	// signed is described at reasonToClose.
 	signed bool
+	// cors holds the settings from the behavior's policy, or is nil. overridesCORS means that they replace the API's.
+	cors          *mapping
+	overridesCORS bool
 }
 
 func (t *translator) addSite(r *resource, at *node) *site {
@@ -246,12 +249,36 @@ func (t *translator) addRoute(s *site, r siteRoute, prefix string, hosts []strin
 			t.note(Differs, s.at, "handlers see %s before its paths, also in resource and routeKey; to avoid that, pass --domain %s=HOST", prefix, s.id())
 		}
 		t.describeRoute(added, r, prefix+r.prefix)
+		settings.set("eventRoute", r.eventRoute(prefix))
 		return
 	}
 	t.propose(added.name, s.at, r, r.closed)
 	for _, key := range r.files.keys {
 		settings.put(key, r.files.get(key))
 	}
+	if r.cors != nil {
+		applyCORS(settings, r.cors, r.method)
+	}
+}
+
+// eventRoute returns the route that the endpoint's handler expects in its events, or "" if that is r's own at a prefix.
+func (r siteRoute) eventRoute(prefix string) string {
+	key := func(r requests) string {
+		if r.method == "ANY" && r.path != route.Default {
+			return "ANY " + r.path
+		}
+		return r.pattern()
+	}
+	own := key(r.below(prefix))
+	origin := key(r.endpoint.below(prefix + r.prefix))
+	// The import's own integrations find the end of a prefix by the route.
+	if r.endpoint.path == route.Default && !r.endpoint.mapped {
+		origin = route.Default
+	}
+	if _, ok := route.AsSeenBy(origin, own, nil); !ok || origin == own || r.quiet || r.api.socket != nil {
+		return ""
+	}
+	return origin
 }
 
 // propose offers a route to the owner. A reason keeps it private.

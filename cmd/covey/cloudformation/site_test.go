@@ -98,6 +98,31 @@ func TestCloudFrontsOriginsBecomeRoutes(t *testing.T) {
 	expect(t, own, "{route: POST /hook, domains: [api.example], auth: public", "{route: $default, domains: [fn.example], gateway", "!no request reaches")
 }
 
+func TestAnEventNamesTheOriginsOwnRoute(t *testing.T) {
+	t.Parallel()
+	expect(t, distribution(), "gateway: url, eventRoute: $default}", "!eventRoute: 'ANY /api")
+	expect(t, distribution("/api/items/{id}", "/{proxy+}"), "{route: '/api/{proxy+}'", "eventRoute: 'ANY /{proxy+}'")
+	expect(t, distribution("/api/items/{id}", "/{kind}/{id}"), "{route: '/api/{id}'", "eventRoute: 'ANY /{kind}/{id}'")
+}
+
+func TestAResponsePolicysCORSCarriesOver(t *testing.T) {
+	t.Parallel()
+	with := func(id string, changes ...string) Input {
+		policy := strings.NewReplacer(changes...).Replace(`  Policy: {Type: AWS::CloudFront::ResponseHeadersPolicy, Properties: {ResponseHeadersPolicyConfig: {Name: p, CorsConfig: {
+    AccessControlAllowOrigins: {Items: [maps.example]}, AccessControlAllowMethods: {Items: [ALL]}, AccessControlAllowHeaders: {Items: ['*']},
+    AccessControlAllowCredentials: false, AccessControlMaxAgeSec: 60, OriginOverride: true}}}}`)
+		return distribution("  Control:", policy+"\n  Control:", "TargetOriginId: url", "TargetOriginId: url, ResponseHeadersPolicyId: "+id,
+			"Compress: true", "ResponseHeadersPolicyId: "+id, "{AuthType: AWS_IAM}", "{AuthType: AWS_IAM, Cors: {AllowOrigins: ['https://own.example']}}")
+	}
+	const cors = "cors: ['https://maps.example', 'http://maps.example'], corsMaxAge: 1m"
+	expect(t, with("!Ref Policy"), "gateway: url, "+cors, "staticFallback: index.html, "+cors, "auth: public, staticBucket: site/www/img}", "!left-out")
+	expect(t, with("!Ref Policy", "Override: true", "Override: false"), "gateway: url, cors: 'https://own.example'", "staticFallback: index.html, "+cors)
+	expect(t, with("!Ref Policy", "maps.example", "'maps.example:*'"), "cannot allow the origin maps.example:*", "auth: public, staticBucket")
+	expect(t, with("!Ref Policy", "Name: p", "CustomHeadersConfig: {Items: [{Header: a}]}"), "only the CORS headers", cors)
+	expect(t, with(simpleCORS), "staticFallback: index.html, cors: '*'", "!left-out")
+	expect(t, with("of-another-stack"), "its policy is in no imported template")
+}
+
 func TestAProtectedDistributionStaysClosed(t *testing.T) {
 	t.Parallel()
 	unsigned := distribution("::OriginAccessControl}", "::OriginAccessControl, Properties: {OriginAccessControlConfig: {SigningBehavior: never}}}")

@@ -155,9 +155,9 @@ func (in *exchange) authorizerEvent(to *trigger.Match, call authorizer.Call, par
 	request := in.lambdaRequest(to, &q, call.Path)
 	request.Method = call.Method
 	request.Stage = call.Stage
-	request.Parameters = parameters
+	request.Route, request.Parameters = eventRoute(to, parameters)
 	request.Authorization = nil // of an earlier reading
-	if method, path, ok := strings.Cut(to.Route, " "); ok {
+	if method, path, ok := strings.Cut(request.Route, " "); ok {
 		request.Route = method + " " + below(r.GetAuthorizer().GetPrefix(), path)
 	}
 	identity, err := authorizer.Identify(r.GetAuthorizer().GetIdentity(), request.Header, request.Query)

@@ -282,13 +282,24 @@ func damagesParameter(to *trigger.Match, path string) bool {
 
 // lambdaRequest describes the request for Lambda's formats. It has the body once that has been read.
 func (in *exchange) lambdaRequest(to *trigger.Match, q *proxy.Request, path string) format.Request {
+	key, parameters := eventRoute(to, to.Parameters)
 	return format.Request{
-		ID: in.id, Route: to.Route, API: string(in.app), Method: in.r.Method, Path: path, Query: in.r.URL.RawQuery,
-		Protocol: in.r.Proto, Host: in.r.Host, SourceIP: q.Client, Header: q.Header(), Parameters: to.Parameters,
+		ID: in.id, Route: key, API: string(in.app), Method: in.r.Method, Path: path, Query: in.r.URL.RawQuery,
+		Protocol: in.r.Proto, Host: in.r.Host, SourceIP: q.Client, Header: q.Header(), Parameters: parameters,
 		Time: in.begin, Body: in.body, Authorization: in.authorization, Connection: in.connection,
 		Gateway: route.Gateway(to.Trigger.GetRoute().GetGateway()), BinaryTypes: to.Trigger.GetRoute().GetBinaryTypes(),
 		Spellings: func() map[string]string { return httpserver.HeaderSpellings(in.r) },
 	}
+}
+
+// eventRoute returns the route that a Lambda event names, and what becomes of the trigger's parameters there.
+func eventRoute(to *trigger.Match, parameters map[string]string) (string, map[string]string) {
+	origin := to.Trigger.GetRoute().GetEventRoute()
+	if origin == "" {
+		return to.Route, parameters
+	}
+	seen, _ := route.AsSeenBy(origin, to.Route, parameters) // the trigger was validated
+	return origin, seen
 }
 
 // checkBody applies the route's schema. It returns the content type under which the function

@@ -149,6 +149,8 @@ type TriggerSpec struct {
 	Gateway string `json:"gateway,omitempty" enum:"rest,http,url"`
 	// Media types, such as image/* or */*, whose bodies travel in Base64 with gateway rest.
 	BinaryTypes []string `json:"binary_types,omitempty"`
+	// Wider route that Lambda events name, and whose path parameters they have, as METHOD PATH or $default.
+	EventRoute string `json:"event_route,omitempty"`
 	// Forward a Lambda function's output as it arrives, instead of reading it as a JSON response.
 	Streaming bool `json:"streaming,omitempty"`
 	// Use the function's queue of asynchronous calls.
