@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cmd/covey/manifest"
@@ -84,9 +85,6 @@ func Load(path, profile string) (*manifest.App, []*Source, error) {
 	if profile != "" {
 		return nil, nil, inputf("--profile needs a %s, and %s has none", manifest.FileName, path)
 	} else if !app.Whole {
-		if m := app.Functions[0]; m.Name == "" && dir == path && path != "" {
-			m.Name = nameOfWorker(dir)
-		}
 		return app, []*Source{{Path: path, Dir: dir, Manifest: app.Functions[0].Manifest}}, nil
 	}
 	return app, SourcesOf(app), nil
@@ -175,6 +173,8 @@ type Code struct {
 	Language string
 	// Implied holds what another platform's files say about the function, or is nil.
 	Implied *manifest.Implied
+	// Plan has lines for the deploy's plan, about what only the package holds.
+	Plan []string
 	// Inspection is set if the rest of that is known only to the code.
 	Inspection *Inspection
 	// Static means that SiteDir is a site that needs a route. With SinglePage, its index.html handles all other paths.
@@ -217,6 +217,10 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		sayf(opts.Output, "using the settings in ./%s for %s", manifest.FileName, s.Path)
 	}
 	ctx = withVariables(ctx, s.Manifest.Env)
+	started := time.Now()
+	if err := s.installForWorkers(ctx, opts); err != nil {
+		return nil, err
+	}
 	if err := s.build(ctx, opts); err != nil {
 		return nil, err
 	}
@@ -225,7 +229,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		return nil, err
 	}
 	if runtimeinfo.Of(s.Manifest.Runtime).Wrangler {
-		return s.worker(ctx, opts)
+		return s.worker(ctx, started, opts)
 	}
 	t, err := s.target(opts.Dir)
 	if err != nil {

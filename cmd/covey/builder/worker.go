@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"deps.dev/util/semver"
 
@@ -21,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
+	"github.com/covey-dev/covey/internal/shellword"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -33,17 +35,32 @@ const (
 	spareWrangler = "wrangler@4"
 )
 
-// nameOfWorker returns the name in a folder's Wrangler file, if a function can have it.
-func nameOfWorker(dir string) string {
-	file := (&project{dir: dir}).find(workers.Files)
+// WorkerName returns the name that Wrangler gives the Worker in s, which depends on the environment. It returns ""
+// for any other source, and if the folder's name must do.
+func (s *Source) WorkerName() string {
+	if s.Path != s.Dir || s.Path == "" {
+		return ""
+	}
+	file := (&project{dir: s.Dir}).find(workers.Files)
 	if file == "" {
 		return ""
 	}
-	c, err := workers.Read(filepath.Join(dir, file), "")
-	if err != nil || state.CheckFunctionName(state.FunctionName(c.Get("name").Str)) != nil {
-		return "" // the build reports an error
+	env := s.workerEnv()
+	c, err := workers.Read(filepath.Join(s.Dir, file), env)
+	if err != nil {
+		return "" // the build reports it
 	}
-	return c.Get("name").Str
+	name := c.Get("name").Str
+	if env != "" && c.Env == "" { // Wrangler accepts any environment of a file that has none
+		name += "-" + env
+	}
+	switch {
+	case state.CheckFunctionName(state.FunctionName(name)) == nil:
+		return name
+	case env != "": // it must not replace the top level
+		return filepath.Base(realPath(s.Dir)) + "-" + env
+	}
+	return ""
 }
 
 // workerEnv returns the environment of Wrangler's files that the function or the shell selects.
@@ -61,7 +78,7 @@ func (p *project) useWorker(file string) error {
 		return &InputError{err}
 	}
 	pages := c.Get("pages_build_output_dir").Str
-	usual := regexp.MustCompile(`wrangler deploy\b[^&;|]* (?:--env[ =]|-e )([\w-]+)`).FindStringSubmatch(p.npm.Scripts["deploy"])
+	usual := p.npm.chosenEnv("deploy")
 	undecided := c.Env == "" && !p.m.HasEnv(workers.EnvVariable)
 	switch {
 	case pages != "" && (p.find("functions") != "" || exists(filepath.Join(c.Path(pages), "_worker.js"))):
@@ -70,10 +87,10 @@ func (p *project) useWorker(file string) error {
 		return propose(p.dir, file+" for Pages", staticSite("it has no code"), wire.ProposedSetting{Name: "code", Value: pages, Reason: "these are its files"})
 	case filepath.Ext(c.Get("main").Str) == ".py":
 		return inputf("%s describes a Python Worker, which only Cloudflare runs; call your code from a handler(event, context), and set runtime: python", file)
-	case undecided && usual != nil && slices.Contains(c.Envs, usual[1]):
+	case undecided && slices.Contains(c.Envs, usual):
 		return &Proposal{
 			Cause:    inputf("%s has the environments %q, and nothing selects one", file, c.Envs),
-			Settings: []wire.ProposedSetting{{Name: "env." + workers.EnvVariable, Value: usual[1], Reason: `the project's deploy script uses it; "" selects the top level`}},
+			Settings: []wire.ProposedSetting{{Name: "env." + workers.EnvVariable, Value: usual, Reason: `the project's deploy script uses it; "" selects the top level`}},
 		}
 	case undecided && len(c.Envs) > 0:
 		sayf(p.Output, "note: using the top level of %s; for one of %q, set env.%s", file, c.Envs, workers.EnvVariable)
@@ -81,11 +98,106 @@ func (p *project) useWorker(file string) error {
 	p.m.Runtime = runtimeinfo.Workerd
 	p.because = file + " describes a Worker"
 	p.source.wranglerFile = c.File
+	return p.source.proposeBuild(p.Options)
+}
+
+// workerFiles returns the Wrangler files of the function, given the first.
+func (s *Source) workerFiles(first string) (all []string) {
+	for _, file := range append([]string{first}, s.Manifest.Workers...) {
+		all = append(all, resolve(realPath(s.Dir), file))
+	}
+	return all
+}
+
+// proposeBuild returns a [*Proposal] if the Workers' build scripts would not make them, or would do more than that.
+func (s *Source) proposeBuild(opts Options) error {
+	if s.Manifest.Build != "" || s.Manifest.NoInstall {
+		return nil
+	}
+	var all, doubtful []string
+	var unusual string
+	for _, file := range s.workerFiles(s.wranglerFile) {
+		dir := filepath.Dir(file)
+		npm, err := readPackageJSON(dir)
+		if err != nil {
+			return err
+		} else if len(npm.Scripts) == 0 {
+			continue
+		}
+		p, err := findNodeProject(dir)
+		if err != nil {
+			return err
+		}
+		steps, usual := npm.workerBuild(s.workerEnv(), p.tool)
+		if !usual {
+			unusual = dir
+		}
+		for _, text := range textsOf(steps, remote) {
+			if !strings.Contains(text, "d1 migrations apply") { // the deploy does that
+				sayf(opts.Output, "note: Covey does not run `%s` of package.json, which acts outside this machine", text)
+			}
+		}
+		doubtful = append(doubtful, textsOf(steps, unknown)...)
+		commands := textsOf(steps, builds, unknown)
+		command := asScript(commands, p.tool)
+		if folder, _ := filepath.Rel(realPath(s.Dir), dir); folder != "." { // both are absolute
+			command = fmt.Sprintf("(cd %s && %s)", shellword.Quote(folder), command)
+		}
+		if len(commands) > 0 && !slices.Contains(all, command) {
+			all = append(all, command)
+		}
+	}
+	if unusual == "" {
+		return nil
+	}
+	proposal := &Proposal{
+		Cause: inputf("%s releases the Worker with a script that also publishes it, so Covey needs a build command", filepath.Join(unusual, "package.json")),
+		Settings: []wire.ProposedSetting{{
+			Name: "build", Value: cmp.Or(strings.Join(all, " && "), "true"), Reason: "the project's scripts do this before they publish",
+		}},
+	}
+	if doubtful != nil {
+		proposal.Obstacle = fmt.Sprintf("Covey cannot tell what `%s` does. Leave out any command that changes something on Cloudflare.", strings.Join(doubtful, "`, `"))
+	}
+	return proposal
+}
+
+// installForWorkers installs the packages that a Worker's build command needs. It does nothing for other sources.
+func (s *Source) installForWorkers(ctx context.Context, opts Options) error {
+	m := s.Manifest
+	mayBeWorker := m.Command == "" && (m.Runtime == "" || runtimeinfo.Of(m.Runtime).Wrangler)
+	if m.Build == "" || m.NoInstall || !mayBeWorker {
+		return nil
+	}
+	dir := resolve(realPath(s.Dir), filepath.FromSlash(m.Code))
+	first := (&project{dir: dir}).find(workers.Files)
+	if first == "" {
+		return nil
+	}
+	for _, file := range s.workerFiles(filepath.Join(dir, first)) {
+		if _, err := s.installWorker(ctx, filepath.Dir(file), opts); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
-// worker builds the Workers, and packages what the runtime needs of them.
-func (s *Source) worker(ctx context.Context, opts Options) (*Code, error) {
+// installWorker installs the packages of the project in dir, unless they are there. It returns its package.json.
+func (s *Source) installWorker(ctx context.Context, dir string, opts Options) (packageJSON, error) {
+	opts.willWrite()
+	npm, err := readPackageJSON(dir)
+	if err != nil || npm.text == "" || s.Manifest.NoInstall {
+		return npm, err
+	}
+	p, err := findNodeProject(dir)
+	if err != nil {
+		return npm, err
+	}
+	return npm, p.installForBuild(ctx, npm, opts)
+}
+
+// worker builds the Workers, and packages what the runtime needs of them. started is when the deploy began to build.
+func (s *Source) worker(ctx context.Context, started time.Time, opts Options) (*Code, error) {
 	if s.wranglerFile == "" {
 		return nil, inputf("the runtime workerd needs a folder with one of the files %s, and no command", workers.Files)
 	}
@@ -103,8 +215,8 @@ func (s *Source) worker(ctx context.Context, opts Options) (*Code, error) {
 	}
 	in := workers.Input{Function: s.Manifest.Name, Waive: s.Manifest.Waive}
 	in.EngineDate = regexp.MustCompile(`^1\.(\d{4})(\d\d)(\d\d).*`).ReplaceAllString(opts.Runtimes[i].Current.Version, "$1-$2-$3")
-	for _, file := range append([]string{s.wranglerFile}, s.Manifest.Workers...) {
-		built, err := s.buildWorkers(ctx, resolve(realPath(s.Dir), file), opts)
+	for _, file := range s.workerFiles(s.wranglerFile) {
+		built, err := s.buildWorkers(ctx, file, started, opts)
 		if err != nil {
 			return nil, err
 		}
@@ -119,7 +231,7 @@ func (s *Source) worker(ctx context.Context, opts Options) (*Code, error) {
 		sayf(opts.Output, "warning: %s", warning)
 	}
 	s.mentionSecrets(out.Implied, opts)
-	code := &Code{Runtime: runtimeinfo.Workerd, Implied: out.Implied, Artifacts: []Artifact{{Path: filepath.Join(opts.Dir, "worker.zip")}}}
+	code := &Code{Runtime: runtimeinfo.Workerd, Implied: out.Implied, Plan: out.Plan, Artifacts: []Artifact{{Path: filepath.Join(opts.Dir, "worker.zip")}}}
 	if err := packWorker(code.Artifacts[0].Path, out); err != nil {
 		return nil, fmt.Errorf("pack the Worker: %w", err)
 	}
@@ -128,29 +240,23 @@ func (s *Source) worker(ctx context.Context, opts Options) (*Code, error) {
 }
 
 // buildWorkers installs a project's packages, runs its build script, and bundles the Workers that come of its file.
-func (s *Source) buildWorkers(ctx context.Context, file string, opts Options) (all []workers.Worker, _ error) {
+func (s *Source) buildWorkers(ctx context.Context, file string, started time.Time, opts Options) (all []workers.Worker, _ error) {
 	dir := filepath.Dir(file)
-	npm, err := readPackageJSON(dir)
+	npm, err := s.installWorker(ctx, dir, opts)
 	if err != nil {
 		return nil, err
 	}
-	opts.willWrite()
-	if npm.text != "" && !s.Manifest.NoInstall {
-		p, err := findNodeProject(dir)
-		if err == nil {
-			err = p.installForBuild(ctx, npm, opts)
-		}
-		if err == nil {
-			err = s.runBuildScript(ctx, dir, npm, opts)
-		}
-		if err != nil {
-			return nil, err
-		}
+	if err := s.runBuildScript(ctx, dir, npm, opts); err != nil {
+		return nil, err
 	}
 	configs, err := workers.ReadBuilt(file, s.workerEnv())
 	if err != nil {
 		return nil, &InputError{err}
 	}
+	if err := s.checkBuiltEnv(configs[0]); err != nil {
+		return nil, err
+	}
+	hasBuild := s.Manifest.Build != "" || npm.Scripts["build"] != "" && !s.Manifest.NoInstall
 	for _, c := range configs {
 		w := workers.Worker{Config: c}
 		if c.Get("main").Exists() {
@@ -162,9 +268,28 @@ func (s *Source) buildWorkers(ctx context.Context, file string, opts Options) (a
 		} else if !c.Get("assets.directory").Exists() {
 			return nil, inputf("%s has neither main nor assets.directory", c.File)
 		}
+		// Wrangler has run the file's own build command by now.
+		if err := s.checkGenerated(dir, c, started, hasBuild || c.Get("build.command").Exists(), opts); err != nil {
+			return nil, err
+		}
 		all = append(all, w)
 	}
 	return all, nil
+}
+
+// checkBuiltEnv refuses what a build has made for another environment. It would run under this one's name.
+func (s *Source) checkBuiltEnv(c *workers.Config) error {
+	built := c.Get("targetEnvironment").Str
+	if built == "" || built == s.workerEnv() {
+		return nil
+	}
+	if s.workerEnv() != "" || s.Manifest.HasEnv(workers.EnvVariable) {
+		return inputf("%s was built for the environment %s, but %s selects %q; let the build use that variable", c.File, built, workers.EnvVariable, s.workerEnv())
+	}
+	return &Proposal{
+		Cause:    inputf("%s was built for the environment %s, which this deploy does not select", c.File, built),
+		Settings: []wire.ProposedSetting{{Name: "env." + workers.EnvVariable, Value: built, Reason: "the project's build uses it"}},
+	}
 }
 
 // bundleWorker returns the form that Wrangler would upload. A dry run needs neither an account nor a network.
@@ -189,6 +314,9 @@ func bundleWorker(ctx context.Context, dir string, c *workers.Config, opts Optio
 	cmd.Env = append(cmd.Env, "WRANGLER_SEND_METRICS=false", "WRANGLER_HIDE_BANNER=true")
 	sayf(opts.Output, "bundling %s with Wrangler", cmp.Or(c.Get("name").Str, c.File))
 	if said, err := cmd.CombinedOutput(); err != nil {
+		if main := c.Get("main").Str; !exists(c.Path(main)) && !c.Get("build.command").Exists() {
+			err = fmt.Errorf("%w; if a command makes %s, set it as build in %s", err, main, manifest.FileName)
+		}
 		return nil, fmt.Errorf("wrangler: %w\n%s", err, bytes.TrimSpace(regexp.MustCompile("\x1b\\[[0-9;]*m").ReplaceAll(said, nil)))
 	}
 	return os.ReadFile(form)

@@ -214,6 +214,7 @@ func (d *deployFlags) run(ctx context.Context, sess *session) error {
 		sess.say("plan for app %s:", r.App)
 	}
 	risks := showPlan(sess, r.Plan)
+	r.ShowContents()
 	for _, risk := range r.Risks {
 		sess.say("warning: this deploy would %s", risk)
 		risks = append(risks, risk)
@@ -361,7 +362,13 @@ func (f *functionFlags) load(sess *session, path, profile string) (*manifest.App
 		return nil, nil, err
 	}
 	if !file.Whole {
-		return file, sources, f.apply(sources[0])
+		if err := f.apply(sources[0]); err != nil {
+			return nil, nil, err
+		}
+		if m := sources[0].Manifest; m.Name == "" { // a flag may have selected the environment
+			m.Name = sources[0].WorkerName()
+		}
+		return file, sources, nil
 	}
 	for _, s := range new(manifest.Manifest).Settings() {
 		fromEnvFile := s.Name == "env" && len(f.envFiles) > 0

@@ -331,6 +331,18 @@ func (r *Release) compareData(ctx context.Context) error {
 	return nil
 }
 
+// ShowContents adds to the plan what only the packages of its new versions hold, such as migrations.
+func (r *Release) ShowContents() {
+	for _, name := range slices.Sorted(maps.Keys(r.code)) {
+		changes := slices.ContainsFunc(r.Plan.Steps, func(s wire.PlanStep) bool { return s.Name == name && r.needsVersion(s) })
+		if made := r.code[name].made; made != nil && changes {
+			for _, line := range made.Plan {
+				r.about(name).Say("%s", line)
+			}
+		}
+	}
+}
+
 // needsVersion reports whether a step requires a new version of a function.
 func (r *Release) needsVersion(s wire.PlanStep) bool {
 	return s.Kind == "function" && s.Action != "removed" && r.Plan.Versions[s.Name] == 0

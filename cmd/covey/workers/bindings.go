@@ -63,11 +63,11 @@ func (t *translator) binding(from Worker, w *workerd.Worker, entry gjson.Result,
 		t.rateLimit(w, b.Name, entry)
 		return nil
 	case "kv_namespace":
-		return t.store(w, b.Name, workerd.KV, cmp.Or(declared.Get("id").Str, unnamed))
+		return t.store(w, b.Name, workerd.KV, cmp.Or(idOf(from, "kv_namespaces", declared, "id"), unnamed))
 	case "r2_bucket":
-		return t.store(w, b.Name, workerd.R2, cmp.Or(declared.Get("bucket_name").Str, unnamed))
+		return t.store(w, b.Name, workerd.R2, cmp.Or(realName(declared.Get("bucket_name").Str), unnamed))
 	case "d1":
-		name := cmp.Or(declared.Get("database_name").Str, declared.Get("database_id").Str, unnamed)
+		name := cmp.Or(realName(declared.Get("database_name").Str), idOf(from, "d1_databases", declared, "database_id"), unnamed)
 		if err := t.store(w, b.Name, workerd.D1, name); err != nil {
 			return err
 		}
@@ -115,6 +115,34 @@ func (t *translator) rateLimit(w *workerd.Worker, binding string, entry gjson.Re
 	t.warnf("each instance counts the rate limit %s separately, so more instances admit more calls", binding)
 }
 
+// Templates leave blanks such as <your-id> or ${KV_ID} for their users to fill in. An ID can also be a word such as CHANGEME.
+var (
+	blankName = regexp.MustCompile(`(?i)[<>{}\[\]$%\s]|\.\.\.|^your[-_]`)
+	blankID   = regexp.MustCompile(`(?i)your|placeholder|replace|change|insert|todo|tbd|dummy|^[x0*_-]+$`)
+	realID    = regexp.MustCompile(`^[0-9a-f-]{32,36}$`)
+)
+
+// realName returns "" for a placeholder. Otherwise all bindings that still have it would share their data.
+func realName(name string) string {
+	if blankName.MatchString(name) {
+		return ""
+	}
+	return name
+}
+
+// idOf returns the ID in an entry of a list of bindings, or "" for a placeholder. Any text is one if Cloudflare
+// could not have issued it, and another entry has it too.
+func idOf(from Worker, list string, entry gjson.Result, key string) string {
+	id := realName(entry.Get(key).Str)
+	repeated := slices.ContainsFunc(from.Get(list).Array(), func(other gjson.Result) bool {
+		return other.Get(key).Str == id && other.Get("binding").Str != entry.Get("binding").Str
+	})
+	if blankID.MatchString(id) || repeated && !realID.MatchString(id) {
+		return ""
+	}
+	return id
+}
+
 // store adds a binding to data.
 func (t *translator) store(w *workerd.Worker, binding string, kind workerd.Kind, name string) error {
 	if !dataName.MatchString(name) {
@@ -137,6 +165,15 @@ func (t *translator) database(from Worker, name string, declared gjson.Result) e
 	if db.Migrations != nil {
 		return nil
 	}
+	if from.Source != nil { // Wrangler migrates by the project's own file, and some builds copy its paths unchanged
+		own := from.Source.Get("d1_databases").Array()
+		if at := slices.IndexFunc(own, func(e gjson.Result) bool { return e.Get("binding").Str == declared.Get("binding").Str }); at >= 0 {
+			declared = own[at]
+			from.Config = from.Source
+		} else if !declared.Get("migrations_dir").Exists() { // the build's settings have added the binding
+			from.Config = from.Source
+		}
+	}
 	db.Table = cmp.Or(declared.Get("migrations_table").Str, "d1_migrations")
 	folder := path.Clean(cmp.Or(declared.Get("migrations_dir").Str, "migrations"))
 	if _, err := os.Stat(from.Path(folder)); err != nil && declared.Get("migrations_dir").Exists() {
@@ -158,6 +195,17 @@ func (t *translator) database(from Worker, name string, declared gjson.Result) e
 		db.Migrations = append(db.Migrations, workerd.Migration{Name: name, File: file})
 	}
 	return err
+}
+
+func describeMigrations(db workerd.Database) string {
+	switch n := len(db.Migrations); n {
+	case 0:
+		return fmt.Sprintf("D1 database %s: no migrations", db.Name)
+	case 1:
+		return fmt.Sprintf("D1 database %s: 1 migration, %s", db.Name, db.Migrations[0].Name)
+	default:
+		return fmt.Sprintf("D1 database %s: %d migrations, up to %s", db.Name, n, db.Migrations[n-1].Name)
+	}
 }
 
 // classes follows the history of a Worker's Durable Objects, so that each has the key of its first name.

@@ -3,6 +3,7 @@
 package workers
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -33,6 +34,8 @@ type Config struct {
 	File, Env string
 	// Envs lists all environments of the file.
 	Envs []string
+	// Source is the project's own file if a build has made this one of it, and otherwise nil.
+	Source *Config
 	gjson.Result
 }
 
@@ -79,10 +82,21 @@ func ReadBuilt(file, env string) ([]*Config, error) {
 	}
 	text, _ := json.Marshal(values) // it came from JSON
 	var all []*Config
-	for _, name := range append([]gjson.Result{gjson.GetBytes(text, "configPath")}, gjson.GetBytes(text, "auxiliaryWorkers.#.configPath").Array()...) {
+	for i, name := range append([]gjson.Result{gjson.GetBytes(text, "configPath")}, gjson.GetBytes(text, "auxiliaryWorkers.#.configPath").Array()...) {
 		c, err := Read((&Config{File: redirect}).Path(name.Str), "") // the build has chosen the environment
 		if err != nil {
 			return nil, fmt.Errorf("%w; build the project, or delete %s", err, redirect)
+		}
+		// Some builds do not say what they have read. Nothing else leads to the file of an auxiliary Worker.
+		source := c.Path(c.Get("userConfigPath").Str)
+		if info, err := os.Stat(source); err != nil || info.IsDir() {
+			source = c.File
+			if i == 0 {
+				source = file
+			}
+		}
+		if c.Source, err = Read(source, cmp.Or(c.Get("targetEnvironment").Str, env)); err != nil {
+			return nil, err
 		}
 		all = append(all, c)
 	}

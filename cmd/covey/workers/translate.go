@@ -53,6 +53,8 @@ type Output struct {
 	Implied *manifest.Implied
 	// Warnings names what differs from Cloudflare.
 	Warnings []string
+	// Plan has a line for each database, with the number of its migrations.
+	Plan []string
 }
 
 // File has either its content, or the path to take that from.
@@ -90,6 +92,9 @@ func Translate(in Input) (*Output, error) {
 		return nil, err
 	}
 	t.finish()
+	for _, db := range t.bundle.Databases {
+		t.Plan = append(t.Plan, describeMigrations(db))
+	}
 	text, err := json.MarshalIndent(t.bundle, "", "\t")
 	t.Files[workerd.BundleFile] = File{Content: text}
 	return &t.Output, err

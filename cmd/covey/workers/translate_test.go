@@ -137,6 +137,47 @@ func TestAnEnvironmentHasItsOwnDataAndMigrations(t *testing.T) {
 	expect(t, bundle.Databases[0].Migrations, "[{9_a.sql migrations/0/9_a.sql} {10_b.sql migrations/0/10_b.sql}]")
 }
 
+func TestMigrationsComeFromTheProjectsOwnFile(t *testing.T) {
+	const database = `"d1_databases": [{"binding": "DB", "database_name": "main"%s}]`
+	for _, c := range []struct{ name, own, built, folder string }{
+		{"the default folder", "", "", "migrations"},
+		{"a path that the build copies", `, "migrations_dir": "sql"`, `, "migrations_dir": "sql"`, "sql"},
+		{"a path that the build adjusts", `, "migrations_dir": "sql"`, `, "migrations_dir": "../sql"`, "sql"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			out, _ := project{config: fmt.Sprintf(database, c.own), bindings: `{"name": "DB", "type": "d1"}`, files: map[string]string{
+				redirectFile:         `{"configPath": "../../dist/wrangler.json"}`,
+				"dist/wrangler.json": `{"compatibility_date": "2026-01-01", ` + fmt.Sprintf(database, c.built) + "}",
+				c.folder + "/1.sql":  "", c.folder + "/2.sql": "",
+			}}.must(t)
+			expect(t, out.Plan, "[D1 database main: 2 migrations, up to 2.sql]")
+		})
+	}
+}
+
+func TestAPlaceholderIsNoID(t *testing.T) {
+	const apart, issued = "KV namespace shop-A, KV namespace shop-B", "0f2ac74b498b48028cb68387c421e279"
+	for ids, want := range map[[2]string]string{
+		{"<your-id>", "<your-id>"}:                         apart,
+		{"${KV_ID}", "YOUR_KV_ID"}:                         apart,
+		{"local", "local"}:                                 apart,
+		{strings.Repeat("0", 32), strings.Repeat("x", 32)}: apart,
+		{"notes", "CHANGEME"}:                              "KV namespace notes, KV namespace shop-B",
+		{issued, issued}:                                   "KV namespace " + issued,
+	} {
+		out, _ := project{
+			config:   fmt.Sprintf(`"kv_namespaces": [{"binding": "A", "id": %q}, {"binding": "B", "id": %q}]`, ids[0], ids[1]),
+			bindings: `{"name": "A", "type": "kv_namespace"}, {"name": "B", "type": "kv_namespace"}`,
+		}.must(t)
+		expect(t, out.Implied.Labels[dataLabel], want)
+	}
+	out, _ := project{
+		config:   `"r2_buckets": [{"binding": "R", "bucket_name": "<bucket>"}], "d1_databases": [{"binding": "D", "database_name": "<name>", "database_id": "<id>"}]`,
+		bindings: `{"name": "R", "type": "r2_bucket"}, {"name": "D", "type": "d1"}`,
+	}.must(t)
+	expect(t, out.Implied.Labels[dataLabel], "D1 database shop-D, R2 bucket shop-R")
+}
+
 func TestANameCannotLeadIntoOtherData(t *testing.T) {
 	_, _, err := project{config: `"r2_buckets": [{"binding": "R", "bucket_name": "../kv"}]`, bindings: `{"name": "R", "type": "r2_bucket"}`}.translate(t)
 	if err == nil {

@@ -1,0 +1,116 @@
+package builder
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/cmd/covey/manifest"
+	"github.com/covey-dev/covey/cmd/covey/workers"
+	"github.com/covey-dev/covey/internal/archive"
+)
+
+// This file finds the output that an earlier build has left in a Worker's folder.
+
+// generated is a file or a folder that a build makes.
+type generated struct {
+	path string
+	// root is the folder with its sources, and ignored reports whether a file there is no source.
+	root    string
+	ignored func(name string) bool
+}
+
+// checkGenerated refuses a Worker of the project in dir if its code or its assets come from an earlier build.
+func (s *Source) checkGenerated(dir string, c *workers.Config, started time.Time, built bool, opts Options) error {
+	var paths []string
+	if c.Source != nil {
+		paths = append(paths, c.File)
+	}
+	for _, key := range []string{"main", "assets.directory"} {
+		if name := c.Get(key).Str; name != "" {
+			paths = append(paths, c.Path(name))
+		}
+	}
+	for _, path := range paths {
+		g, found := findGenerated(dir, path, c.Source != nil && path == c.File)
+		if !found || !exists(path) || g.isCurrent(started, built) {
+			continue
+		}
+		name, _ := filepath.Rel(dir, g.path) // both are absolute
+		if !s.Manifest.NoInstall {
+			return inputf("%s is generated, but this deploy did not write it, so it may have old code; set the command that makes it as build in %s. "+
+				"If that command skips unchanged files, delete %[1]s. To deploy it as it is, use --set noInstall=true", name, manifest.FileName)
+		}
+		sayf(opts.Output, "warning: this deploy did not write %s; with noInstall, build it first", name)
+		break
+	}
+	return nil
+}
+
+// findGenerated returns the outermost generated folder that holds a path, or the path itself. It is generated if
+// Git ignores it, if it lies in a hidden folder of the project, or if the caller knows so.
+func findGenerated(dir, path string, known bool) (_ generated, found bool) {
+	if isInstalled(strings.TrimPrefix(path, dir)) {
+		return generated{}, false
+	}
+	for root := range ancestors(filepath.Dir(path)) {
+		text, _ := readText(root, ".gitignore") // an unreadable one has no rules
+		ignored := archive.Matcher(text)
+		covers := func(path string) bool {
+			name, _ := filepath.Rel(root, path) // both are absolute
+			if exists(path + "/.") {
+				name = filepath.Join(name, "index.html") // for a pattern such as dist/*
+			}
+			return filepath.IsLocal(name) && ignored(filepath.ToSlash(name))
+		}
+		// A repository that ignores the whole project says nothing about its files.
+		if covers(path) && !covers(filepath.Join(dir, "package.json")) {
+			for filepath.Dir(path) != root && !isWithin(filepath.Dir(path), dir) && covers(filepath.Dir(path)) {
+				path = filepath.Dir(path)
+			}
+			return generated{path: path, root: root, ignored: ignored}, true
+		} else if exists(filepath.Join(root, ".git")) {
+			break
+		}
+	}
+	name, _ := filepath.Rel(dir, path) // both are absolute
+	top, _, _ := strings.Cut(filepath.ToSlash(name), "/")
+	hidden := strings.HasPrefix(top, ".") && strings.Trim(top, ".") != ""
+	return generated{path: filepath.Join(dir, top), root: dir, ignored: archive.Matcher("")}, hidden || known && filepath.IsLocal(name)
+}
+
+// isCurrent reports whether a deploy that began at some time has written the output. A build such as make's or tsc's
+// skips what is up to date, so after a build it is enough that no source is newer.
+func (g generated) isCurrent(started time.Time, built bool) bool {
+	written := newestFile(g.path, func(string) bool { return false })
+	if !written.Before(started) {
+		return true
+	}
+	return built && !written.Before(newestFile(g.root, func(name string) bool {
+		own := slices.Contains([]string{".git", ".wrangler", nodeModules, manifest.FileName}, filepath.Base(name))
+		return own || g.ignored(name) || filepath.Join(g.root, name) == g.path
+	}))
+}
+
+// newestFile returns when a file, or any below a folder, last changed. So that a deleted file counts, it includes the subfolders.
+func newestFile(path string, skip func(name string) bool) (newest time.Time) {
+	if info, err := os.Stat(path); err == nil && !info.IsDir() {
+		return info.ModTime()
+	}
+	_ = fs.WalkDir(os.DirFS(path), ".", func(name string, d fs.DirEntry, err error) error { // it returns no error
+		switch {
+		case err != nil || name == ".": // a build cannot read that either
+		case !skip(name):
+			if info, err := d.Info(); err == nil && info.ModTime().After(newest) {
+				newest = info.ModTime()
+			}
+		case d.IsDir():
+			return fs.SkipDir
+		}
+		return nil
+	})
+	return newest
+}
