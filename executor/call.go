@@ -126,14 +126,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		ctx, stop = in.p.e.renewable(ctx, req.RequestID, in.spec.Timeout)
 		defer stop()
 	}
-	var end context.CancelFunc // nil unless a handover may have to end the response
-	if in.handover != nil && req.Proxied {
-		ctx, end = context.WithCancel(ctx)
-	}
 	resp, err := in.plane.Invoke(ctx, &s.call)
-	if end != nil && (err != nil || resp.Stream == nil) {
-		defer end()
-	}
 	took := time.Since(began)
 
 	if err != nil {
@@ -168,11 +161,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		if longLived {
 			s.markLongLived()
 		}
-		st := &stream{s: s, inner: resp.Stream, ctx: ctx, began: began, usage: resp.Usage, upload: req.Upload, longLived: longLived, exclusive: req.Exclusive}
-		if end != nil {
-			st.endOnHandover(end)
-		}
-		resp.Stream = st
+		resp.Stream = &stream{s: s, inner: resp.Stream, ctx: ctx, began: began, usage: resp.Usage, upload: req.Upload, longLived: longLived, exclusive: req.Exclusive}
 		return resp, nil
 	}
 	if !s.disarm() {

@@ -3,6 +3,7 @@ package executor
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -15,30 +16,25 @@ import (
 // This file is about versions with Spec.OwnsData. Their instances run code for their siblings, so taking one out of
 // service is not enough to end its code. See docs/adr/0118-one-running-version.md.
 
-// An object moves once its responses have ended. So a handover ends WebSockets and event streams, after the engine has
-// had a moment to close its own properly. It ends other streams only if it takes longer than the usual five seconds.
-const endLongLivedAfter, endStreamsAfter = 2 * time.Second, 10 * time.Second
+// minHandover is the least time that a handover gets. The engine always takes five seconds.
+const minHandover = 10 * time.Second
+
+// errorEngineExited is the type of a runtime's error for a call that its engine has dropped.
+const errorEngineExited = "EngineExited"
 
 // errSidelined refuses a call that was placed just before a deploy.
 var errSidelined = fmt.Errorf("the version is no longer live: %w", plugins.ErrNotStarted)
 
 // handover is how far an instance is in giving up its data.
 type handover struct {
-	// Each context is done when the step of its name is due.
-	begin, endLongLived, endStreams step
-	done                            bool // guarded by pool.mu
-}
-
-type step struct {
-	context.Context
-	due context.CancelFunc
+	due   context.Context // done once the instance must stop
+	begin context.CancelFunc
+	done  bool // guarded by pool.mu
 }
 
 func newHandover() *handover {
 	h := new(handover)
-	for _, s := range []*step{&h.begin, &h.endLongLived, &h.endStreams} {
-		s.Context, s.due = context.WithCancel(context.Background())
-	}
+	h.due, h.begin = context.WithCancel(context.Background())
 	return h
 }
 
@@ -121,15 +117,12 @@ func (in *instance) handOver(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 		return
-	case <-h.begin.Done():
+	case <-h.due.Done():
 	}
 	if ctx.Err() != nil {
 		return
 	}
-	defer h.endLongLived.due()
-	defer time.AfterFunc(endLongLivedAfter, h.endLongLived.due).Stop()
-	defer time.AfterFunc(endStreamsAfter, h.endStreams.due).Stop()
-	limit := max(cmp.Or(in.spec.StopTimeout, drainGrace), 2*endStreamsAfter)
+	limit := max(cmp.Or(in.spec.StopTimeout, drainGrace), minHandover)
 	call := plugins.NewCall("", in.spec.App, in.spec.Function, "", nil)
 	call.Assert(asserted.HandOver, "true")
 	call.Remaining = limit
@@ -145,15 +138,12 @@ func (in *instance) handOver(ctx context.Context) {
 	}
 }
 
-// endOnHandover calls end, which cancels the stream's context, when a handover can wait no longer for it.
-func (st *stream) endOnHandover(end context.CancelFunc) {
-	when := st.s.in.handover.endStreams
-	if st.longLived {
-		when = st.s.in.handover.endLongLived
-	}
-	forget := context.AfterFunc(when.Context, end)
-	st.ended = func() {
-		forget()
-		end()
-	}
+// handsOver reports whether the instance owns data, and has been asked to stop.
+func (in *instance) handsOver() bool { return in.handover != nil && in.handover.due.Err() != nil }
+
+// cutOffByHandover reports whether a call has failed because the stopping engine would wait no longer for it.
+func (in *instance) cutOffByHandover(err error) bool {
+	failure, failed := errors.AsType[*plugins.FunctionError](err)
+	dropped := failed && failure.Type == errorEngineExited || errors.As(err, new(*plugins.ExitError))
+	return dropped && in.handsOver()
 }

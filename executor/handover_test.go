@@ -3,8 +3,6 @@ package executor
 import (
 	"context"
 	"errors"
-	"io"
-	"net/http"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -24,23 +22,15 @@ func ownsData(s *Spec) {
 	s.Min = 1
 }
 
-// owners fakes engines whose handover takes a time. A route's request opens a WebSocket, and other calls take ten minutes.
+// owners fakes engines whose handover takes a time. Calls take ten minutes.
 func owners(handover time.Duration, replaced *atomic.Bool) func(*Config, *fakeLauncher) {
 	return func(cfg *Config, l *fakeLauncher) {
 		cfg.IsLive = func(Key) bool { return !replaced.Load() }
 		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 			if call.Attributes.Get(asserted.HandOver) != "" {
 				return slow(handover)(ctx, f, call)
-			} else if !call.Proxied {
-				return slow(10*time.Minute)(ctx, f, call)
 			}
-			from, to := io.Pipe()
-			socket := &fakeStream{Reader: from, settled: make(chan struct{})}
-			close(socket.settled)
-			context.AfterFunc(ctx, func() { to.CloseWithError(ctx.Err()) })
-			result := &plugins.Result{Stream: socket}
-			result.Status = http.StatusSwitchingProtocols
-			return result, nil
+			return slow(10*time.Minute)(ctx, f, call)
 		}
 	}
 }
@@ -93,26 +83,29 @@ func TestOwnerThatKeepsItsDataIsKilled(t *testing.T) {
 	})
 }
 
-func TestRestartOfAnOwnerEndsWebSocketsAndWaitsForTheHandover(t *testing.T) {
+func TestRestartOfAnOwnerWaitsForTheHandover(t *testing.T) {
 	onFakes(t, owners(5*time.Second, new(atomic.Bool)), func(t *testing.T, r *rig) {
 		spec := testSpec(ownsData)
 		outcome := r.longCall(t, spec)
-		socket, err := r.Invoke(t.Context(), spec, &plugins.Call{Proxied: true})
-		if err != nil {
-			t.Fatal(err)
-		}
-		var closed atomic.Bool
-		go func() {
-			_, _ = io.Copy(io.Discard, socket.Stream)
-			closed.Store(true)
-		}()
 		began := time.Now()
-		_, err = r.Restart(t.Context(), spec.App, spec.Function)
-		if took := time.Since(began); err != nil || took < 5*time.Second || took > 6*time.Second || !closed.Load() {
-			t.Errorf("got %v after %v, and the WebSocket's end is %v", err, took, closed.Load())
+		_, err := r.Restart(t.Context(), spec.App, spec.Function)
+		if took := time.Since(began); err != nil || took < 5*time.Second || took > 6*time.Second {
+			t.Errorf("got %v after %v", err, took)
 		}
 		if err := <-outcome; err != nil {
 			t.Errorf("the running call got %v", err)
+		}
+	})
+}
+
+func TestEventThatAHandoverCutsOffIsInterrupted(t *testing.T) {
+	var replaced atomic.Bool
+	onFakes(t, owners(time.Hour, &replaced), func(t *testing.T, r *rig) {
+		time.AfterFunc(time.Second, func() { replaced.Store(true) })
+		event := request("event")
+		event.Queue = "queue/default/jobs"
+		if _, err := r.Invoke(t.Context(), testSpec(ownsData), event); !errors.Is(err, plugins.ErrInterrupted) {
+			t.Errorf("got %v", err)
 		}
 	})
 }

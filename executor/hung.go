@@ -52,8 +52,7 @@ func (in *instance) replaceIfBlocked(ctx context.Context, s *stall) {
 // replaceIfHung probes a web server after a request has timed out. A visitor who finds a slow page
 // must not be able to end the other visitors' connections.
 func (in *instance) replaceIfHung() {
-	handsOver := in.handover != nil && in.handover.begin.Err() != nil // so it accepts no probe
-	if in.hung == nil || handsOver || in.probing.Swap(true) {
+	if in.hung == nil || in.handsOver() || in.probing.Swap(true) { // a stopping engine accepts no probe
 		return
 	}
 	in.p.e.spawn(func() {

@@ -55,7 +55,7 @@ func (in *instance) stopLocked(s stop) {
 	in.detachLocked()
 	in.endIfDueLocked()
 	if in.handover != nil {
-		in.handover.begin.due()
+		in.handover.begin()
 	}
 	if s.within > 0 {
 		timer := time.AfterFunc(s.within, func() { in.stop(stop{when: killNow, reason: s.reason}) })
@@ -89,9 +89,13 @@ func (in *instance) endingLocked() bool {
 	return in.stopping.when != notStopping && in.ctx.Err() != nil
 }
 
-// blameStop returns plugins.ErrInterrupted if the node's stop is killing the instance, and otherwise the
+// blameStop returns plugins.ErrInterrupted if the node's stop is killing the instance or a handover has ended the call, and otherwise the
 // error of the event's call. A kill can look like a crash, a broken connection or the function's own error.
 func (in *instance) blameStop(requestID string, err error) error {
+	if in.cutOffByHandover(err) {
+		in.log.CallError(requestID, "the call was interrupted, because its instance was replaced; raise stopTimeout to give it more time")
+		return plugins.ErrInterrupted
+	}
 	in.p.mu.Lock()
 	killed := in.stopping.when == killNow && in.stopping.reason == reasonNodeStops
 	in.p.mu.Unlock()

@@ -21,7 +21,6 @@ type stream struct {
 	err   error // final error; nil while streaming
 
 	upload    *plugins.Upload // may be nil
-	ended     func()          // may be nil
 	longLived bool
 	exclusive bool // it ends only once the handler has stopped
 }
@@ -96,9 +95,6 @@ func (st *stream) finish(err error) {
 
 // account records the usage of the whole call.
 func (st *stream) account(err error) {
-	if st.ended != nil {
-		st.ended()
-	}
 	took := time.Since(st.began)
 	st.usage.Billed = ceilMillisecond(took)
 	st.usage.MemoryPeak = st.s.in.peak.Load()

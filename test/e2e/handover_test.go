@@ -21,6 +21,12 @@ func TestIntegrationWorkerHasOneRunningVersion(t *testing.T) {
 	t.Parallel()
 	p.c = newClusterWith(t, 3, func(int) []string { return []string{"--unrestricted-network=false"} })
 	p.c.awaitHealthy(3, formTime)
+	defer func() {
+		if t.Failed() {
+			logs, _ := p.try("logs", "rooms")
+			t.Log(logs[max(0, len(logs)-8000):])
+		}
+	}()
 	setWord := func(word string) {
 		p.write("secret", word)
 		p.expect(true, "", "secret", "set", "WORD", "--from-file", "secret")
@@ -39,26 +45,26 @@ func TestIntegrationWorkerHasOneRunningVersion(t *testing.T) {
 	p.answers(0, "/send?wait", nil, "200 sent")
 	notes += ", first began wait 1"
 	p.awaitAnswer("/notes", notes)
-	p.holdObjects("text/event-stream")
+	p.holdObjects("")
 	p.edit("index.js", "'first'", "'second'")
 	p.expect(true, "", "deploy")
 	p.objectsRun("second oak")
-	p.awaitAnswer("/notes?go", notes+", go, first ended wait")
+	p.awaitAnswer("/notes", notes+", first ended wait")
 
 	p.expect(false, "`covey rollback` needs none", "alias", "set", "rooms", "previous", "2")
 	p.expect(false, "runs only its live version", "invoke", "rooms:1")
 	p.expect(false, "runs only its live version", "invoke", "rooms:1", "--async")
 	p.expect(false, "another app", "function", "update", "rooms", "--memory", "600MiB", "--keep-live")
 
-	p.holdObjects("text/plain")
+	p.holdObjects("text/event-stream")
 	p.expect(true, "", "rollback", "rooms", "--yes")
 	p.objectsRun("first oak")
 
-	p.holdObjects("text/event-stream")
+	p.holdObjects("")
 	setWord("elm")
 	p.objectsRun("first elm")
 
-	p.holdObjects("text/event-stream")
+	p.holdObjects("")
 	all := p.c.nodes
 	all[2].pause()
 	p.c.nodes = all[:2]
@@ -70,7 +76,7 @@ func TestIntegrationWorkerHasOneRunningVersion(t *testing.T) {
 	p.objectsRun("second elm")
 }
 
-// holdObjects opens a WebSocket and an endless response through each node, until the test ends.
+// holdObjects opens a WebSocket through each node until the test ends, and with a type also an endless response.
 func (p workerProject) holdObjects(contentType string) {
 	p.Helper()
 	for i, n := range p.c.nodes {

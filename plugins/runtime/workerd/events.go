@@ -182,7 +182,9 @@ func (h *host) post(ctx context.Context, binding, path string, in, out any) erro
 
 func exchange(client *http.Client, request *http.Request) (*http.Response, []byte, error) {
 	response, err := client.Do(request)
-	if err != nil {
+	if err != nil && request.Context().Err() == nil { // the node knows this type
+		return nil, nil, covey.Errorf("EngineExited", "the engine has dropped the call (%v); see `covey logs`", err)
+	} else if err != nil {
 		return nil, nil, err
 	}
 	defer response.Body.Close()

@@ -20,11 +20,13 @@ func TestStopWarnsIfItMayCutOffWaitUntil(t *testing.T) {
 	}
 }
 
-func TestEngineWithObjectsOutlastsItsCalls(t *testing.T) {
+func TestEngineOutlastsItsCallsUnlessAnObjectCouldStayBusy(t *testing.T) {
 	t.Parallel()
-	h := host{bundle: Bundle{Workers: []Worker{{Classes: []Class{{Name: "Room"}}}}}}
-	if got := h.engineStopTime(15*time.Minute, 30*time.Second); got*9/10 < 15*time.Minute {
-		t.Errorf("the engine stops within %v", got)
+	for outlasts, w := range map[bool]Worker{true: {Bindings: []Binding{{Kind: D1}}}, false: {Classes: []Class{{Name: "Room"}}}} {
+		h := host{bundle: Bundle{Workers: []Worker{w}}}
+		if got := h.engineStopTime(15*time.Minute, 30*time.Second); (got*9/10 > 15*time.Minute) != outlasts {
+			t.Errorf("%+v: the engine stops within %v", w, got)
+		}
 	}
 }
 

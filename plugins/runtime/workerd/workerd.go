@@ -175,10 +175,12 @@ func (h *host) joinCluster(ctx context.Context, setup *covey.Setup, web containe
 }
 
 // engineStopTime returns how long the engine may take to stop. One with objects is signalled while it still has calls, and
-// cuts those off after nine tenths of this time. The node limits its handover.
+// cuts those off after nine tenths of this time. But it waits for half of it for a busy object, and a timer is enough to keep
+// one busy. So only a Worker whose objects are all the engine's own can give its calls their whole timeout.
 func (h *host) engineStopTime(timeout, stopTimeout time.Duration) time.Duration {
 	idle := max(stopTimeout-stopMargin, stopTimeout/2)
-	if !h.bundle.HasObjects() {
+	hasClasses := slices.ContainsFunc(h.bundle.Workers, func(w Worker) bool { return len(w.Classes) > 0 })
+	if hasClasses || !h.bundle.HasObjects() {
 		return idle
 	}
 	return min(max(idle, (timeout+stopMargin)*10/9), maxEngineStop)

@@ -28,8 +28,8 @@ export class Room extends DurableObject {
 // A call fails while its object moves.
 async function note(env, ...words) {
 	for (; ; await scheduler.wait(200)) {
-		const notes = await env.ROOM.getByName('notes').note(...words).catch(() => null);
-		if (notes !== null) return notes;
+		const notes = await env.ROOM.getByName('notes').note(...words).catch((error) => console.log(String(error)));
+		if (notes !== undefined) return notes;
 	}
 }
 
@@ -41,7 +41,7 @@ export default {
 				await env.JOBS.send(search.slice(1));
 				return new Response('sent');
 			case '/notes':
-				return new Response(await note(env, ...(search ? [search.slice(1)] : [])));
+				return new Response(await note(env));
 		}
 		return env.ROOM.getByName(pathname).fetch(request);
 	},
@@ -50,7 +50,8 @@ export default {
 		if (message.body === 'retry' && message.attempts === 1) return message.retry({ delaySeconds: 1 });
 		if (message.body === 'retry' && message.attempts === 2) return batch.retryAll({ delaySeconds: 1 });
 		await note(env, `${CODE} began ${message.body} ${message.attempts}`);
-		while (message.body === 'wait' && !(await note(env)).includes('go')) await scheduler.wait(500);
+		const hasMoved = () => env.ROOM.getByName('notes').fetch('http://room/').then(async (answer) => (await answer.text()).startsWith('second'), () => false);
+		while (message.body === 'wait' && !(await hasMoved())) await scheduler.wait(500);
 		await note(env, `${CODE} ended ${message.body}`);
 	},
 };
