@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// modelDeps is where scripts/install-test-models puts its downloads.
+	// modelDeps is where scripts/install-large-test-deps puts its downloads.
 	modelDeps = "/usr/local/share/covey-test"
 
 	embedTask = `import numpy as np, onnxruntime
@@ -79,7 +79,7 @@ type modelWork struct {
 // modelRun is what a host has taken.
 type modelRun struct{ seconds, kib float64 }
 
-// modelSteps run only if -parts or -only names them, because they need scripts/install-test-models.
+// modelSteps run only if -parts or -only names them, because they need scripts/install-large-test-deps.
 func (b *bench) modelSteps() (steps []step) {
 	if b.only.String() == "" && b.parts == "" {
 		return nil
@@ -107,7 +107,7 @@ func (b *bench) compareModel(ctx context.Context, w modelWork) error {
 	}
 	if w.model != "" {
 		if err := os.CopyFS(filepath.Join(code, "model"), os.DirFS(filepath.Join(modelDeps, w.model))); err != nil {
-			return fmt.Errorf("%w; run scripts/install-test-models", err)
+			return fmt.Errorf("%w; run scripts/install-large-test-deps", err)
 		}
 	}
 	var seconds, kib [2][]float64

@@ -1,0 +1,2 @@
+CREATE TABLE birds (name TEXT);
+INSERT INTO birds VALUES ('quail');
