@@ -116,7 +116,8 @@ func (s *session) functionHere(cmd *cobra.Command, profile string) (string, erro
 	if file.Whole || otherApp {
 		return "", nil
 	}
-	name := cmp.Or(file.Functions[0].Name, nameOfPath(dir))
+	source := builder.Source{Path: dir, Dir: dir, Manifest: file.Functions[0].Manifest}
+	name := cmp.Or(file.Functions[0].Name, source.WorkerName(), nameOfPath(dir))
 	if name == "" {
 		return "", usagef("%s has no name; name the function", manifest.FileName)
 	}
