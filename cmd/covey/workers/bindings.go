@@ -118,7 +118,7 @@ func (t *translator) rateLimit(w *workerd.Worker, binding string, entry gjson.Re
 // Templates leave blanks such as <your-id> or ${KV_ID} for their users to fill in. An ID can also be a word such as CHANGEME.
 var (
 	blankName = regexp.MustCompile(`(?i)[<>{}\[\]$%\s]|\.\.\.|^your[-_]`)
-	blankID   = regexp.MustCompile(`(?i)your|placeholder|replace|change|insert|todo|tbd|dummy|^[x0*_-]+$`)
+	blankID   = regexp.MustCompile(`(?i)(^|[_-])(your|placeholder|dummy)|^(replace|change|insert)[_-]?(me|this|with|id|here|$)|^(todo|tbd|[x0*_-]+)$`)
 	realID    = regexp.MustCompile(`^[0-9a-f-]{32,36}$`)
 )
 

@@ -163,6 +163,8 @@ func TestAPlaceholderIsNoID(t *testing.T) {
 		{"local", "local"}:                                 apart,
 		{strings.Repeat("0", 32), strings.Repeat("x", 32)}: apart,
 		{"notes", "CHANGEME"}:                              "KV namespace notes, KV namespace shop-B",
+		{"todos", "exchange-rates"}:                        "KV namespace exchange-rates, KV namespace todos",
+		{"changelog", "REPLACE_WITH_ID"}:                   "KV namespace changelog, KV namespace shop-B",
 		{issued, issued}:                                   "KV namespace " + issued,
 	} {
 		out, _ := project{
