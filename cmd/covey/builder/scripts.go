@@ -95,21 +95,27 @@ type scriptReader struct {
 	// tool runs a script, and read counts those that the reader has followed.
 	tool string
 	read int
+	// open holds the scripts that lead to the current one.
+	open []string
 }
 
 // script returns a script as one step if it stays on this machine. Otherwise it returns its steps, and those of its hooks.
 func (r *scriptReader) script(name, call string) (steps []step) {
 	r.read++
-	if r.read > maxScripts {
+	if slices.Contains(r.open, name) { // it means another folder's script, as in cd web && npm run build
+		return []step{{call, kindOf(call)}}
+	} else if r.read > maxScripts {
 		return []step{{call, unknown}}
 	}
+	r.open = append(r.open, name)
+	defer func() { r.open = r.open[:len(r.open)-1] }()
 	for _, part := range []string{"pre" + name, name, "post" + name} {
 		for _, command := range stepSyntax.FindAllString(r.scripts[part], -1) {
 			steps = append(steps, r.command(strings.TrimSpace(command))...)
 		}
 	}
 	kind := highestKind(steps)
-	mayPublish := slices.ContainsFunc(textsOf(steps, unknown), regexp.MustCompile(`deploy|publish`).MatchString)
+	mayPublish := slices.ContainsFunc(textsOf(steps, unknown), regexp.MustCompile(`deploy|publish|migrate`).MatchString)
 	switch {
 	case kind >= remote, mayPublish:
 		return steps

@@ -64,6 +64,9 @@ func TestAWorkersBuildIsWhatItsScriptsDoBeforeTheyPublish(t *testing.T) {
 		{"an unknown program", scripts{"deploy": "node setup.js" + publish}, "npx -c 'node setup.js'?"},
 		{"a program that may publish", scripts{"deploy": "./build-and-deploy.sh" + publish}, "npx -c ./build-and-deploy.sh?"},
 		{"a build that may publish", scripts{"build": "tsc && node publish.js"}, "npx -c 'tsc && node publish.js'?"},
+		{"a build that may migrate", scripts{"build": "tsc && npm run db", "db": "tsx migrate.ts"}, "npx -c 'tsc && tsx migrate.ts'?"},
+		{"another folder's build", scripts{"build": "cd web && npm run build", "deploy": "npm run build" + publish}, ""},
+		{"a migration after another folder's build", scripts{"build": "cd web && npm run build", "postbuild": "npm run db", "db": migrate}, "npx -c 'cd web && npm run build'"},
 		{"a mode", scripts{"build": "vite build --mode deploy"}, ""},
 		{"a loop", scripts{"a": "npm run a", "deploy": "npm run a" + publish}, "npm run a?"},
 	} {
