@@ -338,6 +338,10 @@ func (t *translator) describeRoute(added *trigger, r siteRoute, prefix string) {
 	if r.overridesCORS {
 		cors = cmp.Or(r.cors, cors)
 	}
+	if cors != nil && cors == r.cors && !r.overridesCORS {
+		t.note(Differs, a.at, "its distribution's CORS policy now answers preflights, and replaces the CORS headers that a handler sets; "+
+			"if the handlers of %s have their own rules, remove cors from their routes", a.name)
+	}
 	if cors != nil {
 		applyCORS(settings, cors, r.method)
 	}

@@ -109,6 +109,9 @@ const (
 	onlySecurity              = "67f7725c-6f97-4210-82d7-5512b31e9d03"
 )
 
+// harmlessHeader stands for no header, since an empty list allows all. Browsers send it without asking.
+const harmlessHeader = "Accept"
+
 // behaviorCORS reads the response headers policy with an ID. overrides means that it replaces the origin's headers.
 func (t *translator) behaviorCORS(id *node) (settings *mapping, overrides bool) {
 	if r := t.resourceIn(id.peek()); r != nil && r.typeName == "AWS::CloudFront::ResponseHeadersPolicy" {
@@ -120,8 +123,8 @@ func (t *translator) behaviorCORS(id *node) (settings *mapping, overrides bool) 
 	}
 	switch id.peek() {
 	case "", onlySecurity:
-	case simpleCORS, simpleCORSWithSecurity:
-		settings = t.corsSettings(id, corsPolicy{origins: []string{"*"}})
+	case simpleCORS, simpleCORSWithSecurity: // only what needs no preflight
+		settings = t.corsSettings(id, corsPolicy{origins: []string{"*"}, methods: []string{"GET", "HEAD", "POST"}, headers: []string{harmlessHeader}})
 	case preflightCORS, preflightCORSWithSecurity:
 		settings = t.corsSettings(id, corsPolicy{origins: []string{"*"}, expose: []string{"*"}})
 	default:
@@ -145,8 +148,11 @@ func (t *translator) policyCORS(config *node) *mapping {
 	if slices.Contains(c.methods, "ALL") {
 		c.methods = nil
 	}
-	if slices.ContainsFunc(c.headers, func(name string) bool { return strings.Contains(name, "*") }) { // browsers know no patterns
-		c.headers = nil
+	for i, name := range c.headers {
+		if name != "*" && strings.Contains(name, "*") {
+			t.note(Fails, config, "Covey cannot allow the headers %s; name each in the policy, or as corsHeaders on the routes", name)
+			c.headers[i] = harmlessHeader
+		}
 	}
 	for _, origin := range items("AccessControlAllowOrigins") {
 		spellings := []string{origin}

@@ -119,7 +119,9 @@ func TestAResponsePolicysCORSCarriesOver(t *testing.T) {
 	expect(t, with("!Ref Policy", "Override: true", "Override: false"), "gateway: url, cors: 'https://own.example'", "staticFallback: index.html, "+cors)
 	expect(t, with("!Ref Policy", "maps.example", "'maps.example:*'"), "cannot allow the origin maps.example:*", "auth: public, staticBucket")
 	expect(t, with("!Ref Policy", "Name: p", "CustomHeadersConfig: {Items: [{Header: a}]}"), "only the CORS headers", cors)
-	expect(t, with(simpleCORS), "staticFallback: index.html, cors: '*'", "!left-out")
+	expect(t, with(simpleCORS), "staticFallback: index.html, cors: '*'", "corsHeaders: [Accept]", "!left-out", "!now answers preflights")
+	expect(t, distribution("TargetOriginId: url", "TargetOriginId: url, ResponseHeadersPolicyId: "+simpleCORS), "now answers preflights")
+	expect(t, with("!Ref Policy", "['*']", "['X-Amz-*', X-Key]"), "corsHeaders: [Accept, X-Key]", "cannot allow the headers X-Amz-*")
 	expect(t, with("of-another-stack"), "its policy is in no imported template")
 }
 
