@@ -30,12 +30,22 @@ type handover struct {
 	due   context.Context // done once the instance must stop
 	begin context.CancelFunc
 	done  bool // guarded by pool.mu
+	// planned means that no call can have caused the stop. It is set before due is done.
+	planned bool
 }
 
 func newHandover() *handover {
 	h := new(handover)
 	h.due, h.begin = context.WithCancel(context.Background())
 	return h
+}
+
+// beginLocked makes the handover due. Only the first reason counts.
+func (h *handover) beginLocked(reason string) {
+	if h.due.Err() == nil {
+		h.planned = slices.Contains([]string{reasonSidelined, reasonRestart, reasonSecrets, reasonPatched, reasonUnwanted, reasonNodeStops}, reason)
+		h.begin()
+	}
 }
 
 // HandOver stops the instances of a function that own data, unless their version is live. It returns the versions that
@@ -80,7 +90,7 @@ func (p *pool) retireSidelinedLocked(now time.Time) {
 	p.core.RefuseAll(errSidelined)
 	for in := range p.instances {
 		if in.State() == scale.StateReady {
-			in.retireLocked("its version is not live")
+			in.retireLocked(reasonSidelined)
 		}
 	}
 	p.scaleLocked(now)
@@ -142,8 +152,9 @@ func (in *instance) handOver(ctx context.Context) {
 func (in *instance) handsOver() bool { return in.handover != nil && in.handover.due.Err() != nil }
 
 // cutOffByHandover reports whether a call has failed because the stopping engine would wait no longer for it.
+// After an unplanned stop it has not, or an event that blocks each instance would never run out of attempts.
 func (in *instance) cutOffByHandover(err error) bool {
 	failure, failed := errors.AsType[*plugins.FunctionError](err)
 	dropped := failed && failure.Type == errorEngineExited || errors.As(err, new(*plugins.ExitError))
-	return dropped && in.handsOver()
+	return dropped && in.handsOver() && in.handover.planned
 }

@@ -110,6 +110,20 @@ func TestEventThatAHandoverCutsOffIsInterrupted(t *testing.T) {
 	})
 }
 
+func TestEventThatBlocksAnOwnerLosesAnAttempt(t *testing.T) {
+	onFakes(t, func(cfg *Config, l *fakeLauncher) {
+		owners(time.Hour, new(atomic.Bool))(cfg, l)
+		l.health = defaultHealth()
+		l.hung = func(context.Context, time.Time) bool { return true }
+	}, func(t *testing.T, r *rig) {
+		event := request("event")
+		event.Queue = "queue/default/jobs"
+		if _, err := r.Invoke(t.Context(), testSpec(ownsData), event); !errors.As(err, new(*plugins.ExitError)) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
 func TestCheckedOwnerStopsUnlessItGoesLive(t *testing.T) {
 	var notLive atomic.Bool
 	notLive.Store(true)

@@ -122,7 +122,7 @@ func (p *pool) restart(ctx context.Context, batch []*instance) (replaced int, er
 	p.mu.Lock()
 	for _, in := range batch {
 		if in.State() == scale.StateReady {
-			started = append(started, p.replaceLocked(in, "the function was restarted", time.Now()))
+			started = append(started, p.replaceLocked(in, reasonRestart, time.Now()))
 		}
 	}
 	p.mu.Unlock()

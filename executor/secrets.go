@@ -222,7 +222,7 @@ func (in *instance) outdated() string {
 	case in.secrets.Revision < in.p.revision():
 		return reasonSecrets
 	case in.spec.Base.Digest != spec.Base.Digest:
-		return "its runtime has been patched"
+		return reasonPatched
 	}
 	return ""
 }

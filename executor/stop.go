@@ -41,6 +41,9 @@ const (
 	reasonNodeStops    = "node is stopping"
 	reasonSecrets      = "its secrets have changed"
 	reasonUnwanted     = "version is no longer wanted here"
+	reasonSidelined    = "its version is not live"
+	reasonRestart      = "the function was restarted"
+	reasonPatched      = "its runtime has been patched"
 )
 
 // stopLocked is the only way to stop an instance. It has no effect once the supervisor is acting on
@@ -55,7 +58,7 @@ func (in *instance) stopLocked(s stop) {
 	in.detachLocked()
 	in.endIfDueLocked()
 	if in.handover != nil {
-		in.handover.begin()
+		in.handover.beginLocked(s.reason)
 	}
 	if s.within > 0 {
 		timer := time.AfterFunc(s.within, func() { in.stop(stop{when: killNow, reason: s.reason}) })
