@@ -234,6 +234,10 @@ func (p workerProject) deploys() {
 	p.answers(0, "/later", nil, "200 null")
 	p.expect(true, "", "restart", "shop")
 	p.awaitRows(testenv.Timeout, "SELECT what FROM seen", "later")
+	testenv.Until(p, "the log warns of waitUntil", func() bool {
+		logs, _ := p.try("logs", "shop", "--level", "warn")
+		return strings.Contains(logs, "loses any work of waitUntil")
+	})
 
 	p.write("migrations/0003_third.sql", "ALTER TABLE people ADD county DEFAULT 'Kent'; SELECT * FROM missing")
 	p.expect(false, "no such table: missing", "deploy")

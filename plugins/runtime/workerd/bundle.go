@@ -14,7 +14,7 @@ type Bundle struct {
 	Workers []Worker `json:"workers"`
 	// Bucket is the app's bucket that holds the state, or empty if there is none.
 	Bucket string `json:"bucket,omitempty"`
-	// WaitsUntil means that some code mentions waitUntil, and so may work after its last answer. It has no effect with objects.
+	// WaitsUntil means that some code mentions waitUntil, and so may work after its last answer.
 	WaitsUntil bool `json:"waitsUntil,omitempty"`
 	// Databases holds those of D1.
 	Databases []Database `json:"databases,omitempty"`

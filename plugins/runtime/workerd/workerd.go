@@ -47,6 +47,10 @@ const handoffTime = 20 * time.Second
 // waitUntilTime is how long Cloudflare lets such work go on.
 const waitUntilTime = 30 * time.Second
 
+// ownerDelay is the most that an instance with objects gives such work, because a deploy waits for those to move.
+// Without it, even a quick write is lost: an engine that has begun to hand over reaches no data.
+const ownerDelay = 5 * time.Second
+
 // host implements [command.Engine].
 type host struct {
 	bundle Bundle
@@ -101,13 +105,13 @@ func (h *host) Configure(ctx context.Context, setup *covey.Setup, web container.
 	}
 	// Only --verbose logs the stack of an exception.
 	setup.Handler = fmt.Sprintf("workerd serve --experimental --verbose --import-path '%s' --socket-addr http=127.0.0.1:$PORT '%s'", h.code, file)
-	if h.bundle.HasObjects() { // they would run the old code during a delay
-		h.bundle.WaitsUntil = false
-	}
 	if h.bundle.WaitsUntil && web.StopTimeout > handoffTime { // the engine neither waits for such work, nor tells whether it has any
 		h.stopDelay = web.StopTimeout - handoffTime
+		if h.bundle.HasObjects() {
+			h.stopDelay = min(h.stopDelay, ownerDelay)
+		}
 		setup.Env = append(setup.Env, frame.Attribute{Name: "WORKERD_SHUTDOWN_DELAY_MS", Value: fmt.Sprint(h.stopDelay.Milliseconds())})
-		web.StopTimeout = handoffTime
+		web.StopTimeout -= h.stopDelay
 	}
 	if h.bundle.Bucket == "" {
 		return nil
@@ -120,8 +124,11 @@ func (h *host) StopWarning() string {
 	if !h.bundle.WaitsUntil || h.stopDelay >= waitUntilTime {
 		return ""
 	}
-	return fmt.Sprintf("[WARN] covey: the instance is stopping, and loses any work of waitUntil that takes more than %v from now; "+
-		"for Cloudflare's %v, set stopTimeout: %v\n", h.stopDelay, waitUntilTime, waitUntilTime+handoffTime)
+	remedy := fmt.Sprintf("for Cloudflare's %v, set stopTimeout: %v", waitUntilTime, waitUntilTime+handoffTime)
+	if h.bundle.HasObjects() {
+		remedy = "send longer work to a queue"
+	}
+	return fmt.Sprintf("[WARN] covey: the instance is stopping, and loses any work of waitUntil that takes more than %v from now; %s\n", h.stopDelay, remedy)
 }
 
 // describeVersion returns Cloudflare's metadata as JSON. Its IDs are UUIDs.
