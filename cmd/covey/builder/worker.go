@@ -63,6 +63,20 @@ func (s *Source) WorkerName() string {
 	return ""
 }
 
+// CheckWorkerName refuses a Worker whose environment comes from the shell, if the manifest names it differently from
+// Wrangler. Otherwise staging's code and settings would replace those of production.
+func (s *Source) CheckWorkerName() error {
+	env := s.workerEnv()
+	if _, stated := s.Manifest.Env[workers.EnvVariable]; stated || env == "" {
+		return nil
+	}
+	if name := s.WorkerName(); name != "" && name != s.Manifest.Name {
+		return inputf("%s=%s in the shell selects the Worker %s, but this deploy would replace %s; remove the name from %s, or confirm it with --env %[1]s=%[2]s",
+			workers.EnvVariable, env, name, s.Manifest.Name, manifest.FileName)
+	}
+	return nil
+}
+
 // workerEnv returns the environment of Wrangler's files that the function or the shell selects.
 func (s *Source) workerEnv() string {
 	if env, stated := s.Manifest.Env[workers.EnvVariable]; stated {

@@ -177,6 +177,21 @@ func TestEachEnvironmentHasWranglersName(t *testing.T) {
 	}
 }
 
+func TestShellCannotSendAnEnvironmentToAnotherName(t *testing.T) {
+	t.Setenv(workers.EnvVariable, "staging")
+	for settings, refused := range map[string]bool{
+		"name: shop": true, "name: shop-staging": false, "name: shop\nenv: {CLOUDFLARE_ENV: staging}": false,
+	} {
+		s, err := loadOne(tree(t, map[string]string{"wrangler.toml": "name = 'shop'\n[env.staging]", "covey.yaml": settings}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := s.CheckWorkerName(); (err != nil) != refused {
+			t.Errorf("%q: got %v", settings, err)
+		}
+	}
+}
+
 func TestABuildForAnotherEnvironmentIsRefused(t *testing.T) {
 	t.Parallel()
 	for env, want := range map[string]string{"{A: b}": `CLOUDFLARE_ENV: "staging"`, "{CLOUDFLARE_ENV: live}": `selects "live"`, "{CLOUDFLARE_ENV: staging}": ""} {

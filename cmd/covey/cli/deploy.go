@@ -367,6 +367,8 @@ func (f *functionFlags) load(sess *session, path, profile string) (*manifest.App
 		}
 		if m := sources[0].Manifest; m.Name == "" { // a flag may have selected the environment
 			m.Name = sources[0].WorkerName()
+		} else if err := sources[0].CheckWorkerName(); err != nil {
+			return nil, nil, err
 		}
 		return file, sources, nil
 	}
