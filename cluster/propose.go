@@ -39,7 +39,7 @@ func (c *Cluster) Propose(ctx context.Context, command *clusterpb.Command) (*clu
 	command = c.complete(attribute(ctx, command))
 	command.Node = string(cmp.Or(Origin(ctx), c.id.ID))
 	// The leader checks again, but an older one could not tell which features these are.
-	if refused, err := c.requireFeatures(ctx, state.FeaturesOf(command)); refused != nil || err != nil {
+	if refused, err := c.requireFeatures(ctx, feature.Used(command)); refused != nil || err != nil {
 		return refused, err
 	}
 	ctx, cancel := c.group.WhileLed(ctx)

@@ -88,7 +88,7 @@ func (t *diskTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddr
 		t.awaitMember(id, req.Term)
 		return err
 	}
-	if member.capacity > 0 { // an earlier build does not say
+	if member.capacity > 0 { // it has measured its disk
 		err = CheckSpace(t.g.cfg.DiskFSM.Size(), member.free)
 	}
 	if err == nil {

@@ -8,7 +8,7 @@ func TestFrozenProtocols(t *testing.T) {
 	if got := raftProto("g") + " " + statProto("g") + " " + queryProto("g"); got != "covey-raft-g covey-stat-g covey-query-g" {
 		t.Errorf("the protocols are named %s", got)
 	}
-	if got := decodeDemand([]byte{0: 1, 8: 2, 16: 3, 2047: 0}); got != (demand{slowest: 1, size: 2, capacity: 3}) || decodeDemand(got.encode()) != got {
+	if got := decodeDemand([]byte{0: 1, 8: 2, 16: 3, 2047: 0}); got != (demand{slowest: 1, size: 2}) || decodeDemand(got.encode()) != got {
 		t.Errorf("a probe decodes as %+v", got)
 	}
 	if got := decodeHealth([]byte{24: 4, 32: 5, 40: 6, 2047: 0}); got.diskUse != (diskUse{free: 4, capacity: 5, copies: 6}) || decodeHealth(got.encode()) != got {

@@ -68,14 +68,12 @@ func oneIf(b bool) float64 {
 	return 0
 }
 
-// demand is what the leader tells a member in a probe. An earlier build sends zeros.
+// demand is what the leader tells a member in a probe.
 type demand struct {
 	// slowest is the last index of the member that is furthest behind, or 0 if that is unknown.
 	slowest uint64
 	// size is that of the leader's DiskFSM.
 	size int64
-	// capacity is 0, for unknown. Only an earlier build uses it, for a voter that is down.
-	capacity int64
 	// applied is the leader's last applied entry, or 0 while the member must wait for a copy.
 	applied Index
 }
@@ -86,7 +84,7 @@ type health struct {
 	lastTerm    uint64
 	lastIndex   uint64
 	diskUse          // zero without a DiskFSM
-	low         bool // the disk is below its watermark; an earlier build does not say
+	low         bool // the disk is below its watermark
 }
 
 // FullPacket is a message size that exceeds an Ethernet frame, and so reveals a wrong MTU.
@@ -107,11 +105,11 @@ func word(packet []byte, i int) uint64 { return binary.LittleEndian.Uint64(packe
 func byteCount(packet []byte, i int) int64 { return int64(min(word(packet, i), 1<<60)) }
 
 func (d demand) encode() []byte {
-	return packet(d.slowest, uint64(d.size), uint64(d.capacity), uint64(d.applied))
+	return packet(d.slowest, uint64(d.size), 0, uint64(d.applied)) // the third word is reserved
 }
 
 func decodeDemand(b []byte) demand {
-	return demand{slowest: word(b, 0), size: byteCount(b, 1), capacity: byteCount(b, 2), applied: Index(word(b, 3))}
+	return demand{slowest: word(b, 0), size: byteCount(b, 1), applied: Index(word(b, 3))}
 }
 
 func (h health) encode() []byte {

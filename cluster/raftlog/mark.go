@@ -19,7 +19,7 @@ const (
 	creating    phase = iota // the files may be missing, and hold nothing yet
 	inUse                    // the files must exist
 	discarded                // a repair is moving the files aside
-	conflicting              // the files are intact, but need a repair; an earlier build takes this for inUse
+	conflicting              // the files are intact, but need a repair
 )
 
 // mark is a lower bound on what a group's directory holds. Checksums cannot reveal a file

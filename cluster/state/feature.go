@@ -7,8 +7,6 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/internal/feature"
-	"github.com/covey-dev/covey/internal/permission"
-	"github.com/covey-dev/covey/internal/runtimeinfo"
 )
 
 // maxFeatureBytes limits the names that a member reports, so that they fit in its request to join.
@@ -16,26 +14,6 @@ const maxFeatureBytes = 28 << 10
 
 // Features returns the sorted features that the cluster has begun to use. Every member knows them.
 func (v *View) Features() []string { return v.features }
-
-// FeaturesOf returns the sorted features that all members must know before a command is proposed.
-func FeaturesOf(cmd *clusterpb.Command) []string {
-	if hasNewValues(cmd) {
-		return union(feature.Used(cmd), estimateFeatures()) // it came with the same release, and any deploy begins it
-	}
-	return feature.Used(cmd)
-}
-
-// hasNewValues reports whether a command has a string that version 0.1 added without a field. An earlier build
-// takes a pattern of keys for a prefix, so its replica would refuse other deploys than the rest. It also
-// passes on the attributes of any caller, which a runtime's host takes for Covey's own.
-func hasNewValues(cmd *clusterpb.Command) bool {
-	cfg := cmd.GetDeploy().GetConfig()
-	rules := slices.Clone(cfg.GetPermissions().GetRules())
-	for _, put := range putsOf(cmd) {
-		rules = append(rules, put.GetResource().GetGrant().GetRules()...)
-	}
-	return runtimeinfo.Of(cfg.GetRuntime()).HostsEvents || slices.ContainsFunc(permission.List(rules).Rules(), permission.Rule.HasPattern)
-}
 
 // RefuseFeatures returns a refusal that names the members that lack any of the features, or nil.
 // Unreachable members count, because they would halt on their return.

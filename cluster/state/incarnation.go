@@ -13,10 +13,10 @@ func incarnationFeatures() []string {
 }
 
 // FeaturesFor returns the features that the leader must require before it proposes a command. Besides
-// those of [FeaturesOf], a creation begins the use of incarnations and a deploy that of estimates,
+// those of [feature.Used], a creation begins the use of incarnations and a deploy that of estimates,
 // once all members know them.
 func (v *View) FeaturesFor(cmd *clusterpb.Command) []string {
-	used := FeaturesOf(cmd)
+	used := feature.Used(cmd)
 	creates := slices.ContainsFunc(putsOf(cmd), func(put *clusterpb.Put) bool {
 		field, old := v.incarnationOf(put)
 		return field != nil && old == nil

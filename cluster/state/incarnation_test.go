@@ -38,34 +38,6 @@ func TestIncarnationsBeginWithACreationAfterTheUpgrade(t *testing.T) {
 	}
 }
 
-func TestValuesThatAnOlderBuildMisreadsWaitForTheUpgrade(t *testing.T) {
-	t.Parallel()
-	grant := func(rule string) *clusterpb.Command {
-		return Put(&clusterpb.Grant{App: "shop", To: "office", Rules: []string{rule}})
-	}
-	permit := func(rule string) *clusterpb.Command {
-		return deploy("f", func(c *clusterpb.VersionConfig) { c.Permissions = &clusterpb.Permissions{Rules: []string{rule}} })
-	}
-	run := func(runtime string) *clusterpb.Command {
-		return deploy("f", func(c *clusterpb.VersionConfig) { c.Runtime = runtime })
-	}
-	l := newHarness(t)
-	l.ok(member("a"))
-	mixed := l.view()
-	l.ok(member("a", func(m *clusterpb.Member) { m.Features = feature.Known() }))
-	for cmd, waits := range map[*clusterpb.Command]bool{
-		grant("bucket/b/users/*/public/: get"): true, permit("bucket/b/a.jpg$: get"): true, run("workerd"): true, run("azure"): true,
-		grant("bucket/b*/users/: get"): false, permit("table/t/US$: get"): false, run("http"): false,
-	} {
-		if refusal := mixed.RefuseFeatures(mixed.FeaturesFor(cmd)); (refusal != nil) != waits {
-			t.Errorf("beside an older build, the refusal of %v is %v", cmd, refusal)
-		}
-		if refusal := l.view().RefuseFeatures(l.view().FeaturesFor(cmd)); refusal != nil {
-			t.Errorf("after the upgrade, the refusal of %v is %v", cmd, refusal)
-		}
-	}
-}
-
 func TestRenamedTriggerKeepsItsIncarnation(t *testing.T) {
 	t.Parallel()
 	l := newHarness(t)

@@ -49,6 +49,7 @@ func TestIntegrationUpgradeAndBack(t *testing.T) {
 	defer calls.finish()
 
 	var waiting, timed []string
+	features := c.awaitMayRestart().Features
 	for _, bin := range []string{coveyBin, previous} {
 		from := c.awaitMayRestart().Build
 		for i, n := range c.nodes {
@@ -56,7 +57,7 @@ func TestIntegrationUpgradeAndBack(t *testing.T) {
 			for seconds := range int64(5) {
 				timed = append(timed, l.start("order", fmt.Sprint("timed-", len(timed)), durabletest.Order{Before: "first", Seconds: seconds, After: "last"}))
 			}
-			if s := c.restartWith(n, bin); len(s.Builds[from]) != 2-i || len(s.Features) > 0 {
+			if s := c.restartWith(n, bin); len(s.Builds[from]) != 2-i || !slices.Equal(s.Features, features) {
 				t.Fatalf("after %s left %s, the builds are %v, and the features in use %v", n.name, from, s.Builds, s.Features)
 			}
 			writes.Await(int32(20*len(waiting)), testenv.Timeout)

@@ -25,7 +25,6 @@ type importer struct {
 	profile             string
 	architecture        string
 	all, dryRun         bool
-	confirm             func(format string, args ...any) error
 	// remarks follow the report, which begins with what will fail.
 	remarks []string
 }
@@ -73,7 +72,6 @@ With --dry-run, it prints a covey.yaml that needs no templates, and changes noth
 	f.BoolVar(&im.all, "all", false, "list each part that is left out or works differently")
 	f.BoolVar(&im.dryRun, "dry-run", false, "print the translation with your overrides, and change nothing")
 	profileFlag(cmd, &im.profile)
-	im.confirm = sess.confirmation(cmd)
 	return cmd
 }
 
@@ -87,10 +85,7 @@ func (im *importer) run(cmd *cobra.Command, args []string) error {
 		return &usageError{err}
 	}
 	defer project.Close()
-	earlier := project.Text
-	legacy := cloudformation.ReadLegacy(string(earlier))
-	risks, err := im.choose(cmd, project, legacy)
-	if err != nil {
+	if err := im.choose(cmd, project); err != nil {
 		return &usageError{err}
 	}
 	t, err := project.Translate(im.profile, im.architecture)
@@ -115,17 +110,6 @@ func (im *importer) run(cmd *cobra.Command, args []string) error {
 		}
 		_, err := im.env.Stdout.Write(t.Whole)
 		return err
-	}
-	if len(risks) > 0 {
-		if err := im.confirm("%s", strings.Join(risks, ", and ")); err != nil {
-			return err
-		}
-	}
-	if legacy != nil {
-		if err := project.WriteOutput(map[string]string{imported.LegacyFile: string(earlier)}); err != nil {
-			return err
-		}
-		im.say("converted %s, and kept its names; the earlier file is %s", manifest.FileName, imported.LegacyFile)
 	}
 	if err := project.Write(t); err != nil {
 		return err
@@ -179,17 +163,14 @@ var notInAppName = regexp.MustCompile(`[^a-z0-9]+`)
 
 const importedHeader = "# Each deploy translates the stacks. Other keys, such as functions and defaults, override the result.\n"
 
-// choose adds the flags to the project's text. It returns what the owner must confirm.
-func (im *importer) choose(cmd *cobra.Command, project *imported.Project, legacy *cloudformation.Legacy) (risks []string, err error) {
+// choose adds the flags to the project's text.
+func (im *importer) choose(cmd *cobra.Command, project *imported.Project) (err error) {
 	in := cloudformation.Input{Project: project.Files()}
-	if legacy != nil {
-		project.Text = fmt.Appendf(nil, "%sapp: %s\n", importedHeader, legacy.App)
-	}
 	if in.App, in.Stacks, err = manifest.ParseStacks(project.Path(), project.Text); err != nil {
-		return nil, err
+		return err
 	}
 	if flagGiven(cmd, "app") && in.App != "" && in.App != im.appName {
-		return nil, fmt.Errorf("%s names the app %s; to rename it, edit that file", manifest.FileName, in.App)
+		return fmt.Errorf("%s names the app %s; to rename it, edit that file", manifest.FileName, in.App)
 	} else if in.App == "" {
 		dir, _ := filepath.Abs(filepath.Dir(project.Path())) // the project is open
 		in.App = strings.Trim(fmt.Sprintf("%.63s", notInAppName.ReplaceAllString(strings.ToLower(filepath.Base(dir)), "-")), "-")
@@ -198,27 +179,13 @@ func (im *importer) choose(cmd *cobra.Command, project *imported.Project, legacy
 		}
 		project.Text = fmt.Appendf(nil, "%sapp: %s\n%s", importedHeader, in.App, project.Text)
 	}
-	var stacks []manifest.Stack
-	if legacy == nil {
-		stacks, err = cloudformation.Choose(in, im.choices)
-	} else {
-		var missing []string
-		stacks, missing, err = legacy.Convert(in, im.choices)
-		if len(missing) > 0 {
-			risks = append(risks, fmt.Sprintf("stop using %s, which the templates and their parameters no longer define", strings.Join(missing, ", ")))
-		}
-		if legacy.Edited {
-			risks = append(risks, fmt.Sprintf("drop what you have written in %s, except for its profiles", manifest.FileName))
-		}
-	}
+	stacks, err := cloudformation.Choose(in, im.choices)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	im.remarks = im.choices.Remarks(stacks)
-	if project.Text, err = manifest.SetStacks(project.Text, stacks); err == nil && legacy != nil && legacy.Profiles != "" {
-		project.Text = fmt.Appendf(project.Text, "\n%s\n", legacy.Profiles)
-	}
-	return risks, err
+	project.Text, err = manifest.SetStacks(project.Text, stacks)
+	return err
 }
 
 // loadStacks translates the project in a folder for a deploy.

@@ -210,9 +210,6 @@ func (t *translator) addRoutes() {
 	}
 	for _, a := range t.apis {
 		t.noteUnreachable(a)
-		if t.legacy != nil {
-			t.keepLegacyPrefix(a)
-		}
 	}
 	t.serveSites()
 }

@@ -75,7 +75,7 @@ func Choose(in Input, c Choices) ([]manifest.Stack, error) {
 	trial := in
 	trial.Stacks = cloneStacks(in.Stacks)
 	c.apply(trial.Stacks, scope, func(input) bool { return true })
-	t := run(trial, nil)
+	t := run(trial)
 	if len(c.Waive) > 0 { // new waivers replace those whose settings have changed
 		for i, s := range in.Stacks {
 			in.Stacks[i].Waive = slices.DeleteFunc(s.Waive, func(name string) bool { return !t.used[input{s.Name, waiveInput, name}] })

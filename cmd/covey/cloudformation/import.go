@@ -61,8 +61,6 @@ type translator struct {
 	taken map[string]*node
 	// used holds what the templates know among the stacks' entries.
 	used map[input]bool
-	// legacy is set while the import looks for the names that an earlier format has given.
-	legacy *Legacy
 	// machines holds the architectures of each package.
 	machines map[string]map[elf.Machine]bool
 
@@ -109,11 +107,11 @@ const (
 )
 
 // Import translates stacks. It reports every problem as a note, also one that prevents a result.
-func Import(in Input) Result { return run(in, nil).Result }
+func Import(in Input) Result { return run(in).Result }
 
-func run(in Input, legacy *Legacy) *translator {
+func run(in Input) *translator {
 	t := &translator{
-		Input: in, legacy: legacy, work: maxWork, noted: map[Note]bool{}, kinds: map[string]*kind{}, taken: map[string]*node{},
+		Input: in, work: maxWork, noted: map[Note]bool{}, kinds: map[string]*kind{}, taken: map[string]*node{},
 		used: map[input]bool{}, sources: map[string]*mapping{}, secrets: map[string][]secretClaim{}, domains: map[string]*resource{},
 		byName: map[string]*function{}, queues: map[string]*queue{}, roles: map[string]*role{}, machines: map[string]map[elf.Machine]bool{},
 		passedOn: map[string]grant{},

@@ -64,9 +64,6 @@ func (t *translator) claim(at *node, kind, wanted, suffix string) string {
 	if len(derived) > maxName {
 		derived = shorten(wanted, "-"+shortHash(wanted)+suffix)
 	}
-	if t.legacy != nil {
-		t.keepLegacyName(at.tmpl.entry, target{kind, derived}, wanted, suffix)
-	}
 	name, _ := at.tmpl.rename(target{kind, derived})
 	key := target{kind, name}.String()
 	if other := t.taken[key]; other != nil {

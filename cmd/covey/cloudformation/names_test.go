@@ -199,60 +199,6 @@ func TestACollisionIsRefused(t *testing.T) {
 	expect(t, in, "the stack users has no derived name table/Table")
 }
 
-func TestAnEarlierImportKeepsItsNames(t *testing.T) {
-	t.Parallel()
-	text := sample(t, "twins-earlier.yaml") // a build of that format has written it
-	in := twins()
-	legacy := ReadLegacy(text)
-	stacks, missing, err := legacy.Convert(in, Choices{})
-	if err != nil || missing != nil || legacy.Edited {
-		t.Fatal(missing, err, legacy.Edited)
-	}
-	in.Stacks = stacks
-	slices.Reverse(in.Stacks)
-	specs := map[string]any{}
-	for _, file := range []string{text, Import(in).File} {
-		app, err := manifest.ParseApp("", []byte(file), "")
-		if err != nil {
-			t.Fatal(err)
-		}
-		spec, err := app.Spec()
-		for name, f := range spec.Functions {
-			slices.Sort(f.Secrets)
-			spec.Functions[name] = f
-		}
-		if specs["earlier"] == nil {
-			specs["earlier"] = spec
-		} else if err != nil || !reflect.DeepEqual(spec, specs["earlier"]) {
-			t.Errorf("got %v and:\n%s\nwant:\n%s", err, transcript(Import(in)), text)
-		}
-	}
-
-	if edited := ReadLegacy(strings.Replace(text, "app.run", "app.walk", 1) + "profiles: {a: {}}\n"); !edited.Edited || edited.Profiles != "profiles: {a: {}}" {
-		t.Errorf("got %+v", edited)
-	}
-	renamed := with(twins(), map[string]string{"users.yaml": oneFunction("", "")})
-	if _, missing, err := ReadLegacy(text).Convert(renamed, Choices{}); err != nil || fmt.Sprint(missing) != "[queue/Jobs-2 table/Table-2]" {
-		t.Errorf("got %v, %v", missing, err)
-	}
-}
-
-func TestAnEarlierImportKeepsItsPrefixesAndSharedSecrets(t *testing.T) {
-	t.Parallel()
-	const text = `# import: {"templates":["a.yaml","b.yaml"]}
-app: shop
-functions:
-  F: {secrets: [S], triggers: {F.E: {route: GET /x}}}
-  F-2: {secrets: [S], triggers: {F-2.E: {route: GET /ServerlessRestApi/x}}}`
-	template := oneFunction(readsOwnSecret+", Events: {E: {Type: Api, Properties: {Path: /x, Method: get}}}", "S: {Type: AWS::SecretsManager::Secret}")
-	in := twoStacks(template, template)
-	var err error
-	if in.Stacks, _, err = ReadLegacy(text).Convert(in, Choices{}); err != nil {
-		t.Fatal(err)
-	}
-	expect(t, in, "{route: GET /x,", "{route: GET /ServerlessRestApi/x,", "secrets: [S]", "!refused")
-}
-
 func TestSimilarPathsGetTheirOwnTriggers(t *testing.T) {
 	t.Parallel()
 	var paths []string

@@ -80,7 +80,7 @@ func TestTooManyStacksAreRefusedBeforeTheyAreLoaded(t *testing.T) {
 		}
 		files[fmt.Sprint(level, ".yaml")] = text
 	}
-	got := run(with(project("0.yaml", ""), files), nil)
+	got := run(with(project("0.yaml", ""), files))
 	if len(got.templates) > 3 || len(got.Notes) != 1 || !strings.Contains(got.Notes[0].Text, "more than 500 stacks") {
 		t.Errorf("loaded %d templates, and got:\n%s", len(got.templates), transcript(got.Result))
 	}

@@ -64,9 +64,6 @@ func (c secretClaim) mayShare(other secretClaim) bool {
 // claimStored returns the name of a secret or a parameter that a template defines.
 func (t *translator) claimStored(r *resource, store string, stated *node) (name string) {
 	c := secretClaim{origin: origin{r.template, store, r.id}, at: r.raw, derived: target{"secret", secretName(stated.text(), r.derivedName())}}
-	if t.legacy != nil {
-		t.keepLegacyStored(r, c.derived)
-	}
 	name, c.chosen = r.template.rename(c.derived)
 	if name != c.derived.name && stated != nil {
 		t.note(Differs, stated, "is named %s in Covey; change any code that has the old name", name)
@@ -107,9 +104,6 @@ func (t *translator) giveSecret(f *function, variable string, at *node, h hole) 
 		name, c = r.name, r.claim
 	} else {
 		c = secretClaim{origin: from, at: at, derived: target{"secret", secretName(strings.ReplaceAll(h.secret, ":", "/"), "secret")}}
-		if t.legacy != nil {
-			t.keepLegacySecret(at.tmpl.entry, c.derived, f, variable)
-		}
 		name, c.chosen = at.tmpl.rename(c.derived)
 	}
 	c.account = h.account

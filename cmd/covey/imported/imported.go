@@ -18,9 +18,6 @@ import (
 	"github.com/covey-dev/covey/cmd/covey/scaffold"
 )
 
-// LegacyFile keeps the covey.yaml of an earlier format after its conversion.
-const LegacyFile = cloudformation.Folder + "/earlier-covey.yaml"
-
 // ErrRefused means that the notes of a [Translation] say why there is no app.
 var ErrRefused = errors.New("the templates cannot be translated")
 
