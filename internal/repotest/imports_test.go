@@ -149,7 +149,6 @@ var homes = map[string][]string{
 	"github.com/godbus/dbus":                 {"executor/sandbox"},
 	"github.com/hashicorp/go-plugin":         {"plugins", "executor", "test/fixtures"},
 	"github.com/spf13/cobra":                 {"cmd/covey/cli", "cmd"},
-	"github.com/knadh/koanf":                 {"cmd/covey/cli"},
 	"github.com/google/go-containerregistry": {"cmd/covey/pull", "cmd/covey-bench", "test"},
 	"github.com/minio/minio-go":              {"cluster/blob/s3store", "node/api/aws/intercept"},
 	"github.com/nats-io":                     {"events/connector/jetstream", "test"},

@@ -3,15 +3,14 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"os"
 	"slices"
 	"strings"
 
-	"github.com/knadh/koanf/parsers/yaml"
-	"github.com/knadh/koanf/providers/confmap"
-	"github.com/knadh/koanf/providers/file"
-	"github.com/knadh/koanf/v2"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"go.yaml.in/yaml/v3"
 )
 
 // settingMark annotates flags that can also be set in the environment or config file.
@@ -49,25 +48,18 @@ func (s *session) loadConfig(cmd *cobra.Command) error {
 	if f := settings["config"]; f != nil && !f.Changed && environment["config"] != nil {
 		s.config = fmt.Sprint(environment["config"])
 	}
-	k := koanf.New("\x00") // disable nested keys
-	if s.config != "" {
-		if err := k.Load(file.Provider(s.config), yaml.Parser()); err != nil {
-			return fmt.Errorf("read settings %s: %w", s.config, err)
-		}
-		if err := s.checkKeys(cmd, k); err != nil {
-			return err
-		}
+	values, err := s.readConfig(cmd)
+	if err != nil {
+		return err
 	}
-	if err := k.Load(confmap.Provider(environment, "\x00"), nil); err != nil {
-		return fmt.Errorf("read settings from the environment: %w", err)
-	}
+	maps.Copy(values, environment)
 	var errs []error
-	for _, name := range k.Keys() {
+	for _, name := range slices.Sorted(maps.Keys(values)) {
 		f := settings[name]
 		if f == nil || f.Changed {
 			continue // belongs to another command, or overridden by a flag
 		}
-		if err := f.Value.Set(text(k.Get(name))); err != nil {
+		if err := f.Value.Set(text(values[name])); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", name, err))
 		}
 	}
@@ -80,8 +72,24 @@ func (s *session) loadConfig(cmd *cobra.Command) error {
 	return errors.Join(errs...)
 }
 
+// readConfig returns the values of the config file, if there is one. The map is never nil.
+func (s *session) readConfig(cmd *cobra.Command) (map[string]any, error) {
+	values := map[string]any{}
+	if s.config == "" {
+		return values, nil
+	}
+	content, err := os.ReadFile(s.config)
+	if err == nil {
+		err = yaml.Unmarshal(content, values)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read settings %s: %w", s.config, err)
+	}
+	return values, s.checkKeys(cmd, values)
+}
+
 // checkKeys rejects config keys that no command accepts, so that typos are noticed.
-func (s *session) checkKeys(cmd *cobra.Command, k *koanf.Koanf) error {
+func (s *session) checkKeys(cmd *cobra.Command, values map[string]any) error {
 	var known []string
 	note := func(f *pflag.Flag) {
 		if _, ok := f.Annotations[settingMark]; ok {
@@ -93,9 +101,11 @@ func (s *session) checkKeys(cmd *cobra.Command, k *koanf.Koanf) error {
 		c.Flags().VisitAll(note)
 	}
 	var errs []error
-	for _, key := range k.Keys() {
+	for _, key := range slices.Sorted(maps.Keys(values)) {
 		if !slices.Contains(known, key) {
 			errs = append(errs, fmt.Errorf("read settings %s: %q is not a setting", s.config, key))
+		} else if _, nested := values[key].(map[string]any); nested {
+			errs = append(errs, fmt.Errorf("read settings %s: %q takes a value or a list, and no mapping", s.config, key))
 		}
 	}
 	return errors.Join(errs...)
