@@ -91,22 +91,22 @@ docs: build/mkdocs/installed ## build the documentation as a site in build/site;
 
 # The benchmarks run other people's programs, so they get a network namespace that has only loopback.
 bench: build examples ## fill docs/internals/benchmarks.md (root, an hour; PARTS=spike,cold selects parts; latency, handlers, batches and maps take an hour more each; these and models run only if named; QUICK=1, QUIET=2m and ONLY=REGEXP only print)
-	$(GO) build -ldflags '-s -w' -o build/functions/ ./cmd/covey-bench/bench-handler
-	$(GO) build -ldflags '-s -w' -o build/ ./cmd/covey-bench
+	$(GO) build -ldflags '-s -w' -o build/functions/ ./test/covey-bench/bench-handler
+	$(GO) build -ldflags '-s -w' -o build/ ./test/covey-bench
 	unshare --net sh -c 'ip link set lo up && exec build/covey-bench "$$@"' - \
 		$(if $(QUICK),-quick) $(if $(QUIET),-quiet $(QUIET)) $(if $(ROUNDS),-rounds $(ROUNDS)) -parts '$(PARTS)' -only '$(value ONLY)' -baseline '$(BASELINE)' \
 		$(if $(QUICK)$(QUIET)$(ROUNDS)$(value ONLY)$(BASELINE),,-write docs/internals/benchmarks.md)
 
 sim: ## fill the simulator's tables (PARTS=steady,large,sweeps,scaling,random; QUICK=1 only prints; HUGE=1 adds 10,000 nodes)
-	$(GO) run ./cmd/covey-sim -parts '$(PARTS)' $(if $(QUICK),-quick,-write docs/internals) $(if $(HUGE),-huge)
+	$(GO) run ./test/covey-sim -parts '$(PARTS)' $(if $(QUICK),-quick,-write docs/internals) $(if $(HUGE),-huge)
 
 validate: build ## compare the simulator's placement and scaling with real nodes (root, 25 minutes)
-	$(GO) build -ldflags '-s -w' -o build/functions/ ./cmd/covey-bench/bench-handler
-	$(GO) run ./cmd/covey-bench -tolerance 10 -out build/validate-latency.json -only '^latency 0[1-4]'
+	$(GO) build -ldflags '-s -w' -o build/functions/ ./test/covey-bench/bench-handler
+	$(GO) run ./test/covey-bench -tolerance 10 -out build/validate-latency.json -only '^latency 0[1-4]'
 	set -o pipefail; COVEY_VALIDATE=$(CURDIR)/docs/internals/scheduling.md \
 		$(GO) test -timeout 20m -count=1 -v -run '^TestIntegrationSimulatorAgreesWithRealNodes$$' ./test/e2e | tee build/validate.log
 	@grep -q '^--- PASS' build/validate.log || { echo 'the placement test did not run; see above for what it needs' >&2; exit 1; }
-	$(GO) run ./cmd/covey-bench -tolerance 10 -out build/validate.json -parts scaling -write docs/internals/benchmarks.md
+	$(GO) run ./test/covey-bench -tolerance 10 -out build/validate.json -parts scaling -write docs/internals/benchmarks.md
 
 chaos: ## check that nothing is lost to kills, partitions, damaged files or wrong clocks (root, 25 minutes)
 	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4m} $(GO) test -timeout 48h -count=1 -v -run 'NodesLoseNoEvent' ./test/chaos

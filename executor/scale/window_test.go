@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// The policy as a whole is tested against its table of workloads, in cmd/covey-sim/sweep.
+// The policy as a whole is tested against its table of workloads, in test/covey-sim/sweep.
 
 func TestWindowFollowsItsSamples(t *testing.T) {
 	t.Parallel()

@@ -20,7 +20,6 @@ var runtimeOwners = []string{
 	"plugins/runtime",             // their hosts
 	"cmd/covey/hosted",            // the entry points of those, generated from the table
 	"cmd/covey/builder/detect.go", // how their projects look
-	"cmd/covey-bench",             // it measures particular runtimes
 	"cluster/state/statetest",     // its members offer some
 	"test",
 }

@@ -25,9 +25,9 @@ import (
 	corecluster "github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/cmd/covey-bench/grown"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/covey-bench/grown"
 	"github.com/covey-dev/covey/test/testenv"
 )
 

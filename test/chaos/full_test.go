@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/raftlog"
-	"github.com/covey-dev/covey/cmd/covey-bench/grown"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/covey-bench/grown"
 	"github.com/covey-dev/covey/test/testenv"
 )
 

@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/covey-dev/covey/cmd/covey-bench/grown"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/covey-bench/grown"
 	"github.com/covey-dev/covey/test/testenv"
 )
 

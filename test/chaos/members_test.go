@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/covey-dev/covey/cmd/covey-bench/grown"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/covey-bench/grown"
 )
 
 // operations returns what an operator and failing disks do to the members, while other faults go on.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"github.com/covey-dev/covey/cmd/covey-bench/grown"
+	"github.com/covey-dev/covey/test/covey-bench/grown"
 )
 
 // registerLife is how long clients use one key. Short histories keep the check quick.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/cmd/covey-bench/grown"
+	"github.com/covey-dev/covey/test/covey-bench/grown"
 	"github.com/covey-dev/covey/test/testenv"
 )
 

@@ -20,7 +20,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/cmd/covey-bench/grown"
+	"github.com/covey-dev/covey/test/covey-bench/grown"
 	"github.com/covey-dev/covey/test/testenv"
 )
 

@@ -17,11 +17,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/cmd/covey-sim/sim"
-	"github.com/covey-dev/covey/cmd/covey-sim/workload"
 	"github.com/covey-dev/covey/internal/results"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/covey-sim/sim"
+	"github.com/covey-dev/covey/test/covey-sim/workload"
 	"github.com/covey-dev/covey/test/e2e/ledger"
 	"github.com/covey-dev/covey/test/testenv"
 )
