@@ -2,9 +2,8 @@
 
 SHELL := /bin/bash
 GO ?= go
-TOOL := $(GO) tool -modfile=internal/tools/go.mod
-# Unlike ./..., $(MODULE)/... includes the modules of the Go SDK and the client.
-MODULE := github.com/covey-dev/covey
+# Our tools have a module of their own, which is not part of go.work.
+TOOL := GOWORK=off $(GO) tool -modfile=internal/tools/go.mod
 VERSION ?= $(shell git describe --tags --match 'v[0-9]*' --abbrev=12 --always --dirty 2>/dev/null || echo devel)
 LDFLAGS := -s -w -X github.com/covey-dev/covey/cmd/covey/cli.version=$(VERSION)
 # One set of build flags for every target, so that they share compiled packages. The linker would
@@ -14,7 +13,7 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false
 export GO
 
 .DEFAULT_GOAL := help
-.PHONY: help build release examples test test-e2e test-integration test-vm test-all stress cover check audit releasable generate freeze demo docs bench sim validate chaos soak clean
+.PHONY: help build release examples test test-e2e test-integration test-vm test-all stress cover check audit releasable generate tidy freeze demo docs bench sim validate chaos soak clean
 
 help: ## print this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
@@ -57,8 +56,8 @@ cover: ## run the tests of `make test test-e2e`, and print their coverage per to
 
 check: ## formatting, vet, staticcheck, house rules, compatibility, generated code is current
 	@out=$$($(TOOL) gofumpt -l $$(git ls-files '*.go' ':!*.pb.go')); [ -z "$$out" ] || { echo "run gofumpt on:"; echo "$$out"; exit 1; }
-	$(GO) vet $(MODULE)/...
-	$(TOOL) staticcheck $(MODULE)/...
+	$(GO) vet work
+	$$($(TOOL) -n staticcheck) work
 	$(GO) test -count=1 ./internal/repotest
 	scripts/sdk-version
 	$(MAKE) generate
@@ -69,12 +68,15 @@ audit: ## look for known vulnerabilities in Go and the dependencies (needs the i
 	@scripts/audit
 
 generate: ## regenerate protobuf code, API types, OpenAPI, client methods, schemas and the reference
-	$(GO) build -C internal/tools -o $(CURDIR)/build/tools/ ./protogen google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
+	GOWORK=off $(GO) build -C internal/tools -o $(CURDIR)/build/tools/ ./protogen google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
 	PATH="$(CURDIR)/build/tools:$$PATH" protogen $$(git ls-files -co --exclude-standard '*.proto')
 	$(GO) run ./node/api/aws/gen
 	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./internal/runtimeinfo ./events/trigger ./node/appconfig ./internal/stable
 	$(GO) run ./node/api/gen
 	COVEY_GENERATE=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -p 1 -run '^TestGenerated' ./cmd/covey/manifest ./cmd/covey/cloudformation ./cmd/covey/cli
+
+tidy: ## run go mod tidy for each module
+	@scripts/tidy
 
 freeze: ## record the formats and the data of a release in test/compat (RELEASE=0.2; needs curl and openssl)
 	@[[ '$(RELEASE)' =~ ^[0-9]+\.[0-9]+$$ ]] || { echo 'name the release, as in make freeze RELEASE=0.2' >&2; exit 1; }
@@ -113,7 +115,7 @@ chaos: ## check that nothing is lost to kills, partitions, damaged files or wron
 	COVEY_SOAK=1 COVEY_CHAOS_TIME= $(GO) test -timeout 1h -count=1 -v -run 'TestIntegrationWorker' ./test/chaos
 
 soak: ## run the tests at full size, then eight hours of chaos (root; COVEY_CHAOS_TIME=1h makes it two)
-	COVEY_SOAK=1 RAPID_CHECKS=10000 $(GO) test -timeout 24h -count=1 -p 1 ./cluster/... ./cmd/... ./events/... ./executor/... ./internal/... $(MODULE)/node/... ./scheduler/... ./test/e2e
+	COVEY_SOAK=1 RAPID_CHECKS=10000 $(GO) test -timeout 24h -count=1 -p 1 ./cluster/... ./cmd/... ./events/... ./executor/... ./internal/... ./node/... ./node/client/... ./scheduler/... ./test/e2e
 	COVEY_SOAK=1 COVEY_CHAOS_TIME=30m $(GO) test -timeout 4h -count=1 -v -run 'Grown|LargeCluster|LeaveNothingBehind' ./test/chaos
 	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4h} $(MAKE) chaos
 
@@ -121,7 +123,7 @@ clean: ## remove what was built
 	rm -rf bin build
 
 build/tools/gotestsum: internal/tools/go.mod
-	$(GO) build -modfile=$< -o $@ gotest.tools/gotestsum
+	GOWORK=off $(GO) build -modfile=$< -o $@ gotest.tools/gotestsum
 
 build/mkdocs/installed: scripts/site/requirements.txt
 	python3 -m venv build/mkdocs

@@ -4,14 +4,6 @@ go 1.26.0
 
 toolchain go1.26.12
 
-// Users import these modules without the requirements below; see docs/adr/0081-modules-and-releases.md.
-replace (
-	github.com/covey-dev/covey/node/client => ./node/client
-	github.com/covey-dev/covey/plugins/frame => ./plugins/frame
-	github.com/covey-dev/covey/plugins/grpcplugin => ./plugins/grpcplugin
-	github.com/covey-dev/covey/plugins/sdk/go => ./plugins/sdk/go
-)
-
 require (
 	deps.dev/util/semver v0.0.0-20260727054525-2946ae4a6141
 	filippo.io/age v1.3.2

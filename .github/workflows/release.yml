@@ -52,7 +52,7 @@ jobs:
       # Go finds a version of a nested module by a tag that starts with its folder, such as node/client/v0.1.0.
       - name: Tag the Go SDK and the client
         run: |
-          git push --atomic origin $(sed -n "s#.* => \./\(.*\)#HEAD:refs/tags/\1/$GITHUB_REF_NAME#p" go.mod)
+          git push --atomic origin $(sed -n "s#.* => \./\(.*\)#HEAD:refs/tags/\1/$GITHUB_REF_NAME#p" go.work)
       - env:
           GH_TOKEN: ${{ github.token }}
         run: >-

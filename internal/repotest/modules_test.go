@@ -1,7 +1,10 @@
 package repotest
 
 import (
+	"maps"
+	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -22,12 +25,12 @@ var published = map[string][]string{
 // testLibraries are what their tests may add. Tests count, because a user's `go mod tidy` follows their imports.
 var testLibraries = []string{"github.com/google/go-cmp", "go.uber.org/goleak"}
 
-// From the root, these modules compile with any import. So Go runs in their own folders here.
+// In the workspace, these modules compile with any import.
 func TestPublishedModulesLackTheDaemonsDependencies(t *testing.T) {
 	t.Parallel()
 	for dir, links := range published {
 		for flag, allowed := range map[string][]string{"-test=false": links, "-test": slices.Concat(links, testLibraries)} {
-			const format = "{{with .Module}}{{if not .Main}}{{.Path}}{{end}}{{end}}"
+			const format = "{{with .Module}}{{.Path}}{{end}}"
 			cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", flag, "-f", format, "./...")
 			var stderr strings.Builder
 			cmd.Dir, cmd.Stderr = "../../"+dir, &stderr
@@ -36,7 +39,7 @@ func TestPublishedModulesLackTheDaemonsDependencies(t *testing.T) {
 				t.Errorf("%s is a module of its own, and may import only %v: %v\n%s", dir, allowed, err, &stderr)
 			}
 			for used := range strings.FieldsSeq(string(out)) {
-				if !slices.Contains(allowed, used) {
+				if used != module+"/"+dir && !slices.Contains(allowed, used) {
 					t.Errorf("%s needs %s, but may import only %v", dir, used, allowed)
 				}
 			}
@@ -49,7 +52,21 @@ func TestTheChecksReachEveryModule(t *testing.T) {
 	packages := ownImports(t)
 	for dir := range published {
 		if packages[dir] == nil {
-			t.Errorf("%s/... misses %s; require and replace it in go.mod", module, dir)
+			t.Errorf("%s/... misses %s; add it to go.work", module, dir)
+		}
+	}
+}
+
+// Go refuses `go install …@VERSION` for a module with such lines.
+func TestModulesReplaceNothing(t *testing.T) {
+	t.Parallel()
+	for _, dir := range append(slices.Collect(maps.Keys(published)), ".") {
+		text, err := os.ReadFile("../../" + dir + "/go.mod")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if regexp.MustCompile(`(?m)^(replace|exclude)\b`).Match(text) {
+			t.Errorf("%s/go.mod replaces or excludes a module; do that in go.work", dir)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/cmd/covey/builder"
+	"github.com/covey-dev/covey/cmd/covey/scaffold"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/test/testnet"
 )
@@ -46,8 +47,52 @@ func TestIntegrationGoProgramUsesTheClientModule(t *testing.T) {
 	expect(t, run(t, dir, "go", "run", "."), "Hello, quail!")
 }
 
-// goProject makes a module of a folder of testdata, and checks what `go mod tidy` requires for it.
-func goProject(t *testing.T, name string, requirements ...string) string {
+func TestIntegrationTemplatesOfAReleaseShareAWorkspace(t *testing.T) {
+	if testnet.Enter(t) == nil {
+		return
+	}
+	release := usePublished(t)
+	dir := workspace(t, release, "orders", "billing")
+	if _, err := os.Stat(filepath.Join(dir, "orders", builder.SDKDir)); err == nil {
+		t.Error("the project has a copy of the SDK")
+	}
+	expect(t, run(t, dir, "go", "test", "-vet=off", "work"), "ok  \texample.com/billing")
+	expect(t, run(t, dir, "go", "version", "-m", deployable(t, dir+"/billing")), module+"plugins/sdk/go\t"+release)
+}
+
+func TestIntegrationCopiesOfTheSDKShareAWorkspace(t *testing.T) {
+	if testnet.Enter(t) == nil {
+		return
+	}
+	t.Setenv("GOCACHE", run(t, root, "go", "env", "GOCACHE"))
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	dir := workspace(t, "", "orders", "billing", "outside")
+	run(t, dir, "sh", "-ec", `go work edit -dropuse outside -use shared; mkdir shared
+		echo 'module example.com/shared' > shared/go.mod; echo 'package shared' > shared/shared.go
+		printf 'package main\nimport _ "example.com/shared"' > billing/shared.go`)
+	expect(t, run(t, dir, "go", "version", "-m", deployable(t, dir+"/billing")), "example.com/shared")
+	deployable(t, dir+"/outside")
+}
+
+// workspace returns a directory with functions from the Go template, and a go.work that uses them.
+func workspace(t *testing.T, release string, names ...string) string {
+	t.Helper()
+	dir := t.TempDir()
+	template, err := scaffold.Find(runtimeinfo.Go)
+	check(t, err)
+	for _, name := range names {
+		f := scaffold.Function{Name: name, Release: release}
+		check(t, template.Make(filepath.Join(dir, name), f))
+		if setup := template.Setup(f); setup != nil {
+			run(t, filepath.Join(dir, name), setup...)
+		}
+	}
+	run(t, dir, append([]string{"go", "work", "init"}, names...)...)
+	return dir
+}
+
+// usePublished makes Go find the modules of the SDK and the client as it will after a release, and returns their version.
+func usePublished(t *testing.T) string {
 	t.Helper()
 	proxy, version := t.TempDir(), "v"+run(t, root, "scripts/sdk-version")
 	for _, dir := range []string{"plugins/frame", "plugins/sdk/go", "node/client"} {
@@ -60,7 +105,13 @@ func goProject(t *testing.T, name string, requirements ...string) string {
 	t.Setenv("GOFLAGS", "-trimpath -modcacherw")
 	t.Setenv("GOCACHE", run(t, root, "go", "env", "GOCACHE"))
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	return version
+}
 
+// goProject makes a module of a folder of testdata, and checks what `go mod tidy` requires for it.
+func goProject(t *testing.T, name string, requirements ...string) string {
+	t.Helper()
+	usePublished(t)
 	dir := project(t, name)
 	run(t, dir, "go", "mod", "init", "example.com/"+name)
 	run(t, dir, "go", "mod", "tidy")

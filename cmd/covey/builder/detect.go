@@ -93,7 +93,9 @@ func (t *target) loadedByPages() map[string]bool {
 type goPackages string
 
 func listGo(ctx context.Context, dir string) goPackages {
-	packages, _ := tool(ctx, dir, "go", "list", "-e", "-deps", "-buildvcs=false").Output() // the build reports an error
+	list := tool(ctx, dir, "go", "list", "-e", "-deps", "-buildvcs=false")
+	list.Env = append(list.Env, "GOWORK="+workspaceOf(ctx, dir))
+	packages, _ := list.Output() // the build reports an error
 	return goPackages("\n" + string(packages))
 }
 

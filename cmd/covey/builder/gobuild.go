@@ -105,13 +105,14 @@ func compile(ctx context.Context, path, out string, p wire.Platform, opts Option
 	if opts.Debug {
 		mode = []string{"-trimpath=false", "-gcflags=" + DebugGoFlags}
 	}
+	workspace := workspaceOf(ctx, dir)
 	var output bytes.Buffer
 	run := func(flags ...string) error {
 		output.Reset()
 		cmd := tool(ctx, dir, slices.Concat([]string{"go", "build", "-buildvcs=false", "-o", out}, mode, flags, []string{pkg})...)
 		cmd.Stdout = &output
 		cmd.Stderr = &output
-		cmd.Env = append(cmd.Env, "CGO_ENABLED=0", "GOOS="+p.OS, "GOARCH="+p.Arch)
+		cmd.Env = append(cmd.Env, "CGO_ENABLED=0", "GOOS="+p.OS, "GOARCH="+p.Arch, "GOWORK="+workspace)
 		return cmd.Run()
 	}
 	sayf(opts.Output, "compiling for %s/%s", p.OS, p.Arch)
@@ -119,8 +120,13 @@ func compile(ctx context.Context, path, out string, p wire.Platform, opts Option
 	if errors.Is(err, exec.ErrNotFound) {
 		return fmt.Errorf("build %s: Go is not installed; deploy a compiled binary instead: %w", path, err)
 	}
-	untidy := regexp.MustCompile(`no required module provides|missing go.sum entry|updates to go.mod needed|replaced but not required|\.covey/sdk`)
-	if err != nil && untidy.Match(output.Bytes()) && copyModule(ctx, dir, out) == nil {
+	untidy := regexp.MustCompile(`no required module provides|missing go.sum entry|updates to go.mod needed|replaced but not required`)
+	lacksSDK := err != nil && bytes.Contains(output.Bytes(), []byte(SDKDir)) // a copy is missing, or a workspace has several
+	incomplete := lacksSDK || err != nil && untidy.Match(output.Bytes())
+	switch {
+	case workspace != noWorkspace && lacksSDK && overlayWorkspace(workspace, out) == nil:
+		err = run("-overlay=" + out + ".json")
+	case workspace == noWorkspace && incomplete && copyModule(ctx, dir, out) == nil:
 		err = run("-mod=mod", "-modfile="+out+".mod")
 	}
 	if err != nil {
@@ -142,16 +148,22 @@ func copyModule(ctx context.Context, dir, to string) error {
 	if module, err := os.ReadFile(to + ".mod"); err == nil && regexp.MustCompile(regexp.QuoteMeta(coveyModule)+`/plugins/\S+ v`).Match(module) {
 		return errors.Join(errs...) // a second SDK would make the import ambiguous
 	}
-	// The SDK's path is recorded in the binary, so it must be the same for each build.
-	source := sha256.New()
-	for _, part := range sdkParts(language.Go) {
-		errs = append(errs, archive.Pack(source, part.files, archive.Options{}))
-	}
-	sdk, err := cached([]string{string(source.Sum(nil)), sdkModule}, func(dir string) error { return WriteSDK(dir, language.Go) })
+	sdk, err := cachedGoSDK()
 	if err := errors.Join(append(errs, err)...); err != nil {
 		return err
 	}
 	return runTool(ctx, dir, io.Discard, "go", "mod", "edit", "-require="+coveyModule+"@v0.0.0", "-replace="+coveyModule+"="+sdk, to+".mod")
+}
+
+// cachedGoSDK returns the directory of this binary's SDK. Its path is recorded in a program, so it is the same for each build.
+func cachedGoSDK() (string, error) {
+	source := sha256.New()
+	for _, part := range sdkParts(language.Go) {
+		if err := archive.Pack(source, part.files, archive.Options{}); err != nil {
+			return "", err
+		}
+	}
+	return cached([]string{string(source.Sum(nil)), sdkModule}, func(dir string) error { return WriteSDK(dir, language.Go) })
 }
 
 // goProgram returns the Go package that a function's command stands for, or "", and the command's

@@ -8,7 +8,7 @@ import (
 
 func TestGoSDKRequiresTheModulesThatItIsTestedWith(t *testing.T) {
 	t.Parallel()
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", "{{with .Module}}{{if not .Replace}}{{.}}{{end}}{{end}}",
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.}}{{end}}{{end}}",
 		coveyModule+"/plugins/grpcplugin", coveyModule+"/plugins/sdk/go").Output()
 	if err != nil {
 		t.Fatal(err)

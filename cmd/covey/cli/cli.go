@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"runtime"
-	"runtime/debug"
 
 	"github.com/spf13/cobra"
 )
@@ -131,52 +129,5 @@ func walk(cmd *cobra.Command, visit func(*cobra.Command)) {
 	visit(cmd)
 	for _, sub := range cmd.Commands() {
 		walk(sub, visit)
-	}
-}
-
-// version is stamped in by the linker (see the Makefile) and never set otherwise.
-var version string
-
-// buildInfo describes this binary.
-type buildInfo struct {
-	Version  string `json:"version"`
-	Revision string `json:"revision,omitempty"`
-	Modified bool   `json:"modified,omitempty"`
-	Go       string `json:"go"`
-	Platform string `json:"platform"`
-}
-
-// thisBuild reads the embedded build information, which also works for `go install`.
-func thisBuild() buildInfo {
-	b := buildInfo{Version: "unknown", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return b
-	}
-	b.Version = info.Main.Version
-	if version != "" {
-		b.Version = version
-	}
-	for _, s := range info.Settings {
-		switch s.Key {
-		case "vcs.revision":
-			b.Revision = s.Value
-		case "vcs.modified":
-			b.Modified = s.Value == "true"
-		}
-	}
-	return b
-}
-
-// versionCommand is `covey version`.
-func versionCommand(sess *session) *cobra.Command {
-	return &cobra.Command{
-		Use: "version", Short: "Show the version of this binary",
-		Example: "  covey version -o json",
-		Args:    none,
-		RunE: func(*cobra.Command, []string) error {
-			b := thisBuild()
-			return sess.printLine(b, "covey %s %s %s", b.Version, b.Platform, b.Go)
-		},
 	}
 }

@@ -26,7 +26,7 @@ func newCommand(sess *session) *cobra.Command {
 		Use:   "new [APP/]NAME --template TEMPLATE",
 		Short: "Create a function or an app from a template",
 		Long: `Create a directory with a working function or app: its code, a covey.yaml, a test and a short
-README. Its .covey directory holds the SDK; commit it. Existing files are never overwritten.`,
+README. Commit its .covey directory too, which may hold the SDK. Existing files are never overwritten.`,
 		Example: `  covey new --list
   covey new hello --template python
   covey new notes --template app
@@ -108,7 +108,8 @@ func createFunction(sess *session, cmd *cobra.Command, n *newFlags, args []strin
 	if dir == "" {
 		dir = name
 	}
-	if err := tmpl.Make(dir, scaffold.Function{Name: name, App: app}); err != nil {
+	function := scaffold.Function{Name: name, App: app, Release: thisBuild().release()}
+	if err := tmpl.Make(dir, function); err != nil {
 		err = fmt.Errorf("new function: %w", err)
 		if errors.Is(err, scaffold.ErrExists) {
 			return &usageError{err}
@@ -116,8 +117,8 @@ func createFunction(sess *session, cmd *cobra.Command, n *newFlags, args []strin
 		return err
 	}
 	steps := []string{"cd " + dir}
-	if tmpl.Fetch != nil {
-		steps = append(steps, strings.Join(tmpl.Fetch, " "))
+	if setup := tmpl.Setup(function); setup != nil {
+		steps = append(steps, strings.Join(setup, " "))
 	}
 	sess.say("next: %s", strings.Join(append(steps, strings.Join(tmpl.Test, " "), "covey run ."), ", "))
 	_, err = fmt.Fprintln(sess.env.Stdout, dir)

@@ -226,6 +226,9 @@ the cluster's keys; --never-vote keeps them off a machine that you trust less. -
 			if err != nil {
 				return err
 			}
+			if warning := thisBuild().warning(); warning != "" && !cfg.Dev {
+				cfg.Logger.Warn().Str("advice", warning).Msg("built with a vulnerable toolchain")
+			}
 			return runNode(cmd.Context(), sess, cfg)
 		},
 	}

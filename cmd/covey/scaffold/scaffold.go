@@ -23,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/cmd/covey/builder"
 	"github.com/covey-dev/covey/cmd/covey/manifest"
 	"github.com/covey-dev/covey/internal/filetree"
+	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
 )
@@ -130,6 +131,9 @@ type Function struct {
 	Name string
 	// App may be empty.
 	App string
+	// Release is Covey's version, such as v0.1.0, or "" if it has no tag. Go projects then require
+	// that version of the SDK's module, and get no copy.
+	Release string
 }
 
 // Ref returns the function's name as used on the command line.
@@ -178,7 +182,7 @@ func (t Template) Make(dir string, f Function) (err error) {
 	if err := errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to, schema, 0o644)); err != nil {
 		return err
 	}
-	if t.sdk != "" {
+	if t.sdk != "" && !t.requiresSDK(f) {
 		if err := builder.WriteSDK(filepath.Join(dir, builder.SDKDir), t.sdk); err != nil {
 			return err
 		}
@@ -196,6 +200,16 @@ func (t Template) Make(dir string, f Function) (err error) {
 		return write(files, name, to, f)
 	})
 }
+
+// Setup returns the command that downloads a new project's dependencies, or nil if it needs none.
+func (t Template) Setup(f Function) []string {
+	if t.requiresSDK(f) {
+		return []string{"go", "mod", "tidy"}
+	}
+	return t.Fetch
+}
+
+func (t Template) requiresSDK(f Function) bool { return t.sdk == language.Go && f.Release != "" }
 
 // render returns the content of one file.
 func render(files fs.FS, name string, f Function) ([]byte, error) {

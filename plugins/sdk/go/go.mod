@@ -6,5 +6,3 @@ require (
 	github.com/covey-dev/covey/plugins/frame v0.1.0
 	github.com/google/go-cmp v0.7.0
 )
-
-replace github.com/covey-dev/covey/plugins/frame => ../../frame
