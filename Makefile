@@ -49,7 +49,7 @@ test-all: ## run the four targets above, with the race detector; a missing requi
 	CI=true $(MAKE) -j1 --keep-going test test-e2e test-integration test-vm RACE=1
 
 stress: ## repeat each package of `make test` under load with new seeds, and keep the failures (RUNS=10, QUICK_RUNS=300, RESUME=1)
-	@scripts/test stress
+	@scripts/stress
 
 cover: ## run the tests of `make test test-e2e`, and print their coverage per top-level folder
 	@scripts/cover
@@ -81,7 +81,7 @@ tidy: ## run go mod tidy for each module
 freeze: ## record the formats and the data of a release in test/compat (RELEASE=0.2; needs curl and openssl)
 	@[[ '$(RELEASE)' =~ ^[0-9]+\.[0-9]+$$ ]] || { echo 'name the release, as in make freeze RELEASE=0.2' >&2; exit 1; }
 	@[ -z "$$(git tag -l 'v$(RELEASE).0')" ] || { echo '$(RELEASE) is released, so its records must not change; name the next release' >&2; exit 1; }
-	CI=true $(GO) test -count=1 -vet=off -ldflags='-s -w' -run '^TestIntegrationFreeze$$' ./test/compat -release '$(RELEASE)'
+	CI=true COVEY_INTEGRATION=1 $(GO) test -count=1 -vet=off -ldflags='-s -w' -run '^TestIntegrationFreeze$$' ./test/compat -release '$(RELEASE)'
 
 demo: build ## three nodes on loopback make 400 thumbnails while their leader is killed (KEEP=1 leaves them running)
 	@echo 'compiling the thumbnail function'
@@ -105,13 +105,13 @@ sim: ## fill the simulator's tables (PARTS=steady,large,sweeps,scaling,random; Q
 validate: build ## compare the simulator's placement and scaling with real nodes (root, 25 minutes)
 	$(GO) build -ldflags '-s -w' -o build/functions/ ./test/covey-bench/bench-handler
 	$(GO) run ./test/covey-bench -tolerance 10 -out build/validate-latency.json -only '^latency 0[1-4]'
-	set -o pipefail; COVEY_VALIDATE=$(CURDIR)/docs/internals/scheduling.md \
+	set -o pipefail; COVEY_INTEGRATION=1 COVEY_VALIDATE=$(CURDIR)/docs/internals/scheduling.md \
 		$(GO) test -timeout 20m -count=1 -v -run '^TestIntegrationSimulatorAgreesWithRealNodes$$' ./test/e2e | tee build/validate.log
 	@grep -q '^--- PASS' build/validate.log || { echo 'the placement test did not run; see above for what it needs' >&2; exit 1; }
 	$(GO) run ./test/covey-bench -tolerance 10 -out build/validate.json -parts scaling -write docs/internals/benchmarks.md
 
 chaos: ## check that nothing is lost to kills, partitions, damaged files or wrong clocks (root, 25 minutes)
-	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4m} $(GO) test -timeout 48h -count=1 -v -run 'NodesLoseNoEvent' ./test/chaos
+	COVEY_INTEGRATION=1 COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4m} $(GO) test -timeout 48h -count=1 -v -run 'NodesLoseNoEvent' ./test/chaos
 	COVEY_SOAK=1 COVEY_CHAOS_TIME= $(GO) test -timeout 1h -count=1 -v -run 'TestIntegrationWorker' ./test/chaos
 
 soak: ## run the tests at full size, then eight hours of chaos (root; COVEY_CHAOS_TIME=1h makes it two)

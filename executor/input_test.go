@@ -101,6 +101,7 @@ func TestInputFileEndsWithItsCall(t *testing.T) {
 
 // Each handler returns its payload from the second byte on, which needs a seek.
 func TestIntegrationPayloadsLargerThanMemoryPassThrough(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	have := detected(t)

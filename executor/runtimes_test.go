@@ -24,6 +24,7 @@ import (
 // TestIntegrationRuntimesConformance runs the suite against every runtime on the real
 // executor. A missing runtime is skipped locally and fails in CI.
 func TestIntegrationRuntimesConformance(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	have := detected(t)
@@ -114,6 +115,7 @@ func goBuild(t *testing.T, path, pkg string, env ...string) {
 }
 
 func TestIntegrationLambdaCallLogsStartEndAndReport(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "python3")

@@ -23,6 +23,7 @@ import (
 // A cluster, its restored copy and its backup share a prefix. Each cluster deletes an object that
 // the other still has, and collects its garbage.
 func TestIntegrationRestoredCopyCollectsOnlyItsOwnBlobs(t *testing.T) {
+	testenv.Slow(t)
 	url := "s3://covey/shared?timeout=5m&endpoint=" + testnet.SeaweedFS(t)
 	t.Setenv("AWS_ACCESS_KEY_ID", testnet.S3Key)
 	t.Setenv("AWS_SECRET_ACCESS_KEY", testnet.S3Secret)

@@ -246,6 +246,7 @@ func TestDeletingADeadNodeReadsTheLastCopies(t *testing.T) {
 // The objects are written straight to the event store and the disks, because real ones of the
 // smallest size that takes a blob would need 200 GB.
 func TestSoakStatusAnswersAtOnceWithAMillionObjects(t *testing.T) {
+	testenv.Slow(t)
 	const objects, batch = 1_000_000, 1000
 	c := nodetest.Start(t, 3, func(cfg *node.Config) { cfg.Fast = false })
 	cl := c.Client()

@@ -24,6 +24,7 @@ import (
 const monitoringDir = "../docs/monitoring"
 
 func TestIntegrationAlertRulesPassTheirTests(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	promtool := testenv.Program(t, "promtool")
 	if out, err := exec.Command(promtool, "test", "rules", monitoringDir+"/alerts_test.yml").CombinedOutput(); err != nil {
@@ -38,6 +39,7 @@ func TestIntegrationAlertRulesPassTheirTests(t *testing.T) {
 }
 
 func TestIntegrationPrometheusHasDataForTheDashboardAndAlerts(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	program := testenv.Program(t, "prometheus")
 	c := nodetest.Start(t, 2)

@@ -210,6 +210,7 @@ func TestEachRoleCanBeDeleted(t *testing.T) {
 
 // The table has each role at each size from five to two. Three nodes have no non-voter, and two no follower.
 func TestSoakEachRoleCanBeDeletedAtEachSize(t *testing.T) {
+	testenv.Slow(t)
 	for _, order := range [][]string{
 		{"control leader", "control leader", "control leader", "control leader"},
 		{"events leader", "events leader", "events leader", "events leader"},

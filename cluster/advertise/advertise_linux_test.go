@@ -22,6 +22,7 @@ const machine = `link set lo up; link add docker0 up type bridge; addr add 172.1
 type boot struct{ ip, given, bind, peer, listen, want, wantErr string }
 
 func TestIntegrationChoiceFollowsTheRoutesAndLasts(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "ip")
@@ -79,6 +80,7 @@ func TestIntegrationChoiceFollowsTheRoutesAndLasts(t *testing.T) {
 }
 
 func TestIntegrationGossipAvoidsTheLoopbackAddressOfItsOwnName(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "ip")

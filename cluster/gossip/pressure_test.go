@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/gossip/gossiptest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // Members must not be declared dead while the CPUs are heavily oversubscribed. The test
 // runs in real time and depends on the machine, so it is a soak test.
 func TestSoakMembersUnderCPUPressure(t *testing.T) {
+	testenv.Slow(t)
 	s := newSwarm(t, swarmSize(t), gossiptest.NewNetwork(3, 0), DefaultTimings())
 	defer s.close()
 	if err := await(10*time.Minute, s.converged); err != nil {

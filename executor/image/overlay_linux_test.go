@@ -22,6 +22,7 @@ import (
 )
 
 func TestIntegrationOverlayShowsTheSameTreeAsUmoci(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "umoci")
@@ -57,6 +58,7 @@ func TestIntegrationOverlayShowsTheSameTreeAsUmoci(t *testing.T) {
 }
 
 func TestIntegrationRandomLayersShowTheSameTreeAsUmoci(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "umoci")
@@ -88,6 +90,7 @@ func TestIntegrationRandomLayersShowTheSameTreeAsUmoci(t *testing.T) {
 }
 
 func TestIntegrationDebianShowsTheSameTreeAsUmoci(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "umoci")

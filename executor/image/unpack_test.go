@@ -135,9 +135,7 @@ func TestAttributesAreMadeHarmless(t *testing.T) {
 
 // ext4 allows 65,000 links to a file.
 func TestSoakImageCannotUseUpTheLinksOfASharedFile(t *testing.T) {
-	if !testenv.Soak() {
-		t.Skip("make soak runs this test")
-	}
+	testenv.Slow(t)
 	f := newFixture(t)
 	var links strings.Builder
 	for i := range 66_000 {

@@ -34,6 +34,7 @@ import (
 const public, public6, private = testnet.Public + ":25", "[" + testnet.Public6 + "]:25", testnet.Private + ":25"
 
 func TestIntegrationLink(t *testing.T) {
+	testenv.Slow(t)
 	world := testnet.Enter(t)
 	if world == nil {
 		return
@@ -224,9 +225,7 @@ func testLimit(t *testing.T, _ *testnet.Net) {
 
 // This waits for about 20 seconds.
 func TestSoakADeadMachineIsNoticed(t *testing.T) {
-	if !testenv.Soak() {
-		t.Skip("make soak runs this test")
-	}
+	testenv.Slow(t)
 	if testnet.Enter(t) == nil {
 		return
 	}

@@ -37,6 +37,7 @@ func (p *Pool) copies(t *testing.T, prefix string) map[string]bool {
 }
 
 func TestIntegrationPythonIsPreparedOnce(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")
@@ -94,6 +95,7 @@ def handler(event, context): pass
 }
 
 func TestIntegrationStartWaitsForTheBytecodeOfPackages(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")
@@ -148,6 +150,7 @@ func (p *Pool) mustLoad(t *testing.T, f Function) *Host {
 }
 
 func TestIntegrationAppsDoNotShareWhatTheirCodePrepared(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	p := newPool(t, hello())

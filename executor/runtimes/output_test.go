@@ -18,6 +18,7 @@ import (
 )
 
 func TestIntegrationPreparationCannotFillTheDisk(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	cases := map[string]struct {

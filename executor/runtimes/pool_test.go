@@ -166,6 +166,7 @@ func TestTakeGivesAProcessThatSeesTheCode(t *testing.T) {
 }
 
 func TestIntegrationWantedRuntimeIsPrewarmed(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	p := newPool(t, hello())
@@ -247,6 +248,7 @@ func TestTakeRefuses(t *testing.T) {
 }
 
 func TestIntegrationPrepareLeavesACacheThatInstancesSee(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	p := newPool(t, hello())
@@ -280,6 +282,7 @@ func TestIntegrationPrepareLeavesACacheThatInstancesSee(t *testing.T) {
 }
 
 func TestIntegrationStartsOfCompiledCodeWaitForIt(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	p := newPool(t, hello(), func(rt *Runtime) { rt.Compiles = true })

@@ -144,6 +144,7 @@ func TestVersion2Readings(t *testing.T) {
 // TestIntegrationVersion2KillsAndRemoves uses the machine's own version 2 hierarchy, which
 // needs no controller for this.
 func TestIntegrationVersion2KillsAndRemoves(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	mounts, err := cgroupMounts()

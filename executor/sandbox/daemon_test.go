@@ -79,6 +79,7 @@ func startDaemon(t *testing.T, program, dataDir string, mode int, more ...string
 // TestIntegrationNothingSurvivesKillOfDaemon: the child ignores SIGTERM, forks
 // twice, starts sessions, closes its descriptors and sheds its mark.
 func TestIntegrationNothingSurvivesKillOfDaemon(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	for i, m := range modesFor(os.Geteuid()) {
@@ -191,6 +192,7 @@ func childLeaks() {
 }
 
 func TestIntegrationNothingLeaks(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	for i, m := range modesFor(os.Geteuid()) {
@@ -236,6 +238,7 @@ const nobody = 65534
 // TestIntegrationUnprivilegedRunsTheSuite reruns this package's tests as the user
 // "nobody".
 func TestIntegrationUnprivilegedRunsTheSuite(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	out := rerun(t, nobody, nil, "-test.run=^TestModes")
@@ -251,6 +254,7 @@ const deniedVariable = "SANDBOX_TEST_DENIED"
 
 // Ubuntu lets an ordinary user create a user namespace, but mount nothing in it.
 func TestIntegrationSuiteSkipsModesThatAreDenied(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	out := rerun(t, nobody, []string{"CI=", fmt.Sprint(deniedVariable, "=", unix.SYS_MOUNT)}, "-test.run=^TestModesDescribe|^TestPassingError")
@@ -297,7 +301,7 @@ func rerun(t *testing.T, uid int, env []string, flags ...string) string {
 	cmd := exec.Command("/proc/self/fd/3", append(flags, "-test.v", "-test.count=1")...)
 	cmd.Args[0] = "sandbox.test"
 	cmd.Dir = dir
-	cmd.Env = append([]string{"TMPDIR=" + dir, "PATH=" + os.Getenv("PATH"), "CI=" + os.Getenv("CI"), "GOTRACEBACK=all", raceOption}, env...)
+	cmd.Env = append([]string{"TMPDIR=" + dir, "PATH=" + os.Getenv("PATH"), "CI=" + os.Getenv("CI"), "COVEY_INTEGRATION=1", "GOTRACEBACK=all", raceOption}, env...)
 	cmd.ExtraFiles = []*os.File{exe}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(uid)}, Pdeathsig: unix.SIGKILL}
 	// The death signal comes when this thread ends, so no launcher may take it over.

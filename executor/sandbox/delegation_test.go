@@ -85,6 +85,7 @@ func childCgroup() {
 
 // TestIntegrationRootGetsACgroupUnderSystemd starts two daemons at once from a shell that stays.
 func TestIntegrationRootGetsACgroupUnderSystemd(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	for _, path := range []string{"/run/systemd/system", cgroupDir + "/cgroup.controllers"} {

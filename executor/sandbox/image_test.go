@@ -113,6 +113,7 @@ func testImageIsAPrivateRoot(t *testing.T) {
 // TestIntegrationSuiteRunsInAnImage reruns the tests of all modes with an image as the root
 // of every instance, as root and as an ordinary user.
 func TestIntegrationSuiteRunsInAnImage(t *testing.T) {
+	testenv.Slow(t)
 	if withImages {
 		testImageIsAPrivateRoot(t)
 		return

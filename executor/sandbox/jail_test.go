@@ -97,6 +97,7 @@ func TestNoSockets(t *testing.T) {
 
 // A network namespace is reused only if the previous instance left no socket in it.
 func TestIntegrationNetworkNamespaceIsReusedOnlyWhenEmpty(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	// No gateway: the kernel frees its sockets with a delay, which would make reuse uncertain.

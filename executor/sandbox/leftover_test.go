@@ -59,6 +59,7 @@ func TestUnreadableNoteIsReportedAndHarmless(t *testing.T) {
 // so that only another daemon can clean up. A run directory that is still in use must
 // be spared.
 func TestIntegrationOrphansOfDeadDaemonsAreRemoved(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	start := func(kind string) (*exec.Cmd, string, string) {

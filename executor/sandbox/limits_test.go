@@ -18,6 +18,7 @@ import (
 )
 
 func TestIntegrationMemoryLimitShowsAsOOM(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	s := newSandbox(t)
@@ -59,6 +60,7 @@ func TestModesMemoryIsLimitedFromTheStart(t *testing.T) {
 }
 
 func TestIntegrationShimTakesNoHugePage(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	if _, err := os.Stat("/sys/kernel/mm/transparent_hugepage"); err != nil {
@@ -208,6 +210,7 @@ func TestModesDescriptorsAreLimited(t *testing.T) {
 }
 
 func TestIntegrationTmpIsLimitedAndGone(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	s := newSandbox(t)

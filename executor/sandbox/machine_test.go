@@ -142,6 +142,7 @@ func testNestedInit(t *testing.T, s *Sandbox) {
 }
 
 func TestIntegrationScratchIsOnDiskAndBounded(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/sbin/mkfs.ext4")

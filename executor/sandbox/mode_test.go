@@ -77,6 +77,7 @@ func TestModesDescribeThemselves(t *testing.T) {
 
 // TestIntegrationFallsBackWhenAModeDoesNotWork makes a step of the strongest mode fail.
 func TestIntegrationFallsBackWhenAModeDoesNotWork(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	impossible := mode{name: "impossible", userns: true, namespaces: true, uids: true, template: true, seccomp: true}

@@ -67,6 +67,7 @@ func takeParked(t *testing.T, s *Sandbox) *Process {
 }
 
 func TestIntegrationParkedShimBecomesTheInstance(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	s := parkedSandbox(t)
 	p := takeParked(t, s)
@@ -93,6 +94,7 @@ func TestIntegrationParkedShimBecomesTheInstance(t *testing.T) {
 }
 
 func TestIntegrationParkedShimReportsSetupErrors(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	s := parkedSandbox(t)
 	_, err := s.Start(t.Context(), Spec{Instance: "x", Path: "/no/such/program"})
@@ -107,6 +109,7 @@ func TestIntegrationParkedShimReportsSetupErrors(t *testing.T) {
 }
 
 func TestIntegrationStartSkipsDeadShims(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	s := parkedSandbox(t)
 	testenv.Poll(t, jailReady(s))
@@ -127,6 +130,7 @@ func TestIntegrationStartSkipsDeadShims(t *testing.T) {
 }
 
 func TestIntegrationCustomLimitsApply(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	s := parkedSandbox(t)
 	c := startChild(t, s, "shell", func(spec *Spec) {
@@ -139,6 +143,7 @@ func TestIntegrationCustomLimitsApply(t *testing.T) {
 }
 
 func TestIntegrationExecRequestAfterCloseIsRefused(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	s := parkedSandbox(t)
 	p := takeParked(t, s)

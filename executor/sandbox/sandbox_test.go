@@ -267,6 +267,7 @@ func TestModesReadPaths(t *testing.T) {
 }
 
 func TestIntegrationLinksResolveToVisiblePaths(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	dir := t.TempDir()
@@ -381,6 +382,7 @@ func TestOneSandboxPerDataDirectory(t *testing.T) {
 }
 
 func TestIntegrationUserIDsRunOut(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	cfg := DefaultConfig()

@@ -283,6 +283,18 @@ func TestTestsDoNotSleep(t *testing.T) {
 	}
 }
 
+func TestSlowTestsRunOnlyIfAskedFor(t *testing.T) {
+	t.Parallel()
+	slow := regexp.MustCompile(`(?m)^func (Test(?:Integration|Soak)\w*)\(t \*testing.T\) \{(.*\n.*)`)
+	for _, s := range sources(t) {
+		for _, m := range slow.FindAllStringSubmatch(s.text, -1) {
+			if m[2] != "\n\ttestenv.Slow(t)" && !strings.Contains(m[2], `"COVEY_INTEGRATION"`) {
+				t.Errorf("%s: begin %s with testenv.Slow(t)", s.path, m[1])
+			}
+		}
+	}
+}
+
 func TestNoLeftovers(t *testing.T) {
 	t.Parallel()
 	todo := regexp.MustCompile(`\b(TODO|FIXME|XXX|HACK)\b`)

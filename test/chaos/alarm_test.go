@@ -16,6 +16,7 @@ import (
 
 // Nothing calls the Worker after the first alarm is set. Alarms are 15 s apart, so the engine closes the idle object between them.
 func TestIntegrationWorkerAlarmNeedsNoTraffic(t *testing.T) {
+	testenv.Slow(t)
 	w := newWorker(t, "network: [10.99.0.1]")
 	b := newBell(t)
 	testenv.Within(t, waitTimeout, "set the alarm", func() error {

@@ -31,18 +31,20 @@ import (
 const maxFaults = 2
 
 // A short run on three nodes is part of the regular tests.
-func TestIntegrationThreeNodesLoseNoEvent(t *testing.T) { runChaos(t, smallCluster(), 20*time.Second) }
+func TestIntegrationThreeNodesLoseNoEvent(t *testing.T) {
+	testenv.Slow(t)
+	runChaos(t, smallCluster(), 20*time.Second)
+}
 
 func TestSoakFiveNodesLoseNoEvent(t *testing.T) {
+	testenv.Slow(t)
 	given := smallCluster()
 	given.machines = 5
 	runChaos(t, given, 4*time.Minute)
 }
 
 func TestSoakLargeClusterLosesNoEvent(t *testing.T) {
-	if !testenv.Soak() {
-		t.Skip("it needs 16 GiB of memory; see make soak")
-	}
+	testenv.Slow(t)
 	runChaos(t, largeCluster(), 30*time.Minute)
 }
 

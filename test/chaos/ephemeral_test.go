@@ -195,6 +195,7 @@ func (r *rental) reportCrashes() {
 }
 
 func TestIntegrationEphemeralNodesLoseNoEvent(t *testing.T) {
+	testenv.Slow(t)
 	seed, length := settings(t, time.Minute)
 	r := newRental(t, 12)
 	ctx, stop := context.WithTimeout(t.Context(), length)
@@ -281,6 +282,7 @@ func (r *rental) footprint(m *machine) (f footprint, _ error) {
 
 // With 500 nodes, in make soak, it takes ten minutes.
 func TestIntegrationEphemeralNodesLeaveNothingBehind(t *testing.T) {
+	testenv.Slow(t)
 	r := newRental(t, 10)
 	visit := func(times int) (servers []footprint) {
 		var machines sync.WaitGroup

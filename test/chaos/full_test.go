@@ -28,6 +28,7 @@ import (
 const ballastBytes = 50_000
 
 func TestIntegrationGrownUntilFull(t *testing.T) {
+	testenv.Slow(t)
 	previous := previousBuild(t)
 	given := testenv.Size(smallCluster(), largeCluster())
 	given.disk = testenv.Size[int64](700<<20, 4600<<20)

@@ -7,10 +7,13 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // The chaos test would prove nothing if its partitions let packets through.
 func TestIntegrationCutLosesWhatGoesOneWay(t *testing.T) {
+	testenv.Slow(t)
 	needTools(t)
 	n := newNetwork(t, netip.MustParseAddr("10.98.0.1"))
 	one, other := newPeer(t, n, "one", "10.98.0.2"), newPeer(t, n, "other", "10.98.0.3")

@@ -22,6 +22,7 @@ import (
 const maxDaemonMemory = 128 << 20
 
 func TestIntegrationGrownVoterReturnsAndIsReplaced(t *testing.T) {
+	testenv.Slow(t)
 	c := newCluster(t, testenv.Size(smallCluster(), largeCluster()))
 	peak := c.watchMemory()
 	m := c.follower()
@@ -56,6 +57,7 @@ func TestIntegrationGrownVoterReturnsAndIsReplaced(t *testing.T) {
 }
 
 func TestIntegrationGrownCopySurvivesFaults(t *testing.T) {
+	testenv.Slow(t)
 	c := newCluster(t, testenv.Size(smallCluster(), largeCluster()))
 	m := c.follower()
 	c.check(m.destroy())
@@ -95,6 +97,7 @@ func TestIntegrationGrownCopySurvivesFaults(t *testing.T) {
 
 // A copy passes from this build to the previous one, and back.
 func TestIntegrationGrownClusterUpgrades(t *testing.T) {
+	testenv.Slow(t)
 	given := testenv.Size(smallCluster(), largeCluster())
 	given.returnsTo = previousBuild(t)
 	c := newCluster(t, given)
@@ -111,6 +114,7 @@ func TestIntegrationGrownClusterUpgrades(t *testing.T) {
 }
 
 func TestIntegrationGrownByThePreviousBuildUpgrades(t *testing.T) {
+	testenv.Slow(t)
 	given := testenv.Size(smallCluster(), largeCluster())
 	given.earlierBuild = previousBuild(t)
 	c := newCluster(t, given)

@@ -16,6 +16,7 @@ import (
 )
 
 func TestIntegrationSiblingsAcrossBrokenLinks(t *testing.T) {
+	testenv.Slow(t)
 	given := smallCluster()
 	given.data = grown.Data{Items: 100, Objects: 10, Messages: 10}
 	given.runtimes = "http"

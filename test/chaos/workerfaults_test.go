@@ -30,6 +30,7 @@ var workerLists = []string{"/d1", "/object"}
 
 // Each fault is followed by a full recovery. A short run has room for one or two, and ten minutes for all.
 func TestIntegrationWorkerLosesNoWrite(t *testing.T) {
+	testenv.Slow(t)
 	seed, length := settings(t, testenv.Size(30*time.Second, 10*time.Minute))
 	w := newWorker(t, "minInstances: 3")
 	load := w.startAppends()

@@ -29,6 +29,7 @@ import (
 // TestIntegrationFreeze writes the test data of a release. Without -release it discards the data,
 // and only shows that a freeze still works and covers every kind of state.
 func TestIntegrationFreeze(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Program(t, "curl")
 	testenv.Program(t, "openssl")
 	dir := t.TempDir()

@@ -85,6 +85,7 @@ func servedSerial(address, domain string, roots *x509.CertPool) (string, error) 
 }
 
 func TestIntegrationCertificatesAreIssuedAndRenewed(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	world := testnet.Enter(t, builtVariable+"="+filepath.Dir(coveyBin))
 	if world == nil {

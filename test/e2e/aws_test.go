@@ -105,6 +105,7 @@ func (got invoked) compare(t *testing.T, want invoked) {
 
 // TestIntegrationBoto3Invokes runs AWS's own Python client against a node.
 func TestIntegrationBoto3Invokes(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, awsPython, "-c", "import boto3")
 	c := awsCluster(t)
@@ -203,6 +204,7 @@ func awsEnvironment(t *testing.T, more ...string) []string {
 // TestIntegrationAWSCommandInvokes runs AWS's command line against a node, with the lines that
 // `covey token create` prints for a shell.
 func TestIntegrationAWSCommandInvokes(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, awsCLI, "--version")
 	c := awsCluster(t)

@@ -29,6 +29,7 @@ type functionApp struct {
 
 // Microsoft's libraries run on three nodes, in both languages and both models of each.
 func TestIntegrationAzureFunctions(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	packages := testenv.Dependency(t, "azure")
 	if testnet.Enter(t, builtVariable+"="+filepath.Dir(coveyBin), "npm_config_offline=true", "npm_config_cache="+packages+"/npm-cache",

@@ -165,6 +165,7 @@ func (c *s3Test) restart(wipe bool, flags ...[]string) {
 
 // The steps build on each other, so that the cluster and the store start once.
 func TestIntegrationBlobStore(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	store := newFaultyStore(t)
 	const credentials = "env AWS_EC2_METADATA_DISABLED=true AWS_ACCESS_KEY_ID=" + testnet.S3Key + " AWS_SECRET_ACCESS_KEY="

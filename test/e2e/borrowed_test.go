@@ -10,6 +10,7 @@ import (
 )
 
 func TestIntegrationOrdinaryUserLendsAMachine(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "setpriv")

@@ -15,6 +15,7 @@ import (
 
 // scripts/build-next lists the limits that differ.
 func TestIntegrationUpgradeChangesLimits(t *testing.T) {
+	testenv.Slow(t)
 	next := testenv.OtherBuild(t, "build-next")
 	t.Parallel()
 	ctx := t.Context()

@@ -26,6 +26,7 @@ const usageJournal = "usage.journal"
 
 // Each cycle has new code and a new version, in one of a hundred apps.
 func TestSoakDeployCallDeleteLevelsOff(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	churn(t, func(cycle int) int { return cycle % 100 }, 0)
 }
@@ -33,6 +34,7 @@ func TestSoakDeployCallDeleteLevelsOff(t *testing.T) {
 // A name leaves its usage and its last version number behind. Those records have limits too,
 // but it takes 50,000 names to reach them all.
 func TestSoakDeletedNamesLeaveLittleBehind(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	churn(t, func(cycle int) int { return cycle }, 8<<10)
 }

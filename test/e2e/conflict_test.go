@@ -17,6 +17,7 @@ import (
 
 // A leader dies with uncommitted entries, and the others take a snapshot among them.
 func TestIntegrationDaemonRepairsAConflictingLogWithoutASupervisor(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.awaitHealthy(3, testenv.Timeout)

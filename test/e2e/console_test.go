@@ -129,6 +129,7 @@ func TestConsoleHasTheRightsOfItsToken(t *testing.T) {
 
 // With SCREENSHOTS set to a directory, it also saves every page there.
 func TestIntegrationConsoleLeadsFromAFailureToItsRepair(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	chromium, playwright, axe := testenv.Program(t, "chromium-headless-shell"), testenv.Dependency(t, "playwright"), testenv.Dependency(t, "axe")
 	testenv.Program(t, "/usr/bin/python3")

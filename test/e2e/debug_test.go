@@ -57,6 +57,7 @@ func main() {
 )
 
 func TestIntegrationDebuggersStopAtABreakpoint(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	env := []string{

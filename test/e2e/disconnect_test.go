@@ -93,6 +93,7 @@ func (c *cluster) deployPublic(t *testing.T, name, settings string, files ...str
 
 // The first node runs none of the functions, so it forwards their calls.
 func TestIntegrationDisconnectLetsTheHandlerFinish(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")
@@ -172,6 +173,7 @@ func (c *cluster) hangUpOn(t *testing.T, name string) {
 }
 
 func TestIntegrationFloodOfDisconnectsStartsNoInstances(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/node")

@@ -23,6 +23,7 @@ import (
 // On a full disk, functions keep running and changes fail with 507. Once space is
 // freed, changes succeed without a restart.
 func TestIntegrationFullDiskRefusesChangesAndHeals(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Root(t)
 	t.Parallel()
 	n := newNode(t, "node-1")
@@ -79,6 +80,7 @@ func TestIntegrationFullDiskRefusesChangesAndHeals(t *testing.T) {
 }
 
 func TestIntegrationDeletingATableFreesAFullDisk(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Root(t)
 	t.Parallel()
 	n := newNode(t, "node-1")
@@ -106,6 +108,7 @@ func TestIntegrationDeletingATableFreesAFullDisk(t *testing.T) {
 }
 
 func TestIntegrationFullDisksDeleteNothingAndOnlyAMajorityStopsWrites(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Root(t)
 	t.Parallel()
 	c := &cluster{t: t}
@@ -191,6 +194,7 @@ func (n *node) leaveFree(bytes int64) {
 }
 
 func TestIntegrationBackupOutlivesDeletesOnALowDisk(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Root(t)
 	t.Parallel()
 	n := newNode(t, "node-1")

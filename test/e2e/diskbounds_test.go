@@ -11,6 +11,7 @@ import (
 )
 
 func TestIntegrationIdleInstancesGiveUpTheirScratchDisks(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/sbin/mkfs.ext4")

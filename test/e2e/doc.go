@@ -8,5 +8,6 @@
 // timeouts, so tests mostly wait for elections and promotions, and many run in
 // parallel.
 //
-// Set COVEY_SOAK=1 for long runs. With CI=true, tests that need root fail without it.
+// They run only with COVEY_E2E=1; see package testenv for the slower tiers.
+// With CI=true, tests that need root fail without it.
 package e2e

@@ -10,6 +10,7 @@ import (
 )
 
 func TestIntegrationDockerfileIsBuiltWithBuildah(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	buildah, images := testenv.Program(t, "buildah"), testenv.Dependency(t, "images")

@@ -107,6 +107,7 @@ func (c *cluster) awaitPruned(function string, number uint64) uint64 {
 var parked = durabletest.Order{Before: "first", Callback: true, After: "last", Padding: 200 << 10}
 
 func TestIntegrationExecutionsOutliveDeploysAndARestore(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	c := newCluster(t, 1)

@@ -16,6 +16,7 @@ import (
 const orders = 50
 
 func TestIntegrationFailedOrdersFinishAfterAFix(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	flags := map[string]string{"python": sdkFlags(t, "python"), "nodejs": sdkFlags(t, "nodejs")}
 	witness := &durabletest.Witness{}
@@ -38,6 +39,7 @@ func TestIntegrationFailedOrdersFinishAfterAFix(t *testing.T) {
 }
 
 func TestIntegrationRuntimesHoldSteps(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	flags := map[string]string{"python": sdkFlags(t, "python"), "nodejs": sdkFlags(t, "nodejs")}
 	witness := &durabletest.Witness{}

@@ -53,6 +53,7 @@ type sdkCluster struct {
 }
 
 func TestIntegrationDurableSDKs(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	flags := map[string]string{"python": sdkFlags(t, "python"), "nodejs": sdkFlags(t, "nodejs")}
 	witness := &durabletest.Witness{}

@@ -77,10 +77,12 @@ func (c *cluster) outage(until time.Time) {
 }
 
 func TestSoakExecutionsWaitOverARestart(t *testing.T) {
+	testenv.Slow(t)
 	waitOverARestart(t, sleeperCluster(t, 3, wire.FunctionSpec{}))
 }
 
 func TestSoakJavaScriptExecutionsWaitOverARestart(t *testing.T) {
+	testenv.Slow(t)
 	flags := sdkFlags(t, "nodejs")
 	c := newCluster(t, 3)
 	operator{t, c.nodes[0].dir}.do("deploy sleeper testdata/durable/nodejs --handler app.sleeper --concurrency 64 --set network=none %s", flags)
@@ -109,6 +111,7 @@ func waitOverARestart(t *testing.T, c *cluster) {
 }
 
 func TestSoakExecutionsDueInAnOutageGoOnAtOnce(t *testing.T) {
+	testenv.Slow(t)
 	c := sleeperCluster(t, 3, wire.FunctionSpec{})
 	l, due := c.lambda(t), time.Now().Add(20*time.Second)
 	arns, back := l.park(100, due), due.Add(2*time.Second)
@@ -122,6 +125,7 @@ func TestSoakExecutionsDueInAnOutageGoOnAtOnce(t *testing.T) {
 // Two nodes take turns, one with and one without open executions, because a machine's speed drifts
 // by more than the limit while the executions start.
 func TestSoakOpenExecutionsDoNotSlowEvents(t *testing.T) {
+	testenv.Slow(t)
 	empty, loaded := sleeperCluster(t, 1, wire.FunctionSpec{}), sleeperCluster(t, 1, wire.FunctionSpec{})
 	var batch []wire.Publication
 	deliver := func(c *cluster) (perSecond float64) {
@@ -154,6 +158,7 @@ func TestSoakOpenExecutionsDoNotSlowEvents(t *testing.T) {
 
 // Snapshots bound the Raft log whatever it holds, so only the database decides.
 func TestSoakRetentionStopsTheDiskGrowing(t *testing.T) {
+	testenv.Slow(t)
 	const padding = 8 << 10
 	c := sleeperCluster(t, 1, wire.FunctionSpec{DurableRetentionMS: 1000})
 	l, n, sizes := c.lambda(t), testenv.Size(50, 1000), make([]int, testenv.Size(2, 16))

@@ -32,6 +32,7 @@ type object = map[string]any
 // Dynalite is another implementation of DynamoDB's API, without transactions or expiry. The
 // generator avoids the requests that it gets wrong, and gives the reason for each.
 func TestIntegrationDynamoDBAgreesWithDynalite(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	reference := startDynalite(t)
 	s := newShopCluster(t)

@@ -84,6 +84,7 @@ func (s *shopCluster) runOutside(t *testing.T, app shopApp, command ...string) {
 
 // Each client runs the same code in a function with no settings, and outside with an access key.
 func TestIntegrationDynamoDBClients(t *testing.T) {
+	testenv.Slow(t)
 	app := newShopApp(t, "clients")
 	testenv.Program(t, systemNode)
 	app.variables["NODE_MODULES"] = filepath.Join(testenv.Dependency(t, "dynamodb-node"), "node_modules")
@@ -107,6 +108,7 @@ func TestIntegrationDynamoDBClients(t *testing.T) {
 }
 
 func TestIntegrationDynamoDBIdempotencyRunsEqualCallsOnce(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	app := newShopApp(t, "idempotency")
 	s := newShopCluster(t)
@@ -134,6 +136,7 @@ func TestIntegrationDynamoDBIdempotencyRunsEqualCallsOnce(t *testing.T) {
 }
 
 func TestIntegrationDynamoDBChangesReachPowertools(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	app := newShopApp(t, "changes")
 	s := newShopCluster(t)

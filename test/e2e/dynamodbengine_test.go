@@ -12,9 +12,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/covey-dev/covey/node/auth/sigv4"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestIntegrationDynamoDBOutsideEngineBesideQueuesAndBuckets(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	app := newShopApp(t, "engine")
 	engine := startDynalite(t)

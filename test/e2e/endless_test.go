@@ -28,15 +28,14 @@ import (
 // A deploy token repeats each operation that writes until a limit refuses it. Meanwhile the node,
 // which has 512 MiB, serves another app.
 func TestIntegrationEndlessWrites(t *testing.T) {
+	testenv.Slow(t)
 	c := smallNode(t)
 	newWriter(t, c, "probe", "").checkOperations()
 	repeatEach(t, c, wire.Limits{MaxStateBytes: 256 << 10, MaxStorageBytes: 2 << 20}, 1000)
 }
 
 func TestSoakEndlessWrites(t *testing.T) {
-	if !testenv.Soak() {
-		t.Skip("runs in make soak")
-	}
+	testenv.Slow(t)
 	c := smallNode(t)
 	repeatEach(t, c, wire.Limits{MaxStorageBytes: 64 << 20}, 50_000) // the default depends on the disk
 	t.Run("new apps", func(t *testing.T) {

@@ -202,6 +202,7 @@ func deployRelay(o operator, name string) *arrivals {
 }
 
 func TestIntegrationJetStreamAndPostgres(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")

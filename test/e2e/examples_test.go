@@ -31,6 +31,7 @@ const examples = "../../plugins/examples/"
 // TestIntegrationExamplesOfEventsWorkTogether deploys each example with its triggers
 // and sends it an event.
 func TestIntegrationExamplesOfEventsWorkTogether(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Integration(t)
 	c := newCluster(t, 1)

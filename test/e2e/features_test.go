@@ -20,6 +20,7 @@ import (
 )
 
 func TestIntegrationNewFeaturesWaitForTheLastNode(t *testing.T) {
+	testenv.Slow(t)
 	next := testenv.OtherBuild(t, "build-next")
 	t.Parallel()
 	c := newClusterOf(t, coveyBin, coveyBin, next)

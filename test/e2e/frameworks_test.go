@@ -17,6 +17,7 @@ import (
 // Four unchanged apps run on three nodes. Each has its own domain, which resolves to a node
 // that cannot run it.
 func TestIntegrationFrameworksRunBehindTheirDomains(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	python, playwright := testenv.Dependency(t, "web-python"), testenv.Dependency(t, "playwright")
 	chromium, nodejs := testenv.Program(t, "chromium-headless-shell"), testenv.Program(t, "/usr/bin/node")

@@ -18,6 +18,7 @@ import (
 
 // Google's frameworks and Firebase's SDKs run on three nodes, in three languages and both generations.
 func TestIntegrationGoogleFunctionsGetWholeEvents(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	modules, wheels := testenv.Dependency(t, "firebase-node"), testenv.Dependency(t, "firebase-wheels")
 	offline := []string{

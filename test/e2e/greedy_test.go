@@ -29,12 +29,13 @@ import (
 
 // A node with 512 MiB and default flags serves one app while strangers and another app try
 // to exhaust its memory and its disk.
-func TestIntegrationGreedyNeighbors(t *testing.T) { greedyNeighbors(t, 3*time.Second) }
+func TestIntegrationGreedyNeighbors(t *testing.T) {
+	testenv.Slow(t)
+	greedyNeighbors(t, 3*time.Second)
+}
 
 func TestSoakGreedyNeighbors(t *testing.T) {
-	if !testenv.Soak() {
-		t.Skip("runs in make soak")
-	}
+	testenv.Slow(t)
 	greedyNeighbors(t, time.Minute)
 }
 

@@ -14,6 +14,7 @@ import (
 )
 
 func TestIntegrationHardenedMachine(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Root(t)
 	for _, program := range []string{"/usr/bin/python3", "setpriv", "unshare", "mount"} {
 		testenv.Program(t, program)

@@ -154,6 +154,7 @@ func (c *cluster) signalConnectors(s syscall.Signal) {
 }
 
 func TestIntegrationHostileEnginesFailOnlyTheirConnection(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	n := newNode(t, "node-1")

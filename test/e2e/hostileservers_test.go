@@ -79,6 +79,7 @@ func (s *turncoat) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // The clients of S3, HTTP and SMTP run in the daemon. Their packages test each kind of response.
 // This test adds them up, in a daemon that has little memory.
 func TestIntegrationHostileServersCostLittle(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	const limit = 512 << 20

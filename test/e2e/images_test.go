@@ -69,6 +69,7 @@ func (r registry) deploy(c *cluster, name, repository string, n int, flags ...st
 }
 
 func TestIntegrationImagesFromARegistry(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "umoci")

@@ -59,6 +59,7 @@ func (tool awsTool) build(t *testing.T) string {
 
 // TestIntegrationImportFromAWSTools takes one application through SAM, CDK and the Serverless Framework to three nodes.
 func TestIntegrationImportFromAWSTools(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Root(t)
 	testenv.Program(t, awsPython)
 	testenv.Program(t, systemNode)
@@ -91,6 +92,7 @@ func TestIntegrationImportFromAWSTools(t *testing.T) {
 
 // TestIntegrationImportedRoutesCallServices runs an API whose integrations need no handlers of their own.
 func TestIntegrationImportedRoutesCallServices(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Root(t)
 	testenv.Program(t, systemNode)
 	libraries := testenv.Dependency(t, "api-gateway")

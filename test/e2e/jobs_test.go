@@ -278,6 +278,7 @@ func TestCutOffNodeStopsItsJob(t *testing.T) {
 }
 
 func TestIntegrationJobsOfEveryRuntimeAndTrigger(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "/usr/bin/python3")
 	testenv.Program(t, "/usr/bin/node")

@@ -61,6 +61,7 @@ type kafkaRig struct {
 }
 
 func TestIntegrationKafka(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Dependency(t, "kafka")

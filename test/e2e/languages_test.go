@@ -54,6 +54,7 @@ func sources(t *testing.T, language string) string {
 }
 
 func TestIntegrationJavaPackagesRunInTheSandbox(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "/usr/bin/javac")
 	build := `PATH=/usr/bin:/bin; mkdir -p classes/lib; cp ` + testenv.Dependency(t, "lambda-java-events") + `/* classes/lib
@@ -79,6 +80,7 @@ func TestIntegrationJavaPackagesRunInTheSandbox(t *testing.T) {
 }
 
 func TestIntegrationRubyPackagesRunInTheSandbox(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "/usr/bin/ruby")
 	const gems = "vendor/bundle/ruby/2.7.0/" // not the node's version
@@ -107,6 +109,7 @@ func TestIntegrationRubyPackagesRunInTheSandbox(t *testing.T) {
 }
 
 func TestIntegrationDotnetPackagesRunInTheSandbox(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	build := `root=$(dirname $(realpath ` + testenv.Program(t, "dotnet") + `))
 		last() { ls -d "$@" | tail -n 1; }

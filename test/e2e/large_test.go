@@ -19,6 +19,7 @@ import (
 // A cluster of 25 nodes loses six. Whenever the status says that two nodes may fail, the test kills
 // the two that matter most: the leader and another voter. Calls and events flow all the time.
 func TestSoakLargeClusterOutlastsItsLeaderAndFiveMoreNodes(t *testing.T) {
+	testenv.Slow(t)
 	nodes, waves := testenv.Size(9, 25), testenv.Size(1, 3)
 	c := newClusterWith(t, nodes, func(int) []string { return []string{"--runtimes", "plugin"} })
 	c.awaitRoomForTwoFailures()

@@ -9,6 +9,7 @@ import (
 )
 
 func TestIntegrationLayersAppearAtOpt(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")
@@ -38,6 +39,7 @@ def handler(e, c): return " ".join([shared.WORD, open("/opt/data.txt").read(), s
 
 // The SDKs are installed through one node, and the other runs the functions.
 func TestIntegrationClusterProvidesAWSSDKs(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")

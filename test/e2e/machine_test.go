@@ -50,6 +50,7 @@ var knownDifferences = map[string][2]string{
 }
 
 func TestIntegrationProgramsFindTheMachineThatTheyExpect(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	for _, program := range []string{"umoci", "busybox", "/usr/sbin/runc", "/sbin/mkfs.ext4", "/usr/bin/node"} {

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -20,6 +21,12 @@ var coveyBin, functionBin string
 const builtVariable = "E2E_PROGRAMS"
 
 func TestMain(m *testing.M) {
+	if !testenv.EndToEnd() {
+		fmt.Println("set COVEY_E2E=1, or run make test-e2e")
+		flag.Parse()
+		_ = flag.Set("test.skip", ".") // go test then reports that it ran no tests
+		os.Exit(m.Run())
+	}
 	dir, err := os.Getenv(builtVariable), error(nil)
 	inherited := dir != ""
 	if !inherited {

@@ -127,6 +127,7 @@ func (p *makerProject) rollBackWhileReading(path string, header ...string) {
 }
 
 func TestIntegrationNextOnOpenNext(t *testing.T) {
+	testenv.Slow(t)
 	p := newMakerProject(t, "next")
 	if p == nil {
 		return
@@ -147,6 +148,7 @@ func TestIntegrationNextOnOpenNext(t *testing.T) {
 }
 
 func TestIntegrationReactRouterWithD1(t *testing.T) {
+	testenv.Slow(t)
 	p := newMakerProject(t, "router")
 	if p == nil {
 		return
@@ -170,6 +172,7 @@ func TestIntegrationReactRouterWithD1(t *testing.T) {
 }
 
 func TestIntegrationMCPOnTheAgentsSDK(t *testing.T) {
+	testenv.Slow(t)
 	p := newMakerProject(t, "agent")
 	if p == nil {
 		return

@@ -79,6 +79,7 @@ func (m *managed) awaitAnswers() {
 
 // TestIntegrationBareNodesRunManagedRuntimes has three nodes and five runtimes in the soak test, and two of each otherwise.
 func TestIntegrationBareNodesRunManagedRuntimes(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Root(t) // it runs alone, because unpacking keeps the disk and the processors busy
 	bare, first := bareCovey(t), newNode(t, "node-1")
 	first.bin = bare

@@ -112,6 +112,7 @@ for name, inputs, want in ("missing", [1], "missing"), ("square", (1 // n for n 
 `
 
 func TestIntegrationMapOfATypoItsFixAndFromPython(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	python := testenv.Program(t, "/usr/bin/python3")

@@ -30,6 +30,7 @@ func inShell(t *testing.T, dir, script string, env ...string) string {
 }
 
 func TestIntegrationProgramsOfTheNodeBehaveAsInAShell(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	const page = `<meta charset="utf-8"><h1>Invoice 42</h1><p style="font-family: sans-serif">Seven geese</p><pre>total 19.90</pre>`
@@ -57,6 +58,7 @@ func TestIntegrationProgramsOfTheNodeBehaveAsInAShell(t *testing.T) {
 }
 
 func TestIntegrationNodeShowsFurtherPaths(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	shown, err := os.MkdirTemp("/opt", "covey-test-")
@@ -75,6 +77,7 @@ func TestIntegrationNodeShowsFurtherPaths(t *testing.T) {
 }
 
 func TestIntegrationErrorNamesTheMemoryThatAChildLacked(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")
@@ -96,6 +99,7 @@ def handler(event, context):
 }
 
 func TestIntegrationTimeoutNamesTheMemoryThatFilesLacked(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")
@@ -128,6 +132,7 @@ void stray(void) { pthread_t t; pthread_create(&t, 0, idle, 0); }
 `
 
 func TestIntegrationOneLayerOwnsTheCPUs(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")
@@ -155,6 +160,7 @@ func TestIntegrationOneLayerOwnsTheCPUs(t *testing.T) {
 }
 
 func TestIntegrationEmbeddingsOnONNXRuntimeAreThoseOutside(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	guide, err := os.ReadFile("../../docs/guides/models.md")

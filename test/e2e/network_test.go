@@ -66,6 +66,7 @@ func launcher(t *testing.T, prefix string) string {
 }
 
 func TestIntegrationOutboundNetwork(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "/usr/bin/python3")
 	testenv.Program(t, "/usr/bin/node")

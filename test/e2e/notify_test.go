@@ -20,6 +20,7 @@ import (
 // One event reaches a mail server and two HTTP servers, one of which is down at first.
 // In `make soak` it stays down for a minute, and the trigger has the default backoff.
 func TestIntegrationOneEventReachesMailAndHTTP(t *testing.T) {
+	testenv.Slow(t)
 	python := testenv.Program(t, "/usr/bin/python3", "-c", "import aiosmtpd")
 	t.Parallel()
 	smtp, chat, erp, maildir := loopback.Address(t), loopback.Address(t), loopback.Address(t), filepath.Join(t.TempDir(), "mail")

@@ -105,14 +105,13 @@ func (n *node) growth(work func()) (most int64) {
 }
 
 func TestIntegrationObjectsStream(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	objectsStream(t, 130<<20, 2000) // a whole number of the SDKs' parts
 }
 
 func TestSoakObjectsStream(t *testing.T) {
-	if !testenv.Soak() {
-		t.Skip("make soak runs this test")
-	}
+	testenv.Slow(t)
 	objectsStream(t, 2<<30, 4600)
 }
 
@@ -154,6 +153,7 @@ Image.frombytes('RGB', ($2, $2), os.urandom(3 * $2 * $2)).save('$3/photo.jpg', q
 
 // The functions run on the first node, and browsers reach only the second.
 func TestIntegrationAWSClientsFindCovey(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	chromium, playwright := testenv.Program(t, "chromium-headless-shell"), testenv.Dependency(t, "playwright")
 	world := testnet.Enter(t, builtVariable+"="+filepath.Dir(coveyBin))

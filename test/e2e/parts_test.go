@@ -120,6 +120,7 @@ func TestEditBesideWeightsUploadsAndChargesOnlyTheCode(t *testing.T) {
 }
 
 func TestIntegrationLargePackageGetsBytecode(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3", "-m", "pip", "--version")
@@ -140,6 +141,7 @@ func TestIntegrationLargePackageGetsBytecode(t *testing.T) {
 }
 
 func TestIntegrationPackageBeyondTheDiskIsRefusedBeforeItsUpload(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Nodes(t, 1)
@@ -156,9 +158,7 @@ func TestIntegrationPackageBeyondTheDiskIsRefusedBeforeItsUpload(t *testing.T) {
 
 // This installs 5.7 GiB from the package index, downloads a model, and needs 45 GB of disk.
 func TestSoakEditsBesidePyTorchAreSmall(t *testing.T) {
-	if !testenv.Soak() {
-		t.Skip("runs in make soak")
-	}
+	testenv.Slow(t)
 	testenv.Root(t)
 	python := testenv.Program(t, "/usr/bin/python3")
 	c := newCluster(t, 3)

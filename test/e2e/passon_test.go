@@ -59,6 +59,7 @@ func (m motoServer) data(t *testing.T) string {
 }
 
 func TestIntegrationOtherServicesArePassedOn(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Root(t)
 	testenv.Program(t, awsPython)
 	testenv.Program(t, systemNode)

@@ -18,6 +18,7 @@ import (
 
 // A trial restore leaves the servers alone, whatever is deleted there. A real one takes over once it is resumed.
 func TestIntegrationRestoredClusterStartsPaused(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	bus, js := startNATS(t)

@@ -21,6 +21,7 @@ import (
 // TestIntegrationMapOfMoreBytesThanTheQuota passes 10 GiB through three nodes with a quota of 4 GiB, while a node and
 // the command are killed. Without COVEY_SOAK it has 1/64 of that size.
 func TestIntegrationMapOfMoreBytesThanTheQuota(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	gib := testenv.Size[int64](1<<30/64, 1<<30)
@@ -271,6 +272,7 @@ func diskUse(dir string) (bytes int64) {
 
 // TestIntegrationInvokeStreamsAPayloadOfSeveralPieces also reads the result through a node that did not take the call.
 func TestIntegrationInvokeStreamsAPayloadOfSeveralPieces(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	c := newCluster(t, 2)

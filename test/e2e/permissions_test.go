@@ -39,6 +39,7 @@ func awsOperations(t *testing.T) map[string][]string {
 
 // TestEveryOperationObeysPermissions in package hostcall covers the SDKs and gRPC plugins.
 func TestIntegrationFunctionMayOnlyReadOneBucket(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	c := newCluster(t, 2)
@@ -103,6 +104,7 @@ func TestIntegrationFunctionMayOnlyReadOneBucket(t *testing.T) {
 }
 
 func TestIntegrationPermissionsFollowVersionsAndGrants(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "/usr/bin/python3")
 	c := newCluster(t, 1)

@@ -114,6 +114,7 @@ func TestStockPluginRunsLocally(t *testing.T) {
 }
 
 func TestIntegrationPythonPlugin(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "/usr/bin/python3", "-c", "import grpc, grpc_tools.protoc")
 	// The build writes the stubs into the folder, so deploy a copy.

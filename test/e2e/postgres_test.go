@@ -186,12 +186,13 @@ func (c *copied) verify(t *testing.T, sql func(string) string) {
 	}
 }
 
-func TestIntegrationPostgresEventsEqualTheRows(t *testing.T) { eventsEqualTheRows(t, 3, false) }
+func TestIntegrationPostgresEventsEqualTheRows(t *testing.T) {
+	testenv.Slow(t)
+	eventsEqualTheRows(t, 3, false)
+}
 
 func TestSoakPostgresEventsEqualTheRows(t *testing.T) {
-	if !testenv.Soak() {
-		t.Skip("runs in make soak")
-	}
+	testenv.Slow(t)
 	eventsEqualTheRows(t, 100, true)
 }
 

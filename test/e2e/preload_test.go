@@ -7,6 +7,7 @@ import (
 )
 
 func TestIntegrationPreloadBringsAndTakesItsDefaults(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")

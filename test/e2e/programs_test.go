@@ -63,9 +63,7 @@ var usersPrograms = []struct{ name, tool, fetch, deploy, use, want string }{
 // Programs that a new user brings run on three nodes, with no change to their code. The deploys
 // have no route out, so the projects' tools take the packages from their caches.
 func TestSoakUsersProgramsRunUnchanged(t *testing.T) {
-	if !testenv.Soak() {
-		t.Skip("runs in make soak")
-	}
+	testenv.Slow(t)
 	t.Setenv("PATH", strings.Join([]string{filepath.Dir(coveyBin), testenv.Dependency(t, "uv") + "/bin", testenv.Dependency(t, "pnpm") + "/node_modules/.bin", "/usr/bin", os.Getenv("PATH")}, ":"))
 	t.Setenv("NEXT_TELEMETRY_DISABLED", "1")
 	dir := cmp.Or(os.Getenv(projectsVariable), t.TempDir())

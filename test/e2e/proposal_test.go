@@ -11,6 +11,7 @@ import (
 )
 
 func TestIntegrationDeployAcceptsItsProposals(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")
@@ -56,6 +57,7 @@ func TestIntegrationDeployAcceptsItsProposals(t *testing.T) {
 }
 
 func TestIntegrationDeploySaysHowToPackageAModel(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")

@@ -15,6 +15,7 @@ import (
 
 // TestIntegrationProxies repeats other tests with a proxy before each node; see front.
 func TestIntegrationProxies(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, program := range []string{"nginx", "caddy"} {
 		t.Run("behind "+program, func(t *testing.T) {

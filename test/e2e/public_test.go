@@ -120,6 +120,7 @@ var foreignProjects = []foreignProject{
 }
 
 func TestIntegrationStrangersReachOnlyWhatTheOwnerLists(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	tools, wheels := testenv.Dependency(t, "wrangler"), testenv.Dependency(t, "firebase-wheels")
 	if testnet.Enter(t, builtVariable+"="+filepath.Dir(coveyBin), "PATH="+tools+"/bin:"+os.Getenv("PATH"),

@@ -12,6 +12,7 @@ import (
 
 // Whatever the deploy recognizes must also answer on its domain.
 func TestIntegrationRecognizedProjectsAnswer(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "npm")
 	testenv.Program(t, "/usr/bin/node")

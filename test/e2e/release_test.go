@@ -24,6 +24,7 @@ import (
 )
 
 func TestIntegrationReleases(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")
@@ -83,6 +84,7 @@ func (c *cluster) sellsInTwoProfiles(t *testing.T) {
 
 // TestIntegrationMigrationGuardsTheRelease has code that needs its column as it starts.
 func TestIntegrationMigrationGuardsTheRelease(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")

@@ -81,6 +81,7 @@ func TestEveryRuntimeHasAProducer(t *testing.T) {
 
 // One node runs the producers, so the other forwards their calls.
 func TestIntegrationResultIsWholeOrAnError(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")
@@ -253,6 +254,7 @@ func (r resultReader) mapped(event string) (string, error) {
 }
 
 func TestIntegrationResultWithTooManyHeadersFailsOnce(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "/usr/bin/python3")
 	testenv.Program(t, "/usr/bin/node")

@@ -26,6 +26,7 @@ http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_fo
 `
 
 func TestIntegrationServerThatDoesNotReadGetsMoreInstances(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "python3")
 	c, dir := newClusterWith(t, 1, func(int) []string { return nil }), t.TempDir()

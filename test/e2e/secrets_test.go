@@ -74,6 +74,7 @@ func secretReader(t *testing.T) string {
 }
 
 func TestIntegrationSecretsStaySealedThroughRotationAndRestore(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	dir, c := secretReader(t), newCluster(t, 3)
 	o := operator{t, c.nodes[0].dir}
@@ -152,6 +153,7 @@ func TestIntegrationSecretsStaySealedThroughRotationAndRestore(t *testing.T) {
 }
 
 func TestIntegrationNodeWithoutKeyStartsFunctionsWithoutVoters(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	dir, c := secretReader(t), newClusterWith(t, 2, func(i int) []string { return []string{"--node-label", fmt.Sprint("n=", i)} })
 	c.setSecret("prod/db", "b")
@@ -167,6 +169,7 @@ func TestIntegrationNodeWithoutKeyStartsFunctionsWithoutVoters(t *testing.T) {
 }
 
 func TestIntegrationFunctionReadsSecretsAsFilesAndThroughAWS(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	c := newCluster(t, 1)
@@ -201,6 +204,7 @@ def handler(e, c):
 }
 
 func TestIntegrationFunctionReadsSecretsThroughTheExtension(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	c := newCluster(t, 1)
@@ -248,6 +252,7 @@ def handler(e, c):
 }
 
 func TestIntegrationSettingASecretEndsItsOldValueOrSaysWhyNot(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "/usr/bin/python3")
 	c := newCluster(t, 3)

@@ -13,6 +13,7 @@ import (
 // The same code runs in a function with Debian's boto3, which speaks SQS's query protocol,
 // and outside with a current one. No trigger names a format.
 func TestIntegrationAWSServicesAndTheirEvents(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, awsPython, "-c", "import boto3")
 	packages := testenv.Dependency(t, "powertools")

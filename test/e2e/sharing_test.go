@@ -21,6 +21,7 @@ import (
 // A hundred small instances on a node with 1 GiB grow to 5 GiB together, beside a larger instance
 // of another app. Gates keep the node from learning of the growth in time, so it has to kill some.
 func TestIntegrationInstancesOutgrowTheNode(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Root(t)
 	const instances = 100
 	n := newNode(t, "node-1")
@@ -103,6 +104,7 @@ func TestIntegrationInstancesOutgrowTheNode(t *testing.T) {
 
 // The module of this function can run only once in an instance, and takes longer than a call may.
 func TestIntegrationPythonModuleThatAllowsOneWorker(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")
@@ -142,6 +144,7 @@ def handler(event, context):
 `
 
 func TestIntegrationPythonWorkersKeepApart(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	c, code, db := clusterWithPostgres(t, 300)
 	for _, module := range []string{"queries", "draws"} {
@@ -152,6 +155,7 @@ func TestIntegrationPythonWorkersKeepApart(t *testing.T) {
 
 // Each instance holds a connection, and PostgreSQL allows 100 by default.
 func TestIntegrationManyCallersStayWithinTheConnectionsOfPostgres(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	c, code, db := clusterWithPostgres(t, 100)
 	operator{t, c.nodes[0].dir}.do(deployWithDatabase, "queries", code, db)
@@ -214,6 +218,7 @@ func checkAnswersAndDraws(t *testing.T, cl *client.Client, function string, atOn
 
 // Each handler keeps its caller in a global or a file while it waits, as code for Lambda may.
 func TestIntegrationHandlersHaveTheirProcessToThemselves(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")

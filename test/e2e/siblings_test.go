@@ -79,6 +79,7 @@ func (c *cluster) deploySiblings(t *testing.T, app, name, settings string) (entr
 }
 
 func TestIntegrationInstancesReachTheirSiblings(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	c := newClusterWith(t, 3, func(i int) []string { return []string{"--node-label", fmt.Sprint("n=", i), "--runtimes", "http"} })
@@ -162,6 +163,7 @@ func TestIntegrationInstancesReachTheirSiblings(t *testing.T) {
 }
 
 func TestIntegrationSiblingsWithoutNetworkNamespaces(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "setpriv")

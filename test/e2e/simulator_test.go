@@ -132,6 +132,7 @@ func simulated(t *testing.T, w workload.Workload, policy string) float64 {
 // short trace checks the policies' ranking. `make validate` runs a long one, requires
 // agreement within three points and records the results.
 func TestIntegrationSimulatorAgreesWithRealNodes(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	document := os.Getenv("COVEY_VALIDATE")

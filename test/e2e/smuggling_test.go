@@ -25,6 +25,7 @@ const smuggled = "GET /admin HTTP/1.1\r\nHost: x\r\n\r\n"
 // Real servers behind a public catch-all get requests whose end is ambiguous. They must parse only
 // requests that passed the router, and no byte may spill into the next client's.
 func TestIntegrationNoRequestIsSmuggled(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	python := testenv.Dependency(t, "web-python")
 	testenv.Program(t, "/usr/bin/node")

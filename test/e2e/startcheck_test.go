@@ -33,6 +33,7 @@ func folder(t *testing.T, pairs ...string) string {
 
 // The node that takes the deploys cannot run them, so it asks the other.
 func TestIntegrationBrokenFunctionsFailAtDeploy(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")
@@ -121,6 +122,7 @@ func TestIntegrationBrokenFunctionsFailAtDeploy(t *testing.T) {
 }
 
 func TestIntegrationCodeRunsAsUnderPlainInterpreters(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")

@@ -36,12 +36,13 @@ import (
 
 // Strangers attack everything that a node with 512 MiB offers them. Meanwhile a caller with a token
 // keeps calling, and another node joins.
-func TestIntegrationStrangersCostLittle(t *testing.T) { strangersCostLittle(t, false) }
+func TestIntegrationStrangersCostLittle(t *testing.T) {
+	testenv.Slow(t)
+	strangersCostLittle(t, false)
+}
 
 func TestSoakStrangersCostLittle(t *testing.T) {
-	if !testenv.Soak() {
-		t.Skip("runs in make soak")
-	}
+	testenv.Slow(t)
 	strangersCostLittle(t, true)
 }
 

@@ -31,12 +31,14 @@ func TestRollingRestart(t *testing.T) {
 }
 
 func TestIntegrationOldAndNewNodesWorkTogether(t *testing.T) {
+	testenv.Slow(t)
 	previous := testenv.OtherBuild(t, "build-previous")
 	t.Parallel()
 	workTogether(t, previous)
 }
 
 func TestIntegrationUpgradeAndBack(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Root(t)
 	previous := testenv.OtherBuild(t, "build-previous")
 	t.Parallel()
@@ -83,6 +85,7 @@ func TestIntegrationUpgradeAndBack(t *testing.T) {
 }
 
 func TestIntegrationFilledClusterUpgradesUnderLoad(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Root(t)
 	previous := testenv.OtherBuild(t, "build-previous")
 	t.Parallel()

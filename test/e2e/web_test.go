@@ -132,6 +132,7 @@ func (c *cluster) deploySite(t *testing.T, app string, flags ...string) []site {
 }
 
 func TestIntegrationWebApps(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "env")
 	c := newClusterWith(t, 2, func(i int) []string {

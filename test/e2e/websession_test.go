@@ -132,6 +132,7 @@ func testUploadsAreReported(t *testing.T, c *cluster) {
 }
 
 func TestSoakHungWebServerIsReplaced(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	c := newClusterWith(t, 2, func(i int) []string { return []string{"--node-label", fmt.Sprint("n=", i)} })
 	s := c.deploySite(t, "shop", "--timeout", "3s")[1]

@@ -14,6 +14,7 @@ import (
 
 // TestIntegrationImportedWebSocketAPI runs a chat whose clients are on different nodes, and whose handlers use boto3.
 func TestIntegrationImportedWebSocketAPI(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Root(t)
 	testenv.Program(t, systemNode)
 	testenv.Program(t, awsPython)

@@ -12,6 +12,7 @@ import (
 )
 
 func TestIntegrationWorkerGetsWhatItsEngineHas(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Root(t)
 	p := workerProject{T: t, dir: filepath.Join(t.TempDir(), "project"), tools: testenv.Dependency(t, "wrangler")}
 	check(t, os.CopyFS(p.dir, os.DirFS("testdata/workerfeatures")))

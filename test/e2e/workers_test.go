@@ -109,6 +109,7 @@ func (p workerProject) awaitRows(within time.Duration, query, want string) {
 }
 
 func TestIntegrationWorkers(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Root(t)
 	p := workerProject{T: t, dir: filepath.Join(t.TempDir(), "project"), tools: testenv.Dependency(t, "wrangler")}
 	check(t, os.CopyFS(p.dir, os.DirFS("testdata/worker")))

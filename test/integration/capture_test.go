@@ -11,6 +11,7 @@ import (
 // The README's own test puts all machines on loopback, where plain HTTP is allowed. Here each
 // one has a network namespace, and tcpdump records the switch between them.
 func TestIntegrationQuickStartRevealsNoToken(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	for _, program := range []string{"ip", "curl", "nsenter", "tcpdump"} {

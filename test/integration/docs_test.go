@@ -78,6 +78,7 @@ func TestReadersSeeWhatTheTestsCheck(t *testing.T) {
 }
 
 func TestIntegrationCommandsInDocsWork(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	for _, program := range []string{"ip", "curl", "openssl", "age-keygen", "pdftotext", "/usr/bin/ffmpeg", "/usr/bin/node"} {

@@ -23,6 +23,7 @@ func buildSite(t *testing.T, checkout, into string) (string, error) {
 
 // With SCREENSHOTS set to a directory, it also saves some pages there.
 func TestIntegrationSiteWorksInABrowser(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	chromium, playwright := testenv.Program(t, "chromium-headless-shell"), testenv.Dependency(t, "playwright")
 	site := t.TempDir()
@@ -39,6 +40,7 @@ func TestIntegrationSiteWorksInABrowser(t *testing.T) {
 }
 
 func TestIntegrationBrokenLinksFailTheSite(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	checkout := t.TempDir()
 	script := `mkdir -p "$1"/{scripts,docs} && cp -rL ../../scripts/site "$1/scripts" && sed -i '/^nav:/,$d' "$1/scripts/site/mkdocs.yml"`

@@ -14,12 +14,14 @@ import (
 	"github.com/covey-dev/covey/cmd/covey/builder"
 	"github.com/covey-dev/covey/cmd/covey/scaffold"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
+	"github.com/covey-dev/covey/test/testenv"
 	"github.com/covey-dev/covey/test/testnet"
 )
 
 const module = "github.com/covey-dev/covey/"
 
 func TestIntegrationGoFunctionUsesTheSDKModule(t *testing.T) {
+	testenv.Slow(t)
 	if testnet.Enter(t) == nil {
 		return
 	}
@@ -40,6 +42,7 @@ func TestIntegrationGoFunctionUsesTheSDKModule(t *testing.T) {
 }
 
 func TestIntegrationGoProgramUsesTheClientModule(t *testing.T) {
+	testenv.Slow(t)
 	if testnet.Enter(t) == nil {
 		return
 	}
@@ -48,6 +51,7 @@ func TestIntegrationGoProgramUsesTheClientModule(t *testing.T) {
 }
 
 func TestIntegrationTemplatesOfAReleaseShareAWorkspace(t *testing.T) {
+	testenv.Slow(t)
 	if testnet.Enter(t) == nil {
 		return
 	}
@@ -61,6 +65,7 @@ func TestIntegrationTemplatesOfAReleaseShareAWorkspace(t *testing.T) {
 }
 
 func TestIntegrationCopiesOfTheSDKShareAWorkspace(t *testing.T) {
+	testenv.Slow(t)
 	if testnet.Enter(t) == nil {
 		return
 	}

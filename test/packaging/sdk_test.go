@@ -19,6 +19,7 @@ const (
 )
 
 func TestIntegrationPythonFunctionUsesTheWheel(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	if testnet.Enter(t, "PYTHONPATH=site:"+testenv.Dependency(t, "mypy")) == nil {
 		return
@@ -33,6 +34,7 @@ func TestIntegrationPythonFunctionUsesTheWheel(t *testing.T) {
 }
 
 func TestIntegrationTypeScriptFunctionUsesTheNpmPackage(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	tools := testenv.Dependency(t, "typescript") + "/node_modules"
 	npm, node := testenv.Program(t, "npm"), testenv.Program(t, "node")

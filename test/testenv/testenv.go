@@ -1,9 +1,12 @@
 // Package testenv lets a test declare what it needs from the machine, and wait for a
 // condition without sleeping. Only tests and test support import it.
 //
-// A test that needs root, a third-party program or a real server is an integration
-// test, and its name starts with "TestIntegration". `make test` leaves those out and
-// `make test-integration` runs them. Tests named "TestSoak…" run only in `make soak`.
+// A plain `go test` runs only the quick tests. Each slower tier has a variable, which also asks for the tiers before it:
+//
+//   - COVEY_E2E=1 for package test/e2e, which starts the built binary.
+//   - COVEY_INTEGRATION=1 for tests that need root, a third-party program or a real server.
+//     Their names start with "TestIntegration".
+//   - COVEY_SOAK=1 for tests named "TestSoak…". It also gives the others their full size.
 package testenv
 
 import (
@@ -74,6 +77,22 @@ func Postgres(t testing.TB) map[string]string {
 	}
 	return all
 }
+
+// Slow skips an integration or a soak test unless its tier is asked for. It must be that test's first statement.
+func Slow(t testing.TB) {
+	t.Helper()
+	if strings.HasPrefix(t.Name(), "TestSoak") && !Soak() {
+		t.Skip("set COVEY_SOAK=1, or run make soak")
+	}
+	if !integration() {
+		t.Skip("set COVEY_INTEGRATION=1, or run make test-integration")
+	}
+}
+
+// EndToEnd reports whether the end-to-end tests are asked for.
+func EndToEnd() bool { return os.Getenv("COVEY_E2E") != "" || integration() }
+
+func integration() bool { return os.Getenv("COVEY_INTEGRATION") != "" || Soak() }
 
 // Integration fails a test that `make test` would run. Call it before looking for a
 // requirement, so that a misnamed test also fails on machines that meet it.

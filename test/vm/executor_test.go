@@ -85,7 +85,7 @@ func TestVMSlowExecutorTests(t *testing.T) {
 
 // test runs the tests of a package in a guest from withCheckout.
 func (g *guest) test(t *testing.T, sudo, pkg, flags string) {
-	out, err := g.try("cd /opt/covey/" + pkg + "; " + sudo + " env COVEY_TEST_PROGRAMS=/opt/covey/programs /opt/covey/tests/" +
+	out, err := g.try("cd /opt/covey/" + pkg + "; " + sudo + " env COVEY_INTEGRATION=1 COVEY_TEST_PROGRAMS=/opt/covey/programs /opt/covey/tests/" +
 		filepath.Base(pkg) + ".test -test.v -test.parallel 2 " + flags)
 	check(t, err)
 	t.Logf("%d tests and subtests passed, and %d were skipped, among them %s", strings.Count(out, "--- PASS"), strings.Count(out, "--- SKIP"),

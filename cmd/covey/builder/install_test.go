@@ -82,6 +82,7 @@ func writeWheel(t *testing.T, dir, version, tag string, metadata ...string) {
 }
 
 func TestIntegrationPythonPackagesFitTheNodes(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/python3", "-c", "import pip")
 	wheels := t.TempDir()
 	tags := []string{"cp310-cp310-manylinux2014_x86_64", "cp310-cp310-manylinux_2_28_aarch64", "cp311-cp311-manylinux2014_x86_64"}
@@ -121,6 +122,7 @@ func TestIntegrationPythonPackagesFitTheNodes(t *testing.T) {
 }
 
 func TestIntegrationPipInstallsForANewerPython(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/python3", "-c", "import pip")
 	isolate(t, "/usr/bin")
 	wheels := t.TempDir()
@@ -155,6 +157,7 @@ func TestPythonProjectFormats(t *testing.T) {
 }
 
 func TestIntegrationTypeScriptRunsWithItsPackages(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Program(t, "npm")
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	t.Setenv("npm_config_offline", "true")

@@ -126,6 +126,7 @@ func isolate(t *testing.T, path string) {
 }
 
 func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/npm")
 	for name, c := range map[string]struct{ tool, sibling, settings string }{
 		"npm":          {"npm", "*", `"allowScripts": {"trusted": true, "indirect": true}`},
@@ -253,6 +254,7 @@ func TestCachedPackagesFollowMembersAndIndexes(t *testing.T) {
 }
 
 func TestIntegrationPythonPackagesAreThoseOfTheProjectsTool(t *testing.T) {
+	testenv.Slow(t)
 	for name, c := range map[string]struct{ settings, install string }{
 		"uv":     {"[[tool.uv.index]]\nurl = 'URL'\ndefault = true", "uv sync -q"},
 		"poetry": {"[tool.poetry]\npackage-mode = false\n[[tool.poetry.source]]\nname = 'own'\nurl = 'URL'", "python3 -m venv --without-pip .venv; poetry install -q"},
@@ -304,6 +306,7 @@ func pipProject(index string) map[string]string {
 }
 
 func TestIntegrationPipPackagesAreThoseOfTheProjectsTool(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/python3", "-c", "import pip")
 	r, uv := newRegistry(t), testenv.Dependency(t, "uv")+"/bin"
 	for _, name := range []string{"seed", "speedup", "windows", "linux", "unused"} {
@@ -388,6 +391,7 @@ func TestGoModulesAreThoseOfTheProjectsTool(t *testing.T) {
 }
 
 func TestIntegrationABuildScriptGetsTheLockedPackages(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/npm")
 	r := newRegistry(t)
 	isolate(t, "/usr/bin")
@@ -410,6 +414,7 @@ func TestIntegrationABuildScriptGetsTheLockedPackages(t *testing.T) {
 }
 
 func TestIntegrationACommandGetsTheDevelopmentToolsThatItUses(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/npm")
 	r := newRegistry(t)
 	isolate(t, "/usr/bin")

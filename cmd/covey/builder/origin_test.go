@@ -22,6 +22,7 @@ func TestWorkspacePatternsHaveAlternatives(t *testing.T) {
 }
 
 func TestIntegrationRegistryNeverReplacesALocalPackage(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/npm")
 	r := newRegistry(t)
 	r.publishNPM("billing", "1.0.0", "")
@@ -55,6 +56,7 @@ func TestIntegrationRegistryNeverReplacesALocalPackage(t *testing.T) {
 }
 
 func TestIntegrationStaleOutputOfAnInstallScriptIsNamed(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/npm")
 	isolate(t, "/usr/bin")
 	_, said := makeFor(t, tree(t, map[string]string{"package.json": `{"scripts": {"postinstall": "echo new >client.js"}}`, "index.js": "", "client.js": "old"}))

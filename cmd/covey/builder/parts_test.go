@@ -126,6 +126,7 @@ func TestDigestIsRememberedOnlyWhileItIsSafe(t *testing.T) {
 }
 
 func TestIntegrationAdvisedCPUBuildIsInstalled(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/python3", "-m", "pip", "--version")
 	isolate(t, t.TempDir())
 	usual, cpu := newRegistry(t), newRegistry(t)

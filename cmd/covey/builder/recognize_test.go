@@ -23,6 +23,7 @@ func packaged(t *testing.T, dir string) string {
 }
 
 func TestIntegrationABuiltSiteHasOnlyPublicFiles(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/npm")
 	isolate(t, "/usr/bin")
 	for want, files := range map[string]map[string]string{
@@ -48,6 +49,7 @@ func TestASiteNamesTheFilesThatGitIgnores(t *testing.T) {
 }
 
 func TestIntegrationAProjectKeepsItsTypeScriptRunner(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/npm")
 	isolate(t, "/usr/bin")
 	t.Setenv("npm_config_offline", "true")
@@ -62,6 +64,7 @@ func TestIntegrationAProjectKeepsItsTypeScriptRunner(t *testing.T) {
 }
 
 func TestIntegrationMembersAreBuiltBeforeTheAppThatUsesThem(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/npm")
 	isolate(t, "/usr/bin")
 	t.Setenv("npm_config_offline", "true")
@@ -78,6 +81,7 @@ func TestIntegrationMembersAreBuiltBeforeTheAppThatUsesThem(t *testing.T) {
 
 // Outside its workspace, a member would get a stranger's package in place of its sibling.
 func TestIntegrationALinkToAMemberKeepsItsWorkspace(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/npm")
 	isolate(t, "/usr/bin")
 	t.Setenv("npm_config_offline", "true")

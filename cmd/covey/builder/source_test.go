@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // native returns an ELF header for a machine type.
@@ -279,6 +281,7 @@ func TestJarLosesItsDuplicateEntries(t *testing.T) {
 
 // It is an integration test because it compiles the standard library for another architecture.
 func TestIntegrationGoSourceAndPrebuiltBinaries(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	dir := tree(t, map[string]string{
 		"go.mod": "module example.com/f\n\ngo 1.26\n", "main.go": "package main\n\nfunc main() {}\n", "main_test.go": "package main\n",

@@ -8,6 +8,7 @@ import (
 )
 
 func TestIntegrationBuildGetsTheFunctionsVariables(t *testing.T) {
+	testenv.Slow(t)
 	t.Setenv("API", "laptop")
 	const site = "runtime: static\ncode: dist\nenv: {API: production, PATH: /opt/bin, NODE_OPTIONS: --require /opt/tracing.js}\n"
 	const script = "mkdir dist && echo $API > dist/index.html"

@@ -93,6 +93,7 @@ func TestAProposedBuildCoversAllWorkers(t *testing.T) {
 }
 
 func TestIntegrationAWorkersBuildCommandHasItsPackages(t *testing.T) {
+	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/npm")
 	isolate(t, "/usr/bin")
 	t.Setenv("npm_config_offline", "true")

@@ -46,6 +46,7 @@ func TestScripts(t *testing.T) {
 
 // TestIntegrationScripts runs the command lines that start functions.
 func TestIntegrationScripts(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")

@@ -147,6 +147,7 @@ func (s *runProcess) awaitVersion(n int) {
 }
 
 func TestIntegrationRunFollowsTheFiles(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	s := startRun(t, map[string]string{"f": "#!/bin/sh\necho one\n"})
 	s.awaitResponse("one\n")
@@ -173,6 +174,7 @@ func TestIntegrationRunFollowsTheFiles(t *testing.T) {
 }
 
 func TestIntegrationRunAbortsAStreamThatFails(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	s := startRun(t, map[string]string{"f": "#!/bin/sh\necho half\nexit 1\n", "covey.yaml": "streamOutput: true\n"})
 	s.awaitStderr("is running")
@@ -187,6 +189,7 @@ func TestIntegrationRunAbortsAStreamThatFails(t *testing.T) {
 }
 
 func TestIntegrationRunIgnoresExcludedFiles(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	builds := filepath.Join(t.TempDir(), "builds")
 	s := startRun(t, map[string]string{
@@ -209,6 +212,7 @@ func TestIntegrationRunIgnoresExcludedFiles(t *testing.T) {
 }
 
 func TestIntegrationRunBuildsOnceForEachSave(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	builds := filepath.Join(t.TempDir(), "builds")
 	s := startRun(t, map[string]string{
@@ -230,6 +234,7 @@ func TestIntegrationRunBuildsOnceForEachSave(t *testing.T) {
 }
 
 func TestIntegrationRunShowsCallsAndLogs(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	s := startRun(t, map[string]string{"f": "#!/bin/sh\necho noted >&2\nread x && [ $x = good ] && echo fine\n"})
 	if status, got := s.call("good\n"); status != http.StatusOK || got != "fine\n" {
@@ -245,6 +250,7 @@ func TestIntegrationRunShowsCallsAndLogs(t *testing.T) {
 }
 
 func TestIntegrationRunServesASiteAtItsRoot(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	s := startRunAs(t, "static", map[string]string{"index.html": "front", "site.css": "style"})
 	for path, want := range map[string]string{"/": "front", "/site.css": "style"} {

@@ -10,6 +10,7 @@ import (
 )
 
 func TestIntegrationPolicyAuthorizerDecidesAsAPIGateway(t *testing.T) {
+	testenv.Slow(t)
 	node := testenv.Program(t, "node")
 	t.Parallel()
 	const script = `import { handler } from './apipolicy.mjs';

@@ -88,6 +88,7 @@ func TestAnUnknownPropertyOfAnIntegrationIsReported(t *testing.T) {
 }
 
 func TestIntegrationMappingsBehaveAsAPIGateway(t *testing.T) {
+	testenv.Slow(t)
 	node := testenv.Program(t, "node")
 	libraries := testenv.Dependency(t, "api-gateway")
 	t.Parallel()

@@ -69,6 +69,7 @@ func fetchOffline(t *testing.T, template, dir string) (err error) {
 }
 
 func TestIntegrationEachTemplatePassesItsOwnTestAndCanBeDeployed(t *testing.T) {
+	testenv.Slow(t)
 	t.Setenv("GOPROXY", "off")
 	t.Setenv("PIP_NO_INDEX", "1")
 	t.Setenv("PATH", testenv.Dependency(t, "wrangler")+"/bin:"+os.Getenv("PATH"))

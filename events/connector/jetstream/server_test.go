@@ -190,6 +190,7 @@ func (r *rig) refuses(text string) {
 }
 
 func TestIntegrationPositionsAreCompared(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "nats-server")
 	restart := func(r *rig, script string) {
@@ -247,6 +248,7 @@ func TestIntegrationPositionsAreCompared(t *testing.T) {
 }
 
 func TestIntegrationLimitsAreObeyed(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "nats-server")
 	for name, c := range map[string]struct{ server, account, domain string }{
@@ -273,6 +275,7 @@ func TestIntegrationLimitsAreObeyed(t *testing.T) {
 }
 
 func TestIntegrationANamedConsumerStaysAsItIs(t *testing.T) {
+	testenv.Slow(t)
 	r := newRig(t, "", "", "")
 	r.feed.Trigger.GetJetstream().Group = "lossy"
 	r.must(r.admin.CreateConsumer(t.Context(), "S", jetstream.ConsumerConfig{Durable: "lossy", MaxDeliver: 1}))
@@ -292,6 +295,7 @@ func TestIntegrationANamedConsumerStaysAsItIs(t *testing.T) {
 }
 
 func TestIntegrationPermissionsAreNamedUntilGranted(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "nats-server")
 	for subject, permissions := range map[string]string{
@@ -313,6 +317,7 @@ func TestIntegrationPermissionsAreNamedUntilGranted(t *testing.T) {
 }
 
 func TestIntegrationARefusedPublishIsDefinite(t *testing.T) {
+	testenv.Slow(t)
 	r := newRig(t, "", "", "")
 	r.stream(jetstream.StreamConfig{MaxMsgs: 1, Discard: jetstream.DiscardNew})
 	r.publish("a")
@@ -329,6 +334,7 @@ func TestIntegrationARefusedPublishIsDefinite(t *testing.T) {
 }
 
 func TestIntegrationAGapBeforeTheFirstRunIsReported(t *testing.T) {
+	testenv.Slow(t)
 	r := newRig(t, "", "", "")
 	r.stream(jetstream.StreamConfig{MaxMsgs: 1})
 	r.publish("a b")

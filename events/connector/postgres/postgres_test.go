@@ -23,6 +23,7 @@ func arrives(id int) string { return fmt.Sprintf("insert,t,key:{id:%d},new:{id:%
 // The cases share a server, and each has its own database. They run in turn, because a new slot waits for
 // the open transactions of all databases.
 func TestIntegrationSource(t *testing.T) {
+	testenv.Slow(t)
 	eachVersion(t, func(t *testing.T, s *server) {
 		for name, c := range map[string]struct {
 			options, schema string

@@ -12,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/node/advisory/osv/osvtest"
 	"github.com/covey-dev/covey/node/advisory/sbom"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func add(t *testing.T, b *Builder, archive []byte) error {
@@ -182,6 +183,7 @@ func FuzzVersions(f *testing.F) {
 // them with ours, for the archives that the variable matches. A list may lack versions that
 // were released later or removed, so unlisted versions are only counted.
 func TestSoakRangesAgreeWithVersionLists(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	archives, _ := filepath.Glob(os.Getenv("COVEY_OSV_ARCHIVES"))
 	if len(archives) == 0 {

@@ -93,6 +93,7 @@ func wantJSON(t *testing.T, what string, got []byte, want string) {
 
 // Each subscriber receives the order twice, to simulate redelivery.
 func TestIntegrationOrderIsProcessedByThreeFunctions(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	p := &plugintest.Platform{}
 	p.Put("table/stock/nest box", []byte(`{"left":10,"orders":["A-1"]}`))
@@ -118,6 +119,7 @@ func TestIntegrationOrderIsProcessedByThreeFunctions(t *testing.T) {
 
 // TestIntegrationReadingsAreAddedUpBySensor sends thousands of readings in batches, some of them twice.
 func TestIntegrationReadingsAreAddedUpBySensor(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	type reading struct {
 		Sensor string  `json:"sensor"`
@@ -163,6 +165,7 @@ func TestIntegrationReadingsAreAddedUpBySensor(t *testing.T) {
 }
 
 func TestIntegrationPriceDropSendsAlert(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	p := &plugintest.Platform{}
 	f := start(t, "price-alert", p.Host)
@@ -177,6 +180,7 @@ func TestIntegrationPriceDropSendsAlert(t *testing.T) {
 }
 
 func TestIntegrationNightlyReportListsLowStock(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	p := &plugintest.Platform{PageSize: 50}
 	want := "item,left\r\n"
@@ -195,6 +199,7 @@ func TestIntegrationNightlyReportListsLowStock(t *testing.T) {
 }
 
 func TestIntegrationPushToTheMainBranchIsBuilt(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	p := &plugintest.Platform{}
 	f := start(t, "github-webhook", p.Host)
@@ -219,6 +224,7 @@ func TestIntegrationPushToTheMainBranchIsBuilt(t *testing.T) {
 // TestIntegrationPhotoBecomesAThumbnail runs both the triggered function and the one
 // that it calls.
 func TestIntegrationPhotoBecomesAThumbnail(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	program := filepath.Join(t.TempDir(), "thumbnail")
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../thumbnail").CombinedOutput(); err != nil {

@@ -48,6 +48,7 @@ func install(t *testing.T) (code, runtime string) {
 
 // TestIntegrationUnits runs the function's own tests, as its author would.
 func TestIntegrationUnits(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	node := interpreter(t)
 	code, _ := install(t)
@@ -60,6 +61,7 @@ func TestIntegrationUnits(t *testing.T) {
 
 // TestIntegrationInRuntime runs the function as a node does.
 func TestIntegrationInRuntime(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	node := interpreter(t)
 	code, runtime := install(t)

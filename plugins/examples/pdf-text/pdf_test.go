@@ -57,6 +57,7 @@ func invoke(t *testing.T, f plugintest.Function, event []byte, attributes plugin
 }
 
 func TestIntegrationTextOfPDF(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	f := function(t)
 	event, err := os.ReadFile("testdata/two-pages.pdf")
@@ -90,6 +91,7 @@ func TestIntegrationTextOfPDF(t *testing.T) {
 }
 
 func TestIntegrationInvalidPDFReturnsTypedError(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	_, err := invoke(t, function(t), []byte("a quail"), nil)
 	var failed *plugins.FunctionError

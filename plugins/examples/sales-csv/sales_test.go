@@ -35,6 +35,7 @@ func install(t *testing.T) string {
 
 // TestIntegrationUnits runs the example's own tests, as its author would.
 func TestIntegrationUnits(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	cmd := exec.CommandContext(t.Context(), interpreter, "-B", "-m", "unittest")
 	cmd.Env = []string{"PYTHONPATH=" + filepath.Join(install(t), "lib")}
@@ -54,6 +55,7 @@ type sums struct {
 
 // TestIntegrationLargeFile runs the function on a file close to the payload limit.
 func TestIntegrationLargeFile(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	file, want := generate(6<<20 - 100)
 	code, err := filepath.Abs(".")

@@ -79,6 +79,7 @@ func TestGoConforms(t *testing.T) {
 }
 
 func TestIntegrationPythonConforms(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "python3")
 	setup := &covey.Setup{Code: dir(t, "python"), Handler: "lambda_function.lambda_handler"}
@@ -87,6 +88,7 @@ func TestIntegrationPythonConforms(t *testing.T) {
 }
 
 func TestIntegrationNodeConforms(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "node")
 	setup := &covey.Setup{

@@ -47,6 +47,7 @@ func TestHandlerNamesAGoProgram(t *testing.T) {
 }
 
 func TestIntegrationExampleInPython(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "python3")
 	b := startWith(t, setupOf(example(t, "lambda-python"), ""))
@@ -72,6 +73,7 @@ func TestIntegrationExampleInPython(t *testing.T) {
 }
 
 func TestIntegrationExampleInNode(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "node")
 	b := startWith(t, setupOf(example(t, "lambda-node"), "index.handler"))

@@ -42,6 +42,7 @@ func nodeSetup(t testing.TB, name, source string, env ...string) *covey.Setup {
 }
 
 func TestIntegrationOutputPrecedesTheReply(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	b := startWith(t, pythonSetup(t, `
 import sys
@@ -60,6 +61,7 @@ def handler(event, context):
 }
 
 func TestIntegrationLinesInLambdasJSONFormatAreTranslated(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	b := startWith(t, pythonSetup(t, `
 import json, logging
@@ -97,6 +99,7 @@ def handler(event, context):
 }
 
 func TestIntegrationTextFormatIsLeftAlone(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	python := pythonSetup(t, "import logging\ndef handler(event, context):\n    logging.getLogger().warning('careful')\n", "AWS_LAMBDA_LOG_FORMAT=Text")
 	node := nodeSetup(t, "app.js", "exports.handler = async () => { console.warn('careful'); };", "AWS_LAMBDA_LOG_FORMAT=Text")
@@ -110,6 +113,7 @@ func TestIntegrationTextFormatIsLeftAlone(t *testing.T) {
 }
 
 func TestIntegrationExitDuringACallEndsTheInstance(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for source, want := range map[string]int{
 		"import sys\ndef handler(event, context):\n    sys.exit(7)\n":                                 7,
@@ -128,6 +132,7 @@ func TestIntegrationExitDuringACallEndsTheInstance(t *testing.T) {
 }
 
 func TestIntegrationExitBetweenCallsStartsTheProgramAgain(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	b := startWith(t, nodeSetup(t, "app.cjs", `
 exports.handler = (event, context, callback) => {
@@ -151,6 +156,7 @@ exports.handler = (event, context, callback) => {
 }
 
 func TestIntegrationExitWithoutACallStopsInstance(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	signal := filepath.Join(t.TempDir(), "exit")
 	b := startWith(t, pythonSetup(t, `
@@ -195,6 +201,7 @@ func TestExitDuringInitIncludesOutput(t *testing.T) {
 }
 
 func TestIntegrationInitErrorsOfOurClients(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	cases := map[string]struct {
 		setup         *covey.Setup
@@ -224,6 +231,7 @@ func TestIntegrationInitErrorsOfOurClients(t *testing.T) {
 }
 
 func TestIntegrationHandlersInJavaScript(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	cases := map[string]struct{ file, source, want string }{
 		"async":                 {"app.mjs", "export const handler = async (e) => ({ n: e.n + 1 });", `{"n":2}`},
@@ -258,6 +266,7 @@ func TestIntegrationHandlersInJavaScript(t *testing.T) {
 }
 
 func TestIntegrationFailuresInJavaScript(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	cases := map[string]struct{ source, typ, message string }{
 		"callback":      {"exports.handler = (e, c, done) => done(new TypeError('x'));", "TypeError", "x"},
@@ -286,6 +295,7 @@ func TestIntegrationFailuresInJavaScript(t *testing.T) {
 }
 
 func TestIntegrationContextOfPython(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	b := startWith(t, pythonSetup(t, `
 import decimal, os
@@ -307,6 +317,7 @@ def handler(event, context):
 }
 
 func TestIntegrationUsageOfTheProgramIsReported(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	b := startWith(t, pythonSetup(t, "def handler(event, context):\n    x = bytearray(b'x') * (64 << 20)\n    for i in range(1000000): pass\n    return len(x)\n"))
 	ctx := t.Context()
@@ -321,6 +332,7 @@ func TestIntegrationUsageOfTheProgramIsReported(t *testing.T) {
 }
 
 func TestIntegrationProgramDiesWithHost(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	b := startWith(t, pythonSetup(t, "import os\ndef handler(event, context):\n    return os.getpid()\n"))
 	pid := string(b.invoke(t, "a", nil))
@@ -370,6 +382,7 @@ func TestAPISurvivesMalformedRequests(t *testing.T) {
 }
 
 func TestIntegrationSharedCallsDoNotSeeAnUncaughtError(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	setup := nodeSetup(t, "app.js", `let calls = 0;
 		exports.handler = async () => {

@@ -51,6 +51,7 @@ func TestBootstrapWithoutItsModeRuns(t *testing.T) {
 }
 
 func TestIntegrationPreparedPythonModulesAreUsed(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "python3")
 	code := write(t, map[string]string{
@@ -77,6 +78,7 @@ func TestIntegrationPreparedPythonModulesAreUsed(t *testing.T) {
 
 // The package includes AWS's runtime interface client for Python.
 func TestIntegrationAWSClientForPython(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "python3")
 	from := testenv.Dependency(t, "awslambdaric")
@@ -108,6 +110,7 @@ def handler(event, context):
 
 // The package includes AWS's runtime interface client for Java.
 func TestIntegrationAWSClientForJava(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "javac")
 	from := testenv.Dependency(t, "lambda-java")
@@ -141,6 +144,7 @@ public class Handler implements RequestHandler<Map<String, Object>, String> {
 }
 
 func TestIntegrationJavaLoadsPreparedClassesFromAnArchive(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "javac")
 	code := write(t, map[string]string{"only.txt": "", "both.txt": "own", "lib/both.txt": "library", "Handler.java": `class Library {}
@@ -170,6 +174,7 @@ public class Handler {
 }
 
 func TestIntegrationCoveysJavaClientRefusesAResultThatItWouldMisname(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "javac")
 	const events = "com.amazonaws.services.lambda.runtime.events"
@@ -200,6 +205,7 @@ public class Handler {
 }
 
 func TestIntegrationAWSClientOfAPackageIsPreferred(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "node")
 	// A stand-in with the official package's layout: the real one is compiled when it is installed.
@@ -236,6 +242,7 @@ const api = 'http://' + process.env.AWS_LAMBDA_RUNTIME_API + '/2018-06-01/runtim
 }
 
 func TestIntegrationPythonRunsConcurrentCalls(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "python3")
 	setup := pythonSetup(t, "import threading\nmet = threading.Barrier(8)\ndef handler(event, context):\n    met.wait()\n    return context.aws_request_id\n")

@@ -69,6 +69,7 @@ func (b *prewarmed) forked(id, event string, deadline time.Time) (report forkedR
 }
 
 func TestIntegrationPreloadRunsConcurrentCallsInForks(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	b := startWith(t, preloaded(pythonSetup(t, forkedSource)))
 	var reports [4]forkedReport
@@ -102,6 +103,7 @@ func TestIntegrationPreloadRunsConcurrentCallsInForks(t *testing.T) {
 }
 
 func TestIntegrationPreloadLosesOnlyOneWorker(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	b := startWith(t, preloaded(pythonSetup(t, forkedSource)))
 	folder := t.TempDir()
@@ -133,6 +135,7 @@ func TestIntegrationPreloadLosesOnlyOneWorker(t *testing.T) {
 
 // With preload, Python does the relay's part of a call. This test keeps the two in step.
 func TestIntegrationPreloadAnswersAsTheRelayDoes(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	const source = `
 import decimal, os, snapshot_restore_py, sys
@@ -184,6 +187,7 @@ def handler(event, context):
 }
 
 func TestIntegrationPreloadKeepsLongLinesWhole(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	const calls, lines, length = 16, 20, 10_000
 	b := startWith(t, preloaded(pythonSetup(t, fmt.Sprintf("def handler(event, context): print(('x' * %d + '\\n') * %d, end='')", length, lines))))
@@ -202,6 +206,7 @@ func TestIntegrationPreloadKeepsLongLinesWhole(t *testing.T) {
 }
 
 func TestIntegrationPreloadHidesNoModuleOfThePackage(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "python3")
 	code := write(t, map[string]string{
@@ -216,6 +221,7 @@ func TestIntegrationPreloadHidesNoModuleOfThePackage(t *testing.T) {
 }
 
 func TestIntegrationPreloadReportsAFailedImport(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	_, err := startWith(t, preloaded(pythonSetup(t, "import nest"))).try(newCall("a", nil))
 	if failed, ok := errors.AsType[*plugins.InitError](err); !ok || failed.Type != "Runtime.ImportModuleError" {

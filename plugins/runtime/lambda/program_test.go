@@ -98,6 +98,7 @@ func TestRuntimeIsReadFromEitherVariable(t *testing.T) {
 }
 
 func TestIntegrationTheClustersJavaClientIsUsed(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "/usr/bin/java")
 	const jar = "java/lib/aws-lambda-java-core-1.2.3.jar"

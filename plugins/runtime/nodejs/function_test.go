@@ -20,6 +20,7 @@ func js(text string) map[string]string { return map[string]string{"index.js": te
 
 // This test covers how events are decoded and results are encoded.
 func TestIntegrationEventsAndResponses(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := start(t, js(`
 		const kind = (v) => Buffer.isBuffer(v) ? 'bytes' : v === null ? 'null' : typeof v;
@@ -77,6 +78,7 @@ func TestIntegrationEventsAndResponses(t *testing.T) {
 
 // TestIntegrationErrors covers how thrown values are reported.
 func TestIntegrationErrors(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := start(t, js(`
 		const { CoveyError } = require('covey');
@@ -132,6 +134,7 @@ func TestIntegrationErrors(t *testing.T) {
 }
 
 func TestIntegrationCallbacks(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := start(t, js(`exports.handler = (event, context, callback) => {
 		setTimeout(() => event.fail ? callback(new Error('told')) : callback(null, { n: event.n }), 1);
@@ -147,6 +150,7 @@ func TestIntegrationCallbacks(t *testing.T) {
 
 // Code from a finished call throws while another call is running.
 func TestIntegrationErrorOutsideCallSparesRunningCalls(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, wild := range []string{`throw new Error('wild')`, `Promise.reject(new Error('wild'))`} {
 		i := start(t, js(`let finish;
@@ -175,6 +179,7 @@ func TestIntegrationErrorOutsideCallSparesRunningCalls(t *testing.T) {
 
 // The function installs its own listener for uncaught errors.
 func TestIntegrationFunctionCanHandleUncaughtErrors(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := start(t, js(`
 		let caught = 0;
@@ -187,6 +192,7 @@ func TestIntegrationFunctionCanHandleUncaughtErrors(t *testing.T) {
 }
 
 func TestIntegrationStreams(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := start(t, js(`
 		const { Readable } = require('stream');
@@ -225,6 +231,7 @@ func TestIntegrationStreams(t *testing.T) {
 // If an infinite stream is not read, the function may run at most one window ahead, and
 // it stops when the reader closes.
 func TestIntegrationStreamIsPaced(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := start(t, js(`
 		let made = 0, ended = false, aborted = false;
@@ -274,6 +281,7 @@ func TestIntegrationStreamIsPaced(t *testing.T) {
 }
 
 func TestIntegrationLargeBodies(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := start(t, js(`exports.handler = (event, context) => context.payload;`))
 	for _, size := range []int{1, 16 << 10, 64 << 10, 1<<20 - 1, 1 << 20, 1<<20 + 1, 6 << 20} {

@@ -11,11 +11,13 @@ import (
 
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // TestIntegrationGuideRuns runs every handler in the JavaScript guide, and its unit
 // test against the first handler.
 func TestIntegrationGuideRuns(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	guide, err := os.ReadFile("../../../docs/guides/nodejs.md")
 	if err != nil {

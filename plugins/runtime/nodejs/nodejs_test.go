@@ -57,6 +57,7 @@ func process(t testing.TB, code string) plugintest.Process {
 }
 
 func TestIntegrationConformance(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, form := range []string{"cjs", "esm"} {
 		t.Run(form, func(t *testing.T) {

@@ -25,6 +25,7 @@ import (
 // TestIntegrationHandlersAreFound covers each supported code layout, with and without
 // the SDK.
 func TestIntegrationHandlersAreFound(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	const script, module = `const { log } = require('covey'); exports.handler = () => typeof log.info;`,
 		`import covey, { log } from 'covey'; export const handler = () => covey.log === log && typeof log.info;`
@@ -74,6 +75,7 @@ func TestIntegrationHandlersAreFound(t *testing.T) {
 
 // TestIntegrationSDKIsFoundBesideTheRuntime has the code beside the runtime, as the sandbox does.
 func TestIntegrationSDKIsFoundBesideTheRuntime(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	dir := install(t)
 	code := filepath.Join(filepath.Dir(dir), "task")
@@ -89,6 +91,7 @@ func TestIntegrationSDKIsFoundBesideTheRuntime(t *testing.T) {
 }
 
 func TestIntegrationFailedStartSaysWhy(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name, handler, kind, message, stack string
@@ -130,6 +133,7 @@ func TestIntegrationFailedStartSaysWhy(t *testing.T) {
 
 // Two concurrent calls interleave their output, using every logging method.
 func TestIntegrationLogLinesCarryRequestID(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := start(t, js(`
 		const covey = require('covey');
@@ -189,6 +193,7 @@ func TestIntegrationLogLinesCarryRequestID(t *testing.T) {
 }
 
 func TestIntegrationHandshakeAndPing(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := start(t, js(`exports.handler = () => 1;`))
 	if line, err := bufio.NewReader(i.stdout).ReadString('\n'); line != frame.Handshake {
@@ -202,6 +207,7 @@ func TestIntegrationHandshakeAndPing(t *testing.T) {
 // TestIntegrationDrainFinishesCalls drains while calls are running, one with a large
 // response.
 func TestIntegrationDrainFinishesCalls(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	// Each call waits in a host call until the drain has been sent.
 	var begun atomic.Int32
@@ -237,6 +243,7 @@ func TestIntegrationDrainFinishesCalls(t *testing.T) {
 
 // This test covers the ways to stop a process that never loaded a function.
 func TestIntegrationPrewarmedProcessExits(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for name, end := range map[string]func(*instance){
 		"connection closed": func(i *instance) { _ = i.conn.Close() },
@@ -254,6 +261,7 @@ func TestIntegrationPrewarmedProcessExits(t *testing.T) {
 }
 
 func TestIntegrationRefusesToRunByHand(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	args := nodejs.Command(interpreter(t), install(t))
 	for _, c := range []struct {
@@ -271,6 +279,7 @@ func TestIntegrationRefusesToRunByHand(t *testing.T) {
 
 // TestIntegrationDataPlaneIsNotInherited has the function start a program.
 func TestIntegrationDataPlaneIsNotInherited(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := start(t, js(`
 		const { execFileSync, spawnSync } = require('child_process');
@@ -284,6 +293,7 @@ func TestIntegrationDataPlaneIsNotInherited(t *testing.T) {
 
 // TestIntegrationEnvironment covers variables that Node itself interprets.
 func TestIntegrationEnvironment(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := prewarm(t, plugins.ConnConfig{})
 	lib := writeDir(t, map[string]string{"shared.js": `exports.value = 'from NODE_PATH';`})
@@ -300,6 +310,7 @@ func TestIntegrationEnvironment(t *testing.T) {
 
 // TestIntegrationPreparing fills a cache and serves from it, read-only and empty.
 func TestIntegrationPreparing(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	code := writeDir(t, map[string]string{
 		"index.js": `let n = 0; exports.handler = async () => (await import('./part.mjs')).kind + ++n; exports.other = () => { ` + strings.Repeat("n++; ", 1000) + `};`,
@@ -329,6 +340,7 @@ func TestIntegrationPreparing(t *testing.T) {
 }
 
 func TestIntegrationStatsReportUsage(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := start(t, js(`
 		const until = Date.now() + 25; while (Date.now() < until);
@@ -347,6 +359,7 @@ func TestIntegrationStatsReportUsage(t *testing.T) {
 
 // TestIntegrationHostCalls covers what the conformance suite does not: kinds of bodies, large ones, cancellation, and the stub.
 func TestIntegrationHostCalls(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	cancelled := make(chan struct{})
 	i := prewarm(t, plugins.ConnConfig{Host: func(ctx context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {

@@ -12,10 +12,12 @@ import (
 
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/nodejs"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // TestIntegrationProgram runs the runtime's JavaScript unit tests.
 func TestIntegrationProgram(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	path := interpreter(t)
 	dir := filepath.Join(filepath.Dir(install(t)), "test")
@@ -80,6 +82,7 @@ func goldens(t *testing.T) map[string]string {
 }
 
 func TestIntegrationProbeReportsVersion(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	probe := nodejs.Probe(interpreter(t))
 	out, err := exec.Command(probe[0], probe[1:]...).Output()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // pooled defines query, which runs callbacks in the async context of its first caller, as a
@@ -31,6 +32,7 @@ func wantUncaught(t *testing.T, err error, hint string) {
 }
 
 func TestIntegrationErrorInPooledCallbackSparesTheCallThatConnected(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := start(t, js(pooled+`
 		let finish;
@@ -53,6 +55,7 @@ func TestIntegrationErrorInPooledCallbackSparesTheCallThatConnected(t *testing.T
 }
 
 func TestIntegrationErrorInPooledCallbackFailsTheOnlyCall(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := start(t, js(pooled+`
 		exports.handler = (fail, context, done) => query(() => { if (fail) throw new Error('secret'); done(); });`))
@@ -64,6 +67,7 @@ func TestIntegrationErrorInPooledCallbackFailsTheOnlyCall(t *testing.T) {
 }
 
 func TestIntegrationHostCallsTakeNoDeadlineFromTheAsyncContext(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := prewarm(t, plugins.ConnConfig{Host: func(_ context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
 		return &plugins.HostReply{Body: fmt.Append(nil, call.Remaining > 0)}, nil

@@ -8,9 +8,11 @@ import (
 
 	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestIntegrationWorkersModule(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := prewarm(t, plugins.ConnConfig{})
 	i.load(t, plugins.Setup{Env: plugins.Attributes{{Name: "NAME", Value: "quail"}}, Code: writeDir(t, map[string]string{"index.mjs": `
@@ -76,6 +78,7 @@ func TestIntegrationWorkersModule(t *testing.T) {
 }
 
 func TestIntegrationWorkersModuleGetsNoForgedHeaderAndDropsNoEvent(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	i := start(t, map[string]string{"index.mjs": `export default {
 		fetch: (request) => new Response('user ' + request.headers.get('cf-access-authenticated-user-email')), scheduled() {}, queue() {},

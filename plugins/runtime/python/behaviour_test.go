@@ -152,6 +152,7 @@ func want(t *testing.T, r reply, body string) {
 }
 
 func TestIntegrationEventIsDecodedByContentType(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	f := load(t, "main.describe", nil, nil)
 	for _, c := range []struct{ contentType, payload, typ, repr string }{
@@ -181,6 +182,7 @@ func TestIntegrationEventIsDecodedByContentType(t *testing.T) {
 }
 
 func TestIntegrationRawHandlerGetsBytes(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	f := load(t, "main.describe_raw", nil, nil)
 	want(t, f.must(`{"a":1}`), `{"type":"bytes","repr":"b'{\"a\":1}'","payload":"{\"a\":1}"}`)
@@ -191,6 +193,7 @@ func TestIntegrationRawHandlerGetsBytes(t *testing.T) {
 }
 
 func TestIntegrationResponsesBecomeBytes(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	f := load(t, "main.answers", nil, nil)
 	for _, c := range []struct{ kind, body, contentType string }{
@@ -217,6 +220,7 @@ func TestIntegrationResponsesBecomeBytes(t *testing.T) {
 }
 
 func TestIntegrationResponseCarriesStatusAndAttributes(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	r := load(t, "main.beside", nil, nil).must("null")
 	if r.ContentType != "text/html" || r.Status != 201 || r.Attributes.Get("Location") != "/nest" || r.body != "<p>" {
@@ -228,6 +232,7 @@ func TestIntegrationResponseCarriesStatusAndAttributes(t *testing.T) {
 }
 
 func TestIntegrationGeneratorStreamsValues(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	r := load(t, "main.objects", nil, nil).must("null")
 	want(t, r, "{\"n\":1}\ntext\nbytes")
@@ -242,6 +247,7 @@ func TestIntegrationGeneratorStreamsValues(t *testing.T) {
 // TestIntegrationStreamIsPacedAndClosed checks that a generator does not outrun its
 // reader and is closed along with it.
 func TestIntegrationStreamIsPacedAndClosed(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for handler, closed := range map[string]string{"main.endless_or_state": "sync", "main.endless_async": "async"} {
 		t.Run(closed, func(t *testing.T) {
@@ -274,6 +280,7 @@ func TestIntegrationStreamIsPacedAndClosed(t *testing.T) {
 }
 
 func TestIntegrationUnhandledErrorShowsTheHandlersTraceback(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	f := load(t, "main.deep", nil, nil)
 	_, err := f.invoke(t.Context(), "", "null")
@@ -287,6 +294,7 @@ func TestIntegrationUnhandledErrorShowsTheHandlersTraceback(t *testing.T) {
 }
 
 func TestIntegrationInitFailureIsShown(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for handler, texts := range map[string][2]string{
 		"broken.handler":    {"SyntaxError", "def handler(event, context)"},
@@ -318,17 +326,20 @@ func TestIntegrationInitFailureIsShown(t *testing.T) {
 }
 
 func TestIntegrationModuleInDirectory(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	want(t, load(t, "tools/deep.handler", nil, nil).must("null"), `{"name":"tools.deep"}`)
 }
 
 func TestIntegrationHandlerRunsOnTheMainThread(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	want(t, load(t, "main.where", nil, nil).must("null"), `{"thread":true,"twigs":12,"covey":false}`)
 	want(t, load(t, "main.instance", nil, nil).must("null"), `{"main":true}`)
 }
 
 func TestIntegrationOutputIsFlushedBeforeResponse(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	f := load(t, "main.prints", nil, nil)
 	f.must("1")
@@ -345,6 +356,7 @@ func TestIntegrationOutputIsFlushedBeforeResponse(t *testing.T) {
 }
 
 func TestIntegrationLoggingWritesTheNodesLines(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	f := load(t, "main.logs", nil, nil)
 	f.must("null")
@@ -377,11 +389,13 @@ func TestIntegrationLoggingWritesTheNodesLines(t *testing.T) {
 }
 
 func TestIntegrationChildrenDoNotInheritTheDataPlane(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	want(t, load(t, "main.inherited", nil, nil).must("null"), "closed")
 }
 
 func TestIntegrationHandlerSetsExitStatus(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	f := load(t, "main.exits", nil, nil)
 	_, err := f.invoke(t.Context(), "application/json", "3")
@@ -396,6 +410,7 @@ func TestIntegrationHandlerSetsExitStatus(t *testing.T) {
 
 // This test sends more calls than the function's concurrency.
 func TestIntegrationCallsWaitForTheirTurn(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	f := load(t, "main.slow", nil, nil)
 	var wg sync.WaitGroup
@@ -413,6 +428,7 @@ func TestIntegrationCallsWaitForTheirTurn(t *testing.T) {
 }
 
 func TestIntegrationHandlersThatTurnOutToBeAsync(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	want(t, load(t, "main.hidden", nil, nil).must("null"), `{"id":"call-1","main":false}`)
 	want(t, load(t, "main.hidden_stream", nil, nil).must("null"), "{\"n\":0}\n{\"n\":1}\n{\"n\":2}\n")

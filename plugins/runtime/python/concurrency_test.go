@@ -13,11 +13,13 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // TestIntegrationMixedLoad runs many concurrent callers with small and large bodies,
 // completed and abandoned streams, host calls, failures and cancellations.
 func TestIntegrationMixedLoad(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, handler := range []string{"mixed.handler", "mixed.coroutine"} {
 		for _, concurrency := range []int{1, 8} {

@@ -79,12 +79,14 @@ func target(t *testing.T, folder, handler string) plugintest.Target {
 
 // TestIntegrationConformance runs the whole suite against a function with plain handlers.
 func TestIntegrationConformance(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	plugintest.Run(t, target(t, "conformance", ""))
 }
 
 // TestIntegrationConformanceOfAsyncHandlers runs it against one with an async handler.
 func TestIntegrationConformanceOfAsyncHandlers(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	plugintest.Run(t, target(t, "conformance", "coroutine.handler"))
 }

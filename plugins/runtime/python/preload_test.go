@@ -66,6 +66,7 @@ func wantDistinct(t *testing.T, reports []workerReport) {
 }
 
 func TestIntegrationPreloadImportsOnceForAllWorkers(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	const calls = 4
 	f := load(t, "preloaded.handler", nil, preloaded)
@@ -92,6 +93,7 @@ func TestIntegrationPreloadImportsOnceForAllWorkers(t *testing.T) {
 }
 
 func TestIntegrationPreloadForksAgainAfterAWorkerDies(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	f, folder := load(t, "preloaded.handler", nil, preloaded), t.TempDir()
 	var wg sync.WaitGroup
@@ -122,6 +124,7 @@ func TestIntegrationPreloadForksAgainAfterAWorkerDies(t *testing.T) {
 }
 
 func TestIntegrationPreloadCountsTheModuleOnce(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	f := load(t, "heavy.handler", nil, func(s *plugins.Setup) { s.Concurrency, s.Preload, s.Memory = 64, true, 128<<20 })
 	if _, err := f.conn.Ready(t.Context()); err != nil {
@@ -133,6 +136,7 @@ func TestIntegrationPreloadCountsTheModuleOnce(t *testing.T) {
 }
 
 func TestIntegrationPreloadReportsAFailedStart(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	const hook = "import snapshot_restore_py as s\ndef handler(event, context): pass\ns.%s(lambda: {}['nest'])"
 	for source, wantType := range map[string]string{
@@ -149,6 +153,7 @@ func TestIntegrationPreloadReportsAFailedStart(t *testing.T) {
 }
 
 func TestIntegrationPreloadCallsTheNodeFromTheImportAndFromWorkers(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	echo := func(_ context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
 		return &plugins.HostReply{Body: []byte(call.Target)}, nil
@@ -179,6 +184,7 @@ func peerServer(t *testing.T) *httptest.Server {
 }
 
 func TestIntegrationPreloadClosesInheritedConnections(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	address := peerServer(t).Listener.Addr().(*net.TCPAddr)
 	f := loadSource(t, fmt.Sprintf(`
@@ -197,6 +203,7 @@ def handler(event, context):
 }
 
 func TestIntegrationPreloadGivesBoto3AConnectionInEachWorker(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, interpreter, "-c", "import boto3")
 	f := load(t, "withboto3.handler", nil, func(s *plugins.Setup) {
@@ -210,6 +217,7 @@ func TestIntegrationPreloadGivesBoto3AConnectionInEachWorker(t *testing.T) {
 }
 
 func TestIntegrationPreloadGivesEachWorkerItsOwnDescriptors(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	const calls = 4
 	f := load(t, "opened.handler", nil, preloaded)
@@ -225,6 +233,7 @@ func TestIntegrationPreloadGivesEachWorkerItsOwnDescriptors(t *testing.T) {
 }
 
 func TestIntegrationPreloadRefusesWhatWorkersWouldShare(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, tc := range []struct{ module, opens, want string }{
 		{"io", `open(path, "w")`, "/data, open for writing"},
@@ -250,6 +259,7 @@ func TestIntegrationPreloadRefusesWhatWorkersWouldShare(t *testing.T) {
 }
 
 func TestIntegrationPreloadDisablesWhatIsOpenedAfterTheImport(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	f := loadSource(t, `
 import errno, os
@@ -265,6 +275,7 @@ def handler(event, context):
 }
 
 func TestIntegrationPreloadKeepsAndNamesAFilledTemporaryDirectory(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	f := loadSource(t, `import os, tempfile, snapshot_restore_py
 folder = tempfile.TemporaryDirectory()

@@ -41,6 +41,7 @@ func (f *function) ended() (int, string) {
 func (f *function) drain() { _ = f.conn.Drain() }
 
 func TestIntegrationProbeAndInterpreters(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	needPython(t)
 	for _, path := range python.Interpreters() {
@@ -56,6 +57,7 @@ func TestIntegrationProbeAndInterpreters(t *testing.T) {
 }
 
 func TestIntegrationDrainEndsTheProcessAfterItsCalls(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, handler := range []string{"main.host", "main.host_thread"} {
 		t.Run(handler, func(t *testing.T) {
@@ -102,6 +104,7 @@ func TestIntegrationDrainEndsTheProcessAfterItsCalls(t *testing.T) {
 }
 
 func TestIntegrationIdleProcessIsDrained(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, handler := range []string{"main.slow", "main.hidden", "main.instance"} {
 		f := load(t, handler, nil, nil)
@@ -115,6 +118,7 @@ func TestIntegrationIdleProcessIsDrained(t *testing.T) {
 }
 
 func TestIntegrationEOFExitsImmediately(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, handler := range []string{"main.slow", "main.hidden_wait", "main.endless_async"} {
 		f := load(t, handler, nil, nil)
@@ -137,6 +141,7 @@ func TestIntegrationEOFExitsImmediately(t *testing.T) {
 }
 
 func TestIntegrationUnusedProcessExits(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	b := startPrewarmed(t, install(t))
 	defer b.stop()
@@ -149,6 +154,7 @@ func TestIntegrationUnusedProcessExits(t *testing.T) {
 }
 
 func TestIntegrationProcessWithoutDataPlaneSaysSo(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	command := python.Command(interpreter, install(t))
 	out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
@@ -160,6 +166,7 @@ func TestIntegrationProcessWithoutDataPlaneSaysSo(t *testing.T) {
 
 // Each case is a protocol violation.
 func TestIntegrationMalformedFramesEndTheProcess(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	header := func(h frame.Header, rest string) string { return string(h.AppendTo(nil)) + rest }
 	for name, bytes := range map[string]string{
@@ -210,6 +217,7 @@ func otherFunction(_ context.Context, call *plugins.HostCall) (*plugins.HostRepl
 }
 
 func TestIntegrationHostCallsFromEverywhere(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, handler := range []string{"main.host", "main.host_blocking", "main.host_thread"} {
 		t.Run(handler, func(t *testing.T) {
@@ -225,6 +233,7 @@ func TestIntegrationHostCallsFromEverywhere(t *testing.T) {
 }
 
 func TestIntegrationHostCallsDuringInit(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	f := load(t, "eager.handler", otherFunctionOnce, nil)
 	want(t, f.must("null"), `{"early":{"for":"eager"},"threaded":[{"for":"thread"}]}`)
@@ -236,6 +245,7 @@ func otherFunctionOnce(_ context.Context, call *plugins.HostCall) (*plugins.Host
 }
 
 func TestIntegrationHostCallEndsWithItsCall(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testCancelled(t, "main.waits_for_host", `["Cancelled"]`)
 }
@@ -243,6 +253,7 @@ func TestIntegrationHostCallEndsWithItsCall(t *testing.T) {
 // TestIntegrationPreparedBytecodeIsUsed modifies the source after caching it, to see
 // which version runs.
 func TestIntegrationPreparedBytecodeIsUsed(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	dir := install(t)
 	code := t.TempDir()
@@ -271,6 +282,7 @@ func TestIntegrationPreparedBytecodeIsUsed(t *testing.T) {
 }
 
 func TestIntegrationRespondsToPing(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, handler := range []string{"main.slow", "main.instance"} {
 		f := load(t, handler, nil, nil)

@@ -13,11 +13,14 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // TestIntegrationAsyncioHasTLS checks that asyncio can use ssl despite being preloaded
 // without it.
 func TestIntegrationAsyncioHasTLS(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	certificate, key := selfSigned(t)
 	f := load(t, "tls.handler", nil, nil)

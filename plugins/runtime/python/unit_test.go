@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // golden holds messages encoded by plugins/frame. tests/test_wire.py checks their
@@ -48,6 +49,7 @@ func golden() map[string][]byte {
 
 // TestIntegrationUnits runs the tests that are written in Python, against the files as a node unpacks them.
 func TestIntegrationUnits(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	dir := install(t)
 	messages := make(map[string]string)

@@ -38,6 +38,7 @@ func (f *function) meet(id, folder string, calls int, then string, deadline time
 func shared(s *plugins.Setup) { s.Concurrency = 8 }
 
 func TestIntegrationWorkersShareNothingThatTheyMustNot(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	const calls = 4
 	for _, module := range []string{"forked", "connected", "threaded", "scratch", "parent"} {
@@ -85,6 +86,7 @@ func TestIntegrationWorkersShareNothingThatTheyMustNot(t *testing.T) {
 }
 
 func TestIntegrationDeadWorkerFailsOnlyItsCall(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, module := range []string{"forked", "connected"} {
 		f, folder := load(t, module+".handler", nil, shared), t.TempDir()
@@ -117,6 +119,7 @@ func TestIntegrationDeadWorkerFailsOnlyItsCall(t *testing.T) {
 }
 
 func TestIntegrationWorkersFitTheMemory(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	f, folder := load(t, "heavy.handler", nil, func(s *plugins.Setup) { s.Concurrency, s.Memory = 8, 128<<20 }), t.TempDir()
 	var wg sync.WaitGroup
@@ -135,6 +138,7 @@ func TestIntegrationWorkersFitTheMemory(t *testing.T) {
 }
 
 func TestIntegrationTaskDoesNotImposeItsCreatorsDeadline(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	hasDeadline := func(_ context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
 		return &plugins.HostReply{Body: fmt.Append(nil, call.Remaining > 0)}, nil

@@ -12,6 +12,9 @@ import (
 // TestIntegrationGuideBuilds builds every complete program in docs/guides/go.md as a separate
 // module, as a new user would, using only this repository and the module cache.
 func TestIntegrationGuideBuilds(t *testing.T) {
+	if os.Getenv("COVEY_INTEGRATION") == "" { // this module cannot import testenv
+		t.Skip("set COVEY_INTEGRATION=1, or run make test-integration")
+	}
 	t.Parallel()
 	root, err := filepath.Abs("../../..")
 	if err != nil {

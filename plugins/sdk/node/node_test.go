@@ -13,6 +13,7 @@ import (
 
 // TestIntegrationSDK runs the SDK's tests with it installed as npm would. The SDK inside of a function is tested with the runtime.
 func TestIntegrationSDK(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	interpreter := testenv.Program(t, "node")
 	dir := t.TempDir()

@@ -15,6 +15,7 @@ const interpreter = "/usr/bin/python3"
 
 // TestIntegrationUnits runs the SDK's own tests, which are written in Python.
 func TestIntegrationUnits(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, interpreter)
 	cmd := exec.CommandContext(t.Context(), interpreter, "-S", "-B", "-W", "error", "-m", "unittest", "discover", "-s", "tests")

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/test/covey-sim/workload"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestPolicyServesEveryRow(t *testing.T) {
@@ -20,6 +21,7 @@ func TestPolicyServesEveryRow(t *testing.T) {
 }
 
 func TestSoakPolicyServesRandomWorkloads(t *testing.T) {
+	testenv.Slow(t)
 	const rows = 1000
 	missed, collapsed, err := Random(rows)
 	if err != nil || len(missed) > rows/20 || len(collapsed) > 0 {

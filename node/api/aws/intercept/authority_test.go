@@ -11,6 +11,7 @@ import (
 )
 
 func TestIntegrationJavaTrustsTheAuthority(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	keytool, path := testenv.Program(t, "/usr/bin/keytool"), filepath.Join(t.TempDir(), "cacerts")
 	a, err := NewAuthority()
@@ -27,6 +28,7 @@ func TestIntegrationJavaTrustsTheAuthority(t *testing.T) {
 }
 
 func TestIntegrationJavaReadsAStoreMadeFromABundle(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	keytool, path := testenv.Program(t, "/usr/bin/keytool"), filepath.Join(t.TempDir(), "cacerts")
 	a, err := NewAuthority()

@@ -41,18 +41,21 @@ func run(t *testing.T, check []string, command ...string) string {
 }
 
 func TestIntegrationBoto3KeepsObjects(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	s := newServer(t)
 	t.Log(run(t, []string{awsPython, "-c", "import boto3"}, awsPython, "-I", filepath.Join("testdata", "objects.py"), s.url, adminKey))
 }
 
 func TestIntegrationBoto3UsesFeatures(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	run(t, []string{awsPython, "-V"}, "env", "PYTHONPATH="+testenv.Dependency(t, "objects-python"),
 		"AWS_DEFAULT_REGION=us-east-1", "AWS_ENDPOINT_URL="+newServer(t).url, awsPython, "-S", "testdata/features.py")
 }
 
 func TestIntegrationAWSCommandSyncsAFolder(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	s := newServer(t)
 	aws := func(args ...string) string {

@@ -103,6 +103,7 @@ func startWithin(t testing.TB, open bool, b *budget.Budget) (string, *eventstest
 // TestIntegrationBoto3UsesQueues runs AWS's own client, as Debian packages it: it speaks the older
 // protocol.
 func TestIntegrationBoto3UsesQueues(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	python := testenv.Program(t, "/usr/bin/python3", "-c", "import boto3")
 	url, _ := start(t, false)
