@@ -105,17 +105,17 @@ func (p *pool) explainWarmthLocked(now time.Time, kept int) string {
 	case p.warmth.handed.active(now):
 		why = "it takes over from a node that stops"
 	case wanted > 0 && p.spec.Load().Spare:
-		why = fmt.Sprintf("a spare stands by for the loss of a node, because a start takes %v", start)
+		why = fmt.Sprintf("a spare in case a node fails; a start takes %v", start)
 	case wanted > 0:
-		why = fmt.Sprintf("its traffic has needed %d here lately, and a start takes %v", wanted, start)
+		why = fmt.Sprintf("recent peak of instances: %d; a start takes %v", wanted, start)
 	case kept > 0 && start >= keepalive.SlowStart:
 		why = fmt.Sprintf("a start takes %v, so idle instances stay for a day unless their memory is needed", start)
 	}
 	switch lacking := wanted - p.core.Counts().Ready; {
 	case lacking > 0 && p.failing.failures > 0:
-		why += fmt.Sprintf("; it lacks %d, and waits for a call to succeed, because a start has failed", lacking)
+		why += fmt.Sprintf("; a start has failed, so %d more wait until a call succeeds", lacking)
 	case lacking > 0:
-		why += fmt.Sprintf("; it lacks %d until CPU and memory are free", lacking)
+		why += fmt.Sprintf("; %d more will start when CPU and memory are free", lacking)
 	}
 	return why
 }

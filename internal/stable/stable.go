@@ -6,7 +6,7 @@ package stable
 // Commands lists the stable commands, without "covey". A later release cannot remove one.
 func Commands() []string {
 	return []string{
-		"deploy", "rollback", "invoke", "logs",
+		"new", "deploy", "rollback", "invoke", "map", "logs", "describe", "top", "console", "item list",
 		"function list", "function show", "function delete",
 		"secret set", "secret list", "secret delete",
 		"login", "token create", "token list", "token delete",
@@ -29,6 +29,8 @@ func Operations() []string {
 		"POST /v1/functions/{name}/invocations", "POST" + function + "/invocations",
 		"POST /2015-03-31/functions/{name}/invocations",
 		"GET" + app + "/invocations/{id}", "GET" + app + "/invocations/{id}/result",
+		"POST" + function + "/submissions", "POST" + app + "/invocations/lookup", "POST" + app + "/invocations/release",
+		"GET /v1/top", "POST /v1/console/links", "GET" + app + "/tables/{table}/items",
 		"GET" + app + "/logs", "GET" + function + "/logs",
 
 		"GET /v1/platforms", "GET /v1/runtimes", "POST /v1/code", "POST" + app + "/missing-code",

@@ -81,7 +81,7 @@ func nodes(r *request) (*page, error) {
 	}), 100)
 	s := d.Status.V
 	p := &page{template: "nodes", Section: "Nodes", Command: "covey node list", Data: &d}
-	p.Title = fmt.Sprintf("%d of %s up. %d more may fail.", s.Alive, plural(len(d.Nodes.V), "node"), s.FaultTolerance)
+	p.Title = fmt.Sprintf("%d of %s up; tolerates %s.", s.Alive, plural(len(d.Nodes.V), "node"), plural(s.FaultTolerance, "failure"))
 	if s.ZoneMayFail {
 		p.Title += " Any one zone may fail."
 	} else if s.Zones > 0 {

@@ -98,7 +98,7 @@ func TestInstancesOfAPageReturnAfterARestartAndADeploy(t *testing.T) {
 	remembered := func(all []wire.Placement) bool {
 		var needed int
 		if len(all) > 0 {
-			_, _ = fmt.Sscanf(all[0].Warmth, "its traffic has needed %d", &needed) // 0 if it says something else
+			_, _ = fmt.Sscanf(all[0].Warmth, "recent peak of instances: %d", &needed) // 0 if it says something else
 		}
 		return needed >= 4 && all[0].Instances >= needed
 	}

@@ -59,7 +59,8 @@ func (g functionCommands) showCommand() *cobra.Command {
 		Use: "show [APP/]NAME", Short: "Show a function's settings, instances and problems",
 		Long: `Show a function's settings, and its instances on each node. CPU is the number of CPUs that the
 instances used in the last few seconds. CPU WAIT is the number of their threads that waited for a CPU.
-SCALING says why instances are starting, or what prevents another from starting.`,
+KEPT counts idle instances that stay only while their memory is not needed.
+The lines below the table say why instances are starting or staying, or what prevents another from starting.`,
 		Example: "  covey function show hello",
 		Args:    exactly(1, "NAME"),
 		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
@@ -122,19 +123,19 @@ func (g functionCommands) showFunction(f *wire.Function, addresses ...string) er
 	if _, err := fmt.Fprintln(g.env.Stdout); err != nil {
 		return err
 	}
-	p := newTable("NODE", "VERSION", "INSTANCES", "KEPT", "STARTING", "IN FLIGHT", "QUEUED", "MEMORY", "CPU", "CPU WAIT", "SANDBOX", "SCALING")
+	p := newTable("NODE", "VERSION", "INSTANCES", "KEPT", "STARTING", "IN FLIGHT", "QUEUED", "MEMORY", "CPU", "CPU WAIT")
 	var warmth, problems strings.Builder
 	kept := 0
 	for _, at := range f.Placements {
-		if at.Warmth != "" {
-			fmt.Fprintf(&warmth, "\nversion %d on %s: %s", at.Version, at.Name, at.Warmth)
+		if reasons := strings.Trim(at.Scaling+"; "+at.Warmth, "; "); reasons != "" {
+			fmt.Fprintf(&warmth, "\nversion %d on %s: %s", at.Version, at.Name, reasons)
 		}
 		if at.Preparing != "" {
 			fmt.Fprintf(&warmth, "\nversion %d on %s: preparing the code: %s", at.Version, at.Name, at.Preparing)
 		}
 		kept += at.Kept
 		p.row(at.Name, at.Version, at.Instances, at.Kept, at.Starting, at.InFlight, at.Queued, size(at.MemoryBytes),
-			fmt.Sprintf("%.2f", at.CPU), fmt.Sprintf("%.2f", at.CPUWaiting), at.Sandbox, at.Scaling)
+			fmt.Sprintf("%.2f", at.CPU), fmt.Sprintf("%.2f", at.CPUWaiting))
 		if at.Problem != "" {
 			fmt.Fprintf(&problems, "\nversion %d on %s: %s\n", at.Version, at.Name, strings.TrimSpace(at.Problem))
 		}

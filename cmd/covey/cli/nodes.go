@@ -81,13 +81,6 @@ func verdict(s *wire.Status) string {
 	return "The cluster is healthy."
 }
 
-func counted(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
 // showStatus prints the verdict and the problems, and then the details.
 func (g nodeCommands) showStatus(s *wire.Status) error {
 	fmt.Fprintln(g.env.Stdout, verdict(s))
@@ -106,7 +99,7 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 	t.row("reported by", fmt.Sprintf("%s, %s, up since %s", s.Name, s.Role, cell(s.Started)))
 	t.row("leader", cmp.Or(s.LeaderName, s.Leader, "none"))
 	t.row("quorum", s.Quorum)
-	t.row("fault tolerance", fmt.Sprintf("%d more of the nodes may fail", s.FaultTolerance))
+	t.row("fault tolerance", "tolerates "+counted(s.FaultTolerance, "node failure"))
 	if s.ZoneMayFail {
 		t.row("zones", fmt.Sprintf("any one of %d may fail", s.Zones))
 	} else if s.Zones > 0 {
@@ -125,12 +118,18 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 	if s.Data != nil || s.Quorum {
 		t.row("data", s.Data.String())
 	}
-	nodes := fmt.Sprintf("%d alive: %d voters, %d standbys, %d observers", s.Alive, s.Voters, s.Standbys, s.Observers)
+	nodes := fmt.Sprintf("%d alive: %s", s.Alive, counted(s.Voters, "voter"))
+	if s.Standbys > 0 {
+		nodes += ", " + counted(s.Standbys, "standby")
+	}
+	if s.Observers > 0 {
+		nodes += ", " + counted(s.Observers, "observer")
+	}
 	if s.Ephemeral > 0 {
 		nodes += fmt.Sprintf(", %d ephemeral", s.Ephemeral)
 	}
 	t.row("nodes", nodes)
-	t.row("functions", fmt.Sprintf("%d in %d apps", s.Functions, s.Apps))
+	t.row("functions", fmt.Sprintf("%d in %s", s.Functions, counted(s.Apps, "app")))
 	if b := s.BlobStore; b != nil {
 		t.row("blob store", fmt.Sprintf("%s, %s cached", b.URL, size(b.CachedBytes)))
 		switch {
@@ -143,11 +142,8 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 		}
 	}
 	t.row("last good backup", describeBackup(s.LastBackup))
-	t.row("state", fmt.Sprint("index ", s.Index))
+	t.row("Raft index", s.Index)
 	t.row("build", s.Build)
-	if len(s.Features) > 0 {
-		t.row("features in use", strings.Join(s.Features, ", "))
-	}
 	if s.MayRestart {
 		t.row("next restart", "safe, one node at a time")
 	} else {
@@ -264,7 +260,7 @@ func (g nodeCommands) showCommand() *cobra.Command {
 			t := new(table)
 			list := nodeTable(nodes...).rows
 			for i, column := range list[0] {
-				t.row(strings.ToLower(column), list[1][i])
+				t.row(strings.ToLower(column), strings.ReplaceAll(list[1][i], ",", ", ")) // so that a long list can wrap
 			}
 			for _, w := range nodes[0].Warnings {
 				t.row("warning", w)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -116,14 +117,77 @@ func timeOrBlank(at time.Time) any {
 	return at
 }
 
-func (t *table) write(w io.Writer) error {
-	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+// write prints the table. On a terminal, the text of the last column wraps within that column.
+func (t *table) write(w io.Writer) error { return t.writeWithin(w, terminalWidth(w)) }
+
+// writeWithin is write for a width, or for lines of any length if that is 0.
+func (t *table) writeWithin(w io.Writer, width int) error {
+	var aligned strings.Builder
+	tw := tabwriter.NewWriter(&aligned, 0, 0, 2, ' ', 0)
 	for _, row := range t.rows {
-		if _, err := fmt.Fprintln(tw, strings.Join(row, "\t")); err != nil {
+		fmt.Fprintln(tw, strings.Join(row, "\t"))
+	}
+	_ = tw.Flush() // a strings.Builder cannot fail
+	lines := slices.Collect(strings.Lines(aligned.String()))
+	for i, line := range lines {
+		if width > 0 && len(lines) == len(t.rows) {
+			line = wrapLastCell(line, t.rows[i], width)
+		}
+		if _, err := io.WriteString(w, line); err != nil {
 			return err
 		}
 	}
-	return tw.Flush()
+	return nil
+}
+
+// minWrappedColumn is the narrowest column in which wrapped text is still easier to read than a long line.
+const minWrappedColumn = 30
+
+// wrapLastCell breaks a row's line at the spaces of its last cell. It keeps a command in backticks whole, for copying.
+func wrapLastCell(line string, row []string, width int) string {
+	if len(row) == 0 || utf8.RuneCountInString(line) <= width+1 {
+		return line
+	}
+	last := row[len(row)-1]
+	head, ok := strings.CutSuffix(line, last+"\n")
+	indent := utf8.RuneCountInString(head)
+	if !ok || width-indent < minWrappedColumn {
+		return line
+	}
+	var b strings.Builder
+	b.WriteString(head)
+	column := indent
+	for i, word := range regexp.MustCompile("(?:`[^`]*`|[^ ])+").FindAllString(last, -1) {
+		length := utf8.RuneCountInString(word)
+		switch {
+		case i == 0:
+		case column+1+length > width:
+			b.WriteString("\n" + strings.Repeat(" ", indent))
+			column = indent
+		default:
+			b.WriteByte(' ')
+			column++
+		}
+		b.WriteString(word)
+		column += length
+	}
+	return b.String() + "\n"
+}
+
+// counted returns a number with a noun whose plural ends in "s".
+func counted(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprint(n, " ", noun)
+}
+
+// toMinute is the cell for a time whose seconds do not matter.
+func toMinute(at time.Time) string {
+	if at.IsZero() {
+		return "never"
+	}
+	return at.Local().Format("2006-01-02 15:04")
 }
 
 func size[T ~int | ~int64 | ~uint64](n T) string { return setting.Rounded(n) }

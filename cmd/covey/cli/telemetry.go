@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -117,20 +118,21 @@ func showUsage(sess *session, rows []wire.UsageRow, hourly bool, perGBSecond, pe
 	if !hourly {
 		rows = sumByFunction(rows)
 	}
-	t := newTable("FUNCTION", "HOUR", "CALLS", "ERRORS", "COLD", "BILLED", "CPU", "GB-SECONDS", "IN", "OUT", "NET-IN", "NET-OUT", "COST")
+	t := newTable("FUNCTION", "HOUR", "CALLS", "ERRORS", "COLD", "BILLED", "CPU", "GB-S", "IN", "OUT", "NET-IN", "NET-OUT", "COST")
 	for _, r := range rows {
-		hour := "all"
-		if hourly {
-			hour = cell(r.Hour)
-		}
 		gbSeconds := float64(r.MemoryMiBMS) / 1024 / 1000
 		cost := "-"
 		if perGBSecond > 0 || perMillion > 0 {
 			cost = fmt.Sprintf("%.6f", gbSeconds*perGBSecond+float64(r.Invocations)*perMillion/1e6)
 		}
-		t.row(r.App+"/"+r.Function, hour, r.Invocations, r.Errors, r.ColdStarts, time.Duration(r.BilledMS)*time.Millisecond,
+		t.row(r.App+"/"+r.Function, toMinute(r.Hour), r.Invocations, r.Errors, r.ColdStarts, time.Duration(r.BilledMS)*time.Millisecond,
 			time.Duration(r.CPUMS)*time.Millisecond, fmt.Sprintf("%.3f", gbSeconds), size(r.BytesIn), size(r.BytesOut),
 			size(r.NetworkBytesIn), size(r.NetworkBytesOut), cost)
+	}
+	if !hourly {
+		for i, row := range t.rows {
+			t.rows[i] = slices.Delete(row, 1, 2)
+		}
 	}
 	return t.write(sess.env.Stdout)
 }

@@ -21,6 +21,19 @@ func terminal(stream any) bool {
 	return ok && term.IsTerminal(int(file.Fd()))
 }
 
+// terminalWidth returns the columns of the terminal that w writes to, or 0 if it is none.
+func terminalWidth(w io.Writer) int {
+	file, ok := unescaped(w).(*os.File)
+	if !ok {
+		return 0
+	}
+	width, _, err := term.GetSize(int(file.Fd()))
+	if err != nil {
+		return 0
+	}
+	return width
+}
+
 // escaped protects a terminal from the control characters in logs, errors, keys and
 // responses, all of which strangers can influence. A pipe or file gets the bytes unchanged.
 func escaped(f *os.File) io.Writer {

@@ -27,7 +27,7 @@ func (g tokenCommands) command() *cobra.Command {
 			}
 			t := newTable("ID", "KIND", "SCOPES", "APP", "EXPIRES", "LAST USED", "DESCRIPTION")
 			for _, k := range tokens {
-				t.row(k.ID, k.Kind, strings.Join(k.Scopes, ","), k.App, k.Expires, k.LastUsed, k.Description)
+				t.row(k.ID, k.Kind, strings.Join(k.Scopes, ","), k.App, toMinute(k.Expires), toMinute(k.LastUsed), k.Description)
 			}
 			return g.printTable(t, tokens)
 		}),

@@ -147,7 +147,7 @@ func (g triggerCommands) listCommand() *cobra.Command {
 				kind, _ := eventSource(&t.TriggerSpec)
 				return len(args) > 0 && kind.Name != args[0]
 			})
-			t := newTable("TRIGGER", "SOURCE", "FUNCTION", "PAUSED", "UPDATED", "LAST RUN", "NEXT RUN")
+			t := newTable("TRIGGER", "SOURCE", "FUNCTION", "PAUSED", "LAST RUN", "NEXT RUN")
 			for _, f := range triggers {
 				last := ""
 				next := ""
@@ -155,7 +155,7 @@ func (g triggerCommands) listCommand() *cobra.Command {
 					last = cell(f.Last)
 					next = cell(f.Next)
 				}
-				t.row(f.App+"/"+f.Name, fromText(&f.TriggerSpec), f.Function, f.Paused, f.Updated, last, next)
+				t.row(f.App+"/"+f.Name, fromText(&f.TriggerSpec), f.Function, f.Paused, last, next)
 			}
 			return g.printTable(t, triggers)
 		}),

@@ -24,6 +24,22 @@ async function load(rounds, body = {}) {
 	}));
 }
 
+// brokenWords runs in the page, and returns the plain words that a line break has split.
+function brokenWords() {
+	const broken = [];
+	const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+	while (texts.nextNode()) {
+		for (const word of texts.currentNode.data.matchAll(/(?<!\S)[a-z]{2,15}(?!\S)/gi)) {
+			const range = new Range();
+			range.setStart(texts.currentNode, word.index);
+			range.setEnd(texts.currentNode, word.index + word[0].length);
+			const visible = !texts.currentNode.parentElement.closest('.unseen');
+			if (visible && new Set([...range.getClientRects()].map((box) => box.top)).size > 1) broken.push(word[0]);
+		}
+	}
+	return broken;
+}
+
 // inspect runs axe-core on the current page. CI checks two of the four looks, to save time.
 async function inspect(page, name) {
 	const looks = [['light', 1440], ['dark', 390]].concat(screenshots ? [['dark', 1440], ['light', 390]] : []);
@@ -35,6 +51,7 @@ async function inspect(page, name) {
 		await page.setViewportSize({ width, height: 900 });
 		const { violations } = await page.evaluate(() => axe.run());
 		assert.deepEqual(violations.map((v) => `${v.id}: ${v.nodes[0].html}`), [], `${name}, ${colorScheme}, ${width}`);
+		if (width > 1000) assert.deepEqual(await page.evaluate(brokenWords), [], `${name}, ${width}`);
 		if (screenshots) await page.screenshot({ path: `${screenshots}/${name}-${colorScheme}-${width}.png`, fullPage: true });
 	}
 	assert.equal(await page.evaluate(() => window.injected ?? document.querySelector('img')), null);
