@@ -216,6 +216,7 @@ func (j *mapJournal) close() {
 		_ = j.out.Flush()
 		_ = os.Remove(j.partialDir())
 	}
+	_ = syscall.Flock(int(j.file.Fd()), syscall.LOCK_UN) // or a child that has yet to exec would keep the lock
 	_ = j.file.Close()
 }
 
