@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/scale"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -39,8 +40,30 @@ func TestQueueIsBoundedByTime(t *testing.T) {
 			t.Errorf("a hopeless call got %v at %v, want an immediate refusal", err, time.Since(began))
 		}
 		wg.Wait()
-		if n, took := answered.Load(), time.Since(began); n < int64(scale.QueueWait(spec.Timeout)/service) || took > scale.QueueWait(spec.Timeout)+2*maintainEvery {
+		limit := scale.Limits{Timeout: spec.Timeout}.QueueWait()
+		if n, took := answered.Load(), time.Since(began); n < int64(limit/service) || took > limit+2*maintainEvery {
 			t.Errorf("%d calls were answered, and the last result took %v", n, took)
+		}
+	})
+}
+
+func TestWorkersVisitorDoesNotWaitForHalfItsTimeout(t *testing.T) {
+	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+		time.Sleep(time.Minute)
+		return echo(ctx, f, call)
+	}), func(t *testing.T, r *rig) {
+		spec := testSpec(func(s *Spec) {
+			s.Runtime = runtimeinfo.Workerd
+			s.Max = 1
+			s.Concurrency = 1
+			s.Timeout = 15 * time.Minute
+		})
+		var first sync.WaitGroup
+		defer first.Wait()
+		first.Go(func() { _ = r.call(t.Context(), spec, "slow") })
+		time.Sleep(time.Second)
+		if err := r.call(t.Context(), spec, "visitor"); !errors.Is(err, ErrQueueFull) {
+			t.Errorf("got %v", err)
 		}
 	})
 }

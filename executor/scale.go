@@ -28,6 +28,7 @@ func (p *pool) limitsLocked(now time.Time) scale.Limits {
 	l := scale.Limits{
 		CPUs: p.e.cfg.CPUs, Share: p.e.shareOf(p.key.App), Concurrency: p.concurrency(), Max: spec.Max, Queue: spec.Queue, Timeout: spec.Timeout,
 		Estimate: spec.Estimate, Evicts: p.e.prewarming.unused.Load() < p.profile.expected.Load(), Leases: spec.traits().CachesDatabases,
+		QuickRequests: spec.traits().Wrangler,
 	}
 	if !p.unwanted {
 		l.Min = p.minInstancesLocked(now)

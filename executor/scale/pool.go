@@ -15,8 +15,13 @@ const (
 	minQueueWait = 15 * time.Second
 )
 
-// QueueWait returns how long a call of a version with the given timeout may wait behind other calls.
-func QueueWait(timeout time.Duration) time.Duration { return max(minQueueWait, timeout/2) }
+// QueueWait returns how long a call may wait behind other calls.
+func (l Limits) QueueWait() time.Duration {
+	if l.QuickRequests {
+		return minQueueWait
+	}
+	return max(minQueueWait, l.Timeout/2)
+}
 
 // Limits are the settings of a version on one node.
 type Limits struct {
@@ -34,6 +39,8 @@ type Limits struct {
 	Payload int64
 	// Timeout limits a call.
 	Timeout time.Duration
+	// QuickRequests means that Timeout is for events, and says nothing about how long clients will wait.
+	QuickRequests bool
 	// Estimate is what calls have cost elsewhere or before.
 	Estimate capacity.Estimate
 	// Evicts means that another instance would take the memory of one that is in use.
@@ -190,7 +197,7 @@ func (p *Pool) Tick(now time.Time) {
 	p.resize = true
 	p.returnEvents(now)
 	s := p.sample(now)
-	limit := QueueWait(p.limits.Timeout)
+	limit := p.limits.QueueWait()
 	p.overload.observe(now, s)
 	p.queue.passOver(now, p.overload.newestFirst)
 	for p.queue.clients.Len() > p.overload.room() {
@@ -328,7 +335,7 @@ func (p *Pool) admitToQueue(now time.Time, c *Call) error {
 	running := max(p.instances.running, min(p.instances.ready*p.limits.Concurrency, int(p.cpu.Share)+1))
 	slots := max(running+p.instances.starting*p.limits.Concurrency, 1)
 	wait := p.meanRun * time.Duration(clients) / time.Duration(slots)
-	limit := QueueWait(p.limits.Timeout)
+	limit := p.limits.QueueWait()
 	if wait > limit && p.longestWait(now) >= period && !p.sample(now).catchingUp() {
 		return &QueueFullError{fmt.Sprintf("%d waiting calls need about %v, and the limit is %v", clients, wait.Round(time.Millisecond), limit)}
 	}
