@@ -1248,9 +1248,8 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Stores several small asynchronous calls of a function at once (experimental)
+      summary: Stores several small asynchronous calls of a function at once
       tags: [handler]
-      x-experimental: true
   /v1/apps/{app}/functions/{name}/versions:
     get:
       operationId: versions
@@ -1500,9 +1499,8 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Returns the status of several asynchronous calls, with their responses if those are small (experimental)
+      summary: Returns the status of several asynchronous calls, with their responses if those are small
       tags: [handler]
-      x-experimental: true
   /v1/apps/{app}/invocations/release:
     post:
       operationId: releaseInvocations
@@ -1518,9 +1516,8 @@ paths:
         "413": {$ref: '#/components/responses/TooLarge'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Deletes the results and dead letters of finished asynchronous calls (experimental)
+      summary: Deletes the results and dead letters of finished asynchronous calls
       tags: [handler]
-      x-experimental: true
   /v1/apps/{app}/limits:
     put:
       operationId: putLimits
@@ -2044,9 +2041,8 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Lists a table's items in key order (experimental)
+      summary: Lists a table's items in key order
       tags: [items]
-      x-experimental: true
   /v1/apps/{app}/tables/{table}/items/{key}:
     delete:
       description: If-Match requires a revision.
@@ -2473,9 +2469,8 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
-      summary: Creates a link that signs one browser in to this node's console, with the caller's token (experimental)
+      summary: Creates a link that signs one browser in to this node's console, with the caller's token
       tags: [health]
-      x-experimental: true
   /v1/diagnosis:
     get:
       description: It can take several seconds.
@@ -3114,9 +3109,8 @@ paths:
         "400": {$ref: '#/components/responses/BadRequest'}
         "401": {$ref: '#/components/responses/Unauthenticated'}
         "403": {$ref: '#/components/responses/Denied'}
-      summary: Watch the traffic of the cluster (experimental)
+      summary: Watch the traffic of the cluster
       tags: [telemetry]
-      x-experimental: true
   /v1/triggers:
     get:
       operationId: allTriggers
