@@ -38,7 +38,7 @@ func TestInventoryOfAGoProgramAgreesWithItsBuildInfo(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Covey's nested modules come from local folders, which have no version.
-	info.Deps = slices.DeleteFunc(info.Deps, func(m *debug.Module) bool { return m.Replace != nil })
+	info.Deps = slices.DeleteFunc(info.Deps, func(m *debug.Module) bool { return m.Version == "(devel)" })
 	for _, m := range info.Deps {
 		if !slices.Contains(inv.Packages, sbom.Package{Ecosystem: sbom.Go, Name: m.Path, Version: m.Version}) {
 			t.Errorf("%s is missing", m.Path)

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -53,7 +54,7 @@ func TestSpareServesAfterACrashAndIsReplaced(t *testing.T) {
 	found := c.awaitPlacements(c.nodes[0], "slow", 1, "a second node has a spare", onTwoNodes)
 	at := slices.IndexFunc(found, isSpare)
 	spare := c.named(found[at].Name)
-	if text := c.covey("describe", "slow", "--data-dir", spare.dir); !strings.Contains(text, " on "+spare.name+": a spare stands by") {
+	if text := c.covey("describe", "slow", "--data-dir", spare.dir); !regexp.MustCompile(" on " + spare.name + ": .*a spare in case a node fails").MatchString(text) {
 		t.Errorf("the description is:\n%s", text)
 	}
 
