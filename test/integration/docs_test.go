@@ -121,7 +121,7 @@ func runScript(t *testing.T, bin, script string) {
 
 // enterCheckout makes a script work in a copy of the checkout.
 const enterCheckout = `mkdir "$SCRATCH/covey"
-cp -r ` + root + `/{go.mod,go.sum,LICENSE,internal,plugins} "$SCRATCH/covey"
+(cd ` + root + `; cp -r --parents go.mod go.sum go.work go.work.sum LICENSE internal node/client plugins "$SCRATCH/covey")
 cd "$SCRATCH/covey"`
 
 // steps translates a page into bash.
