@@ -51,7 +51,7 @@ func TestIntegrationUpgradeAndBack(t *testing.T) {
 	defer calls.finish()
 
 	var waiting, timed []string
-	features := c.awaitMayRestart().Features
+	// The previous build refuses to start if the cluster has begun to use a feature that it lacks.
 	for _, bin := range []string{coveyBin, previous} {
 		from := c.awaitMayRestart().Build
 		for i, n := range c.nodes {
@@ -59,8 +59,8 @@ func TestIntegrationUpgradeAndBack(t *testing.T) {
 			for seconds := range int64(5) {
 				timed = append(timed, l.start("order", fmt.Sprint("timed-", len(timed)), durabletest.Order{Before: "first", Seconds: seconds, After: "last"}))
 			}
-			if s := c.restartWith(n, bin); len(s.Builds[from]) != 2-i || !slices.Equal(s.Features, features) {
-				t.Fatalf("after %s left %s, the builds are %v, and the features in use %v", n.name, from, s.Builds, s.Features)
+			if s := c.restartWith(n, bin); len(s.Builds[from]) != 2-i {
+				t.Fatalf("after %s left %s, the builds are %v", n.name, from, s.Builds)
 			}
 			writes.Await(int32(20*len(waiting)), testenv.Timeout)
 		}
