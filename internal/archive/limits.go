@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -97,6 +98,9 @@ func clean(name string) (string, error) {
 // maxHops limits the links followed while resolving a path, as in Linux.
 const maxHops = 40
 
+// maxFollowed limits the bytes in the targets of those links, and so the time that one check takes.
+const maxFollowed = 4 * maxLink
+
 // CheckLinks verifies that no symbolic link leads out of root. Links that are harmless in each
 // of two archives may lead out of a directory that has both. It holds all links in memory, so it refuses more than most.
 func CheckLinks(root fs.FS, most int) error {
@@ -132,7 +136,8 @@ func checkLink(links map[string]string, name string) error {
 		return refuse(name, "is a link with an invalid target")
 	}
 	rest := strings.Split(name, "/")
-	var at []string // resolved path so far
+	var at []byte // resolved path so far, with a slash before each element
+	followed := 0
 	for hops := 0; len(rest) > 0; {
 		part := rest[0]
 		rest = rest[1:]
@@ -143,17 +148,22 @@ func checkLink(links map[string]string, name string) error {
 			if len(at) == 0 {
 				return refuse(name, "is a link that points outside the directory")
 			}
-			at = at[:len(at)-1]
+			at = at[:bytes.LastIndexByte(at, '/')]
 			continue
 		}
-		target, isLink := links[path.Join(path.Join(at...), part)]
+		next := append(append(at, '/'), part...)
+		target, isLink := links[string(next[1:])]
 		if !isLink {
-			at = append(at, part)
+			at = next
 			continue
 		}
 		hops++
 		if hops > maxHops {
 			return refuse(name, "is a circular link")
+		}
+		followed += len(target)
+		if followed > maxFollowed {
+			return refuse(name, "leads through links whose targets have more than %d bytes together", maxFollowed)
 		}
 		if strings.HasPrefix(target, "/") {
 			return refuse(name, "is a link to the absolute path %q", target)
