@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
 	"runtime"
 	"syscall"
 	"time"
@@ -38,8 +39,8 @@ type slot struct {
 	began    time.Time     // zero unless the call is on the instance's roster
 	initTime time.Duration // of the instance, if this is its first call
 	meanCPU  time.Duration // of the version's recent calls
-	// inputFile is the node's path of the call's payload, or "".
-	inputFile string
+	// inputFile holds the call's payload, or is nil.
+	inputFile *os.File
 	// functionLimiter, if not nil, is released along with the slot.
 	functionLimiter *functionLimiter
 }

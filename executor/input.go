@@ -83,17 +83,21 @@ func (s *slot) writeInput(ctx context.Context, req *plugins.Call) (path string, 
 	if err != nil {
 		return "", err
 	}
-	s.inputFile = file.Name()
-	err = in.p.e.cfg.Input(ctx, req.Input, file)
-	return path, errors.Join(err, file.Close())
+	s.inputFile = file
+	return path, in.p.e.cfg.Input(ctx, req.Input, file)
 }
 
 // removeInput deletes the file that fetchInput has written, if any.
 func (s *slot) removeInput() {
-	if s.inputFile != "" {
-		_ = os.Remove(s.inputFile) // it is gone if the instance is
-		s.inputFile = ""
+	if s.inputFile == nil {
+		return
 	}
+	_ = os.Remove(s.inputFile.Name()) // it is gone if the instance is
+	// A function that still has the file open would otherwise keep its space, which counts towards no limit.
+	if err := errors.Join(s.inputFile.Truncate(0), s.inputFile.Close()); err != nil {
+		s.in.p.e.log.Debug().Str("instance", s.in.id).Err(err).Msg("cannot empty payload file")
+	}
+	s.inputFile = nil
 }
 
 // InputFunc writes a payload to a file on the node's disk, and verifies it on the way.

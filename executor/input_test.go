@@ -64,11 +64,14 @@ func TestInputFileEndsWithItsCall(t *testing.T) {
 	t.Parallel()
 	binary(t, "conformance")
 	var file string
+	var kept *os.File // as by a function that never closes its payload
 	var fetch func(ctx context.Context) error
 	e := newReal(t, newSandbox(t), func(cfg *Config) {
 		cfg.Input = func(ctx context.Context, in *plugins.Input, w io.Writer) error {
 			file = w.(*os.File).Name()
-			return errors.Join(fetchStored(ctx, in, w), fetch(ctx))
+			var err error
+			kept, err = os.Open(file)
+			return errors.Join(err, fetchStored(ctx, in, w), fetch(ctx))
 		}
 	})
 	spec := realSpec("conformance", func(s *Spec) { s.Timeout, s.IdleTTL = time.Minute, time.Hour })
@@ -96,6 +99,10 @@ func TestInputFileEndsWithItsCall(t *testing.T) {
 		if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("%s: the file remains: %v", tc.name, err)
 		}
+		if left, err := io.ReadAll(kept); err != nil || len(left) > 0 {
+			t.Errorf("%s: an open descriptor keeps %d bytes on the disk: %v", tc.name, len(left), err)
+		}
+		_ = kept.Close()
 	}
 }
 
