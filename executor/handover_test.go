@@ -160,3 +160,26 @@ func TestBlockedServerIsReplacedBeforeItsTimeout(t *testing.T) {
 		})
 	}
 }
+
+func TestBlockedWorkersDoNotPileUp(t *testing.T) {
+	onFakes(t, func(_ *Config, l *fakeLauncher) {
+		l.handler = slow(10 * time.Minute)
+		l.health = defaultHealth()
+		l.hung = func(context.Context, time.Time) bool { return true }
+	}, func(t *testing.T, r *rig) {
+		spec := testSpec(ownsData, func(s *Spec) { s.OwnsData = false })
+		var outcomes []<-chan error
+		for range 5 {
+			outcomes = append(outcomes, r.longCall(t, spec))
+			time.Sleep(time.Minute)
+		}
+		if n := r.l.living(); n != 2 {
+			t.Errorf("%d instances, want one beside the first blocked one", n)
+		}
+		for i, outcome := range outcomes {
+			if err := <-outcome; (err == nil) != (i == 0) {
+				t.Errorf("call %d got %v, and only the first should finish", i, err)
+			}
+		}
+	})
+}

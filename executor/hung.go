@@ -12,11 +12,14 @@ import (
 // allows a Worker in CPU time.
 const probeAfter = 30 * time.Second
 
+// reasonBlocked is why a server stops that has failed that probe.
+const reasonBlocked = "it was blocked"
+
 // stall is the time during which a web server has had calls, and finished none.
 type stall struct{ since time.Time }
 
 // replaceIfBlocked replaces a web server that has stalled and fails a probe. The server may only be computing,
-// so its calls keep their timeout.
+// so its calls keep their timeout. A Worker gets that for only one instance at a time.
 func (in *instance) replaceIfBlocked(ctx context.Context, s *stall) {
 	if in.hung == nil || in.spec.Sessions { // a slow page must not cost the sessions
 		return
@@ -45,8 +48,24 @@ func (in *instance) replaceIfBlocked(ctx context.Context, s *stall) {
 	defer p.mu.Unlock()
 	if in.State() == scale.StateReady && p.closed == nil {
 		in.log.Platform(fmt.Sprintf("starting a replacement, because the server has finished no request for %v, and answers no probe", probeAfter))
-		p.replaceLocked(in, "it was blocked", time.Now())
+		p.replaceLocked(in, reasonBlocked, time.Now())
+		// Workers have a long timeout, so a visitor who finds an endless loop could leave a spinning instance
+		// each minute. One with state needs no kill here, because its handover has a time limit.
+		statelessWorker := in.spec.traits().Wrangler && !in.spec.OwnsData
+		if statelessWorker && p.keepsBlockedLocked() {
+			in.stopLocked(stop{when: killNow, reason: "it was blocked, and so is an earlier instance; look for an endless loop"})
+		}
 	}
+}
+
+// keepsBlockedLocked reports whether a blocked instance has been replaced, and is still running.
+func (p *pool) keepsBlockedLocked() bool {
+	for in := range p.instances {
+		if in.stopping.reason == reasonBlocked {
+			return true
+		}
+	}
+	return false
 }
 
 // replaceIfHung probes a web server after a request has timed out. A visitor who finds a slow page
