@@ -15,6 +15,9 @@ import (
 // pieceSize is the size of a digest and a length.
 const pieceSize = sha256.Size + 8
 
+// maxInput keeps sums of sizes from overflowing, which would pass the check for disk space.
+const maxInput = 1 << 47
+
 // errOldPeer refuses a call that the peer would run with the list as its payload.
 var errOldPeer = fmt.Errorf("the node's release is too old for a payload of this size; upgrade it: %w", ErrNotStarted)
 
@@ -39,11 +42,13 @@ func setBody(call *plugins.Call, body []byte) error {
 	if len(body)%pieceSize != 0 {
 		return fmt.Errorf("%w: list of pieces has %d bytes", frame.ErrProtocol, len(body))
 	}
+	var total int64
 	for ; len(body) > 0; body = body[pieceSize:] {
 		piece := plugins.Piece{Digest: [sha256.Size]byte(body), Bytes: int64(binary.LittleEndian.Uint64(body[sha256.Size:]))}
-		if piece.Bytes < 0 {
+		if piece.Bytes < 0 || piece.Bytes > maxInput-total {
 			return fmt.Errorf("%w: piece of %d bytes", frame.ErrProtocol, piece.Bytes)
 		}
+		total += piece.Bytes
 		call.Input.Pieces = append(call.Input.Pieces, piece)
 	}
 	return nil

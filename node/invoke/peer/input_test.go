@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"errors"
+	"math"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -69,5 +70,14 @@ func TestOlderPeerGetsNoCallWithAnInput(t *testing.T) {
 	link := n.start(t, "a", echo, func(cfg *Config) { cfg.Conns = 1 })
 	if _, err := link.Call(t.Context(), "old", callWithInput()); !errors.Is(err, errOldPeer) || !errors.Is(err, ErrNotStarted) {
 		t.Errorf("got %v, want a refusal", err)
+	}
+}
+
+func TestPiecesWhoseSumOverflowsAreRefused(t *testing.T) {
+	t.Parallel()
+	sent := &plugins.Call{Input: &plugins.Input{Pieces: []plugins.Piece{{Bytes: 64 << 20}, {Bytes: math.MaxInt64}}}}
+	got := &plugins.Call{Input: new(plugins.Input)}
+	if err := setBody(got, bodyOf(sent)); !errors.Is(err, frame.ErrProtocol) {
+		t.Errorf("got a payload of %d bytes, and %v", got.Input.Bytes(), err)
 	}
 }
