@@ -162,7 +162,7 @@ func (c *Calls) checkFunction(ctx context.Context, call *dispatch.Submission) er
 			return nil
 		}
 	}
-	return fmt.Errorf("%w %s/%s: %w", plugins.ErrNotFound, call.App, call.Function, err)
+	return dispatch.Unresolved(state.FunctionKey{App: state.AppName(call.App), Name: state.FunctionName(call.Function)}, err)
 }
 
 // OpenResponse opens the function's response body. The caller must close it.

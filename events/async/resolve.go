@@ -7,7 +7,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
-	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/events/dispatch"
 )
 
 // Resolve returns the version for a series of calls, which is the one that gets most of the qualifier's calls now.
@@ -23,7 +23,7 @@ func (c *Calls) Resolve(ctx context.Context, f state.FunctionKey, qualifier stri
 	const median = 0.5
 	v, err := view.Resolve(f.App, f.Name, qualifier, median)
 	if err != nil {
-		return nil, fmt.Errorf("%w %s: %w", plugins.ErrNotFound, f, err)
+		return nil, dispatch.Unresolved(f, err)
 	}
 	return v, nil
 }

@@ -1,8 +1,10 @@
 package invoke
 
 import (
+	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"testing"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -104,5 +106,9 @@ func TestRefusedCallOfAWorkerWithStateFollowsADeploy(t *testing.T) {
 	}
 	if resp, err := w.invoke(&plugins.Call{}); err != nil || resp.Version != 3 {
 		t.Errorf("got %+v, %v", resp, err)
+	}
+	_, err := w.invoke(&plugins.Call{Qualifier: "2"})
+	if !errors.Is(err, plugins.ErrNotFound) || !strings.HasPrefix(err.Error(), "cannot call default/f: that version is not live") {
+		t.Errorf("a call of the old version got %v", err)
 	}
 }

@@ -409,7 +409,7 @@ func (r *run) resolve(ctx context.Context) (*state.View, *state.Version, error) 
 		// The event was leased before a release, and its trigger has another function now.
 		return nil, nil, fmt.Errorf("%w: a release has removed %s", plugins.ErrNotStarted, f.Key())
 	}
-	return nil, nil, fmt.Errorf("%w %s/%s: %w", plugins.ErrNotFound, r.call.App, r.call.Function, err)
+	return nil, nil, dispatch.Unresolved(state.FunctionKey{App: app, Name: name}, err)
 }
 
 // finalDeadline returns the caller's deadline, or else one that allows for maxWait plus
