@@ -39,8 +39,9 @@ type slot struct {
 	began    time.Time     // zero unless the call is on the instance's roster
 	initTime time.Duration // of the instance, if this is its first call
 	meanCPU  time.Duration // of the version's recent calls
-	// inputFile holds the call's payload, or is nil.
-	inputFile *os.File
+	// inputFile holds the call's payload, and releaseInput comes from its InputFunc. Either may be nil.
+	inputFile    *os.File
+	releaseInput func()
 	// functionLimiter, if not nil, is released along with the slot.
 	functionLimiter *functionLimiter
 }

@@ -84,7 +84,8 @@ func (s *slot) writeInput(ctx context.Context, req *plugins.Call) (path string, 
 		return "", err
 	}
 	s.inputFile = file
-	return path, in.p.e.cfg.Input(ctx, req.Input, file)
+	s.releaseInput, err = in.p.e.cfg.Input(ctx, req.Input, file)
+	return path, err
 }
 
 // removeInput deletes the file that fetchInput has written, if any.
@@ -98,7 +99,12 @@ func (s *slot) removeInput() {
 		s.in.p.e.log.Debug().Str("instance", s.in.id).Err(err).Msg("cannot empty payload file")
 	}
 	s.inputFile = nil
+	if s.releaseInput != nil {
+		s.releaseInput()
+		s.releaseInput = nil
+	}
 }
 
-// InputFunc writes a payload to a file on the node's disk, and verifies it on the way.
-type InputFunc func(ctx context.Context, in *plugins.Input, file io.Writer) error
+// InputFunc writes a payload to a file on the node's disk, and verifies it on the way. The executor
+// calls release, unless that is nil, once the file is gone.
+type InputFunc func(ctx context.Context, in *plugins.Input, file io.Writer) (release func(), _ error)

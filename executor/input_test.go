@@ -37,14 +37,14 @@ func storedInput(data []byte, times ...int) *plugins.Input {
 	return in
 }
 
-func fetchStored(_ context.Context, in *plugins.Input, file io.Writer) error {
+func fetchStored(_ context.Context, in *plugins.Input, file io.Writer) (release func(), _ error) {
 	for _, piece := range in.Pieces {
 		data, _ := storedPieces.Load(piece.Digest)
 		if _, err := file.Write(data.([]byte)); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 func eventWith(in *plugins.Input) *plugins.Call {
@@ -64,14 +64,17 @@ func TestInputFileEndsWithItsCall(t *testing.T) {
 	t.Parallel()
 	binary(t, "conformance")
 	var file string
+	held := 0
 	var kept *os.File // as by a function that never closes its payload
 	var fetch func(ctx context.Context) error
 	e := newReal(t, newSandbox(t), func(cfg *Config) {
-		cfg.Input = func(ctx context.Context, in *plugins.Input, w io.Writer) error {
+		cfg.Input = func(ctx context.Context, in *plugins.Input, w io.Writer) (func(), error) {
 			file = w.(*os.File).Name()
 			var err error
 			kept, err = os.Open(file)
-			return errors.Join(err, fetchStored(ctx, in, w), fetch(ctx))
+			_, fetchErr := fetchStored(ctx, in, w)
+			held++
+			return func() { held-- }, errors.Join(err, fetchErr, fetch(ctx))
 		}
 	})
 	spec := realSpec("conformance", func(s *Spec) { s.Timeout, s.IdleTTL = time.Minute, time.Hour })
@@ -103,6 +106,9 @@ func TestInputFileEndsWithItsCall(t *testing.T) {
 			t.Errorf("%s: an open descriptor keeps %d bytes on the disk: %v", tc.name, len(left), err)
 		}
 		_ = kept.Close()
+		if held != 0 {
+			t.Errorf("%s: %d payloads are not released", tc.name, held)
+		}
 	}
 }
 

@@ -32,6 +32,8 @@ type Inputs struct {
 	blobs Blobs
 	// unwritten is how many bytes the fetches in progress have yet to write.
 	unwritten atomic.Int64
+	// held is the size of all payloads that have not been released.
+	held atomic.Int64
 }
 
 // NewInputs returns an Inputs that reads from blobs.
@@ -39,9 +41,24 @@ func NewInputs(blobs Blobs) *Inputs { return &Inputs{blobs: blobs} }
 
 // Fetch implements executor.Config.Input. It fails with [blob.ErrNoSpace] instead of taking the disk's
 // reserve, and with [blob.ErrLost] if no node has a piece.
-func (f *Inputs) Fetch(ctx context.Context, in *plugins.Input, file io.Writer) error {
+//
+// A payload must leave as much room as the others take. Many calls can name one object, and
+// no quota counts their copies, so they could otherwise keep all apps from storing anything.
+func (f *Inputs) Fetch(ctx context.Context, in *plugins.Input, file io.Writer) (release func(), _ error) {
+	size := in.Bytes()
+	others := f.held.Add(size) - size
+	release = func() { f.held.Add(-size) }
+	if err := f.copyPayload(ctx, in, file, others); err != nil {
+		release()
+		return nil, err
+	}
+	return release, nil
+}
+
+// copyPayload writes a payload if that leaves keepFree of the spare bytes.
+func (f *Inputs) copyPayload(ctx context.Context, in *plugins.Input, file io.Writer, keepFree int64) error {
 	left := in.Bytes()
-	wanted := f.unwritten.Add(left)
+	wanted := f.unwritten.Add(left) + keepFree
 	defer func() { f.unwritten.Add(-left) }()
 	if spare := f.blobs.Spare(); wanted > spare {
 		return fmt.Errorf("%w: the payload has %d MiB, and this node's disk has room for %d MiB", blob.ErrNoSpace, left>>20, max(spare-wanted+left, 0)>>20)

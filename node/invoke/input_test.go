@@ -56,13 +56,31 @@ func TestFetchJoinsPiecesOrSaysWhyNot(t *testing.T) {
 			}
 			inputs := NewInputs(blobs)
 			var file strings.Builder
-			err := inputs.Fetch(ctx, &plugins.Input{Pieces: tc.pieces}, &file)
+			release, err := inputs.Fetch(ctx, &plugins.Input{Pieces: tc.pieces}, &file)
+			if err == nil {
+				release()
+			}
 			if !errors.Is(err, tc.want) || err == nil && file.String() != "one-twoone" {
 				t.Errorf("got %q and %v, want %v", file.String(), err, tc.want)
 			}
-			if n := inputs.unwritten.Load(); n != 0 || blobs.pins[one.Digest] != 0 {
+			if n := inputs.unwritten.Load() + inputs.held.Load(); n != 0 || blobs.pins[one.Digest] != 0 {
 				t.Errorf("%d bytes stay reserved, and the pins are %v", n, blobs.pins)
 			}
 		})
+	}
+}
+
+func TestPayloadsInUseLeaveAboutHalfOfTheSpareDisk(t *testing.T) {
+	t.Parallel()
+	piece := plugins.Piece{Digest: [32]byte{1}, Bytes: 4}
+	blobs := &textBlobs{texts: map[blob.Digest]string{piece.Digest: "four"}, pins: map[blob.Digest]int{}, spare: 40}
+	inputs := NewInputs(blobs)
+	for range 10 {
+		if _, err := inputs.Fetch(t.Context(), &plugins.Input{Pieces: []plugins.Piece{piece}}, io.Discard); err == nil {
+			blobs.spare -= piece.Bytes
+		}
+	}
+	if blobs.spare != 20 {
+		t.Errorf("%d of 40 bytes are left", blobs.spare)
 	}
 }
