@@ -168,3 +168,15 @@ func TestMediaTypeSelectsTheFieldOfAResponse(t *testing.T) {
 		}
 	}
 }
+
+func TestJournalThatIsALinkIsRefused(t *testing.T) {
+	t.Parallel()
+	folder := &mapFolder{dir: t.TempDir()}
+	if err := os.Symlink(filepath.Join(t.TempDir(), "profile"), folder.locate(journalFile)); err != nil {
+		t.Fatal(err)
+	}
+	if j, _, err := folder.open(); err == nil {
+		j.close()
+		t.Error("the run would overwrite the link's target")
+	}
+}

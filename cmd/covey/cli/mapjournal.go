@@ -77,9 +77,9 @@ type journalEntry struct {
 	offset int64
 }
 
-// openJournal creates or reads a journal, and locks it.
+// openJournal creates or reads a journal, and locks it. It refuses a link, because begin would truncate its target.
 func openJournal(path string, mode os.FileMode) (*mapJournal, error) {
-	file, err := os.OpenFile(path, os.O_RDWR|os.O_APPEND|os.O_CREATE, mode)
+	file, err := os.OpenFile(path, os.O_RDWR|os.O_APPEND|os.O_CREATE|syscall.O_NOFOLLOW, mode)
 	if err != nil {
 		return nil, err
 	}
