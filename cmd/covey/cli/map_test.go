@@ -140,12 +140,31 @@ func TestProgressLineShowsRateFailuresAndTimeLeft(t *testing.T) {
 
 func TestKeyThatIsNoFileBelowTheFolderFailsAlone(t *testing.T) {
 	t.Parallel()
-	for _, key := range []string{"", ".", "../a", "/a", "a//b", "a/", journalFile} {
+	for _, key := range []string{"", ".", "../a", "/a", "a//b", "a/", journalFile, ".COVEY-MAP", "a/.Git/config", "a\x00", "a/" + strings.Repeat("b", 256)} {
 		var in client.MapInput
 		new(mapFolder).prepare(key, &in)
 		if in.Err == nil {
 			t.Errorf("%q may name a result", key)
 		}
+	}
+}
+
+func TestKeyThatAnotherResultBlocksFailsAlone(t *testing.T) {
+	t.Parallel()
+	folder := &mapFolder{dir: t.TempDir()}
+	if err := errors.Join(os.WriteFile(folder.locate("file"), nil, 0o600), os.Mkdir(folder.locate("folder"), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	var failed []string
+	for key := range strings.FieldsSeq("a a.txt a/b a/c/d ab/c file/a folder folder/a") {
+		var in client.MapInput
+		folder.prepare(key, &in)
+		if in.Err != nil {
+			failed = append(failed, key)
+		}
+	}
+	if got, want := strings.Join(failed, " "), "a/b a/c/d file/a folder"; got != want {
+		t.Errorf("%q have failed, want %q", got, want)
 	}
 }
 

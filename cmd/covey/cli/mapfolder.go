@@ -21,11 +21,16 @@ const (
 	journalFile = ".covey-map"
 	// syncsAtOnce lets the file system commit many results together.
 	syncsAtOnce = 64
+	// maxFileName is the longest name in a folder on the usual file systems, in bytes.
+	maxFileName = 255
 )
 
 // mapFolder is an --out-dir on this computer. It holds its own journal.
 type mapFolder struct {
 	dir string
+	// stems has the name that prepare has last accepted, and the earlier ones that it begins with.
+	// Keys come in order, so no other can be the folder of a later one.
+	stems []string
 
 	mu       sync.Mutex
 	unsynced []string // paths of results
@@ -56,13 +61,35 @@ func (f *mapFolder) locate(name string) string { return filepath.Join(f.dir, nam
 // isResultName reports whether a name, which may be an object's key, is that of one file below the folder.
 func isResultName(name string) bool {
 	below := filepath.IsLocal(name) && filepath.Clean(name) == name && name != "."
-	return below && !strings.HasPrefix(name, journalFile)
+	// Git runs the commands that a .git/config names, and some file systems ignore case.
+	unfit := slices.ContainsFunc(strings.Split(name, "/"), func(part string) bool {
+		return len(part) > maxFileName || strings.EqualFold(part, ".git")
+	})
+	return below && !unfit && !strings.HasPrefix(strings.ToLower(name), journalFile)
 }
 
 func (f *mapFolder) prepare(name string, in *client.MapInput) {
-	if in.Err == nil && !isResultName(name) {
-		in.Err = fmt.Errorf("its result cannot be the file %q; use a bucket as --out-dir", name)
+	if in.Err != nil {
+		return
 	}
+	if !isResultName(name) || !f.canCreate(name) {
+		in.Err = fmt.Errorf("its result cannot be the file %q; use a bucket as --out-dir", name)
+		return
+	}
+	f.stems = slices.DeleteFunc(f.stems, func(stem string) bool { return !strings.HasPrefix(name, stem) })
+	f.stems = append(f.stems, name)
+}
+
+// canCreate reports whether the file system takes a name, and no other result is in its way. A bucket can have both a and a/b.
+func (f *mapFolder) canCreate(name string) bool {
+	if slices.ContainsFunc(f.stems, func(stem string) bool { return strings.HasPrefix(name, stem+"/") }) {
+		return false
+	}
+	info, err := os.Lstat(f.locate(name))
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	return !info.IsDir()
 }
 
 func (f *mapFolder) holds(name, sum string) bool {
