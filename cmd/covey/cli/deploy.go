@@ -35,6 +35,8 @@ type deployFlags struct {
 	interactive bool
 	// allow is the owner's answer to the proposed routes, from the flag or the terminal, or nil.
 	allow *bool
+	// asked means that the answer comes from the terminal.
+	asked bool
 	// unlisted means that some proposed routes stay private.
 	unlisted bool
 	// folder is where accepted settings are saved. It is empty for a single file and for a whole app.

@@ -30,6 +30,7 @@ func (d *deployFlags) publish(ctx context.Context, sess *session, r *release.Rel
 	case d.allow != nil:
 	case hasNews && d.interactive && !d.dryRun:
 		sess.say("Covey sees only this project's files. A login, a firewall or a proxy that is set up elsewhere does not carry over.")
+		d.asked = true
 		d.allow = new(sess.prompt(ctx, "Let anyone call them, without credentials? If not, they will need a token."))
 	case undecided:
 		return nil, usagef("nothing was changed, because %q is public now, and would become private; to publish the routes above, "+
@@ -50,6 +51,9 @@ func (d *deployFlags) publish(ctx context.Context, sess *session, r *release.Rel
 func (d *deployFlags) savePublic(sess *session, lines []string) error {
 	if lines == nil {
 		return nil
+	}
+	if d.asked { // the answer was about these lines, and the deploy's next attempt may propose others
+		d.allow = nil
 	}
 	dir := cmp.Or(d.File.Dir, d.folder)
 	if dir == "" {
