@@ -199,3 +199,14 @@ func TestJournalThatIsALinkIsRefused(t *testing.T) {
 		t.Error("the run would overwrite the link's target")
 	}
 }
+
+func TestProgressCannotControlTheTerminal(t *testing.T) {
+	t.Parallel()
+	var screen strings.Builder
+	var m meter
+	m.to.Terminal = &screen
+	m.update("%s", progressLine(client.MapProgress{WaitsFor: "\x1b]52;c;eA==\a"}, 0, time.Second))
+	if got := screen.String(); strings.Contains(got, "\x1b]") || !strings.Contains(got, "waiting for") {
+		t.Errorf("got %q", got)
+	}
+}

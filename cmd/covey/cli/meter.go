@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cmd/covey/release"
+	"github.com/covey-dev/covey/internal/printable"
 )
 
 // A terminal's line of progress changes often. A log gets a new line seldom.
@@ -18,12 +19,12 @@ type meter struct {
 
 func (p *printer) meter() *meter { return &meter{to: p.reporter(), shown: time.Now()} }
 
-// update shows a line, unless the last one is recent. It must not contain control characters.
+// update shows a line, unless the last one is recent.
 func (m *meter) update(format string, args ...any) {
 	switch age := time.Since(m.shown); {
 	case m.to.Terminal != nil && age >= terminalInterval:
-		// A line that wraps could not be overwritten.
-		fmt.Fprintf(m.to.Terminal, "\r\x1b[K%.79s", fmt.Sprintf(format, args...))
+		// A line that wraps could not be overwritten. This writer escapes nothing, and the text may quote a node.
+		fmt.Fprintf(m.to.Terminal, "\r\x1b[K%s", printable.Text(fmt.Sprintf(format, args...), 79))
 	case age >= logInterval:
 		m.to.Say(format, args...)
 	default:
