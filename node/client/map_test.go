@@ -590,3 +590,20 @@ func TestMapStopsIfItsBucketTakesNoMoreResults(t *testing.T) {
 		t.Errorf("got %+v, %v", progress, err)
 	}
 }
+
+func TestLargeResponseInTheSharedDirectoryIsPrivate(t *testing.T) {
+	t.Parallel()
+	inputs := make(chan client.MapInput, 1)
+	inputs <- client.MapInput{Number: 1, Body: []byte(strings.Repeat("a", 2<<20))}
+	close(inputs)
+	opts := client.MapOptions{Call: client.Call{Function: "f"}, Run: "run", Result: func(r client.MapResult) error {
+		info, err := os.Stat(r.File)
+		if err == nil && info.Mode().Perm() != 0o600 {
+			t.Errorf("the response has the mode %v", info.Mode())
+		}
+		return errors.Join(r.Err, err)
+	}}
+	if _, err := mapper(t, time.Minute, newFakeQueue()).Map(t.Context(), inputs, opts); err != nil {
+		t.Error(err)
+	}
+}

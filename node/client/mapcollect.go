@@ -164,9 +164,12 @@ func (r *mapRun) fetch(ctx context.Context, c *mapCall, inMemory bool) (response
 			response = MapResult{Body: body.Bytes(), SHA256: sum}
 			return err
 		}
-		// The caller may keep the file, so it gets the usual mode, unlike one of os.CreateTemp.
+		mode := os.FileMode(0o666) // the caller may keep the file
+		if r.TempDir == "" {
+			mode = 0o600 // all users share that directory
+		}
 		path := filepath.Join(cmp.Or(r.TempDir, os.TempDir()), fmt.Sprintf("covey-%s-%d", r.nonce, c.items[0].position))
-		file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
+		file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 		if err != nil {
 			return err
 		}
