@@ -81,8 +81,8 @@ func divide(response MapResult, n int) ([]MapResult, error) {
 			return nil, err
 		}
 	}
-	var elements []json.RawMessage
-	if json.Unmarshal(response.Body, &elements) != nil || len(elements) != n {
+	elements := firstElements(response.Body, n+1)
+	if len(elements) != n {
 		return nil, fmt.Errorf("%w: a batch needs an array with one result for each input, but the function returned %.100q", ErrFunction, response.Body)
 	}
 	results := make([]MapResult, n)
@@ -90,4 +90,19 @@ func divide(response MapResult, n int) ([]MapResult, error) {
 		results[i] = MapResult{Body: element, SHA256: sha256.Sum256(element)}
 	}
 	return results, nil
+}
+
+// firstElements returns up to limit elements of a JSON array, and none of any other text.
+// Decoding all of a hostile response could take gigabytes.
+func firstElements(text []byte, limit int) (elements []json.RawMessage) {
+	array := json.NewDecoder(bytes.NewReader(text))
+	if first, err := array.Token(); err != nil || first != json.Delim('[') || !json.Valid(text) {
+		return nil
+	}
+	for len(elements) < limit && array.More() {
+		var element json.RawMessage
+		_ = array.Decode(&element) // the text is valid
+		elements = append(elements, element)
+	}
+	return elements
 }
