@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"slices"
@@ -80,12 +82,31 @@ func (s *session) readConfig(cmd *cobra.Command) (map[string]any, error) {
 	}
 	content, err := os.ReadFile(s.config)
 	if err == nil {
-		err = yaml.Unmarshal(content, values)
+		err = decodeConfig(content, values)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read settings %s: %w", s.config, err)
 	}
 	return values, s.checkKeys(cmd, values)
+}
+
+// decodeConfig fills values from the only YAML document. yaml.Unmarshal would ignore all that follows a line of ---.
+func decodeConfig(content []byte, values map[string]any) error {
+	documents := yaml.NewDecoder(bytes.NewReader(content))
+	for {
+		var document map[string]any
+		err := documents.Decode(&document)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if len(values) > 0 && len(document) > 0 {
+			return errors.New("it has several YAML documents; remove the --- between them")
+		}
+		maps.Copy(values, document)
+	}
 }
 
 // checkKeys rejects config keys that no command accepts, so that typos are noticed.
@@ -104,6 +125,8 @@ func (s *session) checkKeys(cmd *cobra.Command, values map[string]any) error {
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		if !slices.Contains(known, key) {
 			errs = append(errs, fmt.Errorf("read settings %s: %q is not a setting", s.config, key))
+		} else if values[key] == nil {
+			errs = append(errs, fmt.Errorf("read settings %s: %q has no value; give it one, or remove it", s.config, key))
 		} else if _, nested := values[key].(map[string]any); nested {
 			errs = append(errs, fmt.Errorf("read settings %s: %q takes a value or a list, and no mapping", s.config, key))
 		}
