@@ -37,7 +37,20 @@ const (
 
 // WorkerName returns the name that Wrangler gives the Worker in s, which depends on the environment. It returns ""
 // for any other source, and if the folder's name must do.
-func (s *Source) WorkerName() string {
+func (s *Source) WorkerName() string { return s.workerNameIn(s.workerEnv()) }
+
+// TopLevelName returns the function that the top level of Wrangler's file would be, and the environment that has
+// given this function another name. Both are empty unless the function is named after an environment.
+func (s *Source) TopLevelName() (name, env string) {
+	folder, _, _ := strings.Cut(filepath.Base(realPath(s.Dir)), ".")
+	name = cmp.Or(s.workerNameIn(""), folder)
+	if s.Manifest.Name != s.WorkerName() || s.Manifest.Name == name {
+		return "", ""
+	}
+	return name, s.workerEnv()
+}
+
+func (s *Source) workerNameIn(env string) string {
 	if s.Path != s.Dir || s.Path == "" {
 		return ""
 	}
@@ -45,7 +58,6 @@ func (s *Source) WorkerName() string {
 	if file == "" {
 		return ""
 	}
-	env := s.workerEnv()
 	c, err := workers.Read(filepath.Join(s.Dir, file), env)
 	if err != nil {
 		return "" // the build reports it

@@ -30,6 +30,12 @@ func Abandoned(before, after map[string]string) []string {
 	return slices.DeleteFunc(Data(before), func(name string) bool { return slices.Contains(Data(after), name) })
 }
 
+// IsCronOf reports whether a trigger was translated from a cron of the Worker with that name.
+func IsCronOf(worker string, trigger wire.Trigger) bool {
+	t := translator{Input: Input{Function: trigger.Function}}
+	return trigger.Name == t.cronName(worker, gjson.Get(trigger.Input, "cron").Str)
+}
+
 // begin sets what every Worker implies. The times are Cloudflare's for a cron or queue handler and for waitUntil. The engine
 // needs up to 20 seconds to take over from a dead instance, and more than 256 MiB under heavy garbage.
 func (t *translator) begin() {
@@ -68,6 +74,8 @@ func (t *translator) name(suffix, detail string) string {
 	return fmt.Sprintf("%.56s-%.3x", t.Function+suffix, sha256.Sum256([]byte(t.Function+suffix+detail)))
 }
 
+func (t *translator) cronName(worker, cron string) string { return t.name(".cron", worker+cron) }
+
 // triggers adds a Worker's schedules and consumers, and the routes of the first.
 func (t *translator) triggers(from Worker, first bool) {
 	add := func(name string, spec wire.TriggerSpec) {
@@ -77,7 +85,7 @@ func (t *translator) triggers(from Worker, first bool) {
 	for _, cron := range from.Get("triggers.crons").Array() {
 		input, _ := json.Marshal(map[string]string{"cron": cron.Str}) // it has only a string
 		if schedule := scheduleOf(cron.Str); schedule != "" {
-			add(t.name(".cron", nameOf(from)+cron.Str), wire.TriggerSpec{Schedule: schedule, Input: string(input), Attempts: 1})
+			add(t.cronName(nameOf(from), cron.Str), wire.TriggerSpec{Schedule: schedule, Input: string(input), Attempts: 1})
 		} else {
 			t.refused["crons:"+cron.Str] = fmt.Sprintf("%q must have five fields, and * for the day or the weekday", cron.Str)
 		}
