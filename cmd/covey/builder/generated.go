@@ -21,10 +21,12 @@ type generated struct {
 	// root is the folder with its sources, and ignored reports whether a file there is no source.
 	root    string
 	ignored func(name string) bool
+	// doubtful marks a single imported file, which may as well hold settings that the owner keeps out of Git.
+	doubtful bool
 }
 
-// checkGenerated refuses a Worker of the project in dir if its code or its assets come from an earlier build.
-func (s *Source) checkGenerated(dir string, c *workers.Config, started time.Time, built bool, opts Options) error {
+// generatedOf returns what builds have made of a Worker of the project in dir. imports has the files of its bundle.
+func generatedOf(dir string, c *workers.Config, imports []string) (all []generated) {
 	var paths []string
 	if c.Source != nil {
 		paths = append(paths, c.File)
@@ -34,12 +36,29 @@ func (s *Source) checkGenerated(dir string, c *workers.Config, started time.Time
 			paths = append(paths, c.Path(name))
 		}
 	}
-	for _, path := range paths {
-		g, found := findGenerated(dir, path, c.Source != nil && path == c.File)
-		if !found || !exists(path) || g.isCurrent(started, built) {
+	for i, path := range slices.Concat(paths, imports) {
+		if !exists(path) || slices.ContainsFunc(all, func(g generated) bool { return isWithin(g.path, path) }) {
+			continue
+		}
+		if g, found := findGenerated(dir, path, c.Source != nil && path == c.File); found {
+			g.doubtful = i >= len(paths) && g.path == path
+			all = append(all, g)
+		}
+	}
+	return all
+}
+
+// checkGenerated refuses a Worker of the project in dir if its code or its assets come from an earlier build.
+func (s *Source) checkGenerated(dir string, all []generated, started time.Time, built bool, opts Options) error {
+	for _, g := range all {
+		if g.isCurrent(started, built) {
 			continue
 		}
 		name, _ := filepath.Rel(dir, g.path) // both are absolute
+		if g.doubtful {
+			sayf(opts.Output, "warning: the Worker imports %s, which this deploy did not write; if a command makes it, set that as build in %s", name, manifest.FileName)
+			continue
+		}
 		if !s.Manifest.NoInstall {
 			return inputf("%s is generated, but this deploy did not write it, so it may have old code; set the command that makes it as build in %s. "+
 				"If that command skips unchanged files, delete %[1]s. To deploy it as it is, use --set noInstall=true", name, manifest.FileName)

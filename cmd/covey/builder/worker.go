@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"deps.dev/util/semver"
+	"github.com/tidwall/gjson"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cmd/covey/manifest"
@@ -31,6 +32,8 @@ import (
 const (
 	// oldestWrangler is the first release that is known to have --outfile.
 	oldestWrangler = "3.114.0"
+	// listingWrangler is the first that is known to have --metafile, which lists the files of a bundle.
+	listingWrangler = "4.15.0"
 	// spareWrangler bundles a project that has none that fits.
 	spareWrangler = "wrangler@4"
 )
@@ -285,8 +288,10 @@ func (s *Source) buildWorkers(ctx context.Context, file string, started time.Tim
 	hasBuild := s.Manifest.Build != "" || npm.Scripts["build"] != "" && !s.Manifest.NoInstall
 	for _, c := range configs {
 		w := workers.Worker{Config: c}
+		var imports []string
 		if c.Get("main").Exists() {
-			form, err := bundleWorker(ctx, dir, c, opts)
+			var form []byte
+			form, imports, err = bundleWorker(ctx, dir, c, opts)
 			if err != nil {
 				return nil, err
 			}
@@ -295,7 +300,8 @@ func (s *Source) buildWorkers(ctx context.Context, file string, started time.Tim
 			return nil, inputf("%s has neither main nor assets.directory", c.File)
 		}
 		// Wrangler has run the file's own build command by now.
-		if err := s.checkGenerated(dir, c, started, hasBuild || c.Get("build.command").Exists(), opts); err != nil {
+		built := hasBuild || c.Get("build.command").Exists()
+		if err := s.checkGenerated(dir, generatedOf(dir, c, imports), started, built, opts); err != nil {
 			return nil, err
 		}
 		all = append(all, w)
@@ -318,23 +324,31 @@ func (s *Source) checkBuiltEnv(c *workers.Config) error {
 	}
 }
 
-// bundleWorker returns the form that Wrangler would upload. A dry run needs neither an account nor a network.
-func bundleWorker(ctx context.Context, dir string, c *workers.Config, opts Options) ([]byte, error) {
+// bundleWorker returns the form that Wrangler would upload, and the paths of the files that it has bundled.
+// A dry run needs neither an account nor a network.
+func bundleWorker(ctx context.Context, dir string, c *workers.Config, opts Options) (_ []byte, imports []string, _ error) {
 	own := findPackage(dir, "wrangler")
 	installed, _ := readPackageJSON(cmp.Or(own, opts.Dir)) // without a version it does not fit
 	command := []string{"node", filepath.Join(own, "bin", "wrangler.js")}
-	if semver.NPM.Compare(cmp.Or(installed.Version, "0.0.0"), oldestWrangler) < 0 {
+	version := cmp.Or(installed.Version, "0.0.0")
+	spare := semver.NPM.Compare(version, oldestWrangler) < 0
+	if spare {
 		sayf(opts.Output, "note: the project has no Wrangler %s or newer, so npx fetches %s", oldestWrangler, spareWrangler)
 		command = []string{"npx", "--yes", "--prefix", opts.Dir, spareWrangler}
 	}
 	if err := needTool(command[0], "Wrangler"); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	form := filepath.Join(opts.Dir, "worker.form")
 	defer os.Remove(form)
 	cmd := tool(ctx, dir, append(command, "deploy", "--dry-run", "--config", c.File, "--outfile", form)...)
 	if c.Env != "" {
 		cmd.Args = append(cmd.Args, "--env", c.Env)
+	}
+	metafile := filepath.Join(opts.Dir, "worker.meta")
+	defer os.Remove(metafile)
+	if spare || semver.NPM.Compare(version, listingWrangler) >= 0 {
+		cmd.Args = append(cmd.Args, "--metafile", metafile)
 	}
 	cmd.Env = slices.DeleteFunc(cmd.Env, func(v string) bool { return strings.HasPrefix(v, workers.EnvVariable+"=") })
 	cmd.Env = append(cmd.Env, "WRANGLER_SEND_METRICS=false", "WRANGLER_HIDE_BANNER=true")
@@ -343,9 +357,14 @@ func bundleWorker(ctx context.Context, dir string, c *workers.Config, opts Optio
 		if main := c.Get("main").Str; !exists(c.Path(main)) && !c.Get("build.command").Exists() {
 			err = fmt.Errorf("%w; if a command makes %s, set it as build in %s", err, main, manifest.FileName)
 		}
-		return nil, fmt.Errorf("wrangler: %w\n%s", err, bytes.TrimSpace(regexp.MustCompile("\x1b\\[[0-9;]*m").ReplaceAll(said, nil)))
+		return nil, nil, fmt.Errorf("wrangler: %w\n%s", err, bytes.TrimSpace(regexp.MustCompile("\x1b\\[[0-9;]*m").ReplaceAll(said, nil)))
 	}
-	return os.ReadFile(form)
+	meta, _ := os.ReadFile(metafile) // there is none with no_bundle
+	for _, name := range gjson.GetBytes(meta, "inputs.@keys").Array() {
+		imports = append(imports, c.Path(name.Str))
+	}
+	content, err := os.ReadFile(form)
+	return content, imports, err
 }
 
 // mentionSecrets names the secrets that the Worker has in development, because Wrangler's file need not list them.

@@ -115,6 +115,7 @@ func TestOutputOfAnEarlierBuildIsRefused(t *testing.T) {
 		files                files
 		written              int
 		built, edited        bool
+		imported             bool
 		refused              string
 	}{
 		{name: "source", config: "main = 'lib/w.js'", output: "lib/w.js"},
@@ -124,6 +125,10 @@ func TestOutputOfAnEarlierBuildIsRefused(t *testing.T) {
 		{name: "ignored code", config: "main = 'dist/a/w.js'", output: "dist/a/w.js", files: files{".gitignore": "dist/"}, refused: "dist"},
 		{name: "ignored assets", config: "assets.directory = '../web/out'", output: "../web/out/a", files: files{"web/.gitignore": "/out/*"}, refused: "../web/out"},
 		{name: "a build's own file", output: "out/wrangler.json", files: files{"app/.wrangler/deploy/config.json": `{"configPath": "../../out/wrangler.json"}`}, refused: "out"},
+		{name: "an import", output: ".open-next/w.js", imported: true, refused: ".open-next"},
+		{name: "an import that is written now", output: ".open-next/w.js", imported: true, written: 4},
+		{name: "an import from the workspace", output: "../lib/dist/a.js", imported: true, files: files{".gitignore": "dist"}, refused: "../lib/dist"},
+		{name: "imported settings", output: "src/local.json", imported: true, files: files{".gitignore": "local.json"}},
 		{name: "written now", config: "main = '.out/w.js'", output: ".out/w.js", written: 4, edited: true},
 		{name: "a build that had nothing to do", config: "main = '.out/w.js'", output: ".out/w.js", written: 2, built: true},
 		{name: "a build of something else", config: "main = '.out/w.js'", output: ".out/w.js", written: 1, built: true, edited: true, refused: ".out"},
@@ -145,14 +150,37 @@ func TestOutputOfAnEarlierBuildIsRefused(t *testing.T) {
 			if err := errors.Join(err, loadErr, readErr); err != nil {
 				t.Fatal(err)
 			}
+			var imports []string
+			if c.imported {
+				imports = []string{dir + "/src/index.ts", filepath.Join(dir, c.output)}
+			}
 			var refused string
-			if err := s.checkGenerated(dir, configs[0], hour(3), c.built, Options{Output: io.Discard}); err != nil {
+			if err := s.checkGenerated(dir, generatedOf(dir, configs[0], imports), hour(3), c.built, Options{Output: io.Discard}); err != nil {
 				refused, _, _ = strings.Cut(err.Error(), " is generated")
 			}
 			if refused != c.refused {
 				t.Errorf("refused %q, want %q", refused, c.refused)
 			}
 		})
+	}
+}
+
+func TestIntegrationOldOutputThatMainImportsIsRefused(t *testing.T) {
+	testenv.Slow(t)
+	tools := testenv.Dependency(t, "wrangler")
+	t.Setenv("PATH", tools+"/bin:"+os.Getenv("PATH"))
+	t.Setenv("HOME", t.TempDir())
+	dir := realPath(tree(t, map[string]string{
+		"wrangler.toml": "name = 'shop'\nmain = 'src/w.js'\ncompatibility_date = '2026-01-01'",
+		"src/w.js":      "export {default} from '../.open-next/w.js'", ".open-next/w.js": "export default {fetch() {}}",
+	}))
+	s, err := loadOne(dir)
+	if err := errors.Join(err, os.Symlink(tools+"/node_modules", dir+"/node_modules")); err != nil {
+		t.Fatal(err)
+	}
+	_, err = s.buildWorkers(t.Context(), dir+"/wrangler.toml", time.Now(), Options{Dir: t.TempDir(), Output: io.Discard})
+	if err == nil || !strings.HasPrefix(err.Error(), ".open-next is generated") {
+		t.Errorf("got %v", err)
 	}
 }
 
