@@ -46,7 +46,7 @@ func (s *Store) Unpin(d Digest) {
 
 // noteSent records the result of sending d to a node, and returns it.
 func (s *Store) noteSent(d Digest, node string, err error) error {
-	if err != nil || !s.cfg.CacheOnly {
+	if err != nil || node == s.cfg.Self {
 		return err
 	}
 	s.mu.Lock()
@@ -61,9 +61,10 @@ func (s *Store) noteSent(d Digest, node string, err error) error {
 // Repair moves only referenced blobs, so the write must fail. Without Config.CacheOnly it
 // returns false, because the writer's own replica counts.
 func (s *Store) Orphaned(d Digest) bool {
-	s.mu.Lock()
-	nodes := slices.Clone(s.sentTo[d])
-	s.mu.Unlock()
+	if !s.cfg.CacheOnly {
+		return false
+	}
+	nodes := s.receivers(d)
 	return len(nodes) > 0 && !slices.ContainsFunc(s.staying(d), func(node string) bool { return slices.Contains(nodes, node) })
 }
 
@@ -95,8 +96,7 @@ func (s *Store) renewLoop(ctx context.Context) {
 		s.mu.Unlock()
 		byNode := map[string][]Digest{}
 		for _, d := range pinned {
-			ring := s.others(d)
-			for _, node := range ring[:min(len(ring), ownerCount)] {
+			for _, node := range s.leasedOn(d) {
 				byNode[node] = append(byNode[node], d)
 			}
 		}
@@ -114,6 +114,23 @@ func (s *Store) renewLoop(ctx context.Context) {
 			})
 		}
 	}
+}
+
+// leasedOn returns the nodes that must keep a pinned blob. A write may have gone to others than
+// its present owners, because those were full, down or not yet members.
+func (s *Store) leasedOn(d Digest) []string {
+	ring := s.others(d)
+	owners := min(len(ring), ownerCount)
+	sent := s.receivers(d)
+	others := slices.DeleteFunc(ring[owners:], func(node string) bool { return !slices.Contains(sent, node) })
+	return slices.Concat(ring[:owners], others)
+}
+
+// receivers returns the other nodes that have acknowledged a pinned blob, the quickest first.
+func (s *Store) receivers(d Digest) []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.sentTo[d])
 }
 
 // Spare returns the free disk space above Config.Watermark, or 0 if it is unknown.

@@ -38,6 +38,37 @@ func TestMuchGarbageIsCollectedPromptly(t *testing.T) {
 	})
 }
 
+func TestSlowUploadKeepsItsReplicasWhenTheOwnersChange(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		c := newCluster(t, "old", "a", "b", "c")
+		c.change(func() { c.order = []string{"old"} })
+		x := c.cacheOnly(nil)
+		go func() { _ = x.Run(t.Context()) }()
+		d, _, err := x.PutPinned(t.Context(), bytes.NewReader(content(1, 500)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.change(func() { c.order = []string{"a", "b", "c", "old"} })
+		collectPromptly(t, c.stores["old"])
+		if !c.stores["old"].onDisk(d) {
+			t.Error("the only replica was collected")
+		}
+	})
+}
+
+// collectPromptly has a store collect all that no lease protects. It needs fake time.
+func collectPromptly(t *testing.T, s *Store) {
+	t.Helper()
+	s.muchGarbage = 1
+	for range 2 {
+		time.Sleep(leaseTime)
+		if _, err := s.Collect(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func TestEarlyCollectionMustBeWorthItsCost(t *testing.T) {
 	t.Parallel()
 	now := time.Now()

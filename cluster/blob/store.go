@@ -78,7 +78,7 @@ type Store struct {
 	leases map[Digest]time.Time
 	// unleased holds the pins that other nodes have not been told about.
 	unleased map[Digest]bool
-	// sentTo holds the nodes that have acknowledged each pinned blob, with Config.CacheOnly.
+	// sentTo holds the other nodes that have acknowledged each pinned blob.
 	sentTo map[Digest][]string
 	closed bool
 	// started is when Open found blobs, whose leases were lost in the restart.
