@@ -114,6 +114,9 @@ var (
 	// ErrUnavailable means that no leader of the events group could be reached in time.
 	// Nothing changed, so it is safe to retry.
 	ErrUnavailable = errdefs.New(errdefs.ErrNoLeader, "the event broker has no leader")
+	// ErrUploadLost means that no node keeps a blob that a transaction refers to. Nothing changed,
+	// and a retry must store the data again.
+	ErrUploadLost = errdefs.New(ErrUnavailable, "the nodes that stored this upload no longer keep it; upload it again")
 	// ErrLeaseLost means that the message has already been settled or redelivered.
 	ErrLeaseLost = errdefs.New(errdefs.ErrConflict, "the lease is no longer valid")
 	// ErrCancelled is the cancellation cause of a task whose message was cancelled.

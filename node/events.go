@@ -32,8 +32,8 @@ func (n *Node) openEvents(context.Context) error {
 	n.triggers = trigger.NewBindings(n.cluster.View)
 	cfg := broker.Config{
 		Group: n.cluster.GroupConfig(broker.GroupName), Policy: n.triggers.Policy, ShouldBootstrap: n.cluster.BootstrapsEvents, Live: n.livePeers,
-		Deleted: n.deleted,
-		Admit:   n.admitWrite, Account: func(app string) (string, bool) { return n.quotas.Account(app) },
+		Deleted: n.deleted, CheckUploads: n.checkUploads,
+		Admit: n.admitWrite, Account: func(app string) (string, bool) { return n.quotas.Account(app) },
 		RefreshPolicies: func(ctx context.Context) error {
 			_, err := n.cluster.Consistent(ctx)
 			return err

@@ -80,6 +80,11 @@ func (n *Node) openQuotas(context.Context) (err error) {
 	return err
 }
 
+// checkUploads forwards to the retirer, which is created after the broker.
+func (n *Node) checkUploads(ctx context.Context, txn *eventspb.Txn) error {
+	return n.retirer.CheckUploads(ctx, txn)
+}
+
 // admitWrite forwards to the retirer and the quotas, which are created after the broker.
 func (n *Node) admitWrite(ctx context.Context, txn *eventspb.Txn) (func(), error) {
 	if err := n.retirer.Admit(txn); err != nil {

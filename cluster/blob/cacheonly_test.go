@@ -67,6 +67,15 @@ func TestCachedCopyDoesNotCount(t *testing.T) {
 	}
 }
 
+func isOrphaned(t *testing.T, s *Store, d Digest) bool {
+	t.Helper()
+	orphaned, err := s.Orphaned(t.Context(), d)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return orphaned
+}
+
 func TestWriteThatOutlastsItsOwnersIsOrphaned(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "old", "new")
@@ -74,14 +83,14 @@ func TestWriteThatOutlastsItsOwnersIsOrphaned(t *testing.T) {
 	x := c.cacheOnly(nil)
 	put := func() Digest {
 		d, _, err := x.PutPinned(t.Context(), bytes.NewReader(content(1, 500)))
-		if err != nil || x.Orphaned(d) {
+		if err != nil || isOrphaned(t, x, d) {
 			t.Fatalf("orphaned at once, or %v", err)
 		}
 		return d
 	}
 	d := put()
 	c.change(func() { c.order, c.members["old"] = []string{"old", "new"}, Member{Leaving: true} })
-	if !x.Orphaned(d) {
+	if !isOrphaned(t, x, d) {
 		t.Error("the write could be committed")
 	}
 	put() // the retry succeeds

@@ -2,6 +2,8 @@ package blob
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -15,7 +17,7 @@ const (
 	// the reads and writes in progress.
 	lowDiskGrace = 900 * time.Millisecond
 	// leaseTime is how long a node keeps a replica for a pin on another node. If that
-	// node cannot renew the lease, a writer's own replica still preserves the data.
+	// node cannot renew the lease, a writer's own replica still preserves the data; see also Orphaned.
 	leaseTime = 15 * time.Second
 	// leaseDelay is how soon a new pin is leased. Shorter reads need no lease. It must be well below lowDiskGrace.
 	leaseDelay = 200 * time.Millisecond
@@ -57,15 +59,29 @@ func (s *Store) noteSent(d Digest, node string, err error) error {
 	return nil
 }
 
-// Orphaned reports whether a write in progress has sent d only to nodes that are now leaving or gone.
-// Repair moves only referenced blobs, so the write must fail. Without Config.CacheOnly it
-// returns false, because the writer's own replica counts.
-func (s *Store) Orphaned(d Digest) bool {
-	if !s.cfg.CacheOnly {
-		return false
-	}
+// Orphaned reports whether a write in progress must fail, because no node that stays still has d. Repair moves only
+// referenced blobs, and leases end while the writer is cut off or suspended. It asks the nodes that got d, which
+// renews a lease, and returns an error if it cannot tell. Without Config.CacheOnly it returns false, because
+// the writer's own replica counts.
+func (s *Store) Orphaned(ctx context.Context, d Digest) (bool, error) {
 	nodes := s.receivers(d)
-	return len(nodes) > 0 && !slices.ContainsFunc(s.staying(d), func(node string) bool { return slices.Contains(nodes, node) })
+	if !s.cfg.CacheOnly || len(nodes) == 0 {
+		return false, nil
+	}
+	staying := s.staying(d)
+	var errs []error
+	for _, node := range s.aliveFirst(nodes) {
+		if !slices.Contains(staying, node) {
+			continue
+		}
+		has, err := s.has(ctx, node, []Digest{d})
+		if err != nil {
+			errs = append(errs, fmt.Errorf("ask node %s for blob %s: %w", node, d, err))
+		} else if has[0] {
+			return false, nil
+		}
+	}
+	return errs == nil, errors.Join(errs...)
 }
 
 // lease keeps d for leaseTime on behalf of another node.

@@ -57,6 +57,26 @@ func TestSlowUploadKeepsItsReplicasWhenTheOwnersChange(t *testing.T) {
 	})
 }
 
+func TestWriteThatOutlastsItsLeasesIsOrphaned(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		c := newCluster(t, "a")
+		x := c.cacheOnly(nil) // it does not run, as if its machine were suspended
+		d, _, err := x.PutPinned(t.Context(), bytes.NewReader(content(1, 500)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		collectPromptly(t, c.stores["a"])
+		if !isOrphaned(t, x, d) {
+			t.Error("the write could be committed")
+		}
+		c.setDown(true, "a")
+		if orphaned, err := x.Orphaned(t.Context(), d); orphaned || err == nil {
+			t.Errorf("without an answer, got %v, %v", orphaned, err)
+		}
+	})
+}
+
 // collectPromptly has a store collect all that no lease protects. It needs fake time.
 func collectPromptly(t *testing.T, s *Store) {
 	t.Helper()

@@ -30,6 +30,8 @@ import (
 type Config struct {
 	// Admit enforces storage quotas on this node's writes. It may be nil.
 	Admit AdmitFunc
+	// CheckUploads refuses a write whose blobs are gone. Unlike Admit, it also sees the results of calls. It may be nil.
+	CheckUploads func(context.Context, *eventspb.Txn) error
 	// Account holds back the subscriptions of full apps. It may be nil.
 	Account AccountFunc
 	// Group configures the Raft group, except for the state machine. See Tune.

@@ -84,6 +84,11 @@ func (c *Client) commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outco
 		}
 		defer done()
 	}
+	if check := c.finder.broker.cfg.CheckUploads; check != nil {
+		if err := check(ctx, txn); err != nil {
+			return nil, err
+		}
+	}
 	grants := c.held.grants.Load()
 	out, err := committer.send(ctx, txn)
 	settles := txn.GetSettles()

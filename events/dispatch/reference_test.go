@@ -140,6 +140,29 @@ func TestOutputCommitsWithTheSettlement(t *testing.T) {
 	})
 }
 
+func TestOutputThatIsLostFailsItsCall(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.respond(1<<20, io.EOF)
+		commits := 0
+		b.fakeBroker.mu.Lock()
+		b.fail = func(txn *eventspb.Txn) error {
+			if len(txn.GetPuts()) == 0 {
+				return nil
+			}
+			commits++
+			return events.ErrUploadLost
+		}
+		b.fakeBroker.mu.Unlock()
+		b.call(t, "r1", toOutput)
+		time.Sleep(time.Hour) // fake time
+		b.fakeBroker.mu.Lock()
+		defer b.fakeBroker.mu.Unlock()
+		if commits != 1 {
+			t.Errorf("the output was offered %d times", commits)
+		}
+	})
+}
+
 func TestObjectIsThePayload(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		for i, size := range []int{0, 100, 1 << 20, beyondMemory} {

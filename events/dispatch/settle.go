@@ -74,7 +74,7 @@ func (d *Dispatcher) settle(ctx context.Context, queue string, all []settlement)
 
 // isRefusal reports whether the broker will never accept a transaction's writes.
 func isRefusal(err error) bool {
-	return errors.Is(err, events.ErrInvalid) || errors.Is(err, events.ErrDeleted)
+	return errors.Is(err, events.ErrInvalid) || errors.Is(err, events.ErrDeleted) || errors.Is(err, events.ErrUploadLost)
 }
 
 func refusedFollowUp(s *eventspb.Settle, err error) *eventspb.Settle {

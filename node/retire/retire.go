@@ -111,19 +111,31 @@ func New(cfg Config) *Retirer {
 func (r *Retirer) Closed() bool { return r.closed.Load() || r.cfg.Cluster.Stopping(r.cfg.Cluster.ID()) }
 
 // Admit refuses to commit an object on a node whose deletion is imminent. The first pieces of a long
-// upload may be on this node alone, and no census sees them before the commit. For the same reason, an
-// ephemeral node refuses an object if all the nodes that got one of its pieces are being deleted.
+// upload may be on this node alone, and no census sees them before the commit.
 func (r *Retirer) Admit(txn *eventspb.Txn) error {
-	sealed := r.sealed.Load()
-	if !sealed && !r.cfg.Cluster.Ephemeral() {
+	if r.sealed.Load() && len(uploadedBlobs(txn)) > 0 {
+		return errdefs.New(events.ErrUnavailable, "this node is being deleted; write through another")
+	}
+	return nil
+}
+
+// CheckUploads returns events.ErrUploadLost if a transaction refers to a blob that is [blob.Store.Orphaned].
+// It blocks only on an ephemeral node.
+func (r *Retirer) CheckUploads(ctx context.Context, txn *eventspb.Txn) error {
+	if !r.cfg.Cluster.Ephemeral() {
 		return nil
 	}
 	for _, hex := range uploadedBlobs(txn) {
-		if sealed {
-			return errdefs.New(events.ErrUnavailable, "this node is being deleted; write through another")
+		d, err := blob.ParseDigest(blob.DigestPrefix + hex)
+		if err != nil {
+			continue // the store refuses it
 		}
-		if d, err := blob.ParseDigest(blob.DigestPrefix + hex); err == nil && r.cfg.Blobs.Orphaned(d) {
-			return errdefs.New(events.ErrUnavailable, "the nodes that stored this upload were deleted meanwhile; upload it again")
+		orphaned, err := r.cfg.Blobs.Orphaned(ctx, d)
+		if err != nil {
+			return fmt.Errorf("%w: %w", errdefs.New(events.ErrUnavailable, "the nodes that stored this upload do not respond"), err)
+		}
+		if orphaned {
+			return events.ErrUploadLost
 		}
 	}
 	return nil
