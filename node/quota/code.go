@@ -96,6 +96,13 @@ func (q *Quotas) Deploy(ctx context.Context, caller auth.Principal, app string, 
 			return err
 		}
 	}
+	// An upload may expire during the start check, and large garbage is collected within seconds.
+	for digest := range sizes {
+		if d, err := blob.ParseDigest(digest); err == nil {
+			q.cfg.Blobs.Pin(d)
+			defer q.cfg.Blobs.Unpin(d)
+		}
+	}
 	added, err := q.measureCode(ctx, app, sizes)
 	if err != nil {
 		return err

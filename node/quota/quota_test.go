@@ -15,11 +15,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/covey-dev/covey/cluster/blob"
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state/statetest"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/bucket/buckettest"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -116,6 +118,29 @@ func TestOverwritingSparesTheDiskAndReaders(t *testing.T) {
 		time.Sleep(time.Minute)
 		if n, _ := f.blobs.Len(); n != 0 {
 			t.Errorf("%d blobs are left", n)
+		}
+	})
+}
+
+func TestCodeOutlastsItsUploadDuringADeploy(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture, q *Quotas) {
+		digest, _, err := q.PutCode(t.Context(), "", "", strings.NewReader("code"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = q.Deploy(t.Context(), auth.Principal{}, "a", []*clusterpb.Artifact{{Digest: digest}}, func() error {
+			time.Sleep(unownedTTL + time.Minute) // fake time
+			if n, _ := f.blobs.Len(); n == 0 {
+				return errors.New("the code was collected before the version's commit")
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if n, _ := f.blobs.Len(); n != 0 {
+			t.Error("the code is still pinned")
 		}
 	})
 }
