@@ -170,6 +170,7 @@ func isForwarding(name string) bool {
 	// The front ends of other platforms set all but the first of these, so code that has moved from there trusts them.
 	for _, prefix := range [...]string{
 		"X-Forwarded-", "Cloudfront-", "X-Amzn-Oidc-", "X-Appengine-", "X-Goog-Authenticated-User-", "X-Ms-Client-Principal", "X-Vercel-Ip-", "X-Vercel-Forwarded-",
+		"X-Amzn-Request-Context", "X-Amzn-Lambda-Context", "X-Amzn-Mtls-", "X-Apigateway-Api-Userinfo", "X-Endpoint-Api-Userinfo",
 	} {
 		if strings.HasPrefix(name, prefix) {
 			return true

@@ -27,6 +27,8 @@ func TestHeadersThatAFunctionSees(t *testing.T) {
 		"X-Original-Url": {"/admin"}, "Content_type": {"text/xml"},
 		"Cloudfront-Forwarded-Proto": {"https"}, "Cloudfront-Is-Mobile-Viewer": {"true"}, "X-Amzn-Oidc-Identity": {"ann"}, "X-Appengine-Cron": {"true"},
 		"X-Goog-Authenticated-User-Email": {"ann"}, "X-Ms-Client-Principal-Name": {"ann"}, "X-Vercel-Ip-Country": {"NO"}, "X-Vercel-Forwarded-For": {"i"},
+		"X-Amzn-Request-Context": {"j"}, "X-Amzn-Lambda-Context": {"k"}, "X-Amzn-Mtls-Clientcert-Subject": {"CN=ann"},
+		"X-Apigateway-Api-Userinfo": {"l"}, "X-Endpoint-Api-Userinfo": {"m"},
 	}
 	own := http.Header{"Authorization": {"Bearer covey_own"}, "Date": {"today"}, "X-Amz-Date": {"now"}}
 	const stranger = "192.0.2.1"
