@@ -37,7 +37,7 @@ func (c *Cluster) requireFeatures(ctx context.Context, names []string) (refused 
 	case c.firstUse <- struct{}{}:
 		defer func() { <-c.firstUse }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: wait to use %s: %w", errdefs.ErrOverloaded, strings.Join(names, ", "), context.Cause(ctx))
+		return nil, fmt.Errorf("%w: wait to use a new feature: %w", errdefs.ErrOverloaded, context.Cause(ctx))
 	}
 	first := feature.Missing(names, c.View().Features())
 	if first == nil {
@@ -48,7 +48,7 @@ func (c *Cluster) requireFeatures(ctx context.Context, names []string) (refused 
 		RequireFeatures: &clusterpb.RequireFeatures{Names: first},
 	}})
 	if err != nil {
-		return nil, fmt.Errorf("begin to use %s: %w", strings.Join(first, ", "), err)
+		return nil, fmt.Errorf("begin to use a new feature: %w", err)
 	}
 	if result.GetRefusal() != nil {
 		return result, nil

@@ -18,18 +18,17 @@ func (v *View) Features() []string { return v.features }
 // RefuseFeatures returns a refusal that names the members that lack any of the features, or nil.
 // Unreachable members count, because they would halt on their return.
 func (v *View) RefuseFeatures(names []string) *clusterpb.Refusal {
-	var old, lacking []string
+	var old []string
 	for m := range all(v.members, "") {
-		if missing := feature.Missing(names, m.Features); missing != nil {
+		if feature.Missing(names, m.Features) != nil {
 			old = append(old, string(m.ID))
-			lacking = union(lacking, missing)
 		}
 	}
 	if old == nil {
 		return nil
 	}
-	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_UPGRADE, "upgrade %.400s first: this change needs a build that knows %s",
-		strings.Join(v.NodeNames(old), ", "), strings.Join(lacking, ", "))
+	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_UPGRADE, "upgrade %.400s first: this change needs a newer build of Covey on every node",
+		strings.Join(v.NodeNames(old), ", "))
 }
 
 // WithFeatures returns the record for a PutMember that changes only the member's features.
@@ -55,8 +54,8 @@ func union(a, b []string) []string {
 
 // CheckFeatures returns an error that wraps ErrBuildTooOld unless this build knows all the features.
 func CheckFeatures(inUse []string) error {
-	if missing := feature.Missing(inUse, feature.Known()); missing != nil {
-		return fmt.Errorf("%w: the cluster uses %s; install the newer build", ErrBuildTooOld, strings.Join(missing, ", "))
+	if feature.Missing(inUse, feature.Known()) != nil {
+		return fmt.Errorf("%w: the cluster uses features that it lacks; install the newer build", ErrBuildTooOld)
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ func TestAFeatureNeedsEveryMember(t *testing.T) {
 	l.ok(knowing("n1", "a", "b"))
 	l.ok(knowing("n2", "a"))
 	l.ok(knowing("n3"))
-	l.no(requireFeatures("a"), codeUpgrade, "upgrade n3 first")
+	l.no(requireFeatures("a"), codeUpgrade, "upgrade n3 first: this change needs a newer build of Covey on every node")
 	l.no(requireFeatures("a", "b"), codeUpgrade, "upgrade n2, n3 first")
 	l.no(knowing("n3", "b", "a"), codeInvalid, "not sorted")
 	l.ok(removeMember("n3"))

@@ -160,8 +160,8 @@ func (tx txn) putMember(op *clusterpb.PutMember) *clusterpb.Refusal {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_REMOVED,
 			"node id %s was removed from this cluster and cannot be reused: join with an empty data directory", id)
 	}
-	if missing := feature.Missing(tx.features, p.GetFeatures()); missing != nil {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_UPGRADE, "upgrade the node: the cluster uses %s", strings.Join(missing, ", "))
+	if feature.Missing(tx.features, p.GetFeatures()) != nil {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_UPGRADE, "upgrade the node: the cluster uses features that its build lacks")
 	}
 	m := memberFromPB(p)
 	m.Role = clusterpb.Role_ROLE_OBSERVER

@@ -29,7 +29,7 @@ func TestIntegrationNewFeaturesWaitForTheLastNode(t *testing.T) {
 	refused := func(when, old string) {
 		t.Helper()
 		for name, use := range uses {
-			if err := use(); !errors.Is(err, client.ErrConflict) || !strings.Contains(err.Error(), "upgrade "+old+" first") || !strings.Contains(err.Error(), name) {
+			if err := use(); !errors.Is(err, client.ErrConflict) || !strings.Contains(err.Error(), "upgrade "+old+" first") || strings.Contains(err.Error(), name) {
 				t.Fatalf("%s, using %s returned %v", when, name, err)
 			}
 		}
@@ -116,7 +116,7 @@ func checkTooOld(t *testing.T, dir string) {
 	t.Helper()
 	before := describeFiles(t, dir)
 	_, err := covey("start", "--data-dir", dir)
-	if text := fmt.Sprint(err); !strings.Contains(text, "exit status 78") || !strings.Contains(text, "covey.events.v1.Put.next") {
+	if text := fmt.Sprint(err); !strings.Contains(text, "exit status 78") || !strings.Contains(text, "install the newer build") {
 		t.Errorf("starting the old build returned %v", err)
 	}
 	if !maps.Equal(before, describeFiles(t, dir)) {
