@@ -51,28 +51,56 @@ type Cluster interface {
 }
 
 // Query is one question that every member can answer. It is safe for concurrent use.
+//
+// Its operations are fields, because Go would compile methods again for every query in every
+// package that can reach it.
 type Query[Req, Reply any] struct {
-	method[Req]
-	timeout time.Duration
-	answer  func(context.Context, Req) (Reply, error)
+	// Ask blocks until one member replies. Another node's error arrives as a gRPC status.
+	Ask func(ctx context.Context, node state.NodeID, req Req) (Reply, error)
+	// All asks all members concurrently, including this node. It blocks until each has replied or
+	// failed, and returns the results in the order of the members.
+	All func(ctx context.Context, req Req) []Result[Reply]
+	// Live is like All, but does not wait for members that gossip reports as down.
+	Live func(ctx context.Context, req Req) []Result[Reply]
 }
 
 // New declares a query, and serves it with answer. Call it before the cluster runs, once for
 // each name. Only nodes with the role may ask it. timeout bounds the wait for each member.
 func New[Req, Reply any](c Cluster, name string, role Role, timeout time.Duration, answer func(context.Context, Req) (Reply, error)) *Query[Req, Reply] {
-	return &Query[Req, Reply]{timeout: timeout, answer: answer, method: serve(c, name, role, func(ctx context.Context, req Req, send func([]byte) error) error {
+	m := serve(c, name, role, func(ctx context.Context, req Req, send func([]byte) error) error {
 		reply, err := answer(ctx, req)
 		if err != nil {
 			return err
 		}
-		text, err := json.Marshal(reply)
-		for chunk := range slices.Chunk(text, chunkSize) {
-			if err := send(chunk); err != nil {
-				return err
-			}
+		return sendReply(reply, send)
+	})
+	q := new(Query[Req, Reply])
+	q.Ask = func(ctx context.Context, node state.NodeID, req Req) (none Reply, err error) {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		var reply Reply
+		if node == c.ID() {
+			reply, err = answer(ctx, req)
+		} else {
+			err = m.ask(ctx, node, req, &reply)
 		}
-		return err
-	})}
+		if err != nil {
+			return none, err
+		}
+		return reply, nil
+	}
+	q.All = func(ctx context.Context, req Req) []Result[Reply] {
+		return each(c, func(node state.NodeID) (Reply, error) { return q.Ask(ctx, node, req) })
+	}
+	q.Live = func(ctx context.Context, req Req) []Result[Reply] {
+		return each(c, func(node state.NodeID) (none Reply, _ error) {
+			if !c.Alive(node) {
+				return none, ErrDown
+			}
+			return q.Ask(ctx, node, req)
+		})
+	}
+	return q
 }
 
 // Result is one member's reply. If Err is set, Reply is zero.
@@ -95,24 +123,8 @@ func Missing[Reply any](results []Result[Reply]) (names []string) {
 // ErrDown is the result of a member that [Query.Live] skipped.
 var ErrDown = errors.New("node is down")
 
-// All asks all members concurrently, including this node. It blocks until each has replied or
-// failed, and returns the results in the order of the members.
-func (q *Query[Req, Reply]) All(ctx context.Context, req Req) []Result[Reply] {
-	return q.each(func(node state.NodeID) (Reply, error) { return q.Ask(ctx, node, req) })
-}
-
-// Live is like All, but does not wait for members that gossip reports as down.
-func (q *Query[Req, Reply]) Live(ctx context.Context, req Req) []Result[Reply] {
-	return q.each(func(node state.NodeID) (none Reply, _ error) {
-		if !q.cluster.Alive(node) {
-			return none, ErrDown
-		}
-		return q.Ask(ctx, node, req)
-	})
-}
-
-func (q *Query[Req, Reply]) each(ask func(state.NodeID) (Reply, error)) []Result[Reply] {
-	members := q.cluster.View().Members()
+func each[Reply any](c Cluster, ask func(state.NodeID) (Reply, error)) []Result[Reply] {
+	members := c.View().Members()
 	results := make([]Result[Reply], len(members))
 	var asking sync.WaitGroup
 	for i, m := range members {
@@ -125,25 +137,31 @@ func (q *Query[Req, Reply]) each(ask func(state.NodeID) (Reply, error)) []Result
 	return results
 }
 
-// Ask blocks until one member replies. Another node's error arrives as a gRPC status.
-func (q *Query[Req, Reply]) Ask(ctx context.Context, node state.NodeID, req Req) (none Reply, err error) {
-	ctx, cancel := context.WithTimeout(ctx, q.timeout)
-	defer cancel()
-	var reply Reply
+func sendReply(reply any, send func([]byte) error) error {
+	text, err := json.Marshal(reply)
+	if err != nil {
+		return err
+	}
+	for chunk := range slices.Chunk(text, chunkSize) {
+		if err := send(chunk); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ask decodes another node's answer into the value that reply points to.
+func (m method) ask(ctx context.Context, node state.NodeID, req, reply any) error {
 	var text []byte
-	if node == q.cluster.ID() {
-		reply, err = q.answer(ctx, req)
-	} else if err = q.call(ctx, node, req, func(chunk []byte) error {
+	err := m.call(ctx, node, req, func(chunk []byte) error {
 		text = append(text, chunk...)
 		if len(text) > maxReply {
-			return fmt.Errorf("the reply to %s exceeds %d bytes", q.service, maxReply)
+			return fmt.Errorf("the reply to %s exceeds %d bytes", m.service, maxReply)
 		}
 		return nil
-	}); err == nil {
-		err = json.Unmarshal(text, &reply)
-	}
+	})
 	if err != nil {
-		return none, err
+		return err
 	}
-	return reply, nil
+	return json.Unmarshal(text, reply)
 }

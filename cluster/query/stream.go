@@ -16,7 +16,7 @@ import (
 // Stream is a question whose answer is a sequence of items, each of at most 4 MiB as JSON. It is
 // safe for concurrent use.
 type Stream[Req, Item any] struct {
-	method[Req]
+	method
 	answer func(context.Context, Req, func(Item) error) error
 }
 
@@ -48,13 +48,13 @@ func (s *Stream[Req, Item]) Read(ctx context.Context, node state.NodeID, req Req
 }
 
 // method is a gRPC method that takes a request as JSON, and returns a stream of byte strings.
-type method[Req any] struct {
+type method struct {
 	cluster Cluster
 	service string
 }
 
-func serve[Req any](c Cluster, name string, role Role, answer func(context.Context, Req, func([]byte) error) error) method[Req] {
-	m := method[Req]{c, "covey.query." + name}
+func serve[Req any](c Cluster, name string, role Role, answer func(context.Context, Req, func([]byte) error) error) method {
+	m := method{c, "covey.query." + name}
 	handler := func(_ any, stream grpc.ServerStream) error {
 		var in wrapperspb.BytesValue
 		if err := stream.RecvMsg(&in); err != nil {
@@ -71,7 +71,7 @@ func serve[Req any](c Cluster, name string, role Role, answer func(context.Conte
 	return m
 }
 
-func (m method[Req]) call(ctx context.Context, node state.NodeID, req Req, receive func([]byte) error) error {
+func (m method) call(ctx context.Context, node state.NodeID, req any, receive func([]byte) error) error {
 	ctx, cancel := context.WithCancel(ctx) // ends the stream
 	defer cancel()
 	text, err := json.Marshal(req)
