@@ -52,7 +52,7 @@ function drawChart(element) {
 	};
 	const step = data[0][1] - data[0][0];
 	return new uPlot({
-		width: element.clientWidth, height: 140, padding: [8, 8, 0, 0], legend: { show: false }, cursor: { y: false, drag: { x: false } },
+		width: element.clientWidth, height: 140, padding: [8, 28, 0, 0], legend: { show: false }, cursor: { y: false, drag: { x: false } },
 		scales: { x: { range: (u, min, max) => [min - step, max + step] }, y: { range: (u, min, max) => [0, top(max)] } },
 		axes: [
 			{ ...axis, size: 24, space: 70, values: (u, ticks) => ticks.map(time) },
