@@ -19,7 +19,7 @@ func asyncSettings(t *clusterpb.Trigger) setting.List {
 	selected := t.GetAsync() != nil
 	t.From = &clusterpb.Trigger_Async{Async: new(clusterpb.AsyncCalls)}
 	return append(setting.List{
-		{Name: "async", Value: &selected, Help: "use the function's queue of asynchronous calls"},
+		{Name: "async", Value: &selected, Help: "apply the settings to the function's asynchronous calls"},
 	}, deliverySettings(t)...)
 }
 

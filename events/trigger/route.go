@@ -87,7 +87,7 @@ func routeSettings(t *clusterpb.Trigger) setting.List {
 			Help: "treat paths, cookies and bodies as this AWS front end does: a REST API, an HTTP API or a function URL",
 		},
 		{Name: "binaryTypes", Value: &r.BinaryTypes, Validate: checkMediaType, Help: "media types, such as image/* or */*, whose bodies travel in Base64 with gateway rest"},
-		{Name: "eventRoute", Value: &r.EventRoute, Help: "wider route that Lambda events name, and whose path parameters they have, as METHOD PATH or $default"},
+		{Name: "eventRoute", Value: &r.EventRoute, Help: "route to report in Lambda events instead of this one, with its path parameters, as METHOD PATH or $default"},
 		{Name: "streaming", Value: &r.Streaming, Help: "forward a Lambda function's output as it arrives, instead of reading it as a JSON response"},
 	}
 }

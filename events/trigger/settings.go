@@ -88,14 +88,14 @@ func deliverySettings(t *clusterpb.Trigger) setting.List {
 	r := cmp.Or(t.Retry, new(clusterpb.Retry))
 	t.Retry = r
 	return setting.List{
-		{Name: "maxConcurrency", Value: &t.MaxConcurrency, Min: 1, Max: 1_000_000, Help: "concurrency limit (events being processed across the cluster)"},
+		{Name: "maxConcurrency", Value: &t.MaxConcurrency, Min: 1, Max: 1_000_000, Help: "maximum number of events in progress across the cluster"},
 		{Name: "attempts", Value: &r.Attempts, Default: strconv.Itoa(defaultAttempts), Min: 1, Max: 1000, Help: "number of attempts before an event is dead-lettered"},
 		{Name: "minBackoff", Value: duration(&r.MinBackoffMs), Default: "10s", Max: setting.Day, Help: "minimum delay before a retry"},
 		{Name: "maxBackoff", Value: duration(&r.MaxBackoffMs), Default: setting.Millis(defaultMaxBackoff).String(), Max: setting.Day, Help: "maximum delay before a retry"},
 		{Name: "maxAge", Value: duration(&r.MaxAgeMs), Default: "6h", Max: 365 * setting.Day, Help: "how long an event is retried after its first attempt, or an asynchronous call after it was accepted"},
 		{Name: "onSuccess", Value: destinationValue(&t.OnSuccess), Help: "destination for a record of each processed event: KIND/NAME or a URL"},
 		{Name: "onFailure", Value: destinationValue(&t.OnFailure), Help: "destination for a record of each failed event: KIND/NAME or a URL"},
-		{Name: "deadLetter", Value: destinationValue(&t.DeadLetter), Help: "queue/NAME or topic/NAME that each failed event moves to, instead of the trigger's own dead letters"},
+		{Name: "deadLetter", Value: destinationValue(&t.DeadLetter), Help: "where failed events go instead of the trigger's own dead letters: queue/NAME or topic/NAME"},
 	}
 }
 

@@ -44,7 +44,7 @@ func tableKind() Kind {
 func tableTriggerSettings(t *clusterpb.Trigger) setting.List {
 	return append(changeSettings(t), envelopeSetting(t), setting.Setting{
 		Name: "firestore", Value: &t.Firestore, Choices: []string{anyWrite, "created", "updated", "deleted"},
-		Help: "match only the changes of this event of Firestore, which the format google then sends; written means all",
+		Help: "type of Firestore event to match, and to send in the format google; written matches all changes",
 	})
 }
 

@@ -3761,7 +3761,7 @@ components:
           type: boolean
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max_concurrency:
-          description: '`concurrency` limit (calls running across the cluster; default unlimited) (at most 1000000).'
+          description: Maximum number of running calls across the cluster; by default unlimited (at most 1000000).
           minimum: 0
           type: integer
         max_instances:
@@ -3833,7 +3833,7 @@ components:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         timeout_ms:
-          description: 'Maximum run time of a call: up to 15m and by default 30s, or 5m for http; for a job by default 1h (at most 24h).'
+          description: Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and 1h for a job; only a job may exceed 15m (at most 24h).
           minimum: 0
           type: integer
         version:
@@ -4492,7 +4492,7 @@ components:
         keep_live: {description: '`keep_live` leaves the alias "live" where it is.', type: boolean}
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max_concurrency:
-          description: '`concurrency` limit (calls running across the cluster; default unlimited) (at most 1000000).'
+          description: Maximum number of running calls across the cluster; by default unlimited (at most 1000000).
           minimum: 0
           type: integer
         max_instances:
@@ -4570,7 +4570,7 @@ components:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         timeout_ms:
-          description: 'Maximum run time of a call: up to 15m and by default 30s, or 5m for http; for a job by default 1h (at most 24h).'
+          description: Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and 1h for a job; only a job may exceed 15m (at most 24h).
           minimum: 0
           type: integer
       required: [artifacts]
@@ -4923,7 +4923,7 @@ components:
           type: boolean
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max_concurrency:
-          description: '`concurrency` limit (calls running across the cluster; default unlimited) (at most 1000000).'
+          description: Maximum number of running calls across the cluster; by default unlimited (at most 1000000).
           minimum: 0
           type: integer
         max_instances:
@@ -4995,7 +4995,7 @@ components:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         timeout_ms:
-          description: 'Maximum run time of a call: up to 15m and by default 30s, or 5m for http; for a job by default 1h (at most 24h).'
+          description: Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and 1h for a job; only a job may exceed 15m (at most 24h).
           minimum: 0
           type: integer
       required: [artifacts]
@@ -5177,7 +5177,7 @@ components:
           type: boolean
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max_concurrency:
-          description: '`concurrency` limit (calls running across the cluster; default unlimited) (at most 1000000).'
+          description: Maximum number of running calls across the cluster; by default unlimited (at most 1000000).
           minimum: 0
           type: integer
         max_instances:
@@ -5249,7 +5249,7 @@ components:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         timeout_ms:
-          description: 'Maximum run time of a call: up to 15m and by default 30s, or 5m for http; for a job by default 1h (at most 24h).'
+          description: Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and 1h for a job; only a job may exceed 15m (at most 24h).
           minimum: 0
           type: integer
       required: [artifacts]
@@ -5433,7 +5433,7 @@ components:
         budget_stop: {description: Refuse calls once a monthly budget is used up., type: boolean}
         burst: {description: Number of calls that the rate limit admits at once., minimum: 0, type: integer}
         max_concurrency:
-          description: Concurrency limit (calls that each node accepts at a time).
+          description: Maximum number of calls that each node accepts at a time.
           minimum: 0
           type: integer
         max_executions:
@@ -6975,7 +6975,7 @@ components:
       description: Trigger binds a function to an event source.
       properties:
         app: {type: string}
-        async: {description: Use the function's queue of asynchronous calls., type: boolean}
+        async: {description: Apply the settings to the function's asynchronous calls., type: boolean}
         attempts:
           description: Number of attempts before an event is dead-lettered (default 3; at most 1000).
           minimum: 0
@@ -7039,7 +7039,7 @@ components:
         cors_methods: {description: Methods allowed in cross-origin requests., items: {type: string}, type: array}
         created: {format: date-time, type: string}
         dead_letter:
-          description: '`queue`/NAME or topic/NAME that each failed event moves to, instead of the trigger''s own dead letters.'
+          description: 'Where failed events go instead of the trigger''s own dead letters: queue/NAME or topic/NAME.'
           type: string
         description: {description: Free-form description., type: string}
         domains:
@@ -7050,10 +7050,10 @@ components:
           description: Deliver the document that SNS sends to a queue, or that DynamoDB sends to Kinesis.
           type: boolean
         event_route:
-          description: Wider route that Lambda events name, and whose path parameters they have, as METHOD PATH or $default.
+          description: '`route` to report in Lambda events instead of this one, with its path parameters, as METHOD PATH or $default.'
           type: string
         firestore:
-          description: Match only the changes of this event of `firestore`, which the format google then sends; written means all (written, created, updated, deleted).
+          description: Type of `firestore` event to match, and to send in the format google; written matches all changes (written, created, updated, deleted).
           enum: [written, created, updated, deleted]
           type: string
         format:
@@ -7084,7 +7084,7 @@ components:
           type: integer
         max_backoff_ms: {description: Maximum delay before a retry (default 2m; at most 24h)., minimum: 0, type: integer}
         max_concurrency:
-          description: Concurrency limit (events being processed across the cluster) (at most 1000000).
+          description: Maximum number of events in progress across the cluster (at most 1000000).
           minimum: 0
           type: integer
         min_backoff_ms:
@@ -7178,7 +7178,7 @@ components:
     TriggerSpec:
       description: TriggerSpec holds the settings of a trigger. It must name exactly one event source. A zero field selects the default.
       properties:
-        async: {description: Use the function's queue of asynchronous calls., type: boolean}
+        async: {description: Apply the settings to the function's asynchronous calls., type: boolean}
         attempts:
           description: Number of attempts before an event is dead-lettered (default 3; at most 1000).
           minimum: 0
@@ -7241,7 +7241,7 @@ components:
           type: integer
         cors_methods: {description: Methods allowed in cross-origin requests., items: {type: string}, type: array}
         dead_letter:
-          description: '`queue`/NAME or topic/NAME that each failed event moves to, instead of the trigger''s own dead letters.'
+          description: 'Where failed events go instead of the trigger''s own dead letters: queue/NAME or topic/NAME.'
           type: string
         description: {description: Free-form description., type: string}
         domains:
@@ -7252,10 +7252,10 @@ components:
           description: Deliver the document that SNS sends to a queue, or that DynamoDB sends to Kinesis.
           type: boolean
         event_route:
-          description: Wider route that Lambda events name, and whose path parameters they have, as METHOD PATH or $default.
+          description: '`route` to report in Lambda events instead of this one, with its path parameters, as METHOD PATH or $default.'
           type: string
         firestore:
-          description: Match only the changes of this event of `firestore`, which the format google then sends; written means all (written, created, updated, deleted).
+          description: Type of `firestore` event to match, and to send in the format google; written matches all changes (written, created, updated, deleted).
           enum: [written, created, updated, deleted]
           type: string
         format:
@@ -7282,7 +7282,7 @@ components:
           type: integer
         max_backoff_ms: {description: Maximum delay before a retry (default 2m; at most 24h)., minimum: 0, type: integer}
         max_concurrency:
-          description: Concurrency limit (events being processed across the cluster) (at most 1000000).
+          description: Maximum number of events in progress across the cluster (at most 1000000).
           minimum: 0
           type: integer
         min_backoff_ms:

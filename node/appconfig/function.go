@@ -55,7 +55,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		// No runtime can start with less than this Min.
 		{Name: "memory", Value: (*setting.Bytes)(&c.MemoryBytes), Min: 16 << 20, Max: 1 << 40, Default: setting.Bytes(state.DefaultMemory).String(), Help: "memory limit of each instance"},
 		{Name: "scratch", Value: (*setting.Bytes)(&c.ScratchBytes), Min: 16 << 20, Max: 1 << 40, Help: "disk space for each instance's temporary files, which otherwise count as its memory"},
-		{Name: "timeout", Value: (*setting.Millis)(&c.TimeoutMs), Max: maxJobTimeout, Help: "maximum run time of a call: up to " + setting.Millis(maxTimeout).String() + " and by default 30s, or 5m for http; for a job by default 1h"},
+		{Name: "timeout", Value: (*setting.Millis)(&c.TimeoutMs), Max: maxJobTimeout, Help: "maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and 1h for a job; only a job may exceed " + setting.Millis(maxTimeout).String()},
 		{Name: "job", Value: &c.Job, Help: "run every call in the background, in an instance of its own, for up to 24 hours"},
 		{Name: "durable", Value: &c.Durable, NoFile: true, Help: "run every call as a durable execution, which can wait for days and survives the loss of its node"},
 		{Name: "durableTimeout", Value: (*setting.Millis)(&c.DurableTimeoutMs), Max: 366 * setting.Day, NoFile: true, Help: "maximum duration of a whole execution; by default 366d"},
@@ -81,7 +81,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		{Name: "minInstances", Value: &c.MinInstances, Max: maxInstances, Help: "number of instances to keep warm across the cluster"},
 		{Name: "maxInstances", Value: &c.MaxInstances, Max: maxInstances, Help: "maximum number of instances across the cluster; by default limited by memory"},
 		{Name: "maxQueued", Value: &c.MaxQueued, Max: 1_000_000, Default: strconv.Itoa(state.DefaultQueue), Help: "maximum number of calls waiting for an instance; 0 disables waiting"},
-		{Name: "maxConcurrency", Value: &c.MaxConcurrency, Max: 1_000_000, Help: "concurrency limit (calls running across the cluster; default unlimited)"},
+		{Name: "maxConcurrency", Value: &c.MaxConcurrency, Max: 1_000_000, Help: "maximum number of running calls across the cluster; by default unlimited"},
 		{Name: "rate", Value: &rate.PerSecond, Min: 1, Max: 1_000_000, Help: "maximum calls per second that each node accepts"},
 		{Name: "burst", Value: &rate.Burst, Min: 1, Max: 1_000_000, Help: "number of calls that the rate limit admits at once"},
 

@@ -14,7 +14,7 @@ func Limits(l *clusterpb.Limits) setting.List {
 		{Name: "maxPayload", Value: (*setting.Bytes)(&l.BodyBytes), Help: "largest request body of a call"},
 		{Name: "maxStorage", Value: (*setting.Bytes)(&l.StorageBytes), Help: "storage quota for code, objects, queues, streams and tables"},
 		{Name: "maxState", Value: (*setting.Bytes)(&l.StateBytes), Help: "quota for the definitions of functions, triggers, releases and other resources (default 32MiB)"},
-		{Name: "maxConcurrency", Value: &l.MaxConcurrency, Help: "concurrency limit (calls that each node accepts at a time)"},
+		{Name: "maxConcurrency", Value: &l.MaxConcurrency, Help: "maximum number of calls that each node accepts at a time"},
 		{Name: "maxExecutions", Value: &l.Executions, Help: "maximum number of open durable executions (default 1000000)"},
 		{Name: "maxHistory", Value: (*setting.Bytes)(&l.HistoryBytes), Help: "largest history of one durable execution, with its inputs and results (default 100MiB)"},
 		{Name: "rate", Value: &l.InvocationsPerSecond, Help: "maximum calls per second that each node accepts"},

@@ -73,7 +73,7 @@ They replace the advisories of their ecosystems. If one is damaged, nothing chan
 	for _, e := range sbom.Ecosystems() {
 		known = append(known, string(e))
 	}
-	force := cmd.Flags().Bool("force", false, "skip a safety check (accept data that is older or much smaller than the cluster's)")
+	force := cmd.Flags().Bool("force", false, "accept data that is older or much smaller than the cluster's")
 	url := cmd.Flags().String("mirror", osvURL, "server that has ECOSYSTEM/all.zip")
 	ecosystems := cmd.Flags().StringSlice("ecosystems", known, "ecosystems to update")
 	completeFlag(cmd, "ecosystems", known...)

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -15,6 +16,7 @@ import (
 // auditCommand is `covey cluster audit`.
 func auditCommand(sess *session) *cobra.Command {
 	var query wire.AuditQuery
+	var wide bool
 	cmd := &cobra.Command{
 		Use:   "audit",
 		Short: "Show who changed what, and who was denied",
@@ -40,6 +42,9 @@ matching records.`,
 				sess.say("older records exist; use --limit or --until to see them")
 			}
 			slices.Reverse(found.Items)
+			if wide {
+				return sess.printTable(wideAuditTable(found.Items), found.Items)
+			}
 			return sess.printTable(auditTable(found.Items), found.Items)
 		}),
 	}
@@ -47,6 +52,7 @@ matching records.`,
 	f.StringVar(&query.Actor, "actor", "", "include only this actor: a token's ID or description, APP/FUNCTION, or anonymous")
 	f.StringVar(&query.Object, "object", "", "include only this KIND or KIND/NAME, such as token or function/cart")
 	f.StringVar(&query.Outcome, "outcome", "", "include only this outcome: ok, refused, denied or failed")
+	f.BoolVar(&wide, "wide", false, "show whole IDs, and each request's address and node")
 	sinceFlag(cmd, &query.Since)
 	f.Var((*timeValue)(&query.Until), "until", "end time, in RFC 3339 or as a duration before now")
 	limitFlag(cmd, &query.Limit, 200)
@@ -55,21 +61,39 @@ matching records.`,
 	return cmd
 }
 
+// auditTable shortens the IDs of tokens and nodes to their last characters, to fit 100 columns.
 func auditTable(records []wire.AuditRecord) *table {
-	t := newTable("TIME", "ACTOR", "FROM", "NODE", "ACTION", "APP", "OBJECT", "OUTCOME", "DETAIL")
+	id := regexp.MustCompile(`^(token/|node/|cluster/)?(?:[0-9A-Z]{20}|[0-9a-f-]{30})(\w{6})$`)
+	t := newTable("TIME", "ACTOR", "ACTION", "APP", "OBJECT", "OUTCOME", "DETAIL")
 	for _, r := range records {
-		if r.ActorDescription != "" {
-			r.Actor += " (" + r.ActorDescription + ")"
-		}
-		details := []string{r.Reason, r.Detail}
-		if r.Unverified {
-			details = append(details, "as reported by a non-voter")
-		}
-		if r.Suppressed > 0 {
-			details = append(details, fmt.Sprintf("%d more were suppressed", r.Suppressed))
-		}
-		details = slices.DeleteFunc(details, func(s string) bool { return s == "" })
-		t.row(r.Time, r.Actor, r.Address, cmp.Or(r.NodeName, r.Node), r.Action, r.App, r.Object, r.Outcome, strings.Join(details, "; "))
+		r.Actor = id.ReplaceAllString(r.Actor, "$1…$2")
+		t.row(r.Time, auditActor(r), r.Action, r.App, id.ReplaceAllString(r.Object, "$1…$2"), r.Outcome, auditDetail(r))
 	}
 	return t
+}
+
+func wideAuditTable(records []wire.AuditRecord) *table {
+	t := newTable("TIME", "ACTOR", "FROM", "NODE", "ACTION", "APP", "OBJECT", "OUTCOME", "DETAIL")
+	for _, r := range records {
+		t.row(r.Time, auditActor(r), r.Address, cmp.Or(r.NodeName, r.Node), r.Action, r.App, r.Object, r.Outcome, auditDetail(r))
+	}
+	return t
+}
+
+func auditActor(r wire.AuditRecord) string {
+	if r.ActorDescription == "" {
+		return r.Actor
+	}
+	return r.Actor + " (" + r.ActorDescription + ")"
+}
+
+func auditDetail(r wire.AuditRecord) string {
+	details := []string{r.Reason, r.Detail}
+	if r.Unverified {
+		details = append(details, "as reported by a non-voter")
+	}
+	if r.Suppressed > 0 {
+		details = append(details, fmt.Sprintf("%d more were suppressed", r.Suppressed))
+	}
+	return strings.Join(slices.DeleteFunc(details, func(s string) bool { return s == "" }), "; ")
 }

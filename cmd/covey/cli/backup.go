@@ -37,8 +37,8 @@ The file appears only when it is complete. It holds all code and objects, even i
 keeps them in an S3 store. If some of that data is unreadable, the backup holds everything else,
 and the command lists what it skipped and exits with 1. Such a backup never replaces an earlier FILE.
 
-Secrets, variables and access keys stay sealed. To be able to restore them, give a --recipient:
-the backup then carries the sealing key, encrypted to it. The rest is not encrypted.`,
+Secrets, variables and access keys stay encrypted with the cluster's sealing key. To be able to restore
+them, give a --recipient: the backup then carries that key, encrypted to it. The rest is not encrypted.`,
 		Example: "  age-keygen -o backup.key   # prints the recipient\n  covey backup create covey.backup --recipient age1...\n  covey backup create - | ssh vault 'cat > covey.backup'\n  covey backup create 's3://backups/monday?endpoint=https://s3.example.com'",
 		Args:    exactly(1, "FILE"),
 		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const yesHelp = "confirm the action without a prompt or a dry run"
+const yesHelp = "go ahead without asking for confirmation"
 
 var errDeclined = errors.New("canceled; nothing was changed")
 

@@ -32,8 +32,8 @@ func connectionCommand(sess *session) *cobra.Command {
 		g.deleteCommand("Delete a connection that nothing uses", "", (*client.Client).DeleteConnection))
 	cmd.Long = `A connection says how to reach a server outside the cluster. Kafka, NATS and PostgreSQL hold
 events for triggers and sources. An HTTP or SMTP server receives events: write connection/NAME in
-place of a trigger's function, or as its onSuccess or onFailure. A connection to AWS passes on
-what functions ask of the services that Covey lacks, such as SES.`
+place of a trigger's function, or as its onSuccess or onFailure. A connection to AWS forwards
+the requests of functions to services that Covey lacks, such as SES.`
 	return cmd
 }
 
@@ -45,15 +45,15 @@ func createConnectionCommand(sess *session) *cobra.Command {
 approve a private address, with covey app limits --private-network. The app's network ceiling applies too.
 
 A kafka, nats or postgres URL may list several hosts, and must not hold a password. Kafka and NATS take
-+tls for TLS. PostgreSQL has it and verifies the server, unless the URL has ?sslmode=no-verify or disable.
++tls for TLS. PostgreSQL uses TLS and verifies the server, unless the URL has ?sslmode=no-verify or disable.
 The connection is stored only if a node can log in to its server.
 
-An http, https, smtp, smtps or smtp+insecure URL may hold USER:PASSWORD@. It is stored sealed with
+An http, https, smtp, smtps or smtp+insecure URL may hold USER:PASSWORD@. It is stored encrypted with
 the headers, and never shown again. Templates can contain {{data}}, {{data.FIELD}},
 {{attributes.NAME}}, {{id}}, {{time}}, {{key}}, {{type}}, {{source}} and {{subject}}.
 
 With aws://REGION, functions that list "service/NAME: call" reach the services that --service names, on
-AWS or at --endpoint. Covey signs their requests with the access key, which is stored sealed.`,
+AWS or at --endpoint. Covey signs their requests with the access key, which is stored encrypted.`,
 		Example: `  covey connection create events kafka://kafka-1.internal,kafka-2.internal
   covey connection create bus nats+tls://shop@nats.example.com --password-secret NATS_PASSWORD
   covey connection create db postgres+tls://covey@db.internal/shop --password-secret DB_PASSWORD --server-ca ca.pem
@@ -245,7 +245,7 @@ func clearConnectionCommand(g resourceCommands[wire.Connection]) *cobra.Command 
 		g.say("cleared the incidents of connection %s/%s", app, name)
 		return nil
 	})
-	cmd.Long = `An incident is something that has happened to a trigger or a source, such as records that the server
+	cmd.Long = `Clear incidents. An incident is a past fault of a trigger or a source, such as records that the server
 deleted before Covey had read them. "covey status" and "covey connection list" show it until you clear
 it, even if events are flowing again. An ongoing problem needs no clearing: it disappears once its cause is fixed.`
 	return cmd

@@ -279,7 +279,7 @@ func printDeployed(ctx context.Context, sess *session, r *release.Release) error
 
 // versionFlags registers the flags of the commands that create a version.
 func versionFlags(cmd *cobra.Command, keepLive, noCheck *bool) {
-	cmd.Flags().BoolVar(keepLive, "keep-live", false, "create the version, and leave the traffic with the live one, if there is one")
+	cmd.Flags().BoolVar(keepLive, "keep-live", false, "create the version without moving traffic to it")
 	cmd.Flags().BoolVar(noCheck, "no-check", false, "do not start the versions before they go live")
 }
 

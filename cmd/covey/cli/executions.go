@@ -203,7 +203,7 @@ func (g executionCommands) changeCommand(verb, short, more string, change execut
 		Long:    short + ". " + more + "\n\nInstead of a NAME, --status or --open selects many executions.",
 		Example: fmt.Sprintf("  covey execution %s order order-17 --reason 'ticket 4711'\n  covey execution %[1]s order --open --on-version 3", verb),
 	}
-	cmd.Flags().StringVar(&in.Reason, "reason", "", "the reason to record (in the execution's history)")
+	cmd.Flags().StringVar(&in.Reason, "reason", "", "reason to record in the execution's history")
 	filterFlags(cmd, &q)
 	confirm := func(string, ...any) error { return nil }
 	switch verb {

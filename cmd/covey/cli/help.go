@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -24,23 +26,39 @@ func addHelp(root *cobra.Command) {
 	flags := &cobra.Command{Use: "flags", Hidden: true}
 	settings := &cobra.Command{Use: "settings", Hidden: true}
 	root.AddCommand(flags, settings)
-	standard := root.HelpFunc()
+	standard, usage := root.HelpFunc(), root.UsageTemplate()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		width := helpWidth(cmd)
 		switch cmd {
 		case root:
 			cmd.Print(overview(root))
 		case flags:
-			cmd.Printf("Flags of every command:\n%s\n%s\n", root.PersistentFlags().FlagUsages(), flagsHelp)
+			cmd.Printf("Flags of every command:\n%s\n%s\n", root.PersistentFlags().FlagUsagesWrapped(width), reflow(flagsHelp, width))
 		case settings:
-			cmd.Println("These are keys of covey.yaml. On the command line, write --set KEY=VALUE, or --set KEY.NAME=VALUE for a map.")
+			cmd.Println(reflow("These are keys of covey.yaml. On the command line, write --set KEY=VALUE, or --set KEY.NAME=VALUE for a map.", width))
 			printSettings(cmd, "Functions", new(manifest.Manifest).Settings())
 			printSettings(cmd, "Triggers", trigger.AllSettings())
 		default:
+			cmd.Long = reflow(cmd.Long, width)
+			cmd.SetUsageTemplate(strings.ReplaceAll(usage, ".FlagUsages ", fmt.Sprintf(".FlagUsagesWrapped %d ", width)))
 			standard(cmd, args)
 			if note := stabilityNote(cmd); note != "" {
 				cmd.Printf("\n%s\n", note)
 			}
 		}
+	})
+}
+
+// helpWidth returns the columns that the help may fill. Longer lines are hard to read even on a wide terminal.
+func helpWidth(cmd *cobra.Command) int {
+	const widest = 100
+	return min(cmp.Or(terminalWidth(cmd.OutOrStdout()), widest), widest)
+}
+
+// reflow fills the paragraphs of a help text to a width. Indented lines, such as those of a table, stay as they are.
+func reflow(text string, width int) string {
+	return regexp.MustCompile(`(?m)^\S.*(\n\S.*)*`).ReplaceAllStringFunc(text, func(paragraph string) string {
+		return strings.TrimSuffix(wrapAfter("", strings.ReplaceAll(paragraph, "\n", " "), width), "\n")
 	})
 }
 
@@ -98,7 +116,7 @@ func printSettings(cmd *cobra.Command, title string, settings setting.List) {
 		if s.NoFlag {
 			s.Help += "; only in the file"
 		}
-		cmd.Printf("  %-20s%-10s%s\n", s.Name, s.Type(), s.Usage())
+		cmd.Print(wrapAfter(fmt.Sprintf("  %-20s%-10s", s.Name, s.Type()), s.Usage(), helpWidth(cmd)))
 	}
 }
 

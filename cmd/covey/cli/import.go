@@ -42,11 +42,11 @@ It carries over functions, layers, APIs, authorizers, domains, CloudFront's orig
 buckets, streams, tables, policies and nested stacks. The deploy proposes to publish the routes that were open on AWS.
 The report names what will fail and what you must supply, and counts the rest.
 
-covey.yaml is yours to edit and commit. It has the choices of these flags, but no secret's value, and your overrides.
+covey.yaml is yours to edit and commit. It holds your overrides and the values of these flags, but no secrets.
 Every deploy translates the templates anew, into ` + cloudformation.Folder + `, which Git ignores. Like any deploy, it runs
 the build commands of the project.
 
-With templates, the flags apply only to their stacks. Without, a parameter or an ID applies to each stack
+If you name templates, the flags apply only to their stacks. Otherwise a parameter or an ID applies to each stack
 that has it. To choose one, write STACK:NAME.
 With --dry-run, it prints a covey.yaml that needs no templates, and changes nothing.`,
 		Example: `  sam build && covey import && covey deploy
@@ -65,10 +65,10 @@ With --dry-run, it prints a covey.yaml that needs no templates, and changes noth
 	f.StringSliceVar(&im.choices.Plain, "plain", nil, "parameter whose value may be saved in covey.yaml, although it looks like a secret (repeatable)")
 	f.StringArrayVar(&im.domains, "domain", nil, "address of an API, a function's URL or a distribution, as ID=HOST or ID=/PATH (repeatable)")
 	f.StringSliceVar(&im.choices.Skip, "skip", nil, "logical ID of a resource to leave out, or ID.EVENT for an event of a SAM function (repeatable)")
-	f.StringSliceVar(&im.choices.Waive, "waive", nil, "one setting of a distribution or a firewall to do without, as the report names it (repeatable)")
+	f.StringSliceVar(&im.choices.Waive, "waive", nil, "accept that Covey does not enforce this setting of a CloudFront distribution or a firewall, named as in the report (repeatable)")
 	f.StringVar(&im.choices.ConfigEnv, "config-env", "", "environment of samconfig.toml to take parameters from")
-	f.StringVar(&im.architecture, "arch", runtime.GOARCH, "the nodes' architecture, amd64 or arm64, to check compiled code against")
-	f.Lookup("arch").DefValue = "that of this machine"
+	f.StringVar(&im.architecture, "arch", runtime.GOARCH, "the nodes' architecture, amd64 or arm64, to check compiled code against (default this machine's)")
+	f.Lookup("arch").DefValue = ""
 	f.BoolVar(&im.all, "all", false, "list each part that is left out or works differently")
 	f.BoolVar(&im.dryRun, "dry-run", false, "print the translation with your overrides, and change nothing")
 	profileFlag(cmd, &im.profile)

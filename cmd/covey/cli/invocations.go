@@ -58,11 +58,11 @@ An ID works with covey invocation show and covey logs --request-id.
 	f := cmd.Flags()
 	f.BoolVar(&failed, "failed", false, "list failed calls, grouped by their error")
 	f.BoolVar(&slow, "slow", false, "list calls that succeeded after a second or more")
-	f.BoolVar(&async, "async", false, "use the function's queue of asynchronous calls (lists them with their status)")
+	f.BoolVar(&async, "async", false, "list asynchronous calls with their status")
 	f.BoolVar(&jobs, "jobs", false, "list only jobs")
 	f.BoolVar(&running, "running", false, "list only asynchronous calls that are running")
-	f.StringVar(&q.Status, "status", "", "select only those with this status (an HTTP code such as 404, or a class such as 5xx)")
-	f.StringVar(&q.Path, "path", "", "the start of an HTTP request's path, as the function sees it")
+	f.StringVar(&q.Status, "status", "", "list only calls with this HTTP status, such as 404 or 5xx")
+	f.StringVar(&q.Path, "path", "", "list only requests whose path, as the function sees it, has this prefix")
 	return cmd
 }
 
@@ -78,7 +78,7 @@ func (g invocationCommands) listRecent(ctx context.Context, c *client.Client, q 
 		if r.Method != "" {
 			request = fmt.Sprint(r.Status, " ", r.Method, " ", r.Path)
 		}
-		t.row(r.Start, fmt.Sprintf("%s/%s:%d", r.App, r.Function, r.Version), r.Outcome, estimate(r.Took), r.RequestID, request)
+		t.row(r.Start, fmt.Sprintf("%s:%d", r.Function, r.Version), r.Outcome, estimate(r.Took), r.RequestID, request)
 	}
 	return g.printTable(t, found.Items)
 }
@@ -267,7 +267,7 @@ the app. It covers the last hour by default, and at most the last day.`,
 			}
 			t := newTable("FROM", "FUNCTION", "CALLS", "ERRORS", "COLD", "P50", "P99")
 			for _, r := range h.Rows {
-				t.row(r.Start, fmt.Sprintf("%s/%s:%d", r.App, r.Function, r.Version), r.Calls, r.Errors, r.Cold, estimate(r.P50), estimate(r.P99))
+				t.row(r.Start, fmt.Sprintf("%s:%d", r.Function, r.Version), r.Calls, r.Errors, r.Cold, estimate(r.P50), estimate(r.P99))
 			}
 			return g.printTable(t, h.Rows)
 		}),

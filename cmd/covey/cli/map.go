@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -13,7 +14,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"github.com/spf13/cobra"
 	"golang.org/x/net/http/httpguts"
 
@@ -106,7 +106,8 @@ func (s *session) mapOptions(cmd *cobra.Command, in *mapFlags, target string) (o
 	if err != nil {
 		return opts, err
 	}
-	run := cmp.Or(in.resume, in.retry, ulid.Make().String())
+	// The name begins the ID of each call, so it is short. Twelve characters are 60 random bits.
+	run := cmp.Or(in.resume, in.retry, rand.Text()[:12])
 	if !wire.ValidRequestID(run) || len(run) > client.MaxMapRun {
 		return opts, usagef("the run's name is %q; want up to %d letters, digits, dots, underscores and hyphens", run, client.MaxMapRun)
 	}

@@ -29,8 +29,8 @@ func networkSettings(r *wire.NetworkRules) setting.List {
 	}
 	const long = 32 << 10
 	return setting.List{
-		{Name: "defaultNetwork", Value: list(&r.Default), Max: long, Help: `network list of functions that have none; "" removes it`},
-		{Name: "maxNetwork", Value: list(&r.Max), Max: long, Help: `ceiling on every function's network list: a destination must be on both lists; "" removes it`},
+		{Name: "defaultNetwork", Value: list(&r.Default), Max: long, Help: `destinations that a function may connect to if it has no network setting; "" removes it`},
+		{Name: "maxNetwork", Value: list(&r.Max), Max: long, Help: `the only destinations that a function may connect to, whatever its own network setting allows; "" removes it`},
 		{Name: "privateNetwork", Value: list(&r.Private), Max: long, Help: `private destinations that are approved for functions and connections; "" removes them`},
 	}
 }

@@ -21,8 +21,17 @@ import (
 type nodeCommands struct{ *session }
 
 func (g nodeCommands) command() *cobra.Command {
-	return group("node", "Manage nodes", g.listCommand(), g.showCommand(),
+	cmd := group("node", "Manage nodes", g.listCommand(), g.showCommand(),
 		g.drainCommand(true), g.drainCommand(false), g.deleteCommand(), g.updateCommand(), g.votersCommand(), g.profileCommand())
+	cmd.Long = `A node is one machine of the cluster. Every node takes calls and runs functions, and has a role:
+
+    voter      stores every write and elects the leader; a quorum is a majority of the voters
+    standby    stores every write too, and replaces a voter that fails
+    observer   keeps a copy of the cluster's configuration
+    ephemeral  stores nothing, and may be switched off at any time
+
+Code, objects and large payloads are stored as blobs, each on up to three nodes that are not ephemeral.`
+	return cmd
 }
 
 // statusCommand is `covey status`. It fails if anything is critical, so scripts can poll it.
@@ -307,7 +316,7 @@ Then its running calls finish, and it gets no new ones.
 The command waits for those calls, and lists any jobs among them. If any are still running at
 --deadline, the exit code is 1, and they keep running.`
 		cmd.Example += "\n  covey node drain rack-2 --deadline 6h"
-		cmd.Flags().DurationVar(&deadline, "deadline", 15*time.Minute, "how long to wait for the node's calls and jobs, once other nodes are warm; 0 does not wait for them")
+		cmd.Flags().DurationVar(&deadline, "deadline", 15*time.Minute, "how long to wait for the node's calls and jobs, after other nodes have started instances; 0 does not wait for them")
 	}
 	return cmd
 }
@@ -424,7 +433,7 @@ The command can be interrupted. Repeat it to go on, or run "covey node resume" t
 It refuses if the other voters would have no quorum. If the node is down and may have the only
 copy of any code, object or payload, it lists that data and needs --force.
 
-A running node can delay its deletion for ever. If you do not trust it, pass --now. Its calls
+A running node can delay its deletion forever. If you do not trust it, pass --now. Its calls
 then fail, and the other nodes replace its blobs from their own copies.`,
 		Example: "  covey node delete rack-2\n  covey node delete rack-2 --yes --force   # its disk is gone\n  covey node delete rack-2 --yes --now     # it was stolen",
 		Args:    exactly(1, "a node's name or ID"),

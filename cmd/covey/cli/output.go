@@ -143,21 +143,30 @@ func (t *table) writeWithin(w io.Writer, width int) error {
 // minWrappedColumn is the narrowest column in which wrapped text is still easier to read than a long line.
 const minWrappedColumn = 30
 
-// wrapLastCell breaks a row's line at the spaces of its last cell. It keeps a command in backticks whole, for copying.
+// wrapLastCell breaks a row's line at the spaces of its last cell. If that column is too narrow, the cell moves below its row.
 func wrapLastCell(line string, row []string, width int) string {
 	if len(row) == 0 || utf8.RuneCountInString(line) <= width+1 {
 		return line
 	}
 	last := row[len(row)-1]
 	head, ok := strings.CutSuffix(line, last+"\n")
-	indent := utf8.RuneCountInString(head)
-	if !ok || width-indent < minWrappedColumn {
+	switch {
+	case !ok || width < minWrappedColumn:
 		return line
+	case width-utf8.RuneCountInString(head) < minWrappedColumn:
+		return strings.TrimRight(head, " ") + "\n" + wrapAfter("    ", last, width)
 	}
+	return wrapAfter(head, last, width)
+}
+
+// wrapAfter returns head and text as lines of at most width columns, with a hanging indent as wide as head.
+// It breaks only at spaces, and keeps a command in backticks whole, for copying.
+func wrapAfter(head, text string, width int) string {
 	var b strings.Builder
 	b.WriteString(head)
+	indent := utf8.RuneCountInString(head)
 	column := indent
-	for i, word := range regexp.MustCompile("(?:`[^`]*`|[^ ])+").FindAllString(last, -1) {
+	for i, word := range regexp.MustCompile("(?:`[^`]*`|[^ ])+").FindAllString(text, -1) {
 		length := utf8.RuneCountInString(word)
 		switch {
 		case i == 0:

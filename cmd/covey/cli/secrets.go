@@ -47,11 +47,11 @@ func (g secretCommands) setCommand() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use: "set [APP/]NAME", Short: "Create a secret or change its value",
-		Long: `Read a value of up to 32 KiB from a hidden prompt, standard input or a file. A single line on
-standard input loses its newline; all else is taken as it is. No command shows the value again.
+		Long: `Read a value of up to 32 KiB from a hidden prompt, standard input or a file. Covey stores it unchanged,
+but drops the newline after a single line on standard input. No command shows the value again.
 
 A function gets the secrets that its covey.yaml lists under secrets or secretFiles. A new value
-replaces its instances gradually, without a deploy. A NAME with a slash needs the APP.
+replaces its instances gradually, without a deploy. If NAME has a slash, write APP/NAME.
 
 The command returns once no new call can get the old value. It fails if a function cannot start with
 the new one, or if a node that may have the old one is unreachable. The new value stays stored.`,
@@ -184,7 +184,7 @@ func (g secretCommands) deleteCommand() *cobra.Command {
 func (g secretCommands) rotateCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "rotate-key", Short: "Replace the key that seals all secrets",
-		Long: `Create a new sealing key, seal every stored value with it, and delete the old key. Every voter
+		Long: `Replace the sealing key, which encrypts secrets, variables and access keys on disk. Every voter
 must be reachable. Calls continue, and an interrupted rotation can be repeated.
 
 All instances are replaced gradually, because their AWS credentials derive from the key.

@@ -92,6 +92,21 @@ func TestHelpExplainsEveryCommand(t *testing.T) {
 	}
 }
 
+func TestEveryHelpFits100Columns(t *testing.T) {
+	t.Parallel()
+	topics := []string{"covey flags", "covey settings"}
+	walk(testRoot(), func(cmd *cobra.Command) { topics = append(topics, cmd.CommandPath()) })
+	for _, topic := range topics {
+		var help strings.Builder
+		Run(t.Context(), Env{Stdout: &help, Stderr: io.Discard}, strings.Fields(topic + " --help")[1:])
+		// An example stays on one line, for copying.
+		text := regexp.MustCompile(`(?s)Examples:.*?\nFlags:`).ReplaceAllString(help.String(), "")
+		if long := regexp.MustCompile(`.{101,}`).FindString(text); long != "" || text == "" {
+			t.Errorf("%s --help is empty, or has the line %q", topic, long)
+		}
+	}
+}
+
 func TestHelpMarksExperimentalCommands(t *testing.T) {
 	t.Parallel()
 	help := func(line string) string {

@@ -38,7 +38,7 @@ func (g triggerCommands) createCommand() *cobra.Command {
 
 Every node serves a route, on its --domains or else under /app/APP. It needs a token unless you
 pass --auth public. A route with a static response or a bucket needs no function.
-The command asks before it lets requests of a guarded route in without that guard.
+The command asks first if the route would let requests bypass another route's authorization.
 
 Instead of a function, events can go to queue/NAME, topic/NAME, bus/NAME or stream/NAME, or to
 the HTTP or SMTP server of connection/NAME.`,

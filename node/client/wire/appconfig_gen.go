@@ -33,7 +33,7 @@ type FunctionSpec struct {
 	MemoryBytes uint64 `json:"memory_bytes,omitempty"`
 	// Disk space for each instance's temporary files, which otherwise count as its memory (at least 16MiB; at most 1024GiB).
 	ScratchBytes uint64 `json:"scratch_bytes,omitempty"`
-	// Maximum run time of a call: up to 15m and by default 30s, or 5m for http; for a job by default 1h (at most 24h).
+	// Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and 1h for a job; only a job may exceed 15m (at most 24h).
 	TimeoutMS uint64 `json:"timeout_ms,omitempty"`
 	// Run every call in the background, in an instance of its own, for up to 24 hours.
 	Job bool `json:"job,omitempty"`
@@ -71,7 +71,7 @@ type FunctionSpec struct {
 	MaxInstances uint32 `json:"max_instances,omitempty"`
 	// Maximum number of calls waiting for an instance; 0 disables waiting (default 10000; at most 1000000).
 	MaxQueued *uint32 `json:"max_queued,omitempty"`
-	// Concurrency limit (calls running across the cluster; default unlimited) (at most 1000000).
+	// Maximum number of running calls across the cluster; by default unlimited (at most 1000000).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
 	// Maximum calls per second that each node accepts (at most 1000000).
 	Rate uint32 `json:"rate,omitempty"`
@@ -107,7 +107,7 @@ type Limits struct {
 	MaxStorageBytes uint64 `json:"max_storage_bytes,omitempty"`
 	// Quota for the definitions of functions, triggers, releases and other resources (default 32MiB).
 	MaxStateBytes uint64 `json:"max_state_bytes,omitempty"`
-	// Concurrency limit (calls that each node accepts at a time).
+	// Maximum number of calls that each node accepts at a time.
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
 	// Maximum number of open durable executions (default 1000000).
 	MaxExecutions uint32 `json:"max_executions,omitempty"`

@@ -19,7 +19,7 @@ type TriggerSpec struct {
 	WindowMS uint64 `json:"window_ms,omitempty"`
 	// Event format that the function receives; auto means lambda for the lambda runtime, google for the Functions Framework, and raw otherwise (auto, raw, lambda, cloudevents, google; default auto).
 	Format string `json:"format,omitempty" enum:"auto,raw,lambda,cloudevents,google"`
-	// Concurrency limit (events being processed across the cluster) (at most 1000000).
+	// Maximum number of events in progress across the cluster (at most 1000000).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
 	// Number of attempts before an event is dead-lettered (default 3; at most 1000).
 	Attempts uint32 `json:"attempts,omitempty"`
@@ -33,7 +33,7 @@ type TriggerSpec struct {
 	OnSuccess string `json:"on_success,omitempty"`
 	// Destination for a record of each failed event: KIND/NAME or a URL.
 	OnFailure string `json:"on_failure,omitempty"`
-	// Queue/NAME or topic/NAME that each failed event moves to, instead of the trigger's own dead letters.
+	// Where failed events go instead of the trigger's own dead letters: queue/NAME or topic/NAME.
 	DeadLetter string `json:"dead_letter,omitempty"`
 	// JSON Schema that each event must satisfy.
 	Schema json.RawMessage `json:"schema,omitempty"`
@@ -63,7 +63,7 @@ type TriggerSpec struct {
 	Changes []string `json:"changes,omitempty"`
 	// Name of the table source to take events from.
 	Table string `json:"table,omitempty"`
-	// Match only the changes of this event of Firestore, which the format google then sends; written means all (written, created, updated, deleted).
+	// Type of Firestore event to match, and to send in the format google; written matches all changes (written, created, updated, deleted).
 	Firestore string `json:"firestore,omitempty" enum:"written,created,updated,deleted"`
 	// Topic to take events from, as CONNECTION/TOPIC.
 	Kafka string `json:"kafka,omitempty"`
@@ -149,11 +149,11 @@ type TriggerSpec struct {
 	Gateway string `json:"gateway,omitempty" enum:"rest,http,url"`
 	// Media types, such as image/* or */*, whose bodies travel in Base64 with gateway rest.
 	BinaryTypes []string `json:"binary_types,omitempty"`
-	// Wider route that Lambda events name, and whose path parameters they have, as METHOD PATH or $default.
+	// Route to report in Lambda events instead of this one, with its path parameters, as METHOD PATH or $default.
 	EventRoute string `json:"event_route,omitempty"`
 	// Forward a Lambda function's output as it arrives, instead of reading it as a JSON response.
 	Streaming bool `json:"streaming,omitempty"`
-	// Use the function's queue of asynchronous calls.
+	// Apply the settings to the function's asynchronous calls.
 	Async bool `json:"async,omitempty"`
 }
 
