@@ -21,7 +21,7 @@ type generated struct {
 	// root is the folder with its sources, and ignored reports whether a file there is no source.
 	root    string
 	ignored func(name string) bool
-	// doubtful marks a single imported file, which may as well hold settings that the owner keeps out of Git.
+	// doubtful marks an import that may be written by hand: a single file, or a hidden folder that a .gitignore does not cover.
 	doubtful bool
 }
 
@@ -40,12 +40,36 @@ func generatedOf(dir string, c *workers.Config, imports []string) (all []generat
 		if !exists(path) || slices.ContainsFunc(all, func(g generated) bool { return isWithin(g.path, path) }) {
 			continue
 		}
-		if g, found := findGenerated(dir, path, c.Source != nil && path == c.File); found {
-			g.doubtful = i >= len(paths) && g.path == path
-			all = append(all, g)
+		g, found := findGenerated(dir, path, c.Source != nil && path == c.File)
+		if !found {
+			continue
 		}
+		imported := i >= len(paths)
+		g.doubtful = imported && (g.doubtful || g.path == path)
+		if imported {
+			g = g.inOwnPackage(dir)
+		}
+		all = append(all, g)
 	}
 	return all
+}
+
+// inOwnPackage limits the sources of a workspace's library to its own folder. Otherwise each edit of the
+// Worker in dir would outdate a library that its build rightly skips.
+func (g generated) inOwnPackage(dir string) generated {
+	for folder := range ancestors(filepath.Dir(g.path)) {
+		if folder == g.root || isWithin(folder, dir) {
+			break
+		}
+		if exists(filepath.Join(folder, "package.json")) {
+			prefix, _ := filepath.Rel(g.root, folder) // both are absolute
+			ignored := g.ignored
+			g.root = folder
+			g.ignored = func(name string) bool { return ignored(filepath.ToSlash(prefix) + "/" + name) }
+			break
+		}
+	}
+	return g
 }
 
 // checkGenerated refuses a Worker of the project in dir if its code or its assets come from an earlier build.
@@ -75,8 +99,10 @@ func findGenerated(dir, path string, known bool) (_ generated, found bool) {
 	if isInstalled(strings.TrimPrefix(path, dir)) {
 		return generated{}, false
 	}
+	hasRules := false
 	for root := range ancestors(filepath.Dir(path)) {
 		text, _ := readText(root, ".gitignore") // an unreadable one has no rules
+		hasRules = hasRules || text != ""
 		ignored := archive.Matcher(text)
 		covers := func(path string) bool {
 			name, _ := filepath.Rel(root, path) // both are absolute
@@ -98,7 +124,7 @@ func findGenerated(dir, path string, known bool) (_ generated, found bool) {
 	name, _ := filepath.Rel(dir, path) // both are absolute
 	top, _, _ := strings.Cut(filepath.ToSlash(name), "/")
 	hidden := strings.HasPrefix(top, ".") && strings.Trim(top, ".") != ""
-	return generated{path: filepath.Join(dir, top), root: dir, ignored: archive.Matcher("")}, hidden || known && filepath.IsLocal(name)
+	return generated{path: filepath.Join(dir, top), root: dir, ignored: archive.Matcher(""), doubtful: hasRules}, hidden || known && filepath.IsLocal(name)
 }
 
 // isCurrent reports whether a deploy that began at some time has written the output. A build such as make's or tsc's

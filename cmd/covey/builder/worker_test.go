@@ -109,6 +109,7 @@ func TestIntegrationAWorkersBuildCommandHasItsPackages(t *testing.T) {
 func TestOutputOfAnEarlierBuildIsRefused(t *testing.T) {
 	t.Parallel()
 	type files = map[string]string
+	library := files{".gitignore": "dist", "lib/package.json": "{}"}
 	// The deploy starts at hour 3. The sources are from hour 1, unless edited.
 	for _, c := range []struct {
 		name, config, output string
@@ -128,6 +129,10 @@ func TestOutputOfAnEarlierBuildIsRefused(t *testing.T) {
 		{name: "an import", output: ".open-next/w.js", imported: true, refused: ".open-next"},
 		{name: "an import that is written now", output: ".open-next/w.js", imported: true, written: 4},
 		{name: "an import from the workspace", output: "../lib/dist/a.js", imported: true, files: files{".gitignore": "dist"}, refused: "../lib/dist"},
+		{name: "an import from a hidden folder in Git", output: ".server/db.js", imported: true, files: files{".gitignore": "dist"}},
+		{name: "an installed import", output: "../node_modules/.pnpm/a/dist/a.js", imported: true, files: library},
+		{name: "a library that had nothing to build", output: "../lib/dist/a.js", imported: true, files: library, written: 1, built: true, edited: true},
+		{name: "a library with newer sources", output: "../lib/dist/a.js", imported: true, files: library, built: true, refused: "../lib/dist"},
 		{name: "imported settings", output: "src/local.json", imported: true, files: files{".gitignore": "local.json"}},
 		{name: "written now", config: "main = '.out/w.js'", output: ".out/w.js", written: 4, edited: true},
 		{name: "a build that had nothing to do", config: "main = '.out/w.js'", output: ".out/w.js", written: 2, built: true},
