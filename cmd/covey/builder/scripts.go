@@ -39,6 +39,9 @@ const maxScripts = 100
 // openNext is the program that adapts Next.js to Workers.
 const openNext = "opennextjs-cloudflare"
 
+// transfer matches a command that may copy files to another machine. It may as well fetch what the build needs.
+const transfer = `\b(s3|gs)://|(^|\s)(ssh|scp|rclone|gh-pages) |\brsync .*:|\s--push\b`
+
 var (
 	// stepSyntax matches up to the next && or ; outside quotes.
 	stepSyntax = regexp.MustCompile(`(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[<>]&|[^&;\n])+`)
@@ -72,7 +75,7 @@ func kindOf(command string) stepKind {
 		return publishes
 	case has(wrangler + `[a-z-]|\s(--remote|remote|deploy|publish|push|migrate)([\s"')]|$)`):
 		return remote
-	case has(`deploy|publish|release|upload|migrat`): // such as build-and-deploy.sh
+	case has(`deploy|publish|release|upload|migrat`), has(transfer): // such as build-and-deploy.sh, or scp -r build
 		return unknown
 	case has(`^(npx )?(eslint|biome|prettier|oxlint|vitest|jest|svelte-check|astro check|next lint)\b|--noEmit\b|\btypegen\b`):
 		return checks
@@ -115,7 +118,7 @@ func (r *scriptReader) script(name, call string) (steps []step) {
 		}
 	}
 	kind := highestKind(steps)
-	mayPublish := slices.ContainsFunc(textsOf(steps, unknown), regexp.MustCompile(`deploy|publish|migrate`).MatchString)
+	mayPublish := slices.ContainsFunc(textsOf(steps, unknown), regexp.MustCompile(`deploy|publish|migrate|`+transfer).MatchString)
 	switch {
 	case kind >= remote, mayPublish:
 		return steps
