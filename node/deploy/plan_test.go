@@ -29,6 +29,8 @@ type shop struct {
 	crash bool
 	// codeLost means that no node has any code.
 	codeLost bool
+	// sought has the digests that plans have looked for.
+	sought []string
 }
 
 func newShop(t *testing.T) *shop {
@@ -37,8 +39,12 @@ func newShop(t *testing.T) *shop {
 }
 
 func (*shop) Env(*state.Version) map[string]string                { return nil }
-func (s *shop) HasCode(*clusterpb.VersionConfig) bool             { return !s.codeLost }
 func (*shop) Executions(state.FunctionKey) (_, _ string, _ error) { return "", "", nil }
+
+func (s *shop) HasCode(cfg *clusterpb.VersionConfig) bool {
+	s.sought = append(s.sought, state.CodeDigests(cfg)...)
+	return !s.codeLost
+}
 
 func (s *shop) NewDomains(t *clusterpb.Trigger) ([]string, error) {
 	return slices.DeleteFunc(slices.Clone(t.GetRoute().GetDomains()), func(name string) bool { return s.View().Domain(name) != nil }), nil
@@ -164,6 +170,19 @@ func (s *shop) deleteFunction(name string) {
 
 func (s *shop) live(function string) *clusterpb.LiveVersion {
 	return state.LiveOf(s.View().Function("shop", state.FunctionName(function)))
+}
+
+func TestPlanDoesNotRevealWhetherAnotherAppHasABlob(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.deploy(appFile(1, 1, nil))
+	guess := "sha256:" + strings.Repeat("a", 64)
+	spec := appFile(1, 1, nil)
+	spec.Functions["f"].Artifacts[0].Image = &wire.Image{Layers: []wire.Blob{{Digest: guess, Size: 1}}}
+	_, _ = PlanRelease(s.situation(), spec) // even a refusal must not depend on the blob
+	if slices.Contains(s.sought, guess) {
+		t.Error("the plan has looked for a blob that the app does not own")
+	}
 }
 
 func TestPlanAsksForLostCodeWhateverElseChanges(t *testing.T) {

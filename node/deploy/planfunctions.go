@@ -42,7 +42,8 @@ func (p *planner) function(name string, in wire.AppFunction, force bool) {
 			continue
 		}
 		step.Changes = p.versionChanges(v, cfg, in.Env)
-		if sameCode := codeOf(v.Config) == codeOf(cfg); sameCode && !p.facts.HasCode(cfg) {
+		// cfg may name any blob as a layer, so looking for its code would reveal what other apps store.
+		if sameCode := codeOf(v.Config) == codeOf(cfg); sameCode && !p.facts.HasCode(v.Config) {
 			// A client uploads only the code that the plan lists as changed.
 			step.Changes = slices.Insert(step.Changes, 0, wire.Change{Setting: "code", From: "missing", To: codeOf(cfg)})
 		}
