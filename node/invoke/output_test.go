@@ -35,3 +35,25 @@ func TestEventThatFailsAfterItsFirstOutputIsRecordedAsFailed(t *testing.T) {
 		t.Errorf("recorded %+v", failures)
 	}
 }
+
+func TestEventWhoseOutputIsAbandonedIsRecordedAsFailed(t *testing.T) {
+	t.Parallel()
+	for limit, want := range map[int64]bool{2: true, 6: false} {
+		w := newFixture(t, nil)
+		w.load = capacity.Load{Instances: 1, Free: 1}
+		var got bool
+		w.path.cfg.Notable = func(_ wire.Record, failed bool) { got = failed }
+		w.local = func(*plugins.Call) (*plugins.Result, error) {
+			return &plugins.Result{Stream: io.NopCloser(strings.NewReader("output"))}, nil
+		}
+		resp, _, err := w.path.Deliver(t.Context(), event(), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = resp.ReadAll(limit)
+		resp.Release()
+		if got != want {
+			t.Errorf("with a limit of %d bytes, failed is %t", limit, got)
+		}
+	}
+}
