@@ -85,9 +85,14 @@ func (s *Source) CheckWorkerName() error {
 	if _, stated := s.Manifest.Env[workers.EnvVariable]; stated || env == "" {
 		return nil
 	}
-	if name := s.WorkerName(); name != "" && name != s.Manifest.Name {
-		return inputf("%s=%s in the shell selects the Worker %s, but this deploy would replace %s; remove the name from %s, or confirm it with --env %[1]s=%[2]s",
-			workers.EnvVariable, env, name, s.Manifest.Name, manifest.FileName)
+	worker := s
+	if s.Manifest.Code != "" { // Wrangler's file is with the code
+		dir := filepath.Join(s.Dir, filepath.FromSlash(s.Manifest.Code))
+		worker = &Source{Path: dir, Dir: dir}
+	}
+	if name := cmp.Or(worker.workerNameIn(env), s.WorkerName()); name != "" && name != s.Manifest.Name {
+		return inputf("%s=%s in the shell selects the Worker %s, but this deploy would replace %s; unset it, or confirm it in %s with `env: {%[1]s: %[2]s}`",
+			workers.EnvVariable, env, name, cmp.Or(s.Manifest.Name, "another function"), manifest.FileName)
 	}
 	return nil
 }

@@ -369,7 +369,8 @@ func (f *functionFlags) load(sess *session, path, profile string) (*manifest.App
 		}
 		if m := sources[0].Manifest; m.Name == "" { // a flag may have selected the environment
 			m.Name = sources[0].WorkerName()
-		} else if err := sources[0].CheckWorkerName(); err != nil {
+		}
+		if err := sources[0].CheckWorkerName(); err != nil {
 			return nil, nil, err
 		}
 		return file, sources, nil
@@ -378,6 +379,11 @@ func (f *functionFlags) load(sess *session, path, profile string) (*manifest.App
 		fromEnvFile := s.Name == "env" && len(f.envFiles) > 0
 		if f.settings.Has(s) || fromEnvFile {
 			return nil, nil, usagef("%s applies to one function, but %s describes an app; set it under defaults, or in a profile", f.settings.Spell(s), manifest.FileName)
+		}
+	}
+	for _, source := range sources {
+		if err := source.CheckWorkerName(); err != nil {
+			return nil, nil, err
 		}
 	}
 	return file, sources, nil
