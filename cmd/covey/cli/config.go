@@ -94,7 +94,7 @@ func (s *session) readConfig(cmd *cobra.Command) (map[string]any, error) {
 func decodeConfig(content []byte, values map[string]any) error {
 	documents := yaml.NewDecoder(bytes.NewReader(content))
 	for {
-		var document map[string]any
+		var document map[string]yaml.Node
 		err := documents.Decode(&document)
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -105,8 +105,34 @@ func decodeConfig(content []byte, values map[string]any) error {
 		if len(values) > 0 && len(document) > 0 {
 			return errors.New("it has several YAML documents; remove the --- between them")
 		}
-		maps.Copy(values, document)
+		for key, node := range document {
+			if values[key], err = asWritten(&node); err != nil {
+				return fmt.Errorf("%s: %w", key, err)
+			}
+		}
 	}
+}
+
+// asWritten decodes a value to a string, and a list to strings. With YAML's types, 010 would become 8.
+func asWritten(node *yaml.Node) (any, error) {
+	var value any
+	if err := node.Decode(&value); err != nil {
+		return nil, err
+	}
+	switch value := value.(type) {
+	case nil, map[string]any:
+		return value, nil // checkKeys refuses these
+	case []any:
+		if slices.Contains(value, nil) {
+			return nil, errors.New("an item has no value; give it one, or remove it")
+		}
+		var list []string
+		err := node.Decode(&list)
+		return list, err
+	}
+	var scalar string
+	err := node.Decode(&scalar)
+	return scalar, err
 }
 
 // checkKeys rejects config keys that no command accepts, so that typos are noticed.
@@ -136,13 +162,8 @@ func (s *session) checkKeys(cmd *cobra.Command, values map[string]any) error {
 
 // text formats a config value as a flag argument.
 func text(value any) string {
-	list, ok := value.([]any)
-	if !ok {
-		return fmt.Sprint(value)
+	if list, ok := value.([]string); ok {
+		return strings.Join(list, ",")
 	}
-	parts := make([]string, len(list))
-	for i, v := range list {
-		parts[i] = fmt.Sprint(v)
-	}
-	return strings.Join(parts, ",")
+	return fmt.Sprint(value)
 }
