@@ -34,6 +34,9 @@ type mapFolder struct {
 
 	mu       sync.Mutex
 	unsynced []string // paths of results
+	// spellings maps a name in lower case to the first result that has it, both as hashes.
+	// It is nil unless the file system ignores case.
+	spellings map[uint64]uint64
 }
 
 var _ mapDestination = (*mapFolder)(nil)
@@ -53,6 +56,9 @@ func (f *mapFolder) open() (_ *mapJournal, hasResults bool, _ error) {
 		return nil, false, usagef("%s has files that covey map did not write; choose another --out-dir", f.dir)
 	}
 	journal, err := openJournal(path, 0o666)
+	if _, err := os.Lstat(f.locate(strings.ToUpper(journalFile))); err == nil {
+		f.spellings = map[uint64]uint64{}
+	}
 	return journal, hasResults, err
 }
 
@@ -72,12 +78,37 @@ func (f *mapFolder) prepare(name string, in *client.MapInput) {
 	if in.Err != nil {
 		return
 	}
-	if !isResultName(name) || !f.canCreate(name) {
+	if !f.claim(name) || !f.canCreate(name) {
 		in.Err = fmt.Errorf("its result cannot be the file %q; use a bucket as --out-dir", name)
 		return
 	}
 	f.stems = slices.DeleteFunc(f.stems, func(stem string) bool { return !strings.HasPrefix(name, stem) })
 	f.stems = append(f.stems, name)
+}
+
+// claim reports whether a result may replace or remove the file of its name. That file must not lie behind a
+// symbolic link, nor belong to a name that differs only in case and has claimed it first.
+func (f *mapFolder) claim(name string) bool {
+	if !isResultName(name) {
+		return false
+	}
+	for dir := filepath.Dir(name); dir != "."; dir = filepath.Dir(dir) {
+		if info, err := os.Lstat(f.locate(dir)); err == nil && !info.IsDir() {
+			return false
+		}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.spellings == nil {
+		return true
+	}
+	file := shortHash([]byte(strings.ToLower(name)))
+	spelling := shortHash([]byte(name))
+	if first, taken := f.spellings[file]; taken {
+		return first == spelling
+	}
+	f.spellings[file] = spelling
+	return true
 }
 
 // canCreate reports whether the file system takes a name, and no other result is in its way. A bucket can have both a and a/b.
@@ -123,7 +154,7 @@ func (f *mapFolder) save(name string, r client.MapResult) (string, error) {
 }
 
 func (f *mapFolder) remove(_ context.Context, name string) error {
-	if info, err := os.Lstat(f.locate(name)); err == nil && !info.IsDir() && isResultName(name) {
+	if info, err := os.Lstat(f.locate(name)); err == nil && !info.IsDir() && f.claim(name) {
 		return os.Remove(f.locate(name))
 	}
 	return nil

@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"errors"
+	"os"
+	"testing"
+
+	"github.com/covey-dev/covey/node/client"
+)
+
+// checkRefused checks that an input fails, and that its failure does not remove the file that its name leads to.
+func checkRefused(t *testing.T, folder *mapFolder, name string) {
+	t.Helper()
+	if err := os.WriteFile(folder.locate(name), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var in client.MapInput
+	folder.prepare(name, &in)
+	if in.Err == nil {
+		t.Errorf("%q may name a result", name)
+	}
+	if err := folder.remove(t.Context(), name); err != nil {
+		t.Error(err)
+	}
+	if _, err := os.Stat(folder.locate(name)); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestResultsDoNotFollowALinkOutOfTheFolder(t *testing.T) {
+	t.Parallel()
+	folder := &mapFolder{dir: t.TempDir()}
+	if err := errors.Join(os.Symlink(t.TempDir(), folder.locate("link")), os.Mkdir(folder.locate("link/deep"), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	checkRefused(t, folder, "link/a")
+	checkRefused(t, folder, "link/deep/a")
+}
+
+func TestKeysThatDifferInCaseDoNotShareAFile(t *testing.T) {
+	t.Parallel()
+	folder := &mapFolder{dir: t.TempDir()}
+	// The journal's second name imitates a file system that ignores case.
+	if err := errors.Join(os.WriteFile(folder.locate(journalFile), nil, 0o600), os.WriteFile(folder.locate(".COVEY-MAP"), nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	journal, _, err := folder.open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer journal.close()
+	for _, key := range []string{"A", "B"} {
+		var in client.MapInput
+		folder.prepare(key, &in)
+		if in.Err != nil {
+			t.Error(in.Err)
+		}
+	}
+	checkRefused(t, folder, "a")
+}
