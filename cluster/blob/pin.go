@@ -59,13 +59,20 @@ func (s *Store) noteSent(d Digest, node string, err error) error {
 	return nil
 }
 
+// Uploading reports whether any pinned blob was sent to another node. If not, none is [Store.Orphaned].
+func (s *Store) Uploading() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.sentTo) > 0
+}
+
 // Orphaned reports whether a write in progress must fail, because no node that stays still has d. Repair moves only
 // referenced blobs, and leases end while the writer is cut off or suspended. It asks the nodes that got d, which
-// renews a lease, and returns an error if it cannot tell. Without Config.CacheOnly it returns false, because
-// the writer's own replica counts.
+// renews a lease, and returns an error if it cannot tell. It asks nobody if the writer has a replica that counts,
+// which it lacks with Config.CacheOnly, or if its disk was full.
 func (s *Store) Orphaned(ctx context.Context, d Digest) (bool, error) {
 	nodes := s.receivers(d)
-	if !s.cfg.CacheOnly || len(nodes) == 0 {
+	if len(nodes) == 0 || (!s.cfg.CacheOnly && s.present(d)) {
 		return false, nil
 	}
 	staying := s.staying(d)

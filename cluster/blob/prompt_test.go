@@ -77,6 +77,28 @@ func TestWriteThatOutlastsItsLeasesIsOrphaned(t *testing.T) {
 	})
 }
 
+func TestWriteThroughAPermanentNodeIsOrphanedOnlyIfItsDiskWasFull(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		for _, full := range []bool{false, true} {
+			c := newCluster(t, "a", "b", "c")
+			if full {
+				c.open("a", func(cfg *Config) { cfg.FS, cfg.Watermark = newFaultFS(), 1<<60 })
+			}
+			s := c.stores["a"]
+			d, _, err := s.PutPinned(t.Context(), bytes.NewReader(content(1, 500)))
+			if err != nil || isOrphaned(t, s, d) {
+				t.Fatalf("orphaned at once, or %v", err)
+			}
+			collectPromptly(t, c.stores["b"])
+			collectPromptly(t, c.stores["c"])
+			if got := s.Uploading() && isOrphaned(t, s, d); got != full {
+				t.Errorf("full disk: %v, orphaned: %v", full, got)
+			}
+		}
+	})
+}
+
 // collectPromptly has a store collect all that no lease protects. It needs fake time.
 func collectPromptly(t *testing.T, s *Store) {
 	t.Helper()

@@ -120,9 +120,9 @@ func (r *Retirer) Admit(txn *eventspb.Txn) error {
 }
 
 // CheckUploads returns events.ErrUploadLost if a transaction refers to a blob that is [blob.Store.Orphaned].
-// It blocks only on an ephemeral node.
+// It blocks only for a blob of which this node has no replica that counts.
 func (r *Retirer) CheckUploads(ctx context.Context, txn *eventspb.Txn) error {
-	if !r.cfg.Cluster.Ephemeral() {
+	if !r.cfg.Blobs.Uploading() { // spares most commits the decoding of their messages
 		return nil
 	}
 	for _, hex := range uploadedBlobs(txn) {
