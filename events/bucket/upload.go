@@ -260,6 +260,9 @@ func (s *Store) Complete(ctx context.Context, in Bucket, u *Upload, c Completion
 	if err != nil {
 		return nil, err
 	}
+	for _, part := range picked { // it may be replaced before the commit
+		defer s.Pin(in.App, part.Object)()
+	}
 	o.Headers = u.GetHeaders()
 	o.Metadata = u.GetMetadata()
 	o.Tags = u.GetTags()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
 
@@ -32,6 +33,37 @@ func (f *fixture) part(u *bucket.Upload, number int, content []byte) bucket.Part
 		f.t.Fatal(err)
 	}
 	return bucket.Part{Number: number, ETag: o.GetEtag()}
+}
+
+// pinCounter counts the pinned pieces.
+type pinCounter struct {
+	bucket.Blobs
+	pinned int
+}
+
+func (p *pinCounter) Pin(_ string, pieces []*eventspb.Piece) func() {
+	p.pinned += len(pieces)
+	return func() { p.pinned -= len(pieces) }
+}
+
+func TestPartsArePinnedUntilTheirObjectIsCommitted(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	blobs := &pinCounter{Blobs: f.blobs}
+	f.Store = bucket.New(f.items, blobs, clock.System{})
+	u := f.begin("film")
+	f.part(u, 1, random(bucket.MinPartSize))
+	var atCommit int
+	o, err := f.Complete(t.Context(), pictures, u, bucket.Completion{If: func(*bucket.Object) error {
+		atCommit = blobs.pinned
+		return nil
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if atCommit != len(o.GetPieces()) || blobs.pinned != 0 {
+		t.Errorf("of %d pieces, %d were pinned at the commit, and %d after it", len(o.GetPieces()), atCommit, blobs.pinned)
+	}
 }
 
 func TestPartsBecomeOneObject(t *testing.T) {
