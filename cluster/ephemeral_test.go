@@ -82,6 +82,25 @@ func TestReplacementWaitsForThePlaceOfAVanishedNode(t *testing.T) {
 	})
 }
 
+func TestRefusedJoinTakesNoPlace(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 1)
+		server := fleet.Leader().Cluster()
+		token, err := server.CreateEphemeralToken(t.Context(), time.Hour, 1)
+		check(t, err)
+		for name, change := range map[string]func(*clusterpb.Member){
+			"old build":     func(m *clusterpb.Member) { m.Features = nil },
+			"invalid label": func(m *clusterpb.Member) { m.Labels = map[string]string{"": "?"} },
+		} {
+			if err := cluster.JoinChanged(t.Context(), fleet.Empty().Config(), token, change); !errors.Is(err, cluster.ErrBadCredential) {
+				t.Fatalf("%s: %v", name, err)
+			}
+		}
+		fleet.JoinWith(fleet.Empty(), token)
+	})
+}
+
 func TestSuspendedEphemeralNodeLearnsOfItsRemoval(t *testing.T) {
 	t.Parallel()
 	testenv.Simulate(t, func(t *testing.T) {

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"net"
 	"sync"
 	"time"
 
@@ -13,6 +12,11 @@ import (
 
 // JoinAs tries to join with an arbitrary ID and key, like an impostor.
 func JoinAs(ctx context.Context, cfg Config, text string, id state.NodeID) error {
+	return JoinChanged(ctx, cfg, text, func(m *clusterpb.Member) { m.Id = string(id) })
+}
+
+// JoinChanged tries to join with a new key and a changed record.
+func JoinChanged(ctx context.Context, cfg Config, text string, change func(*clusterpb.Member)) error {
 	token, err := pki.ParseJoinToken(text)
 	if err != nil {
 		return err
@@ -21,11 +25,17 @@ func JoinAs(ctx context.Context, cfg Config, text string, id state.NodeID) error
 	if err != nil {
 		return err
 	}
-	req, err := joinRequest(cfg, token, key, &net.TCPAddr{IP: net.IPv6loopback, Port: 1})
+	l, err := cfg.listenPeer()
 	if err != nil {
 		return err
 	}
-	req.Member.Id = string(id)
+	defer l.Close()
+	req, err := joinRequest(cfg, token, key, l.Addr())
+	if err != nil {
+		return err
+	}
+	change(req.GetMember())
+	defer answerDialBacks(l, req.GetMember().GetId())()
 	_, err = tryJoin(ctx, cfg, token, req)
 	return err
 }

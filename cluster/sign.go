@@ -106,7 +106,8 @@ func (c *Cluster) signJoin(ctx context.Context, req *clusterpb.JoinRequest) (*cl
 		return nil, fmt.Errorf("join: %w: the token admits %d at a time", errNoRoom, token.Uses)
 	}
 	// Dial before the token is used up, and never for a token that the state is about to refuse.
-	if token.Admits(node) && !expired {
+	usable := token.Admits(node) && !expired
+	if usable {
 		if err := c.dialBack(ctx, req.GetMember()); err != nil {
 			c.log.Warn().Err(err).Str("peer", string(node)).Msg("refused a join")
 			return nil, err
@@ -118,27 +119,40 @@ func (c *Cluster) signJoin(ctx context.Context, req *clusterpb.JoinRequest) (*cl
 		member.Ephemeral = old.Ephemeral()
 	}
 	ctx = WithActor(ctx, func() *clusterpb.Actor { return &clusterpb.Actor{Id: string(token.ID)} })
-	for _, command := range []*clusterpb.Command{
+	commands := []*clusterpb.Command{
 		{Op: &clusterpb.Command_UseJoinToken{UseJoinToken: &clusterpb.UseJoinToken{Id: req.GetTokenId(), Node: string(node)}}},
-		{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: member}}},
-	} {
-		if command.GetPutMember() != nil && view.Member(node) != nil {
-			break // a retry; or a replay, which must not change the member's address
+	}
+	if view.Member(node) == nil { // a retry or a replay must not change the member's address
+		put := &clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: member}}}
+		// Nothing gives back the use of a node that never became a member.
+		if err := joinRefusal(token, view.PreviewMember(put)); err != nil && usable {
+			return nil, err
 		}
+		commands = append(commands, put)
+	}
+	for _, command := range commands {
 		result, err := c.Propose(ctx, command)
 		if err != nil {
 			return nil, fmt.Errorf("join: %w", err)
 		}
-		switch err := state.Refused(result); {
-		case token.Ephemeral && result.GetRefusal().GetCode() == clusterpb.RefusalCode_REFUSAL_CODE_LIMIT:
-			return nil, fmt.Errorf("join: %w: %w", errNoRoom, err)
-		case err != nil:
-			return nil, fmt.Errorf("join: %w: %w", ErrBadCredential, err)
+		if err := joinRefusal(token, result); err != nil {
+			return nil, err
 		}
 	}
 	c.log.Info().Str("peer", string(node)).Str("name", member.GetName()).Str("token", string(token.ID)).Msg("node joined")
 	certificate, err := c.issue(req.GetCsr(), node)
 	return &clusterpb.SignResponse{Certificate: certificate, Ephemeral: member.GetEphemeral()}, err
+}
+
+// joinRefusal returns the error for a refused step of a join, or nil.
+func joinRefusal(token *state.Token, result *clusterpb.Result) error {
+	switch err := state.Refused(result); {
+	case token.Ephemeral && result.GetRefusal().GetCode() == clusterpb.RefusalCode_REFUSAL_CODE_LIMIT:
+		return fmt.Errorf("join: %w: %w", errNoRoom, err)
+	case err != nil:
+		return fmt.Errorf("join: %w: %w", ErrBadCredential, err)
+	}
+	return nil
 }
 
 // signRenewal renews the certificate of a member, or certifies that the node was removed.

@@ -148,6 +148,16 @@ func noMember(id NodeID) *clusterpb.Refusal {
 	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "node %q is not a member", clip(string(id)))
 }
 
+// PreviewMember returns the result that a PutMember command would have in v.
+func (v *View) PreviewMember(cmd *clusterpb.Command) *clusterpb.Result {
+	if res := v.Admit(cmd, nil); res != nil {
+		return res
+	}
+	next := *v
+	next.bounds = completeBounds(v.Bounds(cmd))
+	return &clusterpb.Result{Refusal: txn{&next}.putMember(cmd.GetPutMember())}
+}
+
 // putMember adds or updates a node. It always refuses a removed ID, so that a wiped or
 // stolen disk cannot vote twice.
 func (tx txn) putMember(op *clusterpb.PutMember) *clusterpb.Refusal {
