@@ -18,6 +18,13 @@ import (
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 )
 
+const (
+	// maxUnzipping bounds the archives that are unpacked at once. The list of an archive's files can take tens of MiB.
+	maxUnzipping = 8
+	// smallArchive is the size up to which that list is negligible, so that a small function never waits for large ones.
+	smallArchive = 256 << 10
+)
+
 // Unpack returns the directory with a function's files, which exists until release. Without a
 // Runtime, it has no bytecode.
 func (p *Pool) Unpack(ctx context.Context, f Function) (dir string, release func(), err error) {
@@ -157,6 +164,14 @@ func (p *Pool) unzip(ctx context.Context, digest, dir string, reserve func(image
 	info, err := code.Stat()
 	if err != nil {
 		return fmt.Errorf("open code: %w", err)
+	}
+	if info.Size() > smallArchive {
+		select {
+		case p.unzipping <- struct{}{}:
+			defer func() { <-p.unzipping }()
+		case <-ctx.Done():
+			return fmt.Errorf("wait to unpack code: %w", context.Cause(ctx))
+		}
 	}
 	content := io.NewSectionReader(code, 0, info.Size())
 	bytes, inodes, err := archive.Measure(content, archive.DefaultLimits())

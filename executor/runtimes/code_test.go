@@ -4,6 +4,7 @@ package runtimes
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,6 +17,7 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"github.com/covey-dev/covey/executor/image"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -187,5 +189,28 @@ func TestInvalidArchiveReturnsErrCode(t *testing.T) {
 	p.cfg.Code = func(context.Context, string) (*os.File, error) { return os.Open("doc.go") }
 	if _, _, err := p.Unpack(t.Context(), Function{Digest: "d1"}); !errors.Is(err, ErrCode) {
 		t.Errorf("got %v, want ErrCode", err)
+	}
+}
+
+func TestOnlyLargeArchivesWaitToBeUnpacked(t *testing.T) {
+	t.Parallel()
+	noise := make([]byte, 2*smallArchive)
+	_, _ = rand.Read(noise) // it never fails
+	p := &Pool{unzipping: make(chan struct{}, 1), cfg: Config{Code: packed(t, map[string]fs.FS{
+		"small": fstest.MapFS{"a": {Data: noise[:10]}}, "large": fstest.MapFS{"a": {Data: noise}},
+	})}}
+	// An archive's list of files is in memory by the time that its space is reserved.
+	isRead := func(ctx context.Context, digest string) bool {
+		reserved := errors.New("reserved")
+		return errors.Is(p.unzip(ctx, digest, t.TempDir(), func(image.Space) error { return reserved }), reserved)
+	}
+	if !isRead(t.Context(), "large") || len(p.unzipping) != 0 {
+		t.Fatal("a large archive did not take and return the free slot")
+	}
+	p.unzipping <- struct{}{}
+	impatient, cancel := context.WithCancel(t.Context())
+	cancel()
+	if small, large := isRead(impatient, "small"), isRead(impatient, "large"); !small || large {
+		t.Errorf("without a free slot, the small archive was read: %t, and the large one: %t", small, large)
 	}
 }

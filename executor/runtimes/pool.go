@@ -60,6 +60,7 @@ type Pool struct {
 	log       zerolog.Logger
 	images    *image.Store
 	warmPools map[string]*warmPool // by runtime; immutable after New
+	unzipping chan struct{}        // a semaphore of maxUnzipping
 	serial    atomic.Uint64
 	work      sync.WaitGroup // loaded bases, and processes being discarded
 
@@ -78,6 +79,7 @@ func New(cfg Config) (*Pool, error) {
 	}
 	p := &Pool{
 		cfg: cfg, log: cfg.Logger.With().Str("component", "hosts").Logger(), bases: map[string]*loadedBase{},
+		unzipping: make(chan struct{}, maxUnzipping),
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.warmPools = p.newWarmPools(cfg.Runtimes)
