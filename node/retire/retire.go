@@ -23,6 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster"
@@ -125,18 +126,25 @@ func (r *Retirer) CheckUploads(ctx context.Context, txn *eventspb.Txn) error {
 	if !r.cfg.Blobs.Uploading() { // spares most commits the decoding of their messages
 		return nil
 	}
+	// One round trip after another would outlast the commit's deadline for a result of many gigabytes.
+	const atOnce = 32
+	checks, ctx := errgroup.WithContext(ctx)
+	checks.SetLimit(atOnce)
 	for _, hex := range uploadedBlobs(txn) {
-		d, err := blob.ParseDigest(blob.DigestPrefix + hex)
-		if err != nil {
-			continue // the store refuses it
+		if d, err := blob.ParseDigest(blob.DigestPrefix + hex); err == nil { // the store refuses the others
+			checks.Go(func() error { return r.checkUpload(ctx, d) })
 		}
-		orphaned, err := r.cfg.Blobs.Orphaned(ctx, d)
-		if err != nil {
-			return fmt.Errorf("%w: %w", errdefs.New(events.ErrUnavailable, "the nodes that stored this upload do not respond"), err)
-		}
-		if orphaned {
-			return events.ErrUploadLost
-		}
+	}
+	return checks.Wait()
+}
+
+func (r *Retirer) checkUpload(ctx context.Context, d blob.Digest) error {
+	orphaned, err := r.cfg.Blobs.Orphaned(ctx, d)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errdefs.New(events.ErrUnavailable, "the nodes that stored this upload do not respond"), err)
+	}
+	if orphaned {
+		return events.ErrUploadLost
 	}
 	return nil
 }
