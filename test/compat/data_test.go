@@ -85,6 +85,7 @@ func (s *shop) use() {
 	s.useCounters()
 	s.useOtherPlatforms()
 	s.usePassOn()
+	s.useBatch()
 	s.useEarliest()
 }
 
@@ -125,6 +126,17 @@ func (s *shop) useOtherPlatforms() {
 		q := permission.Request{Kind: "bucket", App: app, Name: "files", Key: key, Action: permission.Get}
 		equal(s.t, "the grant covers "+key, view.Permits("office", &permission.List{"bucket/files@shop: get"}, q) == nil, want)
 	}
+}
+
+// useBatch runs the calls that fillBatch has left waiting.
+func (s *shop) useBatch() {
+	s.shows("/v1/apps/shop/invocations/pieces", `"status":"waiting"`)
+	must(s.t, errOf(s.ResumeTrigger(s.t.Context(), app, "calls")))
+	s.shows("/v1/apps/shop/invocations/pieces/result", "onetwo 7000000")
+	s.shows("/s3/shop/files/out", fmt.Sprint("onetwo ", len(large)))
+	// The app's rollback would ask about a function that was deployed on its own.
+	s.send(s.node, "DELETE /v1/apps/shop/triggers/calls", "")
+	s.send(s.node, "DELETE /v1/apps/shop/functions/count?executions=true", "")
 }
 
 // usePassOn signs a request with the sealed key of the connection to AWS.

@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/testenv"
@@ -61,6 +62,7 @@ func writeCluster(t *testing.T, path string) {
 	s.fillSettings()
 	s.fillInternalTables()
 	s.fillEvents()
+	s.fillBatch()
 	testenv.Poll(t, func() error { return hasEveryKind(s.node.Cluster().View()) })
 
 	identity, err := age.GenerateX25519Identity()
@@ -216,6 +218,28 @@ func (s *shop) fillEvents() {
 	s.awaitExecution("waits for its timer and its callback", func(x *wire.ExecutionDetail) bool {
 		return len(x.Waiting) == 2 && x.Invocation == ""
 	})
+}
+
+// fillBatch leaves a package of several parts, with waiting calls whose data goes by reference, and a token for rented machines.
+func (s *shop) fillBatch() {
+	t, ctx := s.t, s.t.Context()
+	must(t, errOf(s.CreateJoinToken(ctx, wire.JoinTokenRequest{Ephemeral: true, TTLMS: 30 * 24 * 3_600_000})))
+	spec := s.script("#!/bin/sh\necho \"$(cat one two) $(wc -c)\"\n", wire.FunctionSpec{})
+	for _, name := range []string{"one", "two"} {
+		var part bytes.Buffer
+		must(t, archive.PackFile(&part, name, strings.NewReader(name), false))
+		spec.Artifacts[0].Parts = append(spec.Artifacts[0].Parts, s.upload(part.String()))
+	}
+	must(t, errOf(s.Deploy(ctx, app, "count", wire.DeployRequest{FunctionSpec: spec, NoCheck: true})))
+	const paused = `{"function":"count","async":true,"paused":true,"max_age_ms":2592000000}`
+	if status, response := s.send(s.node, "PUT /v1/apps/shop/triggers/calls", paused); status >= 300 {
+		t.Fatal(response)
+	}
+	must(t, errOf(s.SubmitInvocations(ctx, app, "count", wire.Submissions{Key: "key", Calls: []wire.Submission{{
+		ID: "object", Input: &wire.ObjectRef{Bucket: "files", Key: "dir/large.txt"}, Output: &wire.ObjectRef{Bucket: "files", Key: "out"},
+	}}})))
+	call := &client.Call{App: app, Function: "count", RequestID: "pieces", Body: make([]byte, 7_000_000)}
+	must(t, errOf(s.InvokeAsync(ctx, call, client.AsyncOptions{})))
 }
 
 // hasEveryKind checks that the state has a row of each kind that a snapshot can hold.

@@ -2,6 +2,7 @@ package compat
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -66,9 +67,9 @@ func opener(data string) func() (io.ReadCloser, error) {
 
 func (s *shop) upload(data string) wire.Blob {
 	s.t.Helper()
-	up, err := s.UploadFor(s.t.Context(), app, wire.Blob{Size: uint64(len(data))}, opener(data))
-	must(s.t, err)
-	return wire.Blob{Digest: up.Digest, Size: uint64(up.Size)}
+	blob := wire.Blob{Digest: fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(data))), Size: uint64(len(data))}
+	must(s.t, errOf(s.UploadFor(s.t.Context(), app, blob, opener(data))))
+	return blob
 }
 
 // script returns spec with a shell script as its code.
