@@ -85,6 +85,10 @@ func TestAnnouncedCallsCountAsWaitingWorkThroughAnyNode(t *testing.T) {
 			if page, err := readPage(c, c.Nodes[0], "/metrics"); err != nil || !strings.Contains(page, want) {
 				return errors.Join(fmt.Errorf("the metrics lack %s", want), err)
 			}
+			want = fmt.Sprintf("has calls (%d) that wait", 1+upcoming)
+			if page, err := readPage(c, c.Nodes[0], "/v1/status"); err != nil || !strings.Contains(page, want) {
+				return errors.Join(fmt.Errorf("the status lacks %q", want), err)
+			}
 			return nil
 		})
 	}

@@ -144,10 +144,16 @@ func (l *leader) depths() ([]*eventspb.QueueInfo, bool) {
 		l.leases.report(err)
 		return nil, false
 	}
-	for _, q := range all.GetQueues() {
+	l.addUpcoming(all.GetQueues())
+	return all.GetQueues(), true
+}
+
+// addUpcoming sets the number of announced messages of each queue.
+func (l *leader) addUpcoming(queues []*eventspb.QueueInfo) {
+	now := l.cfg.clock.Now()
+	for _, q := range queues {
 		q.Upcoming = l.upcoming.count(q.GetQueue(), now)
 	}
-	return all.GetQueues(), true
 }
 
 func total(q *eventspb.QueueInfo) uint64 { return q.GetReady() + q.GetDelayed() + q.GetDead() }

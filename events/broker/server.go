@@ -112,6 +112,7 @@ func (s *server) Inspect(ctx context.Context, req *eventspb.InspectRequest) (*ev
 			if req.GetUpcoming() != nil && len(queues) > 0 && queues[0].GetQueue() == req.GetPrefix() {
 				l.upcoming.announce(req.GetPrefix(), req.GetUpcoming(), l.cfg.clock.Now())
 			}
+			l.addUpcoming(queues)
 			return res, err
 		}
 		if err := l.proposer.readBarrier(ctx); err != nil {

@@ -2700,7 +2700,7 @@ type QueueInfo struct {
 	Bytes        uint64 `protobuf:"varint,7,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The last sequence number assigned, even if that message is gone.
 	Newest uint64 `protobuf:"varint,8,opt,name=newest,proto3" json:"newest,omitempty"`
-	// The messages that senders have announced. Only the leader's own metrics have it.
+	// The messages that senders have announced. Only the leader knows them.
 	Upcoming      uint64 `protobuf:"varint,500,opt,name=upcoming,proto3" json:"upcoming,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
