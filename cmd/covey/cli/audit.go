@@ -61,11 +61,15 @@ matching records.`,
 	return cmd
 }
 
-// auditTable shortens the IDs of tokens and nodes to their last characters, to fit 100 columns.
+// auditTable shortens descriptions, and the IDs of tokens and nodes, to fit 100 columns.
 func auditTable(records []wire.AuditRecord) *table {
+	const maxDescription = 17
 	id := regexp.MustCompile(`^(token/|node/|cluster/)?(?:[0-9A-Z]{20}|[0-9a-f-]{30})(\w{6})$`)
 	t := newTable("TIME", "ACTOR", "ACTION", "APP", "OBJECT", "OUTCOME", "DETAIL")
 	for _, r := range records {
+		if description := []rune(r.ActorDescription); len(description) > maxDescription {
+			r.ActorDescription = string(description[:maxDescription-1]) + "…"
+		}
 		r.Actor = id.ReplaceAllString(r.Actor, "$1…$2")
 		t.row(r.Time, auditActor(r), r.Action, r.App, id.ReplaceAllString(r.Object, "$1…$2"), r.Outcome, auditDetail(r))
 	}

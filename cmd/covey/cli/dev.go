@@ -88,6 +88,7 @@ func runDevCluster(ctx context.Context, sess *session, d *daemon, nodes int) err
 	if d.cfg.EgressProxy != "" {
 		flags = append(flags, "--egress-proxy", d.cfg.EgressProxy)
 	}
+	sess.say("starting %d nodes", nodes)
 	return devcluster.Run(ctx, devcluster.Config{
 		Program: program, Flags: flags, Dir: sess.dataDir, Nodes: nodes, API: d.cfg.API, Say: sess.say,
 		Ready: func(addresses []string, token string) {

@@ -285,8 +285,11 @@ func progressLine(p client.MapProgress, total int, elapsed time.Duration) string
 	case rate > 0:
 		parts = append(parts, rateText(rate))
 	}
-	if p.Sent+p.Received >= 1<<20 {
-		parts = append(parts, size(p.Sent)+" up", size(p.Received)+" down")
+	if p.Sent >= 1<<20 {
+		parts = append(parts, size(p.Sent)+" up")
+	}
+	if p.Received >= 1<<20 {
+		parts = append(parts, size(p.Received)+" down")
 	}
 	return strings.Join(parts, "  ")
 }
@@ -341,7 +344,7 @@ func (s mapSummary) sentence() string {
 		text += fmt.Sprintf("; %d had finished earlier", s.Earlier)
 	}
 	if s.Cancelled+s.Left > 0 {
-		text += fmt.Sprintf("; %d cancelled, %d left to finish", s.Cancelled, s.Left)
+		text += fmt.Sprintf("; of the submitted calls, %d were cancelled and %d may still finish", s.Cancelled, s.Left)
 	}
 	return text
 }

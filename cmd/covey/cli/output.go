@@ -153,6 +153,8 @@ func wrapLastCell(line string, row []string, width int) string {
 	switch {
 	case !ok || width < minWrappedColumn:
 		return line
+	case last == cell(""): // not worth a line of its own
+		return strings.TrimRight(head, " ") + "\n"
 	case width-utf8.RuneCountInString(head) < minWrappedColumn:
 		return strings.TrimRight(head, " ") + "\n" + wrapAfter("    ", last, width)
 	}
