@@ -13,10 +13,10 @@ BOOST = {"adr": 0.2, "internals": 0.4, "reference": 0.8}
 def on_page_markdown(markdown, page, config, **_):
     if boost := BOOST.get(page.file.src_uri.split("/")[0]):
         page.meta["search"] = {"boost": boost}
+    markdown = re.sub(r"^```sh (background|manual|retry)$", "```sh", markdown, flags=re.M)
     # A file's name and a command's output become the titles of their blocks. See test/integration/doc.go.
     markdown = re.sub(r"^\*\*`(.+)`\*\*\n\n(```\w+)$", r'\2 title="\1"', markdown, flags=re.M)
     markdown = re.sub(r"^(The output includes):\n\n```text$", r'```text title="\1"', markdown, flags=re.M)
-    markdown = re.sub(r"^```sh (background|manual|retry)$", "```sh", markdown, flags=re.M)
     parts = FENCE.split(markdown)
     parts[::2] = [adapt_prose(prose, page, config) for prose in parts[::2]]
     return "".join(parts)
