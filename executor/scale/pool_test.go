@@ -201,3 +201,23 @@ func TestEveryCallEndsOnceWithinTheLimits(t *testing.T) {
 		}
 	})
 }
+
+func TestCallBehindWebSocketsGetsAnotherInstance(t *testing.T) {
+	t.Parallel()
+	for _, concurrency := range []int{1, 3} {
+		p := NewPool(Limits{CPUs: 2, Share: 2, Concurrency: concurrency, Queue: 10})
+		now, in := time.Unix(1, 0), new(Instance)
+		p.Start(in)
+		p.Ready(now, in, Startup{Concurrency: concurrency, Window: concurrency})
+		page, _ := p.Arrive(now, &Call{Class: Client})
+		p.Finish(now, page.Slot, ms)
+		for range concurrency {
+			socket, _ := p.Arrive(now, &Call{Class: Client, Pinned: in})
+			p.MarkLongLived(now, &socket.Slot)
+		}
+		p.Arrive(now, &Call{Class: Client})
+		if decision, _ := p.Next(now); decision.Start != ForQueue {
+			t.Errorf("behind %d WebSockets, nothing starts because of %q", concurrency, p.Reason())
+		}
+	}
+}

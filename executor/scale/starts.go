@@ -29,6 +29,8 @@ type sample struct {
 	// running and queued count calls, and arrivals is their recent rate for each second.
 	running, queued int
 	arrivals        float64
+	// longLived counts the WebSockets and event streams among the running calls.
+	longLived int
 	// oldest is the age of the first queued call, and warm how long there has been an instance that has had a call.
 	oldest, warm time.Duration
 	// events is true if that call is an event, and full if the queue exceeds its configured length.
@@ -51,6 +53,7 @@ func (p *Pool) sample(now time.Time) sample {
 		ready: p.instances.ready, starting: p.instances.starting, min: p.limits.Min, concurrency: p.limits.Concurrency,
 		evicts: p.limits.Evicts, warmingUp: p.work.WarmingUp(), running: p.instances.running, queued: p.queue.len(),
 		warm: now.Sub(p.firstReady), call: p.meanRun, start: p.meanCold, callCPU: p.work.Cost().CPU, cpu: p.cpu,
+		longLived: p.instances.longLived,
 	}
 	if s.queued > 0 {
 		s.arrivals = p.arrivals.perSecond(now)
@@ -172,7 +175,8 @@ func (s sample) lackingSlots() float64 {
 	if !s.evicts { // spare slots would make another function cold
 		load += safety * math.Sqrt(load)
 	}
-	return min(load-float64(s.running), queued)
+	serving := s.running - s.longLived // a WebSocket frees no slot for the queue
+	return min(load-float64(serving), queued)
 }
 
 // catchingUp reports whether instances are starting, and the CPUs could carry the arrivals. Calls then
