@@ -54,7 +54,8 @@ func (v *victim) checkSockets() {
 		covered = append(covered, "tcp "+address)
 	}
 	v.expectCovered("listening sockets", found, covered)
-	for _, m := range regexp.MustCompile(`(?m)^ +--([a-z-]+) .*HOST:PORT`).FindAllStringSubmatch(v.covey("start", "--help"), -1) {
+	unwrapped := regexp.MustCompile(`\n {8,}`).ReplaceAllString(v.covey("start", "--help"), " ")
+	for _, m := range regexp.MustCompile(`(?m)^ +--([a-z-]+) .*HOST:PORT`).FindAllStringSubmatch(unwrapped, -1) {
 		flags = append(flags, m[1])
 	}
 	v.expectCovered("flags that name a port", flags, append(slices.Collect(maps.Keys(v.ports)), "addr", "egress-proxy")) // those two dial
