@@ -192,12 +192,18 @@ func (p *Pool) readBacklog(now time.Time, in *Instance, r Reading, peak int64) {
 	}
 	b.unread = b.running > 0
 	p.events.policy.Add(now, r)
-	if b.proven > 0 && in.shared {
-		used := max(peak, 1)
-		b.company = company(b.proven, float64(used)/float64(b.memory))
-		p.events.company = b.company
-		p.events.callBytes = used / int64(b.proven)
+	if b.proven == 0 || !in.shared {
+		return
 	}
+	peak = max(peak, 1)
+	used := float64(peak) / float64(b.memory)
+	if r.finished > 0 || b.company == 0 {
+		b.company = company(b.proven, used)
+		p.events.callBytes = peak / int64(b.proven)
+	} else { // the growth since then belongs to all running calls, and they may need more yet
+		b.company = min(b.company, company(max(b.most, b.proven), used))
+	}
+	p.events.company = b.company
 }
 
 // company returns how many of a backlog's calls may share the instance.

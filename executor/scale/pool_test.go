@@ -221,3 +221,21 @@ func TestCallBehindWebSocketsGetsAnotherInstance(t *testing.T) {
 		}
 	}
 }
+
+// Two calls that took 4 MiB each have finished. Ten long ones then run in an instance of 256 MiB.
+func TestUnfinishedCallsAreChargedOnlyTheirOwnMemory(t *testing.T) {
+	t.Parallel()
+	for eachMiB, want := range map[int64]int{1: 48, 4: 48, 16: 12} {
+		p := NewPool(Limits{CPUs: 2, Share: 2, Concurrency: 64})
+		now := time.Unix(1, 0)
+		in := &Instance{shared: true, backlog: instanceBacklog{memory: 256 << 20, proven: 2, unread: true}}
+		p.readBacklog(now, in, Reading{finished: 2}, 8<<20)
+		for range 10 {
+			p.beginBacklog(&Slot{Instance: in, class: Event})
+		}
+		p.readBacklog(now, in, Reading{}, 10*eachMiB<<20)
+		if got := p.company(now, in); got != want {
+			t.Errorf("%d calls of %d MiB may share the instance, want %d", got, eachMiB, want)
+		}
+	}
+}
