@@ -177,6 +177,9 @@ func (s *Sandbox) fork(p *Process, pl *plan) error {
 	if s.mode.userns && errors.Is(err, unix.ENOSPC) {
 		return fmt.Errorf("a sysctl such as user.max_user_namespaces allows no more namespaces (%w)", err)
 	}
+	if errors.Is(err, unix.EBADF) { // ForkExec first moves the files above the highest one, and dup3 reports the limit that way
+		err = unix.EMFILE
+	}
 	if err != nil {
 		return os.NewSyscallError("fork", err)
 	}

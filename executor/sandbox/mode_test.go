@@ -136,10 +136,11 @@ func shortOfDescriptors() {
 			return ""
 		}
 		defer s.Close()
+		fmt.Println(descriptors, "descriptors:", s.NetworkProblem(), s.Describe().Warnings)
 		return fmt.Sprintf("%v in mode %+v", s.Level(), s.mode)
 	}
 	want := isolation(limit.Cur)
-	for _, descriptors := range []uint64{16, 22, 28} {
+	for descriptors := uint64(16); descriptors <= 28; descriptors++ {
 		if got := isolation(descriptors); got != "" && got != want {
 			fmt.Printf("with %d descriptors: %s, want %s\n", descriptors, got, want)
 			os.Exit(1)
