@@ -9,14 +9,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
 	"testing/fstest"
 	"time"
 
-	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
@@ -125,7 +126,7 @@ func TestIntegrationPayloadsLargerThanMemoryPassThrough(t *testing.T) {
 		"f.mjs": {Mode: 0o644, Data: []byte("export const handler = (_, c) => c.input({start: 1});\nhandler.raw = true;\n")},
 	})
 	e := newReal(t, newSandbox(t), func(cfg *Config) {
-		cfg.Runtimes = []runtimes.Runtime{have["exec"], have["python"], have["nodejs"]}
+		cfg.Runtimes = slices.Collect(maps.Values(have))
 		cfg.Code = func(context.Context, string) (*os.File, error) { return os.Open(code) }
 	})
 	piece := bytes.Repeat([]byte("0123456789abcde\x00"), 1<<16)
@@ -140,36 +141,41 @@ func TestIntegrationPayloadsLargerThanMemoryPassThrough(t *testing.T) {
 		concurrency      int
 		job              bool
 	}{{"exec", "copy", 1, false}, {"exec", "copy", 1, true}, {"exec", "fail", 1, false}, {"python", "f.plain", 2, false}, {"python", "f.co", 1, false}, {"nodejs", "f.handler", 1, false}} {
-		spec := realSpec(fmt.Sprint("f", i), func(s *Spec) {
-			s.Runtime, s.Handler, s.Concurrency, s.Timeout, s.StartTimeout = tc.runtime, tc.handler, tc.concurrency, 5*time.Minute, testenv.Timeout
-		}).sized(128 << 20)
-		run := func(call *plugins.Call, output io.Writer) error {
-			if tc.job {
-				call.Assert(frame.AttributeJob, "true")
+		t.Run(tc.runtime+" "+tc.handler, func(t *testing.T) {
+			if have[tc.runtime].Name == "" {
+				testenv.Missing(t, "an interpreter for "+tc.runtime)
 			}
-			resp, err := e.Invoke(t.Context(), spec, call)
-			defer resp.Release()
-			if err == nil && resp.Stream != nil {
-				_, err = io.Copy(output, resp.Stream)
-			} else if err == nil {
-				_, err = output.Write(resp.Body)
+			spec := realSpec(fmt.Sprint("f", i), func(s *Spec) {
+				s.Runtime, s.Handler, s.Concurrency, s.Timeout, s.StartTimeout = tc.runtime, tc.handler, tc.concurrency, 5*time.Minute, testenv.Timeout
+			}).sized(128 << 20)
+			run := func(call *plugins.Call, output io.Writer) error {
+				if tc.job {
+					call.Assert(frame.AttributeJob, "true")
+				}
+				resp, err := e.Invoke(t.Context(), spec, call)
+				defer resp.Release()
+				if err == nil && resp.Stream != nil {
+					_, err = io.Copy(output, resp.Stream)
+				} else if err == nil {
+					_, err = output.Write(resp.Body)
+				}
+				return err
 			}
-			return err
-		}
-		got := sha256.New()
-		err := run(eventWith(storedInput(piece, pieces)), got)
-		if tc.handler == "fail" {
-			if failure, ok := errors.AsType[*plugins.FunctionError](err); !ok || failure.ExitCode != 3 {
-				t.Errorf("an exit after partial output gave %v", err)
+			got := sha256.New()
+			err := run(eventWith(storedInput(piece, pieces)), got)
+			if tc.handler == "fail" {
+				if failure, ok := errors.AsType[*plugins.FunctionError](err); !ok || failure.ExitCode != 3 {
+					t.Errorf("an exit after partial output gave %v", err)
+				}
+				return
 			}
-			continue
-		}
-		if err != nil || !bytes.Equal(got.Sum(nil), want.Sum(nil)) {
-			t.Errorf("%v: wrong output for a large payload: %v", tc, err)
-		}
-		var small bytes.Buffer
-		if err := run(&plugins.Call{Queue: "calls", Body: []byte("small")}, &small); err != nil || small.String() != "mall" {
-			t.Errorf("%v: got %q and %v for a small payload", tc, small.String(), err)
-		}
+			if err != nil || !bytes.Equal(got.Sum(nil), want.Sum(nil)) {
+				t.Errorf("%v: wrong output for a large payload: %v", tc, err)
+			}
+			var small bytes.Buffer
+			if err := run(&plugins.Call{Queue: "calls", Body: []byte("small")}, &small); err != nil || small.String() != "mall" {
+				t.Errorf("%v: got %q and %v for a small payload", tc, small.String(), err)
+			}
+		})
 	}
 }
