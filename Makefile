@@ -111,7 +111,7 @@ validate: build ## compare the simulator's placement and scaling with real nodes
 	$(GO) run ./test/covey-bench -tolerance 10 -out build/validate.json -parts scaling -write docs/internals/benchmarks.md
 
 chaos: ## check that nothing is lost to kills, partitions, damaged files or wrong clocks (root, 25 minutes)
-	COVEY_INTEGRATION=1 COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4m} $(GO) test -timeout 48h -count=1 -v -run 'NodesLoseNoEvent' ./test/chaos
+	COVEY_SOAK=1 COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4m} $(GO) test -timeout 48h -count=1 -v -run 'NodesLoseNoEvent' ./test/chaos
 	COVEY_SOAK=1 COVEY_CHAOS_TIME= $(GO) test -timeout 1h -count=1 -v -run 'TestIntegrationWorker' ./test/chaos
 
 soak: ## run the tests at full size, then eight hours of chaos (root; COVEY_CHAOS_TIME=1h makes it two)
