@@ -53,8 +53,7 @@ func MultipartETag(parts []Part) string {
 	return fmt.Sprintf("%x-%d", sum.Sum(nil), len(parts))
 }
 
-// link points an object at the data of its parts. It copies data only if a part is
-// stored inline or there are too many pieces.
+// link points an object at the data of its parts. It copies data only if a part is stored inline.
 func (s *Store) link(ctx context.Context, o *eventspb.Object, parts []*Object) error {
 	if len(parts) == 1 && len(parts[0].GetPieces()) == 0 {
 		o.Body = parts[0].GetBody()
@@ -73,10 +72,7 @@ func (s *Store) link(ctx context.Context, o *eventspb.Object, parts []*Object) e
 			o.Pieces = append(o.Pieces, &eventspb.Piece{Digest: piece.GetDigest(), Bytes: piece.GetBytes(), Part: i == 0})
 		}
 	}
-	if len(o.GetPieces()) <= s.maxPieces {
-		return nil
-	}
-	return s.join(ctx, o)
+	return nil
 }
 
 // join rewrites the data as fewer, larger pieces. This loses the part boundaries.

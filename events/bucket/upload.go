@@ -242,8 +242,23 @@ type Completion struct {
 }
 
 // Complete atomically creates an object from the listed parts and deletes the upload.
-// Unlisted parts are discarded.
+// Unlisted parts are discarded. If a part is replaced meanwhile, it starts over, and so may call c.Check again.
 func (s *Store) Complete(ctx context.Context, in Bucket, u *Upload, c Completion) (*Object, error) {
+	for range attempts {
+		done, err := s.tryComplete(ctx, in, u, c)
+		failed, changed := errors.AsType[*events.ConditionError](err)
+		if !changed {
+			return done, err
+		}
+		if failed.Index == 0 { // the upload's own
+			return nil, ErrNoUpload
+		}
+	}
+	return nil, ErrConflict
+}
+
+// tryComplete returns an [events.ConditionError] if the upload or one of its parts has changed before the commit.
+func (s *Store) tryComplete(ctx context.Context, in Bucket, u *Upload, c Completion) (*Object, error) {
 	stored, _, err := s.Parts(ctx, in, u, 0, MaxParts)
 	if err != nil {
 		return nil, err
@@ -260,9 +275,6 @@ func (s *Store) Complete(ctx context.Context, in Bucket, u *Upload, c Completion
 	if err != nil {
 		return nil, err
 	}
-	for _, part := range picked { // it may be replaced before the commit
-		defer s.Pin(in.App, part.Object)()
-	}
 	o.Headers = u.GetHeaders()
 	o.Metadata = u.GetMetadata()
 	o.Tags = u.GetTags()
@@ -273,9 +285,17 @@ func (s *Store) Complete(ctx context.Context, in Bucket, u *Upload, c Completion
 	if err := s.link(ctx, o, picked); err != nil {
 		return nil, err
 	}
-	done, err := s.commit(ctx, in, u.GetKey(), o, c.If, u.deleteTxn(in))
-	if _, ended := errors.AsType[*events.ConditionError](err); ended {
-		return nil, ErrNoUpload
+	txn := u.deleteTxn(in)
+	if len(o.GetPieces()) > s.maxPieces {
+		if err := s.join(ctx, o); err != nil {
+			return nil, err
+		}
+	} else {
+		for _, part := range picked { // its pieces may be collected as soon as it is replaced
+			txn.Conditions = append(txn.Conditions, &eventspb.Condition{
+				Keyspace: in.parts(u.ID), Key: part.Key, Test: &eventspb.Condition_Revision{Revision: part.Revision},
+			})
+		}
 	}
-	return done, err
+	return s.commit(ctx, in, u.GetKey(), o, c.If, txn)
 }

@@ -5,11 +5,11 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/eventspb"
-	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
 
@@ -35,34 +35,40 @@ func (f *fixture) part(u *bucket.Upload, number int, content []byte) bucket.Part
 	return bucket.Part{Number: number, ETag: o.GetEtag()}
 }
 
-// pinCounter counts the pinned pieces.
-type pinCounter struct {
-	bucket.Blobs
-	pinned int
-}
-
-func (p *pinCounter) Pin(_ string, pieces []*eventspb.Piece) func() {
-	p.pinned += len(pieces)
-	return func() { p.pinned -= len(pieces) }
-}
-
-func TestPartsArePinnedUntilTheirObjectIsCommitted(t *testing.T) {
+func TestObjectNeverRefersToAReplacedPart(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	blobs := &pinCounter{Blobs: f.blobs}
-	f.Store = bucket.New(f.items, blobs, clock.System{})
-	u := f.begin("film")
-	f.part(u, 1, random(bucket.MinPartSize))
-	var atCommit int
-	o, err := f.Complete(t.Context(), pictures, u, bucket.Completion{If: func(*bucket.Object) error {
-		atCommit = blobs.pinned
-		return nil
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if atCommit != len(o.GetPieces()) || blobs.pinned != 0 {
-		t.Errorf("of %d pieces, %d were pinned at the commit, and %d after it", len(o.GetPieces()), atCommit, blobs.pinned)
+	first, second := random(bucket.MinPartSize), random(bucket.MinPartSize+1)
+	for _, tc := range []struct {
+		name        string
+		listed      bool
+		replacement []byte
+		want        error
+	}{
+		{"a listed part changes", true, second, bucket.ErrBadPart},
+		{"a listed part is sent again", true, first, nil},
+		{"no part is listed", false, second, nil},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+			f := newFixture(t)
+			u := f.begin("film")
+			var c bucket.Completion
+			if part := f.part(u, 1, first); tc.listed {
+				c.Parts = []bucket.Part{part}
+			}
+			replace := sync.OnceFunc(func() { f.part(u, 1, tc.replacement) })
+			c.If = func(*bucket.Object) error { // runs just before the commit
+				replace()
+				return nil
+			}
+			o, err := f.Complete(t.Context(), pictures, u, c)
+			if !errors.Is(err, tc.want) {
+				t.Fatalf("got %v, want %v", err, tc.want)
+			}
+			if err == nil && !bytes.Equal(f.read(o, 0, o.GetBytes()), tc.replacement) {
+				t.Error("the object has the part that was replaced")
+			}
+		})
 	}
 }
 
