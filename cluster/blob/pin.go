@@ -42,6 +42,7 @@ func (s *Store) Unpin(d Digest) {
 		delete(s.pins, d)
 		delete(s.unleased, d)
 		delete(s.sentTo, d)
+		delete(s.uploaded, d)
 	}
 	s.touchLocked(d)
 }
@@ -59,18 +60,33 @@ func (s *Store) noteSent(d Digest, node string, err error) error {
 	return nil
 }
 
-// Uploading reports whether any pinned blob was sent to another node. If not, none is [Store.Orphaned].
+// noteUploaded records that the remote store has a new copy of d.
+func (s *Store) noteUploaded(d Digest) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.pins[d] > 0 {
+		s.uploaded[d] = time.Now().Round(0) // the monotonic clock stops while the machine is suspended
+	}
+}
+
+// Uploading reports whether any pinned blob was sent to another node or the remote store. If not, none is [Store.Orphaned].
 func (s *Store) Uploading() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.sentTo) > 0
+	return len(s.sentTo)+len(s.uploaded) > 0
 }
 
 // Orphaned reports whether a write in progress must fail, because no node that stays still has d. Repair moves only
 // referenced blobs, and leases end while the writer is cut off or suspended. It asks the nodes that got d, which
 // renews a lease, and returns an error if it cannot tell. It asks nobody if the writer has a replica that counts,
-// which it lacks with Config.CacheOnly, or if its disk was full.
+// which it lacks with Config.CacheOnly, or if its disk was full. It asks the remote store only about an old upload.
 func (s *Store) Orphaned(ctx context.Context, d Digest) (bool, error) {
+	s.mu.Lock()
+	uploaded, remote := s.uploaded[d]
+	s.mu.Unlock()
+	if remote {
+		return s.collectedRemote(ctx, d, uploaded)
+	}
 	nodes := s.receivers(d)
 	if len(nodes) == 0 || (!s.cfg.CacheOnly && s.present(d)) {
 		return false, nil

@@ -83,6 +83,7 @@ func (s *Store) upload(ctx context.Context, d Digest, from io.ReaderAt, size int
 	}
 	if err == nil {
 		s.metrics.uploaded.Add(float64(size))
+		s.noteUploaded(d)
 	}
 	if err = s.remoteError(ctx, err); ctx.Err() == nil {
 		s.mu.Lock()
@@ -91,6 +92,32 @@ func (s *Store) upload(ctx context.Context, d Digest, from io.ReaderAt, size int
 		s.mu.Unlock()
 	}
 	return err
+}
+
+// collectedRemote reports whether the remote store has lost the copy of d that was uploaded at a time.
+// A collection spares a copy for Config.GCAfter, so most writes need not ask.
+func (s *Store) collectedRemote(ctx context.Context, d Digest, uploaded time.Time) (bool, error) {
+	if time.Since(uploaded) < s.cfg.GCAfter/2 {
+		return false, nil
+	}
+	// The lease comes first, or the copy could be deleted right after the listing.
+	if _, err := s.has(ctx, s.collector(), []Digest{d}); err != nil {
+		return false, fmt.Errorf("renew the lease on blob %s: %w", d, err)
+	}
+	names, err := s.remoteCopies(ctx, d)
+	return err == nil && len(names) == 0, err
+}
+
+// remoteCopies returns the names of d's newest remote copies.
+func (s *Store) remoteCopies(ctx context.Context, d Digest) (names []string, _ error) {
+	remote, err := s.cfg.Remote(ctx)
+	if err == nil {
+		err = remote.List(ctx, remoteDir+d.hex(), func(name string, _ int64) bool {
+			names = append(names, name)
+			return len(names) < copiesTried
+		})
+	}
+	return names, s.remoteError(ctx, err)
 }
 
 // putRemote uploads a staged blob and then caches it. In that order, failed writes leave
@@ -139,20 +166,13 @@ func (s *Store) aliveOthers(d Digest) (alive []string) {
 
 // fetchRemote caches the newest intact remote copy of d.
 func (s *Store) fetchRemote(ctx context.Context, d Digest) error {
-	remote, err := s.cfg.Remote(ctx)
-	var names []string
-	if err == nil {
-		err = remote.List(ctx, remoteDir+d.hex(), func(name string, _ int64) bool {
-			names = append(names, name)
-			return len(names) < copiesTried
-		})
-	}
+	names, err := s.remoteCopies(ctx, d)
 	if err != nil {
-		return s.remoteError(ctx, err)
+		return err
 	}
 	lost := &LostError{Path: remoteDir + d.hex(), Remote: true, Cause: ErrNotFound}
 	for _, name := range names {
-		switch err := s.download(ctx, remote, name, d); {
+		switch err := s.download(ctx, name, d); {
 		case errors.Is(err, ErrMismatch), errors.Is(err, errdefs.ErrTooLarge):
 			s.metrics.remoteErrors.Inc()
 			s.log.Error().Err(err).Str("object", name).Msg("damaged blob in the blob store")
@@ -166,7 +186,11 @@ func (s *Store) fetchRemote(ctx context.Context, d Digest) error {
 }
 
 // download verifies one remote copy and caches it.
-func (s *Store) download(ctx context.Context, remote Remote, name string, d Digest) error {
+func (s *Store) download(ctx context.Context, name string, d Digest) error {
+	remote, err := s.cfg.Remote(ctx)
+	if err != nil {
+		return s.remoteError(ctx, err)
+	}
 	body, size, err := remote.Get(ctx, name)
 	if err != nil {
 		return s.remoteError(ctx, err)

@@ -293,3 +293,43 @@ func TestCachedGarbageThatIsReferencedAgainIsUploadedAgain(t *testing.T) {
 		mustRead(t, b.use(newCluster(t, "c"), "c"), d, data)
 	})
 }
+
+func TestWriteThatOutlastsItsRemoteCopyIsOrphaned(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		c, b := newCluster(t, "a", "b"), newBucket()
+		stores := map[string]*Store{"a": b.use(c, "a"), "b": b.use(c, "b")}
+		collector := stores[stores["a"].collector()]
+		delete(stores, collector.cfg.Self)
+		writer := slices.Collect(maps.Values(stores))[0] // it does not run, so it renews no lease
+		put := func(seed uint64) Digest {
+			d, _, err := writer.PutPinned(t.Context(), bytes.NewReader(content(seed, 9)))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return d
+		}
+		lost, asked := put(1), put(2)
+		mustCollect(t, collector, 0)
+		b.fail("list")
+		if isOrphaned(t, writer, lost) {
+			t.Error("a new upload is orphaned")
+		}
+		pass(writer.cfg.GCAfter)
+		if _, err := writer.Orphaned(t.Context(), asked); err == nil {
+			t.Error("an old upload passed without a listing")
+		}
+		b.fail()
+		if n, err := collector.CollectRemote(t.Context(), writer.cfg.GCAfter); n != 1 || err != nil {
+			t.Fatalf("collected %d, %v; the question should have leased one of two", n, err)
+		}
+		if !writer.Uploading() || !isOrphaned(t, writer, lost) || isOrphaned(t, writer, asked) {
+			t.Error("the wrong write could be committed")
+		}
+		writer.Unpin(lost)
+		writer.Unpin(asked)
+		if writer.Uploading() {
+			t.Error("the store remembers a finished write")
+		}
+	})
+}

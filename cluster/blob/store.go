@@ -80,7 +80,9 @@ type Store struct {
 	unleased map[Digest]bool
 	// sentTo holds the other nodes that have acknowledged each pinned blob.
 	sentTo map[Digest][]string
-	closed bool
+	// uploaded holds when each pinned blob was last written to the remote store.
+	uploaded map[Digest]time.Time
+	closed   bool
 	// started is when Open found blobs, whose leases were lost in the restart.
 	started time.Time
 }
@@ -124,6 +126,7 @@ func Open(cfg Config) (*Store, error) {
 		pins:     map[Digest]int{},
 		unleased: map[Digest]bool{},
 		sentTo:   map[Digest][]string{},
+		uploaded: map[Digest]time.Time{},
 		leases:   map[Digest]time.Time{},
 	}
 	s.muchGarbage = muchGarbage

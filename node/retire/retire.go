@@ -121,7 +121,7 @@ func (r *Retirer) Admit(txn *eventspb.Txn) error {
 }
 
 // CheckUploads returns events.ErrUploadLost if a transaction refers to a blob that is [blob.Store.Orphaned].
-// It blocks only for a blob of which this node has no replica that counts.
+// It blocks only for a blob of which this node has no replica that counts, or that went to an S3 store many hours ago.
 func (r *Retirer) CheckUploads(ctx context.Context, txn *eventspb.Txn) error {
 	if !r.cfg.Blobs.Uploading() { // spares most commits the decoding of their messages
 		return nil
