@@ -19,10 +19,12 @@ import (
 )
 
 const (
-	// maxUnzipping bounds the archives that are unpacked at once. The list of an archive's files can take tens of MiB.
+	// maxUnzipping bounds the packages that are unpacked or checked at once. The list of one's files can take tens of MiB.
 	maxUnzipping = 8
 	// smallArchive is the size up to which that list is negligible, so that a small function never waits for large ones.
 	smallArchive = 256 << 10
+	// fewFiles is the same for the files of parts that are already unpacked.
+	fewFiles = 2000
 )
 
 // Unpack returns the directory with a function's files, which exists until release. Without a
@@ -139,6 +141,15 @@ func (p *Pool) code(ctx context.Context, rt *Runtime, f Function, compile bool) 
 
 // link adds the parts of a package and their bytecode to dir, and checks the whole. It reads no archive.
 func (p *Pool) link(ctx context.Context, dir string, parts, compiled []*image.Dir) error {
+	var size image.Space
+	for _, part := range parts {
+		size = size.Plus(part.Size)
+	}
+	release, err := p.awaitTurn(ctx, size.Inodes > fewFiles)
+	if err != nil {
+		return err
+	}
+	defer release()
 	for _, part := range parts {
 		if err := p.images.Join(ctx, part, dir); errors.Is(err, fs.ErrExist) {
 			return fmt.Errorf("two parts of the package have the same path: %w: %w", err, archive.ErrRefused)
@@ -154,6 +165,19 @@ func (p *Pool) link(ctx context.Context, dir string, parts, compiled []*image.Di
 	return archive.CheckLinks(os.DirFS(dir), archive.MaxFiles)
 }
 
+// awaitTurn blocks until the list of a package's files may be in memory. Only a large package needs a turn.
+func (p *Pool) awaitTurn(ctx context.Context, large bool) (release func(), _ error) {
+	if !large {
+		return func() {}, nil
+	}
+	select {
+	case p.unzipping <- struct{}{}:
+		return func() { <-p.unzipping }, nil
+	case <-ctx.Done():
+		return nil, fmt.Errorf("wait to unpack code: %w", context.Cause(ctx))
+	}
+}
+
 // unzip writes the files of one archive to dir. It reserves the sizes that the archive declares, and no file can exceed its own.
 func (p *Pool) unzip(ctx context.Context, digest, dir string, reserve func(image.Space) error) error {
 	code, err := p.cfg.Code(ctx, digest)
@@ -165,14 +189,11 @@ func (p *Pool) unzip(ctx context.Context, digest, dir string, reserve func(image
 	if err != nil {
 		return fmt.Errorf("open code: %w", err)
 	}
-	if info.Size() > smallArchive {
-		select {
-		case p.unzipping <- struct{}{}:
-			defer func() { <-p.unzipping }()
-		case <-ctx.Done():
-			return fmt.Errorf("wait to unpack code: %w", context.Cause(ctx))
-		}
+	release, err := p.awaitTurn(ctx, info.Size() > smallArchive)
+	if err != nil {
+		return err
 	}
+	defer release()
 	content := io.NewSectionReader(code, 0, info.Size())
 	bytes, inodes, err := archive.Measure(content, archive.DefaultLimits())
 	if err != nil {

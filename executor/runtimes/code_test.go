@@ -214,3 +214,18 @@ func TestOnlyLargeArchivesWaitToBeUnpacked(t *testing.T) {
 		t.Errorf("without a free slot, the small archive was read: %t, and the large one: %t", small, large)
 	}
 }
+
+func TestOnlyManyFilesWaitToBeLinked(t *testing.T) {
+	t.Parallel()
+	p := &Pool{unzipping: make(chan struct{}, 1)}
+	p.unzipping <- struct{}{}
+	waited := errors.New("waited")
+	impatient, cancel := context.WithCancelCause(t.Context())
+	cancel(waited)
+	part := &image.Dir{Path: t.TempDir(), Size: image.Space{Inodes: fewFiles}}
+	one := p.link(impatient, t.TempDir(), []*image.Dir{part}, nil)
+	two := p.link(impatient, t.TempDir(), []*image.Dir{part, part}, nil)
+	if errors.Is(one, waited) || !errors.Is(two, waited) {
+		t.Errorf("without a free slot, a small package got %v, and a large one %v", one, two)
+	}
+}
